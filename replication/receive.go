@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"net"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -28,7 +29,8 @@ func (s *Stream) receive() {
 		cur = s.queue.newSlab()
 		return nil
 	}
-	pace := pace{quiet: newGatherer(s.wire)}
+	_, s.pace.unix = s.wire.RemoteAddr().(*net.UnixAddr)
+	var resumed time.Time
 	for {
 		// Push what has arrived before the next read can block.
 		if s.front.ReadBufferLen() == 0 && s.buf.Buffered() == 0 {
@@ -36,7 +38,7 @@ func (s *Stream) receive() {
 				s.drain(err)
 				return
 			}
-			pace.wait()
+			resumed = s.pause(resumed)
 		}
 		msg, err := s.receiveMessage()
 		if err != nil {
@@ -62,31 +64,20 @@ func (s *Stream) receive() {
 	}
 }
 
-// pace lets messages accumulate in the socket while the stream is busy. A walsender that is slower than the reader
-// sends one packet per message. Reading each at once costs a system call and two goroutine switches per row.
-// Measured: 14 s of system time per million rows instead of 1 s.
-type pace struct {
-	quiet gatherer
-	last  time.Time // when the last read found nothing more
-	quick int       // number of recent reads in quick succession
+// pause lets messages accumulate while the stream is busy. It takes and returns the time at which a pause ended.
+func (s *Stream) pause(last time.Time) time.Time {
+	d := s.pace.next(time.Since(last))
+	s.catchingUp.Store(s.pace.catchingUp)
+	if d > 0 && s.pace.unix {
+		sleepBriefly(d)
+	} else {
+		time.Sleep(d)
+	}
+	return time.Now()
 }
 
-func (p *pace) wait() {
-	now := time.Now()
-	switch gap := now.Sub(p.last); {
-	case gap > paceQuiet:
-		p.quick = 0
-	case gap > paceGap:
-		p.quick /= 2 // the server may only have been descheduled briefly
-	default:
-		p.quick = min(p.quick+1, paceMax)
-	}
-	if p.quick >= paceQuick {
-		p.quiet.pause(func() { time.Sleep(paceWait) })
-		now = time.Now()
-	}
-	p.last = now
-}
+// CatchingUp reports whether the latest messages came at a high rate, and at least a second after their commit.
+func (s *Stream) CatchingUp() bool { return s.catchingUp.Load() }
 
 // receiveMessage returns the payload of the next CopyData, valid until the next call.
 func (s *Stream) receiveMessage() ([]byte, error) {
@@ -116,6 +107,7 @@ func (s *Stream) receiveMessage() ([]byte, error) {
 func (s *Stream) accept(cur *slab, msg []byte) error {
 	switch {
 	case len(msg) >= xlogDataHeader && msg[0] == pglogrepl.XLogDataByteID:
+		s.pace.observe(msg)
 		s.received.Add(uint64(len(msg)))
 		cur.add(checkpoint.LSN(binary.BigEndian.Uint64(msg[1:])), msg[xlogDataHeader:])
 	case len(msg) == keepaliveSize && msg[0] == pglogrepl.PrimaryKeepaliveMessageByteID:
@@ -138,14 +130,6 @@ func (s *Stream) drain(err error) {
 		_, s.end = s.front.Receive()
 	}
 }
-
-const (
-	paceGap   = 200 * time.Microsecond // a read that comes sooner is quick
-	paceQuiet = 5 * time.Millisecond   // a read that comes later ends a busy period
-	paceQuick = 16                     // quick reads that mean a busy stream; a small transaction has fewer
-	paceMax   = 4 * paceQuick
-	paceWait  = 500 * time.Microsecond // far below max-delay, for which a busy stream waits anyway
-)
 
 // Sizes of the two messages inside CopyData (PostgreSQL documentation, "Streaming
 // Replication Protocol").

@@ -254,7 +254,7 @@ func watchConnections(cfg *pgconn.Config, p silenceLimits) {
 		limits := p
 		if cfg.RuntimeParams["replication"] != "" {
 			limits.losses = nil // a healthy stream may be silent for askAfter
-			if c, err = quietUnixSocket(c); err != nil {
+			if c, err = newQuietSocket(c); err != nil {
 				return nil, err
 			}
 		}

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// quietSocket is a Unix-domain connection that the runtime's poller watches only while a call waits for it.
+// quietSocket is a connection that the runtime's poller watches only while a call waits for it.
 //
-// The poller wakes a thread for each message on an ordinary connection, even if nobody reads. TCP avoids that with
-// SO_RCVLOWAT, which Unix-domain sockets ignore. So the poller gets an epoll instance for each direction instead, and
-// the socket is added to it for each wait. See epoll(7) on nesting.
+// The poller wakes a thread for each packet on an ordinary connection, even if nobody reads. SO_RCVLOWAT is no remedy:
+// Unix-domain sockets ignore it, and it makes TCP acknowledge at once. So the poller gets an epoll instance for each
+// direction instead, and the socket is added to it for each wait. See epoll(7) on nesting.
 type quietSocket struct {
 	local, remote net.Addr
 	socket        rawFile // in blocking mode, which keeps it out of the poller
@@ -42,13 +42,13 @@ func (f *rawFile) open(fd int, err error, polled bool) error {
 	return err
 }
 
-// quietUnixSocket replaces a Unix-domain connection with a quietSocket. It returns other connections unchanged.
-func quietUnixSocket(c net.Conn) (net.Conn, error) {
-	original, ok := c.(*net.UnixConn)
+// newQuietSocket replaces a socket with a quietSocket, which keeps its options. Other connections are unchanged.
+func newQuietSocket(c net.Conn) (net.Conn, error) {
+	original, ok := c.(syscall.Conn)
 	if !ok {
 		return c, nil
 	}
-	defer original.Close()
+	defer c.Close()
 	raw, err := original.SyscallConn()
 	if err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (s *quietSocket) wrap(op string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &net.OpError{Op: op, Net: "unix", Addr: s.remote, Err: err}
+	return &net.OpError{Op: op, Net: s.remote.Network(), Source: s.local, Addr: s.remote, Err: err}
 }
 
 // Close also ends the calls that wait.
@@ -151,4 +151,9 @@ func (s *quietSocket) SetWriteDeadline(t time.Time) error {
 // SetDeadline implements net.Conn.
 func (s *quietSocket) SetDeadline(t time.Time) error {
 	return cmp.Or(s.SetReadDeadline(t), s.SetWriteDeadline(t))
+}
+
+// sleepBriefly is for less than the millisecond that the runtime's timers take.
+func sleepBriefly(d time.Duration) {
+	_ = unix.Nanosleep(new(unix.NsecToTimespec(int64(d))), nil) // a signal only ends it early
 }

@@ -9,20 +9,25 @@ import (
 )
 
 func TestAQuietSocketIsANetConn(t *testing.T) {
+	t.Run("unix", func(t *testing.T) { testQuietSocket(t, "unix", "@walrelay-"+rand.Text()) })
+	t.Run("tcp", func(t *testing.T) { testQuietSocket(t, "tcp", "127.0.0.1:0") })
+}
+
+func testQuietSocket(t *testing.T, network, address string) {
 	nettest.TestConn(t, func() (client, server net.Conn, stop func(), err error) {
-		l, err := net.Listen("unix", "@walrelay-"+rand.Text())
+		l, err := net.Listen(network, address)
 		if err != nil {
 			return nil, nil, nil, err
 		}
 		defer l.Close()
-		if client, err = net.Dial("unix", l.Addr().String()); err == nil {
-			client, err = quietUnixSocket(client)
+		if client, err = net.Dial(network, l.Addr().String()); err == nil {
+			client, err = newQuietSocket(client)
 		}
 		if err == nil {
 			server, err = l.Accept()
 		}
 		if err == nil {
-			server, err = quietUnixSocket(server)
+			server, err = newQuietSocket(server)
 		}
 		return client.(*quietSocket), server, func() { client.Close(); server.Close() }, err
 	})

@@ -75,6 +75,9 @@ type Stream struct {
 	kick      chan struct{} // requests a status update now
 	received  atomic.Uint64 // bytes of WAL messages received
 
+	pace       pace // belongs to the receiver
+	catchingUp atomic.Bool
+
 	stop     context.CancelCauseFunc
 	draining context.Context
 	wg       sync.WaitGroup
