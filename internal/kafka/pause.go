@@ -1,6 +1,9 @@
 package kafka
 
-import "time"
+import (
+	"math/rand/v2"
+	"time"
+)
 
 // txnPause learns how long to wait between two transactions.
 //
@@ -55,5 +58,6 @@ func retryBackoff(failures int) time.Duration {
 	if failures <= 1 {
 		return 10 * time.Millisecond
 	}
-	return min(250*time.Millisecond<<min(failures-2, 6), 5*time.Second)
+	d := min(250*time.Millisecond<<min(failures-2, 6), 5*time.Second)
+	return d - rand.N(d/5) // so that many connectors do not retry together
 }

@@ -68,6 +68,10 @@ func (p *Producer) awaitPartition(ctx context.Context, topic string, partition i
 	}
 }
 
+// Pause returns how long after the last delivery the next one begins at the earliest. A caller can use that time to add
+// to its batch.
+func (p *Producer) Pause() time.Duration { return p.pause.before(0) }
+
 // waitForMarkers waits until the markers of the last transaction are probably written. See txnPause.
 func (p *Producer) waitForMarkers(ctx context.Context, b *router.Batch) error {
 	wait := p.pause.before(b.Bytes()) - time.Since(p.ended)

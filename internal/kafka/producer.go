@@ -72,7 +72,7 @@ func NewProducer(o ProducerOptions, catalog *Catalog, m *Metrics) (*Producer, er
 		kgo.TransactionalID(o.TransactionalID),
 		kgo.TransactionTimeout(o.TransactionTimeout),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
-		kgo.ProducerBatchCompression(o.Compression, kgo.NoCompression()),
+		compressWith(o.Compression),
 		kgo.RecordPartitioner(explicitPartitioner{}),
 		kgo.ProducerBatchMaxBytesFn(p.maxBatchBytes),
 		// Deliver produces a whole batch and then flushes. Lingering until then maximises the size of record

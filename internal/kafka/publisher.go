@@ -40,7 +40,7 @@ func NewPublisher(o PublisherOptions, catalog *Catalog, m *Metrics) (*Publisher,
 	p := &Publisher{o: o, catalog: catalog, metrics: m}
 	opts := append(o.Client.Opts(),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
-		kgo.ProducerBatchCompression(o.Compression, kgo.NoCompression()),
+		compressWith(o.Compression),
 		kgo.RecordPartitioner(explicitPartitioner{}),
 		kgo.ProducerBatchMaxBytesFn(p.maxBatchBytes),
 		kgo.ProducerLinger(time.Second), // until Publish flushes
