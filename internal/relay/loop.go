@@ -23,6 +23,7 @@ type source interface {
 	Ready() <-chan struct{}
 	TryNext() (*replication.Event, error)
 	Buffered() int64
+	CatchingUp() bool
 	Confirm(checkpoint.LSN)
 	Close(context.Context) error
 }
@@ -31,6 +32,8 @@ type source interface {
 type sink interface {
 	// Deliver commits a batch and its checkpoint in one transaction.
 	Deliver(context.Context, *router.Batch, *checkpoint.Checkpoint) error
+	// Pause returns how long after the last delivery Kafka is ready for the next. No batch may be in flight.
+	Pause() time.Duration
 	// Diagnose converts an error of Deliver to the error that ends the session.
 	Diagnose(context.Context, error) error
 	// WaitVisible waits until consumers can see the last batch.
@@ -189,6 +192,7 @@ func (l *loop) stream(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		l.catchingUp = pausedUntil.IsZero() && l.source.CatchingUp()
 		if l.inFlight == nil {
 			if l.finished() {
 				return l.stop.cause

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,9 @@ type bench struct {
 	ready    chan struct{}
 	outcomes chan error // ends the delivery in flight
 	topics   map[string]*router.Topic
+
+	pause      time.Duration // that Kafka needs between two deliveries
+	catchingUp atomic.Bool
 
 	mu        sync.Mutex
 	queue     []*replication.Event // nil is a broken connection
@@ -136,6 +140,8 @@ func (b *bench) push(events []*replication.Event) {
 
 func (b *bench) Ready() <-chan struct{} { return b.ready }
 func (b *bench) Buffered() int64        { return 0 }
+func (b *bench) CatchingUp() bool       { return b.catchingUp.Load() }
+func (b *bench) Pause() time.Duration   { return b.pause }
 
 func (b *bench) TryNext() (*replication.Event, error) {
 	b.mu.Lock()

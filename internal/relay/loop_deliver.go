@@ -13,6 +13,9 @@ import (
 const (
 	// behindFactor times max-delay is how long a batch fills while events keep arriving.
 	behindFactor = 20
+	// catchUpDelay replaces a shorter max-delay while the stream is a second or more behind. Fewer Kafka transactions
+	// leave more CPU time for the rows.
+	catchUpDelay = 50 * time.Millisecond
 	// abandonAfter is how long a delivery may continue after the stream has failed.
 	abandonAfter = 3 * time.Second
 	// visibleTimeout is ten times what a busy broker needs to write its transaction markers.
@@ -28,6 +31,7 @@ type batches struct {
 
 	stalled       bool      // the current batch must be sent before another event is read
 	urgent        bool      // the server is waiting for a confirmation
+	catchingUp    bool      // the server is sending a backlog
 	firstRecordAt time.Time // when the current batch got its first record
 	deliveredAt   time.Time // when the last delivery ended
 }
@@ -103,14 +107,24 @@ func (l *loop) due(drained bool) bool {
 	}
 	now := time.Now()
 	if !l.current.Ready() { // only a position
-		atTarget := l.target > 0 && l.pos.LSN >= l.target
-		return drained && (l.urgent || atTarget) || now.Sub(l.deliveredAt) >= l.idleInterval
+		return drained && l.awaited() || now.Sub(l.deliveredAt) >= l.idleInterval
 	}
-	age := now.Sub(l.firstRecordAt)
 	if drained {
-		return age >= l.maxDelay || now.Sub(l.deliveredAt) >= l.maxDelay
+		return l.fillTime(now) <= 0
 	}
-	return age >= behindFactor*l.maxDelay
+	return now.Sub(l.firstRecordAt) >= behindFactor*l.maxDelay
+}
+
+// awaited reports whether the server or the end of the run waits for the current position.
+func (l *loop) awaited() bool { return l.urgent || l.target > 0 && l.pos.LSN >= l.target }
+
+// fillTime returns how much longer a batch with records stays open, once all events are read.
+func (l *loop) fillTime(now time.Time) time.Duration {
+	delay, idle := l.maxDelay, now.Sub(l.deliveredAt)
+	if l.catchingUp && !l.awaited() {
+		delay = max(delay, min(catchUpDelay, behindFactor*delay))
+	}
+	return max(delay-max(now.Sub(l.firstRecordAt), idle), l.sink.Pause()-idle)
 }
 
 // nextWake returns the delay after which the loop has work even if nothing arrives, or 0 for never.
@@ -139,8 +153,7 @@ func (l *loop) untilDue() time.Duration {
 	if !l.current.Ready() {
 		return max(l.idleInterval-now.Sub(l.deliveredAt), time.Millisecond)
 	}
-	age := max(now.Sub(l.firstRecordAt), now.Sub(l.deliveredAt))
-	return max(l.maxDelay-age, 10*time.Microsecond)
+	return max(l.fillTime(now), 10*time.Microsecond)
 }
 
 // handleOutcome handles the result of the delivery in flight.

@@ -34,6 +34,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //	resume C [N]      the checkpoint is after transaction C, or after N of its changes
 //	target LSN        --until-caught-up
 //	publication       add a publication that the stream does not subscribe to
+//	pause MS          Kafka needs this long between two deliveries
 //	snapshots, marks  see bench
 //
 // The stream:
@@ -44,6 +45,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //	txn C ROW...      all three
 //	message LSN       a non-transactional message
 //	keepalive LSN [urgent]
+//	backlog on|off    the server is sending old transactions
 //	disconnect
 //
 // Everything else:
@@ -158,6 +160,8 @@ func (s *script) setup(name string, args []string) bool {
 		s.config.target = s.lsn(args[0])
 	case "publication":
 		s.cp.Publications = []checkpoint.Publication{{Name: "new"}}
+	case "pause":
+		s.pause = time.Duration(s.lsn(args[0])) * time.Millisecond
 	case "snapshots":
 		s.snapshots = true
 	case "marks":
@@ -191,6 +195,8 @@ func (s *script) stream(name string, args []string) bool {
 		add(replication.Event{Kind: replication.KindChange, Change: c})
 	case "keepalive":
 		add(replication.Event{Kind: replication.KindProgress, LSN: s.lsn(args[0]), Urgent: len(args) > 1})
+	case "backlog":
+		s.catchingUp.Store(args[0] == "on")
 	case "disconnect":
 		s.events = append(s.events, nil)
 	default:
