@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
@@ -17,7 +18,14 @@ import (
 	"github.com/walrelay/walrelay/internal/killpoint"
 )
 
+// gcPercent is the default for GOGC. Most of the heap is reused buffers, which are cheap to scan. So collecting
+// sooner saves memory and costs hardly any CPU time.
+const gcPercent = 50
+
 func main() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
 	if err := killpoint.Arm(os.Getenv(killpoint.Env)); err != nil {
 		_, _ = fmt.Fprintf(os.Stderr, "walrelay: %v\n", err)
 		os.Exit(exitUsage)
