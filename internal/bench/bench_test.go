@@ -1,126 +1,108 @@
 package main
 
 import (
-	"context"
-	"fmt"
+	"encoding/json"
+	"io"
 	"os"
-	"regexp"
+	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/google/go-cmp/cmp"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/walrelay/walrelay/internal/harness"
 )
 
-// stubMode in the environment makes this test binary a walrelay that delivers
-// without reading.
-const stubMode = "WALRELAY_BENCH_TEST_STUB"
-
 func TestMain(m *testing.M) {
-	if len(os.Args) == 2 && os.Args[1] == kafkaMode {
-		if err := serveKafka(context.Background(), os.Stdout); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
+	if slices.Equal(os.Args[1:], []string{kafkaMode}) {
+		main()
 		return
 	}
-	if n := os.Getenv(stubMode); n != "" && len(os.Args) > 1 && os.Args[1] == "run" {
-		if err := stub(n, os.Args[len(os.Args)-1]); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
-	os.Exit(m.Run())
+	os.Exit(harness.Main(m))
 }
 
-func stub(count, config string) error {
-	var n int
-	if _, err := fmt.Sscan(count, &n); err != nil {
-		return err
-	}
-	text, err := os.ReadFile(config)
-	if err != nil {
-		return err
-	}
-	addr := regexp.MustCompile(`brokers: \["(.*)"\]`).FindStringSubmatch(string(text))[1]
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("outbox.event.order.created"))
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	if _, err := kadm.NewClient(client).CreateTopic(context.Background(), 1, 1, nil, "outbox.event.order.created"); err != nil {
-		return err
-	}
-	// One by one, so that it lasts until Kafka stalls.
-	deadline := time.Now().Add(pauseAfter + pauseAfter/2)
-	for i := 0; i < n || strings.Contains(os.Getenv(stubMode), "slow") && time.Now().Before(deadline); i++ {
-		if err := client.ProduceSync(context.Background(), kgo.StringRecord("x")).FirstErr(); err != nil {
-			return err
-		}
-	}
-	return nil
+// runTiny runs workloads at their smallest size, and returns the directory of the results.
+func runTiny(t *testing.T, binary, only string) (string, error) {
+	dir := t.TempDir()
+	args := strings.Fields("-embedded -rows 1000 -runs 1 -window 200ms -rate 100 -only " + only)
+	return dir, run(t.Context(), append(args, "-binary", binary, "-out", dir), io.Discard, t.Output())
 }
 
-func runBench(t *testing.T, args ...string) (string, string, error) {
-	t.Helper()
-	exe, err := os.Executable()
+func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
+	harness.SkipInShort(t)
+	const only = "outbox,latency,snapshot,long-checkpoint,many-tables"
+	dir, err := runTiny(t, harness.Binary(t), only)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out, progress strings.Builder
-	err = run(t.Context(), append(args, "-binary", exe), &out, &progress)
-	return out.String(), progress.String(), err
-}
-
-func TestBenchMeasuresFloorAndWalrelayOnTheSameBacklog(t *testing.T) {
-	t.Setenv(stubMode, "600")
-	out, progress, err := runBench(t, "-rows", "200", "-runs", "2", "-only", "abc")
-	if err != nil {
-		t.Fatalf("%v\n%s", err, progress)
+	r := loadReport(t, dir)
+	if r.Seed != 1 || r.Machine == "" || len(r.Versions) != 3 {
+		t.Errorf("seed %d, machine %q, versions %q", r.Seed, r.Machine, r.Versions)
 	}
-	for _, re := range []string{
-		`A transactions of 1,000 rows +200 +floor +[\d.]+ / [\d.]+ / [\d.]+`, `B transactions of one row +200 +floor`, `C one transaction +600 +floor`,
-		`600 +walrelay .* [\d.]+ / [\d.]+ / [\d.]+\n`,
-	} {
-		if !regexp.MustCompile(re).MatchString(out) {
-			t.Errorf("no %s in\n%s", re, out)
+	for name := range strings.SplitSeq(only, ",") {
+		if !slices.ContainsFunc(r.Results, func(x result) bool {
+			return x.Workload == name && x.Subject == "walrelay" && len(x.Runs) > 0
+		}) {
+			t.Errorf("no result for %s", name)
 		}
 	}
 }
 
-func TestBenchPausesKafka(t *testing.T) {
-	t.Setenv(stubMode, "100 slow")
-	out, progress, err := runBench(t, "-rows", "100", "-only", "D", "-pause", "1s")
+// loadReport reads results.json, and checks that results.md has the same figures.
+func loadReport(t *testing.T, dir string) (r report) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(dir, "results.json"))
+	if err == nil {
+		err = json.Unmarshal(text, &r)
+	}
 	if err != nil {
-		t.Fatalf("%v\n%s", err, progress)
+		t.Fatal(err)
 	}
-	if !regexp.MustCompile(`D Kafka is stalled for 1s +100 +walrelay +[2-9]\.`).MatchString(out) {
-		t.Errorf("not paused:\n%s", out)
+	if text, err = os.ReadFile(filepath.Join(dir, "results.md")); err != nil || string(text) != r.markdown() {
+		t.Errorf("results.md in %s does not match results.json: %v", dir, err)
+	}
+	return r
+}
+
+func TestAConnectorThatDeliversNothingFailsTheRun(t *testing.T) {
+	harness.SkipInShort(t)
+	idle, err := exec.LookPath("true")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := runTiny(t, idle, "outbox"); err == nil || !strings.Contains(err.Error(), "0 records, want 1000") {
+		t.Errorf("error %v, want one with the counts", err)
 	}
 }
 
-func TestBenchRefusesAConnectorThatDeliversNothing(t *testing.T) {
-	t.Setenv(stubMode, "5")
-	if _, _, err := runBench(t, "-rows", "200", "-runs", "1", "-only", "A"); err == nil || !strings.Contains(err.Error(), "5 of 200") {
-		t.Fatalf("error %v, want one that says how many", err)
-	}
-}
-
-func TestSpreadIsLeastMiddleAndGreatest(t *testing.T) {
-	for _, tt := range []struct {
-		in   []float64
-		want spread
-	}{
-		{[]float64{3}, spread{3, 3, 3}},
-		{[]float64{3, 1}, spread{1, 2, 3}},
-		{[]float64{9, 1, 2}, spread{1, 2, 9}},
+func TestWrongFlagsAreExplained(t *testing.T) {
+	for args, want := range map[string]string{
+		"-only A": "choose from outbox", "outbox": "with -only", "-rows 1": "at least", "-embedded -debezium": "remove",
 	} {
-		got := spreadOf(len(tt.in), func(i int) float64 { return tt.in[i] })
-		if diff := cmp.Diff(tt.want, got, cmp.AllowUnexported(spread{})); diff != "" {
-			t.Errorf("%v (-want +got):\n%s", tt.in, diff)
+		if _, err := parse(strings.Fields(args), io.Discard); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: error %v, want %q", args, err, want)
+		}
+	}
+}
+
+func TestACellHasTheMedianAndTheRange(t *testing.T) {
+	for want, runs := range map[string][]float64{
+		"": nil, "123k": {123_456}, "2.00 (1.00–3.00)": {3, 1}, "20.0 (10.0–900)": {900, 10, 20},
+	} {
+		if got := summarize(runs); got != want {
+			t.Errorf("%v: got %q, want %q", runs, got, want)
+		}
+	}
+}
+
+func TestInstructionsAreReadFromPerf(t *testing.T) {
+	for out, want := range map[string]float64{
+		"<not supported>;;instructions:u;0;100.00;;\n":                                 0,
+		"a log line\n1200;;instructions:u;55;100.00;;\n":                               1200,
+		"5;;cpu_atom/instructions/u;1;40.00;;\n7;;cpu_core/instructions/u;1;60.00;;\n": 12,
+	} {
+		if got := parsePerf([]byte(out)); got != want {
+			t.Errorf("%q: got %v, want %v", out, got, want)
 		}
 	}
 }

@@ -1,12 +1,8 @@
-// Command bench compares walrelay with a baseline, the floor, on the same machine and in the same run. For
-// streaming, the floor is pg_recvlogical, which reads the same pgoutput stream and discards it.
-// Each workload first writes a backlog behind an unread slot. Every measurement reads a copy of that slot, so all
-// read the same WAL. The floor and walrelay alternate, so a slowdown of the machine affects both. Each measurement
-// gets a new embedded Kafka in its own process, which is not counted.
-// For snapshots and verify, the floor is the server copying the table to /dev/null. L compares latency with and
-// without a snapshot. P compares streaming and polling an outbox. M compares keeping, marking and deleting
-// delivered rows. T compares latency with that of a bare transactional producer.
-// It prints a table and cleans up. Only ratios are comparable between machines or runs.
+// Command bench measures walrelay beside a baseline, the floor, and optionally beside other connectors.
+//
+// It starts its own PostgreSQL and Kafka. The subjects of a case take turns, so a slowdown of the machine affects them
+// all. It prints the results and saves them as JSON and Markdown; plot.py draws the JSON. docs/benchmarks.md describes
+// the workloads.
 package main
 
 import (
@@ -19,147 +15,180 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/walrelay/walrelay/internal/kafkaserver"
-	"github.com/walrelay/walrelay/internal/pgserver"
 )
-
-// kafkaMode as the only argument makes this program the embedded Kafka.
-const kafkaMode = "-as-kafka"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-	case err != nil:
+	if err != nil && !errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-// options are the flags.
-type options struct {
-	rows   int           // of the workloads A, B, D and M; C has three times as many, S, V and L twice
-	runs   int           // measurements of each side
-	only   string        // letters of the workloads; empty: all
-	pause  time.Duration // how long Kafka is suspended in D
-	binary string        // a built walrelay; empty: build one
-
-	realKafka bool
-	warmUp    time.Duration
-	socket    bool // connect to PostgreSQL through a Unix-domain socket
-	rate      int  // transactions per second while latency is measured
+type workload struct {
+	name    string
+	measure func(*bench, context.Context) error
 }
 
-func parse(args []string, stderr io.Writer) (options, error) {
-	var o options
+// workloads lists everything that can be measured. Those with many topics are last, because they leave the broker busy.
+func workloads() []workload {
+	return []workload{
+		{"outbox", (*bench).outbox}, {"table", (*bench).table}, {"socket", (*bench).socket},
+		{"latency", (*bench).latency}, {"snapshot", (*bench).snapshot}, {"memory", (*bench).memory},
+		{"marks", (*bench).marks}, {"verify", (*bench).verify}, {"replay", (*bench).replay},
+		{"polling", (*bench).polling}, {"long-checkpoint", (*bench).longCheckpoint},
+		{"rows-per-transaction", sweep(func(l *backlog, n int) { l.perTxn = n }, 1, 10, 1000, 100_000)},
+		{"row-bytes", sweep((*backlog).setRowBytes, 200, 2000, 20_000)},
+		{"retained-wal-mib", sweep((*backlog).setRetainedWAL, 0, 16, 1024)},
+		{"tables", sweep(func(l *backlog, n int) { l.tables = n }, 1, 100, 1000, 10_000)},
+		{"partitions", sweep(func(l *backlog, n int) { l.partitions = n }, 1, 10, 100, 1000)},
+		{"topics", sweep(func(l *backlog, n int) { l.outbox, l.partitions, l.topics = true, 1, n }, 1, 10, 100, 1000)},
+		{"many-tables", (*bench).manyTables},
+	}
+}
+
+// options are the flags.
+type options struct {
+	only                   []string
+	rows, runs, rate, seed int
+	window, warmUp         time.Duration
+	binary, baseline, out  string
+	embedded, debezium     bool
+	peer                   string
+}
+
+func parse(args []string, stderr io.Writer) (o options, err error) {
+	var names []string
+	for _, w := range workloads() {
+		names = append(names, w.name)
+	}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	flags.IntVar(&o.rows, "rows", 1_000_000,
-		"rows of the workloads A, B, D and M; C has three times as many, S, V and L twice")
-	flags.IntVar(&o.runs, "runs", 3, "measurements of each side")
-	flags.StringVar(&o.only, "only", "", "workloads to run, for example AB; empty: all")
-	flags.DurationVar(&o.pause, "pause", 30*time.Second, "how long Kafka is stalled in D")
-	flags.StringVar(&o.binary, "binary", "", "a built walrelay to measure; empty: build one")
-	flags.BoolVar(&o.realKafka, "real-kafka", false,
-		"use one real broker instead of the embedded Kafka; needs Java and Maven")
-	flags.DurationVar(&o.warmUp, "warm-up", time.Minute, "how long the real broker is loaded first")
-	flags.BoolVar(&o.socket, "socket", false, "connect to PostgreSQL through a Unix-domain socket")
-	flags.IntVar(&o.rate, "rate", 200, "transactions per second while latency is measured")
+	only := flags.String("only", strings.Join(names, ","), "workloads to run")
+	flags.IntVar(&o.rows, "rows", 1_000_000, "rows of a backlog; the other sizes are multiples of it")
+	flags.IntVar(&o.runs, "runs", 5, "runs of each subject; at most 3 in the minor workloads")
+	flags.IntVar(&o.rate, "rate", 1000, "transactions per second while latency is measured")
+	flags.IntVar(&o.seed, "seed", 1, "determines the content of the rows")
+	flags.DurationVar(&o.window, "window", 8*time.Second, "duration of one latency measurement")
+	flags.DurationVar(&o.warmUp, "warm-up", time.Minute, "how long each JVM is loaded first")
+	flags.StringVar(&o.binary, "binary", "", "the walrelay to measure; by default one is built")
+	flags.StringVar(&o.baseline, "baseline", "", "another walrelay, to compare its throughput and latency")
+	flags.StringVar(&o.out, "out", "bin/bench", "directory for results.json and results.md")
+	flags.BoolVar(&o.embedded, "embedded", false, "use the embedded Kafka, which needs neither Java nor Maven")
+	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads table and latency")
+	flags.StringVar(&o.peer, "peer", "", "likewise, add the connector that this script starts; see docs/benchmarks.md")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
-	if o.rows < 1 || o.runs < 1 || o.rate < 1 || o.pause < 0 || flags.NArg() > 0 {
-		return o, errors.New("-rows, -runs and -rate must be 1 or more, -pause 0 or more, " +
-			"and nothing may follow the flags")
+	o.only = strings.Split(*only, ",")
+	for _, name := range o.only {
+		if !slices.Contains(names, name) {
+			return o, fmt.Errorf("-only: no workload %q; choose from %s", name, strings.Join(names, ", "))
+		}
+	}
+	switch {
+	case flags.NArg() > 0:
+		return o, fmt.Errorf("unexpected argument %q; select workloads with -only", flags.Arg(0))
+	case o.rows < 1000 || o.runs < 1 || o.rate < 1 || o.window <= 0:
+		return o, errors.New("-rows must be at least 1000; -runs, -rate and -window must be positive")
+	case o.embedded && o.debezium:
+		return o, errors.New("-debezium needs real Kafka; remove -embedded")
 	}
 	return o, nil
 }
 
-// database is a running PostgreSQL with wal_level logical.
-type database interface {
-	DSN() string
-	SocketDSN() string
-	Close() error
-}
-
-// startDatabase starts the PostgreSQL that is measured against. Checkpoints and
-// autovacuum would disturb one side and not the other.
-func startDatabase(ctx context.Context, dir string, socket bool) (database, error) {
-	return pgserver.Start(ctx, pgserver.Options{Dir: dir, Socket: socket, Settings: map[string]string{
-		"shared_buffers": "256MB", "max_wal_size": "16GB", "checkpoint_timeout": "1h", "autovacuum": "off",
-		"synchronous_commit": "off",
-	}})
-}
+// minorRuns is the number of runs in workloads that show a trend rather than a headline figure.
+func (o options) minorRuns() int { return min(o.runs, 3) }
 
 // bench is one run of this program.
 type bench struct {
 	options
-	dsn      string
 	dir      string
-	binary   string               // walrelay
-	receiver string               // pg_recvlogical
-	self     string               // this program, as the embedded Kafka
-	broker   *kafkaserver.Cluster // nil without -real-kafka
+	db       *database
+	kafka    *broker
+	peers    []peer
+	perf     bool // perf can count instructions on this machine
 	progress io.Writer
-	notes    []string // lines for the end of the report
+
+	report   report
+	workload string // the current one
+	jobs     int    // created so far
+	cleanups []func() error
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
-	if len(args) == 1 && args[0] == kafkaMode {
+	if slices.Equal(args, []string{kafkaMode}) {
 		return serveKafka(ctx, stdout)
 	}
 	o, err := parse(args, stderr)
 	if err != nil {
 		return err
 	}
-	b := &bench{options: o, binary: o.binary, progress: stderr}
-	if b.receiver, err = findReceiver(); err != nil {
+	b := &bench{options: o, progress: stderr}
+	defer func() {
+		for _, cleanup := range slices.Backward(b.cleanups) {
+			err = errors.Join(err, cleanup())
+		}
+	}()
+	if err := b.setUp(ctx); err != nil {
 		return err
 	}
-	if b.self, err = os.Executable(); err != nil {
-		return fmt.Errorf("find this program's file: %w", err)
-	}
-	if b.dir, err = os.MkdirTemp("", "walrelay-bench-"); err != nil {
-		return fmt.Errorf("create a directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
-	if err := os.Chmod(b.dir, 0o711); err != nil { // PostgreSQL's user must traverse it
-		return fmt.Errorf("create a directory: %w", err)
-	}
-	if b.binary == "" {
-		if err := b.build(ctx); err != nil {
-			return err
-		}
-	}
-	db, err := startDatabase(ctx, filepath.Join(b.dir, "postgres"), o.socket)
-	if err != nil {
-		return fmt.Errorf("start PostgreSQL: %w", err)
-	}
-	defer func() { err = errors.Join(err, db.Close()) }()
-	if b.dsn = db.DSN(); o.socket {
-		b.dsn = db.SocketDSN()
-	}
-	if o.realKafka {
-		if err := b.startBroker(ctx); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, b.broker.Close()) }()
-	}
-	results, latencies, err := b.measureAll(ctx)
-	if err != nil {
+	if b.report, err = b.newReport(ctx, args); err != nil {
 		return err
 	}
-	return report(stdout, results, latencies, b.notes)
+	for _, w := range workloads() {
+		if !slices.Contains(o.only, w.name) {
+			continue
+		}
+		b.workload = w.name
+		if err := w.measure(b, ctx); err != nil {
+			return fmt.Errorf("workload %s: %w", w.name, err)
+		}
+		if err := b.report.save(o.out); err != nil { // each time, so that a later failure keeps the results
+			return fmt.Errorf("save the results: %w", err)
+		}
+	}
+	_, err = io.WriteString(stdout, b.report.markdown())
+	b.logf("saved results.json and results.md in %s", o.out)
+	return err
 }
 
-// build builds the walrelay under test as it is released.
+func (b *bench) setUp(ctx context.Context) (err error) {
+	if b.dir, err = os.MkdirTemp("", "bench-"); err != nil {
+		return err
+	}
+	b.cleanups = append(b.cleanups, func() error { return os.RemoveAll(b.dir) })
+	// PostgreSQL may run as another user, who must traverse the directory.
+	if err := errors.Join(os.Chmod(b.dir, 0o711), os.MkdirAll(b.out, 0o755), b.build(ctx)); err != nil {
+		return err
+	}
+	b.perf = canCountInstructions(ctx)
+	socket := slices.Contains(b.only, "socket")
+	if b.db, err = startDatabase(ctx, filepath.Join(b.dir, "pg"), socket); err != nil {
+		return fmt.Errorf("start PostgreSQL: %w", err)
+	}
+	b.cleanups = append(b.cleanups, b.db.close)
+	if b.kafka, err = startBroker(ctx, b.embedded); err != nil {
+		return fmt.Errorf("start Kafka: %w", err)
+	}
+	b.cleanups = append(b.cleanups, b.kafka.close)
+	if err := b.startPeers(ctx); err != nil {
+		return err
+	}
+	return b.warmUpBroker(ctx)
+}
+
+// build builds walrelay as it is released, unless -binary names one.
 func (b *bench) build(ctx context.Context) error {
+	if b.binary != "" {
+		return nil
+	}
 	b.binary = filepath.Join(b.dir, "walrelay")
 	b.logf("building walrelay")
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", b.binary,
@@ -171,75 +200,12 @@ func (b *bench) build(ctx context.Context) error {
 	return nil
 }
 
-func (b *bench) measureAll(ctx context.Context) (results []result, latencies []latency, err error) {
-	asked := func(letter string) bool { return b.only == "" || strings.Contains(strings.ToUpper(b.only), letter) }
-	for _, w := range workloads(b.options) {
-		if !asked(w.letter) {
-			continue
-		}
-		measure := b.measure
-		switch w.letter {
-		case "S":
-			measure = b.measureSnapshot
-		case "V":
-			measure = b.measureVerify
-		case "R":
-			measure = func(ctx context.Context, w workload) (result, error) {
-				r, beside, err := b.measureReplay(ctx, w)
-				latencies = append(latencies, beside...)
-				return r, err
-			}
-		}
-		r, err := measure(ctx, w)
-		if err != nil {
-			return nil, nil, fmt.Errorf("measure workload %s: %w", w.letter, err)
-		}
-		results = append(results, r)
-	}
-	if asked("L") {
-		l, err := b.measureLatency(ctx, 2*b.rows)
-		if err != nil {
-			return nil, nil, fmt.Errorf("measure workload L: %w", err)
-		}
-		latencies = append(latencies, l...)
-	}
-	if asked("T") {
-		paired, err := b.measurePairedLatency(ctx)
-		if err != nil {
-			return nil, nil, fmt.Errorf("measure workload T: %w", err)
-		}
-		latencies = append(latencies, paired...)
-	}
-	if asked("P") {
-		polled, err := b.measurePolling(ctx)
-		if err != nil {
-			return nil, nil, fmt.Errorf("measure workload P: %w", err)
-		}
-		latencies = append(latencies, polled...)
-	}
-	if asked("M") {
-		marked, err := b.measureMarks(ctx)
-		if err != nil {
-			return nil, nil, fmt.Errorf("measure workload M: %w", err)
-		}
-		results = append(results, marked...)
-	}
-	if len(results)+len(latencies) == 0 {
-		return nil, nil, fmt.Errorf("-only %s: no such workload; there are A, B, C, D, R, S, V, L, T, P and M", b.only)
-	}
-	return results, latencies, nil
+// record adds one run's values to the current workload.
+func (b *bench) record(variant, subject string, v values) {
+	b.logf("%s, %s, %s: %s", b.workload, variant, subject, v)
+	b.report.add(b.workload, variant, subject, v)
 }
 
-// logf prints progress to stderr, because a run takes minutes.
 func (b *bench) logf(format string, args ...any) {
-	_, _ = fmt.Fprintf(b.progress, format+"\n", args...)
-}
-
-// findReceiver finds pg_recvlogical.
-func findReceiver() (string, error) {
-	p, err := pgserver.ClientTool("pg_recvlogical")
-	if err != nil {
-		return "", fmt.Errorf("find pg_recvlogical, which gives the floor: %w", err)
-	}
-	return p, nil
+	fmt.Fprintln(b.progress, time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }

@@ -1,76 +1,180 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
-	"text/tabwriter"
+	"strconv"
+	"strings"
 	"time"
+
+	"github.com/walrelay/walrelay/internal/debeziumserver"
+	"github.com/walrelay/walrelay/internal/kafkaserver"
 )
 
-// spread is the minimum, median and maximum of some numbers.
-type spread struct{ min, median, max float64 }
+// metric is a key in the JSON and a column in the Markdown.
+type metric string
 
-// spreadOf returns the spread of f over n measurements, n >= 1. For even n, the median is the mean of the middle
-// two.
-func spreadOf(n int, f func(i int) float64) spread {
-	v := make([]float64, n)
-	for i := range v {
-		v[i] = f(i)
+const (
+	rowsPerSecond metric = "rows/s"
+	timesFloor    metric = "× floor" // speed relative to the floor of the same run
+	seconds       metric = "s"
+	cpuPerMillion metric = "CPU s per 1M rows"
+	instructions  metric = "instructions per row"
+	peakMiB       metric = "peak MiB"
+	p50           metric = "p50 ms"
+	p99           metric = "p99 ms"
+	txnsPerSecond metric = "transactions/s"
+	serverCPU     metric = "server CPU s"
+)
+
+func metrics() []metric {
+	return []metric{
+		rowsPerSecond, timesFloor, seconds, cpuPerMillion, instructions, peakMiB, p50, p99, txnsPerSecond, serverCPU,
 	}
-	slices.Sort(v)
-	return spread{v[0], (v[(n-1)/2] + v[n/2]) / 2, v[n-1]}
 }
 
-// format prints the three numbers with a number of decimals.
-func (s spread) format(decimals int) string {
-	return fmt.Sprintf("%.*f / %.*f / %.*f", decimals, s.min, decimals, s.median, decimals, s.max)
+// values are the results of one run.
+type values map[metric]float64
+
+func (v values) String() string {
+	var parts []string
+	for _, m := range metrics() {
+		if x, ok := v[m]; ok {
+			parts = append(parts, formatNumber(x)+" "+string(m))
+		}
+	}
+	return strings.Join(parts, ", ")
 }
 
-// report prints a table with min / median / max in each cell. The ratio is the floor's time divided by walrelay's,
-// pair by pair.
-func report(out io.Writer, results []result, latencies []latency, notes []string) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "%d cores, %s; each cell min / median / max\n\n", runtime.NumCPU(), runtime.Version())
-	if len(results) > 0 {
-		fmt.Fprintln(w, "workload\trows\t\twall s\t1000 rows/s\tCPU s per 1M rows\tpeak MiB\tratio to floor")
+type report struct {
+	Date     string   `json:"date"`
+	Flags    string   `json:"flags"`
+	Seed     int      `json:"seed"`
+	Rows     int      `json:"rows"`
+	Machine  string   `json:"machine"`
+	Versions []string `json:"versions"`
+	Results  []result `json:"results"`
+}
+
+// result has each metric's values in the order of the runs.
+type result struct {
+	Workload string               `json:"workload"`
+	Case     string               `json:"case"`
+	Subject  string               `json:"subject"`
+	Runs     map[metric][]float64 `json:"runs"`
+}
+
+func (b *bench) newReport(ctx context.Context, args []string) (report, error) {
+	r := report{
+		Date: time.Now().Format(time.DateOnly), Flags: strings.Join(args, " "), Seed: b.seed, Rows: b.rows,
+		Machine: fmt.Sprintf("%s/%s, %d cores", runtime.GOOS, runtime.GOARCH, runtime.NumCPU()),
 	}
-	for _, r := range results {
-		name := r.letter + " " + r.name
-		if len(r.floor) > 0 {
-			fmt.Fprintf(w, "%s\t%d\tfloor\t%s\t\n", name, r.rows, line(r.rows, r.floor))
-			name = ""
-		}
-		ratio := "-"
-		if len(r.floor) > 0 {
-			ratio = spreadOf(len(r.relay), func(i int) float64 {
-				return r.floor[i].wall.Seconds() / r.relay[i].wall.Seconds()
-			}).format(2)
-		}
-		fmt.Fprintf(w, "%s\t%d\twalrelay\t%s\t%s\n", name, r.rows, line(r.rows, r.relay), ratio)
+	if memory := procBytes("/proc/meminfo", "MemTotal"); memory > 0 {
+		r.Machine += fmt.Sprintf(" %s, %d GiB", procField("/proc/cpuinfo", "model name"), memory>>30)
 	}
-	if err := w.Flush(); err != nil {
+	commands, kafka := [][]string{{b.binary, "version"}}, "embedded Kafka (kfake)"
+	if !b.embedded {
+		commands, kafka = append(commands, []string{"java", "--version"}), "Kafka "+kafkaserver.Version
+		if home := os.Getenv("KAFKA_HOME"); home != "" {
+			kafka = "Kafka from " + filepath.Base(home)
+		}
+	}
+	for _, c := range commands {
+		out, err := exec.CommandContext(ctx, c[0], c[1:]...).Output()
+		if err != nil {
+			return r, fmt.Errorf("read the version of %s: %w", c[0], err)
+		}
+		line, _, _ := strings.Cut(string(out), "\n")
+		r.Versions = append(r.Versions, line)
+	}
+	r.Versions = append(r.Versions, "PostgreSQL "+b.db.conn.PgConn().ParameterStatus("server_version"), kafka)
+	if b.debezium {
+		r.Versions = append(r.Versions, "Debezium "+debeziumserver.Version)
+	}
+	return r, nil
+}
+
+func (r *report) add(workload, variant, subject string, v values) {
+	i := slices.IndexFunc(r.Results, func(x result) bool {
+		return x.Workload == workload && x.Case == variant && x.Subject == subject
+	})
+	if i < 0 {
+		i, r.Results = len(r.Results), append(r.Results, result{workload, variant, subject, map[metric][]float64{}})
+	}
+	for m, x := range v {
+		r.Results[i].Runs[m] = append(r.Results[i].Runs[m], math.Round(x*1000)/1000)
+	}
+}
+
+func (r *report) save(dir string) error {
+	text, err := json.MarshalIndent(r, "", " ")
+	if err != nil {
 		return err
 	}
-	for _, l := range latencies {
-		fmt.Fprintf(out, "\n%s (from the commit to a read_committed consumer)", l)
-	}
-	if len(latencies) > 0 {
-		fmt.Fprintln(out)
-	}
-	for _, n := range notes {
-		fmt.Fprintf(out, "\n%s\n", n)
-	}
-	return nil
+	return errors.Join(os.WriteFile(filepath.Join(dir, "results.json"), append(text, '\n'), 0o644),
+		os.WriteFile(filepath.Join(dir, "results.md"), []byte(r.markdown()), 0o644))
 }
 
-func line(rows int, u []usage) string {
-	of := func(decimals int, f func(usage) float64) string {
-		return spreadOf(len(u), func(i int) float64 { return f(u[i]) }).format(decimals)
+func (r *report) markdown() string {
+	text := fmt.Sprintf("# Benchmark results\n\n- %s, seed %d, `go run ./internal/bench %s`\n- %s\n- %s\n\n"+
+		"Each cell has the median, and the range of the runs.\n",
+		r.Date, r.Seed, r.Flags, r.Machine, strings.Join(r.Versions, "\n- "))
+	for _, w := range workloads() {
+		results := slices.DeleteFunc(slices.Clone(r.Results), func(x result) bool { return x.Workload != w.name })
+		if len(results) > 0 {
+			text += "\n## " + w.name + "\n\n" + markdownTable(results)
+		}
 	}
-	return of(2, func(u usage) float64 { return u.wall.Seconds() }) + "\t" +
-		of(0, func(u usage) float64 { return float64(rows) / 1000 / max(u.wall, time.Microsecond).Seconds() }) + "\t" +
-		of(2, func(u usage) float64 { return u.cpu.Seconds() * 1e6 / float64(rows) }) + "\t" +
-		of(0, func(u usage) float64 { return float64(u.rss) / (1 << 20) })
+	return text
+}
+
+func markdownTable(results []result) string {
+	lines := []string{"| case | subject |", "| --- | --- |"}
+	for _, r := range results {
+		lines = append(lines, "| "+r.Case+" | "+r.Subject+" |")
+	}
+	for _, m := range metrics() {
+		if !slices.ContainsFunc(results, func(r result) bool { return r.Runs[m] != nil }) {
+			continue
+		}
+		lines[0] += " " + string(m) + " |"
+		lines[1] += " --- |"
+		for i, r := range results {
+			lines[2+i] += " " + summarize(r.Runs[m]) + " |"
+		}
+	}
+	return strings.Join(lines, "\n") + "\n"
+}
+
+// summarize formats the median and the range.
+func summarize(runs []float64) string {
+	v, n := slices.Sorted(slices.Values(runs)), len(runs)
+	switch n {
+	case 0:
+		return ""
+	case 1:
+		return formatNumber(v[0])
+	}
+	return fmt.Sprintf("%s (%s–%s)", formatNumber((v[(n-1)/2]+v[n/2])/2), formatNumber(v[0]), formatNumber(v[n-1]))
+}
+
+// formatNumber keeps about three digits.
+func formatNumber(x float64) string {
+	switch {
+	case x >= 10_000:
+		return formatNumber(x/1000) + "k"
+	case x >= 100:
+		return strconv.FormatFloat(x, 'f', 0, 64)
+	case x >= 10:
+		return strconv.FormatFloat(x, 'f', 1, 64)
+	}
+	return strconv.FormatFloat(x, 'f', 2, 64)
 }

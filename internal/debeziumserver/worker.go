@@ -3,6 +3,7 @@ package debeziumserver
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -65,23 +66,11 @@ type Worker struct {
 func Start(t testing.TB, options Options) *Worker {
 	t.Helper()
 	w := &Worker{t: t, dir: t.TempDir()}
-	libs, err := Install(t.Context(), append([]string{
-		"org.apache.kafka:connect-runtime:" + kafkaserver.Version,
-		"io.debezium:debezium-connector-postgres:" + cmp.Or(options.Version, Version),
-		"org.slf4j:slf4j-api:1.7.36", "org.slf4j:slf4j-simple:1.7.36",
-	}, options.Artifacts...)...)
+	cmd, err := options.Command(t.Context(), w.dir, "-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 	w.must(err)
-	class, properties := "ConnectStandalone", filepath.Join(w.dir, "worker.properties")
-	if options.OffsetsTopic != "" {
-		class = "ConnectDistributed"
-	}
-	w.must(os.WriteFile(properties, options.properties(w.dir), 0o644))
 	log, err := os.Create(filepath.Join(w.dir, "log"))
 	w.must(err)
 	defer log.Close() // the worker has a descriptor of its own
-	cmd := exec.Command("java", "-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Duser.timezone=UTC",
-		"-Dfile.encoding=UTF-8", "-cp", filepath.Join(libs, "slf4j-simple-1.7.36.jar")+":"+filepath.Join(libs, "*"),
-		"org.apache.kafka.connect.cli."+class, properties)
 	cmd.Stdout, cmd.Stderr = log, log
 	w.process, err = child.Start(cmd, child.Identity{}, syscall.SIGKILL)
 	w.must(err)
@@ -93,6 +82,28 @@ func Start(t testing.TB, options Options) *Worker {
 		return status == http.StatusOK
 	})
 	return w
+}
+
+// Command downloads the jars, and returns the command that runs a worker with its files in dir.
+func (o Options) Command(ctx context.Context, dir string, jvmFlags ...string) (*exec.Cmd, error) {
+	libs, err := Install(ctx, append([]string{
+		"org.apache.kafka:connect-runtime:" + kafkaserver.Version,
+		"io.debezium:debezium-connector-postgres:" + cmp.Or(o.Version, Version),
+		"org.slf4j:slf4j-api:1.7.36", "org.slf4j:slf4j-simple:1.7.36",
+	}, o.Artifacts...)...)
+	if err != nil {
+		return nil, err
+	}
+	class, properties := "ConnectStandalone", filepath.Join(dir, "worker.properties")
+	if o.OffsetsTopic != "" {
+		class = "ConnectDistributed"
+	}
+	if err := os.WriteFile(properties, o.properties(dir), 0o644); err != nil {
+		return nil, err
+	}
+	return exec.Command("java", append(jvmFlags, "-Duser.timezone=UTC", "-Dfile.encoding=UTF-8",
+		"-cp", filepath.Join(libs, "slf4j-simple-1.7.36.jar")+":"+filepath.Join(libs, "*"),
+		"org.apache.kafka.connect.cli."+class, properties)...), nil
 }
 
 func (o Options) properties(dir string) (text []byte) {
@@ -129,6 +140,11 @@ func Source(t testing.TB, name, dsn string, settings map[string]string) map[stri
 	if err != nil {
 		t.Fatal(err)
 	}
+	return SourceConfig(name, db, settings)
+}
+
+// SourceConfig is like Source, for use outside tests.
+func SourceConfig(name string, db *pgconn.Config, settings map[string]string) map[string]string {
 	config := map[string]string{
 		"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput",
 		"database.hostname": db.Host, "database.port": fmt.Sprint(db.Port), "database.dbname": db.Database,
