@@ -179,6 +179,8 @@ func queryJSON(ctx context.Context, conn *pgx.Conn, sql string, to any) error {
 //   - The column list and row filter are those of the table that is sent. They do not apply if the publication
 //     covers the schema or all tables.
 //   - One publication without a filter is enough to send all rows.
+//
+// OFFSET 0 keeps a lookup from becoming a join, for which the planner would scan a whole catalog with every chunk.
 func publishedSQL(major int, publications []string, oid uint32) string {
 	restrict := ""
 	if oid != 0 {
@@ -211,7 +213,7 @@ WITH rel AS MATERIALIZED (
   UNION ALL
   SELECT r.oid, a.relid, c.relnamespace
     FROM rel r CROSS JOIN LATERAL pg_catalog.pg_partition_ancestors(r.oid) a
-    JOIN pg_catalog.pg_class c ON c.oid = a.relid
+   CROSS JOIN LATERAL (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = a.relid OFFSET 0) c
    WHERE r.relispartition AND a.relid <> r.oid
 ), named AS (
   SELECT p.* FROM pg_catalog.pg_publication p WHERE p.pubname IN (` + strings.Join(names, ", ") + `)
@@ -240,7 +242,8 @@ WITH rel AS MATERIALIZED (
     FROM published p JOIN pg_catalog.pg_index i ON i.indrelid = p.oid
    CROSS JOIN LATERAL unnest(i.indkey::int2[], i.indclass::oid[], i.indoption::int2[])
      WITH ORDINALITY AS k(attnum, class, option, n)
-    JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
+   CROSS JOIN LATERAL (SELECT attname, attnotnull FROM pg_catalog.pg_attribute
+                        WHERE attrelid = i.indrelid AND attnum = k.attnum OFFSET 0) a
     JOIN pg_catalog.pg_opclass o ON o.oid = k.class
    WHERE i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL AND k.n <= i.indnkeyatts
    GROUP BY 1, 2, 3, 4, 5
@@ -250,10 +253,6 @@ WITH rel AS MATERIALIZED (
            'immediate', indimmediate, 'columns', columns, 'notnull', nonnull, 'ordered', ordered)
              ORDER BY indexrelid) AS list
     FROM part GROUP BY indrelid
-), nonnull AS (
-  SELECT a.attrelid, json_agg(a.attname ORDER BY a.attnum) AS list
-    FROM published p JOIN pg_catalog.pg_attribute a ON a.attrelid = p.oid
-   WHERE a.attnum > 0 AND a.attnotnull AND NOT a.attisdropped GROUP BY 1
 ), tables AS (
   SELECT json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname, 'kind', r.relkind::text,
            'identity', r.relreplident::text, 'attrs', p.attrs, 'generated', p.gen, 'filter', p.filter,
@@ -261,12 +260,13 @@ WITH rel AS MATERIALIZED (
               SELECT coalesce(sum(l.reltuples) FILTER (WHERE l.reltuples >= 0), -1)
                 FROM ` + replication.PartitionTreeSQL("r.oid") + ` t
                 JOIN pg_catalog.pg_class l ON l.oid = t.relid WHERE t.isleaf) END,
-           'notnull', x.list, 'indexes', i.list) AS j
+           'notnull', (SELECT json_agg(a.attname ORDER BY a.attnum) FROM pg_catalog.pg_attribute a
+                        WHERE a.attrelid = r.oid AND a.attnum > 0 AND a.attnotnull AND NOT a.attisdropped),
+           'indexes', i.list) AS j
     FROM published p
     JOIN rel r ON r.oid = p.oid
     JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace
     LEFT JOIN indexes i ON i.indrelid = r.oid
-    LEFT JOIN nonnull x ON x.attrelid = r.oid
 )`
 }
 

@@ -1,7 +1,9 @@
 package snapshot
 
 import (
+	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -266,4 +268,27 @@ func TestAReaderSurvivesAWholeReadThatIsCancelledMidway(t *testing.T) {
 		s.readers.Recycle(c)
 	}
 	s.mustDo(&Order{Kind: OrderSnapshot})
+}
+
+// Every chunk describes its table. If that scanned a catalog, reading n tables would take time in proportion to n².
+func TestDescribingATableDoesNotScanTheCatalogs(t *testing.T) {
+	const tables = 1000
+	pg := harness.Postgres(t)
+	pg.Exec(fmt.Sprintf(`DO $$ BEGIN FOR i IN 1..%d LOOP
+		EXECUTE format('CREATE TABLE t%%s (id int PRIMARY KEY)', i); END LOOP; END $$`, tables))
+	pg.Exec(`CREATE PUBLICATION p FOR ALL TABLES; ANALYZE pg_class, pg_attribute, pg_index`)
+	var major, oid uint32
+	if _, err := fmt.Sscan(pg.Value(`SELECT current_setting('server_version_num')::int / 10000 || ' ' ||
+		't999'::regclass::oid`), &major, &oid); err != nil {
+		t.Fatal(err)
+	}
+	scan := regexp.MustCompile(`rows=\d{4}|Filter: \d{4}`)
+	for _, sort := range []string{"on", "off"} {
+		pg.Exec(`SET jit = off; SET enable_sort = ` + sort + `; SET enable_incremental_sort = ` + sort)
+		for _, line := range pg.Query(`EXPLAIN (ANALYZE, COSTS OFF) ` + describeSQL(int(major), []string{"p"}, oid, true)) {
+			if scan.MatchString(line[0]) {
+				t.Errorf("enable_sort %s: %s", sort, strings.TrimSpace(line[0]))
+			}
+		}
+	}
 }

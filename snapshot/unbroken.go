@@ -42,7 +42,7 @@ func unbrokenSQL(major int, oid uint32) string {
                         ON r.prpubid = b.pub AND r.prrelid = b.ancestor` + schemas + `
           UNION ALL SELECT CASE WHEN c.relkind = 'p' OR c.relam = ` + heap + `
                                 THEN c.xmin::text ELSE '` + never + `' END
-                      FROM tree t JOIN pg_catalog.pg_class c ON c.oid = t.relid
+                      FROM pg_catalog.pg_class c WHERE c.oid = ANY (ARRAY(TABLE tree))
           UNION ALL SELECT i.xmin::text FROM tree t JOIN pg_catalog.pg_inherits i ON i.inhrelid = t.relid
         ) AS l)`
 }
