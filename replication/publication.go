@@ -195,6 +195,15 @@ SELECT p.oid, p.pubname::text, pg_catalog.pg_get_userbyid(p.pubowner)::text,
   FROM pg_catalog.pg_publication p
  WHERE p.pubname = $1`
 
+// PublicationExists reports whether a publication exists. Unlike ReadPublication, it does not read its tables.
+func PublicationExists(ctx context.Context, conn *pgx.Conn, name string) (found bool, err error) {
+	const query = `SELECT EXISTS (SELECT FROM pg_catalog.pg_publication WHERE pubname = $1)`
+	if err := conn.QueryRow(ctx, query, name).Scan(&found); err != nil {
+		return false, fmt.Errorf("read publication %s: %w", name, err)
+	}
+	return found, nil
+}
+
 // ReadPublication reads a publication; found is false if there is none.
 func ReadPublication(ctx context.Context, conn *pgx.Conn, name string) (p Publication, found bool, err error) {
 	err = conn.QueryRow(ctx, publicationSQL, name).Scan(&p.OID, &p.Name, &p.Owner, &p.Owned,

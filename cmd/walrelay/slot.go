@@ -92,7 +92,7 @@ func (a *app) slotShow(ctx context.Context) error {
 		return err
 	}
 	for _, name := range []string{c.Source.Publication, c.Source.Publication + replication.InsertSuffix} {
-		_, found, err := replication.ReadPublication(ctx, conn, name)
+		found, err := replication.PublicationExists(ctx, conn, name)
 		if err != nil {
 			return err
 		}

@@ -57,8 +57,9 @@ func (p *Planner) PublishedOIDs(ctx context.Context) ([]uint32, error) {
 // FindEmptyOutboxes records in c which outbox tables have no backlog. conn must use the new slot's snapshot.
 func (p *Planner) FindEmptyOutboxes(ctx context.Context, conn *replication.Conn, c *checkpoint.SlotCreation) error {
 	c.Empty = nil // may be set by a discarded attempt to create the slot
-	if p.Standby {
-		return nil // a standby's snapshot does not list the running transactions
+	// A standby's snapshot does not list the running transactions.
+	if p.Standby || len(p.Selection.Outboxes) == 0 {
+		return nil
 	}
 	tables, err := p.Selection.Published(ctx, p.Conn, p.Publications)
 	if err != nil {

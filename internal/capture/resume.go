@@ -22,9 +22,11 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	if err != nil {
 		return nil, err
 	}
-	all, err := g.selection.Published(ctx, p.Conn, p.Publications)
-	if err != nil {
-		return nil, err
+	all := tables
+	if !slices.Equal(p.Subscribed, p.Publications) {
+		if all, err = g.selection.Published(ctx, p.Conn, p.Publications); err != nil {
+			return nil, err
+		}
 	}
 	g.schedule.Published = tables
 	memberWatcher := g.members.NewWatcher(p.Slot, g.selection.Keys)

@@ -40,7 +40,7 @@ func ReadTables(ctx context.Context, o Relay) ([]Table, error) {
 	}
 	defer func() { _ = conn.Close(ctx) }() // read-only
 	name := o.Publication
-	if _, found, err := replication.ReadPublication(ctx, conn, name); err != nil {
+	if found, err := replication.PublicationExists(ctx, conn, name); err != nil {
 		return nil, err
 	} else if !found {
 		return nil, &checkpoint.Refusal{

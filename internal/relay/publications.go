@@ -122,7 +122,7 @@ func (s *session) canSubscribe(ctx context.Context, p checkpoint.Publication) (b
 		// It was created while the slot was in use, unless the catalog proves otherwise.
 		return replication.ProvablyOlder(ctx, s.conn, p.Name, s.facts.SlotName)
 	}
-	_, found, err := replication.ReadPublication(ctx, s.conn, p.Name)
+	found, err := replication.PublicationExists(ctx, s.conn, p.Name)
 	if err != nil || !found {
 		return false, err
 	}

@@ -131,7 +131,7 @@ func (s *session) readSlot(ctx context.Context) (err error) {
 	if f.Slot, f.SlotFound, err = replication.ReadSlot(ctx, s.conn, s.o.Slot); err != nil {
 		return err
 	}
-	_, found, err := replication.ReadPublication(ctx, s.conn, f.Publication)
+	found, err := replication.PublicationExists(ctx, s.conn, f.Publication)
 	if err != nil {
 		return err
 	}
