@@ -19,7 +19,7 @@ import (
 // direction instead, and the socket is added to it for each wait. See epoll(7) on nesting.
 type quietSocket struct {
 	local, remote net.Addr
-	socket        rawFile // in blocking mode, which keeps it out of the poller
+	socket        rawFile // not in the poller
 	in, out       rawFile // the epoll instances; they hold the deadlines
 }
 
@@ -34,12 +34,13 @@ func (f *rawFile) open(fd int, err error, polled bool) error {
 	if err != nil {
 		return err
 	}
+	// NewFile adds a descriptor to the poller only if it is non-blocking at that moment.
 	if err := unix.SetNonblock(fd, polled); err != nil {
 		return errors.Join(err, unix.Close(fd))
 	}
 	f.file = os.NewFile(uintptr(fd), "socket")
 	f.raw, err = f.file.SyscallConn()
-	return err
+	return cmp.Or(err, unix.SetNonblock(fd, true))
 }
 
 // newQuietSocket replaces a socket with a quietSocket, which keeps its options. Other connections are unchanged.
@@ -97,7 +98,7 @@ func (s *quietSocket) retry(epoll rawFile, event uint32, call func(fd int) error
 
 func (s *quietSocket) Read(p []byte) (n int, err error) {
 	err = s.retry(s.in, unix.EPOLLIN, func(fd int) (err error) {
-		n, _, err = unix.Recvfrom(fd, p, unix.MSG_DONTWAIT)
+		n, err = unix.Read(fd, p)
 		return err
 	})
 	if err == nil && n == 0 && len(p) > 0 {
@@ -109,7 +110,7 @@ func (s *quietSocket) Read(p []byte) (n int, err error) {
 func (s *quietSocket) Write(p []byte) (written int, err error) {
 	err = s.retry(s.out, unix.EPOLLOUT, func(fd int) error {
 		for written < len(p) {
-			n, err := unix.SendmsgN(fd, p[written:], nil, nil, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
+			n, err := unix.SendmsgN(fd, p[written:], nil, nil, unix.MSG_NOSIGNAL)
 			if err != nil {
 				return err
 			}
