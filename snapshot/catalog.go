@@ -27,7 +27,6 @@ type Published struct {
 	// PrimaryKey holds the primary key's columns, in the order of their index; nil if
 	// there is none.
 	PrimaryKey []string
-	NotNull    []string // the columns that cannot be null
 	// Estimate is the planner's row count, summed over the leaves for a root; -1 if unknown.
 	Estimate int64
 
@@ -114,7 +113,6 @@ type row struct {
 	Generated bool    `json:"generated"`
 	Filter    *string `json:"filter"`
 	Estimate  float64 `json:"estimate"`
-	NotNull   []string
 	Indexes   []index `json:"indexes"`
 }
 
@@ -125,7 +123,7 @@ func (r *row) published() (Published, error) {
 	p := Published{
 		OID: r.OID, Schema: r.Schema, Name: r.Name, Partitioned: r.Kind == "p",
 		Identity: replication.ReplicaIdentity(r.Identity[0]),
-		NotNull:  r.NotNull, Estimate: int64(r.Estimate), indexes: r.Indexes,
+		Estimate: int64(r.Estimate), indexes: r.Indexes,
 	}
 	for _, x := range r.Indexes {
 		if x.Primary {
@@ -153,6 +151,18 @@ func Tables(ctx context.Context, conn *pgx.Conn, publications []string) ([]Publi
 		if tables[i], err = rows[i].published(); err != nil {
 			return nil, fmt.Errorf("list published tables: %w", err)
 		}
+	}
+	return tables, nil
+}
+
+// Names is like Tables, but sets only OID, Schema and Name. It is several times faster.
+func Names(ctx context.Context, conn *pgx.Conn, publications []string) (tables []Published, err error) {
+	query := publishedSQL(replication.ServerMajor(conn.PgConn()), publications, 0) + `
+SELECT coalesce(json_agg(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname)
+         ORDER BY n.nspname, r.relname), '[]')::text
+  FROM published p JOIN rel r ON r.oid = p.oid JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace`
+	if err := queryJSON(ctx, conn, query, &tables); err != nil {
+		return nil, fmt.Errorf("list published tables: %w", err)
 	}
 	return tables, nil
 }
@@ -260,8 +270,6 @@ WITH rel AS MATERIALIZED (
               SELECT coalesce(sum(l.reltuples) FILTER (WHERE l.reltuples >= 0), -1)
                 FROM ` + replication.PartitionTreeSQL("r.oid") + ` t
                 JOIN pg_catalog.pg_class l ON l.oid = t.relid WHERE t.isleaf) END,
-           'notnull', (SELECT json_agg(a.attname ORDER BY a.attnum) FROM pg_catalog.pg_attribute a
-                        WHERE a.attrelid = r.oid AND a.attnum > 0 AND a.attnotnull AND NOT a.attisdropped),
            'indexes', i.list) AS j
     FROM published p
     JOIN rel r ON r.oid = p.oid

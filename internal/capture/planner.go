@@ -47,7 +47,7 @@ func queryContext(ctx context.Context) (context.Context, context.CancelFunc) {
 // PublishedOIDs lists the captured tables of all publications. Call it before the slot is created: a table that is
 // added during the creation must wait like any table added later.
 func (p *Planner) PublishedOIDs(ctx context.Context) ([]uint32, error) {
-	tables, err := p.Selection.Published(ctx, p.Conn, p.Publications)
+	tables, err := p.Selection.Names(ctx, p.Conn, p.Publications)
 	if len(tables) == 0 {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (p *Planner) FindEmptyOutboxes(ctx context.Context, conn *replication.Conn,
 	if p.Standby || len(p.Selection.Outboxes) == 0 {
 		return nil
 	}
-	tables, err := p.Selection.Published(ctx, p.Conn, p.Publications)
+	tables, err := p.Selection.Names(ctx, p.Conn, p.Publications)
 	if err != nil {
 		return err
 	}

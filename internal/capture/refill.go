@@ -31,7 +31,7 @@ func (p *Planner) RefillTopics(
 	if len(p.Checkpoint.Partitions) == 0 {
 		return nil, nil // a first start
 	}
-	tables, err := p.Selection.Published(ctx, p.Conn, p.Subscribed)
+	tables, err := p.Selection.Names(ctx, p.Conn, p.Subscribed)
 	if err != nil {
 		return nil, err
 	}

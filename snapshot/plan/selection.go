@@ -63,10 +63,18 @@ func (s *Selection) Published(
 	ctx context.Context, conn *replication.Conn, publications []string,
 ) ([]snapshot.Table, error) {
 	list, err := snapshot.Tables(ctx, conn, publications)
-	if err != nil {
-		return nil, err
-	}
-	var tables []snapshot.Table
+	return s.captured(list), err
+}
+
+// Names is like Published, but faster. The tables lack their keys and sizes, so they cannot be read.
+func (s *Selection) Names(
+	ctx context.Context, conn *replication.Conn, publications []string,
+) ([]snapshot.Table, error) {
+	list, err := snapshot.Names(ctx, conn, publications)
+	return s.captured(list), err
+}
+
+func (s *Selection) captured(list []snapshot.Published) (tables []snapshot.Table) {
 	aside := s.SetAside()
 	for _, p := range list {
 		if aside[p.OID] {
@@ -85,7 +93,7 @@ func (s *Selection) Published(
 		t.HiddenKey = s.HidesKey(name, t.Key)
 		tables = append(tables, t)
 	}
-	return tables, nil
+	return tables
 }
 
 // Entry returns the outbox entry of a table, or name if it has none.
