@@ -15,9 +15,64 @@ type claim struct {
 	oid          uint32
 	schema, name string
 	key          []string // columns of the record key; nil for none
+
+	// Tables can share a topic if they have the same group, and a different or empty keyShape.
+	group    [2]string
+	keyShape string
 }
 
 func (c claim) String() string { return c.schema + "." + c.name }
+
+// claims records which tables use which topics. Its counts avoid comparing each table of a topic with all the others.
+type claims struct {
+	byTopic map[string][]claim
+	index   map[inTopic[uint32]]int // into byTopic, by OID
+	groups  map[inTopic[[2]string]]int
+	shapes  map[inTopic[string]]int
+}
+
+type inTopic[T comparable] struct {
+	topic string
+	value T
+}
+
+func newClaims() claims {
+	return claims{
+		byTopic: map[string][]claim{}, index: map[inTopic[uint32]]int{},
+		groups: map[inTopic[[2]string]]int{}, shapes: map[inTopic[string]]int{},
+	}
+}
+
+func (s claims) count(topic string, c claim, n int) {
+	s.groups[inTopic[[2]string]{topic, c.group}] += n
+	if c.keyShape != "" {
+		s.shapes[inTopic[string]{topic, c.keyShape}] += n
+	}
+}
+
+// rivals returns the claims on topic, or nil if none of them can conflict with c.
+func (s claims) rivals(topic string, c claim) []claim {
+	all, sameShape := s.byTopic[topic], s.shapes[inTopic[string]{topic, c.keyShape}]
+	if i, ok := s.index[inTopic[uint32]{topic, c.oid}]; ok && all[i].keyShape == c.keyShape {
+		sameShape--
+	}
+	if sameShape <= 0 && s.groups[inTopic[[2]string]{topic, c.group}] == len(all) {
+		return nil
+	}
+	return all
+}
+
+// store adds c, or replaces its table's earlier claim on topic.
+func (s claims) store(topic string, c claim) {
+	all, table := s.byTopic[topic], inTopic[uint32]{topic, c.oid}
+	if i, ok := s.index[table]; ok {
+		s.count(topic, all[i], -1)
+		all[i] = c
+	} else {
+		s.index[table], s.byTopic[topic] = len(all), append(all, c)
+	}
+	s.count(topic, c, 1)
+}
 
 // ClaimTopic reserves a table's topic before its first row. key lists the columns of its record key. It returns a
 // *checkpoint.Refusal if the topic is invalid, or cannot be shared with a table that already uses it.
@@ -50,20 +105,18 @@ func (r *Router) claim(topic string, c claim) error {
 			Remedy: fmt.Sprintf("change topics.table, or exclude the table under source.tables (\"!%s\")", c),
 		}
 	}
-	claims := r.claimed[topic]
-	at := -1
-	for i, other := range claims {
+	c.group, c.keyShape = r.claimGroup(c), r.keyShape(c.key)
+	for _, other := range r.claimed.rivals(topic, c) {
 		switch {
 		case other.oid == c.oid: // perhaps renamed
-			at = i
 		case other.schema == c.schema && other.name == c.name: // dropped and recreated
-		case !r.sharedByTemplate(other, c):
+		case other.group != c.group:
 			return &checkpoint.Refusal{
 				What:   fmt.Sprintf("tables %s and %s both map to topic %s", other, c, topic),
 				Risk:   "rows of the two tables would be indistinguishable",
 				Remedy: fmt.Sprintf("rename one of them, or exclude it under source.tables (\"!%s\")", c),
 			}
-		case sameKey(other.key, c.key), r.wire.Key == schema.String && len(other.key) == 1 && len(c.key) == 1:
+		case other.keyShape == c.keyShape && c.keyShape != "":
 			key := "{" + strings.Join(c.key, ", ") + "}"
 			if r.wire.Key == schema.String {
 				key = "because format.key string omits the column's name"
@@ -78,11 +131,7 @@ func (r *Router) claim(topic string, c claim) error {
 			}
 		}
 	}
-	if at >= 0 {
-		claims[at] = c
-	} else {
-		r.claimed[topic] = append(claims, c)
-	}
+	r.claimed.store(topic, c)
 	return nil
 }
 
@@ -94,17 +143,23 @@ func missingField(a, b claim) string {
 	return "{table}"
 }
 
-// sameKey reports whether two tables have the same key columns, so that their keys can collide. Records without a
-// key never collide.
-func sameKey(a, b []string) bool {
-	a, b = slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b))
-	return len(a) > 0 && slices.Equal(a, b)
+// keyShape is equal for keys that can collide. It is empty for records without a key, which never collide.
+func (r *Router) keyShape(columns []string) string {
+	if r.wire.Key == schema.String && len(columns) == 1 {
+		return "\x00" // such a key omits the column's name
+	}
+	return strings.Join(slices.Sorted(slices.Values(columns)), "\x00")
 }
 
-// sharedByTemplate reports whether a and b differ only in fields that topics.table omits. They then share a topic
-// on purpose.
-func (r *Router) sharedByTemplate(a, b claim) bool {
-	schemaCounts := r.o.TableTopic("a", "a") != r.o.TableTopic("b", "a")
-	tableCounts := r.o.TableTopic("a", "a") != r.o.TableTopic("a", "b")
-	return (a.schema == b.schema || !schemaCounts) && (a.name == b.name || !tableCounts)
+// claimGroup returns the parts of a table's name that topics.table uses. Tables that differ only in the other parts
+// share a topic on purpose.
+func (r *Router) claimGroup(c claim) (group [2]string) {
+	topic := r.o.TableTopic("a", "a")
+	if topic != r.o.TableTopic("b", "a") {
+		group[0] = c.schema
+	}
+	if topic != r.o.TableTopic("a", "b") {
+		group[1] = c.name
+	}
+	return group
 }

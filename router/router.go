@@ -129,7 +129,7 @@ type Router struct {
 	wire      converter
 	added     *extractor // for Options.AddHeaders; nil if there are none
 	// claimed lists the tables of each topic, so that rows of two tables never overwrite each other.
-	claimed map[string][]claim
+	claimed claims
 	// messageOutboxes holds the outbox plans for logical messages, by prefix.
 	messageOutboxes map[string]*outbox.Plan
 	// guards holds the tables of Options.Columns by OID. It is nil until Guard is called.
@@ -155,7 +155,7 @@ func NewRouter(o Options, topics Topics) (*Router, error) {
 	o = o.withConnectSchemas()
 	r := &Router{
 		o: o, topics: topics, plans: map[uint32]*tablePlan{}, readPlans: map[uint32]*tablePlan{},
-		claimed: map[string][]claim{}, wire: converter{Encoding: o.Encoding}, context: contextHeaders(o),
+		claimed: newClaims(), wire: converter{Encoding: o.Encoding}, context: contextHeaders(o),
 		toast: toastState{untracked: map[uint32]bool{}},
 	}
 	var err error

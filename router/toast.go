@@ -187,3 +187,9 @@ func (s *toastState) appendHeaders(b *Batch) (n int) {
 	add("toast-missing", s.missing)
 	return n
 }
+
+// sameKey reports whether two tables have a key, and it has the same columns.
+func sameKey(a, b []string) bool {
+	a, b = slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b))
+	return len(a) > 0 && slices.Equal(a, b)
+}
