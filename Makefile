@@ -98,8 +98,16 @@ race: check-go ## run the unit tests with the race detector (needs a C compiler)
 fuzz: check-go ## run every Fuzz function for FUZZTIME (100000x means 100000 runs)
 	.ci/fuzz $(FUZZTIME)
 
-bench: check-go ## measure throughput and latency
-	go run ./internal/bench
+bench: check-go ## measure speed and memory into bin/bench; BENCHFLAGS='-only outbox' for one workload (docs/benchmarks.md)
+	go run ./internal/bench $(BENCHFLAGS)
+
+.PHONY: bench-peers plots
+bench-peers: check-go ## like bench, beside Debezium
+	go run ./internal/bench -debezium $(BENCHFLAGS)
+
+plots: ## copy the results in bin/bench to docs/performance, and draw them (needs Python and matplotlib)
+	python3 internal/bench/plot.py bin/bench/results.json docs/performance
+	cp bin/bench/results.json bin/bench/results.md docs/performance
 
 lint: check-go ## gofmt, go vet, staticcheck, errorlint, revive
 	@bad=$$(git ls-files -z --cached --others --exclude-standard '*.go' | xargs -0r gofmt -l); \

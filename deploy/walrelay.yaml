@@ -432,8 +432,8 @@ kafka:
 batch:
   max-bytes: 8MiB
   max-records: 20000
-  # How long a batch may keep filling while changes arrive. On an idle stream it is sent at once. At
-  # most half of kafka.transaction-timeout.
+  # How long a batch may keep filling while changes arrive. On an idle stream it is sent at once.
+  # During a backlog it fills up to 20 times as long. At most half of kafka.transaction-timeout.
   max-delay: 5ms
 
 # How far back a replay or rewind can reach. The anchor slot, <slot>_anchor, trails the stream by

@@ -167,7 +167,7 @@ func (b *bench) table(ctx context.Context) error {
 	if b.debezium {
 		relays = append(relays, relay{"walrelay, Debezium's format", b.binary, settings{"format.types": "debezium"}})
 	}
-	return b.compare(ctx, "TCP", b.newBacklog(b.rows, false), b.runs, relays, b.peers...)
+	return b.compare(ctx, "TCP", b.newBacklog(b.rows/2, false), b.runs, relays, b.peers...)
 }
 
 func (b *bench) socket(ctx context.Context) error {

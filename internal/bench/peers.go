@@ -34,7 +34,7 @@ func (b *bench) startPeers(ctx context.Context) error {
 	if !b.debezium {
 		return nil
 	}
-	l := b.newBacklog(b.rows/2, false)
+	l := b.newBacklog(b.rows/4, false)
 	if err := b.write(ctx, l); err != nil {
 		return err
 	}

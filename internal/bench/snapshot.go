@@ -31,7 +31,8 @@ func (b *bench) snapshot(ctx context.Context) error {
 			}
 		}
 	}
-	return nil
+	small := relay{"walrelay, batch.max-bytes: 1MiB", b.binary, settings{"batch.max-bytes": "1MiB"}}
+	return b.snapshotBesideStream(ctx, small, l.rows/2)
 }
 
 func (b *bench) fillTable(ctx context.Context, l *backlog) error {
@@ -64,7 +65,8 @@ func (b *bench) withSnapshot(ctx context.Context, r relay, rows int, f func(*job
 	})
 }
 
-// snapshotBesideStream measures the stream's latency, first alone and then during a requested snapshot.
+// snapshotBesideStream measures the stream's latency, first alone and then during a requested snapshot, until that
+// has delivered the given number of rows.
 func (b *bench) snapshotBesideStream(ctx context.Context, r relay, rows int) error {
 	return b.withTicks(ctx, func(j *job, p *probe) error {
 		j.settings["source.tables"] = []string{"public.ticks", "public.orders"}

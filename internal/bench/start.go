@@ -14,6 +14,8 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
+const insertOrder = `INSERT INTO orders SELECT r.* FROM (SELECT count(*) n FROM orders) c, order_rows(n, n, 1, 0, 0) r`
+
 // useDefaults lets walrelay manage its publications and take snapshots.
 func (j *job) useDefaults() {
 	for _, key := range []string{"source.publication", "source.publication-mode", "snapshot.mode"} {
@@ -26,7 +28,7 @@ func (b *bench) firstRecord(ctx context.Context, variant string, j *job) error {
 	before := 0
 	if err := b.kafka.withClient(func(client *kgo.Client) (err error) {
 		before, err = offsets(ctx, client, j.topic())
-		return errors.Join(err, b.db.exec(ctx, `INSERT INTO ticks SELECT count(*) FROM ticks`))
+		return errors.Join(err, b.db.exec(ctx, insertOrder))
 	}); err != nil {
 		return err
 	}
@@ -54,7 +56,7 @@ func (b *bench) restarts(ctx context.Context, variant string, j *job) error {
 
 // longCheckpoint measures a start whose checkpoint topic was never compacted.
 func (b *bench) longCheckpoint(ctx context.Context) error {
-	return b.withJob(ctx, ticksTable, func(j *job) error {
+	return b.withJob(ctx, "orders", func(j *job) error {
 		j.useDefaults()
 		if err := errors.Join(b.db.reset(ctx), b.kafka.createTopics(ctx, defaultPartitions, j.topic())); err != nil {
 			return err
@@ -103,19 +105,20 @@ func (b *bench) repeatCheckpoint(ctx context.Context, topic string, n int) error
 	})
 }
 
-// manyTables measures a start with one topic for each of many tables. The topics exist and have one partition.
+// manyTables measures a start with many tables. Each has one row, and an existing topic with one partition.
 func (b *bench) manyTables(ctx context.Context) error {
 	tables := b.rows / 100
-	return b.withJob(ctx, ticksTable, func(j *job) error {
+	return b.withJob(ctx, "orders", func(j *job) error {
 		j.useDefaults()
-		j.settings["source.tables"] = []string{"public.ticks", "public.orders?*"}
+		j.settings["source.tables"] = []string{"public.orders*"}
 		topics := []string{j.topic()}
 		for i := 1; i < tables; i++ {
 			topics = append(topics, fmt.Sprint(j.name, ".public.orders", i))
 		}
 		b.logf("creating %d tables and topics", tables)
 		if err := errors.Join(b.kafka.createTopics(ctx, 1, topics...),
-			b.db.reset(ctx, `DROP PUBLICATION bench`, fmt.Sprintf(`CALL create_tables(%d)`, tables-1), `ANALYZE`),
+			b.db.reset(ctx, `DROP PUBLICATION bench`, fmt.Sprintf(`CALL create_tables(%d)`, tables-1),
+				fmt.Sprintf(`CALL fill_tables(%d, %d, %[1]d)`, tables-1, b.seed), `ANALYZE`),
 		); err != nil {
 			return err
 		}
