@@ -33,12 +33,14 @@ func (s *Stream) receive() {
 	var resumed time.Time
 	for {
 		// Push what has arrived before the next read can block.
-		if s.front.ReadBufferLen() == 0 && s.buf.Buffered() == 0 {
+		if s.front.ReadBufferLen() == 0 && !s.buf.pending.Load() {
 			if err := flush(); err != nil {
 				s.drain(err)
 				return
 			}
-			resumed = s.pause(resumed)
+			if s.buf.emptied.Swap(false) { // once per read of the socket: TLS may still hold a few messages
+				resumed = s.pause(resumed)
+			}
 		}
 		msg, err := s.receiveMessage()
 		if err != nil {

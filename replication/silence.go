@@ -223,14 +223,17 @@ func (w *watchedConn) checkOnce() time.Duration {
 }
 
 // watched finds the watchedConn below TLS; nil if there is none.
-func watched(c net.Conn) *watchedConn {
+func watched(c net.Conn) *watchedConn { return findLayer[*watchedConn](c) }
+
+// findLayer returns the connection of type T that c is or wraps, or nil.
+func findLayer[T net.Conn](c net.Conn) (none T) {
 	for {
-		if w, ok := c.(*watchedConn); ok {
-			return w
+		if layer, ok := c.(T); ok {
+			return layer
 		}
 		inner, ok := c.(interface{ NetConn() net.Conn })
 		if !ok {
-			return nil
+			return none
 		}
 		c = inner.NetConn()
 	}

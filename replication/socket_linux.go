@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -91,7 +92,7 @@ func (s *quietSocket) retry(epoll rawFile, event uint32, call func(fd int) error
 		return done
 	})
 	if waitErr != nil && !errors.Is(waitErr, os.ErrDeadlineExceeded) {
-		return errors.Join(net.ErrClosed, waitErr)
+		return fmt.Errorf("%w: %w", net.ErrClosed, waitErr)
 	}
 	return cmp.Or(waitErr, result)
 }

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -64,7 +63,7 @@ type Stream struct {
 
 	wire    net.Conn
 	front   *pgproto3.Frontend
-	buf     *bufio.Reader
+	buf     *bufferedConn
 	queue   *queue
 	decoder *Decoder
 	current *slab
@@ -102,10 +101,12 @@ var ErrStreamClosed = errors.New("stream closed")
 // changes nothing in it.
 func Open(ctx context.Context, cfg *pgconn.Config) (*Stream, error) {
 	s := &Stream{cfg: cfg.Copy(), kick: make(chan struct{}, 1)}
-	s.cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
-		// The frontend reads 8 KiB at a time. Without a larger buffer, that would be one system call per 40 rows.
-		s.buf = bufio.NewReaderSize(r, 2*slabSize)
-		return pgproto3.NewFrontend(s.buf, w)
+	s.cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := cfg.DialFunc(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return newBufferedConn(c), nil
 	}
 	conn, err := ConnectReplication(ctx, s.cfg)
 	if err != nil {
@@ -190,7 +191,7 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 	if o.StatusInterval == 0 {
 		o.StatusInterval = DefaultStatusInterval
 	}
-	s.wire, s.front = hijacked.Conn, hijacked.Frontend
+	s.wire, s.front, s.buf = hijacked.Conn, hijacked.Frontend, findLayer[*bufferedConn](hijacked.Conn)
 	s.queue = newQueue(o.Buffer)
 	s.decoder = NewDecoder(o.Near, o.Keys)
 	s.decoder.leaves = o.Leaves

@@ -6,9 +6,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/harness"
+	"github.com/walrelay/walrelay/internal/relay"
 )
 
 // The limits leave room for a busy machine. One allocation or wake-up for each row exceeds them.
@@ -19,7 +21,7 @@ const (
 )
 
 func TestARowCostsNoAllocationAndNoSystemCall(t *testing.T) {
-	// It is not parallel: polls add to the counts for as long as the test takes.
+	t.Setenv(relay.SpeedupEnv, "1")                // faster polls would add to the counts
 	sockets, err := os.MkdirTemp("/tmp", "socket") // a socket needs a short path
 	if err == nil {
 		t.Cleanup(func() { os.RemoveAll(sockets) })
@@ -28,8 +30,11 @@ func TestARowCostsNoAllocationAndNoSystemCall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pg := harness.Postgres(t, harness.Dedicated(), harness.Setting("unix_socket_directories", sockets))
-	for network, dsn := range map[string]string{"tcp": pg.DSN(), "unix": pg.DSN() + "&host=" + sockets} {
+	pg := harness.Postgres(t, harness.Dedicated(), harness.Setting("ssl", "on"), harness.Setting("unix_socket_directories", sockets))
+	for network, dsn := range map[string]string{
+		"tcp": pg.DSN(), "unix": pg.DSN() + "&host=" + sockets,
+		"tls": strings.Replace(pg.DSN(), "sslmode=disable", "sslmode=require", 1),
+	} {
 		t.Run(network, func(t *testing.T) {
 			b, table := newFixtureOn(t, pg, harness.Kafka(t)), network
 			pg.Exec(`CREATE TABLE ` + table + ` (id int PRIMARY KEY, at timestamptz DEFAULT now(),
@@ -37,7 +42,8 @@ func TestARowCostsNoAllocationAndNoSystemCall(t *testing.T) {
 			b.set("source.dsn", dsn)
 			b.set("source.tables", []string{"public." + table})
 			p := b.stream()
-			pg.WaitValue(network, `SELECT max(CASE client_port WHEN -1 THEN 'unix' ELSE 'tcp' END) FROM pg_stat_replication`)
+			pg.WaitValue(network, `SELECT max(CASE WHEN ssl THEN 'tls' WHEN client_port = -1 THEN 'unix' ELSE 'tcp' END)
+				FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)`)
 
 			const mallocs = "go_memstats_mallocs_total"
 			allocations, syscalls := b.metrics(p)[mallocs], countSyscalls(t, p.PID())
@@ -51,6 +57,7 @@ func TestARowCostsNoAllocationAndNoSystemCall(t *testing.T) {
 				t.Errorf("want more than 0, and at most %v and %d", maxAllocationsPerRow, maxSyscallsPer1000Rows)
 			}
 			b.stop(p)
+			pg.WaitValue("0", `SELECT count(*) FROM pg_stat_replication`)
 			b.wantIDs(table, idRange(1, costRows))
 		})
 	}

@@ -148,6 +148,11 @@ func (s *Server) initdb(ctx context.Context) error {
 		settings["unix_socket_directories"] = s.dataDir()
 	}
 	maps.Copy(settings, s.options.Settings)
+	if settings["ssl"] == "on" {
+		if err := s.writeCertificate(); err != nil {
+			return fmt.Errorf("write a certificate for ssl = on: %w", err)
+		}
+	}
 	return s.appendSettings(settings)
 }
 
