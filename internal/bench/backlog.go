@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -168,6 +169,12 @@ func (b *bench) table(ctx context.Context) error {
 		relays = append(relays, relay{"walrelay, Debezium's format", b.binary, settings{"format.types": "debezium"}})
 	}
 	return b.compare(ctx, "TCP", b.newBacklog(b.rows/2, false), b.runs, relays, b.peers...)
+}
+
+func (b *bench) tls(ctx context.Context) error {
+	l := b.newBacklog(b.rows, true)
+	l.dsn = strings.Replace(l.dsn, "sslmode=disable", "sslmode=require", 1)
+	return b.compare(ctx, "outbox", l, b.minorRuns(), b.relays())
 }
 
 func (b *bench) socket(ctx context.Context) error {

@@ -28,6 +28,7 @@ func startDatabase(ctx context.Context, dir string, socket bool) (*database, err
 	// Checkpoints and autovacuum would disturb one subject and not the others.
 	server, err := pgserver.Start(ctx, pgserver.Options{Dir: dir, Socket: socket, Settings: map[string]string{
 		"shared_buffers": "256MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off", "jit": "off",
+		"ssl": "on",
 	}})
 	if err != nil {
 		return nil, err

@@ -152,6 +152,22 @@ func (k *broker) waitForOffsets(ctx context.Context, n int, topics ...string) er
 	})
 }
 
+// waitForRecords consumes n records.
+func (k *broker) waitForRecords(ctx context.Context, n int, topic string) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	return k.withClient(func(client *kgo.Client) error {
+		for n > 0 {
+			fetches := client.PollFetches(ctx)
+			if err := fetches.Err(); err != nil {
+				return fmt.Errorf("wait for %d more records in %s: %w", n, topic, err)
+			}
+			n -= fetches.NumRecords()
+		}
+		return nil
+	}, kgo.ConsumeTopics(topic))
+}
+
 // checkCount consumes the topics, so that no subject can be fast by losing records.
 func (k *broker) checkCount(ctx context.Context, want int, topics ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)

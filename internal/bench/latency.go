@@ -116,7 +116,7 @@ func (p *bareProducer) run(ctx context.Context, j *job, observe observer) error 
 	for i := range p.ids {
 		client, err := kgo.NewClient(kgo.SeedBrokers(p.kafka.addr), kgo.TransactionalID(fmt.Sprint(j.name, "-", i)),
 			kgo.ProducerLinger(time.Second), kgo.MetadataMinAge(50*time.Millisecond),
-			kgo.ProducerBatchCompression(kgo.Lz4Compression()), kgo.ConcurrentTransactionsBackoff(2*time.Millisecond),
+			kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ConcurrentTransactionsBackoff(2*time.Millisecond),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
 		if err != nil {
 			return err

@@ -39,7 +39,7 @@ type workload struct {
 // workloads lists everything that can be measured. Those with many topics are last, because they leave the broker busy.
 func workloads() []workload {
 	return []workload{
-		{"outbox", (*bench).outbox}, {"table", (*bench).table}, {"socket", (*bench).socket},
+		{"outbox", (*bench).outbox}, {"table", (*bench).table}, {"socket", (*bench).socket}, {"tls", (*bench).tls},
 		{"latency", (*bench).latency}, {"snapshot", (*bench).snapshot}, {"memory", (*bench).memory},
 		{"marks", (*bench).marks}, {"verify", (*bench).verify}, {"replay", (*bench).replay},
 		{"polling", (*bench).polling}, {"long-checkpoint", (*bench).longCheckpoint},

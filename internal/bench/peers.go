@@ -64,7 +64,11 @@ func (b *bench) peerCatchUp(ctx context.Context, l *backlog, p peer) (u usage, e
 			began, cpu := time.Now(), cpuOf(pid)
 			err := b.kafka.waitForOffsets(ctx, l.rows, topic)
 			u = usage{wall: time.Since(began), cpu: cpuOf(pid) - cpu, peakBytes: peakOf(pid)}
-			return err
+			if err != nil {
+				return err
+			}
+			// The offsets include transaction markers, so a few records may still be missing.
+			return b.kafka.waitForRecords(ctx, l.rows, topic)
 		})
 	})
 	return u, err
@@ -129,7 +133,7 @@ func (d *debezium) String() string {
 func (d *debezium) config(j *job) map[string]string {
 	config := debeziumserver.SourceConfig(j.name, d.db, map[string]string{
 		"publication.name": "bench", "publication.autocreate.mode": "disabled", "snapshot.mode": "no_data",
-		"table.include.list": "public." + j.table,
+		"table.include.list": "public." + j.table, "database.sslmode": "disable",
 	})
 	if d.tuned {
 		maps.Copy(config, map[string]string{

@@ -55,6 +55,6 @@ CREATE PROCEDURE fill_tables(total bigint, seed int, tables int) LANGUAGE plpgsq
 BEGIN
   FOR i IN 1..tables LOOP
     EXECUTE format('INSERT INTO orders%s SELECT * FROM order_rows($1, $2, $3, $4, 0)', i) USING i, total, tables, seed;
-    COMMIT;
+    IF i % greatest(1000 * tables / total, 1) = 0 THEN COMMIT; END IF; -- at least 1,000 rows per transaction
   END LOOP;
 END $$;
