@@ -113,6 +113,11 @@ func (p *bareProducer) run(ctx context.Context, j *job, observe observer) error 
 		return err
 	}
 	var clients []*kgo.Client
+	defer func() {
+		for _, client := range clients {
+			client.Close()
+		}
+	}()
 	for i := range p.ids {
 		client, err := kgo.NewClient(kgo.SeedBrokers(p.kafka.addr), kgo.TransactionalID(fmt.Sprint(j.name, "-", i)),
 			kgo.ProducerLinger(time.Second), kgo.MetadataMinAge(50*time.Millisecond),
@@ -121,7 +126,6 @@ func (p *bareProducer) run(ctx context.Context, j *job, observe observer) error 
 		if err != nil {
 			return err
 		}
-		defer client.Close()
 		clients = append(clients, client)
 	}
 	group, ctx := errgroup.WithContext(ctx)
