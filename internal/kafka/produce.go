@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -66,19 +67,6 @@ func (p *Producer) awaitPartition(ctx context.Context, topic string, partition i
 			return err
 		}
 	}
-}
-
-// Pause returns how long after the last delivery the next one begins at the earliest. A caller can use that time to add
-// to its batch.
-func (p *Producer) Pause() time.Duration { return p.pause.before(0) }
-
-// waitForMarkers waits until the markers of the last transaction are probably written. See txnPause.
-func (p *Producer) waitForMarkers(ctx context.Context, b *router.Batch) error {
-	wait := p.pause.before(b.Bytes()) - time.Since(p.ended)
-	if wait <= 0 {
-		return nil
-	}
-	return connect.Sleep(ctx, wait)
 }
 
 // produce passes the prefix's records to the client and returns their number.
@@ -205,4 +193,14 @@ func (explicitPartitioner) Partition(r *kgo.Record, n int) int {
 		return -1
 	}
 	return int(r.Partition)
+}
+
+// retryBackoff is the client's delay after failed requests. Its default begins at 250 ms, and also applies to a
+// produce request that is answered with CONCURRENT_TRANSACTIONS.
+func retryBackoff(failures int) time.Duration {
+	if failures <= 1 {
+		return 10 * time.Millisecond
+	}
+	d := min(250*time.Millisecond<<min(failures-2, 6), 5*time.Second)
+	return d - rand.N(d/5) // so that many connectors do not retry together
 }

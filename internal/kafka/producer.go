@@ -57,8 +57,9 @@ type Producer struct {
 	headers []kgo.RecordHeader
 	topics  map[*router.Topic]int // records per topic in the current batch; counted after the commit
 	names   []string
-	ended   time.Time // when the last transaction ended
-	pause   txnPause
+	ended   time.Time     // when the last transaction ended
+	endTxn  time.Duration // how long its EndTxn took
+	markers *markerWaiter
 	results produceResults
 }
 
@@ -88,7 +89,7 @@ func NewProducer(o ProducerOptions, catalog *Catalog, m *Metrics) (*Producer, er
 	if err != nil {
 		return nil, fmt.Errorf("create Kafka producer: %w", err)
 	}
-	p.client = client
+	p.client, p.markers = client, newMarkerWaiter(client, o.TransactionalID)
 	return p, nil
 }
 
@@ -177,8 +178,21 @@ func (a *produceResults) promise(r *kgo.Record, err error) {
 // After any error the Producer is unusable. The transaction was not committed, unless the error is
 // ErrUnknownOutcome. ErrFenced means that the epoch has ended.
 //
+// It returns once Kafka is ready for the next transaction, so that the caller can fill the next batch until then.
+//
 // Invariant 2 (records and checkpoint commit together).
-func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint) (err error) {
+func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint) error {
+	if err := p.transact(ctx, b, cp); err != nil {
+		return err
+	}
+	if err := p.markers.wait(ctx, b.Bytes(), p.endTxn); err != nil { // the batch is committed nevertheless
+		p.o.Logger.Debug().Err(err).Msg("cannot wait for transaction markers; latency may be higher")
+	}
+	return nil
+}
+
+// transact runs the Kafka transaction of Deliver.
+func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint) (err error) {
 	if p.o.OnDelivery != nil {
 		defer func(began time.Time) { p.o.OnDelivery(b, began, err) }(time.Now())
 	}
@@ -186,10 +200,11 @@ func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.
 		return err
 	}
 	killpoint.At(killpoint.BatchFilled)
-	if err := p.waitForMarkers(ctx, b); err != nil {
-		return err
+	if pause := minPause - time.Since(p.ended); pause > 0 { // see markerWaiter
+		if err := connect.Sleep(ctx, pause); err != nil {
+			return err
+		}
 	}
-	started := time.Now()
 	id, epoch, err := p.client.ProducerID(ctx)
 	if err != nil {
 		return fmt.Errorf("begin Kafka transaction: %w", classifyKafka(err))
@@ -222,7 +237,6 @@ func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.
 	if err := p.checkAcks(n); err != nil {
 		return p.abort(err)
 	}
-	p.pause.observe(b.Bytes(), started.Sub(p.ended), time.Since(started))
 	killpoint.At(killpoint.CheckpointAcked)
 	if err := p.commit(ctx, id, epoch); err != nil {
 		return err
@@ -287,13 +301,14 @@ func (p *Producer) commit(ctx context.Context, id int64, epoch int16) error {
 		return p.abort(fmt.Errorf("commit Kafka transaction: "+
 			"producer id changed from %d:%d to %d:%d during the transaction", id, epoch, nowID, nowEpoch))
 	}
+	began := time.Now()
 	if err := p.client.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		if isFenced(err) {
 			return fmt.Errorf("commit Kafka transaction: %w: %w", ErrFenced, err)
 		}
 		return fmt.Errorf("commit Kafka transaction: %w: %w", ErrUnknownOutcome, err)
 	}
-	p.ended = time.Now()
+	p.ended, p.endTxn = time.Now(), time.Since(began)
 	return nil
 }
 

@@ -32,8 +32,6 @@ type source interface {
 type sink interface {
 	// Deliver commits a batch and its checkpoint in one transaction.
 	Deliver(context.Context, *router.Batch, *checkpoint.Checkpoint) error
-	// Pause returns how long after the last delivery Kafka is ready for the next. No batch may be in flight.
-	Pause() time.Duration
 	// Diagnose converts an error of Deliver to the error that ends the session.
 	Diagnose(context.Context, error) error
 	// WaitVisible waits until consumers can see the last batch.

@@ -40,7 +40,6 @@ type bench struct {
 	outcomes chan error // ends the delivery in flight
 	topics   map[string]*router.Topic
 
-	pause      time.Duration // that Kafka needs between two deliveries
 	catchingUp atomic.Bool
 
 	mu        sync.Mutex
@@ -141,7 +140,6 @@ func (b *bench) push(events []*replication.Event) {
 func (b *bench) Ready() <-chan struct{} { return b.ready }
 func (b *bench) Buffered() int64        { return 0 }
 func (b *bench) CatchingUp() bool       { return b.catchingUp.Load() }
-func (b *bench) Pause() time.Duration   { return b.pause }
 
 func (b *bench) TryNext() (*replication.Event, error) {
 	b.mu.Lock()

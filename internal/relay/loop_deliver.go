@@ -120,11 +120,11 @@ func (l *loop) awaited() bool { return l.urgent || l.target > 0 && l.pos.LSN >= 
 
 // fillTime returns how much longer a batch with records stays open, once all events are read.
 func (l *loop) fillTime(now time.Time) time.Duration {
-	delay, idle := l.maxDelay, now.Sub(l.deliveredAt)
+	delay := l.maxDelay
 	if l.catchingUp && !l.awaited() {
 		delay = max(delay, min(catchUpDelay, behindFactor*delay))
 	}
-	return max(delay-max(now.Sub(l.firstRecordAt), idle), l.sink.Pause()-idle)
+	return delay - max(now.Sub(l.firstRecordAt), now.Sub(l.deliveredAt))
 }
 
 // nextWake returns the delay after which the loop has work even if nothing arrives, or 0 for never.

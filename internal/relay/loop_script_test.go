@@ -34,7 +34,6 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //	resume C [N]      the checkpoint is after transaction C, or after N of its changes
 //	target LSN        --until-caught-up
 //	publication       add a publication that the stream does not subscribe to
-//	pause MS          Kafka needs this long between two deliveries
 //	snapshots, marks  see bench
 //
 // The stream:
@@ -160,8 +159,6 @@ func (s *script) setup(name string, args []string) bool {
 		s.config.target = s.lsn(args[0])
 	case "publication":
 		s.cp.Publications = []checkpoint.Publication{{Name: "new"}}
-	case "pause":
-		s.pause = time.Duration(s.lsn(args[0])) * time.Millisecond
 	case "snapshots":
 		s.snapshots = true
 	case "marks":

@@ -3,7 +3,6 @@ package relay
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -59,9 +58,6 @@ func (k *kafkaSink) holdsSlot(ctx context.Context) bool {
 	slot, found, err := replication.ReadSlot(ctx, k.conn, k.slot)
 	return err == nil && found && uint32(slot.ActivePID) == k.walsender
 }
-
-// Pause implements sink.
-func (k *kafkaSink) Pause() time.Duration { return k.producer.Pause() }
 
 // WaitVisible implements sink.
 func (k *kafkaSink) WaitVisible(ctx context.Context) error { return k.producer.WaitVisible(ctx) }
