@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -139,8 +138,8 @@ func (r *row) published() (Published, error) {
 // Tables returns each published table once, under the name that the stream uses. It runs one read-only query.
 func Tables(ctx context.Context, conn *pgx.Conn, publications []string) ([]Published, error) {
 	major := replication.ServerMajor(conn.PgConn())
-	query := publishedSQL(major, publications, 0) +
-		" SELECT coalesce(pg_catalog.json_agg(j ORDER BY j ->> 'schema', j ->> 'name'), '[]')::text FROM tables"
+	query := publishedSQL(major, publications, allTables) +
+		" SELECT coalesce(pg_catalog.json_agg(tables ORDER BY schema, name), '[]')::text FROM tables"
 	var rows []row
 	if err := queryJSON(ctx, conn, query, &rows); err != nil {
 		return nil, fmt.Errorf("list published tables: %w", err)
@@ -157,7 +156,7 @@ func Tables(ctx context.Context, conn *pgx.Conn, publications []string) ([]Publi
 
 // Names is like Tables, but sets only OID, Schema and Name. It is several times faster.
 func Names(ctx context.Context, conn *pgx.Conn, publications []string) (tables []Published, err error) {
-	query := publishedSQL(replication.ServerMajor(conn.PgConn()), publications, 0) + `
+	query := publishedSQL(replication.ServerMajor(conn.PgConn()), publications, allTables) + `
 SELECT coalesce(json_agg(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname)
          ORDER BY n.nspname, r.relname), '[]')::text
   FROM published p JOIN rel r ON r.oid = p.oid JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace`
@@ -178,8 +177,11 @@ func queryJSON(ctx context.Context, conn *pgx.Conn, sql string, to any) error {
 	return json.Unmarshal(rows[0][0], to)
 }
 
-// publishedSQL returns a WITH clause that ends with tables(j): one JSON object per table that is published under
-// its own name. A non-zero oid restricts it to one table.
+// The tables that publishedSQL covers. The parameter is an OID.
+const allTables, oneTable = "", " AND c.oid = $1"
+
+// publishedSQL returns a WITH clause that ends with "tables": one row per table that is published under its own
+// name. restrict is allTables or oneTable.
 //
 // It follows the rules of pgoutput (get_rel_sync_entry):
 //   - A table is in a publication that is FOR ALL TABLES, or that lists the table, an ancestor, or the schema of
@@ -191,11 +193,7 @@ func queryJSON(ctx context.Context, conn *pgx.Conn, sql string, to any) error {
 //   - One publication without a filter is enough to send all rows.
 //
 // OFFSET 0 keeps a lookup from becoming a join, for which the planner would scan a whole catalog with every chunk.
-func publishedSQL(major int, publications []string, oid uint32) string {
-	restrict := ""
-	if oid != 0 {
-		restrict = " AND c.oid = " + strconv.FormatUint(uint64(oid), 10)
-	}
+func publishedSQL(major int, publications []string, restrict string) string {
 	names := make([]string, len(publications))
 	for i, p := range publications {
 		names[i] = Literal(p)
@@ -246,8 +244,8 @@ WITH rel AS MATERIALIZED (
          CASE WHEN bool_and(filter IS NOT NULL) THEN string_agg(DISTINCT '(' || filter || ')', ' OR ') END AS filter
     FROM taken GROUP BY oid
 ), part AS (
-  SELECT i.indrelid, i.indexrelid, i.indisprimary, i.indisreplident, i.indimmediate,
-         json_agg(a.attname ORDER BY k.n) AS columns, bool_and(a.attnotnull) AS nonnull,
+  SELECT i.indrelid, i.indexrelid::int8 AS oid, i.indisprimary AS primary, i.indisreplident AS replica,
+         i.indimmediate AS immediate, array_agg(a.attname ORDER BY k.n) AS columns, bool_and(a.attnotnull) AS notnull,
          bool_and(o.opcdefault AND o.opcmethod = 403) AND count(DISTINCT k.option & 1) = 1 AS ordered
     FROM published p JOIN pg_catalog.pg_index i ON i.indrelid = p.oid
    CROSS JOIN LATERAL unnest(i.indkey::int2[], i.indclass::oid[], i.indoption::int2[])
@@ -258,19 +256,14 @@ WITH rel AS MATERIALIZED (
    WHERE i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL AND k.n <= i.indnkeyatts
    GROUP BY 1, 2, 3, 4, 5
 ), indexes AS (
-  SELECT indrelid, json_agg(json_build_object('oid', indexrelid::int8, 'primary', indisprimary,
-           'replica', indisreplident,
-           'immediate', indimmediate, 'columns', columns, 'notnull', nonnull, 'ordered', ordered)
-             ORDER BY indexrelid) AS list
-    FROM part GROUP BY indrelid
+  SELECT indrelid, json_agg(part ORDER BY oid) AS list FROM part GROUP BY indrelid
 ), tables AS (
-  SELECT json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname, 'kind', r.relkind::text,
-           'identity', r.relreplident::text, 'attrs', p.attrs, 'generated', p.gen, 'filter', p.filter,
-           'estimate', CASE WHEN r.relkind = 'r' THEN r.reltuples ELSE (
+  SELECT r.oid::int8, n.nspname AS schema, r.relname AS name, r.relkind::text AS kind, r.relreplident::text AS identity,
+         p.attrs, p.gen AS generated, p.filter, CASE WHEN r.relkind = 'r' THEN r.reltuples ELSE (
               SELECT coalesce(sum(l.reltuples) FILTER (WHERE l.reltuples >= 0), -1)
                 FROM ` + replication.PartitionTreeSQL("r.oid") + ` t
-                JOIN pg_catalog.pg_class l ON l.oid = t.relid WHERE t.isleaf) END,
-           'indexes', i.list) AS j
+                JOIN pg_catalog.pg_class l ON l.oid = t.relid WHERE t.isleaf) END AS estimate,
+         i.list AS indexes
     FROM published p
     JOIN rel r ON r.oid = p.oid
     JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace

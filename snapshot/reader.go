@@ -43,8 +43,8 @@ type reader struct {
 	role string
 	// headSent means that the first chunk of an OrderWhole has been sent.
 	headSent bool
-	// prepared is the description query that is prepared on conn, if any.
-	prepared string
+	// prepared means that the statements of prepareSQL exist on conn.
+	prepared bool
 }
 
 // fatalError is an error that a retry cannot fix.
@@ -97,7 +97,7 @@ func (w *reader) disconnect() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), disconnectTimeout)
 	defer cancel()
 	_ = w.conn.Close(ctx) // its work is done
-	w.conn, w.wire, w.prepared = nil, nil, ""
+	w.conn, w.wire, w.prepared = nil, nil, false
 }
 
 // attempt executes an order once. No transaction is open when it returns.
@@ -220,18 +220,15 @@ func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 		// Force the use of the key's index. With stale statistics the planner might sort the table for every chunk.
 		sort = "off"
 	}
-	// Planning the description takes longer than reading a chunk, so the plan is reused. PREPARE takes the
-	// snapshot too, so it must follow the lock.
-	query := describeSQL(replication.ServerMajor(w.conn.PgConn()), w.r.o.Publications, o.Table.OID, !o.Since.IsZero())
-	describe := "EXECUTE describe_table"
-	if w.prepared != query {
-		describe = "DEALLOCATE ALL; PREPARE describe_table AS " + query + "; " + describe
+	describe := fmt.Sprintf("EXECUTE %s(%d)", describeName(!o.Since.IsZero()), o.Table.OID)
+	if !w.prepared {
+		describe = w.prepareSQL() + describe // PREPARE takes the snapshot too, so it must follow the lock
 	}
-	w.prepared = "" // unknown after an error
 	results, err := w.simple("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL row_security = off; " +
-		"SET LOCAL lock_timeout = '" + lockTimeout +
-		"'; SET LOCAL enable_sort = " + sort + "; SET LOCAL enable_incremental_sort = " + sort + "; LOCK TABLE " +
+		"SET LOCAL lock_timeout = '" + lockTimeout + "'; SET LOCAL plan_cache_mode = force_generic_plan; " +
+		"SET LOCAL enable_sort = " + sort + "; SET LOCAL enable_incremental_sort = " + sort + "; LOCK TABLE " +
 		at.from() + " IN ACCESS SHARE MODE; " + describe)
+	w.prepared = err == nil // unknown after an error
 	if err != nil {
 		switch {
 		case replication.HasCode(err,
@@ -246,7 +243,6 @@ func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 		}
 		return nil, w.classify(err, o, at, false)
 	}
-	w.prepared = query
 	last := results[len(results)-1]
 	if len(last.Rows) != 1 {
 		return nil, &fatalError{fmt.Errorf("describe %s: %d rows, want 1", at, len(last.Rows))}
@@ -261,6 +257,24 @@ func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 		return nil, errMoved
 	}
 	return &d, nil
+}
+
+// prepareSQL prepares both forms of describeSQL. Planning one takes longer than reading a chunk, so all tables share
+// its plan.
+func (w *reader) prepareSQL() string {
+	sql := "DEALLOCATE ALL; "
+	for _, since := range []bool{false, true} {
+		sql += "PREPARE " + describeName(since) + "(pg_catalog.oid) AS " +
+			describeSQL(replication.ServerMajor(w.conn.PgConn()), w.r.o.Publications, since) + "; "
+	}
+	return sql
+}
+
+func describeName(since bool) string {
+	if since {
+		return "describe_history"
+	}
+	return "describe_table"
 }
 
 func (w *reader) commit() error {

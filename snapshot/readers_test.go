@@ -284,8 +284,10 @@ func TestDescribingATableDoesNotScanTheCatalogs(t *testing.T) {
 	}
 	scan := regexp.MustCompile(`rows=\d{4}|Filter: \d{4}`)
 	for _, sort := range []string{"on", "off"} {
-		pg.Exec(`SET jit = off; SET enable_sort = ` + sort + `; SET enable_incremental_sort = ` + sort)
-		for _, line := range pg.Query(`EXPLAIN (ANALYZE, COSTS OFF) ` + describeSQL(int(major), []string{"p"}, oid, true)) {
+		pg.Exec(`SET jit = off; SET enable_sort = ` + sort + `; SET enable_incremental_sort = ` + sort +
+			`; SET plan_cache_mode = force_generic_plan; PREPARE sort_` + sort + `(oid) AS ` +
+			describeSQL(int(major), []string{"p"}, true))
+		for _, line := range pg.Query(fmt.Sprintf(`EXPLAIN (ANALYZE, COSTS OFF) EXECUTE sort_%s(%d)`, sort, oid)) {
 			if scan.MatchString(line[0]) {
 				t.Errorf("enable_sort %s: %s", sort, strings.TrimSpace(line[0]))
 			}

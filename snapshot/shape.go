@@ -63,20 +63,19 @@ const nowSQL = `pg_catalog.pg_current_snapshot()::text, pg_catalog.pg_current_wa
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size'))::text,
        (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::int8::text`
 
-// describeSQL describes one table in one statement. If since is set, it includes the input for unbroken.
-func describeSQL(major int, publications []string, oid uint32, since bool) string {
-	id := strconv.FormatUint(uint64(oid), 10)
+// describeSQL describes the table whose OID is $1. If since is set, it includes the input for unbroken.
+func describeSQL(major int, publications []string, since bool) string {
 	history := "NULL"
 	if since {
-		history = unbrokenSQL(major, oid)
+		history = unbrokenSQL(major)
 	}
-	return publishedSQL(major, publications, oid) + `
+	return publishedSQL(major, publications, oneTable) + `
 SELECT ` + nowSQL + `,
-       (SELECT j::text FROM tables),
+       (SELECT pg_catalog.row_to_json(tables)::text FROM tables),
        (SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type', a.atttypid::int8,
                  'mod', a.atttypmod,
                  'generated', a.attgenerated::text) ORDER BY a.attnum)::text
-          FROM pg_catalog.pg_attribute a WHERE a.attrelid = ` + id + ` AND a.attnum > 0 AND NOT a.attisdropped),
+          FROM pg_catalog.pg_attribute a WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped),
        (SELECT json_agg(json_build_object('index', i.indexrelid::int8, 'name', a.attname,
                  'collation', CASE WHEN k.coll <> 0 AND k.coll <> a.attcollation
                                    THEN json_build_array(cn.nspname, co.collname) END,
@@ -96,7 +95,7 @@ SELECT ` + nowSQL + `,
           JOIN pg_catalog.pg_opclass o ON o.oid = k.class
           LEFT JOIN pg_catalog.pg_collation co ON co.oid = k.coll
           LEFT JOIN pg_catalog.pg_namespace cn ON cn.oid = co.collnamespace
-         WHERE i.indrelid = ` + id + ` AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
+         WHERE i.indrelid = $1 AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
            AND k.n <= i.indnkeyatts),
        ` + history
 }

@@ -20,8 +20,7 @@ const heap = "2"
 // Adding a table to a publication again writes a new row. So does a rewrite, which changes the table's file.
 // ANALYZE, VACUUM and CREATE INDEX update in place. For a partitioned table, every partition and its attachment are
 // included.
-func unbrokenSQL(major int, oid uint32) string {
-	id := strconv.FormatUint(uint64(oid), 10)
+func unbrokenSQL(major int) string {
 	schemas := ""
 	if major >= 15 {
 		schemas = `
@@ -30,9 +29,9 @@ func unbrokenSQL(major int, oid uint32) string {
 	}
 	return `
        (WITH tree AS (
-          SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_tree(` + id + `)
-          UNION SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_ancestors(` + id + `)
-          UNION SELECT ` + id + `::pg_catalog.oid
+          SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_tree($1)
+          UNION SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_ancestors($1)
+          UNION SELECT $1
         )
         SELECT string_agg(x, ' ') FROM (
           SELECT CASE WHEN p.pubinsert AND p.pubupdate THEN p.xmin::text ELSE '` + never + `' END AS x
