@@ -28,7 +28,8 @@ const (
 type Output interface {
 	// AcceptsRows reports whether another row may be routed now.
 	AcceptsRows() bool
-	// RouteChange routes c. It returns false and no error if c's table was set aside instead.
+	// RouteChange routes c. It returns false and no error if c's table was set aside instead. It must not
+	// keep c.
 	RouteChange(ctx context.Context, c *replication.Change) (routed bool, err error)
 }
 
@@ -39,6 +40,10 @@ type rowState struct {
 	bytes      int       // of snapshot rows in the current batch
 	more       bool      // more rows may be ready
 	lastChange time.Time // when the stream last sent a change
+
+	// change and point are reused for every row, as the stream reuses its changes.
+	change replication.Change
+	point  replication.ReadPoint
 
 	counter    prometheus.Counter // cached for counterOID
 	counterOID uint32
@@ -125,10 +130,9 @@ func (g *Coordinator) Emit(
 }
 
 func (g *Coordinator) emitRow(ctx context.Context, out Output, row *snapshot.Row, at checkpoint.LSN) (bool, error) {
-	c := replication.Change{
-		Op: replication.OpRead, Relation: row.Relation, New: row.Tuple,
-		Read: &replication.ReadPoint{CommitLSN: at, Time: row.Time, Xmin: row.Xmin},
-	}
+	c, point := &g.rows.change, &g.rows.point
+	*point = replication.ReadPoint{CommitLSN: at, Time: row.Time, Xmin: row.Xmin}
+	*c = replication.Change{Op: replication.OpRead, Relation: row.Relation, New: row.Tuple, Read: point}
 	if row.Truncate {
 		c.Op, c.New = replication.OpTruncate, nil
 		g.o.State.Warnings.Clear(row.Table)
@@ -137,7 +141,7 @@ func (g *Coordinator) emitRow(ctx context.Context, out Output, row *snapshot.Row
 	if err := g.o.Hidden.check(ctx, row.Relation, nil); err != nil {
 		return false, err
 	}
-	return out.RouteChange(ctx, &c)
+	return out.RouteChange(ctx, c)
 }
 
 // releaseHeld moves held changes into b once their table's rows are emitted. It reports whether it moved any.
