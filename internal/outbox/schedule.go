@@ -345,9 +345,9 @@ func (t *Tracker) recovered() {
 	t.o.OnProblem("")
 }
 
-// compact removes finished rows once they are the majority.
+// compact removes finished rows once they are an eighth of all.
 func (t *Tracker) compact() {
-	if t.done < len(t.rows) && t.done < max(len(t.rows)/2, rowsPerMark) {
+	if t.done < len(t.rows) && t.done < max(len(t.rows)/8, rowsPerMark) {
 		return
 	}
 	kept, keys := t.rows[:0], t.keys[:0]

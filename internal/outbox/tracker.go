@@ -113,7 +113,7 @@ type keyPlan struct {
 }
 
 const (
-	// maxUnmarked is the number of unmarked rows at which the stream pauses. They take about 30 MB, including the
+	// maxUnmarked is the number of unmarked rows at which the stream pauses. They take about 20 MB, including the
 	// finished rows between them.
 	maxUnmarked = 100_000
 	// maxStored limits the snapshot rows and the dead letters in a checkpoint. maxStoredBytes limits the rows'
