@@ -35,7 +35,7 @@ func startBroker(ctx context.Context, embedded bool) (*broker, error) {
 	if embedded {
 		return startEmbedded()
 	}
-	c, err := kafkaserver.Start(ctx, kafkaserver.Options{HeapMiB: 1024, Optimize: true, Settings: map[string]string{
+	c, err := kafkaserver.Start(ctx, kafkaserver.Options{HeapMiB: 1024, Production: true, Settings: map[string]string{
 		// Otherwise deleting and compacting would disturb a later measurement.
 		"log.segment.delete.delay.ms": "100", "log.cleaner.min.compaction.lag.ms": "86400000",
 	}})

@@ -75,7 +75,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.IntVar(&o.runs, "runs", 5, "runs of each subject; at most 3 in the minor workloads")
 	flags.IntVar(&o.rate, "rate", 1000, "transactions per second while latency is measured")
 	flags.IntVar(&o.seed, "seed", 1, "determines the content of the rows")
-	flags.DurationVar(&o.window, "window", 8*time.Second, "duration of one latency measurement")
+	flags.DurationVar(&o.window, "window", 10*time.Second, "duration of one latency measurement")
 	flags.DurationVar(&o.warmUp, "warm-up", time.Minute, "how long each JVM is loaded first")
 	flags.StringVar(&o.binary, "binary", "", "the walrelay to measure; by default one is built")
 	flags.StringVar(&o.baseline, "baseline", "", "another walrelay, to compare its throughput and latency")

@@ -37,8 +37,9 @@ type Options struct {
 	Advertised []string
 	// HeapMiB per node; 0 means 512.
 	HeapMiB int
-	// Optimize uses the JVM's optimizing compiler, as a production broker does.
-	Optimize bool
+	// Production gives the JVM the options of kafka-server-start.sh, and a young generation as large as on a broker
+	// with a heap of several GiB. It then starts more slowly, but runs faster and pauses less often.
+	Production bool
 }
 
 // Cluster is a running Kafka cluster. Nodes are counted from 0 in every method (Kafka's own node.id is one more). Its
@@ -175,17 +176,20 @@ func (c *Cluster) Close() error {
 func (c *Cluster) java(args ...string) *exec.Cmd {
 	// Use the serial collector and the first compiler tier. A test broker lives for a minute, so startup time
 	// matters, and three of them must share two cores.
-	flags := []string{
-		"-Xms128m", fmt.Sprintf("-Xmx%dm", c.options.HeapMiB), "-XX:+UseSerialGC",
-		"-XX:TieredStopAtLevel=1", "-Xshare:auto",
+	flags := []string{"-Xms128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"}
+	if c.options.Production {
+		flags = []string{
+			fmt.Sprintf("-Xms%dm", c.options.HeapMiB), fmt.Sprintf("-Xmn%dm", c.options.HeapMiB/2), "-XX:+UseG1GC",
+			"-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent",
+			"-XX:MaxInlineLevel=15",
+		}
+	}
+	flags = append(flags, fmt.Sprintf("-Xmx%dm", c.options.HeapMiB),
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true",
 		// The one line at info that is read here: see waitReady.
 		"-Dorg.slf4j.simpleLogger.log.kafka.server.KafkaRaftServer=info",
 		"-cp", filepath.Join(c.libs, "*"),
-	}
-	if c.options.Optimize {
-		flags = append(flags, "-XX:TieredStopAtLevel=4")
-	}
+	)
 	return exec.Command("java", append(flags, args...)...)
 }
 
