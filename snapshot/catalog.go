@@ -159,7 +159,8 @@ func Names(ctx context.Context, conn *pgx.Conn, publications []string) (tables [
 	query := publishedSQL(replication.ServerMajor(conn.PgConn()), publications, allTables) + `
 SELECT coalesce(json_agg(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname)
          ORDER BY n.nspname, r.relname), '[]')::text
-  FROM published p JOIN rel r ON r.oid = p.oid JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace`
+  FROM published p JOIN pg_catalog.pg_class r ON r.oid = p.oid
+  JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace`
 	if err := queryJSON(ctx, conn, query, &tables); err != nil {
 		return nil, fmt.Errorf("list published tables: %w", err)
 	}
@@ -193,6 +194,7 @@ const allTables, oneTable = "", " AND c.oid = $1"
 //   - One publication without a filter is enough to send all rows.
 //
 // OFFSET 0 keeps a lookup from becoming a join, for which the planner would scan a whole catalog with every chunk.
+// No two lists of tables are joined. With outdated statistics, the planner would scan one for each row of the other.
 func publishedSQL(major int, publications []string, restrict string) string {
 	names := make([]string, len(publications))
 	for i, p := range publications {
@@ -213,63 +215,62 @@ func publishedSQL(major int, publications []string, restrict string) string {
 	}
 	return `
 WITH rel AS MATERIALIZED (
-  SELECT c.oid, c.relname, c.relnamespace, c.relkind, c.relreplident, c.relispartition, c.reltuples
+  SELECT c.oid, c.relnamespace, c.relkind, c.relispartition
     FROM pg_catalog.pg_class c
    WHERE c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND c.oid >= 16384` + restrict + `
 ), line AS (
-  SELECT oid, oid AS ancestor, relnamespace FROM rel
+  SELECT oid, relkind, oid AS ancestor, relnamespace FROM rel
   UNION ALL
-  SELECT r.oid, a.relid, c.relnamespace
+  SELECT r.oid, r.relkind, a.relid, c.relnamespace
     FROM rel r CROSS JOIN LATERAL pg_catalog.pg_partition_ancestors(r.oid) a
    CROSS JOIN LATERAL (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = a.relid OFFSET 0) c
    WHERE r.relispartition AND a.relid <> r.oid
 ), named AS (
   SELECT p.* FROM pg_catalog.pg_publication p WHERE p.pubname IN (` + strings.Join(names, ", ") + `)
 ), pub AS (
-  SELECT l.oid, l.ancestor, p.oid AS pub, p.pubviaroot AS viaroot, ` + generated + ` AS gen,
+  SELECT l.oid, l.relkind, l.ancestor, p.oid AS pub, p.pubviaroot AS viaroot, ` + generated + ` AS gen,
          p.puballtables OR ` + inSchema + ` AS wide, ` + attrs + ` AS attrs, ` + filter + ` AS filter
     FROM line l CROSS JOIN named p
     LEFT JOIN pg_catalog.pg_publication_rel pr ON pr.prpubid = p.oid AND pr.prrelid = l.ancestor ` + schemas + `
    WHERE p.puballtables OR pr.oid IS NOT NULL OR ` + inSchema + `
 ), taken AS (
-  SELECT r.oid, p.pub, bool_or(p.gen) AS gen,
-         max(p.attrs) FILTER (WHERE p.ancestor = r.oid AND NOT p.wide) AS attrs,
-         max(p.filter) FILTER (WHERE p.ancestor = r.oid AND NOT p.wide) AS filter
-    FROM rel r JOIN pub p ON p.oid = r.oid
-   WHERE (r.relkind = 'r' OR p.viaroot AND p.ancestor = r.oid)
-     AND NOT EXISTS (SELECT FROM pub q WHERE q.oid = r.oid AND q.ancestor <> q.oid AND q.viaroot)
-   GROUP BY r.oid, p.pub
+  SELECT oid, pub, bool_or(gen) AS gen,
+         max(attrs) FILTER (WHERE ancestor = oid AND NOT wide) AS attrs,
+         max(filter) FILTER (WHERE ancestor = oid AND NOT wide) AS filter
+    FROM (SELECT *, bool_or(ancestor <> oid AND viaroot) OVER (PARTITION BY oid) AS via_ancestor FROM pub) p
+   WHERE (relkind = 'r' OR viaroot AND ancestor = oid) AND NOT via_ancestor
+   GROUP BY oid, pub
 ), published AS (
   SELECT oid, bool_or(gen) AS gen, max(attrs) AS attrs,
          CASE WHEN bool_and(filter IS NOT NULL) THEN string_agg(DISTINCT '(' || filter || ')', ' OR ') END AS filter
     FROM taken GROUP BY oid
-), part AS (
-  SELECT i.indrelid, i.indexrelid::int8 AS oid, i.indisprimary AS primary, i.indisreplident AS replica,
-         i.indimmediate AS immediate, array_agg(a.attname ORDER BY k.n) AS columns, bool_and(a.attnotnull) AS notnull,
-         bool_and(o.opcdefault AND o.opcmethod = 403) AND count(DISTINCT k.option & 1) = 1 AS ordered
-    FROM published p JOIN pg_catalog.pg_index i ON i.indrelid = p.oid
-   CROSS JOIN LATERAL unnest(i.indkey::int2[], i.indclass::oid[], i.indoption::int2[])
-     WITH ORDINALITY AS k(attnum, class, option, n)
-   CROSS JOIN LATERAL (SELECT attname, attnotnull FROM pg_catalog.pg_attribute
-                        WHERE attrelid = i.indrelid AND attnum = k.attnum OFFSET 0) a
-    JOIN pg_catalog.pg_opclass o ON o.oid = k.class
-   WHERE i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL AND k.n <= i.indnkeyatts
-   GROUP BY 1, 2, 3, 4, 5
-), indexes AS (
-  SELECT indrelid, json_agg(part ORDER BY oid) AS list FROM part GROUP BY indrelid
 ), tables AS (
   SELECT r.oid::int8, n.nspname AS schema, r.relname AS name, r.relkind::text AS kind, r.relreplident::text AS identity,
          p.attrs, p.gen AS generated, p.filter, CASE WHEN r.relkind = 'r' THEN r.reltuples ELSE (
               SELECT coalesce(sum(l.reltuples) FILTER (WHERE l.reltuples >= 0), -1)
                 FROM ` + replication.PartitionTreeSQL("r.oid") + ` t
                 JOIN pg_catalog.pg_class l ON l.oid = t.relid WHERE t.isleaf) END AS estimate,
-         i.list AS indexes
+         (SELECT json_agg(x ORDER BY x.oid) FROM (` + indexesSQL + `) x) AS indexes
     FROM published p
-    JOIN rel r ON r.oid = p.oid
+    JOIN pg_catalog.pg_class r ON r.oid = p.oid
     JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace
-    LEFT JOIN indexes i ON i.indrelid = r.oid
 )`
 }
+
+// indexesSQL selects the fields of index for the table r.
+const indexesSQL = `
+  SELECT i.indexrelid::int8 AS oid, i.indisprimary AS primary, i.indisreplident AS replica,
+         i.indimmediate AS immediate, array_agg(a.attname ORDER BY k.n) AS columns, bool_and(a.attnotnull) AS notnull,
+         bool_and(o.opcdefault AND o.opcmethod = 403) AND count(DISTINCT k.option & 1) = 1 AS ordered
+    FROM pg_catalog.pg_index i
+   CROSS JOIN LATERAL unnest(i.indkey::int2[], i.indclass::oid[], i.indoption::int2[])
+     WITH ORDINALITY AS k(attnum, class, option, n)
+   CROSS JOIN LATERAL (SELECT attname, attnotnull FROM pg_catalog.pg_attribute
+                        WHERE attrelid = i.indrelid AND attnum = k.attnum OFFSET 0) a
+   CROSS JOIN LATERAL (SELECT opcdefault, opcmethod FROM pg_catalog.pg_opclass WHERE oid = k.class OFFSET 0) o
+   WHERE i.indrelid = r.oid AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
+     AND k.n <= i.indnkeyatts
+   GROUP BY 1, 2, 3, 4`
 
 // Literal quotes s as a SQL escape string, which does not depend on standard_conforming_strings.
 func Literal(s string) string {

@@ -294,3 +294,25 @@ func TestDescribingATableDoesNotScanTheCatalogs(t *testing.T) {
 		}
 	}
 }
+
+// After a migration has created many tables, the catalogs' statistics are outdated.
+func TestListingTablesTakesLinearTimeWithAnyStatistics(t *testing.T) {
+	pg := harness.Postgres(t)
+	pg.Exec(`DO $$ BEGIN FOR i IN 1..300 LOOP EXECUTE format('CREATE TABLE t%s (id int PRIMARY KEY)', i); END LOOP;
+		EXECUTE 'CREATE PUBLICATION p FOR TABLE ' || (SELECT string_agg('t' || i, ', ') FROM generate_series(1, 300) i);
+		END $$`)
+	var major int
+	if _, err := fmt.Sscan(pg.Value(`SELECT current_setting('server_version_num')::int / 10000`), &major); err != nil {
+		t.Fatal(err)
+	}
+	quadratic := regexp.MustCompile(`rows=\d{3,}(\.\d+)? loops=\d{3}`)
+	query := publishedSQL(major, []string{"p"}, allTables) + ` TABLE tables`
+	for _, joins := range []string{"on", "off"} { // off leaves only nested loops, the worst that the planner may choose
+		pg.Exec(`SET jit = off; SET enable_hashjoin = ` + joins + `; SET enable_mergejoin = ` + joins)
+		for _, line := range pg.Query(`EXPLAIN (ANALYZE, COSTS OFF) ` + query) {
+			if quadratic.MatchString(line[0]) {
+				t.Errorf("other joins %s: %s", joins, strings.TrimSpace(line[0]))
+			}
+		}
+	}
+}
