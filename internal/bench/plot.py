@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Usage: plot.py RESULTS.json DIRECTORY
 
-Draws the results of a complete "make bench-peers". A bar or point is the median of the runs, and its line their range.
+Draws the results of "make bench-peers". A bar or point is the median of the runs, and its line their range.
 """
 import json
 import pathlib

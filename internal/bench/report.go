@@ -124,9 +124,9 @@ func (r *report) save(dir string) error {
 }
 
 func (r *report) markdown() string {
-	text := fmt.Sprintf("# Benchmark results\n\n- %s, seed %d, `go run ./internal/bench %s`\n- %s\n- %s\n\n"+
-		"Each cell has the median, and the range of the runs.\n",
-		r.Date, r.Seed, r.Flags, r.Machine, strings.Join(r.Versions, "\n- "))
+	text := fmt.Sprintf("# Benchmark results\n\n- %s\n- %s\n\n| date | seed | command |\n| --- | --- | --- |\n"+
+		"| %s | %d | `go run ./internal/bench %s` |\n\nEach cell below has the median, and the range of the runs.\n",
+		r.Machine, strings.Join(r.Versions, "\n- "), r.Date, r.Seed, r.Flags)
 	for _, w := range workloads() {
 		results := slices.DeleteFunc(slices.Clone(r.Results), func(x result) bool { return x.Workload != w.name })
 		if len(results) > 0 {
