@@ -307,11 +307,14 @@ func TestListingTablesTakesLinearTimeWithAnyStatistics(t *testing.T) {
 	}
 	quadratic := regexp.MustCompile(`rows=\d{3,}(\.\d+)? loops=\d{3}`)
 	query := publishedSQL(major, []string{"p"}, allTables) + ` TABLE tables`
-	for _, joins := range []string{"on", "off"} { // off leaves only nested loops, the worst that the planner may choose
+	for i, joins := range []string{"on", "off", "on", "off"} { // off leaves only nested loops, the planner's worst choice
+		if i == 2 {
+			pg.Exec(`ANALYZE pg_class, pg_attribute, pg_index, pg_publication, pg_publication_rel`)
+		}
 		pg.Exec(`SET jit = off; SET enable_hashjoin = ` + joins + `; SET enable_mergejoin = ` + joins)
 		for _, line := range pg.Query(`EXPLAIN (ANALYZE, COSTS OFF) ` + query) {
 			if quadratic.MatchString(line[0]) {
-				t.Errorf("other joins %s: %s", joins, strings.TrimSpace(line[0]))
+				t.Errorf("analyzed %t, other joins %s: %s", i >= 2, joins, strings.TrimSpace(line[0]))
 			}
 		}
 	}

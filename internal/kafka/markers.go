@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// minPause separates two transactions, and two questions to the coordinator.
+	// minPause separates two transactions, and two requests to the coordinator.
 	minPause = time.Millisecond
 	// brokerStep is the default of add.partitions.to.txn.retry.backoff.ms.
 	brokerStep = 20 * time.Millisecond
@@ -37,7 +37,7 @@ type markerWaiter struct {
 	backoff   connect.Backoff
 }
 
-// newMarkerWaiter uses DescribeTransactions (KIP-664), which the right to write with the transactional id includes.
+// newMarkerWaiter uses DescribeTransactions (KIP-664). The WRITE ACL on the transactional id allows that request.
 func newMarkerWaiter(client *Client, transactionalID string) *markerWaiter {
 	admin := kadm.NewClient(client)
 	return &markerWaiter{
@@ -60,7 +60,7 @@ func (w *markerWaiter) wait(ctx context.Context, bytes int, endTxn time.Duration
 		w.roundTrip = endTxn
 	}
 	began := time.Now()
-	// With distant brokers, a question would cost about as much as the step that it avoids.
+	// With distant brokers, a request would cost about as much as the step that it avoids.
 	if bytes > smallBatch || w.roundTrip >= brokerStep/2 || began.Before(w.retryAt) {
 		return nil
 	}

@@ -200,10 +200,8 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 		return err
 	}
 	killpoint.At(killpoint.BatchFilled)
-	if pause := minPause - time.Since(p.ended); pause > 0 { // see markerWaiter
-		if err := connect.Sleep(ctx, pause); err != nil {
-			return err
-		}
+	if err := connect.Sleep(ctx, minPause-time.Since(p.ended)); err != nil { // see markerWaiter
+		return err
 	}
 	id, epoch, err := p.client.ProducerID(ctx)
 	if err != nil {
