@@ -12,11 +12,11 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 )
 
-// The log is read backwards in growing windows. The first covers about thirty transactions (a position and a marker
-// each), so one small fetch is nearly always enough. The growth limits the number of fetches if the log ends in
-// aborted or unrelated records.
+// The log is read backwards in growing windows. The first covers a position and its marker, which is nearly always
+// enough. A larger one would also fetch old state records, which can have megabytes. The growth limits the number of
+// fetches if the log ends in aborted or unrelated records.
 const (
-	firstWindow = 64
+	firstWindow = 2
 	growth      = 8
 )
 

@@ -28,6 +28,11 @@ const (
 	topicPause       = 50 * time.Millisecond
 	createRetryAfter = 5 * time.Second
 
+	// parallelChecks is the number of requests that Check sends at once. The client spreads them over the brokers.
+	parallelChecks = 4
+	// maxDescriptionAge is how long Ensure trusts a configuration that Check has read. That covers one start.
+	maxDescriptionAge = 10 * time.Second
+
 	// maxMisses is how many metadata responses in a row must lack a topic before it counts as deleted. Fewer may
 	// come from a broker with stale metadata.
 	maxMisses = 5
@@ -82,15 +87,17 @@ type Catalog struct {
 	checked  map[string]error  // results of Check
 	intact   map[string]string // IDs of the topics that Deleted found unchanged
 
-	mu     sync.RWMutex // guards the map, not the topics
-	topics map[string]*topicState
+	mu        sync.RWMutex // guards the maps, not the topics
+	topics    map[string]*topicState
+	described map[string]*topicState // by Check, until Ensure adds them
 }
 
 // NewCatalog returns an empty Catalog. The caller owns the client (see NewAdminClient).
 func NewCatalog(cl *kgo.Client) *Catalog {
 	return &Catalog{
 		cl: cl, now: time.Now,
-		checked: map[string]error{}, intact: map[string]string{}, topics: map[string]*topicState{},
+		checked: map[string]error{}, intact: map[string]string{},
+		topics: map[string]*topicState{}, described: map[string]*topicState{},
 	}
 }
 
@@ -144,7 +151,7 @@ func (c *Catalog) Ensure(ctx context.Context, names []string, spec TopicSpec) er
 			return fmt.Errorf("topic %s was deleted and created again", f.topic.Name)
 		}
 	}
-	if err := c.describe(ctx, found); err != nil {
+	if err := c.describe(ctx, c.reuseDescriptions(found)); err != nil {
 		return err
 	}
 	c.mu.Lock()

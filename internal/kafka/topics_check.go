@@ -8,10 +8,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/router"
@@ -28,20 +30,28 @@ func (c *Catalog) Check(ctx context.Context, names []string, spec TopicSpec) (ma
 			todo, listed[name] = append(todo, name), true
 		}
 	}
+	var group errgroup.Group
+	var mu sync.Mutex // guards c.checked
+	group.SetLimit(parallelChecks)
 	for chunk := range slices.Chunk(todo, topicsPerRequest) {
-		rejected := map[string]error{}
-		missing, err := c.checkExisting(ctx, chunk, rejected)
-		if err == nil {
-			err = c.checkMissing(ctx, missing, spec, rejected)
-		}
-		if err != nil {
-			return c.checked, err
-		}
-		for _, name := range chunk {
-			c.checked[name] = rejected[name]
-		}
+		group.Go(func() error {
+			rejected := map[string]error{}
+			missing, err := c.checkExisting(ctx, chunk, rejected)
+			if err == nil {
+				err = c.checkMissing(ctx, missing, spec, rejected)
+			}
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, name := range chunk {
+				c.checked[name] = rejected[name]
+			}
+			return nil
+		})
 	}
-	return c.checked, nil
+	return c.checked, group.Wait()
 }
 
 // checkExisting adds inaccessible topics to rejected, and returns the missing ones in the order of names.
@@ -55,14 +65,17 @@ func (c *Catalog) checkExisting(ctx context.Context, names []string, rejected ma
 	for i := range md {
 		switch name, err := *md[i].Topic, kerr.ErrorForCode(md[i].ErrorCode); {
 		case err == nil:
-			found = append(found, foundTopic{topic: &topicState{Topic: router.Topic{Name: name}}})
+			state := &topicState{Topic: router.Topic{Name: name}, id: topicID(md[i].TopicID), seen: c.now()}
+			found = append(found, foundTopic{topic: state})
 		case errors.Is(err, kerr.UnknownTopicOrPartition):
 			missing[name] = true
 		case !kerr.IsRetriable(err):
 			rejected[name] = topicError("look up", name, err, "")
 		}
 	}
-	if checkpoint.IsRefusal(c.describe(ctx, found)) { // other errors are transient, and left to Ensure
+	if err := c.describe(ctx, found); err == nil {
+		c.storeDescriptions(found)
+	} else if checkpoint.IsRefusal(err) { // other errors are transient, and left to Ensure
 		for i, f := range found {
 			if err := c.describe(ctx, found[i:i+1]); checkpoint.IsRefusal(err) {
 				rejected[f.topic.Name] = err
@@ -70,6 +83,32 @@ func (c *Catalog) checkExisting(ctx context.Context, names []string, rejected ma
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !missing[name] }), ctx.Err()
+}
+
+// storeDescriptions keeps the topics' configurations for Ensure. With thousands of topics, a broker needs seconds to
+// describe them.
+func (c *Catalog) storeDescriptions(found []foundTopic) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, f := range found {
+		c.described[f.topic.Name] = f.topic
+	}
+}
+
+// reuseDescriptions gives topics the configurations that Check has just read. It returns the other topics.
+func (c *Catalog) reuseDescriptions(found []foundTopic) (rest []foundTopic) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, f := range found {
+		known := c.described[f.topic.Name]
+		delete(c.described, f.topic.Name)
+		if known != nil && known.id != "" && known.id == f.topic.id && c.now().Sub(known.seen) < maxDescriptionAge {
+			found[i].topic = known
+		} else {
+			rest = append(rest, f)
+		}
+	}
+	return rest
 }
 
 // checkMissing adds the topics that cannot be created to rejected.

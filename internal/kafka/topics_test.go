@@ -188,6 +188,67 @@ func TestEnsureAsksLittleForManyTopics(t *testing.T) {
 	}
 }
 
+func TestEnsureReusesOnlyARecentCheckOfTheSameTopic(t *testing.T) {
+	for _, tc := range []struct {
+		name      string
+		age       time.Duration
+		recreated bool
+		versions  *kversion.Versions
+		want      int32
+	}{
+		{name: "recent", versions: kversion.Stable(), want: 2000},
+		{name: "old", age: maxDescriptionAge, versions: kversion.Stable(), want: 3000},
+		{name: "recreated", recreated: true, versions: kversion.Stable(), want: 3000},
+		{name: "recreated without IDs", recreated: true, versions: kversion.V2_7_0(), want: 3000},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			cl, _ := fakeKafka(t, kfake.MaxVersions(tc.versions))
+			admin, c, now := kadm.NewClient(cl), NewCatalog(cl), time.Now()
+			c.now = func() time.Time { return now }
+			must := func(_ any, err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			const key = "max.message.bytes"
+			must(admin.CreateTopic(t.Context(), 1, 1, map[string]*string{key: new("2000")}, "t"))
+			must(c.Check(t.Context(), []string{"t"}, TopicSpec{}))
+			if now = now.Add(tc.age); tc.recreated {
+				must(admin.DeleteTopic(t.Context(), "t"))
+				must(admin.CreateTopic(t.Context(), 1, 1, nil, "t"))
+			}
+			must(admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: key, Value: new("3000")}}, "t"))
+			must(admin.CreatePartitions(t.Context(), 1, "t"))
+			must(nil, c.Ensure(t.Context(), []string{"t"}, TopicSpec{}))
+			if got := c.Lookup("t"); got.MaxMessageBytes != tc.want || got.Partitions != 2 {
+				t.Errorf("limit %d and %d partitions, want %d and 2", got.MaxMessageBytes, got.Partitions, tc.want)
+			}
+		})
+	}
+}
+
+func TestCheckReportsTheTopicsOfEveryRequest(t *testing.T) {
+	var names []string
+	for i := range 2 * parallelChecks * topicsPerRequest {
+		names = append(names, fmt.Sprint("t", i))
+	}
+	var existing []string
+	for i := 0; i < len(names); i += 100 {
+		existing = append(existing, names[i])
+	}
+	cl, _ := fakeKafka(t, kfake.SeedTopics(1, existing...))
+	results, err := NewCatalog(cl).Check(t.Context(), names, TopicSpec{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, name := range names {
+		if refusal, checked := results[name]; !checked || (refusal == nil) != (i%100 == 0) {
+			t.Fatalf("%s: checked %t, refusal %v", name, checked, refusal)
+		}
+	}
+}
+
 // Another client creates the topic between the check and the creation.
 func TestEnsureAcceptsAConcurrentlyCreatedTopic(t *testing.T) {
 	cl, k := fakeKafka(t)
