@@ -452,6 +452,19 @@ func DecodeState(data []byte, c *Checkpoint) error {
 
 // decode checks the version first, so that a newer major version is reported even if its fields have other types.
 func decode(kind string, data []byte, into any) error {
+	if err := checkVersion(kind, data); err != nil {
+		return err
+	}
+	if err := json.Unmarshal(data, into); err != nil {
+		return damaged(kind, err)
+	}
+	return nil
+}
+
+func checkVersion(kind string, data []byte) error {
+	if bytes.HasPrefix(data, []byte(`{"version":"`+formatVersion+`",`)) {
+		return nil // a state record can have megabytes, so do not parse it twice
+	}
 	var head struct {
 		Version *string `json:"version"`
 	}
@@ -468,9 +481,6 @@ func decode(kind string, data []byte, into any) error {
 	}
 	if m != formatMajor {
 		return &VersionError{Kind: kind, Version: *head.Version}
-	}
-	if err := json.Unmarshal(data, into); err != nil {
-		return damaged(kind, err)
 	}
 	return nil
 }
