@@ -149,7 +149,9 @@ func RecordEnd(insert checkpoint.LSN, block, segment uint64) checkpoint.LSN {
 //   - The server checks the leaf that an UPDATE touches, and leaves do not inherit REPLICA IDENTITY. So all leaves
 //     count, except foreign ones, which are never checked.
 //   - From PostgreSQL 18 on, FULL does not work with a virtual generated column.
-var tablesSQL = `
+func tablesSQL(major int) string {
+	filter, columns := narrowedSQL(major)
+	return `
 WITH rel AS (
   SELECT c.oid, c.relname, c.relnamespace, c.relowner, c.relkind, c.relreplident, c.relispartition,
          c.relpersistence, c.relrowsecurity,
@@ -177,7 +179,7 @@ SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.rel
        r.relkind = 'p', r.relreplident::text, r.updatable, coalesce(b.leaf, ''), r.relrowsecurity,
        ARRAY(SELECT p.pubname::text FROM pg_catalog.pg_publication_rel pr
                JOIN pg_catalog.pg_publication p ON p.oid = pr.prpubid
-              WHERE pr.prrelid = r.oid AND coalesce(to_jsonb(pr) ->> 'prqual', to_jsonb(pr) ->> 'prattrs') IS NULL
+              WHERE pr.prrelid = r.oid AND NOT (` + filter + ` OR ` + columns + `)
               ORDER BY 1)
   FROM rel r
   JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace
@@ -188,12 +190,13 @@ SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.rel
                     WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = r.oid
                       AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e')
  ORDER BY 2, 3`
+}
 
 // Tables lists the tables that can be captured: ordinary and partitioned ones that are
 // logged, and belong neither to the system nor to an extension. Partitions are left
 // out, because they are published through their root.
 func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) {
-	rows, err := conn.Query(ctx, tablesSQL)
+	rows, err := conn.Query(ctx, tablesSQL(ServerMajor(conn.PgConn())))
 	if err != nil {
 		return nil, fmt.Errorf("list tables: %w", err)
 	}
@@ -238,16 +241,18 @@ func obstacle(t Table, leaf string) string {
 	return ""
 }
 
+// keyColumnsSQL selects the names of the key columns of the index i, in column order. indkey counts from 0, and ends
+// with the columns of INCLUDE.
+const keyColumnsSQL = `
+  SELECT a.attname::text FROM pg_catalog.pg_attribute a
+   WHERE a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]) ORDER BY a.attnum`
+
 // PrimaryKeys returns the primary key columns of all tables and partitions, in column order. They are needed if
 // RELATION does not identify the primary key.
 func PrimaryKeys(ctx context.Context, conn *pgx.Conn) (map[uint32][]string, error) {
 	rows, err := conn.Query(ctx, `
-SELECT i.indrelid, array_agg(a.attname::text ORDER BY a.attnum)
-  FROM pg_catalog.pg_index i
-  JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)
- WHERE i.indisprimary AND i.indisvalid AND i.indrelid >= 16384
-   AND array_position(i.indkey, a.attnum) < i.indnkeyatts
- GROUP BY i.indrelid`)
+SELECT i.indrelid, ARRAY(`+keyColumnsSQL+`)
+  FROM pg_catalog.pg_index i WHERE i.indisprimary AND i.indisvalid AND i.indrelid >= 16384`)
 	if err != nil {
 		return nil, fmt.Errorf("read primary keys: %w", err)
 	}

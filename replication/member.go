@@ -120,14 +120,12 @@ WITH RECURSIVE rel AS MATERIALIZED (
    WHERE p.pubname = ANY ($2::name[]) AND (p.puballtables AND l.ancestor = l.oid OR r.oid IS NOT NULL` + inSchema + `)
    GROUP BY l.oid
 ), identity AS (
-  SELECT r.oid, max(CASE WHEN i.indisprimary THEN con.oid END) AS con, json_agg(a.attname ORDER BY a.attnum) AS columns
+  SELECT r.oid, CASE WHEN i.indisprimary THEN (
+           SELECT oid FROM pg_catalog.pg_constraint WHERE conrelid = r.oid AND contype = 'p') END AS con,
+         ARRAY(` + keyColumnsSQL + `) AS columns
     FROM rel r JOIN pg_catalog.pg_index i ON i.indrelid = r.oid AND i.indisvalid
      AND CASE r.relreplident WHEN 'd' THEN i.indisprimary AND i.indimmediate
               WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END
-    JOIN pg_catalog.pg_attribute a
-      ON a.attrelid = r.oid AND a.attnum = ANY (i.indkey) AND array_position(i.indkey, a.attnum) < i.indnkeyatts
-    LEFT JOIN pg_catalog.pg_constraint con ON con.conrelid = r.oid AND con.contype = 'p'
-   GROUP BY r.oid
 ), ` + enumsSQL + `, ` + unloggedSQL + `, every AS (
   SELECT coalesce(json_agg(json_build_object('oid', r.oid::int8, 'name', s.nspname || '.' || r.relname,
            'entries', e.list, 'constraint', coalesce(k.con, 0)::int8, 'key', k.columns,

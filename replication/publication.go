@@ -178,22 +178,32 @@ func (t PublishedTable) String() string { return t.Schema + "." + t.Name }
 // narrowed reports whether the table has a column list, or a row filter other than the configured one.
 func (t PublishedTable) narrowed() bool { return t.Filter && t.filter != filterApplied || t.ColumnList }
 
-// publicationSQL uses to_jsonb for columns that only newer servers have. PostgreSQL 15 added prqual, prattrs and
-// pg_publication_namespace; 18 added pubgencols.
-const publicationSQL = `
+// narrowedSQL returns the conditions that the row pr of pg_publication_rel has a row filter, and a column list.
+// PostgreSQL 15 added both.
+func narrowedSQL(major int) (filter, columns string) {
+	if major < 15 {
+		return "false", "false"
+	}
+	return "pr.prqual IS NOT NULL", "pr.prattrs IS NOT NULL"
+}
+
+// publicationSQL uses to_jsonb for pubgencols, which PostgreSQL 18 added.
+func publicationSQL(major int) string {
+	filter, columns := narrowedSQL(major)
+	return `
 SELECT p.oid, p.pubname::text, pg_catalog.pg_get_userbyid(p.pubowner)::text,
        pg_catalog.pg_has_role(p.pubowner, 'USAGE'),
        p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate, p.pubviaroot, p.puballtables,
        coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false),
-       coalesce((SELECT jsonb_agg(jsonb_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname,
-                   'filter', to_jsonb(pr) ->> 'prqual' IS NOT NULL,
-                   'columns', to_jsonb(pr) ->> 'prattrs' IS NOT NULL) ORDER BY n.nspname, c.relname)
+       coalesce((SELECT json_agg(json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname,
+                   'filter', ` + filter + `, 'columns', ` + columns + `) ORDER BY n.nspname, c.relname)
           FROM pg_catalog.pg_publication_rel pr
           JOIN pg_catalog.pg_class c ON c.oid = pr.prrelid
           JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
          WHERE pr.prpubid = p.oid), '[]')
   FROM pg_catalog.pg_publication p
  WHERE p.pubname = $1`
+}
 
 // PublicationExists reports whether a publication exists. Unlike ReadPublication, it does not read its tables.
 func PublicationExists(ctx context.Context, conn *pgx.Conn, name string) (found bool, err error) {
@@ -206,7 +216,8 @@ func PublicationExists(ctx context.Context, conn *pgx.Conn, name string) (found 
 
 // ReadPublication reads a publication; found is false if there is none.
 func ReadPublication(ctx context.Context, conn *pgx.Conn, name string) (p Publication, found bool, err error) {
-	err = conn.QueryRow(ctx, publicationSQL, name).Scan(&p.OID, &p.Name, &p.Owner, &p.Owned,
+	major := ServerMajor(conn.PgConn())
+	err = conn.QueryRow(ctx, publicationSQL(major), name).Scan(&p.OID, &p.Name, &p.Owner, &p.Owned,
 		&p.Insert, &p.Update, &p.Delete, &p.Truncate, &p.ViaRoot, &p.AllTables, &p.GeneratedStored, &p.Tables)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return Publication{}, false, nil
@@ -214,11 +225,7 @@ func ReadPublication(ctx context.Context, conn *pgx.Conn, name string) (p Public
 	if err != nil {
 		return Publication{}, false, fmt.Errorf("read publication %s: %w", name, err)
 	}
-	var version int
-	if err := conn.QueryRow(ctx, "SELECT current_setting('server_version_num')::int").Scan(&version); err != nil {
-		return Publication{}, false, fmt.Errorf("read server version: %w", err)
-	}
-	if version >= 150000 {
+	if major >= 15 {
 		err = conn.QueryRow(ctx, `SELECT coalesce(array_agg(n.nspname::text ORDER BY n.nspname), '{}')
   FROM pg_catalog.pg_publication_namespace pn JOIN pg_catalog.pg_namespace n ON n.oid = pn.pnnspid
  WHERE pn.pnpubid = $1`, p.OID).Scan(&p.Schemas)

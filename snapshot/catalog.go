@@ -261,13 +261,13 @@ WITH rel AS MATERIALIZED (
 const indexesSQL = `
   SELECT i.indexrelid::int8 AS oid, i.indisprimary AS primary, i.indisreplident AS replica,
          i.indimmediate AS immediate, array_agg(a.attname ORDER BY k.n) AS columns, bool_and(a.attnotnull) AS notnull,
-         bool_and(o.opcdefault AND o.opcmethod = 403) AND count(DISTINCT k.option & 1) = 1 AS ordered
+         bool_and(k.class IN (SELECT oid FROM pg_catalog.pg_opclass WHERE opcdefault AND opcmethod = 403))
+           AND min(k.option & 1) = max(k.option & 1) AS ordered
     FROM pg_catalog.pg_index i
    CROSS JOIN LATERAL unnest(i.indkey::int2[], i.indclass::oid[], i.indoption::int2[])
      WITH ORDINALITY AS k(attnum, class, option, n)
    CROSS JOIN LATERAL (SELECT attname, attnotnull FROM pg_catalog.pg_attribute
                         WHERE attrelid = i.indrelid AND attnum = k.attnum OFFSET 0) a
-   CROSS JOIN LATERAL (SELECT opcdefault, opcmethod FROM pg_catalog.pg_opclass WHERE oid = k.class OFFSET 0) o
    WHERE i.indrelid = r.oid AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
      AND k.n <= i.indnkeyatts
    GROUP BY 1, 2, 3, 4`
