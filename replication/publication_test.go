@@ -164,6 +164,39 @@ func TestSyncKeepsBothPublicationsInStep(t *testing.T) {
 	})
 }
 
+func TestInSyncFindsWhateverSyncWouldChange(t *testing.T) {
+	onServers(t, func(t *testing.T, s server) {
+		conn := mustConnect(t, s.dsn)
+		opts := PlanOptions{Publication: "p", Match: anyTable, KeylessInserts: true}
+		inSync := func() bool {
+			t.Helper()
+			db, dbErr := ReadDatabase(t.Context(), conn)
+			tables, tablesErr := Tables(t.Context(), conn)
+			plan, planErr := NewPlan(tables, opts)
+			same, err := InSync(t.Context(), conn, db, plan)
+			if err := errors.Join(dbErr, tablesErr, planErr, err); err != nil {
+				t.Fatal(err)
+			}
+			return same
+		}
+		for _, change := range []string{
+			`SELECT 'no publications yet'`,
+			`CREATE TABLE a (id int PRIMARY KEY)`,
+			`ALTER TABLE a DROP CONSTRAINT a_pkey`,
+			`ALTER PUBLICATION p SET (publish = 'insert')`,
+			`ALTER PUBLICATION p_insert DROP TABLE a`,
+			`DROP PUBLICATION p`,
+		} {
+			if mustExec(t, conn, change); inSync() {
+				t.Errorf("in sync after %s", change)
+			}
+			if mustSync(t, conn, opts).IsZero() || !inSync() {
+				t.Errorf("Sync did not repair %s", change)
+			}
+		}
+	})
+}
+
 // TestSyncManyTables: more tables than one transaction takes.
 func TestSyncManyTables(t *testing.T) {
 	s := mustDatabase(t, mustAdmin(t, harness.DefaultMajor(t)))

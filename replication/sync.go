@@ -39,11 +39,21 @@ func Sync(ctx context.Context, conn *pgx.Conn, plan Plan) (Changes, error) {
 	if err != nil {
 		return Changes{}, err
 	}
-	apply, err := prepareSync(ctx, conn, db, plan)
+	work, err := prepareSync(ctx, conn, db, plan)
 	if err != nil {
 		return Changes{}, err
 	}
-	return apply()
+	return applySync(ctx, conn, work)
+}
+
+// InSync reports whether Sync would do nothing. It changes nothing, and returns the refusals of Sync.
+func InSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (bool, error) {
+	work, err := prepareSync(ctx, conn, db, plan)
+	if err != nil {
+		return false, err
+	}
+	differs := func(t target) bool { return !t.exists || t.optionsDiffer() || t.needsRepair() }
+	return len(work.todo)+len(work.claims) == 0 && !slices.ContainsFunc(work.targets, differs), nil
 }
 
 // CheckSync returns the refusals of Sync, and changes nothing.
@@ -52,9 +62,14 @@ func CheckSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) erro
 	return err
 }
 
-func prepareSync(
-	ctx context.Context, conn *pgx.Conn, db Database, plan Plan,
-) (apply func() (Changes, error), err error) {
+// syncWork is the difference between a plan and the publications.
+type syncWork struct {
+	targets []target
+	todo    []move
+	claims  []string // statements that record the owner
+}
+
+func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_ *syncWork, err error) {
 	generated := db.Version >= 180000
 	targets := []target{
 		{name: plan.Publication, want: plan.All, generated: generated},
@@ -92,7 +107,7 @@ func prepareSync(
 	if err := verifySync(db, plan, targets, todo, privileged); err != nil {
 		return nil, err
 	}
-	return func() (Changes, error) { return applySync(ctx, conn, targets, todo, claimSQL(targets, claims)) }, nil
+	return &syncWork{targets: targets, todo: todo, claims: claimSQL(targets, claims)}, nil
 }
 
 // verifySync refuses a plan that cannot be applied, before anything is changed. privileged lists the table owners
@@ -188,8 +203,9 @@ func notOwned(plan Plan, todo []move) []Table {
 	return foreign
 }
 
-// applySync creates and alters what differs; claims are statements that record the owner.
-func applySync(ctx context.Context, conn *pgx.Conn, targets []target, todo []move, claims []string) (Changes, error) {
+// applySync creates and alters what differs.
+func applySync(ctx context.Context, conn *pgx.Conn, work *syncWork) (Changes, error) {
+	targets, todo := work.targets, work.todo
 	var (
 		changes Changes
 		head    []string
@@ -210,7 +226,7 @@ func applySync(ctx context.Context, conn *pgx.Conn, targets []target, todo []mov
 			head = append(head, t.dropSchemasSQL())
 		}
 	}
-	head = append(head, claims...)
+	head = append(head, work.claims...)
 	// Options come first, so that the insert-only publication stops publishing updates before it gets keyless
 	// tables. Within one transaction either order is safe.
 	for len(head)+len(todo) > 0 {

@@ -38,11 +38,13 @@ type session struct {
 	subscribed subscription
 	from       checkpoint.LSN // where the stream is asked to start; 0 for the slot's position
 
-	plan     replication.Plan
-	keys     map[uint32][]string // record keys of planned tables that share a topic
-	columns  lookup.Columns      // source.columns, under the current names
-	outboxes map[uint32]string   // outbox entries by table OID
-	targets  []*outbox.Target    // outbox tables whose delivered rows are marked or deleted
+	plan        replication.Plan
+	plannedAt   time.Time
+	plannedFrom checkpoint.Position // of the checkpoint that plan is based on
+	keys        map[uint32][]string // record keys of planned tables that share a topic
+	columns     lookup.Columns      // source.columns, under the current names
+	outboxes    map[uint32]string   // outbox entries by table OID
+	targets     []*outbox.Target    // outbox tables whose delivered rows are marked or deleted
 }
 
 // resources are what a session opens, in this order.

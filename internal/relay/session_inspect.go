@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/connect"
@@ -160,6 +161,7 @@ func (s *session) planTables(ctx context.Context) error {
 		return err
 	}
 	s.plan, s.keys = p, v.Keys
+	s.plannedAt, s.plannedFrom = time.Now(), s.facts.Checkpoint.Position
 	if !s.o.Existing {
 		s.plan.Known = s.facts.Claims.Trust(s.facts.Checkpoint, s.facts.Database).Known
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -61,6 +62,9 @@ func (s *session) updatePublications(ctx context.Context) error {
 	if s.created {
 		return nil
 	}
+	if current, err := s.planIsCurrent(ctx); current || err != nil {
+		return err
+	}
 	// Plan again. While this instance stood by, the holder may have published tables that the old plan would remove.
 	if err := s.planTables(ctx); err != nil {
 		return err
@@ -72,6 +76,20 @@ func (s *session) updatePublications(ctx context.Context) error {
 		return nil // the position is not in doubt; the monitor reports the refusal and retries
 	}
 	return err
+}
+
+// planIsCurrent reports whether the plan from before the slot was acquired still holds, and changes nothing. A second
+// survey, which takes seconds with thousands of tables, is then left to the monitor.
+func (s *session) planIsCurrent(ctx context.Context) (bool, error) {
+	if time.Since(s.plannedAt) >= s.o.Intervals.Catalog || s.plannedFrom != s.facts.Checkpoint.Position {
+		return false, nil
+	}
+	s.plan.InsertPending = !s.subscribed.has(s.plan.InsertPublication)
+	inSync, err := replication.InSync(ctx, s.conn, s.facts.Database, s.plan)
+	if checkpoint.IsRefusal(err) {
+		return false, nil // the new plan decides
+	}
+	return inSync, err
 }
 
 // applyPlan updates the managed publications. It leaves locked tables to the monitor, unless mustWaitFor them.
