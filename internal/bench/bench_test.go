@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -45,6 +46,9 @@ func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 		}) {
 			t.Errorf("no result for %s", name)
 		}
+	}
+	if runtime.GOOS == "linux" && !slices.ContainsFunc(r.Results, func(x result) bool { return len(x.Runs[busyCores]) > 0 }) {
+		t.Error("no result has the number of busy cores")
 	}
 }
 

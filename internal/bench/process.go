@@ -163,6 +163,32 @@ func cpuOf(pid int) time.Duration {
 	return (user + system) * time.Second / 100
 }
 
+// watchCores returns a function that adds to v how many cores were busy since this call, on average. Without /proc
+// it adds nothing.
+func watchCores() func(v values) values {
+	before, began := machineCPU(), time.Now()
+	return func(v values) values {
+		if used := machineCPU() - before; used > 0 {
+			v[busyCores] = used.Seconds() / time.Since(began).Seconds()
+		}
+		return v
+	}
+}
+
+// machineCPU returns the CPU time of all processes and interrupts, or 0 without /proc.
+func machineCPU() time.Duration {
+	text, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0
+	}
+	var user, nice, system, idle, iowait, irq, softirq time.Duration // in hundredths of a second
+	_, err = fmt.Sscanf(string(text), "cpu %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq)
+	if err != nil {
+		return 0
+	}
+	return (user + nice + system + irq + softirq) * time.Second / 100
+}
+
 // peakOf returns the largest resident size of a process in bytes, or 0 without /proc.
 func peakOf(pid int) int64 { return procBytes(fmt.Sprintf("/proc/%d/status", pid), "VmHWM") }
 

@@ -20,8 +20,9 @@ func (b *bench) snapshot(ctx context.Context) error {
 		}
 		b.record("snapshot alone", "COPY", floor.per(l.rows))
 		for _, r := range b.relays() {
-			if err := b.withSnapshot(ctx, r, l.rows, func(_ *job, u usage) error {
-				b.record("snapshot alone", r.name, u.against(floor, l.rows))
+			if err := b.withSnapshot(ctx, r, l.rows, func(_ *job, u usage, v values) error {
+				maps.Copy(v, u.against(floor, l.rows))
+				b.record("snapshot alone", r.name, v)
 				return nil
 			}); err != nil {
 				return err
@@ -50,18 +51,20 @@ func (b *bench) copyToDevNull(ctx context.Context) (usage, error) {
 	return usage{wall: time.Since(began), cpu: cpuOf(pid) - cpu}, err
 }
 
-// withSnapshot lets a new connector read the table, and then calls f.
-func (b *bench) withSnapshot(ctx context.Context, r relay, rows int, f func(*job, usage) error) error {
+// withSnapshot lets a new connector read the table, and then calls f with its usage and that of the machine.
+func (b *bench) withSnapshot(ctx context.Context, r relay, rows int, f func(*job, usage, values) error) error {
 	return b.withJob(ctx, "orders", func(j *job) error {
 		j.settings["snapshot.mode"] = "initial"
+		addCores := watchCores()
 		u, err := b.command(ctx, j, r.binary, "run", "--until-caught-up")
 		if err != nil {
 			return err
 		}
+		machine := addCores(values{})
 		if err := b.kafka.checkCount(ctx, rows, j.topic()); err != nil {
 			return err
 		}
-		return f(j, u)
+		return f(j, u, machine)
 	})
 }
 
@@ -72,11 +75,12 @@ func (b *bench) snapshotBesideStream(ctx context.Context, r relay, rows int) err
 		j.settings["source.tables"] = []string{"public.ticks", "public.orders"}
 		topic := j.name + ".public.orders"
 		measure := func(ctx context.Context, pid int) error {
+			addCores := watchCores()
 			v, err := p.measure(ctx, b.window)
 			if err != nil {
 				return err
 			}
-			b.record("stream alone", r.name, v)
+			b.record("stream alone", r.name, addCores(v))
 			if _, err := b.command(ctx, j, r.binary, "snapshot", "--table", "public.orders"); err != nil {
 				return err
 			}
@@ -84,11 +88,12 @@ func (b *bench) snapshotBesideStream(ctx context.Context, r relay, rows int) err
 				return err
 			}
 			began := time.Now()
+			addCores = watchCores()
 			if v, err = p.during(ctx, func() error { return b.kafka.waitForOffsets(ctx, rows, topic) }); err != nil {
 				return err
 			}
 			maps.Copy(v, usage{wall: time.Since(began), peakBytes: peakOf(pid)}.per(rows))
-			b.record("both", r.name, v)
+			b.record("both", r.name, addCores(v))
 			return nil
 		}
 		return r.run(ctx, j, func(ctx context.Context, pid int) error {
@@ -103,7 +108,7 @@ func (b *bench) verify(ctx context.Context) error {
 	if err := b.fillTable(ctx, l); err != nil {
 		return err
 	}
-	return b.withSnapshot(ctx, b.relay(), l.rows, func(j *job, _ usage) error {
+	return b.withSnapshot(ctx, b.relay(), l.rows, func(j *job, _ usage, _ values) error {
 		return b.relay().run(ctx, j, func(ctx context.Context, _ int) error {
 			const active = `SELECT active FROM pg_replication_slots WHERE slot_name = $1`
 			if err := b.db.waitUntil(ctx, "the connector", active, j.name); err != nil {
