@@ -13,7 +13,7 @@ import (
 )
 
 // ErrHiddenRenamed ends a session that finds hidden columns under new names. The next session hides them.
-var ErrHiddenRenamed = errors.New("hidden columns were renamed")
+var ErrHiddenRenamed = errors.New("a hidden column or its table was renamed or replaced")
 
 // HiddenColumns verifies, for each new shape of a table, that its hidden columns have kept their names. The rows alone
 // do not show this: a new column may take the old name of a renamed one. The zero value checks nothing.

@@ -163,7 +163,7 @@ func (v *validator) columns(c Config) {
 				"keep sensitive data out of the topic, key, headers and payload")
 		case !c.Source.Tables.Capture(schema, name) && !v.reportedWithin("source.tables"):
 			v.report(path, "", "is not captured; if the name is misspelled, the intended table is not protected",
-				"correct the name, or add the table to source.tables")
+				"correct the name, add the table to source.tables, or remove this entry")
 		}
 	}
 }

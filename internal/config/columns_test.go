@@ -51,7 +51,7 @@ func TestWhatIsWrongWithColumns(t *testing.T) {
 		{"[public.users]", "source.columns: must be a mapping"},
 		{"{users: {exclude: [a]}}", "source.columns.users: is not of the form schema.table; write for example public.users (line 6, value users)"},
 		{"{'public.*': {exclude: [a]}}", "source.columns.public.*: must name one table, without patterns or SQL quotes"},
-		{"{audit.users: {exclude: [a]}}", "source.columns.audit.users: is not captured; if the name is misspelled, the intended table is not protected; correct the name, or add the table to source.tables (line 6)"},
+		{"{audit.users: {exclude: [a]}}", "source.columns.audit.users: is not captured; if the name is misspelled, the intended table is not protected; correct the name, add the table to source.tables, or remove this entry (line 6)"},
 		{"{public.outbox: {exclude: [a]}}", "source.columns.public.outbox: is an outbox table; masks and exclusions do not apply to events"},
 		{"{public.users: {}}", users + ": names no column"},
 		{"{public.users: [a]}", users + ": must be a mapping"},

@@ -57,7 +57,7 @@ func (v *validator) plainTable(c Config, path, table, outboxRemedy string) {
 	case slices.ContainsFunc(c.Outbox, func(o Outbox) bool { return o.Table == table }):
 		v.report(path, "", "is an outbox table", outboxRemedy)
 	case !c.Source.Tables.Capture(schema, name) && !v.reportedWithin("source.tables"):
-		v.report(path, "", "is not captured", "correct the name, or add the table to source.tables")
+		v.report(path, "", "is not captured", "correct the name, add the table to source.tables, or remove this entry")
 	}
 }
 

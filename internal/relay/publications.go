@@ -171,9 +171,9 @@ func syncPublications(
 			"operations that it did not publish meanwhile are missing until its tables are re-read")
 	}
 	for _, name := range c.Repaired {
-		log.Warn().Str("publication", name).Msg("removed schemas, row filters or column lists that are not " +
-			"configured from the managed publication; to use them, set source.rows or " +
-			"source.publication-mode: existing")
+		log.Warn().Str("publication", name).Msg("reset the managed publication's schemas, row filters or column " +
+			"lists to the configuration; this is expected after a change of source.rows; " +
+			"to keep changes made by hand, set source.publication-mode: existing")
 	}
 	logTables(log, c.Added, logmsg.TableAdded)
 	logTables(log, c.Removed, logmsg.TableRemoved)
