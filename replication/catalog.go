@@ -291,11 +291,8 @@ func names(tables []Table, limit int) string {
 // longer exists.
 func PrimaryKey(ctx context.Context, conn *pgx.Conn, oid uint32) (columns []string, found bool, err error) {
 	err = conn.QueryRow(ctx, `
-SELECT (SELECT array_agg(a.attname::text ORDER BY a.attnum)
-          FROM pg_catalog.pg_index i
-          JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey)
-         WHERE i.indisprimary AND i.indisvalid AND i.indrelid = $1::oid
-           AND array_position(i.indkey, a.attnum) < i.indnkeyatts),
+SELECT (SELECT ARRAY(`+keyColumnsSQL+`)
+          FROM pg_catalog.pg_index i WHERE i.indisprimary AND i.indisvalid AND i.indrelid = $1::oid),
        EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid = $1::oid)`, oid).Scan(&columns, &found)
 	if err != nil {
 		return nil, false, fmt.Errorf("read primary key: %w", err)

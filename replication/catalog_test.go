@@ -140,6 +140,12 @@ func TestPrimaryKeysInColumnOrder(t *testing.T) {
 		if !slices.Equal(keys[k], []string{"b", "c"}) || keys[none] != nil {
 			t.Errorf("keys %v and %v", keys[k], keys[none])
 		}
+		for _, oid := range []uint32{k, none} {
+			got, found, err := PrimaryKey(t.Context(), conn, oid)
+			if err != nil || !found || !slices.Equal(got, keys[oid]) || (got == nil) != (oid == none) {
+				t.Errorf("key of table %d: %#v, found %t, %v", oid, got, found, err)
+			}
+		}
 	})
 }
 

@@ -56,12 +56,6 @@ func InSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (bool, 
 	return len(work.todo)+len(work.claims) == 0 && !slices.ContainsFunc(work.targets, differs), nil
 }
 
-// CheckSync returns the refusals of Sync, and changes nothing.
-func CheckSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) error {
-	_, err := prepareSync(ctx, conn, db, plan)
-	return err
-}
-
 // syncWork is the difference between a plan and the publications.
 type syncWork struct {
 	targets []target

@@ -37,7 +37,7 @@ const lz4HashBits = 13
 // lz4Compressor writes frames as the Java client does: in blocks of 64 KiB, and without a content checksum, because a
 // record batch has its own CRC.
 //
-// Compression is the largest cost per row, so this replaces kgo's encoder. BenchmarkLZ4 compares the two.
+// Compression is one of the largest costs per row, so this replaces kgo's encoder. See BenchmarkLZ4.
 type lz4Compressor struct{}
 
 // Compress implements kgo.Compressor.
@@ -88,7 +88,7 @@ func appendLZ4Block(dst, src []byte) []byte {
 // lz4Hash hashes the first six bytes of a word. Shorter matches cost more time than they save space.
 func lz4Hash(word uint64) uint64 { return word << 16 * 0x9E3779B185EBCA87 >> (64 - lz4HashBits) }
 
-// matchEnd returns the first index from at on where src differs from the bytes that start at the lower index from.
+// matchEnd compares src[at:] with the earlier src[from:], and returns the index in src where the match ends.
 func matchEnd(src []byte, from, at int) int {
 	for ; at+8 <= len(src); at, from = at+8, from+8 {
 		if diff := binary.LittleEndian.Uint64(src[at:at+8]) ^ binary.LittleEndian.Uint64(src[from:from+8]); diff != 0 {

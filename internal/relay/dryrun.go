@@ -103,7 +103,8 @@ func (d DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicatio
 	s.plan, p.Warnings, err = s.surveyor.Plan(ctx, v)
 	if f.Managed && !f.Database.InRecovery {
 		s.plan.Known = f.Claims.Trust(f.Checkpoint, f.Database).Known
-		err = errors.Join(err, replication.CheckSync(ctx, conn, f.Database, s.plan))
+		_, syncErr := replication.InSync(ctx, conn, f.Database, s.plan)
+		err = errors.Join(err, syncErr)
 	}
 	if checkpoint.IsRefusal(refused) { // the remaining checks would repeat a mistake in an outbox entry
 		return p, errors.Join(refused, err)

@@ -78,14 +78,15 @@ func (s *session) updatePublications(ctx context.Context) error {
 	return err
 }
 
-// planIsCurrent reports whether the plan from before the slot was acquired still holds, and changes nothing. A second
-// survey, which takes seconds with thousands of tables, is then left to the monitor.
+// planIsCurrent reports whether the start's first plan is recent and the publications already match it. A second
+// survey can then be left to the monitor. With thousands of tables, a survey takes seconds.
 func (s *session) planIsCurrent(ctx context.Context) (bool, error) {
 	if time.Since(s.plannedAt) >= s.o.Intervals.Catalog || s.plannedFrom != s.facts.Checkpoint.Position {
 		return false, nil
 	}
-	s.plan.InsertPending = !s.subscribed.has(s.plan.InsertPublication)
-	inSync, err := replication.InSync(ctx, s.conn, s.facts.Database, s.plan)
+	plan := s.plan
+	plan.InsertPending = !s.subscribed.has(plan.InsertPublication)
+	inSync, err := replication.InSync(ctx, s.conn, s.facts.Database, plan)
 	if checkpoint.IsRefusal(err) {
 		return false, nil // the new plan decides
 	}
