@@ -242,10 +242,10 @@ func obstacle(t Table, leaf string) string {
 }
 
 // keyColumnsSQL selects the names of the key columns of the index i, in column order. indkey counts from 0, and ends
-// with the columns of INCLUDE.
+// with the columns of INCLUDE. Each column is looked up by its number; "= ANY" would read all columns of the table.
 const keyColumnsSQL = `
-  SELECT a.attname::text FROM pg_catalog.pg_attribute a
-   WHERE a.attrelid = i.indrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]) ORDER BY a.attnum`
+  SELECT (SELECT attname::text FROM pg_catalog.pg_attribute WHERE attrelid = i.indrelid AND attnum = k.n)
+    FROM (SELECT DISTINCT unnest((i.indkey::int2[])[0:i.indnkeyatts - 1])) k (n) ORDER BY k.n`
 
 // PrimaryKeys returns the primary key columns of all tables and partitions, in column order. They are needed if
 // RELATION does not identify the primary key.

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,75 +15,60 @@ import (
 // Members is the result of ReadMembers.
 type Members struct {
 	Poll checkpoint.CatalogPoll
-	// List holds the requested tables, by OID. It is nil if the digest is unchanged.
-	List   map[uint32]checkpoint.Member
-	Digest string
+	List map[uint32]checkpoint.Member // the requested tables that exist, by OID
 }
 
-// memberRow is a member as returned by membersSQL.
-type memberRow struct {
-	OID        uint32     `json:"oid"`
-	Entries    []entryRow `json:"entries"`
-	Constraint uint32     `json:"constraint"`
-	Key        []string   `json:"key"`
-	File       string     `json:"file"`
-	Unlogged   []uint32   `json:"unlogged"`
-	Columns    string     `json:"columns"`
-	Enums      []string   `json:"enums"`
-}
-
-type entryRow struct {
-	Publication uint32 `json:"publication"`
-	Options     uint32 `json:"options"`
-	Owner       uint32 `json:"owner"`
-	Row         uint32 `json:"row"`
-	Added       uint32 `json:"added"`
-	Moved       uint32 `json:"moved"`
-	Sends       string `json:"sends"`
-}
-
-// ReadMembers reads how the tables are published, in one query. digest is from the previous call. slot is only used
-// to read the end of the WAL.
+// ReadMembers reads how the tables are published, in one query. slot is only used to read the end of the WAL.
 func ReadMembers(
-	ctx context.Context, conn *pgx.Conn, slot string, publications []string, tables []uint32, digest string,
-) (m Members, err error) {
+	ctx context.Context, conn *pgx.Conn, slot string, publications []string, tables []uint32,
+) (Members, error) {
 	wal, err := ReadWAL(ctx, conn, slot) // first, so that the result is valid at least up to this LSN
 	if err != nil {
-		return m, err
+		return Members{}, err
 	}
-	m.Poll.LSN, m.Poll.At = wal.End, wal.Now
-	var list *string
-	var horizon string
-	err = conn.QueryRow(ctx, membersSQL(ServerMajor(conn.PgConn())), tables, publications, digest).
-		Scan(&list, &m.Digest, &horizon)
+	rows, err := conn.Query(ctx, membersSQL(ServerMajor(conn.PgConn())), tables, publications)
 	if err != nil {
-		return m, fmt.Errorf("read how tables are published: %w", err)
+		return Members{}, fmt.Errorf("read how tables are published: %w", err)
 	}
-	if m.Poll.Horizon, err = parseXID(horizon); err != nil {
-		return m, fmt.Errorf("read how tables are published: %w", err)
+	var (
+		horizon uint64
+		m       checkpoint.Member
+		numbers []uint32
+		sends   []string
+	)
+	list := make(map[uint32]checkpoint.Member, len(tables))
+	columns := []any{
+		&horizon, &m.OID, &numbers, &sends, &m.Constraint, &m.Key, &m.Unlogged, &m.Columns, &m.Enums, &m.File,
 	}
-	if list == nil {
-		return m, nil
-	}
-	var rows []memberRow
-	if err := json.Unmarshal([]byte(*list), &rows); err != nil {
-		return m, fmt.Errorf("read how tables are published: %w", err)
-	}
-	m.List = make(map[uint32]checkpoint.Member, len(rows))
-	for _, r := range rows {
-		member := checkpoint.Member{OID: r.OID, Constraint: r.Constraint, Key: r.Key, File: r.File,
-			Unlogged: r.Unlogged, Columns: r.Columns, Enums: r.Enums}
-		for _, e := range r.Entries {
-			member.Entries = append(member.Entries, checkpoint.Entry(e))
+	_, err = pgx.ForEachRow(rows, columns, func() error {
+		if m.OID != 0 {
+			m.Entries = entriesOf(numbers, sends)
+			list[m.OID] = m // pgx allocates new slices for each row
 		}
-		m.List[r.OID] = member
+		return nil
+	})
+	if err != nil {
+		return Members{}, fmt.Errorf("read how tables are published: %w", err)
 	}
-	return m, nil
+	poll := checkpoint.CatalogPoll{LSN: wal.End, At: wal.Now, Horizon: checkpoint.XID(horizon)}
+	return Members{Poll: poll, List: list}, nil
 }
 
-// membersSQL has the parameters tables, publications and digest. A table's key is its record key: the primary key,
-// or the index of REPLICA IDENTITY USING INDEX. For a partitioned table, only leaves that no longer have their
-// original file count, so a new partition changes nothing. The name is only selected for the digest.
+// entriesOf converts two columns of membersSQL. Each entry has six numbers and one element of sends.
+func entriesOf(numbers []uint32, sends []string) (entries []checkpoint.Entry) {
+	for i, operations := range sends {
+		n := numbers[6*i:]
+		entries = append(entries, checkpoint.Entry{
+			Publication: n[0], Options: n[1], Owner: n[2], Row: n[3], Added: n[4], Moved: n[5], Sends: operations,
+		})
+	}
+	return entries
+}
+
+// membersSQL has the parameters tables and publications. It returns a row per table, or one row with the OID 0.
+//
+// A table's key is its record key: the primary key, or the index of REPLICA IDENTITY USING INDEX. For a partitioned
+// table, only leaves that no longer have their original file count, so a new partition changes nothing.
 func membersSQL(major int) string {
 	schemas, row, added, inSchema := "", "r.oid", "r.xmin", ""
 	if major >= 15 {
@@ -93,7 +77,7 @@ func membersSQL(major int) string {
 	}
 	return `
 WITH RECURSIVE rel AS MATERIALIZED (
-  SELECT c.oid, c.relname, c.relnamespace, c.relkind, c.relispartition, c.relreplident, c.relfilenode
+  SELECT c.oid, c.relnamespace, c.relkind, c.relispartition, c.relreplident, c.relfilenode
     FROM pg_catalog.pg_class c WHERE c.oid = ANY ($1::oid[])
 ), line AS (
   SELECT oid, oid AS ancestor, relnamespace, 0::int8 AS attached FROM rel
@@ -105,16 +89,16 @@ WITH RECURSIVE rel AS MATERIALIZED (
     JOIN pg_catalog.pg_class c ON c.oid = a.relid
    WHERE r.relispartition AND a.relid <> r.oid
 ), entry AS (
-  SELECT l.oid, json_agg(json_build_object('publication', p.oid::int8, 'options', p.xmin::text::int8,
-           'owner', p.pubowner::int8,
-           'row', coalesce(` + row + `, 0)::int8,
-           'added', (coalesce(` + added + `::text, '0')::int8 + l.attached) & 4294967295,
-           'moved', (SELECT max(d.xmin::text::int8) FROM pg_catalog.pg_depend d
-                      WHERE r.oid IS NULL AND NOT p.puballtables AND d.classid = 'pg_catalog.pg_class'::regclass
-                        AND d.objid = l.ancestor AND d.refclassid = 'pg_catalog.pg_namespace'::regclass),
-           'sends', CASE WHEN p.pubinsert THEN 'i' ELSE '' END || CASE WHEN p.pubupdate THEN 'u' ELSE '' END ||
-                    CASE WHEN p.pubdelete THEN 'd' ELSE '' END || CASE WHEN p.pubtruncate THEN 't' ELSE '' END)
-           ORDER BY p.oid, ` + row + `) AS list
+  SELECT l.oid, array_agg(ARRAY[p.oid, p.xmin::text::oid, p.pubowner, coalesce(` + row + `, 0),
+           ((coalesce(` + added + `::text, '0')::int8 + l.attached) & 4294967295)::oid,
+           CASE WHEN r.oid IS NOT NULL OR p.puballtables THEN 0 ELSE (
+             SELECT coalesce(max(d.xmin::text::int8), 0)::oid FROM pg_catalog.pg_depend d
+              WHERE d.classid = 'pg_catalog.pg_class'::regclass AND d.objid = l.ancestor
+                AND d.refclassid = 'pg_catalog.pg_namespace'::regclass) END]
+           ORDER BY p.oid, ` + row + `) AS numbers,
+         array_agg(CASE WHEN p.pubinsert THEN 'i' ELSE '' END || CASE WHEN p.pubupdate THEN 'u' ELSE '' END ||
+                   CASE WHEN p.pubdelete THEN 'd' ELSE '' END || CASE WHEN p.pubtruncate THEN 't' ELSE '' END
+           ORDER BY p.oid, ` + row + `) AS sends
     FROM line l CROSS JOIN pg_catalog.pg_publication p
     LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = l.ancestor` + schemas + `
    WHERE p.pubname = ANY ($2::name[]) AND (p.puballtables AND l.ancestor = l.oid OR r.oid IS NOT NULL` + inSchema + `)
@@ -126,21 +110,17 @@ WITH RECURSIVE rel AS MATERIALIZED (
     FROM rel r JOIN pg_catalog.pg_index i ON i.indrelid = r.oid AND i.indisvalid
      AND CASE r.relreplident WHEN 'd' THEN i.indisprimary AND i.indimmediate
               WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END
-), ` + enumsSQL + `, ` + unloggedSQL + `, every AS (
-  SELECT coalesce(json_agg(json_build_object('oid', r.oid::int8, 'name', s.nspname || '.' || r.relname,
-           'entries', e.list, 'constraint', coalesce(k.con, 0)::int8, 'key', k.columns,
-           'unlogged', u.list, 'columns', ` + columnsSQL + `, 'enums', enums.list,
-           'file', CASE WHEN r.relkind <> 'p' THEN r.relfilenode::text ELSE (
-              SELECT pg_catalog.md5(coalesce(string_agg(c.relfilenode::text, ',' ORDER BY c.relfilenode)
-                FILTER (WHERE c.relfilenode <> c.oid), ''))
-                FROM ` + PartitionTreeSQL("r.oid") + ` t JOIN pg_catalog.pg_class c ON c.oid = t.relid
-                WHERE t.isleaf) END) ORDER BY r.oid), '[]')::text AS list
-    FROM rel r JOIN pg_catalog.pg_namespace s ON s.oid = r.relnamespace LEFT JOIN entry e ON e.oid = r.oid
-    LEFT JOIN identity k ON k.oid = r.oid
-    LEFT JOIN enums ON enums.oid = r.oid LEFT JOIN unlogged u ON u.oid = r.oid
-)
-SELECT CASE WHEN pg_catalog.md5(list) <> $3 THEN list END, pg_catalog.md5(list),
-       pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::text FROM every`
+), ` + enumsSQL + `, ` + unloggedSQL + `
+SELECT h.horizon, coalesce(r.oid, 0), e.numbers, e.sends, coalesce(k.con, 0), k.columns, u.list,
+       coalesce(` + columnsSQL + `, ''), enums.list,
+       CASE WHEN r.relkind <> 'p' THEN r.relfilenode::text ELSE (
+         SELECT pg_catalog.md5(coalesce(string_agg(c.relfilenode::text, ',' ORDER BY c.relfilenode)
+                  FILTER (WHERE c.relfilenode <> c.oid), ''))
+           FROM ` + PartitionTreeSQL("r.oid") + ` t JOIN pg_catalog.pg_class c ON c.oid = t.relid
+          WHERE t.isleaf) END
+  FROM (SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::text::int8 OFFSET 0) h (horizon)
+  LEFT JOIN (rel r LEFT JOIN entry e ON e.oid = r.oid LEFT JOIN identity k ON k.oid = r.oid
+             LEFT JOIN enums ON enums.oid = r.oid LEFT JOIN unlogged u ON u.oid = r.oid) ON true`
 }
 
 // Rewrite describes a table whose file has changed since an earlier catalog poll.

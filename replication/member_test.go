@@ -1,9 +1,11 @@
 package replication
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -44,6 +46,39 @@ func TestAMemberIsComparedWithWhatWasKnown(t *testing.T) {
 	}
 }
 
+// Members are stored in checkpoints. If a release read other values, it would re-read every table after the upgrade.
+func TestMembersHaveTheValuesOfTheCatalog(t *testing.T) {
+	onServers(t, func(t *testing.T, s server) {
+		conn := mustConnect(t, s.dsn)
+		mustExec(t, conn, `CREATE TABLE t (b int, a int, PRIMARY KEY (a, b))`, `CREATE TABLE u (c int PRIMARY KEY)`,
+			`CREATE TABLE empty ()`, `CREATE PUBLICATION pub FOR TABLE u`, `ALTER PUBLICATION pub ADD TABLE t`,
+			`CREATE PUBLICATION every FOR ALL TABLES WITH (publish = 'insert')`)
+		listed, every := checkpoint.Entry{Sends: "iudt"}, checkpoint.Entry{Sends: "i"}
+		const publication = `SELECT oid, xmin, pubowner FROM pg_publication WHERE pubname = `
+		mustScan(t, conn, publication+`'pub'`, &listed.Publication, &listed.Options, &listed.Owner)
+		mustScan(t, conn, publication+`'every'`, &every.Publication, &every.Options, &every.Owner)
+		mustScan(t, conn, `SELECT oid, xmin FROM pg_publication_rel WHERE prrelid = 't'::regclass`, &listed.Row, &listed.Added)
+		want := checkpoint.Member{Entries: []checkpoint.Entry{listed, every}, Key: []string{"b", "a"}, Columns: "kutf,DMF1"}
+		var u, empty uint32
+		mustScan(t, conn, `SELECT conrelid, oid, pg_relation_filenode(conrelid)::text, 'u'::regclass::oid, 'empty'::regclass::oid
+			FROM pg_constraint WHERE conname = 't_pkey'`, &want.OID, &want.Constraint, &want.File, &u, &empty)
+
+		m, err := ReadMembers(t.Context(), conn, "none", []string{"pub", "every"}, []uint32{want.OID, u, empty})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(want, m.List[want.OID]); diff != "" {
+			t.Error(diff)
+		}
+		if e := m.List[empty]; !slices.Equal(m.List[u].Key, []string{"c"}) || e.Key != nil || e.Columns != "" {
+			t.Errorf("other tables: %+v and %+v", m.List[u], e)
+		}
+		if m, err = ReadMembers(t.Context(), conn, "none", nil, nil); err != nil || len(m.List) > 0 || m.Poll.Horizon == 0 {
+			t.Errorf("without tables: %+v, %v", m, err)
+		}
+	})
+}
+
 // memberBed inspects table t of publication pub.
 type memberBed struct {
 	t    *testing.T
@@ -61,12 +96,9 @@ func (b *memberBed) member() checkpoint.Member {
 		mustScan(b.t, b.conn, "SELECT pg_snapshot_xmin(pg_current_snapshot()) > '"+xid+"'::xid8", &over)
 		return over, nil
 	})
-	m, err := ReadMembers(b.t.Context(), b.conn, "none", []string{"pub"}, []uint32{oid}, "")
+	m, err := ReadMembers(b.t.Context(), b.conn, "none", []string{"pub"}, []uint32{oid})
 	if err != nil || len(m.List) != 1 || m.Poll.Horizon == 0 || m.Poll.LSN == 0 {
 		b.t.Fatalf("%+v, %v", m, err)
-	}
-	if again, err := ReadMembers(b.t.Context(), b.conn, "none", []string{"pub"}, []uint32{oid}, m.Digest); err != nil || again.List != nil {
-		b.t.Errorf("nothing differs: %+v, %v", again, err)
 	}
 	b.look = m.Poll
 	return m.List[oid]

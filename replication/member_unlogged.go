@@ -12,7 +12,7 @@ import (
 // unloggedSQL continues the WITH list of membersSQL. It lists the unlogged leaves of each partitioned table.
 const unloggedSQL = `
 unlogged AS (
-  SELECT a.relid::oid AS oid, json_agg(c.oid::int8 ORDER BY c.oid) AS list
+  SELECT a.relid::oid AS oid, array_agg(c.oid ORDER BY c.oid) AS list
     FROM pg_catalog.pg_class c, pg_catalog.pg_partition_ancestors(c.oid) a
    WHERE c.relpersistence = 'u' AND c.relkind = 'r' AND c.relispartition GROUP BY 1
 )`

@@ -53,7 +53,7 @@ used (oid, type) AS (
       UNION ALL SELECT rngsubtype FROM pg_catalog.pg_range WHERE t.oid IN (rngtypid, rngmultitypid)) part (type)
    WHERE part.type >= 16384
 ), enums AS (
-  SELECT u.oid, json_agg(l.labels ORDER BY u.type) AS list
+  SELECT u.oid, array_agg(l.labels ORDER BY u.type) AS list
     FROM used u JOIN (SELECT e.enumtypid, ` + labelsSQL + `
       FROM pg_catalog.pg_enum e GROUP BY 1) l (type, labels) USING (type)
    GROUP BY u.oid

@@ -46,7 +46,7 @@ func TestJudgeMemberFindsChangesWithoutRowEvents(t *testing.T) {
 		var oid uint32
 		mustScan(t, conn, "SELECT 't'::regclass::oid", &oid)
 		read := func() checkpoint.Member {
-			m, err := ReadMembers(t.Context(), conn, "none", []string{"pub"}, []uint32{oid}, "")
+			m, err := ReadMembers(t.Context(), conn, "none", []string{"pub"}, []uint32{oid})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -135,47 +136,49 @@ func (r *row) published() (Published, error) {
 	return p, nil
 }
 
-// Tables returns each published table once, under the name that the stream uses. It runs one read-only query.
+// Tables returns each published table once, under the name that the stream uses. They are sorted by schema and name.
+// It runs one read-only query.
 func Tables(ctx context.Context, conn *pgx.Conn, publications []string) ([]Published, error) {
-	major := replication.ServerMajor(conn.PgConn())
-	query := publishedSQL(major, publications, allTables) +
-		" SELECT coalesce(pg_catalog.json_agg(tables ORDER BY schema, name), '[]')::text FROM tables"
-	var rows []row
-	if err := queryJSON(ctx, conn, query, &rows); err != nil {
-		return nil, fmt.Errorf("list published tables: %w", err)
-	}
-	tables := make([]Published, len(rows))
-	for i := range rows {
-		var err error
-		if tables[i], err = rows[i].published(); err != nil {
-			return nil, fmt.Errorf("list published tables: %w", err)
-		}
-	}
-	return tables, nil
+	return listPublished(ctx, conn, publications, ` SELECT pg_catalog.row_to_json(tables)::text FROM tables`,
+		func(result pgx.CollectableRow) (Published, error) {
+			var r row
+			if err := json.Unmarshal(result.RawValues()[0], &r); err != nil {
+				return Published{}, err
+			}
+			return r.published()
+		})
 }
 
 // Names is like Tables, but sets only OID, Schema and Name. It is several times faster.
-func Names(ctx context.Context, conn *pgx.Conn, publications []string) (tables []Published, err error) {
-	query := publishedSQL(replication.ServerMajor(conn.PgConn()), publications, allTables) + `
-SELECT coalesce(json_agg(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname)
-         ORDER BY n.nspname, r.relname), '[]')::text
+func Names(ctx context.Context, conn *pgx.Conn, publications []string) ([]Published, error) {
+	return listPublished(ctx, conn, publications, `
+SELECT r.oid, n.nspname::text, r.relname::text
   FROM published p JOIN pg_catalog.pg_class r ON r.oid = p.oid
-  JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace`
-	if err := queryJSON(ctx, conn, query, &tables); err != nil {
-		return nil, fmt.Errorf("list published tables: %w", err)
-	}
-	return tables, nil
+  JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace`,
+		func(result pgx.CollectableRow) (p Published, err error) {
+			err = result.Scan(&p.OID, &p.Schema, &p.Name)
+			return p, err
+		})
 }
 
-func queryJSON(ctx context.Context, conn *pgx.Conn, sql string, to any) error {
-	rows, err := replication.TextRows(ctx, conn, sql)
+// listPublished runs a query that continues publishedSQL. It sorts the tables itself, so that it can decode the first
+// rows while the server computes the others.
+func listPublished(
+	ctx context.Context, conn *pgx.Conn, publications []string, query string, decode pgx.RowToFunc[Published],
+) ([]Published, error) {
+	query = publishedSQL(replication.ServerMajor(conn.PgConn()), publications, allTables) + query
+	rows, err := conn.Query(ctx, query, pgx.QueryExecModeExec) // a prepared plan could be for far fewer tables
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("list published tables: %w", err)
 	}
-	if len(rows) != 1 || len(rows[0]) != 1 {
-		return fmt.Errorf("query returned %d rows, want 1", len(rows))
+	tables, err := pgx.CollectRows(rows, decode)
+	if err != nil {
+		return nil, fmt.Errorf("list published tables: %w", err)
 	}
-	return json.Unmarshal(rows[0][0], to)
+	slices.SortFunc(tables, func(a, b Published) int {
+		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Name, b.Name))
+	})
+	return tables, nil
 }
 
 // The tables that publishedSQL covers. The parameter is an OID.

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -17,13 +16,12 @@ import (
 type Watcher struct {
 	// ImpliedKeys makes it follow checkpoint.Member.Implied.
 	ImpliedKeys bool
-	implied     map[uint32][]string // as of the previous poll
+	implied     map[uint32][]string // as of the current poll
 
 	slot     string
 	keys     map[string][]string          // source.keys
 	known    map[string]checkpoint.Member // by schema.table, from the previous poll or the checkpoint
 	lastPoll checkpoint.CatalogPoll
-	digest   string
 }
 
 // Report is the result of a poll.
@@ -63,11 +61,9 @@ func (w *Watcher) Poll(
 		if err != nil {
 			return nil, err
 		}
-		if !maps.EqualFunc(implied, w.implied, slices.Equal) {
-			w.implied, w.digest = implied, ""
-		}
+		w.implied = implied
 	}
-	m, err := replication.ReadMembers(ctx, conn, w.slot, publications, plan.OIDs(tables), w.digest)
+	m, err := replication.ReadMembers(ctx, conn, w.slot, publications, plan.OIDs(tables))
 	if err != nil {
 		return nil, err
 	}
@@ -76,20 +72,18 @@ func (w *Watcher) Poll(
 		return nil, err
 	}
 	r := &Report{poll: m.Poll}
-	if m.List != nil {
-		complete, err := w.compare(ctx, conn, r, m.List, tables)
-		if err != nil {
-			return nil, err
-		}
-		if !complete { // compare again at the next poll
-			m.Digest, r.poll = "", w.lastPoll
-		}
+	complete, err := w.compare(ctx, conn, r, m.List, tables)
+	if err != nil {
+		return nil, err
+	}
+	if !complete { // the next poll compares the locked tables with the same earlier one
+		r.poll = w.lastPoll
 	}
 	for _, c := range r.changes {
 		w.known[c.table] = c.member
 	}
 	r.deferrable = w.deferrableKeys(indexes)
-	w.digest, w.lastPoll = m.Digest, r.poll
+	w.lastPoll = r.poll
 	return r, nil
 }
 

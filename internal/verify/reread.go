@@ -42,7 +42,7 @@ func (c *tablePass) rereadPending(ctx context.Context, cp checkpoint.Checkpoint)
 	if !known {
 		return false, nil
 	}
-	m, err := replication.ReadMembers(ctx, c.conn, c.o.Slot, c.names, []uint32{c.table.OID}, "")
+	m, err := replication.ReadMembers(ctx, c.conn, c.o.Slot, c.names, []uint32{c.table.OID})
 	if err != nil {
 		return false, err
 	}
