@@ -59,6 +59,7 @@ type Store struct {
 	leader int32
 	id     [16]byte
 
+	peeked       recordIdentity // of the position that the last Peek returned; zero if none
 	decompressor kgo.Decompressor
 	stats        stats
 }

@@ -26,27 +26,60 @@ const (
 // Invariant 3 (fence, then read): the caller has already initialised its transactional id, so no older instance can
 // commit later. Load waits for open transactions to end, and returns ErrOpenTransaction if one stays open.
 func (s *Store) Load(ctx context.Context) (c checkpoint.Checkpoint, found bool, err error) {
+	return s.load(ctx, nil)
+}
+
+// LoadAfterPeek is like Load. peeked must be the unmodified result of this Store's last Peek. If that is still the
+// newest checkpoint, it is returned, because decoding one with thousands of tables is slow.
+func (s *Store) LoadAfterPeek(
+	ctx context.Context, peeked checkpoint.Checkpoint,
+) (c checkpoint.Checkpoint, found bool, err error) {
+	return s.load(ctx, &peeked)
+}
+
+func (s *Store) load(
+	ctx context.Context, peeked *checkpoint.Checkpoint,
+) (c checkpoint.Checkpoint, found bool, err error) {
 	for range 3 {
 		// Compaction or an operator can advance the log start offset between listing and reading.
-		if c, found, err = s.load(ctx); !errors.Is(err, kerr.OffsetOutOfRange) {
+		if c, found, err = s.loadOnce(ctx, peeked); !errors.Is(err, kerr.OffsetOutOfRange) {
 			break
 		}
 	}
 	return c, found, err
 }
 
-func (s *Store) load(ctx context.Context) (c checkpoint.Checkpoint, found bool, err error) {
+func (s *Store) loadOnce(
+	ctx context.Context, peeked *checkpoint.Checkpoint,
+) (c checkpoint.Checkpoint, found bool, err error) {
 	sp, err := s.stableSpan(ctx)
 	if err != nil {
-		return checkpoint.Checkpoint{}, false, err
+		return c, false, err
 	}
-	return s.newest(ctx, sp)
+	r, err := s.lastBefore(ctx, sp.start, sp.end, checkpoint.KeyPosition)
+	if err != nil || r == nil {
+		return c, false, err
+	}
+	if peeked != nil && s.peeked.value != "" && s.peeked == identify(r) {
+		return *peeked, true, nil
+	}
+	c, err = s.decode(ctx, sp.start, r)
+	return c, err == nil, err
 }
+
+// recordIdentity tells position records apart. An offset alone does not, if the topic is created again.
+type recordIdentity struct {
+	offset int64
+	value  string
+}
+
+func identify(r *kgo.Record) recordIdentity { return recordIdentity{r.Offset, string(r.Value)} }
 
 // Peek returns the newest checkpoint below the last stable offset, without fencing. Another instance may be
 // running, so the position may already be stale. Rely only on immutable fields: the source and the horizons. If the
 // topic does not exist, Peek returns immediately and found is false.
 func (s *Store) Peek(ctx context.Context) (c checkpoint.Checkpoint, found bool, err error) {
+	s.peeked = recordIdentity{}
 	t, err := s.topic(ctx)
 	if err != nil || t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
 		return c, false, err
@@ -58,30 +91,32 @@ func (s *Store) Peek(ctx context.Context) (c checkpoint.Checkpoint, found bool, 
 	if sp.end, err = s.offset(ctx, latest, readCommitted); err != nil {
 		return c, false, err
 	}
-	return s.newest(ctx, sp)
-}
-
-// newest returns the newest committed checkpoint in a stable span of the log.
-func (s *Store) newest(ctx context.Context, sp span) (c checkpoint.Checkpoint, found bool, err error) {
 	r, err := s.lastBefore(ctx, sp.start, sp.end, checkpoint.KeyPosition)
 	if err != nil || r == nil {
-		return checkpoint.Checkpoint{}, false, err
+		return c, false, err
 	}
+	if c, err = s.decode(ctx, sp.start, r); err != nil {
+		return c, false, err
+	}
+	s.peeked = identify(r)
+	return c, true, nil
+}
+
+// decode returns the checkpoint of a position record. start is the log start offset.
+func (s *Store) decode(ctx context.Context, start int64, r *kgo.Record) (checkpoint.Checkpoint, error) {
 	c, at, delta, err := checkpoint.DecodePosition(r.Value)
 	if err != nil {
-		return checkpoint.Checkpoint{}, false, fmt.Errorf("offset %d of checkpoint topic %s: %w",
-			r.Offset, s.o.Topic, err)
+		return checkpoint.Checkpoint{}, fmt.Errorf("offset %d of checkpoint topic %s: %w", r.Offset, s.o.Topic, err)
 	}
-	state, err := s.state(ctx, sp.start, at, r.Offset)
+	state, err := s.state(ctx, start, at, r.Offset)
 	if err != nil {
-		return checkpoint.Checkpoint{}, false, err
+		return checkpoint.Checkpoint{}, err
 	}
 	if err := checkpoint.DecodeState(state.Value, &c); err != nil {
-		return checkpoint.Checkpoint{}, false, fmt.Errorf("offset %d of checkpoint topic %s: %w",
-			state.Offset, s.o.Topic, err)
+		return checkpoint.Checkpoint{}, fmt.Errorf("offset %d of checkpoint topic %s: %w", state.Offset, s.o.Topic, err)
 	}
 	c.Apply(delta)
-	return c, true, nil
+	return c, nil
 }
 
 // state finds the state record that belongs to the position record at position

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/internal/connect"
 	"github.com/walrelay/walrelay/router"
@@ -28,8 +29,8 @@ const (
 	topicPause       = 50 * time.Millisecond
 	createRetryAfter = 5 * time.Second
 
-	// parallelChecks is the number of requests that Check sends at once. The client spreads them over the brokers.
-	parallelChecks = 4
+	// parallelRequests is how many requests for many topics are sent at once. The client spreads them over the brokers.
+	parallelRequests = 4
 	// maxDescriptionAge is how long Ensure trusts a configuration that Check has read. That covers one start.
 	maxDescriptionAge = 10 * time.Second
 
@@ -216,30 +217,58 @@ type foundTopic struct {
 // client's cache, where "unknown topic" and old leaders linger. kadm's authorization errors also lack the topic's
 // name.
 func fetchMetadata(ctx context.Context, cl *kgo.Client, names []string) ([]kmsg.MetadataResponseTopic, error) {
-	var all []kmsg.MetadataResponseTopic
-	for chunk := range slices.Chunk(names, topicsPerRequest) {
-		req := kmsg.NewPtrMetadataRequest()
-		req.AllowAutoTopicCreation = false
-		for _, name := range chunk {
-			t := kmsg.NewMetadataRequestTopic()
-			t.Topic = kmsg.StringPtr(name)
-			req.Topics = append(req.Topics, t)
-		}
-		resp, err := req.RequestWith(ctx, cl)
-		if err != nil {
-			return nil, fmt.Errorf("look up topic %s: %w", listTopics(chunk), err)
-		}
-		if len(resp.Topics) != len(chunk) {
-			return nil, fmt.Errorf("look up %d topics: the broker returned %d", len(chunk), len(resp.Topics))
-		}
-		for i := range resp.Topics {
-			if resp.Topics[i].Topic == nil {
-				return nil, errors.New("look up topics: the broker returned a topic without a name")
-			}
-		}
-		all = append(all, resp.Topics...)
+	if len(names) == 0 {
+		return nil, nil
+	}
+	if len(names) <= topicsPerRequest {
+		return requestMetadata(ctx, cl, names)
+	}
+	all := make([]kmsg.MetadataResponseTopic, len(names))
+	var group errgroup.Group
+	group.SetLimit(parallelRequests)
+	for from := 0; from < len(names); from += topicsPerRequest {
+		group.Go(func() error {
+			topics, err := requestMetadata(ctx, cl, names[from:min(from+topicsPerRequest, len(names))])
+			copy(all[from:], topics)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
 	}
 	return all, nil
+}
+
+// uncachedRequest hides a request's type from the client, which would keep a copy of each topic's metadata: 1 KB each.
+type uncachedRequest struct{ kmsg.Request }
+
+// requestMetadata sends one request of fetchMetadata.
+func requestMetadata(ctx context.Context, cl *kgo.Client, names []string) ([]kmsg.MetadataResponseTopic, error) {
+	metadata := kmsg.NewPtrMetadataRequest()
+	metadata.AllowAutoTopicCreation = false
+	for _, name := range names {
+		t := kmsg.NewMetadataRequestTopic()
+		t.Topic = kmsg.StringPtr(name)
+		metadata.Topics = append(metadata.Topics, t)
+	}
+	var req kmsg.Request = metadata
+	if len(names) == topicsPerRequest { // smaller requests also update the client's list of brokers
+		req = uncachedRequest{req}
+	}
+	resp, err := cl.Request(ctx, req)
+	if err != nil {
+		return nil, fmt.Errorf("look up topic %s: %w", listTopics(names), err)
+	}
+	topics := resp.(*kmsg.MetadataResponse).Topics
+	if len(topics) != len(names) {
+		return nil, fmt.Errorf("look up %d topics: the broker returned %d", len(names), len(topics))
+	}
+	for i := range topics {
+		if topics[i].Topic == nil {
+			return nil, errors.New("look up topics: the broker returned a topic without a name")
+		}
+	}
+	return topics, nil
 }
 
 // describe loads the topics' configuration. It does not use kadm, which fetches every setting with its synonyms,

@@ -32,7 +32,7 @@ func (c *Catalog) Check(ctx context.Context, names []string, spec TopicSpec) (ma
 	}
 	var group errgroup.Group
 	var mu sync.Mutex // guards c.checked
-	group.SetLimit(parallelChecks)
+	group.SetLimit(parallelRequests)
 	for chunk := range slices.Chunk(todo, topicsPerRequest) {
 		group.Go(func() error {
 			rejected := map[string]error{}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -186,6 +187,9 @@ func TestEnsureAsksLittleForManyTopics(t *testing.T) {
 	if *create != 3 || *describe != 3 || *metadata > 3*4+2 {
 		t.Errorf("%d create, %d describe and %d metadata requests for %d topics", *create, *describe, *metadata, len(names))
 	}
+	if i := slices.IndexFunc(names, func(name string) bool { return c.Lookup(name) == nil }); i >= 0 {
+		t.Errorf("topic %s was not added", names[i])
+	}
 }
 
 func TestEnsureReusesOnlyARecentCheckOfTheSameTopic(t *testing.T) {
@@ -230,7 +234,7 @@ func TestEnsureReusesOnlyARecentCheckOfTheSameTopic(t *testing.T) {
 
 func TestCheckReportsTheTopicsOfEveryRequest(t *testing.T) {
 	var names []string
-	for i := range 2 * parallelChecks * topicsPerRequest {
+	for i := range 2 * parallelRequests * topicsPerRequest {
 		names = append(names, fmt.Sprint("t", i))
 	}
 	var existing []string

@@ -181,7 +181,7 @@ func (s *session) resume(ctx context.Context) (cp checkpoint.Checkpoint, err err
 // server (DESIGN, invariant 7).
 func (s *session) loadCheckpoint(ctx context.Context) (found bool, err error) {
 	f := &s.facts
-	if f.Checkpoint, found, err = s.store.Load(ctx); err != nil {
+	if f.Checkpoint, found, err = s.store.LoadAfterPeek(ctx, f.Checkpoint); err != nil {
 		return false, onKafka(err)
 	}
 	if !found {
