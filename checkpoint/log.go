@@ -19,6 +19,11 @@ const (
 	// A larger delta is never written. With the position, it might exceed a 1 MB message limit that the state
 	// record still meets.
 	maxDeltaBytes = 512 << 10
+	// maxDeltaMembers is about how many members fit into such a delta.
+	maxDeltaMembers = maxDeltaBytes / memberBytes
+
+	// The usual sizes of a member, and of all that a state record has for one table.
+	memberBytes, tableBytes = 256, 448
 )
 
 // Record is one record for the checkpoint topic. A nil Value is a tombstone.
@@ -64,8 +69,8 @@ type Log struct {
 	maxAge     int
 	maxCarried int
 
-	position []byte // buffers of the records, reused
-	state    []byte
+	position []byte // reused
+	state    []byte // not reused, because it is rare and can have megabytes
 	records  []Record
 	keys     [2][]byte
 }
@@ -134,11 +139,15 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 	for _, id := range c.AcceptedRequests {
 		l.records = append(l.records, Record{Key: []byte(RequestKey(id))})
 	}
-	l.position, l.deltaBytes = encodePosition(l.position[:0], c, l.stateOffset, &l.delta)
-	if l.sentState = l.stateDue(); l.sentState {
+	if l.sentState = l.mustWriteState(); !l.sentState {
+		l.position, l.deltaBytes = encodePosition(l.position[:0], c, l.stateOffset, &l.delta)
+		l.sentState = l.stateDue()
+	}
+	if l.sentState {
 		l.sentDelta = maps.Clone(l.delta.Partitions)
-		l.state = encodeState(l.state[:0], l.counts, l.tables.whole(), l.trees.whole(), l.members.whole(),
-			l.schemas.whole(), l.bindings)
+		members := l.members.whole()
+		l.state = encodeState(make([]byte, 0, tableBytes*len(members)), l.counts, l.tables.whole(), l.trees.whole(),
+			members, l.schemas.whole(), l.bindings)
 		l.position, l.deltaBytes = encodePosition(l.position[:0], c, StateInSameTxn, nil)
 		l.records = append(l.records, Record{Key: l.keys[0], Value: l.state})
 	}
@@ -146,9 +155,14 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 	return l.records, nil
 }
 
-// stateDue reports whether the current transaction must write a state record.
+// mustWriteState reports whether a state record is due whatever the size of the encoded delta, which can be megabytes.
+func (l *Log) mustWriteState() bool {
+	return l.stateOffset == StateInSameTxn || len(l.delta.Members) > maxDeltaMembers
+}
+
+// stateDue reports whether the current transaction must write a state record instead of the encoded delta.
 func (l *Log) stateDue() bool {
-	if l.stateOffset == StateInSameTxn || l.deltaBytes > maxDeltaBytes {
+	if l.deltaBytes > maxDeltaBytes {
 		return true
 	}
 	entries, carried := len(l.delta.Partitions)+len(l.delta.Tables)+len(l.delta.Trees)+len(l.delta.Members),
@@ -179,5 +193,5 @@ func (l *Log) Committed(stateOffset int64) {
 		}
 	}
 	l.stateOffset, l.stateBytes, l.age, l.carried = stateOffset, len(l.state), 0, 0
-	l.sentState, l.sentDelta = false, nil
+	l.sentState, l.sentDelta, l.state = false, nil, nil
 }

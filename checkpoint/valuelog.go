@@ -28,8 +28,11 @@ func (l *valueLog[K, V]) stage(values, into map[K]V) {
 	maps.Copy(into, values)
 }
 
-// whole returns all values as of the current transaction.
+// whole returns all values as of the current transaction. The caller must not modify or keep the map.
 func (l *valueLog[K, V]) whole() map[K]V {
+	if len(l.staged) == 0 {
+		return l.values
+	}
 	all := maps.Clone(l.values)
 	for key, v := range l.staged {
 		l.set(all, key, v)

@@ -24,6 +24,7 @@ type claim struct {
 func (c claim) String() string { return c.schema + "." + c.name }
 
 // claims records which tables use which topics. Its counts avoid comparing each table of a topic with all the others.
+// A topic with one table has neither counts nor an index, which saves memory with thousands of topics.
 type claims struct {
 	byTopic map[string][]claim
 	index   map[inTopic[uint32]]int // into byTopic, by OID
@@ -52,7 +53,11 @@ func (s claims) count(topic string, c claim, n int) {
 
 // rivals returns the claims on topic, or nil if none of them can conflict with c.
 func (s claims) rivals(topic string, c claim) []claim {
-	all, sameShape := s.byTopic[topic], s.shapes[inTopic[string]{topic, c.keyShape}]
+	all := s.byTopic[topic]
+	if len(all) <= 1 {
+		return all
+	}
+	sameShape := s.shapes[inTopic[string]{topic, c.keyShape}]
 	if i, ok := s.index[inTopic[uint32]{topic, c.oid}]; ok && all[i].keyShape == c.keyShape {
 		sameShape--
 	}
@@ -65,6 +70,14 @@ func (s claims) rivals(topic string, c claim) []claim {
 // store adds c, or replaces its table's earlier claim on topic.
 func (s claims) store(topic string, c claim) {
 	all, table := s.byTopic[topic], inTopic[uint32]{topic, c.oid}
+	if len(all) == 0 || len(all) == 1 && all[0].oid == c.oid {
+		s.byTopic[topic] = append(all[:0], c)
+		return
+	}
+	if len(all) == 1 {
+		s.index[inTopic[uint32]{topic, all[0].oid}] = 0
+		s.count(topic, all[0], 1)
+	}
 	if i, ok := s.index[table]; ok {
 		s.count(topic, all[i], -1)
 		all[i] = c

@@ -49,7 +49,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	}
 	g.members.EndRecovery()
 	g.recordTopics()
-	g.forgetUnpublished(cp, plan.OIDs(all))
+	g.forgetUnpublished(cp, all)
 
 	// Load partitions and requests now, so that --until-caught-up waits for them.
 	partitionWatcher := g.partitions.NewWatcher()
@@ -157,9 +157,13 @@ func (g *Coordinator) recoverEvents(ctx context.Context, t snapshot.Table) error
 }
 
 // forgetUnpublished makes the next checkpoint delete the state of tables that are no longer published.
-func (g *Coordinator) forgetUnpublished(cp checkpoint.Checkpoint, published []uint32) {
+func (g *Coordinator) forgetUnpublished(cp checkpoint.Checkpoint, tables []snapshot.Table) {
+	published := make(map[uint32]bool, len(tables))
+	for _, t := range tables {
+		published[t.OID] = true
+	}
 	for oid, p := range cp.Tables {
-		if slices.Contains(published, oid) {
+		if published[oid] {
 			continue
 		}
 		g.merger.Add(snapshot.Table{OID: oid, Name: p.Table}, checkpoint.TableProgress{State: checkpoint.TableDone})
@@ -169,7 +173,7 @@ func (g *Coordinator) forgetUnpublished(cp checkpoint.Checkpoint, published []ui
 		}
 	}
 	for root := range cp.Trees {
-		if !slices.Contains(published, root) {
+		if !published[root] {
 			g.partitions.Remove(root)
 		}
 	}
