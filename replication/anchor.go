@@ -113,8 +113,7 @@ func ReadWALRetention(ctx context.Context, conn *pgx.Conn) (r WALRetention, err 
 	err = conn.QueryRow(ctx, `
 SELECT clock_timestamp(),
        (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text,
-       (SELECT CASE WHEN setting::int8 < 0 THEN -1 ELSE setting::int8 * 1048576 END FROM pg_catalog.pg_settings
-         WHERE name = 'max_slot_wal_keep_size'),
+       pg_catalog.pg_size_bytes(pg_catalog.current_setting('max_slot_wal_keep_size')),
        coalesce(extract(epoch FROM current_setting('idle_replication_slot_timeout', true)::interval), 0)::float8`).
 		Scan(&r.Now, &end, &r.MaxKeep, &idle)
 	if err != nil {
