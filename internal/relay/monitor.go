@@ -46,8 +46,9 @@ func (m *monitor) run(ctx context.Context) {
 	var polledAt time.Time
 	for {
 		m.logStall()
-		err := m.round(ctx, time.Since(polledAt) >= m.intervals.Catalog)
-		if time.Since(polledAt) >= m.intervals.Catalog {
+		catalog := time.Since(polledAt) >= m.intervals.Catalog
+		err := m.round(ctx, catalog)
+		if catalog {
 			polledAt = time.Now()
 		}
 		if err == nil {
