@@ -47,8 +47,8 @@ func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 			t.Errorf("no result for %s", name)
 		}
 	}
-	if runtime.GOOS == "linux" && !slices.ContainsFunc(r.Results, func(x result) bool { return len(x.Runs[busyCores]) > 0 }) {
-		t.Error("no result has the number of busy cores")
+	if runtime.GOOS == "linux" && !slices.ContainsFunc(r.Results, func(x result) bool { return len(x.Runs[busyCores]) > 0 && len(x.Runs[stolenCores]) > 0 }) {
+		t.Error("no result has the numbers of busy and stolen cores")
 	}
 }
 

@@ -16,6 +16,12 @@ func (b *bench) latency(ctx context.Context) error {
 	if err := b.db.reset(ctx); err != nil {
 		return err
 	}
+	if !b.embedded && b.warmUp > 0 { // on two slow cores, the JVM is still compiling after the first minute
+		b.logf("warming up Kafka with small transactions for %s", 2*b.warmUp)
+		if _, _, err := b.latencyOf(ctx, b.relay(), 2*b.warmUp); err != nil {
+			return err
+		}
+	}
 	var subjects []peer
 	for _, r := range b.relays() {
 		subjects = append(subjects, r)
@@ -58,7 +64,10 @@ func (b *bench) latencyOf(ctx context.Context, subject peer, d time.Duration) (v
 		defer func() { r = p.sample }()
 		return subject.run(ctx, j, func(ctx context.Context, _ int) error {
 			return b.withProbe(ctx, p, func(ctx context.Context) (err error) {
-				v, err = p.measure(ctx, d)
+				addCores := watchCores()
+				if v, err = p.measure(ctx, d); err == nil {
+					addCores(v)
+				}
 				return err
 			})
 		})

@@ -163,30 +163,33 @@ func cpuOf(pid int) time.Duration {
 	return (user + system) * time.Second / 100
 }
 
-// watchCores returns a function that adds to v how many cores were busy since this call, on average. Without /proc
-// it adds nothing.
+// watchCores returns a function that adds to v how many cores were busy since this call, and how many the hypervisor
+// withheld, on average. Without /proc it adds nothing.
 func watchCores() func(v values) values {
-	before, began := machineCPU(), time.Now()
+	busyBefore, stolenBefore := machineCPU()
+	began := time.Now()
 	return func(v values) values {
-		if used := machineCPU() - before; used > 0 {
-			v[busyCores] = used.Seconds() / time.Since(began).Seconds()
+		if busy, stolen := machineCPU(); busy > busyBefore {
+			v[busyCores] = (busy - busyBefore).Seconds() / time.Since(began).Seconds()
+			v[stolenCores] = (stolen - stolenBefore).Seconds() / time.Since(began).Seconds()
 		}
 		return v
 	}
 }
 
-// machineCPU returns the CPU time of all processes and interrupts, or 0 without /proc.
-func machineCPU() time.Duration {
+// machineCPU returns the CPU time of all processes and interrupts, and the steal time. Both are 0 without /proc.
+func machineCPU() (busy, stolen time.Duration) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
-		return 0
+		return 0, 0
 	}
-	var user, nice, system, idle, iowait, irq, softirq time.Duration // in hundredths of a second
-	_, err = fmt.Sscanf(string(text), "cpu %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &iowait, &irq, &softirq)
-	if err != nil {
-		return 0
+	var user, nice, system, idle, iowait, irq, softirq, steal time.Duration
+	if _, err := fmt.Sscanf(string(text), "cpu %d %d %d %d %d %d %d %d",
+		&user, &nice, &system, &idle, &iowait, &irq, &softirq, &steal); err != nil {
+		return 0, 0
 	}
-	return (user + nice + system + irq + softirq) * time.Second / 100
+	const tick = time.Second / 100
+	return (user + nice + system + irq + softirq) * tick, steal * tick
 }
 
 // peakOf returns the largest resident size of a process in bytes, or 0 without /proc.

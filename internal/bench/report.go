@@ -33,13 +33,14 @@ const (
 	p99           metric = "p99 ms"
 	txnsPerSecond metric = "transactions/s"
 	serverCPU     metric = "server CPU s"
-	busyCores     metric = "busy cores" // of the whole machine
+	busyCores     metric = "busy cores"   // of the whole machine
+	stolenCores   metric = "stolen cores" // by the hypervisor
 )
 
 func metrics() []metric {
 	return []metric{
 		rowsPerSecond, timesFloor, seconds, cpuPerMillion, instructions, peakMiB, p50, p99, txnsPerSecond, serverCPU,
-		busyCores,
+		busyCores, stolenCores,
 	}
 }
 
