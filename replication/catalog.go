@@ -380,7 +380,7 @@ SELECT pg_catalog.clock_timestamp(), w.lsn::text,
 	return w, nil
 }
 
-// TextRows runs a query for another package and returns its rows as text.
+// TextRows runs a query and returns its rows as text.
 func TextRows(ctx context.Context, conn *pgx.Conn, sql string) ([][][]byte, error) {
 	results, err := TextResults(ctx, conn, sql)
 	if err != nil {

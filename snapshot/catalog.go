@@ -167,7 +167,7 @@ func listPublished(
 	ctx context.Context, conn *pgx.Conn, publications []string, query string, decode pgx.RowToFunc[Published],
 ) ([]Published, error) {
 	query = publishedSQL(replication.ServerMajor(conn.PgConn()), publications, allTables) + query
-	rows, err := conn.Query(ctx, query, pgx.QueryExecModeExec) // a prepared plan could be for far fewer tables
+	rows, err := conn.Query(ctx, query, pgx.QueryExecModeExec) // one round trip
 	if err != nil {
 		return nil, fmt.Errorf("list published tables: %w", err)
 	}
