@@ -155,7 +155,7 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 	return l.records, nil
 }
 
-// mustWriteState reports whether a state record is due whatever the size of the encoded delta, which can be megabytes.
+// mustWriteState reports whether a state record is certainly due. Records then need not encode a large delta.
 func (l *Log) mustWriteState() bool {
 	return l.stateOffset == StateInSameTxn || len(l.delta.Members) > maxDeltaMembers
 }

@@ -421,6 +421,23 @@ func TestLogKeepsPositionRecordsBelowTheirLimit(t *testing.T) {
 	}
 }
 
+func TestLogWritesManyChangedMembersIntoAStateRecord(t *testing.T) {
+	for changed, want := range map[int]int{1: 1, maxDeltaMembers + 1: 2} {
+		l := NewLog(reading(20000)) // its state record is larger than either delta, so no other limit applies
+		if _, err := l.Records(&Checkpoint{}); err != nil {
+			t.Fatal(err)
+		}
+		l.Committed(0)
+		members := map[string]Member{}
+		for i := range changed {
+			members[fmt.Sprint("public.t", i)] = Member{OID: uint32(i + 1)}
+		}
+		if r, err := l.Records(&Checkpoint{Members: members}); err != nil || len(r) != want {
+			t.Errorf("%d members: %d records, want %d; %v", changed, len(r), want, err)
+		}
+	}
+}
+
 func TestLogWritesTombstonesOfRequests(t *testing.T) {
 	l := NewLog(Checkpoint{})
 	r, err := l.Records(&Checkpoint{AcceptedRequests: []string{"a", "b"}})

@@ -60,7 +60,7 @@ func (s *Store) loadOnce(
 	if err != nil || r == nil {
 		return c, false, err
 	}
-	if peeked != nil && s.peeked.value != "" && s.peeked == identify(r) {
+	if peeked != nil && s.peeked != (recordIdentity{}) && s.peeked == identify(r) {
 		return *peeked, true, nil
 	}
 	c, err = s.decode(ctx, sp.start, r)

@@ -224,7 +224,7 @@ func fetchMetadata(ctx context.Context, cl *kgo.Client, names []string) ([]kmsg.
 		return requestMetadata(ctx, cl, names)
 	}
 	all := make([]kmsg.MetadataResponseTopic, len(names))
-	var group errgroup.Group
+	group, ctx := errgroup.WithContext(ctx) // after one failure, the other requests need not wait for their timeouts
 	group.SetLimit(parallelRequests)
 	for from := 0; from < len(names); from += topicsPerRequest {
 		group.Go(func() error {

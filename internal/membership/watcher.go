@@ -16,7 +16,6 @@ import (
 type Watcher struct {
 	// ImpliedKeys makes it follow checkpoint.Member.Implied.
 	ImpliedKeys bool
-	implied     map[uint32][]string // as of the current poll
 
 	slot     string
 	keys     map[string][]string          // source.keys
@@ -56,12 +55,12 @@ type change struct {
 func (w *Watcher) Poll(
 	ctx context.Context, conn *replication.Conn, publications []string, tables []snapshot.Table,
 ) (*Report, error) {
+	var implied map[uint32][]string
 	if w.ImpliedKeys {
-		implied, err := replication.ImpliedKeys(ctx, conn, plan.OIDs(tables))
-		if err != nil {
+		var err error
+		if implied, err = replication.ImpliedKeys(ctx, conn, plan.OIDs(tables)); err != nil {
 			return nil, err
 		}
-		w.implied = implied
 	}
 	m, err := replication.ReadMembers(ctx, conn, w.slot, publications, plan.OIDs(tables))
 	if err != nil {
@@ -72,7 +71,7 @@ func (w *Watcher) Poll(
 		return nil, err
 	}
 	r := &Report{poll: m.Poll}
-	complete, err := w.compare(ctx, conn, r, m.List, tables)
+	complete, err := w.compare(ctx, conn, r, m.List, implied, tables)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +88,8 @@ func (w *Watcher) Poll(
 
 // compare adds the changes to r. complete is false if a table was locked.
 func (w *Watcher) compare(
-	ctx context.Context, conn *replication.Conn, r *Report, list map[uint32]checkpoint.Member, tables []snapshot.Table,
+	ctx context.Context, conn *replication.Conn, r *Report,
+	list map[uint32]checkpoint.Member, implied map[uint32][]string, tables []snapshot.Table,
 ) (complete bool, err error) {
 	complete = true
 	present := make(map[string]bool, len(tables))
@@ -104,7 +104,7 @@ func (w *Watcher) compare(
 		if !ok || now.Entries == nil {
 			continue // removed concurrently
 		}
-		present[t.String()], now.Implied = true, w.implied[t.OID]
+		present[t.String()], now.Implied = true, implied[t.OID]
 		c, err := w.compareTable(ctx, conn, t.String(), names[t.OID], now.As(t.Outbox, w.keys[t.String()]))
 		if replication.IsLocked(err) {
 			complete = false
