@@ -143,6 +143,7 @@ func (s *Stream) accept(w *slabWriter, msg []byte) error {
 	case len(msg) >= xlogDataHeader && msg[0] == pglogrepl.XLogDataByteID:
 		s.pace.observe(msg)
 		s.received.Add(uint64(len(msg)))
+		s.messages.Add(1)
 		lsn, data := checkpoint.LSN(binary.BigEndian.Uint64(msg[1:])), msg[xlogDataHeader:]
 		if err := s.assembler.accept(lsn, data); err != nil {
 			return err

@@ -83,6 +83,7 @@ type Stream struct {
 	confirmed atomic.Uint64 // LSN that status updates carry; 0 confirms nothing
 	kick      chan struct{} // requests a status update now
 	received  atomic.Uint64 // bytes of WAL messages received
+	messages  atomic.Uint64
 
 	catchingUp atomic.Bool
 
@@ -340,6 +341,9 @@ func (s *Stream) Buffered() int64 { return s.queue.buffered() }
 
 // Received is the number of bytes of WAL messages received so far.
 func (s *Stream) Received() uint64 { return s.received.Load() }
+
+// Messages returns the number of WAL messages that the walsender has sent so far.
+func (s *Stream) Messages() uint64 { return s.messages.Load() }
 
 // report sends status updates: periodically, after Confirm, and when a keepalive requests a reply.
 func (s *Stream) report(interval time.Duration) {

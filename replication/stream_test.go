@@ -300,6 +300,9 @@ func TestACutConnectionGivesWhatArrivedBefore(t *testing.T) {
 	add(2000)
 	nextCommit(t, s)
 	size := s.Received() - before
+	if n := s.Messages(); n != 1+2*102 { // with BEGIN and COMMIT
+		t.Errorf("%d messages after a description and two transactions of 100 rows", n)
+	}
 	add(3000)
 	harness.WaitFor(t, "the third transaction to arrive", harness.DefaultTimeout, func() (bool, error) {
 		return s.Received() == before+2*size, nil

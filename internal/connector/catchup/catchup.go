@@ -42,12 +42,16 @@ const (
 	// minDensity is the least number of received bytes per byte of WAL. With fewer, the walsender mostly decodes, and
 	// a pass would only do that twice.
 	minDensity = 0.2
+	// maxAverage is the size of a message, in bytes, up to which a pass is faster. It saves a fixed time per message,
+	// but the server writes each byte to a file and reads it again.
+	maxAverage = 600
 )
 
 // Stream is what a Reader needs to know of the stream.
 type Stream interface {
 	CatchingUp() bool
 	Received() uint64
+	Messages() uint64
 }
 
 // Source describes a stream's slot.
@@ -72,9 +76,9 @@ type Reader struct {
 	next                 time.Time      // of the next question to the server
 
 	// The stream's state when it was first seen catching up.
-	since    time.Time
-	sinceLSN checkpoint.LSN
-	received uint64
+	since              time.Time
+	sinceLSN           checkpoint.LSN
+	received, messages uint64
 }
 
 // New returns a Reader that uses up to this many copies of the slot.
@@ -120,13 +124,15 @@ func (r *Reader) due(s Stream, at checkpoint.LSN, clock func() time.Time) bool {
 		r.next = now.Add(watchFor)
 		return true
 	case r.since.IsZero():
-		r.since, r.sinceLSN, r.received = now, at, s.Received()
+		r.since, r.sinceLSN, r.received, r.messages = now, at, s.Received(), s.Messages()
 		return false
 	case now.Sub(r.since) < watchFor:
 		return false
 	}
 	r.since = time.Time{}
-	if !s.CatchingUp() || float64(s.Received()-r.received) < minDensity*float64(at-r.sinceLSN) {
+	bytes := s.Received() - r.received
+	if !s.CatchingUp() || float64(bytes) < minDensity*float64(at-r.sinceLSN) ||
+		bytes > maxAverage*(s.Messages()-r.messages) {
 		return false
 	}
 	r.next = now.Add(askEvery)
