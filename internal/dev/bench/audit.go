@@ -46,6 +46,11 @@ INSERT INTO ticks VALUES ($1)`, updatesPerTick, l.rows/2)}
 }
 
 func (b *bench) measureAudit(ctx context.Context, j *job, p *probe, pid, rows int) error {
+	if !b.embedded && b.warmUp > 0 { // as for latency; a cold JVM would flatter the audit
+		if _, err := p.measure(ctx, 2*b.warmUp); err != nil {
+			return err
+		}
+	}
 	cpu, began := cpuOf(pid), time.Now()
 	alone, err := p.measure(ctx, 6*b.window)
 	if err != nil {
