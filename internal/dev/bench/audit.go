@@ -26,6 +26,9 @@ const (
 // audit damages the topic of a large table that is being updated, turns the audit on, and waits for the repairs.
 func (b *bench) audit(ctx context.Context) error {
 	l := b.newBacklog(10*b.rows, false)
+	if err := b.prepareLatency(ctx); err != nil { // the stream alone would be slow, and flatter the audit
+		return err
+	}
 	if err := b.fillTable(ctx, l); err != nil {
 		return err
 	}
@@ -46,11 +49,6 @@ INSERT INTO ticks VALUES ($1)`, updatesPerTick, l.rows/2)}
 }
 
 func (b *bench) measureAudit(ctx context.Context, j *job, p *probe, pid, rows int) error {
-	if !b.embedded && b.warmUp > 0 { // as for latency; a cold JVM would flatter the audit
-		if _, err := p.measure(ctx, 2*b.warmUp); err != nil {
-			return err
-		}
-	}
 	cpu, began := cpuOf(pid), time.Now()
 	alone, err := p.measure(ctx, 6*b.window)
 	if err != nil {

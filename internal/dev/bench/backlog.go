@@ -39,8 +39,8 @@ func (b *bench) newBacklog(rows int, outbox bool) *backlog {
 	}
 }
 
-// setRowBytes writes fewer rows if they are large.
-func (l *backlog) setRowBytes(n int) { l.padding, l.rows = n-200, min(l.rows, l.rows*600/n) }
+// setRowBytes writes fewer rows if they are large, but enough that walrelay's start hardly counts.
+func (l *backlog) setRowBytes(n int) { l.padding, l.rows = n-200, min(l.rows, l.rows*2000/n) }
 
 // setRetainedWAL writes more rows, so that the anchor slot has time to advance.
 func (l *backlog) setRetainedWAL(mib int) {

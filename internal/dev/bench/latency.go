@@ -12,22 +12,28 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
-func (b *bench) latency(ctx context.Context) error {
-	if err := b.db.reset(ctx); err != nil {
+// prepareLatency resets the database. The first time, it also warms Kafka up further: on two slow cores, the JVM is
+// still compiling after the first minute.
+func (b *bench) prepareLatency(ctx context.Context) error {
+	if err := b.db.reset(ctx); err != nil || b.embedded || b.warmUp <= 0 || b.warm {
 		return err
 	}
-	if !b.embedded && b.warmUp > 0 { // on two slow cores, the JVM is still compiling after the first minute
-		b.logf("warming up Kafka with small transactions for %s", 2*b.warmUp)
-		if _, _, err := b.latencyOf(ctx, b.relay(), 2*b.warmUp); err != nil {
-			return err
-		}
+	b.warm = true
+	b.logf("warming up Kafka with small transactions for %s", 2*b.warmUp)
+	_, _, err := b.latencyOf(ctx, b.relay(), 2*b.warmUp)
+	return err
+}
+
+func (b *bench) latency(ctx context.Context) error {
+	if err := b.prepareLatency(ctx); err != nil {
+		return err
 	}
 	var subjects []peer
 	for _, r := range b.relays() {
 		subjects = append(subjects, r)
 	}
-	one, two := &bareProducer{kafka: b.kafka, ids: 1}, &bareProducer{kafka: b.kafka, ids: 2}
-	subjects = append(append(subjects, one, two), b.peers...)
+	bare := &bareProducer{kafka: b.kafka}
+	subjects = append(append(subjects, bare), b.peers...)
 	for range b.runs {
 		for i, subject := range subjects {
 			v, sample, err := b.latencyOf(ctx, subject, b.window)
@@ -35,7 +41,7 @@ func (b *bench) latency(ctx context.Context) error {
 				return fmt.Errorf("%s: %w", subject, err)
 			}
 			if i == 0 {
-				one.like, two.like = sample, sample
+				bare.like = sample
 			}
 			b.record("one-row transactions", subject.String(), v)
 		}
@@ -100,56 +106,39 @@ func (b *bench) warmUpBroker(ctx context.Context) error {
 const barePause = 3 * time.Millisecond
 
 // bareProducer is the floor for latency. It gets its rows straight from the writer, and commits them with a checkpoint.
-//
-// With two transactional ids in turn, it writes one batch while the broker writes the other's markers. That shows the
-// most that walrelay could gain by doing the same.
 type bareProducer struct {
 	kafka *broker
-	ids   int
 	like  *kgo.Record // supplies the value and headers
 	rows  chan int
 }
 
-func (p *bareProducer) String() string {
-	if p.ids > 1 {
-		return "bare producer, two ids"
-	}
-	return "bare producer"
-}
+func (p *bareProducer) String() string { return "bare producer" }
 
 func (p *bareProducer) run(ctx context.Context, j *job, observe observer) error {
 	if err := p.kafka.createTopics(ctx, 1, j.name); err != nil {
 		return err
 	}
-	var clients []*kgo.Client
-	defer func() {
-		for _, client := range clients {
-			client.Close()
-		}
-	}()
-	for i := range p.ids {
-		client, err := kgo.NewClient(kgo.SeedBrokers(p.kafka.addr), kgo.TransactionalID(fmt.Sprint(j.name, "-", i)),
-			kgo.ProducerLinger(time.Second), kgo.MetadataMinAge(50*time.Millisecond),
-			kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ConcurrentTransactionsBackoff(2*time.Millisecond),
-			kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
-		if err != nil {
-			return err
-		}
-		clients = append(clients, client)
+	client, err := kgo.NewClient(kgo.SeedBrokers(p.kafka.addr), kgo.TransactionalID(j.name),
+		kgo.ProducerLinger(time.Second), kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ConcurrentTransactionsBackoff(2*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
+	if err != nil {
+		return err
 	}
+	defer client.Close()
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		defer close(p.rows)
 		return observe(ctx, 0)
 	})
 	group.Go(func() error {
-		turn, ended := 0, make([]time.Time, p.ids)
+		var ended time.Time
 		for id := range p.rows {
-			err := connect.Sleep(ctx, barePause-time.Since(ended[turn]))
-			if err = errors.Join(err, p.commit(ctx, clients[turn], j, id)); err != nil {
+			err := connect.Sleep(ctx, barePause-time.Since(ended))
+			if err = errors.Join(err, p.commit(ctx, client, j, id)); err != nil {
 				return err
 			}
-			ended[turn], turn = time.Now(), (turn+1)%p.ids
+			ended = time.Now()
 		}
 		return nil
 	})

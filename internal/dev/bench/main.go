@@ -134,6 +134,7 @@ type bench struct {
 	report   report
 	workload string // the current one
 	jobs     int    // created so far
+	warm     bool   // prepareLatency has warmed Kafka up
 	cleanups []func() error
 }
 

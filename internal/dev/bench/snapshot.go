@@ -27,13 +27,12 @@ func (b *bench) snapshot(ctx context.Context) error {
 			}); err != nil {
 				return err
 			}
-			if err := b.snapshotBesideStream(ctx, r, l.rows); err != nil {
+			if err := b.snapshotBesideStream(ctx, r, l.rows/3); err != nil {
 				return err
 			}
 		}
 	}
-	small := relay{"walrelay, batch.max-bytes: 1MiB", b.binary, settings{"batch.max-bytes": "1MiB"}}
-	return b.snapshotBesideStream(ctx, small, l.rows/2)
+	return nil
 }
 
 func (b *bench) fillTable(ctx context.Context, l *backlog) error {
