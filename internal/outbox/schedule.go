@@ -410,6 +410,9 @@ func (t *Tracker) Drained(now time.Time) bool {
 	return true
 }
 
+// AwaitsResend reports whether rows of an earlier session may be unmarked, which the stream has not sent again yet.
+func (t *Tracker) AwaitsResend(at Progress) bool { return t.active() && at.Sent < t.start.LSN }
+
 // AllMarked reports whether no streamed row is left to mark.
 func (t *Tracker) AllMarked() bool { return t.oldest() == nil }
 

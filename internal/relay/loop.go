@@ -355,7 +355,8 @@ func (l *loop) finished() bool {
 	case l.stop.begun:
 		return !l.current.Moved() && l.marks.Drained(l.now)
 	case l.target > 0:
-		return l.committed.LSN >= l.target && l.tables.Finished() && l.marks.Drained(l.now)
+		return l.committed.LSN >= l.target && l.tables.Finished() && !l.marks.AwaitsResend(l.progress()) &&
+			l.marks.Drained(l.now)
 	case l.snapshotOnly:
 		return l.tables.Finished() && l.marks.Drained(l.now)
 	}
