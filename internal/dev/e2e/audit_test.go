@@ -173,6 +173,25 @@ CREATE PUBLICATION archive FOR TABLE t WITH (publish = 'insert, update')`)
 	}
 }
 
+func TestAcceptedDuplicatesStayAcceptedAndLaterOnesDiffer(t *testing.T) {
+	t.Parallel()
+	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, v text)`)
+	b.set("audit", map[string]any{"enabled": true, "budget": "50%"})
+	p := b.start()
+	b.waitRead(p, "public.t")
+	b.pg.Exec("INSERT INTO t VALUES (1, 'a'), (2, 'b')")
+	log := b.deliveredLog(p)
+	b.produce(b.last(log, b.topic("t"), `{"id":1}`))
+	b.expectDifferences(p, "t", `doubled {"id":1}`)
+	b.expectVerified(p, "--accept-duplicates")
+
+	b.stop(p)
+	p = b.stream()
+	b.waitEqual(p, "public.t")
+	b.produce(b.last(log, b.topic("t"), `{"id":2}`))
+	b.expectDifferences(p, "t", `doubled {"id":2}`)
+}
+
 // topicValue returns the value of a topic's first record.
 func (b *snapshotFixture) topicValue(topic string) []byte {
 	for _, r := range b.log().Records {
