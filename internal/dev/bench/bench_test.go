@@ -68,6 +68,27 @@ func loadReport(t *testing.T, dir string) (r report) {
 	return r
 }
 
+func TestALaterRunKeepsTheOtherWorkloads(t *testing.T) {
+	dir, first := t.TempDir(), report{Flags: "first", Versions: []string{"Kafka", "Debezium"}}
+	first.add("table", "TCP", "walrelay", values{seconds: 1})
+	first.add("bulk", "captured", "walrelay", values{seconds: 2})
+	if err := first.save(dir); err != nil {
+		t.Fatal(err)
+	}
+	r := report{Flags: "second", Versions: []string{"Kafka"}}
+	if err := r.keep(dir, []string{"bulk"}); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]bool{"first`": true, "second`": true, "Debezium": true, "## table": true, "## bulk": false} {
+		if strings.Contains(r.markdown(), text) != want {
+			t.Errorf("want %q: %t, in\n%s", text, want, r.markdown())
+		}
+	}
+	if err := (&report{Versions: []string{"kfake"}}).keep(dir, nil); err == nil {
+		t.Error("results from another broker were kept")
+	}
+}
+
 func TestAConnectorThatDeliversNothingFailsTheRun(t *testing.T) {
 	harness.SkipInShort(t)
 	idle, err := exec.LookPath("true")

@@ -64,6 +64,7 @@ type options struct {
 	window, warmUp         time.Duration
 	binary, baseline, out  string
 	embedded, debezium     bool
+	keep                   bool
 	peer, budget, wrap     string
 	postgres               int
 	shards, shardRate      int
@@ -93,6 +94,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.StringVar(&o.binary, "binary", "", "the walrelay to measure; by default one is built")
 	flags.StringVar(&o.baseline, "baseline", "", "another walrelay, to compare its throughput and latency")
 	flags.StringVar(&o.out, "out", "bin/bench", "directory for results.json and results.md")
+	flags.BoolVar(&o.keep, "keep", false, "keep today's results of the other workloads, to continue a run")
 	flags.BoolVar(&o.embedded, "embedded", false, "use the embedded Kafka, which needs neither Java nor Maven")
 	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads table and latency")
 	flags.StringVar(&o.peer, "peer", "", "likewise, add the connector that this script starts; see docs/performance.md")
@@ -155,7 +157,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	if err := b.setUp(ctx); err != nil {
 		return err
 	}
-	if b.report, err = b.newReport(ctx, args); err != nil {
+	if b.report, err = b.newReport(ctx, args); err == nil && o.keep {
+		err = b.report.keep(o.out, o.only)
+	}
+	if err != nil {
 		return err
 	}
 	for _, w := range workloads() {

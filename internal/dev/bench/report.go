@@ -79,6 +79,7 @@ func (v values) String() string {
 type report struct {
 	Date     string   `json:"date"`
 	Flags    string   `json:"flags"`
+	Earlier  []string `json:"earlier,omitempty"` // the flags of the runs whose results were kept
 	Seed     int      `json:"seed"`
 	Rows     int      `json:"rows"`
 	Machine  string   `json:"machine"`
@@ -124,6 +125,25 @@ func (b *bench) newReport(ctx context.Context, args []string) (report, error) {
 	return r, nil
 }
 
+// keep takes over the results in dir, except those of the workloads that will run.
+func (r *report) keep(dir string, except []string) error {
+	var old report
+	text, err := os.ReadFile(filepath.Join(dir, "results.json"))
+	if err == nil {
+		err = json.Unmarshal(text, &old)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("-keep: read the earlier results: %w", err)
+	case old.Date != r.Date || old.Machine != r.Machine || old.Seed != r.Seed || old.Rows != r.Rows ||
+		slices.ContainsFunc(r.Versions, func(v string) bool { return !slices.Contains(old.Versions, v) }):
+		return errors.New("-keep: the earlier results have another date, machine, version, seed or size; remove it")
+	}
+	r.Versions, r.Earlier = old.Versions, append(old.Earlier, old.Flags)
+	r.Results = slices.DeleteFunc(old.Results, func(x result) bool { return slices.Contains(except, x.Workload) })
+	return nil
+}
+
 func (r *report) add(workload, variant, subject string, v values) {
 	i := slices.IndexFunc(r.Results, func(x result) bool {
 		return x.Workload == workload && x.Case == variant && x.Subject == subject
@@ -146,9 +166,12 @@ func (r *report) save(dir string) error {
 }
 
 func (r *report) markdown() string {
-	text := fmt.Sprintf("# Benchmark results\n\n- %s\n- %s\n\n| date | seed | command |\n| --- | --- | --- |\n"+
-		"| %s | %d | `go run ./internal/dev/bench %s` |\n\nEach cell below has the median, and the range of the runs.\n",
-		r.Machine, strings.Join(r.Versions, "\n- "), r.Date, r.Seed, r.Flags)
+	text := fmt.Sprintf("# Benchmark results\n\n- %s\n- %s\n\n| date | seed | command |\n| --- | --- | --- |\n",
+		r.Machine, strings.Join(r.Versions, "\n- "))
+	for _, flags := range append(slices.Clip(r.Earlier), r.Flags) {
+		text += fmt.Sprintf("| %s | %d | `go run ./internal/dev/bench %s` |\n", r.Date, r.Seed, flags)
+	}
+	text += "\nEach cell below has the median, and the range of the runs.\n"
 	for _, w := range workloads() {
 		results := slices.DeleteFunc(slices.Clone(r.Results), func(x result) bool { return x.Workload != w.name })
 		if len(results) > 0 {
