@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
 const (
@@ -49,35 +51,49 @@ INSERT INTO ticks VALUES ($1)`, updatesPerTick, l.rows/2)}
 }
 
 func (b *bench) measureAudit(ctx context.Context, j *job, p *probe, pid, rows int) error {
-	cpu, began := cpuOf(pid), time.Now()
-	alone, err := p.measure(ctx, 6*b.window)
-	if err != nil {
-		return err
+	setAudit := func(on bool) error {
+		j.settings["audit"] = settings{"enabled": on, "repair": on, "budget": b.budget}
+		if _, err := j.writeConfig(); err != nil {
+			return err
+		}
+		return syscall.Kill(pid, syscall.SIGHUP)
 	}
-	alone[ownCores] = (cpuOf(pid) - cpu).Seconds() / time.Since(began).Seconds()
-	alone[peakMiB] = float64(peakOf(pid)) / (1 << 20)
-	b.record("stream alone", "walrelay", alone)
-
+	measure := func(variant string, f func() error) error {
+		cpu, began, addCores := cpuOf(pid), time.Now(), watchCores()
+		v, err := p.during(ctx, f)
+		if err != nil {
+			return err
+		}
+		wall := time.Since(began).Seconds()
+		v[seconds], v[ownCores], v[peakMiB] = wall, (cpuOf(pid)-cpu).Seconds()/wall, float64(peakOf(pid))/(1<<20)
+		b.record(variant, "walrelay", addCores(v))
+		return nil
+	}
 	wrong, ends, err := b.kafka.damage(ctx, j.topic(), rows)
 	if err != nil {
 		return err
 	}
-	j.settings["audit"] = settings{"enabled": true, "repair": true, "budget": b.budget}
-	if _, err := j.writeConfig(); err != nil {
+	if err := measure(fmt.Sprintf("until %d of %d rows are repaired", planted, rows), func() error {
+		if err := setAudit(true); err != nil {
+			return err
+		}
+		return b.kafka.waitForRepairs(ctx, ends, wrong)
+	}); err != nil {
 		return err
 	}
-	cpu, began = cpuOf(pid), time.Now()
-	if err := syscall.Kill(pid, syscall.SIGHUP); err != nil {
-		return err
+	// A machine's speed changes within the time of a repair. So the cost to the stream is measured in turns.
+	for turn := range 2 * b.runs {
+		variant, on := "stream alone", turn%2 == 1
+		if on {
+			variant = "beside the audit"
+		}
+		if err := errors.Join(setAudit(on), connect.Sleep(ctx, b.window/5)); err != nil { // a reload starts a session
+			return err
+		}
+		if err := measure(variant, func() error { return connect.Sleep(ctx, 2*b.window) }); err != nil {
+			return err
+		}
 	}
-	v, err := p.during(ctx, func() error { return b.kafka.waitForRepairs(ctx, ends, wrong) })
-	if err != nil {
-		return err
-	}
-	used, wall := (cpuOf(pid) - cpu).Seconds(), time.Since(began).Seconds()
-	v[seconds], v[ownCores], v[peakMiB] = wall, used/wall, float64(peakOf(pid))/(1<<20)
-	v[cpuPerMillion] = max(used-alone[ownCores]*wall, 0) * 1e6 / float64(rows) // the audit's share
-	b.record(fmt.Sprintf("until %d of %d rows are repaired", planted, rows), "walrelay", v)
 	return nil
 }
 
