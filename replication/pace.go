@@ -19,9 +19,10 @@ const (
 	// A stream is catching up if it sends at least backlogMessages per pause, backlogAge or more after their commit.
 	backlogAge      = time.Second
 	backlogMessages = 16
-	// The pause then grows until it collects backlogBytes, which socket buffers hold, but not beyond backlogPause.
-	backlogBytes = 128 << 10
-	backlogPause = 4 * time.Millisecond
+	// Then, and within a streamed transaction, the pause grows up to bulkPause, unless the server waits for the reader.
+	bulkPause = 16 * time.Millisecond
+	// minSocketBytes is what the buffers of any TCP connection hold.
+	minSocketBytes = 128 << 10
 )
 
 // pace decides how long messages accumulate in the socket between two reads.
@@ -32,10 +33,12 @@ const (
 type pace struct {
 	unix       bool
 	catchingUp bool
+	inBlock    bool          // of a streamed transaction, whose changes wait for its commit anyway
 	quick      int           // recent reads in quick succession
 	pause      time.Duration // the last one
 
 	messages, bytes int   // since the last call of next
+	longest         int64 // likewise, the longest time between two messages of a transaction, in microseconds
 	committed, sent int64 // times of the last message, in microseconds on the server's clock
 }
 
@@ -44,12 +47,27 @@ func (p *pace) observe(msg []byte) {
 	const sendTime, commitTime = 1 + 8 + 8, xlogDataHeader + 1 + 8 // offsets
 	p.messages++
 	p.bytes += len(msg)
+	before := p.sent
 	p.sent = int64(binary.BigEndian.Uint64(msg[sendTime:]))
-	if len(msg) >= commitTime+8 && msg[xlogDataHeader] == 'B' {
-		p.committed = int64(binary.BigEndian.Uint64(msg[commitTime:]))
-	} else if len(msg) > xlogDataHeader+1 && msg[xlogDataHeader] == 'M' && msg[xlogDataHeader+1] == 0 {
-		p.committed = p.sent // a non-transactional message has no commit time
+	if len(msg) == xlogDataHeader {
+		return
 	}
+	switch kind := msg[xlogDataHeader]; {
+	case kind == 'B' && len(msg) >= commitTime+8:
+		p.committed = int64(binary.BigEndian.Uint64(msg[commitTime:]))
+	case kind == 'M' && !p.inBlock && len(msg) > xlogDataHeader+1 && msg[xlogDataHeader+1] == 0:
+		p.committed = p.sent // a non-transactional message has no commit time
+	case kind == 'S' || kind == 'E':
+		p.inBlock = kind == 'S'
+	default:
+		p.longest = max(p.longest, p.sent-before)
+	}
+}
+
+// serverWaited reports whether the last pause may have filled the connection's buffers. The server sends a
+// transaction's changes in one go, so a full buffer shows as a break between their send times.
+func (p *pace) serverWaited() bool {
+	return p.bytes >= minSocketBytes && p.longest >= p.pause.Microseconds()/4
 }
 
 // next returns the pause before the next read. gap is the time since the last pause ended.
@@ -63,18 +81,19 @@ func (p *pace) next(gap time.Duration) time.Duration {
 		p.quick = min(p.quick+1, paceMax)
 	}
 	p.catchingUp = p.sent-p.committed >= backlogAge.Microseconds() && p.messages >= backlogMessages
+	bulk := p.catchingUp || p.inBlock && p.messages >= backlogMessages
 	switch {
-	case !p.catchingUp && p.quick < paceQuick:
+	case !bulk && p.quick < paceQuick:
 		p.pause = 0
 	case p.unix:
 		p.pause = unixPause
-	case !p.catchingUp:
+	case !bulk:
 		p.pause = busyPause
-	case p.bytes < backlogBytes:
-		p.pause = min(p.pause+busyPause, backlogPause)
+	case p.serverWaited():
+		p.pause = max(p.pause*4/5, busyPause)
 	default:
-		p.pause = max(p.pause-busyPause, busyPause)
+		p.pause = min(max(p.pause*7/6, busyPause), bulkPause)
 	}
-	p.messages, p.bytes = 0, 0
+	p.messages, p.bytes, p.longest = 0, 0, 0
 	return p.pause
 }
