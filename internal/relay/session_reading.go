@@ -22,7 +22,7 @@ func (s *session) chooseReading(o *replication.StreamOptions) {
 	}
 	tables, status := s.tables, s.status
 	o.Backlog = s.catchUp.Backlog(catchup.Source{
-		Stream: s.stream, Slot: o.Slot, Publications: o.Publications,
+		Stream: s.stream, Slot: o.Slot, Publications: o.Publications, Tables: len(s.plan.All) + len(s.plan.Insert),
 		Config: s.o.WalsenderConfig, Server: s.conn,
 		// A pass ends the session, and with it the read of a table without a key.
 		Wanted: func() bool {

@@ -31,8 +31,9 @@ const (
 	// maxRange is the WAL of one call. The server stores a call's whole result in a temporary file. Each call reads
 	// the range before it again, or more, so smaller ones would cost more than they save.
 	maxRange = 256 << 20
-	// minBacklog is the WAL from which a pass saves more than a new session costs.
+	// minBacklog is the WAL from which a pass saves more than a new session costs. Each table adds perTable.
 	minBacklog = 64 << 20
+	perTable   = 64 << 10
 	// maxPass bounds the WAL that the slot retains needlessly: its restart_lsn stands still during a pass.
 	maxPass = 16 * maxRange
 
@@ -61,6 +62,7 @@ type Source struct {
 	Server       *replication.Conn              // any connection to the stream's server, which Config may no longer reach
 	Slot         string
 	Publications []string
+	Tables       int            // that a new session must load
 	Until        checkpoint.LSN // where a pass ends at the latest; 0 for the end of the WAL
 	Wanted       func() bool    // if not nil, reports whether the stream may be ended for a pass now
 }
@@ -70,10 +72,11 @@ type Reader struct {
 	readers int
 	log     zerolog.Logger
 
-	maxRange, minBacklog checkpoint.LSN
-	eager                bool           // see TestEnv
-	notBefore            checkpoint.LSN // the end of a pass that has failed
-	next                 time.Time      // of the next question to the server
+	maxRange, minBacklog, perTable checkpoint.LSN
+
+	eager     bool           // see TestEnv
+	notBefore checkpoint.LSN // the end of a pass that has failed
+	next      time.Time      // of the next question to the server
 
 	// The stream's state when it was first seen catching up.
 	since              time.Time
@@ -83,9 +86,9 @@ type Reader struct {
 
 // New returns a Reader that uses up to this many copies of the slot.
 func New(readers int, log zerolog.Logger) *Reader {
-	r := &Reader{readers: readers, log: log, maxRange: maxRange, minBacklog: minBacklog}
+	r := &Reader{readers: readers, log: log, maxRange: maxRange, minBacklog: minBacklog, perTable: perTable}
 	if size, err := strconv.ParseUint(os.Getenv(TestEnv), 10, 32); err == nil && size > 0 {
-		r.maxRange, r.minBacklog, r.eager = checkpoint.LSN(size), checkpoint.LSN(2*size), true
+		r.maxRange, r.minBacklog, r.perTable, r.eager = checkpoint.LSN(size), checkpoint.LSN(2*size), 0, true
 	}
 	return r
 }
@@ -146,7 +149,7 @@ func (r *Reader) pass(ctx context.Context, s Source, from checkpoint.LSN, send S
 	}
 	began, p := time.Now(), &pass{Source: s, from: from, send: send}
 	defer p.close()
-	err := p.plan(ctx, r.readers, r.minBacklog, r.maxRange)
+	err := p.plan(ctx, r.readers, r.minBacklog+r.perTable*checkpoint.LSN(s.Tables), r.maxRange)
 	if err == nil && p.to == 0 {
 		return nil
 	}

@@ -108,7 +108,9 @@ func read(t *testing.T, pg *harness.PG, slot string, spool int64, reader *Reader
 			o.SpoolLimit = 0
 		}
 		if reader != nil {
-			o.Backlog = reader.Backlog(Source{Stream: s, Config: config, Server: server, Slot: slot, Publications: o.Publications})
+			o.Backlog = reader.Backlog(Source{
+				Stream: s, Config: config, Server: server, Slot: slot, Publications: o.Publications, Tables: 5,
+			})
 		}
 		must(t, s.Start(ctx, o))
 		last, began := false, len(events)
@@ -189,6 +191,11 @@ CREATE PUBLICATION "The Tables" FOR TABLE shared, own0, own1, own2, parted WITH 
 				if way.spool > 0 {
 					pg.WaitValue("t", `SELECT stream_txns > 0 FROM pg_stat_replication_slots WHERE slot_name = $1`, slot)
 				}
+			}
+			costly := New(1, zerolog.Nop())
+			costly.perTable = 1 << 30
+			if _, restarts := read(t, pg, pg.Name+"_costly", 0, costly); restarts != 0 {
+				t.Errorf("%d passes, although loading the tables again costs more than they save", restarts)
 			}
 		})
 	}
