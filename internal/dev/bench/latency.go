@@ -33,7 +33,8 @@ func (b *bench) latency(ctx context.Context) error {
 		subjects = append(subjects, r)
 	}
 	bare := &bareProducer{kafka: b.kafka}
-	subjects = append(append(subjects, bare), b.peers...)
+	eager := relay{"walrelay, max-delay 2ms", b.binary, settings{"batch.max-delay": "2ms"}}
+	subjects = append(append(subjects, eager, bare), b.peers...)
 	for range b.runs {
 		for i, subject := range subjects {
 			v, sample, err := b.latencyOf(ctx, subject, b.window)

@@ -14,7 +14,7 @@ func (b *bench) bulk(ctx context.Context) error {
 	whole := relay{"walrelay, spool-limit 0", b.binary, settings{"source.spool-limit": 0}}
 	for range b.runs {
 		for _, variant := range []string{"not published", "captured"} {
-			for _, r := range []relay{b.relay(), whole} {
+			for _, r := range append(b.relays(), whole) {
 				v, err := b.behindBulk(ctx, r, variant == "captured")
 				if err != nil {
 					return fmt.Errorf("%s: %w", r, err)
