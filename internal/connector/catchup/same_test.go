@@ -192,10 +192,12 @@ CREATE PUBLICATION "The Tables" FOR TABLE shared, own0, own1, own2, parted WITH 
 					pg.WaitValue("t", `SELECT stream_txns > 0 FROM pg_stat_replication_slots WHERE slot_name = $1`, slot)
 				}
 			}
-			costly := New(1, zerolog.Nop())
+			var log strings.Builder
+			costly := New(1, zerolog.New(&log))
 			costly.perTable = 1 << 30
-			if _, restarts := read(t, pg, pg.Name+"_costly", 0, costly); restarts != 0 {
-				t.Errorf("%d passes, although loading the tables again costs more than they save", restarts)
+			read(t, pg, pg.Name+"_costly", 0, costly)
+			if log.Len() > 0 {
+				t.Errorf("a pass was tried, although loading the tables again costs more than it saves:\n%s", log.String())
 			}
 		})
 	}
