@@ -19,10 +19,13 @@ const (
 	// A stream is catching up if it sends at least backlogMessages per pause, backlogAge or more after their commit.
 	backlogAge      = time.Second
 	backlogMessages = 16
-	// Then, and within a streamed transaction, the pause grows up to bulkPause, unless the server waits for the reader.
-	bulkPause = 16 * time.Millisecond
+	// The pause then grows until it collects minSocketBytes, but not beyond backlogPause. A longer one makes the server
+	// send a spilled transaction in more packets, not fewer.
+	backlogPause = 4 * time.Millisecond
 	// minSocketBytes is what the buffers of any TCP connection hold.
 	minSocketBytes = 128 << 10
+	// Within a streamed transaction, the pause grows up to blockPause, unless the server waits for the reader.
+	blockPause = 16 * time.Millisecond
 )
 
 // pace decides how long messages accumulate in the socket between two reads.
@@ -81,18 +84,22 @@ func (p *pace) next(gap time.Duration) time.Duration {
 		p.quick = min(p.quick+1, paceMax)
 	}
 	p.catchingUp = p.sent-p.committed >= backlogAge.Microseconds() && p.messages >= backlogMessages
-	bulk := p.catchingUp || p.inBlock && p.messages >= backlogMessages
+	block := p.inBlock && p.messages >= backlogMessages
 	switch {
-	case !bulk && p.quick < paceQuick:
+	case !block && !p.catchingUp && p.quick < paceQuick:
 		p.pause = 0
 	case p.unix:
 		p.pause = unixPause
-	case !bulk:
-		p.pause = busyPause
-	case p.serverWaited():
+	case block && p.serverWaited():
 		p.pause = max(p.pause*4/5, busyPause)
+	case block:
+		p.pause = min(max(p.pause*7/6, busyPause), blockPause)
+	case !p.catchingUp:
+		p.pause = busyPause
+	case p.bytes < minSocketBytes:
+		p.pause = min(p.pause+busyPause, backlogPause)
 	default:
-		p.pause = min(max(p.pause*7/6, busyPause), bulkPause)
+		p.pause = min(max(p.pause-busyPause, busyPause), backlogPause)
 	}
 	p.messages, p.bytes, p.longest = 0, 0, 0
 	return p.pause

@@ -28,7 +28,8 @@ func TestThePauseBetweenReads(t *testing.T) {
 	}{
 		{"quiet", false, 'B', 3, 100, 0, ms, 0, false},
 		{"busy", false, 'B', 100, 100, 0, 0, busyPause, false},
-		{"backlog", false, 'B', 100, 100, time.Hour, ms, bulkPause, true},
+		{"backlog", false, 'B', 100, 100, time.Hour, ms, backlogPause, true},
+		{"backlog that fills the socket", false, 'B', 100, 2000, time.Hour, ms, busyPause, true},
 		{"backlog on a Unix-domain socket", true, 'B', 100, 100, time.Hour, ms, unixPause, true},
 		{"quiet delayed standby", false, 'B', 3, 100, time.Hour, ms, 0, false},
 		{"non-transactional messages", false, 'M', 100, 100, time.Hour, 0, busyPause, false},
@@ -64,7 +65,7 @@ func TestThePauseIsLongWithinAStreamedTransaction(t *testing.T) {
 		}
 		return pause
 	}
-	if got := after('S', 100); got != bulkPause || p.catchingUp {
+	if got := after('S', 100); got != blockPause || p.catchingUp {
 		t.Errorf("within a block: pause %s, catching up %t", got, p.catchingUp)
 	}
 	if got := after('E', 100); got != 0 {
@@ -81,7 +82,7 @@ func TestThePauseHardlyMakesTheServerWait(t *testing.T) {
 		for _, each := range []time.Duration{4 * time.Microsecond, 20 * time.Microsecond} {
 			var p pace
 			var clock, pause, sending time.Duration
-			p.observe(paceMessage('B', 100, time.Hour))
+			p.observe(paceMessage('S', 100, 0))
 			msg, start := paceMessage('I', size, 0), p.sent
 			for range 200 {
 				next := clock + max(pause, busyPause)
@@ -92,7 +93,7 @@ func TestThePauseHardlyMakesTheServerWait(t *testing.T) {
 				}
 				clock, pause = max(clock, next), p.next(0)
 			}
-			if sending < clock*3/4 || buffers == 8<<20 && pause != bulkPause {
+			if sending < clock*3/4 || buffers == 8<<20 && pause != blockPause {
 				t.Errorf("buffers of %d bytes, %s per message: the server sent for %s of %s; pause %s",
 					buffers, each, sending, clock, pause)
 			}
