@@ -45,9 +45,22 @@ func (m *Merger) Hold() (lsn checkpoint.LSN, ok bool) {
 		if !t.def.Outbox {
 			break
 		}
+		if t.state == checkpoint.TableWaiting && len(t.inserted.keys) == 0 { // a restart has nothing to remember
+			t.since = max(t.since, lsn)
+		}
 		lsn = min(lsn, t.since)
 	}
 	return lsn, ok
+}
+
+// HoldsBack returns the table of a wait, if it is an outbox that limits Hold until it is read. That is so once the
+// stream has had one of its events.
+func (m *Merger) HoldsBack(w Wait) (Table, bool) {
+	t := m.tables[w.OID]
+	if t == nil || t.wait != w || t.state != checkpoint.TableWaiting || len(t.inserted.keys) == 0 {
+		return Table{}, false
+	}
+	return t.def, true
 }
 
 // Covered reports whether the slot's snapshot is no longer needed. That is when a newer snapshot covers it, and all

@@ -53,7 +53,7 @@ type table struct {
 
 	wait      Wait           // while it is waiting
 	queueRank int            // in the queue
-	since     checkpoint.LSN // stream position when the table was added
+	since     checkpoint.LSN // of an outbox: the stream position from which its inserts are remembered
 	orders    []*Order       // outstanding, not cancelled
 	chunks    []*chunk       // in memory, in the order of arrival
 	passed    map[checkpoint.XID]*passed

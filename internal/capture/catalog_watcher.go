@@ -54,7 +54,7 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 	if u.Visible, err = reads.visible(ctx); err != nil {
 		return u, err
 	}
-	if u.Released, err = cw.checkWaits(ctx, reads, waits, u.Visible); err != nil {
+	if u.Released, u.awaitRenewal, err = cw.checkWaits(ctx, reads, waits, u.Visible); err != nil {
 		return u, err
 	}
 	if u.Renewal, err = cw.renewer.due(ctx, reads, u.Visible); err != nil {
@@ -93,17 +93,17 @@ func (cw *CatalogWatcher) Repeat(u *Update, poll checkpoint.CatalogPoll) {
 	u.polled, u.tables, u.aside, u.members = true, cw.listed, cw.selection.SetAside(), cw.members.Repeat(poll)
 }
 
-// checkWaits returns the waits whose transactions have all ended.
+// checkWaits returns the waits whose transactions have all ended. They are released unless a new walsender is due.
 func (cw *CatalogWatcher) checkWaits(
 	ctx context.Context, db catalog, waits []snapshot.Wait, visible snapshot.MVCC,
-) (released []snapshot.Wait, err error) {
+) (released, awaitRenewal []snapshot.Wait, err error) {
 	var running []replication.RunningTransaction
 	for _, w := range waits {
 		switch bound, known := cw.bounds[w]; {
 		case !known:
 			// The bound must not be read earlier: the Merger remembers a table's changes only once the table waits.
 			if bound, err = db.runningBound(ctx); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 			cw.bounds[w] = bound
 			cw.renewer.tableWaits(w.OID, cw.partitions.IsRoot(w.OID), bound)
@@ -114,15 +114,17 @@ func (cw *CatalogWatcher) checkWaits(
 			if listed && cw.renewer.bound == 0 {
 				released = append(released, w)
 				cw.renewer.renewed.remove(w.OID)
+			} else if listed {
+				awaitRenewal = append(awaitRenewal, w)
 			}
 		case running == nil:
 			if _, _, running, err = db.horizonReached(ctx, bound); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 			cw.reportWaiting(running)
 		}
 	}
-	return released, nil
+	return released, awaitRenewal, nil
 }
 
 func (cw *CatalogWatcher) reportWaiting(running []replication.RunningTransaction) {

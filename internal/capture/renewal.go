@@ -26,8 +26,29 @@ func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
 	if g.renewal.At == 0 || confirmed < g.renewal.At {
 		return nil
 	}
-	g.o.State.renewed.add(g.renewal.tables)
+	g.o.State.renewed.add(slices.DeleteFunc(g.renewal.tables, func(oid uint32) bool {
+		p, _ := g.merger.Known(oid)
+		return p.State != checkpoint.TableWaiting // see releaseBeforeRenewal
+	}))
 	return ErrRenewWalsender
+}
+
+// releaseBeforeRenewal returns the waits of the outboxes that hold the slot back. The renewal waits for the slot, so
+// they must be read first. The stream has had their events, but an old walsender may still skip a partition, or lose
+// the table again before the transactions have ended.
+func (g *Coordinator) releaseBeforeRenewal(waits []snapshot.Wait) (released []snapshot.Wait) {
+	for _, w := range waits {
+		t, holds := g.merger.HoldsBack(w)
+		if !holds {
+			continue
+		}
+		if g.o.Planner.StaleWalsender && !g.o.State.renewed.contains(w.OID) {
+			g.members.ReportStaleWalsender(t, g.received)
+		}
+		g.o.State.renewed.remove(w.OID)
+		released = append(released, w)
+	}
+	return released
 }
 
 // renewer decides when to ask for a new walsender, on releases that need one (Database.KeepsUnpublished).

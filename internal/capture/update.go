@@ -25,7 +25,8 @@ type Update struct {
 	Renewal  Renewal
 	Swept    func() // finishes a sweep.Job
 
-	compared *comparison
+	compared     *comparison
+	awaitRenewal []snapshot.Wait // waits that lack only a new walsender
 
 	polled     bool // the remaining fields are the result of a catalog poll
 	tables     []snapshot.Table
@@ -71,7 +72,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	if u.polled || len(reread) > 0 {
 		g.recordTopics()
 	}
-	for _, w := range u.Released {
+	for _, w := range slices.Concat(u.Released, g.releaseBeforeRenewal(u.awaitRenewal)) {
 		g.merger.Release(w)
 		g.merger.Note(w.OID)
 		g.members.ReadBegins(w.OID, g.received)

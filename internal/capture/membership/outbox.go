@@ -103,6 +103,14 @@ func (m *Tracker) reportMissingEvents(log zerolog.Logger, t snapshot.Table, c ch
 		Stringer("from_lsn", c.since.LSN).Stringer("to_lsn", c.walEnd).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
 }
 
+// ReportStaleWalsender warns that an outbox table is read at lsn, while the walsender may still skip its events.
+func (m *Tracker) ReportStaleWalsender(t snapshot.Table, lsn checkpoint.LSN) {
+	const why = "this minor release of PostgreSQL may skip them for a while after the table is published; update it"
+	m.markEvents(t, lsn.String(), fmt.Sprintf(" after %s: %s", lsn, why))
+	m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", plan.VerifyCommand(t)).
+		Msg(logmsg.OutboxEventsMissed)
+}
+
 // markEvents is followed by what identifies a gap in the events of an outbox table.
 const markEvents = "events "
 
