@@ -47,7 +47,7 @@ func (h *HiddenColumns) check(ctx context.Context, rel *replication.Relation, tx
 				return err
 			}
 		}
-		if err := h.checkNames(ctx); err != nil {
+		if err := h.CheckNames(ctx); err != nil {
 			return err
 		}
 	}
@@ -66,8 +66,8 @@ func (h *HiddenColumns) waitForDDL(rel *replication.Relation, xid checkpoint.XID
 	}
 }
 
-// checkNames returns ErrHiddenRenamed if a hidden column or its table was renamed since the session started.
-func (h *HiddenColumns) checkNames(ctx context.Context) error {
+// CheckNames returns ErrHiddenRenamed if a hidden column or its table was renamed since the session started.
+func (h *HiddenColumns) CheckNames(ctx context.Context) error {
 	if len(h.Columns.Options) == 0 {
 		return nil
 	}

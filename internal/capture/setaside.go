@@ -26,7 +26,7 @@ func (g *Coordinator) SetAside(ctx context.Context, rel *replication.Relation, c
 	if !ok {
 		return cause
 	}
-	if err := g.o.Hidden.checkNames(ctx); err != nil {
+	if err := g.o.Hidden.CheckNames(ctx); err != nil {
 		return err
 	}
 	if err := g.o.State.SetAside.AddFailed(a); err != nil {

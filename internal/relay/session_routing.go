@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing"
@@ -121,7 +123,14 @@ func (s *session) createRouter(ctx context.Context) error {
 	}
 	r, err := routing.New(ctx, in, stream)
 	s.router, s.keyLookup, s.outboxes = r.Router, r.Keys, r.Outboxes
+	if checkpoint.IsRefusal(err) { // DDL may have changed a hidden column since the survey
+		return cmp.Or(s.hiddenColumns().CheckNames(ctx), err)
+	}
 	return err
+}
+
+func (s *session) hiddenColumns() *capture.HiddenColumns {
+	return &capture.HiddenColumns{Conn: s.conn, Lookup: s.lookup, Configured: s.o.Router.Columns, Columns: s.columns}
 }
 
 // claimTopics reserves and returns the topics of the planned tables. Outbox tables have none of their own.

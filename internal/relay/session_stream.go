@@ -116,9 +116,8 @@ func (s *session) newMarks(ctx context.Context, cp checkpoint.Checkpoint) (*outb
 func (s *session) newCapture(
 	ctx context.Context, cp checkpoint.Checkpoint, sweeps sweep.Options,
 ) (*capture.Coordinator, *capture.CatalogWatcher, error) {
-	hidden := &capture.HiddenColumns{Conn: s.conn, Lookup: s.lookup, Configured: s.o.Router.Columns, Columns: s.columns}
 	tables, err := capture.NewCoordinator(ctx, cp, s.facts.Slot.ConfirmedFlush, capture.Options{
-		Planner: s.planner(), Hidden: hidden, State: s.tables, Limits: s.o.Limits, Sweep: sweeps,
+		Planner: s.planner(), Hidden: s.hiddenColumns(), State: s.tables, Limits: s.o.Limits, Sweep: sweeps,
 		Skip: s.o.Router.Skip, Skips: s.router.SkipsUnchanged, SignalTable: s.o.SignalTable,
 		OnPartition: s.router.Partition, Topic: s.tableTopics(), Logger: s.log,
 		Keys: s.keyLookup, OnKeyChange: s.router.ForgetKey,

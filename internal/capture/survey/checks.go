@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -144,7 +145,22 @@ func (s *Surveyor) checkCovered(ctx context.Context, v *Result) (found []SetAsid
 
 // checkConfigured finds tables whose columns do not match source.keys or source.columns. For an outbox table, a
 // mismatch refuses the start instead; see verifyOutboxes.
-func (s *Surveyor) checkConfigured(ctx context.Context, v *Result) (found []SetAside, err error) {
+//
+// source.columns was bound by an earlier query. So a mismatch counts only if no DDL has changed its tables since.
+func (s *Surveyor) checkConfigured(ctx context.Context, v *Result) ([]SetAside, error) {
+	for {
+		found, err := s.findMismatches(ctx, v)
+		if err != nil || len(found) == 0 {
+			return nil, err
+		}
+		before := v.Columns.Bound
+		if err := s.bindColumns(ctx, v); err != nil || reflect.DeepEqual(before, v.Columns.Bound) {
+			return found, err
+		}
+	}
+}
+
+func (s *Surveyor) findMismatches(ctx context.Context, v *Result) (found []SetAside, err error) {
 	byOID := map[uint32]replication.Table{}
 	for _, t := range v.Selected {
 		_, keyed := s.o.Router.Keys[t.String()]

@@ -161,6 +161,10 @@ func (s *Surveyor) readCatalog(ctx context.Context, v *Result) (err error) {
 	if err := s.selectTables(ctx, v); err != nil {
 		return err
 	}
+	return s.bindColumns(ctx, v)
+}
+
+func (s *Surveyor) bindColumns(ctx context.Context, v *Result) (err error) {
 	known := v.in.Hidden
 	if b := v.in.Checkpoint.Bindings; !v.in.Streaming && b != nil {
 		known = b.Hidden

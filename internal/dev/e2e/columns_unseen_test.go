@@ -94,3 +94,22 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 		})
 	}
 }
+
+// A start finds the hidden columns, then changes its publication, and then checks their names again.
+func TestAHiddenColumnThatIsRenamedDuringAStartCausesNoStop(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, "CREATE TABLE users (id int PRIMARY KEY, pw text)")
+	b.set("source.columns", yamlMap{"public.users": yamlMap{"exclude": []string{"pw"}}})
+	p := b.stream()
+	b.waitTable(p, "public.users", allRows)
+	b.stop(p)
+	b.pg.Exec(`CREATE TABLE added (id int PRIMARY KEY);
+		CREATE FUNCTION rename_pw() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+		BEGIN ALTER TABLE public.users RENAME pw TO renamed; EXCEPTION WHEN undefined_column THEN NULL; END $$;
+		CREATE EVENT TRIGGER rename_pw ON ddl_command_end WHEN TAG IN ('ALTER PUBLICATION') EXECUTE FUNCTION rename_pw()`)
+	p = b.stream()
+	b.pg.Exec("INSERT INTO users (id, renamed) VALUES (1, '" + secretText + "')")
+	b.wantOps(b.deliveredLog(p), "users", 1, 1, "c")
+	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
+	b.stop(p)
+}
