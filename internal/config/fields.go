@@ -97,7 +97,7 @@ func specs() []spec {
 				"the table is set aside, its changes are dropped, and the other tables continue.",
 		},
 		{
-			path: "source.spool-limit",
+			path: "source.spool-limit", min: "0", max: "1000TiB",
 			doc: "Temporary files for large transactions, which the server sends while they run. 0: it keeps them " +
 				"until their commit.",
 		},

@@ -248,6 +248,7 @@ func TestWhatIsWrongWithTheSource(t *testing.T) {
 	for _, c := range []struct{ source, want string }{
 		{"slot: Shop-1", "source.slot: a slot's name has 1 to 63 lower-case letters, digits and _; write for example shop_1 (line 4, value Shop-1)"},
 		{"publication: " + strings.Repeat("p", 57), "source.publication: is longer than 56 bytes"},
+		{"spool-limit: -1", "source.spool-limit: is below 0"},
 		{"tables: []", "source.tables: nothing is captured"},
 		{"tables: [orders]", "source.tables[0]: the pattern is not of the form schema.table; write for example public.orders or *.orders (line 4, value orders)"},
 		{"tables: [public.*, '!']", "source.tables[1]: the pattern is empty"},
