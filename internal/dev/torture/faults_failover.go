@@ -47,6 +47,11 @@ func (w *world) addStandby(settings map[string]string) (standby *pgserver.Server
 func (w *world) streamFromStandby() {
 	if w.db.standby = w.addStandby(map[string]string{}); w.db.standby != nil {
 		w.db.proxy.SetTarget(w.db.standby.Addr())
+		// Until a checkpoint has saved the standby's feedback, a crash of the primary invalidates the standby's slots.
+		w.await("the standby's feedback", func() bool {
+			return w.value("SELECT count(xmin) FROM pg_replication_slots WHERE slot_name = 'standby'") == "1"
+		})
+		w.sql("CHECKPOINT")
 	}
 }
 

@@ -125,9 +125,12 @@ func addColumn(w *world, d dice) bool {
 
 func widenColumn(w *world, d dice) bool {
 	w.sometimesStopped(d)
+	t, change := w.victim(d, alterable), pick(d, "amount TYPE bigint", "note TYPE text")
+	if w.format.Value == "protobuf" && w.get("format.schema-registry.compatibility", "") != "NONE" {
+		change = "note TYPE text" // another integer type is incompatible
+	}
 	// Sessions must compile the journal's function again.
-	return w.migrate(w.victim(d, alterable), "ALTER TABLE @ ALTER %s; ALTER FUNCTION oracle.note COST 100",
-		pick(d, "amount TYPE bigint", "note TYPE text"))
+	return w.migrate(t, "ALTER TABLE @ ALTER %s; ALTER FUNCTION oracle.note COST 100", change)
 }
 
 func renameSecret(w *world, d dice) bool {
