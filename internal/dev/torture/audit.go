@@ -174,6 +174,7 @@ func (w *world) judgeAudit() {
 func (w *world) mayDiffer(name string) bool {
 	return strings.HasPrefix(name, "app."+damagedPrefix) || len(w.lost) > 0 ||
 		slices.ContainsFunc(w.tables, func(t *table) bool {
-			return t.MayBeStale && (name == t.Name || strings.HasPrefix(name, t.Name+"_p"))
+			renamedMask := t.Constants["secret"] != "" && t.secret != "secret" // older records lack the new name
+			return (t.MayBeStale || renamedMask) && (name == t.Name || strings.HasPrefix(name, t.Name+"_p"))
 		})
 }
