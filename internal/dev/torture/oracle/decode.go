@@ -185,7 +185,7 @@ func (d *decoder) value(data []byte) (value map[string]any, err error) {
 	if err := in.Decode(&value); err != nil {
 		return nil, err
 	}
-	if d.Wrapped && value["schema"] != nil {
+	if _, wrapped := value["schema"]; d.Wrapped && wrapped { // the schema of a truncate may be null
 		return object(value["payload"]), nil
 	}
 	return value, nil
