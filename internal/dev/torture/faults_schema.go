@@ -120,11 +120,7 @@ func addColumn(w *world, d dice) bool {
 	}
 	w.write(2)
 	w.linger(d, 100*time.Millisecond)
-	change := pick(d, "DROP %s", "RENAME %s TO re%[1]s")
-	if change == "DROP %s" && w.byLeaf && isPartitioned(t) && t.lostHiddenName {
-		w.gap(t) // in a partition, the dropped column may be the one that had that name
-	}
-	return w.migrate(t, "ALTER TABLE @ "+change, column)
+	return w.migrate(t, "ALTER TABLE @ "+pick(d, "DROP %s", "RENAME %s TO re%[1]s"), column)
 }
 
 func widenColumn(w *world, d dice) bool {
@@ -143,7 +139,7 @@ func renameSecret(w *world, d dice) bool {
 	if t.secret != "secret" { // rows under a name that no poll has seen are in doubt
 		w.gap(t)
 	}
-	defer func() { t.secret, t.lostHiddenName = name, true }()
+	defer func() { t.secret = name }()
 	return w.migrate(t, "ALTER TABLE @ RENAME %s TO %s", t.secret, name)
 }
 

@@ -48,8 +48,6 @@ type table struct {
 	listed     bool   // the configuration has an entry for it
 	leaves     []string
 	attached   []int // the partition keys of the leaves that were added later
-
-	lostHiddenName bool // its entry under source.columns names a column that it does not have
 }
 
 func quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
@@ -268,7 +266,6 @@ func (p *plan) drawHidden(t *table, others []string) section {
 	case 3:
 		return mask(section{"truncate": 3}, "the")
 	case 4:
-		t.lostHiddenName = true
 		return section{"exclude": []string{"secret", "former"}, "gone": []string{"former"}}
 	}
 	return section{"exclude": []string{"secret"}}
