@@ -11,10 +11,10 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
-	"github.com/walrelay/walrelay/internal/capture/verify"
 	"github.com/walrelay/walrelay/internal/command/request"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/verify"
 )
 
 // minMemory is the lowest memory limit that verify sets for the garbage collector. Kafka fetch responses use most

@@ -161,6 +161,7 @@ var layers = map[string]layer{
 	"internal/observe":   component,
 	"internal/outbox":    component,
 	"internal/routing":   component,
+	"internal/verify":    component,
 	"internal/polling":   loop,
 	"internal/relay":     loop,
 	"internal/command":   job,

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -23,7 +23,7 @@ import (
 //  3. What retention, compaction or a dead letter explains is no difference.
 //  4. They collect what a repair needs.
 //
-// ../audit/DESIGN.md has the proof.
+// audit/DESIGN.md has the proof.
 
 const (
 	// auditMemory lets one part of ten million rows and their records be compared without another split.
