@@ -14,14 +14,10 @@ import (
 // ErrStreamed ends a stream that cannot return a streamed transaction exactly. A stream without SpoolLimit can.
 var ErrStreamed = errors.New("a large transaction must be read again, after its commit")
 
-// maxRolledBack bounds the memory for a streamed transaction's rolled-back subtransactions.
-const maxRolledBack = 1 << 16
-
 var (
-	errSpoolLimit     = errors.New("its changes exceed source.spool-limit")
-	errManyRolledBack = errors.New("it rolls back too many savepoints")
-	// A message is streamed with the top-level transaction id, so a rollback does not identify it.
-	errMessageInDoubt = errors.New("it rolls back a savepoint after a logical message")
+	errSpoolLimit = errors.New("its changes exceed source.spool-limit")
+	errSavepoint  = errors.New("it has savepoints")
+	errMessage    = errors.New("it has logical messages")
 	// The server would not describe the table again, and later changes would be decoded with the old description.
 	errDescribedTwice = errors.New("one of its tables or types was altered while it ran")
 )
@@ -46,15 +42,14 @@ type assembler struct {
 
 // streamed is a transaction in progress.
 type streamed struct {
-	spool      spool.Spool
-	rolledBack map[uint32]bool
-	described  map[string]string // the last RELATION and TYPE messages, by their kind and OID
-	hasMessage bool
-	doubt      error // why it cannot be assembled
+	xid       uint32
+	spool     spool.Spool
+	described map[string]string // the last RELATION and TYPE messages, by their kind and OID
+	doubt     error             // why it cannot be assembled
 }
 
-// spoolHeader is a spooled message's subtransaction id, LSN and length.
-const spoolHeader = 4 + 8 + 4
+// spoolHeader is a spooled message's LSN and length.
+const spoolHeader = 8 + 4
 
 // accept handles one message from the server.
 func (a *assembler) accept(lsn checkpoint.LSN, msg []byte) error {
@@ -98,7 +93,7 @@ func (a *assembler) start(lsn checkpoint.LSN, xid uint32, first bool) error {
 		if a.open == nil {
 			a.open = map[uint32]*streamed{}
 		}
-		a.open[xid] = &streamed{rolledBack: map[uint32]bool{}, described: map[string]string{}}
+		a.open[xid] = &streamed{xid: xid, described: map[string]string{}}
 	}
 	a.block = a.open[xid]
 	return nil
@@ -106,18 +101,20 @@ func (a *assembler) start(lsn checkpoint.LSN, xid uint32, first bool) error {
 
 func (a *assembler) keep(t *streamed, xid uint32, lsn checkpoint.LSN, kind byte, body []byte) {
 	a.noteDescription(t, kind, body)
+	switch {
+	case xid != t.xid:
+		a.discard(t, errSavepoint)
+	case kind == 'M':
+		a.discard(t, errMessage)
+	case a.spooled+int64(len(body)) > a.limit:
+		a.discard(t, errSpoolLimit)
+	}
 	if t.doubt != nil {
 		return
 	}
-	if a.spooled+int64(len(body)) > a.limit {
-		a.discard(t, errSpoolLimit)
-		return
-	}
-	t.hasMessage = t.hasMessage || kind == 'M'
 	var head [spoolHeader + 1]byte
-	binary.BigEndian.PutUint32(head[:], xid)
-	binary.BigEndian.PutUint64(head[4:], uint64(lsn))
-	binary.BigEndian.PutUint32(head[12:], uint32(1+len(body)))
+	binary.BigEndian.PutUint64(head[:], uint64(lsn))
+	binary.BigEndian.PutUint32(head[8:], uint32(1+len(body)))
 	head[spoolHeader] = kind
 	a.spooled -= t.spool.Size()
 	err := t.spool.Append(head[:])
@@ -161,13 +158,8 @@ func (a *assembler) abort(xid, sub uint32) {
 	case sub == xid:
 		a.discard(t, nil)
 		delete(a.open, xid)
-	case t.spool.Size() == 0:
-	case t.hasMessage:
-		a.discard(t, errMessageInDoubt)
-	case len(t.rolledBack) == maxRolledBack:
-		a.discard(t, errManyRolledBack)
 	default:
-		t.rolledBack[sub] = true
+		a.discard(t, errSavepoint)
 	}
 }
 
@@ -199,13 +191,13 @@ func (a *assembler) commit(lsn checkpoint.LSN, xid uint32, body []byte) error {
 	return a.out.add(end, append([]byte{'C'}, body...))
 }
 
-// sendChanges passes on the messages that were not rolled back, and begin before the first.
+// sendChanges passes on the spooled messages, and begin before the first.
 func (a *assembler) sendChanges(t *streamed, commit checkpoint.LSN, begin []byte) (sent bool, err error) {
 	r, head := t.spool.Reader(), make([]byte, spoolHeader)
 	var msg []byte
 	for left := t.spool.Size(); left > 0; {
 		if _, err = io.ReadFull(r, head); err == nil {
-			if n := int(binary.BigEndian.Uint32(head[12:])); n <= cap(msg) {
+			if n := int(binary.BigEndian.Uint32(head[8:])); n <= cap(msg) {
 				msg = msg[:n]
 			} else {
 				msg = make([]byte, n)
@@ -216,15 +208,12 @@ func (a *assembler) sendChanges(t *streamed, commit checkpoint.LSN, begin []byte
 			return sent, streamedError(fmt.Errorf("read a temporary file: %w", err))
 		}
 		left -= int64(spoolHeader + len(msg))
-		if t.rolledBack[binary.BigEndian.Uint32(head)] {
-			continue
-		}
 		if !sent {
 			if sent, err = true, a.out.add(commit, begin); err != nil {
 				return sent, err
 			}
 		}
-		if err := a.out.add(checkpoint.LSN(binary.BigEndian.Uint64(head[4:])), msg); err != nil {
+		if err := a.out.add(checkpoint.LSN(binary.BigEndian.Uint64(head)), msg); err != nil {
 			return sent, err
 		}
 		if len(msg) > slabSize {

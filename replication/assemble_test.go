@@ -48,11 +48,21 @@ func TestStreamedTransactionsAreAssembledOrRefused(t *testing.T) {
 		want     string
 	}{
 		{
-			name:     "a rolled-back savepoint is not counted",
-			messages: append(block(in(7, table), in(8, insert(1, "2")), in(7, row)), rollback(8), end),
+			name:     "only changes of the transaction itself",
+			messages: append(block(in(7, table), in(7, row)), end),
 			want:     "begin, 0 c public.t new(id=1), commit",
 		},
-		{name: "nothing survives", messages: append(block(in(8, table), in(8, row)), rollback(8), end), want: "at 0/20"},
+		{
+			name:     "the server may not report that a savepoint was rolled back",
+			messages: append(block(in(7, table), in(8, insert(1, "2")), in(7, row)), end),
+			want:     "again: " + errSavepoint.Error(),
+		},
+		{
+			name:     "a rollback discards the DDL of other sessions too",
+			messages: append(block(), rollback(8), end),
+			want:     "again: " + errSavepoint.Error(),
+		},
+		{name: "nothing is published", messages: append(block(), end), want: "at 0/20"},
 		{name: "PostgreSQL 14 sends that", messages: append(block(), end), old: true, want: "begin, commit"},
 		{name: "rolled back, so no file is missed", messages: append(block(in(7, table), in(7, large)), rollback(7))},
 		{
@@ -67,8 +77,8 @@ func TestStreamedTransactionsAreAssembledOrRefused(t *testing.T) {
 		},
 		{
 			name:     "a message may be in the savepoint",
-			messages: append(block(in(7, message)), rollback(8), end),
-			want:     "again: " + errMessageInDoubt.Error(),
+			messages: append(block(in(7, message)), end),
+			want:     "again: " + errMessage.Error(),
 		},
 		{
 			name:     "the schema is renamed meanwhile",

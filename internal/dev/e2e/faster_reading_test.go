@@ -35,7 +35,7 @@ func TestStreamedTransactionsAndBacklogsGiveThePlainStreamsRecords(t *testing.T)
 	u.pg.Exec(`BEGIN;` + insert("1000") + `SAVEPOINT s;` + insert("2000") + `ROLLBACK TO s;` + insert("3000") + `COMMIT`)
 	u.pg.Exec(`BEGIN; SAVEPOINT s; SELECT pg_logical_emit_message(true, 'p', 'rolled back');` + insert("4000") +
 		`ROLLBACK TO s;` + insert("5000") + `COMMIT`)
-	u.sh(0, "walrelay run -c c.yaml --until-caught-up", "it rolls back a savepoint after a logical message")
+	u.sh(0, "walrelay run -c c.yaml --until-caught-up", "must be read again")
 
 	// A pass begins only once the session streams, so the backlog must be more than the stream reads ahead.
 	const backlog = `DO $$ BEGIN FOR i IN 1..600 LOOP
