@@ -46,6 +46,8 @@ type Checkpoint struct {
 	// Rewound is the LSN of the last run --from-lsn: a restart with the same one does not
 	// rewind again. 0 before the first.
 	Rewound LSN
+	// RecordVersion is at least the highest version of a delivered record; 0 if format.version was never on.
+	RecordVersion int64
 	// Anchor is the last known position of the anchor slot; zero before it is created.
 	Anchor Anchor
 	// Replay holds the parameters of a replay; nil in a connector's checkpoint.

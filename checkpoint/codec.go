@@ -59,6 +59,7 @@ const (
 //	| slot_snapshot | string, absent  | Checkpoint.SlotSnapshot                              |
 //	| requests      | integer, absent | Checkpoint.Requests                                  |
 //	| rewound       | "X/Y", absent   | Checkpoint.Rewound                                   |
+//	| record_version| integer, absent | Checkpoint.RecordVersion                             |
 //	| anchor        | object, absent  | {"lsn":"X/Y","at_us":n}: Checkpoint.Anchor           |
 //	| replay        | object, absent  | {"from":"X/Y","to":"X/Y","asked":"…"}: Checkpoint.Replay |
 //	| after         | object, absent  | Checkpoint.After                                     |
@@ -136,6 +137,10 @@ func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 	if c.Requests != 0 {
 		dst = append(dst, `,"requests":`...)
 		dst = strconv.AppendInt(dst, c.Requests, 10)
+	}
+	if c.RecordVersion != 0 {
+		dst = append(dst, `,"record_version":`...)
+		dst = strconv.AppendInt(dst, c.RecordVersion, 10)
 	}
 	if c.Rewound != 0 {
 		dst = append(dst, `,"rewound":"`...)
@@ -257,25 +262,26 @@ func appendCounts(dst []byte, counts map[string]int32) []byte {
 // positionRecord is the JSON form of the position record. Pointers distinguish absent fields from zero values. lsn
 // and state determine where a restart resumes, so a record without them is damaged.
 type positionRecord struct {
-	LSN          *jsonLSN                 `json:"lsn"`
-	CommitLSN    jsonLSN                  `json:"commit_lsn"`
-	CommitTimeUS *int64                   `json:"commit_time_us"`
-	Cut          *cutRecord               `json:"cut"`
-	Source       sourceRecord             `json:"source"`
-	Publications []publication            `json:"publications"`
-	State        *int64                   `json:"state"`
-	Delta        map[string]*int32        `json:"delta"`
-	Tables       map[string]*tableRecord  `json:"tables"`
-	Trees        treeRecords              `json:"trees"`
-	Members      map[string]*memberRecord `json:"members"`
-	Schemas      Schemas                  `json:"schemas"`
-	Looked       *pollRecord              `json:"looked"`
-	SlotSnapshot string                   `json:"slot_snapshot"`
-	Requests     int64                    `json:"requests"`
-	Rewound      jsonLSN                  `json:"rewound"`
-	Anchor       *anchorRecord            `json:"anchor"`
-	Replay       *replayRecord            `json:"replay"`
-	After        *afterRecord             `json:"after"`
+	LSN           *jsonLSN                 `json:"lsn"`
+	CommitLSN     jsonLSN                  `json:"commit_lsn"`
+	CommitTimeUS  *int64                   `json:"commit_time_us"`
+	Cut           *cutRecord               `json:"cut"`
+	Source        sourceRecord             `json:"source"`
+	Publications  []publication            `json:"publications"`
+	State         *int64                   `json:"state"`
+	Delta         map[string]*int32        `json:"delta"`
+	Tables        map[string]*tableRecord  `json:"tables"`
+	Trees         treeRecords              `json:"trees"`
+	Members       map[string]*memberRecord `json:"members"`
+	Schemas       Schemas                  `json:"schemas"`
+	Looked        *pollRecord              `json:"looked"`
+	SlotSnapshot  string                   `json:"slot_snapshot"`
+	Requests      int64                    `json:"requests"`
+	Rewound       jsonLSN                  `json:"rewound"`
+	RecordVersion int64                    `json:"record_version"`
+	Anchor        *anchorRecord            `json:"anchor"`
+	Replay        *replayRecord            `json:"replay"`
+	After         *afterRecord             `json:"after"`
 }
 
 type cutRecord struct {
@@ -369,6 +375,7 @@ func (r *positionRecord) checkpoint() (c Checkpoint, delta Delta, err error) {
 		c.Publications = append(c.Publications, Publication{Name: p.Name, Horizon: LSN(p.Horizon)})
 	}
 	c.SlotSnapshot, c.Requests, c.Rewound = r.SlotSnapshot, r.Requests, LSN(r.Rewound)
+	c.RecordVersion = r.RecordVersion
 	if r.Anchor != nil && r.Anchor.LSN != 0 && r.Anchor.AtUS != nil { // 0/0 means no anchor
 		c.Anchor = Anchor{LSN: LSN(r.Anchor.LSN), At: timeOf(r.Anchor.AtUS)}
 	}

@@ -422,3 +422,11 @@ func BenchmarkEncodePosition(b *testing.B) {
 		buf = EncodePosition(buf[:0], &c, at, nil)
 	}
 }
+
+func TestTheRecordVersionIsStored(t *testing.T) {
+	want := Checkpoint{Position: Beginning(8), RecordVersion: 1<<62 + 1}
+	got, _, _, err := DecodePosition(EncodePosition(nil, &want, 0, nil))
+	if err != nil || got.RecordVersion != want.RecordVersion {
+		t.Errorf("got version %d, %v; want %d", got.RecordVersion, err, want.RecordVersion)
+	}
+}

@@ -85,6 +85,10 @@ source:
   # Example: ["audit.*"].
   messages: []
 
+  # The prefix of a logical message that says who runs its transaction, such as app.context. The members
+  # of its JSON object become headers of the records that follow. See docs/records.md.
+  context-prefix: ""
+
   # What to do with tables without a replica identity, whose updates and deletes PostgreSQL cannot
   # replicate.
   # refuse:  set them aside until they have one. A first start is refused if tables names one
@@ -366,7 +370,9 @@ topics:
   # Settings for single tables: topic (a template like table), partitions, replication-factor, and
   # config, which is merged over the one above. Example:
   # {public.orders: {topic: orders, partitions: 24, config: {cleanup.policy: compact}}}.
-  # For an outbox table or pattern they apply to the topics of its events, and topic is not allowed.
+  # partition-by lists the key columns that choose the partition, and headers maps headers to columns:
+  # {public.orders: {partition-by: [tenant_id], headers: {tenant: tenant_id}}}. See docs/records.md.
+  # For an outbox table or pattern the first four apply to the topics of its events, except topic.
   overrides: {}
 
 format:
@@ -456,6 +462,18 @@ format:
   # The same as headers, with or without an envelope.
   add-headers: []
   add-headers-prefix: __
+
+  # Gives each record of a table a version that is higher than that of the key's earlier records, for
+  # sinks that keep the highest. With types: debezium it replaces source.lsn. See docs/records.md.
+  version: false
+
+  # Lists the columns that an update changed in the header changed. Needs REPLICA IDENTITY FULL.
+  changed-columns: false
+
+  # What happens to a row that is too large for its topic.
+  # dead-letter: as dead-letter below says.
+  # trim:        it is sent without its largest values, which the header trimmed names.
+  oversize: dead-letter
 
   # Options for types: debezium, with Debezium's values and defaults.
   debezium:

@@ -99,7 +99,7 @@ func (x *extractor) load(p *tablePlan, c *replication.Change, op replication.Op)
 	} else {
 		x.envelope.beginTxn(c.Txn)
 	}
-	x.table.source, x.record.op = p.source, op
+	x.table.source, x.table.version, x.record.op = p.source, p.version, op
 	x.encoded, _ = x.envelope.appendRow(x.encoded[:0], &x.table, c, &x.record) // only columns can fail
 }
 

@@ -43,6 +43,8 @@ type Batch struct {
 	oldest       time.Time // commit time of the first of them
 	// lastCut is set if the last dead letter was truncated.
 	lastCut bool
+	// version is the highest that was given to a record in this batch or before; doneVersion is that of the prefix.
+	version, doneVersion int64
 }
 
 // mark is a point in a batch.
@@ -60,7 +62,7 @@ type Record struct {
 	key, value span
 	headers    span // range of Batch.headers
 	where      placement
-	partition  int32 // for placeAt
+	partition  int32 // for placeAt and placeByHash
 	dead       bool  // a dead letter
 }
 
@@ -68,10 +70,11 @@ type Record struct {
 type placement uint8
 
 const (
-	placeByKey placement = iota // murmur2 of the key
-	placeFirst                  // no key: partition 0
-	placeEvery                  // one in every partition (truncate)
-	placeAt                     // Record.partition
+	placeByKey  placement = iota // murmur2 of the key
+	placeFirst                   // no key: partition 0
+	placeEvery                   // one in every partition (truncate)
+	placeAt                      // Record.partition
+	placeByHash                  // Record.partition, modulo the number of partitions
 )
 
 // header is a record's header: a constant name and a piece of the arena.
@@ -95,10 +98,11 @@ const (
 	outcomeDeadLettered outcome = iota
 	outcomeExcluded
 	outcomeSetAside
+	outcomeTrimmed // a record that is also counted as delivered
 )
 
 func (o outcome) String() string {
-	return [...]string{"dead_lettered", "excluded", "set_aside"}[o]
+	return [...]string{"dead_lettered", "excluded", "set_aside", "trimmed"}[o]
 }
 
 // NewBatch returns an empty batch. The arena is allocated at full size: doubling would need twice the memory, and
@@ -154,7 +158,7 @@ func (b *Batch) mark() mark {
 // Advance extends the prefix to the end of the batch, with p as the position after it. ends is true if a source
 // transaction ends here.
 func (b *Batch) Advance(p checkpoint.Position, ends bool) {
-	b.done = b.mark()
+	b.done, b.doneVersion = b.mark(), b.version
 	b.position, b.moved = p, true
 	if ends {
 		b.transactions++
@@ -173,6 +177,7 @@ func (b *Batch) SetPosition(p checkpoint.Position) { b.position, b.moved = p, tr
 // each byte is copied at most once.
 func (b *Batch) MoveTail(to *Batch) {
 	to.Reset()
+	to.version = b.version
 	to.arena = append(to.arena, b.arena[b.done.arena:]...)
 	to.counts = append(to.counts, b.counts[b.done.counts:]...)
 	shift := func(s span) span {
@@ -198,6 +203,7 @@ func (b *Batch) MoveTail(to *Batch) {
 // The last call also moves the counts, empties from and releases its memory. Until then, more changes may be routed
 // into from.
 func (b *Batch) Take(from *Batch, n int) (more bool) {
+	b.version = max(b.version, from.version)
 	for i := 0; from.taken < len(from.records) && (i == 0 || i < n && !b.Full()); i++ {
 		b.copyRecord(from, &from.records[from.taken])
 		from.taken++

@@ -34,6 +34,9 @@ func (b *Batch) Counts(each func(topic, outcome string, n int)) {
 // Oldest returns the commit time of the first source transaction with records in the prefix, or the zero time.
 func (b *Batch) Oldest() time.Time { return b.oldest }
 
+// Version returns a version that no record in the prefix exceeds. It is 0 without format.version.
+func (b *Batch) Version() int64 { return b.doneVersion }
+
 // Topic returns the topic that r goes to.
 func (r *Record) Topic() *Topic { return r.topic }
 
@@ -60,6 +63,9 @@ func (r *Record) Partitions(key []byte) (first, end int32) {
 		return 0, r.topic.Partitions
 	case placeAt:
 		return r.partition, r.partition + 1
+	case placeByHash:
+		first = r.partition % r.topic.Partitions
+		return first, first + 1
 	}
 	first = Partition(key, r.topic.Partitions)
 	return first, first + 1

@@ -196,7 +196,7 @@ func (s *debeziumShape) appendRest(dst []byte, p *tablePlan, c *replication.Chan
 		f, sequence = &s.readFrag, c.Read.CommitLSN
 	}
 	dst = append(dst, ',')
-	dst = appendDebeziumSource(dst, f, sequence, cmp.Or(c.LSN, sequence), p.source)
+	dst = appendDebeziumSource(dst, f, sequence, cmp.Or(checkpoint.LSN(p.version), c.LSN, sequence), p.source)
 	dst = append(s.events.appendBlock(dst, c, op, p.label), `,"op":"`...)
 	dst = append(dst, byte(op))
 	dst = append(dst, f.end...)

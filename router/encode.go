@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -45,6 +46,7 @@ type tablePlan struct {
 
 	tableEncoding
 	tableSharing
+	tableExtras
 }
 
 type columnPlan struct {
@@ -142,6 +144,9 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 	if err := p.checkHiddenKey(hidden); err != nil {
 		return nil, err
 	}
+	if err := r.planExtras(p, types); err != nil {
+		return nil, err
+	}
 	if err := p.checkAddedNames(r.o.AddedNames()); err != nil {
 		return nil, err
 	}
@@ -232,8 +237,9 @@ type rowRecord struct {
 	beforeIsKey   bool
 	key           replication.Tuple
 	// fill has the values that are missing from after.
-	fill  replication.Tuple
-	other otherKey
+	fill    replication.Tuple
+	other   otherKey
+	trimmed []int // the columns that before or after lack because of their size
 }
 
 // otherKey is the header that links the two records of a key change: each carries the other's key. The zero value
@@ -243,8 +249,30 @@ type otherKey struct {
 	key    span
 }
 
-// row appends one record of a row: its key, its value, its headers.
+// row appends one record of a row, trimmed if necessary. Rows without a key are never trimmed, because consumers find
+// them by all of their values.
 func (r *Router) row(p *tablePlan, c *replication.Change, b *Batch, w rowRecord) error {
+	r.stamp(p, c, b)
+	w.fill = r.fill(p, c)
+	r.writing = w // a pointer to w would allocate for each row
+	if !r.o.Extras.Trim || p.key == nil {
+		return r.putRow(p, c, b, &r.writing)
+	}
+	start := b.mark()
+	err := r.putRow(p, c, b, &r.writing)
+	fault := oversize(err)
+	if fault == nil {
+		return err
+	}
+	b.truncate(start)
+	if err := r.recheckLimit(c, fault); err != nil {
+		return err
+	}
+	return r.trimRow(p, c, b, w)
+}
+
+// putRow appends the key, value and headers of w.
+func (r *Router) putRow(p *tablePlan, c *replication.Change, b *Batch, w *rowRecord) error {
 	rec := Record{topic: p.topic, key: nullSpan}
 	if p.key == nil {
 		rec.where = placeFirst
@@ -255,13 +283,11 @@ func (r *Router) row(p *tablePlan, c *replication.Change, b *Batch, w rowRecord)
 		}
 	}
 	at := len(b.arena)
-	w.fill = r.fill(p, c)
-	r.writing = w // a pointer to w would allocate for each row
 	var err error
-	if b.arena, err = r.shape.appendRow(b.arena, p, c, &r.writing); err != nil {
+	if b.arena, err = r.shape.appendRow(b.arena, p, c, w); err != nil {
 		return err
 	}
-	if rec.value, err = r.convertValue(p, b, at, &r.writing); err != nil {
+	if rec.value, err = r.convertValue(p, b, at, w); err != nil {
 		return err
 	}
 	rec.headers = r.rowHeaders(p, c, b, w.other)
@@ -272,7 +298,29 @@ func (r *Router) row(p *tablePlan, c *replication.Change, b *Batch, w rowRecord)
 	if r.added != nil {
 		rec.headers.n += r.added.appendHeaders(b, p, c, w.op, false)
 	}
-	return r.add(b, rec, p.topicName)
+	if r.o.Extras.ChangedColumns && w.op == replication.OpUpdate {
+		rec.headers.n += r.putChanged(p, c, b)
+	}
+	if len(w.trimmed) > 0 {
+		rec.headers.n += p.putColumnList(b, extras.HeaderTrimmed, w.trimmed)
+	}
+	return r.addRow(p, c, b, &rec, w)
+}
+
+// addRow adds the headers and the partition that come from the columns of w, and appends the record.
+func (r *Router) addRow(p *tablePlan, c *replication.Change, b *Batch, rec *Record, w *rowRecord) error {
+	if p.headers != nil {
+		n, err := r.putColumnHeaders(p, b, w)
+		if rec.headers.n += n; err != nil {
+			return err
+		}
+	}
+	if p.partitionBy != nil {
+		if err := r.place(p, rec, w.key, c.Old); err != nil {
+			return err
+		}
+	}
+	return r.add(b, *rec, p.topicName)
 }
 
 // rowHeaders appends the headers of a table's record.
@@ -287,6 +335,7 @@ func (r *Router) rowHeaders(p *tablePlan, c *replication.Change, b *Batch, other
 		b.headers = append(b.headers, header{name: h.name, value: b.put(h.value)})
 		headers.n++
 	}
+	headers.n += b.putVersion(p.version) + r.putContext(c, b, nil)
 	return headers
 }
 

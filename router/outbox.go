@@ -187,6 +187,7 @@ func (r *Router) appendOutbox(
 	for _, h := range ev.Headers {
 		b.headers = append(b.headers, header{name: h.Key, value: b.put(h.Value)})
 	}
+	r.putContext(c, b, b.headers[at:])
 	r.positionHeader(c, b)
 	b.putSource(sourceID)
 	rec.headers = span{at: at, n: len(b.headers) - at}

@@ -118,12 +118,12 @@ func (s *plainShape) appendSource(dst []byte, p *tablePlan, c *replication.Chang
 	if c.Read != nil {
 		dst = append(dst, s.readMillis...)
 		dst = append(dst, p.source...)
-		return append(dst, s.readPart...)
+		return addVersion(append(dst, s.readPart...), p.version)
 	}
 	dst = append(dst, s.tsMillis...)
 	dst = append(dst, p.source...)
 	dst = append(dst, s.txnPart...)
-	return appendChange(dst, c)
+	return addVersion(appendChange(dst, c), p.version)
 }
 
 func appendChange(dst []byte, c *replication.Change) []byte {

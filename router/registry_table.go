@@ -138,7 +138,17 @@ func (r *Router) plainTypes(p *tablePlan, types []*format.Type) (key, value *sch
 		return key, row
 	}
 	rows := []*schema.Type{row.As("before", true), row.As("after", true)}
-	return key, schema.Struct(namespace+".Envelope", append(rows, plainMeta...)...)
+	return key, schema.Struct(namespace+".Envelope", append(rows, r.tableMeta()...)...)
+}
+
+// tableMeta returns the fields that follow the rows in a plain envelope. The last is source.
+func (r *Router) tableMeta() []*schema.Type {
+	if !r.o.Extras.Version {
+		return plainMeta
+	}
+	source := plainSource.As("source", false)
+	source.Fields = slices.Concat(source.Fields, schema.Fields("version:int64?"))
+	return slices.Concat(plainMeta[:len(plainMeta)-1], []*schema.Type{source})
 }
 
 // plainAdded returns the fields that follow the columns of an unwrapped row.
@@ -148,8 +158,9 @@ func (r *Router) plainAdded(p *tablePlan) (fields []*schema.Type) {
 	} else if r.o.DeletedField || p.key == nil {
 		fields = schema.Fields(deletedField + ":boolean?")
 	}
+	meta := r.tableMeta()
 	for _, added := range r.o.AddFields {
-		for _, f := range slices.Concat(plainMeta, plainSource.Fields) {
+		for _, f := range slices.Concat(meta, meta[len(meta)-1].Fields) {
 			if f.Field == added.Member {
 				fields = append(fields, f.As(added.Name, true))
 			}

@@ -29,6 +29,7 @@ func (r *Router) repairDelete(p *tablePlan, c *replication.Change, b *Batch) err
 			return err
 		}
 	}
+	r.stamp(p, c, b)
 	tombstone := Record{
 		topic: p.topic, key: b.put(repair.Key), value: nullSpan, where: placeAt, partition: repair.Partition,
 	}
@@ -41,6 +42,7 @@ func (r *Router) repairHeaders(p *tablePlan, c *replication.Change, b *Batch, on
 	if r.added != nil {
 		headers.n += r.added.appendHeaders(b, p, c, replication.OpDelete, onlyOp)
 	}
+	headers.n += p.putKeyHeaders(b, c.Read.Repair.Columns)
 	return headers
 }
 
@@ -51,7 +53,9 @@ func (r *Router) repairRow(p *tablePlan, c *replication.Change, b *Batch) error 
 	if err != nil {
 		return err
 	}
+	r.stamp(p, c, b)
 	verbatim, before := p.verbatimRow(members)
+	verbatim.version = p.version
 	rec := Record{topic: p.topic, key: b.put(repair.Key), where: placeAt, partition: repair.Partition}
 	at, w := len(b.arena), rowRecord{op: replication.OpDelete, before: before, beforeIsKey: true}
 	if b.arena, err = r.shape.appendRow(b.arena, verbatim, c, &w); err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/replication"
@@ -70,6 +71,9 @@ type Options struct {
 	RewriteDeletes bool
 	// AddFields follow the columns of an unwrapped row. AddHeaders are added to the records of tables.
 	AddFields, AddHeaders []AddedField
+
+	// Extras selects versions, further headers, partitions by column and trimming. Only walrelay itself can set it.
+	Extras extras.Options
 
 	// Notices are only sent through NewNotices. No change may be routed to their topics.
 	Notices NoticeOptions
@@ -160,6 +164,11 @@ type Router struct {
 	toast    toastState
 	mustSend changeID // the last change for which SkipsUnchanged could not decide
 
+	versions        versions
+	txnContext      txnContext
+	visible, hashed []byte // reused for headers and partitions
+	listed          []int  // reused by putChanged
+
 	scratch outbox.Scratch
 	event   outbox.Event
 	filled  replication.Tuple // reused by fill
@@ -173,6 +182,7 @@ func NewRouter(o Options, topics Topics) (*Router, error) {
 		o: o, topics: topics, plans: map[uint32]*tablePlan{}, readPlans: map[uint32]*tablePlan{},
 		claimed: newClaims(), wire: converter{Encoding: o.Encoding}, context: contextHeaders(o),
 		toast: toastState{untracked: map[uint32]bool{}}, inspected: map[uint32]*replication.Relation{},
+		versions: versions{last: o.Extras.LastVersion, held: map[uint32]*reservation{}},
 	}
 	var err error
 	if r.shape, err = newShape(o); err != nil {
@@ -206,8 +216,8 @@ func (r *Router) Check(rel *replication.Relation, inserts bool) (recognised []st
 	if p.outbox != nil {
 		return p.outbox.Recognised(), nil
 	}
-	if inserts || p.excluded {
-		return nil, nil
+	if err := p.checkHeaders(); err != nil || inserts || p.excluded {
+		return nil, err
 	}
 	return nil, p.checkReplicaIdentity()
 }
@@ -218,24 +228,31 @@ func (r *Router) Check(rel *replication.Relation, inserts bool) (recognised []st
 // Invariant 6 (nothing vanishes silently): every path through Route either appends
 // records, counts the change, or returns an error that stops the stream.
 func (r *Router) Route(c *replication.Change, b *Batch) error {
-	m := b.mark()
+	m, version := b.mark(), r.versions.last
 	err := r.route(c, b)
 	if err == nil {
 		return nil
 	}
 	b.truncate(m)
+	r.versions.last = version
 	var fault *RouteError
 	if errors.As(err, &fault) {
-		if r.o.OnOversize != nil && fault.size > 0 && fault.size <= maxRecordBytes {
-			if err := r.o.OnOversize(c, fault.topic, fault.size); err != nil {
-				return err
-			}
+		if err := r.recheckLimit(c, fault); err != nil {
+			return err
 		}
 		if err = r.deadLetter(c, b, fault); err != nil {
 			b.truncate(m)
 		}
 	}
 	return err
+}
+
+// recheckLimit calls Options.OnOversize if a higher limit of the topic could make the record fit.
+func (r *Router) recheckLimit(c *replication.Change, fault *RouteError) error {
+	if r.o.OnOversize == nil || fault.size == 0 || fault.size > maxRecordBytes {
+		return nil
+	}
+	return r.o.OnOversize(c, fault.topic, fault.size)
 }
 
 func (r *Router) route(c *replication.Change, b *Batch) error {
@@ -297,6 +314,9 @@ func (r *Router) route(c *replication.Change, b *Batch) error {
 
 // message turns a captured logical message into a record.
 func (r *Router) message(c *replication.Change, b *Batch) error {
+	if r.isContext(c) {
+		return r.contextMessage(c, b)
+	}
 	if p := r.messageOutboxes[c.Message.Prefix]; p != nil {
 		return r.messageEvent(p, c, b)
 	}
@@ -313,6 +333,7 @@ func (r *Router) message(c *replication.Change, b *Batch) error {
 		return err
 	}
 	headers := r.positionHeader(c, b)
+	headers.n += r.putContext(c, b, nil)
 	return r.add(b, Record{topic: topic, key: key, value: value, headers: headers}, r.o.MessageTopic)
 }
 
@@ -358,7 +379,8 @@ func (r *Router) deadLetter(c *replication.Change, b *Batch, fault *RouteError) 
 	if !r.o.Polled {
 		position = appendPosition(nil, c)
 	}
-	if !slices.Contains(r.o.DeadLetterOn, fault.Reason) {
+	// No data is lost with a context, and nobody can correct a message in the WAL.
+	if !slices.Contains(r.o.DeadLetterOn, fault.Reason) && !r.isContext(c) {
 		return &StopError{
 			Reason: fault.Reason, Table: table, Key: r.keyText(c), Err: fault,
 			Position: string(position),

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -55,6 +56,13 @@ func (f *RowForm) AppendKey(dst []byte, row replication.Tuple) ([]byte, error) {
 
 // AppendRow appends a row as it appears in its records.
 func (f *RowForm) AppendRow(dst []byte, row replication.Tuple) ([]byte, error) {
+	if f.r.o.Extras.Trim && f.Keyed() {
+		for i := range row {
+			if bigrow.IsCut(row[i].Text) { // no record has it
+				row = without(row, []int{i})
+			}
+		}
+	}
 	out, err := f.p.appendRow(dst, row, nil, false)
 	if err != nil || f.row == nil {
 		return out, err

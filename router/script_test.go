@@ -18,6 +18,7 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -138,11 +139,13 @@ type routeScript struct {
 	seq       uint64
 	lsn       checkpoint.LSN
 	out       strings.Builder
+	table     extras.Table // of every table
 }
 
 func runRouteScript(t *testing.T, input string) string {
 	t.Helper()
 	s := &routeScript{t: t, o: testOptions(), topics: newFixedTopics(), relations: map[string]*replication.Relation{}, chunks: map[string]*replication.Relation{}, lsn: 0x1A2B300}
+	s.o.Extras.Table = func(string, string) extras.Table { return s.table }
 	for n, line := range strings.Split(input, "\n") {
 		words := scriptWords(t, line)
 		if len(words) == 0 || words[0].text == "#" {
@@ -246,6 +249,21 @@ func (s *routeScript) column(w []word) error {
 func (s *routeScript) option(name string, w []word) error {
 	text := func(i int) string { return w[i].text }
 	switch name {
+	case "version":
+		s.o.Extras.Version = true
+	case "context-prefix":
+		s.o.Extras.ContextPrefix = text(0)
+	case "changed-columns":
+		s.o.Extras.ChangedColumns = true
+	case "trim":
+		s.o.Extras.Trim = true
+	case "headers": // each is named like its column
+		s.table.Headers = map[string]string{}
+		for _, column := range w {
+			s.table.Headers[column.text] = column.text
+		}
+	case "partition-by":
+		s.table.PartitionBy = strings.Split(text(0), ",")
 	case "tombstones":
 		s.o.Tombstones = text(0) == "true"
 	case "toast-marker":
@@ -290,6 +308,8 @@ func (s *routeScript) option(name string, w []word) error {
 			switch key, value, _ := strings.Cut(v.text, "="); key {
 			case "topic":
 				o.Topic = value
+			case "headers-from":
+				o.HeadersFrom = value
 			case "null-payload":
 				o.NullPayload = value
 			default:
@@ -464,7 +484,10 @@ func (s *routeScript) route(line string, c *replication.Change) {
 	}
 	fmt.Fprintf(&s.out, "%s\n", line)
 	b := NewBatch(Limits{Bytes: 1 << 20, Records: 1000})
+	s.router.Observe(c)
+	version := s.router.versions.last
 	err := s.router.Route(c, b)
+	s.router.versions.last = version // checkRouted routes c again
 	checkRouted(s.t, s.router, c, b, err)
 	for i := range b.records {
 		s.out.WriteString(describeRecord(b, i))
@@ -517,7 +540,11 @@ func checkRouted(t *testing.T, r *Router, c *replication.Change, b *Batch, err e
 
 func describeRecord(b *Batch, i int) string {
 	rec := &b.records[i]
-	place := [...]string{"by key", "alone", "every partition", "fixed"}[rec.where]
+	place := [...]string{"by key", "alone", "every partition", "fixed", "by columns"}[rec.where]
+	if rec.where == placeByHash {
+		first, _ := rec.Partitions(nil)
+		place += fmt.Sprint(" to ", first)
+	}
 	out := fmt.Sprintf("  %s, %s\n", rec.topic.Name, place)
 	line := func(name string, data []byte) {
 		switch {

@@ -54,6 +54,7 @@ func (r *Router) delete(p *tablePlan, c *replication.Change, b *Batch, moved oth
 		return err
 	}
 	var key span
+	w := rowRecord{op: replication.OpDelete, before: c.Old, beforeIsKey: c.OldIsKey, key: c.Old, other: moved}
 	onlyTombstone := r.o.Unwrapped && !r.o.DeletedField && p.key != nil
 	if onlyTombstone {
 		var err error
@@ -61,7 +62,6 @@ func (r *Router) delete(p *tablePlan, c *replication.Change, b *Batch, moved oth
 			return err
 		}
 	} else {
-		w := rowRecord{op: replication.OpDelete, before: c.Old, beforeIsKey: c.OldIsKey, key: c.Old, other: moved}
 		if err := r.row(p, c, b, w); err != nil {
 			return err
 		}
@@ -77,11 +77,12 @@ func (r *Router) delete(p *tablePlan, c *replication.Change, b *Batch, moved oth
 		}
 		where = placeFirst // meaningless, but Debezium sends it
 	}
+	r.stamp(p, c, b)
 	tombstone := Record{topic: p.topic, key: key, value: nullSpan, headers: r.rowHeaders(p, c, b, moved), where: where}
 	if r.added != nil { // as in Debezium, a tombstone that follows a value gets only op
 		tombstone.headers.n += r.added.appendHeaders(b, p, c, replication.OpDelete, !onlyTombstone)
 	}
-	return r.add(b, tombstone, p.topicName)
+	return r.addRow(p, c, b, &tombstone, &w)
 }
 
 // truncate appends a record for every partition, so that it is ordered with each partition's changes. See Truncates,
@@ -104,6 +105,7 @@ func (r *Router) truncate(p *tablePlan, c *replication.Change, b *Batch) (err er
 		b.tally(p.topicName, outcomeExcluded)
 		return nil
 	}
+	r.stamp(p, c, b)
 	key, subjectTopic := nullSpan, "" // a topic's own subjects cannot hold a second record type
 	if r.wire.Subject == "topic-record" {
 		subjectTopic = p.topicName

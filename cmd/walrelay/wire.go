@@ -42,6 +42,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 		Name:            c.Name,
 		Tables:          c.Source.Capture,
 		Messages:        c.Source.Messages.Match,
+		Extras:          c.Extras(),
 		Keys:            c.Source.Keys,
 		Skip:            skippedOps(c.Source.Skip),
 		SkipUnchanged:   ignoredColumns(c.Source.SkipUnchanged),

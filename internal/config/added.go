@@ -21,6 +21,9 @@ func (f Format) AddableMembers() []string {
 	if f.Types == TypesDebezium {
 		return strings.Fields(common + "ts_us ts_ns version sequence txId xmin origin origin_lsn")
 	}
+	if f.Version {
+		return strings.Fields(common + "tx_id commit_lsn seq version")
+	}
 	return strings.Fields(common + "tx_id commit_lsn seq")
 }
 
@@ -44,5 +47,5 @@ func (v *validator) added(f Format) {
 	}
 	check("format.add-fields", f.AddFieldsPrefix, f.AddFields, "__deleted", "__truncated")
 	check("format.add-headers", f.AddHeadersPrefix, f.AddHeaders,
-		"position", "replay", "previous-key", "toast-read", "toast-missing")
+		append(f.extraHeaders(), "position", "replay", "previous-key", "toast-read", "toast-missing")...)
 }

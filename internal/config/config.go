@@ -62,6 +62,8 @@ type Source struct {
 	Mode            string              `yaml:"mode"`             // wal | polling
 	// SkipUnchanged lists, by schema.table, the tables whose updates need a record only if they change something.
 	SkipUnchanged map[string]Unchanged `yaml:"skip-unchanged"`
+	// ContextPrefix is the prefix of the logical messages whose members become headers. If empty, there are none.
+	ContextPrefix string `yaml:"context-prefix"`
 	// SignalTable is a table in Debezium's form, whose new rows request snapshots. If empty, there is none.
 	SignalTable string `yaml:"signal-table"`
 	// HeartbeatQuery is SQL that runs once per Topics.HeartbeatInterval.
@@ -200,6 +202,10 @@ type Format struct {
 	AddFieldsPrefix  string   `yaml:"add-fields-prefix"`
 	AddHeaders       []string `yaml:"add-headers"`
 	AddHeadersPrefix string   `yaml:"add-headers-prefix"`
+
+	Version        bool   `yaml:"version"`
+	ChangedColumns bool   `yaml:"changed-columns"`
+	Oversize       string `yaml:"oversize"` // dead-letter | trim
 	// Debezium applies only if Types is debezium.
 	Debezium Debezium `yaml:"debezium"`
 }
@@ -405,7 +411,7 @@ func Default() Config {
 			Key: "json", Registry: SchemaRegistry{Subject: "topic", OnIncompatible: OnErrorStop},
 			Value: "json", Types: TypesPlain, Envelope: true, Deletes: DeletesTombstone, Tombstones: true,
 			TOAST: TOASTOmit, TOASTMarker: "__walrelay_unchanged", AddFieldsPrefix: "__", AddHeadersPrefix: "__",
-			KafkaConnect: ConnectAuto,
+			KafkaConnect: ConnectAuto, Oversize: oversizeDeadLetter,
 			Debezium: Debezium{
 				DecimalHandling: "precise", TimePrecision: "adaptive", IntervalHandling: "numeric",
 				BinaryHandling: "bytes", ContextHeaders: true, Truncates: TruncatesNone,

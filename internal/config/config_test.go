@@ -117,7 +117,7 @@ func TestEverythingSet(t *testing.T) {
 		Format: Format{
 			Key: "string", Registry: SchemaRegistry{URL: "http://r", Subject: "record", OnIncompatible: OnErrorStop},
 			KafkaConnect: ConnectNever, Value: "json", Types: TypesPlain, Envelope: false, Deletes: DeletesField, Tombstones: false, TOAST: TOASTMarker, TOASTMarker: "?",
-			AddFieldsPrefix: "__", AddHeadersPrefix: "__",
+			AddFieldsPrefix: "__", AddHeadersPrefix: "__", Oversize: "dead-letter",
 			Debezium: Debezium{DecimalHandling: "string", TimePrecision: "connect", IntervalHandling: "string", BinaryHandling: "hex", HstoreHandling: "map", Placeholder: "gone", SchemasEnable: true, Truncates: "per-partition"},
 		},
 		Kafka: Kafka{

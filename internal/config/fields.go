@@ -67,6 +67,10 @@ func specs() []spec {
 				"columns and those listed under ignore. Needs REPLICA IDENTITY FULL.",
 		},
 		{
+			path: "source.context-prefix",
+			doc:  "Prefix of a logical message whose JSON object becomes headers of its transaction's later records.",
+		},
+		{
 			path: "source.signal-table",
 			doc: "Table with Debezium's columns id, type and data. Its new rows start, stop, pause and resume " +
 				"snapshots. It is always captured. Empty: none.",
@@ -322,7 +326,11 @@ func specs() []spec {
 		},
 		{path: "topics.source-field", doc: "Name of the field that source-in-key adds to keys."},
 		{path: "topics.source", doc: "Template of that field's value; {name}, {prefix}, {schema}, {table}."},
-		{path: "topics.overrides", doc: "By schema.table: its own topic, partitions, replication-factor and config."},
+		{
+			path: "topics.overrides",
+			doc: "By schema.table: its own topic, partitions, replication-factor and config; partition-by (key " +
+				"columns), partition-hash (murmur2 or java) and headers (header: column).",
+		},
 
 		{path: "format", doc: "What a record's value looks like."},
 		{
@@ -397,6 +405,15 @@ func specs() []spec {
 		{path: "format.add-fields-prefix", doc: "Prefix of the names of added fields."},
 		{path: "format.add-headers", doc: "Fields of the envelope to add as headers, written like add-fields."},
 		{path: "format.add-headers-prefix", doc: "Prefix of the names of added headers."},
+		{path: "format.version", doc: "Whether the records of tables have a version that grows with each record of a key."},
+		{
+			path: "format.changed-columns",
+			doc:  "Whether the header changed lists the columns that an update changed. Needs REPLICA IDENTITY FULL.",
+		},
+		{
+			path: "format.oversize", enum: []string{oversizeDeadLetter, oversizeTrim},
+			doc: "A row that is too large for its topic: make it a dead letter, or send it without its largest values.",
+		},
 		{path: "format.debezium", doc: "Options for types debezium. The defaults are Debezium's."},
 		{
 			path: "format.debezium.decimal-handling", enum: []string{"precise", "string", "double"},

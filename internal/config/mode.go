@@ -72,6 +72,7 @@ func walOnly() []struct{ path, why string } {
 		{"source.publication-mode", noSlot},
 		{"source.tables", outboxOnly},
 		{"source.messages", outboxOnly},
+		{"source.context-prefix", "messages exist only in the WAL"},
 		{"source.keyless", outboxOnly},
 		{"source.keys", outboxOnly},
 		{"source.rows", outboxOnly},

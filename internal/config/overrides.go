@@ -17,6 +17,10 @@ type Override struct {
 	Partitions        int               `yaml:"partitions"`
 	ReplicationFactor int               `yaml:"replication-factor"`
 	Config            map[string]string `yaml:"config"` // merged over Topics.Config
+
+	PartitionBy   []string          `yaml:"partition-by"`   // key columns
+	PartitionHash string            `yaml:"partition-hash"` // murmur2 | java
+	Headers       map[string]string `yaml:"headers"`        // header → column
 }
 
 // For returns the settings of a table's topic, with its override applied.
@@ -50,6 +54,7 @@ func (v *validator) overrides(c Config) {
 				v.bounds(join(path, f.key), f.value, v.table.at(join("topics", f.key)))
 			}
 		}
+		v.overrideColumns(c, path, table, o)
 		if !inheritsProblem {
 			v.topicSettings(path, c.Topics.For(table))
 		}

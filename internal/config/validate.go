@@ -201,6 +201,7 @@ func (v *validator) source(c Config) {
 				"_anchor", "write a shorter name, or replay: {retain-wal: 0}")
 	}
 	const nothing = "so that nothing is captured"
+	v.contextPrefix(c)
 	if !slices.Equal(s.Tables, Globs{"!*.*"}) || len(s.Messages)+len(c.Outbox) == 0 { // otherwise it is meant
 		v.globs("source.tables", s.Tables, true, nothing, `"*.*"`)
 	}

@@ -13,6 +13,7 @@ type Metrics struct {
 	Transactions prometheus.Counter
 	Delivery     prometheus.Histogram
 	lastRecord   prometheus.Gauge
+	trimmed      *prometheus.CounterVec
 	deadLetters  atomic.Uint64
 	// Sequences counts the SequenceFaults that the router reports.
 	Sequences *prometheus.CounterVec
@@ -44,6 +45,10 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "walrelay_outbox_sequence_faults_total",
 			Help: "Outbox events whose aggregate_seq skipped numbers or went backward within the aggregate.",
 		}, []string{"table", "kind"}),
+		trimmed: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "walrelay_trimmed_records_total",
+			Help: "Records that were delivered without their largest values, by topic.",
+		}, []string{"topic"}),
 		Toast: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "walrelay_toast_values_total",
 			Help: "Unchanged TOAST values that were filled from memory, read from the table, or missing.",
@@ -51,7 +56,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}
 	m.Records.WithLabelValues("", outcomeSetAside) // so that a query for it has a result from the start
 	if reg != nil {
-		reg.MustRegister(m.Records, m.Transactions, m.Delivery, m.Sequences, m.Toast, m.lastRecord)
+		reg.MustRegister(m.Records, m.Transactions, m.Delivery, m.Sequences, m.Toast, m.trimmed, m.lastRecord)
 	}
 	return m
 }
@@ -67,6 +72,10 @@ const (
 func (m *Metrics) DeadLetters() uint64 { return m.deadLetters.Load() }
 
 func (m *Metrics) addRecords(topic, outcome string, n int) {
+	if outcome == "trimmed" { // the record counts as delivered too
+		m.trimmed.WithLabelValues(topic).Add(float64(n))
+		return
+	}
 	m.Records.WithLabelValues(topic, outcome).Add(float64(n))
 	switch outcome {
 	case outcomeDeadLettered:

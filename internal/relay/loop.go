@@ -159,7 +159,9 @@ func newLoop(parts loopParts, config loopConfig, cp checkpoint.Checkpoint) *loop
 		loopParts: parts, loopConfig: config, batches: newBatches(config.limits),
 		now: time.Now(), received: config.slotLSN, pos: cp.Position, committed: cp.Position,
 		history:  newHistory(cp.Position, config.slotLSN, config.resends),
-		template: checkpoint.Checkpoint{Source: cp.Source, Publications: cp.Publications, Rewound: cp.Rewound},
+		template: checkpoint.Checkpoint{
+			Source: cp.Source, Publications: cp.Publications, Rewound: cp.Rewound, RecordVersion: cp.RecordVersion,
+		},
 	}
 }
 

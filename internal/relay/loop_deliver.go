@@ -80,6 +80,7 @@ func (l *loop) maybeDeliver(drained bool) {
 	l.stalled, l.urgent, l.newHorizon = false, false, false
 	l.firstRecordAt = time.Now()
 	l.template.Publications = l.subscribed.raiseHorizons(l.template.Publications, b.Position())
+	l.template.RecordVersion = max(l.template.RecordVersion, b.Version())
 	cp := l.template
 	cp.Position, cp.Anchor = b.Position(), l.anchor()
 	l.tables.Checkpoint(&cp)

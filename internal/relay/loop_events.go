@@ -152,6 +152,7 @@ func (l *loop) handleChange(ctx context.Context, c *replication.Change) error {
 	if err != nil {
 		return err
 	}
+	l.router.Observe(c)
 	moved := l.router.Moved(c) // an outbox row that moves to another partition is not a new event
 	switch {
 	case c.Txn == nil:
@@ -232,6 +233,7 @@ func (l *loop) RouteChange(ctx context.Context, c *replication.Change) (routed b
 func (l *loop) hold(ctx context.Context, c *replication.Change) error {
 	b, err := l.tables.HeldBatch(c.Relation.OID)
 	if err == nil {
+		l.router.Hold(c, b)
 		err = l.route(ctx, c, b)
 	}
 	if err != nil {

@@ -113,7 +113,7 @@ func (s *session) mustWaitFor(t replication.PublishedTable) bool {
 func (s *session) createRouter(ctx context.Context) error {
 	in := s.routingInput()
 	o := &in.Options
-	o.Bound = s.columns.Bound
+	o.Bound, o.Extras.LastVersion = s.columns.Bound, in.Checkpoint.RecordVersion
 	o.Toast.OnValue = func(table, outcome string) { s.kafkaMetrics.Toast.WithLabelValues(table, outcome).Inc() }
 	o.OnSequenceFault = reportSequenceFaults(s.kafkaMetrics, s.log)
 	o.OnOversize, o.OthersWrite = s.topics().recheckLimit(ctx), s.othersWrite()

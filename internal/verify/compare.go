@@ -328,6 +328,7 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.uncertain += o.uncertain
 	t.changing += o.changing
 	t.defaulted += o.defaulted
+	t.trimmed += o.trimmed
 	t.unsure += o.unsure
 	t.gone += o.gone
 	t.skipped += o.skipped

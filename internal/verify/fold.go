@@ -98,7 +98,7 @@ func (c *comparison) equal(w *worker, changes []change, rows []row) bool {
 		return false
 	}
 	for i := range w.columns {
-		if !bytes.Equal(w.columns[i].table, w.columns[i].topic) {
+		if !c.matches(&w.columns[i]) {
 			return false
 		}
 	}
@@ -199,10 +199,11 @@ func (c *comparison) finishRow(w *worker, r row, moved *change, uncertain bool) 
 	}
 	d := Difference{Kind: kindDiffering, Key: r.key, id: r.id}
 	var table, topic []byte
-	defaulted := false
+	defaulted, trimmed := false, false
 	for i := range w.columns {
 		k := &w.columns[i]
-		if bytes.Equal(k.table, k.topic) {
+		if c.matches(k) {
+			trimmed = trimmed || string(k.topic) == trimmedValue
 			continue
 		}
 		if k.topic == nil {
@@ -226,6 +227,9 @@ func (c *comparison) finishRow(w *worker, r row, moved *change, uncertain bool) 
 	}
 	if defaulted {
 		w.report.defaulted++
+	}
+	if trimmed {
+		w.report.trimmed++
 	}
 	if len(d.Columns) == 0 {
 		w.report.Equal++

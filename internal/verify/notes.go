@@ -32,6 +32,9 @@ func (c *tablePass) notes(r *TableReport) {
 		note("%d rows have columns that were added later and are in no record; they count as equal, because the "+
 			"table has NULL or the column's original default there", r.defaulted)
 	}
+	if r.trimmed > 0 {
+		note("%d rows have trimmed values, which are not in the topic and were not compared (format.oversize)", r.trimmed)
+	}
 	if r.unsure > 0 {
 		note("%d keys are in the topic but not in the table; they are not counted as differences, because their "+
 			"records may belong to another table or connector", r.unsure)

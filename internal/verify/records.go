@@ -259,7 +259,7 @@ func (s *records) keyed(r *kgo.Record, e *fold.Envelope) error {
 	case e.Op == 'd':
 		c.kind = kindDelete
 	default:
-		c.row = e.After
+		c.row = s.comparer.markTrimmed(r, e.After)
 		if c.order.seq == snapshotSeq && !s.format.Bare {
 			c.sum = s.hash(r.Value)
 		}

@@ -73,6 +73,7 @@ type TableReport struct {
 	changing    int64 // keys written during the pass that match an intermediate state
 	partial     bool  // some columns were not compared
 	defaulted   int64
+	trimmed     int64 // rows whose largest values are not in the topic
 	unsure      int64 // keys without a row whose last record has flagUnsure
 	gone        int64 // keyless: rows in the topic that are no longer in the table
 	unverified  int64 // outbox: missing rows that may be older than the connector

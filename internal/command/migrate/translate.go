@@ -75,6 +75,7 @@ func translateAll(in Input) *translator {
 	t.transforms()
 	t.hideColumns()
 	t.keys()
+	t.translateRowTransforms()
 	t.verifyRows()
 	t.reportQuirks()
 	t.skipUnchanged()
@@ -108,9 +109,11 @@ type translator struct {
 
 	captured []Table // without outbox tables, once the transformations are translated
 	outboxes []Table
-	routers  []topicRouter
-	visible  func(column string) bool // by schema.table.column, as in masks
-	masks    mapping
+
+	rowTransforms []rowTransform
+	routers       []topicRouter
+	visible       func(column string) bool // by schema.table.column, as in masks
+	masks         mapping
 }
 
 func newTranslator(in Input) *translator {

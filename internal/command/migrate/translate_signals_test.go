@@ -14,7 +14,11 @@ func TestSignalsStatementsIdentitiesAndMetadataAreTranslated(t *testing.T) {
 		statement = "snapshot.select.statement.overrides=public.users\n" + override + "=SELECT * FROM public.users "
 		autoset   = "replica.identity.autoset.values"
 		include   = "column.include.list"
-		beat      = "heartbeat.action.query=UPDATE orders SET note = '$' || '{x}'\n"
+		routing   = users + "transforms=x\ntransforms.x.type=io.debezium.transforms.partitions.PartitionRouting\n" +
+			"transforms.x.partition.topic.num=4\ntransforms.x.partition.payload.fields="
+		changed = "transforms=x\ntransforms.x.type=ExtractChangedRecordState\ntransforms.x.header.changed.name="
+		whole   = "table.include.list=public.whole\n"
+		beat    = "heartbeat.action.query=UPDATE orders SET note = '$' || '{x}'\n"
 	)
 	// text must be in the configuration, or with a leading ! must not.
 	for _, c := range []struct{ options, accept, text string }{
@@ -32,6 +36,14 @@ func TestSignalsStatementsIdentitiesAndMetadataAreTranslated(t *testing.T) {
 		{autoset + "=public.[a-z]+s:FULL", autoset, "public.orders: full public.users: full"},
 		{autoset + "=public.users:NOTHING", autoset, "!replica-identity:"},
 
+		{routing + "change.id,change.absent", "", "partition-by: - id partition-hash: java partitions: 4"},
+		{routing + "change.email", "transforms.x", "!partition-by:"},
+		{routing + "after.id", "transforms.x", "!partition-by:"},
+		{routing + "change.id\ntransforms.x.partition.hash.function=murmur", "transforms.x", "!partition-by:"},
+		{whole + changed + "changed", "", "changed-columns: true"},
+		{whole + changed + "Changed", "transforms.x", "changed-columns: true"},
+		{users + changed + "changed", "transforms.x", "changed-columns: true"},
+
 		{beat + "heartbeat.interval.ms=500", "", "heartbeat-query: UPDATE orders SET note = '$' || '{x}'"},
 		{beat, "", "not used: heartbeat.action.query"},
 		{"provide.transaction.metadata=true\ntopic.transaction=tx", "", "transactions: shop.tx"},
@@ -44,7 +56,7 @@ func TestSignalsStatementsIdentitiesAndMetadataAreTranslated(t *testing.T) {
 		{users + include + "=public.users.(id|e.*)", include, "include: - id - email"},
 		{users + include + "=public.users.(id|later)", include, "include: - id"},
 	} {
-		tr, err := translate(t, minimal+c.options, "")
+		tr, err := translate(t, minimal+c.options, "", "public whole id")
 		must(t, err)
 		accept := strings.Join(slices.Compact(unsafeOptions(tr)), ",")
 		text, absent := strings.CutPrefix(c.text, "!")

@@ -21,6 +21,8 @@ func (t *translator) transforms() {
 			t.eventRouter(option, applies)
 		case "RegexRouter", "ByLogicalTableRouter", "ToLogicalTopicRouter":
 			t.addRouter(option, class != "RegexRouter", applies)
+		case "PartitionRouting", "ExtractChangedRecordState":
+			t.addRowTransform(option, class, applies)
 		default:
 			t.ignore(option + ".")
 			t.unsafe(option, class+" is NOT applied; to hide data, set source.columns or filter the publication")

@@ -142,6 +142,7 @@ func (l *loop) change(ctx context.Context, c *replication.Change) error {
 		l.filling.Advance(l.pos, false)
 		return nil
 	}
+	l.s.router.Observe(c)
 	moved := l.s.router.Moved(c)
 	if !l.inRange || c.Seq < l.skipChanges {
 		return nil
@@ -182,7 +183,10 @@ func (l *loop) deliver(ctx context.Context) error {
 	b := l.filling
 	b.MoveTail(l.spare)
 	l.filling, l.spare, l.inFlight = l.spare, nil, b
-	l.work <- delivery{b, checkpoint.Checkpoint{Position: b.Position(), Source: l.base.Source, Replay: l.base.Replay}}
+	l.base.RecordVersion = max(l.base.RecordVersion, b.Version())
+	l.work <- delivery{b, checkpoint.Checkpoint{
+		Position: b.Position(), Source: l.base.Source, Replay: l.base.Replay, RecordVersion: l.base.RecordVersion,
+	}}
 	return nil
 }
 

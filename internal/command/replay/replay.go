@@ -176,6 +176,7 @@ func (s *session) run(ctx context.Context) (Report, error) {
 // deliver sends the range from the position of cp on. A backlog that was read only in part needs a new stream.
 func (s *session) deliver(ctx context.Context, cp checkpoint.Checkpoint) error {
 	for {
+		s.o.Router.Extras.LastVersion = cp.RecordVersion // its own, so that it never overtakes the connector's
 		if err := s.prepare(ctx, cp.Position.LSN); err != nil {
 			return err
 		}
@@ -194,6 +195,7 @@ func (s *session) deliver(ctx context.Context, cp checkpoint.Checkpoint) error {
 		}
 		s.hold.Abort()
 		s.source, s.hold, s.oldest, cp.Position = source, hold, oldest, l.pos
+		cp.RecordVersion = l.base.RecordVersion
 	}
 }
 

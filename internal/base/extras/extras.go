@@ -1,0 +1,49 @@
+// Package extras holds the options that add a version, headers or another partition to records. The router applies
+// them, and the zero value adds nothing.
+package extras
+
+import "strings"
+
+// The headers that these options add.
+const (
+	HeaderVersion = "version"
+	HeaderChanged = "changed"
+	HeaderTrimmed = "trimmed"
+	HeaderContext = "context." // followed by a member's name
+)
+
+// MinTrimmed is the size of the smallest value that is trimmed. A smaller one may take less room than its placeholder
+// and its name in the header.
+const MinTrimmed = 128
+
+// Options selects the extras.
+type Options struct {
+	Version bool // format.version
+	// LastVersion is the highest version that was delivered before this router was created.
+	LastVersion int64
+
+	ContextPrefix  string // source.context-prefix
+	ChangedColumns bool   // format.changed-columns
+	Trim           bool   // format.oversize: trim
+
+	// Table, if not nil, returns the options of one table.
+	Table func(schema, table string) Table
+}
+
+// Table holds the options that name a table's columns.
+type Table struct {
+	Headers     map[string]string // header → column
+	PartitionBy []string
+	// JavaPartitions, if not 0, selects the hash of Debezium's PartitionRouting, with this number of partitions.
+	JavaPartitions int32
+}
+
+// Reserved reports whether walrelay writes a header of this name to the records of tables.
+func Reserved(header string) bool {
+	switch header {
+	case HeaderVersion, HeaderChanged, HeaderTrimmed, "position", "replay", "repair", "previous-key", "toast-read",
+		"toast-missing", "overflow", "source-table":
+		return true
+	}
+	return strings.HasPrefix(header, HeaderContext) || strings.HasPrefix(header, "__debezium.")
+}

@@ -1,0 +1,81 @@
+package config
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/walrelay/walrelay/internal/base/extras"
+)
+
+const (
+	oversizeDeadLetter, oversizeTrim = "dead-letter", "trim"
+	hashMurmur2, hashJava            = "murmur2", "java"
+)
+
+// Extras returns the options that add a version, headers or another partition to records.
+func (c Config) Extras() extras.Options {
+	return extras.Options{
+		Version: c.Format.Version, ContextPrefix: c.Source.ContextPrefix, ChangedColumns: c.Format.ChangedColumns,
+		Trim: c.Format.Oversize == oversizeTrim,
+		Table: func(schema, table string) extras.Table {
+			o := c.Topics.Overrides[schema+"."+table]
+			t := extras.Table{Headers: o.Headers, PartitionBy: o.PartitionBy}
+			if o.PartitionHash == hashJava {
+				t.JavaPartitions = int32(o.Partitions)
+			}
+			return t
+		},
+	}
+}
+
+// contextPrefix validates source.context-prefix.
+func (v *validator) contextPrefix(c Config) {
+	prefix := c.Source.ContextPrefix
+	if prefix != "" && slices.ContainsFunc(c.Outbox, func(o Outbox) bool { return o.Prefix == prefix }) {
+		v.report("source.context-prefix", prefix, "is also the message-prefix of an outbox", "write another prefix")
+	}
+}
+
+// overrideColumns validates the keys of an override that name columns.
+func (v *validator) overrideColumns(c Config, path, table string, o Override) {
+	if c.IsOutbox(table) && len(o.Headers)+len(o.PartitionBy) > 0 {
+		v.report(path, "", "is an outbox table, whose entry has the headers and partitions of its events",
+			"set headers, key or partition in its outbox entry")
+	}
+	v.distinct(path+".partition-by", o.PartitionBy, "column")
+	switch at := path + ".partition-hash"; {
+	case o.PartitionHash == "":
+	case o.PartitionHash != hashMurmur2 && o.PartitionHash != hashJava:
+		v.report(at, o.PartitionHash, "is not a known hash", "write murmur2 or java")
+	case len(o.PartitionBy) == 0:
+		v.report(at, o.PartitionHash, "has no effect without partition-by", "write partition-by, or remove it")
+	case o.PartitionHash == hashJava && o.Partitions == 0:
+		v.report(at, o.PartitionHash, "needs partitions beside it", "write Debezium's partition.topic.num as partitions")
+	}
+	added := func(name string) bool {
+		return slices.ContainsFunc(c.Format.AddHeaders, func(entry string) bool {
+			_, added := AddedField(entry, c.Format.AddHeadersPrefix)
+			return added == name
+		})
+	}
+	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
+		if at := join(path+".headers", name); name == "" || extras.Reserved(name) || added(name) {
+			v.report(at, "", "is empty, or a header that walrelay writes itself", "write another name")
+		} else if o.Headers[name] == "" {
+			v.report(at, `""`, "is empty", "write the column's name")
+		}
+	}
+}
+
+// extraHeaders returns the names of the headers that the options of f add.
+func (f Format) extraHeaders() (names []string) {
+	for name, on := range map[string]bool{
+		extras.HeaderVersion: f.Version, extras.HeaderChanged: f.ChangedColumns,
+		extras.HeaderTrimmed: f.Oversize == oversizeTrim,
+	} {
+		if on {
+			names = append(names, name)
+		}
+	}
+	return names
+}

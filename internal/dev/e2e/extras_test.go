@@ -1,0 +1,71 @@
+package e2e
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+)
+
+func TestVersionsAndContextSurviveKillsInACutTransactionAndAReplay(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{
+		"source": yamlMap{"context-prefix": "ctx"}, "format": yamlMap{"version": true},
+		"batch": yamlMap{"max-records": 10}, "topics": yamlMap{"partitions": 1},
+	})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
+	c.start()
+	c.waitAnchor()
+	c.stop()
+	from := c.walEnd()
+	c.pg.Exec(`BEGIN; SELECT pg_logical_emit_message(true, 'ctx', '{"user":"u-1"}');
+		SAVEPOINT s; SELECT pg_logical_emit_message(true, 'ctx', '{"user":"rolled back"}'); ROLLBACK TO s;
+		INSERT INTO t SELECT generate_series(1, 200); COMMIT`)
+	c.pg.Exec("DELETE FROM t WHERE id = 200")
+	for cut := false; !cut; {
+		c.startWithKillAt(4)
+		c.waitKilled()
+		cut = !c.waitCheckpoint(0).Position.Cut.IsZero()
+	}
+	c.catchUp()
+	c.mustReplay("--from-lsn", from.String(), "--topic-prefix", c.name+".again", "--table", "public.t")
+
+	log := c.log()
+	live, again := inTopic(log, c.name+".public.t"), inTopic(log, ".again.public.t")
+	if len(live) != 202 || len(again) != len(live) {
+		t.Fatalf("%d records, and %d replayed; want 202", len(live), len(again))
+	}
+	var last, lastAgain int64
+	for i, r := range live {
+		want := "u-1"
+		if i >= 200 {
+			want = ""
+		}
+		version, _ := strconv.ParseInt(r.Headers["version"], 10, 64)
+		replayed, _ := strconv.ParseInt(again[i].Headers["version"], 10, 64)
+		if r.Headers["context.user"] != want || again[i].Headers["context.user"] != want ||
+			version <= last || replayed <= lastAgain || replayed > version {
+			t.Fatalf("record %d has %v after version %d; replayed, %v after %d", i, r.Headers, last, again[i].Headers, lastAgain)
+		}
+		last, lastAgain = version, replayed
+	}
+}
+
+func TestVerifyAcceptsTrimmedRows(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{
+		"format": yamlMap{"oversize": "trim"}, "snapshot": yamlMap{"mode": "initial"}, "topics": yamlMap{"partitions": 1},
+	})
+	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, v int, body text);
+		INSERT INTO t VALUES (1, 0, repeat('x', 2000000)), (2, 0, 'small')`)
+	c.catchUp()
+	c.pg.Exec("UPDATE t SET body = repeat('y', 2000000) WHERE id = 2; UPDATE t SET v = 1")
+	c.catchUp()
+	var trimmed string
+	for _, r := range inTopic(c.log(), ".public.t") {
+		trimmed += r.Headers["trimmed"]
+	}
+	if code, out, stderr := c.command("verify"); trimmed != `["body"]["body"]` || code != 0 ||
+		!strings.Contains(out, "2 rows have trimmed values") {
+		t.Errorf("headers %s; verify ended with exit code %d:\n%s%s", trimmed, code, out, stderr)
+	}
+}
