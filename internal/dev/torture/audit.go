@@ -13,6 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
 // damagedPrefix starts the names of the tables whose topics are damaged. The workload and the oracle leave them alone.
@@ -175,6 +176,7 @@ func (w *world) mayDiffer(name string) bool {
 	return strings.HasPrefix(name, "app."+damagedPrefix) || len(w.lost) > 0 ||
 		slices.ContainsFunc(w.tables, func(t *table) bool {
 			renamedMask := t.Constants["secret"] != "" && t.secret != "secret" // older records lack the new name
-			return (t.MayBeStale || renamedMask) && (name == t.Name || strings.HasPrefix(name, t.Name+"_p"))
+			stale := slices.ContainsFunc(t.Allowances, func(a oracle.Allowance) bool { return a.Limit.MayStayStale() })
+			return (stale || renamedMask) && (name == t.Name || strings.HasPrefix(name, t.Name+"_p"))
 		})
 }

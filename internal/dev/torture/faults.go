@@ -71,7 +71,7 @@ func (w *world) inject(a action) {
 		w.replenish()
 		w.sleep(time.Duration(d.IntN(300)) * time.Millisecond)
 	case d.chance(40) || w.delivered == 0 && !f.early:
-		w.catchUp()
+		w.closeAllowances()
 	default:
 		w.ready()
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
 func fakeBrokerFaults() []fault {
@@ -122,15 +124,6 @@ func (w *world) deny(d dice, acl *kadm.ACLBuilder) (struck bool) {
 	return struck
 }
 
-// mayBeSetAside allows for a source.hold that is shorter than a fault.
-func (w *world) mayBeSetAside(tables ...*table) {
-	for _, t := range tables {
-		if w.get("source.hold", "") != "" || t.Until <= w.delivered { // a table with a gap is not waited for
-			w.gap(t)
-		}
-	}
-}
-
 func denyTopic(w *world, d dice) bool {
 	t := pick(d, w.tables[1:]...)
 	for _, other := range w.tables {
@@ -155,7 +148,7 @@ func deleteTopic(w *world, d dice) bool {
 	w.catchUp()
 	w.sometimesStopped(d)
 	w.needsRead(t)
-	t.Until = 0
+	t.Allowances = append(t.Allowances, oracle.Allowance{Limit: oracle.DeletedTopic, To: oracle.Open})
 	struck := w.kafka.fake.DeleteTopic(t.Topics[0]) == nil
 	w.migrate(t, "%s", t.insert(d, 0, 5))
 	return w.catchUp() && struck

@@ -7,10 +7,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
 func failoverFaults() []fault {
@@ -140,6 +142,9 @@ var remedyLSN = regexp.MustCompile(`checkpoint set[^"]*? --lsn ([0-9A-F]+/[0-9A-
 func restore(w *world, d dice) bool {
 	var refusal *instance
 	w.catchUp()
+	for _, t := range w.tables {
+		w.allow(t, oracle.Restore)
+	}
 	w.mayExit = func(in *instance) bool {
 		if in.ExitCode() == 4 && refusal == nil {
 			refusal = in
@@ -184,6 +189,10 @@ func restore(w *world, d dice) bool {
 	if refusal != nil {
 		w.applyRemedy(refusal)
 	}
+	// The oracle dates records by their positions, so no allowance may close below one that was taken back.
+	for w.lsn("pg_current_wal_flush_lsn") <= end && w.ctx.Err() == nil {
+		w.sql(pad)
+	}
 	return w.catchUp()
 }
 
@@ -200,6 +209,10 @@ func (w *world) rollBack(d dice, backup string, from int64) {
 		}
 	})
 	w.sql(fmt.Sprintf("SELECT setval('oracle.stamps', %d)", to+100))
+	if stamps := w.unmarked(); len(stamps) > 0 { // the restore may have taken their marks back
+		w.outbox.Allowances = append(w.outbox.Allowances,
+			oracle.Allowance{Limit: oracle.Restore, From: slices.Min(stamps) - 1, To: from})
+	}
 }
 
 func (w *world) applyRemedy(refusal *instance) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
 func postgresFaults() []fault {
@@ -108,6 +109,7 @@ func lockTable(w *world, d dice) (struck bool) {
 	}
 	w.during("LOCK "+name, func() {
 		if !marks && !w.polling {
+			w.allow(t, oracle.RequestedRead)
 			p := w.walrelay(new(output), nil, "snapshot", "--table", t.Name)
 			defer func() { w.must(p.End(syscall.SIGKILL, time.Minute)) }()
 		}
@@ -123,8 +125,7 @@ func lockTable(w *world, d dice) (struck bool) {
 func longTransaction(w *world, d dice) (struck bool) {
 	t := pick(d, w.tables[1:]...)
 	w.during(t.insert(d, 0, d.between(1, 60)), func() {
-		code, _ := w.command("snapshot", "--table", t.Name)
-		struck = code == 0 && w.db.proxy.Cut() > 0
+		struck = w.requestRead(t) && w.db.proxy.Cut() > 0
 		w.linger(d, 2*time.Second)
 	})
 	return struck

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
 // patience limits the wait for a fault to take effect. One that takes longer is not counted.
@@ -182,19 +183,29 @@ func startWithWrongFile(w *world, d dice) bool {
 func requestSnapshot(w *world, d dice) bool {
 	t := pick(d, w.tables...)
 	if w.signals && d.chance(70) {
+		w.allow(t, oracle.RequestedRead)
 		w.sql(fmt.Sprintf(`INSERT INTO app.signals VALUES (nextval('oracle.stamps'), 'execute-snapshot',
 			json_build_object('data-collections', ARRAY['app."%s"']))`, t.name))
 		return true
 	}
-	args := []string{"snapshot", "--table", t.Name}
 	switch {
 	case t.Whole || d.chance(40):
 	case d.chance(50):
-		args = append(args, "--where", "id % 2 = 0")
+		return w.requestRead(t, "--where", "id % 2 = 0")
 	case t.Skipped == "":
-		args, t.MayEmpty = append(args, "--replace"), true
+		return w.requestRead(t, "--replace")
 	}
-	code, text := w.command(args...)
+	return w.requestRead(t)
+}
+
+// requestRead reports whether the command succeeded. One that fails may have written its request, too.
+func (w *world) requestRead(t *table, flags ...string) bool {
+	if slices.Contains(flags, "--replace") {
+		w.allow(t, oracle.Replace)
+	} else {
+		w.allow(t, oracle.RequestedRead)
+	}
+	code, text := w.command(append([]string{"snapshot", "--table", t.Name}, flags...)...)
 	if code != 0 {
 		w.note("%s", strings.TrimSpace(text))
 	}
@@ -205,8 +216,8 @@ func requestSnapshot(w *world, d dice) bool {
 func pauseSnapshot(w *world, d dice) (struck bool) {
 	t := pick(d, w.tables[1:]...)
 	w.during(t.insert(d, 0, 3), func() {
-		if code, _ := w.command("snapshot", "--table", t.Name); code == 0 {
-			code, _ = w.command("snapshot", "--pause", "--table", t.Name)
+		if w.requestRead(t) {
+			code, _ := w.command("snapshot", "--pause", "--table", t.Name)
 			struck = code == 0
 		}
 	})

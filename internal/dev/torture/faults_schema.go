@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
 // migrations are what the application and its DBA do to tables. One has struck once it is committed on a captured
@@ -69,9 +71,14 @@ func (w *world) victim(d dice, fits func(*table) bool) *table {
 	return pick(d, tables...)
 }
 
-// migrate runs statements as the application, in one transaction.
+// migrate runs statements as the application, in one transaction. walrelay reads the table again if it cannot rule out
+// that they have changed rows.
 func (w *world) migrate(t *table, format string, args ...any) bool {
-	sql := t.expand(fmt.Sprintf(format, args...))
+	w.allow(t, oracle.AutomaticRead)
+	return w.apply(t.expand(fmt.Sprintf(format, args...)))
+}
+
+func (w *world) apply(sql string) bool {
 	w.note("%s", sql)
 	if _, err := w.admin.run(w.ctx, "SET LOCAL ROLE app;"+sql); err != nil {
 		w.fail("application", "%v, in: %s", err, sql)
@@ -86,29 +93,13 @@ func (w *world) sometimesStopped(d dice) {
 	}
 }
 
-// needsRead records that only a read of the table can repair its topic. The configuration may rule that out.
-func (w *world) needsRead(t *table) {
-	w.repairDue = true
-	t.MayBeStale = t.MayBeStale || t.Unread || t.Skipped != "" || w.get("snapshot.reread-limit", "") != ""
-}
-
-// gap records that changes which are not delivered yet may never be.
-func (w *world) gap(t *table) {
-	t.Until = min(t.Until, w.delivered)
-	w.needsRead(t)
-}
-
-// mayLackKeys records that rows without a key may reach the topic. Only a truncate removes them, if one may be sent.
-func (w *world) mayLackKeys(t *table) {
-	t.MayEmpty = true
-	t.MayBeStale = t.MayBeStale || w.debezium()
-	t.staysStale = w.debezium() && w.get("format.debezium.truncates", "") == ""
-}
-
 // forget tells the journal that rows leave a table without a delete.
 func forget(op, from string) string {
-	return fmt.Sprintf("LOCK %s; INSERT INTO oracle.journal SELECT '%s', tag, id FROM %[1]s;", from, op)
+	return fmt.Sprintf("LOCK %s; INSERT INTO oracle.journal SELECT '%s', %s FROM %[1]s;", from, op, removedRow)
 }
+
+// removedRow is the rest of the journal's entry for a row that leaves its table.
+const removedRow = "tag, id, nextval('oracle.stamps'), 0, id, ver"
 
 func addColumn(w *world, d dice) bool {
 	t, column := pick(d, w.tables...), fmt.Sprint("added", w.unique())
@@ -164,6 +155,7 @@ func maintain(w *world, d dice) bool {
 	t := pick(d, w.tables...)
 	sql := t.expand(pick(d, "VACUUM FULL @", "VACUUM (FREEZE, ANALYZE) @", "REINDEX TABLE @", "GRANT SELECT ON @ TO PUBLIC",
 		"CREATE INDEX ON @ (amount)", "VACUUM FULL pg_class", "ANALYZE @"))
+	w.allow(t, oracle.AutomaticRead) // as for a migration
 	w.note("%s", sql)
 	w.sql(sql)
 	return true
@@ -282,7 +274,7 @@ func replaceTable(w *world, d dice) bool {
 	w.quietly(func() {
 		w.migrate(t, `LOCK @; CREATE TABLE app.copy (LIKE @ INCLUDING ALL);
 			INSERT INTO app.copy SELECT * FROM @ WHERE id %% 7 <> 0;
-			INSERT INTO oracle.journal SELECT 'x', tag, id FROM @ WHERE id %% 7 = 0;
+			INSERT INTO oracle.journal SELECT 'x', `+removedRow+` FROM @ WHERE id %% 7 = 0;
 			DROP TABLE @; ALTER TABLE app.copy RENAME TO %s;%s`, quote(t.name), journalTrigger+w.publish())
 	})
 	return w.ctx.Err() == nil
@@ -350,7 +342,7 @@ func removePartition(w *world, d dice) bool {
 	if w.byLeaf {
 		return w.migrate(t, "LOCK @;"+forget("t", "app."+t.leaf(1))+"TRUNCATE app.%s", t.leaf(1))
 	}
-	t.MayBeStale = true
+	w.allow(t, oracle.RemovedPartition)
 	if len(t.attached) == 0 {
 		return w.migrate(t, "LOCK @;"+forget("x", "app."+t.leaf(1))+"TRUNCATE app.%s", t.leaf(1))
 	}
@@ -362,9 +354,9 @@ func removePartition(w *world, d dice) bool {
 // detachExcluded gives rows of the excluded table a name that source.tables matches.
 func detachExcluded(w *world, d dice) bool {
 	w.sometimesStopped(d)
-	return w.migrate(w.tables[0], `ALTER TABLE app.salaries DETACH PARTITION app.salaries_all;
+	return w.apply(fmt.Sprintf(`ALTER TABLE app.salaries DETACH PARTITION app.salaries_all;
 		ALTER TABLE app.salaries_all RENAME TO archive%d; INSERT INTO app.archive%[1]d DEFAULT VALUES;
-		CREATE TABLE app.salaries_all PARTITION OF app.salaries DEFAULT`, w.unique())
+		CREATE TABLE app.salaries_all PARTITION OF app.salaries DEFAULT`, w.unique()))
 }
 
 // oversizeEvent writes an event that no topic accepts.

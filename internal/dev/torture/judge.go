@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -22,8 +21,9 @@ func (w *world) judge() {
 	repaired := false
 	for _, t := range w.tables {
 		if slices.Contains(verdict.Excused, &t.Table) && t.Skipped == "" && !t.staysStale && w.ctx.Err() == nil {
+			w.end(t, w.stamp(), oracle.Limit.MayStayStale)
 			w.replace(t)
-			t.MayBeStale, repaired = false, true
+			repaired = true
 		}
 	}
 	if repaired {
@@ -33,8 +33,9 @@ func (w *world) judge() {
 
 // replace has a table read again from scratch.
 func (w *world) replace(t *table) {
-	t.MayEmpty = true
-	w.insist("snapshot", "--replace", "--table", t.Name)
+	w.await("the request to replace "+t.Name, func() bool {
+		return w.requestRead(t, "--replace") || !w.sleep(time.Second) // it may meet the rest of an earlier fault
+	})
 }
 
 func (w *world) verdict() (v oracle.Verdict) {
@@ -71,18 +72,18 @@ func (w *world) ask() oracle.Verdict {
 	w.readDatabase(e)
 	_, s, _ := w.leader()
 	e.Warnings, e.Output = s.Warnings, slices.Concat(w.output.bytes(), s.raw)
-	for _, aside := range s.SetAside {
-		e.Warnings = append(e.Warnings, aside.Table)
+	return oracle.Judge(e)
+}
+
+// unmarked returns the stamps of the outbox rows that walrelay has yet to mark or delete.
+func (w *world) unmarked() (stamps []int64) {
+	if w.outbox == nil || w.outbox.pending == "" {
+		return nil
 	}
-	v := oracle.Judge(e)
-	if o := w.outbox; o != nil && o.pending != "" && len(w.lost) == 0 {
-		if n := atoi(w.value("SELECT count(*) FROM app.outbox WHERE " + o.pending)); n > int64(len(o.Dead)) {
-			v.Pending = append(v.Pending, cdctest.Violation{
-				Rule: "unmarked", Where: o.Name, Detail: fmt.Sprint(n, " rows are neither marked nor deleted"),
-			})
-		}
+	for _, r := range w.sql(`SELECT substring(o::text FROM 'stamp-(\d+)') FROM app.outbox o WHERE ` + w.outbox.pending) {
+		stamps = append(stamps, atoi(r[0]))
 	}
-	return v
+	return stamps
 }
 
 func (w *world) readDatabase(e *oracle.Evidence) {
@@ -96,6 +97,7 @@ func (w *world) readDatabase(e *oracle.Evidence) {
 		// See "Outbox tables" in docs/snapshot.md.
 		adopted := bytes.Contains(w.output.bytes(), []byte(logmsg.SlotAdopted))
 		w.outbox.LooseBacklog = w.outbox.LooseBacklog || w.fromStandby || adopted
+		w.outbox.Unmarked = w.unmarked()
 		e.Events = append(e.Events, &w.outbox.Events)
 	}
 	if w.messages {

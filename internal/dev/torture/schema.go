@@ -46,6 +46,7 @@ type table struct {
 	staysStale bool   // its topic may have rows without a key, and no truncate may be sent
 	wasFull    bool   // a migration gave it REPLICA IDENTITY FULL
 	listed     bool   // the configuration has an entry for it
+	repair     repairWatch
 	leaves     []string
 	attached   []int // the partition keys of the leaves that were added later
 }
@@ -106,7 +107,7 @@ func (p *plan) newTable(name string, s shape) *table {
 	p.tags++
 	t := &table{name: name, shape: s, full: s == byConfig || s == unindexed || s == keyless, Table: oracle.Table{
 		Name: "app." + name, Tag: p.tags, Keyless: s == keyless || s == insertsOnly, Constants: map[string]string{},
-		Since: math.MaxInt64, Until: math.MaxInt64, Unread: p.get("snapshot.mode", "") == "never",
+		Since: math.MaxInt64, Unread: p.get("snapshot.mode", "") == "never",
 		Topics: []string{p.tableTopic(name)},
 	}}
 	t.Whole = t.Keyless || s == unindexed
@@ -130,7 +131,7 @@ func (t *table) leaf(part int) string { return fmt.Sprintf("%s_p%d", t.name, par
 func (p *plan) addLeaf(t *table, part int) {
 	t.leaves = append(t.leaves, t.leaf(part))
 	if p.byLeaf {
-		t.Topics = append(t.Topics, p.tableTopic(t.leaf(part)))
+		t.Topics, t.Leaves = append(t.Topics, p.tableTopic(t.leaf(part))), append(t.Leaves, "app."+t.leaf(part))
 	}
 }
 
@@ -273,7 +274,7 @@ func (p *plan) drawHidden(t *table, others []string) section {
 
 // maskKey makes a secret of the first column of a composite key.
 func (p *plan) maskKey(t *table) {
-	t.region, t.listed = t.region+secretValue, true
+	t.region, t.listed, t.MaskedKey = t.region+secretValue, true, true
 	t.Constants["region"] = fmt.Sprintf(`"%x"`, sha256.Sum256([]byte(t.region)))
 	p.section("source", "columns")[t.Name] = section{"mask": section{"region": "sha256"}}
 }

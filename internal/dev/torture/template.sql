@@ -25,7 +25,7 @@ BEGIN
   IF TG_OP = 'INSERT' THEN
     INSERT INTO oracle.journal VALUES ('c', NEW.tag, NEW.id, NEW.ver, NEW.amount);
   ELSIF TG_OP = 'DELETE' THEN
-    INSERT INTO oracle.journal VALUES ('d', OLD.tag, OLD.id, OLD.ver);
+    INSERT INTO oracle.journal VALUES ('d', OLD.tag, OLD.id, nextval('oracle.stamps'), 0, OLD.id, OLD.ver);
   ELSIF NEW.ver <> OLD.ver THEN
     INSERT INTO oracle.journal VALUES ('u', NEW.tag, NEW.id, NEW.ver, NEW.amount, OLD.id, OLD.ver);
   END IF;

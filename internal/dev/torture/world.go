@@ -19,6 +19,8 @@ import (
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+	"github.com/walrelay/walrelay/internal/kafka"
 )
 
 // finding is why a world failed. The rule "rig" means that this program failed, not walrelay.
@@ -69,6 +71,7 @@ type kafkaSide struct {
 	registry *srfake.Registry
 	options  []kgo.Opt // of a client that bypasses the gate
 	admin    *kadm.Client
+	store    *kafka.Store
 }
 
 func (w *world) fail(rule, format string, args ...any) {
@@ -130,7 +133,7 @@ func (w *world) live() {
 	}
 	w.challengeAudit()
 	w.note("the last fault is over")
-	w.catchUp()
+	w.awaitRepairs()
 	stopWorkload()
 	w.judgeAudit()
 	w.judge()
@@ -157,6 +160,9 @@ func (w *world) build() {
 	}
 	if w.fromStandby {
 		w.streamFromStandby()
+	}
+	for _, t := range w.tables {
+		w.allow(t, oracle.FirstSnapshot)
 	}
 	w.writeConfig()
 }
@@ -197,9 +203,11 @@ func (w *world) startKafka() (err error) {
 	}
 	k.options = append(k.options, kgo.SeedBrokers(addrs...), kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.DisableClientMetrics())
-	if k.admin, err = kadm.NewOptClient(k.options...); err != nil {
+	client, err := kgo.NewClient(k.options...)
+	if err != nil {
 		return err
 	}
+	k.admin, k.store = kadm.NewClient(client), kafka.NewStore(client, kafka.StoreOptions{Topic: w.checkpointTopic()})
 	w.closes = append(w.closes, k.admin.Close, w.deleteTopics)
 	if k.gate, err = newGate(addrs); err != nil {
 		return err

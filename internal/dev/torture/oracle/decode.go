@@ -42,6 +42,7 @@ const unchanged = "(unchanged)"
 type item struct {
 	*cdctest.Record
 	position cdctest.Position
+	sent     span
 	// op is c for an insert or update, r, d, t, e for an event or message, and 0 for a notice.
 	op      byte
 	row     Row // of an event only Ver

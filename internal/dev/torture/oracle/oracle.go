@@ -1,7 +1,7 @@
 // Package oracle judges one world of the torture program. It compares the topics with the database, and shares no
 // code with walrelay.
 //
-// Every insert, update, event and message of the workload takes a stamp from one sequence, and writes it to a journal
+// Every change, event and message of the workload takes a stamp from one sequence, and writes it to a journal
 // in the same transaction. So the journal has exactly what was committed, whatever crashed in between. The stamps of
 // one row or aggregate rise in commit order.
 package oracle
@@ -12,7 +12,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 )
@@ -31,7 +30,7 @@ func (r Row) String() string {
 	return fmt.Sprintf("(id %d, stamp %d, amount %d, note %q, big %.12q)", r.ID, r.Ver, r.Amount, r.Note, r.Big)
 }
 
-// Change is an entry of the journal.
+// Change is an entry of the journal. Ver is its stamp, and OldVer that of the row that it replaces or removes.
 type Change struct {
 	// Op is c, u or d for a row; t for a truncated row, x for one that left otherwise; e for an event or message.
 	Op                                  byte
@@ -43,9 +42,12 @@ type Table struct {
 	Name    string // schema.table
 	Tag     int64
 	Topics  []string // several if its partitions are published under their own names
+	Leaves  []string // the names of such partitions
 	Keyless bool
 	// Whole means that it has no unique index. It is then read in one piece after a truncate, while changes wait.
 	Whole bool
+	// MaskedKey means that its read starts again after a restart.
+	MaskedKey bool
 	// Visible is the row filter; nil passes every row.
 	Visible func(id, ver int64) bool
 	// Constants has the columns whose value never changes, with its JSON. "" accepts any value, but only one.
@@ -53,16 +55,14 @@ type Table struct {
 	// Total, if not 0, is the sum of all amounts after every transaction.
 	Total int64
 
-	// Every change with a stamp above Since and up to Until must have a record.
-	Since, Until int64
+	// Every change with a stamp above Since must have a record.
+	Since int64
 	// Unread means that rows with a stamp up to Since may be missing, because snapshots are off.
 	Unread bool
 	// Skipped has the operations of the journal that must not remove a row from the topic.
 	Skipped string
-	// MayEmpty means that a truncate record or a change of all keys was asked for.
-	MayEmpty bool
-	// MayBeStale means that something happened which walrelay need not repair, if its status names the table.
-	MayBeStale bool
+	// Allowances are in the order in which they were opened.
+	Allowances []Allowance
 
 	Rows []Row // at the end
 }
@@ -79,6 +79,9 @@ type Events struct {
 	AtLeastOnce bool
 	// Dead has the stamps that must be dead letters instead.
 	Dead map[int64]bool
+	// Unmarked has the stamps of the rows that walrelay has yet to mark or delete.
+	Unmarked   []int64
+	Allowances []Allowance
 }
 
 // Evidence is everything that the oracle looks at.
@@ -93,7 +96,7 @@ type Evidence struct {
 	Format                        Format
 	MessageTopic, DeadLetterTopic string
 
-	Warnings []string // of the status, with the tables that are set aside
+	Warnings []string // of the status
 	Output   []byte   // logs, statuses and the output of commands
 }
 
@@ -103,7 +106,7 @@ type Verdict struct {
 	Wrong []cdctest.Violation
 	// Pending may still be delivered.
 	Pending []cdctest.Violation
-	// Excused has the tables that differ from their topics, and that the status names.
+	// Excused has the tables that differ from their topics, for a reason that is allowed and in the status.
 	Excused []*Table
 }
 
@@ -111,19 +114,24 @@ type judge struct {
 	*Evidence
 	Verdict
 	written map[int64]Change // by stamp
+	ended   map[int64]Change // by the stamp of the row that it replaces or removes
 	seen    map[int64]string // the place of each stamp's change or event
 }
 
 // Judge applies every rule.
 func Judge(e *Evidence) Verdict {
-	j := &judge{Evidence: e, written: map[int64]Change{}, seen: map[int64]string{}}
+	j := &judge{Evidence: e, written: map[int64]Change{}, ended: map[int64]Change{}, seen: map[int64]string{}}
 	for _, c := range e.Journal {
 		if c.Op == 'c' || c.Op == 'u' || c.Op == 'e' {
 			j.written[c.Ver] = c
 		}
+		if c.OldVer != 0 {
+			j.ended[c.OldVer] = c
+		}
 	}
 	j.secrets()
 	items := j.decode()
+	j.date(items)
 	j.placement(items)
 	j.once(items)
 	for _, t := range e.Tables {
@@ -147,18 +155,6 @@ func (j *judge) lost(stamp int64) bool {
 	return slices.ContainsFunc(j.Lost, func(r [2]int64) bool { return r[0] < stamp && stamp <= r[1] })
 }
 
-// named reports whether a warning has this name as a word of its own.
-func (j *judge) named(name string) bool {
-	for _, warning := range j.Warnings {
-		for _, rest := range strings.Split(warning+" ", name)[1:] {
-			if rest != "" && rest[0] != '_' && !unicode.IsLetter(rune(rest[0])) && !unicode.IsDigit(rune(rest[0])) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 func (j *judge) secrets() {
 	for line := range bytes.Lines(j.Output) {
 		if bytes.Contains(line, []byte(Secret)) {
@@ -176,25 +172,43 @@ func (j *judge) secrets() {
 // placement checks the partition of each key, and that positions rise within a partition.
 func (j *judge) placement(items []item) {
 	var previous *item
+	var restores [][2]int64 // those that may still take the partition's positions back
 	for i := range items {
 		it := &items[i]
 		if n := j.Log.Partitions[it.Topic]; it.Key != nil && it.op != 't' && cdctest.PartitionOf(it.Key, n) != it.Partition {
 			j.wrong("partition", it.Where(), "the key belongs in partition %d", cdctest.PartitionOf(it.Key, n))
 		}
-		// The changes of a table that is read whole may be held back, and a restore takes the LSN back.
-		held := slices.ContainsFunc(j.Tables, func(t *Table) bool { return t.Whole && slices.Contains(t.Topics, it.Topic) })
-		if held || it.position.Snapshot || it.position.Commit == 0 || len(j.Lost) > 0 {
+		held := slices.ContainsFunc(j.Tables, func(t *Table) bool {
+			return slices.Contains(t.Topics, it.Topic) && t.allows(holds, it.sent)
+		})
+		if held || it.position.Snapshot || it.position.Commit == 0 {
 			continue
 		}
-		if previous != nil && previous.samePartition(it) {
-			order := it.position.Compare(previous.position)
-			repeated := order == 0 && bytes.Equal(it.Key, previous.Key) && (it.Value == nil) == (previous.Value == nil)
-			if order < 0 || repeated {
+		if previous == nil || !previous.samePartition(it) {
+			restores = j.Lost
+		} else if !it.follows(previous) {
+			crossed := slices.IndexFunc(restores, func(r [2]int64) bool { return crosses(r, previous, it) })
+			if crossed < 0 {
 				j.wrong("order", it.Where(), "position %s follows %s", it.position, previous.position)
 			}
+			restores = restores[crossed+1:]
 		}
 		previous = it
 	}
+}
+
+// follows reports whether a record's position may come after that of the previous one.
+func (it *item) follows(previous *item) bool {
+	order := it.position.Compare(previous.position)
+	repeated := bytes.Equal(it.Key, previous.Key) && (it.Value == nil) == (previous.Value == nil)
+	return order > 0 || order == 0 && !repeated
+}
+
+// crosses reports whether a restore may lie between two records: it took the first one back, and the second is newer.
+func crosses(restore [2]int64, a, b *item) bool {
+	lost := Allowance{Restore, restore[0], restore[1]}
+	takenBack := lost.covers(at(a.stamp())) || a.stamp() == 0 && a.sent.last > lost.From
+	return takenBack && (b.stamp() > lost.To || b.stamp() == 0 && b.sent.last > lost.To)
 }
 
 // once checks that each change and event was committed, and has one record.
@@ -244,6 +258,11 @@ func (j *judge) events(e *Events, items []item) {
 	for _, c := range j.Journal {
 		if c.Op == 'e' && c.Tag == e.Tag && c.Ver > e.Since && !first[c.Ver] {
 			j.pending("lost", e.Name, "event %d is in no topic", c.Ver)
+		}
+	}
+	for _, stamp := range e.Unmarked {
+		if !e.Dead[stamp] && !covered(e.Allowances, Restore, stamp) {
+			j.pending("unmarked", e.Name, "the row of event %d is neither marked nor deleted", stamp)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package oracle
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"testing"
 
@@ -35,7 +34,7 @@ func correct() *Evidence {
 	return &Evidence{
 		Format: Format{Value: "json", Envelope: true, Placeholder: "?"}, DeadLetterTopic: "dead",
 		Tables: []*Table{{
-			Name: "app.t", Tag: 1, Topics: []string{"t"}, Total: 20, Since: 2, Until: math.MaxInt64,
+			Name: "app.t", Tag: 1, Topics: []string{"t"}, Total: 20, Since: 2,
 			Constants: map[string]string{"day": `"2026-03-04"`},
 			Rows:      []Row{{Tag: 1, ID: 1, Ver: 5, Amount: 8}, {Tag: 1, ID: 2, Ver: 6, Amount: 12}},
 		}},
@@ -58,19 +57,12 @@ func TestEachKindOfDamageIsFound(t *testing.T) {
 	remove := func(i int) func(*Evidence) {
 		return func(e *Evidence) { e.Log.Records = slices.Delete(e.Log.Records, i, i+1) }
 	}
-	stale := func(allowed bool, warning string) func(*Evidence) {
-		return func(e *Evidence) {
-			e.Tables[0].Rows[0].Note, e.Tables[0].MayBeStale, e.Warnings = "new", allowed, []string{warning}
-		}
-	}
 	for name, c := range map[string]struct {
 		damage func(*Evidence)
 		rules  string
 	}{
 		"none":                   {add(), "[]"},
 		"a change is lost":       {remove(3), "[lost transfer]"},
-		"a change of a gap":      {func(e *Evidence) { remove(3)(e); e.Tables[0].Until = 2 }, "[]"},
-		"a change before a gap":  {func(e *Evidence) { remove(3)(e); e.Tables[0].Until = 4 }, "[lost transfer]"},
 		"an event is lost":       {remove(6), "[lost]"},
 		"a change is repeated":   {add(row(4, 0, 2, 6, 12)), "[doubled]"},
 		"an event is repeated":   {add(event(4, 8)), "[doubled]"},
@@ -85,23 +77,26 @@ func TestEachKindOfDamageIsFound(t *testing.T) {
 		"an event is dead":       {func(e *Evidence) { e.Log.Records[7].Topic = "dead" }, "[dead-letter]"},
 		"events are swapped":     {func(e *Evidence) { e.Log.Records[6], e.Log.Records[7] = event(2, 8), event(3, 7) }, "[order]"},
 		"a filtered row is sent": {func(e *Evidence) { e.Tables[0].Visible = func(_, ver int64) bool { return ver != 3 } }, "[leak]"},
-		"stale, and said so":     {stale(true, "the topic of app.t may be stale"), "[]"},
-		"stale, another named":   {stale(true, "the topic of app.t2 may be stale"), "[fold]"},
-		"stale without a reason": {stale(false, "the topic of app.t may be stale"), "[fold]"},
 	} {
 		e := correct()
 		c.damage(e)
-		for i := range e.Log.Records {
-			e.Log.Records[i].Offset = int64(i)
-		}
-		verdict := Judge(e)
-		found := slices.Concat(verdict.Wrong, verdict.Pending)
-		var rules []string
-		for _, v := range found {
-			rules = append(rules, v.Rule)
-		}
-		if got := fmt.Sprint(slices.Compact(slices.Sorted(slices.Values(rules)))); got != c.rules {
-			t.Errorf("%s: rules %s, want %s\n%s", name, got, c.rules, cdctest.Report(found, 5))
-		}
+		expectRules(t, name, e, c.rules)
+	}
+}
+
+// expectRules judges records that are in the order of their offsets, and compares the rules that they break.
+func expectRules(t *testing.T, name string, e *Evidence, want string) {
+	t.Helper()
+	for i := range e.Log.Records {
+		e.Log.Records[i].Offset = int64(i)
+	}
+	verdict := Judge(e)
+	found := slices.Concat(verdict.Wrong, verdict.Pending)
+	var rules []string
+	for _, v := range found {
+		rules = append(rules, v.Rule)
+	}
+	if got := fmt.Sprint(slices.Compact(slices.Sorted(slices.Values(rules)))); got != want {
+		t.Errorf("%s: rules %s, want %s\n%s", name, got, want, cdctest.Report(found, 5))
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/walrelay/walrelay/internal/dev/cdctest"
 )
 
 func (t *Table) visible(id, ver int64) bool { return t.Visible == nil || t.Visible(id, ver) }
@@ -23,15 +21,34 @@ func (j *judge) table(t *Table, all []item) {
 	}
 	j.content(t, items)
 	j.complete(t)
-	if t.Total != 0 && len(j.Lost) == 0 {
+	j.readOnce(t, items)
+	if t.Total != 0 {
 		j.balanced(t, items)
 	}
-	differences := compare(t, j.fold(t, items))
-	if len(differences) > 0 && t.MayBeStale && j.named(t.Name) {
-		j.Excused = append(j.Excused, t)
-		return
+	differences := j.compare(t, j.fold(t, items))
+	unexcused := slices.DeleteFunc(slices.Clone(differences), func(d difference) bool { return j.excused(t, d) })
+	for _, d := range unexcused {
+		j.pending("fold", t.Name, "%s", d.detail)
 	}
-	j.Pending = append(j.Pending, differences...)
+	if len(differences) > 0 && len(unexcused) == 0 {
+		j.Excused = append(j.Excused, t)
+	}
+}
+
+// excused reports whether an open allowance explains a difference, and the status warns about just that.
+func (j *judge) excused(t *Table, d difference) bool {
+	for _, a := range t.Allowances {
+		removed := d.removedBy.Op == 'x' && a.covers(at(d.removedBy.Ver))
+		if a.To != Open || a.Limit == RemovedPartition && !removed {
+			continue
+		}
+		for _, name := range append([]string{t.Name}, t.Leaves...) {
+			if slices.ContainsFunc(j.Warnings, func(w string) bool { return a.Limit.reportedIn(w, name) }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // shared reports whether a truncate is that of another table in t's topic.
@@ -62,13 +79,38 @@ func (j *judge) content(t *Table, items []item) {
 	}
 }
 
-// complete checks that every insert and update has a record. The rows of a table that is read whole may replace them.
+// complete checks that every insert and update has a record.
 func (j *judge) complete(t *Table) {
 	for _, c := range j.Journal {
-		due := c.Tag == t.Tag && (c.Op == 'c' || c.Op == 'u') && t.Since < c.Ver && c.Ver <= t.Until
-		if due && !t.Whole && t.visible(c.ID, c.Ver) && j.seen[c.Ver] == "" {
+		due := c.Tag == t.Tag && (c.Op == 'c' || c.Op == 'u') && t.Since < c.Ver
+		if due && t.visible(c.ID, c.Ver) && j.seen[c.Ver] == "" && !t.allows(omits, at(c.Ver)) {
 			j.pending("lost", t.Name, "the change of id %d with stamp %d is in no topic", c.ID, c.Ver)
 		}
+	}
+}
+
+// readOnce checks that a row has a further snapshot record only for a further read. The audit's repairs are judged with
+// the audit.
+func (j *judge) readOnce(t *Table, items []item) {
+	type use struct {
+		stamp     int64
+		allowance int
+	}
+	read, used := map[int64]string{}, map[use]bool{}
+	for _, it := range items {
+		if it.op != 'r' || it.Headers["repair"] == "audit" {
+			continue
+		}
+		stamp, allowed := it.row.Ver, t.allows(readsOften, it.sent)
+		for i, a := range t.Allowances {
+			if !allowed && a.Limit.effects()&readsOnce != 0 && a.covers(it.sent) && !used[use{stamp, i}] {
+				allowed, used[use{stamp, i}] = true, true
+			}
+		}
+		if !allowed && read[stamp] != "" {
+			j.wrong("doubled", it.Where(), "the snapshot row with stamp %d is also at %s", stamp, read[stamp])
+		}
+		read[stamp] = it.Where()
 	}
 }
 
@@ -97,7 +139,7 @@ type place struct {
 func (j *judge) fold(t *Table, items []item) []item {
 	rows, newest, removable := map[place]item{}, map[place]int64{}, j.removable(t)
 	remove := func(at place, by item) {
-		if old, ok := rows[at]; ok && !removable[old.row.ID] && !t.MayEmpty && !t.Whole && len(j.Lost) == 0 {
+		if old, ok := rows[at]; ok && !removable[old.row.ID] && !j.lost(old.row.Ver) && !t.allows(empties, by.sent) {
 			j.wrong("emptied", by.Where(), "it removes id %d of %s, which the source had throughout", old.row.ID, t.Name)
 		}
 		delete(rows, at)
@@ -109,9 +151,13 @@ func (j *judge) fold(t *Table, items []item) []item {
 			if it.op == 'c' && it.row.Big == unchanged {
 				it.row.Big = rows[at].row.Big
 			}
+			if it.op == 'd' {
+				remove(at, it)
+				continue
+			}
 			delete(rows, at)
 			at.key = fmt.Sprint(it.row.Ver)
-			if _, twice := rows[at]; twice && it.op != 'd' {
+			if _, twice := rows[at]; twice {
 				at.key = it.Where() // a consumer has both
 			}
 		}
@@ -140,10 +186,32 @@ func (j *judge) fold(t *Table, items []item) []item {
 	return slices.Collect(maps.Values(rows))
 }
 
+// difference is a row in which a table and the fold of its topic differ.
+type difference struct {
+	detail    string
+	removedBy Change // if only the topic has the row
+}
+
+// kept reports whether source.skip explains a row that only the topic has. See "Skip operations" in docs/filters.md.
+func (j *judge) kept(t *Table, it item) bool {
+	if t.Skipped == "" {
+		return false
+	}
+	end, ended := j.ended[it.row.Ver]
+	op := end.Op
+	if op == 'u' && !t.visible(end.ID, end.Ver) {
+		op = 'd' // that is how PostgreSQL sends it
+	}
+	// No repair removes anything, so what the stream could not remove stays too.
+	unswept := op == 'x' || ended && t.allows(omits, at(end.Ver)) ||
+		it.Key == nil && covered(t.Allowances, RowsWithoutKey, it.row.Ver)
+	return unswept || strings.IndexByte(t.Skipped, op) >= 0
+}
+
 // compare returns the differences between a table and the fold of its topic.
-func compare(t *Table, folded []item) (found []cdctest.Violation) {
+func (j *judge) compare(t *Table, folded []item) (found []difference) {
 	differ := func(format string, args ...any) {
-		found = append(found, cdctest.Violation{Rule: "fold", Where: t.Name, Detail: fmt.Sprintf(format, args...)})
+		found = append(found, difference{detail: fmt.Sprintf(format, args...)})
 	}
 	want := map[int64]Row{}
 	for _, row := range t.Rows {
@@ -158,8 +226,9 @@ func compare(t *Table, folded []item) (found []cdctest.Violation) {
 			row.Big = unchanged
 		}
 		switch {
-		case !ok && t.Skipped == "":
+		case !ok && !j.kept(t, it):
 			differ("%s has id %d with stamp %d, and the table does not", it.Where(), it.row.ID, it.row.Ver)
+			found[len(found)-1].removedBy = j.ended[it.row.Ver]
 		case ok && row != it.row:
 			differ("%s folds to %s, and the table has %s", it.Where(), it.row, row)
 		}
@@ -174,23 +243,20 @@ func compare(t *Table, folded []item) (found []cdctest.Violation) {
 
 // balanced checks that no money is made or lost at the end of any source transaction, while all accounts are there.
 func (j *judge) balanced(t *Table, items []item) {
-	items = slices.Clone(items)
+	items = slices.DeleteFunc(slices.Clone(items), func(it item) bool {
+		return it.op != 'c' && it.op != 'r' || j.lost(it.row.Ver)
+	})
 	slices.SortStableFunc(items, func(a, b item) int {
 		return cmp.Or(a.position.Compare(b.position), cmp.Compare(a.Offset, b.Offset))
 	})
-	accounts := map[string]item{}
+	accounts := map[int64]item{}
 	for i, it := range items {
-		if it.row.Ver > t.Until { // transfers may be missing from here on; the fold shows whether they are repaired
-			return
-		}
-		switch it.op {
-		case 't':
-			maps.DeleteFunc(accounts, func(_ string, a item) bool { return a.Partition == it.Partition })
-		case 'c', 'r':
-			accounts[string(it.Key)] = it
+		if it.row.Ver > accounts[it.row.ID].row.Ver { // rows that were read before a restore sort among later ones
+			accounts[it.row.ID] = it
 		}
 		// The last transaction may be cut, with its rest still to come.
-		if i+1 == len(items) || items[i+1].position.Commit == it.position.Commit || len(accounts) != len(t.Rows) {
+		if i+1 == len(items) || items[i+1].position.Commit == it.position.Commit || len(accounts) != len(t.Rows) ||
+			t.allows(omits|staysStale, it.sent) {
 			continue
 		}
 		var sum int64

@@ -1,0 +1,171 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+)
+
+// repairWatch counts the catalog polls after which walrelay must know of everything that has happened to a table.
+type repairWatch struct {
+	polls int       // still to come
+	after time.Time // the next one counts if it is later; zero until the stream has passed the fault
+}
+
+// allow opens an allowance for everything that is not delivered yet.
+func (w *world) allow(t *table, limit oracle.Limit) {
+	t.Allowances = append(t.Allowances, oracle.Allowance{Limit: limit, From: w.delivered, To: oracle.Open})
+	t.repair = repairWatch{polls: 1}
+	if t.shape == partitioned { // the checkpoint may name a poll whose partitions are not acted on yet
+		t.repair.polls = 2
+	}
+}
+
+// needsRead records that only a read of the table can repair its topic. The configuration may rule that out.
+func (w *world) needsRead(t *table) {
+	w.repairDue = true
+	w.allow(t, oracle.AutomaticRead)
+	if t.Unread || t.Skipped != "" || w.get("snapshot.reread-limit", "") != "" {
+		w.allow(t, oracle.RepairRuledOut)
+	}
+}
+
+// gap records that changes which are not delivered yet may never be.
+func (w *world) gap(t *table) {
+	w.allow(t, oracle.Gap)
+	w.needsRead(t)
+}
+
+// mayLackKeys records that rows without a key may reach the topic. Only a truncate removes them, if one may be sent.
+func (w *world) mayLackKeys(t *table) {
+	w.allow(t, oracle.RowsWithoutKey)
+	if w.debezium() {
+		w.allow(t, oracle.TruncateRuledOut)
+	}
+	t.staysStale = w.debezium() && w.get("format.debezium.truncates", "") == ""
+}
+
+// mayBeSetAside allows for a source.hold that is shorter than a fault. Nor is a table with a gap waited for.
+func (w *world) mayBeSetAside(tables ...*table) {
+	for _, t := range tables {
+		if w.get("source.hold", "") != "" || t.hasOpen(oracle.Gap, oracle.DeletedTopic, oracle.RepairRuledOut) {
+			w.gap(t)
+		}
+	}
+}
+
+func (t *table) hasOpen(limits ...oracle.Limit) bool {
+	return slices.ContainsFunc(t.Allowances, func(a oracle.Allowance) bool {
+		return a.To == oracle.Open && slices.Contains(limits, a.Limit)
+	})
+}
+
+// end closes some of a table's allowances at a stamp.
+func (w *world) end(t *table, stamp int64, over func(oracle.Limit) bool) {
+	for i, a := range t.Allowances {
+		if a.To == oracle.Open && over(a.Limit) {
+			t.Allowances[i].To = stamp
+			w.note("the allowance %q of %s covers the stamps (%d, %d]", a.Limit, t.Name, a.From, stamp)
+		}
+	}
+}
+
+// closeAllowances catches up, and closes the allowances of each table that walrelay has finished with. That is its own
+// claim, in the checkpoint; the oracle then holds it to that. It returns the other tables. Call it between faults.
+func (w *world) closeAllowances() (busy []string) {
+	if !w.catchUp() || w.polling {
+		return nil
+	}
+	cp, err := w.checkpoint()
+	if err != nil { // the brokers may be in another world's fault
+		return []string{"every table: " + err.Error()}
+	}
+	_, s, _ := w.leader()
+	for _, t := range w.tables {
+		marks, done := t.stateIn(cp)
+		aside := slices.ContainsFunc(s.SetAside, func(a struct{ Table, Reason string }) bool { return t.isNamed(a.Table) })
+		if !t.repair.polled(cp.LastPoll) || !done || aside || s.Phase == "" {
+			busy = append(busy, t.Name)
+			continue
+		}
+		w.quietly(func() { w.end(t, w.stamp(), func(l oracle.Limit) bool { return !outlasts(l, marks) }) })
+	}
+	return busy
+}
+
+// awaitRepairs closes every allowance that needs no operator, and writes changes that none of them covers.
+func (w *world) awaitRepairs() {
+	var busy []string
+	if !w.wait(w.rig.bound, func() bool {
+		busy = w.closeAllowances()
+		return len(busy) == 0 || !w.sleep(200*time.Millisecond)
+	}) {
+		w.fail("stall", "waited %s for the repair of %s; %s", w.rig.bound, busy, w.statuses())
+	}
+	for _, t := range w.tables[1:] {
+		w.quietly(func() { w.apply(t.insert(w.dice, 0, 2)) })
+	}
+	w.catchUp()
+}
+
+// checkpoint returns the last checkpoint. It is empty while a request is not accepted, so that no table is done.
+func (w *world) checkpoint() (checkpoint.Checkpoint, error) {
+	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	defer cancel()
+	cp, found, err := w.kafka.store.Peek(ctx)
+	if err != nil || !found {
+		return cp, err
+	}
+	requests, _, err := w.kafka.store.Requests(ctx, cp.Requests)
+	if err != nil || len(requests) > 0 {
+		return checkpoint.Checkpoint{}, err
+	}
+	cp, _, err = w.kafka.store.Peek(ctx) // a request may have been accepted since the first look
+	return cp, err
+}
+
+// polled reports whether all polls have happened.
+func (r *repairWatch) polled(last checkpoint.CatalogPoll) bool {
+	switch {
+	case r.after.IsZero():
+		r.after = time.Now()
+	case r.polls > 0 && last.At.After(r.after):
+		r.polls, r.after = r.polls-1, time.Now()
+	}
+	return r.polls == 0
+}
+
+func (t *table) isNamed(name string) bool { return name == t.Name || slices.Contains(t.Leaves, name) }
+
+// stateIn returns the table's marks. done means that it is captured, and that no read, sweep or comparison is left.
+func (t *table) stateIn(cp checkpoint.Checkpoint) (marks []checkpoint.StaleMark, done bool) {
+	names := t.Leaves
+	if names == nil {
+		names = []string{t.Name}
+	}
+	for _, name := range names {
+		m, known := cp.Members[name]
+		progress, read := cp.Tables[m.OID]
+		if !known || m.Left != nil || m.Repair != nil || read && progress.State != checkpoint.TableDone {
+			return nil, false
+		}
+		marks = append(marks, m.Marks...)
+	}
+	return marks, !hasMark(marks, "doubt:")
+}
+
+func hasMark(marks []checkpoint.StaleMark, prefix string) bool {
+	return slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool { return strings.HasPrefix(m.Reason, prefix) })
+}
+
+// outlasts reports whether a limit still applies to a table that streams again, but has these marks.
+func outlasts(l oracle.Limit, marks []checkpoint.StaleMark) bool {
+	if l == oracle.AutomaticRead { // it begins by itself if the table shrinks below snapshot.reread-limit
+		return hasMark(marks, "waiting:")
+	}
+	return len(marks) > 0 && (l.MayStayStale() || l == oracle.RowsWithoutKey)
+}
