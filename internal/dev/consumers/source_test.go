@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/goccy/go-yaml"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sr/srfake"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/dev/harness"
