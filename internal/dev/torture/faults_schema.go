@@ -320,6 +320,10 @@ func attachPartition(w *world, d dice) bool {
 	if w.publication == "ALL TABLES" && strings.Contains(w.get("topics.config", ""), "compact") {
 		w.gap(t) // the new table has no key yet, so it is set aside
 	}
+	if w.publication == "ALL TABLES" && w.byLeaf { // its first rows reach its own topic, without a key
+		w.needsRead(t)
+		w.mayLackKeys(t)
+	}
 	refresh := ""
 	switch { // see "On PostgreSQL 14" in docs/partitions.md
 	case w.major > 14:
