@@ -11,7 +11,9 @@ import (
 // The samples were written by the released binaries, at a kill. TestThisBuildFinishesWhatAnEarlierReleaseBegan saves
 // them with -save-checkpoints.
 func TestRecordsOfEachReleaseOpenWhole(t *testing.T) {
-	for release, version := range map[string]string{"9371723": "1.0", "c560d6f": "1.1", "028d2fd": "1.2", "cb94ced": "1.2"} {
+	for release, version := range map[string]string{
+		"9371723": "1.0", "c560d6f": "1.1", "028d2fd": "1.2", "cb94ced": "1.2", "37ab1bd": "1.3",
+	} {
 		files, err := filepath.Glob("testdata/releases/" + release + "-*.json")
 		if err != nil || len(files) < 2 {
 			t.Fatalf("samples of %s: %v, error %v", release, files, err)
