@@ -12,6 +12,9 @@ type Checkpoint struct {
 	// between partitions. It is stored in the state record. The producer keeps it in its Log, so only Load sets
 	// this field.
 	Partitions map[string]int32
+	// Producers holds the Kafka producer ids with which the connector has committed, oldest first. They show which
+	// records are its own. Like Partitions, only Load sets it.
+	Producers []int64
 	// Tables is the snapshot progress by table OID. Load returns all tables. A delivery passes only those that
 	// changed, and the Log keeps the rest. A TableProgress without a State removes the table. The Log copies the
 	// values, except for individual keys and Requests, which must not be modified.

@@ -181,18 +181,19 @@ func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 //	| members    | object, absent | {"table":member}, every known member    |
 //	| schemas    | object, absent | Checkpoint.Schemas; see appendSchemas   |
 //	| bindings   | object, absent | Checkpoint.Bindings                     |
+//	| producers  | array, absent  | Checkpoint.Producers                    |
 func EncodeState(dst []byte, c *Checkpoint) []byte {
 	tables := make(map[uint32]*TableDelta, len(c.Tables))
 	for oid, p := range c.Tables {
 		tables[oid] = &TableDelta{TableProgress: p}
 	}
-	return encodeState(dst, c.Partitions, tables, c.Trees, c.Members, c.Schemas, c.Bindings)
+	return encodeState(dst, c.Partitions, tables, c.Trees, c.Members, c.Schemas, c.Bindings, c.Producers)
 }
 
 // encodeState expects tables with the complete Again list.
 func encodeState(
 	dst []byte, partitions map[string]int32, tables map[uint32]*TableDelta, trees map[uint32]Tree,
-	members map[string]Member, schemas Schemas, bindings *Bindings,
+	members map[string]Member, schemas Schemas, bindings *Bindings, producers []int64,
 ) []byte {
 	dst = append(dst, `{"version":"`+formatVersion+`","partitions":`...)
 	dst = appendCounts(dst, partitions)
@@ -215,7 +216,7 @@ func encodeState(
 		dst = append(dst, `,"bindings":`...)
 		dst = appendJSON(dst, bindings)
 	}
-	return append(dst, '}')
+	return append(appendNumbers(dst, `,"producers":[`, producers), '}')
 }
 
 // appendTables appends tables as a JSON object, sorted by OID. Up to 64 are sorted on
@@ -330,6 +331,7 @@ type stateRecord struct {
 	Schemas    Schemas                  `json:"schemas"`
 	Compressed []byte                   `json:"schemas_gzip"`
 	Bindings   *Bindings                `json:"bindings"`
+	Producers  []int64                  `json:"producers"`
 }
 
 // DecodePosition decodes a position record. The result has no Partitions, Tables, Trees or Members. To get them,
@@ -451,6 +453,7 @@ func DecodeState(data []byte, c *Checkpoint) error {
 		r.Bindings = nil
 	}
 	c.Partitions, c.Tables, c.Trees, c.Members, c.Bindings = p, tables, trees, members, r.Bindings
+	c.Producers = append([]int64(nil), r.Producers...)
 	if c.Schemas = nil; len(r.Schemas) > 0 {
 		c.Schemas = r.Schemas
 	}

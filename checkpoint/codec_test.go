@@ -366,7 +366,7 @@ func FuzzDecodeState(f *testing.F) {
 	f.Add([]byte(`{"version":"1.5","partitions":{},"x":[]}`))
 	_, _, delta := full()
 	f.Add(encodeState(nil, delta.Partitions, map[uint32]*TableDelta{1: {TableProgress: delta.Tables[16384].TableProgress}}, map[uint32]Tree{1: {}, 16500: fullTrees()[16500]}, fullMembers(),
-		Schemas{"public.t": {{Name: "id", Type: "integer", Key: true}}}, fullBindings()))
+		Schemas{"public.t": {{Name: "id", Type: "integer", Key: true}}}, fullBindings(), []int64{3, 7}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var c, c2 Checkpoint
 		if DecodeState(data, &c) != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 )
 
 // A new state record is due when one of these limits is exceeded: the entries in a delta, the number of position
@@ -53,12 +54,14 @@ type Log struct {
 	members     valueLog[string, Member]
 	schemas     valueLog[string, []SchemaColumn]
 	bindings    *Bindings // committed
-	delta       Delta     // since the committed state record, including the current transaction
-	stateOffset int64     // of the committed state record; StateInSameTxn: none yet
-	stateBytes  int       // its size
-	age         int       // committed position records with a delta since then
-	carried     int       // bytes of their deltas
-	last        Position  // committed
+	producers   []int64
+	newProducer bool     // no state record has the last of producers yet
+	delta       Delta    // since the committed state record, including the current transaction
+	stateOffset int64    // of the committed state record; StateInSameTxn: none yet
+	stateBytes  int      // its size
+	age         int      // committed position records with a delta since then
+	carried     int      // bytes of their deltas
+	last        Position // committed
 
 	// What the last call of Records put into the current transaction.
 	pending      Position
@@ -88,6 +91,7 @@ func NewLog(last Checkpoint) *Log {
 		members:     newValueLog(last.Members, setMember),
 		schemas:     newValueLog(last.Schemas, setSchema),
 		bindings:    last.Bindings,
+		producers:   last.Producers,
 		stateOffset: StateInSameTxn,
 		last:        last.Position,
 		maxDelta:    DefaultMaxDelta,
@@ -113,6 +117,16 @@ func (l *Log) SetPartitions(topic string, count int32) (old int32) {
 	l.counts[topic] = count
 	l.delta.Partitions[topic] = count
 	return old
+}
+
+// maxProducers limits Checkpoint.Producers. With transaction version 2, an id lasts for 32,767 transactions.
+const maxProducers = 2000
+
+// SetProducer records the producer id of the next transaction.
+func (l *Log) SetProducer(id int64) {
+	if n := len(l.producers); n == 0 || l.producers[n-1] != id {
+		l.producers, l.newProducer = append(slices.Clip(l.producers[max(0, n+1-maxProducers):]), id), true
+	}
 }
 
 // Partitions returns the recorded count for topic, or 0.
@@ -152,7 +166,7 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 		l.sentDelta = maps.Clone(l.delta.Partitions)
 		members := l.members.whole()
 		l.state = encodeState(make([]byte, 0, tableBytes*len(members)), l.counts, l.tables.whole(), l.trees.whole(),
-			members, l.schemas.whole(), l.sentBindings)
+			members, l.schemas.whole(), l.sentBindings, l.producers)
 		l.position, l.deltaBytes = encodePosition(l.position[:0], c, StateInSameTxn, nil)
 		l.records = append(l.records, Record{Key: l.keys[0], Value: l.state})
 	}
@@ -162,7 +176,8 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 
 // mustWriteState reports whether a state record is certainly due. Records then need not encode a large delta.
 func (l *Log) mustWriteState() bool {
-	return l.stateOffset == StateInSameTxn || len(l.delta.Members) > maxDeltaMembers || l.sentBindings != l.bindings
+	return l.stateOffset == StateInSameTxn || len(l.delta.Members) > maxDeltaMembers ||
+		l.sentBindings != l.bindings || l.newProducer
 }
 
 // stateDue reports whether the current transaction must write a state record instead of the encoded delta.
@@ -198,5 +213,5 @@ func (l *Log) Committed(stateOffset int64) {
 		}
 	}
 	l.stateOffset, l.stateBytes, l.age, l.carried = stateOffset, len(l.state), 0, 0
-	l.sentState, l.sentDelta, l.state = false, nil, nil
+	l.sentState, l.sentDelta, l.state, l.newProducer = false, nil, nil, false
 }

@@ -26,6 +26,8 @@ type Repair struct {
 	Kept []uint64
 	// Again means that a deleted key is another spelling of a key that exists, so the table must be read once more.
 	Again bool
+	// Approved means that an operator has allowed the deletes that would otherwise wait.
+	Approved bool
 }
 
 func appendMarks(dst []byte, marks []StaleMark) []byte {
@@ -61,6 +63,9 @@ func appendRepair(dst []byte, r *Repair) []byte {
 	if r.Again {
 		dst = append(dst, `,"again":true`...)
 	}
+	if r.Approved {
+		dst = append(dst, `,"approved":true`...)
+	}
 	return append(dst, '}')
 }
 
@@ -87,6 +92,7 @@ type repairRecord struct {
 	TruncateChanges uint64   `json:"truncate_changes"`
 	Kept            []uint64 `json:"kept"`
 	Again           bool     `json:"again"`
+	Approved        bool     `json:"approved"`
 }
 
 func (r *repairRecord) repair() *Repair {
@@ -96,6 +102,6 @@ func (r *repairRecord) repair() *Repair {
 	return &Repair{
 		Reason: r.Reason, Reading: r.Reading, Request: r.Request, Topic: Topic{Name: r.Topic, ID: r.TopicID},
 		Offsets: append([]int64(nil), r.Offsets...), Kept: append([]uint64(nil), r.Kept...), Again: r.Again,
-		Truncate: Cut{CommitLSN: LSN(r.TruncateLSN), Changes: r.TruncateChanges},
+		Truncate: Cut{CommitLSN: LSN(r.TruncateLSN), Changes: r.TruncateChanges}, Approved: r.Approved,
 	}
 }

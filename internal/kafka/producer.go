@@ -234,6 +234,7 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 		}
 		killpoint.At(killpoint.RecordsAcked)
 	}
+	p.log.SetProducer(id)
 	records, err := p.log.Records(cp)
 	if err != nil {
 		return p.abort(err)

@@ -50,3 +50,11 @@ func (s *Store) EachOther(ctx context.Context, handle func(topic string, cp chec
 	}
 	return g.Wait()
 }
+
+// Producers returns the producer ids in the committed checkpoint. It is safe for concurrent use.
+func (s *Store) Producers(ctx context.Context) ([]int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	cp, _, err := NewStore(s.cl, s.o).Peek(ctx)
+	return cp.Producers, err
+}

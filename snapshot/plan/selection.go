@@ -25,6 +25,8 @@ type Options struct {
 	MaxRate int
 	// RereadLimit is the estimated number of rows above which an automatic re-read waits for approval; 0 for none.
 	RereadLimit int64
+	// DeleteLimit is the number of keys above which the deletes of an automatic repair wait for approval; 0 for none.
+	DeleteLimit int64
 	// PrimaryDSN is the server that chunks are read from. If empty, they are read from the server that streams.
 	PrimaryDSN string
 	// Conditions maps "schema.table" to the SQL condition that limits its first snapshot.
