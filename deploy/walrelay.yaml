@@ -384,8 +384,14 @@ format:
   # key column.
   key: json
 
-  # A registry with Confluent's API.
   schema-registry:
+    # confluent: a registry with Confluent's API, the default.
+    # glue:      AWS Glue, for avro only. It uses the AWS login of kafka.sasl or of the environment,
+    #            and needs url only for another endpoint.
+    #kind: confluent
+    #region: eu-west-1
+    #registry: default-registry
+
     # Separate several URLs with commas.
     #url: https://registry:8081
 

@@ -20,10 +20,14 @@ func setEncoding(o *router.Options, f config.Format, creds *credentials.Provider
 	if !f.UsesRegistry() {
 		return
 	}
-	o.Encoding.Registry = registry.New(registry.Options{
+	options := registry.Options{
 		URL: f.Registry.URL, Compatibility: f.Registry.Level(), Credentials: creds.Registry,
 		Logger: log.With().Str("component", "registry").Logger(),
-	})
+	}
+	if f.Registry.Kind == config.RegistryGlue {
+		options.Glue = &registry.Glue{Region: f.Registry.Region, Registry: f.Registry.Registry, Keys: creds.Glue}
+	}
+	o.Encoding.Registry = registry.New(options)
 	if f.Registry.OnIncompatible == config.OnErrorDeadLetter {
 		o.DeadLetterOn = append(slices.Clip(o.DeadLetterOn), router.ReasonIncompatible)
 	}

@@ -76,6 +76,8 @@ func TestExampleFileUnsetKeysAreRight(t *testing.T) {
 	text := enableAll(mustRead(t, exampleFile))
 	// Either dsn or its parts.
 	text = regexp.MustCompile(`(?m)^  (host|port|user|password|database|sslmode): .*\n`).ReplaceAllString(text, "")
+	// Either Confluent's login or Glue's keys.
+	text = regexp.MustCompile(`(?m)^    (region|registry): .*\n`).ReplaceAllString(text, "")
 	// One file cannot have the credentials of three mechanisms.
 	text = regexp.MustCompile(`(?m)^ *(token: \$|access-key|secret-key|session-token|role-arn|external-id|token-url|client-id|client-secret|scope|audience|token-command|iam|extensions).*\n`).ReplaceAllString(text, "")
 	got, err := Parse([]byte(text), lookup(map[string]string{"PGPASSWORD": "pw", "KAFKA_PASSWORD": "kpw"}), noFile)

@@ -15,6 +15,9 @@ func TestMistakesInExtrasAreReportedAndTheirRemediesWork(t *testing.T) {
 		{override, "partition-by: [a], partition-hash: java", "partition-by: [a], partition-hash: java, partitions: 2", "needs partitions"},
 		{"format: {envelope: false, add-fields: [version]%}", "", ", version: true", "not a field"},
 		{`format: {version: true, add-headers-prefix: "", add-headers: [%]}`, "version", `"version:v"`, "already in use"},
+		{"format: {value: %, schema-registry: {kind: glue}}", "protobuf", "avro", "not supported with Glue"},
+		{"format: {value: avro, schema-registry: {region: eu-west-1, %}}", `url: "http://r"`, "kind: glue", "only Glue"},
+		{"format: {value: avro, schema-registry: {kind: glue, region: %}}", "a.b/c", "eu-west-1", "AWS region"},
 		{"outbox: [{message-prefix: %}]", "ctx", "events", "also the message-prefix"},
 	} {
 		parse := func(part string) error {

@@ -342,7 +342,16 @@ func specs() []spec {
 			doc: "Encoding of keys. string: the text of a single key column.",
 		},
 		{path: "format.schema-registry", doc: "The schema registry for avro, json-schema and protobuf."},
-		{path: "format.schema-registry.url", omitEmpty: true, doc: "URL of its API. Separate several with commas."},
+		{
+			path: "format.schema-registry.kind", omitEmpty: true, enum: []string{"confluent", RegistryGlue},
+			doc: "Its API and wire format: Confluent's (the default), or those of AWS Glue, for avro only.",
+		},
+		{path: "format.schema-registry.region", omitEmpty: true, doc: "Glue: the AWS region, if not that of the login."},
+		{path: "format.schema-registry.registry", omitEmpty: true, doc: "Glue: its name, if not default-registry."},
+		{
+			path: "format.schema-registry.url", omitEmpty: true,
+			doc: "URL of its API. Separate several with commas. Optional for Glue.",
+		},
 		{path: "format.schema-registry.username", omitEmpty: true, doc: "User or API key for basic authentication."},
 		{path: "format.schema-registry.password", omitEmpty: true, doc: "Password or API secret."},
 		{path: "format.schema-registry.token", omitEmpty: true, doc: "Bearer token, instead of a password."},

@@ -9,6 +9,9 @@ import (
 
 // SchemaRegistry configures the registry of the formats avro, json-schema and protobuf.
 type SchemaRegistry struct {
+	Kind           string      `yaml:"kind"`     // confluent | glue; "": confluent
+	Region         string      `yaml:"region"`   // of Glue
+	Registry       string      `yaml:"registry"` // of Glue
 	URL            string      `yaml:"url"`
 	Username       string      `yaml:"username"`
 	Password       Secret      `yaml:"password"`
@@ -28,6 +31,9 @@ type SchemaRegistry struct {
 
 // OnIncompatibleSetAside is the value of format.schema-registry.on-incompatible that lets the other tables continue.
 const OnIncompatibleSetAside = "set-aside"
+
+// RegistryGlue is the value of format.schema-registry.kind for AWS Glue Schema Registry.
+const RegistryGlue = "glue"
 
 // RegistryTLS holds paths of PEM files. The URL decides whether TLS is used.
 type RegistryTLS struct {
@@ -53,6 +59,7 @@ const registryPath = "format.schema-registry"
 func (v *validator) registry(c Config) {
 	r := c.Format.Registry
 	v.registryConnection(r)
+	v.glue(c.Format)
 	levels := []string{"", "NONE", "BACKWARD", "FORWARD", "FULL"}
 	if !slices.Contains(levels, r.Level()) &&
 		!slices.Contains(levels[2:], strings.TrimSuffix(r.Level(), "_TRANSITIVE")) {
@@ -62,7 +69,7 @@ func (v *validator) registry(c Config) {
 	if !c.Format.UsesRegistry() {
 		return
 	}
-	if r.URL == "" && !v.reportedWithin(registryPath) {
+	if r.URL == "" && r.Kind != RegistryGlue && !v.reportedWithin(registryPath) {
 		v.report(registryPath+".url", "", "is required with avro, json-schema and protobuf",
 			"write for example http://registry:8081")
 	}
@@ -81,6 +88,28 @@ func (v *validator) registry(c Config) {
 		if o.JSONStrings && !o.Raw {
 			v.report(fmt.Sprintf("outbox[%d].json-strings", i), "true", "cannot be combined with a schema registry",
 				"remove it, or write raw: true to keep this outbox in JSON")
+		}
+	}
+}
+
+// glue validates the keys that depend on format.schema-registry.kind.
+func (v *validator) glue(f Format) {
+	r := f.Registry
+	if r.Kind != RegistryGlue {
+		if r.Region+r.Registry != "" {
+			v.report(registryPath, "", "has a region or registry, which only Glue uses", "write kind: glue, or remove them")
+		}
+		return
+	}
+	if strings.Trim(r.Region, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
+		v.report(registryPath+".region", r.Region, "is not the name of an AWS region", "write for example eu-west-1")
+	}
+	if r.Username+r.TokenURL+r.LogicalCluster+r.IdentityPool != "" || !r.Token.IsZero() {
+		v.report(registryPath, "", "has a login, but Glue uses the AWS identity", "remove the login")
+	}
+	for _, side := range [][2]string{{"format.key", f.Key}, {"format.value", f.Value}} {
+		if side[1] == "protobuf" || side[1] == "json-schema" {
+			v.report(side[0], side[1], "is not supported with Glue", "write avro")
 		}
 	}
 }

@@ -58,6 +58,8 @@ type Version struct {
 	ID     int
 	Format Format
 	Text   string
+	// UUID is the id in AWS Glue, and otherwise zero. It selects Glue's wire format. ID is then the version's number.
+	UUID [16]byte
 }
 
 // Codec converts the JSON of one Type. It is not safe for concurrent use.
@@ -161,7 +163,9 @@ func (c *Codec) Choose(history func() ([]Version, error)) (Version, error) {
 
 // Use makes the Codec write v, which is the result of Choose with its ID.
 func (c *Codec) Use(v Version) (err error) {
-	c.setID(v.ID)
+	if c.setID(v.ID); v.UUID != [16]byte{} {
+		c.frame = append([]byte{glueMagic, 0}, v.UUID[:]...)
+	}
 	switch {
 	case v.Format == Avro && c.key && v.Text != c.own.Text:
 		return c.limitDecimals(v)
@@ -183,8 +187,12 @@ func (c *Codec) Use(v Version) (err error) {
 	return nil
 }
 
-// frameSize is the size of the magic byte and the schema id.
-const frameSize = 5
+const (
+	// frameSize is the size of the magic byte and the schema id.
+	frameSize = 5
+	// In AWS Glue's wire format, the magic byte is followed by one for the compression, and a UUID.
+	glueMagic, glueFrameSize = 3, 2 + 16
+)
 
 func (c *Codec) setID(id int) {
 	c.frame = binary.BigEndian.AppendUint32([]byte{0}, uint32(id))

@@ -68,11 +68,15 @@ func (d *Decoder) Append(dst, data, overflow []byte) ([]byte, error) {
 
 // appendPayload returns no error, because those of the libraries may quote the data.
 func (d *Decoder) appendPayload(dst, data []byte) (_ []byte, ok bool) {
-	if len(data) < frameSize {
+	frame := frameSize
+	if len(data) > 0 && data[0] == glueMagic {
+		frame = glueFrameSize
+	}
+	if len(data) < frame {
 		return dst, false
 	}
 	p := printer{out: dst}
-	if data = data[frameSize:]; d.reader == nil {
+	if data = data[frame:]; d.reader == nil {
 		if p.bad = !json.Valid(data); !p.bad {
 			p.json(d.root, data)
 		}

@@ -98,7 +98,9 @@ func (t *translator) changedState(option string, applies func(Table) bool) {
 	}
 	t.set("format.changed-columns", true)
 	t.note(option, "only updates have the header changed; Debezium 3.7 gives other changes an empty list")
-	t.reportTables(option, "these tables get the header too", func(table Table) bool { return !applies(table) && table.Full })
+	t.reportTables(option, "these tables get the header too", func(table Table) bool {
+		return !applies(table) && table.Full
+	})
 	t.reportTables(option, "the header needs REPLICA IDENTITY FULL, which these tables lack", func(table Table) bool {
 		return applies(table) && !table.Full
 	})

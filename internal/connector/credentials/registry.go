@@ -6,6 +6,8 @@ import (
 	"encoding/base64"
 	"net/http"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+
 	"github.com/walrelay/walrelay/internal/config"
 )
 
@@ -40,8 +42,21 @@ func (p *Provider) Registry() (http.Header, *tls.Config, error) {
 	return login, t, err
 }
 
+// Glue returns the AWS keys for format.schema-registry, and their default region.
+func (p *Provider) Glue() (_ aws.Credentials, region string, _ error) {
+	t, err := p.registry.get(context.Background()) // a stop must not fail the current change
+	return t.keys, t.region, err
+}
+
 func registryToken(ctx context.Context, c config.Config) (token, error) {
 	r := c.Format.Registry
+	if r.Kind == config.RegistryGlue {
+		host := c.Kafka.Brokers[0] // that of MSK names its region
+		if r.Region != "" {
+			host = "glue." + r.Region + ".amazonaws.com"
+		}
+		return awsKeys(ctx, host, c.Kafka.SASL)
+	}
 	return clientCredentialsToken(ctx, registryPath, config.SASL{
 		TokenURL: r.TokenURL, ClientID: r.ClientID, ClientSecret: r.ClientSecret, Scope: r.Scope, Audience: r.Audience,
 	})

@@ -1,13 +1,12 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,10 +27,6 @@ const (
 	levelNone = "NONE"
 )
 
-var schemaTypes = map[schema.Format]sr.SchemaType{
-	schema.Avro: sr.TypeAvro, schema.Protobuf: sr.TypeProtobuf, schema.JSONSchema: sr.TypeJSON,
-}
-
 // ErrNeverReached is the schema.ErrUnavailable of a Client that has had no answer yet. It affects every table.
 var ErrNeverReached = fmt.Errorf("%w", schema.ErrUnavailable)
 
@@ -42,6 +37,23 @@ type Options struct {
 	// Credentials, if not nil, is called before each series of requests.
 	Credentials func() (login http.Header, _ *tls.Config, _ error)
 	Logger      zerolog.Logger
+	// Glue, if not nil, selects AWS Glue instead of Confluent's API. URL may then be empty.
+	Glue *Glue
+}
+
+// api is one kind of registry. A version that it does not have has the ID 0. A verdict on a schema wraps
+// schema.ErrIncompatible, and a response with an error status is an *sr.ResponseError.
+type api interface {
+	ping(context.Context) error
+	// versions returns those of a subject, oldest first.
+	versions(ctx context.Context, subject string) ([]schema.Version, error)
+	// lookup returns v with the id that it has in the subject.
+	lookup(ctx context.Context, subject string, v schema.Version) (schema.Version, error)
+	add(ctx context.Context, subject string, v schema.Version) (schema.Version, error)
+	// check is a dry run of add.
+	check(ctx context.Context, subject string, v schema.Version) error
+	// read returns the version that has the id of v, or schema.ErrUnreadable.
+	read(ctx context.Context, v schema.Version) (schema.Version, error)
 }
 
 // Client implements router.Registry. It remembers schemas for the life of the process, so an outage delays only new
@@ -51,7 +63,7 @@ type Client struct {
 	answers  sync.Map     // subject and schema → answer
 	reached  atomic.Bool  // the registry has answered a request, if only to deny access to a subject
 	first    atomic.Int32 // the index of the URL that answered last
-	decoders sync.Map     // id → *schema.Decoder, or an error that wraps schema.ErrUnreadable
+	decoders sync.Map     // result of idOf → *schema.Decoder, or an error that wraps schema.ErrUnreadable
 }
 
 type answer struct {
@@ -71,10 +83,12 @@ func (c *Client) Register(subject string, codec *schema.Codec) (schema.Version, 
 		return a.version, a.rejection
 	}
 	var v schema.Version
-	err := c.call("register under subject "+subject, func(cl *sr.Client) (err error) {
+	err := c.call("register under subject "+subject, func(cl api) (err error) {
 		ctx := context.Background() // a stop must not fail the current change
 		if v, err = c.find(ctx, cl, subject, codec); err == nil && v.ID == 0 {
-			v.ID, err = c.add(ctx, cl, subject, v)
+			if v, err = cl.add(ctx, subject, v); err == nil {
+				c.o.Logger.Info().Str("subject", subject).Int("id", v.ID).Msg("schema registered")
+			}
 		}
 		return err
 	})
@@ -86,17 +100,13 @@ func (c *Client) Register(subject string, codec *schema.Codec) (schema.Version, 
 
 // find returns the version for a codec. Its ID is 0 if the subject lacks it. This needs only the right to read.
 // It rejects a new version that readers of an earlier one would misread, which registries do not check.
-func (c *Client) find(ctx context.Context, cl *sr.Client, subject string, codec *schema.Codec) (schema.Version, error) {
-	history := sync.OnceValues(func() ([]schema.Version, error) { return versions(ctx, cl, subject) })
+func (c *Client) find(ctx context.Context, cl api, subject string, codec *schema.Codec) (schema.Version, error) {
+	history := sync.OnceValues(func() ([]schema.Version, error) { return cl.versions(ctx, subject) })
 	v, err := codec.Choose(history)
 	if err != nil || v.ID != 0 {
 		return v, err
 	}
-	found, err := cl.LookupSchema(ctx, subject, schemaOf(v))
-	if responseOf(err).StatusCode == http.StatusUnprocessableEntity {
-		err = nil // this schema or a stored one is invalid, which is no outage; registering decides
-	}
-	if v.ID, err = found.ID, unlessMissing(err); err != nil || v.ID != 0 {
+	if v, err = cl.lookup(ctx, subject, v); err != nil || v.ID != 0 {
 		return v, err
 	}
 	earlier, err := history()
@@ -112,106 +122,30 @@ func (c *Client) find(ctx context.Context, cl *sr.Client, subject string, codec 
 	return v, err
 }
 
-// versions returns those of a subject, oldest first.
-func versions(ctx context.Context, cl *sr.Client, subject string) (all []schema.Version, _ error) {
-	numbers, err := cl.SubjectVersions(ctx, subject)
-	slices.Sort(numbers)
-	for _, n := range numbers {
-		s, err := cl.SchemaByVersion(ctx, subject, n)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, versionOf(s.ID, s.Schema))
-	}
-	return all, unlessMissing(err)
-}
-
-// isVerdict reports whether err is a registry's final no to a schema. Other codes with status 422, such as read-only
-// mode, are not the schema's fault. Redpanda's code for an invalid schema is the status itself.
-func isVerdict(err error) bool {
-	r := responseOf(err)
-	return r.StatusCode == http.StatusConflict || slices.Contains(
-		[]int{sr.ErrInvalidSchema.Code, sr.ErrSchemaTooLarge.Code, http.StatusUnprocessableEntity}, r.ErrorCode)
-}
-
-func (c *Client) add(ctx context.Context, cl *sr.Client, subject string, v schema.Version) (int, error) {
-	if c.o.Compatibility != "" {
-		var set sr.SetCompatibility
-		if err := set.Level.UnmarshalText([]byte(c.o.Compatibility)); err != nil {
-			return 0, err
-		}
-		if err := cl.SetCompatibility(ctx, set, subject)[0].Err; err != nil {
-			return 0, fmt.Errorf("set compatibility: %w", err)
-		}
-	}
-	id, err := cl.RegisterSchema(ctx, subject, schemaOf(v), -1, -1)
-	switch {
-	case isVerdict(err):
-		return 0, rejected(subject, err.Error())
-	case err == nil && id <= 0:
-		return 0, errors.New("the response has no schema id")
-	case err == nil:
-		c.o.Logger.Info().Str("subject", subject).Int("id", id).Msg("schema registered")
-	}
-	return id, err
-}
-
 // Check reports whether Register would succeed.
 func (c *Client) Check(subject string, codec *schema.Codec) error {
-	return c.call("check subject "+subject, func(cl *sr.Client) error {
+	return c.call("check subject "+subject, func(cl api) error {
 		ctx := context.Background()
 		v, err := c.find(ctx, cl, subject, codec)
 		if err != nil || v.ID != 0 || c.o.Compatibility == levelNone {
 			return err
 		}
-		const asWhenRegistering = -2 // a transitive level looks at all versions
-		result, err := cl.CheckCompatibility(sr.WithParams(ctx, sr.Verbose), subject, asWhenRegistering, schemaOf(v))
-		switch {
-		case isVerdict(err):
-			return rejected(subject, err.Error())
-		case err != nil:
-			return unlessMissing(err)
-		case !result.Is:
-			return rejected(subject, strings.Join(append([]string{"not compatible"}, result.Messages...), ": "))
-		}
-		return c.checkLevel(ctx, cl, subject)
+		return cl.check(ctx, subject, v)
 	})
-}
-
-// checkLevel fails if the registry has judged a new version under a level that does not imply the one that Register
-// would set first. There is no request for a verdict under another level.
-func (c *Client) checkLevel(ctx context.Context, cl *sr.Client, subject string) error {
-	if c.o.Compatibility == "" {
-		return nil
-	}
-	if numbers, err := cl.SubjectVersions(ctx, subject); len(numbers) == 0 {
-		return unlessMissing(err)
-	}
-	result := cl.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), subject)[0]
-	if result.Err != nil || result.Level == 0 {
-		return unlessMissing(result.Err)
-	}
-	have, haveAll := strings.CutSuffix(result.Level.String(), "_TRANSITIVE")
-	want, wantAll := strings.CutSuffix(c.o.Compatibility, "_TRANSITIVE")
-	if (have == want || have == "FULL") && (haveAll || !wantAll) {
-		return nil
-	}
-	return rejected(subject, fmt.Sprintf("it may do so, because the new version was tested under the subject's level "+
-		"%s, and a start sets %s first. Set that level in the registry, and check again",
-		result.Level, c.o.Compatibility))
 }
 
 // Ping checks that the registry answers and accepts the credentials.
 func (c *Client) Ping(ctx context.Context) error {
-	return c.call("list subjects", func(cl *sr.Client) error {
-		_, err := cl.Subjects(ctx)
-		return err
-	})
+	what := "list subjects"
+	if c.o.Glue != nil {
+		what = "read the registry"
+	}
+	return c.call(what, func(cl api) error { return cl.ping(ctx) })
 }
 
 // call makes requests on new connections, and repeats them at the next URL if a node fails.
 // Every error that is not a verdict on a schema counts as an outage.
-func (c *Client) call(what string, requests func(*sr.Client) error) error {
+func (c *Client) call(what string, requests func(api) error) error {
 	urls := strings.Split(c.o.URL, ",")
 	var err error
 	for first, i := int(c.first.Load()), 0; i < len(urls); i++ {
@@ -232,13 +166,16 @@ func (c *Client) call(what string, requests func(*sr.Client) error) error {
 	}
 	if status == http.StatusUnauthorized || status == http.StatusForbidden {
 		next = "check format.schema-registry.username and password or the token, and the user's rights on the subject"
+		if c.o.Glue != nil {
+			next = "check the AWS identity, and its permissions for the registry and its schemas"
+		}
 	}
 	kind := schema.ErrUnavailable
 	if status != http.StatusForbidden && !c.reached.Load() {
 		kind = ErrNeverReached
 	}
 	// The cause is not wrapped: callers would mistake it for a lost connection to PostgreSQL or Kafka.
-	return fmt.Errorf("%w at %s: %s: %.400s; %s", kind, c.o.URL, what, cause, next)
+	return fmt.Errorf("%w at %s: %s: %.400s; %s", kind, cmp.Or(c.o.URL, "AWS Glue"), what, cause, next)
 }
 
 // isNodeFault reports whether another node of the registry may do better.
@@ -251,33 +188,25 @@ func isNodeFault(err error) bool {
 		status >= http.StatusInternalServerError
 }
 
-func (c *Client) callURL(url string, requests func(*sr.Client) error) error {
+func (c *Client) callURL(url string, requests func(api) error) error {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
 	defer transport.CloseIdleConnections()
-	cl, err := c.open(url, transport)
+	open := openConfluent
+	if c.o.Glue != nil {
+		open = openGlue
+	}
+	var login http.Header
+	var err error
+	if c.o.Credentials != nil {
+		if login, transport.TLSClientConfig, err = c.o.Credentials(); err != nil {
+			return err
+		}
+	}
+	cl, err := open(c.o, url, &http.Client{Transport: transport, Timeout: requestTimeout}, login)
 	if err != nil {
 		return err
 	}
 	return requests(cl)
-}
-
-func (c *Client) open(url string, transport *http.Transport) (*sr.Client, error) {
-	options := []sr.ClientOpt{
-		sr.URLs(url), sr.UserAgent("walrelay"),
-		sr.HTTPClient(&http.Client{Transport: transport, Timeout: requestTimeout}),
-	}
-	if c.o.Credentials != nil {
-		login, config, err := c.o.Credentials()
-		if err != nil {
-			return nil, err
-		}
-		transport.TLSClientConfig = config
-		options = append(options, sr.PreReq(func(r *http.Request) error {
-			maps.Copy(r.Header, login)
-			return nil
-		}))
-	}
-	return sr.NewClient(options...)
 }
 
 func rejected(subject, why string) error {
@@ -289,26 +218,4 @@ func responseOf(err error) *sr.ResponseError {
 	r := &sr.ResponseError{}
 	errors.As(err, &r)
 	return r
-}
-
-// unlessMissing returns nil if the registry reports a missing subject or schema. A proxy's 404 has no such code.
-func unlessMissing(err error) error {
-	if responseOf(err).ErrorCode/100 == http.StatusNotFound {
-		return nil
-	}
-	return err
-}
-
-func schemaOf(v schema.Version) sr.Schema {
-	return sr.Schema{Schema: v.Text, Type: schemaTypes[v.Format]}
-}
-
-func versionOf(id int, s sr.Schema) schema.Version {
-	v := schema.Version{ID: id, Text: s.Schema}
-	for format, t := range schemaTypes {
-		if t == s.Type {
-			v.Format = format
-		}
-	}
-	return v
 }

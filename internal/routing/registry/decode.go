@@ -1,13 +1,14 @@
 package registry
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/walrelay/walrelay/router/schema"
 )
@@ -16,7 +17,7 @@ import (
 // show or report. The only error is an outage.
 func (c *Client) Decode(ctx context.Context, r *kgo.Record, key, value bool) (err error) {
 	decode := func(wanted bool, data *[]byte, overflow []byte) {
-		if id, ok := schema.ID(*data); ok && wanted && err == nil {
+		if id, ok := c.idOf(*data); ok && wanted && err == nil {
 			var decoded []byte
 			if decoded, err = c.decode(ctx, id, *data, overflow); err == nil {
 				*data = decoded
@@ -31,6 +32,16 @@ func (c *Client) Decode(ctx context.Context, r *kgo.Record, key, value bool) (er
 	return err
 }
 
+// idOf returns a version with only the id of a key or value. ok is false if data is not in the wire format.
+func (c *Client) idOf(data []byte) (id schema.Version, ok bool) {
+	if c.o.Glue == nil {
+		id.ID, ok = schema.ID(data)
+		return id, ok
+	}
+	rest, ok := bytes.CutPrefix(data, []byte(glueFrame))
+	return id, ok && copy(id.UUID[:], rest) == len(id.UUID)
+}
+
 func header(r *kgo.Record, name string) *[]byte {
 	if i := slices.IndexFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == name }); i >= 0 {
 		return &r.Headers[i].Value
@@ -38,15 +49,13 @@ func header(r *kgo.Record, name string) *[]byte {
 	return new([]byte)
 }
 
-func (c *Client) decode(ctx context.Context, id int, data, overflow []byte) ([]byte, error) {
+func (c *Client) decode(ctx context.Context, id schema.Version, data, overflow []byte) ([]byte, error) {
 	known, ok := c.decoders.Load(id)
 	if !ok {
-		err := c.call(fmt.Sprint("read schema ", id), func(cl *sr.Client) error {
-			s, err := cl.SchemaByID(ctx, id)
+		err := c.call("read schema "+cmp.Or(uuidText(id.UUID), strconv.Itoa(id.ID)), func(cl api) error {
+			v, err := cl.read(ctx, id)
 			if err == nil {
-				known, err = schema.NewDecoder(versionOf(id, s))
-			} else if unlessMissing(err) == nil {
-				err = schema.ErrUnreadable
+				known, err = schema.NewDecoder(v)
 			}
 			return err
 		})
