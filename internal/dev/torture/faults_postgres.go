@@ -19,6 +19,7 @@ func postgresFaults() []fault {
 		{name: "table-locked", weight: 3, do: lockTable},
 		{name: "long-transaction", weight: 2, do: longTransaction, fits: streams},
 		{name: "large-transaction", weight: 3, do: largeTransaction, fits: streams},
+		{name: "decoder-thresholds", weight: 4, do: crossThresholds, fits: streams},
 		{name: "anchor-slot-dropped", weight: 1, do: dropAnchor, fits: streams},
 	}
 }

@@ -15,6 +15,7 @@ CREATE SCHEMA oracle;
 CREATE SEQUENCE oracle.stamps;
 CREATE SEQUENCE oracle.ids START 100;
 CREATE TABLE oracle.padding (filler text);
+ALTER TABLE oracle.padding ALTER filler SET STORAGE EXTERNAL;
 CREATE TABLE oracle.journal (
   op text, tag bigint, id bigint DEFAULT 0, ver bigint DEFAULT 0, amount bigint DEFAULT 0,
   old_id bigint DEFAULT 0, old_ver bigint DEFAULT 0

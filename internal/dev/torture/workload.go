@@ -104,8 +104,7 @@ func (w *world) transaction(d dice, writer, rows int) string {
 		sql = append(sql, w.outbox.emit(d, writer, ""))
 	}
 	if w.messages && d.chance(30) {
-		sql = append(sql, fmt.Sprintf(
-			"SELECT pg_logical_emit_message(true, 'audit.login', 'stamp-' || oracle.event(%d) || '.');", messagesTag))
+		sql = append(sql, emitMessage())
 	}
 	if d.chance(15) { // so that transactions overlap, and commit in another order than they began
 		sql = append(sql, fmt.Sprintf("SELECT pg_sleep(%.3f);", 0.05*d.Float64()))
@@ -114,6 +113,10 @@ func (w *world) transaction(d dice, writer, rows int) string {
 		return strings.Join(append(sql, "ROLLBACK"), "\n")
 	}
 	return strings.Join(append(sql, "COMMIT"), "\n")
+}
+
+func emitMessage() string {
+	return fmt.Sprintf("SELECT pg_logical_emit_message(true, 'audit.login', 'stamp-' || oracle.event(%d) || '.');", messagesTag)
 }
 
 func (w *world) transfer(d dice) string {
