@@ -48,6 +48,10 @@ type After struct {
 	Done ChangeID
 	// Dead lists the dead-lettered changes from Done on, in order.
 	Dead []ChangeID
+	// DoneAt and DeadAt are the places of Done and Dead, which identify those rows when they are resent with another
+	// seq. DeadAt is empty, or as long as Dead.
+	DoneAt Place
+	DeadAt []Place
 	// Skipped lists the ranges that an operator skipped, in order. None of their changes was delivered.
 	Skipped []ChangeRange
 	// Tables are those whose rows are marked, by OID.
@@ -77,12 +81,12 @@ func (a *After) Moved(was, to Position) *After {
 	case -1:
 		m.Skipped = append(slices.Clone(a.Skipped), ChangeRange{old, next})
 	case 1:
-		m.Done = earlier(a.Done, next)
-		m.Dead, m.Skipped, m.Tables = nil, nil, maps.Clone(a.Tables)
-		for _, id := range a.Dead {
-			if id.Before(next) {
-				m.Dead = append(m.Dead, id)
-			}
+		if next.Before(a.Done) {
+			m.Done, m.DoneAt = next, Place{}
+		}
+		m.Dead, m.DeadAt, m.Skipped, m.Tables = nil, nil, nil, maps.Clone(a.Tables)
+		if n, _ := slices.BinarySearchFunc(a.Dead, next, ChangeID.Compare); n > 0 {
+			m.Dead, m.DeadAt = slices.Clone(a.Dead[:n]), slices.Clone(a.DeadAt[:min(n, len(a.DeadAt))])
 		}
 		for _, s := range a.Skipped {
 			if s.To = earlier(s.To, next); s.From.Before(s.To) {
@@ -90,8 +94,10 @@ func (a *After) Moved(was, to Position) *After {
 			}
 		}
 		for oid, t := range m.Tables {
-			t.From = earlier(t.From, next)
-			m.Tables[oid] = t
+			if next.Before(t.From) {
+				t.From, t.FromAt = next, Place{}
+				m.Tables[oid] = t
+			}
 		}
 	}
 	return &m
@@ -107,7 +113,8 @@ func earlier(a, b ChangeID) ChangeID {
 // AfterTable is the part of After for one table.
 type AfterTable struct {
 	// From is where marking starts. Earlier rows were delivered before marking was configured, or not at all.
-	From ChangeID
+	From   ChangeID
+	FromAt Place // of From, if known
 	// Key holds the column names for Rows; nil if Rows is empty.
 	Key []string
 	// Rows are the keys of rows that a snapshot delivered and that are not marked yet. The
@@ -121,11 +128,12 @@ type AfterTable struct {
 //	| ------ | ---------------- | -------------------------------------------------- |
 //	| done   | position         | After.Done, as in the header "position"            |
 //	| dead   | [position]       | After.Dead; absent when empty                      |
+//	| done_at, dead_at | place, [place] | After.DoneAt and DeadAt; absent if unknown   |
 //	| skipped | [[position]]    | After.Skipped, each as [from,to]; absent when empty |
 //	| tables | object           | {"oid":{"from":position,"key":[text],"rows":[[text]]}} |
 func appendAfter(dst []byte, a *After) []byte {
 	dst = append(dst, `{"done":`...)
-	dst = appendChangeID(dst, a.Done)
+	dst = appendPlaceField(appendChangeID(dst, a.Done), "done_at", a.DoneAt)
 	if len(a.Dead) > 0 {
 		dst = append(dst, `,"dead":[`...)
 		for i, d := range a.Dead {
@@ -135,6 +143,13 @@ func appendAfter(dst []byte, a *After) []byte {
 			dst = appendChangeID(dst, d)
 		}
 		dst = append(dst, ']')
+	}
+	if len(a.DeadAt) > 0 {
+		dst = append(dst, `,"dead_at":[`...)
+		for _, p := range a.DeadAt {
+			dst = append(appendPlace(dst, p), ',')
+		}
+		dst[len(dst)-1] = ']'
 	}
 	if len(a.Skipped) > 0 {
 		dst = append(dst, `,"skipped":[`...)
@@ -159,7 +174,7 @@ func appendAfter(dst []byte, a *After) []byte {
 		dst = append(dst, '"')
 		dst = strconv.AppendUint(dst, uint64(oid), 10)
 		dst = append(dst, `":{"from":`...)
-		dst = appendChangeID(dst, t.From)
+		dst = appendPlaceField(appendChangeID(dst, t.From), "from_at", t.FromAt)
 		if len(t.Rows) > 0 {
 			dst = append(dst, `,"key":`...)
 			dst = appendKey(dst, t.Key)
@@ -180,14 +195,17 @@ func appendChangeID(dst []byte, c ChangeID) []byte {
 type afterRecord struct {
 	Done    *string                      `json:"done"`
 	Dead    []string                     `json:"dead"`
+	DoneAt  jsonPlace                    `json:"done_at"`
+	DeadAt  []jsonPlace                  `json:"dead_at"`
 	Skipped [][]string                   `json:"skipped"`
 	Tables  map[string]*afterTableRecord `json:"tables"`
 }
 
 type afterTableRecord struct {
-	From *string   `json:"from"`
-	Key  jsonKey   `json:"key"`
-	Rows []jsonKey `json:"rows"`
+	From   *string   `json:"from"`
+	FromAt jsonPlace `json:"from_at"`
+	Key    jsonKey   `json:"key"`
+	Rows   []jsonKey `json:"rows"`
 }
 
 // after decodes the output of appendAfter. It returns nil if r is nil.
@@ -200,6 +218,13 @@ func (r *afterRecord) after() (*After, error) {
 	var err error
 	if a.Done, err = changeID(r.Done); err != nil {
 		return bad(err)
+	}
+	a.DoneAt = Place(r.DoneAt)
+	if len(r.DeadAt) > 0 && len(r.DeadAt) != len(r.Dead) {
+		return bad(errors.New(`"dead_at" and "dead" differ in length`))
+	}
+	for _, p := range r.DeadAt {
+		a.DeadAt = append(a.DeadAt, Place(p))
 	}
 	for i := range r.Dead {
 		id, err := changeID(&r.Dead[i])
@@ -235,7 +260,7 @@ func (r *afterRecord) after() (*After, error) {
 		if err != nil || strconv.FormatUint(oid, 10) != name || t == nil {
 			return bad(fmt.Errorf("table %s is not an OID, or null", quote(name)))
 		}
-		table := AfterTable{Key: t.Key.key()}
+		table := AfterTable{FromAt: Place(t.FromAt), Key: t.Key.key()}
 		if table.From, err = changeID(t.From); err != nil {
 			return bad(err)
 		}

@@ -46,7 +46,7 @@ const (
 //	| lsn           | "X/Y"           | Position.LSN                                         |
 //	| commit_lsn    | "X/Y"           | Position.CommitLSN                                   |
 //	| commit_time_us| integer, absent | Position.CommitTime, microseconds since 1970, UTC    |
-//	| cut           | object, absent  | {"commit_lsn":"X/Y","changes":n}                     |
+//	| cut           | object, absent  | {"commit_lsn":"X/Y","changes":n,"last":"X/Y:n"}      |
 //	| source        | object          | {"system_id":"…","database":"…","timeline":n}        |
 //	| publications  | array           | [{"name":"…","horizon":"X/Y"}]                       |
 //	| state         | integer         | offset of the state record, -1 for the one beside it |
@@ -85,6 +85,7 @@ func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 		dst = p.Cut.CommitLSN.Append(dst)
 		dst = append(dst, `","changes":`...)
 		dst = strconv.AppendUint(dst, p.Cut.Changes, 10)
+		dst = appendPlaceField(dst, "last", p.CutAt)
 		if c.CutCounts != nil {
 			dst = appendJSON(append(dst, `,"counts":`...), c.CutCounts)
 		}
@@ -286,9 +287,10 @@ type positionRecord struct {
 }
 
 type cutRecord struct {
-	CommitLSN *jsonLSN `json:"commit_lsn"`
-	Changes   *uint64  `json:"changes"`
-	Counts    *Counts  `json:"counts"`
+	CommitLSN *jsonLSN  `json:"commit_lsn"`
+	Changes   *uint64   `json:"changes"`
+	Last      jsonPlace `json:"last"`
+	Counts    *Counts   `json:"counts"`
 }
 
 func appendSource(dst []byte, s Source) []byte {
@@ -366,7 +368,7 @@ func (r *positionRecord) checkpoint() (c Checkpoint, delta Delta, err error) {
 		}
 		c.Position.Cut = Cut{CommitLSN: LSN(*r.Cut.CommitLSN), Changes: *r.Cut.Changes}
 		if !c.Position.Cut.IsZero() {
-			c.CutCounts = r.Cut.Counts
+			c.Position.CutAt, c.CutCounts = Place(r.Cut.Last), r.Cut.Counts
 		}
 	}
 	if err := c.Position.Check(); err != nil {

@@ -16,7 +16,7 @@ import (
 //     excluded. WAL records do not overlap, so a transaction with commit LSN C is delivered if and only if C < LSN.
 //  2. If Cut is set, the first Cut.Changes changes of that transaction have also been delivered, and LSN <=
 //     Cut.CommitLSN.
-//  3. LSN never decreases, and is always the end of a WAL record.
+//  3. LSN never decreases, and is the end of a WAL record, or inside a commit record whose length is unknown.
 type Position struct {
 	LSN LSN
 	// CommitLSN and CommitTime belong to the last fully or partly delivered source transaction. See Beginning for
@@ -25,6 +25,8 @@ type Position struct {
 	CommitTime time.Time
 	// Cut is set while a large source transaction is delivered in pieces.
 	Cut Cut
+	// CutAt is the place of the last change of Cut. If it is unknown, a restart must rely on Cut.Changes.
+	CutAt Place
 }
 
 // Cut names the delivered part of a source transaction that did not fit into one

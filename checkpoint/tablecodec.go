@@ -24,6 +24,7 @@ import (
 //	| again_read | array, absent   | [[text]], in a position record                     |
 //	| whole      | true, absent    | TableProgress.Whole                                |
 //	| beside     | true, absent    | TableProgress.Beside                               |
+//	| first_insert | "X/Y", absent | TableProgress.FirstInsert                          |
 //	| streamed   | true, absent    | TableProgress.Streamed                             |
 //	| paused     | true, absent    | TableProgress.Paused                               |
 //	| cancelled  | true, absent    | TableProgress.Cancelled                            |
@@ -59,6 +60,9 @@ func appendTable(dst []byte, p *TableProgress, again, read [][]string) []byte {
 	}
 	if p.Beside {
 		dst = append(dst, `,"beside":true`...)
+	}
+	if p.FirstInsert != 0 {
+		dst = append(p.FirstInsert.Append(append(dst, `,"first_insert":"`...)), '"')
 	}
 	if p.Paused {
 		dst = append(dst, `,"paused":true`...)
@@ -187,6 +191,7 @@ type tableRecord struct {
 	AgainRead []jsonKey      `json:"again_read"`
 	Whole     bool           `json:"whole"`
 	Beside    bool           `json:"beside"`
+	First     jsonLSN        `json:"first_insert"`
 	Streamed  bool           `json:"streamed"`
 	Paused    bool           `json:"paused"`
 	Cancelled bool           `json:"cancelled"`
@@ -214,6 +219,7 @@ func (r *tableRecord) table() (*TableDelta, error) {
 	d.TableProgress = TableProgress{
 		Table: string(*r.Table), State: r.State, Key: r.Key.key(), Paused: r.Paused, Cancelled: r.Cancelled,
 		Whole: r.Whole, Beside: r.Beside, Streamed: r.Streamed, Rows: *r.Rows, Began: timeOf(r.BeganUS),
+		FirstInsert: LSN(r.First),
 	}
 	for _, x := range r.Ranges {
 		d.Ranges = append(d.Ranges, Range{After: x.After.key(), To: x.To.key()})

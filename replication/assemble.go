@@ -14,11 +14,13 @@ import (
 // ErrStreamed ends a stream that cannot return a streamed transaction exactly. A stream without SpoolLimit can.
 var ErrStreamed = errors.New("a large transaction must be read again, after its commit")
 
+// The reasons for ErrStreamed. DESIGN.md explains why each is outside the shape that is known to be exact.
 var (
-	errSpoolLimit = errors.New("its changes exceed source.spool-limit")
-	errSavepoint  = errors.New("it has savepoints")
-	errMessage    = errors.New("it has logical messages")
-	// The server would not describe the table again, and later changes would be decoded with the old description.
+	errSpoolLimit = fmt.Errorf("its changes exceed source.spool-limit, or %d MiB if TMPDIR is in memory",
+		spool.MemoryLimit>>20)
+	errSavepoint      = errors.New("it has savepoints")
+	errMessage        = errors.New("it has logical messages")
+	errBeforeStart    = errors.New("it began before this session")
 	errDescribedTwice = errors.New("one of its tables or types was altered while it ran")
 )
 
@@ -30,10 +32,13 @@ type output interface {
 
 // assembler turns pgoutput's protocol 2 into protocol 1. It keeps the blocks of a transaction in progress until that
 // commits, and then passes on what protocol 1 would have sent. So nothing after it knows of streaming.
+//
+// It fails with ErrStreamed as soon as a transaction leaves the shape for which both protocols are known to agree.
 type assembler struct {
 	out        output
-	limit      int64 // of all spools together
-	sendsEmpty bool  // PostgreSQL 14 sends transactions without published changes
+	limit      int64          // of all spools together
+	from       checkpoint.LSN // where the stream starts
+	sendsEmpty bool           // PostgreSQL 14 sends transactions without published changes
 
 	open    map[uint32]*streamed
 	block   *streamed // whose block is being received
@@ -43,9 +48,10 @@ type assembler struct {
 // streamed is a transaction in progress.
 type streamed struct {
 	xid       uint32
+	early     bool           // it may have begun before the stream's start
+	first     checkpoint.LSN // of its first change, or the stream's start
 	spool     spool.Spool
 	described map[string]string // the last RELATION and TYPE messages, by their kind and OID
-	doubt     error             // why it cannot be assembled
 }
 
 // spoolHeader is a spooled message's LSN and length.
@@ -64,19 +70,21 @@ func (a *assembler) accept(lsn checkpoint.LSN, msg []byte) error {
 	case a.block != nil && kind == 'O': // the decoder would ignore it
 	case a.block != nil:
 		if xid := r.uint32(); !r.short {
-			a.keep(a.block, xid, lsn, kind, r.buf)
+			err = a.keep(a.block, xid, lsn, kind, r.buf)
 		}
 	case kind == 'S':
 		err = a.start(lsn, r.uint32(), r.uint8() == 1)
 	case kind == 'A':
-		a.abort(r.uint32(), r.uint32())
+		err = a.abort(r.uint32(), r.uint32())
 	case kind == 'c':
 		if xid := r.uint32(); r.len() == 1+3*8 {
 			return a.commit(lsn, xid, r.buf)
 		}
 		r.short = true
 	default:
-		a.noteDescription(nil, kind, r.buf)
+		if err := a.noteDescription(nil, kind, r.buf); err != nil {
+			return err
+		}
 		return a.out.add(lsn, msg)
 	}
 	if r.short {
@@ -93,74 +101,70 @@ func (a *assembler) start(lsn checkpoint.LSN, xid uint32, first bool) error {
 		if a.open == nil {
 			a.open = map[uint32]*streamed{}
 		}
-		a.open[xid] = &streamed{xid: xid, described: map[string]string{}}
+		a.open[xid] = &streamed{xid: xid, early: lsn < a.from, first: max(lsn, a.from), described: map[string]string{}}
 	}
 	a.block = a.open[xid]
 	return nil
 }
 
-func (a *assembler) keep(t *streamed, xid uint32, lsn checkpoint.LSN, kind byte, body []byte) {
-	a.noteDescription(t, kind, body)
+func (a *assembler) keep(t *streamed, xid uint32, lsn checkpoint.LSN, kind byte, body []byte) error {
 	switch {
 	case xid != t.xid:
-		a.discard(t, errSavepoint)
+		return t.refuse(errSavepoint)
 	case kind == 'M':
-		a.discard(t, errMessage)
+		return t.refuse(errMessage)
+	case t.early:
+		return t.refuse(errBeforeStart)
 	case a.spooled+int64(len(body)) > a.limit:
-		a.discard(t, errSpoolLimit)
-	}
-	if t.doubt != nil {
-		return
+		return t.refuse(errSpoolLimit)
 	}
 	var head [spoolHeader + 1]byte
 	binary.BigEndian.PutUint64(head[:], uint64(lsn))
 	binary.BigEndian.PutUint32(head[8:], uint32(1+len(body)))
 	head[spoolHeader] = kind
-	a.spooled -= t.spool.Size()
-	err := t.spool.Append(head[:])
-	if err == nil {
-		err = t.spool.Append(body)
+	a.spooled += int64(len(head) + len(body))
+	if err := t.spool.Append(head[:]); err != nil {
+		return t.refuse(err)
 	}
-	a.spooled += t.spool.Size()
-	if err != nil {
-		a.discard(t, err)
+	if err := t.spool.Append(body); err != nil {
+		return t.refuse(err)
 	}
+	return a.noteDescription(t, kind, body)
 }
 
 // noteDescription compares a RELATION or TYPE message with those of the other open transactions. from is nil outside
 // a block.
-func (a *assembler) noteDescription(from *streamed, kind byte, body []byte) {
+func (a *assembler) noteDescription(from *streamed, kind byte, body []byte) error {
 	if kind != 'R' && kind != 'Y' || len(body) < 4 {
-		return
+		return nil
 	}
 	object := string(kind) + string(body[:4])
 	for _, t := range a.open {
 		if t == from {
 			t.described[object] = string(body)
 		} else if known, ok := t.described[object]; ok && known != string(body) {
-			a.discard(t, errDescribedTwice)
+			return t.refuse(errDescribedTwice)
 		}
 	}
+	return nil
 }
 
-// discard frees a transaction's spool. The stream continues until its commit, because it may yet be rolled back.
-func (a *assembler) discard(t *streamed, cause error) {
+// remove frees a transaction that has ended.
+func (a *assembler) remove(t *streamed) {
 	a.spooled -= t.spool.Size()
 	t.spool.Close()
-	if t.doubt == nil {
-		t.doubt = cause
-	}
+	delete(a.open, t.xid)
 }
 
-func (a *assembler) abort(xid, sub uint32) {
+func (a *assembler) abort(xid, sub uint32) error {
 	switch t := a.open[xid]; {
 	case t == nil: // PostgreSQL 18 also reports rollbacks in transactions that it has not streamed
 	case sub == xid:
-		a.discard(t, nil)
-		delete(a.open, xid)
+		a.remove(t)
 	default:
-		a.discard(t, errSavepoint)
+		return t.refuse(errSavepoint)
 	}
+	return nil
 }
 
 // commit passes on a transaction. body has the fields of a COMMIT: flags, commit LSN, end LSN and time.
@@ -169,12 +173,8 @@ func (a *assembler) commit(lsn checkpoint.LSN, xid uint32, body []byte) error {
 	if t == nil {
 		return &ProtocolError{LSN: lsn, Message: 'c', Reason: "the transaction was not streamed"}
 	}
-	delete(a.open, xid)
-	defer a.discard(t, nil)
+	defer a.remove(t)
 	commit, end := checkpoint.LSN(binary.BigEndian.Uint64(body[1:])), checkpoint.LSN(binary.BigEndian.Uint64(body[9:]))
-	if t.doubt != nil {
-		return streamedError(t.doubt)
-	}
 	begin := binary.BigEndian.AppendUint32(append(append([]byte{'B'}, body[1:9]...), body[17:]...), xid)
 	sent, err := a.sendChanges(t, commit, begin)
 	switch {
@@ -205,7 +205,7 @@ func (a *assembler) sendChanges(t *streamed, commit checkpoint.LSN, begin []byte
 			_, err = io.ReadFull(r, msg)
 		}
 		if err != nil {
-			return sent, streamedError(fmt.Errorf("read a temporary file: %w", err))
+			return sent, t.refuse(fmt.Errorf("read a temporary file: %w", err))
 		}
 		left -= int64(spoolHeader + len(msg))
 		if !sent {
@@ -226,17 +226,32 @@ func (a *assembler) sendChanges(t *streamed, commit checkpoint.LSN, begin []byte
 // close frees the spools, and returns the error that ends the stream. The server decodes a streamed transaction before
 // others that commit earlier, and even if it rolls back. So its failure to do that says nothing about protocol 1.
 func (a *assembler) close(err error) error {
+	var newest *streamed
 	for _, t := range a.open {
-		t.spool.Close()
+		a.remove(t)
+		if newest == nil || t.first > newest.first {
+			newest = t
+		}
 	}
-	if len(a.open) > 0 && (DecodingFailed(err) || PublicationTooNew(err)) {
-		return streamedError(err)
+	if newest != nil && (DecodingFailed(err) || PublicationTooNew(err)) {
+		return newest.refuse(err)
 	}
 	return err
 }
 
-// streamedError does not wrap its cause, which must not decide what happens next.
-func streamedError(cause error) error { return fmt.Errorf("%w: %s", ErrStreamed, cause.Error()) }
+// streamedError is ErrStreamed. It does not wrap its cause, which must not decide what happens next.
+type streamedError struct {
+	cause  string
+	openAt checkpoint.LSN
+}
+
+func (t *streamed) refuse(cause error) error { return &streamedError{cause.Error(), t.first} }
+
+func (e *streamedError) Error() string { return ErrStreamed.Error() + ": " + e.cause }
+func (e *streamedError) Unwrap() error { return ErrStreamed }
+
+// OpenAt returns an LSN at which the transaction was open.
+func (e *streamedError) OpenAt() checkpoint.LSN { return e.openAt }
 
 // sendsEmptyTransactions reports whether a server with this server_version sends transactions without changes.
 func sendsEmptyTransactions(version string) bool { return strings.HasPrefix(version, "14") }

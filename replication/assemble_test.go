@@ -45,6 +45,7 @@ func TestStreamedTransactionsAreAssembledOrRefused(t *testing.T) {
 		name     string
 		messages []wire
 		old      bool
+		from     checkpoint.LSN
 		want     string
 	}{
 		{
@@ -64,7 +65,13 @@ func TestStreamedTransactionsAreAssembledOrRefused(t *testing.T) {
 		},
 		{name: "nothing is published", messages: append(block(), end), want: "at 0/20"},
 		{name: "PostgreSQL 14 sends that", messages: append(block(), end), old: true, want: "begin, commit"},
-		{name: "rolled back, so no file is missed", messages: append(block(in(7, table), in(7, large)), rollback(7))},
+		{name: "rolled back", messages: append(block(in(7, table), in(7, row)), rollback(7))},
+		{
+			name: "the server spills what precedes the start", from: 2,
+			messages: block(in(7, table), in(7, row)),
+			want:     "again: " + errBeforeStart.Error(),
+		},
+		{name: "unpublished, and begun before the start", from: 2, messages: append(block(), end), want: "at 0/20"},
 		{
 			name:     "no directory",
 			messages: append(block(in(7, table), in(7, large)), end),
@@ -87,11 +94,13 @@ func TestStreamedTransactionsAreAssembledOrRefused(t *testing.T) {
 		},
 	} {
 		out := &decoded{decoder: NewDecoder(1, nil)}
-		a := assembler{out: out, limit: 1 << 20, sendsEmpty: c.old}
+		a := assembler{out: out, limit: 1 << 20, sendsEmpty: c.old, from: c.from}
 		for _, msg := range c.messages {
 			err := a.accept(1, msg)
 			if errors.Is(err, ErrStreamed) {
 				out.events = append(out.events, "again:"+strings.Split(err.Error(), ":")[1])
+				_ = a.close(err)
+				break
 			} else if err != nil {
 				t.Fatalf("%s: %v", c.name, err)
 			}
@@ -111,7 +120,7 @@ func FuzzAssembler(f *testing.F) {
 				break
 			}
 		}
-		if len(assembler.open) == 0 && assembler.spooled != 0 {
+		if _ = assembler.close(nil); len(assembler.open) != 0 || assembler.spooled != 0 {
 			t.Errorf("%d bytes are left", assembler.spooled)
 		}
 	})

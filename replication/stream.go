@@ -18,6 +18,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/spool"
 )
 
 // DefaultStatusInterval is the longest time between status updates. A second is cheap and far below any sensible
@@ -193,13 +194,18 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 		// configuration.
 		"messages 'true'",
 	}
+	s.assembler = assembler{
+		limit: spool.Limit(o.SpoolLimit), sendsEmpty: sendsEmptyTransactions(s.conn.ParameterStatus("server_version")),
+	}
 	if o.SpoolLimit > 0 {
+		confirmed, err := s.slotConfirmed(ctx, o.Slot)
+		if err != nil {
+			return err
+		}
+		s.assembler.from = max(o.From, confirmed)
 		args = append(args, "proto_version '2'", "streaming 'on'")
 	} else {
 		args = append(args, "proto_version '1'")
-	}
-	s.assembler = assembler{
-		limit: o.SpoolLimit, sendsEmpty: sendsEmptyTransactions(s.conn.ParameterStatus("server_version")),
 	}
 	s.backlog = o.Backlog
 	slot := `"` + strings.ReplaceAll(o.Slot, `"`, `""`) + `"`
@@ -230,6 +236,19 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 	go s.receive()
 	go s.report(o.StatusInterval)
 	return nil
+}
+
+// slotConfirmed returns a slot's confirmed LSN, or 0 if it has none. A replication connection takes no parameters.
+func (s *Stream) slotConfirmed(ctx context.Context, slot string) (checkpoint.LSN, error) {
+	results, err := s.conn.Exec(ctx, `SELECT confirmed_flush_lsn FROM pg_catalog.pg_replication_slots
+ WHERE confirmed_flush_lsn IS NOT NULL AND slot_name = `+QuoteLiteral(slot)).ReadAll()
+	if err != nil {
+		return 0, fmt.Errorf("read the position of slot %s: %w", slot, err)
+	}
+	if len(results) == 0 || len(results[0].Rows) == 0 {
+		return 0, nil // START_REPLICATION reports it
+	}
+	return checkpoint.ParseLSN(string(results[0].Rows[0][0]))
 }
 
 // Ready is signalled when TryNext may have something again.

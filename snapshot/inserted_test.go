@@ -136,3 +136,27 @@ func TestARowIsBehindTheEndOnlyWhereThatIsSure(t *testing.T) {
 		}
 	}
 }
+
+// Transaction 300 wrote row 1 before the table was published. Only the second walsender sends that insert.
+func TestAResentInsertThatWasNeverDeliveredStaysInTheBacklog(t *testing.T) {
+	def := Table{OID: 1, Key: []string{"id"}, Outbox: true}
+	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", TypeOID: oidInt8}}}
+	insert := func(m *Merger, commit, lsn checkpoint.LSN, id string) Verdict {
+		txn := &replication.Transaction{XID: checkpoint.XID(commit), CommitLSN: commit}
+		m.Begin(txn.XID, 100)
+		return m.Change(&replication.Change{Op: replication.OpCreate, Relation: rel, Txn: txn, LSN: lsn,
+			New: replication.Tuple{{Kind: replication.ValueText, Text: []byte(id)}}})
+	}
+	first := NewMerger(Options{}, 100)
+	first.Add(def, checkpoint.TableProgress{State: checkpoint.TableWaiting})
+	insert(first, 200, 160, "3")
+	insert(first, 300, 150, "2")
+	stored, _ := first.Known(1)
+
+	second := NewMerger(Options{Delivered: checkpoint.Position{LSN: 310}}, 100)
+	second.Add(def, stored)
+	got := [...]Verdict{insert(second, 200, 160, "3"), insert(second, 300, 120, "1"), insert(second, 300, 150, "2")}
+	if remembered := len(second.tables[1].inserted.keys); got != [...]Verdict{Emit, Unsent, Emit} || remembered != 2 {
+		t.Errorf("verdicts %v and %d remembered rows, after %+v", got, remembered, stored)
+	}
+}

@@ -57,6 +57,8 @@ const (
 	Drop
 	// Hold means that the change is emitted after the table's rows. Only for tables that are read whole.
 	Hold
+	// Unsent means that a resent outbox insert was not delivered with its transaction. The table's read sends its row.
+	Unsent
 )
 
 // Row is a row to emit as a read or, if Truncate is set, the truncate before a re-read.
@@ -114,6 +116,7 @@ type Merger struct {
 	covered  bool           // latest covers the slot's snapshot
 	past     MVCC           // the newest snapshot whose visible transactions have all passed
 	windows  []window       // snapshots newer than past
+	start    checkpoint.LSN // of the stream
 	reached  checkpoint.LSN // everything up to here has been sent
 	xid      checkpoint.XID // of the open source transaction
 	before   checkpoint.LSN // where it began
@@ -168,7 +171,7 @@ func NewMerger(o Options, since checkpoint.LSN) *Merger {
 		o.MaxInserted = DefaultMaxInserted
 	}
 	return &Merger{o: o, tables: map[uint32]*table{}, ignored: map[uint32]bool{}, outstanding: map[uint64]*Order{},
-		reached: since}
+		start: since, reached: since}
 }
 
 // Add adds a table with its progress. A new table is pending if it is safe to read, or waiting if it needs Release
@@ -302,6 +305,9 @@ func (m *Merger) Change(c *replication.Change) Verdict {
 	}
 	if t == nil || t.state == checkpoint.TableDone {
 		return Emit
+	}
+	if t.def.Outbox && c.Op == replication.OpCreate && !t.passInsert(c) {
+		return Unsent
 	}
 	if n := len(m.unseen); !m.latest.Sees(m.xid) && (n == 0 || m.unseen[n-1].xid != m.xid) {
 		if n >= m.o.MaxPassed {

@@ -62,7 +62,9 @@ type table struct {
 	tracked  int
 	overflow checkpoint.XID
 	inserted inserted // of an outbox table
-	sent     sent
+	// firstInsert is TableProgress.FirstInsert. firstPassed is its value for the inserts of this session.
+	firstInsert, firstPassed checkpoint.LSN
+	sent                     sent
 
 	truncateDue bool // emit a truncate before the first row
 	// firstOutdated means that a change has passed that the chunk before the truncate may not see.
@@ -126,7 +128,7 @@ func (s *span) advance() {
 func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 	t := &table{
 		m: m, def: def, state: p.State, whole: def.Whole, key: p.Key, rereadKeys: slices.Clone(p.Again),
-		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside,
+		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside, firstInsert: p.FirstInsert,
 		passed:    map[checkpoint.XID]*passed{},
 		suspended: p.Paused && p.State != checkpoint.TableDone && !def.Outbox, cancelled: p.Cancelled,
 	}
@@ -188,6 +190,9 @@ func (t *table) progress() checkpoint.TableProgress {
 	p := checkpoint.TableProgress{
 		Table: t.def.String(), State: t.state, Paused: t.suspended, Cancelled: t.cancelled,
 		Whole: t.whole, Rows: t.rows, Began: t.began, Request: t.request, Beside: t.beside, Streamed: t.sent.on,
+	}
+	if t.state != checkpoint.TableDone {
+		p.FirstInsert = t.firstInsert
 	}
 	if t.sent.on { // before the first chunk, too
 		p.Again = append(slices.Clone(t.rereadKeys), t.sent.partly...)

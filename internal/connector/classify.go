@@ -32,6 +32,8 @@ type Signal struct {
 	Verdict Verdict
 	// Reason is the label for walrelay_restarts_total. A Restart without one is routine, and is not reported.
 	Reason string
+	// Expected means that the restart is counted and logged, but is no problem.
+	Expected bool
 }
 
 // Reached records what has worked in this process. An error that means a wrong configuration before then means an

@@ -19,7 +19,7 @@ import (
 
 func TestEveryErrorHasOneMeaning(t *testing.T) {
 	errOwn := errors.New("a mode's own error")
-	seen := Mode{Reached: &Reached{Source: true, Kafka: true}, Signals: []Signal{{errOwn, Restart, "own"}}}
+	seen := Mode{Reached: &Reached{Source: true, Kafka: true}, Signals: []Signal{{Err: errOwn, Verdict: Restart, Reason: "own"}}}
 	exits := Mode{Reached: seen.Reached, ExitOnFenced: true}
 	fresh := Mode{Reached: &Reached{}}
 	plugin := `slot "walrelay_shop", output plugin "pgoutput", in the change callback, associated LSN 0/1`

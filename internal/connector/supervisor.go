@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -100,6 +101,10 @@ func (s *Supervisor) Run(ctx context.Context, m Mode) error {
 // report publishes an error that is followed by another session.
 func (s *Supervisor) report(m Mode, err error, reason string) {
 	s.restarts.WithLabelValues(reason).Inc()
+	if slices.ContainsFunc(m.Signals, func(signal Signal) bool { return signal.Expected && signal.Reason == reason }) {
+		s.log.Info().Str("reason", reason).AnErr("cause", err).Msg("starting a new session")
+		return
+	}
 	firstRefusal := s.credentials.Refused(replication.CredentialsRefused(err) || kafka.CredentialsRefused(err))
 	m.SetProblem(err.Error())
 	m.SetPhase(phase.Retrying)

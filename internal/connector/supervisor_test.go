@@ -82,7 +82,7 @@ func TestWhatFollowsAFailedSession(t *testing.T) {
 			})
 			var problems []string
 			var last phase.Phase
-			m.Signals = []Signal{{routine, Restart, ""}, {renamed, Restart, "columns"}}
+			m.Signals = []Signal{{Err: routine, Verdict: Restart}, {Err: renamed, Verdict: Restart, Reason: "columns"}}
 			m.SetProblem, m.SetPhase = func(p string) { problems = append(problems, p) }, func(p phase.Phase) { last = p }
 			err := NewSupervisor(nil, zerolog.Nop()).Run(ctx, m)
 			if waited := time.Since(began) > 0; !errors.Is(err, tt.want) || sessions != tt.sessions || waited != tt.waits ||

@@ -36,6 +36,7 @@ type TrackerOptions struct {
 type Progress struct {
 	Routed checkpoint.Position // after everything that was added to a batch
 	Sent   checkpoint.LSN      // the server has sent everything up to here in this session
+	Row    checkpoint.Place    // of the change that is passed with it
 }
 
 // Tracker remembers delivered outbox rows until they are marked or deleted (outbox[].after). It is not safe for
@@ -59,13 +60,14 @@ type Tracker struct {
 	keys []byte       // the keys of rows, concatenated
 	key  []byte       // scratch buffer for the current row's key
 	done int          // number of rows in state rowDone
-	dead []checkpoint.ChangeID
+	dead []rowID
 	// sealed is the first change after the latest checkpoint.
-	sealed checkpoint.ChangeID
+	sealed rowID
 
 	start     checkpoint.Position // at the session's start; earlier changes are not delivered again
 	committed checkpoint.Position // of the last committed batch
 	old       checkpoint.After    // from the checkpoint at the session's start
+	oldDead   []rowID             // old.Dead
 	batch     uint64              // number of the current batch
 	delivered uint64              // number of the last committed batch
 	before    checkpoint.LSN      // Progress.Sent before the open source transaction
@@ -88,9 +90,9 @@ type worker interface {
 // trackedRow is a row that was, or is about to be, delivered.
 type trackedRow struct {
 	lane   *lane
-	id     checkpoint.ChangeID // zero for a snapshot row
-	batch  uint64              // the batch of a snapshot row
-	before checkpoint.LSN      // the highest LSN to confirm while the row is unmarked
+	id     rowID          // zero for a snapshot row
+	batch  uint64         // the batch of a snapshot row
+	before checkpoint.LSN // the highest LSN to confirm while the row is unmarked
 	xid    checkpoint.XID
 	at, n  int // offset and length of its key in keys
 	state  rowState
@@ -136,7 +138,7 @@ func NewTracker(ctx context.Context, cp checkpoint.Checkpoint, o TrackerOptions)
 		t.old = *cp.After
 	}
 	// Carry the dead letters over: another restart may happen before the marks pass them.
-	t.dead = slices.Clone(t.old.Dead)
+	t.dead, t.oldDead = deadOf(t.old), deadOf(t.old)
 	renamed, err := t.renamedTargets()
 	if err != nil {
 		return nil, err
@@ -181,12 +183,12 @@ func (t *Tracker) renamedTargets() ([]*Target, error) {
 // restore starts tracking a table, with the unmarked snapshot rows that the checkpoint lists.
 func (t *Tracker) restore(target *Target) error {
 	t.lanes[target.OID] = newLane(target)
-	t.tables[target.OID] = checkpoint.AfterTable{From: t.start.Next()}
+	t.tables[target.OID] = nextID(t.start).markFrom()
 	known, ok := t.old.Tables[target.OID]
 	if !ok {
 		return nil // rows delivered before marking was enabled stay unmarked
 	}
-	t.tables[target.OID] = checkpoint.AfterTable{From: known.From}
+	t.tables[target.OID] = fromOf(known).markFrom()
 	lane := t.lanes[target.OID]
 	if slices.Equal(known.Key, target.ByEvent().Key) {
 		lane = lane.eventLane()
@@ -235,9 +237,9 @@ func (t *Tracker) plan(rel *replication.Relation, at Progress) (*keyPlan, error)
 			if target != nil {
 				p.lane = newLane(target)
 				t.lanes[rel.OID] = p.lane
-				t.tables[rel.OID] = checkpoint.AfterTable{From: at.Routed.Next()}
+				t.tables[rel.OID] = nextID(at.Routed).markFrom()
 				if known, ok := t.old.Tables[rel.OID]; ok {
-					t.tables[rel.OID] = checkpoint.AfterTable{From: known.From}
+					t.tables[rel.OID] = fromOf(known).markFrom()
 				}
 			}
 		}
@@ -287,10 +289,10 @@ func (t *Tracker) Routed(c *replication.Change, dead bool, at Progress) error {
 	}
 	switch {
 	case c.Read == nil && dead:
-		t.dead = append(t.dead, changeID(c))
+		t.dead = append(t.dead, idOf(c, at))
 	case c.Read == nil:
 		t.encodeKey(p, c)
-		t.add(trackedRow{lane: p.lane, id: changeID(c), before: t.before, xid: c.Txn.XID})
+		t.add(trackedRow{lane: p.lane, id: idOf(c, at), before: t.before, xid: c.Txn.XID})
 	case !dead:
 		t.encodeKey(p, c)
 		t.add(trackedRow{lane: p.lane, batch: t.batch})
@@ -307,25 +309,21 @@ func (t *Tracker) Resent(c *replication.Change, at Progress) error {
 	if err != nil || p.lane == nil {
 		return err
 	}
-	id := changeID(c)
-	if id.Before(t.old.Done) || id.Before(t.tables[p.lane.target.OID].From) {
+	id := idOf(c, at)
+	if id.before(doneOf(t.old)) || id.before(fromOf(t.tables[p.lane.target.OID])) {
 		return nil
 	}
-	if _, dead := slices.BinarySearchFunc(t.old.Dead, id, checkpoint.ChangeID.Compare); dead {
+	if _, dead := slices.BinarySearchFunc(t.oldDead, id, rowID.compare); dead {
 		return nil
 	}
 	for _, s := range t.old.Skipped {
-		if s.Has(id) {
+		if s.Has(id.ChangeID) {
 			return nil // not delivered, and never will be
 		}
 	}
 	t.encodeKey(p, c)
 	t.add(trackedRow{lane: p.lane, id: id, before: t.before, xid: c.Txn.XID})
 	return nil
-}
-
-func changeID(c *replication.Change) checkpoint.ChangeID {
-	return checkpoint.ChangeID{CommitLSN: c.Txn.CommitLSN, Seq: c.Seq}
 }
 
 // encodeKey stores a row's key in t.key. Neither an event id nor a key column can be NULL.
@@ -354,7 +352,7 @@ func (t *Tracker) CanStream(at Progress) bool {
 	full := len(t.rows)-t.done >= maxUnmarked && t.firstReady()
 	if !full && len(t.dead) >= maxStored {
 		// Dead letters before the oldest unmarked row are no longer needed.
-		t.forgetDead(t.firstUnmarked(at.Routed.Next(), at))
+		t.forgetDead(t.firstUnmarked(nextID(at.Routed), at))
 		full = len(t.dead) >= maxStored && t.firstReady()
 	}
 	if full != t.blocked {
@@ -383,21 +381,21 @@ func (t *Tracker) ready(row *trackedRow) bool {
 	if row.id.IsZero() {
 		return row.batch <= t.delivered
 	}
-	return row.id.Before(t.committed.Next())
+	return row.id.before(nextID(t.committed))
 }
 
 // firstUnmarked returns the oldest streamed change whose row may be unmarked, or next if there is none.
-func (t *Tracker) firstUnmarked(next checkpoint.ChangeID, at Progress) checkpoint.ChangeID {
+func (t *Tracker) firstUnmarked(next rowID, at Progress) rowID {
 	if t.resending(at) {
 		// Changes that were not resent yet may have unmarked rows.
-		if seen := (checkpoint.ChangeID{CommitLSN: at.Sent}); seen.Before(next) {
+		if seen := (rowID{ChangeID: checkpoint.ChangeID{CommitLSN: at.Sent}}); seen.before(next) {
 			next = seen
 		}
-		if next.Before(t.old.Done) {
-			next = t.old.Done
+		if next.before(doneOf(t.old)) {
+			next = doneOf(t.old)
 		}
 	}
-	if row := t.oldest(); row != nil && row.id.Before(next) {
+	if row := t.oldest(); row != nil && row.id.before(next) {
 		return row.id
 	}
 	return next
@@ -432,9 +430,9 @@ func (t *Tracker) oldest() *trackedRow {
 	return nil
 }
 
-func (t *Tracker) forgetDead(before checkpoint.ChangeID) {
+func (t *Tracker) forgetDead(before rowID) {
 	n := 0
-	for n < len(t.dead) && t.dead[n].Before(before) {
+	for n < len(t.dead) && t.dead[n].before(before) {
 		n++
 	}
 	t.dead = slices.Delete(t.dead, 0, n)
@@ -444,17 +442,18 @@ func (t *Tracker) forgetDead(before checkpoint.ChangeID) {
 func (t *Tracker) Checkpoint(cp *checkpoint.Checkpoint, at Progress) {
 	t.batch++
 	t.storedReads = 0
-	next := cp.Position.Next()
+	next := nextID(cp.Position)
 	t.sealed = next
 	if !t.active() {
 		return
 	}
-	out := &checkpoint.After{Done: t.firstUnmarked(next, at), Tables: maps.Clone(t.tables)}
+	done := t.firstUnmarked(next, at)
+	out := &checkpoint.After{Done: done.ChangeID, DoneAt: done.at, Tables: maps.Clone(t.tables)}
 	t.carryRenamed(out.Tables, at)
-	t.forgetDead(out.Done)
+	t.forgetDead(done)
 	for _, id := range t.dead {
-		if id.Before(next) { // later ones are not in Kafka, and a restart routes them again
-			out.Dead = append(out.Dead, id)
+		if id.before(next) { // later ones are not in Kafka, and a restart routes them again
+			out.Dead, out.DeadAt = append(out.Dead, id.ChangeID), append(out.DeadAt, id.at)
 		}
 	}
 	for _, s := range t.old.Skipped {
@@ -512,7 +511,7 @@ func (t *Tracker) carryRenamed(tables map[uint32]checkpoint.AfterTable, at Progr
 	}
 	for oid, known := range t.old.Tables {
 		if _, ok := tables[oid]; !ok {
-			tables[oid] = checkpoint.AfterTable{From: known.From}
+			tables[oid] = fromOf(known).markFrom()
 		}
 	}
 }
@@ -539,6 +538,6 @@ func (t *Tracker) BatchFull() bool {
 	if len(t.dead) < maxStored {
 		return false
 	}
-	at, _ := slices.BinarySearchFunc(t.dead, t.sealed, checkpoint.ChangeID.Compare)
+	at, _ := slices.BinarySearchFunc(t.dead, t.sealed, rowID.compare)
 	return len(t.dead)-at >= maxStored
 }

@@ -16,7 +16,7 @@ func signals() []connector.Signal {
 		{Err: capture.ErrHiddenRenamed, Verdict: connector.Restart, Reason: "columns"},
 		{Err: errLimitRaised, Verdict: connector.Restart, Reason: "topic"},
 		{Err: capture.ErrRenewWalsender, Verdict: connector.Restart, Reason: "walsender"},
-		{Err: replication.ErrStreamed, Verdict: connector.Restart, Reason: "large-transaction"},
+		{Err: replication.ErrStreamed, Verdict: connector.Restart, Reason: "large-transaction", Expected: true},
 		{Err: errStreamAgain, Verdict: connector.Restart},
 		{Err: catchup.ErrEnded, Verdict: connector.Restart},
 		{Err: capture.ErrNewOutbox, Verdict: connector.Restart, Reason: "outbox"},

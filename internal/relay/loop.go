@@ -72,17 +72,17 @@ type loopParts struct {
 
 // loopConfig holds the values that are fixed for a session.
 type loopConfig struct {
-	limits       router.Limits
-	sizer        *batchSizer // changes limits; nil if they are fixed
-	maxDelay     time.Duration
-	idleInterval time.Duration
-	stopTimeout  time.Duration
-	target       checkpoint.LSN // --until-caught-up: stop here; otherwise 0
-	snapshotOnly bool           // stop once all tables are read
-	subscribed   subscription
-	slotLSN      checkpoint.LSN // where the server starts to send
-	resends      resends
-	wholeUntil   checkpoint.LSN // see errStreamAgain; otherwise 0
+	limits         router.Limits
+	sizer          *batchSizer // changes limits; nil if they are fixed
+	maxDelay       time.Duration
+	idleInterval   time.Duration
+	stopTimeout    time.Duration
+	target         checkpoint.LSN // --until-caught-up: stop here; otherwise 0
+	snapshotOnly   bool           // stop once all tables are read
+	subscribed     subscription
+	slotLSN        checkpoint.LSN // where the server starts to send
+	resends        resends
+	streamingPause streamingPause
 	// restartLSN is a restart_lsn that the slot has had. No change that is still to come has a lower LSN.
 	restartLSN checkpoint.LSN
 }
@@ -158,7 +158,7 @@ func newLoop(parts loopParts, config loopConfig, cp checkpoint.Checkpoint) *loop
 	return &loop{
 		loopParts: parts, loopConfig: config, batches: newBatches(config.limits),
 		now: time.Now(), received: config.slotLSN, pos: cp.Position, committed: cp.Position,
-		history:  newHistory(cp.Position, config.slotLSN, config.resends),
+		history: newHistory(cp.Position, config.slotLSN, config.resends),
 		template: checkpoint.Checkpoint{
 			Source: cp.Source, Publications: cp.Publications, Rewound: cp.Rewound, RecordVersion: cp.RecordVersion,
 		},
@@ -411,7 +411,8 @@ func (l *loop) checkRestart() error {
 	if l.subscribed.canExtend(l.template.Publications, confirmed) {
 		return errPublicationsReady
 	}
-	if l.wholeUntil > 0 && confirmed >= l.wholeUntil && l.betweenTxns() && !l.tables.Active() && l.target == 0 {
+	if p := l.streamingPause; p.active && p.over(l.restartLSN, l.now) && l.betweenTxns() && !l.tables.Active() &&
+		l.target == 0 {
 		return errStreamAgain
 	}
 	return l.tables.CheckRenewal(confirmed)

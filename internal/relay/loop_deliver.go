@@ -210,7 +210,9 @@ func (l *loop) confirmable() checkpoint.LSN {
 	return l.marks.Confirmable(min(l.committed.LSN, l.tables.Confirmable()), l.progress())
 }
 
-func (l *loop) progress() outbox.Progress { return outbox.Progress{Routed: l.pos, Sent: l.received} }
+func (l *loop) progress() outbox.Progress {
+	return outbox.Progress{Routed: l.pos, Sent: l.received, Row: l.txn.cursor.Row()}
+}
 
 // awaitDelivery gives the batch in flight time to finish after the stream has failed. Whatever the outcome, the next
 // session learns it from the checkpoint.

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -24,11 +25,9 @@ const (
 
 // openTxn is the source transaction that the stream is sending.
 type openTxn struct {
-	open        bool
-	skipAll     bool           // it was delivered before the restart
-	skipChanges uint64         // this many of its changes were
-	routed      checkpoint.Cut // its changes routed so far
-	commitTime  time.Time
+	open    bool
+	skipAll bool // it was delivered before the restart
+	cursor  cut.Cursor
 }
 
 // readEvents handles a limited number of events. drained means that no more can be read now. If that is because the
@@ -84,15 +83,25 @@ func (l *loop) handleBegin(txn *replication.Transaction) error {
 			return err
 		}
 	}
+	if err := l.endPassedCut(txn.CommitLSN); err != nil {
+		return err
+	}
 	l.txn.open = true
 	l.txn.skipAll = l.pos.HasTransaction(txn.CommitLSN)
-	l.txn.skipChanges = l.pos.Skip(txn.CommitLSN)
+	l.txn.cursor = cut.Begin(txn, l.pos)
+	if l.txn.cursor.ByCount() {
+		l.log.Warn().Stringer("position", l.pos).Msg("the checkpoint has only the number of delivered changes of a " +
+			"large transaction; continuing after that many; check the result with walrelay verify")
+	}
 	l.marks.Begin(l.received)
 	l.tables.Begin(txn.XID)
 	return nil
 }
 
 func (l *loop) handleCommit(txn *replication.Transaction) error {
+	if err := l.txn.cursor.Commit(txn); err != nil {
+		return err
+	}
 	l.txn.open = false
 	if l.history != nil {
 		if err := l.historyChecked(l.history.reached(txn.EndLSN)); err != nil {
@@ -104,8 +113,13 @@ func (l *loop) handleCommit(txn *replication.Transaction) error {
 		l.txn.skipAll = false
 		return nil
 	}
+	return l.endTxn(txn, l.txn.cursor.Changes())
+}
+
+// endTxn moves the position past a source transaction with this many changes.
+func (l *loop) endTxn(txn *replication.Transaction, changes uint64) error {
 	if l.notices != nil {
-		if err := l.notices.Commit(txn, max(l.txn.routed.Changes, l.txn.skipChanges), l.current); err != nil {
+		if err := l.notices.Commit(txn, changes, l.current); err != nil {
 			return err
 		}
 	}
@@ -125,11 +139,25 @@ func (l *loop) handleProgress(ctx context.Context, ev *replication.Event) error 
 		return l.closeForShutdown(ctx, nil)
 	}
 	l.reached(ev.LSN)
+	if err := l.endPassedCut(ev.LSN); err != nil {
+		return err
+	}
 	if ev.LSN > l.pos.LSN {
 		l.pos.LSN = ev.LSN
 		l.advance(false)
 	}
 	return nil
+}
+
+// endPassedCut ends a cut transaction if the stream, at lsn, has passed it. This walsender has then found none of its
+// changes published. Its xid and the length of its commit record are unknown.
+func (l *loop) endPassedCut(lsn checkpoint.LSN) error {
+	c := l.pos.Cut
+	if c.IsZero() || lsn <= c.CommitLSN {
+		return nil
+	}
+	txn := &replication.Transaction{CommitLSN: c.CommitLSN, EndLSN: c.CommitLSN + 1, CommitTime: l.pos.CommitTime}
+	return l.endTxn(txn, c.Changes)
 }
 
 // historyChecked starts confirming once the resent WAL is verified.
@@ -148,6 +176,7 @@ func (l *loop) reached(lsn checkpoint.LSN) {
 }
 
 func (l *loop) handleChange(ctx context.Context, c *replication.Change) error {
+	resent := c.Txn != nil && (l.txn.cursor.Locate(c) || l.txn.skipAll)
 	verdict, err := l.tables.Change(ctx, c, l.now)
 	if err != nil {
 		return err
@@ -159,8 +188,11 @@ func (l *loop) handleChange(ctx context.Context, c *replication.Change) error {
 		if l.pos.HasMessage(c.LSN) {
 			return nil
 		}
-	case l.txn.skipAll || c.Seq < l.txn.skipChanges: // delivered and counted before the restart
-		if moved {
+		if err := l.endPassedCut(c.LSN); err != nil {
+			return err
+		}
+	case resent: // delivered and counted before the restart
+		if moved || verdict == snapshot.Unsent {
 			return nil
 		}
 		return l.marks.Resent(c, l.progress())
@@ -187,7 +219,6 @@ func (l *loop) handleChange(ctx context.Context, c *replication.Change) error {
 		l.advance(false)
 		return nil
 	}
-	l.txn.routed, l.txn.commitTime = checkpoint.Cut{CommitLSN: c.Txn.CommitLSN, Changes: c.Seq + 1}, c.Txn.CommitTime
 	l.enforceLimits()
 	return nil
 }
@@ -199,11 +230,11 @@ func (l *loop) enforceLimits() {
 	if !l.current.Full() && !l.marks.BatchFull() {
 		return
 	}
-	l.stalled = true
-	if l.current.Moved() {
+	l.stalled = l.current.Moved()
+	if l.stalled || !l.txn.cursor.MayCut() {
 		return
 	}
-	l.pos.CommitLSN, l.pos.CommitTime, l.pos.Cut = l.txn.routed.CommitLSN, l.txn.commitTime, l.txn.routed
+	l.stalled, l.pos = true, l.txn.cursor.Cut(l.pos)
 	if l.notices != nil {
 		l.notices.Cut()
 	}

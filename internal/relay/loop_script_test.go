@@ -32,6 +32,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //
 //	limit N           records per batch
 //	resume C [N]      the checkpoint is after transaction C, or after N of its changes
+//	place LSN         the last of those changes has this LSN
 //	target LSN        --until-caught-up
 //	publication       add a publication that the stream does not subscribe to
 //	snapshots, marks  see bench
@@ -39,7 +40,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 // The stream:
 //
 //	begin C [late]    a transaction with commit LSN C and end LSN C+10; late changes its commit time
-//	insert ROW...     ROW is KEY or TABLE.KEY; the row "huge" is too large for its topic
+//	insert ROW...     ROW is KEY or TABLE.KEY, and may end in @LSN; the row "huge" is too large for its topic
 //	commit
 //	txn C ROW...      all three
 //	message LSN       a non-transactional message
@@ -155,6 +156,8 @@ func (s *script) setup(name string, args []string) bool {
 		} else {
 			p.LSN = txn.EndLSN
 		}
+	case "place":
+		s.cp.Position.CutAt = checkpoint.Place{LSN: s.lsn(args[0]), Rows: 1}
 	case "target":
 		s.config.target = s.lsn(args[0])
 	case "publication":
@@ -203,6 +206,10 @@ func (s *script) stream(name string, args []string) bool {
 }
 
 func (s *script) insert(row string) *replication.Change {
+	var lsn checkpoint.LSN
+	if name, at, ok := strings.Cut(row, "@"); ok {
+		row, lsn = name, s.lsn(at)
+	}
 	table, key, ok := strings.Cut(row, ".")
 	if !ok {
 		table, key = "t", row
@@ -221,7 +228,7 @@ func (s *script) insert(row string) *replication.Change {
 		}
 	}
 	return &replication.Change{
-		Op: replication.OpCreate, Txn: s.txn, Seq: s.seq, Relation: s.relations[table],
+		Op: replication.OpCreate, Txn: s.txn, Seq: s.seq, LSN: lsn, Relation: s.relations[table],
 		New: replication.Tuple{{Kind: replication.ValueText, Text: []byte(key)}},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -18,12 +19,14 @@ func TestDroppedDeadLettersAreNotCut(t *testing.T) {
 	l.advance(true)
 	// The next transaction: as many dead letters as a checkpoint takes.
 	rel := &replication.Relation{OID: 1, Schema: "public", Name: "outbox", Columns: []replication.Column{{Name: "id"}}}
-	for seq := range uint64(1000) {
-		c := &replication.Change{Op: replication.OpCreate, Relation: rel, Txn: &replication.Transaction{CommitLSN: 300}, Seq: seq}
+	txn := &replication.Transaction{CommitLSN: 300, CommitTime: time.Unix(1000, 0)}
+	l.txn.cursor = cut.Begin(txn, l.pos)
+	for range 1000 {
+		c := &replication.Change{Op: replication.OpCreate, Relation: rel, Txn: txn}
+		l.txn.cursor.Locate(c)
 		if err := l.marks.Routed(c, true, l.progress()); err != nil {
 			t.Fatal(err)
 		}
-		l.txn.routed, l.txn.commitTime = checkpoint.Cut{CommitLSN: 300, Changes: seq + 1}, time.Unix(1000, 0)
 		l.enforceLimits()
 	}
 	if !l.stalled || l.pos != complete {

@@ -47,8 +47,7 @@ type startMemory struct {
 	target            checkpoint.LSN           // of --until-caught-up; set by the first session
 	publicationLostAt checkpoint.LSN           // see handleLostPublication
 	creation          *checkpoint.SlotCreation // of a slot that this process created
-	streamedFailed    bool                     // a session has ended with replication.ErrStreamed
-	wholeUntil        checkpoint.LSN           // no transaction is streamed until this is confirmed
+	streamingPause    streamingPause
 }
 
 // New returns a Relay. It does not connect.

@@ -1,33 +1,46 @@
 package relay
 
 import (
-	"errors"
+	"time"
 
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
-
-// errStreamAgain ends a session that was started without streaming, once it has passed the reason for that.
-var errStreamAgain = errors.New("large transactions can be streamed again")
 
 // chooseReading sets the faster ways in which the stream may read. Neither changes its events.
 func (s *session) chooseReading(o *replication.StreamOptions) {
-	m := s.memory
-	if m.streamedFailed { // that transaction has ended by now
-		m.streamedFailed, m.wholeUntil = false, s.system.FlushLSN
+	if p := &s.memory.streamingPause; p.over(s.facts.Slot.RestartLSN, time.Now()) {
+		p.active, o.SpoolLimit = false, s.o.SpoolLimit
 	}
-	if s.facts.Slot.ConfirmedFlush >= m.wholeUntil {
-		m.wholeUntil, o.SpoolLimit = 0, s.o.SpoolLimit
-	}
-	tables, status := s.tables, s.status
+	tables, status, outboxes := s.tables, s.status, s.o.Snapshot.Outbox
 	o.Backlog = s.catchUp.Backlog(catchup.Source{
 		Stream: s.stream, Slot: o.Slot, Publications: o.Publications, Tables: len(s.plan.All) + len(s.plan.Insert),
 		Config: s.o.WalsenderConfig, Server: s.conn,
-		// A pass ends the session, and with it the read of a table without a key.
 		Wanted: func() bool {
-			read := tables.Snapshot()
-			return status.current(nil).Phase == phase.Streaming && (read == nil || read.Done+read.Paused == read.Total)
+			return status.current(nil).Phase == phase.Streaming && readsAllowPass(tables.Snapshot(), outboxes)
 		},
 	})
+}
+
+// readsAllowPass reports whether a catch-up pass, which ends the session, undoes no work of the snapshot. A table that
+// has sent no row yet loses nothing: its rows wait for the backlog anyway. But an unread outbox table holds the slot
+// back, so the next session would receive the backlog again.
+func readsAllowPass(reads *plan.Status, outboxes map[string]string) bool {
+	if reads == nil || reads.Done+reads.Paused == reads.Total {
+		return true
+	}
+	for name, t := range reads.Tables {
+		state := checkpoint.TableState(t.State)
+		if state != checkpoint.TableWaiting && state != checkpoint.TablePending && state != checkpoint.TableReading {
+			continue
+		}
+		if _, isOutbox := glob.Lookup(outboxes, name); isOutbox || t.Rows > 0 {
+			return false
+		}
+	}
+	return true
 }

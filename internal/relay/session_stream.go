@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture"
@@ -88,7 +89,9 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	if errors.Is(err, errTopicDenied) {
 		s.writeDenied.Store(true)
 	}
-	s.memory.streamedFailed = errors.Is(err, replication.ErrStreamed)
+	if streamed, ok := errors.AsType[streamedError](err); ok {
+		s.memory.streamingPause.begin(streamed.OpenAt(), time.Now())
+	}
 	if lost := s.handleLostPublication(l, err, marks.AllMarked()); lost != nil {
 		return lost
 	}
@@ -101,7 +104,7 @@ func (s *session) loopConfig() loopConfig {
 		maxDelay: s.o.MaxDelay, idleInterval: s.o.Intervals.Idle, stopTimeout: s.o.StopTimeout,
 		target: s.memory.target, snapshotOnly: s.o.Snapshot.Only,
 		subscribed: s.subscribed, slotLSN: s.facts.Slot.ConfirmedFlush, resends: compareStreams(s.facts, s.subscribed),
-		restartLSN: s.facts.Slot.RestartLSN, wholeUntil: s.memory.wholeUntil,
+		restartLSN: s.facts.Slot.RestartLSN, streamingPause: s.memory.streamingPause,
 	}
 }
 

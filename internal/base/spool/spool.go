@@ -15,6 +15,18 @@ import (
 // memory is how much is kept without a file, and the size of a write.
 const memory = 64 << 10
 
+// MemoryLimit is how much all spools together may hold if the temporary directory is in memory. The kernel kills a
+// process whose files there exceed its memory limit, and the same input would do so after each restart.
+const MemoryLimit = 32 << 20
+
+// Limit returns how many of the wanted bytes the temporary directory may hold.
+func Limit(wanted int64) int64 {
+	if wanted > MemoryLimit && inMemory(os.TempDir()) {
+		return MemoryLimit
+	}
+	return wanted
+}
+
 // Spool is empty as a zero value. Its file has no name, so a kill leaves nothing behind. The file is encrypted with a
 // key that only this process has, because rows include the columns that a connector hides.
 type Spool struct {

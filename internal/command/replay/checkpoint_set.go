@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
@@ -438,7 +439,8 @@ func (s *session) countSkipped(
 	ctx context.Context, stream *replication.Stream, last, to checkpoint.LSN, r *SetResult,
 ) (checkpoint.LSN, error) {
 	at := s.live.Position
-	changes := int64(0)
+	var changes int64
+	var cursor cut.Cursor
 	for {
 		ev, err := stream.Next(ctx)
 		switch {
@@ -451,7 +453,7 @@ func (s *session) countSkipped(
 			ev.Kind == replication.KindProgress && ev.LSN >= to:
 			return last, nil
 		case ev.Kind == replication.KindBegin:
-			changes = 0
+			changes, cursor = 0, cut.Begin(ev.Txn, at)
 		case ev.Kind == replication.KindChange && ev.Change.Txn == nil:
 			if ev.Change.LSN > to {
 				return last, nil
@@ -461,7 +463,7 @@ func (s *session) countSkipped(
 				last = ev.Change.LSN
 			}
 		case ev.Kind == replication.KindChange:
-			if ev.Change.Seq >= at.Skip(ev.Change.Txn.CommitLSN) {
+			if !cursor.Locate(ev.Change) {
 				changes++
 			}
 		case ev.Kind == replication.KindCommit && ev.Txn.EndLSN <= to && !at.HasTransaction(ev.Txn.CommitLSN):

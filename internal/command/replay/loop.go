@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -26,9 +27,7 @@ type loop struct {
 	pos         checkpoint.Position // after everything appended
 	base        checkpoint.Checkpoint
 	inRange     bool // the open source transaction is in the range, and not delivered
-	skipChanges uint64
-	tail        checkpoint.Cut
-	tailTime    time.Time
+	cursor      cut.Cursor
 	reports     connect.LogLimiter
 	ended       bool
 	interrupted bool // the stream has ended early, and another must continue at pos
@@ -70,7 +69,7 @@ func (l *loop) stream(ctx context.Context) error {
 	for !l.ended && l.s.to > l.pos.LSN {
 		ev, err := l.s.stream.Next(ctx)
 		if errors.Is(err, catchup.ErrEnded) {
-			if txn, open := l.s.stream.Txn(); open && l.tail.CommitLSN == txn.CommitLSN {
+			if _, open := l.s.stream.Txn(); open && l.inRange && l.cursor.Changes() > 0 {
 				l.advanceToTail() // these changes are counted already, so the next stream must skip them
 			}
 			l.interrupted = true
@@ -82,7 +81,7 @@ func (l *loop) stream(ctx context.Context) error {
 		if err := l.handleEvent(ctx, ev); err != nil {
 			return err
 		}
-		for l.filling.Full() {
+		for l.filling.Full() && (l.filling.Moved() || l.cursor.MayCut()) {
 			l.cut()
 			if err := l.deliver(ctx); err != nil {
 				return err
@@ -105,12 +104,19 @@ func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 			return nil
 		}
 		l.inRange = !l.pos.HasTransaction(ev.Txn.CommitLSN)
-		l.skipChanges = l.pos.Skip(ev.Txn.CommitLSN)
+		l.cursor = cut.Begin(ev.Txn, l.pos)
 	case replication.KindChange:
 		return l.change(ctx, ev.Change)
 	case replication.KindCommit:
 		if ev.Txn.EndLSN <= l.pos.LSN {
 			return nil // it ended at or before the start
+		}
+		if l.cursor.Commit(ev.Txn) != nil {
+			return &checkpoint.Refusal{
+				What:   fmt.Sprintf("the replay stopped at %s, but the server sends fewer changes of that transaction", l.pos),
+				Risk:   "it is not known which of them were replayed",
+				Remedy: "start a new replay",
+			}
 		}
 		l.pos = checkpoint.Position{LSN: ev.Txn.EndLSN, CommitLSN: ev.Txn.CommitLSN, CommitTime: ev.Txn.CommitTime}
 		l.filling.Advance(l.pos, l.inRange)
@@ -139,21 +145,23 @@ func (l *loop) change(ctx context.Context, c *replication.Change) error {
 			return err
 		}
 		l.pos.LSN = c.LSN
+		if c.LSN > l.pos.Cut.CommitLSN {
+			l.pos.Cut, l.pos.CutAt = checkpoint.Cut{}, checkpoint.Place{} // this walsender has left the cut transaction out
+		}
 		l.filling.Advance(l.pos, false)
 		return nil
 	}
+	resent := l.cursor.Locate(c)
 	l.s.router.Observe(c)
 	moved := l.s.router.Moved(c)
-	if !l.inRange || c.Seq < l.skipChanges {
+	if !l.inRange || resent {
 		return nil
 	}
 	if moved {
 		l.s.router.Exclude(c, l.filling)
-	} else if err := l.s.route(ctx, c, l.filling); err != nil {
-		return err
+		return nil
 	}
-	l.tail, l.tailTime = checkpoint.Cut{CommitLSN: c.Txn.CommitLSN, Changes: c.Seq + 1}, c.Txn.CommitTime
-	return nil
+	return l.s.route(ctx, c, l.filling)
 }
 
 // cut ends the current batch inside a source transaction that is larger than a batch.
@@ -165,7 +173,7 @@ func (l *loop) cut() {
 
 // advanceToTail moves the position past the changes of the open source transaction that are routed so far.
 func (l *loop) advanceToTail() {
-	l.pos.CommitLSN, l.pos.CommitTime, l.pos.Cut = l.tail.CommitLSN, l.tailTime, l.tail
+	l.pos = l.cursor.Cut(l.pos)
 	l.filling.Advance(l.pos, false)
 }
 
