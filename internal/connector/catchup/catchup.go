@@ -28,9 +28,14 @@ var ErrEnded = errors.New("a backlog was read; starting a new walsender")
 const TestEnv = "WALRELAY_TEST_CATCH_UP"
 
 const (
-	// maxRange is the WAL of one call. The server stores a call's whole result in a temporary file. Each call reads
-	// the range before it again, or more, so smaller ones would cost more than they save.
+	// maxRange is the WAL of one call. Each call reads the range before it again, or more, so smaller ones would cost
+	// more than they save.
 	maxRange = 256 << 20
+	// The server stores a call's whole result in a temporary file. A range is sized for fileTarget bytes there, with
+	// fileOverhead for each message. That is an estimate, so the server must also enforce fileLimit.
+	fileTarget   = 256 << 20
+	fileLimit    = 400 << 20
+	fileOverhead = 32
 	// minBacklog is the WAL from which a pass saves more than a new session costs. Each table adds perTable.
 	minBacklog = 64 << 20
 	perTable   = 64 << 10
@@ -75,6 +80,7 @@ type Reader struct {
 	maxRange, minBacklog, perTable checkpoint.LSN
 
 	eager     bool           // see TestEnv
+	expansion float64        // bytes of temporary file per byte of WAL, as the stream suggests
 	notBefore checkpoint.LSN // the end of a pass that has failed
 	next      time.Time      // of the next question to the server
 
@@ -133,13 +139,21 @@ func (r *Reader) due(s Stream, at checkpoint.LSN, clock func() time.Time) bool {
 		return false
 	}
 	r.since = time.Time{}
-	bytes := s.Received() - r.received
-	if !s.CatchingUp() || float64(bytes) < minDensity*float64(at-r.sinceLSN) ||
-		bytes > maxAverage*(s.Messages()-r.messages) {
+	bytes, messages, wal := s.Received()-r.received, s.Messages()-r.messages, float64(max(at-r.sinceLSN, 1))
+	if !s.CatchingUp() || float64(bytes) < minDensity*wal || bytes > maxAverage*messages {
 		return false
 	}
+	r.expansion = float64(bytes+fileOverhead*messages) / wal
 	r.next = now.Add(askEvery)
 	return true
+}
+
+// rangeSize returns the WAL whose changes are expected to fill fileTarget.
+func (r *Reader) rangeSize() checkpoint.LSN {
+	if r.expansion <= 0 {
+		return r.maxRange
+	}
+	return min(r.maxRange, max(checkpoint.LSN(fileTarget/r.expansion), pageBoundary))
 }
 
 // pass reads the backlog after from, if it is large enough. A failure costs only time: the stream has every change.
@@ -147,9 +161,9 @@ func (r *Reader) pass(ctx context.Context, s Source, from checkpoint.LSN, send S
 	if err := send(from, nil); err != nil { // the loop need not wait for the answer
 		return err
 	}
-	began, p := time.Now(), &pass{Source: s, from: from, send: send}
+	began, p := time.Now(), &pass{Source: s, from: from, send: send, anyReread: r.eager}
 	defer p.close()
-	err := p.plan(ctx, r.readers, r.minBacklog+r.perTable*checkpoint.LSN(s.Tables), r.maxRange)
+	err := p.plan(ctx, r.readers, r.minBacklog+r.perTable*checkpoint.LSN(s.Tables), r.rangeSize())
 	if err == nil && p.to == 0 {
 		return nil
 	}

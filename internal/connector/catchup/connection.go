@@ -2,6 +2,7 @@ package catchup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -41,6 +42,22 @@ func (s Source) connect(ctx context.Context) (*connection, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// limitFile has the server end a call whose temporary file exceeds fileLimit. Nothing else bounds that file: a
+// compressed value is small in the WAL, and a call cannot end inside a transaction. A lower limit stays in force.
+func (c *connection) limitFile(ctx context.Context) error {
+	const insufficientPrivilege = "42501"
+	limit := strconv.Itoa(fileLimit >> 10)
+	_, err := c.row(ctx, `SELECT pg_catalog.set_config(name, $1::text, false) FROM pg_catalog.pg_settings
+ WHERE name = 'temp_file_limit' AND setting::bigint NOT BETWEEN 0 AND $1::text::bigint`, limit)
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == insufficientPrivilege {
+		return errNoFileLimit
+	}
+	if err != nil {
+		return fmt.Errorf("set temp_file_limit: %w", err)
+	}
+	return nil
 }
 
 // slot returns the name of the connection's copy.

@@ -19,8 +19,9 @@ import (
 const (
 	// maxMessage leaves huge rows to the stream, which bounds their memory.
 	maxMessage = 32 << 20
-	// maxReread is how much WAL before its range a call may read again, per reader. Beyond that, the stream is faster.
-	maxReread = 6 * maxRange
+	// maxReread is how many times its own range a later call may read again, per reader. A first call has the rule in
+	// worthwhile.
+	maxReread = 3
 	// A call holds a snapshot, which delays VACUUM. So a pass ends if stallRows are not accepted within stallAfter.
 	stallRows  = 100_000
 	stallAfter = time.Minute
@@ -31,24 +32,27 @@ const (
 )
 
 var (
-	errStalled = errors.New("delivery is too slow")
-	errSilent  = errors.New("the server did not answer in time")
-	errReread  = errors.New("a long transaction makes the server read the same WAL again and again")
+	errStalled     = errors.New("delivery is too slow")
+	errSilent      = errors.New("the server did not answer in time")
+	errReread      = errors.New("a long transaction makes the server read the same WAL again and again")
+	errNoFileLimit = fmt.Errorf("the role may not limit the server's temporary file; to allow the faster way, run "+
+		"ALTER ROLE with SET temp_file_limit = '%dMB' as a superuser", fileLimit>>20)
 )
 
 // pass reads the transactions whose commit records begin in [from, to).
 type pass struct {
 	Source
-	send     Send
-	from, to checkpoint.LSN
-	readers  int
-	ends     []checkpoint.LSN // of the ranges
+	send      Send
+	from, to  checkpoint.LSN
+	readers   int
+	ends      []checkpoint.LSN // of the ranges
+	anyReread bool             // see TestEnv
 
 	first *connection // opened by plan
 	sent  bool        // belongs to the reader whose turn it is
 }
 
-// planSQL returns where a pass may end, and the number of free slots.
+// planSQL returns where a pass may end, the number of free slots, and the slot's restart_lsn.
 //
 // A walsender sends nothing that the synchronized standbys lack, but a copy of its slot would. The margin is for a
 // record that begins before their position. The slot must also survive the WAL that is written during the pass.
@@ -61,7 +65,8 @@ SELECT least(pg_catalog.pg_current_wal_flush_lsn(),
             LEFT JOIN pg_catalog.pg_replication_slots p ON p.slot_name = pg_catalog.btrim(name, ' "')
            WHERE pg_catalog.btrim(name) <> ''),
          $2::pg_catalog.pg_lsn + greatest(coalesce(s.safe_wal_size, 1e12), 0) / 2),
-       pg_catalog.current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_catalog.pg_replication_slots)
+       pg_catalog.current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_catalog.pg_replication_slots),
+       s.restart_lsn
   FROM pg_catalog.pg_replication_slots s
  WHERE s.slot_name = $1 AND s.confirmed_flush_lsn <= $2::pg_catalog.pg_lsn AND NOT pg_catalog.pg_is_in_recovery()`
 
@@ -84,6 +89,10 @@ func (p *pass) plan(ctx context.Context, readers int, minBacklog, maxRange check
 	if err != nil {
 		return err
 	}
+	restart, err := checkpoint.ParseLSN(row[2])
+	if err != nil {
+		return err
+	}
 	if p.Until != 0 {
 		end = min(end, p.Until)
 	} else {
@@ -92,13 +101,24 @@ func (p *pass) plan(ctx context.Context, readers int, minBacklog, maxRange check
 	if end < p.from+minBacklog {
 		return nil
 	}
-	p.to, p.readers = end, min(readers, free-1)
-	if p.readers < 1 {
+	readers = min(readers, free-1)
+	if readers < 1 {
+		p.to = end
 		return errors.New("max_replication_slots leaves fewer than two slots free")
 	}
-	p.ends = split(p.from, p.to, p.readers, maxRange)
-	p.readers = min(p.readers, len(p.ends))
-	return nil
+	ends := split(p.from, end, readers, maxRange)
+	readers = min(readers, len(ends))
+	if !p.anyReread && !worthwhile(p.from-min(restart, p.from), end-p.from, len(ends)+readers) {
+		return nil
+	}
+	p.to, p.ends, p.readers = end, ends, readers
+	return p.first.limitFile(ctx)
+}
+
+// worthwhile reports whether a pass reads at most twice as much old WAL as it gains. Each call, and the next session,
+// begins at the slot's restart_lsn, which an open transaction may keep far behind.
+func worthwhile(behind, gain checkpoint.LSN, calls int) bool {
+	return behind*checkpoint.LSN(calls+1) <= 2*gain
 }
 
 // split returns the ends of about equal ranges, the same number for each reader.
@@ -137,6 +157,9 @@ func (p *pass) run(ctx context.Context) error {
 					return err
 				}
 				defer c.close()
+				if err := c.limitFile(gctx); err != nil {
+					return err
+				}
 			}
 			// A reader that waits for the queue or for its turn does not use its connection.
 			defer context.AfterFunc(gctx, func() { _ = c.Conn().Close() })()
@@ -214,8 +237,11 @@ func (p *pass) seek(ctx context.Context, c *connection, i int, from checkpoint.L
 			p.Slot, c.slot()); err != nil {
 			return fmt.Errorf("copy slot %s: %w", p.Slot, err)
 		}
-	} else if err := c.checkReread(ctx, p.ends[i-p.readers], maxReread*checkpoint.LSN(p.readers)); err != nil {
-		return err
+	} else if !p.anyReread {
+		limit := maxReread * checkpoint.LSN(p.readers) * (p.ends[i] - from)
+		if err := c.checkReread(ctx, p.ends[i-p.readers], limit); err != nil {
+			return err
+		}
 	}
 	if i > 0 && p.readers == 1 {
 		return nil // the last call has left it there

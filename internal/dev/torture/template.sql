@@ -1,6 +1,7 @@
 -- What every world's database starts with. The application is the role app, which walrelay is a member of.
 CREATE ROLE app LOGIN;
 CREATE ROLE walrelay LOGIN REPLICATION IN ROLE app;
+ALTER ROLE walrelay SET temp_file_limit = '400MB'; -- which allows catch-up passes
 GRANT CREATE ON DATABASE postgres TO app;
 SET ROLE app;
 
