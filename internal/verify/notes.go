@@ -58,7 +58,7 @@ func (c *tablePass) notes(r *TableReport) {
 			"been deleted or updated", r.gone)
 	}
 	if c.table.Outbox {
-		note("events whose rows are gone from the table are only checked for duplicates")
+		c.events.rollbacks.judge(r, note)
 	}
 	if doubt := c.events.doubt; doubt != nil {
 		note("%s, so every row must have an event; to resolve: %s", doubt, outbox.NameTheMark)

@@ -32,6 +32,8 @@ type events struct {
 	mark    int // the column that marks published rows; -1 for none
 	table   outbox.Table
 	doubt   *outbox.Doubt // why the table's column status is not used as its mark
+
+	rollbacks rollbacks
 }
 
 // Values of the first byte of a row's value.
@@ -62,7 +64,7 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 	if e.doubt != nil {
 		e.mark = -1 // a guess excuses no missing event
 	}
-	return nil
+	return e.readRollbacks(ctx, c)
 }
 
 // mayBeOlder reports whether a row may predate the connector's first start and have been skipped then. This is the
@@ -352,6 +354,11 @@ func (e *events) compare(c *comparison, w *worker, key []byte, changes []change,
 				c.accepted.covers(string(topic), x.order) && c.accepted.covers(string(topic), y.order))
 		}
 	}
+	if len(rows) == 0 && e.rollbacks.suspects(x) {
+		_, value := cutEvent(x.row)
+		w.addLasting(Difference{Kind: kindExtra, Key: shown(), Topic: value, Where: where(x.order)},
+			c.accepted.covers(string(topic), x.order))
+	}
 	for _, r := range rows {
 		w.report.Compared++
 		wantKey, want := cutEvent(r.value[1:])
@@ -395,7 +402,7 @@ func (e *events) compareDigests(c *comparison, w *worker, key []byte, changes []
 	}
 	x := delivered(changes)
 	switch {
-	case originals <= 1 && len(rows) == 0:
+	case originals <= 1 && len(rows) == 0 && !e.rollbacks.suspects(x):
 	case originals <= 1 && x != nil && len(rows) == 1 && bytes.Equal(x.row, rows[0].value[1:]):
 		w.report.Compared++
 		w.report.Equal++

@@ -43,10 +43,10 @@ func (r *Report) Repairable(limit int64, named bool) (tables []string) {
 	return tables
 }
 
-// WithDuplicates returns the tables that have doubled or disordered records.
+// WithDuplicates returns the tables that have doubled or disordered records, or rolled-back events.
 func (r *Report) WithDuplicates() (tables []string) {
 	for i := range r.Tables {
-		if t := &r.Tables[i]; t.Doubled+t.Disordered > 0 {
+		if t := &r.Tables[i]; t.Doubled+t.Disordered > 0 || t.Kind == KindOutbox && t.Extra > 0 {
 			tables = append(tables, t.Table)
 		}
 	}

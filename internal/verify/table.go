@@ -39,7 +39,7 @@ type tablePass struct {
 	mvcc         snapshot.MVCC
 	lsn          checkpoint.LSN
 	visibleBelow checkpoint.LSN  // every transaction that committed below it is visible
-	before       visibilityBound // with format.envelope: false; taken before the snapshot
+	before       visibilityBound // for records without an xid; taken before the snapshot
 	keyless      bool
 	exact        bool // keyless: updates and deletes are in the topic too
 	// filler is set for a keyless table.
@@ -117,7 +117,7 @@ func (c *tablePass) prepare(ctx context.Context) error {
 	if c.first() {
 		c.sample = sample{n: c.o.Sample}
 	}
-	if c.format().Bare && !c.table.Outbox {
+	if c.format().Bare && !c.table.Outbox || c.seeksRollbacks() {
 		c.before, err = c.readVisibilityBound(ctx)
 		return err
 	}
