@@ -47,12 +47,12 @@ func (c Cut) IsZero() bool { return c == Cut{} }
 func (p Position) IsZero() bool { return p.LSN == 0 && p.Cut.IsZero() }
 
 // HasTransaction reports whether the source transaction with the commit LSN commit
-// was delivered completely.
-func (p Position) HasTransaction(commit LSN) bool { return commit < p.LSN }
+// was delivered completely. All that precedes a cut transaction was, even if only a later walsender sends it.
+func (p Position) HasTransaction(commit LSN) bool { return commit < max(p.LSN, p.Cut.CommitLSN) }
 
 // HasMessage reports whether the non-transactional message whose record ends at end
 // was delivered.
-func (p Position) HasMessage(end LSN) bool { return end <= p.LSN }
+func (p Position) HasMessage(end LSN) bool { return end <= max(p.LSN, p.Cut.CommitLSN) }
 
 // Skip returns how many changes of the transaction with this commit LSN were delivered before it was cut.
 func (p Position) Skip(commit LSN) uint64 {

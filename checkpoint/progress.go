@@ -36,9 +36,12 @@ type TableProgress struct {
 	// Beside means that the stream no longer waits for this outbox table's backlog, and runs concurrently with the
 	// read.
 	Beside bool
-	// FirstInsert is the lowest LSN of the inserts that the stream has delivered while this outbox table is read; 0 if
-	// unknown.
+	// FirstInsert is the lowest LSN of the inserts that the stream has delivered while this outbox table is read. It is
+	// the highest possible LSN if there are none, and 0 if unknown.
 	FirstInsert LSN
+	// Unpublished is an LSN at which this outbox table was not yet published, or 0. The rows before it belong to the
+	// read.
+	Unpublished LSN
 	// Streamed means that this is the first snapshot since the slot was created. The stream has sent all rows
 	// written since then in full, except for the keys in Again. The snapshot skips those rows.
 	Streamed bool

@@ -25,6 +25,7 @@ import (
 //	| whole      | true, absent    | TableProgress.Whole                                |
 //	| beside     | true, absent    | TableProgress.Beside                               |
 //	| first_insert | "X/Y", absent | TableProgress.FirstInsert                          |
+//	| unpublished | "X/Y", absent  | TableProgress.Unpublished                          |
 //	| streamed   | true, absent    | TableProgress.Streamed                             |
 //	| paused     | true, absent    | TableProgress.Paused                               |
 //	| cancelled  | true, absent    | TableProgress.Cancelled                            |
@@ -63,6 +64,9 @@ func appendTable(dst []byte, p *TableProgress, again, read [][]string) []byte {
 	}
 	if p.FirstInsert != 0 {
 		dst = append(p.FirstInsert.Append(append(dst, `,"first_insert":"`...)), '"')
+	}
+	if p.Unpublished != 0 {
+		dst = append(p.Unpublished.Append(append(dst, `,"unpublished":"`...)), '"')
 	}
 	if p.Paused {
 		dst = append(dst, `,"paused":true`...)
@@ -192,6 +196,7 @@ type tableRecord struct {
 	Whole     bool           `json:"whole"`
 	Beside    bool           `json:"beside"`
 	First     jsonLSN        `json:"first_insert"`
+	Before    jsonLSN        `json:"unpublished"`
 	Streamed  bool           `json:"streamed"`
 	Paused    bool           `json:"paused"`
 	Cancelled bool           `json:"cancelled"`
@@ -219,7 +224,7 @@ func (r *tableRecord) table() (*TableDelta, error) {
 	d.TableProgress = TableProgress{
 		Table: string(*r.Table), State: r.State, Key: r.Key.key(), Paused: r.Paused, Cancelled: r.Cancelled,
 		Whole: r.Whole, Beside: r.Beside, Streamed: r.Streamed, Rows: *r.Rows, Began: timeOf(r.BeganUS),
-		FirstInsert: LSN(r.First),
+		FirstInsert: LSN(r.First), Unpublished: LSN(r.Before),
 	}
 	for _, x := range r.Ranges {
 		d.Ranges = append(d.Ranges, Range{After: x.After.key(), To: x.To.key()})

@@ -126,26 +126,6 @@ func isoTime(text []byte) ([]byte, bool) {
 	return text, true
 }
 
-// passInsert reports whether an outbox insert is, or was, delivered by the stream.
-//
-// One walsender may send the rows that a transaction wrote before the table was published, and another may not. Those
-// rows precede all others in the WAL. So a resent insert below the first that was delivered has never been an event.
-func (t *table) passInsert(c *replication.Change) bool {
-	resent := t.m.delivered(c)
-	if resent && c.LSN < t.firstInsert {
-		return false
-	}
-	if t.firstPassed == 0 || c.LSN < t.firstPassed {
-		t.firstPassed = c.LSN
-	}
-	// Transactions are in commit order, so the lowest LSN is known only if all that can be resent have passed here.
-	if !resent && t.since <= t.m.start && (t.firstInsert == 0 || t.firstPassed < t.firstInsert) {
-		t.firstInsert = t.firstPassed
-		t.markDirty()
-	}
-	return true
-}
-
 // tooManyInserts returns the refusal for exceeding MaxInserted.
 func (t *table) tooManyInserts() error {
 	return &checkpoint.Refusal{

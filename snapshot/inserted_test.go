@@ -149,6 +149,9 @@ func TestAResentInsertThatWasNeverDeliveredStaysInTheBacklog(t *testing.T) {
 	}
 	first := NewMerger(Options{}, 100)
 	first.Add(def, checkpoint.TableProgress{State: checkpoint.TableWaiting})
+	none, _ := first.Known(1)
+	first.Reached(140)
+	first.Hold()
 	insert(first, 200, 160, "3")
 	insert(first, 300, 150, "2")
 	stored, _ := first.Known(1)
@@ -158,5 +161,17 @@ func TestAResentInsertThatWasNeverDeliveredStaysInTheBacklog(t *testing.T) {
 	got := [...]Verdict{insert(second, 200, 160, "3"), insert(second, 300, 120, "1"), insert(second, 300, 150, "2")}
 	if remembered := len(second.tables[1].inserted.keys); got != [...]Verdict{Emit, Unsent, Emit} || remembered != 2 {
 		t.Errorf("verdicts %v and %d remembered rows, after %+v", got, remembered, stored)
+	}
+
+	third := NewMerger(Options{Delivered: checkpoint.Position{LSN: 310}}, 100)
+	third.Add(def, none)
+	if got := insert(third, 300, 120, "1"); got != Unsent {
+		t.Errorf("verdict %d although no insert was delivered", got)
+	}
+
+	known := NewMerger(Options{}, 100)
+	known.Add(def, checkpoint.TableProgress{State: checkpoint.TableWaiting, Unpublished: 130})
+	if got := [...]Verdict{insert(known, 300, 120, "1"), insert(known, 300, 150, "2")}; got != [...]Verdict{Unsent, Emit} {
+		t.Errorf("verdicts %v around the publication", got)
 	}
 }

@@ -57,7 +57,7 @@ const (
 	Drop
 	// Hold means that the change is emitted after the table's rows. Only for tables that are read whole.
 	Hold
-	// Unsent means that a resent outbox insert was not delivered with its transaction. The table's read sends its row.
+	// Unsent means that an outbox insert precedes its table's publication, and is no event. The read sends its row.
 	Unsent
 )
 
@@ -191,6 +191,8 @@ func (m *Merger) Add(def Table, p checkpoint.TableProgress) {
 	m.nextWait++
 	t.wait = Wait{OID: def.OID, Number: m.nextWait}
 	t.since = m.reached
+	t.early.complete = def.Outbox && m.reached == m.start && !m.open
+	t.noteFirstInsert()
 	if m.open {
 		t.since = min(t.since, m.before)
 	}
@@ -337,8 +339,16 @@ func (m *Merger) Change(c *replication.Change) Verdict {
 // Reached records that the stream has sent everything that ends at or before lsn, and that no source transaction is
 // open.
 func (m *Merger) Reached(lsn checkpoint.LSN) {
+	wasResending := m.resending()
 	m.open = false
 	m.reached = max(m.reached, lsn)
+	if wasResending && !m.resending() {
+		for _, t := range m.queue {
+			if t.noteFirstInsert() {
+				t.markDirty()
+			}
+		}
+	}
 	m.closeWindows()
 }
 

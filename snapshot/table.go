@@ -61,10 +61,9 @@ type table struct {
 	// must then see every xid up to it.
 	tracked  int
 	overflow checkpoint.XID
-	inserted inserted // of an outbox table
-	// firstInsert is TableProgress.FirstInsert. firstPassed is its value for the inserts of this session.
-	firstInsert, firstPassed checkpoint.LSN
-	sent                     sent
+	inserted inserted     // of an outbox table
+	early    earlyInserts // of an outbox table
+	sent     sent
 
 	truncateDue bool // emit a truncate before the first row
 	// firstOutdated means that a change has passed that the chunk before the truncate may not see.
@@ -128,7 +127,8 @@ func (s *span) advance() {
 func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 	t := &table{
 		m: m, def: def, state: p.State, whole: def.Whole, key: p.Key, rereadKeys: slices.Clone(p.Again),
-		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside, firstInsert: p.FirstInsert,
+		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside,
+		early:     earlyInserts{unpublished: p.Unpublished, first: p.FirstInsert, passed: noInsert},
 		passed:    map[checkpoint.XID]*passed{},
 		suspended: p.Paused && p.State != checkpoint.TableDone && !def.Outbox, cancelled: p.Cancelled,
 	}
@@ -192,7 +192,7 @@ func (t *table) progress() checkpoint.TableProgress {
 		Whole: t.whole, Rows: t.rows, Began: t.began, Request: t.request, Beside: t.beside, Streamed: t.sent.on,
 	}
 	if t.state != checkpoint.TableDone {
-		p.FirstInsert = t.firstInsert
+		p.FirstInsert, p.Unpublished = t.early.first, t.early.unpublished
 	}
 	if t.sent.on { // before the first chunk, too
 		p.Again = append(slices.Clone(t.rereadKeys), t.sent.partly...)

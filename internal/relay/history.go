@@ -18,6 +18,9 @@ import (
 //  1. If the slot is before the last delivered transaction, the server must resend it with the same LSN and commit
 //     time.
 //  2. From there to the position the stream was idle, so the server must not send a transaction.
+//
+// A transaction that was open while a table's publication changed may be sent by only one of two walsenders. So the
+// second test ignores tables that were not captured at the time of the change, or were read afterwards.
 type history struct {
 	last    checkpoint.Position     // of the checkpoint
 	later   replication.Transaction // precedes last in the WAL, but has a later commit time
@@ -27,6 +30,9 @@ type history struct {
 	lastSeen bool
 	// idleUntil is the end of the second test's range; 0 if it does not apply.
 	idleUntil checkpoint.LSN
+	// streamedFrom is, by OID, the LSN from which a captured table depends on the stream alone. It is nil if the
+	// checkpoint has no members.
+	streamedFrom map[uint32]checkpoint.LSN
 }
 
 // clockSlack is how far commit times may be out of WAL order. The server reads the clock before it writes the
@@ -43,7 +49,8 @@ const (
 )
 
 // newHistory returns nil if the server resends nothing that can be tested.
-func newHistory(p checkpoint.Position, slot checkpoint.LSN, r resends) *history {
+func newHistory(cp checkpoint.Checkpoint, slot checkpoint.LSN, r resends) *history {
+	p := cp.Position
 	h := &history{last: p, same: r == resendsSame, lastSeen: p.CommitTime.IsZero() || slot > p.CommitLSN}
 	if r != resendsMore && max(slot, p.CommitLSN+1) < p.LSN {
 		h.idleUntil = p.LSN
@@ -51,11 +58,28 @@ func newHistory(p checkpoint.Position, slot checkpoint.LSN, r resends) *history 
 	if h.lastSeen && h.idleUntil == 0 {
 		return nil
 	}
+	if len(cp.Members) > 0 {
+		h.streamedFrom = map[uint32]checkpoint.LSN{}
+	}
+	for _, m := range cp.Members {
+		if m.Left == nil && cp.Tables[m.OID].State != checkpoint.TableWaiting {
+			h.streamedFrom[m.OID] = changedAt(m)
+		}
+	}
 	return h
 }
 
+// changedAt returns about where the table last joined or left the stream, or was read again.
+func changedAt(m checkpoint.Member) checkpoint.LSN {
+	if m.Left != nil {
+		return m.Left.LSN
+	}
+	return max(m.Since, m.ReadAt)
+}
+
 // compareStreams compares a new stream with the last one. It may have more if source.publication was changed, or if
-// the last walsender may have skipped a table that is still to be read.
+// the last walsender may have skipped a table that is still to be read. It may have less if it decodes a transaction that
+// was open when a table's publication changed.
 func compareStreams(f replication.Facts, subscribed subscription) resends {
 	used := f.Checkpoint.Publications
 	if len(used) > 0 && used[0].Name != f.Publication {
@@ -70,6 +94,11 @@ func compareStreams(f replication.Facts, subscribed subscription) resends {
 	for _, p := range used {
 		wasUsed := p.Name == f.Publication || p.Horizon > 0 && p.Horizon < at.LSN
 		if wasUsed && (!subscribed.has(p.Name) || p.Horizon > at.CommitLSN) {
+			return resendsLess
+		}
+	}
+	for _, m := range f.Checkpoint.Members {
+		if changedAt(m) > f.Slot.RestartLSN {
 			return resendsLess
 		}
 	}
@@ -89,13 +118,26 @@ func (h *history) begins(txn *replication.Transaction) (done bool, err error) {
 		if err := h.passed(); err != nil || txn.CommitLSN >= h.idleUntil {
 			return true, err
 		}
-		return true, h.refuseUndelivered(txn)
+		return false, nil // its changes decide
 	case !h.lastSeen && !txn.CommitTime.Equal(h.last.CommitTime):
 		return true, h.refusal(fmt.Sprintf("the server's transaction at that LSN was committed at %s",
 			txn.CommitTime.UTC().Format(time.RFC3339Nano)))
 	}
 	h.lastSeen = true
 	return h.idleUntil == 0, nil
+}
+
+// changes checks a change of the transaction that has begun.
+func (h *history) changes(c *replication.Change) error {
+	if c.Txn == nil || c.Txn.CommitLSN <= h.last.CommitLSN {
+		return nil
+	}
+	if c.Relation != nil && h.streamedFrom != nil {
+		if from, captured := h.streamedFrom[c.Relation.OID]; !captured || c.LSN < from {
+			return nil
+		}
+	}
+	return h.refuseUndelivered(c.Txn)
 }
 
 // reached checks an LSN up to which the server has sent everything.

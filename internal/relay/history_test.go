@@ -33,7 +33,7 @@ func TestWhatIsSentAgainHasToBeWhatWasDelivered(t *testing.T) {
 		{"not sent again", 0x1F8, []any{txn(0x1F0, time.Second), txn(0x300, 0)}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			h, refused := newHistory(last, tt.slot, resendsLess), false
+			h, refused := newHistory(checkpoint.Checkpoint{Position: last}, tt.slot, resendsLess), false
 			for _, sent := range tt.sent {
 				if h == nil {
 					break
@@ -42,7 +42,9 @@ func TestWhatIsSentAgainHasToBeWhatWasDelivered(t *testing.T) {
 				var err error
 				switch sent := sent.(type) {
 				case *replication.Transaction:
-					over, err = h.begins(sent)
+					if over, err = h.begins(sent); !over && err == nil {
+						err = h.changes(&replication.Change{Txn: sent, Relation: &replication.Relation{OID: 1}})
+					}
 				case checkpoint.LSN:
 					over, err = h.reached(sent)
 				}
@@ -59,17 +61,41 @@ func TestWhatIsSentAgainHasToBeWhatWasDelivered(t *testing.T) {
 			}
 		})
 	}
-	h := newHistory(last, 0x100, resendsSame)
+	h := newHistory(checkpoint.Checkpoint{Position: last}, 0x100, resendsSame)
 	if _, err := h.begins(&replication.Transaction{CommitLSN: 0x110, CommitTime: at.Add(-time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := h.reached(0x200); !checkpoint.IsRefusal(err) {
 		t.Errorf("the same publications lack the last transaction, beside a clock that went back: %v", err)
 	}
-	if h := newHistory(checkpoint.Beginning(0x200), 0x100, resendsSame); h != nil {
+	if h := newHistory(checkpoint.Checkpoint{Position: checkpoint.Beginning(0x200)}, 0x100, resendsSame); h != nil {
 		t.Error("a beginning has nothing to be compared")
 	}
-	if h := newHistory(last, 0x1F8, resendsMore); h != nil {
+	if h := newHistory(checkpoint.Checkpoint{Position: last}, 0x1F8, resendsMore); h != nil {
 		t.Error("another publication may have transactions in the idle range")
+	}
+}
+
+// Only one of two walsenders may send a transaction that was open while a table joined or left the publication.
+func TestATableThatJoinedOrLeftIsNoSignOfARestore(t *testing.T) {
+	cp := checkpoint.Checkpoint{
+		Position: checkpoint.Position{LSN: 900, CommitLSN: 100},
+		Tables:   map[uint32]checkpoint.TableProgress{4: {State: checkpoint.TableWaiting}},
+		Members: map[string]checkpoint.Member{
+			"steady": {OID: 1, Since: 50}, "left": {OID: 2, Left: &checkpoint.CatalogPoll{LSN: 300}},
+			"joined": {OID: 3, Since: 300}, "waiting": {OID: 4}, "filtered": {OID: 5, ReadAt: 300},
+		},
+	}
+	for oid := uint32(1); oid <= 6; oid++ {
+		c := &replication.Change{LSN: 200, Txn: &replication.Transaction{CommitLSN: 400}, Relation: &replication.Relation{OID: oid}}
+		if err := newHistory(cp, 110, resendsSame).changes(c); checkpoint.IsRefusal(err) != (oid == 1) {
+			t.Errorf("table %d: %v", oid, err)
+		}
+	}
+	for restart, want := range map[checkpoint.LSN]resends{200: resendsLess, 300: resendsSame} {
+		cp.Tables = nil
+		if got := compareStreams(replication.Facts{Checkpoint: cp, Slot: replication.Slot{RestartLSN: restart}}, nil); got != want {
+			t.Errorf("restart_lsn %d: %d, want %d", restart, got, want)
+		}
 	}
 }

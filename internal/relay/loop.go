@@ -158,7 +158,7 @@ func newLoop(parts loopParts, config loopConfig, cp checkpoint.Checkpoint) *loop
 	return &loop{
 		loopParts: parts, loopConfig: config, batches: newBatches(config.limits),
 		now: time.Now(), received: config.slotLSN, pos: cp.Position, committed: cp.Position,
-		history: newHistory(cp.Position, config.slotLSN, config.resends),
+		history: newHistory(cp, config.slotLSN, config.resends),
 		template: checkpoint.Checkpoint{
 			Source: cp.Source, Publications: cp.Publications, Rewound: cp.Rewound, RecordVersion: cp.RecordVersion,
 		},

@@ -176,6 +176,11 @@ func (l *loop) reached(lsn checkpoint.LSN) {
 }
 
 func (l *loop) handleChange(ctx context.Context, c *replication.Change) error {
+	if l.history != nil {
+		if err := l.history.changes(c); err != nil {
+			return err
+		}
+	}
 	resent := c.Txn != nil && (l.txn.cursor.Locate(c) || l.txn.skipAll)
 	verdict, err := l.tables.Change(ctx, c, l.now)
 	if err != nil {

@@ -19,7 +19,7 @@ func (s *session) chooseReading(o *replication.StreamOptions) {
 	tables, status, outboxes := s.tables, s.status, s.o.Snapshot.Outbox
 	o.Backlog = s.catchUp.Backlog(catchup.Source{
 		Stream: s.stream, Slot: o.Slot, Publications: o.Publications, Tables: len(s.plan.All) + len(s.plan.Insert),
-		Config: s.o.WalsenderConfig, Server: s.conn,
+		Config: s.o.WalsenderConfig, Server: s.conn, Streams: o.SpoolLimit > 0,
 		Wanted: func() bool {
 			return status.current(nil).Phase == phase.Streaming && readsAllowPass(tables.Snapshot(), outboxes)
 		},

@@ -108,7 +108,7 @@ func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 	case replication.KindChange:
 		return l.change(ctx, ev.Change)
 	case replication.KindCommit:
-		if ev.Txn.EndLSN <= l.pos.LSN {
+		if ev.Txn.EndLSN <= max(l.pos.LSN, l.pos.Cut.CommitLSN) {
 			return nil // it ended at or before the start
 		}
 		if l.cursor.Commit(ev.Txn) != nil {
@@ -144,10 +144,8 @@ func (l *loop) change(ctx context.Context, c *replication.Change) error {
 		if err := l.s.route(ctx, c, l.filling); err != nil {
 			return err
 		}
-		l.pos.LSN = c.LSN
-		if c.LSN > l.pos.Cut.CommitLSN {
-			l.pos.Cut, l.pos.CutAt = checkpoint.Cut{}, checkpoint.Place{} // this walsender has left the cut transaction out
-		}
+		// If a transaction is still cut, this walsender has left it out.
+		l.pos.LSN, l.pos.Cut, l.pos.CutAt = c.LSN, checkpoint.Cut{}, checkpoint.Place{}
 		l.filling.Advance(l.pos, false)
 		return nil
 	}

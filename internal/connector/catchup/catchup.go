@@ -67,9 +67,12 @@ type Source struct {
 	Server       *replication.Conn              // any connection to the stream's server, which Config may no longer reach
 	Slot         string
 	Publications []string
-	Tables       int            // that a new session must load
-	Until        checkpoint.LSN // where a pass ends at the latest; 0 for the end of the WAL
-	Wanted       func() bool    // if not nil, reports whether the stream may be ended for a pass now
+	// Streams means that the stream has the server send large transactions instead of spilling them. A pass then
+	// leaves them to it.
+	Streams bool
+	Tables  int            // that a new session must load
+	Until   checkpoint.LSN // where a pass ends at the latest; 0 for the end of the WAL
+	Wanted  func() bool    // if not nil, reports whether the stream may be ended for a pass now
 }
 
 // Reader decides when a pass is worthwhile, and runs it. It outlives a stream, but serves one at a time.

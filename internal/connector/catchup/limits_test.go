@@ -33,7 +33,7 @@ func TestAPassNeedsALimitForItsFileAndANearRestart(t *testing.T) {
 	must(t, err)
 	defer server.Close(t.Context())
 	source := func(user string) Source {
-		return Source{Server: server, Slot: "s", Publications: []string{"p"}, Config: func() (*pgconn.Config, error) {
+		return Source{Server: server, Slot: "s", Streams: true, Publications: []string{"p"}, Config: func() (*pgconn.Config, error) {
 			cfg, err := replication.WalsenderConfig(pg.DSN(), "test")
 			if err == nil && user != "" {
 				cfg.User, cfg.Password = user, "p"
@@ -60,6 +60,11 @@ func TestAPassNeedsALimitForItsFileAndANearRestart(t *testing.T) {
 	pg.Exec("ALTER ROLE reader " + remedy)
 	if ran, log := try("reader", near); !ran {
 		t.Errorf("no pass after the remedy: %s", log)
+	}
+
+	pg.Exec("ALTER DATABASE " + pg.Name + " SET logical_decoding_work_mem = '1MB'")
+	if _, log := try("reader", near); !strings.Contains(log, errLarge.Error()) {
+		t.Errorf("a large transaction was not left to the stream: %s", log)
 	}
 
 	for before, want := range map[string]string{"-1": "400MB", "'1GB'": "400MB", "'5MB'": "5MB"} {

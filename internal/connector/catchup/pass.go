@@ -33,6 +33,7 @@ const (
 
 var (
 	errStalled     = errors.New("delivery is too slow")
+	errLarge       = errors.New("it has a large transaction, which a copy of the slot would spill to the server's disk")
 	errSilent      = errors.New("the server did not answer in time")
 	errReread      = errors.New("a long transaction makes the server read the same WAL again and again")
 	errNoFileLimit = fmt.Errorf("the role may not limit the server's temporary file; to allow the faster way, run "+
@@ -195,8 +196,10 @@ func (p *pass) read(ctx context.Context, c *connection, i int, turn <-chan struc
 		names[i] = pgx.Identifier{name}.Sanitize()
 	}
 	rows := c.ExecParams(ctx, `SELECT lsn, data FROM pg_catalog.pg_logical_slot_get_binary_changes(
-		$1, $2, NULL, 'proto_version', '1', 'messages', 'true', 'publication_names', $3)`,
-		[][]byte{[]byte(c.slot()), []byte(to.String()), []byte(strings.Join(names, ","))},
+		$1, $2, NULL, 'proto_version', '2', 'streaming', $4, 'messages', 'true', 'publication_names', $3)`,
+		[][]byte{
+			[]byte(c.slot()), []byte(to.String()), []byte(strings.Join(names, ",")), strconv.AppendBool(nil, p.Streams),
+		},
 		nil, nil, []int16{pgx.BinaryFormatCode})
 	more := rows.NextRow()
 	silence.Stop()
@@ -214,6 +217,9 @@ func (p *pass) read(ctx context.Context, c *connection, i int, turn <-chan struc
 		v := rows.Values()
 		if len(v) != 2 || len(v[0]) != 8 || len(v[1]) == 0 {
 			return errors.New("the server returned a malformed row")
+		}
+		if v[1][0] == 'S' { // STREAM START; up to here, the messages are those of protocol 1
+			return errLarge
 		}
 		p.sent = true
 		if err := p.send(checkpoint.LSN(binary.BigEndian.Uint64(v[0])), v[1]); err != nil {
