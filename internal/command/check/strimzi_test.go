@@ -15,9 +15,9 @@ func TestMissingTopicsBecomeKafkaTopicObjects(t *testing.T) {
 	k.o.Topics = kafka.TopicSpec{Partitions: 6, ReplicationFactor: -1, Overrides: map[string]kafka.TopicSpec{
 		"_Order_items": {Partitions: 2, ReplicationFactor: 3, Config: map[string]string{"cleanup.policy": "compact"}},
 	}}
-	k.checkAccess("exists", topic{exists: true}, nil)
+	k.checkAccess("exists", topic{exists: true}, nil, nil)
 	for _, name := range []string{"event." + probeSuffix, "shop.dead-letter", "_Order_items"} {
-		k.checkAccess(name, topic{}, nil)
+		k.checkAccess(name, topic{}, nil, nil)
 	}
 	_, got, _ := strings.Cut(k.found.KafkaTopics("events"), "\n")
 	const want = `# warning: topics.create is false: create each topic event.* before its first event

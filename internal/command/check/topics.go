@@ -143,7 +143,8 @@ func (k *cluster) destinations(p survey.Preview, rowSizes map[uint32]int) map[st
 func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes map[uint32]int) {
 	sizes := k.destinations(p, rowSizes)
 	complete, shared := k.specifyEventTopics(), k.sharedTopics(p)
-	names := slices.Sorted(maps.Keys(sizes))
+	names, tables := slices.Sorted(maps.Keys(sizes)), k.tableTopics(p)
+	unreadable, expiring := []string{}, map[string][]string{}
 	alike, example := map[string][]string{}, map[string]topic{} // by description
 	done := 0
 	for chunk := range slices.Chunk(names, 250) {
@@ -159,12 +160,15 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 		}
 		for _, name := range chunk {
 			t := topics[name]
-			if !k.checkAccess(name, t, rejected[name]) {
+			if !k.checkAccess(name, t, rejected[name], tables) {
 				continue
 			}
 			k.checkSize(name, t, sizes[name])
-			if shared[name] {
-				k.checkSweepable(name, t)
+			if tables[name] && t.needs(false, kmsg.ACLOperationRead) != nil {
+				unreadable = append(unreadable, name)
+			}
+			if limit := t.retention(); tables[name] && limit != "" {
+				expiring[limit] = append(expiring[limit], name)
 			}
 			if complete[name] {
 				k.checkCompaction(name, t)
@@ -176,6 +180,8 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 		k.add(OK, "%s: %s", description, list(alike[description]))
 		k.checkReplicas(alike[description], example[description])
 	}
+	k.reportUnreadable(unreadable, shared)
+	k.reportRetention(expiring)
 	k.checkTemplatedTopics(ctx, sizes)
 }
 
@@ -200,18 +206,27 @@ func (t topic) String() string {
 	return text + ")"
 }
 
-// checkAccess reports whether a topic can be used or created.
-func (k *cluster) checkAccess(name string, t topic, rejected error) bool {
+// aclResource returns the names that an ACL for a topic should cover, and the arguments that select them.
+func (k *cluster) aclResource(name string) (subject, resource string) {
+	prefix, probe := strings.CutSuffix(name, probeSuffix)
+	if own := k.o.Survey.Router.Prefix + "."; !probe && strings.HasPrefix(name, own) {
+		prefix = own // this covers future tables too
+	} else if !probe {
+		return name, "--topic " + quoting.Shell(name)
+	}
+	return prefix + "*", "--resource-pattern-type prefixed --topic " + quoting.Shell(prefix)
+}
+
+// checkAccess reports whether a topic can be used or created. tables has the topics that repairs must read.
+func (k *cluster) checkAccess(name string, t topic, rejected error, tables map[string]bool) bool {
 	spec := k.o.Topics.For(name)
 	prefix, probe := strings.CutSuffix(name, probeSuffix)
 	need := t.needs(spec.Create)
 	if need != nil {
-		status, subject, resource := Problem, name, "--topic "+quoting.Shell(name)
-		if own := k.o.Survey.Router.Prefix + "."; probe || strings.HasPrefix(name, own) {
-			if !probe {
-				prefix = own // this covers future tables too
-			}
-			subject, resource = prefix+"*", "--resource-pattern-type prefixed --topic "+quoting.Shell(prefix)
+		status := Problem
+		subject, resource := k.aclResource(name)
+		if tables[name] || tables[subject] {
+			need = t.needs(spec.Create, kmsg.ACLOperationRead)
 		}
 		if probe && !spec.Create {
 			status = Warning // each event topic may have its own ACL

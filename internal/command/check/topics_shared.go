@@ -4,10 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 )
 
@@ -32,12 +29,4 @@ func (k *cluster) sharedTopics(p survey.Preview) map[string]bool {
 	}
 	maps.Copy(sourced, unique)
 	return sourced
-}
-
-// checkSweepable warns about a shared topic that may not be read. No truncate can replace the sweep there.
-func (k *cluster) checkSweepable(name string, t topic) {
-	if need := t.needs(false, kmsg.ACLOperationRead); need != nil {
-		k.add(Warning, "the shared topic %s may not be read, so a TRUNCATE or a re-read leaves stale rows in it", name).
-			Fix = k.grant("--topic "+quoting.Shell(name), need...)
-	}
 }

@@ -1,0 +1,68 @@
+package check
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/survey"
+)
+
+// This file checks what a repair needs of a table's topic: the right to read it, and all of its keys.
+
+// tableTopics returns the topics of the tables that are not outboxes, and the subjects of their ACLs.
+func (k *cluster) tableTopics(p survey.Preview) map[string]bool {
+	topics := map[string]bool{}
+	for _, t := range p.Tables {
+		if !k.o.Polling && !glob.Any(k.o.Survey.Publications.Outbox, t.String()) {
+			name := p.TableTopic(t.Schema, t.Name)
+			subject, _ := k.aclResource(name)
+			topics[name], topics[subject] = true, true
+		}
+	}
+	return topics
+}
+
+// reportUnreadable warns about topics of tables that may be written, but not read.
+func (k *cluster) reportUnreadable(names []string, shared map[string]bool) {
+	byResource := map[string][]string{}
+	for _, name := range names {
+		_, resource := k.aclResource(name)
+		byResource[resource] = append(byResource[resource], name)
+	}
+	for _, resource := range slices.Sorted(maps.Keys(byResource)) {
+		effect := "a re-read empties the consumers' copies with a truncate, or leaves stale rows"
+		if slices.ContainsFunc(byResource[resource], func(name string) bool { return shared[name] }) {
+			effect = "a TRUNCATE or a re-read leaves stale rows in a shared topic"
+		}
+		k.add(Warning, "without the ACL Read, %s; these topics may not be read: %s", effect, list(byResource[resource])).
+			Fix = k.grant(resource, "Read")
+	}
+}
+
+// retention describes when Kafka removes a topic's records whatever their keys. It is empty for never, or if unknown.
+func (t topic) retention() string {
+	var limits []string
+	if ms := t.number("retention.ms"); ms > 0 {
+		age := strconv.FormatFloat(float64(ms)/float64(24*time.Hour/time.Millisecond), 'g', 3, 64)
+		limits = append(limits, "after "+age+" days")
+	}
+	if size := t.number("retention.bytes"); size > 0 {
+		limits = append(limits, "beyond "+strconv.Itoa(size)+" bytes per partition")
+	}
+	if !strings.Contains(t.config["cleanup.policy"], "delete") {
+		return ""
+	}
+	return strings.Join(limits, " or ")
+}
+
+// reportRetention says what retention means for the topics of tables. It is Kafka's default, and often intended.
+func (k *cluster) reportRetention(byLimit map[string][]string) {
+	for _, limit := range slices.Sorted(maps.Keys(byLimit)) {
+		k.add(OK, "retention removes records %s; a new consumer then lacks the rows that have not changed since, and a "+
+			"repair cannot delete their keys; cleanup.policy=compact avoids both: %s", limit, list(byLimit[limit]))
+	}
+}
