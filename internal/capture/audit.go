@@ -7,30 +7,36 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// auditHost is the Coordinator as the audit sees it.
-type auditHost struct{ *Coordinator }
+// auditHost is the tables as the audit sees them.
+type auditHost struct {
+	merger     *snapshot.Merger
+	schedule   *plan.Schedule
+	members    *membership.Tracker
+	partitions *partitions.Tracker
+	repairs    *repair.Set
+}
 
 // Tables implements audit.Host.
 func (g auditHost) Tables() []snapshot.Table { return g.schedule.Published }
 
 // Busy implements audit.Host.
 func (g auditHost) Busy(t snapshot.Table) bool {
-	p, known := g.merger.Known(t.OID)
-	done := p.State == checkpoint.TableDone || !known && !g.selection.Wanted(t)
-	m := g.members.Member(t.String())
-	return !done || g.aside[t.OID] || m.OID != t.OID || m.Left != nil || m.Repair != nil ||
-		g.members.AwaitsReread(t.OID) || membership.AwaitsComparison(m) || g.partitions.Changing(t.OID)
+	return g.repairs.State(t).Busy() || g.partitions.Changing(t.OID)
 }
 
 // Unread implements audit.Host.
-func (g auditHost) Unread(t snapshot.Table) bool { return !g.selection.Wanted(t) }
+func (g auditHost) Unread(t snapshot.Table) bool { return !g.schedule.Wanted(t) }
 
 // Stale implements audit.Host.
 func (g auditHost) Stale(t snapshot.Table) bool { return len(g.members.Marks(t.String())) > 0 }
@@ -45,9 +51,11 @@ func (g auditHost) Load(table string) string { return g.members.Member(table).Au
 func (g auditHost) Store(table, state string) { g.members.SetAudit(table, state) }
 
 // Describe implements audit.Host.
-func (g auditHost) Describe(t snapshot.Table) sweep.Table {
-	g.repairs.described = nil // it may be from before DDL
-	return g.sweptTable(t)
+func (g auditHost) Describe(t snapshot.Table) sweep.Table { return g.repairs.Describe(t) }
+
+// HoldDeletes implements audit.Host.
+func (g auditHost) HoldDeletes(t sweep.Table, o sweep.Outcome) {
+	g.repairs.HoldDeletes(t, policy.Request, o)
 }
 
 // ReadKeys implements audit.Host. The stream has passed the insert of a missing event, so an outbox needs none of the

@@ -38,6 +38,13 @@ func (p *Planner) catalog(conn *replication.Conn) catalog {
 	return database{conn, p}
 }
 
+// describe returns a table as it is published, or nil.
+func (p *Planner) describe(ctx context.Context, oid uint32) (*replication.Relation, error) {
+	ctx, cancel := queryContext(ctx)
+	defer cancel()
+	return p.catalog(p.Conn).describe(ctx, oid)
+}
+
 type database struct {
 	conn *replication.Conn
 	p    *Planner

@@ -3,7 +3,6 @@ package capture
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -43,27 +42,25 @@ func (g *Coordinator) compare(ctx context.Context, t snapshot.Table) Update {
 	return Update{compared: &comparison{t.OID, equal, err}}
 }
 
-// settleDoubts handles the result of a comparison, if there is one, and starts the next. It returns the tables whose
-// read it has ordered.
-func (g *Coordinator) settleDoubts(c *comparison, now time.Time) (reread []uint32) {
+// settleDoubts handles the result of a comparison, if there is one, and starts the next.
+func (g *Coordinator) settleDoubts(c *comparison) {
 	if c != nil {
-		if g.comparing = false; errors.Is(c.err, ErrTableWanted) {
-			return nil // the next update tries again
+		g.comparing = false
+		if errors.Is(c.err, ErrTableWanted) {
+			return // the next update tries again
 		}
-		if g.members.Compared(c.oid, c.equal, c.err, now) {
-			reread = append(reread, c.oid)
+		g.repairs.Compared(c.oid, c.equal, c.err)
+	}
+	for !g.comparing {
+		t, found := g.repairs.NextComparison()
+		switch {
+		case !found:
+			return
+		case g.o.Compare == nil: // the configuration has changed
+			g.repairs.Compared(t.OID, false, nil)
+		default:
+			g.comparing = true
+			g.toCompare <- t // it has room for one
 		}
 	}
-	if g.comparing {
-		return reread
-	}
-	t, found := g.members.NextComparison()
-	switch {
-	case found && g.o.Compare != nil:
-		g.comparing = true
-		g.toCompare <- t // it has room for one
-	case found: // the configuration has changed
-		reread = append(reread, g.settleDoubts(&comparison{oid: t.OID}, now)...)
-	}
-	return reread
 }

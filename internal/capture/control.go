@@ -2,6 +2,7 @@ package capture
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -34,18 +35,19 @@ func (g *Coordinator) control(r checkpoint.Request, now time.Time) (applied bool
 	return applied
 }
 
-// decide approves waiting re-reads, or dismisses warnings. A table that is set aside may have those too.
+// decide approves what waits, or dismisses warnings. A table that is set aside may have those too.
 func (g *Coordinator) decide(r checkpoint.Request, now time.Time) (applied bool) {
 	for _, name := range r.Tables {
 		i := slices.IndexFunc(g.schedule.Published, func(t snapshot.Table) bool { return t.String() == name })
 		if r.Action == checkpoint.ActionDismiss {
-			dismissed := g.members.Dismiss(name)
-			if applied = applied || dismissed; dismissed && i >= 0 && !g.schedule.Published[i].Outbox {
-				g.audit.KeepRows(g.schedule.Published[i], now)
+			dismissed, keeps := g.repairs.Dismiss(name)
+			if m := g.members.Member(name); keeps && !m.Outbox {
+				schema, table, _ := strings.Cut(name, ".")
+				g.audit.KeepRows(snapshot.Table{OID: m.OID, Schema: schema, Name: table}, now)
 			}
-		} else if i >= 0 && g.members.Approve(g.schedule.Published[i], now) {
-			delete(g.rows.held, g.schedule.Published[i].OID) // the rows will contain these changes
-			applied = true
+			applied = applied || dismissed
+		} else if i >= 0 {
+			applied = g.repairs.Approve(g.schedule.Published[i]) || applied
 		}
 	}
 	return applied

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -12,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/capture/signals"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -74,7 +74,7 @@ type Coordinator struct {
 	members    *membership.Tracker
 	report     *plan.Reporter
 	waits      *waitList
-	repairs    repairState
+	repairs    *repair.Set
 	audit      *audit.Auditor
 
 	rows        rowState
@@ -89,6 +89,7 @@ type Coordinator struct {
 
 	slotSnapshot string              // for the checkpoint; empty once it is no longer needed
 	resumed      checkpoint.Position // of the checkpoint that the session resumes from
+	sending      checkpoint.Position // of the last checkpoint
 	xid          checkpoint.XID      // of the open source transaction
 	received     checkpoint.LSN      // the stream has sent everything up to here
 	// A restart rebuilds the Merger's memory from changes that the server sends again. These limit what may be
@@ -127,15 +128,26 @@ func NewCoordinator(
 	g.schedule = plan.NewSchedule(g.merger, nil, selection.Wanted)
 	g.requests = plan.NewRequests(g.schedule, o.Logger)
 	g.members = membership.NewTracker(cp, g.schedule, o.State.Warnings, o.Logger)
-	g.members.RereadLimit, g.members.Compares = selection.RereadLimit, o.Compare != nil
-	g.initRepairs(cp.Position)
-	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g}, cp.Position)
 	g.partitions = partitions.NewTracker(cp.Trees, g.schedule, g.members.MarkStale, o.Logger)
 	g.partitions.SkipsAttached = o.Planner.SkipsAttached
+	o.Sweep.Limits.Deletes = selection.DeleteLimit
+	g.repairs = repair.New(repair.Options{
+		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
+		Compares: o.Compare != nil, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
+		Aside:      func(oid uint32) bool { return g.aside[oid] },
+		OnRead:     func(oid uint32) { delete(g.rows.held, oid) },
+		Count:      func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
+		OnNoneKept: func(t snapshot.Table) { g.audit.KeepRows(t, time.Time{}) },
+		OnChange:   func() { g.report.Changed() },
+	}, cp.Position)
+	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g.merger, g.schedule, g.members, g.partitions, g.repairs}, cp.Position)
 	if o.Keys != nil {
 		o.Keys.Member, o.Keys.Store, g.members.OnKeyChange = g.members.Member, g.members.StoreLayouts, o.OnKeyChange
 	}
-	g.report = plan.NewReporter(g.merger, o.State.snapshotTables, g.publishStatus, o.Logger)
+	g.report = plan.NewReporter(g.merger, o.State.snapshotTables, func(s *plan.Status) {
+		g.repairs.ShowSweeps(s)
+		o.State.snapshot.Store(s)
+	}, o.Logger)
 	g.replaceAside(o.State.SetAside.OIDs())
 	return g, nil
 }
@@ -184,10 +196,8 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 		g.partitions.Truncated(c)
 		g.members.Truncated(c)
 	}
-	if filters := g.selection.Filters; len(filters) > 0 && g.members.AwaitsReread(c.Relation.OID) {
-		if name := c.Relation.Schema + "." + c.Relation.Name; filters[name] != "" && g.members.Superseded(name) {
-			return snapshot.Drop, nil // it was decoded with the row filter of its time, which may be wider
-		}
+	if g.refiltered(c.Relation) {
+		return snapshot.Drop, nil
 	}
 	if err := g.completeEnteringRow(ctx, c, now); err != nil {
 		return snapshot.Drop, err
@@ -226,8 +236,6 @@ func (g *Coordinator) discover(ctx context.Context, rel *replication.Relation) (
 	}
 	return t, found
 }
-
-func (g *Coordinator) skipsTruncates() bool { return slices.Contains(g.o.Skip, replication.OpTruncate) }
 
 // NotSent records that a change produced no record in its table's topic.
 func (g *Coordinator) NotSent(c *replication.Change) { g.merger.NotSent(c) }
@@ -310,7 +318,7 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	if g.slotSnapshot != "" && g.merger.Covered() {
 		g.slotSnapshot = ""
 	}
-	g.followReads()
+	g.repairs.Follow()
 	cp.Tables = g.merger.Progress()
 	cp.SlotSnapshot = g.slotSnapshot
 	g.requests.Checkpoint(cp)
@@ -318,7 +326,7 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	g.partitions.Checkpoint(cp)
 	g.members.Checkpoint(cp)
 	g.bindings.checkpoint(cp)
-	g.rows.bytes, g.repairs.sending = 0, cp.Position
+	g.rows.bytes, g.sending = 0, cp.Position
 	// The limit belongs to this progress. A finished table needs no changes to be sent again, but a restart needs them
 	// until the checkpoint shows the table as finished.
 	g.confirmableNext = cp.Position.LSN

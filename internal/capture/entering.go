@@ -55,7 +55,7 @@ func (g *Coordinator) completeEnteringRow(ctx context.Context, c *replication.Ch
 	if !g.merger.Active() {
 		g.entering.quietUntil = now.Add(time.Second)
 	}
-	g.followReads()
+	g.repairs.Follow()
 	p, _ := g.schedule.Progress(oid)
 	g.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableReading, Key: t.Key, Rows: p.Rows, Began: now})
 	return nil

@@ -7,13 +7,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
+
+// requestLog holds the requests in the checkpoint topic, by offset. Deleted ones have no ID.
+type requestLog []checkpoint.Request
+
+func (l requestLog) from(offset int64) plan.RequestBatch {
+	deleted := func(r checkpoint.Request) bool { return r.ID == "" }
+	return plan.RequestBatch{
+		Requests: slices.DeleteFunc(slices.Clone(l[offset:]), deleted), From: offset, Next: int64(len(l)),
+	}
+}
+
+func (l requestLog) delete(id string) {
+	l[slices.IndexFunc(l, func(r checkpoint.Request) bool { return r.ID == id })].ID = ""
+}
 
 // fakeTopics holds committed records. It implements sweep.Topics.
 type fakeTopics struct {
 	records   []kgo.Record // in the order of their commits
 	ends      map[string]fold.Offsets
+	starts    map[string]fold.Offsets
 	forbidden bool // reading is not authorized
 }
 
@@ -47,15 +64,29 @@ func (f *fakeTopics) compact() {
 	})
 }
 
+// expire removes the oldest n records, as retention does.
+func (f *fakeTopics) expire(n int) {
+	if f.starts == nil {
+		f.starts = map[string]fold.Offsets{}
+	}
+	for _, r := range f.records[:n] {
+		if f.starts[r.Topic] == nil {
+			f.starts[r.Topic] = fold.Offsets{}
+		}
+		f.starts[r.Topic][r.Partition] = r.Offset + 1
+	}
+	f.records = f.records[n:]
+}
+
 func (f *fakeTopics) List(_ context.Context, topics ...string) (start, end map[string]fold.Offsets, _ error) {
-	end = map[string]fold.Offsets{}
+	start, end = map[string]fold.Offsets{}, map[string]fold.Offsets{}
 	for _, topic := range topics {
-		end[topic] = fold.Offsets{}
+		start[topic], end[topic] = fold.Offsets{}, fold.Offsets{}
 		for partition, offset := range f.ends[topic] {
-			end[topic][partition] = offset
+			start[topic][partition], end[topic][partition] = f.starts[topic][partition], offset
 		}
 	}
-	return nil, end, nil
+	return start, end, nil
 }
 
 func (f *fakeTopics) Read(

@@ -15,7 +15,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// TestAuditAgainstModel adds the real Auditor to the model of TestRepairsAgainstModel, and a vandal who removes rows
+// TestAuditAgainstModel adds the real Auditor to the model of TestSimulation, and a vandal who removes rows
 // from the topic and brings deleted ones back. The comparison is a stand-in that takes many steps. Besides the checks of
 // that test, it checks that:
 //
@@ -23,17 +23,18 @@ import (
 //  2. such a row was read after every change of its key that precedes it, and before every other;
 //  3. in the end the audit has repaired everything, and says so.
 func TestAuditAgainstModel(t *testing.T) {
-	first, last := uint64(1), *modelSeeds
-	if *modelSeed != 0 {
-		first, last = *modelSeed, *modelSeed
-	}
+	first, last := seeds(60)
 	rows, deletes := 0, 0
 	for seed := first; seed <= last; seed++ {
 		m := newAuditModel(t, seed)
-		for range 3000 {
-			m.step()
+		if f := try(func() {
+			for range 3000 {
+				m.step()
+			}
+			m.finish()
+		}); f != nil {
+			t.Fatalf("seed %d (again with -model.seed=%[1]d): %s\n%s", seed, f.text, m.lastTrace())
 		}
-		m.finish()
 		rows, deletes = rows+m.rows, deletes+m.deletes
 	}
 	if min(rows, deletes) < int(last-first) {
@@ -56,8 +57,12 @@ type auditModel struct {
 }
 
 func newAuditModel(t *testing.T, seed uint64) *auditModel {
+	with := [...]settings{{}, {"debezium"}, {"debezium", "schemas"}, {"bare"}}[seed%4]
+	if seed%5 == 0 {
+		with = append(with, "no-tombstones")
+	}
 	m := &auditModel{
-		model: newModel(t, seed), board: audit.NewBoard(nil), lastRow: map[string]kgo.Record{},
+		model: newModel(t, seed, with), board: audit.NewBoard(nil), lastRow: map[string]kgo.Record{},
 		streamed: map[string]checkpoint.LSN{}, damaged: map[string]bool{}, mayRow: map[string]bool{},
 		mayClear: map[string]bool{},
 	}
@@ -74,12 +79,18 @@ func (m *auditModel) step() {
 	switch n := m.r.IntN(1000); {
 	case n < 60:
 		m.damage()
-	case n < 600: // fewer gaps and kills, so that repairs get to their end
-		m.work()
-	case n < 610:
+	case n < 84:
 		m.write(true)
+	case n < 86:
+		m.write(false)
+	case n < 87:
+		m.kill()
+	case n < 90:
+		m.kafka.compact()
+	case n < 91 && m.r.IntN(2) == 0:
+		m.addPartition()
 	default:
-		m.model.step()
+		m.work()
 	}
 }
 

@@ -1,12 +1,10 @@
 package capture
 
 import (
+	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
-	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -17,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/verify/audit"
@@ -26,41 +25,10 @@ import (
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-var (
-	modelSeed  = flag.Uint64("model.seed", 0, "run this seed of the model alone")
-	modelSeeds = flag.Uint64("model.seeds", 60, "how many seeds the model runs")
-)
-
-// TestRepairsAgainstModel runs the real Coordinator, Merger, Sweeper, Router and checkpoint codec in random order with
-// the application, gaps in the stream, truncates, dead letters, compaction, new partitions and kills. Two tables share
-// one topic. It checks that:
-//
-//  1. no truncate is sent, unless the application's may be;
-//  2. a sweep deletes only a live key, whose row was removed after the key's last record;
-//  3. in the end the topic has exactly the keys of both tables, and nothing is marked as stale.
-func TestRepairsAgainstModel(t *testing.T) {
-	first, last := uint64(1), *modelSeeds
-	if *modelSeed != 0 {
-		first, last = *modelSeed, *modelSeed
-	}
-	deletes := 0
-	for seed := first; seed <= last; seed++ {
-		m := newModel(t, seed)
-		for range 3000 {
-			m.step()
-		}
-		m.finish()
-		deletes += m.deletes
-	}
-	if deletes < int(last-first) {
-		t.Errorf("only %d deletes of sweeps were checked", deletes)
-	}
-}
-
 // model is a database, Kafka and a connector. A row is a word, which is in both of its columns.
 type model struct {
 	t     *testing.T
-	seed  uint64
+	with  settings
 	r     *rand.Rand
 	trace []string
 	ticks time.Duration
@@ -77,6 +45,13 @@ type model struct {
 	consumer         map[string]bool                     // the keys that are live by their last record in any partition
 	readAt           map[string]checkpoint.LSN           // by key and position, where the WAL ended when its row was read
 	deletes          int
+	requests         requestLog
+	producer         int64 // the connector's producer id
+	aside            map[string]bool
+	// polls counts the catalog polls, and pollsAtRest those before the connector last had work.
+	polls, pollsAtRest int
+
+	history
 
 	audit    audit.Options
 	onRecord func(r kgo.Record, key, op string, at checkpoint.LSN, read bool) // may be nil
@@ -86,6 +61,7 @@ type model struct {
 
 // process is what a kill destroys.
 type process struct {
+	state             *State
 	tables            *Coordinator
 	watcher           *CatalogWatcher
 	router            *router.Router
@@ -98,23 +74,39 @@ type process struct {
 	background        []func() // reads and jobs that have not run or not been handed over yet
 }
 
-func newModel(t *testing.T, seed uint64) *model {
+// settings are the words of a world's configuration.
+type settings []string
+
+func (s settings) has(word string) bool { return slices.Contains(s, word) }
+
+// limit returns n if the settings have word, and otherwise 0.
+func (s settings) limit(word string, n int64) int64 {
+	if s.has(word) {
+		return n
+	}
+	return 0
+}
+
+func newModel(t *testing.T, seed uint64, with settings) *model {
 	m := &model{
-		t: t, seed: seed, r: rand.New(rand.NewPCG(seed, 0)), topic: &router.Topic{Name: "t", MaxMessageBytes: 1 << 20},
+		t: t, with: with, r: rand.New(rand.NewPCG(seed, 0)), topic: &router.Topic{Name: "t", MaxMessageBytes: 1 << 20},
 		db:       &fakeDatabase{tables: map[string]*fakeTable{}, end: 100},
 		poisoned: map[string]bool{}, removed: map[string][]checkpoint.Cut{},
 		live: map[string]map[int32]checkpoint.Cut{}, consumer: map[string]bool{},
-		readAt: map[string]checkpoint.LSN{},
+		readAt: map[string]checkpoint.LSN{}, producer: 1, aside: map[string]bool{}, history: newHistory(),
+		audit: audit.Options{Board: audit.NewBoard(nil)},
 	}
 	m.topic.SetPartitions(2)
 	m.options = router.Options{
-		Name: "c", Prefix: "c", Database: "db", Tombstones: seed%5 != 0, Unwrapped: seed%4 == 3,
+		Name: "c", Prefix: "c", Database: "db", Tombstones: !with.has("no-tombstones"), Unwrapped: with.has("bare"),
 		Tables: func(string, string) bool { return true }, TableTopic: func(string, string) string { return "t" },
 		DeadLetterTopic: "dead", DeadLetterOn: []string{router.ReasonEncode},
-		Debezium: &router.DebeziumOptions{Truncates: router.TruncatesNone, Schemas: seed%4 == 2},
+		OthersWrite: func(string, string) (bool, error) { return with.has("others-visible") && m.did["stranger"], nil },
 	}
-	if seed%4 == 0 {
-		m.options.Debezium = nil
+	if with.has("debezium") || with.has("bare") {
+		m.options.Debezium = &router.DebeziumOptions{
+			Truncates: router.TruncatesNone, Schemas: with.has("schemas") && !with.has("bare"),
+		}
 	}
 	for _, table := range [][2]string{{"a", "id"}, {"b", "v"}} {
 		oid := m.db.newOID()
@@ -135,33 +127,35 @@ func (m *model) logf(format string, args ...any) {
 	m.trace = append(m.trace, fmt.Sprintf(format, args...))
 }
 
+// failure is what a model panics with, so that a world can be run again with fewer events.
+type failure struct{ rule, text string }
+
 func (m *model) fatalf(format string, args ...any) {
-	m.t.Helper()
-	m.t.Fatalf("seed %d (again with -model.seed=%[1]d): %s\n%s", m.seed, fmt.Sprintf(format, args...),
-		strings.Join(m.trace[max(0, len(m.trace)-150):], "\n"))
+	panic(failure{format, fmt.Sprintf(format, args...)})
+}
+
+// try returns the failure of run, if it has one.
+func try(run func()) (f *failure) {
+	defer func() {
+		switch r := recover().(type) {
+		case nil:
+		case failure:
+			f = &r
+		default:
+			panic(r)
+		}
+	}()
+	run()
+	return nil
+}
+
+func (m *model) lastTrace() string {
+	return strings.Join(m.trace[max(0, len(m.trace)-*traceLines):], "\n")
 }
 
 func (m *model) check(err error) {
-	m.t.Helper()
 	if err != nil {
 		m.fatalf("%v", err)
-	}
-}
-
-func (m *model) step() {
-	switch n := m.r.IntN(1000); {
-	case n < 35:
-		m.write(true)
-	case n < 39:
-		m.write(false)
-	case n < 42:
-		m.kill()
-	case n < 48:
-		m.kafka.compact()
-	case n < 49 && m.options.Debezium != nil: // a truncate that is sent applies to its partition only
-		m.topic.SetPartitions(m.topic.Partitions + 1)
-	default:
-		m.work()
 	}
 }
 
@@ -172,6 +166,8 @@ func (m *model) work() {
 	case n < 43:
 		update, err := m.watcher.Poll(m.t.Context(), nil, nil, true)
 		m.check(err)
+		m.polls++
+		update.Requests = m.requests.from(m.tables.NextRequest())
 		m.check(m.tables.Apply(update, m.now()))
 	case n < 63 && len(m.background) > 0:
 		i := m.r.IntN(len(m.background))
@@ -216,6 +212,7 @@ func (m *model) write(published bool) {
 			for _, word := range t.rows {
 				remove(word)
 			}
+			m.happened("truncate", t.name)
 			c.Op, t.rows = replication.OpTruncate, nil
 		case !exists:
 			c.Op, c.New, t.rows = replication.OpCreate, m.row(t, word), slices.Insert(t.rows, at, word)
@@ -261,11 +258,18 @@ func (m *model) kill() {
 func (m *model) start() {
 	cp, log := m.load(), zerolog.Nop()
 	state := NewState(nil, log)
-	m.db.selection = &plan.Selection{
-		Options: plan.Options{Readers: 1, Rows: 3, Bytes: 1 << 20}, Match: m.options.Tables,
-		HidesKey: HidesKey(lookup.Columns{}, false, nil), SetAside: state.SetAside.OIDs,
+	if *traceLog {
+		log = zerolog.New(m)
 	}
-	m.process = process{at: cp.Position, log: checkpoint.NewLog(cp), current: m.newBatch()}
+	m.db.selection = &plan.Selection{
+		Options: plan.Options{
+			Readers: 1, Rows: 3, Bytes: 1 << 20,
+			RereadLimit: m.with.limit("reread-limit", 5), DeleteLimit: m.with.limit("delete-limit", deleteLimit),
+		},
+		Match: m.options.Tables, HidesKey: HidesKey(lookup.Columns{}, false, nil), SetAside: state.SetAside.OIDs,
+	}
+	m.process = process{state: state, at: cp.Position, log: checkpoint.NewLog(cp), current: m.newBatch()}
+	m.survey()
 	var err error
 	m.tables, err = NewCoordinator(m.t.Context(), cp, cp.Position.LSN, Options{
 		Planner: &Planner{Selection: m.db.selection, State: state, Checkpoint: cp, Logger: log, scripted: m.db},
@@ -273,7 +277,7 @@ func (m *model) start() {
 		Topic: func(string, string) checkpoint.Topic { return checkpoint.Topic{Name: "t"} },
 		Audit: m.audit,
 		Sweep: sweep.Options{
-			Format: sweep.Format{Router: m.options}, Topics: &m.kafka, Run: m.run,
+			Format: sweep.Format{Router: m.options, Producers: m.producers}, Topics: &m.kafka, Run: m.run,
 			Limits: sweep.Limits{Memory: 1 << 20, Touched: 4, Page: 2},
 		},
 	})
@@ -282,8 +286,8 @@ func (m *model) start() {
 	m.check(err)
 	m.check(m.router.Guard())
 	m.router.OnTruncate = m.tables.TruncateRouted
-	m.watcher, err = m.tables.Resume(m.t.Context(), cp, func(context.Context, int64) (plan.RequestBatch, error) {
-		return plan.RequestBatch{}, nil
+	m.watcher, err = m.tables.Resume(m.t.Context(), cp, func(_ context.Context, from int64) (plan.RequestBatch, error) {
+		return m.requests.from(from), nil
 	})
 	m.check(err)
 	m.watcher.OnWaiting = func([]string) {}
@@ -291,6 +295,26 @@ func (m *model) start() {
 	for m.txn < len(m.db.wal) && cp.Position.HasTransaction(m.db.wal[m.txn].CommitLSN) {
 		m.txn++
 	}
+}
+
+// Write adds a line of the connector's log to the trace.
+func (m *model) Write(line []byte) (int, error) {
+	m.logf("    %s", bytes.TrimSpace(line))
+	return len(line), nil
+}
+
+func (m *model) producers(context.Context) ([]int64, error) { return m.load().Producers, nil }
+
+// survey sets aside exactly the tables in m.aside.
+func (m *model) survey() {
+	var found []survey.SetAside
+	for _, t := range m.db.sorted() {
+		if m.aside[t.name] {
+			a, _ := survey.FromRefusal(t.oid, "s."+t.name, &checkpoint.Refusal{What: "refused"})
+			found = append(found, a)
+		}
+	}
+	m.check(m.state.SetAside.SetSurveyed(found))
 }
 
 // newBatch returns a batch that is soon full, so that rows and deletes are delivered in pieces.
@@ -315,11 +339,13 @@ func (m *model) stream() {
 		c.Txn, c.Seq = &txn.Transaction, uint64(m.change)
 		m.change++
 		verdict, err := m.tables.Change(m.t.Context(), &c, m.now())
-		if m.check(err); verdict != snapshot.Emit {
+		if m.check(err); verdict == snapshot.Emit {
+			_, err = m.RouteChange(m.t.Context(), &c)
+			m.check(err)
+		} else if verdict != snapshot.Drop || !m.did["aside"] {
 			m.fatalf("verdict %d", verdict)
 		}
-		_, err = m.RouteChange(m.t.Context(), &c)
-		m.check(err)
+		m.tables.RecordIfDropped(&c, m.current)
 	default:
 		m.at = checkpoint.Position{LSN: txn.EndLSN, CommitLSN: txn.CommitLSN, CommitTime: txn.CommitTime}
 		m.txn, m.change, m.open = m.txn+1, 0, false
@@ -347,33 +373,46 @@ func (m *model) send() {
 	m.tables.Sending(m.inFlight)
 }
 
-func (m *model) commit() {
-	b := m.inFlight
-	m.inFlight = nil
+// produce commits the records of a batch, and calls consume for each.
+func (m *model) produce(b *router.Batch, producer int64, consume func(kgo.Record)) {
 	for i := range b.Prefix() {
 		r := &b.Prefix()[i]
-		out := kgo.Record{Topic: r.Topic().Name, Key: b.Key(r), Value: b.Value(r)}
+		out := kgo.Record{Topic: r.Topic().Name, Key: b.Key(r), Value: b.Value(r), ProducerID: producer, Timestamp: m.now()}
+		out.Attrs = kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: true})
 		for h, end := r.Headers(); h < end; h++ {
 			name, value := b.Header(h)
 			out.Headers = append(out.Headers, kgo.RecordHeader{Key: name, Value: value})
 		}
 		for partition, end := r.Partitions(out.Key); partition < end && !r.Dead(); partition++ {
 			out.Partition = partition
-			m.log.SetPartitions(out.Topic, m.topic.Partitions)
 			m.kafka.commit(out)
-			m.consume(out)
+			consume(out)
 		}
 	}
+}
+
+func (m *model) commit() {
+	b := m.inFlight
+	m.inFlight = nil
+	m.produce(b, m.producer, func(r kgo.Record) {
+		m.log.SetPartitions(r.Topic, m.topic.Partitions)
+		m.consume(r)
+	})
+	m.log.SetProducer(m.producer)
 	records, err := m.log.Records(&m.sent)
 	m.check(err)
 	for _, r := range records {
-		if string(r.Key) == checkpoint.KeyState {
+		switch id, isRequest := checkpoint.RequestID(r.Key); {
+		case isRequest:
+			m.requests.delete(id)
+		case string(r.Key) == checkpoint.KeyState:
 			m.stored = slices.Clone(r.Value)
-		} else {
+		default:
 			m.position = slices.Clone(r.Value)
 		}
 	}
 	m.log.Committed(0)
+	m.membersStored(m.sent.Members)
 }
 
 // Lookup implements router.Topics.
@@ -388,7 +427,7 @@ func (m *model) AcceptsRows() bool { return true }
 
 func (m *model) RouteChange(_ context.Context, c *replication.Change) (bool, error) {
 	if c.Op == replication.OpRead {
-		key := modelKey(m.db.byOID(c.Relation.OID), string(c.New[0].Text)) + c.Read.CommitLSN.String()
+		key := modelKey(m.db.tables[c.Relation.Name], string(c.New[0].Text)) + c.Read.CommitLSN.String()
 		m.readAt[key] = cmp.Or(m.readAt[key], checkpoint.LSN(c.Read.Xmin*10))
 	}
 	before := m.current.Records()
@@ -412,6 +451,12 @@ func (m *model) Do(o *snapshot.Order) {
 	m.background = append(m.background, func() {
 		t := m.db.byOID(o.Table.OID)
 		c := &snapshot.Chunk{Order: o, Snapshot: m.db.mvcc(), LSN: m.db.end, Time: m.now(), Last: true}
+		defer func() {
+			m.background = append(m.background, func() { m.check(m.tables.HandleChunk(m.t.Context(), c, m.now())) })
+		}()
+		if c.Gone = t == nil; c.Gone {
+			return
+		}
 		c.Shape = snapshot.Shape{Relation: t.relation(), Key: t.relation().Key(), Estimate: -1}
 		c.Rows.Reset(2)
 		for _, word := range t.rows {
@@ -425,107 +470,8 @@ func (m *model) Do(o *snapshot.Order) {
 			row := m.row(t, word)
 			c.Rows.Add([][]byte{row[0].Text, row[1].Text})
 		}
-		m.background = append(m.background, func() { m.check(m.tables.HandleChunk(m.t.Context(), c, m.now())) })
 	})
 }
 
 func (m *model) Chunks() <-chan *snapshot.Chunk { return nil }
 func (m *model) Recycle(*snapshot.Chunk)        {}
-
-// The oracle
-
-// consume checks a committed record and applies it.
-func (m *model) consume(r kgo.Record) {
-	var value struct {
-		Op      string
-		Source  struct{ Table string }
-		Payload *struct{ Op string }
-	}
-	var wrapped struct{ Payload json.RawMessage }
-	key := string(r.Key)
-	if json.Unmarshal(r.Key, &wrapped) == nil && wrapped.Payload != nil {
-		key = string(wrapped.Payload)
-	}
-	if r.Value != nil {
-		m.check(json.Unmarshal(r.Value, &value))
-	}
-	if value.Payload != nil {
-		value.Op = value.Payload.Op
-	}
-	commit, seq, read, err := checkpoint.ParseHeader(string(r.Headers[0].Value))
-	m.check(err)
-	at, repair := checkpoint.Cut{CommitLSN: commit, Changes: seq}, len(r.Headers) > 1 && r.Headers[1].Key == "repair"
-	m.logf("    record %s %q in %d at %v, tombstone: %t, repair: %t", key, value.Op, r.Partition, at, r.Value == nil, repair)
-	if m.onRecord != nil {
-		m.onRecord(r, key, value.Op, commit, read)
-	}
-	switch {
-	case value.Op == "t" && (read || m.options.Debezium != nil):
-		m.fatalf("a truncate was sent")
-	case value.Op == "t":
-		for key, slots := range m.live {
-			if _, here := slots[r.Partition]; here && strings.HasPrefix(key, `{"`+m.db.tables[value.Source.Table].key[0]) {
-				delete(slots, r.Partition)
-				delete(m.consumer, key)
-			}
-		}
-	case r.Value != nil && value.Op != "d":
-		if m.live[key] == nil {
-			m.live[key] = map[int32]checkpoint.Cut{}
-		}
-		if read { // a gap may have removed the row before it was emitted
-			at = checkpoint.Cut{CommitLSN: m.readAt[key+commit.String()] - 1}
-		}
-		m.live[key][r.Partition], m.consumer[key] = at, true
-	default:
-		if repair && (r.Value != nil || m.options.Unwrapped) {
-			m.checkDelete(key, r.Partition, at)
-		}
-		delete(m.live[key], r.Partition)
-		delete(m.consumer, key)
-	}
-}
-
-func (m *model) checkDelete(key string, partition int32, at checkpoint.Cut) {
-	m.deletes++
-	if _, live := m.live[key][partition]; !live {
-		m.fatalf("%s is deleted, but it is not live in partition %d", key, partition)
-	}
-	for _, last := range m.live[key] {
-		if !slices.ContainsFunc(m.removed[key], func(gone checkpoint.Cut) bool {
-			later := gone.CommitLSN > last.CommitLSN || gone.CommitLSN == last.CommitLSN && gone.Changes > last.Changes
-			return later && gone.CommitLSN <= at.CommitLSN
-		}) {
-			m.fatalf("%s is deleted, but its row has existed since %v", key, last)
-		}
-	}
-}
-
-// finish lets the connector catch up, and compares the topic with the tables.
-func (m *model) finish() {
-	for quiet, steps := 0, 0; quiet < 200; steps++ {
-		if m.work(); m.txn == len(m.db.wal) && m.tables.Finished() {
-			quiet++
-		} else if quiet = 0; steps > 50_000 {
-			m.fatalf("the connector does not finish: %+v", m.load().Members)
-		}
-	}
-	m.tables.Close()
-	extra := maps.Clone(m.consumer)
-	for _, t := range m.db.sorted() {
-		for _, word := range t.rows {
-			key := modelKey(t, word)
-			if delete(extra, key); !m.consumer[key] && (t.name != "a" || !m.poisoned[word]) {
-				m.fatalf("%s is missing", key)
-			}
-		}
-	}
-	if len(extra) > 0 {
-		m.fatalf("the topic still has %v", extra)
-	}
-	for table, member := range m.load().Members {
-		if member.Stale {
-			m.fatalf("%s is stale: %+v, %+v", table, member.Marks, member.Repair)
-		}
-	}
-}

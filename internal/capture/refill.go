@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -83,7 +84,7 @@ func (p *Planner) willBeReplaced(t snapshot.Table) bool {
 	progress := p.Checkpoint.Tables[t.OID]
 	r := progress.Request
 	return p.Checkpoint.Members[t.String()].Left != nil ||
-		progress.State == checkpoint.TableWaiting && r != nil && (r.Replace || automatic(r)) && r.Where == ""
+		progress.State == checkpoint.TableWaiting && r != nil && (r.Replace || policy.Automatic(r)) && r.Where == ""
 }
 
 // recordTopics stores the tables' topics in their members, for the next start's RefillTopics. This start's requests
@@ -99,9 +100,9 @@ func (g *Coordinator) recordTopics() {
 			g.members.TopicReplaced(t)
 		}
 		if text, ok := g.o.State.unfilled[t.OID]; ok && g.selection.Wanted(t) {
-			g.members.RepairOrWait(t, membership.ReasonTopic, text, time.Now())
+			g.repairs.Order(membership.Need{Table: t, Cause: policy.Topic, Why: text})
 		} else if ok {
-			g.members.MarkStale(t.String(), t.OID, membership.ReasonTopic, text)
+			g.members.MarkStale(t.String(), t.OID, policy.Topic, text)
 		}
 		delete(g.o.State.unfilled, t.OID)
 		g.members.SetTopic(t.String(), now, g.o.Rules.KeyForm(t.Schema, t.Name))
@@ -112,15 +113,16 @@ func (g *Coordinator) recordTopics() {
 // snapshot.reread-limit waits for approval.
 func (p *Planner) refill(ctx context.Context, topics Topics, topic string, tables []snapshot.Table, why string) error {
 	// The ID is fixed, so a start that fails repeatedly makes only one request.
-	r := checkpoint.Request{ID: refillPrefix + topic, At: time.Now()}
+	r := checkpoint.Request{ID: policy.RefillPrefix + topic, At: time.Now()}
 	for _, t := range tables {
-		limit, rows := p.Selection.RereadLimit, membership.EstimateRows(t, p.Checkpoint.Tables[t.OID])
-		if p.Selection.Wanted(t) && limit > 0 && rows > limit {
-			p.State.unfilled[t.OID] = "topic " + topic + " lacks its earlier rows"
-			continue
-		}
-		if p.Selection.Wanted(t) {
+		facts := policy.Facts{Wanted: p.Selection.Wanted(t), Keyed: true} // a new topic needs no truncate
+		_, facts.AboveLimit = policy.AboveLimit(t.Estimate, p.Checkpoint.Tables[t.OID], p.Selection.RereadLimit)
+		switch decided := policy.Decide(policy.Detected, facts); {
+		case decided.Reads():
 			r.Tables = append(r.Tables, t.String())
+			continue
+		case decided == policy.AskApproval:
+			p.State.unfilled[t.OID] = "topic " + topic + " lacks its earlier rows"
 			continue
 		}
 		repair := plan.RepairCommand(t)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -17,7 +18,8 @@ type RequestLoader func(ctx context.Context, from int64) (plan.RequestBatch, err
 // Resume compares the checkpoint with the catalog and schedules all reads that are due. It returns the CatalogWatcher
 // that continues from this state.
 func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load RequestLoader) (*CatalogWatcher, error) {
-	p := g.o.Planner
+	p, now := g.o.Planner, time.Now()
+	g.repairs.Step(now)
 	db := p.catalog(p.Conn)
 	tables, err := db.published(ctx, p.Subscribed)
 	if err != nil {
@@ -36,7 +38,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 		return nil, err
 	}
 	g.members.Update(members)
-	if g.skipsTruncates() {
+	if slices.Contains(g.o.Skip, replication.OpTruncate) {
 		g.members.AcceptStale()
 	}
 	g.members.ShowMarks(g.aside)
@@ -54,10 +56,9 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	g.members.EndRecovery()
 	g.recordTopics()
 	g.forgetUnpublished(cp, all)
-	g.resumeRepairs()
-	g.repairUsedTopics(ctx, cp)
+	g.repairs.Resume(ctx, cp)
 	for _, t := range rekeyed {
-		g.members.KeysChanged(t, time.Now())
+		g.repairs.Order(g.members.KeysChanged(t))
 	}
 
 	// Load partitions and requests now, so that --until-caught-up waits for them.
@@ -74,7 +75,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	if err := renewal.partitionsChanged(ctx, db, changes); err != nil {
 		return nil, err
 	}
-	g.scheduleReads(requests, changes, time.Now())
+	g.scheduleReads(requests, changes, now)
 	return &CatalogWatcher{
 		selection: g.selection, subscribed: p.Subscribed, partitions: partitionWatcher, members: memberWatcher,
 		open: p.catalog, waits: g.waits, bounds: map[snapshot.Wait]checkpoint.XID{}, log: g.o.Logger,

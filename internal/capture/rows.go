@@ -139,7 +139,8 @@ func (g *Coordinator) emitNext(
 		found, err = g.emitDelete(ctx, out, b, at, now)
 		return found, found, err
 	}
-	if routed, err = g.emitRow(ctx, out, row, at); routed && g.rows.point.Repair == nil {
+	routed, err = g.emitRow(ctx, out, row, at)
+	if routed && g.rows.point.Repair == nil {
 		g.countRow(row.Table)
 	}
 	return routed, true, err
@@ -149,9 +150,10 @@ func (g *Coordinator) emitRow(ctx context.Context, out Output, row *snapshot.Row
 	c, point := &g.rows.change, &g.rows.point
 	*point = replication.ReadPoint{CommitLSN: at, Time: row.Time, Xmin: row.Xmin}
 	*c = replication.Change{Op: replication.OpRead, Relation: row.Relation, New: row.Tuple, Read: point}
-	if g.checkReadName(row.Relation); row.Truncate {
+	g.repairs.CheckName(row.Relation)
+	if row.Truncate {
 		c.Op, c.New = replication.OpTruncate, nil
-		if g.withholdsTruncate(row.Relation) {
+		if g.repairs.WithholdsTruncate(row.Relation) {
 			g.TruncateRouted(c, false)
 			return false, nil
 		}

@@ -109,8 +109,8 @@ type script struct {
 
 	// Kafka
 	topics           fakeTopics
-	position, stored []byte               // the last position and state records
-	requests         []checkpoint.Request // by offset; deleted ones have no ID
+	position, stored []byte // the last position and state records
+	requests         requestLog
 
 	// The process
 	state    *State
@@ -285,7 +285,7 @@ func (s *script) startSession() {
 	})
 	s.check(err)
 	s.watcher, err = s.tables.Resume(s.t.Context(), cp, func(_ context.Context, from int64) (plan.RequestBatch, error) {
-		return s.requestsFrom(from), nil
+		return s.requests.from(from), nil
 	})
 	s.check(err)
 	s.watcher.OnWaiting = func([]string) {}
@@ -310,14 +310,7 @@ func (s *script) load() checkpoint.Checkpoint {
 
 func (s *script) request(r checkpoint.Request) {
 	s.requests = append(s.requests, r)
-	s.check(s.tables.Apply(Update{Requests: s.requestsFrom(int64(len(s.requests) - 1))}, time.Now()))
-}
-
-func (s *script) requestsFrom(offset int64) plan.RequestBatch {
-	deleted := func(r checkpoint.Request) bool { return r.ID == "" }
-	return plan.RequestBatch{
-		Requests: slices.DeleteFunc(slices.Clone(s.requests[offset:]), deleted), From: offset, Next: int64(len(s.requests)),
-	}
+	s.check(s.tables.Apply(Update{Requests: s.requests.from(int64(len(s.requests) - 1))}, time.Now()))
 }
 
 func (s *script) run() {
@@ -402,7 +395,7 @@ func (s *script) deliver() {
 	for _, r := range records {
 		switch id, isRequest := checkpoint.RequestID(r.Key); {
 		case isRequest:
-			s.requests[slices.IndexFunc(s.requests, func(r checkpoint.Request) bool { return r.ID == id })].ID = ""
+			s.requests.delete(id)
 		case string(r.Key) == checkpoint.KeyState:
 			s.stored = slices.Clone(r.Value)
 		default:

@@ -58,18 +58,30 @@ func (g *Coordinator) drops(rel *replication.Relation) bool {
 	return rel != nil && g.aside[rel.OID] && !g.selection.IsOutbox(rel)
 }
 
-// RecordIfDropped must follow each change that was not delivered before a restart. If its table is set aside, the change
-// is counted in b, and the checkpoint that covers it marks the table (DESIGN, invariant 6).
+// refiltered reports whether a change must give way to a re-read, because it was decoded with the row filter of its
+// time, which may be wider.
+func (g *Coordinator) refiltered(rel *replication.Relation) bool {
+	if rel == nil || len(g.selection.Filters) == 0 || !g.members.AwaitsReread(rel.OID) {
+		return false
+	}
+	name := rel.Schema + "." + rel.Name
+	return g.selection.Filters[name] != "" && g.members.Refiltered(name)
+}
+
+// RecordIfDropped must follow each change that was not delivered before a restart. If it was dropped, it is counted in
+// b. The checkpoint that covers it marks a table that is set aside (DESIGN, invariant 6).
 func (g *Coordinator) RecordIfDropped(c *replication.Change, b *router.Batch) {
 	rel := c.Relation
-	if !g.drops(rel) {
+	switch {
+	case g.drops(rel):
+		name, listed := g.o.State.SetAside.Dropped(rel.OID) // the name in the WAL may belong to another table by now
+		if !listed {
+			name = rel.Schema + "." + rel.Name
+		}
+		g.members.Drop(name, rel.OID)
+	case !g.refiltered(rel):
 		return
 	}
-	name, listed := g.o.State.SetAside.Dropped(rel.OID) // the name in the WAL may belong to another table by now
-	if !listed {
-		name = rel.Schema + "." + rel.Name
-	}
-	g.members.Drop(name, rel.OID)
 	topic := ""
 	if g.o.Topic != nil {
 		topic = g.o.Topic(rel.Schema, rel.Name).Name

@@ -145,7 +145,7 @@ func (p *Planner) signalTargets(ctx context.Context) ([]snapshot.Table, error) {
 // firstRows returns the condition that limits a table's first snapshot. There is none if a sweep follows, which would
 // delete the keys of the other rows.
 func (g *Coordinator) firstRows(t snapshot.Table) string {
-	if r, _ := g.repairs.Repair(t.String()); r.Reading {
+	if g.repairs.Reads(t.String()) {
 		return ""
 	}
 	return g.selection.FirstRows(t)

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -51,7 +51,7 @@ func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 			Name: "walrelay_rereads_total", Help: "Automatic re-reads of tables, by reason.",
 		}, []string{"reason"}),
 		rereadsWaiting: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "walrelay_rereads_waiting", Help: "Tables whose automatic re-read waits for approval.",
+			Name: "walrelay_rereads_waiting", Help: "Tables whose automatic re-read or deletes wait for approval.",
 		}),
 		signals: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "walrelay_signals_total", Help: "Rows of source.signal-table, by outcome.",
@@ -59,7 +59,7 @@ func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 	}
 	s.signals.WithLabelValues(signalAccepted)
 	s.signals.WithLabelValues(signalRejected)
-	for _, reason := range membership.Reasons() {
+	for _, reason := range policy.Causes() {
 		s.rereads.WithLabelValues(reason)
 	}
 	s.SetAside = survey.NewSetAsideList(func(n int) { s.setTableCount("set_aside", n) }, log)

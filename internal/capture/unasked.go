@@ -3,6 +3,7 @@ package capture
 import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 )
 
 // ReadsUnasked reports whether the connector is reading or sweeping a table on its own, or has scheduled that.
@@ -17,7 +18,7 @@ func ReadsUnasked(cp checkpoint.Checkpoint, table string, oid uint32) bool {
 	case !known || p.State == checkpoint.TableDone:
 		return false
 	case p.Request != nil:
-		return automatic(p.Request) || partitions.Requested(p.Request)
+		return policy.Automatic(p.Request) || partitions.Requested(p.Request)
 	}
 	return p.State == checkpoint.TableWaiting || readsOnlyKeys(p) || joinedLater(cp.Members, table)
 }

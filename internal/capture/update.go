@@ -38,7 +38,7 @@ type Update struct {
 // Apply applies an update and retries deferred work. The only error that it returns is ErrNewOutbox.
 func (g *Coordinator) Apply(u Update, now time.Time) error {
 	g.audit.Watch()
-	g.followReads()
+	g.repairs.Step(now)
 	if u.Swept != nil {
 		u.Swept()
 	}
@@ -52,24 +52,20 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)
 		g.members.Update(u.members)
 	}
-	reread, newOutbox := g.members.Reread(g.received, now, g.o.Planner.marksShowDelivery)
-	reread = append(reread, g.settleDoubts(u.compared, now)...)
-	if u.polled {
-		started, waiting := g.members.ReviewWaiting(now)
-		reread = append(reread, started...)
-		g.o.State.rereadsWaiting.Set(float64(waiting))
+	needs, newOutbox := g.members.Reread(g.received, now, g.o.Planner.marksShowDelivery)
+	for _, need := range needs {
+		g.repairs.Order(need)
 	}
-	for _, oid := range reread {
-		delete(g.rows.held, oid) // the rows will contain these changes
-	}
+	g.settleDoubts(u.compared)
 	if u.polled {
+		g.o.State.rereadsWaiting.Set(float64(g.repairs.Review()))
 		g.requests.CatalogPolled()
 		newOutbox = g.addNewTables() || newOutbox
 		g.removeUnpublished()
 		g.countTables()
 		g.members.ShowMarks(g.aside)
 	}
-	if u.polled || len(reread) > 0 {
+	if u.polled || len(needs) > 0 {
 		g.recordTopics()
 	}
 	for _, w := range slices.Concat(u.Released, g.releaseBeforeRenewal(u.awaitRenewal)) {
@@ -79,8 +75,9 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.entering.quietUntil = time.Time{}
 	}
 	g.scheduleReads(u.Requests, u.partitions, now)
-	if g.audit.Step(now, u.polled); g.merger.Active() {
-		g.waits.set(g.beginRepairs()) // with that of a repair
+	g.audit.Step(now, u.polled)
+	if g.merger.Active() {
+		g.waits.set(g.repairs.Admit(g.merger.Waiting())) // with that of the audit
 	}
 	if newOutbox {
 		return ErrNewOutbox
@@ -101,7 +98,7 @@ func (g *Coordinator) scheduleReads(requests plan.RequestBatch, changes []partit
 		}
 	}
 	g.partitions.Update(changes, g.received, now)
-	g.waits.set(g.beginRepairs())
+	g.waits.set(g.repairs.Admit(g.merger.Waiting()))
 }
 
 // addNewTables schedules the tables that are newly published. It reports whether one of them is an outbox.

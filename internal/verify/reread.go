@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -53,7 +54,7 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	switch {
 	case p.Paused:
 		return false, nil
-	case capture.ReadsUnasked(cp, c.table.String(), c.table.OID), membership.AwaitsComparison(old) && !c.o.forConnector:
+	case capture.ReadsUnasked(cp, c.table.String(), c.table.OID), policy.InDoubt(old) && !c.o.forConnector:
 		return true, nil
 	case !known: // new, unless it is set aside or the connector has another configuration
 		return !scheduled && time.Since(c.began) < returnTimeout, nil

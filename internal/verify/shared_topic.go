@@ -82,13 +82,11 @@ func (s *records) mayBeOurs(r *kgo.Record, e *fold.Envelope, last *partitionStat
 	switch key := s.withoutSchema(r.Key); {
 	case s.format.Bare:
 		whose, err = s.owner.ByContent(r, key, nil)
-	case s.neighbors && e.Table != nil && s.owner.OtherTable(e):
-	case e.Name == nil: // no connector wrote it, but consumers take it for a row of the table
-		whose = fold.Own
+	case s.neighbors && s.owner.OtherTable(e):
 	default:
 		whose, err = s.owner.ByContent(r, key, e)
 	}
-	if err != nil || whose == fold.Own {
+	if err != nil || whose >= fold.Unproven { // a delete needs more; see policy.Gate
 		return err == nil, err
 	}
 	// A truncate, and rows without a key, cannot be told from ours once they are folded.

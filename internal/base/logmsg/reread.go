@@ -5,6 +5,7 @@ const (
 	TableInDoubt   = "DDL may have changed rows; comparing the table with its topic"
 	TableUnchanged = "the table equals its topic; it is not read again"
 	RereadWaits    = "a re-read waits for approval, because the table is above snapshot.reread-limit"
+	DeletesWait    = "the deletes of a repair wait for approval"
 	RereadApproved = "starting the re-read that waited for approval"
 	StaleDismissed = "warnings dismissed; the topic stays as it is"
 )

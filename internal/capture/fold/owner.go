@@ -18,11 +18,13 @@ const (
 	Foreign        Whose = iota // another table or connector, as its header or key shows
 	OtherConnector              // another connector, which may be a predecessor of this one
 	Unsure                      // the record does not show it, and others may have written to the topic
+	Unproven                    // the record does not show it, and no other writer is known
+	Stray                       // no connector wrote it, but consumers take it for a row of the table
 	Own
 )
 
 // Owner recognizes the records of one table of one connector. A wrong guess would delete somebody else's row. So a
-// record is only Own if it shows that, or if no other connector is known to write to its topic.
+// record is only Own if it shows that. Other writers may be invisible, so finding none is no proof.
 type Owner struct {
 	o            router.Options
 	topic, label string
@@ -63,7 +65,7 @@ func (o *Owner) ByHeader(r *kgo.Record) (whose Whose, ok bool) {
 
 // OtherTable reports whether an envelope names another table.
 func (o *Owner) OtherTable(e *Envelope) bool {
-	return !bytes.Equal(e.Table, o.table) || !bytes.Equal(e.Schema, o.schema)
+	return e.Table != nil && (!bytes.Equal(e.Table, o.table) || !bytes.Equal(e.Schema, o.schema))
 }
 
 // ByContent tells who wrote a record without sharing.Header. key is its JSON without a schema, and e is nil if it has
@@ -76,13 +78,16 @@ func (o *Owner) ByContent(r *kgo.Record, key []byte, e *Envelope) (Whose, error)
 	if o.sharing.Field != "" {
 		source = Member(key, `"`+o.sharing.Field+`"`)
 	}
+	positioned := Header(r, "position") != nil
 	switch {
+	case e != nil && e.Name == nil:
+		return Stray, nil
 	case e != nil && string(e.Connector) == `"walrelay"`:
 		if bytes.Equal(e.Name, o.connector) {
 			return Own, nil
 		}
 		return OtherConnector, nil
-	case runID != nil && !ourRun && Header(r, "position") != nil,
+	case runID != nil && !ourRun && positioned,
 		e != nil && (!bytes.Equal(e.Name, o.prefix) || !bytes.Equal(e.Database, o.database)):
 		return OtherConnector, nil
 	case source != nil && bytes.Equal(source, o.source):
@@ -95,10 +100,15 @@ func (o *Owner) ByContent(r *kgo.Record, key []byte, e *Envelope) (Whose, error)
 		return Own, nil
 	}
 	// Databases on different servers can have the same name, and their connectors the same prefix.
-	if others, err := o.OthersWrite(); others || err != nil {
+	switch others, err := o.OthersWrite(); {
+	case others || err != nil:
 		return Unsure, err
+	case positioned && r.Attrs.IsTransactional(): // like every record of a connector
+		return Unproven, nil
+	case positioned, e == nil:
+		return Stray, nil
 	}
-	return Own, nil
+	return Own, nil // Debezium wrote it, for this prefix and database
 }
 
 // OthersWrite reports whether other connectors may write to the topic. It asks only once, until Forget.

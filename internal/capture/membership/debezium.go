@@ -1,10 +1,9 @@
 package membership
 
 import (
-	"time"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -39,33 +38,27 @@ func (m *Tracker) TruncateRouted(c *replication.Change, sent, accepted bool) {
 	m.log.Warn().Str("table", t.String()).Bool("reread", c.Read != nil).Str("hint", plan.VerifyCommand(t)).
 		Msg(logmsg.TruncateNotSent)
 	if !accepted {
-		m.MarkStale(t.String(), t.OID, ReasonTruncate, staleText(t.String(), "a truncate was not sent"))
+		m.MarkStale(t.String(), t.OID, policy.Truncate, staleText(t.String(), "a truncate was not sent"))
 	}
 }
 
 // AcceptStale removes the marks for truncates that were not sent.
 func (m *Tracker) AcceptStale() {
 	for table := range m.known {
-		m.ClearStale(table, ReasonTruncate)
+		m.ClearStale(table, policy.Truncate)
 	}
 }
 
-// KeysChanged records that a table's new records may not replace those in its topic, and repairs that if it may.
-func (m *Tracker) KeysChanged(t snapshot.Table, now time.Time) {
-	const what = "record keys now have Debezium's bytes; " +
-		"updates and deletes may not replace the topic's earlier records"
-	m.MarkStale(t.String(), t.OID, ReasonKey, staleText(t.String(), "its keys changed"))
-	if !m.schedule.Wanted(t) {
-		m.log.Error().Str("table", t.String()).Str("hint", plan.RepairCommand(t)).Msg(what)
-		return
-	}
-	if request := m.RepairOrWait(t, ReasonKey, "its keys changed", now); request != "" {
-		m.log.Warn().Str("table", t.String()).Str("request", request).Msg(what + "; re-reading the table")
-	}
+// KeysChanged records that a table's new records may not replace those in its topic, and returns the need for that.
+func (m *Tracker) KeysChanged(t snapshot.Table) Need {
+	m.MarkStale(t.String(), t.OID, policy.Key, staleText(t.String(), "its keys changed"))
+	m.log.Warn().Str("table", t.String()).
+		Msg("record keys now have Debezium's bytes; updates and deletes may not replace the topic's earlier records")
+	return Need{Table: t, Cause: policy.Key, Why: "its keys changed"}
 }
 
 // TopicReplaced records that a table's topic has none of its earlier records.
 func (m *Tracker) TopicReplaced(t snapshot.Table) {
 	m.emptyTopic[t.OID] = m.schedule.Wanted(t)
-	m.ClearStale(t.String(), ReasonTruncate, ReasonKey)
+	m.ClearStale(t.String(), policy.Truncate, policy.Key)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -111,17 +112,14 @@ func (m *Tracker) ReportStaleWalsender(t snapshot.Table, lsn checkpoint.LSN) {
 		Msg(logmsg.OutboxEventsMissed)
 }
 
-// markEvents is followed by what identifies a gap in the events of an outbox table.
-const markEvents = "events "
-
 func (m *Tracker) markEvents(t snapshot.Table, gap, details string) {
-	m.MarkStale(t.String(), t.OID, markEvents+gap, fmt.Sprintf(
+	m.MarkStale(t.String(), t.OID, string(policy.PendingEvents)+gap, fmt.Sprintf(
 		"events of outbox table %s may be missing%s; list them with: %s; add --repair to send them",
 		t, details, plan.VerifyCommand(t)))
 }
 
 // EventsSent records that every row of an outbox table has its event.
-func (m *Tracker) EventsSent(table string) { m.clearPending(table, markEvents) }
+func (m *Tracker) EventsSent(table string) { m.RemoveMarks(table, policy.PendingEvents.Is) }
 
 // formatTime formats a time for a message. The zero time means that it is unknown.
 func formatTime(t time.Time) string {

@@ -6,23 +6,49 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// maxLogged limits how many re-read tables are logged at once. One ALTER PUBLICATION can affect all tables.
-const maxLogged = 20
+// Need is a table whose topic may not match it.
+type Need struct {
+	Table  snapshot.Table
+	Origin policy.Origin
+	Cause  string // such as policy.Gap
+	Why    string // for messages
+}
 
-// Reread acts on every difference whose poll the stream has passed. The stream has sent everything up to received.
+// CauseOf returns the cause of the repair that follows a replication.Difference.
+func CauseOf(difference string) string {
+	switch replication.Difference(difference) {
+	case replication.DifferenceTable:
+		return policy.Replaced
+	case replication.DifferenceKey, replication.DifferenceSharedKey, differenceKeyAltered:
+		return policy.Key
+	case replication.DifferenceRewritten, replication.DifferenceColumn, replication.DifferenceEnum, differenceType:
+		return policy.Rewrite
+	case differenceName:
+		return policy.Topic
+	}
+	return policy.Gap
+}
+
+func originOf(d replication.Difference) policy.Origin {
+	if inDoubt(d) {
+		return policy.Doubted
+	}
+	return policy.Detected
+}
+
+// Reread stores every difference whose poll the stream has passed. The stream has sent everything up to received.
 // recoverable reports whether the marks of an outbox table show which of its events were sent.
 //
-// Reread returns the tables that it scheduled. If restart is true, the caller must start a new session, which sends
-// the missing events of an outbox table.
+// The caller must act on the needs before the next checkpoint. If restart is true, it must start a new session, which
+// sends the missing events of an outbox table.
 func (m *Tracker) Reread(
 	received checkpoint.LSN, now time.Time, recoverable func(snapshot.Table) bool,
-) (scheduled []uint32, restart bool) {
+) (needs []Need, restart bool) {
 	m.finishOutboxReads()
 	for _, table := range slices.Sorted(maps.Keys(m.waiting)) {
 		c := m.waiting[table]
@@ -43,35 +69,16 @@ func (m *Tracker) Reread(
 			continue // not stored, so the next session finds the difference again
 		case t.Outbox:
 			m.reportMissingEvents(log, t, c)
-		case inDoubt(c.difference) && m.Compares && m.schedule.Wanted(t):
-			m.doubt(t, c.difference)
-		case m.order(t, c.difference, now, len(scheduled) < maxLogged):
-			scheduled = append(scheduled, t.OID)
+		default:
+			why := string(c.difference)
+			needs = append(needs, Need{Table: t, Origin: originOf(c.difference), Cause: CauseOf(why), Why: why})
 		}
 		delete(m.waiting, table)
 		c.member.Since = c.walEnd
 		m.store(table, c.member)
 	}
-	if len(scheduled) > maxLogged {
-		m.log.Warn().Int("more", len(scheduled)-maxLogged).Msg(logmsg.TableReread)
-	}
 	m.advanceCleanPoll()
-	return scheduled, restart
-}
-
-// order repairs a table as far as the configuration allows, and reports whether it has scheduled a read.
-func (m *Tracker) order(t snapshot.Table, d replication.Difference, now time.Time, logged bool) bool {
-	log := m.log.With().Str("table", t.String()).Str("why", string(d)).Logger()
-	if !m.schedule.Wanted(t) {
-		m.MarkStale(t.String(), t.OID, markMissed, missedText(t.String(), string(d)))
-		log.Error().Str("hint", plan.RepairCommand(t)).Msg(logmsg.TableRereadDisabled)
-		return false
-	}
-	request := m.RepairOrWait(t, ReasonOf(d), string(d), now)
-	if request != "" && logged {
-		log.Warn().Str("request", request).Msg(logmsg.TableReread)
-	}
-	return request != ""
+	return needs, restart
 }
 
 // sharedKeyPause is the time between a read and the next one that a shared key causes.

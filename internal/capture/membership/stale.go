@@ -5,13 +5,14 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // That a table's topic may be stale is stored in one place, the marks of its member. The status only shows them.
 
-// Reasons of marks that only this package sets. The others are those of repairs; see ReasonOf.
+// Reasons of marks that only this package sets. The others are in package policy.
 const (
 	markMissed    = "missed"    // a re-read is due, but the configuration does not allow it
 	markUnswept   = "unswept"   // a repair could not remove the rows that are gone
@@ -26,7 +27,7 @@ func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
 	}
 	if m.Stale && len(m.Marks) == 0 && m.Repair == nil {
 		text := staleText(table, "a truncate was not sent or its keys changed")
-		marks = append(marks, checkpoint.StaleMark{Reason: ReasonTruncate, Text: text})
+		marks = append(marks, checkpoint.StaleMark{Reason: policy.Truncate, Text: text})
 	}
 	return marks
 }
@@ -54,7 +55,7 @@ func (m *Tracker) MarkStale(table string, oid uint32, reason, text string) {
 	}
 	mark, marks := checkpoint.StaleMark{Reason: reason, Text: text}, m.Marks(table)
 	if !slices.Contains(marks, mark) {
-		m.removeMarks(table, func(old checkpoint.StaleMark) bool { return old.Reason == reason })
+		m.RemoveMarks(table, func(old checkpoint.StaleMark) bool { return old.Reason == reason })
 		m.setMarks(table, withoutSurplus(append(m.Marks(table), mark)))
 	}
 }
@@ -78,12 +79,13 @@ func withoutSurplus(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
 
 // ClearStale removes the marks with these reasons, or all if there are none. It reports whether it removed any.
 func (m *Tracker) ClearStale(table string, reasons ...string) bool {
-	return m.removeMarks(table, func(mark checkpoint.StaleMark) bool {
+	return m.RemoveMarks(table, func(mark checkpoint.StaleMark) bool {
 		return len(reasons) == 0 || slices.Contains(reasons, mark.Reason)
 	})
 }
 
-func (m *Tracker) removeMarks(table string, remove func(checkpoint.StaleMark) bool) bool {
+// RemoveMarks removes the marks for which remove is true, and reports whether there were any.
+func (m *Tracker) RemoveMarks(table string, remove func(checkpoint.StaleMark) bool) bool {
 	marks := m.Marks(table)
 	if !slices.ContainsFunc(marks, remove) {
 		return false
@@ -148,4 +150,20 @@ func (m *Tracker) show(table string, visible bool) {
 func (m *Tracker) ReadCancelled(t snapshot.Table) {
 	m.MarkStale(t.String(), t.OID, markCancelled,
 		"the topic may lack rows of "+t.String()+": its snapshot was cancelled; repair with: "+plan.RepairCommand(t))
+}
+
+// Missed records that a table needs a re-read, which the configuration does not allow.
+func (m *Tracker) Missed(t snapshot.Table, why string) {
+	m.MarkStale(t.String(), t.OID, markMissed, missedText(t.String(), why))
+}
+
+// InDoubt reports whether any table is still to be compared with its topic.
+func (m *Tracker) InDoubt() bool {
+	if m.doubts {
+		m.doubts = false
+		for _, member := range m.known {
+			m.doubts = m.doubts || policy.InDoubt(member)
+		}
+	}
+	return m.doubts
 }

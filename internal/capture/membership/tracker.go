@@ -8,12 +8,13 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// Tracker holds the members as the checkpoint stores them, and schedules re-reads. It does no I/O and belongs to the
-// loop's goroutine.
+// Tracker holds the members as the checkpoint stores them, and finds out which tables need a repair. It does no I/O and
+// belongs to the loop's goroutine.
 //
 // Invariants:
 //
@@ -40,18 +41,11 @@ type Tracker struct {
 	checked map[uint32]*replication.Relation
 	shared  sharedKeys
 	shown   map[string]shownMarks // by schema.table
-	// comparing is the table whose comparison counts. doubts is false if no table awaits one.
-	comparing string
-	doubts    bool
+	doubts  bool                  // false if no table awaits a comparison
 	// emptyTopic holds the tables whose next re-read fills a new topic, and so needs no truncate.
 	emptyTopic map[uint32]bool
 	// OnKeyChange, if not nil, is called when a table's Member.Implied changes.
 	OnKeyChange func(oid uint32)
-	// OnReread, if not nil, is called for each automatic re-read.
-	OnReread func(request, reason string)
-	// RereadLimit is snapshot.reread-limit. Compares means that tables in doubt can be compared with their topics.
-	RereadLimit int64
-	Compares    bool
 }
 
 // NewTracker resumes from a checkpoint. A checkpoint of a release without members supplies only names and OIDs.
@@ -136,6 +130,8 @@ func (m *Tracker) store(table string, member checkpoint.Member) {
 	if old.OID == member.OID {
 		member.WasOutbox, member.EventsFrom = !member.Outbox && (old.Outbox || old.WasOutbox), old.EventsFrom
 		member.Audit = old.Audit
+	} else {
+		member.Audit = audit.Decisions(old.Audit)
 	}
 	m.known[table] = member
 	m.dirty[table] = struct{}{}
@@ -166,6 +162,11 @@ func (m *Tracker) Superseded(table string) bool {
 	}
 	t, ok := m.schedule.Table(c.member.OID)
 	return ok && !t.Outbox && m.schedule.Wanted(t)
+}
+
+// Refiltered reports whether a table is Superseded, and may have been published with another row filter until then.
+func (m *Tracker) Refiltered(table string) bool {
+	return m.Superseded(table) && !slices.Equal(m.known[table].Entries, m.waiting[table].member.Entries)
 }
 
 // Join records an ordinary captured table that the stream sends before a poll has seen it. Another table may take its
@@ -223,4 +224,4 @@ func (m *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
 func (m *Tracker) Dirty() bool { return len(m.dirty) > 0 }
 
 // Finished reports whether all work is done and stored in a checkpoint.
-func (m *Tracker) Finished() bool { return !m.Dirty() && len(m.waiting) == 0 && !m.awaitsComparison() }
+func (m *Tracker) Finished() bool { return !m.Dirty() && len(m.waiting) == 0 }

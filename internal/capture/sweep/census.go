@@ -15,6 +15,7 @@ import (
 type census struct {
 	prefix  []byte // of the connector's sharing.Header
 	offsets []int64
+	expired bool            // the topic has lost records
 	tables  map[string]bool // nil once a record has no header, because it could be any table's
 }
 

@@ -121,7 +121,7 @@ func findRecord(
 // inspect finds out what would keep a sweep from working, before the table is read.
 func (s *source) inspect(ctx context.Context, from Topics, start, end fold.Offsets) (Obstacle, error) {
 	obstacle := NoObstacle
-	s.Forget()
+	s.forget()
 	_, err := findRecord(ctx, from, s.table.Topic, start, end, func(r *kgo.Record) (bool, error) {
 		if s.table.Key != nil || r.Value == nil {
 			return s.table.Key != nil, nil // the topic may be read
@@ -134,7 +134,7 @@ func (s *source) inspect(ctx context.Context, from Topics, start, end fold.Offse
 		switch whose {
 		case fold.Own:
 			obstacle = Keyless
-		case fold.Unsure:
+		case fold.Unsure, fold.Unproven, fold.Stray:
 			obstacle = Anonymous
 		}
 		return obstacle != NoObstacle, err
@@ -148,15 +148,12 @@ func (s *source) inspect(ctx context.Context, from Topics, start, end fold.Offse
 // catchUp adds the records that the topic has gained since the last call. until returns an LSN that no delivered
 // position exceeds.
 func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint.LSN) error {
-	if err := k.addKnown(); err != nil {
-		return err
-	}
 	topic := k.source.table.Topic
 	starts, ends, err := list(ctx, from, topic)
 	if err != nil {
 		return err
 	}
-	k.source.Forget()
+	k.source.forget()
 	start, end, lsn := fold.Offsets{}, ends[topic], until()
 	for partition, offset := range k.repair.Offsets {
 		if now := end[int32(partition)]; now < offset {
@@ -165,6 +162,9 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 	}
 	for partition := range end {
 		start[partition] = max(starts[topic][partition], k.read[partition])
+		if starts[topic][partition] > k.read[partition] {
+			k.expired[partition] = true
+		}
 	}
 	err = from.Read(ctx, topic, start, end, func(r *kgo.Record) error {
 		if err := k.add(ctx, r, lsn); err != nil {
@@ -176,7 +176,10 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 	if err != nil {
 		return err
 	}
-	return k.rewind()
+	if err := k.rewind(); err != nil {
+		return err
+	}
+	return k.applyLimit(ctx)
 }
 
 var errShrunk = errors.New("the topic has lost records")

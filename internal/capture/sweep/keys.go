@@ -14,7 +14,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/router/format"
 )
 
@@ -26,23 +26,26 @@ import (
 type keys struct {
 	source *source
 	repair checkpoint.Repair
-	known  []replication.Repair // see Sweeper.Delete; nil once they are in spill
+	gate
 	dir    string
 	memory int64
 
 	spill     *fold.Spill
 	read      fold.Offsets     // the topic is in spill up to here
 	truncates map[int32]uint64 // how many of the table's truncates each partition has
-	keyless   map[int32]bool   // partitions with old rows without a key, after their last truncate
-	entry     []byte
-	census    census
+	// These are about the records after the table's last truncate in a partition.
+	keyless map[int32]fold.Whose // the least certain owner of an old row without a key
+	expired map[int32]bool       // retention has removed some
+	// used means that the topic has an old record that may be the table's.
+	used   bool
+	entry  []byte
+	census census
 
 	// The parts of spill before part are finished. splits leads from that part to the piece in which found was found.
 	part    int
 	splits  []split
 	found   []goneKey
 	started bool // the part's keys have been looked for
-	unsure  bool // a key may be gone, but also be another table's
 }
 
 // split is a part that is too large to fold at once.
@@ -59,7 +62,7 @@ type goneKey struct {
 	twin      bool // the row exists, under another spelling of the key
 
 	row, epoch uint64
-	unsure     bool
+	evidence   policy.Evidence
 }
 
 // What a record means for its key.
@@ -67,7 +70,6 @@ const (
 	entryClears byte = iota // a delete, or somebody else's record
 	entryFresh              // it proves that the row exists
 	entryOld                // the row existed once
-	entryUnsure             // entryOld, but perhaps of another table
 )
 
 // spillError is a failure of the local disk, which trying again does not cure.
@@ -84,8 +86,9 @@ func onDisk(err error) error {
 func newKeys(s *source, r checkpoint.Repair, dir string, memory int64) *keys {
 	return &keys{
 		source: s, repair: r, dir: dir, memory: memory, spill: fold.NewSpill(dir, memory/3, 0),
-		read: fold.Offsets{}, truncates: map[int32]uint64{}, keyless: map[int32]bool{},
-		census: newCensus(s.Router.Name, r.Offsets),
+		read: fold.Offsets{}, truncates: map[int32]uint64{}, keyless: map[int32]fold.Whose{},
+		expired: map[int32]bool{},
+		census:  newCensus(s.Router.Name, r.Offsets),
 	}
 }
 
@@ -129,9 +132,12 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	if err != nil {
 		return err
 	}
-	kind := entryClears
+	kind, evidence := entryClears, policy.Proven
 	// The value of a fresh row is of no interest. A streamed delete that counts as one also leaves nothing to delete.
 	mayBeTruncate := raw == nil || string(key) == "{}"
+	if !mayBeTruncate && k.only != nil && !k.only[hashOf(raw)] {
+		return nil
+	}
 	if r.Value != nil && (!fresh || mayBeTruncate || fold.Header(r, "repair") != nil) {
 		switch op, whose, err := k.source.parse(ctx, r, key); {
 		case err != nil:
@@ -140,17 +146,17 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 		case op == 't' && whose == fold.Own:
 			k.truncates[r.Partition]++
 			delete(k.keyless, r.Partition)
+			delete(k.expired, r.Partition)
 			return nil
 		case op == 't':
 			return nil
 		case fresh:
 			kind = entryFresh
-		case whose != fold.Foreign && raw == nil:
-			k.keyless[r.Partition] = true
-		case whose == fold.Own:
-			kind = entryOld
-		case whose == fold.Unsure:
-			kind = entryUnsure
+		case whose == fold.Foreign:
+		case raw == nil:
+			k.keyless[r.Partition], k.used = min(whose, cmp.Or(k.keyless[r.Partition], fold.Own)), true
+		default:
+			kind, evidence, k.used = entryOld, evidenceOf(whose), true
 		}
 	} else if r.Value != nil {
 		kind = entryFresh
@@ -158,17 +164,18 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	if raw == nil {
 		return nil
 	}
-	return k.put(kind, r.Partition, raw, key)
+	return k.put(kind, evidence, r.Partition, raw, key)
 }
 
 // put spills an entry: the hash of the row as its key, its kind, the hash of raw and the partition. An old record adds
-// the number of truncates before it, raw, and columns if they are not a part of raw.
-func (k *keys) put(kind byte, partition int32, raw, columns []byte) error {
+// its evidence, the number of truncates before it, raw, and columns if they are not a part of raw.
+func (k *keys) put(kind byte, evidence policy.Evidence, partition int32, raw, columns []byte) error {
 	row := k.source.rowHash(columns)
 	e := binary.LittleEndian.AppendUint64(append(k.entry[:0], 8), row)
 	e = binary.LittleEndian.AppendUint64(append(e, kind), hashOf(raw))
 	e = binary.AppendUvarint(e, uint64(partition))
-	if kind >= entryOld {
+	if kind == entryOld {
+		e = append(e, byte(evidence))
 		e = fold.AppendBytes(binary.AppendUvarint(e, k.truncates[partition]), raw)
 		if k.source.Decode != nil {
 			e = append(e, columns...)
@@ -236,6 +243,7 @@ func (k *keys) nextPart() *fold.Part {
 // rewind goes back to the start of the current part, whose result is outdated.
 func (k *keys) rewind() error {
 	k.found, k.started = nil, false
+	clear(k.verdicts[min(k.part, fold.Fan):])
 	return k.closeSplits(0)
 }
 
@@ -277,7 +285,7 @@ func (k *keys) search(part *fold.Part) error {
 	err := part.Each(func(entry []byte) error {
 		kind, at, gone := parseEntry(entry)
 		keyBytes -= int64(len(live[at].key) + len(live[at].columns))
-		if kind >= entryOld {
+		if kind == entryOld {
 			live[at] = gone
 			keyBytes += int64(len(gone.key) + len(gone.columns))
 		} else if delete(live, at); kind == entryFresh {
@@ -294,16 +302,19 @@ func (k *keys) search(part *fold.Part) error {
 	}
 	for at, gone := range live {
 		_, exists := freshKeys[at.key] // in any partition: consumers would take a delete for the row's
-		switch {
-		case exists, gone.epoch != k.truncates[at.partition], slices.Contains(k.repair.Kept, hashOf(gone.key)):
-		case gone.unsure:
-			k.unsure = true
-		default:
-			if _, gone.twin = freshRows[gone.row]; len(gone.columns) == 0 {
-				gone.columns = withoutSchema(gone.key)
-			}
-			k.found = append(k.found, gone)
+		if exists || gone.epoch != k.truncates[at.partition] || slices.Contains(k.repair.Kept, hashOf(gone.key)) {
+			continue
 		}
+		_, gone.twin = freshRows[gone.row]
+		verdict := policy.Gate(gone.evidence, gone.twin, k.authority)
+		k.verdicts[k.part][verdict]++
+		if verdict != policy.Delete {
+			continue
+		}
+		if len(gone.columns) == 0 {
+			gone.columns = withoutSchema(gone.key)
+		}
+		k.found = append(k.found, gone)
 	}
 	slices.SortFunc(k.found, func(a, b goneKey) int {
 		return cmp.Or(bytes.Compare(a.key, b.key), cmp.Compare(a.partition, b.partition))
@@ -316,10 +327,11 @@ func parseEntry(entry []byte) (kind byte, at slot, gone goneKey) {
 	gone.row, kind, at.key = binary.LittleEndian.Uint64(entry[1:]), entry[9], binary.LittleEndian.Uint64(entry[10:])
 	partition, n := binary.Uvarint(entry[18:])
 	at.partition, entry = int32(partition), entry[18+n:]
-	if kind >= entryOld {
+	if kind == entryOld {
+		gone.evidence, entry = policy.Evidence(entry[0]), entry[1:]
 		gone.epoch, n = binary.Uvarint(entry)
 		gone.key, gone.columns = fold.CutBytes(bytes.Clone(entry[n:]))
-		gone.partition, gone.unsure = at.partition, kind == entryUnsure
+		gone.partition = at.partition
 	}
 	return kind, at, gone
 }

@@ -18,8 +18,10 @@ import (
 )
 
 func testFormat() Format {
-	return Format{Router: router.Options{Name: "shop", Prefix: "p", Database: "db"}}
+	return Format{Router: router.Options{Name: "shop", Prefix: "p", Database: "db"}, Producers: producers}
 }
+
+func producers(context.Context) ([]int64, error) { return []int64{9, 0}, nil }
 
 func testTable() Table { return Table{Schema: "s", Name: "a", Key: []string{"id"}} }
 
@@ -79,6 +81,12 @@ func TestWhichKeysAreGone(t *testing.T) {
 			*s = *newSource(s.Format, s.table, false)
 		}
 	}
+	// sent is a record of a connector. Producer 0 is this one.
+	sent := func(producer int64, key, value string) *kgo.Record {
+		r := record(1, key, value, "position", "0")
+		r.ProducerID, r.Attrs = producer, kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: true})
+		return r
+	}
 	const two, from, inKey = `{"id":2}`, sharing.Header, `{"id":1,"f":"x"}`
 	unique, sourced := sharing.Table{Shared: true}, sharing.Table{Shared: true, Field: "f", Source: "x"}
 	for name, tc := range map[string]struct {
@@ -103,15 +111,20 @@ func TestWhichKeysAreGone(t *testing.T) {
 		"moved to another table": {nil, []*kgo.Record{
 			record(1, one, row), record(2, one, strings.Replace(row, `"a"`, `"b"`, 1)),
 		}, ""},
-		"another connector":  {nil, []*kgo.Record{record(1, one, strings.Replace(row, "shop", "shard", 1))}, ""},
-		"not a change":       {nil, []*kgo.Record{record(1, one, `{"id":1}`)}, ""},
-		"Debezium's":         {nil, []*kgo.Record{record(1, one, envelope("c", dbz), runID, "x")}, one + " in 0"},
-		"another walrelay's": {nil, []*kgo.Record{record(1, one, envelope("c", dbz), runID, "x", "position", "0")}, ""},
-		"another database":   {nil, []*kgo.Record{record(1, one, envelope("c", strings.Replace(dbz, `:"db"`, `:"x"`, 1)))}, ""},
-		"bare":               {bare(), []*kgo.Record{record(1, one, one)}, one + " in 0"},
-		"bare and shared":    {bare([]string{"v"}), []*kgo.Record{record(1, one, one), record(2, `{"v":1}`, one)}, one + " in 0"},
-		"bare, equal keys":   {bare([]string{"id"}), []*kgo.Record{record(1, one, one)}, "unsure"},
-		"bare, first read":   {func(s *source) { s.Router.Unwrapped, s.first = true, true }, []*kgo.Record{record(1, one, one)}, "unsure"},
+		"another connector":      {nil, []*kgo.Record{record(1, one, strings.Replace(row, "shop", "shard", 1))}, ""},
+		"not a change":           {nil, []*kgo.Record{record(1, one, `{"id":1}`)}, ""},
+		"Debezium's":             {nil, []*kgo.Record{record(1, one, envelope("c", dbz), runID, "x")}, one + " in 0"},
+		"another walrelay's":     {nil, []*kgo.Record{record(1, one, envelope("c", dbz), runID, "x", "position", "0")}, ""},
+		"another database":       {nil, []*kgo.Record{record(1, one, envelope("c", strings.Replace(dbz, `:"db"`, `:"x"`, 1)))}, ""},
+		"bare":                   {bare(), []*kgo.Record{sent(0, one, one)}, one + " in 0"},
+		"bare, another producer": {bare(), []*kgo.Record{sent(5, one, one), sent(9, two, two)}, two + " in 0, waits"},
+		"bare, no connector's":   {bare(), []*kgo.Record{record(1, one, one)}, "waits"},
+		"bare, another producer's row without a key": {bare(), []*kgo.Record{sent(5, "", one)}, "unsure"},
+		"Debezium's form":                   {nil, []*kgo.Record{sent(0, one, envelope("c", dbz))}, one + " in 0"},
+		"Debezium's form, another producer": {nil, []*kgo.Record{sent(5, one, envelope("c", dbz))}, "waits"},
+		"bare and shared":                   {bare([]string{"v"}), []*kgo.Record{sent(0, one, one), sent(0, `{"v":1}`, one)}, one + " in 0"},
+		"bare, equal keys":                  {bare([]string{"id"}), []*kgo.Record{record(1, one, one)}, "unsure"},
+		"bare, first read":                  {func(s *source) { s.Router.Unwrapped, s.first = true, true }, []*kgo.Record{record(1, one, one)}, "unsure"},
 
 		"bare shards and tenants": {with(true, unique, false), []*kgo.Record{
 			record(1, one, one, from, "shop.s.a"), record(2, two, two, from, "shard.s.a"), record(3, `{"id":3}`, two, from, "shop.t.a"),
@@ -155,11 +168,13 @@ func TestWhichKeysAreGone(t *testing.T) {
 		drain(t, k, func(gone goneKey) {
 			got = append(got, fmt.Sprintf("%s in %d%s", gone.key, gone.partition, map[bool]string{true: " has a twin"}[gone.twin]))
 		})
-		if k.unsure {
+		switch o := k.outcome(); {
+		case o.Obstacle == Anonymous:
 			got = append(got, "unsure")
-		}
-		if len(k.keyless) > 0 {
+		case o.Obstacle == Keyless:
 			got = append(got, "keyless")
+		case o.Unproven > 0:
+			got = append(got, "waits")
 		}
 		if strings.Join(got, ", ") != tc.want {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)

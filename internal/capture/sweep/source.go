@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -19,6 +20,8 @@ type Format struct {
 	Router router.Options // with Database
 	// Decode, if not nil, converts the key and the value of a record from a registry's format to JSON.
 	Decode func(ctx context.Context, r *kgo.Record, key, value bool) error
+	// Producers returns checkpoint.Checkpoint.Producers, as committed by now.
+	Producers func(context.Context) ([]int64, error)
 }
 
 // Table is a table whose topic is repaired.
@@ -40,6 +43,8 @@ type source struct {
 	table Table
 	// first means that the connector has never written to the topic, as far as its checkpoint knows.
 	first bool
+	// producers is nil until a record needs it.
+	producers []int64
 }
 
 func newSource(f Format, t Table, first bool) *source {
@@ -79,8 +84,8 @@ func withoutSchema(data []byte) []byte {
 	return data
 }
 
-// parse decodes the value of r, and returns its operation and whose it is: Own, Unsure or Foreign. The operation of a
-// foreign record may be 0.
+// parse decodes the value of r, and returns its operation and whose it is, which is never OtherConnector. The
+// operation of a foreign record may be 0.
 func (s *source) parse(ctx context.Context, r *kgo.Record, key []byte) (op byte, whose fold.Whose, err error) {
 	whose, marked := s.ByHeader(r)
 	if marked && whose == fold.Foreign {
@@ -105,14 +110,40 @@ func (s *source) parse(ctx context.Context, r *kgo.Record, key []byte) (op byte,
 		whose, err = s.ByContent(r, key, &e)
 	default:
 		op = e.Op
-		if whose, err = s.ByContent(r, key, nil); whose == fold.Own && !s.Sharing().HasHeader() {
-			whose = s.bareOwner(key)
+		whose, err = s.ByContent(r, key, nil)
+		if whose >= fold.Unproven && !s.Sharing().HasHeader() {
+			whose = min(whose, s.bareOwner(key))
 		}
 	}
-	if whose == fold.OtherConnector {
+	switch whose {
+	case fold.OtherConnector:
 		return 0, fold.Foreign, err
+	case fold.Unproven:
+		whose, err = s.byProducer(ctx, r)
 	}
 	return op, whose, err
+}
+
+// byProducer proves that a record is the connector's own by its producer id, which Kafka gives to one transactional id.
+func (s *source) byProducer(ctx context.Context, r *kgo.Record) (fold.Whose, error) {
+	if s.producers == nil && s.Producers != nil {
+		ids, err := s.Producers(ctx)
+		if err != nil {
+			return fold.Unproven, fmt.Errorf("read the connector's producer ids: %w", err)
+		}
+		s.producers = append([]int64{}, ids...)
+		slices.Sort(s.producers)
+	}
+	if _, ours := slices.BinarySearch(s.producers, r.ProducerID); ours {
+		return fold.Own, nil
+	}
+	return fold.Unproven, nil
+}
+
+// forget makes the source ask again who writes to the topic. Call it after listing the offsets up to which it is read.
+func (s *source) forget() {
+	s.Forget()
+	s.producers = nil
 }
 
 // bareOwner is for a record without an envelope, in which only the key's columns tell tables apart.

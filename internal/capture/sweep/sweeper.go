@@ -6,6 +6,7 @@ import (
 	"errors"
 	"hash/maphash"
 	"maps"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,14 +15,17 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
 
-// Limits bound the memory of a Sweeper.
+// Limits bound the memory and the deletes of a Sweeper.
 type Limits struct {
 	Memory  int64 // bytes for the fold of a topic; the rest goes to temporary files
 	Touched int   // keys that the stream may send during a fold, before the fold must catch up
+	Deletes int64 // snapshot.delete-limit
 	Page    int   // keys that are passed to the loop at once
 }
 
@@ -60,7 +64,9 @@ type Host interface {
 	// Obstructed is called if the table's read, which has not begun, cannot be followed by a sweep.
 	Obstructed(t Table, r checkpoint.Repair, why Obstacle)
 	// Swept is called when a repair has ended.
-	Swept(t Table, r checkpoint.Repair, deleted int64, why Obstacle)
+	Swept(t Table, r checkpoint.Repair, o Outcome)
+	// Keeps reports whether an operator has decided to keep rows that a table has lost.
+	Keeps(t Table) bool
 }
 
 // Sweeper takes repairs from the note of a topic's end offsets to the last delete. It belongs to the loop's goroutine,
@@ -100,8 +106,19 @@ type repair struct {
 	wantsOffsets bool
 	storedBy     int // the checkpoint that has this state
 	deleted      int64
-	known        []replication.Repair // see Delete
+	only         map[uint64]bool // see Delete
+	asked        bool
 }
+
+func (r *repair) authority(kept bool) policy.Authority {
+	return policy.Authority{
+		Approved: r.Approved, Empties: r.Reason == policy.Request || !r.Truncate.IsZero() && !r.readsWhole(),
+		Audit: r.only != nil, Asked: r.asked, Kept: kept,
+	}
+}
+
+// readsWhole reports whether Truncate is that of a whole read, rather than the application's.
+func (r *repair) readsWhole() bool { return r.Truncate.Changes == math.MaxUint64 }
 
 // folding is the state of the sweep that is running.
 type folding struct {
@@ -134,15 +151,32 @@ func (s *Sweeper) Begin(t Table, r checkpoint.Repair, listOffsets bool) {
 	s.store(s.repairs[t.String()])
 }
 
+// Delete begins a repair of some keys that a comparison has found gone as of the offsets read, in place of an earlier
+// one. They are folded and pass the gate like any others. asked means that an operator has ordered the repair.
+func (s *Sweeper) Delete(t Table, reason string, gone []replication.Repair, read fold.Offsets, asked bool) {
+	r := &repair{table: t, only: map[uint64]bool{}, asked: asked}
+	r.Reason, r.Offsets = reason, byPartition(read)
+	for _, g := range gone {
+		r.only[hashOf(g.Key)] = true
+	}
+	s.Forget(t.String())
+	s.repairs[t.String()] = r
+}
+
 // Forget ends a repair without telling the Host.
 func (s *Sweeper) Forget(table string) {
+	s.Refold(table)
+	delete(s.repairs, table)
+}
+
+// Refold discards the fold of a table, if it has one. The next begins with the Host's current decisions.
+func (s *Sweeper) Refold(table string) {
 	if f := s.folding; f != nil && f.repair == s.repairs[table] {
 		f.dropped, f.page = true, nil
 		if f.busy {
 			f.cancel()
 		}
 	}
-	delete(s.repairs, table)
 }
 
 func (s *Sweeper) store(r *repair) {
@@ -219,17 +253,18 @@ func (s *Sweeper) ReadDone(table string) {
 	r.Reading = false
 	switch empty := !slices.ContainsFunc(r.Offsets, func(o int64) bool { return o > 0 }); {
 	case empty && r.Truncate.IsZero():
-		s.end(r, NoObstacle)
+		s.end(r, Outcome{})
 	case slices.Contains(r.Kept, keptUnknown):
-		s.end(r, DeadLetters)
+		s.end(r, Outcome{Obstacle: DeadLetters})
 	default:
 		s.store(r)
 	}
 }
 
-func (s *Sweeper) end(r *repair, why Obstacle) {
+func (s *Sweeper) end(r *repair, o Outcome) {
 	s.Forget(r.table.String())
-	s.host.Swept(r.table, r.Repair, r.deleted, why)
+	o.Deleted = r.deleted
+	s.host.Swept(r.table, r.Repair, o)
 }
 
 // Sending must be called with each batch before it is delivered, once its checkpoint is taken.
@@ -330,7 +365,7 @@ func (s *Sweeper) logRetry(ctx context.Context, topic string, err error) {
 }
 
 func (s *Sweeper) source(r *repair) *source {
-	return newSource(s.o.Format, r.table, r.Request == "" && r.Truncate.IsZero())
+	return newSource(s.o.Format, r.table, r.Request == "" && r.Truncate.IsZero() && r.only == nil)
 }
 
 func (s *Sweeper) listed(r *repair, end []int64, why Obstacle) {
@@ -356,18 +391,20 @@ func (s *Sweeper) startFold() {
 		// A truncate enters the checkpoint before the end of its transaction does.
 		ready := !r.Reading && r.storedBy <= s.checkpoints && s.committed.HasTransaction(r.Truncate.CommitLSN)
 		earlier := next == nil || cmp.Or(r.storedBy-next.storedBy, cmp.Compare(r.table.OID, next.table.OID)) < 0
-		empty := r.Truncate.IsZero() && r.known == nil && s.censuses[r.table.Topic].lacks(r.table, r.Offsets)
+		// Retention may have removed the records of a table that was read before.
+		c := s.censuses[r.table.Topic]
+		empty := r.Truncate.IsZero() && r.only == nil && c.lacks(r.table, r.Offsets) && (r.Request == "" || !c.expired)
 		switch {
 		case !ready || !empty && !earlier || s.host.Reading(r.table):
 		case empty:
-			s.end(r, NoObstacle)
+			s.end(r, Outcome{})
 		default:
 			next = r
 		}
 	}
 	if next != nil {
 		keys := newKeys(s.source(next), next.Repair, s.o.TempDir, s.o.Limits.Memory)
-		keys.known = next.known
+		keys.gate = gate{authority: next.authority(s.host.Keeps(next.table)), only: next.only, limit: s.o.Limits.Deletes}
 		s.folding = &folding{repair: next, keys: keys, behind: true, touched: map[uint64]struct{}{}}
 	}
 }
@@ -422,27 +459,23 @@ func (s *Sweeper) nextPage(f *folding) {
 
 func (s *Sweeper) foldDone(f *folding) {
 	if c := f.keys.census; c.tables != nil {
+		c.expired = len(f.keys.expired) > 0
 		s.censuses[f.repair.table.Topic] = c
 	}
-	switch r := f.repair; {
-	case r.Truncate != f.keys.repair.Truncate:
+	if f.repair.Truncate != f.keys.repair.Truncate {
 		f.dropped = true // the next fold is for the later truncate
-	case len(f.keys.keyless) > 0 && f.keys.source.first && s.o.Format.Router.Unwrapped, f.keys.unsure:
-		s.end(r, Anonymous)
-	case len(f.keys.keyless) > 0:
-		s.end(r, Keyless)
-	default:
-		s.end(r, NoObstacle)
+		return
 	}
+	s.end(f.repair, f.keys.outcome())
 }
 
 func (s *Sweeper) foldFailed(f *folding, err error) {
 	switch _, local := errors.AsType[spillError](err); {
 	case forbidden(err):
-		s.end(f.repair, Forbidden)
+		s.end(f.repair, Outcome{Obstacle: Forbidden})
 	case local, errors.Is(err, errShrunk):
 		s.o.Logger.Error().Err(err).Stringer("table", f.repair.table).Msg("sweep failed")
-		s.end(f.repair, Failed)
+		s.end(f.repair, Outcome{Obstacle: Failed})
 	default:
 		s.logRetry(context.Background(), f.repair.table.Topic, err)
 		f.behind, f.delay = true, s.backoff.Next()

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
@@ -98,12 +99,16 @@ func (t *trial) reportReads(changed map[uint32]bool) {
 	for _, found := range f.findings {
 		table := f.table(found.OID)
 		differs, known := changed[found.OID]
-		switch {
+		origin := policy.Detected
+		if found.InDoubt && !differs {
+			origin = policy.Doubted
+		}
+		switch facts, _ := t.factsOf(table); {
 		case found.MayBeTruncate && t.truncated[found.OID]:
-		case !f.spec.Snapshot.ReadsTable(table.Schema, table.Name):
+		case !facts.Wanted:
 			t.add(Warning, "the topic of %s will be marked as stale, because snapshots of the table are off: %s",
 				table, found.Why)
-		case !found.InDoubt || !membership.CanCompare(f.spec.Router) || differs:
+		case policy.Decide(origin, facts) != policy.Compare:
 			t.add(Warning, "table %s %s: %s", table, t.describeReread(table), found.Why)
 		case known:
 			t.add(OK, "table %s will be compared with its topic; no value changes, so nothing is sent", table)
@@ -126,10 +131,25 @@ func (t *trial) reportReads(changed map[uint32]bool) {
 	}
 }
 
+// factsOf returns what the connector will decide by, and the table's rows. It assumes that no other connector writes to
+// a topic that is not declared as shared.
+func (t *trial) factsOf(table snapshot.Table) (f policy.Facts, rows int64) {
+	spec := t.forecast.spec
+	f = policy.Facts{
+		Wanted: spec.Snapshot.ReadsTable(table.Schema, table.Name), Compares: membership.CanCompare(spec.Router),
+		Keyed: table.Key != nil, KeepsRows: policy.KeepsRows(spec.Router.Skip),
+	}
+	f.MayTruncate, _ = spec.Router.MayTruncate("", table.Schema, table.Name, f.Keyed) // it asks nobody, so cannot fail
+	rows, f.AboveLimit = policy.AboveLimit(table.Estimate, t.facts.Checkpoint.Tables[table.OID], spec.Snapshot.RereadLimit)
+	return f, rows
+}
+
 func (t *trial) describeReread(table snapshot.Table) string {
-	rows := membership.EstimateRows(table, t.facts.Checkpoint.Tables[table.OID])
-	switch limit := t.forecast.spec.Snapshot.RereadLimit; {
-	case limit > 0 && rows > limit:
+	facts, rows := t.factsOf(table)
+	switch decided := policy.Decide(policy.Detected, facts); {
+	case decided == policy.Mark:
+		return "will have a stale topic, because it has no key and the configuration rules out a truncate"
+	case decided == policy.AskApproval:
 		return fmt.Sprintf("needs a re-read of about %d rows, which will wait for walrelay snapshot --approve", rows)
 	case rows > 0:
 		return fmt.Sprintf("will be read again (about %d rows)", rows)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 )
 
 // decides reports whether an action is about a topic that may be stale, rather than about a running read.
@@ -21,8 +22,12 @@ func predictDecision(r checkpoint.Request, members map[string]checkpoint.Member)
 	for _, name := range r.Tables {
 		marks := membership.StaleMarks(name, members[name])
 		switch {
-		case r.Action == checkpoint.ActionApprove && membership.AwaitsApproval(members[name]):
-			effects = append(effects, Effect{Table: name, Effect: "the table is read again"})
+		case r.Action == checkpoint.ActionApprove && policy.NeedsApproval(members[name]):
+			effect := "the table is read again"
+			if _, deletes := policy.PendingDeletes.In(members[name]); deletes {
+				effect += ", and the keys without a row are deleted"
+			}
+			effects = append(effects, Effect{Table: name, Effect: effect})
 		case r.Action == checkpoint.ActionApprove:
 			refuse("no re-read of "+name+" waits for approval",
 				"walrelay status lists those that do; to read the table anyway, leave out --approve")

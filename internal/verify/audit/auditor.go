@@ -48,6 +48,8 @@ type Host interface {
 	Store(table, state string)
 	// Describe returns a table as a sweep needs it.
 	Describe(t snapshot.Table) sweep.Table
+	// HoldDeletes is called with the outcome of each sweep.
+	HoldDeletes(t sweep.Table, o sweep.Outcome)
 	// ReadKeys has the Merger send the current rows of keys, or stop if there are none. ReadsKeys reports whether
 	// that is unfinished.
 	ReadKeys(t snapshot.Table, columns []string, keys [][]string)
@@ -161,7 +163,8 @@ func (a *Auditor) Watch() {
 
 // Step starts the work that is due. polled means that the Host has the result of a new catalog poll.
 func (a *Auditor) Step(now time.Time, polled bool) {
-	if a.now = now; a.o.Compare == nil {
+	a.now = now
+	if a.o.Compare == nil {
 		return
 	}
 	if polled {

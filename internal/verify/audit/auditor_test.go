@@ -55,12 +55,13 @@ func (b *bed) step() {
 func (b *bed) Tables() []snapshot.Table {
 	return []snapshot.Table{{OID: 1, Schema: "s", Name: "t", Outbox: b.outbox}}
 }
-func (b *bed) Stale(snapshot.Table) bool  { return b.stale }
-func (b *bed) EventsSent(snapshot.Table)  { b.eventsSent++ }
-func (*bed) Busy(snapshot.Table) bool     { return false }
-func (b *bed) Unread(snapshot.Table) bool { return b.unread }
-func (b *bed) Load(string) string         { return b.stored }
-func (b *bed) Store(_, state string)      { b.stored = state }
+func (b *bed) Stale(snapshot.Table) bool              { return b.stale }
+func (b *bed) HoldDeletes(sweep.Table, sweep.Outcome) {}
+func (b *bed) EventsSent(snapshot.Table)              { b.eventsSent++ }
+func (*bed) Busy(snapshot.Table) bool                 { return false }
+func (b *bed) Unread(snapshot.Table) bool             { return b.unread }
+func (b *bed) Load(string) string                     { return b.stored }
+func (b *bed) Store(_, state string)                  { b.stored = state }
 func (b *bed) Describe(snapshot.Table) sweep.Table {
 	b.t.Fatal("keys are deleted")
 	return sweep.Table{}

@@ -30,10 +30,12 @@ func (a *Auditor) AcceptDuplicates(def snapshot.Table, until time.Time) bool {
 	return true
 }
 
-// KeepRows records that an operator has accepted a topic that may have rows which the table does not.
+// KeepRows records that an operator has accepted a topic that may have rows which the table does not. The zero
+// time ends that.
 func (a *Auditor) KeepRows(def snapshot.Table, now time.Time) {
 	t := a.table(def)
 	t.state.Kept = now.UTC().Truncate(time.Millisecond)
+	a.sweeper.Refold(def.String())
 	a.compareAgain(t)
 }
 

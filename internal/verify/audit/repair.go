@@ -65,7 +65,7 @@ func (a *Auditor) report(t *table) {
 		return
 	}
 	a.setPhase(t, deleting)
-	a.sweeper.Delete(a.host.Describe(t.def), Reason, r.Gone, r.Read)
+	a.sweeper.Delete(a.host.Describe(t.def), Reason, r.Gone, r.Read, t.answers)
 }
 
 // whyNoRepair returns advice for the operator, or "" if the differences are repaired now.
@@ -226,17 +226,22 @@ func (sweepHost) StoreRepair(sweep.Table, *checkpoint.Repair) {}
 // Reading implements sweep.Host.
 func (a sweepHost) Reading(t sweep.Table) bool { return a.host.Busy(a.tables[t.String()].def) }
 
+// Keeps implements sweep.Host.
+func (a sweepHost) Keeps(t sweep.Table) bool { return !a.tables[t.String()].state.Kept.IsZero() }
+
 // Obstructed implements sweep.Host.
 func (a sweepHost) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
-	a.Swept(t, r, 0, why)
+	a.Swept(t, r, sweep.Outcome{Obstacle: why})
 }
 
 // Swept implements sweep.Host.
-func (a sweepHost) Swept(swept sweep.Table, _ checkpoint.Repair, deleted int64, why sweep.Obstacle) {
+func (a sweepHost) Swept(swept sweep.Table, _ checkpoint.Repair, o sweep.Outcome) {
 	t := a.tables[swept.String()]
-	if why != sweep.NoObstacle {
+	if why := o.Obstacle; why != sweep.NoObstacle {
 		a.o.Logger.Warn().Stringer("table", swept).Str("why", string(why)).Msg("the audit cannot delete all extra keys")
 	}
-	t.repairs.sent += deleted
+	a.host.HoldDeletes(swept, o)
+	t.repairs.sent += o.Deleted
+	t.repairs.keeps = !o.Complete()
 	a.setPhase(t, reading)
 }

@@ -73,3 +73,17 @@ func (s State) encode() (string, error) {
 	text, err := json.Marshal(s)
 	return string(text), err
 }
+
+// Decisions returns the part of checkpoint.Member.Audit that an operator has decided. It is about the topic, so it
+// also holds for another table with the same name.
+func Decisions(text string) string {
+	s, err := ParseState(text)
+	if err == nil && s.Kept.IsZero() && s.Accepted.IsZero() {
+		return ""
+	}
+	decided, encodeErr := State{Kept: s.Kept, Accepted: s.Accepted}.encode()
+	if err != nil || encodeErr != nil {
+		return text // whoever reads it reports the error
+	}
+	return decided
+}

@@ -1,0 +1,127 @@
+package policy
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// The causes of a repair. They are the values of the header repair and of the metric label reason.
+const (
+	Gap      = "gap"      // the stream lacks changes
+	Replaced = "replaced" // another table has the name
+	Key      = "key"      // the records have other keys
+	Rewrite  = "rewrite"  // DDL has changed values
+	Topic    = "topic"    // the topic is new, or has records from before the first snapshot
+	Truncate = "truncate" // a truncate may not be sent
+	Request  = "request"  // by an operator
+)
+
+// Causes returns all causes of a repair.
+func Causes() []string { return []string{Gap, Replaced, Key, Rewrite, Topic, Truncate, Request} }
+
+// Origin is how a need has come about.
+type Origin uint8
+
+// The origins. Only the first two can be refused or put off.
+const (
+	Detected Origin = iota // the topic is wrong, or must be taken to be
+	Doubted                // the catalog does not show whether it is
+	Admitted               // it was Detected, and has passed the limit or was approved
+	Refill                 // the topic is new
+	Replace                // an operator has asked to replace the topic's rows
+	// Unswept means that the rows which are gone cannot be deleted one by one.
+	Unswept
+)
+
+// RefillPrefix starts the ID of a request that fills a new topic.
+const RefillPrefix = "topic-"
+
+// Automatic reports whether the connector has made a request to repair a topic. nil stands for a first snapshot.
+func Automatic(r *checkpoint.Request) bool {
+	return r != nil && (strings.HasPrefix(r.ID, checkpoint.RereadPrefix) || strings.HasPrefix(r.ID, RefillPrefix))
+}
+
+// OriginOf returns the origin of a stored request, and whether it is meant to repair the topic. truncates means that
+// the table's reads begin with a truncate although its rows have keys. Such a read takes the place of the changes that
+// it has seen, so without a repair their deletes could be lost.
+func OriginOf(r *checkpoint.Request, truncates bool) (o Origin, repairs bool) {
+	switch {
+	case r == nil:
+		return 0, false
+	case strings.HasPrefix(r.ID, RefillPrefix):
+		return Refill, true
+	case r.Replace:
+		return Replace, true
+	}
+	return Admitted, truncates || Automatic(r)
+}
+
+// Facts is what a decision depends on, besides the origin.
+type Facts struct {
+	Wanted     bool // the table may be read without a request
+	Compares   bool // its topic is expected to equal it
+	AboveLimit bool // of snapshot.reread-limit
+	Keyed      bool // its records have keys
+	KeepsRows  bool // source.skip has deletes or truncates
+	// MayTruncate means that a truncate removes only this table's rows, and Truncates that it becomes a record.
+	MayTruncate, Truncates bool
+}
+
+// Plan is what a need causes.
+type Plan uint8
+
+// The plans. The first three leave a mark, and order no read.
+const (
+	Mark Plan = iota
+	Compare
+	AskApproval
+	Read
+	ReadThenSweep
+	TruncateThenRead
+)
+
+func (p Plan) String() string {
+	return [...]string{"warn", "compare", "wait for approval", "read", "read, then sweep", "truncate, then read"}[p]
+}
+
+// Reads reports whether the plan orders a read.
+func (p Plan) Reads() bool { return p >= Read }
+
+// Decide returns what a need causes.
+func Decide(o Origin, f Facts) Plan {
+	mayEmpty := f.MayTruncate && !f.KeepsRows
+	switch unasked := o == Detected || o == Doubted; {
+	case unasked && !f.Wanted:
+		return Mark
+	case o == Doubted && f.Compares:
+		return Compare
+	case o == Unswept && mayEmpty && f.Truncates:
+		return TruncateThenRead
+	case o == Unswept, !f.Keyed && !mayEmpty && o != Refill && o != Replace:
+		return Mark
+	case unasked && f.AboveLimit:
+		return AskApproval
+	case !f.Keyed, o == Replace && f.MayTruncate && f.Truncates:
+		return TruncateThenRead
+	case f.KeepsRows:
+		return Read
+	}
+	return ReadThenSweep
+}
+
+// AboveLimit returns the rows that count against snapshot.reread-limit, and whether they are above it. estimate is the
+// planner's. The table's last read stands in for it until the table is analyzed.
+func AboveLimit(estimate int64, last checkpoint.TableProgress, limit int64) (rows int64, above bool) {
+	if rows = estimate; rows <= 0 {
+		rows = last.Rows
+	}
+	return rows, limit > 0 && rows > limit
+}
+
+// KeepsRows returns Facts.KeepsRows for source.skip.
+func KeepsRows(skip []replication.Op) bool {
+	return slices.Contains(skip, replication.OpTruncate) || slices.Contains(skip, replication.OpDelete)
+}

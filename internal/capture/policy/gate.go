@@ -1,0 +1,56 @@
+package policy
+
+// Evidence is what a key's last record shows about its writer.
+type Evidence uint8
+
+// The kinds of evidence.
+const (
+	Proven    Evidence = iota // it names this table and connector, or has one of the connector's producer ids
+	Stray                     // no connector wrote it
+	Unproven                  // some connector wrote it, and no other one is known to use the topic
+	Contested                 // others use the topic, and their records look the same
+)
+
+// Authority is on whose word keys are deleted.
+type Authority struct {
+	// Approved means that an operator has seen why deletes wait, and has allowed them.
+	Approved bool
+	// Empties means that the deletes stand for a truncate of the application or the operator.
+	Empties bool
+	// Audit means that a comparison has found the keys, and Asked that an operator has ordered their repair.
+	Audit, Asked bool
+	// Kept means that an operator has decided to keep rows that the table has lost. No record shows whether its key is
+	// among those: a stream that lags writes the rows of a detached partition after the decision.
+	Kept bool
+}
+
+// Verdict is what happens to a key that is gone.
+type Verdict uint8
+
+// The verdicts. Each but the first keeps the key, and is reported.
+const (
+	Delete       Verdict = iota
+	WaitKept             // for approval
+	WaitUnproven         // for approval
+	Leave                // for good
+	Verdicts             // their number
+)
+
+// Gate decides about a key that is live in a topic, although the table has no row for it. Every delete of a repair
+// passes it. twin means that the table has the row, under another spelling of the key.
+func Gate(e Evidence, twin bool, a Authority) Verdict {
+	switch {
+	case e == Contested:
+		return Leave
+	case a.Approved:
+		return Delete
+	case e == Unproven, e == Stray && !a.Audit: // undoing stray records is what an audit is for
+		return WaitUnproven
+	case a.Kept && !twin && !a.Empties && !a.Asked:
+		return WaitKept
+	}
+	return Delete
+}
+
+// Limited reports whether snapshot.delete-limit applies to the keys that pass the Gate.
+func (a Authority) Limited() bool { return !a.Approved && !a.Empties && !a.Asked }

@@ -1,0 +1,119 @@
+package policy
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+// eachNeed calls f with every input of Decide.
+func eachNeed(f func(Origin, Facts)) {
+	for o := range Unswept + 1 {
+		for bits := range 1 << 7 {
+			is := func(i int) bool { return bits>>i&1 == 1 }
+			f(o, Facts{is(0), is(1), is(2), is(3), is(4), is(5), is(6)})
+		}
+	}
+}
+
+func TestNoNeedCausesMoreThanItMay(t *testing.T) {
+	eachNeed(func(o Origin, f Facts) {
+		p, unasked := Decide(o, f), o == Detected || o == Doubted
+		for rule, broken := range map[string]bool{
+			"no read against the configuration": p.Reads() && unasked && (!f.Wanted || f.AboveLimit),
+			"no truncate if a sweep will do":    p == TruncateThenRead && f.Keyed && o != Replace && o != Unswept,
+			"no truncate of others' or kept rows": p == TruncateThenRead && o != Replace && o != Refill &&
+				(f.KeepsRows || !f.MayTruncate),
+			"no sweep of kept rows, or without keys": p == ReadThenSweep && (f.KeepsRows || !f.Keyed),
+			"no read that leaves stale rows":         p == Read && !f.KeepsRows,
+			"a request is served":                    !p.Reads() && (o == Replace || o == Refill),
+			"nobody is asked twice":                  !unasked && (p == AskApproval || p == Compare),
+		} {
+			if broken {
+				t.Errorf("%s: origin %d with %+v causes %q", rule, o, f, p)
+			}
+		}
+	})
+}
+
+func TestTheManualHasTheDecision(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/repairs.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, table, _ := strings.Cut(string(page), "| need | if | walrelay does this |\n| --- | --- | --- |\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	eachNeed(func(o Origin, f Facts) {
+		holds := map[string]bool{
+			"found or in doubt": o == Detected || o == Doubted, "in doubt": o == Doubted, "`--replace`": o == Replace,
+			"any": true, "always": true,
+
+			"snapshots of the table are off":                          !f.Wanted,
+			"the topic can be compared":                               f.Compares,
+			"rows have no key, and a truncate is ruled out":           !f.Keyed && (f.KeepsRows || !f.MayTruncate),
+			"the table is above `snapshot.reread-limit`":              f.AboveLimit,
+			"rows have no key":                                        !f.Keyed,
+			"a truncate reaches every partition, and only this table": f.MayTruncate && f.Truncates,
+			"`source.skip` has deletes or truncates":                  f.KeepsRows,
+		}
+		if o == Admitted || o == Unswept { // these are later steps of a need
+			return
+		}
+		var documented string
+		for row := range strings.Lines(table) {
+			if cells := strings.Split(strings.Trim(row, "| \n"), " | "); holds[cells[0]] && holds[cells[1]] {
+				documented = cells[2]
+				break
+			}
+		}
+		if p := Decide(o, f); p.String() != documented {
+			t.Errorf("origin %d with %+v causes %q, but the manual says %q", o, f, p, documented)
+		}
+	})
+}
+
+func TestADeleteNeedsProofOrApproval(t *testing.T) {
+	for e := range Contested + 1 {
+		for bits := range 1 << 6 {
+			is := func(i int) bool { return bits>>i&1 == 1 }
+			twin, a := is(0), Authority{is(1), is(2), is(3), is(4), is(5)}
+			ours := e == Proven || e == Stray && a.Audit
+			want := e != Contested && (a.Approved || ours && (!a.Kept || twin || a.Empties || a.Asked))
+			if v := Gate(e, twin, a); (v == Delete) != want || (v == Leave) != (e == Contested) {
+				t.Errorf("evidence %d, twin %t, %+v has verdict %d", e, twin, a, v)
+			}
+		}
+	}
+}
+
+func TestTheStateOfAStoredTable(t *testing.T) {
+	type member = checkpoint.Member
+	type progress = checkpoint.TableProgress
+	marked := func(reason string, repairing bool) member {
+		return member{Marks: []checkpoint.StaleMark{{Reason: reason, Repairing: repairing}}}
+	}
+	done, repair := progress{State: checkpoint.TableDone}, member{Repair: &checkpoint.Repair{}}
+	for i, c := range []struct {
+		m    member
+		p    progress
+		want State
+	}{
+		{member{}, progress{}, Idle},
+		{marked(Expired, false), done, Idle},
+		{marked("waiting:gap", false), done, AwaitsApproval},
+		{marked("deletes:gap", false), done, AwaitsApproval},
+		{marked("deletes:gap", true), done, Idle},
+		{marked("doubt:rewritten", false), done, Comparing},
+		{repair, progress{State: checkpoint.TableWaiting}, Waiting},
+		{repair, progress{State: checkpoint.TablePending}, Reading},
+		{repair, progress{State: checkpoint.TableReading, Paused: true}, Paused},
+		{repair, done, Sweeping},
+		{member{Left: &checkpoint.CatalogPoll{}}, done, Left},
+	} {
+		if got := StateOf(c.m, c.p); got != c.want {
+			t.Errorf("case %d has state %d, want %d", i, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package policy
+
+import (
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+// State is what happens to a table besides the stream. docs/repairs.md has the transitions.
+type State uint8
+
+// The states. In all but the first two, the topic is not expected to equal the table.
+const (
+	Idle           State = iota
+	AwaitsApproval       // of a read, or of deletes
+	Comparing
+	AwaitsStream // a difference is found, and the stream has not passed it yet; this is not stored
+	Waiting      // for the topic's end offsets, and then for the running transactions
+	Reading
+	Paused
+	Sweeping
+	Left // not captured for now
+)
+
+// Busy reports whether the connector is changing the topic other than through the stream, or may be about to.
+func (s State) Busy() bool { return s > AwaitsApproval }
+
+// StateOf returns the state that a checkpoint has for a table.
+func StateOf(m checkpoint.Member, p checkpoint.TableProgress) State {
+	switch unfinished := p.State != "" && p.State != checkpoint.TableDone; {
+	case unfinished && p.Paused:
+		return Paused
+	case p.State == checkpoint.TableWaiting:
+		return Waiting
+	case unfinished:
+		return Reading
+	case m.Repair != nil:
+		return Sweeping
+	case m.Left != nil:
+		return Left
+	case InDoubt(m):
+		return Comparing
+	case NeedsApproval(m):
+		return AwaitsApproval
+	}
+	return Idle
+}
+
+// Pending is a kind of mark that stands for work which is due. The mark's reason is the kind, followed by a detail.
+type Pending string
+
+// The kinds of work that is due.
+const (
+	PendingRead       Pending = "waiting:" // followed by the cause
+	PendingDeletes    Pending = "deletes:" // followed by the cause
+	PendingComparison Pending = "doubt:"   // followed by the replication.Difference
+	PendingEvents     Pending = "events "  // followed by what identifies a gap in an outbox
+)
+
+// Expired is the reason of the mark for a sweep that could not see all records.
+const Expired = "expired"
+
+// Is reports whether a mark is of this kind.
+func (k Pending) Is(mark checkpoint.StaleMark) bool { return strings.HasPrefix(mark.Reason, string(k)) }
+
+// In returns the detail of a member's first mark of this kind that no repair is about to end.
+func (k Pending) In(m checkpoint.Member) (detail string, found bool) {
+	for _, mark := range m.Marks {
+		if k.Is(mark) && !mark.Repairing {
+			return mark.Reason[len(k):], true
+		}
+	}
+	return "", false
+}
+
+// InDoubt reports whether a table is still to be compared with its topic.
+func InDoubt(m checkpoint.Member) bool {
+	_, doubted := PendingComparison.In(m)
+	return doubted && m.Left == nil
+}
+
+// NeedsApproval reports whether a read or deletes of a table wait for an operator.
+func NeedsApproval(m checkpoint.Member) bool {
+	_, read := PendingRead.In(m)
+	_, deletes := PendingDeletes.In(m)
+	return (read || deletes) && m.Left == nil
+}

@@ -1,0 +1,119 @@
+package repair
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// What waits for an operator is only a mark, and the table is streamed meanwhile. An approval begins a whole new
+// repair, so it is right however late it comes.
+
+func command(table, flag string) string {
+	return "walrelay snapshot -c FILE --table " + quoting.Shell(table) + " " + flag
+}
+
+// askApproval puts off a read above snapshot.reread-limit.
+func (s *Set) askApproval(n membership.Need) {
+	t := n.Table
+	rows, _ := s.aboveLimit(t)
+	if _, known := s.schedule.Progress(t.OID); !known { // or it would be read as a new table
+		s.schedule.Set(t, checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: rows})
+	}
+	hint := "start it with: " + command(t.String(), "--approve") + "; or accept the topic as it is with --dismiss"
+	s.members.MarkStale(t.String(), t.OID, string(policy.PendingRead)+n.Cause, fmt.Sprintf(
+		"a re-read of %s (about %d rows) waits for approval, and its topic may be stale: %s; %s", t, rows, n.Why, hint))
+	s.o.Logger.Warn().Stringer("table", t).Str("why", n.Why).Int64("rows", rows).
+		Int64("limit", s.o.Selection.RereadLimit).Str("hint", hint).Msg(logmsg.RereadWaits)
+}
+
+// HoldDeletes marks a table if deletes of its repair wait for approval.
+func (s *Set) HoldDeletes(t sweep.Table, cause string, o sweep.Outcome) {
+	var reasons []string
+	add := func(n int64, why string) {
+		if n > 0 {
+			reasons = append(reasons, fmt.Sprintf("%d %s", n, why))
+		}
+	}
+	add(o.AboveLimit, fmt.Sprintf("are more than snapshot.delete-limit (%d)", s.o.Sweep.Limits.Deletes))
+	add(o.Kept, "may be rows that --dismiss has kept")
+	add(o.Unproven, "may belong to another writer of topic "+t.Topic)
+	if len(reasons) == 0 {
+		return
+	}
+	keys, why := o.AboveLimit+o.Kept+o.Unproven, strings.Join(reasons, ", and ")
+	hint := "delete them with: " + command(t.String(), "--approve") + "; or keep them with --dismiss"
+	s.members.RemoveMarks(t.String(), policy.PendingDeletes.Is)
+	s.members.MarkStale(t.String(), t.OID, string(policy.PendingDeletes)+cause, fmt.Sprintf(
+		"the topic of %s may have stale rows, because the deletes of %d keys wait for approval: %s; %s", t, keys, why, hint))
+	s.o.Logger.Warn().Stringer("table", t).Int64("keys", keys).Str("why", why).Str("hint", hint).Msg(logmsg.DeletesWait)
+}
+
+// Approve begins the repair of a table if its read or its deletes wait for approval, and reports whether they did.
+func (s *Set) Approve(def snapshot.Table) bool {
+	m := s.members.Member(def.String())
+	readCause, read := policy.PendingRead.In(m)
+	deletesCause, deletes := policy.PendingDeletes.In(m)
+	if read || deletes {
+		s.release(def, checkpoint.Repair{Reason: cmp.Or(readCause, deletesCause), Approved: deletes})
+	}
+	return read || deletes
+}
+
+func (s *Set) release(def snapshot.Table, r checkpoint.Repair) {
+	s.members.RemoveMarks(def.String(), func(mark checkpoint.StaleMark) bool {
+		return policy.PendingRead.Is(mark) || r.Approved && policy.PendingDeletes.Is(mark)
+	})
+	t := s.Describe(def)
+	decided := policy.Decide(policy.Admitted, s.facts(def, t, policy.Admitted))
+	if !decided.Reads() {
+		s.refuseKeyless(def, t)
+		return
+	}
+	request := s.read(def, t, r, decided, false)
+	s.o.Count(r.Reason)
+	s.o.Logger.Info().Stringer("table", t).Str("request", request).Msg(logmsg.RereadApproved)
+}
+
+// Review starts the waiting reads that are no longer above the limit. It returns how many tables still wait.
+func (s *Set) Review() (waiting int) {
+	for _, t := range s.schedule.Published {
+		m := s.members.Member(t.String())
+		if !policy.NeedsApproval(m) {
+			continue
+		}
+		cause, read := policy.PendingRead.In(m)
+		if _, above := s.aboveLimit(t); read && !above && s.schedule.Wanted(t) {
+			s.release(t, checkpoint.Repair{Reason: cause})
+		} else {
+			waiting++
+		}
+	}
+	return waiting
+}
+
+// Dismiss accepts a table's topic as it is. It reports whether the table had a mark, and whether one was about rows
+// that the topic may still have. The caller must store that those are kept.
+func (s *Set) Dismiss(table string) (dismissed, keeps bool) {
+	marks := s.members.Marks(table)
+	if len(marks) == 0 {
+		return false, false
+	}
+	var texts []string
+	for _, mark := range marks {
+		texts = append(texts, mark.Text)
+	}
+	s.o.Logger.Warn().Str("table", table).Strs("warnings", texts).Msg(logmsg.StaleDismissed)
+	s.members.ClearStale(table)
+	s.sweeper.Refold(table)
+	return true, slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool { return m.Reason != policy.Expired })
+}

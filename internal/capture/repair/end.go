@@ -1,0 +1,163 @@
+package repair
+
+import (
+	"fmt"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/internal/verify/audit"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// Follow tells the Sweeper which reads have ended. Call it before a checkpoint, and before a table gets a read that is
+// not part of a repair.
+func (s *Set) Follow() {
+	s.sweeper.Each(func(t sweep.Table, r checkpoint.Repair) {
+		var request string
+		p, _ := s.schedule.Progress(t.OID)
+		if p.Request != nil {
+			request = p.Request.ID
+		}
+		switch {
+		case s.o.Aside(t.OID):
+			s.Abandon(t.String(), t.OID)
+		case !r.Reading:
+		case p.Cancelled: // it has a mark of its own
+			s.end(t.String(), t.OID)
+		case p.State == checkpoint.TableDone:
+			s.sweeper.ReadDone(t.String())
+		case p.State == "" || request != r.Request:
+			s.Abandon(t.String(), t.OID)
+		}
+	})
+}
+
+func (s *Set) end(table string, oid uint32) {
+	s.sweeper.Forget(table)
+	delete(s.truncated, table)
+	s.described = nil
+	s.members.SetRepair(table, oid, nil)
+	s.o.OnChange()
+}
+
+// Abandon ends a repair before its work is done, and marks the table.
+func (s *Set) Abandon(table string, oid uint32) {
+	s.members.RepairAbandoned(table, oid)
+	s.end(table, oid)
+}
+
+// replaceHint returns how an operator removes all rows of a table from its consumers, or why that is not possible.
+func (s *Set) replaceHint(t sweep.Table, needsTruncate bool) string {
+	hint := "repair with: " + plan.RepairCommand(snapshot.Table{Schema: t.Schema, Name: t.Name})
+	switch {
+	case s.hasAnonymousNeighbors(t):
+		return "give the table a topic of its own, or set format.envelope: true" // --replace would empty the others
+	case !s.mayTruncate(t):
+		return "the topic is shared, so it cannot be truncated; see docs/scale-out.md"
+	case needsTruncate && s.truncates() == router.TruncatesNone:
+		return "set format.debezium.truncates (docs/debezium.md#truncates), and " + hint
+	}
+	return hint
+}
+
+func (s *Set) markUnswept(t sweep.Table, why string) {
+	hint := s.replaceHint(t, why == string(sweep.Keyless))
+	s.members.Unswept(t.String(), t.OID, why, hint)
+	s.o.Logger.Error().Stringer("table", t).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+}
+
+// markExpired records that consumers may have keys which no sweep can find. Only a truncate removes those.
+func (s *Set) markExpired(t sweep.Table) {
+	const why = "retention has removed records, so a repair cannot find all keys to delete"
+	hint := "rebuild the consumers' copies from the topic, and run: " + command(t.String(), "--dismiss")
+	if s.truncates() == router.TruncatesPerPartition && s.mayEmpty(t) {
+		hint = s.replaceHint(t, true) + "; or accept that with --dismiss"
+	}
+	s.members.MarkStale(t.String(), t.OID, policy.Expired,
+		fmt.Sprintf("consumers of %s may have stale rows, because %s; %s", t, why, hint))
+	s.o.Logger.Error().Stringer("table", t).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+}
+
+// replaceInstead orders a read that begins with a truncate, if that can do what the sweep cannot.
+func (s *Set) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) bool {
+	def, published := s.schedule.Table(t.OID)
+	// A topic that may not be read does not show who writes to it. So it must be known from an earlier snapshot, and the
+	// truncate must name its source.
+	unread := why == sweep.Forbidden && r.Request != "" && !s.o.Sweep.Format.Router.Unwrapped
+	if why != sweep.Keyless && !unread || !published || !r.Truncate.IsZero() ||
+		policy.Decide(policy.Unswept, s.facts(def, t, policy.Unswept)) != policy.TruncateThenRead {
+		return false
+	}
+	s.o.Logger.Warn().Stringer("table", t).Str("why", string(why)).Msg(logmsg.SweepImpossible)
+	s.readAgain(def, t, r, policy.Replace)
+	return true
+}
+
+// readAgain orders another read for a repair.
+func (s *Set) readAgain(def snapshot.Table, t sweep.Table, r checkpoint.Repair, o policy.Origin) {
+	next := checkpoint.Repair{Reason: r.Reason, Approved: r.Approved}
+	s.read(def, t, next, policy.Decide(o, s.facts(def, t, o)), o == policy.Replace)
+}
+
+// StoreRepair implements sweep.Host.
+func (s *Set) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
+	s.members.SetRepair(t.String(), t.OID, r)
+}
+
+// Reading implements sweep.Host.
+func (s *Set) Reading(t sweep.Table) bool {
+	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String())
+}
+
+// Keeps implements sweep.Host.
+func (s *Set) Keeps(t sweep.Table) bool {
+	state, err := audit.ParseState(s.members.Member(t.String()).Audit)
+	if err != nil {
+		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot tell whether rows are kept on purpose; assuming so")
+	}
+	return err != nil || !state.Kept.IsZero()
+}
+
+// Obstructed implements sweep.Host.
+func (s *Set) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
+	if p, _ := s.schedule.Progress(t.OID); p.Request != nil && p.Request.Replace {
+		return // TruncateRouted sets a mark if it must
+	}
+	if !s.replaceInstead(t, r, why) {
+		s.markUnswept(t, string(why))
+	}
+}
+
+// Swept implements sweep.Host. The table's marks end only here, and whatever is not known becomes a new one.
+func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
+	s.end(t.String(), t.OID)
+	if o.Deleted > 0 || r.Request != "" && r.Offsets != nil {
+		s.o.Logger.Info().Stringer("table", t).Str("reason", r.Reason).Int64("deletes", o.Deleted).Msg(logmsg.TableSwept)
+	}
+	if s.replaceInstead(t, r, o.Obstacle) {
+		return
+	}
+	if def, published := s.schedule.Table(t.OID); r.Again && published {
+		s.o.Logger.Info().Stringer("table", t).
+			Msg("deleted keys were other spellings of existing ones; reading the table once more")
+		s.readAgain(def, t, r, policy.Admitted)
+		return
+	}
+	s.members.RepairDone(t.String())
+	s.HoldDeletes(t, r.Reason, o)
+	if o.Expired {
+		s.markExpired(t)
+	}
+	if o.Obstacle != sweep.NoObstacle {
+		s.markUnswept(t, string(o.Obstacle))
+	}
+	p, _ := s.schedule.Progress(t.OID)
+	removed := r.Offsets != nil || !r.Truncate.IsZero() || p.Request != nil && p.Request.Replace
+	if removed && o.Complete() && s.Keeps(t) {
+		s.o.OnNoneKept(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name})
+	}
+}

@@ -1,0 +1,238 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// maxLogged limits how many re-read tables are logged at once. One ALTER PUBLICATION can affect all tables.
+const maxLogged = 20
+
+// Step must begin each round of updates. It tells the Sweeper which reads have ended.
+func (s *Set) Step(now time.Time) {
+	if s.orders > maxLogged {
+		s.o.Logger.Warn().Int("more", s.orders-maxLogged).Msg(logmsg.TableReread)
+	}
+	s.now, s.orders = now, 0
+	s.Follow()
+}
+
+// Order acts on a need, and returns what it has caused. The result enters the next checkpoint.
+func (s *Set) Order(n membership.Need) policy.Plan {
+	def, t := n.Table, s.Describe(n.Table)
+	log := s.o.Logger.With().Stringer("table", t).Str("why", n.Why).Logger()
+	facts := s.facts(def, t, n.Origin)
+	decided := policy.Decide(n.Origin, facts)
+	switch {
+	case decided.Reads():
+		request := s.read(def, t, checkpoint.Repair{Reason: n.Cause}, decided, false)
+		s.o.Count(n.Cause)
+		s.orders++
+		if s.orders <= maxLogged {
+			log.Warn().Str("request", request).Msg(logmsg.TableReread)
+		}
+	case decided == policy.Compare:
+		s.doubt(def, n.Why)
+	case decided == policy.AskApproval:
+		s.askApproval(n)
+	case !facts.Wanted:
+		s.members.Missed(def, n.Why)
+		log.Error().Str("hint", plan.RepairCommand(def)).Msg(logmsg.TableRereadDisabled)
+	default:
+		s.refuseKeyless(def, t)
+	}
+	return decided
+}
+
+// read orders the read of a repair, and returns the ID of its request. It replaces any other read of the table.
+func (s *Set) read(def snapshot.Table, t sweep.Table, r checkpoint.Repair, p policy.Plan, replace bool) string {
+	r.Request = checkpoint.RereadPrefix + checkpoint.NewRequestID(s.now)
+	s.schedule.Read(def, checkpoint.Request{ID: r.Request, Replace: replace, At: s.now})
+	s.o.OnRead(def.OID)
+	s.begin(t, r, p)
+	return r.Request
+}
+
+// begin starts the repair for a read that is scheduled. It covers the marks that the table has now.
+func (s *Set) begin(t sweep.Table, r checkpoint.Repair, p policy.Plan) {
+	r.Reading, r.Topic = true, s.o.Topic(t.Schema, t.Name)
+	s.members.BeginRepair(t.String())
+	s.sweeper.Begin(t, r, p == policy.ReadThenSweep)
+}
+
+func (s *Set) refuseKeyless(def snapshot.Table, t sweep.Table) {
+	s.sweeper.Forget(t.String())
+	s.members.SetRepair(t.String(), t.OID, nil)
+	s.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableDone})
+	s.markUnswept(t, "it has no key, so reading it again takes a truncate, which the configuration rules out")
+}
+
+// Admit gives a repair to each waiting read that is meant to repair its table, and has none yet. Its request has come
+// through the checkpoint topic. Admit returns the waits that may end.
+func (s *Set) Admit(waits []snapshot.Wait) []snapshot.Wait {
+	return slices.DeleteFunc(waits, func(w snapshot.Wait) bool {
+		p, _ := s.schedule.Progress(w.OID)
+		current, _ := s.sweeper.Repair(p.Table)
+		if p.Request != nil && (!current.Reading || current.Request != p.Request.ID) {
+			s.admit(w.OID, p.Request)
+		}
+		return s.sweeper.Holds(p.Table)
+	})
+}
+
+func (s *Set) admit(oid uint32, request *checkpoint.Request) {
+	def, published := s.schedule.Table(oid)
+	origin, repairs := policy.OriginOf(request, def.Whole && def.Key != nil)
+	if !published || def.Outbox || !repairs {
+		return
+	}
+	t, r := s.Describe(def), checkpoint.Repair{Reason: policy.Request, Request: request.ID}
+	if origin == policy.Refill {
+		r.Reason = policy.Topic
+		s.o.Count(r.Reason)
+	}
+	if decided := policy.Decide(origin, s.facts(def, t, origin)); decided.Reads() {
+		s.begin(t, r, decided)
+	} else {
+		s.refuseKeyless(def, t)
+	}
+}
+
+// Resume continues the stored repairs, and begins those of first snapshots. Call it once the Merger has its tables.
+func (s *Set) Resume(ctx context.Context, cp checkpoint.Checkpoint) {
+	members := maps.Collect(s.members.All())
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		if members[name].Repair != nil {
+			s.resume(name, members[name])
+		}
+	}
+	s.repairUsedTopics(ctx, cp)
+}
+
+func (s *Set) resume(name string, member checkpoint.Member) {
+	r := *member.Repair
+	def, published := s.schedule.Table(member.OID)
+	// A table that has left is read again anyway. That is also how a rewind and a restore end a repair.
+	left := !published || member.Left != nil || def.String() != name || def.Outbox
+	if left || r.Reading && !s.schedule.Unfinished(def.OID) {
+		s.Abandon(name, member.OID)
+		return
+	}
+	now := s.o.Topic(def.Schema, def.Name)
+	if moved := r.Topic.Name != now.Name || r.Topic.ID != "" && r.Topic.ID != now.ID; moved || s.keepsRows() {
+		// The offsets are those of another topic, which is filled anyway; or nothing may be removed any more.
+		r.Topic, r.Offsets, r.Truncate = now, nil, checkpoint.Cut{}
+	}
+	t := s.Describe(def)
+	s.sweeper.Begin(t, r, r.Reading && r.Offsets == nil && s.needsOffsets(def, t))
+	if !r.Reading {
+		s.sweeper.ReadDone(name)
+	}
+}
+
+// needsOffsets reports whether the end offsets of a table's topic must be listed before a stored read is released.
+func (s *Set) needsOffsets(def snapshot.Table, t sweep.Table) bool {
+	p, _ := s.schedule.Progress(def.OID)
+	if p.State != checkpoint.TableWaiting {
+		return false
+	}
+	origin, _ := policy.OriginOf(p.Request, false)
+	if p.Request == nil {
+		origin = policy.Refill
+	}
+	// A first snapshot without keys must find out whether it needs a truncate.
+	return p.Request == nil && t.Key == nil || policy.Decide(origin, s.facts(def, t, origin)) == policy.ReadThenSweep
+}
+
+// repairUsedTopics adds a repair to each first snapshot into a topic that has records although the checkpoint knows of
+// none, as after a reset.
+func (s *Set) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
+	var defs []snapshot.Table
+	var topics []string
+	for _, t := range s.schedule.Published {
+		_, stored := cp.Tables[t.OID]
+		if stored || t.Outbox || !s.schedule.Unfinished(t.OID) || s.o.Topic == nil || s.Reads(t.String()) {
+			continue
+		}
+		if topic := s.o.Topic(t.Schema, t.Name).Name; cp.Partitions[topic] == 0 {
+			defs, topics = append(defs, t), append(topics, topic)
+		}
+	}
+	if len(topics) == 0 {
+		return
+	}
+	ends, err := sweep.EndOffsets(ctx, s.o.Sweep.Topics, topics)
+	if err != nil {
+		s.o.Logger.Warn().Err(err).Msg("cannot tell whether the topics have records; their snapshots wait for that")
+	}
+	for i, def := range defs {
+		if err == nil && ends[topics[i]] == nil {
+			continue
+		}
+		t, r := s.Describe(def), checkpoint.Repair{Reason: policy.Topic, Reading: true}
+		r.Topic = s.o.Topic(def.Schema, def.Name)
+		switch {
+		case t.Key != nil && s.keepsRows():
+		case t.Key != nil && err == nil:
+			r.Offsets = ends[topics[i]]
+			s.sweeper.Begin(t, r, false)
+		default:
+			s.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableWaiting})
+			s.sweeper.Begin(t, r, true)
+		}
+	}
+}
+
+// A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
+// comparison that began after it has ended. So a restart compares again.
+func (s *Set) doubt(t snapshot.Table, why string) {
+	if s.comparing == t.String() {
+		s.comparing = "" // its result may be older than this difference
+	}
+	s.members.MarkStale(t.String(), t.OID, string(policy.PendingComparison)+why,
+		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
+	s.o.Logger.Info().Stringer("table", t).Str("why", why).Msg(logmsg.TableInDoubt)
+}
+
+// NextComparison returns a table to compare with its topic. Pass the result to Compared before calling it again.
+func (s *Set) NextComparison() (snapshot.Table, bool) {
+	if !s.members.InDoubt() {
+		return snapshot.Table{}, false
+	}
+	for _, t := range s.schedule.Published {
+		if s.State(t) == policy.Comparing {
+			s.comparing = t.String()
+			return t, true
+		}
+	}
+	return snapshot.Table{}, false
+}
+
+// Compared ends the doubt about a table. It is repaired unless it equals its topic; err is why that is unknown.
+func (s *Set) Compared(oid uint32, equal bool, err error) {
+	t, published := s.schedule.Table(oid)
+	why, doubted := policy.PendingComparison.In(s.members.Member(t.String()))
+	if !published || !doubted || s.comparing != t.String() {
+		return
+	}
+	s.members.RemoveMarks(t.String(), policy.PendingComparison.Is)
+	if equal {
+		s.o.Logger.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
+		return
+	}
+	if err != nil {
+		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
+	}
+	s.Order(membership.Need{Table: t, Cause: membership.CauseOf(why), Why: why})
+}

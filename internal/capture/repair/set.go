@@ -1,0 +1,205 @@
+package repair
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// Options configures a Set.
+type Options struct {
+	Schedule  *plan.Schedule
+	Members   *membership.Tracker
+	Selection *plan.Selection
+	Sweep     sweep.Options
+	Skip      []replication.Op // source.skip
+	// Compares means that tables in doubt can be compared with their topics.
+	Compares bool
+	// Topic identifies a table's topic.
+	Topic func(schema, table string) checkpoint.Topic
+	// Aside reports whether a table is set aside.
+	Aside func(oid uint32) bool
+	// Describe returns a table as it is published, or nil.
+	Describe func(ctx context.Context, oid uint32) (*replication.Relation, error)
+	// OnRead is called for each automatic read, which will contain the table's earlier changes.
+	OnRead func(oid uint32)
+	// Count is called for each automatic repair.
+	Count func(cause string)
+	// OnNoneKept is called when a topic has none of the rows left that an operator had decided to keep.
+	OnNoneKept func(snapshot.Table)
+	// OnChange is called when the progress of a repair has changed.
+	OnChange func()
+	Logger   zerolog.Logger
+}
+
+// Set holds the repairs of all tables. It belongs to the loop's goroutine.
+type Set struct {
+	o        Options
+	schedule *plan.Schedule
+	members  *membership.Tracker
+	sweeper  *sweep.Sweeper
+
+	now    time.Time // of the last Step
+	orders int       // reads that were ordered since then
+	// comparing is the table whose comparison counts.
+	comparing string
+	// truncated holds the definitions of truncated tables, which may be dropped before they are swept.
+	truncated map[string]*replication.Relation
+	described *replication.Relation // of the table that is swept
+	lastRead  *replication.Relation // of the last snapshot row
+}
+
+// New returns a Set for a session that continues after committed. Call Step and Resume before anything is delivered.
+func New(o Options, committed checkpoint.Position) *Set {
+	s := &Set{o: o, schedule: o.Schedule, members: o.Members, truncated: map[string]*replication.Relation{}}
+	s.sweeper = sweep.New(o.Sweep, s, committed)
+	return s
+}
+
+// State returns the state of a published table, as of the next checkpoint.
+func (s *Set) State(t snapshot.Table) policy.State {
+	m := s.members.Member(t.String())
+	p, known := s.schedule.Progress(t.OID)
+	switch {
+	case s.members.AwaitsReread(t.OID):
+		return policy.AwaitsStream
+	case s.o.Aside(t.OID) || m.OID != t.OID:
+		return policy.Left
+	case !known && s.schedule.Wanted(t): // the next poll schedules its first snapshot
+		return policy.Waiting
+	}
+	return policy.StateOf(m, p)
+}
+
+// Reads reports whether the read of a table is part of a repair.
+func (s *Set) Reads(table string) bool {
+	r, _ := s.sweeper.Repair(table)
+	return r.Reading
+}
+
+// Idle reports whether no repair and no comparison is left.
+func (s *Set) Idle() bool { return s.sweeper.Idle() && !s.members.InDoubt() }
+
+// Dispatch starts the jobs that are due.
+func (s *Set) Dispatch() { s.sweeper.Dispatch() }
+
+// Sending must be called with each batch before it is delivered, once its checkpoint is taken.
+func (s *Set) Sending(b *router.Batch, at checkpoint.Position) { s.sweeper.Sending(b, at) }
+
+// Delivered records that the batch is committed.
+func (s *Set) Delivered() { s.sweeper.Delivered() }
+
+// Close releases the temporary files of a sweep. None of its jobs may be running.
+func (s *Set) Close() { s.sweeper.Close() }
+
+// ShowSweeps makes a status show a table as done only when its sweep is.
+func (s *Set) ShowSweeps(status *plan.Status) {
+	s.sweeper.Each(func(t sweep.Table, r checkpoint.Repair) {
+		table, known := status.Tables[t.String()]
+		if known && table.State == string(checkpoint.TableDone) && (r.Offsets != nil || !r.Truncate.IsZero()) {
+			table.State = "sweeping"
+			status.Tables[t.String()] = table
+			status.Done--
+		}
+	})
+}
+
+// facts returns what policy.Decide needs. Whether a truncate may be sent can take a request to Kafka, so that is only
+// looked up if it can matter.
+func (s *Set) facts(def snapshot.Table, t sweep.Table, o policy.Origin) policy.Facts {
+	f := policy.Facts{Wanted: s.schedule.Wanted(def), Compares: s.o.Compares, Keyed: t.Key != nil, KeepsRows: s.keepsRows()}
+	_, f.AboveLimit = s.aboveLimit(def)
+	switch {
+	case o == policy.Replace: // of the two ways, the one that is sure to reach every partition
+		f.Truncates = s.truncates() == router.TruncatesPerPartition
+		f.MayTruncate = f.Truncates && s.mayTruncate(t)
+	case o == policy.Unswept || !f.Keyed:
+		f.Truncates, f.MayTruncate = s.truncates() != router.TruncatesNone, s.mayEmpty(t)
+	}
+	return f
+}
+
+func (s *Set) aboveLimit(t snapshot.Table) (rows int64, above bool) {
+	p, _ := s.schedule.Progress(t.OID)
+	return policy.AboveLimit(t.Estimate, p, s.o.Selection.RereadLimit)
+}
+
+// keepsRows reports whether consumers are meant to keep rows that the table no longer has.
+func (s *Set) keepsRows() bool { return policy.KeepsRows(s.o.Skip) }
+
+// mayEmpty reports whether the connector may send a truncate that nobody has asked for. Without an envelope it would
+// not name its table, and so empty all that share the topic.
+func (s *Set) mayEmpty(t sweep.Table) bool {
+	return !s.keepsRows() && !s.hasAnonymousNeighbors(t) && s.mayTruncate(t)
+}
+
+// hasAnonymousNeighbors reports whether the records of other tables in the topic look like those of t.
+func (s *Set) hasAnonymousNeighbors(t sweep.Table) bool {
+	return s.o.Sweep.Format.Router.Unwrapped && len(t.Neighbors) > 0
+}
+
+// mayTruncate reports whether the router would let a truncate into the table's topic, which others may share.
+func (s *Set) mayTruncate(t sweep.Table) bool {
+	may, err := s.o.Sweep.Format.Router.MayTruncate(t.Topic, t.Schema, t.Name, t.Key != nil)
+	if err != nil {
+		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot tell whether a topic is shared; assuming that it is")
+	}
+	return may
+}
+
+// truncates returns which truncates become records.
+func (s *Set) truncates() router.Truncates {
+	o := &s.o.Sweep.Format.Router
+	if o.Debezium != nil && o.Debezium.Truncates != router.TruncatesPerPartition {
+		return o.Debezium.Truncates
+	}
+	if e := o.Encoding; (e.Connect || e.ConnectAuto) && (e.Key.Registered() || o.Unwrapped && e.Value.Registered()) {
+		return router.TruncatesOrdered // as there, the table and its topic decide
+	}
+	return router.TruncatesPerPartition
+}
+
+// recordKey returns the columns of a table's record keys, or nil.
+func (s *Set) recordKey(table string, key []string) []string {
+	candidates := [][]string{s.o.Selection.Keys[table], s.members.Member(table).Implied, key}
+	if i := slices.IndexFunc(candidates, func(columns []string) bool { return len(columns) > 0 }); i >= 0 {
+		return candidates[i]
+	}
+	return nil
+}
+
+// Describe returns a table as a sweep needs it.
+func (s *Set) Describe(def snapshot.Table) sweep.Table {
+	s.described = nil // it may be from before DDL
+	t := sweep.Table{OID: def.OID, Schema: def.Schema, Name: def.Name, Key: s.recordKey(def.String(), def.Key)}
+	if s.o.Topic == nil {
+		return t
+	}
+	t.Topic = s.o.Topic(t.Schema, t.Name).Name
+	if o := &s.o.Sweep.Format.Router; !o.Unwrapped || o.Sharing.Of(t.Schema, t.Name).HasHeader() {
+		return t // its records name their table
+	}
+	for name, m := range s.members.All() {
+		topic := m.Topic.Name
+		if topic == "" {
+			schema, table, _ := strings.Cut(name, ".")
+			topic = s.o.Topic(schema, table).Name
+		}
+		if topic == t.Topic && name != t.String() && m.OID != t.OID && !m.Outbox {
+			t.Neighbors = append(t.Neighbors, s.recordKey(name, m.Key))
+		}
+	}
+	return t
+}

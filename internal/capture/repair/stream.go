@@ -1,0 +1,128 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// This file has what repairs must know about the records that are routed.
+
+// TruncateRouted records whether a truncate has become a record.
+func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
+	rel := c.Relation
+	table := rel.Schema + "." + rel.Name
+	r, repairing := s.sweeper.Repair(table)
+	p, _ := s.schedule.Progress(rel.OID)
+	switch {
+	case sent && c.Read != nil && r.Reading: // the marks end with the read
+		s.sweeper.Emptied(table)
+	case sent && repairing:
+		s.end(table, rel.OID)
+		s.members.ClearStale(table)
+	case !sent && c.Read != nil && r.Reading && r.Offsets != nil && s.hasKey(rel):
+		// Rows have the highest position of their commit LSN.
+		s.sweeper.Truncated(table, checkpoint.Cut{CommitLSN: c.Read.CommitLSN, Changes: math.MaxUint64})
+	case !sent && c.Read == nil && !s.keepsRows() && !(p.Whole && s.schedule.Unfinished(rel.OID)):
+		s.sweepTruncate(c) // a whole read may send older rows after the truncate
+	default:
+		if r.Reading && c.Read != nil {
+			s.sweeper.Emptied(table)
+		}
+		s.members.TruncateRouted(c, sent, c.Read == nil && s.keepsRows())
+	}
+}
+
+func (s *Set) hasKey(rel *replication.Relation) bool {
+	return rel.Key() != nil || s.recordKey(rel.Schema+"."+rel.Name, nil) != nil
+}
+
+// sweepTruncate deletes the keys from before a streamed truncate that is not sent.
+func (s *Set) sweepTruncate(c *replication.Change) {
+	rel := c.Relation
+	def := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name}
+	for _, i := range rel.Key() {
+		def.Key = append(def.Key, rel.Columns[i].Name)
+	}
+	if _, repairing := s.sweeper.Repair(def.String()); !repairing {
+		r := checkpoint.Repair{Reason: policy.Truncate, Topic: s.o.Topic(rel.Schema, rel.Name)}
+		s.sweeper.Begin(s.Describe(def), r, false)
+	}
+	s.sweeper.Truncated(def.String(), checkpoint.Cut{CommitLSN: c.Txn.CommitLSN, Changes: c.Seq + 1})
+	s.truncated[def.String()] = rel
+	s.members.BeginRepair(def.String())
+	s.o.OnChange()
+}
+
+// WithholdsTruncate reports whether the truncate with which the Merger begins a whole read must not be sent.
+func (s *Set) WithholdsTruncate(rel *replication.Relation) bool {
+	p, _ := s.schedule.Progress(rel.OID)
+	if p.Request != nil && p.Request.Replace {
+		return false
+	}
+	if r, _ := s.sweeper.Repair(p.Table); r.Reading && r.Offsets != nil && s.hasKey(rel) {
+		return true // the sweep does its work
+	}
+	def, published := s.schedule.Table(rel.OID)
+	return published && policy.Automatic(p.Request) && !s.mayEmpty(s.Describe(def))
+}
+
+// CheckName ends a repair whose rows go to the topic of another name. Their keys would seem to be gone.
+func (s *Set) CheckName(read *replication.Relation) {
+	if s.lastRead == read || s.sweeper.Idle() {
+		return
+	}
+	if p, _ := s.schedule.Progress(read.OID); s.Reads(p.Table) && p.Table != read.Schema+"."+read.Name {
+		s.Abandon(p.Table, read.OID)
+	} else {
+		s.lastRead = read
+	}
+}
+
+// DeadLettered records that a change or a row became a dead letter. A sweep must not delete its key.
+func (s *Set) DeadLettered(c *replication.Change, keyOf func(*replication.Change) ([]byte, error)) {
+	if s.sweeper.Idle() || c.Relation == nil || len(c.New) == 0 {
+		return
+	}
+	table := c.Relation.Schema + "." + c.Relation.Name
+	if r, _ := s.sweeper.Repair(table); !r.Reading || r.Offsets == nil {
+		return
+	}
+	key, err := keyOf(c)
+	if fault, ok := errors.AsType[*router.RouteError](err); ok && fault.Reason == router.ReasonEncode {
+		return // no record can have that key
+	}
+	if err != nil {
+		key = nil // the sweep is given up
+	}
+	s.sweeper.Keep(table, key)
+}
+
+// Next is sweep.Sweeper.Next.
+func (s *Set) Next(b *router.Batch, route func(sweep.Table, *replication.Repair) error) (bool, error) {
+	return s.sweeper.Next(b, route)
+}
+
+// Relation returns the definition for a table's deletes. It is nil if the table is set aside, or if there is none under
+// its name.
+func (s *Set) Relation(ctx context.Context, t sweep.Table) (*replication.Relation, error) {
+	if s.o.Aside(t.OID) {
+		return nil, nil
+	}
+	if s.described != nil && s.described.OID == t.OID {
+		return s.described, nil
+	}
+	rel, err := s.o.Describe(ctx, t.OID)
+	if err == nil && (rel == nil || rel.Schema != t.Schema || rel.Name != t.Name) {
+		rel = s.truncated[t.String()]
+	}
+	s.described = rel
+	return rel, err
+}

@@ -1,0 +1,93 @@
+package sweep
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+)
+
+// Outcome is how a sweep has ended.
+type Outcome struct {
+	Deleted int64
+	// These count the keys whose deletes wait for approval. See policy.Gate.
+	AboveLimit, Kept, Unproven int64
+	// Expired means that consumers may have keys whose records are no longer in the topic.
+	Expired  bool
+	Obstacle Obstacle
+}
+
+// Complete reports whether every key in the topic that is gone was deleted.
+func (o Outcome) Complete() bool {
+	return o.AboveLimit+o.Kept+o.Unproven == 0 && o.Obstacle == NoObstacle
+}
+
+// gate is the part of a fold that policy.Gate needs, and what it has decided.
+type gate struct {
+	authority policy.Authority
+	only      map[uint64]bool // hashes of the keys that may be deleted; nil for all
+
+	limit      int64 // 0 for none, and once the keys are counted
+	aboveLimit bool
+	verdicts   [fold.Fan][policy.Verdicts]int64 // by part
+}
+
+func evidenceOf(whose fold.Whose) policy.Evidence {
+	switch whose {
+	case fold.Own:
+		return policy.Proven
+	case fold.Stray:
+		return policy.Stray
+	case fold.Unproven:
+		return policy.Unproven
+	}
+	return policy.Contested
+}
+
+func (g *gate) count(v policy.Verdict) (n int64) {
+	for _, part := range g.verdicts {
+		n += part[v]
+	}
+	return n
+}
+
+// applyLimit counts the keys that are gone before the first is deleted. Later records can only make them fewer.
+func (k *keys) applyLimit(ctx context.Context) error {
+	if k.limit == 0 || !k.authority.Limited() {
+		return nil
+	}
+	for more := true; more; {
+		page, err := k.next(DefaultLimits().Page)
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		more = len(page) > 0
+	}
+	k.aboveLimit, k.limit = k.count(policy.Delete) > k.limit, 0
+	if k.aboveLimit {
+		return nil
+	}
+	k.part = 0
+	return k.rewind()
+}
+
+// outcome is valid once next has returned no key.
+func (k *keys) outcome() Outcome {
+	o := Outcome{Kept: k.count(policy.WaitKept), Unproven: k.count(policy.WaitUnproven)}
+	if k.aboveLimit {
+		o.AboveLimit = k.count(policy.Delete)
+	}
+	contested := k.count(policy.Leave) > 0
+	if k.only == nil { // otherwise a comparison has judged the rest of the topic
+		// Before a first snapshot, only a record shows that the table has used the topic.
+		o.Expired = len(k.expired) > 0 && (k.used || !k.source.first)
+		for _, whose := range k.keyless {
+			o.Obstacle, contested = Keyless, contested || whose != fold.Own
+		}
+	}
+	if contested {
+		o.Obstacle = Anonymous
+	}
+	return o
+}
