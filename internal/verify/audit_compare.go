@@ -5,12 +5,7 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/walrelay/walrelay/internal/capture/fold"
 )
-
-// maxRunning is far more than the number of transactions that a server can run at once.
-const maxRunning = 1 << 20
 
 // opened adapts the comparison once the table's shape is known.
 func (p *auditPass) opened() {
@@ -40,13 +35,11 @@ func (p *auditPass) opened() {
 }
 
 // window converts the visibility of a record in the first snapshot. If that does not see it, a later chunk may.
-func (s *records) window(r *kgo.Record, e *fold.Envelope, seen, uncertain bool) (_, _ bool) {
+func (s *records) window(seen, uncertain bool) (_, _ bool) {
 	if s.audit == nil || s.keyless {
 		return seen, uncertain
 	}
-	// A record from before the pass cannot be from this server's future. Its key must not stay in doubt forever.
-	future := s.change.order.commit > s.lsn || e.HasXID && e.XID > s.snapshot.Xmax+maxRunning
-	return true, (uncertain || !seen) && !(future && r.Offset < s.begin[r.Partition])
+	return true, uncertain || !seen
 }
 
 // garbage handles a record that cannot be parsed. It takes the place of its key's row, unless others may have written it.

@@ -161,7 +161,7 @@ func (v *run) endPass(ctx context.Context, j *job) (again bool, err error) {
 			return true, nil
 		}
 		if j.total.Differences() == 0 && !c.audit.differs() {
-			err = v.refuseDropped(ctx, j.table.String())
+			err = c.refuseIncomplete(ctx, &j.total)
 		}
 	}
 	r := &j.total

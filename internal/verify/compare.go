@@ -289,7 +289,7 @@ func (c *comparison) matchKeys(w *worker) {
 		for m < len(rows) && bytes.Equal(rows[m].key, key) {
 			m++
 		}
-		c.compareKey(c, w, key, changes[:n], rows[:m])
+		c.compareKey(c, w, key, resolveTaken(changes[:n], m > 0), rows[:m])
 		changes, rows = changes[n:], rows[m:]
 	}
 }

@@ -35,6 +35,7 @@ const (
 	kindSet       byte = iota // sets the columns that it holds
 	kindDelete                // d
 	kindTombstone             // a null value
+	kindTaken                 // another table's row has the key now
 )
 
 // Flags of a record.

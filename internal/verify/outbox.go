@@ -223,7 +223,9 @@ func (s *eventRecords) add(r *kgo.Record) error {
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; h.Key {
 		case "id", "ce_id":
-			id = h.Value
+			if id == nil { // a later one is a member of headers-from
+				id = h.Value
+			}
 		case "aggregate_seq":
 			seq = h.Value
 		case headerReplay:

@@ -25,9 +25,10 @@ type records struct {
 	pass
 	format       Format
 	snapshot     snapshot.MVCC
-	lsn          checkpoint.LSN // every transaction that the snapshot sees ends at or before it
-	visibleBelow checkpoint.LSN // transactions that committed before it are known to be visible
-	begin        fold.Offsets   // offsets before the snapshot was taken
+	lsn          checkpoint.LSN  // every transaction that the snapshot sees ends at or before it
+	visibleBelow checkpoint.LSN  // transactions that committed before it are known to be visible
+	before       visibilityBound // taken between begin and the snapshot
+	begin        fold.Offsets    // offsets before the snapshot was taken
 	keyless      bool
 	filler       *columnFiller // for a keyless table
 	noColumns    bool          // the table has no columns; its rows are encoded as null
@@ -75,15 +76,11 @@ const (
 	headerOldKey      = "__debezium.oldkey"
 )
 
-// add processes one record that has passed withoutForeign.
+// add processes one record whose header does not name another table or connector.
 func (s *records) add(r *kgo.Record) error {
 	c := &s.change
 	*c = change{order: order{partition: r.Partition, offset: r.Offset}}
-	last := s.last[r.Partition]
-	if last == nil {
-		last = &partitionState{}
-		s.last[r.Partition] = last
-	}
+	last := s.partition(r.Partition)
 	s.headers(r, last)
 	c.order.byPosition = s.comparer.keepsPosition(c.flags)
 	s.comparer.accepted.add(s.comparer.topic, r)
@@ -130,7 +127,7 @@ func (s *records) add(r *kgo.Record) error {
 		return nil
 	}
 	seen, uncertain := s.sees(r, &e, last)
-	seen, uncertain = s.window(r, &e, seen, uncertain)
+	seen, uncertain = s.window(seen, uncertain)
 	last.order, last.seen, last.uncertain = c.order, seen, uncertain
 	if !seen {
 		return nil
@@ -151,6 +148,13 @@ func (s *records) add(r *kgo.Record) error {
 		return s.rows(r, &e)
 	}
 	return s.keyed(r, &e)
+}
+
+func (s *records) partition(id int32) *partitionState {
+	if s.last[id] == nil {
+		s.last[id] = &partitionState{}
+	}
+	return s.last[id]
 }
 
 // allKeys is the key of a truncate in a compacted topic, where Kafka rejects null keys. No row has this key.
@@ -200,6 +204,8 @@ func (s *records) headers(r *kgo.Record, last *partitionState) {
 func (s *records) sees(r *kgo.Record, e *fold.Envelope, last *partitionState) (seen, uncertain bool) {
 	c := &s.change
 	switch {
+	case s.fromLostHistory(r, e):
+		return true, false
 	case e.HasXID:
 		return s.snapshot.Sees(e.XID), false
 	case c.flags&flagNoPosition != 0:
@@ -210,6 +216,14 @@ func (s *records) sees(r *kgo.Record, e *fold.Envelope, last *partitionState) (s
 		return last.seen, last.uncertain
 	}
 	return c.order.commit < s.lsn, c.order.commit >= s.visibleBelow
+}
+
+// fromLostHistory reports whether a record is from a transaction that this server has never committed, as after a
+// restore. Consumers have applied it all the same. Any other transaction that was in the topic before the snapshot is
+// in the WAL, and is visible unless it was still running.
+func (s *records) fromLostHistory(r *kgo.Record, e *fold.Envelope) bool {
+	return r.Offset < s.begin[r.Partition] && (s.change.order.commit > s.lsn ||
+		e.HasXID && !s.snapshot.Sees(e.XID) && !slices.Contains(s.before.running, uint32(e.XID)))
 }
 
 // truncate discards the earlier records of the partition.

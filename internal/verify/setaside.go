@@ -34,16 +34,6 @@ func (v *run) refuseSetAside(ctx context.Context, table string) error {
 	}
 }
 
-// refuseDropped returns a refusal if a table has dropped changes. Equal rows do not show that nothing is missing: there
-// may be no snapshot to compare with, and consumers have not seen those changes.
-func (v *run) refuseDropped(ctx context.Context, table string) error {
-	cp, err := v.checkpoint(ctx)
-	if err != nil || !membership.Dropped(cp.Members[table]) {
-		return err
-	}
-	return membership.RefuseDropped(table)
-}
-
 // noteMarks adds to a table's report why the connector considers its topic stale, and what repairs it.
 func (v *run) noteMarks(ctx context.Context, r *TableReport) error {
 	cp, err := v.checkpoint(ctx)

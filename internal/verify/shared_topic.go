@@ -1,8 +1,10 @@
 package verify
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -27,6 +29,75 @@ func (c *tablePass) withoutForeign(handle func(*kgo.Record) error) func(*kgo.Rec
 		}
 		return handle(r)
 	}
+}
+
+// splitByOwner returns the handler for the records of a table's topic. If tables share keys, a consumer applies the
+// record of one to the row of another. Otherwise the records of others are left out.
+func (c *tablePass) splitByOwner(ctx context.Context, s *records) func(*kgo.Record) error {
+	own := c.decoded(ctx, s.add)
+	if shared := s.owner.Sharing(); !shared.Shared || shared.Field != "" || s.keyless {
+		return c.withoutForeign(own)
+	}
+	registered, _ := c.form.Registered()
+	return func(r *kgo.Record) error {
+		if whose, marked := s.owner.ByHeader(r); !marked || whose != fold.Foreign {
+			return own(r)
+		}
+		kind, counts := s.foreignKind(r)
+		if !counts {
+			return nil
+		}
+		if registered {
+			if err := c.o.Registry.Decode(ctx, r, true, false); err != nil {
+				return err
+			}
+		}
+		return s.addForeign(r, kind)
+	}
+}
+
+// foreignKind returns what the record of another table does to its key, and whether this pass needs it. The first
+// needs only deletes, because it defers a key that seems extra.
+func (s *records) foreignKind(r *kgo.Record) (kind byte, counts bool) {
+	parse, sign := fold.ParseEnvelope, `"op":"d"`
+	if s.format.Bare {
+		parse, sign = fold.ParseBare, `"__deleted"`
+	}
+	deletes := r.Value == nil
+	if bytes.Contains(r.Value, []byte(sign)) { // most records need not be parsed
+		e, ok := parse(r.Value, s.format.Schemas)
+		deletes = ok && e.Op == 'd'
+	}
+	counts = r.Key != nil && r.Offset < s.begin[r.Partition]
+	if deletes {
+		return kindTombstone, counts
+	}
+	return kindTaken, counts && !s.digests
+}
+
+// addForeign spills the record of another table. Its position may be another server's, so its offset orders it.
+func (s *records) addForeign(r *kgo.Record, kind byte) error {
+	if s.skips(r) {
+		return nil
+	}
+	at := s.partition(r.Partition).highest
+	at.partition, at.offset, at.byPosition = r.Partition, r.Offset, false
+	s.change = change{key: s.withoutSchema(r.Key), kind: kind, flags: flagNoPosition, order: at}
+	return s.put()
+}
+
+// resolveTaken gives a meaning to the records of a key that are rows of other tables. They end this table's claim to a
+// key whose row is gone. While it has the row, its own records are compared. changes is modified.
+func resolveTaken(changes []change, hasRow bool) []change {
+	if hasRow {
+		return slices.DeleteFunc(changes, func(x change) bool { return x.kind == kindTaken })
+	}
+	for i := range changes {
+		if changes[i].kind == kindTaken {
+			changes[i].kind = kindTombstone
+		}
+	}
+	return changes
 }
 
 // recognizeOwn prepares s for records without that header. It refuses if none of them can be told apart.

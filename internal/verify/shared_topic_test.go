@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/router"
@@ -42,4 +44,27 @@ func TestABareRecordFromBeforeSharingIsComparedButNeverExtra(t *testing.T) {
 	b.record("10-3", "", `{"__truncated":true}`)
 	b.row("1", `{"id":1}`)
 	b.want()
+}
+
+func TestAConsumerAppliesTheRecordsOfATableWithTheSameKeys(t *testing.T) {
+	b := newBed(t, 1<<20, onlyLook())
+	foreign := func(key, value string) {
+		r := &kgo.Record{Offset: b.offset, Key: []byte(key), Value: []byte(value)}
+		b.offset++
+		if kind, counts := b.s.foreignKind(r); !counts || b.s.addForeign(r, kind) != nil {
+			t.Fatalf("the record of %s is left out", key)
+		}
+	}
+	for _, key := range []string{"moved", "copied", "deleted there", "gone"} {
+		b.record("10-0", key, value("c", `{"id":1}`, 50))
+	}
+	foreign("moved", value("c", `{"id":1}`, 9))
+	foreign("copied", value("c", `{"id":1,"op":"d"}`, 9))
+	foreign("deleted there", value("d", `{"id":1}`, 9))
+	foreign("moved here", value("d", `{"id":1}`, 9))
+	b.record("11-0", "moved here", value("c", `{"id":1}`, 51))
+	for _, key := range []string{"copied", "deleted there", "moved here"} {
+		b.row(key, `{"id":1}`)
+	}
+	b.want("missing deleted there", "extra gone")
 }

@@ -39,7 +39,7 @@ type tablePass struct {
 	mvcc         snapshot.MVCC
 	lsn          checkpoint.LSN
 	visibleBelow checkpoint.LSN  // every transaction that committed below it is visible
-	before       visibilityBound // for records without an xid; taken before the snapshot
+	before       visibilityBound // taken after ends, and before the snapshot
 	keyless      bool
 	exact        bool // keyless: updates and deletes are in the topic too
 	// filler is set for a keyless table.
@@ -117,7 +117,7 @@ func (c *tablePass) prepare(ctx context.Context) error {
 	if c.first() {
 		c.sample = sample{n: c.o.Sample}
 	}
-	if c.format().Bare && !c.table.Outbox || c.seeksRollbacks() {
+	if !c.table.Outbox || c.seeksRollbacks() {
 		c.before, err = c.readVisibilityBound(ctx)
 		return err
 	}
@@ -400,14 +400,14 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 	}
 	s := &records{
 		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: c.lsn, visibleBelow: c.visibleBelow, begin: c.ends,
-		keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
+		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
 		threshold: k.threshold, out: c.records, truncated: map[int32]order{}, last: map[int32]*partitionState{},
 		report: &c.report, comparer: k, moved: c.moved,
 	}
 	if err := c.recognizeOwn(ctx, s); err != nil {
 		return err
 	}
-	if err := c.topics.Read(ctx, k.topic, start, end, c.withoutForeign(c.decoded(ctx, s.add))); err != nil {
+	if err := c.topics.Read(ctx, k.topic, start, end, c.splitByOwner(ctx, s)); err != nil {
 		return err
 	}
 	s.count()
@@ -430,15 +430,23 @@ func quoted(schema, table string) (s, t []byte, err error) {
 }
 
 // defaults returns, by quoted column name, the value of each added column in rows that predate it. These values are
-// not in the WAL, so no record has them.
+// not in the WAL, so no record has them. VACUUM FULL writes them into the rows and forgets them. So for a table with a
+// key, a constant default stands in; a keyless row is matched whole, and needs the one right value.
 func (c *tablePass) defaults(ctx context.Context) (map[string][]byte, error) {
 	rows, err := c.conn.Query(ctx, `
-SELECT DISTINCT ON (a.attname) a.attname::text, (a.attmissingval::text::text[])[1]
+SELECT DISTINCT ON (a.attname) a.attname::text, CASE
+       WHEN a.atthasmissing THEN (a.attmissingval::text::text[])[1]
+       WHEN d.e ~ '^[0-9.]+$' THEN d.e
+       WHEN d.e IN ('true', 'false') THEN left(d.e, 1)
+       ELSE replace(substring(d.e FROM $r$^'((?:[^']|'')*)'::[^']+$$r$), $$''$$, $$'$$) END
   FROM pg_catalog.pg_attribute a
+  LEFT JOIN LATERAL (SELECT pg_catalog.pg_get_expr(adbin, adrelid) AS e FROM pg_catalog.pg_attrdef
+                      WHERE adrelid = a.attrelid AND adnum = a.attnum AND adbin::text LIKE '{CONST %') d ON $2
 		WHERE a.attrelid IN (SELECT $1::pg_catalog.oid
 			UNION SELECT relid::pg_catalog.oid
 			FROM pg_catalog.pg_partition_tree($1::pg_catalog.oid::pg_catalog.regclass))
-   AND a.atthasmissing AND NOT a.attisdropped`, c.rel.OID)
+   AND (a.atthasmissing OR d.e IS NOT NULL) AND NOT a.attisdropped
+ ORDER BY a.attname, a.atthasmissing DESC`, c.rel.OID, !c.keyless)
 	if err != nil {
 		return nil, fmt.Errorf("read the defaults of %s: %w", c.table, err)
 	}

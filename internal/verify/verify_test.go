@@ -43,7 +43,8 @@ func newBed(t *testing.T, limit int64, l pass) *bed {
 	}
 	b.k.rows = b.table
 	b.s = &records{
-		pass: l, snapshot: mvcc, lsn: 1000, visibleBelow: 900, begin: fold.Offsets{0: 1 << 40}, threshold: ^uint64(0), out: b.topic,
+		before: visibilityBound{running: []uint32{150, 200, 201, 250}},
+		pass:   l, snapshot: mvcc, lsn: 1000, visibleBelow: 900, begin: fold.Offsets{0: 1 << 40}, threshold: ^uint64(0), out: b.topic,
 		truncated: map[int32]order{}, last: map[int32]*partitionState{}, report: b.c.report, comparer: b.c, moved: b.k.moved,
 		owner: fold.NewOwner(router.Options{Name: "shop"}, "t", "public", "t"),
 	}
@@ -176,6 +177,16 @@ func TestFolding(t *testing.T) {
 			b.record("40-0", "1", "")
 			b.row("1", `{"id":1,"v":"a"}`)
 		}},
+		"what a restore has lost is still in the topic": {do: func(b *bed) {
+			b.record("10-0", "1", value("c", `{"id":1,"v":"a"}`, 50))
+			b.record("10-1", "2", value("c", `{"id":2}`, 50))
+			b.record("20-0", "1", value("u", `{"id":1,"v":"b"}`, 300)) // the WAL has grown again, but not the xids
+			b.record("2000-0", "2", value("d", `{"id":2}`, 301))
+			b.record("2000-0", "2", "")
+			b.record("2010-0", "3", value("c", `{"id":3}`, 150)) // another transaction has that xid now
+			b.row("1", `{"id":1,"v":"a"}`)
+			b.row("2", `{"id":2}`)
+		}, want: []string{"differing 1 v", "missing 2", "extra 3"}},
 		"absent columns keep their value": {do: func(b *bed) {
 			b.record("5-snapshot", "1", value("r", `{"id":1,"v":"a","big":"x"}`, 0))
 			b.record("10-0", "1", value("u", `{"id":1,"v":"b"}`, 50))
