@@ -178,10 +178,18 @@ func (s *Source) alias(entry string) (column, name string) {
 
 // start begins the next row.
 func (d *derivedRow) start(row replication.Tuple) {
+	d.shrink()
 	copy(d.values, row)
 	clear(d.state)
-	if d.buf, d.err = d.buf[:0], nil; cap(d.buf) > maxKeptBuffer {
+	d.buf, d.err = d.buf[:0], nil
+}
+
+// shrink releases a large buffer, and what points into it.
+func (d *derivedRow) shrink() {
+	if cap(d.buf) > maxKeptBuffer {
 		d.buf = nil
+		clear(d.values)
+		d.in.Reset(nil)
 	}
 }
 

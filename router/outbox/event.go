@@ -32,6 +32,7 @@ type Event struct {
 type Scratch struct {
 	buf     []byte
 	headers []Header
+	derived *derivedRow // of the plan that was used last
 }
 
 // Reset empties the buffer and invalidates all events in it. None of them may still be in use.
@@ -61,6 +62,10 @@ func (p *Plan) AppendEvent(ev *Event, s *Scratch, row replication.Tuple) error {
 	if err := p.checkRow(row); err != nil {
 		return err
 	}
+	if s.derived != nil { // its own plan may not get another row for a long time
+		s.derived.shrink()
+	}
+	s.derived = p.derived
 	if p.derived != nil {
 		p.derived.start(row)
 		row = p.derived.values

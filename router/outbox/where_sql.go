@@ -67,12 +67,15 @@ func (p *Plan) memberSQL(column *eventColumn) string {
 		readable = quoting.SQLString(`^\s*[[{]`)
 	}
 	readable = "x ~ " + readable
+	text := p.textSQL(column.from)
 	if document := &p.source.columns[column.from]; p.source.columns[document.from].typeOID != pgtype.JSONBOID {
 		readable += " AND " + isJSONSQL
+		// An escaped NUL is valid JSON, but the operators reject it anywhere in a document.
+		text = fmt.Sprintf("pg_catalog.replace(%s, %s, %s)", text, quoting.SQLString(`\u0000`), quoting.SQLString(`\u0002`))
 	}
 	return fmt.Sprintf(`(SELECT CASE WHEN x IS NULL OR x = 'null' THEN NULL WHEN %s `+
 		`THEN x::pg_catalog.json #>> ARRAY[%s] ELSE %s END FROM (SELECT %s AS x OFFSET 0) d) COLLATE "C"`,
-		readable, quoting.SQLString(column.member), unreadable, p.textSQL(column.from))
+		readable, quoting.SQLString(column.member), unreadable, text)
 }
 
 // isJSONSQL is true if the text x is an object or array that the JSON operators accept. A cast would fail the whole
