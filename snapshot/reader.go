@@ -479,7 +479,9 @@ func (w *reader) waitForFlush(o *Order, lsn checkpoint.LSN) error {
 
 // classify returns a transient error unchanged, and any other as a *fatalError.
 func (w *reader) classify(err error, o *Order, at tableRef, rows bool) error {
-	if w.ctx.Err() != nil || isTransient(err) {
+	// A condition can name an object that stays unusable, such as a materialized view without data.
+	inCondition := rows && o.Where != "" && replication.CauseOf(err) == replication.CauseState
+	if w.ctx.Err() != nil || isTransient(err) && !inCondition {
 		return err
 	}
 	return &fatalError{refuse(err, at, w.role, rows && (o.Where != "" || o.Table.Where != ""))}
