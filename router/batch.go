@@ -288,6 +288,19 @@ func (b *Batch) LastIsDeadLetter() bool {
 	return len(b.records) > 0 && b.records[len(b.records)-1].dead
 }
 
+// LastDeadReason returns why the change routed last became a dead letter, or "" if it did not.
+func (b *Batch) LastDeadReason() string {
+	if !b.LastIsDeadLetter() {
+		return ""
+	}
+	for i, end := b.records[len(b.records)-1].Headers(); i < end; i++ {
+		if name, value := b.Header(i); name == "reason" {
+			return string(value)
+		}
+	}
+	return ""
+}
+
 // put copies v into the arena; nil becomes null.
 func (b *Batch) put(v []byte) span {
 	if v == nil {

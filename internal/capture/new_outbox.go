@@ -1,7 +1,12 @@
 package capture
 
 import (
+	"context"
+	"fmt"
+	"slices"
+
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -48,4 +53,22 @@ func (g *Coordinator) becomeOutbox(t snapshot.Table) bool {
 		g.members.ReportRowsSent(t)
 	}
 	return true
+}
+
+// lostFirstEvents reports whether a new table of an outbox pattern may have had events that are neither in the stream
+// nor in its backlog: those whose rows were deleted before the connector published it.
+func (p *Planner) lostFirstEvents(ctx context.Context, t snapshot.Table) (deleted bool, err error) {
+	_, begun := p.Checkpoint.Tables[t.OID]
+	_, wasOrdinary := p.ordinaryMember(t)
+	if begun || wasOrdinary || p.Existing || p.Creation != nil || slices.Contains(p.Selection.Outboxes, t.String()) {
+		return false, nil
+	}
+	err = p.Conn.QueryRow(ctx, `
+SELECT coalesce(sum(pg_catalog.pg_stat_get_tuples_deleted(relid)), 0) > 0
+  FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r`,
+		t.OID).Scan(&deleted)
+	if err != nil {
+		return false, fmt.Errorf("count the deleted rows of %s: %w", t, err)
+	}
+	return deleted, nil
 }

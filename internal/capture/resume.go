@@ -150,6 +150,11 @@ func (g *Coordinator) resumeTable(
 		} else if p.Request == nil {
 			g.members.BeginBacklog(t.OID)
 		}
+		if lost, err := planner.lostFirstEvents(ctx, t); err != nil {
+			return err
+		} else if lost {
+			g.members.ReportDeletedEarly(t)
+		}
 	}
 	if p.State != checkpoint.TableDone {
 		if t, err = partitions.Restrict(ctx, planner.catalog(planner.Conn).partitionCatalog(), t, p.Request); err != nil {

@@ -139,9 +139,14 @@ func (g *Coordinator) emitNext(
 		found, err = g.emitDelete(ctx, out, b, at, now)
 		return found, found, err
 	}
+	oid, records := row.Table, b.Records()
 	routed, err = g.emitRow(ctx, out, row, at)
 	if routed && g.rows.point.Repair == nil {
-		g.countRow(row.Table)
+		g.countRow(oid)
+	}
+	if b.Records() > records && b.LastDeadReason() == router.ReasonIncompatible && g.repairs.Rejected(oid) {
+		g.merger.Cancel(oid)
+		delete(g.rows.held, oid)
 	}
 	return routed, true, err
 }

@@ -51,6 +51,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	postgres-14   its walsender may skip an attached partition
 //	comparisons   tables in doubt are compared with their topics; otherwise they are read at once
 //	never, exclude T..., skip-truncates, no-truncates (format.debezium.truncates: none)
+//	bare          format.envelope: false; the records of the script are then those of an unknown writer
 //	deny-read, allow-read (the topics), reset (deletes the checkpoint)
 //
 // The connector:
@@ -181,6 +182,8 @@ func (s *script) configure(name string, args []string) bool {
 		s.snapshots.Exclude = func(_, table string) bool { return slices.Contains(args, table) }
 	case "no-truncates":
 		s.format.Debezium = &router.DebeziumOptions{Truncates: router.TruncatesNone}
+	case "bare":
+		s.format.Unwrapped = true
 	case "deny-read", "allow-read":
 		s.topics.forbidden = name == "deny-read"
 	case "reset":

@@ -124,7 +124,10 @@ func tablesOf(reads []signals.Read) (tables []snapshot.Table) {
 // signalTargets lists the captured tables as they are now, because a signal often follows CREATE TABLE or ALTER
 // PUBLICATION at once. It includes those that the next catalog poll adds to a managed publication.
 func (p *Planner) signalTargets(ctx context.Context) ([]snapshot.Table, error) {
-	tables, err := p.Selection.Names(ctx, p.Conn, p.Publications)
+	// A published table that is set aside may return with the next poll. Its request waits for that.
+	published := *p.Selection
+	published.SetAside = func() map[uint32]bool { return nil }
+	tables, err := published.Names(ctx, p.Conn, p.Publications)
 	if err != nil || p.Existing {
 		return tables, err
 	}

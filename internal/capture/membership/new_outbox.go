@@ -3,6 +3,7 @@ package membership
 import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -31,5 +32,14 @@ func (m *Tracker) ReportRowsSent(t snapshot.Table) {
 	const why = "it had no outbox entry for a while, and no mark shows which of its rows were sent as events"
 	hint := plan.VerifyCommand(t)
 	m.markEvents(t, "as rows", ": "+why)
+	m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
+}
+
+// ReportDeletedEarly warns that rows of a new outbox table may have been deleted before it was published.
+func (m *Tracker) ReportDeletedEarly(t snapshot.Table) {
+	const why = "rows were deleted from it, perhaps before it was published"
+	const hint = "to avoid that for new tables, see docs/outbox.md#use-an-outbox-per-tenant"
+	m.MarkStale(t.String(), t.OID, string(policy.PendingEvents)+"first", "the first events of outbox table "+t.String()+
+		" may be missing, because "+why+"; have the application send them again, and end this with --dismiss; "+hint)
 	m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
 }

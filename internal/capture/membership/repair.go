@@ -32,6 +32,9 @@ func (m *Tracker) RepairDone(table string) {
 	m.RemoveMarks(table, func(mark checkpoint.StaleMark) bool { return mark.Repairing })
 }
 
+// RepairCancelled records that the marks which a repair would have ended stay.
+func (m *Tracker) RepairCancelled(table string) { m.setRepairing(table, false) }
+
 // RepairAbandoned records that a repair has ended before its work was done.
 func (m *Tracker) RepairAbandoned(table string, oid uint32) {
 	m.setRepairing(table, false)

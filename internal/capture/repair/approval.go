@@ -76,7 +76,7 @@ func (s *Set) release(def snapshot.Table, r checkpoint.Repair) {
 	t := s.Describe(def)
 	decided := policy.Decide(policy.Admitted, s.facts(def, t, policy.Admitted))
 	if !decided.Reads() {
-		s.refuseKeyless(def, t)
+		s.refuseRead(def, t, noTruncate)
 		return
 	}
 	request := s.read(def, t, r, decided, false)

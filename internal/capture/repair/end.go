@@ -27,6 +27,7 @@ func (s *Set) Follow() {
 			s.Abandon(t.String(), t.OID)
 		case !r.Reading:
 		case p.Cancelled: // it has a mark of its own
+			s.members.RepairCancelled(t.String())
 			s.end(t.String(), t.OID)
 		case p.State == checkpoint.TableDone:
 			s.sweeper.ReadDone(t.String())
@@ -82,13 +83,17 @@ func (s *Set) markExpired(t sweep.Table) {
 	s.o.Logger.Error().Stringer("table", t).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
 }
 
+// truncatesOwnRows reports whether an obstacle leaves a truncate that removes no rows of others. A topic that may not
+// be read does not show who writes to it. So it must be known from an earlier snapshot, and the truncate must name its
+// source.
+func (s *Set) truncatesOwnRows(r checkpoint.Repair, why sweep.Obstacle) bool {
+	return why == sweep.Keyless || why == sweep.Forbidden && r.Request != "" && !s.o.Sweep.Format.Router.Unwrapped
+}
+
 // replaceInstead orders a read that begins with a truncate, if that can do what the sweep cannot.
 func (s *Set) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) bool {
 	def, published := s.schedule.Table(t.OID)
-	// A topic that may not be read does not show who writes to it. So it must be known from an earlier snapshot, and the
-	// truncate must name its source.
-	unread := why == sweep.Forbidden && r.Request != "" && !s.o.Sweep.Format.Router.Unwrapped
-	if why != sweep.Keyless && !unread || !published || !r.Truncate.IsZero() ||
+	if !s.truncatesOwnRows(r, why) || !published || !r.Truncate.IsZero() ||
 		policy.Decide(policy.Unswept, s.facts(def, t, policy.Unswept)) != policy.TruncateThenRead {
 		return false
 	}
@@ -124,10 +129,14 @@ func (s *Set) Keeps(t sweep.Table) bool {
 
 // Obstructed implements sweep.Host.
 func (s *Set) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
-	if p, _ := s.schedule.Progress(t.OID); p.Request != nil && p.Request.Replace {
-		return // TruncateRouted sets a mark if it must
-	}
-	if !s.replaceInstead(t, r, why) {
+	def, published := s.schedule.Table(t.OID)
+	switch p, _ := s.schedule.Progress(t.OID); {
+	case p.Request != nil && p.Request.Replace: // TruncateRouted sets a mark if it must
+	case p.Request != nil && t.Key == nil: // its read begins with a truncate
+		if published && !s.truncatesOwnRows(r, why) {
+			s.refuseRead(def, t, string(why))
+		}
+	case !s.replaceInstead(t, r, why):
 		s.markUnswept(t, string(why))
 	}
 }

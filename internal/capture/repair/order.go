@@ -50,7 +50,7 @@ func (s *Set) Order(n membership.Need) policy.Plan {
 		s.members.Missed(def, n.Why)
 		log.Error().Str("hint", plan.RepairCommand(def)).Msg(logmsg.TableRereadDisabled)
 	default:
-		s.refuseKeyless(def, t)
+		s.refuseRead(def, t, noTruncate)
 	}
 	return decided
 }
@@ -60,22 +60,32 @@ func (s *Set) read(def snapshot.Table, t sweep.Table, r checkpoint.Repair, p pol
 	r.Request = checkpoint.RereadPrefix + checkpoint.NewRequestID(s.now)
 	s.schedule.Read(def, checkpoint.Request{ID: r.Request, Replace: replace, At: s.now})
 	s.o.OnRead(def.OID)
-	s.begin(t, r, p)
+	s.begin(t, r, s.inspects(t, p, replace))
 	return r.Request
 }
 
 // begin starts the repair for a read that is scheduled. It covers the marks that the table has now.
-func (s *Set) begin(t sweep.Table, r checkpoint.Repair, p policy.Plan) {
+func (s *Set) begin(t sweep.Table, r checkpoint.Repair, inspect bool) {
 	r.Reading, r.Topic = true, s.o.Topic(t.Schema, t.Name)
 	s.members.BeginRepair(t.String())
-	s.sweeper.Begin(t, r, p == policy.ReadThenSweep)
+	s.sweeper.Begin(t, r, inspect)
 }
 
-func (s *Set) refuseKeyless(def snapshot.Table, t sweep.Table) {
+// inspects reports whether a read must wait for a look at its topic. A sweep needs the end offsets. A truncate that is
+// not asked for and does not name the connector needs proof that the topic has no rows of others.
+func (s *Set) inspects(t sweep.Table, p policy.Plan, asked bool) bool {
+	return p == policy.ReadThenSweep || t.Key == nil && !asked && !s.o.Sweep.Format.NamesConnector()
+}
+
+const noTruncate = "it has no key, so reading it again takes a truncate, which the configuration rules out"
+
+// refuseRead ends the read and the repair of a table without a key, which may not be truncated.
+func (s *Set) refuseRead(def snapshot.Table, t sweep.Table, why string) {
+	s.members.RepairCancelled(t.String())
 	s.sweeper.Forget(t.String())
 	s.members.SetRepair(t.String(), t.OID, nil)
 	s.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableDone})
-	s.markUnswept(t, "it has no key, so reading it again takes a truncate, which the configuration rules out")
+	s.markUnswept(t, why)
 }
 
 // Admit gives a repair to each waiting read that is meant to repair its table, and has none yet. Its request has come
@@ -103,9 +113,9 @@ func (s *Set) admit(oid uint32, request *checkpoint.Request) {
 		s.o.Count(r.Reason)
 	}
 	if decided := policy.Decide(origin, s.facts(def, t, origin)); decided.Reads() {
-		s.begin(t, r, decided)
+		s.begin(t, r, s.inspects(t, decided, origin != policy.Admitted))
 	} else {
-		s.refuseKeyless(def, t)
+		s.refuseRead(def, t, noTruncate)
 	}
 }
 
@@ -147,12 +157,11 @@ func (s *Set) needsOffsets(def snapshot.Table, t sweep.Table) bool {
 	if p.State != checkpoint.TableWaiting {
 		return false
 	}
-	origin, _ := policy.OriginOf(p.Request, false)
-	if p.Request == nil {
-		origin = policy.Refill
+	if p.Request == nil { // a first snapshot without keys must find out whether it needs a truncate
+		return t.Key == nil || !s.keepsRows()
 	}
-	// A first snapshot without keys must find out whether it needs a truncate.
-	return p.Request == nil && t.Key == nil || policy.Decide(origin, s.facts(def, t, origin)) == policy.ReadThenSweep
+	origin, _ := policy.OriginOf(p.Request, false)
+	return s.inspects(t, policy.Decide(origin, s.facts(def, t, origin)), origin != policy.Admitted)
 }
 
 // repairUsedTopics adds a repair to each first snapshot into a topic that has records although the checkpoint knows of

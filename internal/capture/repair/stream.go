@@ -6,11 +6,13 @@ import (
 	"math"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // This file has what repairs must know about the records that are routed.
@@ -103,6 +105,20 @@ func (s *Set) DeadLettered(c *replication.Change, keyOf func(*replication.Change
 		key = nil // the sweep is given up
 	}
 	s.sweeper.Keep(table, key)
+}
+
+// Rejected is for a table whose row has become a dead letter because the registry rejects its schema. So would all
+// others. If the read is an automatic one, Rejected marks the table and returns true. The caller must then cancel it.
+func (s *Set) Rejected(oid uint32) bool {
+	def, published := s.schedule.Table(oid)
+	if p, _ := s.schedule.Progress(oid); !published || def.Outbox || !policy.Automatic(p.Request) {
+		return false
+	}
+	const why = "the schema registry rejects its schema, so a re-read would only make dead letters"
+	hint := router.IncompatibleRemedy + "; then repair with: " + plan.RepairCommand(def)
+	s.members.Unswept(def.String(), oid, why, hint)
+	s.o.Logger.Error().Stringer("table", def).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+	return true
 }
 
 // Next is sweep.Sweeper.Next.

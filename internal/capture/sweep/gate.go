@@ -78,16 +78,31 @@ func (k *keys) outcome() Outcome {
 	if k.aboveLimit {
 		o.AboveLimit = k.count(policy.Delete)
 	}
-	contested := k.count(policy.Leave) > 0
 	if k.only == nil { // otherwise a comparison has judged the rest of the topic
 		// Before a first snapshot, only a record shows that the table has used the topic.
 		o.Expired = len(k.expired) > 0 && (k.used || !k.source.first)
-		for _, whose := range k.keyless {
-			o.Obstacle, contested = Keyless, contested || whose != fold.Own
-		}
+		o.Obstacle = k.keyless.obstacle()
 	}
-	if contested {
+	if k.count(policy.Leave) > 0 {
 		o.Obstacle = Anonymous
 	}
 	return o
+}
+
+// keylessRows holds, by partition, the least certain owner of a row without a key after the table's last truncate.
+type keylessRows map[int32]fold.Whose
+
+func (k keylessRows) add(partition int32, whose fold.Whose) {
+	k[partition] = min(whose, cmp.Or(k[partition], fold.Own))
+}
+
+func (k keylessRows) obstacle() Obstacle {
+	why := NoObstacle
+	for _, whose := range k {
+		if whose != fold.Own {
+			return Anonymous
+		}
+		why = Keyless
+	}
+	return why
 }

@@ -118,10 +118,11 @@ func findRecord(
 	return false, err
 }
 
-// inspect finds out what would keep a sweep from working, before the table is read.
+// inspect finds out what would keep a sweep from working, before the table is read. For a table without a key, Keyless
+// means that a truncate would remove only its own rows.
 func (s *source) inspect(ctx context.Context, from Topics, start, end fold.Offsets) (Obstacle, error) {
-	obstacle := NoObstacle
 	s.forget()
+	rows := keylessRows{}
 	_, err := findRecord(ctx, from, s.table.Topic, start, end, func(r *kgo.Record) (bool, error) {
 		if s.table.Key != nil || r.Value == nil {
 			return s.table.Key != nil, nil // the topic may be read
@@ -130,19 +131,20 @@ func (s *source) inspect(ctx context.Context, from Topics, start, end fold.Offse
 		if err != nil {
 			return false, err
 		}
-		_, whose, err := s.parse(ctx, r, key)
-		switch whose {
-		case fold.Own:
-			obstacle = Keyless
-		case fold.Unsure, fold.Unproven, fold.Stray:
-			obstacle = Anonymous
+		switch op, whose, err := s.parse(ctx, r, key); {
+		case err != nil, whose == fold.Foreign:
+			return false, err
+		case op == 't' && whose == fold.Own:
+			delete(rows, r.Partition)
+		default:
+			rows.add(r.Partition, whose)
 		}
-		return obstacle != NoObstacle, err
+		return s.NamesConnector() && len(rows) > 0, nil // otherwise any record may be another writer's
 	})
 	if forbidden(err) {
 		return Forbidden, nil
 	}
-	return obstacle, err
+	return rows.obstacle(), err
 }
 
 // catchUp adds the records that the topic has gained since the last call. until returns an LSN that no delivered

@@ -33,9 +33,8 @@ type keys struct {
 	spill     *fold.Spill
 	read      fold.Offsets     // the topic is in spill up to here
 	truncates map[int32]uint64 // how many of the table's truncates each partition has
-	// These are about the records after the table's last truncate in a partition.
-	keyless map[int32]fold.Whose // the least certain owner of an old row without a key
-	expired map[int32]bool       // retention has removed some
+	keyless   keylessRows      // the old ones
+	expired   map[int32]bool   // partitions from which retention has removed records after the table's last truncate
 	// used means that the topic has an old record that may be the table's.
 	used   bool
 	entry  []byte
@@ -86,7 +85,7 @@ func onDisk(err error) error {
 func newKeys(s *source, r checkpoint.Repair, dir string, memory int64) *keys {
 	return &keys{
 		source: s, repair: r, dir: dir, memory: memory, spill: fold.NewSpill(dir, memory/3, 0),
-		read: fold.Offsets{}, truncates: map[int32]uint64{}, keyless: map[int32]fold.Whose{},
+		read: fold.Offsets{}, truncates: map[int32]uint64{}, keyless: keylessRows{},
 		expired: map[int32]bool{},
 		census:  newCensus(s.Router.Name, r.Offsets),
 	}
@@ -154,7 +153,8 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 			kind = entryFresh
 		case whose == fold.Foreign:
 		case raw == nil:
-			k.keyless[r.Partition], k.used = min(whose, cmp.Or(k.keyless[r.Partition], fold.Own)), true
+			k.keyless.add(r.Partition, whose)
+			k.used = true
 		default:
 			kind, evidence, k.used = entryOld, evidenceOf(whose), true
 		}

@@ -24,6 +24,9 @@ type Format struct {
 	Producers func(context.Context) ([]int64, error)
 }
 
+// NamesConnector reports whether each record shows which connector wrote it, also a truncate.
+func (f Format) NamesConnector() bool { return !f.Router.Unwrapped && f.Router.Debezium == nil }
+
 // Table is a table whose topic is repaired.
 type Table struct {
 	OID          uint32
