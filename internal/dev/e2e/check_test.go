@@ -186,6 +186,7 @@ func TestTheDocumentedRightsAreEnough(t *testing.T) {
 				compared = append(compared, "public.later: equal: 1 rows")
 			}
 			u.sh(0, "walrelay run -c c.yaml --until-caught-up")
+			u.sh(0, "walrelay verify -c c.yaml --table public.orders") // so a repair may read the topic too
 			u.grantACLs("kafka-acls.sh --allow-principal User:walrelay --operation Read --topic '*'")
 			u.sh(0, "walrelay verify -c c.yaml", compared...)
 		})

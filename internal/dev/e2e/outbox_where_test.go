@@ -29,7 +29,7 @@ func (c *scenario) sharedOutboxEntry(after string) yamlMap {
 func (c *scenario) insertShared(n int) {
 	c.pg.Exec(fmt.Sprintf(`INSERT INTO outbox (n, listener, doc, live) VALUES
  (%[1]d+1, 'test.send(''\)é', '{"id":"x","to":{"kind":"kafka"}}', true), (%[1]d+2, NULL, '{not JSON', true),
- (%[1]d+3, 'a.send(''\)é', '{"id":"x","to":{"kind":"mail"}}', true), (%[1]d+4, 'a.send(''\)é', '{"id":"x","to":{"kind":"kafka"}}', false),
+ (%[1]d+3, 'a.send(''\)é', '{"id":"x","to":{"kind":"mail"},"note":"\u0000"}', true), (%[1]d+4, 'a.send(''\)é', '{"id":"x","to":{"kind":"kafka"}}', false),
  (%[1]d, 'a.send(''\)é', '{"id":"e%[1]d","to":{"kind":"kafka"}}', true)`, n))
 }
 

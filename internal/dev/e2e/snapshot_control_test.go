@@ -64,11 +64,14 @@ func TestAPauseAndACancelSurviveAKill(t *testing.T) {
 
 func TestAConditionThatFailsOnARowEndsOnlyItsRequest(t *testing.T) {
 	t.Parallel()
-	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)`)
+	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2);
+		CREATE SEQUENCE unused`)
 	b.set("snapshot.mode", "never")
 	p := b.stream()
 	b.mustRequestSnapshot(p, "--table", "t", "--where", "1 / (id - 1) > 5")
 	p.WaitLog(longTimeout, harness.Message(logmsg.RequestFailed))
+	b.mustRequestSnapshot(p, "--table", "t", "--where", "id > currval('unused')")
+	p.WaitLog(longTimeout, harness.Field("sqlstate", "55000"))
 
 	b.mustRequestSnapshot(p, "--table", "t", "--where", "id = 2")
 	harness.WaitFor(t, "the row", longTimeout, func() (bool, error) { return b.reads(b.log(), "t") > 0, nil })

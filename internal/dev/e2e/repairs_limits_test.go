@@ -1,0 +1,59 @@
+package e2e
+
+import (
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+func TestARereadEndsAtItsFirstIncompatibleRow(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).setRegistry(yamlMap{"url": fakeRegistry(t).URL(), "on-incompatible": "dead-letter"})
+	c.set(yamlMap{"format": yamlMap{"value": "avro"}, "snapshot": yamlMap{"mode": "initial"}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT g, g FROM generate_series(1, 50) g")
+	c.catchUp()
+	c.pg.Exec("ALTER TABLE t ALTER v TYPE text")
+	c.catchUp()
+	if n := len(c.kafka.Committed(t, c.name+".dead-letter")); n != 1 {
+		t.Errorf("%d dead letters, want 1", n)
+	}
+	c.expectOutput("snapshot --dismiss --table public.t", 0, "a re-read would only make dead letters")
+}
+
+func TestDeletedFirstEventsOfANewTenantAreReported(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{
+		"snapshot": yamlMap{"mode": "initial"}, "source": yamlMap{"tables": []string{}},
+	})
+	c.set(yamlMap{"outbox": []yamlMap{{"table": "tenant_*.outbox", "topic": c.name + ".e", "headers-from": "meta"}}})
+	create := func(schema string) {
+		c.pg.Exec("CREATE SCHEMA " + schema + "; CREATE TABLE " + schema + `.outbox (id serial PRIMARY KEY,
+			type text DEFAULT 'e', payload text DEFAULT 'p', meta jsonb DEFAULT '{"ce_id":"x"}', published_at timestamptz);
+			INSERT INTO ` + schema + ".outbox DEFAULT VALUES")
+	}
+	create("tenant_a")
+	c.catchUp()
+	create("tenant_b")
+	c.pg.Exec("DELETE FROM tenant_b.outbox")
+	c.pg.WaitValue("1", "SELECT pg_stat_get_tuples_deleted('tenant_b.outbox'::regclass)")
+	c.catchUp()
+	c.proc.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.OutboxEventsMissed))
+	c.expectOutput("verify --table tenant_a.outbox", 0) // the member ce_id is not the event's id
+	c.expectOutput("verify --table tenant_b.outbox", 4, "the first events of outbox table tenant_b.outbox")
+	c.expectOutput("snapshot --dismiss --table tenant_b.outbox", 0)
+	c.catchUp()
+	c.expectOutput("verify --table tenant_b.outbox", 0)
+}
+
+func TestVacuumFullDoesNotTurnADefaultIntoADifference(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	c.catchUp()
+	c.pg.Exec(`ALTER TABLE t ADD n int DEFAULT 7, ADD m int DEFAULT '-1', ADD b bool DEFAULT true, ADD s text DEFAULT 'it''s'`)
+	c.catchUp()
+	c.pg.Exec("VACUUM FULL t")
+	c.catchUp()
+	c.expectOutput("verify --table t", 0, "1 rows have columns that were added later")
+}
