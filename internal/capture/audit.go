@@ -3,9 +3,7 @@ package capture
 import (
 	"context"
 	"errors"
-	"slices"
 
-	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/policy"
@@ -70,22 +68,6 @@ func (g auditHost) ReadKeys(t snapshot.Table, columns []string, keys [][]string)
 // ReadsKeys implements audit.Host.
 func (g auditHost) ReadsKeys(t snapshot.Table) bool { return g.merger.ReadsKeys(t.OID) }
 
-// requestAudit passes an operator's request to the audit, and reports whether that had an effect.
-func (g *Coordinator) requestAudit(r checkpoint.Request) (applied bool) {
-	for _, t := range g.schedule.Published {
-		switch {
-		case !slices.Contains(r.Tables, t.String()):
-		case r.Action == checkpoint.ActionAccept && g.audit.AcceptDuplicates(t, r.At):
-			g.o.Logger.Warn().Str("request", r.ID).Stringer("table", t).Time("until", r.At).Msg("duplicates accepted")
-			applied = true
-		case r.Action == checkpoint.ActionRepair && g.audit.Request(t):
-			g.o.Logger.Info().Str("request", r.ID).Stringer("table", t).Msg("repair requested; comparing the table")
-			applied = true
-		}
-	}
-	return applied
-}
-
 // emitRepair routes a row of the audit, which c has. One that would stop the connector stays a difference.
 func (g *Coordinator) emitRepair(ctx context.Context, out Output, c *replication.Change) (bool, error) {
 	c.Read.Repair = &replication.Repair{Reason: audit.Reason}
@@ -99,17 +81,4 @@ func (g *Coordinator) emitRepair(ctx context.Context, out Output, c *replication
 		g.audit.Sent(table)
 	}
 	return routed, err
-}
-
-// failRepair ends a read of the audit that the server has rejected. It reports whether it did. The table stays
-// captured, and still differs.
-func (g *Coordinator) failRepair(t snapshot.Table, err error) bool {
-	if !g.merger.ReadsKeys(t.OID) {
-		return false
-	}
-	g.merger.ReadKeys(t, nil)
-	// The server's message may quote a hidden column.
-	g.o.Logger.Error().Stringer("table", t).Str("sqlstate", replication.CodeOf(err)).
-		Msg("the audit cannot read the rows of a repair")
-	return true
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -20,13 +21,21 @@ type comparison struct {
 	err   error
 }
 
+// comparisons runs the comparisons of tables in doubt, one at a time.
+type comparisons struct {
+	run     Compare // may be nil
+	repairs *repair.Set
+	queue   chan snapshot.Table
+	running bool // a table was sent to queue, and its result is due
+}
+
 // RunComparisons compares the tables that are in doubt, one at a time, until ctx ends. It runs on its own goroutine,
 // and every update must reach Apply.
 func (g *Coordinator) RunComparisons(ctx context.Context, send func(Update)) {
 	for {
 		select {
-		case t := <-g.toCompare:
-			u := g.compare(ctx, t)
+		case t := <-g.comparisons.queue:
+			u := g.comparisons.compare(ctx, t)
 			if ctx.Err() != nil {
 				return // the next session compares again
 			}
@@ -37,30 +46,30 @@ func (g *Coordinator) RunComparisons(ctx context.Context, send func(Update)) {
 	}
 }
 
-func (g *Coordinator) compare(ctx context.Context, t snapshot.Table) Update {
-	equal, err := g.o.Compare(ctx, t.String())
+func (q *comparisons) compare(ctx context.Context, t snapshot.Table) Update {
+	equal, err := q.run(ctx, t.String())
 	return Update{compared: &comparison{t.OID, equal, err}}
 }
 
-// settleDoubts handles the result of a comparison, if there is one, and starts the next.
-func (g *Coordinator) settleDoubts(c *comparison) {
+// settle handles the result of a comparison, if there is one, and starts the next.
+func (q *comparisons) settle(c *comparison) {
 	if c != nil {
-		g.comparing = false
+		q.running = false
 		if errors.Is(c.err, ErrTableWanted) {
 			return // the next update tries again
 		}
-		g.repairs.Compared(c.oid, c.equal, c.err)
+		q.repairs.Compared(c.oid, c.equal, c.err)
 	}
-	for !g.comparing {
-		t, found := g.repairs.NextComparison()
+	for !q.running {
+		t, found := q.repairs.NextComparison()
 		switch {
 		case !found:
 			return
-		case g.o.Compare == nil: // the configuration has changed
-			g.repairs.Compared(t.OID, false, nil)
+		case q.run == nil: // the configuration has changed
+			q.repairs.Compared(t.OID, false, nil)
 		default:
-			g.comparing = true
-			g.toCompare <- t // it has room for one
+			q.running = true
+			q.queue <- t // it has room for one
 		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/repair"
-	"github.com/walrelay/walrelay/internal/capture/signals"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/verify/audit"
@@ -69,7 +68,6 @@ type Coordinator struct {
 	merger     *snapshot.Merger
 	schedule   *plan.Schedule
 	requests   *plan.Requests
-	signals    signals.Queue
 	partitions *partitions.Tracker
 	members    *membership.Tracker
 	report     *plan.Reporter
@@ -77,18 +75,17 @@ type Coordinator struct {
 	repairs    *repair.Set
 	audit      *audit.Auditor
 
+	roster      roster
+	controls    controls
+	signals     signalTable
+	comparisons comparisons
+	entering    enteringRows
 	rows        rowState
-	aside       map[uint32]bool // tables whose changes are dropped
-	unpublished map[uint32]bool // tables that the last catalog poll did not find
+	bindings    bindings
 	renewal     Renewal
 	discoverErr error
-	toCompare   chan snapshot.Table
-	comparing   bool // a table was sent to toCompare, and its result is due
-	bindings    bindings
-	entering    enteringRows
 
 	slotSnapshot string              // for the checkpoint; empty once it is no longer needed
-	resumed      checkpoint.Position // of the checkpoint that the session resumes from
 	sending      checkpoint.Position // of the last checkpoint
 	xid          checkpoint.XID      // of the open source transaction
 	received     checkpoint.LSN      // the stream has sent everything up to here
@@ -105,10 +102,9 @@ func NewCoordinator(
 	g := &Coordinator{
 		o: o, selection: selection, waits: &waitList{}, rows: rowState{held: map[uint32]*router.Batch{}},
 		slotSnapshot: cp.SlotSnapshot, received: from,
-		resumed: cp.Position, bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
+		bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
 	}
-	g.rows.pace.maxRate = selection.MaxRate
-	g.toCompare = make(chan snapshot.Table, 1)
+	g.rows.pace.maxRate, g.rows.counters = selection.MaxRate, o.State.snapshotRows
 	mo := snapshot.Options{
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
@@ -125,6 +121,13 @@ func NewCoordinator(
 		}
 	}
 	g.merger = snapshot.NewMerger(mo, from)
+	g.assemble(cp)
+	return g, nil
+}
+
+// assemble creates the parts that work with the Merger.
+func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
+	o, selection := g.o, g.selection
 	g.schedule = plan.NewSchedule(g.merger, nil, selection.Wanted)
 	g.requests = plan.NewRequests(g.schedule, o.Logger)
 	g.members = membership.NewTracker(cp, g.schedule, o.State.Warnings, o.Logger)
@@ -134,7 +137,7 @@ func NewCoordinator(
 	g.repairs = repair.New(repair.Options{
 		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
 		Compares: o.Compare != nil, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
-		Aside:      func(oid uint32) bool { return g.aside[oid] },
+		Aside:      func(oid uint32) bool { return g.roster.aside[oid] },
 		OnRead:     func(oid uint32) { delete(g.rows.held, oid) },
 		Count:      func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
 		OnNoneKept: func(t snapshot.Table) { g.audit.KeepRows(t, time.Time{}) },
@@ -148,8 +151,29 @@ func NewCoordinator(
 		g.repairs.ShowSweeps(s)
 		o.State.snapshot.Store(s)
 	}, o.Logger)
-	g.replaceAside(o.State.SetAside.OIDs())
-	return g, nil
+	g.roster = roster{
+		o: o, merger: g.merger, schedule: g.schedule, members: g.members, partitions: g.partitions, repairs: g.repairs,
+		held: g.rows.held,
+	}
+	g.controls = controls{g.merger, g.schedule, g.members, g.partitions, g.repairs, g.audit, g.report, g.rows.held, o.Logger}
+	g.signals = signalTable{
+		name: o.SignalTable, planner: o.Planner, resumed: cp.Position, count: o.State.signals, log: o.Logger,
+	}
+	g.comparisons = comparisons{run: o.Compare, repairs: g.repairs, queue: make(chan snapshot.Table, 1)}
+	g.entering = enteringRows{
+		planner: o.Planner, hidden: o.Hidden, merger: g.merger, schedule: g.schedule, members: g.members,
+		repairs: g.repairs, skip: o.Skip, resumed: cp.Position,
+	}
+	g.roster.replaceAside(o.State.SetAside.OIDs())
+}
+
+// firstRows returns the condition that limits a table's first snapshot. There is none if a sweep follows, which would
+// delete the keys of the other rows.
+func (g *Coordinator) firstRows(t snapshot.Table) string {
+	if g.repairs.Reads(t.String()) {
+		return ""
+	}
+	return g.selection.FirstRows(t)
 }
 
 // Start attaches the readers. committed is the LSN of the checkpoint that the session resumes from.
@@ -179,12 +203,12 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 		g.rows.pace.changed(now)
 		return snapshot.Emit, nil
 	}
-	if g.isSignal(c) { // even if its table is set aside
-		if err := g.handleSignal(ctx, c, now); err != nil {
+	if g.signals.isSignal(c) { // even if its table is set aside
+		if err := g.signals.handleSignal(ctx, c, now); err != nil {
 			return snapshot.Drop, err
 		}
 	}
-	if g.drops(c.Relation) {
+	if g.roster.drops(c.Relation) {
 		return snapshot.Drop, nil
 	}
 	if err := g.o.Hidden.check(ctx, c.Relation, c.Txn); err != nil {
@@ -196,10 +220,10 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 		g.partitions.Truncated(c)
 		g.members.Truncated(c)
 	}
-	if g.refiltered(c.Relation) {
+	if g.roster.refiltered(c.Relation) {
 		return snapshot.Drop, nil
 	}
-	if err := g.completeEnteringRow(ctx, c, now); err != nil {
+	if err := g.entering.complete(ctx, c, now); err != nil {
 		return snapshot.Drop, err
 	}
 	if g.members.SentAsRow(c) {
@@ -279,7 +303,7 @@ func (g *Coordinator) Chunks() <-chan *snapshot.Chunk { return g.readers.Chunks(
 func (g *Coordinator) HandleChunk(ctx context.Context, c *snapshot.Chunk, now time.Time) error {
 	t := c.Order.Table
 	err := g.merger.Arrived(c, now)
-	if err != nil && (g.failRepair(t, err) || g.failRequest(t, err)) {
+	if err != nil && (g.controls.failRepair(t, err) || g.controls.failRequest(t, err)) {
 		err = nil
 	}
 	g.recycle()

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -22,49 +24,58 @@ import (
 // markIncomplete is the reason of the stale mark for such a row that cannot be read.
 const markIncomplete = "incomplete"
 
-// enteringRows is the state of completeEnteringRow.
+// enteringRows has such rows read.
 type enteringRows struct {
+	planner  *Planner
+	hidden   *HiddenColumns
+	merger   *snapshot.Merger
+	schedule *plan.Schedule
+	members  *membership.Tracker
+	repairs  *repair.Set
+	skip     []replication.Op
+	resumed  checkpoint.Position
+
 	unreadable *replication.Relation // the last table that got the mark
 	// quietUntil delays the progress report, so that the read of a few keys is not logged as a snapshot.
 	quietUntil time.Time
 }
 
-// completeEnteringRow prepares the Merger for an insert that lacks a value. Call it before Merger.Change.
-func (g *Coordinator) completeEnteringRow(ctx context.Context, c *replication.Change, now time.Time) error {
+// complete prepares the Merger for an insert that lacks a value. Call it before Merger.Change.
+func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now time.Time) error {
 	oid := c.Relation.OID
-	if c.Op != replication.OpCreate || !g.lacksValue(c) || g.schedule.Unfinished(oid) ||
-		g.entering.unreadable == c.Relation || slices.Contains(g.o.Skip, c.Op) ||
-		g.resumed.HasTransaction(c.Txn.CommitLSN) || c.Seq < g.resumed.Skip(c.Txn.CommitLSN) {
+	if c.Op != replication.OpCreate || !e.lacksValue(c) || e.schedule.Unfinished(oid) ||
+		e.unreadable == c.Relation || slices.Contains(e.skip, c.Op) ||
+		e.resumed.HasTransaction(c.Txn.CommitLSN) || c.Seq < e.resumed.Skip(c.Txn.CommitLSN) {
 		return nil
 	}
-	t, captured := g.schedule.Table(oid)
+	t, captured := e.schedule.Table(oid)
 	if !captured || t.Outbox {
 		return nil
 	}
-	readable, err := g.o.Planner.readsKeys(ctx, t)
+	readable, err := e.planner.readsKeys(ctx, t)
 	if err != nil {
 		return err
 	}
 	if !readable {
-		g.entering.unreadable = c.Relation
-		g.members.MarkStale(t.String(), oid, markIncomplete, fmt.Sprintf("rows of %s entered its row filter without "+
+		e.unreadable = c.Relation
+		e.members.MarkStale(t.String(), oid, markIncomplete, fmt.Sprintf("rows of %s entered its row filter without "+
 			"their large values, and cannot be read; set REPLICA IDENTITY FULL, or allow snapshots of the table; "+
 			"repair with: %s", t, plan.RepairCommand(t)))
 		return nil
 	}
-	if !g.merger.Active() {
-		g.entering.quietUntil = now.Add(time.Second)
+	if !e.merger.Active() {
+		e.quietUntil = now.Add(time.Second)
 	}
-	g.repairs.Follow()
-	p, _ := g.schedule.Progress(oid)
-	g.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableReading, Key: t.Key, Rows: p.Rows, Began: now})
+	e.repairs.Follow()
+	p, _ := e.schedule.Progress(oid)
+	e.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableReading, Key: t.Key, Rows: p.Rows, Began: now})
 	return nil
 }
 
 // lacksValue reports whether the new row lacks a value that its record would have.
-func (g *Coordinator) lacksValue(c *replication.Change) bool {
+func (e *enteringRows) lacksValue(c *replication.Change) bool {
 	for i := range c.New {
-		if c.New[i].Kind == replication.ValueUnchanged && !g.o.Hidden.omits(c.Relation, i) {
+		if c.New[i].Kind == replication.ValueUnchanged && !e.hidden.omits(c.Relation, i) {
 			return true
 		}
 	}

@@ -42,15 +42,15 @@ func (p *Planner) progress(t snapshot.Table) checkpoint.TableProgress {
 }
 
 // becomeOutbox reports whether an ordinary table has become an outbox, and records that.
-func (g *Coordinator) becomeOutbox(t snapshot.Table) bool {
-	p := g.o.Planner
+func (r *roster) becomeOutbox(t snapshot.Table) bool {
+	p := r.o.Planner
 	member, became := p.ordinaryMember(t)
 	if !became {
 		return false
 	}
-	g.members.BecomeOutbox(t, p.Checkpoint.Position.Next())
+	r.members.BecomeOutbox(t, p.Checkpoint.Position.Next())
 	if member.WasOutbox && p.progress(t).State == checkpoint.TableDone {
-		g.members.ReportRowsSent(t)
+		r.members.ReportRowsSent(t)
 	}
 	return true
 }

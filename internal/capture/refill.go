@@ -89,23 +89,23 @@ func (p *Planner) willBeReplaced(t snapshot.Table) bool {
 
 // recordTopics stores the tables' topics in their members, for the next start's RefillTopics. This start's requests
 // are durable by now.
-func (g *Coordinator) recordTopics() {
-	for _, t := range g.schedule.Published {
-		if g.o.Topic == nil || t.Outbox {
+func (r *roster) recordTopics() {
+	for _, t := range r.schedule.Published {
+		if r.o.Topic == nil || t.Outbox {
 			continue
 		}
-		was, now := g.members.Member(t.String()).Topic, g.o.Topic(t.Schema, t.Name)
-		usedBefore := was.Name != now.Name && g.o.Planner.Checkpoint.Partitions[now.Name] > 0
+		was, now := r.members.Member(t.String()).Topic, r.o.Topic(t.Schema, t.Name)
+		usedBefore := was.Name != now.Name && r.o.Planner.Checkpoint.Partitions[now.Name] > 0
 		if was.ID != "" && now.ID != "" && was.ID != now.ID && !usedBefore {
-			g.members.TopicReplaced(t)
+			r.members.TopicReplaced(t)
 		}
-		if text, ok := g.o.State.unfilled[t.OID]; ok && g.selection.Wanted(t) {
-			g.repairs.Order(membership.Need{Table: t, Cause: policy.Topic, Why: text})
+		if text, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {
+			r.repairs.Order(membership.Need{Table: t, Cause: policy.Topic, Why: text})
 		} else if ok {
-			g.members.MarkStale(t.String(), t.OID, policy.Topic, text)
+			r.members.MarkStale(t.String(), t.OID, policy.Topic, text)
 		}
-		delete(g.o.State.unfilled, t.OID)
-		g.members.SetTopic(t.String(), now, g.o.Rules.KeyForm(t.Schema, t.Name))
+		delete(r.o.State.unfilled, t.OID)
+		r.members.SetTopic(t.String(), now, r.o.Rules.KeyForm(t.Schema, t.Name))
 	}
 }
 

@@ -41,21 +41,21 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	if slices.Contains(g.o.Skip, replication.OpTruncate) {
 		g.members.AcceptStale()
 	}
-	g.members.ShowMarks(g.aside)
+	g.members.ShowMarks(g.roster.aside)
 	var rekeyed []snapshot.Table
 	if g.o.Keys != nil {
-		if rekeyed, err = g.storeKeyLayouts(ctx, cp); err != nil {
+		if rekeyed, err = g.roster.storeKeyLayouts(ctx, cp); err != nil {
 			return nil, err
 		}
 	}
 	for _, t := range tables {
-		if err := g.resumeTable(ctx, t, cp.Tables); err != nil {
+		if err := g.roster.resumeTable(ctx, t, cp.Tables); err != nil {
 			return nil, err
 		}
 	}
 	g.members.EndRecovery()
-	g.recordTopics()
-	g.forgetUnpublished(cp, all)
+	g.roster.recordTopics()
+	g.roster.forgetUnpublished(cp, all)
 	g.repairs.Resume(ctx, cp)
 	for _, t := range rekeyed {
 		g.repairs.Order(g.members.KeysChanged(t))
@@ -85,11 +85,11 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 
 // storeKeyLayouts stores the keys of the published tables. If cp has no layouts, as after an upgrade, it returns the
 // tables whose topics may have records under other keys.
-func (g *Coordinator) storeKeyLayouts(
+func (r *roster) storeKeyLayouts(
 	ctx context.Context, cp checkpoint.Checkpoint,
 ) (rekeyed []snapshot.Table, err error) {
-	differs, err := g.o.Keys.StoreCurrent(ctx, g.schedule.Published)
-	if err != nil || g.o.Topic == nil {
+	differs, err := r.o.Keys.StoreCurrent(ctx, r.schedule.Published)
+	if err != nil || r.o.Topic == nil {
 		return nil, err
 	}
 	for _, member := range cp.Members {
@@ -97,8 +97,8 @@ func (g *Coordinator) storeKeyLayouts(
 			return nil, nil
 		}
 	}
-	for _, t := range g.schedule.Published {
-		was, now := cp.Members[t.String()].Topic, g.o.Topic(t.Schema, t.Name)
+	for _, t := range r.schedule.Published {
+		was, now := cp.Members[t.String()].Topic, r.o.Topic(t.Schema, t.Name)
 		if differs[t.OID] && cp.Partitions[now.Name] > 0 && (was.ID == "" || was == now) {
 			rekeyed = append(rekeyed, t)
 		}
@@ -110,29 +110,29 @@ func (g *Coordinator) storeKeyLayouts(
 func (g *Coordinator) NextRequest() int64 { return g.requests.Next() }
 
 // resumeTable adds a published table to the Merger, unless it has no progress and need not be read.
-func (g *Coordinator) resumeTable(
+func (r *roster) resumeTable(
 	ctx context.Context, t snapshot.Table, progress map[uint32]checkpoint.TableProgress,
 ) (err error) {
-	planner := g.o.Planner
+	planner := r.o.Planner
 	p, stored := progress[t.OID]
-	if g.becomeOutbox(t) {
+	if r.becomeOutbox(t) {
 		p, stored = planner.progress(t), false
 	}
-	if inBacklog := stored && p.State != checkpoint.TableDone && p.Request == nil; g.members.HasGap(t) && !inBacklog {
-		return g.recoverEvents(ctx, t)
+	if inBacklog := stored && p.State != checkpoint.TableDone && p.Request == nil; r.members.HasGap(t) && !inBacklog {
+		return r.recoverEvents(ctx, t)
 	}
-	switch wanted := g.selection.Wanted(t); {
+	switch wanted := r.o.Planner.Selection.Wanted(t); {
 	case plan.MustFinish(p) && !wanted:
-		g.o.Logger.Warn().Str("table", t.String()).
+		r.o.Logger.Warn().Str("table", t.String()).
 			Msg("table is now excluded from snapshots; finishing its snapshot, which contains changes not yet sent")
 	case stored && p.State != checkpoint.TableDone && p.Request == nil && !wanted && !readsOnlyKeys(p):
-		g.o.Logger.Warn().Str("table", t.String()).Msg("table is now excluded from snapshots; stopping its snapshot")
+		r.o.Logger.Warn().Str("table", t.String()).Msg("table is now excluded from snapshots; stopping its snapshot")
 		p, stored = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: p.Rows}, false
 	case stored, p.State == checkpoint.TableDone:
 	case !wanted:
-		g.skipSnapshot(t)
+		r.skipSnapshot(t)
 		return nil
-	case g.members.AwaitsReread(t.OID):
+	case r.members.AwaitsReread(t.OID):
 		return nil
 	case planner.Creation.WasPublished(t.OID) && planner.Creation.Snapshot != "":
 		// The table was published before the slot was created. Whatever the slot does not send is visible to every
@@ -148,12 +148,12 @@ func (g *Coordinator) resumeTable(
 		if t.Key == nil { // no backlog: all events come from the stream
 			p, stored = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}, false
 		} else if p.Request == nil {
-			g.members.BeginBacklog(t.OID)
+			r.members.BeginBacklog(t.OID)
 		}
 		if lost, err := planner.lostFirstEvents(ctx, t); err != nil {
 			return err
 		} else if lost {
-			g.members.ReportDeletedEarly(t)
+			r.members.ReportDeletedEarly(t)
 		}
 	}
 	if p.State != checkpoint.TableDone {
@@ -161,37 +161,37 @@ func (g *Coordinator) resumeTable(
 			return err
 		}
 	}
-	g.merger.Add(t, p)
+	r.merger.Add(t, p)
 	if !stored {
-		g.merger.Note(t.OID)
+		r.merger.Note(t.OID)
 	}
 	return nil
 }
 
 // skipSnapshot records a table in snapshot.exclude as done, so that it is not read when it leaves that list.
-func (g *Coordinator) skipSnapshot(t snapshot.Table) {
-	if !g.selection.Never && !t.Outbox {
-		g.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableDone})
+func (r *roster) skipSnapshot(t snapshot.Table) {
+	if !r.o.Planner.Selection.Never && !t.Outbox {
+		r.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableDone})
 	}
 }
 
 // recoverEvents schedules the read of the events that an outbox table has missed. If they cannot be identified, the
 // table stays out of the Merger until membership.Tracker has reported them.
-func (g *Coordinator) recoverEvents(ctx context.Context, t snapshot.Table) error {
-	ok, err := g.o.Planner.canRecover(ctx, t)
+func (r *roster) recoverEvents(ctx context.Context, t snapshot.Table) error {
+	ok, err := r.o.Planner.canRecover(ctx, t)
 	if err != nil || !ok {
 		return err
 	}
-	if t, err = g.o.Planner.withBacklog(ctx, t); err != nil {
+	if t, err = r.o.Planner.withBacklog(ctx, t); err != nil {
 		return err
 	}
-	request := g.members.Recover(t, time.Now())
-	g.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableWaiting, Request: request, Beside: true})
+	request := r.members.Recover(t, time.Now())
+	r.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableWaiting, Request: request, Beside: true})
 	return nil
 }
 
 // forgetUnpublished makes the next checkpoint delete the state of tables that are no longer published.
-func (g *Coordinator) forgetUnpublished(cp checkpoint.Checkpoint, tables []snapshot.Table) {
+func (r *roster) forgetUnpublished(cp checkpoint.Checkpoint, tables []snapshot.Table) {
 	published := make(map[uint32]bool, len(tables))
 	for _, t := range tables {
 		published[t.OID] = true
@@ -200,15 +200,15 @@ func (g *Coordinator) forgetUnpublished(cp checkpoint.Checkpoint, tables []snaps
 		if published[oid] {
 			continue
 		}
-		g.merger.Add(snapshot.Table{OID: oid, Name: p.Table}, checkpoint.TableProgress{State: checkpoint.TableDone})
-		g.merger.Remove(oid)
+		r.merger.Add(snapshot.Table{OID: oid, Name: p.Table}, checkpoint.TableProgress{State: checkpoint.TableDone})
+		r.merger.Remove(oid)
 		if p.State != checkpoint.TableDone {
-			g.o.Logger.Warn().Str("table", p.Table).Msg("table is no longer published; stopping its snapshot")
+			r.o.Logger.Warn().Str("table", p.Table).Msg("table is no longer published; stopping its snapshot")
 		}
 	}
 	for root := range cp.Trees {
 		if !published[root] {
-			g.partitions.Remove(root)
+			r.partitions.Remove(root)
 		}
 	}
 }

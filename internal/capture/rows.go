@@ -44,6 +44,7 @@ type rowState struct {
 	change replication.Change
 	point  replication.ReadPoint
 
+	counters   *prometheus.CounterVec
 	counter    prometheus.Counter // cached for counterOID
 	counterOID uint32
 }
@@ -65,21 +66,21 @@ func (g *Coordinator) HeldBatch(oid uint32) (*router.Batch, error) {
 
 // Paused reports whether the stream must wait before the next source transaction. until is zero if unknown.
 func (g *Coordinator) Paused(now time.Time) (paused bool, until time.Time) {
-	g.rows.awaited, until = g.paused(now)
+	g.rows.awaited, until = g.rows.paused(g.merger, now)
 	return g.rows.awaited, until
 }
 
-func (g *Coordinator) paused(now time.Time) (paused bool, until time.Time) {
-	if !g.merger.Active() {
+func (r *rowState) paused(m *snapshot.Merger, now time.Time) (paused bool, until time.Time) {
+	if !m.Active() {
 		return false, time.Time{}
 	}
-	for oid, b := range g.rows.held {
+	for oid, b := range r.held {
 		// To bound memory, the stream waits for the table's rows once a full batch is held.
-		if b.Full() && g.merger.HeldMayWait(oid) {
+		if b.Full() && m.HeldMayWait(oid) {
 			return true, time.Time{}
 		}
 	}
-	return g.merger.Paused(now)
+	return m.Paused(now)
 }
 
 // quota returns how many bytes of snapshot rows a batch may have.
@@ -142,7 +143,7 @@ func (g *Coordinator) emitNext(
 	oid, records := row.Table, b.Records()
 	routed, err = g.emitRow(ctx, out, row, at)
 	if routed && g.rows.point.Repair == nil {
-		g.countRow(oid)
+		g.rows.count(oid, g.merger)
 	}
 	if b.Records() > records && b.LastDeadReason() == router.ReasonIncompatible && g.repairs.Rejected(oid) {
 		g.merger.Cancel(oid)
@@ -196,9 +197,9 @@ func (g *Coordinator) releaseHeld(b *router.Batch, quota int) bool {
 	return true
 }
 
-func (g *Coordinator) countRow(oid uint32) {
-	if g.rows.counter == nil || g.rows.counterOID != oid {
-		g.rows.counterOID, g.rows.counter = oid, g.o.State.snapshotRows.WithLabelValues(g.merger.Label(oid))
+func (r *rowState) count(oid uint32, m *snapshot.Merger) {
+	if r.counter == nil || r.counterOID != oid {
+		r.counterOID, r.counter = oid, r.counters.WithLabelValues(m.Label(oid))
 	}
-	g.rows.counter.Inc()
+	r.counter.Inc()
 }

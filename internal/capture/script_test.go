@@ -233,8 +233,8 @@ func (s *script) connector(name string, args []string) bool {
 	case "compared":
 		s.result = args[0]
 		select {
-		case t := <-s.tables.toCompare:
-			s.check(s.tables.Apply(s.tables.compare(s.t.Context(), t), time.Now()))
+		case t := <-s.tables.comparisons.queue:
+			s.check(s.tables.Apply(s.tables.comparisons.compare(s.t.Context(), t), time.Now()))
 		default:
 			s.tracef("no comparison has begun")
 		}

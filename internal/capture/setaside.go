@@ -32,40 +32,40 @@ func (g *Coordinator) SetAside(ctx context.Context, rel *replication.Relation, c
 	if err := g.o.State.SetAside.AddFailed(a); err != nil {
 		return err
 	}
-	oids := maps.Clone(g.aside)
+	oids := maps.Clone(g.roster.aside)
 	oids[rel.OID] = true
-	g.replaceAside(oids)
+	g.roster.replaceAside(oids)
 	return nil
 }
 
 // replaceAside sets the tables whose changes are dropped from now on. The checkpoint ends their membership in the same
 // Kafka transaction, so they are re-read when they return, even after a restart.
-func (g *Coordinator) replaceAside(oids map[uint32]bool) {
+func (r *roster) replaceAside(oids map[uint32]bool) {
 	for oid := range oids {
-		if g.aside[oid] {
+		if r.aside[oid] {
 			continue
 		}
-		delete(g.rows.held, oid)
-		g.members.Leave(oid)
-		g.merger.Remove(oid)
-		g.partitions.Remove(oid)
+		delete(r.held, oid)
+		r.members.Leave(oid)
+		r.merger.Remove(oid)
+		r.partitions.Remove(oid)
 	}
-	g.aside = oids
+	r.aside = oids
 }
 
 // drops reports whether the changes of a relation are dropped. Unlike an outbox, a table is re-read when it returns.
-func (g *Coordinator) drops(rel *replication.Relation) bool {
-	return rel != nil && g.aside[rel.OID] && !g.selection.IsOutbox(rel)
+func (r *roster) drops(rel *replication.Relation) bool {
+	return rel != nil && r.aside[rel.OID] && !r.o.Planner.Selection.IsOutbox(rel)
 }
 
 // refiltered reports whether a change must give way to a re-read, because it was decoded with the row filter of its
 // time, which may be wider.
-func (g *Coordinator) refiltered(rel *replication.Relation) bool {
-	if rel == nil || len(g.selection.Filters) == 0 || !g.members.AwaitsReread(rel.OID) {
+func (r *roster) refiltered(rel *replication.Relation) bool {
+	if rel == nil || len(r.o.Planner.Selection.Filters) == 0 || !r.members.AwaitsReread(rel.OID) {
 		return false
 	}
 	name := rel.Schema + "." + rel.Name
-	return g.selection.Filters[name] != "" && g.members.Refiltered(name)
+	return r.o.Planner.Selection.Filters[name] != "" && r.members.Refiltered(name)
 }
 
 // RecordIfDropped must follow each change that was not delivered before a restart. If it was dropped, it is counted in
@@ -73,13 +73,13 @@ func (g *Coordinator) refiltered(rel *replication.Relation) bool {
 func (g *Coordinator) RecordIfDropped(c *replication.Change, b *router.Batch) {
 	rel := c.Relation
 	switch {
-	case g.drops(rel):
+	case g.roster.drops(rel):
 		name, listed := g.o.State.SetAside.Dropped(rel.OID) // the name in the WAL may belong to another table by now
 		if !listed {
 			name = rel.Schema + "." + rel.Name
 		}
 		g.members.Drop(name, rel.OID)
-	case !g.refiltered(rel):
+	case !g.roster.refiltered(rel):
 		return
 	}
 	topic := ""

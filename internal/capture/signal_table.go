@@ -8,6 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/signals"
@@ -23,22 +26,32 @@ const (
 	signalRejected = "rejected"
 )
 
+// signalTable turns the rows of source.signal-table into requests.
+type signalTable struct {
+	signals.Queue
+	name    string // empty for none
+	planner *Planner
+	resumed checkpoint.Position
+	count   *prometheus.CounterVec
+	log     zerolog.Logger
+}
+
 // isSignal reports whether c is a row of the signal table that no earlier session has passed.
-func (g *Coordinator) isSignal(c *replication.Change) bool {
-	if g.o.SignalTable == "" || c.Op != replication.OpCreate {
+func (st *signalTable) isSignal(c *replication.Change) bool {
+	if st.name == "" || c.Op != replication.OpCreate {
 		return false
 	}
-	schema, table, _ := strings.Cut(g.o.SignalTable, ".")
-	return g.selection.Matches(snapshot.Table{OID: c.Relation.OID, Schema: c.Relation.Schema, Name: c.Relation.Name},
+	schema, table, _ := strings.Cut(st.name, ".")
+	return st.planner.Selection.Matches(snapshot.Table{OID: c.Relation.OID, Schema: c.Relation.Schema, Name: c.Relation.Name},
 		func(s, t string) bool { return s == schema && t == table }) &&
-		!g.resumed.HasTransaction(c.Txn.CommitLSN) && c.Seq >= g.resumed.Skip(c.Txn.CommitLSN)
+		!st.resumed.HasTransaction(c.Txn.CommitLSN) && c.Seq >= st.resumed.Skip(c.Txn.CommitLSN)
 }
 
 // handleSignal queues the requests of a signal. What is wrong with the signal is only reported. After an error, the
 // next session receives the signal again.
-func (g *Coordinator) handleSignal(ctx context.Context, c *replication.Change, now time.Time) error {
+func (st *signalTable) handleSignal(ctx context.Context, c *replication.Change, now time.Time) error {
 	s, problem := signals.Parse(c)
-	log := g.o.Logger.With().Str("signal", s.ID).Str("type", s.Type).Logger()
+	log := st.log.With().Str("signal", s.ID).Str("type", s.Type).Logger()
 	var requests []checkpoint.Request
 	switch {
 	case problem != nil:
@@ -47,14 +60,14 @@ func (g *Coordinator) handleSignal(ctx context.Context, c *replication.Change, n
 	case s.Type == signals.Log:
 		log.Info().Str("text", s.Message).Msg("log signal")
 	default:
-		reads, problems, err := g.o.Planner.resolveSignal(ctx, s)
+		reads, problems, err := st.planner.resolveSignal(ctx, s)
 		if err != nil {
 			return fmt.Errorf("check signal %q: %w", s.ID, err)
 		}
 		requests, problem = s.Requests(reads, now)
 		problem = errors.Join(append(problems, problem)...)
 	}
-	g.signals.Add(c.Txn.CommitLSN, c.Seq, requests)
+	st.Add(c.Txn.CommitLSN, c.Seq, requests)
 	for _, r := range requests {
 		log.Info().Str("request", r.ID).Strs("tables", r.Tables).Msg("signal accepted")
 	}
@@ -64,7 +77,7 @@ func (g *Coordinator) handleSignal(ctx context.Context, c *replication.Change, n
 		log.Error().Err(problem).Int("requests", len(requests)).
 			Msg("signal is rejected in whole or in part; correct it and insert a new row")
 	}
-	g.o.State.signals.WithLabelValues(outcome).Inc()
+	st.count.WithLabelValues(outcome).Inc()
 	return nil
 }
 
@@ -143,13 +156,4 @@ func (p *Planner) signalTargets(ctx context.Context) ([]snapshot.Table, error) {
 		}
 	}
 	return tables, err
-}
-
-// firstRows returns the condition that limits a table's first snapshot. There is none if a sweep follows, which would
-// delete the keys of the other rows.
-func (g *Coordinator) firstRows(t snapshot.Table) string {
-	if g.repairs.Reads(t.String()) {
-		return ""
-	}
-	return g.selection.FirstRows(t)
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/snapshot"
@@ -48,7 +47,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	if u.polled {
 		maps.Copy(u.aside, g.o.State.SetAside.OIDs()) // a table may have been set aside since the poll
 		isAside := func(t snapshot.Table) bool { return u.aside[t.OID] }
-		g.replaceAside(u.aside)
+		g.roster.replaceAside(u.aside)
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)
 		g.members.Update(u.members)
 	}
@@ -56,17 +55,17 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	for _, need := range needs {
 		g.repairs.Order(need)
 	}
-	g.settleDoubts(u.compared)
+	g.comparisons.settle(u.compared)
 	if u.polled {
 		g.o.State.rereadsWaiting.Set(float64(g.repairs.Review()))
 		g.requests.CatalogPolled()
-		newOutbox = g.addNewTables() || newOutbox
-		g.removeUnpublished()
-		g.countTables()
-		g.members.ShowMarks(g.aside)
+		newOutbox = g.roster.addNewTables() || newOutbox
+		g.roster.removeUnpublished()
+		g.roster.countTables()
+		g.members.ShowMarks(g.roster.aside)
 	}
 	if u.polled || len(needs) > 0 {
-		g.recordTopics()
+		g.roster.recordTopics()
 	}
 	for _, w := range slices.Concat(u.Released, g.releaseBeforeRenewal(u.awaitRenewal)) {
 		g.merger.Release(w)
@@ -91,7 +90,8 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 // scheduleReads starts reads for requests and attached partitions, and shares all waits with the CatalogWatcher.
 func (g *Coordinator) scheduleReads(requests plan.RequestBatch, changes []partitions.Change, now time.Time) {
 	g.signals.Loaded(requests.Requests)
-	g.requests.Dispatch(requests, func(r checkpoint.Request) bool { return g.control(r, now) })
+	g.requests.Dispatch(requests, func(r checkpoint.Request) bool { return g.controls.apply(r, now) })
+	g.recycle()
 	for _, c := range changes {
 		for oid := range c.Tree {
 			g.o.OnPartition(oid, c.Root)
@@ -99,59 +99,4 @@ func (g *Coordinator) scheduleReads(requests plan.RequestBatch, changes []partit
 	}
 	g.partitions.Update(changes, g.received, now)
 	g.waits.set(g.repairs.Admit(g.merger.Waiting()))
-}
-
-// addNewTables schedules the tables that are newly published. It reports whether one of them is an outbox.
-func (g *Coordinator) addNewTables() (newOutbox bool) {
-	for _, t := range g.schedule.Published {
-		if _, known := g.merger.Known(t.OID); known || g.members.AwaitsReread(t.OID) {
-			continue
-		}
-		if !g.selection.Wanted(t) {
-			g.skipSnapshot(t)
-			continue
-		}
-		if t.Outbox {
-			newOutbox = true
-			g.o.Logger.Info().Str("table", t.String()).Msg(logmsg.OutboxTableNew)
-			continue
-		}
-		g.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableWaiting})
-		g.o.Logger.Info().Str("table", t.String()).Msg("table is new; reading it after the running transactions end")
-	}
-	return newOutbox
-}
-
-// removeUnpublished removes the tables that are missing from two consecutive polls. One poll is not enough, because
-// the stream may have introduced a table after the poll began.
-func (g *Coordinator) removeUnpublished() {
-	missing := map[uint32]bool{}
-	g.merger.Each(func(t snapshot.Table, _ checkpoint.TableProgress) { missing[t.OID] = true })
-	for _, t := range g.schedule.Published {
-		delete(missing, t.OID)
-	}
-	for oid := range missing {
-		if g.unpublished[oid] {
-			g.o.Logger.Info().Str("table", g.merger.Label(oid)).Msg("table is no longer published")
-			g.merger.Remove(oid)
-			g.partitions.Remove(oid)
-			delete(missing, oid)
-		}
-	}
-	g.unpublished = missing
-}
-
-func (g *Coordinator) countTables() {
-	waiting, reading := 0, 0
-	g.merger.Each(func(_ snapshot.Table, p checkpoint.TableProgress) {
-		switch {
-		case p.Paused, p.State == checkpoint.TableWaiting, p.State == checkpoint.TablePending:
-			waiting++
-		case p.State == checkpoint.TableReading:
-			reading++
-		}
-	})
-	g.o.State.setTableCount("waiting", waiting)
-	g.o.State.setTableCount("reading", reading)
-	g.o.State.setTableCount("captured", max(0, len(g.schedule.Published)-waiting-reading))
 }

@@ -9,7 +9,9 @@ import (
 
 func TestARereadEndsAtItsFirstIncompatibleRow(t *testing.T) {
 	t.Parallel()
-	c := newScenario(t).setRegistry(yamlMap{"url": fakeRegistry(t).URL(), "on-incompatible": "dead-letter"})
+	c := newScenario(t).setRegistry(yamlMap{
+		"url": fakeRegistry(t).URL(), "compatibility": "backward", "on-incompatible": "dead-letter",
+	})
 	c.set(yamlMap{"format": yamlMap{"value": "avro"}, "snapshot": yamlMap{"mode": "initial"}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT g, g FROM generate_series(1, 50) g")
 	c.catchUp()
