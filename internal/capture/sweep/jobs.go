@@ -168,6 +168,11 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 			k.expired[partition] = true
 		}
 	}
+	if k.only != nil && !k.source.NamesConnector() && k.source.copies == nil {
+		if err := k.findCopies(ctx, from, starts[topic], end); err != nil {
+			return err
+		}
+	}
 	err = from.Read(ctx, topic, start, end, func(r *kgo.Record) error {
 		if err := k.add(ctx, r, lsn); err != nil {
 			return err
@@ -182,6 +187,37 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		return err
 	}
 	return k.applyLimit(ctx)
+}
+
+// findCopies finds the records of an audit's keys that another producer has copied from the connector's. Such a record
+// has the position of its original, whereas another connector has positions of its own.
+func (k *keys) findCopies(ctx context.Context, from Topics, start, end fold.Offsets) error {
+	s, copies := k.source, map[string]bool{}
+	each := func(whose fold.Whose, visit func(r *kgo.Record, position []byte)) error {
+		return from.Read(ctx, s.table.Topic, start, end, func(r *kgo.Record) error {
+			writer, err := s.byProducer(ctx, r)
+			if err == nil && writer == whose {
+				visit(r, fold.Header(r, "position"))
+			}
+			return err
+		})
+	}
+	err := each(fold.Unproven, func(r *kgo.Record, position []byte) {
+		if k.only[hashOf(r.Key)] {
+			copies[string(position)] = false
+		}
+	})
+	if err == nil && len(copies) > 0 {
+		err = each(fold.Own, func(_ *kgo.Record, position []byte) {
+			if _, suspect := copies[string(position)]; suspect {
+				copies[string(position)] = true
+			}
+		})
+	}
+	if err == nil {
+		s.copies = copies
+	}
+	return err
 }
 
 var errShrunk = errors.New("the topic has lost records")

@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"runtime/metrics"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -200,6 +202,42 @@ func TestAKeyWithAnotherSchemaIDIsDeletedByItsOwnBytes(t *testing.T) {
 	drain(t, k, func(gone goneKey) { got += fmt.Sprintf("%s %s %t", gone.key, gone.columns, gone.twin) })
 	if want := `1{"id":1} {"id":1} true`; got != want {
 		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+// topic is one partition with these records.
+type topic []*kgo.Record
+
+func (p topic) List(context.Context, ...string) (start, end map[string]fold.Offsets, _ error) {
+	return nil, map[string]fold.Offsets{"": {0: int64(len(p))}}, nil
+}
+
+func (p topic) Read(_ context.Context, _ string, _, _ fold.Offsets, handle func(*kgo.Record) error) (err error) {
+	for _, r := range p {
+		err = errors.Join(err, handle(r))
+	}
+	return err
+}
+
+func TestAnAuditDeletesACopyButNotTheRowOfAnotherConnector(t *testing.T) {
+	f := testFormat()
+	f.Router.Unwrapped = true
+	k := newKeys(newSource(f, testTable(), false), checkpoint.Repair{Offsets: []int64{3}}, t.TempDir(), 1<<20)
+	k.authority.Audit, k.only = true, map[uint64]bool{hashOf([]byte("copy")): true, hashOf([]byte("theirs")): true}
+	var records topic
+	for i, r := range []struct {
+		key, position string
+		producer      int64
+	}{{"copy", "1", 5}, {"ours", "1", 9}, {"theirs", "2", 5}} {
+		records = append(records, record(int64(i), r.key, `{"id":1}`, "position", r.position))
+		records[i].ProducerID, records[i].Attrs = r.producer, kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: true})
+	}
+	if err := k.catchUp(t.Context(), records, func() checkpoint.LSN { return 0 }); err != nil {
+		t.Fatal(err)
+	}
+	got := ""
+	if drain(t, k, func(gone goneKey) { got += string(gone.key) }); got != "copy" || k.outcome().Unproven != 1 {
+		t.Errorf("deleted %q, with the outcome %+v", got, k.outcome())
 	}
 }
 

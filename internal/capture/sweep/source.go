@@ -48,6 +48,7 @@ type source struct {
 	first bool
 	// producers is nil until a record needs it.
 	producers []int64
+	copies    map[string]bool // by position; see findCopies
 }
 
 func newSource(f Format, t Table, first bool) *source {
@@ -123,6 +124,9 @@ func (s *source) parse(ctx context.Context, r *kgo.Record, key []byte) (op byte,
 		return 0, fold.Foreign, err
 	case fold.Unproven:
 		whose, err = s.byProducer(ctx, r)
+		if whose != fold.Own && s.copies[string(fold.Header(r, "position"))] {
+			whose = fold.Stray
+		}
 	}
 	return op, whose, err
 }
