@@ -19,7 +19,7 @@ type Bindings struct {
 	// Filters maps the entries of source.rows to a hash of their text.
 	Filters map[string]string `json:"filters,omitempty"`
 	// Tables holds, by OID, the current and former partitions that inherit a setting, and their ancestors. It also
-	// has the names of the tables in Hidden and Filtered.
+	// has the tables in Hidden and Filtered, the excluded ones, and those that wait for a decision.
 	Tables map[uint32]BoundTable `json:"tables,omitempty"`
 	// Topics holds, by schema.table, the topics that an older release named differently. They keep their names.
 	Topics map[string]string `json:"topics,omitempty"`
@@ -44,6 +44,28 @@ type BoundTable struct {
 	OwnName bool `json:"own_name,omitempty"`
 	// Dropped is an LSN after the table was dropped, or 0 if it exists.
 	Dropped LSN `json:"dropped,omitempty"`
+	// Excluded means that source.tables excludes this name. Sent means that the table was captured before that, and Late
+	// that it first appeared under this name after the first start, so it may have had another.
+	Excluded bool `json:"excluded,omitempty"`
+	Sent     bool `json:"sent,omitempty"`
+	Late     bool `json:"late,omitempty"`
+	// Filter is the entry of source.rows that covers this name, or covered a former one.
+	Filter string `json:"filter,omitempty"`
+	// Columns holds the column names of an excluded or filtered table, so that its copies are known after a DROP.
+	// NUL separates them.
+	Columns string `json:"columns,omitempty"`
+	// Doubt is not zero while the table waits for a decision in the configuration. Waited stays set until it is read.
+	Doubt  Doubt `json:"doubt,omitzero"`
+	Waited bool  `json:"waited,omitempty"`
+}
+
+// Doubt says why a table may hold values that must not be sent. FORMAT.md lists the values of Why.
+type Doubt struct {
+	Why string `json:"why"`
+	// Of is the protected table, or the table's own former name.
+	Of string `json:"of"`
+	// Columns holds the names of the hidden columns in question. NUL separates them.
+	Columns string `json:"columns,omitempty"`
 }
 
 // String returns schema.table, unquoted.
@@ -55,6 +77,8 @@ type HiddenTable struct {
 	// Columns maps the configured names of hidden columns to pg_attribute.attnum. A name has several numbers if a
 	// renamed column's name was reused.
 	Columns map[string][]int16 `json:"columns"`
+	// Names holds, by number, the other names that the hidden columns have had.
+	Names map[int16][]string `json:"names,omitempty"`
 	// Layout holds the names of all columns by number, from 1, with "" for dropped ones. It outlives the table.
 	Layout      []string `json:"layout,omitempty"`
 	Partitioned bool     `json:"partitioned,omitempty"`

@@ -54,17 +54,10 @@ func NumberedColumns(ctx context.Context, conn *pgx.Conn, names []string, oids [
 // DetachedTables returns the tables that may be former partitions and, if there are any, all partitioned tables.
 // If oid is not 0, only that table or its root is considered.
 //
-// DETACH writes a new version of every column's catalog row, but not of the system columns. So a table was never
-// detached if one of its columns is still as CREATE TABLE wrote it. If xmax is set, cmin is meaningless.
+// Deprecated: PostgreSQL does not record a DETACH, so every table that is no partition is returned.
 func DetachedTables(ctx context.Context, conn *pgx.Conn, oid uint32) (detached, roots []NumberedTable, err error) {
-	which := `c.oid = coalesce(pg_catalog.pg_partition_root($1::oid)::oid, $1::oid)`
-	if oid == 0 {
-		which, oid = `c.oid >= $1::oid`, 16384
-	}
-	detached, err = numberedTables(ctx, conn, which+` AND NOT c.relispartition AND NOT EXISTS (
-  SELECT FROM pg_catalog.pg_attribute s JOIN pg_catalog.pg_attribute u ON u.attrelid = s.attrelid AND u.attnum > 0
-   WHERE s.attrelid = c.oid AND s.attname = 'tableoid' AND u.xmin = s.xmin
-     AND (u.cmin = s.cmin OR u.xmax <> '0' OR s.xmax <> '0'))`, oid)
+	detached, err = numberedTables(ctx, conn, `NOT c.relispartition AND c.oid >= 16384 AND
+  ($1::oid = 0 OR c.oid = coalesce(pg_catalog.pg_partition_root($1::oid)::oid, $1::oid))`, oid)
 	if len(detached) > 0 {
 		roots, err = numberedTables(ctx, conn, `c.relkind = 'p' AND NOT c.relispartition`)
 	}

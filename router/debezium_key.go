@@ -5,13 +5,14 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
 
 // planKey chooses the key columns and their order.
 func (r *Router) planKey(p *tablePlan, first *replication.Change) (err error) {
-	names := r.o.Keys[p.label]
+	names := glob.Value(r.o.Keys, p.label)
 	if r.o.Key != nil {
 		if p.keyLayout, err = r.o.Key(first); err != nil {
 			return err

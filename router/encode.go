@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -26,6 +28,9 @@ type tablePlan struct {
 	outbox    *outbox.Plan
 	announced bool       // its shape was compared with the last schema-change record
 	toast     *toastPlan // nil until FillToast needs it
+	// doubted is the commit time of its first change if it withholds a column that may not be hidden, or nil.
+	doubted *time.Time
+	ignored [][]string // its entries in Options.SkipUnchanged
 
 	columns []columnPlan
 	// composites lists the columns whose type is or contains a composite type.
@@ -70,7 +75,7 @@ func (r *Router) plan(c *replication.Change) (*tablePlan, error) {
 			return nil, fmt.Errorf("plan records of %s.%s: %w", rel.Schema, rel.Name, err)
 		}
 	}
-	if r.last != nil && r.last.rel == rel && r.last.composites == nil {
+	if r.last != nil && r.last.rel == rel && r.last.composites == nil && r.last.doubted == nil {
 		return r.last, nil
 	}
 	plans := r.plans
@@ -78,7 +83,7 @@ func (r *Router) plan(c *replication.Change) (*tablePlan, error) {
 		plans = r.readPlans
 	}
 	p := plans[rel.OID]
-	if p == nil || p.rel != rel {
+	if p == nil || p.rel != rel || p.outdated(c) {
 		var err error
 		if p, err = r.newPlan(c); err != nil {
 			return nil, fmt.Errorf("plan records of %s.%s: %w", rel.Schema, rel.Name, err)
@@ -116,9 +121,13 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 		p.excluded = true
 		return p, nil
 	}
-	hidden, err := r.hidden(first)
+	p.ignored = glob.All(r.o.SkipUnchanged, p.label)
+	hidden, doubt, err := r.hidden(first)
 	if err != nil {
 		return nil, err
+	}
+	if doubt != "" {
+		p.doubted = new(first.Txn.CommitTime)
 	}
 	var types []*format.Type
 	for _, c := range rel.Columns {
@@ -141,7 +150,9 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 	if err := r.claimTopic(p); err != nil {
 		return nil, err
 	}
-	if err := p.checkHiddenKey(hidden); err != nil {
+	if err := p.checkHiddenKey(hidden); err != nil && doubt != "" {
+		return nil, refusePosition(rel, doubt)
+	} else if err != nil {
 		return nil, err
 	}
 	if err := r.planExtras(p, types); err != nil {

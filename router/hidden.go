@@ -3,85 +3,19 @@ package router
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router/format"
 )
-
-// ColumnOptions lists the masked and excluded columns of a table.
-type ColumnOptions struct {
-	// Include, if not nil, lists the only names under which a column is sent. Exclude and Masks still apply.
-	Include []string
-	Exclude []string
-	Masks   map[string]format.Mask
-	// Gone lists the columns that were dropped or renamed. The WAL may still have rows with them.
-	Gone []string
-}
-
-func (o *ColumnOptions) excludes(column string) bool {
-	return o != nil && (slices.Contains(o.Exclude, column) || slices.Contains(o.Exclude, originalColumn(column)))
-}
-
-// unlisted reports whether Include leaves out a name.
-func (o *ColumnOptions) unlisted(column string) bool {
-	return o != nil && o.Include != nil && !slices.Contains(o.Include, column)
-}
-
-// omits reports whether records lack a column.
-func (o *ColumnOptions) omits(column string) bool { return o.unlisted(column) || o.excludes(column) }
-
-// originalColumn maps a migration tool's temporary copy of a column to the original. pgroll names the replacement
-// _pgroll_new_COLUMN, and the column to be dropped _pgroll_del_COLUMN.
-func originalColumn(column string) string {
-	for _, prefix := range []string{"_pgroll_new_", "_pgroll_dup_", "_pgroll_del_"} {
-		if original, ok := strings.CutPrefix(column, prefix); ok {
-			return original
-		}
-	}
-	return column
-}
-
-func (o *ColumnOptions) mask(column string) (format.Mask, bool) {
-	if o == nil {
-		return format.Mask{}, false
-	}
-	m, ok := o.Masks[column]
-	if !ok {
-		m, ok = o.Masks[originalColumn(column)]
-	}
-	return m, ok
-}
-
-// Hides reports whether a column is masked, excluded, or not included.
-func (o ColumnOptions) Hides(column string) bool { return o.unlisted(column) || o.follows(column) }
-
-// follows reports whether a column is masked or excluded. Such a column stays hidden under any name.
-func (o *ColumnOptions) follows(column string) bool {
-	_, masked := o.mask(column)
-	return masked || o.excludes(column)
-}
-
-// names lists the masked and excluded columns and those in more, unless they are gone.
-func (o *ColumnOptions) names(more ...string) []string {
-	list := slices.Concat(o.Exclude, slices.Collect(maps.Keys(o.Masks)), more)
-	list = slices.DeleteFunc(list, func(name string) bool { return slices.Contains(o.Gone, name) })
-	slices.Sort(list)
-	return list
-}
-
-// AllGone reports whether all named columns are listed in Gone, so that the table need not exist.
-func (o ColumnOptions) AllGone() bool { return len(o.names(o.Include...)) == 0 }
 
 // guard protects the hidden columns of one table against renames.
 //
-// Columns are hidden by name, and RELATION messages identify them only by name. A renamed column would therefore
-// leak. So a hidden column may be missing only if no visible column can be its new name. That holds if every
-// visible column already existed next to it in some version of the table. See admit.
+// RELATION messages identify columns only by name, so they are also found by position; see hideByPosition. If their
+// positions are unknown, a hidden column may be missing only if no visible column can be its new name; see admit.
 type guard struct {
 	hidden  ColumnOptions
 	catalog *replication.Relation // the table at startup; nil if unknown
@@ -89,14 +23,15 @@ type guard struct {
 	reads   map[string]*lastSeen  // by column, for snapshot relations
 	rows    map[string]*lastSeen  // by column, for the table's row type
 
-	numbered map[int]string // configured names of the hidden columns, by attnum - 1
-	layout   []string       // see checkpoint.HiddenTable
+	numbered map[int][]string // configured names of the hidden columns, by attnum - 1
+	layout   []string         // see checkpoint.HiddenTable
+	dropped  bool             // a hidden column of the table, or of its partition tree, was dropped
 }
 
 func newGuard(hidden ColumnOptions, catalog *replication.Relation) *guard {
 	return &guard{
 		hidden: hidden, catalog: catalog, stream: map[string]*lastSeen{}, reads: map[string]*lastSeen{},
-		rows: map[string]*lastSeen{}, numbered: map[int]string{},
+		rows: map[string]*lastSeen{}, numbered: map[int][]string{},
 	}
 }
 
@@ -128,10 +63,11 @@ func (r *Router) Guard(rels ...*replication.Relation) error {
 
 func (r *Router) guardTable(rel *replication.Relation) error {
 	label := rel.Schema + "." + rel.Name
-	o, ok := r.o.Columns[label]
+	all, ok := r.entryOf(label)
 	if !ok {
 		return nil
 	}
+	o := r.o.Columns[label]
 	for _, name := range o.names() {
 		if hasColumn(rel, name) {
 			continue
@@ -154,7 +90,7 @@ func (r *Router) guardTable(rel *replication.Relation) error {
 			}
 		}
 	}
-	r.guards[rel.OID] = newGuard(o, rel)
+	r.guards[rel.OID] = newGuard(all, rel)
 	return nil
 }
 
@@ -162,30 +98,51 @@ var errUnguarded = errors.New("source.columns is not applied: Guard was not call
 	"this is a bug, and nothing was sent")
 
 // hidden returns the hidden columns of a change, or nil. It finds the entry by name or by OID, so that a renamed
-// table does not leak. It adds the entries of the table's partition ancestors.
-func (r *Router) hidden(c *replication.Change) (*ColumnOptions, error) {
+// table does not leak. It adds the entries of the table's partition ancestors. For doubt, see hideByPosition.
+func (r *Router) hidden(c *replication.Change) (_ *ColumnOptions, doubt string, err error) {
 	rel := c.Relation
 	if len(r.o.Columns) == 0 {
-		return nil, nil
+		return nil, "", nil
 	}
 	if r.guards == nil {
-		return nil, errUnguarded
+		return nil, "", errUnguarded
 	}
 	if err := r.loadAncestors(rel.OID); err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	g := r.guardOf(rel.OID, rel.Schema+"."+rel.Name, nil)
 	if g == nil {
-		return nil, nil
+		return nil, "", nil
 	}
 	seen := g.stream
 	if c.Read != nil {
 		seen = g.reads
 	}
-	if err := g.admit(rel, seen); err != nil || r.o.Attributes == nil || c.Txn == nil && c.Read == nil {
-		return &g.hidden, err
+	refused := g.admit(rel, seen)
+	if r.o.Attributes == nil || c.Txn == nil && c.Read == nil {
+		return &g.hidden, "", refused
 	}
-	return r.hideByPosition(g, c)
+	attributes, err := r.o.Attributes(c)
+	if err != nil {
+		return nil, "", err
+	}
+	if refused != nil && !g.locates(attributes) {
+		return nil, "", refused
+	}
+	rules, doubt := g.hideByPosition(rel, attributes)
+	if doubt != "" && (r.OnIncomplete == nil || c.Txn == nil) {
+		return nil, "", refusePosition(rel, doubt)
+	}
+	return &rules, doubt, nil
+}
+
+// doubtPeriod is the span of commit times for which a plan withholds a column in doubt. A later change gets a new plan,
+// because it may be newer than the last look at the catalog.
+const doubtPeriod = time.Second
+
+// outdated reports whether a change needs a new plan although its relation is the same.
+func (p *tablePlan) outdated(c *replication.Change) bool {
+	return p.doubted != nil && c.Txn != nil && c.Txn.CommitTime.Sub(*p.doubted).Abs() > doubtPeriod
 }
 
 // admit checks a version of the table. It returns a refusal if a hidden column is missing and may have been

@@ -2,7 +2,6 @@ package router
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 
@@ -66,7 +65,7 @@ func (r *Router) hasHiddenFields(t *format.Type) (bool, error) {
 func (r *Router) rowRules(t *format.Type) (*ColumnOptions, error) {
 	name := t.Schema + "." + t.Name
 	if r.guards == nil || t.Row.Relation == 0 {
-		if o, ok := r.o.Columns[name]; ok {
+		if o, ok := r.entryOf(name); ok {
 			return &o, nil
 		}
 		return nil, nil
@@ -81,8 +80,8 @@ func (r *Router) rowRules(t *format.Type) (*ColumnOptions, error) {
 	}
 	rules := g.hidden
 	for i, a := range t.Row.Attributes { // the type may be newer than the names in Options.Columns
-		if rule := g.hiddenAs(i, a.Name); rule != "" && !a.Dropped {
-			rules = rules.hideLike(a.Name, rule)
+		if !a.Dropped {
+			rules = rules.with(a.Name, g.ruleAt(i, a.Name))
 		}
 	}
 	return &rules, g.admit(rel, g.rows)
@@ -298,13 +297,13 @@ func (r *Router) loadAncestors(oid uint32) error {
 // the tables in above, and of those linked by Partition.
 func (r *Router) guardOf(oid uint32, name string, above []uint32) *guard {
 	g := r.guards[oid]
-	if o, ok := r.o.Columns[name]; ok {
+	if o, ok := r.entryOf(name); ok {
 		if g == nil {
 			g = newGuard(o, nil)
 			r.guards[oid] = g
 		}
 		if c := g.catalog; g.layout != nil && (c == nil || c.Schema+"."+c.Name != name) {
-			o = g.hidden.merge(o) // it had another entry's name for a while
+			o = g.hidden.Merge(o) // it had another entry's name for a while
 		}
 		g.hidden = o
 	}
@@ -314,34 +313,13 @@ func (r *Router) guardOf(oid uint32, name string, above []uint32) *guard {
 		case up == nil || other == oid:
 		case g == nil:
 			g = newGuard(up.hidden, up.catalog)
-			r.guards[oid] = g
+			r.guards[oid], g.dropped = g, up.dropped
 		default:
-			g.hidden = g.hidden.merge(up.hidden)
+			g.hidden, g.dropped = g.hidden.Merge(up.hidden), g.dropped || up.dropped
 			if g.catalog == nil {
 				g.catalog = up.catalog
 			}
 		}
 	}
 	return g
-}
-
-// merge returns options that hide what either o or other hides. If both mask a column, o wins.
-func (o ColumnOptions) merge(other ColumnOptions) ColumnOptions {
-	union := func(a, b []string) []string {
-		all := slices.Concat(a, b)
-		slices.Sort(all)
-		return slices.Compact(all)
-	}
-	masks := maps.Clone(other.Masks)
-	if masks == nil {
-		masks = map[string]format.Mask{}
-	}
-	maps.Copy(masks, o.Masks)
-	include := other.Include
-	if o.Include != nil {
-		include = slices.DeleteFunc(slices.Clone(o.Include), other.unlisted) // empty, but never nil
-	}
-	return ColumnOptions{
-		Include: include, Exclude: union(o.Exclude, other.Exclude), Masks: masks, Gone: union(o.Gone, other.Gone),
-	}
 }

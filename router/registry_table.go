@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/schema"
@@ -127,7 +128,7 @@ func (r *Router) plainTypes(p *tablePlan, types []*format.Type) (key, value *sch
 	if p.key != nil {
 		key = schema.Struct(namespace + ".Key")
 		for _, i := range p.key {
-			key.Fields = append(key.Fields, all[i].As(all[i].Field, len(r.o.Keys[p.label]) > 0))
+			key.Fields = append(key.Fields, all[i].As(all[i].Field, len(glob.Value(r.o.Keys, p.label)) > 0))
 		}
 		if p.keySource != nil {
 			key.Fields = append(key.Fields, &schema.Type{Field: p.sharing.Field, Kind: "string"})

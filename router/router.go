@@ -30,11 +30,11 @@ type Options struct {
 	// SkipUnchanged lists, by "schema.table", the tables whose updates produce no record if they change nothing but
 	// excluded columns and those listed here. It applies only if the change has the whole old row.
 	SkipUnchanged map[string][]string
-	// Keys overrides the record key columns, by "schema.table".
+	// Keys overrides the record key columns, by "schema.table" or a pattern. The most specific entry applies.
 	Keys   map[string][]string
 	Outbox []OutboxOptions
-	// Columns lists the masked and excluded columns, by "schema.table". It applies to all output, including dead
-	// letters and errors.
+	// Columns lists the masked and excluded columns, by "schema.table" or a pattern. All entries that match apply,
+	// to all output, including dead letters and errors.
 	Columns map[string]ColumnOptions
 	// Bound holds the OIDs and column numbers that the entries of Columns refer to, as far as they are known.
 	Bound map[string][]checkpoint.HiddenTable
@@ -115,7 +115,7 @@ type Options struct {
 	// only if Columns has entries.
 	Ancestors func(oid uint32) ([]uint32, error)
 	// Attributes, if not nil, returns the catalog's attributes of a change's table. It is called once per version of
-	// a table with hidden columns.
+	// a table with hidden columns. Changed must be 0 for those that are known to be older than the change.
 	Attributes func(c *replication.Change) ([]replication.Attribute, error)
 }
 
@@ -131,6 +131,9 @@ type Router struct {
 	// OnTruncate, if not nil, is called for each truncate that Options.Skip allows. sent is false if
 	// DebeziumOptions.Truncates prevents its record, or if it could remove the rows of others from a shared topic.
 	OnTruncate func(c *replication.Change, sent bool)
+	// OnIncomplete, if not nil, is called for each streamed change whose record lacks a column that could not be told
+	// from a hidden one. The caller must read the table again. Without it, Route refuses such a change.
+	OnIncomplete func(c *replication.Change)
 
 	o      Options
 	topics Topics
@@ -149,7 +152,8 @@ type Router struct {
 	// messageOutboxes holds the outbox plans for logical messages, by prefix.
 	messageOutboxes map[string]*outbox.Plan
 	// guards holds the tables of Options.Columns by OID. It is nil until Guard is called.
-	guards map[uint32]*guard
+	guards   map[uint32]*guard
+	patterns map[string]ColumnOptions // the entries of Options.Columns that are patterns
 	// related links current and former partitions with their roots, in both directions. See Partition.
 	related         map[uint32][]uint32
 	ancestorsLoaded map[uint32]bool // tables for which Options.Ancestors was called
@@ -184,6 +188,7 @@ func NewRouter(o Options, topics Topics) (*Router, error) {
 		toast: toastState{untracked: map[uint32]bool{}}, inspected: map[uint32]*replication.Relation{},
 		versions: versions{last: o.Extras.LastVersion, held: map[uint32]*reservation{}},
 	}
+	r.followPatterns()
 	var err error
 	if r.shape, err = newShape(o); err != nil {
 		return nil, err
@@ -290,6 +295,9 @@ func (r *Router) route(c *replication.Change, b *Batch) error {
 			Remedy: fmt.Sprintf("configure a key under source.keys, or set cleanup.policy=delete on %s, "+
 				"or exclude the table with %s under source.tables", p.topicName, quoting.Exclusion(p.label)),
 		}
+	}
+	if p.doubted != nil && c.Op != replication.OpTruncate {
+		r.OnIncomplete(c)
 	}
 	if c.Read != nil {
 		r.shape.beginRead(c.Read)
@@ -485,6 +493,9 @@ func (r *Router) positionHeader(c *replication.Change, b *Batch) span {
 func (r *Router) Invalidate(oid uint32) {
 	delete(r.inspected, oid)
 	r.last = nil
+	if r.guards[oid] != nil { // the same names in the same order may be other columns
+		delete(r.plans, oid)
+	}
 	if p := r.plans[oid]; p != nil {
 		p.announced, p.toast = false, nil
 	}

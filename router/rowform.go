@@ -120,7 +120,7 @@ func (f *RowForm) Unavailable() (map[string][]byte, error) {
 // may be out of date.
 func (f *RowForm) Ignored() (names []string) {
 	for i, c := range f.p.columns {
-		if !c.excluded && f.r.ignores(f.p, i) {
+		if !c.excluded && f.p.ignores(i) {
 			names = append(names, string(bytes.TrimSuffix(c.name, []byte(":"))))
 		}
 	}

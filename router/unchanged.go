@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -20,7 +21,11 @@ func (r *Router) SkipsUnchanged(c *replication.Change) bool {
 	if len(r.o.SkipUnchanged) == 0 || c.Op != replication.OpUpdate {
 		return false
 	}
-	if _, listed := r.o.SkipUnchanged[c.Relation.Schema+"."+c.Relation.Name]; !listed {
+	if p := r.plans[c.Relation.OID]; p == nil || p.rel != c.Relation {
+		if _, listed := glob.Lookup(r.o.SkipUnchanged, c.Relation.Schema+"."+c.Relation.Name); !listed {
+			return false
+		}
+	} else if p.ignored == nil && !p.excluded {
 		return false
 	}
 	p, err := r.plan(c)
@@ -34,10 +39,10 @@ func (r *Router) SkipsUnchanged(c *replication.Change) bool {
 // skipsUnchanged reports whether c is known to change no column that matters. Filling in TOAST values from the old row
 // does not change the result.
 func (r *Router) skipsUnchanged(p *tablePlan, c *replication.Change) bool {
-	if c.Op != replication.OpUpdate || c.OldIsKey || len(c.Old) == 0 {
+	if c.Op != replication.OpUpdate || c.OldIsKey || len(c.Old) == 0 || p.doubted != nil {
 		return false
 	}
-	if _, listed := r.o.SkipUnchanged[p.label]; !listed || r.mustSend == (changeID{c.Txn.CommitLSN, c.Seq}) {
+	if p.ignored == nil || r.mustSend == (changeID{c.Txn.CommitLSN, c.Seq}) {
 		return false
 	}
 	for i, before := range c.Old {
@@ -45,7 +50,7 @@ func (r *Router) skipsUnchanged(p *tablePlan, c *replication.Change) bool {
 		case unchanged(before):
 			return false // a partition did not log the old value
 		case unchanged(after), before.Kind == after.Kind && bytes.Equal(before.Text, after.Text):
-		case !p.columns[i].excluded && !r.ignores(p, i):
+		case !p.columns[i].excluded && !p.ignores(i):
 			return false
 		}
 	}
@@ -54,7 +59,7 @@ func (r *Router) skipsUnchanged(p *tablePlan, c *replication.Change) bool {
 
 // ignores reports whether Options.SkipUnchanged lists a column that it can apply to. Consumers find a row by its key,
 // or else by all of its values, so they need every change of those.
-func (r *Router) ignores(p *tablePlan, column int) bool {
-	return p.key != nil && !slices.Contains(p.key, column) &&
-		slices.Contains(r.o.SkipUnchanged[p.label], p.rel.Columns[column].Name)
+func (p *tablePlan) ignores(column int) bool {
+	lists := func(names []string) bool { return glob.AnyColumn(names, p.rel.Columns[column].Name) }
+	return p.key != nil && !slices.Contains(p.key, column) && slices.ContainsFunc(p.ignored, lists)
 }

@@ -26,8 +26,7 @@ type checkFlags struct {
 	migration, migrationDSN string
 	strimzi                 string
 	migrationTimeout        time.Duration
-	verbose                 bool
-	secrets                 bool // set by init
+	verbose, columns        bool
 }
 
 const verboseUsage = "list every finding, instead of grouping equal ones"
@@ -36,7 +35,7 @@ const verboseUsage = "list every finding, instead of grouping equal ones"
 func newCheckCommand(a *app) *cobra.Command {
 	var f checkFlags
 	cmd := &cobra.Command{
-		Use:   "check [-c FILE] [--fix] [-o json] [--migration FILE.sql]",
+		Use:   "check [-c FILE] [--fix] [--columns] [-o json] [--migration FILE.sql]",
 		Short: "Check PostgreSQL, the tables and Kafka, and show how to fix each problem",
 		Long: "Checks everything that the connector needs. What needs a restart of PostgreSQL is\n" +
 			"listed first. It changes nothing, and is safe while the connector runs.\n" +
@@ -56,6 +55,7 @@ func newCheckCommand(a *app) *cobra.Command {
 	flags.Lookup("fix").NoOptDefVal = "all"
 	flags.VarP(&f.output, "output", "o", "format of the report")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, verboseUsage)
+	flags.BoolVar(&f.columns, "columns", false, "list every column that leaves the database, and what happens to it")
 	flags.StringVar(&f.migration, "migration", "",
 		"run this SQL `FILE` in a transaction that is rolled back, and report what it would break")
 	flags.StringVar(&f.migrationDSN, "migration-dsn", "", "`DSN` with a role that may run the migration")
@@ -64,6 +64,9 @@ func newCheckCommand(a *app) *cobra.Command {
 		"with topics.create: false, print the missing topics as KafkaTopic objects of this Strimzi `CLUSTER`")
 	for _, other := range []string{"fix", "output", "migration"} {
 		cmd.MarkFlagsMutuallyExclusive("strimzi", other)
+	}
+	for _, other := range []string{"fix", "strimzi", "migration"} {
+		cmd.MarkFlagsMutuallyExclusive("columns", other)
 	}
 	return cmd
 }
@@ -78,7 +81,7 @@ func (a *app) check(ctx context.Context, f checkFlags) error {
 		return &exitError{exitUsage, err}
 	}
 	progress := a.newProgressLine()
-	o.Secrets, o.OnProgress = f.secrets, progress.steps()
+	o.Columns, o.OnProgress = f.columns, progress.steps()
 	report, summary := check.Run(ctx, o)
 	progress.clear()
 	if err := context.Cause(ctx); err != nil {
@@ -104,13 +107,17 @@ func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) e
 		return err
 	}
 	out := struct {
-		Problems int            `json:"problems"`
-		Warnings int            `json:"warnings"`
-		Findings check.Report   `json:"findings"`
-		Summary  *check.Summary `json:"summary,omitempty"`
-		SQL      string         `json:"sql_script,omitempty"`
-		Kafka    string         `json:"kafka_script,omitempty"`
+		Problems int                  `json:"problems"`
+		Warnings int                  `json:"warnings"`
+		Findings check.Report         `json:"findings"`
+		Summary  *check.Summary       `json:"summary,omitempty"`
+		Columns  []check.TableColumns `json:"columns,omitempty"`
+		SQL      string               `json:"sql_script,omitempty"`
+		Kafka    string               `json:"kafka_script,omitempty"`
 	}{Problems: r.Count(check.Problem), Warnings: r.Count(check.Warning), Findings: r, Summary: summary}
+	if summary != nil {
+		out.Columns = summary.Columns
+	}
 	if f.fix.value == "all" || f.fix.value == "sql" {
 		out.SQL = r.SQLScript() + "\n"
 	}
@@ -127,7 +134,7 @@ func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) e
 	if text += "\n"; summary != nil && f.migration == "" {
 		text += summary.String()
 	}
-	_, err := fmt.Fprint(a.stdout, cmp.Or(out.SQL+out.Kafka, text+r.Totals()))
+	_, err := fmt.Fprint(a.stdout, cmp.Or(out.SQL+out.Kafka, check.FormatColumns(out.Columns)+text+r.Totals()))
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/template"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/config"
@@ -28,6 +29,10 @@ func tableEntries(c config.Config) []survey.Entry {
 	}
 	names := func(path string, tables []string) {
 		for _, name := range tables {
+			if glob.IsPattern(name) {
+				patterns(path, config.Globs{name})
+				continue
+			}
 			entries = append(entries, survey.Entry{
 				Path: path, Pattern: name, Exact: name,
 				Match: func(schema, table string) bool { return schema+"."+table == name },

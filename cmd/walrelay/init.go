@@ -84,12 +84,12 @@ func (a *app) initFile(ctx context.Context, f initFlags) error {
 	const maxRemarks = 8
 	remarks := d.Remarks()
 	if more := len(remarks) - maxRemarks; more > 0 && !f.verbose {
-		remarks = append(remarks[:maxRemarks], fmt.Sprintf("and %d more remarks on outboxes; -v lists them all", more))
+		remarks = append(remarks[:maxRemarks], fmt.Sprintf("and %d more remarks; -v lists them all", more))
 	}
-	for _, line := range remarks {
+	for _, line := range append(d.SecretRemarks(), remarks...) {
 		_, _ = fmt.Fprintln(a.stderr, quoting.Terminal(line))
 	}
-	if err := a.check(ctx, checkFlags{verbose: f.verbose, secrets: true}); err != nil {
+	if err := a.check(ctx, checkFlags{verbose: f.verbose}); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(a.stderr, "next: walrelay run -c %s\n", quoting.Shell(f.file))
@@ -131,6 +131,9 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 	d.DSN, d.Brokers, d.Name = dsn, brokers, ask(f.name, "Name of the connector", d.Name)
 	d.Tables = splitList(ask(f.tables, "Tables", d.Tables...))
 	if err := d.SetOutbox(ctx, conn, splitList(ask(f.outbox, "Outbox tables", d.Outbox...))); err != nil {
+		return d, "", err
+	}
+	if err := d.FindSecrets(ctx, conn); err != nil {
 		return d, "", err
 	}
 	return d, conn.Config().Password, context.Cause(ctx)

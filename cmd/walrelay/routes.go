@@ -66,7 +66,7 @@ func compileRoutes(c config.Config, replayPrefix string) (routes, error) {
 
 // find returns a table's route and the groups of its pattern. They are nil if no route applies.
 func (rs routes) find(schema, table string) (route, []string) {
-	if len(rs.list) > 0 && rs.c.Topics.Overrides[schema+"."+table].Topic == "" {
+	if len(rs.list) > 0 && rs.c.Topics.Override(schema+"."+table).Topic == "" {
 		for _, r := range rs.list {
 			if groups := r.pattern.Match(schema, table); groups != nil {
 				return r, groups

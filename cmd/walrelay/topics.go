@@ -6,7 +6,9 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/router"
@@ -36,8 +38,12 @@ func tableTopics(c config.Config, replayPrefix string) (topicFunc, kafka.TopicSp
 			spec.Outboxes[table] = own
 			continue
 		}
+		if glob.IsPattern(table) {
+			spec.Matched = &sync.Map{}
+			continue
+		}
 		schema, name, _ := strings.Cut(table, ".")
-		topic, own := topicOf(schema, name), topicSpec(c.Topics.For(table))
+		topic, own := topicOf(schema, name), topicSpec(c.Topics.With(c.Topics.Override(table)))
 		if other, shared := spec.Overrides[topic]; shared && !reflect.DeepEqual(other, own) {
 			return nil, spec, fmt.Errorf("topics.overrides.%s: another entry has different settings for topic %s; "+
 				"write the same settings in both", table, topic)
@@ -50,7 +56,16 @@ func tableTopics(c config.Config, replayPrefix string) (topicFunc, kafka.TopicSp
 			spec.Overrides[topic] = topicSpec(c.Topics).Uncompacted()
 		}
 	}
-	return topicOf, spec, nil
+	if spec.Matched == nil {
+		return topicOf, spec, nil
+	}
+	return func(schema, table string) string { // every topic is named before it is created
+		topic, name := topicOf(schema, table), schema+"."+table
+		if _, covered := glob.Lookup(c.Topics.Overrides, name); covered {
+			spec.Matched.LoadOrStore(topic, topicSpec(c.Topics.With(c.Topics.Override(name))))
+		}
+		return topic
+	}, spec, nil
 }
 
 func topicSpec(t config.Topics) kafka.TopicSpec {
@@ -87,16 +102,21 @@ func topicNames(t config.Topics, replayPrefix string, compile compileFunc) (topi
 	if err != nil {
 		return nil, fmt.Errorf("topics.table: %w", err)
 	}
-	names := map[string]string{}
-	for table := range t.Overrides {
-		own, err := topicNames(t.For(table), replayPrefix, compile)
-		if err != nil {
+	named := map[string]topicFunc{}
+	for entry, o := range t.Overrides {
+		if o.Topic == "" {
+			continue
+		}
+		if named[entry], err = topicNames(t.For(entry), replayPrefix, compile); err != nil {
 			return nil, err
 		}
-		schema, name, _ := strings.Cut(table, ".")
-		names[table] = own(schema, name)
 	}
-	return router.KeepTopics(topicOf, names), nil
+	return func(schema, table string) string {
+		if own, ok := glob.Lookup(named, schema+"."+table); ok {
+			return own(schema, table)
+		}
+		return topicOf(schema, table)
+	}, nil
 }
 
 // withPrefix prepends {prefix} to a template that lacks it.

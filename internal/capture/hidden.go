@@ -2,18 +2,18 @@ package capture
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
 
 // ErrHiddenRenamed ends a session that finds hidden columns under new names. The next session hides them.
-var ErrHiddenRenamed = errors.New("a hidden column or its table was renamed or replaced")
+var ErrHiddenRenamed = lookup.ErrRebind
 
 // HiddenColumns verifies, for each new shape of a table, that its hidden columns have kept their names. The rows alone
 // do not show this: a new column may take the old name of a renamed one. The zero value checks nothing.
@@ -28,7 +28,7 @@ type HiddenColumns struct {
 
 // check verifies a relation's shape. txn is the transaction that sent it, or nil for a snapshot read.
 func (h *HiddenColumns) check(ctx context.Context, rel *replication.Relation, txn *replication.Transaction) error {
-	if len(h.Columns.Bound) == 0 {
+	if len(h.Configured) == 0 {
 		return nil
 	}
 	if h.stream == nil {
@@ -41,13 +41,16 @@ func (h *HiddenColumns) check(ctx context.Context, rel *replication.Relation, tx
 	if checked[rel.OID] == rel {
 		return nil
 	}
-	if _, named := h.Columns.Options[rel.Schema+"."+rel.Name]; named || h.hasEntry(rel.OID) {
+	if len(glob.All(h.Columns.Options, rel.Schema+"."+rel.Name)) > 0 || h.hasEntry(rel.OID) ||
+		lookup.HasPartitioned(h.Columns.Bound) {
 		if txn != nil {
 			if err := h.waitForDDL(rel, txn.XID); err != nil {
 				return err
 			}
 		}
-		if err := h.CheckNames(ctx); err != nil {
+		ctx, cancel := queryContext(ctx)
+		defer cancel()
+		if err := h.Columns.Check(ctx, h.Conn, h.Configured, rel.OID); err != nil {
 			return err
 		}
 	}
@@ -73,12 +76,15 @@ func (h *HiddenColumns) CheckNames(ctx context.Context) error {
 	}
 	ctx, cancel := queryContext(ctx)
 	defer cancel()
-	now, err := lookup.BindColumns(ctx, h.Conn, h.Configured, h.Columns.Bound)
+	now, err := lookup.BindColumns(ctx, h.Conn, h.Configured, &checkpoint.Bindings{Hidden: h.Columns.Bound})
 	if err == nil && now.Names != h.Columns.Names {
 		return ErrHiddenRenamed
 	}
 	return err
 }
+
+// Incomplete is for router.Router.OnIncomplete. It has the table read again.
+func (g *Coordinator) Incomplete(c *replication.Change) { g.members.Incomplete(c) }
 
 // omits reports whether records lack a column, as far as the table's own entry shows.
 func (h *HiddenColumns) omits(rel *replication.Relation, column int) bool {
@@ -108,16 +114,16 @@ func HidesKey(bound lookup.Columns, existing bool, trees map[uint32]checkpoint.T
 			byLeaf = byLeaf || part.Detached
 		}
 	}
+	var inAny router.ColumnOptions
+	for _, o := range columns {
+		o.Include, o.Gone = nil, nil // a list would match every other table; a partition with such a key is refused
+		inAny = inAny.Merge(o)
+	}
 	return func(table string, key []string) bool {
 		if o, ok := columns[table]; ok {
 			return slices.ContainsFunc(key, o.Hides)
 		}
-		for _, o := range columns {
-			o.Include = nil // it would match every other table; a partition with such a key is refused
-			if byLeaf && slices.ContainsFunc(key, o.Hides) {
-				return true
-			}
-		}
-		return false
+		return byLeaf && slices.ContainsFunc(key, inAny.Hides) ||
+			slices.ContainsFunc(key, bound.Of(0, table, nil).Hides)
 	}
 }

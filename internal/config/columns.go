@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
@@ -160,10 +161,11 @@ func columnsSchema(texts map[string]any) map[string]any {
 func (v *validator) columns(c Config) {
 	for _, table := range slices.Sorted(maps.Keys(c.Source.Columns)) {
 		path := join("source.columns", table)
-		v.tableName(path, table)
+		v.tableEntry(path, table)
 		v.columnsOf(path, c.Source.Columns[table], c.Source.Keys[table])
 		schema, name, _ := strings.Cut(table, ".")
 		switch {
+		case glob.IsPattern(table): // it may match other tables too
 		case c.IsOutbox(table):
 			v.report(path, "", "is an outbox table; masks and exclusions do not apply to events",
 				"keep sensitive data out of the topic, key, headers and payload")
@@ -171,6 +173,18 @@ func (v *validator) columns(c Config) {
 			v.report(path, "", "is not captured; if the name is misspelled, the intended table is not protected",
 				"correct the name, add the table to source.tables, or remove this entry")
 		}
+	}
+}
+
+// tableEntry checks a key of a mapping by table, which is a name or a pattern.
+func (v *validator) tableEntry(path, entry string) {
+	if strings.HasPrefix(entry, "!") {
+		v.report(path, entry, "cannot exclude tables here", "write schema.table with * and ?")
+	} else if !glob.IsPattern(entry) {
+		v.tableName(path, entry)
+	} else if err := checkGlob(entry, true); err != nil {
+		reason, remedy, _ := strings.Cut(err.Error(), "; ")
+		v.report(path, entry, reason, remedy)
 	}
 }
 
@@ -223,13 +237,13 @@ func (v *validator) included(path string, c Columns, key []string) {
 		}
 	}
 	for _, column := range slices.Sorted(maps.Keys(c.Mask)) {
-		if !slices.Contains(c.Include, column) {
+		if !glob.AnyColumn(c.Include, column) && !glob.IsPattern(column) {
 			v.report(join(path+".mask", column), c.Mask[column].Kind, "is not included, so it is not sent at all",
 				"add it to include, or remove the mask")
 		}
 	}
 	for _, column := range key {
-		if !slices.Contains(c.Include, column) {
+		if !glob.AnyColumn(c.Include, column) {
 			v.report(path+".include", column, "lacks a column of source.keys", "add it, or choose another key")
 		}
 	}
@@ -237,14 +251,14 @@ func (v *validator) included(path string, c Columns, key []string) {
 
 // Hides reports whether a column is masked, excluded, or not included.
 func (c Columns) Hides(column string) bool {
-	_, masked := c.Mask[column]
-	return masked || slices.Contains(c.Exclude, column) || c.Include != nil && !slices.Contains(c.Include, column)
+	return glob.AnyColumn(slices.AppendSeq(slices.Clone(c.Exclude), maps.Keys(c.Mask)), column) ||
+		c.Include != nil && !glob.AnyColumn(c.Include, column)
 }
 
 // keyColumn rejects a mask or exclusion that could make distinct keys equal. Keys that are not in source.keys are
 // checked later, against the catalog.
 func (v *validator) keyColumn(path, column, how string, key []string) {
-	if slices.Contains(key, column) {
+	if slices.ContainsFunc(key, func(name string) bool { return glob.CoversColumn(column, name) }) {
 		v.report(path, how,
 			"is a column of source.keys: different rows would share a key and overwrite or delete each "+
 				"other in the topic",

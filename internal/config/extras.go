@@ -18,7 +18,7 @@ func (c Config) Extras() extras.Options {
 		Version: c.Format.Version, ContextPrefix: c.Source.ContextPrefix, ChangedColumns: c.Format.ChangedColumns,
 		Trim: c.Format.Oversize == oversizeTrim,
 		Table: func(schema, table string) extras.Table {
-			o := c.Topics.Overrides[schema+"."+table]
+			o := c.Topics.Override(schema + "." + table)
 			t := extras.Table{Headers: o.Headers, PartitionBy: o.PartitionBy}
 			if o.PartitionHash == hashJava {
 				t.JavaPartitions = int32(o.Partitions)

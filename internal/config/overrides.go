@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
@@ -23,9 +24,34 @@ type Override struct {
 	Headers       map[string]string `yaml:"headers"`        // header → column
 }
 
-// For returns the settings of a table's topic, with its override applied.
-func (t Topics) For(table string) Topics {
-	o, settings := t.Overrides[table], map[string]string{}
+// Override returns what all entries that cover a table set together. For each key, the most specific entry wins.
+func (t Topics) Override(table string) (all Override) {
+	under := func(first, other map[string]string) map[string]string {
+		if len(first) == 0 {
+			return other
+		}
+		merged := map[string]string{}
+		maps.Copy(merged, other)
+		maps.Copy(merged, first)
+		return merged
+	}
+	for _, o := range glob.All(t.Overrides, table) {
+		all.Topic, all.Partitions = cmp.Or(all.Topic, o.Topic), cmp.Or(all.Partitions, o.Partitions)
+		all.ReplicationFactor = cmp.Or(all.ReplicationFactor, o.ReplicationFactor)
+		all.Config, all.Headers = under(all.Config, o.Config), under(all.Headers, o.Headers)
+		if all.PartitionBy == nil {
+			all.PartitionBy, all.PartitionHash = o.PartitionBy, o.PartitionHash
+		}
+	}
+	return all
+}
+
+// For returns the settings with one entry of Overrides applied.
+func (t Topics) For(entry string) Topics { return t.With(t.Overrides[entry]) }
+
+// With returns the settings with an override applied.
+func (t Topics) With(o Override) Topics {
+	settings := map[string]string{}
 	maps.Copy(settings, t.Config)
 	maps.Copy(settings, o.Config)
 	t.Table, t.Config, t.Overrides = cmp.Or(o.Topic, t.Table), settings, nil
@@ -61,12 +87,13 @@ func (v *validator) overrides(c Config) {
 	}
 }
 
-// plainTable checks that a key names a captured table that is not an outbox.
+// plainTable checks that a key is a pattern, or names a captured table that is not an outbox.
 func (v *validator) plainTable(c Config, path, table, outboxRemedy string) {
-	v.tableName(path, table)
+	v.tableEntry(path, table)
 	switch schema, name, _ := strings.Cut(table, "."); {
 	case c.IsOutbox(table):
 		v.report(path, "", "is an outbox table", outboxRemedy)
+	case glob.IsPattern(table): // its tables may come later
 	case !c.Source.Capture(schema, name) && !v.reportedWithin("source.tables"):
 		v.report(path, "", "is not captured", "correct the name, add the table to source.tables, or remove this entry")
 	}

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/glob"
 )
 
 // Capture reports whether a table is captured. The signal table always is, because signals arrive in the stream.
@@ -31,8 +33,12 @@ func (v *validator) signalTable(c Config) {
 	if table == "" {
 		return
 	}
+	if v.tableName(path, table); v.reported(path) {
+		return
+	}
 	v.plainTable(c, path, table, "name a table with the columns id, type and data")
-	if slices.ContainsFunc([]string{"id", "type", "data"}, c.Source.Columns[table].Hides) {
+	hides := func(c Columns) bool { return slices.ContainsFunc([]string{"id", "type", "data"}, c.Hides) }
+	if slices.ContainsFunc(glob.All(c.Source.Columns, table), hides) {
 		v.report(path, table, "has id, type or data hidden by source.columns, but signals are logged and stored in Kafka",
 			"remove these columns from its entry")
 	}

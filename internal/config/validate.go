@@ -262,7 +262,7 @@ func (v *validator) globs(path string, globs []string, tables bool, effect, all 
 }
 
 func (v *validator) keyColumns(path, name string, columns []string) {
-	v.tableName(path, name)
+	v.tableEntry(path, name)
 	if len(columns) == 0 {
 		v.report(path, "[]", "has no columns", "write for example [event_id]")
 	}

@@ -18,6 +18,8 @@ var workingCopies = []*regexp.Regexp{
 	regexp.MustCompile(`\.tmp_[0-9]{5,10}$`),
 	// pg-osc (pg-online-schema-change), store.rb: shadow and audit table, with a suffix of six hexadecimal digits.
 	regexp.MustCompile(`\.pgosc_(st|at)_.+_[0-9a-f]{6}$`),
+	// The same file: the replaced table, which is kept without --drop.
+	regexp.MustCompile(`\.pgosc_op_table_.`),
 	// pgroll, TemporaryName and DeletionName: tables that a migration has not completed yet.
 	regexp.MustCompile(`\._pgroll_(new|del)_`),
 	// gh-ost and similar tools: the copy, its change log, and the replaced table.

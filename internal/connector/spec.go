@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
@@ -85,11 +86,16 @@ func (s Spec) ManagedNames() []string {
 	return []string{name, name + replication.InsertSuffix}
 }
 
-// Lineage returns the settings that pass from a partitioned table to its partitions.
+// Lineage returns the settings that pass from a table to its partitions, later names and copies.
 func (s Spec) Lineage() lineage.Rules {
 	r := lineage.Rules{
 		Match: s.Router.Tables, Explicit: s.Explicit,
-		Hidden: slices.Collect(maps.Keys(s.Router.Columns)), Filtered: slices.Collect(maps.Keys(s.Publications.Rows)),
+		Hidden: slices.Collect(maps.Keys(s.Router.Columns)), Filtered: slices.Sorted(maps.Keys(s.Publications.Rows)),
+		Outboxes: s.Publications.Outbox, Topic: s.Router.TableTopic,
+	}
+	columns := s.Router.Columns
+	r.Hides = func(table, column string) bool {
+		return slices.ContainsFunc(glob.All(columns, table), func(o router.ColumnOptions) bool { return o.Hides(column) })
 	}
 	if s.Existing {
 		r.Publication = s.Publications.Publication

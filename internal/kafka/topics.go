@@ -62,6 +62,8 @@ type TopicSpec struct {
 	Create            bool // if false, a missing topic is an error
 	// Overrides has other Partitions, ReplicationFactor and Config for some topics, by name.
 	Overrides map[string]TopicSpec
+	// Matched, if not nil, holds more of them, for the tables that a pattern has matched so far.
+	Matched *sync.Map
 	// Outboxes does the same for the topics of events, by outbox table or pattern. See ForEvents.
 	Outboxes map[string]TopicSpec
 	// MaxOutboxTopics limits the topics that the templates of outboxes create; 0 for no limit. See EventTopics.
@@ -73,10 +75,19 @@ type TopicSpec struct {
 
 // For returns the settings of one topic.
 func (s TopicSpec) For(topic string) TopicSpec {
-	if o, ok := s.Overrides[topic]; ok {
+	if o, ok := s.override(topic); ok {
 		s.Partitions, s.ReplicationFactor, s.Config = o.Partitions, o.ReplicationFactor, o.Config
 	}
 	return s
+}
+
+func (s TopicSpec) override(topic string) (TopicSpec, bool) {
+	o, ok := s.Overrides[topic]
+	if !ok && s.Matched != nil {
+		matched, _ := s.Matched.Load(topic)
+		o, ok = matched.(TopicSpec)
+	}
+	return o, ok
 }
 
 // Growth is a change of a topic's partition count. It moves keys and so breaks per-key order; callers must log it.

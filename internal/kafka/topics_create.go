@@ -178,7 +178,7 @@ func (c *Topics) noteReplicas(ps []kmsg.MetadataResponseTopicPartition) {
 func (s TopicSpec) chunks(names []string) (chunks [][]string) {
 	var rest []string
 	for _, name := range names {
-		if _, ok := s.Overrides[name]; ok {
+		if _, ok := s.override(name); ok {
 			chunks = append(chunks, []string{name})
 		} else {
 			rest = append(rest, name)

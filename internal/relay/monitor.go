@@ -111,7 +111,7 @@ func (m *monitor) round(sessionCtx context.Context, catalog bool) error {
 }
 
 func (m *monitor) handleError(ctx context.Context, err error) {
-	if errors.Is(err, survey.ErrHeld) {
+	if errors.Is(err, survey.ErrHeld) || errors.Is(err, capture.ErrHiddenRenamed) {
 		m.inbox.send(ctx, update{fatal: err})
 		return
 	}

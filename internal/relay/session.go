@@ -156,7 +156,7 @@ func (s *session) resume(ctx context.Context) (cp checkpoint.Checkpoint, err err
 		cp = s.firstCheckpoint()
 	}
 	if cp.Bindings != nil { // the previous holder of the slot may have found other tables and columns
-		if s.columns, err = lookup.BindColumns(ctx, s.conn, s.o.Router.Columns, cp.Bindings.Hidden); err != nil {
+		if s.columns, err = lookup.BindColumns(ctx, s.conn, s.o.Router.Columns, cp.Bindings); err != nil {
 			return cp, err
 		}
 	}

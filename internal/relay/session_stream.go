@@ -130,7 +130,7 @@ func (s *session) newCapture(
 	if err != nil {
 		return nil, nil, err
 	}
-	s.router.OnTruncate = tables.TruncateRouted
+	s.router.OnTruncate, s.router.OnIncomplete = tables.TruncateRouted, tables.Incomplete
 	poller, err := tables.Resume(ctx, cp, requestLoader(s.store, s.status))
 	if err != nil {
 		return nil, nil, err

@@ -22,16 +22,20 @@ import (
 func (s *session) surveyInput() survey.Input {
 	return survey.Input{
 		Conn: s.conn, Role: s.facts.Database.Role.Name, Checkpoint: s.facts.Checkpoint,
-		PublicationFound: s.facts.PublicationFound, Topics: s.catalog, Hidden: s.columns.Bound,
+		PublicationFound: s.facts.PublicationFound, Topics: s.catalog, Hidden: s.columns,
 		CheckTopics: s.topicCheck(), Writers: s.writers(),
 	}
 }
 
 func (s *session) planner() *capture.Planner {
+	waited := s.surveyor.Lineage().Waited
+	if s.facts.Database.InRecovery && s.o.Snapshot.PrimaryDSN == "" {
+		waited = nil // no table can be read
+	}
 	return &capture.Planner{
 		Selection: &plan.Selection{
 			Options: s.o.Snapshot, Match: s.o.Router.Tables, Keys: s.o.Router.Keys, Filters: s.o.Publications.Rows,
-			Outboxes: s.o.Publications.Outbox, Entries: s.outboxes, SetAside: s.tables.SetAside.OIDs,
+			Outboxes: s.o.Publications.Outbox, Entries: s.outboxes, SetAside: s.tables.SetAside.OIDs, Waited: waited,
 			HidesKey: capture.HidesKey(s.columns, s.o.Existing, s.facts.Checkpoint.Trees), Lineage: s.surveyor.Lineage(),
 		},
 		Conn: s.conn, State: s.tables, NewRouter: s.trialRouters(), After: s.o.After,

@@ -36,6 +36,7 @@ type Routing struct {
 // Stream describes the stream whose changes a router receives.
 type Stream struct {
 	Source *replication.Stream
+	Slot   string // empty for a replay
 	// SetAside lists tables that send no rows. They need not have their hidden columns.
 	SetAside []string
 	Logger   zerolog.Logger
@@ -46,7 +47,7 @@ type Stream struct {
 func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	o, l, cp := in.Options, in.Lookup, in.Checkpoint
 	resolveConnect(&o, cp)
-	guarded := maps.Clone(o.Columns)
+	guarded, slot := maps.Clone(o.Columns), ""
 	if stream == nil {
 		o.Types = newCurrentTypes(l).lookup
 	} else {
@@ -54,6 +55,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 		types.WaitForAlter = len(o.Columns) > 0
 		o.Types, o.TypesAt, o.CatalogXmin = types.Lookup, types.Current, types.CatalogXmin
 		o.Toast.Read = l.Toast(stream.Logger).Read
+		slot = stream.Slot
 		for _, table := range stream.SetAside {
 			delete(guarded, table)
 		}
@@ -61,7 +63,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	if err := l.ReadMoneyScale(&o); err != nil {
 		return r, err
 	}
-	l.FollowHidden(&o)
+	o.Attributes = l.Attributes(slot)
 	if err := l.FollowLineage(ctx, &o, in.Lineage); err != nil {
 		return r, err
 	}

@@ -199,7 +199,7 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 		if !outbox && !v.lineage.Selects(p.OID, p.Schema, p.Name) {
 			continue
 		}
-		t := p.Table(v.o.Router.Keys[p.String()])
+		t := p.Table(glob.Value(v.o.Router.Keys, p.String()))
 		t.Outbox = outbox
 		v.tables = append(v.tables, t)
 	}

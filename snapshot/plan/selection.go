@@ -67,6 +67,9 @@ type Selection struct {
 	HidesKey func(table string, key []string) bool
 	// SetAside returns the OIDs of the tables that are currently set aside.
 	SetAside func() map[uint32]bool
+	// Waited, if not nil, reports whether a table was withheld until the configuration decided about it. It is then
+	// read in spite of Never.
+	Waited func(oid uint32) bool
 	// Lineage, if not nil, extends Match and Exclude from partitioned tables to their partitions.
 	Lineage interface {
 		Refresh(ctx context.Context, conn *replication.Conn) error
@@ -126,9 +129,9 @@ func (s *Selection) captured(
 		if !isOutbox && !s.Selects(p.OID, p.Schema, p.Name) {
 			continue
 		}
-		t := p.Table(s.Keys[name])
+		t := p.Table(glob.Value(s.Keys, name))
 		t.Outbox = isOutbox
-		if filter := s.Filters[name]; filter != "" {
+		if filter := glob.Condition(s.Filters, name); filter != "" && !isOutbox {
 			t.Where = filter + "\n" // in case somebody removes it from the publication; the newline ends a comment
 		}
 		t.HiddenKey = s.HidesKey(name, t.Key)
@@ -155,7 +158,8 @@ func (s *Selection) Wanted(t snapshot.Table) bool {
 	if t.Outbox {
 		return s.ReadsOutbox(s.Entry(t.OID, t.String()))
 	}
-	return !s.Never && (s.Exclude == nil || !s.Matches(t, s.Exclude))
+	waited := s.Waited != nil && s.Waited(t.OID)
+	return (!s.Never || waited) && (s.Exclude == nil || !s.Matches(t, s.Exclude))
 }
 
 // Matches reports whether match accepts a table, or one that it is or was a partition of.
@@ -168,11 +172,11 @@ func (s *Selection) FirstRows(t snapshot.Table) string {
 	if t.Outbox {
 		return ""
 	}
-	if condition := s.Conditions[t.String()]; condition != "" {
+	if condition := glob.Condition(s.Conditions, t.String()); condition != "" {
 		return condition
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Conditions)) {
-		if s.Matches(t, func(schema, table string) bool { return schema+"."+table == name }) {
+		if s.Matches(t, func(schema, table string) bool { return glob.Covers(name, schema+"."+table) }) {
 			return s.Conditions[name]
 		}
 	}

@@ -2,6 +2,7 @@ package glob
 
 import (
 	"slices"
+	"sort"
 	"strings"
 )
 
@@ -45,4 +46,44 @@ func Lookup[V any](entries map[string]V, table string) (value V, ok bool) {
 		}
 	}
 	return value, ok
+}
+
+// All returns the values of all entries that cover a table, the most specific first.
+func All[V any](entries map[string]V, table string) (values []V) {
+	var keys []string
+	for entry := range entries {
+		if Covers(entry, table) {
+			keys = append(keys, entry)
+		}
+	}
+	sort.Slice(keys, func(i, j int) bool { return Precedes(keys[i], keys[j]) })
+	for _, key := range keys {
+		values = append(values, entries[key])
+	}
+	return values
+}
+
+// Value is Lookup for values that are not zero.
+func Value[V any](entries map[string]V, table string) V {
+	value, _ := Lookup(entries, table)
+	return value
+}
+
+// Condition returns the SQL condition that holds if those of all entries for a table do, or "".
+func Condition(entries map[string]string, table string) string {
+	all := All(entries, table)
+	if len(all) < 2 {
+		return strings.Join(all, "")
+	}
+	return "(" + strings.Join(all, "\n) AND (") + "\n)" // the newline ends a comment
+}
+
+// CoversColumn reports whether an entry names or matches a column.
+func CoversColumn(entry, column string) bool {
+	return entry == column || IsPattern(entry) && Match(entry, column)
+}
+
+// AnyColumn reports whether one of the entries covers a column.
+func AnyColumn(entries []string, column string) bool {
+	return slices.ContainsFunc(entries, func(entry string) bool { return CoversColumn(entry, column) })
 }

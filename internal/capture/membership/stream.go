@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -40,7 +41,7 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 	switch {
 	case !hasName(c.Relation, table):
 		f.difference = replication.DifferenceRenamed
-	case len(keys[table]) == 0 && hasOtherKey(c.Relation, f.member), leafLacksKey(c.Leaf, f.member):
+	case len(glob.Value(keys, table)) == 0 && hasOtherKey(c.Relation, f.member), leafLacksKey(c.Leaf, f.member):
 		if f.difference == replication.DifferenceNone || inDoubt(f.difference) {
 			f.difference = replication.DifferenceKey
 		}
@@ -50,6 +51,32 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 		m.checked[oid] = c.Relation
 		return
 	}
+	m.endAt(c, f)
+}
+
+// differenceIncomplete is the reason for the re-read that Incomplete causes.
+const differenceIncomplete replication.Difference = "rows were sent without a column that may have been a hidden one"
+
+// Incomplete ends the membership of a table because the record of a change lacks a column.
+func (m *Tracker) Incomplete(c *replication.Change) {
+	table := m.names[c.Relation.OID]
+	member := m.known[table]
+	f, waiting := m.waiting[table]
+	if member.OID != c.Relation.OID || member.Left != nil && !waiting {
+		return
+	}
+	if !waiting {
+		f = change{table: table, member: member, since: m.cleanPoll}
+	}
+	if f.difference == replication.DifferenceNone || inDoubt(f.difference) || f.rewrite != 0 {
+		f.difference = differenceIncomplete
+	}
+	m.endAt(c, f)
+}
+
+// endAt ends a membership with the checkpoint that covers c. The first poll after c decides about f.
+func (m *Tracker) endAt(c *replication.Change, f change) {
+	table, member := f.table, m.known[f.table]
 	f.rewrite, f.pollAfter = 0, c.Txn.CommitLSN+1
 	f.walEnd = max(f.walEnd, f.pollAfter)
 	m.waiting[table] = f

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -115,7 +116,8 @@ func (w *Watcher) compare(
 			continue // removed concurrently
 		}
 		present[t.String()], now.Implied = true, implied[t.OID]
-		c, err := w.compareTable(ctx, db, t.String(), names[t.OID], now.As(t.Outbox, w.rules.keys[t.String()]))
+		key := glob.Value(w.rules.keys, t.String())
+		c, err := w.compareTable(ctx, db, t.String(), names[t.OID], now.As(t.Outbox, key))
 		if replication.IsLocked(err) {
 			complete = false
 			continue

@@ -113,6 +113,11 @@ func (s *Surveyor) publishedFilter(ctx context.Context, v *Result, t replication
 func (s *Surveyor) planned(ctx context.Context, v *Result) ([]replication.Table, replication.PlanOptions, error) {
 	o := s.o.Publications
 	o.Rows = maps.Clone(o.Rows)
+	for _, t := range v.all { // the plan knows tables only by name
+		if filter := s.filterOf(t); filter != "" {
+			o.Rows[t.String()] = filter
+		}
+	}
 	maps.Copy(o.Rows, v.keptFilters)
 	o.Outbox = slices.DeleteFunc(slices.Clone(o.Outbox), v.isSetAside) // a plan requires each of them to exist
 	findings := map[uint32][]SetAside{}

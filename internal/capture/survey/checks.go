@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -22,13 +23,13 @@ type check func(ctx context.Context, v *Result) ([]SetAside, error)
 func (s *Surveyor) checks() []check {
 	if s.o.Existing {
 		return []check{
-			s.checkKind, s.checkCovered,
+			s.checkKind, s.checkDecided, s.checkCovered,
 			mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
 			s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 		}
 	}
 	return []check{
-		s.checkKind, s.checkIdentity, s.checkRows, s.checkOwner,
+		s.checkKind, s.checkDecided, s.checkIdentity, s.checkRows, s.checkOwner,
 		mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
 		s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 	}
@@ -163,7 +164,7 @@ func (s *Surveyor) checkConfigured(ctx context.Context, v *Result) ([]SetAside, 
 func (s *Surveyor) findMismatches(ctx context.Context, v *Result) (found []SetAside, err error) {
 	byOID := map[uint32]replication.Table{}
 	for _, t := range v.Selected {
-		_, keyed := s.o.Router.Keys[t.String()]
+		_, keyed := glob.Lookup(s.o.Router.Keys, t.String())
 		_, hidden := v.Columns.Options[t.String()]
 		if (keyed || hidden || s.o.Router.Encoding.Key == schema.String) && !s.isOutbox(t) {
 			byOID[t.OID] = t
@@ -249,7 +250,7 @@ func (s *Surveyor) recordKeys(
 	}
 	keys := map[uint32][]string{}
 	for oid, rel := range described {
-		if configured := s.o.Router.Keys[tables[oid].String()]; len(configured) > 0 {
+		if configured := glob.Value(s.o.Router.Keys, tables[oid].String()); len(configured) > 0 {
 			keys[oid] = configured
 			continue
 		}

@@ -40,7 +40,7 @@ func TestDDLDuringASurveySetsNoTableAside(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			v := &Result{in: Input{Conn: conn, Topics: noTopics{}, Streaming: true, Hidden: first.Columns.Bound}}
+			v := &Result{in: Input{Conn: conn, Topics: noTopics{}, Hidden: first.Columns}}
 			if err := s.readCatalog(ctx, v); err != nil {
 				t.Fatal(err)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -107,14 +108,15 @@ SELECT i.indrelid, i.indisprimary, k.columns,
 func (s *Surveyor) chooseIndex(v *Result, t replication.Table, indexes []uniqueIndex) *uniqueIndex {
 	// A row filter may use any column, and source.skip-unchanged compares them all. A root with FULL has partitions that
 	// rely on it.
-	_, compares := s.o.Router.SkipUnchanged[t.String()]
-	if s.o.Publications.Rows[t.String()] != "" || compares || t.Partitioned && t.Identity == replication.IdentityFull {
+	_, compares := glob.Lookup(s.o.Router.SkipUnchanged, t.String())
+	if s.filterOf(t) != "" || compares || t.Partitioned && t.Identity == replication.IdentityFull {
 		return nil
 	}
 	hidden := v.Columns.Options[t.String()].Hides
 	for _, i := range indexes {
 		lacks := func(column string) bool { return !slices.Contains(i.Columns, column) }
-		if !slices.ContainsFunc(i.Columns, hidden) && !slices.ContainsFunc(s.o.Router.Keys[t.String()], lacks) {
+		if !slices.ContainsFunc(i.Columns, hidden) &&
+			!slices.ContainsFunc(glob.Value(s.o.Router.Keys, t.String()), lacks) {
 			return &i
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -19,7 +20,7 @@ func (s *Surveyor) checkKeySent(ctx context.Context, v *Result) (found []SetAsid
 	}
 	tables := map[uint32]replication.Table{}
 	for _, t := range v.Selected {
-		if !s.isOutbox(t) && (slices.Contains(generated, t.OID) || len(s.o.Router.Keys[t.String()]) > 0) {
+		if !s.isOutbox(t) && (slices.Contains(generated, t.OID) || len(glob.Value(s.o.Router.Keys, t.String())) > 0) {
 			tables[t.OID] = t
 		}
 	}
@@ -53,7 +54,7 @@ func (s *Surveyor) checkKeySent(ctx context.Context, v *Result) (found []SetAsid
 // unsentKey describes a table whose key column is not in the stream.
 func (s *Surveyor) unsentKey(ctx context.Context, v *Result, t replication.Table, column string) (SetAside, error) {
 	a := SetAside{oid: t.OID, Table: t.String()}
-	if len(s.o.Router.Keys[t.String()]) > 0 {
+	if len(glob.Value(s.o.Router.Keys, t.String())) > 0 {
 		a.Reason = fmt.Sprintf("source.keys names column %q, which is generated or not published, "+
 			"so the stream does not send it", column)
 		a.Remedy, a.mistake = "name other columns under source.keys", true

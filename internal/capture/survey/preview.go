@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -16,6 +17,8 @@ type Preview struct {
 	SQL      map[string][]Statement // by table: its remedy, if that can safely run as it is
 	// NotSelected lists the other tables of the database.
 	NotSelected []replication.Table
+
+	Columns lookup.Columns // source.columns, under the current names
 
 	Warnings []Warning
 	Schemas  []error // why schemas could not be registered
@@ -39,7 +42,7 @@ func (p Preview) Matches(e Entry) (names []string) {
 
 // Preview summarizes a survey that ran with Input.AllReasons. The caller fills in the warnings.
 func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
-	p := Preview{SQL: map[string][]Statement{}, TableTopic: s.TableTopic, all: v.all}
+	p := Preview{SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, all: v.all}
 	// REPLICA IDENTITY FULL does not work with a virtual generated column.
 	var virtual []uint32
 	err := v.in.Conn.QueryRow(ctx, `SELECT array_agg(DISTINCT attrelid) FROM pg_catalog.pg_attribute

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -30,6 +32,14 @@ func filterHash(text string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
+// filterOf returns the row filter of a table, from all entries that cover it, or "".
+func (s *Surveyor) filterOf(t replication.Table) string {
+	if s.isOutbox(t) {
+		return ""
+	}
+	return glob.Condition(s.o.Publications.Rows, t.String())
+}
+
 // checkRows finds tables whose row filter cannot be applied, and tables that would lose theirs with a new name.
 func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, err error) {
 	o := s.o.Publications
@@ -43,12 +53,13 @@ func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, 
 	roots := s.bindFilters(v)
 	for _, t := range v.Selected {
 		var err error
-		filtered := o.Rows[t.String()] != ""
-		if filtered {
+		entry, own := roots[t.String()], s.o.Publications.Rows[t.String()] != ""
+		filtered := s.filterOf(t) != "" && (own || entry == "" || glob.Covers(entry, t.String()))
+		if o.Rows = map[string]string{t.String(): s.filterOf(t)}; filtered {
 			err = replication.CheckFilter(ctx, v.in.Conn, db, t, o)
-		} else if entry := roots[t.String()]; entry != "" {
+		} else if entry != "" && (!s.isOutbox(t) || !glob.Covers(entry, t.String())) {
 			err = &checkpoint.Refusal{
-				What:   fmt.Sprintf("%s holds rows that were filtered as %s, and has no row filter", t, entry),
+				What:   fmt.Sprintf("%s holds rows that were filtered as %s, and has no row filter of its own", t, entry),
 				Remedy: `add it to source.rows ("true" sends all rows), or exclude it under source.tables`,
 			}
 		}
@@ -95,7 +106,7 @@ func (s *Surveyor) keepFilter(
 		return false, err
 	}
 	b := v.in.Checkpoint.Bindings
-	if s.streamed || b != nil && b.Filters[t.String()] == filterHash(s.o.Publications.Rows[t.String()]) {
+	if s.streamed || b != nil && slices.Equal(glob.All(b.Filters, t.String()), glob.All(s.FilterHashes(), t.String())) {
 		v.keptFilters[t.String()] = published
 		return true, nil
 	}
@@ -122,25 +133,39 @@ func (s *Surveyor) bindFilters(v *Result) map[string]string {
 		maps.Copy(known, cp.Bindings.Filtered)
 	}
 	maps.Copy(known, s.filtered)
-	for entry := range rows { // tables and partitions that appeared after the last start
-		oid := cp.Members[entry].OID
-		known[oid] = entry
-		for part := range cp.Trees[oid] {
-			known[part] = entry
+	entries := slices.Collect(maps.Keys(rows))
+	sort.Slice(entries, func(i, j int) bool { return glob.Precedes(entries[i], entries[j]) })
+	entryOf := func(table string) string { // the most specific one
+		if at := slices.IndexFunc(entries, func(entry string) bool { return glob.Covers(entry, table) }); at >= 0 {
+			return entries[at]
+		}
+		return ""
+	}
+	// remember keeps an entry that a table has left, unless the new one names it.
+	remember := func(oid uint32, entry string) {
+		if entry != "" && (rows[known[oid]] == "" || !glob.IsPattern(entry)) {
+			known[oid] = entry
+		}
+	}
+	for table, m := range cp.Members { // tables and partitions that appeared after the last start
+		remember(m.OID, entryOf(table))
+		for part := range cp.Trees[m.OID] {
+			remember(part, entryOf(table))
 		}
 	}
 	s.filtered = map[uint32]string{}
 	roots := map[string]string{}
 	bind := func(oid uint32, root string) {
-		for _, entry := range []string{known[oid], root} {
-			if rows[entry] != "" {
-				s.filtered[oid], roots[root] = entry, entry
+		if remember(oid, entryOf(root)); rows[known[oid]] != "" {
+			s.filtered[oid] = known[oid]
+			if roots[root] == "" || !glob.Covers(known[oid], root) {
+				roots[root] = known[oid]
 			}
 		}
 	}
 	for _, t := range v.all {
-		for entry := range rows { // partitions that were detached before a catalog poll saw them
-			isEntry := func(schema, table string) bool { return schema+"."+table == entry }
+		for _, entry := range entries { // partitions that were detached before a catalog poll saw them
+			isEntry := func(schema, table string) bool { return glob.Covers(entry, schema+"."+table) }
 			if known[t.OID] == "" && s.lineage.Inherits(t.OID, isEntry) {
 				known[t.OID] = entry
 			}
@@ -161,7 +186,7 @@ func (s *Surveyor) verifyRowEntries(v *Result) error {
 	var problems []error
 	bound := slices.Collect(maps.Values(s.filtered))
 	for _, name := range slices.Sorted(maps.Keys(s.o.Publications.Rows)) {
-		if !slices.Contains(bound, name) && !s.everCaptured(v.in.Checkpoint, name) {
+		if !glob.IsPattern(name) && !slices.Contains(bound, name) && !s.everCaptured(v.in.Checkpoint, name) {
 			problems = append(problems, &checkpoint.Refusal{
 				What:   fmt.Sprintf("source.rows names %s, and there is no such table", name),
 				Risk:   "all rows of the intended table would be sent",

@@ -52,7 +52,8 @@ type Input struct {
 	// Writers, if not nil, finds the other connectors that write to the wanted topics.
 	Writers func(ctx context.Context, wanted func(topic string) bool) (map[string][]ownership.Writer, error)
 	// Hidden is the binding of source.columns that is in effect. During a start, the checkpoint's takes precedence.
-	Hidden map[string][]checkpoint.HiddenTable
+	// While streaming, a survey returns lookup.ErrRebind if it is out of date.
+	Hidden lookup.Columns
 }
 
 // Result is the outcome of a survey.
@@ -66,7 +67,7 @@ type Result struct {
 	all    []replication.Table // every table in the catalog
 	others []replication.OtherRelation
 	listed map[uint32]bool // see replication.Plan.Listed
-	// withheld holds the tables that match source.tables, but inherit an exclusion.
+	// withheld holds the tables that match source.tables, but keep or inherit an exclusion.
 	withheld map[uint32]bool
 	// keptFilters are the published row filters that replace entries of source.rows; see keepFilter.
 	keptFilters map[string]string
@@ -158,18 +159,23 @@ func (s *Surveyor) readCatalog(ctx context.Context, v *Result) (err error) {
 	if v.others, err = replication.OtherRelations(ctx, v.in.Conn); err != nil {
 		return err
 	}
-	if err := s.selectTables(ctx, v); err != nil {
+	if err := s.bindColumns(ctx, v); err != nil {
 		return err
 	}
-	return s.bindColumns(ctx, v)
+	return s.selectTables(ctx, v)
 }
 
 func (s *Surveyor) bindColumns(ctx context.Context, v *Result) (err error) {
-	known := v.in.Hidden
-	if b := v.in.Checkpoint.Bindings; !v.in.Streaming && b != nil {
-		known = b.Hidden
+	known := &checkpoint.Bindings{Hidden: v.in.Hidden.Bound}
+	if v.in.Streaming {
+		known = s.lineage.Bind(known)
+	} else if b := v.in.Checkpoint.Bindings; b != nil {
+		known = b
 	}
 	v.Columns, err = lookup.BindColumns(ctx, v.in.Conn, s.o.Router.Columns, known)
+	if err == nil && v.in.Streaming && v.Columns.Names != v.in.Hidden.Names {
+		return lookup.ErrRebind
+	}
 	return err
 }
 
@@ -266,6 +272,7 @@ func (s *Surveyor) PlanInDetail(ctx context.Context, v *Result) (p replication.P
 		return p, nil, err
 	}
 	warnings = slices.Concat(Warnings(unmatchedEntries...), trees, Warnings(v.Columns.Renamed...), s.configChanges(v),
+		s.doubtWarnings(v), Warnings(s.unmatchedColumns(v, true)...),
 		v.unloggedPartitions(), Warnings(v.filterWarnings()...), Warnings(s.sharedTopicWarnings(v)...),
 		Warnings(s.writerWarnings(v)...), s.truncateWarnings(v), Warnings(s.patternWarnings(v)...), s.markWarnings)
 	if s.o.Existing {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -16,11 +17,12 @@ import (
 // Lineage returns the partition trees as of the last survey. It is safe for concurrent use.
 func (s *Surveyor) Lineage() *lineage.Tracker { return s.lineage }
 
-// selectTables fills in v.Selected. A former partition of an excluded table stays excluded.
+// selectTables fills in v.Selected. An exclusion also holds under a later name, and for former partitions.
 func (s *Surveyor) selectTables(ctx context.Context, v *Result) error {
 	if !v.in.Streaming {
 		s.lineage.Restore(v.in.Checkpoint)
 	}
+	s.lineage.Hide(v.Columns.Bound)
 	if err := s.lineage.Refresh(ctx, v.in.Conn); err != nil {
 		return err
 	}
@@ -28,7 +30,7 @@ func (s *Surveyor) selectTables(ctx context.Context, v *Result) error {
 	for _, t := range v.all {
 		switch {
 		case !s.selects(t.Schema, t.Name):
-		case s.isOutbox(t) || s.lineage.Selects(t.OID, t.Schema, t.Name):
+		case s.isOutbox(t) || s.lineage.Selects(t.OID, t.Schema, t.Name) || s.isUndecided(v, t):
 			v.Selected = append(v.Selected, t)
 		default:
 			v.withheld[t.OID] = true
@@ -128,6 +130,9 @@ func (s *Surveyor) withheldWarnings() (warnings []string) {
 	byReason := map[string][]string{}
 	for _, w := range s.lineage.Withheld() {
 		reason := "former partitions of " + w.Root
+		if glob.Any(s.o.Publications.Outbox, w.Root) {
+			reason = "former partitions of outbox " + w.Root
+		}
 		if w.Guessed {
 			reason = "tables that look like former partitions of " + w.Root
 		}

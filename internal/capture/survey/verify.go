@@ -99,6 +99,7 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 			})
 		_, exists := named[name]
 		switch {
+		case glob.IsPattern(name): // its tables come and go
 		case isTable || exists && (byLeaf || !v.in.Checkpoint.IsZero()):
 			// If a table became a partition later, its hidden columns are hidden in its root too.
 		case exists:
@@ -118,5 +119,40 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 			})
 		}
 	}
+	if !s.streamed { // after that, DDL is the cause, and must not stop the other tables
+		for _, text := range s.unmatchedColumns(v, false) {
+			refusals = append(refusals, &checkpoint.Refusal{
+				What: text, Risk: "the intended column would be sent in clear",
+				Remedy: "correct the name; if the column is added later, list it under gone as well",
+			})
+		}
+	}
 	return refusals, nil
+}
+
+// unmatchedColumns describes the exact column names under a table pattern that none of its tables has had. With
+// patterns, it also describes the column patterns of a named table that match nothing.
+func (s *Surveyor) unmatchedColumns(v *Result, patterns bool) (texts []string) {
+	for _, entry := range slices.Sorted(maps.Keys(s.o.Router.Columns)) {
+		o := s.o.Router.Columns[entry]
+		if !slices.ContainsFunc(v.all, func(t replication.Table) bool { return glob.Covers(entry, t.String()) }) {
+			continue
+		}
+		bound := map[string]bool{}
+		for _, t := range v.Columns.Bound[entry] {
+			for name := range t.Columns {
+				bound[name] = true
+			}
+		}
+		names := slices.Collect(maps.Keys(bound))
+		for _, column := range slices.Concat(o.Exclude, slices.Sorted(maps.Keys(o.Masks))) {
+			checked := glob.IsPattern(entry) != glob.IsPattern(column) && (patterns || glob.IsPattern(entry))
+			if checked && !slices.Contains(o.Gone, column) &&
+				!slices.ContainsFunc(names, func(name string) bool { return glob.CoversColumn(column, name) }) {
+				texts = append(texts, fmt.Sprintf("source.columns hides column %q of %s, and there is no such column",
+					column, entry))
+			}
+		}
+	}
+	return texts
 }

@@ -38,7 +38,7 @@ type Options struct {
 	Registry  *registry.Client // may be nil
 	Migration *Migration       // may be nil
 
-	Secrets bool // warn about columns that look like secrets
+	Columns bool // fill in Summary.Columns
 	// OnProgress, if not nil, is called as each step begins and proceeds. total is 0 if the step is not counted.
 	OnProgress func(step string, done, total int)
 

@@ -89,7 +89,8 @@ func TestTheScriptWarnsFirstAndTakesStrongLocksLast(t *testing.T) {
 
 func TestLooksSecret(t *testing.T) {
 	for want, columns := range map[bool]string{
-		true:  "password password_hash encrypted_password passwordHash access_token api_key apiKey otp_secret ssn",
+		true: "password password_hash encrypted_password passwordHash access_token api_key apiKey otp_secret ssn " +
+			"email_change_token_new auth_code card_number",
 		false: "password_algorithm token_type tokens_used key cache_key secretary basalt passenger",
 	} {
 		for column := range strings.FieldsSeq(columns) {

@@ -63,11 +63,11 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	if len(d.preview.Tables)+len(d.preview.NotSelected) == 0 {
 		return
 	}
-	if d.o.Secrets {
-		d.failed(d.checkSecrets(ctx))
-	}
-	d.summary, err = d.summarize(ctx)
+	columns, err := d.checkColumns(ctx)
 	d.failed(err)
+	if d.summary, err = d.summarize(ctx); !d.failed(err) {
+		d.summary.Columns = columns
+	}
 }
 
 func (d *database) checkRelease() {

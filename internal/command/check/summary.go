@@ -29,6 +29,8 @@ type Summary struct {
 	// Topics and Partitions are those of all selected tables except outboxes. Without Kafka, Partitions is 0.
 	Topics     int `json:"topics"`
 	Partitions int `json:"partitions"`
+	// Columns is set with Options.Columns.
+	Columns []TableColumns `json:"-"`
 
 	topics []string
 }
@@ -58,7 +60,7 @@ func (d *database) summarize(ctx context.Context) (*Summary, error) {
 		case blocked[name]:
 		case outbox:
 			s.Outboxes++
-		case primaryKeys[t.OID] != nil, t.Identity == replication.IdentityIndex, len(o.Router.Keys[name]) > 0:
+		case primaryKeys[t.OID] != nil, t.Identity == replication.IdentityIndex, len(glob.Value(o.Router.Keys, name)) > 0:
 			s.Keyed++
 		default:
 			s.Keyless++

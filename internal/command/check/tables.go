@@ -110,7 +110,7 @@ SELECT array_agg(a.attname::text) FROM pg_catalog.pg_class c JOIN pg_catalog.pg_
  WHERE c.oid = $1 AND a.attlen = -1 AND NOT a.attisdropped
    AND has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE')
    AND (c.relkind = 'p' OR pg_relation_size(c.reltoastrelid) > 0)`, t.OID).Scan(&columns)
-	hidden := d.o.Survey.Router.Columns[t.String()]
+	hidden := d.preview.Columns.Of(t.OID, t.String(), nil)
 	for _, name := range columns {
 		if !hidden.Hides(name) {
 			column := replication.SQLName(name)

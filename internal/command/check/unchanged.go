@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -16,12 +17,16 @@ import (
 func (d *database) checkSkipUnchanged(ctx context.Context) error {
 	o := d.o.Survey.Router
 	for _, name := range slices.Sorted(maps.Keys(o.SkipUnchanged)) {
-		i := slices.IndexFunc(d.preview.Tables, func(t replication.Table) bool { return t.String() == name })
-		if i < 0 {
+		if !glob.IsPattern(name) &&
+			!slices.ContainsFunc(d.preview.Tables, func(t replication.Table) bool { return t.String() == name }) {
 			d.addAbout(name, Warning, "source.skip-unchanged names %s, which is not a captured table", name)
+		}
+	}
+	for _, t := range d.preview.Tables {
+		name := t.String()
+		if _, listed := glob.Lookup(o.SkipUnchanged, name); !listed || glob.Any(d.o.Survey.Publications.Outbox, name) {
 			continue
 		}
-		t := d.preview.Tables[i]
 		relations, err := replication.Describe(ctx, d.conn, []uint32{t.OID})
 		if err != nil {
 			return fmt.Errorf("check source.skip-unchanged: %w", err)
@@ -30,7 +35,7 @@ func (d *database) checkSkipUnchanged(ctx context.Context) error {
 		if rel == nil {
 			continue // dropped concurrently
 		}
-		d.checkIgnored(name, rel, o.SkipUnchanged[name])
+		d.checkIgnored(name, rel, slices.DeleteFunc(slices.Clone(o.SkipUnchanged[name]), glob.IsPattern))
 		if !t.Updatable && d.preview.SQL[name] != nil {
 			continue // the fix of the table sets FULL
 		}

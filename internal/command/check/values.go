@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -95,9 +96,12 @@ SELECT array_agg(a.oid) FROM pg_catalog.pg_class c,
 func (t *trial) sentColumns(ctx context.Context, rel *replication.Relation) (names []string, err error) {
 	spec := t.forecast.spec
 	unsent, err := replication.UnsentColumns(ctx, t.conn, rel.OID, spec.Publications.Publication)
-	unsent = append(unsent, spec.Router.Columns[rel.Schema+"."+rel.Name].Exclude...)
+	var excluded []string
+	for _, o := range glob.All(spec.Router.Columns, rel.Schema+"."+rel.Name) {
+		excluded = append(excluded, o.Exclude...)
+	}
 	for _, c := range rel.Columns {
-		if !slices.Contains(unsent, c.Name) {
+		if !slices.Contains(unsent, c.Name) && !glob.AnyColumn(excluded, c.Name) {
 			names = append(names, c.Name)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -162,7 +163,7 @@ func (w wal) hasSeveralRecords(c *replication.Change) bool {
 		return c.Op == replication.OpDelete
 	}
 	key := c.Relation.Key()
-	return len(key) == 0 || len(w.keys[c.Relation.Schema+"."+c.Relation.Name]) > 0 ||
+	return len(key) == 0 || len(glob.Value(w.keys, c.Relation.Schema+"."+c.Relation.Name)) > 0 ||
 		slices.ContainsFunc(key, func(i int) bool { return !reflect.DeepEqual(c.Old[i], c.New[i]) })
 }
 

@@ -93,7 +93,7 @@ func TakeOver(ctx context.Context, o Options) (Result, error) {
 		cp.Tables = nil
 	}
 	// Hidden columns are tracked from now on, even if they are renamed before the first start.
-	columns, err := lookup.BindColumns(ctx, s.conn, o.Relay.Router.Columns, cp.Bindings.Hidden)
+	columns, err := lookup.BindColumns(ctx, s.conn, o.Relay.Router.Columns, cp.Bindings)
 	if err != nil {
 		return r, err
 	}

@@ -171,6 +171,7 @@ func renumber(h checkpoint.HiddenTable, t replication.NumberedTable) checkpoint.
 	}
 	here := h
 	here.OID, here.Layout, here.Columns = t.OID, lookup.Layout(t), map[string][]int16{}
+	here.Names = nil // no row on this server has had them
 	for name, former := range h.Columns {
 		bound, missing := []int16{}, false
 		for _, n := range former {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/sqlcond"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -192,7 +193,7 @@ func (o *target) checkPublished(ctx context.Context, conn *pgx.Conn, t *replicat
 // keyed reports whether the table can be read by key ranges. The key is the replica identity index, the primary key
 // under FULL or NOTHING, or a unique NOT NULL index that matches source.keys.
 func (o *target) keyed(ctx context.Context, conn *pgx.Conn, t *replication.Table) (ok bool, err error) {
-	columns := o.Router.Keys[t.String()]
+	columns := glob.Value(o.Router.Keys, t.String())
 	if columns == nil {
 		columns = []string{}
 	}

@@ -27,6 +27,7 @@ type Draft struct {
 
 	entries map[string]*Entry // of the tables that resemble an outbox, or are in Outbox
 	tables  []inspected
+	secrets []secrets
 }
 
 // inspected is a table of the database. Its Table has names and types only, until it is read.
@@ -175,9 +176,7 @@ name: %q  # names the slot, the publication and the topics; keep it after the fi
 source:
   dsn: %q
   tables: %s  # "!public.audit_*" excludes tables
-  # Every column is sent unless you hide it:
-  # columns: {public.users: {exclude: [password_hash], mask: {email: sha256}}}
-%stopics:
+%s%stopics:
   partitions: %d  # of new topics; adding partitions later moves keys
   # replication-factor: 3
   # config: {min.insync.replicas: "2"}
@@ -204,7 +203,7 @@ func (d Draft) YAML() []byte {
 	if kafka.VerifyCompression(d.Brokers, kafka.Compression(defaults.Kafka.Compression)) != nil {
 		compression = "  compression: gzip  # this service supports no other\n"
 	}
-	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, sequence(d.Tables), entries,
+	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, sequence(d.Tables), d.columnsYAML(), entries,
 		defaults.Topics.Partitions, findTenants(d.tables).routes(), sequence(d.Brokers), compression)
 }
 

@@ -58,24 +58,31 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 				procs = append(procs, p)
 			}
 			b.waitReread(p, "public.swap", 1)
-			// A detached partition stays hidden without its root, too.
-			b.pg.Exec("CREATE TABLE late PARTITION OF root DEFAULT; INSERT INTO root VALUES (1, 'v', '" + secretText + "');" +
-				"ALTER TABLE root DETACH PARTITION late")
-			for _, table := range []string{"part", "late", "alike"} {
-				b.waitTable(p, "public."+table, allRows)
+			b.waitReread(p, "public.harmless", 1) // n may be pw under another name
+			for _, table := range []string{"public.part", "public.alike"} {
+				b.waitAside(p, table, "which has hidden columns")
 			}
+			// A detached partition stays hidden without its root, too.
+			b.pg.Exec("CREATE TABLE late PARTITION OF root DEFAULT; INSERT INTO root VALUES (1, 'v', '" + secretText + "')")
+			b.waitCatalogPoll(p, "attached")
+			b.pg.Exec("ALTER TABLE root DETACH PARTITION late")
+			b.waitTable(p, "public.late", allRows)
 			b.pg.Exec("DROP TABLE root")
 			b.stop(p)
 			b.pg.Exec("UPDATE part SET v = 'w'; UPDATE late SET v = 'w'")
+			columns["public.part"] = columns["public.root"]
+			b.set("source.tables", []string{"*.*", "public.alike"})
 			p = b.stream()
+			b.waitTable(p, "public.part", allRows)
+			b.waitTable(p, "public.alike", allRows)
 			log := b.deliveredLog(p)
-			for table, want := range map[string]string{"col": "c", "old": "c", "lent": "c", "harmless": "c", "part": "ru", "late": "ru"} {
+			for table, want := range map[string]string{"col": "c", "old": "c", "lent": "c", "harmless": "cr", "part": "r", "late": "ru"} {
 				b.wantOps(log, table, 1, 1, want)
 			}
 			b.wantOps(log, "audit", 3, 3, "c")
 			for _, table := range []string{"harmless", "alike"} {
-				if rows := b.rowTexts(log, table); len(rows) != 1 || !strings.Contains(rows[0], "visible") {
-					t.Errorf("records of %s: %q, want one with all its values", table, rows)
+				if rows := b.rowTexts(log, table); len(rows) == 0 || !strings.Contains(rows[len(rows)-1], "visible") {
+					t.Errorf("records of %s: %q, want the last with all its values", table, rows)
 				}
 			}
 			replay := func(code int, args ...string) *harness.Proc {

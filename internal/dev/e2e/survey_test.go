@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -319,8 +318,7 @@ func TestATenantThatTheStreamBringsFirstDoesNotShareKeys(t *testing.T) {
 	b.stop(p)
 }
 
-// Only the WAL shows that a hidden column was briefly renamed, so no catalog poll explains the rows from that time.
-// The table is set aside until the stream has passed them.
+// Only the WAL shows that a hidden column was briefly renamed, so only its position explains the rows from that time.
 func TestAHiddenColumnWithAnotherNameForAMomentDoesNotLeak(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, email text); CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO users VALUES (1, 'x')`)
@@ -330,9 +328,10 @@ func TestAHiddenColumnWithAnotherNameForAMomentDoesNotLeak(t *testing.T) {
 	b.pg.Exec(`BEGIN; ALTER TABLE users RENAME email TO mail; INSERT INTO users VALUES (2, '` + secretText + `'); ALTER TABLE users RENAME mail TO email; COMMIT`)
 	b.pg.Exec(`INSERT INTO orders VALUES (1)`)
 	b.wantIDs("orders", []int{1})
-	p.WaitLog(longTimeout, harness.Field("table", "public.users"), harness.Text(logmsg.TableSetAside))
-	b.waitNoAside(p)
-	b.waitReread(p, "public.users", 1)
+	want := `c {"id":2} null {"id":2,"mail":"` + sha(secretText) + `"}`
+	if rows := b.rowTexts(b.deliveredLog(p), "users"); len(rows) != 2 || rows[0] != want {
+		t.Errorf("records: %q, want the snapshot's and %s", rows, want)
+	}
 	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
 	b.stop(p)
 }

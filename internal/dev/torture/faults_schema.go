@@ -127,9 +127,6 @@ func widenColumn(w *world, d dice) bool {
 func renameSecret(w *world, d dice) bool {
 	w.sometimesStopped(d)
 	t, name := w.victim(d, hasSecret), fmt.Sprint("hidden", w.unique())
-	if t.secret != "secret" { // rows under a name that no poll has seen are in doubt
-		w.gap(t)
-	}
 	defer func() { t.secret = name }()
 	return w.migrate(t, "ALTER TABLE @ RENAME %s TO %s", t.secret, name)
 }

@@ -35,6 +35,14 @@ func (c catalog) hasOwnName(oid uint32) bool {
 	return c.tables[oid].listed
 }
 
+// root returns the top of a table's partition tree.
+func (c catalog) root(oid uint32) uint32 {
+	for c.tables[oid].parent != 0 {
+		oid = c.tables[oid].parent
+	}
+	return oid
+}
+
 // parentSQL is the parent of the table c, or 0. Inheritance children are tables of their own.
 const parentSQL = `CASE WHEN c.relispartition
   THEN coalesce((SELECT min(inhparent::int8) FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid), 0) ELSE 0 END::oid`
@@ -85,27 +93,13 @@ func readWAL(ctx context.Context, conn *replication.Conn) (end, oldestSlot check
 	return end, oldestSlot, nil
 }
 
-func readParent(ctx context.Context, conn *replication.Conn, oid uint32) (parent uint32, exists bool, err error) {
-	err = conn.QueryRow(ctx, `SELECT `+parentSQL+`, c.oid IS NOT NULL
-  FROM (SELECT) one LEFT JOIN pg_catalog.pg_class c ON c.oid = $1`, oid).Scan(&parent, &exists)
+// readTable returns the parent and the schema.table of a table. The name is empty if it does not exist.
+func readTable(ctx context.Context, conn *replication.Conn, oid uint32) (parent uint32, name string, err error) {
+	err = conn.QueryRow(ctx, `SELECT `+parentSQL+`, coalesce(n.nspname || '.' || c.relname, '')
+  FROM (SELECT) one LEFT JOIN pg_catalog.pg_class c ON c.oid = $1
+  LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace`, oid).Scan(&parent, &name)
 	if err != nil {
-		return 0, false, fmt.Errorf("read the parent of table %d: %w", oid, err)
+		return 0, "", fmt.Errorf("read the parent of table %d: %w", oid, err)
 	}
-	return parent, exists, nil
-}
-
-// readRoots returns the partitioned tables that are not partitions, and the end of the WAL.
-func readRoots(ctx context.Context, conn *replication.Conn) ([]replication.NumberedTable, checkpoint.LSN, error) {
-	var oids []uint32
-	err := conn.QueryRow(ctx, `
-SELECT array_agg(oid) FROM pg_catalog.pg_class WHERE relkind = 'p' AND NOT relispartition`).Scan(&oids)
-	if err != nil {
-		return nil, 0, fmt.Errorf("list partitioned tables: %w", err)
-	}
-	roots, err := replication.NumberedColumns(ctx, conn, nil, oids)
-	if err != nil {
-		return nil, 0, err
-	}
-	end, _, err := readWAL(ctx, conn)
-	return roots, end, err
+	return parent, name, nil
 }

@@ -1,12 +1,15 @@
-// Package lineage knows which table is or was a partition of which, and applies source.tables to whole trees.
+// Package lineage knows where the rows of a table come from, and applies the configuration accordingly: to the whole of
+// a partition tree, to a table under its later names, and to tables that look like copies.
 //
 // A partition has a name of its own, and its rows arrive under that name with some publications and after DETACH.
-// PostgreSQL forgets the parent of a detached or dropped partition, so the checkpoint keeps it.
+// PostgreSQL forgets a table's former names and parent, so the checkpoint keeps them.
 //
 // Invariants:
 //
 //  1. The nearest table that source.tables excludes, or names exactly, decides: the table itself, then its ancestors.
-//  2. An exclusion reaches every current and former partition.
+//  2. An exclusion reaches every later name of its table, and every current and former partition.
 //  3. A selection reaches only the partitions that were published under their own name while they were attached.
-//  4. A parent is guessed only to withhold rows, and never for a table that was seen without one.
+//  4. A table that looks like a copy of a protected one is not selected until the configuration decides. A table that
+//     is captured already stays so.
+//  5. Likeness only withholds rows. It never selects a table.
 package lineage

@@ -8,17 +8,21 @@ import (
 	"sync/atomic"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/internal/base/glob"
 )
 
-// Rules is the part of the configuration that passes from a partitioned table to its partitions.
+// Rules is the part of the configuration that passes from a table to its partitions, later names and copies.
 type Rules struct {
 	// Match reports whether source.tables selects a name.
 	Match func(schema, table string) bool
 	// Explicit reports whether source.tables excludes a name, or lists it without a pattern. It may be nil.
 	Explicit func(schema, table string) bool
-	// Hidden and Filtered list the tables of source.columns and source.rows.
-	Hidden, Filtered []string
+	// Hidden, Filtered and Outboxes list the entries of source.columns, source.rows and outbox.
+	Hidden, Filtered, Outboxes []string
+	// Hides reports whether source.columns hides a column of a schema.table. It may be nil without Hidden.
+	Hides func(table, column string) bool
+	// Topic, if not nil, returns the topic of a table.
+	Topic func(schema, table string) string
 	// Publication is the name of an existing publication. It is empty for managed ones, which list only roots.
 	Publication string
 }
@@ -31,14 +35,14 @@ func (r Rules) excludes(t checkpoint.BoundTable) bool {
 	return r.explicit(t.Schema, t.Name) && !r.Match(t.Schema, t.Name)
 }
 
-// withholds reports whether some or all rows of t must not be sent.
-func (r Rules) withholds(t checkpoint.BoundTable) bool {
-	return r.excludes(t) || slices.Contains(r.Filtered, t.String())
-}
+// withholds reports whether no row of t, or of its partitions, may be sent.
+func (r Rules) withholds(t checkpoint.BoundTable) bool { return r.excludes(t) || t.Doubt.Why != "" }
 
-// protects reports whether any values of t must not be sent.
-func (r Rules) protects(t checkpoint.BoundTable) bool {
-	return r.withholds(t) || slices.Contains(r.Hidden, t.String())
+// protects reports whether any values of a table must not be sent, or not as plain rows.
+func (t *Tracker) protects(f forest, oid uint32) bool {
+	r, b := t.rules, f.tables[oid]
+	return r.withholds(b) || f.hidden[oid] != nil || slices.Contains(r.Hidden, b.String()) ||
+		b.Filter != "" || glob.Any(r.Filtered, b.String()) || glob.Any(r.Outboxes, b.String())
 }
 
 // Tracker follows the partition trees of a database. It is safe for concurrent use.
@@ -54,13 +58,25 @@ type Tracker struct {
 
 // forest is what a Tracker knows at one time.
 type forest struct {
-	tables   map[uint32]checkpoint.BoundTable // all tables that were seen, by OID
-	attached map[uint32]bool                  // the current partitions
-	// unseen holds the tables that were dropped before they were seen, as the stream describes them.
-	unseen map[uint32]replication.NumberedTable
-	// protecting lists the partitioned tables for which Rules.protects holds.
-	protecting  []uint32
-	partitioned bool // some table is
+	tables      map[uint32]checkpoint.BoundTable // all tables that were seen, by OID
+	attached    map[uint32]bool                  // the current partitions
+	partitioned bool                             // some table is
+
+	hidden map[uint32]*hiddenTable // see Tracker.Hide
+	// captured holds the names under which each table is or was captured, and owners the reverse.
+	captured map[uint32][]string
+	owners   map[string][]uint32
+	// unsent holds the former names of tables under which their rows in the stream are not sent.
+	unsent map[namedTable]bool
+	// alike holds the captured tables that would wait for a decision if they were new.
+	alike    map[uint32]checkpoint.Doubt
+	likeness *likeness // nil if no table is protected
+	resumed  *resumed  // nil after the first Refresh
+}
+
+type namedTable struct {
+	oid  uint32
+	name string
 }
 
 // New returns a Tracker that continues from a checkpoint. Call Refresh before anything else.
@@ -74,17 +90,39 @@ func New(rules Rules, cp checkpoint.Checkpoint) *Tracker {
 func (t *Tracker) Restore(cp checkpoint.Checkpoint) {
 	t.reading.Lock()
 	defer t.reading.Unlock()
-	tables := map[uint32]checkpoint.BoundTable{}
-	for oid := range cp.Tables {
-		tables[oid] = checkpoint.BoundTable{}
+	b := cp.Bindings.Clone()
+	f := forest{
+		tables: map[uint32]checkpoint.BoundTable{}, captured: map[uint32][]string{}, hidden: hiddenTables(b.Hidden),
+		resumed: newResumed(t.rules, cp),
 	}
-	for _, m := range cp.Members {
-		tables[m.OID] = checkpoint.BoundTable{}
+	add := func(oid uint32, name string) {
+		if f.tables[oid] = (checkpoint.BoundTable{}); !b.Tables[oid].Waited {
+			f.captured[oid] = append(f.captured[oid], name)
+		}
 	}
-	if cp.Bindings != nil {
-		maps.Copy(tables, cp.Bindings.Tables)
+	for oid, p := range cp.Tables {
+		add(oid, p.Table)
 	}
-	t.store(forest{tables: tables})
+	for name, m := range cp.Members {
+		add(m.OID, name)
+	}
+	for oid, table := range b.Tables {
+		if table.Waited && table.Doubt.Why == "" { // it was decided
+			f.captured[oid] = []string{table.String()}
+			table.Waited = cp.Tables[oid].State != checkpoint.TableDone
+		}
+		f.tables[oid] = table
+	}
+	t.store(f)
+}
+
+// Hide sets the tables that have hidden columns, for the next Refresh.
+func (t *Tracker) Hide(bound map[string][]checkpoint.HiddenTable) {
+	t.reading.Lock()
+	defer t.reading.Unlock()
+	f := t.load()
+	f.hidden = hiddenTables(bound)
+	t.store(f)
 }
 
 func (t *Tracker) load() forest {
@@ -96,7 +134,8 @@ func (t *Tracker) load() forest {
 func (t *Tracker) store(f forest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	changed := !maps.Equal(t.state.tables, f.tables) || !maps.Equal(t.state.attached, f.attached)
+	changed := !maps.Equal(t.state.tables, f.tables) || !maps.Equal(t.state.attached, f.attached) ||
+		!maps.Equal(t.state.unsent, f.unsent)
 	if t.state = f; changed {
 		t.version.Add(1)
 	}
@@ -129,8 +168,13 @@ func (t *Tracker) decide(f forest, oid uint32, schema, table string) (selected b
 	if t.rules.explicit(schema, table) {
 		return selected, 0
 	}
+	if f.withholds(oid, schema+"."+table) {
+		return false, 0
+	}
 	for at, above := range f.ancestors(oid) {
-		if t.rules.excludes(above) {
+		// The rows of an outbox were sent as events.
+		if t.rules.withholds(above) || !f.attached[oid] && f.captured[oid] == nil && !f.tables[oid].OwnName &&
+			glob.Any(t.rules.Outboxes, above.String()) {
 			return false, at
 		}
 		selected = selected || f.tables[oid].OwnName && t.rules.Match(above.Schema, above.Name)
@@ -139,6 +183,24 @@ func (t *Tracker) decide(f forest, oid uint32, schema, table string) (selected b
 		}
 	}
 	return selected, 0
+}
+
+// withholds reports whether a table's own history keeps its rows under a name from being sent.
+func (f forest) withholds(oid uint32, name string) bool {
+	b := f.tables[oid]
+	switch {
+	case b.Name == "" || b.String() == name:
+		return b.Doubt.Why != ""
+	case slices.Contains(f.captured[oid], name):
+		return false
+	}
+	rotated := b.Late && f.owners[name] != nil // it had a captured name between two polls, and was then archived
+	return b.Doubt.Why != "" || f.unsent[namedTable{oid, name}] || !rotated && (b.Excluded && !b.Sent || f.replaces(oid))
+}
+
+// replaces reports whether a table has taken the name of another captured table. Its rows are read under that name.
+func (f forest) replaces(oid uint32) bool {
+	return slices.ContainsFunc(f.owners[f.tables[oid].String()], func(other uint32) bool { return other != oid })
 }
 
 // SelectsName is Selects for the existing table with a name. Without such a table, only the name counts.
@@ -227,19 +289,12 @@ func (t *Tracker) Withheld() (list []Withheld) {
 	return list
 }
 
-// Dropped describes a table that no longer exists. above lists the tables that it was a partition of. If it was
-// dropped before it was seen, unseen has the columns of its rows.
-func (t *Tracker) Dropped(oid uint32) (above []uint32, unseen replication.NumberedTable) {
-	f := t.load()
-	if f.tables[oid].Dropped == 0 {
-		return nil, unseen
+// Ancestors returns the tables that a table is or was a partition of.
+func (t *Tracker) Ancestors(oid uint32) (above []uint32) {
+	for at := range t.load().ancestors(oid) {
+		above = append(above, at)
 	}
-	if !f.tables[oid].Guessed {
-		for at := range f.ancestors(oid) {
-			above = append(above, at)
-		}
-	}
-	return above, f.unseen[oid]
+	return above
 }
 
 // Bind returns b with what a later start must know, or b itself if it has that already.
@@ -247,10 +302,11 @@ func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 	f, next := t.load(), b.Clone()
 	kept := map[uint32]checkpoint.BoundTable{}
 	for oid, table := range f.tables {
-		if !t.inheritsAny(f, oid) {
+		own := table.Excluded || table.Waited || table.Doubt.Why != "" || table.Filter+table.Columns != ""
+		if !own && !t.inheritsAny(f, oid) {
 			continue
 		}
-		if f.attached[oid] { // the catalog has its name, and a table may have thousands of partitions
+		if f.attached[oid] && !own { // the catalog has its name, and a table may have thousands of partitions
 			table.Schema, table.Name = "", ""
 		}
 		if _, named := kept[oid]; !named {
@@ -281,8 +337,8 @@ func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 // inheritsAny reports whether a rule of an ancestor applies to a table.
 func (t *Tracker) inheritsAny(f forest, oid uint32) bool {
 	b := f.tables[oid]
-	for _, above := range f.ancestors(oid) {
-		if t.rules.protects(above) || b.OwnName && !t.rules.Match(b.Schema, b.Name) {
+	for at := range f.ancestors(oid) {
+		if t.protects(f, at) || b.OwnName && !t.rules.Match(b.Schema, b.Name) {
 			return true
 		}
 	}

@@ -43,10 +43,14 @@ func TestSelectionFollowsTheTree(t *testing.T) {
 		}, "plain", 2},
 		{"excluded and never seen", "public.* !public.pay", "", []string{
 			unseen + "ALTER TABLE pay DETACH PARTITION late; CREATE TABLE twin (LIKE pay)",
-		}, "plain twin", 1},
+		}, "plain", 0},
 		{"excluded and dropped", "public.* !public.pay", byLeaf, []string{
 			unseen + "CREATE TABLE brief (id int, note text); DROP TABLE pay_1, late, brief",
 		}, "brief plain", 0},
+		{"excluded and attached to a new table", "public.* !public.plain !public.pay", byLeaf, []string{
+			`CREATE TABLE top (LIKE plain) PARTITION BY LIST (id); ALTER TABLE plain RENAME TO rest;
+			ALTER TABLE top ATTACH PARTITION rest DEFAULT`,
+		}, "", 0},
 		{"not selected", "public.pay_*", byLeaf, []string{"ALTER TABLE pay DETACH PARTITION pay_1"}, "pay_1", 0},
 		{"selected", "public.pay !public.mid_1", byLeaf, nil, "pay_1", 0},
 		{"selected, detached and dropped", "public.pay", "CREATE PUBLICATION p FOR TABLE pay", []string{
@@ -69,6 +73,7 @@ func TestSelectionFollowsTheTree(t *testing.T) {
 				rules.Publication = "p"
 			}
 			var tracker *Tracker
+			var poll checkpoint.CatalogPoll
 			var stored checkpoint.Bindings
 			var relations map[uint32]*replication.Relation
 			for _, step := range append([]string{"SELECT"}, c.steps...) {
@@ -81,7 +86,8 @@ func TestSelectionFollowsTheTree(t *testing.T) {
 				if drop != "" {
 					pg.Exec("DROP TABLE" + drop)
 				}
-				tracker = New(rules, checkpoint.Checkpoint{Bindings: &stored})
+				tracker = New(rules, checkpoint.Checkpoint{Bindings: &stored, LastPoll: poll})
+				poll.LSN = 1
 				must(t, tracker.Refresh(t.Context(), conn))
 				bound := tracker.Bind(&stored)
 				if tracker.Bind(bound) != bound {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -17,21 +18,22 @@ func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 	if err != nil {
 		return err
 	}
-	old := t.load()
-	f := t.merge(old, c)
-	isNew := func(oid uint32) bool { _, seen := old.tables[oid]; return !seen && !f.attached[oid] }
-	if len(f.protecting) > 0 && slices.ContainsFunc(slices.Collect(maps.Keys(c.tables)), isNew) {
-		detached, roots, err := replication.DetachedTables(ctx, conn, 0)
-		if err != nil {
+	f := t.merge(t.load(), c)
+	var oids []uint32
+	protects := len(f.hidden) > 0
+	for oid, b := range f.tables {
+		if b.Dropped == 0 && !f.attached[oid] {
+			oids = append(oids, oid)
+		}
+		protects = protects || b.Name != "" && t.protects(f, oid)
+	}
+	var tables []replication.NumberedTable
+	if protects {
+		if tables, err = replication.NumberedColumns(ctx, conn, nil, oids); err != nil {
 			return err
 		}
-		for _, d := range detached {
-			if _, listed := c.tables[d.OID]; listed && isNew(d.OID) {
-				f.tables[d.OID] = t.guessParent(f, f.tables[d.OID], d, roots)
-			}
-		}
 	}
-	t.store(f)
+	t.store(t.review(f, tables))
 	return nil
 }
 
@@ -39,19 +41,47 @@ func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 func (t *Tracker) merge(old forest, c catalog) forest {
 	f := forest{
 		tables: make(map[uint32]checkpoint.BoundTable, len(c.tables)), attached: map[uint32]bool{},
-		unseen: map[uint32]replication.NumberedTable{},
+		hidden: old.hidden, captured: map[uint32][]string{}, unsent: maps.Clone(old.unsent), resumed: old.resumed,
 	}
+	takenIn := map[uint32]string{} // the excluded tables that were attached, by root
 	for oid, now := range c.tables {
-		b := old.tables[oid]
+		b, seen := old.tables[oid]
 		if now.parent != 0 {
+			if b.Parent != now.parent { // its rows belong to the partitioned table from now on
+				if b.Excluded || b.Doubt.Why == WasExcluded {
+					takenIn[c.root(oid)] = b.String()
+				}
+				b.Excluded, b.Doubt, b.Waited = false, checkpoint.Doubt{}, false
+			}
 			// The WAL keeps the partition's own name if the publication is altered.
 			b.OwnName = c.hasOwnName(oid) || b.OwnName && b.Parent == now.parent
 			b.Parent, b.Guessed, f.attached[oid] = now.parent, false, true
 		}
+		names, counts := old.captured[oid], now.parent == 0 || b.OwnName
+		wasExcluded, former := counts && (b.Excluded || b.Name != "" && t.rules.excludes(b)), b.String()
 		b.Schema, b.Name, b.Dropped = now.schema, now.name, 0
+		b.Excluded = counts && t.rules.excludes(b)
+		b.Sent = b.Excluded && (b.Sent || names != nil)
+		b.Late = b.Excluded && (b.Late || !seen && (old.resumed == nil || !old.resumed.first))
+		covers := func(entry string) bool { return glob.Covers(entry, b.String()) }
+		if at := slices.IndexFunc(t.rules.Filtered, covers); at >= 0 && now.parent == 0 {
+			b.Filter = t.rules.Filtered[at]
+		} else if !slices.Contains(t.rules.Filtered, b.Filter) {
+			b.Filter = ""
+		}
+		switch {
+		case !wasExcluded || b.Excluded || slices.Contains(names, b.String()):
+		case former != b.String():
+			b.Doubt = checkpoint.Doubt{Why: WasExcluded, Of: former}
+		case t.rules.Match(b.Schema, b.Name): // the exclusion was removed from the configuration
+			f.captured[oid] = []string{former}
+		}
 		f.tables[oid], f.partitioned = b, f.partitioned || now.partitioned
-		if now.partitioned && t.rules.protects(b) {
-			f.protecting = append(f.protecting, oid)
+	}
+	for root, name := range takenIn {
+		if b := f.tables[root]; old.captured[root] == nil {
+			b.Doubt = checkpoint.Doubt{Why: LikeExcluded, Of: name}
+			f.tables[root] = b
 		}
 	}
 	keepDropped := func(oid uint32, b checkpoint.BoundTable) {
@@ -68,80 +98,79 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 			continue // no slot can send its rows any more
 		}
 		keepDropped(oid, b)
-		if u, ok := old.unseen[oid]; ok {
-			f.unseen[oid] = u
-		}
+		f.captured[oid] = slices.Concat(old.captured[oid], f.captured[oid])
 		for at, above := range old.ancestors(oid) {
 			keepDropped(at, above)
 		}
 	}
+	maps.DeleteFunc(f.captured, func(_ uint32, names []string) bool { return len(names) == 0 })
+	maps.DeleteFunc(f.unsent, func(n namedTable, _ bool) bool { _, kept := f.tables[n.oid]; return !kept })
 	return f
 }
 
-// guessParent returns b with the withholding root that the table is most like, if there is one.
-func (t *Tracker) guessParent(
-	f forest, b checkpoint.BoundTable, table replication.NumberedTable, roots []replication.NumberedTable,
-) checkpoint.BoundTable {
-	for _, root := range roots {
-		if root.OID != table.OID && t.rules.withholds(f.tables[root.OID]) && Resembles(table, root.OID, nil, roots) {
-			b.Parent, b.Guessed = root.OID, true
-			break
-		}
-	}
-	return b
-}
-
-// Matters reports whether an ancestor can change what happens to the rows that the stream sends for a table.
+// Matters reports whether a table's history can change what happens to the rows that the stream sends for it.
 func (t *Tracker) Matters(oid uint32) bool {
 	f := t.load()
 	_, seen := f.tables[oid]
-	return len(f.protecting) > 0 || t.rules.Publication != "" && (f.partitioned || !seen)
+	return f.likeness != nil || f.replaces(oid) || t.rules.Publication != "" && (f.partitioned || !seen)
 }
 
 // Partitioned reports whether the database has a partitioned table.
 func (t *Tracker) Partitioned() bool { return t.load().partitioned }
 
 // Inspect brings the Tracker up to date for a table that the stream describes. The table may be newer than the last
-// Refresh, and may be dropped already.
+// Refresh, and may be altered or dropped already.
 func (t *Tracker) Inspect(ctx context.Context, conn *replication.Conn, rel *replication.Relation) error {
-	parent, exists, err := readParent(ctx, conn, rel.OID)
+	parent, name, err := readTable(ctx, conn, rel.OID)
 	if err != nil {
 		return err
 	}
 	f := t.load()
 	known, seen := f.tables[rel.OID]
+	outdated := name != known.String() || f.attached[rel.OID] != (parent != 0) || parent != 0 && parent != known.Parent
 	switch {
-	case seen && !exists && known.Dropped != 0,
-		seen && exists && parent == 0 && !f.attached[rel.OID],
-		seen && parent != 0 && parent == known.Parent && f.attached[rel.OID],
-		!seen && parent == 0 && len(f.protecting) == 0:
+	case name == "":
+		outdated = seen && known.Dropped == 0
+	case !seen && parent == 0 && f.likeness == nil && name == rel.Schema+"."+rel.Name:
 		return nil
 	}
-	if err := t.Refresh(ctx, conn); err != nil {
-		return err
+	if doubt, _ := t.doubtAbout(f, rel); outdated || name != "" && doubt.Why != "" {
+		if err := t.Refresh(ctx, conn); err != nil {
+			return err
+		}
 	}
-	return t.addUnseen(ctx, conn, rel)
+	return t.reviewRows(ctx, conn, rel)
 }
 
-// addUnseen adds a table that was dropped before any Refresh saw it.
-func (t *Tracker) addUnseen(ctx context.Context, conn *replication.Conn, rel *replication.Relation) error {
+// reviewRows withholds rows that look like those of a protected table, although the catalog does not show that.
+func (t *Tracker) reviewRows(ctx context.Context, conn *replication.Conn, rel *replication.Relation) (err error) {
 	t.reading.Lock()
 	defer t.reading.Unlock()
 	f := t.load()
-	if _, seen := f.tables[rel.OID]; seen {
+	doubt, of := t.doubtAbout(f, rel)
+	if doubt.Why == "" {
 		return nil
 	}
-	roots, walEnd, err := readRoots(ctx, conn)
-	if err != nil {
-		return err
+	b, seen := f.tables[rel.OID]
+	if !seen {
+		if b.Dropped, _, err = readWAL(ctx, conn); err != nil {
+			return err
+		}
 	}
-	table := replication.NumberedTable{OID: rel.OID, Schema: rel.Schema, Name: rel.Name, Columns: map[int16]string{}}
-	for i, c := range rel.Columns {
-		table.Columns[int16(i+1)] = c.Name
+	switch name := rel.Schema + "." + rel.Name; {
+	case b.Name != "" && b.String() != name:
+		f.unsent = maps.Clone(f.unsent)
+		if f.unsent == nil {
+			f.unsent = map[namedTable]bool{}
+		}
+		f.unsent[namedTable{rel.OID, name}] = true
+	case !seen && (doubt.Why == LikeHidden || doubt.Why == LacksHidden) && of.partitioned:
+		b.Parent = of.oid // probably a short-lived partition, which nobody can decide about any more
+	default:
+		b.Schema, b.Name, b.Doubt, b.Waited = rel.Schema, rel.Name, doubt, b.Dropped == 0
 	}
-	f.tables, f.unseen = maps.Clone(f.tables), maps.Clone(f.unseen)
-	f.tables[rel.OID] = t.guessParent(f, checkpoint.BoundTable{Dropped: walEnd}, table, roots)
-	f.unseen[rel.OID] = table
+	f.tables = maps.Clone(f.tables)
+	f.tables[rel.OID] = b
 	t.store(f)
 	return nil
 }

@@ -2,11 +2,15 @@ package lookup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
+	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -20,40 +24,91 @@ type Columns struct {
 	Names string
 	// Renamed describes the tables and columns whose names differ from the configuration.
 	Renamed []string
+
+	names    map[uint32]string               // the parts of Names, by table
+	detached map[uint32]router.ColumnOptions // of former partitions, which Options lacks
 }
 
+// ErrRebind ends a session that finds hidden columns under new names, or in new tables. The next session follows them.
+var ErrRebind = errors.New("a hidden column or its table is new, or was renamed or dropped")
+
 // BindColumns resolves the tables and columns of source.columns to their current names. known holds the previous
-// bindings.
+// bindings, and may be nil.
 func BindColumns(
-	ctx context.Context, conn *replication.Conn,
-	configured map[string]router.ColumnOptions, known map[string][]checkpoint.HiddenTable,
+	ctx context.Context, conn *replication.Conn, configured map[string]router.ColumnOptions, known *checkpoint.Bindings,
 ) (Columns, error) {
 	if len(configured) == 0 {
 		return Columns{Options: configured}, nil
 	}
-	var oids []uint32
-	for _, list := range known {
+	known = known.Clone()
+	entries := slices.Collect(maps.Keys(configured))
+	oids, err := candidateTables(ctx, conn, slices.DeleteFunc(slices.Clone(entries), isName), known.Tables)
+	if err != nil {
+		return Columns{}, err
+	}
+	for _, list := range known.Hidden {
 		for _, t := range list {
 			oids = append(oids, t.OID)
 		}
 	}
-	tables, err := replication.NumberedColumns(ctx, conn, slices.Collect(maps.Keys(configured)), oids)
+	tables, err := replication.NumberedColumns(ctx, conn, entries, oids)
 	if err != nil {
 		return Columns{}, err
 	}
-	c := bindColumns(configured, known, tables)
-	err = c.bindDetached(ctx, conn, known)
-	return c, err
+	addDetached(known, configured, tables)
+	return bindColumns(configured, known.Hidden, tables), nil
+}
+
+func isName(entry string) bool { return !glob.IsPattern(entry) }
+
+// Check returns ErrRebind if c is out of date for a table, or for one that it is a partition of. Its cost does not grow
+// with the catalog.
+func (c Columns) Check(
+	ctx context.Context, conn *replication.Conn, configured map[string]router.ColumnOptions, oid uint32,
+) error {
+	var oids []uint32 // the root comes first
+	err := conn.QueryRow(ctx, `SELECT ARRAY[coalesce(pg_catalog.pg_partition_root($1::oid)::oid, $1::oid)] ||
+  ARRAY(SELECT pg_catalog.pg_partition_ancestors($1::oid)::oid)`, oid).Scan(&oids)
+	if err != nil {
+		return fmt.Errorf("read the ancestors of table %d: %w", oid, err)
+	}
+	tables, err := replication.NumberedColumns(ctx, conn, nil, oids)
+	if err != nil {
+		return err
+	}
+	tables = slices.DeleteFunc(tables, func(t replication.NumberedTable) bool { // as in candidateTables
+		_, named := configured[t.String()]
+		return t.OID != oids[0] && !named && c.names[t.OID] == ""
+	})
+	known := map[string][]checkpoint.HiddenTable{}
+	for entry, bound := range c.Bound {
+		for _, t := range bound {
+			if slices.Contains(oids, t.OID) {
+				known[entry] = append(known[entry], t)
+			}
+		}
+	}
+	now := bindColumns(configured, known, tables)
+	if slices.ContainsFunc(oids, func(oid uint32) bool { return now.names[oid] != c.names[oid] }) {
+		return ErrRebind
+	}
+	return nil
+}
+
+// Of returns the rules for a table, with its columns by name.
+func (c Columns) Of(oid uint32, table string, columns []string) router.ColumnOptions {
+	o := c.detached[oid]
+	for _, other := range glob.All(c.Options, table) {
+		o = o.Merge(other)
+	}
+	return o.Expand(columns)
 }
 
 // Bind applies the bindings in a connector's checkpoint to o. It is for jobs that route changes outside the
 // connector.
 func Bind(ctx context.Context, conn *replication.Conn, o *router.Options, b *checkpoint.Bindings) error {
-	if b == nil {
-		b = &checkpoint.Bindings{}
-	}
-	o.TableTopic = router.KeepTopics(o.TableTopic, b.Topics)
-	columns, err := BindColumns(ctx, conn, o.Columns, b.Hidden)
+	o.TableTopic = router.KeepTopics(o.TableTopic, b.Clone().Topics)
+	columns, err := BindColumns(ctx, conn, o.Columns, b)
 	o.Columns, o.Bound = columns.Options, columns.Bound
 	return err
 }
@@ -62,85 +117,115 @@ func bindColumns(
 	configured map[string]router.ColumnOptions, known map[string][]checkpoint.HiddenTable,
 	tables []replication.NumberedTable,
 ) Columns {
-	c := Columns{Options: maps.Clone(configured), Bound: map[string][]checkpoint.HiddenTable{}}
-	for _, name := range slices.Sorted(maps.Keys(configured)) {
-		exists := false
-		before := knownAs(name, configured, known, tables)
-		for _, t := range tables {
-			at := indexOf(before, t.OID)
-			if at < 0 && t.String() != name {
-				continue
-			}
-			var was checkpoint.HiddenTable
-			if at >= 0 {
-				was = before[at]
-			}
-			o, bound, renamed := bindTable(configured[name], was, t)
-			_, own := configured[t.String()]
-			if bound.Detached = was.Detached && t.String() != name; bound.Detached {
-				if !own {
-					c.Bound[name] = append(c.Bound[name], bound)
+	c := Columns{
+		Options: map[string]router.ColumnOptions{}, Bound: map[string][]checkpoint.HiddenTable{},
+		names: map[uint32]string{}, detached: map[uint32]router.ColumnOptions{},
+	}
+	names, exists := make([]string, len(tables)), map[uint32]bool{}
+	for i, t := range tables {
+		names[i], exists[t.OID] = t.String(), true
+	}
+	entries := slices.Collect(maps.Keys(configured))
+	sort.Slice(entries, func(i, j int) bool { return glob.Precedes(entries[i], entries[j]) })
+	unheld := maps.Clone(configured) // for changes in the WAL under a name that no table has
+	for _, entry := range entries {
+		before := knownAs(entry, configured, known, tables)
+		byOID := make(map[uint32]checkpoint.HiddenTable, len(before))
+		for _, t := range slices.Backward(before) {
+			byOID[t.OID] = t
+		}
+		for i, t := range tables {
+			was, isKnown := byOID[t.OID]
+			if covers := glob.Covers(entry, names[i]); isKnown || covers {
+				_, own := configured[names[i]]
+				if !isKnown && isName(entry) && configured[entry].Include == nil {
+					was = asSuccessor(t, before)
 				}
-				continue // the router finds it by OID
-			}
-			c.Bound[name] = append(c.Bound[name], bound)
-			c.Names += namesOf(bound, t)
-			if own && t.String() != name {
-				continue // it has an entry for its new name
-			}
-			c.Options[t.String()] = o
-			for _, text := range renamed {
-				c.Renamed = append(c.Renamed, fmt.Sprintf("source.columns.%s: %s", name, text))
-			}
-			if t.String() != name {
-				c.Renamed = append(c.Renamed,
-					fmt.Sprintf("source.columns.%s: the table is %s now, and its columns stay hidden; correct the name",
-						name, t))
-			}
-			exists = exists || t.String() == name
-			if !exists {
-				c.Options[name] = o // for changes in the WAL under the old name
+				if o, applies := c.add(entry, configured[entry], was, t, own && !covers); applies && isName(entry) {
+					unheld[entry] = o
+				}
 			}
 		}
-		if dropped := droppedTables(before, tables); len(dropped) > 0 {
-			c.Bound[name] = append(c.Bound[name], dropped...)
+		dropped := slices.DeleteFunc(slices.Clone(before), func(t checkpoint.HiddenTable) bool { return exists[t.OID] })
+		if len(dropped) > 0 { // the WAL may still have their rows, under any name
+			c.Bound[entry] = append(c.Bound[entry], dropped[:min(len(dropped), maxDropped)]...)
 		}
 	}
+	maps.Copy(unheld, c.Options)
+	c.Options = unheld
+	var all strings.Builder
+	for _, t := range tables {
+		all.WriteString(c.names[t.OID])
+	}
+	c.Names = all.String()
 	return c
 }
 
-// knownAs returns the previous bindings of an entry. If its name was corrected, they are stored under the old one.
-func knownAs(
-	name string, configured map[string]router.ColumnOptions, known map[string][]checkpoint.HiddenTable,
-	tables []replication.NumberedTable,
-) []checkpoint.HiddenTable {
-	at := slices.IndexFunc(tables, func(t replication.NumberedTable) bool { return t.String() == name })
-	if at < 0 || len(known[name]) > 0 {
-		return known[name]
+// add binds a table to an entry. replaced means that the table has left the entry, and has one for its new name.
+func (c *Columns) add(
+	entry string, o router.ColumnOptions, was checkpoint.HiddenTable, t replication.NumberedTable, replaced bool,
+) (_ router.ColumnOptions, applies bool) {
+	name, moved := t.String(), !glob.Covers(entry, t.String())
+	o, bound, renamed := bindTable(o, was, t)
+	bound.Detached = was.Detached && moved
+	if bound.Detached && replaced || !isName(entry) && len(bound.Columns) == 0 && o.Include == nil {
+		return o, false
 	}
-	for old, list := range known {
-		if _, kept := configured[old]; !kept && indexOf(list, tables[at].OID) >= 0 {
-			return list
+	c.Bound[entry] = append(c.Bound[entry], bound)
+	c.names[t.OID] += namesOf(bound, t)
+	if bound.Detached { // the router finds it by OID
+		c.detached[t.OID] = c.detached[t.OID].Merge(o)
+	}
+	if replaced || bound.Detached {
+		return o, false
+	}
+	if !isName(entry) { // the tables of a pattern need not have all of its columns
+		named := slices.Concat(o.Include, o.Exclude, slices.Collect(maps.Keys(o.Masks)))
+		exists := func(column string) bool { return slices.Contains(bound.Layout, column) }
+		o.Gone = append(o.Gone, slices.DeleteFunc(named, exists)...)
+	}
+	c.Options[name] = c.Options[name].Merge(o)
+	if moved {
+		renamed = append(renamed, fmt.Sprintf("the table is %s now, and its columns stay hidden; correct the name", name))
+	}
+	for _, text := range renamed {
+		if text = fmt.Sprintf("source.columns.%s: %s", entry, text); !slices.Contains(c.Renamed, text) {
+			c.Renamed = append(c.Renamed, text)
 		}
 	}
-	return nil
+	return o, true
+}
+
+// knownAs returns the previous bindings of an entry. If it was corrected, they are stored under the old one.
+func knownAs(
+	entry string, configured map[string]router.ColumnOptions, known map[string][]checkpoint.HiddenTable,
+	tables []replication.NumberedTable,
+) []checkpoint.HiddenTable {
+	before := known[entry]
+	for _, old := range slices.Sorted(maps.Keys(known)) {
+		if _, kept := configured[old]; kept {
+			continue
+		}
+		covered := map[uint32]bool{}
+		for _, t := range tables {
+			covered[t.OID] = glob.Covers(entry, t.String())
+		}
+		isCovered := func(t checkpoint.HiddenTable) bool { return covered[t.OID] }
+		if isName(old) && slices.ContainsFunc(known[old], isCovered) { // with its former tables and partitions
+			before = slices.Concat(before, known[old])
+			continue
+		}
+		for _, t := range known[old] {
+			if isCovered(t) {
+				before = append(slices.Clip(before), t)
+			}
+		}
+	}
+	return before
 }
 
 // maxDropped limits how many dropped tables an entry remembers, in case a job replaces its table regularly.
 const maxDropped = 32
-
-// droppedTables returns the known tables that no longer exist, most recently dropped first. The WAL may still have
-// their rows, under any name.
-func droppedTables(known []checkpoint.HiddenTable, tables []replication.NumberedTable) []checkpoint.HiddenTable {
-	dropped := slices.DeleteFunc(slices.Clone(known), func(k checkpoint.HiddenTable) bool {
-		return slices.ContainsFunc(tables, func(t replication.NumberedTable) bool { return t.OID == k.OID })
-	})
-	return dropped[:min(len(dropped), maxDropped)]
-}
-
-func indexOf(tables []checkpoint.HiddenTable, oid uint32) int {
-	return slices.IndexFunc(tables, func(t checkpoint.HiddenTable) bool { return t.OID == oid })
-}
 
 // Layout returns checkpoint.HiddenTable.Layout.
 func Layout(t replication.NumberedTable) (layout []string) {
@@ -166,6 +251,7 @@ func namesOf(bound checkpoint.HiddenTable, t replication.NumberedTable) string {
 func bindTable(
 	o router.ColumnOptions, was checkpoint.HiddenTable, t replication.NumberedTable,
 ) (router.ColumnOptions, checkpoint.HiddenTable, []string) {
+	o = o.Expand(slices.AppendSeq(slices.Collect(maps.Values(t.Columns)), maps.Keys(was.Columns)))
 	if o.Include != nil {
 		return bindIncluded(o, was, t)
 	}
@@ -177,7 +263,7 @@ func bindHidden(
 	o router.ColumnOptions, was checkpoint.HiddenTable, t replication.NumberedTable,
 ) (router.ColumnOptions, checkpoint.HiddenTable, []string) {
 	now := checkpoint.HiddenTable{OID: t.OID, Columns: map[string][]int16{}, Layout: Layout(t)}
-	now.Partitioned = t.Partitioned
+	now.Partitioned, now.Names = t.Partitioned, map[int16][]string{}
 	o.Exclude, o.Masks, o.Gone = slices.Clone(o.Exclude), maps.Clone(o.Masks), slices.Clone(o.Gone)
 	var renamed []string
 	hides := func(name string) bool { _, masked := o.Masks[name]; return masked || slices.Contains(o.Exclude, name) }
@@ -191,7 +277,6 @@ func bindHidden(
 	}
 	configured := slices.Concat(o.Exclude, slices.Collect(maps.Keys(o.Masks)))
 	slices.Sort(configured)
-	numbers := map[int16]string{}
 	for _, name := range configured {
 		bound := slices.DeleteFunc(slices.Clone(was.Columns[name]), func(n int16) bool { return t.Columns[n] == "" })
 		for n, column := range t.Columns {
@@ -202,7 +287,6 @@ func bindHidden(
 		slices.Sort(bound)
 		exists := false
 		for _, n := range bound {
-			numbers[n] = name
 			column := t.Columns[n]
 			exists = exists || column == name
 			if !hides(column) {
@@ -224,16 +308,42 @@ func bindHidden(
 			now.Columns[name] = []int16{}
 		}
 	}
-	// After the configuration was corrected, the WAL may still have rows with the old column name. Hide it in the
-	// same way as the new name.
-	for name, bound := range was.Columns {
-		for _, n := range bound {
-			if now := numbers[n]; now != "" && !hides(name) {
-				hideLike(name, now)
-				o.Gone = append(o.Gone, name)
+	// A hidden column keeps every name that it has had, unless the include list has that very name.
+	for _, name := range configured {
+		for _, n := range now.Columns[name] {
+			for _, former := range formerNames(was, n, t.Columns[n]) {
+				if former != name && !slices.Contains(now.Names[n], former) {
+					now.Names[n] = append(now.Names[n], former)
+				}
+				if hides(former) || slices.Contains(o.Include, former) {
+					continue
+				}
+				if slices.Contains(now.Layout, former) && !o.Hides(former) {
+					renamed = append(renamed, fmt.Sprintf("column %q has a former name of %q, and is hidden too; "+
+						"to send it, list it under include, as in [\"*\", %[1]q]", former, name))
+				}
+				hideLike(former, name)
+				o.Gone = append(o.Gone, former)
 			}
 		}
 	}
+	if len(now.Names) == 0 {
+		now.Names = nil
+	}
 	slices.Sort(o.Gone)
 	return o, now, renamed
+}
+
+// formerNames returns the names that column n is known to have had. current is empty if it was dropped.
+func formerNames(was checkpoint.HiddenTable, n int16, current string) []string {
+	names := append([]string{current}, was.Names[n]...)
+	for name, numbers := range was.Columns {
+		if slices.Contains(numbers, n) {
+			if names = append(names, name); int(n) <= len(was.Layout) {
+				names = append(names, was.Layout[n-1])
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }

@@ -70,3 +70,32 @@ func TestHiddenColumnsAreFoundUnderTheirNamesOfToday(t *testing.T) {
 		t.Errorf("after the correction: %+v", o)
 	}
 }
+
+func TestAHiddenColumnKeepsEveryNameThatItHasHad(t *testing.T) {
+	for _, entry := range []string{"public.users", "*.*"} {
+		configured := map[string]router.ColumnOptions{entry: {Exclude: []string{"ss?"}}}
+		var c Columns
+		bind := func(oid uint32, columns map[int16]string) router.ColumnOptions {
+			c = bindColumns(configured, c.Bound, []replication.NumberedTable{{OID: oid, Schema: "public", Name: "users", Columns: columns}})
+			return c.Options["public.users"]
+		}
+		for _, name := range []string{"ssn", "old", "older"} {
+			bind(1, map[int16]string{1: "id", 2: name})
+		}
+		bind(1, map[int16]string{1: "id"})
+		o := bind(1, map[int16]string{1: "id", 3: "old", 4: "nickname"})
+		if !o.Hides("old") || !o.Hides("older") || o.Hides("nickname") || !strings.Contains(strings.Join(c.Renamed, ""), `["*", "old"]`) {
+			t.Errorf("%s: %+v; warnings: %q", entry, o, c.Renamed)
+		}
+		if before := c; entry != "*.*" {
+			if o := bind(2, map[int16]string{1: "older"}); !o.Hides("older") {
+				t.Errorf("the table that has replaced it: %+v", o)
+			}
+			c = before
+		}
+		configured[entry] = router.ColumnOptions{Exclude: []string{"ss?"}, Include: []string{"*", "old"}}
+		if o := bind(1, map[int16]string{1: "id", 3: "old", 4: "nickname"}); o.Hides("old") || o.Hides("nickname") || !o.Hides("older") {
+			t.Errorf("%s, after the remedy: %+v", entry, o)
+		}
+	}
+}

@@ -2,16 +2,17 @@ package lookup
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
-	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/replication"
-)
+	"github.com/jackc/pgx/v5"
 
-// A partition can be created, filled and detached between two catalog polls. The catalog then shows that the table
-// was probably detached, but not from which table. So its columns are compared with those of the partitioned tables.
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+)
 
 // HasPartitioned reports whether any bound table is or was partitioned.
 func HasPartitioned(bound map[string][]checkpoint.HiddenTable) bool {
@@ -23,66 +24,84 @@ func HasPartitioned(bound map[string][]checkpoint.HiddenTable) bool {
 	return false
 }
 
-// bindDetached adds the former partitions of the bound tables to c.Bound. known holds the previous bindings.
-func (c *Columns) bindDetached(
-	ctx context.Context, conn *replication.Conn, known map[string][]checkpoint.HiddenTable,
-) error {
-	if !HasPartitioned(c.Bound) {
-		return nil
+// candidateTables returns the tables that match one of the patterns, and the former partitions among known. Current
+// partitions are left out: they follow their root.
+func candidateTables(
+	ctx context.Context, conn *replication.Conn, patterns []string, known map[uint32]checkpoint.BoundTable,
+) (oids []uint32, err error) {
+	rows, err := conn.Query(ctx, `
+SELECT c.oid, n.nspname || '.' || c.relname
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+ WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND NOT c.relispartition AND c.oid >= 16384
+   AND ($1 OR c.oid = ANY ($2))`, len(patterns) > 0, slices.Collect(maps.Keys(known)))
+	if err == nil {
+		var oid uint32
+		var name string
+		_, err = pgx.ForEachRow(rows, []any{&oid, &name}, func() error {
+			if known[oid].Parent != 0 || glob.Any(patterns, name) {
+				oids = append(oids, oid)
+			}
+			return nil
+		})
 	}
-	detached, roots, err := replication.DetachedTables(ctx, conn, 0)
-	for _, t := range detached {
-		if _, own := c.Options[t.String()]; own {
+	if err != nil {
+		return nil, fmt.Errorf("list the tables of source.columns: %w", err)
+	}
+	return oids, nil
+}
+
+// addDetached adds the former partitions among tables to the entries of their roots in b.Hidden.
+func addDetached(
+	b *checkpoint.Bindings, configured map[string]router.ColumnOptions, tables []replication.NumberedTable,
+) {
+	for _, t := range tables {
+		if _, own := configured[t.String()]; own || b.Tables[t.OID].Parent == 0 {
 			continue
 		}
-		for entry, bound := range c.Bound {
-			for _, root := range slices.Concat(bound, known[entry]) {
-				if part, ok := asPartition(t, root, roots); ok && indexOf(c.Bound[entry], t.OID) < 0 {
-					c.Bound[entry] = append(c.Bound[entry], part)
+		var above []uint32
+		for at := b.Tables[t.OID].Parent; at != 0 && !slices.Contains(above, at); at = b.Tables[at].Parent {
+			above = append(above, at)
+		}
+		for entry, bound := range b.Hidden {
+			at := slices.IndexFunc(bound, func(h checkpoint.HiddenTable) bool { return slices.Contains(above, h.OID) })
+			if at >= 0 && !slices.ContainsFunc(bound, func(h checkpoint.HiddenTable) bool { return h.OID == t.OID }) {
+				if part, complete := asPartition(t, bound[at]); complete {
+					b.Hidden[entry] = append(slices.Clip(bound), part)
 				}
 			}
 		}
 	}
-	return err
 }
 
-// asPartition returns the binding of t if it may have been a partition of root. It must resemble root, and
-// have one of its hidden columns unless root has an include list.
-func asPartition(
-	t replication.NumberedTable, root checkpoint.HiddenTable, roots []replication.NumberedTable,
-) (checkpoint.HiddenTable, bool) {
+// asPartition returns the binding of t, a former partition of root. complete is false if t lacks a hidden column that
+// root has. It may have been renamed, so the router must not rely on the numbers.
+func asPartition(t replication.NumberedTable, root checkpoint.HiddenTable) (_ checkpoint.HiddenTable, complete bool) {
 	part := checkpoint.HiddenTable{OID: t.OID, Columns: map[string][]int16{}, Layout: Layout(t), Detached: true}
-	part.Included = root.Included
+	part.Included, complete = root.Included, true
 	for name, numbers := range root.Columns {
+		names, exists := []string{name}, false
+		for _, n := range numbers {
+			names = append(names, formerNames(root, n, "")...)
+			exists = exists || int(n) <= len(root.Layout) && root.Layout[n-1] != ""
+		}
 		for _, n := range slices.Sorted(maps.Keys(t.Columns)) {
-			if t.Columns[n] == name || slices.Contains(numbers, int16(slices.Index(root.Layout, t.Columns[n])+1)) {
+			if slices.Contains(names, t.Columns[n]) {
 				part.Columns[name] = append(part.Columns[name], n)
 			}
 		}
+		complete = complete && (!exists || part.Columns[name] != nil || root.Included != nil)
 	}
-	hides := len(part.Columns) > 0 || root.Included != nil
-	return part, root.Partitioned && hides && lineage.Resembles(t, root.OID, root.Layout, roots)
+	return part, complete
 }
 
-// ancestors returns the partition ancestors of a table, and the bound tables that it may have been detached from.
-func (l *Lookup) ancestors(oid uint32, bound map[string][]checkpoint.HiddenTable) ([]uint32, error) {
-	ctx, cancel := context.WithTimeout(l.base, Timeout)
-	defer cancel()
-	above, err := replication.PartitionAncestors(ctx, l.conn, oid)
-	if err != nil || !HasPartitioned(bound) {
-		return above, err
-	}
-	tables := slices.Concat(slices.Collect(maps.Values(bound))...)
-	if indexOf(tables, oid) >= 0 {
-		return above, nil
-	}
-	detached, roots, err := replication.DetachedTables(ctx, l.conn, oid)
-	for _, t := range detached {
-		for _, root := range tables {
-			if _, ok := asPartition(t, root, roots); ok {
-				above = append(above, root.OID)
-			}
+// asSuccessor binds the columns of t that have a name of a hidden column in the tables whose name t has taken.
+func asSuccessor(t replication.NumberedTable, before []checkpoint.HiddenTable) checkpoint.HiddenTable {
+	bound := checkpoint.HiddenTable{Columns: map[string][]int16{}}
+	for _, old := range before {
+		part, _ := asPartition(t, old)
+		for name, numbers := range part.Columns {
+			bound.Columns[name] = slices.Compact(slices.Sorted(slices.Values(append(numbers, bound.Columns[name]...))))
 		}
 	}
-	return above, err
+	return bound
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -30,7 +31,7 @@ func bindIncluded(
 	}
 	o.Exclude = slices.Clone(o.Exclude)
 	for _, name := range slices.Sorted(slices.Values(leftOut)) {
-		if !slices.Contains(o.Include, name) && !slices.Contains(o.Exclude, name) {
+		if !glob.AnyColumn(o.Include, name) && !slices.Contains(o.Exclude, name) {
 			o.Exclude = append(o.Exclude, name)
 		}
 	}
@@ -60,15 +61,12 @@ func bindIncluded(
 
 // stillHidden returns was.Columns without the columns that the operator has just added to the include list.
 func stillHidden(o router.ColumnOptions, was checkpoint.HiddenTable, t replication.NumberedTable) map[string][]int16 {
-	added := func(name string) bool {
-		_, listed := was.Included[name]
-		return !listed && slices.Contains(o.Include, name)
-	}
+	before := slices.Collect(maps.Keys(was.Included))
+	added := func(name string) bool { return !glob.AnyColumn(before, name) && glob.AnyColumn(o.Include, name) }
 	columns := map[string][]int16{}
 	for name, numbers := range was.Columns {
 		_, masked := o.Masks[name]
-		_, listed := was.Included[name]
-		if !masked && !listed && !slices.Contains(o.Exclude, name) {
+		if !masked && !glob.AnyColumn(before, name) && !slices.Contains(o.Exclude, name) {
 			numbers = slices.DeleteFunc(slices.Clone(numbers), func(n int16) bool { return added(t.Columns[n]) })
 			if added(name) || len(numbers) == 0 {
 				continue

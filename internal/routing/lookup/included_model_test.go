@@ -87,6 +87,7 @@ type includeModel struct {
 	trace []string
 
 	xid        checkpoint.XID
+	horizon    checkpoint.XID // DDL up to here is older than all of wal
 	attributes []replication.Attribute
 	relation   *replication.Relation
 	wal        []*replication.Change
@@ -115,6 +116,7 @@ func newIncludeModel(t *testing.T, seed uint64) *includeModel {
 			m.masked = i + 1
 		}
 	}
+	m.horizon = m.xid
 	m.altered("create")
 	m.restart()
 	return m
@@ -227,7 +229,15 @@ func (m *includeModel) restart() {
 	m.router, err = router.NewRouter(router.Options{
 		Tables: func(_, _ string) bool { return true }, TableTopic: func(_, table string) string { return table },
 		Columns: m.columns.Options, Bound: m.columns.Bound, Unwrapped: true,
-		Attributes: func(*replication.Change) ([]replication.Attribute, error) { return m.attributes, nil },
+		Attributes: func(c *replication.Change) ([]replication.Attribute, error) {
+			attributes := slices.Clone(m.attributes)
+			for i, a := range attributes {
+				if a.Changed <= m.horizon {
+					attributes[i].Changed = 0
+				}
+			}
+			return attributes, nil
+		},
 	}, anyTopic{})
 	if err == nil {
 		err = m.router.Guard(m.relation)
@@ -246,7 +256,7 @@ func (m *includeModel) catchUp() (row map[string]string) {
 		}
 		m.checked, row = c.Relation, m.route(c)
 	}
-	m.wal = nil
+	m.wal, m.horizon, m.checked = nil, m.xid, nil
 	return row
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -77,7 +78,7 @@ func (k *Keys) changesBytes(rel *replication.Relation, key []checkpoint.KeyColum
 		return true
 	}
 	same := func(c checkpoint.KeyColumn, i int) bool { return c.Name == rel.Columns[i].Name }
-	return len(k.configured[rel.Schema+"."+rel.Name]) == 0 && !slices.EqualFunc(key, rel.Key(), same)
+	return len(glob.Value(k.configured, rel.Schema+"."+rel.Name)) == 0 && !slices.EqualFunc(key, rel.Key(), same)
 }
 
 // hasOneSpelling reports whether all releases write each value of a type alike. They differ in emoji, control
@@ -109,7 +110,7 @@ func (k *Keys) key(c *replication.Change) ([]checkpoint.KeyColumn, error) {
 // choose returns the key of one version of a table, and stores it if it is new. now is zero for a dropped table.
 func (k *Keys) choose(rel *replication.Relation, now replication.KeyDefinition) []checkpoint.KeyColumn {
 	table := rel.Schema + "." + rel.Name
-	member, hidden, names := k.Member(table), k.hidden[table], k.configured[table]
+	member, hidden, names := k.Member(table), k.hidden[table], glob.Value(k.configured, table)
 	if len(names) == 0 {
 		names = keyNames(rel, now, member, hidden)
 	}

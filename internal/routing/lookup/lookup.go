@@ -4,6 +4,7 @@ package lookup
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -140,7 +141,13 @@ func (l *Lookup) Guard(
 	if err != nil {
 		return err
 	}
-	for _, root := range oids {
+	var inTrees []uint32 // a pattern may cover thousands of other tables
+	err = l.conn.QueryRow(ctx, `SELECT array_agg(oid) FROM pg_catalog.pg_class
+ WHERE oid = ANY ($1) AND (relispartition OR relkind = 'p')`, oids).Scan(&inTrees)
+	if err != nil {
+		return fmt.Errorf("find partitioned tables: %w", err)
+	}
+	for _, root := range inTrees {
 		parts, err := replication.Partitions(ctx, l.conn, root)
 		if err != nil {
 			return err
@@ -162,25 +169,6 @@ func (l *Lookup) Guard(
 		}
 	}
 	return r.Guard(slices.Collect(maps.Values(described))...)
-}
-
-// FollowHidden sets the callbacks with which a router follows hidden columns. o.Bound must be set already.
-func (l *Lookup) FollowHidden(o *router.Options) {
-	bound := o.Bound
-	o.Ancestors = func(oid uint32) ([]uint32, error) { return l.ancestors(oid, bound) }
-	o.Attributes = l.attributes
-}
-
-// attributes returns the attributes of a change's table, including those that its transaction added.
-func (l *Lookup) attributes(c *replication.Change) ([]replication.Attribute, error) {
-	if c.Txn != nil {
-		if _, err := l.WaitForDDL(c.Relation.OID, c.Txn.XID); err != nil {
-			return nil, err
-		}
-	}
-	ctx, cancel := context.WithTimeout(l.base, Timeout)
-	defer cancel()
-	return replication.Attributes(ctx, l.conn, c.Relation.OID)
 }
 
 // DescribeColumns is a router.DescribeColumns.

@@ -3,8 +3,6 @@ package lookup
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
@@ -42,20 +40,16 @@ func (s *Selection) Inspect(rel *replication.Relation, xid checkpoint.XID) error
 	return s.Tracker.Inspect(ctx, s.l.conn, rel)
 }
 
-// FollowLineage refreshes t, and makes a router select tables by it. Hidden columns then also follow to the partitions
-// that the catalog no longer has. Call it after FollowHidden.
+// FollowLineage refreshes t, and makes a router select tables by it. Hidden columns then also follow to current and
+// former partitions. o.Bound must be set already.
 func (l *Lookup) FollowLineage(ctx context.Context, o *router.Options, t *lineage.Tracker) error {
-	inCatalog, bound := o.Ancestors, slices.Concat(slices.Collect(maps.Values(o.Bound))...)
 	o.Selection = l.Selection(t)
 	o.Ancestors = func(oid uint32) ([]uint32, error) {
-		above, err := inCatalog(oid)
-		former, unseen := t.Dropped(oid)
-		for _, root := range bound {
-			if _, ok := asPartition(unseen, root, nil); ok {
-				former = append(former, root.OID)
-			}
-		}
-		return append(above, former...), err
+		ctx, cancel := context.WithTimeout(l.base, Timeout)
+		defer cancel()
+		above, err := replication.PartitionAncestors(ctx, l.conn, oid)
+		return append(above, t.Ancestors(oid)...), err
 	}
+	t.Hide(o.Bound)
 	return t.Refresh(ctx, l.conn)
 }

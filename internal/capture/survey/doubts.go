@@ -1,0 +1,80 @@
+package survey
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/routing/lineage"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// isUndecided reports whether a table is set aside until the configuration decides about it. A renamed excluded table
+// just stays excluded, unless consumers expect rows under its new name.
+func (s *Surveyor) isUndecided(v *Result, t replication.Table) bool {
+	why := s.lineage.Doubt(t.OID).Why
+	return why != "" && (why != lineage.WasExcluded || s.everCaptured(v.in.Checkpoint, t.String()))
+}
+
+// checkDecided finds tables that may hold what the configuration protects in another table, or under another name.
+func (s *Surveyor) checkDecided(_ context.Context, v *Result) (found []SetAside, err error) {
+	for _, t := range v.Selected {
+		if d := s.lineage.Doubt(t.OID); d.Why != "" {
+			found = append(found, SetAside{
+				oid: t.OID, Table: t.String(), Reason: "it " + describeDoubt(d), Remedy: decisions(t.String(), d),
+				noExclusion: true, mistake: d.Why == lineage.LostEntry && s.isCurrent(v, t.OID, t.String()),
+			})
+		}
+	}
+	return found, nil
+}
+
+// doubtWarnings names the renamed tables that stay excluded, and the captured ones that look like copies.
+func (s *Surveyor) doubtWarnings(v *Result) (warnings []Warning) {
+	for _, t := range v.all {
+		if d := s.lineage.Doubt(t.OID); d.Why != "" && v.withheld[t.OID] {
+			warnings = append(warnings, warnAbout(t.String(), "%s is not captured, because it %s; %s",
+				t, describeDoubt(d), decisions(t.String(), d)))
+		} else if d := s.lineage.Alike(t.OID); d.Why != "" {
+			warnings = append(warnings, warnAbout(t.String(), "%s is sent unprotected, although it %s; %s",
+				t, describeDoubt(d), decisions(t.String(), d)))
+		}
+	}
+	return warnings
+}
+
+func describeDoubt(d checkpoint.Doubt) string {
+	const like = "looks like a copy or a partition of "
+	switch d.Why {
+	case lineage.WasExcluded:
+		return "was excluded as " + d.Of
+	case lineage.LostEntry:
+		return "was protected as " + d.Of + ", and that entry is gone"
+	case lineage.LikeExcluded:
+		return like + d.Of + ", whose rows are not sent as they are"
+	case lineage.LikeFiltered:
+		return like + d.Of + ", which has a row filter"
+	case lineage.SharesTopic:
+		return "has the topic of " + d.Of + ", which has hidden columns or a row filter"
+	}
+	return like + d.Of + ", which has hidden columns"
+}
+
+// decisions returns the lines of the configuration that answer a doubt.
+func decisions(table string, d checkpoint.Doubt) string {
+	text := fmt.Sprintf("to send it as it is, add %s to the patterns of source.tables; to leave it out, add %s",
+		quoting.YAML(quoting.Glob(table)), quoting.Exclusion(table))
+	switch columns := lineage.SplitNames(d.Columns); {
+	case len(columns) > 0:
+		for i, column := range columns {
+			columns[i] = quoting.YAML(column)
+		}
+		return fmt.Sprintf("%s; to hide the columns, add %s: {exclude: [%s]} to source.columns",
+			text, quoting.YAMLKey(table), strings.Join(columns, ", "))
+	case d.Why != lineage.WasExcluded && d.Why != lineage.LikeExcluded:
+		return text + "; or give it an entry like that of " + d.Of
+	}
+	return text
+}

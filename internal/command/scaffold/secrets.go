@@ -1,0 +1,70 @@
+package scaffold
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/command/check"
+	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// secrets are the columns of one table that look like secrets.
+type secrets struct {
+	entry string   // of source.columns
+	names []string // schema.table.column
+}
+
+// FindSecrets finds the columns to hide in the chosen tables. Call it after SetOutbox.
+func (d *Draft) FindSecrets(ctx context.Context, conn *replication.Conn) error {
+	var oids []uint32
+	for _, t := range d.tables {
+		// An entry cannot name a table that has a quote in its name; check reports its secrets.
+		if config.Globs(d.Tables).Capture(t.Schema, t.Name) && !glob.Any(d.Outbox, t.String()) &&
+			!strings.ContainsAny(t.String(), `"*?`) {
+			oids = append(oids, t.oid)
+		}
+	}
+	columns, err := check.ReadColumns(ctx, conn, oids)
+	for _, t := range d.tables {
+		s := secrets{entry: check.HidingEntry(t.String(), columns[t.oid])}
+		for _, c := range columns[t.oid] {
+			if c.Secret {
+				s.names = append(s.names, t.String()+"."+c.Name)
+			}
+		}
+		if s.entry != "" {
+			d.secrets = append(d.secrets, s)
+		}
+	}
+	return err
+}
+
+// SecretRemarks names the columns that the file hides.
+func (d *Draft) SecretRemarks() (lines []string) {
+	const shown = 30
+	for _, s := range d.secrets {
+		for _, name := range s.names {
+			lines = append(lines, "column "+name+" looks like a secret, so source.columns hides it")
+		}
+	}
+	if more := len(lines) - shown; more > 0 {
+		lines = append(lines[:shown], fmt.Sprintf("and it hides %d more columns", more))
+	}
+	return lines
+}
+
+func (d Draft) columnsYAML() string {
+	if len(d.secrets) == 0 {
+		return "  # Every column is sent unless you hide it:\n" +
+			"  # columns: {public.users: {exclude: [password_hash], mask: {email: sha256}}}\n"
+	}
+	var b strings.Builder
+	b.WriteString("  columns:  # these look like secrets; all others are sent, as \"walrelay check --columns\" shows\n")
+	for _, s := range d.secrets {
+		b.WriteString("    " + s.entry + "\n")
+	}
+	return b.String()
+}
