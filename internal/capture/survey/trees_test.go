@@ -33,9 +33,9 @@ func TestRowsThatLiveElsewhereAreNamed(t *testing.T) {
 		{tables: "public.pay !public.pay_1", planned: "pay", want: "although source.tables excludes public.pay_1"},
 		{tables: "public.pay !public.pay_*", planned: "pay"},
 		{tables: "public.pay !public.pay_*", existing: "leaves", want: "public.pay sends nothing"},
-		{tables: "public.p* !public.pay", want: "look like former partitions of public.pay are excluded with it: public.pay_2"},
+		{tables: "public.p* !public.pay", want: "looks like a copy or a partition of public.pay, whose rows"},
 		{tables: "public.p* !public.pay public.pay_2", planned: "pay_2"},
-		{tables: "public.p*", filter: "id > 0", planned: "pay", want: "public.pay_2 holds rows that were filtered as public.pay"},
+		{tables: "public.p*", filter: "id > 0", planned: "pay", want: "a partition of public.pay, which has a row filter"},
 	} {
 		globs := config.Globs(strings.Fields(c.tables))
 		o := Options{

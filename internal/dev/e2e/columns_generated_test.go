@@ -170,7 +170,7 @@ func (g *ddlGenerator) step(t *ddlTable) {
 		ddl = g.alterTable(t)
 	}
 	for _, c := range t.columns {
-		if c.hidden {
+		if c.hidden || c.lent {
 			t.hiddenNames = append(t.hiddenNames, c.name)
 		}
 	}

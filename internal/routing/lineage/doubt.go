@@ -110,8 +110,9 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 		if b.Doubt.Why == "" && b.Parent == 0 {
 			doubt, of := t.judge(f, s)
 			// The operator has written the configuration with the tables of the first start in view.
-			plain := doubt.Why == LikeHidden ||
-				b.Name != of.table.Name && namedAfter(b.Name, of.table.Name) && doubt.Why != SharesTopic
+			named := namedAfter(b.Name, of.table.Name)
+			plain := doubt.Why == LikeHidden && (named || overlapOf(s.columns, of.columns).share() == 1) ||
+				named && b.Name != of.table.Name && doubt.Why != SharesTopic
 			if f.captured[oid] == nil && !start.unknown && (!start.first || plain) {
 				b.Doubt = doubt
 			} else if doubt.Why != "" && (oid > of.oid || doubt.Why == LikeHidden || doubt.Why == SharesTopic) {

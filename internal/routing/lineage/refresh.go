@@ -79,7 +79,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 		f.tables[oid], f.partitioned = b, f.partitioned || now.partitioned
 	}
 	for root, name := range takenIn {
-		if b := f.tables[root]; old.captured[root] == nil {
+		if b := f.tables[root]; old.captured[root] == nil && b.Parent == 0 {
 			b.Doubt = checkpoint.Doubt{Why: LikeExcluded, Of: name}
 			f.tables[root] = b
 		}
