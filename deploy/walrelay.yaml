@@ -58,13 +58,14 @@ source:
   # Patterns skip the working copies of these tools; only an exact name captures them:
   #   pg_repack   repack.log_N, repack.table_N
   #   pg_squeeze  tmp_N
-  #   pg-osc      pgosc_st_…, pgosc_at_…
+  #   pg-osc      pgosc_st_…, pgosc_at_…, pgosc_op_table_…
   #   pgroll      _pgroll_new_…, _pgroll_del_…
   #   gh-ost      _…_gho, _…_ghc, _…_del
   #   pg_partman  partman.template_…
   tables: ["*.*"]
 
-  # Columns to include, exclude or mask, by table. See docs/columns.md.
+  # Columns to include, exclude or mask, by table. See docs/columns.md. Tables and columns may be
+  # patterns; all matching entries apply. The other mappings by table take patterns too.
   #   include: send only these columns, also after the table is altered.
   #   exclude: leave the column out of every record.
   #   mask:    replace its value. NULL stays NULL.

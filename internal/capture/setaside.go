@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -65,7 +66,7 @@ func (r *roster) refiltered(rel *replication.Relation) bool {
 		return false
 	}
 	name := rel.Schema + "." + rel.Name
-	return r.o.Planner.Selection.Filters[name] != "" && r.members.Refiltered(name)
+	return r.members.Refiltered(name) && glob.Condition(r.o.Planner.Selection.Filters, name) != ""
 }
 
 // RecordIfDropped must follow each change that was not delivered before a restart. If it was dropped, it is counted in

@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
@@ -173,7 +174,7 @@ func (s *Set) truncates() router.Truncates {
 
 // recordKey returns the columns of a table's record keys, or nil.
 func (s *Set) recordKey(table string, key []string) []string {
-	candidates := [][]string{s.o.Selection.Keys[table], s.members.Member(table).Implied, key}
+	candidates := [][]string{glob.Value(s.o.Selection.Keys, table), s.members.Member(table).Implied, key}
 	if i := slices.IndexFunc(candidates, func(columns []string) bool { return len(columns) > 0 }); i >= 0 {
 		return candidates[i]
 	}

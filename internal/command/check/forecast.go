@@ -58,7 +58,7 @@ func (f *forecast) poll(ctx context.Context, conn *replication.Conn, preview sur
 			continue
 		}
 		if p, ok := byOID[t.OID]; ok {
-			f.tables = append(f.tables, p.Table(f.spec.Router.Keys[t.String()]))
+			f.tables = append(f.tables, p.Table(glob.Value(f.spec.Router.Keys, t.String())))
 		} else if captured[t.String()] && !f.spec.Existing {
 			f.tables = append(f.tables, snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name, Estimate: -1})
 		}
