@@ -143,7 +143,8 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		OnNoneKept: func(t snapshot.Table) { g.audit.KeepRows(t, time.Time{}) },
 		OnChange:   func() { g.report.Changed() },
 	}, cp.Position)
-	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g.merger, g.schedule, g.members, g.partitions, g.repairs}, cp.Position)
+	host := auditHost{g.merger, g.schedule, g.members, g.partitions, g.repairs}
+	g.audit = audit.New(o.Audit, o.Sweep, host, cp.Position)
 	if o.Keys != nil {
 		o.Keys.Member, o.Keys.Store, g.members.OnKeyChange = g.members.Member, g.members.StoreLayouts, o.OnKeyChange
 	}
@@ -155,7 +156,10 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		o: o, merger: g.merger, schedule: g.schedule, members: g.members, partitions: g.partitions, repairs: g.repairs,
 		held: g.rows.held,
 	}
-	g.controls = controls{g.merger, g.schedule, g.members, g.partitions, g.repairs, g.audit, g.report, g.rows.held, o.Logger}
+	g.controls = controls{
+		merger: g.merger, schedule: g.schedule, members: g.members, partitions: g.partitions, repairs: g.repairs,
+		audit: g.audit, report: g.report, held: g.rows.held, log: o.Logger,
+	}
 	g.signals = signalTable{
 		name: o.SignalTable, planner: o.Planner, resumed: cp.Position, count: o.State.signals, log: o.Logger,
 	}

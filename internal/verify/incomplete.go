@@ -40,7 +40,8 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 // Every known loss has a warning, so without one a blind spot is only a note.
 func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) (why string, mark checkpoint.StaleMark) {
 	if c.table.Outbox {
-		marks = slices.DeleteFunc(slices.Clone(marks), func(m checkpoint.StaleMark) bool { return !policy.PendingEvents.Is(m) })
+		noGap := func(m checkpoint.StaleMark) bool { return !policy.PendingEvents.Is(m) }
+		marks = slices.DeleteFunc(slices.Clone(marks), noGap)
 	}
 	switch {
 	case len(marks) == 0:

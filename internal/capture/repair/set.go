@@ -120,7 +120,9 @@ func (s *Set) ShowSweeps(status *plan.Status) {
 // facts returns what policy.Decide needs. Whether a truncate may be sent can take a request to Kafka, so that is only
 // looked up if it can matter.
 func (s *Set) facts(def snapshot.Table, t sweep.Table, o policy.Origin) policy.Facts {
-	f := policy.Facts{Wanted: s.schedule.Wanted(def), Compares: s.o.Compares, Keyed: t.Key != nil, KeepsRows: s.keepsRows()}
+	f := policy.Facts{
+		Wanted: s.schedule.Wanted(def), Compares: s.o.Compares, Keyed: t.Key != nil, KeepsRows: s.keepsRows(),
+	}
 	_, f.AboveLimit = s.aboveLimit(def)
 	switch {
 	case o == policy.Replace: // of the two ways, the one that is sure to reach every partition

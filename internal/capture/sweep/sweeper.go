@@ -404,7 +404,9 @@ func (s *Sweeper) startFold() {
 	}
 	if next != nil {
 		keys := newKeys(s.source(next), next.Repair, s.o.TempDir, s.o.Limits.Memory)
-		keys.gate = gate{authority: next.authority(s.host.Keeps(next.table)), only: next.only, limit: s.o.Limits.Deletes}
+		keys.gate = gate{
+			authority: next.authority(s.host.Keeps(next.table)), only: next.only, limit: s.o.Limits.Deletes,
+		}
 		s.folding = &folding{repair: next, keys: keys, behind: true, touched: map[uint64]struct{}{}}
 	}
 }

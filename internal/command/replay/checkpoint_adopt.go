@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -97,7 +98,7 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 			continue
 		}
 		here := checkpoint.Member{
-			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Reread: m.Reread,
+			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Reread: m.Reread, Audit: audit.Decisions(m.Audit),
 			Stale: m.Stale && (m.Repair == nil || len(m.Marks) > 0),
 		}
 		for _, layout := range m.Layouts {

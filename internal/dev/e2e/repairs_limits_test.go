@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
@@ -9,12 +11,18 @@ import (
 
 func TestARereadEndsAtItsFirstIncompatibleRow(t *testing.T) {
 	t.Parallel()
-	c := newScenario(t).setRegistry(yamlMap{
-		"url": fakeRegistry(t).URL(), "compatibility": "backward", "on-incompatible": "dead-letter",
-	})
+	fake := fakeRegistry(t)
+	c := newScenario(t).setRegistry(yamlMap{"url": fake.URL(), "on-incompatible": "dead-letter"})
 	c.set(yamlMap{"format": yamlMap{"value": "avro"}, "snapshot": yamlMap{"mode": "initial"}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT g, g FROM generate_series(1, 50) g")
 	c.catchUp()
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool { // the fake checks no compatibility
+		registers := r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "-value/versions")
+		if registers {
+			http.Error(w, `{"error_code":409,"message":"incompatible"}`, http.StatusConflict)
+		}
+		return registers
+	})
 	c.pg.Exec("ALTER TABLE t ALTER v TYPE text")
 	c.catchUp()
 	if n := len(c.kafka.Committed(t, c.name+".dead-letter")); n != 1 {
