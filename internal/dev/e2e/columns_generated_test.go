@@ -2,12 +2,15 @@ package e2e
 
 import (
 	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -24,7 +27,22 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 			t.Parallel()
 			t.Log("seed", seed)
 			b := newMembersFixture(t, "CREATE SCHEMA tenant_1; CREATE SCHEMA moved")
-			g := &ddlGenerator{rand: rand.New(rand.NewPCG(seed, uint64(i))), exec: func(sql string) { t.Log(sql); b.pg.Exec(sql) }}
+			var paused *harness.Proc
+			conn := b.session()
+			b.mustExec(conn, "SET lock_timeout = '200ms'")
+			g := &ddlGenerator{rand: rand.New(rand.NewPCG(seed, uint64(i))), exec: func(sql string) {
+				t.Log(sql)
+				harness.WaitFor(t, "the locks of a statement", longTimeout, func() (bool, error) {
+					_, err := conn.Exec(t.Context(), sql)
+					if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != "55P03" {
+						return true, err
+					}
+					if paused != nil { // in the middle of a read, so the rest of this round does not lag
+						paused.Resume()
+					}
+					return false, nil
+				})
+			}}
 			tables := []*ddlTable{
 				g.create("public", "named", ""), g.create("tenant_1", "matched", ""), g.create("public", "worded", ""),
 				g.create("public", "parted", " PARTITION BY LIST (id)"), g.create("public", "excluded", ""),
@@ -53,12 +71,8 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 				t.Log("--", mode)
 				switch b.waitCaughtUp(p); mode {
 				case "lagging":
-					harness.WaitFor(t, "a pause in which the connector locks no table", longTimeout, func() (bool, error) {
-						p.Resume()
-						p.Pause()
-						return b.pg.Value(`SELECT count(*)::text FROM pg_stat_activity WHERE application_name LIKE '%' || $1 || '%'
-							AND backend_type = 'client backend' AND state <> 'idle'`, b.name) == "0", nil
-					})
+					p.Pause()
+					paused = p
 				case "stopped":
 					b.stop(p)
 				}
@@ -68,6 +82,7 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 				switch mode {
 				case "lagging":
 					p.Resume()
+					paused = nil
 				case "stopped":
 					p = b.stream()
 					procs = append(procs, p)
