@@ -80,6 +80,7 @@ type Coordinator struct {
 	signals     signalTable
 	comparisons comparisons
 	entering    enteringRows
+	countedCut  countedCut
 	rows        rowState
 	bindings    bindings
 	renewal     Renewal
@@ -168,6 +169,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		planner: o.Planner, hidden: o.Hidden, merger: g.merger, schedule: g.schedule, members: g.members,
 		repairs: g.repairs, skip: o.Skip, resumed: cp.Position,
 	}
+	g.countedCut = countedCut{cp.Position, g.schedule, g.members, g.repairs, map[uint32]bool{}}
 	g.roster.replaceAside(o.State.SetAside.OIDs())
 }
 
@@ -219,6 +221,7 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 		return snapshot.Drop, g.SetAside(ctx, c.Relation, err)
 	}
 	g.members.CheckChange(c, g.selection.Keys)
+	g.countedCut.check(c)
 	g.rows.pace.changed(now)
 	if c.Op == replication.OpTruncate {
 		g.partitions.Truncated(c)

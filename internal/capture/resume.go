@@ -140,6 +140,9 @@ func (r *roster) resumeTable(
 		p.State, p.Streamed = checkpoint.TablePending, !t.Outbox
 	default:
 		p.State, p.Beside = checkpoint.TableWaiting, t.Outbox // the stream does not pause for it
+		if t.Outbox {
+			p.Unpublished = r.o.State.unpublishedAt(t.OID)
+		}
 	}
 	if t.Outbox && p.State != checkpoint.TableDone {
 		if t, err = planner.withBacklog(ctx, t); err != nil {

@@ -1,11 +1,13 @@
 package capture
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/verify/audit"
@@ -26,6 +28,7 @@ type State struct {
 	rereadsWaiting prometheus.Gauge
 	signals        *prometheus.CounterVec
 
+	unpublished sync.Map // see Published
 	renewed     renewedTables
 	unfilled    map[uint32]string // marks from RefillTopics, until a Coordinator stores them
 	orderLogged map[uint32]bool   // outbox tables that warnUnordered has reported
@@ -70,6 +73,16 @@ func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 		}, func() float64 { return float64(s.Warnings.Tables()) }))
 	}
 	return s
+}
+
+// Published records that this process has published a table, which was not published at the LSN before.
+func (s *State) Published(oid uint32, before checkpoint.LSN) { s.unpublished.Store(oid, before) }
+
+// unpublishedAt returns the LSN that Published was given, or 0.
+func (s *State) unpublishedAt(oid uint32) checkpoint.LSN {
+	stored, _ := s.unpublished.Load(oid)
+	lsn, _ := stored.(checkpoint.LSN)
+	return lsn
 }
 
 // Snapshot returns the latest snapshot progress, or nil if there is none.

@@ -91,7 +91,7 @@ func (l *loop) handleBegin(txn *replication.Transaction) error {
 	l.txn.cursor = cut.Begin(txn, l.pos)
 	if l.txn.cursor.ByCount() {
 		l.log.Warn().Stringer("position", l.pos).Msg("the checkpoint has only the number of delivered changes of a " +
-			"large transaction; continuing after that many; check the result with walrelay verify")
+			"large transaction; continuing after that many, and checking its tables")
 	}
 	l.marks.Begin(l.received)
 	l.tables.Begin(txn.XID)

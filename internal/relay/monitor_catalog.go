@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/identity"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -31,13 +32,13 @@ func (m *monitor) beginCatalogPoll(
 // finishCatalogPoll updates the publications and the warnings. surveyed is nil if the poll repeats the previous one.
 func (m *monitor) finishCatalogPoll(ctx context.Context, conn *replication.Conn, surveyed *survey.Result) error {
 	// This must follow the membership poll. A table that returned before it would look new, and get no repair.
-	failed := surveyed != nil && m.tables.setAside.HasFailed()
+	failed := surveyed != nil && m.tables.state.SetAside.HasFailed()
 	if failed {
 		wal, err := replication.ReadWAL(ctx, conn, m.slot)
 		if err != nil {
 			return err
 		}
-		m.tables.setAside.RetryFailed(wal.End, m.status.committedLSN())
+		m.tables.state.SetAside.RetryFailed(wal.End, m.status.committedLSN())
 	}
 	warning, err := replication.SynchronousWarning(ctx, conn, m.appName)
 	if err != nil {
@@ -53,7 +54,7 @@ func (m *monitor) finishCatalogPoll(ctx context.Context, conn *replication.Conn,
 	}
 	var changes replication.Changes
 	if m.tables.managed {
-		changes, err = syncPublications(ctx, conn, p, m.log)
+		changes, err = syncPublications(ctx, conn, p, m.tables.state, m.log)
 	}
 	m.status.setWarnings(append(warnings, lockWarnings(changes.Locked)...))
 	if err != nil {
@@ -71,7 +72,7 @@ func (m *monitor) finishCatalogPoll(ctx context.Context, conn *replication.Conn,
 type tableSync struct {
 	surveyor   *survey.Surveyor
 	input      survey.Input
-	setAside   *survey.SetAsideList
+	state      *capture.State
 	outboxes   map[uint32]string // entries by OID
 	subscribed subscription
 	managed    bool
@@ -91,7 +92,7 @@ func (t *tableSync) survey(ctx context.Context, conn *replication.Conn) (_ *surv
 	in.Conn, in.Streaming = conn, true
 	v, err := t.surveyor.Run(ctx, in)
 	if err == nil {
-		t.last, err = v, t.setAside.SetSurveyed(v.SetAside)
+		t.last, err = v, t.state.SetAside.SetSurveyed(v.SetAside)
 	}
 	return v, err
 }
@@ -107,5 +108,5 @@ func (t *tableSync) plan(ctx context.Context, v *survey.Result) (p replication.P
 
 // due reports whether a poll may differ from the last one although the catalog is unchanged.
 func (t *tableSync) due(ctx context.Context) bool {
-	return t.setAside.HasFailed() || t.identities.Retries() || t.surveyor.Due(ctx, t.last)
+	return t.state.SetAside.HasFailed() || t.identities.Retries() || t.surveyor.Due(ctx, t.last)
 }

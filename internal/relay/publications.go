@@ -3,12 +3,14 @@ package relay
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -157,9 +159,21 @@ func (s *session) resumePublications(found bool) ([]checkpoint.Publication, erro
 
 // syncPublications makes the managed publications match p, and logs what changed.
 func syncPublications(
-	ctx context.Context, conn *replication.Conn, p replication.Plan, log zerolog.Logger,
+	ctx context.Context, conn *replication.Conn, p replication.Plan, tables *capture.State, log zerolog.Logger,
 ) (replication.Changes, error) {
+	var text string
+	if err := conn.QueryRow(ctx, `SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN '0/0'
+ ELSE pg_catalog.pg_current_wal_insert_lsn()::text END`).Scan(&text); err != nil {
+		return replication.Changes{}, fmt.Errorf("look up the end of the WAL: %w", err)
+	}
+	before, err := checkpoint.ParseLSN(text)
+	if err != nil {
+		return replication.Changes{}, err
+	}
 	c, err := replication.Sync(ctx, conn, p)
+	for _, t := range c.Added {
+		tables.Published(t.OID, before)
+	}
 	if err != nil {
 		return c, err
 	}

@@ -87,7 +87,7 @@ func (s *session) updatePublications(ctx context.Context) error {
 func (s *session) applyPlan(ctx context.Context) error {
 	var logged []replication.PublishedTable
 	for {
-		c, err := syncPublications(ctx, s.conn, s.plan, s.log)
+		c, err := syncPublications(ctx, s.conn, s.plan, s.tables, s.log)
 		if !slices.Equal(logged, c.Locked) {
 			logTables(s.log, c.Locked, "table "+logmsg.TableLocked)
 			logged = c.Locked

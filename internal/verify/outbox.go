@@ -244,6 +244,7 @@ func (s *eventRecords) add(r *kgo.Record) error {
 		return nil // written by another producer
 	}
 	s.c.report.Records++
+	s.c.events.rollbacks.observe(x.order.commit, r.Timestamp)
 	s.c.comparison.accepted.add(s.topic, r)
 	s.key = appendEventKey(s.key[:0], s.topic, id)
 	if hash, wanted := s.wants(); wanted {

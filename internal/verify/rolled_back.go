@@ -4,30 +4,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/router"
 )
 
 // rollbacks is the evidence that an event without a row was rolled back, and not deleted. The zero value has none.
 //
 // All of this must hold:
 //  1. The table is the connector's only source of events, and each of its rows is one.
-//  2. No row has ever left it: the statistics count no delete, and it still has its first file.
-//  3. The statistics count at least as many rolled-back inserts as there are such events. So they are old enough, and a
-//     delete that they do not count yet, or another writer's events, cannot explain them.
+//  2. The statistics are older than the event.
+//  3. No row has left the table since: they count no delete, and the table still has its first file.
+//  4. They count at least as many rolled-back inserts as there are such events. So a delete that they do not count yet,
+//     or the many events of another writer, cannot pass for a rollback.
 type rollbacks struct {
 	inserts int64          // rolled back
 	below   checkpoint.LSN // the snapshot sees every commit below it
+	since   time.Time      // the statistics began then at the latest
+	older   checkpoint.LSN // the last commit with an event from before that
 }
 
 // rollbacksSQL returns no row for a partitioned table, which can lose rows with a partition.
+// A crash resets the statistics of the background writer too. A standby counts nothing until it is promoted.
 const rollbacksSQL = `
-SELECT s.n_tup_ins - s.n_live_tup FROM pg_catalog.pg_stat_all_tables s JOIN pg_catalog.pg_class c ON c.oid = s.relid
- WHERE c.oid = $1 AND c.relkind = 'r' AND c.relfilenode = c.oid AND s.n_tup_del = 0`
+SELECT s.n_tup_ins - s.n_live_tup,
+       greatest(pg_catalog.pg_stat_get_db_stat_reset_time(d.oid), pg_catalog.pg_stat_get_bgwriter_stat_reset_time(),
+         pg_catalog.pg_last_xact_replay_timestamp(), CASE WHEN $2 THEN pg_catalog.pg_postmaster_start_time() END, 'epoch')
+  FROM pg_catalog.pg_stat_all_tables s JOIN pg_catalog.pg_class c ON c.oid = s.relid, pg_catalog.pg_database d
+ WHERE c.oid = $1 AND c.relkind = 'r' AND c.relfilenode = c.oid AND s.n_tup_del = 0
+   AND d.datname = pg_catalog.current_database()`
 
 // seeksRollbacks reports whether the pass may be able to find rolled-back events. It must see all rows and events.
 func (c *tablePass) seeksRollbacks() bool {
@@ -41,21 +52,51 @@ func (e *events) readRollbacks(ctx context.Context, c *tablePass) error {
 	if !c.seeksRollbacks() || e.table.Where != "" || !c.before.visibleIn(c.mvcc) {
 		return nil
 	}
-	e.rollbacks.below = c.before.lsn
-	err := c.conn.QueryRow(ctx, rollbacksSQL, c.table.OID).Scan(&e.rollbacks.inserts)
+	cp, err := c.checkpoint(ctx)
+	if err != nil {
+		return err
+	}
+	r, promoted := &e.rollbacks, cp.Source.Timeline > 1
+	r.below = c.before.lsn
+	err = c.conn.QueryRow(ctx, rollbacksSQL, c.table.OID, promoted).Scan(&r.inserts, &r.since)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("read the table's statistics: %w", err)
+	}
+	if r.inserts > 0 { // no row may be left that leads to the topic of such an event
+		for _, topic := range eventTopics(cp, c.o.Router) {
+			c.eventTopics[topic] = true
+		}
 	}
 	return nil
 }
 
+// eventTopics returns the topics that the connector has used for neither a table nor records of its own.
+func eventTopics(cp checkpoint.Checkpoint, o router.Options) []string {
+	topics := maps.Clone(cp.Partitions)
+	for _, m := range cp.Members {
+		delete(topics, m.Topic.Name)
+	}
+	for _, topic := range append(o.Notices.Topics(), o.DeadLetterTopic, o.MessageTopic) {
+		delete(topics, topic)
+	}
+	return slices.Collect(maps.Keys(topics))
+}
+
+// observe must see each event before suspects is called.
+func (r *rollbacks) observe(commit checkpoint.LSN, sent time.Time) {
+	if !sent.After(r.since) {
+		r.older = max(r.older, commit)
+	}
+}
+
 // suspects reports whether an event without a row may have been rolled back. x may be nil.
-func (r rollbacks) suspects(x *change) bool {
-	return r.inserts > 0 && x != nil && x.flags&flagNoPosition == 0 && x.order.commit < r.below
+func (r *rollbacks) suspects(x *change) bool {
+	return r.inserts > 0 && x != nil && x.flags&flagNoPosition == 0 && x.order.seq != snapshotSeq &&
+		x.order.commit > r.older && x.order.commit < r.below
 }
 
 // judge explains the suspects in a finished report, or removes them if there are too many for the evidence.
-func (r rollbacks) judge(report *TableReport, note func(string, ...any)) {
+func (r *rollbacks) judge(report *TableReport, note func(string, ...any)) {
 	if report.Extra > r.inserts {
 		report.Extra = 0
 		report.Found = slices.DeleteFunc(report.Found, func(d Difference) bool { return d.Kind == kindExtra })

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -116,22 +117,30 @@ func (w wal) findChange(ctx context.Context, o Offset, l *location) (found bool,
 	if o.Type == "MESSAGE" {
 		left = 1 // messages are not counted, and can share their LSN with the next row
 	}
+	var cursor, previous cut.Cursor
 	for {
 		ev, err := w.read(ctx)
 		if ev == nil ||
 			ev.Kind == replication.KindBegin && ev.Txn.CommitTime.Sub(time.UnixMicro(o.Micros)) > clockSlack {
 			return false, err
 		}
+		if ev.Kind == replication.KindBegin {
+			cursor = cut.Begin(ev.Txn, checkpoint.Position{})
+		}
 		c := ev.Change
-		if ev.Kind != replication.KindChange || c.Txn == nil || uint32(c.Txn.XID) != uint32(o.XID) ||
-			uint64(c.LSN) != o.LSN || o.Type != "" && (c.Op == replication.OpMessage) != (o.Type == "MESSAGE") {
+		if ev.Kind != replication.KindChange || c.Txn == nil || uint32(c.Txn.XID) != uint32(o.XID) {
+			continue
+		}
+		previous = cursor
+		cursor.Locate(c)
+		if uint64(c.LSN) != o.LSN || o.Type != "" && (c.Op == replication.OpMessage) != (o.Type == "MESSAGE") {
 			continue
 		}
 		if left--; left > 0 {
 			continue
 		}
 		if !l.position.HasTransaction(c.Txn.CommitLSN) {
-			l.position, l.before = cut(c.Txn, c.Seq+1), cut(c.Txn, c.Seq)
+			l.position, l.before = inside(c.Txn, cursor), inside(c.Txn, previous)
 			// Without a type, the offset may be that of BEGIN, which has the LSN of the first row.
 			if o.Type == "" && c.Seq == 0 || w.hasSeveralRecords(c) {
 				l.inDoubt, l.op = true, c.Op
@@ -171,16 +180,17 @@ func after(txn *replication.Transaction) checkpoint.Position {
 	return checkpoint.Position{LSN: txn.EndLSN, CommitLSN: txn.CommitLSN, CommitTime: txn.CommitTime}
 }
 
-// cut returns the position after the first changes of a transaction. Its LSN is the start of the commit record, because
-// non-transactional messages before that have been sent too.
-func cut(txn *replication.Transaction, changes uint64) checkpoint.Position {
-	if changes == 0 {
+// inside returns the position after the changes that a cursor has seen. Its LSN is the start of the commit record,
+// because non-transactional messages before that have been sent too.
+func inside(txn *replication.Transaction, seen cut.Cursor) checkpoint.Position {
+	if seen.Changes() == 0 {
 		return checkpoint.Beginning(txn.CommitLSN)
 	}
-	return checkpoint.Position{
-		LSN: txn.CommitLSN, CommitLSN: txn.CommitLSN, CommitTime: txn.CommitTime,
-		Cut: checkpoint.Cut{CommitLSN: txn.CommitLSN, Changes: changes},
+	p := seen.Cut(checkpoint.Position{LSN: txn.CommitLSN})
+	if !seen.MayCut() { // a place would stand for all tables of the TRUNCATE
+		p.CutAt = checkpoint.Place{}
 	}
+	return p
 }
 
 func refuseForeign(what string) error {

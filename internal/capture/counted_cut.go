@@ -1,0 +1,43 @@
+package capture
+
+import (
+	"fmt"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/repair"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+const whyCountedCut = "a large transaction was continued by the number of its delivered changes"
+
+// countedCut doubts the tables of a transaction whose cut has no place. Its count may have included other changes than
+// the server sends now, so some may be skipped or repeated.
+type countedCut struct {
+	resumed  checkpoint.Position
+	schedule *plan.Schedule
+	members  *membership.Tracker
+	repairs  *repair.Set
+	doubted  map[uint32]bool
+}
+
+// check must see every row change.
+func (k *countedCut) check(c *replication.Change) {
+	oid := c.Relation.OID
+	if k.resumed.Cut.IsZero() || !k.resumed.CutAt.IsZero() || c.Txn.CommitLSN != k.resumed.Cut.CommitLSN || k.doubted[oid] {
+		return
+	}
+	k.doubted[oid] = true
+	switch t, published := k.schedule.Table(oid); {
+	case !published:
+	case t.Outbox:
+		k.members.MarkStale(t.String(), oid, string(policy.PendingEvents)+"cut", fmt.Sprintf(
+			"events of %s may be missing or repeated: %s; find and send the missing ones with: "+
+				"walrelay verify -c FILE --table %s --repair", t, whyCountedCut, quoting.Shell(t.String())))
+	default:
+		k.repairs.Order(membership.Need{Table: t, Origin: policy.Doubted, Cause: policy.Gap, Why: whyCountedCut})
+	}
+}
