@@ -133,6 +133,9 @@ func drawPlan(s spec, name string) *plan {
 	}
 	if !p.polling {
 		p.drawValues(newDice(s.Seed, 5))
+		if p.format.Versions = newDice(s.Seed, 9).chance(60); p.format.Versions {
+			p.set("format.version", true)
+		}
 	}
 	return p
 }

@@ -27,6 +27,7 @@ import (
 type Format struct {
 	Value    string // json, avro, json-schema or protobuf
 	Envelope bool
+	Versions bool // format.version
 	// Wrapped means that each value is the payload beside a Connect schema.
 	Wrapped bool
 	// Placeholder stands for an unchanged large value.

@@ -20,6 +20,9 @@ func (j *judge) table(t *Table, all []item) {
 		}
 	}
 	j.content(t, items)
+	if j.Format.Versions {
+		j.versions(items)
+	}
 	j.complete(t)
 	j.readOnce(t, items)
 	if t.Total != 0 {
