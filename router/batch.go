@@ -43,12 +43,15 @@ type Batch struct {
 	oldest       time.Time // commit time of the first of them
 	// lastCut is set if the last dead letter was truncated.
 	lastCut bool
-	// version is the highest that was given to a record in this batch or before; doneVersion is that of the prefix.
-	version, doneVersion int64
+	// version is at least the highest version of a record.
+	version int64
 }
 
 // mark is a point in a batch.
-type mark struct{ arena, records, headers, counts int }
+type mark struct {
+	arena, records, headers, counts int
+	version                         int64
+}
 
 // span is a piece of the arena; n is -1 for null.
 type span struct{ at, n int }
@@ -152,13 +155,15 @@ func (b *Batch) Full() bool {
 func (b *Batch) Tail() bool { return b.mark() != b.done }
 
 func (b *Batch) mark() mark {
-	return mark{arena: len(b.arena), records: len(b.records), headers: len(b.headers), counts: len(b.counts)}
+	return mark{
+		arena: len(b.arena), records: len(b.records), headers: len(b.headers), counts: len(b.counts), version: b.version,
+	}
 }
 
 // Advance extends the prefix to the end of the batch, with p as the position after it. ends is true if a source
 // transaction ends here.
 func (b *Batch) Advance(p checkpoint.Position, ends bool) {
-	b.done, b.doneVersion = b.mark(), b.version
+	b.done = b.mark()
 	b.position, b.moved = p, true
 	if ends {
 		b.transactions++
@@ -177,7 +182,9 @@ func (b *Batch) SetPosition(p checkpoint.Position) { b.position, b.moved = p, tr
 // each byte is copied at most once.
 func (b *Batch) MoveTail(to *Batch) {
 	to.Reset()
-	to.version = b.version
+	if b.version > b.done.version {
+		to.version = b.version
+	}
 	to.arena = append(to.arena, b.arena[b.done.arena:]...)
 	to.counts = append(to.counts, b.counts[b.done.counts:]...)
 	shift := func(s span) span {
@@ -235,7 +242,7 @@ func (b *Batch) DropTail() { b.truncate(b.done) }
 
 func (b *Batch) truncate(m mark) {
 	b.arena, b.records = b.arena[:m.arena], b.records[:m.records]
-	b.headers, b.counts = b.headers[:m.headers], b.counts[:m.counts]
+	b.headers, b.counts, b.version = b.headers[:m.headers], b.counts[:m.counts], m.version
 }
 
 // Reset empties the batch and keeps its memory, unless one huge row made it far

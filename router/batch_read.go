@@ -35,7 +35,7 @@ func (b *Batch) Counts(each func(topic, outcome string, n int)) {
 func (b *Batch) Oldest() time.Time { return b.oldest }
 
 // Version returns a version that no record in the prefix exceeds. It is 0 without format.version.
-func (b *Batch) Version() int64 { return b.doneVersion }
+func (b *Batch) Version() int64 { return b.done.version }
 
 // Topic returns the topic that r goes to.
 func (r *Record) Topic() *Topic { return r.topic }

@@ -124,3 +124,19 @@ func TestTheValueHasTheVersionOfTheHeader(t *testing.T) {
 		}
 	})
 }
+
+// A replay that resumes from a higher version could overtake the connector's.
+func TestABatchHasTheVersionOfItsPrefix(t *testing.T) {
+	o, rel := testOptions(), relationOf(t, "t", "id int", "v text")
+	o.Extras.Version = true
+	r, b, next := mustRouter(t, o, newFixedTopics()), new(Batch), new(Batch)
+	mustRoute(t, r, insertOf(rel, "1", "a"), b)
+	want := versionsOf(t, b)[0]
+	mustRoute(t, r, insertOf(rel, "2", "\xff"), b) // a dead letter
+	b.Advance(checkpoint.Position{}, true)
+	mustRoute(t, r, insertOf(rel, "3", "a"), b)
+	b.MoveTail(next)
+	if next.Advance(checkpoint.Position{}, true); b.Version() != want || next.Version() != want+1 {
+		t.Errorf("versions %d and %d, want %d and one more", b.Version(), next.Version(), want)
+	}
+}
