@@ -25,6 +25,16 @@ groups:
           description: Changes committed that long ago are not in Kafka yet.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaylag
 
+      - alert: WalrelaySlowDelivery
+        # Set the limit to what your consumers need.
+        expr: histogram_quantile(0.99, rate(walrelay_delivery_seconds_bucket[5m])) > 10
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "One in a hundred batches of {{ $labels.instance }} takes more than {{ $value | humanizeDuration }} to reach Kafka"
+          description: The time is from the commit in the database to the commit in Kafka. Nothing is lost.
+          runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayslowdelivery
+
       - alert: WalrelayRetainedWAL
         # Set the limit well below the free disk space. A standby reports its last value.
         expr: |

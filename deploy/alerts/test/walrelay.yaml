@@ -121,6 +121,28 @@ tests:
       - {eval_time: 105m, alertname: WalrelayDeadLetters, exp_alerts: *dead_letter}
       - {eval_time: 150m, alertname: WalrelayDeadLetters}
 
+  - name: a few slow batches in one instance, a single one in another, and none at all in a third
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_delivery_seconds_bucket{instance="a", le="8"}', values: 0+98x40}
+      - {series: 'walrelay_delivery_seconds_bucket{instance="a", le="17"}', values: 0+100x40}
+      - {series: 'walrelay_delivery_seconds_bucket{instance="a", le="+Inf"}', values: 0+100x40}
+      - {series: 'walrelay_delivery_seconds_bucket{instance="b", le="8"}', values: 0+1x9 9+1x30}
+      - {series: 'walrelay_delivery_seconds_bucket{instance="b", le="17"}', values: 0+1x40}
+      - {series: 'walrelay_delivery_seconds_bucket{instance="b", le="+Inf"}', values: 0+1x40}
+      - {series: 'walrelay_delivery_seconds_bucket{instance="c", le="8"}', values: 0x40}
+      - {series: 'walrelay_delivery_seconds_bucket{instance="c", le="+Inf"}', values: 0x40}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: WalrelaySlowDelivery}
+      - eval_time: 26m
+        alertname: WalrelaySlowDelivery
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations:
+              summary: One in a hundred batches of a takes more than 12.5s to reach Kafka
+              description: The time is from the commit in the database to the commit in Kafka. Nothing is lost.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayslowdelivery
+
   - name: an outbox whose oldest event waits
     interval: 1m
     input_series:
