@@ -93,18 +93,20 @@ debezium: check-go ## compare with the real Debezium (needs Java 17 and Maven); 
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/debeziumserver
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run Debezium $(if $(SAVE),-save-captures)
 
-consumers: check-go ## rebuild tables with Flink, Spark, a JDBC sink and Kafka clients (needs JDK 17, Maven and pip)
+consumers: check-go ## rebuild tables in ClickHouse, Iceberg, Flink, Spark, a JDBC sink and Kafka clients (needs JDK 17, Maven and pip)
 	WALRELAY_TEST_KAFKA=kafka go test -count 1 -v -tags consumers $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/consumers
 
 .PHONY: frameworks
 frameworks: check-go ## send the events of real outbox libraries, configured by init (needs pip and npm)
 	go test -count 1 -v -tags frameworks $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/frameworks
 
-test-matrix: check-go ## upgrade from every release; run all tests on every PostgreSQL version, then on Kafka 4 and 3.9; takes hours
+test-matrix: check-go ## upgrade from every release; run all tests on every PostgreSQL version, then on Kafka 4.3, 4.4 and 3.9; takes hours
 	@$(has_java) || { $(no_java); exit 1; }
 	WALRELAY_TEST_RELEASES=all go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 1h ./internal/dev/e2e -run EarlierRelease
 	WALRELAY_TEST_PG=all go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./...
 	WALRELAY_TEST_KAFKA=kafka go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./...
+	WALRELAY_TEST_KAFKA=kafka WALRELAY_TEST_KAFKA_VERSION=4.4.0 KAFKA_HOME= \
+		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./...
 	WALRELAY_TEST_KAFKA=kafka WALRELAY_TEST_KAFKA_VERSION=3.9.1 KAFKA_HOME= \
 		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./...
 

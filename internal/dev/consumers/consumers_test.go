@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/sr/srfake"
 
 	"github.com/walrelay/walrelay/internal/dev/debeziumserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -28,7 +29,9 @@ var tables = []string{"orders", "items", "prices", "ledger"}
 type folded map[string][]string
 
 func TestConsumersRebuildTheTables(t *testing.T) {
-	s := newSource(t)
+	registry := srfake.New()
+	t.Cleanup(registry.Close)
+	s := newSource(t, formats, registry.URL())
 	t.Run("kafka-clients", s.testKafkaClients)
 	t.Run("confluent-kafka", s.testPython)
 	t.Run("jdbc", s.testJDBCSink)
@@ -47,7 +50,8 @@ func (s source) testKafkaClients(t *testing.T) {
 	}
 }
 
-func (s source) testPython(t *testing.T) {
+// pythonPath installs the Python libraries once, and returns the variable that selects them.
+func pythonPath(t *testing.T) string {
 	cache, err := os.UserCacheDir()
 	failOn(t, err)
 	id := sha256.Sum256([]byte(run(t, "python3", "-V") + read(t, "requirements.txt")))
@@ -57,8 +61,12 @@ func (s source) testPython(t *testing.T) {
 			"-r", testdata(t, "requirements.txt"))
 		failOn(t, os.Rename(libs+".partial", libs))
 	}
+	return "PYTHONPATH=" + libs
+}
+
+func (s source) testPython(t *testing.T) {
 	fold := func(format string) folded {
-		return s.runConsumer(t, "PYTHONPATH="+libs, "python3", testdata(t, "client.py"), format)
+		return s.runConsumer(t, pythonPath(t), "python3", testdata(t, "client.py"), format)
 	}
 	for _, format := range []string{"json", "avro", "protobuf", "jsonschema"} {
 		s.expectTables(t, fold(format), format)

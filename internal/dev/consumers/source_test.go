@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sr/srfake"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
@@ -38,14 +37,13 @@ type source struct {
 	pg       *harness.PG
 	kafka    *harness.Cluster
 	registry string
+	formats  map[string]yamlMap
 }
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-func newSource(t *testing.T) source {
-	registry := srfake.New()
-	t.Cleanup(registry.Close)
-	s := source{harness.Postgres(t, harness.Setting("max_replication_slots", "30")), harness.Kafka(t), registry.URL()}
+func newSource(t *testing.T, formats map[string]yamlMap, registry string) source {
+	s := source{harness.Postgres(t, harness.Setting("max_replication_slots", "30")), harness.Kafka(t), registry, formats}
 	s.pg.Exec(read(t, "schema.sql"))
 	s.deliver(t, killpoint.Spec(killpoint.FirstProduced, 2)) // in the snapshot
 	s.deliver(t, "")
@@ -75,7 +73,7 @@ func (s source) deliver(t *testing.T, killAt string) {
 	if killAt != "" {
 		want = -1
 	}
-	for format := range formats {
+	for format := range s.formats {
 		running[format] = harness.StartProgram(t, "env", nil, killpoint.Env+"="+killAt, harness.Binary(t),
 			"run", "--until-caught-up", "-c", s.configFile(t, format))
 	}
@@ -87,8 +85,8 @@ func (s source) deliver(t *testing.T, killAt string) {
 }
 
 func (s source) configFile(t *testing.T, format string) string {
-	settings, topics := maps.Clone(formats[format]), yamlMap{"partitions": 3}
-	if settings["value"] != nil {
+	settings, topics := maps.Clone(s.formats[format]), yamlMap{"partitions": 3}
+	if settings["value"] != nil && settings["schema-registry"] == nil {
 		settings["schema-registry"] = yamlMap{"url": s.registry}
 	}
 	if format == "connect" {

@@ -8,6 +8,8 @@ import pathlib
 import subprocess
 import sys
 
+import boto3
+from aws_schema_registry import KafkaDeserializer, SchemaRegistryClient as GlueClient
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer
@@ -35,11 +37,17 @@ def decode_protobuf(data, context):
     return json_format.MessageToDict(message, preserving_proto_field_name=True)
 
 
+@functools.cache
+def glue_deserializer():
+    return KafkaDeserializer(GlueClient(boto3.client("glue", endpoint_url=os.environ["REGISTRY"])))
+
+
 decode = {
     "json": lambda data, context: json.loads(data),
     "avro": AvroDeserializer(registry),
     "debezium_avro": AvroDeserializer(registry),
     "jsonschema": JSONDeserializer(None, schema_registry_client=registry),
+    "glue": lambda data, context: glue_deserializer().deserialize(context.topic, data).data,
     "protobuf": decode_protobuf,
 }[FORMAT]
 

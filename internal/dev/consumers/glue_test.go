@@ -1,0 +1,46 @@
+//go:build consumers
+
+package consumers
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+// moto imitates AWS on the loopback interface. It prints its URL, and has one registry.
+const moto = `
+import boto3, threading
+from moto.server import ThreadedMotoServer
+server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
+server.start()
+url = "http://%s:%d" % server.get_host_and_port()
+boto3.client("glue", endpoint_url=url).create_registry(RegistryName="shop")
+print(url, flush=True)
+threading.Event().wait()`
+
+func TestAnotherLibraryDecodesTheRecordsOfGlue(t *testing.T) {
+	python := pythonPath(t)
+	for name, value := range map[string]string{
+		"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_SESSION_TOKEN": "", "NO_PROXY": "127.0.0.1",
+		"AWS_DEFAULT_REGION": "eu-west-1", "AWS_EC2_METADATA_DISABLED": "true",
+		"AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull,
+	} {
+		t.Setenv(name, value)
+	}
+	server := harness.StartProgram(t, "env", nil, python, "python3", "-c", moto)
+	harness.WaitFor(t, "moto to start", timeout, func() (bool, error) {
+		return strings.HasSuffix(server.Stdout(), "\n") || !server.Running(), nil
+	})
+	url := strings.TrimSpace(server.Stdout())
+	if url == "" {
+		t.Fatal("moto has not started")
+	}
+	s := newSource(t, map[string]yamlMap{"glue": {"key": "avro", "value": "avro", "schema-registry": yamlMap{
+		"kind": "glue", "region": "eu-west-1", "registry": "shop", "url": url, "compatibility": "BACKWARD_TRANSITIVE",
+	}}}, url)
+	s.expectTables(t, s.runConsumer(t, python, "python3", testdata(t, "client.py"), "glue"), "glue")
+	run(t, harness.Binary(t), "verify", "-c", s.configFile(t, "glue"))
+}
