@@ -69,3 +69,17 @@ func TestVerifyAcceptsTrimmedRows(t *testing.T) {
 		t.Errorf("headers %s; verify ended with exit code %d:\n%s%s", trimmed, code, out, stderr)
 	}
 }
+
+func TestTheAuditDoesNotRepairTrimmedRows(t *testing.T) {
+	t.Parallel()
+	b := newSnapshotFixture(t, `CREATE TABLE t (tenant int, id int, v int, body text, PRIMARY KEY (tenant, id));
+		ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (7, 1, 0, repeat('x', 2000000)), (7, 2, 0, 'small')`)
+	b.set("format", map[string]any{"types": "debezium", "oversize": "trim", "version": true})
+	b.set("topics.overrides", map[string]any{"public.t": map[string]any{"partition-by": []string{"tenant"}}})
+	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
+	p := b.start()
+	b.waitRead(p, "public.t")
+	b.pg.Exec("UPDATE t SET body = repeat('y', 2000000) WHERE id = 2; UPDATE t SET v = 1")
+	b.waitEqual(p, "public.t")
+	b.expectRepairs(b.topic("t"))
+}
