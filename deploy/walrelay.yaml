@@ -191,6 +191,10 @@ snapshot:
   # or --dismiss. The table is streamed meanwhile. 0: never wait.
   reread-limit: 0
 
+  # If an automatic repair finds more keys to delete, it deletes none until walrelay snapshot
+  # --approve. 0: never wait.
+  delete-limit: 0
+
   # SQL conditions that limit a table's first snapshot. The stream is not filtered.
   # Example: {public.orders: "placed >= '2026-01-01'"}
   rows: {}

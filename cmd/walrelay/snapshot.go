@@ -68,6 +68,7 @@ func newSnapshotCommand(a *app) *cobra.Command {
 			"of all tables. The stream continues. A cancel can leave a topic incomplete; the\n" +
 			"command and walrelay status then show the repair.\n\n" +
 			"--approve starts an automatic re-read that waits because of snapshot.reread-limit.\n" +
+			"It also sends the deletes of a repair that wait, as above snapshot.delete-limit.\n" +
 			"--dismiss accepts a table's topic as it is, and clears its warnings.",
 		Example: "  walrelay snapshot -c walrelay.yaml --table public.orders\n" +
 			"  walrelay snapshot -c walrelay.yaml --table public.orders --where \"id <= 1000\"\n" +

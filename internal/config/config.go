@@ -102,6 +102,8 @@ type Snapshot struct {
 	MaxRate int `yaml:"max-rate"`
 	// RereadLimit is in estimated rows; 0: an automatic re-read never waits for approval.
 	RereadLimit int `yaml:"reread-limit"`
+	// DeleteLimit is in keys; 0: the deletes of an automatic repair never wait because of their number.
+	DeleteLimit int `yaml:"delete-limit"`
 	// Rows maps schema.table to the SQL condition of its first snapshot.
 	Rows map[string]string `yaml:"rows"`
 }

@@ -171,6 +171,10 @@ func specs() []spec {
 			doc: "Estimated rows above which an automatic re-read waits for walrelay snapshot --approve. 0: never wait.",
 		},
 		{
+			path: "snapshot.delete-limit", min: "0", max: "2000000000",
+			doc: "Keys above which the deletes of an automatic repair wait for walrelay snapshot --approve. 0: never wait.",
+		},
+		{
 			path: "snapshot.rows",
 			doc:  "SQL conditions by schema.table that limit a table's first snapshot. The stream is not filtered.",
 		},

@@ -176,10 +176,14 @@ name: %q  # names the slot, the publication and the topics; keep it after the fi
 source:
   dsn: %q
   tables: %s  # "!public.audit_*" excludes tables
-%s%stopics:
+%s%ssnapshot:
+  delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval
+topics:
   partitions: %d  # of new topics; adding partitions later moves keys
   # replication-factor: 3
   # config: {min.insync.replicas: "2"}
+  # Kafka removes records after a week by default. If all tables have a key, add "cleanup.policy: compact" to
+  # config. New consumers then get every row, and repairs find every key. Events are not compacted.
 %skafka:
   brokers: %s
 %s  # tls: {enabled: true}

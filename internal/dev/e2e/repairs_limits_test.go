@@ -67,3 +67,16 @@ func TestVacuumFullDoesNotTurnADefaultIntoADifference(t *testing.T) {
 	c.catchUp()
 	c.expectOutput("verify --table t", 0, "1 rows have columns that were added later")
 }
+
+func TestDeletesAboveTheLimitWaitForApproval(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial", "delete-limit": 2}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3), (4)")
+	c.catchUp()
+	c.pg.Exec("DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	c.catchUp()
+	c.expectOutput("verify --table t", 3, "extra 3", "3 are more than snapshot.delete-limit (2)")
+	c.expectOutput("snapshot --approve --table t", 0)
+	c.catchUp()
+	c.expectOutput("verify --table t", 0)
+}

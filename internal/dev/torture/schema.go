@@ -136,6 +136,9 @@ func (p *plan) addLeaf(t *table, part int) {
 }
 
 func (p *plan) drawTables() {
+	if p.get("snapshot.reread-limit", "") != "" {
+		p.set("snapshot.delete-limit", 1_000_000) // above any table, so sweeps count their keys but never wait
+	}
 	first := p.newTable("accounts", keyed)
 	first.Total = accounts * openingBalance
 	p.tables = []*table{first}
