@@ -143,10 +143,12 @@ source:
 
   # The server sends a large transaction while it runs, so a bulk job does not hold back the others.
   # Its published changes wait for the commit in $TMPDIR, up to this size. 0: the server keeps them.
+  # If $TMPDIR is in memory, the limit is 32MiB.
   spool-limit: 2GiB
 
   # A large backlog is read through temporary copies of the slot, which is faster than the stream.
   # Each takes one of max_replication_slots and a core of the server. 0: only the stream.
+  # The role must be allowed to limit the server's temporary file; see docs/performance.md.
   catch-up:
     readers: 1
 

@@ -17,6 +17,7 @@ import (
 // These faults of PostgreSQL are why transactions with savepoints are not streamed. A failure here is good news: name
 // the release in replication/DESIGN.md.
 func TestUpstreamStillHasItsStreamingFaults(t *testing.T) {
+	t.Parallel()
 	harness.EachMajor(t, func(t *testing.T, major int) {
 		for _, script := range []string{"no-stream-abort.sh", "stale-snapshot.sh"} {
 			pg := harness.Postgres(t, harness.Major(major), harness.Dedicated())
