@@ -66,6 +66,10 @@ recordings: check-go ## record the cases in cmd/walrelay/testdata/records from r
 failover: check-go ## drill failovers under load, see docs/failover.md; WAY=standby, patroni, cloudnativepg or rds for one
 	WALRELAY_TEST_SPEEDUP=1 go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestFailoverDrill/$(WAY)'
 
+.PHONY: upstream
+upstream: check-go ## check that PostgreSQL still has the faults that limit streaming (needs psql and pg_recvlogical)
+	go test -count 1 $(TESTFLAGS) -tags upstream -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run TestUpstream
+
 .PHONY: torture
 torture: build ## break random worlds and judge them; TORTURE='-h' lists the flags (CONTRIBUTING.md)
 	go build -o bin/ ./internal/dev/torture
@@ -103,6 +107,7 @@ frameworks: check-go ## send the events of real outbox libraries, configured by 
 test-matrix: check-go ## upgrade from every release; run all tests on every PostgreSQL version, then on Kafka 4.3, 4.4 and 3.9; takes hours
 	@$(has_java) || { $(no_java); exit 1; }
 	WALRELAY_TEST_RELEASES=all go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 1h ./internal/dev/e2e -run EarlierRelease
+	WALRELAY_TEST_PG=all $(MAKE) upstream
 	WALRELAY_TEST_PG=all go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./...
 	WALRELAY_TEST_KAFKA=kafka go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./...
 	WALRELAY_TEST_KAFKA=kafka WALRELAY_TEST_KAFKA_VERSION=4.4.0 KAFKA_HOME= \
@@ -132,7 +137,7 @@ plots: ## copy the results in bin/bench to docs/performance, and draw them (need
 lint: check-go ## gofmt, go vet, staticcheck, errorlint, revive
 	@bad=$$(git ls-files -z --cached --others --exclude-standard '*.go' | xargs -0r gofmt -l); \
 		[ -z "$$bad" ] || { echo "not formatted, run gofmt -w:"; echo "$$bad"; exit 1; }
-	go vet -tags browser,consumers,debezium,failover,frameworks ./...
+	go vet -tags browser,consumers,debezium,failover,frameworks,upstream ./...
 	go run $(STATICCHECK) ./...
 	go run $(ERRORLINT) ./...
 	go run $(REVIVE) -config revive.toml -set_exit_status ./...

@@ -39,7 +39,7 @@ func TestNoNeedCausesMoreThanItMay(t *testing.T) {
 }
 
 func TestTheManualHasTheDecision(t *testing.T) {
-	page, err := os.ReadFile("../../../internal/capture/REPAIRS.md")
+	page, err := os.ReadFile("../../../docs/repairs.md")
 	if err != nil {
 		t.Fatal(err)
 	}

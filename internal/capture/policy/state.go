@@ -6,7 +6,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 )
 
-// State is what happens to a table besides the stream. internal/capture/REPAIRS.md has the transitions.
+// State is what happens to a table besides the stream. docs/repairs.md has the transitions.
 type State uint8
 
 // The states. In all but the first two, the topic is not expected to equal the table.
