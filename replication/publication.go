@@ -315,7 +315,7 @@ func (p Plan) deferDrops(todo []move) []move {
 	kept := todo[:0]
 	for _, m := range todo {
 		if m.from == p.Publication && insert[m.table.OID] {
-			m.from = ""
+			m.from, m.stays = "", true
 		}
 		if m.from != "" || m.to != "" {
 			kept = append(kept, m)
@@ -329,6 +329,7 @@ type move struct {
 	table    PublishedTable
 	sql      string
 	from, to string // publication names; empty: none
+	stays    bool   // it is in the main publication too, for now
 }
 
 // moves returns the changes that the targets need. They are sorted by OID, so that two instances cannot deadlock.

@@ -235,7 +235,7 @@ func applySync(ctx context.Context, conn *pgx.Conn, work *syncWork) (Changes, er
 			case slices.Contains(locked, m.table.OID):
 				changes.Locked = append(changes.Locked, m.table)
 			case m.from == m.to: // repaired
-			case m.from != "" && m.to != "":
+			case m.from != "" && m.to != "", m.stays:
 				changes.Moved = append(changes.Moved, m.table)
 			case m.to != "":
 				changes.Added = append(changes.Added, m.table)

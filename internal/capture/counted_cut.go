@@ -36,7 +36,8 @@ func (k *countedCut) check(c *replication.Change) {
 	case t.Outbox:
 		k.members.MarkStale(t.String(), oid, string(policy.PendingEvents)+"cut", fmt.Sprintf(
 			"events of %s may be missing or repeated: %s; find and send the missing ones with: "+
-				"walrelay verify -c FILE --table %s --repair", t, whyCountedCut, quoting.Shell(t.String())))
+				"walrelay verify -c FILE --table %s --repair; with after: delete, the skipped rows stay until you delete them",
+			t, whyCountedCut, quoting.Shell(t.String())))
 	default:
 		k.repairs.Order(membership.Need{Table: t, Origin: policy.Doubted, Cause: policy.Gap, Why: whyCountedCut})
 	}

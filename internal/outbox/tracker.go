@@ -37,6 +37,8 @@ type Progress struct {
 	Routed checkpoint.Position // after everything that was added to a batch
 	Sent   checkpoint.LSN      // the server has sent everything up to here in this session
 	Row    checkpoint.Place    // of the change that is passed with it
+	// ByCount means that only a count says whether the open transaction's changes were delivered.
+	ByCount bool
 }
 
 // Tracker remembers delivered outbox rows until they are marked or deleted (outbox[].after). It is not safe for
@@ -308,6 +310,9 @@ func (t *Tracker) Resent(c *replication.Change, at Progress) error {
 	p, err := t.plan(c.Relation, at)
 	if err != nil || p.lane == nil {
 		return err
+	}
+	if at.ByCount && p.lane.target.After == Delete {
+		return nil // the row is all that could show a missing event
 	}
 	id := idOf(c, at)
 	if id.before(doneOf(t.old)) || id.before(fromOf(t.tables[p.lane.target.OID])) {

@@ -35,4 +35,11 @@ func TestResentRowsAreFoundByTheirPlace(t *testing.T) {
 			t.Errorf("resent from seq %d: marked %v, want a and c", firstSeq, b.m.marked)
 		}
 	}
+
+	b := newAfterBench(t, stored, "o")
+	b.lanes[1].target.After, b.at.ByCount = Delete, true
+	send(b, 5, func(c *replication.Change) error { return b.Resent(c, b.at) })
+	if b.round() {
+		t.Errorf("deleted %v, although only a count says that they were delivered", b.m.marked)
+	}
 }

@@ -20,7 +20,8 @@ import (
 //  2. From there to the position the stream was idle, so the server must not send a transaction.
 //
 // A transaction that was open while a table's publication changed may be sent by only one of two walsenders. So the
-// second test ignores tables that were not captured at the time of the change, or were read afterwards.
+// second test ignores the tables that are not captured, or whose first snapshot is still to come. Their topics lose
+// nothing if a change is skipped. For any other table, the test cannot tell such a transaction from a restore.
 type history struct {
 	last    checkpoint.Position     // of the checkpoint
 	later   replication.Transaction // precedes last in the WAL, but has a later commit time
@@ -30,9 +31,7 @@ type history struct {
 	lastSeen bool
 	// idleUntil is the end of the second test's range; 0 if it does not apply.
 	idleUntil checkpoint.LSN
-	// streamedFrom is, by OID, the LSN from which a captured table depends on the stream alone. It is nil if the
-	// checkpoint has no members.
-	streamedFrom map[uint32]checkpoint.LSN
+	ignored   map[uint32]bool // tables, by OID
 }
 
 // clockSlack is how far commit times may be out of WAL order. The server reads the clock before it writes the
@@ -58,28 +57,18 @@ func newHistory(cp checkpoint.Checkpoint, slot checkpoint.LSN, r resends) *histo
 	if h.lastSeen && h.idleUntil == 0 {
 		return nil
 	}
-	if len(cp.Members) > 0 {
-		h.streamedFrom = map[uint32]checkpoint.LSN{}
-	}
-	for _, m := range cp.Members {
-		if m.Left == nil && cp.Tables[m.OID].State != checkpoint.TableWaiting {
-			h.streamedFrom[m.OID] = changedAt(m)
-		}
+	h.ignored = map[uint32]bool{}
+	for _, m := range cp.Members { // a renamed table has several
+		read := cp.Tables[m.OID]
+		unread := read.State == checkpoint.TableWaiting && read.Request == nil && !m.Outbox
+		ignored, seen := h.ignored[m.OID]
+		h.ignored[m.OID] = (ignored || !seen) && (m.Left != nil || unread)
 	}
 	return h
 }
 
-// changedAt returns about where the table last joined or left the stream, or was read again.
-func changedAt(m checkpoint.Member) checkpoint.LSN {
-	if m.Left != nil {
-		return m.Left.LSN
-	}
-	return max(m.Since, m.ReadAt)
-}
-
 // compareStreams compares a new stream with the last one. It may have more if source.publication was changed, or if
-// the last walsender may have skipped a table that is still to be read. It may have less if it decodes a transaction that
-// was open when a table's publication changed.
+// the last walsender may have skipped a table that is still to be read.
 func compareStreams(f replication.Facts, subscribed subscription) resends {
 	used := f.Checkpoint.Publications
 	if len(used) > 0 && used[0].Name != f.Publication {
@@ -94,11 +83,6 @@ func compareStreams(f replication.Facts, subscribed subscription) resends {
 	for _, p := range used {
 		wasUsed := p.Name == f.Publication || p.Horizon > 0 && p.Horizon < at.LSN
 		if wasUsed && (!subscribed.has(p.Name) || p.Horizon > at.CommitLSN) {
-			return resendsLess
-		}
-	}
-	for _, m := range f.Checkpoint.Members {
-		if changedAt(m) > f.Slot.RestartLSN {
 			return resendsLess
 		}
 	}
@@ -129,13 +113,8 @@ func (h *history) begins(txn *replication.Transaction) (done bool, err error) {
 
 // changes checks a change of the transaction that has begun.
 func (h *history) changes(c *replication.Change) error {
-	if c.Txn == nil || c.Txn.CommitLSN <= h.last.CommitLSN {
+	if c.Txn == nil || c.Txn.CommitLSN <= h.last.CommitLSN || c.Relation != nil && h.ignored[c.Relation.OID] {
 		return nil
-	}
-	if c.Relation != nil && h.streamedFrom != nil {
-		if from, captured := h.streamedFrom[c.Relation.OID]; !captured || c.LSN < from {
-			return nil
-		}
 	}
 	return h.refuseUndelivered(c.Txn)
 }

@@ -77,25 +77,20 @@ func TestWhatIsSentAgainHasToBeWhatWasDelivered(t *testing.T) {
 }
 
 // Only one of two walsenders may send a transaction that was open while a table joined or left the publication.
-func TestATableThatJoinedOrLeftIsNoSignOfARestore(t *testing.T) {
+func TestOnlyATableThatLosesNothingIsNoSignOfARestore(t *testing.T) {
 	cp := checkpoint.Checkpoint{
 		Position: checkpoint.Position{LSN: 900, CommitLSN: 100},
 		Tables:   map[uint32]checkpoint.TableProgress{4: {State: checkpoint.TableWaiting}},
 		Members: map[string]checkpoint.Member{
 			"steady": {OID: 1, Since: 50}, "left": {OID: 2, Left: &checkpoint.CatalogPoll{LSN: 300}},
-			"joined": {OID: 3, Since: 300}, "waiting": {OID: 4}, "filtered": {OID: 5, ReadAt: 300},
+			"joined": {OID: 3, Since: 300}, "waiting": {OID: 4}, "read again": {OID: 5, ReadAt: 300},
+			"old name": {OID: 1, Left: &checkpoint.CatalogPoll{LSN: 40}},
 		},
 	}
 	for oid := uint32(1); oid <= 6; oid++ {
 		c := &replication.Change{LSN: 200, Txn: &replication.Transaction{CommitLSN: 400}, Relation: &replication.Relation{OID: oid}}
-		if err := newHistory(cp, 110, resendsSame).changes(c); checkpoint.IsRefusal(err) != (oid == 1) {
+		if err := newHistory(cp, 110, resendsSame).changes(c); checkpoint.IsRefusal(err) != (oid != 2 && oid != 4) {
 			t.Errorf("table %d: %v", oid, err)
-		}
-	}
-	for restart, want := range map[checkpoint.LSN]resends{200: resendsLess, 300: resendsSame} {
-		cp.Tables = nil
-		if got := compareStreams(replication.Facts{Checkpoint: cp, Slot: replication.Slot{RestartLSN: restart}}, nil); got != want {
-			t.Errorf("restart_lsn %d: %d, want %d", restart, got, want)
 		}
 	}
 }

@@ -211,7 +211,7 @@ func (l *loop) confirmable() checkpoint.LSN {
 }
 
 func (l *loop) progress() outbox.Progress {
-	return outbox.Progress{Routed: l.pos, Sent: l.received, Row: l.txn.cursor.Row()}
+	return outbox.Progress{Routed: l.pos, Sent: l.received, Row: l.txn.cursor.Row(), ByCount: l.txn.cursor.ByCount()}
 }
 
 // awaitDelivery gives the batch in flight time to finish after the stream has failed. Whatever the outcome, the next

@@ -171,8 +171,10 @@ func syncPublications(
 		return replication.Changes{}, err
 	}
 	c, err := replication.Sync(ctx, conn, p)
-	for _, t := range c.Added {
-		tables.Published(t.OID, before)
+	if len(c.Created)+len(c.Altered)+len(c.Repaired) == 0 { // otherwise the tables may have been published another way
+		for _, t := range c.Added {
+			tables.Published(t.OID, before)
+		}
 	}
 	if err != nil {
 		return c, err

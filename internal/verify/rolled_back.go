@@ -18,7 +18,7 @@ import (
 // rollbacks is the evidence that an event without a row was rolled back, and not deleted. The zero value has none.
 //
 // All of this must hold:
-//  1. The table is the connector's only source of events, and each of its rows is one.
+//  1. The table has been the connector's only source of events, and each of its rows is one.
 //  2. The statistics are older than the event.
 //  3. No row has left the table since: they count no delete, and the table still has its first file.
 //  4. They count at least as many rolled-back inserts as there are such events. So a delete that they do not count yet,
@@ -55,6 +55,11 @@ func (e *events) readRollbacks(ctx context.Context, c *tablePass) error {
 	cp, err := c.checkpoint(ctx)
 	if err != nil {
 		return err
+	}
+	for _, m := range cp.Members {
+		if m.OID != c.table.OID && (m.Outbox || m.WasOutbox) {
+			return nil // the topics may have events of a former outbox
+		}
 	}
 	r, promoted := &e.rollbacks, cp.Source.Timeline > 1
 	r.below = c.before.lsn

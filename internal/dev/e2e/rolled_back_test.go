@@ -145,3 +145,15 @@ INSERT INTO outbox VALUES (0, 'old', '{}')`)
 		t.Errorf("%d records for 5 events", len(events))
 	}
 }
+
+// The table moves to the insert-only publication, but the slot has had its events all along.
+func TestAnAdoptedSlotKeepsTheEventsOfDeletedRows(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}, "outbox": []yamlMap{{"table": "public.outbox"}}})
+	c.pg.Exec(`CREATE TABLE outbox (id int PRIMARY KEY, event_type text, payload jsonb, published_at timestamptz);
+CREATE PUBLICATION walrelay_` + c.name + ` FOR TABLE outbox WITH (publish_via_partition_root)`)
+	c.pg.Exec(`SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, "walrelay_"+c.name)
+	c.pg.Exec(`INSERT INTO outbox SELECT i, '` + c.name + `', '{}' FROM generate_series(1, 5) i; DELETE FROM outbox`)
+	c.start()
+	c.kafka.WaitCommitted(t, "outbox.event."+c.name, 5)
+}
