@@ -61,6 +61,8 @@ type glueVersion struct {
 	Definition string `json:"SchemaDefinition"`
 	Format     string `json:"DataFormat"`
 	Status     string `json:"Status"`
+	Level      string `json:"Compatibility"`
+	Checkpoint int    `json:"SchemaCheckpoint"`
 }
 
 func openGlue(o Options, url string, client *http.Client, _ http.Header) (api, error) {
@@ -148,13 +150,26 @@ func (g *glue) add(ctx context.Context, subject string, v schema.Version) (schem
 }
 
 func (g *glue) addToSchema(ctx context.Context, subject string, v schema.Version) (glueVersion, error) {
-	if g.level != "" {
-		in := object{"SchemaId": g.id(subject), "Compatibility": g.level}
-		if _, err := g.request(ctx, "UpdateSchema", in); err != nil {
-			return glueVersion{}, fmt.Errorf("set compatibility: %w", err)
-		}
+	if err := g.setLevel(ctx, subject); err != nil {
+		return glueVersion{}, fmt.Errorf("set compatibility: %w", err)
 	}
 	return g.request(ctx, "RegisterSchemaVersion", object{"SchemaId": g.id(subject), "SchemaDefinition": v.Text})
+}
+
+// setLevel sets the configured compatibility. Glue requires a checkpoint with it: the oldest version that it compares
+// with. That stays as it is.
+func (g *glue) setLevel(ctx context.Context, subject string) error {
+	if g.level == "" {
+		return nil
+	}
+	s, err := g.request(ctx, "GetSchema", object{"SchemaId": g.id(subject)})
+	if err != nil || s.Level == g.level {
+		return err
+	}
+	_, err = g.request(ctx, "UpdateSchema", object{
+		"SchemaId": g.id(subject), "Compatibility": g.level, "SchemaVersionNumber": object{"VersionNumber": s.Checkpoint},
+	})
+	return err
 }
 
 // await returns v with an id, once Glue has accepted it. Glue checks compatibility after it has stored a version.

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,14 +23,16 @@ type fakeGlue struct {
 	versions []glueVersion
 	verdict  string // the status of the next version, once it was seen as pending
 	fault    string // the error type of every response
+	level    string
+	updates  int // of the level
 }
 
 func (f *fakeGlue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var in struct {
-		SchemaDefinition, SchemaVersionID string
-		SchemaVersionNumber               struct{ VersionNumber int }
+		SchemaDefinition, SchemaVersionID, Compatibility string
+		SchemaVersionNumber                              struct{ VersionNumber int }
 	}
 	fail := func(kind string) { http.Error(w, `{"__type":"com.amazonaws#`+kind+`","Message":"text"}`, 400) }
 	signed := strings.Contains(r.Header.Get("Authorization"), "/eu-west-1/glue/aws4_request")
@@ -41,11 +44,17 @@ func (f *fakeGlue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case f.fault != "":
 		fail(f.fault)
 		return
+	case action == "UpdateSchema" && in.SchemaVersionNumber.VersionNumber != 1: // the API requires the checkpoint
+		fail("InvalidInputException")
+		return
+	case action == "UpdateSchema":
+		f.updates++
 	}
+	f.level = cmp.Or(in.Compatibility, f.level)
 	for i, v := range f.versions {
 		if v.Definition == in.SchemaDefinition || v.ID == in.SchemaVersionID ||
 			v.Number == in.SchemaVersionNumber.VersionNumber || action == "GetSchema" {
-			if v.Latest = len(f.versions); v.Status == gluePending {
+			if v.Latest, v.Level, v.Checkpoint = len(f.versions), f.level, 1; v.Status == gluePending {
 				f.versions[i].Status = f.verdict
 			}
 			_ = json.NewEncoder(w).Encode(v) // the client would report it
@@ -93,6 +102,20 @@ func TestGlueRecordsHaveItsWireFormatAndCanBeDecoded(t *testing.T) {
 	r := &kgo.Record{Key: []byte("\x03\x00an unknown version"), Value: data}
 	if err := New(o).Decode(t.Context(), r, true, true); err != nil || string(r.Value) != row || r.Key[0] != 3 {
 		t.Errorf("decoded %q and %q, %v", r.Key, r.Value, err)
+	}
+}
+
+func TestGluesLevelIsSetWithItsCheckpointAndOnlyIfItDiffers(t *testing.T) {
+	f, o := startGlue(t)
+	o.Compatibility = "BACKWARD"
+	mustRegister(t, o, prices(2, ""))
+	mustRegister(t, o, prices(2, "a:string?"))
+	o.Compatibility = "FULL_TRANSITIVE"
+	mustRegister(t, o, prices(2, "a:string? b:string?"))
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.level != "FULL_ALL" || f.updates != 1 {
+		t.Errorf("the level is %s after %d updates", f.level, f.updates)
 	}
 }
 
