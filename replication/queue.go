@@ -19,6 +19,8 @@ type queue struct {
 	bytes int64
 	err   error // why the receiver ended; returned after the last slab
 	free  []*slab
+	// starved admits one slab beyond the limit, because peek has found nothing in the others.
+	starved bool
 
 	ready chan struct{} // capacity 1: something was pushed, or err was set
 	space chan struct{} // capacity 1: something was taken
@@ -142,7 +144,8 @@ func (q *queue) push(ctx context.Context, s *slab) error {
 	n := int64(len(s.buf))
 	for {
 		q.mu.Lock()
-		if q.bytes == 0 || q.bytes+n <= q.limit {
+		if q.bytes == 0 || q.bytes+n <= q.limit || q.starved {
+			q.starved = false
 			q.pushLocked(s)
 			q.mu.Unlock()
 			signal(q.ready)
@@ -204,6 +207,32 @@ func (q *queue) take(done *slab) (*slab, error) {
 	q.slabs[0] = nil
 	q.slabs = q.slabs[1:]
 	return s, nil
+}
+
+// peek passes the unread entries of current, and then those in the queue, to wanted until that returns true. It
+// consumes nothing. If none is wanted, it makes room for more, or returns why the queue is closed.
+func (q *queue) peek(current slab, wanted func(entry) bool) (found bool, err error) {
+	search := func(s slab) bool {
+		for e, ok := s.next(); ok; e, ok = s.next() {
+			if wanted(e) {
+				return true
+			}
+		}
+		return false
+	}
+	if search(current) {
+		return true, nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, s := range q.slabs {
+		if search(*s) {
+			return true, nil
+		}
+	}
+	q.starved = true
+	signal(q.space)
+	return false, q.err
 }
 
 // buffered is the number of bytes in the queue, the slab being read included.

@@ -42,6 +42,9 @@ type StreamOptions struct {
 	Keys KeyLookup
 	// Leaves, if not nil, looks up the possible identity columns of partitions.
 	Leaves LeafLookup
+	// LeadingPrefix, if set, names transactional messages that never follow a row that was written after them. The
+	// server may swap the two, so each row then waits for the next change or the commit.
+	LeadingPrefix string
 	// Buffer bounds the bytes read ahead; DefaultBuffer if 0.
 	Buffer int64
 	// StatusInterval is the longest time between status updates; DefaultStatusInterval if 0.
@@ -78,6 +81,7 @@ type Stream struct {
 	queue   *queue
 	decoder *Decoder
 	current *slab
+	leading leading
 	event   Event
 	failed  error // the final error of TryNext
 
@@ -230,6 +234,9 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 	s.queue = newQueue(o.Buffer)
 	s.decoder = NewDecoder(o.Near, o.Keys)
 	s.decoder.leaves = o.Leaves
+	if o.LeadingPrefix != "" {
+		s.leading.prefix = []byte(o.LeadingPrefix + "\x00")
+	}
 	s.draining, s.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	s.reported = make(chan struct{})
 	s.wg.Add(2)
@@ -285,6 +292,7 @@ func (s *Stream) tryNext() (*Event, error) {
 			}
 			s.current = next
 		}
+		at := s.current.read
 		e, ok := s.current.next()
 		if !ok {
 			next, err := s.queue.take(s.current)
@@ -300,6 +308,21 @@ func (s *Stream) tryNext() (*Event, error) {
 			}
 			s.event = Event{Kind: KindProgress, LSN: e.lsn, Urgent: e.urgent}
 			return &s.event, nil
+		}
+		switch l := &s.leading; {
+		case l.prefix == nil:
+		case l.returned(e):
+			continue
+		case l.mayFollow(e):
+			msg, known, err := l.find(e.lsn, *s.current, s.queue)
+			if known && msg == nil {
+				break
+			}
+			s.current.read = at // the row comes again
+			if !known {
+				return nil, err
+			}
+			return s.decoder.decodeEarly(e.lsn, msg)
 		}
 		ev, err := s.decoder.Decode(e.lsn, e.msg)
 		if ev != nil || err != nil {

@@ -314,6 +314,7 @@ func (s *session) streamOptions(lsn checkpoint.LSN) replication.StreamOptions {
 	return replication.StreamOptions{
 		Publications: s.publications, From: max(s.oldest, s.floor, lsn-min(lsn, maxCommitRecord)),
 		Near: s.db.TransactionEnd, Keys: s.lookup.PrimaryKey, Leaves: s.lookup.LeafColumns, Buffer: s.o.Buffer,
+		LeadingPrefix: s.o.Router.Extras.ContextPrefix,
 	}
 }
 

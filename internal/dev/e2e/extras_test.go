@@ -50,6 +50,34 @@ func TestVersionsAndContextSurviveKillsInACutTransactionAndAReplay(t *testing.T)
 	}
 }
 
+// The server sends both rows 2 and 3 before the message that precedes them in the WAL.
+func TestARowBesideASavepointHasItsOwnContext(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"source": yamlMap{"context-prefix": "ctx"}, "topics": yamlMap{"partitions": 1}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
+	c.start()
+	c.waitAnchor()
+	c.stop()
+	from := c.walEnd()
+	c.pg.Exec(`BEGIN; SELECT pg_logical_emit_message(true, 'ctx', '{"user":"a"}');
+		SAVEPOINT s; INSERT INTO t VALUES (1); RELEASE s;
+		SELECT pg_logical_emit_message(true, 'ctx', '{"user":"b"}'); SAVEPOINT s; INSERT INTO t VALUES (2); COMMIT`)
+	c.pg.Exec(`BEGIN; SAVEPOINT s; SELECT pg_logical_emit_message(true, 'ctx', '{"user":"c"}'); RELEASE s;
+		INSERT INTO t VALUES (3); COMMIT`)
+	c.catchUp()
+	c.mustReplay("--from-lsn", from.String(), "--topic-prefix", c.name+".again")
+	log := c.log()
+	for _, topic := range []string{c.name + ".public.t", ".again.public.t"} {
+		var users string
+		for _, r := range inTopic(log, topic) {
+			users += r.Headers["context.user"] + ";"
+		}
+		if users != "a;b;c;" {
+			t.Errorf("the users in %s are %s", topic, users)
+		}
+	}
+}
+
 func TestVerifyAcceptsTrimmedRows(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{
