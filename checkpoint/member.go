@@ -28,6 +28,8 @@ type Member struct {
 	Topic Topic
 	// KeyForm describes what topics.shared has added to the keys in Topic. It is empty for nothing.
 	KeyForm string
+	// Placement describes the partition-by of the records in Topic. It is empty if the whole key decides.
+	Placement string
 	// Entries lists how the table is published. It is nil if only the OID is known.
 	Entries []Entry
 	// Constraint is the OID of the primary key that Key comes from, or 0 for another index. It changes if the key
@@ -140,6 +142,7 @@ func setMember(members map[string]Member, table string, m Member) { members[tabl
 //	| topic      | string, absent  | Member.Topic.Name                                    |
 //	| topic_id   | string, absent  | Member.Topic.ID                                      |
 //	| key_form   | string, absent  | Member.KeyForm                                       |
+//	| placement  | string, absent  | Member.Placement                                     |
 //	| entries    | array, absent   | Member.Entries                                       |
 //	| constraint | integer, absent | Member.Constraint                                    |
 //	| key        | [text], absent  | Member.Key                                           |
@@ -198,6 +201,9 @@ func appendMember(dst []byte, m *Member) []byte {
 	}
 	if m.KeyForm != "" {
 		dst = appendString(append(dst, `,"key_form":`...), m.KeyForm)
+	}
+	if m.Placement != "" {
+		dst = appendString(append(dst, `,"placement":`...), m.Placement)
 	}
 	if len(m.Entries) > 0 {
 		dst = append(dst, `,"entries":[`...)
@@ -332,6 +338,7 @@ type memberRecord struct {
 	Topic      string        `json:"topic"`
 	TopicID    string        `json:"topic_id"`
 	KeyForm    string        `json:"key_form"`
+	Placement  string        `json:"placement"`
 	Entries    []entryRecord `json:"entries"`
 	Constraint uint32        `json:"constraint"`
 	Key        jsonKey       `json:"key"`
@@ -390,6 +397,7 @@ func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 		m.Implied, m.Layouts, m.Stale = r.Implied.key(), append(m.Layouts, r.Layouts...), r.Stale
 		m.Marks, m.Repair, m.Audit = append(m.Marks, r.Marks...), r.Repair.repair(), string(r.Audit)
 		m.Topic, m.KeyForm, m.WasOutbox = Topic{Name: r.Topic, ID: r.TopicID}, r.KeyForm, r.WasOutbox
+		m.Placement = r.Placement
 		if r.EventsFrom != nil {
 			var err error
 			if m.EventsFrom, err = changeID(r.EventsFrom); err != nil {

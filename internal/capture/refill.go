@@ -65,6 +65,11 @@ func (p *Planner) RefillTopics(
 	if err != nil {
 		return nil, err
 	}
+	for _, topic := range slices.Sorted(maps.Keys(kept)) {
+		if err := p.checkPlacement(rules, topic, kept[topic]); err != nil && !slices.Contains(deleted, topic) {
+			return nil, err
+		}
+	}
 	for _, topic := range deleted {
 		if err := p.refill(ctx, topics, topic, append(kept[topic], moved[topic]...), logmsg.TopicDeleted); err != nil {
 			return nil, err
@@ -77,6 +82,25 @@ func (p *Planner) RefillTopics(
 		}
 	}
 	return slices.AppendSeq(slices.Collect(maps.Keys(kept)), maps.Keys(moved)), nil
+}
+
+// checkPlacement refuses a configuration that sends the keys in a topic to other partitions (invariant 4). No read
+// could repair that, because their earlier records stay where they are.
+func (p *Planner) checkPlacement(rules membership.Rules, topic string, tables []snapshot.Table) error {
+	const none = "no partition-by"
+	for _, t := range tables {
+		m := p.Checkpoint.Members[t.String()]
+		if now := rules.Placement(t.Schema, t.Name); m.Topic.Name == topic && m.Placement != now {
+			return &checkpoint.Refusal{
+				What: fmt.Sprintf("topic %s has records of %s with %s, but the configuration now has %s",
+					topic, t, cmp.Or(m.Placement, none), cmp.Or(now, none)),
+				Risk: "keys would be in two partitions, so consumers could keep old and deleted rows",
+				Remedy: "restore the earlier setting in topics.overrides, or give the table a new topic there, " +
+					"or delete the topic; a new or deleted topic is filled from the table",
+			}
+		}
+	}
+	return nil
 }
 
 // willBeReplaced reports whether all rows of a table are still to come.
@@ -105,7 +129,7 @@ func (r *roster) recordTopics() {
 			r.members.MarkStale(t.String(), t.OID, policy.Topic, text)
 		}
 		delete(r.o.State.unfilled, t.OID)
-		r.members.SetTopic(t.String(), now, r.o.Rules.KeyForm(t.Schema, t.Name))
+		r.members.SetTopic(t.String(), now, r.o.Rules.KeyForm(t.Schema, t.Name), r.o.Rules.Placement(t.Schema, t.Name))
 	}
 }
 

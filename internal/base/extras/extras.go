@@ -2,7 +2,10 @@
 // them, and the zero value adds nothing.
 package extras
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // The headers that these options add.
 const (
@@ -36,6 +39,18 @@ type Table struct {
 	PartitionBy []string
 	// JavaPartitions, if not 0, selects the hash of Debezium's PartitionRouting, with this number of partitions.
 	JavaPartitions int32
+}
+
+// Placement returns the settings that choose a key's partition, or "" if the whole key does.
+func (t Table) Placement() string {
+	if len(t.PartitionBy) == 0 {
+		return ""
+	}
+	text := "partition-by: [" + strings.Join(t.PartitionBy, ", ") + "]"
+	if t.JavaPartitions > 0 {
+		text += fmt.Sprintf(", partition-hash: java, partitions: %d", t.JavaPartitions)
+	}
+	return text
 }
 
 // Reserved reports whether walrelay writes a header of this name to the records of tables.

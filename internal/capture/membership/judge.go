@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -39,6 +40,7 @@ type Rules struct {
 	keys    map[string][]string // source.keys
 	topic   func(schema, table string) string
 	sharing sharing.Func
+	extras  extras.Options
 	// debezium means that Member.Implied counts, and that a type's modifier decides how its values are written.
 	debezium bool
 	// typedKeys means that a key's bytes include its schema or the schema's id.
@@ -48,7 +50,7 @@ type Rules struct {
 // NewRules returns the Rules for the records that o describes.
 func NewRules(o router.Options) Rules {
 	return Rules{
-		keys: o.Keys, topic: o.TableTopic, sharing: o.Sharing, debezium: o.Debezium != nil,
+		keys: o.Keys, topic: o.TableTopic, sharing: o.Sharing, extras: o.Extras, debezium: o.Debezium != nil,
 		typedKeys: o.Debezium != nil && o.Debezium.Schemas || o.Encoding.Key.Registered(),
 	}
 }
@@ -149,6 +151,14 @@ func (r Rules) sameTopic(a, b string) bool {
 		return false
 	}
 	return r.topic != nil && r.topic(s.Schema, s.Name) == r.topic(t.Schema, t.Name)
+}
+
+// Placement returns checkpoint.Member.Placement for a table.
+func (r Rules) Placement(schema, table string) string {
+	if r.extras.Table == nil {
+		return ""
+	}
+	return r.extras.Table(schema, table).Placement()
 }
 
 // KeyForm returns checkpoint.Member.KeyForm for a table.

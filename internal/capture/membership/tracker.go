@@ -118,7 +118,8 @@ func (m *Tracker) store(table string, member checkpoint.Member) {
 		member = checkpoint.Member{OID: member.OID, Outbox: member.Outbox, Left: member.Left}
 	} else {
 		m.names[member.OID] = table
-		member.Topic, member.KeyForm = m.known[table].Topic, m.known[table].KeyForm // only SetTopic changes them
+		was := m.known[table] // only SetTopic changes these
+		member.Topic, member.KeyForm, member.Placement = was.Topic, was.KeyForm, was.Placement
 	}
 	old := m.known[table]
 	member.Layouts, member.Marks, member.Reread, member.Stale = old.Layouts, old.Marks, old.Reread, old.Stale
@@ -178,11 +179,12 @@ func (m *Tracker) Join(rel *replication.Relation) {
 	}
 }
 
-// SetTopic records where a captured table's records are sent, and the form of their keys.
-func (m *Tracker) SetTopic(table string, topic checkpoint.Topic, keyForm string) {
+// SetTopic records where a captured table's records are sent, the form of their keys, and their placement.
+func (m *Tracker) SetTopic(table string, topic checkpoint.Topic, keyForm, placement string) {
 	member, known := m.known[table]
-	if known && member.Left == nil && (member.Topic != topic || member.KeyForm != keyForm) {
-		member.Topic, member.KeyForm = topic, keyForm
+	differs := member.Topic != topic || member.KeyForm != keyForm || member.Placement != placement
+	if known && member.Left == nil && differs {
+		member.Topic, member.KeyForm, member.Placement = topic, keyForm, placement
 		m.known[table], m.dirty[table] = member, struct{}{}
 	}
 }
