@@ -129,7 +129,11 @@ func (r *Router) hidden(c *replication.Change) (_ *ColumnOptions, doubt string, 
 	if refused != nil && !g.locates(attributes) {
 		return nil, "", refused
 	}
-	rules, doubt := g.hideByPosition(rel, attributes)
+	candidates := g.candidates(rel, attributes)
+	if c.Txn != nil && r.OnRenamed != nil {
+		r.bindRenamed(g, rel, attributes, candidates)
+	}
+	rules, doubt := g.hideByPosition(rel, attributes, candidates)
 	if doubt != "" && (r.OnIncomplete == nil || c.Txn == nil) {
 		return nil, "", refusePosition(rel, doubt)
 	}

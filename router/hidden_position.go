@@ -62,13 +62,35 @@ func (g *guard) locates(attributes []replication.Attribute) bool {
 	})
 }
 
+// bindRenamed follows the columns that were added under a hidden name and renamed before the catalog was read. Only the
+// stream shows that name. A column that has merely borrowed the name of a hidden one is not followed.
+func (r *Router) bindRenamed(
+	g *guard, rel *replication.Relation, attributes []replication.Attribute, candidates [][]int,
+) {
+	exists := func(at int) bool { return at < len(attributes) && !attributes[at].Dropped }
+	for i, found := range candidates {
+		name := rel.Columns[i].Name
+		if len(found) != 1 || !exists(found[0]) || !g.hidden.follows(name) {
+			continue
+		}
+		at, borrowed := found[0], false
+		for other, names := range g.numbered {
+			borrowed = borrowed || exists(other) && slices.Contains(names, name)
+		}
+		if !borrowed && g.ruleAt(at, attributes[at].Name).equal(rule{}) && r.OnRenamed(rel, name, attributes, at) {
+			g.numbered[at] = append(g.numbered[at], name)
+			delete(r.readPlans, rel.OID)
+		}
+	}
+}
+
 // hideByPosition returns the rules for a relation, which include the hidden columns that have another name there.
 // doubt is a column that they withhold although it may be one that consumers need, or "".
 func (g *guard) hideByPosition(
-	rel *replication.Relation, attributes []replication.Attribute,
+	rel *replication.Relation, attributes []replication.Attribute, byColumn [][]int,
 ) (rules ColumnOptions, doubt string) {
 	rules = g.hidden
-	for i, candidates := range g.candidates(rel, attributes) {
+	for i, candidates := range byColumn {
 		name := rel.Columns[i].Name
 		byName := g.hidden.rule(name)
 		applied := byName

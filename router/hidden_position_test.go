@@ -128,3 +128,25 @@ func TestAnUnchangedRelationIsArrangedAgain(t *testing.T) {
 		t.Errorf("%v: %s", err, text)
 	}
 }
+
+// The catalog never showed the column as password, so only the first row tells that pw is hidden.
+func TestAColumnStaysHiddenThatOnlyTheStreamShowsUnderItsName(t *testing.T) {
+	o := testOptions()
+	o.Columns = map[string]ColumnOptions{"*.*": {Exclude: []string{"*password*"}}}
+	o.Attributes = func(*replication.Change) ([]replication.Attribute, error) {
+		return []replication.Attribute{{Name: "id"}, {Name: "pw", Changed: 99}}, nil
+	}
+	r, b := mustRouter(t, o, newFixedTopics()), NewBatch(Limits{Bytes: 1 << 20, Records: 10})
+	var bound []string
+	r.OnIncomplete = func(*replication.Change) { t.Error("the table is read again") }
+	r.OnRenamed = func(_ *replication.Relation, name string, attributes []replication.Attribute, index int) bool {
+		bound = append(bound, name, attributes[index].Name)
+		return true
+	}
+	err := errors.Join(r.Guard(), r.Route(insertOf(shapeOf(t, "users", "id password"), "1", "hush"), b),
+		r.Route(insertOf(shapeOf(t, "users", "id pw"), "2", "hush"), b))
+	text := string(b.arena)
+	if err != nil || b.Records() != 2 || strings.Contains(text, "hush") || !slices.Equal(bound, []string{"password", "pw"}) {
+		t.Errorf("%v; bound %q: %s", err, bound, text)
+	}
+}

@@ -134,6 +134,10 @@ type Router struct {
 	// OnIncomplete, if not nil, is called for each streamed change whose record lacks a column that could not be told
 	// from a hidden one. The caller must read the table again. Without it, Route refuses such a change.
 	OnIncomplete func(c *replication.Change)
+	// OnRenamed, if not nil, is called if a streamed row has a column under a hidden name that Options.Bound lacks, and
+	// the column has another name by now. It is attributes[index]. If the result is true, the column stays hidden, and
+	// the caller must store that.
+	OnRenamed func(rel *replication.Relation, name string, attributes []replication.Attribute, index int) bool
 
 	o      Options
 	topics Topics

@@ -86,6 +86,22 @@ func (h *HiddenColumns) CheckNames(ctx context.Context) error {
 // Incomplete is for router.Router.OnIncomplete. It has the table read again.
 func (g *Coordinator) Incomplete(c *replication.Change) { g.members.Incomplete(c) }
 
+// Renamed is for router.Router.OnRenamed. It binds the column in the checkpoint that covers the row.
+func (g *Coordinator) Renamed(
+	rel *replication.Relation, name string, attributes []replication.Attribute, index int,
+) bool {
+	if g.o.Lineage != nil && g.o.Lineage.Attached(rel.OID) { // the bindings have the numbers of its root
+		return false
+	}
+	next, bound := lookup.BindRenamed(g.bindings.next, g.o.Hidden.Configured, rel, name, attributes, index)
+	if bound {
+		g.bindings.next = next
+		g.o.Logger.Warn().Str("table", rel.Schema+"."+rel.Name).Str("column", attributes[index].Name).Str("was", name).
+			Msg("column was renamed, and stays hidden; correct the name in source.columns")
+	}
+	return bound
+}
+
 // omits reports whether records lack a column, as far as the table's own entry shows.
 func (h *HiddenColumns) omits(rel *replication.Relation, column int) bool {
 	o, name := h.Columns.Options[rel.Schema+"."+rel.Name], rel.Columns[column].Name

@@ -131,6 +131,7 @@ func (s *session) newCapture(
 		return nil, nil, err
 	}
 	s.router.OnTruncate, s.router.OnIncomplete = tables.TruncateRouted, tables.Incomplete
+	s.router.OnRenamed = tables.Renamed
 	poller, err := tables.Resume(ctx, cp, requestLoader(s.store, s.status))
 	if err != nil {
 		return nil, nil, err

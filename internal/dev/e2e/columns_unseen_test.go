@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,6 +18,8 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 		ALTER TABLE lent RENAME pw TO x; ALTER TABLE lent ADD pw text; INSERT INTO lent VALUES (1, 'v', $S);
 		ALTER TABLE lent DROP pw; ALTER TABLE lent RENAME x TO pw;
 		ALTER TABLE harmless DROP pw; ALTER TABLE harmless ADD n text; INSERT INTO harmless VALUES (1, 'v', 'visible');
+		ALTER TABLE brief ADD password text; INSERT INTO brief VALUES (1, 'v', $S);
+		ALTER TABLE brief RENAME password TO x; INSERT INTO brief VALUES (2, 'v', $S);
 		CREATE TABLE part PARTITION OF root DEFAULT; INSERT INTO root VALUES (1, 'v', $S);
 		ALTER TABLE root DETACH PARTITION part; ALTER TABLE part ADD n int;
 		CREATE TABLE alike (id serial PRIMARY KEY, v text, pw text); INSERT INTO alike VALUES (1, 'v', 'visible');
@@ -31,20 +35,22 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 			t.Parallel()
 			b := newMembersFixture(t, `CREATE TABLE root (id int PRIMARY KEY, v text, pw text) PARTITION BY RANGE (id);
 				CREATE TYPE pair AS (x int); CREATE TABLE audit (id int PRIMARY KEY, one pair, many pair[]);
-				CREATE TABLE events (id uuid DEFAULT gen_random_uuid(), event_type text, payload pair)`)
+				CREATE TABLE events (id uuid DEFAULT gen_random_uuid(), event_type text, payload pair);
+				CREATE TABLE brief (id int PRIMARY KEY, note text)`)
 			columns := yamlMap{}
 			for _, table := range []string{"root", "col", "tab", "lent", "harmless", "swap"} {
 				b.pg.Exec("CREATE TABLE IF NOT EXISTS " + table + " (id int PRIMARY KEY, v text, pw text)")
 				columns["public."+table] = yamlMap{"exclude": []string{"pw"}}
 			}
+			tables := append(slices.Collect(maps.Keys(columns)), "public.brief", "public.audit")
+			columns["public.b*"] = yamlMap{"exclude": []string{"*password*"}}
 			b.set("source.columns", columns)
 			b.set("outbox", []yamlMap{{"table": "public.events"}})
 			p := b.stream()
 			procs := []*harness.Proc{p}
-			for table := range columns {
+			for _, table := range tables {
 				b.waitTable(p, table, allRows)
 			}
-			b.waitTable(p, "public.audit", allRows)
 			b.pg.WaitValue("1", "SELECT count(confirmed_flush_lsn) FROM pg_replication_slots WHERE slot_name = $1", b.slot()+"_anchor")
 			begin := b.pg.Value("SELECT pg_current_wal_insert_lsn()::text")
 			if mode == "running" {
@@ -69,7 +75,7 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 			b.waitTable(p, "public.late", allRows)
 			b.pg.Exec("DROP TABLE root")
 			b.stop(p)
-			b.pg.Exec("UPDATE part SET v = 'w'; UPDATE late SET v = 'w'")
+			b.pg.Exec("UPDATE part SET v = 'w'; UPDATE late SET v = 'w'; UPDATE brief SET note = 'w'")
 			columns["public.part"] = columns["public.root"]
 			b.set("source.tables", []string{"*.*", "public.alike"})
 			p = b.stream()
@@ -79,6 +85,7 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 			for table, want := range map[string]string{"col": "c", "old": "c", "lent": "c", "harmless": "cr", "part": "r", "late": "ru"} {
 				b.wantOps(log, table, 1, 1, want)
 			}
+			b.wantOps(log, "brief", 1, 2, "cu")
 			b.wantOps(log, "audit", 3, 3, "c")
 			for _, table := range []string{"harmless", "alike"} {
 				if rows := b.rowTexts(log, table); len(rows) == 0 || !strings.Contains(rows[len(rows)-1], "visible") {
