@@ -46,11 +46,13 @@ func (d *database) checkColumns(ctx context.Context) (list []TableColumns, err e
 		if err := d.treat(ctx, t, &table); err != nil {
 			return nil, err
 		}
-		for _, c := range table.Columns {
-			if subject := table.Table + "." + c.Name; c.Secret && c.Treatment == treatedClear {
-				f := d.addAbout(subject, Warning, "column %s looks like a secret, and is sent in clear", subject)
-				f.Remedy = "add under source.columns: " + HidingEntry(table.Table, []Column{c})
-			}
+		exposed := slices.DeleteFunc(slices.Clone(table.Columns), func(c Column) bool {
+			return !c.Secret || c.Treatment != treatedClear
+		})
+		for _, c := range exposed { // a table has one entry, so each remedy has all of its secrets
+			subject := table.Table + "." + c.Name
+			f := d.addAbout(subject, Warning, "column %s looks like a secret, and is sent in clear", subject)
+			f.Remedy = "add under source.columns, or to the table's entry there: " + HidingEntry(table.Table, exposed)
 		}
 		if d.o.Columns {
 			list = append(list, table)
