@@ -44,7 +44,7 @@ type BoundTable struct {
 	OwnName bool `json:"own_name,omitempty"`
 	// Dropped is an LSN after the table was dropped, or 0 if it exists.
 	Dropped LSN `json:"dropped,omitempty"`
-	// Excluded means that source.tables excludes this name. Sent means that the table was captured before that, and Late
+	// Excluded means that source.tables excludes this name. Sent means that it was captured under another, and Late
 	// that it first appeared under this name after the first start, so it may have had another.
 	Excluded bool `json:"excluded,omitempty"`
 	Sent     bool `json:"sent,omitempty"`

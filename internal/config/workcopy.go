@@ -28,6 +28,9 @@ var workingCopies = []*regexp.Regexp{
 	regexp.MustCompile(`^partman\.template_`),
 }
 
+// replacement matches the working copies that end under the name of an application's table.
+var replacement = regexp.MustCompile(`^(pgosc_st_.+_[0-9a-f]{6}|_pgroll_new_.+|_.+_gho)$`)
+
 // isWorkingCopy reports whether a table is a tool's working copy.
 func isWorkingCopy(schema, table string) bool {
 	name := schema + "." + table
@@ -56,11 +59,13 @@ func (g Globs) Capture(schema, table string) bool {
 }
 
 // Explicit reports whether a table is excluded, or listed by its exact name. That overrides what the patterns say
-// about the table that it is a partition of.
+// about the table that it is a partition of. A pattern that excludes a replacement says nothing, because no pattern
+// captures one, and the exclusion must not pass to the table that it becomes.
 func (g Globs) Explicit(schema, table string) bool {
 	return slices.ContainsFunc(g, func(p string) bool {
 		pattern, excludes := strings.CutPrefix(p, "!")
-		return (excludes || isExact(p)) && (Globs{pattern}).Match(schema, table)
+		return (excludes || isExact(p)) && (Globs{pattern}).Match(schema, table) &&
+			(isExact(pattern) || !replacement.MatchString(table))
 	})
 }
 

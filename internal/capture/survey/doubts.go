@@ -25,6 +25,7 @@ func (s *Surveyor) checkDecided(_ context.Context, v *Result) (found []SetAside,
 			found = append(found, SetAside{
 				oid: t.OID, Table: t.String(), Reason: "it " + describeDoubt(d), Remedy: decisions(t.String(), d),
 				noExclusion: true, mistake: d.Why == lineage.LostEntry && s.isCurrent(v, t.OID, t.String()),
+				unpublish: d.Why == lineage.LikeFiltered, // or the WAL would get rows under too weak a filter
 			})
 		}
 	}
@@ -51,7 +52,7 @@ func describeDoubt(d checkpoint.Doubt) string {
 	case lineage.WasExcluded:
 		return "was excluded as " + d.Of
 	case lineage.LostEntry:
-		return "was protected as " + d.Of + ", and that entry is gone"
+		return "was protected as " + d.Of + ", and that entry is gone or hides less"
 	case lineage.LikeExcluded:
 		return like + d.Of + ", whose rows are not sent as they are"
 	case lineage.LikeFiltered:

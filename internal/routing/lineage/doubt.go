@@ -13,7 +13,7 @@ import (
 // The values of checkpoint.Doubt.Why.
 const (
 	WasExcluded  = "renamed"  // it was excluded under another name
-	LostEntry    = "entry"    // it was renamed, and its entry in source.columns or source.rows was removed
+	LostEntry    = "entry"    // it was renamed or detached, and its entry was removed or hides fewer columns
 	LikeExcluded = "excluded" // it looks like a table that is excluded, or a partitioned outbox
 	LikeFiltered = "filtered" // it looks like a table with a row filter
 	LikeHidden   = "hidden"   // it looks like a table with hidden columns
@@ -49,7 +49,7 @@ func hiddenTables(bound map[string][]checkpoint.HiddenTable) map[uint32]*hiddenT
 type resumed struct {
 	first   bool // no table was captured yet
 	unknown bool // the release that wrote it did not record the captured tables
-	// lost holds the tables whose entry is no longer in the configuration.
+	// lost holds the tables whose entry is no longer in the configuration, or no longer hides one of their columns.
 	lost map[uint32]checkpoint.Doubt
 }
 
@@ -67,15 +67,17 @@ func newResumed(rules Rules, cp checkpoint.Checkpoint) *resumed {
 	for entry, tables := range b.Hidden {
 		for _, t := range tables {
 			var names []string
-			for _, numbers := range t.Columns {
+			kept, exposed := slices.Contains(rules.Hidden, entry), false
+			for name, numbers := range t.Columns {
 				for _, n := range numbers {
 					if int(n) <= len(t.Layout) && t.Layout[n-1] != "" {
 						names = append(names, t.Layout[n-1])
+						exposed = exposed || !kept || !rules.Hides(entry, name) && !rules.Hides(entry, t.Layout[n-1])
 					}
 				}
 			}
-			if slices.Sort(names); len(names) > 0 && !slices.Contains(rules.Hidden, entry) {
-				r.lost[t.OID] = checkpoint.Doubt{Why: LostEntry, Of: entry, Columns: joinNames(names)}
+			if slices.Sort(names); exposed {
+				r.lost[t.OID] = checkpoint.Doubt{Why: LostEntry, Of: entry, Columns: joinNames(slices.Compact(names))}
 			}
 		}
 	}
@@ -101,7 +103,7 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 			continue
 		}
 		s := shape{oid, b, shapes[oid].columns}
-		if lost, ok := start.lost[oid]; ok && b.Parent == 0 && !glob.Covers(lost.Of, b.String()) {
+		if lost, ok := start.lost[oid]; ok && !glob.Covers(lost.Of, b.String()) && !f.followsParent(s, lost, shapes) {
 			b.Doubt = lost
 		}
 		if t.decided(s, b.Doubt) {
@@ -134,6 +136,16 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 	}
 	f.resumed = nil
 	return f
+}
+
+// followsParent reports whether the loss of an entry is meant for a current or former partition too. It is not if the
+// partitioned table lacks a column in question: the entry was then only tidied up.
+func (f forest) followsParent(s shape, lost checkpoint.Doubt, shapes map[uint32]shape) bool {
+	columns := SplitNames(lost.Columns)
+	for at := range f.ancestors(s.oid) {
+		columns = without(columns, shapes[at].columns)
+	}
+	return f.attached[s.oid] || s.table.Parent != 0 && len(columns) == 0
 }
 
 // findOriginals sets f.likeness, and stores the columns by which the copies of a dropped table are known.
@@ -192,7 +204,7 @@ func (t *Tracker) decided(s shape, d checkpoint.Doubt) bool {
 	case d.Why == WasExcluded, d.Why == LikeExcluded:
 		return hidden || filtered
 	case d.Why == LikeFiltered, d.Why == LostEntry && d.Columns == "":
-		return glob.Any(r.Filtered, name)
+		return filtered || decides(r.Filtered, name, d.Of)
 	}
 	// A pattern answers only for columns that still have their names.
 	return hidden || d.Columns != "" && !slices.ContainsFunc(SplitNames(d.Columns), func(column string) bool {
@@ -224,10 +236,12 @@ func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
 			d.Why, columns = f.suspects(s, o, exposed)
 			d.Columns, alike = joinNames(columns), len(columns) > 0
 		} else { // a table that continues an unfiltered one is like that one
-			continues := func(other uint32) bool { return other != s.oid && f.tables[other].Filter == "" }
+			unfiltered := func(u checkpoint.BoundTable) bool { return u.Filter == "" || decides(r.Filtered, name, u.String()) }
+			continues := func(other uint32) bool { return other != s.oid && unfiltered(f.tables[other]) }
+			renamed := f.tables[s.oid].Filter != "" && !glob.Any(r.Filtered, name) // it waits for a filter already
 			alike = !slices.ContainsFunc(f.owners[name], continues) &&
-				(o.why != LikeFiltered || f.tables[s.oid].Filter == "") &&
-				l.resembles(s, o, func(u shape) bool { return o.why != LikeFiltered || u.table.Filter == "" })
+				(o.why != LikeFiltered || !renamed && !t.decided(s, d)) &&
+				l.resembles(s, o, func(u shape) bool { return o.why != LikeFiltered || unfiltered(u.table) })
 		}
 		if alike && o.oid != s.oid && !t.decided(s, d) {
 			return d, o
@@ -235,8 +249,8 @@ func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
 	}
 	if len(l.byTopic) > 0 {
 		for _, o := range l.byTopic[r.Topic(s.table.Schema, s.table.Name)] {
-			if o.oid != s.oid && (o.why == LikeFiltered && !glob.Any(r.Filtered, name) ||
-				len(exposed(o.hidden)) > 0 && !glob.Any(r.Hidden, name)) {
+			if o.oid != s.oid && (o.why == LikeFiltered && !decides(r.Filtered, name, o.table.String()) ||
+				len(exposed(o.hidden)) > 0 && !decides(r.Hidden, name, o.table.String())) {
 				return checkpoint.Doubt{Why: SharesTopic, Of: o.table.String()}, o
 			}
 		}

@@ -118,3 +118,147 @@ func TestWhichTablesWaitForADecision(t *testing.T) {
 		})
 	}
 }
+
+// Each case is a first start, then changes of the database and the configuration, each followed by a start.
+func TestProtectionThroughEditsAndOverlappingPatterns(t *testing.T) {
+	type step struct {
+		tables   database
+		excluded string
+		hidden   map[string]string // the columns of each entry
+		filtered []string
+	}
+	users := map[string]string{"a.users": "pw ssn"}
+	overlapping := []string{"*.orders", "a.*"}
+	orders := database{1: "a.orders id region total"}
+	for _, c := range []struct {
+		name  string
+		steps []step
+		want  string // why table 9 waits, or "sent"
+	}{
+		{"copy of a table that was captured before its exclusion", []step{
+			{tables: database{1: "a.pay id who sum"}}, {excluded: "!a.pay"},
+			{excluded: "!a.pay", tables: database{9: "a.backup id who sum"}},
+		}, LikeExcluded},
+		{"table like an archived one", []step{
+			{tables: database{1: "a.pay id who sum"}}, {excluded: "!old.*", tables: database{1: "old.pay id who sum"}},
+			{excluded: "!old.*", tables: database{9: "a.wages id who sum"}},
+		}, "sent"},
+		{"excluded shadow table takes its place", []step{
+			{excluded: "!a.pgosc_*", tables: database{1: "a.books id title", 9: "a.pgosc_st_books_a1b2c3 id title"}},
+			{excluded: "!a.pgosc_*", tables: database{1: "a.pgosc_op_table_books id title", 9: "a.books id title"}},
+		}, "sent"},
+		{"renamed, and a column leaves the entry", []step{
+			{hidden: users, tables: database{9: "a.users id pw ssn"}},
+			{hidden: users, tables: database{9: "a.old id pw ssn", 1: "a.users id pw"}},
+			{hidden: map[string]string{"a.users": "pw"}},
+		}, LostEntry},
+		{"renamed, and a column joins the entry", []step{
+			{hidden: users, tables: database{9: "a.users id pw ssn"}}, {hidden: users, tables: database{9: "a.old id pw ssn"}},
+			{hidden: map[string]string{"a.users": "pw ssn pin"}},
+		}, "sent"},
+		{"a column leaves the entry", []step{
+			{hidden: users, tables: database{9: "a.users id pw ssn"}}, {hidden: map[string]string{"a.users": "pw"}},
+		}, "sent"},
+		{"shared topic beside a rule for all tables", []step{
+			{hidden: users, tables: database{1: "a.users id pw ssn"}},
+			{hidden: map[string]string{"a.users": "pw ssn", "*.*": "pin"}, tables: database{9: "b.users x y"}},
+		}, SharesTopic},
+		{"copy under one of two filters", []step{
+			{filtered: overlapping, tables: orders}, {filtered: overlapping, tables: database{9: "a.t id region total"}},
+		}, LikeFiltered},
+		{"the same with an entry", []step{
+			{filtered: overlapping, tables: orders}, {filtered: overlapping, tables: database{9: "a.t id region total"}},
+			{filtered: []string{"*.orders", "a.*", "a.t*"}},
+		}, "sent"},
+		{"copy under the only filter", []step{
+			{filtered: []string{"a.*"}, tables: orders}, {filtered: []string{"a.*"}, tables: database{9: "a.t id region total"}},
+		}, "sent"},
+		{"renamed out of one of two filters", []step{
+			{filtered: overlapping, tables: database{9: "a.orders id"}}, {filtered: overlapping, tables: database{9: "a.t id"}},
+			{filtered: overlapping},
+		}, LikeFiltered},
+		{"renamed within its filters", []step{
+			{filtered: overlapping, tables: database{9: "a.x id"}}, {filtered: overlapping, tables: database{9: "a.t id"}},
+		}, "sent"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			d := database{}
+			cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{}, Bindings: &checkpoint.Bindings{}}
+			for oid, table := range c.steps[0].tables {
+				if table == "a.users id pw ssn" {
+					cp.Bindings.Hidden = map[string][]checkpoint.HiddenTable{"a.users": {boundUsers(oid)}}
+				}
+			}
+			var tracker *Tracker
+			for _, s := range c.steps {
+				maps.Copy(d, s.tables)
+				rules := rulesOf(append(config.Globs{"*.*"}, strings.Fields(s.excluded)...), s.hidden)
+				rules.Filtered = s.filtered
+				tracker = d.start(t, rules, &cp)
+			}
+			schema, name, _ := strings.Cut(strings.Fields(d[9])[0], ".")
+			got := tracker.Doubt(9).Why
+			if tracker.Selects(9, schema, name) {
+				got += "sent"
+			}
+			if got != c.want {
+				t.Errorf("%q, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+// An entry is tidied up once its column or table is dropped. A detached partition still has that column.
+func TestADetachedPartitionOutlivesItsEntry(t *testing.T) {
+	for _, c := range []struct{ name, root, entry, want string }{
+		{"column dropped", "a.users id pw", "pw", LostEntry},
+		{"table dropped", "", "", LostEntry},
+		{"entry kept", "a.users id pw", "pw ssn", ""},
+		{"column released", "a.users id pw ssn", "pw", ""},
+		{"table released", "a.users id pw ssn", "", ""},
+	} {
+		d, hidden := database{1: c.root, 9: "a.part id pw ssn"}, map[string]string{"a.users": c.entry}
+		maps.DeleteFunc(d, func(_ uint32, table string) bool { return table == "" })
+		maps.DeleteFunc(hidden, func(_, columns string) bool { return columns == "" })
+		cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"a.part": {OID: 9}}, Bindings: &checkpoint.Bindings{
+			Hidden: map[string][]checkpoint.HiddenTable{"a.users": {boundUsers(1), boundUsers(9)}},
+			Tables: map[uint32]checkpoint.BoundTable{1: {Schema: "a", Name: "users"}, 9: {Schema: "a", Name: "part", Parent: 1}},
+		}}
+		if got := d.start(t, rulesOf(config.Globs{"*.*"}, hidden), &cp).Doubt(9).Why; got != c.want {
+			t.Errorf("%s: %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func boundUsers(oid uint32) checkpoint.HiddenTable {
+	return checkpoint.HiddenTable{
+		OID: oid, Columns: map[string][]int16{"pw": {2}, "ssn": {3}}, Layout: []string{"id", "pw", "ssn"},
+	}
+}
+
+// rulesOf returns rules under which tables of one name share a topic. hidden has the columns of each entry.
+func rulesOf(globs config.Globs, hidden map[string]string) Rules {
+	return Rules{
+		Match: globs.Capture, Explicit: globs.Explicit, Hidden: slices.Collect(maps.Keys(hidden)),
+		Topic: func(_, table string) string { return table },
+		Hides: func(table, column string) bool {
+			return slices.Contains(strings.Fields(strings.Join(glob.All(hidden, table), " ")), column)
+		},
+	}
+}
+
+// Only a partition that is published under its own name has a topic that lacks the rows from before.
+func TestAWaitingTableIsStillReadOnceItIsAttached(t *testing.T) {
+	for _, viaRoot := range []bool{false, true} {
+		waiting := checkpoint.BoundTable{Schema: "a", Name: "part", Doubt: checkpoint.Doubt{Why: LikeHidden}, Waited: true}
+		tracker := New(rulesOf(config.Globs{"*.*"}, nil), checkpoint.Checkpoint{
+			Bindings: &checkpoint.Bindings{Tables: map[uint32]checkpoint.BoundTable{9: waiting}},
+		})
+		tracker.store(tracker.review(tracker.merge(tracker.load(), catalog{viaRoot: viaRoot, tables: map[uint32]catalogTable{
+			1: {schema: "a", name: "users", partitioned: true, listed: true}, 9: {schema: "a", name: "part", parent: 1},
+		}}), nil))
+		if !tracker.Selects(9, "a", "part") || tracker.Waited(9) == viaRoot {
+			t.Errorf("through the root: %v; doubt: %+v; to be read: %v", viaRoot, tracker.Doubt(9), tracker.Waited(9))
+		}
+	}
+}

@@ -38,6 +38,20 @@ func (r Rules) excludes(t checkpoint.BoundTable) bool {
 // withholds reports whether no row of t, or of its partitions, may be sent.
 func (r Rules) withholds(t checkpoint.BoundTable) bool { return r.excludes(t) || t.Doubt.Why != "" }
 
+// decides reports whether entries give a table all that they give to another, or something meant for it instead. An
+// entry that covers both says nothing about what only the other has.
+func decides(entries []string, table, other string) bool {
+	covered, lacks := false, false
+	for _, entry := range entries {
+		own, theirs := glob.Covers(entry, table), glob.Covers(entry, other)
+		if own && !theirs {
+			return true
+		}
+		covered, lacks = covered || own, lacks || theirs && !own
+	}
+	return covered && !lacks
+}
+
 // protects reports whether any values of a table must not be sent, or not as plain rows.
 func (t *Tracker) protects(f forest, oid uint32) bool {
 	r, b := t.rules, f.tables[oid]

@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -20,7 +21,7 @@ func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 	}
 	f := t.merge(t.load(), c)
 	var oids []uint32
-	protects := len(f.hidden) > 0
+	protects := len(f.hidden) > 0 || f.resumed != nil && len(f.resumed.lost) > 0
 	for oid, b := range f.tables {
 		if b.Dropped == 0 && !f.attached[oid] {
 			oids = append(oids, oid)
@@ -47,24 +48,28 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 	for oid, now := range c.tables {
 		b, seen := old.tables[oid]
 		if now.parent != 0 {
+			// The WAL keeps the partition's own name if the publication is altered.
+			b.OwnName = c.hasOwnName(oid) || b.OwnName && b.Parent == now.parent
 			if b.Parent != now.parent { // its rows belong to the partitioned table from now on
 				if b.Excluded || b.Doubt.Why == WasExcluded {
 					takenIn[c.root(oid)] = b.String()
 				}
-				b.Excluded, b.Doubt, b.Waited = false, checkpoint.Doubt{}, false
+				b.Excluded, b.Doubt = false, checkpoint.Doubt{}
+				b.Waited = b.Waited && b.OwnName // its own topic lacks the rows that were withheld
 			}
-			// The WAL keeps the partition's own name if the publication is altered.
-			b.OwnName = c.hasOwnName(oid) || b.OwnName && b.Parent == now.parent
 			b.Parent, b.Guessed, f.attached[oid] = now.parent, false, true
 		}
 		names, counts := old.captured[oid], now.parent == 0 || b.OwnName
 		wasExcluded, former := counts && (b.Excluded || b.Name != "" && t.rules.excludes(b)), b.String()
 		b.Schema, b.Name, b.Dropped = now.schema, now.name, 0
 		b.Excluded = counts && t.rules.excludes(b)
-		b.Sent = b.Excluded && (b.Sent || names != nil)
+		b.Sent = b.Excluded && (b.Sent || names != nil) && !slices.Contains(names, b.String())
 		b.Late = b.Excluded && (b.Late || !seen && (old.resumed == nil || !old.resumed.first))
 		covers := func(entry string) bool { return glob.Covers(entry, b.String()) }
 		if at := slices.IndexFunc(t.rules.Filtered, covers); at >= 0 && now.parent == 0 {
+			if b.Filter != "" && former != b.String() && !decides(t.rules.Filtered, b.String(), former) {
+				b.Doubt = cmp.Or(b.Doubt, checkpoint.Doubt{Why: LikeFiltered, Of: former}) // it has left one of its filters
+			}
 			b.Filter = t.rules.Filtered[at]
 		} else if !slices.Contains(t.rules.Filtered, b.Filter) {
 			b.Filter = ""
