@@ -373,10 +373,10 @@ func (s *session) consequences(m movement, r SetResult, slot replication.Slot) s
 	default:
 		text = fmt.Sprintf("The connector continues at %s.", m.to)
 	}
-	if cut := s.live.Position.Cut; m.keep && !cut.IsZero() {
+	if at := s.live.Position.Cut; m.keep && !at.IsZero() {
 		text += fmt.Sprintf(" It is in the middle of the transaction with commit LSN %s: "+
 			"its first %d changes are delivered and are not repeated. The rest follows; "+
-			"to skip it, pass an LSN after the transaction's end.", cut.CommitLSN, cut.Changes)
+			"to skip it, pass an LSN after the transaction's end.", at.CommitLSN, at.Changes)
 	}
 	if m.replace {
 		text += fmt.Sprintf(" Slot %s is replaced by a copy of the anchor slot.", s.o.Slot)
