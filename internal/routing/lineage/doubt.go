@@ -98,6 +98,14 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 	}
 	t.findOriginals(&f, tables, shapes)
 	start := *cmp.Or(f.resumed, &resumed{})
+	byLeaf := map[uint32]bool{} // captured through partitions; one with rules of its own does not vouch for the others
+	for oid := range f.leaves() {
+		if f.captured[oid] != nil && !t.protects(f, oid) {
+			for at := range f.ancestors(oid) {
+				byLeaf[at] = true
+			}
+		}
+	}
 	for oid, b := range f.tables {
 		if b.Dropped != 0 {
 			continue
@@ -115,7 +123,7 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 			named := namedAfter(b.Name, of.table.Name)
 			plain := doubt.Why == LikeHidden && (named || overlapOf(s.columns, of.columns).share() == 1) ||
 				named && b.Name != of.table.Name && doubt.Why != SharesTopic
-			if f.captured[oid] == nil && !start.unknown && (!start.first || plain) {
+			if f.captured[oid] == nil && !byLeaf[oid] && !start.unknown && (!start.first || plain) {
 				b.Doubt = doubt
 			} else if doubt.Why != "" && (oid > of.oid || doubt.Why == LikeHidden || doubt.Why == SharesTopic) {
 				f.alike[oid] = doubt

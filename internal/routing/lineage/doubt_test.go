@@ -262,3 +262,19 @@ func TestAWaitingTableIsStillReadOnceItIsAttached(t *testing.T) {
 		}
 	}
 }
+
+// The checkpoint lists only the partitions of a table that is published under their names.
+func TestARootWithCapturedPartitionsIsNotNew(t *testing.T) {
+	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"a.part": {OID: 9}}}
+	tracker := New(rulesOf(config.Globs{"*.*", "!a.pay"}, nil), cp)
+	c := catalog{tables: map[uint32]catalogTable{
+		1: {schema: "a", name: "pay"}, 2: {schema: "a", name: "bonus", partitioned: true, listed: true},
+		9: {schema: "a", name: "part", parent: 2},
+	}}
+	columns := map[int16]string{1: "id", 2: "sum"}
+	tables := []replication.NumberedTable{{OID: 1, Columns: columns}, {OID: 2, Columns: columns}}
+	tracker.store(tracker.review(tracker.merge(tracker.load(), c), tables))
+	if !tracker.Selects(9, "a", "part") || tracker.Alike(2).Why != LikeExcluded {
+		t.Errorf("doubt: %+v; warning: %+v", tracker.Doubt(2), tracker.Alike(2))
+	}
+}
