@@ -468,10 +468,6 @@ func (s *Stream) Close(ctx context.Context) error {
 	}
 	// The server reads both messages even during a large transaction, and closes the connection after releasing the
 	// slot. Waiting for that makes exit code 0 mean that the LSN was confirmed.
-	if err == nil && errors.Is(s.failed, ErrStreamed) {
-		// But while it is drained, it first sends the rest of its block. The next stream is waiting for that time.
-		err = s.failed
-	}
 	if err != nil {
 		s.wire.Close()
 	}

@@ -91,6 +91,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	}
 	if streamed, ok := errors.AsType[streamedError](err); ok {
 		s.memory.streamingPause.begin(streamed.OpenAt(), time.Now())
+		s.stream.Abort() // Close would wait until the server has sent the rest of its block
 	}
 	if lost := s.handleLostPublication(l, err, marks.AllMarked()); lost != nil {
 		return lost
