@@ -194,8 +194,8 @@ func (s *Stream) PID() uint32 { return s.conn.PID() }
 func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 	args := []string{
 		"publication_names " + QuoteLiteral(quoteNames(o.Publications)),
-		// Always request messages. seq counts them, captured or not, so a change has the same identity under every
-		// configuration.
+		// Always request messages. seq counts them, captured or not, so a change has the same identity whatever is
+		// captured.
 		"messages 'true'",
 	}
 	s.assembler = assembler{

@@ -20,8 +20,8 @@ import (
 //  2. From there to the position the stream was idle, so the server must not send a transaction.
 //
 // A transaction that was open while a table's publication changed may be sent by only one of two walsenders. So the
-// second test ignores the tables that are not captured, or whose first snapshot is still to come. Their topics lose
-// nothing if a change is skipped. For any other table, the test cannot tell such a transaction from a restore.
+// second test ignores the tables that have left, or whose first snapshot is still to come. Their topics lack no
+// row if a change is skipped. For any other table, the test cannot tell such a transaction from a restore.
 type history struct {
 	last    checkpoint.Position     // of the checkpoint
 	later   replication.Transaction // precedes last in the WAL, but has a later commit time

@@ -90,7 +90,7 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 	for _, table := range tables {
 		shapes[table.OID] = shape{table.OID, f.tables[table.OID], slices.Sorted(maps.Values(table.Columns))}
 	}
-	f.owners, f.alike = map[string][]uint32{}, map[uint32]checkpoint.Doubt{}
+	f.owners, f.alike, f.shapes = map[string][]uint32{}, map[uint32]checkpoint.Doubt{}, shapes
 	for oid, names := range f.captured {
 		for _, name := range names {
 			f.owners[name] = append(f.owners[name], oid)
@@ -126,7 +126,7 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 			if f.captured[oid] == nil && !byLeaf[oid] && !start.unknown && (!start.first || plain) {
 				b.Doubt = doubt
 			} else if doubt.Why != "" && (oid > of.oid || doubt.Why == LikeHidden || doubt.Why == SharesTopic) {
-				f.alike[oid] = doubt
+				f.alike[oid], f.accepted[oid] = doubt, true
 			}
 		}
 		b.Waited = (b.Waited || b.Doubt.Why != "") && !b.Excluded
@@ -300,6 +300,9 @@ func (t *Tracker) doubtAbout(f forest, rel *replication.Relation) (checkpoint.Do
 	doubt, of := t.judge(f, s)
 	if (f.captured[rel.OID] != nil || b.Sent) && (doubt.Why != LikeHidden || b.Dropped != 0 || b.Sent) {
 		return checkpoint.Doubt{}, original{}
+	}
+	if f.accepted[rel.OID] && len(without(SplitNames(doubt.Columns), f.shapes[rel.OID].columns)) == 0 {
+		return checkpoint.Doubt{}, original{} // it sends those columns anyway
 	}
 	return doubt, of
 }

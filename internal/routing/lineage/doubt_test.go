@@ -278,3 +278,33 @@ func TestARootWithCapturedPartitionsIsNotNew(t *testing.T) {
 		t.Errorf("doubt: %+v; warning: %+v", tracker.Doubt(2), tracker.Alike(2))
 	}
 }
+
+func TestACapturedTableStaysSoWhileItGetsMoreColumns(t *testing.T) {
+	rules := rulesOf(config.Globs{"*.*"}, nil)
+	rules.Hidden, rules.Hides = []string{"a.users"}, func(table, _ string) bool { return table == "a.users" }
+	rel := &replication.Relation{OID: 9, Schema: "a", Name: "checks", Columns: []replication.Column{{Name: "id"}, {Name: "ssn"}}}
+	for table, want := range map[string]string{"a.checks id ssn note": "", "a.checks id tax note": LikeHidden} {
+		cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"a.checks": {OID: 9}}, Bindings: &checkpoint.Bindings{
+			Hidden: map[string][]checkpoint.HiddenTable{"a.users": {{OID: 1, Columns: map[string][]int16{"ssn": {3}}}}},
+		}}
+		tracker := database{1: "a.users id name ssn pw", 9: table}.start(t, rules, &cp)
+		if doubt, _ := tracker.doubtAbout(tracker.load(), rel); doubt.Why != want {
+			t.Errorf("%s: its earlier rows are in doubt %q, want %q", table, doubt.Why, want)
+		}
+	}
+}
+
+func TestAttachingAnExcludedTableStopsNoCapturedPartition(t *testing.T) {
+	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"a.part": {OID: 9}}, Bindings: &checkpoint.Bindings{
+		Tables: map[uint32]checkpoint.BoundTable{8: {Schema: "a", Name: "staging", Excluded: true}},
+	}}
+	tracker := New(rulesOf(config.Globs{"*.*", "!a.staging"}, nil), cp)
+	c := catalog{tables: map[uint32]catalogTable{
+		2: {schema: "a", name: "root", partitioned: true},
+		8: {schema: "a", name: "staging", parent: 2, listed: true}, 9: {schema: "a", name: "part", parent: 2, listed: true},
+	}}
+	tracker.store(tracker.review(tracker.merge(tracker.load(), c), nil))
+	if !tracker.Selects(9, "a", "part") || tracker.Selects(8, "a", "staging") {
+		t.Errorf("doubt about the root: %+v", tracker.Doubt(2))
+	}
+}

@@ -83,9 +83,12 @@ type forest struct {
 	// unsent holds the former names of tables under which their rows in the stream are not sent.
 	unsent map[namedTable]bool
 	// alike holds the captured tables that would wait for a decision if they were new.
-	alike    map[uint32]checkpoint.Doubt
-	likeness *likeness // nil if no table is protected
-	resumed  *resumed  // nil after the first Refresh
+	alike map[uint32]checkpoint.Doubt
+	// accepted holds the tables that were captured before this session, or in spite of their likeness.
+	accepted map[uint32]bool
+	shapes   map[uint32]shape // as in the catalog
+	likeness *likeness        // nil if no table is protected
+	resumed  *resumed         // nil after the first Refresh
 }
 
 type namedTable struct {
@@ -107,11 +110,11 @@ func (t *Tracker) Restore(cp checkpoint.Checkpoint) {
 	b := cp.Bindings.Clone()
 	f := forest{
 		tables: map[uint32]checkpoint.BoundTable{}, captured: map[uint32][]string{}, hidden: hiddenTables(b.Hidden),
-		resumed: newResumed(t.rules, cp),
+		resumed: newResumed(t.rules, cp), accepted: map[uint32]bool{},
 	}
 	add := func(oid uint32, name string) {
 		if f.tables[oid] = (checkpoint.BoundTable{}); !b.Tables[oid].Waited {
-			f.captured[oid] = append(f.captured[oid], name)
+			f.captured[oid], f.accepted[oid] = append(f.captured[oid], name), true
 		}
 	}
 	for oid, p := range cp.Tables {

@@ -43,6 +43,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 	f := forest{
 		tables: make(map[uint32]checkpoint.BoundTable, len(c.tables)), attached: map[uint32]bool{},
 		hidden: old.hidden, captured: map[uint32][]string{}, unsent: maps.Clone(old.unsent), resumed: old.resumed,
+		accepted: maps.Clone(old.accepted),
 	}
 	takenIn := map[uint32]string{} // the excluded tables that were attached, by root
 	for oid, now := range c.tables {
@@ -82,6 +83,11 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 			f.captured[oid] = []string{former}
 		}
 		f.tables[oid], f.partitioned = b, f.partitioned || now.partitioned
+	}
+	for oid, now := range c.tables {
+		if len(takenIn) > 0 && now.parent != 0 && old.captured[oid] != nil && c.hasOwnName(oid) {
+			delete(takenIn, c.root(oid)) // it is captured through its partitions
+		}
 	}
 	for root, name := range takenIn {
 		if b := f.tables[root]; old.captured[root] == nil && b.Parent == 0 {
