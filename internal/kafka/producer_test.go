@@ -34,6 +34,7 @@ type shop struct {
 	name    string
 	admin   *kgo.Client
 	catalog *Topics
+	options router.Options
 	router  *router.Router
 	store   *Store
 	metrics *Metrics
@@ -61,7 +62,7 @@ func newShop(t testing.TB, kafka *harness.Cluster) *shop {
 	o := testOptions()
 	o.TableTopic, o.Prefix, o.Outbox = tables, s.name, []router.OutboxOptions{outbox}
 	o.MessageTopic, o.DeadLetterTopic = s.name+".message", s.name+".dead-letter"
-	s.router = mustRouter(t, o, s.catalog)
+	s.options, s.router = o, mustRouter(t, o, s.catalog)
 	s.store = NewStore(s.admin, StoreOptions{Topic: s.checkpointTopic()})
 	if err := s.store.EnsureTopic(s.context()); err != nil {
 		t.Fatal(err)
@@ -273,9 +274,12 @@ func TestProduceErrorAborts(t *testing.T) {
 	s.deliver(p, s.batch(ids(rel, "1")...))
 
 	b := s.batch(ids(rel, "2", "3")...)
-	s.catalog.Lookup(s.topic("t")).MaxMessageBytes = 4 << 20
+	// The producer's client reads the catalog's topic at any time, so only the router gets a higher limit.
+	roomy, usual := *s.catalog.Lookup(s.topic("t")), s.router
+	roomy.MaxMessageBytes = 4 << 20
+	s.router = mustRouter(t, s.options, oneTopic{&roomy})
 	s.add(b, insertOf(rel, "4", "1", strings.Repeat("v", 2<<20)))
-	s.catalog.Lookup(s.topic("t")).MaxMessageBytes = defaultMessageBytes
+	s.router = usual
 	err := p.Deliver(s.context(), b, s.checkpoint(b))
 	if !errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, ErrUnknownOutcome) || errors.Is(err, ErrFenced) {
 		t.Errorf("error %v, want MESSAGE_TOO_LARGE", err)
@@ -293,6 +297,10 @@ func TestProduceErrorAborts(t *testing.T) {
 	s.deliver(p, s.batch(ids(rel, "2", "3")...))
 	s.wantIDs(s.topic("t"), "1", "2", "3")
 }
+
+type oneTopic struct{ topic *router.Topic }
+
+func (o oneTopic) Lookup(string) *router.Topic { return o.topic }
 
 const defaultMessageBytes = 1048588
 
