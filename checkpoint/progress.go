@@ -28,6 +28,9 @@ type TableProgress struct {
 	Key []string
 	// Ranges are those not finished; nil before the first chunk and when all are read.
 	Ranges []Range
+	// Pages holds what is left of a read in physical order. Ranges then has one range of all keys, so a release that
+	// does not know Pages reads the table from the beginning.
+	Pages []PageRange
 	// Again holds the keys to re-read before the table is done, because a change was delivered with missing
 	// columns. The keys are unique, and new ones are appended.
 	Again [][]string
@@ -59,6 +62,16 @@ type TableProgress struct {
 type Range struct {
 	After []string // the last key delivered; nil: from the beginning
 	To    []string // the last key that belongs to the range; nil: to the end
+}
+
+// PageRange is a part of a table's file that is not delivered. A place in a file is a ctid: its page times 65,536, plus
+// its item.
+type PageRange struct {
+	// Leaf is the OID of the table or partition. If File is 0, the range is all of those from this OID on.
+	Leaf uint32 `json:"leaf"`
+	File uint32 `json:"file"` // its relfilenode
+	From uint64 `json:"from"` // the first place that belongs to the range
+	To   uint64 `json:"to"`   // the first that does not
 }
 
 // Request asks for a re-read of tables. It is a separate record in the checkpoint topic, with the key

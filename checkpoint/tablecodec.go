@@ -20,6 +20,7 @@ import (
 //	| state      | string          | TableProgress.State                                |
 //	| key        | [text], absent  | TableProgress.Key                                  |
 //	| ranges     | array, absent   | [{"after":[text],"to":[text]}], absent for nil     |
+//	| pages      | array, absent   | [{"leaf":1,"file":2,"from":3,"to":4}]              |
 //	| again      | array, absent   | [[text]]                                           |
 //	| again_read | array, absent   | [[text]], in a position record                     |
 //	| whole      | true, absent    | TableProgress.Whole                                |
@@ -45,6 +46,14 @@ func appendTable(dst []byte, p *TableProgress, again, read [][]string) []byte {
 		dst = append(dst, `,"ranges":[`...)
 		for i := range p.Ranges {
 			dst = appendRange(dst, &p.Ranges[i], i > 0)
+		}
+		dst = append(dst, ']')
+	}
+	if len(p.Pages) > 0 {
+		open := `,"pages":[`
+		for _, r := range p.Pages {
+			dst = fmt.Appendf(dst, `%s{"leaf":%d,"file":%d,"from":%d,"to":%d}`, open, r.Leaf, r.File, r.From, r.To)
+			open = ","
 		}
 		dst = append(dst, ']')
 	}
@@ -191,6 +200,7 @@ type tableRecord struct {
 	State     TableState     `json:"state"`
 	Key       jsonKey        `json:"key"`
 	Ranges    []rangeRecord  `json:"ranges"`
+	Pages     []PageRange    `json:"pages"`
 	Again     []jsonKey      `json:"again"`
 	AgainRead []jsonKey      `json:"again_read"`
 	Whole     bool           `json:"whole"`
@@ -224,7 +234,7 @@ func (r *tableRecord) table() (*TableDelta, error) {
 	d.TableProgress = TableProgress{
 		Table: string(*r.Table), State: r.State, Key: r.Key.key(), Paused: r.Paused, Cancelled: r.Cancelled,
 		Whole: r.Whole, Beside: r.Beside, Streamed: r.Streamed, Rows: *r.Rows, Began: timeOf(r.BeganUS),
-		FirstInsert: LSN(r.First), Unpublished: LSN(r.Before),
+		FirstInsert: LSN(r.First), Unpublished: LSN(r.Before), Pages: r.Pages,
 	}
 	for _, x := range r.Ranges {
 		d.Ranges = append(d.Ranges, Range{After: x.After.key(), To: x.To.key()})

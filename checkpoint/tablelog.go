@@ -24,7 +24,7 @@ func (t *loggedTable) set(p TableProgress, base [][]string) {
 	ranges, read := t.now.Ranges[:0], t.now.AgainRead[:0]
 	t.base, t.again = base, nil
 	t.now.TableProgress = p
-	t.now.Ranges = append(ranges, p.Ranges...)
+	t.now.Ranges, t.now.Pages = append(ranges, p.Ranges...), slices.Clone(p.Pages)
 	if len(p.Again) > 0 {
 		t.again = slices.Clone(p.Again)
 	}

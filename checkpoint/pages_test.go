@@ -1,0 +1,34 @@
+package checkpoint
+
+import (
+	"bytes"
+	"encoding/json"
+	"reflect"
+	"testing"
+)
+
+func TestPagesAreStoredAndAnEarlierReleaseReadsEveryKey(t *testing.T) {
+	want := TableProgress{
+		Table: "public.orders", State: TableReading, Key: []string{"id"}, Ranges: []Range{{}},
+		Pages: []PageRange{{Leaf: 16390, File: 16401, From: 7<<16 | 3, To: 1 << 48}, {Leaf: 16391}},
+	}
+	decode := func(text []byte) TableProgress {
+		var r tableRecord
+		if err := json.Unmarshal(text, &r); err != nil {
+			t.Fatal(err)
+		}
+		d, err := r.table()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d.TableProgress
+	}
+	text := appendTable(nil, &want, nil, nil)
+	if got := decode(text); !reflect.DeepEqual(got, want) {
+		t.Errorf("%s is read as %+v", text, got)
+	}
+	want.Pages = nil
+	if got := decode(bytes.Replace(text, []byte(`"pages"`), []byte(`"unknown"`), 1)); !reflect.DeepEqual(got, want) {
+		t.Errorf("without its pages, %s is read as %+v", text, got)
+	}
+}
