@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/config"
 )
@@ -72,15 +73,11 @@ func (r *reloader) status() any {
 	if keys := r.pending.Load(); keys != nil && len(*keys) > 0 {
 		warnings = append(warnings, "changed keys are not in effect until you restart: "+strings.Join(*keys, ", "))
 	}
-	c := r.current.Load()
+	c, own := r.current.Load(), problem.Warnings(problem.Reload, warnings...)
 	if c.poller != nil {
-		s := c.poller.Status()
-		s.Warnings = append(warnings, s.Warnings...)
-		return s
+		return c.poller.Status(own...)
 	}
-	s := c.relay.Status()
-	s.Warnings = append(warnings, s.Warnings...)
-	return s
+	return c.relay.Status(own...)
 }
 
 // reload is a checked configuration with its connector, which has not started.

@@ -20,7 +20,9 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/polling"
@@ -302,35 +304,71 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 			formatDuration(seconds(o.OldestSeconds)))
 	}
 	s.writeSnapshot(line)
-	for i, t := range s.Audit { // those that need attention come first
-		if i == maxShownTables {
-			line("audit", "and %d more tables; see -o json", len(s.Audit)-maxShownTables)
-			break
-		}
-		line("audit", "%s: %s", t.Table, t.Summary)
-	}
-	for i, t := range s.SetAside {
-		if i == maxShownTables {
-			line("set aside", "and %d more tables; walrelay check --fix prints the fixes for all",
-				len(s.SetAside)-maxShownTables)
-			break
-		}
-		line("set aside", "%s: %s; to resolve: %s", t.Table, t.Reason, t.Remedy)
+	s.writeProblems(line, now)
+	return t.Flush()
+}
+
+// writeProblems prints the audit's progress, and then what needs attention.
+func (s *statusOutput) writeProblems(line func(label, format string, args ...any), now time.Time) {
+	details := s.details(now)
+	if s.AuditProgress != "" {
+		line("audit", "%s", s.AuditProgress)
 	}
 	for _, text := range s.WaitingFor {
 		line("waiting for", "%s", text)
 	}
-	for _, text := range s.Problems {
-		label := "problem"
-		for part := range strings.SplitSeq(text, "\n") { // a driver's error has a line for each address
-			line(label, "%s", strings.ReplaceAll(part, "\t", " "))
+	shown, omitted := map[string]int{}, 0
+	for _, p := range details {
+		label, text := "problem", p.Text
+		if p.Remedy != p.Code.Advice().Remedy { // the general advice is for the page
+			text = p.String()
+		}
+		switch {
+		case p.Code == problem.SetAside:
+			if label = "set aside"; !p.Warning && shown[label] < maxShownTables {
+				line("problem", "changes are not captured: %s", problem.List(p.Tables))
+			}
+		case p.Code == problem.Differs, p.Code == problem.NotCompared:
+			label = "audit"
+		case p.Warning:
+			label = "warning"
+		}
+		if shown[label]++; shown[label] > maxShownTables && len(p.Tables) > 0 {
+			omitted += len(p.Tables)
+			continue
+		}
+		parts := []string{text}
+		if label == "problem" { // a driver's error has a line for each address
+			parts = strings.Split(strings.ReplaceAll(text, "\t", " "), "\n")
+		}
+		for _, part := range parts {
+			line(label, "%s", part)
 			label = ""
 		}
+		if len(p.Tables) > 1 {
+			line("", "the same for %d more: %s", len(p.Tables)-1, problem.List(p.Tables[1:]))
+			if p.Command != "" {
+				line("", "for the fixes of all, run: %s", p.Command)
+			}
+		}
 	}
-	for _, text := range s.Warnings {
-		line("warning", "%s", text)
+	if omitted > 0 {
+		line("", "and %d more findings; -o json lists them all", omitted)
 	}
-	return t.Flush()
+}
+
+// details returns s.Details. An older connector sends only texts, from which it makes them.
+func (s *statusOutput) details(now time.Time) []problem.Problem {
+	if s.Details == nil {
+		var list []problem.Problem
+		for _, text := range s.Problems {
+			if !slices.ContainsFunc(s.SetAside, func(a survey.SetAside) bool { return a.String() == text }) {
+				list = append(list, problem.Problem{Code: problem.Other, Text: text})
+			}
+		}
+		s.Describe(append(list, problem.Warnings(problem.Other, s.Warnings...)...), now)
+	}
+	return s.Details
 }
 
 // maxShownTables is the number of tables in a list that fits on the screen.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -96,7 +97,8 @@ func (g *Coordinator) Renamed(
 	next, bound := lookup.BindRenamed(g.bindings.next, g.o.Hidden.Configured, rel, name, attributes, index)
 	if bound {
 		g.bindings.next = next
-		g.o.Logger.Warn().Str("table", rel.Schema+"."+rel.Name).Str("column", attributes[index].Name).Str("was", name).
+		problem.Line(g.o.Logger, problem.HiddenRenamed, nil).Str("table", rel.Schema+"."+rel.Name).
+			Str("column", attributes[index].Name).Str("was", name).
 			Msg("column was renamed, and stays hidden; correct the name in source.columns")
 	}
 	return bound

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
+	"slices"
 )
 
 // roster decides which tables the Merger has: at the start, when one is published or leaves, and when one is set aside.
@@ -75,6 +76,7 @@ func (r *roster) countTables() {
 			reading++
 		}
 	})
+	r.o.State.captured.Store(new(slices.Clone(r.schedule.Published)))
 	r.o.State.setTableCount("waiting", waiting)
 	r.o.State.setTableCount("reading", reading)
 	r.o.State.setTableCount("captured", max(0, len(r.schedule.Published)-waiting-reading))

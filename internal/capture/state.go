@@ -8,9 +8,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/verify/audit"
+	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
@@ -21,6 +23,7 @@ type State struct {
 	Audit    *audit.Board
 
 	snapshot       atomic.Pointer[plan.Status]
+	captured       atomic.Pointer[[]snapshot.Table]
 	snapshotRows   *prometheus.CounterVec
 	snapshotTables *prometheus.GaugeVec
 	tables         *prometheus.GaugeVec
@@ -87,5 +90,24 @@ func (s *State) unpublishedAt(oid uint32) checkpoint.LSN {
 
 // Snapshot returns the latest snapshot progress, or nil if there is none.
 func (s *State) Snapshot() *plan.Status { return s.snapshot.Load() }
+
+// Captured returns the estimated rows of each table that the last catalog poll found, by name.
+func (s *State) Captured() map[string]int64 {
+	rows := map[string]int64{}
+	if tables := s.captured.Load(); tables != nil {
+		for _, t := range *tables {
+			rows[t.String()] = t.Estimate
+		}
+	}
+	return rows
+}
+
+// Stale returns a warning for each reason why a topic may not match its table.
+func (s *State) Stale() (list []problem.Problem) {
+	s.Warnings.Each(func(table, text string) {
+		list = append(list, problem.Problem{Code: problem.Stale, Warning: true, Tables: []string{table}, Text: text})
+	})
+	return list
+}
 
 func (s *State) setTableCount(state string, n int) { s.tables.WithLabelValues(state).Set(float64(n)) }

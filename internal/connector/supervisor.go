@@ -11,9 +11,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
-	"github.com/walrelay/walrelay/replication"
 )
 
 // Mode is what streaming or polling contributes to a Supervisor.
@@ -29,7 +28,7 @@ type Mode struct {
 	StartMessage, RestartMessage string
 
 	SetPhase   func(phase.Phase)
-	SetProblem func(text string)
+	SetProblem func(problem.Problem)
 }
 
 // Supervisor runs one session after another, and reports why they fail. Only Healthy is safe for concurrent use.
@@ -105,15 +104,16 @@ func (s *Supervisor) report(m Mode, err error, reason string) {
 		s.log.Info().Str("reason", reason).AnErr("cause", err).Msg("starting a new session")
 		return
 	}
-	firstRefusal := s.credentials.Refused(replication.CredentialsRefused(err) || kafka.CredentialsRefused(err))
-	m.SetProblem(err.Error())
+	p := Describe(err)
+	firstRefusal := s.credentials.Refused(p.Code == problem.Credentials)
+	m.SetProblem(p)
 	m.SetPhase(phase.Retrying)
 	if s.outage.Fail(time.Now(), reason) || firstRefusal {
 		message := m.RestartMessage
 		if !s.started {
 			message = m.StartMessage
 		}
-		s.log.Warn().Err(err).Str("reason", reason).Int("attempts", s.outage.Attempts).Msg(message)
+		problem.Line(s.log, p.Code, nil).Err(err).Str("reason", reason).Int("attempts", s.outage.Attempts).Msg(message)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -45,7 +46,7 @@ func TestOnlyRefusedCredentialsMakeTheProcessUnhealthy(t *testing.T) {
 func testMode(session func(context.Context) error) Mode {
 	return Mode{
 		Session: session, Reached: &Reached{Source: true, Kafka: true},
-		SetPhase: func(phase.Phase) {}, SetProblem: func(string) {},
+		SetPhase: func(phase.Phase) {}, SetProblem: func(problem.Problem) {},
 	}
 }
 
@@ -83,7 +84,7 @@ func TestWhatFollowsAFailedSession(t *testing.T) {
 			var problems []string
 			var last phase.Phase
 			m.Signals = []Signal{{Err: routine, Verdict: Restart}, {Err: renamed, Verdict: Restart, Reason: "columns"}}
-			m.SetProblem, m.SetPhase = func(p string) { problems = append(problems, p) }, func(p phase.Phase) { last = p }
+			m.SetProblem, m.SetPhase = func(p problem.Problem) { problems = append(problems, p.String()) }, func(p phase.Phase) { last = p }
 			err := NewSupervisor(nil, zerolog.Nop()).Run(ctx, m)
 			if waited := time.Since(began) > 0; !errors.Is(err, tt.want) || sessions != tt.sessions || waited != tt.waits ||
 				!slices.Equal(problems, tt.problems) || last != phase.Stopped {

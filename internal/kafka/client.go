@@ -219,6 +219,11 @@ func IsConfiguration(err error) bool {
 		errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.TransactionalIDAuthorizationFailed)
 }
 
+// NotAuthorized reports whether an ACL is missing.
+func NotAuthorized(err error) bool {
+	return TopicDenied(err) || TransactionalIDRefused(err) || errors.Is(err, kerr.ClusterAuthorizationFailed)
+}
+
 // TransactionalIDRefused reports whether the ACL for the transactional id is missing.
 func TransactionalIDRefused(err error) bool {
 	return errors.Is(err, kerr.TransactionalIDAuthorizationFailed)

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
@@ -47,6 +48,8 @@ type Poller struct {
 
 	mu        sync.Mutex
 	status    Status
+	failure   []problem.Problem // why the last session ended, if it did
+	warnings  []problem.Problem
 	busySince time.Time // see setBusy
 }
 

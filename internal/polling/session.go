@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
@@ -49,7 +50,7 @@ func (p *Poller) session(ctx context.Context) error {
 	}
 	p.setWarnings(s.warnings)
 	p.setBusy(false)
-	p.setProblem("")
+	p.setProblem(problem.Problem{})
 	p.supervisor.Recovered()
 	p.setPhase(phase.Polling)
 	s.log.Info().Int("tables", len(s.tables)).Dur("interval_seconds", p.o.Interval).Msg(logmsg.PollingStarted)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
@@ -21,7 +22,9 @@ type Status struct {
 	Tables      []TableStatus `json:"tables,omitempty"`
 	WaitingFor  []string      `json:"waiting_for,omitempty"`
 	Problems    []string      `json:"problems,omitempty"`
-	Warnings    []string      `json:"warnings,omitempty"` // the caller adds more
+	Warnings    []string      `json:"warnings,omitempty"`
+	// Details has the problems and warnings as values. Equal ones are combined.
+	Details []problem.Problem `json:"details,omitempty"`
 }
 
 // TableStatus is the latest measurement of an outbox table.
@@ -31,23 +34,22 @@ type TableStatus struct {
 	OldestSeconds float64 `json:"oldest_pending_seconds"`
 }
 
-// Status returns a copy of the state. It is safe for concurrent use.
-func (p *Poller) Status() Status {
+// Status returns a copy of the state, with the caller's own problems. It is safe for concurrent use.
+func (p *Poller) Status(own ...problem.Problem) Status {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := p.status
 	s.DeadLetters = p.routerMetrics.DeadLetters()
-	s.Problems, s.Warnings = slices.Clone(s.Problems), slices.Clone(s.Warnings)
+	list := slices.Concat(own, p.failure, p.warnings, p.currentWait(time.Now()).Problems())
 	if events := p.events.Load(); events != nil {
-		s.WaitingFor, s.Warnings = events.Creating(), append(s.Warnings, events.Warnings()...)
+		s.WaitingFor, list = events.Creating(), append(list, problem.Warnings(problem.Setup, events.Warnings()...)...)
 	}
 	for _, w := range p.pending.Counts() {
 		s.Tables = append(s.Tables, TableStatus{Table: w.Table, Pending: w.Rows, OldestSeconds: w.Oldest})
 		s.LagSeconds = max(s.LagSeconds, w.Oldest)
 	}
-	if w := p.currentWait(time.Now()); w.Problem != "" {
-		s.Problems = append(s.Problems, w.Problem)
-	}
+	s.Problems, s.Warnings = problem.Texts(list)
+	s.Details = problem.Summarize(list)
 	return s
 }
 
@@ -93,25 +95,22 @@ func (p *Poller) setPhase(now phase.Phase) {
 	p.metrics.state.Set(now)
 }
 
-func (p *Poller) setProblem(text string) {
+// setProblem records why a session has ended. The zero value clears it.
+func (p *Poller) setProblem(failure problem.Problem) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.status.Problems = nil
-	if text != "" {
-		p.status.Problems = []string{text}
+	if p.failure = nil; failure.Text != "" {
+		p.failure = []problem.Problem{failure}
 	}
 }
 
 // setWarnings replaces the warnings, and logs those that are new.
-func (p *Poller) setWarnings(list []string) {
+func (p *Poller) setWarnings(texts []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, w := range list {
-		if !slices.Contains(p.status.Warnings, w) {
-			p.o.Logger.Warn().Msg(w)
-		}
-	}
-	p.status.Warnings = list
+	list := problem.Warnings(problem.Setup, texts...)
+	problem.LogNew(p.o.Logger, p.warnings, list)
+	p.warnings = list
 }
 
 // published counts a batch whose marks are committed.

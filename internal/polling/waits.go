@@ -3,29 +3,26 @@ package polling
 import (
 	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
 // currentWait decides whether the poller is stalled, and why. p.mu must be held.
 func (p *Poller) currentWait(now time.Time) phase.Wait {
 	trouble := p.o.Kafka.Trouble
-	if took := p.stall.Took(); took > 0 {
-		w := phase.Wait{Message: logmsg.DeliveryStalled, Since: now.Add(-took)}
-		w.Cause = trouble.Cause(w.Since)
-		w.Problem = phase.WithCause(strings.Join(p.stall.Problem("marked"), ""), w.Cause)
+	if w, ok := p.stall.Wait(now, "marked", trouble.Cause); ok {
 		return w
 	}
 	took := now.Sub(p.busySince)
 	if p.busySince.IsZero() || took < phase.WaitRepeat {
 		return phase.Wait{}
 	}
-	w := phase.Wait{Message: logmsg.PollWaits, Since: p.busySince}
-	if len(p.status.Problems) > 0 { // why the last session ended
-		w.Cause = p.status.Problems[0]
+	w := phase.Wait{Code: problem.Waiting, Message: logmsg.PollWaits, Since: p.busySince}
+	if len(p.failure) > 0 { // why the last session ended
+		w.Code, w.Cause = p.failure[0].Code, p.failure[0].String()
 		return w
 	}
 	w.Cause = cmp.Or(trouble.Cause(now.Add(-phase.WaitRepeat)),

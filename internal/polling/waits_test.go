@@ -9,6 +9,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
 func TestEveryWaitRepeatsItsCause(t *testing.T) {
@@ -19,7 +21,7 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 	}{
 		{"a pause between polls", "", 0, func(p *Poller) { p.setBusy(false) }},
 		{"a locked table", "lock", 3, func(*Poller) {}},
-		{"sessions that fail", "connection refused", 3, func(p *Poller) { p.setProblem("connection refused") }},
+		{"sessions that fail", "connection refused", 3, func(p *Poller) { p.setProblem(problem.Problem{Text: "connection refused"}) }},
 		{"a quota", "throttles", 4, func(p *Poller) {
 			p.stall.Delivering(time.Now())
 			p.o.Kafka.Trouble.OnBrokerThrottle(kgo.BrokerMetadata{}, time.Minute, true)

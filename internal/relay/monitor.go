@@ -11,9 +11,11 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/quiet"
 	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -77,6 +79,13 @@ func (m *monitor) round(sessionCtx context.Context, catalog bool) error {
 	if err != nil {
 		return err
 	}
+	var slot replication.Slot
+	if wal.Limit >= 0 && wal.Retained > wal.Limit { // below the limit, its WAL is reserved
+		if slot, _, err = replication.ReadSlot(ctx, conn, m.slot); err != nil {
+			return err
+		}
+	}
+	m.status.setSlot(slot)
 	m.status.setRetained(wal)
 	m.status.setLag(m.status.measureLag(wal.End, wal.Now), m.isrShort())
 	if err := m.findHorizons(ctx, conn); err != nil {
@@ -118,11 +127,12 @@ func (m *monitor) handleError(ctx context.Context, err error) {
 	refusal := checkpoint.IsRefusal(err)
 	if err.Error() != m.problem {
 		m.problem = err.Error()
+		p := connector.Describe(err)
 		if refusal {
-			m.status.setProblem(m.problem)
+			m.status.setProblem(p)
 			m.log.Error().Err(err).Msg("a configured table is not captured; the next start may be refused")
 		} else {
-			m.log.Warn().Err(err).Msg("catalog poll failed; retrying")
+			problem.Line(m.log, p.Code, nil).Err(err).Msg("catalog poll failed; retrying")
 		}
 	}
 	if _, ok := errors.AsType[*replication.OwnerError](err); ok { // another connector manages the publication now
@@ -139,7 +149,7 @@ func (m *monitor) handleError(ctx context.Context, err error) {
 func (m *monitor) clearProblem() {
 	if m.problem != "" {
 		m.problem = ""
-		m.status.setProblem("")
+		m.status.setProblem(problem.Problem{})
 		m.log.Info().Msg("catalog poll works again")
 	}
 }

@@ -2,9 +2,9 @@ package relay
 
 import (
 	"context"
-	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/identity"
 	"github.com/walrelay/walrelay/internal/capture/survey"
@@ -60,7 +60,7 @@ func (m *monitor) finishCatalogPoll(ctx context.Context, conn *replication.Conn,
 	if err != nil {
 		return err
 	}
-	findings := slices.Clone(warnings)
+	_, findings := problem.Texts(warnings)
 	for _, a := range surveyed.SetAside {
 		findings = append(findings, a.String())
 	}
@@ -97,13 +97,13 @@ func (t *tableSync) survey(ctx context.Context, conn *replication.Conn) (_ *surv
 	return v, err
 }
 
-func (t *tableSync) plan(ctx context.Context, v *survey.Result) (p replication.Plan, warnings []string, err error) {
+func (t *tableSync) plan(ctx context.Context, v *survey.Result) (replication.Plan, []problem.Problem, error) {
 	if err := t.surveyor.VerifyOutboxNames(v, t.outboxes); err != nil {
-		return p, nil, err
+		return replication.Plan{}, nil, err
 	}
-	p, warnings, err = t.surveyor.Plan(ctx, v)
+	p, warnings, err := t.surveyor.Plan(ctx, v)
 	p.Known, p.InsertPending = t.startPlan.Known, !t.subscribed.has(p.InsertPublication)
-	return p, append(warnings, t.identityWarnings...), err
+	return p, append(warnings, problem.Warnings(problem.Setup, t.identityWarnings...)...), err
 }
 
 // due reports whether a poll may differ from the last one although the catalog is unchanged.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
@@ -16,23 +17,22 @@ import (
 // retain. It only reads from Kafka and the database. Errors and anomalies are listed in Problems.
 func Offline(ctx context.Context, o connector.Spec) Status {
 	s := Status{Name: o.Router.Name, Phase: phase.Stopped, Slot: o.Slot}
-	problem := func(err error) {
-		if err != nil {
-			s.Problems = append(s.Problems, err.Error())
-		}
-	}
+	var list []problem.Problem
 	cp, found, err := peekCheckpoint(ctx, o)
-	if err != nil {
-		err = fmt.Errorf("read the checkpoint: %w", err)
-	}
-	problem(err)
-	if found {
+	switch {
+	case err != nil:
+		list = append(list, connector.Describe(fmt.Errorf("read the checkpoint: %w", err)))
+	case found:
 		s.Position = cp.Position.String()
-	} else if err == nil {
-		s.Warnings = append(s.Warnings,
+	default:
+		list = problem.Warnings(problem.Setup,
 			fmt.Sprintf("checkpoint topic %s holds no checkpoint: the connector has not run yet", o.Checkpoint.Topic))
 	}
-	problem(s.readSlots(ctx, o, cp.Position))
+	ofSlot, err := s.readSlots(ctx, o, cp.Position)
+	if list = append(list, ofSlot...); err != nil {
+		list = append(list, connector.Describe(err))
+	}
+	s.Describe(list, time.Now())
 	return s
 }
 
@@ -50,32 +50,35 @@ func peekCheckpoint(ctx context.Context, o connector.Spec) (cp checkpoint.Checkp
 	return k.Store.Peek(ctx)
 }
 
-// readSlots fills in the state of the slot and the anchor slot.
-func (s *Status) readSlots(ctx context.Context, o connector.Spec, p checkpoint.Position) (err error) {
+// readSlots fills in the state of the slot and the anchor slot, and returns the problems of the former.
+func (s *Status) readSlots(ctx context.Context, o connector.Spec, p checkpoint.Position) ([]problem.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, offlineTimeout)
 	defer cancel()
 	conn, err := o.Connect(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // read-only
 	wal, err := replication.ReadWALRetention(ctx, conn)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	slot, found, err := replication.ReadSlot(ctx, conn, o.Slot)
+	list := slotProblems(slot)
+	add := func(format string, args ...any) {
+		list = append(list, problem.Problem{Code: problem.Slot, Text: fmt.Sprintf(format, args...)})
+	}
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case !found && p.LSN > 0:
-		s.Problems = append(s.Problems, fmt.Sprintf("slot %s is gone, and the next start will refuse: "+
-			"changes committed since %s may be missing from the WAL", o.Slot, p.LSN))
+		add("slot %s is gone, and the next start will refuse: changes committed since %s may be missing from the WAL",
+			o.Slot, p.LSN)
 	case slot.Invalidation != "":
-		s.Problems = append(s.Problems,
-			fmt.Sprintf("slot %s is lost (%s), and the next start will refuse", o.Slot, slot.Invalidation))
+		add("slot %s is lost (%s), and the next start will refuse", o.Slot, slot.Invalidation)
 	case slot.Active:
-		s.Problems = append(s.Problems, fmt.Sprintf("server process %d holds slot %s: "+
-			"an instance is running with another admin address (admin.listen)", slot.ActivePID, o.Slot))
+		add("server process %d holds slot %s: an instance is running with another admin address (admin.listen)",
+			slot.ActivePID, o.Slot)
 	}
 	if found && slot.Invalidation == "" {
 		s.Confirmed, s.RetainedWAL = slot.ConfirmedFlush.String(), int64(wal.WALEnd-slot.RestartLSN)
@@ -90,5 +93,5 @@ func (s *Status) readSlots(ctx context.Context, o connector.Spec, p checkpoint.P
 			Retained: int64(wal.WALEnd - trailing.RestartLSN),
 		}
 	}
-	return err
+	return list, err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -198,9 +199,11 @@ func syncPublications(
 }
 
 // lockWarnings returns a status warning for each table that syncPublications has skipped.
-func lockWarnings(locked []replication.PublishedTable) (warnings []string) {
+func lockWarnings(locked []replication.PublishedTable) (warnings []problem.Problem) {
 	for _, t := range locked {
-		warnings = append(warnings, t.String()+" "+logmsg.TableLocked)
+		warnings = append(warnings, problem.Problem{
+			Code: problem.Setup, Warning: true, Tables: []string{t.String()}, Text: t.String() + " " + logmsg.TableLocked,
+		})
 	}
 	return warnings
 }

@@ -21,7 +21,7 @@ func (s *session) chooseReading(o *replication.StreamOptions) {
 		Stream: s.stream, Slot: o.Slot, Publications: o.Publications, Tables: len(s.plan.All) + len(s.plan.Insert),
 		Config: s.o.WalsenderConfig, Server: s.conn, Streams: o.SpoolLimit > 0,
 		Wanted: func() bool {
-			return status.current(nil).Phase == phase.Streaming && readsAllowPass(tables.Snapshot(), outboxes)
+			return status.current().Phase == phase.Streaming && readsAllowPass(tables.Snapshot(), outboxes)
 		},
 	})
 }

@@ -1,10 +1,12 @@
 package relay
 
 import (
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
@@ -36,6 +38,10 @@ type Status struct {
 	Snapshot *plan.Status `json:"snapshot,omitempty"`
 	// Audit has an entry for each table if the audit is on.
 	Audit []audit.TableStatus `json:"audit,omitempty"`
+	// AuditProgress sums up Audit in one line.
+	AuditProgress string `json:"audit_progress,omitempty"`
+	// Captured has the tables that are being captured, with the planner's estimate of their rows, or -1.
+	Captured map[string]int64 `json:"captured,omitempty"`
 	// Replay is how far back a replay can start, or nil without an anchor slot.
 	Replay *anchor.Status `json:"replay,omitempty"`
 	// WaitingFor lists the transactions that slot creation, a horizon or a snapshot waits for.
@@ -47,17 +53,32 @@ type Status struct {
 	// Warnings describe, for example, what the configuration omits on purpose, such as updates of tables without a
 	// replica identity. They do not make the connector unready.
 	Warnings []string `json:"warnings,omitempty"`
+	// Details has the problems, the warnings, the tables that are set aside and the findings of the audit as values.
+	// Equal ones are combined.
+	Details []problem.Problem `json:"details,omitempty"`
 }
 
-// Status returns a copy of the state. It is safe for concurrent use.
-func (r *Relay) Status() Status {
-	s := r.status.current(r.tables.SetAside.List())
+// Status returns a copy of the state, with the caller's own problems. It is safe for concurrent use.
+func (r *Relay) Status(own ...problem.Problem) Status {
+	s, now := r.status.current(), time.Now()
 	s.Name, s.Slot = r.o.Router.Name, r.o.Slot
 	s.DeadLetters = r.kafkaMetrics.DeadLetters()
 	s.Snapshot, s.Replay = r.tables.Snapshot(), r.anchor.Status()
-	s.Audit = r.tables.Audit.Status(time.Now())
-	s.Warnings = append(s.Warnings, r.tables.Warnings.List()...)
+	s.Captured, s.SetAside, s.Audit = r.tables.Captured(), r.tables.SetAside.List(), r.tables.Audit.Status(now)
+	s.Describe(slices.Concat(own, r.status.problems(), r.tables.Stale()), now)
 	return s
+}
+
+// Describe sets the fields that follow from list, s.SetAside and s.Audit.
+func (s *Status) Describe(list []problem.Problem, now time.Time) {
+	s.Problems, s.Warnings = problem.Texts(list)
+	for _, a := range s.SetAside {
+		if list = append(list, a.Problem()); a.Captured {
+			s.Problems = append(s.Problems, a.String())
+		}
+	}
+	s.Details = problem.Summarize(append(list, audit.Problems(s.Audit)...))
+	s.AuditProgress = audit.Progress(s.Audit, now)
 }
 
 // Ready returns the instance's role, and an error if it is not fulfilling that role.

@@ -12,7 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
@@ -34,14 +34,19 @@ type statusBoard struct {
 	stream     atomic.Pointer[replication.Stream] // the one that holds the slot, or nil
 	lag        lagMeter                           // only for the monitor
 
-	mu           sync.Mutex
-	status       Status
-	committed    checkpoint.Position
-	markProblem  string    // why delivered outbox rows cannot be marked
-	marksBlocked bool      // the stream waits for marks
-	syncWarning  string    // the application's commits wait for the connector
-	sampled      bool      // the lag was measured in the running session
-	sampledAt    time.Time // when the lag was last measured, or the process started
+	mu        sync.Mutex
+	status    Status
+	committed checkpoint.Position
+	sampled   bool      // the lag was measured in the running session
+	sampledAt time.Time // when the lag was last measured, or the process started
+
+	// Each of these has one writer, which replaces it.
+	failure      []problem.Problem // why the last session ended, or the catalog poll is refused
+	warnings     []problem.Problem // about the configuration
+	syncWarning  []problem.Problem // the application's commits wait for the connector
+	slot         []problem.Problem // see slotProblems
+	markProblem  string            // why delivered outbox rows cannot be marked
+	marksBlocked bool              // the stream waits for marks
 
 	// For currentWait and waitLog.
 	startingSince time.Time
@@ -62,52 +67,44 @@ func newStatusBoard(reg prometheus.Registerer, log zerolog.Logger) *statusBoard 
 	return b
 }
 
-// current returns a copy of the status, including the given tables.
-func (b *statusBoard) current(aside []survey.SetAside) Status {
+// current returns a copy of the status, without its problems.
+func (b *statusBoard) current() Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.status
 	s.WaitingFor = slices.Clone(s.WaitingFor)
-	s.Problems, s.Warnings = slices.Clone(s.Problems), slices.Clone(s.Warnings)
 	if events := b.events.Load(); events != nil {
-		s.WaitingFor, s.Warnings = append(s.WaitingFor, events.Creating()...), append(s.Warnings, events.Warnings()...)
+		s.WaitingFor = append(s.WaitingFor, events.Creating()...)
 	}
-	s.SetAside = aside
-	for _, a := range aside {
-		if a.Captured {
-			s.Problems = append(s.Problems, a.String())
-		}
-	}
-	if b.syncWarning != "" {
-		s.Warnings = append(s.Warnings, b.syncWarning)
-	}
-	if b.markProblem != "" {
-		s.Problems = append(s.Problems, b.markProblem)
-	}
-	if b.marksBlocked {
-		s.Problems = append(s.Problems, "delivery is paused until the delivered outbox rows are marked")
-	}
-	if w := b.currentWait(time.Now()); w.Problem != "" {
-		s.Problems = append(s.Problems, w.Problem)
-	}
-	s.Problems = append(s.Problems, b.sourceSilent()...)
 	s.LagSeconds, s.CatchUp = b.lagNow(time.Now())
 	return s
 }
 
-// sourceSilent returns a problem if PostgreSQL does not answer on the streaming connection. The connection is closed
-// soon afterwards, and the next session opens a new one.
-func (b *statusBoard) sourceSilent() []string {
-	stream := b.stream.Load()
-	if stream == nil {
-		return nil
+// problems returns those of the connector as a whole, and the warnings about its configuration.
+func (b *statusBoard) problems() []problem.Problem {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	list := slices.Concat(b.failure, b.warnings, b.syncWarning, b.currentWait(time.Now()).Problems())
+	add := func(code problem.Code, text string) { list = append(list, problem.Problem{Code: code, Text: text}) }
+	if events := b.events.Load(); events != nil {
+		list = append(list, problem.Warnings(problem.Setup, events.Warnings()...)...)
 	}
-	silent := stream.Silent()
-	if silent == 0 {
-		return nil
+	if b.markProblem != "" {
+		add(problem.OutboxMarks, b.markProblem)
 	}
-	return []string{fmt.Sprintf("nothing was received from PostgreSQL for %s, although a reply was requested",
-		silent.Round(time.Second))}
+	if b.marksBlocked {
+		add(problem.OutboxMarks, "delivery is paused until the delivered outbox rows are marked")
+	}
+	if stream := b.stream.Load(); stream != nil {
+		if silent := stream.Silent(); silent > 0 { // the connection is closed soon, and the next session opens another
+			add(problem.SourceUnreachable, fmt.Sprintf(
+				"nothing was received from PostgreSQL for %s, although a reply was requested", silent.Round(time.Second)))
+		}
+	}
+	if b.sampled {
+		list = append(list, b.slot...)
+	}
+	return list
 }
 
 // lagNow returns the last sample while the stream runs. Otherwise the lag grows from that sample and never catches up.
@@ -124,7 +121,7 @@ func (b *statusBoard) lagNow(now time.Time) (seconds float64, catchUp Seconds) {
 
 // recovered reports that a session is streaming or standing by.
 func (b *statusBoard) recovered() {
-	b.setProblem("")
+	b.setProblem(problem.Problem{})
 	b.setWaiting(nil)
 	b.supervisor.Recovered()
 }
@@ -146,12 +143,12 @@ func (b *statusBoard) setPhase(p phase.Phase) {
 	b.sampled = b.sampled && (p == phase.Streaming || p == phase.Stopping)
 }
 
-func (b *statusBoard) setProblem(text string) {
+// setProblem records a failure. The zero value clears it.
+func (b *statusBoard) setProblem(failure problem.Problem) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.status.Problems = nil
-	if text != "" {
-		b.status.Problems = []string{text}
+	if b.failure = nil; failure.Text != "" {
+		b.failure = []problem.Problem{failure}
 	}
 }
 
@@ -173,27 +170,34 @@ func (b *statusBoard) setWaiting(list []string) {
 	b.status.WaitingFor = list
 }
 
-// setWarnings replaces the configuration warnings, and logs those that are new.
-func (b *statusBoard) setWarnings(list []string) {
+// replace sets one of the board's lists, and logs the problems that are new in it.
+func (b *statusBoard) replace(field *[]problem.Problem, list []problem.Problem) {
 	b.mu.Lock()
-	before := b.status.Warnings
-	b.status.Warnings = list
+	before := *field
+	*field = list
 	b.mu.Unlock()
-	for _, w := range list {
-		if !slices.Contains(before, w) {
-			b.log.Warn().Msg(w)
-		}
-	}
+	problem.LogNew(b.log, before, list)
 }
 
-func (b *statusBoard) setSyncWarning(warning string) {
-	b.mu.Lock()
-	before := b.syncWarning
-	b.syncWarning = warning
-	b.mu.Unlock()
-	if warning != "" && warning != before {
-		b.log.Warn().Msg(warning)
+func (b *statusBoard) setWarnings(list []problem.Problem) { b.replace(&b.warnings, list) }
+
+func (b *statusBoard) setSyncWarning(text string) {
+	b.replace(&b.syncWarning, problem.Warnings(problem.Setup, text))
+}
+
+func (b *statusBoard) setSlot(s replication.Slot) { b.replace(&b.slot, slotProblems(s)) }
+
+// slotProblems reports a slot that the server is about to invalidate.
+func slotProblems(s replication.Slot) []problem.Problem {
+	if s.WALStatus != "unreserved" {
+		return nil
 	}
+	return []problem.Problem{{
+		Code: problem.Slot,
+		Text: fmt.Sprintf("slot %s has wal_status unreserved: the server's next checkpoint removes WAL that it needs",
+			s.Name),
+		Advice: problem.Advice{Remedy: "raise max_slot_wal_keep_size now, and reload the server's configuration"},
+	}}
 }
 
 func (b *statusBoard) setBuffered(bytes int64) {

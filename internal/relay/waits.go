@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
@@ -40,15 +41,12 @@ func starting(p phase.Phase) bool {
 
 // currentWait is the one place that decides whether the connector is stalled, and why. b.mu must be held.
 func (b *statusBoard) currentWait(now time.Time) phase.Wait {
-	if took := b.stall.Took(); took > 0 {
-		w := phase.Wait{Message: logmsg.DeliveryStalled, Since: now.Add(-took)}
-		w.Cause = b.kafka.Cause(w.Since)
-		w.Problem = phase.WithCause(strings.Join(b.stall.Problem("confirmed"), ""), w.Cause)
+	if w, ok := b.stall.Wait(now, "confirmed", b.kafka.Cause); ok {
 		return w
 	}
 	if s := b.serverWarning; now.Sub(s.last) <= warningGap && s.last.Sub(s.first) >= phase.StallAfter {
 		return phase.Wait{
-			Message: logmsg.SourceWarns, Since: s.first, Cause: s.text,
+			Code: problem.Waiting, Message: logmsg.SourceWarns, Since: s.first, Cause: s.text,
 			Problem: phase.WithCause("PostgreSQL keeps warning on the stream", s.text),
 		}
 	}
@@ -56,9 +54,9 @@ func (b *statusBoard) currentWait(now time.Time) phase.Wait {
 	if !starting(p) || took < phase.WaitRepeat {
 		return phase.Wait{}
 	}
-	w := phase.Wait{Message: logmsg.StartWaits, Since: b.startingSince}
-	if len(b.status.Problems) > 0 && (p == phase.Retrying || p == phase.Connecting) { // why the last session ended
-		w.Cause = b.status.Problems[0]
+	w := phase.Wait{Code: problem.Waiting, Message: logmsg.StartWaits, Since: b.startingSince}
+	if len(b.failure) > 0 && (p == phase.Retrying || p == phase.Connecting) { // why the last session ended
+		w.Code, w.Cause = b.failure[0].Code, b.failure[0].String()
 		return w
 	}
 	w.Cause = cmp.Or(strings.Join(b.status.WaitingFor, ", "), b.kafka.Cause(now.Add(-phase.WaitRepeat)))

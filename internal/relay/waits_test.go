@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
@@ -24,7 +25,7 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 		{"fencing", "previous transaction", 3, func(b *statusBoard, _ time.Time) { b.setPhase(phase.Fencing) }},
 		{"sessions that fail", "connection refused", 3, func(b *statusBoard, _ time.Time) {
 			b.setPhase(phase.Connecting)
-			b.setProblem("connection refused")
+			b.setProblem(problem.Problem{Text: "connection refused"})
 			b.setPhase(phase.Retrying)
 		}},
 		{"a quota", "throttles", 4, func(b *statusBoard, began time.Time) {
@@ -47,7 +48,7 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 				if strings.Count(out.String(), "\n") != tt.lines || tt.lines > 0 && strings.Count(out.String(), tt.cause) != tt.lines {
 					t.Errorf("want %d lines with %q, got:\n%s", tt.lines, tt.cause, &out)
 				}
-				if p := b.current(nil).Problems; len(p) != min(tt.lines, 1) || !strings.Contains(strings.Join(p, ""), tt.cause) {
+				if p, _ := problem.Texts(b.problems()); len(p) != min(tt.lines, 1) || !strings.Contains(strings.Join(p, ""), tt.cause) {
 					t.Errorf("the problems are %q", p)
 				}
 			})

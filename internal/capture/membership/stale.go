@@ -141,6 +141,7 @@ func (m *Tracker) show(table string, visible bool) {
 		return
 	}
 	for _, mark := range now.marks {
+		m.warnings.SetName(now.oid, table)
 		m.warnings.Addf(now.oid, "%s", mark.Text)
 	}
 	m.shown[table] = now

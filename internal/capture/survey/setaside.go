@@ -13,6 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -45,6 +46,14 @@ type SetAside struct {
 // String formats a for a list of problems.
 func (a SetAside) String() string {
 	return fmt.Sprintf("table %s is not captured: %s; to resolve: %s", a.Table, a.Reason, a.Remedy)
+}
+
+// Problem returns a for the status. It is a warning unless the table's topic is falling behind.
+func (a SetAside) Problem() problem.Problem {
+	return problem.Problem{
+		Code: problem.SetAside, Warning: !a.Captured, Tables: []string{a.Table}, Text: a.Table + ": " + a.Reason,
+		Advice: problem.Advice{Remedy: a.Remedy, Command: JoinSQL(a.fix)}, Kind: a.cause,
+	}
 }
 
 // Cause is Reason without the names of partitions and columns, so it is equal for tables that have the same problem.
@@ -243,7 +252,7 @@ func (r *SetAsideList) listLocked() []SetAside {
 	return list
 }
 
-// maxLogged limits how many tables are logged at once.
+// maxLogged limits how many lines are logged at once.
 const maxLogged = 20
 
 // update runs change under the lock, and logs the tables that it added or removed.
@@ -255,26 +264,41 @@ func (r *SetAsideList) update(change func()) {
 	r.mu.Unlock()
 
 	r.count(len(after))
-	added := 0
-	for _, a := range after {
-		if slices.ContainsFunc(before, func(b SetAside) bool { return a.Table == b.Table && a.Reason == b.Reason }) {
-			continue
-		}
-		if added++; added <= maxLogged {
-			line := r.log.Warn()
-			if a.refusal != nil && a.refusal.FromRows {
-				line = line.Err(a.refusal.Err)
-			}
-			line.Str("table", a.Table).Str("reason", a.Reason).Str("remedy", a.Remedy).
-				Bool("captured_before", a.Captured).Msg(logmsg.TableSetAside)
-		}
-	}
-	if added > maxLogged {
-		r.log.Warn().Int("more", added-maxLogged).Msg("more tables are set aside; run walrelay status to list them")
-	}
+	gone := map[string]string{} // reasons by table
 	for _, b := range before {
-		if !slices.ContainsFunc(after, func(a SetAside) bool { return a.Table == b.Table }) {
-			r.log.Info().Str("table", b.Table).Msg("table is no longer set aside")
+		gone[b.Table] = b.Reason
+	}
+	var added []SetAside
+	for _, a := range after {
+		if gone[a.Table] != a.Reason {
+			added = append(added, a)
 		}
+		delete(gone, a.Table)
+	}
+	r.logAdded(added)
+	for _, table := range slices.Sorted(maps.Keys(gone)) {
+		r.log.Info().Str("table", table).Msg("table is no longer set aside")
+	}
+}
+
+// logAdded logs one line for the tables that have the same problem.
+func (r *SetAsideList) logAdded(added []SetAside) {
+	left := len(added)
+	groups := problem.Groups(added, func(a SetAside) string { return a.Problem().Key() })
+	for _, group := range groups[:min(len(groups), maxLogged)] {
+		var others []string
+		for _, a := range group[1:] {
+			others = append(others, a.Table)
+		}
+		a, line := group[0], problem.Line(r.log, problem.SetAside, others)
+		if a.refusal != nil && a.refusal.FromRows {
+			line = line.Err(a.refusal.Err)
+		}
+		line.Str("table", a.Table).Str("reason", a.Reason).Str("remedy", a.Remedy).
+			Bool("captured_before", a.Captured).Msg(logmsg.TableSetAside)
+		left -= len(group)
+	}
+	if left > 0 {
+		r.log.Warn().Int("more", left).Msg("more tables are set aside; run walrelay status to list them")
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -86,9 +87,9 @@ type Surveyor struct {
 	selected       map[uint32]bool    // by the last survey
 	streamed       bool               // a survey has run beside the stream
 	outboxesLogged bool
-	markWarnings   []Warning       // see verifyMark
-	topicWarnings  []Warning       // see Due
-	standing       map[string]bool // see statusWarnings
+	markWarnings   []Warning         // see verifyMark
+	topicWarnings  []Warning         // see Due
+	standing       []problem.Problem // see statusWarnings
 	topics         *tableTopics
 	writers        writers
 	lineage        *lineage.Tracker
@@ -255,7 +256,7 @@ func (s *Surveyor) everCaptured(cp checkpoint.Checkpoint, name string) bool {
 
 // Plan returns the plan for the managed publications, and warnings for the operator. For an existing publication it
 // checks the coverage and returns an empty plan.
-func (s *Surveyor) Plan(ctx context.Context, v *Result) (replication.Plan, []string, error) {
+func (s *Surveyor) Plan(ctx context.Context, v *Result) (replication.Plan, []problem.Problem, error) {
 	p, warnings, err := s.PlanInDetail(ctx, v)
 	return p, s.statusWarnings(warnings), err
 }
@@ -271,7 +272,8 @@ func (s *Surveyor) PlanInDetail(ctx context.Context, v *Result) (p replication.P
 	if err != nil {
 		return p, nil, err
 	}
-	warnings = slices.Concat(Warnings(unmatchedEntries...), trees, Warnings(v.Columns.Renamed...), s.configChanges(v),
+	warnings = slices.Concat(Warnings(unmatchedEntries...), trees,
+		coded(problem.HiddenRenamed, Warnings(v.Columns.Renamed...)), s.configChanges(v),
 		s.doubtWarnings(v), Warnings(s.unmatchedColumns(v, true)...),
 		v.unloggedPartitions(), Warnings(v.filterWarnings()...), Warnings(s.sharedTopicWarnings(v)...),
 		Warnings(s.writerWarnings(v)...), s.truncateWarnings(v), Warnings(s.patternWarnings(v)...), s.markWarnings)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
@@ -65,9 +66,9 @@ func TestRowsThatLiveElsewhereAreNamed(t *testing.T) {
 			planned = append(planned, table.Name)
 		}
 		for _, a := range v.SetAside {
-			notes = append(notes, a.Reason)
+			notes = append(notes, problem.Problem{Text: a.Reason})
 		}
-		found := slices.ContainsFunc(notes, func(note string) bool { return strings.Contains(note, c.want) })
+		found := slices.ContainsFunc(notes, func(note problem.Problem) bool { return strings.Contains(note.Text, c.want) })
 		if err != nil || strings.Join(planned, " ") != c.planned || found != (c.want != "") {
 			t.Errorf("%s: publishes %q with %q, %v; want %q with %q", c.tables, planned, notes, err, c.planned, c.want)
 		}

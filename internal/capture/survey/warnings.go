@@ -1,10 +1,12 @@
 package survey
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -15,6 +17,8 @@ type Warning struct {
 	Subject string
 	// Kind is equal for warnings that differ only in details. If it is empty, they may differ only in their subject.
 	Kind string
+	// Code is problem.Setup if it is empty.
+	Code problem.Code
 
 	// standing is set if it describes a layout that is in use on purpose. It is logged once, and is not in the status.
 	standing bool
@@ -25,6 +29,13 @@ func Warnings(texts ...string) []Warning {
 	list := make([]Warning, len(texts))
 	for i, text := range texts {
 		list[i].Text = text
+	}
+	return list
+}
+
+func coded(code problem.Code, list []Warning) []Warning {
+	for i := range list {
+		list[i].Code = code
 	}
 	return list
 }
@@ -52,20 +63,23 @@ func aboutTable(t replication.Table, err error) error {
 	return &TableError{t.String(), err}
 }
 
-// statusWarnings returns the texts that belong in the status, and logs the new ones among the others.
-func (s *Surveyor) statusWarnings(all []Warning) (texts []string) {
-	standing := map[string]bool{}
+// statusWarnings returns the warnings that belong in the status, and logs the new ones among the others.
+func (s *Surveyor) statusWarnings(all []Warning) (shown []problem.Problem) {
+	var standing []problem.Problem
 	for _, w := range all {
-		if !w.standing {
-			texts = append(texts, w.Text)
-			continue
+		p := problem.Problem{Code: cmp.Or(w.Code, problem.Setup), Warning: true, Text: w.Text, Kind: w.Kind}
+		if w.Subject != "" {
+			p.Tables = []string{w.Subject}
 		}
-		if standing[w.Text] = true; !s.standing[w.Text] {
-			s.o.Logger.Warn().Msg(w.Text)
+		if w.standing {
+			standing = append(standing, p)
+		} else {
+			shown = append(shown, p)
 		}
 	}
+	problem.LogNew(s.o.Logger, s.standing, standing)
 	s.standing = standing
-	return texts
+	return shown
 }
 
 // identityWarnings names the published partitioned tables whose new partitions get no replica identity.

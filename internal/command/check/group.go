@@ -6,35 +6,22 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
-const (
-	// minGroup is the smallest number of equal findings that are shown as one.
-	minGroup = 3
-	// maxGroups limits the problems that Brief shows, and the warnings too.
-	maxGroups = 12
-)
+// maxGroups limits the problems that Brief shows, and the warnings too.
+const maxGroups = 12
 
 // groups combines the findings of the same kind, in the order of their first members.
-func (r Report) groups() (groups []Report) {
-	keys, byKey := make([]string, len(r)), map[string]Report{}
-	for i, f := range r {
-		if f.subject != "" && f.Status != OK {
-			kind := cmp.Or(f.kind, strings.ReplaceAll(f.Message, f.subject, ""))
-			keys[i] = fmt.Sprintln(f.Status, f.Area, kind, f.Fix == "", f.table.caution)
-			byKey[keys[i]] = append(byKey[keys[i]], f)
+func (r Report) groups() []Report {
+	return problem.Groups(r, func(f Finding) string {
+		if f.subject == "" || f.Status == OK {
+			return ""
 		}
-	}
-	done := map[string]bool{}
-	for i, f := range r {
-		if group := byKey[keys[i]]; len(group) < minGroup {
-			groups = append(groups, Report{f})
-		} else if !done[keys[i]] {
-			groups, done[keys[i]] = append(groups, group), true
-		}
-	}
-	return groups
+		kind := cmp.Or(f.kind, strings.ReplaceAll(f.Message, f.subject, ""))
+		return fmt.Sprintln(f.Status, f.Area, kind, f.Fix == "", f.table.caution)
+	})
 }
 
 func (r Report) subjects() (names []string) {

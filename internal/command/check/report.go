@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 )
@@ -149,10 +150,4 @@ func (s *section) failed(err error) bool {
 }
 
 // list formats the first few names.
-func list(names []string) string {
-	const limit = 8
-	if len(names) > limit {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
-	}
-	return strings.Join(names, ", ")
-}
+func list(names []string) string { return problem.List(names) }

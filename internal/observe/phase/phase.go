@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
 // Phase is what a connector is doing.
@@ -99,12 +102,16 @@ func (s *Stall) Took() time.Duration {
 	return 0
 }
 
-// Problem describes a stall, or returns nil. waits names the step that is delayed, as a past participle.
-func (s *Stall) Problem(waits string) []string {
+// Wait describes a stall; ok is false if there is none. waits names the step that is delayed, as a past participle.
+// cause returns what is known about Kafka since a time.
+func (s *Stall) Wait(now time.Time, waits string, cause func(since time.Time) string) (w Wait, ok bool) {
 	took := s.Took()
 	if took == 0 {
-		return nil
+		return w, false
 	}
-	return []string{fmt.Sprintf("Kafka has not accepted a batch for %s: still waiting; "+
-		"nothing is lost and nothing is %s meanwhile", took.Round(time.Second), waits)}
+	w = Wait{Code: problem.KafkaUnreachable, Message: logmsg.DeliveryStalled, Since: now.Add(-took)}
+	w.Cause = cause(w.Since)
+	w.Problem = WithCause(fmt.Sprintf("Kafka has not accepted a batch for %s: still waiting; "+
+		"nothing is lost and nothing is %s meanwhile", took.Round(time.Second), waits), w.Cause)
+	return w, true
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
 func TestGaugeIsOneForThePhaseAndNoOther(t *testing.T) {
@@ -30,7 +32,12 @@ func TestGaugeIsOneForThePhaseAndNoOther(t *testing.T) {
 func TestABatchThatTakesLongIsAProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Stall
-		if s.Took() != 0 || s.Problem("marked") != nil {
+		texts := func() []string {
+			w, _ := s.Wait(time.Now(), "marked", func(time.Time) string { return "" })
+			problems, _ := problem.Texts(w.Problems())
+			return problems
+		}
+		if s.Took() != 0 || texts() != nil {
 			t.Error("a problem, and nothing is on its way")
 		}
 		s.Delivering(time.Now())
@@ -39,7 +46,7 @@ func TestABatchThatTakesLongIsAProblem(t *testing.T) {
 			t.Error("a problem too early")
 		}
 		time.Sleep(2 * time.Second)
-		problem := s.Problem("marked")
+		problem := texts()
 		if len(problem) != 1 || problem[0] != "Kafka has not accepted a batch for 7s: still waiting; nothing is lost and nothing is marked meanwhile" {
 			t.Errorf("problem %q", problem)
 		}
@@ -47,7 +54,7 @@ func TestABatchThatTakesLongIsAProblem(t *testing.T) {
 			t.Errorf("ready: %v", err)
 		}
 		s.Delivering(time.Time{})
-		if err := Ready(Polling, s.Problem("marked")); err != nil {
+		if err := Ready(Polling, texts()); err != nil {
 			t.Errorf("not ready: %v", err)
 		}
 		if err := Ready(Retrying, nil); err == nil || err.Error() != "phase retrying" {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
 // WaitRepeat is how often a wait is logged, and how long a start may take before it counts as one.
@@ -15,10 +16,19 @@ const WaitRepeat = 15 * time.Second
 
 // Wait is what keeps a connector from delivering. Without a Message, nothing does.
 type Wait struct {
+	Code    problem.Code
 	Message string // for the log
 	Since   time.Time
 	Cause   string // may be empty
 	Problem string // for the status; empty if the status has the cause already
+}
+
+// Problems returns what the status shows of w.
+func (w Wait) Problems() []problem.Problem {
+	if w.Problem == "" {
+		return nil
+	}
+	return []problem.Problem{{Code: w.Code, Text: w.Problem}}
 }
 
 // WithCause appends a cause to text, unless it is empty.
@@ -74,7 +84,7 @@ func (l *WaitLog) Check(now time.Time) {
 	if w.Message == "" || !l.limiter.Allow(now) {
 		return
 	}
-	e := l.Logger.Warn().Str("phase", string(p)).Dur("took_seconds", now.Sub(w.Since))
+	e := problem.Line(l.Logger, w.Code, nil).Str("phase", string(p)).Dur("took_seconds", now.Sub(w.Since))
 	if w.Cause != "" {
 		e = e.Str("cause", w.Cause)
 	}

@@ -19,6 +19,8 @@ type TableStatus struct {
 	Summary string `json:"summary"`
 	// Equal is the time up to which the topic was found equal to the table; zero for never.
 	Equal time.Time `json:"equal_up_to,omitzero"`
+	// Outdated is set if the topic has differed since then.
+	Outdated bool `json:"outdated,omitempty"`
 	// Unchecked counts the rows that had no record to compare with.
 	Unchecked int64 `json:"unchecked,omitempty"`
 	// Intended counts the rows that differ because of source.skip, the publication or snapshot --dismiss.
@@ -146,6 +148,7 @@ func (b *Board) Status(now time.Time) []TableStatus {
 	b.mu.Unlock()
 	for i := range list {
 		list[i].Summary = list[i].summarize(now)
+		list[i].Outdated = !list[i].Equal.IsZero() && !list[i].Equal.After(list[i].differed)
 	}
 	slices.SortFunc(list, func(x, y TableStatus) int { return cmp.Or(x.rank()-y.rank(), cmp.Compare(x.Table, y.Table)) })
 	return list

@@ -1,0 +1,144 @@
+// Package problem describes what needs an operator's attention, as values. The status, its page, the log and check show
+// them, and combine the equal ones by the same rule.
+package problem
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/rs/zerolog"
+)
+
+// Problem is one thing that is wrong, or that may become so.
+type Problem struct {
+	Code Code `json:"code"`
+	// Warning is set if it does not make the connector unready.
+	Warning bool `json:"warning,omitempty"`
+	// Tables are the tables or topics that it concerns. Text and Remedy speak of the first.
+	Tables []string `json:"tables,omitempty"`
+	Text   string   `json:"text"`
+	Advice
+	// Kind is equal for problems that differ only in details. If it is empty, they may differ only in their table.
+	Kind string `json:"-"`
+}
+
+// Warnings returns a warning for each text that is not empty.
+func Warnings(code Code, texts ...string) (list []Problem) {
+	for _, text := range texts {
+		if text != "" {
+			list = append(list, Problem{Code: code, Warning: true, Text: text})
+		}
+	}
+	return list
+}
+
+// String returns p as one sentence.
+func (p Problem) String() string {
+	if p.Remedy == "" {
+		return p.Text
+	}
+	return p.Text + "; to resolve: " + p.Remedy
+}
+
+// Texts returns the sentences of the problems, and those of the warnings.
+func Texts(list []Problem) (problems, warnings []string) {
+	for _, p := range list {
+		if p.Warning {
+			warnings = append(warnings, p.String())
+		} else {
+			problems = append(problems, p.String())
+		}
+	}
+	return problems, warnings
+}
+
+// Key is equal for equal problems. It is empty for one that concerns no table.
+func (p Problem) Key() string {
+	if len(p.Tables) == 0 {
+		return ""
+	}
+	_, bare, _ := strings.Cut(p.Tables[0], ".") // PostgreSQL's errors leave out the schema
+	unnamed := strings.NewReplacer(p.Tables[0], "", `"`+bare+`"`, "")
+	return fmt.Sprintln(p.Code, p.Warning, p.Command == "", cmp.Or(p.Kind, unnamed.Replace(p.Text)))
+}
+
+// Summarize combines equal problems, adds the advice for their codes, and puts the warnings last.
+func Summarize(list []Problem) []Problem {
+	var problems, warnings []Problem
+	for _, group := range Groups(list, Problem.Key) {
+		p, general := group[0], group[0].Code.Advice()
+		p.Tables = tablesOf(group)
+		p.Remedy, p.Runbook = cmp.Or(p.Remedy, general.Remedy), general.Runbook
+		if p.Code == SetAside && p.Command != "" && len(group) > 1 {
+			p.Command = checkFix
+		}
+		if p.Command = cmp.Or(p.Command, general.Command); p.Warning {
+			warnings = append(warnings, p)
+		} else {
+			problems = append(problems, p)
+		}
+	}
+	return append(problems, warnings...)
+}
+
+func tablesOf(group []Problem) (tables []string) {
+	for _, p := range group {
+		tables = append(tables, p.Tables...)
+	}
+	return tables
+}
+
+// LogNew logs the problems of now that are not in before. Equal ones get one line.
+func LogNew(log zerolog.Logger, before, now []Problem) {
+	known := map[string]bool{}
+	for _, p := range before {
+		known[p.Text] = true
+	}
+	added := slices.DeleteFunc(slices.Clone(now), func(p Problem) bool { return known[p.Text] })
+	for _, group := range Groups(added, Problem.Key) {
+		Line(log, group[0].Code, tablesOf(group[1:])).Msg(group[0].String())
+	}
+}
+
+// Line begins a warning in the log. others are the further tables that have the same problem.
+func Line(log zerolog.Logger, code Code, others []string) *zerolog.Event {
+	line := log.Warn().Str("code", string(code))
+	if len(others) > 0 {
+		line = line.Str("same_for", List(others))
+	}
+	return line
+}
+
+// minGroup is the smallest number of equal items that are shown as one.
+const minGroup = 3
+
+// Groups combines the items that have the same key, in the order of their first members. An item with an empty key
+// stays alone.
+func Groups[S ~[]T, T any](items S, key func(T) string) (groups []S) {
+	keys, byKey := make([]string, len(items)), map[string]S{}
+	for i, item := range items {
+		if keys[i] = key(item); keys[i] != "" {
+			byKey[keys[i]] = append(byKey[keys[i]], item)
+		}
+	}
+	done := map[string]bool{}
+	for i, item := range items {
+		if group := byKey[keys[i]]; len(group) < minGroup {
+			groups = append(groups, S{item})
+		} else if !done[keys[i]] {
+			groups, done[keys[i]] = append(groups, group), true
+		}
+	}
+	return groups
+}
+
+// List formats the first few names, and counts the rest.
+func List(names []string) string {
+	const limit = 8
+	if len(names) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+	}
+	return strings.Join(names, ", ")
+}

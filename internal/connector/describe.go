@@ -1,0 +1,43 @@
+package connector
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// Describe returns err as a problem, whose String is the error's text.
+func Describe(err error) problem.Problem {
+	p := problem.Problem{Code: codeOf(err), Text: err.Error()}
+	if r, ok := errors.AsType[*checkpoint.Refusal](err); ok && r.Remedy != "" {
+		if text, last := strings.CutSuffix(p.Text, "; to resolve: "+r.Remedy); last {
+			p.Text, p.Remedy = text, r.Remedy
+		}
+	}
+	return p
+}
+
+const codeDiskFull = "53100"
+
+func codeOf(err error) problem.Code {
+	_, onKafka := errors.AsType[*kafkaError](err)
+	switch {
+	case replication.CredentialsRefused(err), kafka.CredentialsRefused(err):
+		return problem.Credentials
+	case replication.HasCode(err, replication.CodeInsufficientPrivilege), kafka.NotAuthorized(err):
+		return problem.Denied
+	case replication.HasCode(err, codeDiskFull):
+		return problem.DiskFull
+	case checkpoint.IsRefusal(err):
+		return problem.Refused
+	case replication.ConnectFailed(err), replication.IsShutdown(err):
+		return problem.SourceUnreachable
+	case onKafka && (isNetwork(err) || errors.Is(err, kafka.ErrUnknownOutcome)):
+		return problem.KafkaUnreachable
+	}
+	return problem.Other
+}

@@ -1,0 +1,64 @@
+package audit
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/walrelay/walrelay/internal/base/problem"
+)
+
+// Progress describes the audit of all tables in one line. It is empty if there are none.
+func Progress(tables []TableStatus, now time.Time) string {
+	if len(tables) == 0 {
+		return ""
+	}
+	var equal, partly, differ, failed, pending int
+	oldest := now
+	for _, t := range tables {
+		switch {
+		case len(t.Differences) > 0:
+			differ++
+		case t.Problem != "":
+			failed++
+		case t.Equal.IsZero() || t.Outdated:
+			pending++
+		case t.Unchecked > 0:
+			partly++
+		default:
+			if equal++; t.Equal.Before(oldest) {
+				oldest = t.Equal
+			}
+		}
+	}
+	parts := []string{fmt.Sprintf("%d of %d tables compared and equal", equal, len(tables))}
+	if equal > 0 {
+		parts[0] += " up to " + clock(oldest, now)
+	}
+	add := func(n int, what string) {
+		if n > 0 {
+			parts = append(parts, fmt.Sprint(n, " ", what))
+		}
+	}
+	add(partly, "with rows that have no record to compare with")
+	add(differ, "different")
+	add(failed, "not comparable")
+	add(pending, "not compared yet")
+	return strings.Join(parts, ", ")
+}
+
+// Problems returns a warning for each table that differs, or that could not be compared.
+func Problems(tables []TableStatus) (list []problem.Problem) {
+	for _, t := range tables {
+		p := problem.Problem{Code: problem.Differs, Warning: true, Tables: []string{t.Table}}
+		if len(t.Differences) == 0 {
+			if t.Problem == "" {
+				continue
+			}
+			p.Code = problem.NotCompared
+		}
+		p.Text = t.Table + ": " + t.Summary
+		list = append(list, p)
+	}
+	return list
+}
