@@ -189,6 +189,10 @@ snapshot:
   # The most rows per second, of all tables together. 0: no limit.
   max-rate: 0
 
+  # stream:   beside a busy stream the snapshot slows down, so that the latency stays low.
+  # snapshot: it keeps its rate, and changes wait for full batches.
+  priority: stream
+
   # An automatic re-read of a table with more estimated rows waits for walrelay snapshot --approve
   # or --dismiss. The table is streamed meanwhile. 0: never wait.
   reread-limit: 0

@@ -152,6 +152,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 			Bytes:       int64(c.Snapshot.ChunkBytes),
 			Readers:     c.Snapshot.Readers,
 			MaxRate:     c.Snapshot.MaxRate,
+			Prioritized: c.Snapshot.Priority == config.PrioritySnapshot,
 			RereadLimit: int64(c.Snapshot.RereadLimit), DeleteLimit: int64(c.Snapshot.DeleteLimit),
 			Conditions: c.Snapshot.Rows,
 			PrimaryDSN: c.Source.PrimaryDSN.Reveal(),

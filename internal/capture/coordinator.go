@@ -105,7 +105,8 @@ func NewCoordinator(
 		slotSnapshot: cp.SlotSnapshot, received: from,
 		bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
 	}
-	g.rows.pace.maxRate, g.rows.counters = selection.MaxRate, o.State.snapshotRows
+	g.rows.pace = pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized}
+	g.rows.counters = o.State.snapshotRows
 	mo := snapshot.Options{
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,

@@ -10,11 +10,20 @@ const (
 	maxFill      = 2 * time.Second
 )
 
-// FillTime returns how long the current batch, which has this many bytes, should wait for more snapshot rows. It is 0
-// if the batch has anything else, so that no change of the stream waits.
+// prioritizedFill is how long changes wait for rows to fill their batch, under snapshot.priority: snapshot. Otherwise
+// each change would end a batch, and the fixed costs of Kafka's transactions would take the time of the rows.
+const prioritizedFill = 100 * time.Millisecond
+
+// FillTime returns how long the current batch, which has this many bytes, should wait for more snapshot rows. Unless
+// the snapshot has priority, it is 0 if the batch has anything else, so that no change of the stream waits.
 func (g *Coordinator) FillTime(bytes int) time.Duration {
-	if g.rows.bytes == 0 || g.rows.bytes != bytes || !g.merger.Active() {
+	switch {
+	case g.rows.bytes == 0 || !g.merger.Active():
 		return 0
+	case g.rows.bytes == bytes:
+		return min(time.Duration(len(g.schedule.Published))*fillPerTable, maxFill)
+	case g.rows.pace.prioritized:
+		return prioritizedFill
 	}
-	return min(time.Duration(len(g.schedule.Published))*fillPerTable, maxFill)
+	return 0
 }

@@ -29,5 +29,12 @@ func TestOnlySnapshotRowsWaitForThoseOfOtherTables(t *testing.T) {
 		if got := g.FillTime(c.batch); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}
+		if name == "with a change" {
+			c.want = prioritizedFill
+		}
+		g.rows.pace.prioritized = true
+		if got := g.FillTime(c.batch); got != c.want {
+			t.Errorf("%s, with priority: %s, want %s", name, got, c.want)
+		}
 	}
 }

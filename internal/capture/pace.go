@@ -22,7 +22,8 @@ const (
 
 // pace decides when snapshot rows may be sent, and how many. It only ever delays them, which the merge allows.
 type pace struct {
-	maxRate int // rows per second; 0 for no limit
+	maxRate     int  // rows per second; 0 for no limit
+	prioritized bool // rows are sent as if the stream were quiet
 
 	lastChange time.Time
 	turnBegan  time.Time
@@ -33,6 +34,9 @@ type pace struct {
 
 // changed records a change in the stream.
 func (p *pace) changed(now time.Time) {
+	if p.prioritized {
+		return
+	}
 	p.lastChange = now
 	p.changes++
 }

@@ -54,6 +54,18 @@ func TestPace(t *testing.T) {
 	}
 }
 
+func TestAPrioritizedSnapshotYieldsOnlyToItsRateLimit(t *testing.T) {
+	for maxRate, want := range map[int]int{0: 100_000, 2000: 20_200} {
+		p := &pace{maxRate: maxRate, prioritized: true}
+		if rows, _ := simulatePace(p, 10*time.Second, time.Millisecond); rows != want {
+			t.Errorf("max-rate %d: %d rows beside a busy stream, want %d", maxRate, rows, want)
+		}
+		if share := p.batchShare(p.turnBegan, 8<<20); share != 8<<20 {
+			t.Errorf("max-rate %d: rows get %d bytes of a batch, want all", maxRate, share)
+		}
+	}
+}
+
 func TestTheRateLimitWakesTheLoopAndSparesRowsThatTheStreamAwaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScript(t)

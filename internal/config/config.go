@@ -100,6 +100,8 @@ type Snapshot struct {
 	Readers    int    `yaml:"readers"`
 	// MaxRate is in rows per second; 0: no limit.
 	MaxRate int `yaml:"max-rate"`
+	// Priority is stream | snapshot: which of the two is favored while both have rows to send.
+	Priority string `yaml:"priority"`
 	// RereadLimit is in estimated rows; 0: an automatic re-read never waits for approval.
 	RereadLimit int `yaml:"reread-limit"`
 	// DeleteLimit is in keys; 0: the deletes of an automatic repair never wait because of their number.
@@ -324,6 +326,9 @@ const (
 	SnapshotNever   = "never"
 	SnapshotOnly    = "only"
 
+	PriorityStream   = "stream"
+	PrioritySnapshot = "snapshot"
+
 	FormatPayload         = "payload"
 	FormatEnvelope        = "envelope"
 	FormatCloudEvents     = "cloudevents"
@@ -396,7 +401,9 @@ func Default() Config {
 			CatchUp:         CatchUp{Readers: 1},
 			PollInterval:    Duration(500 * time.Millisecond),
 		},
-		Snapshot: Snapshot{Mode: SnapshotInitial, ChunkRows: 20000, ChunkBytes: 16 << 20, Readers: 2},
+		Snapshot: Snapshot{
+			Mode: SnapshotInitial, ChunkRows: 20000, ChunkBytes: 16 << 20, Readers: 2, Priority: PriorityStream,
+		},
 		Topics: Topics{
 			Table:             "{prefix}.{schema}.{table}",
 			Message:           "{prefix}.message",

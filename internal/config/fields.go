@@ -167,6 +167,11 @@ func specs() []spec {
 			doc: "Maximum snapshot rows per second, of all tables together. 0: no limit.",
 		},
 		{
+			path: "snapshot.priority", enum: []string{PriorityStream, PrioritySnapshot},
+			doc: "Beside a busy stream. stream: the snapshot slows down to keep the latency low. snapshot: it " +
+				"keeps its rate, and changes wait for full batches.",
+		},
+		{
 			path: "snapshot.reread-limit", min: "0", max: "2000000000",
 			doc: "Estimated rows above which an automatic re-read waits for walrelay snapshot --approve. 0: never wait.",
 		},

@@ -36,7 +36,8 @@ func classOf(key string, from, to reflect.Value) reloadClass {
 		"source.hold", "source.spool-limit", "source.catch-up.readers",
 		"source.max-retained-wal", "replay.retain-wal", "replay.retain-time", "on-fenced", "stop-timeout",
 		"audit.enabled", "audit.budget", "audit.repair", "audit.repair-limit",
-		"snapshot.max-rate", "snapshot.reread-limit", "snapshot.delete-limit", "source.heartbeat-query":
+		"snapshot.max-rate", "snapshot.priority", "snapshot.reread-limit", "snapshot.delete-limit",
+		"source.heartbeat-query":
 		return tuning
 	case "source.tables", "source.columns", "source.rows", "source.keys", "source.keyless", "source.messages",
 		"source.signal-table", "source.replica-identity", "snapshot.rows",

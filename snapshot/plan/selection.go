@@ -23,6 +23,8 @@ type Options struct {
 	Readers int
 	// MaxRate limits the rows that are sent per second; 0 for no limit.
 	MaxRate int
+	// Prioritized means that rows do not yield to a busy stream.
+	Prioritized bool
 	// RereadLimit is the estimated number of rows above which an automatic re-read waits for approval; 0 for none.
 	RereadLimit int64
 	// DeleteLimit is the number of keys above which the deletes of an automatic repair wait for approval; 0 for none.
