@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 )
 
 // ChangeID permanently identifies a change by the commit LSN of its source transaction and its index in it. The
@@ -122,68 +121,31 @@ type AfterTable struct {
 	Rows [][]string
 }
 
-// appendAfter appends a as a JSON object.
-//
-//	| field  | JSON             | meaning                                            |
-//	| ------ | ---------------- | -------------------------------------------------- |
-//	| done   | position         | After.Done, as in the header "position"            |
-//	| dead   | [position]       | After.Dead; absent when empty                      |
-//	| done_at, dead_at | place, [place] | After.DoneAt and DeadAt; absent if unknown   |
-//	| skipped | [[position]]    | After.Skipped, each as [from,to]; absent when empty |
-//	| tables | object           | {"oid":{"from":position,"key":[text],"rows":[[text]]}} |
+// appendAfter appends a in the form of afterRecord.
 func appendAfter(dst []byte, a *After) []byte {
-	dst = append(dst, `{"done":`...)
-	dst = appendPlaceField(appendChangeID(dst, a.Done), "done_at", a.DoneAt)
-	if len(a.Dead) > 0 {
-		dst = append(dst, `,"dead":[`...)
-		for i, d := range a.Dead {
-			if i > 0 {
-				dst = append(dst, ',')
-			}
-			dst = appendChangeID(dst, d)
-		}
-		dst = append(dst, ']')
+	dst = append(dst, '{')
+	dst = field(dst, "done", a.Done, appendChangeID)
+	dst = optionalPlace(dst, "done_at", a.DoneAt)
+	dst = optionalList(dst, "dead", a.Dead, appendChangeID)
+	dst = optionalList(dst, "dead_at", a.DeadAt, appendPlace)
+	dst = optionalList(dst, "skipped", a.Skipped, appendChangeRange)
+	dst = appendMap(appendName(dst, "tables"), a.Tables, appendOID, appendAfterTable)
+	return append(dst, '}')
+}
+
+func appendAfterTable(dst []byte, t AfterTable) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "from", t.From, appendChangeID)
+	dst = optionalPlace(dst, "from_at", t.FromAt)
+	if len(t.Rows) > 0 {
+		dst = field(dst, "key", t.Key, appendKey)
 	}
-	if len(a.DeadAt) > 0 {
-		dst = append(dst, `,"dead_at":[`...)
-		for _, p := range a.DeadAt {
-			dst = append(appendPlace(dst, p), ',')
-		}
-		dst[len(dst)-1] = ']'
-	}
-	if len(a.Skipped) > 0 {
-		dst = append(dst, `,"skipped":[`...)
-		for i, s := range a.Skipped {
-			if i > 0 {
-				dst = append(dst, ',')
-			}
-			dst = append(appendChangeID(append(dst, '['), s.From), ',')
-			dst = append(appendChangeID(dst, s.To), ']')
-		}
-		dst = append(dst, ']')
-	}
-	dst = append(dst, `,"tables":{`...)
-	var buf [16]uint32
-	oids := slices.AppendSeq(buf[:0], maps.Keys(a.Tables))
-	slices.Sort(oids)
-	for i, oid := range oids {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		t := a.Tables[oid]
-		dst = append(dst, '"')
-		dst = strconv.AppendUint(dst, uint64(oid), 10)
-		dst = append(dst, `":{"from":`...)
-		dst = appendPlaceField(appendChangeID(dst, t.From), "from_at", t.FromAt)
-		if len(t.Rows) > 0 {
-			dst = append(dst, `,"key":`...)
-			dst = appendKey(dst, t.Key)
-			dst = append(dst, `,"rows":`...)
-			dst = appendKeys(dst, t.Rows)
-		}
-		dst = append(dst, '}')
-	}
-	return append(dst, `}}`...)
+	dst = optionalList(dst, "rows", t.Rows, appendKey)
+	return append(dst, '}')
+}
+
+func appendChangeRange(dst []byte, s ChangeRange) []byte {
+	return appendList(dst, []ChangeID{s.From, s.To}, appendChangeID)
 }
 
 func appendChangeID(dst []byte, c ChangeID) []byte {
@@ -256,8 +218,8 @@ func (r *afterRecord) after() (*After, error) {
 		a.Tables = make(map[uint32]AfterTable, len(r.Tables))
 	}
 	for name, t := range r.Tables {
-		oid, err := strconv.ParseUint(name, 10, 32)
-		if err != nil || strconv.FormatUint(oid, 10) != name || t == nil {
+		oid, err := parseOID(name)
+		if err != nil || t == nil {
 			return bad(fmt.Errorf("table %s is not an OID, or null", quote(name)))
 		}
 		table := AfterTable{FromAt: Place(t.FromAt), Key: t.Key.key()}
@@ -278,7 +240,7 @@ func (r *afterRecord) after() (*After, error) {
 					quote(name), len(row), len(table.Key)))
 			}
 		}
-		a.Tables[uint32(oid)] = table
+		a.Tables[oid] = table
 	}
 	return &a, nil
 }

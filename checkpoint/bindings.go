@@ -1,9 +1,6 @@
 package checkpoint
 
-import (
-	"encoding/json"
-	"maps"
-)
+import "maps"
 
 // Bindings records what the names in the configuration refer to. It uses OIDs and column numbers, which survive a
 // rename. It is only stored in state records. Every start writes one, and so does every change of the Bindings.
@@ -92,15 +89,6 @@ type HiddenTable struct {
 // IsZero reports whether nothing is bound.
 func (b *Bindings) IsZero() bool {
 	return b == nil || len(b.Connector)+len(b.Hidden)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic) == 0
-}
-
-// appendJSON appends a value that is written rarely.
-func appendJSON(dst []byte, v any) []byte {
-	text, err := json.Marshal(v)
-	if err != nil { // cannot happen for maps of strings and numbers
-		panic(err)
-	}
-	return append(dst, text...)
 }
 
 // Clone returns a copy of b, or empty Bindings if b is nil.

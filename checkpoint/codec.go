@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -39,30 +37,6 @@ const (
 //
 // c.Partitions, c.Tables, c.Trees and c.Members are not included. They are in the state record at stateOffset (or
 // StateInSameTxn). delta, which may be nil, holds the changes since that record.
-//
-//	| field         | JSON            | meaning                                              |
-//	| ------------- | --------------- | ---------------------------------------------------- |
-//	| version       | "major.minor"   | of the format                                        |
-//	| lsn           | "X/Y"           | Position.LSN                                         |
-//	| commit_lsn    | "X/Y"           | Position.CommitLSN                                   |
-//	| commit_time_us| integer, absent | Position.CommitTime, microseconds since 1970, UTC    |
-//	| cut           | object, absent  | {"commit_lsn":"X/Y","changes":n,"last":"X/Y:n"}      |
-//	| source        | object          | {"system_id":"…","database":"…","timeline":n}        |
-//	| publications  | array           | [{"name":"…","horizon":"X/Y"}]                       |
-//	| state         | integer         | offset of the state record, -1 for the one beside it |
-//	| delta         | object, absent  | {"topic":partitions} set since that state record     |
-//	| tables        | object, absent  | {"oid":progress or null} set since that state record |
-//	| trees         | object, absent  | {"oid":partitions or null} set since that record     |
-//	| members       | object, absent  | {"table":member} set since that state record         |
-//	| schemas       | object, absent  | {"table":columns} set since that state record        |
-//	| looked        | object, absent  | {"lsn":"X/Y","at_us":n,"horizon":n}: Checkpoint.LastPoll |
-//	| slot_snapshot | string, absent  | Checkpoint.SlotSnapshot                              |
-//	| requests      | integer, absent | Checkpoint.Requests                                  |
-//	| rewound       | "X/Y", absent   | Checkpoint.Rewound                                   |
-//	| record_version| integer, absent | Checkpoint.RecordVersion                             |
-//	| anchor        | object, absent  | {"lsn":"X/Y","at_us":n}: Checkpoint.Anchor           |
-//	| replay        | object, absent  | {"from":"X/Y","to":"X/Y","asked":"…"}: Checkpoint.Replay |
-//	| after         | object, absent  | Checkpoint.After                                     |
 func EncodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) []byte {
 	dst, _ = encodePosition(dst, c, stateOffset, delta)
 	return dst
@@ -71,118 +45,76 @@ func EncodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 // encodePosition also returns the size of the delta.
 func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) (_ []byte, deltaBytes int) {
 	p := &c.Position
-	dst = append(dst, `{"version":"`+formatVersion+`","lsn":"`...)
-	dst = p.LSN.Append(dst)
-	dst = append(dst, `","commit_lsn":"`...)
-	dst = p.CommitLSN.Append(dst)
-	dst = append(dst, '"')
-	if !p.CommitTime.IsZero() {
-		dst = append(dst, `,"commit_time_us":`...)
-		dst = strconv.AppendInt(dst, p.CommitTime.UnixMicro(), 10)
-	}
+	dst = beginRecord(dst)
+	dst = field(dst, "lsn", p.LSN, appendLSN)
+	dst = field(dst, "commit_lsn", p.CommitLSN, appendLSN)
+	dst = optionalTime(dst, "commit_time_us", p.CommitTime)
 	if !p.Cut.IsZero() {
-		dst = append(dst, `,"cut":{"commit_lsn":"`...)
-		dst = p.Cut.CommitLSN.Append(dst)
-		dst = append(dst, `","changes":`...)
-		dst = strconv.AppendUint(dst, p.Cut.Changes, 10)
-		dst = appendPlaceField(dst, "last", p.CutAt)
-		if c.CutCounts != nil {
-			dst = appendJSON(append(dst, `,"counts":`...), c.CutCounts)
-		}
+		dst = append(appendName(dst, "cut"), '{')
+		dst = field(dst, "commit_lsn", p.Cut.CommitLSN, appendLSN)
+		dst = field(dst, "changes", p.Cut.Changes, appendNumber)
+		dst = optionalPlace(dst, "last", p.CutAt)
+		dst = optional(dst, "counts", c.CutCounts, appendJSON)
 		dst = append(dst, '}')
 	}
-	dst = append(dst, `,"source":`...)
-	dst = appendSource(dst, c.Source)
-	dst = append(dst, `,"publications":[`...)
-	for i := range c.Publications {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = append(dst, `{"name":`...)
-		dst = appendString(dst, c.Publications[i].Name)
-		dst = append(dst, `,"horizon":"`...)
-		dst = c.Publications[i].Horizon.Append(dst)
-		dst = append(dst, `"}`...)
-	}
-	dst = append(dst, `],"state":`...)
-	dst = strconv.AppendInt(dst, stateOffset, 10)
+	dst = field(dst, "source", c.Source, appendSource)
+	dst = appendList(appendName(dst, "publications"), c.Publications, appendPublication)
+	dst = field(dst, "state", stateOffset, appendNumber)
 	before := len(dst)
-	if delta != nil && len(delta.Partitions) > 0 {
-		dst = append(dst, `,"delta":`...)
-		dst = appendCounts(dst, delta.Partitions)
-	}
-	if delta != nil && len(delta.Tables) > 0 {
-		dst = append(dst, `,"tables":`...)
-		dst = appendTables(dst, delta.Tables)
-	}
-	if delta != nil && len(delta.Trees) > 0 {
-		dst = append(dst, `,"trees":`...)
-		dst = appendTrees(dst, delta.Trees)
-	}
-	if delta != nil && len(delta.Members) > 0 {
-		dst = append(dst, `,"members":`...)
-		dst = appendMembers(dst, delta.Members)
-	}
-	if delta != nil && len(delta.Schemas) > 0 {
-		dst = appendJSON(append(dst, `,"schemas":`...), delta.Schemas)
+	if delta != nil {
+		dst = optionalMap(dst, "delta", delta.Partitions, appendString, appendNumber)
+		dst = optionalMap(dst, "tables", delta.Tables, appendOID, appendTable)
+		dst = optionalMap(dst, "trees", delta.Trees, appendOID, appendTree)
+		dst = optionalMap(dst, "members", delta.Members, appendString, appendMember)
+		if len(delta.Schemas) > 0 {
+			dst = field(dst, "schemas", delta.Schemas, appendJSON)
+		}
 	}
 	deltaBytes = len(dst) - before
-	if !c.LastPoll.IsZero() {
-		dst = append(dst, `,"looked":`...)
-		dst = appendPoll(dst, &c.LastPoll)
+	dst = optional(dst, "looked", c.LastPoll, appendPoll)
+	dst = optional(dst, "slot_snapshot", c.SlotSnapshot, appendString)
+	dst = optional(dst, "requests", c.Requests, appendNumber)
+	dst = optional(dst, "record_version", c.RecordVersion, appendNumber)
+	dst = optional(dst, "rewound", c.Rewound, appendLSN)
+	if c.Anchor.LSN != 0 {
+		dst = field(dst, "anchor", c.Anchor, appendAnchor)
 	}
-	if c.SlotSnapshot != "" {
-		dst = append(dst, `,"slot_snapshot":`...)
-		dst = appendString(dst, c.SlotSnapshot)
-	}
-	if c.Requests != 0 {
-		dst = append(dst, `,"requests":`...)
-		dst = strconv.AppendInt(dst, c.Requests, 10)
-	}
-	if c.RecordVersion != 0 {
-		dst = append(dst, `,"record_version":`...)
-		dst = strconv.AppendInt(dst, c.RecordVersion, 10)
-	}
-	if c.Rewound != 0 {
-		dst = append(dst, `,"rewound":"`...)
-		dst = c.Rewound.Append(dst)
-		dst = append(dst, '"')
-	}
-	if a := c.Anchor; a.LSN != 0 {
-		dst = append(dst, `,"anchor":{"lsn":"`...)
-		dst = a.LSN.Append(dst)
-		dst = append(dst, `","at_us":`...)
-		dst = strconv.AppendInt(dst, a.At.UnixMicro(), 10)
-		dst = append(dst, '}')
-	}
-	if r := c.Replay; r != nil {
-		dst = append(dst, `,"replay":{"from":"`...)
-		dst = r.From.Append(dst)
-		dst = append(dst, `","to":"`...)
-		dst = r.To.Append(dst)
-		dst = append(dst, `","asked":`...)
-		dst = appendString(dst, r.Asked)
-		dst = append(dst, '}')
+	if c.Replay != nil {
+		dst = field(dst, "replay", *c.Replay, appendReplay)
 	}
 	if c.After != nil {
-		dst = append(dst, `,"after":`...)
-		dst = appendAfter(dst, c.After)
+		dst = appendAfter(appendName(dst, "after"), c.After)
 	}
 	return append(dst, '}'), deltaBytes
 }
 
-// EncodeState appends the state record of c to dst.
-//
-//	| field      | JSON           | meaning                                 |
-//	| ---------- | -------------- | --------------------------------------- |
-//	| version    | "major.minor"  | of the format                           |
-//	| partitions | object         | {"topic":partitions}, every known topic |
-//	| tables     | object, absent | {"oid":progress}, every known table     |
-//	| trees      | object, absent | {"oid":partitions}, every known tree    |
-//	| members    | object, absent | {"table":member}, every known member    |
-//	| schemas    | object, absent | Checkpoint.Schemas; see appendSchemas   |
-//	| bindings   | object, absent | Checkpoint.Bindings                     |
-//	| producers  | array, absent  | Checkpoint.Producers                    |
+// beginRecord opens the object of a record. The version comes first; see checkVersion.
+func beginRecord(dst []byte) []byte { return append(dst, `{"version":"`+formatVersion+`"`...) }
+
+func appendPublication(dst []byte, p Publication) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "name", p.Name, appendString)
+	dst = field(dst, "horizon", p.Horizon, appendLSN)
+	return append(dst, '}')
+}
+
+func appendAnchor(dst []byte, a Anchor) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "lsn", a.LSN, appendLSN)
+	dst = field(dst, "at_us", a.At.UnixMicro(), appendNumber)
+	return append(dst, '}')
+}
+
+func appendReplay(dst []byte, r Replay) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "from", r.From, appendLSN)
+	dst = field(dst, "to", r.To, appendLSN)
+	dst = field(dst, "asked", r.Asked, appendString)
+	return append(dst, '}')
+}
+
+// EncodeState appends the state record of c to dst: its Partitions, Tables, Trees, Members, Schemas, Bindings and
+// Producers.
 func EncodeState(dst []byte, c *Checkpoint) []byte {
 	tables := make(map[uint32]*TableDelta, len(c.Tables))
 	for oid, p := range c.Tables {
@@ -196,68 +128,18 @@ func encodeState(
 	dst []byte, partitions map[string]int32, tables map[uint32]*TableDelta, trees map[uint32]Tree,
 	members map[string]Member, schemas Schemas, bindings *Bindings, producers []int64,
 ) []byte {
-	dst = append(dst, `{"version":"`+formatVersion+`","partitions":`...)
-	dst = appendCounts(dst, partitions)
-	if len(tables) > 0 {
-		dst = append(dst, `,"tables":`...)
-		dst = appendTables(dst, tables)
-	}
-	if len(trees) > 0 {
-		dst = append(dst, `,"trees":`...)
-		dst = appendTrees(dst, trees)
-	}
-	if len(members) > 0 {
-		dst = append(dst, `,"members":`...)
-		dst = appendMembers(dst, members)
-	}
+	dst = beginRecord(dst)
+	dst = appendMap(appendName(dst, "partitions"), partitions, appendString, appendNumber)
+	dst = optionalMap(dst, "tables", tables, appendOID, appendTable)
+	dst = optionalMap(dst, "trees", trees, appendOID, appendTree)
+	dst = optionalMap(dst, "members", members, appendString, appendMember)
 	if len(schemas) > 0 {
 		dst = appendSchemas(dst, schemas)
 	}
 	if !bindings.IsZero() {
-		dst = append(dst, `,"bindings":`...)
-		dst = appendJSON(dst, bindings)
+		dst = field(dst, "bindings", bindings, appendJSON)
 	}
-	return append(appendNumbers(dst, `,"producers":[`, producers), '}')
-}
-
-// appendTables appends tables as a JSON object, sorted by OID. Up to 64 are sorted on
-// the stack.
-func appendTables(dst []byte, tables map[uint32]*TableDelta) []byte {
-	var buf [64]uint32
-	oids := slices.AppendSeq(buf[:0], maps.Keys(tables))
-	slices.Sort(oids)
-	dst = append(dst, '{')
-	for i, oid := range oids {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = append(dst, '"')
-		dst = strconv.AppendUint(dst, uint64(oid), 10)
-		dst = append(dst, `":`...)
-		if t := tables[oid]; t == nil {
-			dst = append(dst, "null"...)
-		} else {
-			dst = appendTable(dst, &t.TableProgress, t.Again, t.AgainRead)
-		}
-	}
-	return append(dst, '}')
-}
-
-// appendCounts appends counts as a JSON object, sorted by topic. Up to 64 topics
-// are sorted on the stack; that is twice what a delta holds.
-func appendCounts(dst []byte, counts map[string]int32) []byte {
-	var buf [64]string
-	topics := slices.AppendSeq(buf[:0], maps.Keys(counts))
-	slices.Sort(topics)
-	dst = append(dst, '{')
-	for i, topic := range topics {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = appendString(dst, topic)
-		dst = append(dst, ':')
-		dst = strconv.AppendInt(dst, int64(counts[topic]), 10)
-	}
+	dst = optionalList(dst, "producers", producers, appendNumber)
 	return append(dst, '}')
 }
 
@@ -294,12 +176,10 @@ type cutRecord struct {
 }
 
 func appendSource(dst []byte, s Source) []byte {
-	dst = append(dst, `{"system_id":`...)
-	dst = appendString(dst, s.SystemID)
-	dst = append(dst, `,"database":`...)
-	dst = appendString(dst, s.Database)
-	dst = append(dst, `,"timeline":`...)
-	dst = strconv.AppendInt(dst, int64(s.Timeline), 10)
+	dst = append(dst, '{')
+	dst = field(dst, "system_id", s.SystemID, appendString)
+	dst = field(dst, "database", s.Database, appendString)
+	dst = field(dst, "timeline", s.Timeline, appendNumber)
 	return append(dst, '}')
 }
 

@@ -1,6 +1,9 @@
 package checkpoint
 
-import "maps"
+import (
+	"maps"
+	"slices"
+)
 
 // Delta holds the changes since a state record. Every position record carries it, so that the large state record is
 // rarely rewritten.
@@ -35,9 +38,7 @@ func (c *Checkpoint) Apply(d Delta) {
 	if c.Partitions == nil {
 		c.Partitions = make(map[string]int32, len(d.Partitions))
 	}
-	for topic, n := range d.Partitions {
-		c.Partitions[topic] = n
-	}
+	maps.Copy(c.Partitions, d.Partitions)
 	if c.Trees == nil && len(d.Trees) > 0 {
 		c.Trees = make(map[uint32]Tree, len(d.Trees))
 	}
@@ -115,16 +116,5 @@ func diffAgain(read, base, now [][]string) (_, added [][]string) {
 
 // equalKeys is slices.Equal with a fast path for keys that share their memory.
 func equalKeys(a, b []string) bool {
-	if len(a) != len(b) {
-		return false
-	}
-	if len(a) > 0 && &a[0] == &b[0] {
-		return true
-	}
-	for i := range a {
-		if a[i] != b[i] {
-			return false
-		}
-	}
-	return true
+	return len(a) == len(b) && len(a) > 0 && &a[0] == &b[0] || slices.Equal(a, b)
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -129,203 +128,62 @@ func (l CatalogPoll) IsZero() bool { return l == CatalogPoll{} }
 // setMember stores a member. Members are never removed, because their topics remain.
 func setMember(members map[string]Member, table string, m Member) { members[table] = m }
 
-// appendMembers appends members as a JSON object, sorted by table. Up to 64 are sorted on the
-// stack.
-//
-//	| field      | JSON            | meaning                                              |
-//	| ---------- | --------------- | ---------------------------------------------------- |
-//	| oid        | integer         | Member.OID                                           |
-//	| outbox     | true, absent    | Member.Outbox                                        |
-//	| backlog    | true, absent    | Member.Backlog                                       |
-//	| was_outbox | true, absent    | Member.WasOutbox                                     |
-//	| events     | string, absent  | Member.EventsFrom, as a position                     |
-//	| topic      | string, absent  | Member.Topic.Name                                    |
-//	| topic_id   | string, absent  | Member.Topic.ID                                      |
-//	| key_form   | string, absent  | Member.KeyForm                                       |
-//	| placement  | string, absent  | Member.Placement                                     |
-//	| entries    | array, absent   | Member.Entries                                       |
-//	| constraint | integer, absent | Member.Constraint                                    |
-//	| key        | [text], absent  | Member.Key                                           |
-//	| file       | string, absent  | Member.File                                          |
-//	| unlogged   | array, absent   | Member.Unlogged                                      |
-//	| columns    | string, absent  | Member.Columns                                       |
-//	| types      | string, absent  | Member.Types                                         |
-//	| enums      | [text], absent  | Member.Enums                                         |
-//	| since      | "X/Y", absent   | Member.Since                                         |
-//	| read_at    | "X/Y", absent   | Member.ReadAt                                        |
-//	| left       | object, absent  | Member.Left, as looked                               |
-//	| reread     | text, absent    | Member.Reread                                        |
-//	| implied    | [text], absent  | Member.Implied                                       |
-//	| layouts    | array, absent   | Member.Layouts                                       |
-//	| marks      | array, absent   | Member.Marks                                         |
-//	| repair     | object, absent  | Member.Repair                                        |
-//	| audit      | object, absent  | Member.Audit                                         |
-//	| stale      | true, absent    | Member.Stale                                         |
-func appendMembers(dst []byte, members map[string]Member) []byte {
-	var buf [64]string
-	tables := slices.AppendSeq(buf[:0], maps.Keys(members))
-	slices.Sort(tables)
+// appendMember appends m in the form of memberRecord.
+func appendMember(dst []byte, m Member) []byte {
 	dst = append(dst, '{')
-	for i, table := range tables {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = appendString(dst, table)
-		dst = append(dst, ':')
-		m := members[table]
-		dst = appendMember(dst, &m)
-	}
-	return append(dst, '}')
-}
-
-func appendMember(dst []byte, m *Member) []byte {
-	dst = append(dst, `{"oid":`...)
-	dst = strconv.AppendUint(dst, uint64(m.OID), 10)
-	if m.Outbox {
-		dst = append(dst, `,"outbox":true`...)
-	}
-	if m.Backlog {
-		dst = append(dst, `,"backlog":true`...)
-	}
-	if m.WasOutbox {
-		dst = append(dst, `,"was_outbox":true`...)
-	}
-	if !m.EventsFrom.IsZero() {
-		dst = appendChangeID(append(dst, `,"events":`...), m.EventsFrom)
-	}
-	if m.Topic.Name != "" {
-		dst = appendString(append(dst, `,"topic":`...), m.Topic.Name)
-	}
-	if m.Topic.ID != "" {
-		dst = appendString(append(dst, `,"topic_id":`...), m.Topic.ID)
-	}
-	if m.KeyForm != "" {
-		dst = appendString(append(dst, `,"key_form":`...), m.KeyForm)
-	}
-	if m.Placement != "" {
-		dst = appendString(append(dst, `,"placement":`...), m.Placement)
-	}
-	if len(m.Entries) > 0 {
-		dst = append(dst, `,"entries":[`...)
-		for i := range m.Entries {
-			if i > 0 {
-				dst = append(dst, ',')
-			}
-			dst = appendEntry(dst, &m.Entries[i])
-		}
-		dst = append(dst, ']')
-	}
-	dst = appendNumber(dst, `,"constraint":`, m.Constraint)
-	if m.Key != nil {
-		dst = append(dst, `,"key":`...)
-		dst = appendKey(dst, m.Key)
-	}
-	dst = appendStorage(dst, m)
-	if m.ReadAt != 0 {
-		dst = append(m.ReadAt.Append(append(dst, `,"read_at":"`...)), '"')
-	}
-	if m.Since != 0 {
-		dst = append(dst, `,"since":"`...)
-		dst = append(m.Since.Append(dst), '"')
-	}
+	dst = field(dst, "oid", m.OID, appendNumber)
+	dst = optional(dst, "outbox", m.Outbox, strconv.AppendBool)
+	dst = optional(dst, "backlog", m.Backlog, strconv.AppendBool)
+	dst = optional(dst, "was_outbox", m.WasOutbox, strconv.AppendBool)
+	dst = optional(dst, "events", m.EventsFrom, appendChangeID)
+	dst = optional(dst, "topic", m.Topic.Name, appendString)
+	dst = optional(dst, "topic_id", m.Topic.ID, appendString)
+	dst = optional(dst, "key_form", m.KeyForm, appendString)
+	dst = optional(dst, "placement", m.Placement, appendString)
+	dst = optionalList(dst, "entries", m.Entries, appendEntry)
+	dst = optional(dst, "constraint", m.Constraint, appendNumber)
+	dst = optionalKey(dst, "key", m.Key)
+	dst = optional(dst, "file", m.File, appendString)
+	dst = optionalList(dst, "unlogged", m.Unlogged, appendNumber)
+	dst = optional(dst, "columns", m.Columns, appendString)
+	dst = optional(dst, "types", m.Types, appendString)
+	dst = optionalKey(dst, "enums", m.Enums)
+	dst = optional(dst, "read_at", m.ReadAt, appendLSN)
+	dst = optional(dst, "since", m.Since, appendLSN)
 	if m.Left != nil {
-		dst = append(dst, `,"left":`...)
-		dst = appendPoll(dst, m.Left)
+		dst = field(dst, "left", *m.Left, appendPoll)
 	}
-	if m.Reread != "" {
-		dst = append(dst, `,"reread":`...)
-		dst = appendText(dst, m.Reread)
-	}
-	if m.Implied != nil {
-		dst = appendKey(append(dst, `,"implied":`...), m.Implied)
-	}
-	if len(m.Layouts) > 0 {
-		dst = appendJSON(append(dst, `,"layouts":`...), m.Layouts)
-	}
-	if len(m.Marks) > 0 {
-		dst = appendMarks(append(dst, `,"marks":`...), m.Marks)
-	}
-	if m.Repair != nil {
-		dst = appendRepair(append(dst, `,"repair":`...), m.Repair)
-	}
+	dst = optional(dst, "reread", m.Reread, appendText)
+	dst = optionalKey(dst, "implied", m.Implied)
+	dst = optionalList(dst, "layouts", m.Layouts, appendJSON)
+	dst = optionalList(dst, "marks", m.Marks, appendMark)
+	dst = optional(dst, "repair", m.Repair, appendRepair)
 	if m.Audit != "" {
-		dst = append(append(dst, `,"audit":`...), m.Audit...)
+		dst = append(appendName(dst, "audit"), m.Audit...)
 	}
-	if m.Stale {
-		dst = append(dst, `,"stale":true`...)
-	}
+	dst = optional(dst, "stale", m.Stale, strconv.AppendBool)
 	return append(dst, '}')
 }
 
-// appendStorage appends the fields that describe the table's files and columns.
-func appendStorage(dst []byte, m *Member) []byte {
-	if m.File != "" {
-		dst = appendString(append(dst, `,"file":`...), m.File)
-	}
-	if len(m.Unlogged) > 0 {
-		dst = append(dst, `,"unlogged":[`...)
-		for _, oid := range m.Unlogged {
-			dst = append(strconv.AppendUint(dst, uint64(oid), 10), ',')
-		}
-		dst[len(dst)-1] = ']'
-	}
-	if m.Columns != "" {
-		dst = appendString(append(dst, `,"columns":`...), m.Columns)
-	}
-	if m.Types != "" {
-		dst = appendString(append(dst, `,"types":`...), m.Types)
-	}
-	if m.Enums != nil {
-		dst = appendKey(append(dst, `,"enums":`...), m.Enums)
-	}
-	return dst
-}
-
-// appendEntry appends an entry.
-//
-//	| field       | JSON            | meaning           |
-//	| ----------- | --------------- | ----------------- |
-//	| publication | integer         | Entry.Publication |
-//	| options     | integer         | Entry.Options     |
-//	| owner       | integer         | Entry.Owner       |
-//	| row         | integer, absent | Entry.Row         |
-//	| added       | integer, absent | Entry.Added       |
-//	| moved       | integer, absent | Entry.Moved       |
-//	| sends       | string          | Entry.Sends       |
-func appendEntry(dst []byte, e *Entry) []byte {
-	dst = append(dst, `{"publication":`...)
-	dst = strconv.AppendUint(dst, uint64(e.Publication), 10)
-	dst = append(dst, `,"options":`...)
-	dst = strconv.AppendUint(dst, uint64(e.Options), 10)
-	dst = append(dst, `,"owner":`...)
-	dst = strconv.AppendUint(dst, uint64(e.Owner), 10)
-	dst = appendNumber(dst, `,"row":`, e.Row)
-	dst = appendNumber(dst, `,"added":`, e.Added)
-	dst = appendNumber(dst, `,"moved":`, e.Moved)
-	dst = append(dst, `,"sends":`...)
-	dst = appendString(dst, e.Sends)
+// appendEntry appends e in the form of entryRecord.
+func appendEntry(dst []byte, e Entry) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "publication", e.Publication, appendNumber)
+	dst = field(dst, "options", e.Options, appendNumber)
+	dst = field(dst, "owner", e.Owner, appendNumber)
+	dst = optional(dst, "row", e.Row, appendNumber)
+	dst = optional(dst, "added", e.Added, appendNumber)
+	dst = optional(dst, "moved", e.Moved, appendNumber)
+	dst = field(dst, "sends", e.Sends, appendString)
 	return append(dst, '}')
 }
 
-// appendNumber appends a JSON field unless n is 0.
-func appendNumber(dst []byte, name string, n uint32) []byte {
-	if n == 0 {
-		return dst
-	}
-	return strconv.AppendUint(append(dst, name...), uint64(n), 10)
-}
-
-// appendPoll appends {"lsn":"X/Y","at_us":n,"horizon":n}. It omits at_us if the time is unknown.
-func appendPoll(dst []byte, l *CatalogPoll) []byte {
-	dst = append(dst, `{"lsn":"`...)
-	dst = l.LSN.Append(dst)
-	dst = append(dst, '"')
-	if !l.At.IsZero() {
-		dst = append(dst, `,"at_us":`...)
-		dst = strconv.AppendInt(dst, l.At.UnixMicro(), 10)
-	}
-	dst = append(dst, `,"horizon":`...)
-	dst = strconv.AppendUint(dst, uint64(l.Horizon), 10)
+// appendPoll appends l in the form of pollRecord.
+func appendPoll(dst []byte, l CatalogPoll) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "lsn", l.LSN, appendLSN)
+	dst = optionalTime(dst, "at_us", l.At)
+	dst = field(dst, "horizon", l.Horizon, appendNumber)
 	return append(dst, '}')
 }
 

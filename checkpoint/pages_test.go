@@ -23,7 +23,7 @@ func TestPagesAreStoredAndAnEarlierReleaseReadsEveryKey(t *testing.T) {
 		}
 		return d.TableProgress
 	}
-	text := appendTable(nil, &want, nil, nil)
+	text := appendTable(nil, &TableDelta{TableProgress: want})
 	if got := decode(text); !reflect.DeepEqual(got, want) {
 		t.Errorf("%s is read as %+v", text, got)
 	}

@@ -31,12 +31,12 @@ func appendPlace(dst []byte, p Place) []byte {
 	return append(dst, '"')
 }
 
-// appendPlaceField appends a comma and a field, unless p is unknown.
-func appendPlaceField(dst []byte, name string, p Place) []byte {
+// optionalPlace appends a field, unless p is unknown.
+func optionalPlace(dst []byte, name string, p Place) []byte {
 	if p.IsZero() {
 		return dst
 	}
-	return appendPlace(append(append(append(dst, `,"`...), name...), `":`...), p)
+	return field(dst, name, p, appendPlace)
 }
 
 // jsonPlace decodes the output of appendPlace.

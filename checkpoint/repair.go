@@ -30,55 +30,31 @@ type Repair struct {
 	Approved bool
 }
 
-func appendMarks(dst []byte, marks []StaleMark) []byte {
-	dst = append(dst, '[')
-	for _, m := range marks {
-		dst = appendString(append(dst, `{"reason":`...), m.Reason)
-		dst = appendString(append(dst, `,"text":`...), m.Text)
-		if m.Repairing {
-			dst = append(dst, `,"repairing":true`...)
-		}
-		dst = append(dst, "},"...)
-	}
-	return append(dst[:len(dst)-1], ']')
-}
-
-// appendRepair appends r in the form of repairRecord. It omits empty fields.
-func appendRepair(dst []byte, r *Repair) []byte {
-	dst = appendString(append(dst, `{"reason":`...), r.Reason)
-	if r.Reading {
-		dst = append(dst, `,"reading":true`...)
-	}
-	for _, f := range [...][2]string{{`,"request":`, r.Request}, {`,"topic":`, r.Topic.Name}, {`,"topic_id":`, r.Topic.ID}} {
-		if f[1] != "" {
-			dst = appendString(append(dst, f[0]...), f[1])
-		}
-	}
-	dst = appendNumbers(dst, `,"offsets":[`, r.Offsets)
-	if !r.Truncate.IsZero() {
-		dst = r.Truncate.CommitLSN.Append(append(dst, `,"truncate_lsn":"`...))
-		dst = strconv.AppendUint(append(dst, `","truncate_changes":`...), r.Truncate.Changes, 10)
-	}
-	dst = appendNumbers(dst, `,"kept":[`, r.Kept)
-	if r.Again {
-		dst = append(dst, `,"again":true`...)
-	}
-	if r.Approved {
-		dst = append(dst, `,"approved":true`...)
-	}
+func appendMark(dst []byte, m StaleMark) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "reason", m.Reason, appendString)
+	dst = field(dst, "text", m.Text, appendString)
+	dst = optional(dst, "repairing", m.Repairing, strconv.AppendBool)
 	return append(dst, '}')
 }
 
-// appendNumbers appends start and the rest of an array of non-negative numbers, unless there are none.
-func appendNumbers[T int64 | uint64](dst []byte, start string, numbers []T) []byte {
-	if len(numbers) == 0 {
-		return dst
+// appendRepair appends r in the form of repairRecord.
+func appendRepair(dst []byte, r *Repair) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "reason", r.Reason, appendString)
+	dst = optional(dst, "reading", r.Reading, strconv.AppendBool)
+	dst = optional(dst, "request", r.Request, appendString)
+	dst = optional(dst, "topic", r.Topic.Name, appendString)
+	dst = optional(dst, "topic_id", r.Topic.ID, appendString)
+	dst = optionalList(dst, "offsets", r.Offsets, appendNumber)
+	if !r.Truncate.IsZero() {
+		dst = field(dst, "truncate_lsn", r.Truncate.CommitLSN, appendLSN)
+		dst = field(dst, "truncate_changes", r.Truncate.Changes, appendNumber)
 	}
-	dst = append(dst, start...)
-	for _, n := range numbers {
-		dst = append(strconv.AppendUint(dst, uint64(n), 10), ',')
-	}
-	return append(dst[:len(dst)-1], ']')
+	dst = optionalList(dst, "kept", r.Kept, appendNumber)
+	dst = optional(dst, "again", r.Again, strconv.AppendBool)
+	dst = optional(dst, "approved", r.Approved, strconv.AppendBool)
+	return append(dst, '}')
 }
 
 type repairRecord struct {

@@ -32,49 +32,18 @@ func NewRequestID(now time.Time) string {
 }
 
 // EncodeRequest appends the value of the request's record to dst; its ID is in the key.
-//
-//	| field   | JSON            | meaning                                      |
-//	| ------- | --------------- | -------------------------------------------- |
-//	| version | "major.minor"   | of the format                                |
-//	| tables  | [text]          | Request.Tables, at least one                 |
-//	| action  | string, absent  | Request.Action; tables may be empty then     |
-//	| where   | text, absent    | Request.Where                                |
-//	| replace | true, absent    | Request.Replace                              |
-//	| parts   | [OID], absent   | Request.Parts                                |
-//	| at_us   | integer, absent | Request.At, microseconds since 1970, UTC     |
 func EncodeRequest(dst []byte, r *Request) []byte {
-	dst = append(dst, `{"version":"`+formatVersion+`",`...)
-	dst = appendRequest(dst, r)
-	return append(dst, '}')
+	return append(appendRequest(beginRecord(dst), r), '}')
 }
 
-// appendRequest appends the fields of r without its ID and without braces.
+// appendRequest appends the fields of r, except its ID, to an open object.
 func appendRequest(dst []byte, r *Request) []byte {
-	dst = append(dst, `"tables":`...)
-	dst = appendKey(dst, r.Tables)
-	if r.Action != "" {
-		dst = append(dst, `,"action":`...)
-		dst = appendString(dst, string(r.Action))
-	}
-	if r.Where != "" {
-		dst = append(dst, `,"where":`...)
-		dst = appendText(dst, r.Where)
-	}
-	if r.Replace {
-		dst = append(dst, `,"replace":true`...)
-	}
-	if len(r.Parts) > 0 {
-		dst = append(dst, `,"parts":[`...)
-		for _, oid := range r.Parts {
-			dst = append(strconv.AppendUint(dst, uint64(oid), 10), ',')
-		}
-		dst[len(dst)-1] = ']'
-	}
-	if !r.At.IsZero() {
-		dst = append(dst, `,"at_us":`...)
-		dst = strconv.AppendInt(dst, r.At.UnixMicro(), 10)
-	}
-	return dst
+	dst = field(dst, "tables", r.Tables, appendKey)
+	dst = optional(dst, "action", string(r.Action), appendString)
+	dst = optional(dst, "where", r.Where, appendText)
+	dst = optional(dst, "replace", r.Replace, strconv.AppendBool)
+	dst = optionalList(dst, "parts", r.Parts, appendNumber)
+	return optionalTime(dst, "at_us", r.At)
 }
 
 type requestRecord struct {

@@ -3,7 +3,6 @@ package checkpoint
 import (
 	"errors"
 	"slices"
-	"strconv"
 )
 
 // KeySlot is the key of the SlotCreation record.
@@ -23,40 +22,15 @@ type SlotCreation struct {
 }
 
 // EncodeSlotCreation appends the value of the record to dst.
-//
-//	| field    | JSON          | meaning                                  |
-//	| -------- | ------------- | ---------------------------------------- |
-//	| version  | "major.minor" | of the format                            |
-//	| slot     | string        | SlotCreation.Slot                        |
-//	| lsn      | "X/Y"         | SlotCreation.LSN                         |
-//	| source   | object        | SlotCreation.Source, as in "position"    |
-//	| snapshot | string        | SlotCreation.Snapshot                    |
-//	| before   | [integer]     | SlotCreation.Before                      |
-//	| empty    | [integer]     | SlotCreation.Empty                       |
 func EncodeSlotCreation(dst []byte, b *SlotCreation) []byte {
-	dst = append(dst, `{"version":"`+formatVersion+`","slot":`...)
-	dst = appendString(dst, b.Slot)
-	dst = append(dst, `,"lsn":"`...)
-	dst = b.LSN.Append(dst)
-	dst = append(dst, `","source":`...)
-	dst = appendSource(dst, b.Source)
-	dst = append(dst, `,"snapshot":`...)
-	dst = appendString(dst, b.Snapshot)
-	dst = append(dst, `,"before":`...)
-	dst = appendOIDs(dst, b.Before)
-	dst = append(dst, `,"empty":`...)
-	return append(appendOIDs(dst, b.Empty), '}')
-}
-
-func appendOIDs(dst []byte, oids []uint32) []byte {
-	dst = append(dst, '[')
-	for i, oid := range oids {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = strconv.AppendUint(dst, uint64(oid), 10)
-	}
-	return append(dst, ']')
+	dst = beginRecord(dst)
+	dst = field(dst, "slot", b.Slot, appendString)
+	dst = field(dst, "lsn", b.LSN, appendLSN)
+	dst = field(dst, "source", b.Source, appendSource)
+	dst = field(dst, "snapshot", b.Snapshot, appendString)
+	dst = appendList(appendName(dst, "before"), b.Before, appendNumber)
+	dst = appendList(appendName(dst, "empty"), b.Empty, appendNumber)
+	return append(dst, '}')
 }
 
 type slotCreationRecord struct {

@@ -11,137 +11,45 @@ import (
 	"unicode/utf8"
 )
 
-// appendTable appends the progress of one table as a JSON object. It uses again and read instead of p.Again. In a
-// state record, again holds all keys. In a position record, they hold the added and the removed keys.
-//
-//	| field      | JSON            | meaning                                            |
-//	| ---------- | --------------- | -------------------------------------------------- |
-//	| table      | text            | TableProgress.Table                                |
-//	| state      | string          | TableProgress.State                                |
-//	| key        | [text], absent  | TableProgress.Key                                  |
-//	| ranges     | array, absent   | [{"after":[text],"to":[text]}], absent for nil     |
-//	| pages      | array, absent   | [{"leaf":1,"file":2,"from":3,"to":4}]              |
-//	| again      | array, absent   | [[text]]                                           |
-//	| again_read | array, absent   | [[text]], in a position record                     |
-//	| whole      | true, absent    | TableProgress.Whole                                |
-//	| beside     | true, absent    | TableProgress.Beside                               |
-//	| first_insert | "X/Y", absent | TableProgress.FirstInsert                          |
-//	| unpublished | "X/Y", absent  | TableProgress.Unpublished                          |
-//	| streamed   | true, absent    | TableProgress.Streamed                             |
-//	| paused     | true, absent    | TableProgress.Paused                               |
-//	| cancelled  | true, absent    | TableProgress.Cancelled                            |
-//	| rows       | integer         | TableProgress.Rows                                 |
-//	| began_us   | integer, absent | TableProgress.Began, microseconds since 1970, UTC  |
-//	| request    | object, absent  | TableProgress.Request, as in its record, with "id" |
-func appendTable(dst []byte, p *TableProgress, again, read [][]string) []byte {
-	dst = append(dst, `{"table":`...)
-	dst = appendText(dst, p.Table)
-	dst = append(dst, `,"state":`...)
-	dst = appendString(dst, string(p.State))
-	if p.Key != nil {
-		dst = append(dst, `,"key":`...)
-		dst = appendKey(dst, p.Key)
-	}
-	if len(p.Ranges) > 0 {
-		dst = append(dst, `,"ranges":[`...)
-		for i := range p.Ranges {
-			dst = appendRange(dst, &p.Ranges[i], i > 0)
-		}
-		dst = append(dst, ']')
-	}
-	if len(p.Pages) > 0 {
-		open := `,"pages":[`
-		for _, r := range p.Pages {
-			dst = fmt.Appendf(dst, `%s{"leaf":%d,"file":%d,"from":%d,"to":%d}`, open, r.Leaf, r.File, r.From, r.To)
-			open = ","
-		}
-		dst = append(dst, ']')
-	}
-	if len(again) > 0 {
-		dst = append(dst, `,"again":`...)
-		dst = appendKeys(dst, again)
-	}
-	if len(read) > 0 {
-		dst = append(dst, `,"again_read":`...)
-		dst = appendKeys(dst, read)
-	}
-	if p.Whole {
-		dst = append(dst, `,"whole":true`...)
-	}
-	if p.Beside {
-		dst = append(dst, `,"beside":true`...)
-	}
-	if p.FirstInsert != 0 {
-		dst = append(p.FirstInsert.Append(append(dst, `,"first_insert":"`...)), '"')
-	}
-	if p.Unpublished != 0 {
-		dst = append(p.Unpublished.Append(append(dst, `,"unpublished":"`...)), '"')
-	}
-	if p.Paused {
-		dst = append(dst, `,"paused":true`...)
-	}
-	if p.Cancelled {
-		dst = append(dst, `,"cancelled":true`...)
-	}
-	if p.Streamed {
-		dst = append(dst, `,"streamed":true`...)
-	}
-	dst = append(dst, `,"rows":`...)
-	dst = strconv.AppendInt(dst, p.Rows, 10)
-	if !p.Began.IsZero() {
-		dst = append(dst, `,"began_us":`...)
-		dst = strconv.AppendInt(dst, p.Began.UnixMicro(), 10)
-	}
-	if p.Request != nil {
-		dst = append(dst, `,"request":{"id":`...)
-		dst = appendText(dst, p.Request.ID)
-		dst = append(dst, ',')
-		dst = appendRequest(dst, p.Request)
-		dst = append(dst, '}')
-	}
-	return append(dst, '}')
-}
-
-func appendRange(dst []byte, r *Range, comma bool) []byte {
-	if comma {
-		dst = append(dst, ',')
+// appendTable appends the progress of a table in the form of tableRecord, or null for a removed one. In a state
+// record, Again holds all keys. In a position record, Again and AgainRead hold the added and the removed keys.
+func appendTable(dst []byte, p *TableDelta) []byte {
+	if p == nil {
+		return append(dst, "null"...)
 	}
 	dst = append(dst, '{')
-	if r.After != nil {
-		dst = append(dst, `"after":`...)
-		dst = appendKey(dst, r.After)
-	}
-	if r.To != nil {
-		if r.After != nil {
-			dst = append(dst, ',')
-		}
-		dst = append(dst, `"to":`...)
-		dst = appendKey(dst, r.To)
+	dst = field(dst, "table", p.Table, appendText)
+	dst = field(dst, "state", string(p.State), appendString)
+	dst = optionalKey(dst, "key", p.Key)
+	dst = optionalList(dst, "ranges", p.Ranges, appendRange)
+	dst = optionalList(dst, "pages", p.Pages, appendJSON)
+	dst = optionalList(dst, "again", p.Again, appendKey)
+	dst = optionalList(dst, "again_read", p.AgainRead, appendKey)
+	dst = optional(dst, "whole", p.Whole, strconv.AppendBool)
+	dst = optional(dst, "beside", p.Beside, strconv.AppendBool)
+	dst = optional(dst, "first_insert", p.FirstInsert, appendLSN)
+	dst = optional(dst, "unpublished", p.Unpublished, appendLSN)
+	dst = optional(dst, "paused", p.Paused, strconv.AppendBool)
+	dst = optional(dst, "cancelled", p.Cancelled, strconv.AppendBool)
+	dst = optional(dst, "streamed", p.Streamed, strconv.AppendBool)
+	dst = field(dst, "rows", p.Rows, appendNumber)
+	dst = optionalTime(dst, "began_us", p.Began)
+	if p.Request != nil {
+		dst = append(appendName(dst, "request"), '{')
+		dst = field(dst, "id", p.Request.ID, appendText)
+		dst = append(appendRequest(dst, p.Request), '}')
 	}
 	return append(dst, '}')
 }
 
-func appendKeys(dst []byte, keys [][]string) []byte {
-	dst = append(dst, '[')
-	for i, k := range keys {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = appendKey(dst, k)
-	}
-	return append(dst, ']')
+func appendRange(dst []byte, r Range) []byte {
+	dst = append(dst, '{')
+	dst = optionalKey(dst, "after", r.After)
+	dst = optionalKey(dst, "to", r.To)
+	return append(dst, '}')
 }
 
-func appendKey(dst []byte, key []string) []byte {
-	dst = append(dst, '[')
-	for i, v := range key {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = appendText(dst, v)
-	}
-	return append(dst, ']')
-}
+func appendKey(dst []byte, key []string) []byte { return appendList(dst, key, appendText) }
 
 // appendText appends arbitrary bytes: as a JSON string if they are UTF-8, otherwise as {"base64":"…"}. A key that
 // did not round-trip would skip rows.

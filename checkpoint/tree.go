@@ -3,8 +3,6 @@ package checkpoint
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 )
 
@@ -31,70 +29,22 @@ type Part struct {
 	Detached bool
 }
 
-// appendTrees appends trees as a JSON object, sorted by OID, with null for a removed tree. Up to 64 tables are
-// sorted on the stack.
-//
-//	| field     | JSON            | meaning        |
-//	| --------- | --------------- | -------------- |
-//	| name      | text            | Part.Name      |
-//	| link      | integer         | Part.Link      |
-//	| file      | integer, absent | Part.File      |
-//	| space     | integer, absent | Part.Space     |
-//	| truncated | integer, absent | Part.Truncated |
-//	| detached  | true, absent    | Part.Detached  |
-func appendTrees(dst []byte, trees map[uint32]Tree) []byte {
-	dst = append(dst, '{')
-	var buf, below [64]uint32
-	roots := slices.AppendSeq(buf[:0], maps.Keys(trees))
-	slices.Sort(roots)
-	for i, oid := range roots {
-		dst = appendOID(dst, oid, i > 0)
-		tree := trees[oid]
-		if tree == nil {
-			dst = append(dst, "null"...)
-			continue
-		}
-		dst = append(dst, '{')
-		parts := slices.AppendSeq(below[:0], maps.Keys(tree))
-		slices.Sort(parts)
-		for j, oid := range parts {
-			dst = appendPart(appendOID(dst, oid, j > 0), tree[oid])
-		}
-		dst = append(dst, '}')
+// appendTree appends the parts of a tree by OID, or null for a removed tree.
+func appendTree(dst []byte, tree Tree) []byte {
+	if tree == nil {
+		return append(dst, "null"...)
 	}
-	return append(dst, '}')
-}
-
-// appendOID appends an OID as a JSON object key.
-func appendOID(dst []byte, oid uint32, comma bool) []byte {
-	if comma {
-		dst = append(dst, ',')
-	}
-	dst = append(dst, '"')
-	dst = strconv.AppendUint(dst, uint64(oid), 10)
-	return append(dst, `":`...)
+	return appendMap(dst, tree, appendOID, appendPart)
 }
 
 func appendPart(dst []byte, p Part) []byte {
-	dst = append(dst, `{"name":`...)
-	dst = appendText(dst, p.Name)
-	dst = append(dst, `,"link":`...)
-	dst = strconv.AppendUint(dst, uint64(p.Link), 10)
-	if p.File != 0 {
-		dst = append(dst, `,"file":`...)
-		dst = strconv.AppendUint(dst, uint64(p.File), 10)
-	}
-	if p.Space != 0 {
-		dst = append(dst, `,"space":`...)
-		dst = strconv.AppendUint(dst, uint64(p.Space), 10)
-	}
-	if p.Truncated != 0 {
-		dst = append(dst, `,"truncated":`...)
-		dst = strconv.AppendUint(dst, uint64(p.Truncated), 10)
-	}
-	if p.Detached {
-		dst = append(dst, `,"detached":true`...)
-	}
+	dst = append(dst, '{')
+	dst = field(dst, "name", p.Name, appendText)
+	dst = field(dst, "link", p.Link, appendNumber)
+	dst = optional(dst, "file", p.File, appendNumber)
+	dst = optional(dst, "space", p.Space, appendNumber)
+	dst = optional(dst, "truncated", p.Truncated, appendNumber)
+	dst = optional(dst, "detached", p.Detached, strconv.AppendBool)
 	return append(dst, '}')
 }
 
