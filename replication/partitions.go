@@ -70,7 +70,8 @@ func PartitionTrees(
 // A table was created as a partition if its inherited columns were written by the same command as its system
 // columns. ATTACH and DETACH change attinhcount, which writes a new version of every column's row. The same
 // transaction is not enough, because it may have filled the table before attaching it. If xmax is set, an update of
-// the row was attempted and its cmin is meaningless. The WAL has no cmin, so on a standby 0 proves nothing.
+// the row was attempted and its cmin is meaningless. The WAL has no cmin, so 0 proves nothing in a row that may have
+// been replayed: on a standby, and in the first poll of a server that has recovered from a crash or was promoted.
 //
 // A table with a new file was not created unlogged if its TOAST table is older than that file. If a later transaction
 // replaced the TOAST table, wasSetLogged decides.
@@ -101,7 +102,8 @@ WITH RECURSIVE link AS (
            'link', p.xmin::text::int8, 'file', CASE WHEN p.relkind = 'p' THEN c.relfilenode::int8 ELSE 0 END,
            'space', CASE WHEN p.relkind = 'p' AND c.relkind = 'r' THEN c.reltablespace::int8 ELSE 0 END,
            'leaf', c.relkind = 'r',
-           'born', a.xmin = p.xmin AND a.xmax = '0' AND NOT (a.cmin = '0' AND pg_catalog.pg_is_in_recovery())
+           'born', a.xmin = p.xmin AND a.xmax = '0' AND NOT (a.cmin = '0' AND (pg_catalog.pg_is_in_recovery()
+               OR $3 = '' AND pg_catalog.pg_last_wal_replay_lsn() IS NOT NULL))
              AND EXISTS (
               SELECT FROM pg_catalog.pg_attribute i
                WHERE i.attrelid = p.oid AND i.attnum > 0 AND i.attinhcount > 0 AND i.xmin = a.xmin AND i.cmin = a.cmin

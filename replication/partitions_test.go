@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -73,6 +74,28 @@ func TestAStandbyDoesNotTakeAnAttachedTableForANewPartition(t *testing.T) {
 	standby.WaitValue("1", `SELECT count(*) FROM pg_inherits`)
 	if tree := treeOf(t, mustConnect(t, standby.DSN()), "p"); len(tree) != 1 || tree["filled"].CreatedAsPartition {
 		t.Errorf("%+v, want one attached table", tree)
+	}
+}
+
+func TestACrashDoesNotTurnAnAttachedTableIntoANewPartition(t *testing.T) {
+	t.Parallel()
+	pg := harness.Postgres(t, harness.Dedicated())
+	pg.Exec(`CREATE TABLE p (d int) PARTITION BY LIST (d); CREATE PUBLICATION pub FOR TABLE p`)
+	pg.Exec(`CREATE TABLE filled AS SELECT 1 AS d; ALTER TABLE p ATTACH PARTITION filled FOR VALUES IN (1)`)
+	if err := errors.Join(pg.Server.Quit(), pg.Server.Restart(t.Context(), nil)); err != nil {
+		t.Fatal(err)
+	}
+	conn := mustConnect(t, pg.DSN())
+	var root uint32
+	mustScan(t, conn, "SELECT 'p'::regclass::oid", &root)
+	trees, digest, err := PartitionTrees(t.Context(), conn, []string{"pub"}, []uint32{root}, "")
+	if err != nil || len(trees) != 1 || len(trees[0].Parts) != 1 || trees[0].Parts[0].CreatedAsPartition {
+		t.Fatalf("the first poll after the crash: %+v, %v; want one attached table", trees, err)
+	}
+	mustExec(t, conn, `CREATE TABLE later PARTITION OF p FOR VALUES IN (2)`)
+	trees, _, err = PartitionTrees(t.Context(), conn, []string{"pub"}, []uint32{root}, digest)
+	if err != nil || len(trees) != 1 || len(trees[0].Parts) != 2 || !trees[0].Parts[1].CreatedAsPartition {
+		t.Errorf("the next poll: %+v, %v; want a table that was created as a partition", trees, err)
 	}
 }
 
