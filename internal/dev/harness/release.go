@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 )
 
@@ -22,12 +23,22 @@ func Releases() []string {
 func ReleaseBinary(t testing.TB, commit string) string {
 	t.Helper()
 	SkipInShort(t)
-	path, err := binaries.once("release-"+commit, func(string) (string, error) { return buildRelease(commit) })
+	path, err := BuildRelease(commit)
 	if err != nil {
 		t.Fatalf("build release %s: %v", commit, err)
 	}
 	return path
 }
+
+// BuildRelease is ReleaseBinary for a program that is no test.
+func BuildRelease(commit string) (string, error) {
+	releaseBuild.Lock()
+	defer releaseBuild.Unlock()
+	return buildRelease(commit)
+}
+
+// releaseBuild lets one build run at a time, so that parallel callers find its result.
+var releaseBuild sync.Mutex
 
 func buildRelease(commit string) (string, error) {
 	cache, err := os.UserCacheDir()

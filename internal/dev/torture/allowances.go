@@ -32,6 +32,9 @@ func (w *world) needsRead(t *table) {
 	if t.Unread || t.Skipped != "" || w.get("snapshot.reread-limit", "") != "" {
 		w.allow(t, oracle.RepairRuledOut)
 	}
+	if t.expired {
+		w.allow(t, oracle.ExpiredRecords)
+	}
 }
 
 // gap records that changes which are not delivered yet may never be.

@@ -29,7 +29,9 @@ func streams(p *plan) bool { return !p.polling }
 
 // faults returns the kinds that are possible on the rig's brokers.
 func (r *rig) faults() []fault {
-	all := slices.Concat(processFaults(), networkFaults(), requestFaults(), postgresFaults(), failoverFaults(), migrations())
+	all := slices.Concat(processFaults(), networkFaults(), requestFaults(), postgresFaults(), failoverFaults(), migrations(),
+		operatorFaults(), topicFaults())
+	all = append(all, fault{name: upgradeFault, do: upgrade, fits: upgradable})
 	if r.cluster == nil {
 		return append(all, fakeBrokerFaults()...)
 	}
@@ -41,16 +43,48 @@ func (r *rig) faults() []fault {
 	return all
 }
 
-// drawActions draws n of the faults that fit the plan.
+// balanced raises the weights of the faults that fit few worlds, so that every kind strikes in a long run.
+func balanced(faults []fault) []fault {
+	const worlds = 200
+	plans := make([]*plan, worlds)
+	for seed := range plans {
+		plans[seed] = drawPlan(spec{Seed: uint64(seed), Postgres: 14 + seed%5, Kafka: fakeKafka}, "w")
+	}
+	faults = slices.Clone(faults)
+	for i, f := range faults {
+		fitting := 0
+		for _, p := range plans {
+			if f.fits == nil || f.fits(p) {
+				fitting++
+			}
+		}
+		least := 3 // for a fault that fits every world
+		if f.slow {
+			least = 2 // one of these takes as long as a world
+		}
+		faults[i].weight = max(f.weight, least*worlds/max(1, fitting))
+	}
+	return faults
+}
+
+// drawActions draws n of the faults that fit the plan. Half of the worlds that can be upgraded get that too.
 func drawActions(p *plan, seed uint64, faults []fault, n int) (actions []action) {
 	var urn []string
+	d, upgrades := newDice(seed, 2), false
 	for _, f := range faults {
-		if f.fits == nil || f.fits(p) {
+		switch {
+		case f.fits != nil && !f.fits(p):
+		case f.name == upgradeFault:
+			upgrades = d.chance(50)
+		default:
 			urn = append(urn, slices.Repeat([]string{f.name}, max(1, f.weight))...)
 		}
 	}
-	for d := newDice(seed, 2); len(actions) < n && len(urn) > 0; {
+	for len(actions) < n && len(urn) > 0 {
 		actions = append(actions, action{pick(d, urn...), uint64(d.Uint32())})
+	}
+	if upgrades {
+		return withUpgrade(d, actions, faults)
 	}
 	return actions
 }

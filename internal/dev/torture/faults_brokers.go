@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"net/http"
 	"regexp"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
@@ -24,6 +26,7 @@ func fakeBrokerFaults() []fault {
 		{name: "topic-deleted", weight: 1, do: deleteTopic, fits: func(p *plan) bool {
 			return some(replaceable)(p) && p.get("topics.create", "") == ""
 		}},
+		{name: "topics-compacted", weight: 2, do: compact, fits: streams},
 		{name: "registry-outage", weight: 2, do: registryOutage, fits: func(p *plan) bool {
 			return p.format.Value != "json" && !p.polling
 		}},
@@ -150,6 +153,7 @@ func deleteTopic(w *world, d dice) bool {
 	w.needsRead(t)
 	t.Allowances = append(t.Allowances, oracle.Allowance{Limit: oracle.DeletedTopic, To: oracle.Open})
 	struck := w.kafka.fake.DeleteTopic(t.Topics[0]) == nil
+	maps.DeleteFunc(w.consumed, func(_ string, r cdctest.Record) bool { return r.Topic == t.Topics[0] })
 	w.migrate(t, "%s", t.insert(d, 0, 5))
 	return w.catchUp() && struck
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -292,9 +291,10 @@ func dropKey(w *world, d dice) bool {
 	return w.ctx.Err() == nil
 }
 
-func unpublish(w *world, d dice) bool {
+func unpublish(w *world, d dice) bool { return w.unpublish(d, w.victim(d, unfiltered)) }
+
+func (w *world) unpublish(d dice, t *table) bool {
 	w.sometimesStopped(d)
-	t := w.victim(d, unfiltered)
 	w.gap(t)
 	// The error means that walrelay has not added it again since the last time.
 	if _, err := w.admin.run(w.ctx, t.expand("ALTER PUBLICATION "+w.publicationName()+" DROP TABLE #")); err != nil {
@@ -314,7 +314,7 @@ func attachPartition(w *world, d dice) bool {
 		w.createTopics(t.Topics...)
 	}
 	w.sometimesStopped(d)
-	if w.publication == "ALL TABLES" && strings.Contains(w.get("topics.config", ""), "compact") {
+	if w.publication == "ALL TABLES" && w.compacts() {
 		w.gap(t) // the new table has no key yet, so it is set aside
 	}
 	if w.publication == "ALL TABLES" && w.byLeaf { // its first rows reach its own topic, without a key

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 // output collects what processes print. It is safe for concurrent use.
@@ -91,7 +92,10 @@ func (w *world) configFile() string { return filepath.Join(w.dir, "walrelay.yaml
 // writeConfig writes the plan's configuration as JSON, which is YAML too.
 func (w *world) writeConfig() {
 	text, err := json.MarshalIndent(w.config, "", "  ")
-	w.must(err)
+	if w.must(err); w.released {
+		text, err = withoutLaterKeys(text)
+		w.must(err)
+	}
 	w.replaceConfig(text)
 }
 
@@ -100,8 +104,21 @@ func (w *world) replaceConfig(text []byte) {
 	w.must(os.Rename(w.configFile()+".new", w.configFile()))
 }
 
+func (w *world) binary() string {
+	if w.released {
+		path, err := harness.BuildRelease(harness.Releases()[0])
+		if w.must(err); err == nil {
+			return path
+		}
+	}
+	return w.rig.binary
+}
+
 func (w *world) walrelay(log *output, env []string, args ...string) *child.Process {
-	cmd := exec.Command(w.rig.binary, append(args, "-c", w.configFile())...)
+	if !slices.Contains(args, "-c") {
+		args = append(args, "-c", w.configFile())
+	}
+	cmd := exec.Command(w.binary(), args...)
 	cmd.Env = append(env, fmt.Sprint("WALRELAY_TEST_SPEEDUP=", w.speedup), fmt.Sprint("GOMAXPROCS=", 1+w.spec.Seed%2),
 		"GOGC=200", "TMPDIR="+w.dir)
 	if w.catchesUp {

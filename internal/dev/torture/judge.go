@@ -68,6 +68,8 @@ func (w *world) ask() oracle.Verdict {
 	if e.Log, err = cdctest.ReadCommitted(ctx, w.ownTopics(), w.kafka.options...); err != nil {
 		return oracle.Verdict{Pending: []cdctest.Violation{{Rule: "rig", Where: "Kafka", Detail: err.Error()}}}
 	}
+	w.consume(e.Log)
+	w.withoutOtherConnectors(e.Log)
 	w.records = e.Log
 	w.readDatabase(e)
 	_, s, _ := w.leader()

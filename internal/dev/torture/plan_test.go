@@ -101,3 +101,19 @@ func TestEveryKeyIsDrawnOrListed(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryKindOfFaultIsDrawnOftenInALongRun(t *testing.T) {
+	faults, drawn := balanced(new(rig).faults()), map[string]int{}
+	for seed := range uint64(300) {
+		p := drawPlan(spec{Seed: 1000 + seed, Postgres: 14 + int(seed%5), Kafka: fakeKafka}, "w")
+		for _, a := range drawActions(p, 1000+seed, faults, 40) {
+			drawn[a.Fault]++
+		}
+	}
+	for _, f := range faults {
+		// A fault must strike 30 times, and not every one that is drawn strikes.
+		if least := 45; drawn[f.name] < least {
+			t.Errorf("%s is drawn %d times in 300 worlds, want %d", f.name, drawn[f.name], least)
+		}
+	}
+}

@@ -19,8 +19,10 @@ import (
 var templateSQL string
 
 // dsn has a password only to show that it never leaks. The servers trust local connections, which costs least.
-func dsn(user, addr string) string {
-	return fmt.Sprintf("postgres://%s:%s-password@%s/postgres?sslmode=disable", user, oracle.Secret, addr)
+func dsn(user, addr string) string { return dsnOf(user, addr, "postgres") }
+
+func dsnOf(user, addr, database string) string {
+	return fmt.Sprintf("postgres://%s:%s-password@%s/%s?sslmode=disable", user, oracle.Secret, addr, database)
 }
 
 // templates holds a stopped server per major version. A copy costs a tenth of initdb.
@@ -62,8 +64,8 @@ func prepareTemplate(ctx context.Context, server *pgserver.Server) error {
 	}
 	s := &session{db: databaseOn(server), user: pgserver.Superuser}
 	defer s.close()
-	for _, sql := range []string{ // two databases fewer to copy
-		"UPDATE pg_database SET datistemplate = false", "DROP DATABASE template0", "DROP DATABASE template1", templateSQL,
+	for _, sql := range []string{ // a database fewer to copy
+		"UPDATE pg_database SET datistemplate = false WHERE datname = 'template0'", "DROP DATABASE template0", templateSQL,
 	} {
 		if _, err := s.run(ctx, sql); err != nil {
 			return err

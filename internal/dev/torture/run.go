@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/dev/cdctest"
 )
 
 // fakeKafka is the value of -kafka for an in-process kfake per world.
@@ -48,7 +49,8 @@ type outcome struct {
 // run lets one world live. ok is false if ctx ended first.
 func (r *rig) run(ctx context.Context, s spec) (o outcome, ok bool) {
 	began := time.Now()
-	w := &world{rig: r, spec: s, struck: map[string]int{}}
+	w := &world{rig: r, spec: s, struck: map[string]int{}, consumed: map[string]cdctest.Record{}}
+	w.released = slices.ContainsFunc(s.Actions, func(a action) bool { return a.Fault == upgradeFault })
 	w.plan = drawPlan(s, fmt.Sprintf("w%dx", r.worlds.Add(1)))
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	defer w.cancel(nil)

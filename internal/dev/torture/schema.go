@@ -46,6 +46,7 @@ type table struct {
 	staysStale bool   // its topic may have rows without a key, and no truncate may be sent
 	wasFull    bool   // a migration gave it REPLICA IDENTITY FULL
 	listed     bool   // the configuration has an entry for it
+	expired    bool   // its topic has lost records to retention
 	repair     repairWatch
 	leaves     []string
 	attached   []int // the partition keys of the leaves that were added later
@@ -150,7 +151,7 @@ func (p *plan) drawTables() {
 		shapes = append(shapes, composite, partitioned, partitioned, partitioned)
 	}
 	truncates := !p.debezium() || p.get("format.debezium.truncates", "") == "per-partition"
-	if truncates && p.format.Envelope && first.Skipped == "" && !strings.Contains(p.get("topics.config", ""), "compact") {
+	if truncates && p.format.Envelope && first.Skipped == "" && !p.compacts() {
 		shapes = append(shapes, keyless, keyless, unindexed)
 		if p.publication == "" {
 			shapes = append(shapes, insertsOnly)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -165,10 +166,11 @@ func (t *table) change(d dice, writer, rows int) string {
 
 // session is a connection that is opened again after an error or an outage. It is not safe for concurrent use.
 type session struct {
-	db      *database
-	user    string
-	conn    *pgconn.PgConn
-	outages int64
+	db       *database
+	user     string
+	database string // "" for the application's
+	conn     *pgconn.PgConn
+	outages  int64
 }
 
 // run returns the rows of the last statement, as text.
@@ -176,7 +178,7 @@ func (s *session) run(ctx context.Context, sql string) (rows [][]string, err err
 	if now := s.db.outages.Load(); s.conn == nil || s.outages != now {
 		s.close()
 		s.outages = now
-		if s.conn, err = pgconn.Connect(ctx, dsn(s.user, s.db.addr())); err != nil {
+		if s.conn, err = pgconn.Connect(ctx, dsnOf(s.user, s.db.addr(), cmp.Or(s.database, "postgres"))); err != nil {
 			return nil, err
 		}
 	}

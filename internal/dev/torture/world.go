@@ -45,6 +45,8 @@ type world struct {
 	load  workload
 	kafka kafkaSide
 	fleet []*instance
+	// released means that the fleet still runs the last release.
+	released bool
 	// mayExit, if not nil, reports whether the current fault explains an exit.
 	mayExit func(*instance) bool
 
@@ -54,6 +56,8 @@ type world struct {
 	struck  map[string]int
 	objects int          // for unique names
 	records *cdctest.Log // as last read
+	// consumed has every record that was ever read, by its place.
+	consumed map[string]cdctest.Record
 }
 
 // history is what the oracle must know about the course of a world, in stamps.

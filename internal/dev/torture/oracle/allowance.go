@@ -24,6 +24,7 @@ const (
 	RepairRuledOut   Limit = "repair ruled out"
 	TruncateRuledOut Limit = "truncate ruled out"
 	RemovedPartition Limit = "removed partition"
+	ExpiredRecords   Limit = "expired records"
 )
 
 // effect is a set of results that are wrong without an allowance.
@@ -52,7 +53,7 @@ func (l Limit) effects() effect {
 		return empties
 	case Restore:
 		return readsOften | empties
-	case RepairRuledOut, TruncateRuledOut, RemovedPartition:
+	case RepairRuledOut, TruncateRuledOut, RemovedPartition, ExpiredRecords:
 		return staysStale
 	}
 	return 0
@@ -70,6 +71,8 @@ func (l Limit) warnings() []string {
 			stale, "may have missed changes of %s:", "a re-read of %s (", "lacks the earlier rows of %s;",
 			"changes of %s were dropped", "was attached to %s: PostgreSQL 14",
 		}
+	case ExpiredRecords:
+		return []string{"consumers of %s may have stale rows, because retention"}
 	case TruncateRuledOut:
 		return []string{stale}
 	case RemovedPartition:

@@ -42,7 +42,8 @@ func (j *judge) table(t *Table, all []item) {
 func (j *judge) excused(t *Table, d difference) bool {
 	for _, a := range t.Allowances {
 		removed := d.removedBy.Op == 'x' && a.covers(at(d.removedBy.Ver))
-		if a.To != Open || a.Limit == RemovedPartition && !removed {
+		extra := d.removedBy.Op != 0 // a read adds the rows that are missing, whatever has expired
+		if a.To != Open || a.Limit == RemovedPartition && !removed || a.Limit == ExpiredRecords && !extra {
 			continue
 		}
 		for _, name := range append([]string{t.Name}, t.Leaves...) {

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+)
+
+// upgradeFault names the action that replaces the last release with the binary under test. A world that has it begins
+// with that release.
+const upgradeFault = "upgrade"
+
+// laterKeys returns the keys that the last release does not know. The file gets them with the upgrade.
+func laterKeys() []string {
+	return []string{"snapshot.delete-limit", "snapshot.dsn", "snapshot.order", "snapshot.priority"}
+}
+
+// upgradable reports whether the last release writes the records that the plan asks for.
+func upgradable(p *plan) bool { return streams(p) && !p.format.Versions }
+
+// withUpgrade puts an upgrade among the first actions. Only faults of delivery stay before it, because the release has
+// faults in its repairs and in streamed transactions that are corrected since.
+func withUpgrade(d dice, actions []action, faults []fault) []action {
+	var before, after []action
+	for _, a := range actions {
+		early := slices.ContainsFunc(faults, func(f fault) bool { return f.name == a.Fault && f.early })
+		if early && len(before) < len(actions)/5 {
+			before = append(before, a)
+		} else {
+			after = append(after, a)
+		}
+	}
+	return slices.Concat(before, []action{{upgradeFault, uint64(d.Uint32())}}, after)
+}
+
+// upgrade happens while the release has work left: a read, or a backlog.
+func upgrade(w *world, d dice) bool {
+	if w.catchUp(); d.chance(50) {
+		requestSnapshot(w, d)
+	}
+	if w.order(40); d.chance(50) {
+		terminate(w, d)
+	}
+	w.killAll()
+	w.released = false
+	w.writeConfig()
+	return w.catchUp()
+}
+
+// withoutLaterKeys returns a configuration file that the last release accepts.
+func withoutLaterKeys(text []byte) ([]byte, error) {
+	var config section
+	if err := json.Unmarshal(text, &config); err != nil {
+		return nil, err
+	}
+	for _, key := range laterKeys() {
+		parent, name, _ := strings.Cut(key, ".")
+		if keys, ok := config[parent].(section); ok {
+			delete(keys, name)
+		}
+	}
+	return json.MarshalIndent(config, "", "  ")
+}
