@@ -58,9 +58,10 @@ func (a *app) addLogFlags(flags *pflag.FlagSet) {
 
 // addConfigFlag defines -c.
 func (a *app) addConfigFlag(flags *pflag.FlagSet) {
-	flags.StringVarP(&a.configFile, "config", "c", "",
-		"configuration `FILE` (default $WALRELAY_CONFIG, then walrelay.yaml)")
+	flags.StringVarP(&a.configFile, "config", "c", "", configUsage)
 }
+
+const configUsage = "configuration `FILE` (default $WALRELAY_CONFIG, then walrelay.yaml)"
 
 // The configuration file of a command without -c.
 const (

@@ -23,8 +23,9 @@ const pageRecords = 20
 
 // observers connects the status page and the traces to a connector.
 type observers struct {
-	events statuspage.Events
-	tracer *tracing.Tracer // nil if tracing is off
+	configFile string // for the commands on the page
+	events     statuspage.Events
+	tracer     *tracing.Tracer // nil if tracing is off
 }
 
 // startTracing only warns about invalid variables, because platforms set them for all processes alike.
@@ -58,8 +59,8 @@ func (w *observers) serveAdmin(ctx context.Context, r *reloader, o admin.Options
 	info, _ := debug.ReadBuildInfo()
 	page := statuspage.New(statuspage.Options{
 		Version: versionLine(version, info), Status: o.Status, Metrics: o.Gatherer, Events: &w.events,
-		Protected: !o.Token.IsZero(),
-		Redact:    func(s string) string { return r.logs.secrets.Load().Replace(s) },
+		ConfigFile: w.configFile, Protected: !o.Token.IsZero(),
+		Redact: func(s string) string { return r.logs.secrets.Load().Replace(s) },
 		Tail: func(ctx context.Context, names []string, out io.Writer) error {
 			return r.current.Load().tail(ctx, names, out)
 		},

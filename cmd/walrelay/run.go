@@ -71,7 +71,7 @@ func (a *app) run(ctx context.Context, f runFlags) error {
 	if err != nil {
 		return err
 	}
-	var watch observers
+	watch := observers{configFile: a.configFile}
 	log, logs, err := newReloadableLogger(c, a.stderr, &watch.events)
 	if err != nil {
 		return err

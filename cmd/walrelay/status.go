@@ -30,27 +30,38 @@ import (
 )
 
 type statusFlags struct {
-	addr   string
-	output choice
+	files, addrs []string
+	output       choice
 }
 
 // newStatusCommand returns the status command, which summarizes a connector's state on one screen.
 func newStatusCommand(a *app) *cobra.Command {
 	f := statusFlags{output: choice{choices: []string{"text", "json"}}}
 	cmd := &cobra.Command{
-		Use:   "status [-c FILE | --addr URL]",
+		Use:   "status [-c FILE | --addr URL]...",
 		Short: "Show what a connector is doing, and how far behind it is",
 		Long: "Queries the connector's admin server at URL, at admin.listen of FILE, or at the\n" +
 			"default address. Exits with 0 if the connector is ready, as leader or standby, and\n" +
 			"with 1 otherwise, so it can be used as a container health check.\n\n" +
 			"Only the address is needed from FILE. If admin.token is required but not available,\n" +
 			"only readiness is shown. With -c, if the connector does not respond, the state\n" +
-			"stored in Kafka and the database is shown, provided FILE has the credentials.",
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.status(cmd.Context(), f) },
+			"stored in Kafka and the database is shown, provided FILE has the credentials.\n\n" +
+			"With several files or addresses, prints one line per connector, worst first, and\n" +
+			"exits with 0 if all are ready. Further arguments are files, as in -c *.yaml.",
+		RunE: func(cmd *cobra.Command, more []string) error {
+			if len(f.files) == 0 && len(more) > 0 {
+				return &exitError{exitUsage, fmt.Errorf("unexpected argument %q: use -c or --addr", more[0])}
+			}
+			f.files = append(f.files, more...)
+			if len(f.files) <= 1 && len(f.addrs) <= 1 {
+				a.configFile = cmp.Or(f.files...)
+				return a.status(cmd.Context(), f, cmp.Or(f.addrs...))
+			}
+			return a.fleetStatus(cmd.Context(), f)
+		},
 	}
-	a.addConfigFlag(cmd.Flags())
-	cmd.Flags().StringVar(&f.addr, "addr", "", "`URL` of the connector, such as http://127.0.0.1:8642")
+	cmd.Flags().StringArrayVarP(&f.files, "config", "c", nil, configUsage)
+	cmd.Flags().StringArrayVar(&f.addrs, "addr", nil, "`URL` of the connector, such as http://127.0.0.1:8642")
 	cmd.Flags().VarP(&f.output, "output", "o", "output format: "+f.output.Type())
 	return cmd
 }
@@ -62,51 +73,40 @@ type statusOutput struct {
 	Outbox []polling.TableStatus `json:"tables,omitempty"`
 }
 
-func (a *app) status(ctx context.Context, f statusFlags) error {
-	var c config.Config
-	if a.configFile != "" || f.addr == "" && a.findConfig() { // another address must not get this file's token
+// status shows one connector: that at addr, or else that of the configuration.
+func (a *app) status(ctx context.Context, f statusFlags, addr string) error {
+	c, name := config.Default(), ""
+	if a.configFile != "" || addr == "" && a.findConfig() { // another address must not get this file's token
 		var err error
 		if c, err = config.LoadAdmin(a.configFile, a.env); err != nil {
 			return err
 		}
+		if addr == "" {
+			name = c.Name
+		}
 	}
-	configured := a.configFile != ""
-	polled := c.Source.Mode == config.ModePolling
-	if configured && f.addr == "" && c.Admin.Listen == "" && !polled {
+	stored := name != "" && c.Source.Mode != config.ModePolling // see offline
+	if stored && c.Admin.Listen == "" {
 		return a.offline(ctx, f,
 			errors.New("admin.listen is empty, so a running connector cannot be queried; showing the state stored "+
 				"in Kafka and the database"))
 	}
-	addr, err := f.address(c, configured)
+	addr, err := adminURL(addr, c.Admin.Listen)
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}
-	body, err := getStatus(ctx, addr, c.Admin.Token.Reveal())
-	var unreachable *unreachableError
-	if errors.As(err, &unreachable) && configured && f.addr == "" && !polled {
+	s, body, err := getStatus(ctx, addr, c.Admin.Token.Reveal(), name)
+	_, absent := errors.AsType[absentError](err)
+	switch {
+	case absent && stored:
 		return a.offline(ctx, f, err)
-	}
-	if errors.Is(err, errToken) && c.Admin.Token.IsZero() {
+	case errors.Is(err, errToken) && c.Admin.Token.IsZero():
 		return a.readiness(ctx, f, addr)
-	}
-	if err != nil {
+	case err != nil:
 		return err
-	}
-	var s statusOutput
-	if err := json.Unmarshal(body, &s); err != nil {
-		return fmt.Errorf("parse the response of %s: %w (is that walrelay's admin.listen?)", addr, err)
-	}
-	if configured && f.addr == "" && s.Name != c.Name {
-		err := fmt.Errorf("%s is served by connector %s, not %s: give each its own admin.listen, or use --addr to "+
-			"show any connector", addr, s.Name, c.Name)
-		if polled {
-			return err
-		}
-		return a.offline(ctx, f, err)
-	}
-	if f.output.value == "json" {
+	case f.output.value == "json":
 		_, err = a.stdout.Write(body)
-	} else {
+	default:
 		err = s.write(a.stdout, time.Now())
 	}
 	if err != nil {
@@ -118,25 +118,18 @@ func (a *app) status(ctx context.Context, f statusFlags) error {
 	return nil
 }
 
-// readiness prints whether the connector is ready, which needs no token.
+// readiness prints whether the connector is ready.
 func (a *app) readiness(ctx context.Context, f statusFlags, addr string) error {
-	code, body, err := getAdmin(ctx, addr+"/readyz", "")
+	role, body, err := getRole(ctx, addr)
 	if err != nil {
 		return err
 	}
-	var answer struct {
-		Ready bool
-		Role  string
-	}
-	if err := json.Unmarshal(body, &answer); err != nil {
-		return fmt.Errorf("parse the response of %s: %w (is that walrelay's admin.listen?)", addr, err)
-	}
 	if f.output.value == "json" {
 		_, err = a.stdout.Write(body)
-	} else if answer.Ready {
-		_, err = fmt.Fprintf(a.stdout, "ready as %s; details require admin.token\n", answer.Role)
+	} else if role != "" {
+		_, err = fmt.Fprintf(a.stdout, "ready as %s; details require admin.token\n", role)
 	}
-	if err == nil && (!answer.Ready || code != http.StatusOK) {
+	if err == nil && role == "" {
 		err = fmt.Errorf("the connector at %s is not ready; details require admin.token", addr)
 	}
 	return err
@@ -162,14 +155,10 @@ func (a *app) offline(ctx context.Context, f statusFlags, cause error) error {
 	return cmp.Or(err, cause)
 }
 
-// address returns the base URL of the admin server.
-func (f statusFlags) address(c config.Config, configured bool) (string, error) {
-	addr := f.addr
+// adminURL returns the base URL of the admin server: that of --addr, or else that of admin.listen.
+func adminURL(flag, listen string) (string, error) {
+	addr := flag
 	if addr == "" {
-		listen := config.Default().Admin.Listen
-		if configured {
-			listen = c.Admin.Listen
-		}
 		host, port, err := net.SplitHostPort(listen)
 		if err != nil {
 			return "",
@@ -186,64 +175,76 @@ func (f statusFlags) address(c config.Config, configured bool) (string, error) {
 	}
 	u, err := url.Parse(addr)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return "", fmt.Errorf("--addr %s: give an address such as http://127.0.0.1:8642", f.addr)
+		return "", fmt.Errorf("--addr %s: give an address such as http://127.0.0.1:8642", flag)
 	}
 	return strings.TrimSuffix(u.String(), "/"), nil
 }
 
-// unreachableError means that the admin server did not respond.
-type unreachableError struct {
-	addr string
-	err  error
-}
-
-func (e *unreachableError) Error() string {
-	return fmt.Sprintf("no response from %s: the connector is not running, or it has a different admin.listen (%v)",
-		e.addr, e.err)
-}
-
-func (e *unreachableError) Unwrap() error { return e.err }
+// absentError means that the connector is not at its address.
+type absentError struct{ error }
 
 // errToken means that the admin server rejected the request as unauthorized.
 var errToken = errors.New("the connector requires its admin.token: pass its configuration file with -c")
 
-func getStatus(ctx context.Context, addr, token string) ([]byte, error) {
-	code, body, err := getAdmin(ctx, addr+"/status", token)
+// getStatus returns /status, decoded and as it came. If name is not empty, it must be that of the connector.
+func getStatus(ctx context.Context, addr, token, name string) (s statusOutput, body []byte, err error) {
+	body, err = getAdmin(ctx, addr, "/status", token, &s)
 	switch {
 	case err != nil:
-		return nil, err
-	case code == http.StatusUnauthorized:
-		return nil, fmt.Errorf("%s: %w", addr, errToken)
-	case code != http.StatusOK:
-		return nil, fmt.Errorf("%s returned %d %s: is that walrelay's admin.listen?", addr, code, http.StatusText(code))
+	case s.Phase == "":
+		err = fmt.Errorf("the response of %s has no phase: is that walrelay's admin.listen?", addr)
+	case name != "" && s.Name != name:
+		err = absentError{fmt.Errorf("%s is served by connector %s, not %s: give each its own admin.listen, or use "+
+			"--addr to show any connector", addr, s.Name, name)}
 	}
-	return body, nil
+	return s, body, err
 }
 
-// getAdmin sends a GET request to the admin server.
-func getAdmin(ctx context.Context, page, token string) (code int, body []byte, err error) {
+// getRole returns the connector's role, which is empty unless it is ready. That needs no token.
+func getRole(ctx context.Context, addr string) (role string, body []byte, err error) {
+	var answer struct {
+		Ready bool
+		Role  string
+	}
+	if body, err = getAdmin(ctx, addr, "/readyz", "", &answer); !answer.Ready {
+		return "", body, err
+	}
+	return answer.Role, body, err
+}
+
+// getAdmin decodes a page of the admin server into v.
+func getAdmin(ctx context.Context, addr, page, token string, v any) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, addr+page, nil)
 	if err != nil {
-		return 0, nil, err
+		return nil, err
 	}
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := http.DefaultClient.Do(req)
+	if cause, ok := errors.AsType[*url.Error](err); ok {
+		err = cause.Err // do not repeat the URL
+	}
 	if err != nil {
-		var cause *url.Error
-		if errors.As(err, &cause) {
-			err = cause.Err // do not repeat the URL
-		}
-		return 0, nil, &unreachableError{page[:strings.LastIndexByte(page, '/')], err}
+		return nil, absentError{fmt.Errorf("no response from %s: the connector is not running, or it has a different "+
+			"admin.listen (%w)", addr, err)}
 	}
 	defer resp.Body.Close() //nolint:errcheck // read to its end below
-	if body, err = io.ReadAll(io.LimitReader(resp.Body, 64<<20)); err != nil {
-		return 0, nil, fmt.Errorf("read %s: %w", page, err)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 64<<20))
+	switch code := resp.StatusCode; {
+	case err != nil:
+		return nil, fmt.Errorf("read %s: %w", addr+page, err)
+	case code == http.StatusUnauthorized:
+		return nil, fmt.Errorf("%s: %w", addr, errToken)
+	case code != http.StatusOK && (code != http.StatusServiceUnavailable || page != "/readyz"):
+		return nil, fmt.Errorf("%s returned %d %s: is that walrelay's admin.listen?", addr, code, http.StatusText(code))
 	}
-	return resp.StatusCode, body, nil
+	if err := json.Unmarshal(body, v); err != nil {
+		return nil, fmt.Errorf("parse the response of %s: %w (is that walrelay's admin.listen?)", addr, err)
+	}
+	return body, nil
 }
 
 // write prints the status as text, one line per item.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"math"
 	"net/http"
@@ -13,11 +14,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
+	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
@@ -107,9 +109,7 @@ func TestWhereStatusAsks(t *testing.T) {
 		{"", "ftp://db1", ""},
 		{"", "http://", ""},
 	} {
-		var c config.Config
-		c.Admin.Listen = tt.listen
-		got, err := statusFlags{addr: tt.addr}.address(c, true)
+		got, err := adminURL(tt.addr, tt.listen)
 		if got != tt.want || (err == nil) != (tt.want != "") {
 			t.Errorf("listen %q, --addr %q: %q, %v; want %q", tt.listen, tt.addr, got, err, tt.want)
 		}
@@ -135,14 +135,38 @@ func TestStatusIsOfTheConnectorThatWasAskedFor(t *testing.T) {
 		for _, output := range []string{"text", "json"} {
 			var out strings.Builder
 			a := &app{env: os.LookupEnv, stdout: &out, stderr: io.Discard, configFile: file}
-			f := statusFlags{addr: tt.addr}
+			f := statusFlags{}
 			f.output.value = output
-			err := a.status(t.Context(), f)
+			err := a.status(t.Context(), f, tt.addr)
 			if tt.fails && (err == nil || !strings.Contains(err.Error(), "connector shop, not billing") || out.Len() > 0) ||
 				!tt.fails && (err != nil || !strings.Contains(out.String(), "shop")) {
 				t.Errorf("%s at %q as %s: %v, %q", tt.name, tt.addr, output, err, out.String())
 			}
 		}
+	}
+}
+
+func TestTheStatusDoesNotGrowWithTheTables(t *testing.T) {
+	var s statusOutput
+	for i := range 500 {
+		table := fmt.Sprint("public.t", i)
+		s.SetAside = append(s.SetAside, survey.SetAside{Table: table, Reason: "it has no key", Remedy: "add one"})
+		s.Audit = append(s.Audit, audit.TableStatus{Table: table, Summary: "not compared yet"})
+	}
+	s.Audit[0].Differences, s.Audit[0].Summary = map[string]int64{"missing": 1}, "differs: missing 1"
+	var out strings.Builder
+	if err := s.write(&out, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	want := []string{
+		"audit      0 of 500 tables compared and equal, 1 different, 499 not compared yet",
+		"set aside  public.t0: it has no key; to resolve: add one",
+		"           the same for 499 more: public.t1, public.t2, public.t3, public.t4, public.t5, public.t6, public.t7, public.t8 and 491 more",
+		"audit      public.t0: differs: missing 1",
+		"",
+	}
+	if diff := cmp.Diff(want, strings.Split(out.String(), "\n")[3:]); diff != "" {
+		t.Error(diff)
 	}
 }
 

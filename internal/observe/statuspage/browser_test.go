@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/dev/browser"
@@ -31,10 +32,15 @@ import (
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
+	"github.com/walrelay/walrelay/internal/verify/audit"
+	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 const hostile = `<img src=x onerror=alert(1)>`
+
+// file is the configuration of testOptions, for a shell.
+const file = `'/etc/walrelay/the shop'\''s $&.yaml'`
 
 // shop returns a page with an hour of history.
 func shop(t *testing.T, protected bool, status any, retainedGiB, kafkaUp float64) *Page {
@@ -141,7 +147,14 @@ func (u user) look(name string, width int) {
 
 func TestInBrowser(t *testing.T) {
 	var page atomic.Pointer[Page]
+	loaded := make(chan struct{})
 	server := httptest.NewServer(http.StripPrefix("/proxy", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/page/state" {
+			select {
+			case <-loaded:
+			case <-r.Context().Done():
+			}
+		}
 		if p := page.Load(); p != nil {
 			handler(p).ServeHTTP(w, r)
 			return
@@ -163,18 +176,34 @@ func TestInBrowser(t *testing.T) {
 			Tables: map[string]plan.TableStatus{"public.orders": {State: "reading", Rows: 2e6, Estimate: 5e6}},
 		},
 	}
+	s.Captured = map[string]int64{"public.orders": 5e6}
+	for i := range 499 {
+		table := audit.TableStatus{Table: fmt.Sprintf("tenant_%03d.invoice_line_items", i)}
+		if i < 300 {
+			table.Equal = time.Now().Add(-time.Duration(i) * time.Minute)
+		}
+		s.Captured[table.Table], s.Audit = int64(i*i-1), append(s.Audit, table)
+	}
+	s.Describe(nil, time.Now())
 	page.Store(shop(t, true, s, 1.5, 1))
 	u.must(tab.Call("Page.navigate", browser.Args{"url": server.URL + "/proxy/"}, nil))
 
+	u.sees("Loading the status")
+	u.look("loading", 1100)
+	close(loaded)
 	u.enter("#token", "wrong")
 	u.use("#login button")
 	u.sees("The token was rejected")
 	u.look("login", 360)
 	u.enter("#token", "right")
 	u.use("#login button")
-	u.sees("Delivering", "leader · streaming for 3 days", "peak 8.2 s", "1.5 GiB of 20 GiB", "55 min left", "payments")
+	u.sees("Delivering", "leader · streaming for 3 days", "peak 8.2 s", "2 GiB of 20 GiB", "It retains 1.5 GiB", "55 min left", "payments")
 	u.wait("document.querySelector('#snapshot progress').value === 0.4")
+	u.sees("300 of 499 tables compared and equal", "500 in all", "snapshot reading")
+	u.wait("document.querySelectorAll('#tables tbody tr').length === 500 && document.querySelector('#loading').hidden")
 	u.look("light", 1100)
+	u.enter("#table-filter", "TENANT_01")
+	u.sees("10 of 500", "tenant_012.invoice_line_items\tcaptured\t~143\t12 min ago")
 
 	u.enter("#filter", "USERS")
 	u.wait("document.querySelectorAll('#topics tbody tr').length === 1")
@@ -191,24 +220,37 @@ func TestInBrowser(t *testing.T) {
 	u.use("#pause")
 	u.sees("not being updated")
 	s.Phase, s.CatchUp = phase.Retrying, relay.Seconds(math.Inf(1))
-	s.Problems = []string{"connect to Kafka at kafka:9092: connection refused"}
 	s.SetAside = []survey.SetAside{{Table: hostile, Reason: "it has no key", Remedy: "ALTER TABLE t REPLICA IDENTITY FULL"}}
 	for i := range 31 {
 		s.SetAside = append(s.SetAside, survey.SetAside{
 			Table: "public.page" + strconv.Itoa(i), Reason: "it belongs to role app", Remedy: "ALTER PUBLICATION p ADD TABLE t",
 		})
 	}
+	for i := range 40 {
+		s.Audit[i+1].Problem, s.Audit[i+1].Summary = "denied", "not compared: row-level security hides rows"
+	}
+	s.Audit[0].Differences, s.Audit[0].Summary = map[string]int64{"missing": 2}, "differs: missing 2; run walrelay verify --repair"
+	s.Describe([]problem.Problem{
+		{Code: problem.KafkaUnreachable, Text: "connect to Kafka at kafka:9092: connection refused"},
+		{Code: problem.Denied, Text: "permission denied for table outbox"},
+		{Code: problem.Stale, Warning: true, Tables: []string{"public.orders"}, Text: "the topic of public.orders may " +
+			"be stale; run: " + plan.RepairCommand(snapshot.Table{Schema: "public", Name: "orders"})},
+	}, time.Now())
 	trouble := shop(t, true, s, 18, 0)
 	trouble.o.Events.DeadLetter("public.files", "oversize", "0000002A01A2B3C8-0000000003")
 	log := zerolog.New(trouble.o.Events)
-	log.Warn().Err(errors.New("password authentication failed (SQLSTATE 28P01)")).Msg(logmsg.SessionRestart)
+	problem.Line(log, problem.Credentials, nil).Err(errors.New("password authentication failed (SQLSTATE 28P01)")).Msg(logmsg.SessionRestart)
 	page.Store(trouble)
 	u.use("#pause")
 	u.sees("Not delivering", "Check that all brokers run", hostile+": it has no key", "REPLICA IDENTITY FULL",
 		"close to max_slot_wal_keep_size", "public.files: oversize", "Was the password rotated?", "not catching up",
-		"31 tables: it belongs to role app", "public.page7 and 23 more", "walrelay check --fix")
-	u.use("#aside .copy button")
-	u.wait("getSelection().toString() === 'ALTER TABLE t REPLICA IDENTITY FULL'")
+		"Set aside: public.page0: it belongs to role app", "The same for 30 more", "public.page8 and 22 more", "The same for 39 more",
+		"walrelay snapshot -c "+file+" --table public.orders --replace", "walrelay verify -c "+file+" --repair")
+	u.use("#attention .copy button")
+	u.wait("getSelection().toString() === %q", "walrelay check -c "+file+" --fix")
+	u.enter("#table-filter", "set aside")
+	u.sees("32 of 532")
+	u.enter("#table-filter", " ")
 	u.look("trouble-phone", 360)
 	u.look("trouble", 1100)
 

@@ -7,12 +7,14 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
@@ -28,12 +30,14 @@ const (
 
 // Options configures a Page. Its functions are called concurrently.
 type Options struct {
-	Version   string
-	Status    func() any // the value of /status
-	Metrics   prometheus.Gatherer
-	Events    *Events
-	Redact    func(string) string // masks secrets
-	Protected bool                // admin.token is set
+	Version string
+	// ConfigFile is filled into the commands that the page shows.
+	ConfigFile string
+	Status     func() any // the value of /status
+	Metrics    prometheus.Gatherer
+	Events     *Events
+	Redact     func(string) string // masks secrets
+	Protected  bool                // admin.token is set
 	// Tail prints the last records of the named tables or topics, as walrelay tail does on a terminal.
 	Tail func(ctx context.Context, names []string, w io.Writer) error
 }
@@ -51,7 +55,12 @@ type Page struct {
 }
 
 // New returns a Page. Run fills its history.
-func New(o Options) *Page { return &Page{o: o, tailing: make(chan struct{}, 1)} }
+func New(o Options) *Page {
+	if file, err := filepath.Abs(o.ConfigFile); err == nil { // the operator's shell is in another directory
+		o.ConfigFile = file
+	}
+	return &Page{o: o, tailing: make(chan struct{}, 1)}
+}
 
 // Register adds the page to mux. protect wraps the handlers that require the token.
 func (p *Page) Register(mux *http.ServeMux, protect func(http.Handler) http.Handler) {
@@ -78,19 +87,18 @@ func secure(next http.HandlerFunc) http.HandlerFunc {
 
 // state is what the page shows. It is private to the page; scripts use /status and /metrics.
 type state struct {
-	Now       time.Time          `json:"now"`
-	Version   string             `json:"version"`
-	Protected bool               `json:"protected"`
-	Role      string             `json:"role"`
-	LastRole  int64              `json:"last_role"`
-	Status    json.RawMessage    `json:"status"`
-	Problems  []event            `json:"problems,omitempty"`
-	Warnings  []event            `json:"warnings,omitempty"`
-	Gauges    map[string]float64 `json:"gauges"`
-	Topics    []topic            `json:"topics,omitempty"`
-	History   []point            `json:"history,omitempty"`
-	Errors    []event            `json:"errors,omitempty"`
-	Dead      []event            `json:"dead,omitempty"`
+	Now        time.Time          `json:"now"`
+	Version    string             `json:"version"`
+	Protected  bool               `json:"protected"`
+	Role       string             `json:"role"`
+	LastRole   int64              `json:"last_role"`
+	Status     json.RawMessage    `json:"status"`
+	ConfigFile string             `json:"config_file"` // as a word of the shell
+	Gauges     map[string]float64 `json:"gauges"`
+	Topics     []topic            `json:"topics,omitempty"`
+	History    []point            `json:"history,omitempty"`
+	Errors     []event            `json:"errors,omitempty"`
+	Dead       []event            `json:"dead,omitempty"`
 }
 
 func (p *Page) encodeState(now time.Time) ([]byte, error) {
@@ -102,21 +110,11 @@ func (p *Page) encodeState(now time.Time) ([]byte, error) {
 	if s.Status, err = json.Marshal(p.o.Status()); err != nil {
 		return nil, err
 	}
-	var common struct { // to both source modes
-		Phase    phase.Phase
-		Problems []string
-		Warnings []string
-	}
+	var common struct{ Phase phase.Phase } // to both source modes
 	if err := json.Unmarshal(s.Status, &common); err != nil {
 		return nil, err
 	}
-	s.Role, s.LastRole = phase.Role(common.Phase), p.lastRole.Load()
-	for _, text := range common.Problems {
-		s.Problems = append(s.Problems, event{Text: text, advice: advise(text)})
-	}
-	for _, text := range common.Warnings {
-		s.Warnings = append(s.Warnings, event{Text: text, advice: advise(text)})
-	}
+	s.Role, s.LastRole, s.ConfigFile = phase.Role(common.Phase), p.lastRole.Load(), quoting.Shell(p.o.ConfigFile)
 	s.History, s.Topics = p.trends(r)
 	s.Errors, s.Dead = p.o.Events.lists(p.o.Protected)
 	return json.Marshal(s)

@@ -18,15 +18,16 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
-	"github.com/walrelay/walrelay/replication"
 )
 
 func testOptions(protected bool) (Options, *prometheus.Registry) {
 	registry := prometheus.NewRegistry()
 	return Options{
-		Version: "walrelay v1.0.0", Status: func() any { return struct{}{} }, Metrics: registry, Events: &Events{},
+		Version: "walrelay v1.0.0", ConfigFile: "/etc/walrelay/the shop's $&.yaml",
+		Status: func() any { return struct{}{} }, Metrics: registry, Events: &Events{},
 		Redact: strings.NewReplacer("s3cr3t", "***").Replace, Protected: protected,
 		Tail: func(_ context.Context, _ []string, w io.Writer) error {
 			_, err := io.WriteString(w, "ada@example.org")
@@ -67,7 +68,7 @@ func TestRowsNeedTheTokenAndSecretsAreNeverShown(t *testing.T) {
 		o, _ := testOptions(c.protected)
 		log := zerolog.New(o.Events)
 		log.Warn().Err(errors.New("key ada@example.org")).Str("aggregate", "ada@example.org").Msg("read failed")
-		log.Warn().Err(errors.New("refused s3cr3t (SQLSTATE 28P01)")).Msg(logmsg.SessionRestart)
+		problem.Line(log, problem.Credentials, nil).Err(errors.New("refused s3cr3t (SQLSTATE 28P01)")).Msg(logmsg.SessionRestart)
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, c.path, nil)
 		r.Header.Set("Authorization", "Bearer "+c.token)
 		handler(New(o)).ServeHTTP(w, r)
@@ -118,14 +119,14 @@ func TestLinksLeadToSectionsOfTheRunbook(t *testing.T) {
 		}
 		return strings.ToLower(string(b))
 	}
-	links := regexp.MustCompile(`(?:runbook: '|,\s+")([a-z-]+)(?:'|"})`).
-		FindAllStringSubmatch(text("advice.go")+text("assets/page.js"), -1)
+	links := regexp.MustCompile(`runbook: ['"]([a-z-]+)`).
+		FindAllStringSubmatch(text("events.go")+text("assets/page.js"), -1)
 	for _, m := range links {
 		if !strings.Contains(text("../../../docs/runbook.md"), "## "+strings.ReplaceAll(m[1], "-", " ")+"\n") {
 			t.Errorf("no section %s", m[1])
 		}
 	}
-	if len(links) < 10 {
+	if len(links) < 6 {
 		t.Errorf("found only %v", links)
 	}
 }
@@ -142,19 +143,11 @@ func TestAnOutageIsDatedFromTheLastRole(t *testing.T) {
 	}
 }
 
-func TestARealConnectionErrorHasAdvice(t *testing.T) {
-	_, err := replication.NewConnector("postgres://u@127.0.0.1:1/d", "test")(t.Context())
-	if advise(fmt.Sprint(err)).Runbook != "postgresql-is-unreachable" {
-		t.Error(err)
-	}
-}
-
-func TestAWarningHasAdvice(t *testing.T) {
+func TestTheConfigurationIsNamedFromAnyDirectory(t *testing.T) {
+	t.Chdir("/")
 	o, _ := testOptions(false)
-	o.Status = func() any {
-		return map[string][]string{"warnings": {`column "a" is "b" now, and stays hidden; correct the name`}}
-	}
-	if body, err := New(o).encodeState(time.Now()); !strings.Contains(string(body), "a-hidden-column-was-renamed") {
+	o.ConfigFile = "my shop.yaml"
+	if body, err := New(o).encodeState(time.Now()); !strings.Contains(string(body), `"'/my shop.yaml'"`) {
 		t.Error(string(body), err)
 	}
 }

@@ -1,5 +1,5 @@
 const $ = id => document.getElementById(id);
-const refreshMs = 2000, followMs = 3000, maxRows = 20;
+const refreshMs = 2000, followMs = 3000, maxRows = 20, maxTables = 1000, maxNames = 8;
 let state, paused = false;
 
 // Elements. Data becomes text nodes only, never HTML.
@@ -42,19 +42,31 @@ const breakable = name => name.split(/(?<=[._-])/).flatMap(part => [part, el('wb
 // copyable shows text with a button that copies it; see the handler under "Controls".
 const copyable = (text, what) => el('div.copy', el('code', text), el('button', {'aria-label': `Copy ${what}`}, 'Copy'));
 
-const table = (head, rows) => el('div',
+const table = (head, rows, limit = maxRows) => el('div',
   el('table', el('thead', el('tr', head.map(h => el('th', {scope: 'col'}, h)))),
-    el('tbody', rows.slice(0, maxRows).map(([name, ...cells]) =>
+    el('tbody', rows.slice(0, limit).map(([name, ...cells]) =>
       el('tr', el('th', {scope: 'row'}, breakable(name)), cells.map(c => el('td', c)))))),
-  rows.length > maxRows && muted(`and ${count(rows.length - maxRows)} more`));
+  rows.length > limit && muted(`and ${count(rows.length - limit)} more`));
 
-const entry = (tone, e) => el(`li.${tone}`,
-  e.at && el('small.muted', `${clock(e.at)} · ${age(e.at)} ago`),
-  el('p', e.subject && el('b', `${e.subject}: `), e.text),
-  e.detail && el('code', e.detail),
-  e.fix && copyable(e.fix, `the fix for ${e.subject}`),
-  (e.remedy || e.runbook) && el('p', e.remedy && [el('b', 'Next: '), e.remedy, ' '],
-    e.runbook && el('a', {href: `${$('runbook').href}#${e.runbook}`}, 'Runbook')));
+// runnable fills in the configuration file. Messages have a placeholder for it, because the checkpoint stores some.
+const runnable = text => text.replace(/\b(walrelay(?: [a-z]+){1,2})(?: -c FILE\b|(?= --))/g,
+  (_, command) => `${command} -c ${state.config_file}`);
+
+const names = list =>
+  list.slice(0, maxNames).join(', ') + (list.length > maxNames ? ` and ${count(list.length - maxNames)} more` : '');
+
+// entry shows a problem, a line of the log or a dead letter.
+function entry(tone, {code, at, subject = code === 'set-aside' && 'Set aside', text, detail, tables = [], remedy, command, runbook}) {
+  const next = remedy !== command && remedy;
+  const link = runbook && el('a', {href: `${$('runbook').href}#${runbook}`}, 'Runbook');
+  return el(`li.${tone}`,
+    at && el('small.muted', `${clock(at)} · ${age(at)} ago`),
+    el('p', subject && el('b', `${subject}: `), runnable(text), ' ', !next && link),
+    detail && el('code', detail),
+    next && el('p', el('b', 'Next: '), runnable(next), ' ', link),
+    tables.length > 1 && el('p', el('b', `The same for ${count(tables.length - 1)} more: `), names(tables.slice(1))),
+    command && copyable(command.startsWith('walrelay ') ? runnable(command) : command, 'the command'));
+}
 
 // Numbers.
 
@@ -92,11 +104,10 @@ function chart(title, column, format, floor, note) {
 // The thresholds are those of deploy/alerts.
 const nearLimit = g => g.slot_retained_wal_bytes > 0.8 * g.slot_wal_limit_bytes;
 
-function concerns({status: s, gauges: g, role, problems, warnings = [], dead = []}) {
+function concerns({status: s, gauges: g, role, dead = []}) {
+  const problems = s.problems?.length;
   return [
-    ...warnings,
-    s.audit?.some(t => t.differences) &&
-      {text: 'The audit has found topics that differ from their tables.', runbook: 'walrelayauditdifferences'},
+    ...(s.details ?? []).filter(d => d.warning),
     ...(s.waiting_for ?? []).map(text => ({subject: 'Waiting for', text})),
     ...role === 'standby' ? [] : [
       role && !problems && !g.source_connected &&
@@ -114,12 +125,12 @@ function concerns({status: s, gauges: g, role, problems, warnings = [], dead = [
   ].filter(Boolean);
 }
 
-function renderSummary({status: s, gauges: g, role, problems = []}) {
-  const warnings = concerns(state), aside = s.set_aside ?? [];
+function renderSummary({status: s, gauges: g, role}) {
+  const problems = (s.details ?? []).filter(d => !d.warning), warnings = concerns(state);
   const doing = {leader: 'Delivering', standby: 'Standing by'}[role] ?? 'Not delivering';
   let [tone, verdict] = [role ? 'good' : 'warn', doing];
   if (problems.length) [tone, verdict] = ['bad', role ? 'Delivery has a problem' : doing];
-  else if (role && warnings.length + aside.length) [tone, verdict] = ['warn', `${doing}, with warnings`];
+  else if (role && warnings.length) [tone, verdict] = ['warn', `${doing}, with warnings`];
   document.title = `${verdict} · ${s.name} · walrelay`;
   $('verdict').className = tone;
   fill('verdict', verdict);
@@ -131,38 +142,15 @@ function renderSummary({status: s, gauges: g, role, problems = []}) {
     Kafka: g.source_connected ? connection(g.kafka_connected) : el('dd', 'not tried'),
     'Last record': el('dd', lastRecord ? `${age(lastRecord * 1000)} ago` : 'none yet'),
   }).map(([name, value]) => el('div', el('dt', name), value)));
-  section('attention', [...problems.map(p => entry('bad', p)), ...warnings.map(w => entry('warn', w))]);
-  section('aside', setAside(aside));
-}
-
-// setAside shows the tables that have the same reason as one entry.
-function setAside(tables) {
-  const byReason = new Map(), maxNames = 8;
-  for (const a of tables) {
-    const reason = a.reason.replaceAll(a.table, 'the table');
-    if (!byReason.has(reason)) byReason.set(reason, []);
-    byReason.get(reason).push(a);
-  }
-  const entries = [...byReason].map(([reason, group]) => {
-    const [first] = group, more = group.length - maxNames;
-    if (group.length === 1) return {subject: first.table, text: first.reason, fix: first.remedy};
-    return {
-      subject: `${count(group.length)} tables`, text: reason,
-      detail: group.slice(0, maxNames).map(a => a.table).join(', ') + (more > 0 ? ` and ${count(more)} more` : ''),
-      fix: 'walrelay check --fix',
-      remedy: `That command prints the fixes for all of them. For ${first.table}: ${first.remedy}`,
-    };
-  });
-  return [
-    ...entries.slice(0, maxRows).map(e => entry('warn', e)),
-    entries.length > maxRows &&
-      el('li.muted', `and ${entries.length - maxRows} more reasons: see walrelay status -o json`),
-  ];
+  const entries = (tone, list) => [...list.slice(0, maxRows).map(p => entry(tone, p)), list.length > maxRows &&
+    el('li.muted', `and ${count(list.length - maxRows)} more: see ${runnable('walrelay status -c FILE -o json')}`)];
+  section('attention', [...entries('bad', problems), ...entries('warn', warnings)]);
 }
 
 function wal({status: s, gauges: g, role}) {
   if (role === 'standby') return [muted('The leader reports it.')];
-  const retained = g.slot_retained_wal_bytes, limit = g.slot_wal_limit_bytes, limited = limit !== undefined;
+  const retained = Math.max(g.slot_retained_wal_bytes, s.replay?.retained_wal_bytes ?? 0);
+  const limit = g.slot_wal_limit_bytes, limited = limit !== undefined;
   if (!role && !retained) return [muted('Not measured yet.')];
   return [
     el('p', el('span.value', bytes(retained)), limited && ` of ${bytes(limit)} (max_slot_wal_keep_size)`,
@@ -171,7 +159,7 @@ function wal({status: s, gauges: g, role}) {
       el(nearLimit(g) ? 'progress.bad' : 'progress', {value: retained, max: limit, 'aria-label': 'Retained WAL'}),
     muted(limited ? `Slot ${s.slot} must stay below this limit.`
       : `The server sets no limit, so slot ${s.slot} can fill its disk.`),
-    s.confirmed && muted(`Confirmed up to ${s.confirmed}.`),
+    s.confirmed && muted(`It retains ${bytes(g.slot_retained_wal_bytes)}, and is confirmed up to ${s.confirmed}.`),
     s.replay && muted(`${s.replay.slot} retains ${bytes(s.replay.retained_wal_bytes)} for replays.`),
   ];
 }
@@ -190,12 +178,50 @@ function snapshot(n) {
   ];
 }
 
-// audit shows the tables in the server's order: those that need attention come first.
-const audit = (tables = []) => [
-  ...tables.slice(0, maxRows).map(t =>
-    entry(t.differences ? 'bad' : t.problem ? 'warn' : 'past', {subject: t.table, text: t.summary})),
-  tables.length > maxRows && el('li.muted', `and ${count(tables.length - maxRows)} more: see walrelay status -o json`),
-];
+// audit shows the progress, and the differences that were repaired. The open ones need attention.
+function audit({audit: tables, audit_progress: progress}) {
+  if (!tables) return [];
+  const repaired = tables.filter(t => t.repaired && !t.differences).slice(0, maxRows);
+  return [
+    el('p', progress),
+    el('progress', {value: tables.filter(t => t.differences || t.equal_up_to && !t.outdated).length,
+      max: tables.length, 'aria-label': 'Tables compared'}),
+    el('ul', repaired.map(t => entry('past', {subject: t.table, text: t.summary}))),
+  ];
+}
+
+// The states that a problem gives its tables, by its code. The first that applies is shown, and sorts first.
+const troubles = [['set-aside', 'set aside', 'bad'], ['audit-differs', 'differs', 'bad'],
+  ['topic-stale', 'may be stale', 'warn'], ['audit-failed', 'cannot be compared', 'warn']];
+
+// tableRows joins what the status has about each table.
+function tableRows({captured = {}, snapshot, audit = [], details = []}) {
+  const rows = new Map(), row = name => rows.get(name) ??
+    rows.set(name, {name, state: 'captured', rank: troubles.length + 1, rows: -1}).get(name);
+  for (const [name, estimate] of Object.entries(captured)) row(name).rows = estimate;
+  for (const [name, t] of Object.entries(snapshot?.tables ?? {})) {
+    if (t.state !== 'done') Object.assign(row(name), {state: `snapshot ${t.state}`, rank: troubles.length});
+    else if (rows.get(name)?.rows <= 0 && t.rows) row(name).rows = t.rows; // it was not analyzed yet
+  }
+  for (const t of audit) if (!t.outdated && !t.differences) row(t.table).compared = t.equal_up_to;
+  troubles.forEach(([code, state, tone], rank) => details.filter(d => d.code === code).flatMap(d => d.tables)
+    .forEach(name => rank < row(name).rank && Object.assign(row(name), {state, tone, rank})));
+  return [...rows.values()].sort((a, b) => a.rank - b.rank || (a.name < b.name ? -1 : 1));
+}
+
+function renderTables() {
+  const s = state.status, filter = $('table-filter').value.trim().toLowerCase(), all = tableRows(s);
+  const rows = all.filter(t => [t.name, t.state].some(text => text.toLowerCase().includes(filter))).map(t => [
+    t.name, el(t.tone ? `span.${t.tone}` : 'span', t.state), t.rows < 0 ? 'unknown' : `~${count(t.rows)}`,
+    t.compared ? `${age(t.compared)} ago` : '–',
+  ]);
+  section('tables', all.length > 0 && [
+    muted(filter && `${count(rows.length)} of `, `${count(all.length)} in all`, !s.audit && ' · the audit is off'),
+    el('div.rows', {tabindex: 0, role: 'region', 'aria-label': 'Tables'},
+      rows.length ? table(['Table', 'State', 'Rows', 'Compared'], rows, maxTables)
+        : muted('No table matches.')),
+  ]);
+}
 
 function renderTopics() {
   const filter = $('filter').value.toLowerCase();
@@ -221,12 +247,15 @@ function render() {
   $('charts').hidden = state.role === 'standby';
   section('wal', !polling && wal(state));
   section('snapshot', !polling && snapshot(s.snapshot));
-  section('audit', audit(s.audit));
+  section('audit', audit(s));
+  renderTables();
   section('outbox', polling && table(['Table', 'Pending rows', 'Oldest'],
     (s.tables ?? []).map(t => [t.table, count(t.pending_rows), duration(t.oldest_pending_seconds)])));
   renderTopics();
   fill('errors', past(state.errors));
   fill('dead', past(state.dead?.map(d => ({...d, detail: d.detail && `position ${d.detail}`}))));
+  fill('locked', muted('Records contain row data. Set ', el('code', 'admin.token'), ' to see them here, or run:'),
+    copyable(runnable('walrelay tail -c FILE'), 'the command'));
   $('tail').hidden = $('logout').hidden = !state.protected;
   $('locked').hidden = $('endpoints').hidden = state.protected;
 }
@@ -251,6 +280,7 @@ function poller(url, interval, timeout, repeat, handle) {
 }
 
 const refresh = poller(() => 'page/state', refreshMs, 10e3, () => $('login').hidden, (code, body) => {
+  $('loading').hidden = true;
   $('board').classList.toggle('stale', code !== 200);
   $('login').hidden = code !== 401;
   if (code === 401) {
@@ -291,12 +321,13 @@ function setTheme(theme) {
 
 $('theme').onclick = () => setTheme({auto: 'dark', dark: 'light'}[localStorage.theme] ?? 'auto');
 // navigator.clipboard exists only with HTTPS or on localhost. The selection also shows what was copied.
-$('aside').onclick = ({target}) => {
+$('board').onclick = ({target}) => {
   if (!target.matches('.copy button')) return;
   getSelection().selectAllChildren(target.previousSibling);
   if (document.execCommand('copy')) target.textContent = 'Copied';
 };
 $('filter').oninput = renderTopics;
+$('table-filter').oninput = renderTables;
 $('pause').onclick = () => {
   paused = !paused;
   fill('pause', paused ? 'Resume updates' : 'Pause updates');
@@ -308,6 +339,7 @@ $('login').onsubmit = event => {
   event.preventDefault();
   sessionStorage.token = $('token').value;
   $('token').value = '';
+  $('loading').hidden = false;
   refresh();
 };
 $('logout').onclick = () => {
