@@ -281,10 +281,15 @@ func (r *SetAsideList) update(change func()) {
 	}
 }
 
-// logAdded logs one line for the tables that have the same problem.
+// logAdded logs each table with its own remedy. If they are too many, those with the same problem share a line.
 func (r *SetAsideList) logAdded(added []SetAside) {
 	left := len(added)
-	groups := problem.Groups(added, func(a SetAside) string { return a.Problem().Key() })
+	groups := problem.Groups(added, func(a SetAside) string {
+		if len(added) <= maxLogged {
+			return ""
+		}
+		return a.Problem().Key()
+	})
 	for _, group := range groups[:min(len(groups), maxLogged)] {
 		var others []string
 		for _, a := range group[1:] {
