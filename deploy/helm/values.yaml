@@ -49,6 +49,14 @@ defaults:
   # One instance streams, the others stand by.
   replicas: 2
 
+  # Templates of Jobs that have the connector's configuration and secrets. The chart never starts one; you do:
+  # kubectl create job NAME --from cronjob/RELEASE-CONNECTOR-check
+  jobs:
+    # walrelay check --fix. Its log has the scripts that fix the problems; it changes nothing.
+    check: false
+    # walrelay reset --yes, which drops the slots, the publications and the checkpoint. It needs replicas: 0.
+    reset: false
+
   # The Secret key that holds the token for /metrics and /status. Example: {name: shop-walrelay, key: token}.
   adminToken: {}
 

@@ -47,108 +47,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
-      {{- with $c.serviceAccountName }}
-      serviceAccountName: {{ . }}
-      {{- end }}
-      {{- with $.Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $c.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      # More than stop-timeout, so that the last batch is committed and confirmed.
-      terminationGracePeriodSeconds: 30
-      securityContext:
-        runAsNonRoot: true
-        {{- if not $.Values.openshift }}
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        {{- end }}
-        seccompProfile: {type: RuntimeDefault}
-      containers:
-        - name: walrelay
-          image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
-          imagePullPolicy: {{ $.Values.image.pullPolicy }}
-          args: [run, -c, /etc/walrelay/walrelay.yaml]
-          {{- if or $c.env $c.adminToken.name }}
-          env:
-            {{- with $c.adminToken }}
-            {{- if .name }}
-            - name: WALRELAY_ADMIN_TOKEN
-              valueFrom: {secretKeyRef: {name: {{ .name }}, key: {{ .key | default "token" }}}}
-            {{- end }}
-            {{- end }}
-            {{- with $c.env }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-          {{- end }}
-          {{- with $c.envFrom }}
-          envFrom: {{- toYaml . | nindent 12 }}
-          {{- end }}
-          ports:
-            - {name: http, containerPort: 8642}
-          livenessProbe:
-            httpGet: {path: /healthz, port: http}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /readyz, port: http}
-            periodSeconds: 5
-            timeoutSeconds: 5
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          {{- with $c.resources }}
-          resources: {{- toYaml . | nindent 12 }}
-          {{- end }}
-          volumeMounts:
-            - {name: config, mountPath: /etc/walrelay, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
-            {{- if $c.strimzi.cluster }}
-            - {name: strimzi, mountPath: /etc/strimzi, readOnly: true}
-            {{- if $c.strimzi.trustAllCAs }}
-            - {name: strimzi-ca, mountPath: /etc/strimzi-ca, readOnly: true}
-            {{- end }}
-            {{- end }}
-            {{- with $c.volumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-      volumes:
-        - name: config
-          configMap: {name: {{ $fullname }}}
-        - name: tmp # to sweep or verify a large table
-          emptyDir: {}
-        {{- with $c.strimzi }}
-        {{- if .cluster }}
-        {{- if .trustAllCAs }}
-        - name: strimzi-ca # every key, because that of a former CA has a date in its name
-          secret: {secretName: {{ .cluster }}-cluster-ca-cert, defaultMode: 0440}
-        {{- end }}
-        - name: strimzi
-          projected:
-            defaultMode: 0440
-            sources:
-              - secret:
-                  name: {{ .cluster }}-cluster-ca-cert
-                  items: [{key: ca.crt, path: ca.crt}]
-              {{- if and .user (eq .authentication "tls") }}
-              - secret:
-                  name: {{ .user }}
-                  items: [{key: user.crt, path: user.crt}, {key: user.key, path: user.key}]
-              {{- else if .user }}
-              - secret:
-                  name: {{ .user }}
-                  items: [{key: password, path: password}]
-              {{- end }}
-        {{- end }}
-        {{- end }}
-        {{- with $c.volumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- include "walrelay.pod" (dict "scope" $scope "command" (list "run")) | nindent 6 }}
       # Spread the instances over different nodes if possible.
       topologySpreadConstraints:
         - maxSkew: 1
@@ -156,15 +55,6 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "walrelay.selector" $scope | nindent 14 }}
-      {{- with $c.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $c.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $c.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
-      {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -190,6 +80,15 @@ spec:
   selector: {{- include "walrelay.selector" $scope | nindent 4 }}
   ports:
     - {name: http, port: 8642, targetPort: http}
+{{- if ($c.jobs).check }}
+{{- include "walrelay.job" (dict "scope" $scope "job" "check" "command" (list "check" "--fix")) }}
+{{- end }}
+{{- if ($c.jobs).reset }}
+{{- if ne (toString $c.replicas) "0" }}
+{{- fail (printf "connector %s has jobs.reset, which discards its position: set its replicas to 0, or remove jobs.reset" $key) }}
+{{- end }}
+{{- include "walrelay.job" (dict "scope" $scope "job" "reset" "command" (list "reset" "--yes")) }}
+{{- end }}
 {{- if $.Values.serviceMonitor.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1

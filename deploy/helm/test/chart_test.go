@@ -19,6 +19,7 @@ import (
 	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	"helm.sh/helm/v4/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -48,6 +49,7 @@ type objects struct {
 	budgets     map[string]*policyv1.PodDisruptionBudget
 	services    map[string]*corev1.Service
 	monitors    map[string]*monitoringv1.ServiceMonitor
+	jobs        map[string]*batchv1.CronJob
 	notes       string
 }
 
@@ -70,7 +72,7 @@ func render(values string) (*objects, error) {
 	}
 	o := &objects{
 		map[string]*corev1.ConfigMap{}, map[string]*appsv1.Deployment{}, map[string]*policyv1.PodDisruptionBudget{},
-		map[string]*corev1.Service{}, map[string]*monitoringv1.ServiceMonitor{}, "",
+		map[string]*corev1.Service{}, map[string]*monitoringv1.ServiceMonitor{}, map[string]*batchv1.CronJob{}, "",
 	}
 	for file, text := range files {
 		if path.Base(file) == "NOTES.txt" {
@@ -102,6 +104,8 @@ func (o *objects) add(document []byte) error {
 		return decode(document, o.deployments)
 	case "policy/v1 PodDisruptionBudget":
 		return decode(document, o.budgets)
+	case "batch/v1 CronJob":
+		return decode(document, o.jobs)
 	case "v1 Service":
 		return decode(document, o.services)
 	case "monitoring.coreos.com/v1 ServiceMonitor":
