@@ -63,7 +63,7 @@ recordings: check-go ## record the cases in cmd/walrelay/testdata/records from r
 	go test -count 1 ./cmd/walrelay -run 'TestFrameworksLive/$(CASE)' -record
 
 .PHONY: failover
-failover: check-go ## drill failovers under load, see docs/failover.md; WAY=standby, patroni, cloudnativepg or rds for one
+failover: check-go ## drill failovers under load, see internal/dev/e2e/FAILOVER.md; WAY=standby, patroni, cloudnativepg or rds for one
 	WALRELAY_TEST_SPEEDUP=1 go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestFailoverDrill/$(WAY)'
 
 .PHONY: upstream
@@ -76,7 +76,7 @@ torture: build ## break random worlds and judge them; TORTURE='-h' lists the fla
 	bin/torture $(TORTURE)
 
 .PHONY: reference
-reference: check-go ## regenerate docs/configuration.md and the table of options in docs/debezium.md
+reference: check-go ## regenerate the keys and Debezium's options in docs/reference
 	go test -count 1 -vet=off ./internal/config -run TestTheReferenceIsCurrent -write-reference
 	go test -count 1 -vet=off ./internal/command/migrate -run TestTheOptionTableIsCurrent -update
 
@@ -123,16 +123,16 @@ race: check-go ## run the unit tests and some real sessions with the race detect
 fuzz: check-go ## run every Fuzz function for FUZZTIME (100000x means 100000 runs)
 	.ci/fuzz $(FUZZTIME)
 
-bench: check-go ## measure speed and memory into bin/bench; BENCHFLAGS='-only outbox' for one workload (docs/performance.md)
+bench: check-go ## measure speed and memory into bin/bench; BENCHFLAGS='-only outbox' for one workload (internal/dev/bench/README.md)
 	go run ./internal/dev/bench $(BENCHFLAGS)
 
 .PHONY: bench-peers plots
 bench-peers: check-go ## like bench, beside Debezium
 	go run ./internal/dev/bench -debezium $(BENCHFLAGS)
 
-plots: ## copy the results in bin/bench to docs/performance, and draw them (needs Python and matplotlib)
-	python3 internal/dev/bench/plot.py bin/bench/results.json docs/performance
-	cp bin/bench/results.json bin/bench/results.md docs/performance
+plots: ## copy the results in bin/bench to docs/reference/benchmarks, and draw them (needs Python and matplotlib)
+	python3 internal/dev/bench/plot.py bin/bench/results.json docs/reference/benchmarks
+	cp bin/bench/results.json bin/bench/results.md docs/reference/benchmarks
 
 lint: check-go ## gofmt, go vet, staticcheck, errorlint, revive
 	@bad=$$(git ls-files -z --cached --others --exclude-standard '*.go' | xargs -0r gofmt -l); \
@@ -158,7 +158,7 @@ alerts: ## check and test the Prometheus rules (needs promtool)
 page: check-go ## test the status page in headless Chromium; SCREENSHOTS=/absolute/dir saves pictures
 	go test -count 1 $(TESTFLAGS) -tags browser ./internal/observe/statuspage -run TestInBrowser
 
-drill: check-go ## practice being on call (docs/runbook.md; needs Linux, Java, Maven and Prometheus)
+drill: check-go ## practice being on call (internal/dev/drill/README.md; needs Linux, Java, Maven and Prometheus)
 	go build -o bin/ ./cmd/walrelay ./internal/dev/drill
 	bin/drill run
 

@@ -13,7 +13,7 @@ import (
 )
 
 // The cases in testdata/frameworks are record cases with one outbox table each. Their entry is also what init must
-// write for that table, and what docs/frameworks.md must show.
+// write for that table, and what docs/reference/frameworks.md must show.
 
 // TestFrameworks replays the recording of each case. It needs no server.
 func TestFrameworks(t *testing.T) {
@@ -62,9 +62,9 @@ func (c *recordCase) checkFramework(t *testing.T, rec *recording) {
 	if diff := cmp.Diff(lines, entry.Lines()); diff != "" {
 		t.Errorf("the entry of init (-want +got):\n%s", diff)
 	}
-	page, err := os.ReadFile("../../docs/frameworks.md")
+	page, err := os.ReadFile("../../docs/reference/frameworks.md")
 	noError(t, err)
 	if cell := strings.ReplaceAll("`"+strings.Join(lines, "`<br>`")+"`", "|", `\|`); !strings.Contains(string(page), cell) {
-		t.Errorf("docs/frameworks.md lacks %s", cell)
+		t.Errorf("docs/reference/frameworks.md lacks %s", cell)
 	}
 }

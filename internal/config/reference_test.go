@@ -7,34 +7,70 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 )
 
-var writeReference = flag.Bool("write-reference", false, "rewrite the tables of docs/configuration.md")
+var writeReference = flag.Bool("write-reference", false, "rewrite the tables of docs/reference/configuration.md")
 
 func TestTheReferenceIsCurrent(t *testing.T) {
-	const page, mark = "../../docs/configuration.md", "<!-- \"make reference\" generates the rest of this page. -->\n"
+	const page = "../../docs/reference/configuration.md"
+	const mark = "<!-- \"make reference\" generates the rest of this page. -->\n"
 	var root schemaNode
 	if err := json.Unmarshal(Schema(), &root); err != nil {
 		t.Fatal(err)
 	}
 	got := mustRead(t, page)
 	intro, _, _ := strings.Cut(got, mark)
-	want := intro + mark + root.reference()
+	want := intro + mark + root.reference() + reloadReference()
 	if *writeReference {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	} else if got != want {
-		t.Error(`docs/configuration.md differs from the schema; run "make reference", also after a merge conflict`)
+		t.Error(`docs/reference/configuration.md differs from the schema; run "make reference", also after a merge conflict`)
 	}
 	for _, s := range specs() {
 		if !strings.Contains(want, "`"+s.path+"`") {
 			t.Errorf("the reference lacks %s", s.path)
 		}
 	}
+}
+
+// reloadReference lists the keys that SIGHUP applies, as classOf decides.
+func reloadReference() string {
+	c := Default()
+	c.Source.DSN = NewDSN("postgres://db/shop") // its class depends on the database that it names
+	c.Source.PrimaryDSN = c.Source.DSN
+	keys := map[reloadClass][]string{}
+	var walk func(v reflect.Value, key string)
+	walk = func(v reflect.Value, key string) {
+		if !isGroup(v.Type()) {
+			class := classOf(key, v, v)
+			keys[class] = append(keys[class], "`"+key+"`")
+			return
+		}
+		for _, f := range fieldsOf(v) {
+			walk(f.value, join(key, f.key))
+		}
+	}
+	walk(reflect.ValueOf(&c).Elem(), "")
+	list := func(class reloadClass) string { return strings.Join(keys[class], ", ") }
+	return fmt.Sprintf(`
+## What SIGHUP applies
+
+A key that is not listed here needs a restart.
+
+| a [reload](../operations.md#reload-the-configuration) applies them | keys |
+| --- | --- |
+| always | %s |
+| unless an address changes too | %s |
+| unless a key that needs a restart changes too, other than %s | %s |
+
+The addresses are %s, and the host, port and database of a DSN.
+`, list(tuning), list(credential), list(local), list(selection), list(address))
 }
 
 // schemaNode is the part of JSON Schema that the reference shows.

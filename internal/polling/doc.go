@@ -1,6 +1,6 @@
 // Package polling publishes outbox tables without logical replication. It reads unmarked rows, publishes them, and
 // then marks or deletes them. No transaction spans both systems, so delivery is at least once. Any number of
-// instances can share the work; docs/polling.md describes the ordering guarantees.
+// instances can share the work; docs/reference/polling.md describes the ordering guarantees.
 //
 // A round is one READ COMMITTED transaction:
 //  1. Before it begins, find the shards with pending rows. Keys are hashed into 64 shards.

@@ -14,7 +14,7 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 )
 
-var update = flag.Bool("update", false, "rewrite the goldens and the table in docs/debezium.md")
+var update = flag.Bool("update", false, "rewrite the goldens and the table in docs/reference/debezium-options.md")
 
 const minimal = `connector.class=io.debezium.connector.postgresql.PostgresConnector
 topic.prefix=shop
@@ -134,11 +134,11 @@ func TestDefaultsMakeNoDifference(t *testing.T) {
 }
 
 func TestTheOptionTableIsCurrent(t *testing.T) {
-	const page = "../../../docs/debezium.md"
+	const page = "../../../docs/reference/debezium-options.md"
 	const header = "| option | status | walrelay | remark |\n| --- | --- | --- | --- |\n"
 	text, err := os.ReadFile(page)
 	must(t, err)
-	reference, err := os.ReadFile("../../../docs/configuration.md")
+	reference, err := os.ReadFile("../../../docs/reference/configuration.md")
 	must(t, err)
 	now, _, _ := strings.Cut(string(text), header)
 	now += header

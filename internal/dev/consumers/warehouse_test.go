@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,9 +47,9 @@ func properties(text string) map[string]string {
 }
 
 func TestWarehousesEqualTheirTables(t *testing.T) {
-	sql := blocks(t, "warehouses.md", "sql")
+	sql := blocks(t, "consumers.md", "sql")
 	s := newWarehouseSource(t, sql[0])
-	t.Run("clickhouse", func(t *testing.T) { s.testClickHouse(t, blocks(t, "warehouses.md", "clickhouse")[0]) })
+	t.Run("clickhouse", func(t *testing.T) { s.testClickHouse(t, blocks(t, "consumers.md", "clickhouse")[0]) })
 	artifacts := []string{
 		"org.apache.kafka:connect-mirror:" + kafkaserver.Version,
 		"org.apache.hadoop:hadoop-client-api:" + hadoopVersion, "org.apache.hadoop:hadoop-client-runtime:" + hadoopVersion,
@@ -65,7 +66,7 @@ func newWarehouseSource(t *testing.T, createTable string) source {
 	s := source{pg: harness.Postgres(t), kafka: harness.Kafka(t), formats: map[string]yamlMap{}}
 	for i, name := range []string{"clickhouse", "iceberg"} {
 		var file struct{ Format yamlMap }
-		failOn(t, yaml.Unmarshal([]byte(blocks(t, "warehouses.md", "yaml")[i]), &file))
+		failOn(t, yaml.Unmarshal([]byte(blocks(t, "consumers.md", "yaml")[i]), &file))
 		s.formats[name] = file.Format
 	}
 	s.formats["unversioned"] = maps.Clone(s.formats["clickhouse"])
@@ -129,7 +130,8 @@ func (s source) testIceberg(t *testing.T, w *debeziumserver.Worker, sql string) 
 	defer w.Kill() // before its files are removed
 	s.kafka.CreateTopic(t, "control-iceberg", 1)
 	for _, table := range warehouseTables {
-		config := properties(blocks(t, "warehouses.md", "properties")[0])
+		all := blocks(t, "consumers.md", "properties")
+		config := properties(all[slices.IndexFunc(all, func(b string) bool { return strings.Contains(b, "iceberg.") })])
 		config["topics"], config["iceberg.tables"] = s.topic("iceberg", table), "shop."+table
 		config["iceberg.catalog.warehouse"], config["iceberg.control.commit.interval-ms"] = "file://"+warehouse, "2000"
 		w.Add(table, config)

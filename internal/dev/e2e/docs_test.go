@@ -53,7 +53,7 @@ func TestDocumentedCommandsWork(t *testing.T) {
 			for _, b := range blocks {
 				counts[b.language+" "+cmp.Or(strings.TrimPrefix(b.mark, "before"), "run")]++
 			}
-			t.Run(filepath.Base(page), func(t *testing.T) {
+			t.Run(strings.ReplaceAll(strings.TrimPrefix(page, "docs/"), "/", "-"), func(t *testing.T) {
 				t.Parallel()
 				r := &docReader{t: t, dir: t.TempDir()}
 				for _, b := range blocks {
@@ -68,13 +68,23 @@ func TestDocumentedCommandsWork(t *testing.T) {
 	}
 }
 
-func docBlocks(t *testing.T, page string) (blocks []docBlock) {
+func docBlocks(t *testing.T, page string) []docBlock { return docBlocksFrom(t, page, "") }
+
+// docBlocksFrom returns the blocks that follow a heading.
+func docBlocksFrom(t *testing.T, page, heading string) (blocks []docBlock) {
 	data, err := os.ReadFile("../../../" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := string(data)
+	from := strings.Index(text, heading)
+	if from < 0 {
+		t.Fatalf("%s has no heading %q", page, heading)
+	}
 	for _, at := range docFence.FindAllStringIndex(text, -1) {
+		if at[0] < from {
+			continue
+		}
 		m, line := docFence.FindStringSubmatch(text[at[0]:]), strings.Count(text[:at[0]], "\n")+1
 		blocks = append(blocks, docBlock{fmt.Sprint(page, ":", line), m[1], m[2], m[3], m[4]})
 	}

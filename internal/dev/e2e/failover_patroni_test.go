@@ -22,7 +22,7 @@ import (
 func (f *failover) patroni() {
 	for _, program := range []string{"patroni", "patronictl", "etcd", "pg_rewind"} {
 		if _, err := exec.LookPath(program); err != nil {
-			f.t.Fatalf("%v; docs/failover/patroni.md lists what this drill needs", err)
+			f.t.Fatalf("%v; internal/dev/e2e/FAILOVER.md lists what this drill needs", err)
 		}
 	}
 	etcd := f.freeAddress()

@@ -23,7 +23,15 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// Each drill has a page in docs/failover, and takes its settings from there.
+// drillBlocks returns the blocks of a drill's section, and those after it.
+func drillBlocks(t *testing.T, way string) []docBlock {
+	return docBlocksFrom(t, "docs/failover.md", map[string]string{
+		"standby": "### A plain standby\n", "patroni": "### Patroni\n",
+		"cloudnativepg": "### CloudNativePG\n", "rds": "### RDS Multi-AZ\n",
+	}[way])
+}
+
+// Each drill has a section in docs/failover.md, and takes its settings from there.
 func TestFailoverDrill(t *testing.T) {
 	t.Parallel()
 	for way, script := range map[string]func(*failover){
@@ -35,7 +43,7 @@ func TestFailoverDrill(t *testing.T) {
 			db1.Exec(`CREATE TABLE t (id serial PRIMARY KEY);
 				CREATE TABLE outbox (id int PRIMARY KEY, aggregate_id text, payload jsonb, published_at timestamptz)`)
 			f := &failover{fixture: newFixtureOn(t, db1, harness.Kafka(t)), db1: db1, db2: db1.Standby(nil)}
-			f.page = docBlocks(t, "docs/failover/"+way+".md")
+			f.page = drillBlocks(t, way)
 			defer func() {
 				if t.Failed() {
 					t.Logf("db1:\n%s\ndb2:\n%s", f.db1.Server.Log(), f.db2.Server.Log())
@@ -188,13 +196,13 @@ func (f *failover) keepWriting(ctx context.Context, dsn string) {
 }
 
 func (f *failover) waitSynced(standby *harness.PG) {
-	f.until(standby, docBlocks(f.t, "docs/failover/standby.md")[3].text)
+	f.until(standby, drillBlocks(f.t, "standby")[3].text)
 	f.step("the standby has the slot")
 }
 
 func (f *failover) dropStaleSlots(former *harness.PG) {
 	f.until(former, "SELECT pg_is_in_recovery()")
-	f.step(fmt.Sprint("stale slots dropped: ", former.Query(docBlocks(f.t, "docs/failover/standby.md")[5].text)))
+	f.step(fmt.Sprint("stale slots dropped: ", former.Query(drillBlocks(f.t, "standby")[5].text)))
 }
 
 // resumesOn waits until new commits of this primary reach Kafka, and then for 500 more.

@@ -14,7 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// operation is a row of the table in docs/schema-changes.md. It has a schema of its own.
+// operation is a row of the table in docs/reference/ddl.md. It has a schema of its own.
 type operation struct {
 	schema, name string
 	transactions []string
@@ -24,11 +24,11 @@ type operation struct {
 
 // documentedOperations returns the operations, and the SQL that creates and fills the tables that they use.
 func documentedOperations(t *testing.T) (operations []operation, setup string) {
-	page, err := os.ReadFile("../../../docs/schema-changes.md")
+	page, err := os.ReadFile("../../../docs/reference/ddl.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "### What each operation causes")
+	_, section, _ := strings.Cut(string(page), "# What each operation causes")
 	definitions := regexp.MustCompile("(?s)```sql\n(.*?)```").FindStringSubmatch(section)[1] + `
 INSERT INTO t SELECT g, g, 'ok', g, '2020-01-01', 'ok' FROM generate_series(1, 3) g;
 INSERT INTO k SELECT g, 'v' FROM generate_series(1, 3) g;

@@ -107,7 +107,7 @@ func (f *translatedFile) translate() bool {
 	}
 }
 
-// records returns the file's records as text, by topic and key. It leaves out what docs/debezium.md lists as
+// records returns the file's records as text, by topic and key. It leaves out what the reference lists as
 // differences in metadata.
 func (f *translatedFile) records(kafka *harness.Cluster) (lines []string) {
 	topics, err := kadm.NewClient(kafka.Client(f)).ListTopics(f.Context())

@@ -136,7 +136,7 @@ func TestDebeziumIsTakenOverAsDocumented(t *testing.T) {
 	t.Parallel()
 	h := newLiveHandover(t, true)
 	h.expect(harness.Start(t, nil, h.args()...), 4, "is in use")
-	blocks := docBlocks(t, "docs/from-debezium.md")
+	blocks := docBlocks(t, "docs/debezium.md")
 	local := strings.NewReplacer("http://connect:8083", h.worker.URL(), "connectors/shop", "connectors/"+h.name)
 	follow := func(step int) string {
 		cmd := exec.CommandContext(t.Context(), "bash", "-ec",

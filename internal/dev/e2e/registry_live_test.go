@@ -46,7 +46,7 @@ func TestApicurio(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := testRegistryFormat(t, format, yamlMap{"url": url + confluentAPI, "compatibility": "BACKWARD"})
 			c.pg.Exec("ALTER TABLE t DROP f; UPDATE t SET v = 'dropped'")
-			if name != "avro" { // see docs/schema-registry.md
+			if name != "avro" { // see docs/reference/formats.md
 				c.expectOutput("run --until-caught-up", 1, "rejects the schema")
 				c.setRegistry(yamlMap{"compatibility": "NONE"})
 			}

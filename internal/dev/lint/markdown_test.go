@@ -55,16 +55,6 @@ func TestMarkdownProblemsAreFound(t *testing.T) {
 	}
 }
 
-func TestReadmeLinksToEveryPage(t *testing.T) {
-	pages := mustReadMarkdown(t, os.DirFS(mustRoot(t)))
-	readme := strings.Join(pages["README.md"], "\n")
-	for name := range pages {
-		if path.Dir(name) == "docs" && !strings.Contains(readme, "]("+name+")") {
-			t.Errorf("README.md does not link to %s", name)
-		}
-	}
-}
-
 // markdownProblems returns the long lines and broken relative links in all Markdown files, sorted.
 func markdownProblems(t *testing.T, root fs.FS) []string {
 	t.Helper()

@@ -64,7 +64,7 @@ func crashStandby(w *world, _ dice) bool {
 	return connected
 }
 
-// failOver follows docs/failover/standby.md.
+// failOver follows docs/failover.md#a-plain-standby.
 func failOver(w *world, _ dice) bool {
 	w.catchUp()
 	standby := w.addStandby(map[string]string{"sync_replication_slots": "on"})

@@ -264,7 +264,7 @@ func replaceTable(w *world, d dice) bool {
 	w.sometimesStopped(d)
 	t := w.victim(d, replaceable)
 	w.gap(t)
-	if t.wasFull { // the old table's last changes then have no key: see "Other cases" in docs/records.md
+	if t.wasFull { // the old table's last changes then have no key: see docs/reference/limits.md
 		w.mayLackKeys(t)
 	}
 	w.quietly(func() {
@@ -322,7 +322,7 @@ func attachPartition(w *world, d dice) bool {
 		w.mayLackKeys(t)
 	}
 	refresh := ""
-	switch { // see "On PostgreSQL 14" in docs/partitions.md
+	switch { // see docs/schema-changes.md#on-postgresql-14
 	case w.major > 14:
 	case d.chance(50):
 		refresh = "; CREATE PUBLICATION refresh; DROP PUBLICATION refresh"

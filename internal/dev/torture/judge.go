@@ -96,7 +96,7 @@ func (w *world) readDatabase(e *oracle.Evidence) {
 		})
 	}
 	if w.outbox != nil {
-		// See "Outbox tables" in docs/snapshot.md.
+		// See docs/reference/limits.md#outboxes.
 		adopted := bytes.Contains(w.output.bytes(), []byte(logmsg.SlotAdopted))
 		w.outbox.LooseBacklog = w.outbox.LooseBacklog || w.fromStandby || adopted
 		w.outbox.Unmarked = w.unmarked()

@@ -83,7 +83,7 @@ func oddColumns() []oddColumn {
 	}
 }
 
-// tableTopic follows "Topic names" in docs/records.md.
+// tableTopic follows docs/reference/records.md#topic-names.
 func (p *plan) tableTopic(name string) string {
 	if own, ok := p.overrideOf(name)["topic"].(string); ok {
 		return own

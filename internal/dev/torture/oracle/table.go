@@ -196,7 +196,7 @@ type difference struct {
 	removedBy Change // if only the topic has the row
 }
 
-// kept reports whether source.skip explains a row that only the topic has. See "Skip operations" in docs/filters.md.
+// kept reports whether source.skip explains a row that only the topic has. See docs/tables.md#skip-operations.
 func (j *judge) kept(t *Table, it item) bool {
 	if t.Skipped == "" {
 		return false
