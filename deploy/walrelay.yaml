@@ -32,7 +32,7 @@ source:
   #database: shop
   #sslmode: prefer
 
-  # Instead of a password, use one of these (docs/credentials.md). password-command runs for every
+  # Instead of a password, use one of these (docs/least-rights.md). password-command runs for every
   # new connection and prints the password. iam is aws-rds, azure or gcp.
   #password-command: [vault, kv, get, -field=password, secret/walrelay]
   #iam: aws-rds
@@ -87,7 +87,7 @@ source:
   messages: []
 
   # The prefix of a logical message that says who runs its transaction, such as app.context. The members
-  # of its JSON object become headers of the records that follow. See docs/records.md.
+  # of its JSON object become headers of the records that follow. See docs/reference/records.md.
   context-prefix: ""
 
   # What to do with tables without a replica identity, whose updates and deletes PostgreSQL cannot
@@ -102,11 +102,11 @@ source:
   keys: {}
 
   # Row filters by table, for the stream and snapshots. They need PostgreSQL 15, and their columns
-  # must be in the replica identity. See docs/filters.md. Example: {public.orders: "tenant_id = 7"}.
+  # must be in the replica identity. See docs/tables.md. Example: {public.orders: "tenant_id = 7"}.
   rows: {}
 
   # Operations that produce no record: insert, update, delete, truncate. Outbox events and snapshots
-  # are not affected. See docs/filters.md.
+  # are not affected. See docs/tables.md.
   skip: []
 
   # Tables whose updates produce no record if they change nothing, or only excluded columns and those
@@ -114,7 +114,7 @@ source:
   skip-unchanged: {}
 
   # A table with Debezium's columns id, type and data, such as public.debezium_signal. Its new rows
-  # start, stop, pause and resume snapshots. It is always captured. See docs/snapshot.md.
+  # start, stop, pause and resume snapshots. It is always captured. See docs/debezium.md.
   signal-table: ""
 
   # SQL that the active instance runs on the primary once per topics.heartbeat-interval, for monitors
@@ -125,7 +125,8 @@ source:
   # index NAME. The role must own the tables. Example: {"public.*": full, public.log: default}
   replica-identity: {}
 
-  # Large values that an update left unchanged, which PostgreSQL does not send. See docs/records.md.
+  # Large values that an update left unchanged, which PostgreSQL does not send.
+  # See docs/reference/records.md.
   # omit:   as format.toast says.
   # marker: the column holds format.toast-marker.
   # lookup: they are filled in from up to toast-memory of recent rows, or else read from the table.
@@ -155,7 +156,7 @@ source:
   # wal:     logical replication, exactly once.
   # polling: for databases without logical replication. Outbox rows are polled, published, and then
   #          marked or deleted (outbox[].after). At least once, and only outbox tables. Any number
-  #          of instances share the work. See docs/polling.md.
+  #          of instances share the work. See docs/reference/polling.md.
   mode: wal
 
   # With mode polling: the pause after a poll that found nothing. An event can be delayed by this
@@ -167,7 +168,7 @@ source:
   # Example: postgres://walrelay:${PGPASSWORD}@primary:5432/shop.
   primary-dsn: ""
 
-# Existing rows are read in chunks and merged into the running stream. See docs/snapshot.md.
+# Existing rows are read in chunks and merged into the running stream. See docs/tables.md.
 snapshot:
   # initial: read each captured table once, at the first start or when it is added.
   # never:   stream from the slot's creation and do not read older rows.
@@ -295,14 +296,14 @@ snapshot:
     # column: a timestamp, boolean, text, enum or integer.
     # value:  what marking writes. Leave it out for a timestamp, or a boolean that is true.
     # also:   further values that count as published.
-    # Default: published_at, or status in a documented layout. See docs/outbox-cleanup.md.
+    # Default: published_at, or status in a documented layout. See docs/outbox.md.
     #published:
       #column: ""
       #value: ""
       #also: []
 
     # What happens to a row once its event is in Kafka. This runs in batches, alongside the stream.
-    # See docs/outbox-cleanup.md.
+    # See docs/outbox.md.
     # keep:   nothing.
     # mark:   set the column of published. The role needs SELECT, and UPDATE on that column.
     # delete: delete the row. The role needs SELECT and DELETE.
@@ -329,7 +330,7 @@ topics:
   message: "{prefix}.message"
 
   # Topic with a record for each change of a table's columns, such as "{prefix}.schema-changes".
-  # Empty means none. See docs/records.md.
+  # Empty means none. See docs/reference/records.md.
   schema-changes: ""
 
   # Topic with a record for each source transaction, such as "{prefix}.transactions".
@@ -382,13 +383,14 @@ topics:
   # config, which is merged over the one above. Example:
   # {public.orders: {topic: orders, partitions: 24, config: {cleanup.policy: compact}}}.
   # partition-by lists the key columns that choose the partition, and headers maps headers to columns:
-  # {public.orders: {partition-by: [tenant_id], headers: {tenant: tenant_id}}}. See docs/records.md.
+  # {public.orders: {partition-by: [tenant_id], headers: {tenant: tenant_id}}}.
+  # See docs/reference/records.md.
   # For an outbox table or pattern the first four apply to the topics of its events, except topic.
   overrides: {}
 
 format:
   # How values are encoded: json, avro, json-schema or protobuf. All but json need
-  # schema-registry (docs/schema-registry.md).
+  # schema-registry (docs/reference/formats.md).
   value: json
 
   # How keys are encoded: json, avro, json-schema, protobuf, or string for the text of a single
@@ -440,7 +442,7 @@ format:
     on-incompatible: stop
 
   # Records that Kafka Connect's converters can read: in JSON Schema, json columns are strings, and a
-  # truncate that has no schema becomes deletes. See docs/schema-registry.md.
+  # truncate that has no schema becomes deletes. See docs/reference/formats.md.
   # auto:   for tables, unless an earlier release began the connector.
   # always: also then, and for outbox events.
   # never:  json columns are embedded, and truncates have subjects of their own.
@@ -449,7 +451,7 @@ format:
   # How PostgreSQL's types appear in JSON.
   # plain:    as close to PostgreSQL's text as JSON allows.
   # debezium: envelope, keys and values as Debezium's JsonConverter writes them,
-  #           for consumers that read Debezium's topics (docs/debezium.md).
+  #           for consumers that read Debezium's topics (docs/reference/debezium-records.md).
   types: plain
 
   # true: wrap the row with op, before, after and source. false: send only the row.
@@ -472,7 +474,7 @@ format:
   toast-marker: __walrelay_unchanged
 
   # Fields of the envelope to add to each row, with envelope: false. [op, source.ts_ms, "table:from"]
-  # adds __op, __source_ts_ms and __from. See docs/records.md.
+  # adds __op, __source_ts_ms and __from. See docs/reference/records.md.
   add-fields: []
   add-fields-prefix: __
 
@@ -481,7 +483,8 @@ format:
   add-headers-prefix: __
 
   # Gives each record of a table a version that is higher than that of the key's earlier records, for
-  # sinks that keep the highest. With types: debezium it replaces source.lsn. See docs/records.md.
+  # sinks that keep the highest. With types: debezium it replaces source.lsn.
+  # See docs/reference/records.md.
   version: false
 
   # Lists the columns that an update changed in the header changed. Needs REPLICA IDENTITY FULL.
@@ -554,7 +557,7 @@ kafka:
   # Authentication. plain, scram-sha-256 and scram-sha-512 take username and
   # password. aws-msk-iam uses AWS's default credential chain, or access-key, secret-key and
   # session-token; it can assume role-arn. oauthbearer takes one of token, token-command, iam (azure
-  # or gcp), or token-url with client-id, client-secret and scope. See docs/credentials.md.
+  # or gcp), or token-url with client-id, client-secret and scope. See docs/least-rights.md.
   #sasl:
     #mechanism: scram-sha-512
     #username: walrelay
@@ -605,7 +608,7 @@ replay:
   retain-time: 6h
 
 # The leader compares topics with tables beside the stream, and shows the result in the status and
-# the metrics. It needs the ACL Read on the topics. See docs/verify.md.
+# the metrics. It needs the ACL Read on the topics. See docs/repairs.md.
 audit:
   enabled: false
   # The share of the time in which it works, or waits for PostgreSQL. Waits for Kafka count a quarter.

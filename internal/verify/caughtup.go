@@ -131,14 +131,14 @@ func (v *run) running(ctx context.Context) (active bool, err error) {
 		err = &checkpoint.Refusal{
 			What:   fmt.Sprintf("slot %q does not exist", v.o.Slot),
 			Risk:   "changes since the checkpoint are not in Kafka and would be reported as differences",
-			Remedy: "see docs/troubleshooting.md for a lost slot; walrelay run prints the recovery options",
+			Remedy: "see docs/runbook.md#the-slot-is-missing-lost-or-ahead; walrelay run prints the recovery options",
 		}
 	}
 	if err == nil && slot.Invalidation != "" {
 		err = &checkpoint.Refusal{
 			What:   fmt.Sprintf("slot %q is lost (%s)", v.o.Slot, slot.Invalidation),
 			Risk:   "changes since the checkpoint are not in Kafka and would be reported as differences",
-			Remedy: "see docs/troubleshooting.md for a lost slot; walrelay run prints the recovery options",
+			Remedy: "see docs/runbook.md#the-slot-is-missing-lost-or-ahead; walrelay run prints the recovery options",
 		}
 	}
 	return slot.Active, err
