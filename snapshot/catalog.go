@@ -112,6 +112,7 @@ type row struct {
 	Identity  string  `json:"identity"`
 	Attrs     *string `json:"attrs"` // numbers of the column list; null without one
 	Generated bool    `json:"generated"`
+	Updates   bool    `json:"updates"` // every publication of the table sends its updates
 	Filter    *string `json:"filter"`
 	Estimate  float64 `json:"estimate"`
 	Indexes   []index `json:"indexes"`
@@ -238,24 +239,24 @@ WITH rel AS MATERIALIZED (
   SELECT p.* FROM pg_catalog.pg_publication p WHERE p.pubname IN (` + strings.Join(names, ", ") + `)
 ), pub AS (
   SELECT l.oid, l.relkind, l.ancestor, p.oid AS pub, p.pubviaroot AS viaroot, ` + generated + ` AS gen,
-         p.puballtables OR ` + inSchema + ` AS wide, ` + attrs + ` AS attrs, ` + filter + ` AS filter
+         p.pubupdate AS updates, p.puballtables OR ` + inSchema + ` AS wide, ` + attrs + ` AS attrs, ` + filter + ` AS filter
     FROM line l CROSS JOIN named p
     LEFT JOIN pg_catalog.pg_publication_rel pr ON pr.prpubid = p.oid AND pr.prrelid = l.ancestor ` + schemas + `
    WHERE CASE WHEN p.puballtables THEN NOT ` + excepted + ` ELSE pr.oid IS NOT NULL OR ` + inSchema + ` END
 ), taken AS (
-  SELECT oid, pub, bool_or(gen) AS gen,
+  SELECT oid, pub, bool_or(gen) AS gen, bool_and(updates) AS updates,
          max(attrs) FILTER (WHERE ancestor = oid AND NOT wide) AS attrs,
          max(filter) FILTER (WHERE ancestor = oid AND NOT wide) AS filter
     FROM (SELECT *, bool_or(ancestor <> oid AND viaroot) OVER (PARTITION BY oid) AS via_ancestor FROM pub) p
    WHERE (relkind = 'r' OR viaroot AND ancestor = oid) AND NOT via_ancestor
    GROUP BY oid, pub
 ), published AS (
-  SELECT oid, bool_or(gen) AS gen, max(attrs) AS attrs,
+  SELECT oid, bool_or(gen) AS gen, bool_and(updates) AS updates, max(attrs) AS attrs,
          CASE WHEN bool_and(filter IS NOT NULL) THEN string_agg(DISTINCT '(' || filter || ')', ' OR ') END AS filter
     FROM taken GROUP BY oid
 ), tables AS (
   SELECT r.oid::int8, n.nspname AS schema, r.relname AS name, r.relkind::text AS kind, r.relreplident::text AS identity,
-         p.attrs, p.gen AS generated, p.filter, CASE WHEN r.relkind = 'r' THEN r.reltuples ELSE (
+         p.attrs, p.updates, p.gen AS generated, p.filter, CASE WHEN r.relkind = 'r' THEN r.reltuples ELSE (
               SELECT coalesce(sum(l.reltuples) FILTER (WHERE l.reltuples >= 0), -1)
                 FROM ` + replication.PartitionTreeSQL("r.oid") + ` t
                 JOIN pg_catalog.pg_class l ON l.oid = t.relid WHERE t.isleaf) END AS estimate,

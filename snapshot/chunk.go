@@ -67,10 +67,12 @@ type Order struct {
 	Table Table
 	Where string // of a request or a first snapshot; empty: none
 
-	Key    []string // for OrderRange and OrderKeys: the columns of After, To and Keys
-	After  []string // nil: from the beginning
-	To     []string // nil: to the end
-	Keys   [][]string
+	Key   []string // for OrderRange and OrderKeys: the columns of After, To and Keys
+	After []string // nil: from the beginning
+	To    []string // nil: to the end
+	Keys  [][]string
+	// Pages, if not nil, replaces After and To: the rows are read in physical order.
+	Pages  *checkpoint.PageRange
 	Pieces int  // for OrderPlan: how many ranges are wanted
 	End    bool // for OrderPlan: asks for the greatest key
 
@@ -93,6 +95,8 @@ type Order struct {
 	span      *span
 	floor     MVCC
 	cancelled atomic.Bool
+	early     bool   // see earlyRereads
+	order     string // for OrderPlan: Options.Order, if it may choose physical order
 }
 
 // Cancelled reports whether the result is no longer needed. The reader may stop, but must still return a Chunk.
@@ -121,10 +125,15 @@ type Chunk struct {
 	Splits [][]string
 	// End is the greatest key, if requested; nil if the table is empty.
 	End []string
+	// Pages is not nil if an OrderPlan chooses physical order, or if Order.Pages names another file than its leaf
+	// has. It then is all of the first leaf from that one on that has pages, or zero if there is none. File is 0 if that
+	// leaf cannot be read in physical order. The chunk has no rows.
+	Pages *checkpoint.PageRange
 
 	Rows   Rows
 	Xmins  []checkpoint.XID // by row, if requested
 	Passed []bool           // likewise
+	places []uint64         // by row, for Order.Pages
 	// Unbroken means that the table's inserts and updates have been published continuously since Order.Since, and
 	// that it was not altered or rewritten.
 	Unbroken bool

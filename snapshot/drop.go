@@ -16,6 +16,9 @@ type chunk struct {
 	// identity holds the columns that match changes to rows.
 	identity []int
 
+	// unresolved holds the joined keys of an OrderKeys that need another re-read after this one.
+	unresolved map[string]bool
+
 	// slots is an open-addressing hash table from key to row number + 1, built on first use.
 	slots []int32
 	// relation and mapped cache the result of mapColumns.
@@ -29,6 +32,9 @@ var seed = maphash.MakeSeed()
 
 func newChunk(c *Chunk) *chunk {
 	ch := &chunk{Chunk: c, identity: c.Shape.Key}
+	if c.Order.Kind == OrderKeys {
+		ch.unresolved = map[string]bool{}
+	}
 	if names := c.Order.Table.Identity; names != nil {
 		ch.identity = nil
 		for _, name := range names {

@@ -18,6 +18,8 @@ type Options struct {
 	ChunkRows   int
 	ChunkBytes  int64
 	Readers     int // concurrent orders; twice as many chunks may be in flight
+	// Order is auto or physical if tables may be read by pages. Otherwise they are read by key.
+	Order string
 	// SlotSnapshot is the MVCC snapshot at the slot's creation, or zero if unknown. Transactions that it does not
 	// see are in the stream.
 	SlotSnapshot MVCC
@@ -474,7 +476,7 @@ func (m *Merger) Recycle() *Chunk {
 	return c
 }
 
-// Next returns the next row to emit, in key order within its range. Call it only between source transactions.
+// Next returns the next row to emit, in the order of its range. Call it only between source transactions.
 // Progress counts the returned rows as delivered.
 func (m *Merger) Next() (*Row, bool) {
 	if m.open {

@@ -13,6 +13,8 @@ import (
 // command does one command of a script:
 //
 //	options ROWS READERS [PASSED [AGAIN]] of the Merger
+//	physical                      tables are read by pages
+//	cluster T                     moves every row to a new file, and keeps its xmin
 //	epoch N                       transaction ids begin in that epoch, not at the end of the first
 //	table T KIND                  a table that is captured; see tableKinds
 //	later T KIND                  one that `publish T` captures while the stream runs
@@ -66,6 +68,17 @@ func (s *sim) setUp(word string, args []string) (bool, error) {
 	case "options":
 		o := &s.options
 		o.ChunkRows, o.Readers, o.MaxPassed, o.MaxAgain = number(args[0], 2), number(args[1], 1), number(args[2], 0), number(args[3], 0)
+	case "physical":
+		if s.started {
+			return true, errNotNow
+		}
+		s.options.Order, s.w.physical = word, true
+	case "cluster":
+		t := s.w.table(args[0])
+		if t == nil || t.truncating != nil {
+			return true, errNotNow
+		}
+		t.newFiles()
 	case "epoch":
 		first, ok := firstXIDs[args[0]]
 		if s.started || !ok || len(s.w.tables) > 0 || len(s.w.open) > 0 {
@@ -412,7 +425,7 @@ func (s *sim) drain() error {
 		}
 	}
 	asked := s.asked
-	if s.options.MaxAgain > 0 {
+	if s.options.MaxAgain > 0 || s.w.physical { // a moved row may be read in both places
 		asked = nil
 	}
 	if err := s.oracle.final(s.first, asked); err != nil {

@@ -63,12 +63,17 @@ func (g *generator) setUp() error {
 	g.keys, g.big = 2+g.r.IntN(8), g.r.Float64()
 	// One in four remembers hardly anything.
 	passed := max(0, g.r.IntN(16)-12)
-	again := max(0, g.r.IntN(8)-4)
+	again := []int{0, 0, 0, 1, 2, 3, 19, 19}[g.r.IntN(8)] // 19: keys are re-read early, and fit
 	if err := g.do("options %d %d %d %d", 1+g.r.IntN(4), 1+g.r.IntN(3), passed, again); err != nil {
 		return err
 	}
 	if epoch := g.r.IntN(4); epoch < 2 {
 		if err := g.do("epoch %d", epoch); err != nil {
+			return err
+		}
+	}
+	if g.r.IntN(2) == 0 {
+		if err := g.do("physical"); err != nil {
 			return err
 		}
 	}
@@ -239,6 +244,7 @@ func (g *generator) mixture() {
 		{rare(3), onTable("request %s replace")},
 		{rare(2), onTable("request %s where")},
 		{rare(4), onTable("pause %s")},
+		{rare(3), onTable("cluster %s")},
 		{5, onTable("resume %s")},
 	}
 }

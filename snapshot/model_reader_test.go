@@ -44,6 +44,10 @@ func (w *world) read(r *modelRead, now time.Time) bool {
 	rows := w.visible(t)
 	switch o.Kind {
 	case snapshot.OrderPlan:
+		if w.physical && !t.outbox {
+			first.Pages = &checkpoint.PageRange{}
+			break
+		}
 		if o.End && len(rows) > 0 {
 			first.End = strings.Split(rows[len(rows)-1].key, "/")
 		}
@@ -61,6 +65,10 @@ func (w *world) read(r *modelRead, now time.Time) bool {
 			}
 		}
 	case snapshot.OrderRange:
+		if o.Pages != nil {
+			w.readPages(first, t, rows)
+			break
+		}
 		for _, v := range rows {
 			if o.After != nil && t.compareKeys(v.key, strings.Join(o.After, "/")) <= 0 ||
 				o.To != nil && t.compareKeys(v.key, strings.Join(o.To, "/")) > 0 {
@@ -155,6 +163,9 @@ func describe(o *snapshot.Order, t *modelTable) string {
 		s = "whole " + t.name
 	case snapshot.OrderRange:
 		s = fmt.Sprintf("range %s (%s,%s]", t.name, strings.Join(o.After, "/"), strings.Join(o.To, "/"))
+	}
+	if o.Pages != nil {
+		s = fmt.Sprintf("pages %s %x", t.name, *o.Pages)
 	}
 	if o.Where != "" {
 		s += " where " + o.Where

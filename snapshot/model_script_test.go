@@ -163,6 +163,11 @@ func TestModelCatchesWrongMergers(t *testing.T) {
 			o.SlotSnapshot.Xmin, o.SlotSnapshot.Xmax = firstEpoch(o.SlotSnapshot.Xmin), firstEpoch(o.SlotSnapshot.Xmax)
 			o.SlotSnapshot.Running = nil
 		}},
+		{name: "a new file is taken for the old one", wrong: wrong{arrived: func(c *snapshot.Chunk) {
+			if c.Pages != nil && c.Order.Pages != nil && c.Order.Pages.File != 0 {
+				c.Pages = nil
+			}
+		}}},
 		{name: "a restart does not wait for what is sent again", o: func(o *snapshot.Options) { o.Delivered = checkpoint.Position{} }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -17,15 +17,16 @@ import (
 // are three moments: with synchronous_commit = off it is seen before it is flushed, with
 // a synchronous standby flushed (and streamed) before it is seen.
 type world struct {
-	tables  []*modelTable
-	first   checkpoint.XID // the first xid that was given out
-	next    checkpoint.XID // the next xid to be given out
-	ended   checkpoint.XID // the largest xid that has ended: latestCompletedXid
-	open    []*modelTxn    // not ended: running, prepared, or committed and not seen yet
-	wal     []*modelTxn    // committed, in the order of their commit records
-	end     checkpoint.LSN // the insert LSN
-	flushed checkpoint.LSN
-	stamp   int // the last write's number
+	tables   []*modelTable
+	first    checkpoint.XID // the first xid that was given out
+	next     checkpoint.XID // the next xid to be given out
+	ended    checkpoint.XID // the largest xid that has ended: latestCompletedXid
+	open     []*modelTxn    // not ended: running, prepared, or committed and not seen yet
+	wal      []*modelTxn    // committed, in the order of their commit records
+	end      checkpoint.LSN // the insert LSN
+	flushed  checkpoint.LSN
+	physical bool // plans choose physical order
+	stamp    int  // the last write's number
 	// written holds the row that each write produced, or nil for a delete.
 	written map[int]*version
 }
@@ -82,6 +83,7 @@ type modelTable struct {
 	rewritten bool
 	// joined is set if the table was published after the slot was created.
 	joined bool
+	file   uint32 // counts its rewrites and truncates
 }
 
 // version is a row between the write that made it and the one that ended it.
@@ -93,6 +95,7 @@ type version struct {
 	made    *modelTxn // nil: before everything
 	xmin    checkpoint.XID
 	removed *modelTxn
+	place   uint64
 }
 
 // modelTxn is a transaction of the application.
@@ -229,6 +232,7 @@ func (w *world) put(x *modelTxn, t *modelTable, key, big string, sub bool) *vers
 			w.next++
 		}
 	}
+	t.place(v)
 	t.rows = append(t.rows, v)
 	w.written[v.stamp] = v
 	return v
@@ -332,7 +336,9 @@ func (w *world) finish(x *modelTxn) {
 	w.ended = max(w.ended, x.xid)
 	for _, t := range w.tables {
 		if t.truncating == x {
-			t.truncating = nil
+			if t.truncating = nil; x.seen {
+				t.newFiles()
+			}
 		}
 		for _, v := range t.rows {
 			if v.made == x {

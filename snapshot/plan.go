@@ -1,12 +1,22 @@
 package snapshot
 
-import "strconv"
+import (
+	"strconv"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
 
 // plan executes an OrderPlan.
 func (w *reader) plan(o *Order, d *description) error {
 	c := d.chunk(o)
-	if o.Pieces > 1 && !d.shape.Whole && len(d.keys) > 0 {
-		var err error
+	byPages, err := w.choosesPages(o, d)
+	if err != nil {
+		return w.classify(err, o, d.table.ref(), true)
+	}
+	if byPages {
+		c.Pages = &checkpoint.PageRange{}
+		w.r.o.Logger.Info().Str("table", o.Table.String()).Msg("reading table in physical order")
+	} else if o.Pieces > 1 && !d.shape.Whole && len(d.keys) > 0 {
 		if c.Splits, err = w.splits(o, d); err != nil {
 			return w.classify(err, o, d.table.ref(), true)
 		}

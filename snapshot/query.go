@@ -129,9 +129,13 @@ func where(conditions ...string) string {
 	return b.String()
 }
 
-// selectSQL selects the published columns, preceded by xmin and Order.Test if requested.
+// selectSQL selects the published columns, preceded by ctid, xmin and Order.Test if requested.
 func (d *description) selectSQL(o *Order, condition, tail string) string {
 	var list []string
+	from := d.table.ref().from()
+	if d.leaf != "" {
+		list, from = append(list, "ctid"), "ONLY "+d.leaf+" AS "+quote(d.table.Name)
+	}
 	if d.xmin {
 		list = append(list, "xmin")
 	}
@@ -141,7 +145,7 @@ func (d *description) selectSQL(o *Order, condition, tail string) string {
 	for _, c := range d.shape.Relation.Columns {
 		list = append(list, quote(c.Name))
 	}
-	return "SELECT " + strings.Join(list, ", ") + " FROM " + d.table.ref().from() +
+	return "SELECT " + strings.Join(list, ", ") + " FROM " + from +
 		where(condition, d.filter, o.Table.Where, o.Where) + tail
 }
 

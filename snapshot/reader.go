@@ -194,15 +194,9 @@ func (w *reader) snapshot(o *Order, gone bool) error {
 	if err != nil {
 		return &fatalError{fmt.Errorf("read MVCC snapshot: %w", err)}
 	}
-	if o.Flushed {
-		if err := w.waitForFlush(o, d.lsn); err != nil {
-			return err
-		}
-	}
 	c := d.chunk(o)
 	c.Gone, c.Last = gone, true
-	w.send(c)
-	return nil
+	return w.sendFlushed(c)
 }
 
 // find looks up a table's name, which LOCK needs. Inside the transaction, this query would take the snapshot before
@@ -223,7 +217,7 @@ func (w *reader) find(oid uint32) (p tableRef, ok bool, err error) {
 // an empty table.
 func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 	sort := "on"
-	if o.Kind == OrderRange && o.Table.Identity == nil {
+	if o.Kind == OrderRange && o.Pages == nil && o.Table.Identity == nil {
 		// Force the use of the key's index. With stale statistics the planner might sort the table for every chunk.
 		sort = "off"
 	}
@@ -301,22 +295,31 @@ func (w *reader) rows(o *Order, d *description) error {
 	if o.Kind == OrderKeys {
 		columns = d.identity
 	}
-	if !matchesKey(columns, o.Key) {
-		// The key has changed, so return only the shape.
+	var sql string
+	var err error
+	limit := 0
+	switch {
+	case !matchesKey(columns, o.Key):
+	case o.Kind == OrderKeys:
+		sql = d.selectSQL(o, oneOf(columns, o.Keys), "")
+	case o.Pages != nil:
+		limit = w.r.rowLimit(o)
+		if sql, err = w.pagesSQL(c, d, limit); err != nil {
+			return w.classify(err, o, d.table.ref(), true)
+		}
+	default:
+		limit = w.r.rowLimit(o)
+		sql = d.rangeSQL(o, limit)
+	}
+	if sql == "" { // the key or the file has changed, so return no rows
 		if err := w.commit(); err != nil {
 			return err
 		}
-		w.send(c)
-		return nil
+		return w.sendFlushed(c)
 	}
-	s := &sink{columns: len(d.shape.Relation.Columns), xmin: d.xmin, next: d.snapshot.Xmax, test: o.Test != ""}
-	var sql string
-	limit := 0
-	if o.Kind == OrderKeys {
-		sql = d.selectSQL(o, oneOf(columns, o.Keys), "")
-	} else {
-		limit = w.r.rowLimit(o)
-		sql = d.rangeSQL(o, limit)
+	s := &sink{columns: len(d.shape.Relation.Columns), xmin: d.xmin, next: d.snapshot.Xmax, test: o.Test != "",
+		ctid: o.Pages != nil}
+	if o.Kind == OrderRange {
 		s.limit, s.full = o.Bytes, func() error { return w.cut(s, limit) }
 	}
 	rows := w.r.getRows(s.columns)
@@ -326,10 +329,15 @@ func (w *reader) rows(o *Order, d *description) error {
 		return w.classify(err, o, d.table.ref(), true)
 	}
 	w.r.recordRowSize(o, &rows)
-	c.Rows, c.Xmins, c.Passed = rows, s.xmins, s.passed
+	c.Rows, c.Xmins, c.Passed, c.places = rows, s.xmins, s.passed, s.places
 	c.Last = o.Kind == OrderKeys || !s.cut && (limit <= 0 || rows.Len() < limit)
-	if o.Flushed {
-		if err := w.waitForFlush(o, d.lsn); err != nil {
+	return w.sendFlushed(c)
+}
+
+// sendFlushed sends a chunk, once what it sees is on disk if its order asks for that.
+func (w *reader) sendFlushed(c *Chunk) error {
+	if c.Order.Flushed {
+		if err := w.waitForFlush(c.Order, c.LSN); err != nil {
 			return err
 		}
 	}

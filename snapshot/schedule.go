@@ -31,6 +31,11 @@ func (m *Merger) Order(now time.Time) *Order {
 	// An outbox backlog comes first, and the stream waits for it. The chunks of other tables wait for the stream,
 	// so they must not count against the limit.
 	backlog := m.backlog()
+	for _, t := range m.active {
+		if o := t.earlyRereads(now); o != nil && !backlog {
+			return m.issue(t, o)
+		}
+	}
 	if !backlog && m.chunksInFlight() >= 2*m.o.Readers {
 		return nil
 	}
@@ -38,8 +43,8 @@ func (m *Merger) Order(now time.Time) *Order {
 		if backlog && !t.inBacklog() {
 			continue
 		}
-		if o := m.orderOf(t, now); o != nil {
-			return o
+		if o := t.order(now); o != nil {
+			return m.issue(t, o)
 		}
 	}
 	for _, t := range m.queue {
@@ -51,18 +56,15 @@ func (m *Merger) Order(now time.Time) *Order {
 			continue
 		}
 		m.active = append(m.active, t)
-		if o := m.orderOf(t, now); o != nil {
-			return o
+		if o := t.order(now); o != nil {
+			return m.issue(t, o)
 		}
 	}
 	return nil
 }
 
-func (m *Merger) orderOf(t *table, now time.Time) *Order {
-	o := t.order(now)
-	if o == nil {
-		return nil
-	}
+// issue completes an order of t, and counts it as outstanding.
+func (m *Merger) issue(t *table, o *Order) *Order {
 	m.nextID++
 	o.ID, o.Table, o.floor = m.nextID, t.def, m.latest
 	switch {

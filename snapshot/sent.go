@@ -97,7 +97,7 @@ func (s *sent) forget(key []string) {
 // NotSent records that a change produced no record, so the snapshot must not skip its row.
 func (m *Merger) NotSent(c *replication.Change) {
 	t := m.tables[c.Relation.OID]
-	if t == nil || !t.sent.on || len(c.New) == 0 {
+	if t == nil || !t.sent.on && !t.readsPages() || len(c.New) == 0 {
 		return
 	}
 	index := t.keyIndex.of(c.Relation, t.identity())
@@ -106,4 +106,5 @@ func (m *Merger) NotSent(c *replication.Change) {
 	}
 	_, key := t.changedKeys(c, index)
 	t.sentPartly(key, len(index))
+	t.displaced(key)
 }

@@ -28,8 +28,10 @@ type description struct {
 	keys   []keyColumn // of shape.Key
 	// history lists the transactions that wrote the catalog rows of the table and its publications, if requested.
 	history  string
-	unbroken bool // see Chunk.Unbroken
-	xmin     bool // read each row's xmin
+	unbroken bool   // see Chunk.Unbroken
+	xmin     bool   // read each row's xmin
+	updates  bool   // the stream has all updates
+	leaf     string // the quoted table or partition whose pages are read, with their ctids; empty in key order
 	// identity holds the key columns for an OrderKeys.
 	identity []keyColumn
 }
@@ -127,7 +129,7 @@ func (d *description) parseShape(values [][]byte, t Table) (err error) {
 	if d.table, err = r.published(); err != nil {
 		return err
 	}
-	if r.Filter != nil {
+	if d.updates = r.Updates; r.Filter != nil {
 		d.filter = *r.Filter
 	}
 	rel, err := relationOf(&r, d.table, columns)

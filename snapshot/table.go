@@ -74,6 +74,7 @@ type table struct {
 	failures      int // consecutive unsuccessful pauses
 	rereadLimit   int // how many keys to re-read in this pause; 0: as many as possible
 	keyIndex      keyCache
+	chunkTime     time.Time // see distinguish
 
 	// For tables that are read whole.
 	snapshot    MVCC
@@ -98,13 +99,15 @@ type passedChange struct {
 	// moved marks an incomplete key change that passed before the first chunk was requested. The row may not be in
 	// any chunk that the change supersedes.
 	moved bool
-	// skipped marks a key change without a record. It drops no row.
+	// skipped marks an update without a record. It drops no row.
 	skipped bool
 }
 
-// span is a range of keys whose chunks are read sequentially.
+// span is a range of keys or pages whose chunks are read sequentially.
 type span struct {
 	checkpoint.Range
+	pages     *checkpoint.PageRange // if not nil, it replaces Range, and readFrom replaces readAfter
+	readFrom  uint64
 	readAfter []string // the last key that was read, delivered or not
 	ordered   bool
 	fullyRead bool   // the last chunk has arrived
@@ -115,11 +118,18 @@ type span struct {
 func (s *span) rewind() {
 	s.advance()
 	s.readAfter, s.ordered, s.fullyRead, s.last = s.After, false, false, nil
+	if s.pages != nil {
+		s.readFrom = s.pages.From
+	}
 }
 
 // advance sets After to the cursor of the chunk being emitted.
 func (s *span) advance() {
-	if s.last != nil && s.last.cursor > 0 {
+	switch {
+	case s.last == nil || s.last.cursor == 0:
+	case s.pages != nil:
+		s.pages.From = s.last.places[s.last.cursor-1] + 1
+	default:
 		s.After = s.last.keyOf(s.last.cursor - 1)
 	}
 }
@@ -134,6 +144,9 @@ func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 	}
 	for _, r := range p.Ranges {
 		t.ranges = append(t.ranges, &span{Range: r, readAfter: r.After})
+	}
+	if len(p.Pages) > 0 && t.mayReadPages() {
+		t.ranges = pageSpans(p.Pages...)
 	}
 	switch reading := p.State == checkpoint.TableReading; {
 	case reading && !t.whole && !p.Whole:
@@ -206,7 +219,14 @@ func (t *table) progress() checkpoint.TableProgress {
 	}
 	for _, s := range t.ranges {
 		s.advance()
-		p.Ranges = append(p.Ranges, s.Range)
+		if s.pages == nil {
+			p.Ranges = append(p.Ranges, s.Range)
+		} else if !t.rereadsAll() {
+			p.Pages = append(p.Pages, *s.pages)
+		}
+	}
+	if p.Pages != nil {
+		p.Ranges = []checkpoint.Range{{}}
 	}
 	return p
 }
@@ -215,7 +235,7 @@ func (t *table) progress() checkpoint.TableProgress {
 func (t *table) stored() checkpoint.TableProgress {
 	p := t.progress()
 	if t.def.HiddenKey && p.State == checkpoint.TableReading && !p.Whole {
-		p.State, p.Key, p.Ranges, p.Again, p.Rows = checkpoint.TablePending, nil, nil, nil, 0
+		p.State, p.Key, p.Ranges, p.Pages, p.Again, p.Rows = checkpoint.TablePending, nil, nil, nil, nil, 0
 	}
 	return p
 }
@@ -334,12 +354,12 @@ func (t *table) change(c *replication.Change) {
 	if lacking && !t.m.delivered(c) { // a delivered change is already in the stored progress
 		t.sentPartly(newKey, len(index))
 	}
-	moved := lacking && (c.Op == replication.OpCreate || newKey != oldKey)
+	moved := lacking && (c.Op == replication.OpCreate || newKey != oldKey || t.readsPages())
 	t.trackChange(c, passedChange{old: oldKey, key: newKey, incomplete: lacking, moved: moved})
 }
 
-// skipped handles a change that produces no record. Only a key change matters: it can move a row from an unread range
-// into one that was read, so that no chunk has it.
+// skipped handles a change that produces no record. It matters if it can move a row from an unread range into one that
+// was read, so that no chunk has it. That is a key change, or any update in physical order.
 func (t *table) skipped(c *replication.Change) {
 	if t.whole || c.Op != replication.OpUpdate {
 		return
@@ -349,6 +369,10 @@ func (t *table) skipped(c *replication.Change) {
 		t.keyMissing()
 	} else if oldKey, newKey := t.changedKeys(c, index); oldKey != newKey {
 		t.trackChange(c, passedChange{old: oldKey, key: newKey, moved: true, skipped: true})
+	} else if t.key == nil && t.mayReadPages() { // for rereadMoved
+		t.trackChange(c, passedChange{old: oldKey, key: newKey, skipped: true})
+	} else if !t.resumed || !t.m.delivered(c) {
+		t.displaced(newKey)
 	}
 }
 
@@ -487,6 +511,11 @@ func (t *table) addReread(key []string) {
 	if t.rereadsAll() {
 		return
 	}
+	for _, ch := range t.chunks {
+		if ch.unresolved != nil {
+			ch.unresolved[joinKey(key)] = true
+		}
+	}
 	for _, k := range t.rereadKeys {
 		if slices.Equal(k, key) {
 			return
@@ -526,5 +555,5 @@ func (t *table) rereadsAll() bool {
 
 // whole reports whether the span covers the whole table and has not started.
 func (s *span) whole() bool {
-	return s.After == nil && s.To == nil && s.readAfter == nil && !s.ordered
+	return s.pages == nil && s.After == nil && s.To == nil && s.readAfter == nil && !s.ordered
 }

@@ -27,6 +27,9 @@ func (t *table) order(now time.Time) *Order {
 	if t.truncateDue && len(t.orders)+len(t.chunks) > 0 {
 		return nil // the truncate waits for one chunk, and the others for the truncate
 	}
+	if t.readsPages() && t.rereadsAll() {
+		t.readByKey() // in physical order, the keys could overflow again and again
+	}
 	for i, s := range t.ranges {
 		if s.ordered || s.fullyRead || t.inMemoryOf(s) >= 2 {
 			continue
@@ -36,6 +39,9 @@ func (t *table) order(now time.Time) *Order {
 		}
 		s.ordered = true
 		o := &Order{Kind: OrderRange, Key: t.key, After: s.readAfter, To: s.To, span: s}
+		if s.pages != nil {
+			o.Pages = t.nextPages(i)
+		}
 		t.limits(o)
 		if t.sent.on {
 			o.Xmin, o.Since = true, t.m.o.SlotSnapshot
@@ -43,15 +49,19 @@ func (t *table) order(now time.Time) *Order {
 		return o
 	}
 	if len(t.ranges) == 0 && len(t.rereadKeys) > 0 && t.m.pausedFor(t) && len(t.orders) == 0 && len(t.chunks) == 0 {
-		n := min(len(t.rereadKeys), rereadsPerOrder)
-		if t.rereadLimit > 0 {
-			n = min(n, t.rereadLimit)
-		}
-		o := &Order{Kind: OrderKeys, Key: t.identity(), Keys: slices.Clone(t.rereadKeys[:n])}
-		t.limits(o)
-		return o
+		return t.rereadOrder()
 	}
 	return nil
+}
+
+func (t *table) rereadOrder() *Order {
+	n := min(len(t.rereadKeys), rereadsPerOrder)
+	if t.rereadLimit > 0 {
+		n = min(n, t.rereadLimit)
+	}
+	o := &Order{Kind: OrderKeys, Key: t.identity(), Keys: slices.Clone(t.rereadKeys[:n])}
+	t.limits(o)
+	return o
 }
 
 func (t *table) limits(o *Order) {
@@ -67,6 +77,9 @@ func (t *table) planOrder(now time.Time) *Order {
 	o := &Order{Kind: OrderPlan, Pieces: 1, End: t.def.Outbox}
 	if t.def.Estimate >= int64(splitFrom*t.m.o.ChunkRows) && !t.def.Outbox {
 		o.Pieces = t.m.o.Readers
+	}
+	if t.mayReadPages() {
+		o.order = t.m.o.Order
 	}
 	if t.began.IsZero() {
 		t.began = now
@@ -101,7 +114,9 @@ func (t *table) planned(c *Chunk) {
 		t.ranges = append(t.ranges, &span{Range: checkpoint.Range{After: after, To: k}, readAfter: after})
 		after = k
 	}
-	if !c.Order.End || c.End != nil {
+	if c.Pages != nil {
+		t.ranges = pageSpans(checkpoint.PageRange{})
+	} else if !c.Order.End || c.End != nil {
 		t.ranges = append(t.ranges, &span{Range: checkpoint.Range{After: after, To: c.End}, readAfter: after})
 	}
 	if !t.truncateDue {
@@ -112,13 +127,13 @@ func (t *table) planned(c *Chunk) {
 	}
 }
 
-// rereadMoved schedules re-reads for the incomplete key changes that passed before the first chunk. It skips those
-// that the plan's snapshot sees, because every chunk is at least as new.
+// rereadMoved schedules re-reads for the rows that were moved without a complete record before the first chunk. It
+// skips those that the plan's snapshot sees, because every chunk is at least as new.
 func (t *table) rereadMoved(plan MVCC) {
 	columns := len(t.identity())
 	for x, p := range t.passed {
 		for i := range p.changes {
-			if e := &p.changes[i]; e.moved && !plan.Sees(x) {
+			if e := &p.changes[i]; !plan.Sees(x) && (e.moved || t.readsPages() && (e.incomplete || e.skipped)) {
 				t.addReread(splitKey(e.key, columns))
 			}
 		}
@@ -177,7 +192,6 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 		t.markDirty()
 	}
 	ch := newChunk(c)
-	unresolved := map[string]bool{} // keys of an OrderKeys whose latest change c does not see
 	for x, p := range t.passed {
 		if c.Snapshot.Sees(x) {
 			continue
@@ -193,21 +207,28 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 		}
 		for _, e := range p.changes {
 			t.supersede(ch, e)
-			if o.Kind == OrderKeys {
-				unresolved[e.key] = true
-				unresolved[e.old] = true
+			if o.Kind == OrderKeys { // c does not see the latest change of these keys
+				ch.unresolved[e.key] = true
+				ch.unresolved[e.old] = true
 			}
 		}
 	}
 	t.inserted.dropFrom(ch)
-	if o.Kind == OrderKeys {
-		if !t.rereadArrived(ch, unresolved, now) {
-			t.m.recycle(c)
-			return
-		}
+	if o.Kind == OrderKeys && !o.early && !t.rereadArrived(ch, now) {
+		t.m.recycle(c)
+		return
+	}
+	if o.Pages != nil || !t.chunkTime.IsZero() {
+		t.distinguish(c)
+	}
+	if o.early { // ahead of the pages, or the keys would pile up behind them
+		t.chunks = slices.Insert(t.chunks, 0, ch)
+		return
 	}
 	if s := o.span; s != nil {
-		if n := c.Rows.Len(); n > 0 {
+		if n := c.Rows.Len(); n > 0 && s.pages != nil {
+			s.readFrom = c.places[n-1] + 1
+		} else if n > 0 {
 			s.readAfter = ch.keyOf(n - 1)
 		}
 		s.fullyRead = c.Last
@@ -249,8 +270,8 @@ func (t *table) supersede(ch *chunk, e passedChange) {
 
 // rereadArrived reports whether a chunk of re-read keys is usable: it must see all passed changes of those keys.
 // Otherwise the keys that it does resolve are requested again on their own, during the same pause.
-func (t *table) rereadArrived(ch *chunk, unresolved map[string]bool, now time.Time) bool {
-	stuck := func(k []string) bool { return unresolved[joinKey(k)] }
+func (t *table) rereadArrived(ch *chunk, now time.Time) bool {
+	stuck := func(k []string) bool { return ch.unresolved[joinKey(k)] }
 	asked := ch.Order.Keys
 	if !slices.ContainsFunc(asked, stuck) {
 		t.rereadLimit, t.failures = 0, 0
@@ -347,7 +368,9 @@ chunks:
 				continue
 			}
 			if ch.Order.Kind == OrderKeys {
-				t.rereadDone(ch.identityOf(i))
+				key := ch.identityOf(i)
+				t.rereadDone(key)
+				delete(ch.unresolved, joinKey(key))
 			}
 			t.m.tuple = ch.Rows.Tuple(i, t.m.tuple)
 			t.rows++
@@ -415,13 +438,18 @@ func (t *table) finishChunk(i int) {
 	case s != nil:
 		s.advance()
 		s.last = nil
+		if ch.Pages != nil {
+			t.openFile(s, *ch.Pages)
+		}
 		if ch.Last {
 			t.ranges = slices.DeleteFunc(t.ranges, func(r *span) bool { return r == s })
 			t.finishRanges()
 		}
 	case ch.Order.Kind == OrderKeys:
 		for _, k := range ch.Order.Keys { // keys without a row, or whose row was dropped
-			t.rereadDone(k)
+			if t.rereadDone(k); ch.unresolved[joinKey(k)] {
+				t.addReread(k)
+			}
 		}
 	case t.whole && ch.Last:
 		t.rowsEmitted = true

@@ -89,8 +89,10 @@ func (w *wire) readRow(n int) error {
 // sink collects the rows of one query.
 type sink struct {
 	rows    *Rows
-	columns int  // of a row, xmin and test not counted
-	xmin    bool // the first column is xmin
+	columns int  // of a row, ctid, xmin and test not counted
+	ctid    bool // the first column is ctid
+	places  []uint64
+	xmin    bool // the next column is xmin
 	next    checkpoint.XID
 	xmins   []checkpoint.XID
 	test    bool // the next column is the result of Order.Test
@@ -139,9 +141,12 @@ func (s *sink) added(at int) error {
 	return nil
 }
 
-// parse validates a DataRow and strips the column count, xmin and the test.
+// parse validates a DataRow and strips the column count, ctid, xmin and the test.
 func (s *sink) parse(row []byte) ([]byte, error) {
 	columns := s.columns
+	if s.ctid {
+		columns++
+	}
 	if s.xmin {
 		columns++
 	}
@@ -152,6 +157,14 @@ func (s *sink) parse(row []byte) ([]byte, error) {
 		return nil, errRow
 	}
 	row = row[2:]
+	if s.ctid {
+		text, rest, _ := cutValue(row)
+		place, ok := parsePlace(text)
+		if !ok {
+			return nil, errRow
+		}
+		s.places, row = append(s.places, place), rest
+	}
 	if s.xmin {
 		text, rest, ok := cutValue(row)
 		if !ok {
