@@ -108,7 +108,7 @@ func NewCoordinator(
 	g.rows.pace = pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized}
 	g.rows.counters = o.State.snapshotRows
 	mo := snapshot.Options{
-		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers,
+		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
 		ImpliedKeys: o.Keys != nil, FirstRows: g.firstRows,
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {

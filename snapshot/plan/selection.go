@@ -21,6 +21,7 @@ type Options struct {
 	Rows    int   // per chunk
 	Bytes   int64 // per chunk
 	Readers int
+	Order   string // auto, key or physical
 	// MaxRate limits the rows that are sent per second; 0 for no limit.
 	MaxRate int
 	// Prioritized means that rows do not yield to a busy stream.

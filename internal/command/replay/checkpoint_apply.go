@@ -33,6 +33,9 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 		cp.After = cp.After.Moved(s.live.Position, cp.Position)
 		cp.Tables = readAll(cp.Tables)
 	}
+	if m.keep && m.foreign {
+		cp.Tables = readAll(cp.Tables)
+	}
 	if len(m.undone) > 0 {
 		cp.Members = maps.Clone(cp.Members)
 		for _, table := range m.undone {
@@ -74,11 +77,14 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 	return nil
 }
 
-// readAll makes initial snapshots read every row, because the stream does not deliver skipped changes.
+// readAll makes initial snapshots read every row, because the stream does not deliver skipped changes. A read
+// in physical order starts over: those changes may have moved rows, and another server may have other pages.
 func readAll(tables map[uint32]checkpoint.TableProgress) map[uint32]checkpoint.TableProgress {
 	tables = maps.Clone(tables)
 	for oid, p := range tables {
-		p.Streamed = false
+		if p.Streamed = false; p.Pages != nil {
+			p.Pages = []checkpoint.PageRange{{}}
+		}
 		tables[oid] = p
 	}
 	return tables
