@@ -57,7 +57,7 @@ type Options struct {
 }
 
 // Coordinator passes the stream's changes to the Merger, the Merger's orders to the readers, and finished rows to the
-// loop. It belongs to the loop's goroutine, and gets the time as a parameter.
+// loop. It belongs to the loop's goroutine. It gets the time as a parameter, except in Resume and to date a request.
 //
 // Call NewCoordinator, Resume and Start, in that order.
 type Coordinator struct {
