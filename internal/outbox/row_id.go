@@ -44,14 +44,3 @@ func (r rowID) markFrom() checkpoint.AfterTable {
 func fromOf(t checkpoint.AfterTable) rowID { return rowID{t.From, t.FromAt} }
 
 func doneOf(a checkpoint.After) rowID { return rowID{a.Done, a.DoneAt} }
-
-func deadOf(a checkpoint.After) []rowID {
-	dead := make([]rowID, len(a.Dead))
-	for i := range dead {
-		dead[i].ChangeID = a.Dead[i]
-		if len(a.DeadAt) > 0 {
-			dead[i].at = a.DeadAt[i]
-		}
-	}
-	return dead
-}

@@ -62,14 +62,14 @@ type Tracker struct {
 	keys []byte       // the keys of rows, concatenated
 	key  []byte       // scratch buffer for the current row's key
 	done int          // number of rows in state rowDone
-	dead []rowID
+	dead spans
 	// sealed is the first change after the latest checkpoint.
 	sealed rowID
 
 	start     checkpoint.Position // at the session's start; earlier changes are not delivered again
 	committed checkpoint.Position // of the last committed batch
 	old       checkpoint.After    // from the checkpoint at the session's start
-	oldDead   []rowID             // old.Dead
+	oldDead   spans               // old.Dead
 	batch     uint64              // number of the current batch
 	delivered uint64              // number of the last committed batch
 	before    checkpoint.LSN      // Progress.Sent before the open source transaction
@@ -120,8 +120,7 @@ const (
 	// maxUnmarked is the number of unmarked rows at which the stream pauses. They take about 20 MB, including the
 	// finished rows between them.
 	maxUnmarked = 100_000
-	// maxStored limits the snapshot rows and the dead letters in a checkpoint. maxStoredBytes limits the rows'
-	// keys.
+	// maxStored limits the snapshot rows and the spans in a checkpoint. maxStoredBytes limits the rows' keys.
 	maxStored      = 1000
 	maxStoredBytes = 64 << 10
 	// drainTimeout is how long the end of a run waits for marks. The next start marks the rest.
@@ -140,7 +139,8 @@ func NewTracker(ctx context.Context, cp checkpoint.Checkpoint, o TrackerOptions)
 		t.old = *cp.After
 	}
 	// Carry the dead letters over: another restart may happen before the marks pass them.
-	t.dead, t.oldDead = deadOf(t.old), deadOf(t.old)
+	t.oldDead, t.old.Skipped = spansOf(t.old)
+	t.dead, t.sealed = slices.Clone(t.oldDead), nextID(cp.Position)
 	renamed, err := t.renamedTargets()
 	if err != nil {
 		return nil, err
@@ -291,7 +291,7 @@ func (t *Tracker) Routed(c *replication.Change, dead bool, at Progress) error {
 	}
 	switch {
 	case c.Read == nil && dead:
-		t.dead = append(t.dead, idOf(c, at))
+		t.dead = append(t.dead, span{idOf(c, at), idOf(c, at)})
 	case c.Read == nil:
 		t.encodeKey(p, c)
 		t.add(trackedRow{lane: p.lane, id: idOf(c, at), before: t.before, xid: c.Txn.XID})
@@ -315,10 +315,7 @@ func (t *Tracker) Resent(c *replication.Change, at Progress) error {
 		return nil // the row is all that could show a missing event
 	}
 	id := idOf(c, at)
-	if id.before(doneOf(t.old)) || id.before(fromOf(t.tables[p.lane.target.OID])) {
-		return nil
-	}
-	if _, dead := slices.BinarySearchFunc(t.oldDead, id, rowID.compare); dead {
+	if id.before(doneOf(t.old)) || id.before(fromOf(t.tables[p.lane.target.OID])) || t.oldDead.has(id) {
 		return nil
 	}
 	for _, s := range t.old.Skipped {
@@ -355,10 +352,9 @@ func (t *Tracker) CanRead() bool { return t.reads < maxStored && t.readBytes < m
 // CanStream reports whether the stream may continue, or must wait for marks.
 func (t *Tracker) CanStream(at Progress) bool {
 	full := len(t.rows)-t.done >= maxUnmarked && t.firstReady()
-	if !full && len(t.dead) >= maxStored {
-		// Dead letters before the oldest unmarked row are no longer needed.
-		t.forgetDead(t.firstUnmarked(nextID(at.Routed), at))
-		full = len(t.dead) >= maxStored && t.firstReady()
+	if !full && len(t.dead) >= maxStored && t.dead.before(t.sealed) >= maxStored {
+		t.shortenDead(t.firstUnmarked(nextID(at.Routed), at), at)
+		full = t.dead.before(t.sealed) >= maxStored && t.firstReady()
 	}
 	if full != t.blocked {
 		t.blocked = full
@@ -435,12 +431,10 @@ func (t *Tracker) oldest() *trackedRow {
 	return nil
 }
 
-func (t *Tracker) forgetDead(before rowID) {
-	n := 0
-	for n < len(t.dead) && t.dead[n].before(before) {
-		n++
-	}
-	t.dead = slices.Delete(t.dead, 0, n)
+// shortenDead forgets the spans before the oldest unmarked row, and joins the others.
+func (t *Tracker) shortenDead(unmarked rowID, at Progress) {
+	t.dead = slices.Delete(t.dead, 0, t.dead.before(unmarked))
+	t.joinDead(at)
 }
 
 // Checkpoint closes the current batch and sets cp.After to what a restart from cp needs.
@@ -455,17 +449,13 @@ func (t *Tracker) Checkpoint(cp *checkpoint.Checkpoint, at Progress) {
 	done := t.firstUnmarked(next, at)
 	out := &checkpoint.After{Done: done.ChangeID, DoneAt: done.at, Tables: maps.Clone(t.tables)}
 	t.carryRenamed(out.Tables, at)
-	t.forgetDead(done)
-	for _, id := range t.dead {
-		if id.before(next) { // later ones are not in Kafka, and a restart routes them again
-			out.Dead, out.DeadAt = append(out.Dead, id.ChangeID), append(out.DeadAt, id.at)
-		}
-	}
+	t.shortenDead(done, at)
 	for _, s := range t.old.Skipped {
 		if out.Done.Before(s.To) {
 			out.Skipped = append(out.Skipped, s)
 		}
 	}
+	t.dead[:t.dead.before(next)].store(out) // later ones are not in Kafka, and a restart routes them again
 	cp.After = out
 	if t.reads > 0 {
 		t.storeReads(out)
@@ -540,9 +530,5 @@ func (t *Tracker) Close() {
 
 // BatchFull reports whether the current batch must be delivered because a checkpoint cannot hold more dead letters.
 func (t *Tracker) BatchFull() bool {
-	if len(t.dead) < maxStored {
-		return false
-	}
-	at, _ := slices.BinarySearchFunc(t.dead, t.sealed, rowID.compare)
-	return len(t.dead)-at >= maxStored
+	return len(t.dead) >= maxStored && len(t.dead)-t.dead.before(t.sealed) >= maxStored
 }
