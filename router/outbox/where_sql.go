@@ -78,9 +78,12 @@ func (p *Plan) memberSQL(column *eventColumn) string {
 		readable, quoting.SQLString(column.member), unreadable, text)
 }
 
-// isJSONSQL is true if the text x is an object or array that the JSON operators accept. A cast would fail the whole
-// query for one bad row, and IS JSON needs PostgreSQL 16. It replaces each string with \x01 and each other scalar with
-// \x02, and then innermost objects and arrays with \x02, until nothing changes.
+// isJSONSQL is true if the text x is an object or array that Go and the JSON operators accept. A cast would fail the
+// whole query for one bad row, and IS JSON needs PostgreSQL 16. Its time does not depend on the depth of x.
+//
+// It replaces each string with \x01 and each other scalar with \x02. A regular expression then checks which tokens may
+// follow each other. That leaves the nesting: on each level, a comma or a closing bracket must be of the same kind,
+// array or object, as the token before it. The comma of an object is the one before a name, and becomes a semicolon.
 var isJSONSQL = func() string {
 	const (
 		hex     = `[0-9a-fA-F]`
@@ -88,12 +91,23 @@ var isJSONSQL = func() string {
 		text    = `"(?:[^"\\\u0001-\u001f]|\\(?:["\\/bfnrt]|` + unicode + `))*"`
 		scalar  = `-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?|true|false|null`
 		value   = `[\u0001\u0002]`
-		nested  = `\[(?:` + value + `(?:,` + value + `)*)?\]|\{(?:\u0001:` + value + `(?:,\u0001:` + value + `)*)?\}`
+		item    = `(?:\[|\{\u0001:)*(?:` + value + `|\[\]|\{\})[]}]*`
+		items   = `^` + item + `(?:,(?:\u0001:)?` + item + `)*$`
+
+		maxDepth = 10_000 // of encoding/json
 	)
 	replace := func(in, regex, with string) string {
 		return fmt.Sprintf("pg_catalog.regexp_replace(%s, %s, %s, 'g')", in, quoting.SQLString(regex), with)
 	}
 	tokens := replace(replace(replace("x", text, `E'\x01'`), scalar, `E'\x02'`), `[ \t\r\n]+`, "''")
-	return fmt.Sprintf(`x !~ %s AND E'\x02' IN (WITH RECURSIVE r(s) AS (SELECT %s UNION SELECT %s FROM r) TABLE r)`,
-		quoting.SQLString(value), tokens, replace("s", nested, `E'\x02'`))
+	const nesting = `SELECT pg_catalog.sum(step) = 0 ` +
+		`AND pg_catalog.bool_and(depth BETWEEN 1 AND %d AND (step = 1 OR (kind = prior) IS TRUE)) ` +
+		`FROM (SELECT *, pg_catalog.lag(kind) OVER (PARTITION BY depth ORDER BY i) AS prior ` +
+		`FROM (SELECT *, pg_catalog.sum(step) OVER (ORDER BY i) - least(step, 0) AS depth ` +
+		`FROM (SELECT i, c IN ('[', ',', ']') AS kind, ` +
+		`CASE WHEN c IN ('[', '{') THEN 1 WHEN c IN (']', '}') THEN -1 ELSE 0 END AS step ` +
+		`FROM pg_catalog.unnest(pg_catalog.string_to_array(pg_catalog.translate(` +
+		`pg_catalog.replace(s, E',\x01:', ';'), E'\x01\x02:', ''), NULL)) WITH ORDINALITY u(c, i)) a) b) c`
+	return fmt.Sprintf(`x !~ %s AND (SELECT s ~ %s AND (`+nesting+`) FROM (SELECT %s AS s OFFSET 0) t)`,
+		quoting.SQLString(value), quoting.SQLString(items), maxDepth, tokens)
 }()

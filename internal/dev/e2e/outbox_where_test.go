@@ -99,6 +99,14 @@ func TestWhereMeansTheSameInSQL(t *testing.T) {
 		`{"k":"a"}`, ` { "n": [1.5e3, -0, true, {}], "k" : "\u0061" } `, `{"k":"b"}`, `{"k":"a\n\ud83d\ude00"}`, `{}`, `[]`, `null`,
 		`{"k":{"0":"a"}}`, `{"k":["a"]}`, `{"k":"[\"a\"]"}`, `{"k":"[a"}`, `{"k":null}`, `["a"]`, `7`, ``, `{`, `{"k":"b"}}`,
 		`{"k":01}`, `{"k":"b",}`, `{"k" "b"}`, `{"k":"\x"}`, `{"k":"\ud800"}`, "{\"k\":\"\n\"}", "{\"k\":\x02}",
+		`{"k":"b","n":[1}}`, `{"k":"b","n":[1,"m":2]}`, `{"k":"b",2}`, `{"k":"b"},{"k":"b"}`, `{"k":"b","n":[[1],{"a":[]}]}`,
+		`{"k":"b","n":{"a":[1}]}`, `{"k":"b","n":[[1]}`, `{"k":"b"}]`, `{"k":"b","n":[1][2]}`, `{"k":"b";"n":1}`,
+	}
+	// Depth must cost no more than length, and end where it does for Go.
+	pg.Exec("SET statement_timeout = '20s'")
+	for _, depth := range []int{9_999, 10_000, 50_000} {
+		docs = append(docs, `{"k":"b","n":`+strings.Repeat("[", depth)+strings.Repeat("]", depth)+"}",
+			`{"k":"b","n":`+strings.Repeat(`{"n":`, depth)+"1"+strings.Repeat("}", depth+1))
 	}
 	for _, doc := range docs {
 		pg.Exec("INSERT INTO docs (x) VALUES ($1)", doc)
@@ -125,7 +133,7 @@ func TestWhereMeansTheSameInSQL(t *testing.T) {
 			text := replication.Value{Kind: replication.ValueText, Text: []byte(row[0])}
 			err := plan.AppendEvent(&ev, new(outbox.Scratch), replication.Tuple{text, text, text})
 			if selected := row[1] == "t"; selected == ev.LeftOut {
-				t.Errorf("%v on %q: selected %t, left out %t (%v)", where, row[0], selected, ev.LeftOut, err)
+				t.Errorf("%v on %.80q: selected %t, left out %t (%v)", where, row[0], selected, ev.LeftOut, err)
 			}
 		}
 	}
