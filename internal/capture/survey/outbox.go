@@ -87,7 +87,12 @@ func (v *Result) refuseUnknownOutboxes() error {
 
 // VerifyOutboxNames refuses an outbox table that was renamed to a name without an entry, unless another table has
 // taken its old name. It would leave the publication. known maps OIDs to their earlier names.
+//
+// The tables of a pattern come and go, so one of them only gets a warning if its marks show which rows are not sent.
 func (s *Surveyor) VerifyOutboxNames(v *Result, known map[uint32]string) error {
+	if s.configWarnings == nil {
+		s.configWarnings = map[uint32]Warning{}
+	}
 	exists := map[string]bool{}
 	for _, t := range v.all {
 		exists[t.String()] = true
@@ -95,20 +100,42 @@ func (s *Surveyor) VerifyOutboxNames(v *Result, known map[uint32]string) error {
 	var problems []error
 	for _, t := range v.all {
 		was := known[t.OID]
+		if s.isOutbox(t) {
+			delete(s.configWarnings, t.OID) // it has returned
+		}
 		if was == "" || exists[was] || !glob.Any(s.o.Publications.Outbox, was) || s.isOutbox(t) {
 			continue
 		}
 		remedy := "set table: %s in its outbox entry and restart; nothing is lost or sent twice"
 		if !slices.Contains(s.o.Publications.Outbox, was) {
 			remedy = "add an outbox entry with table: %s and restart; nothing is lost or sent twice"
+			if s.o.After.Of(was) != outbox.Keep {
+				s.configWarnings[t.OID] = warnAbout(t.String(), "outbox table %s was renamed to %s, which no entry "+
+					"matches: its new rows are not sent as events; if this is a mistake, rename it back", was, t)
+				continue
+			}
 		}
 		problems = append(problems, &checkpoint.Refusal{
 			What:   fmt.Sprintf("outbox table %s was renamed to %s", was, t),
-			Risk:   "events written to it would not be sent",
+			Risk:   "events written to it would not be sent" + v.unpublished(),
 			Remedy: fmt.Sprintf(remedy, t),
 		})
 	}
 	return errors.Join(problems...)
+}
+
+// unpublished continues a sentence with the selected tables that a refusal keeps out of the managed publications.
+func (v *Result) unpublished() string {
+	var names []string
+	for _, t := range v.Selected {
+		if v.listed != nil && !v.listed[t.OID] && len(names) < 5 {
+			names = append(names, t.String())
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return "; and until this is resolved, no new table is published, such as " + strings.Join(names, ", ")
 }
 
 // verifyPublished refuses an outbox table if its events use a column that is not published. They would be sent without

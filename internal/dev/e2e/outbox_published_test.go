@@ -99,6 +99,13 @@ func TestAPatternFollowsItsTenants(t *testing.T) {
 			expect("tenant_b")
 			c.pg.Exec("DROP SCHEMA tenant_a CASCADE;" + tenant("tenant_c"))
 			expect("tenant_c")
+			c.pg.Exec(tenant("tenant_d"))
+			expect("tenant_d")
+			c.pg.Exec("ALTER SCHEMA tenant_d RENAME TO retired;" + tenant("tenant_e"))
+			expect("tenant_e")
+			if mode == "wal" {
+				c.proc.WaitLog(harness.DefaultTimeout, harness.Text("tenant_d.outbox was renamed to retired.outbox"))
+			}
 			c.stop()
 			if mode == "wal" {
 				c.catchUp()
