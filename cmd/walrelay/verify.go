@@ -124,10 +124,10 @@ func (a *app) verify(ctx context.Context, f verifyFlags) error {
 		return cmp.Or(repairErr, err)
 	case report.Differences > 0:
 		return &exitError{exitDifference, fmt.Errorf("%d differences between topics and tables", report.Differences)}
-	case report.Refused > 0:
+	case report.Refused+report.Incomplete > 0:
 		return &exitError{
 			exitRefused,
-			fmt.Errorf("%d of %d tables could not be compared, for the reasons above", report.Refused,
+			fmt.Errorf("%d of %d tables could not be compared, for the reasons above", report.Refused+report.Incomplete,
 				len(report.Tables)),
 		}
 	}

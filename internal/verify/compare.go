@@ -335,7 +335,7 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.leftOut += o.leftOut
 	t.unverified += o.unverified
 	t.deadLetters += o.deadLetters
-	t.partial = t.partial || o.partial
+	t.partial, t.lostHistory = t.partial || o.partial, t.lostHistory || o.lostHistory
 	t.Found = append(t.Found, o.Found[:min(len(o.Found), maxFound-len(t.Found))]...)
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/policy"
 )
 
-// refuseIncomplete returns a refusal if a comparison without differences does not show that nothing is wrong.
+// refuseIncomplete is for a comparison without differences. It records what that could not see, and returns a refusal if
+// a warning of the connector may be about that.
 func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) error {
 	cp, err := c.checkpoint(ctx)
 	if err != nil {
@@ -23,6 +24,7 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 	if c.o.forConnector && c.audit == nil {
 		return nil // it only asks whether a read would send anything else
 	}
+	total.Incomplete = c.incomplete(total)
 	marks := membership.StaleMarks(table, cp.Members[table])
 	why, mark := c.blindSpot(total, marks)
 	if why == "" {
@@ -37,7 +39,6 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 }
 
 // blindSpot returns what the comparison could not see, and a warning of the connector that it therefore cannot refute.
-// Every known loss has a warning, so without one a blind spot is only a note.
 func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) (why string, mark checkpoint.StaleMark) {
 	if c.table.Outbox {
 		noGap := func(m checkpoint.StaleMark) bool { return !policy.PendingEvents.Is(m) }
@@ -50,11 +51,26 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 		why = fmt.Sprintf("%d rows have no event, and may or may not be older than the connector", total.unverified)
 	case c.table.Outbox && total.Rows == 0 && c.audit == nil: // an audit reads only the new rows
 		why = "the table keeps no rows to compare events with"
-	case c.table.Outbox:
-	case c.deleted:
-		why = "retention has removed records, whose keys consumers may still have"
-	case total.unsure > 0:
-		why = fmt.Sprintf("%d keys without a row may belong to this table or to another", total.unsure)
+	case c.expired || total.unsure > 0:
+		why = c.incomplete(total)
 	}
 	return why, marks[len(marks)-1]
+}
+
+// incomplete returns why the fold of a table's topic does not show all that consumers hold against the table, or "".
+func (c *tablePass) incomplete(total *TableReport) string {
+	switch {
+	case c.table.Outbox: // each row has its event, whatever else is gone
+		return ""
+	case c.expired:
+		return "retention has removed records, whose keys consumers may still have"
+	case total.unsure > 0:
+		return fmt.Sprintf("%d keys without a row may belong to this table or to another", total.unsure)
+	case total.lostHistory && total.gone+total.skipped > 0:
+		return fmt.Sprintf("%d excused differences may come from a history that the server has lost",
+			total.gone+total.skipped)
+	case total.Kept > 0:
+		return fmt.Sprintf("%d keys without a row are kept on purpose", total.Kept)
+	}
+	return ""
 }

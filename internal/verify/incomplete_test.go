@@ -27,9 +27,29 @@ func TestAComparisonWithABlindSpotRefutesNoWarning(t *testing.T) {
 		if c.mark != "" {
 			marks = append(marks, checkpoint.StaleMark{Reason: c.mark})
 		}
-		p := &tablePass{table: snapshot.Table{Outbox: c.outbox}, deleted: c.expired}
+		p := &tablePass{table: snapshot.Table{Outbox: c.outbox}, expired: c.expired}
 		if why, _ := p.blindSpot(&c.total, marks); !strings.HasPrefix(why, c.want) || c.want == "" && why != "" {
 			t.Errorf("%s: %q, want %q", name, why, c.want)
+		}
+	}
+}
+
+func TestAnIncompleteFoldIsNotEqual(t *testing.T) {
+	for want, c := range map[string]struct {
+		expired bool
+		total   TableReport
+	}{
+		"t: equal":                         {total: TableReport{lostHistory: true}},
+		"INCOMPLETE, because retention":    {expired: true},
+		"2 keys without a row may belong":  {total: TableReport{unsure: 2}},
+		"3 keys without a row are kept":    {total: TableReport{Kept: 3}},
+		"history that the server has lost": {total: TableReport{lostHistory: true, gone: 1}},
+	} {
+		c.total.Table, c.total.Incomplete = "t", (&tablePass{expired: c.expired}).incomplete(&c.total)
+		var b strings.Builder
+		c.total.write(&b)
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("%q lacks %q", &b, want)
 		}
 	}
 }

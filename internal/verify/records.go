@@ -205,6 +205,7 @@ func (s *records) sees(r *kgo.Record, e *fold.Envelope, last *partitionState) (s
 	c := &s.change
 	switch {
 	case s.fromLostHistory(r, e):
+		s.report.lostHistory = true
 		return true, false
 	case e.HasXID:
 		return s.snapshot.Sees(e.XID), false

@@ -59,6 +59,8 @@ func (r *Report) Replace(again *Report) {
 		t := r.table(now.Table)
 		if now.Refused != "" {
 			r.Refused++
+		} else if now.Incomplete != "" { // it had differences, so it is not counted yet
+			r.Incomplete++
 		}
 		r.Differences += now.Differences() - t.Differences()
 		*t = now

@@ -19,8 +19,10 @@ type Report struct {
 	// Differences is the total over all tables.
 	Differences int64 `json:"differences"`
 	// Refused is the number of tables that could not be compared.
-	Refused int     `json:"refused"`
-	Seconds float64 `json:"seconds"`
+	Refused int `json:"refused"`
+	// Incomplete is the number of tables whose result is Incomplete.
+	Incomplete int     `json:"incomplete,omitempty"`
+	Seconds    float64 `json:"seconds"`
 	// Notes describe what was skipped.
 	Notes []string `json:"notes,omitempty"`
 }
@@ -66,6 +68,8 @@ type TableReport struct {
 	Notes   []string `json:"notes,omitempty"`
 	// Refused is the reason why the table could not be compared. If it is set, the counts are not valid.
 	Refused string `json:"refused,omitempty"`
+	// Incomplete is why the table is not known to equal its topic, although no difference was found.
+	Incomplete string `json:"incomplete,omitempty"`
 	// Found lists the first differences. The counts above cover all of them.
 	Found []Difference `json:"found,omitempty"`
 
@@ -83,6 +87,7 @@ type TableReport struct {
 	rewound     int64 // keys whose last record is an older one from a replay
 
 	firstAccepted string
+	lostHistory   bool // the topic has records that this server has never committed
 	keepsDeleted  bool // the publication omits deletes
 }
 
@@ -181,7 +186,7 @@ func (r *Report) Write(w io.Writer) error {
 	var b strings.Builder
 	for _, equal := range []bool{true, false} { // what needs attention comes last, where it stays on the screen
 		for i := range r.Tables {
-			if t := &r.Tables[i]; equal == (t.Refused == "" && t.Differences() == 0) {
+			if t := &r.Tables[i]; equal == (t.Refused+t.Incomplete == "" && t.Differences() == 0) {
 				t.write(&b)
 			}
 		}
@@ -192,6 +197,9 @@ func (r *Report) Write(w io.Writer) error {
 	switch {
 	case r.Differences > 0:
 		fmt.Fprintf(&b, "%d differences in %d tables, %s\n", r.Differences, len(r.Tables), seconds(r.Seconds))
+	case r.Incomplete > 0:
+		fmt.Fprintf(&b, "%d of %d tables could be compared only in part, %s\n", r.Incomplete, len(r.Tables),
+			seconds(r.Seconds))
 	case r.Refused == 0:
 		fmt.Fprintf(&b, "no difference in %d tables, %s\n", len(r.Tables), seconds(r.Seconds))
 	}
@@ -217,6 +225,8 @@ func (t *TableReport) write(b *strings.Builder) {
 	verdict := "equal"
 	if n := t.Differences(); n > 0 {
 		verdict = fmt.Sprintf("%d DIFFERENCES", n)
+	} else if t.Incomplete != "" {
+		verdict = "INCOMPLETE, because " + t.Incomplete
 	}
 	fmt.Fprintf(b, "%s: %s: %d rows, %d records of %s, as of %s, %s\n", quoting.Terminal(t.Table), verdict, t.Rows,
 		t.Records, t.Topic, t.LSN, seconds(t.Seconds))

@@ -47,6 +47,7 @@ type tablePass struct {
 	noSnapshot bool   // no snapshot has read the table
 	firstRows  string // see firstRowsOf
 	deleted    bool   // the topic's oldest records are gone
+	expired    bool   // consumers may still have their keys
 	// noTopic is the refusal for a topic that is not created yet. That is in order while the table has no row.
 	noTopic       error
 	sample        sample
@@ -411,6 +412,10 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 		return err
 	}
 	s.count()
+	for partition, offset := range start { // a truncate makes up for what is gone before it
+		_, truncated := s.truncated[partition]
+		c.expired = c.expired || offset > 0 && !truncated
+	}
 	k.truncated, k.snapshotLSN = s.truncated, s.snapshotLSN
 	if s.restarted {
 		return errRetry

@@ -121,6 +121,8 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		report.Differences += r.Differences()
 		if r.Refused != "" {
 			report.Refused++
+		} else if r.Incomplete != "" {
+			report.Incomplete++
 		}
 	}
 	report.Seconds = time.Since(began).Seconds()
