@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -56,7 +57,7 @@ func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now 
 	if err != nil {
 		return err
 	}
-	if !readable {
+	if !policy.Decide(policy.Entered, policy.Facts{Partial: readable}).Reads() {
 		e.unreadable = c.Relation
 		e.members.MarkStale(t.String(), oid, markIncomplete, fmt.Sprintf("rows of %s entered its row filter without "+
 			"their large values, and cannot be read; set REPLICA IDENTITY FULL, or allow snapshots of the table; "+

@@ -137,7 +137,7 @@ func (r *roster) recordTopics() {
 // snapshot.reread-limit waits for approval.
 func (p *Planner) refill(ctx context.Context, topics Topics, topic string, tables []snapshot.Table, why string) error {
 	// The ID is fixed, so a start that fails repeatedly makes only one request.
-	r := checkpoint.Request{ID: policy.RefillPrefix + topic, At: time.Now()}
+	r := checkpoint.Request{ID: policy.ForTopic.ID(topic), At: time.Now()}
 	for _, t := range tables {
 		facts := policy.Facts{Wanted: p.Selection.Wanted(t), Keyed: true} // a new topic needs no truncate
 		_, facts.AboveLimit = policy.AboveLimit(t.Estimate, p.Checkpoint.Tables[t.OID], p.Selection.RereadLimit)

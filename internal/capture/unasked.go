@@ -2,7 +2,6 @@ package capture
 
 import (
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 )
 
@@ -18,7 +17,7 @@ func ReadsUnasked(cp checkpoint.Checkpoint, table string, oid uint32) bool {
 	case !known || p.State == checkpoint.TableDone:
 		return false
 	case p.Request != nil:
-		return policy.Automatic(p.Request) || partitions.Requested(p.Request)
+		return !policy.RequesterOf(p.Request).IsUser()
 	}
 	return p.State == checkpoint.TableWaiting || readsOnlyKeys(p) || joinedLater(cp.Members, table)
 }

@@ -95,6 +95,6 @@ func (m *Tracker) postpone(c change, now time.Time) bool {
 }
 
 func newRequest(table string, now time.Time) *checkpoint.Request {
-	id := checkpoint.RereadPrefix + checkpoint.NewRequestID(now)
+	id := policy.ForRepair.ID(checkpoint.NewRequestID(now))
 	return &checkpoint.Request{ID: id, Tables: []string{table}, At: now}
 }

@@ -9,24 +9,20 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// attachPrefix starts the ID of every request for attached partitions.
-const attachPrefix = "attach-"
-
 // newRequest returns the request that reads parts, and t restricted to them.
 func newRequest(t snapshot.Table, parts map[uint32]attachedPart, now time.Time) (snapshot.Table, checkpoint.Request) {
-	r := checkpoint.Request{ID: attachPrefix + checkpoint.NewRequestID(now), Tables: []string{t.String()}, At: now}
+	id := policy.ForPartitions.ID(checkpoint.NewRequestID(now))
+	r := checkpoint.Request{ID: id, Tables: []string{t.String()}, At: now}
 	oids := slices.Sorted(maps.Keys(parts))
 	r.Where, r.Parts = replication.InParts(oids), oids
 	t.Where, t.Estimate = pruningCondition(oids, func(oid uint32) string { return parts[oid].condition }), -1
 	return t, r
 }
-
-// Requested reports whether a request, which may be nil, is for attached partitions.
-func Requested(r *checkpoint.Request) bool { return r != nil && strings.HasPrefix(r.ID, attachPrefix) }
 
 // Restrict limits t to the attached partitions that a stored request names. For any other request, or nil, it returns
 // t unchanged.
@@ -46,7 +42,7 @@ func Restrict(ctx context.Context, db Catalog, t snapshot.Table, r *checkpoint.R
 // requestedParts returns the partitions of a request made by newRequest, or nil for any other request.
 func requestedParts(r *checkpoint.Request) (oids []uint32) {
 	switch {
-	case !Requested(r):
+	case policy.RequesterOf(r) != policy.ForPartitions:
 		return nil
 	case len(r.Parts) > 0:
 		return r.Parts

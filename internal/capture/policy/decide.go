@@ -2,7 +2,6 @@ package policy
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
@@ -34,15 +33,10 @@ const (
 	Replace                // an operator has asked to replace the topic's rows
 	// Unswept means that the rows which are gone cannot be deleted one by one.
 	Unswept
+	Attached  // a partition has joined the table with rows
+	Entered   // a row has entered the row filter without its large values
+	Truncated // a truncate in the stream may not be sent
 )
-
-// RefillPrefix starts the ID of a request that fills a new topic.
-const RefillPrefix = "topic-"
-
-// Automatic reports whether the connector has made a request to repair a topic. nil stands for a first snapshot.
-func Automatic(r *checkpoint.Request) bool {
-	return r != nil && (strings.HasPrefix(r.ID, checkpoint.RereadPrefix) || strings.HasPrefix(r.ID, RefillPrefix))
-}
 
 // OriginOf returns the origin of a stored request, and whether it is meant to repair the topic. truncates means that
 // the table's reads begin with a truncate although its rows have keys. Such a read takes the place of the changes that
@@ -51,7 +45,7 @@ func OriginOf(r *checkpoint.Request, truncates bool) (o Origin, repairs bool) {
 	switch {
 	case r == nil:
 		return 0, false
-	case strings.HasPrefix(r.ID, RefillPrefix):
+	case RequesterOf(r) == ForTopic:
 		return Refill, true
 	case r.Replace:
 		return Replace, true
@@ -68,34 +62,50 @@ type Facts struct {
 	KeepsRows  bool // source.skip has deletes or truncates
 	// MayTruncate means that a truncate removes only this table's rows, and Truncates that it becomes a record.
 	MayTruncate, Truncates bool
+	// Partial means that some of its rows can be read, or swept, without the others.
+	Partial bool
 }
 
 // Plan is what a need causes.
 type Plan uint8
 
-// The plans. The first three leave a mark, and order no read.
+// The plans. The first three leave a mark.
 const (
 	Mark Plan = iota
 	Compare
 	AskApproval
+	Nothing
+	Sweep
+	ReadPart
 	Read
 	ReadThenSweep
 	TruncateThenRead
 )
 
 func (p Plan) String() string {
-	return [...]string{"warn", "compare", "wait for approval", "read", "read, then sweep", "truncate, then read"}[p]
+	return [...]string{
+		"warn", "compare", "wait for approval", "nothing", "sweep", "read those rows", "read", "read, then sweep",
+		"truncate, then read",
+	}[p]
 }
 
 // Reads reports whether the plan orders a read.
-func (p Plan) Reads() bool { return p >= Read }
+func (p Plan) Reads() bool { return p >= ReadPart }
 
 // Decide returns what a need causes.
 func Decide(o Origin, f Facts) Plan {
 	mayEmpty := f.MayTruncate && !f.KeepsRows
 	switch unasked := o == Detected || o == Doubted; {
-	case unasked && !f.Wanted:
+	case (unasked || o == Attached) && !f.Wanted:
 		return Mark
+	case o == Truncated && f.KeepsRows:
+		return Nothing
+	case o >= Attached && !f.Partial:
+		return Mark
+	case o == Truncated:
+		return Sweep
+	case o >= Attached:
+		return ReadPart
 	case o == Doubted && f.Compares:
 		return Compare
 	case o == Unswept && mayEmpty && f.Truncates:

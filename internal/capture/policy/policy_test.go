@@ -10,10 +10,10 @@ import (
 
 // eachNeed calls f with every input of Decide.
 func eachNeed(f func(Origin, Facts)) {
-	for o := range Unswept + 1 {
-		for bits := range 1 << 7 {
+	for o := range Truncated + 1 {
+		for bits := range 1 << 8 {
 			is := func(i int) bool { return bits>>i&1 == 1 }
-			f(o, Facts{is(0), is(1), is(2), is(3), is(4), is(5), is(6)})
+			f(o, Facts{is(0), is(1), is(2), is(3), is(4), is(5), is(6), is(7)})
 		}
 	}
 }
@@ -29,6 +29,9 @@ func TestNoNeedCausesMoreThanItMay(t *testing.T) {
 			"no sweep of kept rows, or without keys": p == ReadThenSweep && (f.KeepsRows || !f.Keyed),
 			"no read that leaves stale rows":         p == Read && !f.KeepsRows,
 			"a request is served":                    !p.Reads() && (o == Replace || o == Refill),
+			"a part is repaired only on its own":     (p == ReadPart || p == Sweep) != (o >= Attached && p != Mark && p != Nothing),
+			"nothing is left in silence":             p == Nothing && !f.KeepsRows,
+			"no sweep of rows that stay":             p == Sweep && f.KeepsRows,
 			"nobody is asked twice":                  !unasked && (p == AskApproval || p == Compare),
 		} {
 			if broken {
@@ -58,7 +61,7 @@ func TestTheManualHasTheDecision(t *testing.T) {
 			"a truncate reaches every partition, and only this table": f.MayTruncate && f.Truncates,
 			"`source.skip` has deletes or truncates":                  f.KeepsRows,
 		}
-		if o == Admitted || o == Unswept { // these are later steps of a need
+		if o == Admitted || o >= Unswept { // later steps of a need, and needs of some rows only
 			return
 		}
 		var documented string

@@ -57,7 +57,7 @@ func (s *Set) Order(n membership.Need) policy.Plan {
 
 // read orders the read of a repair, and returns the ID of its request. It replaces any other read of the table.
 func (s *Set) read(def snapshot.Table, t sweep.Table, r checkpoint.Repair, p policy.Plan, replace bool) string {
-	r.Request = checkpoint.RereadPrefix + checkpoint.NewRequestID(s.now)
+	r.Request = policy.ForRepair.ID(checkpoint.NewRequestID(s.now))
 	s.schedule.Read(def, checkpoint.Request{ID: r.Request, Replace: replace, At: s.now})
 	s.o.OnRead(def.OID)
 	s.begin(t, r, s.inspects(t, p, replace))

@@ -32,13 +32,19 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 	case !sent && c.Read != nil && r.Reading && r.Offsets != nil && s.hasKey(rel):
 		// Rows have the highest position of their commit LSN.
 		s.sweeper.Truncated(table, checkpoint.Cut{CommitLSN: c.Read.CommitLSN, Changes: math.MaxUint64})
-	case !sent && c.Read == nil && !s.keepsRows() && !(p.Whole && s.schedule.Unfinished(rel.OID)):
-		s.sweepTruncate(c) // a whole read may send older rows after the truncate
+	case !sent && c.Read == nil:
+		// A whole read may send older rows after the truncate.
+		facts := policy.Facts{KeepsRows: s.keepsRows(), Partial: !p.Whole || !s.schedule.Unfinished(rel.OID)}
+		if decided := policy.Decide(policy.Truncated, facts); decided == policy.Sweep {
+			s.sweepTruncate(c)
+		} else {
+			s.members.TruncateRouted(c, false, decided == policy.Nothing)
+		}
 	default:
 		if r.Reading && c.Read != nil {
 			s.sweeper.Emptied(table)
 		}
-		s.members.TruncateRouted(c, sent, c.Read == nil && s.keepsRows())
+		s.members.TruncateRouted(c, sent, false)
 	}
 }
 

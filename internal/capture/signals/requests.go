@@ -3,10 +3,10 @@ package signals
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sqlcond"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -67,8 +67,6 @@ func (s Signal) Resolve(captured []snapshot.Table, matches Matcher) (reads []Rea
 }
 
 const (
-	// idSuffix ends the ID of a signal's request.
-	idSuffix = "-signal"
 	// A request must fit into a record, and so must the progress of its tables, each of which repeats the condition.
 	maxTables         = 1000
 	maxConditionBytes = 256 << 10
@@ -81,7 +79,7 @@ func (s Signal) Requests(reads []Read, now time.Time) (list []checkpoint.Request
 		if s.Action != "" {
 			r = checkpoint.NewControl(s.Action, nil, now)
 		}
-		r.ID += idSuffix
+		r.ID = policy.Signal.ID(r.ID)
 		list = append(list, r)
 		return len(list) - 1
 	}
@@ -107,8 +105,8 @@ func (s Signal) Requests(reads []Read, now time.Time) (list []checkpoint.Request
 // Spares reports whether a control request leaves a read alone. As in Debezium, stop-snapshot ends only reads that
 // somebody has requested. Without a first snapshot or an automatic re-read, the topic would be wrong.
 func Spares(r checkpoint.Request, read checkpoint.TableProgress) bool {
-	requested := read.Request != nil && read.Request.ID[0] >= '0' && read.Request.ID[0] <= '9'
-	return r.Action == checkpoint.ActionCancel && strings.HasSuffix(r.ID, idSuffix) && !requested
+	return r.Action == checkpoint.ActionCancel && policy.RequesterOf(&r) == policy.Signal &&
+		!policy.RequesterOf(read.Request).IsUser()
 }
 
 // Queue holds the requests of signals until they have been read back from the checkpoint topic. The zero value is

@@ -1,0 +1,67 @@
+package policy
+
+import (
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+// Requester is who has made a request. Its stored form is a part of the request's ID, which only this file knows.
+type Requester uint8
+
+// The requesters. The last three are the connector itself.
+const (
+	Nobody   Requester = iota // a first snapshot has no request
+	Operator                  // through a command
+	Signal                    // through source.signal-table
+	ForRepair
+	ForTopic      // which is new
+	ForPartitions // which were attached
+)
+
+const (
+	signalSuffix     = "-signal"
+	topicPrefix      = "topic-"
+	partitionsPrefix = "attach-"
+)
+
+// ID returns the ID of a request by r. unique tells it from the others of r.
+func (r Requester) ID(unique string) string {
+	switch r {
+	case Signal:
+		return unique + signalSuffix
+	case ForRepair:
+		return checkpoint.RereadPrefix + unique
+	case ForTopic:
+		return topicPrefix + unique
+	case ForPartitions:
+		return partitionsPrefix + unique
+	}
+	return unique
+}
+
+// RequesterOf returns who has made a request, which may be nil.
+func RequesterOf(r *checkpoint.Request) Requester {
+	switch {
+	case r == nil:
+		return Nobody
+	case strings.HasPrefix(r.ID, checkpoint.RereadPrefix):
+		return ForRepair
+	case strings.HasPrefix(r.ID, topicPrefix):
+		return ForTopic
+	case strings.HasPrefix(r.ID, partitionsPrefix):
+		return ForPartitions
+	case strings.HasSuffix(r.ID, signalSuffix):
+		return Signal
+	}
+	return Operator
+}
+
+// IsUser reports whether a person or an application has made the request.
+func (r Requester) IsUser() bool { return r == Operator || r == Signal }
+
+// Automatic reports whether the connector has made a request to repair a topic.
+func Automatic(r *checkpoint.Request) bool {
+	by := RequesterOf(r)
+	return by == ForRepair || by == ForTopic
+}
