@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 // payloads returns the sorted values of a topic's committed records.
