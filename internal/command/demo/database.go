@@ -27,7 +27,6 @@ func StartPostgres(ctx context.Context, dir string, notify func(string)) (Databa
 	if err != nil {
 		return nil, err
 	}
-	// Log stays nil: it would get the server's own log, too.
 	server, err := pgserver.Start(ctx, pgserver.Options{Major: major, Dir: dir})
 	if err != nil {
 		return nil, err

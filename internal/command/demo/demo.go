@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -39,7 +40,7 @@ type Database interface {
 	Close() error
 }
 
-// Options configures the demo. StartDatabase, Screen, and either Connector or Run are required.
+// Options configures the demo. StartDatabase, Screen and Connector are required.
 type Options struct {
 	// StartDatabase starts a PostgreSQL server with its files in dir, which does not exist yet. notify prints a
 	// progress message.
@@ -47,9 +48,6 @@ type Options struct {
 	// Connector is the program and its first arguments; the demo adds -c FILE. It
 	// runs as a child process, so that it can be killed.
 	Connector []string
-	// Run, if not nil, runs the connector in this process instead of Connector. It returns nil soon after ctx is
-	// done. It is never killed.
-	Run func(ctx context.Context, dsn string, brokers []string, listen string) error
 
 	Screen    *Screen
 	Rate      float64       // the shop's transactions per second
@@ -92,8 +90,8 @@ type demo struct {
 	dir     workDir
 	kafka   *kfake.Cluster
 	client  *consumer
-	process *connector // nil if Options.Run is set
-	hint    string     // the footer's second line
+	process *connector
+	hint    string // the footer's second line
 
 	shop, connector, consumer *part
 
@@ -242,36 +240,18 @@ func (d *demo) startConnector(ctx context.Context, dsn, version string) error {
 		return err
 	}
 	h := header{version: version, dsn: public, brokers: brokers, config: config, status: "http://" + listen + "/",
-		pgpass: d.dir.path("pgpass"), killable: d.Run == nil && d.Keys != nil}
-	d.connector, err = d.connectorPart(ctx, dsn, brokers, listen, config)
-	if err != nil {
+		pgpass: d.dir.path("pgpass"), killable: d.Keys != nil}
+	if d.process, err = newConnector(append(slices.Clone(d.Connector), "-c", config), string(d.dir)); err != nil {
 		return err
 	}
+	d.onClose(d.process.close)
+	d.connector = startPart(ctx, d.process.run)
 	if err := d.awaitSlot(ctx, dsn); err != nil {
 		return err
 	}
 	h.print(d.Screen)
 	d.hint = h.hint()
 	return nil
-}
-
-func (d *demo) connectorPart(ctx context.Context, dsn string, brokers []string, listen, config string) (*part, error) {
-	if d.Run != nil {
-		return startPart(ctx, func(ctx context.Context) error {
-			if err := d.Run(ctx, dsn, brokers, listen); err != nil {
-				return fmt.Errorf("run the connector: %w", err)
-			}
-			return nil
-		}), nil
-	}
-	command := append(append([]string{}, d.Connector...), "-c", config)
-	process, err := newConnector(command, string(d.dir))
-	if err != nil {
-		return nil, err
-	}
-	d.process = process
-	d.onClose(process.close)
-	return startPart(ctx, process.run), nil
 }
 
 // awaitSlot waits until the connector's slot is fully created; all later commits are delivered. A slot has no
@@ -291,14 +271,15 @@ func (d *demo) awaitSlot(ctx context.Context, dsn string) error {
 		err := conn.QueryRow(ctx, `SELECT count(*) > 0 FROM pg_replication_slots
 			WHERE slot_name = $1 AND confirmed_flush_lsn IS NOT NULL`, slotName).Scan(&ready)
 		if err != nil {
-			return fmt.Errorf("wait for the connector's slot: %w%s", err, d.connectorLog())
+			return fmt.Errorf("wait for the connector's slot: %w%s", err, d.process.lastLines())
 		}
 		if ready {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait for the connector's slot %s: %w%s", slotName, context.Cause(ctx), d.connectorLog())
+			return fmt.Errorf("wait for the connector's slot %s: %w%s", slotName, context.Cause(ctx),
+				d.process.lastLines())
 		case <-d.connector.done:
 			if d.connector.err == nil {
 				return errors.New("run the connector: it exited before creating its slot")
@@ -307,11 +288,4 @@ func (d *demo) awaitSlot(ctx context.Context, dsn string) error {
 		case <-tick.C:
 		}
 	}
-}
-
-func (d *demo) connectorLog() string {
-	if d.process == nil {
-		return ""
-	}
-	return d.process.lastLines()
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/signal"
 	"regexp"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -79,7 +81,7 @@ func self(t *testing.T, mode string) []string {
 
 func TestDemoEndsAfterSoManyRecordsAndProvesThem(t *testing.T) {
 	o, out := options(t)
-	o.Run = fake{}.run
+	o.Connector = self(t, "good")
 	if err := Run(t.Context(), o); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -123,7 +125,7 @@ func TestDemoFailsWhenARecordComesTwice(t *testing.T) {
 func TestDemoFailsWhenARecordIsMissing(t *testing.T) {
 	o, out := options(t)
 	o.DeliveryTimeout = 500 * time.Millisecond
-	o.Run = fake{lose: true}.run
+	o.Connector = self(t, "lose")
 	err := Run(t.Context(), o)
 	if err == nil || !strings.Contains(err.Error(), "missing") {
 		t.Fatalf("error %v, want one about missing records\n%s", err, out)
@@ -151,15 +153,12 @@ func TestDemoCleansUpWhereAPartDoesNotStart(t *testing.T) {
 		"PostgreSQL": func(o *Options) {
 			o.StartDatabase = func(context.Context, string, func(string)) (Database, error) { return nil, boom }
 		},
-		"the connector, in process": func(o *Options) {
-			o.Run = func(context.Context, string, []string, string) error { return boom }
-		},
-		"the connector, a program": func(o *Options) { o.Connector = []string{"/nonexistent"} },
+		"the connector, which fails": func(o *Options) { o.Connector = []string{"false"} },
+		"the connector, a program":   func(o *Options) { o.Connector = []string{"/nonexistent"} },
 	}
 	for name, breakIt := range tests {
 		t.Run(name, func(t *testing.T) {
 			o, _ := options(t)
-			o.Run = nil
 			breakIt(&o)
 			if err := Run(t.Context(), o); err == nil {
 				t.Fatal("no error")
@@ -170,12 +169,9 @@ func TestDemoCleansUpWhereAPartDoesNotStart(t *testing.T) {
 
 func TestDemoEndsWithItsContext(t *testing.T) {
 	o, out := options(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	o.Events = 0
-	o.Run = func(run context.Context, dsn string, brokers []string, listen string) error {
-		time.AfterFunc(500*time.Millisecond, cancel)
-		return fake{}.run(run, dsn, brokers, listen)
-	}
+	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGUSR1)
+	defer stop()
+	o.Events, o.Connector = 0, self(t, "interrupt")
 	if err := Run(ctx, o); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -183,12 +179,9 @@ func TestDemoEndsWithItsContext(t *testing.T) {
 
 func TestDemoEndsWithItsContextDuringTheStart(t *testing.T) {
 	o, out := options(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	o.Run = func(run context.Context, _ string, _ []string, _ string) error {
-		cancel()
-		<-run.Done()
-		return nil
-	}
+	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGUSR1)
+	defer stop()
+	o.Connector = self(t, "interrupt the start")
 	if err := Run(ctx, o); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

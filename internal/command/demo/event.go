@@ -30,7 +30,6 @@ type Event struct {
 	Kind      Kind
 	Topic     string
 	Partition int32
-	Offset    int64
 	Key       string // the raw key; a JSON object for a table change
 	// Op is a table change's c, u, d, t, r or m; empty for an event and a tombstone.
 	Op        string
@@ -42,11 +41,9 @@ type Event struct {
 	Before    []Field // columns in table order; nil if absent
 	After     []Field
 	Payload   []byte // an event's value
-	// Position is the header of that name, CommitLSN and Seq its parts.
+	// Position is the header of that name, and CommitLSN its first part.
 	Position  string
 	CommitLSN checkpoint.LSN
-	Seq       uint64
-	Snapshot  bool
 	// Committed is the commit time of the source transaction, in whole milliseconds. It is zero if the record has
 	// none (events, tombstones).
 	Committed time.Time
@@ -102,7 +99,7 @@ type change struct {
 // ParseRecord parses a record of the connector. Records from other producers cannot be checked and yield an error.
 func ParseRecord(r *kgo.Record, arrived time.Time) (Event, error) {
 	e := Event{
-		Kind: KindTable, Topic: r.Topic, Partition: r.Partition, Offset: r.Offset,
+		Kind: KindTable, Topic: r.Topic, Partition: r.Partition,
 		Key: string(r.Key), Arrived: arrived, Tombstone: r.Value == nil,
 	}
 	for _, h := range r.Headers {
@@ -116,7 +113,7 @@ func ParseRecord(r *kgo.Record, arrived time.Time) (Event, error) {
 		}
 	}
 	var err error
-	if e.CommitLSN, e.Seq, e.Snapshot, err = checkpoint.ParseHeader(e.Position); err != nil {
+	if e.CommitLSN, _, _, err = checkpoint.ParseHeader(e.Position); err != nil {
 		return e, fmt.Errorf("read record %s/%d@%d: %w", r.Topic, r.Partition, r.Offset, err)
 	}
 	if strings.HasPrefix(r.Topic, eventTopicPrefix) {

@@ -59,10 +59,20 @@ func runFakeFromFile(ctx context.Context, path string) error {
 	}
 	brokers := regexp.MustCompile(`brokers: \[(\S+)\]`).FindStringSubmatch(string(text))[1]
 	f := fake{}
-	if os.Getenv(fakeMode) == "double" {
+	interrupt := func() { _ = syscall.Kill(os.Getppid(), syscall.SIGUSR1) }
+	switch os.Getenv(fakeMode) {
+	case "double":
 		f.double = true
+	case "lose":
+		f.lose = true
+	case "interrupt":
+		time.AfterFunc(500*time.Millisecond, interrupt)
+	case "interrupt the start":
+		interrupt()
+		<-ctx.Done()
+		return nil
 	}
-	return f.run(ctx, strings.Replace(dsn, file[0], string(password), 1), []string{brokers}, "")
+	return f.run(ctx, strings.Replace(dsn, file[0], string(password), 1), []string{brokers})
 }
 
 // fake is a minimal connector for the shop. It polls the slot with SQL, delivers each poll as one Kafka
@@ -72,7 +82,7 @@ type fake struct {
 	lose   bool // leave the third source transaction out
 }
 
-func (f fake) run(ctx context.Context, dsn string, brokers []string, _ string) error {
+func (f fake) run(ctx context.Context, dsn string, brokers []string) error {
 	work := context.WithoutCancel(ctx) // a poll in hand is finished
 	conn, err := pgx.Connect(work, dsn)
 	if err != nil {

@@ -10,12 +10,8 @@ import (
 
 // watch waits until ctx is done or a limit is reached, and returns nil. It returns an error if a part fails.
 func (d *demo) watch(ctx context.Context) error {
-	footers := time.NewTicker(footerEvery)
-	defer footers.Stop()
-	limit, stopLimit := after(d.Duration)
-	defer stopLimit()
-	kills, stopKills := every(d.KillEvery)
-	defer stopKills()
+	// Without an interval, Tick returns a channel that never fires.
+	footers, limit, kills := time.Tick(footerEvery), time.Tick(d.Duration), time.Tick(d.KillEvery)
 	for {
 		select {
 		case <-ctx.Done():
@@ -34,8 +30,8 @@ func (d *demo) watch(ctx context.Context) error {
 			}
 		case <-kills:
 			d.kill()
-		case <-footers.C:
-			d.Screen.Footer(footer(d.totals(), d.ledger.Count(), d.kills()), d.hint)
+		case <-footers:
+			d.Screen.Footer(footer(d.totals(), d.ledger.Count(), d.process.killed()), d.hint)
 		case <-d.shop.done:
 			return ended(d.shop, "the shop")
 		case <-d.connector.done:
@@ -44,24 +40,6 @@ func (d *demo) watch(ctx context.Context) error {
 			return ended(d.consumer, "the consumer")
 		}
 	}
-}
-
-// after returns a channel that fires once after t, or never if t is 0.
-func after(t time.Duration) (<-chan time.Time, func()) {
-	if t <= 0 {
-		return nil, func() {}
-	}
-	timer := time.NewTimer(t)
-	return timer.C, func() { timer.Stop() }
-}
-
-// every returns a channel that fires every t, or never if t is 0.
-func every(t time.Duration) (<-chan time.Time, func()) {
-	if t <= 0 {
-		return nil, func() {}
-	}
-	ticker := time.NewTicker(t)
-	return ticker.C, ticker.Stop
 }
 
 // ended returns the error of a part that stopped unexpectedly. It clears the error, so that finish does not report
@@ -76,17 +54,7 @@ func ended(p *part, name string) error {
 
 func (d *demo) totals() Totals { return d.client.stats.Totals(time.Now()) }
 
-func (d *demo) kills() int {
-	if d.process == nil {
-		return 0
-	}
-	return d.process.killed()
-}
-
 func (d *demo) kill() {
-	if d.process == nil {
-		return
-	}
 	if pid, ok := d.process.kill(); ok {
 		d.Screen.Note(fmt.Sprintf("kill -9 %d: the connector is restarting. The shop keeps writing.", pid))
 	}
@@ -112,7 +80,7 @@ func (d *demo) finish(ctx context.Context, ok bool) error {
 		return err
 	}
 	d.Screen.EndFooter()
-	lines, err := summary(d.totals(), d.ledger.Count(), d.kills())
+	lines, err := summary(d.totals(), d.ledger.Count(), d.process.killed())
 	for _, m := range d.ledger.Missing(10) {
 		d.Screen.Warn("MISSING: " + m)
 	}
@@ -126,8 +94,7 @@ func (d *demo) finish(ctx context.Context, ok bool) error {
 // awaitDelivery waits until all committed changes have arrived or the timeout expires. The ledger then lists any
 // missing ones. The shop must have stopped.
 func (d *demo) awaitDelivery() {
-	timeout, stop := after(d.DeliveryTimeout)
-	defer stop()
+	timeout := time.After(d.DeliveryTimeout)
 	for d.ledger.Count().Missing > 0 {
 		select {
 		case <-d.ledger.AllArrived():

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 )
 
 // backlog describes rows that are written before a connector starts, and how they are delivered.
@@ -96,7 +96,7 @@ func (b *bench) withBacklog(ctx context.Context, l *backlog, f func(j *job, topi
 
 // readFloor lets pg_recvlogical read the backlog and discard it.
 func (b *bench) readFloor(ctx context.Context, l *backlog) (usage, error) {
-	program, err := pgserver.ClientTool("pg_recvlogical")
+	program, err := pgsetup.ClientTool("pg_recvlogical")
 	if err = errors.Join(err, b.db.exec(ctx, copyBacklogSlot("floor"))); err != nil {
 		return usage{}, err
 	}
@@ -182,7 +182,7 @@ func (b *bench) tls(ctx context.Context) error {
 func (b *bench) socket(ctx context.Context) error {
 	for _, variant := range []string{"outbox", "table"} {
 		l := b.newBacklog(b.rows, variant == "outbox")
-		l.dsn = b.db.server.SocketDSN() + " dbname=bench"
+		l.dsn = pgsetup.SocketDSN(b.db.server) + " dbname=bench"
 		if err := b.compare(ctx, variant, l, b.runs, append(b.relays(), b.withReaders(2))); err != nil {
 			return err
 		}

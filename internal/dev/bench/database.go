@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 )
 
 //go:embed schema.sql
@@ -36,7 +37,10 @@ func startDatabase(ctx context.Context, dir string, o options) (*database, error
 		"ssl": "on", "max_replication_slots": strconv.Itoa(20 + 2*shards), "max_wal_senders": strconv.Itoa(20 + 2*shards),
 		"max_connections": strconv.Itoa(100 + 8*shards),
 	}
-	server, err := pgserver.Start(ctx, pgserver.Options{Major: o.postgres, Dir: dir, Socket: socket, Settings: settings})
+	if socket {
+		settings["unix_socket_directories"] = pgsetup.SocketDir
+	}
+	server, err := pgsetup.Start(ctx, pgserver.Options{Major: o.postgres, Dir: dir, Settings: settings})
 	if err != nil {
 		return nil, err
 	}

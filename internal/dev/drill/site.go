@@ -28,6 +28,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/demo/child"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
+	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 )
 
 const (
@@ -117,7 +118,7 @@ func (s *site) startDatabases() error {
 	if err := steps(s.sql(schema), s.sql("SELECT pg_create_physical_replication_slot('db2', true)")); err != nil {
 		return err
 	}
-	if s.db["db2"], err = db1.Standby(s.ctx, map[string]string{
+	if s.db["db2"], err = pgsetup.Standby(s.ctx, db1, map[string]string{
 		"primary_slot_name": "db2", "hot_standby_feedback": "on", "sync_replication_slots": "on",
 	}); err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 )
 
 // Null represents SQL NULL in the results of Query.
@@ -140,7 +141,7 @@ func (o *pgOptions) server(t testing.TB) (*pgserver.Server, error) {
 		// Autovacuum would take locks and xids, and write WAL, at moments that no test controls.
 		settings := map[string]string{"autovacuum": "off"}
 		maps.Copy(settings, o.settings)
-		return pgserver.Start(ctx, pgserver.Options{
+		return pgsetup.Start(ctx, pgserver.Options{
 			Major: o.major, Release: o.release, Settings: settings, Fsync: o.fsync,
 		})
 	}
@@ -175,7 +176,7 @@ func (pg *PG) Standby(settings map[string]string) *PG {
 	pg.close() // the restart ends the connection
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	server, err := pg.Server.Standby(ctx, settings)
+	server, err := pgsetup.Standby(ctx, pg.Server, settings)
 	if err != nil {
 		pg.t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
@@ -36,7 +37,7 @@ func (w *world) addStandby(settings map[string]string) (standby *pgserver.Server
 	settings["wal_retrieve_retry_interval"] = "200ms"
 	w.shutDown(func(s *pgserver.Server) {
 		var err error
-		standby, err = s.Standby(w.ctx, settings)
+		standby, err = pgsetup.Standby(w.ctx, s, settings)
 		w.must(err)
 	})
 	if standby != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
@@ -176,7 +177,7 @@ func (w *world) startPostgres() error {
 	if err != nil {
 		return err
 	}
-	server, err := template.Clone(w.ctx, w.server)
+	server, err := pgsetup.Clone(w.ctx, template, w.server)
 	if err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func release(major int) (embeddedpostgres.PostgresVersion, error) {
 // the system installation, in this order. It reports a download or fallback to log, if not nil. Concurrent callers,
 // even in other processes, share one download.
 //
-// Only initdb, pg_ctl and postgres are guaranteed to exist; for client programs see ClientTool.
+// Only initdb, pg_ctl and postgres are guaranteed to exist.
 func Binaries(ctx context.Context, major int, log io.Writer) (string, error) {
 	version, err := release(major)
 	if err != nil {

@@ -77,8 +77,8 @@ func (s *Server) makeDir() error {
 		return fmt.Errorf("find PostgreSQL's directory: %w", err)
 	}
 	s.options.Dir = dir
-	if _, err := os.Stat(s.dataDir()); err == nil {
-		return fmt.Errorf("%s exists already: choose another directory, or remove it", s.dataDir())
+	if _, err := os.Stat(s.DataDir()); err == nil {
+		return fmt.Errorf("%s exists already: choose another directory, or remove it", s.DataDir())
 	}
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		s.made = true
@@ -86,13 +86,13 @@ func (s *Server) makeDir() error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("create PostgreSQL's directory: %w", err)
 	}
-	if err := os.Mkdir(s.dataDir(), 0o700); err != nil {
+	if err := os.Mkdir(s.DataDir(), 0o700); err != nil {
 		return fmt.Errorf("create PostgreSQL's data directory: %w", err)
 	}
 	if !s.as.Set {
 		return nil
 	}
-	paths := []string{s.dataDir()}
+	paths := []string{s.DataDir()}
 	if s.made { // do not change the owner of the caller's directory
 		paths = append(paths, dir)
 	}
@@ -112,7 +112,7 @@ func (s *Server) initdb(ctx context.Context) error {
 		return fmt.Errorf("write PostgreSQL's password: %w", err)
 	}
 	defer os.Remove(pw.Name())
-	_, err = pw.WriteString(s.password + "\n")
+	_, err = pw.WriteString(s.options.Password + "\n")
 	if err = errors.Join(err, pw.Close()); err != nil {
 		return fmt.Errorf("write PostgreSQL's password: %w", err)
 	}
@@ -121,7 +121,7 @@ func (s *Server) initdb(ctx context.Context) error {
 			return fmt.Errorf("change the owner of PostgreSQL's password file: %w", err)
 		}
 	}
-	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "initdb"), "-D", s.dataDir(), "-U", Superuser, "--pwfile",
+	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "initdb"), "-D", s.DataDir(), "-U", Superuser, "--pwfile",
 		pw.Name(),
 		"-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "--no-sync")
 	cmd.Env = environment()
@@ -135,24 +135,16 @@ func (s *Server) initdb(ctx context.Context) error {
 			hint = fmt.Sprintf(" (under root the server runs as uid %d: let others pass (chmod o+x) through every "+
 				"directory above)", s.as.UID)
 		}
-		return fmt.Errorf("make a PostgreSQL cluster in %s: %w: %s%s", s.dataDir(), err, lastLines(string(out), 1),
+		return fmt.Errorf("make a PostgreSQL cluster in %s: %w: %s%s", s.DataDir(), err, lastLines(string(out), 1),
 			hint)
 	}
 	hba := "host all all 127.0.0.1/32 scram-sha-256\nhost replication all 127.0.0.1/32 scram-sha-256\n" +
 		"local all all scram-sha-256\n"
-	if err := os.WriteFile(filepath.Join(s.dataDir(), "pg_hba.conf"), []byte(hba), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(s.DataDir(), "pg_hba.conf"), []byte(hba), 0o600); err != nil {
 		return fmt.Errorf("write pg_hba.conf: %w", err)
 	}
 	settings := defaultSettings(s.options.Fsync)
-	if s.options.Socket {
-		settings["unix_socket_directories"] = s.dataDir()
-	}
 	maps.Copy(settings, s.options.Settings)
-	if settings["ssl"] == "on" {
-		if err := s.writeCertificate(); err != nil {
-			return fmt.Errorf("write a certificate for ssl = on: %w", err)
-		}
-	}
 	return s.appendSettings(settings)
 }
 
@@ -165,7 +157,7 @@ func (s *Server) appendSettings(settings map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		fmt.Fprintf(&text, "%s = '%s'\n", name, strings.ReplaceAll(settings[name], "'", "''"))
 	}
-	conf, err := os.OpenFile(filepath.Join(s.dataDir(), "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
+	conf, err := os.OpenFile(filepath.Join(s.DataDir(), "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		return fmt.Errorf("open postgresql.conf: %w", err)
 	}

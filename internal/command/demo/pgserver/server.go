@@ -2,11 +2,11 @@ package pgserver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/url"
 	"os"
@@ -45,8 +45,6 @@ type Options struct {
 	// temporary directory. Under root, every directory above it must be open to others (x), since the server runs as
 	// someone else.
 	Dir string
-	// Port to listen on, on 127.0.0.1. 0 means any free one, which a Restart keeps.
-	Port int
 	// Settings go into postgresql.conf, over the defaults of this package (see defaultSettings).
 	Settings map[string]string
 	// Password of the superuser. Empty means a random one: the server's port is open to every user of the machine.
@@ -54,10 +52,8 @@ type Options struct {
 	// Fsync makes the server durable against a crash of the machine. Without it a killed server still loses nothing,
 	// because what it wrote is in the kernel's cache; but the machine must not go down.
 	Fsync bool
-	// Socket also listens on a Unix-domain socket in the data directory, whose path must be short.
-	Socket bool
-	// Log gets one line for a fetch and the server's own log. nil: only the file server.log in Dir.
-	Log io.Writer
+	// Fill, if not nil, puts an existing cluster with this Password into the data directory, instead of initdb.
+	Fill func(dataDir string) error
 }
 
 // Server is a running or stopped PostgreSQL server. Only its read-only methods are safe for concurrent use. On
@@ -67,7 +63,6 @@ type Server struct {
 	bin      string
 	port     int
 	reserved child.Ports
-	password string
 	as       child.Identity
 	made     bool // Start created Dir, so Close removes it
 
@@ -78,10 +73,9 @@ type Server struct {
 // StopMode is PostgreSQL's shutdown mode.
 type StopMode syscall.Signal
 
-// Smart waits for all clients to leave, Fast ends their sessions, Immediate aborts without a shutdown checkpoint, so
-// that the next start goes through crash recovery.
+// Fast ends the sessions of clients. Immediate aborts without a shutdown checkpoint, so that the next start goes
+// through crash recovery.
 const (
-	Smart     = StopMode(syscall.SIGTERM)
 	Fast      = StopMode(syscall.SIGINT)
 	Immediate = StopMode(syscall.SIGQUIT)
 )
@@ -89,9 +83,7 @@ const (
 // Start obtains the binaries, makes a cluster, starts the server and returns once it accepts connections. The caller
 // must Close it. After an error nothing is left running and nothing is left in Dir.
 func Start(ctx context.Context, options Options) (*Server, error) {
-	if options.Major == 0 {
-		options.Major = DefaultMajor
-	}
+	options.Major, options.Password = cmp.Or(options.Major, DefaultMajor), cmp.Or(options.Password, rand.Text())
 	bin, err := options.binaries(ctx)
 	if err != nil {
 		return nil, err
@@ -100,14 +92,11 @@ func Start(ctx context.Context, options Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{options: options, bin: bin, port: options.Port, password: options.Password, as: as}
-	if s.password == "" {
-		s.password = rand.Text()
-	}
+	s := &Server{options: options, bin: bin, as: as}
 	if err := s.makeDir(); err != nil {
 		return nil, err
 	}
-	if err := s.initdb(ctx); err != nil {
+	if err := s.fill(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	if err := s.launchOnFreePort(ctx); err != nil {
@@ -116,11 +105,21 @@ func Start(ctx context.Context, options Options) (*Server, error) {
 	return s, nil
 }
 
+func (s *Server) fill(ctx context.Context) error {
+	if s.options.Fill == nil {
+		return s.initdb(ctx)
+	}
+	if err := s.options.Fill(s.DataDir()); err != nil {
+		return err
+	}
+	return s.appendSettings(s.options.Settings)
+}
+
 func (o Options) binaries(ctx context.Context) (string, error) {
 	if o.Release != "" {
-		return releaseBinaries(ctx, o.Major, embeddedpostgres.PostgresVersion(o.Release), o.Log)
+		return releaseBinaries(ctx, o.Major, embeddedpostgres.PostgresVersion(o.Release), nil)
 	}
-	return Binaries(ctx, o.Major, o.Log)
+	return Binaries(ctx, o.Major, nil)
 }
 
 // DSN is the URL of the database postgres for the superuser, password included. It stays the same over restarts.
@@ -129,30 +128,23 @@ func (s *Server) DSN() string { return s.Database("postgres") }
 // Database is like DSN for another database of this server.
 func (s *Server) Database(name string) string {
 	u := url.URL{
-		Scheme: "postgres", User: url.UserPassword(Superuser, s.password),
-		Host: net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)), Path: "/" + name,
-		RawQuery: "sslmode=disable",
+		Scheme: "postgres", User: url.UserPassword(Superuser, s.options.Password),
+		Host: s.Addr(), Path: "/" + name, RawQuery: "sslmode=disable",
 	}
 	return u.String()
-}
-
-// SocketDSN is like DSN for the Unix-domain socket. It needs Options.Socket.
-func (s *Server) SocketDSN() string {
-	return fmt.Sprintf("host=%s port=%d user=%s password=%s dbname=postgres",
-		s.dataDir(), s.port, Superuser, s.password)
 }
 
 // Addr is host:port of the server.
 func (s *Server) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
 
-// Dir is the directory that holds everything of this server; its data directory is Dir/data.
+// Dir is the directory that holds everything of this server.
 func (s *Server) Dir() string { return s.options.Dir }
 
 // Version is the server's major version.
 func (s *Server) Version() int { return s.options.Major }
 
-// Bin is the directory of the server's programs.
-func (s *Server) Bin() string { return s.bin }
+// Options returns those of Start, with their defaults filled in.
+func (s *Server) Options() Options { return s.options }
 
 // Running reports whether the postmaster is running.
 func (s *Server) Running() bool {
@@ -231,13 +223,14 @@ func (s *Server) Close() error {
 	if s.made {
 		return errors.Join(err, os.RemoveAll(s.options.Dir))
 	}
-	for _, path := range []string{s.dataDir(), s.logFile()} {
+	for _, path := range []string{s.DataDir(), s.logFile()} {
 		err = errors.Join(err, os.RemoveAll(path))
 	}
 	return err
 }
 
-func (s *Server) dataDir() string { return filepath.Join(s.options.Dir, "data") }
+// DataDir is the directory of the cluster.
+func (s *Server) DataDir() string { return filepath.Join(s.options.Dir, "data") }
 func (s *Server) logFile() string { return filepath.Join(s.options.Dir, "server.log") }
 
 func (s *Server) current() *child.Process {
@@ -246,20 +239,17 @@ func (s *Server) current() *child.Process {
 	return s.process
 }
 
-// launchOnFreePort launches the server. If no port was configured, it retries with a new one when another process
-// binds the chosen port first.
+// launchOnFreePort launches the server. It retries with a new port if another process binds the chosen one first.
 func (s *Server) launchOnFreePort(ctx context.Context) error {
 	for attempt := 1; ; attempt++ {
-		if s.options.Port == 0 {
-			ports, err := s.reserved.Reserve(1)
-			if err != nil {
-				return err
-			}
-			s.port = ports[0]
+		ports, err := s.reserved.Reserve(1)
+		if err != nil {
+			return err
 		}
-		err := s.launch(ctx)
+		s.port = ports[0]
+		err = s.launch(ctx)
 		taken := err != nil && strings.Contains(s.Log(), "could not create any TCP/IP sockets")
-		if !taken || s.options.Port != 0 || attempt == 3 {
+		if !taken || attempt == 3 {
 			return err
 		}
 	}
@@ -275,14 +265,10 @@ func (s *Server) launch(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open PostgreSQL's log: %w", err)
 	}
-	cmd := exec.Command(filepath.Join(s.bin, "postgres"), "-D", s.dataDir(), "-p", strconv.Itoa(s.port))
-	cmd.Dir = s.dataDir()
+	cmd := exec.Command(filepath.Join(s.bin, "postgres"), "-D", s.DataDir(), "-p", strconv.Itoa(s.port))
+	cmd.Dir = s.DataDir()
 	cmd.Env = environment()
-	cmd.Stdout = log
-	if s.options.Log != nil {
-		cmd.Stdout = io.MultiWriter(log, s.options.Log)
-	}
-	cmd.Stderr = cmd.Stdout
+	cmd.Stdout, cmd.Stderr = log, log
 	// Should this process die, SIGQUIT makes the postmaster take its children with it.
 	p, err := child.Start(cmd, s.as, syscall.SIGQUIT)
 	if err != nil {
@@ -291,37 +277,27 @@ func (s *Server) launch(ctx context.Context) error {
 	s.mu.Lock()
 	s.process = p
 	s.mu.Unlock()
-	if s.options.Log == nil {
-		if err := log.Close(); err != nil { // the server has a descriptor of its own
-			return errors.Join(fmt.Errorf("close PostgreSQL's log: %w", err), s.Kill())
-		}
-	} else {
-		go func() { // ends with the server: until then its output is copied into the file
-			<-p.Done()
-			log.Close()
-		}()
+	if err := log.Close(); err != nil { // the server has a descriptor of its own
+		return errors.Join(fmt.Errorf("close PostgreSQL's log: %w", err), s.Kill())
 	}
 	return s.waitReady(ctx, p)
 }
 
-func (s *Server) pidFile() string { return filepath.Join(s.dataDir(), "postmaster.pid") }
+func (s *Server) pidFile() string { return filepath.Join(s.DataDir(), "postmaster.pid") }
 
 // waitReady reads what pg_ctl reads: the status in the last line of the pid file.
 func (s *Server) waitReady(ctx context.Context, p *child.Process) error {
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.NewTimer(startTimeout)
-	defer deadline.Stop()
+	tick, deadline := time.Tick(10*time.Millisecond), time.After(startTimeout)
 	for {
 		select {
 		case <-ctx.Done():
 			return errors.Join(fmt.Errorf("start PostgreSQL: %w", context.Cause(ctx)), s.Kill())
 		case <-p.Done():
 			return fmt.Errorf("start PostgreSQL %d: it ended at once: %s", s.options.Major, lastLines(s.Log(), 5))
-		case <-deadline.C:
+		case <-deadline:
 			return errors.Join(fmt.Errorf("start PostgreSQL %d: not ready within %s: %s", s.options.Major, startTimeout,
 				lastLines(s.Log(), 5)), s.Kill())
-		case <-tick.C:
+		case <-tick:
 			text, err := os.ReadFile(s.pidFile())
 			if err == nil && bytes.Contains(text, []byte("\nready")) {
 				return nil

@@ -1,15 +1,12 @@
 package pgserver_test
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -107,13 +104,7 @@ func TestKillLosesNothingCommittedAndLeavesNoProcess(t *testing.T) {
 }
 
 func TestQuitGoesThroughRecoveryAndFastDoesNot(t *testing.T) {
-	var mu sync.Mutex
-	var log bytes.Buffer
-	s := mustStart(t, pgserver.Options{Log: writerFunc(func(p []byte) (int, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		return log.Write(p)
-	})})
+	s := mustStart(t, pgserver.Options{})
 	if err := s.Stop(pgserver.Fast); err != nil {
 		t.Fatal(err)
 	}
@@ -130,16 +121,10 @@ func TestQuitGoesThroughRecoveryAndFastDoesNot(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustQuery(t, s.DSN(), `select 1`)
-	mu.Lock()
-	defer mu.Unlock()
-	if !strings.Contains(log.String(), "was not properly shut down") {
-		t.Error("after Quit the log that was passed in does not speak of recovery")
+	if !strings.Contains(s.Log(), "was not properly shut down") {
+		t.Error("after Quit the log does not speak of recovery")
 	}
 }
-
-type writerFunc func([]byte) (int, error)
-
-func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func TestCloseLeavesNothingBehind(t *testing.T) {
 	// Not t.TempDir: under root that is closed to the server's user.
@@ -161,19 +146,5 @@ func TestStartSaysWhyItCannot(t *testing.T) {
 	_, err = pgserver.Start(t.Context(), pgserver.Options{Major: 9})
 	if err == nil || !strings.Contains(err.Error(), "14 15 16 17 18") {
 		t.Fatalf("error %v does not say which versions there are", err)
-	}
-}
-
-func TestClientToolRunsOrSaysWhatToInstall(t *testing.T) {
-	path, err := pgserver.ClientTool("pg_recvlogical")
-	if err != nil {
-		if !strings.Contains(err.Error(), "apt-get install postgresql-client") {
-			t.Fatalf("error %v does not say what to install", err)
-		}
-		return
-	}
-	out, err := exec.Command(path, "--version").CombinedOutput()
-	if err != nil || !bytes.Contains(out, []byte("pg_recvlogical (PostgreSQL)")) {
-		t.Fatalf("%s --version: %v: %s", path, err, out)
 	}
 }

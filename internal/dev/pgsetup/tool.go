@@ -1,4 +1,4 @@
-package pgserver
+package pgsetup
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 )
 
 // ClientTool returns the path of the newest installed version of a PostgreSQL client program, such as
-// pg_recvlogical, psql or pg_dump. Clients cannot be downloaded: the archives that Binaries uses, and the npm
+// pg_recvlogical, psql or pg_dump. Clients cannot be downloaded: the archives that pgserver uses, and the npm
 // packages of the same project, contain only initdb, pg_ctl and postgres.
 func ClientTool(name string) (string, error) {
 	installed, err := filepath.Glob("/usr/lib/postgresql/*/bin/" + name)
