@@ -35,10 +35,9 @@ func replaySlotPrefix(slot string) string {
 // CopySlot copies a logical slot, which may be in use. The copy can read the same changes. CopySlot reads no WAL.
 // The copy is never failover-enabled.
 func CopySlot(ctx context.Context, conn *pgx.Conn, from, to string) (confirmed checkpoint.LSN, err error) {
-	var text string
 	for range copyAttempts {
 		err = conn.QueryRow(ctx, "SELECT lsn::text FROM pg_catalog.pg_copy_logical_replication_slot($1, $2, false)",
-			from, to).Scan(&text)
+			from, to).Scan(scanLSN(&confirmed))
 		if !HasCode(err, CodeObjectNotReady) {
 			break // retry only if the slot advanced during the copy
 		}
@@ -46,7 +45,7 @@ func CopySlot(ctx context.Context, conn *pgx.Conn, from, to string) (confirmed c
 	if err != nil {
 		return 0, copyFailure(from, to, err)
 	}
-	return checkpoint.ParseLSN(text)
+	return confirmed, nil
 }
 
 // copyAttempts limits the attempts to copy a slot that keeps advancing.
@@ -83,17 +82,14 @@ func AdvanceSlot(ctx context.Context, conn *pgx.Conn, name string, lsn checkpoin
 }
 
 // ReplayFloor returns the position of the slowest running replay, or 0 if none is running.
-func ReplayFloor(ctx context.Context, conn *pgx.Conn, slot string) (checkpoint.LSN, error) {
-	var text *string
-	err := queryPrepared(ctx, conn, `SELECT min(confirmed_flush_lsn)::text FROM pg_catalog.pg_replication_slots
- WHERE temporary AND active AND starts_with(slot_name::text, $1)`, replaySlotPrefix(slot)).Scan(&text)
+func ReplayFloor(ctx context.Context, conn *pgx.Conn, slot string) (floor checkpoint.LSN, err error) {
+	err = queryPrepared(ctx, conn, `SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
+  FROM pg_catalog.pg_replication_slots
+ WHERE temporary AND active AND starts_with(slot_name::text, $1)`, replaySlotPrefix(slot)).Scan(scanLSN(&floor))
 	if err != nil {
 		return 0, fmt.Errorf("find running replays: %w", err)
 	}
-	if text == nil {
-		return 0, nil
-	}
-	return checkpoint.ParseLSN(*text)
+	return floor, nil
 }
 
 // WALRetention holds the server's WAL position and its limits on the WAL that slots retain.
@@ -106,22 +102,18 @@ type WALRetention struct {
 
 // ReadWALRetention queries the server. It is cheap enough to call every few seconds.
 func ReadWALRetention(ctx context.Context, conn *pgx.Conn) (r WALRetention, err error) {
-	var (
-		end  string
-		idle float64
-	)
+	var idle float64
 	err = queryPrepared(ctx, conn, `
 SELECT clock_timestamp(),
        (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text,
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('max_slot_wal_keep_size')),
        coalesce(extract(epoch FROM current_setting('idle_replication_slot_timeout', true)::interval), 0)::float8`).
-		Scan(&r.Now, &end, &r.MaxKeep, &idle)
+		Scan(&r.Now, scanLSN(&r.WALEnd), &r.MaxKeep, &idle)
 	if err != nil {
 		return r, fmt.Errorf("read WAL retention settings: %w", err)
 	}
 	r.IdleTimeout = time.Duration(idle * float64(time.Second))
-	r.WALEnd, err = checkpoint.ParseLSN(end)
-	return r, err
+	return r, nil
 }
 
 // OpenHold opens a connection, creates a temporary copy of the slot source and returns its confirmed LSN. The WAL

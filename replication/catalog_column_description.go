@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // ColumnDescription is what the catalog adds to a column of a Relation.
@@ -27,14 +29,11 @@ func DescribeColumns(ctx context.Context, conn *Conn, c *Change) ([]ColumnDescri
 	if c.Txn != nil {
 		xid = new(uint32(c.Txn.XID))
 	}
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT coalesce(nullif(pg_catalog.format_type(c.type, c.mod), '???'), ''), a.attnotnull IS FALSE,
        a.attnum IS NULL OR (pg_catalog.age(a.xmin) BETWEEN 0 AND pg_catalog.age($5::xid) - 1) IS TRUE
   FROM unnest($2::text[], $3::oid[], $4::int4[]) WITH ORDINALITY c (name, type, mod, n)
   LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = $1::oid AND a.attname = c.name
  ORDER BY c.n`, c.Relation.OID, names, types, mods, xid)
-	if err != nil {
-		return nil, err
-	}
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[ColumnDescription])
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // UnsentColumns returns the columns of a table that are not in the stream: those outside the publication's column
@@ -65,7 +66,7 @@ func DetachedTables(ctx context.Context, conn *pgx.Conn, oid uint32) (detached, 
 }
 
 func numberedTables(ctx context.Context, conn *pgx.Conn, condition string, args ...any) ([]NumberedTable, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
        array_agg(a.attnum ORDER BY a.attnum), array_agg(a.attname::text ORDER BY a.attnum)
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -73,9 +74,6 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
  WHERE c.relkind IN ('r', 'p') AND (`+condition+`)
  GROUP BY c.oid, n.nspname, c.relname, c.relkind
  ORDER BY c.oid`, args...)
-	if err != nil {
-		return nil, fmt.Errorf("read the columns of tables: %w", err)
-	}
 	tables, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (t NumberedTable, err error) {
 		var (
 			numbers []int16
@@ -109,7 +107,7 @@ type Attribute struct {
 // Attributes returns all columns that a table ever had, in the order of their numbers. A dropped table has none.
 func Attributes(ctx context.Context, conn *pgx.Conn, oid uint32) ([]Attribute, error) {
 	// prattrs exists from PostgreSQL 15 on; see UnsentColumns.
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT CASE WHEN a.attisdropped THEN '' ELSE a.attname::text END, a.attisdropped,
        a.attgenerated <> '' OR EXISTS (
          SELECT FROM pg_catalog.pg_publication_rel r
@@ -118,9 +116,6 @@ SELECT CASE WHEN a.attisdropped THEN '' ELSE a.attname::text END, a.attisdropped
   FROM pg_catalog.pg_attribute a,
        (SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8 AS xid) next
  WHERE a.attrelid = $1::oid AND a.attnum > 0 ORDER BY a.attnum`, oid)
-	if err != nil {
-		return nil, fmt.Errorf("read the columns of table %d: %w", oid, err)
-	}
 	attributes, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Attribute])
 	if err != nil {
 		return nil, fmt.Errorf("read the columns of table %d: %w", oid, err)

@@ -85,17 +85,14 @@ SELECT f.oid, f.relkind = 'p', coalesce(array_agg(DISTINCT a.attname::text) FILT
 // LeafColumns reads the results for LeafLookup, by table. It covers all tables with REPLICA IDENTITY FULL, or only
 // oid if that is not 0. That table may have had FULL only at the time that the stream is sending.
 func LeafColumns(ctx context.Context, conn *pgx.Conn, oid uint32) (map[uint32][]string, error) {
-	rows, err := conn.Query(ctx, leafColumnsSQL, oid)
-	if err != nil {
-		return nil, fmt.Errorf("read the unique indexes of partitions: %w", err)
-	}
+	rows := catalogsql.Query(ctx, conn, leafColumnsSQL, oid)
 	leaves := map[uint32][]string{}
 	var (
 		table       uint32
 		partitioned bool
 		columns     []string
 	)
-	_, err = pgx.ForEachRow(rows, []any{&table, &partitioned, &columns}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&table, &partitioned, &columns}, func() error {
 		leaves[table] = nil
 		if partitioned {
 			leaves[table] = append([]string{}, columns...)
@@ -154,10 +151,7 @@ SELECT leaf.root, leaf.schema, leaf.name, leaf.relreplident::text,
 
 // LeafIdentities reads the replica identities of the partitions of these tables.
 func LeafIdentities(ctx context.Context, conn *pgx.Conn, roots []uint32) ([]LeafIdentity, error) {
-	rows, err := conn.Query(ctx, leafIdentitiesSQL, roots)
-	if err != nil {
-		return nil, fmt.Errorf("read the replica identities of partitions: %w", err)
-	}
+	rows := catalogsql.Query(ctx, conn, leafIdentitiesSQL, roots)
 	leaves, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (l LeafIdentity, err error) {
 		var identity string
 		if err := row.Scan(&l.Root, &l.Schema, &l.Name, &identity, &l.Columns, &l.Indexes); err != nil {

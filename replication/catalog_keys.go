@@ -18,16 +18,13 @@ type UniqueIndex struct {
 
 // DeferrableIndexes returns all unique indexes of the tables that have a deferrable one.
 func DeferrableIndexes(ctx context.Context, conn *pgx.Conn) (map[uint32][]UniqueIndex, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT i.indrelid, ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a
                           WHERE a.attrelid = i.indrelid AND array_position(i.indkey, a.attnum) < i.indnkeyatts),
        NOT i.indimmediate
   FROM pg_catalog.pg_index i
  WHERE i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
    AND i.indrelid IN (SELECT indrelid FROM pg_catalog.pg_index WHERE NOT indimmediate)`)
-	if err != nil {
-		return nil, fmt.Errorf("read deferrable constraints: %w", err)
-	}
 	list, err := pgx.CollectRows(rows, pgx.RowToStructByPos[UniqueIndex])
 	if err != nil {
 		return nil, fmt.Errorf("read deferrable constraints: %w", err)

@@ -37,7 +37,7 @@ const (
 
 // OtherRelations lists the relations of the users' schemas that Tables leaves out.
 func OtherRelations(ctx context.Context, conn *pgx.Conn) ([]OtherRelation, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT c.oid, CASE WHEN c.relpersistence = 't' THEN '' ELSE n.nspname END::text, c.relname::text,
        CASE WHEN c.relkind IN ('v', 'm') THEN 'view' WHEN c.relpersistence = 't' THEN 'temporary'
             WHEN c.relispartition THEN 'partition' WHEN c.relkind = 'f' THEN 'foreign'
@@ -54,12 +54,7 @@ SELECT c.oid, CASE WHEN c.relpersistence = 't' THEN '' ELSE n.nspname END::text,
            AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e'))
    AND (n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' OR n.nspname ~ '^pg_temp_')
  ORDER BY 2, 3`)
-	if err != nil {
-		return nil, fmt.Errorf("list other relations: %w", err)
-	}
-	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r OtherRelation, err error) {
-		return r, row.Scan(&r.OID, &r.Schema, &r.Name, &r.Kind, &r.Root, &r.Unlogged)
-	})
+	list, err := pgx.CollectRows(rows, pgx.RowToStructByPos[OtherRelation])
 	if err != nil {
 		return nil, fmt.Errorf("list other relations: %w", err)
 	}
@@ -71,7 +66,7 @@ func LeavesWithoutIdentity(ctx context.Context, conn *pgx.Conn, roots []uint32) 
 	if len(roots) == 0 {
 		return nil, nil
 	}
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT root, n.nspname::text, l.relname::text
   FROM unnest($1::oid[]) AS root CROSS JOIN LATERAL `+PartitionTreeSQL("root")+` t
   JOIN pg_catalog.pg_class l ON l.oid = t.relid AND l.relkind = 'r'
@@ -80,15 +75,12 @@ SELECT root, n.nspname::text, l.relname::text
    WHERE i.indrelid = l.oid AND `+catalogsql.UniqueIndex+`
      AND `+catalogsql.IdentityIndex("l")+`)
  ORDER BY 1, 2, 3`, roots)
-	if err != nil {
-		return nil, fmt.Errorf("read the replica identities of partitions: %w", err)
-	}
 	leaves := map[uint32][]pgx.Identifier{}
 	var (
 		root         uint32
 		schema, name string
 	)
-	_, err = pgx.ForEachRow(rows, []any{&root, &schema, &name}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&root, &schema, &name}, func() error {
 		leaves[root] = append(leaves[root], pgx.Identifier{schema, name})
 		return nil
 	})
@@ -106,20 +98,17 @@ type Access struct {
 
 // ReadAccess returns the Access for each table, by OID.
 func ReadAccess(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]Access, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT c.oid, pg_catalog.has_schema_privilege(c.relnamespace, 'USAGE')
        AND pg_catalog.has_table_privilege(c.oid, 'SELECT'),
        pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE c.oid = ANY ($1)`, oids)
-	if err != nil {
-		return nil, fmt.Errorf("read privileges on tables: %w", err)
-	}
 	access := make(map[uint32]Access, len(oids))
 	var (
 		oid uint32
 		a   Access
 	)
-	_, err = pgx.ForEachRow(rows, []any{&oid, &a.Select, &a.RowSecurity}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&oid, &a.Select, &a.RowSecurity}, func() error {
 		access[oid] = a
 		return nil
 	})

@@ -267,15 +267,11 @@ func ServerMajor(conn *pgconn.PgConn) int {
 // majorVersion reads the number before the first dot of server_version, such as
 // "15.8 (Debian 15.8-1)" or "18beta1"; 0 when there is none.
 func majorVersion(serverVersion string) int {
-	end := 0
-	for end < len(serverVersion) && serverVersion[end] >= '0' && serverVersion[end] <= '9' {
-		end++
+	rest := strings.TrimLeft(serverVersion, "0123456789")
+	if n, err := strconv.Atoi(strings.TrimSuffix(serverVersion, rest)); err == nil {
+		return n
 	}
-	n, err := strconv.Atoi(serverVersion[:end])
-	if err != nil {
-		return 0
-	}
-	return n
+	return 0
 }
 
 var runtimeParamName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.$]*$`)

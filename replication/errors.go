@@ -181,14 +181,9 @@ func classifyConnect(err error) (advice string, kind error) {
 }
 
 func isTLSFailure(err error) bool {
-	var (
-		unknown  x509.UnknownAuthorityError
-		hostname x509.HostnameError
-		invalid  x509.CertificateInvalidError
-		verify   *tls.CertificateVerificationError
-	)
-	return errors.As(err, &unknown) || errors.As(err, &hostname) || errors.As(err, &invalid) ||
-		errors.As(err, &verify) || strings.Contains(err.Error(), tlsRefused)
+	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
+		errors.As(err, new(x509.CertificateInvalidError)) || errors.As(err, new(*tls.CertificateVerificationError)) ||
+		strings.Contains(err.Error(), tlsRefused)
 }
 
 // noReplicationRight reports whether a walsender rejected a role without the REPLICATION attribute. A missing

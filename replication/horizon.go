@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // RunningTransaction is a transaction with an xid, somewhere in the cluster, for which
@@ -46,7 +47,7 @@ const shownTransactions = 100
 // running lists the transactions that have an xid, including prepared ones, oldest first. It omits pid and marks
 // the transaction that pid waits for. backend_xid is visible to every role, unlike state and xact_start.
 func running(ctx context.Context, conn *pgx.Conn, pid uint32) ([]RunningTransaction, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 WITH waits AS (
   SELECT l.transactionid AS xid FROM pg_catalog.pg_locks l
    WHERE l.pid = $1 AND l.locktype = 'transactionid' AND NOT l.granted
@@ -62,26 +63,17 @@ SELECT t.pid, t.gid, t.xid::text, t.since, t.state, t.usename, t.datname,
           FROM pg_catalog.pg_prepared_xacts p) t
  ORDER BY pg_catalog.age(t.xid) DESC
  LIMIT $2`, int32(pid), shownTransactions)
-	if err != nil {
-		return nil, fmt.Errorf("list running transactions: %w", err)
-	}
-	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (RunningTransaction, error) {
+	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (t RunningTransaction, err error) {
 		var (
-			t         RunningTransaction
-			xid, next string
-			since     *time.Time
+			xid   string
+			near  checkpoint.XID
+			since *time.Time
 		)
-		if err := row.Scan(&t.PID, &t.GID, &xid, &since, &t.State, &t.User, &t.Database, &t.WaitedFor,
-			&next); err != nil {
-			return t, err
-		}
-		if since != nil {
-			t.Since = *since
-		}
-		near, err := parseXID(next)
+		err = row.Scan(&t.PID, &t.GID, &xid, &since, &t.State, &t.User, &t.Database, &t.WaitedFor, scanXID(&near))
 		if err != nil {
 			return t, err
 		}
+		t.Since = value(since)
 		t.XID, err = widenText(xid, near)
 		return t, err
 	})
@@ -98,14 +90,14 @@ SELECT t.pid, t.gid, t.xid::text, t.since, t.state, t.usename, t.datname,
 // The bound is a fresh xid. pg_snapshot_xmax would be wrong: it is one past the last completed transaction, and a
 // running one may have a higher xid.
 func OpenHorizon(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
-	var text string
+	var bound checkpoint.XID
 	err := pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx, "SELECT pg_catalog.pg_current_xact_id()::text").Scan(&text)
+		return tx.QueryRow(ctx, "SELECT pg_catalog.pg_current_xact_id()::text").Scan(scanXID(&bound))
 	})
 	if err != nil {
 		return 0, fmt.Errorf("open horizon: %w", err)
 	}
-	return parseXID(text)
+	return bound, nil
 }
 
 // RunningBound is like OpenHorizon, but writes nothing and consumes no xid. Every xid assigned so far, in any
@@ -116,17 +108,11 @@ func OpenHorizon(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 // No view lists all running transactions either, because an xid is assigned before it is shown. But age() uses the
 // counter itself, and reads it under the lock that assigns xids.
 func RunningBound(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
-	var (
-		age  int32
-		xmax string
-	)
+	var age int32
+	var near checkpoint.XID
 	// 3 is the first xid of a cluster, and any other would do: age() wraps as xids do.
 	err := conn.QueryRow(ctx, `SELECT pg_catalog.age('3'::pg_catalog.xid),
-       pg_snapshot_xmax(pg_current_snapshot())::text`).Scan(&age, &xmax)
-	if err != nil {
-		return 0, fmt.Errorf("read the next xid: %w", err)
-	}
-	near, err := parseXID(xmax)
+       pg_snapshot_xmax(pg_current_snapshot())::text`).Scan(&age, scanXID(&near))
 	if err != nil {
 		return 0, fmt.Errorf("read the next xid: %w", err)
 	}
@@ -140,20 +126,13 @@ func RunningBound(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 func HorizonReached(
 	ctx context.Context, conn *pgx.Conn, bound checkpoint.XID,
 ) (horizon checkpoint.LSN, reached bool, waiting []RunningTransaction, err error) {
-	var (
-		oldest, insert string
-		block          int32
-		segment        int64
-	)
+	var xmin checkpoint.XID
+	var block, segment uint64
 	// The statement's snapshot is taken before the functions run, so the LSN is read after it. A transaction leaves
 	// the snapshot's list only after its commit record is in the WAL.
 	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text, pg_current_wal_insert_lsn()::text,
        current_setting('wal_block_size')::int, pg_size_bytes(current_setting('wal_segment_size'))`).
-		Scan(&oldest, &insert, &block, &segment)
-	if err != nil {
-		return 0, false, nil, fmt.Errorf("read horizon: %w", err)
-	}
-	xmin, err := parseXID(oldest)
+		Scan(scanXID(&xmin), scanLSN(&horizon), &block, &segment)
 	if err != nil {
 		return 0, false, nil, fmt.Errorf("read horizon: %w", err)
 	}
@@ -169,12 +148,12 @@ func HorizonReached(
 		}
 		return 0, false, waiting, nil
 	}
-	lsn, err := checkpoint.ParseLSN(insert)
-	if err != nil {
-		return 0, false, nil, fmt.Errorf("read horizon: %w", err)
-	}
-	return RecordEnd(lsn, uint64(block), uint64(segment)), true, nil, nil
+	return RecordEnd(horizon, block, segment), true, nil, nil
 }
+
+// scanLSN and scanXID return destinations for Scan, for a column with the text form.
+func scanLSN(lsn *checkpoint.LSN) any { return catalogsql.Parsed(lsn, checkpoint.ParseLSN) }
+func scanXID(xid *checkpoint.XID) any { return catalogsql.Parsed(xid, parseXID) }
 
 func parseXID(text string) (checkpoint.XID, error) {
 	n, err := strconv.ParseUint(text, 10, 64)

@@ -26,10 +26,7 @@ func ReadMembers(
 	if err != nil {
 		return Members{}, err
 	}
-	rows, err := conn.Query(ctx, membersSQL(ServerMajor(conn.PgConn())), tables, publications)
-	if err != nil {
-		return Members{}, fmt.Errorf("read how tables are published: %w", err)
-	}
+	rows := catalogsql.Query(ctx, conn, membersSQL(ServerMajor(conn.PgConn())), tables, publications)
 	var (
 		horizon uint64
 		m       checkpoint.Member

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // Rewrite describes a table whose file has changed since an earlier catalog poll.
@@ -83,7 +84,7 @@ type leafFile struct {
 
 // keptRows reports whether a file or row from before the horizon shows that ALTER TABLE has not rewritten the table.
 func keptRows(ctx context.Context, tx pgx.Tx, oid uint32, horizon string) (kept bool, err error) {
-	rows, err := tx.Query(ctx, `
+	rows := catalogsql.Query(ctx, tx, `
 WITH RECURSIVE tree (oid) AS (
   SELECT $1::oid
    UNION ALL
@@ -97,9 +98,6 @@ SELECT n.nspname::text, c.relname::text,
        has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid)
   FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'r' JOIN pg_namespace n ON n.oid = c.relnamespace`,
 		oid, horizon)
-	if err != nil {
-		return false, err
-	}
 	leaves, err := pgx.CollectRows(rows, pgx.RowToStructByPos[leafFile])
 	if err != nil {
 		return false, err

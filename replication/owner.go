@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // Owner is the connector that keeps a managed publication in sync with its source.tables. There is only one,
@@ -93,27 +94,22 @@ type Claims struct {
 // ReadClaims reads the owners of all publications of the database.
 func ReadClaims(ctx context.Context, conn *pgx.Conn, self Owner) (Claims, error) {
 	c := Claims{Self: self, Slots: map[string]Slot{}}
-	var (
-		slot                Slot
-		confirmed, database string
-	)
-	rows, _ := conn.Query(ctx, `SELECT slot_name::text, database::text, active,
+	var slot Slot
+	var database string
+	rows := catalogsql.Query(ctx, conn, `SELECT slot_name::text, database::text, active,
        coalesce(confirmed_flush_lsn, '0/0')::text,
        current_database()::text FROM pg_catalog.pg_replication_slots WHERE database IS NOT NULL`)
-	columns := []any{&slot.Name, &slot.Database, &slot.Active, &confirmed, &database}
-	_, err := pgx.ForEachRow(rows, columns, func() (err error) { // also returns the query's error
-		slot.ConfirmedFlush, err = checkpoint.ParseLSN(confirmed)
+	columns := []any{&slot.Name, &slot.Database, &slot.Active, scanLSN(&slot.ConfirmedFlush), &database}
+	_, err := pgx.ForEachRow(rows, columns, func() error {
 		c.Slots[slot.Name] = slot
-		return err
+		return nil
 	})
 	if err != nil {
 		return c, fmt.Errorf("read the slots of publications' owners: %w", err)
 	}
-	rows, err = conn.Query(ctx, `SELECT pubname::text, coalesce(pg_catalog.obj_description(oid, 'pg_publication'), '')
+	rows = catalogsql.Query(ctx, conn, `
+SELECT pubname::text, coalesce(pg_catalog.obj_description(oid, 'pg_publication'), '')
   FROM pg_catalog.pg_publication ORDER BY 1`)
-	if err != nil {
-		return c, fmt.Errorf("read the owners of publications: %w", err)
-	}
 	c.List, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (claim Claim, err error) {
 		err = row.Scan(&claim.Publication, &claim.Comment)
 		claim.Owner = parseOwner(claim.Comment)

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // PartitionTree is a published table that ATTACH and DETACH affect. It is either a root with all its partitions, or
@@ -163,16 +165,13 @@ func ReadPartBounds(ctx context.Context, conn *pgx.Conn, parts []uint32) (map[ui
 		return out, nil
 	}
 	err := inspect(ctx, conn, func(tx pgx.Tx) error {
-		rows, err := tx.Query(ctx, `
+		rows := catalogsql.Query(ctx, tx, `
 SELECT oid, coalesce(pg_catalog.pg_relation_size(oid) > 0, false),
        coalesce(pg_catalog.pg_get_partition_constraintdef(oid), '')
   FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[])`, parts)
-		if err != nil {
-			return err
-		}
 		var oid uint32
 		var b PartBounds
-		_, err = pgx.ForEachRow(rows, []any{&oid, &b.Rows, &b.Condition}, func() error {
+		_, err := pgx.ForEachRow(rows, []any{&oid, &b.Rows, &b.Condition}, func() error {
 			out[oid] = b
 			return nil
 		})
@@ -245,10 +244,7 @@ SELECT n.nspname, c.relname, c.xmin::text, c.relfrozenxid::text, c.reltuples,
 
 // Existing returns the set of those tables that still exist.
 func Existing(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]bool, error) {
-	rows, err := conn.Query(ctx, `SELECT oid FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[])`, oids)
-	if err != nil {
-		return nil, fmt.Errorf("check that tables exist: %w", err)
-	}
+	rows := catalogsql.Query(ctx, conn, `SELECT oid FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[])`, oids)
 	list, err := pgx.CollectRows(rows, pgx.RowTo[uint32])
 	if err != nil {
 		return nil, fmt.Errorf("check that tables exist: %w", err)
@@ -302,17 +298,14 @@ SELECT coalesce(array_agg(DISTINCT a.attname::text ORDER BY a.attname::text), '{
 
 // Named returns the OIDs of the existing tables and partitions with these schema.table names.
 func Named(ctx context.Context, conn *pgx.Conn, names []string) (map[string]uint32, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT n.nspname || '.' || c.relname, c.oid
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.relkind IN ('r', 'p') AND n.nspname || '.' || c.relname = ANY ($1::text[])`, names)
-	if err != nil {
-		return nil, fmt.Errorf("look up tables by name: %w", err)
-	}
 	tables := map[string]uint32{}
 	var name string
 	var oid uint32
-	if _, err = pgx.ForEachRow(rows, []any{&name, &oid}, func() error { tables[name] = oid; return nil }); err != nil {
+	if _, err := pgx.ForEachRow(rows, []any{&name, &oid}, func() error { tables[name] = oid; return nil }); err != nil {
 		return nil, fmt.Errorf("look up tables by name: %w", err)
 	}
 	return tables, nil
@@ -331,10 +324,7 @@ func PartitionAncestors(ctx context.Context, conn *pgx.Conn, oid uint32) ([]uint
 }
 
 func partitionsBy(ctx context.Context, conn *pgx.Conn, sql string, oid uint32) ([]uint32, error) {
-	rows, err := conn.Query(ctx, sql, oid)
-	if err != nil {
-		return nil, fmt.Errorf("read the partitions of table %d: %w", oid, err)
-	}
+	rows := catalogsql.Query(ctx, conn, sql, oid)
 	list, err := pgx.CollectRows(rows, pgx.RowTo[uint32])
 	if err != nil {
 		return nil, fmt.Errorf("read the partitions of table %d: %w", oid, err)

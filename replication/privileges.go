@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
@@ -22,13 +23,10 @@ type privilegedRole struct {
 // readPrivileged returns those of the roles that are privileged. It ignores pg_database_owner, to which every
 // database owner belongs.
 func readPrivileged(ctx context.Context, conn *pgx.Conn, roles []string) ([]privilegedRole, error) {
-	rows, err := conn.Query(ctx, `SELECT o.rolname::text, o.rolsuper FROM pg_catalog.pg_roles o
+	rows := catalogsql.Query(ctx, conn, `SELECT o.rolname::text, o.rolsuper FROM pg_catalog.pg_roles o
  WHERE o.rolname = ANY($1) AND EXISTS (SELECT FROM pg_catalog.pg_roles r
         WHERE pg_catalog.pg_has_role(o.oid, r.oid, 'MEMBER') AND r.rolname <> 'pg_database_owner'
           AND (r.rolsuper OR r.rolcreaterole OR r.rolbypassrls OR r.oid::int8 < 16384))`, roles)
-	if err != nil {
-		return nil, fmt.Errorf("read privileges of table owners: %w", err)
-	}
 	privileged, err := pgx.CollectRows(rows, pgx.RowToStructByPos[privilegedRole])
 	if err != nil {
 		return nil, fmt.Errorf("read privileges of table owners: %w", err)

@@ -76,20 +76,17 @@ type slotRow struct {
 
 // ReadSlot reads a slot; found is false if there is none.
 func ReadSlot(ctx context.Context, conn *pgx.Conn, name string) (s Slot, found bool, err error) {
-	var row, next string
+	var row string
+	var near checkpoint.XID
 	err = queryPrepared(ctx, conn, `SELECT to_jsonb(s)::text, pg_snapshot_xmax(pg_current_snapshot())::text
-  FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $1`, name).Scan(&row, &next)
+  FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $1`, name).Scan(&row, scanXID(&near))
 	if errors.Is(err, pgx.ErrNoRows) {
 		return Slot{}, false, nil
 	}
-	if err != nil {
-		return Slot{}, false, fmt.Errorf("read slot %s: %w", name, err)
+	if err == nil {
+		s, err = parseSlot([]byte(row), near)
 	}
-	near, err := parseXID(next)
 	if err != nil {
-		return Slot{}, false, fmt.Errorf("read slot %s: %w", name, err)
-	}
-	if s, err = parseSlot([]byte(row), near); err != nil {
 		return Slot{}, false, fmt.Errorf("read slot %s: %w", name, err)
 	}
 	return s, true, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
@@ -197,7 +198,7 @@ type leaf struct {
 }
 
 func (t *Table) leaves(ctx context.Context, conn *pgx.Conn) ([]leaf, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), c.relispartition, pg_relation_size(c.oid),
        coalesce(substring(pg_get_expr(c.relpartbound, c.oid) FROM '^FOR VALUES FROM \([^,]*\) TO \(''([^'',]*)''\)$'),
          ''),
@@ -216,9 +217,6 @@ SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), false, pg
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.oid = $1::oid AND c.relkind = 'r' AND NOT EXISTS (SELECT FROM pg_catalog.pg_partition_tree($1::oid::regclass))
  ORDER BY 2`, t.OID)
-	if err != nil {
-		return nil, fmt.Errorf("list the partitions of %s: %w", t.String(), err)
-	}
 	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (l leaf, err error) {
 		err = row.Scan(&l.oid, &l.name, &l.partition, &l.bytes, &l.upper, &l.columnType)
 		return l, err

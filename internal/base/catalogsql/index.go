@@ -1,5 +1,5 @@
-// Package catalogsql has SQL fragments for rules that several catalog queries must agree on. In all of them, i is a
-// row of pg_index, and the argument names the row of pg_class that describes its table.
+// Package catalogsql has what catalog queries share: reading their results, and SQL fragments for rules that they must
+// agree on. In those, i is a row of pg_index, and the argument names the row of pg_class that describes its table.
 package catalogsql
 
 // UniqueIndex is true if i keeps all rows of its table distinct at all times. PostgreSQL uses no other index as a

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -267,10 +267,4 @@ func (p *Tracker) Dirty() bool { return len(p.dirty) > 0 }
 func (p *Tracker) Finished() bool { return !p.Dirty() && len(p.attached) == 0 && len(p.files) == 0 }
 
 // summarize joins the first few names for a message.
-func summarize(names []string) string {
-	const limit = 5
-	if n := len(names); n > limit {
-		return strings.Join(names[:limit], ", ") + fmt.Sprintf(" and %d more", n-limit)
-	}
-	return strings.Join(names, ", ")
-}
+func summarize(names []string) string { return wording.List(names, 5) }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -93,41 +94,12 @@ func nearest(e Entry, names [][2]string) string {
 	return found[0] + "." + found[1]
 }
 
-// distance returns the edit distance between pattern and name. Swapped neighbours count as one edit, and so does a
-// difference in case only. With globs, * matches anything and ? matches one character.
+// distance is wording.Distance, except that a difference in case only counts as one edit.
 func distance(pattern, name string, globs bool) int {
-	p, n := []rune(pattern), []rune(name)
-	rows := make([][]int, len(p)+1)
-	for i := range rows {
-		rows[i] = make([]int, len(n)+1)
-		for j := range rows[i] {
-			switch {
-			case i == 0:
-				rows[i][j] = j
-			case globs && p[i-1] == '*':
-				rows[i][j] = rows[i-1][j]
-				if j > 0 {
-					rows[i][j] = min(rows[i][j], rows[i][j-1])
-				}
-			case j == 0:
-				rows[i][j] = rows[i-1][j] + 1
-			default:
-				change := 1
-				if p[i-1] == n[j-1] || globs && p[i-1] == '?' {
-					change = 0
-				}
-				rows[i][j] = min(rows[i-1][j]+1, rows[i][j-1]+1, rows[i-1][j-1]+change)
-				if i > 1 && j > 1 && p[i-1] == n[j-2] && p[i-2] == n[j-1] {
-					rows[i][j] = min(rows[i][j], rows[i-2][j-2]+1)
-				}
-			}
-		}
+	if d := wording.Distance([]rune(pattern), []rune(name), globs); d <= 1 || !strings.EqualFold(pattern, name) {
+		return d
 	}
-	d := rows[len(p)][len(n)]
-	if d > 1 && strings.EqualFold(pattern, name) {
-		return 1
-	}
-	return d
+	return 1
 }
 
 // refuseUnmatched returns a refusal for each exact name under source.tables among the unmatched entries.

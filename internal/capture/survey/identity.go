@@ -74,7 +74,7 @@ type uniqueIndex struct {
 
 // usableIndexes returns the indexes of each table, best first. It takes no locks.
 func usableIndexes(ctx context.Context, conn *replication.Conn, tables []uint32) (map[uint32][]uniqueIndex, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT i.indrelid, i.indisprimary, k.columns,
        (WITH RECURSIVE tree (oid) AS (
           SELECT i.indexrelid UNION SELECT h.inhrelid FROM pg_catalog.pg_inherits h JOIN tree ON h.inhparent = tree.oid)
@@ -90,9 +90,6 @@ SELECT i.indrelid, i.indisprimary, k.columns,
  WHERE i.indrelid = ANY ($1) AND `+catalogsql.UniqueIndex+` AND NOT i.indisexclusion AND i.indexprs IS NULL
    AND cardinality(k.columns) = i.indnkeyatts
  ORDER BY i.indisreplident DESC, i.indisprimary DESC, i.indnkeyatts, i.indexrelid`, tables)
-	if err != nil {
-		return nil, fmt.Errorf("read unique indexes: %w", err)
-	}
 	list, err := pgx.CollectRows(rows, pgx.RowToStructByPos[uniqueIndex])
 	if err != nil {
 		return nil, fmt.Errorf("read unique indexes: %w", err)

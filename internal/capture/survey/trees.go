@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -56,15 +57,12 @@ func (c child) String() string { return c.Schema + "." + c.Name }
 
 // treeWarnings names the rows that are not sent although their table is captured, and the reverse.
 func (s *Surveyor) treeWarnings(ctx context.Context, v *Result) (warnings []Warning, err error) {
-	rows, err := v.in.Conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, v.in.Conn, `
 SELECT CASE WHEN c.relispartition THEN coalesce(pg_catalog.pg_partition_root(c.oid)::oid, 0) ELSE i.inhparent END,
        n.nspname::text, c.relname::text, c.relispartition, c.relkind = 'f'
   FROM pg_catalog.pg_inherits i JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid
   JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't' ORDER BY 2, 3`)
-	if err != nil {
-		return nil, fmt.Errorf("list child tables: %w", err)
-	}
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[child])
 	if err != nil {
 		return nil, fmt.Errorf("list child tables: %w", err)
@@ -147,10 +145,4 @@ func (s *Surveyor) withheldWarnings() (warnings []string) {
 }
 
 // listTables lists the first few names.
-func listTables(names []string) string {
-	const shown = 5
-	if len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-	}
-	return strings.Join(names, ", ")
-}
+func listTables(names []string) string { return wording.List(names, 5) }

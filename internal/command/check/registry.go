@@ -3,10 +3,10 @@ package check
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/router"
 	wire "github.com/walrelay/walrelay/router/schema"
@@ -39,10 +39,7 @@ func (s *section) addSchemas(errs []error) {
 
 func (s *section) addNotForConnect(tables map[string][]string) {
 	for _, kind := range slices.Sorted(maps.Keys(tables)) {
-		names := tables[kind][0]
-		if more := len(tables[kind]) - 1; more > 0 {
-			names += fmt.Sprintf(" and %d more", more)
-		}
+		names := wording.List(tables[kind], 1)
 		s.add(Warning, "Kafka Connect's converters cannot read the %s of %s", kind, names).Remedy =
 			"set format.kafka-connect: always if they read these topics, or else never; " +
 				"see docs/schema-registry.md#kafka-connect-sinks"

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 )
 
@@ -150,4 +150,4 @@ func (s *section) failed(err error) bool {
 }
 
 // list formats the first few names.
-func list(names []string) string { return problem.List(names) }
+func list(names []string) string { return wording.List(names, 8) }

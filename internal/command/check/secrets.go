@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -46,22 +47,19 @@ type Column struct {
 
 // ReadColumns returns the columns of tables, without their treatment. It reads no rows.
 func ReadColumns(ctx context.Context, conn *replication.Conn, oids []uint32) (map[uint32][]Column, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypmod), t.typcategory::text,
        EXISTS (SELECT FROM pg_catalog.pg_index i
                 WHERE i.indrelid = a.attrelid AND (i.indisprimary OR i.indisreplident) AND a.attnum = ANY (i.indkey))
   FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
  WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum`, oids)
-	if err != nil {
-		return nil, fmt.Errorf("list columns: %w", err)
-	}
 	var (
 		oid      uint32
 		c        Column
 		category string
 	)
 	columns := map[uint32][]Column{}
-	_, err = pgx.ForEachRow(rows, []any{&oid, &c.Name, &c.Type, &category, &c.Key}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&oid, &c.Name, &c.Type, &category, &c.Key}, func() error {
 		c.Secret = strings.Contains("SUA", category) && looksSecret(c.Name) ||
 			category == "N" && secretNumberName.MatchString(words(c.Name))
 		columns[oid] = append(columns[oid], c)

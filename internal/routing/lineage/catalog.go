@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -53,7 +54,7 @@ func readCatalog(ctx context.Context, conn *replication.Conn, publication string
 		inSchema = ` OR c.relnamespace IN (
            SELECT pnnspid FROM pg_catalog.pg_publication_namespace WHERE pnpubid = (SELECT oid FROM p))`
 	}
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 WITH p AS (SELECT oid, puballtables, pubviaroot FROM pg_catalog.pg_publication WHERE pubname = $1)
 SELECT c.oid, n.nspname::text, c.relname::text, `+parentSQL+`, c.relkind = 'p',
        ((SELECT puballtables FROM p) OR c.oid IN (
@@ -61,32 +62,24 @@ SELECT c.oid, n.nspname::text, c.relname::text, `+parentSQL+`, c.relkind = 'p',
        (SELECT pubviaroot FROM p) IS TRUE
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`, publication)
-	if err != nil {
-		return catalog{}, fmt.Errorf("read partition trees: %w", err)
-	}
 	c := catalog{tables: map[uint32]catalogTable{}}
 	var (
 		oid uint32
 		t   catalogTable
 	)
 	columns := []any{&oid, &t.schema, &t.name, &t.parent, &t.partitioned, &t.listed, &c.viaRoot}
-	if _, err = pgx.ForEachRow(rows, columns, func() error { c.tables[oid] = t; return nil }); err != nil {
+	if _, err := pgx.ForEachRow(rows, columns, func() error { c.tables[oid] = t; return nil }); err != nil {
 		return catalog{}, fmt.Errorf("read partition trees: %w", err)
 	}
+	var err error
 	c.walEnd, c.oldestSlot, err = readWAL(ctx, conn) // last, so that walEnd follows every drop that the list shows
 	return c, err
 }
 
 func readWAL(ctx context.Context, conn *replication.Conn) (end, oldestSlot checkpoint.LSN, err error) {
-	var endText, oldestText string
 	err = conn.QueryRow(ctx, replication.WALEndQuery+`, (SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
-  FROM pg_catalog.pg_replication_slots WHERE database = current_database())`).Scan(&endText, &oldestText)
-	if err == nil {
-		end, err = checkpoint.ParseLSN(endText)
-	}
-	if err == nil {
-		oldestSlot, err = checkpoint.ParseLSN(oldestText)
-	}
+  FROM pg_catalog.pg_replication_slots WHERE database = current_database())`).
+		Scan(catalogsql.Parsed(&end, checkpoint.ParseLSN), catalogsql.Parsed(&oldestSlot, checkpoint.ParseLSN))
 	if err != nil {
 		return 0, 0, fmt.Errorf("read the range of retained WAL: %w", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -79,16 +80,12 @@ func settleRead(attributes []replication.Attribute, c *replication.Change) []rep
 
 // readHorizon returns the end of WAL, and the catalog_xmin of a slot or 0.
 func (l *Lookup) readHorizon(ctx context.Context, slot string) (walEnd checkpoint.LSN, xmin checkpoint.XID, err error) {
-	var end string
 	err = l.conn.QueryRow(ctx, replication.WALEndQuery+`, (
 SELECT greatest(min(next.xid - ((next.xid - s.catalog_xmin::text::int8) & 4294967295)), 0)
   FROM pg_catalog.pg_replication_slots s,
        (SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8 AS xid) next
  WHERE s.slot_name = $1::text OR $1::text = '' AND s.active AND s.database = pg_catalog.current_database())`,
-		slot).Scan(&end, &xmin)
-	if err == nil {
-		walEnd, err = checkpoint.ParseLSN(end)
-	}
+		slot).Scan(catalogsql.Parsed(&walEnd, checkpoint.ParseLSN), &xmin)
 	if err != nil {
 		return 0, 0, fmt.Errorf("read the oldest transaction of the slot: %w", err)
 	}
