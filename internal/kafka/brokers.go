@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -42,13 +43,39 @@ func (c *Topics) Connect(ctx context.Context, seeds []string) error {
 	return nil
 }
 
-// producerOpts returns the client options that follow from Connect.
-func (c *Topics) producerOpts() []kgo.Opt {
-	opts := []kgo.Opt{kgo.BrokerMaxWriteBytes(c.requestBytes)}
+// newProducerClient returns a client that writes batches of up to maxRecords records, with what Connect has found.
+func (c *Topics) newProducerClient(
+	o ClientOptions, codec kgo.CompressionCodec, maxRecords int, more ...kgo.Opt,
+) (*kgo.Client, error) {
+	opts := append(o.Opts(),
+		kgo.RequiredAcks(kgo.AllISRAcks()),
+		compressWith(codec),
+		kgo.RecordPartitioner(explicitPartitioner{}),
+		// This is called for a topic's first record. The topic cache has the topic by then: Fence adds the checkpoint
+		// topic, and routing adds the others.
+		kgo.ProducerBatchMaxBytesFn(c.maxBatchBytes),
+		// A whole batch is produced and then flushed. Lingering until then maximises the size of record batches.
+		kgo.ProducerLinger(time.Second),
+		kgo.MaxBufferedRecords(2*maxRecords+1<<16),
+		kgo.MetadataMaxAge(30*time.Second),
+		kgo.MetadataMinAge(250*time.Millisecond),
+		kgo.BrokerMaxWriteBytes(c.requestBytes),
+	)
 	if c.seeds != nil {
 		opts = append(opts, kgo.SeedBrokers(c.seeds...))
 	}
-	return opts
+	client, err := kgo.NewClient(append(opts, more...)...)
+	if err != nil {
+		return nil, fmt.Errorf("create Kafka producer: %w", err)
+	}
+	return client, nil
+}
+
+func (c *Topics) maxBatchBytes(topic string) int32 {
+	if t := c.Lookup(topic); t != nil && t.MaxMessageBytes > 0 {
+		return min(t.MaxMessageBytes, 1<<30) // the client's maximum
+	}
+	return min(1000012, c.requestBytes) // the client's default
 }
 
 // seedPinger asks all seed brokers at once. The client asks them in order, and waits ten seconds for each that hangs.
@@ -76,9 +103,7 @@ func answeringSeeds(ctx context.Context, cl *kgo.Client, addresses []string) []s
 	results := make(chan int, len(seeds)) // a seed's index, or -1 if it failed
 	for i, seed := range seeds {
 		go func() {
-			req := kmsg.NewPtrMetadataRequest()
-			req.Topics = []kmsg.MetadataRequestTopic{} // none
-			if _, err := seed.Request(ctx, req); err != nil {
+			if _, err := seed.Request(ctx, metadataRequest()); err != nil {
 				results <- -1
 			} else {
 				results <- i
@@ -112,9 +137,7 @@ func readRequestLimit(ctx context.Context, cl *kgo.Client) int {
 	const name = "socket.request.max.bytes"
 	ctx, cancel := context.WithTimeout(ctx, settingTimeout)
 	defer cancel()
-	metadata := kmsg.NewPtrMetadataRequest()
-	metadata.Topics = []kmsg.MetadataRequestTopic{}
-	cluster, err := metadata.RequestWith(ctx, cl)
+	cluster, err := metadataRequest().RequestWith(ctx, cl)
 	if err != nil || len(cluster.Brokers) == 0 {
 		return 0
 	}

@@ -26,13 +26,12 @@ const (
 
 // ClientOptions holds the settings shared by all Kafka clients of a process. Its secrets are never logged.
 type ClientOptions struct {
-	Brokers  []string         // host:port of the seed brokers
-	ClientID string           // shown in the brokers' logs and quotas
-	TLS      *tls.Config      // nil for plain text
-	SASL     []sasl.Mechanism // tried in order; none for no authentication
-	Logger   zerolog.Logger   // receives the client's internal log
-	Hooks    []kgo.Hook       // installed on every client, for example for metrics
-	Trouble  *Trouble         // if not nil, learns why the client waits
+	Brokers []string         // host:port of the seed brokers
+	TLS     *tls.Config      // nil for plain text
+	SASL    []sasl.Mechanism // tried in order; none for no authentication
+	Logger  zerolog.Logger   // receives the client's internal log
+	Hooks   []kgo.Hook       // installed on every client, for example for metrics
+	Trouble *Trouble         // if not nil, learns why the client waits
 
 	// ReloadTLS, if not nil, replaces TLS for each new connection, so that certificates can be rotated.
 	ReloadTLS func() (*tls.Config, error)
@@ -54,9 +53,6 @@ func (o ClientOptions) Opts() []kgo.Opt {
 	}
 	if o.Trouble != nil {
 		opts = append(opts, kgo.WithLogger(troubleLogger{&kgoLogger{o.Logger}, o.Trouble}), kgo.WithHooks(o.Trouble))
-	}
-	if o.ClientID != "" {
-		opts = append(opts, kgo.ClientID(o.ClientID))
 	}
 	if len(o.SASL) > 0 {
 		opts = append(opts, kgo.SASL(o.SASL...))
@@ -165,10 +161,6 @@ func (l *kgoLogger) Log(level kgo.LogLevel, msg string, keyvals ...any) {
 		switch v := keyvals[i+1].(type) {
 		case error:
 			e = e.AnErr(key, v)
-		case string:
-			e = e.Str(key, v)
-		case time.Duration:
-			e = e.Str(key, v.String())
 		case bool, int, int16, int32, int64, uint64:
 			e = e.Interface(key, v)
 		default:

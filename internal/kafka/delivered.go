@@ -183,13 +183,7 @@ func listPartitions(ctx context.Context, cl *kgo.Client, topics []string) (all [
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	req := kmsg.NewPtrMetadataRequest()
-	for _, name := range topics {
-		t := kmsg.NewMetadataRequestTopic()
-		t.Topic = kmsg.StringPtr(name)
-		req.Topics = append(req.Topics, t)
-	}
-	resp, err := req.RequestWith(ctx, cl)
+	resp, err := metadataRequest(topics...).RequestWith(ctx, cl)
 	if err != nil {
 		return nil, fmt.Errorf("describe topics: %w", err)
 	}

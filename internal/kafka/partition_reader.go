@@ -94,52 +94,82 @@ func (f *PartitionReader) fetch(ctx context.Context, offset int64) (fp kgo.Fetch
 			return fp, 0, err
 		}
 	}
-	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = f.partition, offset, f.bytes
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic, rt.TopicID = f.topic, f.id
-	rt.Partitions = append(rt.Partitions, rp)
-	req := kmsg.NewPtrFetchRequest()
-	// Rely on the partition limit. kfake omits the list of aborted transactions if the request limit truncates the
-	// response.
-	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, math.MaxInt32, int32(readWait/time.Millisecond)
-	req.IsolationLevel = 1 // read_committed
-	req.SessionEpoch = -1  // no fetch session
-	req.Topics = append(req.Topics, rt)
+	one := partitionFetch{
+		topic: f.topic, partition: f.partition, offset: offset, bytes: f.bytes, wait: readWait, isolation: readCommitted,
+	}
 	sent := time.Now()
-	kresp, err := f.cl.Broker(int(f.leader)).RetriableRequest(ctx, req)
+	resp, err := f.cl.Broker(int(f.leader)).RetriableRequest(ctx, one.request(f.id, anyEpoch))
 	if f.OnWait != nil {
 		f.OnWait(time.Since(sent))
 	}
 	if err != nil {
 		return fp, 0, err
 	}
-	resp := kresp.(*kmsg.FetchResponse)
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return fp, 0, err
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return fp, 0, fmt.Errorf("fetch response has %d topics, want one topic with one partition", len(resp.Topics))
-	}
-	opts := kgo.ProcessFetchPartitionOpts{
-		Offset: offset, Topic: f.topic, Partition: f.partition, IsolationLevel: kgo.ReadCommitted(),
-	}
-	fp, next = kgo.ProcessFetchPartition(opts, &resp.Topics[0].Partitions[0], f.decompressor, nil)
+	fp, next, _ = one.parse(resp, f.decompressor)
 	return fp, next, fp.Err
 }
 
-func (f *PartitionReader) findLeader(ctx context.Context) error {
-	rt := kmsg.NewMetadataRequestTopic()
-	rt.Topic = kmsg.StringPtr(f.topic)
-	req := kmsg.NewPtrMetadataRequest()
+// partitionFetch is one fetch of one partition.
+type partitionFetch struct {
+	topic     string
+	partition int32
+	offset    int64
+	bytes     int32
+	wait      time.Duration
+	isolation int8
+	control   bool // keep transaction markers
+}
+
+// anyEpoch is the leader epoch of a request that any leader may answer.
+const anyEpoch = -1
+
+// request sets both topic name and id. The protocol version determines which is sent.
+func (f partitionFetch) request(topicID [16]byte, leaderEpoch int32) *kmsg.FetchRequest {
+	rp := kmsg.NewFetchRequestTopicPartition()
+	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = f.partition, f.offset, f.bytes
+	rp.CurrentLeaderEpoch = leaderEpoch
+	rt := kmsg.NewFetchRequestTopic()
+	rt.Topic, rt.TopicID = f.topic, topicID
+	rt.Partitions = append(rt.Partitions, rp)
+	req := kmsg.NewPtrFetchRequest()
+	// Use only the partition's limit. kfake omits the aborted transactions if the request's limit truncates the
+	// response.
+	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, math.MaxInt32, int32(f.wait/time.Millisecond)
+	req.IsolationLevel = f.isolation
+	req.SessionEpoch = -1 // no fetch session
 	req.Topics = append(req.Topics, rt)
+	return req
+}
+
+// parse returns the records of a response, the next offset and the bytes fetched. Any error is in fp.Err.
+func (f partitionFetch) parse(r kmsg.Response, d kgo.Decompressor) (fp kgo.FetchPartition, next int64, size int) {
+	resp := r.(*kmsg.FetchResponse)
+	if fp.Err = kerr.ErrorForCode(resp.ErrorCode); fp.Err != nil {
+		return fp, 0, 0
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		fp.Err = fmt.Errorf("fetch response has %d topics, want one topic with one partition", len(resp.Topics))
+		return fp, 0, 0
+	}
+	opts := kgo.ProcessFetchPartitionOpts{
+		KeepControlRecords: f.control, Offset: f.offset, Topic: f.topic, Partition: f.partition,
+	}
+	if f.isolation == readCommitted {
+		opts.IsolationLevel = kgo.ReadCommitted()
+	}
+	p := &resp.Topics[0].Partitions[0]
+	fp, next = kgo.ProcessFetchPartition(opts, p, d, nil)
+	return fp, next, len(p.RecordBatches)
+}
+
+func (f *PartitionReader) findLeader(ctx context.Context) error {
 	// The caller has just listed the offsets, so the first lookup needs no request. A later one follows an error.
 	maxAge := time.Second
 	if f.lookedUp {
 		maxAge = time.Nanosecond
 	}
 	f.lookedUp = true
-	resp, err := f.cl.RequestCachedMetadata(ctx, req, maxAge)
+	resp, err := f.cl.RequestCachedMetadata(ctx, metadataRequest(f.topic), maxAge)
 	if err != nil {
 		return err
 	}

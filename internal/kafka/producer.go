@@ -72,26 +72,15 @@ const refreshAge = time.Second
 // NewProducer returns a Producer. Call Fence, then Resume, then Deliver.
 func NewProducer(o ProducerOptions, catalog *Topics, m *Metrics) (*Producer, error) {
 	p := &Producer{o: o, catalog: catalog, metrics: m, topics: map[*router.Topic]int{}}
-	opts := append(o.Client.Opts(),
+	client, err := catalog.newProducerClient(o.Client, o.Compression, o.MaxRecords,
 		kgo.TransactionalID(o.TransactionalID),
 		kgo.TransactionTimeout(o.TransactionTimeout),
 		kgo.WithHooks(&p.endTxns, &p.dropped),
-		kgo.RequiredAcks(kgo.AllISRAcks()),
-		compressWith(o.Compression),
-		kgo.RecordPartitioner(explicitPartitioner{}),
-		kgo.ProducerBatchMaxBytesFn(p.maxBatchBytes),
-		// Deliver produces a whole batch and then flushes. Lingering until then maximises the size of record
-		// batches.
-		kgo.ProducerLinger(time.Second),
-		kgo.MaxBufferedRecords(2*o.MaxRecords+1<<16),
 		kgo.ConcurrentTransactionsBackoff(2*time.Millisecond),
 		kgo.RetryBackoffFn(retryBackoff),
-		kgo.MetadataMaxAge(30*time.Second),
-		kgo.MetadataMinAge(250*time.Millisecond),
 	)
-	client, err := kgo.NewClient(append(opts, catalog.producerOpts()...)...)
 	if err != nil {
-		return nil, fmt.Errorf("create Kafka producer: %w", err)
+		return nil, err
 	}
 	p.client, p.markers = client, newMarkerWaiter(client, o.TransactionalID)
 	return p, nil
@@ -99,17 +88,6 @@ func NewProducer(o ProducerOptions, catalog *Topics, m *Metrics) (*Producer, err
 
 // Close closes the client. The next Fence aborts any open transaction.
 func (p *Producer) Close() { p.client.Close() }
-
-// maxBatchBytes is called for a topic's first record. The topic cache has the topic by then: Fence adds the checkpoint
-// topic, and routing adds the others.
-func (p *Producer) maxBatchBytes(topic string) int32 { return maxBatchBytes(p.catalog, topic) }
-
-func maxBatchBytes(c *Topics, topic string) int32 {
-	if t := c.Lookup(topic); t != nil && t.MaxMessageBytes > 0 {
-		return min(t.MaxMessageBytes, 1<<30) // the client's maximum
-	}
-	return min(1000012, c.requestBytes) // the client's default
-}
 
 // NoCoordinatorRemedy is the next step if Kafka cannot create its transaction log.
 const NoCoordinatorRemedy = "start all brokers; with fewer than 3, lower transaction.state.log.replication.factor " +

@@ -85,7 +85,7 @@ func (s *shop) context() context.Context {
 func (s *shop) newProducer() *Producer {
 	s.t.Helper()
 	p, err := NewProducer(ProducerOptions{
-		Client:             ClientOptions{Brokers: s.kafka.Brokers(), ClientID: "test", Logger: zerolog.Nop(), Dial: s.faults.dial},
+		Client:             ClientOptions{Brokers: s.kafka.Brokers(), Logger: zerolog.Nop(), Dial: s.faults.dial},
 		TransactionalID:    s.name,
 		TransactionTimeout: s.timeout,
 		Compression:        kgo.Lz4Compression(),
@@ -744,7 +744,7 @@ func TestAMissingACLOnTheTransactionalIDIsNamed(t *testing.T) {
 	client, fake := fakeKafka(t)
 	fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.InitProducerID}, Err: kerr.TransactionalIDAuthorizationFailed, Count: -1})
 	p, err := NewProducer(ProducerOptions{
-		Client: ClientOptions{Brokers: fake.ListenAddrs(), ClientID: "test", Logger: zerolog.Nop()}, TransactionalID: "walrelay-shop",
+		Client: ClientOptions{Brokers: fake.ListenAddrs(), Logger: zerolog.Nop()}, TransactionalID: "walrelay-shop",
 		TransactionTimeout: time.Minute, Compression: kgo.Lz4Compression(), Logger: zerolog.Nop(),
 	}, NewTopics(client), NewMetrics(nil))
 	if err != nil {

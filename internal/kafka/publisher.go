@@ -37,29 +37,15 @@ type Publisher struct {
 
 // NewPublisher returns a Publisher, which connects on first use.
 func NewPublisher(o PublisherOptions, catalog *Topics, m *Metrics) (*Publisher, error) {
-	p := &Publisher{o: o, catalog: catalog, metrics: m}
-	opts := append(o.Client.Opts(),
-		kgo.RequiredAcks(kgo.AllISRAcks()),
-		compressWith(o.Compression),
-		kgo.RecordPartitioner(explicitPartitioner{}),
-		kgo.ProducerBatchMaxBytesFn(p.maxBatchBytes),
-		kgo.ProducerLinger(time.Second), // until Publish flushes
-		kgo.MaxBufferedRecords(2*o.MaxRecords+1<<16),
-		kgo.MetadataMaxAge(30*time.Second),
-		kgo.MetadataMinAge(250*time.Millisecond),
-	)
-	client, err := kgo.NewClient(append(opts, catalog.producerOpts()...)...)
+	client, err := catalog.newProducerClient(o.Client, o.Compression, o.MaxRecords)
 	if err != nil {
-		return nil, fmt.Errorf("create Kafka producer: %w", err)
+		return nil, err
 	}
-	p.client = client
-	return p, nil
+	return &Publisher{o: o, client: client, catalog: catalog, metrics: m}, nil
 }
 
 // Close closes the client. Buffered records are discarded; records in flight may still arrive.
 func (p *Publisher) Close() { p.client.Close() }
-
-func (p *Publisher) maxBatchBytes(topic string) int32 { return maxBatchBytes(p.catalog, topic) }
 
 // Publish writes the records of b. It waits until each is rejected or acknowledged by all in-sync replicas, or
 // until ctx ends. acked has one entry per record, in routing order. Unacknowledged records may have been written

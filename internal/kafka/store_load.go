@@ -86,11 +86,8 @@ func (s *Store) Peek(ctx context.Context) (c checkpoint.Checkpoint, found bool, 
 	if err != nil || t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
 		return c, false, err
 	}
-	var sp span
-	if sp.start, err = s.offset(ctx, earliest, readUncommitted); err != nil {
-		return c, false, err
-	}
-	if sp.end, err = s.offset(ctx, latest, readCommitted); err != nil {
+	sp, err := s.committedSpan(ctx)
+	if err != nil {
 		return c, false, err
 	}
 	r, err := s.lastBefore(ctx, sp.start, sp.end, checkpoint.KeyPosition)

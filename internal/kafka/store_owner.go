@@ -43,17 +43,13 @@ func (s *Store) verifyRecords(ctx context.Context) error {
 	if strings.HasPrefix(s.o.Topic, defaultTopicPrefix) {
 		return nil
 	}
-	start, err := s.offset(ctx, earliest, readUncommitted)
-	if err != nil {
-		return err
-	}
-	end, err := s.offset(ctx, latest, readCommitted)
+	sp, err := s.committedSpan(ctx)
 	if err != nil {
 		return err
 	}
 	// A newer release may write unknown keys, so one known key among the first records is enough.
 	known, read := false, 0
-	err = s.scan(ctx, start, end, readCommitted, false, func(r *kgo.Record) (bool, error) {
+	err = s.scan(ctx, sp.start, sp.end, readCommitted, false, func(r *kgo.Record) (bool, error) {
 		_, request := checkpoint.RequestID(r.Key)
 		key := string(r.Key)
 		known = request || key == checkpoint.KeyPosition || key == checkpoint.KeyState || key == checkpoint.KeySlot

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -33,7 +32,15 @@ const (
 // span is the offset range of the log at one point in time.
 type span struct {
 	start int64 // log start offset
-	end   int64 // high watermark; everything below it is stable
+	end   int64 // everything below it is stable
+}
+
+// committedSpan returns the log's offset range up to its first open transaction.
+func (s *Store) committedSpan(ctx context.Context) (sp span, err error) {
+	if sp.start, err = s.offset(ctx, earliest, readUncommitted); err == nil {
+		sp.end, err = s.offset(ctx, latest, readCommitted)
+	}
+	return sp, err
 }
 
 // stableSpan returns the log's offset range once no transaction is open within it.
@@ -75,9 +82,7 @@ func (s *Store) offset(ctx context.Context, timestamp int64, isolation int8) (of
 	request := func() kmsg.Request {
 		rp := kmsg.NewListOffsetsRequestTopicPartition()
 		rp.Timestamp, rp.CurrentLeaderEpoch = timestamp, s.epoch
-		rt := kmsg.NewListOffsetsRequestTopic()
-		rt.Topic = s.o.Topic
-		rt.Partitions = append(rt.Partitions, rp)
+		rt := kmsg.ListOffsetsRequestTopic{Topic: s.o.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{rp}}
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.IsolationLevel = isolation
 		req.Topics = append(req.Topics, rt)
@@ -177,46 +182,15 @@ func (s *Store) scan(
 func (s *Store) fetch(
 	ctx context.Context, offset int64, isolation int8, control bool,
 ) (fp kgo.FetchPartition, next int64, err error) {
-	opts := kgo.ProcessFetchPartitionOpts{
-		KeepControlRecords: control, Offset: offset, Topic: s.o.Topic, IsolationLevel: kgo.ReadUncommitted(),
+	f := partitionFetch{
+		topic: s.o.Topic, offset: offset, bytes: fetchBytes, wait: pollInterval, isolation: isolation, control: control,
 	}
-	if isolation == readCommitted {
-		opts.IsolationLevel = kgo.ReadCommitted()
-	}
-	err = s.requestLeader(ctx, func() kmsg.Request { return s.fetchRequest(offset, isolation) },
-		func(kresp kmsg.Response) error {
-			resp := kresp.(*kmsg.FetchResponse)
-			if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-				return err
-			}
-			if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-				return fmt.Errorf("expected one topic with one partition in the response, got %d topics",
-					len(resp.Topics))
-			}
-			p := &resp.Topics[0].Partitions[0]
-			s.stats.fetches++
-			s.stats.bytes += len(p.RecordBatches)
-			fp, next = kgo.ProcessFetchPartition(opts, p, s.decompressor, nil)
-			return fp.Err // holds the partition's error code too
-		})
+	err = s.requestLeader(ctx, func() kmsg.Request { return f.request(s.id, s.epoch) }, func(resp kmsg.Response) error {
+		var size int
+		fp, next, size = f.parse(resp, s.decompressor)
+		s.stats.fetches++
+		s.stats.bytes += size
+		return fp.Err
+	})
 	return fp, next, err
-}
-
-// fetchRequest sets both topic name and id. The protocol version determines which is sent.
-func (s *Store) fetchRequest(offset int64, isolation int8) *kmsg.FetchRequest {
-	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.FetchOffset, rp.CurrentLeaderEpoch = offset, s.epoch
-	rp.PartitionMaxBytes = fetchBytes
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic, rt.TopicID = s.o.Topic, s.id
-	rt.Partitions = append(rt.Partitions, rp)
-	req := kmsg.NewPtrFetchRequest()
-	// Use only the partition's limit. kfake omits the aborted transactions if the request's limit truncates the
-	// response.
-	req.MinBytes, req.MaxBytes = 1, math.MaxInt32
-	req.MaxWaitMillis = int32(pollInterval / time.Millisecond)
-	req.IsolationLevel = isolation
-	req.SessionEpoch = -1 // no fetch session
-	req.Topics = append(req.Topics, rt)
-	return req
 }

@@ -22,15 +22,11 @@ func (s *Store) WriteSlotCreation(ctx context.Context, b *checkpoint.SlotCreatio
 // LoadSlotCreation returns the newest slot creation record, or nil. These records precede the first checkpoint, so
 // it reads from the start of the log.
 func (s *Store) LoadSlotCreation(ctx context.Context) (b *checkpoint.SlotCreation, err error) {
-	start, err := s.offset(ctx, earliest, readUncommitted)
+	sp, err := s.committedSpan(ctx)
 	if err != nil {
 		return nil, err
 	}
-	end, err := s.offset(ctx, latest, readCommitted)
-	if err != nil {
-		return nil, err
-	}
-	err = s.scan(ctx, start, end, readCommitted, false, func(r *kgo.Record) (bool, error) {
+	err = s.scan(ctx, sp.start, sp.end, readCommitted, false, func(r *kgo.Record) (bool, error) {
 		if string(r.Key) != checkpoint.KeySlot {
 			return string(r.Key) != checkpoint.KeyPosition, nil
 		}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -268,16 +269,19 @@ func fetchMetadata(ctx context.Context, cl *kgo.Client, names []string) ([]kmsg.
 // uncachedRequest hides a request's type from the client, which would keep a copy of each topic's metadata: 1 KB each.
 type uncachedRequest struct{ kmsg.Request }
 
+// metadataRequest asks for these topics only, even if there are none. It creates no topic.
+func metadataRequest(names ...string) *kmsg.MetadataRequest {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = make([]kmsg.MetadataRequestTopic, len(names))
+	for i, name := range names {
+		req.Topics[i].Topic = kmsg.StringPtr(name)
+	}
+	return req
+}
+
 // requestMetadata sends one request of fetchMetadata.
 func requestMetadata(ctx context.Context, cl *kgo.Client, names []string) ([]kmsg.MetadataResponseTopic, error) {
-	metadata := kmsg.NewPtrMetadataRequest()
-	metadata.AllowAutoTopicCreation = false
-	for _, name := range names {
-		t := kmsg.NewMetadataRequestTopic()
-		t.Topic = kmsg.StringPtr(name)
-		metadata.Topics = append(metadata.Topics, t)
-	}
-	var req kmsg.Request = metadata
+	var req kmsg.Request = metadataRequest(names...)
 	if len(names) == topicsPerRequest { // smaller requests also update the client's list of brokers
 		req = uncachedRequest{req}
 	}
@@ -389,10 +393,7 @@ func (c *Topics) Refresh(ctx context.Context, names []string, maxAge time.Durati
 		return nil, nil
 	}
 	slices.SortFunc(due, func(a, b string) int {
-		if d := c.state(a).seen.Compare(c.state(b).seen); d != 0 {
-			return d
-		}
-		return strings.Compare(a, b)
+		return cmp.Or(c.state(a).seen.Compare(c.state(b).seen), strings.Compare(a, b))
 	})
 	due = slices.Compact(due)
 	md, err := fetchMetadata(ctx, c.cl, due[:min(len(due), topicsPerRefresh)])

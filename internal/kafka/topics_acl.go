@@ -20,13 +20,8 @@ func TopicDenied(err error) bool { return errors.Is(err, kerr.TopicAuthorization
 func (c *Topics) Unwritable(ctx context.Context, names []string) (map[string]error, error) {
 	refusals := map[string]error{}
 	for chunk := range slices.Chunk(names, topicsPerRequest) {
-		req := kmsg.NewPtrMetadataRequest()
-		req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, true
-		for _, name := range chunk {
-			t := kmsg.NewMetadataRequestTopic()
-			t.Topic = kmsg.StringPtr(name)
-			req.Topics = append(req.Topics, t)
-		}
+		req := metadataRequest(chunk...)
+		req.IncludeTopicAuthorizedOperations = true
 		resp, err := c.cl.Request(ctx, uncachedRequest{req})
 		if err != nil {
 			return nil, fmt.Errorf("look up the ACLs of topics %s: %w", listTopics(chunk), err)

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -244,10 +245,4 @@ func missingTopics(names []string, spec TopicSpec) error {
 }
 
 // listTopics formats up to ten topic names for a message.
-func listTopics(names []string) string {
-	const maxLen = 10
-	if len(names) <= maxLen {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxLen], ", "), len(names)-maxLen)
-}
+func listTopics(names []string) string { return wording.List(names, 10) }

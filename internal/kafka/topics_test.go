@@ -49,7 +49,7 @@ func fakeKafka(t *testing.T, opts ...kfake.Opt) (*kgo.Client, *kfake.Cluster) {
 
 func adminClient(t *testing.T, brokers []string) *kgo.Client {
 	t.Helper()
-	cl, err := NewAdminClient(ClientOptions{Brokers: brokers, ClientID: "test"})
+	cl, err := NewAdminClient(ClientOptions{Brokers: brokers})
 	if err != nil {
 		t.Fatal(err)
 	}
