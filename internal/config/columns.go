@@ -182,9 +182,8 @@ func (v *validator) tableEntry(path, entry string) {
 		v.report(path, entry, "cannot exclude tables here", "write schema.table with * and ?")
 	} else if !glob.IsPattern(entry) {
 		v.tableName(path, entry)
-	} else if err := checkGlob(entry, true); err != nil {
-		reason, remedy, _ := strings.Cut(err.Error(), "; ")
-		v.report(path, entry, reason, remedy)
+	} else {
+		v.reportGlob(path, entry, checkGlob(entry, true))
 	}
 }
 

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -159,12 +160,7 @@ type OutboxRoute struct {
 func (r OutboxRoute) IsZero() bool { return r == OutboxRoute{} }
 
 // Backlog returns Snapshot, or its default if it is empty.
-func (o Outbox) Backlog() string {
-	if o.Snapshot == "" {
-		return OutboxPending
-	}
-	return o.Snapshot
-}
+func (o Outbox) Backlog() string { return cmp.Or(o.Snapshot, OutboxPending) }
 
 // Topics configures topic names and how missing topics are created.
 type Topics struct {

@@ -65,23 +65,11 @@ func setScalar(v reflect.Value, text string) error {
 		v.Set(reflect.ValueOf(NewDSN(text)))
 		return nil
 	case Size:
-		n, err := ParseSize(text)
-		if err == nil {
-			v.SetInt(int64(n))
-		}
-		return err
+		return setParsed(v, text, ParseSize)
 	case Duration:
-		n, err := ParseDuration(text)
-		if err == nil {
-			v.SetInt(int64(n))
-		}
-		return err
+		return setParsed(v, text, ParseDuration)
 	case Percent:
-		n, err := parsePercent(text)
-		if err == nil {
-			v.SetInt(int64(n))
-		}
-		return err
+		return setParsed(v, text, parsePercent)
 	case bool:
 		switch strings.ToLower(text) {
 		case "true", "yes", "on":
@@ -102,6 +90,14 @@ func setScalar(v reflect.Value, text string) error {
 	}
 	v.SetString(text)
 	return nil
+}
+
+func setParsed[T ~int64](v reflect.Value, text string, parse func(string) (T, error)) error {
+	n, err := parse(text)
+	if err == nil {
+		v.SetInt(int64(n))
+	}
+	return err
 }
 
 // kindRemedy describes the expected syntax of a value of type t.

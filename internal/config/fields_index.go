@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 )
@@ -36,6 +37,15 @@ func specPath(path string) string {
 		b.WriteString("[]")
 	}
 	return b.String()
+}
+
+// bounds parses min and max as values of type t.
+func (s spec) bounds(t reflect.Type) (low, high int64) {
+	l, h := reflect.New(t).Elem(), reflect.New(t).Elem()
+	if setScalar(l, s.min) != nil || setScalar(h, s.max) != nil {
+		panic(fmt.Sprintf("field table: bounds of %s: %q, %q", s.path, s.min, s.max))
+	}
+	return l.Int(), h.Int()
 }
 
 // keys lists the keys of the mapping at prefix ("" is the file itself).

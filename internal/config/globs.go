@@ -66,15 +66,6 @@ func (g PrefixGlobs) Match(prefix string) bool {
 	return matched
 }
 
-// Validate returns the joined errors of all invalid patterns, or nil.
-func (g PrefixGlobs) Validate() error {
-	var errs []error
-	for _, p := range g {
-		errs = append(errs, checkGlob(p, false))
-	}
-	return errors.Join(errs...)
-}
-
 // checkGlob validates one pattern. The error text has the form "reason; remedy".
 func checkGlob(p string, table bool) error {
 	body := strings.TrimPrefix(p, "!")

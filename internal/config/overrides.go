@@ -2,14 +2,12 @@ package config
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
 // Override replaces keys of Topics for one table. Zero values inherit.
@@ -109,15 +107,4 @@ func (t table) overridesSchema() map[string]any {
 	}
 	entry := map[string]any{"type": nullable("object"), "properties": properties, "additionalProperties": false}
 	return map[string]any{"type": nullable("object"), "additionalProperties": entry}
-}
-
-func (p *printer) overrides(all map[string]Override, indent string) {
-	for _, table := range slices.Sorted(maps.Keys(all)) {
-		fmt.Fprintf(&p.out, "%s%s:\n", indent, quoting.YAMLKey(table))
-		for _, f := range fieldsOf(reflect.ValueOf(all[table])) {
-			if !f.value.IsZero() {
-				p.entry(f.key, f.value, "", indent+"  ")
-			}
-		}
-	}
 }

@@ -2,9 +2,9 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -57,30 +57,7 @@ func (p *printer) entry(key string, v reflect.Value, path, indent string) {
 		}
 	case v.Kind() == reflect.Map && v.Len() > 0:
 		p.out.WriteByte('\n')
-		keys := v.Interface()
-		if w, ok := keys.(Where); ok {
-			keys = map[string][]string(w)
-		}
-		switch m := keys.(type) {
-		case map[string]string:
-			for _, k := range slices.Sorted(maps.Keys(m)) {
-				fmt.Fprintf(&p.out, "%s  %s: %s\n", indent, quoting.YAMLKey(k), quoting.YAML(m[k]))
-			}
-		case map[string][]string:
-			for _, k := range slices.Sorted(maps.Keys(m)) {
-				fmt.Fprintf(&p.out, "%s  %s: %s\n", indent, quoting.YAMLKey(k), yamlList(m[k]))
-			}
-		case map[string]Unchanged:
-			for _, k := range slices.Sorted(maps.Keys(m)) {
-				fmt.Fprintf(&p.out, "%s  %s: {ignore: %s}\n", indent, quoting.YAMLKey(k), yamlList(m[k].Ignore))
-			}
-		case map[string]Override:
-			p.overrides(m, indent+"  ")
-		case map[string]Columns:
-			for _, k := range slices.Sorted(maps.Keys(m)) {
-				fmt.Fprintf(&p.out, "%s  %s: %s\n", indent, quoting.YAMLKey(k), m[k].flow())
-			}
-		}
+		p.dictionary(v, indent+"  ")
 	case v.Kind() == reflect.Map:
 		p.out.WriteString(" {}\n")
 	case v.Kind() == reflect.Slice:
@@ -98,6 +75,29 @@ func (p *printer) entry(key string, v reflect.Value, path, indent string) {
 		p.out.WriteString(" " + quoting.YAML(fmt.Sprint(v.Interface())) + "\n")
 	default: // numbers, booleans, sizes and durations are plain in YAML
 		fmt.Fprintf(&p.out, " %v\n", v.Interface())
+	}
+}
+
+// dictionary writes the entries of a mapping with arbitrary keys, sorted.
+func (p *printer) dictionary(v reflect.Value, indent string) {
+	byName := func(a, b reflect.Value) int { return cmp.Compare(a.String(), b.String()) }
+	for _, k := range slices.SortedFunc(v.Seq(), byName) {
+		key := quoting.YAMLKey(k.String())
+		switch element := v.MapIndex(k).Interface().(type) {
+		case Unchanged:
+			fmt.Fprintf(&p.out, "%s%s: {ignore: %s}\n", indent, key, yamlList(element.Ignore))
+		case Columns:
+			fmt.Fprintf(&p.out, "%s%s: %s\n", indent, key, element.flow())
+		case Override:
+			fmt.Fprintf(&p.out, "%s%s:\n", indent, key)
+			for _, f := range fieldsOf(v.MapIndex(k)) {
+				if !f.value.IsZero() {
+					p.entry(f.key, f.value, "", indent+"  ")
+				}
+			}
+		default:
+			p.entry(key, v.MapIndex(k), "", indent)
+		}
 	}
 }
 

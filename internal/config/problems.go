@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -79,25 +80,12 @@ func (p *Problems) reported(path string) bool {
 			return true
 		}
 	}
-	for _, q := range p.list {
-		if q.Path == path || inside(path, q.Path) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.list, func(q Problem) bool { return q.Path == path || inside(path, q.Path) })
 }
 
 // reportedWithin is like reported, but also considers the children of path.
 func (p *Problems) reportedWithin(path string) bool {
-	if p.reported(path) {
-		return true
-	}
-	for _, q := range p.list {
-		if inside(q.Path, path) {
-			return true
-		}
-	}
-	return false
+	return p.reported(path) || slices.ContainsFunc(p.list, func(q Problem) bool { return inside(q.Path, path) })
 }
 
 // err returns p, or an untyped nil if there are no problems.

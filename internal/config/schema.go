@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 )
 
 // Schema returns the JSON Schema (draft 2020-12) of the file, for editors. It is generated from the table and types
@@ -57,15 +58,8 @@ func (t table) groupSchema(path string, v reflect.Value) map[string]any {
 
 // holdsRequired reports whether a mapping contains a required key, which makes the mapping required too.
 func holdsRequired(t table, path string, v reflect.Value) bool {
-	if !isGroup(v.Type()) {
-		return false
-	}
-	for _, f := range fieldsOf(v) {
-		if t.at(join(path, f.key)).required {
-			return true
-		}
-	}
-	return false
+	required := func(f field) bool { return t.at(join(path, f.key)).required }
+	return isGroup(v.Type()) && slices.ContainsFunc(fieldsOf(v), required)
 }
 
 // valueSchema describes one value, including its default, if any.
@@ -125,11 +119,8 @@ func scalarSchema(v reflect.Value, s spec) map[string]any {
 	case bool:
 		return orReference(map[string]any{"type": "boolean"})
 	case int:
-		low, high := reflect.New(v.Type()).Elem(), reflect.New(v.Type()).Elem()
-		if setScalar(low, s.min) != nil || setScalar(high, s.max) != nil {
-			panic(fmt.Sprintf("field table: bounds of %s: %q, %q", s.path, s.min, s.max))
-		}
-		return orReference(map[string]any{"type": "integer", "minimum": low.Int(), "maximum": high.Int()})
+		low, high := s.bounds(v.Type())
+		return orReference(map[string]any{"type": "integer", "minimum": low, "maximum": high})
 	case Size:
 		return orReference(map[string]any{"type": "integer", "minimum": 0},
 			map[string]any{"type": "string", "pattern": `^ *[0-9]+ *([kKmMgGtT]?[iI]?[bB])? *$`})

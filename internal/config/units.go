@@ -15,17 +15,12 @@ type Size int64
 
 // sizeUnits lists the units in the order in which String tries them. String uses only the binary units, because
 // sizes are usually meant in powers of two.
-func sizeUnits() []struct {
+var sizeUnits = []struct {
 	name  string
 	bytes int64
-} {
-	return []struct {
-		name  string
-		bytes int64
-	}{
-		{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
-		{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1},
-	}
+}{
+	{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
+	{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1},
 }
 
 // ParseSize reads a number of bytes (8388608) or of a unit: KiB MiB GiB TiB in powers of 1024, also without the B as
@@ -42,7 +37,7 @@ func ParseSize(s string) (Size, error) {
 	if unit == "" {
 		return Size(n), nil
 	}
-	for _, u := range sizeUnits() {
+	for _, u := range sizeUnits {
 		if !strings.EqualFold(u.name, unit) && (len(unit) != 2 || !strings.EqualFold(u.name, unit+"B")) {
 			continue
 		}
@@ -56,7 +51,7 @@ func ParseSize(s string) (Size, error) {
 
 // String formats s for ParseSize, using the largest binary unit that divides it.
 func (s Size) String() string {
-	for _, u := range sizeUnits()[:4] {
+	for _, u := range sizeUnits[:4] {
 		if s != 0 && int64(s)%u.bytes == 0 {
 			return strconv.FormatInt(int64(s)/u.bytes, 10) + u.name
 		}

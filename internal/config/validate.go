@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -62,6 +63,14 @@ func (v *validator) report(path, value, reason, remedy string) {
 		value = at.text // the substituted value may be secret
 	}
 	v.add(Problem{Path: path, Line: at.line, Value: value, Reason: reason, Remedy: remedy})
+}
+
+// reportGlob reports err, if it is not nil. It is the result of checkGlob.
+func (v *validator) reportGlob(path, value string, err error) {
+	if err != nil {
+		reason, remedy, _ := strings.Cut(err.Error(), "; ")
+		v.report(path, value, reason, remedy)
+	}
 }
 
 // checkSpecs validates each value against the field table: required, choices and bounds.
@@ -129,18 +138,15 @@ func (v *validator) choice(path, val string, s spec) {
 	v.report(path, quoteEmpty(val), "is not one of the choices", remedy)
 }
 
-// bounds checks val against the bounds in s, which it first parses as val's type.
+// bounds checks val against the bounds in s.
 func (v *validator) bounds(path string, val reflect.Value, s spec) {
-	low, high := reflect.New(val.Type()).Elem(), reflect.New(val.Type()).Elem()
-	if setScalar(low, s.min) != nil || setScalar(high, s.max) != nil {
-		panic(fmt.Sprintf("field table: bounds of %s: %q, %q", path, s.min, s.max))
-	}
+	low, high := s.bounds(val.Type())
 	n := val.Int()
-	if n >= low.Int() && n <= high.Int() {
+	if n >= low && n <= high {
 		return
 	}
 	reason := fmt.Sprintf("is below %s", s.min)
-	if n > high.Int() {
+	if n > high {
 		reason = fmt.Sprintf("is above %s", s.max)
 	}
 	v.report(path, fmt.Sprint(val.Interface()), reason, fmt.Sprintf("write a value from %s to %s", s.min, s.max))
@@ -161,12 +167,9 @@ func (v *validator) name(c Config) {
 		return
 	}
 	right := strings.Trim(regexp.MustCompile(`[^a-z0-9_-]+`).ReplaceAllString(strings.ToLower(c.Name), "-"), "-_")
-	if right == "" {
-		right = "shop"
-	}
 	v.report("name", c.Name,
 		"must be lower-case letters, digits, - and _, beginning with a letter or digit, because slot and topics are "+
-			"named after it", "write for example "+right)
+			"named after it", "write for example "+cmp.Or(right, "shop"))
 }
 
 func (v *validator) source(c Config) {
@@ -250,10 +253,7 @@ func (v *validator) globs(path string, globs []string, tables bool, effect, all 
 	positive := false
 	for i, g := range globs {
 		positive = positive || !strings.HasPrefix(g, "!")
-		if err := checkGlob(g, tables); err != nil {
-			reason, remedy, _ := strings.Cut(err.Error(), "; ")
-			v.report(fmt.Sprintf("%s[%d]", path, i), quoteEmpty(g), reason, remedy)
-		}
+		v.reportGlob(fmt.Sprintf("%s[%d]", path, i), quoteEmpty(g), checkGlob(g, tables))
 	}
 	if len(globs) > 0 && !positive {
 		v.report(path, "["+strings.Join(globs, ", ")+"]", "has only excluding patterns, "+effect,
@@ -369,9 +369,4 @@ func orList(list []string) string {
 }
 
 // quoteEmpty makes an empty string visible in a message.
-func quoteEmpty(s string) string {
-	if s == "" {
-		return `""`
-	}
-	return s
-}
+func quoteEmpty(s string) string { return cmp.Or(s, `""`) }

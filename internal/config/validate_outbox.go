@@ -94,9 +94,8 @@ func (v *validator) outbox(path string, o Outbox, before []Outbox) {
 func (v *validator) outboxPattern(path, pattern string) {
 	if strings.HasPrefix(pattern, "!") {
 		v.report(path, pattern, "cannot exclude tables", "write a pattern that matches only the outbox tables")
-	} else if err := checkGlob(pattern, true); err != nil {
-		reason, remedy, _ := strings.Cut(err.Error(), "; ")
-		v.report(path, pattern, reason, remedy)
+	} else {
+		v.reportGlob(path, pattern, checkGlob(pattern, true))
 	}
 }
 

@@ -90,7 +90,7 @@ func TestGlobs(t *testing.T) {
 	if err := (Globs{"*.*", "!a.b"}).Validate(); err != nil {
 		t.Error(err)
 	}
-	if (Globs{"*.*", "x"}).Validate() == nil || (PrefixGlobs{`\`}).Validate() == nil {
+	if (Globs{"*.*", "x"}).Validate() == nil || checkGlob(`\`, false) == nil {
 		t.Error("bad patterns are taken")
 	}
 }

@@ -33,10 +33,7 @@ func (v *validator) where(path string, w Where) {
 		}
 		for _, pattern := range w[column] {
 			// Unlike a name, a value may be empty or have quotes.
-			if err := checkGlob("x"+strings.ReplaceAll(pattern, `"`, "x"), false); err != nil {
-				reason, remedy, _ := strings.Cut(err.Error(), "; ")
-				v.report(at, pattern, reason, remedy)
-			}
+			v.reportGlob(at, pattern, checkGlob("x"+strings.ReplaceAll(pattern, `"`, "x"), false))
 		}
 	}
 }

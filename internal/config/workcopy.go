@@ -34,12 +34,7 @@ var replacement = regexp.MustCompile(`^(pgosc_st_.+_[0-9a-f]{6}|_pgroll_new_.+|_
 // isWorkingCopy reports whether a table is a tool's working copy.
 func isWorkingCopy(schema, table string) bool {
 	name := schema + "." + table
-	for _, copied := range workingCopies {
-		if copied.MatchString(name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(workingCopies, func(copied *regexp.Regexp) bool { return copied.MatchString(name) })
 }
 
 // Capture reports whether a table is captured. It is like Match, except that a working copy needs an exact name.
@@ -50,12 +45,7 @@ func (g Globs) Capture(schema, table string) bool {
 	if !isWorkingCopy(schema, table) {
 		return true
 	}
-	for _, p := range g {
-		if isExact(p) && (Globs{p}).Match(schema, table) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(g, func(p string) bool { return isExact(p) && (Globs{p}).Match(schema, table) })
 }
 
 // Explicit reports whether a table is excluded, or listed by its exact name. That overrides what the patterns say
@@ -71,13 +61,6 @@ func (g Globs) Explicit(schema, table string) bool {
 
 // isExact reports whether a pattern selects exactly one name.
 func isExact(pattern string) bool {
-	for i := 0; i < len(pattern); i++ {
-		switch pattern[i] {
-		case '\\':
-			i++
-		case '*', '?':
-			return false
-		}
-	}
-	return !strings.HasPrefix(pattern, "!")
+	_, exact := ExactName(pattern)
+	return exact && !strings.HasPrefix(pattern, "!")
 }
