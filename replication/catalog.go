@@ -32,6 +32,9 @@ type Table struct {
 	RowSecurity bool
 	// Publications holds the sorted publications that list the table explicitly, without a row filter or column list.
 	Publications []string
+	// Publisher, if not empty, is the quoted name of a function (oid, inserts_only boolean). Sync calls it to add the
+	// table, which the role does not own. It also grants SELECT. Tables leaves it empty.
+	Publisher string
 }
 
 // String returns schema.table, unquoted, as the configuration's globs see it.
@@ -173,7 +176,7 @@ WITH rel AS (
     CROSS JOIN LATERAL ` + PartitionTreeSQL("root.oid") + ` tree
     JOIN rel l ON l.oid = tree.relid AND l.relkind = 'r'
     JOIN pg_catalog.pg_namespace n ON n.oid = l.relnamespace
-   WHERE root.relkind = 'p' AND NOT root.relispartition AND NOT l.updatable
+   WHERE root.relkind = 'p' AND (NOT root.relispartition OR root.oid = ANY ($1)) AND NOT l.updatable
    GROUP BY root.oid
 )
 SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.relowner)::text,
@@ -186,7 +189,7 @@ SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.rel
   FROM rel r
   JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace
   LEFT JOIN bad_leaf b ON b.oid = r.oid
- WHERE NOT r.relispartition AND r.relpersistence = 'p'
+ WHERE (NOT r.relispartition OR r.oid = ANY ($1)) AND r.relpersistence = 'p'
    AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
                     WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = r.oid
@@ -197,8 +200,11 @@ SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.rel
 // Tables lists the tables that can be captured: ordinary and partitioned ones that are
 // logged, and belong neither to the system nor to an extension. Partitions are left
 // out, because they are published through their root.
-func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) {
-	rows, err := conn.Query(ctx, tablesSQL(ServerMajor(conn.PgConn())))
+func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) { return TablesWith(ctx, conn, nil) }
+
+// TablesWith is like Tables, but also lists the given partitions.
+func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Table, error) {
+	rows, err := conn.Query(ctx, tablesSQL(ServerMajor(conn.PgConn())), append([]uint32{}, partitions...))
 	if err != nil {
 		return nil, fmt.Errorf("list tables: %w", err)
 	}

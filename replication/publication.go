@@ -330,6 +330,7 @@ type move struct {
 	sql      string
 	from, to string // publication names; empty: none
 	stays    bool   // it is in the main publication too, for now
+	through  string // see Table.Publisher
 }
 
 // moves returns the changes that the targets need. They are sorted by OID, so that two instances cannot deadlock.
@@ -352,7 +353,8 @@ func moves(targets []target) []move {
 		for _, t := range tg.want {
 			want[t.OID] = true
 			if !have[t.OID] {
-				at(PublishedTable{OID: t.OID, Schema: t.Schema, Name: t.Name}).to = tg.name
+				m := at(PublishedTable{OID: t.OID, Schema: t.Schema, Name: t.Name})
+				m.to, m.through = tg.name, t.Publisher
 			}
 		}
 		for _, t := range tg.have.Tables {

@@ -170,7 +170,7 @@ func verifyManaged(t target, touched bool, role string) (problems []error) {
 				strings.Join(sql, ", ")),
 		})
 	}
-	if touched && !t.have.Owned {
+	if touched && !t.have.Owned && t.have.Owner != role { // a migration is tried as another role
 		problems = append(problems, &checkpoint.Refusal{
 			What: fmt.Sprintf("publication %s belongs to role %q and has to be altered, but role %q may not alter it",
 				name, t.have.Owner, role),
@@ -191,7 +191,7 @@ func notOwned(plan Plan, todo []move) []Table {
 	}
 	var foreign []Table
 	for _, t := range slices.Concat(plan.All, plan.Insert) {
-		if adding[t.OID] && !t.Owned {
+		if adding[t.OID] && !t.Owned && t.Publisher == "" {
 			foreign = append(foreign, t)
 		}
 	}
@@ -280,8 +280,12 @@ func alterStatements(targets []target, todo []move) []string {
 			if m.from == t.name {
 				drop = append(drop, m.sql)
 			}
-			if m.to == t.name {
-				add = append(add, m.sql+whereSQL(t.rows[m.table.String()]))
+			switch filter := t.rows[m.table.String()]; {
+			case m.to != t.name:
+			case m.through != "" && filter == "":
+				adds = append(adds, fmt.Sprintf("SELECT %s('%d'::pg_catalog.oid, %t)", m.through, m.table.OID, t.insertOnly))
+			default:
+				add = append(add, m.sql+whereSQL(filter))
 			}
 		}
 		if len(drop) > 0 {

@@ -86,13 +86,13 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', current_user::t
 }
 
 func refuseRowSecurity(table tableRef, role string, err error) error {
+	exempt := "ALTER ROLE " + quoting.SQLName(role) + " BYPASSRLS"
 	return &checkpoint.Refusal{
 		What: fmt.Sprintf("query would be affected by row-level security policy for table %q: "+
 			"it hides rows of %s from role %s", table.name, table, quoting.SQLName(role)),
-		Risk: "a snapshot would lack rows that the stream sends",
-		Remedy: fmt.Sprintf("as a superuser: ALTER ROLE %s BYPASSRLS; "+
-			"or exclude the table from the snapshot (snapshot.exclude)", quoting.SQLName(role)),
-		Err: err,
+		Risk: "the hidden rows would be missing in Kafka",
+		// Not snapshot.exclude: it helps neither an outbox, nor polling, nor a read that was requested.
+		Remedy: "as a superuser: " + exempt, SQL: exempt, Err: err,
 	}
 }
 

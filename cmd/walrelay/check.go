@@ -22,7 +22,7 @@ import (
 )
 
 type checkFlags struct {
-	fix, output             choice
+	fix, output, newTables  choice
 	migration, migrationDSN string
 	strimzi                 string
 	migrationTimeout        time.Duration
@@ -30,6 +30,8 @@ type checkFlags struct {
 }
 
 const verboseUsage = "list every finding, instead of grouping equal ones"
+
+const newTablesUsage = "how the script lets walrelay capture the tables that later migrations create"
 
 // newCheckCommand returns the check command.
 func newCheckCommand(a *app) *cobra.Command {
@@ -53,6 +55,8 @@ func newCheckCommand(a *app) *cobra.Command {
 	f.fix.choices, f.output.choices = []string{"all", "sql", "kafka"}, []string{"text", "json"}
 	flags.Var(&f.fix, "fix", "print one script for the DBA and one for Kafka; nothing is run")
 	flags.Lookup("fix").NoOptDefVal = "all"
+	f.newTables.choices = check.NewTableWays()
+	flags.Var(&f.newTables, "new-tables", "with --fix: "+newTablesUsage)
 	flags.VarP(&f.output, "output", "o", "format of the report")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, verboseUsage)
 	flags.BoolVar(&f.columns, "columns", false, "list every column that leaves the database, and what happens to it")
@@ -72,25 +76,35 @@ func newCheckCommand(a *app) *cobra.Command {
 }
 
 func (a *app) check(ctx context.Context, f checkFlags) error {
-	c, err := a.loadConfig()
+	report, summary, err := a.runCheck(ctx, f)
 	if err != nil {
 		return err
 	}
+	return a.reportCheck(report, summary, f)
+}
+
+func (a *app) runCheck(ctx context.Context, f checkFlags) (check.Report, *check.Summary, error) {
+	c, err := a.loadConfig()
+	if err != nil {
+		return nil, nil, err
+	}
 	o, err := checkOptions(c, f)
 	if err != nil {
-		return &exitError{exitUsage, err}
+		return nil, nil, &exitError{exitUsage, err}
 	}
 	progress := a.newProgressLine()
 	o.Columns, o.OnProgress = f.columns, progress.steps()
 	report, summary := check.Run(ctx, o)
 	progress.clear()
-	if err := context.Cause(ctx); err != nil {
-		return err
-	}
 	redactor := c.Redactor()
 	for i := range report {
 		report[i].Message = redactor.Replace(report[i].Message)
 	}
+	return report, summary, context.Cause(ctx)
+}
+
+// reportCheck prints a report, and returns an error if it has problems.
+func (a *app) reportCheck(report check.Report, summary *check.Summary, f checkFlags) error {
 	if err := a.printCheck(report, summary, f); err != nil || report.Count(check.Problem) == 0 {
 		return err
 	}
@@ -147,7 +161,7 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 	o := check.Options{
 		Spec: r.Spec, Start: &relay.DryRun{Options: r}, Source: replication.NewConnector(r.DSN, app, r.ConnOptions...),
 		Survey: r.Survey(), Anchor: r.Anchor, Messages: len(r.MessagePrefixes) > 0, KafkaUser: c.Kafka.SASL.Username,
-		Registry: registryOf(r.Router),
+		Registry: registryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value,
 	}
 	if c.Source.Mode == config.ModePolling {
 		o.Polling, o.Start = true, polling.DryRun{Poller: polling.New(pollingOptions(c, runFlags{}, r, zerolog.Nop()))}
@@ -158,6 +172,11 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		writer = o.Primary
 	}
 	switch {
+	case o.NewTables != "" && (f.fix.value == "" || f.fix.value == "kafka"):
+		return o, errors.New("--new-tables needs --fix or --fix=sql, which prints its SQL")
+	case o.NewTables != "" && (o.Polling || r.Existing):
+		return o, errors.New("--new-tables needs publications that walrelay manages; with source.publication-mode: " +
+			"existing, your publication decides, and with polling there is none")
 	case f.strimzi != "" && r.Topics.Create:
 		return o, errors.New("--strimzi needs topics.create: false; otherwise walrelay creates the topics itself")
 	case f.migration == "" && f.migrationDSN != "":

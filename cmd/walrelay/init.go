@@ -16,12 +16,14 @@ import (
 	"golang.org/x/term"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/command/scaffold"
 	"github.com/walrelay/walrelay/internal/config"
 )
 
 type initFlags struct {
 	dsn, brokers, name, tables, outbox, file string
+	newTables                                choice
 	yes, force, verbose                      bool
 }
 
@@ -43,6 +45,8 @@ func newInitCommand(a *app) *cobra.Command {
 	flags.StringVar(&f.name, "name", "", "`NAME` of the connector (default: that of the database)")
 	flags.StringVar(&f.tables, "tables", "", "comma-separated `LIST` of table patterns (default public.*)")
 	flags.StringVar(&f.outbox, "outbox", "", "comma-separated `LIST` of outbox tables, or none (default: recognized)")
+	f.newTables.choices = check.NewTableWays()
+	flags.Var(&f.newTables, "new-tables", "write the DBA's script to FILE.sql; "+newTablesUsage)
 	flags.StringVarP(&f.file, "output", "o", defaultConfigFile, "`FILE` to write")
 	flags.BoolVar(&f.yes, "yes", false, "accept the suggestions without asking")
 	flags.BoolVar(&f.force, "force", false, "overwrite existing files")
@@ -56,7 +60,7 @@ func (a *app) initFile(ctx context.Context, f initFlags) error {
 	if err != nil {
 		return err
 	}
-	for _, file := range []string{f.file, passwordFile} {
+	for _, file := range []string{f.file, passwordFile, f.file + ".sql"} {
 		if _, err := os.Stat(file); err == nil && !f.force {
 			return &exitError{exitUsage, fmt.Errorf("%s exists; choose another file with -o, or use --force", file)}
 		}
@@ -89,18 +93,57 @@ func (a *app) initFile(ctx context.Context, f initFlags) error {
 	for _, line := range append(d.SecretRemarks(), remarks...) {
 		_, _ = fmt.Fprintln(a.stderr, quoting.Terminal(line))
 	}
-	if err := a.check(ctx, checkFlags{verbose: f.verbose}); err != nil {
+	if err := a.checkDraft(ctx, f); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(a.stderr, "next: walrelay run -c %s\n", quoting.Shell(f.file))
 	return err
 }
 
+func (f initFlags) asks(ctx context.Context) bool {
+	return !f.yes && term.IsTerminal(int(os.Stdin.Fd())) && ctx.Err() == nil
+}
+
+// checkDraft checks the new file. If a way to capture new tables is chosen, it writes the script for that.
+func (a *app) checkDraft(ctx context.Context, f initFlags) error {
+	flags := checkFlags{verbose: f.verbose}
+	report, summary, err := a.runCheck(ctx, flags)
+	if err != nil {
+		return err
+	}
+	problems := a.reportCheck(report, summary, flags)
+	for f.newTables.value == "" && report.OffersNewTables() && f.asks(ctx) {
+		answer := a.prompt(ctx, "Way to capture new tables ("+strings.Join(f.newTables.choices, ", ")+") [decide later]: ")
+		if answer == "" {
+			break
+		}
+		if err := f.newTables.Set(answer); err != nil {
+			_, _ = fmt.Fprintln(a.stderr, err)
+		}
+	}
+	if f.newTables.value == "" {
+		return problems
+	}
+	flags.fix.value, flags.newTables = "sql", f.newTables
+	if report, _, err = a.runCheck(ctx, flags); err != nil {
+		return err
+	}
+	if err := os.WriteFile(f.file+".sql", []byte(report.SQLScript()), 0o644); err != nil {
+		return fmt.Errorf("write the script: %w; choose another file with -o", err)
+	}
+	_, _ = fmt.Fprintf(a.stderr, "wrote %s.sql\n%s", f.file, report.ChosenWay())
+	if report.Count(check.Problem) == 0 {
+		return nil
+	}
+	return &exitError{exitDifference, fmt.Errorf("the check found problems; review %s.sql, run it as a superuser, "+
+		"then run walrelay check -c %s", f.file, quoting.Shell(f.file))}
+}
+
 // draft collects the file's values from flags, answers and the database. It also returns the password in use.
 func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, password string, err error) {
 	ask := func(given, question string, suggested ...string) string {
 		suggestion := strings.Join(suggested, ",")
-		if given == "" && !f.yes && term.IsTerminal(int(os.Stdin.Fd())) && ctx.Err() == nil {
+		if given == "" && f.asks(ctx) {
 			given = a.prompt(ctx, fmt.Sprintf("%s [%s]: ", question, cmp.Or(suggestion, "none")))
 		}
 		return cmp.Or(given, suggestion)

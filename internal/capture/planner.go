@@ -140,6 +140,9 @@ func (p *Planner) planned(ctx context.Context, managed replication.Plan, found b
 	}
 	var tables []snapshot.Table
 	for _, t := range slices.Concat(managed.All, managed.Insert) {
+		if t.Publisher != "" {
+			continue // publishing it makes it readable
+		}
 		isOutbox := glob.Any(p.Selection.Outboxes, t.String())
 		tables = append(tables, snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name, Outbox: isOutbox})
 	}

@@ -61,7 +61,7 @@ func ReadTable(
 		OID: rel.OID, Schema: rel.Schema, Name: rel.Name, After: after, EventID: c.EventID, Created: c.Created,
 		Where: c.Where, Order: newOrder(rel, b, c, entry.Columns, facts.NotNull),
 	}
-	t.KeyWarning = keyWarning(rel, c)
+	t.KeyWarning = keyWarning(rel, c, entry)
 	if entry.Published.Column != "" {
 		err = t.readPublished(ctx, conn, entry)
 	} else {
@@ -71,8 +71,8 @@ func ReadTable(
 }
 
 // keyWarning only warns: using the column would move the keys of a running connector.
-func keyWarning(rel *replication.Relation, c router.OutboxColumns) string {
-	if len(c.Key) != 1 {
+func keyWarning(rel *replication.Relation, c router.OutboxColumns, entry *router.OutboxOptions) string {
+	if entry.EventRouter || len(c.Key) != 1 { // the event router's only key is the aggregate id
 		return ""
 	}
 	var others []string
@@ -85,9 +85,13 @@ func keyWarning(rel *replication.Relation, c router.OutboxColumns) string {
 	if ignored == "" {
 		return ""
 	}
+	keep := fmt.Sprintf(`, or key: "{%s}" to keep the keys`, c.EventID)
+	if entry.JSONKey || entry.JSONStrings {
+		keep = "" // a template would turn a number into a JSON string
+	}
 	return fmt.Sprintf("column %q of outbox table %s.%s looks like the key, but is ignored: the key is the event id, "+
-		"so related events are not in order; in its outbox entry write columns: {partition_key: %[1]q}, "+
-		`or key: "{%[4]s}" to keep the keys`, ignored, rel.Schema, rel.Name, c.EventID)
+		"so related events are not in order; in its outbox entry write columns: {partition_key: %[1]q}%[4]s",
+		ignored, rel.Schema, rel.Name, keep)
 }
 
 // IsPublished reports whether a row counts as published. text is its mark, which is not NULL.

@@ -119,6 +119,10 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 	if checkpoint.IsRefusal(refused) { // the remaining checks would repeat a mistake in an outbox entry
 		return p, errors.Join(refused, err)
 	}
-	unreadable := s.planner().VerifyReadable(ctx, s.capturedPlan(), f.PublicationFound)
+	var role string // a migration may be tried as another role, whose view of the rows says nothing
+	unreadable := conn.QueryRow(ctx, "SELECT current_user::text").Scan(&role)
+	if role == f.Database.Role.Name {
+		unreadable = s.planner().VerifyReadable(ctx, s.capturedPlan(), f.PublicationFound)
+	}
 	return p, errors.Join(refused, err, unreadable, s.loadTargets(ctx))
 }

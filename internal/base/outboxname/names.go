@@ -3,6 +3,7 @@
 package outboxname
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -62,6 +63,21 @@ var (
 	MarkFlag = list(`published ispublished processed isprocessed dispatched isdispatched sent issent delivered
 		isdelivered relayed acked completed`)
 	Status = list(`status eventstatus messagestatus outboxstatus publishstatus deliverystatus statusname state`)
+)
+
+// These match folded names by their parts, where a list could not have every spelling.
+var (
+	// Sent matches a name that says that the row was sent, and nothing else. A plan (publish_at), an attempt
+	// (last_sent_at) and what may be the event's own time (produced_at) do not match.
+	Sent = regexp.MustCompile(`^(is|has|was|been|date|time|when|event|message|msg|outbox|kafka)*` +
+		`(published|processed|sent|dispatched|relayed)(at|on|utc|date|time|stamp|ts|dt|tz|flag|to|kafka|broker)*$`)
+	// Progress matches a name that may be about the sending of a row.
+	Progress = regexp.MustCompile(`published|processed|sent|dispatched|relayed|delivered|completed|acked|produced|` +
+		`forwarded|emitted|exported|synced|handled|consumed|done|pending|status|state$|stage$|phase$`)
+	// Pending matches the name of a flag that is true until the row is sent.
+	Pending = regexp.MustCompile(`pending|^(is)?(un|not|needs|new)`)
+	// Partition matches the name of a column that may select the Kafka partition.
+	Partition = regexp.MustCompile(`partition`)
 )
 
 // Published lists the values of a status column that mean published.

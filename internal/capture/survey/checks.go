@@ -23,13 +23,13 @@ type check func(ctx context.Context, v *Result) ([]SetAside, error)
 func (s *Surveyor) checks() []check {
 	if s.o.Existing {
 		return []check{
-			s.checkKind, s.checkDecided, s.checkCovered,
+			s.checkKind, s.checkOutboxRoot, s.checkDecided, s.checkCovered,
 			mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
 			s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 		}
 	}
 	return []check{
-		s.checkKind, s.checkDecided, s.checkIdentity, s.checkRows, s.checkOwner,
+		s.checkKind, s.checkOutboxRoot, s.checkDecided, s.checkIdentity, s.checkRows, s.checkOwner,
 		mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
 		s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 	}
@@ -76,7 +76,7 @@ var relationWords = map[replication.RelationKind]string{
 func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside, err error) {
 	o := &s.o.Publications
 	role := v.in.Role
-	foreign, err := replication.ForeignPublications(ctx, v.in.Conn)
+	foreign, err := foreignPublications(ctx, v.in)
 	if err != nil {
 		return nil, err
 	}
@@ -97,12 +97,12 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 				replication.SQLName(publication), replication.SQLName(role))))
 			continue
 		}
-		if t.Owned {
+		if t.Owned || t.Publisher != "" {
 			continue
 		}
 		found = append(found, SetAside{
 			oid: t.OID, Table: t.String(),
-			Reason: fmt.Sprintf("it belongs to role %s, and %s may not add it to a publication; a superuser may",
+			Reason: fmt.Sprintf("it belongs to role %s, so a superuser must add it to the publication for role %s",
 				t.Owner, role),
 		}.fixedBy(s.publishForeign(t, role)...))
 	}
@@ -266,45 +266,10 @@ func (s *Surveyor) recordKeys(
 
 func oidsOf(tables map[uint32]replication.Table) []uint32 { return slices.Sorted(maps.Keys(tables)) }
 
-// checkSelect finds tables that need a snapshot but have rows that the role cannot see.
-func (s *Surveyor) checkSelect(ctx context.Context, v *Result) (found []SetAside, err error) {
-	toRead := map[uint32]replication.Table{}
-	for _, t := range v.Selected {
-		if s.needsSnapshot(v, t) {
-			toRead[t.OID] = t
-		}
-	}
-	if len(toRead) == 0 {
-		return nil, nil
-	}
-	role := v.in.Role
-	access, err := replication.ReadAccess(ctx, v.in.Conn, oidsOf(toRead))
-	if err != nil {
-		return nil, err
-	}
-	for oid, a := range access {
-		t := toRead[oid]
-		if !a.Select {
-			found = append(found, SetAside{
-				oid: oid, Table: t.String(),
-				Reason: fmt.Sprintf("role %s may not read it, so its existing rows would be missing", role),
-			}.fixedBy(grantSelect(t, role)...))
-		}
-		if a.RowSecurity && (a.Select || v.in.AllReasons) {
-			found = append(found, SetAside{
-				oid: oid, Table: t.String(),
-				Reason: fmt.Sprintf("row-level security hides rows from role %s, so they would be missing; "+
-					"a superuser can exempt the role", role),
-			}.fixedBy(unlocked("ALTER ROLE %s BYPASSRLS", replication.SQLName(role))))
-		}
-	}
-	return found, nil
-}
-
 // needsSnapshot reports whether a table's existing rows must still be read.
 func (s *Surveyor) needsSnapshot(v *Result, t replication.Table) bool {
-	switch events := s.isOutbox(t); {
-	case events && !s.o.Snapshot.ReadsOutbox(t.String()), !events && !s.o.Snapshot.ReadsTable(t.Schema, t.Name):
+	switch {
+	case !s.wantsRows(t):
 		return false
 	case !v.in.Streaming:
 		return v.in.Checkpoint.Tables[t.OID].State != checkpoint.TableDone

@@ -17,6 +17,7 @@ type Preview struct {
 	SQL      map[string][]Statement // by table: its remedy, if that can safely run as it is
 	// NotSelected lists the other tables of the database.
 	NotSelected []replication.Table
+	Unreadable  []Unreadable
 
 	Columns lookup.Columns // source.columns, under the current names
 
@@ -77,6 +78,7 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 			p.SQL[a.Table] = a.fix
 		}
 	}
+	p.Unreadable = s.unreadable(v)
 	err = s.checkSchemas(ctx, v, &p)
 	return p, err
 }

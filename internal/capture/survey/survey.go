@@ -74,12 +74,15 @@ type Result struct {
 	keptFilters map[string]string
 	// unknownOutboxes are configured outbox tables that never existed.
 	unknownOutboxes []string
+	rights          map[uint32]rights // see readRights
+	attached        attachments
 }
 
 // Surveyor runs surveys and remembers what earlier ones found. Only TableTopic is safe for concurrent use.
 type Surveyor struct {
 	o Options
 
+	capturedAs     map[uint32]string  // the last name of each table in captured
 	captured       map[string]bool    // tables that this process has captured
 	suggestions    map[string]string  // cache for unmatched
 	configWarnings map[uint32]Warning // by OID
@@ -102,7 +105,7 @@ func New(o Options) *Surveyor {
 	o.Lineage.Match = o.Publications.Match // the plan and the trees must select by the same patterns
 	return &Surveyor{
 		o: o, captured: map[string]bool{}, suggestions: map[string]string{}, topics: topics,
-		lineage: lineage.New(o.Lineage, checkpoint.Checkpoint{}),
+		lineage: lineage.New(o.Lineage, checkpoint.Checkpoint{}), capturedAs: map[uint32]string{},
 	}
 }
 
@@ -130,6 +133,7 @@ func (s *Surveyor) Run(ctx context.Context, in Input) (v *Result, err error) {
 		}
 	}
 	v.Selected = without(v.Selected, v.SetAside)
+	s.reportAttached(v)
 	s.findMissingOutboxes(v)
 	for i, a := range v.SetAside {
 		v.SetAside[i].noExclusion = a.noExclusion || glob.Any(s.o.Publications.Outbox, a.Table)
@@ -139,7 +143,7 @@ func (s *Surveyor) Run(ctx context.Context, in Input) (v *Result, err error) {
 	}
 	s.selected = make(map[uint32]bool, len(v.Selected))
 	for _, t := range v.Selected {
-		s.captured[t.String()], s.selected[t.OID] = true, true
+		s.captured[t.String()], s.selected[t.OID], s.capturedAs[t.OID] = true, true, t.String()
 	}
 	slices.SortStableFunc(v.SetAside, func(a, b SetAside) int { return cmp.Compare(a.Table, b.Table) })
 	return v, nil
@@ -154,16 +158,22 @@ func (s *Surveyor) readCatalog(ctx context.Context, v *Result) (err error) {
 	if v.all, err = replication.Tables(ctx, v.in.Conn); err != nil {
 		return err
 	}
-	for i, t := range v.all {
-		v.all[i].Updatable = t.Updatable || v.in.Identified[t.OID]
-	}
 	if v.others, err = replication.OtherRelations(ctx, v.in.Conn); err != nil {
 		return err
+	}
+	if err := s.keepAttached(ctx, v); err != nil {
+		return err
+	}
+	for i, t := range v.all {
+		v.all[i].Updatable = t.Updatable || v.in.Identified[t.OID]
 	}
 	if err := s.bindColumns(ctx, v); err != nil {
 		return err
 	}
-	return s.selectTables(ctx, v)
+	if err := s.selectTables(ctx, v); err != nil {
+		return err
+	}
+	return s.readRights(ctx, v)
 }
 
 func (s *Surveyor) bindColumns(ctx context.Context, v *Result) (err error) {
@@ -274,7 +284,7 @@ func (s *Surveyor) PlanInDetail(ctx context.Context, v *Result) (p replication.P
 	}
 	warnings = slices.Concat(Warnings(unmatchedEntries...), trees,
 		coded(problem.HiddenRenamed, Warnings(v.Columns.Renamed...)), s.configChanges(v),
-		s.doubtWarnings(v), Warnings(s.unmatchedColumns(v, true)...),
+		v.attached.warnings, s.doubtWarnings(v), Warnings(s.unmatchedColumns(v, true)...),
 		v.unloggedPartitions(), Warnings(v.filterWarnings()...), Warnings(s.sharedTopicWarnings(v)...),
 		Warnings(s.writerWarnings(v)...), s.truncateWarnings(v), Warnings(s.patternWarnings(v)...), s.markWarnings)
 	if s.o.Existing {

@@ -38,6 +38,10 @@ type Options struct {
 	Registry  *registry.Client // may be nil
 	Migration *Migration       // may be nil
 
+	Tables []string // source.tables
+	// NewTables is one of NewTableWays, whose SQL becomes a fix. If it is empty, the report offers them.
+	NewTables string
+
 	Columns bool // fill in Summary.Columns
 	// OnProgress, if not nil, is called as each step begins and proceeds. total is 0 if the step is not counted.
 	OnProgress func(step string, done, total int)

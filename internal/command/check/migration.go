@@ -27,6 +27,9 @@ DECLARE walrelay_never_commit CURSOR WITH HOLD FOR SELECT 1 / (pg_catalog.random
 const limitSQL = `SET LOCAL lock_timeout = '500ms'; SET LOCAL statement_timeout = %d;
 SET LOCAL idle_in_transaction_session_timeout = %[1]d`
 
+// readBack is the step after the last statement. It counts against the timeout, because the locks are still held.
+const readBack = "its statements passed, but not walrelay's own inspection of the tables, which holds their locks too"
+
 var errEnded = errors.New("the transaction has ended early")
 
 // trial is one run of a Migration.
@@ -37,6 +40,7 @@ type trial struct {
 	facts replication.Facts
 	// asConnector switches to the connector's role, or to the session's if that is not allowed.
 	asConnector string
+	marks       bool            // outbox rows; those rights are only known for the current role
 	forecast    *forecast       // nil with source.mode: polling
 	truncated   map[uint32]bool // by OID
 }
@@ -50,6 +54,7 @@ type schema struct {
 
 func (m *Migration) check(ctx context.Context, o Options, f replication.Facts) Report {
 	t := &trial{section: section{area: areaMigration}, start: o.Start, facts: f, truncated: map[uint32]bool{}}
+	t.marks = o.Polling || len(o.Survey.After) > 0
 	if !o.Polling {
 		t.forecast = newForecast(o.Spec)
 	}
@@ -115,14 +120,14 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 		}
 	}
 	if err := t.limit(limited); err != nil {
-		return explain("read the result", err)
+		return explain(readBack, err)
 	}
 	after, err := t.readSchema(limited)
 	if err == nil && t.conn.PgConn().TxStatus() == 'I' {
 		err = errEnded
 	}
 	if err != nil {
-		return explain("read the result", err)
+		return explain(readBack, err)
 	}
 	t.compare(before, after)
 	if t.forecast == nil || after.relations == nil {
@@ -152,7 +157,9 @@ func (t *trial) prepare(ctx context.Context) error {
 	t.asConnector = "SET ROLE " + replication.SQLName(role)
 	if _, err := t.conn.Exec(ctx, t.asConnector); err != nil {
 		t.asConnector = "RESET ROLE"
-		t.add(Warning, "the privileges of role %s after the migration are not checked: %v", role, err)
+		if t.marks {
+			t.add(Warning, "whether role %s may still mark or delete outbox rows is not checked: %v", role, err)
+		}
 	}
 	_, err = t.conn.Exec(ctx, "SET lock_timeout = '5s'")
 	return err

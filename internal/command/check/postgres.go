@@ -60,6 +60,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	}
 	d.area = areaTables
 	d.checkTables(ctx)
+	d.failed(d.checkNewTables(ctx))
 	if len(d.preview.Tables)+len(d.preview.NotSelected) == 0 {
 		return
 	}

@@ -78,10 +78,12 @@ func newTableFix(statements []survey.Statement) (f tableFix) {
 // Rights come first, so that a running connector can read a table as soon as it is published. The statements that lock
 // a table run as one transaction, so it is never published without its replica identity.
 func (r Report) SQLScript() string {
-	var general Report
+	var general, last Report
 	lines, seen := map[survey.Lock]string{}, map[string]bool{}
 	for _, f := range r {
-		if f.Area != areaKafka && f.table == (tableFix{}) {
+		if f.kind == kindChosenWay { // a running connector would race the script for the tables
+			last = append(last, f)
+		} else if f.Area != areaKafka && f.table == (tableFix{}) {
 			general = append(general, f)
 		}
 		for line := range strings.Lines(f.table.unlocked) {
@@ -105,7 +107,7 @@ func (r Report) SQLScript() string {
 		}
 		script += "RESET lock_timeout;\n"
 	}
-	return sqlHeader + cmp.Or(script, "-- Nothing to fix.\n")
+	return sqlHeader + cmp.Or(script+last.script("-- ", ";\n"), "-- Nothing to fix.\n")
 }
 
 // sqlLiteral quotes a statement. It omits the E of an escape string that has no escapes, for the reader's sake.

@@ -29,6 +29,9 @@ const markerOptions = `(\s+(notransaction|transaction:\w+))*\s*$`
 // strayDown is the verb of a Down marker in a file without an Up marker. Whether the rest runs depends on the tool.
 const strayDown = "a Down marker without an Up marker"
 
+// djangoCode is what sqlmigrate prints in place of a RunPython operation, which may do anything.
+var djangoCode = regexp.MustCompile(`^-- (THIS OPERATION|MIGRATION NOW PERFORMS OPERATION THAT) CANNOT BE WRITTEN AS SQL`)
+
 // handling is what a trial does with a statement.
 type handling int
 
@@ -134,6 +137,8 @@ func split(script string) (all []statement) {
 			flush()
 			firstDown, down = cmp.Or(firstDown, line), true
 		case down, t == "\uFEFF": // files that were concatenated have several byte order marks
+		case djangoCode.MatchString(t):
+			all = append(all, statement{line: line, verb: "an operation in Python"})
 		case strings.TrimSpace(t) == "":
 			sql.WriteString(t)
 		case strings.HasPrefix(t, "--"), strings.HasPrefix(t, "/*"), word == "CONCURRENTLY":

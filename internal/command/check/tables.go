@@ -20,8 +20,7 @@ func (d *database) checkTables(ctx context.Context) {
 		slices.ContainsFunc(p.Tables, func(t replication.Table) bool { return !t.Owned }) {
 		// The fixes of those tables add them to the publications.
 		found := d.add(Problem, "role %s does not own all tables, so it cannot publish them", f.Database.Role.Name)
-		found.Remedy = "run the script of --fix, which creates the publications before the fixes below add tables; " +
-			"to capture future tables automatically, see docs/least-rights.md"
+		found.Remedy = "run the script of --fix, which creates the publications before the fixes below add tables"
 		found.Fix = replication.PreparePublicationsSQL(f.Database, o.Publications)
 	} else if err == nil && f.PublicationFound {
 		d.add(OK, "publication %s exists", f.Publication)
@@ -36,7 +35,8 @@ func (d *database) checkTables(ctx context.Context) {
 	}
 	var ready []string
 	for _, t := range p.Tables {
-		if !slices.ContainsFunc(p.SetAside, func(a survey.SetAside) bool { return a.Table == t.String() }) {
+		if !slices.ContainsFunc(p.SetAside, func(a survey.SetAside) bool { return a.Table == t.String() }) &&
+			!slices.ContainsFunc(p.Unreadable, func(u survey.Unreadable) bool { return u.Table == t.String() }) {
 			ready = append(ready, t.String())
 		}
 	}
@@ -66,6 +66,14 @@ func (s *section) addPreview(p survey.Preview) {
 		if caution := f.table.caution; caution != "" {
 			s.add(Warning, "after the fix of %s, %s", a.Table, caution).subject = a.Table
 		}
+	}
+	for _, u := range p.Unreadable {
+		status := Warning
+		if u.Unintended {
+			status = Problem
+		}
+		f := s.add(status, "changes of table %s arrive, but repairs and verify cannot read it: %s", u.Table, u.Reason)
+		f.subject, f.kind, f.Fix, f.Remedy = u.Table, u.Reason, u.SQL, "as a superuser: "+u.SQL
 	}
 	s.addSchemas(p.Schemas)
 	s.addNotForConnect(p.NotForConnect)

@@ -26,7 +26,7 @@ type Entry struct {
 	keys   map[string]string // YAML
 	notes  []string
 	sample []string
-	doubt  string // about the mark, if another column could be it
+	doubts []string // about columns that could be the mark or the partition
 }
 
 // Table returns schema.table.

@@ -23,16 +23,18 @@ func (m mark) inUse() bool {
 	})
 }
 
-// findMark sets the key published, and returns a note about it. Only a name shows what a value means. So the number in
+// findMark sets the key published, and returns notes about it. Only a name shows what a value means. So the number in
 // a status column is never guessed: 1 is "published", "scheduled" or "failed", depending on the framework.
-func (r *recognition) findMark() (note string) {
+func (r *recognition) findMark() (notes []string) {
 	marks := r.marks()
 	if len(marks) == 0 {
-		if c := r.first(outboxname.Status, (*Column).isIdentifier); c != nil {
-			return fmt.Sprintf("If %s shows which rows are sent, replace snapshot with published: {column: %s, "+
-				"value: VALUE}. Values found: %q.", c.Name, scalar(c.Name), c.Found)
+		for i := range r.table.Columns {
+			if c := &r.table.Columns[i]; r.markAdvice(c) != "" {
+				r.rivals = append(r.rivals, c.Name)
+				notes = append(notes, fmt.Sprintf("If %s shows which rows are sent, %s", c.Name, r.markAdvice(c)))
+			}
 		}
-		return ""
+		return notes
 	}
 	// An application may set only one of several.
 	m := marks[max(slices.IndexFunc(marks, mark.inUse), 0)]
@@ -45,33 +47,55 @@ func (r *recognition) findMark() (note string) {
 		text += ", also: " + sequence(m.values[1:])
 	}
 	r.keys["published"] = text + "}"
-	r.rivals = r.rivalsOf(m.column)
 	others := slices.DeleteFunc(m.column.values(), func(v string) bool { return slices.Contains(m.values, v) })
 	if m.column.isText() && len(others) > 0 {
-		return fmt.Sprintf("Rows whose %s is one of %q count as pending, and are sent.", m.column.Name, others)
+		notes = append(notes, fmt.Sprintf("Rows whose %s is one of %q count as pending, and are sent.",
+			m.column.Name, others))
+	}
+	for i := range r.table.Columns {
+		if c := &r.table.Columns[i]; c != m.column && c.showsProgress() && r.markLine(c) != "" {
+			r.rivals = append(r.rivals, c.Name)
+			notes = append(notes, fmt.Sprintf("For %s, write %s", c.Name, r.markLine(c)))
+		}
+	}
+	return notes
+}
+
+// markAdvice returns what to do if c is the mark, or "" if nothing suggests that it is.
+func (r *recognition) markAdvice(c *Column) string {
+	switch line := r.markLine(c); {
+	case line != "" && r.table.Key == nil:
+		return "add a primary key, and replace snapshot with " + line
+	case line != "":
+		return "replace snapshot with " + line
+	case c.showsProgress() && !c.isTime() && !r.taken[c.Name]:
+		return "add a timestamp or boolean for published: its type cannot be a mark."
 	}
 	return ""
 }
 
-// rivalsOf returns the other columns whose names suggest that they tell sent rows from pending ones.
-func (r *recognition) rivalsOf(chosen *Column) (names []string) {
-	for _, c := range r.table.Columns {
-		folded := outboxname.Fold(c.Name)
-		rival := outboxname.Status.Has(c.Name) || outboxname.MarkFlag.Has(c.Name) || outboxname.MarkTime.Has(c.Name) ||
-			c.is(pgtype.BoolOID) && (strings.Contains(folded, "pending") || strings.Contains(folded, "unsent"))
-		if rival && c.Name != chosen.Name {
-			names = append(names, c.Name)
-		}
+// markLine returns the line that makes c the mark, or "" if it cannot be one. A timestamp, a flag or a set of labels
+// can be the mark under any name, in any language.
+func (r *recognition) markLine(c *Column) string {
+	line := "published: {column: " + scalar(c.Name)
+	switch {
+	case r.taken[c.Name] && !c.showsProgress(), c == r.topic, outboxname.Delay.Has(c.Name):
+		return ""
+	case c.is(pgtype.BoolOID) &&
+		(c.Default == "true" || c.Default != "false" && outboxname.Pending.MatchString(outboxname.Fold(c.Name))):
+		return line + ", value: false}"
+	case c.startsNull(), c.is(pgtype.BoolOID):
+		return line + "}"
+	case (c.isText() || c.isInteger()) && (c.showsProgress() || len(c.Labels) > 0):
+		return fmt.Sprintf("%s, value: VALUE}. Values found: %.40q.", line, c.values())
 	}
-	return names
+	return ""
 }
 
 // marks returns the columns that can be the mark, the most reliable first.
 func (r *recognition) marks() (marks []mark) {
-	for _, c := range r.find(outboxname.MarkTime, (*Column).isTime) {
-		if !c.NotNull && c.Default == "" {
-			marks = append(marks, mark{column: c})
-		}
+	for _, c := range r.find(outboxname.MarkTime, (*Column).startsNull) {
+		marks = append(marks, mark{column: c})
 	}
 	for _, c := range r.find(outboxname.MarkFlag, func(*Column) bool { return true }) {
 		switch {
@@ -88,6 +112,13 @@ func (r *recognition) marks() (marks []mark) {
 		})
 		if len(published) > 0 {
 			marks = append(marks, mark{c, published})
+		}
+	}
+	for i := range r.table.Columns {
+		c := &r.table.Columns[i]
+		if outboxname.Sent.MatchString(outboxname.Fold(c.Name)) && !r.taken[c.Name] &&
+			(c.startsNull() || c.is(pgtype.BoolOID) && c.Default != "true") {
+			marks = append(marks, mark{column: c})
 		}
 	}
 	return marks

@@ -37,7 +37,7 @@ type recognition struct {
 	layout layout
 	topic  *Column
 	mark   *Column
-	rivals []string // of mark
+	rivals []string // the other columns that could be the mark
 }
 
 // Recognize returns the outbox entry for a table, or nil if nothing suggests that it is an outbox. With force it always
@@ -52,7 +52,7 @@ func Recognize(t *Table, force bool) *Entry {
 	r.findRoles()
 	r.findTopic()
 	r.findHeaders()
-	markNote := r.findMark()
+	markNotes := r.findMark()
 	resembles := r.judge()
 	if !resembles && !force {
 		return nil
@@ -63,15 +63,19 @@ func Recognize(t *Table, force bool) *Entry {
 		r.notes = append(r.notes, strings.TrimSpace("The layout of "+r.layout.name+". "+r.layout.note))
 	}
 	if _, known := r.layout.keys["published"]; !known {
-		if len(r.rivals) > 0 {
-			r.doubt = fmt.Sprintf("%q alone decides which rows are skipped as sent, and deleted by outbox clean; "+
+		if len(r.rivals) > 0 && r.mark != nil {
+			doubt := fmt.Sprintf("%q alone decides which rows are skipped as sent, and deleted by outbox clean; "+
 				"if one of %q decides that, name it under published", r.mark.Name, r.rivals)
-			r.notes = append(r.notes, r.doubt+".")
+			r.doubts, r.notes = append(r.doubts, "check its mark: "+doubt), append(r.notes, doubt+".")
+		} else if len(r.rivals) > 0 && r.keys["snapshot"] == "" {
+			r.doubts = append(r.doubts, fmt.Sprintf("one of %q may show which rows are pending, and the file has "+
+				"the line to write under published", r.rivals))
+		} else if r.mark == nil {
+			markNotes = nil // its layout sends all rows
 		}
-		if markNote != "" {
-			r.notes = append(r.notes, markNote)
-		}
+		r.notes = append(r.notes, markNotes...)
 	}
+	r.findPartition()
 	r.advise()
 	return r.Entry
 }
@@ -163,6 +167,22 @@ func (r *recognition) findHeaders() {
 	names, values := r.first(outboxname.HeaderNames, isArray), r.first(outboxname.HeaderValues, isArray)
 	if names != nil && values != nil {
 		r.keys["header-names"], r.keys["header-values"] = scalar(names.Name), scalar(values.Name)
+	}
+}
+
+// findPartition only suggests. A number may be an application's own shard, which the topic has no partition for.
+func (r *recognition) findPartition() {
+	for _, c := range r.table.Columns {
+		if r.taken[c.Name] || !c.isIdentifier() || !outboxname.Partition.MatchString(outboxname.Fold(c.Name)) {
+			continue
+		}
+		doubt := fmt.Sprintf("column %s is not used; if it is the record key, add partition_key: %s under columns",
+			c.Name, scalar(c.Name))
+		if c.isInteger() {
+			doubt = fmt.Sprintf("column %s is not used; if it is the Kafka partition, add partition: %s, "+
+				"and give the topics enough partitions", c.Name, scalar(c.Name))
+		}
+		r.doubts, r.notes = append(r.doubts, doubt), append(r.notes, "The "+doubt+".")
 	}
 }
 

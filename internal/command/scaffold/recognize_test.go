@@ -61,6 +61,15 @@ func TestTheMarkIsNeverAGuessedNumber(t *testing.T) {
 		"state text NEW SENT done":                    `published: {column: state, value: SENT, also: ["done"]}`,
 		"sent_at time false true, status text SENT":   "published: {column: sent_at}",
 		"sent_at time false, status text NEW SENT":    "published: {column: status, value: SENT}",
+		"processed time false true":                   "published: {column: processed}",
+		"DateSentUtc time":                            "published: {column: DateSentUtc}",
+		"sent_to_kafka bool=false":                    "published: {column: sent_to_kafka}",
+		"publish_at time":                             "snapshot: none",
+		"last_sent_at time":                           "snapshot: none",
+		"produced_at time true":                       "snapshot: none",
+		"delivered time true":                         "snapshot: none",
+		"unprocessed bool":                            "snapshot: none",
+		"processed_at int":                            "snapshot: none",
 		"status int=0 0 1":                            "snapshot: none",
 		"status text='PUBLISHED'::text PUBLISHED ACK": "snapshot: none",
 		"published_at time=now()":                     "snapshot: none",
@@ -69,6 +78,28 @@ func TestTheMarkIsNeverAGuessedNumber(t *testing.T) {
 		lines := Recognize(tableOf("outbox", "id int, type text, payload json, "+columns), false).Lines()
 		if len(lines) != 2 || lines[1] != want {
 			t.Errorf("%s: got %q, want %s", columns, lines, want)
+		}
+	}
+}
+
+func TestAColumnThatMayBeTheMarkOrThePartitionGetsItsLine(t *testing.T) {
+	for column, want := range map[string]string{
+		"verarbeitet_am time":  "replace snapshot with published: {column: verarbeitet_am}",
+		"shipped bool=false":   "published: {column: shipped}",
+		"waiting bool=true":    "published: {column: waiting, value: false}",
+		"unsent bool":          "published: {column: unsent, value: false}",
+		"sent text N Y":        `published: {column: sent, value: VALUE}. Values found: ["N" "Y"]`,
+		"relay_state int 0 7":  "published: {column: relay_state, value: VALUE}",
+		"processed_on oid":     "cannot be a mark",
+		"partition int":        "add partition: partition,",
+		"KafkaPartitionNo int": "add partition: KafkaPartitionNo,",
+		"partition_by text":    "add partition_key: partition_by under columns",
+	} {
+		e := Recognize(tableOf("outbox", "id int, type text, payload json, "+column), false)
+		d := Draft{Outbox: []string{e.Table()}, entries: map[string]*Entry{e.Table(): e}}
+		if !strings.Contains(e.yaml(), want) || len(e.Lines()) != 2 || !e.skipsRows() ||
+			!strings.Contains(d.Remarks()[0], strings.Fields(column)[0]) {
+			t.Errorf("%s: want only a note with %s, got %q and\n%s", column, want, d.Remarks(), e.yaml())
 		}
 	}
 }

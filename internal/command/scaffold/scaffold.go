@@ -140,9 +140,10 @@ func (d *Draft) Remarks() (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(d.entries)) {
 		switch e, chosen := d.entries[name], slices.Contains(d.Outbox, name); {
 		case chosen && e.skipsRows():
-			lines = append(lines, "existing rows of outbox "+name+" are not sent; see snapshot in the file")
-		case chosen && e.doubt != "":
-			lines = append(lines, fmt.Sprintf("%s is an outbox; check its mark: %s", name, e.doubt))
+			skipped := "existing rows of outbox " + name + " are not sent; see snapshot in the file"
+			lines = append(lines, strings.Join(append([]string{skipped}, e.doubts...), "; "))
+		case chosen && e.doubts != nil:
+			lines = append(lines, name+" is an outbox; "+strings.Join(e.doubts, "; "))
 		case chosen:
 			lines = append(lines, fmt.Sprintf("%s is an outbox; check its entry and sample record in the file", name))
 		case e.Passed != "":

@@ -112,10 +112,11 @@ func (t *Table) readRows(ctx context.Context, conn *replication.Conn) error {
 		c := &t.Columns[i]
 		value := pgx.Identifier{c.Name}.Sanitize()
 		names = append(names, value)
-		if outboxname.MarkTime.Has(c.Name) {
-			value += " IS NOT NULL"
-		} else if !outboxname.MarkFlag.Has(c.Name) && !outboxname.Status.Has(c.Name) {
+		if !c.showsProgress() {
 			continue
+		}
+		if c.isTime() {
+			value += " IS NOT NULL"
 		}
 		marks = append(marks, c)
 		queries = append(queries, fmt.Sprintf("SELECT DISTINCT left(v, 100) FROM (SELECT (%s)::text AS v "+
@@ -178,6 +179,15 @@ func (c *Column) isJSON() bool { return c.is(pgtype.JSONOID, pgtype.JSONBOID) }
 func (c *Column) isInteger() bool { return c.is(pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID) }
 
 func (c *Column) isTime() bool { return c.is(pgtype.TimestampOID, pgtype.TimestamptzOID) }
+
+// startsNull reports whether c is a timestamp that a new row lacks, unless the application sets it.
+func (c *Column) startsNull() bool { return c.isTime() && !c.NotNull && c.Default == "" }
+
+// showsProgress reports whether the name of c suggests that it tells sent rows from pending ones.
+func (c *Column) showsProgress() bool {
+	return !c.isJSON() && !c.is(pgtype.ByteaOID) &&
+		(outboxname.MarkTime.Has(c.Name) || outboxname.Progress.MatchString(outboxname.Fold(c.Name)))
+}
 
 func (c *Column) isIdentifier() bool {
 	return c.isText() || c.isInteger() || c.is(pgtype.UUIDOID, pgtype.NumericOID)

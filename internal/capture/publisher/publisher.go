@@ -1,0 +1,116 @@
+// Package publisher defines the function through which a connector publishes tables that its role does not own.
+//
+// PostgreSQL lets only a table's owner add it to a publication. A superuser can delegate that one step with a
+// SECURITY DEFINER function. Invariants:
+//
+//  1. Only the connector calls it, for a table that has passed the survey. Nothing runs in the application's
+//     transactions, and a table without a replica identity does not get its updates published.
+//  2. It takes no SQL from its caller, and so no row filter: that would run with the rights of its owner.
+//  3. It accepts only the tables that source.tables selected when it was created. Its comment repeats that pattern, so
+//     that any role can tell what it accepts.
+package publisher
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/replication"
+)
+
+const schema = "walrelay_admin"
+
+// Name returns the quoted name of the function for a publication.
+func Name(publication string) string { return quoting.SQLName(schema, publication) }
+
+// InstalledSQL returns a query for the columns owner and pattern of the function, if the role may call it. The
+// arguments are SQL expressions. Anybody may have created a function of that name, so it counts only if the owners of
+// function and schema have the role's rights anyway.
+func InstalledSQL(publication, role string) string {
+	return fmt.Sprintf(`
+SELECT f.proowner AS owner, pg_catalog.obj_description(f.oid, 'pg_proc') AS pattern
+  FROM pg_catalog.pg_proc f JOIN pg_catalog.pg_namespace s ON s.oid = f.pronamespace
+ WHERE s.nspname = '%s' AND f.proname = %s AND f.proargtypes = '26 16' AND f.prosecdef
+   AND pg_catalog.has_schema_privilege(%[3]s, s.oid, 'USAGE')
+   AND pg_catalog.has_function_privilege(%[3]s, f.oid, 'EXECUTE')
+   AND pg_catalog.pg_has_role(f.proowner, %[3]s, 'USAGE') AND pg_catalog.pg_has_role(s.nspowner, %[3]s, 'USAGE')`,
+		schema, publication, role)
+}
+
+// AcceptsSQL returns the condition that a pattern matches the table c in the schema n. A schema with a dot in its name
+// could pass for another.
+func AcceptsSQL(pattern string) string {
+	return "pg_catalog.strpos(n.nspname, '.') = 0 AND n.nspname || '.' || c.relname ~ " + pattern
+}
+
+var globPart = regexp.MustCompile(`(?s)\\?.`)
+
+// Pattern converts source.tables to a regular expression of PostgreSQL for schema.table.
+func Pattern(tables []string) string {
+	convert := func(glob, char string) string {
+		return globPart.ReplaceAllStringFunc(glob, func(part string) string {
+			switch part {
+			case "*":
+				return char + "*"
+			case "?":
+				return char
+			}
+			return regexp.QuoteMeta(strings.TrimPrefix(part, `\`))
+		})
+	}
+	var excluded string
+	var included []string
+	for _, entry := range tables {
+		entry, excludes := strings.CutPrefix(entry, "!")
+		space, table, _ := strings.Cut(entry, ".")
+		if name := convert(space, "[^.]") + "[.]" + convert(table, "."); excludes {
+			excluded += "(?!" + name + "$)"
+		} else {
+			included = append(included, name)
+		}
+	}
+	return "^" + excluded + "(" + strings.Join(included, "|") + ")$"
+}
+
+const body = `
+DECLARE
+  grantee name := %s;
+  publication name := CASE WHEN inserts_only THEN %s ELSE %s END;
+  space name; target text;
+BEGIN
+  SELECT n.nspname, format('%%I.%%I', n.nspname, c.relname) INTO space, target
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+   WHERE c.oid = relation AND %s;
+  IF NOT FOUND THEN RAISE undefined_table USING MESSAGE = 'source.tables did not select this table'; END IF;
+  EXECUTE format('ALTER PUBLICATION %%I ADD TABLE ONLY %%s', publication, target);
+  IF target::regclass <> relation THEN RAISE undefined_table USING MESSAGE = 'the table was replaced'; END IF;
+  IF NOT has_schema_privilege(grantee, space, 'USAGE') THEN
+    EXECUTE format('GRANT USAGE ON SCHEMA %%I TO %%I', space, grantee);
+  END IF;
+  IF NOT has_table_privilege(grantee, relation, 'SELECT') THEN
+    EXECUTE format('GRANT SELECT ON %%s TO %%I', target, grantee);
+  END IF;
+END
+`
+
+// CreateSQL returns the transaction that creates or replaces the function. tables is source.tables.
+func CreateSQL(publication, role string, tables []string) string {
+	text, pattern := quoting.SQLString, quoting.SQLString(Pattern(tables))
+	code := fmt.Sprintf(body, text(role), text(publication+replication.InsertSuffix), text(publication),
+		AcceptsSQL(pattern))
+	tag := "$$"
+	for i := 0; strings.Contains(code, tag); i++ {
+		tag = fmt.Sprintf("$f%d$", i)
+	}
+	return fmt.Sprintf(`BEGIN;
+CREATE SCHEMA IF NOT EXISTS %[1]s;
+GRANT USAGE ON SCHEMA %[1]s TO %[3]s;
+DROP FUNCTION IF EXISTS %[2]s;
+CREATE FUNCTION %[2]s RETURNS void
+  LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %[4]s;
+COMMENT ON FUNCTION %[2]s IS %[5]s;
+REVOKE ALL ON FUNCTION %[2]s FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION %[2]s TO %[3]s;
+COMMIT`, schema, Name(publication)+"(relation oid, inserts_only boolean)", quoting.SQLName(role), tag+code+tag, pattern)
+}
