@@ -115,3 +115,32 @@ EXECUTE format('SELECT walrelay_admin.%I(%s, false)', proname, 'secrets'::regcla
 	u.pg.Exec(u.sh(0, "grep '^GRANT \""+owner+"' i.yaml.sql"))
 	u.sh(0, "walrelay check -c c.yaml", "published automatically")
 }
+
+func TestATableThatIsAttachedToAPublishedParentDoesNotGoSilent(t *testing.T) {
+	t.Parallel()
+	u, k := startNewUser(t), harness.Kafka(t)
+	u.dsn, u.broker = u.pg.DSN(), k.Brokers()[0]
+	u.pg.Exec(`CREATE PUBLICATION p FOR ALL TABLES WITH (publish_via_partition_root = true); CREATE SCHEMA other;
+CREATE TABLE other.orders (LIKE orders INCLUDING ALL) PARTITION BY RANGE (id);
+CREATE TABLE other.box (LIKE outbox INCLUDING ALL) PARTITION BY RANGE (id)`)
+	const (
+		run    = "walrelay run -c c.yaml --until-caught-up"
+		source = ", publication: p, publication-mode: existing, tables: [public.*"
+		outbox = "outbox:\n- {table: public.outbox, topic: '{prefix}.e'}\n"
+	)
+	u.configure(k.Unique(), source+"]", "", outbox)
+	u.sh(0, run)
+	u.pg.Exec(`ALTER TABLE other.orders ATTACH PARTITION orders DEFAULT; ALTER TABLE other.box ATTACH PARTITION outbox DEFAULT;
+INSERT INTO orders VALUES (2, 'b'); INSERT INTO outbox VALUES (2, 'order', '1', '{}')`)
+	u.sh(4, run, "copy the outbox entry of public.outbox for other.box")
+	outboxes := outbox + "- {table: other.box, topic: '{prefix}.e', snapshot: none}\n"
+	u.configure(k.Unique(), source+"]", "", outboxes)
+	u.sh(3, "walrelay check -c c.yaml", "other.orders, which is not selected")
+	u.configure(k.Unique(), source+", other.orders]", "", outboxes)
+	u.sh(0, run+"; walrelay verify -c c.yaml --table other.box --repair")
+	for _, topic := range []string{".e", ".other.orders"} {
+		if got := len(k.Committed(t, k.Unique()+topic)); got < 2 || topic == ".e" && got != 2 {
+			t.Errorf("%s has %d records, want 2", topic, got)
+		}
+	}
+}
