@@ -19,6 +19,7 @@ func TestSplit(t *testing.T) {
 		"\\set a b\n-- +goose Up\nx;\n-- +goose Down\ny;":         `1 \set \set a b|3 X x|`,
 		"-- +migrate Down\ny;\n-- +migrate Up notransaction\r\nx": "4 X x|",
 		"-- migrate:down is missing\n\uFEFFx;\uFEFFy":             "2 X x|2 Y y|",
+		"-- THIS OPERATION CANNOT BE WRITTEN AS SQL\nx":           "1 an operation in Python |2 X x|",
 		"a '\xff $$ /*": "1 A a '\xff $$ /*|",
 	} {
 		got := ""

@@ -42,6 +42,6 @@ func (s *section) addNotForConnect(tables map[string][]string) {
 		names := wording.List(tables[kind], 1)
 		s.add(Warning, "Kafka Connect's converters cannot read the %s of %s", kind, names).Remedy =
 			"set format.kafka-connect: always if they read these topics, or else never; " +
-				"see docs/schema-registry.md#kafka-connect-sinks"
+				"see docs/reference/formats.md#kafka-connect-sinks"
 	}
 }

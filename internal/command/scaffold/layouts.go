@@ -1,7 +1,7 @@
 package scaffold
 
 // layout holds what the names of a framework's columns do not show. Recognize applies it on top of what they do.
-// docs/frameworks.md lists the results, and cmd/walrelay/testdata/frameworks has rows of each.
+// docs/reference/frameworks.md lists the results, and cmd/walrelay/testdata/frameworks has rows of each.
 type layout struct {
 	name    string
 	columns string // that identify it, separated by spaces

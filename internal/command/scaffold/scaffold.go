@@ -148,7 +148,7 @@ func (d *Draft) Remarks() (lines []string) {
 			lines = append(lines, fmt.Sprintf("%s is an outbox; check its entry and sample record in the file", name))
 		case e.Passed != "":
 			lines = append(lines, fmt.Sprintf("%s looks like an outbox, but was passed over: %s; "+
-				"see docs/frameworks.md, or name it with --outbox", name, e.Passed))
+				"see docs/reference/frameworks.md, or name it with --outbox", name, e.Passed))
 		}
 	}
 	return lines
