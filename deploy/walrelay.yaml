@@ -194,6 +194,11 @@ snapshot:
   # snapshot: it keeps its rate, and changes wait for full batches.
   priority: stream
 
+  # key:      read by the key's index.
+  # physical: read page by page, where that is exact.
+  # auto:     physical for a table above half of shared_buffers whose key does not follow its pages.
+  order: auto
+
   # An automatic re-read of a table with more estimated rows waits for walrelay snapshot --approve
   # or --dismiss. The table is streamed meanwhile. 0: never wait.
   reread-limit: 0

@@ -151,6 +151,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 			Rows:        c.Snapshot.ChunkRows,
 			Bytes:       int64(c.Snapshot.ChunkBytes),
 			Readers:     c.Snapshot.Readers,
+			Order:       c.Snapshot.Order,
 			MaxRate:     c.Snapshot.MaxRate,
 			Prioritized: c.Snapshot.Priority == config.PrioritySnapshot,
 			RereadLimit: int64(c.Snapshot.RereadLimit), DeleteLimit: int64(c.Snapshot.DeleteLimit),

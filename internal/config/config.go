@@ -103,6 +103,7 @@ type Snapshot struct {
 	MaxRate int `yaml:"max-rate"`
 	// Priority is stream | snapshot: which of the two is favored while both have rows to send.
 	Priority string `yaml:"priority"`
+	Order    string `yaml:"order"` // auto | key | physical
 	// RereadLimit is in estimated rows; 0: an automatic re-read never waits for approval.
 	RereadLimit int `yaml:"reread-limit"`
 	// DeleteLimit is in keys; 0: the deletes of an automatic repair never wait because of their number.
@@ -398,7 +399,7 @@ func Default() Config {
 			PollInterval:    Duration(500 * time.Millisecond),
 		},
 		Snapshot: Snapshot{
-			Mode: SnapshotInitial, ChunkRows: 20000, ChunkBytes: 16 << 20, Readers: 2, Priority: PriorityStream,
+			Mode: SnapshotInitial, ChunkRows: 20000, ChunkBytes: 16 << 20, Readers: 2, Priority: PriorityStream, Order: "auto",
 		},
 		Topics: Topics{
 			Table:             "{prefix}.{schema}.{table}",

@@ -172,6 +172,11 @@ func specs() []spec {
 				"keeps its rate, and changes wait for full batches.",
 		},
 		{
+			path: "snapshot.order", enum: []string{"auto", "key", "physical"},
+			doc: "key: read by the key's index. physical: read page by page, where that is exact. auto: physical for " +
+				"a table above half of shared_buffers whose key does not follow its pages.",
+		},
+		{
 			path: "snapshot.reread-limit", min: "0", max: "2000000000",
 			doc: "Estimated rows above which an automatic re-read waits for walrelay snapshot --approve. 0: never wait.",
 		},

@@ -227,6 +227,7 @@ func (p *plan) drawPacing(d dice) {
 		p.set("snapshot.max-rate", rowsAndRate[1])
 		p.set("snapshot.chunk-bytes", pick(d, "64KiB", "16MiB"))
 		p.set("snapshot.readers", d.between(1, 3))
+		p.set("snapshot.order", pick(d, "auto", "key", "physical", "physical"))
 		p.set("snapshot.priority", pick(d, "stream", "snapshot"))
 	}
 }
