@@ -115,6 +115,8 @@ func (t *Type) markColumns(prefix string) {
 			f.path = format.QuoteName(prefix + f.Field)
 		case f.Field == "before" || f.Field == "after":
 			f.markColumns(f.Field + ".")
+		case f.Kind == "struct":
+			f.last = new(repeat)
 		}
 	}
 }
@@ -163,6 +165,11 @@ func (c *Codec) Choose(history func() ([]Version, error)) (Version, error) {
 
 // Use makes the Codec write v, which is the result of Choose with its ID.
 func (c *Codec) Use(v Version) (err error) {
+	for _, f := range c.root.Fields {
+		if f.last != nil {
+			*f.last = repeat{} // v may encode it differently
+		}
+	}
 	if c.setID(v.ID); v.UUID != [16]byte{} {
 		c.frame = append([]byte{glueMagic, 0}, v.UUID[:]...)
 	}

@@ -115,8 +115,32 @@ func (e *Encoder) object(t *Type) bool {
 	return pair && e.skip(']') || e.skip('}')
 }
 
+// repeat is the last JSON object of a field, and its encoding. The rows of a chunk all have the same source, which has
+// more members than many a row.
+type repeat struct{ in, out []byte }
+
+// maxRepeat is the most JSON that a repeat keeps. There is one for each table.
+const maxRepeat = 1 << 10
+
+// repeated encodes a field that has no overflow, and often the same value as last time.
+func (e *Encoder) repeated(f *Type) bool {
+	in, at, last := e.in, len(e.out), f.last
+	if len(last.in) > 0 && bytes.HasPrefix(in, last.in) { // an object ends with its brace
+		e.in, e.out = in[len(last.in):], append(e.out, last.out...)
+		return true
+	}
+	ok := e.value(f)
+	if n := len(in) - len(e.in); ok && in[0] == '{' && n <= maxRepeat {
+		last.in, last.out = append(last.in[:0], in[:n]...), append(last.out[:0], e.out[at:]...)
+	}
+	return ok
+}
+
 // field encodes the value of a field. A column that does not fit goes to the overflow.
 func (e *Encoder) field(f *Type) bool {
+	if f.last != nil {
+		return e.repeated(f)
+	}
 	in, at := e.in, len(e.out)
 	if ok := e.value(f); ok || f.path == nil {
 		return ok

@@ -45,6 +45,7 @@ type encoding struct {
 	unit     string   // Protobuf, when parsed: see connectUnit
 	jsonText bool     // JSON Schema: the json column is a string
 	limit    *big.Int // Avro: if not nil, a key's unscaled decimal must be smaller
+	last     *repeat  // of an envelope's struct other than the rows
 }
 
 // Logical types, by their names in Avro.
