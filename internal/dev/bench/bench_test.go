@@ -31,7 +31,7 @@ func runTiny(t *testing.T, binary, only string) (string, error) {
 
 func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 	harness.SkipInShort(t)
-	const only = "outbox,latency,snapshot,long-checkpoint,many-tables"
+	const only = "outbox,latency,snapshot,snapshot-uuid,long-checkpoint,many-tables"
 	dir, err := runTiny(t, harness.Binary(t), only)
 	if err != nil {
 		t.Fatal(err)

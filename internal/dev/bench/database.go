@@ -22,6 +22,8 @@ var schema string
 // backlogSlot stays at the start of a backlog. Each subject reads a copy of it, so all read the same WAL.
 const backlogSlot = "backlog"
 
+const sharedBuffers = "256MB"
+
 // database is the PostgreSQL server, with a connection to its database "bench".
 type database struct {
 	server *pgserver.Server
@@ -33,9 +35,9 @@ func startDatabase(ctx context.Context, dir string, o options) (*database, error
 	socket, shards := slices.Contains(o.only, "socket"), o.shards
 	// Checkpoints and autovacuum would disturb one subject and not the others.
 	settings := map[string]string{
-		"shared_buffers": "256MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off", "jit": "off",
+		"shared_buffers": sharedBuffers, "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off",
 		"ssl": "on", "max_replication_slots": strconv.Itoa(20 + 2*shards), "max_wal_senders": strconv.Itoa(20 + 2*shards),
-		"max_connections": strconv.Itoa(100 + 8*shards),
+		"max_connections": strconv.Itoa(100 + 8*shards), "jit": "off",
 	}
 	if socket {
 		settings["unix_socket_directories"] = pgsetup.SocketDir
@@ -82,6 +84,30 @@ func (db *database) connect(ctx context.Context, dsn string) error {
 	}
 	db.conn = conn
 	return err
+}
+
+// restart restarts the server with an empty cache of this size.
+func (db *database) restart(ctx context.Context, buffers string) error {
+	if err := db.server.Restart(ctx, map[string]string{"shared_buffers": buffers}); err != nil {
+		return fmt.Errorf("restart PostgreSQL: %w", err)
+	}
+	return db.reconnect(ctx)
+}
+
+// reconnect replaces the connection after a restart.
+func (db *database) reconnect(ctx context.Context) error {
+	_ = db.conn.Close(ctx) // the server has closed it
+	return db.connect(ctx, db.dsn)
+}
+
+// statistic returns the result of a query, once the other clients have exited and so reported their counts.
+func (db *database) statistic(ctx context.Context, sql string) (x float64, err error) {
+	if err := db.waitUntil(ctx, "the other clients to exit",
+		`SELECT count(*) = 1 FROM pg_stat_activity WHERE datname = current_database()`); err != nil {
+		return 0, err
+	}
+	err = db.conn.QueryRow(ctx, sql).Scan(&x)
+	return x, err
 }
 
 // reset recreates the database with its schema, and runs the statements in it.

@@ -43,6 +43,9 @@ func workloads() []workload {
 	return []workload{
 		{"outbox", (*bench).outbox}, {"table", (*bench).table}, {"socket", (*bench).socket}, {"tls", (*bench).tls},
 		{"latency", (*bench).latency}, {"snapshot", (*bench).snapshot}, {"memory", (*bench).memory},
+		{"snapshot-ways", (*bench).snapshotWays}, {"snapshot-uuid", (*bench).snapshotUUID},
+		{"snapshot-replica", (*bench).snapshotReplica}, {"snapshot-peers", (*bench).snapshotPeers},
+		{"snapshot-scale", (*bench).snapshotScale},
 		{"marks", (*bench).marks}, {"verify", (*bench).verify}, {"replay", (*bench).replay},
 		{"sweep", (*bench).reread}, {"audit", (*bench).audit},
 		{"polling", (*bench).polling}, {"long-checkpoint", (*bench).longCheckpoint},
@@ -96,7 +99,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.StringVar(&o.out, "out", "bin/bench", "directory for results.json and results.md")
 	flags.BoolVar(&o.keep, "keep", false, "keep today's results of the other workloads, to continue a run")
 	flags.BoolVar(&o.embedded, "embedded", false, "use the embedded Kafka, which needs neither Java nor Maven")
-	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads table and latency")
+	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads table, latency and snapshot-peers")
 	flags.StringVar(&o.peer, "peer", "", "likewise, add the connector that this script starts; see docs/performance.md")
 	if err := flags.Parse(args); err != nil {
 		return o, err

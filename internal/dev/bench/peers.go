@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"time"
 
@@ -60,21 +61,26 @@ func (b *bench) peerCatchUp(ctx context.Context, l *backlog, p peer) (u usage, e
 	atLeastOnce := *l
 	atLeastOnce.mayRepeat = true
 	err = b.withBacklog(ctx, &atLeastOnce, func(j *job, topic string) error {
-		return p.run(ctx, j, func(ctx context.Context, pid int) error {
-			if err := b.kafka.waitForOffsets(ctx, 1, topic); err != nil {
-				return err
-			}
-			began, cpu := time.Now(), cpuOf(pid)
-			err := b.kafka.waitForOffsets(ctx, l.rows, topic)
-			u = usage{wall: time.Since(began), cpu: cpuOf(pid) - cpu, peakBytes: peakOf(pid)}
-			if err != nil {
-				return err
-			}
-			// The offsets include transaction markers and repeats, so a few rows may still be missing.
-			return b.kafka.waitForKeys(ctx, l.rows, topic)
-		})
+		return p.run(ctx, j, b.timeDelivery(topic, l.rows, &u))
 	})
 	return u, err
+}
+
+// timeDelivery returns an observer that stores in u what a connector uses from its first record to its last.
+func (b *bench) timeDelivery(topic string, rows int, u *usage) observer {
+	return func(ctx context.Context, pid int) error {
+		if err := b.kafka.waitForOffsets(ctx, 1, topic); err != nil {
+			return err
+		}
+		began, cpu := time.Now(), cpuOf(pid)
+		err := b.kafka.waitForOffsets(ctx, rows, topic)
+		*u = usage{wall: time.Since(began), cpu: cpuOf(pid) - cpu, peakBytes: peakOf(pid)}
+		if err != nil {
+			return err
+		}
+		// The offsets include transaction markers and repeats, so a few rows may still be missing.
+		return b.kafka.waitForKeys(ctx, rows, topic)
+	}
 }
 
 // script is the connector of the flag -peer.
@@ -138,6 +144,9 @@ func (d *debezium) config(j *job) map[string]string {
 		"publication.name": "bench", "publication.autocreate.mode": "disabled", "snapshot.mode": "no_data",
 		"table.include.list": "public." + j.table, "database.sslmode": "disable",
 	})
+	if j.settings["snapshot.mode"] == "initial" { // it splits the table into a chunk per thread
+		config["snapshot.mode"], config["snapshot.max.threads"] = "initial", strconv.Itoa(max(runtime.NumCPU(), 2))
+	}
 	if d.tuned {
 		maps.Copy(config, map[string]string{
 			"poll.interval.ms": "10", "max.batch.size": "8192", "max.queue.size": "32768",

@@ -54,6 +54,7 @@ func (b *bench) copyToDevNull(ctx context.Context) (usage, error) {
 func (b *bench) withSnapshot(ctx context.Context, r relay, rows int, f func(*job, usage, values) error) error {
 	return b.withJob(ctx, "orders", func(j *job) error {
 		j.settings["snapshot.mode"] = "initial"
+		maps.Copy(j.settings, r.settings)
 		addCores := watchCores()
 		u, err := b.command(ctx, j, r.binary, "run", "--until-caught-up")
 		if err != nil {
