@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -22,6 +23,8 @@ type Summary struct {
 	Outboxes int `json:"outbox_tables"`
 	// Snapshots counts the selected tables whose existing rows the configuration includes.
 	Snapshots int `json:"tables_with_snapshot"`
+	// Estimate is nil if no rows remain to be read, or if the sizes are unknown.
+	Estimate *Estimate `json:"snapshot_estimate,omitempty"`
 	// Blocked counts the selected tables that have a problem.
 	Blocked int `json:"tables_with_problem"`
 	// NotSelected counts the other tables of the database, by schema.
@@ -32,7 +35,8 @@ type Summary struct {
 	// Columns is set with Options.Columns.
 	Columns []TableColumns `json:"-"`
 
-	topics []string
+	topics     []string
+	noEstimate error
 }
 
 // summarize counts the tables of the preview.
@@ -47,6 +51,7 @@ func (d *database) summarize(ctx context.Context) (*Summary, error) {
 	for _, a := range p.SetAside {
 		blocked[a.Table] = true
 	}
+	var unread, backlogs []uint32
 	for _, t := range p.Tables {
 		name := t.String()
 		outbox := d.o.Polling || glob.Any(o.Publications.Outbox, name)
@@ -55,6 +60,11 @@ func (d *database) summarize(ctx context.Context) (*Summary, error) {
 		}
 		if d.o.Polling || outbox && o.Snapshot.ReadsOutbox(name) || !outbox && o.Snapshot.ReadsTable(t.Schema, t.Name) {
 			s.Snapshots++
+			if !d.o.Polling && d.facts.Checkpoint.Tables[t.OID].State != checkpoint.TableDone {
+				if unread = append(unread, t.OID); outbox {
+					backlogs = append(backlogs, t.OID)
+				}
+			}
 		}
 		switch {
 		case blocked[name]:
@@ -71,6 +81,7 @@ func (d *database) summarize(ctx context.Context) (*Summary, error) {
 	}
 	s.topics = slices.Sorted(maps.Keys(topics))
 	s.Topics = len(topics)
+	s.Estimate, s.noEstimate = d.estimate(ctx, unread, backlogs) // a locked table is no problem of the connector
 	return s, nil
 }
 
@@ -111,6 +122,13 @@ func (s *Summary) String() string {
 		line("blocked:", quantity(s.Blocked, "table")+", until the problems above are fixed")
 	}
 	line("snapshot:", "includes the existing rows of "+quantity(s.Snapshots, "table"))
+	if s.noEstimate != nil {
+		line("", "its size is not known: "+s.noEstimate.Error())
+	} else if s.Estimate != nil {
+		size, duration := s.Estimate.lines()
+		line("", size)
+		line("", duration)
+	}
 	var topics []string
 	if s.Topics > 0 && s.Partitions > 0 {
 		topics = append(topics, quantity(s.Topics, "topic")+" with "+quantity(s.Partitions, "partition")+" in all")

@@ -193,6 +193,22 @@ func TestTheDocumentedRightsAreEnough(t *testing.T) {
 	}
 }
 
+func TestCheckEstimatesTheReadsThatRemain(t *testing.T) {
+	t.Parallel()
+	u, k := startNewUser(t), harness.Kafka(t)
+	u.dsn, u.broker = u.pg.DSN(), k.Brokers()[0]
+	u.pg.Exec(`CREATE TABLE parts (id int PRIMARY KEY, note text) PARTITION BY HASH (id);
+CREATE TABLE part0 PARTITION OF parts FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+CREATE TABLE part1 PARTITION OF parts FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+INSERT INTO parts SELECT n, md5(n::text) FROM generate_series(1, 2000) n; ANALYZE parts, part0, part1`)
+	u.configure(k.Unique(), ", tables: [public.part*]", "", "snapshot: {max-rate: 1000}")
+	u.sh(0, "walrelay check -c c.yaml", "reads about 2000 rows in 144 KiB", "takes 2.0 s at up to 1000 rows/s", "B of WAL")
+	u.configure(k.Unique(), ", tables: [public.part*]", "", "")
+	if out := u.sh(0, "walrelay run --until-caught-up -c c.yaml; walrelay check -c c.yaml"); strings.Contains(out, "reads about") {
+		t.Error("finished tables are estimated")
+	}
+}
+
 func TestCheckReportsEverythingAtOnceAndRestartsFirst(t *testing.T) {
 	t.Parallel()
 	u := startNewUser(t, harness.Setting("wal_level", "minimal"), harness.Setting("max_wal_senders", "0"))
