@@ -22,6 +22,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/units"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/observe/phase"
@@ -255,24 +256,24 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	}
 	doing := string(s.Phase)
 	if !s.Since.IsZero() {
-		doing += " for " + formatDuration(now.Sub(s.Since))
+		doing += " for " + units.Duration(now.Sub(s.Since))
 	}
 	line(cmp.Or(s.Name, "walrelay"), "%s", doing)
 	switch {
 	case s.Mode != "":
-		line("lag", "%s (oldest pending row)", formatDuration(seconds(s.LagSeconds)))
+		line("lag", "%s (oldest pending row)", units.Duration(seconds(s.LagSeconds)))
 	case s.Phase == phase.Stopped && s.Position != "" && s.Confirmed != "":
-		line("lag", "%s", byteSize(s.LagBytes))
+		line("lag", "%s", units.Bytes(s.LagBytes))
 	case s.Phase == phase.Stopped:
 	case s.Phase == phase.Standby:
 		line("lag", "reported by the streaming instance")
 	case s.Phase != phase.Streaming && s.Phase != phase.Stopping:
 		line("lag", "unknown: nothing is being delivered; committed changes have waited for at most %s",
-			formatDuration(seconds(s.LagSeconds)))
+			units.Duration(seconds(s.LagSeconds)))
 	default:
-		line("lag", "%s, %s; caught up: %s", byteSize(s.LagBytes), formatDuration(seconds(s.LagSeconds)), s.caughtUp())
-		line("rates", "%s/s of WAL written, %s/s delivered, %.0f records/s", byteSize(int64(s.Produced)),
-			byteSize(int64(s.Consumed)), s.RecordRate)
+		line("lag", "%s, %s; caught up: %s", units.Bytes(s.LagBytes), units.Duration(seconds(s.LagSeconds)), s.caughtUp())
+		line("rates", "%s/s of WAL written, %s/s delivered, %.0f records/s", units.Bytes(int64(s.Produced)),
+			units.Bytes(int64(s.Consumed)), s.RecordRate)
 	}
 	if s.Position != "" || s.Confirmed != "" {
 		line("position", "%s in Kafka, %s confirmed to PostgreSQL", cmp.Or(s.Position, "none"),
@@ -288,21 +289,21 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 		line("dead letters", "%d since the start; see docs/runbook.md#walrelaydeadletters", s.DeadLetters)
 	}
 	if s.Slot != "" && s.Confirmed != "" {
-		line("slot", "%s retains %s of WAL", s.Slot, byteSize(s.RetainedWAL))
+		line("slot", "%s retains %s of WAL", s.Slot, units.Bytes(s.RetainedWAL))
 	}
 	if s.Spilled > 0 {
-		line("spill", "the server has written %s of large transactions to its disk", byteSize(s.Spilled))
+		line("spill", "the server has written %s of large transactions to its disk", units.Bytes(s.Spilled))
 	}
 	if r := s.Replay; r != nil {
 		since := ""
 		if r.OldestTime != nil {
 			since = " (" + r.OldestTime.UTC().Format(time.RFC3339) + ")"
 		}
-		line("replay", "back to %s%s; %s retains %s of WAL", r.OldestLSN, since, r.Slot, byteSize(r.Retained))
+		line("replay", "back to %s%s; %s retains %s of WAL", r.OldestLSN, since, r.Slot, units.Bytes(r.Retained))
 	}
 	for _, o := range s.Outbox {
 		line("outbox", "%s: %d rows pending, the oldest for %s", o.Table, o.Pending,
-			formatDuration(seconds(o.OldestSeconds)))
+			units.Duration(seconds(o.OldestSeconds)))
 	}
 	s.writeSnapshot(line)
 	s.writeProblems(line, now)
@@ -382,7 +383,10 @@ func (s *statusOutput) writeSnapshot(line func(label, format string, args ...any
 	}
 	left := ""
 	if n.Left != nil {
-		left = ", " + formatDuration(seconds(*n.Left)) + " left"
+		left = ", " + units.Duration(seconds(*n.Left)) + " left"
+	}
+	if n.WaitingFor != "" {
+		left += "; waiting for: " + n.WaitingFor
 	}
 	all, more := n.Estimate, 0
 	for _, t := range n.Tables {
@@ -425,35 +429,8 @@ func (s *statusOutput) caughtUp() string {
 	case s.LagBytes == 0:
 		return "yes"
 	default:
-		return "in " + formatDuration(seconds(v))
+		return "in " + units.Duration(seconds(v))
 	}
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
-
-// formatDuration formats d with about two significant digits.
-func formatDuration(d time.Duration) string {
-	switch {
-	case d < 10*time.Second:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%.0f s", d.Seconds())
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%.0f min", d.Minutes())
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%.1f h", d.Hours())
-	}
-	return fmt.Sprintf("%.1f days", d.Hours()/24)
-}
-
-// byteSize formats a byte count with up to four significant digits.
-func byteSize(n int64) string {
-	v := float64(n)
-	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
-		if math.Abs(v) < 1024 {
-			return fmt.Sprintf("%.4g %s", v, unit)
-		}
-		v /= 1024
-	}
-	return fmt.Sprintf("%.4g TiB", v)
-}

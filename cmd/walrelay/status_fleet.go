@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/units"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 )
@@ -130,7 +131,7 @@ func (a *app) printFleet(entries []fleetEntry, asJSON bool) (err error) {
 		}
 		lag, more := "-", ""
 		if e.Phase != "" && e.Phase != phase.Standby {
-			lag = "lag " + formatDuration(seconds(e.LagSeconds))
+			lag = "lag " + units.Duration(seconds(e.LagSeconds))
 		}
 		if n := len(e.Details); n > 1 || n == 1 && len(e.Details[0].Tables) > 1 {
 			more = " (and more)"

@@ -203,6 +203,7 @@ func relayOptionsWith(
 			MaxRetained: int64(c.Source.MaxRetainedWAL),
 		},
 		MessagePrefixes: c.Source.Messages,
+		DefaultLimits:   batchLimits(c.Batch) == batchLimits(config.Default().Batch),
 		MaxDelay:        c.Batch.MaxDelay.Std(),
 		StopTimeout:     c.StopTimeout.Std(),
 		ExitOnFenced:    c.OnFenced == config.OnFencedExit,

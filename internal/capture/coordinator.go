@@ -151,6 +151,9 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		o.Keys.Member, o.Keys.Store, g.members.OnKeyChange = g.members.Member, g.members.StoreLayouts, o.OnKeyChange
 	}
 	g.report = plan.NewReporter(g.merger, o.State.snapshotTables, func(s *plan.Status) {
+		if longest := g.rows.bottleneck.longest(); s.Done+s.Paused < s.Total {
+			s.WaitingFor = longest.String()
+		}
 		g.repairs.ShowSweeps(s)
 		o.State.snapshot.Store(s)
 	}, o.Logger)
@@ -292,6 +295,7 @@ func (g *Coordinator) Dispatch(ctx context.Context, now time.Time) error {
 	}
 	g.repairs.Dispatch()
 	if !g.merger.Active() {
+		g.rows.bottleneck = bottleneck{}
 		g.report.Idle(now)
 		return nil
 	}
@@ -310,6 +314,7 @@ func (g *Coordinator) Chunks() <-chan *snapshot.Chunk { return g.readers.Chunks(
 // HandleChunk passes a chunk to the Merger.
 func (g *Coordinator) HandleChunk(ctx context.Context, c *snapshot.Chunk, now time.Time) error {
 	t := c.Order.Table
+	g.rows.chunks++
 	err := g.merger.Arrived(c, now)
 	if err != nil && (g.controls.failRepair(t, err) || g.controls.failRequest(t, err)) {
 		err = nil
@@ -323,6 +328,7 @@ func (g *Coordinator) HandleChunk(ctx context.Context, c *snapshot.Chunk, now ti
 
 func (g *Coordinator) recycle() {
 	for c := g.merger.Recycle(); c != nil; c = g.merger.Recycle() {
+		g.rows.chunks--
 		g.readers.Recycle(c)
 	}
 }

@@ -1,6 +1,9 @@
 package capture
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 const (
 	// A busy stream leaves the snapshot the first third of each turn. So most events meet no snapshot row, and their
@@ -46,7 +49,7 @@ func (p *pace) batchShare(now time.Time, batch int) int {
 	if now.Sub(p.lastChange) < quietAfter {
 		return max(batch/busyDivisor, 64<<10)
 	}
-	return batch
+	return math.MaxInt // the batch's own limit applies, which may be above the configured one
 }
 
 // allow returns how many rows may be sent now. If that is none, next is the time to ask again.
@@ -64,6 +67,17 @@ func (p *pace) allow(now time.Time) (rows int, next time.Time) {
 		return 0, p.paidUntil
 	}
 	return min(max(p.maxRate/int(time.Second/rateStep), 1), rowsPerRound), time.Time{}
+}
+
+// obstacle returns the cause of the rest that allow has asked for, if any.
+func (p *pace) obstacle(next time.Time) Obstacle {
+	switch {
+	case next.IsZero():
+		return noObstacle
+	case next.Equal(p.paidUntil):
+		return onMaxRate
+	}
+	return OnStream
 }
 
 // sent records a row that allow has granted.

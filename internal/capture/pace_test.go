@@ -60,7 +60,7 @@ func TestAPrioritizedSnapshotYieldsOnlyToItsRateLimit(t *testing.T) {
 		if rows, _ := simulatePace(p, 10*time.Second, time.Millisecond); rows != want {
 			t.Errorf("max-rate %d: %d rows beside a busy stream, want %d", maxRate, rows, want)
 		}
-		if share := p.batchShare(p.turnBegan, 8<<20); share != 8<<20 {
+		if share := p.batchShare(p.turnBegan, 8<<20); share < 8<<20 {
 			t.Errorf("max-rate %d: rows get %d bytes of a batch, want all", maxRate, share)
 		}
 	}

@@ -40,6 +40,9 @@ type rowState struct {
 	awaited   bool      // the stream is paused for rows, so they are not paced
 	restUntil time.Time // zero unless pace has stopped the last Emit
 
+	chunks     int // that the Merger holds
+	bottleneck bottleneck
+
 	// change and point are reused for every row, as the stream reuses its changes.
 	change replication.Change
 	point  replication.ReadPoint
@@ -102,12 +105,16 @@ func (g *Coordinator) Emit(
 	if !g.rows.awaited {
 		allowed, g.rows.restUntil = g.rows.pace.allow(now)
 	}
+	obstacle := g.rows.pace.obstacle(g.rows.restUntil)
 	for range allowed {
 		if g.rows.bytes >= quota || b.Full() {
-			g.rows.more = true
+			if g.rows.more, obstacle = true, OnKafka; !b.Full() {
+				obstacle = OnStream // which has limited the rows to their share
+			}
 			break
 		}
 		if !out.AcceptsRows() {
+			obstacle = OnDatabase
 			break
 		}
 		before := b.Bytes()
@@ -116,6 +123,8 @@ func (g *Coordinator) Emit(
 			return false, err
 		}
 		if !found {
+			g.recycle()
+			obstacle = g.rows.starved()
 			break
 		}
 		g.rows.bytes += b.Bytes() - before
@@ -125,6 +134,7 @@ func (g *Coordinator) Emit(
 		added, g.rows.more = added || routed, true
 	}
 	g.recycle()
+	g.rows.bottleneck.enter(obstacle, now)
 	if !g.rows.more && g.releaseHeld(b, quota) {
 		added = true
 	}

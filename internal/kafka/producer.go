@@ -181,6 +181,9 @@ func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.
 	return nil
 }
 
+// RoundTrip returns about the shortest recent time of a commit, or 0 before the first.
+func (p *Producer) RoundTrip() time.Duration { return p.markers.roundTrip }
+
 // transact runs the Kafka transaction of Deliver.
 func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint) (err error) {
 	if p.o.OnDelivery != nil {

@@ -13,15 +13,22 @@ import (
 // being throttled, Kafka was down, and a smaller one would only cut source transactions.
 const smallBatch = 64 << 10
 
+// A Kafka transaction takes several round trips, whatever its size. From distantBroker on, they would limit a snapshot,
+// so its batches are distantFactor times as large.
+const distantBroker, distantFactor = 15 * time.Millisecond, 3
+
 // batchSizer lowers batch.max-bytes while Kafka cannot take that much within one transaction, as under a quota. The
-// same batch would otherwise be aborted and sent again forever. It outlives the sessions.
+// same batch would otherwise be aborted and sent again forever. It raises the default limits for a snapshot if the
+// brokers are distant. It outlives the sessions.
 type batchSizer struct {
 	configured router.Limits
+	mayGrow    bool          // the configured limits are the defaults
 	timeout    time.Duration // of a Kafka transaction
 	throttled  func(since time.Time) bool
 	log        zerolog.Logger
 
-	bytes atomic.Int64 // the lowered limit, or 0; only the deliverer writes it
+	bytes   atomic.Int64 // the lowered limit, or 0; only the deliverer writes it
+	distant atomic.Bool  // likewise
 }
 
 // limits returns the limits for a new batch.
@@ -31,6 +38,21 @@ func (s *batchSizer) limits() router.Limits {
 		l.Bytes = int(n)
 	}
 	return l
+}
+
+// snapshotLimits returns the limits for a new batch while tables are read.
+func (s *batchSizer) snapshotLimits() router.Limits {
+	l := s.limits()
+	if s.mayGrow && s.distant.Load() && l == s.configured {
+		l.Bytes, l.Records = distantFactor*l.Bytes, distantFactor*l.Records
+	}
+	return l
+}
+
+// observeDistance decides whether larger batches would help. They do not if the bandwidth is the limit, and a delivery
+// must stay far from the timeout.
+func (s *batchSizer) observeDistance(roundTrip, took time.Duration) {
+	s.distant.Store(roundTrip >= distantBroker && took < s.timeout/(8*distantFactor))
 }
 
 // observe adapts the limit to the outcome of a delivery. It shrinks fast, because each failure costs a timeout. It

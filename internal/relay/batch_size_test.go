@@ -45,3 +45,26 @@ func TestBatchesShrinkAfterATimeoutAndGrowBack(t *testing.T) {
 		}
 	}
 }
+
+func TestDefaultBatchesOfASnapshotGrowWithTheDistance(t *testing.T) {
+	const near, far = time.Millisecond, 20 * time.Millisecond
+	for name, c := range map[string]struct {
+		mayGrow         bool
+		lowered         int64
+		roundTrip, took time.Duration
+		want            router.Limits
+	}{
+		"distant":         {true, 0, far, 5 * far, router.Limits{Bytes: 300, Records: 30}},
+		"near":            {true, 0, near, 5 * far, router.Limits{Bytes: 100, Records: 10}},
+		"configured":      {false, 0, far, 5 * far, router.Limits{Bytes: 100, Records: 10}},
+		"a slow link":     {true, 0, far, 5 * time.Second, router.Limits{Bytes: 100, Records: 10}},
+		"after a timeout": {true, 25, far, 5 * far, router.Limits{Bytes: 25, Records: 10}},
+	} {
+		s := &batchSizer{configured: router.Limits{Bytes: 100, Records: 10}, mayGrow: c.mayGrow, timeout: time.Minute}
+		s.bytes.Store(c.lowered)
+		s.observeDistance(c.roundTrip, c.took)
+		if got := s.snapshotLimits(); got != c.want || s.limits().Records != 10 {
+			t.Errorf("%s: %+v, and %+v for the stream; want %+v", name, got, s.limits(), c.want)
+		}
+	}
+}

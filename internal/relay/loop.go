@@ -245,7 +245,12 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 			return false, pausedUntil, err
 		}
 	}
-	if l.betweenTxns() && l.accepting() {
+	switch {
+	case !l.accepting():
+		l.tables.Blocked(capture.OnKafka, l.now)
+	case !l.betweenTxns():
+		l.tables.Blocked(capture.OnStream, l.now)
+	default:
 		added, err := l.tables.Emit(ctx, l, l.current, l.pos.CommitLSN, l.now)
 		if err != nil {
 			return false, pausedUntil, err

@@ -186,7 +186,9 @@ func (l *loop) handleCommitted() error {
 	killpoint.At(killpoint.Confirmed)
 	l.observer.addDelivered(b)
 	b.Reset()
-	if l.sizer != nil {
+	if l.sizer != nil && l.tables.Active() {
+		l.resize(l.sizer.snapshotLimits())
+	} else if l.sizer != nil {
 		l.resize(l.sizer.limits())
 	}
 	return l.checkRestart()

@@ -44,6 +44,9 @@ type Options struct {
 	// SetAsideIncompatible makes a schema that the registry rejects such a problem, instead of an error.
 	SetAsideIncompatible bool
 
+	// DefaultLimits means that Limits are the defaults, which a snapshot may exceed if the brokers are distant.
+	DefaultLimits bool
+
 	MaxDelay    time.Duration
 	StopTimeout time.Duration
 

@@ -69,7 +69,7 @@ func New(o Options) *Relay {
 		writeDenied:  &atomic.Bool{},
 		sizer: &batchSizer{
 			configured: o.Limits, timeout: o.Producer.TransactionTimeout, throttled: status.kafka.Throttled,
-			log: o.Logger,
+			mayGrow: o.DefaultLimits, log: o.Logger,
 		},
 		anchor: anchor.New(anchor.Options{
 			Retention: o.Anchor, Slot: o.Slot, Interval: o.Intervals.Anchor,

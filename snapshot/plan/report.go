@@ -25,6 +25,9 @@ type Status struct {
 	Part float64 `json:"part_done"`
 	// Left is the estimated remaining time in seconds, or nil if unknown.
 	Left *float64 `json:"seconds_left,omitempty"`
+	// WaitingFor is what took most of the last second: database, Kafka, stream or max-rate. It is empty if that was
+	// the connector's own work.
+	WaitingFor string `json:"waiting_for,omitempty"`
 }
 
 // TableStatus is the snapshot progress of one table.
@@ -89,8 +92,8 @@ func NewReporter(m *snapshot.Merger, tables *prometheus.GaugeVec, publish func(*
 	}
 }
 
-// Changed makes the next call of Reading or Idle report, and restarts the measurement of the rate.
-func (r *Reporter) Changed() { r.finished, r.publishedAt, r.began = false, time.Time{}, time.Time{} }
+// Changed makes the next call of Reading or Idle report.
+func (r *Reporter) Changed() { r.finished, r.publishedAt = false, time.Time{} }
 
 // Reading reports progress if it is time to. Call it while the Merger is active.
 func (r *Reporter) Reading(now time.Time) {
@@ -195,6 +198,9 @@ func (r *Reporter) table(now time.Time, t snapshot.Table, p checkpoint.TableProg
 		before.rows = 0
 	}
 	r.rows += p.Rows - before.rows
+	if p.State == stateCancelled && before.state != p.State {
+		r.began = time.Time{} // the rest, if any, is another snapshot
+	}
 	if p.State == statePaused && before.state != p.State {
 		r.log.Warn().Str("table", t.String()).Int64("rows", p.Rows).Msg(logmsg.SnapshotPaused)
 	}

@@ -173,6 +173,7 @@ function snapshot(n) {
       : 'seconds_left' in n ? `${duration(n.seconds_left)} left` : 'Time left unknown'),
     el('progress', {value: n.part_done, 'aria-label': 'Snapshot'}),
     muted(`${count(n.total - n.done)} of ${count(n.total)} tables left · ${count(n.rows_per_second)} rows/s`),
+    n.waiting_for && muted(`Waiting for: ${n.waiting_for}`),
     table(['Table', 'State', 'Rows'], open.map(([name, t]) =>
       [name, t.state, count(t.rows) + (t.estimate >= t.rows ? ` of ~${count(t.estimate)}` : '')])),
   ];
