@@ -36,7 +36,7 @@ func TestTheStatusFitsOneScreen(t *testing.T) {
 			LagBytes: 5 << 20, LagSeconds: 7.25, CatchUp: relay.Seconds(math.Inf(1)), Consumed: 1 << 20, Produced: 1536 << 10, RecordRate: 1234.4,
 			RetainedWAL: 6 << 20, Transactions: 12, Records: 34,
 			Replay: &anchor.Status{Slot: "walrelay_shop_anchor", OldestLSN: "0/16B3748", OldestTime: &oldest, Retained: 1 << 30},
-			Snapshot: &plan.Status{Done: 1, Total: 3, Rows: 700, Estimate: 2000, Rate: 99.6, Left: &left, Tables: map[string]plan.TableStatus{
+			Snapshot: &plan.Status{Done: 1, Total: 3, Rows: 700, Estimate: 2000, Rate: 99.6, Left: &left, WaitingFor: "Kafka", Tables: map[string]plan.TableStatus{
 				"public.a": {State: "done", Rows: 100, Estimate: 100}, "public.b": {State: "reading", Rows: 600, Estimate: 1900}, "public.c": {State: "waiting"},
 			}},
 			WaitingFor: []string{"xid 771 of psql"}, Problems: []string{"Kafka has not accepted a batch for 7s"}, Warnings: []string{"table public.k has no key"},
@@ -48,7 +48,7 @@ func TestTheStatusFitsOneScreen(t *testing.T) {
 			"delivered    34 records, 12 transactions since the start",
 			"slot         walrelay_shop retains 6 MiB of WAL",
 			"replay       back to 0/16B3748 (2026-12-01T03:00:00Z); walrelay_shop_anchor retains 1 GiB of WAL",
-			"snapshot     1 of 3 tables read, 700 of about 2000 rows, 100 rows/s, 90 s left",
+			"snapshot     1 of 3 tables read, 700 of about 2000 rows, 100 rows/s, 90 s left; waiting for: Kafka",
 			"             public.b: reading, 600 of about 1900 rows",
 			"             public.c: waiting, 0 of about 0 rows",
 			"waiting for  xid 771 of psql",

@@ -53,7 +53,6 @@ const (
 	recordCount        metric = "records"
 	killCount          metric = "kills"
 	readsPerPage       metric = "reads per page"
-	primaryRows        metric = "rows scanned on the primary"
 )
 
 func metrics() []metric {
@@ -61,7 +60,7 @@ func metrics() []metric {
 		rowsPerSecond, timesFloor, seconds, cpuPerMillion, instructions, peakMiB, p50, p99, longest, txnsPerSecond,
 		serverCPU, brokerCPU, ownCores, busyCores, stolenCores, residentMiB, cpuSeconds, cpuPerMinute, serverCPUPerMinute,
 		brokerCPUPerMinute, pgConnections, kafkaConnections, requestsPerSecond, sentKiB, receivedKiB, sourceTxns,
-		recordCount, killCount, readsPerPage, primaryRows,
+		recordCount, killCount, readsPerPage,
 	}
 }
 

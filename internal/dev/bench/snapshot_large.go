@@ -136,33 +136,6 @@ func (b *bench) snapshotUUID(ctx context.Context) (err error) {
 	return nil
 }
 
-// snapshotReplica reads a table from the primary and from a replica, and counts the rows that the primary scans.
-func (b *bench) snapshotReplica(ctx context.Context) (err error) {
-	l := b.newBacklog(b.rows, false)
-	if err := errors.Join(b.fillTable(ctx, l), b.db.dropSlots(ctx, "%")); err != nil {
-		return err
-	}
-	replica, err := b.db.server.Standby(ctx, nil)
-	if err != nil {
-		return fmt.Errorf("start the replica: %w", err)
-	}
-	defer func() { err = errors.Join(err, replica.Close()) }()
-	if err := b.db.reconnect(ctx); err != nil {
-		return err
-	}
-	const scanned = `SELECT (seq_tup_read + idx_tup_fetch)::float8 FROM pg_stat_user_tables WHERE relname = 'orders'`
-	remote := relay{"walrelay", b.binary, settings{"snapshot.dsn": replica.Database("bench")}}
-	for range b.minorRuns() {
-		if err := b.countedSnapshot(ctx, "from the primary", b.relay(), l.rows, primaryRows, scanned); err != nil {
-			return err
-		}
-		if err := b.countedSnapshot(ctx, "from the replica", remote, l.rows, primaryRows, scanned); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // countedSnapshot records a first snapshot, with the growth of one of the primary's statistics.
 func (b *bench) countedSnapshot(ctx context.Context, variant string, r relay, rows int, m metric, sql string) error {
 	before, err := b.db.statistic(ctx, sql)
