@@ -122,13 +122,13 @@ func (b *bench) snapshotUUID(ctx context.Context) (err error) {
 		`VACUUM ANALYZE orders`); err != nil {
 		return err
 	}
-	if err := b.db.restart(ctx, "16MB"); err != nil {
-		return err
-	}
 	defer func() { err = errors.Join(err, b.db.restart(ctx, sharedBuffers)) }()
 	const reads = `SELECT heap_blks_read::float8 / relpages FROM pg_statio_user_tables JOIN pg_class ON oid = relid
  WHERE relid = 'orders'::regclass`
 	for _, r := range b.relays() {
+		if err := b.db.restart(ctx, "16MB"); err != nil { // each subject begins with an empty cache
+			return err
+		}
 		if err := b.countedSnapshot(ctx, "UUID keys", r, l.rows, readsPerPage, reads); err != nil {
 			return err
 		}
