@@ -94,6 +94,12 @@ func (s Spec) Lineage() lineage.Rules {
 		Outboxes: s.Publications.Outbox, Topic: s.Router.TableTopic,
 	}
 	columns := s.Router.Columns
+	r.Wants = func(entry string) []string {
+		o := columns[entry]
+		return slices.DeleteFunc(slices.AppendSeq(slices.Clone(o.Exclude), maps.Keys(o.Masks)), func(name string) bool {
+			return slices.Contains(o.Gone, name)
+		})
+	}
 	r.Hides = func(table, column string) bool {
 		return slices.ContainsFunc(glob.All(columns, table), func(o router.ColumnOptions) bool { return o.Hides(column) })
 	}

@@ -177,13 +177,20 @@ func (s *Surveyor) findMismatches(ctx context.Context, v *Result) (found []SetAs
 	if err != nil {
 		return nil, err
 	}
+	trial, err := s.trialRouter(ctx, v)
+	if err != nil {
+		return nil, err
+	}
 	for _, oid := range oidsOf(byOID) {
 		rel := described[oid]
 		if rel == nil {
 			continue // dropped concurrently
 		}
-		trial, err := s.trialRouter(ctx, v) // one per table, because checkTopics handles shared topics
-		if err != nil {
+		if _, err = trial.Check(rel, !byOID[oid].Updatable); err == nil {
+			continue
+		}
+		// Only a failure without the other tables counts, because checkTopics handles shared topics.
+		if trial, err = s.trialRouter(ctx, v); err != nil {
 			return nil, err
 		}
 		if _, err = trial.Check(rel, !byOID[oid].Updatable); err == nil {

@@ -125,21 +125,15 @@ func (s *Surveyor) excludes(c child, exact bool) bool {
 
 // withheldWarnings names the former partitions that stay excluded although a pattern matches them.
 func (s *Surveyor) withheldWarnings() (warnings []string) {
-	byReason := map[string][]string{}
-	for _, w := range s.lineage.Withheld() {
-		reason := "former partitions of " + w.Root
-		if glob.Any(s.o.Publications.Outbox, w.Root) {
-			reason = "former partitions of outbox " + w.Root
+	withheld := s.lineage.Withheld()
+	for _, root := range slices.Sorted(maps.Keys(withheld)) {
+		kind := ""
+		if glob.Any(s.o.Publications.Outbox, root) {
+			kind = "outbox "
 		}
-		if w.Guessed {
-			reason = "tables that look like former partitions of " + w.Root
-		}
-		byReason[reason] = append(byReason[reason], w.Table)
-	}
-	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
-		warnings = append(warnings, fmt.Sprintf("%s are excluded with it: %s; "+
+		warnings = append(warnings, fmt.Sprintf("former partitions of %s%s are excluded with it: %s; "+
 			"to capture one, add its exact name to source.tables; to end this warning, exclude them too",
-			reason, listTables(byReason[reason])))
+			kind, root, listTables(withheld[root])))
 	}
 	return warnings
 }

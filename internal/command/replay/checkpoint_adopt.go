@@ -172,7 +172,7 @@ func renumber(h checkpoint.HiddenTable, t replication.NumberedTable) checkpoint.
 	}
 	here := h
 	here.OID, here.Layout, here.Columns = t.OID, lookup.Layout(t), map[string][]int16{}
-	here.Names = nil // no row on this server has had them
+	here.Names = map[int16][]string{0: h.Names[0]}
 	for name, former := range h.Columns {
 		bound, missing := []int16{}, false
 		for _, n := range former {
@@ -180,15 +180,16 @@ func renumber(h checkpoint.HiddenTable, t replication.NumberedTable) checkpoint.
 			if int(n) <= len(h.Layout) {
 				last = h.Layout[n-1]
 			}
-			if number, ok := numbers[last]; ok {
+			number, ok := numbers[last] // the former names of a dropped column go to number 0
+			if missing = missing || !ok && last != ""; ok {
 				bound = append(bound, number)
-			} else {
-				missing = missing || last != ""
 			}
+			here.Names[number] = slices.Concat(here.Names[number], h.Names[n])
 		}
 		if len(bound) > 0 || !missing {
 			here.Columns[name] = bound
 		}
 	}
+	maps.DeleteFunc(here.Names, func(_ int16, names []string) bool { return len(names) == 0 })
 	return here
 }

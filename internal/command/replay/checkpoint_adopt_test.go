@@ -36,6 +36,7 @@ func TestARestoredClusterIsBoundByName(t *testing.T) {
 				{
 					OID: 101, Layout: []string{"id", "", "mail", "ssn"},
 					Columns: map[string][]int16{"password": {2}, "email": {3}, "ssn": {4}},
+					Names:   map[int16][]string{2: {"pw_old"}, 3: {"address", "mail"}},
 				},
 				{OID: 109, Columns: map[string][]int16{"email": {2}}}, // dropped
 			}},
@@ -64,6 +65,7 @@ func TestARestoredClusterIsBoundByName(t *testing.T) {
 			// password stays known as dropped. ssn is unknown, so that the start refuses its entry.
 			Hidden: map[string][]checkpoint.HiddenTable{"public.users": {{
 				OID: 102, Layout: []string{"id", "mail", "tax_id"}, Columns: map[string][]int16{"password": {}, "email": {2}},
+				Names: map[int16][]string{0: {"pw_old"}, 2: {"address", "mail"}},
 			}}},
 			Filtered: map[uint32]string{101: "public.orders"},
 			Tables:   map[uint32]checkpoint.BoundTable{1: named("salaries", 0, 1), 104: named("salaries_1", 1, 0)},

@@ -24,7 +24,9 @@ const (
 // hiddenTable is what all entries of source.columns hide in a table.
 type hiddenTable struct {
 	checkpoint.HiddenTable
-	names []string // every name that its hidden columns have had
+	// names holds every name that its hidden columns have had. The empty name stands for the columns that are yet to
+	// come, which an include list hides.
+	names []string
 }
 
 func hiddenTables(bound map[string][]checkpoint.HiddenTable) map[uint32]*hiddenTable {
@@ -32,11 +34,11 @@ func hiddenTables(bound map[string][]checkpoint.HiddenTable) map[uint32]*hiddenT
 	for _, entry := range slices.Sorted(maps.Keys(bound)) {
 		for _, t := range bound[entry] {
 			h := cmp.Or(all[t.OID], &hiddenTable{HiddenTable: t})
-			for name, numbers := range t.Columns {
-				h.names = append(h.names, name)
-				for _, n := range numbers {
-					h.names = append(h.names, t.Names[n]...)
-				}
+			h.names = slices.AppendSeq(h.names, maps.Keys(t.Columns))
+			h.names = append(h.names, slices.Concat(slices.Collect(maps.Values(t.Names))...)...)
+			if list := slices.Collect(maps.Keys(t.Included)); len(list) > 0 {
+				listed := func(column string) bool { return glob.AnyColumn(list, column) }
+				h.names = append(h.names, slices.DeleteFunc(append([]string{""}, t.Layout...), listed)...)
 			}
 			slices.Sort(h.names)
 			h.names, all[t.OID] = slices.Compact(h.names), h
@@ -86,46 +88,43 @@ func newResumed(rules Rules, cp checkpoint.Checkpoint) *resumed {
 
 // review decides which tables wait for a decision, and which are captured. tables is nil if none is protected.
 func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
-	shapes := map[uint32]shape{}
+	f.owners, f.alike, f.shapes = map[string][]uint32{}, map[uint32]checkpoint.Doubt{}, map[uint32]shape{}
 	for _, table := range tables {
-		shapes[table.OID] = shape{table.OID, f.tables[table.OID], slices.Sorted(maps.Values(table.Columns))}
+		f.shapes[table.OID] = shape{table.OID, f.tables[table.OID], slices.Sorted(maps.Values(table.Columns))}
 	}
-	f.owners, f.alike, f.shapes = map[string][]uint32{}, map[uint32]checkpoint.Doubt{}, shapes
 	for oid, names := range f.captured {
 		for _, name := range names {
 			f.owners[name] = append(f.owners[name], oid)
 		}
 	}
-	t.findOriginals(&f, tables, shapes)
 	start := *cmp.Or(f.resumed, &resumed{})
+	if l := t.findOriginals(f, start.first || start.unknown); tables != nil || len(l.originals) > 0 {
+		f.likeness = l
+	}
 	byLeaf := map[uint32]bool{} // captured through partitions; one with rules of its own does not vouch for the others
 	for oid := range f.leaves() {
-		if f.captured[oid] != nil && !t.protects(f, oid) {
-			for at := range f.ancestors(oid) {
-				byLeaf[at] = true
-			}
+		for at := range f.ancestors(oid) {
+			byLeaf[at] = byLeaf[at] || f.captured[oid] != nil && !t.protects(f, oid)
 		}
 	}
 	for oid, b := range f.tables {
 		if b.Dropped != 0 {
 			continue
 		}
-		s := shape{oid, b, shapes[oid].columns}
-		if lost, ok := start.lost[oid]; ok && !glob.Covers(lost.Of, b.String()) && !f.followsParent(s, lost, shapes) {
+		s := shape{oid, b, f.shapes[oid].columns}
+		if lost, ok := start.lost[oid]; ok && !glob.Covers(lost.Of, b.String()) && !f.followsParent(oid, lost) {
 			b.Doubt = lost
 		}
-		if t.decided(s, b.Doubt) {
+		if b.Doubt.Why == SharesTopic || b.Doubt.Why != "" && t.decided(f, s, b.Doubt) { // a topic is judged again
 			b.Doubt = checkpoint.Doubt{}
 		}
-		if b.Doubt.Why == "" && b.Parent == 0 {
-			doubt, of := t.judge(f, s)
-			// The operator has written the configuration with the tables of the first start in view.
-			named := namedAfter(b.Name, of.table.Name)
-			plain := doubt.Why == LikeHidden && (named || overlapOf(s.columns, of.columns).share() == 1) ||
-				named && b.Name != of.table.Name && doubt.Why != SharesTopic
-			if f.captured[oid] == nil && !byLeaf[oid] && !start.unknown && (!start.first || plain) {
-				b.Doubt = doubt
-			} else if doubt.Why != "" && (oid > of.oid || doubt.Why == LikeHidden || doubt.Why == SharesTopic) {
+		switch doubt, of := t.judge(f, s); {
+		case doubt.Why == "":
+		case f.captured[oid] == nil && !byLeaf[oid] && !start.unknown && (!start.first || obvious(s, doubt, of)):
+			b.Doubt = doubt
+		default:
+			b.Columns = joinNames(s.columns) // for the table that replaces it
+			if mayBeCopy(s, doubt, of) {
 				f.alike[oid], f.accepted[oid] = doubt, true
 			}
 		}
@@ -133,7 +132,7 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 		f.tables[oid] = b
 	}
 	for oid, b := range f.tables {
-		_, judged := shapes[oid]
+		_, judged := f.shapes[oid]
 		if b.Dropped == 0 && !f.attached[oid] && (judged || tables == nil) &&
 			!slices.Contains(f.captured[oid], b.String()) {
 			if selected, _ := t.decide(f, oid, b.Schema, b.Name); selected {
@@ -146,163 +145,95 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 	return f
 }
 
-// followsParent reports whether the loss of an entry is meant for a current or former partition too. It is not if the
-// partitioned table lacks a column in question: the entry was then only tidied up.
-func (f forest) followsParent(s shape, lost checkpoint.Doubt, shapes map[uint32]shape) bool {
-	columns := SplitNames(lost.Columns)
-	for at := range f.ancestors(s.oid) {
-		columns = without(columns, shapes[at].columns)
+// obvious reports whether a table waits even at the first start, although the operator wrote the configuration with
+// that table in view.
+func obvious(s shape, d checkpoint.Doubt, of original) bool {
+	if d.Why == LikeHidden {
+		return s.namedAfter(of.shape) || overlapOf(s.columns, of.columns).share() == 1
 	}
-	return f.attached[s.oid] || s.table.Parent != 0 && len(columns) == 0
+	return d.Why != SharesTopic && s.namedAfter(of.shape) && s.table.Name != of.table.Name
 }
 
-// findOriginals sets f.likeness, and stores the columns by which the copies of a dropped table are known.
-func (t *Tracker) findOriginals(f *forest, tables []replication.NumberedTable, shapes map[uint32]shape) {
+// mayBeCopy reports whether a captured table deserves a warning. One that is older than the protected table does not
+// have its rows, and neither does one whose own archive that is.
+func mayBeCopy(s shape, d checkpoint.Doubt, of original) bool {
+	return d.Why == LikeHidden || d.Why == SharesTopic ||
+		s.oid > of.oid && (!of.table.Sent || !of.namedAfter(s) && !of.sibling(s))
+}
+
+// followsParent reports whether the loss of an entry is meant for a current or former partition too. It is not if the
+// partitioned table lacks a column in question: the entry was then only tidied up.
+func (f forest) followsParent(oid uint32, lost checkpoint.Doubt) bool {
+	columns := SplitNames(lost.Columns)
+	for at := range f.ancestors(oid) {
+		columns = without(columns, f.shapes[at].columns)
+	}
+	return f.attached[oid] || f.tables[oid].Parent != 0 && len(columns) == 0
+}
+
+// findOriginals returns the protected tables, and stores the columns by which their copies are known after a DROP.
+// allSent means that every table that source.tables selects counts as captured.
+func (t *Tracker) findOriginals(f forest, allSent bool) *likeness {
 	l := &likeness{
 		byColumn: map[string][]int{}, byTopic: map[string][]original{}, sent: map[string][]shape{},
 		kinds: map[string][]string{},
 	}
-	partitioned := map[uint32]bool{}
-	for _, table := range tables {
-		partitioned[table.OID] = table.Partitioned
-	}
 	for _, oid := range slices.Sorted(maps.Keys(f.tables)) {
-		b := f.tables[oid]
-		s, exists := shapes[oid]
-		if !exists {
-			s = shape{oid, b, SplitNames(b.Columns)}
-		}
-		o, topic := original{shape: s, partitioned: partitioned[oid]}, ""
+		b, h, o := f.tables[oid], f.hidden[oid], original{shape: f.shapeOf(oid)}
+		_, exists := f.shapes[oid]
 		switch {
-		case b.Excluded && !b.Sent, b.Doubt.Why == WasExcluded, o.partitioned && glob.Any(t.rules.Outboxes, b.String()):
+		case b.Excluded, b.Doubt.Why == WasExcluded, f.partitioned[oid] && glob.Any(t.rules.Outboxes, b.String()):
 			o.why = LikeExcluded
 		case b.Filter != "":
 			o.why = LikeFiltered
 		}
-		h := f.hidden[oid]
-		if t.rules.Topic != nil && exists && o.why != LikeExcluded && (h != nil || o.why != "") {
-			topic = t.rules.Topic(b.Schema, b.Name)
+		if o.why != "" && len(o.columns) > 0 && l.add(o) {
+			b.Columns = joinNames(o.columns)
+		} else if b.Dropped == 0 {
+			b.Columns = ""
 		}
-		if b.Columns = ""; o.why != "" && len(s.columns) > 0 && l.add(o, topic) {
-			b.Columns = joinNames(s.columns)
-		}
-		f.tables[oid] = b
-		if h != nil {
-			if o.why, o.hidden, o.partitioned = LikeHidden, h.names, h.Partitioned; !exists {
+		if f.tables[oid] = b; h != nil {
+			if o.hidden = h.names; !exists {
 				o.columns = SplitNames(joinNames(h.Layout))
 			}
-			l.add(o, topic)
+			l.add(original{o.shape, LikeHidden, h.names})
 		}
-		if exists && f.captured[oid] != nil && !t.rules.withholds(b) {
-			l.sent[joinNames(s.columns)] = append(l.sent[joinNames(s.columns)], s)
+		if !exists || o.why == LikeExcluded {
+			continue
 		}
-	}
-	if tables != nil || len(l.originals) > 0 {
-		f.likeness = l
-	}
-}
-
-// decided reports whether the configuration answers a doubt about a table.
-func (t *Tracker) decided(s shape, d checkpoint.Doubt) bool {
-	r, name := t.rules, s.table.String()
-	hidden, filtered := slices.Contains(r.Hidden, name), slices.Contains(r.Filtered, name)
-	switch {
-	case r.explicit(s.table.Schema, s.table.Name), glob.Any(r.Outboxes, name), d.Why == SharesTopic: // judge asks again
-		return true
-	case d.Why == WasExcluded, d.Why == LikeExcluded:
-		return hidden || filtered
-	case d.Why == LikeFiltered, d.Why == LostEntry && d.Columns == "":
-		return filtered || decides(r.Filtered, name, d.Of)
-	}
-	// A pattern answers only for columns that still have their names.
-	return hidden || d.Columns != "" && !slices.ContainsFunc(SplitNames(d.Columns), func(column string) bool {
-		return r.Hides == nil || !r.Hides(name, column) || !slices.Contains(s.columns, column)
-	})
-}
-
-// judge returns the first open doubt that a protected table casts on s, and that table.
-func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
-	r, l, name := t.rules, f.likeness, s.table.String()
-	if l == nil || !r.Match(s.table.Schema, s.table.Name) || r.explicit(s.table.Schema, s.table.Name) ||
-		glob.Any(r.Outboxes, name) {
-		return checkpoint.Doubt{}, original{}
-	}
-	own := cmp.Or(f.hidden[s.oid], &hiddenTable{})
-	exposed := func(columns []string) []string {
-		return slices.DeleteFunc(slices.Clone(columns), func(column string) bool {
-			return slices.Contains(own.names, column) || own.Included != nil || r.Hides != nil && r.Hides(name, column)
-		})
-	}
-	for _, o := range l.related(s) {
-		d := checkpoint.Doubt{Why: o.why, Of: o.table.String()}
-		if o.table.Name == "" {
-			d.Of = "a dropped table"
-		}
-		alike := false
-		if o.why == LikeHidden {
-			var columns []string
-			d.Why, columns = f.suspects(s, o, exposed)
-			d.Columns, alike = joinNames(columns), len(columns) > 0
-		} else { // a table that continues an unfiltered one is like that one
-			unfiltered := func(u checkpoint.BoundTable) bool { return u.Filter == "" || decides(r.Filtered, name, u.String()) }
-			continues := func(other uint32) bool { return other != s.oid && unfiltered(f.tables[other]) }
-			renamed := f.tables[s.oid].Filter != "" && !glob.Any(r.Filtered, name) // it waits for a filter already
-			alike = !slices.ContainsFunc(f.owners[name], continues) &&
-				(o.why != LikeFiltered || !renamed && !t.decided(s, d)) &&
-				l.resembles(s, o, func(u shape) bool { return o.why != LikeFiltered || unfiltered(u.table) })
-		}
-		if alike && o.oid != s.oid && !t.decided(s, d) {
-			return d, o
-		}
-	}
-	if len(l.byTopic) > 0 {
-		for _, o := range l.byTopic[r.Topic(s.table.Schema, s.table.Name)] {
-			if o.oid != s.oid && (o.why == LikeFiltered && !decides(r.Filtered, name, o.table.String()) ||
-				len(exposed(o.hidden)) > 0 && !decides(r.Hidden, name, o.table.String())) {
-				return checkpoint.Doubt{Why: SharesTopic, Of: o.table.String()}, o
+		if t.rules.Topic != nil && (h != nil || o.why != "") {
+			if topic := t.rules.Topic(b.Schema, b.Name); len(l.byTopic[topic]) < maxEqual {
+				l.byTopic[topic] = append(l.byTopic[topic], o)
 			}
 		}
-	}
-	return checkpoint.Doubt{}, original{}
-}
-
-// suspects returns the columns of s that may be hidden ones of o. exposed removes those that s hides itself.
-func (f forest) suspects(s shape, o original, exposed func([]string) []string) (why string, columns []string) {
-	both := overlapOf(s.columns, o.columns)
-	if both.share() > 0.5 || both.nested() || namedAfter(s.table.Name, o.table.Name) {
-		if columns = exposed(without(o.hidden, without(o.hidden, s.columns))); len(columns) > 0 {
-			return LikeHidden, columns
+		if b.Doubt.Why == "" && (f.captured[oid] != nil || allSent && t.rules.Match(b.Schema, b.Name)) {
+			l.sent[joinNames(o.columns)] = append(l.sent[joinNames(o.columns)], o.shape)
 		}
 	}
-	// A column that o lacks may be a hidden one that s lacks, under another name.
-	if missing := without(o.columns, s.columns); len(without(missing, o.hidden)) < len(missing) &&
-		f.likeness.resembles(s, o, func(u shape) bool { return f.hidden[u.oid] == nil }) {
-		columns = exposed(without(s.columns, o.columns))
-	}
-	return LacksHidden, columns
+	return l
 }
 
-func without(names, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
+// shapeOf returns a table with its columns. Those of a dropped table are known only if they were stored.
+func (f forest) shapeOf(oid uint32) shape {
+	if s, exists := f.shapes[oid]; exists {
+		return s
+	}
+	return shape{oid, f.tables[oid], SplitNames(f.tables[oid].Columns)}
 }
 
 // doubtAbout judges a table as the stream describes it. A captured table is in doubt only if its rows have a hidden
 // column's name and the catalog no longer shows that.
 func (t *Tracker) doubtAbout(f forest, rel *replication.Relation) (checkpoint.Doubt, original) {
-	b := f.tables[rel.OID]
-	if b.Parent != 0 || b.Doubt.Why != "" || f.alike[rel.OID].Why != "" {
-		return checkpoint.Doubt{}, original{}
-	}
-	s := shape{oid: rel.OID, table: checkpoint.BoundTable{Schema: rel.Schema, Name: rel.Name}}
+	s := shape{oid: rel.OID, table: f.tables[rel.OID]}
+	s.table.Schema, s.table.Name = rel.Schema, rel.Name
 	for _, c := range rel.Columns {
 		s.columns = append(s.columns, c.Name)
 	}
 	doubt, of := t.judge(f, s)
-	if (f.captured[rel.OID] != nil || b.Sent) && (doubt.Why != LikeHidden || b.Dropped != 0 || b.Sent) {
+	sendsAnyway := f.accepted[rel.OID] && len(without(SplitNames(doubt.Columns), f.shapes[rel.OID].columns)) == 0
+	if sendsAnyway || s.table.Sent || f.alike[rel.OID].Why != "" ||
+		f.captured[rel.OID] != nil && (doubt.Why != LikeHidden || s.table.Dropped != 0) {
 		return checkpoint.Doubt{}, original{}
-	}
-	if f.accepted[rel.OID] && len(without(SplitNames(doubt.Columns), f.shapes[rel.OID].columns)) == 0 {
-		return checkpoint.Doubt{}, original{} // it sends those columns anyway
 	}
 	return doubt, of
 }
@@ -313,5 +244,9 @@ func (t *Tracker) Doubt(oid uint32) checkpoint.Doubt { return t.load().tables[oi
 // Alike returns why a captured table would wait for a decision if it were new. Why is empty if it would not.
 func (t *Tracker) Alike(oid uint32) checkpoint.Doubt { return t.load().alike[oid] }
 
-// Waited reports whether a table has waited for a decision, and has not been read since.
-func (t *Tracker) Waited(oid uint32) bool { return t.load().tables[oid].Waited }
+// Waited reports whether a table, or one that it is or was a partition of, has waited for a decision and has not been
+// read since.
+func (t *Tracker) Waited(oid uint32) bool {
+	f := t.load()
+	return slices.ContainsFunc(append(t.Ancestors(oid), oid), func(at uint32) bool { return f.tables[at].Waited })
+}

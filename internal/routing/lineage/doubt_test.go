@@ -2,6 +2,7 @@ package lineage
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -17,7 +18,7 @@ import (
 type database map[uint32]string
 
 // start is a restart from cp and one catalog poll. It updates cp.
-func (d database) start(t *testing.T, rules Rules, cp *checkpoint.Checkpoint) *Tracker {
+func (d database) start(t testing.TB, rules Rules, cp *checkpoint.Checkpoint) *Tracker {
 	c := catalog{tables: map[uint32]catalogTable{}, walEnd: 9}
 	var tables []replication.NumberedTable
 	for _, oid := range slices.Sorted(maps.Keys(d)) {
@@ -72,6 +73,9 @@ func TestWhichTablesWaitForADecision(t *testing.T) {
 		{name: "shared topic", steps: []database{{9: "b.users x y"}}, want: SharesTopic},
 		{name: "copy of an excluded table", steps: []database{{9: "a.t id who sum", 2: ""}}, want: LikeExcluded},
 		{name: "as much like a captured table", steps: []database{{9: "b.items id label price"}}, want: "sent"},
+		{name: "the same under another name", steps: []database{{9: "b.t id label price"}}, want: LikeExcluded},
+		{name: "the same, named after it", steps: []database{{5: "skip.t id label price"}, {9: "a.items_new id label price"}}, want: "sent"},
+		{name: "copy under a name that was captured", steps: []database{{4: "", 9: "a.items id who sum"}}, want: LikeExcluded},
 		{name: "copy of a renamed filtered table", steps: []database{{3: "a.x id region total"}, {9: "a.t id region total"}}, want: LikeFiltered},
 		{name: "excluded, renamed twice", steps: []database{{9: "skip.t x"}, {9: "b.t x"}, {9: "b.u x"}}, want: WasExcluded},
 		{name: "excluded, renamed, named", steps: []database{{9: "skip.t x"}, {9: "b.t x"}}, tables: "b.t", want: "sent"},
@@ -90,6 +94,7 @@ func TestWhichTablesWaitForADecision(t *testing.T) {
 				Filtered: []string{"a.orders"}, Topic: func(_, table string) string { return table },
 			}
 			rules.Hides = func(table, column string) bool { return glob.Any(rules.Hidden, table) && column == "ssn" }
+			rules.Wants = func(string) []string { return []string{"ssn"} }
 			cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{}, Bindings: &checkpoint.Bindings{
 				Hidden: map[string][]checkpoint.HiddenTable{
 					"a.users": {{OID: 1, Columns: map[string][]int16{"ssn": {3}}, Layout: []string{"id", "name", "ssn"}}},
@@ -139,9 +144,43 @@ func TestProtectionThroughEditsAndOverlappingPatterns(t *testing.T) {
 			{tables: database{1: "a.pay id who sum"}}, {excluded: "!a.pay"},
 			{excluded: "!a.pay", tables: database{9: "a.backup id who sum"}},
 		}, LikeExcluded},
-		{"table like an archived one", []step{
+		{"copy of a table that was moved to an excluded name", []step{
 			{tables: database{1: "a.pay id who sum"}}, {excluded: "!old.*", tables: database{1: "old.pay id who sum"}},
 			{excluded: "!old.*", tables: database{9: "a.wages id who sum"}},
+		}, LikeExcluded},
+		{"successor of an archived table", []step{
+			{tables: database{1: "a.log id line"}}, {excluded: "!old.*", tables: database{1: "old.log_1 id line", 9: "a.log id line"}},
+			{excluded: "!old.*"},
+		}, "sent"},
+		{"next of a series whose first is archived", []step{
+			{tables: database{1: "a.log_01 id line", 2: "a.log_02 id line"}},
+			{excluded: "!old.*", tables: database{1: "old.log_01 id line", 9: "a.log_03 id line"}},
+		}, "sent"},
+		{"earlier copies are captured", []step{
+			{tables: database{1: "a.pay id who sum", 2: "a.snap1 id who sum", 3: "a.snap2 id who sum"}},
+			{excluded: "!a.pay", tables: database{9: "a.snap3 id who sum"}},
+		}, LikeExcluded},
+		{"earlier copies do not excuse each other", []step{
+			{tables: database{1: "a.pay id who sum", 2: "a.snap1 id who sum", 9: "a.snap2 id who sum"}}, {excluded: "!a.pay"},
+		}, "sent with a warning"},
+		{"an earlier copy is rebuilt", []step{
+			{tables: database{1: "a.pay id who sum", 2: "a.snap id who sum"}}, {excluded: "!a.pay"},
+			{excluded: "!a.pay", tables: database{2: "", 9: "a.snap id who sum"}}, {excluded: "!a.pay"},
+		}, "sent with a warning"},
+		{"only the usual columns in common, at the first start", []step{
+			{excluded: "!a.keys", tables: database{1: "a.keys id key at by", 2: "a.tags id tag at by", 9: "a.t id x at by"}},
+		}, "sent"},
+		{"a real copy beside such tables", []step{
+			{excluded: "!a.keys", tables: database{1: "a.keys id key at by", 2: "a.tags id tag at by"}},
+			{excluded: "!a.keys", tables: database{9: "a.t id key at by"}},
+		}, LikeExcluded},
+		{"entry whose pattern matches nothing", []step{
+			{hidden: users, tables: database{1: "a.users id pw ssn"}},
+			{hidden: map[string]string{"a.users": "pw ssn", "a.t": "pw *tax*"}, tables: database{9: "a.t id pw ssn"}},
+		}, LikeHidden},
+		{"entry that hides less on purpose", []step{
+			{hidden: users, tables: database{1: "a.users id pw ssn"}},
+			{hidden: map[string]string{"a.users": "pw ssn", "a.t": "p*"}, tables: database{9: "a.t id pw ssn"}},
 		}, "sent"},
 		{"excluded shadow table takes its place", []step{
 			{excluded: "!a.pgosc_*", tables: database{1: "a.books id title", 9: "a.pgosc_st_books_a1b2c3 id title"}},
@@ -192,6 +231,7 @@ func TestProtectionThroughEditsAndOverlappingPatterns(t *testing.T) {
 			var tracker *Tracker
 			for _, s := range c.steps {
 				maps.Copy(d, s.tables)
+				maps.DeleteFunc(d, func(_ uint32, table string) bool { return table == "" })
 				rules := rulesOf(append(config.Globs{"*.*"}, strings.Fields(s.excluded)...), s.hidden)
 				rules.Filtered = s.filtered
 				tracker = d.start(t, rules, &cp)
@@ -201,10 +241,67 @@ func TestProtectionThroughEditsAndOverlappingPatterns(t *testing.T) {
 			if tracker.Selects(9, schema, name) {
 				got += "sent"
 			}
+			if tracker.Alike(9).Why != "" {
+				got += " with a warning"
+			}
 			if got != c.want {
 				t.Errorf("%q, want %s", got, c.want)
 			}
 		})
+	}
+}
+
+// The list also hides the columns that were added after it, although they are not followed by number.
+func TestACopyOfATableWithAnIncludeListWaits(t *testing.T) {
+	for _, c := range []struct{ users, other, want string }{
+		{"a.users id name ssn", "a.t id name ssn", LikeHidden},
+		{"a.users id name", "a.t id name ssn", LacksHidden},
+		{"a.users id name", "b.users id name", SharesTopic},
+		{"a.users id name ssn", "a.t id name", ""},
+		{"a.users id name ssn", "a.users_roles id role", ""},
+	} {
+		rules := rulesOf(config.Globs{"*.*"}, map[string]string{"a.users": ""})
+		cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"a.users": {OID: 1}}, Bindings: &checkpoint.Bindings{
+			Hidden: map[string][]checkpoint.HiddenTable{"a.users": {{
+				OID: 1, Layout: strings.Fields(c.users)[1:], Included: map[string]bool{"id": true, "name": true},
+			}}},
+		}}
+		if got := (database{1: c.users, 9: c.other}).start(t, rules, &cp).Doubt(9).Why; got != c.want {
+			t.Errorf("%s beside %s: %q, want %q", c.other, c.users, got, c.want)
+		}
+	}
+}
+
+// Without automatic snapshots nothing else supplies the rows that were withheld.
+func TestThePartitionsOfADecidedTableAreRead(t *testing.T) {
+	waiting := checkpoint.BoundTable{Schema: "a", Name: "t", Doubt: checkpoint.Doubt{Why: LikeExcluded}, Waited: true}
+	tracker := New(rulesOf(config.Globs{"*.*", "a.t"}, nil), checkpoint.Checkpoint{
+		Bindings: &checkpoint.Bindings{Tables: map[uint32]checkpoint.BoundTable{1: waiting}},
+	})
+	tracker.store(tracker.review(tracker.merge(tracker.load(), catalog{tables: map[uint32]catalogTable{
+		1: {schema: "a", name: "t", partitioned: true, listed: true}, 9: {schema: "a", name: "part", parent: 1},
+	}}), nil))
+	if !tracker.Selects(9, "a", "part") || !tracker.Waited(9) {
+		t.Errorf("doubt: %+v; to be read: %v", tracker.Doubt(1), tracker.Waited(9))
+	}
+}
+
+// BenchmarkStart has 10,000 tables: 1,000 tenants beside an excluded template, and a hidden column in each.
+func BenchmarkStart(b *testing.B) {
+	d, hidden := database{}, []checkpoint.HiddenTable{}
+	for oid := range uint32(10000) {
+		if d[oid+1] = fmt.Sprintf("t%d.table_%c id at by pw c%[2]c", oid/10, 'a'+oid%10); oid%10 == 0 {
+			hidden = append(hidden, checkpoint.HiddenTable{OID: oid + 1, Columns: map[string][]int16{"pw": {4}}})
+		}
+	}
+	rules := rulesOf(config.Globs{"*.*", "!t0.*"}, map[string]string{"t*.*": "pw"})
+	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{}, Bindings: &checkpoint.Bindings{
+		Hidden: map[string][]checkpoint.HiddenTable{"t*.*": hidden},
+	}}
+	for b.Loop() {
+		if tracker := d.start(b, rules, &cp); len(cp.Members) != 9990 || tracker.Alike(10000).Why != "" {
+			b.Fatalf("%d tables are captured; warning: %+v", len(cp.Members), tracker.Alike(10000))
+		}
 	}
 }
 
@@ -242,8 +339,9 @@ func rulesOf(globs config.Globs, hidden map[string]string) Rules {
 		Match: globs.Capture, Explicit: globs.Explicit, Hidden: slices.Collect(maps.Keys(hidden)),
 		Topic: func(_, table string) string { return table },
 		Hides: func(table, column string) bool {
-			return slices.Contains(strings.Fields(strings.Join(glob.All(hidden, table), " ")), column)
+			return glob.AnyColumn(strings.Fields(strings.Join(glob.All(hidden, table), " ")), column)
 		},
+		Wants: func(entry string) []string { return strings.Fields(hidden[entry]) },
 	}
 }
 
@@ -280,8 +378,7 @@ func TestARootWithCapturedPartitionsIsNotNew(t *testing.T) {
 }
 
 func TestACapturedTableStaysSoWhileItGetsMoreColumns(t *testing.T) {
-	rules := rulesOf(config.Globs{"*.*"}, nil)
-	rules.Hidden, rules.Hides = []string{"a.users"}, func(table, _ string) bool { return table == "a.users" }
+	rules := rulesOf(config.Globs{"*.*"}, map[string]string{"a.users": "ssn"})
 	rel := &replication.Relation{OID: 9, Schema: "a", Name: "checks", Columns: []replication.Column{{Name: "id"}, {Name: "ssn"}}}
 	for table, want := range map[string]string{"a.checks id ssn note": "", "a.checks id tax note": LikeHidden} {
 		cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"a.checks": {OID: 9}}, Bindings: &checkpoint.Bindings{

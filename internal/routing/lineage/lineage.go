@@ -19,7 +19,9 @@ type Rules struct {
 	Explicit func(schema, table string) bool
 	// Hidden, Filtered and Outboxes list the entries of source.columns, source.rows and outbox.
 	Hidden, Filtered, Outboxes []string
-	// Hides reports whether source.columns hides a column of a schema.table. It may be nil without Hidden.
+	// Wants returns the columns that an entry of Hidden excludes or masks, and does not list as gone.
+	Wants func(entry string) []string
+	// Hides reports whether source.columns hides a column of a schema.table. Both may be nil without Hidden.
 	Hides func(table, column string) bool
 	// Topic, if not nil, returns the topic of a table.
 	Topic func(schema, table string) string
@@ -29,6 +31,11 @@ type Rules struct {
 
 func (r Rules) explicit(schema, table string) bool {
 	return r.Explicit != nil && r.Explicit(schema, table)
+}
+
+// names reports whether source.tables or an outbox entry says what happens to a table, whatever it holds.
+func (r Rules) names(t checkpoint.BoundTable) bool {
+	return r.explicit(t.Schema, t.Name) || glob.Any(r.Outboxes, t.String())
 }
 
 func (r Rules) excludes(t checkpoint.BoundTable) bool {
@@ -74,7 +81,7 @@ type Tracker struct {
 type forest struct {
 	tables      map[uint32]checkpoint.BoundTable // all tables that were seen, by OID
 	attached    map[uint32]bool                  // the current partitions
-	partitioned bool                             // some table is
+	partitioned map[uint32]bool
 
 	hidden map[uint32]*hiddenTable // see Tracker.Hide
 	// captured holds the names under which each table is or was captured, and owners the reverse.
@@ -285,25 +292,20 @@ func (t *Tracker) Leaves(root string) (names []string) {
 	return names
 }
 
-// Withheld is a former partition that a pattern would select, if it did not inherit an exclusion.
-type Withheld struct {
-	Table, Root string
-	Guessed     bool
-}
-
-// Withheld returns the detached partitions that only an inherited exclusion keeps from being captured.
-func (t *Tracker) Withheld() (list []Withheld) {
-	f := t.load()
+// Withheld returns the detached partitions that only an inherited exclusion keeps from being captured, by the name of
+// the excluded table.
+func (t *Tracker) Withheld() map[string][]string {
+	f, byRoot := t.load(), map[string][]string{}
 	for _, oid := range slices.Sorted(maps.Keys(f.tables)) {
 		b := f.tables[oid]
 		if b.Parent == 0 || b.Dropped != 0 || f.attached[oid] || !t.rules.Match(b.Schema, b.Name) {
 			continue
 		}
-		if _, root := t.decide(f, oid, b.Schema, b.Name); root != 0 {
-			list = append(list, Withheld{Table: b.String(), Root: f.tables[root].String(), Guessed: b.Guessed})
+		if _, at := t.decide(f, oid, b.Schema, b.Name); at != 0 {
+			byRoot[f.tables[at].String()] = append(byRoot[f.tables[at].String()], b.String())
 		}
 	}
-	return list
+	return byRoot
 }
 
 // Ancestors returns the tables that a table is or was a partition of.

@@ -2,6 +2,7 @@ package lineage
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -104,7 +105,7 @@ func TestSelectionFollowsTheTree(t *testing.T) {
 					got = append(got, rel.Name)
 				}
 			}
-			if slices.Sort(got); strings.Join(got, " ") != c.want || len(tracker.Withheld()) != c.withheld {
+			if slices.Sort(got); strings.Join(got, " ") != c.want || len(slices.Concat(slices.Collect(maps.Values(tracker.Withheld()))...)) != c.withheld {
 				t.Errorf("selected %q and withheld %v; want %q and %d", got, tracker.Withheld(), c.want, c.withheld)
 			}
 		})
@@ -124,7 +125,7 @@ func TestADroppedPartitionIsKeptUntilAllSlotsHavePassedIt(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 	f := forest{
 		tables: make(map[uint32]checkpoint.BoundTable, len(c.tables)), attached: map[uint32]bool{},
 		hidden: old.hidden, captured: map[uint32][]string{}, unsent: maps.Clone(old.unsent), resumed: old.resumed,
-		accepted: maps.Clone(old.accepted),
+		accepted: maps.Clone(old.accepted), partitioned: map[uint32]bool{},
 	}
 	takenIn := map[uint32]string{} // the excluded tables that were attached, by root
 	for oid, now := range c.tables {
@@ -82,7 +82,9 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 		case t.rules.Match(b.Schema, b.Name): // the exclusion was removed from the configuration
 			f.captured[oid] = []string{former}
 		}
-		f.tables[oid], f.partitioned = b, f.partitioned || now.partitioned
+		if f.tables[oid] = b; now.partitioned {
+			f.partitioned[oid] = true
+		}
 	}
 	for oid, now := range c.tables {
 		if len(takenIn) > 0 && now.parent != 0 && old.captured[oid] != nil && c.hasOwnName(oid) {
@@ -123,11 +125,11 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 func (t *Tracker) Matters(oid uint32) bool {
 	f := t.load()
 	_, seen := f.tables[oid]
-	return f.likeness != nil || f.replaces(oid) || t.rules.Publication != "" && (f.partitioned || !seen)
+	return f.likeness != nil || f.replaces(oid) || t.rules.Publication != "" && (len(f.partitioned) > 0 || !seen)
 }
 
 // Partitioned reports whether the database has a partitioned table.
-func (t *Tracker) Partitioned() bool { return t.load().partitioned }
+func (t *Tracker) Partitioned() bool { return len(t.load().partitioned) > 0 }
 
 // Inspect brings the Tracker up to date for a table that the stream describes. The table may be newer than the last
 // Refresh, and may be altered or dropped already.
@@ -175,7 +177,7 @@ func (t *Tracker) reviewRows(ctx context.Context, conn *replication.Conn, rel *r
 			f.unsent = map[namedTable]bool{}
 		}
 		f.unsent[namedTable{rel.OID, name}] = true
-	case !seen && (doubt.Why == LikeHidden || doubt.Why == LacksHidden) && of.partitioned:
+	case !seen && of.why == LikeHidden && f.hidden[of.oid].Partitioned:
 		b.Parent = of.oid // probably a short-lived partition, which nobody can decide about any more
 	default:
 		b.Schema, b.Name, b.Doubt, b.Waited = rel.Schema, rel.Name, doubt, b.Dropped == 0

@@ -19,9 +19,8 @@ type shape struct {
 // original is a protected table.
 type original struct {
 	shape
-	why         string   // LikeExcluded, LikeFiltered or LikeHidden
-	hidden      []string // all names of its hidden columns
-	partitioned bool
+	why    string   // LikeExcluded, LikeFiltered or LikeHidden
+	hidden []string // all names of its hidden columns; see hiddenTable
 }
 
 // likeness holds the tables that others are compared with.
@@ -36,11 +35,8 @@ type likeness struct {
 // maxEqual limits the originals that differ only in their name. Thousands of tenants have the same tables.
 const maxEqual = 8
 
-// add reports whether o is a new kind of original. topic is empty if it sends nothing.
-func (l *likeness) add(o original, topic string) bool {
-	if topic != "" && len(l.byTopic[topic]) < maxEqual {
-		l.byTopic[topic] = append(l.byTopic[topic], o)
-	}
+// add reports whether o is a new kind of original.
+func (l *likeness) add(o original) bool {
 	kind := joinNames([]string{o.why, joinNames(o.columns), "", joinNames(o.hidden)})
 	if names := l.kinds[kind]; len(names) == maxEqual || slices.Contains(names, o.table.Name) {
 		return false
@@ -55,15 +51,7 @@ func (l *likeness) add(o original, topic string) bool {
 // overlap compares the columns of two tables.
 type overlap struct{ common, a, b int }
 
-func overlapOf(a, b []string) overlap {
-	o := overlap{a: len(a), b: len(b)}
-	for _, name := range a {
-		if slices.Contains(b, name) {
-			o.common++
-		}
-	}
-	return o
-}
+func overlapOf(a, b []string) overlap { return overlap{len(common(a, b)), len(a), len(b)} }
 
 // share is the part of all column names that both tables have.
 func (o overlap) share() float64 { return float64(o.common) / float64(max(o.a+o.b-o.common, 1)) }
@@ -72,50 +60,73 @@ func (o overlap) share() float64 { return float64(o.common) / float64(max(o.a+o.
 func (o overlap) nested() bool { return o.common > 0 && o.common == min(o.a, o.b) }
 
 // namedAfter reports whether a table's name contains another's as a word, as users_old and users2 contain users.
-func namedAfter(name, other string) bool {
-	before, after, found := strings.Cut(strings.ToLower(name), strings.ToLower(other))
+func (s shape) namedAfter(other shape) bool {
+	before, after, found := strings.Cut(strings.ToLower(s.table.Name), strings.ToLower(other.table.Name))
 	isLetter := func(c byte) bool { return 'a' <= c && c <= 'z' }
-	return found && other != "" && (before == "" || !isLetter(before[len(before)-1])) &&
+	return found && other.table.Name != "" && (before == "" || !isLetter(before[len(before)-1])) &&
 		(after == "" || !isLetter(after[0]))
 }
 
-// related returns the originals that are worth a closer look.
+// sibling reports whether two tables have the same name but for its digits, as those of two tenants or months do.
+func (s shape) sibling(other shape) bool {
+	zero := func(r rune) rune {
+		if '0' <= r && r <= '9' {
+			return '0'
+		}
+		return r
+	}
+	return strings.Map(zero, s.table.Name) == strings.Map(zero, other.table.Name)
+}
+
+// related returns the originals with which s shares most column names, or all of one, or after which it is named.
 func (l *likeness) related(s shape) (found []original) {
-	common := make([]int, len(l.originals))
+	counts := make([]int, len(l.originals))
 	for _, column := range s.columns {
 		for _, i := range l.byColumn[column] {
-			common[i]++
+			counts[i]++
 		}
 	}
-	for i, n := range common {
-		if o := &l.originals[i]; n > 0 && (2*n >= min(len(s.columns), len(o.columns)) ||
-			o.why == LikeHidden && namedAfter(s.table.Name, o.table.Name)) {
+	for i, n := range counts {
+		o := &l.originals[i]
+		if both := (overlap{n, len(s.columns), len(o.columns)}); n > 0 && o.oid != s.oid &&
+			(both.share() > 0.5 || both.nested() || s.namedAfter(o.shape)) {
 			found = append(found, *o)
 		}
 	}
 	return found
 }
 
-// resembles reports whether s has most of its columns in common with o, or is named after o and has half of them. A
-// captured table for which harmless is true explains that, if it is as much like s.
-func (l *likeness) resembles(s shape, o original, harmless func(shape) bool) bool {
-	both, named := overlapOf(s.columns, o.columns), namedAfter(s.table.Name, o.table.Name)
-	if named && both.share() < 0.5 && !both.nested() || !named && (both.share() <= 0.5 || both.common < 2) {
-		return false
-	}
+// resembles reports whether s has most of its columns in common with o, or is named after o and has half of them.
+func (s shape) resembles(o shape) bool {
+	both := overlapOf(s.columns, o.columns)
+	return both.share() > 0.5 && both.common > 1 || s.namedAfter(o) && (both.share() >= 0.5 || both.nested())
+}
+
+// explains reports whether a captured table has the columns that s shares with o, and shows that they mean nothing.
+// That it is sent is no proof: it may be an earlier copy of o. So either all three are siblings, or neither of the two
+// is named after o and s is named after the captured one, or each of the two differs from o in both directions.
+func (l *likeness) explains(s, o shape, shared []string, unprotected func(shape) bool) bool {
+	siblings, named, nested := s.sibling(o), s.namedAfter(o), overlapOf(s.columns, o.columns).nested()
 	for _, twins := range l.sent {
-		if overlapOf(s.columns, twins[0].columns).share() < both.share() {
+		if len(without(shared, twins[0].columns)) > 0 {
 			continue
 		}
+		differ := !nested && !overlapOf(twins[0].columns, o.columns).nested()
 		if slices.ContainsFunc(twins, func(u shape) bool {
-			isCopy := u.table.Name != o.table.Name && namedAfter(u.table.Name, o.table.Name)
-			return u.oid != s.oid && u.oid != o.oid && (!named || u.table.Name == s.table.Name) && !isCopy && harmless(u)
+			return (siblings && u.sibling(o) || !named && (differ || s.namedAfter(u)) && !u.namedAfter(o)) &&
+				u.oid != s.oid && u.oid != o.oid && unprotected(u)
 		}) {
-			return false
+			return true
 		}
 	}
-	return true
+	return false
 }
+
+func without(names, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
+}
+
+func common(names, others []string) []string { return without(names, without(names, others)) }
 
 // PostgreSQL allows every character in a name but NUL.
 func joinNames(names []string) string { return strings.Join(names, "\x00") }

@@ -309,8 +309,10 @@ func bindHidden(
 		}
 	}
 	// A hidden column keeps every name that it has had, unless the include list has that very name.
-	for _, name := range configured {
-		for _, n := range now.Columns[name] {
+	numbers := map[string][]int16{"": {0}} // see checkpoint.HiddenTable.Names
+	maps.Copy(numbers, now.Columns)
+	for _, name := range append(configured, "") {
+		for _, n := range numbers[name] {
 			for _, former := range formerNames(was, n, t.Columns[n]) {
 				if former != name && !slices.Contains(now.Names[n], former) {
 					now.Names[n] = append(now.Names[n], former)
@@ -319,8 +321,8 @@ func bindHidden(
 					continue
 				}
 				if slices.Contains(now.Layout, former) && !o.Hides(former) {
-					renamed = append(renamed, fmt.Sprintf("column %q has a former name of %q, and is hidden too; "+
-						"to send it, list it under include, as in [\"*\", %[1]q]", former, name))
+					renamed = append(renamed, fmt.Sprintf("column %q has a former name of a hidden one, and is hidden too; "+
+						"to send it, list it under include, as in [\"*\", %[1]q]", former))
 				}
 				hideLike(former, name)
 				o.Gone = append(o.Gone, former)

@@ -99,3 +99,18 @@ func TestAHiddenColumnKeepsEveryNameThatItHasHad(t *testing.T) {
 		}
 	}
 }
+
+// A restore leaves no number for a dropped column.
+func TestTheFormerNamesOfAColumnWithoutANumberStayHidden(t *testing.T) {
+	configured := map[string]router.ColumnOptions{"public.users": {Exclude: []string{"pw"}}}
+	known := map[string][]checkpoint.HiddenTable{"public.users": {
+		{OID: 1, Columns: map[string][]int16{"pw": {}}, Names: map[int16][]string{0: {"pw_old"}}},
+	}}
+	for _, column := range []string{"name", "pw", "pw_old"} {
+		table := replication.NumberedTable{OID: 1, Schema: "public", Name: "users", Columns: map[int16]string{1: "id", 2: column}}
+		c := bindColumns(configured, known, []replication.NumberedTable{table})
+		if known = c.Bound; !c.Options["public.users"].Hides("pw_old") {
+			t.Errorf("beside %s, the former name is not hidden: %+v", column, c.Options)
+		}
+	}
+}

@@ -79,7 +79,7 @@ func asPartition(t replication.NumberedTable, root checkpoint.HiddenTable) (_ ch
 	part := checkpoint.HiddenTable{OID: t.OID, Columns: map[string][]int16{}, Layout: Layout(t), Detached: true}
 	part.Included, complete = root.Included, true
 	for name, numbers := range root.Columns {
-		names, exists := []string{name}, false
+		names, exists := append([]string{name}, root.Names[0]...), false
 		for _, n := range numbers {
 			names = append(names, formerNames(root, n, "")...)
 			exists = exists || int(n) <= len(root.Layout) && root.Layout[n-1] != ""
