@@ -247,6 +247,5 @@ func (t *Tracker) Alike(oid uint32) checkpoint.Doubt { return t.load().alike[oid
 // Waited reports whether a table, or one that it is or was a partition of, has waited for a decision and has not been
 // read since.
 func (t *Tracker) Waited(oid uint32) bool {
-	f := t.load()
-	return slices.ContainsFunc(append(t.Ancestors(oid), oid), func(at uint32) bool { return f.tables[at].Waited })
+	return slices.ContainsFunc(append(t.Ancestors(oid), oid), func(at uint32) bool { return t.load().tables[at].Waited })
 }

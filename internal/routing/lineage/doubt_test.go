@@ -83,7 +83,7 @@ func TestWhichTablesWaitForADecision(t *testing.T) {
 		{name: "exclusion removed", steps: []database{{9: "skip.t x"}, {}}, dropped: "!skip.*", want: "sent"},
 		{name: "excluded, renamed and back", steps: []database{{9: "skip.t x"}, {}}, rows: "b.t", want: "unsent"},
 		{name: "archived", steps: []database{{9: "b.t x"}, {9: "skip.t x"}}, rows: "b.t", want: "sent"},
-		{name: "archived and back", steps: []database{{9: "b.t x"}, {9: "skip.t x"}, {9: "b.t x"}}, want: "sent"},
+		{name: "archived and back", steps: []database{{9: "b.t x"}, {9: "skip.t x"}, {9: "b.t x"}}, want: WasExcluded},
 		{name: "rotated twice", steps: []database{{4: "skip.old id", 9: "skip.t id"}}, rows: "a.items", want: "sent"},
 		{name: "copy that was swapped in", steps: []database{{4: "", 9: "a.items id"}}, rows: "a.copy", want: "unsent"},
 	} {

@@ -76,7 +76,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 			b.Filter = ""
 		}
 		switch {
-		case !wasExcluded || b.Excluded || slices.Contains(names, b.String()):
+		case !wasExcluded || b.Excluded:
 		case former != b.String():
 			b.Doubt = checkpoint.Doubt{Why: WasExcluded, Of: former}
 		case t.rules.Match(b.Schema, b.Name): // the exclusion was removed from the configuration
