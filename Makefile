@@ -165,6 +165,7 @@ drill: check-go ## practice being on call (internal/dev/drill/README.md; needs L
 # -mod=mod keeps the test module in sync with the main go.mod.
 chart: check-go ## render the Helm chart and decode every object strictly; the first run compiles for minutes
 	cd deploy/helm/test && go test -mod=mod $(TESTFLAGS) -timeout $(TEST_TIMEOUT) .
+	[ "$$WALRELAY_REQUIRE_REAL" = 1 ] || deploy/helm/test/install # into a real kube-apiserver, but not in CI
 
 vuln: check-go ## check for known vulnerabilities
 	.ci/vuln

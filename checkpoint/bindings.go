@@ -74,7 +74,8 @@ type HiddenTable struct {
 	// Columns maps the configured names of hidden columns to pg_attribute.attnum. A name has several numbers if a
 	// renamed column's name was reused.
 	Columns map[string][]int16 `json:"columns"`
-	// Names holds, by number, the other names that the hidden columns have had.
+	// Names holds, by number, the other names that the hidden columns have had. Number 0 holds those of the
+	// columns that were dropped before a dump and restore.
 	Names map[int16][]string `json:"names,omitempty"`
 	// Layout holds the names of all columns by number, from 1, with "" for dropped ones. It outlives the table.
 	Layout      []string `json:"layout,omitempty"`
