@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -67,6 +68,10 @@ func (s *Set) read(def snapshot.Table, t sweep.Table, r checkpoint.Repair, p pol
 // begin starts the repair for a read that is scheduled. It covers the marks that the table has now.
 func (s *Set) begin(t sweep.Table, r checkpoint.Repair, inspect bool) {
 	r.Reading, r.Topic = true, s.o.Topic(t.Schema, t.Name)
+	// The records before an unsent truncate may be in a transaction that is still open, and so after the end offsets.
+	if earlier, _ := s.sweeper.Repair(t.String()); earlier.Truncate.Changes != math.MaxUint64 {
+		r.Truncate = earlier.Truncate
+	}
 	s.members.BeginRepair(t.String())
 	s.sweeper.Begin(t, r, inspect)
 }
