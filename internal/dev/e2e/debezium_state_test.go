@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -108,8 +109,11 @@ func TestDebeziumGetsDeletesForATruncateThatIsNotSent(t *testing.T) {
 	expectWarnings := func(want int) {
 		t.Helper()
 		harness.WaitFor(t, fmt.Sprint(want, " stale topics"), harness.DefaultTimeout, func() (bool, error) {
-			_, status := c.get(c.adminURL() + "/status")
-			return strings.Count(status, "may have stale rows") == want && strings.Count(status, "keyless may") == want, nil
+			var status struct{ Warnings []string }
+			_, body := c.get(c.adminURL() + "/status")
+			err := json.Unmarshal([]byte(body), &status)
+			all := strings.Join(status.Warnings, "\n")
+			return strings.Count(all, "may have stale rows") == want && strings.Count(all, "keyless may") == want, err
 		})
 	}
 	expectWarnings(1)
