@@ -8,13 +8,13 @@ import (
 
 // Querier is a connection or a transaction of pgx. R is pgx.Rows.
 type Querier[R any] interface {
-	Query(ctx context.Context, sql string, args ...any) (R, error)
+	Query(ctx context.Context, query string, args ...any) (R, error)
 }
 
 // Query returns rows for pgx.CollectRows or pgx.ForEachRow. If the query fails, the rows hold its error, and those
 // functions return it.
-func Query[R any](ctx context.Context, q Querier[R], sql string, args ...any) R {
-	rows, _ := q.Query(ctx, sql, args...)
+func Query[R any](ctx context.Context, q Querier[R], query string, args ...any) R {
+	rows, _ := q.Query(ctx, query, args...)
 	return rows
 }
 
