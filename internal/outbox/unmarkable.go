@@ -22,7 +22,7 @@ func spansOf(a checkpoint.After) (list spans, skipped []checkpoint.ChangeRange) 
 		if len(a.DeadAt) > 0 {
 			id.at = a.DeadAt[i]
 		}
-		if at := slices.Index(skipped, checkpoint.ChangeRange{From: a.Dead[max(i-1, 0)], To: change}); at >= 0 {
+		if at := slices.Index(skipped, checkpoint.ChangeRange{From: a.Dead[max(i-1, 0)], To: change}); at >= 0 && i > 0 {
 			list[len(list)-1].last, skipped = id, slices.Delete(skipped, at, at+1)
 		} else {
 			list = append(list, span{id, id})
