@@ -6,34 +6,41 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/sqlcond"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// catalog is what this package asks the database, except about outbox backlogs and hidden columns. The scripts in
-// testdata replace it.
-type catalog interface {
-	// published lists the captured tables of the publications.
-	published(ctx context.Context, publications []string) ([]snapshot.Table, error)
-	exists(ctx context.Context, table uint32) (bool, error)
-	// describe returns a table as it is published, or nil.
-	describe(ctx context.Context, table uint32) (*replication.Relation, error)
-	members() membership.Catalog
-	partitionCatalog() partitions.Catalog
+// Catalog is what this package asks the database, except about outbox backlogs and hidden columns. The scripts in
+// testdata and the simulation replace it.
+type Catalog interface {
+	// Published lists the captured tables of the publications.
+	Published(ctx context.Context, publications []string) ([]snapshot.Table, error)
+	// Names is plan.Selection.Names.
+	Names(ctx context.Context, s *plan.Selection) ([]snapshot.Table, error)
+	// Access is snapshot.Access, and CheckCondition is sqlcond.Check.
+	Access(ctx context.Context, tables []uint32) (map[uint32]error, error)
+	CheckCondition(ctx context.Context, t snapshot.Table, condition string) (problem string, err error)
+	Exists(ctx context.Context, table uint32) (bool, error)
+	// Describe returns a table as it is published, or nil.
+	Describe(ctx context.Context, table uint32) (*replication.Relation, error)
+	MemberCatalog() membership.Catalog
+	PartitionCatalog() partitions.Catalog
 
-	visible(ctx context.Context) (snapshot.MVCC, error)
-	// runningBound returns an xid above those of all running transactions.
-	runningBound(ctx context.Context) (checkpoint.XID, error)
-	// horizonReached is replication.HorizonReached.
-	horizonReached(
+	Visible(ctx context.Context) (snapshot.MVCC, error)
+	// RunningBound returns an xid above those of all running transactions.
+	RunningBound(ctx context.Context) (checkpoint.XID, error)
+	// HorizonReached is replication.HorizonReached.
+	HorizonReached(
 		ctx context.Context, bound checkpoint.XID,
 	) (at checkpoint.LSN, reached bool, running []replication.RunningTransaction, err error)
 }
 
 // catalog returns the catalog behind a connection.
-func (p *Planner) catalog(conn *replication.Conn) catalog {
-	if p.scripted != nil {
-		return p.scripted
+func (p *Planner) catalog(conn *replication.Conn) Catalog {
+	if p.Scripted != nil {
+		return p.Scripted
 	}
 	return database{conn, p}
 }
@@ -42,7 +49,7 @@ func (p *Planner) catalog(conn *replication.Conn) catalog {
 func (p *Planner) describe(ctx context.Context, oid uint32) (*replication.Relation, error) {
 	ctx, cancel := queryContext(ctx)
 	defer cancel()
-	return p.catalog(p.Conn).describe(ctx, oid)
+	return p.catalog(p.Conn).Describe(ctx, oid)
 }
 
 type database struct {
@@ -50,36 +57,48 @@ type database struct {
 	p    *Planner
 }
 
-func (d database) published(ctx context.Context, publications []string) ([]snapshot.Table, error) {
+func (d database) Published(ctx context.Context, publications []string) ([]snapshot.Table, error) {
 	return d.p.Selection.Published(ctx, d.conn, publications)
 }
 
-func (d database) exists(ctx context.Context, table uint32) (bool, error) {
+func (d database) Names(ctx context.Context, s *plan.Selection) ([]snapshot.Table, error) {
+	return s.Names(ctx, d.conn, d.p.Publications)
+}
+
+func (d database) Access(ctx context.Context, tables []uint32) (map[uint32]error, error) {
+	return snapshot.Access(ctx, d.conn, tables)
+}
+
+func (d database) CheckCondition(ctx context.Context, t snapshot.Table, condition string) (string, error) {
+	return sqlcond.Check(ctx, d.conn, t.Schema, t.Name, condition)
+}
+
+func (d database) Exists(ctx context.Context, table uint32) (bool, error) {
 	described, err := replication.Describe(ctx, d.conn, []uint32{table})
 	return described[table] != nil, err
 }
 
-func (d database) describe(ctx context.Context, table uint32) (*replication.Relation, error) {
+func (d database) Describe(ctx context.Context, table uint32) (*replication.Relation, error) {
 	return snapshot.Describe(ctx, d.conn, d.p.Subscribed, table)
 }
 
-func (d database) members() membership.Catalog {
+func (d database) MemberCatalog() membership.Catalog {
 	return membership.NewCatalog(d.conn, d.p.Slot, d.p.Subscribed)
 }
 
-func (d database) partitionCatalog() partitions.Catalog {
+func (d database) PartitionCatalog() partitions.Catalog {
 	return partitions.NewCatalog(d.conn, d.p.Subscribed)
 }
 
-func (d database) visible(ctx context.Context) (snapshot.MVCC, error) {
+func (d database) Visible(ctx context.Context) (snapshot.MVCC, error) {
 	return snapshot.Current(ctx, d.conn)
 }
 
-func (d database) runningBound(ctx context.Context) (checkpoint.XID, error) {
+func (d database) RunningBound(ctx context.Context) (checkpoint.XID, error) {
 	return replication.RunningBound(ctx, d.conn)
 }
 
-func (d database) horizonReached(
+func (d database) HorizonReached(
 	ctx context.Context, bound checkpoint.XID,
 ) (checkpoint.LSN, bool, []replication.RunningTransaction, error) {
 	return replication.HorizonReached(ctx, d.conn, bound)

@@ -23,7 +23,7 @@ type CatalogWatcher struct {
 	// OnWaiting must be set. It is called with the transactions that tables wait for, and with nil when the wait ends.
 	OnWaiting func(transactions []string)
 
-	open       func(*replication.Conn) catalog
+	open       func(*replication.Conn) Catalog
 	selection  *plan.Selection
 	subscribed []string
 	partitions *partitions.Watcher
@@ -44,14 +44,14 @@ type CatalogWatcher struct {
 func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication.Conn, catalog bool) (u Update, err error) {
 	db, reads := cw.open(source), cw.open(primary)
 	if catalog {
-		if u.tables, err = db.published(ctx, cw.subscribed); err != nil {
+		if u.tables, err = db.Published(ctx, cw.subscribed); err != nil {
 			return u, err
 		}
 		u.polled, u.aside = true, cw.selection.SetAside()
 	}
 	waits := cw.waits.list()
 	maps.DeleteFunc(cw.bounds, func(w snapshot.Wait, _ checkpoint.XID) bool { return !slices.Contains(waits, w) })
-	if u.Visible, err = reads.visible(ctx); err != nil {
+	if u.Visible, err = reads.Visible(ctx); err != nil {
 		return u, err
 	}
 	if u.Released, u.awaitRenewal, err = cw.checkWaits(ctx, reads, waits, u.Visible); err != nil {
@@ -66,11 +66,11 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 	if catalog {
 		// The watchers come last, because they report each change only once.
 		before := cw.partitions.Clone()
-		if u.partitions, err = cw.partitions.Poll(ctx, db.partitionCatalog(), u.tables); err != nil {
+		if u.partitions, err = cw.partitions.Poll(ctx, db.PartitionCatalog(), u.tables); err != nil {
 			return u, err
 		}
 		if err = cw.renewer.partitionsChanged(ctx, reads, u.partitions); err == nil {
-			u.members, err = cw.members.Poll(ctx, db.members(), u.tables)
+			u.members, err = cw.members.Poll(ctx, db.MemberCatalog(), u.tables)
 		}
 		if err != nil {
 			cw.partitions = before // the update is discarded, so the next poll must find its changes again
@@ -95,14 +95,14 @@ func (cw *CatalogWatcher) Repeat(u *Update, poll checkpoint.CatalogPoll) {
 
 // checkWaits returns the waits whose transactions have all ended. They are released unless a new walsender is due.
 func (cw *CatalogWatcher) checkWaits(
-	ctx context.Context, db catalog, waits []snapshot.Wait, visible snapshot.MVCC,
+	ctx context.Context, db Catalog, waits []snapshot.Wait, visible snapshot.MVCC,
 ) (released, awaitRenewal []snapshot.Wait, err error) {
 	var running []replication.RunningTransaction
 	for _, w := range waits {
 		switch bound, known := cw.bounds[w]; {
 		case !known:
 			// The bound must not be read earlier: the Merger remembers a table's changes only once the table waits.
-			if bound, err = db.runningBound(ctx); err != nil {
+			if bound, err = db.RunningBound(ctx); err != nil {
 				return nil, nil, err
 			}
 			cw.bounds[w] = bound
@@ -118,7 +118,7 @@ func (cw *CatalogWatcher) checkWaits(
 				awaitRenewal = append(awaitRenewal, w)
 			}
 		case running == nil:
-			if _, _, running, err = db.horizonReached(ctx, bound); err != nil {
+			if _, _, running, err = db.HorizonReached(ctx, bound); err != nil {
 				return nil, nil, err
 			}
 			cw.reportWaiting(running)

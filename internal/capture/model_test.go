@@ -272,7 +272,7 @@ func (m *model) start() {
 	m.survey()
 	var err error
 	m.tables, err = NewCoordinator(m.t.Context(), cp, cp.Position.LSN, Options{
-		Planner: &Planner{Selection: m.db.selection, State: state, Checkpoint: cp, Logger: log, scripted: m.db},
+		Planner: &Planner{Selection: m.db.selection, State: state, Checkpoint: cp, Logger: log, Scripted: m.db},
 		Hidden:  &HiddenColumns{}, State: state, Limits: scriptLimits(), Logger: log, OnPartition: func(_, _ uint32) {},
 		Topic: func(string, string) checkpoint.Topic { return checkpoint.Topic{Name: "t"} },
 		Audit: m.audit,

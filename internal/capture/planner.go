@@ -39,7 +39,7 @@ type Planner struct {
 
 	Logger zerolog.Logger
 
-	scripted catalog // replaces the database in tests
+	Scripted Catalog // replaces the database in tests
 }
 
 // queryContext limits a catalog query made from the loop. The stop signal does not cancel it, because the current
@@ -169,7 +169,7 @@ func (p *Planner) describeNew(ctx context.Context, rel *replication.Relation) (s
 		// exists there will be no snapshot, so the changes must be sent.
 		ctx, cancel := queryContext(ctx)
 		defer cancel()
-		if exists, err := p.catalog(p.Conn).exists(ctx, rel.OID); err != nil || !exists {
+		if exists, err := p.catalog(p.Conn).Exists(ctx, rel.OID); err != nil || !exists {
 			return t, false, err
 		}
 	}
@@ -182,7 +182,7 @@ func (p *Planner) describeNew(ctx context.Context, rel *replication.Relation) (s
 func (p *Planner) checkNewOutbox(ctx context.Context, oid uint32) error {
 	ctx, cancel := queryContext(ctx)
 	defer cancel()
-	tables, err := p.catalog(p.Conn).published(ctx, p.Subscribed)
+	tables, err := p.catalog(p.Conn).Published(ctx, p.Subscribed)
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ func (r *renewer) tableWaits(oid uint32, partitioned bool, bound checkpoint.XID)
 }
 
 // tablesAdded records that tables were added that will not be read.
-func (r *renewer) tablesAdded(ctx context.Context, db catalog) error {
+func (r *renewer) tablesAdded(ctx context.Context, db Catalog) error {
 	if !r.needed {
 		return nil
 	}
@@ -84,25 +84,25 @@ func (r *renewer) tablesAdded(ctx context.Context, db catalog) error {
 }
 
 // partitionsChanged records partitions that were attached with rows, whether or not they will be read.
-func (r *renewer) partitionsChanged(ctx context.Context, db catalog, changes []partitions.Change) error {
+func (r *renewer) partitionsChanged(ctx context.Context, db Catalog, changes []partitions.Change) error {
 	if !r.forAttached || !slices.ContainsFunc(changes, partitions.Change.AttachesRows) {
 		return nil
 	}
 	return r.request(ctx, db)
 }
 
-func (r *renewer) request(ctx context.Context, db catalog) error {
-	bound, err := db.runningBound(ctx)
+func (r *renewer) request(ctx context.Context, db Catalog) error {
+	bound, err := db.RunningBound(ctx)
 	r.bound, r.requested = max(r.bound, bound), false
 	return err
 }
 
 // due returns the Renewal after the transactions have ended, unless it was already requested.
-func (r *renewer) due(ctx context.Context, db catalog, visible snapshot.MVCC) (Renewal, error) {
+func (r *renewer) due(ctx context.Context, db Catalog, visible snapshot.MVCC) (Renewal, error) {
 	if r.bound == 0 || r.requested || visible.Xmin < r.bound {
 		return Renewal{}, nil
 	}
-	at, reached, _, err := db.horizonReached(ctx, r.bound)
+	at, reached, _, err := db.HorizonReached(ctx, r.bound)
 	if err != nil || !reached {
 		return Renewal{}, err
 	}

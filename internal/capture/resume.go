@@ -21,19 +21,19 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	p, now := g.o.Planner, time.Now()
 	g.repairs.Step(now)
 	db := p.catalog(p.Conn)
-	tables, err := db.published(ctx, p.Subscribed)
+	tables, err := db.Published(ctx, p.Subscribed)
 	if err != nil {
 		return nil, err
 	}
 	all := tables
 	if !slices.Equal(p.Subscribed, p.Publications) {
-		if all, err = db.published(ctx, p.Publications); err != nil {
+		if all, err = db.Published(ctx, p.Publications); err != nil {
 			return nil, err
 		}
 	}
 	g.schedule.Published = tables
 	memberWatcher := g.members.NewWatcher(g.o.Rules)
-	members, err := memberWatcher.Poll(ctx, db.members(), tables)
+	members, err := memberWatcher.Poll(ctx, db.MemberCatalog(), tables)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 
 	// Load partitions and requests now, so that --until-caught-up waits for them.
 	partitionWatcher := g.partitions.NewWatcher()
-	changes, err := partitionWatcher.Poll(ctx, db.partitionCatalog(), tables)
+	changes, err := partitionWatcher.Poll(ctx, db.PartitionCatalog(), tables)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func (r *roster) resumeTable(
 		}
 	}
 	if p.State != checkpoint.TableDone {
-		if t, err = partitions.Restrict(ctx, planner.catalog(planner.Conn).partitionCatalog(), t, p.Request); err != nil {
+		if t, err = partitions.Restrict(ctx, planner.catalog(planner.Conn).PartitionCatalog(), t, p.Request); err != nil {
 			return err
 		}
 	}

@@ -21,6 +21,8 @@ import (
 // fakeDatabase is the catalog, the rows and the WAL that a script changes. Every command is one transaction. Its xid is
 // a tenth of its commit LSN, and it ends 10 later.
 type fakeDatabase struct {
+	Catalog // nil: no script has signals
+
 	selection *plan.Selection
 	tables    map[string]*fakeTable // by name; includes partitions
 	lastOID   uint32
@@ -148,7 +150,7 @@ var errLocked = &pgconn.PgError{Code: replication.CodeLockNotAvailable}
 
 // catalog
 
-func (d *fakeDatabase) published(context.Context, []string) (tables []snapshot.Table, _ error) {
+func (d *fakeDatabase) Published(context.Context, []string) (tables []snapshot.Table, _ error) {
 	for _, t := range d.sorted() {
 		if t.entry == 0 || d.selection.SetAside()[t.oid] {
 			continue
@@ -162,23 +164,23 @@ func (d *fakeDatabase) published(context.Context, []string) (tables []snapshot.T
 	return tables, nil
 }
 
-func (d *fakeDatabase) describe(_ context.Context, oid uint32) (*replication.Relation, error) {
+func (d *fakeDatabase) Describe(_ context.Context, oid uint32) (*replication.Relation, error) {
 	if t := d.byOID(oid); t != nil && t.entry != 0 {
 		return t.relation(), nil
 	}
 	return nil, nil
 }
 
-func (d *fakeDatabase) exists(_ context.Context, oid uint32) (bool, error) {
+func (d *fakeDatabase) Exists(_ context.Context, oid uint32) (bool, error) {
 	return d.byOID(oid) != nil, nil
 }
-func (d *fakeDatabase) members() membership.Catalog                          { return d }
-func (d *fakeDatabase) partitionCatalog() partitions.Catalog                 { return d }
-func (d *fakeDatabase) visible(context.Context) (snapshot.MVCC, error)       { return d.mvcc(), nil }
-func (d *fakeDatabase) runningBound(context.Context) (checkpoint.XID, error) { return d.xid(), nil }
+func (d *fakeDatabase) MemberCatalog() membership.Catalog                    { return d }
+func (d *fakeDatabase) PartitionCatalog() partitions.Catalog                 { return d }
+func (d *fakeDatabase) Visible(context.Context) (snapshot.MVCC, error)       { return d.mvcc(), nil }
+func (d *fakeDatabase) RunningBound(context.Context) (checkpoint.XID, error) { return d.xid(), nil }
 func (d *fakeDatabase) WALEnd(context.Context) (checkpoint.LSN, error)       { return d.end, nil }
 
-func (d *fakeDatabase) horizonReached(
+func (d *fakeDatabase) HorizonReached(
 	_ context.Context, bound checkpoint.XID,
 ) (checkpoint.LSN, bool, []replication.RunningTransaction, error) {
 	if d.open != 0 && d.open < bound {

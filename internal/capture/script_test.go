@@ -274,7 +274,7 @@ func (s *script) startSession() {
 		Options: s.snapshots, Match: func(string, string) bool { return true },
 		HidesKey: HidesKey(lookup.Columns{}, false, nil), SetAside: s.state.SetAside.OIDs,
 	}
-	planner := &Planner{Selection: s.db.selection, State: s.state, Checkpoint: cp, Logger: log, scripted: s.db}
+	planner := &Planner{Selection: s.db.selection, State: s.state, Checkpoint: cp, Logger: log, Scripted: s.db}
 	planner.SkipsAttached = s.version14
 	var err error
 	s.tables, err = NewCoordinator(s.t.Context(), cp, cp.Position.LSN, Options{

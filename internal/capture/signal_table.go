@@ -14,7 +14,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/signals"
-	"github.com/walrelay/walrelay/internal/capture/sqlcond"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -101,7 +100,7 @@ func (p *Planner) resolveSignal(
 	case p.Standby && p.Selection.PrimaryDSN == "":
 		return nil, []error{errors.New("source.dsn is a standby; set source.primary-dsn")}, nil
 	}
-	refused, err := snapshot.Access(ctx, p.Conn, plan.OIDs(tablesOf(named)))
+	refused, err := p.catalog(p.Conn).Access(ctx, plan.OIDs(tablesOf(named)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -109,7 +108,7 @@ func (p *Planner) resolveSignal(
 		problem := refused[r.OID]
 		if problem == nil && r.Condition != "" {
 			ctx, cancel := queryContext(ctx) // for each table, because there may be thousands
-			why, err := sqlcond.Check(ctx, p.Conn, r.Schema, r.Name, r.Condition)
+			why, err := p.catalog(p.Conn).CheckCondition(ctx, r.Table, r.Condition)
 			cancel()
 			if err != nil {
 				return nil, nil, err
@@ -140,7 +139,7 @@ func (p *Planner) signalTargets(ctx context.Context) ([]snapshot.Table, error) {
 	// A published table that is set aside may return with the next poll. Its request waits for that.
 	published := *p.Selection
 	published.SetAside = func() map[uint32]bool { return nil }
-	tables, err := published.Names(ctx, p.Conn, p.Publications)
+	tables, err := p.catalog(p.Conn).Names(ctx, &published)
 	if err != nil || p.Existing {
 		return tables, err
 	}

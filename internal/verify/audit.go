@@ -70,16 +70,19 @@ func (o Options) Audit(ctx context.Context, tasks []audit.Task, m *audit.Meter) 
 		return nil, errors.New(problemOf(err))
 	}
 	defer closeRun()
-	v.paced = &pacedTopics{Reader: fold.NewReader(k.Client, o.Memory), client: k.Client, meter: m}
-	v.topics, v.paced.OnWait = v.paced, m.WaitedForKafka
+	v.paced = &pacedTopics{Topics: v.Topics, config: v.TopicConfig, meter: m}
+	if reader, ok := v.Topics.(*fold.Reader); ok {
+		v.paced.client, reader.OnWait = k.Client, m.WaitedForKafka
+	}
+	v.Topics = v.paced
 	queue := make(chan *job, len(tasks))
 	for _, task := range tasks {
 		r := &round{task: task, result: audit.Result{Problem: "the table is not published"}}
 		v.rounds[task.Table.OID] = r
-		if i := slices.IndexFunc(v.tables, func(t snapshot.Table) bool {
+		if i := slices.IndexFunc(v.Tables, func(t snapshot.Table) bool {
 			return t.OID == task.Table.OID && t.String() == task.Table.String()
 		}); i >= 0 {
-			queue <- newJob(v.tables[i], len(tasks) == 1)
+			queue <- newJob(v.Tables[i], len(tasks) == 1)
 		}
 	}
 	close(queue)

@@ -74,7 +74,7 @@ func (p *auditPass) withdraw(
 	explains func(*kgo.Record, *finding) bool,
 ) (n int64, end fold.Offsets, err error) {
 	f := &p.round.found
-	starts, ends, err := p.c.topics.List(ctx, topic)
+	starts, ends, err := p.c.Topics.List(ctx, topic)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -85,7 +85,7 @@ func (p *auditPass) withdraw(
 	for i := range f.list {
 		byKey[string(f.list[i].Key)] = &f.list[i]
 	}
-	err = p.c.topics.Read(ctx, topic, from, ends[topic], func(r *kgo.Record) error {
+	err = p.c.Topics.Read(ctx, topic, from, ends[topic], func(r *kgo.Record) error {
 		k, err := key(r)
 		if x := byKey[string(k)]; x != nil && x.Kind != "" && explains(r, x) {
 			f.count(x.Kind, -1)
@@ -222,7 +222,7 @@ func (p *auditPass) fetchKeys(ctx context.Context, partition int32, extra map[in
 			n++
 		}
 		from, to := fold.Offsets{partition: offsets[0]}, fold.Offsets{partition: offsets[n-1] + 1}
-		err = p.c.topics.Read(ctx, p.c.report.Topic, from, to, func(r *kgo.Record) error {
+		err = p.c.Topics.Read(ctx, p.c.report.Topic, from, to, func(r *kgo.Record) error {
 			if x := extra[r.Offset]; x != nil {
 				gone := replication.Repair{Key: bytes.Clone(r.Key), Columns: x.Key, Partition: partition}
 				p.result.Gone = append(p.result.Gone, gone)

@@ -63,7 +63,7 @@ func (p *auditPass) awaitVisible(ctx context.Context) error {
 // awaitSnapshot reports whether the server's snapshot meets a condition in time.
 func (p *auditPass) awaitSnapshot(ctx context.Context, timeout time.Duration, ok func(snapshot.MVCC) bool) (bool, error) {
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
-		if s, err := snapshot.Current(ctx, p.c.conn); err != nil || ok(s) {
+		if s, err := p.c.Database.Visible(ctx); err != nil || ok(s) {
 			return err == nil, err
 		}
 		if err := p.c.pause(ctx); err != nil {

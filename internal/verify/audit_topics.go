@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 )
 
@@ -24,7 +25,8 @@ const paceEvery = 256
 
 // pacedTopics reads topics within a budget, one partition at a time.
 type pacedTopics struct {
-	*fold.Reader
+	sweep.Topics
+	config func(ctx context.Context, topic string) (map[string]string, error)
 	client *kgo.Client
 	meter  *audit.Meter
 	since  time.Time    // if not zero, older records are left out
@@ -53,7 +55,7 @@ func (t *pacedTopics) readPartition(
 	ctx context.Context, topic string, partition int32, from, to int64, handle func(*kgo.Record) error,
 ) error {
 	for n := 0; ; {
-		err := t.Reader.Read(ctx, topic, fold.Offsets{partition: from}, fold.Offsets{partition: to},
+		err := t.Topics.Read(ctx, topic, fold.Offsets{partition: from}, fold.Offsets{partition: to},
 			func(r *kgo.Record) error {
 				if n++; n%paceEvery == 0 {
 					if err := t.meter.Pace(ctx); err != nil {
@@ -122,19 +124,21 @@ func (t *pacedTopics) loss(ctx context.Context, topic string, since time.Time) (
 	return l, err
 }
 
-func (t *pacedTopics) config(ctx context.Context, topic string) (map[string]string, error) {
-	described, err := kadm.NewClient(t.client).DescribeTopicConfigs(ctx, topic)
-	config := map[string]string{}
-	for _, d := range described {
-		err = cmp.Or(err, d.Err)
-		for _, c := range d.Configs {
-			config[c.Key] = c.MaybeValue()
+func configOf(client *kgo.Client) func(context.Context, string) (map[string]string, error) {
+	return func(ctx context.Context, topic string) (map[string]string, error) {
+		described, err := kadm.NewClient(client).DescribeTopicConfigs(ctx, topic)
+		config := map[string]string{}
+		for _, d := range described {
+			err = cmp.Or(err, d.Err)
+			for _, c := range d.Configs {
+				config[c.Key] = c.MaybeValue()
+			}
 		}
+		if err != nil {
+			return nil, fmt.Errorf("read the retention of topic %s: %w", topic, err)
+		}
+		return config, nil
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read the retention of topic %s: %w", topic, err)
-	}
-	return config, nil
 }
 
 // readTopics spills the records of the table's topics.

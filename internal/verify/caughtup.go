@@ -118,7 +118,7 @@ func (w *slotWatch) stoppedLocked(ctx context.Context, slot slotReader) (bool, e
 
 // running reports whether the slot has a consumer.
 func (v *run) running(ctx context.Context) (active bool, err error) {
-	if v.o.forConnector {
+	if v.o.forConnector || v.o.Simulated != nil {
 		return true, nil
 	}
 	conn, err := v.o.Connect(ctx)

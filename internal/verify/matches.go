@@ -23,7 +23,6 @@ const (
 // Matches is the capture.Compare of the running connector. Duplicate records do not count, because a re-read would not
 // remove them.
 func (o Options) Matches(ctx context.Context, table string) (bool, error) {
-	o.Tables, o.Memory, o.Timeout, o.forConnector = []string{table}, matchMemory, matchTimeout, true
 	conn, err := o.ConnectPrimary(ctx)
 	if err != nil {
 		return false, err
@@ -34,15 +33,22 @@ func (o Options) Matches(ctx context.Context, table string) (bool, error) {
 		defer cancel()
 		watched <- watchLocks(ctx, conn, table)
 	}()
-	report, err := Run(ctx, o)
+	equal, err := o.Equal(ctx, table)
 	interrupted := ctx.Err() != nil
 	cancel()
 	cause := <-watched
 	_ = conn.Close(context.WithoutCancel(ctx)) // best effort
-	switch {
-	case err != nil && interrupted:
+	if err != nil && interrupted {
 		return false, cause
-	case err != nil:
+	}
+	return equal, err
+}
+
+// Equal is Matches without giving way to DDL.
+func (o Options) Equal(ctx context.Context, table string) (bool, error) {
+	o.Tables, o.Memory, o.Timeout, o.forConnector = []string{table}, matchMemory, matchTimeout, true
+	report, err := Run(ctx, o)
+	if err != nil {
 		return false, err
 	}
 	r := report.Tables[0]

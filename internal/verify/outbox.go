@@ -52,7 +52,7 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 		}
 	}
 	e.setting, _ = glob.Lookup(c.o.Snapshot.Outbox, c.table.String())
-	if e.table, err = outbox.ReadTable(ctx, c.conn, c.router, c.rel, outbox.Keep); err != nil {
+	if e.table, err = outbox.ReadTable(ctx, c.conn, c.Router, c.rel, outbox.Keep); err != nil {
 		return fmt.Errorf("find the column that marks published rows: %w", err)
 	}
 	if e.setting == plan.BacklogPending {
@@ -165,7 +165,7 @@ func (e *events) readTopics(ctx context.Context, c *tablePass, out *fold.Spill) 
 			c.deleted = c.deleted || offset > 0
 		}
 		s := &eventRecords{topic: topic, c: c, out: out}
-		if err := c.topics.Read(ctx, topic, start, end, c.withoutForeign(c.decoded(ctx, s.add))); err != nil {
+		if err := c.Topics.Read(ctx, topic, start, end, c.withoutForeign(c.decoded(ctx, s.add))); err != nil {
 			return err
 		}
 	}
@@ -186,7 +186,7 @@ func (e *events) readDeadLetters(ctx context.Context, c *tablePass) error {
 	if err != nil {
 		return err
 	}
-	return c.topics.Read(ctx, topic, start, end, c.withoutForeign(func(r *kgo.Record) error {
+	return c.Topics.Read(ctx, topic, start, end, c.withoutForeign(func(r *kgo.Record) error {
 		e.addDeadLetter(r.Value, name, id)
 		for _, h := range r.Headers { // present if the id is inside a column
 			if h.Key == "id" && bytes.Equal(fold.Member(r.Value, `"table"`), name) {

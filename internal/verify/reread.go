@@ -67,7 +67,7 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	}
 	cp.Members = map[string]checkpoint.Member{c.table.String(): old}
 	report, err := membership.NewWatcher(cp, membership.NewRules(c.o.Router)).
-		Poll(ctx, membership.NewCatalog(c.conn, c.o.Slot, c.names), []snapshot.Table{c.table})
+		Poll(ctx, c.Members, []snapshot.Table{c.table})
 	if err != nil {
 		return false, err
 	}

@@ -83,7 +83,7 @@ func (v *run) unpublished(ctx context.Context) (names []string, err error) {
 		return nil, fmt.Errorf("list the selected tables: %w", err)
 	}
 	compared := map[string]bool{}
-	for _, t := range v.tables {
+	for _, t := range v.Tables {
 		compared[t.String()] = true
 	}
 	for _, r := range others {

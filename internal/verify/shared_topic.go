@@ -122,7 +122,7 @@ func (c *tablePass) recognizeOwn(ctx context.Context, s *records) (err error) {
 // tables that are no longer captured.
 func (c *tablePass) sharesTopic(ctx context.Context, topic string) (bool, error) {
 	topicOf := c.o.Router.TableTopic
-	for _, t := range c.tables {
+	for _, t := range c.Tables {
 		if t.OID != c.table.OID && !t.Outbox && topicOf(t.Schema, t.Name) == topic {
 			return true, nil
 		}

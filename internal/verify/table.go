@@ -119,7 +119,7 @@ func (c *tablePass) prepare(ctx context.Context) error {
 		c.sample = sample{n: c.o.Sample}
 	}
 	if !c.table.Outbox || c.seeksRollbacks() {
-		c.before, err = c.readVisibilityBound(ctx)
+		c.before.lsn, c.before.running, err = c.Database.Running(ctx)
 		return err
 	}
 	return nil
@@ -194,8 +194,7 @@ func (c *tablePass) readTable(ctx context.Context, opened func()) error {
 // readOrder completes an order for the table, executes it, and spills its rows.
 func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened func()) (err error) {
 	if c.readers == nil { // the connection outlives this pass
-		c.readers = snapshot.NewReaders(context.WithoutCancel(ctx),
-			snapshot.ReaderOptions{Connect: c.connectReader, N: 1, Publications: c.names, Logger: c.o.Logger})
+		c.readers = c.NewReaders(context.WithoutCancel(ctx))
 	}
 	readers := c.readers
 	defer func() {
@@ -214,7 +213,7 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 		case chunk = <-readers.Chunks():
 		case <-tick.C:
 			// The reader retries forever, so detect an unreachable server on our own connection.
-			if err := c.conn.Ping(ctx); err != nil {
+			if err := c.Database.Ping(ctx); err != nil {
 				return fmt.Errorf("ping PostgreSQL: %w", err)
 			}
 			continue
@@ -258,7 +257,7 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 	if err := c.begin(c.rel); err != nil {
 		return err
 	}
-	if c.form, err = c.router.RowForm(c.rel); err != nil {
+	if c.form, err = c.Router.RowForm(c.rel); err != nil {
 		return fmt.Errorf("prepare row encoding: %w", err)
 	}
 	if c.before.visibleIn(c.mvcc) {
@@ -408,7 +407,7 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 	if err := c.recognizeOwn(ctx, s); err != nil {
 		return err
 	}
-	if err := c.topics.Read(ctx, k.topic, start, end, c.splitByOwner(ctx, s)); err != nil {
+	if err := c.Topics.Read(ctx, k.topic, start, end, c.splitByOwner(ctx, s)); err != nil {
 		return err
 	}
 	s.count()
@@ -438,32 +437,8 @@ func quoted(schema, table string) (s, t []byte, err error) {
 // not in the WAL, so no record has them. VACUUM FULL writes them into the rows and forgets them. So for a table with a
 // key, a constant default stands in; a keyless row is matched whole, and needs the one right value.
 func (c *tablePass) defaults(ctx context.Context) (map[string][]byte, error) {
-	rows, err := c.conn.Query(ctx, `
-SELECT DISTINCT ON (a.attname) a.attname::text, CASE
-       WHEN a.atthasmissing THEN (a.attmissingval::text::text[])[1]
-       WHEN d.e ~ '^[0-9.]+$' THEN d.e
-       WHEN d.e IN ('true', 'false') THEN left(d.e, 1)
-       ELSE replace(substring(d.e FROM $r$^'((?:[^']|'')*)'::[^']+$$r$), $$''$$, $$'$$) END
-  FROM pg_catalog.pg_attribute a
-  LEFT JOIN LATERAL (SELECT pg_catalog.pg_get_expr(adbin, adrelid) AS e FROM pg_catalog.pg_attrdef
-                      WHERE adrelid = a.attrelid AND adnum = a.attnum AND adbin::text LIKE '{CONST %') d ON $2
-		WHERE a.attrelid IN (SELECT $1::pg_catalog.oid
-			UNION SELECT relid::pg_catalog.oid
-			FROM pg_catalog.pg_partition_tree($1::pg_catalog.oid::pg_catalog.regclass))
-   AND (a.atthasmissing OR d.e IS NOT NULL) AND NOT a.attisdropped
- ORDER BY a.attname, a.atthasmissing DESC`, c.rel.OID, !c.keyless)
+	texts, err := c.Database.Defaults(ctx, c.rel.OID, !c.keyless)
 	if err != nil {
-		return nil, fmt.Errorf("read the defaults of %s: %w", c.table, err)
-	}
-	texts := map[string]string{}
-	var name string
-	var text *string
-	if _, err := pgx.ForEachRow(rows, []any{&name, &text}, func() error {
-		if text != nil {
-			texts[name] = *text
-		}
-		return nil
-	}); err != nil {
 		return nil, fmt.Errorf("read the defaults of %s: %w", c.table, err)
 	}
 	if len(texts) == 0 {
@@ -488,4 +463,34 @@ SELECT DISTINCT ON (a.attname) a.attname::text, CASE
 		}
 	}
 	return defaults, nil
+}
+
+func (d database) Defaults(ctx context.Context, table uint32, constants bool) (map[string]string, error) {
+	rows, err := d.Query(ctx, `
+SELECT DISTINCT ON (a.attname) a.attname::text, CASE
+       WHEN a.atthasmissing THEN (a.attmissingval::text::text[])[1]
+       WHEN d.e ~ '^[0-9.]+$' THEN d.e
+       WHEN d.e IN ('true', 'false') THEN left(d.e, 1)
+       ELSE replace(substring(d.e FROM $r$^'((?:[^']|'')*)'::[^']+$$r$), $$''$$, $$'$$) END
+  FROM pg_catalog.pg_attribute a
+  LEFT JOIN LATERAL (SELECT pg_catalog.pg_get_expr(adbin, adrelid) AS e FROM pg_catalog.pg_attrdef
+                      WHERE adrelid = a.attrelid AND adnum = a.attnum AND adbin::text LIKE '{CONST %') d ON $2
+		WHERE a.attrelid IN (SELECT $1::pg_catalog.oid
+			UNION SELECT relid::pg_catalog.oid
+			FROM pg_catalog.pg_partition_tree($1::pg_catalog.oid::pg_catalog.regclass))
+   AND (a.atthasmissing OR d.e IS NOT NULL) AND NOT a.attisdropped
+ ORDER BY a.attname, a.atthasmissing DESC`, table, constants)
+	if err != nil {
+		return nil, err
+	}
+	texts := map[string]string{}
+	var name string
+	var text *string
+	_, err = pgx.ForEachRow(rows, []any{&name, &text}, func() error {
+		if text != nil {
+			texts[name] = *text
+		}
+		return nil
+	})
+	return texts, err
 }

@@ -11,7 +11,7 @@ import (
 // listOffsets returns the start and end offsets of a topic, including open transactions. It returns a
 // *checkpoint.Refusal if the topic does not exist.
 func (v *run) listOffsets(ctx context.Context, topic string) (start, end fold.Offsets, err error) {
-	starts, ends, err := v.topics.List(ctx, topic)
+	starts, ends, err := v.Topics.List(ctx, topic)
 	if err == nil && len(ends[topic]) == 0 {
 		err = &checkpoint.Refusal{
 			What: fmt.Sprintf("topic %s does not exist", topic),

@@ -13,17 +13,16 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
-	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/registry"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -45,6 +44,8 @@ type Options struct {
 	Logger  zerolog.Logger
 	// OnProgress, if not nil, is called at the start and after each table, never concurrently.
 	OnProgress func(Progress)
+	// Simulated, if not nil, replaces the servers. Its connector always runs.
+	Simulated *Servers
 
 	forConnector bool // see Matches
 }
@@ -57,15 +58,12 @@ const (
 
 // run is the state of one worker of a call to Run.
 type run struct {
+	Servers
 	lineage *lineage.Tracker
 	o       Options
 	conn    *replication.Conn
 	names   []string // publications
-	router  *router.Router
-	store   *kafka.Store
-	topics  sweep.Topics
-	tables  []snapshot.Table
-	readers *snapshot.Readers // nil until a table is read
+	readers Readers  // nil until a table is read
 
 	known *checkpoint.Checkpoint // see checkpoint
 	slot  *slotWatch             // shared by all workers
@@ -131,6 +129,10 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 
 // open connects to both sides and prepares the run. The caller must call closeRun unless there is an error.
 func (v *run) open(ctx context.Context) (db replication.Database, k *connector.Kafka, closeRun func(), err error) {
+	if v.o.Simulated != nil {
+		v.Servers, v.lineage = *v.o.Simulated, lineage.New(v.o.Lineage(), checkpoint.Checkpoint{})
+		return db, nil, func() {}, nil
+	}
 	if v.conn, err = v.o.ConnectPrimary(ctx); err != nil {
 		return db, nil, nil, err
 	}
@@ -143,7 +145,7 @@ func (v *run) open(ctx context.Context) (db replication.Database, k *connector.K
 		k, err = v.o.OpenKafka(ctx)
 	}
 	if err == nil {
-		v.store = k.Store
+		v.Peek, v.Topics, v.TopicConfig = k.Store.Peek, fold.NewReader(k.Client, v.o.Memory), configOf(k.Client)
 		err = v.prepare(ctx, db, k)
 	}
 	if err != nil {
@@ -190,8 +192,12 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 	if err != nil {
 		return err
 	}
-	v.router = r.Router
 	v.names = v.o.PublicationNames()
+	v.Router, v.Database, v.Members = r.Router, database{v.conn}, membership.NewCatalog(v.conn, v.o.Slot, v.names)
+	v.NewReaders = func(ctx context.Context) Readers {
+		return snapshot.NewReaders(ctx,
+			snapshot.ReaderOptions{Connect: v.connectReader, N: 1, Publications: v.names, Logger: v.o.Logger})
+	}
 	published, err := snapshot.Tables(ctx, v.conn, v.names)
 	if err != nil {
 		return err
@@ -203,7 +209,7 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 		}
 		t := p.Table(glob.Value(v.o.Router.Keys, p.String()))
 		t.Outbox = outbox
-		v.tables = append(v.tables, t)
+		v.Tables = append(v.Tables, t)
 	}
 	return nil
 }
@@ -214,7 +220,7 @@ func (v *run) checkpoint(ctx context.Context) (checkpoint.Checkpoint, error) {
 	if v.known != nil {
 		return *v.known, nil
 	}
-	cp, found, err := v.store.Peek(ctx)
+	cp, found, err := v.Peek(ctx)
 	switch {
 	case err != nil:
 		return cp, fmt.Errorf("read the checkpoint: %w", err)
@@ -242,14 +248,14 @@ func (v *run) notStarted(what string) error {
 // choose returns the requested tables.
 func (v *run) choose() ([]snapshot.Table, error) {
 	if len(v.o.Tables) == 0 {
-		if len(v.tables) == 0 {
+		if len(v.Tables) == 0 {
 			return nil, &checkpoint.Refusal{
 				What:   fmt.Sprintf("publication %s publishes no captured table", v.names[0]),
 				Risk:   "there is nothing to compare",
 				Remedy: "correct source.tables, and start walrelay run, which publishes them",
 			}
 		}
-		return v.tables, nil
+		return v.Tables, nil
 	}
 	var chosen []snapshot.Table
 	var usage, refused []error
@@ -259,12 +265,12 @@ func (v *run) choose() ([]snapshot.Table, error) {
 			schema, table = "public", name
 		}
 		full := schema + "." + table
-		at := slices.IndexFunc(v.tables, func(t snapshot.Table) bool { return t.String() == full })
+		at := slices.IndexFunc(v.Tables, func(t snapshot.Table) bool { return t.String() == full })
 		switch leaves := v.lineage.Leaves(full); {
 		case at >= 0:
-			chosen = append(chosen, v.tables[at])
+			chosen = append(chosen, v.Tables[at])
 		case len(leaves) > 0:
-			for _, t := range v.tables {
+			for _, t := range v.Tables {
 				if slices.Contains(leaves, t.String()) {
 					chosen = append(chosen, t)
 				}

@@ -20,32 +20,31 @@ type visibilityBound struct {
 	running []uint32
 }
 
-// readVisibilityBound queries the primary. A transaction holds the lock on its own id for longer than it counts as
-// running.
-func (v *run) readVisibilityBound(ctx context.Context) (h visibilityBound, err error) {
+// Running implements Database. A transaction holds the lock on its own id for longer than it counts as running.
+func (d database) Running(ctx context.Context) (end checkpoint.LSN, running []uint32, err error) {
 	var lsn string
-	if err := v.conn.QueryRow(ctx, "SELECT pg_catalog.pg_current_wal_insert_lsn()::text").Scan(&lsn); err != nil {
-		return h, fmt.Errorf("look up the end of the WAL: %w", err)
+	if err := d.QueryRow(ctx, "SELECT pg_catalog.pg_current_wal_insert_lsn()::text").Scan(&lsn); err != nil {
+		return 0, nil, fmt.Errorf("look up the end of the WAL: %w", err)
 	}
-	if h.lsn, err = checkpoint.ParseLSN(lsn); err != nil {
-		return h, fmt.Errorf("look up the end of the WAL: %w", err)
+	if end, err = checkpoint.ParseLSN(lsn); err != nil {
+		return 0, nil, fmt.Errorf("look up the end of the WAL: %w", err)
 	}
-	rows, err := v.conn.Query(ctx,
+	rows, err := d.Query(ctx,
 		"SELECT transactionid::text FROM pg_catalog.pg_locks WHERE locktype = 'transactionid' AND mode = "+
 			"'ExclusiveLock' AND granted")
 	if err != nil {
-		return h, fmt.Errorf("list running transactions: %w", err)
+		return 0, nil, fmt.Errorf("list running transactions: %w", err)
 	}
 	var text string
 	_, err = pgx.ForEachRow(rows, []any{&text}, func() error {
 		xid, err := strconv.ParseUint(text, 10, 32)
-		h.running = append(h.running, uint32(xid))
+		running = append(running, uint32(xid))
 		return err
 	})
 	if err != nil {
-		return h, fmt.Errorf("list running transactions: %w", err)
+		return 0, nil, fmt.Errorf("list running transactions: %w", err)
 	}
-	return h, nil
+	return end, running, nil
 }
 
 // visibleIn reports whether a later snapshot is certain to see every commit below h.lsn.

@@ -46,7 +46,8 @@ func (v *run) compareAll(
 	}()
 	for len(workers) < n {
 		// Connections, routers and checkpoint stores are not safe for concurrent use.
-		w := &run{o: o, began: v.began, slot: v.slot, store: kafka.NewStore(k.Client, o.Checkpoint)}
+		w := &run{o: o, began: v.began, slot: v.slot}
+		w.Peek = kafka.NewStore(k.Client, o.Checkpoint).Peek
 		if w.conn, err = o.ConnectPrimary(ctx); err != nil {
 			return nil, err
 		}
@@ -64,8 +65,10 @@ func (v *run) compareAll(
 	done := reportProgress(tables, o.OnProgress)
 	g, gctx := errgroup.WithContext(ctx)
 	for _, w := range workers {
-		w.o.Memory = o.Memory / int64(n)
-		w.topics = fold.NewReader(k.Client, w.o.Memory)
+		if n > 1 {
+			w.o.Memory = o.Memory / int64(n)
+			w.Topics = fold.NewReader(k.Client, w.o.Memory)
+		}
 		g.Go(func() error { return w.work(gctx, queue, done) })
 	}
 	if err := g.Wait(); err != nil {

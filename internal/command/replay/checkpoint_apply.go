@@ -22,28 +22,7 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 			return err
 		}
 	}
-	cp := s.live
-	if m.keep {
-		cp.Position.LSN = m.to
-	} else {
-		cp.Position = checkpoint.Beginning(m.to)
-		if m.into != nil {
-			cp.Position = *m.into
-		}
-		cp.After = cp.After.Moved(s.live.Position, cp.Position)
-		cp.Tables = readAll(cp.Tables)
-	}
-	if m.keep && m.foreign {
-		cp.Tables = readAll(cp.Tables)
-	}
-	if len(m.undone) > 0 {
-		cp.Members = maps.Clone(cp.Members)
-		for _, table := range m.undone {
-			member := cp.Members[table]
-			member.Left = &checkpoint.CatalogPoll{LSN: m.to}
-			cp.Members[table] = member
-		}
-	}
+	cp := m.moved(s.live)
 	sameCluster := cp.Source.SystemID == s.db.SystemID && cp.Source.Database == s.db.Name
 	cp.Source = s.db.Source()
 	cp.AcceptedRequests = nil
@@ -75,6 +54,38 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 		}
 	}
 	return nil
+}
+
+// moved returns the checkpoint after the move.
+func (m movement) moved(live checkpoint.Checkpoint) checkpoint.Checkpoint {
+	cp := live
+	if m.keep {
+		cp.Position.LSN = m.to
+	} else {
+		cp.Position = checkpoint.Beginning(m.to)
+		if m.into != nil {
+			cp.Position = *m.into
+		}
+		cp.After = cp.After.Moved(live.Position, cp.Position)
+		cp.Tables = readAll(cp.Tables)
+	}
+	if m.keep && m.foreign {
+		cp.Tables = readAll(cp.Tables)
+	}
+	if len(m.undone) > 0 {
+		cp.Members = maps.Clone(cp.Members)
+		for _, table := range m.undone {
+			member := cp.Members[table]
+			member.Left = &checkpoint.CatalogPoll{LSN: m.to}
+			cp.Members[table] = member
+		}
+	}
+	return cp
+}
+
+// Rewind returns what Set makes of a checkpoint when it goes back to the end of a transaction.
+func Rewind(live checkpoint.Checkpoint, to checkpoint.LSN) checkpoint.Checkpoint {
+	return movement{to: to, undone: undoneReads(live.Members, to)}.moved(live)
 }
 
 // readAll makes initial snapshots read every row, because the stream does not deliver skipped changes. A read
