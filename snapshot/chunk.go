@@ -91,12 +91,14 @@ type Order struct {
 	Flushed bool
 
 	// Private to the Merger: the range to read, and the newest snapshot known when the order was issued. The
-	// order's own snapshot is at least as new.
+	// order's own snapshot is at least as new. On a replica, a zero floor asks for all that is committed now.
 	span      *span
 	floor     MVCC
 	cancelled atomic.Bool
 	early     bool   // see earlyRereads
 	order     string // for OrderPlan: Options.Order, if it may choose physical order
+
+	needs checkpoint.LSN // private to the reader: what a replica must have replayed
 }
 
 // Cancelled reports whether the result is no longer needed. The reader may stop, but must still return a Chunk.
@@ -111,7 +113,9 @@ type Chunk struct {
 	// lost connections themselves.
 	Err error
 
+	// Snapshot is what the chunk certainly sees. That of a replica has commit LSNs in place of xids.
 	Snapshot MVCC
+	own      MVCC // as the server reports it; a replica's lacks the running transactions
 	// LSN is the end of the WAL at or shortly after the snapshot. Every transaction that the snapshot sees ends at
 	// or before it.
 	LSN  checkpoint.LSN

@@ -36,6 +36,9 @@ func (m *Merger) Suspend(oid uint32, now time.Time) bool {
 func (t *table) restartWhole() {
 	t.opened, t.rowsEmitted, t.holdAll, t.emitBefore = false, false, false, false
 	t.truncateDue, t.rows = true, 0
+	if t.behind() { // it catches up with them
+		return
+	}
 	for _, p := range t.m.unseen {
 		t.passed[p.xid] = &passed{mustBeVisible: true}
 	}

@@ -37,6 +37,8 @@ type Options struct {
 	// Flushed delays every chunk until the commits that it sees are on the primary's disk. It is needed when
 	// streaming from a standby: a crash of the primary may lose those commits without ending the stream.
 	Flushed bool
+	// Replica means that the readers have ReaderOptions.Replica.
+	Replica bool
 	// Skip lists the operations that produce no record, except in outbox tables.
 	Skip []replication.Op
 	// Skips, if not nil, reports whether another change produces no record. It must not return false for such a change.
@@ -121,6 +123,7 @@ type Merger struct {
 	start    checkpoint.LSN // of the stream
 	reached  checkpoint.LSN // everything up to here has been sent
 	xid      checkpoint.XID // of the open source transaction
+	txn      checkpoint.XID // the same, as a chunk's Snapshot knows it: xid, or with a replica the commit LSN
 	before   checkpoint.LSN // where it began
 	open     bool
 	unseen   []passedAt // transactions that changed a queued table and that latest does not see
@@ -238,7 +241,7 @@ func (m *Merger) discardReads(t *table) {
 	for _, c := range t.chunks {
 		m.recycle(c.Chunk)
 	}
-	t.chunks = nil
+	t.chunks, t.replayed = nil, MVCC{}
 	for i := range t.ranges {
 		t.ranges[i].rewind()
 	}
@@ -324,7 +327,10 @@ func (m *Merger) Change(c *replication.Change) Verdict {
 			m.unseen = append(m.unseen, passedAt{m.xid, m.before})
 		}
 	}
-	if t.truncateDue && len(t.chunks) > 0 && !t.chunks[0].Snapshot.Sees(m.xid) {
+	if m.txn = m.xid; m.o.Replica {
+		m.txn = checkpoint.XID(c.Txn.CommitLSN)
+	}
+	if t.truncateDue && len(t.chunks) > 0 && !t.chunks[0].Snapshot.Sees(m.txn) {
 		t.firstOutdated = true
 	}
 	if !t.def.Outbox && (slices.Contains(m.o.Skip, c.Op) || m.o.Skips != nil && m.o.Skips(c)) {
@@ -379,7 +385,7 @@ func (m *Merger) openWindow(s MVCC, lsn checkpoint.LSN) {
 
 // hasPassed reports whether every transaction that s sees has passed. lsn is at or after the end of their commit
 // records. It is also enough that a snapshot covering s has passed. So on an idle server, which flushes WAL late,
-// only one chunk waits for the flush.
+// only one chunk waits for the flush. A replica's snapshot may see more than s says, so it opens no window.
 func (m *Merger) hasPassed(s MVCC, lsn checkpoint.LSN) bool {
 	return m.reached >= lsn || m.past.Covers(s)
 }
@@ -439,11 +445,20 @@ func (m *Merger) Arrived(c *Chunk, now time.Time) error {
 		m.Remove(o.Table.OID)
 		return nil
 	}
-	if !c.Snapshot.IsZero() {
+	if m.o.Replica {
+		if later(c.Snapshot, t.replayed) {
+			t.replayed = c.Snapshot
+		}
+		if o.floor.IsZero() { // the order was only to catch up
+			m.recycle(c)
+			return nil
+		}
+		defer t.prune()
+	} else if !c.Snapshot.IsZero() {
 		m.openWindow(c.Snapshot, c.LSN)
 		defer m.Saw(c.Snapshot)
 	}
-	if (o.Kind != OrderPlan || o.End) && !c.Snapshot.Covers(m.o.SlotSnapshot) {
+	if !m.o.Replica && (o.Kind != OrderPlan || o.End) && !c.Snapshot.Covers(m.o.SlotSnapshot) {
 		// A transaction that committed before the slot was created is not in the stream. It is not visible yet
 		// either, because it waits for a synchronous standby.
 		t.discardStale(c, now)

@@ -14,6 +14,9 @@ import (
 //
 //	options ROWS READERS [PASSED [AGAIN]] of the Merger
 //	physical                      tables are read by pages
+//	replica                       tables are read on a replica
+//	replay [N] · rewind N         it replays N records that matter; it restarts, N of them back
+//	conflict [I]                  it cancels a query
 //	cluster T                     moves every row to a new file, and keeps its xmin
 //	epoch N                       transaction ids begin in that epoch, not at the end of the first
 //	table T KIND                  a table that is captured; see tableKinds
@@ -31,7 +34,8 @@ import (
 //	show X · flush · noise        noise is WAL that is none of ours
 //	deliver [N]                   the stream's next transaction, or N changes of it
 //	keepalive                     the stream says how far it is
-//	order · read [I] · arrive [I] an order is given; is carried out; its next chunk arrives
+//	order · read [I [RACE]] · arrive [I]
+//	                              an order is given; is carried out; its next chunk arrives
 //	saw · snap · sawold           the Merger sees an MVCC snapshot of now; one is taken; the oldest taken is seen
 //	next [N] · held               rows go out; held changes do
 //	release                       tables that need wait no longer
@@ -55,7 +59,7 @@ func (s *sim) command(f []string) (ok bool, err error) {
 	if !s.started {
 		return true, errNotNow
 	}
-	for _, group := range []func(string, []string) (bool, error){s.stream, s.reader, s.relay} {
+	for _, group := range []func(string, []string) (bool, error){s.stream, s.reader, s.relay, s.standby} {
 		if ok, err := group(f[0], args); ok {
 			return true, err
 		}
@@ -73,12 +77,20 @@ func (s *sim) setUp(word string, args []string) (bool, error) {
 			return true, errNotNow
 		}
 		s.options.Order, s.w.physical = word, true
+	case "replica":
+		if s.started {
+			return true, errNotNow
+		}
+		s.options.Replica, s.w.replica = true, &replica{}
+		s.w.ship(nil)
+		s.w.flushed = s.w.end
 	case "cluster":
 		t := s.w.table(args[0])
 		if t == nil || t.truncating != nil {
 			return true, errNotNow
 		}
 		t.newFiles()
+		s.w.ship(nil)
 	case "epoch":
 		first, ok := firstXIDs[args[0]]
 		if s.started || !ok || len(s.w.tables) > 0 || len(s.w.open) > 0 {
@@ -104,6 +116,7 @@ func (s *sim) setUp(word string, args []string) (bool, error) {
 			return true, errNotNow
 		}
 		t.published, t.joined = true, true
+		s.w.ship(nil)
 		s.want(t, checkpoint.TableWaiting)
 		p := s.wanted[t.oid]
 		p.Beside = t.outbox // the stream does not stand still for what came later
@@ -139,6 +152,7 @@ func (s *sim) start() error {
 		return errNotNow
 	}
 	s.started = true
+	s.w.ship(nil)
 	s.w.flushed = s.w.end
 	s.confirmed, s.persisted, s.durable.position.lsn = s.w.end, s.w.end, s.w.end
 	s.first = len(s.w.wal)
@@ -304,8 +318,8 @@ func (s *sim) reader(word string, args []string) (bool, error) {
 		if word == "arrive" {
 			return true, s.arrive(r)
 		}
-		if !s.w.read(r, s.now) {
-			s.printf("%s waits for a lock", describe(r.order, r.table))
+		if !s.w.read(r, s.now, number(args[1], 0)) {
+			s.printf("%s waits", describe(r.order, r.table))
 			return true, nil
 		}
 		s.printf("%s:", describe(r.order, r.table))
@@ -409,7 +423,7 @@ func (s *sim) drain() error {
 	for round := 0; ; round++ {
 		s.w.flushed = s.w.end
 		progress := fmt.Sprint(len(s.out), s.reached)
-		for _, line := range []string{"release", "deliver", "keepalive", "order", "order", "order", "read", "read", "arrive", "arrive",
+		for _, line := range []string{"replay 1000", "release", "deliver", "keepalive", "order", "order", "order", "read", "read", "arrive", "arrive",
 			"arrive", "saw", "next 1000", "held", "checkpoint", "tick 200"} {
 			if err := s.quietly(line); err != nil {
 				return fmt.Errorf("drain, %s: %w", line, err)

@@ -77,6 +77,11 @@ func (g *generator) setUp() error {
 			return err
 		}
 	}
+	if g.r.IntN(2) == 0 {
+		if err := g.do("replica"); err != nil {
+			return err
+		}
+	}
 	kinds := []string{"int", "int", "pair", "text", "full", "keyless", "log", "outbox"}
 	for i := range 1 + g.r.IntN(3) {
 		word := "table"
@@ -223,7 +228,7 @@ func (g *generator) mixture() {
 		{rare(10), func() string { return fmt.Sprintf("deliver %d", 1+g.r.IntN(3)) }},
 		{5 + of(10), always("keepalive")},
 		{5 + of(20), always("order")},
-		{5 + of(20), func() string { return fmt.Sprintf("read %d", g.r.IntN(3)) }},
+		{5 + of(20), func() string { return fmt.Sprintf("read %d %d", g.r.IntN(3), g.r.IntN(races)) }},
 		{5 + of(20), func() string { return fmt.Sprintf("arrive %d", g.r.IntN(3)) }},
 		{rare(10), always("saw")},
 		{rare(5), always("snap")},
@@ -246,5 +251,11 @@ func (g *generator) mixture() {
 		{rare(4), onTable("pause %s")},
 		{rare(3), onTable("cluster %s")},
 		{5, onTable("resume %s")},
+	}
+	if g.sim.w.replica != nil {
+		g.mix = append(g.mix,
+			choice{3 + of(30), func() string { return fmt.Sprintf("replay %d", 1+g.r.IntN(4)) }},
+			choice{rare(3), func() string { return fmt.Sprintf("rewind %d", 1+g.r.IntN(8)) }},
+			choice{rare(3), func() string { return fmt.Sprintf("conflict %d", g.r.IntN(3)) }})
 	}
 }

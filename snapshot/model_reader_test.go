@@ -22,19 +22,29 @@ type modelRead struct {
 	chunks []*snapshot.Chunk
 }
 
-// read executes a read order in one step under one snapshot. It returns false if it must wait for the lock.
-func (w *world) read(r *modelRead, now time.Time) bool {
+// read executes a read order in one step under one snapshot. It returns false if it must wait for the lock or
+// the replica. See readReplica for race.
+func (w *world) read(r *modelRead, now time.Time, race int) bool {
 	o := r.order
-	if o.Kind != snapshot.OrderSnapshot && r.table.truncating != nil {
+	first, t := &snapshot.Chunk{Order: o, Snapshot: w.mvcc(), LSN: w.end, Time: now, Last: true}, r.table
+	first.SetOwn(first.Snapshot)
+	if w.replica != nil {
+		var ok bool
+		if t, ok = w.readReplica(first, t, race); !ok {
+			return false
+		}
+	}
+	if o.Kind != snapshot.OrderSnapshot && t.truncating != nil {
 		return false
 	}
 	r.begun = true
-	first := &snapshot.Chunk{Order: o, Snapshot: w.mvcc(), LSN: w.end, Time: now, Last: true}
 	r.chunks = []*snapshot.Chunk{first}
 	if o.Kind == snapshot.OrderSnapshot {
 		return true
 	}
-	t := r.table
+	if first.Gone = !t.published; first.Gone {
+		return true
+	}
 	first.Shape = snapshot.Shape{Relation: t.read, Whole: t.whole, Estimate: -1}
 	for _, name := range t.key {
 		first.Shape.Key = append(first.Shape.Key, slices.Index(t.columns, name))
@@ -111,7 +121,7 @@ func (w *world) give(c *snapshot.Chunk, v *version) {
 	}
 	c.Rows.Add(values)
 	if c.Order.Xmin {
-		c.Xmins = append(c.Xmins, widened(v.xmin, c.Snapshot.Xmax))
+		c.Xmins = append(c.Xmins, widened(v.xmin, c.Own().Xmax))
 	}
 }
 

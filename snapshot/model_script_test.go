@@ -168,6 +168,11 @@ func TestModelCatchesWrongMergers(t *testing.T) {
 				c.Pages = nil
 			}
 		}}},
+		{name: "a replica's chunk is thought to see no commit in doubt", wrong: wrong{arrived: func(c *snapshot.Chunk) {
+			c.SetOwn(snapshot.MVCC{})
+		}}},
+		{name: "a replica's snapshot is taken for the primary's", o: func(o *snapshot.Options) { o.Replica = false },
+			wrong: wrong{arrived: func(c *snapshot.Chunk) { c.Snapshot = c.Own() }}},
 		{name: "a restart does not wait for what is sent again", o: func(o *snapshot.Options) { o.Delivered = checkpoint.Position{} }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -25,8 +25,9 @@ type world struct {
 	wal      []*modelTxn    // committed, in the order of their commit records
 	end      checkpoint.LSN // the insert LSN
 	flushed  checkpoint.LSN
-	physical bool // plans choose physical order
-	stamp    int  // the last write's number
+	physical bool     // plans choose physical order
+	stamp    int      // the last write's number
+	replica  *replica // nil: the primary is read
 	// written holds the row that each write produced, or nil for a delete.
 	written map[int]*version
 }
@@ -327,11 +328,13 @@ func (w *world) commit(x *modelTxn) {
 	x.end = x.commit + 8
 	w.end = x.end
 	w.wal = append(w.wal, x)
+	w.ship(x)
 }
 
 // finish ends a transaction for all observers. It becomes visible if it committed and is undone otherwise.
 func (w *world) finish(x *modelTxn) {
 	x.seen, x.undone = x.commit != 0, x.commit == 0
+	unlocks := slices.ContainsFunc(w.tables, func(t *modelTable) bool { return t.truncating == x })
 	w.open = slices.DeleteFunc(w.open, func(o *modelTxn) bool { return o == x })
 	w.ended = max(w.ended, x.xid)
 	for _, t := range w.tables {
@@ -363,10 +366,15 @@ func (w *world) finish(x *modelTxn) {
 			}
 		}
 	}
+	if unlocks {
+		w.ship(nil)
+	}
 }
 
 // crash simulates a server crash. Unflushed work is lost, and only prepared transactions continue.
 func (w *world) crash() {
+	replica := w.replica
+	w.replica = nil
 	w.wal = slices.DeleteFunc(w.wal, func(x *modelTxn) bool { return x.end > w.flushed })
 	var lost []*modelTxn
 	for _, t := range w.tables {
@@ -402,6 +410,10 @@ func (w *world) crash() {
 		}
 	}
 	w.ended = w.next - 1
+	if w.replica = replica; replica != nil {
+		replica.images = slices.DeleteFunc(replica.images, func(i image) bool { return i.end > w.flushed })
+		w.ship(nil)
+	}
 }
 
 // mvcc is pg_current_snapshot().

@@ -91,7 +91,7 @@ func (t *table) displaced(key string) {
 func (t *table) earlyRereads(now time.Time) *Order {
 	const share = 20 // of MaxAgain
 	if !t.readsPages() || t.truncateDue || len(t.rereadKeys) <= t.m.o.MaxAgain/share || now.Before(t.retryAt) ||
-		slices.ContainsFunc(t.orders, func(o *Order) bool { return o.early }) ||
+		t.behind() || slices.ContainsFunc(t.orders, func(o *Order) bool { return o.early }) ||
 		slices.ContainsFunc(t.chunks, func(ch *chunk) bool { return ch.Order.early }) {
 		return nil
 	}

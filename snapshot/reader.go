@@ -42,6 +42,8 @@ type reader struct {
 	conn *pgx.Conn
 	wire *wire
 	role string
+	// primary is open beside conn if that leads to a replica.
+	primary *pgx.Conn
 	// headSent means that the first chunk of an OrderWhole has been sent.
 	headSent bool
 	// stalled means that an OrderWhole was given up; see stalledError.
@@ -68,13 +70,14 @@ func (w *reader) connect() error {
 		return nil
 	}
 	w.disconnect()
-	conn, err := w.r.o.Connect(w.ctx, func(c *pgconn.Config) {
+	open := w.r.o.Connect
+	if w.onReplica() {
+		open = w.connectReplica
+	}
+	conn, err := open(w.ctx, nameReader, func(c *pgconn.Config) {
 		c.BuildFrontend = func(r io.Reader, out io.Writer) *pgproto3.Frontend {
 			w.wire = newWire(bigrow.NewReader(r, bigrow.Limit))
 			return pgproto3.NewFrontend(w.wire, out)
-		}
-		if name := c.RuntimeParams["application_name"]; name != "" {
-			c.RuntimeParams["application_name"] = name + suffix
 		}
 		// Limit the load on the source to one process per chunk. JIT compilation would take longer than the read.
 		c.RuntimeParams["max_parallel_workers_per_gather"] = "0"
@@ -93,14 +96,21 @@ func (w *reader) connect() error {
 	return nil
 }
 
-func (w *reader) disconnect() {
-	if w.conn == nil {
-		return
+func nameReader(c *pgconn.Config) {
+	if name := c.RuntimeParams["application_name"]; name != "" {
+		c.RuntimeParams["application_name"] = name + suffix
 	}
+}
+
+func (w *reader) disconnect() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), disconnectTimeout)
 	defer cancel()
-	_ = w.conn.Close(ctx) // its work is done
-	w.conn, w.wire, w.prepared = nil, nil, false
+	for _, conn := range []*pgx.Conn{w.conn, w.primary} {
+		if conn != nil {
+			_ = conn.Close(ctx) // its work is done
+		}
+	}
+	w.conn, w.primary, w.wire, w.prepared = nil, nil, nil, false
 }
 
 // attempt executes an order once. No transaction is open when it returns.
@@ -128,7 +138,7 @@ func (w *reader) attempt(o *Order) error {
 // rollback rolls back an open transaction, and disconnects if that fails.
 func (w *reader) rollback() {
 	switch {
-	case w.conn.IsClosed():
+	case w.conn.IsClosed(), w.primary != nil && w.primary.IsClosed():
 		w.disconnect()
 	case w.conn.PgConn().TxStatus() != 'I':
 		if _, err := w.simple("ROLLBACK"); err != nil || w.conn.PgConn().TxStatus() != 'I' {
@@ -143,6 +153,9 @@ func (w *reader) simple(sql string) ([]*pgconn.Result, error) {
 }
 
 func (w *reader) execute(o *Order) error {
+	if err := w.awaitReplay(o); err != nil {
+		return err
+	}
 	if o.Kind == OrderSnapshot {
 		return w.snapshot(o, false)
 	}
@@ -186,13 +199,16 @@ func (w *reader) execute(o *Order) error {
 
 // snapshot sends a chunk with only the MVCC snapshot.
 func (w *reader) snapshot(o *Order, gone bool) error {
-	results, err := w.simple("SELECT " + nowSQL)
+	results, err := w.simple(w.beforeSQL() + "SELECT " + nowSQL(w.onReplica()))
 	if err != nil {
 		return w.classify(err, o, tableRef{}, false)
 	}
-	d, err := parseNow(results[0].Rows[0])
+	d, err := parseNow(results[len(results)-1].Rows[0])
 	if err != nil {
 		return &fatalError{fmt.Errorf("read MVCC snapshot: %w", err)}
+	}
+	if err := w.bracket(&d, results); err != nil {
+		return err
 	}
 	c := d.chunk(o)
 	c.Gone, c.Last = gone, true
@@ -225,8 +241,9 @@ func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 	if !w.prepared {
 		describe = w.prepareSQL() + describe // PREPARE takes the snapshot too, so it must follow the lock
 	}
-	results, err := w.simple("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL row_security = off; " +
-		"SET LOCAL lock_timeout = '" + lockTimeout + "'; SET LOCAL plan_cache_mode = force_generic_plan; " +
+	results, err := w.simple(w.beforeSQL() + "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; " +
+		"SET LOCAL row_security = off; SET LOCAL lock_timeout = '" + lockTimeout + "'; " +
+		"SET LOCAL plan_cache_mode = force_generic_plan; " +
 		"SET LOCAL enable_sort = " + sort + "; SET LOCAL enable_incremental_sort = " + sort + "; LOCK TABLE " +
 		at.from() + " IN ACCESS SHARE MODE; " + describe)
 	w.prepared = err == nil // unknown after an error
@@ -257,7 +274,7 @@ func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 		w.r.forget(o.Table.OID)
 		return nil, errMoved
 	}
-	return &d, nil
+	return &d, w.bracket(&d, results)
 }
 
 // prepareSQL prepares both forms of describeSQL. Planning one takes longer than reading a chunk, so all tables share
@@ -266,7 +283,7 @@ func (w *reader) prepareSQL() string {
 	sql := "DEALLOCATE ALL; "
 	for _, since := range []bool{false, true} {
 		sql += "PREPARE " + describeName(since) + "(pg_catalog.oid) AS " +
-			describeSQL(replication.ServerMajor(w.conn.PgConn()), w.r.o.Publications, since) + "; "
+			describeSQL(replication.ServerMajor(w.conn.PgConn()), w.r.o.Publications, since, w.onReplica()) + "; "
 	}
 	return sql
 }
@@ -285,7 +302,12 @@ func (w *reader) commit() error {
 
 // chunk returns a Chunk without rows.
 func (d *description) chunk(o *Order) *Chunk {
-	return &Chunk{Order: o, Snapshot: d.snapshot, LSN: d.lsn, Time: d.time, Shape: d.shape, Unbroken: d.unbroken}
+	c := &Chunk{Order: o, Snapshot: d.snapshot, own: d.snapshot, LSN: d.lsn, Time: d.time, Shape: d.shape,
+		Unbroken: d.unbroken}
+	if d.replayed > 0 {
+		c.Snapshot = committedBefore(d.replayed)
+	}
+	return c
 }
 
 // rows executes an OrderRange or OrderKeys.

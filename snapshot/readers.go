@@ -27,7 +27,12 @@ const (
 // ReaderOptions of Readers.
 type ReaderOptions struct {
 	// Connect opens a connection to the primary. A standby's snapshot does not list the transactions in progress.
-	Connect      replication.Connector
+	Connect replication.Connector
+	// Replica, if not nil, opens a connection to the physical replica of Source that rows are read from.
+	Replica replication.Connector
+	Source  replication.Database
+	// OnWait, if not nil, is called with the reason each time a read is retried, and with nil once none is.
+	OnWait       func(error)
 	N            int      // connections; at least 1
 	Publications []string // those that the stream uses
 	// Stalled, if not nil, reports whether delivery is stalled. An OrderWhole that waits meanwhile ends its
@@ -53,7 +58,8 @@ type Readers struct {
 	refs   map[uint32]tableRef
 	sizes  map[uint32]float64 // bytes per row in previous chunks
 	locked map[uint32]connect.LogLimiter
-	down   bool // an outage has been logged
+	failed map[*reader]bool // those that retry an order
+	down   string           // the kind of outage that has been logged
 }
 
 // NewReaders starts o.N readers, which connect on demand. They stop when ctx ends. The caller must call Close.
@@ -63,7 +69,7 @@ func NewReaders(ctx context.Context, o ReaderOptions) *Readers {
 	r := &Readers{
 		o: o, done: ctx.Done(), stop: stop, orders: make(chan *Order, n*ordersPerReader), chunks: make(chan *Chunk, n),
 		shapes: map[uint32]*replication.Relation{}, refs: map[uint32]tableRef{}, sizes: map[uint32]float64{},
-		locked: map[uint32]connect.LogLimiter{},
+		locked: map[uint32]connect.LogLimiter{}, failed: map[*reader]bool{},
 	}
 	for range n {
 		r.wg.Add(1)
@@ -148,6 +154,7 @@ func (r *Readers) work(ctx context.Context) {
 // executeWithRetry executes an order, and retries transient errors indefinitely.
 func (w *reader) executeWithRetry(o *Order) {
 	backoff := connect.Backoff{Initial: retryInitial, Max: retryMax}
+	defer w.setFailure(nil)
 	for w.ctx.Err() == nil {
 		if o.Cancelled() {
 			w.send(&Chunk{Order: o, Last: true})
@@ -164,11 +171,12 @@ func (w *reader) executeWithRetry(o *Order) {
 		case errors.As(err, &fatal):
 			w.send(&Chunk{Order: o, Err: fatal.err})
 			return
-		case errors.Is(err, errMoved):
+		case errors.Is(err, errMoved), errors.Is(err, errStop):
 		case used && w.conn == nil:
 			// An idle connection may have been closed long ago. That is not an outage.
 		default:
 			w.r.logFailure(err, o)
+			w.setFailure(err)
 		}
 		if w.headSent {
 			w.send(&Chunk{Order: o, Broken: true})
@@ -190,6 +198,20 @@ func (w *reader) send(c *Chunk) bool {
 	}
 }
 
+// setFailure records why the reader retries its order, or that it does not.
+func (w *reader) setFailure(err error) {
+	r := w.r
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ends := r.failed[w] && len(r.failed) == 1
+	if delete(r.failed, w); err != nil {
+		r.failed[w] = true
+	}
+	if r.o.OnWait != nil && (err != nil || ends) {
+		r.o.OnWait(err)
+	}
+}
+
 // logFailure logs a failed read once per outage. It logs a locked table periodically.
 func (r *Readers) logFailure(err error, o *Order) {
 	r.mu.Lock()
@@ -202,18 +224,22 @@ func (r *Readers) logFailure(err error, o *Order) {
 		}
 		return
 	}
-	if r.down {
+	kind := "failure"
+	if state, ok := errors.AsType[replicaState](err); ok {
+		kind = string(state)
+	}
+	if r.down == kind {
 		return
 	}
-	r.down = true
+	r.down = kind
 	r.o.Logger.Warn().Err(err).Str("table", o.Table.String()).Msg("snapshot read failed; retrying")
 }
 
 func (r *Readers) recovered() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.down {
-		r.down = false
+	if r.down != "" {
+		r.down = ""
 		r.o.Logger.Info().Msg("snapshot reads resumed")
 	}
 }

@@ -315,7 +315,7 @@ func TestDescribingATableDoesNotScanTheCatalogs(t *testing.T) {
 	for _, sort := range []string{"on", "off"} {
 		pg.Exec(`SET jit = off; SET enable_sort = ` + sort + `; SET enable_incremental_sort = ` + sort +
 			`; SET plan_cache_mode = force_generic_plan; PREPARE sort_` + sort + `(oid) AS ` +
-			describeSQL(int(major), []string{"p"}, true))
+			describeSQL(int(major), []string{"p"}, true, false))
 		for _, line := range pg.Query(fmt.Sprintf(`EXPLAIN (ANALYZE, COSTS OFF) EXECUTE sort_%s(%d)`, sort, oid)) {
 			if scan.MatchString(line[0]) {
 				t.Errorf("enable_sort %s: %s", sort, strings.TrimSpace(line[0]))

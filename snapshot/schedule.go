@@ -66,7 +66,8 @@ func (m *Merger) Order(now time.Time) *Order {
 // issue completes an order of t, and counts it as outstanding.
 func (m *Merger) issue(t *table, o *Order) *Order {
 	m.nextID++
-	o.ID, o.Table, o.floor = m.nextID, t.def, m.latest
+	o.ID, o.Table, o.floor = m.nextID, t.def, t.nextFloor()
+	o.Flushed = o.Flushed && !m.o.Replica // a replica gets only flushed WAL
 	switch {
 	case t.whole: // it truncates first, so it must read every row
 	case t.request != nil:

@@ -18,6 +18,7 @@ import (
 // description is a table under the snapshot of a transaction that holds its lock.
 type description struct {
 	snapshot MVCC
+	replayed checkpoint.LSN // on a replica, before the snapshot
 	lsn      checkpoint.LSN
 	time     time.Time
 
@@ -46,22 +47,28 @@ type attribute struct {
 
 // nowSQL selects the snapshot, an LSN after every commit that it sees, and the time. The statement's snapshot is
 // taken before its functions run. A transaction only stops counting as running after its commit record is in the
-// WAL.
-const nowSQL = `pg_catalog.pg_current_snapshot()::text, pg_catalog.pg_current_wal_insert_lsn()::text,
+// WAL. On a replica the LSN is that of the replay; see reader.bracket.
+func nowSQL(replica bool) string {
+	lsn := "pg_catalog.pg_current_wal_insert_lsn()"
+	if replica {
+		lsn = replayedSQL
+	}
+	return `pg_catalog.pg_current_snapshot()::text, ` + lsn + `::text,
        pg_catalog.current_setting('wal_block_size'),
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size'))::text,
        (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::int8::text`
+}
 
 // describeSQL describes the table whose OID is $1. If since is set, it includes the input for unbroken.
-func describeSQL(major int, publications []string, since bool) string {
+func describeSQL(major int, publications []string, since, replica bool) string {
 	history := "NULL"
 	if since {
 		history = unbrokenSQL(major)
 	}
-	return publishedSQL(major, publications, oneTable) + "\nSELECT " + nowSQL + ",\n" + shapeSQL + ",\n" + history
+	return publishedSQL(major, publications, oneTable) + "\nSELECT " + nowSQL(replica) + ",\n" + shapeSQL + ",\n" + history
 }
 
-// shapeSQL selects the columns for parseShape. It must follow publishedSQL. Unlike nowSQL, it works on a standby.
+// shapeSQL selects the columns for parseShape. It must follow publishedSQL.
 const shapeSQL = `(SELECT pg_catalog.row_to_json(tables)::text FROM tables),
        (SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type', a.atttypid::int8,
                  'mod', a.atttypmod,

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -56,6 +57,7 @@ type table struct {
 	since     checkpoint.LSN // of an outbox: the stream position from which its inserts are remembered
 	orders    []*Order       // outstanding, not cancelled
 	chunks    []*chunk       // in memory, in the order of arrival
+	replayed  MVCC           // the newest Snapshot of a replica's chunk; see behind
 	passed    map[checkpoint.XID]*passed
 	// tracked counts the changes and transactions in passed. If there are too many, overflow replaces them: a chunk
 	// must then see every xid up to it.
@@ -79,6 +81,7 @@ type table struct {
 	// For tables that are read whole.
 	snapshot    MVCC
 	upTo        checkpoint.LSN // where the WAL ended at the snapshot
+	xmax        checkpoint.XID // of the server's own snapshot
 	opened      bool           // snapshot is known
 	rowsEmitted bool           // the last row was emitted
 	holdAll     bool           // a change is held that no later one may overtake
@@ -242,8 +245,19 @@ func (t *table) stored() checkpoint.TableProgress {
 
 // floor returns a snapshot that is no newer than that of any chunk that may still arrive.
 func (t *table) floor() MVCC {
-	if len(t.orders) > 0 {
+	switch {
+	case len(t.orders) > 0:
 		return t.orders[0].floor
+	case t.behind():
+		return MVCC{Xmin: math.MaxUint64, Xmax: math.MaxUint64}
+	}
+	return t.nextFloor()
+}
+
+// nextFloor returns the floor of an order that is issued now.
+func (t *table) nextFloor() MVCC {
+	if t.m.o.Replica {
+		return t.replayed
 	}
 	return t.m.latest
 }
@@ -273,20 +287,20 @@ func (t *table) checkOverflow() {
 	for x := range t.passed {
 		t.overflow = max(t.overflow, x)
 	}
-	t.overflow = max(t.overflow, t.m.xid)
+	t.overflow = max(t.overflow, t.m.txn)
 	clear(t.passed)
 	t.tracked = 0
 }
 
 // track returns the entry of the open transaction in passed, or nil if it needs none.
 func (t *table) track() *passed {
-	p := t.passed[t.m.xid]
+	p := t.passed[t.m.txn]
 	if p == nil {
-		if t.floor().Sees(t.m.xid) {
+		if t.floor().Sees(t.m.txn) {
 			return nil
 		}
 		p = &passed{}
-		t.passed[t.m.xid] = p
+		t.passed[t.m.txn] = p
 		t.tracked++
 		if t.checkOverflow(); t.tracked == 0 {
 			return nil
@@ -302,7 +316,7 @@ func (t *table) change(c *replication.Change) {
 	}
 	if c.Op == replication.OpTruncate {
 		for _, ch := range t.chunks {
-			if !ch.Snapshot.Sees(t.m.xid) {
+			if !ch.Snapshot.Sees(t.m.txn) {
 				ch.dropAll()
 			}
 		}
@@ -329,12 +343,14 @@ func (t *table) change(c *replication.Change) {
 	}
 	oldKey, newKey := t.changedKeys(c, index)
 	for _, ch := range t.chunks {
-		if ch.Snapshot.Sees(t.m.xid) {
+		if ch.Snapshot.Sees(t.m.txn) {
 			continue
 		}
 		if row := ch.find(oldKey); row >= 0 {
-			ch.fill(c, row)
-			if newKey != "" && incomplete(c) { // the column has another name or type here
+			if !t.m.maySee(ch.LSN, ch.own.Xmax) { // otherwise the row may have the value of a later change
+				ch.fill(c, row)
+			}
+			if newKey != "" && incomplete(c) { // it was not filled, or the column has another name or type here
 				t.addReread(splitKey(newKey, len(index)))
 			}
 		}
@@ -421,7 +437,7 @@ func (t *table) trackInsert(c *replication.Change, key string) {
 // keyMissing handles a change that lacks the chunks' key columns, after DDL.
 func (t *table) keyMissing() {
 	for _, ch := range slices.Clone(t.chunks) {
-		if !ch.Snapshot.Sees(t.m.xid) {
+		if !ch.Snapshot.Sees(t.m.txn) {
 			t.discardChunk(ch)
 		}
 	}

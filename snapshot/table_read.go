@@ -18,6 +18,9 @@ func (t *table) order(now time.Time) *Order {
 	default:
 		return nil
 	}
+	if t.behind() {
+		return t.catchUpOrder()
+	}
 	if t.whole {
 		return t.wholeOrder()
 	}
@@ -301,7 +304,7 @@ func (t *table) rereadArrived(ch *chunk, now time.Time) bool {
 
 // wantsPause reports whether the stream must pause for this table.
 func (t *table) wantsPause(now time.Time) bool {
-	if now.Before(t.retryAt) || t.state != checkpoint.TablePending && t.state != checkpoint.TableReading {
+	if now.Before(t.retryAt) || t.behind() || t.state != checkpoint.TablePending && t.state != checkpoint.TableReading {
 		return false
 	}
 	if t.whole {
@@ -316,7 +319,7 @@ func (t *table) pauseFailed(now time.Time) {
 		o.cancelled.Store(true)
 	}
 	t.orders = nil
-	t.probed = false
+	t.probed, t.replayed = false, MVCC{} // the stream does not pause again for a replica that is away
 	t.failures++
 	t.retryAt = now.Add(min(pauseAfter<<min(t.failures, 10), maxPauseAfter))
 }
@@ -375,7 +378,7 @@ chunks:
 			t.m.tuple = ch.Rows.Tuple(i, t.m.tuple)
 			t.rows++
 			*row = Row{Table: t.def.OID, Relation: ch.Shape.Relation, Tuple: t.m.tuple, Time: ch.Time,
-				Xmin: ch.Snapshot.Xmin, Outbox: t.def.Outbox}
+				Xmin: ch.own.Xmin, Outbox: t.def.Outbox}
 			return true
 		}
 		t.finishChunk(ready)

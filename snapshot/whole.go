@@ -28,6 +28,9 @@ func (t *table) becomeWhole() {
 
 // wholeChange returns the verdict on a change to a table that is read whole.
 func (t *table) wholeChange(c *replication.Change) Verdict {
+	if t.opened && !t.snapshot.Sees(t.m.txn) {
+		t.settleWhole()
+	}
 	if !t.opened {
 		if p := t.track(); p != nil {
 			p.mustBeVisible = true
@@ -37,7 +40,7 @@ func (t *table) wholeChange(c *replication.Change) Verdict {
 		}
 		return Drop
 	}
-	if t.snapshot.Sees(t.m.xid) {
+	if t.snapshot.Sees(t.m.txn) {
 		return Drop
 	}
 	switch {
@@ -99,7 +102,7 @@ func (t *table) wholeArrived(c *Chunk, now time.Time) {
 		t.m.recycle(c)
 		return
 	case !t.opened:
-		t.opened, t.snapshot, t.upTo = true, c.Snapshot, c.LSN
+		t.opened, t.snapshot, t.upTo, t.xmax = true, c.Snapshot, c.LSN, c.own.Xmax
 		t.passed, t.tracked = map[checkpoint.XID]*passed{}, 0
 		t.shape = c.Shape.Relation
 		if !t.truncateDue {

@@ -32,6 +32,8 @@ type Options struct {
 	DeleteLimit int64
 	// PrimaryDSN is the server that chunks are read from. If empty, they are read from the server that streams.
 	PrimaryDSN string
+	// ReplicaDSN, if not empty, is the physical replica that chunks are read from instead.
+	ReplicaDSN string
 	// Conditions maps "schema.table" to the SQL condition that limits its first snapshot.
 	Conditions map[string]string
 	// Outbox maps "schema.table", or a pattern, to BacklogPending, BacklogAll or BacklogNone.

@@ -1,0 +1,160 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/replication"
+)
+
+const (
+	// replayedSQL is the end of the last record that is replayed. The next one may have taken effect already. It is
+	// null on a server that has never been a replica.
+	replayedSQL = "coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')"
+	// timelineSQL is the timeline of a primary.
+	timelineSQL = "('x' || left(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 8))::bit(32)::int8"
+	// maxPageHeader is the most that can lie between the end of a WAL record and the start of the next.
+	maxPageHeader = 40
+	// replayPatience is how long a read waits for the replica before it reports that.
+	replayPatience = 5 * time.Second
+)
+
+// replicaState is a reason why a reachable server cannot be read.
+type replicaState string
+
+func (s replicaState) Error() string { return "the server of snapshot.dsn " + string(s) }
+
+const (
+	errBehind replicaState = "has not replayed the WAL that the read needs; " +
+		"check its replication, and pg_is_wal_replay_paused()"
+	errPromoted replicaState = "is not a replica, or was promoted; set snapshot.dsn to a replica, or remove it"
+	errDiverged replicaState = "is not on the primary's timeline; make it follow the primary, or set snapshot.dsn to " +
+		"a replica that does"
+)
+
+// VerifyReplica returns an error unless tables can be read on o.Replica once it has caught up. That is a
+// *checkpoint.Refusal if it has another cluster or database than o.Source.
+func VerifyReplica(ctx context.Context, o ReaderOptions) error {
+	w := &reader{r: &Readers{o: o}, ctx: ctx}
+	defer w.disconnect()
+	if err := w.connect(); err != nil {
+		return err
+	}
+	_, err := w.positions()
+	return err
+}
+
+func (w *reader) onReplica() bool { return w.r.o.Replica != nil }
+
+// connectReplica opens a replication connection. It runs SQL too, and no other can tell the timeline being replayed.
+func (w *reader) connectReplica(ctx context.Context, opts ...replication.ConnOption) (*pgx.Conn, error) {
+	return w.r.o.Replica(ctx, append(opts, func(c *pgconn.Config) { c.RuntimeParams["replication"] = "database" })...)
+}
+
+// walPositions are three places in one history of the WAL.
+type walPositions struct {
+	replayed     checkpoint.LSN // by the replica
+	flushed, end checkpoint.LSN // on the primary, afterwards
+}
+
+// positions proves that all the replica has replayed so far is the primary's WAL, so that their LSNs can be compared.
+func (w *reader) positions() (p walPositions, err error) {
+	replica, err := w.row(w.conn, "SELECT pg_catalog.pg_is_in_recovery(), "+replayedSQL)
+	if err != nil {
+		return p, fmt.Errorf("read the replay position at snapshot.dsn: %w", err)
+	}
+	system, err := w.row(w.conn, "IDENTIFY_SYSTEM")
+	if err != nil {
+		return p, fmt.Errorf("identify the server of snapshot.dsn: %w", err)
+	}
+	if source := w.r.o.Source; string(system[0]) != source.SystemID || string(system[3]) != source.Name {
+		return p, &checkpoint.Refusal{
+			What: fmt.Sprintf("snapshot.dsn leads to database %q of cluster %s, but source.dsn to database %q of "+
+				"cluster %s", system[3], system[0], source.Name, source.SystemID),
+			Risk:   "the topics would get the rows of another database",
+			Remedy: "set snapshot.dsn to the same database on a physical replica, or remove it",
+		}
+	}
+	if string(replica[0]) != "t" {
+		return p, errPromoted
+	}
+	if w.primary == nil {
+		if w.primary, err = w.r.o.Connect(w.ctx, nameReader); err != nil {
+			return p, err
+		}
+	}
+	primary, err := w.row(w.primary, "SELECT "+nowSQL(false)+", pg_catalog.pg_current_wal_flush_lsn(), "+timelineSQL)
+	if err != nil {
+		return p, fmt.Errorf("read the WAL position of the primary: %w", err)
+	}
+	now, err1 := parseNow(primary)
+	flushed, err2 := checkpoint.ParseLSN(string(primary[5]))
+	replayed, err3 := checkpoint.ParseLSN(string(replica[1]))
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return p, fmt.Errorf("read WAL positions: %w", err)
+	}
+	if string(system[1]) != string(primary[6]) || replayed > flushed { // the latter after a restore of the primary
+		return p, errDiverged
+	}
+	return walPositions{replayed: replayed, flushed: flushed, end: now.lsn}, nil
+}
+
+// row runs a statement that returns one row.
+func (w *reader) row(conn *pgx.Conn, sql string) ([][]byte, error) {
+	results, err := conn.PgConn().Exec(w.ctx, sql).ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	return results[0].Rows[0], nil
+}
+
+// awaitReplay waits until a replica is no older than the order's floor. It may have restarted since the last order, or
+// be another one at the same address.
+func (w *reader) awaitReplay(o *Order) error {
+	if !w.onReplica() {
+		return nil
+	}
+	backoff := connect.Backoff{Initial: time.Millisecond, Max: retryInitial}
+	for began := time.Now(); !o.Cancelled(); {
+		switch p, err := w.positions(); {
+		case err != nil || p.replayed >= o.replayTo(p.end):
+			return err
+		case time.Since(began) > replayPatience:
+			return errBehind
+		}
+		if err := backoff.Wait(w.ctx); err != nil {
+			return err
+		}
+	}
+	return errStop
+}
+
+// beforeSQL precedes the statements that take a snapshot, in the same round trip: that leaves few commits in doubt.
+func (w *reader) beforeSQL() string {
+	if !w.onReplica() {
+		return ""
+	}
+	return "BEGIN; SELECT " + replayedSQL + "; COMMIT; "
+}
+
+// bracket sets the two LSNs of a replica's snapshot. results begin with those of beforeSQL, and d.lsn is what was
+// replayed after the snapshot. The record that follows it may be a visible commit, if the primary has flushed one.
+func (w *reader) bracket(d *description, results []*pgconn.Result) error {
+	if !w.onReplica() {
+		return nil
+	}
+	p, err := w.positions()
+	if err != nil {
+		return err
+	}
+	d.lsn = min(d.lsn+maxPageHeader+1, p.flushed)
+	d.replayed, err = checkpoint.ParseLSN(string(results[1].Rows[0][0]))
+	return err
+}
