@@ -170,6 +170,10 @@ source:
 
 # Existing rows are read in chunks and merged into the running stream. See docs/tables.md.
 snapshot:
+  # A physical replica on which tables are read, with the database of source.dsn and a role that has
+  # REPLICATION. If it is away, reads wait. verify and the audit still read the primary.
+  dsn: ""
+
   # initial: read each captured table once, at the first start or when it is added.
   # never:   stream from the slot's creation and do not read older rows.
   # only:    like initial, but exit with code 0 when every table is read.

@@ -34,9 +34,10 @@ func (s replicaState) Error() string { return "the server of snapshot.dsn " + st
 const (
 	errBehind replicaState = "has not replayed the WAL that the read needs; " +
 		"check its replication, and pg_is_wal_replay_paused()"
-	errPromoted replicaState = "is not a replica, or was promoted; set snapshot.dsn to a replica, or remove it"
+	errPromoted replicaState = "is not a replica, or was promoted; set snapshot.dsn to a replica or remove it, " +
+		"and restart"
 	errDiverged replicaState = "is not on the primary's timeline; make it follow the primary, or set snapshot.dsn to " +
-		"a replica that does"
+		"a replica that does, and restart"
 )
 
 // VerifyReplica returns an error unless tables can be read on o.Replica once it has caught up. That is a

@@ -99,8 +99,7 @@ type passed struct {
 type passedChange struct {
 	old, key   string // empty old: the same as key; empty key: deleted
 	incomplete bool   // emitted with a missing column
-	// moved marks an incomplete key change that passed before the first chunk was requested. The row may not be in
-	// any chunk that the change supersedes.
+	// moved marks a change without a complete record whose row may not be in any chunk that the change supersedes.
 	moved bool
 	// skipped marks an update without a record. It drops no row.
 	skipped bool
@@ -413,7 +412,6 @@ func (t *table) trackChange(c *replication.Change, e passedChange) {
 		t.requireVisible(p)
 		return
 	}
-	e.moved = e.moved && !reading
 	if e.old == e.key {
 		e.old = ""
 	}

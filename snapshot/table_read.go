@@ -32,6 +32,7 @@ func (t *table) order(now time.Time) *Order {
 	}
 	if t.readsPages() && t.rereadsAll() {
 		t.readByKey() // in physical order, the keys could overflow again and again
+		return t.order(now)
 	}
 	for i, s := range t.ranges {
 		if s.ordered || s.fullyRead || t.inMemoryOf(s) >= 2 {
@@ -195,6 +196,8 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 		t.markDirty()
 	}
 	ch := newChunk(c)
+	// A read of all keys may replace too many single ones. It can only replace those whose moves it sees.
+	readsAll := o.Kind == OrderRange && o.Pages == nil && o.After == nil && o.To == nil
 	for x, p := range t.passed {
 		if c.Snapshot.Sees(x) {
 			continue
@@ -209,7 +212,9 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 			ch.dropAll()
 		}
 		for _, e := range p.changes {
-			t.supersede(ch, e)
+			if t.supersede(ch, e); e.moved && readsAll {
+				t.addReread(splitKey(e.key, len(t.identity())))
+			}
 			if o.Kind == OrderKeys { // c does not see the latest change of these keys
 				ch.unresolved[e.key] = true
 				ch.unresolved[e.old] = true

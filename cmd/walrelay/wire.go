@@ -157,6 +157,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 			RereadLimit: int64(c.Snapshot.RereadLimit), DeleteLimit: int64(c.Snapshot.DeleteLimit),
 			Conditions: c.Snapshot.Rows,
 			PrimaryDSN: c.Source.PrimaryDSN.Reveal(),
+			ReplicaDSN: c.Snapshot.DSN.Reveal(),
 			Outbox:     backlogs,
 		},
 		After:  after,

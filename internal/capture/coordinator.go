@@ -110,7 +110,7 @@ func NewCoordinator(
 	mo := snapshot.Options{
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
-		ImpliedKeys: o.Keys != nil, FirstRows: g.firstRows,
+		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.firstRows,
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
 			t, found := g.discover(ctx, rel)
 			return t, checkpoint.TableProgress{State: checkpoint.TableWaiting}, found

@@ -87,13 +87,15 @@ type Source struct {
 	Password Secret `yaml:"password"`
 	Database string `yaml:"database"`
 	SSLMode  string `yaml:"sslmode"`
-	// PasswordCommand or IAM, if set, replaces the password of DSN and PrimaryDSN.
+	// PasswordCommand or IAM, if set, replaces the password of each of Config.DSNs.
 	PasswordCommand Command `yaml:"password-command"`
 	IAM             string  `yaml:"iam"` // aws-rds | azure | gcp
 }
 
 // Snapshot configures how existing rows are read while streaming.
 type Snapshot struct {
+	// DSN is the physical replica that tables are read on. If empty, they are read on the primary.
+	DSN        DSN    `yaml:"dsn"`
 	Mode       string `yaml:"mode"`    // initial | never | only
 	Exclude    Globs  `yaml:"exclude"` // streamed, but not read at the start
 	ChunkRows  int    `yaml:"chunk-rows"`

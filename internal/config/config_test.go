@@ -97,7 +97,7 @@ func TestEverythingSet(t *testing.T) {
 			MaxRetainedWAL: 50 << 30, Hold: Duration(time.Hour), SpoolLimit: 1 << 30, CatchUp: CatchUp{Readers: 4},
 			Mode: ModeWAL, PollInterval: Duration(250 * time.Millisecond), PrimaryDSN: NewDSN("postgres://u:s3cr3t-primary@primary/shop"),
 		},
-		Snapshot: Snapshot{Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8},
+		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8},
 		Outbox: []Outbox{{
 			Table: "public.outbox", Partition: "part", Key: `{a}/{b|replace:\::-|default:x}`, CloudEvents: CloudEventsStructured,
 			HeadersFrom: "meta", Envelope: []string{"ver"}, JSONStrings: true, JSONKey: true, EventRouter: true, Route: OutboxRoute{By: "kind", Regex: "(a)(?P<b>.*)", Replacement: "x.$1.${b}"},
@@ -160,6 +160,7 @@ func TestEffectiveConfigurationReadsBack(t *testing.T) {
 		// Only the secrets may differ. Replace them with their printed form.
 		want := c
 		want.Source.DSN, want.Source.PrimaryDSN = NewDSN(c.Source.DSN.String()), NewDSN(c.Source.PrimaryDSN.String())
+		want.Snapshot.DSN = NewDSN(c.Snapshot.DSN.String())
 		want.Kafka.SASL.Password = NewSecret(c.Kafka.SASL.Password.String())
 		want.Admin.Token = NewSecret(c.Admin.Token.String())
 		want.Source.Keys = nil

@@ -43,7 +43,11 @@ func (f *secretFiles) read(path string) ([]byte, error) {
 	return f.last[path], err
 }
 
-func (v *validator) sourceCredentials(s Source) {
+// DSNs returns source.dsn, source.primary-dsn and snapshot.dsn. Those that are not set are zero.
+func (c Config) DSNs() []DSN { return []DSN{c.Source.DSN, c.Source.PrimaryDSN, c.Snapshot.DSN} }
+
+func (v *validator) sourceCredentials(c Config) {
+	s := c.Source
 	v.command("source.password-command", s.PasswordCommand)
 	if s.IAM != "" && len(s.PasswordCommand) > 0 {
 		v.report("source.iam", s.IAM, "cannot be combined with source.password-command", "keep one of the two")
@@ -51,7 +55,7 @@ func (v *validator) sourceCredentials(s Source) {
 	if s.IAM != IAMAWSRDS {
 		return
 	}
-	for _, dsn := range []DSN{s.DSN, s.PrimaryDSN} {
+	for _, dsn := range c.DSNs() {
 		pg, err := pgconn.ParseConfig(dsn.Reveal())
 		other := func(f *pgconn.FallbackConfig) bool { return f.Host != pg.Host || f.Port != pg.Port }
 		if err == nil && !dsn.IsZero() && slices.ContainsFunc(pg.Fallbacks, other) {

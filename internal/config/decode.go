@@ -243,12 +243,15 @@ func (d *decoder) keyFormRemedy(key, path string) string {
 	return ""
 }
 
-// findPath returns the path of the only known key with this name. An unknown top-level key is usually a nested key
-// that lost its indentation.
+// findPath returns the path of the mandatory or only key with this name. An unknown top-level key is usually a
+// nested key that lost its indentation.
 func (d *decoder) findPath(key string) (string, bool) {
 	var found []string
 	for _, p := range d.table.order {
 		if p == key || strings.HasSuffix(p, "."+key) {
+			if d.table.byPath[p].required {
+				return p, true
+			}
 			found = append(found, p)
 		}
 	}

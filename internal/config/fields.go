@@ -148,6 +148,11 @@ func specs() []spec {
 
 		{path: "snapshot", doc: "How existing rows are read while streaming."},
 		{
+			path: "snapshot.dsn",
+			doc: "Connection string of a physical replica on which tables are read. If it is away, reads wait. " +
+				"Printed with the password masked.",
+		},
+		{
 			path: "snapshot.mode", enum: []string{SnapshotInitial, SnapshotNever, SnapshotOnly},
 			doc: "initial: read every captured table once, while streaming. never: only stream, from the slot's " +
 				"position. only: like initial, then exit 0 when all tables are read.",

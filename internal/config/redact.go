@@ -45,7 +45,7 @@ func (c Config) secretForms() []string {
 		}
 	}
 	var public []string
-	for _, dsn := range []DSN{c.Source.DSN, c.Source.PrimaryDSN} {
+	for _, dsn := range c.DSNs() {
 		if pg, err := pgconn.ParseConfig(dsn.Reveal()); err == nil && !dsn.IsZero() {
 			secrets = append(secrets, pg.Password)
 			public = append(public, pg.User, pg.Host, pg.Database)

@@ -44,7 +44,7 @@ func classOf(key string, from, to reflect.Value) reloadClass {
 		"source.skip-unchanged", "snapshot.exclude", "topics.overrides",
 		"topics.routes", "topics.shared", "topics.source-field", "topics.source":
 		return selection
-	case "source.dsn", "source.primary-dsn":
+	case "source.dsn", "source.primary-dsn", "snapshot.dsn":
 		if !sameDatabase(from.Interface().(DSN), to.Interface().(DSN)) {
 			return address
 		}

@@ -39,7 +39,7 @@ func (c Config) validate(p *Problems, at func(string) location) {
 	v.checkSpecs("", reflect.ValueOf(c))
 	v.name(c)
 	v.source(c)
-	v.sourceCredentials(c.Source)
+	v.sourceCredentials(c)
 	v.mode(c)
 	v.notices(c.Topics)
 	v.debeziumMetadata(c)
@@ -174,14 +174,11 @@ func (v *validator) name(c Config) {
 
 func (v *validator) source(c Config) {
 	s := c.Source
-	if !s.DSN.IsZero() {
-		if reason, remedy := s.DSN.Check(); reason != "" {
-			v.report("source.dsn", masked, reason, remedy)
-		}
-	}
-	if !s.PrimaryDSN.IsZero() {
-		if reason, remedy := s.PrimaryDSN.Check(); reason != "" {
-			v.report("source.primary-dsn", masked, reason, remedy)
+	for i, path := range []string{"source.dsn", "source.primary-dsn", "snapshot.dsn"} {
+		if dsn := c.DSNs()[i]; !dsn.IsZero() {
+			if reason, remedy := dsn.Check(); reason != "" {
+				v.report(path, masked, reason, remedy)
+			}
 		}
 	}
 	if s.Slot != "" && !regexp.MustCompile(`^[a-z0-9_]{1,63}$`).MatchString(s.Slot) && !v.reported("name") {

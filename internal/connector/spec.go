@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -57,6 +58,29 @@ func (s Spec) Connect(ctx context.Context, more ...replication.ConnOption) (*rep
 func (s Spec) ConnectPrimary(ctx context.Context, more ...replication.ConnOption) (*replication.Conn, error) {
 	return replication.NewPrimaryConnector(s.Snapshot.PrimaryDSN, s.DSN, s.AppName, s.ConnOptions...)(ctx, more...)
 }
+
+// Replica returns the replication.Connector of snapshot.dsn, or nil if that is not set.
+func (s Spec) Replica() replication.Connector {
+	if s.Snapshot.ReplicaDSN == "" {
+		return nil
+	}
+	return func(ctx context.Context, more ...replication.ConnOption) (*replication.Conn, error) {
+		conn, err := replication.Connect(ctx, s.Snapshot.ReplicaDSN, s.AppName, slices.Concat(s.ConnOptions, more)...)
+		if err != nil {
+			return nil, replicaError{err}
+		}
+		return conn, nil
+	}
+}
+
+// replicaError is a failed connection whose advice names snapshot.dsn.
+type replicaError struct{ err error }
+
+func (e replicaError) Error() string {
+	return "snapshot.dsn: " + strings.ReplaceAll(e.err.Error(), "source.dsn", "snapshot.dsn")
+}
+
+func (e replicaError) Unwrap() error { return e.err }
 
 // WalsenderConfig configures a replication connection to the server with the slot.
 func (s Spec) WalsenderConfig() (*pgconn.Config, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // open connects to PostgreSQL and Kafka.
@@ -24,6 +25,9 @@ func (s *session) open(ctx context.Context) (err error) {
 	}
 	s.lookup = lookup.New(context.WithoutCancel(ctx), s.conn)
 	if err := s.verifyPrimaryDSN(ctx); err != nil {
+		return err
+	}
+	if err := s.verifyReplicaDSN(ctx); err != nil {
 		return err
 	}
 	s.memory.reached.Source = true
@@ -58,6 +62,25 @@ func (s *session) verifyPrimaryDSN(ctx context.Context) error {
 	if err == nil {
 		_ = conn.Close(ctx) // it was not used
 	} else if replication.IsConfiguration(err) && !errors.Is(err, replication.ErrHostUnknown) {
+		return err
+	}
+	return nil
+}
+
+// verifyReplicaDSN finds mistakes in snapshot.dsn when the process starts. The stream does not need the replica, so it
+// may be away or promoted. Each read verifies it again, and waits.
+func (s *session) verifyReplicaDSN(ctx context.Context) error {
+	if s.memory.reached.Source || s.o.Replica() == nil {
+		return nil
+	}
+	if err := s.readDatabase(ctx); err != nil {
+		return err
+	}
+	err := snapshot.VerifyReplica(ctx, snapshot.ReaderOptions{
+		Connect: s.o.ConnectPrimary, Replica: s.o.Replica(), Source: s.facts.Database,
+	})
+	if _, refused := errors.AsType[*checkpoint.Refusal](err); refused ||
+		replication.IsConfiguration(err) && !errors.Is(err, replication.ErrHostUnknown) {
 		return err
 	}
 	return nil

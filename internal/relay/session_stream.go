@@ -47,6 +47,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	}
 	readers := snapshot.NewReaders(ctx, snapshot.ReaderOptions{
 		Connect: connectReader, N: s.o.Snapshot.Readers, Publications: s.subscribed,
+		Replica: s.o.Replica(), Source: s.facts.Database, OnWait: s.status.setReadWait,
 		Stalled: func() bool { return s.status.stall.Took() > 0 },
 		Logger:  s.log.With().Str("part", "snapshot").Logger(),
 	})

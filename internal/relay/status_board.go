@@ -45,6 +45,7 @@ type statusBoard struct {
 	warnings     []problem.Problem // about the configuration
 	syncWarning  []problem.Problem // the application's commits wait for the connector
 	slot         []problem.Problem // see slotProblems
+	readWait     []problem.Problem // why a table cannot be read at the moment
 	markProblem  string            // why delivered outbox rows cannot be marked
 	marksBlocked bool              // the stream waits for marks
 
@@ -84,7 +85,7 @@ func (b *statusBoard) current() Status {
 func (b *statusBoard) problems() []problem.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	list := slices.Concat(b.failure, b.warnings, b.syncWarning, b.currentWait(time.Now()).Problems())
+	list := slices.Concat(b.failure, b.warnings, b.syncWarning, b.readWait, b.currentWait(time.Now()).Problems())
 	add := func(code problem.Code, text string) { list = append(list, problem.Problem{Code: code, Text: text}) }
 	if events := b.events.Load(); events != nil {
 		list = append(list, problem.Warnings(problem.Setup, events.Warnings()...)...)
@@ -162,6 +163,15 @@ func (b *statusBoard) setMarksBlocked(blocked bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.marksBlocked = blocked
+}
+
+// setReadWait shows why a read is retried. The readers log it.
+func (b *statusBoard) setReadWait(cause error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.readWait = nil; cause != nil {
+		b.readWait = problem.Warnings(problem.ReadWaits, "the snapshot waits: "+cause.Error())
+	}
 }
 
 func (b *statusBoard) setWaiting(list []string) {

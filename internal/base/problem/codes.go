@@ -12,6 +12,7 @@ const (
 	KafkaUnreachable  Code = "kafka-unreachable"
 	Refused           Code = "refused" // a checkpoint.Refusal, which has its own remedy
 	Waiting           Code = "waiting"
+	ReadWaits         Code = "snapshot-waits"
 	Slot              Code = "slot"
 	OutboxMarks       Code = "outbox-marks"
 	SetAside          Code = "set-aside"
@@ -50,6 +51,7 @@ var advice = map[Code]Advice{
 	HiddenRenamed: {Runbook: "a-hidden-column-was-renamed",
 		Remedy: "Write the new name under source.columns, then send SIGHUP or restart."},
 	Waiting:     {Runbook: "walrelaynotstreaming"},
+	ReadWaits:   {Runbook: "the-snapshot-waits"},
 	Slot:        {Runbook: "walrelayretainedwal"},
 	OutboxMarks: {Runbook: "walrelayoutboxpending"},
 	SetAside:    {Runbook: "walrelaytablessetaside"},

@@ -57,6 +57,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		d.failed(d.checkRetention(ctx))
 		d.failed(d.checkSynchronous(ctx))
 		d.failed(d.checkSettings(ctx))
+		d.failed(d.checkReplica(ctx))
 	}
 	d.area = areaTables
 	d.checkTables(ctx)

@@ -20,7 +20,7 @@ source:
   mode: wal
   poll-interval: 250ms
   primary-dsn: postgres://u:s3cr3t-primary@primary/shop
-snapshot: {mode: only, exclude: ["public.log_*", "!public.log_new"], chunk-rows: 500, chunk-bytes: 1MiB, readers: 4, max-rate: 700, priority: snapshot, order: key, reread-limit: 9, delete-limit: 8}
+snapshot: {dsn: "postgres://u:s3cr3t-replica@replica/shop", mode: only, exclude: ["public.log_*", "!public.log_new"], chunk-rows: 500, chunk-bytes: 1MiB, readers: 4, max-rate: 700, priority: snapshot, order: key, reread-limit: 9, delete-limit: 8}
 outbox:
   - table: public.outbox
     partition: part

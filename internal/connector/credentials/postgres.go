@@ -15,7 +15,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// Postgres returns the options for connections to source.dsn and source.primary-dsn.
+// Postgres returns the options for connections to each of config.Config.DSNs.
 func (p *Provider) Postgres() []replication.ConnOption {
 	return []replication.ConnOption{replication.WithLogin(p.login)}
 }
@@ -26,13 +26,15 @@ func (p *Provider) login(ctx context.Context, l replication.Login) (replication.
 	if err != nil {
 		return l, err
 	}
-	dsn := c.Source.DSN
-	if first := parseLogin(p.initial.Source.DSN); !sameServer(first, l) || first.User != l.User {
-		dsn = c.Source.PrimaryDSN
-	}
-	// A changed address needs a restart. Until then, the old server must not get the new server's password.
-	if current := parseLogin(dsn); sameServer(current, l) {
-		l = current
+	for i, dsn := range p.initial.DSNs() {
+		if first := parseLogin(dsn); !sameServer(first, l) || first.User != l.User {
+			continue
+		}
+		// A changed address needs a restart. Until then, the old server must not get the new server's password.
+		if current := parseLogin(c.DSNs()[i]); sameServer(current, l) {
+			l = current
+		}
+		break
 	}
 	switch {
 	case len(c.Source.PasswordCommand) > 0:

@@ -1,0 +1,43 @@
+package check
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// checkReplica checks the server of snapshot.dsn.
+func (d *database) checkReplica(ctx context.Context) error {
+	spec := d.o.Spec
+	spec.AppName += "_check"
+	open := spec.Replica()
+	if open == nil {
+		return nil
+	}
+	o := snapshot.ReaderOptions{Connect: spec.ConnectPrimary, Replica: open, Source: d.facts.Database}
+	if err := snapshot.VerifyReplica(ctx, o); err != nil {
+		return err
+	}
+	conn, err := open(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }() // nothing was written
+	var feedback, paused bool
+	const sql = "SELECT pg_catalog.current_setting('hot_standby_feedback')::bool, pg_catalog.pg_is_wal_replay_paused()"
+	if err := conn.QueryRow(ctx, sql).Scan(&feedback, &paused); err != nil {
+		return fmt.Errorf("read the settings at snapshot.dsn: %w", err)
+	}
+	d.add(OK, "snapshot.dsn leads to a replica of this database")
+	if paused {
+		d.add(Warning, "replay is paused at snapshot.dsn, so reads will wait").
+			Remedy = "on the replica: SELECT pg_wal_replay_resume()"
+	}
+	if !feedback {
+		d.add(Warning, "hot_standby_feedback is off at snapshot.dsn: vacuum can cancel a long read, and a table without "+
+			"a key then starts over").Remedy = "on the replica: ALTER SYSTEM SET hot_standby_feedback = on; " +
+			"SELECT pg_reload_conf()"
+	}
+	return nil
+}
