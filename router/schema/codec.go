@@ -91,6 +91,7 @@ func NewCodec(f Format, t *Type, key bool) *Codec {
 		case f == Protobuf && t.logical != logicalTimestamp && t.logical != logicalJSON:
 			t.logical, t.scale = "", 0
 		}
+		t.shortcut = shortcutFor(f, t)
 	})
 	if !key { // a key with a value left out would identify another row
 		c.root.markColumns("")

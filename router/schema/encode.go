@@ -98,7 +98,7 @@ func (e *Encoder) object(t *Type) bool {
 				e.in = e.in[n:]
 			}
 			e.punctuate(f.member)
-			if ok = e.field(f); e.skip(',') {
+			if ok = e.shortcut(f) || e.field(f); e.skip(',') {
 				e.punctuate(",")
 			}
 		} else {

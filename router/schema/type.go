@@ -46,6 +46,7 @@ type encoding struct {
 	jsonText bool     // JSON Schema: the json column is a string
 	limit    *big.Int // Avro: if not nil, a key's unscaled decimal must be smaller
 	last     *repeat  // of an envelope's struct other than the rows
+	shortcut shortcut
 }
 
 // Logical types, by their names in Avro.
