@@ -140,7 +140,8 @@ func equal(x, y uint64) uint64 {
 // escape, or len(s). With mask highBits it stops at bytes beyond ASCII, too.
 func indexSpecial(s []byte, mask uint64) int {
 	i := 0
-	for ; len(s)-i >= 8; i += 8 {
+	for ; i < len(s) && len(s) >= 8; i += 8 {
+		i = min(i, len(s)-8) // the last word overlaps the one before it, which is faster than single bytes
 		x := binary.LittleEndian.Uint64(s[i:])
 		m := less(x) | zero(x^'"'*lowBits) | zero(x^'\\'*lowBits) | x&mask
 		if m != 0 {
