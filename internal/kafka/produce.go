@@ -71,11 +71,7 @@ func (p *Producer) awaitPartition(ctx context.Context, topic string, partition i
 
 // produce passes the prefix's records to the client and returns their number.
 func (p *Producer) produce(ctx context.Context, b *router.Batch) int {
-	total := 0
-	for i := range b.Prefix() {
-		total += b.Prefix()[i].Copies()
-	}
-	p.records = grow(p.records, total)
+	slots := p.layOut(b)
 	p.headers = grow(p.headers, b.Headers())
 	for i := range p.headers {
 		p.headers[i].Key, p.headers[i].Value = b.Header(i)
@@ -83,18 +79,17 @@ func (p *Producer) produce(ctx context.Context, b *router.Batch) int {
 	// Once per batch, not per record: the method value allocates, and the client would read the clock each time.
 	promise, now := p.results.promise, time.Now()
 	next := 0
-	for i := range b.Prefix() {
+	for i, in := range p.partitions {
 		r := &b.Prefix()[i]
-		key := b.Key(r)
 		from, to := r.Headers()
-		first, end := r.Partitions(key)
-		for partition := first; partition < end; partition++ {
-			out := &p.records[next]
+		for partition := in.first; partition < in.end; partition++ {
+			out := &p.records[slots[lane(partition)]]
+			slots[lane(partition)]++
 			next++
 			*out = kgo.Record{
 				Topic:     r.Topic().Name,
 				Partition: partition,
-				Key:       key,
+				Key:       b.Key(r),
 				Value:     b.Value(r),
 				Headers:   p.headers[from:to:to],
 				Timestamp: now,
@@ -106,6 +101,33 @@ func (p *Producer) produce(ctx context.Context, b *router.Batch) int {
 		}
 	}
 	return next
+}
+
+// lanes is the number of areas in Producer.records. The client walks a partition's records twice, to write and to
+// acknowledge them. That misses the cache less often if they are neighbours. The order of producing does not change.
+const lanes = 64
+
+func lane(partition int32) uint32 { return uint32(partition) % lanes }
+
+// partitionRange is the result of router.Record.Partitions.
+type partitionRange struct{ first, end int32 }
+
+// layOut chooses the partitions of the prefix, and returns the index in p.records at which each lane begins.
+func (p *Producer) layOut(b *router.Batch) (slots [lanes + 1]int) {
+	p.partitions = grow(p.partitions, len(b.Prefix()))
+	for i := range p.partitions {
+		r := &b.Prefix()[i]
+		first, end := r.Partitions(b.Key(r))
+		p.partitions[i] = partitionRange{first, end}
+		for partition := first; partition < end; partition++ {
+			slots[lane(partition)+1]++
+		}
+	}
+	for i := range lanes {
+		slots[i+1] += slots[i]
+	}
+	p.records = grow(p.records, slots[lanes])
+	return slots
 }
 
 func grow[T any](s []T, n int) []T {

@@ -54,8 +54,11 @@ type Producer struct {
 	metrics *Metrics
 	log     *checkpoint.Log
 
-	records []kgo.Record // reused from batch to batch
-	headers []kgo.RecordHeader
+	// These are reused from batch to batch.
+	records    []kgo.Record
+	headers    []kgo.RecordHeader
+	partitions []partitionRange // by record of the prefix
+
 	topics  map[*router.Topic]int // records per topic in the current batch; counted after the commit
 	names   []string
 	ended   time.Time     // when the last transaction ended
