@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -58,6 +59,46 @@ func TestAReloadThatFailsToStartIsUndone(t *testing.T) {
 	text := out.String()
 	if strings.Count(text, "detail") != 1 || strings.Contains(text, secret) || !strings.Contains(text, logmsg.ReloadRejected) {
 		t.Errorf("want one debug line, the rejection and no secret:\n%s", text)
+	}
+}
+
+func TestAReloadAppliesTheSnapshotsPriority(t *testing.T) {
+	running := config.Default()
+	running.Source.DSN = config.NewDSN("postgres://nowhere..invalid/shop")
+	running.Kafka.Brokers = []string{"nowhere..invalid:9092"}
+	file := running
+	log, logs, err := newReloadableLogger(running, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	edits, hangups := []string{config.PrioritySnapshot, config.PriorityStream}, make(chan os.Signal, 1)
+	var prioritized []bool
+	r := &reloader{
+		log: log, logs: logs, metrics: newReloadMetrics(prometheus.NewRegistry()),
+		load:  func() (config.Config, error) { return file, nil },
+		check: func(context.Context, config.Config, config.Config) error { return nil },
+		build: func(c config.Config, _ *instance) (*instance, error) {
+			spec, err := newSpec(c, log)
+			run := func(ctx context.Context) error {
+				if prioritized = append(prioritized, spec.Snapshot.Prioritized); len(edits) > 0 {
+					file.Snapshot.Priority, edits = edits[0], edits[1:]
+					hangups <- syscall.SIGHUP
+					<-ctx.Done()
+				}
+				return nil
+			}
+			return &instance{run: run, renew: func(context.Context) {}, started: func() bool { return true }}, err
+		},
+	}
+	first, err := r.build(running, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.use(running, first)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // an ignored change leaves the connector running
+	defer cancel()
+	if err := r.run(ctx, hangups); err != nil || !slices.Equal(prioritized, []bool{false, true, false}) {
+		t.Errorf("the connectors ran with priority %v: %v", prioritized, err)
 	}
 }
 
