@@ -81,8 +81,9 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 		t.Errorf("the warning stays: %s", status)
 	}
 
-	replica.WaitValue("t", "SELECT pg_promote()") // it connects again
-	replica.Exec("INSERT INTO cards VALUES (2, 'only on the replica')")
+	promoted := mustConnect(t, replica.DSN())
+	b.mustExec(promoted, "SELECT pg_promote()")
+	b.mustExec(promoted, "INSERT INTO cards VALUES (2, 'only on the replica')")
 	b.mustRequestSnapshot(p, "public.cards")
 	waits("was promoted; set snapshot.dsn to a replica or remove it")
 	b.waitCaughtUp(p)
