@@ -84,7 +84,7 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 	promoted := mustConnect(t, replica.DSN())
 	b.mustExec(promoted, "SELECT pg_promote()")
 	b.mustExec(promoted, "INSERT INTO cards VALUES (2, 'only on the replica')")
-	b.mustRequestSnapshot(p, "public.cards")
+	b.mustRequestSnapshot(p, "--table", "public.cards")
 	waits("was promoted; set snapshot.dsn to a replica or remove it")
 	b.waitCaughtUp(p)
 	if locks := b.gate.seen(func(sql string) bool { return lockOf("t")(sql) || lockOf("cards")(sql) }); len(locks) > 0 {

@@ -18,15 +18,17 @@ import (
 
 func failoverFaults() []fault {
 	onPrimary := func(p *plan) bool { return !p.fromStandby }
+	hasStandby := func(p *plan) bool { return p.fromStandby || p.onReplica }
 	return []fault{
 		{name: "postgres-promotion", weight: 2, do: promote, fits: onPrimary},
 		{name: "postgres-failover", weight: 2, do: failOver, fits: func(p *plan) bool {
-			return onPrimary(p) && streams(p) && p.major >= 17
+			return !hasStandby(p) && streams(p) && p.major >= 17
 		}},
 		{name: "postgres-restore", weight: 1, do: restore, fits: func(p *plan) bool {
-			return onPrimary(p) && streams(p) && p.get("source.skip", "") == ""
+			return !hasStandby(p) && streams(p) && p.get("source.skip", "") == ""
 		}},
-		{name: "standby-crash", weight: 8, do: crashStandby, fits: func(p *plan) bool { return p.fromStandby }},
+		{name: "standby-crash", weight: 8, do: crashStandby, fits: hasStandby},
+		{name: "replica-pause", weight: 8, do: pauseReplica, fits: func(p *plan) bool { return p.onReplica }},
 	}
 }
 
@@ -56,6 +58,30 @@ func (w *world) streamFromStandby() {
 		})
 		w.sql("CHECKPOINT")
 	}
+}
+
+// readOnReplica makes snapshot.dsn lead to a standby, which may apply commits late.
+func (w *world) readOnReplica() {
+	delay := pick(newDice(w.spec.Seed, 7), "0", "0", "100ms")
+	if w.db.standby = w.addStandby(map[string]string{"recovery_min_apply_delay": delay}); w.db.standby != nil {
+		w.set("snapshot.dsn", dsn("walrelay", w.db.standby.Addr()))
+	}
+}
+
+// pauseReplica lets the replica fall behind, and cancels the reads that run there.
+func pauseReplica(w *world, d dice) bool {
+	replica := &session{db: databaseOn(w.db.standby), user: pgserver.Superuser}
+	defer replica.close()
+	run := func(sql string) {
+		_, err := replica.run(w.ctx, sql)
+		w.must(err)
+	}
+	run("SELECT pg_wal_replay_pause()")
+	w.write(3)
+	w.linger(d, 3*time.Second)
+	run("SELECT pg_cancel_backend(pid)" + ownSessions + " AND application_name LIKE '% snapshot'")
+	run("SELECT pg_wal_replay_resume()")
+	return true
 }
 
 // crashStandby has the standby replay WAL that walrelay has delivered already.

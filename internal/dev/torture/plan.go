@@ -47,6 +47,7 @@ type plan struct {
 	publication string
 	byLeaf      bool
 	fromStandby bool
+	onReplica   bool // tables are read on a standby: that of the stream, if it has one
 }
 
 // set writes a key of the configuration. nil removes it.
@@ -133,6 +134,7 @@ func drawPlan(s spec, name string) *plan {
 	}
 	if !p.polling {
 		p.drawValues(newDice(s.Seed, 5))
+		p.onReplica = newDice(s.Seed, 6).chance(25)
 		if p.format.Versions = newDice(s.Seed, 9).chance(60); p.format.Versions {
 			p.set("format.version", true)
 		}
@@ -157,6 +159,9 @@ func (p *plan) connect(source, primary string, brokers []string, registry string
 	p.set("source.dsn", dsn("walrelay", source))
 	if p.fromStandby {
 		p.set("source.primary-dsn", dsn("walrelay", primary))
+	}
+	if p.onReplica {
+		p.set("snapshot.dsn", dsn("walrelay", source)) // readOnReplica changes it if the source is the primary
 	}
 	p.set("kafka.brokers", brokers)
 	if p.format.Value != "json" {

@@ -85,7 +85,7 @@ func (t *templates) close() (err error) {
 type database struct {
 	server  atomic.Pointer[pgserver.Server] // the primary
 	proxy   *harness.Proxy                  // walrelay connects through it
-	standby *pgserver.Server                // if not nil, the proxy leads to it
+	standby *pgserver.Server                // if not nil, the proxy or snapshot.dsn leads to it
 	// outages rises when an outage begins and when it ends, so it is odd during one.
 	outages atomic.Int64
 }

@@ -165,6 +165,8 @@ func (w *world) build() {
 	}
 	if w.fromStandby {
 		w.streamFromStandby()
+	} else if w.onReplica {
+		w.readOnReplica()
 	}
 	for _, t := range w.tables {
 		w.allow(t, oracle.FirstSnapshot)
