@@ -103,6 +103,11 @@ func New(o Options) *Surveyor {
 	topics := &tableTopics{configured: o.Router.TableTopic}
 	o.Router.TableTopic = topics.name
 	o.Lineage.Match = o.Publications.Match // the plan and the trees must select by the same patterns
+	for _, e := range o.Entries {
+		if e.Path == EntryTables && !e.Excludes {
+			o.Lineage.Patterns = append(o.Lineage.Patterns, e.Pattern)
+		}
+	}
 	return &Surveyor{
 		o: o, captured: map[string]bool{}, suggestions: map[string]string{}, topics: topics,
 		lineage: lineage.New(o.Lineage, checkpoint.Checkpoint{}), capturedAs: map[uint32]string{},

@@ -27,6 +27,8 @@ type hiddenTable struct {
 	// names holds every name that its hidden columns have had. The empty name stands for the columns that are yet to
 	// come, which an include list hides.
 	names []string
+	// shared lists its entries that have been bound to other tables too.
+	shared []string
 }
 
 func hiddenTables(bound map[string][]checkpoint.HiddenTable) map[uint32]*hiddenTable {
@@ -40,8 +42,36 @@ func hiddenTables(bound map[string][]checkpoint.HiddenTable) map[uint32]*hiddenT
 				listed := func(column string) bool { return glob.AnyColumn(list, column) }
 				h.names = append(h.names, slices.DeleteFunc(append([]string{""}, t.Layout...), listed)...)
 			}
+			if len(bound[entry]) > 1 {
+				h.shared = append(h.shared, entry)
+			}
 			slices.Sort(h.names)
 			h.names, all[t.OID] = slices.Compact(h.names), h
+		}
+	}
+	return all
+}
+
+// hiddenNow adds the names that hidden columns have got since they were bound. One migration may add or rename such a
+// column and copy its table, and the stream shows the copy first.
+func (t *Tracker) hiddenNow(f forest, tables []replication.NumberedTable) map[uint32]*hiddenTable {
+	all := map[uint32]*hiddenTable{}
+	maps.Copy(all, f.hidden)
+	for _, table := range tables {
+		if all[table.OID] == nil && f.captured[table.OID] != nil {
+			continue
+		}
+		h := *cmp.Or(all[table.OID], &hiddenTable{})
+		for n, name := range table.Columns {
+			former := ""
+			if int(n) <= len(h.Layout) {
+				former = h.Layout[n-1]
+			}
+			unlisted := len(h.Included) > 0 && !glob.AnyColumn(slices.Collect(maps.Keys(h.Included)), name)
+			if name != former && !slices.Contains(h.names, name) && (unlisted ||
+				former != "" && slices.Contains(h.names, former) || t.rules.Hides != nil && t.rules.Hides(table.String(), name)) {
+				h.names, all[table.OID] = slices.Sorted(slices.Values(append(slices.Clip(h.names), name))), &h
+			}
 		}
 	}
 	return all
@@ -88,6 +118,8 @@ func newResumed(rules Rules, cp checkpoint.Checkpoint) *resumed {
 
 // review decides which tables wait for a decision, and which are captured. tables is nil if none is protected.
 func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
+	old := f
+	f.hidden, f.cleared, f.likeness = t.hiddenNow(f, tables), map[uint32]bool{}, nil
 	f.owners, f.alike, f.shapes = map[string][]uint32{}, map[uint32]checkpoint.Doubt{}, map[uint32]shape{}
 	for _, table := range tables {
 		f.shapes[table.OID] = shape{table.OID, f.tables[table.OID], slices.Sorted(maps.Values(table.Columns))}
@@ -118,8 +150,15 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 		if b.Doubt.Why == SharesTopic || b.Doubt.Why != "" && t.decided(f, s, b.Doubt) { // a topic is judged again
 			b.Doubt = checkpoint.Doubt{}
 		}
+		// A captured table can only earn a warning, so it is not judged at every poll.
+		was := old.shapes[oid]
+		same := old.cleared[oid] && f.captured[oid] != nil && was.table == b && slices.Equal(was.columns, s.columns)
+		if f.cleared[oid] = same && old.likeness.size() == f.likeness.size(); f.cleared[oid] {
+			continue
+		}
 		switch doubt, of := t.judge(f, s); {
 		case doubt.Why == "":
+			f.cleared[oid] = true
 		case f.captured[oid] == nil && !byLeaf[oid] && !start.unknown && (!start.first || obvious(s, doubt, of)):
 			b.Doubt = doubt
 		default:
@@ -176,7 +215,7 @@ func (f forest) followsParent(oid uint32, lost checkpoint.Doubt) bool {
 func (t *Tracker) findOriginals(f forest, allSent bool) *likeness {
 	l := &likeness{
 		byColumn: map[string][]int{}, byTopic: map[string][]original{}, sent: map[string][]shape{},
-		kinds: map[string][]string{},
+		kinds: map[string][]string{}, schemas: map[string]bool{},
 	}
 	for _, oid := range slices.Sorted(maps.Keys(f.tables)) {
 		b, h, o := f.tables[oid], f.hidden[oid], original{shape: f.shapeOf(oid)}
@@ -197,6 +236,9 @@ func (t *Tracker) findOriginals(f forest, allSent bool) *likeness {
 				o.columns = SplitNames(joinNames(h.Layout))
 			}
 			l.add(original{o.shape, LikeHidden, h.names})
+		}
+		if o.why != "" {
+			l.schemas[b.Schema] = true
 		}
 		if !exists || o.why == LikeExcluded {
 			continue

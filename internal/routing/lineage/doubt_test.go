@@ -72,7 +72,12 @@ func TestWhichTablesWaitForADecision(t *testing.T) {
 		{name: "captured before it became alike", steps: []database{{9: "a.t id name"}, {9: "a.t id name ssn"}}, want: "sent"},
 		{name: "shared topic", steps: []database{{9: "b.users x y"}}, want: SharesTopic},
 		{name: "copy of an excluded table", steps: []database{{9: "a.t id who sum", 2: ""}}, want: LikeExcluded},
-		{name: "as much like a captured table", steps: []database{{9: "b.items id label price"}}, want: "sent"},
+		{name: "copy in a third schema", steps: []database{{9: "b.items id label price"}}, want: LikeExcluded},
+		{name: "numbered tenant", steps: []database{{4: "c9.items id label price"}, {9: "c10.items id label price"}}, want: "sent"},
+		{name: "tenant of a pattern", steps: []database{{4: "tx.items id label price"}, {9: "ty.items id label price"}}, want: "sent"},
+		{name: "backup under that pattern", steps: []database{{4: "tx.items id label price"}, {9: "t_skip.items id label price"}}, want: LikeExcluded},
+		{name: "join", steps: []database{{9: "a.t id who sum p q r s"}}, want: LikeExcluded},
+		{name: "copy after a rename that is not bound", steps: []database{{1: "a.users id name x", 9: "a.t id name x"}}, want: LikeHidden},
 		{name: "the same under another name", steps: []database{{9: "b.t id label price"}}, want: LikeExcluded},
 		{name: "the same, named after it", steps: []database{{5: "skip.t id label price"}, {9: "a.items_new id label price"}}, want: "sent"},
 		{name: "copy under a name that was captured", steps: []database{{4: "", 9: "a.items id who sum"}}, want: LikeExcluded},
@@ -173,6 +178,9 @@ func TestProtectionThroughEditsAndOverlappingPatterns(t *testing.T) {
 		{"a real copy beside such tables", []step{
 			{excluded: "!a.keys", tables: database{1: "a.keys id key at by", 2: "a.tags id tag at by"}},
 			{excluded: "!a.keys", tables: database{9: "a.t id key at by"}},
+		}, LikeExcluded},
+		{"extract", []step{
+			{excluded: "!a.pay", tables: database{1: "a.pay id who sum at by", 2: "a.tags id tag"}}, {excluded: "!a.pay", tables: database{9: "a.t id sum"}},
 		}, LikeExcluded},
 		{"entry whose pattern matches nothing", []step{
 			{hidden: users, tables: database{1: "a.users id pw ssn"}},
@@ -403,5 +411,24 @@ func TestAttachingAnExcludedTableStopsNoCapturedPartition(t *testing.T) {
 	tracker.store(tracker.review(tracker.merge(tracker.load(), c), nil))
 	if !tracker.Selects(9, "a", "part") || tracker.Selects(8, "a", "staging") {
 		t.Errorf("doubt about the root: %+v", tracker.Doubt(2))
+	}
+}
+
+func TestAPollDoesNotJudgeUnchangedTablesAgain(t *testing.T) {
+	rules, judged := rulesOf(config.Globs{"*.*"}, map[string]string{"a.users": "ssn"}), 0
+	rules.Topic = func(_, table string) string {
+		if table == "t" {
+			judged++
+		}
+		return table
+	}
+	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{}}
+	tracker := database{1: "a.users id ssn", 9: "a.t x"}.start(t, rules, &cp)
+	c := catalog{tables: map[uint32]catalogTable{1: {schema: "a", name: "users"}, 9: {schema: "a", name: "t"}}}
+	tracker.review(tracker.merge(tracker.load(), c), []replication.NumberedTable{
+		{OID: 1, Columns: map[int16]string{1: "id", 2: "ssn"}}, {OID: 9, Columns: map[int16]string{1: "x"}},
+	})
+	if judged != 1 {
+		t.Errorf("the table was judged %d times", judged)
 	}
 }

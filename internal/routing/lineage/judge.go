@@ -75,11 +75,11 @@ func (t *Tracker) exposed(f forest, s shape, columns []string) []string {
 func (t *Tracker) decided(f forest, s shape, d checkpoint.Doubt) bool {
 	r, name, columns := t.rules, s.table.String(), SplitNames(d.Columns)
 	// A column pattern that matches nothing was meant for columns that have other names here.
-	known := s.columns
+	known, inherited := s.columns, false // an entry that was written for another table releases no column of this one
 	if own := f.hidden[s.oid]; own != nil {
-		known = slices.Concat(known, own.names)
+		known, inherited = slices.Concat(known, own.names), d.Why == LostEntry && slices.Contains(own.shared, name)
 	}
-	hidden := slices.Contains(r.Hidden, name) && !slices.ContainsFunc(r.Wants(name), func(want string) bool {
+	hidden := !inherited && slices.Contains(r.Hidden, name) && !slices.ContainsFunc(r.Wants(name), func(want string) bool {
 		return glob.IsPattern(want) && !slices.ContainsFunc(known, func(c string) bool { return glob.Match(want, c) })
 	})
 	switch filtered := slices.Contains(r.Filtered, name); {
@@ -109,5 +109,5 @@ func (t *Tracker) harmless(f forest, s shape, o original, d checkpoint.Doubt) bo
 		u := f.shapeOf(former)
 		return unprotected(u) && len(without(shared, u.columns)) == 0
 	})
-	return continues || d.Why != LikeHidden && f.likeness.explains(s, o.shape, shared, unprotected)
+	return continues || d.Why != LikeHidden && f.likeness.explains(t.rules, s, o.shape, shared, unprotected)
 }

@@ -17,6 +17,8 @@ type Rules struct {
 	Match func(schema, table string) bool
 	// Explicit reports whether source.tables excludes a name, or lists it without a pattern. It may be nil.
 	Explicit func(schema, table string) bool
+	// Patterns lists what source.tables selects.
+	Patterns []string
 	// Hidden, Filtered and Outboxes list the entries of source.columns, source.rows and outbox.
 	Hidden, Filtered, Outboxes []string
 	// Wants returns the columns that an entry of Hidden excludes or masks, and does not list as gone.
@@ -93,6 +95,7 @@ type forest struct {
 	alike map[uint32]checkpoint.Doubt
 	// accepted holds the tables that were captured before this session, or in spite of their likeness.
 	accepted map[uint32]bool
+	cleared  map[uint32]bool  // the tables about which the last review had no doubt
 	shapes   map[uint32]shape // as in the catalog
 	likeness *likeness        // nil if no table is protected
 	resumed  *resumed         // nil after the first Refresh

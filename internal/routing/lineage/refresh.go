@@ -44,6 +44,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 		tables: make(map[uint32]checkpoint.BoundTable, len(c.tables)), attached: map[uint32]bool{},
 		hidden: old.hidden, captured: map[uint32][]string{}, unsent: maps.Clone(old.unsent), resumed: old.resumed,
 		accepted: maps.Clone(old.accepted), partitioned: map[uint32]bool{},
+		cleared: old.cleared, shapes: old.shapes, likeness: old.likeness,
 	}
 	takenIn := map[uint32]string{} // the excluded tables that were attached, by root
 	for oid, now := range c.tables {

@@ -1,10 +1,12 @@
 package lineage
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 )
 
 // The catalog does not show where a table's rows came from. Its name, its columns and its topic are all the evidence.
@@ -30,7 +32,11 @@ type likeness struct {
 	byTopic   map[string][]original
 	sent      map[string][]shape  // captured tables, by their columns
 	kinds     map[string][]string // the names of the originals that are equal in all else
+	schemas   map[string]bool     // those with an excluded or filtered table
 }
+
+// size is the number of originals. l may be nil.
+func (l *likeness) size() int { return len(cmp.Or(l, &likeness{}).originals) }
 
 // maxEqual limits the originals that differ only in their name. Thousands of tenants have the same tables.
 const maxEqual = 8
@@ -60,10 +66,12 @@ func (o overlap) share() float64 { return float64(o.common) / float64(max(o.a+o.
 func (o overlap) nested() bool { return o.common > 0 && o.common == min(o.a, o.b) }
 
 // namedAfter reports whether a table's name contains another's as a word, as users_old and users2 contain users.
-func (s shape) namedAfter(other shape) bool {
-	before, after, found := strings.Cut(strings.ToLower(s.table.Name), strings.ToLower(other.table.Name))
+func (s shape) namedAfter(other shape) bool { return hasWord(s.table.Name, other.table.Name) }
+
+func hasWord(name, word string) bool {
+	before, after, found := strings.Cut(strings.ToLower(name), strings.ToLower(word))
 	isLetter := func(c byte) bool { return 'a' <= c && c <= 'z' }
-	return found && other.table.Name != "" && (before == "" || !isLetter(before[len(before)-1])) &&
+	return found && word != "" && (before == "" || !isLetter(before[len(before)-1])) &&
 		(after == "" || !isLetter(after[0]))
 }
 
@@ -96,25 +104,64 @@ func (l *likeness) related(s shape) (found []original) {
 	return found
 }
 
-// resembles reports whether s has most of its columns in common with o, or is named after o and has half of them.
+// resembles reports whether s is close to o, or one of them has all of the other's columns, as an extract or a join has.
 func (s shape) resembles(o shape) bool {
 	both := overlapOf(s.columns, o.columns)
-	return both.share() > 0.5 && both.common > 1 || s.namedAfter(o) && (both.share() >= 0.5 || both.nested())
+	return s.closeTo(o) || both.nested() && both.common > 1
+}
+
+// closeTo reports whether s has most of its columns in common with o, or is named after o and has half of them.
+func (s shape) closeTo(o shape) bool {
+	both := overlapOf(s.columns, o.columns)
+	return both.share() > 0.5 || s.namedAfter(o) && (both.share() >= 0.5 || both.nested())
+}
+
+// numbered reports whether two schemas have the same name but for its numbers.
+func numbered(a, b string) bool {
+	isDigit := func(r rune) bool { return '0' <= r && r <= '9' }
+	return slices.Equal(strings.FieldsFunc(a+" ", isDigit), strings.FieldsFunc(b+" ", isDigit))
+}
+
+// peers reports whether s is the same table as u for another tenant or month. An equal name is no evidence, because a
+// copy of o in another schema has it too. Their schemas must be numbered alike, or match one pattern other than "*".
+func (l *likeness) peers(r Rules, s, u, o shape) bool {
+	mine, theirs := s.table.Schema, u.table.Schema
+	template := !r.Match(o.table.Schema, s.table.Name) && r.explicit(o.table.Schema, "") // all of it is excluded
+	switch {
+	case mine == theirs:
+		return s.sibling(u) && s.sibling(o)
+	case !template && !s.sibling(o) || !s.sibling(u):
+		return false
+	case numbered(mine, theirs) && (template || numbered(mine, o.table.Schema)):
+		return true
+	}
+	if !slices.ContainsFunc(slices.Concat(r.Patterns, r.Hidden, r.Filtered), func(entry string) bool {
+		schemas, _, _ := strings.Cut(entry, ".")
+		return schemas != "*" && glob.Match(schemas, mine) && glob.Match(schemas, theirs)
+	}) {
+		return false
+	}
+	for protected := range l.schemas { // a pattern also matches tenant_3_backup
+		if mine != protected && hasWord(mine, protected) && !hasWord(theirs, protected) && !numbered(mine, protected) {
+			return false
+		}
+	}
+	return true
 }
 
 // explains reports whether a captured table has the columns that s shares with o, and shows that they mean nothing.
-// That it is sent is no proof: it may be an earlier copy of o. So either all three are siblings, or neither of the two
-// is named after o and s is named after the captured one, or each of the two differs from o in both directions.
-func (l *likeness) explains(s, o shape, shared []string, unprotected func(shape) bool) bool {
-	siblings, named, nested := s.sibling(o), s.namedAfter(o), overlapOf(s.columns, o.columns).nested()
+// That it is sent is no proof: it may be an earlier copy of o. So either it is a peer of s, or neither of the two is
+// named after o and: s is named after the captured one, is not close to o, or both differ from o in both directions.
+func (l *likeness) explains(r Rules, s, o shape, shared []string, unprotected func(shape) bool) bool {
+	named, distant, nested := s.namedAfter(o), !s.closeTo(o), overlapOf(s.columns, o.columns).nested()
 	for _, twins := range l.sent {
 		if len(without(shared, twins[0].columns)) > 0 {
 			continue
 		}
-		differ := !nested && !overlapOf(twins[0].columns, o.columns).nested()
+		differ := distant || !nested && !overlapOf(twins[0].columns, o.columns).nested()
 		if slices.ContainsFunc(twins, func(u shape) bool {
-			return (siblings && u.sibling(o) || !named && (differ || s.namedAfter(u)) && !u.namedAfter(o)) &&
-				u.oid != s.oid && u.oid != o.oid && unprotected(u)
+			return u.oid != s.oid && u.oid != o.oid &&
+				(!named && (differ || s.namedAfter(u)) && !u.namedAfter(o) || l.peers(r, s, u, o)) && unprotected(u)
 		}) {
 			return true
 		}

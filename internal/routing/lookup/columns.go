@@ -138,10 +138,13 @@ func bindColumns(
 			was, isKnown := byOID[t.OID]
 			if covers := glob.Covers(entry, names[i]); isKnown || covers {
 				_, own := configured[names[i]]
+				// An entry that was written for another table releases no column of this one.
+				own = own && !covers && (was.Detached ||
+					!slices.ContainsFunc(known[names[i]], func(h checkpoint.HiddenTable) bool { return h.OID != t.OID }))
 				if !isKnown && isName(entry) && configured[entry].Include == nil {
 					was = asSuccessor(t, before)
 				}
-				if o, applies := c.add(entry, configured[entry], was, t, own && !covers); applies && isName(entry) {
+				if o, applies := c.add(entry, configured[entry], was, t, own); applies && isName(entry) {
 					unheld[entry] = o
 				}
 			}

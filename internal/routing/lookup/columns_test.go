@@ -114,3 +114,17 @@ func TestTheFormerNamesOfAColumnWithoutANumberStayHidden(t *testing.T) {
 		}
 	}
 }
+
+// The entry of the name that a table takes was written for the table that it replaces.
+func TestAReplacementKeepsItsOwnHiddenColumns(t *testing.T) {
+	configured := map[string]router.ColumnOptions{"a.users": {Exclude: []string{"ssn"}}, "a.next": {Exclude: []string{"dob"}}}
+	c := Columns{Bound: map[string][]checkpoint.HiddenTable{
+		"a.users": {{OID: 1, Columns: map[string][]int16{"ssn": {1}}}}, "a.next": {{OID: 2, Columns: map[string][]int16{"dob": {2}}}},
+	}}
+	tables := []replication.NumberedTable{{OID: 2, Schema: "a", Name: "users", Columns: map[int16]string{1: "ssn", 2: "dob"}}}
+	for range 2 {
+		if c = bindColumns(configured, c.Bound, tables); !c.Options["a.users"].Hides("dob") {
+			t.Errorf("dob is sent: %+v", c.Options)
+		}
+	}
+}
