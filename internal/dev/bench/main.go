@@ -44,7 +44,7 @@ func workloads() []workload {
 		{"outbox", (*bench).outbox}, {"table", (*bench).table}, {"socket", (*bench).socket}, {"tls", (*bench).tls},
 		{"latency", (*bench).latency}, {"snapshot", (*bench).snapshot}, {"memory", (*bench).memory},
 		{"snapshot-ways", (*bench).snapshotWays}, {"snapshot-uuid", (*bench).snapshotUUID},
-		{"snapshot-peers", (*bench).snapshotPeers},
+		{"snapshot-replica", (*bench).snapshotReplica}, {"snapshot-peers", (*bench).snapshotPeers},
 		{"snapshot-scale", (*bench).snapshotScale},
 		{"marks", (*bench).marks}, {"verify", (*bench).verify}, {"replay", (*bench).replay},
 		{"sweep", (*bench).reread}, {"audit", (*bench).audit},

@@ -53,6 +53,7 @@ const (
 	recordCount        metric = "records"
 	killCount          metric = "kills"
 	readsPerPage       metric = "reads per page"
+	primaryRows        metric = "rows scanned on the primary"
 )
 
 func metrics() []metric {
@@ -60,7 +61,7 @@ func metrics() []metric {
 		rowsPerSecond, timesFloor, seconds, cpuPerMillion, instructions, peakMiB, p50, p99, longest, txnsPerSecond,
 		serverCPU, brokerCPU, ownCores, busyCores, stolenCores, residentMiB, cpuSeconds, cpuPerMinute, serverCPUPerMinute,
 		brokerCPUPerMinute, pgConnections, kafkaConnections, requestsPerSecond, sentKiB, receivedKiB, sourceTxns,
-		recordCount, killCount, readsPerPage,
+		recordCount, killCount, readsPerPage, primaryRows,
 	}
 }
 

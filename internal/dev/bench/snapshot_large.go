@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sr/srfake"
+
+	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 )
 
 // distance is what the workload snapshot-ways adds to each round trip to the broker.
 const distance = 20 * time.Millisecond
 
-// snapshotWays reads one table in each format, with a distant broker, and with priority over a busy stream.
+// snapshotWays reads one table in each format, with a distant broker, and beside a stream with each priority.
 func (b *bench) snapshotWays(ctx context.Context) error {
 	l := b.newBacklog(2*b.rows, false)
 	if err := b.fillTable(ctx, l); err != nil {
@@ -48,6 +50,9 @@ func (b *bench) snapshotWays(ctx context.Context) error {
 				b.record(w.name, w.relay.name, u.per(l.rows))
 			}
 			if err := b.snapshotBesideStream(ctx, prioritized, l.rows); err != nil {
+				return err
+			}
+			if err := b.snapshotBesideStream(ctx, b.relay(), l.rows/3); err != nil {
 				return err
 			}
 		}
@@ -130,6 +135,33 @@ func (b *bench) snapshotUUID(ctx context.Context) (err error) {
 			return err
 		}
 		if err := b.countedSnapshot(ctx, "UUID keys", r, l.rows, readsPerPage, reads); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// snapshotReplica reads a table from the primary and from a replica, and counts the rows that the primary scans.
+func (b *bench) snapshotReplica(ctx context.Context) (err error) {
+	l := b.newBacklog(b.rows, false)
+	if err := errors.Join(b.fillTable(ctx, l), b.db.dropSlots(ctx, "%")); err != nil {
+		return err
+	}
+	replica, err := pgsetup.Standby(ctx, b.db.server, nil)
+	if err != nil {
+		return fmt.Errorf("start the replica: %w", err)
+	}
+	defer func() { err = errors.Join(err, replica.Close()) }()
+	if err := b.db.reconnect(ctx); err != nil {
+		return err
+	}
+	const scanned = `SELECT (seq_tup_read + idx_tup_fetch)::float8 FROM pg_stat_user_tables WHERE relname = 'orders'`
+	remote := relay{"walrelay", b.binary, settings{"snapshot.dsn": replica.Database("bench")}}
+	for range b.minorRuns() {
+		if err := b.countedSnapshot(ctx, "from the primary", b.relay(), l.rows, primaryRows, scanned); err != nil {
+			return err
+		}
+		if err := b.countedSnapshot(ctx, "from the replica", remote, l.rows, primaryRows, scanned); err != nil {
 			return err
 		}
 	}
