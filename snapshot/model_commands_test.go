@@ -409,8 +409,8 @@ func (s *sim) relay(word string, args []string) (bool, error) {
 // drainRounds bounds how long a Merger may take when nothing disturbs it.
 const drainRounds = 400
 
-// drain ends the application, and lets everything run to its end.
-func (s *sim) drain() error {
+// runOut ends the application, and lets everything run to its end.
+func (s *sim) runOut() error {
 	for _, x := range slices.Clone(s.w.open) {
 		if x.prepared && x.commit == 0 {
 			s.w.commit(x)
@@ -437,6 +437,14 @@ func (s *sim) drain() error {
 			return fmt.Errorf("drain: after %d rounds active=%v, hold=%v %s, %d of %d transactions delivered, %d tables with held changes, %d chunks not given back",
 				round, s.m.Active(), held, hold, s.sent, len(s.w.wal), len(s.held), len(s.lent))
 		}
+	}
+	return nil
+}
+
+// drain is runOut, and then compares the topics with the tables.
+func (s *sim) drain() error {
+	if err := s.runOut(); err != nil {
+		return err
 	}
 	asked := s.asked
 	if s.options.MaxAgain > 0 || s.w.physical { // a moved row may be read in both places

@@ -2,9 +2,13 @@ package snapshot_test
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
+	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -62,4 +66,52 @@ func (w *world) readPages(c *snapshot.Chunk, t *modelTable, rows []*version) {
 		w.give(c, v)
 		c.AddPlace(v.place)
 	}
+}
+
+// An update without a record may move its row to a page that has been read. Each row is updated after each step of the
+// read. The update is skipped or a dead letter, and its commit may stay invisible until the end.
+func TestAnUpdateWithoutARecordLosesNoRowInPhysicalOrder(t *testing.T) {
+	keys := []string{"0", "3", "6", "9", "10", "13", "16", "1"}
+	steps := slices.Repeat([]string{"order", "replay 9", "read", "arrive", "flush", "keepalive", "next 9"}, 9)
+	const skipped, invisible, restart, onReplica, variants = 1, 2, 4, 8, 16
+	for variant := range variants {
+		when := func(flag int, line string) string { return strings.Repeat(line, min(1, variant&flag)) }
+		for _, key := range keys {
+			for at := range steps {
+				s := newSim(newMerger)
+				if s.quiet = true; variant&skipped != 0 {
+					s.options.Skip = []replication.Op{replication.OpUpdate}
+				}
+				lines := []string{"options 2 1", "epoch 0", "physical", when(onReplica, "replica"), "table t int"}
+				for _, k := range keys {
+					lines = append(lines, "row t "+k+" a")
+				}
+				lines = slices.Concat(lines, []string{"start"}, steps[:at], []string{
+					"begin x", "unsent x", "update x t " + key + " b", "commit x" + when(invisible, " wait"), "deliver",
+					"checkpoint", when(restart, "crash"), "deliver",
+				}, steps[at:])
+				if err := runsOutWithKeys(s, lines, keys); err != nil {
+					t.Fatalf("variant %d, update of %s after %d steps: %v", variant, key, at, err)
+				}
+			}
+		}
+	}
+}
+
+// runsOutWithKeys runs a script to its end, after which the first table's topic must have all keys.
+func runsOutWithKeys(s *sim, lines, keys []string) error {
+	for _, line := range lines {
+		if err := s.run(line); err != nil {
+			return err
+		}
+	}
+	if err := s.runOut(); err != nil {
+		return err
+	}
+	for _, key := range keys {
+		if s.oracle.of(s.w.tables[0]).rows[key] == nil {
+			return fmt.Errorf("key %s is missing", key)
+		}
+	}
+	return nil
 }

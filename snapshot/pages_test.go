@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 func TestPagesOfPartitionsAreReadAndARewrittenOneAgain(t *testing.T) {
@@ -56,5 +57,19 @@ func TestAPlanChoosesPagesOnlyIfTheStreamHasEveryUpdate(t *testing.T) {
 	s.Exec("ALTER TABLE p SET LOGGED; ALTER PUBLICATION " + testPublication + " SET (publish = 'insert')")
 	if byPages(orderPhysical) {
 		t.Error("a table whose updates are not published is read by pages")
+	}
+}
+
+func TestAutoReadsByKeyIfAConditionNeedsFewPages(t *testing.T) {
+	pg := harness.Postgres(t, harness.Dedicated(), harness.Setting("shared_buffers", "2MB"))
+	pg.Exec(`CREATE TABLE t AS SELECT md5(g::text) AS id, g AS n FROM generate_series(1, 30000) g;
+		ALTER TABLE t ADD PRIMARY KEY (id); ANALYZE t; CREATE PUBLICATION ` + testPublication + " FOR ALL TABLES")
+	s := &stand{t: t, PG: pg}
+	s.readers = s.mustReaders(pg.DSN(), 1)
+	for where, want := range map[string]bool{"": true, "n % 2 = 0": true, "id > '1'": true, "id < '001'": false} {
+		c := s.mustDo(&Order{Kind: OrderPlan, Table: s.mustTable("public.t"), Where: where, order: orderAuto})
+		if got := c.Pages != nil; got != want {
+			t.Errorf("where %q: by pages %t, want %t", where, got, want)
+		}
 	}
 }

@@ -97,7 +97,11 @@ func (s *sent) forget(key []string) {
 // NotSent records that a change produced no record, so the snapshot must not skip its row.
 func (m *Merger) NotSent(c *replication.Change) {
 	t := m.tables[c.Relation.OID]
-	if t == nil || !t.sent.on && !t.readsPages() || len(c.New) == 0 {
+	if t == nil || len(c.New) == 0 {
+		return
+	}
+	unplanned := t.state != checkpoint.TableDone && t.key == nil && !t.whole && t.mayReadPages()
+	if !t.sent.on && !t.readsPages() && !unplanned {
 		return
 	}
 	index := t.keyIndex.of(c.Relation, t.identity())
@@ -107,4 +111,7 @@ func (m *Merger) NotSent(c *replication.Change) {
 	_, key := t.changedKeys(c, index)
 	t.sentPartly(key, len(index))
 	t.displaced(key)
+	if p := t.passed[m.txn]; unplanned && p != nil && len(p.changes) > 0 && p.changes[len(p.changes)-1].key == key {
+		p.changes[len(p.changes)-1].incomplete = true // for rereadMoved
+	}
 }

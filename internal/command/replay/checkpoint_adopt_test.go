@@ -85,3 +85,13 @@ func TestARewindUndoesOnlyLaterReads(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func TestAMovedPositionRestartsAReadInPhysicalOrder(t *testing.T) {
+	pages := []checkpoint.PageRange{{Leaf: 7, File: 8, From: 9 << 16, To: 10 << 16}}
+	live := checkpoint.Checkpoint{Tables: map[uint32]checkpoint.TableProgress{
+		7: {State: checkpoint.TableReading, Ranges: []checkpoint.Range{{}}, Pages: pages},
+	}}
+	if got := Rewind(live, 100).Tables[7].Pages; len(got) != 1 || got[0] != (checkpoint.PageRange{}) {
+		t.Errorf("pages %v are left, want all", got)
+	}
+}

@@ -247,6 +247,16 @@ func TestEachServerGetsOnlyItsOwnPassword(t *testing.T) {
 	}
 }
 
+func TestTheReplicaGetsItsRotatedPassword(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write(t, "dsn", "host=replica password=old")
+	p := load(t, "dsn: host=primary password=other}, snapshot: {dsn: '${file:dsn}'", "")
+	write(t, "dsn", "host=replica password=new")
+	if l, err := p.login(t.Context(), parseLogin(p.initial.Snapshot.DSN)); err != nil || l.Password != "new" {
+		t.Errorf("password %q, %v; want the new one", l.Password, err)
+	}
+}
+
 func TestCommandsRevealNothing(t *testing.T) {
 	for _, script := range []string{"echo s3cr3t; echo s3cr3t >&2; exit 3", "echo s3cr3t; echo more", ": s3cr3t"} {
 		p := load(t, "host: db, password-command: [sh, -c, '"+script+"']", "")
