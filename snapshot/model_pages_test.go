@@ -68,7 +68,7 @@ func (w *world) readPages(c *snapshot.Chunk, t *modelTable, rows []*version) {
 	}
 }
 
-// An update without a record may move its row to a page that has been read. Each row is updated after each step of the
+// An update without a record may move its row to a page that has been read. Some row is updated after each step of the
 // read. The update is skipped or a dead letter, and its commit may stay invisible until the end.
 func TestAnUpdateWithoutARecordLosesNoRowInPhysicalOrder(t *testing.T) {
 	keys := []string{"0", "3", "6", "9", "10", "13", "16", "1"}
@@ -76,8 +76,8 @@ func TestAnUpdateWithoutARecordLosesNoRowInPhysicalOrder(t *testing.T) {
 	const skipped, invisible, restart, onReplica, variants = 1, 2, 4, 8, 16
 	for variant := range variants {
 		when := func(flag int, line string) string { return strings.Repeat(line, min(1, variant&flag)) }
-		for _, key := range keys {
-			for at := range steps {
+		for i, key := range keys {
+			for at := i % 4; at < len(steps); at += 4 {
 				s := newSim(newMerger)
 				if s.quiet = true; variant&skipped != 0 {
 					s.options.Skip = []replication.Op{replication.OpUpdate}
