@@ -116,6 +116,11 @@ func (p *Planner) backlog(ctx context.Context, t snapshot.Table) (outbox.Table, 
 			return none, err
 		}
 	}
+	if !onlyPending || b.After == outbox.Keep { // otherwise the marks show which rows were sent
+		if err := p.refuseSentPartition(ctx, t); err != nil {
+			return none, err
+		}
+	}
 	copied := onlyPending && b.After == outbox.Keep && p.recreated(t.OID, entry)
 	if (!onlyPending || b.Mark != "" && doubt == nil && !copied) && b.Order.Primary != nil {
 		return b, nil
@@ -162,8 +167,36 @@ func refuseBacklog(t snapshot.Table, order outbox.Order, doubt *outbox.Doubt, co
 	}
 }
 
-// recreated reports whether another table was the outbox of that name before.
+// refuseSentPartition refuses to begin the backlog of a table that has an earlier outbox table as a partition.
+func (p *Planner) refuseSentPartition(ctx context.Context, t snapshot.Table) error {
+	var earlier []uint32
+	for _, m := range p.Checkpoint.Members {
+		if m.Outbox && m.OID != t.OID {
+			earlier = append(earlier, m.OID)
+		}
+	}
+	if len(earlier) == 0 || p.progress(t).State != "" {
+		return nil
+	}
+	var found bool
+	err := p.Conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM `+replication.PartitionTreeSQL("$1::oid")+
+		` t WHERE relid::oid = ANY ($2))`, t.OID, earlier).Scan(&found)
+	if err != nil || !found {
+		return err
+	}
+	return &checkpoint.Refusal{
+		What:   fmt.Sprintf("outbox table %s is new, and has an earlier outbox table as a partition", t),
+		Risk:   "the events of that partition would be sent again",
+		Remedy: "in its outbox entry set snapshot: none; the status then shows when events may have been missed",
+	}
+}
+
+// recreated reports whether another table was the outbox of that name before. The member outlasts the progress, which
+// is discarded while the new table waits to be published.
 func (p *Planner) recreated(oid uint32, name string) bool {
+	if m := p.Checkpoint.Members[name]; m.Outbox && m.OID != oid {
+		return true
+	}
 	for known, progress := range p.Checkpoint.Tables {
 		if known != oid && progress.Table == name {
 			return true

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -55,12 +56,15 @@ func (r *roster) becomeOutbox(t snapshot.Table) bool {
 	return true
 }
 
-// lostFirstEvents reports whether a new table of an outbox pattern may have had events that are neither in the stream
-// nor in its backlog: those whose rows were deleted before the connector published it.
+// lostFirstEvents reports whether a new table of an outbox pattern, or one that replaces an outbox, may have had events
+// that are neither in the stream nor in its backlog: those whose rows were deleted before the connector published it.
 func (p *Planner) lostFirstEvents(ctx context.Context, t snapshot.Table) (deleted bool, err error) {
 	_, begun := p.Checkpoint.Tables[t.OID]
 	_, wasOrdinary := p.ordinaryMember(t)
-	if begun || wasOrdinary || p.Existing || p.Creation != nil || slices.Contains(p.Selection.Outboxes, t.String()) {
+	// With after: delete, the connector's own deletes in an earlier outbox that is now a partition would count.
+	replaces := p.recreated(t.OID, t.String()) && p.After.Of(t.String()) != outbox.Delete
+	if begun || wasOrdinary || p.Existing || p.Creation != nil ||
+		slices.Contains(p.Selection.Outboxes, t.String()) && !replaces {
 		return false, nil
 	}
 	err = p.Conn.QueryRow(ctx, `

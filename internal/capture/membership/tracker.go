@@ -93,7 +93,7 @@ func (m *Tracker) Update(r *Report) {
 			}
 		}
 		// The stream may have sent another table under this name before any poll saw it.
-		if old, ok := m.known[c.table]; ok && old.OID != c.member.OID && !c.member.Outbox {
+		if old, ok := m.known[c.table]; ok && old.OID != c.member.OID && (!c.member.Outbox || m.skipsRows(old, c.member)) {
 			c.difference = replication.DifferenceTable
 		}
 		// The Watcher does not know a table that was set aside before any poll saw it.
@@ -110,6 +110,12 @@ func (m *Tracker) Update(r *Report) {
 	m.lastPoll = r.poll
 	m.shared.columns = r.deferrable
 	m.advanceCleanPoll()
+}
+
+// skipsRows reports whether an outbox table that replaces another was published later, and its rows are not read.
+func (m *Tracker) skipsRows(old, now checkpoint.Member) bool {
+	t, ok := m.schedule.Table(now.OID)
+	return ok && old.Outbox && !m.schedule.Wanted(t) && !slices.Equal(old.Entries, now.Entries)
 }
 
 // store puts a member into the next checkpoint.
