@@ -106,7 +106,8 @@ func CheckFilter(ctx context.Context, conn *pgx.Conn, db Database, t Table, o Pl
 	if err == nil && t.Updatable {
 		err = checkFilterColumns(ctx, conn, t, filter)
 	}
-	if err == nil && !applied {
+	tried := err == nil && !applied
+	if tried {
 		err = tryFilter(ctx, conn, t, filter)
 	}
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
@@ -119,10 +120,12 @@ func CheckFilter(ctx context.Context, conn *pgx.Conn, db Database, t Table, o Pl
 			"(for a varchar column, write column::text IN (…))",
 	}
 	switch {
+	case pgErr.Code == CodeInsufficientPrivilege && tried && !t.Owned:
+		r.What, r.Err = fmt.Sprintf("only a superuser can publish %s with its row filter", t), err
+		r.Remedy = "run the script of walrelay check --fix"
 	case pgErr.Code == CodeInsufficientPrivilege:
-		r.Remedy = fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %[2]s; GRANT USAGE ON SCHEMA %[3]s TO %[2]s; "+
-			"ALTER TABLE %[4]s OWNER TO %[2]s", quote(db.Name), quote(db.Role.Name), quote(t.Schema),
-			SQLName(t.Schema, t.Name))
+		r.Remedy = fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %[2]s; GRANT USAGE ON SCHEMA %[3]s TO %[2]s",
+			quote(db.Name), quote(db.Role.Name), quote(t.Schema))
 	case pgErr.Code == CodeLockNotAvailable && !applied:
 		r.What, r.Err = fmt.Sprintf("the row filter of %s cannot be applied", t), err
 		r.Remedy = "wait for the session that locks the table"

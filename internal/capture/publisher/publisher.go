@@ -39,9 +39,9 @@ SELECT f.proowner AS owner, pg_catalog.obj_description(f.oid, 'pg_proc') AS patt
 }
 
 // AcceptsSQL returns the condition that a pattern matches the table c in the schema n. A schema with a dot in its name
-// could pass for another.
+// could pass for another, and a partition may belong to an excluded table.
 func AcceptsSQL(pattern string) string {
-	return "pg_catalog.strpos(n.nspname, '.') = 0 AND n.nspname || '.' || c.relname ~ " + pattern
+	return "NOT c.relispartition AND pg_catalog.strpos(n.nspname, '.') = 0 AND n.nspname || '.' || c.relname ~ " + pattern
 }
 
 var globPart = regexp.MustCompile(`(?s)\\?.`)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -97,21 +98,32 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 				replication.SQLName(publication), replication.SQLName(role))))
 			continue
 		}
-		if t.Owned || t.Publisher != "" {
+		if t.Owned || t.Publisher != "" || s.filterOf(t) != "" { // checkRows reports a table with a filter
 			continue
 		}
 		found = append(found, SetAside{
 			oid: t.OID, Table: t.String(),
 			Reason: fmt.Sprintf("it belongs to role %s, so a superuser must add it to the publication for role %s",
 				t.Owner, role),
-		}.fixedBy(s.publishForeign(t, role)...))
+		}.fixedBy(s.publishForeign(v, t)...))
 	}
 	return found, nil
 }
 
-// publishForeign returns the statements with which a superuser lets role capture a table of another owner.
-func (s *Surveyor) publishForeign(t replication.Table, role string) []Statement {
-	return append(grantSelect(t, role), addTable(s.publicationOf(t), "ONLY "+replication.SQLName(t.Schema, t.Name)))
+// publishForeign returns the statements with which a superuser lets the role capture a table of another owner.
+func (s *Surveyor) publishForeign(v *Result, t replication.Table) []Statement {
+	fix, publication, filter := grantSelect(t, v.in.Role), s.publicationOf(t), s.filterOf(t)
+	target := "ONLY " + replication.SQLName(t.Schema, t.Name)
+	if filter != "" && v.listed[t.OID] { // with another row filter
+		drop := fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s", replication.SQLName(publication), target)
+		fix = append(fix, Statement{SQL: drop, Lock: ShareUpdateExclusive})
+	}
+	if strings.Contains(filter, "--") { // a newline ends the comment
+		target += " WHERE (" + filter + "\n)"
+	} else if filter != "" {
+		target += " WHERE (" + filter + ")"
+	}
+	return append(fix, addTable(publication, target))
 }
 
 // checkCovered finds tables that an existing publication does not publish.

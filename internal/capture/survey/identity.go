@@ -56,7 +56,7 @@ func (s *Surveyor) checkIdentity(ctx context.Context, v *Result) (found []SetAsi
 		}
 		fix := setIdentity(t, s.chooseIndex(v, t, indexes[oid]), leaves[oid])
 		if !t.Owned && !v.in.AllReasons && !slices.Contains(t.Publications, s.publicationOf(t)) {
-			fix = append(fix, s.publishForeign(t, v.in.Role)...) // checkOwner does not see the table
+			fix = append(fix, s.publishForeign(v, t)...) // checkOwner does not see the table
 		}
 		found = append(found, a.fixedBy(fix...))
 	}

@@ -72,6 +72,11 @@ func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, 
 		}
 		a.unpublish, a.passing = true, replication.IsLocked(err)
 		a.noExclusion = !filtered
+		// Only then is the filter known to fit the replica identity, so that the application's writes keep working.
+		if replication.HasCode(a.refusal.Err, replication.CodeInsufficientPrivilege) &&
+			(t.Updatable || s.publicationOf(t) != o.Publication) {
+			a = a.fixedBy(s.publishForeign(v, t)...)
+		}
 		if !a.passing && filtered && s.isCurrent(v, t.OID, t.String()) {
 			if kept, err := s.keepFilter(ctx, v, db, t, &a); err != nil {
 				return nil, err
@@ -111,7 +116,7 @@ func (s *Surveyor) keepFilter(
 		return true, nil
 	}
 	a.mistake = true
-	a.Remedy += "; the published filter is " + published
+	a.Reason += "; the published filter is " + published
 	return false, nil
 }
 

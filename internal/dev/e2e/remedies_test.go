@@ -1,9 +1,12 @@
 package e2e
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -98,11 +101,15 @@ INSERT INTO b VALUES (1); CREATE TABLE secrets (pin int PRIMARY KEY, code text)`
 		t.Errorf("got %d events without the old entry, want 4", got)
 	}
 
-	_, err := u.pg.TryQuery(names.Replace(`DO $$ BEGIN SET LOCAL ROLE ROLE_;
-EXECUTE format('SELECT walrelay_admin.%I(%s, false)', proname, 'secrets'::regclass::oid)
+	u.pg.Exec("SET LOCAL ROLE " + owner + `; CREATE TABLE secretp (id int PRIMARY KEY) PARTITION BY RANGE (id);
+CREATE TABLE part PARTITION OF secretp DEFAULT`)
+	for _, table := range []string{"secrets", "part"} {
+		_, err := u.pg.TryQuery(names.Replace(`DO $$ BEGIN SET LOCAL ROLE ROLE_;
+EXECUTE format('SELECT walrelay_admin.%I(%s, false)', proname, '` + table + `'::regclass::oid)
    FROM pg_proc WHERE pronamespace = 'walrelay_admin'::regnamespace; END $$`))
-	if err == nil || !strings.Contains(err.Error(), "did not select") {
-		t.Errorf("the function accepts an excluded table: %v", err)
+		if err == nil || !strings.Contains(err.Error(), "did not select") {
+			t.Errorf("the function accepts %s, which is excluded: %v", table, err)
+		}
 	}
 	u.pg.WaitValue("0", names.Replace(`SELECT count(*) FROM pg_class WHERE relname = 'secrets'
    AND has_table_privilege('ROLE_', oid, 'SELECT') OR relname = 'b' AND has_table_privilege('ROLE_', oid, 'UPDATE')`))
@@ -141,6 +148,134 @@ INSERT INTO orders VALUES (2, 'b'); INSERT INTO outbox VALUES (2, 'order', '1', 
 	for _, topic := range []string{".e", ".other.orders"} {
 		if got := len(k.Committed(t, k.Unique()+topic)); got < 2 || topic == ".e" && got != 2 {
 			t.Errorf("%s has %d records, want 2", topic, got)
+		}
+	}
+}
+
+// startWithScript returns a user whose role owns no table, and a function that applies the script of check --fix.
+func startWithScript(t *testing.T) (u *newUser, name string, records func(topic string) int, fix func()) {
+	u, k := startNewUser(t), harness.Kafka(t)
+	u.broker = k.Brokers()[0]
+	u.pg.Exec("CREATE ROLE " + u.role + " LOGIN PASSWORD 'secret'")
+	records = func(topic string) int { return len(k.Committed(t, k.Unique()+"."+topic)) }
+	return u, k.Unique(), records, func() { u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql")) }
+}
+
+func TestTheScriptPublishesATableWithItsRowFilter(t *testing.T) {
+	t.Parallel()
+	u, name, records, fix := startWithScript(t)
+	if harness.DefaultMajor(t) < 15 {
+		u.configure(name, ", rows: {public.orders: 'id > 1'}", "", "")
+		u.sh(3, "walrelay check -c c.yaml", "PostgreSQL 15")
+		return
+	}
+	u.pg.Exec("INSERT INTO orders VALUES (2, 'b'), (3, 'c')")
+	for i, filter := range []string{"id > 2", "id > 1 -- and 2"} {
+		u.configure(name, ", tables: [public.orders], rows: {public.orders: '"+filter+"'}", "", "")
+		fix()
+		u.sh(0, "walrelay check -c c.yaml; walrelay run -c c.yaml --until-caught-up")
+		if got, want := records("public.orders"), 1+2*i; got != want {
+			t.Errorf("%s: got %d records, want %d", filter, got, want)
+		}
+	}
+}
+
+// The new table waits for the script, and meanwhile the old one leaves the publication.
+func TestAReplacedOutboxThatWaitsForTheScriptRepeatsNoEventAndReportsTheGap(t *testing.T) {
+	t.Parallel()
+	const (
+		run       = "walrelay run -c c.yaml --until-caught-up"
+		replace   = "ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING ALL)"
+		partition = replace + " PARTITION BY RANGE (id); ALTER TABLE outbox ATTACH PARTITION old DEFAULT"
+		event     = "INSERT INTO outbox VALUES (2, 'order', '1', '{}')"
+	)
+	for name, c := range map[string]struct {
+		snapshot, migration, then, refusal string
+		events                             int
+	}{
+		"partition": {"all", partition, event, "has an earlier outbox table as a partition", 2},
+		"copy":      {"pending", replace + "; INSERT INTO outbox TABLE old", event, "was recreated", 1},
+		"deleted":   {"pending", replace, event + "; DELETE FROM outbox", "", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			u, name, records, fix := startWithScript(t)
+			configure := func(snapshot string) {
+				u.configure(name, ", tables: [public.orders]", "",
+					"outbox: [{table: public.outbox, topic: '{prefix}.e', snapshot: "+snapshot+"}]")
+			}
+			configure(c.snapshot)
+			fix()
+			u.sh(0, run)
+			u.pg.Exec(c.migration)
+			u.pg.Exec(c.then)
+			u.sh(0, run+" || true", "set aside")
+			fix()
+			if c.refusal == "" {
+				u.pg.WaitValue("1", "SELECT pg_stat_get_tuples_deleted('outbox'::regclass)")
+				u.sh(0, run+" || true", "rows were deleted from it")
+				return
+			}
+			u.sh(4, run, c.refusal, "snapshot: none")
+			configure("none")
+			u.sh(0, run+" || true", logmsg.OutboxEventsMissed)
+			u.sh(0, "walrelay snapshot -c c.yaml --dismiss --table public.outbox; "+run)
+			if got := records("e"); got != c.events {
+				t.Errorf("got %d events, want %d", got, c.events)
+			}
+		})
+	}
+}
+
+// Each case has its own schema, which @ stands for. The statement is taken from the text that check prints.
+func TestPrintedStatementsEndTheirFinding(t *testing.T) {
+	t.Parallel()
+	u, k := startNewUser(t), harness.Kafka(t)
+	u.dsn, u.broker = u.pg.DSN(), k.Brokers()[0]
+	const (
+		table    = "CREATE TABLE @.t (id int PRIMARY KEY, n int NOT NULL)"
+		root     = table + " PARTITION BY RANGE (id); "
+		box      = "CREATE TABLE @.t (id int PRIMARY KEY, event_type text, payload jsonb"
+		existing = ", publication: @, publication-mode: existing"
+		marks    = "outbox: [{table: @.t, after: mark}]"
+	)
+	statement := regexp.MustCompile(`(?m)ALTER (TABLE|PUBLICATION) "s\d.*?($|; or |, or | and then )`)
+	for i, c := range []struct{ sql, source, more, want string }{
+		{sql: strings.Replace(table, "TABLE", "UNLOGGED TABLE", 1), want: "SET LOGGED"},
+		{sql: root + "CREATE UNLOGGED TABLE @.p PARTITION OF @.t DEFAULT", want: "SET LOGGED"},
+		{sql: root + "CREATE TABLE @.p PARTITION OF @.t DEFAULT; ALTER TABLE @.p REPLICA IDENTITY NOTHING", want: "IDENTITY"},
+		{sql: table, source: ", keys: {@.t: [n]}", want: "IDENTITY FULL"},
+		{sql: table + "; CREATE PUBLICATION @", source: existing, want: "ADD TABLE"},
+		{sql: table + "; CREATE PUBLICATION @ FOR TABLE @.t WITH (publish = 'update')", source: existing, want: "publish ="},
+		{
+			sql:    box + ") PARTITION BY RANGE (id); CREATE TABLE @.p PARTITION OF @.t DEFAULT; CREATE PUBLICATION @ FOR TABLE @.t",
+			source: existing, more: "outbox: [{table: @.t}]", want: "publish_via_partition_root",
+		},
+		{
+			sql:  "CREATE TABLE @.t (event_id int, event_type text, payload jsonb, relayed bool) PARTITION BY LIST (relayed)",
+			more: "outbox: [{table: @.t}]", want: "ADD PRIMARY KEY",
+		},
+		{sql: box + ")", more: marks, want: "ADD COLUMN"},
+		{sql: box + ")", source: ", mode: polling", more: marks, want: "ADD COLUMN"},
+		{
+			sql: box + ", published_at timestamptz NOT NULL DEFAULT now())", source: ", mode: polling", more: marks,
+			want: "DROP NOT NULL",
+		},
+	} {
+		local := strings.NewReplacer("@", fmt.Sprint("s", i)).Replace
+		u.pg.Exec(local("CREATE SCHEMA @; " + c.sql))
+		if !strings.Contains(c.source, "polling") {
+			c.source += ", tables: [@.t]"
+		}
+		u.configure(k.Unique(), local(c.source), "", local(c.more))
+		m := statement.FindStringSubmatch(u.sh(0, "walrelay check -c c.yaml || test $? = 3"))
+		if m == nil || !strings.Contains(m[0], c.want) {
+			t.Errorf("case %d: got the statement %q, want one with %q", i, m, c.want)
+			continue
+		}
+		u.pg.Exec(strings.TrimSuffix(m[0], m[2]))
+		if left := statement.FindString(u.sh(0, "walrelay check -c c.yaml")); left != "" {
+			t.Errorf("case %d: check still advises %s", i, left)
 		}
 	}
 }
