@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/replication"
 )
 
 func TestEveryWaitRepeatsItsCause(t *testing.T) {
@@ -53,5 +54,19 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestAConnectorWithAnUnreservedSlotIsNotReady(t *testing.T) {
+	b := newStatusBoard(nil, zerolog.Nop())
+	b.setPhase(phase.Streaming)
+	b.sampled = true
+	for _, status := range []string{"extended", "unreserved", "reserved"} {
+		b.setSlot(replication.Slot{Name: "s", WALStatus: status})
+		s := b.current()
+		s.Describe(b.problems(), time.Now())
+		if err := phase.Ready(s.Phase, s.Problems); (err != nil) != (status == "unreserved") {
+			t.Errorf("wal_status %s: got %v", status, err)
+		}
 	}
 }

@@ -20,6 +20,7 @@ func TestSplit(t *testing.T) {
 		"-- +migrate Down\ny;\n-- +migrate Up notransaction\r\nx": "4 X x|",
 		"-- migrate:down is missing\n\uFEFFx;\uFEFFy":             "2 X x|2 Y y|",
 		"-- THIS OPERATION CANNOT BE WRITTEN AS SQL\nx":           "1 an operation in Python |2 X x|",
+		"--\u00a0THIS\u00a0OPERATION CANNOT BE WRITTEN AS SQL":    "1 an operation in Python |",
 		"a '\xff $$ /*": "1 A a '\xff $$ /*|",
 	} {
 		got := ""

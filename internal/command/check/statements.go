@@ -30,7 +30,7 @@ const markerOptions = `(\s+(notransaction|transaction:\w+))*\s*$`
 const strayDown = "a Down marker without an Up marker"
 
 // djangoCode is what sqlmigrate prints in place of a RunPython operation, which may do anything.
-var djangoCode = regexp.MustCompile(`^-- (THIS OPERATION|MIGRATION NOW PERFORMS OPERATION THAT) CANNOT BE WRITTEN AS SQL`)
+var djangoCode = regexp.MustCompile(`^--\W*(THIS|MIGRATION\W+NOW\W+PERFORMS)\W+OPERATION\W.*CANNOT\W+BE\W+WRITTEN`)
 
 // handling is what a trial does with a statement.
 type handling int

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -124,8 +125,9 @@ type Auditor struct {
 	sweeper *sweep.Sweeper
 	pacer   *pacer
 
-	tables map[string]*table // by schema.table
-	active map[string]*table // those that are not idle
+	tables map[string]*table    // by schema.table
+	active map[string]*table    // those that are not idle
+	logged map[string]time.Time // when each cause for not comparing a table was last logged
 	jobs   [lanes]*job
 	wake   bool // a job may be due
 	now    time.Time
@@ -137,7 +139,7 @@ type Auditor struct {
 func New(o Options, sweeps sweep.Options, host Host, committed checkpoint.Position) *Auditor {
 	a := &Auditor{
 		o: o, host: host, run: sweeps.Run, pacer: &pacer{budget: o.Budget, lagging: o.Lagging},
-		tables: map[string]*table{}, active: map[string]*table{},
+		tables: map[string]*table{}, active: map[string]*table{}, logged: map[string]time.Time{},
 	}
 	a.sweeper = sweep.New(sweeps, sweepHost{a}, committed)
 	return a
@@ -373,8 +375,11 @@ func (a *Auditor) compared(t *table, r Result) {
 		a.setPhase(t, held)
 		return
 	}
-	if r.Problem != "" && r.Problem != t.shown.Problem {
-		a.o.Logger.Warn().Stringer("table", t.def).Str("why", r.Problem).Msg("the audit cannot compare a table")
+	cause := problem.Problem{Tables: []string{t.def.String()}, Text: r.Problem}.Key()
+	if r.Problem != "" && r.Problem != t.shown.Problem && a.now.Sub(a.logged[cause]) > 24*time.Hour {
+		a.logged[cause] = a.now
+		a.o.Logger.Warn().Stringer("table", t.def).Str("why", r.Problem).
+			Msg("the audit cannot compare a table; walrelay status lists others with the same cause")
 	}
 	t.shown.Problem = r.Problem
 	a.finish(t)

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
@@ -233,5 +235,17 @@ func TestWorkStaysWithinTheBudget(t *testing.T) {
 	}
 	if share := worked.Seconds() / now.Sub(began).Seconds(); share < 0.049 || share > 0.051 {
 		t.Errorf("worked for %.4f of the time", share)
+	}
+}
+
+func TestTablesThatCannotBeComparedForOneCauseShareALogLine(t *testing.T) {
+	var out strings.Builder
+	a := New(Options{Logger: zerolog.New(&out)}, sweep.Options{}, newBed(t), checkpoint.Position{})
+	a.now = time.Now()
+	for name, why := range map[string]string{"a": "public.a is locked", "b": "public.b is locked", "c": "no topic"} {
+		a.compared(&table{def: snapshot.Table{Schema: "public", Name: name}, job: &job{}}, Result{Problem: why})
+	}
+	if got := strings.Count(out.String(), "cannot compare"); got != 2 {
+		t.Errorf("got %d lines, want 2:\n%s", got, &out)
 	}
 }
