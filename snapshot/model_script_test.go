@@ -107,6 +107,8 @@ func TestModelCatchesWrongMergers(t *testing.T) {
 		name  string
 		wrong wrong
 		o     func(*snapshot.Options)
+		// script, if not empty, replaces the seeds, because few of them find the fault.
+		script string
 	}{
 		{name: "every chunk is thought to see everything", wrong: wrong{arrived: func(c *snapshot.Chunk) { c.Snapshot = everything }}},
 		{name: "rows go out before the stream has passed what they see", wrong: wrong{arrived: func(c *snapshot.Chunk) { c.LSN = 1 }}},
@@ -173,7 +175,9 @@ func TestModelCatchesWrongMergers(t *testing.T) {
 		}}},
 		{name: "a replica's snapshot is taken for the primary's", o: func(o *snapshot.Options) { o.Replica = false },
 			wrong: wrong{arrived: func(c *snapshot.Chunk) { c.Snapshot = c.Own() }}},
-		{name: "a restart does not wait for what is sent again", o: func(o *snapshot.Options) { o.Delivered = checkpoint.Position{} }},
+		{name: "a restart does not wait for what is sent again", o: func(o *snapshot.Options) { o.Delivered = checkpoint.Position{} },
+			script: "table t int; row t 11 s; start; order; read; arrive; order; read; begin x; move x t 11 9; " +
+				"commit x wait; arrive; deliver 1; checkpoint; crash; drain"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			create := func(o snapshot.Options, since checkpoint.LSN) merger {
@@ -183,6 +187,12 @@ func TestModelCatchesWrongMergers(t *testing.T) {
 				w := tt.wrong
 				w.Merger = snapshot.NewMerger(o, since)
 				return &w
+			}
+			if lines := strings.Split(tt.script, "; "); tt.script != "" {
+				if right, wrong := runScript(newMerger, lines), runScript(create, lines); right != nil || wrong == nil {
+					t.Errorf("the real Merger fails with %v, and the wrong one with %v", right, wrong)
+				}
+				return
 			}
 			for seed := uint64(1); seed <= 20_000; seed++ {
 				if f := runSeed(create, seed, 400); f != nil {
