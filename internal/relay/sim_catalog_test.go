@@ -1,0 +1,120 @@
+package relay
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// simCatalog answers the queries of capture, membership and verify.
+type simCatalog struct {
+	*simDatabase
+	selection *plan.Selection
+}
+
+func (c simCatalog) Published(ctx context.Context, _ []string) ([]snapshot.Table, error) {
+	return c.Names(ctx, c.selection)
+}
+
+func (c simCatalog) Names(_ context.Context, s *plan.Selection) ([]snapshot.Table, error) {
+	return c.list(s.SetAside()), nil
+}
+
+func (d *simDatabase) list(aside map[uint32]bool) (tables []snapshot.Table) {
+	for _, t := range d.tables {
+		if !aside[t.rel.OID] {
+			tables = append(tables, snapshot.Table{
+				OID: t.rel.OID, Schema: "s", Name: t.rel.Name, Key: t.key, Whole: t.key == nil, Estimate: int64(len(t.rows)),
+			})
+		}
+	}
+	return tables
+}
+
+func (c simCatalog) Describe(_ context.Context, oid uint32) (*replication.Relation, error) {
+	if t := c.byOID(oid); t != nil {
+		return t.rel, nil
+	}
+	return nil, nil
+}
+
+func (c simCatalog) Members(_ context.Context, oids []uint32) (replication.Members, error) {
+	m := replication.Members{
+		Poll: checkpoint.CatalogPoll{LSN: c.end, Horizon: c.xid()}, List: map[uint32]checkpoint.Member{},
+	}
+	for _, oid := range oids {
+		if t := c.byOID(oid); t != nil {
+			m.List[oid] = checkpoint.Member{
+				OID: oid, Key: t.key, File: strconv.Itoa(int(t.file)), Entries: []checkpoint.Entry{{Row: t.entry, Sends: "iudt"}},
+				Types: "25,25," + strconv.Itoa(25+t.retyped),
+			}
+		}
+	}
+	return m, nil
+}
+
+// Judge follows replication.JudgeMember.
+func (c simCatalog) Judge(
+	_ context.Context, old, now checkpoint.Member, before checkpoint.CatalogPoll,
+) (replication.Difference, uint32, error) {
+	t, d := c.byOID(now.OID), replication.CompareMembers(old, now)
+	if d == replication.DifferenceNone && old.File != now.File && old.File != "" &&
+		checkpoint.XID(t.rewritten) >= before.Horizon {
+		return replication.DifferenceRewritten, t.truncated, nil
+	}
+	return d, 0, nil
+}
+
+func (c simCatalog) Exists(_ context.Context, oid uint32) (bool, error) {
+	return c.byOID(oid) != nil, nil
+}
+func (c simCatalog) Visible(context.Context) (snapshot.MVCC, error)       { return c.mvcc(), nil }
+func (c simCatalog) RunningBound(context.Context) (checkpoint.XID, error) { return c.xid(), nil }
+func (c simCatalog) WALEnd(context.Context) (checkpoint.LSN, error)       { return c.end, nil }
+func (c simCatalog) Ping(context.Context) error                           { return nil }
+func (c simCatalog) MemberCatalog() membership.Catalog                    { return c }
+func (c simCatalog) PartitionCatalog() partitions.Catalog                 { return noPartitions{} }
+
+// No transaction is ever running, every table may be read, and none has defaults or other keys.
+
+func (c simCatalog) Running(context.Context) (checkpoint.LSN, []uint32, error) {
+	return c.end, nil, nil
+}
+
+func (c simCatalog) HorizonReached(
+	context.Context, checkpoint.XID,
+) (checkpoint.LSN, bool, []replication.RunningTransaction, error) {
+	return c.end, true, nil, nil
+}
+
+func (simCatalog) Access(context.Context, []uint32) (map[uint32]error, error) { return nil, nil }
+func (simCatalog) CheckCondition(context.Context, snapshot.Table, string) (string, error) {
+	return "", nil
+}
+func (simCatalog) Defaults(context.Context, uint32, bool) (map[string]string, error) { return nil, nil }
+func (simCatalog) ImpliedKeys(context.Context, []uint32) (map[uint32][]string, error) {
+	return nil, nil
+}
+
+func (simCatalog) DeferrableIndexes(context.Context) (map[uint32][]replication.UniqueIndex, error) {
+	return nil, nil
+}
+
+func (simCatalog) KeyKept(context.Context, uint32, uint32, checkpoint.CatalogPoll) (bool, error) {
+	return true, nil
+}
+
+// noPartitions has no tree, so nothing else is asked of it.
+type noPartitions struct{ partitions.Catalog }
+
+func (noPartitions) Trees(context.Context, []uint32, string) ([]replication.PartitionTree, string, error) {
+	return nil, "none", nil
+}
+
+func (noPartitions) Existing(context.Context, []uint32) (map[uint32]bool, error) { return nil, nil }

@@ -1,0 +1,291 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// simSession is what a kill destroys. It stands in for session.runLoop and the monitor, whose parts need servers.
+type simSession struct {
+	state   *capture.State // outlives a session that ends with an error
+	loop    *loop
+	watcher *capture.CatalogWatcher
+	stream  *simStream
+	log     *checkpoint.Log
+
+	ctx            context.Context // of the jobs
+	stop, stopJobs context.CancelFunc
+	running        sync.WaitGroup
+	jobs           int
+	polling        bool
+	polls          int
+	nextRequest    int64
+
+	killed bool
+	ended  bool
+	err    error // of the loop
+}
+
+const simDeleteLimit = 2
+
+var errConnectionLost = errors.New("the connection is lost")
+
+func (s *sim) routerOptions() router.Options {
+	o := router.Options{
+		Name: "c", Prefix: "c", Database: "db", Tombstones: !s.with["no-tombstones"], Unwrapped: s.with["bare"],
+		Tables:          func(_, table string) bool { return table != signalRelation.Name },
+		TableTopic:      func(_, table string) string { return s.topicOf(table) },
+		DeadLetterTopic: deadTopic, DeadLetterOn: []string{router.ReasonEncode},
+		OthersWrite: func(topic, _ string) (bool, error) { return s.with["others-visible"] && s.strangers[topic], nil },
+	}
+	if s.with["debezium"] || s.with["bare"] {
+		o.Debezium = &router.DebeziumOptions{Truncates: router.TruncatesNone, Schemas: s.with["schemas"] && !s.with["bare"]}
+	}
+	return o
+}
+
+func (s *sim) topicOf(table string) string {
+	switch {
+	case s.with["own-topics"]:
+		return table
+	case table[0] == 'k':
+		return "k"
+	}
+	return "t"
+}
+
+func (s *sim) selection(state *capture.State) *plan.Selection {
+	selection := &plan.Selection{
+		Options: plan.Options{Readers: 1, Rows: 3, Bytes: 1 << 20}, Match: s.routerOptions().Tables,
+		HidesKey: capture.HidesKey(lookup.Columns{}, false, nil), SetAside: state.SetAside.OIDs,
+	}
+	if s.with["reread-limit"] {
+		selection.RereadLimit = 5
+	}
+	if s.with["delete-limit"] {
+		selection.DeleteLimit = simDeleteLimit
+	}
+	if s.with["filter"] {
+		selection.Filters = map[string]string{"s.a": "true"}
+	}
+	return selection
+}
+
+func (s *sim) logger() zerolog.Logger {
+	if *traceLog && s.traced {
+		return zerolog.New(s)
+	}
+	return zerolog.Nop()
+}
+
+// start starts a new process.
+func (s *sim) start() { s.startSession(capture.NewState(nil, zerolog.Nop())) }
+
+func (s *sim) startSession(state *capture.State) {
+	s.kafka.decoded = nil
+	cp, log, options, selection := s.load(), s.logger(), s.routerOptions(), s.selection(state)
+	s.kafka.decoded = nil // cp belongs to the session
+	s.logf("start at %d, slot at %d", cp.Position.LSN, s.db.slot)
+	ctx, stop := context.WithCancel(context.Background())
+	jobs, stopJobs := context.WithCancel(context.Background())
+	s.simSession = &simSession{
+		state: state, stream: newSimStream(s), log: checkpoint.NewLog(cp), ctx: jobs, stop: stop, stopJobs: stopJobs,
+	}
+	s.survey()
+	// A batch is soon full, so that rows, deletes and transactions are delivered in pieces.
+	limits := router.Limits{Bytes: 1 << 10 << s.r.IntN(6), Records: 2 + s.r.IntN(10)}
+	r, err := router.NewRouter(options, s.kafka)
+	s.must(err)
+	s.must(r.Guard())
+	tables, err := capture.NewCoordinator(ctx, cp, s.db.slot, capture.Options{
+		Planner: &capture.Planner{
+			Selection: selection, State: state, Checkpoint: cp, Existing: true, Logger: log,
+			Scripted: simCatalog{s.db, selection},
+		},
+		Hidden: &capture.HiddenColumns{}, State: state, Limits: limits, Logger: log, OnPartition: r.Partition,
+		SignalTable: "s." + signalRelation.Name, Rules: membership.NewRules(options),
+		Topic:   func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topicOf(table)} },
+		Compare: s.equal, Audit: s.auditOptions(state),
+		Sweep: sweep.Options{
+			Format: sweep.Format{Router: options, Producers: s.producers}, Topics: simReader{s}, Logger: log,
+			Limits: sweep.Limits{Memory: 1 << 20, Touched: 4, Page: 2}, Run: s.runJob,
+		},
+	})
+	s.must(err)
+	r.OnTruncate, r.OnIncomplete = tables.TruncateRouted, tables.Incomplete
+	s.watcher, err = tables.Resume(ctx, cp, s.kafka.requestsFrom)
+	s.must(err)
+	s.watcher.OnWaiting, s.nextRequest = func([]string) {}, tables.NextRequest()
+	tables.Start(s.newReaders(orderReader), cp.Position.LSN)
+	marks, err := outbox.NewTracker(ctx, cp, outbox.TrackerOptions{Logger: log})
+	s.must(err)
+	s.loop = newLoop(loopParts{
+		source: s.stream, sink: simSink{s}, observer: noObserver{}, router: r, tables: tables, marks: marks,
+		anchor: func() checkpoint.Anchor { return checkpoint.Anchor{} }, inbox: newInbox(0), log: log,
+	}, loopConfig{
+		limits: limits, slotLSN: s.db.slot, resends: resendsSame, subscribed: subscription{"p"},
+		maxDelay: 2 * time.Millisecond, idleInterval: 8 * time.Millisecond, stopTimeout: 10 * time.Second,
+	}, cp)
+	s.loop.confirm()
+	s.runJob(func(ctx context.Context) func() {
+		tables.RunComparisons(ctx, func(u capture.Update) { s.tell(orderJobs, u, func() {}) })
+		return nil
+	})
+	s.running.Go(func() {
+		defer s.recoverFailure()
+		s.err = s.loop.run(ctx)
+		s.ended = true
+	})
+	s.pass(time.Millisecond)
+}
+
+// kill ends the session. Nothing that it does from now on reaches Kafka.
+func (s *sim) kill() {
+	if s.simSession == nil || s.killed || s.loop == nil {
+		return
+	}
+	s.killed = true
+	s.stopJobs()
+	if len(s.loop.inbox.lost) == 0 {
+		s.loop.inbox.lost <- errConnectionLost
+	}
+	s.running.Wait()
+	if !s.ended { // the loop has panicked
+		time.Sleep(time.Hour)
+		close(s.loop.deliveries)
+	}
+	s.stop()
+	s.loop.tables.Close()
+	s.loop.marks.Close()
+	synctest.Wait()
+	s.steps = nil
+}
+
+// handleEnd starts another session after the loop has returned.
+func (s *sim) handleEnd() {
+	s.logf("the session ends: %v", s.err)
+	s.kill()
+	switch {
+	case s.err == nil: // a graceful stop
+		s.start()
+	case errors.Is(s.err, errConnectionLost), errors.Is(s.err, snapshot.ErrReadInterrupted):
+		s.startSession(s.state)
+	case checkpoint.IsRefusal(s.err) && s.restoring:
+		s.restoring = false
+	default:
+		s.must(s.err)
+	}
+}
+
+// tell passes an update to the loop at some later step.
+func (s *sim) tell(order int, u capture.Update, done func()) {
+	s.later(order, func() {
+		s.loop.inbox.updates <- update{tables: u}
+		done()
+	})
+}
+
+func (s *sim) poll() {
+	u, err := s.watcher.Poll(context.Background(), nil, nil, true)
+	s.must(err)
+	s.polling = true
+	s.tell(orderMonitor, u, func() { s.polling, s.polls = false, s.polls+1 })
+}
+
+func (s *sim) loadRequests() {
+	batch, err := s.kafka.requestsFrom(context.Background(), s.nextRequest)
+	s.must(err)
+	s.nextRequest = batch.Next
+	s.loop.inbox.updates <- update{tables: capture.Update{Requests: batch}}
+}
+
+// runJob is sweep.Workers.Run.
+func (s *sim) runJob(job sweep.Job) {
+	s.jobs++
+	order := orderJobs + s.jobs
+	ctx := context.WithValue(s.ctx, orderKey{}, order)
+	s.running.Go(func() {
+		defer s.recoverFailure()
+		if s.await(ctx) == nil {
+			s.tell(order, capture.Update{Swept: job(ctx)}, func() {})
+		}
+	})
+}
+
+func (s *sim) producers(context.Context) ([]int64, error) {
+	if s.did["new-producer"] {
+		s.kafka.decoded = nil
+	}
+	return s.load().Producers, nil
+}
+
+// survey sets aside exactly the tables in s.aside.
+func (s *sim) survey() {
+	var found []survey.SetAside
+	for i := range s.db.tables {
+		if t := &s.db.tables[i]; s.aside[t.id] {
+			a, _ := survey.FromRefusal(t.rel.OID, t.String(), &checkpoint.Refusal{What: "refused"})
+			found = append(found, a)
+		}
+	}
+	s.must(s.state.SetAside.SetSurveyed(found))
+}
+
+// simSink commits a batch at one step, and answers at a later one. So a kill can come before or after the commit.
+type simSink struct{ s *sim }
+
+func (k simSink) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint) error {
+	s, answer := k.s, make(chan struct{})
+	s.later(orderDelivery, func() {
+		s.commit(b, cp)
+		s.later(orderDelivery, func() { close(answer) })
+	})
+	select {
+	case <-answer:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(time.Minute):
+		return errConnectionLost
+	}
+}
+
+func (s *sim) commit(b *router.Batch, cp *checkpoint.Checkpoint) {
+	records := s.kafka.produce(b, s.kafka.producer)
+	for _, r := range records {
+		if s.log.SetPartitions(r.Topic, s.kafka.partitions) != s.kafka.partitions {
+			s.kafka.decoded = nil
+		}
+	}
+	s.log.SetProducer(s.kafka.producer)
+	s.checkCommit(records, cp)
+	s.must(s.kafka.store(s.log, cp))
+}
+
+func (simSink) Diagnose(_ context.Context, err error) error { return err }
+func (simSink) WaitVisible(context.Context) error           { return nil }
+
+type noObserver struct{}
+
+func (noObserver) setPhase(phase.Phase)        {}
+func (noObserver) setBuffered(int64)           {}
+func (noObserver) setDelivering(time.Time)     {}
+func (noObserver) addDelivered(*router.Batch)  {}
+func (noObserver) setConfirmed(checkpoint.LSN) {}

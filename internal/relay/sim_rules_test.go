@@ -1,0 +1,248 @@
+package relay
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/verify/audit"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// This file has the rules that each commit must keep.
+
+// simOracle is the consumer's copies, and what the rules must know about the past.
+type simOracle struct {
+	keys map[keyID]*simKey
+	bags map[string]map[int]int // by topic, how often it has each version of a row without a key
+
+	did       map[string]bool // each kind of event so far; with a simTable.id, those that had an effect on that table
+	harsh     bool            // one of them was not mild
+	strangers map[string]bool // topics that the other connector has written to
+	restoring bool            // the connector runs on a restored database, and has not refused yet
+	auditOff  bool
+
+	streamed  map[checkpoint.Cut]bool // changes that have become records
+	dismissed map[difference]bool
+	keptSince map[string]time.Time // by member, as stored
+	repairOf  map[string]string    // by table, the request of its repair
+	swept     map[string]int       // by table, the deletes of that repair
+	lost      map[string]bool      // tables that a restore has changed, and no --replace has read since
+
+	checked map[string]int
+}
+
+// mustBeChecked lists what the rules count. If one becomes rare, the worlds no longer test it.
+var mustBeChecked = []string{
+	"deletes of sweeps", "deletes of the audit", "rows of the audit", "signals", "refused restores", "equal tables",
+}
+
+func newSimOracle() simOracle {
+	return simOracle{
+		keys: map[keyID]*simKey{}, bags: map[string]map[int]int{}, did: map[string]bool{}, strangers: map[string]bool{},
+		streamed: map[checkpoint.Cut]bool{}, dismissed: map[difference]bool{}, keptSince: map[string]time.Time{},
+		repairOf: map[string]string{}, swept: map[string]int{}, lost: map[string]bool{}, checked: map[string]int{},
+	}
+}
+
+func (o *simOracle) happened(event string, t *simTable) { o.did[event+" "+t.id] = true }
+
+// forgetLostHistory is called when the database has lost all that it had committed from fork on.
+func (s *sim) forgetLostHistory(fork checkpoint.LSN) {
+	for _, k := range s.keys {
+		k.newest = checkpoint.Cut{}
+	}
+	for at := range s.streamed {
+		if at.CommitLSN >= fork {
+			delete(s.streamed, at)
+		}
+	}
+	for _, t := range s.db.tables {
+		s.lost[t.id] = true
+	}
+}
+
+// checkCommit checks a Kafka transaction, and passes its records to the consumer.
+func (s *sim) checkCommit(records []kgo.Record, cp *checkpoint.Checkpoint) {
+	for i := range records {
+		if records[i].Topic == deadTopic {
+			continue
+		}
+		r := s.parse(&records[i])
+		if s.traced {
+			s.logf("    %s %s (version %d) in %d at %d-%d, read: %t, tombstone: %t %s",
+				r.op, r.keyID, r.after, r.Partition, r.at.CommitLSN, r.at.Changes, r.read, r.Value == nil, r.repair)
+		}
+		if !s.restoring { // the operator repairs what happens until the refusal
+			s.checkRecord(r, cp.Position)
+		}
+		s.consume(r)
+	}
+	s.checkSignals(cp)
+	s.followDecisions(cp)
+}
+
+func (s *sim) checkRecord(r simRecord, position checkpoint.Position) {
+	isEvent := r.Value != nil || s.with["bare"] // any other tombstone follows its delete
+	if !r.read && isEvent && r.op != replication.OpTruncate {
+		if s.streamed[r.at] {
+			s.fail("the change at %v is sent twice", r.at)
+		}
+		s.streamed[r.at] = true
+	}
+	switch {
+	case r.op == replication.OpTruncate:
+		// limits.md: "A repair concerns rows without a key"
+		if r.read && r.table != "k" && !s.did["replace "+r.table] || s.routerOptions().Debezium != nil {
+			s.fail("a truncate of %s is sent", r.table)
+		}
+	case r.table == "k" || !isEvent:
+	case r.op == replication.OpDelete && r.read:
+		s.checkDelete(r, position)
+	case r.op == replication.OpDelete:
+		s.checkOrder(r, r.at)
+	default:
+		s.checkOrder(r, s.db.versions[r.after].at)
+	}
+	if r.repair == audit.Reason && isEvent {
+		s.checkAuditRecord(r)
+	}
+}
+
+// checkOrder fails if a key goes back in time. written is where the row got the state that the record shows.
+func (s *sim) checkOrder(r simRecord, written checkpoint.Cut) {
+	k := s.key(r.keyID)
+	if r.read && s.did["swap "+r.table] { // limits.md: "A table is replaced while it is read"
+		return
+	}
+	if written.CommitLSN < k.newest.CommitLSN || written.CommitLSN == k.newest.CommitLSN && written.Changes < k.newest.Changes {
+		s.fail("%s goes back from %v to %v", k, k.newest, written)
+	}
+	k.newest = written
+}
+
+func (s *sim) checkAuditRecord(r simRecord) {
+	k := s.key(r.keyID)
+	if !s.harsh && !s.with["reread-limit"] && !s.with["delete-limit"] && !k.mayRepair {
+		s.fail("the audit repairs %s, which it has repaired or nobody has damaged", k)
+	}
+	if r.op == replication.OpDelete {
+		s.checked["deletes of the audit"]++
+	} else {
+		s.checked["rows of the audit"]++
+		k.mayRepair = false
+	}
+}
+
+// checkDelete checks a delete that no change has caused.
+func (s *sim) checkDelete(r simRecord, position checkpoint.Position) {
+	k := s.key(r.keyID)
+	approved := s.did["approve "+r.table] // the operator's word that the keys may go
+	if strings.HasPrefix(r.word, strangerPrefix) {
+		if !approved || s.with["others-visible"] {
+			s.fail("%s is deleted, but it is another connector's", k)
+		}
+		return
+	}
+	// repairs.md, "Deletes that wait": limit and dismissal do not apply to verify --repair, TRUNCATE and --replace.
+	asked := approved || r.repair == "request" || s.did["truncate "+r.table] || r.repair == audit.Reason && s.did["repair "+r.table]
+	if r.repair != audit.Reason {
+		s.checked["deletes of sweeps"]++
+		s.swept[r.table]++
+	}
+	_, hasRow := tableOf(s.db.tables, r.table).find(r.word)
+	switch {
+	case !asked && r.repair != audit.Reason && s.with["delete-limit"] && s.swept[r.table] > simDeleteLimit:
+		s.fail("a repair deletes %d keys of %s without approval", s.swept[r.table], r.table)
+	case !asked && k.kept && (r.schema == "" || !hasRow && !s.did["rename "+r.table]):
+		s.fail("%s is deleted, but the operator has kept it", k)
+	case !k.partitions[r.Partition]:
+		s.fail("%s is deleted, but it is not live in partition %d", k, r.Partition)
+	case s.hasKeptRow(k, r.at.CommitLSN, position.LSN):
+		s.fail("%s is deleted, but its row exists", k)
+	}
+}
+
+// hasKeptRow reports whether the row of a key's last record has had that key from that record on, as far as the stream
+// can have shown: up to the transaction that follows commit, and not beyond end.
+func (s *sim) hasKeptRow(k *simKey, commit, end checkpoint.LSN) bool {
+	d, version := s.db, s.db.versions[k.version]
+	from := min(d.after(version.at.CommitLSN+10), len(d.wal)) - 1
+	for _, txn := range d.wal[from:] {
+		if txn.EndLSN > end || txn.CommitLSN > max(commit, d.wal[from].CommitLSN) && len(txn.changes) > 0 {
+			break
+		}
+		t := tableOf(txn.tables, k.table)
+		at, exists := t.find(k.word)
+		if !exists || d.versions[t.rows[at].version].first != version.first {
+			return false
+		}
+		if txn.CommitLSN >= commit && s.currentKey(t, k.word) != k.keyID {
+			return false
+		}
+	}
+	return true
+}
+
+// checkSignals fails unless a checkpoint has one request for each valid signal that it passes.
+func (s *sim) checkSignals(cp *checkpoint.Checkpoint) {
+	passed := func(p checkpoint.Position, txn *simTxn) bool {
+		return p.HasTransaction(txn.CommitLSN) || p.Skip(txn.CommitLSN) > 0
+	}
+	due := 0
+	for i := s.db.after(s.kafka.position.LSN); i < len(s.db.wal); i++ {
+		if txn := &s.db.wal[i]; txn.signal && passed(cp.Position, txn) && !passed(s.kafka.position, txn) {
+			due++
+		}
+	}
+	if due != len(cp.NewRequests) && !s.restoring {
+		s.fail("a checkpoint passes %d signals, and has %d requests", due, len(cp.NewRequests))
+	}
+	s.checked["signals"] += due
+}
+
+// followDecisions notes the repairs that a checkpoint begins, and the operator's requests that it accepts.
+func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
+	for name, member := range cp.Members {
+		t := tableOf(s.db.tables, name)
+		if r := member.Repair; r != nil && r.Request != s.repairOf[t.id] {
+			s.repairOf[t.id], s.swept[t.id] = r.Request, 0
+		}
+		if !s.did["dismiss "+t.id] {
+			continue
+		}
+		state, err := audit.ParseState(member.Audit)
+		s.must(err)
+		if state.Kept.After(s.keptSince[name]) {
+			s.keptSince[name] = state.Kept
+			s.keep(t, name, state.Kept)
+		}
+	}
+	for _, r := range s.kafka.requests {
+		if !slices.Contains(cp.AcceptedRequests, r.ID) || len(r.Tables) == 0 {
+			continue
+		}
+		t := tableOf(s.db.tables, r.Tables[0])
+		if p := cp.Tables[t.rel.OID]; r.Replace && !s.restoring && p.Request != nil && p.Request.ID == r.ID {
+			s.lost[t.id] = false
+		}
+		if r.Action == checkpoint.ActionDismiss {
+			s.logf("%s is dismissed with %v", r.Tables[0], s.differences(t))
+			for _, d := range s.differences(t) {
+				s.dismissed[d] = true
+			}
+		}
+	}
+}
+
+// keep notes the extra keys that a dismissal under a name has accepted.
+func (s *sim) keep(t *simTable, name string, since time.Time) {
+	for _, d := range s.differences(t) {
+		if k := s.keys[d.keyID]; d.version < 0 && k != nil && d.topic == s.topicOf(name[2:]) {
+			k.kept = k.written.Before(since)
+		}
+	}
+}
