@@ -139,11 +139,11 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.repairs = repair.New(repair.Options{
 		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
 		Compares: o.Compare != nil, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
-		Aside:      func(oid uint32) bool { return g.roster.aside[oid] },
-		OnRead:     func(oid uint32) { delete(g.rows.held, oid) },
-		Count:      func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
-		OnNoneKept: func(t snapshot.Table) { g.audit.KeepRows(t, time.Time{}) },
-		OnChange:   func() { g.report.Changed() },
+		Aside:    func(oid uint32) bool { return g.roster.aside[oid] },
+		OnRead:   func(oid uint32) { delete(g.rows.held, oid) },
+		Count:    func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
+		OnKept:   func(t snapshot.Table, since time.Time) { g.audit.KeepRows(t, since) },
+		OnChange: func() { g.report.Changed() },
 	}, cp.Position)
 	host := auditHost{g.merger, g.schedule, g.members, g.partitions, g.repairs}
 	g.audit = audit.New(o.Audit, o.Sweep, host, cp.Position)

@@ -57,6 +57,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	}
 	g.comparisons.settle(u.compared)
 	if u.polled {
+		g.repairs.FollowRenames(g.received)
 		g.o.State.rereadsWaiting.Set(float64(g.repairs.Review()))
 		g.requests.CatalogPolled()
 		newOutbox = g.roster.addNewTables() || newOutbox

@@ -107,7 +107,16 @@ func (c *tablePass) recognizeOwn(ctx context.Context, s *records) (err error) {
 		s.neighbors = true
 		return nil
 	}
-	if s.neighbors, err = c.sharesTopic(ctx, c.comparison.topic); err != nil || !s.neighbors || !c.format().Bare {
+	if s.neighbors, err = c.sharesTopic(ctx, c.comparison.topic); err != nil || !s.neighbors {
+		return err
+	}
+	if !c.format().Bare {
+		cp, err := c.checkpoint(ctx)
+		for name, m := range cp.Members {
+			if m.OID == c.table.OID {
+				s.owner.AddNames(name)
+			}
+		}
 		return err
 	}
 	return &checkpoint.Refusal{

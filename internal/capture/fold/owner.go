@@ -2,6 +2,8 @@ package fold
 
 import (
 	"bytes"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -32,22 +34,32 @@ type Owner struct {
 	id           []byte // the table's sharing.Header
 	runID        string
 	// These are JSON strings.
-	schema, table, connector, prefix, database, source []byte
+	connector, prefix, database, source []byte
+	names                               [][2][]byte // schema and table
 
 	asked, others bool // see OthersWrite
 }
 
 // NewOwner returns the Owner for a table's records in topic. o must have the name of the database.
 func NewOwner(o router.Options, topic, schema, table string) *Owner {
-	quote := func(s string) []byte {
-		quoted, _ := format.AppendString(nil, []byte(s)) // a name that is not UTF-8 is in no record
-		return quoted
-	}
 	shared := o.Sharing.Of(schema, table)
 	return &Owner{
 		o: o, topic: topic, label: schema + "." + table, sharing: shared, runID: o.RunID(),
-		id: []byte(sharing.HeaderValue(o.Name, schema, table)), schema: quote(schema), table: quote(table),
+		id: []byte(sharing.HeaderValue(o.Name, schema, table)), names: [][2][]byte{{quote(schema), quote(table)}},
 		connector: quote(o.Name), prefix: quote(o.Prefix), database: quote(o.Database), source: quote(shared.Source),
+	}
+}
+
+func quote(s string) []byte {
+	quoted, _ := format.AppendString(nil, []byte(s)) // a name that is not UTF-8 is in no record
+	return quoted
+}
+
+// AddNames adds names that the table has had, as schema.table.
+func (o *Owner) AddNames(names ...string) {
+	for _, name := range names {
+		schema, table, _ := strings.Cut(name, ".")
+		o.names = append(o.names, [2][]byte{quote(schema), quote(table)})
 	}
 }
 
@@ -65,7 +77,9 @@ func (o *Owner) ByHeader(r *kgo.Record) (whose Whose, ok bool) {
 
 // OtherTable reports whether an envelope names another table.
 func (o *Owner) OtherTable(e *Envelope) bool {
-	return e.Table != nil && (!bytes.Equal(e.Table, o.table) || !bytes.Equal(e.Schema, o.schema))
+	return e.Table != nil && !slices.ContainsFunc(o.names, func(name [2][]byte) bool {
+		return bytes.Equal(e.Table, name[1]) && bytes.Equal(e.Schema, name[0])
+	})
 }
 
 // ByContent tells who wrote a record without sharing.Header. key is its JSON without a schema, and e is nil if it has

@@ -34,6 +34,7 @@ type Tracker struct {
 	waiting    map[string]change // until the stream has passed their poll
 	dirty      map[string]struct{}
 	names      map[uint32]string              // by OID, the name under which a table was last captured
+	everNamed  map[uint32][]string            // by OID; see OtherNames
 	truncated  map[uint32]uint32              // by OID, the 32-bit xid of the last truncate in the stream
 	backlogs   map[uint32]bool                // by OID; see Member.Backlog
 	eventsFrom map[uint32]checkpoint.ChangeID // by OID; see Member.EventsFrom
@@ -57,7 +58,7 @@ func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, w *plan.Warnings, lo
 		names: map[uint32]string{}, truncated: map[uint32]uint32{}, backlogs: map[uint32]bool{},
 		checked: map[uint32]*replication.Relation{}, emptyTopic: map[uint32]bool{}, shown: map[string]shownMarks{},
 	}
-	m.eventsFrom = map[uint32]checkpoint.ChangeID{}
+	m.eventsFrom, m.everNamed = map[uint32]checkpoint.ChangeID{}, map[uint32][]string{}
 	if m.known == nil {
 		m.known = map[string]checkpoint.Member{}
 		for oid, p := range cp.Tables {
@@ -65,6 +66,7 @@ func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, w *plan.Warnings, lo
 		}
 	}
 	for table, member := range m.known {
+		m.addName(table, member.OID)
 		if member.Left == nil {
 			m.names[member.OID] = table
 		}
@@ -139,7 +141,9 @@ func (m *Tracker) store(table string, member checkpoint.Member) {
 		member.Audit = old.Audit
 	} else {
 		member.Audit = audit.Decisions(old.Audit)
+		m.passNames(table, old.OID, member.OID)
 	}
+	m.addName(table, member.OID)
 	m.known[table] = member
 	m.dirty[table] = struct{}{}
 }

@@ -166,6 +166,8 @@ func (w *Watcher) compareTable(
 	}
 	if renamed && !now.Outbox && !w.rules.sameTopic(oldName, table) {
 		c.difference, c.rewrite = differenceName, 0
+	} else if renamed && !now.Outbox && w.rules.typedKeys && len(now.Key)+len(now.Implied) > 0 {
+		c.difference, c.rewrite = replication.DifferenceKey, 0 // the schema of a key has the name of its table
 	}
 	if (c.difference == replication.DifferenceNone || inDoubt(c.difference)) && old.OID == now.OID {
 		c.member.Columns, _ = replication.MergeColumns(old.Columns, now.Columns)

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
@@ -167,6 +168,6 @@ func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
 	p, _ := s.schedule.Progress(t.OID)
 	removed := r.Offsets != nil || !r.Truncate.IsZero() || p.Request != nil && p.Request.Replace
 	if removed && o.Complete() && s.Keeps(t) {
-		s.o.OnNoneKept(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name})
+		s.o.OnKept(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}, time.Time{})
 	}
 }

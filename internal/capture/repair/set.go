@@ -38,8 +38,8 @@ type Options struct {
 	OnRead func(oid uint32)
 	// Count is called for each automatic repair.
 	Count func(cause string)
-	// OnNoneKept is called when a topic has none of the rows left that an operator had decided to keep.
-	OnNoneKept func(snapshot.Table)
+	// OnKept is audit.Auditor.KeepRows.
+	OnKept func(snapshot.Table, time.Time)
 	// OnChange is called when the progress of a repair has changed.
 	OnChange func()
 	Logger   zerolog.Logger
@@ -190,7 +190,7 @@ func (s *Set) Describe(def snapshot.Table) sweep.Table {
 	if s.o.Topic == nil {
 		return t
 	}
-	t.Topic = s.o.Topic(t.Schema, t.Name).Name
+	t.Topic, t.OtherNames = s.o.Topic(t.Schema, t.Name).Name, s.members.OtherNames(t.String(), t.OID)
 	if o := &s.o.Sweep.Format.Router; !o.Unwrapped || o.Sharing.Of(t.Schema, t.Name).HasHeader() {
 		return t // its records name their table
 	}

@@ -33,6 +33,7 @@ type Table struct {
 	Schema, Name string
 	Topic        string
 	Key          []string // the columns of its record keys; nil for none
+	OtherNames   []string // that it has had, as schema.table
 	// Neighbors holds the Key of each other table that has used the topic.
 	Neighbors [][]string
 }
@@ -52,7 +53,9 @@ type source struct {
 }
 
 func newSource(f Format, t Table, first bool) *source {
-	return &source{Format: f, Owner: fold.NewOwner(f.Router, t.Topic, t.Schema, t.Name), table: t, first: first}
+	owner := fold.NewOwner(f.Router, t.Topic, t.Schema, t.Name)
+	owner.AddNames(t.OtherNames...)
+	return &source{Format: f, Owner: owner, table: t, first: first}
 }
 
 // isSourceField reports whether a member of a key is topics.source-field, or may have been: the default begins with __.

@@ -1,0 +1,34 @@
+package membership
+
+import "slices"
+
+// A renamed table keeps its topic if that does not depend on the name. The topic then has its records under both
+// names. The member of the former name stays in the checkpoint with the table's OID, and so proves whose they are.
+
+// OtherNames returns the names that a table has had besides this one, unless another table has taken them.
+func (m *Tracker) OtherNames(table string, oid uint32) (names []string) {
+	for _, name := range m.everNamed[oid] {
+		next, waits := m.waiting[name]
+		if name != table && m.known[name].OID == oid && (!waits || next.member.OID == oid) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (m *Tracker) addName(table string, oid uint32) {
+	if !slices.Contains(m.everNamed[oid], table) {
+		m.everNamed[oid] = append(m.everNamed[oid], table)
+	}
+}
+
+// passNames gives the former names of a table to the one that replaces it, and so takes over the rows in its topic.
+func (m *Tracker) passNames(table string, from, to uint32) {
+	for _, name := range m.OtherNames(table, from) {
+		if former := m.known[name]; former.Left != nil && !former.Outbox && former.Repair == nil {
+			former.OID = to
+			m.known[name], m.dirty[name] = former, struct{}{}
+			m.addName(name, to)
+		}
+	}
+}
