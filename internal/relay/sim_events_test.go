@@ -165,6 +165,10 @@ func (s *sim) rename(t *simTable) {
 	if s.wouldBeAnotherTable(t, "swap") {
 		return
 	}
+	if !s.with["own-topics"] && s.did["swap "+t.id] { // limits.md: "A table that shares its topic is replaced"
+		s.kill()
+		s.start()
+	}
 	name := t.id
 	if t.rel.Name == name {
 		name += "2"

@@ -99,6 +99,9 @@ func (c *comparison) run(topic, table *fold.Spill) error {
 			} else if sides.carry = &carries.Parts[i]; sides.carry.Entries == 0 {
 				continue
 			}
+			if first && sides.topic.Entries+sides.table.Entries == 0 { // most parts of a small table
+				continue
+			}
 			g.Go(func() error {
 				w := <-workers
 				defer func() { workers <- w }()
