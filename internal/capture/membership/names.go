@@ -1,6 +1,11 @@
 package membership
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
+)
 
 // A renamed table keeps its topic if that does not depend on the name. The topic then has its records under both
 // names. The member of the former name stays in the checkpoint with the table's OID, and so proves whose they are.
@@ -14,6 +19,14 @@ func (m *Tracker) OtherNames(table string, oid uint32) (names []string) {
 		}
 	}
 	return names
+}
+
+// nameStreamed stores a name under which the stream sends a table to its topic. No poll may ever see that name.
+func (m *Tracker) nameStreamed(table string, rel *replication.Relation) {
+	name := rel.Schema + "." + rel.Name
+	if _, known := m.known[name]; !known && m.rules.sameTopic(table, name) {
+		m.store(name, checkpoint.Member{OID: rel.OID, Left: new(m.cleanPoll)})
+	}
 }
 
 func (m *Tracker) addName(table string, oid uint32) {

@@ -30,6 +30,9 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 	if member.OID != oid || member.Outbox || member.Left != nil && !waiting {
 		return
 	}
+	if !hasName(c.Relation, table) {
+		m.nameStreamed(table, c.Relation)
+	}
 	// The repair that began a membership covers older changes. A first snapshot does not remove the keys that they had.
 	older := c.Txn.CommitLSN < member.Since
 	if older && (!m.inFirstSnapshot(oid) || !hasName(c.Relation, table)) {

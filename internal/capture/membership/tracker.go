@@ -27,6 +27,7 @@ type Tracker struct {
 	schedule *plan.Schedule
 	warnings *plan.Warnings
 	log      zerolog.Logger
+	rules    Rules // of its Watcher
 
 	known      map[string]checkpoint.Member // by schema.table, as of the next checkpoint
 	cleanPoll  checkpoint.CatalogPoll       // the last poll that left nothing waiting

@@ -24,6 +24,7 @@ type Watcher struct {
 
 // NewWatcher returns a Watcher that starts from a copy of the Tracker's members.
 func (m *Tracker) NewWatcher(rules Rules) *Watcher {
+	m.rules = rules
 	return &Watcher{rules: rules, known: maps.Clone(m.known), lastPoll: m.cleanPoll}
 }
 
