@@ -30,7 +30,15 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 	b.set("snapshot.priority", "snapshot")
 	b.set("source.columns", map[string]any{"public.cards": map[string]any{"exclude": []string{"secret"}}})
 
+	check := func(passes bool, text string) {
+		t.Helper()
+		p := harness.StartProgram(t, harness.Binary(t), b.yaml, "check")
+		if code := p.Wait(longTimeout); (code == 0) != passes || !strings.Contains(p.Stdout(), text) {
+			t.Errorf("check exits with %d, and should say %q:\n%s%s", code, text, p.Stdout(), p.Stderr())
+		}
+	}
 	b.set("snapshot.dsn", harness.Postgres(t).DSN())
+	check(false, "snapshot.dsn leads to database")
 	b.expectRefusal(b.start(), "snapshot.dsn leads to database")
 	b.set("snapshot.dsn", replica.DSN())
 
@@ -38,6 +46,7 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 	replica.Exec("SELECT pg_wal_replay_pause()")
 	replica.WaitValue("paused", "SELECT pg_get_wal_replay_pause_state()")
 	b.pg.Exec("ALTER TABLE cards RENAME former TO secret")
+	check(true, "replay is paused at snapshot.dsn")
 	p := b.stream()
 	waits := func(why string) {
 		t.Helper()
