@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -383,7 +384,7 @@ chunks:
 			t.m.tuple = ch.Rows.Tuple(i, t.m.tuple)
 			t.rows++
 			*row = Row{Table: t.def.OID, Relation: ch.Shape.Relation, Tuple: t.m.tuple, Time: ch.Time,
-				Xmin: ch.own.Xmin, Outbox: t.def.Outbox}
+				Xmin: cmp.Or(ch.own.Xmin, ch.Snapshot.Xmin), Outbox: t.def.Outbox}
 			return true
 		}
 		t.finishChunk(ready)
