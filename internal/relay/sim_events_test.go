@@ -151,6 +151,7 @@ func (s *sim) swap(t *simTable) {
 	if s.wouldBeAnotherTable(t, "rename") {
 		return
 	}
+	s.restartAfter(t, "rename")
 	s.happened("swap", t)
 	t.define(s.db.newOID(), t.rel.Name)
 	t.entry, t.file = t.rel.OID, t.rel.OID
@@ -165,10 +166,7 @@ func (s *sim) rename(t *simTable) {
 	if s.wouldBeAnotherTable(t, "swap") {
 		return
 	}
-	if !s.with["own-topics"] && s.did["swap "+t.id] { // limits.md: "A table that shares its topic is replaced"
-		s.kill()
-		s.start()
-	}
+	s.restartAfter(t, "swap")
 	name := t.id
 	if t.rel.Name == name {
 		name += "2"
@@ -187,6 +185,14 @@ func (s *sim) wouldBeAnotherTable(t *simTable, other string) bool {
 	}
 	m := s.load().Members[t.String()]
 	return !s.idle() || m.OID != t.rel.OID || m.Left != nil
+}
+
+// restartAfter avoids a case of limits.md: "A table that shares its topic is both replaced and renamed".
+func (s *sim) restartAfter(t *simTable, other string) {
+	if !s.with["own-topics"] && s.did[other+" "+t.id] {
+		s.kill()
+		s.start()
+	}
 }
 
 // rewrite is ALTER TABLE with a USING clause, which may leave all values as they are.

@@ -127,11 +127,15 @@ func (s *sim) checkVerify() {
 	}
 	for i, r := range s.verify(tables...).Tables {
 		s.logf("verify %s: %d differences %s%s", r.Table, r.Differences(), r.Refused, r.Incomplete)
-		if r.Differences() > 0 || r.Refused+r.Incomplete != "" {
+		// limits.md: "Keys have a schema, and the re-read after a rename waits or is cancelled"
+		t := &s.db.tables[i]
+		respelled := s.currentKey(t, "").schema != "" && s.did["rename "+t.id] &&
+			(len(s.load().Members[r.Table].Marks) > 0 || s.did["dismiss "+t.id])
+		if r.Differences() > 0 || r.Refused+r.Incomplete != "" || respelled {
 			continue
 		}
 		s.checked["equal tables"]++
-		if found := s.differences(&s.db.tables[i]); len(found) > 0 {
+		if found := s.differences(t); len(found) > 0 {
 			s.fail("verify calls %s equal, but consumers have %v", r.Table, found)
 		}
 	}
