@@ -12,7 +12,8 @@ import (
 //
 //  1. The configuration decides about it.
 //  2. It takes the name of a captured table that had the same columns.
-//  3. Another captured table explains the likeness. Nothing explains the very name of a hidden column.
+//  3. Another captured table explains the likeness. Nothing explains the very name of a hidden column in a table that
+//     is akin to the protected one.
 
 // judge returns the first open doubt that a protected table casts on s, and that table.
 func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
@@ -21,7 +22,11 @@ func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
 		r.names(s.table) {
 		return checkpoint.Doubt{}, original{}
 	}
-	for _, o := range l.related(s) {
+	var names []string // one hidden name is enough to hold a new table: it may be a join
+	if f.captured[s.oid] == nil {
+		names = t.exposed(f, s, s.columns)
+	}
+	for _, o := range l.related(s, names) {
 		if d := t.compare(f, s, o); d.Why != "" && !t.decided(f, s, d) && !t.harmless(f, s, o, d) {
 			return d, o
 		}
@@ -99,9 +104,10 @@ func (t *Tracker) decided(f forest, s shape, d checkpoint.Doubt) bool {
 // harmless reports whether a table without o's kind of protection accounts for the likeness of s.
 func (t *Tracker) harmless(f forest, s shape, o original, d checkpoint.Doubt) bool {
 	name, shared := s.table.String(), common(s.columns, slices.Concat(o.columns, o.hidden))
+	akin, columns := s.akin(o.shape, overlapOf(s.columns, o.columns)), SplitNames(d.Columns)
 	unprotected := func(u shape) bool {
 		if o.why == LikeHidden {
-			return f.hidden[u.oid] == nil
+			return f.hidden[u.oid] == nil || !akin && len(t.exposed(f, u, columns)) == len(columns)
 		}
 		return o.why == LikeExcluded || u.table.Filter == "" || decides(t.rules.Filtered, name, u.table.String())
 	}
@@ -109,5 +115,5 @@ func (t *Tracker) harmless(f forest, s shape, o original, d checkpoint.Doubt) bo
 		u := f.shapeOf(former)
 		return unprotected(u) && len(without(shared, u.columns)) == 0
 	})
-	return continues || d.Why != LikeHidden && f.likeness.explains(t.rules, s, o.shape, shared, unprotected)
+	return continues || (d.Why != LikeHidden || !akin) && f.likeness.explains(t.rules, s, o.shape, shared, unprotected)
 }

@@ -86,8 +86,13 @@ func (s shape) sibling(other shape) bool {
 	return strings.Map(zero, s.table.Name) == strings.Map(zero, other.table.Name)
 }
 
-// related returns the originals with which s shares most column names, or all of one, or after which it is named.
-func (l *likeness) related(s shape) (found []original) {
+// akin reports whether s shares most column names with o, or all of one of them, or some and is named after o.
+func (s shape) akin(o shape, both overlap) bool {
+	return both.share() > 0.5 || both.nested() || both.common > 0 && s.namedAfter(o)
+}
+
+// related returns the originals to which s is akin, or which hide a column with one of the names.
+func (l *likeness) related(s shape, names []string) (found []original) {
 	counts := make([]int, len(l.originals))
 	for _, column := range s.columns {
 		for _, i := range l.byColumn[column] {
@@ -96,8 +101,8 @@ func (l *likeness) related(s shape) (found []original) {
 	}
 	for i, n := range counts {
 		o := &l.originals[i]
-		if both := (overlap{n, len(s.columns), len(o.columns)}); n > 0 && o.oid != s.oid &&
-			(both.share() > 0.5 || both.nested() || s.namedAfter(o.shape)) {
+		hides := slices.ContainsFunc(o.hidden, func(name string) bool { return slices.Contains(names, name) })
+		if o.oid != s.oid && (hides || s.akin(o.shape, overlap{n, len(s.columns), len(o.columns)})) {
 			found = append(found, *o)
 		}
 	}
@@ -122,6 +127,9 @@ func numbered(a, b string) bool {
 	return slices.Equal(strings.FieldsFunc(a+" ", isDigit), strings.FieldsFunc(b+" ", isDigit))
 }
 
+// copyWords are the words by which people name a schema for copies.
+var copyWords = strings.Fields("archive backup backups bak bkp clone copy dump export old restore restored temp tmp")
+
 // peers reports whether s is the same table as u for another tenant or month. An equal name is no evidence, because a
 // copy of o in another schema has it too. Their schemas must be numbered alike, or match one pattern other than "*".
 func (l *likeness) peers(r Rules, s, u, o shape) bool {
@@ -134,6 +142,9 @@ func (l *likeness) peers(r Rules, s, u, o shape) bool {
 		return false
 	case numbered(mine, theirs) && (template || numbered(mine, o.table.Schema)):
 		return true
+	case numbered(theirs, o.table.Schema), // then a tenant would have a number too
+		slices.ContainsFunc(copyWords, func(word string) bool { return hasWord(mine, word) && !hasWord(theirs, word) }):
+		return false
 	}
 	if !slices.ContainsFunc(slices.Concat(r.Patterns, r.Hidden, r.Filtered), func(entry string) bool {
 		schemas, _, _ := strings.Cut(entry, ".")
