@@ -177,9 +177,10 @@ func (o *target) checkPublished(ctx context.Context, conn *pgx.Conn, t *replicat
 			return err // why it is not published
 		}
 		return &checkpoint.Refusal{
-			What:   fmt.Sprintf("%s is captured by source.tables, and not published yet", t),
-			Risk:   "its changes since then would be missing",
-			Remedy: "restart walrelay run: it adds the table to the publication and reads it automatically",
+			What: fmt.Sprintf("%s is captured by source.tables, and not published yet", t),
+			Risk: "its changes since then would be missing",
+			Remedy: "if walrelay check names the table, do what it says: it may wait for a decision in the file; " +
+				"then restart walrelay run, which publishes and reads it automatically",
 		}
 	}
 	return &checkpoint.Refusal{
