@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
 )
 
 // A read in physical order takes its ranges from a table's files instead of its key. DESIGN.md has the argument.
@@ -20,10 +21,12 @@ const orderAuto, orderPhysical = "auto", "physical"
 // itemBits is the size of the item in a place. See checkpoint.PageRange.
 const itemBits = 16
 
-// mayReadPages reports whether the table's plan may choose physical order.
+// mayReadPages reports whether the table's plan may choose physical order. If updates are skipped, that would send
+// every updated row twice, so it must be asked for.
 func (t *table) mayReadPages() bool {
 	order := t.m.o.Order
-	return (order == orderAuto || order == orderPhysical) && !t.def.Outbox && t.onlyKeys == nil
+	auto := order == orderAuto && !slices.Contains(t.m.o.Skip, replication.OpUpdate)
+	return (auto || order == orderPhysical) && !t.def.Outbox && t.onlyKeys == nil
 }
 
 // readsPages reports whether pages are left to read. Any update may then move a row out of them.

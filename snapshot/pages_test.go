@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/replication"
 )
 
 func TestPagesOfPartitionsAreReadAndARewrittenOneAgain(t *testing.T) {
@@ -71,5 +72,46 @@ func TestAutoReadsByKeyIfAConditionNeedsFewPages(t *testing.T) {
 		if got := c.Pages != nil; got != want {
 			t.Errorf("where %q: by pages %t, want %t", where, got, want)
 		}
+	}
+}
+
+// In physical order, each skipped update causes another read of its row, even outside of snapshot.rows.
+func TestAutoReadsByKeyIfUpdatesAreSkipped(t *testing.T) {
+	for order, want := range map[string]string{orderAuto: "", orderPhysical: orderPhysical} {
+		m := NewMerger(Options{Readers: 1, Order: order, Skip: []replication.Op{replication.OpUpdate}}, 0)
+		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TablePending})
+		if got := m.Order(time.Now()).order; got != want {
+			t.Errorf("snapshot.order %s: the plan may choose %q, want %q", order, got, want)
+		}
+	}
+}
+
+// A skipped update may move its row beyond the pages that the first chunk of a replacement has counted.
+func TestASkippedUpdateBeforeTheTruncateLosesNoRow(t *testing.T) {
+	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", Identity: true}}}
+	now, file := time.Unix(1000, 0), checkpoint.PageRange{Leaf: 1, File: 1, To: 1 << itemBits}
+	m := NewMerger(Options{Readers: 1, Order: orderPhysical, Skips: func(*replication.Change) bool { return true }}, 100)
+	m.Add(Table{OID: 1, Key: []string{"id"}},
+		checkpoint.TableProgress{State: checkpoint.TablePending, Request: &checkpoint.Request{Replace: true}})
+	arrive := func(o *Order, pages checkpoint.PageRange) {
+		c := &Chunk{Order: o, Shape: Shape{Relation: rel, Key: []int{0}}, Snapshot: MVCC{Xmin: 10, Xmax: 10}, LSN: 100,
+			Pages: &pages, Last: true}
+		if err := m.Arrived(c, now); err != nil {
+			t.Fatal(err)
+		}
+	}
+	arrive(m.Order(now), checkpoint.PageRange{})
+	opening := m.Order(now)
+	m.Begin(10, 100)
+	m.Change(&replication.Change{Op: replication.OpUpdate, Relation: rel,
+		New: replication.Tuple{{Kind: replication.ValueText, Text: []byte("7")}}})
+	m.Reached(200)
+	arrive(opening, file)
+	if row, ok := m.Next(); !ok || !row.Truncate {
+		t.Fatalf("row %+v, want the truncate", row)
+	}
+	m.Next()
+	if p, _ := m.Known(1); len(p.Again) == 0 && p.Pages[0] == file {
+		t.Error("the row is not re-read, and the pages are not counted again")
 	}
 }

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 )
@@ -23,10 +24,14 @@ func committedBefore(lsn checkpoint.LSN) MVCC {
 // be tracked.
 func (t *table) behind() bool { return t.m.o.Replica && t.replayed.IsZero() }
 
-// catchUpOrder returns the only order of a table that is behind. Its floor is zero.
-func (t *table) catchUpOrder() *Order {
+// catchUpOrder returns the only order of a table that is behind. Its floor is zero. The read begins with it, because
+// no chunk needs to see a later commit, such as that of an ATTACH PARTITION.
+func (t *table) catchUpOrder(now time.Time) *Order {
 	if len(t.orders) > 0 {
 		return nil
+	}
+	if t.began.IsZero() {
+		t.began = now
 	}
 	return &Order{Kind: OrderSnapshot}
 }

@@ -20,6 +20,8 @@ const (
 	replayedSQL = "coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')"
 	// timelineSQL is the timeline of a primary.
 	timelineSQL = "('x' || left(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 8))::bit(32)::int8"
+	// monetarySQL is the one setting that shapes a value's text and is not the same in every session.
+	monetarySQL = "pg_catalog.current_setting('lc_monetary')"
 	// maxPageHeader is the most that can lie between the end of a WAL record and the start of the next.
 	maxPageHeader = 40
 	// replayPatience is how long a read waits for the replica before it reports that.
@@ -66,8 +68,9 @@ type walPositions struct {
 }
 
 // positions proves that all the replica has replayed so far is the primary's WAL, so that their LSNs can be compared.
+// It also makes the replica print money as the primary does.
 func (w *reader) positions() (p walPositions, err error) {
-	replica, err := w.row(w.conn, "SELECT pg_catalog.pg_is_in_recovery(), "+replayedSQL)
+	replica, err := w.row(w.conn, "SELECT pg_catalog.pg_is_in_recovery(), "+replayedSQL+", "+monetarySQL)
 	if err != nil {
 		return p, fmt.Errorf("read the replay position at snapshot.dsn: %w", err)
 	}
@@ -91,7 +94,8 @@ func (w *reader) positions() (p walPositions, err error) {
 			return p, err
 		}
 	}
-	primary, err := w.row(w.primary, "SELECT "+nowSQL(false)+", pg_catalog.pg_current_wal_flush_lsn(), "+timelineSQL)
+	primary, err := w.row(w.primary, "SELECT "+nowSQL(false)+", pg_catalog.pg_current_wal_flush_lsn(), "+timelineSQL+
+		", "+monetarySQL)
 	if err != nil {
 		return p, fmt.Errorf("read the WAL position of the primary: %w", err)
 	}
@@ -103,6 +107,12 @@ func (w *reader) positions() (p walPositions, err error) {
 	}
 	if string(system[1]) != string(primary[6]) || replayed > flushed { // the latter after a restore of the primary
 		return p, errDiverged
+	}
+	if locale := string(primary[7]); locale != string(replica[2]) {
+		if _, err := w.simple("SET lc_monetary = " + Literal(locale)); err != nil {
+			return p, fmt.Errorf("the server of snapshot.dsn needs the locale of the primary's lc_monetary, %q; "+
+				"install it there: %w", locale, err)
+		}
 	}
 	return walPositions{replayed: replayed, flushed: flushed, end: now.lsn}, nil
 }

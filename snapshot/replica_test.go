@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
@@ -17,10 +18,10 @@ import (
 func TestAReplicaIsReadOnlyWhileItFollowsThePrimary(t *testing.T) {
 	for _, major := range []int{14, 18} {
 		t.Run(fmt.Sprint(major), func(t *testing.T) {
-			pg := harness.Postgres(t, harness.Major(major), harness.Dedicated())
+			pg := harness.Postgres(t, harness.Major(major), harness.Dedicated(), harness.Setting("lc_monetary", "C"))
 			pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 			pg.Exec("CREATE PUBLICATION " + testPublication + " FOR ALL TABLES")
-			replica := pg.Standby(map[string]string{"max_standby_streaming_delay": "0"})
+			replica := pg.Standby(map[string]string{"max_standby_streaming_delay": "0", "lc_monetary": "POSIX"})
 			failures := make(chan error, 1000)
 			o := ReaderOptions{
 				Connect: replication.NewConnector(pg.DSN(), "test"), Replica: replication.NewConnector(replica.DSN(), "test"),
@@ -46,6 +47,13 @@ func TestAReplicaIsReadOnlyWhileItFollowsThePrimary(t *testing.T) {
 				t.Error("no query was cancelled")
 			}
 
+			// The text of money depends on this setting, down to the decimal point.
+			c = s.mustDo(&Order{Kind: OrderRange, Table: s.mustTable("public.t"), Key: []string{"id"}, Rows: 10,
+				Where: "current_setting('lc_monetary') = 'C'"})
+			if c.Rows.Len() != 1 {
+				t.Error("rows are read with the replica's lc_monetary")
+			}
+
 			other := o
 			other.Source.Name = "other"
 			if _, ok := errors.AsType[*checkpoint.Refusal](VerifyReplica(t.Context(), other)); !ok {
@@ -66,5 +74,18 @@ func TestAReplicaIsReadOnlyWhileItFollowsThePrimary(t *testing.T) {
 				t.Errorf("on another timeline: %v", err)
 			}
 		})
+	}
+}
+
+// A partition that is attached before a read has begun is left to that read. But a read on a replica may not see what
+// happens after its order to catch up.
+func TestAReadOnAReplicaBeginsWhenItCatchesUp(t *testing.T) {
+	m := NewMerger(Options{Readers: 1, Replica: true}, 0)
+	m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TablePending})
+	if o := m.Order(time.Unix(1000, 0)); o == nil || o.Kind != OrderSnapshot {
+		t.Fatalf("first order %+v, want one to catch up", o)
+	}
+	if p, _ := m.Known(1); p.Began.IsZero() {
+		t.Error("the read has not begun")
 	}
 }

@@ -384,7 +384,7 @@ func (t *table) skipped(c *replication.Change) {
 		t.keyMissing()
 	} else if oldKey, newKey := t.changedKeys(c, index); oldKey != newKey {
 		t.trackChange(c, passedChange{old: oldKey, key: newKey, moved: true, skipped: true})
-	} else if t.key == nil && t.mayReadPages() { // for rereadMoved
+	} else if (t.key == nil || t.truncateDue) && t.mayReadPages() { // for rereadMoved, or firstOutdated
 		t.trackChange(c, passedChange{old: oldKey, key: newKey, skipped: true})
 	} else if !t.resumed || !t.m.delivered(c) {
 		t.displaced(newKey)

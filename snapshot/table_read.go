@@ -20,7 +20,7 @@ func (t *table) order(now time.Time) *Order {
 		return nil
 	}
 	if t.behind() {
-		return t.catchUpOrder()
+		return t.catchUpOrder(now)
 	}
 	if t.whole {
 		return t.wholeOrder()
