@@ -113,9 +113,12 @@ func (m *Tracker) ReportStaleWalsender(t snapshot.Table, lsn checkpoint.LSN) {
 }
 
 func (m *Tracker) markEvents(t snapshot.Table, gap, details string) {
+	remedy := "list them with: " + plan.VerifyCommand(t) + "; add --repair to send them"
+	if !m.schedule.Wanted(t) {
+		remedy += "; with snapshot: none in the outbox entry that finds nothing, so insert those rows again"
+	}
 	m.MarkStale(t.String(), t.OID, string(policy.PendingEvents)+gap, fmt.Sprintf(
-		"events of outbox table %s may be missing%s; list them with: %s; add --repair to send them",
-		t, details, plan.VerifyCommand(t)))
+		"events of outbox table %s may be missing%s; %s", t, details, remedy))
 }
 
 // EventsSent records that every row of an outbox table has its event.

@@ -74,8 +74,8 @@ func (s *Surveyor) keepAttached(ctx context.Context, v *Result) error {
 
 func outboxRootRemedy(r replication.OtherRelation) string {
 	return fmt.Sprintf("copy the outbox entry of %s for %s, with snapshot: none, and restart; once that is captured, "+
-		"remove the old entry; walrelay verify -c FILE --table %s --repair sends the events that are missing",
-		r, r.Root, quoting.Shell(r.Root))
+		"remove the old entry; insert again the rows that have not arrived as events since the table was attached",
+		r, r.Root)
 }
 
 // checkOutboxRoot finds tables that have an outbox as a partition. Publishing one would turn the events into its rows.
