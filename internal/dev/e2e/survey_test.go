@@ -344,6 +344,7 @@ func TestAHiddenColumnWhoseNameAnotherOneTakesStaysHidden(t *testing.T) {
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"mask": yamlMap{"email": "sha256"}}})
 	p := b.stream()
 	b.waitTable(p, "public.users", allRows)
+	b.waitCaughtUp(p) // the checkpoint has the end of the read, so the restart after the rename does not resume it
 	b.pg.Exec(`INSERT INTO users VALUES (2, '` + secretText + `')`)
 	b.pg.Exec(`BEGIN; ALTER TABLE users RENAME email TO email_old; ALTER TABLE users ADD email text; COMMIT`)
 	b.pg.Exec(`INSERT INTO users VALUES (3, '` + secretText + `', '` + secretText + `')`)
