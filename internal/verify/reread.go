@@ -68,8 +68,10 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	cp.Members = map[string]checkpoint.Member{c.table.String(): old}
 	report, err := membership.NewWatcher(cp, membership.NewRules(c.o.Router)).
 		Poll(ctx, c.Members, []snapshot.Table{c.table})
-	if err != nil {
+	if err != nil || report.Settled() {
 		return false, err
 	}
-	return !report.Settled(), nil
+	// The connector never settles a table that has been dropped or replaced since the run listed it.
+	now, err := c.Members.Members(ctx, []uint32{c.table.OID})
+	return now.List[c.table.OID].Entries != nil, err
 }
