@@ -45,11 +45,11 @@ func (b *bottleneck) longest() Obstacle {
 }
 
 // Blocked records why the loop does not call Emit in this round.
-func (g *Coordinator) Blocked(o Obstacle, now time.Time) { g.rows.bottleneck.enter(o, now) }
+func (e *Emitter) Blocked(o Obstacle, now time.Time) { e.bottleneck.enter(o, now) }
 
 // starved returns why the Merger has no row to emit.
-func (r *rowState) starved() Obstacle {
-	if r.chunks > 0 {
+func (e *Emitter) starved() Obstacle {
+	if e.chunks > 0 {
 		return OnStream
 	}
 	return OnDatabase

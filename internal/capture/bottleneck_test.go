@@ -34,7 +34,7 @@ func TestTheStatusSaysWhatAReadWaitsFor(t *testing.T) {
 		expect := func(want string) {
 			t.Helper()
 			now = now.Add(time.Second)
-			g.Blocked(noObstacle, now)
+			g.Rows.Blocked(noObstacle, now)
 			if err := g.Dispatch(t.Context(), now); err != nil {
 				t.Fatal(err)
 			}
@@ -43,18 +43,18 @@ func TestTheStatusSaysWhatAReadWaitsFor(t *testing.T) {
 			}
 		}
 		expect("max-rate")
-		if _, err := g.Emit(t.Context(), s, router.NewBatch(router.Limits{}), 0, now); err != nil { // a full batch
+		if _, err := g.Rows.Emit(t.Context(), s, router.NewBatch(router.Limits{}), 0, now); err != nil { // a full batch
 			t.Fatal(err)
 		}
 		expect("Kafka")
-		if got := g.rows.starved(); got != OnStream {
+		if got := g.Rows.starved(); got != OnStream {
 			t.Errorf("with a chunk in memory, waiting for %q", got)
 		}
-		g.rows.awaited = true
-		if _, err := g.Emit(t.Context(), s, router.NewBatch(g.o.Limits), 0, now); err != nil {
+		g.Rows.awaited = true
+		if _, err := g.Rows.Emit(t.Context(), s, router.NewBatch(g.o.Limits), 0, now); err != nil {
 			t.Fatal(err)
 		}
-		if got := g.rows.starved(); got != OnDatabase {
+		if got := g.Rows.starved(); got != OnDatabase {
 			t.Errorf("without a chunk, waiting for %q", got)
 		}
 	})

@@ -5,32 +5,20 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
-	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/capture/signals"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // controls applies an operator's requests that order no read, and ends the reads whose failure harms no topic.
 type controls struct {
-	merger     *snapshot.Merger
-	schedule   *plan.Schedule
-	members    *membership.Tracker
-	partitions *partitions.Tracker
-	repairs    *repair.Set
-	audit      *audit.Auditor
-	report     *plan.Reporter
-	held       map[uint32]*router.Batch // see rowState
-	log        zerolog.Logger
+	parts
+	audit  *audit.Auditor
+	report *plan.Reporter
 }
 
 // apply pauses, resumes or cancels reads. The result enters the same checkpoint that accepts the request.
@@ -73,7 +61,7 @@ func (c *controls) decide(r checkpoint.Request, now time.Time) (applied bool) {
 }
 
 func (c *controls) controlTable(a checkpoint.Action, t snapshot.Table, now time.Time) bool {
-	log := c.log.With().Str("table", t.String()).Logger()
+	log := c.o.Logger.With().Str("table", t.String()).Logger()
 	before, _ := c.merger.Known(t.OID)
 	switch {
 	case a == checkpoint.ActionPause && c.merger.Suspend(t.OID, now): // the Reporter logs it, also after a restart
@@ -104,7 +92,7 @@ func (c *controls) failRequest(t snapshot.Table, err error) bool {
 	}
 	c.report.Changed()
 	// The server's message may quote a hidden column.
-	c.log.Error().Str("table", t.String()).Str("request", p.Request.ID).Str("where", p.Request.Where).
+	c.o.Logger.Error().Str("table", t.String()).Str("request", p.Request.ID).Str("where", p.Request.Where).
 		Int64("rows", p.Rows).Str("sqlstate", replication.CodeOf(err)).Msg(logmsg.RequestFailed)
 	return true
 }
@@ -115,10 +103,10 @@ func (c *controls) requestAudit(r checkpoint.Request) (applied bool) {
 		switch {
 		case !slices.Contains(r.Tables, t.String()):
 		case r.Action == checkpoint.ActionAccept && c.audit.AcceptDuplicates(t, r.At):
-			c.log.Warn().Str("request", r.ID).Stringer("table", t).Time("until", r.At).Msg("duplicates accepted")
+			c.o.Logger.Warn().Str("request", r.ID).Stringer("table", t).Time("until", r.At).Msg("duplicates accepted")
 			applied = true
 		case r.Action == checkpoint.ActionRepair && c.audit.Request(t):
-			c.log.Info().Str("request", r.ID).Stringer("table", t).Msg("repair requested; comparing the table")
+			c.o.Logger.Info().Str("request", r.ID).Stringer("table", t).Msg("repair requested; comparing the table")
 			applied = true
 		}
 	}
@@ -133,7 +121,7 @@ func (c *controls) failRepair(t snapshot.Table, err error) bool {
 	}
 	c.merger.ReadKeys(t, nil)
 	// The server's message may quote a hidden column.
-	c.log.Error().Stringer("table", t).Str("sqlstate", replication.CodeOf(err)).
+	c.o.Logger.Error().Stringer("table", t).Str("sqlstate", replication.CodeOf(err)).
 		Msg("the audit cannot read the rows of a repair")
 	return true
 }

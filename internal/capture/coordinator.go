@@ -2,7 +2,6 @@ package capture
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -40,8 +39,8 @@ type Options struct {
 	// SetAsideIncompatible is format.schema-registry.on-incompatible: set-aside.
 	SetAsideIncompatible bool
 	Rules                membership.Rules
-	// Compare, if not nil, spares a table in doubt its re-read. RunComparisons calls it.
-	Compare Compare
+	// Compare, if not nil, spares a table in doubt its re-read.
+	Compare repair.Compare
 	// Keys is nil unless records have Debezium's keys. OnKeyChange is then called if it may choose another key.
 	Keys        *lookup.Keys
 	OnKeyChange func(oid uint32)
@@ -56,35 +55,39 @@ type Options struct {
 	Logger zerolog.Logger
 }
 
-// Coordinator passes the stream's changes to the Merger, the Merger's orders to the readers, and finished rows to the
-// loop. It belongs to the loop's goroutine. It gets the time as a parameter, except in Resume and to date a request.
+// parts is what the Coordinator and its components share.
+type parts struct {
+	o          Options
+	merger     *snapshot.Merger
+	schedule   *plan.Schedule
+	members    *membership.Tracker
+	partitions *partitions.Tracker
+	repairs    *repair.Set
+	// held has the changes of tables that are read whole. They are delivered after the table's rows.
+	held map[uint32]*router.Batch
+}
+
+// Coordinator passes the stream's changes to the Merger, and the Merger's orders to the readers. It belongs to the loop's
+// goroutine. It gets the time as a parameter, except in Resume and to date a request.
 //
 // Call NewCoordinator, Resume and Start, in that order.
 type Coordinator struct {
-	o         Options
-	selection *plan.Selection
-	readers   Readers
+	// Rows adds what has been read, and the deletes of repairs, to the loop's batches.
+	Rows *Emitter
 
-	merger     *snapshot.Merger
-	schedule   *plan.Schedule
-	requests   *plan.Requests
-	partitions *partitions.Tracker
-	members    *membership.Tracker
-	report     *plan.Reporter
-	waits      *waitList
-	repairs    *repair.Set
-	audit      *audit.Auditor
+	parts
+	requests *plan.Requests
+	report   *plan.Reporter
+	waits    *waitList
+	audit    *audit.Auditor
 
-	roster      roster
-	controls    controls
-	signals     signalTable
-	comparisons comparisons
-	entering    enteringRows
-	countedCut  countedCut
-	rows        rowState
-	bindings    bindings
-	renewal     Renewal
-	discoverErr error
+	roster     roster
+	controls   controls
+	signals    signalTable
+	entering   enteringRows
+	countedCut countedCut
+	bindings   bindings
+	renewal    Renewal
 
 	slotSnapshot string              // for the checkpoint; empty once it is no longer needed
 	sending      checkpoint.Position // of the last checkpoint
@@ -101,18 +104,16 @@ func NewCoordinator(
 ) (*Coordinator, error) {
 	selection := o.Planner.Selection
 	g := &Coordinator{
-		o: o, selection: selection, waits: &waitList{}, rows: rowState{held: map[uint32]*router.Batch{}},
+		parts: parts{o: o, held: map[uint32]*router.Batch{}}, waits: &waitList{},
 		slotSnapshot: cp.SlotSnapshot, received: from,
 		bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
 	}
-	g.rows.pace = pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized}
-	g.rows.counters = o.State.snapshotRows
 	mo := snapshot.Options{
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
-		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.firstRows,
+		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.roster.firstRows,
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
-			t, found := g.discover(ctx, rel)
+			t, found := g.roster.discover(ctx, rel, g.xid)
 			return t, checkpoint.TableProgress{State: checkpoint.TableWaiting}, found
 		},
 	}
@@ -129,7 +130,7 @@ func NewCoordinator(
 
 // assemble creates the parts that work with the Merger.
 func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
-	o, selection := g.o, g.selection
+	o, selection := g.o, g.o.Planner.Selection
 	g.schedule = plan.NewSchedule(g.merger, nil, selection.Wanted)
 	g.requests = plan.NewRequests(g.schedule, o.Logger)
 	g.members = membership.NewTracker(cp, g.schedule, o.State.Warnings, o.Logger)
@@ -138,57 +139,42 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	o.Sweep.Limits.Deletes = selection.DeleteLimit
 	g.repairs = repair.New(repair.Options{
 		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
-		Compares: o.Compare != nil, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
+		Compare: o.Compare, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
 		Aside:    func(oid uint32) bool { return g.roster.aside[oid] },
-		OnRead:   func(oid uint32) { delete(g.rows.held, oid) },
+		Changing: g.partitions.Changing,
+		OnRead:   func(oid uint32) { delete(g.held, oid) },
 		Count:    func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
 		OnKept:   func(t snapshot.Table, since time.Time) { g.audit.KeepRows(t, since) },
 		OnChange: func() { g.report.Changed() },
 	}, cp.Position)
-	host := auditHost{g.merger, g.schedule, g.members, g.partitions, g.repairs}
-	g.audit = audit.New(o.Audit, o.Sweep, host, cp.Position)
+	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g.merger, g.schedule, g.members, g.repairs}, cp.Position)
 	if o.Keys != nil {
 		o.Keys.Member, o.Keys.Store, g.members.OnKeyChange = g.members.Member, g.members.StoreLayouts, o.OnKeyChange
 	}
 	g.report = plan.NewReporter(g.merger, o.State.snapshotTables, func(s *plan.Status) {
-		if longest := g.rows.bottleneck.longest(); s.Done+s.Paused < s.Total {
+		if longest := g.Rows.bottleneck.longest(); s.Done+s.Paused < s.Total {
 			s.WaitingFor = longest.String()
 		}
 		g.repairs.ShowSweeps(s)
 		o.State.snapshot.Store(s)
 	}, o.Logger)
-	g.roster = roster{
-		o: o, merger: g.merger, schedule: g.schedule, members: g.members, partitions: g.partitions, repairs: g.repairs,
-		held: g.rows.held,
+	g.roster = roster{parts: g.parts}
+	g.Rows = &Emitter{
+		parts: g.parts, roster: &g.roster, audit: g.audit,
+		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},
 	}
-	g.controls = controls{
-		merger: g.merger, schedule: g.schedule, members: g.members, partitions: g.partitions, repairs: g.repairs,
-		audit: g.audit, report: g.report, held: g.rows.held, log: o.Logger,
-	}
+	g.controls = controls{g.parts, g.audit, g.report}
 	g.signals = signalTable{
 		name: o.SignalTable, planner: o.Planner, resumed: cp.Position, count: o.State.signals, log: o.Logger,
 	}
-	g.comparisons = comparisons{run: o.Compare, repairs: g.repairs, queue: make(chan snapshot.Table, 1)}
-	g.entering = enteringRows{
-		planner: o.Planner, hidden: o.Hidden, merger: g.merger, schedule: g.schedule, members: g.members,
-		repairs: g.repairs, skip: o.Skip, resumed: cp.Position,
-	}
-	g.countedCut = countedCut{cp.Position, g.schedule, g.members, g.repairs, map[uint32]bool{}}
+	g.entering = enteringRows{parts: g.parts, resumed: cp.Position}
+	g.countedCut = countedCut{g.parts, cp.Position, map[uint32]bool{}}
 	g.roster.replaceAside(o.State.SetAside.OIDs())
-}
-
-// firstRows returns the condition that limits a table's first snapshot. There is none if a sweep follows, which would
-// delete the keys of the other rows.
-func (g *Coordinator) firstRows(t snapshot.Table) string {
-	if g.repairs.Reads(t.String()) {
-		return ""
-	}
-	return g.selection.FirstRows(t)
 }
 
 // Start attaches the readers. committed is the LSN of the checkpoint that the session resumes from.
 func (g *Coordinator) Start(readers Readers, committed checkpoint.LSN) {
-	g.readers = readers
+	g.Rows.readers = readers
 	if !g.merger.Active() {
 		g.confirmable = committed
 	}
@@ -210,7 +196,7 @@ func (g *Coordinator) Reached(lsn checkpoint.LSN) {
 // delivered before a restart.
 func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now time.Time) (snapshot.Verdict, error) {
 	if c.Relation == nil {
-		g.rows.pace.changed(now)
+		g.Rows.pace.changed(now)
 		return snapshot.Emit, nil
 	}
 	if g.signals.isSignal(c) { // even if its table is set aside
@@ -224,9 +210,9 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	if err := g.o.Hidden.check(ctx, c.Relation, c.Txn); err != nil {
 		return snapshot.Drop, g.SetAside(ctx, c.Relation, err)
 	}
-	g.members.CheckChange(c, g.selection.Keys)
+	g.members.CheckChange(c, g.o.Planner.Selection.Keys)
 	g.countedCut.check(c)
-	g.rows.pace.changed(now)
+	g.Rows.pace.changed(now)
 	if c.Op == replication.OpTruncate {
 		g.partitions.Truncated(c)
 		g.members.Truncated(c)
@@ -241,35 +227,10 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 		return snapshot.Emit, nil // the Merger would drop its row from the backlog, as if it were an event
 	}
 	verdict := g.merger.Change(c)
-	if g.discoverErr != nil {
-		return verdict, g.discoverErr
+	if g.roster.discoverErr != nil {
+		return verdict, g.roster.discoverErr
 	}
 	return verdict, g.merger.Err()
-}
-
-// discover is called for a table in the stream that the Merger does not know. It reports whether to read the table.
-func (g *Coordinator) discover(ctx context.Context, rel *replication.Relation) (snapshot.Table, bool) {
-	if g.members.AwaitsReread(rel.OID) {
-		return snapshot.Table{}, false
-	}
-	if g.o.Lineage != nil && !g.selection.IsOutbox(rel) {
-		if err := g.o.Lineage.Inspect(rel, g.xid); err != nil {
-			if !checkpoint.IsRefusal(err) { // the router meets a refusal too, and has the table set aside
-				g.discoverErr = err
-			}
-			return snapshot.Table{}, false
-		}
-	}
-	if g.selection.Selects(rel.OID, rel.Schema, rel.Name) && !g.selection.IsOutbox(rel) {
-		g.members.Join(rel)
-	}
-	t, found, err := g.o.Planner.describeNew(ctx, rel)
-	if errors.Is(err, ErrNewOutbox) {
-		g.discoverErr = err
-	} else if err != nil {
-		g.discoverErr = fmt.Errorf("describe new table %s: %w", t, err)
-	}
-	return t, found
 }
 
 // NotSent records that a change produced no record in its table's topic.
@@ -285,7 +246,7 @@ func (g *Coordinator) Unfinished(oid uint32) bool { return g.schedule.Unfinished
 func (g *Coordinator) Dispatch(ctx context.Context, now time.Time) error {
 	for more := true; more; {
 		select {
-		case c := <-g.readers.Chunks():
+		case c := <-g.Rows.readers.Chunks():
 			if err := g.HandleChunk(ctx, c, now); err != nil {
 				return err
 			}
@@ -295,12 +256,12 @@ func (g *Coordinator) Dispatch(ctx context.Context, now time.Time) error {
 	}
 	g.repairs.Dispatch()
 	if !g.merger.Active() {
-		g.rows.bottleneck = bottleneck{}
+		g.Rows.bottleneck = bottleneck{}
 		g.report.Idle(now)
 		return nil
 	}
 	for o := g.merger.Order(now); o != nil; o = g.merger.Order(now) {
-		g.readers.Do(o)
+		g.Rows.readers.Do(o)
 	}
 	if !now.Before(g.entering.quietUntil) {
 		g.report.Reading(now)
@@ -309,34 +270,27 @@ func (g *Coordinator) Dispatch(ctx context.Context, now time.Time) error {
 }
 
 // Chunks returns the readers' results. Pass each one to HandleChunk.
-func (g *Coordinator) Chunks() <-chan *snapshot.Chunk { return g.readers.Chunks() }
+func (g *Coordinator) Chunks() <-chan *snapshot.Chunk { return g.Rows.readers.Chunks() }
 
 // HandleChunk passes a chunk to the Merger.
 func (g *Coordinator) HandleChunk(ctx context.Context, c *snapshot.Chunk, now time.Time) error {
 	t := c.Order.Table
-	g.rows.chunks++
+	g.Rows.chunks++
 	err := g.merger.Arrived(c, now)
 	if err != nil && (g.controls.failRepair(t, err) || g.controls.failRequest(t, err)) {
 		err = nil
 	}
-	g.recycle()
+	g.Rows.recycle()
 	if err != nil && !t.Outbox {
 		err = g.SetAside(ctx, &replication.Relation{OID: t.OID, Schema: t.Schema, Name: t.Name}, err)
 	}
 	return err
 }
 
-func (g *Coordinator) recycle() {
-	for c := g.merger.Recycle(); c != nil; c = g.merger.Recycle() {
-		g.rows.chunks--
-		g.readers.Recycle(c)
-	}
-}
-
 // NextWake returns the delay after which Dispatch or Emit has work even if nothing arrives, or 0 for never.
 func (g *Coordinator) NextWake(now time.Time) time.Duration {
 	wake := g.merger.Wake()
-	if rest := g.rows.restUntil; rest.After(now) && (wake.IsZero() || rest.Before(wake)) {
+	if rest := g.Rows.restUntil; rest.After(now) && (wake.IsZero() || rest.Before(wake)) {
 		wake = rest
 	}
 	if wake.IsZero() {
@@ -364,7 +318,7 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	g.partitions.Checkpoint(cp)
 	g.members.Checkpoint(cp)
 	g.bindings.checkpoint(cp)
-	g.rows.bytes, g.sending = 0, cp.Position
+	g.Rows.bytes, g.sending = 0, cp.Position
 	// The limit belongs to this progress. A finished table needs no changes to be sent again, but a restart needs them
 	// until the checkpoint shows the table as finished.
 	g.confirmableNext = cp.Position.LSN

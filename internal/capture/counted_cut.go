@@ -7,9 +7,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 const whyCountedCut = "a large transaction was continued by the number of its delivered changes"
@@ -17,11 +15,9 @@ const whyCountedCut = "a large transaction was continued by the number of its de
 // countedCut doubts the tables of a transaction whose cut has no place. Its count may have included other changes than
 // the server sends now, so some may be skipped or repeated.
 type countedCut struct {
-	resumed  checkpoint.Position
-	schedule *plan.Schedule
-	members  *membership.Tracker
-	repairs  *repair.Set
-	doubted  map[uint32]bool
+	parts
+	resumed checkpoint.Position
+	doubted map[uint32]bool
 }
 
 // check must see every row change.

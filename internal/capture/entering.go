@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -27,14 +25,8 @@ const markIncomplete = "incomplete"
 
 // enteringRows has such rows read.
 type enteringRows struct {
-	planner  *Planner
-	hidden   *HiddenColumns
-	merger   *snapshot.Merger
-	schedule *plan.Schedule
-	members  *membership.Tracker
-	repairs  *repair.Set
-	skip     []replication.Op
-	resumed  checkpoint.Position
+	parts
+	resumed checkpoint.Position
 
 	unreadable *replication.Relation // the last table that got the mark
 	// quietUntil delays the progress report, so that the read of a few keys is not logged as a snapshot.
@@ -45,7 +37,7 @@ type enteringRows struct {
 func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now time.Time) error {
 	oid := c.Relation.OID
 	if c.Op != replication.OpCreate || !e.lacksValue(c) || e.schedule.Unfinished(oid) ||
-		e.unreadable == c.Relation || slices.Contains(e.skip, c.Op) ||
+		e.unreadable == c.Relation || slices.Contains(e.o.Skip, c.Op) ||
 		e.resumed.HasTransaction(c.Txn.CommitLSN) || c.Seq < e.resumed.Skip(c.Txn.CommitLSN) {
 		return nil
 	}
@@ -53,7 +45,7 @@ func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now 
 	if !captured || t.Outbox {
 		return nil
 	}
-	readable, err := e.planner.readsKeys(ctx, t)
+	readable, err := e.o.Planner.readsKeys(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -76,7 +68,7 @@ func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now 
 // lacksValue reports whether the new row lacks a value that its record would have.
 func (e *enteringRows) lacksValue(c *replication.Change) bool {
 	for i := range c.New {
-		if c.New[i].Kind == replication.ValueUnchanged && !e.hidden.omits(c.Relation, i) {
+		if c.New[i].Kind == replication.ValueUnchanged && !e.o.Hidden.omits(c.Relation, i) {
 			return true
 		}
 	}
@@ -93,9 +85,4 @@ func (p *Planner) readsKeys(ctx context.Context, t snapshot.Table) (bool, error)
 	access, err := replication.ReadAccess(ctx, p.Conn, []uint32{t.OID})
 	a, exists := access[t.OID] // the reader finds out that a table was dropped
 	return !exists || a.Select && !a.RowSecurity, err
-}
-
-// readsOnlyKeys reports whether all that is left of a read is keys to re-read.
-func readsOnlyKeys(p checkpoint.TableProgress) bool {
-	return p.State == checkpoint.TableReading && !p.Whole && len(p.Ranges) == 0
 }

@@ -16,13 +16,13 @@ const prioritizedFill = 100 * time.Millisecond
 
 // FillTime returns how long the current batch, which has this many bytes, should wait for more snapshot rows. Unless
 // the snapshot has priority, it is 0 if the batch has anything else, so that no change of the stream waits.
-func (g *Coordinator) FillTime(bytes int) time.Duration {
+func (e *Emitter) FillTime(bytes int) time.Duration {
 	switch {
-	case g.rows.bytes == 0 || !g.merger.Active():
+	case e.bytes == 0 || !e.merger.Active():
 		return 0
-	case g.rows.bytes == bytes:
-		return min(time.Duration(len(g.schedule.Published))*fillPerTable, maxFill)
-	case g.rows.pace.prioritized:
+	case e.bytes == bytes:
+		return min(time.Duration(len(e.schedule.Published))*fillPerTable, maxFill)
+	case e.pace.prioritized:
 		return prioritizedFill
 	}
 	return 0

@@ -24,15 +24,15 @@ func TestOnlySnapshotRowsWaitForThoseOfOtherTables(t *testing.T) {
 	} {
 		m := snapshot.NewMerger(snapshot.Options{}, 0)
 		m.Add(snapshot.Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: c.state})
-		g := &Coordinator{merger: m, schedule: plan.NewSchedule(m, make([]snapshot.Table, c.tables), nil)}
-		g.rows.bytes = c.rows
+		g := &Emitter{parts: parts{merger: m, schedule: plan.NewSchedule(m, make([]snapshot.Table, c.tables), nil)}}
+		g.bytes = c.rows
 		if got := g.FillTime(c.batch); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}
 		if name == "with a change" {
 			c.want = prioritizedFill
 		}
-		g.rows.pace.prioritized = true
+		g.pace.prioritized = true
 		if got := g.FillTime(c.batch); got != c.want {
 			t.Errorf("%s, with priority: %s, want %s", name, got, c.want)
 		}

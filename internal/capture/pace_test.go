@@ -79,8 +79,8 @@ func TestTheRateLimitWakesTheLoopAndSparesRowsThatTheStreamAwaits(t *testing.T) 
 		if wake := s.tables.NextWake(time.Now()); wake != time.Second-rateStep {
 			t.Errorf("the next row is due in %s, want %s", wake, time.Second-rateStep)
 		}
-		s.tables.rows.awaited = true
-		if _, err := s.tables.Emit(t.Context(), s, router.NewBatch(s.tables.o.Limits), 0, time.Now()); err != nil {
+		s.tables.Rows.awaited = true
+		if _, err := s.tables.Rows.Emit(t.Context(), s, router.NewBatch(s.tables.o.Limits), 0, time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		if len(s.records) != 3 {

@@ -36,16 +36,16 @@ func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
 // releaseBeforeRenewal returns the waits of the outboxes that hold the slot back. The renewal waits for the slot, so
 // they must be read first. The stream has had their events, but an old walsender may still skip a partition, or lose
 // the table again before the transactions have ended.
-func (g *Coordinator) releaseBeforeRenewal(waits []snapshot.Wait) (released []snapshot.Wait) {
+func (r *roster) releaseBeforeRenewal(waits []snapshot.Wait, received checkpoint.LSN) (released []snapshot.Wait) {
 	for _, w := range waits {
-		t, holds := g.merger.HoldsBack(w)
+		t, holds := r.merger.HoldsBack(w)
 		if !holds {
 			continue
 		}
-		if g.o.Planner.StaleWalsender && !g.o.State.renewed.contains(w.OID) {
-			g.members.ReportStaleWalsender(t, g.received)
+		if r.o.Planner.StaleWalsender && !r.o.State.renewed.contains(w.OID) {
+			r.members.ReportStaleWalsender(t, received)
 		}
-		g.o.State.renewed.remove(w.OID)
+		r.o.State.renewed.remove(w.OID)
 		released = append(released, w)
 	}
 	return released

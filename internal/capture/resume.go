@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -77,7 +78,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	}
 	g.scheduleReads(requests, changes, now)
 	return &CatalogWatcher{
-		selection: g.selection, subscribed: p.Subscribed, partitions: partitionWatcher, members: memberWatcher,
+		selection: p.Selection, subscribed: p.Subscribed, partitions: partitionWatcher, members: memberWatcher,
 		open: p.catalog, waits: g.waits, bounds: map[snapshot.Wait]checkpoint.XID{}, log: g.o.Logger,
 		renewer: renewal,
 	}, nil
@@ -125,7 +126,7 @@ func (r *roster) resumeTable(
 	case plan.MustFinish(p) && !wanted:
 		r.o.Logger.Warn().Str("table", t.String()).
 			Msg("table is now excluded from snapshots; finishing its snapshot, which contains changes not yet sent")
-	case stored && p.State != checkpoint.TableDone && p.Request == nil && !wanted && !readsOnlyKeys(p):
+	case stored && p.State != checkpoint.TableDone && p.Request == nil && !wanted && !policy.ReadsOnlyKeys(p):
 		r.o.Logger.Warn().Str("table", t.String()).Msg("table is now excluded from snapshots; stopping its snapshot")
 		p, stored = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: p.Rows}, false
 	case stored, p.State == checkpoint.TableDone:

@@ -1,27 +1,21 @@
 package capture
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
-	"github.com/walrelay/walrelay/internal/capture/repair"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
-	"slices"
 )
 
 // roster decides which tables the Merger has: at the start, when one is published or leaves, and when one is set aside.
 type roster struct {
-	o          Options
-	merger     *snapshot.Merger
-	schedule   *plan.Schedule
-	members    *membership.Tracker
-	partitions *partitions.Tracker
-	repairs    *repair.Set
-	held       map[uint32]*router.Batch // see rowState
-
+	parts
+	discoverErr error           // of discover, which the Merger calls
 	aside       map[uint32]bool // tables whose changes are dropped
 	unpublished map[uint32]bool // tables that the last catalog poll did not find
 }
@@ -80,4 +74,38 @@ func (r *roster) countTables() {
 	r.o.State.setTableCount("waiting", waiting)
 	r.o.State.setTableCount("reading", reading)
 	r.o.State.setTableCount("captured", max(0, len(r.schedule.Published)-waiting-reading))
+}
+
+// firstRows returns the condition that limits a table's first snapshot. There is none if a sweep follows, which would
+// delete the keys of the other rows.
+func (r *roster) firstRows(t snapshot.Table) string {
+	if r.repairs.Reads(t.String()) {
+		return ""
+	}
+	return r.o.Planner.Selection.FirstRows(t)
+}
+
+// discover is called for a table in the stream that the Merger does not know. It reports whether to read the table.
+func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid checkpoint.XID) (snapshot.Table, bool) {
+	if r.members.AwaitsReread(rel.OID) {
+		return snapshot.Table{}, false
+	}
+	if r.o.Lineage != nil && !r.o.Planner.Selection.IsOutbox(rel) {
+		if err := r.o.Lineage.Inspect(rel, xid); err != nil {
+			if !checkpoint.IsRefusal(err) { // the router meets a refusal too, and has the table set aside
+				r.discoverErr = err
+			}
+			return snapshot.Table{}, false
+		}
+	}
+	if r.o.Planner.Selection.Selects(rel.OID, rel.Schema, rel.Name) && !r.o.Planner.Selection.IsOutbox(rel) {
+		r.members.Join(rel)
+	}
+	t, found, err := r.o.Planner.describeNew(ctx, rel)
+	if errors.Is(err, ErrNewOutbox) {
+		r.discoverErr = err
+	} else if err != nil {
+		r.discoverErr = fmt.Errorf("describe new table %s: %w", t, err)
+	}
+	return t, found
 }

@@ -2,12 +2,15 @@ package capture
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -20,7 +23,7 @@ const (
 	maxHeldBatches = 8
 )
 
-// Output routes snapshot rows into the current batch. The Coordinator uses it only during a call of Emit.
+// Output routes snapshot rows into the current batch. The Emitter uses it only during a call of Emit.
 type Output interface {
 	// AcceptsRows reports whether another row may be routed now.
 	AcceptsRows() bool
@@ -29,10 +32,13 @@ type Output interface {
 	RouteChange(ctx context.Context, c *replication.Change) (routed bool, err error)
 }
 
-// rowState is the snapshot's part of the current batch.
-type rowState struct {
-	// held has the changes of tables that are read whole. They are delivered after the table's rows.
-	held  map[uint32]*router.Batch
+// Emitter adds snapshot rows, the changes that were held for them, and the deletes of repairs to the current batch.
+type Emitter struct {
+	parts
+	roster  *roster
+	audit   *audit.Auditor
+	readers Readers
+
 	bytes int  // of snapshot rows in the current batch
 	more  bool // more rows may be ready
 
@@ -47,68 +53,65 @@ type rowState struct {
 	change replication.Change
 	point  replication.ReadPoint
 
-	counters   *prometheus.CounterVec
 	counter    prometheus.Counter // cached for counterOID
 	counterOID uint32
 }
 
 // HeldBatch returns the batch into which a table's changes with the verdict snapshot.Hold must be routed.
-func (g *Coordinator) HeldBatch(oid uint32) (*router.Batch, error) {
-	b := g.rows.held[oid]
+func (e *Emitter) HeldBatch(oid uint32) (*router.Batch, error) {
+	b := e.held[oid]
 	if b == nil {
-		b = router.NewBatch(g.o.Limits)
-		g.rows.held[oid] = b
+		b = router.NewBatch(e.o.Limits)
+		e.held[oid] = b
 	}
 	// The stream cannot pause inside a source transaction. A new read of the table will include this transaction.
-	if limit := maxHeldBatches * g.o.Limits.Bytes; b.Bytes() > limit {
+	if limit := maxHeldBatches * e.o.Limits.Bytes; b.Bytes() > limit {
 		return nil, fmt.Errorf("%w: a transaction changes more than %d bytes of table %s during its snapshot; "+
-			"the table is re-read after that transaction", snapshot.ErrReadInterrupted, limit, g.merger.Label(oid))
+			"the table is re-read after that transaction", snapshot.ErrReadInterrupted, limit, e.merger.Label(oid))
 	}
 	return b, nil
 }
 
 // Paused reports whether the stream must wait before the next source transaction. until is zero if unknown.
-func (g *Coordinator) Paused(now time.Time) (paused bool, until time.Time) {
-	g.rows.awaited, until = g.rows.paused(g.merger, now)
-	return g.rows.awaited, until
-}
-
-func (r *rowState) paused(m *snapshot.Merger, now time.Time) (paused bool, until time.Time) {
-	if !m.Active() {
+func (e *Emitter) Paused(now time.Time) (paused bool, until time.Time) {
+	e.awaited = false
+	if !e.merger.Active() {
 		return false, time.Time{}
 	}
-	for oid, b := range r.held {
+	for oid, b := range e.held {
 		// To bound memory, the stream waits for the table's rows once a full batch is held.
-		if b.Full() && m.HeldMayWait(oid) {
-			return true, time.Time{}
-		}
+		e.awaited = e.awaited || b.Full() && e.merger.HeldMayWait(oid)
 	}
-	return m.Paused(now)
+	if !e.awaited {
+		e.awaited, until = e.merger.Paused(now)
+	}
+	return e.awaited, until
 }
 
 // quota returns how many bytes of snapshot rows a batch may have.
-func (g *Coordinator) quota(now time.Time) int { return g.rows.pace.batchShare(now, g.o.Limits.Bytes) }
+func (e *Emitter) quota(now time.Time) int { return e.pace.batchShare(now, e.o.Limits.Bytes) }
 
 // QuotaReached reports whether the current batch has its share of snapshot rows.
-func (g *Coordinator) QuotaReached(now time.Time) bool { return g.rows.bytes >= g.quota(now) }
+func (e *Emitter) QuotaReached(now time.Time) bool { return e.bytes >= e.quota(now) }
 
 // RowsPending reports whether the next Emit may add rows to the current batch.
-func (g *Coordinator) RowsPending(now time.Time) bool { return g.rows.more && !g.QuotaReached(now) }
+func (e *Emitter) RowsPending(now time.Time) bool { return e.more && !e.QuotaReached(now) }
 
 // Emit adds finished rows to the current batch b through out, and reports whether it added any. The stream must be
 // between source transactions, after the one with commitLSN.
-func (g *Coordinator) Emit(
+func (e *Emitter) Emit(
 	ctx context.Context, out Output, b *router.Batch, commitLSN checkpoint.LSN, now time.Time,
 ) (added bool, err error) {
-	g.rows.more, g.rows.restUntil = false, time.Time{}
-	quota, allowed := g.quota(now), rowsPerRound
-	if !g.rows.awaited {
-		allowed, g.rows.restUntil = g.rows.pace.allow(now)
+	e.more, e.restUntil = false, time.Time{}
+	quota, allowed := e.quota(now), rowsPerRound
+	if !e.awaited {
+		allowed, e.restUntil = e.pace.allow(now)
 	}
-	obstacle := g.rows.pace.obstacle(g.rows.restUntil)
+	obstacle := e.pace.obstacle(e.restUntil)
 	for range allowed {
-		if g.rows.bytes >= quota || b.Full() {
-			if g.rows.more, obstacle = true, OnKafka; !b.Full() {
+		if e.bytes >= quota || b.Full() {
+			e.more, obstacle = true, OnKafka
+			if !b.Full() {
 				obstacle = OnStream // which has limited the rows to their share
 			}
 			break
@@ -118,98 +121,153 @@ func (g *Coordinator) Emit(
 			break
 		}
 		before := b.Bytes()
-		routed, found, err := g.emitNext(ctx, out, b, commitLSN, now)
+		routed, found, err := e.emitNext(ctx, out, b, commitLSN, now)
 		if err != nil {
 			return false, err
 		}
 		if !found {
-			g.recycle()
-			obstacle = g.rows.starved()
+			e.recycle()
+			obstacle = e.starved()
 			break
 		}
-		g.rows.bytes += b.Bytes() - before
-		if !g.rows.awaited {
-			g.rows.pace.sent(now, b.Bytes()-before)
+		e.bytes += b.Bytes() - before
+		if !e.awaited {
+			e.pace.sent(now, b.Bytes()-before)
 		}
-		added, g.rows.more = added || routed, true
+		added, e.more = added || routed, true
 	}
-	g.recycle()
-	g.rows.bottleneck.enter(obstacle, now)
-	if !g.rows.more && g.releaseHeld(b, quota) {
+	e.recycle()
+	e.bottleneck.enter(obstacle, now)
+	if !e.more && e.releaseHeld(b, quota) {
 		added = true
 	}
 	return added, nil
 }
 
 // emitNext routes the next row, or else the next delete of a sweep. found is false if there is neither.
-func (g *Coordinator) emitNext(
+func (e *Emitter) emitNext(
 	ctx context.Context, out Output, b *router.Batch, at checkpoint.LSN, now time.Time,
 ) (routed, found bool, err error) {
-	row, found := g.merger.Next()
+	row, found := e.merger.Next()
 	if !found {
-		found, err = g.emitDelete(ctx, out, b, at, now)
+		found, err = e.emitDelete(ctx, out, b, at, now)
 		return found, found, err
 	}
 	oid, records := row.Table, b.Records()
-	routed, err = g.emitRow(ctx, out, row, at)
-	if routed && g.rows.point.Repair == nil {
-		g.rows.count(oid, g.merger)
+	routed, err = e.emitRow(ctx, out, row, at)
+	if routed && e.point.Repair == nil {
+		e.count(oid)
 	}
-	if b.Records() > records && b.LastDeadReason() == router.ReasonIncompatible && g.repairs.Rejected(oid) {
-		g.merger.Cancel(oid)
-		delete(g.rows.held, oid)
+	if b.Records() > records && b.LastDeadReason() == router.ReasonIncompatible && e.repairs.Rejected(oid) {
+		e.merger.Cancel(oid)
+		delete(e.held, oid)
 	}
 	return routed, true, err
 }
 
-func (g *Coordinator) emitRow(ctx context.Context, out Output, row *snapshot.Row, at checkpoint.LSN) (bool, error) {
-	c, point := &g.rows.change, &g.rows.point
+func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at checkpoint.LSN) (bool, error) {
+	c, point := &e.change, &e.point
 	*point = replication.ReadPoint{CommitLSN: at, Time: row.Time, Xmin: row.Xmin}
 	*c = replication.Change{Op: replication.OpRead, Relation: row.Relation, New: row.Tuple, Read: point}
-	g.repairs.CheckName(row.Relation)
+	e.repairs.CheckName(row.Relation)
 	if row.Truncate {
 		c.Op, c.New = replication.OpTruncate, nil
-		if g.repairs.WithholdsTruncate(row.Relation) {
-			g.TruncateRouted(c, false)
+		if e.repairs.WithholdsTruncate(row.Relation) {
+			e.audit.Abandon(c.Relation.Schema + "." + c.Relation.Name)
+			e.repairs.TruncateRouted(c, false)
 			return false, nil
 		}
 	}
-	if err := g.o.Hidden.check(ctx, row.Relation, nil); err != nil {
+	if err := e.o.Hidden.check(ctx, row.Relation, nil); err != nil {
 		return false, err
 	}
-	if g.merger.ReadsKeys(row.Table) {
-		return g.emitRepair(ctx, out, c)
+	if e.merger.ReadsKeys(row.Table) {
+		return e.emitRepair(ctx, out, c)
 	}
 	return out.RouteChange(ctx, c)
 }
 
 // releaseHeld moves held changes into b once their table's rows are emitted. It reports whether it moved any.
-func (g *Coordinator) releaseHeld(b *router.Batch, quota int) bool {
-	oid, ok := g.merger.Released()
+func (e *Emitter) releaseHeld(b *router.Batch, quota int) bool {
+	oid, ok := e.merger.Released()
 	if !ok {
 		return false
 	}
-	g.rows.more = true
-	held := g.rows.held[oid]
+	e.more = true
+	held := e.held[oid]
 	if held == nil {
-		g.merger.HeldOut(oid)
+		e.merger.HeldOut(oid)
 		return false
 	}
-	if g.rows.bytes >= quota || b.Full() {
+	if e.bytes >= quota || b.Full() {
 		return false
 	}
 	before := b.Bytes()
 	if !b.Take(held, rowsPerRound) {
-		delete(g.rows.held, oid)
-		g.merger.HeldOut(oid)
+		delete(e.held, oid)
+		e.merger.HeldOut(oid)
 	}
-	g.rows.bytes += b.Bytes() - before
+	e.bytes += b.Bytes() - before
 	return true
 }
 
-func (r *rowState) count(oid uint32, m *snapshot.Merger) {
-	if r.counter == nil || r.counterOID != oid {
-		r.counterOID, r.counter = oid, r.counters.WithLabelValues(m.Label(oid))
+// emitRepair routes a row of the audit, which c has. One that would stop the connector stays a difference.
+func (e *Emitter) emitRepair(ctx context.Context, out Output, c *replication.Change) (bool, error) {
+	c.Read.Repair = &replication.Repair{Reason: audit.Reason}
+	table := e.merger.Label(c.Relation.OID)
+	routed, err := out.RouteChange(ctx, c)
+	if stop, unfit := errors.AsType[*router.StopError](err); unfit {
+		e.o.Logger.Error().Err(stop.Err).Str("table", table).Str("key", stop.Key).Msg("the audit cannot send a row")
+		return false, nil
 	}
-	r.counter.Inc()
+	if routed {
+		e.audit.Sent(table)
+	}
+	return routed, err
+}
+
+// emitDelete routes the next delete of a sweep or of the audit, and reports whether there was one.
+func (e *Emitter) emitDelete(
+	ctx context.Context, out Output, b *router.Batch, at checkpoint.LSN, now time.Time,
+) (bool, error) {
+	route := func(t sweep.Table, repair *replication.Repair) error {
+		rel, err := e.repairs.Relation(ctx, t)
+		if err != nil {
+			return err
+		}
+		if rel == nil {
+			e.audit.Abandon(t.String())
+			if repair.Reason != audit.Reason {
+				e.repairs.Abandon(t.String(), t.OID)
+			}
+			return nil
+		}
+		c, point := &e.change, &e.point
+		*point = replication.ReadPoint{CommitLSN: at, Time: now.Truncate(time.Millisecond), Repair: repair}
+		*c = replication.Change{Op: replication.OpDelete, Relation: rel, Read: point}
+		if err := e.o.Hidden.check(ctx, rel, nil); err != nil {
+			return e.roster.setAside(ctx, rel, err)
+		}
+		_, err = out.RouteChange(ctx, c)
+		return err
+	}
+	if found, err := e.repairs.Next(b, route); found || err != nil {
+		return found, err
+	}
+	return e.audit.Next(b, route)
+}
+
+func (e *Emitter) count(oid uint32) {
+	if e.counter == nil || e.counterOID != oid {
+		e.counterOID, e.counter = oid, e.o.State.snapshotRows.WithLabelValues(e.merger.Label(oid))
+	}
+	e.counter.Inc()
+}
+
+// recycle returns the chunks that the Merger is done with.
+func (e *Emitter) recycle() {
+	for c := e.merger.Recycle(); c != nil; c = e.merger.Recycle() {
+		e.chunks--
+		e.readers.Recycle(c)
+	}
 }

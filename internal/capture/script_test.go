@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -102,7 +103,7 @@ type script struct {
 
 	snapshots plan.Options
 	skip      []replication.Op
-	compare   Compare
+	compare   repair.Compare
 	version14 bool
 	result    string // of the next comparison
 
@@ -114,16 +115,17 @@ type script struct {
 	requests         requestLog
 
 	// The process
-	state    *State
-	tables   *Coordinator
-	watcher  *CatalogWatcher
-	log      *checkpoint.Log
-	at       checkpoint.Position
-	orders   []*snapshot.Order
-	jobs     []sweep.Job
-	records  []string     // not delivered yet
-	produced []kgo.Record // the same
-	warnings []string     // as last traced
+	state           *State
+	tables          *Coordinator
+	watcher         *CatalogWatcher
+	log             *checkpoint.Log
+	at              checkpoint.Position
+	orders          []*snapshot.Order
+	jobs            []sweep.Job
+	job, comparison sweep.Job    // the last that has run, and the one that waits for its result
+	records         []string     // not delivered yet
+	produced        []kgo.Record // the same
+	warnings        []string     // as last traced
 }
 
 func newScript(t *testing.T) *script {
@@ -193,8 +195,12 @@ func (s *script) configure(name string, args []string) bool {
 		s.check(err)
 	case "comparisons":
 		s.compare = func(_ context.Context, table string) (bool, error) {
+			if s.result == "" {
+				s.comparison = s.job // it runs again once the script has its result
+				return false, nil
+			}
 			s.tracef("compare %s", table)
-			return s.result == "equal", map[string]error{"failed": io.EOF, "wanted": ErrTableWanted}[s.result]
+			return s.result == "equal", map[string]error{"failed": io.EOF, "wanted": repair.ErrTableWanted}[s.result]
 		}
 	case "skip-truncates":
 		s.skip = append(s.skip, replication.OpTruncate)
@@ -231,13 +237,14 @@ func (s *script) connector(name string, args []string) bool {
 	case "pause", "resume", "cancel", "approve", "dismiss":
 		s.request(checkpoint.NewControl(checkpoint.Action(name), []string{"s." + args[0]}, time.Now()))
 	case "compared":
-		s.result = args[0]
-		select {
-		case t := <-s.tables.comparisons.queue:
-			s.check(s.tables.Apply(s.tables.comparisons.compare(s.t.Context(), t), time.Now()))
-		default:
+		if s.comparison == nil {
 			s.tracef("no comparison has begun")
+			break
 		}
+		s.result = args[0]
+		finish := s.comparison(s.t.Context())
+		s.result, s.comparison = "", nil
+		s.check(s.tables.Apply(Update{Swept: finish}, time.Now()))
 	case "refuse":
 		s.check(s.tables.SetAside(s.t.Context(), s.table(args[0]).relation(), &checkpoint.Refusal{What: "refused"}))
 	case "renew":
@@ -294,7 +301,7 @@ func (s *script) startSession() {
 	s.watcher.OnWaiting = func([]string) {}
 	s.tables.Start(s, cp.Position.LSN)
 	s.log, s.at, s.orders, s.records = checkpoint.NewLog(cp), cp.Position, nil, nil
-	s.jobs, s.produced = nil, nil
+	s.jobs, s.comparison, s.produced = nil, nil, nil
 }
 
 func scriptLimits() router.Limits { return router.Limits{Bytes: 1 << 20, Records: 1000} }
@@ -365,7 +372,7 @@ func (s *script) stream() {
 
 func (s *script) read() {
 	for more := true; more; {
-		s.tables.Paused(time.Now())
+		s.tables.Rows.Paused(time.Now())
 		s.check(s.tables.Dispatch(s.t.Context(), time.Now()))
 		orders, active := s.orders, s.tables.Active()
 		s.orders = nil
@@ -376,10 +383,13 @@ func (s *script) read() {
 		}
 		jobs := s.jobs
 		s.jobs = nil
-		for _, job := range jobs {
-			s.check(s.tables.Apply(Update{Swept: job(s.t.Context())}, time.Now()))
+		for _, s.job = range jobs {
+			running := s.comparison != nil
+			if finish := s.job(s.t.Context()); running || s.comparison == nil { // otherwise it is a comparison
+				s.check(s.tables.Apply(Update{Swept: finish}, time.Now()))
+			}
 		}
-		added, err := s.tables.Emit(s.t.Context(), s, router.NewBatch(scriptLimits()), s.at.CommitLSN, time.Now())
+		added, err := s.tables.Rows.Emit(s.t.Context(), s, router.NewBatch(scriptLimits()), s.at.CommitLSN, time.Now())
 		s.check(err)
 		more = added || len(orders)+len(jobs)+len(s.jobs) > 0 || active != s.tables.Active()
 	}

@@ -16,26 +16,30 @@ import (
 // ends the session if the stream must first wait for the table (survey.ErrHeld), if cause is not the table's own
 // problem, or if the table is an outbox, whose events must not be dropped.
 func (g *Coordinator) SetAside(ctx context.Context, rel *replication.Relation, cause error) error {
-	if rel == nil || g.selection.IsOutbox(rel) {
+	return g.roster.setAside(ctx, rel, cause)
+}
+
+func (r *roster) setAside(ctx context.Context, rel *replication.Relation, cause error) error {
+	if rel == nil || r.o.Planner.Selection.IsOutbox(rel) {
 		return cause
 	}
 	name := rel.Schema + "." + rel.Name
 	a, ok := survey.Failure{
-		OID: rel.OID, Table: name, Err: cause, Incompatible: g.o.SetAsideIncompatible,
-		Captured: g.members.Captured(rel.OID), Dropped: membership.Dropped(g.members.Member(name)),
+		OID: rel.OID, Table: name, Err: cause, Incompatible: r.o.SetAsideIncompatible,
+		Captured: r.members.Captured(rel.OID), Dropped: membership.Dropped(r.members.Member(name)),
 	}.SetAside()
 	if !ok {
 		return cause
 	}
-	if err := g.o.Hidden.CheckNames(ctx); err != nil {
+	if err := r.o.Hidden.CheckNames(ctx); err != nil {
 		return err
 	}
-	if err := g.o.State.SetAside.AddFailed(a); err != nil {
+	if err := r.o.State.SetAside.AddFailed(a); err != nil {
 		return err
 	}
-	oids := maps.Clone(g.roster.aside)
+	oids := maps.Clone(r.aside)
 	oids[rel.OID] = true
-	g.roster.replaceAside(oids)
+	r.replaceAside(oids)
 	return nil
 }
 

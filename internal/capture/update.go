@@ -24,7 +24,6 @@ type Update struct {
 	Renewal  Renewal
 	Swept    func() // finishes a sweep.Job
 
-	compared     *comparison
 	awaitRenewal []snapshot.Wait // waits that lack only a new walsender
 
 	polled     bool // the remaining fields are the result of a catalog poll
@@ -55,7 +54,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	for _, need := range needs {
 		g.repairs.Order(need)
 	}
-	g.comparisons.settle(u.compared)
+	g.repairs.CompareNext()
 	if u.polled {
 		g.repairs.FollowRenames(g.received)
 		g.o.State.rereadsWaiting.Set(float64(g.repairs.Review()))
@@ -68,7 +67,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	if u.polled || len(needs) > 0 {
 		g.roster.recordTopics()
 	}
-	for _, w := range slices.Concat(u.Released, g.releaseBeforeRenewal(u.awaitRenewal)) {
+	for _, w := range slices.Concat(u.Released, g.roster.releaseBeforeRenewal(u.awaitRenewal, g.received)) {
 		g.merger.Release(w)
 		g.merger.Note(w.OID)
 		g.members.ReadBegins(w.OID, g.received)
@@ -92,7 +91,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 func (g *Coordinator) scheduleReads(requests plan.RequestBatch, changes []partitions.Change, now time.Time) {
 	g.signals.Loaded(requests.Requests)
 	g.requests.Dispatch(requests, func(r checkpoint.Request) bool { return g.controls.apply(r, now) })
-	g.recycle()
+	g.Rows.recycle()
 	for _, c := range changes {
 		for oid := range c.Tree {
 			g.o.OnPartition(oid, c.Root)

@@ -213,7 +213,7 @@ func (l *loop) stream(ctx context.Context) error {
 		}
 		l.marks.Dispatch(l.now)
 		l.observer.setBuffered(l.source.Buffered() + l.batchBytes())
-		if l.accepting() && (!drained || l.tables.RowsPending(l.now) && l.betweenTxns()) {
+		if l.accepting() && (!drained || l.tables.Rows.RowsPending(l.now) && l.betweenTxns()) {
 			err = l.poll(ctx)
 		} else {
 			err = l.wait(ctx, timer, pausedUntil)
@@ -247,11 +247,11 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 	}
 	switch {
 	case !l.accepting():
-		l.tables.Blocked(capture.OnKafka, l.now)
+		l.tables.Rows.Blocked(capture.OnKafka, l.now)
 	case !l.betweenTxns():
-		l.tables.Blocked(capture.OnStream, l.now)
+		l.tables.Rows.Blocked(capture.OnStream, l.now)
 	default:
-		added, err := l.tables.Emit(ctx, l, l.current, l.pos.CommitLSN, l.now)
+		added, err := l.tables.Rows.Emit(ctx, l, l.current, l.pos.CommitLSN, l.now)
 		if err != nil {
 			return false, pausedUntil, err
 		}

@@ -102,12 +102,12 @@ func (l *loop) maybeDeliver(drained bool) {
 // a Kafka transaction. If events keep arriving, the stream is behind; the batch fills longer, which catches up faster.
 func (l *loop) due(drained bool) bool {
 	switch {
-	case !l.accepting(), l.newHorizon, l.tables.QuotaReached(l.now),
+	case !l.accepting(), l.newHorizon, l.tables.Rows.QuotaReached(l.now),
 		drained && !l.current.Ready() && l.tables.NeedsCheckpoint(),
 		drained && l.marks.NeedsCheckpoint():
 		return true
 	}
-	if l.tables.RowsPending(l.now) && !l.current.Tail() && l.current.Transactions() == 0 {
+	if l.tables.Rows.RowsPending(l.now) && !l.current.Tail() && l.current.Transactions() == 0 {
 		drained = false // the batch has only snapshot rows, and more are coming
 	}
 	now := time.Now()
@@ -117,7 +117,7 @@ func (l *loop) due(drained bool) bool {
 	if drained {
 		return l.fillTime(now) <= 0
 	}
-	return now.Sub(l.firstRecordAt) >= max(behindFactor*l.maxDelay, l.tables.FillTime(l.current.Bytes()))
+	return now.Sub(l.firstRecordAt) >= max(behindFactor*l.maxDelay, l.tables.Rows.FillTime(l.current.Bytes()))
 }
 
 // awaited reports whether the server or the end of the run waits for the current position.
@@ -130,7 +130,7 @@ func (l *loop) fillTime(now time.Time) time.Duration {
 		delay = max(delay, min(catchUpDelay, behindFactor*delay))
 	}
 	if !l.urgent {
-		delay = max(delay, l.tables.FillTime(l.current.Bytes()))
+		delay = max(delay, l.tables.Rows.FillTime(l.current.Bytes()))
 	}
 	return delay - max(now.Sub(l.firstRecordAt), now.Sub(l.deliveredAt))
 }

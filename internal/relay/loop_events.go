@@ -38,7 +38,7 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 			break
 		}
 		if l.betweenTxns() {
-			if paused, until := l.tables.Paused(l.now); paused {
+			if paused, until := l.tables.Rows.Paused(l.now); paused {
 				if until.IsZero() {
 					until = l.now.Add(time.Second)
 				}
@@ -267,7 +267,7 @@ func (l *loop) RouteChange(ctx context.Context, c *replication.Change) (routed b
 
 // hold routes a change that must be delivered after its table's snapshot rows.
 func (l *loop) hold(ctx context.Context, c *replication.Change) error {
-	b, err := l.tables.HeldBatch(c.Relation.OID)
+	b, err := l.tables.Rows.HeldBatch(c.Relation.OID)
 	if err == nil {
 		l.router.Hold(c, b)
 		err = l.route(ctx, c, b)

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
@@ -27,7 +27,7 @@ type Options struct {
 	Rewind func(ctx context.Context) error
 
 	// Compare, if not nil, compares a table with its topic after DDL that may have changed nothing.
-	Compare capture.Compare
+	Compare repair.Compare
 	// Audit needs no Interval, Lagging, Board and Logger.
 	Audit audit.Options
 

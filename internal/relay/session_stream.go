@@ -76,7 +76,6 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	nextRequest := tables.NextRequest()
 	var background sync.WaitGroup
 	background.Go(func() { m.run(ctx) })
-	background.Go(func() { tables.RunComparisons(ctx, func(u capture.Update) { in.send(ctx, update{tables: u}) }) })
 	background.Go(func() { watchRequests(ctx, load, nextRequest, s.o.Intervals.Sample, in, s.log) })
 	background.Go(func() { s.anchor.Run(ctx, conns.open, s.subscribed) })
 	background.Go(func() { s.topics().watch(ctx, s.o.Intervals.Catalog, in) })

@@ -144,10 +144,6 @@ func (s *sim) startSession(state *capture.State) {
 		maxDelay: 2 * time.Millisecond, idleInterval: 8 * time.Millisecond, stopTimeout: 10 * time.Second,
 	}, cp)
 	s.loop.confirm()
-	s.runJob(func(ctx context.Context) func() {
-		tables.RunComparisons(ctx, func(u capture.Update) { s.tell(orderJobs, u, func() {}) })
-		return nil
-	})
 	s.running.Go(func() {
 		defer s.recoverFailure()
 		s.err = s.loop.run(ctx)

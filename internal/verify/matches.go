@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -20,7 +20,7 @@ const (
 	lockPoll = 100 * time.Millisecond
 )
 
-// Matches is the capture.Compare of the running connector. Duplicate records do not count, because a re-read would not
+// Matches is the repair.Compare of the running connector. Duplicate records do not count, because a re-read would not
 // remove them.
 func (o Options) Matches(ctx context.Context, table string) (bool, error) {
 	conn, err := o.ConnectPrimary(ctx)
@@ -58,7 +58,7 @@ func (o Options) Equal(ctx context.Context, table string) (bool, error) {
 	return r.Missing+r.Extra+r.Differing+r.Unreadable == 0, nil
 }
 
-// watchLocks returns capture.ErrTableWanted once a session waits for an exclusive lock on a table, its partitions or
+// watchLocks returns repair.ErrTableWanted once a session waits for an exclusive lock on a table, its partitions or
 // their indexes. A comparison reads the table in one transaction, and must not hold up the next step of a migration.
 func watchLocks(ctx context.Context, conn *replication.Conn, table string) error {
 	oids, err := replication.Named(ctx, conn, []string{table})
@@ -72,7 +72,7 @@ SELECT EXISTS (
        SELECT $1::oid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t))`,
 			oids[table]).Scan(&waits)
 		if waits {
-			return capture.ErrTableWanted
+			return repair.ErrTableWanted
 		}
 		if err == nil {
 			err = connect.Sleep(ctx, lockPoll)

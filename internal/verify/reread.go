@@ -6,7 +6,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/policy"
@@ -20,7 +19,7 @@ func (c *tablePass) waitForRead(ctx context.Context) error {
 	if c.audit != nil {
 		return nil // it discards the result of a table that turns out to be busy
 	}
-	if c.overdue != nil && capture.ReadsUnasked(*c.overdue, c.table.String(), c.table.OID) {
+	if c.overdue != nil && policy.ReadsUnasked(*c.overdue, c.table.String(), c.table.OID) {
 		return nil // this read has outlasted the wait for another table
 	}
 	for deadline, logged := time.Now().Add(c.o.Timeout), false; ; logged = true {
@@ -54,7 +53,7 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	switch {
 	case p.Paused:
 		return false, nil
-	case capture.ReadsUnasked(cp, c.table.String(), c.table.OID), policy.InDoubt(old) && !c.o.forConnector:
+	case policy.ReadsUnasked(cp, c.table.String(), c.table.OID), policy.InDoubt(old) && !c.o.forConnector:
 		return true, nil
 	case !known: // new, unless it is set aside or the connector has another configuration
 		return !scheduled && time.Since(c.began) < returnTimeout, nil

@@ -85,3 +85,30 @@ func NeedsApproval(m checkpoint.Member) bool {
 	_, deletes := PendingDeletes.In(m)
 	return (read || deletes) && m.Left == nil
 }
+
+// ReadsUnasked reports whether the connector is reading or sweeping a table on its own, or has scheduled that.
+// It is false for the connector's first snapshot and for an operator's read, which the operator knows about.
+func ReadsUnasked(cp checkpoint.Checkpoint, table string, oid uint32) bool {
+	m, p := cp.Members[table], cp.Tables[oid]
+	switch state := StateOf(m, p); {
+	case state != Waiting && state != Reading:
+		return state == Sweeping
+	case m.Repair != nil:
+		return true
+	case p.Request != nil:
+		return !RequesterOf(p.Request).IsUser()
+	case state == Waiting, ReadsOnlyKeys(p):
+		return true
+	}
+	for _, other := range cp.Members {
+		if other.Since != 0 && other.Since < m.Since { // so the table has joined after the first start
+			return true
+		}
+	}
+	return false
+}
+
+// ReadsOnlyKeys reports whether all that is left of a read is keys to re-read.
+func ReadsOnlyKeys(p checkpoint.TableProgress) bool {
+	return p.State == checkpoint.TableReading && !p.Whole && len(p.Ranges) == 0
+}

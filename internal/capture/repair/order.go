@@ -2,7 +2,6 @@ package repair
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -206,47 +205,4 @@ func (s *Set) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
 			s.sweeper.Begin(t, r, true)
 		}
 	}
-}
-
-// A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
-// comparison that began after it has ended. So a restart compares again.
-func (s *Set) doubt(t snapshot.Table, why string) {
-	if s.comparing == t.String() {
-		s.comparing = "" // its result may be older than this difference
-	}
-	s.members.MarkStale(t.String(), t.OID, string(policy.PendingComparison)+why,
-		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
-	s.o.Logger.Info().Stringer("table", t).Str("why", why).Msg(logmsg.TableInDoubt)
-}
-
-// NextComparison returns a table to compare with its topic. Pass the result to Compared before calling it again.
-func (s *Set) NextComparison() (snapshot.Table, bool) {
-	if !s.members.InDoubt() {
-		return snapshot.Table{}, false
-	}
-	for _, t := range s.schedule.Published {
-		if s.State(t) == policy.Comparing {
-			s.comparing = t.String()
-			return t, true
-		}
-	}
-	return snapshot.Table{}, false
-}
-
-// Compared ends the doubt about a table. It is repaired unless it equals its topic; err is why that is unknown.
-func (s *Set) Compared(oid uint32, equal bool, err error) {
-	t, published := s.schedule.Table(oid)
-	why, doubted := policy.PendingComparison.In(s.members.Member(t.String()))
-	if !published || !doubted || s.comparing != t.String() {
-		return
-	}
-	s.members.RemoveMarks(t.String(), policy.PendingComparison.Is)
-	if equal {
-		s.o.Logger.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
-		return
-	}
-	if err != nil {
-		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
-	}
-	s.Order(membership.Need{Table: t, Cause: membership.CauseOf(why), Why: why})
 }

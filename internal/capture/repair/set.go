@@ -26,12 +26,13 @@ type Options struct {
 	Selection *plan.Selection
 	Sweep     sweep.Options
 	Skip      []replication.Op // source.skip
-	// Compares means that tables in doubt can be compared with their topics.
-	Compares bool
+	Compare   Compare          // nil if tables in doubt cannot be compared with their topics
 	// Topic identifies a table's topic.
 	Topic func(schema, table string) checkpoint.Topic
 	// Aside reports whether a table is set aside.
 	Aside func(oid uint32) bool
+	// Changing reports whether a change of a table's partitions has not been acted on yet.
+	Changing func(oid uint32) bool
 	// Describe returns a table as it is published, or nil.
 	Describe func(ctx context.Context, oid uint32) (*replication.Relation, error)
 	// OnRead is called for each automatic read, which will contain the table's earlier changes.
@@ -55,7 +56,8 @@ type Set struct {
 	now    time.Time // of the last Step
 	orders int       // reads that were ordered since then
 	// comparing is the table whose comparison counts.
-	comparing string
+	comparing               string
+	comparisonRuns, gaveWay bool // see ErrTableWanted
 	// truncated holds the definitions of truncated tables, which may be dropped before they are swept.
 	truncated map[string]*replication.Relation
 	described *replication.Relation // of the table that is swept
@@ -74,7 +76,7 @@ func (s *Set) State(t snapshot.Table) policy.State {
 	m := s.members.Member(t.String())
 	p, known := s.schedule.Progress(t.OID)
 	switch {
-	case s.members.AwaitsReread(t.OID):
+	case s.members.AwaitsReread(t.OID), s.o.Changing(t.OID):
 		return policy.AwaitsStream
 	case s.o.Aside(t.OID) || m.OID != t.OID:
 		return policy.Left
@@ -121,7 +123,7 @@ func (s *Set) ShowSweeps(status *plan.Status) {
 // looked up if it can matter.
 func (s *Set) facts(def snapshot.Table, t sweep.Table, o policy.Origin) policy.Facts {
 	f := policy.Facts{
-		Wanted: s.schedule.Wanted(def), Compares: s.o.Compares, Keyed: t.Key != nil, KeepsRows: s.keepsRows(),
+		Wanted: s.schedule.Wanted(def), Compares: s.o.Compare != nil, Keyed: t.Key != nil, KeepsRows: s.keepsRows(),
 	}
 	_, f.AboveLimit = s.aboveLimit(def)
 	switch {

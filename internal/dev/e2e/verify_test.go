@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -78,7 +78,7 @@ func (b *snapshotFixture) waitAskedReads(p *harness.Proc, args ...string) {
 		cp, done, err := store.Peek(b.t.Context())
 		for oid, t := range cp.Tables {
 			compared := !slices.Contains(args, "--table") || slices.Contains(args, t.Table)
-			if compared && t.State != checkpoint.TableDone && !t.Paused && !capture.ReadsUnasked(cp, t.Table, oid) {
+			if compared && t.State != checkpoint.TableDone && !t.Paused && !policy.ReadsUnasked(cp, t.Table, oid) {
 				done = false
 			}
 		}

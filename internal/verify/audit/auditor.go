@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -36,21 +37,20 @@ type Options struct {
 type Host interface {
 	// Tables returns the captured tables.
 	Tables() []snapshot.Table
-	// Busy reports whether the connector reads or repairs the table on its own, or is about to.
-	Busy(t snapshot.Table) bool
-	// Unread is for Task.Unread.
-	Unread(t snapshot.Table) bool
-	// Stale reports whether the status warns about the table's topic, which leaves it to the operator.
-	Stale(t snapshot.Table) bool
+	State(t snapshot.Table) policy.State
+	// Wanted is the opposite of Task.Unread.
+	Wanted(t snapshot.Table) bool
+	// Member returns a table's member as of the next checkpoint. SetAudit changes it, and causes a checkpoint.
+	Member(table string) checkpoint.Member
+	SetAudit(table, state string)
+	// Marks returns the warnings about a table's topic, which leave it to the operator.
+	Marks(table string) []checkpoint.StaleMark
 	// EventsSent is called once every missing event of an outbox table is in a batch.
-	EventsSent(t snapshot.Table)
-	// Load and Store access checkpoint.Member.Audit. Store causes a checkpoint.
-	Load(table string) string
-	Store(table, state string)
+	EventsSent(table string)
 	// Describe returns a table as a sweep needs it.
 	Describe(t snapshot.Table) sweep.Table
 	// HoldDeletes is called with the outcome of each sweep.
-	HoldDeletes(t sweep.Table, o sweep.Outcome)
+	HoldDeletes(t sweep.Table, cause string, o sweep.Outcome)
 	// ReadKeys has the Merger send the current rows of keys, or stop if there are none. ReadsKeys reports whether
 	// that is unfinished.
 	ReadKeys(t snapshot.Table, columns []string, keys [][]string)
@@ -141,7 +141,7 @@ func New(o Options, sweeps sweep.Options, host Host, committed checkpoint.Positi
 		o: o, host: host, run: sweeps.Run, pacer: &pacer{budget: o.Budget, lagging: o.Lagging},
 		tables: map[string]*table{}, active: map[string]*table{}, logged: map[string]time.Time{},
 	}
-	a.sweeper = sweep.New(sweeps, sweepHost{a}, committed)
+	a.sweeper = sweep.New(sweeps, a, committed)
 	return a
 }
 
@@ -157,7 +157,7 @@ func (a *Auditor) Close() {
 // begin.
 func (a *Auditor) Watch() {
 	for _, t := range a.active {
-		if a.host.Busy(t.def) {
+		if a.host.State(t.def).Busy() {
 			a.abandon(t)
 		}
 	}
@@ -192,7 +192,7 @@ func (a *Auditor) table(def snapshot.Table) *table {
 	if t := a.tables[name]; t != nil {
 		return t
 	}
-	state, err := ParseState(a.host.Load(name))
+	state, err := ParseState(a.host.Member(name).Audit)
 	if err != nil {
 		a.o.Logger.Warn().Err(err).Str("table", name).Msg("the audit of the table starts from the beginning")
 	}
@@ -210,7 +210,7 @@ func (a *Auditor) followTables() {
 		case t != nil && t.def.OID == def.OID && t.def.Outbox == def.Outbox:
 			t.def = def
 			delete(left, def.String())
-		case t == nil && (a.o.Enabled || a.host.Load(def.String()) != ""):
+		case t == nil && (a.o.Enabled || a.host.Member(def.String()).Audit != ""):
 			a.table(def)
 		}
 	}
@@ -256,7 +256,7 @@ func (a *Auditor) storeAs(t *table, s State) {
 	if err != nil { // the clock is beyond the year 9999
 		a.o.Logger.Error().Err(err).Stringer("table", t.def).Msg("cannot store the progress of the audit")
 	}
-	a.host.Store(t.def.String(), text)
+	a.host.SetAudit(t.def.String(), text)
 	t.saved = a.now
 }
 
@@ -273,7 +273,7 @@ func (t *table) lane() lane {
 // dueTables returns the tables for a lane's next job: one large table, or several small ones.
 func (a *Auditor) dueTables(l lane) (due []*table) {
 	for _, t := range a.tables {
-		if t.lane() == l && t.phase == idle && !a.now.Before(t.due) && !a.host.Busy(t.def) {
+		if t.lane() == l && t.phase == idle && !a.now.Before(t.due) && !a.host.State(t.def).Busy() {
 			due = append(due, t)
 		}
 	}
@@ -349,7 +349,7 @@ func (a *Auditor) compare(ctx context.Context, tasks []Task, paced bool) ([]Resu
 
 func (a *Auditor) taskOf(t *table) Task {
 	task := Task{
-		Table: t.def, To: Slots, Events: t.state.Events, Unread: a.host.Unread(t.def),
+		Table: t.def, To: Slots, Events: t.state.Events, Unread: !a.host.Wanted(t.def),
 		Strict: t.answers && !t.def.Outbox, // an expired event must not be sent again
 		Repair: t.answers || a.o.Repair && !t.def.Outbox,
 	}

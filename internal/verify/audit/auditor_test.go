@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -27,8 +28,9 @@ type bed struct {
 	result Result
 	read   [][]string
 
-	stale, unread, outbox bool
-	eventsSent            int
+	marks          []checkpoint.StaleMark
+	unread, outbox bool
+	eventsSent     int
 }
 
 func newBed(t *testing.T) *bed {
@@ -57,13 +59,13 @@ func (b *bed) step() {
 func (b *bed) Tables() []snapshot.Table {
 	return []snapshot.Table{{OID: 1, Schema: "s", Name: "t", Outbox: b.outbox}}
 }
-func (b *bed) Stale(snapshot.Table) bool              { return b.stale }
-func (b *bed) HoldDeletes(sweep.Table, sweep.Outcome) {}
-func (b *bed) EventsSent(snapshot.Table)              { b.eventsSent++ }
-func (*bed) Busy(snapshot.Table) bool                 { return false }
-func (b *bed) Unread(snapshot.Table) bool             { return b.unread }
-func (b *bed) Load(string) string                     { return b.stored }
-func (b *bed) Store(_, state string)                  { b.stored = state }
+func (b *bed) Marks(string) []checkpoint.StaleMark            { return b.marks }
+func (b *bed) HoldDeletes(sweep.Table, string, sweep.Outcome) {}
+func (b *bed) EventsSent(string)                              { b.eventsSent++ }
+func (*bed) State(snapshot.Table) policy.State                { return policy.Idle }
+func (b *bed) Wanted(snapshot.Table) bool                     { return !b.unread }
+func (b *bed) Member(string) checkpoint.Member                { return checkpoint.Member{Audit: b.stored} }
+func (b *bed) SetAudit(_, state string)                       { b.stored = state }
 func (b *bed) Describe(snapshot.Table) sweep.Table {
 	b.t.Fatal("keys are deleted")
 	return sweep.Table{}
@@ -133,7 +135,7 @@ func TestRepairsStopAboveTheLimitAndIfTheyHaveNoEffect(t *testing.T) {
 
 func TestRowsThatMayBeKeptOnPurposeAreNotDeleted(t *testing.T) {
 	for why, keep := range map[string]func(*bed){
-		"the table has a warning":              func(b *bed) { b.stale = true },
+		"the table has a warning":              func(b *bed) { b.marks = make([]checkpoint.StaleMark, 1) },
 		"snapshots of the table are off":       func(b *bed) { b.unread = true },
 		"a warning of the table was dismissed": func(b *bed) { b.KeepRows(b.Tables()[0], b.now) },
 	} {

@@ -53,7 +53,7 @@ func (a *Auditor) compareAgain(t *table) {
 func (a *Auditor) whyKeep(t *table) string {
 	switch {
 	case t.answers:
-	case a.host.Stale(t.def):
+	case len(a.host.Marks(t.def.String())) > 0:
 		return "the table has a warning, which snapshot --dismiss accepts"
 	case !t.state.Kept.IsZero():
 		return "a warning of the table was dismissed"

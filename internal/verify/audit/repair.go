@@ -9,6 +9,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -70,7 +72,7 @@ func (a *Auditor) report(t *table) {
 
 // whyNoRepair returns advice for the operator, or "" if the differences are repaired now.
 func (a *Auditor) whyNoRepair(t *table) string {
-	r, command := &t.result, strings.Replace(plan.VerifyCommand(t.def), " verify", " verify --repair", 1)
+	r, command := &t.result, "walrelay verify --repair -c FILE --table "+quoting.Shell(t.def.String())
 	lastResort := "read the whole table again with: " + plan.RepairCommand(t.def)
 	if t.def.Outbox {
 		lastResort = "list them with: " + plan.VerifyCommand(t.def)
@@ -146,7 +148,7 @@ func (a *Auditor) readRows(t *table) {
 			t.repaired(a.now)
 		}
 		if t.def.Outbox && r.Unchecked == 0 && t.repairs.sent >= r.Differences["missing"] {
-			a.host.EventsSent(t.def)
+			a.host.EventsSent(t.def.String())
 		}
 		t.state.Requested = t.state.Requested && !t.answers
 		a.endRepair(t)
@@ -217,30 +219,27 @@ func (a *Auditor) Delivered() {
 	a.sweeper.Delivered()
 }
 
-// sweepHost is the Auditor as its Sweeper sees it.
-type sweepHost struct{ *Auditor }
-
 // StoreRepair implements sweep.Host. Nothing is stored: the next session compares again.
-func (sweepHost) StoreRepair(sweep.Table, *checkpoint.Repair) {}
+func (*Auditor) StoreRepair(sweep.Table, *checkpoint.Repair) {}
 
 // Reading implements sweep.Host.
-func (a sweepHost) Reading(t sweep.Table) bool { return a.host.Busy(a.tables[t.String()].def) }
+func (a *Auditor) Reading(t sweep.Table) bool { return a.host.State(a.tables[t.String()].def).Busy() }
 
 // Keeps implements sweep.Host.
-func (a sweepHost) Keeps(t sweep.Table) bool { return !a.tables[t.String()].state.Kept.IsZero() }
+func (a *Auditor) Keeps(t sweep.Table) bool { return !a.tables[t.String()].state.Kept.IsZero() }
 
 // Obstructed implements sweep.Host.
-func (a sweepHost) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
+func (a *Auditor) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
 	a.Swept(t, r, sweep.Outcome{Obstacle: why})
 }
 
 // Swept implements sweep.Host.
-func (a sweepHost) Swept(swept sweep.Table, _ checkpoint.Repair, o sweep.Outcome) {
+func (a *Auditor) Swept(swept sweep.Table, _ checkpoint.Repair, o sweep.Outcome) {
 	t := a.tables[swept.String()]
 	if why := o.Obstacle; why != sweep.NoObstacle {
 		a.o.Logger.Warn().Stringer("table", swept).Str("why", string(why)).Msg("the audit cannot delete all extra keys")
 	}
-	a.host.HoldDeletes(swept, o)
+	a.host.HoldDeletes(swept, policy.Request, o)
 	t.repairs.sent += o.Deleted
 	t.repairs.keeps = !o.Complete()
 	a.setPhase(t, reading)

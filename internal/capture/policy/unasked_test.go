@@ -1,4 +1,4 @@
-package capture
+package policy
 
 import (
 	"testing"

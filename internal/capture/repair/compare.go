@@ -1,0 +1,74 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// Compare reports whether a table's topic has exactly its rows. It needs the stream to continue meanwhile.
+type Compare func(ctx context.Context, table string) (equal bool, err error)
+
+// ErrTableWanted is the error of a Compare that has given way to DDL. It is repeated.
+var ErrTableWanted = errors.New("another session waits for a lock on the table")
+
+// A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
+// comparison that began after it has ended. So a restart compares again.
+func (s *Set) doubt(t snapshot.Table, why string) {
+	if s.comparing == t.String() {
+		s.comparing = "" // its result may be older than this difference
+	}
+	s.members.MarkStale(t.String(), t.OID, string(policy.PendingComparison)+why,
+		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
+	s.o.Logger.Info().Stringer("table", t).Str("why", why).Msg(logmsg.TableInDoubt)
+}
+
+// CompareNext starts to compare a table that is in doubt, unless a comparison is running.
+func (s *Set) CompareNext() {
+	if s.gaveWay { // the next round of updates tries again
+		s.gaveWay = false
+		return
+	}
+	if !s.members.InDoubt() {
+		return
+	}
+	for _, t := range s.schedule.Published {
+		if s.comparisonRuns || s.State(t) != policy.Comparing {
+			continue
+		}
+		s.comparing = t.String()
+		if s.o.Compare == nil { // the configuration has changed
+			s.compared(t.OID, false, nil)
+			continue
+		}
+		s.comparisonRuns = true
+		s.o.Sweep.Run(func(ctx context.Context) func() {
+			equal, err := s.o.Compare(ctx, t.String())
+			return func() { s.compared(t.OID, equal, err) }
+		})
+	}
+}
+
+// compared ends the doubt about a table. It is repaired unless it equals its topic; err is why that is unknown.
+func (s *Set) compared(oid uint32, equal bool, err error) {
+	s.comparisonRuns, s.gaveWay = false, errors.Is(err, ErrTableWanted)
+	t, published := s.schedule.Table(oid)
+	why, doubted := policy.PendingComparison.In(s.members.Member(t.String()))
+	if s.gaveWay || !published || !doubted || s.comparing != t.String() {
+		return
+	}
+	s.members.RemoveMarks(t.String(), policy.PendingComparison.Is)
+	if equal {
+		s.o.Logger.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
+		return
+	}
+	if err != nil {
+		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
+	}
+	s.Order(membership.Need{Table: t, Cause: membership.CauseOf(why), Why: why})
+}
