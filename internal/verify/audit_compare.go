@@ -54,11 +54,6 @@ func (s *records) garbage(r *kgo.Record) error {
 	return s.put()
 }
 
-// isOurs reports whether records end in a row that is certainly the table's.
-func isOurs(changes []change) bool {
-	return isAlive(changes) && changes[len(changes)-1].flags&flagUnsure == 0
-}
-
 // lacksRows reports whether a row without a record is in order.
 func (p *auditPass) lacksRows() bool {
 	return p != nil && !p.task.Strict && (p.loss.expired || p.task.Unread || p.c.noSnapshot)
@@ -95,7 +90,7 @@ func (p *auditPass) compareDigests(c *comparison, w *worker, key []byte, changes
 	}
 	live := c.folded(changes)
 	certain, uncertain := cutUncertain(live)
-	if len(rows) == 0 && (len(uncertain) > 0 || !isOurs(certain) || c.keeps(w, certain)) {
+	if len(rows) == 0 && (len(uncertain) > 0 || !c.isExtra(w, certain)) {
 		return
 	}
 	for _, x := range live[max(len(certain)-1, 0):] {
@@ -125,7 +120,7 @@ func (p *auditPass) compareColumns(c *comparison, w *worker, key []byte, changes
 		p.current = live[len(live)-1].order
 	}
 	switch alive := isAlive(certain); {
-	case len(rows) == 0 && (!isOurs(certain) || c.keeps(w, certain)):
+	case len(rows) == 0 && !c.isExtra(w, certain):
 	case !alive:
 		c.addMismatch(w, Difference{Kind: kindMissing, Key: key, id: rows[0].id}, false)
 	case len(rows) == 0:

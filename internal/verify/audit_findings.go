@@ -154,6 +154,9 @@ func (p *auditPass) confirm(ctx context.Context, total *TableReport) error {
 		r.Unchecked += total.deadLetters
 		p.scheduleFull(total)
 	}
+	coverage := c.coverage(total)
+	coverage.Unrecorded = r.Unchecked
+	r.Gap = coverage.Gap()
 	for _, x := range f.list[:min(len(f.list), maxFound)] {
 		r.Examples = append(r.Examples, audit.Example{Kind: x.Kind, Key: p.exampleKey(&x), Columns: x.Columns})
 	}

@@ -362,10 +362,7 @@ func compareDigests(c *comparison, w *worker, key []byte, changes []change, rows
 	changes = c.folded(changes)
 	alive := isAlive(changes)
 	switch {
-	case !alive && len(rows) == 0:
-	case len(rows) == 0 && changes[len(changes)-1].flags&flagUnsure != 0:
-		w.report.unsure++
-	case len(rows) == 0 && c.keeps(w, changes):
+	case len(rows) == 0 && !c.isExtra(w, changes):
 	case alive && len(rows) == 1 && bytes.Equal(changes[len(changes)-1].row, rows[0].value):
 		w.report.Compared++
 		w.report.Equal++

@@ -40,16 +40,11 @@ func compareColumns(c *comparison, w *worker, key []byte, changes []change, rows
 	}
 	alive := isAlive(changes)
 	switch {
-	case !alive && len(rows) == 0:
+	case len(rows) == 0 && !c.isExtra(w, changes):
 		return
 	case !alive:
 		w.report.Compared++
 		c.addMismatch(w, Difference{Kind: kindMissing, Key: key, Table: rows[0].value}, uncertain)
-		return
-	case len(rows) == 0 && changes[len(changes)-1].flags&flagUnsure != 0:
-		w.report.unsure++
-		return
-	case len(rows) == 0 && c.keeps(w, changes):
 		return
 	case len(rows) == 0:
 		last := &changes[len(changes)-1]
@@ -87,6 +82,19 @@ func (c *comparison) lacksPreviousKey(changes []change) bool {
 
 func isAlive(changes []change) bool {
 	return len(changes) > 0 && changes[len(changes)-1].kind == kindSet
+}
+
+// isOurs reports whether records end in a row that is certainly the table's.
+func isOurs(changes []change) bool {
+	return isAlive(changes) && changes[len(changes)-1].flags&flagUnsure == 0
+}
+
+// isExtra reports whether the records of a key without a row are a difference. It counts a key that is not judged.
+func (c *comparison) isExtra(w *worker, changes []change) bool {
+	if isAlive(changes) && !isOurs(changes) {
+		w.report.unsure++
+	}
+	return isOurs(changes) && !c.keeps(w, changes)
 }
 
 // equal reports whether the records fold to the row, or to no row if rows is empty.

@@ -6,8 +6,10 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // refuseIncomplete is for a comparison without differences. It records what that could not see, and returns a refusal if
@@ -24,10 +26,11 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 	if c.o.forConnector && c.audit == nil {
 		return nil // it only asks whether a read would send anything else
 	}
-	total.Incomplete = c.incomplete(total)
 	marks := membership.StaleMarks(table, cp.Members[table])
+	total.doubted = len(marks) > 0
 	why, mark := c.blindSpot(total, marks)
 	if why == "" {
+		c.explainGap(total)
 		return nil
 	}
 	return &checkpoint.Refusal{
@@ -44,33 +47,40 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 		noGap := func(m checkpoint.StaleMark) bool { return !policy.PendingEvents.Is(m) }
 		marks = slices.DeleteFunc(slices.Clone(marks), noGap)
 	}
-	switch {
+	switch gap := c.coverage(total).Gap(); {
 	case len(marks) == 0:
 		return "", mark
 	case total.unverified > 0:
 		why = fmt.Sprintf("%d rows have no event, and may or may not be older than the connector", total.unverified)
 	case c.table.Outbox && total.Rows == 0 && c.audit == nil: // an audit reads only the new rows
 		why = "the table keeps no rows to compare events with"
-	case c.expired || total.unsure > 0:
-		why = c.incomplete(total)
+	case gap == fold.Expired, gap == fold.UnprovenKeys:
+		why = string(gap)
 	}
 	return why, marks[len(marks)-1]
 }
 
-// incomplete returns why the fold of a table's topic does not show all that consumers hold against the table, or "".
-func (c *tablePass) incomplete(total *TableReport) string {
-	switch {
-	case c.table.Outbox: // each row has its event, whatever else is gone
-		return ""
-	case c.expired:
-		return "retention has removed records, whose keys consumers may still have"
-	case total.unsure > 0:
-		return fmt.Sprintf("%d keys without a row may belong to this table or to another", total.unsure)
-	case total.lostHistory && total.gone+total.skipped > 0:
-		return fmt.Sprintf("%d excused differences may come from a history that the server has lost",
-			total.gone+total.skipped)
-	case total.Kept > 0:
-		return fmt.Sprintf("%d keys without a row are kept on purpose", total.Kept)
+// coverage returns what the passes over a table have left open. For an outbox it is complete: each row has its event,
+// whatever else is gone.
+func (c *tablePass) coverage(total *TableReport) fold.Coverage {
+	v := fold.Coverage{
+		Expiry: c.expiry, Doubted: total.doubted || total.lostHistory, Unproven: total.unsure, Kept: total.Kept,
 	}
-	return ""
+	if total.lostHistory {
+		v.Lost = total.gone + total.skipped
+	}
+	return v
+}
+
+// explainGap records why a table without differences is not known to equal its topic, and what ends that.
+func (c *tablePass) explainGap(total *TableReport) {
+	gap := c.coverage(total).Gap()
+	total.Incomplete = string(gap)
+	switch gap {
+	case fold.Complete:
+	case fold.UnprovenKeys:
+		total.Remedy = "give the table a topic of its own (topics.table), or check those keys in the consumers"
+	default:
+		total.Remedy = "to make the consumers' copies equal the table, run: " + plan.RepairCommand(c.table)
+	}
 }

@@ -68,8 +68,9 @@ type TableReport struct {
 	Notes   []string `json:"notes,omitempty"`
 	// Refused is the reason why the table could not be compared. If it is set, the counts are not valid.
 	Refused string `json:"refused,omitempty"`
-	// Incomplete is why the table is not known to equal its topic, although no difference was found.
+	// Incomplete is why the table is not known to equal its topic, although no difference was found. Remedy ends that.
 	Incomplete string `json:"incomplete,omitempty"`
+	Remedy     string `json:"remedy,omitempty"`
 	// Found lists the first differences. The counts above cover all of them.
 	Found []Difference `json:"found,omitempty"`
 
@@ -87,6 +88,7 @@ type TableReport struct {
 	rewound     int64 // keys whose last record is an older one from a replay
 
 	firstAccepted string
+	doubted       bool // the connector warns about the topic
 	lostHistory   bool // the topic has records that this server has never committed
 	keepsDeleted  bool // the publication omits deletes
 }
@@ -233,6 +235,9 @@ func (t *TableReport) write(b *strings.Builder) {
 	if t.Differences() > 0 {
 		fmt.Fprintf(b, "  missing %d, extra %d, differing %d, doubled %d, disordered %d, unreadable %d\n",
 			t.Missing, t.Extra, t.Differing, t.Doubled, t.Disordered, t.Unreadable)
+	}
+	if t.Remedy != "" {
+		fmt.Fprintf(b, "  %s\n", quoting.Terminal(t.Remedy))
 	}
 	for _, note := range t.Notes {
 		fmt.Fprintf(b, "  note: %s\n", quoting.Terminal(note))

@@ -47,7 +47,7 @@ type tablePass struct {
 	noSnapshot bool   // no snapshot has read the table
 	firstRows  string // see firstRowsOf
 	deleted    bool   // the topic's oldest records are gone
-	expired    bool   // consumers may still have their keys
+	expiry     fold.Expiry
 	// noTopic is the refusal for a topic that is not created yet. That is in order while the table has no row.
 	noTopic       error
 	sample        sample
@@ -411,9 +411,10 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 		return err
 	}
 	s.count()
-	for partition, offset := range start { // a truncate makes up for what is gone before it
-		_, truncated := s.truncated[partition]
-		c.expired = c.expired || offset > 0 && !truncated
+	c.expiry = fold.Expiry{}
+	c.expiry.Continue(nil, start)
+	for partition := range s.truncated {
+		c.expiry.Truncate(partition)
 	}
 	k.truncated, k.snapshotLSN = s.truncated, s.snapshotLSN
 	if s.restarted {

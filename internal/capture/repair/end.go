@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/verify/audit"
@@ -159,7 +160,7 @@ func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
 	}
 	s.members.RepairDone(t.String())
 	s.HoldDeletes(t, r.Reason, o)
-	if o.Expired {
+	if o.Gap() == fold.Expired {
 		s.markExpired(t)
 	}
 	if o.Obstacle != sweep.NoObstacle {
@@ -167,7 +168,7 @@ func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
 	}
 	p, _ := s.schedule.Progress(t.OID)
 	removed := r.Offsets != nil || !r.Truncate.IsZero() || p.Request != nil && p.Request.Replace
-	if removed && o.Complete() && s.Keeps(t) {
+	if removed && o.DeletedAll() && s.Keeps(t) {
 		s.o.OnKept(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}, time.Time{})
 	}
 }

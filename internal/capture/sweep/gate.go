@@ -11,15 +11,14 @@ import (
 // Outcome is how a sweep has ended.
 type Outcome struct {
 	Deleted int64
-	// These count the keys whose deletes wait for approval. See policy.Gate.
-	AboveLimit, Kept, Unproven int64
-	// Expired means that consumers may have keys whose records are no longer in the topic.
-	Expired  bool
-	Obstacle Obstacle
+	// The deletes of Kept, Unproven and AboveLimit keys wait for approval. See policy.Gate.
+	fold.Coverage
+	AboveLimit int64
+	Obstacle   Obstacle
 }
 
-// Complete reports whether every key in the topic that is gone was deleted.
-func (o Outcome) Complete() bool {
+// DeletedAll reports whether every key in the topic that is gone was deleted.
+func (o Outcome) DeletedAll() bool {
 	return o.AboveLimit+o.Kept+o.Unproven == 0 && o.Obstacle == NoObstacle
 }
 
@@ -74,13 +73,13 @@ func (k *keys) applyLimit(ctx context.Context) error {
 
 // outcome is valid once next has returned no key.
 func (k *keys) outcome() Outcome {
-	o := Outcome{Kept: k.count(policy.WaitKept), Unproven: k.count(policy.WaitUnproven)}
+	o := Outcome{Coverage: fold.Coverage{Kept: k.count(policy.WaitKept), Unproven: k.count(policy.WaitUnproven)}}
 	if k.aboveLimit {
 		o.AboveLimit = k.count(policy.Delete)
 	}
 	if k.only == nil { // otherwise a comparison has judged the rest of the topic
 		// Before a first snapshot, only a record shows that the table has used the topic.
-		o.Expired = len(k.expired) > 0 && (k.used || !k.source.first)
+		o.Expiry, o.Doubted = k.expiry, k.used || !k.source.first
 		o.Obstacle = k.keyless.obstacle()
 	}
 	if k.count(policy.Leave) > 0 {

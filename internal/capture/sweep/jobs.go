@@ -164,10 +164,8 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 	}
 	for partition := range end {
 		start[partition] = max(starts[topic][partition], k.read[partition])
-		if starts[topic][partition] > k.read[partition] {
-			k.expired[partition] = true
-		}
 	}
+	k.expiry.Continue(k.read, starts[topic])
 	if k.only != nil && !k.source.NamesConnector() && k.source.copies == nil {
 		if err := k.findCopies(ctx, from, starts[topic], end); err != nil {
 			return err

@@ -34,7 +34,7 @@ type keys struct {
 	read      fold.Offsets     // the topic is in spill up to here
 	truncates map[int32]uint64 // how many of the table's truncates each partition has
 	keyless   keylessRows      // the old ones
-	expired   map[int32]bool   // partitions from which retention has removed records after the table's last truncate
+	expiry    fold.Expiry
 	// used means that the topic has an old record that may be the table's.
 	used   bool
 	entry  []byte
@@ -86,8 +86,8 @@ func newKeys(s *source, r checkpoint.Repair, dir string, memory int64) *keys {
 	return &keys{
 		source: s, repair: r, dir: dir, memory: memory, spill: fold.NewSpill(dir, memory/3, 0),
 		read: fold.Offsets{}, truncates: map[int32]uint64{}, keyless: keylessRows{},
-		expired: map[int32]bool{},
-		census:  newCensus(s.Router.Name, r.Offsets),
+		expiry: fold.Expiry{},
+		census: newCensus(s.Router.Name, r.Offsets),
 	}
 }
 
@@ -145,7 +145,7 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 		case op == 't' && whose == fold.Own:
 			k.truncates[r.Partition]++
 			delete(k.keyless, r.Partition)
-			delete(k.expired, r.Partition)
+			k.expiry.Truncate(r.Partition)
 			return nil
 		case op == 't':
 			return nil

@@ -461,7 +461,7 @@ func (s *Sweeper) nextPage(f *folding) {
 
 func (s *Sweeper) foldDone(f *folding) {
 	if c := f.keys.census; c.tables != nil {
-		c.expired = len(f.keys.expired) > 0
+		c.expired = len(f.keys.expiry) > 0
 		s.censuses[f.repair.table.Topic] = c
 	}
 	if f.repair.Truncate != f.keys.repair.Truncate {

@@ -133,8 +133,8 @@ INSERT INTO users VALUES ('ada@example.com')`)
 	if strings.Contains(fmt.Sprint(s), "eve@") {
 		t.Errorf("the status shows a masked column: %+v", s)
 	}
-	if s = b.waitEqual(p, "public.expiring"); s.Unchecked != 20 {
-		t.Errorf("after retention: %+v, want 20 unchecked rows", s)
+	if s = b.waitEqual(p, "public.expiring"); s.Unchecked != 20 || strings.Contains(s.Summary, "equal") {
+		t.Errorf("after retention: %+v, want 20 unchecked rows, and no claim of equality", s)
 	}
 	b.expectRepairs(b.topic("calm"))
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
@@ -104,6 +105,7 @@ type table struct {
 	answers bool
 	until   int // the poll that ends held
 	repairs repairLog
+	gap     fold.Gap // of the current round; a restart keeps only that there was one
 }
 
 type job struct {
@@ -414,7 +416,7 @@ func (a *Auditor) finish(t *table) {
 		t.endPart()
 	}
 	if s.Requested != before.Requested || s.Round != before.Round || !s.Kept.Equal(before.Kept) ||
-		a.now.Sub(t.saved) >= storeInterval || !s.Equal.Equal(before.Equal) && !before.Equal.After(s.Differed) {
+		a.now.Sub(t.saved) >= storeInterval || s.Equal.Compare(s.Differed) != before.Equal.Compare(before.Differed) {
 		a.store(t)
 	}
 	a.setPhase(t, idle)
@@ -425,7 +427,10 @@ func (t *table) endPart() {
 	s, r := &t.state, &t.result
 	if t.task.From == 0 {
 		s.Round = Round{Began: r.Began.UTC().Truncate(time.Millisecond), Width: s.Round.Width}
-		t.shown.Unchecked, t.shown.Intended = 0, 0
+		t.shown.Unchecked, t.shown.Intended, t.gap = 0, 0, fold.Complete
+	}
+	if r.Gap != fold.Complete && len(r.Differences) == 0 && !s.Round.Differs {
+		t.gap, s.Differed = r.Gap, s.Round.Began
 	}
 	t.shown.Unchecked += r.Unchecked
 	t.shown.Intended += r.Kept + r.Skipped
@@ -439,6 +444,7 @@ func (t *table) endPart() {
 	}
 	if !s.Round.Differs {
 		s.Equal, s.Differences, s.Events = s.Round.Began, nil, r.Events
+		t.shown.Incomplete = string(t.gap)
 		t.shown.Examples, t.shown.Advice, t.repairs = nil, "", repairLog{}
 	}
 	s.Round = Round{}

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
@@ -116,6 +117,19 @@ func TestTheStatusSaysEqualOnlyAfterAComparison(t *testing.T) {
 	b.restart()
 	b.expect("not compared since the repair")
 	b.answer(Result{})
+	b.expect("compared and equal up to")
+}
+
+func TestAnIncompleteComparisonIsNotEqualAlsoAfterARestart(t *testing.T) {
+	b := newBed(t)
+	b.answer(Result{})
+	b.now = b.now.Add(time.Second)
+	b.answer(Result{Gap: fold.KeptKeys})
+	b.expect("no difference up to 14:03:09 UTC, but incomplete, because keys without a row are kept")
+	b.restart()
+	b.expect("no difference up to 14:03:09 UTC, but incomplete")
+	b.answer(Result{})
+	b.restart()
 	b.expect("compared and equal up to")
 }
 

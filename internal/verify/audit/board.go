@@ -17,8 +17,10 @@ type TableStatus struct {
 	Table string `json:"table"`
 	// Summary has the other fields as a sentence.
 	Summary string `json:"summary"`
-	// Equal is the time up to which the topic was found equal to the table; zero for never.
+	// Equal is the time up to which no difference was found; zero for never.
 	Equal time.Time `json:"equal_up_to,omitzero"`
+	// Incomplete is why that does not show the topic to be equal to the table.
+	Incomplete string `json:"incomplete,omitempty"`
 	// Outdated is set if the topic has differed since then.
 	Outdated bool `json:"outdated,omitempty"`
 	// Unchecked counts the rows that had no record to compare with.
@@ -84,10 +86,14 @@ func (s *TableStatus) summarize(now time.Time) string {
 			add("%s", s.Advice)
 		}
 	case s.Problem != "":
-	case s.Equal.After(s.differed): // an earlier comparison says nothing about a topic that has differed since
-		add("compared and equal up to %s", clock(s.Equal, now))
+	case !s.Equal.IsZero() && !s.Outdated: // an earlier comparison says nothing about a topic that has differed since
+		if s.Incomplete != "" {
+			add("no difference up to %s, but incomplete, because %s", clock(s.Equal, now), s.Incomplete)
+		} else {
+			add("compared and equal up to %s", clock(s.Equal, now))
+		}
 		if s.Unchecked > 0 {
-			add("%d rows have no record to compare with", s.Unchecked)
+			add("%d rows are not compared", s.Unchecked)
 		}
 		if s.Intended > 0 {
 			add("%d rows differ on purpose (source.skip, the publication or --dismiss)", s.Intended)
@@ -126,7 +132,7 @@ func NewBoard(reg prometheus.Registerer) *Board {
 		tables: map[string]TableStatus{},
 		verified: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "walrelay_audit_verified_timestamp_seconds",
-			Help: "Time up to which the audit found a table equal to its topic; 0 for never.",
+			Help: "Time up to which the audit found no difference between a table and its topic; 0 for never.",
 		}, []string{"table"}),
 		open: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "walrelay_audit_open_differences", Help: "Differences that the audit found and that are not repaired.",
@@ -147,8 +153,12 @@ func (b *Board) Status(now time.Time) []TableStatus {
 	list := slices.Collect(maps.Values(b.tables))
 	b.mu.Unlock()
 	for i := range list {
-		list[i].Summary = list[i].summarize(now)
-		list[i].Outdated = !list[i].Equal.IsZero() && !list[i].Equal.After(list[i].differed)
+		s := &list[i]
+		s.Outdated = !s.Equal.IsZero() && s.Equal.Before(s.differed)
+		if s.Incomplete == "" && !s.Equal.IsZero() && s.Equal.Equal(s.differed) {
+			s.Incomplete = "not everything could be compared before the last restart"
+		}
+		s.Summary = s.summarize(now)
 	}
 	slices.SortFunc(list, func(x, y TableStatus) int { return cmp.Or(x.rank()-y.rank(), cmp.Compare(x.Table, y.Table)) })
 	return list

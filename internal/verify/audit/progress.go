@@ -23,7 +23,7 @@ func Progress(tables []TableStatus, now time.Time) string {
 			failed++
 		case t.Equal.IsZero() || t.Outdated:
 			pending++
-		case t.Unchecked > 0:
+		case t.Incomplete != "":
 			partly++
 		default:
 			if equal++; t.Equal.Before(oldest) {
@@ -40,7 +40,7 @@ func Progress(tables []TableStatus, now time.Time) string {
 			parts = append(parts, fmt.Sprint(n, " ", what))
 		}
 	}
-	add(partly, "with rows that have no record to compare with")
+	add(partly, "compared only in part")
 	add(differ, "different")
 	add(failed, "not comparable")
 	add(pending, "not compared yet")

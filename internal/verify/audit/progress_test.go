@@ -11,14 +11,14 @@ func TestProgressCountsOnlyCompleteComparisonsAsEqual(t *testing.T) {
 	b := NewBoard(nil)
 	for _, s := range []TableStatus{
 		{Table: "equal", Equal: now}, {Table: "earlier", Equal: early}, {Table: "new"},
-		{Table: "repaired", Equal: early, differed: now}, {Table: "expired", Equal: now, Unchecked: 1},
+		{Table: "repaired", Equal: early, differed: now}, {Table: "expired", Equal: now, differed: now},
 		{Table: "differs", Equal: early, Differences: map[string]int64{"missing": 1}},
 		{Table: "unreadable", Equal: early, Problem: "denied"},
 	} {
 		b.set(s, false)
 	}
 	tables := b.Status(now)
-	want := "2 of 7 tables compared and equal up to 08:00:00 UTC, 1 with rows that have no record to compare with, " +
+	want := "2 of 7 tables compared and equal up to 08:00:00 UTC, 1 compared only in part, " +
 		"1 different, 1 not comparable, 2 not compared yet"
 	if got := Progress(tables, now); got != want {
 		t.Errorf("got %q", got)

@@ -241,6 +241,6 @@ func (a *Auditor) Swept(swept sweep.Table, _ checkpoint.Repair, o sweep.Outcome)
 	}
 	a.host.HoldDeletes(swept, policy.Request, o)
 	t.repairs.sent += o.Deleted
-	t.repairs.keeps = !o.Complete()
+	t.repairs.keeps = !o.DeletedAll()
 	a.setPhase(t, reading)
 }

@@ -10,9 +10,9 @@ import (
 
 // State is the content of checkpoint.Member.Audit. It holds no decision to send a record.
 type State struct {
-	// Equal is the time up to which the topic was found equal to the table; zero for never.
+	// Equal is the time up to which no difference was found; zero for never.
 	Equal time.Time `json:"equal,omitzero"`
-	// Differed is when the last differences were found.
+	// Differed is when the last differences were found. It is the same as Equal if that comparison was incomplete.
 	Differed time.Time `json:"differed,omitzero"`
 	// Tried is when the last comparison began. The table with the oldest is next.
 	Tried time.Time `json:"tried,omitzero"`

@@ -38,6 +38,8 @@ type Result struct {
 	Unchecked int64
 	// Kept counts the extra keys that State.Kept covers, and Skipped the rows whose changes are left out on purpose.
 	Kept, Skipped int64
+	// Gap is why the table is not known to equal its topic even if there are no differences.
+	Gap fold.Gap
 
 	Differences map[string]int64 // by kind
 	Examples    []Example

@@ -204,7 +204,7 @@ function tableRows({captured = {}, snapshot, audit = [], details = []}) {
     if (t.state !== 'done') Object.assign(row(name), {state: `snapshot ${t.state}`, rank: troubles.length});
     else if (rows.get(name)?.rows <= 0 && t.rows) row(name).rows = t.rows; // it was not analyzed yet
   }
-  for (const t of audit) if (!t.outdated && !t.differences) row(t.table).compared = t.equal_up_to;
+  for (const t of audit) if (!t.outdated && !t.differences && !t.incomplete) row(t.table).compared = t.equal_up_to;
   troubles.forEach(([code, state, tone], rank) => details.filter(d => d.code === code).flatMap(d => d.tables)
     .forEach(name => rank < row(name).rank && Object.assign(row(name), {state, tone, rank})));
   return [...rows.values()].sort((a, b) => a.rank - b.rank || (a.name < b.name ? -1 : 1));
