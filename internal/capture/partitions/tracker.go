@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -35,6 +36,8 @@ type Tracker struct {
 	attached map[uint32]map[uint32]attachedPart // partitions whose read is not scheduled yet
 	files    []Change                           // changes with new files that are not checked yet
 	dirty    map[uint32]bool
+	// firstWriters holds the xid with which the stream has introduced each leaf that no known tree has yet.
+	firstWriters map[uint32]uint32
 }
 
 // MarkStale records that the topic of a table may not match it. It keeps the last text for each reason.
@@ -45,7 +48,7 @@ func NewTracker(known map[uint32]checkpoint.Tree, s *plan.Schedule, mark MarkSta
 	p := &Tracker{
 		schedule: s, mark: mark, log: log,
 		known: map[uint32]checkpoint.Tree{}, next: map[uint32]checkpoint.Tree{},
-		attached: map[uint32]map[uint32]attachedPart{}, dirty: map[uint32]bool{},
+		attached: map[uint32]map[uint32]attachedPart{}, dirty: map[uint32]bool{}, firstWriters: map[uint32]uint32{},
 	}
 	maps.Copy(p.known, known)
 	return p
@@ -61,7 +64,7 @@ func (p *Tracker) Update(changes []Change, received checkpoint.LSN, now time.Tim
 	}
 	p.checkFiles(received)
 	for root, parts := range p.attached {
-		if p.readAttached(root, parts, now) {
+		if p.readAttached(root, parts, received, now) {
 			delete(p.attached, root)
 		}
 	}
@@ -107,6 +110,7 @@ func (p *Tracker) reportReturned(t snapshot.Table, names string) {
 func (p *Tracker) store(root uint32, tree checkpoint.Tree) {
 	tree = maps.Clone(tree)
 	for oid, part := range tree {
+		delete(p.firstWriters, oid)
 		if old := p.known[root][oid]; old.File == part.File {
 			part.Truncated = old.Truncated
 			tree[oid] = part
@@ -117,53 +121,67 @@ func (p *Tracker) store(root uint32, tree checkpoint.Tree) {
 }
 
 // readAttached schedules a read of attached partitions. It returns false if that must be retried later.
-func (p *Tracker) readAttached(root uint32, parts map[uint32]attachedPart, now time.Time) bool {
+func (p *Tracker) readAttached(root uint32, parts map[uint32]attachedPart, received checkpoint.LSN, now time.Time) bool {
 	t, ok := p.schedule.Table(root)
 	if !ok {
 		return true // if the table returns, it is read in full
 	}
 	var list []string
-	for _, part := range parts {
-		list = append(list, part.name)
+	for oid, part := range parts {
+		if received < part.walEnd {
+			return false
+		}
+		if !p.attachedEmpty(oid, part) {
+			list = append(list, part.name)
+		}
+	}
+	if list == nil {
+		return true
 	}
 	slices.Sort(list)
 	names := summarize(list)
 	log := p.log.With().Str("table", t.String()).Str("partitions", names).Logger()
 	s, known := p.schedule.Progress(root)
-	switch {
-	case !p.schedule.Wanted(t) && p.SkipsAttached && !t.Outbox:
-		p.warnf(t, causeAttached, names, "was attached to %s: PostgreSQL 14 may have left out its first changes; "+
-			"repair with: %s", t, plan.RepairCommand(t))
-		log.Error().Str("hint", plan.RepairCommand(t)).Msg("partition with rows was attached; " +
-			"PostgreSQL 14 may have left out its first changes, and snapshots of the table are off")
-		return true
-	case !p.schedule.Wanted(t) && !p.SkipsAttached:
+	facts := policy.Facts{Wanted: p.schedule.Wanted(t), Partial: !t.Outbox && !t.Whole && !s.Whole}
+	switch reads := policy.Decide(policy.Attached, facts).Reads(); {
+	case facts.Wanted && !t.Outbox && s.State == checkpoint.TableWaiting && readsAllRows(s),
+		reads && s.State == checkpoint.TablePending && s.Began.IsZero() && readsAllRows(s) &&
+			!p.SkipsAttached: // only a read that still waits comes after the new walsender
+		// The scheduled read has not started and will include these rows.
+	case !reads:
+		p.reportUnread(t, names, log)
+	case known && s.State != checkpoint.TableDone:
+		return false
+	default:
+		t, request := newRequest(t, parts, now)
+		p.schedule.Read(t, request)
+		log.Info().Str("request", request.ID).Msg(logmsg.PartitionAttached)
+	}
+	return true
+}
+
+// reportUnread says why the rows of attached partitions are not read.
+func (p *Tracker) reportUnread(t snapshot.Table, names string, log zerolog.Logger) {
+	switch wanted := p.schedule.Wanted(t); {
+	case !wanted && !p.SkipsAttached:
 		log.Warn().Msg("partition with rows was attached; its rows are not sent because snapshots of the table are off")
-		return true
 	case t.Outbox:
 		remedy := "insert as new rows only those that this command lists as missing: " + plan.VerifyCommand(t)
 		p.warnf(t, causeAttached, names,
 			"was attached to outbox table %s: its existing rows are not sent as events; %s", t, remedy)
 		log.Error().Str("hint", remedy).Msg("partition with rows was attached to an outbox table; " +
 			"its rows are not sent because they may have been published before")
-		return true
-	case known && s.State == checkpoint.TableWaiting && readsAllRows(s),
-		known && s.State == checkpoint.TablePending && s.Began.IsZero() && readsAllRows(s) && !s.Whole && !t.Whole &&
-			!p.SkipsAttached: // only a read that still waits comes after the new walsender
-		return true // the scheduled read has not started and will include these rows
-	case t.Whole || s.Whole:
+	case !wanted:
+		p.warnf(t, causeAttached, names, "was attached to %s: PostgreSQL 14 may have left out its first changes; "+
+			"repair with: %s", t, plan.RepairCommand(t))
+		log.Error().Str("hint", plan.RepairCommand(t)).Msg("partition with rows was attached; " +
+			"PostgreSQL 14 may have left out its first changes, and snapshots of the table are off")
+	default:
 		p.warnf(t, causeAttached, names, "was attached to %s, which can only be read whole: "+
 			"its existing rows are missing; repair with: %s", t, plan.RepairCommand(t))
 		log.Error().Str("hint", plan.RepairCommand(t)).Msg("partition with rows was attached to a keyless table, " +
 			"which can only be read whole; its rows are missing from the topic")
-		return true
-	case known && s.State != checkpoint.TableDone:
-		return false
 	}
-	t, request := newRequest(t, parts, now)
-	p.schedule.Read(t, request)
-	log.Info().Str("request", request.ID).Msg(logmsg.PartitionAttached)
-	return true
 }
 
 func readsAllRows(p checkpoint.TableProgress) bool { return p.Request == nil || p.Request.Where == "" }

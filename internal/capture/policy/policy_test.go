@@ -51,18 +51,20 @@ func TestTheManualHasTheDecision(t *testing.T) {
 	eachNeed(func(o Origin, f Facts) {
 		holds := map[string]bool{
 			"found or in doubt": o == Detected || o == Doubted, "in doubt": o == Doubted, "`--replace`": o == Replace,
-			"any": true, "always": true,
+			"any": true, "always": true, "an attached partition": o == Attached, "an unsent truncate": o == Truncated,
+			"an impossible sweep": o == Unswept, "found, in doubt or approved": o == Detected || o == Doubted || o == Admitted,
+			"an attached partition or an entering row": o == Attached || o == Entered,
 
 			"snapshots of the table are off":                          !f.Wanted,
+			"those rows can be read on their own":                     f.Partial,
+			"no read of the whole table is running":                   f.Partial,
+			"a truncate is not ruled out, and becomes a record":       f.MayTruncate && !f.KeepsRows && f.Truncates,
 			"the topic can be compared":                               f.Compares,
 			"rows have no key, and a truncate is ruled out":           !f.Keyed && (f.KeepsRows || !f.MayTruncate),
 			"the table is above `snapshot.reread-limit`":              f.AboveLimit,
 			"rows have no key":                                        !f.Keyed,
 			"a truncate reaches every partition, and only this table": f.MayTruncate && f.Truncates,
 			"`source.skip` has deletes or truncates":                  f.KeepsRows,
-		}
-		if o == Admitted || o >= Unswept { // later steps of a need, and needs of some rows only
-			return
 		}
 		var documented string
 		for row := range strings.Lines(table) {

@@ -120,7 +120,7 @@ func (t *trial) reportReads(changed map[uint32]bool) {
 	for _, c := range f.changes {
 		table := f.table(c.Root)
 		read, lost := c.Findings(t.truncated[c.Root])
-		if len(read) > 0 && !table.Whole && f.spec.Snapshot.ReadsTable(table.Schema, table.Name) {
+		if facts, _ := t.factsOf(table); len(read) > 0 && policy.Decide(policy.Attached, facts).Reads() {
 			t.add(OK, "table %s gets partitions whose rows will be read: %s", table, strings.Join(read, ", "))
 		} else if len(read) > 0 {
 			t.add(Warning, "table %s gets partitions whose rows will not be sent: %s", table, strings.Join(read, ", "))
@@ -137,7 +137,7 @@ func (t *trial) factsOf(table snapshot.Table) (f policy.Facts, rows int64) {
 	spec := t.forecast.spec
 	f = policy.Facts{
 		Wanted: spec.Snapshot.ReadsTable(table.Schema, table.Name), Compares: membership.CanCompare(spec.Router),
-		Keyed: table.Key != nil, KeepsRows: policy.KeepsRows(spec.Router.Skip),
+		Keyed: table.Key != nil, KeepsRows: policy.KeepsRows(spec.Router.Skip), Partial: !table.Whole,
 	}
 	f.MayTruncate, _ = spec.Router.MayTruncate("", table.Schema, table.Name, f.Keyed) // it asks nobody, so cannot fail
 	rows, f.AboveLimit = policy.AboveLimit(table.Estimate, t.facts.Checkpoint.Tables[table.OID], spec.Snapshot.RereadLimit)
