@@ -17,6 +17,13 @@ type Compare func(ctx context.Context, table string) (equal bool, err error)
 // ErrTableWanted is the error of a Compare that has given way to DDL. It is repeated.
 var ErrTableWanted = errors.New("another session waits for a lock on the table")
 
+// comparison is a call of Compare.
+type comparison struct {
+	oid    uint32
+	table  string
+	cancel context.CancelFunc
+}
+
 // A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
 // comparison that began after it has ended. So a restart compares again.
 func (s *Set) doubt(t snapshot.Table, why string) {
@@ -30,6 +37,14 @@ func (s *Set) doubt(t snapshot.Table, why string) {
 
 // CompareNext starts to compare a table that is in doubt, unless a comparison is running.
 func (s *Set) CompareNext() {
+	if r := s.running; r != nil {
+		// The comparison of a table that is gone would wait for hours, and all others behind it.
+		if t, published := s.schedule.Table(r.oid); !published || t.String() != r.table {
+			s.comparing = ""
+			r.cancel()
+		}
+		return
+	}
 	if s.gaveWay { // the next round of updates tries again
 		s.gaveWay = false
 		return
@@ -38,7 +53,7 @@ func (s *Set) CompareNext() {
 		return
 	}
 	for _, t := range s.schedule.Published {
-		if s.comparisonRuns || s.State(t) != policy.Comparing {
+		if s.running != nil || s.State(t) != policy.Comparing {
 			continue
 		}
 		s.comparing = t.String()
@@ -46,8 +61,13 @@ func (s *Set) CompareNext() {
 			s.compared(t.OID, false, nil)
 			continue
 		}
-		s.comparisonRuns = true
+		dropped, cancel := context.WithCancel(context.Background())
+		s.running = &comparison{t.OID, t.String(), cancel}
 		s.o.Sweep.Run(func(ctx context.Context) func() {
+			defer cancel()
+			ctx, stop := context.WithCancel(ctx)
+			defer stop()
+			defer context.AfterFunc(dropped, stop)()
 			equal, err := s.o.Compare(ctx, t.String())
 			return func() { s.compared(t.OID, equal, err) }
 		})
@@ -56,7 +76,7 @@ func (s *Set) CompareNext() {
 
 // compared ends the doubt about a table. It is repaired unless it equals its topic; err is why that is unknown.
 func (s *Set) compared(oid uint32, equal bool, err error) {
-	s.comparisonRuns, s.gaveWay = false, errors.Is(err, ErrTableWanted)
+	s.running, s.gaveWay = nil, errors.Is(err, ErrTableWanted)
 	t, published := s.schedule.Table(oid)
 	why, doubted := policy.PendingComparison.In(s.members.Member(t.String()))
 	if s.gaveWay || !published || !doubted || s.comparing != t.String() {

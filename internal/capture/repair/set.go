@@ -56,8 +56,9 @@ type Set struct {
 	now    time.Time // of the last Step
 	orders int       // reads that were ordered since then
 	// comparing is the table whose comparison counts.
-	comparing               string
-	comparisonRuns, gaveWay bool // see ErrTableWanted
+	comparing string
+	running   *comparison
+	gaveWay   bool // see ErrTableWanted
 	// truncated holds the definitions of truncated tables, which may be dropped before they are swept.
 	truncated map[string]*replication.Relation
 	described *replication.Relation // of the table that is swept
