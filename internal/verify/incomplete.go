@@ -27,7 +27,6 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 		return nil // it only asks whether a read would send anything else
 	}
 	marks := membership.StaleMarks(table, cp.Members[table])
-	total.doubted = len(marks) > 0
 	why, mark := c.blindSpot(total, marks)
 	if why == "" {
 		c.explainGap(total)
@@ -63,9 +62,8 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 // coverage returns what the passes over a table have left open. For an outbox it is complete: each row has its event,
 // whatever else is gone.
 func (c *tablePass) coverage(total *TableReport) fold.Coverage {
-	v := fold.Coverage{
-		Expiry: c.expiry, Doubted: total.doubted || total.lostHistory, Unproven: total.unsure, Kept: total.Kept,
-	}
+	// The lack of a warning is no proof that all deletes were sent: a dismissal or checkpoint set leaves no trace.
+	v := fold.Coverage{Expiry: c.expiry, Doubted: true, Unproven: total.unsure, Kept: total.Kept}
 	if total.lostHistory {
 		v.Lost = total.gone + total.skipped
 	}
@@ -80,6 +78,8 @@ func (c *tablePass) explainGap(total *TableReport) {
 	case fold.Complete:
 	case fold.UnprovenKeys:
 		total.Remedy = "give the table a topic of its own (topics.table), or check those keys in the consumers"
+	case fold.Expired:
+		total.Remedy = "keep it from happening again with cleanup.policy=compact, and run: " + plan.RepairCommand(c.table)
 	default:
 		total.Remedy = "to make the consumers' copies equal the table, run: " + plan.RepairCommand(c.table)
 	}

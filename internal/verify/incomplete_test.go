@@ -29,7 +29,6 @@ func TestAComparisonWithABlindSpotRefutesNoWarning(t *testing.T) {
 			marks = append(marks, checkpoint.StaleMark{Reason: c.mark})
 		}
 		p := &tablePass{table: snapshot.Table{Outbox: c.outbox}, expiry: expiry(c.expired && !c.outbox)}
-		c.total.doubted = c.mark != ""
 		if why, _ := p.blindSpot(&c.total, marks); !strings.HasPrefix(why, c.want) || c.want == "" && why != "" {
 			t.Errorf("%s: %q, want %q", name, why, c.want)
 		}
@@ -42,8 +41,7 @@ func TestAnIncompleteFoldIsNotEqual(t *testing.T) {
 		total   TableReport
 	}{
 		"t: equal":                         {total: TableReport{lostHistory: true}},
-		"t: equal:":                        {expired: true},
-		"INCOMPLETE, because retention":    {expired: true, total: TableReport{lostHistory: true}},
+		"INCOMPLETE, because retention":    {expired: true},
 		"--replace":                        {total: TableReport{Kept: 1}},
 		"keys without a row may belong":    {total: TableReport{unsure: 2}},
 		"keys without a row are kept":      {total: TableReport{Kept: 3}},

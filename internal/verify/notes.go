@@ -15,10 +15,7 @@ func (c *tablePass) notes(r *TableReport) {
 		note("no snapshot has read this table (snapshot.mode, snapshot.exclude): rows from before the connector's " +
 			"first start are not in the topic; walrelay snapshot reads them")
 	}
-	if c.deleted && r.Missing == 0 {
-		note("retention has deleted records; keys that only those had were not compared, and had their deletes unless " +
-			"changes were skipped or the connector warns")
-	} else if c.deleted {
+	if c.deleted {
 		note("the topic no longer begins at offset 0: retention has deleted records, so rows that have not changed " +
 			"since are missing; compact the topic, or read the table again with walrelay snapshot --replace")
 	}

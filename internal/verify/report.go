@@ -88,7 +88,6 @@ type TableReport struct {
 	rewound     int64 // keys whose last record is an older one from a replay
 
 	firstAccepted string
-	doubted       bool // the connector warns about the topic
 	lostHistory   bool // the topic has records that this server has never committed
 	keepsDeleted  bool // the publication omits deletes
 }

@@ -20,7 +20,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/kafka"
 )
 
 // formTables are tables of every kind, each with a column v whose value is 'here' in one
@@ -460,24 +459,6 @@ func TestVerifyOfATopicThatRetentionHasCut(t *testing.T) {
 	if !strings.Contains(strings.Join(r.Tables[0].Notes, " "), "retention") {
 		t.Errorf("notes %q", r.Tables[0].Notes)
 	}
-	b.expectVerified(p, "--repair") // every row has a record again, and no delete can have been missed
-
-	b.pg.Exec("BEGIN; CREATE TABLE n (LIKE t INCLUDING ALL); INSERT INTO n SELECT * FROM t WHERE id > 1; " +
-		"DROP TABLE t; ALTER TABLE n RENAME TO t; COMMIT")
-	store := kafka.NewStore(b.kafka.Client(t), kafka.StoreOptions{Topic: b.checkpointTopic()})
-	harness.WaitFor(t, "the warning", snapshotTimeout, func() (bool, error) {
-		cp, _, err := store.Peek(t.Context())
-		return len(cp.Members["public.t"].Marks) > 0 && cp.Members["public.t"].Repair == nil, err
-	})
-	if _, code, said := b.verify(p); code != 4 || !strings.Contains(said, "--replace") {
-		t.Fatalf("after a repair that could not see all keys: exit code %d: %s", code, said)
-	}
-	b.mustRequestSnapshot(p, "--table", "public.t", "--replace")
-	harness.WaitFor(t, "the end of the warning", snapshotTimeout, func() (bool, error) {
-		cp, _, err := store.Peek(t.Context())
-		return !cp.Members["public.t"].Stale, err
-	})
-	b.expectVerified(p)
 }
 
 // TestVerifyOfLeavesThatArePublishedByThemselves compares each with its own topic.
