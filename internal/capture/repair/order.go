@@ -128,18 +128,25 @@ func (s *Set) Resume(ctx context.Context, cp checkpoint.Checkpoint) {
 	members := maps.Collect(s.members.All())
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		if members[name].Repair != nil {
-			s.resume(name, members[name])
+			s.resume(name, members[name], cp.Position)
 		}
 	}
 	s.repairUsedTopics(ctx, cp)
 }
 
-func (s *Set) resume(name string, member checkpoint.Member) {
+// undelivered reports whether a stored truncate of the application comes after the position. A restore may have lost
+// it, so it must not cause deletes. If it still exists, the stream has it again.
+func undelivered(truncate checkpoint.Cut, at checkpoint.Position) bool {
+	streamed := !truncate.IsZero() && truncate.Changes != math.MaxUint64
+	return streamed && !at.HasTransaction(truncate.CommitLSN) && truncate.CommitLSN != at.Cut.CommitLSN
+}
+
+func (s *Set) resume(name string, member checkpoint.Member, at checkpoint.Position) {
 	r := *member.Repair
 	def, published := s.schedule.Table(member.OID)
 	// A table that has left is read again anyway. That is also how a rewind and a restore end a repair.
 	left := !published || member.Left != nil || def.String() != name || def.Outbox
-	if left || r.Reading && !s.schedule.Unfinished(def.OID) {
+	if left || r.Reading && !s.schedule.Unfinished(def.OID) || undelivered(r.Truncate, at) {
 		s.Abandon(name, member.OID)
 		return
 	}
