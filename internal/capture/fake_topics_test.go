@@ -30,6 +30,7 @@ func (l requestLog) delete(id string) {
 type fakeTopics struct {
 	records   []kgo.Record // in the order of their commits
 	ends      map[string]fold.Offsets
+	starts    map[string]fold.Offsets
 	forbidden bool // reading is not authorized
 }
 
@@ -48,12 +49,41 @@ func (f *fakeTopics) commit(r kgo.Record) {
 	f.records = append(f.records, r)
 }
 
+// compact keeps the last record of each key in each partition.
+func (f *fakeTopics) compact() {
+	type slot struct {
+		topic, key string
+		partition  int32
+	}
+	last := map[slot]int64{}
+	for _, r := range f.records {
+		last[slot{r.Topic, string(r.Key), r.Partition}] = r.Offset
+	}
+	f.records = slices.DeleteFunc(f.records, func(r kgo.Record) bool {
+		return r.Key != nil && r.Offset < last[slot{r.Topic, string(r.Key), r.Partition}]
+	})
+}
+
+// expire removes the oldest n records, as retention does.
+func (f *fakeTopics) expire(n int) {
+	if f.starts == nil {
+		f.starts = map[string]fold.Offsets{}
+	}
+	for _, r := range f.records[:n] {
+		if f.starts[r.Topic] == nil {
+			f.starts[r.Topic] = fold.Offsets{}
+		}
+		f.starts[r.Topic][r.Partition] = r.Offset + 1
+	}
+	f.records = f.records[n:]
+}
+
 func (f *fakeTopics) List(_ context.Context, topics ...string) (start, end map[string]fold.Offsets, _ error) {
 	start, end = map[string]fold.Offsets{}, map[string]fold.Offsets{}
 	for _, topic := range topics {
 		start[topic], end[topic] = fold.Offsets{}, fold.Offsets{}
 		for partition, offset := range f.ends[topic] {
-			start[topic][partition], end[topic][partition] = 0, offset
+			start[topic][partition], end[topic][partition] = f.starts[topic][partition], offset
 		}
 	}
 	return start, end, nil
