@@ -39,6 +39,8 @@ func TestSimulation(t *testing.T) {
 	first, worlds := max(*firstSeed, 1), uint64(1000)
 	if *firstSeed != 0 || *seedCount != 0 {
 		worlds = max(*seedCount, 1)
+	} else if testing.Short() {
+		worlds = 100 // the race detector runs the short tests, and makes a world ten times as slow
 	}
 	checked, broken := map[string]int{}, map[string]int{}
 	for seed := first; seed < first+worlds; seed++ {
