@@ -2,6 +2,8 @@ package repair
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -120,13 +122,19 @@ func (s *Set) Reading(t sweep.Table) bool {
 	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String())
 }
 
-// Keeps implements sweep.Host.
+// Keeps implements sweep.Host. A sweep covers the table's former names, and may begin before FollowRenames has moved
+// their decisions.
 func (s *Set) Keeps(t sweep.Table) bool {
-	state, err := audit.ParseState(s.members.Member(t.String()).Audit)
-	if err != nil {
-		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot tell whether rows are kept on purpose; assuming so")
-	}
-	return err != nil || !state.Kept.IsZero()
+	return slices.ContainsFunc(append([]string{t.String()}, t.OtherNames...), func(name string) bool {
+		if schema, table, _ := strings.Cut(name, "."); name != t.String() && s.o.Topic(schema, table).Name != t.Topic {
+			return false
+		}
+		state, err := audit.ParseState(s.members.Member(name).Audit)
+		if err != nil {
+			s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot tell whether rows are kept on purpose; assuming so")
+		}
+		return err != nil || !state.Kept.IsZero()
+	})
 }
 
 // Obstructed implements sweep.Host.

@@ -24,7 +24,9 @@ func (s *Set) FollowRenames(received checkpoint.LSN) {
 				s.o.OnKept(t, state.Kept)
 				s.members.SetAudit(name, "")
 			}
-			if former.Repair != nil || received < s.members.Member(t.String()).Since {
+			// No repair deletes the keys whose header has the former name.
+			beyondRepair := sameTopic && s.o.Sweep.Format.Router.Sharing.Of(schema, table).HasHeader()
+			if beyondRepair || former.Repair != nil || received < s.members.Member(t.String()).Since {
 				continue
 			}
 			marked := s.members.ClearStale(name)
