@@ -213,9 +213,6 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	g.members.CheckChange(c, g.o.Planner.Selection.Keys)
 	g.countedCut.check(c)
 	g.Rows.pace.changed(now)
-	if c.Leaf != nil {
-		g.partitions.Introduced(c)
-	}
 	if c.Op == replication.OpTruncate {
 		g.partitions.Truncated(c)
 		g.members.Truncated(c)

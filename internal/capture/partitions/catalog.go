@@ -15,9 +15,6 @@ type Catalog interface {
 	Bounds(ctx context.Context, parts []uint32) (map[uint32]replication.PartBounds, error)
 	NewFile(ctx context.Context, part uint32) (replication.NewFile, error)
 	WALEnd(ctx context.Context) (checkpoint.LSN, error)
-	// OldestRow returns the xid of a table's oldest row, or the newest xid if it has none. It returns 0 unless all rows
-	// are known to be newer than the transaction after.
-	OldestRow(ctx context.Context, part, after uint32) (uint32, error)
 }
 
 // NewCatalog returns the Catalog of a database, for the publications that the stream subscribes to.

@@ -10,7 +10,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // A tree of a root, 1: a leaf, 2, and a partitioned table, 3, with a leaf, 4.
@@ -108,36 +107,5 @@ func TestThePartitionsOfARequestAreFoundInIt(t *testing.T) {
 	of := func(oid uint32) string { return conditions[oid] }
 	if got := pruningCondition([]uint32{1, 2}, of) + "; " + pruningCondition([]uint32{1, 3}, of); got != "(a) OR (b); " {
 		t.Error(got)
-	}
-}
-
-func TestAnOutboxPartitionIsReportedUnlessTheStreamHasItsRows(t *testing.T) {
-	for name, c := range map[string]struct {
-		oldest uint32
-		writer checkpoint.XID
-		want   bool
-	}{
-		"attached empty":            {20, 20, false},
-		"its event is marked":       {21, 20, false},
-		"filled in a savepoint":     {12, 20, true},
-		"older than the attachment": {0, 20, true},
-		"nothing in the stream":     {20, 0, true},
-	} {
-		marked := false
-		s := plan.NewSchedule(snapshot.NewMerger(snapshot.Options{}, 0), []snapshot.Table{{OID: 1, Outbox: true}},
-			func(snapshot.Table) bool { return true })
-		p := NewTracker(nil, s, func(string, uint32, string, string) { marked = true }, zerolog.Nop())
-		attached := map[uint32]attachedPart{5: {name: "new", oldest: c.oldest, walEnd: 100}}
-		p.Update([]Change{{Root: 1, Tree: checkpoint.Tree{5: {Name: "new"}}, attached: attached}}, 90, time.Time{})
-		if c.writer != 0 {
-			p.Introduced(&replication.Change{
-				Relation: &replication.Relation{OID: 1}, Leaf: &replication.Relation{OID: 5},
-				Txn: &replication.Transaction{XID: c.writer},
-			})
-		}
-		p.Update(nil, 100, time.Time{})
-		if marked != c.want || p.Changing(1) || len(p.firstWriters) > 0 {
-			t.Errorf("%s: marked %t, still changing %t, remembers %v", name, marked, p.Changing(1), p.firstWriters)
-		}
 	}
 }

@@ -36,8 +36,6 @@ type Tracker struct {
 	attached map[uint32]map[uint32]attachedPart // partitions whose read is not scheduled yet
 	files    []Change                           // changes with new files that are not checked yet
 	dirty    map[uint32]bool
-	// firstWriters holds the xid with which the stream has introduced each leaf that no known tree has yet.
-	firstWriters map[uint32]uint32
 }
 
 // MarkStale records that the topic of a table may not match it. It keeps the last text for each reason.
@@ -48,7 +46,7 @@ func NewTracker(known map[uint32]checkpoint.Tree, s *plan.Schedule, mark MarkSta
 	p := &Tracker{
 		schedule: s, mark: mark, log: log,
 		known: map[uint32]checkpoint.Tree{}, next: map[uint32]checkpoint.Tree{},
-		attached: map[uint32]map[uint32]attachedPart{}, dirty: map[uint32]bool{}, firstWriters: map[uint32]uint32{},
+		attached: map[uint32]map[uint32]attachedPart{}, dirty: map[uint32]bool{},
 	}
 	maps.Copy(p.known, known)
 	return p
@@ -64,7 +62,7 @@ func (p *Tracker) Update(changes []Change, received checkpoint.LSN, now time.Tim
 	}
 	p.checkFiles(received)
 	for root, parts := range p.attached {
-		if p.readAttached(root, parts, received, now) {
+		if p.readAttached(root, parts, now) {
 			delete(p.attached, root)
 		}
 	}
@@ -110,7 +108,6 @@ func (p *Tracker) reportReturned(t snapshot.Table, names string) {
 func (p *Tracker) store(root uint32, tree checkpoint.Tree) {
 	tree = maps.Clone(tree)
 	for oid, part := range tree {
-		delete(p.firstWriters, oid)
 		if old := p.known[root][oid]; old.File == part.File {
 			part.Truncated = old.Truncated
 			tree[oid] = part
@@ -121,22 +118,14 @@ func (p *Tracker) store(root uint32, tree checkpoint.Tree) {
 }
 
 // readAttached schedules a read of attached partitions. It returns false if that must be retried later.
-func (p *Tracker) readAttached(root uint32, parts map[uint32]attachedPart, received checkpoint.LSN, now time.Time) bool {
+func (p *Tracker) readAttached(root uint32, parts map[uint32]attachedPart, now time.Time) bool {
 	t, ok := p.schedule.Table(root)
 	if !ok {
 		return true // if the table returns, it is read in full
 	}
 	var list []string
-	for oid, part := range parts {
-		if received < part.walEnd {
-			return false
-		}
-		if !p.attachedEmpty(oid, part) {
-			list = append(list, part.name)
-		}
-	}
-	if list == nil {
-		return true
+	for _, part := range parts {
+		list = append(list, part.name)
 	}
 	slices.Sort(list)
 	names := summarize(list)

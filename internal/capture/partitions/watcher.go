@@ -48,9 +48,6 @@ func (w *Watcher) IsRoot(oid uint32) bool {
 type attachedPart struct {
 	name      string
 	condition string // the partition constraint; empty if unknown
-	// For an outbox, oldest is Catalog.OldestRow. The stream has the transactions of those rows by walEnd.
-	oldest uint32
-	walEnd checkpoint.LSN
 }
 
 // loss names partitions whose rows left their table without a delete.
@@ -97,10 +94,6 @@ func (w *Watcher) Poll(ctx context.Context, db Catalog, tables []snapshot.Table)
 	var changes []Change
 	for _, t := range trees {
 		c, err := w.compare(ctx, db, t)
-		isOutbox := func(o snapshot.Table) bool { return o.OID == t.Root && o.Outbox }
-		if err == nil && c != nil && len(c.attached) > 0 && slices.ContainsFunc(tables, isOutbox) {
-			err = c.dateRows(ctx, db, t)
-		}
 		if replication.IsLocked(err) {
 			digest = "" // a partition is locked: compare again at the next poll
 			continue
@@ -327,6 +320,3 @@ func sameTree(a, b checkpoint.Tree) bool {
 		return p == q
 	})
 }
-
-// Settled reports whether the last poll has compared all trees. It is false if there was no table.
-func (w *Watcher) Settled() bool { return w.digest != "" }
