@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -219,7 +220,8 @@ func (s *sim) restore(t *simTable) {
 	fork := d.end
 	s.logf("the database is back at %d", fork)
 	s.forgetLostHistory(fork)
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // of the simulated clock
+	synctest.Wait()
 	shows := false
 	for range s.r.IntN(8) {
 		// limits.md: "No transaction shows a restore"
