@@ -274,7 +274,10 @@ func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 		w.r.forget(o.Table.OID)
 		return nil, errMoved
 	}
-	return &d, w.bracket(&d, results)
+	if err := w.bracket(&d, results); err != nil {
+		return nil, err
+	}
+	return &d, w.awaitDDL(o.Table.OID)
 }
 
 // prepareSQL prepares both forms of describeSQL. Planning one takes longer than reading a chunk, so all tables share

@@ -169,3 +169,15 @@ func (w *reader) bracket(d *description, results []*pgconn.Result) error {
 	d.replayed, err = checkpoint.ParseLSN(string(results[1].Rows[0][0]))
 	return err
 }
+
+// awaitDDL waits until the primary shows all DDL of a table that the replica has shown. Hidden columns are identified
+// in the primary's catalog, where a commit stays invisible, and keeps its locks, while it waits for a synchronous
+// standby. pg_relation_size takes the table's lock by its OID, and reads no page.
+func (w *reader) awaitDDL(oid uint32) error {
+	if !w.onReplica() {
+		return nil
+	}
+	_, err := w.row(w.primary, fmt.Sprintf("SELECT pg_catalog.set_config('lock_timeout', '%s', true), "+
+		"pg_catalog.pg_relation_size(%d::pg_catalog.oid)", lockTimeout, oid))
+	return err
+}
