@@ -57,47 +57,58 @@ type database struct {
 	p    *Planner
 }
 
+// Published implements Catalog.
 func (d database) Published(ctx context.Context, publications []string) ([]snapshot.Table, error) {
 	return d.p.Selection.Published(ctx, d.conn, publications)
 }
 
+// Names implements Catalog.
 func (d database) Names(ctx context.Context, s *plan.Selection) ([]snapshot.Table, error) {
 	return s.Names(ctx, d.conn, d.p.Publications)
 }
 
+// Access implements Catalog.
 func (d database) Access(ctx context.Context, tables []uint32) (map[uint32]error, error) {
 	return snapshot.Access(ctx, d.conn, tables)
 }
 
+// CheckCondition implements Catalog.
 func (d database) CheckCondition(ctx context.Context, t snapshot.Table, condition string) (string, error) {
 	return sqlcond.Check(ctx, d.conn, t.Schema, t.Name, condition)
 }
 
+// Exists implements Catalog.
 func (d database) Exists(ctx context.Context, table uint32) (bool, error) {
 	described, err := replication.Describe(ctx, d.conn, []uint32{table})
 	return described[table] != nil, err
 }
 
+// Describe implements Catalog.
 func (d database) Describe(ctx context.Context, table uint32) (*replication.Relation, error) {
 	return snapshot.Describe(ctx, d.conn, d.p.Subscribed, table)
 }
 
+// MemberCatalog implements Catalog.
 func (d database) MemberCatalog() membership.Catalog {
 	return membership.NewCatalog(d.conn, d.p.Slot, d.p.Subscribed)
 }
 
+// PartitionCatalog implements Catalog.
 func (d database) PartitionCatalog() partitions.Catalog {
 	return partitions.NewCatalog(d.conn, d.p.Subscribed)
 }
 
+// Visible implements Catalog.
 func (d database) Visible(ctx context.Context) (snapshot.MVCC, error) {
 	return snapshot.Current(ctx, d.conn)
 }
 
+// RunningBound implements Catalog.
 func (d database) RunningBound(ctx context.Context) (checkpoint.XID, error) {
 	return replication.RunningBound(ctx, d.conn)
 }
 
+// HorizonReached implements Catalog.
 func (d database) HorizonReached(
 	ctx context.Context, bound checkpoint.XID,
 ) (checkpoint.LSN, bool, []replication.RunningTransaction, error) {

@@ -82,7 +82,7 @@ func (s *sim) verify(tables ...string) (report *verify.Report) {
 	var err error
 	done := false
 	s.running.Go(func() {
-		defer s.recoverFailure()
+		defer func() { s.failOnPanic(recover()) }()
 		ctx := context.WithValue(s.ctx, orderKey{}, orderJobs)
 		o := s.verifyOptions(ctx)
 		o.Tables = tables

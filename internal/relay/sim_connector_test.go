@@ -145,7 +145,7 @@ func (s *sim) startSession(state *capture.State) {
 	}, cp)
 	s.loop.confirm()
 	s.running.Go(func() {
-		defer s.recoverFailure()
+		defer func() { s.failOnPanic(recover()) }()
 		s.err = s.loop.run(ctx)
 		s.ended = true
 	})
@@ -218,7 +218,7 @@ func (s *sim) runJob(job sweep.Job) {
 	order := orderJobs + s.jobs
 	ctx := context.WithValue(s.ctx, orderKey{}, order)
 	s.running.Go(func() {
-		defer s.recoverFailure()
+		defer func() { s.failOnPanic(recover()) }()
 		if s.await(ctx) == nil {
 			s.tell(order, capture.Update{Swept: job(ctx)}, func() {})
 		}

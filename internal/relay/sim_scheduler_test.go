@@ -155,9 +155,9 @@ func (s *sim) must(err error) {
 	}
 }
 
-// recoverFailure makes a panic of the connector a failure too, so that its world is shrunk.
-func (s *sim) recoverFailure() {
-	if r := recover(); r != nil && r != any(s.failure) {
+// failOnPanic makes a panic of the connector a failure too, so that its world is shrunk.
+func (s *sim) failOnPanic(r any) {
+	if r != nil && r != any(s.failure) {
 		s.fail("panic: %v\n%s", r, debug.Stack())
 	}
 }

@@ -90,7 +90,7 @@ func (w world) run(t *testing.T, traced bool) (s *sim) {
 	synctest.Test(t, func(*testing.T) {
 		s = newSim(with, traced)
 		defer s.kill()
-		defer s.recoverFailure()
+		defer func() { s.failOnPanic(recover()) }()
 		s.start()
 		for _, e := range w {
 			if kind := simEventOf(e.name); kind != nil {

@@ -43,6 +43,7 @@ type Readers interface {
 
 type database struct{ *replication.Conn }
 
+// Visible implements Database.
 func (d database) Visible(ctx context.Context) (snapshot.MVCC, error) {
 	return snapshot.Current(ctx, d.Conn)
 }

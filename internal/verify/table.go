@@ -466,6 +466,7 @@ func (c *tablePass) defaults(ctx context.Context) (map[string][]byte, error) {
 	return defaults, nil
 }
 
+// Defaults implements Database.
 func (d database) Defaults(ctx context.Context, table uint32, constants bool) (map[string]string, error) {
 	rows, err := d.Query(ctx, `
 SELECT DISTINCT ON (a.attname) a.attname::text, CASE
