@@ -86,6 +86,7 @@ type Coordinator struct {
 	signals    signalTable
 	entering   enteringRows
 	countedCut countedCut
+	former     formerOutboxes
 	bindings   bindings
 	renewal    Renewal
 
@@ -158,7 +159,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		g.repairs.ShowSweeps(s)
 		o.State.snapshot.Store(s)
 	}, o.Logger)
-	g.roster = roster{parts: g.parts}
+	g.roster, g.former = roster{parts: g.parts}, formerOutboxes{parts: g.parts}
 	g.Rows = &Emitter{
 		parts: g.parts, roster: &g.roster, audit: g.audit,
 		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},
@@ -226,6 +227,7 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	if g.members.SentAsRow(c) {
 		return snapshot.Emit, nil // the Merger would drop its row from the backlog, as if it were an event
 	}
+	g.former.pass(c)
 	verdict := g.merger.Change(c)
 	if g.roster.discoverErr != nil {
 		return verdict, g.roster.discoverErr

@@ -77,6 +77,11 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 		return nil, err
 	}
 	g.scheduleReads(requests, changes, now)
+	for _, t := range tables {
+		if t.Outbox && g.partitions.Has(t.OID) && g.schedule.Unfinished(t.OID) {
+			g.former.parents = append(g.former.parents, t.OID)
+		}
+	}
 	return &CatalogWatcher{
 		selection: p.Selection, subscribed: p.Subscribed, partitions: partitionWatcher, members: memberWatcher,
 		open: p.catalog, waits: g.waits, bounds: map[snapshot.Wait]checkpoint.XID{}, log: g.o.Logger,

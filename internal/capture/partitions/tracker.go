@@ -239,6 +239,11 @@ func (p *Tracker) Truncated(c *replication.Change) {
 // Has reports whether the partitions of a table are tracked.
 func (p *Tracker) Has(root uint32) bool { return p.known[root] != nil || p.next[root] != nil }
 
+// HasLeaf reports whether a partition holds rows of root.
+func (p *Tracker) HasLeaf(root, oid uint32) bool {
+	return oid != root && (p.known[root][oid].File != 0 || p.next[root][oid].File != 0)
+}
+
 // Changing reports whether a change of a table's partitions has not been acted on yet.
 func (p *Tracker) Changing(root uint32) bool {
 	_, waits := p.next[root]

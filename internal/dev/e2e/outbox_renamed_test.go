@@ -132,15 +132,38 @@ func TestAnOutboxThatIsRenamedAndBackLosesNoEvent(t *testing.T) {
 	}
 }
 
-// The migration to a partitioned outbox: the old table becomes its first partition.
+// partitionOutbox is the migration to a partitioned outbox: the old table becomes its first partition.
+const partitionOutbox = `ALTER TABLE outbox RENAME TO outbox_p0;
+	ALTER TABLE outbox_p0 DROP CONSTRAINT outbox_pkey, DROP CONSTRAINT outbox_event_id_key, DROP CONSTRAINT outbox_aggregate_id_aggregate_seq_key;
+	CREATE TABLE outbox (LIKE outbox_p0 INCLUDING DEFAULTS, PRIMARY KEY (id, created_at)) PARTITION BY RANGE (created_at);
+	ALTER TABLE outbox ATTACH PARTITION outbox_p0 FOR VALUES FROM (MINVALUE) TO (MAXVALUE); `
+
+// Event 4 is streamed as one of the old table. A trigger keeps it unmarked until the new table's backlog is read.
+func TestAnOutboxThatBecomesAPartitionRepeatsNoUnmarkedEvent(t *testing.T) {
+	t.Parallel()
+	c := renamedOutbox(t, "mark")
+	c.stop()
+	c.insertEvents(4, 4)
+	c.pg.Exec(partitionOutbox + `CREATE FUNCTION lag() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'not yet'; END$$;
+		CREATE TRIGGER lag BEFORE UPDATE ON outbox_p0 FOR EACH ROW EXECUTE FUNCTION lag()`)
+	c.insertEvents(5, 5)
+	c.start()
+	c.proc.WaitLog(2*harness.DefaultTimeout, harness.Message(logmsg.TableRead))
+	c.pg.Exec("DROP TRIGGER lag ON outbox_p0")
+	c.insertEvents(6, 6)
+	c.kafka.WaitCommitted(t, c.eventTopic(), 6)
+	c.waitDelivered()
+	if got := slices.Sorted(slices.Values(c.sequence())); !slices.Equal(got, []int{1, 2, 3, 4, 5, 6}) {
+		t.Errorf("events %v", got)
+	}
+}
+
 func TestAnOutboxThatBecomesAPartitionLosesNoEvent(t *testing.T) {
 	t.Parallel()
 	for _, after := range []string{"mark", "delete"} {
 		t.Run(after, func(t *testing.T) {
 			c := renamedOutbox(t, after)
-			c.pg.Exec(`BEGIN; ALTER TABLE outbox RENAME TO outbox_p0; ALTER TABLE outbox_p0 DROP CONSTRAINT outbox_pkey, DROP CONSTRAINT outbox_event_id_key, DROP CONSTRAINT outbox_aggregate_id_aggregate_seq_key;
-				CREATE TABLE outbox (LIKE outbox_p0 INCLUDING DEFAULTS, PRIMARY KEY (id, created_at)) PARTITION BY RANGE (created_at);
-				ALTER TABLE outbox ATTACH PARTITION outbox_p0 FOR VALUES FROM (MINVALUE) TO (MAXVALUE); ` + c.insertEvent("a", 4) + ` COMMIT`)
+			c.pg.Exec("BEGIN;" + partitionOutbox + c.insertEvent("a", 4) + " COMMIT")
 			c.insertEvents(5, 5)
 			c.wantSequence(after, "outbox", 5)
 			c.proc.WaitLog(2*harness.DefaultTimeout, harness.Message(logmsg.OutboxTableNew))
