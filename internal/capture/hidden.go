@@ -23,6 +23,8 @@ type HiddenColumns struct {
 	Lookup     *lookup.Lookup
 	Configured map[string]router.ColumnOptions // source.columns
 	Columns    lookup.Columns                  // as resolved when the session started
+	// Existing means publication-mode: existing. Any table may then be a partition of a new one with an entry.
+	Existing bool
 
 	stream, reads map[uint32]*replication.Relation // the shapes checked last
 }
@@ -42,7 +44,7 @@ func (h *HiddenColumns) check(ctx context.Context, rel *replication.Relation, tx
 	if checked[rel.OID] == rel {
 		return nil
 	}
-	if len(glob.All(h.Columns.Options, rel.Schema+"."+rel.Name)) > 0 || h.hasEntry(rel.OID) ||
+	if h.Existing || len(glob.All(h.Columns.Options, rel.Schema+"."+rel.Name)) > 0 || h.hasEntry(rel.OID) ||
 		lookup.HasPartitioned(h.Columns.Bound) {
 		if txn != nil {
 			if err := h.waitForDDL(rel, txn.XID); err != nil {
@@ -126,21 +128,18 @@ func (h *HiddenColumns) hasEntry(oid uint32) bool {
 // Columns hidden in a partitioned table are hidden in its partitions too. A partition may appear under its own name in
 // an existing publication, or after it is detached. In those cases every column with a hidden name counts.
 func HidesKey(bound lookup.Columns, existing bool, trees map[uint32]checkpoint.Tree) func(string, []string) bool {
-	columns, byLeaf := bound.Options, existing || lookup.HasPartitioned(bound.Bound)
+	byLeaf := existing || lookup.HasPartitioned(bound.Bound)
 	for _, tree := range trees {
 		for _, part := range tree {
 			byLeaf = byLeaf || part.Detached
 		}
 	}
 	var inAny router.ColumnOptions
-	for _, o := range columns {
+	for _, o := range bound.Options {
 		o.Include, o.Gone = nil, nil // a list would match every other table; a partition with such a key is refused
 		inAny = inAny.Merge(o)
 	}
 	return func(table string, key []string) bool {
-		if o, ok := columns[table]; ok {
-			return slices.ContainsFunc(key, o.Hides)
-		}
 		return byLeaf && slices.ContainsFunc(key, inAny.Hides) ||
 			slices.ContainsFunc(key, bound.Of(0, table, nil).Hides)
 	}

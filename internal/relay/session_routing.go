@@ -130,7 +130,9 @@ func (s *session) createRouter(ctx context.Context) error {
 }
 
 func (s *session) hiddenColumns() *capture.HiddenColumns {
-	return &capture.HiddenColumns{Conn: s.conn, Lookup: s.lookup, Configured: s.o.Router.Columns, Columns: s.columns}
+	return &capture.HiddenColumns{
+		Conn: s.conn, Lookup: s.lookup, Configured: s.o.Router.Columns, Columns: s.columns, Existing: s.o.Existing,
+	}
 }
 
 // claimTopics reserves and returns the topics of the planned tables. Outbox tables have none of their own.

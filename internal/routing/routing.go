@@ -71,7 +71,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	if r.Router, err = router.NewRouter(o, in.Topics); err != nil {
 		return r, err
 	}
-	if err := l.Guard(ctx, r.Router, guarded, cp.Trees); err != nil || stream == nil {
+	if err := l.Guard(ctx, r.Router, guarded, in.Lineage, cp.Trees); err != nil || stream == nil {
 		return r, err
 	}
 	stream.Source.OnRelation(r.Router.Invalidate)

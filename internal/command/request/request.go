@@ -62,7 +62,7 @@ func qualify(tables []string) (names []string, problems []error) {
 // Send checks the request, writes it to the checkpoint topic and returns the record's offset. The running
 // connector, or the next one to start, reads it there.
 func Send(ctx context.Context, spec connector.Spec, r checkpoint.Request) (offset int64, err error) {
-	o := target{Spec: spec}
+	o, asked := target{Spec: spec}, r.Tables
 	if r.Tables, err = o.findLeaves(ctx, r.Tables); err != nil {
 		return 0, err
 	}
@@ -83,6 +83,9 @@ func Send(ctx context.Context, spec connector.Spec, r checkpoint.Request) (offse
 		return 0, err
 	}
 	if err := sameSource(cp.Source, db, o.Checkpoint.Topic); err != nil {
+		return 0, err
+	}
+	if err := o.Lineage().RefuseUndecided(cp, asked, "the request would be skipped"); err != nil {
 		return 0, err
 	}
 	return write(ctx, k.Store, r)

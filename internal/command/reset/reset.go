@@ -120,6 +120,8 @@ func (s *search) run(ctx context.Context) (f Found, err error) {
 		}
 		if at := s.cp.Source; s.exists && (at.SystemID != s.db.SystemID || at.Database != s.db.Name) {
 			f.Source = at
+		} else if err := s.o.Lineage().RefuseUndecided(s.cp, nil, "the next start may send them"); err != nil {
+			return f, err
 		}
 	}
 	if f.Slots, err = s.slots(ctx); err != nil {

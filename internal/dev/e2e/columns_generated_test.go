@@ -183,6 +183,9 @@ func (g *ddlGenerator) step(t *ddlTable) {
 	ddl := g.alterColumn(t)
 	if ddl == "" {
 		ddl = g.alterTable(t)
+	} else if g.rand.IntN(3) == 0 { // the stream shows the copy before any row of the altered table
+		ddl += fmt.Sprintf("; CREATE TABLE %s.t%d (LIKE %s INCLUDING ALL); INSERT INTO %[1]s.t%[2]d TABLE %[3]s",
+			t.schema, g.next(), t)
 	}
 	for _, c := range t.columns {
 		if c.hidden || c.lent {

@@ -73,3 +73,37 @@ func TestWorkingCopiesOfTablesAreNotCaptured(t *testing.T) {
 	}
 	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
 }
+
+// The stream shows these tables before a catalog poll does: the first protected one, and the first partitioned one.
+func TestTheFirstProtectedTablesOfAnExistingPublication(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, "CREATE PUBLICATION everything FOR ALL TABLES")
+	b.set("source.publication-mode", "existing")
+	b.set("source.publication", "everything")
+	b.set("source.tables", []string{"*.*", "!public.pay"})
+	p := b.stream()
+	b.waitCaughtUp(p)
+	b.pg.Exec(`CREATE TABLE pay (id int PRIMARY KEY, sum text); CREATE TABLE copy (LIKE pay INCLUDING ALL);
+		INSERT INTO pay VALUES (1, '` + secretText + `'); INSERT INTO copy TABLE pay`)
+	b.waitAside(p, "public.copy", "public.pay")
+	b.waitCaughtUp(p)
+	b.stop(p)
+	for _, command := range [][]string{{"snapshot", "--table", "public.copy"}, {"reset", "--yes"}} {
+		c := harness.StartProgram(t, harness.Binary(t), nil, append(command, "-c", p.ConfigFile)...)
+		if code := c.Wait(longTimeout); code != 4 || !strings.Contains(c.Stderr(), "public.copy") {
+			t.Fatalf("%v: exit code %d, want a refusal: %s", command, code, c.Stderr())
+		}
+	}
+	b.set("source.tables", []string{"*.*", "!public.pay", "!public.copy"})
+	b.set("source.columns", yamlMap{"*.users": yamlMap{"exclude": []string{"pw"}}})
+	q := b.stream()
+	b.waitCaughtUp(q)
+	b.pg.Exec(`CREATE TABLE users (k int PRIMARY KEY, pw text) PARTITION BY RANGE (k);
+		CREATE TABLE rest PARTITION OF users DEFAULT; INSERT INTO users VALUES (1, '` + secretText + `')`)
+	b.waitTable(q, "public.rest", allRows)
+	b.expectNoLeak(true, []*harness.Proc{p, q}, secretText)
+	b.stop(q)
+	if c := harness.StartProgram(t, harness.Binary(t), nil, "reset", "--yes", "-c", q.ConfigFile); c.Wait(longTimeout) != 0 {
+		t.Errorf("reset after the decision: %s", c.Stderr())
+	}
+}

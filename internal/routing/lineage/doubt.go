@@ -56,9 +56,12 @@ func hiddenTables(bound map[string][]checkpoint.HiddenTable) map[uint32]*hiddenT
 // column and copy its table, and the stream shows the copy first.
 func (t *Tracker) hiddenNow(f forest, tables []replication.NumberedTable) map[uint32]*hiddenTable {
 	all := map[uint32]*hiddenTable{}
-	maps.Copy(all, f.hidden)
+	maps.Copy(all, f.bound)
 	for _, table := range tables {
-		if all[table.OID] == nil && f.captured[table.OID] != nil {
+		was := f.shapes[table.OID]
+		unchanged := f.hidden[table.OID] == nil && was.table.String() == table.String() &&
+			slices.Equal(was.columns, slices.Sorted(maps.Values(table.Columns)))
+		if all[table.OID] == nil && (unchanged || !glob.Any(t.rules.Hidden, table.String())) {
 			continue
 		}
 		h := *cmp.Or(all[table.OID], &hiddenTable{})
@@ -139,14 +142,13 @@ func (t *Tracker) review(f forest, tables []replication.NumberedTable) forest {
 			byLeaf[at] = byLeaf[at] || f.captured[oid] != nil && !t.protects(f, oid)
 		}
 	}
+	lost := t.unreleased(f, start.lost)
 	for oid, b := range f.tables {
 		if b.Dropped != 0 {
 			continue
 		}
 		s := shape{oid, b, f.shapes[oid].columns}
-		if lost, ok := start.lost[oid]; ok && !glob.Covers(lost.Of, b.String()) && !f.followsParent(oid, lost) {
-			b.Doubt = lost
-		}
+		b.Doubt = cmp.Or(lost[oid], b.Doubt)
 		if b.Doubt.Why == SharesTopic || b.Doubt.Why != "" && t.decided(f, s, b.Doubt) { // a topic is judged again
 			b.Doubt = checkpoint.Doubt{}
 		}
@@ -200,14 +202,42 @@ func mayBeCopy(s shape, d checkpoint.Doubt, of original) bool {
 		s.oid > of.oid && (!of.table.Sent || !of.namedAfter(s) && !of.sibling(s))
 }
 
-// followsParent reports whether the loss of an entry is meant for a current or former partition too. It is not if the
-// partitioned table lacks a column in question: the entry was then only tidied up.
-func (f forest) followsParent(oid uint32, lost checkpoint.Doubt) bool {
-	columns := SplitNames(lost.Columns)
-	for at := range f.ancestors(oid) {
-		columns = without(columns, f.shapes[at].columns)
+// unreleased returns those of the lost tables for which the change of their entry was not meant:
+//
+//  1. The entry does not cover the table's name. A former partition goes with its partitioned table, unless that lacks
+//     a column in question: the entry was then only tidied up.
+//  2. The entry is a pattern, and was corrected for a rename that has reached only some of its tables.
+func (t *Tracker) unreleased(f forest, lost map[uint32]checkpoint.Doubt) map[uint32]checkpoint.Doubt {
+	if len(lost) == 0 {
+		return nil
 	}
-	return f.attached[oid] || f.tables[oid].Parent != 0 && len(columns) == 0
+	moved, former := map[string]bool{}, map[string]bool{} // the entries that a table has left, and names of columns
+	for oid, s := range f.shapes {
+		if d, ok := lost[oid]; ok && s.table.Parent == 0 && !glob.Covers(d.Of, s.table.String()) && !t.rules.lists(s.table) {
+			moved[d.Of] = true
+		}
+		for _, column := range without(cmp.Or(f.hidden[oid], &hiddenTable{}).names, s.columns) {
+			former[column] = true
+		}
+	}
+	kept := map[uint32]checkpoint.Doubt{}
+	for oid, d := range lost {
+		name, columns := f.tables[oid].String(), SplitNames(d.Columns)
+		if glob.Covers(d.Of, name) {
+			renamed := slices.ContainsFunc(columns, func(c string) bool { return former[c] && !t.rules.Hides(name, c) })
+			if glob.IsPattern(d.Of) && (moved[d.Of] || renamed) {
+				kept[oid] = d
+			}
+			continue
+		}
+		for at := range f.ancestors(oid) {
+			columns = without(columns, f.shapes[at].columns)
+		}
+		if !f.attached[oid] && (f.tables[oid].Parent == 0 || len(columns) > 0) {
+			kept[oid] = d
+		}
+	}
+	return kept
 }
 
 // findOriginals returns the protected tables, and stores the columns by which their copies are known after a DROP.
@@ -215,7 +245,7 @@ func (f forest) followsParent(oid uint32, lost checkpoint.Doubt) bool {
 func (t *Tracker) findOriginals(f forest, allSent bool) *likeness {
 	l := &likeness{
 		byColumn: map[string][]int{}, byTopic: map[string][]original{}, sent: map[string][]shape{},
-		kinds: map[string][]string{}, schemas: map[string]bool{},
+		kinds: map[string][]string{},
 	}
 	for _, oid := range slices.Sorted(maps.Keys(f.tables)) {
 		b, h, o := f.tables[oid], f.hidden[oid], original{shape: f.shapeOf(oid)}
@@ -236,9 +266,6 @@ func (t *Tracker) findOriginals(f forest, allSent bool) *likeness {
 				o.columns = SplitNames(joinNames(h.Layout))
 			}
 			l.add(original{o.shape, LikeHidden, h.names})
-		}
-		if o.why != "" {
-			l.schemas[b.Schema] = true
 		}
 		if !exists || o.why == LikeExcluded {
 			continue

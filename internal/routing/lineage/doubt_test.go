@@ -75,8 +75,7 @@ func TestWhichTablesWaitForADecision(t *testing.T) {
 		{name: "copy in a third schema", steps: []database{{9: "b.items id label price"}}, want: LikeExcluded},
 		{name: "numbered tenant", steps: []database{{4: "c9.items id label price"}, {9: "c10.items id label price"}}, want: "sent"},
 		{name: "tenant of a pattern", steps: []database{{4: "tx.items id label price"}, {9: "ty.items id label price"}}, want: "sent"},
-		{name: "backup under that pattern", steps: []database{{4: "tx.items id label price"}, {9: "t_skip.items id label price"}}, want: LikeExcluded},
-		{name: "tenant named like a copy", steps: []database{{4: "tx.items id label price"}, {9: "t_backup.items id label price"}}, want: LikeExcluded},
+		{name: "the pattern has the excluded tenant too", steps: []database{{4: "tx.items id label price", 5: "tz.items id label price"}, {9: "ty.items id label price"}}, tables: "!tz.*", want: LikeExcluded},
 		{name: "no number among numbered tenants", steps: []database{{4: "t1.items id label price", 5: "t2.items id label price"}, {9: "tx.items id label price"}}, tables: "!t2.*", want: LikeExcluded},
 		{name: "hidden name among other columns", steps: []database{{9: "a.t id ssn total"}}, want: LikeHidden},
 		{name: "the same, and a captured table sends it", steps: []database{{4: "a.items id label price ssn"}, {9: "a.t id ssn total"}}, want: "sent"},
@@ -229,6 +228,18 @@ func TestProtectionThroughEditsAndOverlappingPatterns(t *testing.T) {
 			{filtered: overlapping, tables: database{9: "a.orders id"}}, {filtered: overlapping, tables: database{9: "a.t id"}},
 			{filtered: overlapping},
 		}, LikeFiltered},
+		{"a tenant is listed beside its pattern", []step{
+			{excluded: "!tz.*", tables: database{1: "tz.pay id who sum", 2: "tx.pay id who sum"}},
+			{excluded: "!tz.* t*.*", tables: database{9: "ty.pay id who sum"}}, {excluded: "!tz.* t*.* ty.*"},
+		}, "sent"},
+		{"a copy in a schema that is listed", []step{
+			{excluded: "!a.pay a.* b.*", tables: database{1: "a.pay id who sum", 2: "a.t x"}},
+			{excluded: "!a.pay a.* b.*", tables: database{9: "b.pay id who sum"}},
+		}, LikeExcluded},
+		{"a column is added under a pattern, and its table is copied", []step{
+			{hidden: map[string]string{"*.users": "*pin*"}, tables: database{1: "a.users id name"}},
+			{hidden: map[string]string{"*.users": "*pin*"}, tables: database{1: "a.users id name pin", 9: "a.t id name pin"}},
+		}, LikeHidden},
 		{"renamed within its filters", []step{
 			{filtered: overlapping, tables: database{9: "a.x id"}}, {filtered: overlapping, tables: database{9: "a.t id"}},
 		}, "sent"},
@@ -247,6 +258,7 @@ func TestProtectionThroughEditsAndOverlappingPatterns(t *testing.T) {
 				maps.DeleteFunc(d, func(_ uint32, table string) bool { return table == "" })
 				rules := rulesOf(append(config.Globs{"*.*"}, strings.Fields(s.excluded)...), s.hidden)
 				rules.Filtered = s.filtered
+				rules.Patterns = slices.DeleteFunc(strings.Fields(s.excluded), func(p string) bool { return p[0] == '!' })
 				tracker = d.start(t, rules, &cp)
 			}
 			schema, name, _ := strings.Cut(strings.Fields(d[9])[0], ".")
@@ -435,5 +447,45 @@ func TestAPollDoesNotJudgeUnchangedTablesAgain(t *testing.T) {
 	})
 	if judged != 1 {
 		t.Errorf("the table was judged %d times", judged)
+	}
+}
+
+// A migration runs tenant by tenant. The file is corrected when it has reached the first one.
+func TestACorrectedPatternReleasesNoTableThatIsNotMigratedYet(t *testing.T) {
+	for _, c := range []struct{ name, first, entry, hides, want string }{
+		{"column renamed", "t1.users id pw tax", "t*.users", "pw tax", LostEntry},
+		{"both of its names", "t1.users id pw tax", "t*.users", "pw tax ssn", ""},
+		{"another column released", "t1.users id pw tax", "t*.users", "tax ssn", ""},
+		{"column released", "t1.users id pw ssn", "t*.users", "pw", ""},
+		{"table renamed", "t1.people id pw ssn", "t*.people", "pw ssn", LostEntry},
+		{"only that table is named", "t1.people id pw ssn", "t1.people", "pw ssn", ""},
+	} {
+		first := boundUsers(1)
+		if strings.Contains(c.first, "tax") {
+			first.Columns, first.Names = map[string][]int16{"pw": {2}, "tax": {3}}, map[int16][]string{3: {"ssn"}}
+			first.Layout[2] = "tax"
+		}
+		cp := checkpoint.Checkpoint{
+			Members:  map[string]checkpoint.Member{"t2.users": {OID: 9}},
+			Bindings: &checkpoint.Bindings{Hidden: map[string][]checkpoint.HiddenTable{"t*.users": {first, boundUsers(9)}}},
+		}
+		rules := rulesOf(config.Globs{"*.*"}, map[string]string{c.entry: c.hides})
+		tracker := database{1: c.first, 9: "t2.users id pw ssn"}.start(t, rules, &cp)
+		got, refusal := tracker.Doubt(9).Why, rules.RefuseUndecided(cp, []string{"t2.users"}, "")
+		if got != c.want || (refusal != nil) != (got != "") {
+			t.Errorf("%s: %q, want %q; refusal: %v", c.name, got, c.want, refusal)
+		}
+	}
+}
+
+// Without automatic snapshots nothing else supplies them.
+func TestRowsThatAreWithheldUnderAFormerNameAreRead(t *testing.T) {
+	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"t1.users": {OID: 1}}}
+	rules := rulesOf(config.Globs{"*.*"}, map[string]string{"t*.users": "ssn"})
+	tracker := database{1: "t1.users id ssn", 9: "t2.people id"}.start(t, rules, &cp)
+	rel := &replication.Relation{OID: 9, Schema: "build", Name: "users", Columns: []replication.Column{{Name: "id"}, {Name: "ssn"}}}
+	must(t, tracker.reviewRows(t.Context(), nil, rel))
+	if tracker.Selects(9, "build", "users") || !tracker.Selects(9, "t2", "people") || !tracker.Waited(9) {
+		t.Errorf("doubt: %+v; to be read: %v", tracker.Doubt(9), tracker.Waited(9))
 	}
 }

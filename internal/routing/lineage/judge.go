@@ -2,6 +2,7 @@ package lineage
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -87,8 +88,11 @@ func (t *Tracker) decided(f forest, s shape, d checkpoint.Doubt) bool {
 	hidden := !inherited && slices.Contains(r.Hidden, name) && !slices.ContainsFunc(r.Wants(name), func(want string) bool {
 		return glob.IsPattern(want) && !slices.ContainsFunc(known, func(c string) bool { return glob.Match(want, c) })
 	})
+	// A schema that is listed beside a pattern for tenants is one of them, and no copy of another schema.
+	tenant := slices.Contains(r.Patterns, s.table.Schema+".*") && !strings.HasPrefix(d.Of, s.table.Schema+".") &&
+		slices.ContainsFunc(r.families(s.table.Schema), glob.IsPattern)
 	switch filtered := slices.Contains(r.Filtered, name); {
-	case r.names(s.table):
+	case r.names(s.table), tenant && (d.Why == LikeExcluded || d.Why == LikeFiltered):
 		return true
 	case d.Why == WasExcluded, d.Why == LikeExcluded:
 		return hidden || filtered

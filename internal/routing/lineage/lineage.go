@@ -9,6 +9,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/wording"
 )
 
 // Rules is the part of the configuration that passes from a table to its partitions, later names and copies.
@@ -38,6 +40,31 @@ func (r Rules) explicit(schema, table string) bool {
 // names reports whether source.tables or an outbox entry says what happens to a table, whatever it holds.
 func (r Rules) names(t checkpoint.BoundTable) bool {
 	return r.explicit(t.Schema, t.Name) || glob.Any(r.Outboxes, t.String())
+}
+
+// lists reports whether any part of the configuration has a table's own name.
+func (r Rules) lists(t checkpoint.BoundTable) bool {
+	return r.names(t) || slices.Contains(r.Hidden, t.String()) || slices.Contains(r.Filtered, t.String())
+}
+
+// RefuseUndecided returns a refusal if one of the tables waits for a decision that the configuration still lacks. nil
+// stands for all tables.
+func (r Rules) RefuseUndecided(cp checkpoint.Checkpoint, tables []string, risk string) error {
+	var names []string
+	for _, t := range cp.Bindings.Clone().Tables {
+		if t.Doubt.Why != "" && t.Dropped == 0 && r.Match(t.Schema, t.Name) && !r.lists(t) &&
+			(tables == nil || slices.Contains(tables, t.String())) {
+			names = append(names, t.String())
+		}
+	}
+	if slices.Sort(names); names == nil {
+		return nil
+	}
+	return &checkpoint.Refusal{
+		What: "the rows of " + wording.List(names, 20) + " wait for a decision in the configuration", Risk: risk,
+		Remedy: "add each name to source.tables, as " + quoting.Exclusion(names[0]) + " to leave it out or without " +
+			"the ! to send it; walrelay check shows why it waits",
+	}
 }
 
 func (r Rules) excludes(t checkpoint.BoundTable) bool {
@@ -74,9 +101,7 @@ type Tracker struct {
 	version atomic.Uint64
 	// reading is held from a catalog query until its result is stored, so that no result replaces a newer one.
 	reading sync.Mutex
-
-	mu    sync.Mutex
-	state forest // replaced, never modified
+	state   atomic.Pointer[forest] // replaced, never modified
 }
 
 // forest is what a Tracker knows at one time.
@@ -85,7 +110,7 @@ type forest struct {
 	attached    map[uint32]bool                  // the current partitions
 	partitioned map[uint32]bool
 
-	hidden map[uint32]*hiddenTable // see Tracker.Hide
+	bound, hidden map[uint32]*hiddenTable // as set by Tracker.Hide, and with what the catalog shows since
 	// captured holds the names under which each table is or was captured, and owners the reverse.
 	captured map[uint32][]string
 	owners   map[string][]uint32
@@ -119,8 +144,8 @@ func (t *Tracker) Restore(cp checkpoint.Checkpoint) {
 	defer t.reading.Unlock()
 	b := cp.Bindings.Clone()
 	f := forest{
-		tables: map[uint32]checkpoint.BoundTable{}, captured: map[uint32][]string{}, hidden: hiddenTables(b.Hidden),
-		resumed: newResumed(t.rules, cp), accepted: map[uint32]bool{},
+		tables: map[uint32]checkpoint.BoundTable{}, captured: map[uint32][]string{}, bound: hiddenTables(b.Hidden),
+		resumed: newResumed(t.rules, cp), accepted: map[uint32]bool{}, unsent: map[namedTable]bool{},
 	}
 	add := func(oid uint32, name string) {
 		if f.tables[oid] = (checkpoint.BoundTable{}); !b.Tables[oid].Waited {
@@ -148,22 +173,15 @@ func (t *Tracker) Hide(bound map[string][]checkpoint.HiddenTable) {
 	t.reading.Lock()
 	defer t.reading.Unlock()
 	f := t.load()
-	f.hidden = hiddenTables(bound)
+	f.bound = hiddenTables(bound)
 	t.store(f)
 }
 
-func (t *Tracker) load() forest {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.state
-}
+func (t *Tracker) load() forest { return *t.state.Load() }
 
 func (t *Tracker) store(f forest) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	changed := !maps.Equal(t.state.tables, f.tables) || !maps.Equal(t.state.attached, f.attached) ||
-		!maps.Equal(t.state.unsent, f.unsent)
-	if t.state = f; changed {
+	if old := t.state.Swap(&f); old == nil || !maps.Equal(old.tables, f.tables) ||
+		!maps.Equal(old.attached, f.attached) || !maps.Equal(old.unsent, f.unsent) {
 		t.version.Add(1)
 	}
 }

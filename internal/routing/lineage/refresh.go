@@ -21,7 +21,7 @@ func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 	}
 	f := t.merge(t.load(), c)
 	var oids []uint32
-	protects := len(f.hidden) > 0 || f.resumed != nil && len(f.resumed.lost) > 0
+	protects := len(t.rules.Hidden) > 0 || f.resumed != nil && len(f.resumed.lost) > 0
 	for oid, b := range f.tables {
 		if b.Dropped == 0 && !f.attached[oid] {
 			oids = append(oids, oid)
@@ -44,7 +44,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 		tables: make(map[uint32]checkpoint.BoundTable, len(c.tables)), attached: map[uint32]bool{},
 		hidden: old.hidden, captured: map[uint32][]string{}, unsent: maps.Clone(old.unsent), resumed: old.resumed,
 		accepted: maps.Clone(old.accepted), partitioned: map[uint32]bool{},
-		cleared: old.cleared, shapes: old.shapes, likeness: old.likeness,
+		bound: old.bound, cleared: old.cleared, shapes: old.shapes, likeness: old.likeness,
 	}
 	takenIn := map[uint32]string{} // the excluded tables that were attached, by root
 	for oid, now := range c.tables {
@@ -142,11 +142,8 @@ func (t *Tracker) Inspect(ctx context.Context, conn *replication.Conn, rel *repl
 	f := t.load()
 	known, seen := f.tables[rel.OID]
 	outdated := name != known.String() || f.attached[rel.OID] != (parent != 0) || parent != 0 && parent != known.Parent
-	switch {
-	case name == "":
+	if name == "" {
 		outdated = seen && known.Dropped == 0
-	case !seen && parent == 0 && f.likeness == nil && name == rel.Schema+"."+rel.Name:
-		return nil
 	}
 	if doubt, _ := t.doubtAbout(f, rel); outdated || name != "" && doubt.Why != "" {
 		if err := t.Refresh(ctx, conn); err != nil {
@@ -174,10 +171,7 @@ func (t *Tracker) reviewRows(ctx context.Context, conn *replication.Conn, rel *r
 	switch name := rel.Schema + "." + rel.Name; {
 	case b.Name != "" && b.String() != name:
 		f.unsent = maps.Clone(f.unsent)
-		if f.unsent == nil {
-			f.unsent = map[namedTable]bool{}
-		}
-		f.unsent[namedTable{rel.OID, name}] = true
+		f.unsent[namedTable{rel.OID, name}], b.Waited = true, b.Dropped == 0 && !b.Excluded
 	case !seen && of.why == LikeHidden && f.hidden[of.oid].Partitioned:
 		b.Parent = of.oid // probably a short-lived partition, which nobody can decide about any more
 	default:

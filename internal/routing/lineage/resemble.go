@@ -32,7 +32,6 @@ type likeness struct {
 	byTopic   map[string][]original
 	sent      map[string][]shape  // captured tables, by their columns
 	kinds     map[string][]string // the names of the originals that are equal in all else
-	schemas   map[string]bool     // those with an excluded or filtered table
 }
 
 // size is the number of originals. l may be nil.
@@ -127,37 +126,27 @@ func numbered(a, b string) bool {
 	return slices.Equal(strings.FieldsFunc(a+" ", isDigit), strings.FieldsFunc(b+" ", isDigit))
 }
 
-// copyWords are the words by which people name a schema for copies.
-var copyWords = strings.Fields("archive backup backups bak bkp clone copy dump export old restore restored temp tmp")
-
-// peers reports whether s is the same table as u for another tenant or month. An equal name is no evidence, because a
-// copy of o in another schema has it too. Their schemas must be numbered alike, or match one pattern other than "*".
-func (l *likeness) peers(r Rules, s, u, o shape) bool {
-	mine, theirs := s.table.Schema, u.table.Schema
-	template := !r.Match(o.table.Schema, s.table.Name) && r.explicit(o.table.Schema, "") // all of it is excluded
-	switch {
-	case mine == theirs:
-		return s.sibling(u) && s.sibling(o)
-	case !template && !s.sibling(o) || !s.sibling(u):
-		return false
-	case numbered(mine, theirs) && (template || numbered(mine, o.table.Schema)):
-		return true
-	case numbered(theirs, o.table.Schema), // then a tenant would have a number too
-		slices.ContainsFunc(copyWords, func(word string) bool { return hasWord(mine, word) && !hasWord(theirs, word) }):
-		return false
-	}
-	if !slices.ContainsFunc(slices.Concat(r.Patterns, r.Hidden, r.Filtered), func(entry string) bool {
-		schemas, _, _ := strings.Cut(entry, ".")
-		return schemas != "*" && glob.Match(schemas, mine) && glob.Match(schemas, theirs)
-	}) {
-		return false
-	}
-	for protected := range l.schemas { // a pattern also matches tenant_3_backup
-		if mine != protected && hasWord(mine, protected) && !hasWord(theirs, protected) && !numbered(mine, protected) {
-			return false
+// families returns the schemas and patterns other than "*" by which the configuration refers to a schema.
+func (r Rules) families(schema string) (found []string) {
+	for _, entry := range slices.Concat(r.Patterns, r.Hidden, r.Filtered) {
+		if schemas, _, _ := strings.Cut(entry, "."); schemas != "*" && glob.Match(schemas, schema) {
+			found = append(found, schemas)
 		}
 	}
-	return true
+	return found
+}
+
+// peers reports whether s is the same table as u for another tenant or month. An equal name is no evidence, because a
+// copy of o in another schema has it too. Their schemas must be numbered alike, or share a pattern that o's does not
+// match: one that it does match cannot tell a tenant from a backup of o.
+func (r Rules) peers(s, u, o shape) bool {
+	mine, theirs, protected := s.table.Schema, u.table.Schema, o.table.Schema
+	template := !r.Match(protected, s.table.Name) && r.explicit(protected, "") // all of it is excluded
+	if mine == theirs || !s.sibling(u) || !s.sibling(o) && !template {
+		return s.sibling(u) && s.sibling(o)
+	}
+	return numbered(mine, theirs) && (template || numbered(mine, protected)) ||
+		len(without(common(r.families(mine), r.families(theirs)), r.families(protected))) > 0
 }
 
 // explains reports whether a captured table has the columns that s shares with o, and shows that they mean nothing.
@@ -172,7 +161,7 @@ func (l *likeness) explains(r Rules, s, o shape, shared []string, unprotected fu
 		differ := distant || !nested && !overlapOf(twins[0].columns, o.columns).nested()
 		if slices.ContainsFunc(twins, func(u shape) bool {
 			return u.oid != s.oid && u.oid != o.oid &&
-				(!named && (differ || s.namedAfter(u)) && !u.namedAfter(o) || l.peers(r, s, u, o)) && unprotected(u)
+				(!named && (differ || s.namedAfter(u)) && !u.namedAfter(o) || r.peers(s, u, o)) && unprotected(u)
 		}) {
 			return true
 		}

@@ -171,7 +171,9 @@ func (c *Columns) add(
 	name, moved := t.String(), !glob.Covers(entry, t.String())
 	o, bound, renamed := bindTable(o, was, t)
 	bound.Detached = was.Detached && moved
-	if bound.Detached && replaced || !isName(entry) && len(bound.Columns) == 0 && o.Include == nil {
+	// A partitioned table is bound even without such a column: the WAL may have one, under the name of a partition.
+	unused := !isName(entry) && len(bound.Columns) == 0 && o.Include == nil && (!t.Partitioned || entry == "*.*")
+	if bound.Detached && replaced || unused {
 		return o, false
 	}
 	c.Bound[entry] = append(c.Bound[entry], bound)
@@ -189,7 +191,8 @@ func (c *Columns) add(
 	}
 	c.Options[name] = c.Options[name].Merge(o)
 	if moved {
-		renamed = append(renamed, fmt.Sprintf("the table is %s now, and its columns stay hidden; correct the name", name))
+		// The old name must stay in the file if another table has it, or will.
+		renamed = append(renamed, "the table is "+name+" now, and its columns stay hidden; add an entry for that name")
 	}
 	for _, text := range renamed {
 		if text = fmt.Sprintf("source.columns.%s: %s", entry, text); !slices.Contains(c.Renamed, text) {
@@ -294,8 +297,8 @@ func bindHidden(
 			exists = exists || column == name
 			if !hides(column) {
 				hideLike(column, name)
-				renamed = append(renamed, fmt.Sprintf("column %q is %q now, and stays hidden; correct the name",
-					name, column))
+				renamed = append(renamed, fmt.Sprintf("column %q is %q now, and stays hidden; write the new name, "+
+					"and keep the old one while any table of the entry has it", name, column))
 			}
 		}
 		_, existed := was.Columns[name] // without numbers if it was dropped before a restore

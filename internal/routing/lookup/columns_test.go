@@ -128,3 +128,12 @@ func TestAReplacementKeepsItsOwnHiddenColumns(t *testing.T) {
 		}
 	}
 }
+
+// A partition's rows may have a column that was added and dropped since. Only the rules of its root hide it.
+func TestAPatternBindsAPartitionedTableWithoutSuchAColumn(t *testing.T) {
+	c := bindColumns(map[string]router.ColumnOptions{"*.users": {Exclude: []string{"*token*"}}}, nil,
+		[]replication.NumberedTable{{OID: 1, Schema: "a", Name: "users", Columns: map[int16]string{1: "id"}, Partitioned: true}})
+	if !c.Options["a.users"].Hides("token") {
+		t.Errorf("it has no rules: %+v", c.Options)
+	}
+}

@@ -4,13 +4,13 @@ package lookup
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/format"
@@ -124,10 +124,11 @@ func (l *Lookup) Outboxes(
 	return outboxes, nil
 }
 
-// Guard registers the tables with hidden columns with the router: their definitions, and their current and former
-// partitions and ancestors. Call it before routing. trees comes from the connector's checkpoint.
+// Guard registers the tables with hidden columns with the router: their definitions, and the tables that they are or
+// were partitions of. Call it before routing, and after FollowLineage. trees comes from the connector's checkpoint.
 func (l *Lookup) Guard(
-	ctx context.Context, r *router.Router, columns map[string]router.ColumnOptions, trees map[uint32]checkpoint.Tree,
+	ctx context.Context, r *router.Router, columns map[string]router.ColumnOptions, t *lineage.Tracker,
+	trees map[uint32]checkpoint.Tree,
 ) error {
 	if len(columns) == 0 {
 		return r.Guard() // all tables with an entry may be set aside
@@ -136,31 +137,15 @@ func (l *Lookup) Guard(
 	if err != nil {
 		return err
 	}
-	oids := slices.Collect(maps.Values(tables))
-	described, err := replication.Describe(ctx, l.conn, oids)
+	described, err := replication.Describe(ctx, l.conn, slices.Collect(maps.Values(tables)))
 	if err != nil {
 		return err
 	}
-	var inTrees []uint32 // a pattern may cover thousands of other tables
-	err = l.conn.QueryRow(ctx, `SELECT array_agg(oid) FROM pg_catalog.pg_class
- WHERE oid = ANY ($1) AND (relispartition OR relkind = 'p')`, oids).Scan(&inTrees)
-	if err != nil {
-		return fmt.Errorf("find partitioned tables: %w", err)
-	}
-	for _, root := range inTrees {
-		parts, err := replication.Partitions(ctx, l.conn, root)
-		if err != nil {
-			return err
-		}
-		for _, part := range parts {
-			r.Partition(part, root)
-		}
-		above, err := replication.PartitionAncestors(ctx, l.conn, root)
-		if err != nil {
-			return err
-		}
-		for _, table := range above {
-			r.Partition(root, table)
+	for _, oid := range tables { // the router looks up the ancestors of the others when their rows arrive
+		if t.Attached(oid) {
+			for _, above := range t.Ancestors(oid) {
+				r.Partition(oid, above)
+			}
 		}
 	}
 	for root, tree := range trees {
