@@ -56,6 +56,7 @@ func (w *simStream) send(n int) {
 }
 
 func (w *simStream) TryNext() (*replication.Event, error) {
+	w.s.synchronize()
 	if len(w.queue) == 0 {
 		return nil, nil
 	}

@@ -127,6 +127,7 @@ func (s *sim) step() {
 
 // pass lets time pass, and restarts a session that has ended.
 func (s *sim) pass(d time.Duration) {
+	s.synchronize()
 	time.Sleep(d)
 	synctest.Wait()
 	if s.failure != nil {
@@ -135,6 +136,13 @@ func (s *sim) pass(d time.Duration) {
 	if s.ended {
 		s.handleEnd()
 	}
+}
+
+// synchronize orders a goroutine that a timer has woken after what the scheduler did before it slept. synctest.Wait
+// gives only the opposite order. Both sides call it; later does the same.
+func (s *sim) synchronize() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 }
 
 // fail records a broken rule, on any goroutine. The world ends after the current step.
