@@ -274,15 +274,16 @@ func (s *sim) writeAsStranger(t *simTable) {
 	s.strangers[s.topic(t).Name] = true
 }
 
+// audited reports whether the audit compares the tables. verify.md: those that share a topic need envelopes for that.
+func (s *sim) audited() bool { return s.with["audit"] && (s.with["own-topics"] || !s.with["bare"]) }
+
 // vandalize removes a row from the topic or brings a deleted one back, while the connector has nothing on its way.
 // Only the audit can notice that.
 func (s *sim) vandalize(t *simTable) {
 	word := strconv.Itoa(2 + s.r.IntN(8)) // the others may be dead letters
 	k := s.keys[s.currentKey(t, word)]
 	_, exists := t.find(word)
-	// verify.md: tables that share a topic without envelopes cannot be compared.
-	audited := s.with["audit"] && (s.with["own-topics"] || !s.with["bare"])
-	if !audited || s.harsh || k == nil || k.written.IsZero() || k.damaged || k.live() != exists || !s.idle() {
+	if !s.audited() || s.harsh || k == nil || k.written.IsZero() || k.damaged || k.live() != exists || !s.idle() {
 		return
 	}
 	s.logf("the vandal inverts %s", k)

@@ -93,16 +93,16 @@ func (s *sim) stepAtMost(steps int) {
 
 // awaitAudit waits until the audit has found all tables equal, if nothing but the vandal can have made them differ.
 func (s *sim) awaitAudit() {
-	if !s.did["vandal"] {
+	if !s.did["vandal"] || !s.audited() {
 		return
 	}
 	for steps, since := 0, time.Now(); ; steps++ {
-		differs := false
-		for _, k := range s.keys {
-			differs = differs || k.damaged
-		}
 		status := s.state.Audit.Status(time.Now())
-		if !differs || !slices.ContainsFunc(status, func(t audit.TableStatus) bool { return t.Equal.Before(since) }) {
+		unproven := func(t audit.TableStatus) bool {
+			return tableOf(s.db.tables, t.Table).key != nil && (t.Equal.Before(since) || len(t.Differences) > 0)
+		}
+		if len(status) >= 2 && !slices.ContainsFunc(status, unproven) {
+			s.checked["audits that end equal"]++
 			return
 		}
 		if s.harsh || len(s.state.Warnings.List()) > 0 {

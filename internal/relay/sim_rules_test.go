@@ -38,6 +38,7 @@ type simOracle struct {
 // mustBeChecked lists what the rules count. If one becomes rare, the worlds no longer test it.
 var mustBeChecked = []string{
 	"deletes of sweeps", "deletes of the audit", "rows of the audit", "signals", "refused restores", "equal tables",
+	"audits that end equal",
 }
 
 func newSimOracle() simOracle {
@@ -131,9 +132,13 @@ func (s *sim) checkAuditRecord(r simRecord) {
 	}
 	if r.op == replication.OpDelete {
 		s.checked["deletes of the audit"]++
-	} else {
-		s.checked["rows of the audit"]++
-		k.mayRepair = false
+		return
+	}
+	s.checked["rows of the audit"]++
+	k.mayRepair = false
+	written := s.db.versions[r.after].at.CommitLSN
+	if at := s.db.after(written); written > r.at.CommitLSN && at < len(s.db.wal) && len(s.db.wal[at].changes) > 0 {
+		s.fail("the audit sends %s at %d, before its change at %d", k, r.at.CommitLSN, written)
 	}
 }
 
