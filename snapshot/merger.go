@@ -43,6 +43,8 @@ type Options struct {
 	Skip []replication.Op
 	// Skips, if not nil, reports whether another change produces no record. It must not return false for such a change.
 	Skips func(c *replication.Change) bool
+	// MaySkip, if not nil, reports whether Skips can be true for an update of a table.
+	MaySkip func(Table) bool
 	// FirstRows, if not nil, returns the SQL condition that limits a snapshot without a request, or "".
 	FirstRows func(Table) string
 	// Discover, if not nil, is called once for each table that appears in the stream without having been added. It

@@ -21,12 +21,15 @@ const orderAuto, orderPhysical = "auto", "physical"
 // itemBits is the size of the item in a place. See checkpoint.PageRange.
 const itemBits = 16
 
-// mayReadPages reports whether the table's plan may choose physical order. If updates are skipped, that would send
-// every updated row twice, so it must be asked for.
+// mayReadPages reports whether the table's plan may choose physical order. That re-reads the row of each skipped
+// update. It may be sent twice then, which must be asked for, and Options.FirstRows would not apply to it.
 func (t *table) mayReadPages() bool {
-	order := t.m.o.Order
-	auto := order == orderAuto && !slices.Contains(t.m.o.Skip, replication.OpUpdate)
-	return (auto || order == orderPhysical) && !t.def.Outbox && t.onlyKeys == nil
+	o := &t.m.o
+	if o.Order != orderAuto && o.Order != orderPhysical || t.def.Outbox || t.onlyKeys != nil {
+		return false
+	}
+	skips := slices.Contains(o.Skip, replication.OpUpdate) || o.MaySkip != nil && o.MaySkip(t.def)
+	return !skips || o.Order == orderPhysical && (t.request != nil || o.FirstRows == nil || o.FirstRows(t.def) == "")
 }
 
 // readsPages reports whether pages are left to read. Any update may then move a row out of them.

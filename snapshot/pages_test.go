@@ -76,12 +76,25 @@ func TestAutoReadsByKeyIfAConditionNeedsFewPages(t *testing.T) {
 }
 
 // In physical order, each skipped update causes another read of its row, even outside of snapshot.rows.
-func TestAutoReadsByKeyIfUpdatesAreSkipped(t *testing.T) {
-	for order, want := range map[string]string{orderAuto: "", orderPhysical: orderPhysical} {
-		m := NewMerger(Options{Readers: 1, Order: order, Skip: []replication.Op{replication.OpUpdate}}, 0)
+func TestATableWhoseUpdatesAreSkippedIsReadByKey(t *testing.T) {
+	all, first := []replication.Op{replication.OpUpdate}, func(Table) string { return "n > 10" }
+	listed, unlisted := func(Table) bool { return true }, func(Table) bool { return false }
+	for name, c := range map[string]struct {
+		o     Options
+		pages bool
+	}{
+		"skip":                     {Options{Order: orderAuto, Skip: all}, false},
+		"skip-unchanged":           {Options{Order: orderAuto, MaySkip: listed}, false},
+		"of another table":         {Options{Order: orderAuto, MaySkip: unlisted, FirstRows: first}, true},
+		"asked for":                {Options{Order: orderPhysical, Skip: all, MaySkip: listed}, true},
+		"skip, rows":               {Options{Order: orderPhysical, Skip: all, FirstRows: first}, false},
+		"skip-unchanged, and rows": {Options{Order: orderPhysical, MaySkip: listed, FirstRows: first}, false},
+	} {
+		c.o.Readers = 1
+		m := NewMerger(c.o, 0)
 		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TablePending})
-		if got := m.Order(time.Now()).order; got != want {
-			t.Errorf("snapshot.order %s: the plan may choose %q, want %q", order, got, want)
+		if got := m.Order(time.Now()).order != ""; got != c.pages {
+			t.Errorf("%s: the plan may choose pages: %t, want %t", name, got, c.pages)
 		}
 	}
 }

@@ -20,8 +20,10 @@ const (
 	replayedSQL = "coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')"
 	// timelineSQL is the timeline of a primary.
 	timelineSQL = "('x' || left(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 8))::bit(32)::int8"
-	// monetarySQL is the one setting that shapes a value's text and is not the same in every session.
-	monetarySQL = "pg_catalog.current_setting('lc_monetary')"
+	// settingsSQL has the settings that shape a value's text and are not the same in every session: lc_monetary, and
+	// search_path with "$user" resolved, because the replica may be read by another role.
+	settingsSQL = "pg_catalog.current_setting('lc_monetary'), pg_catalog.array_to_string(ARRAY(" +
+		"SELECT pg_catalog.quote_ident(pg_catalog.unnest(pg_catalog.current_schemas(false)))), ',')"
 	// maxPageHeader is the most that can lie between the end of a WAL record and the start of the next.
 	maxPageHeader = 40
 	// replayPatience is how long a read waits for the replica before it reports that.
@@ -68,9 +70,9 @@ type walPositions struct {
 }
 
 // positions proves that all the replica has replayed so far is the primary's WAL, so that their LSNs can be compared.
-// It also makes the replica print money as the primary does.
+// It also makes the replica print money and names as the primary does.
 func (w *reader) positions() (p walPositions, err error) {
-	replica, err := w.row(w.conn, "SELECT pg_catalog.pg_is_in_recovery(), "+replayedSQL+", "+monetarySQL)
+	replica, err := w.row(w.conn, "SELECT pg_catalog.pg_is_in_recovery(), "+replayedSQL+", "+settingsSQL)
 	if err != nil {
 		return p, fmt.Errorf("read the replay position at snapshot.dsn: %w", err)
 	}
@@ -95,7 +97,7 @@ func (w *reader) positions() (p walPositions, err error) {
 		}
 	}
 	primary, err := w.row(w.primary, "SELECT "+nowSQL(false)+", pg_catalog.pg_current_wal_flush_lsn(), "+timelineSQL+
-		", "+monetarySQL)
+		", "+settingsSQL)
 	if err != nil {
 		return p, fmt.Errorf("read the WAL position of the primary: %w", err)
 	}
@@ -108,8 +110,9 @@ func (w *reader) positions() (p walPositions, err error) {
 	if string(system[1]) != string(primary[6]) || replayed > flushed { // the latter after a restore of the primary
 		return p, errDiverged
 	}
-	if locale := string(primary[7]); locale != string(replica[2]) {
-		if _, err := w.simple("SET lc_monetary = " + Literal(locale)); err != nil {
+	if locale, path := string(primary[7]), string(primary[8]); locale != string(replica[2]) || path != string(replica[3]) {
+		if _, err := w.simple("SET lc_monetary = " + Literal(locale) +
+			"; SELECT pg_catalog.set_config('search_path', " + Literal(path) + ", false)"); err != nil {
 			return p, fmt.Errorf("the server of snapshot.dsn needs the locale of the primary's lc_monetary, %q; "+
 				"install it there: %w", locale, err)
 		}

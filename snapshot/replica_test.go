@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -21,7 +23,10 @@ func TestAReplicaIsReadOnlyWhileItFollowsThePrimary(t *testing.T) {
 			pg := harness.Postgres(t, harness.Major(major), harness.Dedicated(), harness.Setting("lc_monetary", "C"))
 			pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 			pg.Exec("CREATE PUBLICATION " + testPublication + " FOR ALL TABLES")
-			replica := pg.Standby(map[string]string{"max_standby_streaming_delay": "0", "lc_monetary": "POSIX"})
+			pg.Exec(`CREATE SCHEMA "App"; CREATE TABLE "App".x ()`)
+			replica := pg.Standby(map[string]string{
+				"max_standby_streaming_delay": "0", "lc_monetary": "POSIX", "search_path": `"App",public`,
+			})
 			failures := make(chan error, 1000)
 			o := ReaderOptions{
 				Connect: replication.NewConnector(pg.DSN(), "test"), Replica: replication.NewConnector(replica.DSN(), "test"),
@@ -47,12 +52,16 @@ func TestAReplicaIsReadOnlyWhileItFollowsThePrimary(t *testing.T) {
 				t.Error("no query was cancelled")
 			}
 
-			// The text of money depends on this setting, down to the decimal point.
-			c = s.mustDo(&Order{Kind: OrderRange, Table: s.mustTable("public.t"), Key: []string{"id"}, Rows: 10,
-				Where: "current_setting('lc_monetary') = 'C'"})
-			if c.Rows.Len() != 1 {
-				t.Error("rows are read with the replica's lc_monetary")
+			// The text of money depends on lc_monetary, down to the decimal point, and that of a name on search_path.
+			for _, asOnPrimary := range []string{"current_setting('lc_monetary') = 'C'", `'"App".x'::regclass::text <> 'x'`} {
+				c = s.mustDo(&Order{Kind: OrderRange, Table: s.mustTable("public.t"), Key: []string{"id"}, Rows: 10,
+					Where: asOnPrimary})
+				if c.Rows.Len() != 1 {
+					t.Errorf("rows are read without %s", asOnPrimary)
+				}
 			}
+
+			awaitsDDL(t, s, replica)
 
 			other := o
 			other.Source.Name = "other"
@@ -74,6 +83,67 @@ func TestAReplicaIsReadOnlyWhileItFollowsThePrimary(t *testing.T) {
 				t.Errorf("on another timeline: %v", err)
 			}
 		})
+	}
+}
+
+// awaitsDDL checks that no chunk has a column under a name that the primary does not show yet. Hidden columns are
+// identified there.
+func awaitsDDL(t *testing.T, s *stand, replica *harness.PG) {
+	t.Helper()
+	table := s.mustTable("public.t")
+	s.Exec("ALTER SYSTEM SET synchronous_standby_names = 'down'")
+	s.Exec("SELECT pg_reload_conf()")
+	s.WaitValue("down", "SHOW synchronous_standby_names")
+	s.Exec("CHECKPOINT") // commits wait only once the checkpointer has read the setting
+	conn, err := pgconn.Connect(t.Context(), s.DSN())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	ddl := conn.Exec(t.Context(), "ALTER TABLE t ADD added int")
+	replica.WaitValue("1", "SELECT count(*) FROM pg_attribute WHERE attname = 'added'")
+	s.WaitValue("1", "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+
+	s.readers.Do(&Order{Kind: OrderRange, Table: table, Key: []string{"id"}, Rows: 10})
+	harness.WaitFor(t, "a chunk, or a wait on the primary", time.Minute, func() (bool, error) {
+		return len(s.readers.Chunks()) > 0 || s.Value("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1", nil
+	})
+	if len(s.readers.Chunks()) > 0 {
+		t.Error("a chunk is read before the primary shows its DDL")
+	}
+	s.Exec("ALTER SYSTEM RESET synchronous_standby_names")
+	s.Exec("SELECT pg_reload_conf()")
+	if c := s.next(); errors.Join(ddl.Close(), c.Err) != nil || len(c.Shape.Relation.Columns) != 2 {
+		t.Errorf("columns %v, %v; want the new one too", c.Shape.Relation, c.Err)
+	}
+}
+
+// A reader reports a replica that stays behind only while it waits for the floor of its order.
+func TestAnOrderWaitsForTheCommitThatADiscardedChunkLacked(t *testing.T) {
+	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", Identity: true}}}
+	for name, c := range map[string]struct{ maxPassed, changes int }{
+		"large transaction": {0, maxPassedKeys + 1}, "too many changes": {2, 3},
+	} {
+		m, now := NewMerger(Options{Readers: 1, Replica: true, MaxPassed: c.maxPassed}, 100), time.Unix(1000, 0)
+		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TablePending})
+		readPaused := func() {
+			chunk := &Chunk{Order: m.Order(now), Shape: Shape{Relation: rel, Key: []int{0}}, Snapshot: committedBefore(100)}
+			if err := m.Arrived(chunk, now); err != nil {
+				t.Fatal(err)
+			}
+		}
+		readPaused() // catches up
+		readPaused() // the plan
+		m.Begin(10, 100)
+		for range c.changes {
+			m.Change(&replication.Change{Op: replication.OpCreate, Relation: rel, Txn: &replication.Transaction{CommitLSN: 150},
+				New: replication.Tuple{{Kind: replication.ValueText, Text: []byte("7")}}})
+		}
+		m.Reached(200)
+		readPaused()
+		if lsn := m.Order(now.Add(retryAfter)).replayTo(200); lsn <= 150 {
+			t.Errorf("%s: the next order waits for %s, which is before the commit", name, lsn)
+		}
 	}
 }
 

@@ -57,7 +57,7 @@ type table struct {
 	since     checkpoint.LSN // of an outbox: the stream position from which its inserts are remembered
 	orders    []*Order       // outstanding, not cancelled
 	chunks    []*chunk       // in memory, in the order of arrival
-	replayed  MVCC           // the newest Snapshot of a replica's chunk; see behind
+	replayed  MVCC           // what a replica's next chunk must see; see behind
 	passed    map[checkpoint.XID]*passed
 	// tracked counts the changes and transactions in passed. If there are too many, overflow replaces them: a chunk
 	// must then see every xid up to it.

@@ -188,8 +188,7 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 		return
 	}
 	if t.tooOld(c.Snapshot) {
-		t.m.recycle(c)
-		t.retryAt = now.Add(retryAfter)
+		t.retryWith(t.overflow, c, now)
 		return
 	}
 	if !o.Since.IsZero() && !c.Unbroken {
@@ -204,8 +203,7 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 			continue
 		}
 		if p.mustBeVisible {
-			t.m.recycle(c)
-			t.retryAt = now.Add(retryAfter)
+			t.retryWith(x, c, now)
 			return
 		}
 		t.firstOutdated = t.truncateDue
@@ -243,6 +241,15 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 		s.fullyRead = c.Last
 	}
 	t.chunks = append(t.chunks, ch)
+}
+
+// retryWith discards a chunk that lacks the transaction x. On a replica, later orders wait for x. Their readers then
+// report one that stays behind, instead of reading the same rows again and again.
+func (t *table) retryWith(x checkpoint.XID, c *Chunk, now time.Time) {
+	if s := committedBefore(checkpoint.LSN(x) + 1); t.m.o.Replica && later(s, t.replayed) {
+		t.replayed = s
+	}
+	t.discardStale(c, now)
 }
 
 // discardStale discards a chunk whose snapshot is too old, and schedules a retry.

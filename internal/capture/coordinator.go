@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/repair"
@@ -113,6 +114,7 @@ func NewCoordinator(
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
 		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.roster.firstRows,
+		MaySkip: func(t snapshot.Table) bool { return glob.All(o.Sweep.Format.Router.SkipUnchanged, t.String()) != nil },
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
 			t, found := g.roster.discover(ctx, rel, g.xid)
 			return t, checkpoint.TableProgress{State: checkpoint.TableWaiting}, found
@@ -189,7 +191,7 @@ func (g *Coordinator) Begin(xid checkpoint.XID) {
 
 // Reached records that the stream has sent everything that ends at or before lsn. lsn must not decrease.
 func (g *Coordinator) Reached(lsn checkpoint.LSN) {
-	g.received = lsn
+	g.received, g.Rows.received = lsn, lsn
 	g.merger.Reached(lsn)
 }
 

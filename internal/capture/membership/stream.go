@@ -24,10 +24,9 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 	if c.Txn == nil || !shared && c.Leaf == nil && m.checked[oid] == c.Relation {
 		return
 	}
-	table := m.names[oid]
-	member := m.known[table]
-	f, waiting := m.waiting[table]
-	if member.OID != oid || member.Outbox || member.Left != nil && !waiting {
+	f, ok := m.ongoing(oid)
+	table, member := f.table, m.known[f.table]
+	if !ok || member.Outbox {
 		return
 	}
 	if !hasName(c.Relation, table) {
@@ -37,9 +36,6 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 	older := c.Txn.CommitLSN < member.Since
 	if older && (!m.inFirstSnapshot(oid) || !hasName(c.Relation, table)) {
 		return
-	}
-	if !waiting {
-		f = change{table: table, member: member, since: m.cleanPoll}
 	}
 	switch {
 	case !hasName(c.Relation, table):
@@ -54,33 +50,65 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 		m.checked[oid] = c.Relation
 		return
 	}
-	m.endAt(c, f)
+	m.endAt(c.Txn.CommitLSN+1, f)
 }
 
-// differenceIncomplete is the reason for the re-read that Incomplete causes.
-const differenceIncomplete replication.Difference = "rows were sent without a column that may have been a hidden one"
+// CheckRead is CheckChange for a snapshot row of an ordinary table. The stream has sent everything up to received.
+//
+// A row under another name is missing from the member's topic, so it ends the membership. CheckRead returns false if
+// the name is another table's by now. That table's sweep would keep the row, so the read must end before it.
+func (m *Tracker) CheckRead(rel *replication.Relation, received checkpoint.LSN) bool {
+	if m.checkedRead == rel {
+		return true
+	}
+	table, named := m.names[rel.OID]
+	owner, known := m.known[rel.Schema+"."+rel.Name]
+	taken := known && owner.Left == nil
+	if f, ok := m.ongoing(rel.OID); ok && !hasName(rel, table) {
+		m.nameStreamed(table, rel)
+		m.endAt(max(received, f.member.Since), f.because(differenceReadRenamed))
+	} else if taken && owner.OID == rel.OID {
+		m.checkedRead = rel
+	}
+	return !named || !taken || owner.OID == rel.OID
+}
+
+// The reasons for the re-reads that CheckRead and Incomplete cause.
+const (
+	differenceReadRenamed replication.Difference = "it was read while it had another name"
+	differenceIncomplete  replication.Difference = "rows were sent without a column that may have been a hidden one"
+)
 
 // Incomplete ends the membership of a table because the record of a change lacks a column.
 func (m *Tracker) Incomplete(c *replication.Change) {
-	table := m.names[c.Relation.OID]
+	if f, ok := m.ongoing(c.Relation.OID); ok {
+		m.endAt(c.Txn.CommitLSN+1, f.because(differenceIncomplete))
+	}
+}
+
+// ongoing returns the change that waits for a table, or a blank one. ok is false if its membership is over.
+func (m *Tracker) ongoing(oid uint32) (f change, ok bool) {
+	table := m.names[oid]
 	member := m.known[table]
 	f, waiting := m.waiting[table]
-	if member.OID != c.Relation.OID || member.Left != nil && !waiting {
-		return
-	}
 	if !waiting {
 		f = change{table: table, member: member, since: m.cleanPoll}
 	}
-	if f.difference == replication.DifferenceNone || inDoubt(f.difference) || f.rewrite != 0 {
-		f.difference = differenceIncomplete
-	}
-	m.endAt(c, f)
+	return f, member.OID == oid && (member.Left == nil || waiting)
 }
 
-// endAt ends a membership with the checkpoint that covers c. The first poll after c decides about f.
-func (m *Tracker) endAt(c *replication.Change, f change) {
+// because gives c a difference, unless it has one that is sure to cause a re-read.
+func (c change) because(d replication.Difference) change {
+	if c.difference == replication.DifferenceNone || inDoubt(c.difference) || c.rewrite != 0 {
+		c.difference = d
+	}
+	return c
+}
+
+// endAt ends a membership with the next checkpoint. The first poll from lsn on decides about f.
+func (m *Tracker) endAt(lsn checkpoint.LSN, f change) {
 	table, member := f.table, m.known[f.table]
-	f.rewrite, f.pollAfter = 0, c.Txn.CommitLSN+1
+	f.rewrite, f.pollAfter = 0, lsn
 	f.walEnd = max(f.walEnd, f.pollAfter)
 	m.waiting[table] = f
 	if member.Left == nil {

@@ -40,10 +40,11 @@ type Tracker struct {
 	backlogs   map[uint32]bool                // by OID; see Member.Backlog
 	eventsFrom map[uint32]checkpoint.ChangeID // by OID; see Member.EventsFrom
 	// checked holds, by OID, the last definition in the stream that has matched its member since the last poll.
-	checked map[uint32]*replication.Relation
-	shared  sharedKeys
-	shown   map[string]shownMarks // by schema.table
-	doubts  bool                  // false if no table awaits a comparison
+	checked     map[uint32]*replication.Relation
+	checkedRead *replication.Relation // the same for snapshot rows, since the last store
+	shared      sharedKeys
+	shown       map[string]shownMarks // by schema.table
+	doubts      bool                  // false if no table awaits a comparison
 	// emptyTopic holds the tables whose next re-read fills a new topic, and so needs no truncate.
 	emptyTopic map[uint32]bool
 	// OnKeyChange, if not nil, is called when a table's Member.Implied changes.
@@ -145,8 +146,7 @@ func (m *Tracker) store(table string, member checkpoint.Member) {
 		m.passNames(table, old.OID, member.OID)
 	}
 	m.addName(table, member.OID)
-	m.known[table] = member
-	m.dirty[table] = struct{}{}
+	m.known[table], m.dirty[table], m.checkedRead = member, struct{}{}, nil
 }
 
 func (m *Tracker) advanceCleanPoll() {
