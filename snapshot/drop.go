@@ -3,6 +3,7 @@ package snapshot
 import (
 	"encoding/binary"
 	"hash/maphash"
+	"slices"
 
 	"github.com/walrelay/walrelay/replication"
 )
@@ -36,14 +37,7 @@ func newChunk(c *Chunk) *chunk {
 		ch.unresolved = map[string]bool{}
 	}
 	if names := c.Order.Table.Identity; names != nil {
-		ch.identity = nil
-		for _, name := range names {
-			for i := range c.Shape.Relation.Columns {
-				if c.Shape.Relation.Columns[i].Name == name {
-					ch.identity = append(ch.identity, i)
-				}
-			}
-		}
+		ch.identity = columnsOf(c.Shape.Relation, names)
 	}
 	return ch
 }
@@ -162,15 +156,9 @@ func (c *chunk) mapColumns(rel *replication.Relation) {
 		return
 	}
 	c.relation, c.mapped = rel, c.mapped[:0]
-	for i := range rel.Columns {
-		at := -1
-		for j := range c.Shape.Relation.Columns {
-			own := &c.Shape.Relation.Columns[j]
-			if own.Name == rel.Columns[i].Name && own.TypeOID == rel.Columns[i].TypeOID {
-				at = j
-			}
-		}
-		c.mapped = append(c.mapped, at)
+	for _, column := range rel.Columns {
+		same := func(own replication.Column) bool { return own.Name == column.Name && own.TypeOID == column.TypeOID }
+		c.mapped = append(c.mapped, slices.IndexFunc(c.Shape.Relation.Columns, same))
 	}
 }
 
@@ -226,17 +214,18 @@ func (k *keyCache) of(rel *replication.Relation, key []string) []int {
 	if k.relation == rel && len(k.key) == len(key) && (len(key) == 0 || &k.key[0] == &key[0]) {
 		return k.index
 	}
-	k.relation, k.key, k.index = rel, key, nil
-	index := make([]int, 0, len(key))
-	for _, name := range key {
-		for i := range rel.Columns {
-			if rel.Columns[i].Name == name {
-				index = append(index, i)
-			}
-		}
-	}
-	if len(index) == len(key) && len(key) > 0 {
-		k.index = index
-	}
+	k.relation, k.key, k.index = rel, key, columnsOf(rel, key)
 	return k.index
+}
+
+// columnsOf returns the indexes of the named columns in rel, or nil if one is missing.
+func columnsOf(rel *replication.Relation, names []string) (index []int) {
+	for _, name := range names {
+		i := slices.IndexFunc(rel.Columns, func(c replication.Column) bool { return c.Name == name })
+		if i < 0 {
+			return nil
+		}
+		index = append(index, i)
+	}
+	return index
 }

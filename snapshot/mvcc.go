@@ -70,15 +70,7 @@ func (m MVCC) Sees(x checkpoint.XID) bool {
 
 // Covers reports whether m sees every transaction that o sees.
 func (m MVCC) Covers(o MVCC) bool {
-	if m.Xmax < o.Xmax {
-		return false
-	}
-	for _, x := range m.Running {
-		if o.Sees(x) {
-			return false
-		}
-	}
-	return true
+	return m.Xmax >= o.Xmax && !slices.ContainsFunc(m.Running, o.Sees)
 }
 
 // IsZero reports whether m is the zero value, which sees nothing.

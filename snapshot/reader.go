@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -372,15 +373,7 @@ func (w *reader) sendFlushed(c *Chunk) error {
 
 // matchesKey reports whether columns are exactly the columns of a non-empty key.
 func matchesKey(columns []keyColumn, key []string) bool {
-	if len(key) == 0 || len(columns) != len(key) {
-		return false
-	}
-	for i, k := range columns {
-		if k.Name != key[i] {
-			return false
-		}
-	}
-	return true
+	return len(key) > 0 && slices.EqualFunc(columns, key, func(k keyColumn, name string) bool { return k.Name == name })
 }
 
 // query runs a query whose rows go to the sink. If the sink cut it short, query and connection errors are ignored.

@@ -196,14 +196,9 @@ func (d *description) chooseKey(t Table, columns []keyColumn) {
 		// The table has a custom read order. It is total, because it ends with the key.
 		key, keyIndex, whole = t.Key, nil, false
 	}
-	var at []int
-	for _, name := range key {
-		i := slices.IndexFunc(d.shape.Relation.Columns, func(c replication.Column) bool { return c.Name == name })
-		if i < 0 {
-			key, whole, at = nil, true, nil // not in the column list, or dropped
-			break
-		}
-		at = append(at, i)
+	at := columnsOf(d.shape.Relation, key)
+	if len(at) < len(key) {
+		key, whole = nil, true // not in the column list, or dropped
 	}
 	d.shape.Key, d.shape.Whole, d.keys = at, whole, nil
 	find := func(names []string) (list []keyColumn) {

@@ -108,10 +108,7 @@ func (t *table) planned(c *Chunk) {
 	former := t.identity()
 	t.key, t.shape = c.Shape.names(), c.Shape.Relation
 	if !slices.Equal(former, t.identity()) {
-		for _, p := range t.passed { // tracked under the old key
-			t.requireVisible(p)
-		}
-		t.rereadKeys, t.sent = nil, sent{}
+		t.forgetKeys()
 	}
 	t.ranges = nil
 	var after []string
@@ -157,13 +154,19 @@ func (s *Shape) names() []string {
 // startOver restarts the table's snapshot because its key changed.
 func (t *table) startOver(now time.Time) {
 	t.m.discardReads(t)
-	t.key, t.ranges, t.rereadKeys, t.sent = nil, nil, nil, sent{}
-	for _, p := range t.passed { // tracked under the old key
-		t.requireVisible(p)
-	}
+	t.key, t.ranges = nil, nil
+	t.forgetKeys()
 	t.state, t.resumed = checkpoint.TablePending, false
 	t.markDirty()
 	t.m.endPause(t, now)
+}
+
+// forgetKeys gives up what was tracked under a former key. Chunks must then see all that has passed.
+func (t *table) forgetKeys() {
+	t.rereadKeys, t.sent = nil, sent{}
+	for _, p := range t.passed {
+		t.requireVisible(p)
+	}
 }
 
 func (t *table) inMemoryOf(s *span) int {
@@ -426,12 +429,7 @@ func (t *table) endBacklog() {
 
 // first reports whether no chunk of the same range precedes this one.
 func (ch *chunk) first(before []*chunk) bool {
-	for _, b := range before {
-		if b.Order.span == ch.Order.span {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(before, func(b *chunk) bool { return b.Order.span == ch.Order.span })
 }
 
 // mayEmit reports whether all transactions that the chunk sees have passed.

@@ -19,10 +19,8 @@ func (t *table) becomeWhole() {
 	t.m.discardReads(t)
 	t.whole, t.truncateDue, t.emitBefore = true, true, true
 	t.state, t.resumed = checkpoint.TableReading, false // a restart begins with the truncate, too
-	t.key, t.ranges, t.rereadKeys, t.sent = nil, nil, nil, sent{}
-	for _, p := range t.passed {
-		t.requireVisible(p)
-	}
+	t.key, t.ranges = nil, nil
+	t.forgetKeys()
 	t.markDirty()
 }
 
@@ -96,10 +94,7 @@ func (t *table) wholeArrived(c *Chunk, now time.Time) {
 		return
 	case !t.opened && t.unseenBy(c.Snapshot):
 		// The stream resumed before this snapshot arrived.
-		c.Order.cancelled.Store(true)
-		t.orders, t.probed = nil, false
-		t.retryAt = now.Add(retryAfter)
-		t.m.recycle(c)
+		t.discardStale(c, now)
 		return
 	case !t.opened:
 		t.opened, t.snapshot, t.upTo, t.xmax = true, c.Snapshot, c.LSN, c.own.Xmax
