@@ -17,8 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/config"
 )
 
-// Options configures the server. Its functions are called concurrently. Nil functions mean healthy, ready and an
-// empty status.
+// Options configures the server. Its functions are called concurrently.
 type Options struct {
 	Listen   string        // host:port; empty turns the server off
 	Token    config.Secret // bearer token required by all endpoints except /healthz and /readyz; empty: none

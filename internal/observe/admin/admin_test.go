@@ -129,8 +129,9 @@ func TestPages(t *testing.T) {
 	counter.Add(3)
 	url, _ := start(t, Options{
 		Gatherer: registry, Logger: zerolog.Nop(),
-		Status: func() any { return map[string]any{"phase": "streaming"} },
-		Ready:  func() (string, error) { return "", errors.New(`waiting for "the slot"`) },
+		Status:  func() any { return map[string]any{"phase": "streaming"} },
+		Healthy: func() error { return nil },
+		Ready:   func() (string, error) { return "", errors.New(`waiting for "the slot"`) },
 	})
 	for _, c := range []struct {
 		method, path string
@@ -155,7 +156,9 @@ func TestPages(t *testing.T) {
 func TestTokenIsAskedForByAllButTheProbes(t *testing.T) {
 	url, _ := start(t, Options{
 		Token: config.NewSecret("s3cr3t-token"), Logger: zerolog.Nop(),
+		Gatherer: prometheus.NewRegistry(), Status: func() any { return nil },
 		Healthy: func() error { return errors.New("inner details") },
+		Ready:   func() (string, error) { return "", errors.New("inner details") },
 		Page: func(mux *http.ServeMux, protect func(http.Handler) http.Handler) {
 			mux.Handle("GET /{$}", protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 		},

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
@@ -17,19 +16,15 @@ import (
 
 // newHandler registers the endpoints. They are read-only and accept only GET and HEAD.
 func newHandler(o Options) http.Handler {
-	gatherer := o.Gatherer
-	if gatherer == nil {
-		gatherer = prometheus.NewRegistry()
-	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", requireToken(o, promhttp.HandlerFor(gatherer, promhttp.HandlerOpts{})))
+	mux.Handle("GET /metrics", requireToken(o, promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{})))
 	mux.Handle("GET /status", requireToken(o, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		writeStatus(w, o)
 	})))
 	if o.Page != nil {
 		o.Page(mux, func(h http.Handler) http.Handler { return requireToken(o, h) })
 	}
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeProbe(w, o, o.Healthy) })
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeHealth(w, o) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		writeReady(w, o, r.URL.Query().Get("role"))
 	})
@@ -57,58 +52,44 @@ func requireToken(o Options, next http.Handler) http.Handler {
 
 // writeStatus encodes the status before writing, so that an encoding error does not produce a partial response.
 func writeStatus(w http.ResponseWriter, o Options) {
-	var status any = struct{}{}
-	if o.Status != nil {
-		status = o.Status()
-	}
-	body, err := json.MarshalIndent(status, "", "  ")
+	body, err := json.MarshalIndent(o.Status(), "", "  ")
 	if err != nil {
 		o.Logger.Error().Err(err).Msg(logmsg.AdminStatusNotEncoded)
 		writeText(w, http.StatusInternalServerError, "cannot encode status as JSON; see the log\n")
 		return
 	}
-	w.Header().Set("Content-Type", "application/json; charset=utf-8")
-	w.Header().Set("Cache-Control", "no-store")
-	_, _ = w.Write(append(body, '\n')) // fails only if the client disconnected
+	writeJSON(w, http.StatusOK, body)
 }
 
 // readiness is the response of /readyz.
 type readiness struct {
 	Ready bool   `json:"ready"`
 	Role  string `json:"role,omitempty"`
-	// Reason is omitted if a token is set, as in writeProbe.
+	// Reason is omitted if a token is set, as in writeHealth.
 	Reason string `json:"reason,omitempty"`
 }
 
 // writeReady responds with whether the instance is ready in the given role. An empty role matches any.
 func writeReady(w http.ResponseWriter, o Options, role string) {
-	answer := readiness{Ready: true}
-	if o.Ready != nil {
-		var err error
-		answer.Role, err = o.Ready()
-		if err == nil && role != "" && role != answer.Role {
-			err = fmt.Errorf("this instance is the %s, not the %s", answer.Role, role)
-		}
-		if answer.Ready = err == nil; err != nil && o.Token.IsZero() {
-			answer.Reason = err.Error()
-		}
+	has, err := o.Ready()
+	if err == nil && role != "" && role != has {
+		err = fmt.Errorf("this instance is the %s, not the %s", has, role)
 	}
-	code := http.StatusOK
-	if !answer.Ready {
+	answer, code := readiness{Ready: err == nil, Role: has}, http.StatusOK
+	if err != nil {
 		code = http.StatusServiceUnavailable
 	}
+	if err != nil && o.Token.IsZero() {
+		answer.Reason = err.Error()
+	}
 	body, _ := json.Marshal(answer) // encoding strings and a bool cannot fail
-	write(w, code, "application/json; charset=utf-8", string(body)+"\n")
+	writeJSON(w, code, body)
 }
 
-// writeProbe responds to a health probe. Probes are unauthenticated, so it omits the reason if a token protects
+// writeHealth responds to a health probe. Probes are unauthenticated, so it omits the reason if a token protects
 // /status.
-func writeProbe(w http.ResponseWriter, o Options, probe func() error) {
-	if probe == nil {
-		writeText(w, http.StatusOK, "ok\n")
-		return
-	}
-	switch err := probe(); {
+func writeHealth(w http.ResponseWriter, o Options) {
+	switch err := o.Healthy(); {
 	case err == nil:
 		writeText(w, http.StatusOK, "ok\n")
 	case o.Token.IsZero():
@@ -116,6 +97,10 @@ func writeProbe(w http.ResponseWriter, o Options, probe func() error) {
 	default:
 		writeText(w, http.StatusServiceUnavailable, "not ok; see /status\n")
 	}
+}
+
+func writeJSON(w http.ResponseWriter, code int, body []byte) {
+	write(w, code, "application/json; charset=utf-8", string(body)+"\n")
 }
 
 func writeText(w http.ResponseWriter, code int, text string) {

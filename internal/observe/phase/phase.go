@@ -3,7 +3,7 @@ package phase
 
 import (
 	"fmt"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -78,26 +78,16 @@ const StallAfter = 5 * time.Second
 
 // Stall detects a batch delivery that takes too long. It is safe for concurrent use.
 type Stall struct {
-	mu    sync.Mutex
-	since time.Time // zero if no delivery is in progress
+	since atomic.Pointer[time.Time] // nil or zero if no delivery is in progress
 }
 
 // Delivering records when the current delivery started. Zero means that none is in progress.
-func (s *Stall) Delivering(since time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.since = since
-}
+func (s *Stall) Delivering(since time.Time) { s.since.Store(&since) }
 
 // Took returns the duration of the current delivery if it is stalled, otherwise 0.
 func (s *Stall) Took() time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.since.IsZero() {
-		return 0
-	}
-	if took := time.Since(s.since); took >= StallAfter {
-		return took
+	if since := s.since.Load(); since != nil && !since.IsZero() && time.Since(*since) >= StallAfter {
+		return time.Since(*since)
 	}
 	return 0
 }
