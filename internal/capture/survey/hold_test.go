@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -73,4 +74,18 @@ func TestEachOutageGetsTheWholeHold(t *testing.T) {
 		survey(29*time.Second, true, "just before the end")
 		survey(time.Second, false, "at the end")
 	})
+}
+
+// Otherwise the table would drop its changes for hours after the printed GRANT or BYPASSRLS.
+func TestATableThatLacksARightIsRetriedEveryMinute(t *testing.T) {
+	list := NewSetAsideList(func(int) {}, zerolog.Nop())
+	a, _ := FromRefusal(1, "public.t", &checkpoint.Refusal{Err: &pgconn.PgError{Code: "42501"}})
+	for range 4 {
+		if err := list.AddFailed(a); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if wait := time.Until(list.failed[1].retryAt); wait > time.Minute {
+		t.Errorf("the next attempt is in %s", wait)
+	}
 }

@@ -112,7 +112,7 @@ type failure struct {
 }
 
 // The delay before a failed table is retried grows quickly, because each attempt may read most of the table. A problem
-// that can pass shows at the first row, so it is retried more often.
+// that can pass shows at the first row, as does a missing right, so these are retried more often.
 const (
 	firstRetryDelay = 5 * time.Second
 	retryFactor     = 12
@@ -164,7 +164,7 @@ func (r *SetAsideList) AddFailed(a SetAside) (held error) {
 		for range min(r.failures[a.oid], 10) {
 			delay = min(retryFactor*delay, maxRetryDelay)
 		}
-		if a.passing {
+		if a.passing || a.refusal != nil && replication.HasCode(a.refusal.Err, replication.CodeInsufficientPrivilege) {
 			delay = min(delay, maxPassingDelay)
 		}
 		r.failures[a.oid]++
