@@ -47,10 +47,10 @@ func (r *recognition) findMark() (notes []string) {
 		text += ", also: " + sequence(m.values[1:])
 	}
 	r.keys["published"] = text + "}"
-	others := slices.DeleteFunc(m.column.values(), func(v string) bool { return slices.Contains(m.values, v) })
-	if m.column.isText() && len(others) > 0 {
-		notes = append(notes, fmt.Sprintf("Rows whose %s is one of %q count as pending, and are sent.",
-			m.column.Name, others))
+	for _, v := range m.column.values() {
+		if m.column.isText() && !slices.Contains(m.values, v) && !strings.HasPrefix(m.column.Default, "'"+v+"'") {
+			r.unsure = append(r.unsure, v)
+		}
 	}
 	for i := range r.table.Columns {
 		if c := &r.table.Columns[i]; c != m.column && c.showsProgress() && r.markLine(c) != "" {

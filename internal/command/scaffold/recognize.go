@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/internal/base/outboxname"
+	"github.com/walrelay/walrelay/router"
 )
 
 // role is a key under outbox[].columns, with the test for its column's type.
@@ -38,6 +38,13 @@ type recognition struct {
 	topic  *Column
 	mark   *Column
 	rivals []string // the other columns that could be the mark
+	unsure []string // the values of the mark that may or may not mean published
+}
+
+// doubt adds what the user must decide to the file, and to the remarks.
+func (r *recognition) doubt(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	r.doubts, r.notes = append(r.doubts, text), append(r.notes, "Check: "+text+".")
 }
 
 // Recognize returns the outbox entry for a table, or nil if nothing suggests that it is an outbox. With force it always
@@ -64,14 +71,17 @@ func Recognize(t *Table, force bool) *Entry {
 	}
 	if _, known := r.layout.keys["published"]; !known {
 		if len(r.rivals) > 0 && r.mark != nil {
-			doubt := fmt.Sprintf("%q alone decides which rows are skipped as sent, and deleted by outbox clean; "+
+			r.doubt("%q alone decides which rows are skipped as sent, and deleted by outbox clean; "+
 				"if one of %q decides that, name it under published", r.mark.Name, r.rivals)
-			r.doubts, r.notes = append(r.doubts, "check its mark: "+doubt), append(r.notes, doubt+".")
 		} else if len(r.rivals) > 0 && r.keys["snapshot"] == "" {
 			r.doubts = append(r.doubts, fmt.Sprintf("one of %q may show which rows are pending, and the file has "+
 				"the line to write under published", r.rivals))
 		} else if r.mark == nil {
 			markNotes = nil // its layout sends all rows
+		}
+		if r.unsure != nil {
+			r.doubt("rows whose %s is one of %.40q count as pending, and are sent; if such a value means sent, list it "+
+				"in published under also", r.mark.Name, r.unsure)
 		}
 		r.notes = append(r.notes, markNotes...)
 	}
@@ -130,11 +140,9 @@ func (r *recognition) findRoles() {
 	}
 }
 
-var validTopic = regexp.MustCompile(`^[a-zA-Z0-9._-]+$`)
-
 // namesTopics reports whether the values seen in a column are valid in a topic's name.
 func (r *recognition) namesTopics(c *Column) bool {
-	return !slices.ContainsFunc(r.table.samples(c), func(v string) bool { return !validTopic.MatchString(v) })
+	return !slices.ContainsFunc(r.table.samples(c), func(v string) bool { return router.ValidTopicName(v) != nil })
 }
 
 // findTopic prefers a topic column, then the default topic, then one topic for all events.
@@ -173,16 +181,15 @@ func (r *recognition) findHeaders() {
 // findPartition only suggests. A number may be an application's own shard, which the topic has no partition for.
 func (r *recognition) findPartition() {
 	for _, c := range r.table.Columns {
-		if r.taken[c.Name] || !c.isIdentifier() || !outboxname.Partition.MatchString(outboxname.Fold(c.Name)) {
-			continue
-		}
-		doubt := fmt.Sprintf("column %s is not used; if it is the record key, add partition_key: %s under columns",
-			c.Name, scalar(c.Name))
-		if c.isInteger() {
-			doubt = fmt.Sprintf("column %s is not used; if it is the Kafka partition, add partition: %s, "+
+		switch {
+		case r.taken[c.Name] || !outboxname.Partition.MatchString(outboxname.Fold(c.Name)):
+		case c.isInteger():
+			r.doubt("column %s is not used; if it is the Kafka partition, add partition: %s, "+
 				"and give the topics enough partitions", c.Name, scalar(c.Name))
+		case c.isIdentifier():
+			r.doubt("column %s is not used; if it is the record key, add partition_key: %s under columns",
+				c.Name, scalar(c.Name))
 		}
-		r.doubts, r.notes = append(r.doubts, doubt), append(r.notes, "The "+doubt+".")
 	}
 }
 
@@ -222,7 +229,8 @@ func (r *recognition) judge() (resembles bool) {
 func (r *recognition) advise() {
 	note := func(format string, args ...any) { r.notes = append(r.notes, fmt.Sprintf(format, args...)) }
 	if r.table.Unread != "" {
-		note("Its rows could not be read (%q), so only names and types were compared.", r.table.Unread)
+		r.doubt("its rows could not be read (%q), so its mark and topic rest on names alone; after the script of "+
+			"check --fix and before the first run, repeat init with --force", r.table.Unread)
 	}
 	if r.table.Key == nil || r.keys["published"] == "" && r.keys["snapshot"] == "" {
 		r.keys["snapshot"] = "none"

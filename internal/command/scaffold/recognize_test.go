@@ -141,3 +141,21 @@ func TestTheFileHasASampleButNoPayload(t *testing.T) {
 		t.Errorf("%v: %+v", err, c.Outbox)
 	}
 }
+
+func TestWhatCanSkipOrRepeatEventsIsTheFirstRemark(t *testing.T) {
+	unread := tableOf("outbox", "id int, type text, payload json, processed int=0")
+	unread.Unread = "permission denied"
+	for want, table := range map[string]*Table{
+		"repeat init with --force": unread,
+		`one of ["ARCHIVED"] count as pending`: tableOf("outbox",
+			"id int, type text, payload json, status text='NEW'::text NEW SENT ARCHIVED"),
+	} {
+		passed := Recognize(tableOf("a_events", "id int, type text, payload json"), false)
+		d := Draft{Outbox: []string{table.String()}, entries: map[string]*Entry{
+			table.String(): Recognize(table, false), passed.Table(): passed,
+		}}
+		if got := d.Remarks(); len(got) != 2 || !strings.Contains(got[0], want) {
+			t.Errorf("got %q, want %s first", got, want)
+		}
+	}
+}

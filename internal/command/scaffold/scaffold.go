@@ -3,7 +3,6 @@ package scaffold
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -26,14 +25,9 @@ type Draft struct {
 	Tables, Outbox, Brokers []string
 
 	entries map[string]*Entry // of the tables that resemble an outbox, or are in Outbox
-	tables  []inspected
-	secrets []secrets
-}
-
-// inspected is a table of the database. Its Table has names and types only, until it is read.
-type inspected struct {
-	*Table
-	oid uint32
+	tables  []*Table          // with names and types only, until they are read
+	// hiding holds the entries of source.columns, and secrets names their columns as schema.table.column.
+	hiding, secrets []string
 }
 
 // Suggest returns a name, table patterns and outbox tables for a database.
@@ -71,11 +65,11 @@ func Suggest(ctx context.Context, conn *replication.Conn) (d Draft, err error) {
 		if err != nil {
 			return d, err
 		}
-		d.tables = append(d.tables, inspected{t, oid})
+		d.tables = append(d.tables, t)
 		if Recognize(t, false) == nil {
 			continue // most tables are not worth a query
 		}
-		e, err := d.read(ctx, conn, inspected{t, oid})
+		e, err := d.read(ctx, conn, t)
 		if err != nil {
 			return d, err
 		}
@@ -87,14 +81,14 @@ func Suggest(ctx context.Context, conn *replication.Conn) (d Draft, err error) {
 }
 
 // read looks at a table's constraints and rows, and makes its entry.
-func (d *Draft) read(ctx context.Context, conn *replication.Conn, t inspected) (*Entry, error) {
-	if err := t.readConstraints(ctx, conn, t.oid); err != nil {
+func (d *Draft) read(ctx context.Context, conn *replication.Conn, t *Table) (*Entry, error) {
+	if err := t.readConstraints(ctx, conn); err != nil {
 		return nil, err
 	}
 	if err := t.readRows(ctx, conn); err != nil {
 		return nil, err
 	}
-	d.entries[t.String()] = Recognize(t.Table, true)
+	d.entries[t.String()] = Recognize(t, true)
 	return d.entries[t.String()], nil
 }
 
@@ -121,12 +115,7 @@ func (d *Draft) Inspected(name string) *Table {
 
 // AddSamples adds a sample record to each entry. o is what the draft's YAML configures.
 func (d *Draft) AddSamples(o router.Options) {
-	env := outbox.Env{Name: o.Name, Prefix: o.Prefix, ValidTopic: func(name string) error {
-		if !validTopic.MatchString(name) {
-			return errors.New("a topic name may contain only letters, digits, . _ and -")
-		}
-		return nil
-	}}
+	env := outbox.Env{Name: o.Name, Prefix: o.Prefix, ValidTopic: router.ValidTopicName}
 	for i, name := range d.Outbox {
 		if e := d.entries[name]; e != nil {
 			e.addSample(&o.Outbox[i], env)
@@ -134,8 +123,10 @@ func (d *Draft) AddSamples(o router.Options) {
 	}
 }
 
-// Remarks returns what the user must know about tenants, outboxes, and the tables that only resemble one.
+// Remarks returns what the user must know about tenants, outboxes, and the tables that only resemble one. What can skip
+// or repeat events comes first, because only the first lines may be shown.
 func (d *Draft) Remarks() (lines []string) {
+	var rest []string
 	lines = append(findTenants(d.tables).remarks(), d.tenantRemarks()...)
 	for _, name := range slices.Sorted(maps.Keys(d.entries)) {
 		switch e, chosen := d.entries[name], slices.Contains(d.Outbox, name); {
@@ -145,13 +136,13 @@ func (d *Draft) Remarks() (lines []string) {
 		case chosen && e.doubts != nil:
 			lines = append(lines, name+" is an outbox; "+strings.Join(e.doubts, "; "))
 		case chosen:
-			lines = append(lines, fmt.Sprintf("%s is an outbox; check its entry and sample record in the file", name))
+			rest = append(rest, fmt.Sprintf("%s is an outbox; check its entry and sample record in the file", name))
 		case e.Passed != "":
-			lines = append(lines, fmt.Sprintf("%s looks like an outbox, but was passed over: %s; "+
+			rest = append(rest, fmt.Sprintf("%s looks like an outbox, but was passed over: %s; "+
 				"see docs/reference/frameworks.md, or name it with --outbox", name, e.Passed))
 		}
 	}
-	return lines
+	return append(lines, rest...)
 }
 
 // tenantRemarks suggests a pattern for outboxes that have the same name in several schemas.

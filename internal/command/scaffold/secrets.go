@@ -11,12 +11,6 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// secrets are the columns of one table that look like secrets.
-type secrets struct {
-	entry string   // of source.columns
-	names []string // schema.table.column
-}
-
 // FindSecrets finds the columns to hide in the chosen tables. Call it after SetOutbox.
 func (d *Draft) FindSecrets(ctx context.Context, conn *replication.Conn) error {
 	var oids []uint32
@@ -29,14 +23,13 @@ func (d *Draft) FindSecrets(ctx context.Context, conn *replication.Conn) error {
 	}
 	columns, err := check.ReadColumns(ctx, conn, oids)
 	for _, t := range d.tables {
-		s := secrets{entry: check.HidingEntry(t.String(), columns[t.oid])}
+		if entry := check.HidingEntry(t.String(), columns[t.oid]); entry != "" {
+			d.hiding = append(d.hiding, entry)
+		}
 		for _, c := range columns[t.oid] {
 			if c.Secret {
-				s.names = append(s.names, t.String()+"."+c.Name)
+				d.secrets = append(d.secrets, t.String()+"."+c.Name)
 			}
-		}
-		if s.entry != "" {
-			d.secrets = append(d.secrets, s)
 		}
 	}
 	return err
@@ -45,10 +38,8 @@ func (d *Draft) FindSecrets(ctx context.Context, conn *replication.Conn) error {
 // SecretRemarks names the columns that the file hides.
 func (d *Draft) SecretRemarks() (lines []string) {
 	const shown = 30
-	for _, s := range d.secrets {
-		for _, name := range s.names {
-			lines = append(lines, "column "+name+" looks like a secret, so source.columns hides it")
-		}
+	for _, name := range d.secrets {
+		lines = append(lines, "column "+name+" looks like a secret, so source.columns hides it")
 	}
 	if more := len(lines) - shown; more > 0 {
 		lines = append(lines[:shown], fmt.Sprintf("and it hides %d more columns", more))
@@ -61,10 +52,6 @@ func (d Draft) columnsYAML() string {
 		return "  # Every column is sent unless you hide it:\n" +
 			"  # columns: {public.users: {exclude: [password_hash], mask: {email: sha256}}}\n"
 	}
-	var b strings.Builder
-	b.WriteString("  columns:  # these look like secrets; all others are sent, as \"walrelay check --columns\" shows\n")
-	for _, s := range d.secrets {
-		b.WriteString("    " + s.entry + "\n")
-	}
-	return b.String()
+	return "  columns:  # these look like secrets; all others are sent, as \"walrelay check --columns\" shows\n    " +
+		strings.Join(d.hiding, "\n    ") + "\n"
 }

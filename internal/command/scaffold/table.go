@@ -25,6 +25,8 @@ type Table struct {
 	Key          []string    // the primary key
 	Rows         [][]*string // a few rows; nil stands for NULL
 	Unread       string      // why its rows could not be read, if so
+
+	oid uint32
 }
 
 // Column is a column of a Table.
@@ -46,7 +48,7 @@ const (
 
 // newTable returns the names and types of a table's columns.
 func newTable(rel *replication.Relation, typeOf outbox.TypeFunc) (*Table, error) {
-	t := &Table{Schema: rel.Schema, Name: rel.Name}
+	t := &Table{Schema: rel.Schema, Name: rel.Name, oid: rel.OID}
 	for _, c := range rel.Columns {
 		column := Column{Name: c.Name, Type: c.TypeOID}
 		typ, err := typeOf(c.TypeOID)
@@ -74,14 +76,14 @@ func (t *Table) String() string { return t.Schema + "." + t.Name }
 var sqlString = regexp.MustCompile(`'([^']*)'`)
 
 // readConstraints adds NOT NULL, defaults and the texts of CHECK constraints.
-func (t *Table) readConstraints(ctx context.Context, conn *replication.Conn, oid uint32) error {
+func (t *Table) readConstraints(ctx context.Context, conn *replication.Conn) error {
 	rows, err := conn.Query(ctx, `
 SELECT a.attname::text, a.attnotnull, coalesce(pg_get_expr(d.adbin, d.adrelid), ''),
        coalesce((SELECT string_agg(pg_get_constraintdef(c.oid), ' ') FROM pg_catalog.pg_constraint c
                   WHERE c.conrelid = a.attrelid AND c.contype = 'c' AND c.conkey = ARRAY[a.attnum]), '')
   FROM pg_catalog.pg_attribute a
   LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
- WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped`, oid)
+ WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped`, t.oid)
 	if err == nil {
 		var name, initial, checks string
 		var notNull bool
@@ -122,7 +124,9 @@ func (t *Table) readRows(ctx context.Context, conn *replication.Conn) error {
 		queries = append(queries, fmt.Sprintf("SELECT DISTINCT left(v, 100) FROM (SELECT (%s)::text AS v "+
 			"FROM %s LIMIT %d) t WHERE v IS NOT NULL ORDER BY 1 LIMIT %d", value, table, scannedRows, maxFound))
 	}
-	results, err := replication.TextResults(ctx, conn, append([]string{"SET LOCAL statement_timeout = '10s'",
+	// A policy would otherwise hide rows without an error.
+	const settings = "SELECT set_config('statement_timeout', '10s', true), set_config('row_security', 'off', true)"
+	results, err := replication.TextResults(ctx, conn, append([]string{settings,
 		fmt.Sprintf("SELECT %s FROM %s LIMIT %d", strings.Join(names, ", "), table, sampleRows)}, queries...)...)
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && !conn.IsClosed() {
 		t.Unread = refused.Message

@@ -21,7 +21,7 @@ type tenants struct {
 	others  []string // the remaining schemas
 }
 
-func findTenants(tables []inspected) (t tenants) {
+func findTenants(tables []*Table) (t tenants) {
 	shapes := map[string][]string{} // by schema
 	for _, table := range tables {
 		shapes[table.Schema] = append(shapes[table.Schema], fmt.Sprintf("%q%q", table.Name, table.Key))

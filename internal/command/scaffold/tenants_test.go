@@ -18,10 +18,10 @@ func TestEqualSchemasGetARouteThatLoads(t *testing.T) {
 		"live archive":                  "",
 	} {
 		d := Draft{Name: "shop", DSN: "postgres://u@db/shop", Brokers: []string{"kafka:9092"}, Tables: []string{"*.*"}}
-		d.tables = []inspected{{Table: &Table{Schema: "public", Name: "plans"}}}
+		d.tables = []*Table{{Schema: "public", Name: "plans"}}
 		for schema := range strings.SplitSeq(schemas, " ") {
 			for _, name := range []string{"orders", "users"} {
-				d.tables = append(d.tables, inspected{Table: &Table{Schema: schema, Name: name, Key: []string{"id"}}})
+				d.tables = append(d.tables, &Table{Schema: schema, Name: name, Key: []string{"id"}})
 			}
 		}
 		text := regexp.MustCompile(`(?m)^  # (shared|routes|  - )`).ReplaceAll(d.YAML(), []byte("  $1"))
