@@ -3,10 +3,13 @@ package relay
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
@@ -23,7 +26,7 @@ func Offline(ctx context.Context, o connector.Spec) Status {
 	case err != nil:
 		list = append(list, connector.Describe(fmt.Errorf("read the checkpoint: %w", err)))
 	case found:
-		s.Position = cp.Position.String()
+		s.Position, list = cp.Position.String(), storedWarnings(cp)
 	default:
 		list = problem.Warnings(problem.Setup,
 			fmt.Sprintf("checkpoint topic %s holds no checkpoint: the connector has not run yet", o.Checkpoint.Topic))
@@ -34,6 +37,18 @@ func Offline(ctx context.Context, o connector.Spec) Status {
 	}
 	s.Describe(list, time.Now())
 	return s
+}
+
+// storedWarnings returns why the topics of captured tables may be stale.
+func storedWarnings(cp checkpoint.Checkpoint) (list []problem.Problem) {
+	for _, table := range slices.Sorted(maps.Keys(cp.Members)) {
+		for _, mark := range membership.StaleMarks(table, cp.Members[table]) {
+			if cp.Members[table].Left == nil {
+				list = append(list, problem.Problem{Code: problem.Stale, Warning: true, Tables: []string{table}, Text: mark.Text})
+			}
+		}
+	}
+	return list
 }
 
 // offlineTimeout applies separately to Kafka and to the database.

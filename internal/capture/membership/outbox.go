@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -115,7 +116,8 @@ func (m *Tracker) ReportStaleWalsender(t snapshot.Table, lsn checkpoint.LSN) {
 func (m *Tracker) markEvents(t snapshot.Table, gap, details string) {
 	remedy := "list them with: " + plan.VerifyCommand(t) + "; add --repair to send them"
 	if !m.schedule.Wanted(t) {
-		remedy += "; with snapshot: none in the outbox entry that finds nothing, so insert those rows again"
+		remedy = "with snapshot: none, verify cannot tell them from skipped rows; insert those that have no event " +
+			"again, then run: walrelay snapshot -c FILE --dismiss --table " + quoting.Shell(t.String())
 	}
 	m.MarkStale(t.String(), t.OID, string(policy.PendingEvents)+gap, fmt.Sprintf(
 		"events of outbox table %s may be missing%s; %s", t, details, remedy))

@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -219,11 +222,57 @@ func TestAReplacedOutboxThatWaitsForTheScriptRepeatsNoEventAndReportsTheGap(t *t
 			u.sh(4, run, c.refusal, "snapshot: none")
 			configure("none")
 			u.sh(0, run+" || true", logmsg.OutboxEventsMissed)
-			u.sh(0, "walrelay snapshot -c c.yaml --dismiss --table public.outbox; "+run)
+			const dismiss = "walrelay snapshot -c FILE --dismiss --table public.outbox"
+			u.sh(0, "walrelay status -c c.yaml || true", "insert those that have no event again", dismiss)
 			if got := records("e"); got != c.events {
-				t.Errorf("got %d events, want %d", got, c.events)
+				t.Fatalf("got %d events, want %d", got, c.events)
+			} else if got == 1 {
+				u.pg.Exec("DELETE FROM outbox WHERE id = 2; " + event)
+			}
+			u.sh(0, strings.Replace(dismiss, "FILE", "c.yaml", 1)+"; "+run)
+			if got := records("e"); got != 2 {
+				t.Errorf("got %d events after the remedy, want 2", got)
 			}
 		})
+	}
+}
+
+// A checkpoint of an earlier release has only the number of delivered changes. Here that number is one too high.
+func TestTheRemedyForACountedCutSendsTheSkippedEvent(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{
+		"batch": yamlMap{"max-records": 2}, "snapshot": yamlMap{"mode": "initial"},
+		"outbox": []yamlMap{{"table": "public.outbox", "topic": "{prefix}.e", "after": "delete"}},
+	})
+	c.pg.Exec("CREATE TABLE outbox (id int PRIMARY KEY, payload jsonb)")
+	c.catchUp()
+	c.startWithKillAt(2)
+	c.pg.Exec("INSERT INTO outbox SELECT n, '{}' FROM generate_series(1, 6) n")
+	c.waitKilled()
+	c.waitSlotReleased()
+	cp, _, err := c.store().Peek(t.Context())
+	if err != nil || cp.Position.Cut.IsZero() {
+		t.Fatalf("the position is %+v: %v", cp.Position, err)
+	}
+	cp.Position.Cut.Changes++
+	cp.Position.CutAt, cp.CutCounts = checkpoint.Place{}, nil
+	topic := "_walrelay." + c.name
+	if err := c.kafka.Client(t).ProduceSync(t.Context(),
+		&kgo.Record{Topic: topic, Key: []byte(checkpoint.KeyState), Value: checkpoint.EncodeState(nil, &cp)},
+		&kgo.Record{
+			Topic: topic, Key: []byte(checkpoint.KeyPosition),
+			Value: checkpoint.EncodePosition(nil, &cp, checkpoint.StateInSameTxn, nil),
+		}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	c.start()
+	c.waitDelivered()
+	for i, args := range []string{"status", "verify --table public.outbox --repair", "status"} {
+		code, out, log := c.command(strings.Fields(args)...)
+		events := len(c.kafka.Committed(t, c.name+".e"))
+		if strings.Contains(out, "--table public.outbox --repair") != (i == 0) || events != min(5+i, 6) {
+			t.Fatalf("%s: %d events, exit code %d:\n%s%s", args, events, code, out, log)
+		}
 	}
 }
 
