@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -47,6 +48,11 @@ type Options struct {
 	OnProgress func(step string, done, total int)
 
 	skipRows bool // do not sample row sizes
+}
+
+// isOutbox reports whether a selected table's rows become events.
+func (o *Options) isOutbox(table string) bool {
+	return o.Polling || glob.Any(o.Survey.Publications.Outbox, table)
 }
 
 // Run checks everything that it can reach. An unreachable server is a problem in the report. The summary is nil if

@@ -58,11 +58,15 @@ func TestAScriptRunsOnlyFixesThatTheServiceAllows(t *testing.T) {
 	if script := d.found.SQLScript(); !strings.Contains(script, "\nALTER SYSTEM SET wal_level = logical;\n") {
 		t.Error(script)
 	}
+	d.facts.Database.InRecovery = true
+	d.checkFeedback(nil)
+	d.add(Warning, "unlimited").Remedy = "such as ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'"
 	d.adapt(services[0])
 	script := d.found.SQLScript()
 	for text, want := range map[string]bool{
 		"ALTER": false, "\nDROP": false, "rds.logical_replication = 1": true, "\nGRANT rds_replication TO ": true,
-		"invalid memory alloc": true,
+		"invalid memory alloc": true, "parameter hot_standby_feedback = on\n": true, "pg_reload_conf": false,
+		"such as set the parameter max_slot_wal_keep_size = '50GB'": true,
 	} {
 		if strings.Contains(script, text) != want {
 			t.Errorf("contains %q: want %t:\n%s", text, want, script)

@@ -77,14 +77,14 @@ func (d *database) treat(ctx context.Context, t replication.Table, table *TableC
 	for _, c := range table.Columns {
 		names = append(names, c.Name)
 	}
-	rules, outbox := d.preview.Columns.Of(t.OID, table.Table, names), glob.Any(publications.Outbox, table.Table)
-	if !outbox && !d.o.Polling {
+	rules, outbox := d.preview.Columns.Of(t.OID, table.Table, names), d.o.isOutbox(table.Table)
+	if !outbox {
 		table.Topic, table.Filter = d.preview.TableTopic(t.Schema, t.Name), glob.Condition(publications.Rows, table.Table)
 	}
 	for i := range table.Columns {
 		c := &table.Columns[i]
 		switch mask, masked := rules.Masks[c.Name]; {
-		case outbox || d.o.Polling:
+		case outbox:
 			c.Treatment = "event"
 		case slices.Contains(unsent, c.Name):
 			c.Treatment = "not published"

@@ -5,9 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // Migration is a script to try in a transaction that is rolled back.
@@ -37,6 +44,7 @@ type trial struct {
 	section
 	conn  *replication.Conn
 	start Start
+	o     survey.Options
 	facts replication.Facts
 	// asConnector switches to the connector's role, or to the session's if that is not allowed.
 	asConnector string
@@ -53,8 +61,8 @@ type schema struct {
 }
 
 func (m *Migration) check(ctx context.Context, o Options, f replication.Facts) Report {
-	t := &trial{section: section{area: areaMigration}, start: o.Start, facts: f, truncated: map[uint32]bool{}}
-	t.marks = o.Polling || len(o.Survey.After) > 0
+	t := &trial{section: section{area: areaMigration}, start: o.Start, o: o.Survey, facts: f}
+	t.marks, t.truncated = o.Polling || len(o.Survey.After) > 0, map[uint32]bool{}
 	if !o.Polling {
 		t.forecast = newForecast(o.Spec)
 	}
@@ -191,6 +199,7 @@ func (t *trial) exec(ctx context.Context, s statement) error {
 
 func explain(where string, err error) error {
 	next := "correct the statement, or leave it out for the check"
+	pgErr, _ := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case replication.HasCode(err, replication.CodeInsufficientPrivilege):
 		next = "use --migration-dsn with the role that runs your migrations"
@@ -198,6 +207,13 @@ func explain(where string, err error) error {
 		next = "another session holds a lock; try again"
 	case replication.HasCode(err, replication.CodeQueryCanceled), errors.Is(err, context.DeadlineExceeded):
 		next = "check a copy of the database, or raise --migration-timeout if tables may be locked for longer"
+	case pgErr == nil:
+	case pgErr.Routine == "CheckCmdReplicaIdentity" && pgErr.Code == "55000":
+		next = "the real migration fails too, because the table is published; " +
+			"set REPLICA IDENTITY FULL on it before its key is dropped"
+	case strings.Contains(pgErr.Detail, "publication"):
+		next = fmt.Sprintf("the real migration fails too (%s); first change the row filter or column list that uses "+
+			"the column, or stop capturing the table", pgErr.Detail)
 	}
 	return fmt.Errorf("the migration could not be tried, and was rolled back: %s: %w; %s", where, err, next)
 }
@@ -236,9 +252,14 @@ func (t *trial) compare(before, after schema) {
 		return
 	}
 	for _, table := range before.tables {
-		if was, is := before.relations[table.OID], after.relations[table.OID]; is == nil {
+		replaces := func(n replication.Table) bool { return n.String() == table.String() && n.OID != table.OID }
+		switch was, is := before.relations[table.OID], after.relations[table.OID]; {
+		case t.forecast != nil && glob.Any(t.o.Publications.Outbox, table.String()) &&
+			slices.ContainsFunc(after.tables, replaces):
+			t.reportReplacedOutbox(table.String())
+		case is == nil:
 			t.add(Warning, "table %s is dropped, replaced or no longer selected", table)
-		} else if was != nil {
+		case was != nil:
 			t.compareTable(table.String(), was, is)
 		}
 	}
@@ -247,6 +268,20 @@ func (t *trial) compare(before, after schema) {
 			t.add(OK, "table %s is new, and the configuration selects it", table)
 		}
 	}
+}
+
+// reportReplacedOutbox goes by the entry alone. The connector judges the rows that the new table has when it is found,
+// and neither a trial nor a database in CI has those.
+func (t *trial) reportReplacedOutbox(name string) {
+	const steps = "docs/schema-changes.md#rename-or-replace-an-outbox-table"
+	if glob.Value(t.o.Snapshot.Outbox, name) != plan.BacklogPending || t.o.After.Of(name) != outbox.Keep {
+		t.add(Warning, "outbox table %s is replaced, which can skip or repeat events, or stop the connector", name).
+			Remedy = "follow " + steps
+		return
+	}
+	t.add(Problem, "outbox table %s is replaced, and with after: keep the connector stops if the new table gets a row "+
+		"before it is found", name).Remedy = "in its outbox entry set snapshot: all if no row is copied, or else " +
+		"snapshot: none; see " + steps
 }
 
 func (t *trial) compareTable(name string, was, is *replication.Relation) {

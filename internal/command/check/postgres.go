@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -56,8 +57,8 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		d.failed(d.checkCapacity(ctx))
 		d.failed(d.checkRetention(ctx))
 		d.failed(d.checkSynchronous(ctx))
-		d.failed(d.checkSettings(ctx))
 		d.failed(d.checkReplica(ctx))
+		d.failed(d.checkSettings(ctx)) // last, because it adapts the remedies
 	}
 	d.area = areaTables
 	d.checkTables(ctx)
@@ -93,6 +94,7 @@ func (d *database) checkCapacity(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("count walsenders: %w", err)
 	}
+	const standbysFirst = "; raise it on each standby server first, or recovery pauses there"
 	raise := func(status, setting string, used, limit int, effect string) {
 		f := d.add(status, "%d of %s = %d are in use: %s", used, setting, limit, effect)
 		f.Fix, f.Restart = fmt.Sprintf("ALTER SYSTEM SET %s = %d", setting, used+replication.SpareSlots), true
@@ -111,9 +113,10 @@ func (d *database) checkCapacity(ctx context.Context) error {
 	}
 	switch free := db.MaxWALSenders - senders; {
 	case free < 1:
-		raise(Problem, "max_wal_senders", senders, db.MaxWALSenders, "the connector needs a walsender")
+		raise(Problem, "max_wal_senders", senders, db.MaxWALSenders, "the connector needs a walsender"+standbysFirst)
 	case free == 1:
-		raise(Warning, "max_wal_senders", senders, db.MaxWALSenders, "none is left for a standby instance or replay")
+		raise(Warning, "max_wal_senders", senders, db.MaxWALSenders,
+			"none is left for a standby instance or replay"+standbysFirst)
 	default:
 		d.add(OK, "%d of max_wal_senders = %d are in use by others", senders, db.MaxWALSenders)
 	}
@@ -125,8 +128,7 @@ func (d *database) checkRetention(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	const resize = "choose what the disk can hold, such as " +
-		"ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'; SELECT pg_reload_conf()"
+	const resize = "choose what the disk can hold, such as " + alterSystem + "max_slot_wal_keep_size = '50GB'" + thenReload
 	switch limit := d.facts.Database.MaxSlotKeep; {
 	case wal.MaxKeep < 0:
 		d.add(Warning, "max_slot_wal_keep_size is unlimited: a stopped connector can fill the disk").Remedy = resize
@@ -137,7 +139,7 @@ func (d *database) checkRetention(ctx context.Context) error {
 	}
 	if wal.IdleTimeout > 0 {
 		d.add(Warning, "idle_replication_slot_timeout is %s: a longer outage loses the slot", wal.IdleTimeout).
-			Fix = "ALTER SYSTEM SET idle_replication_slot_timeout = 0; SELECT pg_reload_conf()"
+			fixBySetting("idle_replication_slot_timeout = 0")
 	}
 	switch s := d.facts.Slot; s.WALStatus {
 	case "unreserved":
@@ -157,6 +159,13 @@ func (d *database) checkSynchronous(ctx context.Context) error {
 		d.add(OK, "synchronous_standby_names does not make commits wait for walrelay")
 	}
 	return err
+}
+
+// A remedy keeps these apart. Sent as one command, as by psql -c, they form a transaction, which ALTER SYSTEM refuses.
+const alterSystem, thenReload = "ALTER SYSTEM SET ", ", then run SELECT pg_reload_conf()"
+
+func (f *Finding) fixBySetting(setting string) {
+	f.Fix, f.Remedy = alterSystem+setting+"; SELECT pg_reload_conf()", alterSystem+setting+thenReload
 }
 
 // service is a managed PostgreSQL service, on which ALTER SYSTEM is not allowed.
@@ -208,7 +217,7 @@ func (d *database) checkFeedback(settings map[string]string) {
 	case !d.facts.Database.InRecovery:
 	case settings["hot_standby_feedback"] != "on":
 		d.add(Warning, "hot_standby_feedback is off on this standby: the next vacuum of the primary's catalogs "+
-			"can invalidate the slot").Fix = "ALTER SYSTEM SET hot_standby_feedback = on; SELECT pg_reload_conf()"
+			"can invalidate the slot").fixBySetting("hot_standby_feedback = on")
 	case settings["primary_slot_name"] == "":
 		d.add(Warning, "this standby has no physical slot: while it is disconnected, hot_standby_feedback does not "+
 			"protect the slot").Remedy = "create a physical slot on the primary, and set primary_slot_name to it here"
@@ -218,12 +227,12 @@ func (d *database) checkFeedback(settings map[string]string) {
 func (d *database) adapt(s service) {
 	for i := range d.found {
 		f := &d.found[i]
-		switch setting, isSetting := strings.CutPrefix(f.Fix, "ALTER SYSTEM SET "); {
+		switch where, setting, isSetting := strings.Cut(cmp.Or(f.Fix, f.Remedy), alterSystem); {
 		case strings.HasPrefix(setting, "wal_level"):
 			f.Fix, f.Remedy = "", s.name+": "+s.logical
 		case isSetting:
-			setting, _, _ = strings.Cut(setting, ";")
-			f.Fix, f.Remedy = "", s.name+": set the parameter "+setting
+			setting, _, _ = strings.Cut(strings.TrimSuffix(setting, thenReload), ";")
+			f.Fix, f.Remedy = "", s.name+": "+where+"set the parameter "+setting
 		case strings.HasSuffix(f.Fix, " REPLICATION") && strings.HasPrefix(s.setting, "rds."):
 			f.Fix, f.Remedy = "GRANT rds_replication TO "+replication.SQLName(d.facts.Database.Role.Name), ""
 		}

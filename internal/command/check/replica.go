@@ -36,8 +36,7 @@ func (d *database) checkReplica(ctx context.Context) error {
 	}
 	if !feedback {
 		d.add(Warning, "hot_standby_feedback is off at snapshot.dsn: vacuum can cancel a long read, and a table without "+
-			"a key then starts over").Remedy = "on the replica: ALTER SYSTEM SET hot_standby_feedback = on; " +
-			"SELECT pg_reload_conf()"
+			"a key then starts over").Remedy = "on the replica: " + alterSystem + "hot_standby_feedback = on" + thenReload
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (d *database) summarize(ctx context.Context) (*Summary, error) {
 	var unread, backlogs []uint32
 	for _, t := range p.Tables {
 		name := t.String()
-		outbox := d.o.Polling || glob.Any(o.Publications.Outbox, name)
+		outbox := d.o.isOutbox(name)
 		if !outbox {
 			topics[p.TableTopic(t.Schema, t.Name)] = true
 		}

@@ -142,8 +142,8 @@ func (k *cluster) destinations(p survey.Preview, rowSizes map[uint32]int) map[st
 
 func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes map[uint32]int) {
 	sizes := k.destinations(p, rowSizes)
-	complete, shared := k.specifyEventTopics(), k.sharedTopics(p)
-	names, tables := slices.Sorted(maps.Keys(sizes)), k.tableTopics(p)
+	complete, names := k.specifyEventTopics(), slices.Sorted(maps.Keys(sizes))
+	tables, shared := k.tableTopics(p)
 	unreadable, expiring := []string{}, map[string][]string{}
 	alike, example := map[string][]string{}, map[string]topic{} // by description
 	done := 0

@@ -7,23 +7,35 @@ import (
 	"strings"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 )
 
 // This file checks what a repair needs of a table's topic: the right to read it, and all of its keys.
 
-// tableTopics returns the topics of the tables that are not outboxes, and the subjects of their ACLs.
-func (k *cluster) tableTopics(p survey.Preview) map[string]bool {
-	topics := map[string]bool{}
+// tableTopics returns the topics of the tables that are not outboxes, with the subjects of their ACLs. It reports and
+// returns those that topics.shared opens to other tables and connectors.
+func (k *cluster) tableTopics(p survey.Preview) (topics, shared map[string]bool) {
+	topics, shared = map[string]bool{}, map[string]bool{}
+	byKeys := map[string][]string{}
 	for _, t := range p.Tables {
-		if !k.o.Polling && !glob.Any(k.o.Survey.Publications.Outbox, t.String()) {
-			name := p.TableTopic(t.Schema, t.Name)
-			subject, _ := k.aclResource(name)
-			topics[name], topics[subject] = true, true
+		if k.o.isOutbox(t.String()) {
+			continue
+		}
+		name := p.TableTopic(t.Schema, t.Name)
+		subject, _ := k.aclResource(name)
+		topics[name], topics[subject] = true, true
+		if s := k.o.Survey.Router.Sharing.Of(t.Schema, t.Name); s.Shared && !shared[name] {
+			keys := "name their source"
+			if s.Field == "" {
+				keys = "are declared unique, which is not checked"
+			}
+			shared[name], byKeys[keys] = true, append(byKeys[keys], name)
 		}
 	}
-	return topics
+	for _, keys := range slices.Sorted(maps.Keys(byKeys)) {
+		k.add(OK, "shared topics whose keys %s: %s", keys, list(slices.Sorted(slices.Values(byKeys[keys]))))
+	}
+	return topics, shared
 }
 
 // reportUnreadable warns about topics of tables that may be written, but not read.

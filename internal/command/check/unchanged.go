@@ -24,7 +24,7 @@ func (d *database) checkSkipUnchanged(ctx context.Context) error {
 	}
 	for _, t := range d.preview.Tables {
 		name := t.String()
-		if _, listed := glob.Lookup(o.SkipUnchanged, name); !listed || glob.Any(d.o.Survey.Publications.Outbox, name) {
+		if _, listed := glob.Lookup(o.SkipUnchanged, name); !listed || d.o.isOutbox(name) {
 			continue
 		}
 		relations, err := replication.Describe(ctx, d.conn, []uint32{t.OID})
