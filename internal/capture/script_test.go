@@ -19,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
@@ -44,6 +46,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	new-constraint T, identity-full T, types T MEMBER-TYPES
 //	rewrite T, vacuum T         a new file, with computed values or with the same rows
 //	create-partition ROOT T, attach ROOT T, detach T
+//	backup, restore             the server loses the transactions in between
 //	lock T, unlock T, open-transaction, end-transaction
 //
 // The configuration, which applies from the next start:
@@ -53,14 +56,15 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	comparisons   tables in doubt are compared with their topics; otherwise they are read at once
 //	never, exclude T..., skip-truncates, no-truncates (format.debezium.truncates: none)
 //	bare          format.envelope: false; the records of the script are then those of an unknown writer
-//	deny-read, allow-read (the topics), reset (deletes the checkpoint)
+//	one-topic [unique-keys|source-in-key]    all tables use the topic t, with a route if it is shared
+//	deny-read, allow-read (the topics), expire (all their records), reset (deletes the checkpoint)
 //
 // The connector:
 //
 //	start         a new process, from the stored checkpoint; what the last one has not delivered is lost
 //	renew         a new session, if the Coordinator asks for a new walsender
-//	poll          a catalog poll; "poll fails" is one whose last query fails
-//	stream        receive the WAL up to its end
+//	poll          a catalog poll; "poll fails" is one whose last query fails, and "poll waits" only checks the waits
+//	stream        receive the WAL up to its end; "stream open" stops before the next commit
 //	read          execute the read orders and the jobs of sweeps, and emit their rows and deletes
 //	deliver       commit the records and the checkpoint
 //	run           all four, until nothing is left to do
@@ -99,6 +103,7 @@ type script struct {
 	out *strings.Builder
 
 	db      *fakeDatabase
+	backup  fakeDatabase
 	changes []replication.Change // of the open transaction
 
 	snapshots plan.Options
@@ -188,6 +193,24 @@ func (s *script) configure(name string, args []string) bool {
 		s.format.Unwrapped = true
 	case "deny-read", "allow-read":
 		s.topics.forbidden = name == "deny-read"
+	case "backup":
+		s.backup = *s.db
+		s.backup.tables = map[string]*fakeTable{}
+		for name, t := range s.db.tables {
+			s.backup.tables[name] = new(*t)
+		}
+	case "restore":
+		*s.db = s.backup
+	case "expire":
+		s.topics.expire(len(s.topics.records))
+	case "one-topic":
+		s.format.TableTopic = func(_, _ string) string { return "t" }
+		s.format.Sharing = func(_, table string) sharing.Table {
+			if slices.Contains(args, "source-in-key") {
+				return sharing.Table{Routed: true, Shared: true, Field: "__source", Source: table}
+			}
+			return sharing.Table{Routed: len(args) > 0, Shared: len(args) > 0}
+		}
 	case "reset":
 		s.position, s.stored = nil, nil
 	case "limit":
@@ -215,9 +238,9 @@ func (s *script) connector(name string, args []string) bool {
 	case "start":
 		s.start()
 	case "poll":
-		s.poll(len(args) > 0)
+		s.poll(strings.Join(args, ""))
 	case "stream":
-		s.stream()
+		s.stream(len(args) > 0)
 	case "read":
 		s.read()
 	case "deliver":
@@ -287,7 +310,8 @@ func (s *script) startSession() {
 	s.tables, err = NewCoordinator(s.t.Context(), cp, cp.Position.LSN, Options{
 		Planner: planner, Hidden: &HiddenColumns{}, State: s.state, Limits: scriptLimits(), Skip: s.skip, Logger: log,
 		OnPartition: func(_, _ uint32) {}, Compare: s.compare,
-		Topic: func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: table} },
+		Topic: func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topic(table)} },
+		Rules: membership.NewRules(s.format),
 		Sweep: sweep.Options{
 			Format: sweep.Format{Router: s.format}, Topics: &s.topics, Limits: sweep.DefaultLimits(), Logger: log,
 			Run: func(job sweep.Job) { s.jobs = append(s.jobs, job) },
@@ -302,6 +326,13 @@ func (s *script) startSession() {
 	s.tables.Start(s, cp.Position.LSN)
 	s.log, s.at, s.orders, s.records = checkpoint.NewLog(cp), cp.Position, nil, nil
 	s.jobs, s.comparison, s.produced = nil, nil, nil
+}
+
+func (s *script) topic(table string) string {
+	if s.format.TableTopic == nil {
+		return table
+	}
+	return s.format.TableTopic("s", table)
 }
 
 func scriptLimits() router.Limits { return router.Limits{Bytes: 1 << 20, Records: 1000} }
@@ -326,16 +357,17 @@ func (s *script) request(r checkpoint.Request) {
 func (s *script) run() {
 	const rounds = 10 // a read needs a poll that orders it, the offsets, two polls for its wait, and then its sweep
 	for range rounds {
-		s.poll(false)
-		s.stream()
+		s.poll("")
+		s.stream(false)
 		s.read()
 		s.deliver()
 	}
 }
 
-func (s *script) poll(fails bool) {
+func (s *script) poll(kind string) {
+	fails := kind == "fails"
 	s.db.failing = fails
-	u, err := s.watcher.Poll(s.t.Context(), nil, nil, true)
+	u, err := s.watcher.Poll(s.t.Context(), nil, nil, kind != "waits")
 	if fails {
 		s.tracef("error: %v", err)
 		return
@@ -344,7 +376,7 @@ func (s *script) poll(fails bool) {
 	s.check(s.tables.Apply(u, time.Now()))
 }
 
-func (s *script) stream() {
+func (s *script) stream(open bool) {
 	for _, txn := range s.db.wal {
 		if txn.EndLSN <= s.at.LSN {
 			continue
@@ -364,6 +396,9 @@ func (s *script) stream() {
 				s.tracef("hold %s", describeChange(&c))
 			}
 			s.tables.RecordIfDropped(&c, router.NewBatch(router.Limits{}))
+		}
+		if open {
+			return
 		}
 		s.at = checkpoint.Position{LSN: txn.EndLSN, CommitLSN: txn.CommitLSN, CommitTime: txn.CommitTime}
 		s.tables.Reached(txn.EndLSN)
@@ -435,7 +470,12 @@ func (s *script) RouteChange(_ context.Context, c *replication.Change) (bool, er
 			return true, nil
 		}
 	}
-	s.records, s.produced = append(s.records, describeChange(c)), append(s.produced, recordOf(c))
+	r, table := recordOf(c), c.Relation.Name
+	r.Topic = s.topic(table)
+	if s.format.Sharing.Of("s", table).HasHeader() {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: sharing.Header, Value: []byte(".s." + table)})
+	}
+	s.records, s.produced = append(s.records, describeChange(c)), append(s.produced, r)
 	return true, nil
 }
 

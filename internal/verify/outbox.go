@@ -165,7 +165,7 @@ func (e *events) readTopics(ctx context.Context, c *tablePass, out *fold.Spill) 
 			c.deleted = c.deleted || offset > 0
 		}
 		s := &eventRecords{topic: topic, c: c, out: out}
-		if err := c.Topics.Read(ctx, topic, start, end, c.withoutForeign(c.decoded(ctx, s.add))); err != nil {
+		if err := c.Topics.Read(ctx, topic, start, end, withoutForeign(c.owner, c.decoded(ctx, s.add))); err != nil {
 			return err
 		}
 	}
@@ -186,7 +186,7 @@ func (e *events) readDeadLetters(ctx context.Context, c *tablePass) error {
 	if err != nil {
 		return err
 	}
-	return c.Topics.Read(ctx, topic, start, end, c.withoutForeign(func(r *kgo.Record) error {
+	return c.Topics.Read(ctx, topic, start, end, withoutForeign(c.owner, func(r *kgo.Record) error {
 		e.addDeadLetter(r.Value, name, id)
 		for _, h := range r.Headers { // present if the id is inside a column
 			if h.Key == "id" && bytes.Equal(fold.Member(r.Value, `"table"`), name) {

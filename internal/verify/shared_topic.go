@@ -15,14 +15,20 @@ import (
 
 // This file decides which records of a topic concern the table, if other tables or connectors write there too.
 
-func (c *tablePass) newOwner() *fold.Owner {
-	return fold.NewOwner(c.o.Router, c.comparison.topic, c.table.Schema, c.table.Name)
+// newOwner recognizes the table's records, also under its former names.
+func (c *tablePass) newOwner(cp checkpoint.Checkpoint) *fold.Owner {
+	owner := fold.NewOwner(c.o.Router, c.comparison.topic, c.table.Schema, c.table.Name)
+	for name, m := range cp.Members {
+		if m.OID == c.table.OID && name != c.table.String() {
+			owner.AddNames(name)
+		}
+	}
+	return owner
 }
 
 // withoutForeign returns a handler that drops the records whose header names another table or connector. It comes
 // first: their positions are those of another server, and their schemas need not be decoded.
-func (c *tablePass) withoutForeign(handle func(*kgo.Record) error) func(*kgo.Record) error {
-	owner := c.newOwner()
+func withoutForeign(owner *fold.Owner, handle func(*kgo.Record) error) func(*kgo.Record) error {
 	return func(r *kgo.Record) error {
 		if whose, marked := owner.ByHeader(r); marked && whose == fold.Foreign {
 			return nil
@@ -36,7 +42,7 @@ func (c *tablePass) withoutForeign(handle func(*kgo.Record) error) func(*kgo.Rec
 func (c *tablePass) splitByOwner(ctx context.Context, s *records) func(*kgo.Record) error {
 	own := c.decoded(ctx, s.add)
 	if shared := s.owner.Sharing(); !shared.Shared || shared.Field != "" || s.keyless {
-		return c.withoutForeign(own)
+		return withoutForeign(s.owner, own)
 	}
 	registered, _ := c.form.Registered()
 	return func(r *kgo.Record) error {
@@ -100,26 +106,16 @@ func resolveTaken(changes []change, hasRow bool) []change {
 	return changes
 }
 
-// recognizeOwn prepares s for records without that header. It refuses if none of them can be told apart.
-func (c *tablePass) recognizeOwn(ctx context.Context, s *records) (err error) {
-	s.owner = c.newOwner()
-	if s.owner.Sharing().HasHeader() {
-		s.neighbors = true
-		return nil
+// hasNeighbors reports whether other tables of this connector may have records in the topic. It refuses if those cannot
+// be told apart.
+func (c *tablePass) hasNeighbors(cp checkpoint.Checkpoint) (bool, error) {
+	if c.owner.Sharing().HasHeader() {
+		return true, nil
 	}
-	if s.neighbors, err = c.sharesTopic(ctx, c.comparison.topic); err != nil || !s.neighbors {
-		return err
+	if shares := c.sharesTopic(cp, c.comparison.topic); !shares || !c.format().Bare {
+		return shares, nil
 	}
-	if !c.format().Bare {
-		cp, err := c.checkpoint(ctx)
-		for name, m := range cp.Members {
-			if m.OID == c.table.OID {
-				s.owner.AddNames(name)
-			}
-		}
-		return err
-	}
-	return &checkpoint.Refusal{
+	return true, &checkpoint.Refusal{
 		What: fmt.Sprintf("topic %s holds several tables, and with format.envelope: false its records do not "+
 			"identify their table", c.comparison.topic),
 		Risk:   "rows of one table would look like those of another",
@@ -129,26 +125,25 @@ func (c *tablePass) recognizeOwn(ctx context.Context, s *records) (err error) {
 
 // sharesTopic reports whether the topic has records of another table of this connector. With envelopes, that includes
 // tables that are no longer captured.
-func (c *tablePass) sharesTopic(ctx context.Context, topic string) (bool, error) {
+func (c *tablePass) sharesTopic(cp checkpoint.Checkpoint, topic string) bool {
 	topicOf := c.o.Router.TableTopic
 	for _, t := range c.Tables {
 		if t.OID != c.table.OID && !t.Outbox && topicOf(t.Schema, t.Name) == topic {
-			return true, nil
+			return true
 		}
 	}
 	exclusive := topicOf("a", c.table.Name) != topicOf("b", c.table.Name) &&
 		topicOf(c.table.Schema, "a") != topicOf(c.table.Schema, "b")
 	if exclusive || c.format().Bare {
-		return false, nil
+		return false
 	}
-	cp, err := c.checkpoint(ctx)
 	for name, m := range cp.Members {
 		schema, table, _ := strings.Cut(name, ".")
 		if m.OID != c.table.OID && !m.Outbox && topicOf(schema, table) == topic {
-			return true, nil
+			return true
 		}
 	}
-	return false, err
+	return false
 }
 
 // mayBeOurs reports whether to fold the current record, which has no header that names its source. If it may also be

@@ -1,14 +1,18 @@
 package verify
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 func TestTheRecordsOfAnotherConnectorAreNoDifferences(t *testing.T) {
@@ -32,6 +36,31 @@ func TestTheRecordsOfAnotherConnectorAreNoDifferences(t *testing.T) {
 				t.Errorf("%d keys are in doubt", b.c.report.unsure)
 			}
 		})
+	}
+}
+
+func TestARecordWithAFormerNameIsTheTablesUnlessItsKeyHasThatName(t *testing.T) {
+	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"t1.t": {OID: 1}, "t2.t": {OID: 1}, "t3.t": {OID: 2}}}
+	for field, want := range map[string][]string{"": {"t1", "t2"}, "__source": {"t2"}} {
+		shared := func(schema, _ string) sharing.Table { return sharing.Table{Shared: true, Field: field, Source: schema} }
+		c := &tablePass{
+			run:   &run{o: Options{Spec: connector.Spec{Router: router.Options{Name: "shop", Sharing: shared}}}},
+			table: snapshot.Table{OID: 1, Schema: "t2", Name: "t"},
+		}
+		var got []string
+		handle := withoutForeign(c.newOwner(cp), func(r *kgo.Record) error {
+			got = append(got, string(r.Key))
+			return nil
+		})
+		for _, schema := range []string{"t1", "t2", "t3"} {
+			id := kgo.RecordHeader{Key: sharing.Header, Value: []byte(sharing.HeaderValue("shop", schema, "t"))}
+			if err := handle(&kgo.Record{Key: []byte(schema), Headers: []kgo.RecordHeader{id}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("source field %q: the records of %v are compared, want %v", field, got, want)
+		}
 	}
 }
 

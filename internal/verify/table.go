@@ -36,6 +36,7 @@ type tablePass struct {
 
 	form         *router.RowForm
 	rel          *replication.Relation
+	owner        *fold.Owner
 	mvcc         snapshot.MVCC
 	lsn          checkpoint.LSN
 	visibleBelow checkpoint.LSN  // every transaction that committed below it is visible
@@ -384,6 +385,7 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 	if err := c.applyDecisions(cp); err != nil {
 		return err
 	}
+	c.owner = c.newOwner(cp)
 	k := &c.comparison
 	if threshold, sampled := c.sample.threshold(); sampled {
 		k.threshold, k.sampled, c.report.Sampled = threshold, true, true
@@ -402,9 +404,9 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: c.lsn, visibleBelow: c.visibleBelow, begin: c.ends,
 		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
 		threshold: k.threshold, out: c.records, truncated: map[int32]order{}, last: map[int32]*partitionState{},
-		report: &c.report, comparer: k, moved: c.moved,
+		report: &c.report, comparer: k, moved: c.moved, owner: c.owner,
 	}
-	if err := c.recognizeOwn(ctx, s); err != nil {
+	if s.neighbors, err = c.hasNeighbors(cp); err != nil {
 		return err
 	}
 	if err := c.Topics.Read(ctx, k.topic, start, end, c.splitByOwner(ctx, s)); err != nil {

@@ -31,7 +31,7 @@ type Owner struct {
 	o            router.Options
 	topic, label string
 	sharing      sharing.Table
-	id           []byte // the table's sharing.Header
+	ids          []string // the values of sharing.Header that the table has had
 	runID        string
 	// These are JSON strings.
 	connector, prefix, database, source []byte
@@ -45,7 +45,7 @@ func NewOwner(o router.Options, topic, schema, table string) *Owner {
 	shared := o.Sharing.Of(schema, table)
 	return &Owner{
 		o: o, topic: topic, label: schema + "." + table, sharing: shared, runID: o.RunID(),
-		id: []byte(sharing.HeaderValue(o.Name, schema, table)), names: [][2][]byte{{quote(schema), quote(table)}},
+		ids: []string{sharing.HeaderValue(o.Name, schema, table)}, names: [][2][]byte{{quote(schema), quote(table)}},
 		connector: quote(o.Name), prefix: quote(o.Prefix), database: quote(o.Database), source: quote(shared.Source),
 	}
 }
@@ -55,11 +55,15 @@ func quote(s string) []byte {
 	return quoted
 }
 
-// AddNames adds names that the table has had, as schema.table.
+// AddNames adds names that the table has had, as schema.table. Records whose keys have another source stay foreign,
+// because consumers take them for other rows.
 func (o *Owner) AddNames(names ...string) {
 	for _, name := range names {
 		schema, table, _ := strings.Cut(name, ".")
 		o.names = append(o.names, [2][]byte{quote(schema), quote(table)})
+		if o.o.Sharing.Of(schema, table).KeyForm(false) == o.sharing.KeyForm(false) {
+			o.ids = append(o.ids, sharing.HeaderValue(o.o.Name, schema, table))
+		}
 	}
 }
 
@@ -69,7 +73,7 @@ func (o *Owner) Sharing() sharing.Table { return o.sharing }
 // ByHeader tells who wrote r, which need not be decoded. ok is false if it has no sharing.Header.
 func (o *Owner) ByHeader(r *kgo.Record) (whose Whose, ok bool) {
 	id := Header(r, sharing.Header)
-	if id != nil && bytes.Equal(id, o.id) {
+	if slices.Contains(o.ids, string(id)) {
 		return Own, true
 	}
 	return Foreign, id != nil

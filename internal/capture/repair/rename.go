@@ -24,8 +24,9 @@ func (s *Set) FollowRenames(received checkpoint.LSN) {
 				s.o.OnKept(t, state.Kept)
 				s.members.SetAudit(name, "")
 			}
-			// No repair deletes the keys whose header has the former name.
-			beyondRepair := sameTopic && s.o.Sweep.Format.Router.Sharing.Of(schema, table).HasHeader()
+			// No repair deletes the keys that have another source.
+			sharing := s.o.Sweep.Format.Router.Sharing.Of
+			beyondRepair := sameTopic && sharing(schema, table).KeyForm(false) != sharing(t.Schema, t.Name).KeyForm(false)
 			if beyondRepair || former.Repair != nil || received < s.members.Member(t.String()).Since {
 				continue
 			}

@@ -38,5 +38,6 @@ func (c *census) add(r *kgo.Record) {
 
 // lacks reports whether a table is known to have no record below offsets.
 func (c census) lacks(t Table, offsets []int64) bool {
-	return c.tables != nil && offsets != nil && slices.Equal(offsets, c.offsets) && !c.tables[t.String()]
+	return c.tables != nil && offsets != nil && slices.Equal(offsets, c.offsets) && !c.tables[t.String()] &&
+		!slices.ContainsFunc(t.OtherNames, func(name string) bool { return c.tables[name] })
 }

@@ -78,8 +78,7 @@ func (k *keys) outcome() Outcome {
 		o.AboveLimit = k.count(policy.Delete)
 	}
 	if k.only == nil { // otherwise a comparison has judged the rest of the topic
-		// Before a first snapshot, only a record shows that the table has used the topic.
-		o.Expiry, o.Doubted = k.expiry, k.used || !k.source.first
+		o.Expiry, o.Doubted = k.expiry, k.used || !k.source.joins(k.repair, k.source.table)
 		o.Obstacle = k.keyless.obstacle()
 	}
 	if k.count(policy.Leave) > 0 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/schema"
@@ -26,6 +27,12 @@ type Format struct {
 
 // NamesConnector reports whether each record shows which connector wrote it, also a truncate.
 func (f Format) NamesConnector() bool { return !f.Router.Unwrapped && f.Router.Debezium == nil }
+
+// joins reports whether r is for a first snapshot into a shared topic. Only a record then shows that the table has used
+// the topic. What has expired from any other topic counts as the table's, as after a reset.
+func (f Format) joins(r checkpoint.Repair, t Table) bool {
+	return r.Request == "" && r.Truncate.IsZero() && f.Router.Sharing.Of(t.Schema, t.Name).Shared
+}
 
 // Table is a table whose topic is repaired.
 type Table struct {

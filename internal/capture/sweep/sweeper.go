@@ -393,7 +393,8 @@ func (s *Sweeper) startFold() {
 		earlier := next == nil || cmp.Or(r.storedBy-next.storedBy, cmp.Compare(r.table.OID, next.table.OID)) < 0
 		// Retention may have removed the records of a table that was read before.
 		c := s.censuses[r.table.Topic]
-		empty := r.Truncate.IsZero() && r.only == nil && c.lacks(r.table, r.Offsets) && (r.Request == "" || !c.expired)
+		empty := r.Truncate.IsZero() && r.only == nil && c.lacks(r.table, r.Offsets) &&
+			(!c.expired || s.o.Format.joins(r.Repair, r.table))
 		switch {
 		case !ready || !empty && !earlier || s.host.Reading(r.table):
 		case empty:

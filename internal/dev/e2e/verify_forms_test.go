@@ -459,6 +459,22 @@ func TestVerifyOfATopicThatRetentionHasCut(t *testing.T) {
 	if !strings.Contains(strings.Join(r.Tables[0].Notes, " "), "retention") {
 		t.Errorf("notes %q", r.Tables[0].Notes)
 	}
+
+	// With a record for every row, the expired ones may still have been of keys that are gone.
+	b.pg.Exec("UPDATE t SET v = 'newer' WHERE id <= 2")
+	r, code, said := b.verify(p)
+	if code != 4 || !strings.Contains(r.Tables[0].Incomplete, "retention") {
+		t.Fatalf("verify: exit code %d, want 4: %s", code, said)
+	}
+	_, command, _ := strings.Cut(r.Tables[0].Remedy, "run: walrelay ")
+	args := strings.Fields(strings.Replace(command, "FILE", p.ConfigFile, 1))
+	if out, err := exec.CommandContext(t.Context(), harness.Binary(t), args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", command, err, out)
+	}
+	harness.WaitFor(t, "verify to find the table equal", snapshotTimeout, func() (bool, error) {
+		_, code, _ := b.verify(p)
+		return code == 0, nil
+	})
 }
 
 // TestVerifyOfLeavesThatArePublishedByThemselves compares each with its own topic.

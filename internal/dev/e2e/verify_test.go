@@ -25,7 +25,7 @@ import (
 // verifyReport has the fields of "verify -o json" that the tests use.
 type verifyReport struct {
 	Tables []struct {
-		Table, Kind, Refused, LSN                                         string
+		Table, Kind, Refused, LSN, Incomplete, Remedy                     string
 		Rows, Records, Compared, Equal                                    int64
 		Missing, Extra, Differing, Doubled, Disordered, Unreadable, Total int64
 		Sampled                                                           bool
