@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/wording"
 )
 
 // Table is the current catalog entry of a user table, used to plan publications. The columns of a change always
@@ -99,27 +100,15 @@ SELECT d.datname::text,
 
 // ReadDatabase reads what the checks before a start need. It changes nothing.
 func ReadDatabase(ctx context.Context, conn *pgx.Conn) (Database, error) {
-	var (
-		d          Database
-		walEnd     string
-		block      int32
-		segment    int64
-		transition string
-	)
+	var d Database
+	var block, segment uint64
 	err := conn.QueryRow(ctx, databaseSQL).Scan(&d.Name, &d.Version, &d.WALLevel, &d.InRecovery, &d.Timeline,
-		&walEnd, &block, &segment, &d.MaxSlots, &d.Slots, &d.MaxWALSenders, &d.MaxSlotKeep,
-		&d.Role.Name, &d.Role.Superuser, &d.Role.Replication, &d.Role.Create, &transition)
+		scanLSN(&d.WALEnd), &block, &segment, &d.MaxSlots, &d.Slots, &d.MaxWALSenders, &d.MaxSlotKeep,
+		&d.Role.Name, &d.Role.Superuser, &d.Role.Replication, &d.Role.Create, scanXID(&d.TransactionEnd))
 	if err != nil {
 		return Database{}, fmt.Errorf("read database: %w", err)
 	}
-	lsn, err := checkpoint.ParseLSN(walEnd)
-	if err != nil {
-		return Database{}, fmt.Errorf("read database: %w", err)
-	}
-	d.WALEnd = RecordEnd(lsn, uint64(block), uint64(segment))
-	if d.TransactionEnd, err = parseXID(transition); err != nil {
-		return Database{}, fmt.Errorf("read database: %w", err)
-	}
+	d.WALEnd = RecordEnd(d.WALEnd, block, segment)
 	// A separate statement, because some managed services revoke this privilege.
 	err = conn.QueryRow(ctx, `SELECT system_identifier::text FROM pg_catalog.pg_control_system()`).Scan(&d.SystemID)
 	if err != nil && !HasCode(err, CodeInsufficientPrivilege) {
@@ -204,10 +193,7 @@ func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) { return Table
 
 // TablesWith is like Tables, but also lists the given partitions.
 func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Table, error) {
-	rows, err := conn.Query(ctx, tablesSQL(ServerMajor(conn.PgConn())), append([]uint32{}, partitions...))
-	if err != nil {
-		return nil, fmt.Errorf("list tables: %w", err)
-	}
+	rows := catalogsql.Query(ctx, conn, tablesSQL(ServerMajor(conn.PgConn())), append([]uint32{}, partitions...))
 	tables, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (Table, error) {
 		var (
 			t              Table
@@ -258,21 +244,10 @@ const keyColumnsSQL = `
 // PrimaryKeys returns the primary key columns of all tables and partitions, in column order. They are needed if
 // RELATION does not identify the primary key.
 func PrimaryKeys(ctx context.Context, conn *pgx.Conn) (map[uint32][]string, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT i.indrelid, ARRAY(`+keyColumnsSQL+`)
   FROM pg_catalog.pg_index i WHERE i.indisprimary AND i.indisvalid AND i.indrelid >= 16384`)
-	if err != nil {
-		return nil, fmt.Errorf("read primary keys: %w", err)
-	}
-	keys := map[uint32][]string{}
-	var (
-		oid     uint32
-		columns []string
-	)
-	_, err = pgx.ForEachRow(rows, []any{&oid, &columns}, func() error {
-		keys[oid] = append([]string(nil), columns...)
-		return nil
-	})
+	keys, err := collectMap[uint32, []string](rows)
 	if err != nil {
 		return nil, fmt.Errorf("read primary keys: %w", err)
 	}
@@ -281,18 +256,11 @@ SELECT i.indrelid, ARRAY(`+keyColumnsSQL+`)
 
 // names lists tables for a message, at most limit of them.
 func names(tables []Table, limit int) string {
-	var b strings.Builder
+	list := make([]string, len(tables))
 	for i, t := range tables {
-		if i == limit {
-			fmt.Fprintf(&b, " and %d more", len(tables)-limit)
-			break
-		}
-		if i > 0 {
-			b.WriteString(", ")
-		}
-		b.WriteString(t.String())
+		list[i] = t.String()
 	}
-	return b.String()
+	return wording.List(list, limit)
 }
 
 // PrimaryKey returns the primary key columns of a table in column order, or nil. found is false if the table no
@@ -311,7 +279,7 @@ SELECT (SELECT ARRAY(`+keyColumnsSQL+`)
 // Describe returns the current definition of tables, by OID, in the form of a RELATION message. It is for checking
 // a configuration before anything is created. The stream's RELATION messages take precedence later.
 func Describe(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]*Relation, error) {
-	rows, err := conn.Query(ctx, `
+	rows := catalogsql.Query(ctx, conn, `
 SELECT c.oid, n.nspname::text, c.relname::text, c.relreplident::text,
        a.attname::text, a.atttypid, a.atttypmod, coalesce(x.attnum IS NOT NULL, false) OR c.relreplident = 'f',
        coalesce(p.attnum IS NOT NULL, false)
@@ -325,9 +293,6 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relreplident::text,
          WHERE i.indrelid = c.oid AND k.attnum = a.attnum AND i.indisprimary LIMIT 1) p ON true
  WHERE c.oid = ANY($1)
  ORDER BY c.oid, a.attnum`, oids)
-	if err != nil {
-		return nil, fmt.Errorf("describe tables: %w", err)
-	}
 	tables := make(map[uint32]*Relation, len(oids))
 	var (
 		oid                    uint32
@@ -335,7 +300,7 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relreplident::text,
 		column                 Column
 		primary                bool
 	)
-	_, err = pgx.ForEachRow(rows, []any{
+	_, err := pgx.ForEachRow(rows, []any{
 		&oid, &schema, &name, &identity, &column.Name, &column.TypeOID, &column.TypeMod, &column.Identity, &primary,
 	}, func() error {
 		rel := tables[oid]
@@ -366,26 +331,18 @@ type WAL struct {
 
 // ReadWAL measures the lag; it is cheap enough for once a second.
 func ReadWAL(ctx context.Context, conn *pgx.Conn, slot string) (WAL, error) {
-	var (
-		end      string
-		retained *int64
-		w        WAL
-	)
+	var w WAL
 	err := queryPrepared(ctx, conn, `
 SELECT pg_catalog.clock_timestamp(), w.lsn::text,
-       (SELECT (w.lsn - s.restart_lsn)::int8 FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $1),
+       coalesce((SELECT (w.lsn - s.restart_lsn)::int8 FROM pg_catalog.pg_replication_slots s
+                  WHERE s.slot_name = $1), 0),
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('max_slot_wal_keep_size')),
        coalesce((SELECT s.spill_bytes FROM pg_catalog.pg_stat_replication_slots s WHERE s.slot_name = $1), 0)
   FROM (SELECT CASE WHEN pg_is_in_recovery() THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
-    ELSE pg_current_wal_flush_lsn() END AS lsn) w`, slot).Scan(&w.Now, &end, &retained, &w.Limit, &w.Spilled)
+    ELSE pg_current_wal_flush_lsn() END AS lsn) w`, slot).
+		Scan(&w.Now, scanLSN(&w.End), &w.Retained, &w.Limit, &w.Spilled)
 	if err != nil {
 		return WAL{}, fmt.Errorf("read WAL end: %w", err)
-	}
-	if w.End, err = checkpoint.ParseLSN(end); err != nil {
-		return WAL{}, fmt.Errorf("read WAL end: %w", err)
-	}
-	if retained != nil {
-		w.Retained = *retained
 	}
 	return w, nil
 }
@@ -452,4 +409,16 @@ func HasRows(ctx context.Context, conn *pgx.Conn, schema, table string) (bool, e
 		return false, fmt.Errorf("check for rows in %s.%s: %w", schema, table, err)
 	}
 	return rows, nil
+}
+
+// collectMap returns the second column of the rows, by their first.
+func collectMap[K comparable, V any](rows pgx.Rows) (map[K]V, error) {
+	m := map[K]V{}
+	var key K
+	var value V
+	_, err := pgx.ForEachRow(rows, []any{&key, &value}, func() error {
+		m[key] = value // pgx allocates new slices for each row
+		return nil
+	})
+	return m, err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
@@ -52,7 +53,7 @@ WITH waits AS (
   SELECT l.transactionid AS xid FROM pg_catalog.pg_locks l
    WHERE l.pid = $1 AND l.locktype = 'transactionid' AND NOT l.granted
 )
-SELECT t.pid, t.gid, t.xid::text, t.since, t.state, t.usename, t.datname,
+SELECT t.pid, t.gid, t.xid, t.since, t.state, t.usename, t.datname,
        t.xid IN (SELECT xid FROM waits), pg_snapshot_xmax(pg_current_snapshot())::text
   FROM (SELECT a.pid, '' AS gid, a.backend_xid AS xid, a.xact_start AS since, coalesce(a.state, '') AS state,
                coalesce(a.usename::text, '') AS usename, coalesce(a.datname::text, '') AS datname
@@ -64,17 +65,11 @@ SELECT t.pid, t.gid, t.xid::text, t.since, t.state, t.usename, t.datname,
  ORDER BY pg_catalog.age(t.xid) DESC
  LIMIT $2`, int32(pid), shownTransactions)
 	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (t RunningTransaction, err error) {
-		var (
-			xid   string
-			near  checkpoint.XID
-			since *time.Time
-		)
+		var xid uint32
+		var near checkpoint.XID
+		var since pgtype.Timestamptz
 		err = row.Scan(&t.PID, &t.GID, &xid, &since, &t.State, &t.User, &t.Database, &t.WaitedFor, scanXID(&near))
-		if err != nil {
-			return t, err
-		}
-		t.Since = value(since)
-		t.XID, err = widenText(xid, near)
+		t.XID, t.Since = widen(xid, near), since.Time
 		return t, err
 	})
 	if err != nil {
@@ -161,12 +156,4 @@ func parseXID(text string) (checkpoint.XID, error) {
 		return 0, fmt.Errorf("parse xid %q: want a decimal number", text)
 	}
 	return checkpoint.XID(n), nil
-}
-
-func widenText(text string, near checkpoint.XID) (checkpoint.XID, error) {
-	n, err := strconv.ParseUint(text, 10, 32)
-	if err != nil {
-		return 0, fmt.Errorf("parse xid %q: want a decimal number of 32 bits", text)
-	}
-	return widen(uint32(n), near), nil
 }

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -49,18 +48,11 @@ func PartitionTrees(
 	if len(tables) == 0 {
 		return nil, "", nil
 	}
-	var list *string
+	var trees []PartitionTree
 	var now string
 	err := conn.QueryRow(ctx, partitionTreesSQL(ServerMajor(conn.PgConn())), tables, publications, digest).
-		Scan(&list, &now)
+		Scan(&trees, &now)
 	if err != nil {
-		return nil, "", fmt.Errorf("list partitions: %w", err)
-	}
-	if list == nil {
-		return nil, now, nil
-	}
-	var trees []PartitionTree
-	if err := json.Unmarshal([]byte(*list), &trees); err != nil {
 		return nil, "", fmt.Errorf("list partitions: %w", err)
 	}
 	return trees, now, nil
@@ -126,7 +118,7 @@ WITH RECURSIVE link AS (
            'unlogged', l.unlogged) ORDER BY r.oid), '[]')::text AS list
     FROM root r LEFT JOIN listed l ON l.root = r.oid
 )
-SELECT CASE WHEN pg_catalog.md5(list) <> $3 THEN list END, pg_catalog.md5(list) FROM every`
+SELECT CASE WHEN pg_catalog.md5(list) <> $3 THEN list::json END, pg_catalog.md5(list) FROM every`
 }
 
 // inspectTimeout limits the wait for a partition that is being rewritten. The next catalog poll retries.
@@ -209,14 +201,14 @@ func ReadNewFile(ctx context.Context, conn *pgx.Conn, oid uint32) (f NewFile, er
 		var schema, name string
 		var readable bool
 		var tuples float32
-		var xid, frozen string
+		var frozen uint32
 		err := tx.QueryRow(ctx, `
-SELECT n.nspname, c.relname, c.xmin::text, c.relfrozenxid::text, c.reltuples,
+SELECT n.nspname, c.relname, c.xmin, c.relfrozenxid, c.reltuples,
        coalesce(pg_relation_size(c.oid) > 0, false),
        has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid),
        EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.xmin = c.xmin)
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = $1`, oid).
-			Scan(&schema, &name, &xid, &frozen, &tuples, &f.Pages, &readable, &f.Altered)
+			Scan(&schema, &name, &f.XID, &frozen, &tuples, &f.Pages, &readable, &f.Altered)
 		if errors.Is(err, pgx.ErrNoRows) {
 			f.Gone = true
 			return nil
@@ -224,17 +216,13 @@ SELECT n.nspname, c.relname, c.xmin::text, c.relfrozenxid::text, c.reltuples,
 		if err != nil {
 			return err
 		}
-		x, err := strconv.ParseUint(xid, 10, 32)
-		if err != nil {
-			return err
-		}
-		f.XID, f.Empty = uint32(x), !f.Pages && tuples < 0
+		f.Empty = !f.Pages && tuples < 0
 		if !f.Pages || !readable {
 			return nil
 		}
 		return tx.QueryRow(ctx, fmt.Sprintf(`SELECT EXISTS (SELECT FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) s
-  WHERE age(x) > greatest(age('%s'::xid), age('%s'::xid)))`,
-			pgx.Identifier{schema, name}.Sanitize(), keptSample, xid, frozen)).Scan(&f.Kept)
+  WHERE age(x) > greatest(age('%d'::xid), age('%d'::xid)))`,
+			pgx.Identifier{schema, name}.Sanitize(), keptSample, f.XID, frozen)).Scan(&f.Kept)
 	})
 	if err != nil {
 		return f, fmt.Errorf("inspect rewritten table %d: %w", oid, err)
@@ -244,14 +232,10 @@ SELECT n.nspname, c.relname, c.xmin::text, c.relfrozenxid::text, c.reltuples,
 
 // Existing returns the set of those tables that still exist.
 func Existing(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]bool, error) {
-	rows := catalogsql.Query(ctx, conn, `SELECT oid FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[])`, oids)
-	list, err := pgx.CollectRows(rows, pgx.RowTo[uint32])
+	rows := catalogsql.Query(ctx, conn, `SELECT oid, true FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[])`, oids)
+	exists, err := collectMap[uint32, bool](rows)
 	if err != nil {
 		return nil, fmt.Errorf("check that tables exist: %w", err)
-	}
-	exists := map[uint32]bool{}
-	for _, oid := range list {
-		exists[oid] = true
 	}
 	return exists, nil
 }
@@ -302,10 +286,8 @@ func Named(ctx context.Context, conn *pgx.Conn, names []string) (map[string]uint
 SELECT n.nspname || '.' || c.relname, c.oid
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.relkind IN ('r', 'p') AND n.nspname || '.' || c.relname = ANY ($1::text[])`, names)
-	tables := map[string]uint32{}
-	var name string
-	var oid uint32
-	if _, err := pgx.ForEachRow(rows, []any{&name, &oid}, func() error { tables[name] = oid; return nil }); err != nil {
+	tables, err := collectMap[string, uint32](rows)
+	if err != nil {
 		return nil, fmt.Errorf("look up tables by name: %w", err)
 	}
 	return tables, nil

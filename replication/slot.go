@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -56,20 +57,20 @@ type Slot struct {
 // and 21 columns.
 type slotRow struct {
 	Name           string  `json:"slot_name"`
-	Plugin         *string `json:"plugin"`
+	Plugin         string  `json:"plugin"`
 	Type           string  `json:"slot_type"`
-	Database       *string `json:"database"`
+	Database       string  `json:"database"`
 	Temporary      bool    `json:"temporary"`
 	Active         bool    `json:"active"`
-	ActivePID      *int32  `json:"active_pid"`
-	CatalogXmin    *string `json:"catalog_xmin"`
-	RestartLSN     *string `json:"restart_lsn"`
-	ConfirmedFlush *string `json:"confirmed_flush_lsn"`
-	WALStatus      *string `json:"wal_status"`
+	ActivePID      int32   `json:"active_pid"`
+	CatalogXmin    *uint32 `json:"catalog_xmin,string"`
+	RestartLSN     string  `json:"restart_lsn"`
+	ConfirmedFlush string  `json:"confirmed_flush_lsn"`
+	WALStatus      string  `json:"wal_status"`
 	SafeWALSize    *int64  `json:"safe_wal_size"`
 	TwoPhase       bool    `json:"two_phase"`
-	Conflicting    *bool   `json:"conflicting"`
-	Invalidation   *string `json:"invalidation_reason"`
+	Conflicting    bool    `json:"conflicting"`
+	Invalidation   string  `json:"invalidation_reason"`
 	Failover       bool    `json:"failover"`
 	Synced         bool    `json:"synced"`
 }
@@ -98,43 +99,28 @@ func parseSlot(row []byte, near checkpoint.XID) (Slot, error) {
 		return Slot{}, fmt.Errorf("parse pg_replication_slots: %w", err)
 	}
 	s := Slot{
-		Name: r.Name, Plugin: value(r.Plugin), Type: r.Type, Database: value(r.Database), Temporary: r.Temporary,
-		Active: r.Active, ActivePID: value(r.ActivePID), WALStatus: value(r.WALStatus), SafeWALSize: r.SafeWALSize,
-		Invalidation: value(r.Invalidation), TwoPhase: r.TwoPhase, Failover: r.Failover, Synced: r.Synced,
+		Name: r.Name, Plugin: r.Plugin, Type: r.Type, Database: r.Database, Temporary: r.Temporary,
+		Active: r.Active, ActivePID: r.ActivePID, WALStatus: r.WALStatus, SafeWALSize: r.SafeWALSize,
+		Invalidation: r.Invalidation, TwoPhase: r.TwoPhase, Failover: r.Failover, Synced: r.Synced,
 	}
 	switch {
 	case s.Invalidation != "":
-	case value(r.Conflicting):
+	case r.Conflicting:
 		s.Invalidation = "rows_removed"
 	case s.WALStatus == "lost":
 		s.Invalidation = "wal_removed"
 	}
 	var err error
-	if r.RestartLSN != nil {
-		if s.RestartLSN, err = checkpoint.ParseLSN(*r.RestartLSN); err != nil {
-			return Slot{}, err
-		}
+	if s.RestartLSN, err = checkpoint.ParseLSN(cmp.Or(r.RestartLSN, "0/0")); err != nil {
+		return Slot{}, err
 	}
-	if r.ConfirmedFlush != nil {
-		if s.ConfirmedFlush, err = checkpoint.ParseLSN(*r.ConfirmedFlush); err != nil {
-			return Slot{}, err
-		}
+	if s.ConfirmedFlush, err = checkpoint.ParseLSN(cmp.Or(r.ConfirmedFlush, "0/0")); err != nil {
+		return Slot{}, err
 	}
 	if r.CatalogXmin != nil {
-		if s.CatalogXmin, err = widenText(*r.CatalogXmin, near); err != nil {
-			return Slot{}, err
-		}
+		s.CatalogXmin = widen(*r.CatalogXmin, near)
 	}
 	return s, nil
-}
-
-// value returns what p points to, or the zero value.
-func value[T any](p *T) T {
-	if p == nil {
-		var zero T
-		return zero
-	}
-	return *p
 }
 
 // NewSlot is the starting point of a slot that was just created.

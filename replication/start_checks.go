@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -181,7 +182,7 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 	if cp.SystemID != db.SystemID {
 		return &checkpoint.Refusal{
 			What: fmt.Sprintf("the checkpoint belongs to another cluster: its system identifier is %s, "+
-				"the server's is %s", cp.SystemID, orUnknown(db.SystemID)),
+				"the server's is %s", cp.SystemID, cmp.Or(db.SystemID, "unknown")),
 			Risk: "positions of two clusters cannot be compared, so changes would be skipped or repeated " +
 				"without notice",
 			Remedy: "point source.dsn to the cluster that the checkpoint belongs to; " +
@@ -202,13 +203,6 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 		}
 	}
 	return nil
-}
-
-func orUnknown(s string) string {
-	if s == "" {
-		return "unknown"
-	}
-	return s
 }
 
 // verifyOwner checks the ownership of the slot and the managed publications.
@@ -251,10 +245,7 @@ func verifySlot(f Facts) error {
 
 func refuseLostSlot(f Facts) error {
 	s := f.Slot
-	from := s.ConfirmedFlush
-	if p := f.Checkpoint.Position.LSN; p > from {
-		from = p
-	}
+	from := max(s.ConfirmedFlush, f.Checkpoint.Position.LSN)
 	again := "walrelay slot drop -c FILE, then start again"
 	if !f.Checkpoint.IsZero() {
 		again = fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s recreates the slot from the anchor slot, "+
@@ -269,7 +260,7 @@ func refuseLostSlot(f Facts) error {
 	}
 	return &checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q is lost (wal_status %s, reason %s): PostgreSQL has invalidated it",
-			s.Name, orUnknown(s.WALStatus), orUnknown(s.Invalidation)),
+			s.Name, cmp.Or(s.WALStatus, "unknown"), cmp.Or(s.Invalidation, "unknown")),
 		Risk: fmt.Sprintf("changes that were committed after %s and are not in Kafka cannot be read from the "+
 			"WAL any more", from),
 		Remedy: again + "; " + prevent + " so that it does not happen again",
