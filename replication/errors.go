@@ -41,10 +41,7 @@ func IsConfiguration(err error) bool {
 
 // ConnectFailed reports whether a connection could not be opened. Unless IsConfiguration is true too, a retry may
 // succeed; for example, no host may match target_session_attrs during a failover.
-func ConnectFailed(err error) bool {
-	var failure *connectError
-	return errors.As(err, &failure)
-}
+func ConnectFailed(err error) bool { return errors.As(err, new(*connectError)) }
 
 // CredentialsRefused reports whether the server rejected the login.
 func CredentialsRefused(err error) bool { return errors.Is(err, ErrAuth) }
@@ -80,8 +77,7 @@ const dsnAdvice = "percent-encode the special characters of user and password (@
 // dsnError discards pgconn's error, except for the path of an unreadable file. pgconn's password masking is best
 // effort, and a malformed DSN may have a password anywhere.
 func dsnError(err error) error {
-	var pathErr *fs.PathError
-	if errors.As(err, &pathErr) {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		return fmt.Errorf("%w: %s %s: %w; correct the path or the file's permissions",
 			ErrDSN, pathErr.Op, pathErr.Path, pathErr.Err)
 	}
@@ -91,9 +87,8 @@ func dsnError(err error) error {
 // connectFailure converts pgconn's error into one with advice and without secrets. It names only the user, the
 // database and the addresses.
 func connectFailure(cfg *pgconn.Config, err error) error {
-	var connErr *pgconn.ConnectError
 	cause := err
-	if errors.As(err, &connErr) {
+	if connErr, ok := errors.AsType[*pgconn.ConnectError](err); ok {
 		cfg, cause = connErr.Config, connErr.Unwrap()
 	}
 	if login, ok := errors.AsType[loginError](cause); ok {
@@ -145,8 +140,7 @@ func classifyConnect(err error) (advice string, kind error) {
 	if errors.Is(err, ErrPooler) {
 		return poolerAdvice, ErrPooler
 	}
-	var pgErr *pgconn.PgError
-	if errors.As(err, &pgErr) {
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok {
 		if strings.Contains(pgErr.Message, "unsupported startup parameter") { // from PgBouncer
 			return poolerAdvice, ErrPooler
 		}
@@ -164,9 +158,7 @@ func classifyConnect(err error) (advice string, kind error) {
 	}
 	// With several hosts, one may be unknown while another comes back. Report an unknown host only if all failures
 	// were DNS lookups.
-	var opErr *net.OpError
-	var dnsErr *net.DNSError
-	if errors.As(err, &dnsErr) && dnsErr.IsNotFound && !errors.As(err, &opErr) {
+	if dnsErr, ok := errors.AsType[*net.DNSError](err); ok && dnsErr.IsNotFound && !errors.As(err, new(*net.OpError)) {
 		return "correct the host in source.dsn", ErrHostUnknown
 	}
 	if isTLSFailure(err) {
@@ -214,10 +206,7 @@ func SlotPrivilegeError(role string, err error) error {
 }
 
 // IsServer reports whether the server returned the error.
-func IsServer(err error) bool {
-	var pgErr *pgconn.PgError
-	return errors.As(err, &pgErr)
-}
+func IsServer(err error) bool { return errors.As(err, new(*pgconn.PgError)) }
 
 // IsTimeout reports whether a connection timed out.
 func IsTimeout(err error) bool { return pgconn.Timeout(err) }
@@ -248,8 +237,7 @@ type DecodingError struct {
 func (e *DecodingError) Error() string {
 	where, skipTo := "", "L, an LSN after that transaction's commit (pg_current_wal_lsn() works, "+
 		"but skips everything committed so far)"
-	var pgErr *pgconn.PgError
-	if errors.As(e.Err, &pgErr) {
+	if pgErr, ok := errors.AsType[*pgconn.PgError](e.Err); ok {
 		where = " (" + pgErr.Where + ")"
 	}
 	txn := ""

@@ -274,11 +274,7 @@ func queryActivity(ctx context.Context, cfg *pgconn.Config, pid int) (activity, 
 	if err != nil {
 		return activity{}, connectFailure(cfg, err)
 	}
-	defer func() {
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = conn.Close(closing) // the result has been read
-	}()
+	defer closeQuietly(ctx, conn)
 	results, err := conn.Exec(ctx, `SELECT `+serverStartSQL+`, a.pid IS NOT NULL, coalesce(a.state, ''),
        coalesce(a.wait_event_type, ''), coalesce(a.query, '')
   FROM (SELECT) one LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = `+strconv.Itoa(pid)).ReadAll()

@@ -353,7 +353,7 @@ func cancelCreation[R any](ctx context.Context, connect Connector, conn *pgx.Con
 }
 
 // closeQuietly closes a connection whose work is done, so an error no longer matters.
-func closeQuietly(ctx context.Context, conn *pgx.Conn) {
+func closeQuietly(ctx context.Context, conn interface{ Close(context.Context) error }) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	_ = conn.Close(ctx)

@@ -115,8 +115,7 @@ func (c Cause) endsDecoding() bool {
 
 // HasCode reports whether err is a server error with one of these SQLSTATEs.
 func HasCode(err error, codes ...string) bool {
-	var pgErr *pgconn.PgError
-	return errors.As(err, &pgErr) && slices.Contains(codes, pgErr.Code)
+	return IsServer(err) && slices.Contains(codes, CodeOf(err))
 }
 
 // CodeOf returns the SQLSTATE of the server's error in err, or "" if there is none.

@@ -137,8 +137,7 @@ func (a *app) exit(cmd *cobra.Command, err error) int {
 	if err == nil {
 		return 0
 	}
-	var problems *config.Problems
-	if errors.As(err, &problems) {
+	if problems, ok := errors.AsType[*config.Problems](err); ok {
 		list := problems.List()
 		noun := "problems"
 		if len(list) == 1 {
@@ -162,14 +161,11 @@ func (a *app) exit(cmd *cobra.Command, err error) int {
 // exitCode is the only place that maps the errors of commands to exit codes. A mistake in the flags wins over
 // refusals that are reported with it.
 func exitCode(err error) int {
-	var (
-		coded *exitError
-		usage *connector.UsageError
-	)
+	var coded *exitError
 	switch {
 	case errors.As(err, &coded):
 		return coded.code
-	case errors.As(err, &usage):
+	case errors.As(err, new(*connector.UsageError)):
 		return exitUsage
 	case checkpoint.IsRefusal(err):
 		return exitRefused

@@ -510,8 +510,7 @@ func Parse(data []byte, env func(string) (string, bool), readFile func(string) (
 
 // pathReason returns the text of a file error without the path, which the caller already prints.
 func pathReason(err error) string {
-	var pe *fs.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err.Error()
 	}
 	return fmt.Sprint(err)

@@ -57,12 +57,6 @@ func (m Mode) classify(err error) (Verdict, string) {
 			return s.Verdict, s.Reason
 		}
 	}
-	var (
-		stop     *router.StopError
-		protocol *replication.ProtocolError
-		kafkaErr *kafkaError
-		altered  *replication.AlteredError
-	)
 	switch {
 	case errors.Is(err, replication.ErrOtherServer):
 		return Retry, "source"
@@ -70,7 +64,7 @@ func (m Mode) classify(err error) (Verdict, string) {
 		return Fatal, "refused"
 	case errors.Is(err, snapshot.ErrReadInterrupted):
 		return Retry, "snapshot"
-	case errors.As(err, &stop), errors.As(err, &protocol):
+	case errors.As(err, new(*router.StopError)), errors.As(err, new(*replication.ProtocolError)):
 		return Fatal, "change"
 	case errors.Is(err, kafka.ErrFenced):
 		return fatalIf(m.ExitOnFenced), "fenced"
@@ -82,11 +76,11 @@ func (m Mode) classify(err error) (Verdict, string) {
 		return Fatal, "refused"
 	case replication.DecodingFailed(err):
 		return Fatal, "decoding"
-	case replication.IsServer(err), errors.As(err, &altered):
+	case replication.IsServer(err), errors.As(err, new(*replication.AlteredError)):
 		return Retry, "source"
 	case errors.Is(err, kafka.ErrOpenTransaction):
 		return Retry, "open-transaction"
-	case errors.As(err, &kafkaErr):
+	case errors.As(err, new(*kafkaError)):
 		// Brokers answer a ping without checking the transactional ID.
 		return fatalIf(!m.Reached.Kafka && kafka.IsConfiguration(err) ||
 			!m.Reached.Checkpoint && kafka.TransactionalIDRefused(err)), "kafka"
@@ -106,7 +100,6 @@ func fatalIf(fatal bool) Verdict {
 }
 
 func isNetwork(err error) bool {
-	var ne net.Error
-	return errors.As(err, &ne) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+	return errors.As(err, new(net.Error)) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		errors.Is(err, net.ErrClosed) || replication.IsTimeout(err) || errors.Is(err, pgconn.ErrConnClosed)
 }

@@ -104,8 +104,7 @@ func (t *Target) prepare(ctx context.Context, conn *pgx.Conn) (err error) {
 	if _, err = conn.PgConn().Prepare(ctx, "", t.sql, nil); err == nil || isLocked(err) {
 		return nil
 	}
-	var answer *pgconn.PgError
-	if !errors.As(err, &answer) {
+	if !replication.IsServer(err) {
 		return fmt.Errorf("prepare to %s rows of %s: %w", t.After, t.String(), err)
 	}
 	return &checkpoint.Refusal{

@@ -80,8 +80,7 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 		return outcome{}, err
 	}
 	rows, held, stopped := s.read(working, t, locked, listed)
-	var stop *router.StopError
-	if stopped != nil && !errors.As(stopped, &stop) {
+	if stopped != nil && !errors.As(stopped, new(*router.StopError)) {
 		return outcome{}, stopped
 	}
 	limit := s.p.o.Limits.Records

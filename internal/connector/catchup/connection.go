@@ -2,7 +2,6 @@ package catchup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -47,11 +46,10 @@ func (s Source) connect(ctx context.Context) (*connection, error) {
 // limitFile has the server end a call whose temporary file exceeds fileLimit. Nothing else bounds that file: a
 // compressed value is small in the WAL, and a call cannot end inside a transaction. A lower limit stays in force.
 func (c *connection) limitFile(ctx context.Context) error {
-	const insufficientPrivilege = "42501"
 	limit := strconv.Itoa(fileLimit >> 10)
 	_, err := c.row(ctx, `SELECT pg_catalog.set_config(name, $1::text, false) FROM pg_catalog.pg_settings
  WHERE name = 'temp_file_limit' AND setting::bigint NOT BETWEEN 0 AND $1::text::bigint`, limit)
-	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == insufficientPrivilege {
+	if replication.HasCode(err, replication.CodeInsufficientPrivilege) {
 		return errNoFileLimit
 	}
 	if err != nil {
