@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/rs/zerolog"
 
@@ -47,15 +48,14 @@ type reloadMetrics struct{ successful, pending prometheus.Gauge }
 
 func newReloadMetrics(reg prometheus.Registerer) reloadMetrics {
 	m := reloadMetrics{
-		successful: prometheus.NewGauge(prometheus.GaugeOpts{
+		successful: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
 			Name: "walrelay_config_last_reload_successful", Help: "0 if the last SIGHUP was rejected, otherwise 1.",
 		}),
-		pending: prometheus.NewGauge(prometheus.GaugeOpts{
+		pending: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
 			Name: "walrelay_config_restart_keys", Help: "Changed keys that need a restart, as of the last SIGHUP.",
 		}),
 	}
 	m.successful.Set(1)
-	reg.MustRegister(m.successful, m.pending)
 	return m
 }
 

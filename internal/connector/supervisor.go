@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
@@ -42,7 +43,7 @@ type Supervisor struct {
 
 // NewSupervisor returns a Supervisor. reg may be nil.
 func NewSupervisor(reg prometheus.Registerer, log zerolog.Logger) *Supervisor {
-	s := &Supervisor{log: log, restarts: prometheus.NewCounterVec(prometheus.CounterOpts{
+	s := &Supervisor{log: log, restarts: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 		Name: "walrelay_restarts_total", Help: "Times that streaming or polling started over, by reason.",
 	}, []string{"reason"})}
 	// A series that first appears with the value 1 shows no increase.
@@ -51,9 +52,6 @@ func NewSupervisor(reg prometheus.Registerer, log zerolog.Logger) *Supervisor {
 		"unknown-outcome",
 	} {
 		s.restarts.WithLabelValues(reason)
-	}
-	if reg != nil {
-		reg.MustRegister(s.restarts)
 	}
 	return s
 }

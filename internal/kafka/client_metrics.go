@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/plugin/kprom"
@@ -21,13 +22,12 @@ type kafkaMetrics struct {
 // ClientMetrics returns the hooks that collect client metrics. Call it once per registry.
 func ClientMetrics(reg prometheus.Registerer) []kgo.Hook {
 	m := kprom.NewMetrics("walrelay_kafka", kprom.Registerer(sharedRegisterer{reg}))
-	throttle := prometheus.NewCounter(prometheus.CounterOpts{
+	throttle := promauto.With(reg).NewCounter(prometheus.CounterOpts{
 		Name: "walrelay_kafka_throttle_seconds_total", Help: "Time for which brokers have throttled this client.",
 	})
-	requests := prometheus.NewCounterVec(prometheus.CounterOpts{
+	requests := promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 		Name: "walrelay_kafka_requests_total", Help: "Requests sent to brokers, by their name in Kafka's protocol.",
 	}, []string{"request"})
-	reg.MustRegister(throttle, requests)
 	requests.WithLabelValues(kmsg.Produce.Name()) // so that the metric exists from the start
 	return []kgo.Hook{&kafkaMetrics{Metrics: m, throttle: throttle}, requestCounter{requests}}
 }

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 // Metrics holds the delivery metrics. The outcome "delivered" counts records, and the others count changes. Each
@@ -24,40 +25,37 @@ type Metrics struct {
 // NewMetrics creates and registers the metrics; reg may be nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	m := &Metrics{
-		Records: prometheus.NewCounterVec(prometheus.CounterOpts{
+		Records: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 			Name: "walrelay_records_total",
 			Help: "Records delivered, and changes dead-lettered, excluded or set aside, by topic.",
 		}, []string{"topic", "outcome"}),
-		Transactions: prometheus.NewCounter(prometheus.CounterOpts{
+		Transactions: promauto.With(reg).NewCounter(prometheus.CounterOpts{
 			Name: "walrelay_transactions_total",
 			Help: "Source transactions delivered.",
 		}),
-		Delivery: prometheus.NewHistogram(prometheus.HistogramOpts{
+		Delivery: promauto.With(reg).NewHistogram(prometheus.HistogramOpts{
 			Name:    "walrelay_delivery_seconds",
 			Help:    "Time from source commit to Kafka commit, for the oldest transaction in each batch.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 18),
 		}),
-		lastRecord: prometheus.NewGauge(prometheus.GaugeOpts{
+		lastRecord: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
 			Name: "walrelay_last_record_timestamp_seconds",
 			Help: "When this process last delivered a record, as Unix time; 0 before the first.",
 		}),
-		Sequences: prometheus.NewCounterVec(prometheus.CounterOpts{
+		Sequences: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 			Name: "walrelay_outbox_sequence_faults_total",
 			Help: "Outbox events whose aggregate_seq skipped numbers or went backward within the aggregate.",
 		}, []string{"table", "kind"}),
-		trimmed: prometheus.NewCounterVec(prometheus.CounterOpts{
+		trimmed: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 			Name: "walrelay_trimmed_records_total",
 			Help: "Records that were delivered without their largest values, by topic.",
 		}, []string{"topic"}),
-		Toast: prometheus.NewCounterVec(prometheus.CounterOpts{
+		Toast: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 			Name: "walrelay_toast_values_total",
 			Help: "Unchanged TOAST values that were filled from memory, read from the table, or missing.",
 		}, []string{"table", "outcome"}),
 	}
 	m.Records.WithLabelValues("", outcomeSetAside) // so that a query for it has a result from the start
-	if reg != nil {
-		reg.MustRegister(m.Records, m.Transactions, m.Delivery, m.Sequences, m.Toast, m.trimmed, m.lastRecord)
-	}
 	return m
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
@@ -56,21 +57,17 @@ const (
 
 // NewPending creates a Pending and its metrics.
 func NewPending(reg prometheus.Registerer) *Pending {
-	p := &Pending{
-		rows: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	return &Pending{
+		rows: promauto.With(reg).NewGaugeVec(prometheus.GaugeOpts{
 			Name: "walrelay_outbox_pending_rows",
 			Help: "Rows of an outbox table that are not marked, or not deleted, yet.",
 		}, []string{"table"}),
-		oldest: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		oldest: promauto.With(reg).NewGaugeVec(prometheus.GaugeOpts{
 			Name: "walrelay_outbox_oldest_pending_seconds",
 			Help: "Age of the oldest pending outbox row; 0 if there is none.",
 		}, []string{"table"}),
 		counted: map[string]bool{}, since: map[string]time.Time{},
 	}
-	if reg != nil {
-		reg.MustRegister(p.rows, p.oldest)
-	}
-	return p
 }
 
 // TableLister lists the tables to count. It may return some tables together with an error about others.

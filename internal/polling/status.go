@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
@@ -69,21 +70,17 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer, lag func() float64) *metrics {
-	m := &metrics{
+	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "walrelay_lag_seconds",
+		Help: "Age of the oldest row that is not published; 0 when caught up.",
+	}, lag)
+	return &metrics{
 		state: phase.NewGauge(reg, phase.Polled()),
-		isrShort: prometheus.NewGauge(prometheus.GaugeOpts{
+		isrShort: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
 			Name: "walrelay_isr_short_partitions",
 			Help: "Partitions written to whose in-sync replicas are fewer than their replicas.",
 		}),
 	}
-	if reg != nil {
-		lagSeconds := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "walrelay_lag_seconds",
-			Help: "Age of the oldest row that is not published; 0 when caught up.",
-		}, lag)
-		reg.MustRegister(lagSeconds, m.isrShort)
-	}
-	return m
 }
 
 func (p *Poller) setPhase(now phase.Phase) {
