@@ -137,24 +137,15 @@ func (c Columns) flow() string {
 	return "{" + strings.Join(parts, ", ") + "}"
 }
 
-// columnsSchema describes source.columns.
-func columnsSchema(texts map[string]any) map[string]any {
-	object := func(properties map[string]any) map[string]any {
-		return map[string]any{"type": "object", "properties": properties, "additionalProperties": false}
-	}
-	number := orReference(map[string]any{"type": "integer", "minimum": 1, "maximum": maxTruncate})
-	mask := map[string]any{"anyOf": []any{
+// maskSchema describes a Mask.
+func maskSchema() map[string]any {
+	length := orReference(map[string]any{"type": "integer", "minimum": 1, "maximum": maxTruncate})
+	return orReference(
 		map[string]any{"enum": []any{MaskSHA256, MaskNull, nil}},
-		object(map[string]any{MaskHMAC: texts}), object(map[string]any{MaskTruncate: number}),
-		object(map[string]any{MaskFixed: texts}),
-		map[string]any{"$ref": "#/$defs/reference"},
-	}}
-	list := map[string]any{"type": nullable("array"), "items": texts}
-	table := object(map[string]any{
-		"include": map[string]any{"type": "array", "items": texts, "minItems": 1}, "exclude": list, "gone": list,
-		"mask": map[string]any{"type": nullable("object"), "additionalProperties": mask},
-	})
-	return map[string]any{"type": nullable("object"), "additionalProperties": table}
+		mappingSchema("object", map[string]any{MaskHMAC: textSchema()}),
+		mappingSchema("object", map[string]any{MaskTruncate: length}),
+		mappingSchema("object", map[string]any{MaskFixed: textSchema()}),
+	)
 }
 
 // columns validates source.columns.

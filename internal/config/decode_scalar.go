@@ -60,10 +60,8 @@ func setScalar(v reflect.Value, text string) error {
 	switch v.Interface().(type) {
 	case Secret:
 		v.Set(reflect.ValueOf(NewSecret(text)))
-		return nil
 	case DSN:
 		v.Set(reflect.ValueOf(NewDSN(text)))
-		return nil
 	case Size:
 		return setParsed(v, text, ParseSize)
 	case Duration:
@@ -79,16 +77,15 @@ func setScalar(v reflect.Value, text string) error {
 		default:
 			return errors.New("is neither true nor false")
 		}
-		return nil
 	case int:
 		n, err := strconv.ParseInt(text, 10, 32)
 		if err != nil {
 			return errors.New("is not a 32-bit integer")
 		}
 		v.SetInt(n)
-		return nil
+	default:
+		v.SetString(text)
 	}
-	v.SetString(text)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"reflect"
+	"regexp"
 	"strings"
 )
 
@@ -25,19 +26,9 @@ func newTable() table {
 func (t table) at(path string) spec { return t.byPath[specPath(path)] }
 
 // specPath removes the list indexes from path: outbox[3].table becomes outbox[].table.
-func specPath(path string) string {
-	var b strings.Builder
-	for path != "" {
-		head, rest, ok := strings.Cut(path, "[")
-		b.WriteString(head)
-		if !ok {
-			break
-		}
-		_, path, _ = strings.Cut(rest, "]")
-		b.WriteString("[]")
-	}
-	return b.String()
-}
+func specPath(path string) string { return listIndex.ReplaceAllLiteralString(path, "[]") }
+
+var listIndex = regexp.MustCompile(`\[[^\]]*\]?`)
 
 // bounds parses min and max as values of type t.
 func (s spec) bounds(t reflect.Type) (low, high int64) {
@@ -52,14 +43,7 @@ func (s spec) bounds(t reflect.Type) (low, high int64) {
 func (t table) keys(prefix string) []string {
 	var keys []string
 	for _, p := range t.order {
-		rest := p
-		if prefix != "" {
-			var ok bool
-			if rest, ok = strings.CutPrefix(p, prefix+"."); !ok {
-				continue
-			}
-		}
-		if !strings.ContainsAny(rest, ".[") {
+		if rest, ok := strings.CutPrefix(p, join(prefix, "")); ok && !strings.ContainsAny(rest, ".[") {
 			keys = append(keys, rest)
 		}
 	}
@@ -111,8 +95,8 @@ func holdsSecret(t reflect.Type) bool {
 	case t.Kind() == reflect.Slice, t.Kind() == reflect.Map:
 		return holdsSecret(t.Elem())
 	case t.Kind() == reflect.Struct:
-		for i := range t.NumField() {
-			if holdsSecret(t.Field(i).Type) {
+		for f := range t.Fields() {
+			if holdsSecret(f.Type) {
 				return true
 			}
 		}

@@ -20,20 +20,20 @@ type Globs []string
 
 // Match reports whether the table is selected. It does not allocate.
 func (g Globs) Match(schema, table string) bool {
-	matched := false
-	for _, p := range g {
-		pattern, negative := strings.CutPrefix(p, "!")
-		if matched && !negative {
-			continue
-		}
+	return selects(g, func(pattern string) bool {
 		ps, pt, ok := strings.Cut(pattern, ".")
-		if !ok || !glob.Match(ps, schema) || !glob.Match(pt, table) {
-			continue
-		}
-		if negative {
+		return ok && glob.Match(ps, schema) && glob.Match(pt, table)
+	})
+}
+
+// selects reports whether an including pattern matches, and no excluding one.
+func selects(patterns []string, matches func(pattern string) bool) (matched bool) {
+	for _, p := range patterns {
+		pattern, negative := strings.CutPrefix(p, "!")
+		if negative && matches(pattern) {
 			return false
 		}
-		matched = true
+		matched = matched || !negative && matches(pattern)
 	}
 	return matched
 }
@@ -52,18 +52,7 @@ type PrefixGlobs []string
 
 // Match reports whether messages with this prefix are selected.
 func (g PrefixGlobs) Match(prefix string) bool {
-	matched := false
-	for _, p := range g {
-		pattern, negative := strings.CutPrefix(p, "!")
-		if !glob.Match(pattern, prefix) {
-			continue
-		}
-		if negative {
-			return false
-		}
-		matched = true
-	}
-	return matched
+	return selects(g, func(pattern string) bool { return glob.Match(pattern, prefix) })
 }
 
 // checkGlob validates one pattern. The error text has the form "reason; remedy".

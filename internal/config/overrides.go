@@ -97,14 +97,13 @@ func (v *validator) plainTable(c Config, path, table, outboxRemedy string) {
 	}
 }
 
-// overridesSchema describes topics.overrides like the keys that it replaces, without their defaults.
-func (t table) overridesSchema() map[string]any {
+// overrideSchema describes an Override like the keys that it replaces, without their defaults.
+func (t table) overrideSchema() map[string]any {
 	properties := map[string]any{}
 	for _, f := range fieldsOf(reflect.ValueOf(Override{})) {
 		s := t.at(join("topics", f.key))
 		s.omitEmpty = true
 		properties[f.key] = t.valueSchema(s.path, f.value, s)
 	}
-	entry := map[string]any{"type": nullable("object"), "properties": properties, "additionalProperties": false}
-	return map[string]any{"type": nullable("object"), "additionalProperties": entry}
+	return mappingSchema(nullable("object"), properties)
 }

@@ -44,7 +44,7 @@ func (t table) groupSchema(path string, v reflect.Value) map[string]any {
 			required = append(required, f.key)
 		}
 	}
-	g := map[string]any{"type": nullable("object"), "properties": properties, "additionalProperties": false}
+	g := mappingSchema(nullable("object"), properties)
 	if path == "source" {
 		g["anyOf"] = []any{map[string]any{"required": []string{"dsn"}}, map[string]any{"required": []string{"host"}}}
 		g["type"] = "object"
@@ -64,7 +64,6 @@ func holdsRequired(t table, path string, v reflect.Value) bool {
 
 // valueSchema describes one value, including its default, if any.
 func (t table) valueSchema(path string, v reflect.Value, s spec) map[string]any {
-	texts := map[string]any{"type": []string{"string", "number", "boolean"}}
 	switch {
 	case isGroup(v.Type()):
 		return t.groupSchema(path, v)
@@ -73,32 +72,17 @@ func (t table) valueSchema(path string, v reflect.Value, s spec) map[string]any 
 		entry["anyOf"] = []any{
 			map[string]any{"required": []string{"table"}}, map[string]any{"required": []string{"message-prefix"}},
 		}
-		return map[string]any{"type": nullable("array"), "items": entry}
+		return listSchema(entry)
 	case isGroupList(v.Type()):
-		return map[string]any{"type": nullable("array"), "items": t.groupSchema(path+"[]", defaultElement(v.Type()))}
-	case v.Type() == reflect.TypeFor[map[string]string]():
-		return map[string]any{"type": nullable("object"), "additionalProperties": texts}
-	case v.Type() == reflect.TypeFor[Where]():
-		return map[string]any{"type": nullable("object"), "additionalProperties": map[string]any{
-			"anyOf": []any{texts, map[string]any{"type": "array", "items": texts, "minItems": 1}},
-		}}
-	case v.Type() == reflect.TypeFor[map[string]Override]():
-		return t.overridesSchema()
-	case v.Type() == reflect.TypeFor[map[string]Unchanged]():
-		return unchangedSchema(texts)
-	case v.Type() == reflect.TypeFor[map[string]Columns]():
-		return columnsSchema(texts)
-	case v.Type() == reflect.TypeFor[map[string][]string]():
-		return map[string]any{
-			"type":                 nullable("object"),
-			"additionalProperties": map[string]any{"type": "array", "items": texts, "minItems": 1},
-		}
+		return listSchema(t.groupSchema(path+"[]", defaultElement(v.Type())))
+	case v.Kind() == reflect.Map:
+		return dictionarySchema(t.entrySchema(v))
 	case v.Kind() == reflect.Slice:
-		items := texts
+		items := textSchema()
 		if len(s.enum) > 0 {
 			items = orReference(map[string]any{"enum": s.enum})
 		}
-		p := map[string]any{"type": nullable("array"), "items": items}
+		p := listSchema(items)
 		if s.required {
 			p["type"], p["minItems"] = []string{"array", "string"}, 1 // kafka.brokers may be one string
 		} else if v.Len() > 0 {
@@ -140,8 +124,45 @@ func scalarSchema(v reflect.Value, s spec) map[string]any {
 		}
 		return orReference(map[string]any{"enum": choices})
 	}
-	// The decoder accepts unquoted numbers and booleans as strings.
+	return textSchema()
+}
+
+// entrySchema describes the values of a mapping with arbitrary keys.
+func (t table) entrySchema(v reflect.Value) map[string]any {
+	several := map[string]any{"type": "array", "items": textSchema(), "minItems": 1}
+	switch v.Interface().(type) {
+	case map[string][]string:
+		return several
+	case Where:
+		return map[string]any{"anyOf": []any{textSchema(), several}}
+	case map[string]Unchanged:
+		return mappingSchema(nullable("object"), map[string]any{"ignore": listSchema(textSchema())})
+	case map[string]Override:
+		return t.overrideSchema()
+	case map[string]Columns:
+		return mappingSchema("object", map[string]any{
+			"include": several, "exclude": listSchema(textSchema()), "gone": listSchema(textSchema()),
+			"mask": dictionarySchema(maskSchema()),
+		})
+	}
+	return textSchema()
+}
+
+// textSchema describes a string. The decoder accepts unquoted numbers and booleans as strings.
+func textSchema() map[string]any {
 	return map[string]any{"type": []string{"string", "number", "boolean"}}
+}
+
+func listSchema(item map[string]any) map[string]any {
+	return map[string]any{"type": nullable("array"), "items": item}
+}
+
+func dictionarySchema(entry map[string]any) map[string]any {
+	return map[string]any{"type": nullable("object"), "additionalProperties": entry}
+}
+
+func mappingSchema(kind any, properties map[string]any) map[string]any {
+	return map[string]any{"type": kind, "properties": properties, "additionalProperties": false}
 }
 
 // orReference also allows a ${reference} as the value.

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/url"
@@ -50,20 +49,11 @@ func (s Secret) String() string {
 	return masked
 }
 
-// GoString is String, for %#v.
-func (s Secret) GoString() string { return s.String() }
-
-// Format prints String whatever the verb, %d and %x included.
+// Format prints String whatever the verb, %#v, %d and %x included.
 func (s Secret) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, s.String()) }
 
-// MarshalText is String; JSON map keys and loggers use it.
+// MarshalText is String; JSON, YAML and loggers use it.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
-
-// MarshalJSON is String as a JSON string.
-func (s Secret) MarshalJSON() ([]byte, error) { return json.Marshal(s.String()) }
-
-// MarshalYAML is String.
-func (s Secret) MarshalYAML() (any, error) { return s.String(), nil }
 
 // DSN is a PostgreSQL connection string, as a URL or as key=value pairs. It
 // prints with everything that may be a password masked.
@@ -89,20 +79,11 @@ func (d DSN) Equal(o DSN) bool { return d.Reveal() == o.Reveal() }
 // String returns the connection string with its password masked.
 func (d DSN) String() string { return maskDSN(d.Reveal()) }
 
-// GoString is String, for %#v.
-func (d DSN) GoString() string { return d.String() }
-
 // Format prints String whatever the verb.
 func (d DSN) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, d.String()) }
 
 // MarshalText is String.
 func (d DSN) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
-
-// MarshalJSON is String as a JSON string.
-func (d DSN) MarshalJSON() ([]byte, error) { return json.Marshal(d.String()) }
-
-// MarshalYAML is String.
-func (d DSN) MarshalYAML() (any, error) { return d.String(), nil }
 
 // Check validates the connection string. It never returns the driver's error, which quotes parts of the string: in
 // a malformed string, any part may be the password. That error only selects one of several fixed messages.

@@ -21,10 +21,7 @@ func topicProblem(name string) string {
 	case len(name) > maxTopicName:
 		return fmt.Sprintf("a topic name may have at most %d characters", maxTopicName)
 	}
-	if bad := badTopicChars(name); bad != "" {
-		return "a topic name may contain only letters, digits, . _ and -, not " + bad
-	}
-	return ""
+	return charProblem(name)
 }
 
 // checkpointTopics is the prefix of every connector's default checkpoint topic.
@@ -47,8 +44,8 @@ func reservedTopic(name string, own map[string]string) string {
 	return ""
 }
 
-// badTopicChars lists the distinct characters of s that are not allowed in a topic name.
-func badTopicChars(s string) string {
+// charProblem names the distinct characters of s that are not allowed in a topic name. It is "" if there are none.
+func charProblem(s string) string {
 	var bad []string
 	for _, r := range s {
 		ok := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
@@ -56,7 +53,10 @@ func badTopicChars(s string) string {
 			bad = append(bad, q)
 		}
 	}
-	return strings.Join(bad, " ")
+	if bad == nil {
+		return ""
+	}
+	return "a topic name may contain only letters, digits, . _ and -, not " + strings.Join(bad, " ")
 }
 
 // fixedTemplate checks a topic template that may use only the given fields, without functions. The reason is empty if
@@ -95,8 +95,5 @@ func topicTemplateProblem(t template.Template) string {
 			text.WriteString(p.Funcs[n-1].To)
 		}
 	}
-	if bad := badTopicChars(text.String()); bad != "" {
-		return "a topic name may contain only letters, digits, . _ and -, not " + bad
-	}
-	return ""
+	return charProblem(text.String())
 }

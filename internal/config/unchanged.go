@@ -11,14 +11,6 @@ type Unchanged struct {
 	Ignore []string `yaml:"ignore"` // columns whose changes alone produce no record
 }
 
-// unchangedSchema describes source.skip-unchanged.
-func unchangedSchema(texts map[string]any) map[string]any {
-	return map[string]any{"type": nullable("object"), "additionalProperties": map[string]any{
-		"type": nullable("object"), "additionalProperties": false,
-		"properties": map[string]any{"ignore": map[string]any{"type": nullable("array"), "items": texts}},
-	}}
-}
-
 // skipUnchanged validates source.skip-unchanged.
 func (v *validator) skipUnchanged(c Config) {
 	for _, table := range slices.Sorted(maps.Keys(c.Source.SkipUnchanged)) {

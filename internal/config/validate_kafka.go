@@ -53,7 +53,7 @@ func (v *validator) topicSettings(group string, t Topics) {
 			"write -1 for the broker's default, or a positive number")
 	}
 	for _, k := range slices.Sorted(maps.Keys(t.Config)) {
-		if k == "" || badTopicChars(k) != "" {
+		if k == "" || charProblem(k) != "" {
 			v.report(join(group+".config", k), t.Config[k], "is not the name of a topic setting",
 				"write for example min.insync.replicas")
 		}

@@ -137,9 +137,8 @@ func (v *validator) route(path string, o Outbox) {
 	if strings.Contains(literal, "$") {
 		v.report(path+".replacement", o.Route.Replacement, "has a $ that names no group",
 			"write $1, or $${name} for ${name}")
-	} else if bad := badTopicChars(literal); bad != "" {
-		v.report(path+".replacement", o.Route.Replacement,
-			"a topic name may contain only letters, digits, . _ and -, not "+bad, "write for example outbox.event.$1")
+	} else if reason := charProblem(literal); reason != "" {
+		v.report(path+".replacement", o.Route.Replacement, reason, "write for example outbox.event.$1")
 	}
 	regex, err := regexp.Compile(pattern)
 	if err != nil || v.reportedWithin(path+".replacement") {
