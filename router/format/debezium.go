@@ -1,6 +1,7 @@
 package format
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
@@ -49,39 +50,25 @@ const (
 	UnavailableValue = "__debezium_unavailable_value"
 )
 
-// debeziumOptions lists the valid values of each option.
-var debeziumOptions = [...]struct {
-	option string
-	field  func(d *Debezium) *string
-	values []string
-}{
-	{"decimal-handling", func(d *Debezium) *string {
-		return &d.Decimal
-	}, []string{DecimalPrecise, DecimalString, DecimalDouble}},
-	{"time-precision", func(d *Debezium) *string {
-		return &d.Time
-	}, []string{TimeAdaptive, TimeAdaptiveMicros, TimeConnect, TimeISOString}},
-	{"interval-handling", func(d *Debezium) *string { return &d.Interval }, []string{IntervalNumeric, IntervalString}},
-	{"binary-handling", func(d *Debezium) *string {
-		return &d.Binary
-	}, []string{BinaryBytes, BinaryBase64, BinaryBase64URLSafe, BinaryHex}},
-	{"hstore-handling", func(d *Debezium) *string { return &d.Hstore }, []string{HstoreJSON, HstoreMap}},
-}
-
 // Resolve fills in the defaults and rejects invalid values.
 func (d Debezium) Resolve() (Debezium, error) {
-	for _, o := range debeziumOptions {
-		value := o.field(&d)
-		if *value == "" {
-			*value = o.values[0]
-		}
-		if !slices.Contains(o.values, *value) {
-			return d, fmt.Errorf("%s %q is not one of %q; write one of these", o.option, *value, o.values)
+	for _, o := range []struct {
+		option string
+		value  *string
+		values []string
+	}{
+		{"decimal-handling", &d.Decimal, []string{DecimalPrecise, DecimalString, DecimalDouble}},
+		{"time-precision", &d.Time, []string{TimeAdaptive, TimeAdaptiveMicros, TimeConnect, TimeISOString}},
+		{"interval-handling", &d.Interval, []string{IntervalNumeric, IntervalString}},
+		{"binary-handling", &d.Binary, []string{BinaryBytes, BinaryBase64, BinaryBase64URLSafe, BinaryHex}},
+		{"hstore-handling", &d.Hstore, []string{HstoreJSON, HstoreMap}},
+	} {
+		*o.value = cmp.Or(*o.value, o.values[0])
+		if !slices.Contains(o.values, *o.value) {
+			return d, fmt.Errorf("%s %q is not one of %q; write one of these", o.option, *o.value, o.values)
 		}
 	}
-	if d.Unavailable == "" {
-		d.Unavailable = UnavailableValue
-	}
+	d.Unavailable = cmp.Or(d.Unavailable, UnavailableValue)
 	return d, nil
 }
 

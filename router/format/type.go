@@ -73,13 +73,38 @@ const moneyOID = 790
 // everywhere.
 const FirstUserOID = 10000
 
+// builtinRow is a row of pg_type. array is the OID of the type's array, or 0.
+type builtinRow struct {
+	oid, array uint32
+	name       string
+	kind       Kind
+	delim      byte
+}
+
+// The built-in types that are not arrays, and their arrays. Both are sorted by OID, and never written to.
+var builtinBases, builtinArrays = builtinTypes()
+
+func builtinTypes() (bases, arrays []Type) {
+	bases = make([]Type, len(builtinRows))
+	for i, r := range builtinRows {
+		bases[i] = Type{OID: r.oid, Name: r.name, Schema: "pg_catalog", Kind: r.kind, Delim: r.delim}
+		if r.array != 0 {
+			arrays = append(arrays, Type{
+				OID: r.array, Name: "_" + r.name, Schema: "pg_catalog", Kind: KindArray, Delim: r.delim, Elem: &bases[i],
+			})
+		}
+	}
+	slices.SortFunc(arrays, func(a, b Type) int { return cmp.Compare(a.OID, b.OID) })
+	return bases, arrays
+}
+
 // Builtin returns the built-in base, range, multirange or array type with this OID,
 // the same in PostgreSQL 14 to 18. It returns nil for every other OID.
 func Builtin(oid uint32) *Type {
-	if t := find(builtinBases[:], oid); t != nil {
+	if t := find(builtinBases, oid); t != nil {
 		return t
 	}
-	return find(builtinArrays[:], oid)
+	return find(builtinArrays, oid)
 }
 
 // find returns the type with this OID from types, which is sorted by OID.
@@ -96,7 +121,7 @@ func find(types []Type, oid uint32) *Type {
 // builtinNamed returns the built-in type with this name, or nil. It is slow, and only needed for TYPE messages,
 // which identify a base type by name.
 func builtinNamed(name string) *Type {
-	for _, types := range [][]Type{builtinBases[:], builtinArrays[:]} {
+	for _, types := range [][]Type{builtinBases, builtinArrays} {
 		for i := range types {
 			if types[i].Name == name {
 				return &types[i]
