@@ -150,10 +150,7 @@ func (l *kgoLogger) Log(level kgo.LogLevel, msg string, keyvals ...any) {
 		return
 	}
 	for i := 0; i+1 < len(keyvals); i += 2 {
-		key, ok := keyvals[i].(string)
-		if !ok {
-			key = fmt.Sprint(keyvals[i])
-		}
+		key := fmt.Sprint(keyvals[i])
 		if secretKey(key) {
 			e = e.Str(key, "***")
 			continue

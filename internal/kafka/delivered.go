@@ -131,9 +131,6 @@ func (s *Store) Moved(ctx context.Context) (bool, error) {
 	return r != nil && r.Offset > s.loaded.Offset, err
 }
 
-// ReadDenied reports whether err means that the principal may not read a topic.
-func ReadDenied(err error) bool { return errors.Is(err, kerr.TopicAuthorizationFailed) }
-
 var errEnough = errors.New("enough records are read")
 
 // readSince passes each partition's committed records to fn, from the first that was written at since or later, until

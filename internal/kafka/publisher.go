@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
@@ -14,20 +13,11 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// PublisherOptions configures a Publisher.
-type PublisherOptions struct {
-	Client      ClientOptions
-	Compression kgo.CompressionCodec
-	MaxRecords  int // per batch
-	Logger      zerolog.Logger
-	OnDelivery  DeliveryHook
-}
-
 // Publisher writes batches at least once, without a Kafka transaction. It is for records that have no position to
 // commit with. The producer is idempotent, so retries within one Publish neither duplicate nor reorder records. It
 // is not safe for concurrent use.
 type Publisher struct {
-	o       PublisherOptions
+	o       ProducerOptions
 	client  *kgo.Client
 	catalog *Topics
 	metrics *Metrics
@@ -35,8 +25,8 @@ type Publisher struct {
 	headers []kgo.RecordHeader
 }
 
-// NewPublisher returns a Publisher, which connects on first use.
-func NewPublisher(o PublisherOptions, catalog *Topics, m *Metrics) (*Publisher, error) {
+// NewPublisher returns a Publisher, which connects on first use. It ignores the options for transactions.
+func NewPublisher(o ProducerOptions, catalog *Topics, m *Metrics) (*Publisher, error) {
 	client, err := catalog.newProducerClient(o.Client, o.Compression, o.MaxRecords)
 	if err != nil {
 		return nil, err

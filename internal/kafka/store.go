@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -76,12 +77,8 @@ type stats struct {
 
 // NewStore returns a Store that uses cl. It sends no request.
 func NewStore(cl *kgo.Client, o StoreOptions) *Store {
-	if o.ReplicationFactor == 0 {
-		o.ReplicationFactor = -1
-	}
-	if o.StableTimeout == 0 {
-		o.StableTimeout = DefaultStableTimeout
-	}
+	o.ReplicationFactor = cmp.Or(o.ReplicationFactor, -1)
+	o.StableTimeout = cmp.Or(o.StableTimeout, DefaultStableTimeout)
 	return &Store{cl: cl, adm: kadm.NewClient(cl), o: o, leader: -1, decompressor: kgo.DefaultDecompressor()}
 }
 
@@ -93,11 +90,11 @@ func (s *Store) EnsureTopic(ctx context.Context) error { return s.ensureTopic(ct
 func (s *Store) CheckTopic(ctx context.Context) error { return s.ensureTopic(ctx, true) }
 
 func (s *Store) ensureTopic(ctx context.Context, dryRun bool) error {
-	t, err := s.topic(ctx)
+	exists, err := s.Exists(ctx)
 	if err != nil {
 		return err
 	}
-	if t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+	if !exists {
 		if err := s.create(ctx, dryRun); err != nil || dryRun {
 			return err
 		}
@@ -186,32 +183,25 @@ func (s *Store) create(ctx context.Context, dryRun bool) error {
 // checkCompacted requires cleanup.policy=compact. With compact,delete, retention would remove the position of a
 // connector that was stopped for a week.
 func (s *Store) checkCompacted(ctx context.Context) error {
+	var rc kadm.ResourceConfig
 	rcs, err := s.adm.DescribeTopicConfigs(ctx, s.o.Topic)
 	if err == nil {
-		var rc kadm.ResourceConfig
-		if rc, err = rcs.On(s.o.Topic, nil); err == nil {
-			err = rc.Err
-		}
-		for _, c := range rc.Configs {
-			if err != nil || c.Key != "cleanup.policy" {
-				continue
-			}
-			if policy := c.MaybeValue(); strings.TrimSpace(policy) != "compact" {
-				return &checkpoint.Refusal{
-					What: fmt.Sprintf("checkpoint topic %s has cleanup.policy=%s", s.o.Topic, policy),
-					Risk: "retention would delete the position, and a restart would not know what was delivered",
-					Remedy: fmt.Sprintf("run: kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type "+
-						"topics --entity-name %s --add-config cleanup.policy=compact", s.o.Topic),
-				}
-			}
-			return nil
+		rc, err = rcs.On(s.o.Topic, nil)
+	}
+	i := slices.IndexFunc(rc.Configs, func(c kadm.Config) bool { return c.Key == cleanupPolicy })
+	if err = cmp.Or(err, rc.Err); err != nil || i < 0 {
+		return fmt.Errorf("read configuration of checkpoint topic %s: %w (the user needs the ACL DescribeConfigs on it)",
+			s.o.Topic, cmp.Or(err, errors.New("cleanup.policy is missing from the response")))
+	}
+	if policy := rc.Configs[i].MaybeValue(); strings.TrimSpace(policy) != "compact" {
+		return &checkpoint.Refusal{
+			What: fmt.Sprintf("checkpoint topic %s has cleanup.policy=%s", s.o.Topic, policy),
+			Risk: "retention would delete the position, and a restart would not know what was delivered",
+			Remedy: fmt.Sprintf("run: kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type "+
+				"topics --entity-name %s --add-config cleanup.policy=compact", s.o.Topic),
 		}
 	}
-	if err == nil {
-		err = errors.New("cleanup.policy is missing from the response")
-	}
-	return fmt.Errorf("read configuration of checkpoint topic %s: %w (the user needs the ACL DescribeConfigs on it)",
-		s.o.Topic, err)
+	return nil
 }
 
 // topic fetches the topic's current metadata. A missing topic or leader is not an error here; see ErrorCode.

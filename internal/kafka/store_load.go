@@ -82,8 +82,7 @@ func identify(r *kgo.Record) recordIdentity { return recordIdentity{r.Offset, st
 // topic does not exist, Peek returns immediately and found is false.
 func (s *Store) Peek(ctx context.Context) (c checkpoint.Checkpoint, found bool, err error) {
 	s.peeked = recordIdentity{}
-	t, err := s.topic(ctx)
-	if err != nil || t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+	if exists, err := s.Exists(ctx); err != nil || !exists {
 		return c, false, err
 	}
 	sp, err := s.committedSpan(ctx)

@@ -453,13 +453,11 @@ func (c *Topics) Missing(ctx context.Context, names []string) ([]string, error) 
 				names = append(names, *md[i].Topic)
 			}
 		}
-		if attempt == maxMisses {
+		if attempt == maxMisses || len(names) == 0 {
 			break
 		}
-		if len(names) > 0 {
-			if err := connect.Sleep(ctx, topicPause); err != nil {
-				return nil, fmt.Errorf("look for topics %s: %w", listTopics(names), err)
-			}
+		if err := connect.Sleep(ctx, topicPause); err != nil {
+			return nil, fmt.Errorf("look for topics %s: %w", listTopics(names), err)
 		}
 	}
 	return names, nil

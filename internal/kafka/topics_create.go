@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -193,10 +194,7 @@ func (s TopicSpec) chunks(names []string) (chunks [][]string) {
 // topicError adds the next step to a broker's error.
 func topicError(verb, name string, err error, message string) error {
 	if errors.Is(err, kerr.InvalidTopicException) {
-		if message == "" {
-			message = err.Error()
-		}
-		return &router.TopicNameError{Name: name, Reason: "rejected by Kafka: " + message}
+		return &router.TopicNameError{Name: name, Reason: "rejected by Kafka: " + cmp.Or(message, err.Error())}
 	}
 	if message != "" {
 		err = fmt.Errorf("%w (%s)", err, message)

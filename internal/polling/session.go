@@ -96,10 +96,9 @@ func (s *session) open(ctx context.Context) (err error) {
 		s.events.WarnIfCompacted(topic)
 	}
 	s.batch = router.NewBatch(o.Limits)
-	s.publisher, err = kafka.NewPublisher(kafka.PublisherOptions{
-		Client: o.Kafka, Compression: o.Producer.Compression, MaxRecords: o.Producer.MaxRecords,
-		Logger: o.Producer.Logger, OnDelivery: o.Producer.OnDelivery,
-	}, s.catalog, s.p.routerMetrics)
+	producer := o.Producer
+	producer.Client = o.Kafka // it reports its trouble
+	s.publisher, err = kafka.NewPublisher(producer, s.catalog, s.p.routerMetrics)
 	return err
 }
 

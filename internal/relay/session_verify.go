@@ -95,7 +95,7 @@ func (s *session) verifyLastCheckpoint(ctx context.Context) error {
 	f := s.facts
 	last, err := s.producer.FindLost(ctx, s.store, f.Checkpoint.Position, s.deliveredTopics())
 	if last.Topic == "" {
-		if err != nil && !kafka.ReadDenied(err) && ctx.Err() == nil { // the right to read the topics is optional
+		if err != nil && !kafka.TopicDenied(err) && ctx.Err() == nil { // the right to read the topics is optional
 			s.log.Warn().Err(err).Msg("cannot check whether Kafka has lost checkpoints")
 		}
 		return nil
