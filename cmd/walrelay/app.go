@@ -173,6 +173,16 @@ func exitCode(err error) int {
 	return exitFailed
 }
 
+// newGroup returns a command that only has subcommands.
+func newGroup(name, short string, subcommands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: name, Short: short, Args: unknownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(subcommands...)
+	return cmd
+}
+
 // unknownCommand rejects arguments to a command that only has subcommands, and suggests similar names.
 func unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
@@ -202,6 +212,23 @@ func (c *choice) Set(s string) error {
 		return nil
 	}
 	return fmt.Errorf("must be one of %s", strings.Join(c.choices, ", "))
+}
+
+// addOutputFlag defines -o.
+func addOutputFlag(flags *pflag.FlagSet, output *choice) {
+	output.choices = []string{"text", "json"}
+	flags.VarP(output, "output", "o", "output format: "+output.Type())
+}
+
+// printResult prints v as JSON if -o asks for that, and otherwise text.
+func (a *app) printResult(output choice, v any, text string) error {
+	if output.value == "json" {
+		return printJSON(a.stdout, v)
+	}
+	if _, err := fmt.Fprint(a.stdout, text); err != nil {
+		return fmt.Errorf("print result: %w", err)
+	}
+	return nil
 }
 
 // printJSON prints v as indented JSON.

@@ -19,10 +19,6 @@ const noCheckpoint = "which stores no position: the marks in the outbox table re
 
 // newCheckpointCommand returns the checkpoint command, which shows or moves the stored position.
 func newCheckpointCommand(a *app) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "checkpoint", Short: "Show or move the stored position", Args: unknownCommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
 	show := &cobra.Command{
 		Use: "show [-c FILE]", Short: "Show the stored checkpoint, as JSON", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.checkpointShow(cmd.Context()) },
@@ -45,8 +41,7 @@ func newCheckpointCommand(a *app) *cobra.Command {
 	set.Flags().BoolVar(&f.acceptSource, "accept-source", false, "accept the current server as the checkpoint's source")
 	set.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	set.MarkFlagsOneRequired("lsn", "accept-source")
-	cmd.AddCommand(show, set)
-	return cmd
+	return newGroup("checkpoint", "Show or move the stored position", show, set)
 }
 
 type setFlags struct {

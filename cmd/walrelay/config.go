@@ -10,12 +10,7 @@ import (
 
 // newConfigCommand returns the config command, with the subcommands print and schema.
 func newConfigCommand(a *app) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "config",
-		Short: "Show the effective configuration, or its schema",
-		Args:  unknownCommand,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+	cmd := newGroup("config", "Show the effective configuration, or its schema")
 	a.addConfigFlag(cmd.PersistentFlags())
 	cmd.AddCommand(&cobra.Command{
 		Use:   "print [-c FILE]",

@@ -91,17 +91,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 // newRootCommand builds the command tree.
 func newRootCommand(a *app) *cobra.Command {
-	root := &cobra.Command{
-		Use:   "walrelay",
-		Short: "Streams PostgreSQL's logical replication into Kafka, exactly once",
-		Args:  unknownCommand,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-
-		// app.exit prints all errors.
-		SilenceErrors: true,
-		SilenceUsage:  true,
-	}
-	root.SetOut(unescaped(a.stdout)) // for help, completion and the demo
+	root := newGroup("walrelay", "Streams PostgreSQL's logical replication into Kafka, exactly once")
+	root.SilenceErrors, root.SilenceUsage = true, true // app.exit prints all errors
+	root.SetOut(unescaped(a.stdout))                   // for help, completion and the demo
 	root.SetErr(a.stderr)
 	root.CompletionOptions.DisableDefaultCmd = true // see completion.go
 	a.addLogFlags(root.PersistentFlags())

@@ -62,12 +62,7 @@ func newMigrateCommand(a *app) *cobra.Command {
 	flags.BoolVar(&m.back, "back", false, "hand the slot back to Debezium")
 	debezium.MarkFlagsOneRequired("connector")
 	debezium.MarkFlagsMutuallyExclusive("config", "out")
-	cmd := &cobra.Command{
-		Use: "migrate", Short: "Take over from Debezium", Args: unknownCommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(debezium)
-	return cmd
+	return newGroup("migrate", "Take over from Debezium", debezium)
 }
 
 func (m *migration) run(ctx context.Context) error {

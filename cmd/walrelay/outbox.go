@@ -16,14 +16,7 @@ import (
 
 // newOutboxCommand returns the outbox command, for the maintenance of outbox tables.
 func newOutboxCommand(a *app) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "outbox",
-		Short: "Clean outbox tables",
-		Args:  unknownCommand,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newOutboxCleanCommand(a))
-	return cmd
+	return newGroup("outbox", "Clean outbox tables", newOutboxCleanCommand(a))
 }
 
 type cleanFlags struct {
@@ -34,7 +27,7 @@ type cleanFlags struct {
 }
 
 func newOutboxCleanCommand(a *app) *cobra.Command {
-	f := cleanFlags{output: choice{choices: []string{"text", "json"}}}
+	var f cleanFlags
 	cmd := &cobra.Command{
 		Use:   "clean [-c FILE] [--older-than 7d] [--batch 10000] [--drop-partitions]",
 		Short: "Delete published outbox rows",
@@ -54,7 +47,7 @@ func newOutboxCleanCommand(a *app) *cobra.Command {
 	flags.IntVar(&f.batch, "batch", 10000, "delete at most `N` rows at a time")
 	flags.BoolVar(&f.dropPartitions, "drop-partitions", false,
 		"drop partitions whose time range has ended and whose rows are all published and old enough")
-	flags.VarP(&f.output, "output", "o", "output format: "+f.output.Type())
+	addOutputFlag(flags, &f.output)
 	return cmd
 }
 
@@ -80,10 +73,7 @@ func (a *app) cleanOutbox(ctx context.Context, f cleanFlags) error {
 	tables := outbox.Config{Entries: o.Publications.Outbox, Policies: o.After, Router: o.Router}
 	list, err := outbox.CleanAll(ctx, o.ConnectPrimary, tables,
 		outbox.CleanOptions{OlderThan: age, Batch: f.batch, DropPartitions: f.dropPartitions})
-	if perr := a.printCleaned(f.output.value, list); perr != nil {
-		err = errors.Join(err, perr)
-	}
-	return err
+	return errors.Join(err, a.printResult(f.output, list, cleanedText(list)))
 }
 
 // parseAge parses a duration with optional leading days.
@@ -106,10 +96,7 @@ func parseAge(s string) (time.Duration, error) {
 	return days + d, nil
 }
 
-func (a *app) printCleaned(form string, list []outbox.Cleaned) error {
-	if form == "json" {
-		return printJSON(a.stdout, list)
-	}
+func cleanedText(list []outbox.Cleaned) string {
 	var b strings.Builder
 	for _, c := range list {
 		fmt.Fprintf(&b, "%s: %d rows deleted", quoting.Terminal(c.Table), c.Deleted)
@@ -121,8 +108,5 @@ func (a *app) printCleaned(form string, list []outbox.Cleaned) error {
 			fmt.Fprintf(&b, "  partition %s\n", quoting.Terminal(left))
 		}
 	}
-	if _, err := fmt.Fprint(a.stdout, b.String()); err != nil {
-		return fmt.Errorf("print result: %w", err)
-	}
-	return nil
+	return b.String()
 }

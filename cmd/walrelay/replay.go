@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ type replayFlags struct {
 
 // newReplayCommand returns the replay command, which delivers a range of the WAL again.
 func newReplayCommand(a *app) *cobra.Command {
-	f := replayFlags{output: choice{choices: []string{"text", "json"}}}
+	var f replayFlags
 	cmd := &cobra.Command{
 		Use: "replay [-c FILE] (--from-lsn L | --from-time T) [--to-lsn L | --to-time T] [--table T] " +
 			"[--topic-prefix P | --in-place [--yes]] [--dry-run] [--resume ID]",
@@ -59,7 +60,7 @@ func newReplayCommand(a *app) *cobra.Command {
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only count the records; change nothing")
 	flags.StringVar(&f.resume, "resume", "", "resume the interrupted replay `ID`, with the same range")
-	flags.VarP(&f.output, "output", "o", "output format: "+f.output.Type())
+	addOutputFlag(flags, &f.output)
 	cmd.MarkFlagsMutuallyExclusive("topic-prefix", "in-place")
 	cmd.MarkFlagsMutuallyExclusive("from-lsn", "from-time")
 	cmd.MarkFlagsMutuallyExclusive("to-lsn", "to-time")
@@ -153,13 +154,7 @@ func (a *app) replay(ctx context.Context, f replayFlags) error {
 		return err
 	}
 	o.Logger.Info().Str("replay", o.ID).Int64("records", report.Records).Msg("replay done")
-	if f.output.value == "json" {
-		return printJSON(a.stdout, report)
-	}
-	if _, err := fmt.Fprint(a.stdout, reportText(report)); err != nil {
-		return fmt.Errorf("print result: %w", err)
-	}
-	return nil
+	return a.printResult(f.output, report, reportText(report))
 }
 
 // progressInterval is the time between progress log lines if stderr is not a terminal.
@@ -188,10 +183,7 @@ func (a *app) replayOptions(c config.Config, f replayFlags) (replay.Options, err
 	if err != nil {
 		return replay.Options{}, err
 	}
-	id := f.resume
-	if id == "" {
-		id = replay.NewID(time.Now())
-	}
+	id := cmp.Or(f.resume, replay.NewID(time.Now()))
 	o := replay.Options{
 		Spec: live, Own: live.Checkpoint, LivePrefix: c.Topics.Prefix, Prefix: f.prefix, InPlace: f.inPlace,
 		ID: id, Resume: f.resume != "", Tables: f.tables, DryRun: f.dryRun, Logger: log,
@@ -207,9 +199,7 @@ func (a *app) replayOptions(c config.Config, f replayFlags) (replay.Options, err
 		o.Prefix = c.Topics.Prefix
 		return o, nil
 	}
-	if o.Prefix == "" {
-		o.Prefix = "replay." + id
-	}
+	o.Prefix = cmp.Or(o.Prefix, "replay."+id)
 	if err := router.ValidTopicName(o.Prefix); err != nil {
 		return o, &exitError{exitUsage, fmt.Errorf("--topic-prefix: %w", err)}
 	}

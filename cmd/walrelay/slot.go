@@ -13,10 +13,6 @@ import (
 
 // newSlotCommand returns the slot command, which shows or drops the connector's objects in the database.
 func newSlotCommand(a *app) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "slot", Short: "Show or drop the slot and the anchor slot", Args: unknownCommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
 	show := &cobra.Command{
 		Use: "show [-c FILE]", Short: "Show the slot, the anchor slot and the publications, as JSON", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.slotShow(cmd.Context()) },
@@ -34,8 +30,7 @@ func newSlotCommand(a *app) *cobra.Command {
 	}
 	a.addConfigFlag(drop.Flags())
 	drop.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	cmd.AddCommand(show, drop)
-	return cmd
+	return newGroup("slot", "Show or drop the slot and the anchor slot", show, drop)
 }
 
 // slotOutput is one slot in the output of slot show. A missing slot is null.

@@ -53,7 +53,7 @@ func (f snapshotFlags) request() (checkpoint.Request, error) {
 
 // newSnapshotCommand returns the snapshot command, which requests a re-read of tables.
 func newSnapshotCommand(a *app) *cobra.Command {
-	f := snapshotFlags{output: choice{choices: []string{"text", "json"}}}
+	var f snapshotFlags
 	cmd := &cobra.Command{
 		Use: "snapshot [-c FILE] [--table T] [--where SQL | --replace | --pause | --resume | --cancel | " +
 			"--approve | --dismiss]",
@@ -88,7 +88,7 @@ func newSnapshotCommand(a *app) *cobra.Command {
 	flags.BoolVar(&f.cancel, "cancel", false, "end reads without sending their remaining rows")
 	flags.BoolVar(&f.approve, "approve", false, "start a re-read that waits for approval")
 	flags.BoolVar(&f.dismiss, "dismiss", false, "accept the topic as it is, and clear the warning that it may be stale")
-	flags.VarP(&f.output, "output", "o", "output format: "+f.output.Type())
+	addOutputFlag(flags, &f.output)
 	return cmd
 }
 
@@ -117,7 +117,7 @@ func (a *app) snapshot(ctx context.Context, f snapshotFlags) error {
 	}
 	out := newRequestOutput(c, o.Router.Sharing, r, offset)
 	out.Action, out.Effects = r.Action, effects
-	return a.printRequest(f.output.value, out)
+	return a.printResult(f.output, out, out.text())
 }
 
 // requestOutput is the output of snapshot -o json.
@@ -166,16 +166,6 @@ func sharedTables(shares sharing.Func, tables []string) []string {
 		schema, table, _ := strings.Cut(name, ".")
 		return !shares.Of(schema, table).Shared
 	})
-}
-
-func (a *app) printRequest(form string, out requestOutput) error {
-	if form == "json" {
-		return printJSON(a.stdout, out)
-	}
-	if _, err := fmt.Fprint(a.stdout, out.text()); err != nil {
-		return fmt.Errorf("print result: %w", err)
-	}
-	return nil
 }
 
 // text formats the output as text.

@@ -37,7 +37,7 @@ type statusFlags struct {
 
 // newStatusCommand returns the status command, which summarizes a connector's state on one screen.
 func newStatusCommand(a *app) *cobra.Command {
-	f := statusFlags{output: choice{choices: []string{"text", "json"}}}
+	var f statusFlags
 	cmd := &cobra.Command{
 		Use:   "status [-c FILE | --addr URL]...",
 		Short: "Show what a connector is doing, and how far behind it is",
@@ -63,7 +63,7 @@ func newStatusCommand(a *app) *cobra.Command {
 	}
 	cmd.Flags().StringArrayVarP(&f.files, "config", "c", nil, configUsage)
 	cmd.Flags().StringArrayVar(&f.addrs, "addr", nil, "`URL` of the connector, such as http://127.0.0.1:8642")
-	cmd.Flags().VarP(&f.output, "output", "o", "output format: "+f.output.Type())
+	addOutputFlag(cmd.Flags(), &f.output)
 	return cmd
 }
 
@@ -396,14 +396,10 @@ func (s *statusOutput) writeSnapshot(line func(label, format string, args ...any
 	}
 	line("snapshot", "%d of %d tables read, %s, %.0f rows/s%s", n.Done, n.Total, formatRows(n.Rows, all), n.Rate, left)
 	for _, name := range slices.Sorted(maps.Keys(n.Tables)) {
-		t := n.Tables[name]
-		switch {
-		case t.State == "done":
-		case more < maxShownTables:
-			more++
-			line("", "%s: %s, %s", name, t.State, formatRows(t.Rows, t.Estimate))
-		default:
-			more++
+		if t := n.Tables[name]; t.State != "done" {
+			if more++; more <= maxShownTables {
+				line("", "%s: %s, %s", name, t.State, formatRows(t.Rows, t.Estimate))
+			}
 		}
 	}
 	if more > maxShownTables {

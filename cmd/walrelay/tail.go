@@ -20,7 +20,7 @@ import (
 // newTailCommand returns the tail command, which prints the last records.
 func newTailCommand(a *app) *cobra.Command {
 	var o tail.Options
-	output := choice{choices: []string{"text", "json"}}
+	var output choice
 	cmd := &cobra.Command{
 		Use:   "tail [-c FILE] [TABLE or TOPIC ...] [-n N] [-f]",
 		Short: "Print the last records, and follow new ones",
@@ -38,7 +38,7 @@ func newTailCommand(a *app) *cobra.Command {
 	a.addConfigFlag(flags)
 	flags.IntVarP(&o.Last, "records", "n", 10, "print the last `N` records")
 	flags.BoolVarP(&o.Follow, "follow", "f", false, "continue with new records until interrupted")
-	flags.VarP(&output, "output", "o", "output format: "+output.Type())
+	addOutputFlag(flags, &output)
 	return cmd
 }
 

@@ -36,7 +36,7 @@ type verifyFlags struct {
 
 // newVerifyCommand returns the verify command, which compares topics with tables.
 func newVerifyCommand(a *app) *cobra.Command {
-	f := verifyFlags{output: choice{choices: []string{"text", "json"}}}
+	var f verifyFlags
 	cmd := &cobra.Command{
 		Use:   "verify [-c FILE] [--table T] [--sample N] [--repair] [--accept-duplicates]",
 		Short: "Compare the topics with the tables, while the connector runs",
@@ -69,7 +69,7 @@ func newVerifyCommand(a *app) *cobra.Command {
 	flags.BoolVar(&f.repair, "repair", false, "have the running connector send what differs, and nothing else")
 	flags.BoolVar(&f.accept, "accept-duplicates", false,
 		"no longer count the doubled and disordered records that this run finds; a note still shows them")
-	flags.VarP(&f.output, "output", "o", "output format: "+f.output.Type())
+	addOutputFlag(flags, &f.output)
 	return cmd
 }
 
@@ -190,14 +190,12 @@ func verifyOptions(c config.Config, a *app) (verify.Options, error) {
 	if err != nil {
 		return verify.Options{}, err
 	}
-	var messages []string
+	v := comparisonOptions(o, log)
 	for _, outbox := range c.Outbox {
 		if outbox.Prefix != "" {
-			messages = append(messages, outbox.Prefix)
+			v.Messages = append(v.Messages, outbox.Prefix)
 		}
 	}
-	v := comparisonOptions(o, log)
-	v.Messages = messages
 	return v, nil
 }
 

@@ -34,17 +34,8 @@ func versionLine(version string, info *debug.BuildInfo) string {
 	if info == nil {
 		info = &debug.BuildInfo{}
 	}
-	if version == "" {
-		version = info.Main.Version
-	}
-	if version == "" {
-		version = "(devel)"
-	}
-	settings := make(map[string]string)
-	for _, s := range info.Settings {
-		settings[s.Key] = s.Value
-	}
-	line := "walrelay " + version
+	settings := buildSettings(info)
+	line := "walrelay " + cmp.Or(version, info.Main.Version, "(devel)")
 	var facts string
 	if commit := settings["vcs.revision"]; commit != "" {
 		facts = ", commit " + commit[:min(len(commit), 12)]
@@ -71,14 +62,18 @@ func buildInfo() prometheus.Collector {
 		info = &debug.BuildInfo{}
 	}
 	labels := prometheus.Labels{
-		"version": cmp.Or(version, info.Main.Version, "(devel)"), "revision": "", "goversion": info.GoVersion,
-	}
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" {
-			labels["revision"] = s.Value
-		}
+		"version": cmp.Or(version, info.Main.Version, "(devel)"), "goversion": info.GoVersion,
+		"revision": buildSettings(info)["vcs.revision"],
 	}
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "walrelay_build_info", Help: "Always 1; the labels describe the binary.", ConstLabels: labels,
 	}, func() float64 { return 1 })
+}
+
+func buildSettings(info *debug.BuildInfo) map[string]string {
+	settings := make(map[string]string)
+	for _, s := range info.Settings {
+		settings[s.Key] = s.Value
+	}
+	return settings
 }

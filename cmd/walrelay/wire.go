@@ -305,10 +305,7 @@ func batchLimits(b config.Batch) router.Limits {
 
 // minInsync returns min.insync.replicas from the topic settings, or 0. The checkpoint topic uses the same value.
 func minInsync(c map[string]string) int {
-	n, err := strconv.Atoi(c["min.insync.replicas"])
-	if err != nil {
-		return 0
-	}
+	n, _ := strconv.Atoi(c["min.insync.replicas"]) // config has checked it, if it is set
 	return n
 }
 
