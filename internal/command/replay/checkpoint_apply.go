@@ -67,9 +67,8 @@ func (m movement) moved(live checkpoint.Checkpoint) checkpoint.Checkpoint {
 			cp.Position = *m.into
 		}
 		cp.After = cp.After.Moved(live.Position, cp.Position)
-		cp.Tables = readAll(cp.Tables)
 	}
-	if m.keep && m.foreign {
+	if !m.keep || m.foreign {
 		cp.Tables = readAll(cp.Tables)
 	}
 	if len(m.undone) > 0 {

@@ -127,19 +127,12 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 	if s.producer, err = kafka.NewProducer(o.Producer, s.catalog, kafka.NewMetrics(nil)); err != nil {
 		return SetResult{}, err
 	}
+	var stream *replication.Stream
 	if exists && slot.Invalidation == "" {
-		stream, err := s.acquireSlot(ctx, slot.ConfirmedFlush)
-		if err != nil {
+		if stream, err = s.acquireSlot(ctx, slot.ConfirmedFlush); err != nil {
 			return SetResult{}, err
 		}
 		defer stream.Abort()
-		if err := s.producer.Fence(ctx); err != nil {
-			return SetResult{}, err
-		}
-		if s.live, _, err = store.Load(ctx); err != nil {
-			return SetResult{}, err
-		}
-		return s.move(ctx, o, slot, stream)
 	}
 	if err := s.producer.Fence(ctx); err != nil {
 		return SetResult{}, err
@@ -147,7 +140,7 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 	if s.live, _, err = store.Load(ctx); err != nil {
 		return SetResult{}, err
 	}
-	return s.move(ctx, o, slot, nil)
+	return s.move(ctx, o, slot, stream)
 }
 
 // verifyCheckpoint refuses the checkpoint of another connector or source. With acceptSource, a stopped connector may

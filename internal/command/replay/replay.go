@@ -320,10 +320,7 @@ func (s *session) streamOptions(lsn checkpoint.LSN) replication.StreamOptions {
 
 // checkPrefix refuses the live topic prefix. ensureTopic checks the individual topics.
 func (s *session) checkPrefix() error {
-	if s.o.InPlace {
-		return nil
-	}
-	if s.o.Prefix == s.o.LivePrefix {
+	if !s.o.InPlace && s.o.Prefix == s.o.LivePrefix {
 		return refuseLive("prefix " + s.o.Prefix)
 	}
 	return nil

@@ -13,36 +13,25 @@ import (
 
 // flags returns the replay's arguments in canonical form. A resumed replay must have the same ones.
 func (o *Options) flags() string {
-	var b strings.Builder
-	flag := func(name, value string) {
-		if b.Len() > 0 {
-			b.WriteByte(' ')
-		}
-		b.WriteString(name)
-		if value != "" {
-			b.WriteString(" " + value)
-		}
-	}
 	r := o.Range
+	words := []string{"--from-time", r.FromTime.UTC().Format(time.RFC3339Nano)}
 	if r.From > 0 {
-		flag("--from-lsn", r.From.String())
-	} else {
-		flag("--from-time", r.FromTime.UTC().Format(time.RFC3339Nano))
+		words = []string{"--from-lsn", r.From.String()}
 	}
 	if r.To > 0 {
-		flag("--to-lsn", r.To.String())
+		words = append(words, "--to-lsn", r.To.String())
 	} else if !r.ToTime.IsZero() {
-		flag("--to-time", r.ToTime.UTC().Format(time.RFC3339Nano))
+		words = append(words, "--to-time", r.ToTime.UTC().Format(time.RFC3339Nano))
 	}
 	for _, t := range slices.Compact(slices.Sorted(slices.Values(o.Tables))) {
-		flag("--table", t)
+		words = append(words, "--table", t)
 	}
 	if o.InPlace {
-		flag("--in-place", "")
+		words = append(words, "--in-place")
 	} else {
-		flag("--topic-prefix", o.Prefix)
+		words = append(words, "--topic-prefix", o.Prefix)
 	}
-	return b.String()
+	return strings.Join(words, " ")
 }
 
 // loadPrevious loads the checkpoint of an interrupted replay and refuses different arguments.

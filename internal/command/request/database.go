@@ -42,21 +42,16 @@ func (o *target) checkDatabase(ctx context.Context, r checkpoint.Request) (repli
 	}
 	var usage, refused []error
 	for _, name := range r.Tables {
-		err := o.checkTable(ctx, conn, tables, name, r.Where)
-		var u *connector.UsageError
-		switch {
-		case errors.As(err, &u):
+		switch err := o.checkTable(ctx, conn, tables, name, r.Where); {
+		case errors.As(err, new(*connector.UsageError)):
 			usage = append(usage, err)
-		case err != nil && !checkpoint.IsRefusal(err):
-			return db, err
-		case err != nil:
+		case checkpoint.IsRefusal(err):
 			refused = append(refused, err)
+		case err != nil:
+			return db, err
 		}
 	}
-	if len(usage) > 0 {
-		return db, &connector.UsageError{Err: errors.Join(append(usage, refused...)...)}
-	}
-	return db, errors.Join(refused...)
+	return db, joinProblems(usage, refused)
 }
 
 func (o *target) checkTable(

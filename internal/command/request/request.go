@@ -138,6 +138,11 @@ func (o *target) checkCaptured(tables []string) error {
 				"add it there, and walrelay run reads it automatically%s", name, advice))
 		}
 	}
+	return joinProblems(usage, refused)
+}
+
+// joinProblems returns a usage error if there is a mistake in the flags. It includes the refusals.
+func joinProblems(usage, refused []error) error {
 	if len(usage) > 0 {
 		return &connector.UsageError{Err: errors.Join(append(usage, refused...)...)}
 	}
