@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,9 +95,7 @@ func Clean(ctx context.Context, primary replication.Connector, t Table, o CleanO
 	if err != nil {
 		return c, err
 	}
-	if o.CheckTimeout == 0 {
-		o.CheckTimeout = time.Second
-	}
+	o.CheckTimeout = cmp.Or(o.CheckTimeout, time.Second)
 	conn, err := open(ctx, primary)
 	if err != nil {
 		return c, err
@@ -357,11 +356,7 @@ func (l *leaf) tryDrop(ctx context.Context, conn *pgx.Conn, d dropRule) (dropped
 	if err != nil {
 		return false, "", fmt.Errorf("begin: %w", err)
 	}
-	defer func() {
-		if !dropped {
-			_ = tx.Rollback(context.WithoutCancel(ctx)) // nothing was changed
-		}
-	}()
+	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }() // after the commit it does nothing
 	if _, err := tx.Exec(ctx, "LOCK TABLE ONLY "+l.name+" IN SHARE ROW EXCLUSIVE MODE"); err != nil {
 		return false, "", l.explain("lock", "ownership", err)
 	}

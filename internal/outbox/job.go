@@ -3,6 +3,7 @@ package outbox
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -69,12 +70,7 @@ func (j *Job) selectVisible(seen snapshot.MVCC) bool {
 
 // needsSnapshot reports whether any row's visibility must be checked.
 func (j *Job) needsSnapshot() bool {
-	for i := range j.rows {
-		if j.rows[i].xid != 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(j.rows, func(r jobRow) bool { return r.xid != 0 })
 }
 
 // fail records that no row was changed.

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,6 +157,7 @@ func (t *Table) checkPrivileges(ctx context.Context, conn *pgx.Conn, key []strin
 	if t.After == Mark && !slices.Contains(read, t.Mark) {
 		read = append(slices.Clone(key), t.Mark)
 	}
+	written := cmp.Or(t.Mark, t.EventID) // without a mark, a placeholder that always exists
 	err := conn.QueryRow(ctx, `
 SELECT quote_ident(current_user), has_schema_privilege(c.relnamespace, 'USAGE'),
        (SELECT bool_and(has_column_privilege(c.oid, name, 'SELECT')) FROM unnest($2::text[]) AS name),
@@ -163,7 +165,7 @@ SELECT quote_ident(current_user), has_schema_privilege(c.relnamespace, 'USAGE'),
          ELSE has_column_privilege(c.oid, $4::text, 'UPDATE') END,
        row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE c.oid = $1`,
-		t.OID, read, t.After, orEventID(t)).Scan(&role, &schema, &reads, &writes, &rowsFiltered)
+		t.OID, read, t.After, written).Scan(&role, &schema, &reads, &writes, &rowsFiltered)
 	if err != nil {
 		return fmt.Errorf("read privileges on %s: %w", t.String(), err)
 	}
@@ -189,14 +191,6 @@ SELECT quote_ident(current_user), has_schema_privilege(c.relnamespace, 'USAGE'),
 		}
 	}
 	return nil
-}
-
-// orEventID returns the mark column, or the event id column as a placeholder that always exists.
-func orEventID(t *Table) string {
-	if t.Mark != "" {
-		return t.Mark
-	}
-	return t.EventID
 }
 
 // readColumns loads the attribute numbers of Key and returns the SQL types.

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,9 +145,7 @@ func (t *Table) setMark(c *markColumn, value string, also []string) error {
 		t.Pending, t.Published = column+" IS NULL", markTime
 		return nil
 	case c.base == pgtype.BoolOID:
-		if value == "" {
-			value = "true"
-		}
+		value = cmp.Or(value, "true")
 	case !c.text && c.integerBits() == 0 && len(c.labels) == 0:
 		return fmt.Errorf("column %q has the type %s, which cannot be a mark", c.name, c.typeName)
 	case value == "":

@@ -3,7 +3,6 @@ package outbox
 import (
 	"context"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -466,14 +465,14 @@ func (t *Tracker) Checkpoint(cp *checkpoint.Checkpoint, at Progress) {
 func (t *Tracker) storeReads(out *checkpoint.After) {
 	lanes := map[uint32]*lane{}
 	mixed := map[uint32]bool{}
-	for row := range t.openReads() {
+	for row := range t.openReads {
 		oid := row.lane.target.OID
 		if known := lanes[oid]; known != nil && !slices.Equal(known.target.Key, row.lane.target.Key) {
 			mixed[oid] = true
 		}
 		lanes[oid] = row.lane
 	}
-	for row := range t.openReads() {
+	for row := range t.openReads {
 		oid, key := row.lane.target.OID, row.lane.target.Key
 		texts := SplitKey(t.keys[row.at:row.at+row.n], len(key))
 		if mixed[oid] { // the table's key has changed; every key includes the event id
@@ -488,13 +487,11 @@ func (t *Tracker) storeReads(out *checkpoint.After) {
 }
 
 // openReads yields the unfinished snapshot rows.
-func (t *Tracker) openReads() iter.Seq[*trackedRow] {
-	return func(yield func(*trackedRow) bool) {
-		rows := t.open()
-		for i := range rows {
-			if row := &rows[i]; row.state != rowDone && row.id.IsZero() && !yield(row) {
-				return
-			}
+func (t *Tracker) openReads(yield func(*trackedRow) bool) {
+	rows := t.open()
+	for i := range rows {
+		if row := &rows[i]; row.state != rowDone && row.id.IsZero() && !yield(row) {
+			return
 		}
 	}
 }

@@ -81,10 +81,15 @@ func (p *Poller) Started() bool { return p.supervisor.Started() }
 // retries lost connections without limit. It returns an error on a *checkpoint.Refusal, an invalid configuration, a
 // row that may not be dead-lettered, or a last batch that was not published in time.
 func (p *Poller) Run(ctx context.Context) error {
-	stopCounting, stopLog := p.countPending(ctx), p.waitLog().Start(ctx, time.Second)
+	// Pending rows are counted in the background, even while Kafka is unreachable.
+	counting, stopCounting := context.WithCancel(ctx)
+	var counter sync.WaitGroup
+	counter.Go(func() { p.pending.Run(counting, p.o.Connect, p.pendingTables, p.o.Logger) })
+	stopLog := p.waitLog().Start(ctx, time.Second)
 	defer func() {
 		stopLog()
 		stopCounting()
+		counter.Wait()
 		p.o.Logger.Info().Uint64("records", p.Status().Records).Msg(logmsg.PollingEnded)
 	}()
 	return p.supervisor.Run(ctx, connector.Mode{
@@ -95,19 +100,4 @@ func (p *Poller) Run(ctx context.Context) error {
 		StartMessage: logmsg.PollingRestart, RestartMessage: logmsg.PollingRestart,
 		SetPhase: p.setPhase, SetProblem: p.setProblem,
 	})
-}
-
-// countPending counts pending rows in the background, even while Kafka is unreachable. The returned function stops
-// it.
-func (p *Poller) countPending(ctx context.Context) func() {
-	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		p.pending.Run(ctx, p.o.Connect, p.pendingTables, p.o.Logger)
-	}()
-	return func() {
-		cancel()
-		<-ended
-	}
 }

@@ -126,30 +126,17 @@ func splitUnescaped(s string, c byte) []string {
 	}
 }
 
-// unescape returns the character escaped by the backslash at the start of s.
-func unescape(s string) (byte, error) {
-	if len(s) < 2 || strings.IndexByte(`{}|:\`, s[1]) < 0 {
-		return 0, fmt.Errorf(`invalid escape at %q, only { } | : \ can be escaped; write \\ for a backslash`, s)
-	}
-	return s[1], nil
-}
-
 // unescapeAll resolves the backslashes of s.
 func unescapeAll(s string) (string, error) {
-	if strings.IndexByte(s, '\\') < 0 {
-		return s, nil
-	}
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
-		c := s[i]
-		if c == '\\' {
-			var err error
-			if c, err = unescape(s[i:]); err != nil {
-				return "", err
+		if s[i] == '\\' {
+			if i+1 == len(s) || strings.IndexByte(`{}|:\`, s[i+1]) < 0 {
+				return "", fmt.Errorf(`invalid escape at %q, only { } | : \ can be escaped; write \\ for a backslash`, s[i:])
 			}
 			i++
 		}
-		b.WriteByte(c)
+		b.WriteByte(s[i])
 	}
 	return b.String(), nil
 }

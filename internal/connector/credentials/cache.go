@@ -80,12 +80,7 @@ func (c *cache) get(ctx context.Context) (token, error) {
 
 // renew replaces the token after half of its lifetime, until ctx ends.
 func (c *cache) renew(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Second):
-		}
+	for connect.Sleep(ctx, time.Second) == nil {
 		c.mu.Lock()
 		due := !c.token.expires.IsZero() && !c.now().Before(c.renewAt)
 		c.mu.Unlock()
