@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -49,8 +50,7 @@ func newConsumer(brokers []string, prefix string, ledger *Ledger, screen *Screen
 		kgo.SeedBrokers(brokers...),
 		kgo.ClientID("walrelay-demo-consumer"),
 		kgo.ConsumeRegex(),
-		kgo.ConsumeTopics("^"+strings.ReplaceAll(prefix+".", ".", `\.`),
-			"^"+strings.ReplaceAll(eventTopicPrefix, ".", `\.`)),
+		kgo.ConsumeTopics("^"+regexp.QuoteMeta(prefix+"."), "^"+regexp.QuoteMeta(eventTopicPrefix)),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		// Transaction markers occupy offsets, so they are needed to detect the end of a partition.
@@ -159,10 +159,7 @@ func (c *consumer) drain(ctx context.Context, ended <-chan struct{}) error {
 	if err != nil {
 		return fmt.Errorf("list end offsets: %w", err)
 	}
-	for {
-		if c.reached(ends) {
-			return nil
-		}
+	for !c.reached(ends) {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("read the topics to their end: %w", context.Cause(ctx))
@@ -171,6 +168,7 @@ func (c *consumer) drain(ctx context.Context, ended <-chan struct{}) error {
 		case <-c.arrived:
 		}
 	}
+	return nil
 }
 
 func (c *consumer) reached(ends kadm.ListedOffsets) bool {

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,9 +68,7 @@ type Options struct {
 // if a part failed, or if the shop's committed changes did not arrive exactly once and in order. Cancellation is
 // not an error.
 func Run(ctx context.Context, o Options) error {
-	if o.DeliveryTimeout == 0 {
-		o.DeliveryTimeout = DefaultDeliveryTimeout
-	}
+	o.DeliveryTimeout = cmp.Or(o.DeliveryTimeout, DefaultDeliveryTimeout)
 	d := &demo{Options: o, ledger: NewLedger()}
 	err := d.start(ctx)
 	if err == nil {
@@ -264,8 +263,7 @@ func (d *demo) awaitSlot(ctx context.Context, dsn string) error {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
+	tick := time.Tick(50 * time.Millisecond)
 	for {
 		var ready bool
 		err := conn.QueryRow(ctx, `SELECT count(*) > 0 FROM pg_replication_slots
@@ -285,7 +283,7 @@ func (d *demo) awaitSlot(ctx context.Context, dsn string) error {
 				return errors.New("run the connector: it exited before creating its slot")
 			}
 			return nil // close returns the part's error
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

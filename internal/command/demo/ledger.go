@@ -20,7 +20,6 @@ type Ledger struct {
 	state      map[string]state
 	aborted    []string // rolled back, oldest first
 	allArrived chan struct{}
-	missing    int // committed and not arrived
 	count      LedgerCount
 }
 
@@ -89,7 +88,7 @@ func (t *Entry) Commit() {
 			continue
 		}
 		l.state[tok] = committed
-		l.missing++
+		l.count.Missing++
 	}
 }
 
@@ -139,7 +138,7 @@ func (l *Ledger) Arrive(e *Event) string {
 		l.state[token] = early
 	case committed:
 		delete(l.state, token)
-		if l.missing--; l.missing == 0 {
+		if l.count.Missing--; l.count.Missing == 0 {
 			select {
 			case l.allArrived <- struct{}{}:
 			default: // one signal is enough
@@ -162,9 +161,7 @@ func (l *Ledger) AllArrived() <-chan struct{} { return l.allArrived }
 func (l *Ledger) Count() LedgerCount {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c := l.count
-	c.Missing = l.missing
-	return c
+	return l.count
 }
 
 // Missing returns up to limit committed changes that have not arrived, sorted, as "xid op table id" or "event id".

@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -109,16 +110,11 @@ func (s *Screen) EndFooter() {
 func (s *Screen) print(color, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var b strings.Builder
+	line := s.paint(color, text) + "\n"
 	if s.footer != "" {
-		b.WriteString(s.eraseFooter())
+		line = s.eraseFooter() + line + s.paint(ansiGreen, s.footer)
 	}
-	b.WriteString(s.paint(color, text))
-	b.WriteByte('\n')
-	if s.footer != "" {
-		b.WriteString(s.paint(ansiGreen, s.footer))
-	}
-	_, _ = io.WriteString(s.w, b.String())
+	_, _ = io.WriteString(s.w, line)
 }
 
 func (s *Screen) paint(color, text string) string {
@@ -173,10 +169,7 @@ func opName(e *Event) string {
 	names := map[string]string{
 		"c": "c insert", "u": "u update", "d": "d delete", "t": "t truncate", "r": "r read", "m": "m message",
 	}
-	if n, ok := names[e.Op]; ok {
-		return n
-	}
-	return clean(e.Op)
+	return cmp.Or(names[e.Op], clean(e.Op))
 }
 
 // formatLatency formats d in milliseconds, or in seconds from 10 s on. d is negative only if the clock was changed:

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
 // shopSchema creates the shop's tables and its customers.
@@ -79,15 +82,8 @@ func (s *Shop) Close(ctx context.Context) error { return s.conn.Close(ctx) }
 // Run executes rate transactions per second until ctx is done, and then returns nil. It always finishes the current
 // transaction, because its outcome must be known.
 func (s *Shop) Run(ctx context.Context, rate float64) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	failures := 0
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-timer.C:
-		}
+	var pause time.Duration
+	for failures := 0; connect.Sleep(ctx, pause) == nil; {
 		err := s.Step(context.WithoutCancel(ctx))
 		if err != nil {
 			failures++
@@ -99,8 +95,9 @@ func (s *Shop) Run(ctx context.Context, rate float64) error {
 			return fmt.Errorf("run the shop: %w", err)
 		}
 		// Add ±50% jitter to look more realistic.
-		timer.Reset(time.Duration(float64(time.Second) / rate * (0.5 + s.rand.Float64())))
+		pause = time.Duration(float64(time.Second) / rate * (0.5 + s.rand.Float64()))
 	}
+	return nil
 }
 
 // Step executes one randomly chosen transaction.
@@ -226,10 +223,7 @@ func (s *Shop) cancel(ctx context.Context) error {
 	o := s.orders[i]
 	o.seq++
 	err := s.inTx(ctx, func(t *txn) error {
-		rows, err := t.Query(ctx, `DELETE FROM order_items WHERE order_id = $1 RETURNING id`, o.id)
-		if err != nil {
-			return fmt.Errorf("delete items: %w", err)
-		}
+		rows := catalogsql.Query(ctx, t, `DELETE FROM order_items WHERE order_id = $1 RETURNING id`, o.id)
 		items, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 		if err != nil {
 			return fmt.Errorf("delete items: %w", err)

@@ -10,14 +10,10 @@ import (
 
 // Stats counts what the consumer has read. All methods are safe for concurrent use.
 type Stats struct {
-	mu         sync.Mutex
-	started    time.Time
-	events     int
-	changes    int
-	tombstones int
-	latency    histogram
-	verdict    Verdict
-	foreign    int
+	mu      sync.Mutex
+	started time.Time
+	counts  Totals // without latencies and rate
+	latency histogram
 }
 
 // Totals is a copy of what a Stats holds.
@@ -38,14 +34,14 @@ func (s *Stats) observe(e *Event, v Verdict) {
 	if s.started.IsZero() {
 		s.started = e.Arrived
 	}
-	s.verdict = v
+	s.counts.Verdict = v
 	switch {
 	case e.Tombstone:
-		s.tombstones++
+		s.counts.Tombstones++
 	case e.Kind == KindEvent:
-		s.events++
+		s.counts.Events++
 	default:
-		s.changes++
+		s.counts.Changes++
 	}
 	if !e.Committed.IsZero() {
 		s.latency.add(e.Arrived.Sub(e.Committed))
@@ -55,17 +51,15 @@ func (s *Stats) observe(e *Event, v Verdict) {
 func (s *Stats) observeForeign() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.foreign++
+	s.counts.Foreign++
 }
 
 // Totals returns the counts as of now.
 func (s *Stats) Totals(now time.Time) Totals {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t := Totals{
-		Events: s.events, Changes: s.changes, Tombstones: s.tombstones, Foreign: s.foreign,
-		P50: s.latency.quantile(0.50), P99: s.latency.quantile(0.99), Verdict: s.verdict,
-	}
+	t := s.counts
+	t.P50, t.P99 = s.latency.quantile(0.50), s.latency.quantile(0.99)
 	if d := now.Sub(s.started); !s.started.IsZero() && d > 0 {
 		t.Rate = float64(t.Records()) / d.Seconds()
 	}
@@ -82,12 +76,7 @@ type histogram struct {
 func (h *histogram) add(d time.Duration) {
 	us := uint64(max(d.Microseconds(), 1))
 	e := bits.Len64(us) - 1
-	sub := 0 // the four bits after the leading one
-	if e >= 4 {
-		sub = int(us>>(e-4)) & 15
-	} else {
-		sub = int(us<<(4-e)) & 15
-	}
+	sub := int(us<<4>>e) & 15 // the four bits after the leading one
 	h.buckets[e*16+sub]++
 	h.n++
 }

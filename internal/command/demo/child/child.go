@@ -5,6 +5,7 @@
 package child
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -43,9 +44,7 @@ func Start(cmd *exec.Cmd, as Identity, onParentDeath syscall.Signal) (*Process, 
 	}
 	setParentDeathSignal(attr, onParentDeath)
 	cmd.SysProcAttr = attr
-	if cmd.WaitDelay == 0 {
-		cmd.WaitDelay = waitDelay
-	}
+	cmd.WaitDelay = cmp.Or(cmd.WaitDelay, waitDelay)
 	p := &Process{cmd: cmd, done: make(chan struct{})}
 	started := make(chan error, 1)
 	go func() {
@@ -110,12 +109,10 @@ func (p *Process) Err() error {
 
 // WaitTimeout waits up to d and reports whether the process has exited.
 func (p *Process) WaitTimeout(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-p.done:
 		return true
-	case <-timer.C:
+	case <-time.After(d):
 		return false
 	}
 }

@@ -10,10 +10,7 @@ import (
 // childrenOf lists the processes whose parent is pid. Each PostgreSQL process is a session leader, so they share no
 // process group.
 func childrenOf(pid int) []int {
-	stats, err := filepath.Glob("/proc/[0-9]*/stat")
-	if err != nil { // only for a bad pattern
-		return nil
-	}
+	stats, _ := filepath.Glob("/proc/[0-9]*/stat") // fails only for a bad pattern
 	var children []int
 	for _, path := range stats {
 		child, err := strconv.Atoi(filepath.Base(filepath.Dir(path)))
