@@ -94,12 +94,6 @@ func (r *Resolver) Composites() []uint32 {
 // Type returns the type with this OID, never nil. An unknown OID yields KindUnknown. The same OID yields the same
 // pointer until Add or Learn reports a change.
 func (r *Resolver) Type(oid uint32) *Type {
-	if t := Builtin(oid); t != nil {
-		return t
-	}
-	if t, ok := r.types[oid]; ok {
-		return t
-	}
 	if r.types == nil {
 		r.types = make(map[uint32]*Type)
 	}

@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net/url"
 	"strings"
@@ -48,10 +49,7 @@ const cloudContentType = "application/cloudevents+json; charset=UTF-8"
 // compileCloudEvents sets p.cloud. Fields without a standard attribute become extensions, whose names allow only
 // lower-case letters and digits.
 func (p *Plan) compileCloudEvents(o *Options) {
-	p.cloud.mode = o.CloudEvents
-	if p.cloud.mode == "" {
-		p.cloud.mode = CloudEventsStructured
-	}
+	p.cloud.mode = cmp.Or(o.CloudEvents, CloudEventsStructured)
 	path := strings.Split(p.source.path, "/")
 	for i := range path {
 		path[i] = url.PathEscape(path[i])

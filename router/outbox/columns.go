@@ -48,72 +48,52 @@ type fieldRule struct {
 	alias string
 }
 
-// rule returns the rule for a field. Columns are in order of preference. event_id comes before id, which is often
-// just a row number. occurred_at is the time of the event, and created_at only that of the row.
-func (f eventField) rule() fieldRule {
-	switch f {
-	case fieldID:
-		return fieldRule{name: "id", columns: []string{"event_id", "id"}, header: "id", alias: "event_id"}
-	case fieldType:
-		return fieldRule{name: "type", columns: []string{"event_type", "type"}, header: "type", alias: "event_type"}
-	case fieldAggregateType:
-		return fieldRule{
-			name: "aggregate_type", columns: []string{"aggregate_type", "aggregatetype"},
-			synonyms: true, header: "aggregate_type",
-		}
-	case fieldAggregateID:
-		return fieldRule{
-			name: "aggregate_id", columns: []string{"aggregate_id", "aggregateid"},
-			synonyms: true, header: "aggregate_id",
-		}
-	case fieldSeq:
-		return fieldRule{
-			name: "seq", columns: []string{"aggregate_seq", "sequence_num", "version"},
-			header: "aggregate_seq", alias: "aggregate_seq",
-		}
-	case fieldOccurred:
-		return fieldRule{
-			name: "occurred", columns: []string{"occurred_at", "created_at"},
-			header: "occurred_at", alias: "occurred_at",
-		}
-	case fieldSchemaVersion:
-		// version applies only if another column is the sequence. Otherwise seq, which is resolved first, has
-		// claimed it.
-		return fieldRule{
-			name: "schema_version", columns: []string{"schema_version", "version"},
-			header: "schema_version",
-		}
-	case fieldCorrelationID:
-		return fieldRule{name: "correlation_id", columns: []string{"correlation_id"}, header: "correlation_id"}
-	case fieldCausationID:
-		return fieldRule{name: "causation_id", columns: []string{"causation_id"}, header: "causation_id"}
-	case fieldTraceparent:
-		return fieldRule{name: "traceparent", columns: []string{"traceparent"}, header: "traceparent"}
-	case fieldPayload:
-		return fieldRule{name: "payload", columns: []string{"payload"}}
-	case fieldPartitionKey:
-		return fieldRule{name: "partition_key", columns: []string{"partition_key"}}
-	case fieldProducer:
-		return fieldRule{name: "producer", columns: []string{"producer"}}
-	}
-	panic(fmt.Sprintf("outbox field %d has no rule", f))
+// fieldRules holds the rule of each field. Columns are in order of preference. event_id comes before id, which is
+// often just a row number. occurred_at is the time of the event, and created_at only that of the row.
+var fieldRules = [numFields]fieldRule{
+	fieldID:   {name: "id", columns: []string{"event_id", "id"}, header: "id", alias: "event_id"},
+	fieldType: {name: "type", columns: []string{"event_type", "type"}, header: "type", alias: "event_type"},
+	fieldAggregateType: {
+		name: "aggregate_type", columns: []string{"aggregate_type", "aggregatetype"},
+		synonyms: true, header: "aggregate_type",
+	},
+	fieldAggregateID: {
+		name: "aggregate_id", columns: []string{"aggregate_id", "aggregateid"},
+		synonyms: true, header: "aggregate_id",
+	},
+	fieldSeq: {
+		name: "seq", columns: []string{"aggregate_seq", "sequence_num", "version"},
+		header: "aggregate_seq", alias: "aggregate_seq",
+	},
+	fieldOccurred: {
+		name: "occurred", columns: []string{"occurred_at", "created_at"},
+		header: "occurred_at", alias: "occurred_at",
+	},
+	// version applies only if another column is the sequence. Otherwise seq, which is resolved first, has claimed it.
+	fieldSchemaVersion: {name: "schema_version", columns: []string{"schema_version", "version"}, header: "schema_version"},
+	fieldCorrelationID: {name: "correlation_id", columns: []string{"correlation_id"}, header: "correlation_id"},
+	fieldCausationID:   {name: "causation_id", columns: []string{"causation_id"}, header: "causation_id"},
+	fieldTraceparent:   {name: "traceparent", columns: []string{"traceparent"}, header: "traceparent"},
+	fieldPayload:       {name: "payload", columns: []string{"payload"}},
+	fieldPartitionKey:  {name: "partition_key", columns: []string{"partition_key"}},
+	fieldProducer:      {name: "producer", columns: []string{"producer"}},
 }
+
+func (f eventField) rule() fieldRule { return fieldRules[f] }
 
 // mapFields finds each field's column: the configured one, or else the first recognised column that is still
 // unused. A message source has a column for every field.
 func mapFields(s *Source, o *Options) (fields fieldColumns, problems []error) {
 	byName := columnsByName(s)
 	taken := make(map[int]bool)
-	byField := make(map[string]eventField)
 	for f := range numFields {
 		fields[f] = -1
-		byField[f.rule().name] = f
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Columns)) {
-		f, known := byField[name]
+		f := slices.Index(fieldNames(), name)
 		c, exists := byName[o.Columns[name]]
 		switch {
-		case !known:
+		case f < 0:
 			problems = append(problems, fmt.Errorf("columns: no field %q; available: %s",
 				name, strings.Join(fieldNames(), ", ")))
 		case s.isMessage(), s.isPath(o.Columns[name]): // see deriveFields

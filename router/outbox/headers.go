@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -187,7 +188,7 @@ func (p *Plan) headerName(name []byte) (string, error) {
 	if known, ok := p.names[string(name)]; ok {
 		return known, nil
 	}
-	if len(name) == 0 || !bytes.Equal(bytes.ToValidUTF8(name, nil), name) {
+	if len(name) == 0 || !utf8.Valid(name) {
 		return "", errHeaderName
 	}
 	made := string(name)

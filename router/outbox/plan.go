@@ -129,23 +129,17 @@ func Compile(s Source, o *Options, env Env) (*Plan, error) {
 }
 
 // compileTemplates sets topic and key.
-func (p *Plan) compileTemplates(o *Options) error {
+func (p *Plan) compileTemplates(o *Options) (err error) {
 	scope := p.scope()
 	if o.Topic == "" {
 		p.defaultTopic()
-	} else {
-		t, err := compileRowTemplate(o.Topic, scope)
-		if err != nil {
-			return fmt.Errorf("topic: %w", err)
-		}
-		p.topic = t
+	} else if p.topic, err = compileRowTemplate(o.Topic, scope); err != nil {
+		return fmt.Errorf("topic: %w", err)
 	}
 	if o.Key != "" {
-		t, err := compileRowTemplate(o.Key, scope)
-		if err != nil {
+		if p.key, err = compileRowTemplate(o.Key, scope); err != nil {
 			return fmt.Errorf("key: %w", err)
 		}
-		p.key = t
 	}
 	return nil
 }

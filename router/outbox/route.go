@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"regexp/syntax"
@@ -46,12 +47,9 @@ type replacePart struct {
 
 // compileRoute compiles o. The caller sets the column.
 func compileRoute(o RouteOptions) (*topicRoute, error) {
-	r := &topicRoute{name: o.By, source: o.Regex, seen: map[string]topicEntry{}}
-	if r.name == "" {
-		r.name = fieldAggregateType.rule().name
-	}
-	if r.source == "" {
-		r.source = defaultRouteRegex
+	r := &topicRoute{
+		name: cmp.Or(o.By, fieldAggregateType.rule().name), source: cmp.Or(o.Regex, defaultRouteRegex),
+		seen: map[string]topicEntry{},
 	}
 	// Parse it unwrapped first, so that errors quote the user's text and a stray ) cannot close our group.
 	if _, err := syntax.Parse(r.source, syntax.Perl); err != nil {
@@ -61,11 +59,7 @@ func compileRoute(o RouteOptions) (*topicRoute, error) {
 	if r.regex, err = regexp.Compile(`\A(?:` + r.source + `)\z`); err != nil {
 		return nil, fmt.Errorf("regex: %w", err)
 	}
-	replacement := o.Replacement
-	if replacement == "" {
-		replacement = defaultRouteReplacement
-	}
-	if r.replacement, err = compileReplacement(replacement, r.regex); err != nil {
+	if r.replacement, err = compileReplacement(cmp.Or(o.Replacement, defaultRouteReplacement), r.regex); err != nil {
 		return nil, fmt.Errorf("replacement: %w", err)
 	}
 	return r, nil

@@ -1,10 +1,10 @@
 package outbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -126,39 +126,23 @@ func guessColumn(f eventField, s *Source, taken map[int]bool) int {
 	return best
 }
 
-// typeName returns the SQL name of the types that are common in outbox tables.
-func typeName(oid uint32) string {
-	switch oid {
-	case pgtype.BoolOID:
-		return "boolean"
-	case pgtype.ByteaOID:
-		return "bytea"
-	case pgtype.Int8OID:
-		return "bigint"
-	case pgtype.Int2OID:
-		return "smallint"
-	case pgtype.Int4OID:
-		return "integer"
-	case pgtype.TextOID:
-		return "text"
-	case pgtype.OIDOID:
-		return "oid"
-	case pgtype.JSONOID:
-		return "json"
-	case pgtype.BPCharOID:
-		return "char"
-	case pgtype.VarcharOID:
-		return "varchar"
-	case pgtype.TimestampOID:
-		return "timestamp"
-	case pgtype.TimestamptzOID:
-		return "timestamptz"
-	case pgtype.NumericOID:
-		return "numeric"
-	case pgtype.UUIDOID:
-		return "uuid"
-	case pgtype.JSONBOID:
-		return "jsonb"
-	}
-	return "(type OID " + strconv.FormatUint(uint64(oid), 10) + ")"
+// typeNames holds the SQL names of the types that are common in outbox tables.
+var typeNames = map[uint32]string{
+	pgtype.BoolOID:        "boolean",
+	pgtype.ByteaOID:       "bytea",
+	pgtype.Int8OID:        "bigint",
+	pgtype.Int2OID:        "smallint",
+	pgtype.Int4OID:        "integer",
+	pgtype.TextOID:        "text",
+	pgtype.OIDOID:         "oid",
+	pgtype.JSONOID:        "json",
+	pgtype.BPCharOID:      "char",
+	pgtype.VarcharOID:     "varchar",
+	pgtype.TimestampOID:   "timestamp",
+	pgtype.TimestamptzOID: "timestamptz",
+	pgtype.NumericOID:     "numeric",
+	pgtype.UUIDOID:        "uuid",
+	pgtype.JSONBOID:       "jsonb",
 }
+
+func typeName(oid uint32) string { return cmp.Or(typeNames[oid], fmt.Sprintf("(type OID %d)", oid)) }
