@@ -54,20 +54,6 @@ func TestTablesOfASuperuserNeedNoMembershipInIt(t *testing.T) {
 	})
 }
 
-func TestMembershipInAnOrdinaryOwnerIsAdvised(t *testing.T) {
-	onServers(t, func(t *testing.T, s server) {
-		admin := mustConnect(t, s.dsn)
-		owner, _ := s.mustRole(t, admin, "")
-		role, dsn := s.mustRole(t, admin, "REPLICATION")
-		mustExec(t, admin, "GRANT CREATE ON DATABASE "+s.db+" TO "+role, "CREATE TABLE a (id int PRIMARY KEY)", "ALTER TABLE a OWNER TO "+owner)
-		conn := mustConnect(t, dsn)
-		_, err := Sync(t.Context(), conn, mustPlan(t, conn, PlanOptions{Publication: "p", Match: anyTable}))
-		wantRefusal(t, err, "does not own")
-		mustExec(t, admin, regexp.MustCompile(`GRANT "[^"]*" TO "[^"]*"`).FindString(err.Error()))
-		mustSync(t, conn, PlanOptions{Publication: "p", Match: anyTable})
-	})
-}
-
 // statement matches the SQL in a message, up to where the prose resumes.
 var statement = regexp.MustCompile(`\b(?:ALTER|CREATE|GRANT|COMMENT ON) [A-Z]+ .*?(?:$|;|,? and then |, or |, then |, before |, walrelay | \(for | \(on a |, ALTER )`)
 

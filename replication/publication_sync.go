@@ -93,21 +93,14 @@ func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_
 		}
 	}
 	todo := plan.deferDrops(plan.keepUnlisted(moves(targets)))
-	var privileged []privilegedRole
-	if foreign := notOwned(plan, todo); len(foreign) > 0 {
-		if privileged, err = readPrivileged(ctx, conn, owners(foreign)); err != nil {
-			return nil, err
-		}
-	}
-	if err := verifySync(db, plan, targets, todo, privileged); err != nil {
+	if err := verifySync(db, plan, targets, todo); err != nil {
 		return nil, err
 	}
 	return &syncWork{targets: targets, todo: todo, claims: claimSQL(targets, claims)}, nil
 }
 
-// verifySync refuses a plan that cannot be applied, before anything is changed. privileged lists the table owners
-// whose role must not be granted to a connector.
-func verifySync(db Database, plan Plan, targets []target, todo []move, privileged []privilegedRole) error {
+// verifySync refuses a plan that cannot be applied, before anything is changed.
+func verifySync(db Database, plan Plan, targets []target, todo []move) error {
 	var problems []error
 	create := false
 	for _, t := range targets {
@@ -132,7 +125,7 @@ func verifySync(db Database, plan Plan, targets []target, todo []move, privilege
 		problems = append(problems, &checkpoint.Refusal{
 			What: fmt.Sprintf("role %q does not own tables that have to be added to a publication: %s",
 				db.Role.Name, names(foreign, shownNames)),
-			Remedy: foreignRemedy(plan, foreign, !create, db.Role.Name, privileged),
+			Remedy: foreignRemedy(plan, foreign[0], !create) + "; or exclude them in source.tables",
 		})
 	}
 	return errors.Join(problems...)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
@@ -49,16 +50,8 @@ type Gauge struct {
 
 // NewGauge returns the metric, with a series for each of the phases.
 func NewGauge(reg prometheus.Registerer, phases []Phase) *Gauge {
-	g := &Gauge{
-		vec: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "walrelay_state", Help: "1 for the phase that the connector is in.",
-		}, []string{"phase"}),
-		phases: phases,
-	}
-	if reg != nil {
-		reg.MustRegister(g.vec)
-	}
-	return g
+	o := prometheus.GaugeOpts{Name: "walrelay_state", Help: "1 for the phase that the connector is in."}
+	return &Gauge{vec: promauto.With(reg).NewGaugeVec(o, []string{"phase"}), phases: phases}
 }
 
 // Set sets the series of p to 1 and the others to 0.
