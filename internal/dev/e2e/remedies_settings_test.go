@@ -123,7 +123,7 @@ ALTER TABLE orders OWNER TO @; ALTER TABLE outbox OWNER TO @; ALTER TABLE notes 
 	try := func(code int, sql, want string) {
 		t.Helper()
 		u.write("m.sql", sql)
-		u.sh(code, "walrelay check -c c.yaml --migration m.sql --migration-dsn '"+owner+"'", want)
+		u.sh(code, "walrelay check -c c.yaml --migration m.sql --migration-timeout 1m --migration-dsn '"+owner+"'", want)
 	}
 	const (
 		run     = "walrelay run -c c.yaml --until-caught-up"
