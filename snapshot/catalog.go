@@ -42,9 +42,8 @@ func (p Published) String() string { return p.Schema + "." + p.Name }
 // key, or a deferrable one.
 func (p Published) Table(keys []string) Table {
 	key, _, whole := p.choose(keys)
-	t := Table{OID: p.OID, Schema: p.Schema, Name: p.Name, Key: key, Configured: slices.Clone(keys), Whole: whole,
+	return Table{OID: p.OID, Schema: p.Schema, Name: p.Name, Key: key, Configured: slices.Clone(keys), Whole: whole,
 		Estimate: p.Estimate}
-	return t
 }
 
 // choose returns the key that identifies rows, its index, and whether the table can only be read whole.
@@ -56,10 +55,9 @@ func (p Published) choose(keys []string) (key []string, keyIndex *index, whole b
 	if len(keys) == 0 {
 		return nil, nil, true
 	}
-	want := slices.Sorted(slices.Values(keys))
 	for i := range p.indexes {
 		x := &p.indexes[i]
-		if x.NotNull && x.Ordered && slices.Equal(slices.Sorted(slices.Values(x.Columns)), want) {
+		if x.NotNull && x.Ordered && sameSet(x.Columns, keys) {
 			return x.Columns, x, false
 		}
 	}

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strconv"
+
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
@@ -64,26 +67,22 @@ func (n *inserted) dropFrom(ch *chunk) {
 // beyond reports whether a row certainly sorts after the end of the read.
 func (n *inserted) beyond(c *replication.Change, column, end string) bool {
 	if n.relation != c.Relation || n.name != column {
-		n.relation, n.name, n.column = c.Relation, column, -1
-		for i := range c.Relation.Columns {
-			if c.Relation.Columns[i].Name == column {
-				n.column = i
-			}
-		}
+		n.relation, n.name = c.Relation, column
+		n.column = slices.IndexFunc(c.Relation.Columns, func(c replication.Column) bool { return c.Name == column })
 	}
 	if n.column < 0 || c.New[n.column].Kind != replication.ValueText {
 		return false
 	}
 	text := c.New[n.column].Text
 	switch c.Relation.Columns[n.column].TypeOID {
-	case oidInt2, oidInt4, oidInt8:
+	case pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID:
 		a, err := strconv.ParseInt(string(text), 10, 64)
 		if err != nil {
 			return false
 		}
 		b, err := strconv.ParseInt(end, 10, 64)
 		return err == nil && a > b
-	case oidTimestamp, oidTimestamptz:
+	case pgtype.TimestampOID, pgtype.TimestamptzOID:
 		// Both are ISO timestamps in UTC. With four-digit years they sort bytewise.
 		a, ok := isoTime(text)
 		b, okEnd := isoTime([]byte(end))
@@ -91,15 +90,6 @@ func (n *inserted) beyond(c *replication.Change, column, end string) bool {
 	}
 	return false
 }
-
-// The types whose text values can be compared here.
-const (
-	oidInt8        = 20
-	oidInt2        = 21
-	oidInt4        = 23
-	oidTimestamp   = 1114
-	oidTimestamptz = 1184
-)
 
 // isoTime strips the UTC offset from a timestamp. It returns false unless the year has four digits.
 func isoTime(text []byte) ([]byte, bool) {

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -45,8 +47,8 @@ func TestWhatIsInsertedBehindABacklogIsNotRemembered(t *testing.T) {
 		end string
 		key func(i int) string
 	}{
-		"integers":   {oidInt8, "999", func(i int) string { return fmt.Sprint(i + 1000) }},
-		"timestamps": {oidTimestamptz, "2026-12-02 10:00:00.5+00", func(i int) string { return fmt.Sprintf("2026-12-02 10:00:00.6%05d+00", i) }},
+		"integers":   {pgtype.Int8OID, "999", func(i int) string { return fmt.Sprint(i + 1000) }},
+		"timestamps": {pgtype.TimestamptzOID, "2026-12-02 10:00:00.5+00", func(i int) string { return fmt.Sprintf("2026-12-02 10:00:00.6%05d+00", i) }},
 	} {
 		m, rel, o := outboxReading(t, tt.typ, tt.end, Options{MaxInserted: 10})
 		if o == nil || o.Kind != OrderRange || len(o.To) != 1 || o.To[0] != tt.end {
@@ -63,7 +65,7 @@ func TestWhatIsInsertedBehindABacklogIsNotRemembered(t *testing.T) {
 
 // Rows that may still be read are remembered, up to a limit, so that their events are not sent again.
 func TestWhatIsInsertedAmongABacklogIsStruckOut(t *testing.T) {
-	m, rel, o := outboxReading(t, oidInt8, "999", Options{MaxInserted: 3})
+	m, rel, o := outboxReading(t, pgtype.Int8OID, "999", Options{MaxInserted: 3})
 	insertText(m, 11, rel, "17")
 	// The chunk sees the transaction, and its row.
 	c := &Chunk{Order: o, Shape: Shape{Relation: rel, Key: []int{0}, Estimate: -1}, Snapshot: MVCC{Xmin: 12, Xmax: 12}, LSN: 100}
@@ -93,7 +95,7 @@ func TestWhatIsInsertedAmongABacklogIsStruckOut(t *testing.T) {
 }
 
 func TestAnOutboxThatIsEmptyIsDoneAtOnce(t *testing.T) {
-	m, rel, o := outboxReading(t, oidInt8, "", Options{MaxInserted: 3})
+	m, rel, o := outboxReading(t, pgtype.Int8OID, "", Options{MaxInserted: 3})
 	if o != nil {
 		t.Fatalf("order %+v, want none", o)
 	}
@@ -111,18 +113,24 @@ func TestARowIsBehindTheEndOnlyWhereThatIsSure(t *testing.T) {
 		value, end string
 		want       bool
 	}{
-		{oidInt2, "8", "7", true}, {oidInt4, "10", "9", true}, {oidInt8, "9223372036854775807", "9223372036854775806", true},
-		{oidInt4, "7", "7", false}, {oidInt4, "-8", "7", false}, {oidInt4, "-8", "-9", true}, {oidInt4, "", "9", false}, {oidInt4, "10", "", false},
-		{oidTimestamp, "2026-12-02 10:00:00", "2026-12-02 09:59:59.999999", true},
-		{oidTimestamp, "2026-12-02 10:00:00.1", "2026-12-02 10:00:00", true},
-		{oidTimestamp, "2026-12-02 10:00:00.09", "2026-12-02 10:00:00.1", false},
-		{oidTimestamptz, "2026-12-02 10:00:00+00", "2026-12-02 10:00:00+00", false},
-		{oidTimestamptz, "2026-12-02 10:00:00.5+00", "2026-12-02 10:00:00+00", true},
-		{oidTimestamptz, "2026-12-02 11:00:00+01", "2026-12-02 10:00:00+00", false},
-		{oidTimestamptz, "10000-01-01 00:00:00+00", "2026-12-02 10:00:00+00", false},
-		{oidTimestamptz, "2026-12-02 10:00:00+00", "10000-01-01 00:00:00+00", false},
-		{oidTimestamptz, "2026-12-02 10:00:00+00 BC", "2026-12-02 09:00:00+00 BC", false},
-		{oidTimestamp, "infinity", "2026-12-02 10:00:00", false},
+		{pgtype.Int2OID, "8", "7", true},
+		{pgtype.Int4OID, "10", "9", true},
+		{pgtype.Int8OID, "9223372036854775807", "9223372036854775806", true},
+		{pgtype.Int4OID, "7", "7", false},
+		{pgtype.Int4OID, "-8", "7", false},
+		{pgtype.Int4OID, "-8", "-9", true},
+		{pgtype.Int4OID, "", "9", false},
+		{pgtype.Int4OID, "10", "", false},
+		{pgtype.TimestampOID, "2026-12-02 10:00:00", "2026-12-02 09:59:59.999999", true},
+		{pgtype.TimestampOID, "2026-12-02 10:00:00.1", "2026-12-02 10:00:00", true},
+		{pgtype.TimestampOID, "2026-12-02 10:00:00.09", "2026-12-02 10:00:00.1", false},
+		{pgtype.TimestamptzOID, "2026-12-02 10:00:00+00", "2026-12-02 10:00:00+00", false},
+		{pgtype.TimestamptzOID, "2026-12-02 10:00:00.5+00", "2026-12-02 10:00:00+00", true},
+		{pgtype.TimestamptzOID, "2026-12-02 11:00:00+01", "2026-12-02 10:00:00+00", false},
+		{pgtype.TimestamptzOID, "10000-01-01 00:00:00+00", "2026-12-02 10:00:00+00", false},
+		{pgtype.TimestamptzOID, "2026-12-02 10:00:00+00", "10000-01-01 00:00:00+00", false},
+		{pgtype.TimestamptzOID, "2026-12-02 10:00:00+00 BC", "2026-12-02 09:00:00+00 BC", false},
+		{pgtype.TimestampOID, "infinity", "2026-12-02 10:00:00", false},
 		{25, "b", "a", false}, {2950, "b", "a", false},
 	} {
 		rel := &replication.Relation{Columns: []replication.Column{{Name: "v", TypeOID: 25}, {Name: "id", TypeOID: tt.typ}}}
@@ -140,7 +148,7 @@ func TestARowIsBehindTheEndOnlyWhereThatIsSure(t *testing.T) {
 // Transaction 300 wrote row 1 before the table was published. Only the second walsender sends that insert.
 func TestAResentInsertThatWasNeverDeliveredStaysInTheBacklog(t *testing.T) {
 	def := Table{OID: 1, Key: []string{"id"}, Outbox: true}
-	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", TypeOID: oidInt8}}}
+	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", TypeOID: pgtype.Int8OID}}}
 	insert := func(m *Merger, commit, lsn checkpoint.LSN, id string) Verdict {
 		txn := &replication.Transaction{XID: checkpoint.XID(commit), CommitLSN: commit}
 		m.Begin(txn.XID, 100)

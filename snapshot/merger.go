@@ -168,15 +168,9 @@ type pause struct {
 
 // NewMerger returns a Merger for a stream that starts at since.
 func NewMerger(o Options, since checkpoint.LSN) *Merger {
-	if o.MaxPassed == 0 {
-		o.MaxPassed = DefaultMaxPassed
-	}
-	if o.MaxAgain == 0 {
-		o.MaxAgain = DefaultMaxAgain
-	}
-	if o.MaxInserted == 0 {
-		o.MaxInserted = DefaultMaxInserted
-	}
+	o.MaxPassed = cmp.Or(o.MaxPassed, DefaultMaxPassed)
+	o.MaxAgain = cmp.Or(o.MaxAgain, DefaultMaxAgain)
+	o.MaxInserted = cmp.Or(o.MaxInserted, DefaultMaxInserted)
 	return &Merger{o: o, tables: map[uint32]*table{}, ignored: map[uint32]bool{}, outstanding: map[uint64]*Order{},
 		start: since, reached: since}
 }

@@ -39,13 +39,10 @@ func (w *reader) choosesPages(o *Order, d *description) (bool, error) {
 		strings.Contains(strings.ToLower(conditions), strings.ToLower(d.table.Schema)) {
 		return false, nil
 	}
-	names := d.shape.names()
-	for i := range names {
-		names[i] = Literal(names[i])
-	}
+	names := listOf(d.keys, func(k keyColumn) string { return Literal(k.Name) })
 	results, err := w.simple(fmt.Sprintf(leavesSQL+" SELECT bool_and(usable), "+thrashesSQL+
-		", sum(pg_catalog.pg_relation_size(oid)) FROM leaf", o.Table.OID, strings.Join(names, ", "),
-		Literal(d.table.Schema), Literal(d.table.Name), d.table.Partitioned, len(names)))
+		", sum(pg_catalog.pg_relation_size(oid)) FROM leaf", o.Table.OID, names,
+		Literal(d.table.Schema), Literal(d.table.Name), d.table.Partitioned, len(d.keys)))
 	if err != nil {
 		return false, err
 	}

@@ -104,29 +104,28 @@ func oneOf(columns []keyColumn, keys [][]string) string {
 	return strings.Join(each, "\n OR ")
 }
 
-func orderBy(columns []keyColumn) string {
+// listOf returns the text of each column, separated by commas.
+func listOf(columns []keyColumn, text func(keyColumn) string) string {
 	list := make([]string, len(columns))
 	for i, c := range columns {
-		list[i] = c.expr()
+		list[i] = text(c)
 	}
-	return " ORDER BY " + strings.Join(list, ", ")
+	return strings.Join(list, ", ")
 }
+
+func (k keyColumn) quoted() string { return quote(k.Name) }
+
+func orderBy(columns []keyColumn) string { return " ORDER BY " + listOf(columns, keyColumn.expr) }
 
 // where joins the non-empty conditions. Each ends with a newline, which terminates a trailing SQL comment.
 func where(conditions ...string) string {
-	var b strings.Builder
+	sql, keyword := "", " WHERE "
 	for _, c := range conditions {
-		if c == "" {
-			continue
+		if c != "" {
+			sql, keyword = sql+keyword+"("+c+"\n)", " AND "
 		}
-		if b.Len() == 0 {
-			b.WriteString(" WHERE ")
-		} else {
-			b.WriteString(" AND ")
-		}
-		b.WriteString("(" + c + "\n)")
 	}
-	return b.String()
+	return sql
 }
 
 // selectSQL selects the published columns, preceded by ctid, xmin and Order.Test if requested.
@@ -167,22 +166,14 @@ func (d *description) rangeSQL(o *Order, limit int) string {
 // endSQL selects the greatest key. It ignores the table's conditions, because a row may meet them by the time it is
 // read.
 func (d *description) endSQL() string {
-	names, order := make([]string, len(d.keys)), make([]string, len(d.keys))
-	for i, k := range d.keys {
-		names[i], order[i] = quote(k.Name), k.expr()+" DESC"
-	}
-	return "SELECT " + strings.Join(names, ", ") + " FROM " + d.table.ref().from() + " ORDER BY " +
-		strings.Join(order, ", ") + " LIMIT 1"
+	return "SELECT " + listOf(d.keys, keyColumn.quoted) + " FROM " + d.table.ref().from() + " ORDER BY " +
+		listOf(d.keys, func(k keyColumn) string { return k.expr() + " DESC" }) + " LIMIT 1"
 }
 
 // splitsSQL selects up to Pieces-1 split keys, in order, from a sample of pages. It selects none if the sample is
 // too small.
 func (d *description) splitsSQL(o *Order, percent float64) string {
-	columns := make([]string, len(d.keys))
-	for i, k := range d.keys {
-		columns[i] = quote(k.Name)
-	}
-	list := strings.Join(columns, ", ")
+	list := listOf(d.keys, keyColumn.quoted)
 	return fmt.Sprintf(`SELECT %s FROM (SELECT %s, row_number() OVER (%s) AS "walrelay n",
        count(*) OVER () AS "walrelay of" FROM %s TABLESAMPLE SYSTEM (%s)%s) AS s
  WHERE "walrelay of" >= %d AND "walrelay n" < "walrelay of"

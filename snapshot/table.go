@@ -530,10 +530,8 @@ func (t *table) addReread(key []string) {
 			ch.unresolved[joinKey(key)] = true
 		}
 	}
-	for _, k := range t.rereadKeys {
-		if slices.Equal(k, key) {
-			return
-		}
+	if slices.ContainsFunc(t.rereadKeys, func(k []string) bool { return slices.Equal(k, key) }) {
+		return
 	}
 	t.rereadKeys, t.rereadSet = append(t.rereadKeys, key), nil
 	if len(t.rereadKeys) > t.m.o.MaxAgain && !t.def.Outbox {

@@ -305,12 +305,7 @@ func (t *table) rereadArrived(ch *chunk, now time.Time) bool {
 			first = append(first, k)
 		}
 	}
-	t.rereadLimit = 0
-	for _, k := range asked {
-		if !stuck(k) {
-			t.rereadLimit++
-		}
-	}
+	t.rereadLimit = len(slices.DeleteFunc(slices.Clone(asked), stuck))
 	t.rereadKeys = append(first, last...)
 	if t.rereadLimit == 0 {
 		t.retryAt = now.Add(retryAfter / 4)
