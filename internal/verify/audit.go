@@ -38,15 +38,18 @@ const (
 type round struct {
 	task   audit.Task
 	result audit.Result
-	last   *auditPass
 	found  findings
 }
 
 // auditPass is the part of a tablePass that only an audit has. The methods that verify's code calls accept nil.
 type auditPass struct {
 	*round
-	c   *tablePass
-	ctx context.Context // for pauses inside the comparison
+	meter *audit.Meter
+	ctx   context.Context // for pauses inside the comparison
+
+	keyless    bool
+	partial    bool // it covers only some slots, and so lacks the previous keys of rows
+	noSnapshot bool
 
 	found findings
 	ticks int
@@ -86,7 +89,7 @@ func (o Options) Audit(ctx context.Context, tasks []audit.Task, m *audit.Meter) 
 		}
 	}
 	close(queue)
-	if err := v.work(ctx, queue, func(j *job) { v.rounds[j.table.OID].conclude(ctx, &j.total) }); err != nil {
+	if err := v.work(ctx, queue, func(*job) {}); err != nil {
 		return nil, err
 	}
 	results := make([]audit.Result, len(tasks))
@@ -114,16 +117,6 @@ func problemOf(err error) string {
 	return r.What
 }
 
-// newAuditPass returns nil unless the run is an audit.
-func (v *run) newAuditPass(c *tablePass) *auditPass {
-	r := v.rounds[c.table.OID]
-	if r == nil {
-		return nil
-	}
-	r.last = &auditPass{round: r, c: c}
-	return r.last
-}
-
 // failed converts the error of a table's pass to a refusal, so that the other tables are still compared.
 func (p *auditPass) failed(ctx context.Context, err error) error {
 	if p == nil || err == nil || ctx.Err() != nil {
@@ -134,11 +127,11 @@ func (p *auditPass) failed(ctx context.Context, err error) error {
 }
 
 // passed adds a complete pass to its round. One over all keys replaces the earlier ones.
-func (p *auditPass) passed() {
+func (p *auditPass) passed(allKeys bool) {
 	if p == nil {
 		return
 	}
-	if p.c.first() {
+	if allKeys {
 		p.round.found = findings{}
 	}
 	p.round.found.join(&p.found)
@@ -147,21 +140,10 @@ func (p *auditPass) passed() {
 // differs reports whether the round has found differences so far.
 func (p *auditPass) differs() bool { return p != nil && len(p.round.found.counts) > 0 }
 
-// conclude sets the result from the total of the passes.
-func (r *round) conclude(ctx context.Context, total *TableReport) {
-	if total.Refused != "" {
-		return // see failed
-	}
-	r.result.Problem = ""
-	if err := r.last.confirm(ctx, total); err != nil {
-		r.result = audit.Result{Problem: problemOf(err)}
-	}
-}
-
 // pace pauses if the budget requires it.
 func (p *auditPass) pace() error {
 	if p == nil {
 		return nil
 	}
-	return p.c.meter.Pace(p.ctx)
+	return p.meter.Pace(p.ctx)
 }

@@ -5,14 +5,17 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/internal/verify/audit"
 )
 
-// opened adapts the comparison once the table's shape is known.
-func (p *auditPass) opened() {
-	if p == nil {
+// openAudit adapts the comparison once the table's shape is known.
+func (c *tablePass) openAudit() {
+	if c.audit == nil {
 		return
 	}
-	c, k := p.c, &p.c.comparison
+	p, k := c.audit, &c.comparison
+	p.keyless, p.partial = c.keyless, p.task.To-p.task.From < audit.Slots && c.first() && !c.keyless
 	k.budget = c.o.Memory / 2 // there is one worker, and nothing is read meanwhile
 	compare := k.compareKey
 	switch {
@@ -24,7 +27,7 @@ func (p *auditPass) opened() {
 	default:
 		compare = p.compareColumns
 	}
-	k.sampled = p.partial()
+	k.sampled = p.partial
 	k.compareKey = func(k *comparison, w *worker, key []byte, changes []change, rows []row) {
 		compare(k, w, key, changes, rows)
 		p.current = order{}
@@ -56,7 +59,7 @@ func (s *records) garbage(r *kgo.Record) error {
 
 // lacksRows reports whether a row without a record is in order.
 func (p *auditPass) lacksRows() bool {
-	return p != nil && !p.task.Strict && (p.loss.expired || p.task.Unread || p.c.noSnapshot)
+	return p != nil && !p.task.Strict && (p.loss.expired || p.task.Unread || p.noSnapshot)
 }
 
 // lacksColumns reports whether a column that is in no record is in order.
@@ -197,9 +200,9 @@ func (p *auditPass) compareEvents(compare keyComparer) keyComparer {
 // mismatch records a difference of a table. Only a keyless one can have an uncertain one.
 func (p *auditPass) mismatch(d Difference, uncertain bool) {
 	switch {
-	case p.c.keyless && (uncertain || d.Kind == kindMissing && p.lacksRows()):
+	case p.keyless && (uncertain || d.Kind == kindMissing && p.lacksRows()):
 		p.found.unchecked++
-	case p.c.keyless:
+	case p.keyless:
 		p.found.count(d.Kind, 1) // its key is the whole row
 	default:
 		p.found.add(d, p.current)

@@ -69,12 +69,12 @@ func (f *findings) join(o *findings) {
 
 // withdraw removes the findings for which a record of topic is an explanation, and returns how many. key returns the
 // record's key, or nil.
-func (p *auditPass) withdraw(
+func (c *tablePass) withdraw(
 	ctx context.Context, topic string, from fold.Offsets, key func(*kgo.Record) ([]byte, error),
 	explains func(*kgo.Record, *finding) bool,
 ) (n int64, end fold.Offsets, err error) {
-	f := &p.round.found
-	starts, ends, err := p.c.Topics.List(ctx, topic)
+	f := &c.audit.round.found
+	starts, ends, err := c.Topics.List(ctx, topic)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -85,7 +85,7 @@ func (p *auditPass) withdraw(
 	for i := range f.list {
 		byKey[string(f.list[i].Key)] = &f.list[i]
 	}
-	err = p.c.Topics.Read(ctx, topic, from, ends[topic], func(r *kgo.Record) error {
+	err = c.Topics.Read(ctx, topic, from, ends[topic], func(r *kgo.Record) error {
 		k, err := key(r)
 		if x := byKey[string(k)]; x != nil && x.Kind != "" && explains(r, x) {
 			f.count(x.Kind, -1)
@@ -98,79 +98,78 @@ func (p *auditPass) withdraw(
 }
 
 // recordKey returns the key of a record in the table's topic, as the passes compare it.
-func (p *auditPass) recordKey(ctx context.Context, r *kgo.Record) (key []byte, err error) {
-	if registered, _ := p.c.form.Registered(); registered {
-		err = p.c.o.Registry.Decode(ctx, r, true, false)
+func (c *tablePass) recordKey(ctx context.Context, r *kgo.Record) (key []byte, err error) {
+	if registered, _ := c.form.Registered(); registered {
+		err = c.o.Registry.Decode(ctx, r, true, false)
 	}
-	return (&records{format: p.c.format()}).withoutSchema(r.Key), err
+	return (&records{format: c.format()}).withoutSchema(r.Key), err
 }
 
 // withdrawDeadLetters removes the keys whose last change is a dead letter. A repair would only become another one.
-func (p *auditPass) withdrawDeadLetters(ctx context.Context) error {
-	c := p.c
+func (c *tablePass) withdrawDeadLetters(ctx context.Context) error {
 	name, _, err := quoted(c.table.String(), "")
 	if err != nil {
 		return err
 	}
 	convert, plain := c.form.KeyConverter(), &records{format: c.format()}
-	n, _, err := p.withdraw(ctx, c.o.Router.DeadLetterTopic, nil,
+	n, _, err := c.withdraw(ctx, c.o.Router.DeadLetterTopic, nil,
 		func(r *kgo.Record) ([]byte, error) { return convert(plain.withoutSchema(r.Key)), nil },
 		func(r *kgo.Record, x *finding) bool {
 			commit, _, _, err := checkpoint.ParseHeader(string(fold.Header(r, headerPosition)))
 			return err == nil && commit >= x.last.commit && bytes.Equal(fold.Member(r.Value, `"table"`), name)
 		})
-	p.round.found.unchecked += n
+	c.audit.round.found.unchecked += n
 	return err
 }
 
 // withdrawChanged removes the keys with a record beyond the end of the read. Compaction may have removed their earlier
 // records in favor of it, and it may be the new row of an extra key.
-func (p *auditPass) withdrawChanged(ctx context.Context) (err error) {
-	_, p.result.Read, err = p.withdraw(ctx, p.c.report.Topic, p.round.found.read,
-		func(r *kgo.Record) ([]byte, error) { return p.recordKey(ctx, r) },
-		func(_ *kgo.Record, x *finding) bool { return p.loss.compacted || x.Kind == kindExtra })
+func (c *tablePass) withdrawChanged(ctx context.Context) (err error) {
+	_, c.audit.result.Read, err = c.withdraw(ctx, c.report.Topic, c.audit.round.found.read,
+		func(r *kgo.Record) ([]byte, error) { return c.recordKey(ctx, r) },
+		func(_ *kgo.Record, x *finding) bool { return c.audit.loss.compacted || x.Kind == kindExtra })
 	return err
 }
 
 // confirm completes the round's result after its last pass.
-func (p *auditPass) confirm(ctx context.Context, total *TableReport) error {
-	c, f, r := p.c, &p.round.found, &p.result
+func (c *tablePass) confirm(ctx context.Context, total *TableReport) error {
+	f, r := &c.audit.round.found, &c.audit.result
 	if c.keyless && !c.exact {
 		f.count(kindMissing, -total.gone) // an update is not published, and leaves one row missing and one gone
 	}
 	if len(f.list) > 0 && !c.table.Outbox {
-		if !p.task.Strict {
-			if err := p.withdrawDeadLetters(ctx); err != nil {
+		if !c.audit.task.Strict {
+			if err := c.withdrawDeadLetters(ctx); err != nil {
 				return err
 			}
 		}
-		if err := p.withdrawChanged(ctx); err != nil {
+		if err := c.withdrawChanged(ctx); err != nil {
 			return err
 		}
 	}
-	r.Differences, r.Kept, r.Skipped = f.counts, total.Kept, total.skipped
+	r.Problem, r.Differences, r.Kept, r.Skipped = "", f.counts, total.Kept, total.skipped
 	r.Unchecked = f.unchecked + total.unverified + total.leftOut
 	if c.table.Outbox {
 		r.Unchecked += total.deadLetters
-		p.scheduleFull(total)
+		c.audit.scheduleFull(total)
 	}
 	coverage := c.coverage(total)
 	coverage.Unrecorded = r.Unchecked
 	r.Gap = coverage.Gap()
 	for _, x := range f.list[:min(len(f.list), maxFound)] {
-		r.Examples = append(r.Examples, audit.Example{Kind: x.Kind, Key: p.exampleKey(&x), Columns: x.Columns})
+		r.Examples = append(r.Examples, audit.Example{Kind: x.Kind, Key: c.exampleKey(&x), Columns: x.Columns})
 	}
-	if !p.task.Repair {
+	if !c.audit.task.Repair {
 		return nil
 	}
-	return p.collectRepairs(ctx)
+	return c.collectRepairs(ctx)
 }
 
 // exampleKey returns the key, or its place if the topic may have it from before a column was hidden.
-func (p *auditPass) exampleKey(x *finding) string {
+func (c *tablePass) exampleKey(x *finding) string {
 	fromRow := x.Kind == kindMissing || x.Kind == kindDiffering
-	plain := p.sampleKey != nil && !p.task.Table.HiddenKey && sameColumns(x.Key, p.sampleKey)
-	if !fromRow && !plain && len(p.c.o.Router.Columns) > 0 {
+	plain := c.audit.sampleKey != nil && !c.audit.task.Table.HiddenKey && sameColumns(x.Key, c.audit.sampleKey)
+	if !fromRow && !plain && len(c.o.Router.Columns) > 0 {
 		return x.Where
 	}
 	if len(x.Key) > maxExample {
@@ -190,14 +189,14 @@ func sameColumns(a, b []byte) bool {
 }
 
 // collectRepairs lists the rows to send and the keys to delete.
-func (p *auditPass) collectRepairs(ctx context.Context) error {
-	r, extra := &p.result, map[int32]map[int64]*finding{}
-	r.Key = p.c.table.Key
-	for i := range p.round.found.list {
-		switch x := &p.round.found.list[i]; {
+func (c *tablePass) collectRepairs(ctx context.Context) error {
+	r, extra := &c.audit.result, map[int32]map[int64]*finding{}
+	r.Key = c.table.Key
+	for i := range c.audit.round.found.list {
+		switch x := &c.audit.round.found.list[i]; {
 		case len(x.id) > 0:
 			r.Rows = append(r.Rows, splitID(x.id))
-		case p.sampleKey != nil && !sameColumns(x.Key, p.sampleKey):
+		case c.audit.sampleKey != nil && !sameColumns(x.Key, c.audit.sampleKey):
 			// It may be another spelling of a key that exists. A consumer that decodes keys would delete that row.
 		default:
 			for _, o := range x.live {
@@ -209,7 +208,7 @@ func (p *auditPass) collectRepairs(ctx context.Context) error {
 		}
 	}
 	for _, partition := range slices.Sorted(maps.Keys(extra)) {
-		if err := p.fetchKeys(ctx, partition, extra[partition]); err != nil {
+		if err := c.fetchKeys(ctx, partition, extra[partition]); err != nil {
 			return err
 		}
 	}
@@ -217,7 +216,7 @@ func (p *auditPass) collectRepairs(ctx context.Context) error {
 }
 
 // fetchKeys adds the keys at some offsets to the result. A delete needs their exact bytes, which no pass keeps.
-func (p *auditPass) fetchKeys(ctx context.Context, partition int32, extra map[int64]*finding) error {
+func (c *tablePass) fetchKeys(ctx context.Context, partition int32, extra map[int64]*finding) error {
 	var err error
 	for offsets := slices.Sorted(maps.Keys(extra)); len(offsets) > 0 && err == nil; {
 		n := 1
@@ -225,14 +224,14 @@ func (p *auditPass) fetchKeys(ctx context.Context, partition int32, extra map[in
 			n++
 		}
 		from, to := fold.Offsets{partition: offsets[0]}, fold.Offsets{partition: offsets[n-1] + 1}
-		err = p.c.Topics.Read(ctx, p.c.report.Topic, from, to, func(r *kgo.Record) error {
+		err = c.Topics.Read(ctx, c.report.Topic, from, to, func(r *kgo.Record) error {
 			if x := extra[r.Offset]; x != nil {
 				gone := replication.Repair{Key: bytes.Clone(r.Key), Columns: x.Key, Partition: partition}
-				p.result.Gone = append(p.result.Gone, gone)
+				c.audit.result.Gone = append(c.audit.result.Gone, gone)
 			}
 			return nil
 		})
-		offsets, err = offsets[n:], cmp.Or(err, p.c.meter.Pace(ctx))
+		offsets, err = offsets[n:], cmp.Or(err, c.meter.Pace(ctx))
 	}
 	return err
 }

@@ -36,9 +36,9 @@ type outboxWindow struct {
 }
 
 // readOutbox spills the rows after the floor, or all rows.
-func (p *auditPass) readOutbox(ctx context.Context) error {
-	c, w, e := p.c, &p.outbox, p.task.Events
-	now, err := p.readMark(ctx)
+func (c *tablePass) readOutbox(ctx context.Context) error {
+	w, e := &c.audit.outbox, c.audit.task.Events
+	now, err := c.readMark(ctx)
 	if err != nil {
 		return err
 	}
@@ -49,11 +49,11 @@ func (p *auditPass) readOutbox(ctx context.Context) error {
 		floor, w.since = e.Floor, e.Floor.At.Add(-clockMargin)
 	} else if c.digests && !hasFloor {
 		ended := func(s snapshot.MVCC) bool { return s.Xmin >= now.XID }
-		if _, err := p.awaitSnapshot(ctx, settleTimeout, ended); err != nil {
+		if _, err := c.awaitSnapshot(ctx, settleTimeout, ended); err != nil {
 			return err
 		}
 	}
-	if err := p.readAfter(ctx, floor); err != nil || !c.digests {
+	if err := c.readAfter(ctx, floor); err != nil || !c.digests {
 		return err
 	}
 	// A mark can be the floor once a pass has seen every transaction that was running at it.
@@ -66,16 +66,16 @@ func (p *auditPass) readOutbox(ctx context.Context) error {
 	case c.mvcc.Xmin >= e.Next.XID:
 		e.Floor, e.Next = e.Next, now
 	}
-	p.result.Events = e
+	c.audit.result.Events = e
 	return nil
 }
 
 // readMark describes the table's present.
-func (p *auditPass) readMark(ctx context.Context) (audit.Mark, error) {
-	c, m, last := p.c, audit.Mark{At: time.Now().UTC().Truncate(time.Millisecond)}, "''"
+func (c *tablePass) readMark(ctx context.Context) (audit.Mark, error) {
+	m, last := audit.Mark{At: time.Now().UTC().Truncate(time.Millisecond)}, "''"
 	table := pgx.Identifier{c.table.Schema, c.table.Name}.Sanitize()
 	var err error
-	if key := c.table.Key; len(key) == 1 && !c.table.Whole && !p.task.Table.HiddenKey {
+	if key := c.table.Key; len(key) == 1 && !c.table.Whole && !c.audit.task.Table.HiddenKey {
 		// A larger cache or increment hands out keys long before their rows are inserted.
 		var ascending bool
 		err = c.conn.QueryRow(ctx, `
@@ -102,43 +102,43 @@ SELECT EXISTS (
 
 // readAfter reads the rows after a mark. Without ascending keys no index finds them. The server then scans the table's
 // pages, and sends only those rows. One that an update moves meanwhile is new in the next audit too.
-func (p *auditPass) readAfter(ctx context.Context, floor audit.Mark) error {
+func (c *tablePass) readAfter(ctx context.Context, floor audit.Mark) error {
 	recent := ""
 	switch {
-	case p.outbox.serial && floor.At.IsZero():
-		return p.readRanges(ctx, nil)
-	case p.outbox.serial:
-		return p.readRanges(ctx, []string{floor.Serial})
+	case c.audit.outbox.serial && floor.At.IsZero():
+		return c.readRanges(ctx, nil)
+	case c.audit.outbox.serial:
+		return c.readRanges(ctx, []string{floor.Serial})
 	case !floor.At.IsZero():
 		recent = fmt.Sprintf(" AND pg_catalog.age(xmin) BETWEEN 0 AND pg_catalog.age('%d'::pg_catalog.xid)",
 			uint32(floor.XID))
 	}
 	var pages, files int64
-	err := p.c.conn.QueryRow(ctx, `
+	err := c.conn.QueryRow(ctx, `
 SELECT coalesce(max(pg_catalog.pg_relation_size(relid)), 0) / pg_catalog.current_setting('block_size')::int, count(*)
   FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r`,
-		p.c.table.OID).Scan(&pages, &files)
+		c.table.OID).Scan(&pages, &files)
 	if err != nil {
-		return fmt.Errorf("read the size of %s: %w", p.c.table, err)
+		return fmt.Errorf("read the size of %s: %w", c.table, err)
 	}
 	for from, step := int64(0), max(pagesPerRead/files, 1); from <= pages && err == nil; from += step {
 		where := fmt.Sprintf("ctid >= '(%d,0)'", from)
 		if from+step <= pages {
 			where += fmt.Sprintf(" AND ctid < '(%d,0)'", from+step)
 		}
-		err = p.readWhole(ctx, where+recent)
+		err = c.readWhole(ctx, where+recent)
 	}
 	return err
 }
 
 // isNew reports whether a row was inserted after the floor. A new xmin may also come from a mark, or from a frozen row
 // of an earlier epoch.
-func (p *auditPass) isNew(tuple replication.Tuple) bool {
-	c, e := p.c, &p.c.events
+func (c *tablePass) isNew(tuple replication.Tuple) bool {
+	e := &c.events
 	switch {
-	case p.outbox.since.IsZero():
+	case c.audit.outbox.since.IsZero():
 		return false
-	case p.outbox.serial:
+	case c.audit.outbox.serial:
 		return true
 	case e.mark >= 0 && tuple[e.mark].Kind == replication.ValueText &&
 		(e.table.Values == nil || e.table.IsPublished(string(tuple[e.mark].Text))):
@@ -148,21 +148,21 @@ func (p *auditPass) isNew(tuple replication.Tuple) bool {
 }
 
 // mayLackEvent reports whether a row needs no event in its topic. older is the verdict of verify.
-func (p *auditPass) mayLackEvent(topic string, tuple replication.Tuple, older bool) (bool, error) {
-	if p == nil {
+func (c *tablePass) mayLackEvent(topic string, tuple replication.Tuple, older bool) (bool, error) {
+	if c.audit == nil {
 		return older, nil
 	}
-	l, known := p.outbox.loss[topic]
+	l, known := c.audit.outbox.loss[topic]
 	if !known {
 		var err error
-		if l, err = p.c.paced.loss(p.ctx, topic, p.outbox.since); err != nil {
+		if l, err = c.paced.loss(c.audit.ctx, topic, c.audit.outbox.since); err != nil {
 			return false, err
 		}
-		p.outbox.loss[topic] = l
+		c.audit.outbox.loss[topic] = l
 	}
 	// With snapshot: none, only its key shows that a row is not an old one that was updated.
-	if p.isNew(tuple) {
-		return l.compacted || l.recent || older && !p.outbox.serial, nil
+	if c.isNew(tuple) {
+		return l.compacted || l.recent || older && !c.audit.outbox.serial, nil
 	}
 	return l.compacted || l.expired || older, nil
 }

@@ -24,33 +24,32 @@ const (
 	runningTimeout = 5 * time.Minute
 )
 
-// readTable spills the table's rows, in short transactions.
-func (p *auditPass) readTable(ctx context.Context) error {
-	c := p.c
-	if p.ctx = ctx; p.result.Began.IsZero() {
-		p.result.Began = time.Now()
+// auditTable spills the table's rows, in short transactions.
+func (c *tablePass) auditTable(ctx context.Context) error {
+	if c.audit.ctx = ctx; c.audit.result.Began.IsZero() {
+		c.audit.result.Began = time.Now()
 	}
-	if err := p.pace(); err != nil {
+	if err := c.audit.pace(); err != nil {
 		return err
 	}
 	if c.table.Outbox {
-		return p.readOutbox(ctx)
+		return c.readOutbox(ctx)
 	}
 	if c.format().Bare && !c.digests {
-		if err := p.awaitVisible(ctx); err != nil {
+		if err := c.awaitVisible(ctx); err != nil {
 			return err
 		}
 	}
 	if c.table.Whole {
-		return p.readWhole(ctx, "")
+		return c.readWhole(ctx, "")
 	}
-	return p.readRanges(ctx, nil)
+	return c.readRanges(ctx, nil)
 }
 
 // awaitVisible waits until every record that is older than the pass is certain. A change that waits for a synchronous
 // standby is in the topic before it is in the table, and without an xid its key would look extra.
-func (p *auditPass) awaitVisible(ctx context.Context) error {
-	visible, err := p.awaitSnapshot(ctx, runningTimeout, p.c.before.visibleIn)
+func (c *tablePass) awaitVisible(ctx context.Context) error {
+	visible, err := c.awaitSnapshot(ctx, runningTimeout, c.before.visibleIn)
 	if err == nil && !visible {
 		err = &checkpoint.Refusal{
 			What:   fmt.Sprintf("a transaction has been running for %s, and records have no xid", runningTimeout),
@@ -61,26 +60,26 @@ func (p *auditPass) awaitVisible(ctx context.Context) error {
 }
 
 // awaitSnapshot reports whether the server's snapshot meets a condition in time.
-func (p *auditPass) awaitSnapshot(ctx context.Context, timeout time.Duration, ok func(snapshot.MVCC) bool) (bool, error) {
+func (c *tablePass) awaitSnapshot(ctx context.Context, timeout time.Duration, ok func(snapshot.MVCC) bool) (bool, error) {
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
-		if s, err := p.c.Database.Visible(ctx); err != nil || ok(s) {
+		if s, err := c.Database.Visible(ctx); err != nil || ok(s) {
 			return err == nil, err
 		}
-		if err := p.c.pause(ctx); err != nil {
+		if err := c.pause(ctx); err != nil {
 			return false, err
 		}
 	}
 	return false, nil
 }
 
-// readOrder executes an order. It returns context.DeadlineExceeded if the server did not answer in time.
-func (p *auditPass) readOrder(ctx context.Context, o *snapshot.Order) error {
-	if err := p.pace(); err != nil {
+// auditOrder executes an order. It returns context.DeadlineExceeded if the server did not answer in time.
+func (c *tablePass) auditOrder(ctx context.Context, o *snapshot.Order) error {
+	if err := c.audit.pace(); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, rangeTimeout)
 	defer cancel()
-	return p.c.readOrder(limited, o, func() {})
+	return c.readOrder(limited, o, func() {})
 }
 
 // connectReader opens the connection that reads rows.
@@ -97,47 +96,47 @@ func timedOut(ctx context.Context, err error) bool {
 		(errors.Is(err, context.DeadlineExceeded) || replication.HasCode(err, replication.CodeQueryCanceled))
 }
 
-func (p *auditPass) tooSlow() error {
+func (c *tablePass) tooSlow() error {
 	what := "is locked, or too slow to read in a short transaction"
-	if p.c.table.Whole && !p.c.table.Outbox {
+	if c.table.Whole && !c.table.Outbox {
 		what = "has no unique key to read it in ranges, and cannot be read whole in a short transaction"
 	}
-	return &checkpoint.Refusal{What: p.c.table.String() + " " + what, Remedy: "walrelay verify has no such limit"}
+	return &checkpoint.Refusal{What: c.table.String() + " " + what, Remedy: "walrelay verify has no such limit"}
 }
 
 // readWhole reads the rows that meet a condition in one transaction.
-func (p *auditPass) readWhole(ctx context.Context, where string) error {
-	err := p.readOrder(ctx, &snapshot.Order{Kind: snapshot.OrderWhole, Where: where})
+func (c *tablePass) readWhole(ctx context.Context, where string) error {
+	err := c.auditOrder(ctx, &snapshot.Order{Kind: snapshot.OrderWhole, Where: where})
 	if timedOut(ctx, err) {
-		return p.tooSlow()
+		return c.tooSlow()
 	}
 	return err
 }
 
 // readRanges reads the rows after a key, or all of them.
-func (p *auditPass) readRanges(ctx context.Context, after []string) error {
+func (c *tablePass) readRanges(ctx context.Context, after []string) error {
 	for rows, failures := maxRangeRows, 0; ; {
-		err := p.readOrder(ctx, &snapshot.Order{Kind: snapshot.OrderRange, Key: p.c.table.Key, After: after, Rows: rows})
+		err := c.auditOrder(ctx, &snapshot.Order{Kind: snapshot.OrderRange, Key: c.table.Key, After: after, Rows: rows})
 		switch {
-		case timedOut(ctx, err) && p.lastKey == nil && failures < rangeAttempts:
+		case timedOut(ctx, err) && c.audit.lastKey == nil && failures < rangeAttempts:
 			rows, failures = max(rows/8, minRangeRows), failures+1
 			continue
 		case timedOut(ctx, err):
-			return p.tooSlow()
-		case err != nil, p.lastKey == nil:
+			return c.tooSlow()
+		case err != nil, c.audit.lastKey == nil:
 			return err
 		}
-		after, p.lastKey = p.lastKey, nil
+		after, c.audit.lastKey = c.audit.lastKey, nil
 		rows, failures = min(rows+rows/4, maxRangeRows), 0
 	}
 }
 
-// arrived checks that a chunk has the shape of the first, and notes where the next begins. The pass must be open.
-func (p *auditPass) arrived(chunk *snapshot.Chunk) error {
-	if p == nil {
+// auditChunk checks that a chunk has the shape of the first, and notes where the next begins. The pass must be open.
+func (c *tablePass) auditChunk(chunk *snapshot.Chunk) error {
+	if c.audit == nil {
 		return nil
 	}
-	c, shape := p.c, &chunk.Shape
+	shape := &chunk.Shape
 	var names []string
 	for _, i := range shape.Key {
 		names = append(names, shape.Relation.Columns[i].Name)
@@ -147,18 +146,18 @@ func (p *auditPass) arrived(chunk *snapshot.Chunk) error {
 		return errAltered
 	}
 	// The topic must have everything that any chunk sees.
-	p.key, c.lsn = shape.Key, max(c.lsn, chunk.LSN)
+	c.audit.key, c.lsn = shape.Key, max(c.lsn, chunk.LSN)
 	n := chunk.Rows.Len()
 	if n == 0 {
 		return nil
 	}
 	last := chunk.Rows.Tuple(n-1, nil)
 	if !chunk.Last && chunk.Order.Kind == snapshot.OrderRange {
-		p.lastKey = splitID(p.appendID(nil, last))
+		c.audit.lastKey = splitID(c.audit.appendID(nil, last))
 	}
-	if p.sampleKey == nil && !c.table.Outbox && !c.keyless {
+	if c.audit.sampleKey == nil && !c.table.Outbox && !c.keyless {
 		if key, err := c.form.AppendKey(nil, last); err == nil { // otherwise the row is a dead letter
-			p.sampleKey = key
+			c.audit.sampleKey = key
 		}
 	}
 	return nil
@@ -173,11 +172,11 @@ func (p *auditPass) appendID(dst []byte, row replication.Tuple) []byte {
 }
 
 // rowID returns the row.id with which a repair can read the row again, or nil.
-func (p *auditPass) rowID(row replication.Tuple) []byte {
-	if p == nil || p.c.digests || !p.task.Repair || p.c.table.Whole {
+func (c *tablePass) rowID(row replication.Tuple) []byte {
+	if c.audit == nil || c.digests || !c.audit.task.Repair || c.table.Whole {
 		return nil
 	}
-	return p.appendID(nil, row)
+	return c.audit.appendID(nil, row)
 }
 
 func splitID(id []byte) (key []string) {
@@ -189,15 +188,10 @@ func splitID(id []byte) (key []string) {
 	return key
 }
 
-// partial reports whether the pass covers only some slots, and so lacks the previous keys of rows.
-func (p *auditPass) partial() bool {
-	return p != nil && p.task.To-p.task.From < audit.Slots && p.c.first() && !p.c.keyless
-}
-
 // outside reports whether a key belongs to another part of the round. Unlike the pass's hash, this one is the same in
 // every process.
 func (p *auditPass) outside(key []byte) bool {
-	if !p.partial() {
+	if p == nil || !p.partial {
 		return false
 	}
 	slot := int(crc32.Checksum(key, crc32.MakeTable(crc32.Castagnoli)) % audit.Slots)

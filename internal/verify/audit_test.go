@@ -17,11 +17,11 @@ func audited(t *testing.T, task audit.Task, loss topicLoss, fill func(*bed)) (fo
 	for next := (pass{seed: maphash.MakeSeed(), digests: true}); again; {
 		next.audit = &auditPass{round: r, ctx: t.Context(), loss: loss}
 		b := newBed(t, 1<<20, next)
-		next.audit.c, b.k.run = b.k, &run{o: Options{Memory: 1 << 20}}
-		next.audit.opened()
+		b.k.run = &run{o: Options{Memory: 1 << 20}}
+		b.k.openAudit()
 		fill(b)
 		b.run()
-		next.audit.passed()
+		next.audit.passed(next.first())
 		next, again = b.k.next()
 	}
 	for _, f := range r.found.list {

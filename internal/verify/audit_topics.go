@@ -141,19 +141,19 @@ func configOf(client *kgo.Client) func(context.Context, string) (map[string]stri
 	}
 }
 
-// readTopics spills the records of the table's topics.
-func (p *auditPass) readTopics(ctx context.Context) (err error) {
-	c := p.c
-	p.ctx, c.paced.end = ctx, nil
+// auditTopics spills the records of the table's topics.
+func (c *tablePass) auditTopics(ctx context.Context) (err error) {
+	c.audit.ctx, c.paced.end = ctx, nil
 	if c.digests { // an event that is not among the recent ones is looked for everywhere
-		c.paced.since = p.outbox.since
+		c.paced.since = c.audit.outbox.since
 	}
 	err = c.readRecords(ctx)
-	if c.paced.since = (time.Time{}); err != nil || c.table.Outbox || c.noTopic != nil {
+	c.paced.since, c.audit.noSnapshot = time.Time{}, c.noSnapshot
+	if err != nil || c.table.Outbox || c.noTopic != nil {
 		return err
 	}
 	// Afterwards, because retention may begin during the read.
-	p.found.read = c.paced.end
-	p.loss, err = c.paced.loss(ctx, c.report.Topic, time.Time{})
+	c.audit.found.read = c.paced.end
+	c.audit.loss, err = c.paced.loss(ctx, c.report.Topic, time.Time{})
 	return err
 }

@@ -156,7 +156,7 @@ func (v *run) endPass(ctx context.Context, j *job) (again bool, err error) {
 		}
 	case err == nil:
 		j.total.join(c)
-		c.audit.passed()
+		c.audit.passed(c.first())
 		if j.next, again = c.next(); again {
 			return true, nil
 		}
@@ -166,7 +166,11 @@ func (v *run) endPass(ctx context.Context, j *job) (again bool, err error) {
 	}
 	r := &j.total
 	r.Table, r.Seconds = j.table.String(), j.took.Seconds()
-	if err = c.audit.failed(ctx, err); checkpoint.IsRefusal(err) {
+	if err == nil && c.audit != nil {
+		err = c.confirm(ctx, r)
+	}
+	err = c.audit.failed(ctx, err)
+	if checkpoint.IsRefusal(err) {
 		v.o.Logger.Warn().Err(err).Str("table", r.Table).Msg("refused")
 		*r = TableReport{Table: r.Table, Kind: c.kind(), Refused: err.Error(), Seconds: r.Seconds}
 		return false, nil

@@ -102,7 +102,7 @@ func parseChange(entry []byte) (c change) {
 // row is a table row, encoded as its record should be.
 type row struct {
 	key, value []byte
-	id         []byte // see auditPass.rowID
+	id         []byte // see tablePass.rowID
 	leftOut    bool   // snapshot.rows does not select it, so the topic has it only if it has changed
 }
 

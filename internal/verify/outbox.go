@@ -110,7 +110,7 @@ func (e *events) row(c *tablePass, tuple replication.Tuple) error {
 		return nil
 	}
 	flag := rowRequired
-	if optional, err := c.audit.mayLackEvent(event.Topic, tuple, e.mayBeOlder(tuple)); err != nil {
+	if optional, err := c.mayLackEvent(event.Topic, tuple, e.mayBeOlder(tuple)); err != nil {
 		return err
 	} else if optional {
 		flag = rowOptional
@@ -118,7 +118,7 @@ func (e *events) row(c *tablePass, tuple replication.Tuple) error {
 	if c.value = appendEvent(append(c.value, flag), event.Key, event.Value); c.digests {
 		c.value = append(c.value[:n+1], c.digest(&c.hashed, c.value[n+1:])...)
 	}
-	return c.put(hash, row{key: c.value[:n], value: c.value[n:], id: c.audit.rowID(tuple)})
+	return c.put(hash, row{key: c.value[:n], value: c.value[n:], id: c.rowID(tuple)})
 }
 
 // appendEventKey appends the lookup key of an event. The separator is a newline, which topic names cannot contain.

@@ -162,7 +162,7 @@ const allKeys = "{}"
 
 // skips reports whether this pass does not need the record's key.
 func (s *records) skips(r *kgo.Record) bool {
-	if s.only == nil && !s.audit.partial() || s.keyless || len(r.Key) == 0 {
+	if s.only == nil && (s.audit == nil || !s.audit.partial) || s.keyless || len(r.Key) == 0 {
 		return false
 	}
 	key := s.withoutSchema(r.Key)

@@ -80,7 +80,9 @@ func (v *run) newPass(t snapshot.Table, p pass) *tablePass {
 		run: v, table: t, pass: p,
 		rows: fold.NewSpill(v.o.TempDir, v.o.Memory/8, 0), records: fold.NewSpill(v.o.TempDir, v.o.Memory/8, 0),
 	}
-	c.audit = v.newAuditPass(c)
+	if r := v.rounds[t.OID]; r != nil {
+		c.audit = &auditPass{round: r, meter: v.meter}
+	}
 	return c
 }
 
@@ -187,7 +189,7 @@ func (v *run) closeReaders() {
 // readTable reads the table under one snapshot and spills its rows. It calls opened once the snapshot is known.
 func (c *tablePass) readTable(ctx context.Context, opened func()) error {
 	if c.audit != nil {
-		return c.audit.readTable(ctx)
+		return c.auditTable(ctx)
 	}
 	return c.readOrder(ctx, &snapshot.Order{Kind: snapshot.OrderWhole}, opened)
 }
@@ -225,7 +227,7 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 		case chunk.Err != nil:
 			return chunk.Err
 		case chunk.Broken && c.audit != nil:
-			return c.audit.tooSlow()
+			return c.tooSlow()
 		case chunk.Gone, chunk.Broken:
 			return errRetry
 		}
@@ -233,10 +235,10 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 			if err := c.open(ctx, chunk); err != nil {
 				return err
 			}
-			c.audit.opened()
+			c.openAudit()
 			opened()
 		}
-		if err := c.audit.arrived(chunk); err != nil {
+		if err := c.auditChunk(chunk); err != nil {
 			return err
 		}
 		for i := range chunk.Rows.Len() {
@@ -335,7 +337,7 @@ func (c *tablePass) row(tuple replication.Tuple, leftOut bool) (err error) {
 	if !c.sample.offer(hash) || !c.only.has(hash) || c.audit.outside(c.value) {
 		return nil
 	}
-	r := row{key: c.value, id: c.audit.rowID(tuple), leftOut: leftOut}
+	r := row{key: c.value, id: c.rowID(tuple), leftOut: leftOut}
 	if c.value, err = c.form.AppendRow(c.value, tuple); err == nil {
 		r.value = c.digest(&c.hashed, c.value[n:])
 	} else if err := c.unencodable(err); err != nil || c.audit == nil { // an audit must not take its key for extra
@@ -369,7 +371,7 @@ func (c *tablePass) unencodable(err error) error {
 // readTopics waits for the connector to catch up and spills the records of the topics.
 func (c *tablePass) readTopics(ctx context.Context) error {
 	if c.audit != nil {
-		return c.audit.readTopics(ctx)
+		return c.auditTopics(ctx)
 	}
 	return c.readRecords(ctx)
 }
