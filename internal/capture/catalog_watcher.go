@@ -4,7 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
+	"sync/atomic"
 
 	"github.com/rs/zerolog"
 
@@ -31,7 +31,7 @@ type CatalogWatcher struct {
 	renewer    renewer
 	log        zerolog.Logger
 
-	waits      *waitList
+	waits      *atomic.Pointer[[]snapshot.Wait] // see Coordinator.waits
 	bounds     map[snapshot.Wait]checkpoint.XID // a wait is over when all lower xids have ended
 	listed     []snapshot.Table                 // by the last catalog poll
 	settled    bool
@@ -49,7 +49,7 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 		}
 		u.polled, u.aside = true, cw.selection.SetAside()
 	}
-	waits := cw.waits.list()
+	waits := *cw.waits.Load()
 	maps.DeleteFunc(cw.bounds, func(w snapshot.Wait, _ checkpoint.XID) bool { return !slices.Contains(waits, w) })
 	if u.Visible, err = reads.Visible(ctx); err != nil {
 		return u, err
@@ -152,23 +152,4 @@ func (cw *CatalogWatcher) TablesAdded(ctx context.Context, conn *replication.Con
 		cw.log.Warn().Str("table", t.String()).Msg(logmsg.TableStreamedOnly)
 	}
 	return nil
-}
-
-// waitList holds the tables that wait for transactions to end. The Coordinator writes it and the CatalogWatcher reads
-// it.
-type waitList struct {
-	mu   sync.Mutex
-	open []snapshot.Wait
-}
-
-func (w *waitList) set(open []snapshot.Wait) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.open = open
-}
-
-func (w *waitList) list() []snapshot.Wait {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.Clone(w.open)
 }

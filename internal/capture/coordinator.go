@@ -3,6 +3,7 @@ package capture
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -51,7 +52,7 @@ type Options struct {
 	OnPartition func(oid, root uint32)
 	Sweep       sweep.Options
 	Audit       audit.Options
-	// Topic, if not nil, identifies a table's topic for the checkpoint.
+	// Topic identifies a table's topic for the checkpoint.
 	Topic  func(schema, table string) checkpoint.Topic
 	Logger zerolog.Logger
 }
@@ -79,7 +80,7 @@ type Coordinator struct {
 	parts
 	requests *plan.Requests
 	report   *plan.Reporter
-	waits    *waitList
+	waits    atomic.Pointer[[]snapshot.Wait] // for transactions to end; the CatalogWatcher reads them
 	audit    *audit.Auditor
 
 	roster     roster
@@ -106,7 +107,7 @@ func NewCoordinator(
 ) (*Coordinator, error) {
 	selection := o.Planner.Selection
 	g := &Coordinator{
-		parts: parts{o: o, held: map[uint32]*router.Batch{}}, waits: &waitList{},
+		parts:        parts{o: o, held: map[uint32]*router.Batch{}},
 		slotSnapshot: cp.SlotSnapshot, received: from,
 		bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
 	}

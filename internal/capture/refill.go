@@ -115,7 +115,7 @@ func (p *Planner) willBeReplaced(t snapshot.Table) bool {
 // are durable by now.
 func (r *roster) recordTopics() {
 	for _, t := range r.schedule.Published {
-		if r.o.Topic == nil || t.Outbox {
+		if t.Outbox {
 			continue
 		}
 		was, now := r.members.Member(t.String()).Topic, r.o.Topic(t.Schema, t.Name)

@@ -84,7 +84,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	}
 	return &CatalogWatcher{
 		selection: p.Selection, subscribed: p.Subscribed, partitions: partitionWatcher, members: memberWatcher,
-		open: p.catalog, waits: g.waits, bounds: map[snapshot.Wait]checkpoint.XID{}, log: g.o.Logger,
+		open: p.catalog, waits: &g.waits, bounds: map[snapshot.Wait]checkpoint.XID{}, log: g.o.Logger,
 		renewer: renewal,
 	}, nil
 }
@@ -95,7 +95,7 @@ func (r *roster) storeKeyLayouts(
 	ctx context.Context, cp checkpoint.Checkpoint,
 ) (rekeyed []snapshot.Table, err error) {
 	differs, err := r.o.Keys.StoreCurrent(ctx, r.schedule.Published)
-	if err != nil || r.o.Topic == nil {
+	if err != nil {
 		return nil, err
 	}
 	for _, member := range cp.Members {

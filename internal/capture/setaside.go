@@ -87,11 +87,7 @@ func (g *Coordinator) RecordIfDropped(c *replication.Change, b *router.Batch) {
 	case !g.roster.refiltered(rel):
 		return
 	}
-	topic := ""
-	if g.o.Topic != nil {
-		topic = g.o.Topic(rel.Schema, rel.Name).Name
-	}
-	b.CountSetAside(topic)
+	b.CountSetAside(g.o.Topic(rel.Schema, rel.Name).Name)
 }
 
 // RefuseDropped returns a refusal if a selected table lacks changes that were dropped.

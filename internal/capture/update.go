@@ -76,7 +76,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	g.scheduleReads(u.Requests, u.partitions, now)
 	g.audit.Step(now, u.polled)
 	if g.merger.Active() {
-		g.waits.set(g.repairs.Admit(g.merger.Waiting())) // with that of the audit
+		g.waits.Store(new(g.repairs.Admit(g.merger.Waiting()))) // with that of the audit
 	}
 	if newOutbox {
 		return ErrNewOutbox
@@ -98,5 +98,5 @@ func (g *Coordinator) scheduleReads(requests plan.RequestBatch, changes []partit
 		}
 	}
 	g.partitions.Update(changes, g.received, now)
-	g.waits.set(g.repairs.Admit(g.merger.Waiting()))
+	g.waits.Store(new(g.repairs.Admit(g.merger.Waiting())))
 }

@@ -31,7 +31,8 @@ func (c *tablePass) openAudit() {
 	k.compareKey = func(k *comparison, w *worker, key []byte, changes []change, rows []row) {
 		compare(k, w, key, changes, rows)
 		p.current = order{}
-		if p.ticks++; p.ticks%paceEvery == 0 {
+		p.ticks++
+		if p.ticks%paceEvery == 0 {
 			_ = p.pace() // comparison.part returns the same error
 		}
 	}
@@ -51,7 +52,8 @@ func (s *records) garbage(r *kgo.Record) error {
 		return err
 	}
 	c := &s.change
-	if c.key, c.kind = s.withoutSchema(r.Key), kindTombstone; r.Offset >= s.begin[r.Partition] {
+	c.key, c.kind = s.withoutSchema(r.Key), kindTombstone
+	if r.Offset >= s.begin[r.Partition] {
 		c.flags |= flagUncertain
 	}
 	return s.put()
@@ -127,7 +129,7 @@ func (p *auditPass) compareColumns(c *comparison, w *worker, key []byte, changes
 	case !alive:
 		c.addMismatch(w, Difference{Kind: kindMissing, Key: key, id: rows[0].id}, false)
 	case len(rows) == 0:
-		c.addMismatch(w, Difference{Kind: kindExtra, Key: key, Where: c.where(p.current), live: liveIn(certain)}, false)
+		c.addMismatch(w, Difference{Kind: kindExtra, Key: key, Where: p.current.in(c.topic), live: liveIn(certain)}, false)
 	default:
 		p.compareRow(c, w, certain, uncertain, rows)
 	}
@@ -172,7 +174,7 @@ func liveIn(changes []change) (live []order) {
 // So it ignores the order of events, and other content at another position.
 func (p *auditPass) compareEvents(compare keyComparer) keyComparer {
 	return func(c *comparison, w *worker, key []byte, changes []change, rows []row) {
-		if len(changes) > 0 && changes[0].flags&flagAggregate != 0 {
+		if isAggregate(changes) {
 			return
 		}
 		ours := slices.IndexFunc(changes, func(x change) bool {
@@ -188,7 +190,8 @@ func (p *auditPass) compareEvents(compare keyComparer) keyComparer {
 		}
 		compare(c, w, key, changes, rows)
 		for _, d := range w.report.Found {
-			if d.Columns = nil; d.Kind == kindMissing {
+			d.Columns = nil
+			if d.Kind == kindMissing {
 				d.id = rows[0].id
 			}
 			p.found.add(d, order{})

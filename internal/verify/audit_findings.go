@@ -44,13 +44,15 @@ func (f *findings) count(kind string, n int64) {
 	if f.counts == nil {
 		f.counts = map[string]int64{}
 	}
-	if f.counts[kind] += n; f.counts[kind] <= 0 {
+	f.counts[kind] += n
+	if f.counts[kind] <= 0 {
 		delete(f.counts, kind)
 	}
 }
 
 func (f *findings) add(d Difference, last order) {
-	if f.count(d.Kind, 1); f.bytes < maxFindingBytes {
+	f.count(d.Kind, 1)
+	if f.bytes < maxFindingBytes {
 		d.Key, d.id, d.Table, d.Topic = bytes.Clone(d.Key), bytes.Clone(d.id), nil, nil
 		f.list, f.bytes = append(f.list, finding{d, last}), f.bytes+findingSize+len(d.Key)+len(d.id)
 	}

@@ -26,7 +26,8 @@ const (
 
 // auditTable spills the table's rows, in short transactions.
 func (c *tablePass) auditTable(ctx context.Context) error {
-	if c.audit.ctx = ctx; c.audit.result.Began.IsZero() {
+	c.audit.ctx = ctx
+	if c.audit.result.Began.IsZero() {
 		c.audit.result.Began = time.Now()
 	}
 	if err := c.audit.pace(); err != nil {

@@ -57,7 +57,8 @@ func (t *pacedTopics) readPartition(
 	for n := 0; ; {
 		err := t.Topics.Read(ctx, topic, fold.Offsets{partition: from}, fold.Offsets{partition: to},
 			func(r *kgo.Record) error {
-				if n++; n%paceEvery == 0 {
+				n++
+				if n%paceEvery == 0 {
 					if err := t.meter.Pace(ctx); err != nil {
 						return err
 					}

@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,7 +57,8 @@ func (v *run) work(ctx context.Context, queue <-chan *job, done func(*job)) erro
 	defer v.closeReaders()
 	for {
 		var batch []*job
-		if batch, waiting = v.readBatch(ctx, waiting, queue); len(batch) == 0 {
+		batch, waiting = v.readBatch(ctx, waiting, queue)
+		if len(batch) == 0 {
 			return nil
 		}
 		v.compareBatch(ctx, batch)
@@ -132,9 +134,7 @@ func (v *run) compareBatch(ctx context.Context, batch []*job) {
 			j.step(ctx, c.readTopics)
 		}
 		j.step(ctx, func(context.Context) error { return c.compare() })
-		if err := c.close(); j.err == nil {
-			j.err = err
-		}
+		j.err = cmp.Or(j.err, c.close())
 	}
 }
 
@@ -157,7 +157,8 @@ func (v *run) endPass(ctx context.Context, j *job) (again bool, err error) {
 	case err == nil:
 		j.total.join(c)
 		c.audit.passed(c.first())
-		if j.next, again = c.next(); again {
+		j.next, again = c.next()
+		if again {
 			return true, nil
 		}
 		if j.total.Differences() == 0 && !c.audit.differs() {

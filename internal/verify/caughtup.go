@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -127,21 +128,18 @@ func (v *run) running(ctx context.Context) (active bool, err error) {
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // best effort
 	slot, found, err := replication.ReadSlot(ctx, conn, v.o.Slot)
-	if err == nil && !found {
-		err = &checkpoint.Refusal{
-			What:   fmt.Sprintf("slot %q does not exist", v.o.Slot),
-			Risk:   "changes since the checkpoint are not in Kafka and would be reported as differences",
-			Remedy: "see docs/runbook.md#the-slot-is-missing-lost-or-ahead; walrelay run prints the recovery options",
-		}
+	if err != nil || found && slot.Invalidation == "" {
+		return slot.Active, err
 	}
-	if err == nil && slot.Invalidation != "" {
-		err = &checkpoint.Refusal{
-			What:   fmt.Sprintf("slot %q is lost (%s)", v.o.Slot, slot.Invalidation),
-			Risk:   "changes since the checkpoint are not in Kafka and would be reported as differences",
-			Remedy: "see docs/runbook.md#the-slot-is-missing-lost-or-ahead; walrelay run prints the recovery options",
-		}
+	what := "does not exist"
+	if found {
+		what = "is lost (" + slot.Invalidation + ")"
 	}
-	return slot.Active, err
+	return false, &checkpoint.Refusal{
+		What:   fmt.Sprintf("slot %q %s", v.o.Slot, what),
+		Risk:   "changes since the checkpoint are not in Kafka and would be reported as differences",
+		Remedy: "see docs/runbook.md#the-slot-is-missing-lost-or-ahead; walrelay run prints the recovery options",
+	}
 }
 
 // firstPendingCommit returns the first commit in the slot, up to lsn, that the position does not include, or 0 if
@@ -157,20 +155,13 @@ func (v *run) firstPendingCommit(
 	if _, err := conn.Exec(ctx, "SET statement_timeout = '"+peekTimeout+"'"); err != nil {
 		return 0, fmt.Errorf("peek at changes after the checkpoint: %w", err)
 	}
-	names := ""
-	for i, name := range v.names {
-		if i > 0 {
-			names += ","
-		}
-		names += pgx.Identifier{name}.Sanitize()
+	var names []string
+	for _, name := range v.names {
+		names = append(names, pgx.Identifier{name}.Sanitize())
 	}
-	rows, err := conn.Query(ctx, `SELECT data FROM pg_catalog.pg_logical_slot_peek_binary_changes(
+	rows, _ := conn.Query(ctx, `SELECT data FROM pg_catalog.pg_logical_slot_peek_binary_changes(
 		$1, $2::text::pg_catalog.pg_lsn, $3, 'proto_version', '1', 'publication_names', $4)`,
-		v.o.Slot, lsn.String(), peekLimit, names)
-	if err != nil {
-		return 0, fmt.Errorf("peek at changes after the checkpoint: %w",
-			replication.SlotPrivilegeError(conn.Config().User, err))
-	}
+		v.o.Slot, lsn.String(), peekLimit, strings.Join(names, ",")) // ForEachRow returns the error
 	n := 0
 	var commit checkpoint.LSN
 	var data []byte

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"runtime"
 	"slices"
 	"sync"
@@ -88,33 +87,28 @@ func (c *comparison) run(topic, table *fold.Spill) error {
 	}
 	budget := c.budget / int64(cap(workers))
 	var carries *fold.Spill
-	for first := true; first || !carries.Empty(); first = false {
+	for ; carries == nil || !carries.Empty(); table = nil {
 		c.carries = fold.NewSpill(c.dir, c.budget/8, 0)
 		var g errgroup.Group
 		g.SetLimit(cap(workers))
 		for i := range fold.Fan {
-			sides := sides{topic: &topic.Parts[i]}
-			if first {
-				sides.table = &table.Parts[i]
-			} else if sides.carry = &carries.Parts[i]; sides.carry.Entries == 0 {
-				continue
-			}
-			if first && sides.topic.Entries+sides.table.Entries == 0 { // most parts of a small table
+			s := partsOf([3]*fold.Spill{topic, table, carries}, i)
+			if s[sideCarry] != nil && s[sideCarry].Entries == 0 ||
+				s[sideTable] != nil && s[sideTopic].Entries+s[sideTable].Entries == 0 { // most parts of a small table
 				continue
 			}
 			g.Go(func() error {
 				w := <-workers
 				defer func() { workers <- w }()
-				return c.part(w, sides, 0, budget)
+				return c.part(w, s, 0, budget)
 			})
 		}
 		err := g.Wait()
 		if carries != nil {
-			if e := carries.Close(); err == nil {
-				err = e
-			}
+			err = cmp.Or(err, carries.Close())
 		}
-		if carries = c.carries; err != nil {
+		carries = c.carries
+		if err != nil {
 			_ = carries.Close() // keep the first error
 			return err
 		}
@@ -123,9 +117,19 @@ func (c *comparison) run(topic, table *fold.Spill) error {
 }
 
 // sides holds the parts of one hash range. Each may be nil.
-type sides struct{ topic, table, carry *fold.Part }
+type sides [3]*fold.Part
 
-func (s sides) all() [3]*fold.Part { return [3]*fold.Part{s.topic, s.table, s.carry} }
+const sideTopic, sideTable, sideCarry = 0, 1, 2
+
+// partsOf returns one hash range of each spill that is not nil.
+func partsOf(spills [3]*fold.Spill, part int) (s sides) {
+	for i, spill := range spills {
+		if spill != nil {
+			s[i] = &spill.Parts[part]
+		}
+	}
+	return s
+}
 
 // part compares one hash range, or splits it if it does not fit in memory.
 func (c *comparison) part(w *worker, s sides, level int, budget int64) error {
@@ -133,7 +137,7 @@ func (c *comparison) part(w *worker, s sides, level int, budget int64) error {
 		return err
 	}
 	var size int64
-	for _, p := range s.all() {
+	for _, p := range s {
 		if p != nil {
 			size += p.Bytes() + refSize*int64(p.Entries)
 		}
@@ -141,7 +145,7 @@ func (c *comparison) part(w *worker, s sides, level int, budget int64) error {
 	if size > budget && level < fold.MaxLevel {
 		return c.split(w, s, level, budget)
 	}
-	for i, p := range s.all() {
+	for i, p := range s {
 		w.refs[i] = w.refs[i][:0]
 		if p == nil {
 			continue
@@ -155,43 +159,25 @@ func (c *comparison) part(w *worker, s sides, level int, budget int64) error {
 		}
 		w.refs[i] = c.index(w.refs[i], all, p.Entries)
 	}
-	c.match(w, w.refs[0], w.refs[1], w.refs[2], s.table == nil)
+	c.match(w, w.refs[sideTopic], w.refs[sideTable], w.refs[sideCarry], s[sideTable] == nil)
 	return c.merge(w)
 }
 
 // split subdivides a hash range by the next bits of the hash, and compares each piece.
 func (c *comparison) split(w *worker, s sides, level int, budget int64) (err error) {
 	var subs [3]*fold.Spill
-	defer func() {
-		for _, sub := range subs {
-			if sub != nil {
-				if e := sub.Close(); err == nil {
-					err = e
-				}
-			}
-		}
-	}()
-	for i, p := range s.all() {
+	for i, p := range s {
 		if p == nil {
 			continue
 		}
 		subs[i] = fold.NewSpill(c.dir, budget/8, level+1)
+		defer func() { err = cmp.Or(err, subs[i].Close()) }()
 		if err := p.Split(subs[i], c.keyHash); err != nil {
 			return err
 		}
 	}
 	for i := range fold.Fan {
-		var sub sides
-		if subs[0] != nil {
-			sub.topic = &subs[0].Parts[i]
-		}
-		if subs[1] != nil {
-			sub.table = &subs[1].Parts[i]
-		}
-		if subs[2] != nil {
-			sub.carry = &subs[2].Parts[i]
-		}
-		if err := c.part(w, sub, level+1, budget); err != nil {
+		if err := c.part(w, partsOf(subs, i), level+1, budget); err != nil {
 			return err
 		}
 	}
@@ -277,12 +263,9 @@ func (c *comparison) matchKeys(w *worker) {
 	changes, rows := w.changes, w.rows
 	for len(changes) > 0 || len(rows) > 0 {
 		var key []byte
-		switch {
-		case len(changes) == 0:
-			key = rows[0].key
-		case len(rows) == 0 || bytes.Compare(changes[0].key, rows[0].key) <= 0:
+		if len(rows) == 0 || len(changes) > 0 && bytes.Compare(changes[0].key, rows[0].key) <= 0 {
 			key = changes[0].key
-		default:
+		} else {
 			key = rows[0].key
 		}
 		n, m := 0, 0
@@ -340,11 +323,6 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.deadLetters += o.deadLetters
 	t.partial, t.lostHistory = t.partial || o.partial, t.lostHistory || o.lostHistory
 	t.Found = append(t.Found, o.Found[:min(len(o.Found), maxFound-len(t.Found))]...)
-}
-
-// where formats the location of a record.
-func (c *comparison) where(o order) string {
-	return fmt.Sprintf("%s[%d]@%d", c.topic, o.partition, o.offset)
 }
 
 // compareDigests compares a row's digest with that of its key's last record. It defers all other cases to the next

@@ -2,27 +2,32 @@ package verify
 
 import "slices"
 
+// cutPosition splits off the leading changes that have the same position.
+func cutPosition(changes []change) (at, rest []change) {
+	n := 1
+	for n < len(changes) && changes[n].order.comparePosition(changes[0].order) == 0 {
+		n++
+	}
+	return changes[:n], changes[n:]
+}
+
 // findDuplicates finds records that are in the topic more than once. A change has a unique position, and the rows
 // of one snapshot chunk have the same timestamp. changes must be sorted by position.
 func findDuplicates(changes []change, found func(x, first *change)) {
-	for from := 0; from < len(changes); {
-		to := from + 1
-		for to < len(changes) && changes[to].order.comparePosition(changes[from].order) == 0 {
-			to++
+	for len(changes) > 0 {
+		var at []change
+		at, changes = cutPosition(changes)
+		if at[0].order.seq == snapshotSeq && at[0].sum == 0 {
+			continue // rows of a keyless table may be equal
 		}
-		if x := &changes[from]; x.order.seq == snapshotSeq && x.sum == 0 {
-			from = to // rows of a keyless table may be equal
-			continue
-		}
-		for i := from + 1; i < to; i++ {
-			for j := from; j < i; j++ {
-				if same(&changes[j], &changes[i]) {
-					found(&changes[i], &changes[j])
+		for i := range at {
+			for j := range i {
+				if same(&at[j], &at[i]) {
+					found(&at[i], &at[j])
 					break
 				}
 			}
 		}
-		from = to
 	}
 }
 
@@ -42,7 +47,7 @@ func (c *comparison) reportDuplicates(w *worker, changes []change) {
 	findDuplicates(changes, func(x, first *change) {
 		d := Difference{
 			Kind: kindDoubled, Key: x.key, Topic: x.row,
-			Where: c.where(x.order) + ", duplicate of " + c.where(first.order),
+			Where: x.order.in(c.topic) + ", duplicate of " + first.order.in(c.topic),
 		}
 		w.addLasting(d, c.accepted.covers(c.topic, x.order) && c.accepted.covers(c.topic, first.order) ||
 			c.superseded(x, changes))
@@ -69,7 +74,8 @@ func (w *worker) addLasting(d Difference, accepted bool) {
 		w.report.add(d, false)
 		return
 	}
-	if w.report.Accepted++; w.report.firstAccepted == "" {
+	w.report.Accepted++
+	if w.report.firstAccepted == "" {
 		w.report.firstAccepted = d.Kind + " " + d.Key.String() + " at " + d.Where
 	}
 }

@@ -3,6 +3,7 @@ package verify
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/fold"
@@ -21,6 +22,22 @@ type order struct {
 }
 
 const snapshotSeq = ^uint64(0)
+
+// setPosition reads the header position, and reports whether it is valid.
+func (o *order) setPosition(header []byte) bool {
+	commit, seq, isRead, err := checkpoint.ParseHeader(string(header))
+	if err != nil {
+		return false
+	}
+	o.commit, o.seq = commit, seq
+	if isRead {
+		o.seq = snapshotSeq
+	}
+	return true
+}
+
+// in formats the location of a record.
+func (o order) in(topic string) string { return fmt.Sprintf("%s[%d]@%d", topic, o.partition, o.offset) }
 
 func (o order) compare(p order) int {
 	return cmp.Or(o.comparePosition(p), cmp.Compare(o.offset, p.offset))

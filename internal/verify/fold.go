@@ -49,7 +49,7 @@ func compareColumns(c *comparison, w *worker, key []byte, changes []change, rows
 	case len(rows) == 0:
 		last := &changes[len(changes)-1]
 		w.report.Compared++
-		c.addMismatch(w, Difference{Kind: kindExtra, Key: key, Topic: last.row, Where: c.where(last.order)}, uncertain)
+		c.addMismatch(w, Difference{Kind: kindExtra, Key: key, Topic: last.row, Where: last.order.in(c.topic)}, uncertain)
 		return
 	}
 	w.report.Compared++

@@ -100,9 +100,7 @@ func (e *events) row(c *tablePass, tuple replication.Tuple) error {
 	if event.LeftOut {
 		return nil
 	}
-	if !c.eventTopics[event.Topic] {
-		c.eventTopics[event.Topic] = true
-	}
+	c.eventTopics[event.Topic] = true
 	c.value = appendEventKey(c.value[:0], event.Topic, event.ID)
 	n := len(c.value)
 	hash := c.hash(c.value)
@@ -115,7 +113,8 @@ func (e *events) row(c *tablePass, tuple replication.Tuple) error {
 	} else if optional {
 		flag = rowOptional
 	}
-	if c.value = appendEvent(append(c.value, flag), event.Key, event.Value); c.digests {
+	c.value = appendEvent(append(c.value, flag), event.Key, event.Value)
+	if c.digests {
 		c.value = append(c.value[:n+1], c.digest(&c.hashed, c.value[n+1:])...)
 	}
 	return c.put(hash, row{key: c.value[:n], value: c.value[n:], id: c.rowID(tuple)})
@@ -231,11 +230,7 @@ func (s *eventRecords) add(r *kgo.Record) error {
 		case headerReplay:
 			x.flags |= flagReplayed
 		case headerPosition:
-			if commit, seq, isRead, err := checkpoint.ParseHeader(string(h.Value)); err == nil {
-				x.order.commit, x.order.seq = commit, seq
-				if isRead {
-					x.order.seq = snapshotSeq
-				}
+			if x.order.setPosition(h.Value) {
 				x.flags &^= flagNoPosition
 			}
 		}
@@ -272,6 +267,10 @@ func (s *eventRecords) add(r *kgo.Record) error {
 // aggregateMark is the key prefix of the entries for the order check. PostgreSQL text cannot contain it.
 var aggregateMark = []byte{0}
 
+func isAggregate(changes []change) bool {
+	return len(changes) > 0 && changes[0].flags&flagAggregate != 0
+}
+
 // wants reports whether the key is one to be compared.
 func (s *eventRecords) wants() (hash uint64, wanted bool) {
 	hash = s.c.hash(s.key)
@@ -297,11 +296,7 @@ func findOutOfOrder(changes []change, found func(*change)) {
 	slices.SortFunc(changes, func(a, b change) int {
 		return cmp.Or(cmp.Compare(a.order.partition, b.order.partition), cmp.Compare(a.order.offset, b.order.offset))
 	})
-	type position struct {
-		commit checkpoint.LSN
-		seq    uint64
-	}
-	seen := map[position]bool{}
+	seen := map[order]bool{}
 	var latest *change
 	largest := int64(math.MinInt64)
 	for i := range changes {
@@ -315,7 +310,7 @@ func findOutOfOrder(changes []change, found func(*change)) {
 		if x.flags&flagNoPosition != 0 {
 			back = counted && seq < largest
 		} else {
-			p := position{x.order.commit, x.order.seq}
+			p := order{commit: x.order.commit, seq: x.order.seq}
 			switch {
 			case seen[p] && p.seq != snapshotSeq: // reported as a duplicate instead
 			case latest != nil && x.order.comparePosition(latest.order) < 0:
@@ -336,31 +331,30 @@ func findOutOfOrder(changes []change, found func(*change)) {
 
 // compare compares the records of one event with its row.
 func (e *events) compare(c *comparison, w *worker, key []byte, changes []change, rows []row) {
-	topic, id, _ := bytes.Cut(key, []byte{'\n'})
-	if len(changes) > 0 && changes[0].flags&flagAggregate != 0 {
+	name, id, _ := bytes.Cut(key, []byte{'\n'})
+	topic := string(name)
+	shown := func() Value { return bytes.Join([][]byte{name, bytes.TrimPrefix(id, aggregateMark)}, []byte(" ")) }
+	if isAggregate(changes) {
 		findOutOfOrder(changes, func(x *change) {
-			w.addLasting(Difference{
-				Kind: kindDisordered, Key: bytes.Join([][]byte{topic, id[len(aggregateMark):]}, []byte(" ")),
-				Where: fmt.Sprintf("%s[%d]@%d", topic, x.order.partition, x.order.offset),
-			}, c.accepted.covers(string(topic), x.order))
+			d := Difference{Kind: kindDisordered, Key: shown(), Where: x.order.in(topic)}
+			w.addLasting(d, c.accepted.covers(topic, x.order))
 		})
 		return
 	}
-	shown := func() Value { return bytes.Join([][]byte{topic, id}, []byte(" ")) }
 	slices.SortFunc(changes, func(a, b change) int { return a.order.compare(b.order) })
-	where := func(o order) string { return fmt.Sprintf("%s[%d]@%d", topic, o.partition, o.offset) }
 	x := delivered(changes)
+	addLasting := func(kind string, y *change) {
+		_, value := cutEvent(y.row)
+		w.addLasting(Difference{Kind: kind, Key: shown(), Topic: value, Where: y.order.in(topic)},
+			c.accepted.covers(topic, x.order) && c.accepted.covers(topic, y.order))
+	}
 	for i := range changes {
 		if y := &changes[i]; y != x && y.flags&flagReplayed == 0 {
-			_, value := cutEvent(y.row)
-			w.addLasting(Difference{Kind: kindDoubled, Key: shown(), Topic: value, Where: where(y.order)},
-				c.accepted.covers(string(topic), x.order) && c.accepted.covers(string(topic), y.order))
+			addLasting(kindDoubled, y)
 		}
 	}
 	if len(rows) == 0 && e.rollbacks.suspects(x) {
-		_, value := cutEvent(x.row)
-		w.addLasting(Difference{Kind: kindExtra, Key: shown(), Topic: value, Where: where(x.order)},
-			c.accepted.covers(string(topic), x.order))
+		addLasting(kindExtra, x)
 	}
 	for _, r := range rows {
 		w.report.Compared++
@@ -378,7 +372,7 @@ func (e *events) compare(c *comparison, w *worker, key []byte, changes []change,
 				w.report.Equal++
 				continue
 			}
-			d := Difference{Kind: kindDiffering, Key: shown(), Table: want, Topic: got, Where: where(x.order)}
+			d := Difference{Kind: kindDiffering, Key: shown(), Table: want, Topic: got, Where: x.order.in(topic)}
 			if !bytes.Equal(gotKey, wantKey) {
 				d.Columns = append(d.Columns, fmt.Sprintf("key %q instead of %q", gotKey, wantKey))
 			}
@@ -389,7 +383,7 @@ func (e *events) compare(c *comparison, w *worker, key []byte, changes []change,
 
 // compareDigests counts the events that match and defers the others to the next pass.
 func (e *events) compareDigests(c *comparison, w *worker, key []byte, changes []change, rows []row) {
-	if len(changes) > 0 && changes[0].flags&flagAggregate != 0 {
+	if isAggregate(changes) {
 		disordered := false
 		findOutOfOrder(changes, func(*change) { disordered = true })
 		if disordered {

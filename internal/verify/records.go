@@ -111,7 +111,8 @@ func (s *records) add(r *kgo.Record) error {
 			return err
 		}
 	}
-	if s.restarted = s.restarted || newer; newer && s.skips(r) {
+	s.restarted = s.restarted || newer
+	if newer && s.skips(r) {
 		return nil
 	}
 	if !ok && s.noColumns && (s.format.Bare || e.Op != 0) {
@@ -178,15 +179,9 @@ func (s *records) headers(r *kgo.Record, last *partitionState) {
 		h := &r.Headers[i]
 		switch h.Key {
 		case headerPosition:
-			commit, seq, isRead, err := checkpoint.ParseHeader(string(h.Value))
-			if err != nil {
-				continue
+			if c.order.setPosition(h.Value) {
+				c.flags &^= flagNoPosition
 			}
-			c.order.commit, c.order.seq = commit, seq
-			if isRead {
-				c.order.seq = snapshotSeq
-			}
-			c.flags &^= flagNoPosition
 		case headerRepair:
 			c.flags |= flagRepair
 		case headerReplay:
@@ -250,7 +245,7 @@ func (s *records) unreadable(r *kgo.Record) {
 	if o.compare(last.lastUnreadable) > 0 {
 		last.lastUnreadable = o
 	}
-	last.unreadable.add(Difference{Kind: kindUnreadable, Key: r.Key, Topic: r.Value, Where: s.comparer.where(o)}, false)
+	last.unreadable.add(Difference{Kind: kindUnreadable, Key: r.Key, Topic: r.Value, Where: o.in(s.comparer.topic)}, false)
 }
 
 // count adds the unreadable records that no truncate has cleared to the report.
@@ -319,7 +314,8 @@ func (s *records) rows(r *kgo.Record, e *fold.Envelope) error {
 	}
 	var lacked bool
 	c.kind = kindSet
-	if c.key, lacked = s.filler.complete(e.After); lacked {
+	c.key, lacked = s.filler.complete(e.After)
+	if lacked {
 		c.flags |= flagFilled
 	}
 	return s.put()

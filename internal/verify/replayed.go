@@ -6,19 +6,16 @@ package verify
 // must be sorted and is modified in place.
 func (c *comparison) dropReplayed(changes []change) []change {
 	kept := changes[:0]
-	for from := 0; from < len(changes); {
-		to := from + 1
-		for to < len(changes) && changes[to].order.comparePosition(changes[from].order) == 0 {
-			to++
-		}
+	for len(changes) > 0 {
+		var at []change
+		at, changes = cutPosition(changes)
 		var present [kindTombstone]bool // by kind: an update may remove and add the same row
-		for i := from; i < to; i++ {
-			if x := &changes[i]; x.flags&(flagReplayed|flagNoPosition) == 0 {
+		for _, x := range at {
+			if x.flags&(flagReplayed|flagNoPosition) == 0 {
 				present[x.kind] = true
 			}
 		}
-		for i := from; i < to; i++ {
-			x := changes[i]
+		for _, x := range at {
 			if x.flags&(flagReplayed|flagNoPosition) == flagReplayed {
 				if present[x.kind] || x.order.commit <= c.snapshotLSN {
 					continue
@@ -27,7 +24,6 @@ func (c *comparison) dropReplayed(changes []change) []change {
 			}
 			kept = append(kept, x)
 		}
-		from = to
 	}
 	return kept
 }

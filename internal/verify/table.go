@@ -112,7 +112,8 @@ func (c *tablePass) prepare(ctx context.Context) error {
 	// ours.
 	if !c.table.Outbox {
 		name := c.o.Router.TableTopic(c.table.Schema, c.table.Name)
-		if _, c.ends, err = c.listOffsets(ctx, name); checkpoint.IsRefusal(err) && cp.Partitions[name] == 0 {
+		_, c.ends, err = c.listOffsets(ctx, name)
+		if checkpoint.IsRefusal(err) && cp.Partitions[name] == 0 {
 			c.noTopic = err
 		} else if err != nil {
 			return err
@@ -276,7 +277,8 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 		k.compareKey = compareDigests
 	}
 	if c.table.Outbox {
-		if k.compareKey = c.events.compare; c.digests {
+		k.compareKey = c.events.compare
+		if c.digests {
 			k.compareKey = c.events.compareDigests
 		}
 		return c.events.open(ctx, c)
@@ -399,9 +401,9 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, offset := range start {
-		c.deleted = c.deleted || offset > 0
-	}
+	c.expiry = fold.Expiry{}
+	c.expiry.Continue(nil, start)
+	c.deleted = len(c.expiry) > 0
 	s := &records{
 		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: c.lsn, visibleBelow: c.visibleBelow, begin: c.ends,
 		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
@@ -415,8 +417,6 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 		return err
 	}
 	s.count()
-	c.expiry = fold.Expiry{}
-	c.expiry.Continue(nil, start)
 	for partition := range s.truncated {
 		c.expiry.Truncate(partition)
 	}
@@ -472,7 +472,7 @@ func (c *tablePass) defaults(ctx context.Context) (map[string][]byte, error) {
 
 // Defaults implements Database.
 func (d database) Defaults(ctx context.Context, table uint32, constants bool) (map[string]string, error) {
-	rows, err := d.Query(ctx, `
+	rows, _ := d.Query(ctx, `
 SELECT DISTINCT ON (a.attname) a.attname::text, CASE
        WHEN a.atthasmissing THEN (a.attmissingval::text::text[])[1]
        WHEN d.e ~ '^[0-9.]+$' THEN d.e
@@ -485,14 +485,11 @@ SELECT DISTINCT ON (a.attname) a.attname::text, CASE
 			UNION SELECT relid::pg_catalog.oid
 			FROM pg_catalog.pg_partition_tree($1::pg_catalog.oid::pg_catalog.regclass))
    AND (a.atthasmissing OR d.e IS NOT NULL) AND NOT a.attisdropped
- ORDER BY a.attname, a.atthasmissing DESC`, table, constants)
-	if err != nil {
-		return nil, err
-	}
+ ORDER BY a.attname, a.atthasmissing DESC`, table, constants) // ForEachRow returns the error
 	texts := map[string]string{}
 	var name string
 	var text *string
-	_, err = pgx.ForEachRow(rows, []any{&name, &text}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&name, &text}, func() error {
 		if text != nil {
 			texts[name] = *text
 		}

@@ -137,7 +137,8 @@ func (v *run) open(ctx context.Context) (db replication.Database, k *connector.K
 		return db, nil, nil, err
 	}
 	closeRun = func() {
-		if _ = v.conn.Close(context.WithoutCancel(ctx)); k != nil { // best effort
+		_ = v.conn.Close(context.WithoutCancel(ctx)) // best effort
+		if k != nil {
 			k.Close()
 		}
 	}

@@ -3,9 +3,6 @@ package verify
 import (
 	"context"
 	"fmt"
-	"strconv"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/snapshot"
@@ -23,24 +20,14 @@ type visibilityBound struct {
 // Running implements Database. A transaction holds the lock on its own id for longer than it counts as running.
 func (d database) Running(ctx context.Context) (end checkpoint.LSN, running []uint32, err error) {
 	var lsn string
-	if err := d.QueryRow(ctx, "SELECT pg_catalog.pg_current_wal_insert_lsn()::text").Scan(&lsn); err != nil {
-		return 0, nil, fmt.Errorf("look up the end of the WAL: %w", err)
+	if err = d.QueryRow(ctx, "SELECT pg_catalog.pg_current_wal_insert_lsn()::text").Scan(&lsn); err == nil {
+		end, err = checkpoint.ParseLSN(lsn)
 	}
-	if end, err = checkpoint.ParseLSN(lsn); err != nil {
-		return 0, nil, fmt.Errorf("look up the end of the WAL: %w", err)
-	}
-	rows, err := d.Query(ctx,
-		"SELECT transactionid::text FROM pg_catalog.pg_locks WHERE locktype = 'transactionid' AND mode = "+
-			"'ExclusiveLock' AND granted")
 	if err != nil {
-		return 0, nil, fmt.Errorf("list running transactions: %w", err)
+		return 0, nil, fmt.Errorf("look up the end of the WAL: %w", err)
 	}
-	var text string
-	_, err = pgx.ForEachRow(rows, []any{&text}, func() error {
-		xid, err := strconv.ParseUint(text, 10, 32)
-		running = append(running, uint32(xid))
-		return err
-	})
+	err = d.QueryRow(ctx, `SELECT ARRAY(SELECT transactionid::text::pg_catalog.oid FROM pg_catalog.pg_locks
+ WHERE locktype = 'transactionid' AND mode = 'ExclusiveLock' AND granted)`).Scan(&running)
 	if err != nil {
 		return 0, nil, fmt.Errorf("list running transactions: %w", err)
 	}

@@ -84,7 +84,8 @@ func (s *Spill) write(p *Part) error {
 	if err != nil {
 		return fmt.Errorf("spill rows to disk: %w; "+freeSpace, err)
 	}
-	if p.mem = p.mem[:0]; int64(cap(p.mem)) > s.share {
+	p.mem = p.mem[:0]
+	if int64(cap(p.mem)) > s.share {
 		p.mem = nil // was grown for one oversized entry
 	}
 	return nil

@@ -125,7 +125,8 @@ func Decide(o Origin, f Facts) Plan {
 // AboveLimit returns the rows that count against snapshot.reread-limit, and whether they are above it. estimate is the
 // planner's. The table's last read stands in for it until the table is analyzed.
 func AboveLimit(estimate int64, last checkpoint.TableProgress, limit int64) (rows int64, above bool) {
-	if rows = estimate; rows <= 0 {
+	rows = estimate
+	if rows <= 0 {
 		rows = last.Rows
 	}
 	return rows, limit > 0 && rows > limit

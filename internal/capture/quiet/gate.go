@@ -38,7 +38,8 @@ func (g *Gate) Skip(
 		return 0, false, nil
 	}
 	now, horizon, err := readFingerprint(ctx, conn)
-	if g.denied = replication.HasCode(err, replication.CodeInsufficientPrivilege); g.denied {
+	g.denied = replication.HasCode(err, replication.CodeInsufficientPrivilege)
+	if g.denied {
 		g.Logger.Warn().Err(err).Msg("cannot tell whether the catalog has changed; every catalog poll reads all tables")
 		return 0, false, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -19,16 +20,17 @@ var ErrTableWanted = errors.New("another session waits for a lock on the table")
 
 // comparison is a call of Compare.
 type comparison struct {
-	oid    uint32
-	table  string
-	cancel context.CancelFunc
+	oid      uint32
+	table    string
+	cancel   context.CancelFunc
+	outdated bool // its result does not count
 }
 
 // A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
 // comparison that began after it has ended. So a restart compares again.
 func (s *Set) doubt(t snapshot.Table, why string) {
-	if s.comparing == t.String() {
-		s.comparing = "" // its result may be older than this difference
+	if r := s.running; r != nil && r.table == t.String() {
+		r.outdated = true // its result may be older than this difference
 	}
 	s.members.MarkStale(t.String(), t.OID, string(policy.PendingComparison)+why,
 		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
@@ -40,7 +42,7 @@ func (s *Set) CompareNext() {
 	if r := s.running; r != nil {
 		// The comparison of a table that is gone would wait for hours, and all others behind it.
 		if t, published := s.schedule.Table(r.oid); !published || t.String() != r.table {
-			s.comparing = ""
+			r.outdated = true
 			r.cancel()
 		}
 		return
@@ -56,30 +58,26 @@ func (s *Set) CompareNext() {
 		if s.running != nil || s.State(t) != policy.Comparing {
 			continue
 		}
-		s.comparing = t.String()
+		c := &comparison{oid: t.OID, table: t.String()}
 		if s.o.Compare == nil { // the configuration has changed
-			s.compared(t.OID, false, nil)
+			s.compared(c, false, nil)
 			continue
 		}
-		dropped, cancel := context.WithCancel(context.Background())
-		s.running = &comparison{t.OID, t.String(), cancel}
-		s.o.Sweep.Run(func(ctx context.Context) func() {
-			defer cancel()
-			ctx, stop := context.WithCancel(ctx)
-			defer stop()
-			defer context.AfterFunc(dropped, stop)()
-			equal, err := s.o.Compare(ctx, t.String())
-			return func() { s.compared(t.OID, equal, err) }
+		job, cancel := sweep.Cancellable(func(ctx context.Context) func() {
+			equal, err := s.o.Compare(ctx, c.table)
+			return func() { s.compared(c, equal, err) }
 		})
+		s.running, c.cancel = c, cancel
+		s.o.Sweep.Run(job)
 	}
 }
 
 // compared ends the doubt about a table. It is repaired unless it equals its topic; err is why that is unknown.
-func (s *Set) compared(oid uint32, equal bool, err error) {
+func (s *Set) compared(c *comparison, equal bool, err error) {
 	s.running, s.gaveWay = nil, errors.Is(err, ErrTableWanted)
-	t, published := s.schedule.Table(oid)
+	t, published := s.schedule.Table(c.oid)
 	why, doubted := policy.PendingComparison.In(s.members.Member(t.String()))
-	if s.gaveWay || !published || !doubted || s.comparing != t.String() {
+	if s.gaveWay || !published || !doubted || c.outdated || c.table != t.String() {
 		return
 	}
 	s.members.RemoveMarks(t.String(), policy.PendingComparison.Is)

@@ -3,7 +3,6 @@ package repair
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -68,7 +67,7 @@ func (s *Set) read(def snapshot.Table, t sweep.Table, r checkpoint.Repair, p pol
 func (s *Set) begin(t sweep.Table, r checkpoint.Repair, inspect bool) {
 	r.Reading, r.Topic = true, s.o.Topic(t.Schema, t.Name)
 	// The records before an unsent truncate may be in a transaction that is still open, and so after the end offsets.
-	if earlier, _ := s.sweeper.Repair(t.String()); earlier.Truncate.Changes != math.MaxUint64 {
+	if earlier, _ := s.sweeper.Repair(t.String()); sweep.Streamed(earlier.Truncate) {
 		r.Truncate = earlier.Truncate
 	}
 	s.members.BeginRepair(t.String())
@@ -137,8 +136,7 @@ func (s *Set) Resume(ctx context.Context, cp checkpoint.Checkpoint) {
 // undelivered reports whether a stored truncate of the application comes after the position. A restore may have lost
 // it, so it must not cause deletes. If it still exists, the stream has it again.
 func undelivered(truncate checkpoint.Cut, at checkpoint.Position) bool {
-	streamed := !truncate.IsZero() && truncate.Changes != math.MaxUint64
-	return streamed && !at.HasTransaction(truncate.CommitLSN) && truncate.CommitLSN != at.Cut.CommitLSN
+	return sweep.Streamed(truncate) && !at.HasTransaction(truncate.CommitLSN) && truncate.CommitLSN != at.Cut.CommitLSN
 }
 
 func (s *Set) resume(name string, member checkpoint.Member, at checkpoint.Position) {
@@ -182,7 +180,7 @@ func (s *Set) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
 	var topics []string
 	for _, t := range s.schedule.Published {
 		_, stored := cp.Tables[t.OID]
-		if stored || t.Outbox || !s.schedule.Unfinished(t.OID) || s.o.Topic == nil || s.Reads(t.String()) {
+		if stored || t.Outbox || !s.schedule.Unfinished(t.OID) || s.Reads(t.String()) {
 			continue
 		}
 		if topic := s.o.Topic(t.Schema, t.Name).Name; cp.Partitions[topic] == 0 {

@@ -53,12 +53,10 @@ type Set struct {
 	members  *membership.Tracker
 	sweeper  *sweep.Sweeper
 
-	now    time.Time // of the last Step
-	orders int       // reads that were ordered since then
-	// comparing is the table whose comparison counts.
-	comparing string
-	running   *comparison
-	gaveWay   bool // see ErrTableWanted
+	now     time.Time // of the last Step
+	orders  int       // reads that were ordered since then
+	running *comparison
+	gaveWay bool // see ErrTableWanted
 	// truncated holds the definitions of truncated tables, which may be dropped before they are swept.
 	truncated map[string]*replication.Relation
 	described *replication.Relation // of the table that is swept
@@ -190,9 +188,6 @@ func (s *Set) recordKey(table string, key []string) []string {
 func (s *Set) Describe(def snapshot.Table) sweep.Table {
 	s.described = nil // it may be from before DDL
 	t := sweep.Table{OID: def.OID, Schema: def.Schema, Name: def.Name, Key: s.recordKey(def.String(), def.Key)}
-	if s.o.Topic == nil {
-		return t
-	}
 	t.Topic, t.OtherNames = s.o.Topic(t.Schema, t.Name).Name, s.members.OtherNames(t.String(), t.OID)
 	if o := &s.o.Sweep.Format.Router; !o.Unwrapped || o.Sharing.Of(t.Schema, t.Name).HasHeader() {
 		return t // its records name their table

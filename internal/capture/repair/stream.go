@@ -3,7 +3,6 @@ package repair
 import (
 	"context"
 	"errors"
-	"math"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
@@ -30,8 +29,7 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 		s.end(table, rel.OID)
 		s.members.ClearStale(table)
 	case !sent && c.Read != nil && r.Reading && r.Offsets != nil && s.hasKey(rel):
-		// Rows have the highest position of their commit LSN.
-		s.sweeper.Truncated(table, checkpoint.Cut{CommitLSN: c.Read.CommitLSN, Changes: math.MaxUint64})
+		s.sweeper.Truncated(table, sweep.AtRead(c.Read.CommitLSN))
 	case !sent && c.Read == nil:
 		// A whole read may send older rows after the truncate.
 		facts := policy.Facts{KeepsRows: s.keepsRows(), Partial: !p.Whole || !s.schedule.Unfinished(rel.OID)}

@@ -39,7 +39,8 @@ func (s Signal) Resolve(captured []snapshot.Table, matches Matcher) (reads []Rea
 		}
 		read, ok := Read{Table: t}, true
 		if i := slices.IndexFunc(s.conditions, func(c condition) bool { return matches(t, c.tables.match) }); i >= 0 {
-			if read.Condition = s.conditions[i].filter; s.blocking { // its filter is a whole statement
+			read.Condition = s.conditions[i].filter
+			if s.blocking { // its filter is a whole statement
 				read.Condition, ok = sqlcond.OfSelect(read.Condition, t.Schema, t.Name)
 			}
 		}

@@ -157,7 +157,8 @@ func (r *SetAsideList) waitLocked(a SetAside) error {
 // returns ErrHeld.
 func (r *SetAsideList) AddFailed(a SetAside) (held error) {
 	r.update(func() {
-		if held = r.waitLocked(a); held != nil {
+		held = r.waitLocked(a)
+		if held != nil {
 			return
 		}
 		delay := firstRetryDelay

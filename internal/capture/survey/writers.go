@@ -53,7 +53,8 @@ func (s *Surveyor) checkWriters(ctx context.Context, v *Result, tables []replica
 		if err != nil || unknown {
 			w.due = now.Add(writersInterval)
 		}
-		if w.byTopic = byTopic; err != nil { // what was found still counts
+		w.byTopic = byTopic
+		if err != nil { // what was found still counts
 			s.o.Logger.Warn().Err(err).Msg("cannot tell whether other connectors write to the same topics; retrying later")
 		}
 	}
@@ -81,7 +82,8 @@ func (s *Surveyor) writerWarnings(v *Result) []string {
 		}
 		others := s.writers.byTopic[s.TableTopic(t.Schema, t.Name)]
 		if r, _ := ownership.Conflict(s.o.Router, t.Schema, t.Name, others); r != nil {
-			if n++; n == 1 {
+			n++
+			if n == 1 {
 				first = fmt.Sprintf("%s: %s; to resolve: %s", r.What, r.Risk, r.Remedy)
 			}
 		}

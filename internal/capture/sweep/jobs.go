@@ -27,6 +27,17 @@ type Topics interface {
 // Job does slow work. The Sweeper's goroutine must call the function that it returns.
 type Job func(context.Context) (finish func())
 
+// Cancellable returns job, and a function that cancels its context, also before it runs.
+func Cancellable(job Job) (Job, context.CancelFunc) {
+	dropped, cancel := context.WithCancel(context.Background())
+	return func(ctx context.Context) func() {
+		ctx, stop := context.WithCancel(ctx)
+		defer stop()
+		defer context.AfterFunc(dropped, stop)()
+		return job(ctx)
+	}, cancel
+}
+
 // Workers runs Jobs in the background.
 type Workers struct {
 	ctx     context.Context
@@ -46,7 +57,8 @@ func NewWorkers(ctx context.Context, report func(ctx context.Context, finish fun
 // Run starts a job.
 func (w *Workers) Run(job Job) {
 	w.running.Go(func() {
-		if finish := job(w.ctx); w.ctx.Err() == nil {
+		finish := job(w.ctx)
+		if w.ctx.Err() == nil {
 			w.report(w.ctx, finish)
 		}
 	})

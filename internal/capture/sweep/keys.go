@@ -234,7 +234,8 @@ func (k *keys) nextPart() *fold.Part {
 	if k.started {
 		k.part++
 	}
-	if k.started = k.part < fold.Fan; !k.started {
+	k.started = k.part < fold.Fan
+	if !k.started {
 		return nil
 	}
 	return &k.spill.Parts[k.part]
@@ -288,7 +289,10 @@ func (k *keys) search(part *fold.Part) error {
 		if kind == entryOld {
 			live[at] = gone
 			keyBytes += int64(len(gone.key) + len(gone.columns))
-		} else if delete(live, at); kind == entryFresh {
+		} else {
+			delete(live, at)
+		}
+		if kind == entryFresh {
 			freshKeys[at.key], freshRows[gone.row] = struct{}{}, struct{}{}
 		}
 		if keyBytes+int64(liveSize*len(live)+freshSize*len(freshKeys)) > k.memory*2/3 && level < fold.MaxLevel {

@@ -112,13 +112,20 @@ type repair struct {
 
 func (r *repair) authority(kept bool) policy.Authority {
 	return policy.Authority{
-		Approved: r.Approved, Empties: r.Reason == policy.Request || !r.Truncate.IsZero() && !r.readsWhole(),
+		Approved: r.Approved, Empties: r.Reason == policy.Request || Streamed(r.Truncate),
 		Audit: r.only != nil, Asked: r.asked, Kept: kept,
 	}
 }
 
-// readsWhole reports whether Truncate is that of a whole read, rather than the application's.
-func (r *repair) readsWhole() bool { return r.Truncate.Changes == math.MaxUint64 }
+// AtRead returns the place of a read's records. They have the highest position of their commit LSN.
+func AtRead(commit checkpoint.LSN) checkpoint.Cut {
+	return checkpoint.Cut{CommitLSN: commit, Changes: math.MaxUint64}
+}
+
+// Streamed reports whether checkpoint.Repair.Truncate is one of the application, and not that of a whole read.
+func Streamed(truncate checkpoint.Cut) bool {
+	return !truncate.IsZero() && truncate != AtRead(truncate.CommitLSN)
+}
 
 // folding is the state of the sweep that is running.
 type folding struct {
@@ -328,9 +335,10 @@ func (s *Sweeper) listOffsets() {
 			sources = append(sources, s.source(r))
 		}
 	}
-	if s.listing = len(waiting) > 0; !s.listing {
+	if len(waiting) == 0 {
 		return
 	}
+	s.listing = true
 	s.o.Run(func(ctx context.Context) func() {
 		retry := connect.Backoff{Initial: time.Second, Max: time.Minute}
 		for {
@@ -414,26 +422,22 @@ func (s *Sweeper) startFold() {
 
 // run runs work on the keys in the background, and then done, unless the repair has ended meanwhile.
 func (s *Sweeper) run(f *folding, work func(context.Context) error, done func()) {
-	dropped, cancel := context.WithCancel(context.Background())
-	f.busy, f.cancel = true, cancel
-	s.o.Run(func(ctx context.Context) func() {
-		ctx, stop := context.WithCancel(ctx)
-		defer stop()
-		defer context.AfterFunc(dropped, stop)()
+	job, cancel := Cancellable(func(ctx context.Context) func() {
 		err := work(ctx)
 		return func() {
-			cancel()
-			if f.busy = false; f.dropped {
-				return
-			}
-			if err != nil {
+			f.busy = false
+			switch {
+			case f.dropped:
+			case err != nil:
 				s.foldFailed(f, err)
-				return
+			default:
+				s.backoff.Reset()
+				done()
 			}
-			s.backoff.Reset()
-			done()
 		}
 	})
+	f.busy, f.cancel = true, cancel
+	s.o.Run(job)
 }
 
 func (s *Sweeper) catchUp(f *folding) {
@@ -454,7 +458,8 @@ func (s *Sweeper) nextPage(f *folding) {
 		page, err = f.keys.next(s.o.Limits.Page)
 		return err
 	}, func() {
-		if f.page = page; len(page) == 0 {
+		f.page = page
+		if len(page) == 0 {
 			s.foldDone(f)
 		}
 	})
@@ -517,7 +522,8 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 		if _, touched := f.touched[maphash.Bytes(s.seed, gone.key)]; touched {
 			continue
 		}
-		if r.deleted++; gone.twin && !r.Again {
+		r.deleted++
+		if gone.twin && !r.Again {
 			r.Again = true
 			s.store(r)
 		}

@@ -224,7 +224,8 @@ func (a *Auditor) followTables() {
 }
 
 func (a *Auditor) setPhase(t *table, p phase) {
-	if t.phase = p; p == idle {
+	t.phase = p
+	if p == idle {
 		t.result, a.wake = Result{}, true
 		delete(a.active, t.def.String())
 	} else {
@@ -244,10 +245,10 @@ func (a *Auditor) abandon(t *table) {
 		a.endRepair(t)
 		return
 	}
-	j := t.job
-	if t.job = nil; j != nil && len(j.tables) == 1 {
-		j.cancel()
+	if t.job != nil && len(t.job.tables) == 1 {
+		t.job.cancel()
 	}
+	t.job = nil
 	a.setPhase(t, idle)
 }
 
@@ -305,8 +306,7 @@ func (a *Auditor) startJob(l lane) {
 	if len(due) == 0 {
 		return
 	}
-	dropped, cancel := context.WithCancel(context.Background())
-	j, tasks := &job{began: a.now, tables: due, cancel: cancel}, make([]Task, len(due))
+	j, tasks := &job{began: a.now, tables: due}, make([]Task, len(due))
 	for i, t := range due {
 		t.job, t.answers, t.state.Tried = j, l == laneRequests, a.now.UTC().Truncate(time.Second)
 		t.task = a.taskOf(t)
@@ -316,14 +316,9 @@ func (a *Auditor) startJob(l lane) {
 	// The last records of a read or a repair may not be in Kafka yet. Their keys would be repaired a second time.
 	a.jobs[l], j.after = j, a.checkpoints+1
 	a.store(due[0])
-	j.work = func(ctx context.Context) func() {
-		ctx, stop := context.WithCancel(ctx)
-		defer stop()
-		unlink := context.AfterFunc(dropped, stop)
-		defer unlink()
+	j.work, j.cancel = sweep.Cancellable(func(ctx context.Context) func() {
 		results, err := a.compare(ctx, tasks, l != laneRequests)
 		return func() {
-			cancel()
 			a.jobs[l], a.wake = nil, true
 			for i, t := range due {
 				if t.job == j && err != nil {
@@ -333,7 +328,7 @@ func (a *Auditor) startJob(l lane) {
 				}
 			}
 		}
-	}
+	})
 }
 
 // compare runs on a job's goroutine.

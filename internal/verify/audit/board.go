@@ -68,7 +68,8 @@ func describe(differences map[string]int64, examples []Example) string {
 
 // clock formats t in UTC, with its date unless that is today.
 func clock(t, now time.Time) string {
-	if t = t.UTC(); t.Format(time.DateOnly) == now.UTC().Format(time.DateOnly) {
+	t = t.UTC()
+	if t.Format(time.DateOnly) == now.UTC().Format(time.DateOnly) {
 		return t.Format(time.TimeOnly) + " UTC"
 	}
 	return t.Format(time.DateTime) + " UTC"

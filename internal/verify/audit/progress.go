@@ -26,7 +26,8 @@ func Progress(tables []TableStatus, now time.Time) string {
 		case t.Incomplete != "":
 			partly++
 		default:
-			if equal++; t.Equal.Before(oldest) {
+			equal++
+			if t.Equal.Before(oldest) {
 				oldest = t.Equal
 			}
 		}
