@@ -113,7 +113,7 @@ func (cw *CatalogWatcher) checkWaits(
 			listed := slices.ContainsFunc(cw.listed, func(t snapshot.Table) bool { return t.OID == w.OID })
 			if listed && cw.renewer.bound == 0 {
 				released = append(released, w)
-				cw.renewer.renewed.remove(w.OID)
+				cw.renewer.renewed.Delete(w.OID)
 			} else if listed {
 				awaitRenewal = append(awaitRenewal, w)
 			}

@@ -156,7 +156,8 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		o.Keys.Member, o.Keys.Store, g.members.OnKeyChange = g.members.Member, g.members.StoreLayouts, o.OnKeyChange
 	}
 	g.report = plan.NewReporter(g.merger, o.State.snapshotTables, func(s *plan.Status) {
-		if longest := g.Rows.bottleneck.longest(); s.Done+s.Paused < s.Total {
+		longest := g.Rows.bottleneck.longest()
+		if s.Done+s.Paused < s.Total {
 			s.WaitingFor = longest.String()
 		}
 		g.repairs.ShowSweeps(s)
@@ -178,7 +179,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 
 // Start attaches the readers. committed is the LSN of the checkpoint that the session resumes from.
 func (g *Coordinator) Start(readers Readers, committed checkpoint.LSN) {
-	g.Rows.readers = readers
+	g.Rows.attach(readers)
 	if !g.merger.Active() {
 		g.confirmable = committed
 	}
@@ -200,7 +201,7 @@ func (g *Coordinator) Reached(lsn checkpoint.LSN) {
 // delivered before a restart.
 func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now time.Time) (snapshot.Verdict, error) {
 	if c.Relation == nil {
-		g.Rows.pace.changed(now)
+		g.Rows.streamed(now)
 		return snapshot.Emit, nil
 	}
 	if g.signals.isSignal(c) { // even if its table is set aside
@@ -216,7 +217,7 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	}
 	g.members.CheckChange(c, g.o.Planner.Selection.Keys)
 	g.countedCut.check(c)
-	g.Rows.pace.changed(now)
+	g.Rows.streamed(now)
 	if c.Op == replication.OpTruncate {
 		g.partitions.Truncated(c)
 		g.members.Truncated(c)
@@ -251,7 +252,7 @@ func (g *Coordinator) Unfinished(oid uint32) bool { return g.schedule.Unfinished
 func (g *Coordinator) Dispatch(ctx context.Context, now time.Time) error {
 	for more := true; more; {
 		select {
-		case c := <-g.Rows.readers.Chunks():
+		case c := <-g.Chunks():
 			if err := g.HandleChunk(ctx, c, now); err != nil {
 				return err
 			}
@@ -260,15 +261,10 @@ func (g *Coordinator) Dispatch(ctx context.Context, now time.Time) error {
 		}
 	}
 	g.repairs.Dispatch()
-	if !g.merger.Active() {
-		g.Rows.bottleneck = bottleneck{}
+	active := g.Rows.order(now)
+	if !active {
 		g.report.Idle(now)
-		return nil
-	}
-	for o := g.merger.Order(now); o != nil; o = g.merger.Order(now) {
-		g.Rows.readers.Do(o)
-	}
-	if !now.Before(g.entering.quietUntil) {
+	} else if !now.Before(g.entering.quietUntil) {
 		g.report.Reading(now)
 	}
 	return nil
@@ -280,8 +276,7 @@ func (g *Coordinator) Chunks() <-chan *snapshot.Chunk { return g.Rows.readers.Ch
 // HandleChunk passes a chunk to the Merger.
 func (g *Coordinator) HandleChunk(ctx context.Context, c *snapshot.Chunk, now time.Time) error {
 	t := c.Order.Table
-	g.Rows.chunks++
-	err := g.merger.Arrived(c, now)
+	err := g.Rows.arrived(c, now)
 	if err != nil && (g.controls.failRepair(t, err) || g.controls.failRequest(t, err)) {
 		err = nil
 	}
@@ -323,7 +318,8 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	g.partitions.Checkpoint(cp)
 	g.members.Checkpoint(cp)
 	g.bindings.checkpoint(cp)
-	g.Rows.bytes, g.sending = 0, cp.Position
+	g.Rows.endBatch()
+	g.sending = cp.Position
 	// The limit belongs to this progress. A finished table needs no changes to be sent again, but a restart needs them
 	// until the checkpoint shows the table as finished.
 	g.confirmableNext = cp.Position.LSN

@@ -26,10 +26,11 @@ func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
 	if g.renewal.At == 0 || confirmed < g.renewal.At {
 		return nil
 	}
-	g.o.State.renewed.add(slices.DeleteFunc(g.renewal.tables, func(oid uint32) bool {
-		p, _ := g.merger.Known(oid)
-		return p.State != checkpoint.TableWaiting // see releaseBeforeRenewal
-	}))
+	for _, oid := range g.renewal.tables {
+		if p, _ := g.merger.Known(oid); p.State == checkpoint.TableWaiting { // see releaseBeforeRenewal
+			g.o.State.renewed.Store(oid, true)
+		}
+	}
 	return ErrRenewWalsender
 }
 
@@ -45,7 +46,7 @@ func (r *roster) releaseBeforeRenewal(waits []snapshot.Wait, received checkpoint
 		if r.o.Planner.StaleWalsender && !r.o.State.renewed.contains(w.OID) {
 			r.members.ReportStaleWalsender(t, received)
 		}
-		r.o.State.renewed.remove(w.OID)
+		r.o.State.renewed.Delete(w.OID)
 		released = append(released, w)
 	}
 	return released
@@ -111,17 +112,9 @@ func (r *renewer) due(ctx context.Context, db Catalog, visible snapshot.MVCC) (R
 
 // renewedTables is the set of tables for which a new walsender was started. A table stays in it until its read may
 // start, even across later renewals. Otherwise each waiting table would ask for yet another walsender.
-type renewedTables struct{ oids sync.Map }
-
-func (r *renewedTables) add(oids []uint32) {
-	for _, oid := range oids {
-		r.oids.Store(oid, true)
-	}
-}
+type renewedTables struct{ sync.Map }
 
 func (r *renewedTables) contains(oid uint32) bool {
-	_, ok := r.oids.Load(oid)
+	_, ok := r.Load(oid)
 	return ok
 }
-
-func (r *renewedTables) remove(oid uint32) { r.oids.Delete(oid) }

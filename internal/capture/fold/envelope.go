@@ -21,9 +21,7 @@ type Envelope struct {
 // an envelope.
 func ParseEnvelope(value []byte, schemas bool) (e Envelope, ok bool) {
 	if schemas {
-		if value = Member(value, `"payload"`); value == nil {
-			return e, false
-		}
+		value = Member(value, `"payload"`)
 	}
 	var source []byte
 	m := Object(value)
@@ -87,9 +85,7 @@ const deleted, truncated = `"__deleted"`, `{"__truncated":true}`
 // ParseBare reads a value of format.envelope: false: the row itself.
 func ParseBare(value []byte, schemas bool) (e Envelope, ok bool) {
 	if schemas {
-		if value = Member(value, `"payload"`); value == nil {
-			return e, false
-		}
+		value = Member(value, `"payload"`)
 	}
 	switch {
 	case !isObject(value):

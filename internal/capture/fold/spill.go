@@ -153,24 +153,14 @@ func (p *Part) Split(to *Spill, hash func(key []byte) uint64) error {
 	return p.Each(func(entry []byte) error { return to.Add(hash(EntryKey(entry)), entry) })
 }
 
-// Free releases a part's memory and file.
-func (p *Part) Free() error {
-	file := p.file
-	*p = Part{}
-	if file == nil {
-		return nil
-	}
-	if err := file.Close(); err != nil {
-		return fmt.Errorf("close a temporary file: %w", err)
-	}
-	return nil
-}
-
 // Close releases the memory and the files.
 func (s *Spill) Close() error {
 	var errs []error
 	for i := range s.Parts {
-		errs = append(errs, s.Parts[i].Free())
+		if file := s.Parts[i].file; file != nil {
+			errs = append(errs, file.Close())
+		}
+		s.Parts[i] = Part{}
 	}
 	return errors.Join(errs...)
 }

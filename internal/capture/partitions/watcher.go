@@ -44,6 +44,9 @@ func (w *Watcher) IsRoot(oid uint32) bool {
 	return ok
 }
 
+// Settled reports whether the last poll has compared all trees. It is false if there was no table.
+func (w *Watcher) Settled() bool { return w.digest != "" }
+
 // attachedPart is a partition with rows that the stream has not sent.
 type attachedPart struct {
 	name      string

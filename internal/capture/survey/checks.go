@@ -174,14 +174,11 @@ func (s *Surveyor) checkConfigured(ctx context.Context, v *Result) ([]SetAside, 
 }
 
 func (s *Surveyor) findMismatches(ctx context.Context, v *Result) (found []SetAside, err error) {
-	byOID := map[uint32]replication.Table{}
-	for _, t := range v.Selected {
+	byOID := tablesWith(v.Selected, func(t replication.Table) bool {
 		_, keyed := glob.Lookup(s.o.Router.Keys, t.String())
 		_, hidden := v.Columns.Options[t.String()]
-		if (keyed || hidden || s.o.Router.Encoding.Key == schema.String) && !s.isOutbox(t) {
-			byOID[t.OID] = t
-		}
-	}
+		return (keyed || hidden || s.o.Router.Encoding.Key == schema.String) && !s.isOutbox(t)
+	})
 	if len(byOID) == 0 {
 		return nil, nil
 	}
@@ -220,12 +217,9 @@ func (s *Surveyor) findMismatches(ctx context.Context, v *Result) (found []SetAs
 // checkLeaves finds partitioned tables with a partition whose replica identity lacks a column of the record key.
 // A delete from that partition would not identify its row.
 func (s *Surveyor) checkLeaves(ctx context.Context, v *Result) (found []SetAside, err error) {
-	roots := map[uint32]replication.Table{}
-	for _, t := range v.Selected {
-		if t.Partitioned && t.Updatable && !s.isOutbox(t) {
-			roots[t.OID] = t
-		}
-	}
+	roots := tablesWith(v.Selected, func(t replication.Table) bool {
+		return t.Partitioned && t.Updatable && !s.isOutbox(t)
+	})
 	if len(roots) == 0 {
 		return nil, nil
 	}
@@ -281,6 +275,17 @@ func (s *Surveyor) recordKeys(
 		}
 	}
 	return keys, nil
+}
+
+// tablesWith returns the tables that meet a condition, by OID.
+func tablesWith(tables []replication.Table, condition func(replication.Table) bool) map[uint32]replication.Table {
+	found := map[uint32]replication.Table{}
+	for _, t := range tables {
+		if condition(t) {
+			found[t.OID] = t
+		}
+	}
+	return found
 }
 
 func oidsOf(tables map[uint32]replication.Table) []uint32 { return slices.Sorted(maps.Keys(tables)) }

@@ -25,12 +25,9 @@ const (
 
 // checkIdentity finds tables on which the application's UPDATE and DELETE would fail once they are published.
 func (s *Surveyor) checkIdentity(ctx context.Context, v *Result) (found []SetAside, err error) {
-	tables := map[uint32]replication.Table{}
-	for _, t := range v.Selected {
-		if !t.Updatable && !s.isOutbox(t) && !s.o.Publications.KeylessInserts {
-			tables[t.OID] = t
-		}
-	}
+	tables := tablesWith(v.Selected, func(t replication.Table) bool {
+		return !t.Updatable && !s.isOutbox(t) && !s.o.Publications.KeylessInserts
+	})
 	if len(tables) == 0 {
 		return nil, nil
 	}

@@ -18,12 +18,9 @@ func (s *Surveyor) checkKeySent(ctx context.Context, v *Result) (found []SetAsid
 	if err != nil {
 		return nil, err
 	}
-	tables := map[uint32]replication.Table{}
-	for _, t := range v.Selected {
-		if !s.isOutbox(t) && (slices.Contains(generated, t.OID) || len(glob.Value(s.o.Router.Keys, t.String())) > 0) {
-			tables[t.OID] = t
-		}
-	}
+	tables := tablesWith(v.Selected, func(t replication.Table) bool {
+		return !s.isOutbox(t) && (slices.Contains(generated, t.OID) || len(glob.Value(s.o.Router.Keys, t.String())) > 0)
+	})
 	if len(tables) == 0 {
 		return nil, nil
 	}

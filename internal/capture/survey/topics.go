@@ -19,12 +19,9 @@ func (s *Surveyor) checkTopics(ctx context.Context, v *Result) (found []SetAside
 			topics[s.o.Router.TableTopic(t.Schema, t.Name)]++
 		}
 	}
-	shared := map[uint32]replication.Table{}
-	for _, t := range tables {
-		if topics[s.o.Router.TableTopic(t.Schema, t.Name)] > 1 {
-			shared[t.OID] = t
-		}
-	}
+	shared := tablesWith(tables, func(t replication.Table) bool {
+		return topics[s.o.Router.TableTopic(t.Schema, t.Name)] > 1
+	})
 	if len(shared) > 0 {
 		if v.Keys, err = s.recordKeys(ctx, v, shared); err != nil {
 			return nil, err

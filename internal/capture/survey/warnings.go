@@ -84,12 +84,9 @@ func (s *Surveyor) statusWarnings(all []Warning) (shown []problem.Problem) {
 
 // identityWarnings names the published partitioned tables whose new partitions get no replica identity.
 func identityWarnings(ctx context.Context, v *Result, published []replication.Table) (warnings []Warning, err error) {
-	roots := map[uint32]replication.Table{}
-	for _, t := range published {
-		if t.Partitioned && t.Identity != replication.IdentityDefault {
-			roots[t.OID] = t
-		}
-	}
+	roots := tablesWith(published, func(t replication.Table) bool {
+		return t.Partitioned && t.Identity != replication.IdentityDefault
+	})
 	if len(roots) == 0 {
 		return nil, nil
 	}
