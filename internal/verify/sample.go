@@ -1,51 +1,34 @@
 package verify
 
-import "container/heap"
+import "slices"
 
 // sample selects the n keys with the smallest hashes, so that both sides select the same ones. If n is 0, it
 // selects all.
 type sample struct {
-	n   int
-	top hashes
-}
-
-// hashes is a max-heap.
-type hashes []uint64
-
-func (h hashes) Len() int           { return len(h) }
-func (h hashes) Less(i, j int) bool { return h[i] > h[j] }
-func (h hashes) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-
-// Push implements heap.Interface.
-func (h *hashes) Push(x any) { *h = append(*h, x.(uint64)) }
-
-// Pop implements heap.Interface.
-func (h *hashes) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
+	n          int
+	candidates []uint64 // fewer than 2n
+	largest    uint64   // that can still be selected; valid if full
+	full       bool
 }
 
 // offer adds a candidate and reports whether it may end up in the sample.
 func (s *sample) offer(hash uint64) bool {
-	switch {
-	case s.n <= 0:
-		return true
-	case len(s.top) < s.n:
-		heap.Push(&s.top, hash)
-	case hash > s.top[0]:
-		return false
-	case hash < s.top[0]:
-		s.top[0] = hash
-		heap.Fix(&s.top, 0)
+	if s.n <= 0 || s.full && hash >= s.largest {
+		return s.n <= 0 || hash == s.largest
+	}
+	s.candidates = append(s.candidates, hash)
+	if len(s.candidates)/2 >= s.n {
+		s.threshold()
 	}
 	return true
 }
 
-// threshold returns the largest selected hash and whether keys may have been excluded.
+// threshold returns the largest selected hash and whether keys may have been excluded. It drops the other candidates.
 func (s *sample) threshold() (hash uint64, sampled bool) {
-	if s.n <= 0 || len(s.top) < s.n {
+	if s.n <= 0 || len(s.candidates) < s.n {
 		return ^uint64(0), false
 	}
-	return s.top[0], true
+	slices.Sort(s.candidates)
+	s.candidates, s.largest, s.full = s.candidates[:s.n], s.candidates[s.n-1], true
+	return s.largest, true
 }
