@@ -92,6 +92,7 @@ func (b *bench) newLoop() *loop {
 	tables, err := capture.NewCoordinator(b.t.Context(), b.cp, b.config.slotLSN, capture.Options{
 		Planner: &capture.Planner{Selection: selection}, Hidden: &capture.HiddenColumns{},
 		State: capture.NewState(nil, zerolog.Nop()), Limits: b.config.limits, Logger: zerolog.Nop(),
+		Topic: func(_, _ string) checkpoint.Topic { return checkpoint.Topic{} },
 	})
 	b.check(err)
 	tables.Start(b, b.cp.Position.LSN)
