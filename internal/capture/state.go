@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/verify/audit"
@@ -19,7 +20,7 @@ import (
 // State is what the process keeps about tables across sessions. Its exported members are safe for concurrent use.
 type State struct {
 	SetAside *survey.SetAsideList
-	Warnings *plan.Warnings
+	Warnings *membership.Warnings
 	Audit    *audit.Board
 
 	snapshot       atomic.Pointer[plan.Status]
@@ -40,7 +41,7 @@ type State struct {
 // NewState returns an empty State. It registers its metrics with reg, if not nil.
 func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 	s := &State{
-		Warnings:    &plan.Warnings{},
+		Warnings:    &membership.Warnings{},
 		Audit:       audit.NewBoard(reg),
 		orderLogged: map[uint32]bool{},
 		unfilled:    map[uint32]string{},
@@ -103,11 +104,6 @@ func (s *State) Captured() map[string]int64 {
 }
 
 // Stale returns a warning for each reason why a topic may not match its table.
-func (s *State) Stale() (list []problem.Problem) {
-	s.Warnings.Each(func(table, text string) {
-		list = append(list, problem.Problem{Code: problem.Stale, Warning: true, Tables: []string{table}, Text: text})
-	})
-	return list
-}
+func (s *State) Stale() []problem.Problem { return s.Warnings.Problems() }
 
 func (s *State) setTableCount(state string, n int) { s.tables.WithLabelValues(state).Set(float64(n)) }

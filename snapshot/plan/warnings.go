@@ -18,7 +18,6 @@ const maxWarnings = 10
 type Warnings struct {
 	mu     sync.Mutex
 	tables map[uint32][]string
-	names  map[uint32]string
 }
 
 // Addf adds a warning about a table, unless the table already has that warning.
@@ -55,29 +54,12 @@ func (w *Warnings) Clear(table uint32) {
 
 // List returns all warnings, ordered by table OID.
 func (w *Warnings) List() (list []string) {
-	w.Each(func(_, text string) { list = append(list, text) })
-	return list
-}
-
-// SetName records the name under which Each reports a table.
-func (w *Warnings) SetName(table uint32, name string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.names == nil {
-		w.names = map[uint32]string{}
-	}
-	w.names[table] = name
-}
-
-// Each calls f for all warnings, in the order of List. f must not use w.
-func (w *Warnings) Each(f func(table, text string)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, table := range slices.Sorted(maps.Keys(w.tables)) {
-		for _, text := range w.tables[table] {
-			f(w.names[table], text)
-		}
+		list = append(list, w.tables[table]...)
 	}
+	return list
 }
 
 // Tables returns the number of tables that have a warning.

@@ -141,8 +141,7 @@ func (m *Tracker) show(table string, visible bool) {
 		return
 	}
 	for _, mark := range now.marks {
-		m.warnings.SetName(now.oid, table)
-		m.warnings.Addf(now.oid, "%s", mark.Text)
+		m.warnings.add(now.oid, table, mark.Text)
 	}
 	m.shown[table] = now
 }

@@ -8,11 +8,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 func TestMarksOfOneKindAreLimitedAndOnlyOlderOnesEndWithARepair(t *testing.T) {
-	var status plan.Warnings
+	var status Warnings
 	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"s.a": {OID: 1, Reread: "from format 1.2"}}}
 	m := NewTracker(cp, nil, &status, zerolog.Nop())
 	for i := range maxMarksOfKind + 2 {
@@ -20,6 +19,11 @@ func TestMarksOfOneKindAreLimitedAndOnlyOlderOnesEndWithARepair(t *testing.T) {
 	}
 	if got, want := status.List(), []string{missedText("s.a", "from format 1.2"), "2", "3", "4", "5", "6"}; !slices.Equal(got, want) {
 		t.Errorf("the status has %q, want %q", got, want)
+	}
+	for _, p := range status.Problems() {
+		if !slices.Equal(p.Tables, []string{"s.a"}) {
+			t.Errorf("warning %q is about %q, want s.a", p.Text, p.Tables)
+		}
 	}
 	m.BeginRepair("s.a")
 	m.MarkStale("s.a", 1, "later", "later")

@@ -25,7 +25,7 @@ import (
 //     An earlier change in the stream may have been undone by a change that the stream missed.
 type Tracker struct {
 	schedule *plan.Schedule
-	warnings *plan.Warnings
+	warnings *Warnings
 	log      zerolog.Logger
 	rules    Rules // of its Watcher
 
@@ -52,7 +52,7 @@ type Tracker struct {
 }
 
 // NewTracker resumes from a checkpoint. A checkpoint of a release without members supplies only names and OIDs.
-func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, w *plan.Warnings, log zerolog.Logger) *Tracker {
+func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, w *Warnings, log zerolog.Logger) *Tracker {
 	m := &Tracker{
 		schedule: s, warnings: w, log: log, doubts: true,
 		known: maps.Clone(cp.Members), cleanPoll: cp.LastPoll, lastPoll: cp.LastPoll,
