@@ -245,7 +245,7 @@ func (t *Tracker) unreleased(f forest, lost map[uint32]checkpoint.Doubt) map[uin
 func (t *Tracker) findOriginals(f forest, allSent bool) *likeness {
 	l := &likeness{
 		byColumn: map[string][]int{}, byTopic: map[string][]original{}, sent: map[string][]shape{},
-		kinds: map[string][]string{},
+		kinds: map[string][]string{}, rows: map[string]bool{},
 	}
 	for _, oid := range slices.Sorted(maps.Keys(f.tables)) {
 		b, h, o := f.tables[oid], f.hidden[oid], original{shape: f.shapeOf(oid)}
@@ -255,6 +255,9 @@ func (t *Tracker) findOriginals(f forest, allSent bool) *likeness {
 			o.why = LikeExcluded
 		case b.Filter != "":
 			o.why = LikeFiltered
+		}
+		if o.why != "" {
+			l.rows[b.String()] = true
 		}
 		if o.why != "" && len(o.columns) > 0 && l.add(o) {
 			b.Columns = joinNames(o.columns)

@@ -232,6 +232,22 @@ func TestProtectionThroughEditsAndOverlappingPatterns(t *testing.T) {
 			{excluded: "!tz.*", tables: database{1: "tz.pay id who sum", 2: "tx.pay id who sum"}},
 			{excluded: "!tz.* t*.*", tables: database{9: "ty.pay id who sum"}}, {excluded: "!tz.* t*.* ty.*"},
 		}, "sent"},
+		{"a listed tenant copies a table that every tenant excludes", []step{
+			{excluded: "!t*.pay t*.* ty.*", tables: database{1: "tx.pay id who sum", 2: "ty.pay id who sum", 3: "ty.t x"}},
+			{excluded: "!t*.pay t*.* ty.*", tables: database{9: "ty.bak id who sum"}},
+		}, LikeExcluded},
+		{"a listed tenant copies a table that every tenant filters", []step{
+			{excluded: "t*.* ty.*", filtered: []string{"t*.pay"}, tables: database{1: "tx.pay id who sum", 2: "ty.pay id who sum"}},
+			{excluded: "t*.* ty.*", filtered: []string{"t*.pay"}, tables: database{9: "ty.bak id who sum"}},
+		}, LikeFiltered},
+		{"a listed tenant copies a table that is no tenant's", []step{
+			{excluded: "!a.pay t*.* ty.*", tables: database{1: "a.pay id who sum", 2: "ty.t x"}},
+			{excluded: "!a.pay t*.* ty.*", tables: database{9: "ty.bak id who sum"}},
+		}, LikeExcluded},
+		{"a listed tenant is made from a template", []step{
+			{excluded: "!a.* t*.* ty.*", tables: database{1: "a.pay id who sum", 2: "b.t x"}},
+			{excluded: "!a.* t*.* ty.*", tables: database{9: "ty.pay id who sum"}},
+		}, "sent"},
 		{"a copy in a schema that is listed", []step{
 			{excluded: "!a.pay a.* b.*", tables: database{1: "a.pay id who sum", 2: "a.t x"}},
 			{excluded: "!a.pay a.* b.*", tables: database{9: "b.pay id who sum"}},

@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -88,11 +89,8 @@ func (t *Tracker) decided(f forest, s shape, d checkpoint.Doubt) bool {
 	hidden := !inherited && slices.Contains(r.Hidden, name) && !slices.ContainsFunc(r.Wants(name), func(want string) bool {
 		return glob.IsPattern(want) && !slices.ContainsFunc(known, func(c string) bool { return glob.Match(want, c) })
 	})
-	// A schema that is listed beside a pattern for tenants is one of them, and no copy of another schema.
-	tenant := slices.Contains(r.Patterns, s.table.Schema+".*") && !strings.HasPrefix(d.Of, s.table.Schema+".") &&
-		slices.ContainsFunc(r.families(s.table.Schema), glob.IsPattern)
 	switch filtered := slices.Contains(r.Filtered, name); {
-	case r.names(s.table), tenant && (d.Why == LikeExcluded || d.Why == LikeFiltered):
+	case r.names(s.table), (d.Why == LikeExcluded || d.Why == LikeFiltered) && t.ofOtherTenant(f, s, d.Of):
 		return true
 	case d.Why == WasExcluded, d.Why == LikeExcluded:
 		return hidden || filtered
@@ -103,6 +101,18 @@ func (t *Tracker) decided(f forest, s shape, d checkpoint.Doubt) bool {
 	return hidden || r.Hides != nil && !slices.ContainsFunc(columns, func(column string) bool {
 		return !r.Hides(name, column) || !slices.Contains(s.columns, column)
 	})
+}
+
+// ofOtherTenant reports whether s is in a schema that is listed beside a pattern for tenants, and the protected table is
+// only another tenant's or a template's. That table stands for its namesakes too, and s may copy the one beside it.
+func (t *Tracker) ofOtherTenant(f forest, s shape, protected string) bool {
+	r, mine := t.rules, s.table.Schema
+	theirs, table, _ := strings.Cut(protected, ".")
+	return slices.Contains(r.Patterns, mine+".*") && mine != theirs &&
+		!cmp.Or(f.likeness, &likeness{}).rows[mine+"."+table] &&
+		slices.ContainsFunc(r.families(mine), func(family string) bool {
+			return glob.IsPattern(family) && (glob.Match(family, theirs) || r.explicit(theirs, ""))
+		})
 }
 
 // harmless reports whether a table without o's kind of protection accounts for the likeness of s.

@@ -32,6 +32,7 @@ type likeness struct {
 	byTopic   map[string][]original
 	sent      map[string][]shape  // captured tables, by their columns
 	kinds     map[string][]string // the names of the originals that are equal in all else
+	rows      map[string]bool     // the names of all excluded and filtered tables
 }
 
 // size is the number of originals. l may be nil.
