@@ -44,8 +44,7 @@ func (h *HiddenColumns) check(ctx context.Context, rel *replication.Relation, tx
 	if checked[rel.OID] == rel {
 		return nil
 	}
-	if h.Existing || len(glob.All(h.Columns.Options, rel.Schema+"."+rel.Name)) > 0 || h.hasEntry(rel.OID) ||
-		lookup.HasPartitioned(h.Columns.Bound) {
+	if h.Existing || h.mayApply(rel) {
 		if txn != nil {
 			if err := h.waitForDDL(rel, txn.XID); err != nil {
 				return err
@@ -62,7 +61,7 @@ func (h *HiddenColumns) check(ctx context.Context, rel *replication.Relation, tx
 }
 
 func (h *HiddenColumns) waitForDDL(rel *replication.Relation, xid checkpoint.XID) error {
-	if visible, err := h.Lookup.WaitForDDL(rel.OID, xid); err != nil || visible {
+	if visible, err := h.Lookup.WaitForDDL(rel.OID, xid); err != nil || visible || !h.needsCatalog(rel) {
 		return err
 	}
 	return &checkpoint.Refusal{
@@ -70,6 +69,19 @@ func (h *HiddenColumns) waitForDDL(rel *replication.Relation, xid checkpoint.XID
 		Risk:   "if it renamed a hidden column, its values would be sent in clear",
 		Remedy: "check that the servers in synchronous_standby_names are running",
 	}
+}
+
+// needsCatalog reports whether rows must wait for the DDL of their own transaction. If that made their table a partition
+// of a new one with an entry, the entry goes by the names in these rows.
+func (h *HiddenColumns) needsCatalog(rel *replication.Relation) bool {
+	for _, entries := range []map[string]router.ColumnOptions{h.Configured, h.Columns.Options} {
+		for _, o := range entries {
+			if slices.ContainsFunc(rel.Columns, func(c replication.Column) bool { return o.Hides(c.Name) }) {
+				return true
+			}
+		}
+	}
+	return h.mayApply(rel)
 }
 
 // CheckNames returns ErrHiddenRenamed if a hidden column or its table was renamed since the session started.
@@ -113,14 +125,14 @@ func (h *HiddenColumns) omits(rel *replication.Relation, column int) bool {
 	return o.Hides(name) && !masked
 }
 
-// hasEntry reports whether source.columns has an entry for the table.
-func (h *HiddenColumns) hasEntry(oid uint32) bool {
+// mayApply reports whether source.columns has an entry for the table, or for one that it may be a partition of.
+func (h *HiddenColumns) mayApply(rel *replication.Relation) bool {
 	for _, tables := range h.Columns.Bound {
-		if slices.ContainsFunc(tables, func(t checkpoint.HiddenTable) bool { return t.OID == oid }) {
+		if slices.ContainsFunc(tables, func(t checkpoint.HiddenTable) bool { return t.OID == rel.OID || t.Partitioned }) {
 			return true
 		}
 	}
-	return false
+	return len(glob.All(h.Columns.Options, rel.Schema+"."+rel.Name)) > 0
 }
 
 // HidesKey returns the function for plan.Selection.HidesKey.
