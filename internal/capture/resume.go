@@ -127,6 +127,9 @@ func (r *roster) resumeTable(
 	if inBacklog := stored && p.State != checkpoint.TableDone && p.Request == nil; r.members.HasGap(t) && !inBacklog {
 		return r.recoverEvents(ctx, t)
 	}
+	if !stored {
+		r.markWithheld(t)
+	}
 	switch wanted := r.o.Planner.Selection.Wanted(t); {
 	case plan.MustFinish(p) && !wanted:
 		r.o.Logger.Warn().Str("table", t.String()).
@@ -179,8 +182,16 @@ func (r *roster) resumeTable(
 
 // skipSnapshot records a table in snapshot.exclude as done, so that it is not read when it leaves that list.
 func (r *roster) skipSnapshot(t snapshot.Table) {
-	if !r.o.Planner.Selection.Never && !t.Outbox {
+	if s := r.o.Planner.Selection; (!s.Never || s.Waited != nil && s.Waited(t.OID)) && !t.Outbox {
 		r.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableDone})
+	}
+}
+
+// markWithheld warns if a table has waited for a decision, and its first read does not supply all of its rows.
+func (r *roster) markWithheld(t snapshot.Table) {
+	s := r.o.Planner.Selection
+	if s.Waited != nil && s.Waited(t.OID) && !t.Outbox && (!s.Wanted(t) || s.FirstRows(t) != "") {
+		r.members.Missed(t, "it has waited for a decision, and is under snapshot.exclude or snapshot.rows")
 	}
 }
 

@@ -26,7 +26,7 @@ func (r *roster) addNewTables() (newOutbox bool) {
 		if _, known := r.merger.Known(t.OID); known || r.members.AwaitsReread(t.OID) {
 			continue
 		}
-		if !r.o.Planner.Selection.Wanted(t) {
+		if r.markWithheld(t); !r.o.Planner.Selection.Wanted(t) {
 			r.skipSnapshot(t)
 			continue
 		}

@@ -52,6 +52,8 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 // The configuration, which applies from the next start:
 //
 //	limit ROWS
+//	first-rows T  T has an entry in snapshot.rows
+//	waited        every table has waited for a decision in the configuration
 //	postgres-14   its walsender may skip an attached partition
 //	comparisons   tables in doubt are compared with their topics; otherwise they are read at once
 //	never, exclude T..., skip-truncates, no-truncates (format.debezium.truncates: none)
@@ -107,6 +109,7 @@ type script struct {
 	changes []replication.Change // of the open transaction
 
 	snapshots plan.Options
+	waited    func(oid uint32) bool
 	skip      []replication.Op
 	compare   repair.Compare
 	version14 bool
@@ -187,6 +190,10 @@ func (s *script) configure(name string, args []string) bool {
 		s.snapshots.Never = true
 	case "exclude":
 		s.snapshots.Exclude = func(_, table string) bool { return slices.Contains(args, table) }
+	case "first-rows":
+		s.snapshots.Conditions = map[string]string{"s." + args[0]: "true"}
+	case "waited":
+		s.waited = func(uint32) bool { return true }
 	case "no-truncates":
 		s.format.Debezium = &router.DebeziumOptions{Truncates: router.TruncatesNone}
 	case "bare":
@@ -302,7 +309,7 @@ func (s *script) startSession() {
 	cp, log := s.load(), zerolog.New(s)
 	s.db.selection = &plan.Selection{
 		Options: s.snapshots, Match: func(string, string) bool { return true },
-		HidesKey: HidesKey(lookup.Columns{}, false, nil), SetAside: s.state.SetAside.OIDs,
+		HidesKey: HidesKey(lookup.Columns{}, false, nil), SetAside: s.state.SetAside.OIDs, Waited: s.waited,
 	}
 	planner := &Planner{Selection: s.db.selection, State: s.state, Checkpoint: cp, Logger: log, Scripted: s.db}
 	planner.SkipsAttached = s.version14
