@@ -11,14 +11,14 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 )
 
-// leavesSQL selects the table %[1]d, or its partitions. A leaf is usable if its updates are in the WAL, and the role
-// can read it by its own name. A query on the root would scan the same pages of every partition.
+// leavesSQL selects the table %[1]d, or its partitions. The updates of a logged leaf are in the WAL. The role can
+// read a readable one by its own name. A query on the root scans the same pages of every partition.
 const leavesSQL = `
 WITH leaf AS (
   SELECT c.oid, pg_catalog.pg_relation_filenode(c.oid) AS file,
-         c.relam = ` + heap + ` AND c.relpersistence = 'p' AND pg_catalog.has_table_privilege(c.oid, 'SELECT')
-           AND pg_catalog.has_schema_privilege(c.relnamespace, 'USAGE')
-           AND NOT pg_catalog.row_security_active(c.oid) AS usable
+         c.relam = ` + heap + ` AND c.relpersistence = 'p' AS logged,
+         pg_catalog.has_table_privilege(c.oid, 'SELECT') AND pg_catalog.has_schema_privilege(c.relnamespace, 'USAGE')
+           AND NOT pg_catalog.row_security_active(c.oid) AS readable
     FROM pg_catalog.pg_class c
    WHERE c.relkind <> 'p' AND c.oid = ANY (ARRAY(SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_tree(%[1]d)
                                                  UNION SELECT %[1]d::pg_catalog.oid))
@@ -40,7 +40,7 @@ func (w *reader) choosesPages(o *Order, d *description) (bool, error) {
 		return false, nil
 	}
 	names := listOf(d.keys, func(k keyColumn) string { return Literal(k.Name) })
-	results, err := w.simple(fmt.Sprintf(leavesSQL+" SELECT bool_and(usable), "+thrashesSQL+
+	results, err := w.simple(fmt.Sprintf(leavesSQL+" SELECT bool_and(logged AND readable), "+thrashesSQL+
 		", sum(pg_catalog.pg_relation_size(oid)) FROM leaf", o.Table.OID, names,
 		Literal(d.table.Schema), Literal(d.table.Name), d.table.Partitioned, len(d.keys)))
 	if err != nil {
@@ -66,36 +66,31 @@ func (w *reader) choosesPages(o *Order, d *description) (bool, error) {
 	return plans[0].Plan.Cost > size/pageSize, err
 }
 
-// findFile returns the first leaf from the order's on that has pages, and its name. See Chunk.Pages.
-func (w *reader) findFile(o *Order, d *description) (found checkpoint.PageRange, name string, err error) {
-	results, err := w.simple(fmt.Sprintf(leavesSQL+`
-SELECT pg_catalog.json_build_object('leaf', oid::int8, 'file', CASE WHEN usable AND %[3]t THEN file::int8 END, 'to',
-         (pg_catalog.pg_relation_size(oid) / pg_catalog.current_setting('block_size')::int8) << %[4]d),
-       oid::pg_catalog.regclass
-  FROM leaf WHERE oid >= %[2]d::pg_catalog.oid AND pg_catalog.pg_relation_size(oid) > 0 ORDER BY oid LIMIT 1`,
-		o.Table.OID, o.Pages.Leaf, d.updates, itemBits))
-	if err != nil || len(results[0].Rows) == 0 {
-		return found, "", err
-	}
-	row := results[0].Rows[0]
-	err = json.Unmarshal(row[0], &found)
-	return found, string(row[1]), err
-}
-
-// pagesSQL returns the query of an order for pages. If it finds another file, it sets c.Pages and returns "".
+// pagesSQL returns the query of an order for pages. It finds the first leaf from the order's on that has pages. If that
+// is another file, it sets c.Pages and returns "". A partition that was created without a grant is read through the
+// root, because key order would repeat every row.
 func (w *reader) pagesSQL(c *Chunk, d *description, limit int) (string, error) {
 	o := c.Order
-	found, name, err := w.findFile(o, d)
+	results, err := w.simple(fmt.Sprintf(leavesSQL+`
+SELECT pg_catalog.json_build_object('leaf', oid::int8, 'file', CASE WHEN logged AND %[3]t THEN file::int8 END, 'to',
+         (pg_catalog.pg_relation_size(oid) / pg_catalog.current_setting('block_size')::int8) << %[4]d),
+       CASE WHEN readable AND oid <> %[1]d::pg_catalog.oid THEN oid::pg_catalog.regclass END
+  FROM leaf WHERE oid >= %[2]d::pg_catalog.oid AND pg_catalog.pg_relation_size(oid) > 0 ORDER BY oid LIMIT 1`,
+		o.Table.OID, o.Pages.Leaf, d.updates, itemBits))
+	var found checkpoint.PageRange
+	if err == nil && len(results[0].Rows) > 0 {
+		row := results[0].Rows[0]
+		d.leaf, err = string(row[1]), json.Unmarshal(row[0], &found)
+	}
 	if err != nil {
 		return "", err
 	}
-	d.leaf = name
 	if found.File != 0 && found.File == o.Pages.File && found.Leaf == o.Pages.Leaf {
 		return d.placesSQL(o, *o.Pages, limit), nil
 	}
 	c.Pages, c.Last = &found, true
 	if found.File != 0 { // a truncate may follow this chunk, so it must prove that rows can be read
-		_, err = w.simple(d.placesSQL(o, checkpoint.PageRange{To: 1 << itemBits}, 1))
+		_, err = w.simple(d.placesSQL(o, checkpoint.PageRange{Leaf: found.Leaf, To: 1 << itemBits}, 1))
 	}
 	return "", err
 }
@@ -113,6 +108,9 @@ func (d *description) placesSQL(o *Order, r checkpoint.PageRange, limit int) str
 	const item = 1<<itemBits - 1
 	within := fmt.Sprintf("ctid OPERATOR(pg_catalog.>=) '(%d,%d)' AND ctid OPERATOR(pg_catalog.<) '(%d,%d)'",
 		r.From>>itemBits, r.From&item, r.To>>itemBits, r.To&item)
+	if d.table.Partitioned && d.leaf == "" {
+		within += fmt.Sprintf(" AND tableoid OPERATOR(pg_catalog.=) '%d'", r.Leaf)
+	}
 	return "SET LOCAL synchronize_seqscans = off; SET LOCAL enable_tidscan = on; SET LOCAL enable_seqscan = off; " +
 		d.selectSQL(o, within, tail)
 }

@@ -9,6 +9,52 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
+// readPages reads the table t in physical order, and runs a statement after the first row. It counts the reads by key.
+func (s *stand) readPages(where, meanwhile string) (reads map[string]int, total int) {
+	s.t.Helper()
+	m := NewMerger(Options{ChunkRows: 50, ChunkBytes: 1 << 20, Readers: 1, Order: orderPhysical}, 0)
+	table := s.mustTable("public.t")
+	table.Where = where
+	m.Add(table, checkpoint.TableProgress{State: checkpoint.TablePending})
+	reads = map[string]int{}
+	for m.Active() {
+		c := s.do(m.Order(time.Now()))
+		m.Reached(c.LSN)
+		if err := m.Arrived(c, time.Now()); err != nil {
+			s.t.Fatal(err)
+		}
+		for row, ok := m.Next(); ok; row, ok = m.Next() {
+			reads[string(row.Tuple[0].Text)]++
+			if total++; total == 1 {
+				s.Exec(meanwhile)
+			}
+		}
+	}
+	return reads, total
+}
+
+func TestAConditionOnPagesMayNameTheSchema(t *testing.T) {
+	s := mustStand(t, 18, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 100)")
+	if _, total := s.readPages("public.t.id > 10", "SELECT"); total != 90 {
+		t.Errorf("%d reads, want 90", total)
+	}
+}
+
+// GRANT ON ALL TABLES does not cover a later partition.
+func TestANewPartitionWithoutAGrantRepeatsNoRow(t *testing.T) {
+	for _, major := range []int{14, 18} {
+		s := mustStand(t, major, `CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id);
+CREATE TABLE old PARTITION OF t FOR VALUES FROM (1) TO (501); INSERT INTO t SELECT generate_series(1, 500)`)
+		s.Exec("GRANT SELECT ON ALL TABLES IN SCHEMA public TO pg_monitor")
+		s.readers = s.mustReaders(s.DSN()+"&role=pg_monitor", 1)
+		reads, total := s.readPages("",
+			"CREATE TABLE new PARTITION OF t DEFAULT; INSERT INTO t SELECT generate_series(501, 999)")
+		if len(reads) != 999 || total != 999 {
+			t.Errorf("PostgreSQL %d: %d reads of %d keys, want each of 999 once", major, total, len(reads))
+		}
+	}
+}
+
 func TestPagesOfPartitionsAreReadAndARewrittenOneAgain(t *testing.T) {
 	for _, major := range []int{14, 18} {
 		s := mustStand(t, major, `CREATE TABLE t (id int PRIMARY KEY, note text) PARTITION BY RANGE (id);
@@ -16,24 +62,7 @@ CREATE TABLE empty PARTITION OF t FOR VALUES FROM (-9) TO (0);
 CREATE TABLE "Low" PARTITION OF t FOR VALUES FROM (0) TO (500);
 CREATE TABLE high (note text, id int NOT NULL); ALTER TABLE t ATTACH PARTITION high DEFAULT;
 INSERT INTO t SELECT g, repeat('x', 200) FROM generate_series(1000, 1, -1) g`)
-		m := NewMerger(Options{ChunkRows: 50, ChunkBytes: 1 << 20, Readers: 1, Order: orderPhysical}, 0)
-		table := s.mustTable("public.t")
-		table.Where = "t.id <> 7"
-		m.Add(table, checkpoint.TableProgress{State: checkpoint.TablePending})
-		reads, total := map[string]int{}, 0
-		for m.Active() {
-			c := s.do(m.Order(time.Now()))
-			m.Reached(c.LSN)
-			if err := m.Arrived(c, time.Now()); err != nil {
-				t.Fatal(err)
-			}
-			for row, ok := m.Next(); ok; row, ok = m.Next() {
-				reads[string(row.Tuple[0].Text)]++
-				if total++; total == 1 {
-					s.Exec(`CLUSTER "Low" USING "Low_pkey"`)
-				}
-			}
-		}
+		reads, total := s.readPages("t.id <> 7", `CLUSTER "Low" USING "Low_pkey"`)
 		if len(reads) != 999 || total != 999+50 || reads["499"] != 2 {
 			t.Errorf("PostgreSQL %d: %d reads of %d keys; want 999 keys, and the first chunk twice", major, total, len(reads))
 		}
@@ -75,7 +104,7 @@ func TestAutoReadsByKeyIfAConditionNeedsFewPages(t *testing.T) {
 	}
 }
 
-// In physical order, each skipped update causes another read of its row, even outside of snapshot.rows.
+// In physical order, each skipped insert or update causes another read of its row, even outside of snapshot.rows.
 func TestATableWhoseUpdatesAreSkippedIsReadByKey(t *testing.T) {
 	all, first := []replication.Op{replication.OpUpdate}, func(Table) string { return "n > 10" }
 	listed, unlisted := func(Table) bool { return true }, func(Table) bool { return false }
@@ -84,6 +113,7 @@ func TestATableWhoseUpdatesAreSkippedIsReadByKey(t *testing.T) {
 		pages bool
 	}{
 		"skip":                     {Options{Order: orderAuto, Skip: all}, false},
+		"skipped inserts":          {Options{Order: orderAuto, Skip: []replication.Op{replication.OpCreate}}, false},
 		"skip-unchanged":           {Options{Order: orderAuto, MaySkip: listed}, false},
 		"of another table":         {Options{Order: orderAuto, MaySkip: unlisted, FirstRows: first}, true},
 		"asked for":                {Options{Order: orderPhysical, Skip: all, MaySkip: listed}, true},

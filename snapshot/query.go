@@ -133,7 +133,10 @@ func (d *description) selectSQL(o *Order, condition, tail string) string {
 	var list []string
 	from := d.table.ref().from()
 	if d.leaf != "" {
-		list, from = append(list, "ctid"), "ONLY "+d.leaf+" AS "+quote(d.table.Name)
+		from = "ONLY " + d.leaf + " AS " + quote(d.table.Name)
+	}
+	if o.Pages != nil {
+		list = append(list, "ctid")
 	}
 	if d.xmin {
 		list = append(list, "xmin")

@@ -32,7 +32,7 @@ type description struct {
 	unbroken bool   // see Chunk.Unbroken
 	xmin     bool   // read each row's xmin
 	updates  bool   // the stream has all updates
-	leaf     string // the quoted table or partition whose pages are read, with their ctids; empty in key order
+	leaf     string // the quoted partition whose pages are read, if it is read by its own name
 	// identity holds the key columns for an OrderKeys.
 	identity []keyColumn
 }
