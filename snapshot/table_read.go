@@ -60,10 +60,7 @@ func (t *table) order(now time.Time) *Order {
 }
 
 func (t *table) rereadOrder() *Order {
-	n := min(len(t.rereadKeys), rereadsPerOrder)
-	if t.rereadLimit > 0 {
-		n = min(n, t.rereadLimit)
-	}
+	n := min(len(t.rereadKeys), cmp.Or(t.rereadLimit, rereadsPerOrder))
 	o := &Order{Kind: OrderKeys, Key: t.identity(), Keys: slices.Clone(t.rereadKeys[:n])}
 	t.limits(o)
 	return o
