@@ -44,7 +44,9 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.merger.Saw(u.Visible)
 	}
 	if u.polled {
-		maps.Copy(u.aside, g.o.State.SetAside.OIDs()) // a table may have been set aside since the poll
+		// A table may have failed since the poll. What a later survey has found comes with that survey's poll, or the
+		// table could return before any poll has missed it.
+		maps.Copy(u.aside, g.o.State.SetAside.Failed())
 		isAside := func(t snapshot.Table) bool { return u.aside[t.OID] }
 		g.roster.replaceAside(u.aside)
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)

@@ -286,6 +286,10 @@ func (s *sim) vandalize(t *simTable) {
 	if !s.audited() || s.harsh || k == nil || k.written.IsZero() || k.damaged || k.live() != exists || !s.idle() {
 		return
 	}
+	// limits.md: "Partitions are added to a topic". A tombstone without a position has no order across partitions.
+	if exists && (len(k.partitions) > 1 || !k.written.After(s.kafka.grown)) {
+		return
+	}
 	s.logf("the vandal inverts %s", k)
 	k.damaged, k.mayRepair = true, true
 	if !exists {

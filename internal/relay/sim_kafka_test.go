@@ -18,9 +18,10 @@ import (
 // simKafka holds the committed records.
 type simKafka struct {
 	topics     map[string]*simTopic
-	partitions int32 // of each table topic
-	producer   int64 // the connector's producer id
-	compacted  bool  // that has happened, so the topics' settings show it
+	partitions int32     // of each table topic
+	grown      time.Time // when the last one was added
+	producer   int64     // the connector's producer id
+	compacted  bool      // that has happened, so the topics' settings show it
 
 	// The checkpoint topic. A request's offset is its index, and a deleted one has no ID.
 	positionRecord, stateRecord []byte
@@ -54,7 +55,7 @@ func (k *simKafka) addPartition() {
 		t.start[k.partitions], t.end[k.partitions] = 0, 0
 		t.SetPartitions(k.partitions + 1)
 	}
-	k.partitions++
+	k.partitions, k.grown = k.partitions+1, time.Now()
 }
 
 // Lookup implements router.Topics.

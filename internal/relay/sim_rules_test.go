@@ -61,6 +61,11 @@ func (s *sim) forgetLostHistory(fork checkpoint.LSN) {
 			delete(s.streamed, at)
 		}
 	}
+	for i, v := range s.db.versions {
+		if v.at.CommitLSN >= fork { // its row must be judged by the history that continues
+			s.db.versions[i].at = checkpoint.Cut{CommitLSN: fork - 10}
+		}
+	}
 	for _, t := range s.db.tables {
 		s.lost[t.id] = true
 	}

@@ -220,12 +220,20 @@ func (r *SetAsideList) Dropped(oid uint32) (name string, ok bool) {
 
 // OIDs returns the tables as a new set.
 func (r *SetAsideList) OIDs() map[uint32]bool {
+	oids := r.Failed()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	oids := make(map[uint32]bool, len(r.surveyed)+len(r.failed))
 	for oid := range r.surveyed {
 		oids[oid] = true
 	}
+	return oids
+}
+
+// Failed is OIDs for only the tables of AddFailed.
+func (r *SetAsideList) Failed() map[uint32]bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	oids := map[uint32]bool{}
 	for oid := range r.failed {
 		oids[oid] = true
 	}
