@@ -32,7 +32,8 @@ type simKey struct {
 	removed    bool           // a delete of the same columns has come since, whatever its partition and bytes
 	version    int
 	lastRow    kgo.Record
-	written    time.Time // of that
+	written    time.Time      // of that
+	walEnd     checkpoint.LSN // at that time
 
 	newest    checkpoint.Cut // the last change of the row that a record has shown
 	kept      bool           // the operator has accepted that it stays without a row
@@ -155,7 +156,7 @@ func (s *sim) consume(r simRecord) {
 			return
 		}
 		k.partitions[r.Partition], k.version, k.lastRow, k.kept = true, r.after, *r.Record, false
-		k.written = time.Now()
+		k.written, k.walEnd = time.Now(), s.db.end
 	}
 }
 

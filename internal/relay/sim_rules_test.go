@@ -190,7 +190,7 @@ func (s *sim) hasKeptRow(k *simKey, commit, end checkpoint.LSN) bool {
 		if !exists || d.versions[t.rows[at].version].first != version.first {
 			return false
 		}
-		if txn.CommitLSN >= commit && s.currentKey(t, k.word) != k.keyID {
+		if (txn.CommitLSN >= commit || txn.EndLSN >= k.walEnd) && s.currentKey(t, k.word) != k.keyID {
 			return false
 		}
 	}

@@ -56,6 +56,8 @@ func TestSimulation(t *testing.T) {
 		if broken[s.failure.rule] == 1 {
 			w = w.shrink(t, s.failure.rule)
 			t.Errorf("seed %d (again with -model.seed=%[1]d): %s\nas a script:\n%s", seed, w.run(t, true).report(), w)
+		} else {
+			t.Errorf("seed %d: %s", seed, s.failure.text)
 		}
 		if !*keepGoing {
 			return
