@@ -300,7 +300,7 @@ func (s *Sweeper) scan(f *folding, b *router.Batch) {
 			f.behind = len(f.touched) > s.o.Limits.Touched
 		}
 	}
-	f.scanned = len(records)
+	f.scanned = max(f.scanned, len(records))
 }
 
 // Dispatch starts the jobs that are due.
@@ -516,7 +516,9 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 			s.Dispatch()
 		}
 	}()
-	for s.scan(f, b); !f.behind && len(f.page) > 0; {
+	s.scan(f, b)
+	// Invariant 3: the rows of this round cannot be scanned yet. They may come from a later read of the same table.
+	for f.scanned >= b.Records() && !f.behind && len(f.page) > 0 {
 		gone, r := f.page[0], f.repair
 		f.page = f.page[1:]
 		if _, touched := f.touched[maphash.Bytes(s.seed, gone.key)]; touched {
