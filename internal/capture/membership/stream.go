@@ -38,12 +38,12 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 		return
 	}
 	switch {
+	case !hasName(c.Relation, table) && inDoubt(f.difference):
+		f.difference = differenceAlteredRenamed
 	case !hasName(c.Relation, table):
-		f.difference = replication.DifferenceRenamed
+		f = f.because(replication.DifferenceRenamed)
 	case len(glob.Value(keys, table)) == 0 && hasOtherKey(c.Relation, f.member), leafLacksKey(c.Leaf, f.member):
-		if f.difference == replication.DifferenceNone || inDoubt(f.difference) {
-			f.difference = replication.DifferenceKey
-		}
+		f = f.because(replication.DifferenceKey)
 	case shared && !older && member.Left == nil: // otherwise a re-read follows anyway, and must not be put off
 		f.difference = replication.DifferenceSharedKey
 	default:
@@ -73,10 +73,11 @@ func (m *Tracker) CheckRead(rel *replication.Relation, received checkpoint.LSN) 
 	return !named || !taken || owner.OID == rel.OID
 }
 
-// The reasons for the re-reads that CheckRead and Incomplete cause.
+// The reasons for the re-reads that only the stream and the reads show.
 const (
-	differenceReadRenamed replication.Difference = "it was read while it had another name"
-	differenceIncomplete  replication.Difference = "rows were sent without a column that may have been a hidden one"
+	differenceAlteredRenamed replication.Difference = "it was altered, and then renamed"
+	differenceReadRenamed    replication.Difference = "it was read while it had another name"
+	differenceIncomplete     replication.Difference = "rows were sent without a column that may have been a hidden one"
 )
 
 // Incomplete ends the membership of a table because the record of a change lacks a column.
@@ -97,9 +98,10 @@ func (m *Tracker) ongoing(oid uint32) (f change, ok bool) {
 	return f, member.OID == oid && (member.Left == nil || waiting)
 }
 
-// because gives c a difference, unless it has one that is sure to cause a re-read.
+// because gives c a difference, unless it has one that is sure to cause a re-read. DifferenceRenamed causes none if
+// the table keeps the other name.
 func (c change) because(d replication.Difference) change {
-	if c.difference == replication.DifferenceNone || inDoubt(c.difference) || c.rewrite != 0 {
+	if was := c.difference; was == replication.DifferenceNone || was == replication.DifferenceRenamed || inDoubt(was) {
 		c.difference = d
 	}
 	return c

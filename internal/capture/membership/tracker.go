@@ -85,8 +85,18 @@ func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, w *Warnings, log zer
 // Update applies the result of a catalog poll. Call Reread afterwards.
 func (m *Tracker) Update(r *Report) {
 	clear(m.checked)
+	byOID := map[uint32]change{} // a difference that still waits follows its table to a new name
+	for _, w := range m.waiting {
+		if w.difference != replication.DifferenceRenamed {
+			byOID[w.member.OID] = w
+		}
+	}
 	for _, c := range r.changes {
-		if w, ok := m.waiting[c.table]; ok {
+		w, ok := m.waiting[c.table]
+		if !ok && c.member.Left == nil {
+			w, ok = byOID[c.member.OID]
+		}
+		if ok {
 			delete(m.waiting, c.table)
 			c.since, c.pollAfter, c.walEnd = w.since, w.pollAfter, max(c.walEnd, w.walEnd)
 			if c.difference == replication.DifferenceNone || inDoubt(c.difference) && !inDoubt(w.difference) {
