@@ -176,6 +176,10 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 	}
 	for partition := range end {
 		start[partition] = max(starts[topic][partition], k.read[partition])
+		if start[partition] > k.read[partition] {
+			// Retention has removed records unread, and one may show that a row exists. So earlier ones prove nothing.
+			k.epochs[partition]++
+		}
 	}
 	k.expiry.Continue(k.read, starts[topic])
 	if k.only != nil && !k.source.NamesConnector() && k.source.copies == nil {

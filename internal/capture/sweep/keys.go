@@ -30,11 +30,11 @@ type keys struct {
 	dir    string
 	memory int64
 
-	spill     *fold.Spill
-	read      fold.Offsets     // the topic is in spill up to here
-	truncates map[int32]uint64 // how many of the table's truncates each partition has
-	keyless   keylessRows      // the old ones
-	expiry    fold.Expiry
+	spill   *fold.Spill
+	read    fold.Offsets     // the topic is in spill up to here
+	epochs  map[int32]uint64 // by partition, how often a truncate or retention has voided its earlier records
+	keyless keylessRows      // the old ones
+	expiry  fold.Expiry
 	// used means that the topic has an old record that may be the table's.
 	used   bool
 	entry  []byte
@@ -85,7 +85,7 @@ func onDisk(err error) error {
 func newKeys(s *source, r checkpoint.Repair, dir string, memory int64) *keys {
 	return &keys{
 		source: s, repair: r, dir: dir, memory: memory, spill: fold.NewSpill(dir, memory/3, 0),
-		read: fold.Offsets{}, truncates: map[int32]uint64{}, keyless: keylessRows{},
+		read: fold.Offsets{}, epochs: map[int32]uint64{}, keyless: keylessRows{},
 		expiry: fold.Expiry{},
 		census: newCensus(s.Router.Name, r.Offsets),
 	}
@@ -143,7 +143,7 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 			return err
 		case op == 'd':
 		case op == 't' && whose == fold.Own:
-			k.truncates[r.Partition]++
+			k.epochs[r.Partition]++
 			delete(k.keyless, r.Partition)
 			k.expiry.Truncate(r.Partition)
 			return nil
@@ -168,7 +168,7 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 }
 
 // put spills an entry: the hash of the row as its key, its kind, the hash of raw and the partition. An old record adds
-// its evidence, the number of truncates before it, raw, and columns if they are not a part of raw.
+// its evidence, its partition's epoch, raw, and columns if they are not a part of raw.
 func (k *keys) put(kind byte, evidence policy.Evidence, partition int32, raw, columns []byte) error {
 	row := k.source.rowHash(columns)
 	e := binary.LittleEndian.AppendUint64(append(k.entry[:0], 8), row)
@@ -176,7 +176,7 @@ func (k *keys) put(kind byte, evidence policy.Evidence, partition int32, raw, co
 	e = binary.AppendUvarint(e, uint64(partition))
 	if kind == entryOld {
 		e = append(e, byte(evidence))
-		e = fold.AppendBytes(binary.AppendUvarint(e, k.truncates[partition]), raw)
+		e = fold.AppendBytes(binary.AppendUvarint(e, k.epochs[partition]), raw)
 		if k.source.Decode != nil {
 			e = append(e, columns...)
 		}
@@ -306,7 +306,7 @@ func (k *keys) search(part *fold.Part) error {
 	}
 	for at, gone := range live {
 		_, exists := freshKeys[at.key] // in any partition: consumers would take a delete for the row's
-		if exists || gone.epoch != k.truncates[at.partition] || slices.Contains(k.repair.Kept, hashOf(gone.key)) {
+		if exists || gone.epoch != k.epochs[at.partition] || slices.Contains(k.repair.Kept, hashOf(gone.key)) {
 			continue
 		}
 		_, gone.twin = freshRows[gone.row]
