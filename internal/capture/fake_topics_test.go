@@ -49,21 +49,6 @@ func (f *fakeTopics) commit(r kgo.Record) {
 	f.records = append(f.records, r)
 }
 
-// compact keeps the last record of each key in each partition.
-func (f *fakeTopics) compact() {
-	type slot struct {
-		topic, key string
-		partition  int32
-	}
-	last := map[slot]int64{}
-	for _, r := range f.records {
-		last[slot{r.Topic, string(r.Key), r.Partition}] = r.Offset
-	}
-	f.records = slices.DeleteFunc(f.records, func(r kgo.Record) bool {
-		return r.Key != nil && r.Offset < last[slot{r.Topic, string(r.Key), r.Partition}]
-	})
-}
-
 // expire removes the oldest n records, as retention does.
 func (f *fakeTopics) expire(n int) {
 	if f.starts == nil {

@@ -48,6 +48,11 @@ func (k keyID) String() string {
 // live reports whether compaction would keep a row for the key.
 func (k *simKey) live() bool { return len(k.partitions) > 0 }
 
+// inFormerPartition is for limits.md: "Partitions are added to a topic". A streamed delete goes only to the new one.
+func (k *simKey) inFormerPartition(did map[string]bool) bool {
+	return k.live() && k.removed && did["new-partition"]
+}
+
 // strangerPrefix begins each word of the other connector.
 const strangerPrefix = "x"
 
@@ -153,6 +158,7 @@ func (s *sim) consume(r simRecord) {
 		k.damaged = false
 		if r.op == replication.OpDelete {
 			delete(k.partitions, r.Partition)
+			k.kept = false
 			return
 		}
 		k.partitions[r.Partition], k.version, k.lastRow, k.kept = true, r.after, *r.Record, false
@@ -204,8 +210,7 @@ func (s *sim) differences(t *simTable) (list []difference) {
 		}
 		for _, schema := range []string{"", t.id, t.id + "2"} {
 			id := keyID{topic, t.id, word, schema}
-			// limits.md: "Partitions are added to a topic". A streamed delete goes only to the key's new partition.
-			if k := s.keys[id]; k != nil && k.live() && (!exists || id != current) && !(k.removed && s.did["new-partition"]) {
+			if k := s.keys[id]; k != nil && k.live() && (!exists || id != current) && !k.inFormerPartition(s.did) {
 				list = append(list, difference{id, -1})
 			}
 		}

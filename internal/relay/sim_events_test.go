@@ -181,7 +181,8 @@ func (s *sim) rename(t *simTable) {
 // wouldBeAnotherTable reports whether the connector has yet to see the other of a rename and a swap. After both, it
 // would rightly find a dropped table and a new one with the same keys, which may not share a topic.
 func (s *sim) wouldBeAnotherTable(t *simTable, other string) bool {
-	if s.with["own-topics"] || !s.did[other+" "+t.id] {
+	// limits.md: "A table is renamed and then replaced, and no catalog poll comes between".
+	if s.with["own-topics"] && other == "swap" || !s.did[other+" "+t.id] {
 		return false
 	}
 	m := s.load().Members[t.String()]

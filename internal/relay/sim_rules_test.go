@@ -25,12 +25,13 @@ type simOracle struct {
 	restoring bool            // the connector runs on a restored database, and has not refused yet
 	auditOff  bool
 
-	streamed  map[checkpoint.Cut]bool // changes that have become records
-	dismissed map[difference]bool
-	keptSince map[string]time.Time // by member, as stored
-	repairOf  map[string]string    // by table, the request of its repair
-	swept     map[string]int       // by table, the deletes of that repair
-	lost      map[string]bool      // tables that a restore has changed, and no --replace has read since
+	streamed    map[checkpoint.Cut]bool // changes that have become records
+	dismissed   map[difference]bool
+	keptSince   map[string]time.Time // by member, as stored
+	repairOf    map[string]string    // by table, the request of its repair
+	repairSince map[string]time.Time // and when it began
+	swept       map[string]int       // by table, the deletes of that repair
+	lost        map[string]bool      // tables that a restore has changed, and no --replace has read since
 
 	checked map[string]int
 }
@@ -46,6 +47,7 @@ func newSimOracle() simOracle {
 		keys: map[keyID]*simKey{}, bags: map[string]map[int]int{}, did: map[string]bool{}, strangers: map[string]bool{},
 		streamed: map[checkpoint.Cut]bool{}, dismissed: map[difference]bool{}, keptSince: map[string]time.Time{},
 		repairOf: map[string]string{}, swept: map[string]int{}, lost: map[string]bool{}, checked: map[string]int{},
+		repairSince: map[string]time.Time{},
 	}
 }
 
@@ -54,7 +56,7 @@ func (o *simOracle) happened(event string, t *simTable) { o.did[event+" "+t.id] 
 // forgetLostHistory is called when the database has lost all that it had committed from fork on.
 func (s *sim) forgetLostHistory(fork checkpoint.LSN) {
 	for _, k := range s.keys {
-		k.newest = checkpoint.Cut{}
+		k.newest, k.walEnd = checkpoint.Cut{}, min(k.walEnd, fork)
 	}
 	for at := range s.streamed {
 		if at.CommitLSN >= fork {
@@ -132,7 +134,9 @@ func (s *sim) checkOrder(r simRecord, written checkpoint.Cut) {
 
 func (s *sim) checkAuditRecord(r simRecord) {
 	k := s.key(r.keyID)
-	if !s.harsh && !s.with["reread-limit"] && !s.with["delete-limit"] && !k.mayRepair {
+	// limits.md: "Partitions are added to a topic". Two reads at one position have no order across partitions.
+	mild := !s.harsh && !s.with["reread-limit"] && !s.with["delete-limit"] && len(k.partitions) <= 1
+	if mild && !k.mayRepair {
 		s.fail("the audit repairs %s, which it has repaired or nobody has damaged", k)
 	}
 	if r.op == replication.OpDelete {
@@ -219,7 +223,7 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 	for name, member := range cp.Members {
 		t := tableOf(s.db.tables, name)
 		if r := member.Repair; r != nil && r.Request != s.repairOf[t.id] {
-			s.repairOf[t.id], s.swept[t.id] = r.Request, 0
+			s.repairOf[t.id], s.repairSince[t.id], s.swept[t.id] = r.Request, time.Now(), 0
 		}
 		if !s.did["dismiss "+t.id] {
 			continue
@@ -228,7 +232,11 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 		s.must(err)
 		if state.Kept.After(s.keptSince[name]) {
 			s.keptSince[name] = state.Kept
-			s.keep(t, name, state.Kept)
+			before := state.Kept
+			if member.Repair != nil && s.repairSince[t.id].Before(before) { // the rows that it has sent since had not gone
+				before = s.repairSince[t.id]
+			}
+			s.keep(t, name, before)
 		}
 	}
 	for _, r := range s.kafka.requests {
@@ -243,6 +251,11 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 			s.logf("%s is dismissed with %v", r.Tables[0], s.differences(t))
 			for _, d := range s.differences(t) {
 				s.dismissed[d] = true
+			}
+			for id, k := range s.keys {
+				if id.table == t.id && k.inFormerPartition(s.did) && id != s.currentKey(t, id.word) {
+					s.dismissed[difference{id, -1}] = true
+				}
 			}
 		}
 	}
