@@ -165,7 +165,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	}, o.Logger)
 	g.roster, g.former = roster{parts: g.parts}, formerOutboxes{parts: g.parts}
 	g.Rows = &Emitter{
-		parts: g.parts, roster: &g.roster, audit: g.audit,
+		parts: g.parts, roster: &g.roster, audit: g.audit, received: &g.received,
 		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},
 	}
 	g.controls = controls{g.parts, g.audit, g.report}
@@ -193,7 +193,7 @@ func (g *Coordinator) Begin(xid checkpoint.XID) {
 
 // Reached records that the stream has sent everything that ends at or before lsn. lsn must not decrease.
 func (g *Coordinator) Reached(lsn checkpoint.LSN) {
-	g.received, g.Rows.received = lsn, lsn
+	g.received = lsn
 	g.merger.Reached(lsn)
 }
 

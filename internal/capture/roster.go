@@ -26,7 +26,8 @@ func (r *roster) addNewTables() (newOutbox bool) {
 		if _, known := r.merger.Known(t.OID); known || r.members.AwaitsReread(t.OID) {
 			continue
 		}
-		if r.markWithheld(t); !r.o.Planner.Selection.Wanted(t) {
+		r.markWithheld(t)
+		if !r.o.Planner.Selection.Wanted(t) {
 			r.skipSnapshot(t)
 			continue
 		}

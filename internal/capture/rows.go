@@ -39,9 +39,9 @@ type Emitter struct {
 	audit   *audit.Auditor
 	readers Readers
 
-	received checkpoint.LSN // as in the Coordinator
-	bytes    int            // of snapshot rows in the current batch
-	more     bool           // more rows may be ready
+	received *checkpoint.LSN // the Coordinator's; only read here
+	bytes    int             // of snapshot rows in the current batch
+	more     bool            // more rows may be ready
 
 	pace      pace
 	awaited   bool      // the stream is paused for rows, so they are not paced
@@ -171,7 +171,7 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 	*point = replication.ReadPoint{CommitLSN: at, Time: row.Time, Xmin: row.Xmin}
 	*c = replication.Change{Op: replication.OpRead, Relation: row.Relation, New: row.Tuple, Read: point}
 	e.repairs.CheckName(row.Relation)
-	if !row.Outbox && !e.members.CheckRead(row.Relation, e.received) {
+	if !row.Outbox && !e.members.CheckRead(row.Relation, *e.received) {
 		e.merger.Remove(row.Table) // it is read from the beginning if it is still captured
 		delete(e.held, row.Table)
 		return false, nil

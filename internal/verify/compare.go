@@ -166,12 +166,18 @@ func (c *comparison) part(w *worker, s sides, level int, budget int64) error {
 // split subdivides a hash range by the next bits of the hash, and compares each piece.
 func (c *comparison) split(w *worker, s sides, level int, budget int64) (err error) {
 	var subs [3]*fold.Spill
+	defer func() {
+		for _, sub := range subs {
+			if sub != nil {
+				err = cmp.Or(err, sub.Close())
+			}
+		}
+	}()
 	for i, p := range s {
 		if p == nil {
 			continue
 		}
 		subs[i] = fold.NewSpill(c.dir, budget/8, level+1)
-		defer func() { err = cmp.Or(err, subs[i].Close()) }()
 		if err := p.Split(subs[i], c.keyHash); err != nil {
 			return err
 		}

@@ -170,10 +170,10 @@ func (s *records) mayBeOurs(r *kgo.Record, e *fold.Envelope, last *partitionStat
 		if err != nil {
 			return false, err
 		}
-		if others && whose == fold.Unsure && s.keyless && s.first() {
-			s.report.unsure++ // it may be a row of ours that consumers still have
-		}
 		if others {
+			if whose == fold.Unsure && s.keyless && s.first() {
+				s.report.unsure++ // it may be a row of ours that consumers still have
+			}
 			whose = fold.Foreign
 		}
 	}

@@ -33,7 +33,8 @@ func Cancellable(job Job) (Job, context.CancelFunc) {
 	return func(ctx context.Context) func() {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
-		defer context.AfterFunc(dropped, stop)()
+		unlink := context.AfterFunc(dropped, stop)
+		defer unlink()
 		return job(ctx)
 	}, cancel
 }

@@ -57,9 +57,10 @@ func (r Rules) RefuseUndecided(cp checkpoint.Checkpoint, tables []string, risk s
 			names = append(names, t.String())
 		}
 	}
-	if slices.Sort(names); names == nil {
+	if names == nil {
 		return nil
 	}
+	slices.Sort(names)
 	return &checkpoint.Refusal{
 		What: "the rows of " + wording.List(names, 20) + " wait for a decision in the configuration", Risk: risk,
 		Remedy: "add each name to source.tables, as " + quoting.Exclusion(names[0]) + " to leave it out or without " +
