@@ -71,6 +71,18 @@ func (s *source) isSourceField(name []byte) bool {
 		bytes.HasPrefix(name, []byte("__")) && !slices.Contains(s.table.Key, string(name))
 }
 
+// hasOtherWidth reports whether a key has more or fewer columns than the table's. Their names are not compared, because
+// a schema may spell them differently.
+func (s *source) hasOtherWidth(key []byte) bool {
+	n, m := 0, fold.Object(key)
+	for name, _, ok := m.Next(); ok; name, _, ok = m.Next() {
+		if n == 0 || !s.isSourceField(name[1:len(name)-1]) {
+			n++
+		}
+	}
+	return !m.Bad && n != len(s.table.Key)
+}
+
 // decodeKey converts the key of r to JSON, and returns it without its schema.
 func (s *source) decodeKey(ctx context.Context, r *kgo.Record) (key []byte, err error) {
 	if s.Decode != nil {
@@ -113,6 +125,8 @@ func (s *source) parse(ctx context.Context, r *kgo.Record, key []byte) (op byte,
 		parse = fold.ParseBare
 	}
 	switch e, ok := parse(withoutSchema(r.Value), false); {
+	case !ok && key != nil && string(key) != "{}" && fold.Header(r, "position") != nil:
+		return 0, fold.Unsure, nil // a connector wrote it in a former format, or with a schema that is gone
 	case !ok:
 		return 0, fold.Foreign, nil
 	case marked:

@@ -49,6 +49,7 @@ type Obstacle string
 const (
 	NoObstacle  Obstacle = ""
 	Forbidden   Obstacle = "walrelay is not authorized to read the topic"
+	Denied      Obstacle = "walrelay was denied access to the topic" // perhaps only for a while, so no truncate follows
 	Keyless     Obstacle = "the topic has rows without a key"
 	Anonymous   Obstacle = "its earlier records may belong to another table or connector"
 	DeadLetters Obstacle = "too many of its rows became dead letters"
@@ -342,19 +343,12 @@ func (s *Sweeper) listOffsets() {
 	s.o.Run(func(ctx context.Context) func() {
 		retry := connect.Backoff{Initial: time.Second, Max: time.Minute}
 		for {
-			start, end, err := list(ctx, s.o.Topics, topics...)
-			obstacles := make([]Obstacle, len(topics))
-			for i := 0; i < len(topics) && err == nil; i++ {
-				obstacles[i], err = sources[i].inspect(ctx, s.o.Topics, start[topics[i]], end[topics[i]])
-			}
-			if forbidden(err) { // the tables' records will fail, too
-				obstacles, err = slices.Repeat([]Obstacle{Forbidden}, len(topics)), nil
-			}
+			found, err := inspectAll(ctx, s.o.Topics, topics, sources)
 			if err == nil {
 				return func() {
 					s.listing = false
 					for i, r := range waiting {
-						s.listed(r, byPartition(end[topics[i]]), obstacles[i])
+						s.listed(r, found[i].end, found[i].obstacle)
 					}
 				}
 			}
@@ -364,6 +358,33 @@ func (s *Sweeper) listOffsets() {
 			}
 		}
 	})
+}
+
+// inspection is what a read must know about its topic before it begins.
+type inspection struct {
+	end      []int64
+	obstacle Obstacle
+}
+
+// inspectAll inspects the topic of each source. One topic without an ACL fails a whole listing, which is then halved.
+func inspectAll(ctx context.Context, from Topics, topics []string, sources []*source) ([]inspection, error) {
+	start, end, err := list(ctx, from, topics...)
+	if half := len(topics) / 2; forbidden(err) && half > 0 {
+		first, err := inspectAll(ctx, from, topics[:half], sources[:half])
+		if err != nil {
+			return nil, err
+		}
+		rest, err := inspectAll(ctx, from, topics[half:], sources[half:])
+		return append(first, rest...), err
+	} else if forbidden(err) {
+		return []inspection{{obstacle: Denied}}, nil
+	}
+	found := make([]inspection, len(topics))
+	for i := 0; i < len(topics) && err == nil; i++ {
+		found[i].end = byPartition(end[topics[i]])
+		found[i].obstacle, err = sources[i].inspect(ctx, from, start[topics[i]], end[topics[i]])
+	}
+	return found, err
 }
 
 func (s *Sweeper) logRetry(ctx context.Context, topic string, err error) {
@@ -480,7 +501,7 @@ func (s *Sweeper) foldDone(f *folding) {
 func (s *Sweeper) foldFailed(f *folding, err error) {
 	switch _, local := errors.AsType[spillError](err); {
 	case forbidden(err):
-		s.end(f.repair, Outcome{Obstacle: Forbidden})
+		s.end(f.repair, Outcome{Obstacle: Denied})
 	case local, errors.Is(err, errShrunk):
 		s.o.Logger.Error().Err(err).Stringer("table", f.repair.table).Msg("sweep failed")
 		s.end(f.repair, Outcome{Obstacle: Failed})
@@ -525,7 +546,8 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 			continue
 		}
 		r.deleted++
-		if gone.twin && !r.Again {
+		// A consumer that finds rows by their columns may apply the delete of a former key to a row that exists.
+		if !r.Again && (gone.twin || r.Reason == policy.Key || f.keys.source.hasOtherWidth(gone.columns)) {
 			r.Again = true
 			s.store(r)
 		}
