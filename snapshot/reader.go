@@ -43,8 +43,8 @@ type reader struct {
 	conn *pgx.Conn
 	wire *wire
 	role string
-	// primary is open beside conn if that leads to a replica.
-	primary *pgx.Conn
+	// primary and walsender are open beside conn if that leads to a replica.
+	primary, walsender *pgx.Conn
 	// headSent means that the first chunk of an OrderWhole has been sent.
 	headSent bool
 	// stalled means that an OrderWhole was given up; see stalledError.
@@ -73,7 +73,7 @@ func (w *reader) connect() error {
 	w.disconnect()
 	open := w.r.o.Connect
 	if w.onReplica() {
-		open = w.connectReplica
+		open = w.r.o.Replica
 	}
 	conn, err := open(w.ctx, nameReader, func(c *pgconn.Config) {
 		c.BuildFrontend = func(r io.Reader, out io.Writer) *pgproto3.Frontend {
@@ -94,6 +94,9 @@ func (w *reader) connect() error {
 			return err
 		}
 	}
+	if w.onReplica() {
+		return w.connectWalsender()
+	}
 	return nil
 }
 
@@ -104,14 +107,18 @@ func nameReader(c *pgconn.Config) {
 }
 
 func (w *reader) disconnect() {
+	w.close(w.conn, w.primary, w.walsender)
+	w.conn, w.primary, w.walsender, w.wire, w.prepared = nil, nil, nil, nil, false
+}
+
+func (w *reader) close(conns ...*pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), disconnectTimeout)
 	defer cancel()
-	for _, conn := range []*pgx.Conn{w.conn, w.primary} {
+	for _, conn := range conns {
 		if conn != nil {
 			_ = conn.Close(ctx) // its work is done
 		}
 	}
-	w.conn, w.primary, w.wire, w.prepared = nil, nil, nil, false
 }
 
 // attempt executes an order once. No transaction is open when it returns.
@@ -139,7 +146,7 @@ func (w *reader) attempt(o *Order) error {
 // rollback rolls back an open transaction, and disconnects if that fails.
 func (w *reader) rollback() {
 	switch {
-	case w.conn.IsClosed(), w.primary != nil && w.primary.IsClosed():
+	case w.conn.IsClosed(), w.primary != nil && w.primary.IsClosed(), w.walsender != nil && w.walsender.IsClosed():
 		w.disconnect()
 	case w.conn.PgConn().TxStatus() != 'I':
 		if _, err := w.simple("ROLLBACK"); err != nil || w.conn.PgConn().TxStatus() != 'I' {

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/replication"
 )
 
 const (
@@ -28,6 +28,8 @@ const (
 	maxPageHeader = 40
 	// replayPatience is how long a read waits for the replica before it reports that.
 	replayPatience = 5 * time.Second
+	// walsenderAttempts limits the connections that a load balancer may lead to other replicas.
+	walsenderAttempts = 16
 )
 
 // replicaState is a reason why a reachable server cannot be read.
@@ -42,6 +44,7 @@ const (
 		"and restart"
 	errDiverged replicaState = "is not on the primary's timeline; make it follow the primary, or set snapshot.dsn to " +
 		"a replica that does, and restart"
+	errScattered replicaState = "is another one for each connection; set snapshot.dsn to one replica, and restart"
 )
 
 // VerifyReplica returns an error unless tables can be read on o.Replica once it has caught up. That is a
@@ -58,9 +61,26 @@ func VerifyReplica(ctx context.Context, o ReaderOptions) error {
 
 func (w *reader) onReplica() bool { return w.r.o.Replica != nil }
 
-// connectReplica opens a replication connection. It runs SQL too, and no other can tell the timeline being replayed.
-func (w *reader) connectReplica(ctx context.Context, opts ...replication.ConnOption) (*pgx.Conn, error) {
-	return w.r.o.Replica(ctx, append(opts, func(c *pgconn.Config) { c.RuntimeParams["replication"] = "database" })...)
+// connectWalsender opens a replication connection to the server of w.conn, because no other can tell the timeline being
+// replayed. It must not read tables: see DESIGN.md.
+func (w *reader) connectWalsender() error {
+	const serverSQL = "SELECT pg_catalog.pg_postmaster_start_time()"
+	want, err := w.row(w.conn, serverSQL)
+	if err != nil {
+		return err
+	}
+	for range walsenderAttempts {
+		w.walsender, err = w.r.o.Replica(w.ctx, nameReader,
+			func(c *pgconn.Config) { c.RuntimeParams["replication"] = "database" })
+		if err != nil {
+			return err
+		}
+		if got, err := w.row(w.walsender, serverSQL); err != nil || bytes.Equal(got[0], want[0]) {
+			return err
+		}
+		w.close(w.walsender)
+	}
+	return errScattered
 }
 
 // walPositions are three places in one history of the WAL.
@@ -76,7 +96,7 @@ func (w *reader) positions() (p walPositions, err error) {
 	if err != nil {
 		return p, fmt.Errorf("read the replay position at snapshot.dsn: %w", err)
 	}
-	system, err := w.row(w.conn, "IDENTIFY_SYSTEM")
+	system, err := w.row(w.walsender, "IDENTIFY_SYSTEM")
 	if err != nil {
 		return p, fmt.Errorf("identify the server of snapshot.dsn: %w", err)
 	}

@@ -1,14 +1,18 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -28,11 +32,8 @@ func TestAReplicaIsReadOnlyWhileItFollowsThePrimary(t *testing.T) {
 				"max_standby_streaming_delay": "0", "lc_monetary": "POSIX", "search_path": `"App",public`,
 			})
 			failures := make(chan error, 1000)
-			o := ReaderOptions{
-				Connect: replication.NewConnector(pg.DSN(), "test"), Replica: replication.NewConnector(replica.DSN(), "test"),
-				Source:       replication.Database{SystemID: pg.Value("SELECT system_identifier FROM pg_control_system()"), Name: pg.Name},
-				Publications: []string{testPublication}, OnWait: func(err error) { failures <- err },
-			}
+			o := replicaOptions(pg, replica)
+			o.OnWait = func(err error) { failures <- err }
 			s := &stand{t: t, PG: pg, readers: NewReaders(t.Context(), o)}
 			defer s.readers.Close()
 
@@ -83,6 +84,80 @@ func TestAReplicaIsReadOnlyWhileItFollowsThePrimary(t *testing.T) {
 				t.Errorf("on another timeline: %v", err)
 			}
 		})
+	}
+}
+
+// A walsender outlives the startup process in a shutdown. A query on it then takes running transactions for aborted,
+// and writes that into the replica's pages.
+func TestNoTableIsReadOnAReplicaThatShutsDown(t *testing.T) {
+	pg := harness.Postgres(t, harness.Dedicated())
+	pg.Exec("CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION " + testPublication + " FOR ALL TABLES")
+	replica := pg.Standby(nil)
+	failures := make(chan error, 1000)
+	o := replicaOptions(pg, replica)
+	o.OnWait = func(err error) { failures <- err }
+	s := &stand{t: t, PG: pg, readers: NewReaders(t.Context(), o)}
+	defer s.readers.Close()
+	read := func() *Order {
+		return &Order{Kind: OrderRange, Table: s.mustTable("public.t"), Key: []string{"id"}, floor: committedBefore(1)}
+	}
+	s.mustDo(read())
+
+	process := func(sql string) int {
+		pid, err := strconv.Atoi(replica.Value(sql))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return pid
+	}
+	const pidOf = "SELECT pid FROM pg_stat_activity WHERE backend_type = "
+	checkpointer, startup := process(pidOf+"'checkpointer'"), process(pidOf+"'startup'")
+	if err := syscall.Kill(checkpointer, syscall.SIGSTOP); err != nil { // as if it had many pages to write
+		t.Fatal(err)
+	}
+	stopped := make(chan error, 1)
+	go func() { stopped <- replica.Server.Stop(pgserver.Fast) }()
+	harness.WaitFor(t, "the end of recovery", time.Minute, func() (bool, error) {
+		return errors.Is(syscall.Kill(startup, 0), syscall.ESRCH), nil
+	})
+	s.readers.Do(read())
+	select {
+	case <-s.readers.Chunks():
+		t.Error("a chunk is read during the shutdown")
+	case <-failures:
+	}
+	if err := errors.Join(syscall.Kill(checkpointer, syscall.SIGCONT), <-stopped); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The timeline is asked for on a second connection, which a load balancer may lead to another server.
+func TestTheTimelineIsThatOfTheReplicaThatIsRead(t *testing.T) {
+	pg := harness.Postgres(t, harness.Dedicated())
+	replica, other := pg.Standby(nil), pg.Standby(nil)
+	other.Exec("SELECT pg_promote()")
+	o, calls := replicaOptions(pg, replica), 0
+	balance := func(pick func() *harness.PG) error {
+		calls, o.Replica = 0, func(ctx context.Context, opts ...replication.ConnOption) (*pgx.Conn, error) {
+			calls++
+			return replication.Connect(ctx, pick().DSN(), "test", opts...)
+		}
+		return VerifyReplica(t.Context(), o)
+	}
+	if err := balance(func() *harness.PG { return []*harness.PG{other, replica}[calls%2] }); err != nil {
+		t.Errorf("in turn: %v", err)
+	}
+	err := balance(func() *harness.PG { return []*harness.PG{replica, other}[min(calls-1, 1)] })
+	if !errors.Is(err, errScattered) {
+		t.Errorf("never the same again: %v", err)
+	}
+}
+
+func replicaOptions(pg, replica *harness.PG) ReaderOptions {
+	return ReaderOptions{
+		Connect: replication.NewConnector(pg.DSN(), "test"), Replica: replication.NewConnector(replica.DSN(), "test"),
+		Source:       replication.Database{SystemID: pg.Value("SELECT system_identifier FROM pg_control_system()"), Name: pg.Name},
+		Publications: []string{testPublication},
 	}
 }
 
