@@ -38,10 +38,10 @@ func (c *comparison) folded(changes []change) []change {
 	var highest order
 	for i := range changes {
 		switch o := &changes[i].order; {
-		case o.partition != highest.partition || o.comparePosition(highest) > 0:
+		case o.partition != highest.partition || o.compare(highest) > 0:
 			highest = *o
 		case !o.byPosition:
-			o.commit, o.seq = highest.commit, highest.seq
+			o.commit, o.seq, o.written = highest.commit, highest.seq, highest.written
 		}
 	}
 	slices.SortFunc(changes, func(a, b change) int { return a.order.compare(b.order) })

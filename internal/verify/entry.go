@@ -12,10 +12,12 @@ import (
 // Every entry begins with its key: see fold.AppendBytes.
 
 // order sorts the records of a key by position, then by offset. A snapshot row has the maximum seq, so it sorts
-// after the transaction at the same LSN.
+// after the transaction at the same LSN. Two reads can have one position, and be in different partitions if some were
+// added between them. So their timestamps come before the offsets.
 type order struct {
 	commit     checkpoint.LSN
 	seq        uint64
+	written    int64 // of a snapshot row, in milliseconds
 	partition  int32
 	byPosition bool // see comparison.keepsPosition; it is not spilled
 	offset     int64
@@ -40,7 +42,7 @@ func (o *order) setPosition(header []byte) bool {
 func (o order) in(topic string) string { return fmt.Sprintf("%s[%d]@%d", topic, o.partition, o.offset) }
 
 func (o order) compare(p order) int {
-	return cmp.Or(o.comparePosition(p), cmp.Compare(o.offset, p.offset))
+	return cmp.Or(o.comparePosition(p), cmp.Compare(o.written, p.written), cmp.Compare(o.offset, p.offset))
 }
 
 func (o order) comparePosition(p order) int {
@@ -87,6 +89,7 @@ func (c *change) append(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(c.order.offset))
 	if c.order.seq == snapshotSeq {
 		dst = binary.LittleEndian.AppendUint64(dst, c.sum)
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(c.order.written))
 	}
 	if c.flags&flagMoved != 0 {
 		dst = fold.AppendBytes(dst, c.previous)
@@ -107,7 +110,8 @@ func parseChange(entry []byte) (c change) {
 	entry = entry[n:]
 	c.order.seq, c.order.partition, c.order.offset = seq-1, int32(partition), int64(offset)
 	if c.order.seq == snapshotSeq {
-		c.sum, entry = binary.LittleEndian.Uint64(entry), entry[8:]
+		c.sum, c.order.written = binary.LittleEndian.Uint64(entry), int64(binary.LittleEndian.Uint64(entry[8:]))
+		entry = entry[16:]
 	}
 	if c.flags&flagMoved != 0 {
 		c.previous, entry = fold.CutBytes(entry)

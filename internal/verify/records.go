@@ -191,6 +191,9 @@ func (s *records) headers(r *kgo.Record, last *partitionState) {
 			c.previous = s.withoutSchema(h.Value)
 		}
 	}
+	if c.order.seq == snapshotSeq {
+		c.order.written = r.Timestamp.UnixMilli()
+	}
 }
 
 // sees reports whether the record's transaction is visible in the snapshot. Tombstones and rows without an envelope
