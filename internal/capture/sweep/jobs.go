@@ -169,7 +169,7 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		return err
 	}
 	k.source.forget()
-	start, end, lsn := fold.Offsets{}, ends[topic], until()
+	start, end, lsn, blind := fold.Offsets{}, ends[topic], until(), false
 	for partition, offset := range k.repair.Offsets {
 		if now := end[int32(partition)]; now < offset {
 			return fmt.Errorf("%w: partition %d ends at %d, before %d", errShrunk, partition, now, offset)
@@ -180,6 +180,7 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		if start[partition] > k.read[partition] {
 			// Retention has removed records unread, and one may show that a row exists. So earlier ones prove nothing.
 			k.epochs[partition]++
+			blind = blind || k.repair.Offsets != nil && !k.old(partition, start[partition]-1)
 		}
 	}
 	k.expiry.Continue(k.read, starts[topic])
@@ -197,6 +198,11 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 	})
 	if err != nil {
 		return err
+	}
+	if blind { // a fresh record is gone, and its key may have an old one in another partition
+		for partition := range end {
+			k.epochs[partition]++
+		}
 	}
 	if err := k.rewind(); err != nil {
 		return err

@@ -105,10 +105,15 @@ func mix(h uint64) uint64 {
 	return (h ^ h>>29) * golden
 }
 
+// old reports whether an offset was written before the repair noted the topic's end.
+func (k *keys) old(partition int32, offset int64) bool {
+	return int(partition) < len(k.repair.Offsets) && offset < k.repair.Offsets[partition]
+}
+
 // fresh reports whether a record was written since the repair began. The connector has not delivered anything beyond
 // until, so a higher position is from another cluster.
 func (k *keys) fresh(r *kgo.Record, until checkpoint.LSN) bool {
-	if o := k.repair.Offsets; int(r.Partition) < len(o) && r.Offset < o[r.Partition] {
+	if k.old(r.Partition, r.Offset) {
 		return false
 	}
 	t := k.repair.Truncate

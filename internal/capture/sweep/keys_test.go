@@ -241,6 +241,32 @@ func TestAnAuditDeletesACopyButNotTheRowOfAnotherConnector(t *testing.T) {
 	}
 }
 
+// expiredTopic has its records in partition 0. Retention has removed the only record of partition 1.
+type expiredTopic struct{ topic }
+
+func (p expiredTopic) List(context.Context, ...string) (start, end map[string]fold.Offsets, _ error) {
+	return map[string]fold.Offsets{"": {1: 1}}, map[string]fold.Offsets{"": {0: int64(len(p.topic)), 1: 1}}, nil
+}
+
+// After partitions are added, the fresh record of a key is in another partition than its old one.
+func TestNoKeyIsDeletedIfAFreshRecordHasExpiredInAnyPartition(t *testing.T) {
+	for name, tc := range map[string]struct {
+		offsets []int64
+		deletes int
+	}{"it was old": {[]int64{1, 1}, 1}, "it was fresh": {[]int64{1, 0}, 0}, "its partition is new": {[]int64{1}, 0}} {
+		k := newKeys(newSource(testFormat(), testTable(), false), checkpoint.Repair{Offsets: tc.offsets}, t.TempDir(), 1<<20)
+		records := expiredTopic{topic{record(0, `{"id":1}`, envelope("c", ours))}}
+		if err := k.catchUp(t.Context(), records, func() checkpoint.LSN { return 0 }); err != nil {
+			t.Fatal(err)
+		}
+		deletes := 0
+		drain(t, k, func(goneKey) { deletes++ })
+		if gap := k.outcome().Gap(); deletes != tc.deletes || gap != fold.Expired {
+			t.Errorf("%s: %d deletes, want %d; the gap is %q", name, deletes, tc.deletes, gap)
+		}
+	}
+}
+
 // fill adds n old keys, and a fresh record for all but every tenth.
 func fill(t testing.TB, k *keys, n int, sample func()) {
 	t.Helper()
