@@ -63,20 +63,27 @@ func (c *controls) decide(r checkpoint.Request, now time.Time) (applied bool) {
 func (c *controls) controlTable(a checkpoint.Action, t snapshot.Table, now time.Time) bool {
 	log := c.o.Logger.With().Str("table", t.String()).Logger()
 	before, _ := c.merger.Known(t.OID)
+	var applied bool
+	switch a {
+	case checkpoint.ActionPause:
+		applied = c.merger.Suspend(t.OID, now)
+	case checkpoint.ActionResume:
+		applied = c.merger.Resume(t.OID)
+	case checkpoint.ActionCancel:
+		applied = c.merger.Cancel(t.OID)
+	}
 	switch {
-	case a == checkpoint.ActionPause && c.merger.Suspend(t.OID, now): // the Reporter logs it, also after a restart
-	case a == checkpoint.ActionResume && c.merger.Resume(t.OID):
+	case !applied:
+		return false
+	case a == checkpoint.ActionPause: // the Reporter logs it, also after a restart
+	case a == checkpoint.ActionResume:
 		log.Info().Msg("snapshot resumed")
-	case a == checkpoint.ActionCancel && c.merger.Cancel(t.OID):
-		if before.Optional(c.partitions.Has(t.OID)) {
-			log.Info().Int64("rows", before.Rows).Msg(logmsg.SnapshotCancelled)
-			break
-		}
+	case before.Optional(c.partitions.Has(t.OID)):
+		log.Info().Int64("rows", before.Rows).Msg(logmsg.SnapshotCancelled)
+	default:
 		c.members.ReadCancelled(t)
 		log.Error().Int64("rows", before.Rows).Str("hint", plan.RepairCommand(t)).
 			Msg(logmsg.SnapshotCancelled + "; the topic may not match the table until it is read again")
-	default:
-		return false
 	}
 	delete(c.held, t.OID) // the next read contains these changes
 	return true
@@ -87,7 +94,11 @@ func (c *controls) controlTable(a checkpoint.Action, t snapshot.Table, now time.
 func (c *controls) failRequest(t snapshot.Table, err error) bool {
 	p, _ := c.merger.Known(t.OID)
 	conditional := p.Optional(c.partitions.Has(t.OID)) && p.Request.Where != ""
-	if !conditional || !replication.IsServer(err) || !c.merger.Cancel(t.OID) {
+	if !conditional || !replication.IsServer(err) {
+		return false
+	}
+	cancelled := c.merger.Cancel(t.OID)
+	if !cancelled {
 		return false
 	}
 	c.report.Changed()

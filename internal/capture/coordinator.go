@@ -146,11 +146,13 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		Compare: o.Compare, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
 		Aside:    func(oid uint32) bool { return g.roster.aside[oid] },
 		Changing: g.partitions.Changing,
+		OnUnsent: g.partitions.ReportUnsent,
 		OnRead:   func(oid uint32) { delete(g.held, oid) },
 		Count:    func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
 		OnKept:   func(t snapshot.Table, since time.Time) { g.audit.KeepRows(t, since) },
 		OnChange: func() { g.report.Changed() },
 	}, cp.Position)
+	g.partitions.CompareOutbox = g.repairs.CompareOutbox
 	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g.merger, g.schedule, g.members, g.repairs}, cp.Position)
 	if o.Keys != nil {
 		o.Keys.Member, o.Keys.Store, g.members.OnKeyChange = g.members.Member, g.members.StoreLayouts, o.OnKeyChange

@@ -119,6 +119,8 @@ func (s *sim) write(t *simTable, published bool) {
 		switch at, exists := t.find(word); {
 		case s.r.IntN(60) == 0:
 			s.happened("truncate", t)
+			// limits.md: "A table is truncated after that, before the WAL has passed the lost commits"
+			s.lost[t.id] = s.lost[t.id] || d.end <= s.lostEnd && s.routerOptions().Debezium != nil
 			c.Op, t.rows = replication.OpTruncate, nil
 			t.file, t.truncated, t.rewritten = d.newOID(), uint32(d.xid()), uint32(d.xid())
 		case !exists || insertsOnly:
@@ -217,6 +219,7 @@ func (s *sim) restore(t *simTable) {
 		return
 	}
 	s.kill()
+	s.lostEnd = max(s.lostEnd, d.end)
 	d.restore(max(1, len(d.wal)-1-s.r.IntN(6)))
 	fork := d.end
 	s.logf("the database is back at %d", fork)

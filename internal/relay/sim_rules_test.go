@@ -32,6 +32,7 @@ type simOracle struct {
 	repairSince map[string]time.Time // and when it began
 	swept       map[string]int       // by table, the deletes of that repair
 	lost        map[string]bool      // tables that a restore has changed, and no --replace has read since
+	lostEnd     checkpoint.LSN       // the end of the longest history that was lost
 
 	checked map[string]int
 }
@@ -134,8 +135,7 @@ func (s *sim) checkOrder(r simRecord, written checkpoint.Cut) {
 
 func (s *sim) checkAuditRecord(r simRecord) {
 	k := s.key(r.keyID)
-	// limits.md: "Partitions are added to a topic". Two reads at one position have no order across partitions.
-	mild := !s.harsh && !s.with["reread-limit"] && !s.with["delete-limit"] && len(k.partitions) <= 1
+	mild := !s.harsh && !s.with["reread-limit"] && !s.with["delete-limit"]
 	if mild && !k.mayRepair {
 		s.fail("the audit repairs %s, which it has repaired or nobody has damaged", k)
 	}

@@ -69,9 +69,10 @@ func withoutSurplus(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
 	n := 0
 	for i, mark := range slices.Backward(marks) {
 		if strings.HasPrefix(mark.Reason, kind+" ") {
-			if n++; n > maxMarksOfKind {
-				return slices.Delete(marks, i, i+1)
-			}
+			n++
+		}
+		if n > maxMarksOfKind {
+			return slices.Delete(marks, i, i+1)
 		}
 	}
 	return marks
@@ -133,11 +134,11 @@ func (m *Tracker) show(table string, visible bool) {
 	was, now := m.shown[table], shownMarks{m.known[table].OID, m.Marks(table)}
 	for _, mark := range slices.Concat(was.marks, now.marks) { // an earlier session may have shown the latter
 		if !visible || was.oid != now.oid || !slices.Contains(now.marks, mark) {
-			m.warnings.Remove(was.oid, mark.Text)
-			m.warnings.Remove(now.oid, mark.Text)
+			m.warnings.remove(mark.Text, was.oid, now.oid)
 		}
 	}
-	if delete(m.shown, table); !visible {
+	delete(m.shown, table)
+	if !visible {
 		return
 	}
 	for _, mark := range now.marks {

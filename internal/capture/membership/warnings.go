@@ -18,6 +18,13 @@ func (w *Warnings) add(oid uint32, table, text string) {
 	w.Addf(oid, "%s", text)
 }
 
+func (w *Warnings) remove(text string, oids ...uint32) {
+	for _, oid := range oids {
+		w.Remove(oid, text)
+	}
+	w.tables.Delete(text)
+}
+
 // Problems returns the warnings with their tables, in the order of List.
 func (w *Warnings) Problems() (list []problem.Problem) {
 	for _, text := range w.List() {

@@ -26,6 +26,9 @@ type Tracker struct {
 	// a change of it, and ATTACH PARTITION does not make it forget. The partition's changes are then missing from the
 	// stream until a new walsender starts.
 	SkipsAttached bool
+	// CompareOutbox must be set. It has an outbox compared with its topics, and calls ReportUnsent unless each row has
+	// its event. The catalog does not show whether a partition's rows are older than its attachment.
+	CompareOutbox func(t snapshot.Table, partitions string)
 
 	schedule *plan.Schedule
 	mark     MarkStale
@@ -154,12 +157,10 @@ func (p *Tracker) reportUnread(t snapshot.Table, names string, log zerolog.Logge
 	switch wanted := p.schedule.Wanted(t); {
 	case !wanted && !p.SkipsAttached:
 		log.Warn().Msg("partition with rows was attached; its rows are not sent because snapshots of the table are off")
-	case t.Outbox:
-		remedy := "insert as new rows only those that this command lists as missing: " + plan.VerifyCommand(t)
-		p.warnf(t, causeAttached, names,
-			"was attached to outbox table %s: its existing rows are not sent as events; %s", t, remedy)
-		log.Error().Str("hint", remedy).Msg("partition with rows was attached to an outbox table; " +
-			"its rows are not sent because they may have been published before")
+	case t.Outbox && !p.SkipsAttached:
+		p.CompareOutbox(t, names)
+	case t.Outbox: // events can be skipped after a comparison, too
+		p.ReportUnsent(t, names)
 	case !wanted:
 		p.warnf(t, causeAttached, names, "was attached to %s: PostgreSQL 14 may have left out its first changes; "+
 			"repair with: %s", t, plan.RepairCommand(t))
@@ -171,6 +172,16 @@ func (p *Tracker) reportUnread(t snapshot.Table, names string, log zerolog.Logge
 		log.Error().Str("hint", plan.RepairCommand(t)).Msg("partition with rows was attached to a keyless table, " +
 			"which can only be read whole; its rows are missing from the topic")
 	}
+}
+
+// ReportUnsent warns that an outbox does not send the rows that partitions had when they were attached.
+func (p *Tracker) ReportUnsent(t snapshot.Table, names string) {
+	remedy := "insert as new rows only those that this command lists as missing: " + plan.VerifyCommand(t)
+	p.warnf(t, causeAttached, names,
+		"was attached to outbox table %s: its existing rows are not sent as events; %s", t, remedy)
+	p.log.Error().Stringer("table", t).Str("partitions", names).Str("hint", remedy).
+		Msg("partition with rows was attached to an outbox table; " +
+			"its rows are not sent because they may have been published before")
 }
 
 func readsAllRows(p checkpoint.TableProgress) bool { return p.Request == nil || p.Request.Where == "" }

@@ -53,7 +53,7 @@ type Pending string
 const (
 	PendingRead       Pending = "waiting:" // followed by the cause
 	PendingDeletes    Pending = "deletes:" // followed by the cause
-	PendingComparison Pending = "doubt:"   // followed by the replication.Difference
+	PendingComparison Pending = "doubt:"   // followed by the replication.Difference, or an outbox's partitions
 	PendingEvents     Pending = "events "  // followed by what identifies a gap in an outbox
 )
 
@@ -63,12 +63,20 @@ const Expired = "expired"
 // Is reports whether a mark is of this kind.
 func (k Pending) Is(mark checkpoint.StaleMark) bool { return strings.HasPrefix(mark.Reason, string(k)) }
 
-// In returns the detail of a member's first mark of this kind that no repair is about to end.
-func (k Pending) In(m checkpoint.Member) (detail string, found bool) {
+// Details returns the details of a member's marks of this kind that no repair is about to end.
+func (k Pending) Details(m checkpoint.Member) (details []string) {
 	for _, mark := range m.Marks {
 		if k.Is(mark) && !mark.Repairing {
-			return mark.Reason[len(k):], true
+			details = append(details, mark.Reason[len(k):])
 		}
+	}
+	return details
+}
+
+// In returns the first of Details.
+func (k Pending) In(m checkpoint.Member) (detail string, found bool) {
+	if details := k.Details(m); len(details) > 0 {
+		return details[0], true
 	}
 	return "", false
 }

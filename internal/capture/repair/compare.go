@@ -28,13 +28,23 @@ type comparison struct {
 
 // A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
 // comparison that began after it has ended. So a restart compares again.
-func (s *Set) doubt(t snapshot.Table, why string) {
+func (s *Set) doubt(t snapshot.Table, detail, text string) {
 	if r := s.running; r != nil && r.table == t.String() {
 		r.outdated = true // its result may be older than this difference
 	}
-	s.members.MarkStale(t.String(), t.OID, string(policy.PendingComparison)+why,
-		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
+	s.members.MarkStale(t.String(), t.OID, string(policy.PendingComparison)+detail, text)
+}
+
+func (s *Set) compareTable(t snapshot.Table, why string) {
+	s.doubt(t, why, fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
 	s.o.Logger.Info().Stringer("table", t).Str("why", why).Msg(logmsg.TableInDoubt)
+}
+
+// CompareOutbox finds out whether partitions that were attached to an outbox have rows without an event.
+func (s *Set) CompareOutbox(t snapshot.Table, partitions string) {
+	s.doubt(t, partitions, fmt.Sprintf("%s is being compared with its events, because %s was attached", t, partitions))
+	s.o.Logger.Info().Stringer("table", t).Str("partitions", partitions).
+		Msg("partition was attached to an outbox table; checking that each row has its event")
 }
 
 // CompareNext starts to compare a table that is in doubt, unless a comparison is running.
@@ -72,12 +82,13 @@ func (s *Set) CompareNext() {
 	}
 }
 
-// compared ends the doubt about a table. It is repaired unless it equals its topic; err is why that is unknown.
+// compared ends the doubt about a table. Unless it equals its topic, it is repaired, or reported if it is an outbox.
+// err is why that is unknown.
 func (s *Set) compared(c *comparison, equal bool, err error) {
 	s.running, s.gaveWay = nil, errors.Is(err, ErrTableWanted)
 	t, published := s.schedule.Table(c.oid)
-	why, doubted := policy.PendingComparison.In(s.members.Member(t.String()))
-	if s.gaveWay || !published || !doubted || c.outdated || c.table != t.String() {
+	doubts := policy.PendingComparison.Details(s.members.Member(t.String()))
+	if s.gaveWay || !published || len(doubts) == 0 || c.outdated || c.table != t.String() {
 		return
 	}
 	s.members.RemoveMarks(t.String(), policy.PendingComparison.Is)
@@ -88,5 +99,11 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	if err != nil {
 		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
 	}
-	s.Order(membership.Need{Table: t, Cause: membership.CauseOf(why), Why: why})
+	if !t.Outbox {
+		s.Order(membership.Need{Table: t, Cause: membership.CauseOf(doubts[0]), Why: doubts[0]})
+		return
+	}
+	for _, partitions := range doubts {
+		s.o.OnUnsent(t, partitions)
+	}
 }

@@ -174,9 +174,14 @@ func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
 	if o.Obstacle != sweep.NoObstacle {
 		s.markUnswept(t, string(o.Obstacle))
 	}
-	p, _ := s.schedule.Progress(t.OID)
-	removed := r.Offsets != nil || !r.Truncate.IsZero() || p.Request != nil && p.Request.Replace
-	if removed && o.DeletedAll() && s.Keeps(t) {
+	if (r.Offsets != nil || !r.Truncate.IsZero()) && o.DeletedAll() {
+		s.endDismissal(t)
+	}
+}
+
+// endDismissal is for a topic that has none of the rows left which an operator has kept.
+func (s *Set) endDismissal(t sweep.Table) {
+	if s.Keeps(t) {
 		s.o.OnKept(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}, time.Time{})
 	}
 }

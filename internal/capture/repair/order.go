@@ -42,7 +42,7 @@ func (s *Set) Order(n membership.Need) policy.Plan {
 			log.Warn().Str("request", request).Msg(logmsg.TableReread)
 		}
 	case decided == policy.Compare:
-		s.doubt(def, n.Why)
+		s.compareTable(def, n.Why)
 	case decided == policy.AskApproval:
 		s.askApproval(n)
 	case !facts.Wanted:
@@ -80,7 +80,7 @@ func (s *Set) inspects(t sweep.Table, p policy.Plan, asked bool) bool {
 	return p == policy.ReadThenSweep || t.Key == nil && !asked && !s.o.Sweep.Format.NamesConnector()
 }
 
-const noTruncate = "it has no key, so reading it again takes a truncate, which the configuration rules out"
+const noTruncate = "it has no key, so reading it again takes a truncate, which the configuration or --dismiss rules out"
 
 // refuseRead ends the read and the repair of a table without a key, which may not be truncated.
 func (s *Set) refuseRead(def snapshot.Table, t sweep.Table, why string) {

@@ -39,6 +39,8 @@ type Options struct {
 	OnRead func(oid uint32)
 	// Count is called for each automatic repair.
 	Count func(cause string)
+	// OnUnsent is called after CompareOutbox, unless each row has its event.
+	OnUnsent func(t snapshot.Table, partitions string)
 	// OnKept is audit.Auditor.KeepRows.
 	OnKept func(snapshot.Table, time.Time)
 	// OnChange is called when the progress of a repair has changed.
@@ -130,7 +132,7 @@ func (s *Set) facts(def snapshot.Table, t sweep.Table, o policy.Origin) policy.F
 		f.Truncates = s.truncates() == router.TruncatesPerPartition
 		f.MayTruncate = f.Truncates && s.mayTruncate(t)
 	case o == policy.Unswept || !f.Keyed:
-		f.Truncates, f.MayTruncate = s.truncates() != router.TruncatesNone, s.mayEmpty(t)
+		f.Truncates, f.MayTruncate = s.truncates() != router.TruncatesNone, s.mayEmpty(t) && !s.Keeps(t)
 	}
 	return f
 }

@@ -25,6 +25,7 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 	switch {
 	case sent && c.Read != nil && r.Reading: // the marks end with the read
 		s.sweeper.Emptied(table)
+		s.endDismissal(s.Describe(snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name}))
 	case sent && repairing:
 		s.end(table, rel.OID)
 		s.members.ClearStale(table)

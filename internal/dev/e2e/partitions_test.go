@@ -412,6 +412,7 @@ func TestAttachedRowsThatAreNotRead(t *testing.T) {
 	b.waitRead(p, "public.k", "public.ev")
 	b.exec("ALTER TABLE k ATTACH PARTITION k_2 FOR VALUES FROM (10) TO (20); ALTER TABLE ev ATTACH PARTITION ev_2 FOR VALUES FROM ('2026-02-01') TO ('2026-03-01')",
 		"CREATE TABLE ev_3 PARTITION OF ev FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO ev VALUES (gen_random_uuid(), '2026-03-02', 'made', 'b', '{}'); DROP TABLE ev_1")
+	p.WaitLog(snapshotTimeout, harness.Message("attached to an outbox table; its rows are not sent"))
 	b.waitCatalogPoll(p)
 	warnings := b.warnings(p)
 	for _, want := range []string{
@@ -433,5 +434,29 @@ func TestAttachedRowsThatAreNotRead(t *testing.T) {
 	}
 	if events != 1 {
 		t.Errorf("%d events, want 1", events)
+	}
+}
+
+// The catalog does not show whether the rows of a partition are older than its attachment. Their events do.
+func TestAPartitionThatWasAttachedEmptyToAnOutboxLeavesNoWarning(t *testing.T) {
+	t.Parallel()
+	b := newPartitionsFixture(t, `CREATE TABLE ev (id bigserial, day int, event_type text DEFAULT 'made', payload text,
+			published_at timestamptz, PRIMARY KEY (id, day)) PARTITION BY LIST (day);
+		CREATE TABLE ev_1 PARTITION OF ev FOR VALUES IN (1); INSERT INTO ev (day, payload) VALUES (1, 'a')`)
+	b.set("outbox", []map[string]any{{"table": "public.ev", "topic": b.name + ".ev", "after": "mark"}})
+	p := b.begin()
+	b.waitRead(p, "public.ev")
+	b.stop(p)
+	b.exec("CREATE TABLE ev_2 (LIKE ev INCLUDING ALL); ALTER TABLE ev ATTACH PARTITION ev_2 FOR VALUES IN (2)",
+		"INSERT INTO ev (day, payload) VALUES (2, 'b')")
+	p = b.start()
+	p.WaitLog(snapshotTimeout, harness.Message("checking that each row has its event"))
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.TableUnchanged))
+	b.waitCatalogPoll(p)
+	if warnings := b.warnings(p); len(warnings) > 0 {
+		t.Errorf("warnings: %q", warnings)
+	}
+	if n := len(b.kafka.Committed(t, b.name+".ev")); n != 2 {
+		t.Errorf("%d events, want 2", n)
 	}
 }
