@@ -63,7 +63,7 @@ func newCheckCommand(a *app) *cobra.Command {
 	flags.StringVar(&f.migration, "migration", "",
 		"run this SQL `FILE` in a transaction that is rolled back, and report what it would break")
 	flags.StringVar(&f.migrationDSN, "migration-dsn", "", "`DSN` with a role that may run the migration")
-	flags.DurationVar(&f.migrationTimeout, "migration-timeout", 3*time.Second, "longest time that it may hold locks")
+	flags.DurationVar(&f.migrationTimeout, "migration-timeout", 3*time.Second, "longest time for its statements")
 	flags.StringVar(&f.strimzi, "strimzi", "",
 		"with topics.create: false, print the missing topics as KafkaTopic objects of this Strimzi `CLUSTER`")
 	for _, other := range []string{"fix", "output", "migration"} {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -21,7 +20,7 @@ import (
 type Migration struct {
 	SQL     string
 	Connect replication.Connector // as a role that may run it
-	Timeout time.Duration         // for the whole transaction
+	Timeout time.Duration         // for its statements and the comparison of rows
 }
 
 // beginSQL begins a transaction that cannot commit (invariant 2). COMMIT would have to evaluate the held cursor, which
@@ -34,8 +33,12 @@ DECLARE walrelay_never_commit CURSOR WITH HOLD FOR SELECT 1 / (pg_catalog.random
 const limitSQL = `SET LOCAL lock_timeout = '500ms'; SET LOCAL statement_timeout = %d;
 SET LOCAL idle_in_transaction_session_timeout = %[1]d`
 
-// readBack is the step after the last statement. It counts against the timeout, because the locks are still held.
-const readBack = "its statements passed, but not walrelay's own inspection of the tables, which holds their locks too"
+// The inspection after the last statement does not count against Migration.Timeout. It still holds the locks, so it has
+// a limit of its own: a multiple of the time that the same queries took before the transaction.
+const (
+	minInspection    = 3 * time.Second
+	inspectionFactor = 4
+)
 
 var errEnded = errors.New("the transaction has ended early")
 
@@ -113,40 +116,63 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 	if err := t.prepare(ctx); err != nil {
 		return err
 	}
+	began := time.Now()
 	before, err := t.readSchema(ctx)
 	if err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, m.Timeout)
-	defer cancel()
-	if _, err := t.conn.Exec(limited, "RESET ROLE; "+beginSQL); err != nil {
-		return explain("begin", err)
-	}
-	for _, s := range statements {
-		if err := t.exec(limited, s); err != nil {
-			return explain(fmt.Sprintf("line %d", s.line), err)
-		}
-	}
-	if err := t.limit(limited); err != nil {
-		return explain(readBack, err)
-	}
-	after, err := t.readSchema(limited)
-	if err == nil && t.conn.PgConn().TxStatus() == 'I' {
-		err = errEnded
-	}
+	inspection := max(minInspection, inspectionFactor*time.Since(began))
+	left, err := t.migrate(ctx, m.Timeout, statements)
 	if err != nil {
-		return explain(readBack, err)
+		return err
+	}
+	after, err := t.inspect(ctx, inspection)
+	if err != nil {
+		return fmt.Errorf("the statements of the migration passed and were rolled back, but the tables could not be "+
+			"inspected: %w; try again, or check a copy of the database", err)
 	}
 	t.compare(before, after)
 	if t.forecast == nil || after.relations == nil {
 		return nil
 	}
+	limited, cancel := context.WithTimeout(ctx, left)
+	defer cancel()
 	changed, err := t.changedValues(limited, m, before, after)
 	if err != nil {
 		t.add(Warning, "cannot tell whether the migration changes values: %v", err)
 	}
 	t.reportReads(changed)
 	return nil
+}
+
+// migrate begins the transaction and runs the statements. It returns what is left of the timeout.
+func (t *trial) migrate(ctx context.Context, timeout time.Duration, statements []statement) (time.Duration, error) {
+	if _, err := t.conn.Exec(ctx, "RESET ROLE; "+beginSQL); err != nil {
+		return 0, t.explain(ctx, "begin", err)
+	}
+	deadline := time.Now().Add(timeout)
+	limited, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for _, s := range statements {
+		if err := t.exec(limited, s); err != nil {
+			return 0, t.explain(ctx, fmt.Sprintf("line %d", s.line), err)
+		}
+	}
+	return time.Until(deadline), nil
+}
+
+// inspect reads the schema inside the transaction.
+func (t *trial) inspect(ctx context.Context, timeout time.Duration) (schema, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if err := t.limit(ctx); err != nil {
+		return schema{}, err
+	}
+	s, err := t.readSchema(ctx)
+	if err == nil && t.conn.PgConn().TxStatus() == 'I' {
+		err = errEnded
+	}
+	return s, err
 }
 
 func (t *trial) prepare(ctx context.Context) error {
@@ -197,7 +223,26 @@ func (t *trial) exec(ctx context.Context, s statement) error {
 	return run()
 }
 
-func explain(where string, err error) error {
+// publicationNamedSQL reports whether the detail of an error describes a table's entry in a publication. The server
+// writes that in the language of lc_messages, so it is asked for the words. They are compared without the table, which
+// the migration may have renamed.
+const publicationNamedSQL = `
+SELECT EXISTS (SELECT FROM pg_catalog.pg_publication_rel r WHERE (
+  SELECT bool_and(strpos($1, words) > 0) FROM unnest(string_to_array(
+    pg_catalog.pg_describe_object(r.tableoid, r.oid, 0),
+    pg_catalog.pg_describe_object('pg_catalog.pg_class'::regclass, r.prrelid, 0))) words))`
+
+// blamesPublication reports whether a statement has failed because a row filter or column list uses a column. It ends
+// the transaction.
+func (t *trial) blamesPublication(ctx context.Context, e *pgconn.PgError) (blames bool) {
+	if e.Routine == "CheckCmdReplicaIdentity" {
+		return true
+	}
+	_, err := t.conn.Exec(ctx, "ROLLBACK")
+	return err == nil && t.conn.QueryRow(ctx, publicationNamedSQL, e.Detail).Scan(&blames) == nil && blames
+}
+
+func (t *trial) explain(ctx context.Context, where string, err error) error {
 	next := "correct the statement, or leave it out for the check"
 	pgErr, _ := errors.AsType[*pgconn.PgError](err)
 	switch {
@@ -211,7 +256,7 @@ func explain(where string, err error) error {
 	case pgErr.Routine == "CheckCmdReplicaIdentity" && pgErr.Code == "55000":
 		next = "the real migration fails too, because the table is published; " +
 			"set REPLICA IDENTITY FULL on it before its key is dropped"
-	case strings.Contains(pgErr.Detail, "publication"):
+	case t.blamesPublication(ctx, pgErr):
 		next = fmt.Sprintf("the real migration fails too (%s); first change the row filter or column list that uses "+
 			"the column, or stop capturing the table", pgErr.Detail)
 	}
@@ -224,6 +269,9 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	}
 	s.area = areaMigration
 	p, err := t.start.Tables(ctx, t.conn, t.facts)
+	if replication.HasCode(err, replication.CodeQueryCanceled) {
+		return s, err // the time limit says nothing about the tables
+	}
 	s.failed(err)
 	s.addPreview(p)
 	if t.conn.PgConn().TxStatus() == 'E' && ctx.Err() == nil {

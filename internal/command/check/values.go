@@ -32,6 +32,9 @@ func (t *trial) changedValues(ctx context.Context, m *Migration, before, after s
 	if len(tables) == 0 {
 		return nil, nil
 	}
+	if err := t.limit(ctx); err != nil {
+		return nil, err
+	}
 	// The migration has locked the tables, so this snapshot has the rows that it found.
 	old, err := m.Connect(ctx)
 	if err != nil {

@@ -1,0 +1,52 @@
+package check
+
+import (
+	"context"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/replication"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+// sqlStart runs a statement in place of the survey that follows the migration.
+type sqlStart struct {
+	Start
+	sql string
+}
+
+func (s sqlStart) Tables(ctx context.Context, conn *replication.Conn, _ replication.Facts) (p survey.Preview, err error) {
+	if conn.PgConn().TxStatus() == 'T' {
+		_, err = conn.Exec(ctx, s.sql)
+	}
+	return p, err
+}
+
+func TestATrialNamesTheTrueCause(t *testing.T) {
+	pg := harness.Postgres(t, harness.Major(max(15, harness.DefaultMajor(t))))
+	pg.Exec(`CREATE TABLE books (id int PRIMARY KEY, publication date, price int);
+CREATE VIEW recent AS SELECT publication FROM books; INSERT INTO books VALUES (1, '2020-01-01'), (2, '2020-01-01');
+CREATE PUBLICATION shop FOR TABLE books WHERE (price > 0) WITH (publish = insert)`)
+	var facts replication.Facts
+	facts.Database.Name, facts.Database.Role.Name = pg.Name, pg.Value("SELECT current_user")
+	const statement, filter = "correct the statement", "first change the row filter"
+	for _, c := range []struct{ migration, inspection, want string }{
+		{migration: "ALTER TABLE books DROP publication", want: statement},
+		{migration: "ALTER TABLE books ADD UNIQUE (publication)", want: statement},
+		{migration: "ALTER TABLE books DROP price", want: filter},
+		{migration: "ALTER TABLE books RENAME TO titles; ALTER TABLE titles ALTER price TYPE bigint", want: filter},
+		{migration: "ALTER TABLE books ADD a int", inspection: "SELECT pg_sleep(1.1)", want: "does not stop the capture"},
+		{migration: "ALTER TABLE books ADD a int", inspection: "SELECT pg_sleep(600)", want: "could not be inspected"},
+	} {
+		m := Migration{SQL: c.migration, Connect: replication.NewConnector(pg.DSN(), "test"), Timeout: time.Second}
+		found := m.check(t.Context(), Options{Start: sqlStart{sql: c.inspection}, Polling: true}, facts)
+		if len(found) != 1 || !strings.Contains(found[0].Message, c.want) {
+			t.Errorf("%+v: got %+v", c, found)
+		}
+	}
+}
