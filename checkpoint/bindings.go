@@ -1,6 +1,9 @@
 package checkpoint
 
-import "maps"
+import (
+	"maps"
+	"slices"
+)
 
 // Bindings records what the names in the configuration refer to. It uses OIDs and column numbers, which survive a
 // rename. It is only stored in state records. Every start writes one, and so does every change of the Bindings.
@@ -11,6 +14,9 @@ type Bindings struct {
 	// Hidden maps the table names in source.columns to tables. A name has several if a renamed table's name was
 	// reused.
 	Hidden map[string][]HiddenTable `json:"hidden,omitempty"`
+	// Retired holds the dropped columns and tables that have left Hidden, until no slot can send their values. The
+	// oldest comes first.
+	Retired []HiddenTable `json:"retired,omitempty"`
 	// Filtered maps the OIDs of tables and partitions to the entry of source.rows that has applied to their rows.
 	Filtered map[uint32]string `json:"filtered,omitempty"`
 	// Filters maps the entries of source.rows to a hash of their text.
@@ -85,11 +91,15 @@ type HiddenTable struct {
 	// Included holds the names under include, and whether the table has had such a column. Columns then also has the
 	// columns that the list left out.
 	Included map[string]bool `json:"included,omitempty"`
+	// Retired is set only in Bindings.Retired. It is the end of the WAL when the configuration no longer hid these
+	// columns.
+	Retired LSN `json:"retired,omitempty"`
 }
 
 // IsZero reports whether nothing is bound.
 func (b *Bindings) IsZero() bool {
-	return b == nil || len(b.Connector)+len(b.Hidden)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic) == 0
+	return b == nil ||
+		len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic) == 0
 }
 
 // Clone returns a copy of b, or empty Bindings if b is nil.
@@ -100,6 +110,6 @@ func (b *Bindings) Clone() *Bindings {
 	return &Bindings{
 		Connector: b.Connector, Slot: b.Slot, SchemaTopic: b.SchemaTopic, HandedBack: b.HandedBack, Connect: b.Connect,
 		Filtered: maps.Clone(b.Filtered), Hidden: maps.Clone(b.Hidden), Topics: maps.Clone(b.Topics),
-		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters),
+		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters), Retired: slices.Clone(b.Retired),
 	}
 }

@@ -46,7 +46,7 @@ func (r *Router) addComposite(p *tablePlan, at int, t *format.Type) {
 		p.composites = append(p.composites, c)
 		return
 	}
-	if len(r.o.Columns) > 0 && t.DroppedAfter(format.Written{}) {
+	if r.hides() && t.DroppedAfter(format.Written{}) {
 		// A dropped attribute has no type any more. It may have held rows with hidden columns.
 		c.other = r.enc.WithoutNestedRows(t, c.other)
 		p.columns[at].redacted = func(dst, text []byte) ([]byte, error) {

@@ -70,6 +70,9 @@ type columnPlan struct {
 // plan returns the plan for a change's relation, and builds it if needed.
 func (r *Router) plan(c *replication.Change) (*tablePlan, error) {
 	rel := c.Relation
+	if c.Txn != nil {
+		r.expireRetired(c.Txn.CommitLSN)
+	}
 	if r.o.Selection != nil {
 		if err := r.followSelection(c); err != nil {
 			return nil, fmt.Errorf("plan records of %s.%s: %w", rel.Schema, rel.Name, err)

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -101,7 +102,7 @@ var errUnguarded = errors.New("source.columns is not applied: Guard was not call
 // table does not leak. It adds the entries of the table's partition ancestors. For doubt, see hideByPosition.
 func (r *Router) hidden(c *replication.Change) (_ *ColumnOptions, doubt string, err error) {
 	rel := c.Relation
-	if len(r.o.Columns) == 0 {
+	if !r.hides() {
 		return nil, "", nil
 	}
 	if r.guards == nil {
@@ -111,9 +112,14 @@ func (r *Router) hidden(c *replication.Change) (_ *ColumnOptions, doubt string, 
 		return nil, "", err
 	}
 	g := r.guardOf(rel.OID, rel.Schema+"."+rel.Name, nil)
-	if g == nil {
+	var retired []checkpoint.HiddenTable
+	if c.Txn != nil {
+		retired = r.retiredOf(rel.OID, nil)
+	}
+	if g == nil && retired == nil {
 		return nil, "", nil
 	}
+	g = cmp.Or(g, newGuard(ColumnOptions{}, nil))
 	seen := g.stream
 	if c.Read != nil {
 		seen = g.reads
@@ -134,6 +140,11 @@ func (r *Router) hidden(c *replication.Change) (_ *ColumnOptions, doubt string, 
 		r.bindRenamed(g, rel, attributes, candidates)
 	}
 	rules, doubt := g.hideByPosition(rel, attributes, candidates)
+	for _, t := range retired {
+		former := retiredGuard(t, rel.OID, g.hidden)
+		more, unsure := former.hideByPosition(rel, attributes, former.candidates(rel, attributes))
+		rules, doubt = rules.Merge(more), cmp.Or(doubt, unsure)
+	}
 	if doubt != "" && (r.OnIncomplete == nil || c.Txn == nil) {
 		return nil, "", refusePosition(rel, doubt)
 	}

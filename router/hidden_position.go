@@ -33,13 +33,18 @@ func (r *Router) guardBound(rels []*replication.Relation) {
 			} else if t.Detached || g.catalog == nil {
 				g.hidden = g.hidden.Merge(r.o.Columns[entry])
 			}
-			g.layout = t.Layout
-			for _, name := range slices.Sorted(maps.Keys(t.Columns)) {
-				for _, n := range t.Columns[name] {
-					g.numbered[int(n)-1] = append(g.numbered[int(n)-1], name)
-					g.dropped = g.dropped || int(n) > len(t.Layout) || t.Layout[n-1] == ""
-				}
-			}
+			g.bind(t)
+		}
+	}
+}
+
+// bind adds the numbers of the table's hidden columns.
+func (g *guard) bind(t checkpoint.HiddenTable) {
+	g.layout = t.Layout
+	for _, name := range slices.Sorted(maps.Keys(t.Columns)) {
+		for _, n := range t.Columns[name] {
+			g.numbered[int(n)-1] = append(g.numbered[int(n)-1], name)
+			g.dropped = g.dropped || int(n) > len(t.Layout) || t.Layout[n-1] == ""
 		}
 	}
 }

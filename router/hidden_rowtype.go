@@ -21,7 +21,7 @@ import (
 // redactType returns a column's type with its hidden fields removed or masked. redacted reports whether it has any.
 // If so, a nil type means that the whole column must be excluded.
 func (r *Router) redactType(oid uint32, t *format.Type) (out *format.Type, redacted bool, err error) {
-	if len(r.o.Columns) == 0 || oid < format.FirstUserOID {
+	if !r.hides() || oid < format.FirstUserOID {
 		return t, false, nil
 	}
 	if t == nil {
@@ -72,6 +72,9 @@ func (r *Router) rowRules(t *format.Type) (*ColumnOptions, error) {
 	}
 	g := r.guardOf(t.Row.Relation, name, t.Row.Related)
 	if g == nil {
+		if r.retiredOf(t.Row.Relation, t.Row.Related) != nil {
+			return &ColumnOptions{}, nil // a guarded type leaves out the fields of dropped columns
+		}
 		return nil, nil
 	}
 	rel := &replication.Relation{OID: t.Row.Relation, Schema: t.Schema, Name: t.Name}
@@ -202,7 +205,7 @@ func (r *Router) planRedaction(p *tablePlan) (func(oid uint32) (*format.Type, er
 		if err != nil {
 			return nil, err
 		}
-		if _, composite := t.LastAltered(); !redacted && (!composite || len(r.o.Columns) == 0) {
+		if _, composite := t.LastAltered(); !redacted && (!composite || !r.hides()) {
 			continue
 		}
 		if p.columns == nil {
@@ -259,7 +262,7 @@ func (p *tablePlan) redactRow(row replication.Tuple) (replication.Tuple, error) 
 // Rows can arrive under either name, depending on the publication and on ATTACH and DETACH. Call it before routing
 // their rows.
 func (r *Router) Partition(oid, root uint32) {
-	if len(r.o.Columns) == 0 || oid == root || slices.Contains(r.related[oid], root) {
+	if !r.hides() || oid == root || slices.Contains(r.related[oid], root) {
 		return
 	}
 	if r.related == nil {

@@ -3,6 +3,7 @@ package router
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -37,6 +38,7 @@ type Options struct {
 	// to all output, including dead letters and errors.
 	Columns map[string]ColumnOptions
 	// Bound holds the OIDs and column numbers that the entries of Columns refer to, as far as they are known.
+	// The key "" holds checkpoint.Bindings.Retired.
 	Bound map[string][]checkpoint.HiddenTable
 
 	// TableTopic returns the topic of a table. The name must have only valid characters.
@@ -158,6 +160,7 @@ type Router struct {
 	// guards holds the tables of Options.Columns by OID. It is nil until Guard is called.
 	guards   map[uint32]*guard
 	patterns map[string]ColumnOptions // the entries of Options.Columns that are patterns
+	retired  []checkpoint.HiddenTable // those that still apply, oldest first
 	// related links current and former partitions with their roots, in both directions. See Partition.
 	related         map[uint32][]uint32
 	ancestorsLoaded map[uint32]bool // tables for which Options.Ancestors was called
@@ -192,6 +195,8 @@ func NewRouter(o Options, topics Topics) (*Router, error) {
 		toast: toastState{untracked: map[uint32]bool{}}, inspected: map[uint32]*replication.Relation{},
 		versions: versions{last: o.Extras.LastVersion, held: map[uint32]*reservation{}},
 	}
+	r.retired, r.o.Bound = o.Bound[""], maps.Clone(o.Bound)
+	delete(r.o.Bound, "")
 	r.followPatterns()
 	var err error
 	if r.shape, err = newShape(o); err != nil {

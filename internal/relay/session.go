@@ -237,7 +237,7 @@ func (s *session) firstCheckpoint() checkpoint.Checkpoint {
 func (s *session) bindings(known *checkpoint.Bindings) *checkpoint.Bindings {
 	b := known.Clone()
 	b.Connector, b.Slot = s.o.Publications.Owner.Connector, s.o.Slot
-	b.Hidden, b.Filtered = s.columns.Bound, s.surveyor.Filtered()
+	b.Hidden, b.Retired, b.Filtered = s.columns.Bound, s.columns.Retired, s.surveyor.Filtered()
 	b.Filters = s.surveyor.FilterHashes()
 	if kept, ok := s.surveyor.KeptTopics(); ok {
 		b.Topics = kept

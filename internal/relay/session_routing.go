@@ -118,6 +118,9 @@ func (s *session) createRouter(ctx context.Context) error {
 	o.OnSequenceFault = reportSequenceFaults(s.kafkaMetrics, s.log)
 	o.OnOversize, o.OthersWrite = s.topics().recheckLimit(ctx), s.othersWrite()
 	stream := &routing.Stream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
+	stream.Retired = slices.DeleteFunc(slices.Clone(s.columns.Retired), func(t checkpoint.HiddenTable) bool {
+		return t.Retired <= in.Checkpoint.Position.LSN
+	})
 	for _, a := range s.tables.SetAside.List() {
 		stream.SetAside = append(stream.SetAside, a.Table)
 	}

@@ -182,7 +182,7 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 			Remedy: "set source.dsn and source.primary-dsn to the database that the connector reads",
 		}
 	}
-	if err := lookup.Bind(ctx, v.conn, &v.o.Router, cp.Bindings); err != nil {
+	if _, err := lookup.Bind(ctx, v.conn, &v.o.Router, cp.Bindings); err != nil {
 		return err
 	}
 	v.o.Router.Database, v.o.Router.OthersWrite = db.Name, ownership.OthersWrite(ctx, k.Store, db)

@@ -97,7 +97,7 @@ func TakeOver(ctx context.Context, o Options) (Result, error) {
 	if err != nil {
 		return r, err
 	}
-	cp.Bindings.Hidden, cp.Bindings.HandedBack = columns.Bound, false
+	cp.Bindings.Hidden, cp.Bindings.Retired, cp.Bindings.HandedBack = columns.Bound, columns.Retired, false
 	return r, s.writeCheckpoint(ctx, cp)
 }
 

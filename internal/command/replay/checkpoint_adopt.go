@@ -118,7 +118,7 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 	here := b.Clone()
 	here.Hidden, here.Filtered = map[string][]checkpoint.HiddenTable{}, map[uint32]string{}
-	here.Tables = map[uint32]checkpoint.BoundTable{}
+	here.Tables, here.Retired = map[uint32]checkpoint.BoundTable{}, nil // this server does not have that WAL
 	exists := func(oid uint32) bool { return b.Tables[oid].Dropped == 0 && a.oid(oid) != 0 }
 	for entry, tables := range b.Hidden {
 		for _, h := range tables {

@@ -72,11 +72,12 @@ SELECT c.oid, n.nspname::text, c.relname::text, `+parentSQL+`, c.relkind = 'p',
 		return catalog{}, fmt.Errorf("read partition trees: %w", err)
 	}
 	var err error
-	c.walEnd, c.oldestSlot, err = readWAL(ctx, conn) // last, so that walEnd follows every drop that the list shows
+	c.walEnd, c.oldestSlot, err = ReadWAL(ctx, conn) // last, so that walEnd follows every drop that the list shows
 	return c, err
 }
 
-func readWAL(ctx context.Context, conn *replication.Conn) (end, oldestSlot checkpoint.LSN, err error) {
+// ReadWAL returns the end of the WAL, and the LSN before which no slot of the database sends anything.
+func ReadWAL(ctx context.Context, conn *replication.Conn) (end, oldestSlot checkpoint.LSN, err error) {
 	err = conn.QueryRow(ctx, replication.WALEndQuery+`, (SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
   FROM pg_catalog.pg_replication_slots WHERE database = current_database())`).
 		Scan(catalogsql.Parsed(&end, checkpoint.ParseLSN), catalogsql.Parsed(&oldestSlot, checkpoint.ParseLSN))

@@ -90,6 +90,7 @@ func TestWhichTablesWaitForADecision(t *testing.T) {
 		{name: "excluded, renamed, named", steps: []database{{9: "skip.t x"}, {9: "b.t x"}}, tables: "b.t", want: "sent"},
 		{name: "renamed, exclusion removed", steps: []database{{9: "skip.t x"}, {9: "b.t x"}}, dropped: "!skip.*", want: WasExcluded},
 		{name: "exclusion removed", steps: []database{{9: "skip.t x"}, {}}, dropped: "!skip.*", want: "sent"},
+		{name: "dropped, exclusion removed", steps: []database{{9: "skip.t x"}, {9: ""}}, dropped: "!skip.*", rows: "skip.t", want: "unsent"},
 		{name: "excluded, renamed and back", steps: []database{{9: "skip.t x"}, {}}, rows: "b.t", want: "unsent"},
 		{name: "archived", steps: []database{{9: "b.t x"}, {9: "skip.t x"}}, rows: "b.t", want: "sent"},
 		{name: "archived and back", steps: []database{{9: "b.t x"}, {9: "skip.t x"}, {9: "b.t x"}}, want: WasExcluded},

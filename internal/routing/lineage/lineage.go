@@ -73,7 +73,11 @@ func (r Rules) excludes(t checkpoint.BoundTable) bool {
 }
 
 // withholds reports whether no row of t, or of its partitions, may be sent.
-func (r Rules) withholds(t checkpoint.BoundTable) bool { return r.excludes(t) || t.Doubt.Why != "" }
+func (r Rules) withholds(t checkpoint.BoundTable) bool { return r.excludes(t) || keptBack(t) }
+
+// keptBack reports whether a table is withheld although the configuration does not exclude it. Removing the exclusion of
+// a dropped table releases nothing: the file was only tidied up.
+func keptBack(t checkpoint.BoundTable) bool { return t.Doubt.Why != "" || t.Excluded && t.Dropped != 0 }
 
 // decides reports whether entries give a table all that they give to another, or something meant for it instead. An
 // entry that covers both says nothing about what only the other has.
@@ -236,7 +240,7 @@ func (f forest) withholds(oid uint32, name string) bool {
 	b := f.tables[oid]
 	switch {
 	case b.Name == "" || b.String() == name:
-		return b.Doubt.Why != ""
+		return keptBack(b)
 	case slices.Contains(f.captured[oid], name):
 		return false
 	}
@@ -341,10 +345,13 @@ func (t *Tracker) Ancestors(oid uint32) (above []uint32) {
 // Bind returns b with what a later start must know, or b itself if it has that already.
 func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 	f, next := t.load(), b.Clone()
-	kept := map[uint32]checkpoint.BoundTable{}
+	kept, retired := map[uint32]checkpoint.BoundTable{}, map[uint32]bool{}
+	for _, h := range next.Retired {
+		retired[h.OID] = true
+	}
 	for oid, table := range f.tables {
 		own := table.Excluded || table.Waited || table.Doubt.Why != "" || table.Filter+table.Columns != ""
-		if !own && !t.inheritsAny(f, oid) {
+		if !own && !t.inheritsAny(f, oid, retired) {
 			continue
 		}
 		if f.attached[oid] && !own { // the catalog has its name, and a table may have thousands of partitions
@@ -375,11 +382,12 @@ func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 	return next
 }
 
-// inheritsAny reports whether a rule of an ancestor applies to a table.
-func (t *Tracker) inheritsAny(f forest, oid uint32) bool {
+// inheritsAny reports whether a rule of an ancestor applies to a table. retired holds the tables of
+// checkpoint.Bindings.Retired.
+func (t *Tracker) inheritsAny(f forest, oid uint32, retired map[uint32]bool) bool {
 	b := f.tables[oid]
 	for at := range f.ancestors(oid) {
-		if t.protects(f, at) || b.OwnName && !t.rules.Match(b.Schema, b.Name) {
+		if t.protects(f, at) || retired[at] || b.OwnName && !t.rules.Match(b.Schema, b.Name) {
 			return true
 		}
 	}

@@ -164,7 +164,7 @@ func (t *Tracker) reviewRows(ctx context.Context, conn *replication.Conn, rel *r
 	}
 	b, seen := f.tables[rel.OID]
 	if !seen {
-		if b.Dropped, _, err = readWAL(ctx, conn); err != nil {
+		if b.Dropped, _, err = ReadWAL(ctx, conn); err != nil {
 			return err
 		}
 	}

@@ -20,6 +20,8 @@ type Columns struct {
 	Options map[string]router.ColumnOptions
 	// Bound is what the names refer to now, for the next checkpoint.
 	Bound map[string][]checkpoint.HiddenTable
+	// Retired is the next checkpoint's checkpoint.Bindings.Retired.
+	Retired []checkpoint.HiddenTable
 	// Names is a fingerprint of the current names of the hidden columns and their tables.
 	Names string
 	// Renamed describes the tables and columns whose names differ from the configuration.
@@ -37,10 +39,9 @@ var ErrRebind = errors.New("a hidden column or its table is new, or was renamed 
 func BindColumns(
 	ctx context.Context, conn *replication.Conn, configured map[string]router.ColumnOptions, known *checkpoint.Bindings,
 ) (Columns, error) {
-	if len(configured) == 0 {
+	if known = known.Clone(); len(configured)+len(known.Hidden)+len(known.Retired) == 0 {
 		return Columns{Options: configured}, nil
 	}
-	known = known.Clone()
 	entries := slices.Collect(maps.Keys(configured))
 	oids, err := candidateTables(ctx, conn, slices.DeleteFunc(slices.Clone(entries), isName), known.Tables)
 	if err != nil {
@@ -56,7 +57,9 @@ func BindColumns(
 		return Columns{}, err
 	}
 	addDetached(known, configured, tables)
-	return bindColumns(configured, known.Hidden, tables), nil
+	c := bindColumns(configured, known.Hidden, tables)
+	c.Retired, err = retire(ctx, conn, known.Retired, c.removed(known.Hidden, tables))
+	return c, err
 }
 
 func isName(entry string) bool { return !glob.IsPattern(entry) }
@@ -105,12 +108,14 @@ func (c Columns) Of(oid uint32, table string, columns []string) router.ColumnOpt
 }
 
 // Bind applies the bindings in a connector's checkpoint to o. It is for jobs that route changes outside the
-// connector.
-func Bind(ctx context.Context, conn *replication.Conn, o *router.Options, b *checkpoint.Bindings) error {
+// connector. It returns Columns.Retired, for those that read the WAL.
+func Bind(
+	ctx context.Context, conn *replication.Conn, o *router.Options, b *checkpoint.Bindings,
+) ([]checkpoint.HiddenTable, error) {
 	o.TableTopic = router.KeepTopics(o.TableTopic, b.Clone().Topics)
 	columns, err := BindColumns(ctx, conn, o.Columns, b)
 	o.Columns, o.Bound = columns.Options, columns.Bound
-	return err
+	return columns.Retired, err
 }
 
 func bindColumns(
