@@ -1,11 +1,13 @@
 package replay
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
@@ -99,7 +101,10 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 		}
 		here := checkpoint.Member{
 			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Reread: m.Reread, Audit: audit.Decisions(m.Audit),
-			Stale: m.Stale && (m.Repair == nil || len(m.Marks) > 0),
+			Stale: m.Stale && (m.Repair == nil || len(m.Marks) > 0), KeyForm: m.KeyForm, Placement: m.Placement,
+		}
+		if m.Left != nil { // a former name stays with its table
+			here.OID = cmp.Or(a.oid(m.OID), here.OID)
 		}
 		for _, layout := range m.Layouts {
 			if layout.OID == m.OID {
@@ -120,23 +125,13 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 	here.Hidden, here.Filtered = map[string][]checkpoint.HiddenTable{}, map[uint32]string{}
 	here.Tables, here.Retired = map[uint32]checkpoint.BoundTable{}, nil // this server does not have that WAL
 	exists := func(oid uint32) bool { return b.Tables[oid].Dropped == 0 && a.oid(oid) != 0 }
-	for entry, tables := range b.Hidden {
-		for _, h := range tables {
-			t, found := a.tables[a.names[h.OID]]
-			if _, named := a.names[h.OID]; !named && len(tables) == 1 && b.Tables[h.OID].Dropped == 0 {
-				t, found = a.tables[entry]
-			}
-			if found && b.Tables[h.OID].Dropped == 0 {
-				here.Hidden[entry] = append(here.Hidden[entry], renumber(h, t))
-			}
-		}
-	}
 	for oid, entry := range b.Filtered {
 		if exists(oid) {
 			here.Filtered[a.oid(oid)] = entry
 		}
 	}
-	// A dropped parent still passes on its exclusion. It gets a number that no user table has.
+	// A dropped parent still passes on its exclusion. A protected table that is missing may have been renamed, and is
+	// then recognized like a copy. Both get a number that no user table has.
 	placeholders := map[uint32]uint32{}
 	var add func(oid uint32) uint32
 	add = func(oid uint32) uint32 {
@@ -145,7 +140,7 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 			if placeholders[oid] == 0 {
 				placeholders[oid] = uint32(len(placeholders) + 1)
 			}
-			number, t.Dropped = placeholders[oid], 1
+			number, t.Dropped = placeholders[oid], min(t.Dropped, 1)
 		}
 		if _, added := here.Tables[number]; !added {
 			if here.Tables[number] = t; t.Parent != 0 {
@@ -156,8 +151,24 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 		return number
 	}
 	for _, oid := range slices.Sorted(maps.Keys(b.Tables)) {
-		if exists(oid) {
+		if t := b.Tables[oid]; exists(oid) || t.Dropped == 0 && t.Columns != "" {
 			add(oid)
+		}
+	}
+	for entry, tables := range b.Hidden {
+		for _, h := range tables {
+			t, found := a.tables[a.names[h.OID]]
+			if _, named := a.names[h.OID]; !named && len(tables) == 1 && b.Tables[h.OID].Dropped == 0 {
+				t, found = a.tables[entry]
+			}
+			switch {
+			case b.Tables[h.OID].Dropped != 0:
+			case found:
+				here.Hidden[entry] = append(here.Hidden[entry], renumber(h, t))
+			case glob.IsPattern(entry): // the next start refuses a name that has no table
+				h.OID = add(h.OID)
+				here.Hidden[entry] = append(here.Hidden[entry], h)
+			}
 		}
 	}
 	return here

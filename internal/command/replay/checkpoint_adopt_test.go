@@ -95,3 +95,40 @@ func TestAMovedPositionRestartsAReadInPhysicalOrder(t *testing.T) {
 		t.Errorf("pages %v are left, want all", got)
 	}
 }
+
+func TestARestoredClusterKeepsWhatDescribesTheTopics(t *testing.T) {
+	left := &checkpoint.CatalogPoll{}
+	members := func(orders, deselected uint32) map[string]checkpoint.Member {
+		return map[string]checkpoint.Member{
+			"public.orders":     {OID: orders, Placement: "tenant", KeyForm: "schema"},
+			"public.purchases":  {OID: orders, Left: left}, // a former name
+			"public.deselected": {OID: deselected, Left: left},
+		}
+	}
+	cp := checkpoint.Checkpoint{Members: members(101, 102)}
+	tables := []replication.NumberedTable{restored(201, "orders"), restored(202, "deselected"), restored(203, "purchases")}
+	newAdoption(storedNames(cp), tables).apply(&cp, false)
+	if diff := cmp.Diff(members(201, 202), cp.Members); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
+// They may have been renamed since the connector stopped. Their columns then make the new name wait for a decision.
+func TestProtectedTablesThatARestoredClusterLacksStayKnown(t *testing.T) {
+	bindings := func(pay, users uint32) *checkpoint.Bindings {
+		return &checkpoint.Bindings{
+			Hidden: map[string][]checkpoint.HiddenTable{
+				"t*.users": {{OID: users, Layout: []string{"id", "ssn"}, Columns: map[string][]int16{"ssn": {2}}}},
+			},
+			Tables: map[uint32]checkpoint.BoundTable{
+				pay:   {Schema: "public", Name: "pay", Excluded: true, Columns: "sum\x00who"},
+				users: {Schema: "t1", Name: "users"},
+			},
+		}
+	}
+	cp := checkpoint.Checkpoint{Bindings: bindings(101, 102)}
+	newAdoption(storedNames(cp), nil).apply(&cp, false)
+	if diff := cmp.Diff(bindings(1, 2), cp.Bindings, cmpopts.EquateEmpty()); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
