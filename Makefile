@@ -75,6 +75,10 @@ torture: build ## break random worlds and judge them; TORTURE='-h' lists the fla
 	go build -o bin/ ./internal/dev/torture
 	bin/torture $(TORTURE)
 
+.PHONY: mutants
+mutants: check-go ## seed bugs, and report which test catches each; MUTANTS='-h' lists the flags (CONTRIBUTING.md)
+	go run ./internal/dev/mutants $(MUTANTS)
+
 .PHONY: reference
 reference: check-go ## regenerate the keys and Debezium's options in docs/reference
 	go test -count 1 -vet=off ./internal/config -run TestTheReferenceIsCurrent -write-reference
