@@ -239,7 +239,7 @@ func createSlot(
 		// Ignore the error: the slot exists, and callers must be able to work without the snapshot anyway.
 		slot.Snapshot, _ = importSnapshot(ctx, connect, got.exported, o.Within)
 	}
-	altered, err = dropAltered(ctx, conn, o.Name, since)
+	altered, err = dropAltered(ctx, connect, conn, o.Name, since)
 	return slot, altered, err
 }
 

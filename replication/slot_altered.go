@@ -38,8 +38,14 @@ func prepareCreation(ctx context.Context, conn *pgx.Conn) (since string, err err
 }
 
 // alteredSince returns the tables whose definition was changed by a committed transaction with an xid of since or
-// later.
-func alteredSince(ctx context.Context, conn *pgx.Conn, since string) ([]string, error) {
+// later. It must not scan the catalog on the walsender: in a standby's shutdown, that would take running transactions
+// for aborted and write this into the pages.
+func alteredSince(ctx context.Context, connect Connector, since string) ([]string, error) {
+	conn, err := connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer closeQuietly(ctx, conn)
 	// age() counts back from the next xid. A negative age means more than two billion transactions ago, because no
 	// xid is in the future.
 	recent := func(alias string) string {
@@ -69,10 +75,10 @@ SELECT DISTINCT pg_catalog.format('%I.%I', n.nspname, c.relname)
 }
 
 // dropAltered drops the new slot if tables were altered during its creation, or if that check fails.
-func dropAltered(ctx context.Context, conn *pgx.Conn, slot, since string) (tables []string, err error) {
+func dropAltered(ctx context.Context, connect Connector, conn *pgx.Conn, slot, since string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), importTimeout)
 	defer cancel()
-	tables, err = alteredSince(ctx, conn, since)
+	tables, err := alteredSince(ctx, connect, since)
 	if err == nil && len(tables) == 0 {
 		return nil, nil
 	}

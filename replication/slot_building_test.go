@@ -3,11 +3,14 @@ package replication
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -143,4 +146,36 @@ func TestASlotIsNotCreatedForEverWhileTablesAreAltered(t *testing.T) {
 			t.Errorf("the slot is there: %v", err)
 		}
 	})
+}
+
+// A walsender outlives the startup process in a shutdown. A scan of the catalog on it then takes running DDL for
+// aborted, and writes that into the standby's pages.
+func TestTheCatalogIsNotScannedOnTheWalsenderThatCreatesASlot(t *testing.T) {
+	pg := harness.Postgres(t)
+	var scans []string
+	connector := func(ctx context.Context, opts ...ConnOption) (*pgx.Conn, error) {
+		return Connect(ctx, pg.DSN(), "test", append(opts, func(c *pgconn.Config) {
+			c.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
+				return pgproto3.NewFrontend(r, io.MultiWriter(w, onWrite(func(message string) {
+					if strings.Contains(message, "pg_catalog.pg_attribute") {
+						scans = append(scans, c.RuntimeParams["replication"])
+					}
+				})))
+			}
+		})...)
+	}
+	if _, err := CreateSlot(t.Context(), connector, SlotRequest{Name: slotName(t)}); err != nil {
+		t.Fatal(err)
+	}
+	if !slices.Equal(scans, []string{""}) {
+		t.Errorf("the catalog is scanned on connections with replication = %q", scans)
+	}
+}
+
+// onWrite is a writer that calls itself.
+type onWrite func(string)
+
+func (f onWrite) Write(p []byte) (int, error) {
+	f(string(p))
+	return len(p), nil
 }
