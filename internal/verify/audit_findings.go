@@ -180,12 +180,12 @@ func (c *tablePass) exampleKey(x *finding) string {
 	return x.Key.String()
 }
 
-// sameColumns reports whether two keys have the same columns in the same order, or are both plain text.
+// sameColumns reports whether two keys have the same columns in the same order, or are both plain text like {}.
 func sameColumns(a, b []byte) bool {
 	for x, y := fold.Object(a), fold.Object(b); ; {
 		m, _, more := x.Next()
 		if n, _, _ := y.Next(); !bytes.Equal(m, n) || !more {
-			return bytes.Equal(m, n) && x.Bad == y.Bad
+			return bytes.Equal(m, n)
 		}
 	}
 }

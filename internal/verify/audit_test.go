@@ -111,3 +111,14 @@ func TestThePartsOfARoundCoverEachKeyOnce(t *testing.T) {
 		t.Errorf("the parts found %v of 100 extra keys", counts)
 	}
 }
+
+func TestWhichKeysHaveTheSameColumns(t *testing.T) {
+	for keys, want := range map[[2]string]bool{
+		{`{"a":1}`, `{"a":2}`}: true, {`{"a":1}`, `{"a":1,"b":2}`}: false, {`{"a":1}`, `{}`}: false,
+		{`x`, `y`}: true, {`x`, `{}`}: true, {`x`, `{"a":1}`}: false,
+	} {
+		if a, b := []byte(keys[0]), []byte(keys[1]); sameColumns(a, b) != want || sameColumns(b, a) != want {
+			t.Errorf("%s and %s: want %t", a, b, want)
+		}
+	}
+}

@@ -158,7 +158,7 @@ func (s *records) partition(id int32) *partitionState {
 	return s.last[id]
 }
 
-// allKeys is the key of a truncate in a compacted topic, where Kafka rejects null keys. No row has this key.
+// allKeys is the key of a truncate in a compacted topic, where Kafka rejects null keys. A string key can equal it.
 const allKeys = "{}"
 
 // skips reports whether this pass does not need the record's key.

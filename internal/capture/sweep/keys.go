@@ -139,7 +139,8 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	kind, evidence := entryClears, policy.Proven
 	// The value of a fresh row is of no interest. A streamed delete that counts as one also leaves nothing to delete.
 	mayBeTruncate := raw == nil || string(key) == "{}"
-	if !mayBeTruncate && k.only != nil && !k.only[hashOf(raw)] {
+	spared := k.only != nil && !k.only[hashOf(raw)]
+	if spared && !mayBeTruncate {
 		return nil
 	}
 	if r.Value != nil && (!fresh || mayBeTruncate || fold.Header(r, "repair") != nil) {
@@ -166,7 +167,7 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	} else if r.Value != nil {
 		kind = entryFresh
 	}
-	if raw == nil {
+	if raw == nil || spared {
 		return nil
 	}
 	return k.put(kind, evidence, r.Partition, raw, key)

@@ -241,6 +241,22 @@ func TestAnAuditDeletesACopyButNotTheRowOfAnotherConnector(t *testing.T) {
 	}
 }
 
+// A row can have the string key {}, like a truncate.
+func TestAnAuditDeletesOnlyTheKeysThatItHasFound(t *testing.T) {
+	for _, found := range []string{"7", "{}"} {
+		k := newKeys(newSource(testFormat(), testTable(), false), checkpoint.Repair{Offsets: []int64{2}}, t.TempDir(), 1<<20)
+		k.authority.Audit, k.only = true, map[uint64]bool{hashOf([]byte(found)): true}
+		records := topic{record(0, "7", envelope("c", ours)), record(1, "{}", envelope("c", ours))}
+		if err := k.catchUp(t.Context(), records, func() checkpoint.LSN { return 0 }); err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		if drain(t, k, func(gone goneKey) { got += string(gone.key) }); got != found {
+			t.Errorf("deleted %q, want %q", got, found)
+		}
+	}
+}
+
 // expiredTopic has its records in partition 0. Retention has removed the only record of partition 1.
 type expiredTopic struct{ topic }
 
