@@ -164,7 +164,7 @@ func (c *tablePass) mayLackEvent(topic string, tuple replication.Tuple, older bo
 	if c.isNew(tuple) {
 		return l.compacted || l.recent || older && !c.audit.outbox.serial, nil
 	}
-	return l.compacted || l.expired || older, nil
+	return l.compacted || l.cut || older, nil
 }
 
 // scheduleFull sets the time of the next comparison of all rows, if this was one.

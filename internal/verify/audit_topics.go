@@ -94,7 +94,8 @@ func (t *pacedTopics) offsetsSince(ctx context.Context, topic string, since time
 // topicLoss is what Kafka may have removed from a topic on its own.
 type topicLoss struct {
 	compacted bool
-	expired   bool // it has a retention, and no longer begins at offset 0
+	cut       bool // it no longer begins at offset 0, perhaps because of a former retention
+	expired   bool // and it still has a retention
 	recent    bool // that may include records from the given time on
 }
 
@@ -113,13 +114,14 @@ func (t *pacedTopics) loss(ctx context.Context, topic string, since time.Time) (
 	size, _ := strconv.ParseInt(config["retention.bytes"], 10, 64)
 	policy := config["cleanup.policy"]
 	l.compacted = strings.Contains(policy, "compact")
+	l.cut = slices.Max(slices.Collect(maps.Values(starts[topic]))) > 0
 	if policy == "compact" || millis < 0 && size < 0 {
 		return l, nil
 	}
+	l.expired = l.cut
 	recent, err := t.offsetsSince(ctx, topic, since)
 	short := size >= 0 || millis < 2*time.Since(since).Milliseconds()
 	for partition, start := range starts[topic] {
-		l.expired = l.expired || start > 0
 		l.recent = l.recent || start > 0 && short && recent[partition] <= start
 	}
 	return l, err

@@ -15,7 +15,11 @@ func (c *tablePass) notes(r *TableReport) {
 		note("no snapshot has read this table (snapshot.mode, snapshot.exclude): rows from before the connector's " +
 			"first start are not in the topic; walrelay snapshot reads them")
 	}
-	if c.deleted {
+	switch {
+	case c.deleted && c.table.Outbox && r.Missing > 0:
+		note("retention has deleted events, so those that are missing may have been delivered; if you insert their " +
+			"rows again or read the table, consumers may get them twice; --repair sends none of them")
+	case c.deleted && !c.table.Outbox:
 		note("the topic no longer begins at offset 0: retention has deleted records, so rows that have not changed " +
 			"since are missing; compact the topic, or read the table again with walrelay snapshot --replace")
 	}

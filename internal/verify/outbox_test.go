@@ -1,11 +1,16 @@
 package verify
 
 import (
+	"context"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // TestWhichRowsMayBeFromBeforeTheFirstStart holds marks of each type against a snapshot that
@@ -74,5 +79,41 @@ func TestADeadLetterIsOfItsRow(t *testing.T) {
 	}
 	if len(e.dead) != 2 || !e.dead["7"] || !e.dead["a\"b\\\x01"] {
 		t.Errorf("%v", e.dead)
+	}
+}
+
+// What helps a table would double an outbox's events, or let compaction remove them.
+func TestExpiredEventsAreNoReasonToReadOrCompact(t *testing.T) {
+	for missing, want := range []string{"", "may have been delivered"} {
+		r := TableReport{Missing: int64(missing)}
+		(&tablePass{table: snapshot.Table{Outbox: true}, deleted: true}).notes(&r)
+		notes := strings.Join(r.Notes, "; ")
+		if !strings.Contains(notes, want) || strings.Contains(notes, "compact") || strings.Contains(notes, "--replace") {
+			t.Errorf("with %d missing: %q", missing, notes)
+		}
+	}
+}
+
+// startsAt is a topic of one partition that begins at an offset.
+type startsAt struct {
+	sweep.Topics
+	offset int64
+}
+
+func (s startsAt) List(_ context.Context, topics ...string) (start, end map[string]fold.Offsets, _ error) {
+	return map[string]fold.Offsets{topics[0]: {0: s.offset}}, nil, nil
+}
+
+func TestAnExpiredEventIsNotMissingOnceRetentionIsTurnedOff(t *testing.T) {
+	forever := func(context.Context, string) (map[string]string, error) {
+		return map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}, nil
+	}
+	for start, want := range []bool{false, true} {
+		c := &tablePass{run: &run{paced: &pacedTopics{Topics: startsAt{offset: int64(start)}, config: forever}}}
+		c.audit = &auditPass{round: &round{}, ctx: t.Context()}
+		c.audit.outbox.loss = map[string]topicLoss{}
+		if got, err := c.mayLackEvent("events", nil, false); got != want || err != nil {
+			t.Errorf("from offset %d: a row may lack its event: %t, %v", start, got, err)
+		}
 	}
 }
