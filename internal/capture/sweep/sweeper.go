@@ -88,7 +88,9 @@ type Sweeper struct {
 
 	repairs map[string]*repair // by schema.table
 	listing bool               // a job lists offsets
-	folding *folding
+	// listDelay is how long the next one waits, because the last has failed for some topics.
+	listDelay time.Duration
+	folding   *folding
 	// censuses holds, by topic, that of the last finished fold.
 	censuses map[string]census
 
@@ -340,21 +342,21 @@ func (s *Sweeper) listOffsets() {
 		return
 	}
 	s.listing = true
+	delay := s.listDelay
 	s.o.Run(func(ctx context.Context) func() {
-		retry := connect.Backoff{Initial: time.Second, Max: time.Minute}
-		for {
-			found, err := inspectAll(ctx, s.o.Topics, topics, sources)
-			if err == nil {
-				return func() {
-					s.listing = false
-					for i, r := range waiting {
-						s.listed(r, found[i].end, found[i].obstacle)
-					}
+		if connect.Sleep(ctx, delay) != nil {
+			return func() {}
+		}
+		found := inspectAll(ctx, s.o.Topics, topics, sources)
+		return func() {
+			s.listing, s.listDelay = false, 0
+			for i, r := range waiting {
+				if found[i].err == nil {
+					s.listed(r, found[i].end, found[i].obstacle)
+				} else if s.listDelay == 0 {
+					s.logRetry(topics[i], found[i].err)
+					s.listDelay = s.backoff.Next()
 				}
-			}
-			s.logRetry(ctx, topics[0], err)
-			if connect.Sleep(ctx, retry.Next()) != nil {
-				return func() {}
 			}
 		}
 	})
@@ -364,33 +366,32 @@ func (s *Sweeper) listOffsets() {
 type inspection struct {
 	end      []int64
 	obstacle Obstacle
+	err      error
 }
 
-// inspectAll inspects the topic of each source. One topic without an ACL fails a whole listing, which is then halved.
-func inspectAll(ctx context.Context, from Topics, topics []string, sources []*source) ([]inspection, error) {
+// inspectAll inspects the topic of each source. One topic without an ACL or a leader fails a whole listing, which is
+// then halved.
+func inspectAll(ctx context.Context, from Topics, topics []string, sources []*source) []inspection {
 	start, end, err := list(ctx, from, topics...)
-	if half := len(topics) / 2; forbidden(err) && half > 0 {
-		first, err := inspectAll(ctx, from, topics[:half], sources[:half])
-		if err != nil {
-			return nil, err
-		}
-		rest, err := inspectAll(ctx, from, topics[half:], sources[half:])
-		return append(first, rest...), err
-	} else if forbidden(err) {
-		return []inspection{{obstacle: Denied}}, nil
+	switch half := len(topics) / 2; {
+	case err != nil && half > 0:
+		first := inspectAll(ctx, from, topics[:half], sources[:half])
+		return append(first, inspectAll(ctx, from, topics[half:], sources[half:])...)
+	case forbidden(err):
+		return []inspection{{obstacle: Denied}}
+	case err != nil:
+		return []inspection{{err: err}}
 	}
 	found := make([]inspection, len(topics))
-	for i := 0; i < len(topics) && err == nil; i++ {
-		found[i].end = byPartition(end[topics[i]])
-		found[i].obstacle, err = sources[i].inspect(ctx, from, start[topics[i]], end[topics[i]])
+	for i, topic := range topics {
+		found[i].end = byPartition(end[topic])
+		found[i].obstacle, found[i].err = sources[i].inspect(ctx, from, start[topic], end[topic])
 	}
-	return found, err
+	return found
 }
 
-func (s *Sweeper) logRetry(ctx context.Context, topic string, err error) {
-	if ctx.Err() == nil {
-		s.o.Logger.Warn().Err(err).Str("topic", topic).Msg("cannot read a topic to repair it; retrying")
-	}
+func (s *Sweeper) logRetry(topic string, err error) {
+	s.o.Logger.Warn().Err(err).Str("topic", topic).Msg("cannot read a topic to repair it; retrying")
 }
 
 func (s *Sweeper) source(r *repair) *source {
@@ -506,7 +507,7 @@ func (s *Sweeper) foldFailed(f *folding, err error) {
 		s.o.Logger.Error().Err(err).Stringer("table", f.repair.table).Msg("sweep failed")
 		s.end(f.repair, Outcome{Obstacle: Failed})
 	default:
-		s.logRetry(context.Background(), f.repair.table.Topic, err)
+		s.logRetry(f.repair.table.Topic, err)
 		f.behind, f.delay = true, s.backoff.Next()
 	}
 }

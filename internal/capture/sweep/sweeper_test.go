@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,10 +26,12 @@ type bench struct {
 	jobs      []Job
 	obstacles map[string]Obstacle
 	swept     checkpoint.Repair
+	elected   time.Time // until then, the topic "leaderless" fails a listing too
+	stored    map[string]time.Time
 }
 
 func newBench(t *testing.T, records ...*kgo.Record) *bench {
-	b := &bench{records: records, obstacles: map[string]Obstacle{}}
+	b := &bench{records: records, obstacles: map[string]Obstacle{}, stored: map[string]time.Time{}}
 	b.Sweeper = New(Options{
 		Format: testFormat(), Topics: b, Limits: DefaultLimits(), TempDir: t.TempDir(),
 		Run: func(j Job) { b.jobs = append(b.jobs, j) },
@@ -57,6 +61,9 @@ func (b *bench) List(_ context.Context, topics ...string) (start, end map[string
 	if slices.Contains(topics, "denied") {
 		return nil, nil, kerr.TopicAuthorizationFailed
 	}
+	if slices.Contains(topics, "leaderless") && time.Now().Before(b.elected) {
+		return nil, nil, kerr.LeaderNotAvailable
+	}
 	end = map[string]fold.Offsets{}
 	for _, topic := range topics {
 		end[topic] = fold.Offsets{0: 200}
@@ -73,7 +80,7 @@ func (b *bench) Read(_ context.Context, _ string, _, _ fold.Offsets, handle func
 	return nil
 }
 
-func (*bench) StoreRepair(Table, *checkpoint.Repair)                   {}
+func (b *bench) StoreRepair(t Table, _ *checkpoint.Repair)             { b.stored[t.Name] = time.Now() }
 func (*bench) Reading(Table) bool                                      { return false }
 func (*bench) Keeps(Table) bool                                        { return false }
 func (b *bench) Obstructed(t Table, _ checkpoint.Repair, why Obstacle) { b.obstacles[t.Name] = why }
@@ -95,6 +102,22 @@ func TestATopicWithoutAnyACLObstructsOnlyItsTable(t *testing.T) {
 	if r, _ := b.Repair(".a"); r.Offsets == nil || b.Holds(".a") {
 		t.Errorf("another table's repair is %+v", r)
 	}
+}
+
+func TestATopicWithoutALeaderHoldsUpOnlyItsOwnRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		b.elected = time.Now().Add(time.Hour)
+		for _, name := range []string{"a", "leaderless", "z"} {
+			b.Begin(Table{Name: name, Topic: name, Key: []string{"id"}}, checkpoint.Repair{Reading: true}, true)
+		}
+		b.run(t)
+		for name, at := range b.stored {
+			if waited := !at.Before(b.elected); b.Holds("."+name) || waited != (name == "leaderless") {
+				t.Errorf("%s has its offsets %s before the election", name, b.elected.Sub(at))
+			}
+		}
+	})
 }
 
 func TestATableIsReadAgainAfterTheDeletesOfItsFormerKeys(t *testing.T) {
