@@ -77,15 +77,18 @@ func (r *Router) rowRules(t *format.Type) (*ColumnOptions, error) {
 		}
 		return nil, nil
 	}
-	rel := &replication.Relation{OID: t.Row.Relation, Schema: t.Schema, Name: t.Name}
-	for _, f := range t.Fields {
-		rel.Columns = append(rel.Columns, replication.Column{Name: f.Name, TypeOID: f.Type.OID, TypeMod: f.Mod})
-	}
 	rules := g.hidden
 	for i, a := range t.Row.Attributes { // the type may be newer than the names in Options.Columns
 		if !a.Dropped {
 			rules = rules.with(a.Name, g.ruleAt(i, a.Name))
 		}
+	}
+	if len(g.numbered) > 0 && len(t.Row.Attributes) > 0 {
+		return &rules, nil
+	}
+	rel := &replication.Relation{OID: t.Row.Relation, Schema: t.Schema, Name: t.Name}
+	for _, f := range t.Fields {
+		rel.Columns = append(rel.Columns, replication.Column{Name: f.Name, TypeOID: f.Type.OID, TypeMod: f.Mod})
 	}
 	return &rules, g.admit(rel, g.rows)
 }

@@ -166,6 +166,25 @@ func TestARowTypeWithoutAHiddenColumn(t *testing.T) {
 	}
 }
 
+// The table has taken the name of another one, whose entry hides columns that it lacks.
+func TestARowTypeIsHiddenByColumnNumberUnderAnotherEntry(t *testing.T) {
+	o, types := testOptions(), rowTypes()
+	o.Types = func(oid uint32) (*format.Type, error) { return types.Type(oid), nil }
+	o.Columns = map[string]ColumnOptions{"public.former": {Exclude: []string{"pw"}}, "public.users": {Exclude: []string{"pan"}}}
+	o.Bound = map[string][]checkpoint.HiddenTable{"public.former": {
+		{OID: relUsers, Columns: map[string][]int16{"pw": {3}}, Layout: []string{"id", "email", "pw"}},
+	}}
+	r := mustRouter(t, o, newFixedTopics())
+	if err := r.Guard(); err != nil { // the table itself is set aside
+		t.Fatal(err)
+	}
+	rel := relationOf(t, "audit", "id int", "v text")
+	rel.Columns[1].TypeOID = oidUsers
+	if got := routed(t, r, insertOf(rel, "1", `(1,mail,pw-secret)`)); !strings.Contains(got, `"v":{"id":1,"email":"mail"}`) {
+		t.Errorf("got %s", got)
+	}
+}
+
 // Columns hidden in a partitioned table are also hidden in its partitions, when these are published separately and
 // after they are detached.
 func TestPartitionsOfATableWithHiddenColumns(t *testing.T) {

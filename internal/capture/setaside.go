@@ -20,7 +20,7 @@ func (g *Coordinator) SetAside(ctx context.Context, rel *replication.Relation, c
 }
 
 func (r *roster) setAside(ctx context.Context, rel *replication.Relation, cause error) error {
-	if rel == nil || r.o.Planner.Selection.IsOutbox(rel) {
+	if rel == nil {
 		return cause
 	}
 	name := rel.Schema + "." + rel.Name
@@ -31,8 +31,11 @@ func (r *roster) setAside(ctx context.Context, rel *replication.Relation, cause 
 	if !ok {
 		return cause
 	}
-	if err := r.o.Hidden.CheckNames(ctx); err != nil {
+	if err := r.o.Hidden.CheckNames(ctx); err != nil { // the next session may not meet cause
 		return err
+	}
+	if r.o.Planner.Selection.IsOutbox(rel) {
+		return cause
 	}
 	if err := r.o.State.SetAside.AddFailed(a); err != nil {
 		return err

@@ -109,6 +109,31 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 	}
 }
 
+// No row of the table shows the rename. The partition has column numbers of its own, which are not bound.
+func TestARenameBesideAnEventWithTheRowTypeCausesNoStop(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, pw text, name text) PARTITION BY LIST (id);
+		CREATE TABLE part PARTITION OF users DEFAULT;
+		CREATE TABLE events (id uuid DEFAULT gen_random_uuid(), event_type text, payload part)`)
+	b.set("source.columns", yamlMap{"public.users": yamlMap{"exclude": []string{"pw"}}})
+	b.set("outbox", []yamlMap{{"table": "public.events", "topic": b.topic("events")}})
+	p := b.stream()
+	b.waitTable(p, "public.users", allRows)
+	b.pg.Exec(`ALTER TABLE users RENAME TO people; ALTER TABLE people RENAME pw TO hash;
+		INSERT INTO events (event_type, payload) VALUES ('e', ROW(1, '` + secretText + `', 'Bo'))`)
+	b.waitCaughtUp(p)
+	var events []string
+	for _, r := range b.log().Records {
+		if r.Topic == b.topic("events") {
+			events = append(events, string(r.Value))
+		}
+	}
+	if len(events) != 1 || !strings.Contains(events[0], `{"id":1,"name":"Bo"}`) {
+		t.Errorf("events: %q", events)
+	}
+	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
+}
+
 // A start finds the hidden columns, then changes its publication, and then checks their names again.
 func TestAHiddenColumnThatIsRenamedDuringAStartCausesNoStop(t *testing.T) {
 	t.Parallel()
