@@ -50,7 +50,8 @@ func ReadColumns(ctx context.Context, conn *replication.Conn, oids []uint32) (ma
 	rows := catalogsql.Query(ctx, conn, `
 SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypmod), t.typcategory::text,
        EXISTS (SELECT FROM pg_catalog.pg_index i
-                WHERE i.indrelid = a.attrelid AND (i.indisprimary OR i.indisreplident) AND a.attnum = ANY (i.indkey))
+                WHERE i.indrelid = a.attrelid AND (i.indisprimary OR i.indisreplident)
+                  AND array_position(i.indkey, a.attnum) < i.indnkeyatts)
   FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
  WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum`, oids)
 	var (

@@ -78,7 +78,7 @@ func TestACopyWaitsForADecision(t *testing.T) {
 // Every mapping by table covers a tenant that comes later, and check --columns shows the result.
 func TestPatternsCoverANewTenant(t *testing.T) {
 	t.Parallel()
-	b := newMembersFixture(t, "CREATE TABLE logins (id int PRIMARY KEY, api_key text, old_password text)")
+	b := newMembersFixture(t, "CREATE TABLE logins (id int, api_key text, old_password text, PRIMARY KEY (id) INCLUDE (api_key))")
 	b.set("source.columns", yamlMap{
 		"*.*": yamlMap{"exclude": []string{"*password*"}}, "tenant_*.users": yamlMap{"mask": yamlMap{"ssn": "sha256"}},
 	})
@@ -123,6 +123,13 @@ func TestPatternsCoverANewTenant(t *testing.T) {
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("check --columns lacks %q: %s", want, text)
+		}
+	}
+	for _, table := range report.Columns {
+		for _, c := range table.Columns {
+			if c.Key != (c.Name == "id") {
+				t.Errorf("check --columns: %+v; only id is in a primary key", c)
+			}
 		}
 	}
 	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
