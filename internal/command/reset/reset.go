@@ -3,6 +3,7 @@ package reset
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -120,7 +121,7 @@ func (s *search) run(ctx context.Context) (f Found, err error) {
 		}
 		if at := s.cp.Source; s.exists && (at.SystemID != s.db.SystemID || at.Database != s.db.Name) {
 			f.Source = at
-		} else if err := s.o.Lineage().RefuseUndecided(s.cp, nil, "the next start may send them"); err != nil {
+		} else if err := s.refuseUndecided(ctx); err != nil {
 			return f, err
 		}
 	}
@@ -132,6 +133,21 @@ func (s *search) run(ctx context.Context) (f Found, err error) {
 		s.keepShared(ctx, &f)
 	}
 	return f, err
+}
+
+// refuseUndecided returns a refusal if a table waits for a decision. It may have been renamed or dropped since the
+// connector stopped.
+func (s *search) refuseUndecided(ctx context.Context) error {
+	known, now := s.cp.Bindings.Clone().Tables, map[uint32]checkpoint.BoundTable{}
+	tables, err := replication.NumberedColumns(ctx, s.conn, nil, slices.Collect(maps.Keys(known)))
+	if err != nil {
+		return err
+	}
+	for _, t := range tables {
+		now[t.OID] = checkpoint.BoundTable{Schema: t.Schema, Name: t.Name, Doubt: known[t.OID].Doubt}
+	}
+	cp := checkpoint.Checkpoint{Bindings: &checkpoint.Bindings{Tables: now}}
+	return s.o.Lineage().RefuseUndecided(cp, nil, "the next start may send them")
 }
 
 // keepShared keeps the publications that other connectors stream from. Their slots would be unusable without them.

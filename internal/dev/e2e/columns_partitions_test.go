@@ -74,6 +74,22 @@ func TestWorkingCopiesOfTablesAreNotCaptured(t *testing.T) {
 	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
 }
 
+func TestResetJudgesAWaitingTableAsItIsNow(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, "CREATE TABLE pay (id int PRIMARY KEY, sum text); CREATE TABLE orders (no int PRIMARY KEY)")
+	b.set("source.tables", []string{"*.*", "!public.pay"})
+	p := b.stream()
+	b.waitCaughtUp(p)
+	b.pg.Exec("CREATE TABLE copy (LIKE pay INCLUDING ALL)")
+	b.waitAside(p, "public.copy", "public.pay")
+	b.waitCaughtUp(p)
+	b.stop(p)
+	b.pg.Exec("ALTER TABLE copy RENAME TO renamed")
+	b.expectRefusal(harness.Start(t, b.yaml, "reset", "--yes"), "public.renamed")
+	b.pg.Exec("DROP TABLE renamed")
+	b.expectExit(harness.Start(t, b.yaml, "reset", "--yes"), 0)
+}
+
 // The stream shows these tables before a catalog poll does: the first protected one, and the first partitioned one.
 func TestTheFirstProtectedTablesOfAnExistingPublication(t *testing.T) {
 	t.Parallel()
