@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -23,13 +24,49 @@ type attachments struct {
 	warnings []Warning
 }
 
-// keepAttached fills in v.attached, and moves those that are still sent under their own name to v.all.
-func (s *Surveyor) keepAttached(ctx context.Context, v *Result) error {
-	v.attached.list = slices.DeleteFunc(slices.Clone(v.others), func(r replication.OtherRelation) bool {
-		// Under another name, the table would be copied to a new topic. It is the old half of a conversion then.
-		captured := s.capturedAs[r.OID] == r.String() || v.in.Checkpoint.Members[r.String()].OID == r.OID
-		return r.Kind != replication.KindPartition || !captured || !s.selects(r.Schema, r.Name)
+// findAttached returns the partitions that were captured under a name which the configuration still selects. An outbox
+// must have kept that name, because another one makes it the old half of a replacement.
+func (s *Surveyor) findAttached(v *Result) []replication.OtherRelation {
+	names := map[uint32][]string{}
+	for name, m := range v.in.Checkpoint.Members {
+		names[m.OID] = append(names[m.OID], name)
+	}
+	return slices.DeleteFunc(slices.Clone(v.others), func(r replication.OtherRelation) bool {
+		wanted := func(name string) bool {
+			schema, table, _ := strings.Cut(name, ".")
+			return name != "" && s.selects(schema, table) && (name == r.String() || !glob.Any(s.o.Publications.Outbox, name))
+		}
+		if r.Kind != replication.KindPartition || !slices.ContainsFunc(append(names[r.OID], s.capturedAs[r.OID]), wanted) {
+			return true
+		}
+		return !s.selects(r.Schema, r.Name) && s.excludes(child{Schema: r.Schema, Name: r.Name}, false)
 	})
+}
+
+// withoutRoot returns the attached tables that are not kept yet and must stay published, because their root has not
+// passed the checks. Filtered rows cannot stay under a name that has no row filter.
+func (s *Surveyor) withoutRoot(v *Result) (partitions []uint32) {
+	if s.o.Existing {
+		return nil
+	}
+	for _, r := range v.attached.list {
+		root := v.attached.roots[r.Root]
+		if !v.attached.ownName[r.OID] || !slices.Contains(v.others, r) || s.isOutbox(root) {
+			continue
+		}
+		unfiltered := s.filtered[r.OID] != "" && glob.Condition(s.o.Publications.Rows, r.String()) == ""
+		captured := slices.ContainsFunc(v.Selected, func(t replication.Table) bool { return t.OID == root.OID })
+		if s.selects(r.Schema, r.Name) && !captured && !unfiltered {
+			partitions = append(partitions, r.OID)
+		}
+	}
+	return partitions
+}
+
+// keepAttached fills in v.attached. It moves the kept partitions to v.all, and the outboxes that are still sent under
+// their own name.
+func (s *Surveyor) keepAttached(ctx context.Context, v *Result, kept []uint32) error {
+	v.attached.list = s.findAttached(v)
 	if len(v.attached.list) == 0 {
 		return nil
 	}
@@ -49,10 +86,8 @@ func (s *Surveyor) keepAttached(ctx context.Context, v *Result) error {
 	for _, p := range published {
 		own[p.OID] = true
 	}
-	var kept []uint32
 	for _, r := range v.attached.list {
 		root, outbox := v.attached.roots[r.Root], glob.Any(s.o.Publications.Outbox, r.String())
-		takesOver := s.selects(root.Schema, root.Name) && root.Owned && root.Updatable
 		switch {
 		case outbox && !own[r.OID] && own[root.OID] && !s.isOutbox(root):
 			return &checkpoint.Refusal{
@@ -60,7 +95,7 @@ func (s *Surveyor) keepAttached(ctx context.Context, v *Result) error {
 				Risk:   "its rows arrive as rows of that table, and not as events",
 				Remedy: outboxRootRemedy(r),
 			}
-		case own[r.OID] && (outbox || !s.o.Existing && !takesOver && !s.isOutbox(root)):
+		case outbox && own[r.OID]:
 			kept = append(kept, r.OID)
 		}
 	}
@@ -118,7 +153,7 @@ func (s *Surveyor) reportAttached(v *Result) {
 		case root.OID != 0:
 			v.SetAside = append(v.SetAside, SetAside{
 				oid: r.OID, Table: r.String(), Reason: "it has become a partition of " + r.Root + ", which is not selected",
-				Remedy: fmt.Sprintf("add %s to source.tables", quoting.YAML(quoting.Glob(r.Root))),
+				Remedy: fmt.Sprintf("add %s to source.tables", quoting.YAML(quoting.Glob(r.Root))), Captured: true,
 			})
 		}
 	}

@@ -41,7 +41,7 @@ func TestDDLDuringASurveySetsNoTableAside(t *testing.T) {
 				t.Fatal(err)
 			}
 			v := &Result{in: Input{Conn: conn, Topics: noTopics{}, Hidden: first.Columns}}
-			if err := s.readCatalog(ctx, v); err != nil {
+			if err := s.readCatalog(ctx, v, nil); err != nil {
 				t.Fatal(err)
 			}
 			pg.Exec("ALTER TABLE users " + c.ddl)

@@ -22,8 +22,13 @@ func (s *Surveyor) isUndecided(v *Result, t replication.Table) bool {
 func (s *Surveyor) checkDecided(_ context.Context, v *Result) (found []SetAside, err error) {
 	for _, t := range v.Selected {
 		if d := s.lineage.Doubt(t.OID); d.Why != "" {
+			remedy := decisions(t.String(), d)
+			// Naming the table under source.tables would not satisfy checkRows.
+			if entry := v.filteredAs[t.String()]; d.Why == lineage.LikeFiltered && entry != "" && s.filterOf(t) == "" {
+				remedy = s.filterRemedy(t.String(), entry)
+			}
 			found = append(found, SetAside{
-				oid: t.OID, Table: t.String(), Reason: "it " + describeDoubt(d), Remedy: decisions(t.String(), d),
+				oid: t.OID, Table: t.String(), Reason: "it " + describeDoubt(d), Remedy: remedy,
 				noExclusion: true, mistake: d.Why == lineage.LostEntry && s.isCurrent(v, t.OID, t.String()),
 				unpublish: d.Why == lineage.LikeFiltered, // or the WAL would get rows under too weak a filter
 			})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -40,6 +41,12 @@ func (s *Surveyor) filterOf(t replication.Table) string {
 	return glob.Condition(s.o.Publications.Rows, t.String())
 }
 
+// filterRemedy returns the lines of the configuration for a table that has the rows of a filtered one.
+func (s *Surveyor) filterRemedy(table, entry string) string {
+	return fmt.Sprintf(`to keep the filter, add %s: %s to source.rows ("true" sends all rows); or %s`,
+		quoting.YAMLKey(table), quoting.YAML(glob.Condition(s.o.Publications.Rows, entry)), exclusion(table))
+}
+
 // checkRows finds tables whose row filter cannot be applied, and tables that would lose theirs with a new name.
 func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, err error) {
 	o := s.o.Publications
@@ -50,17 +57,17 @@ func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, 
 	if err != nil {
 		return nil, err
 	}
-	roots := s.bindFilters(v)
 	for _, t := range v.Selected {
 		var err error
-		entry, own := roots[t.String()], s.o.Publications.Rows[t.String()] != ""
+		entry, own := v.filteredAs[t.String()], s.o.Publications.Rows[t.String()] != ""
 		filtered := s.filterOf(t) != "" && (own || entry == "" || glob.Covers(entry, t.String()))
-		if o.Rows = map[string]string{t.String(): s.filterOf(t)}; filtered {
+		o.Rows = map[string]string{t.String(): s.filterOf(t)}
+		if filtered {
 			err = replication.CheckFilter(ctx, v.in.Conn, db, t, o)
 		} else if entry != "" && (!s.isOutbox(t) || !glob.Covers(entry, t.String())) {
 			err = &checkpoint.Refusal{
 				What:   fmt.Sprintf("%s holds rows that were filtered as %s, and has no row filter of its own", t, entry),
-				Remedy: `add it to source.rows ("true" sends all rows), or exclude it under source.tables`,
+				Remedy: s.filterRemedy(t.String(), entry),
 			}
 		}
 		if err == nil {
@@ -161,7 +168,8 @@ func (s *Surveyor) bindFilters(v *Result) map[string]string {
 	s.filtered = map[uint32]string{}
 	roots := map[string]string{}
 	bind := func(oid uint32, root string) {
-		if remember(oid, entryOf(root)); rows[known[oid]] != "" {
+		remember(oid, entryOf(root))
+		if rows[known[oid]] != "" {
 			s.filtered[oid] = known[oid]
 			if roots[root] == "" || !glob.Covers(known[oid], root) {
 				roots[root] = known[oid]
@@ -177,7 +185,7 @@ func (s *Surveyor) bindFilters(v *Result) map[string]string {
 		}
 		bind(t.OID, t.String())
 	}
-	for _, r := range v.others {
+	for _, r := range slices.Concat(v.others, v.attached.list) { // a partition that is kept still binds its root
 		if rows[r.String()] != "" {
 			known[r.OID] = r.String()
 		}

@@ -70,6 +70,8 @@ type Result struct {
 	listed map[uint32]bool // see replication.Plan.Listed
 	// withheld holds the tables that match source.tables, but keep or inherit an exclusion.
 	withheld map[uint32]bool
+	// filteredAs is the result of bindFilters.
+	filteredAs map[string]string
 	// keptFilters are the published row filters that replace entries of source.rows; see keepFilter.
 	keptFilters map[string]string
 	// unknownOutboxes are configured outbox tables that never existed.
@@ -115,29 +117,15 @@ func New(o Options) *Surveyor {
 }
 
 // Run surveys all tables.
-func (s *Surveyor) Run(ctx context.Context, in Input) (v *Result, err error) {
+func (s *Surveyor) Run(ctx context.Context, in Input) (*Result, error) {
 	if in.Topics == nil {
 		in.Topics = noTopics{}
 	}
-	v = &Result{in: in, keptFilters: map[string]string{}}
 	s.streamed = s.streamed || in.Streaming
-	if err := s.readCatalog(ctx, v); err != nil {
+	v, err := s.checkTables(ctx, in, nil)
+	if err != nil {
 		return nil, err
 	}
-	if !in.Streaming {
-		s.keepTopics(v)
-	}
-	for _, check := range s.checks() {
-		found, err := check(ctx, v)
-		if err != nil {
-			return nil, err
-		}
-		v.SetAside = append(v.SetAside, found...)
-		if !in.AllReasons {
-			v.Selected = without(v.Selected, found)
-		}
-	}
-	v.Selected = without(v.Selected, v.SetAside)
 	s.reportAttached(v)
 	s.findMissingOutboxes(v)
 	for i, a := range v.SetAside {
@@ -154,7 +142,34 @@ func (s *Surveyor) Run(ctx context.Context, in Input) (v *Result, err error) {
 	return v, nil
 }
 
-func (s *Surveyor) readCatalog(ctx context.Context, v *Result) (err error) {
+// checkTables selects the tables and runs the checks. The given partitions count as tables of their own. Only the
+// checks of a root show whether more must do so, and then all is checked again.
+func (s *Surveyor) checkTables(ctx context.Context, in Input, partitions []uint32) (*Result, error) {
+	v := &Result{in: in, keptFilters: map[string]string{}}
+	if err := s.readCatalog(ctx, v, partitions); err != nil {
+		return nil, err
+	}
+	if !in.Streaming {
+		s.keepTopics(v)
+	}
+	for _, check := range s.checks() {
+		found, err := check(ctx, v)
+		if err != nil {
+			return nil, err
+		}
+		v.SetAside = append(v.SetAside, found...)
+		if !in.AllReasons {
+			v.Selected = without(v.Selected, found)
+		}
+	}
+	v.Selected = without(v.Selected, v.SetAside)
+	if more := s.withoutRoot(v); len(more) > 0 {
+		return s.checkTables(ctx, in, append(partitions, more...))
+	}
+	return v, nil
+}
+
+func (s *Surveyor) readCatalog(ctx context.Context, v *Result, partitions []uint32) (err error) {
 	if !s.o.Existing {
 		if v.listed, err = listedTables(ctx, v.in.Conn, s.o.Publications.Publication); err != nil {
 			return err
@@ -166,7 +181,7 @@ func (s *Surveyor) readCatalog(ctx context.Context, v *Result) (err error) {
 	if v.others, err = replication.OtherRelations(ctx, v.in.Conn); err != nil {
 		return err
 	}
-	if err := s.keepAttached(ctx, v); err != nil {
+	if err := s.keepAttached(ctx, v, partitions); err != nil {
 		return err
 	}
 	for i, t := range v.all {
@@ -177,6 +192,9 @@ func (s *Surveyor) readCatalog(ctx context.Context, v *Result) (err error) {
 	}
 	if err := s.selectTables(ctx, v); err != nil {
 		return err
+	}
+	if len(s.o.Publications.Rows) > 0 {
+		v.filteredAs = s.bindFilters(v)
 	}
 	return s.readRights(ctx, v)
 }

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"context"
 	"os"
 	"strings"
 	"testing"
@@ -105,5 +106,41 @@ ALTER TABLE keyed_tree REPLICA IDENTITY FULL`)
 	if err != nil || len(warnings) != 1 || warnings[0].Subject != "public.keyless_tree" ||
 		strings.Count(log.String(), "do not inherit") != 1 {
 		t.Errorf("check gets %v, %v; the log has %s", warnings, err, &log)
+	}
+}
+
+// The parent of the second table appears between two passes of one survey.
+func TestTablesThatBecomePartitionsDuringASurveyStay(t *testing.T) {
+	pg := harness.Postgres(t)
+	pg.Exec(`CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY);
+CREATE PUBLICATION p FOR TABLE a, b WITH (publish_via_partition_root)`)
+	ctx := t.Context()
+	conn, err := replication.NewConnector(pg.DSN(), "test")(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	all := func(string, string) bool { return true }
+	s := New(Options{
+		Publications: replication.PlanOptions{Publication: "p", Match: all},
+		Router:       router.Options{Tables: all, TableTopic: func(_, table string) string { return table }},
+	})
+	waiting := []string{"a", "b"}
+	in := Input{Conn: conn, CheckTopics: func(context.Context, []string) map[string]error {
+		if len(waiting) > 0 { // a parent without a key cannot be captured
+			pg.Exec(strings.ReplaceAll(`CREATE TABLE all_@ (id int) PARTITION BY RANGE (id);
+ALTER TABLE all_@ ATTACH PARTITION @ DEFAULT`, "@", waiting[0]))
+			waiting = waiting[1:]
+		}
+		return nil
+	}}
+	for range 2 {
+		v, err := s.Run(ctx, in)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(v.Selected) != 2 || v.Selected[0].Name != "a" || v.Selected[1].Name != "b" {
+			t.Errorf("selected: %v; set aside: %v", v.Selected, v.SetAside)
+		}
 	}
 }

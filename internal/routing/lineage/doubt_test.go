@@ -314,6 +314,29 @@ func TestACopyOfATableWithAnIncludeListWaits(t *testing.T) {
 	}
 }
 
+func TestAWaitingParentWithholdsAllPartitionsButTheCapturedOneThatItResembles(t *testing.T) {
+	for _, c := range []struct {
+		doubt          checkpoint.Doubt
+		captured, want bool
+	}{
+		{checkpoint.Doubt{Why: LikeHidden, Of: "a.part"}, true, true},
+		{checkpoint.Doubt{Why: LikeFiltered, Of: "a.part"}, true, true},
+		{checkpoint.Doubt{Why: LikeHidden, Of: "a.part"}, false, false},
+		{checkpoint.Doubt{Why: LikeHidden, Of: "a.other"}, true, false},
+		{checkpoint.Doubt{Why: LostEntry, Of: "a.part"}, true, false},
+	} {
+		cp := checkpoint.Checkpoint{Bindings: &checkpoint.Bindings{Tables: map[uint32]checkpoint.BoundTable{
+			1: {Schema: "a", Name: "t", Doubt: c.doubt}, 9: {Schema: "a", Name: "part", Parent: 1},
+		}}}
+		if c.captured {
+			cp.Members = map[string]checkpoint.Member{"a.part": {OID: 9}}
+		}
+		if got := New(rulesOf(config.Globs{"*.*"}, nil), cp).Selects(9, "a", "part"); got != c.want {
+			t.Errorf("%+v: selected: %v", c, got)
+		}
+	}
+}
+
 // Without automatic snapshots nothing else supplies the rows that were withheld.
 func TestThePartitionsOfADecidedTableAreRead(t *testing.T) {
 	waiting := checkpoint.BoundTable{Schema: "a", Name: "t", Doubt: checkpoint.Doubt{Why: LikeExcluded}, Waited: true}

@@ -221,7 +221,12 @@ func (t *Tracker) decide(f forest, oid uint32, schema, table string) (selected b
 	if f.withholds(oid, schema+"."+table) {
 		return false, 0
 	}
+	sent := selected && f.captured[oid] != nil
 	for at, above := range f.ancestors(oid) {
+		// A new parent waits because it lacks the entries of this captured table, which still has them.
+		if d := above.Doubt; sent && d.Of == f.tables[oid].String() && (d.Why == LikeHidden || d.Why == LikeFiltered) {
+			above.Doubt = checkpoint.Doubt{}
+		}
 		// The rows of an outbox were sent as events.
 		if t.rules.withholds(above) || !f.attached[oid] && f.captured[oid] == nil && !f.tables[oid].OwnName &&
 			glob.Any(t.rules.Outboxes, above.String()) {

@@ -1,0 +1,105 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+// The connector's role may publish no new table. Each table has a hidden column, or a filter for its negative ids.
+func TestAProtectedTableThatBecomesAPartitionKeepsArriving(t *testing.T) {
+	t.Parallel()
+	const (
+		run    = "walrelay run -c c.yaml --until-caught-up"
+		hide   = ", columns: {public.cards: {exclude: [pin]}%s}"
+		filter = ", rows: {public.cards: 'id > 0'%s}"
+	)
+	for name, c := range map[string]struct {
+		source, partition, parent string
+		remedy                    string // the entry that check asks for, if any
+		pauses                    bool
+	}{
+		"hidden":                      {hide, "cards", "deck", "public.deck: {exclude: [pin]}", false},
+		"hidden, renamed":             {hide, "old", "deck", "public.deck: {exclude: [pin]}", false},
+		"hidden, parent takes name":   {hide, "old", "cards", "", false},
+		"filtered":                    {filter, "cards", "deck", `public.deck: "id > 0"`, false},
+		"filtered, renamed":           {filter, "old", "deck", `public.deck: "id > 0"`, true},
+		"filtered, parent takes name": {filter, "old", "cards", "", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			u, k := startWithCards(t), harness.Kafka(t)
+			u.broker = k.Brokers()[0]
+			u.configure(k.Unique(), fmt.Sprintf(c.source, ""), "", "")
+			u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql"))
+			u.sh(0, run)
+
+			if c.partition != "cards" {
+				u.pg.Exec("ALTER TABLE cards RENAME TO " + c.partition)
+			}
+			names := strings.NewReplacer("PARENT", c.parent, "PART_", c.partition)
+			u.pg.Exec(names.Replace(`CREATE TABLE PARENT (LIKE PART_ INCLUDING ALL) PARTITION BY RANGE (id);
+ALTER TABLE PARENT ATTACH PARTITION PART_ DEFAULT; UPDATE PARENT SET color = 'first'`))
+			u.sh(0, run)
+			u.pg.Exec(names.Replace("UPDATE PARENT SET color = 'second'"))
+			u.sh(0, run)
+			if arrived := strings.Contains(sentValues(t, k, c.partition), "second"); arrived == c.pauses {
+				t.Errorf("the change has arrived: %v", arrived)
+			}
+
+			u.sh(3, "walrelay check -c c.yaml", "public."+c.parent+" cannot be captured", c.remedy)
+			if c.remedy != "" {
+				u.configure(k.Unique(), fmt.Sprintf(c.source, ", "+c.remedy), "", "")
+			}
+			u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql"))
+			u.sh(0, run)
+			u.pg.Exec(names.Replace("UPDATE PARENT SET color = 'third'"))
+			u.sh(0, run)
+			u.sh(0, "walrelay verify -c c.yaml --table public."+c.parent, "equal")
+			secret := map[string]string{hide: "secret", filter: "secret of -1"}[c.source]
+			if sent := sentValues(t, k, "cards", c.partition, c.parent); strings.Contains(sent, secret) {
+				t.Errorf("%q was sent: %s", secret, sent)
+			}
+		})
+	}
+}
+
+// Its name under source.tables ends the doubt about the parent, but says nothing about the filter.
+func TestAFilteredTableDoesNotLoseItsFilterToAParentThatIsNamed(t *testing.T) {
+	t.Parallel()
+	u, k := startWithCards(t), harness.Kafka(t)
+	u.dsn, u.broker = u.pg.DSN(), k.Brokers()[0]
+	const run, rows = "walrelay run -c c.yaml --until-caught-up", ", rows: {public.cards: 'id > 0'}"
+	u.configure(k.Unique(), rows, "", "")
+	u.sh(0, run)
+	u.pg.Exec(`CREATE TABLE deck (LIKE cards INCLUDING ALL) PARTITION BY RANGE (id);
+ALTER TABLE deck ATTACH PARTITION cards DEFAULT`)
+	u.configure(k.Unique(), ", tables: [public.*, public.deck]"+rows, "", "")
+	u.sh(0, run, "public.deck holds rows that were filtered")
+	u.pg.Exec("UPDATE deck SET color = 'blue'")
+	u.sh(0, run)
+	if sent := sentValues(t, k, "cards", "deck"); strings.Contains(sent, "secret of -1") || !strings.Contains(sent, "blue") {
+		t.Errorf("want the change of the row that passes the filter, and no other row; got %s", sent)
+	}
+}
+
+func startWithCards(t *testing.T) *newUser {
+	u := startNewUser(t, harness.Major(max(15, harness.DefaultMajor(t))))
+	u.pg.Exec("CREATE ROLE " + u.role + ` LOGIN PASSWORD 'secret'; DROP TABLE orders, outbox;
+CREATE TABLE cards (id int PRIMARY KEY, color text, pin text);
+INSERT INTO cards VALUES (1, 'red', 'secret of 1'), (-1, 'red', 'secret of -1')`)
+	return u
+}
+
+// sentValues returns the values of all records in the topics of some tables.
+func sentValues(t *testing.T, k *harness.Cluster, tables ...string) string {
+	var all strings.Builder
+	for _, table := range tables {
+		for _, r := range k.Committed(t, k.Unique()+".public."+table) {
+			all.Write(r.Value)
+		}
+	}
+	return all.String()
+}
