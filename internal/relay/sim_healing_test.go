@@ -181,7 +181,8 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	caused := slices.ContainsFunc(markCauses[kind], func(c string) bool { return s.did[c] || s.with[c] })
 	unfinished := s.did["cancel "+t.id] || s.with["reread-limit"] // older marks stay then
 	// limits.md: "A table without a key is truncated, with format.types: debezium"
-	noTruncate := t.key == nil && s.routerOptions().Debezium != nil
+	// repairs.md: there is a warning if a truncate would remove rows "that --dismiss has kept"
+	noTruncate := t.key == nil && (s.routerOptions().Debezium != nil || s.did["dismiss "+t.id])
 	if !caused && !unfinished && !noTruncate {
 		s.fail("%s has a warning without a cause: %s", t, mark.Text)
 	}

@@ -26,11 +26,11 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 	}
 	f, ok := m.ongoing(oid)
 	table, member := f.table, m.known[f.table]
+	if table != "" && !member.Outbox && !hasName(c.Relation, table) { // also after the membership has ended
+		m.nameStreamed(table, c.Relation)
+	}
 	if !ok || member.Outbox {
 		return
-	}
-	if !hasName(c.Relation, table) {
-		m.nameStreamed(table, c.Relation)
 	}
 	// The repair that began a membership covers older changes. A first snapshot does not remove the keys that they had.
 	older := c.Txn.CommitLSN < member.Since
