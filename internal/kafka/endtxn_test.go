@@ -11,6 +11,12 @@ import (
 )
 
 func TestARepeatedEndTxnEndsTheEpoch(t *testing.T) {
+	// For all the client knows, both are only delayed.
+	t.Run("a lost request", func(t *testing.T) { repeatEndTxn(t, loseRequest) })
+	t.Run("a lost answer", func(t *testing.T) { repeatEndTxn(t, loseReply) })
+}
+
+func repeatEndTxn(t *testing.T, first fate) {
 	for name, versions := range map[string]*kversion.Versions{"Kafka 3.9": kversion.V3_9_0(), "Kafka 4": kversion.Stable()} {
 		t.Run(name, func(t *testing.T) {
 			s := newShop(t, harness.Kafka(t, harness.FakeOption(kfake.MaxVersions(versions))))
@@ -23,7 +29,7 @@ func TestARepeatedEndTxnEndsTheEpoch(t *testing.T) {
 			}
 			s.faults.set(func(api int16, n int) fate {
 				if api == apiEndTxn && n == 1 {
-					return loseRequest // for all the client knows, it is only delayed
+					return first
 				}
 				return pass
 			})

@@ -84,6 +84,7 @@ func (b *bench) newLoop() *loop {
 	r, err := router.NewRouter(router.Options{
 		Tables: all, TableTopic: func(_, table string) string { return table },
 		Messages: func(string) bool { return true }, MessageTopic: "t",
+		Outbox: []router.OutboxOptions{{Schema: "public", Table: "events", Topic: "t"}},
 	}, b)
 	b.check(err)
 	selection := &plan.Selection{
@@ -173,7 +174,11 @@ func (b *bench) Close(context.Context) error {
 func (b *bench) Deliver(ctx context.Context, batch *router.Batch, cp *checkpoint.Checkpoint) error {
 	var keys []string
 	for _, r := range batch.Prefix() {
-		keys = append(keys, strings.Split(string(batch.Key(&r)), `"`)[3]) // the value of its only field
+		key := string(batch.Key(&r))
+		if strings.HasPrefix(key, "{") {
+			key = strings.Split(key, `"`)[3] // the value of its only field
+		}
+		keys = append(keys, key)
 	}
 	b.logf(&b.sinkTrace, "deliver %v checkpoint %s", keys, formatCheckpoint(cp))
 	select {

@@ -33,6 +33,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //	limit N           records per batch
 //	resume C [N]      the checkpoint is after transaction C, or after N of its changes
 //	place LSN         the last of those changes has this LSN
+//	unmarked C        the outbox rows from transaction C on are not marked
 //	target LSN        --until-caught-up
 //	publication       add a publication that the stream does not subscribe to
 //	snapshots, marks  see bench
@@ -41,6 +42,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //
 //	begin C [late]    a transaction with commit LSN C and end LSN C+10; late changes its commit time
 //	insert ROW...     ROW is KEY or TABLE.KEY, and may end in @LSN; the row "huge" is too large for its topic
+//	delete ROW...     the table "events" is an outbox, in which a delete and an insert move a row
 //	commit
 //	txn C ROW...      all three
 //	message LSN       a non-transactional message
@@ -158,6 +160,10 @@ func (s *script) setup(name string, args []string) bool {
 		}
 	case "place":
 		s.cp.Position.CutAt = checkpoint.Place{LSN: s.lsn(args[0]), Rows: 1}
+	case "unmarked":
+		s.cp.After = &checkpoint.After{
+			Done: checkpoint.ChangeID{CommitLSN: s.lsn(args[0])}, Tables: map[uint32]checkpoint.AfterTable{outboxOID: {}},
+		}
 	case "target":
 		s.config.target = s.lsn(args[0])
 	case "publication":
@@ -181,9 +187,13 @@ func (s *script) stream(name string, args []string) bool {
 			s.txn.CommitTime = s.txn.CommitTime.Add(time.Hour)
 		}
 		add(replication.Event{Kind: replication.KindBegin, Txn: s.txn})
-	case "insert":
+	case "insert", "delete":
 		for _, row := range args {
-			add(replication.Event{Kind: replication.KindChange, Txn: s.txn, Change: s.insert(row)})
+			c := s.insert(row)
+			if name == "delete" {
+				c.Op, c.Old, c.New = replication.OpDelete, c.New, nil
+			}
+			add(replication.Event{Kind: replication.KindChange, Txn: s.txn, Change: c})
 			s.seq++
 		}
 	case "commit":
@@ -217,11 +227,16 @@ func (s *script) insert(row string) *replication.Change {
 	if key == "huge" {
 		key = strings.Repeat("x", 8192)
 	}
+	const text = 25
 	if s.relations[table] == nil {
-		const text = 25
 		s.relations[table] = &replication.Relation{
 			OID: outboxOID, Schema: "public", Name: table, Identity: replication.IdentityDefault,
 			Columns: []replication.Column{{Name: "id", TypeOID: text, Identity: true}},
+		}
+		if rel := s.relations[table]; table == "events" {
+			for _, name := range []string{"aggregate_id", "event_type", "payload"} {
+				rel.Columns = append(rel.Columns, replication.Column{Name: name, TypeOID: text})
+			}
 		}
 		if table != "outbox" {
 			s.relations[table].OID += uint32(len(s.relations))
@@ -229,7 +244,7 @@ func (s *script) insert(row string) *replication.Change {
 	}
 	return &replication.Change{
 		Op: replication.OpCreate, Txn: s.txn, Seq: s.seq, LSN: lsn, Relation: s.relations[table],
-		New: replication.Tuple{{Kind: replication.ValueText, Text: []byte(key)}},
+		New: slices.Repeat(replication.Tuple{{Kind: replication.ValueText, Text: []byte(key)}}, len(s.relations[table].Columns)),
 	}
 }
 
