@@ -22,7 +22,7 @@ const orderAuto, orderPhysical = "auto", "physical"
 const itemBits = 16
 
 // mayReadPages reports whether the table's plan may choose physical order. That re-reads the row of each skipped
-// insert or update. It may be sent twice then, which must be asked for, and Options.FirstRows would not apply to it.
+// insert or update. It may be sent twice then, which must be asked for, and the read's condition would not apply to it.
 func (t *table) mayReadPages() bool {
 	o := &t.m.o
 	if o.Order != orderAuto && o.Order != orderPhysical || t.def.Outbox || t.onlyKeys != nil {
@@ -30,7 +30,7 @@ func (t *table) mayReadPages() bool {
 	}
 	skips := slices.Contains(o.Skip, replication.OpCreate) || slices.Contains(o.Skip, replication.OpUpdate) ||
 		o.MaySkip != nil && o.MaySkip(t.def)
-	return !skips || o.Order == orderPhysical && (t.request != nil || o.FirstRows == nil || o.FirstRows(t.def) == "")
+	return !skips || o.Order == orderPhysical && t.condition() == ""
 }
 
 // readsPages reports whether pages are left to read. Any update may then move a row out of them.

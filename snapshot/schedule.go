@@ -67,17 +67,27 @@ func (m *Merger) Order(now time.Time) *Order {
 func (m *Merger) issue(t *table, o *Order) *Order {
 	m.nextID++
 	o.ID, o.Table, o.floor = m.nextID, t.def, t.nextFloor()
-	o.Flushed = o.Flushed && !m.o.Replica // a replica gets only flushed WAL
-	switch {
-	case t.whole: // it truncates first, so it must read every row
-	case t.request != nil:
-		o.Where = t.request.Where
-	case m.o.FirstRows != nil && o.Kind != OrderKeys: // those keys complete changes that were streamed
-		o.Where = m.o.FirstRows(t.def)
+	o.Flushed = o.Flushed && !m.o.Replica    // a replica gets only flushed WAL
+	if o.Kind != OrderKeys || t.def.Outbox { // other keys complete changes that were streamed, wherever their rows are
+		o.Where = t.condition()
+	} else if t.request != nil && len(t.request.Parts) > 0 {
+		o.Table.Where = "" // the bounds of those partitions
 	}
 	m.outstanding[o.ID] = o
 	t.orders = append(t.orders, o)
 	return o
+}
+
+// condition returns the SQL condition that limits the table's read, or "".
+func (t *table) condition() string {
+	switch {
+	case t.whole: // it truncates first, so it must read every row
+	case t.request != nil:
+		return t.request.Where
+	case t.m.o.FirstRows != nil:
+		return t.m.o.FirstRows(t.def)
+	}
+	return ""
 }
 
 // backlog reports whether outbox rows from before the slot must be emitted before any streamed change.

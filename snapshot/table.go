@@ -209,16 +209,11 @@ func (t *table) progress() checkpoint.TableProgress {
 	if t.state != checkpoint.TableDone {
 		p.FirstInsert, p.Unpublished = t.early.first, t.early.unpublished
 	}
-	if t.sent.on { // before the first chunk, too
-		p.Again = append(slices.Clone(t.rereadKeys), t.sent.partly...)
-	}
+	p.Again = append(slices.Clone(t.rereadKeys), t.sent.partly...) // before the first chunk, too
 	if t.state != checkpoint.TableReading {
 		return p
 	}
 	p.Key = t.key
-	if !t.sent.on {
-		p.Again = slices.Clone(t.rereadKeys)
-	}
 	for _, s := range t.ranges {
 		s.advance()
 		if s.pages == nil {
@@ -236,8 +231,11 @@ func (t *table) progress() checkpoint.TableProgress {
 // stored returns the progress for the checkpoint, without hidden keys.
 func (t *table) stored() checkpoint.TableProgress {
 	p := t.progress()
-	if t.def.HiddenKey && p.State == checkpoint.TableReading && !p.Whole {
-		p.State, p.Key, p.Ranges, p.Pages, p.Again, p.Rows = checkpoint.TablePending, nil, nil, nil, nil, 0
+	if !t.def.HiddenKey {
+		return p
+	}
+	if p.Again = nil; p.State == checkpoint.TableReading && !p.Whole {
+		p.State, p.Key, p.Ranges, p.Pages, p.Rows = checkpoint.TablePending, nil, nil, nil, 0
 	}
 	return p
 }
@@ -393,9 +391,10 @@ func (t *table) skipped(c *replication.Change) {
 
 // trackChange records a change for the chunks that may still arrive, and schedules the re-read of a moved row.
 func (t *table) trackChange(c *replication.Change, e passedChange) {
-	reading := t.state == checkpoint.TableReading
 	e.moved = e.moved && t.onlyKeys == nil // no range is read, so none can miss the row
-	if e.moved && reading && !(t.resumed && t.m.delivered(c)) {
+	// A row that has entered a row filter needs its values even if the read, once it begins, leaves it out.
+	entered := e.moved && c.Op == replication.OpCreate && !t.def.Outbox && t.condition() != ""
+	if (entered || e.moved && t.state == checkpoint.TableReading) && !(t.resumed && t.m.delivered(c)) {
 		// The key of a delivered change is in the stored progress, or has been re-read.
 		t.addReread(splitKey(e.key, len(t.identity())))
 	}

@@ -104,8 +104,8 @@ func (t *table) planned(c *Chunk) {
 	}
 	former := t.identity()
 	t.key, t.shape = c.Shape.names(), c.Shape.Relation
-	if !slices.Equal(former, t.identity()) {
-		t.forgetKeys()
+	if !slices.Equal(former, t.identity()) || len(t.rereadKeys) > 0 && len(t.rereadKeys[0]) != len(former) {
+		t.forgetKeys() // the key has changed, maybe since the checkpoint
 	}
 	t.ranges = nil
 	var after []string

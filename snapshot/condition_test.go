@@ -1,0 +1,66 @@
+package snapshot
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// A row that enters a row filter arrives as an insert without its large values. No range of a limited read may have it.
+func TestAConditionDoesNotKeepAnEnteringRowFromBeingCompleted(t *testing.T) {
+	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", Identity: true}, {Name: "big"}}}
+	shape, now := Shape{Relation: rel, Key: []int{0}}, time.Unix(1000, 0)
+	for name, c := range map[string]struct {
+		request       *checkpoint.Request
+		first, bounds string
+	}{
+		"a request":             {request: &checkpoint.Request{Where: "id < 5"}},
+		"an attached partition": {request: &checkpoint.Request{Where: "tableoid = 2", Parts: []uint32{2}}, bounds: "id < 5"},
+		"snapshot.rows":         {first: "id < 5"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 1, FirstRows: func(Table) string { return c.first }}
+			def := Table{OID: 1, Key: []string{"id"}, Where: c.bounds}
+			m := NewMerger(o, 100)
+			enter := func(xid checkpoint.XID, id string) {
+				m.Begin(xid, 100)
+				m.Change(&replication.Change{Op: replication.OpCreate, Relation: rel, Txn: &replication.Transaction{CommitLSN: 150},
+					New: replication.Tuple{{Kind: replication.ValueText, Text: []byte(id)}, {Kind: replication.ValueUnchanged}}})
+				m.Reached(200)
+			}
+			m.Add(def, checkpoint.TableProgress{State: checkpoint.TablePending, Request: c.request})
+			m.Note(1)
+			enter(10, "7") // before the plan, and before a restart
+			stored := m.Progress()[1]
+			m = NewMerger(o, 200)
+			m.Add(def, stored)
+			for _, kind := range []OrderKind{OrderPlan, OrderRange} {
+				order := m.Order(now)
+				if order == nil || order.Kind != kind || order.Where == "" {
+					t.Fatalf("order %+v, want a limited one of kind %d", order, kind)
+				}
+				chunk := &Chunk{Order: order, Shape: shape, Snapshot: MVCC{Xmin: 11, Xmax: 11}, LSN: 200, Last: true}
+				if err := m.Arrived(chunk, now); err != nil {
+					t.Fatal(err)
+				}
+			}
+			enter(11, "8")
+			m.Next()
+			m.Paused(now)
+			order := m.Order(now)
+			if order == nil || !slices.Equal(slices.Concat(order.Keys...), []string{"7", "8"}) || order.Where+order.Table.Where != "" {
+				t.Errorf("order %+v, want both keys without a condition", order)
+			}
+
+			def.HiddenKey = true
+			m.Add(def, checkpoint.TableProgress{State: checkpoint.TablePending, Request: c.request})
+			enter(12, "9")
+			if keys := m.Progress()[1].Again; keys != nil {
+				t.Errorf("the checkpoint has the hidden keys %q", keys)
+			}
+		})
+	}
+}
