@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -22,8 +23,23 @@ var ddlSeed = flag.Uint64("ddl-seed", 1, "seed of TestProtectionUnderGeneratedDD
 func TestProtectionUnderGeneratedDDL(t *testing.T) {
 	t.Parallel()
 	seed := cmp.Or(*ddlSeed, rand.Uint64())
-	for i, publication := range []string{"managed", "publish_via_partition_root = true", "publish_via_partition_root = false"} {
-		t.Run(publication, func(t *testing.T) {
+	for i, c := range []struct {
+		name        string
+		publication string // the options of an existing one
+		settings    yamlMap
+		proof       string // is in a record or a schema if the settings had their effect
+	}{
+		{name: "managed"},
+		{name: "via root", publication: "publish_via_partition_root = true"},
+		{name: "via leaves", publication: "publish_via_partition_root = false"},
+		{name: "dead letters", proof: `"reason":"oversize"`, settings: yamlMap{
+			"kafka.compression": "none", "topics.config": yamlMap{"max.message.bytes": "8000"}, "log.level": "trace",
+		}},
+		{name: "registry", proof: `"default":"usual"`, settings: yamlMap{
+			"format.types": "debezium", "format.value": "avro", "format.key": "avro",
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			t.Log("seed", seed)
 			b := newMembersFixture(t, "CREATE SCHEMA tenant_1; CREATE SCHEMA moved")
@@ -43,6 +59,14 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 					return false, nil
 				})
 			}}
+			registry := fakeRegistry(t)
+			if c.settings["format.value"] != nil {
+				b.set("format.schema-registry.url", registry.URL())
+			}
+			for key, value := range c.settings {
+				b.set(key, value)
+			}
+			g.oversize = c.settings["topics.config"] != nil
 			tables := []*ddlTable{
 				g.create("public", "named", ""), g.create("tenant_1", "matched", ""), g.create("public", "worded", ""),
 				g.create("public", "parted", " PARTITION BY LIST (id)"), g.create("public", "excluded", ""),
@@ -55,8 +79,8 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 				"public.parted":    yamlMap{"exclude": []string{"parted_pw"}},
 			})
 			b.set("topics.schema-changes", "{prefix}.schemas")
-			if publication != "managed" {
-				b.pg.Exec("CREATE PUBLICATION everything FOR ALL TABLES WITH (" + publication + ")")
+			if c.publication != "" {
+				b.pg.Exec("CREATE PUBLICATION everything FOR ALL TABLES WITH (" + c.publication + ")")
 				b.set("source.publication-mode", "existing")
 				b.set("source.publication", "everything")
 			} else if b.pg.Value("SELECT (current_setting('server_version_num')::int >= 150000)::text") == "true" {
@@ -89,8 +113,9 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 				}
 			}
 			b.waitCatalogPoll(p, "last")
+			var sent strings.Builder
 			harness.WaitFor(t, "all visible values", snapshotTimeout, func() (bool, error) {
-				var sent strings.Builder
+				sent.Reset()
 				for _, r := range b.log().Records {
 					sent.Write(r.Value)
 				}
@@ -103,14 +128,46 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 				return true, nil
 			})
 			b.expectNoLeak(true, procs, secretText)
+			schemas := allSchemas(t, registry.URL())
+			if strings.Contains(schemas, secretText) {
+				t.Errorf("the registry has a hidden column's default: %s", schemas)
+			}
+			if !strings.Contains(sent.String()+schemas, c.proof) {
+				t.Errorf("no record or schema has %s", c.proof)
+			}
 		})
 	}
+}
+
+// allSchemas returns the text of all versions of all subjects.
+func allSchemas(t *testing.T, url string) (all string) {
+	t.Helper()
+	client, err := sr.NewClient(sr.URLs(url))
+	if err != nil {
+		t.Fatal(err)
+	}
+	subjects, err := client.Subjects(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, subject := range subjects {
+		versions, err := client.Schemas(t.Context(), subject)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, v := range versions {
+			all += v.Schema.Schema
+		}
+	}
+	return all
 }
 
 type ddlGenerator struct {
 	rand *rand.Rand
 	exec func(sql string)
 	last int // numbers rows and names
+	// oversize makes every row too large for its topic.
+	oversize bool
 }
 
 type ddlTable struct {
@@ -154,7 +211,11 @@ func (g *ddlGenerator) create(schema, name, partitionBy string) *ddlTable {
 	g.rand.Shuffle(len(t.columns), func(i, j int) { t.columns[i], t.columns[j] = t.columns[j], t.columns[i] })
 	definition := "id int PRIMARY KEY"
 	for _, c := range t.columns {
-		definition += ", " + c.name + " text"
+		initial := "usual"
+		if c.hidden {
+			initial = secretText
+		}
+		definition += fmt.Sprintf(", %s text DEFAULT '%s'", c.name, initial)
 	}
 	g.exec(fmt.Sprintf("CREATE TABLE %s (%s)%s", t, definition, partitionBy))
 	if t.hiddenNames = []string{name + "_pw"}; t.partitioned {
@@ -170,6 +231,8 @@ func (g *ddlGenerator) insert(t *ddlTable, into string, id int) string {
 		value := fmt.Sprintf("value-%d.", g.next())
 		if c.hidden || t.withheld {
 			value = secretText
+		} else if g.oversize && strings.HasSuffix(c.name, "_f1") {
+			value = strings.Repeat("p", 9000)
 		} else if into == t.String() {
 			c.values = append(c.values, value)
 		}

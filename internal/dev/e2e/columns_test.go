@@ -93,7 +93,7 @@ func (b *snapshotFixture) expectNoLeak(checkpoint bool, procs []*harness.Proc, t
 	for i, p := range procs {
 		places[fmt.Sprintf("output %d", i)] = p.Stdout() + p.Stderr()
 		if p.Running() {
-			for _, page := range []string{"/status", "/metrics"} {
+			for _, page := range []string{"/status", "/metrics", "/page/state"} {
 				_, places[page] = b.get(p, page)
 			}
 		}
