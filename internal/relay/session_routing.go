@@ -113,14 +113,11 @@ func (s *session) mustWaitFor(t replication.PublishedTable) bool {
 func (s *session) createRouter(ctx context.Context) error {
 	in := s.routingInput()
 	o := &in.Options
-	o.Bound, o.Extras.LastVersion = s.columns.Bound, in.Checkpoint.RecordVersion
+	o.Bound, o.Extras.LastVersion = s.columns.BoundFrom(in.Checkpoint.Position.LSN), in.Checkpoint.RecordVersion
 	o.Toast.OnValue = func(table, outcome string) { s.kafkaMetrics.Toast.WithLabelValues(table, outcome).Inc() }
 	o.OnSequenceFault = reportSequenceFaults(s.kafkaMetrics, s.log)
 	o.OnOversize, o.OthersWrite = s.topics().recheckLimit(ctx), s.othersWrite()
 	stream := &routing.Stream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
-	stream.Retired = slices.DeleteFunc(slices.Clone(s.columns.Retired), func(t checkpoint.HiddenTable) bool {
-		return t.Retired <= in.Checkpoint.Position.LSN
-	})
 	for _, a := range s.tables.SetAside.List() {
 		stream.SetAside = append(stream.SetAside, a.Table)
 	}

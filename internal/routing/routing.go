@@ -39,7 +39,6 @@ type Stream struct {
 	Slot   string // empty for a replay
 	// SetAside lists tables that send no rows. They need not have their hidden columns.
 	SetAside []string
-	Retired  []checkpoint.HiddenTable // see lookup.Columns
 	Logger   zerolog.Logger
 }
 
@@ -53,7 +52,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 		o.Types = newCurrentTypes(l).lookup
 	} else {
 		types := l.Types(stream.Source.TypeName)
-		types.WaitForAlter = len(o.Columns)+len(stream.Retired) > 0
+		types.WaitForAlter = len(o.Columns)+len(o.Bound) > 0
 		o.Types, o.TypesAt, o.CatalogXmin = types.Lookup, types.Current, types.CatalogXmin
 		o.Toast.Read = l.Toast(stream.Logger).Read
 		slot = stream.Slot
@@ -67,10 +66,6 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	o.Attributes = l.Attributes(slot)
 	if err := l.FollowLineage(ctx, &o, in.Lineage); err != nil {
 		return r, err
-	}
-	if stream != nil && len(stream.Retired) > 0 { // after FollowLineage: they make no table look like a copy
-		o.Bound = maps.Clone(o.Bound)
-		o.Bound[""] = stream.Retired
 	}
 	r.Keys = l.FollowKeys(&o, cp.Members)
 	if r.Router, err = router.NewRouter(o, in.Topics); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -182,7 +183,7 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 			Remedy: "set source.dsn and source.primary-dsn to the database that the connector reads",
 		}
 	}
-	if _, err := lookup.Bind(ctx, v.conn, &v.o.Router, cp.Bindings); err != nil {
+	if err := lookup.Bind(ctx, v.conn, &v.o.Router, cp.Bindings, math.MaxUint64); err != nil {
 		return err
 	}
 	v.o.Router.Database, v.o.Router.OthersWrite = db.Name, ownership.OthersWrite(ctx, k.Store, db)

@@ -23,7 +23,7 @@ func (s *Surveyor) selectTables(ctx context.Context, v *Result) error {
 	if !v.in.Streaming {
 		s.lineage.Restore(v.in.Checkpoint)
 	}
-	s.lineage.Hide(v.Columns.Bound)
+	s.lineage.Hide(v.Columns.BoundFrom(v.in.Checkpoint.Position.LSN))
 	if err := s.lineage.Refresh(ctx, v.in.Conn); err != nil {
 		return err
 	}

@@ -394,13 +394,12 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	if !s.o.InPlace {
 		bindings.Topics = nil // these are live topics
 	}
-	retired, err := lookup.Bind(ctx, s.conn, &ro, bindings)
-	if err != nil {
+	if err := lookup.Bind(ctx, s.conn, &ro, bindings, 0); err != nil {
 		return err
 	}
 	in := routing.Input{Options: ro, Topics: s.catalog, Lookup: s.lookup, Checkpoint: s.live}
 	in.Lineage = lineage.New(s.o.Lineage(), s.live)
-	r, err := routing.New(ctx, in, &routing.Stream{Source: s.stream, Retired: retired, Logger: s.o.Logger})
+	r, err := routing.New(ctx, in, &routing.Stream{Source: s.stream, Logger: s.o.Logger})
 	if err != nil {
 		return err
 	}

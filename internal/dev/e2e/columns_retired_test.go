@@ -76,3 +76,25 @@ func TestRemovedEntriesStillProtectEarlierChanges(t *testing.T) {
 	expectSent(".public", 1, "released")
 	b.expectNoLeak(true, append(procs, rewound), secretText)
 }
+
+// The connector is stopped during the migration, and starts with a file that no longer has the entry.
+func TestARemovedEntryStillProtectsABackupAndATenantThatIsNotMigrated(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE SCHEMA t1; CREATE TABLE t1.users (id int PRIMARY KEY, name text, ssn text);
+		CREATE SCHEMA t2; CREATE TABLE t2.users (LIKE t1.users INCLUDING ALL);
+		INSERT INTO t1.users VALUES (1, 'Bo', '`+secretText+`')`)
+	b.set("source.columns", yamlMap{"t*.users": yamlMap{"exclude": []string{"ssn"}}})
+	first := b.stream()
+	b.waitTable(first, "t1.users", allRows)
+	b.waitCaughtUp(first)
+	b.stop(first)
+	b.pg.Exec(`CREATE TABLE backup (LIKE t1.users INCLUDING ALL); INSERT INTO backup TABLE t1.users;
+		INSERT INTO t2.users TABLE t1.users; ALTER TABLE t1.users DROP ssn`)
+	b.set("source.columns", yamlMap{})
+	b.expectRefusal(b.start(), "t2.users")
+	b.pg.Exec("ALTER TABLE t2.users DROP ssn")
+	p := b.stream()
+	b.waitAside(p, "public.backup", "which has hidden columns")
+	b.waitCaughtUp(p)
+	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
+}

@@ -36,6 +36,9 @@ func hiddenTables(bound map[string][]checkpoint.HiddenTable) map[uint32]*hiddenT
 	for _, entry := range slices.Sorted(maps.Keys(bound)) {
 		for _, t := range bound[entry] {
 			h := cmp.Or(all[t.OID], &hiddenTable{HiddenTable: t})
+			if h.Retired != 0 { // a current binding has the current layout
+				h.HiddenTable = t
+			}
 			h.names = slices.AppendSeq(h.names, maps.Keys(t.Columns))
 			h.names = append(h.names, slices.Concat(slices.Collect(maps.Values(t.Names))...)...)
 			if list := slices.Collect(maps.Keys(t.Included)); len(list) > 0 {
@@ -206,17 +209,20 @@ func mayBeCopy(s shape, d checkpoint.Doubt, of original) bool {
 //
 //  1. The entry does not cover the table's name. A former partition goes with its partitioned table, unless that lacks
 //     a column in question: the entry was then only tidied up.
-//  2. The entry is a pattern, and was corrected for a rename that has reached only some of its tables.
+//  2. The entry is a pattern, and was corrected for a rename or a drop that has reached only some of its tables.
 func (t *Tracker) unreleased(f forest, lost map[uint32]checkpoint.Doubt) map[uint32]checkpoint.Doubt {
 	if len(lost) == 0 {
 		return nil
 	}
 	moved, former := map[string]bool{}, map[string]bool{} // the entries that a table has left, and names of columns
+	formerOf := func(oid uint32) []string {
+		return without(cmp.Or(f.hidden[oid], &hiddenTable{}).names, f.shapes[oid].columns)
+	}
 	for oid, s := range f.shapes {
 		if d, ok := lost[oid]; ok && s.table.Parent == 0 && !glob.Covers(d.Of, s.table.String()) && !t.rules.lists(s.table) {
 			moved[d.Of] = true
 		}
-		for _, column := range without(cmp.Or(f.hidden[oid], &hiddenTable{}).names, s.columns) {
+		for _, column := range formerOf(oid) {
 			former[column] = true
 		}
 	}
@@ -224,8 +230,10 @@ func (t *Tracker) unreleased(f forest, lost map[uint32]checkpoint.Doubt) map[uin
 	for oid, d := range lost {
 		name, columns := f.tables[oid].String(), SplitNames(d.Columns)
 		if glob.Covers(d.Of, name) {
-			renamed := slices.ContainsFunc(columns, func(c string) bool { return former[c] && !t.rules.Hides(name, c) })
-			if glob.IsPattern(d.Of) && (moved[d.Of] || renamed) {
+			behind := slices.ContainsFunc(without(columns, formerOf(oid)), func(c string) bool {
+				return former[c] && !t.rules.Hides(name, c)
+			})
+			if glob.IsPattern(d.Of) && (moved[d.Of] || behind) {
 				kept[oid] = d
 			}
 			continue

@@ -21,7 +21,7 @@ func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 	}
 	f := t.merge(t.load(), c)
 	var oids []uint32
-	protects := len(t.rules.Hidden) > 0 || f.resumed != nil && len(f.resumed.lost) > 0
+	protects := len(t.rules.Hidden)+len(f.bound) > 0 || f.resumed != nil && len(f.resumed.lost) > 0
 	for oid, b := range f.tables {
 		if b.Dropped == 0 && !f.attached[oid] {
 			oids = append(oids, oid)

@@ -108,14 +108,14 @@ func (c Columns) Of(oid uint32, table string, columns []string) router.ColumnOpt
 }
 
 // Bind applies the bindings in a connector's checkpoint to o. It is for jobs that route changes outside the
-// connector. It returns Columns.Retired, for those that read the WAL.
+// connector. from is where they begin to read the WAL, or the highest LSN if they read only tables.
 func Bind(
-	ctx context.Context, conn *replication.Conn, o *router.Options, b *checkpoint.Bindings,
-) ([]checkpoint.HiddenTable, error) {
+	ctx context.Context, conn *replication.Conn, o *router.Options, b *checkpoint.Bindings, from checkpoint.LSN,
+) error {
 	o.TableTopic = router.KeepTopics(o.TableTopic, b.Clone().Topics)
 	columns, err := BindColumns(ctx, conn, o.Columns, b)
-	o.Columns, o.Bound = columns.Options, columns.Bound
-	return columns.Retired, err
+	o.Columns, o.Bound = columns.Options, columns.BoundFrom(from)
+	return err
 }
 
 func bindColumns(

@@ -15,6 +15,17 @@ import (
 // and the WAL still has its values. Its binding is then retired: it applies to the changes that were committed until
 // then, and is kept until no slot can send those.
 
+// BoundFrom returns Bound with the retired bindings that apply to any change from an LSN on, under the key "".
+func (c Columns) BoundFrom(lsn checkpoint.LSN) map[string][]checkpoint.HiddenTable {
+	bound := maps.Clone(c.Bound)
+	for _, t := range c.Retired {
+		if t.Retired > lsn {
+			bound[""] = append(bound[""], t)
+		}
+	}
+	return bound
+}
+
 // retire returns known, without what has expired and with what is newly removed.
 func retire(
 	ctx context.Context, conn *replication.Conn, known, removed []checkpoint.HiddenTable,
