@@ -31,6 +31,7 @@ type verifyFlags struct {
 	timeout time.Duration
 	repair  bool
 	accept  bool
+	quiet   bool
 	output  choice
 }
 
@@ -69,6 +70,8 @@ func newVerifyCommand(a *app) *cobra.Command {
 	flags.BoolVar(&f.repair, "repair", false, "have the running connector send what differs, and nothing else")
 	flags.BoolVar(&f.accept, "accept-duplicates", false,
 		"no longer count the doubled and disordered records that this run finds; a note still shows them")
+	flags.BoolVar(&f.quiet, "quiet", false,
+		"print no line for a table that is equal and has no note, and log only warnings")
 	addOutputFlag(flags, &f.output)
 	return cmd
 }
@@ -95,7 +98,7 @@ func (a *app) verify(ctx context.Context, f verifyFlags) error {
 	debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), max(int64(memory), minMemory)))
 	o.Jobs, o.Repair = f.jobs, f.repair
 	progress, began := a.newProgressLine(), time.Now()
-	if progress.terminal != nil && c.Log.Level == zerolog.LevelInfoValue {
+	if (progress.terminal != nil || f.quiet) && c.Log.Level == zerolog.LevelInfoValue {
 		o.Logger = o.Logger.Level(zerolog.WarnLevel) // the bar replaces two lines per table
 	}
 	o.OnProgress = func(p verify.Progress) {
@@ -116,7 +119,7 @@ func (a *app) verify(ctx context.Context, f verifyFlags) error {
 	}
 	if f.output.value == "json" {
 		err = printJSON(a.stdout, report)
-	} else if err = report.Write(a.stdout); err != nil {
+	} else if err = report.Write(a.stdout, f.quiet); err != nil {
 		err = fmt.Errorf("print the report: %w", err)
 	}
 	switch {

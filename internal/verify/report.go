@@ -182,12 +182,16 @@ const (
 	kindUnreadable = "unreadable"
 )
 
-// Write prints the report as text.
-func (r *Report) Write(w io.Writer) error {
+// Write prints the report as text. quiet leaves out the tables that are equal and have no note.
+func (r *Report) Write(w io.Writer, quiet bool) error {
 	var b strings.Builder
 	for _, equal := range []bool{true, false} { // what needs attention comes last, where it stays on the screen
 		for i := range r.Tables {
-			if t := &r.Tables[i]; equal == (t.Refused+t.Incomplete == "" && t.Differences() == 0) {
+			t := &r.Tables[i]
+			if quiet && equal && len(t.Notes) == 0 {
+				continue
+			}
+			if equal == (t.Refused+t.Incomplete == "" && t.Differences() == 0) {
 				t.write(&b)
 			}
 		}

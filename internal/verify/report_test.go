@@ -1,0 +1,26 @@
+package verify
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestAQuietReportHasOnlyTheTablesThatNeedAttention(t *testing.T) {
+	r := Report{Differences: 1, Refused: 1, Tables: []TableReport{
+		{Table: "a.plain"}, {Table: "a.noted", Notes: []string{"n"}}, {Table: "a.differs"}, {Table: "a.refused", Refused: "r"},
+	}}
+	r.Tables[2].Missing = 1
+	for _, quiet := range []bool{false, true} {
+		var text strings.Builder
+		if err := r.Write(&text, quiet); err != nil {
+			t.Fatal(err)
+		}
+		for part, want := range map[string]bool{
+			"a.plain": !quiet, "a.noted": true, "a.differs": true, "a.refused": true, "1 differences in 4 tables": true,
+		} {
+			if strings.Contains(text.String(), part) != want {
+				t.Errorf("quiet: %v; want %q: %v; got %s", quiet, part, want, &text)
+			}
+		}
+	}
+}
