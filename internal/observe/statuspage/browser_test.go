@@ -235,6 +235,7 @@ func TestInBrowser(t *testing.T) {
 		{Code: problem.Denied, Text: "permission denied for table outbox"},
 		{Code: problem.Stale, Warning: true, Tables: []string{"public.orders"}, Text: "the topic of public.orders may " +
 			"be stale; run: " + plan.RepairCommand(snapshot.Table{Schema: "public", Name: "orders"})},
+		{Code: problem.Stale, Warning: true, Text: "it is unlogged", Advice: problem.Advice{Command: "ALTER TABLE u SET LOGGED"}},
 	}, time.Now())
 	trouble := shop(t, true, s, 18, 0)
 	trouble.o.Events.DeadLetter("public.files", "oversize", "0000002A01A2B3C8-0000000003")
@@ -246,6 +247,7 @@ func TestInBrowser(t *testing.T) {
 		"close to max_slot_wal_keep_size", "public.files: oversize", "Was the password rotated?", "not catching up",
 		"Set aside: public.page0: it belongs to role app", "The same for 30 more", "public.page8 and 22 more", "The same for 39 more",
 		"walrelay snapshot -c "+file+" --table public.orders --replace", "walrelay verify -c "+file+" --repair")
+	u.sees("ALTER TABLE u SET LOGGED;") // psql waits for the semicolon
 	u.use("#attention .copy button")
 	u.wait("getSelection().toString() === %q", "walrelay check -c "+file+" --fix")
 	u.enter("#table-filter", "set aside")

@@ -65,7 +65,7 @@ function entry(tone, {code, at, subject = code === 'set-aside' && 'Set aside', t
     detail && el('code', detail),
     next && el('p', el('b', 'Next: '), runnable(next), ' ', link),
     tables.length > 1 && el('p', el('b', `The same for ${count(tables.length - 1)} more: `), names(tables.slice(1))),
-    command && copyable(command.startsWith('walrelay ') ? runnable(command) : command, 'the command'));
+    command && copyable(command.startsWith('walrelay ') ? runnable(command) : `${command};`, 'the command'));
 }
 
 // Numbers.
@@ -205,7 +205,7 @@ function tableRows({captured = {}, snapshot, audit = [], details = []}) {
     else if (rows.get(name)?.rows <= 0 && t.rows) row(name).rows = t.rows; // it was not analyzed yet
   }
   for (const t of audit) if (!t.outdated && !t.differences && !t.incomplete) row(t.table).compared = t.equal_up_to;
-  troubles.forEach(([code, state, tone], rank) => details.filter(d => d.code === code).flatMap(d => d.tables)
+  troubles.forEach(([code, state, tone], rank) => details.filter(d => d.code === code).flatMap(d => d.tables ?? [])
     .forEach(name => rank < row(name).rank && Object.assign(row(name), {state, tone, rank})));
   return [...rows.values()].sort((a, b) => a.rank - b.rank || (a.name < b.name ? -1 : 1));
 }
