@@ -29,6 +29,19 @@ func (m *Tracker) nameStreamed(table string, rel *replication.Relation) {
 	}
 }
 
+// addMember stores a name unless it is known. If the table is captured under another one, only a poll may change that:
+// it may have its name back by then.
+func (m *Tracker) addMember(table string, oid uint32) {
+	if _, known := m.known[table]; known {
+		return
+	}
+	member := checkpoint.Member{OID: oid}
+	if _, captured := m.ongoing(oid); captured {
+		member.Left = new(m.cleanPoll)
+	}
+	m.store(table, member)
+}
+
 func (m *Tracker) addName(table string, oid uint32) {
 	if !slices.Contains(m.everNamed[oid], table) {
 		m.everNamed[oid] = append(m.everNamed[oid], table)

@@ -50,9 +50,7 @@ func (m *Tracker) Marks(table string) []checkpoint.StaleMark {
 // MarkStale records that the topic of a table may not match it. text is the line for the status. It replaces an earlier
 // one with the same reason. The mark stays until it is cleared, a truncate is sent, or a later repair is finished.
 func (m *Tracker) MarkStale(table string, oid uint32, reason, text string) {
-	if _, known := m.known[table]; !known {
-		m.store(table, checkpoint.Member{OID: oid})
-	}
+	m.addMember(table, oid)
 	mark, marks := checkpoint.StaleMark{Reason: reason, Text: text}, m.Marks(table)
 	if !slices.Contains(marks, mark) {
 		m.RemoveMarks(table, func(old checkpoint.StaleMark) bool { return old.Reason == reason })
