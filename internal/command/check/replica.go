@@ -25,11 +25,18 @@ func (d *database) checkReplica(ctx context.Context) error {
 	}
 	defer func() { _ = conn.Close(ctx) }() // nothing was written
 	var feedback, paused bool
-	const sql = "SELECT pg_catalog.current_setting('hot_standby_feedback')::bool, pg_catalog.pg_is_wal_replay_paused()"
-	if err := conn.QueryRow(ctx, sql).Scan(&feedback, &paused); err != nil {
+	var senders int // that are free, or taken by readers
+	const sql = `SELECT pg_catalog.current_setting('hot_standby_feedback')::bool, pg_catalog.pg_is_wal_replay_paused(),
+       pg_catalog.current_setting('max_wal_senders')::int - count(*)
+  FROM pg_catalog.pg_stat_replication WHERE application_name NOT LIKE '% snapshot'`
+	if err := conn.QueryRow(ctx, sql).Scan(&feedback, &paused, &senders); err != nil {
 		return fmt.Errorf("read the settings at snapshot.dsn: %w", err)
 	}
 	d.add(OK, "snapshot.dsn leads to a replica of this database")
+	if readers := spec.Snapshot.Readers; readers > senders {
+		d.add(Warning, "%d walsenders are free at snapshot.dsn, and each of the %d readers needs one: reads will be "+
+			"very slow", senders, readers).Remedy = "lower snapshot.readers, or raise max_wal_senders on the replica"
+	}
 	if paused {
 		d.add(Warning, "replay is paused at snapshot.dsn, so reads will wait").
 			Remedy = "on the replica: SELECT pg_wal_replay_resume()"

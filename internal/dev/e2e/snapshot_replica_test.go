@@ -47,6 +47,9 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 	replica.WaitValue("paused", "SELECT pg_get_wal_replay_pause_state()")
 	b.pg.Exec("ALTER TABLE cards RENAME former TO secret")
 	check(true, "replay is paused at snapshot.dsn")
+	b.set("snapshot.readers", 64)
+	check(true, "each of the 64 readers needs one")
+	b.set("snapshot.readers", 2)
 	p := b.stream()
 	waits := func(why string) {
 		t.Helper()
