@@ -46,6 +46,11 @@ func TestMergerStrikesWhatPassed(t *testing.T) {
 	if err := m.Arrived(chunk, now); err != nil {
 		t.Fatal(err)
 	}
+	m.Begin(11, 200)
+	if row, ok := m.Next(); ok {
+		t.Fatalf("row %+v inside a transaction", row)
+	}
+	m.Reached(210)
 	row, ok := m.Next()
 	if !ok || string(row.Tuple[0].Text) != "2" {
 		t.Fatalf("row %+v, want id 2 alone", row)

@@ -98,6 +98,42 @@ func TestAnUpdateWithoutARecordLosesNoRowInPhysicalOrder(t *testing.T) {
 	}
 }
 
+// pagedTable returns the lines that begin a read by pages of the keys from 0 to n-1.
+func pagedTable(readers string, n int) []string {
+	lines := []string{"options 2 " + readers, "epoch 0", "physical", "table t int"}
+	for key := range n {
+		lines = append(lines, fmt.Sprintf("row t %d a", key))
+	}
+	return append(lines, "start")
+}
+
+func TestARestartInPhysicalOrderRepeatsNoRow(t *testing.T) {
+	const rows = 12
+	for rounds := range rows {
+		s, steps := newSim(newMerger), slices.Repeat([]string{"order", "read", "arrive", "next 1"}, rounds)
+		if err := runsOutWithKeys(s, slices.Concat(pagedTable("1", rows), steps, []string{"checkpoint", "crash"}), nil); err != nil {
+			t.Fatal(err)
+		}
+		if n := s.durable.progress[s.w.tables[0].oid].Rows; n != rows {
+			t.Errorf("%d rows are sent with a restart after %d rounds, want %d", n, rounds, rows)
+		}
+	}
+}
+
+// The second order is given after the delete, and so sees it. The chunk of the first does not.
+func TestADeleteIsRememberedUntilTheOldestReadHasArrived(t *testing.T) {
+	const rows = 12
+	for key := range rows {
+		for rounds := range 6 {
+			lines := slices.Concat(pagedTable("2", rows), slices.Repeat([]string{"order", "read", "arrive", "next 9"}, rounds),
+				[]string{"order", "read", "begin x", fmt.Sprint("delete x t ", key), "commit x", "deliver", "saw", "order", "saw", "drain"})
+			if err := runScript(newMerger, lines); err != nil {
+				t.Fatalf("delete of %d after %d rounds: %v", key, rounds, err)
+			}
+		}
+	}
+}
+
 // runsOutWithKeys runs a script to its end, after which the first table's topic must have all keys.
 func runsOutWithKeys(s *sim, lines, keys []string) error {
 	for _, line := range lines {
