@@ -72,6 +72,7 @@ type statusOutput struct {
 	relay.Status
 	Mode   string                `json:"mode,omitempty"` // set only in polling mode
 	Outbox []polling.TableStatus `json:"tables,omitempty"`
+	file   string                // the connector's configuration file, if it is known
 }
 
 // status shows one connector: that at addr, or else that of the configuration.
@@ -97,6 +98,9 @@ func (a *app) status(ctx context.Context, f statusFlags, addr string) error {
 		return &exitError{exitUsage, err}
 	}
 	s, body, err := getStatus(ctx, addr, c.Admin.Token.Reveal(), name)
+	if name != "" {
+		s.file = a.configFile
+	}
 	_, absent := errors.AsType[absentError](err)
 	switch {
 	case absent && stored:
@@ -147,7 +151,7 @@ func (a *app) offline(ctx context.Context, f statusFlags, cause error) error {
 	if err != nil {
 		return err
 	}
-	s := statusOutput{Status: relay.Offline(ctx, o)}
+	s := statusOutput{Status: relay.Offline(ctx, o), file: a.configFile}
 	if f.output.value == "json" {
 		err = printJSON(a.stdout, s)
 	} else {
@@ -252,7 +256,8 @@ func getAdmin(ctx context.Context, addr, page, token string, v any) ([]byte, err
 func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	line := func(label, format string, args ...any) {
-		fmt.Fprintf(t, "%s\t%s\n", label, quoting.Terminal(fmt.Sprintf(format, args...))) //nolint:errcheck // see Flush
+		text := strings.ReplaceAll(fmt.Sprintf(format, args...), " -c FILE", " -c "+quoting.Shell(cmp.Or(s.file, "FILE")))
+		fmt.Fprintf(t, "%s\t%s\n", label, quoting.Terminal(text)) //nolint:errcheck // see Flush
 	}
 	doing := string(s.Phase)
 	if !s.Since.IsZero() {

@@ -50,6 +50,25 @@ func TestTheExitCodeOfStatusIsAHealthCheck(t *testing.T) {
 	}
 }
 
+func TestTheCommandsOfStatusCanBePasted(t *testing.T) {
+	addr := serveAdmin(t, admin.Options{Status: func() any {
+		return map[string]any{"name": "shop", "phase": phase.Streaming, "warnings": []string{"run walrelay verify -c FILE"}}
+	}})
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("my shop.yaml", []byte("name: shop\nadmin: {listen: '"+addr+"'}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	// The connector at --addr may not be that of the file.
+	for want, flags := range map[string][]string{"verify -c 'my shop.yaml'": nil, "verify -c FILE": {"--addr", addr}} {
+		var out strings.Builder
+		root := newRootCommand(&app{env: func(string) (string, bool) { return "", false }, stdout: &out, stderr: io.Discard})
+		root.SetArgs(append([]string{"status", "-c", "my shop.yaml"}, flags...))
+		if err := root.ExecuteContext(t.Context()); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("want %q, got %v: %s", want, err, &out)
+		}
+	}
+}
+
 // serveAdmin runs the pages of a connector until the test ends, and returns their address.
 func serveAdmin(t *testing.T, o admin.Options) string {
 	t.Helper()
