@@ -211,8 +211,7 @@ func (r *Report) Write(w io.Writer, quiet bool) error {
 	if r.Refused > 0 {
 		fmt.Fprintf(&b, "%d of %d tables could not be compared, %s\n", r.Refused, len(r.Tables), seconds(r.Seconds))
 	}
-	_, err := io.WriteString(w, b.String())
-	if err != nil {
+	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("print the report: %w", err)
 	}
 	return nil
@@ -233,8 +232,8 @@ func (t *TableReport) write(b *strings.Builder) {
 	} else if t.Incomplete != "" {
 		verdict = "INCOMPLETE, because " + t.Incomplete
 	}
-	fmt.Fprintf(b, "%s: %s: %d rows, %d records of %s, as of %s, %s\n", quoting.Terminal(t.Table), verdict, t.Rows,
-		t.Records, t.Topic, t.LSN, seconds(t.Seconds))
+	fmt.Fprintf(b, "%s: %s: %d rows, %d records%s, as of %s, %s\n", quoting.Terminal(t.Table), verdict, t.Rows,
+		t.Records, strings.TrimSuffix(" of "+t.Topic, " of "), t.LSN, seconds(t.Seconds))
 	if t.Differences() > 0 {
 		fmt.Fprintf(b, "  missing %d, extra %d, differing %d, doubled %d, disordered %d, unreadable %d\n",
 			t.Missing, t.Extra, t.Differing, t.Doubled, t.Disordered, t.Unreadable)

@@ -24,3 +24,11 @@ func TestAQuietReportHasOnlyTheTablesThatNeedAttention(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOutboxWithoutEventsNamesNoTopic(t *testing.T) {
+	var text strings.Builder
+	(&TableReport{Table: "public.outbox"}).write(&text)
+	if !strings.Contains(text.String(), "0 rows, 0 records, as of") {
+		t.Error(&text)
+	}
+}
