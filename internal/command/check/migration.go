@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -46,8 +45,7 @@ var errEnded = errors.New("the transaction has ended early")
 type trial struct {
 	section
 	conn  *replication.Conn
-	start Start
-	o     survey.Options
+	o     Options
 	facts replication.Facts
 	// asConnector switches to the connector's role, or to the session's if that is not allowed.
 	asConnector string
@@ -64,7 +62,7 @@ type schema struct {
 }
 
 func (m *Migration) check(ctx context.Context, o Options, f replication.Facts) Report {
-	t := &trial{section: section{area: areaMigration}, start: o.Start, o: o.Survey, facts: f}
+	t := &trial{section: section{area: areaMigration}, o: o, facts: f}
 	t.marks, t.truncated = o.Polling || len(o.Survey.After) > 0, map[uint32]bool{}
 	if !o.Polling {
 		t.forecast = newForecast(o.Spec)
@@ -268,7 +266,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 		return s, err
 	}
 	s.area = areaMigration
-	p, err := t.start.Tables(ctx, t.conn, t.facts)
+	p, err := t.o.Start.Tables(ctx, t.conn, t.facts)
 	if replication.HasCode(err, replication.CodeQueryCanceled) {
 		return s, err // the time limit says nothing about the tables
 	}
@@ -281,7 +279,11 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	for _, table := range p.Tables {
 		oids = append(oids, table.OID)
 	}
-	s.tables = p.Tables
+	d := database{section: s.section, o: t.o, conn: t.conn, preview: p}
+	if _, err := d.checkColumns(ctx); err != nil {
+		return s, err
+	}
+	s.section, s.tables = d.section, p.Tables
 	s.relations, err = replication.Describe(ctx, t.conn, oids)
 	if err == nil && t.forecast != nil {
 		err = t.forecast.poll(ctx, t.conn, p)
@@ -302,7 +304,7 @@ func (t *trial) compare(before, after schema) {
 	for _, table := range before.tables {
 		replaces := func(n replication.Table) bool { return n.String() == table.String() && n.OID != table.OID }
 		switch was, is := before.relations[table.OID], after.relations[table.OID]; {
-		case t.forecast != nil && glob.Any(t.o.Publications.Outbox, table.String()) &&
+		case t.forecast != nil && glob.Any(t.o.Survey.Publications.Outbox, table.String()) &&
 			slices.ContainsFunc(after.tables, replaces):
 			t.reportReplacedOutbox(table.String())
 		case is == nil:
@@ -322,7 +324,7 @@ func (t *trial) compare(before, after schema) {
 // and neither a trial nor a database in CI has those.
 func (t *trial) reportReplacedOutbox(name string) {
 	const steps = "docs/schema-changes.md#rename-or-replace-an-outbox-table"
-	if glob.Value(t.o.Snapshot.Outbox, name) != plan.BacklogPending || t.o.After.Of(name) != outbox.Keep {
+	if o := t.o.Survey; glob.Value(o.Snapshot.Outbox, name) != plan.BacklogPending || o.After.Of(name) != outbox.Keep {
 		t.add(Warning, "outbox table %s is replaced, which can skip or repeat events, or stop the connector", name).
 			Remedy = "follow " + steps
 		return

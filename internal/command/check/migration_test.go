@@ -3,6 +3,7 @@ package check
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,5 +49,36 @@ CREATE PUBLICATION shop FOR TABLE books WHERE (price > 0) WITH (publish = insert
 		if len(found) != 1 || !strings.Contains(found[0].Message, c.want) {
 			t.Errorf("%+v: got %+v", c, found)
 		}
+	}
+}
+
+// allTables selects every table.
+type allTables struct{ Start }
+
+func (allTables) Tables(ctx context.Context, conn *replication.Conn, _ replication.Facts) (survey.Preview, error) {
+	tables, err := replication.TablesWith(ctx, conn, nil)
+	return survey.Preview{Tables: tables, TableTopic: func(_, table string) string { return table }}, err
+}
+
+func TestATrialWarnsOfTheSecretsThatItAdds(t *testing.T) {
+	pg := harness.Postgres(t)
+	pg.Exec("CREATE TABLE users (id int PRIMARY KEY, name text); CREATE TABLE old (id int PRIMARY KEY, password text)")
+	var facts replication.Facts
+	facts.Database.Name, facts.Database.Role.Name = pg.Name, pg.Value("SELECT current_user")
+	m := Migration{
+		SQL:     "ALTER TABLE users ADD api_key text; CREATE TABLE cards (id int PRIMARY KEY, card_number text)",
+		Connect: replication.NewConnector(pg.DSN(), "test"), Timeout: time.Minute,
+	}
+	var got []string
+	for _, f := range m.check(t.Context(), Options{Start: allTables{}}, facts) {
+		if _, entry, ok := strings.Cut(f.Remedy, ": "); ok && f.Area == areaMigration {
+			got = append(got, entry)
+		}
+	}
+	want := []string{
+		"public.cards: {exclude: [card_number], gone: [card_number]}", "public.users: {exclude: [api_key], gone: [api_key]}",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

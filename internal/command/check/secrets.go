@@ -72,10 +72,14 @@ SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypm
 	return columns, nil
 }
 
-// HidingEntry returns the entry of source.columns that hides the secrets among a table's columns, or "".
-func HidingEntry(table string, columns []Column) string {
-	var excluded, masked, parts []string
+// HidingEntry returns the entry of source.columns that hides the secrets among a table's columns, or "". With future,
+// the entry is also valid while they do not exist.
+func HidingEntry(table string, columns []Column, future bool) string {
+	var excluded, masked, all, parts []string
 	for _, c := range columns {
+		if c.Secret {
+			all = append(all, quoting.YAML(c.Name))
+		}
 		if c.Secret && c.Key {
 			masked = append(masked, quoting.YAMLKey(c.Name)+": sha256")
 		} else if c.Secret {
@@ -90,6 +94,8 @@ func HidingEntry(table string, columns []Column) string {
 	}
 	if parts == nil {
 		return ""
+	} else if future {
+		parts = append(parts, "gone: ["+strings.Join(all, ", ")+"]")
 	}
 	return quoting.YAMLKey(table) + ": {" + strings.Join(parts, ", ") + "}"
 }

@@ -23,7 +23,7 @@ func (d *Draft) FindSecrets(ctx context.Context, conn *replication.Conn) error {
 	}
 	columns, err := check.ReadColumns(ctx, conn, oids)
 	for _, t := range d.tables {
-		if entry := check.HidingEntry(t.String(), columns[t.oid]); entry != "" {
+		if entry := check.HidingEntry(t.String(), columns[t.oid], false); entry != "" {
 			d.hiding = append(d.hiding, entry)
 		}
 		for _, c := range columns[t.oid] {
