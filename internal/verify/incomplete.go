@@ -79,8 +79,8 @@ func (c *tablePass) explainGap(total *TableReport) {
 	case fold.UnprovenKeys:
 		total.Remedy = "give the table a topic of its own (topics.table), or check those keys in the consumers"
 	case fold.Expired:
-		total.Remedy = "keep it from happening again with cleanup.policy=compact, and run: " + plan.RepairCommand(c.table) +
-			"; if that sends no truncate, as into a shared topic, give the table a new topic instead (topics.routes)"
+		total.Remedy = "keep it from happening again with cleanup.policy=compact; if no truncate can be sent, as into a " +
+			"shared topic, give the table a new topic (topics.routes); otherwise run: " + plan.RepairCommand(c.table)
 	default:
 		total.Remedy = "to make the consumers' copies equal the table, run: " + plan.RepairCommand(c.table)
 	}
