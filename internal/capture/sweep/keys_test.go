@@ -110,6 +110,10 @@ func TestWhichKeysAreGone(t *testing.T) {
 		"another table's truncate": {nil, []*kgo.Record{
 			record(1, one, row), record(2, "", envelope("t", strings.Replace(ours, `"a"`, `"b"`, 1))),
 		}, one + " in 0"},
+		"another schema": {nil, []*kgo.Record{record(1, one, strings.Replace(row, `"s"`, `"t"`, 1))}, ""},
+		"another producer's truncate": {nil, []*kgo.Record{
+			sent(0, one, envelope("c", dbz)), sent(5, "{}", envelope("t", dbz)),
+		}, one + " in 0"},
 		"moved to another table": {nil, []*kgo.Record{
 			record(1, one, row), record(2, one, strings.Replace(row, `"a"`, `"b"`, 1)),
 		}, ""},
@@ -253,6 +257,36 @@ func TestAnAuditDeletesOnlyTheKeysThatItHasFound(t *testing.T) {
 		got := ""
 		if drain(t, k, func(gone goneKey) { got += string(gone.key) }); got != found {
 			t.Errorf("deleted %q, want %q", got, found)
+		}
+	}
+}
+
+func TestAConnectorThatJoinsTheTopicDuringASweepIsNoticed(t *testing.T) {
+	f, joined := testFormat(), false
+	f.Router.OthersWrite = func(string, string) (bool, error) { return joined, nil }
+	s := newSource(f, testTable(), false)
+	for _, joined = range []bool{false, true} {
+		s.forget()
+		if others, err := s.OthersWrite(); others != joined || err != nil {
+			t.Errorf("others write: %t, %v; want %t", others, err, joined)
+		}
+	}
+}
+
+func TestDeletesWaitOnlyAboveTheLimit(t *testing.T) {
+	row := envelope("c", ours)
+	for limit, waiting := range map[int64]int64{1: 2, 2: 0} {
+		k := newKeys(newSource(testFormat(), testTable(), false), checkpoint.Repair{Offsets: []int64{2}}, t.TempDir(), 1<<20)
+		k.limit = limit
+		records := topic{record(0, `{"id":1}`, row), record(1, `{"id":2}`, row)}
+		if err := k.catchUp(t.Context(), records, func() checkpoint.LSN { return 0 }); err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(k.applyLimit(t.Context()), k.close()); err != nil {
+			t.Fatal(err)
+		}
+		if got := k.outcome().AboveLimit; got != waiting {
+			t.Errorf("limit %d: %d deletes wait, want %d", limit, got, waiting)
 		}
 	}
 }
