@@ -337,6 +337,28 @@ func TestAWaitingParentWithholdsAllPartitionsButTheCapturedOneThatItResembles(t 
 	}
 }
 
+func TestADroppedParentReleasesOnlyAPartitionWithTheProtectionThatItLacked(t *testing.T) {
+	for _, c := range []struct {
+		why, hides, filter string
+		want               bool
+	}{
+		{LikeHidden, "pin", "", true}, {LikeHidden, "other", "a.part", false}, {LikeHidden, "", "", false},
+		{LikeFiltered, "", "a.part", true}, {LikeFiltered, "pin", "", false}, {LikeExcluded, "pin", "a.part", false},
+	} {
+		b := &checkpoint.Bindings{Tables: map[uint32]checkpoint.BoundTable{
+			1: {Schema: "a", Name: "t", Dropped: 1, Doubt: checkpoint.Doubt{Why: c.why, Of: "a.former", Columns: "pin"}},
+			9: {Schema: "a", Name: "part", Parent: 1, Filter: c.filter},
+		}}
+		if c.hides != "" {
+			b.Hidden = map[string][]checkpoint.HiddenTable{"a.part": {{OID: 9, Columns: map[string][]int16{c.hides: {1}}}}}
+		}
+		cp := checkpoint.Checkpoint{Bindings: b, Members: map[string]checkpoint.Member{"a.part": {OID: 9}}}
+		if got := New(rulesOf(config.Globs{"*.*"}, nil), cp).Selects(9, "a", "part"); got != c.want {
+			t.Errorf("%+v: selected: %v", c, got)
+		}
+	}
+}
+
 // Without automatic snapshots nothing else supplies the rows that were withheld.
 func TestThePartitionsOfADecidedTableAreRead(t *testing.T) {
 	waiting := checkpoint.BoundTable{Schema: "a", Name: "t", Doubt: checkpoint.Doubt{Why: LikeExcluded}, Waited: true}

@@ -223,8 +223,7 @@ func (t *Tracker) decide(f forest, oid uint32, schema, table string) (selected b
 	}
 	sent := selected && f.captured[oid] != nil
 	for at, above := range f.ancestors(oid) {
-		// A new parent waits because it lacks the entries of this captured table, which still has them.
-		if d := above.Doubt; sent && d.Of == f.tables[oid].String() && (d.Why == LikeHidden || d.Why == LikeFiltered) {
+		if sent && f.explains(oid, above) {
 			above.Doubt = checkpoint.Doubt{}
 		}
 		// The rows of an outbox were sent as events.
@@ -238,6 +237,15 @@ func (t *Tracker) decide(f forest, oid uint32, schema, table string) (selected b
 		}
 	}
 	return selected, 0
+}
+
+// explains reports whether a parent waits because it lacks the entries of a partition, which still has them. A dropped
+// parent is not judged again, so its doubt may have a former name of that table. The protection itself counts then.
+func (f forest) explains(oid uint32, parent checkpoint.BoundTable) bool {
+	d, b, h := parent.Doubt, f.tables[oid], f.bound[oid]
+	alike := d.Why == LikeFiltered && b.Filter != "" ||
+		d.Why == LikeHidden && h != nil && len(without(SplitNames(d.Columns), h.names)) == 0
+	return d.Of == b.String() && (d.Why == LikeHidden || d.Why == LikeFiltered) || parent.Dropped != 0 && alike
 }
 
 // withholds reports whether a table's own history keeps its rows under a name from being sent.
