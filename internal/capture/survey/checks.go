@@ -98,7 +98,8 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 				replication.SQLName(publication), replication.SQLName(role))))
 			continue
 		}
-		if t.Owned || t.Publisher != "" || s.filterOf(t) != "" { // checkRows reports a table with a filter
+		// checkRows reports a table that has a filter, or lacks the one that its rows had.
+		if t.Owned || t.Publisher != "" || s.filterOf(t) != "" || v.filteredAs[t.String()] != "" && !s.isOutbox(t) {
 			continue
 		}
 		found = append(found, SetAside{
