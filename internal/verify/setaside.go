@@ -50,7 +50,7 @@ func (v *run) refuseUnpublished(ctx context.Context) (reports []TableReport, err
 	if err != nil {
 		return nil, err
 	}
-	names, err := v.unpublished(ctx)
+	names, err := v.unpublished(ctx, cp)
 	for _, name := range names {
 		var refusal error = &checkpoint.Refusal{
 			What:   name + " is selected, but not published",
@@ -72,8 +72,9 @@ func (v *run) refuseUnpublished(ctx context.Context) (reports []TableReport, err
 	return reports, err
 }
 
-// unpublished returns the selected tables that are published neither themselves nor through their partitions.
-func (v *run) unpublished(ctx context.Context) (names []string, err error) {
+// unpublished returns the selected tables that are published neither themselves nor through their partitions. One
+// that waits for a decision counts if changes are missing: it has dropped some, or has a partition that was captured.
+func (v *run) unpublished(ctx context.Context, cp checkpoint.Checkpoint) (names []string, err error) {
 	tables, err := replication.Tables(ctx, v.conn)
 	if err != nil {
 		return nil, fmt.Errorf("list the selected tables: %w", err)
@@ -82,7 +83,10 @@ func (v *run) unpublished(ctx context.Context) (names []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the selected tables: %w", err)
 	}
-	compared := map[string]bool{}
+	compared, missed, members := map[string]bool{}, map[string]bool{}, map[uint32]bool{}
+	for name, m := range cp.Members {
+		missed[name], members[m.OID] = membership.Dropped(m), true
+	}
 	for _, t := range v.Tables {
 		compared[t.String()] = true
 	}
@@ -91,10 +95,13 @@ func (v *run) unpublished(ctx context.Context) (names []string, err error) {
 			tables = append(tables, replication.Table{OID: r.OID, Schema: r.Schema, Name: r.Name})
 		} else if compared[r.String()] {
 			compared[r.Root] = true
+		} else if members[r.OID] {
+			missed[r.Root] = true
 		}
 	}
 	for _, t := range tables {
-		selected := v.lineage.Selects(t.OID, t.Schema, t.Name) || glob.Any(v.o.Publications.Outbox, t.String())
+		selected := v.lineage.Selects(t.OID, t.Schema, t.Name) || glob.Any(v.o.Publications.Outbox, t.String()) ||
+			missed[t.String()] && v.lineage.Doubt(t.OID).Why != ""
 		if selected && !compared[t.String()] {
 			names = append(names, t.String())
 		}

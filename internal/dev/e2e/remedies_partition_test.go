@@ -32,6 +32,7 @@ func TestAProtectedTableThatBecomesAPartitionKeepsArriving(t *testing.T) {
 			t.Parallel()
 			u, k := startWithCards(t), harness.Kafka(t)
 			u.broker = k.Brokers()[0]
+			u.pg.Exec("CREATE TABLE plain (n int PRIMARY KEY)") // so that verify always has a table to compare
 			u.configure(k.Unique(), fmt.Sprintf(c.source, ""), "", "")
 			u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql"))
 			u.sh(0, run)
@@ -48,8 +49,14 @@ ALTER TABLE PARENT ATTACH PARTITION PART_ DEFAULT; UPDATE PARENT SET color = 'fi
 			if arrived := strings.Contains(sentValues(t, k, c.partition), "second"); arrived == c.pauses {
 				t.Errorf("the change has arrived: %v", arrived)
 			}
+			if c.pauses {
+				u.sh(4, "walrelay verify -c c.yaml", "public."+c.parent+": refused")
+			}
 
-			u.sh(3, "walrelay check -c c.yaml", "public."+c.parent+" cannot be captured", c.remedy)
+			advice := u.sh(3, "walrelay check -c c.yaml", "public."+c.parent+" cannot be captured", c.remedy)
+			if c.source == filter && strings.Contains(advice, "ADD TABLE") && !strings.Contains(advice, "WHERE (id > 0)") {
+				t.Errorf("the remedy publishes the parent without the filter: %s", advice)
+			}
 			if c.remedy != "" {
 				u.configure(k.Unique(), fmt.Sprintf(c.source, ", "+c.remedy), "", "")
 			}
@@ -60,6 +67,35 @@ ALTER TABLE PARENT ATTACH PARTITION PART_ DEFAULT; UPDATE PARENT SET color = 'fi
 			u.sh(0, "walrelay verify -c c.yaml --table public."+c.parent, "equal")
 			secret := map[string]string{hide: "secret", filter: "secret of -1"}[c.source]
 			if sent := sentValues(t, k, "cards", c.partition, c.parent); strings.Contains(sent, secret) {
+				t.Errorf("%q was sent: %s", secret, sent)
+			}
+		})
+	}
+}
+
+func TestAProtectedTableReturnsWhenItsPartitioningIsUndone(t *testing.T) {
+	t.Parallel()
+	for secret, source := range map[string]string{
+		"secret": ", columns: {public.cards: {exclude: [pin]}}", "secret of -1": ", rows: {public.cards: 'id > 0'}",
+	} {
+		t.Run(secret, func(t *testing.T) {
+			t.Parallel()
+			u, k := startWithCards(t), harness.Kafka(t)
+			u.dsn, u.broker = u.pg.DSN(), k.Brokers()[0]
+			u.configure(k.Unique(), source, "", "")
+			for _, migration := range []string{
+				"SELECT",
+				`ALTER TABLE cards RENAME TO old; CREATE TABLE deck (LIKE old INCLUDING ALL) PARTITION BY RANGE (id);
+ALTER TABLE deck ATTACH PARTITION old DEFAULT`,
+				"UPDATE deck SET color = 'first'",
+				"ALTER TABLE deck DETACH PARTITION old; DROP TABLE deck; ALTER TABLE old RENAME TO cards",
+				"UPDATE cards SET color = 'second'",
+			} {
+				u.pg.Exec(migration)
+				u.sh(0, "walrelay run -c c.yaml --until-caught-up")
+			}
+			u.sh(0, "walrelay verify -c c.yaml", "public.cards: equal")
+			if sent := sentValues(t, k, "cards", "old", "deck"); strings.Contains(sent, secret) {
 				t.Errorf("%q was sent: %s", secret, sent)
 			}
 		})
