@@ -130,8 +130,13 @@ func (l *Lookup) Guard(
 	ctx context.Context, r *router.Router, columns map[string]router.ColumnOptions, t *lineage.Tracker,
 	trees map[uint32]checkpoint.Tree,
 ) error {
+	for root, tree := range trees {
+		for part := range tree {
+			r.Partition(part, root)
+		}
+	}
 	if len(columns) == 0 {
-		return r.Guard() // all tables with an entry may be set aside
+		return r.Guard() // the entries may all be retired, or their tables set aside
 	}
 	tables, err := replication.Named(ctx, l.conn, slices.Collect(maps.Keys(columns)))
 	if err != nil {
@@ -146,11 +151,6 @@ func (l *Lookup) Guard(
 			for _, above := range t.Ancestors(oid) {
 				r.Partition(oid, above)
 			}
-		}
-	}
-	for root, tree := range trees {
-		for part := range tree {
-			r.Partition(part, root)
 		}
 	}
 	return r.Guard(slices.Collect(maps.Values(described))...)
