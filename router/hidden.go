@@ -132,7 +132,9 @@ func (r *Router) hidden(c *replication.Change) (_ *ColumnOptions, doubt string, 
 	if err != nil {
 		return nil, "", err
 	}
-	if refused != nil && !g.locates(attributes) {
+	// The numbers of a dropped table may all be retired.
+	numbered := func(t checkpoint.HiddenTable) bool { return t.OID == rel.OID && len(t.Columns) > 0 }
+	if refused != nil && !g.locates(attributes) && (len(attributes) > 0 || !slices.ContainsFunc(retired, numbered)) {
 		return nil, "", refused
 	}
 	candidates := g.candidates(rel, attributes)

@@ -150,3 +150,19 @@ func TestAColumnStaysHiddenThatOnlyTheStreamShowsUnderItsName(t *testing.T) {
 		t.Errorf("%v; bound %q: %s", err, bound, text)
 	}
 }
+
+// The table was replaced by one that calls the column tax, and the entry was corrected.
+func TestARetiredBindingLocatesTheColumnsOfADroppedTable(t *testing.T) {
+	rel, o := shapeOf(t, "users", "id ssn"), testOptions()
+	kept := checkpoint.HiddenTable{OID: rel.OID, Layout: []string{"id", "ssn"}}
+	retired := kept
+	retired.Columns, retired.Retired = map[string][]int16{"ssn": {2}}, 1<<60
+	o.Columns = map[string]ColumnOptions{"public.users": {Exclude: []string{"tax"}}}
+	o.Bound = map[string][]checkpoint.HiddenTable{"public.users": {kept}, "": {retired}}
+	o.Attributes = func(*replication.Change) ([]replication.Attribute, error) { return nil, nil }
+	r, b := mustRouter(t, o, newFixedTopics()), NewBatch(Limits{Bytes: 1 << 20, Records: 10})
+	err := errors.Join(r.Guard(), r.Route(insertOf(rel, "1", "hush"), b))
+	if text := string(b.arena); err != nil || b.Records() != 1 || strings.Contains(text, "hush") {
+		t.Errorf("%v: %s", err, text)
+	}
+}

@@ -161,6 +161,13 @@ func bindColumns(
 	}
 	maps.Copy(unheld, c.Options)
 	c.Options = unheld
+	for entry, bound := range c.Bound {
+		for i, t := range bound {
+			if !exists[t.OID] {
+				bound[i] = withoutRetired(t, c.Options[entry])
+			}
+		}
+	}
 	var all strings.Builder
 	for _, t := range tables {
 		all.WriteString(c.names[t.OID])

@@ -98,6 +98,22 @@ func (c Columns) removed(
 	return all
 }
 
+// withoutRetired returns the binding of a dropped table without what its entry no longer hides. That part is retired, so
+// it ends with the table's WAL.
+func withoutRetired(t checkpoint.HiddenTable, now router.ColumnOptions) checkpoint.HiddenTable {
+	t.Columns, t.Names = maps.Clone(t.Columns), maps.Clone(t.Names)
+	maps.DeleteFunc(t.Columns, func(name string, _ []int16) bool { return !now.Hides(name) })
+	kept := slices.Concat(slices.Collect(maps.Values(t.Columns))...)
+	maps.DeleteFunc(t.Names, func(n int16, _ []string) bool { return n != 0 && !slices.Contains(kept, n) })
+	if was := t.Included; was != nil {
+		t.Included = map[string]bool{}
+		for _, name := range now.Include {
+			t.Included[name] = was[name]
+		}
+	}
+	return t
+}
+
 // removedList returns the include list that a table has lost, with the columns that this has released, or nil. It stands
 // for the dropped columns that were newer than the list, which have no binding.
 func removedList(was checkpoint.HiddenTable, now router.ColumnOptions, t replication.NumberedTable) map[string]bool {

@@ -2,6 +2,8 @@ package lookup
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -52,5 +54,36 @@ func TestARetiredBindingIsKeptUntilAllSlotsHavePassedIt(t *testing.T) {
 	}
 	if kept = retireAt(kept, nil, 300, 101); len(kept) != 0 {
 		t.Errorf("with all slots past it: %+v", kept)
+	}
+}
+
+// Otherwise it would be retired again at every start, and make each new tenant look like a copy.
+func TestADroppedTableKeepsOnlyWhatItsEntryStillHides(t *testing.T) {
+	for name, c := range map[string]struct {
+		included map[string]bool
+		entry    router.ColumnOptions
+		want     string
+	}{
+		"exclude":      {nil, router.ColumnOptions{Exclude: []string{"pw"}}, "[]"},
+		"longer list":  {map[string]bool{"id": true}, router.ColumnOptions{Include: []string{"id", "ssn"}}, "[id ssn]"},
+		"removed list": {map[string]bool{"id": true}, router.ColumnOptions{Exclude: []string{"pw"}}, "[]"},
+	} {
+		known := map[string][]checkpoint.HiddenTable{"t*.users": {{
+			OID: 1, Columns: map[string][]int16{"pw": {2}, "ssn": {3}}, Included: c.included,
+			Names: map[int16][]string{2: {"pass"}, 3: {"tax"}},
+		}}}
+		entries := map[string]router.ColumnOptions{"t*.users": c.entry}
+		first := bindColumns(entries, known, nil)
+		if retired := first.removed(known, nil); len(retired) != 1 || fmt.Sprint(retired[0].Columns) != "map[ssn:[3]]" {
+			t.Errorf("%s: retired %+v", name, retired)
+		}
+		kept := first.Bound["t*.users"][0]
+		got := fmt.Sprint(kept.Columns, kept.Names, slices.Sorted(maps.Keys(kept.Included)))
+		if want := "map[pw:[2]] map[2:[pass]] " + c.want; got != want {
+			t.Errorf("%s: kept %s, want %s", name, got, want)
+		}
+		if again := bindColumns(entries, first.Bound, nil).removed(first.Bound, nil); again != nil {
+			t.Errorf("%s: retired again: %+v", name, again)
+		}
 	}
 }
