@@ -25,7 +25,7 @@ func (m *monitor) beginCatalogPoll(
 	if err != nil || skip {
 		return catalogPoll{repeated: checkpoint.CatalogPoll{LSN: wal.End, At: wal.Now, Horizon: horizon}}, err
 	}
-	p.surveyed, err = m.tables.survey(ctx, conn)
+	p.surveyed, err = m.tables.survey(ctx, conn, m.status.committedLSN())
 	return p, err
 }
 
@@ -83,11 +83,15 @@ type tableSync struct {
 	last             *survey.Result
 }
 
-func (t *tableSync) survey(ctx context.Context, conn *replication.Conn) (_ *survey.Result, err error) {
+func (t *tableSync) survey(
+	ctx context.Context, conn *replication.Conn, committed checkpoint.LSN,
+) (_ *survey.Result, err error) {
 	// This comes first, so that a new table has its identity before it is published.
 	if t.identityWarnings, err = t.identities.Apply(ctx, conn, identityBudget); err != nil {
 		return nil, err
 	}
+	// A retired binding makes tables look like copies until the stream has passed it.
+	t.input.Hidden.Retired = t.input.Hidden.BoundFrom(committed)[""]
 	in := t.input
 	in.Conn, in.Streaming = conn, true
 	v, err := t.surveyor.Run(ctx, in)
@@ -108,5 +112,6 @@ func (t *tableSync) plan(ctx context.Context, v *survey.Result) (replication.Pla
 
 // due reports whether a poll may differ from the last one although the catalog is unchanged.
 func (t *tableSync) due(ctx context.Context) bool {
-	return t.state.SetAside.HasFailed() || t.identities.Retries() || t.surveyor.Due(ctx, t.last)
+	return t.state.SetAside.HasFailed() || t.identities.Retries() || len(t.input.Hidden.Retired) > 0 ||
+		t.surveyor.Due(ctx, t.last)
 }

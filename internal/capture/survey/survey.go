@@ -200,7 +200,7 @@ func (s *Surveyor) readCatalog(ctx context.Context, v *Result, partitions []uint
 }
 
 func (s *Surveyor) bindColumns(ctx context.Context, v *Result) (err error) {
-	known := &checkpoint.Bindings{Hidden: v.in.Hidden.Bound}
+	known := &checkpoint.Bindings{Hidden: v.in.Hidden.Bound, Retired: v.in.Hidden.Retired}
 	if v.in.Streaming {
 		known = s.lineage.Bind(known)
 	} else if b := v.in.Checkpoint.Bindings; b != nil {

@@ -98,3 +98,42 @@ func TestARemovedEntryStillProtectsABackupAndATenantThatIsNotMigrated(t *testing
 	b.waitCaughtUp(p)
 	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
 }
+
+// The rows of an attached table arrive under the name of its root, which never had an entry.
+func TestTheLastRemovedEntryStillProtectsATableThatWasAttached(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, ssn text);
+		CREATE TABLE people (LIKE users INCLUDING ALL) PARTITION BY LIST (id)`)
+	b.set("source.tables", []string{"*.*", "public.people"})
+	b.set("source.columns", yamlMap{"public.users": yamlMap{"exclude": []string{"ssn"}}})
+	catchUp := func() *harness.Proc {
+		p := b.start("--until-caught-up")
+		b.expectExit(p, 0)
+		return p
+	}
+	catchUp()
+	b.pg.Exec("ALTER TABLE people ATTACH PARTITION users DEFAULT")
+	catchUp()
+	b.pg.Exec("INSERT INTO people VALUES (1, '" + secretText + "'); ALTER TABLE people DROP ssn")
+	b.set("source.columns", yamlMap{})
+	b.expectNoLeak(true, []*harness.Proc{catchUp()}, secretText)
+}
+
+// Only the stream shows the backup, and a backlog delays it until after the first catalog polls.
+func TestARemovedEntryStillProtectsABackupThatWasDropped(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, name text, ssn text);
+		INSERT INTO users VALUES (1, 'Bo', '`+secretText+`'); CREATE TABLE backlog (n int);
+		CREATE PUBLICATION everything FOR ALL TABLES`)
+	b.set("source.publication-mode", "existing")
+	b.set("source.publication", "everything")
+	b.set("source.tables", []string{"*.*", "!public.backlog"})
+	b.set("source.columns", yamlMap{"public.users": yamlMap{"exclude": []string{"ssn"}}})
+	b.expectExit(b.start("--until-caught-up"), 0)
+	b.pg.Exec("INSERT INTO backlog SELECT generate_series(1, 300000)")
+	b.pg.Exec("CREATE TABLE users_backup AS TABLE users; ALTER TABLE users DROP ssn; DROP TABLE users_backup")
+	b.set("source.columns", yamlMap{})
+	p := b.start("--until-caught-up")
+	b.expectExit(p, 0)
+	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
+}
