@@ -32,8 +32,8 @@ type Table struct {
 	HiddenKey bool
 	// Outbox means that the rows are events, which must not be emitted twice.
 	Outbox bool
-	// Where is a SQL condition that selects an outbox table's pending rows, or repeats source.rows. For a request
-	// with Parts, it has their bounds. A request's condition is in Order.Where.
+	// Where is a SQL condition that selects an outbox table's pending rows, or repeats source.rows. A request's
+	// condition is in Order.Where.
 	Where string
 }
 

@@ -14,16 +14,16 @@ func TestAConditionDoesNotKeepAnEnteringRowFromBeingCompleted(t *testing.T) {
 	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", Identity: true}, {Name: "big"}}}
 	shape, now := Shape{Relation: rel, Key: []int{0}}, time.Unix(1000, 0)
 	for name, c := range map[string]struct {
-		request       *checkpoint.Request
-		first, bounds string
+		request *checkpoint.Request
+		first   string
 	}{
 		"a request":             {request: &checkpoint.Request{Where: "id < 5"}},
-		"an attached partition": {request: &checkpoint.Request{Where: "tableoid = 2", Parts: []uint32{2}}, bounds: "id < 5"},
+		"an attached partition": {request: &checkpoint.Request{Where: "tableoid IN (2)", Parts: []uint32{2}}},
 		"snapshot.rows":         {first: "id < 5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 1, FirstRows: func(Table) string { return c.first }}
-			def := Table{OID: 1, Key: []string{"id"}, Where: c.bounds}
+			def := Table{OID: 1, Key: []string{"id"}, Where: "the row filter"}
 			m := NewMerger(o, 100)
 			enter := func(xid checkpoint.XID, id string) {
 				m.Begin(xid, 100)
@@ -51,8 +51,9 @@ func TestAConditionDoesNotKeepAnEnteringRowFromBeingCompleted(t *testing.T) {
 			m.Next()
 			m.Paused(now)
 			order := m.Order(now)
-			if order == nil || !slices.Equal(slices.Concat(order.Keys...), []string{"7", "8"}) || order.Where+order.Table.Where != "" {
-				t.Errorf("order %+v, want both keys without a condition", order)
+			if order == nil || !slices.Equal(slices.Concat(order.Keys...), []string{"7", "8"}) || order.Where != "" ||
+				order.Table.Where != def.Where {
+				t.Errorf("order %+v, want both keys with only the row filter", order)
 			}
 
 			def.HiddenKey = true

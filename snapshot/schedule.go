@@ -70,8 +70,6 @@ func (m *Merger) issue(t *table, o *Order) *Order {
 	o.Flushed = o.Flushed && !m.o.Replica    // a replica gets only flushed WAL
 	if o.Kind != OrderKeys || t.def.Outbox { // other keys complete changes that were streamed, wherever their rows are
 		o.Where = t.condition()
-	} else if t.request != nil && len(t.request.Parts) > 0 {
-		o.Table.Where = "" // the bounds of those partitions
 	}
 	m.outstanding[o.ID] = o
 	t.orders = append(t.orders, o)

@@ -228,9 +228,14 @@ func (t *table) progress() checkpoint.TableProgress {
 	return p
 }
 
-// stored returns the progress for the checkpoint, without hidden keys.
+// stored returns the progress for the checkpoint, without hidden keys. Nor does it have the bounds of partitions,
+// which may be long, and name columns that can be renamed.
 func (t *table) stored() checkpoint.TableProgress {
 	p := t.progress()
+	if p.Request != nil && len(p.Request.Parts) > 0 {
+		p.Request = new(*p.Request)
+		p.Request.Where = replication.InParts(p.Request.Parts)
+	}
 	if !t.def.HiddenKey {
 		return p
 	}

@@ -169,7 +169,7 @@ func (r *roster) resumeTable(
 		}
 	}
 	if p.State != checkpoint.TableDone {
-		if t, err = partitions.Restrict(ctx, planner.catalog(planner.Conn).PartitionCatalog(), t, p.Request); err != nil {
+		if err := partitions.Restrict(ctx, planner.catalog(planner.Conn).PartitionCatalog(), &t, &p); err != nil {
 			return err
 		}
 	}

@@ -124,7 +124,8 @@ func (d *fakeDatabase) read(o *snapshot.Order) []*snapshot.Chunk {
 	opening := c
 	opening.Last = false
 	c.Rows.Reset(2)
-	selected := strings.FieldsFunc(o.Where, func(r rune) bool { return r < '0' || r > '9' })
+	parts, _, _ := strings.Cut(o.Where, " AND ")
+	selected := strings.FieldsFunc(parts, func(r rune) bool { return r < '0' || r > '9' })
 	for _, leaf := range d.leaves(t) {
 		if strings.HasPrefix(o.Where, "tableoid") && !slices.Contains(selected, fmt.Sprint(leaf.oid)) {
 			continue

@@ -89,6 +89,15 @@ func TestATreeKeepsATruncateUntilItsFilesWereSeen(t *testing.T) {
 	}
 }
 
+// The table's condition repeats source.rows, in case somebody removes the filter from the publication.
+func TestTheReadOfAPartitionKeepsTheRowFilter(t *testing.T) {
+	filtered := snapshot.Table{Where: "tenant = 1"}
+	table, r := newRequest(filtered, map[uint32]attachedPart{7: {condition: "a"}, 8: {condition: "b"}}, time.Now())
+	if table.Where != filtered.Where || r.Where != "tableoid IN (7, 8) AND ((a) OR (b))" {
+		t.Errorf("the table has the condition %q, and the request %q", table.Where, r.Where)
+	}
+}
+
 func TestThePartitionsOfARequestAreFoundInIt(t *testing.T) {
 	_, asked := newRequest(snapshot.Table{}, map[uint32]attachedPart{7: {}, 4294967295: {}}, time.Now())
 	asked.Where = "1 = 1"
@@ -105,7 +114,7 @@ func TestThePartitionsOfARequestAreFoundInIt(t *testing.T) {
 	}
 	conditions := map[uint32]string{1: "a", 2: "b"}
 	of := func(oid uint32) string { return conditions[oid] }
-	if got := pruningCondition([]uint32{1, 2}, of) + "; " + pruningCondition([]uint32{1, 3}, of); got != "(a) OR (b); " {
+	if got := within([]uint32{1, 3}, of); got != "tableoid IN (1, 3)" {
 		t.Error(got)
 	}
 }

@@ -14,29 +14,30 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// newRequest returns the request that reads parts, and t restricted to them.
+// newRequest returns the request that reads parts, and t without the size of all its partitions.
 func newRequest(t snapshot.Table, parts map[uint32]attachedPart, now time.Time) (snapshot.Table, checkpoint.Request) {
 	id := policy.ForPartitions.ID(checkpoint.NewRequestID(now))
 	r := checkpoint.Request{ID: id, Tables: []string{t.String()}, At: now}
-	oids := slices.Sorted(maps.Keys(parts))
-	r.Where, r.Parts = replication.InParts(oids), oids
-	t.Where, t.Estimate = pruningCondition(oids, func(oid uint32) string { return parts[oid].condition }), -1
+	r.Parts = slices.Sorted(maps.Keys(parts))
+	r.Where, t.Estimate = within(r.Parts, func(oid uint32) string { return parts[oid].condition }), -1
 	return t, r
 }
 
-// Restrict limits t to the attached partitions that a stored request names. For any other request, or nil, it returns
-// t unchanged.
-func Restrict(ctx context.Context, db Catalog, t snapshot.Table, r *checkpoint.Request) (snapshot.Table, error) {
-	parts := requestedParts(r)
+// Restrict gives a stored request for attached partitions their bounds, which the checkpoint lacks. Any other read
+// stays unchanged.
+func Restrict(ctx context.Context, db Catalog, t *snapshot.Table, p *checkpoint.TableProgress) error {
+	parts := requestedParts(p.Request)
 	if parts == nil {
-		return t, nil
+		return nil
 	}
 	bounds, err := db.Bounds(ctx, parts)
 	if replication.IsLocked(err) {
 		err = nil // the bounds only speed up the read
 	}
-	t.Where, t.Estimate = pruningCondition(parts, func(oid uint32) string { return bounds[oid].Condition }), -1
-	return t, err
+	r := *p.Request
+	r.Parts, r.Where = parts, within(parts, func(oid uint32) string { return bounds[oid].Condition })
+	p.Request, t.Estimate = &r, -1
+	return err
 }
 
 // requestedParts returns the partitions of a request made by newRequest, or nil for any other request.
@@ -62,19 +63,16 @@ const (
 	maxBound  = 2000 // the constraint of a default partition lists all others
 )
 
-// pruningCondition joins the constraints of partitions, so that the query planner skips all others. It returns "" if
-// one of them is unknown.
-func pruningCondition(oids []uint32, condition func(uint32) string) string {
-	if len(oids) > maxBounds {
-		return ""
-	}
+// within returns the condition for the rows of partitions. If all their constraints are known, it repeats them, so that
+// the query planner skips all other partitions.
+func within(oids []uint32, constraint func(uint32) string) string {
 	var list []string
 	for _, oid := range oids {
-		c := condition(oid)
-		if c == "" || len(c) > maxBound {
-			return ""
+		c := constraint(oid)
+		if c == "" || len(c) > maxBound || len(oids) > maxBounds {
+			return replication.InParts(oids)
 		}
 		list = append(list, "("+c+")")
 	}
-	return strings.Join(list, " OR ")
+	return replication.InParts(oids) + " AND (" + strings.Join(list, " OR ") + ")"
 }
