@@ -94,6 +94,8 @@ func TestDSNParameterInAnotherCaseDoesNotCompete(t *testing.T) {
 func TestClassifyConnect(t *testing.T) {
 	notFound := &net.DNSError{Err: "no such host", Name: "db", IsNotFound: true}
 	refused := &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+	noTLS := errors.New("tls error: server refused TLS connection")
+	at := func(host string, err error) error { return fmt.Errorf("%s:5432 (%[1]s): %w", host, err) }
 	for _, tt := range []struct {
 		name string
 		err  error
@@ -109,7 +111,10 @@ func TestClassifyConnect(t *testing.T) {
 		{"refused", refused, nil},
 		{"server starting up", &pgconn.PgError{Code: "57P03"}, nil},
 		{"too many connections", &pgconn.PgError{Code: "53300"}, nil},
-		{"no TLS on the server", errors.New("tls error: server refused TLS connection"), ErrTLS},
+		{"no TLS on the server", noTLS, ErrTLS},
+		{"sslmode=require, one host down", errors.Join(at("a", refused), at("b", noTLS)), ErrTLS},
+		{"sslmode=prefer, one host down, the other one not promoted yet", errors.Join(at("a", refused), at("a", refused),
+			at("b", noTLS), at("b", errors.New("ValidateConnect failed: read only connection"))), nil},
 	} {
 		if _, got := classifyConnect(tt.err); !errors.Is(got, tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)

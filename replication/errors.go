@@ -109,14 +109,19 @@ func connectFailure(cfg *pgconn.Config, err error) error {
 // tlsRefused is the driver's text for a server without TLS.
 const tlsRefused = "server refused TLS connection"
 
-// withoutTLSFallback returns the text of err. If a server has answered, it omits the attempts that sslmode=prefer
-// repeated without TLS: they are not the cause.
+// withoutTLSFallback returns the text of err. It omits the attempts that sslmode=prefer repeated without TLS, or would
+// have if no server had answered: they are not the cause. Each line begins with the address of an attempt.
 func withoutTLSFallback(err error) string {
-	lines := strings.Split(err.Error(), "\n")
-	if _, answered := errors.AsType[*pgconn.PgError](err); answered {
-		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasSuffix(line, tlsRefused) })
+	lines, plain := strings.Split(err.Error(), "\n"), map[string]bool{}
+	for _, line := range lines {
+		address, _, _ := strings.Cut(line, " ")
+		plain[address] = plain[address] || !strings.HasSuffix(line, tlsRefused)
 	}
-	return strings.Join(lines, "\n")
+	_, answered := errors.AsType[*pgconn.PgError](err)
+	return strings.Join(slices.DeleteFunc(lines, func(line string) bool {
+		address, _, _ := strings.Cut(line, " ")
+		return strings.HasSuffix(line, tlsRefused) && (answered || plain[address])
+	}), "\n")
 }
 
 // oneLine joins the distinct lines of an error. The attempts with and without TLS often fail in the same way.
@@ -165,7 +170,7 @@ func classifyConnect(err error) (advice string, kind error) {
 		return "check sslmode, sslrootcert and the server's certificate", ErrTLS
 	}
 	// The connection was accepted, but the first message got no answer that the driver knows.
-	text := err.Error()
+	text := withoutTLSFallback(err)
 	if strings.Contains(text, "tls error: ") || strings.Contains(text, "failed to receive message") {
 		return "if this lasts, check that the port in source.dsn is PostgreSQL's, and not Kafka's, for example", nil
 	}
@@ -175,7 +180,7 @@ func classifyConnect(err error) (advice string, kind error) {
 func isTLSFailure(err error) bool {
 	return errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.HostnameError)) ||
 		errors.As(err, new(x509.CertificateInvalidError)) || errors.As(err, new(*tls.CertificateVerificationError)) ||
-		strings.Contains(err.Error(), tlsRefused)
+		strings.Contains(withoutTLSFallback(err), tlsRefused)
 }
 
 // noReplicationRight reports whether a walsender rejected a role without the REPLICATION attribute. A missing
