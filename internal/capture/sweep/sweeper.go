@@ -358,6 +358,9 @@ func (s *Sweeper) listOffsets() {
 					s.listDelay = s.backoff.Next()
 				}
 			}
+			if delay > 0 && s.listDelay == 0 {
+				s.backoff.Reset()
+			}
 		}
 	})
 }

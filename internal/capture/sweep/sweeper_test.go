@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +29,7 @@ type bench struct {
 	swept     checkpoint.Repair
 	elected   time.Time // until then, the topic "leaderless" fails a listing too
 	stored    map[string]time.Time
+	restarted time.Time // until then, each listing times out
 }
 
 func newBench(t *testing.T, records ...*kgo.Record) *bench {
@@ -57,7 +59,11 @@ func (b *bench) run(t *testing.T) {
 	}
 }
 
-func (b *bench) List(_ context.Context, topics ...string) (start, end map[string]fold.Offsets, _ error) {
+func (b *bench) List(ctx context.Context, topics ...string) (start, end map[string]fold.Offsets, _ error) {
+	if time.Now().Before(b.restarted) {
+		<-ctx.Done()
+		return nil, nil, ctx.Err()
+	}
 	if slices.Contains(topics, "denied") {
 		return nil, nil, kerr.TopicAuthorizationFailed
 	}
@@ -117,6 +123,25 @@ func TestATopicWithoutALeaderHoldsUpOnlyItsOwnRead(t *testing.T) {
 				t.Errorf("%s has its offsets %s before the election", name, b.elected.Sub(at))
 			}
 		}
+	})
+}
+
+func TestReadsBeginSoonAfterEachOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		outage := func(tables int, lasts, late time.Duration) {
+			b.restarted = time.Now().Add(lasts)
+			for i := range tables {
+				name := lasts.String() + strconv.Itoa(i)
+				b.Begin(Table{Name: name, Topic: name, Key: []string{"id"}}, checkpoint.Repair{Reading: true}, true)
+			}
+			if b.run(t); time.Since(b.restarted) > late {
+				t.Errorf("%d tables have their offsets %s after an outage of %s", tables, time.Since(b.restarted), lasts)
+			}
+		}
+		outage(500, time.Hour, listTimeout+2*time.Second)
+		outage(1, 2*time.Hour, listTimeout+2*time.Minute)
+		outage(1, time.Second, listTimeout+2*time.Second)
 	})
 }
 
