@@ -117,3 +117,36 @@ func TestAnExpiredEventIsNotMissingOnceRetentionIsTurnedOff(t *testing.T) {
 		}
 	}
 }
+
+// An update or a rewrite gives old rows a new xmin.
+func TestARepairSendsNoKeptRowForItsXminAlone(t *testing.T) {
+	for _, tc := range []struct{ repair, serial, cut, mayLack bool }{
+		{repair: true, cut: true, mayLack: true},
+		{repair: true, cut: true, serial: true},
+		{repair: true},
+		{cut: true},
+	} {
+		c := &tablePass{run: &run{}, events: events{mark: -1}}
+		c.audit = &auditPass{round: &round{}}
+		c.audit.task.Repair = tc.repair
+		c.audit.outbox = outboxWindow{time.Now(), tc.serial, map[string]topicLoss{"events": {cut: tc.cut}}}
+		if got, err := c.mayLackEvent("events", nil, false); got != tc.mayLack || err != nil {
+			t.Errorf("%+v: a row may lack its event: %t, %v", tc, got, err)
+		}
+	}
+}
+
+func TestTheNotesOfARepairFitExpiredEvents(t *testing.T) {
+	expired := func() *Report { return &Report{Tables: []TableReport{{Table: "ev", Kind: KindOutbox, Missing: 3}}} }
+	r := expired()
+	r.Repairable(2, true)
+	if notes := strings.Join(r.Tables[0].Notes, "; "); !strings.Contains(notes, "repair-limit") ||
+		strings.Contains(notes, "--replace") { // would send every event again
+		t.Errorf("above the limit: %q", notes)
+	}
+	r = expired()
+	r.Repaired(expired())
+	if notes := strings.Join(r.Tables[0].Notes, "; "); !strings.Contains(notes, "retention") {
+		t.Errorf("after a repair that sent nothing: %q", notes)
+	}
+}

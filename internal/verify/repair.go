@@ -31,7 +31,10 @@ func (r *Report) Repairable(limit int64, named bool) (tables []string) {
 			why = "its rows have no key; read it again with walrelay snapshot --replace"
 		case n > limit:
 			why = fmt.Sprintf("%d rows are above audit.repair-limit (%d), and may be a wrong configuration; check it, "+
-				"and then raise the limit, also for the connector, or run walrelay snapshot --replace", n, limit)
+				"and then raise the limit, also for the connector", n, limit)
+			if t.Kind != KindOutbox { // all of its events would be sent again
+				why += ", or run walrelay snapshot --replace"
+			}
 		case t.Kind == KindOutbox && !named:
 			why = "consumers act on events; name the outbox with --table to send the missing ones"
 		default:
@@ -81,7 +84,10 @@ func (r *Report) Repaired(again *Report) {
 			now.Notes = append(now.Notes, fmt.Sprintf("repaired %d of %d rows, such as %s", now.Repaired, t.repairable(),
 				t.foundKeys()))
 		}
-		if now.repairable() > 0 {
+		if now.repairable() > 0 && now.Kind == KindOutbox {
+			now.Notes = append(now.Notes, "events that retention or compaction may have removed are never sent again; "+
+				"if that does not explain the others, see the connector's log")
+		} else if now.repairable() > 0 {
 			now.Notes = append(now.Notes, "the connector's log has the reason why the others were not repaired")
 		}
 	}
