@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
@@ -176,7 +177,9 @@ func (p *Tracker) reportUnread(t snapshot.Table, names string, log zerolog.Logge
 
 // ReportUnsent warns that an outbox does not send the rows that partitions had when they were attached.
 func (p *Tracker) ReportUnsent(t snapshot.Table, names string) {
-	remedy := "insert as new rows only those that this command lists as missing: " + plan.VerifyCommand(t)
+	remedy := "send the missing ones with: " + plan.VerifyCommand(t) + " --repair; that leaves out rows whose events " +
+		"may have expired or predate the connector, so insert those as new rows only if consumers never got them; " +
+		"then run: walrelay snapshot -c FILE --dismiss --table " + quoting.Shell(t.String())
 	p.warnf(t, causeAttached, names,
 		"was attached to outbox table %s: its existing rows are not sent as events; %s", t, remedy)
 	p.log.Error().Stringer("table", t).Str("partitions", names).Str("hint", remedy).

@@ -435,6 +435,23 @@ func TestAttachedRowsThatAreNotRead(t *testing.T) {
 	if events != 1 {
 		t.Errorf("%d events, want 1", events)
 	}
+
+	// The commands in the warning send the one event that is missing, and end the warning.
+	aboutOutbox := func(w string) bool { return strings.Contains(w, "outbox table") }
+	for clause := range strings.SplitSeq(warnings[slices.IndexFunc(warnings, aboutOutbox)], "; ") {
+		if _, command, ok := strings.Cut(clause, ": walrelay "); ok {
+			args := strings.Fields(strings.Replace(command, "FILE", p.ConfigFile, 1))
+			if out, err := exec.CommandContext(t.Context(), harness.Binary(t), args...).CombinedOutput(); err != nil {
+				t.Fatalf("%s: %v: %s", command, err, out)
+			}
+		}
+	}
+	harness.WaitFor(t, "the warning to end", snapshotTimeout, func() (bool, error) {
+		return !slices.ContainsFunc(b.warnings(p), aboutOutbox), nil
+	})
+	if n := len(b.kafka.Committed(t, b.name+".ev")); n != 2 {
+		t.Errorf("%d events after the repair, want 2", n)
+	}
 }
 
 // The catalog does not show whether the rows of a partition are older than its attachment. Their events do.
