@@ -111,6 +111,28 @@ func TestAllMatchingEntriesApplyAndTheStricterWins(t *testing.T) {
 	}
 }
 
+func TestPgrollsCopiesOfAColumnHaveItsRule(t *testing.T) {
+	hash := format.Mask{Kind: format.MaskSHA256}
+	o := ColumnOptions{Exclude: []string{"pw"}, Masks: map[string]format.Mask{"mail": hash}}
+	for column, want := range map[string]rule{
+		"_pgroll_new_pw": {omit: true}, "_pgroll_del_pw": {omit: true}, "_pgroll_dup_mail": {mask: &hash}, "_pgroll_new_id": {},
+	} {
+		if got := o.rule(column); !got.equal(want) {
+			t.Errorf("%s: %+v, want %+v", column, got, want)
+		}
+	}
+}
+
+// The numbers of a table's hidden columns are not those of its partitions. So any dropped column may be the hidden one.
+func TestAPartitionSendsNoDroppedColumnIfItsRootHasDroppedAHiddenOne(t *testing.T) {
+	g := newGuard(ColumnOptions{Exclude: []string{"pw"}, Gone: []string{"pw"}}, nil)
+	g.dropped = true
+	rel, attributes := shapeOf(t, "users_1", "id old"), []replication.Attribute{{Name: "id"}, {Dropped: true, Changed: 99}}
+	if rules, _ := g.hideByPosition(rel, attributes, g.candidates(rel, attributes)); rules.Hides("id") || !rules.Hides("old") {
+		t.Errorf("excluded: %q, want old", rules.Exclude)
+	}
+}
+
 // A hidden column can take the name and the place of a dropped one, and a new column its own.
 func TestAnUnchangedRelationIsArrangedAgain(t *testing.T) {
 	rel := shapeOf(t, "users", "id n pw")

@@ -71,6 +71,8 @@ func TestWhichTablesWaitForADecision(t *testing.T) {
 		{name: "the same with a renamed column", steps: []database{{9: "a.t id name ssn"}, {9: "t1.users id name x"}}, want: LikeHidden},
 		{name: "captured before it became alike", steps: []database{{9: "a.t id name"}, {9: "a.t id name ssn"}}, want: "sent"},
 		{name: "shared topic", steps: []database{{9: "b.users x y"}}, want: SharesTopic},
+		{name: "topic of a filtered table", steps: []database{{9: "b.orders x y"}}, want: SharesTopic},
+		{name: "only a hidden name in common", steps: []database{{9: "a.t ssn x y"}}, want: LikeHidden},
 		{name: "copy of an excluded table", steps: []database{{9: "a.t id who sum", 2: ""}}, want: LikeExcluded},
 		{name: "copy in a third schema", steps: []database{{9: "b.items id label price"}}, want: LikeExcluded},
 		{name: "numbered tenant", steps: []database{{4: "c9.items id label price"}, {9: "c10.items id label price"}}, want: "sent"},
