@@ -221,7 +221,7 @@ func (s *records) sees(r *kgo.Record, e *fold.Envelope, last *partitionState) (s
 // restore. Consumers have applied it all the same. Any other transaction that was in the topic before the snapshot is
 // in the WAL, and is visible unless it was still running.
 func (s *records) fromLostHistory(r *kgo.Record, e *fold.Envelope) bool {
-	return r.Offset < s.begin[r.Partition] && (s.change.order.commit > s.lsn ||
+	return r.Offset < s.begin[r.Partition] && (s.change.order.commit >= s.lsn ||
 		e.HasXID && !s.snapshot.Sees(e.XID) && !slices.Contains(s.before.running, uint32(e.XID)))
 }
 

@@ -366,9 +366,14 @@ func TestFolding(t *testing.T) {
 			b.record("10-0", "1", `{"id":1,"v":"a"}`)
 			b.record("950-0", "1", `{"id":1,"v":"b"}`) // perhaps seen
 			b.record("951-0", "2", `{"id":2}`)         // perhaps
-			b.record("1000-0", "3", `{"id":3}`)        // not
+			b.s.begin[0] = 3
+			b.record("1000-0", "3", `{"id":3}`) // not
 			b.row("1", `{"id":1,"v":"a"}`)
 		}},
+		"rows without an envelope, from a commit at the end of a restored WAL": {do: func(b *bed) {
+			b.s.format.Bare = true
+			b.record("1000-0", "3", `{"id":3}`) // it was in the topic before the snapshot
+		}, want: []string{"extra 3"}},
 		"rows without an envelope, long before": {do: func(b *bed) {
 			b.s.format.Bare = true
 			b.record("10-0", "1", `{"id":1,"v":"a"}`)
