@@ -79,6 +79,7 @@ func (c *controls) controlTable(a checkpoint.Action, t snapshot.Table, now time.
 	case a == checkpoint.ActionResume:
 		log.Info().Msg("snapshot resumed")
 	case before.Optional(c.partitions.Has(t.OID)):
+		c.markWaiting(t, before)
 		log.Info().Int64("rows", before.Rows).Msg(logmsg.SnapshotCancelled)
 	default:
 		c.members.ReadCancelled(t)
@@ -87,6 +88,13 @@ func (c *controls) controlTable(a checkpoint.Action, t snapshot.Table, now time.
 	}
 	delete(c.held, t.OID) // the next read contains these changes
 	return true
+}
+
+// markWaiting is for a cancelled read that was optional. The keys that waited in it may be those of entering rows.
+func (c *controls) markWaiting(t snapshot.Table, p checkpoint.TableProgress) {
+	if len(p.Again) > 0 && t.Where != "" {
+		c.markEntered(t, "their read was cancelled")
+	}
 }
 
 // failRequest cancels an operator's read with a condition if the server rejects it, and reports whether it did.
@@ -101,6 +109,7 @@ func (c *controls) failRequest(t snapshot.Table, err error) bool {
 	if !cancelled {
 		return false
 	}
+	c.markWaiting(t, p)
 	c.report.Changed()
 	// The server's message may quote a hidden column.
 	c.o.Logger.Error().Str("table", t.String()).Str("request", p.Request.ID).Str("where", p.Request.Where).

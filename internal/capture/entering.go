@@ -20,7 +20,7 @@ import (
 // The read need not wait for running transactions. The Merger tracks the insert, and a snapshot that sees it also sees
 // every earlier change of the row.
 
-// markIncomplete is the reason of the stale mark for such a row that cannot be read.
+// markIncomplete is the reason of the stale mark for such a row that is not read.
 const markIncomplete = "incomplete"
 
 // enteringRows has such rows read.
@@ -36,13 +36,21 @@ type enteringRows struct {
 // complete prepares the Merger for an insert that lacks a value. Call it before Merger.Change.
 func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now time.Time) error {
 	oid := c.Relation.OID
-	if c.Op != replication.OpCreate || !e.lacksValue(c) || e.schedule.Unfinished(oid) ||
-		e.unreadable == c.Relation || slices.Contains(e.o.Skip, c.Op) ||
+	if c.Op != replication.OpCreate || !e.lacksValue(c) || e.unreadable == c.Relation ||
+		slices.Contains(e.o.Skip, c.Op) ||
 		e.resumed.HasTransaction(c.Txn.CommitLSN) || c.Seq < e.resumed.Skip(c.Txn.CommitLSN) {
 		return nil
 	}
 	t, captured := e.schedule.Table(oid)
 	if !captured || t.Outbox {
+		return nil
+	}
+	p, known := e.schedule.Progress(oid)
+	if known && p.State != checkpoint.TableDone {
+		// With one more key, the Merger reads the table again instead, but under the same condition.
+		if len(p.Again) >= snapshot.DefaultMaxAgain && e.hasCondition(t, p.Request) {
+			e.markEntered(t, "too many of them waited for a read")
+		}
 		return nil
 	}
 	readable, err := e.o.Planner.readsKeys(ctx, t)
@@ -51,18 +59,29 @@ func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now 
 	}
 	if !policy.Decide(policy.Entered, policy.Facts{Partial: readable}).Reads() {
 		e.unreadable = c.Relation
-		e.members.MarkStale(t.String(), oid, markIncomplete, fmt.Sprintf("rows of %s entered its row filter without "+
-			"their large values, and cannot be read; set REPLICA IDENTITY FULL, or allow snapshots of the table; "+
-			"repair with: %s", t, plan.RepairCommand(t)))
+		e.markEntered(t, "cannot be read; set REPLICA IDENTITY FULL, or allow snapshots of the table")
 		return nil
 	}
 	if !e.merger.Active() {
 		e.quietUntil = now.Add(time.Second)
 	}
 	e.repairs.Follow()
-	p, _ := e.schedule.Progress(oid)
 	e.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableReading, Key: t.Key, Rows: p.Rows, Began: now})
 	return nil
+}
+
+func (e *enteringRows) hasCondition(t snapshot.Table, r *checkpoint.Request) bool {
+	if r != nil {
+		return r.Where != ""
+	}
+	return e.o.Planner.Selection.FirstRows(t) != ""
+}
+
+// markEntered records that entering rows stay without their large values.
+func (p *parts) markEntered(t snapshot.Table, why string) {
+	p.members.MarkStale(t.String(), t.OID, markIncomplete, fmt.Sprintf(
+		"rows of %s entered its row filter without their large values, and %s; repair with: %s",
+		t, why, plan.RepairCommand(t)))
 }
 
 // lacksValue reports whether the new row lacks a value that its record would have.
