@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -72,8 +73,9 @@ func (v *run) refuseUnpublished(ctx context.Context) (reports []TableReport, err
 	return reports, err
 }
 
-// unpublished returns the selected tables that are published neither themselves nor through their partitions. One
+// unpublished returns the selected tables that are published neither themselves nor through all their partitions. One
 // that waits for a decision counts if changes are missing: it has dropped some, or has a partition that was captured.
+// Under any other root that is not compared, such a partition counts itself.
 func (v *run) unpublished(ctx context.Context, cp checkpoint.Checkpoint) (names []string, err error) {
 	tables, err := replication.Tables(ctx, v.conn)
 	if err != nil {
@@ -83,20 +85,33 @@ func (v *run) unpublished(ctx context.Context, cp checkpoint.Checkpoint) (names 
 	if err != nil {
 		return nil, fmt.Errorf("list the selected tables: %w", err)
 	}
-	compared, missed, members := map[string]bool{}, map[string]bool{}, map[uint32]bool{}
+	cover, err := replication.Cover(ctx, v.conn, tables, v.o.Publications)
+	if err != nil {
+		return nil, fmt.Errorf("list the selected tables: %w", err)
+	}
+	compared, missed, incomplete := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	members, dropped := map[uint32]bool{}, map[uint32]string{}
 	for name, m := range cp.Members {
 		missed[name], members[m.OID] = membership.Dropped(m), true
+		if schema, table, _ := strings.Cut(name, "."); missed[name] && v.lineage.Selects(m.OID, schema, table) {
+			dropped[m.OID] = name
+		}
 	}
 	for _, t := range v.Tables {
 		compared[t.String()] = true
 	}
+	for _, t := range cover.Missing {
+		incomplete[t.String()] = true
+	}
+	var attached []replication.OtherRelation
 	for _, r := range others {
-		if r.Kind == replication.KindUnlogged {
+		switch {
+		case r.Kind == replication.KindUnlogged:
 			tables = append(tables, replication.Table{OID: r.OID, Schema: r.Schema, Name: r.Name})
-		} else if compared[r.String()] {
-			compared[r.Root] = true
-		} else if members[r.OID] {
-			missed[r.Root] = true
+		case compared[r.String()]:
+			compared[r.Root] = compared[r.Root] || !incomplete[r.Root]
+		case members[r.OID] && r.Kind == replication.KindPartition:
+			missed[r.Root], attached = true, append(attached, r)
 		}
 	}
 	for _, t := range tables {
@@ -106,6 +121,15 @@ func (v *run) unpublished(ctx context.Context, cp checkpoint.Checkpoint) (names 
 			names = append(names, t.String())
 		}
 	}
+	for _, r := range attached {
+		switch {
+		case compared[r.Root] || slices.Contains(names, r.Root):
+		case v.lineage.Selects(r.OID, r.Schema, r.Name):
+			names = append(names, r.String())
+		case dropped[r.OID] != "" && !compared[dropped[r.OID]]:
+			names = append(names, dropped[r.OID])
+		}
+	}
 	slices.Sort(names)
-	return names, nil
+	return slices.Compact(names), nil
 }

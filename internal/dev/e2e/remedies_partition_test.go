@@ -73,6 +73,40 @@ ALTER TABLE PARENT ATTACH PARTITION PART_ DEFAULT; UPDATE PARENT SET color = 'fi
 	}
 }
 
+func TestVerifyFailsIfRowsOfATableThatWasPartitionedDoNotArrive(t *testing.T) {
+	t.Parallel()
+	const named = ", tables: [public.cards, public.plain]"
+	for name, c := range map[string]struct {
+		source, partition, parent string
+		runExit                   int
+	}{
+		"the parent takes the name and is not published": {"", "old", "cards", 0},
+		"neither new name is selected":                   {named, "old", "deck", 4},
+		"a published parent is not selected": {
+			named + ", publication: p, publication-mode: existing", "cards", "deck", 4,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			u, k := startWithCards(t), harness.Kafka(t)
+			u.broker = k.Brokers()[0]
+			u.pg.Exec("CREATE TABLE plain (n int PRIMARY KEY)")
+			u.pg.Exec("CREATE PUBLICATION p FOR ALL TABLES WITH (publish_via_partition_root)")
+			u.configure(k.Unique(), c.source, "", "")
+			u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql"))
+			u.sh(0, "walrelay run -c c.yaml --until-caught-up")
+			if c.partition != "cards" {
+				u.pg.Exec("ALTER TABLE cards RENAME TO " + c.partition)
+			}
+			u.pg.Exec(fmt.Sprintf(`CREATE TABLE %[1]s (LIKE %[2]s INCLUDING ALL) PARTITION BY RANGE (id);
+ALTER TABLE %[1]s ATTACH PARTITION %[2]s FOR VALUES FROM (MINVALUE) TO (100);
+CREATE TABLE recent PARTITION OF %[1]s DEFAULT; UPDATE %[1]s SET id = 200 WHERE id = 1`, c.parent, c.partition))
+			u.sh(c.runExit, "walrelay run -c c.yaml --until-caught-up")
+			u.sh(4, "walrelay verify -c c.yaml", "public.plain: equal", "public.cards: refused")
+		})
+	}
+}
+
 func TestAProtectedTableReturnsWhenItsPartitioningIsUndone(t *testing.T) {
 	t.Parallel()
 	for secret, source := range map[string]string{
