@@ -85,7 +85,10 @@ func (v *run) unpublished(ctx context.Context, cp checkpoint.Checkpoint) (names 
 	if err != nil {
 		return nil, fmt.Errorf("list the selected tables: %w", err)
 	}
-	cover, err := replication.Cover(ctx, v.conn, tables, v.o.Publications)
+	// Also under a root that is not selected, one published partition must not count for the others.
+	all := v.o.Publications
+	all.Match = func(string, string) bool { return true }
+	cover, err := replication.Cover(ctx, v.conn, tables, all)
 	if err != nil {
 		return nil, fmt.Errorf("list the selected tables: %w", err)
 	}

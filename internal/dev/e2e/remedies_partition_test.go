@@ -107,6 +107,21 @@ CREATE TABLE recent PARTITION OF %[1]s DEFAULT; UPDATE %[1]s SET id = 200 WHERE 
 	}
 }
 
+func TestVerifyFailsIfOneOfTwoSelectedPartitionsIsNoLongerPublished(t *testing.T) {
+	t.Parallel()
+	u, k := startWithCards(t), harness.Kafka(t)
+	u.dsn, u.broker = u.pg.DSN(), k.Brokers()[0]
+	u.pg.Exec(`CREATE TABLE deck (id int PRIMARY KEY) PARTITION BY LIST (id);
+CREATE TABLE deck_a PARTITION OF deck FOR VALUES IN (1); CREATE TABLE deck_b PARTITION OF deck FOR VALUES IN (2);
+CREATE TABLE other PARTITION OF deck DEFAULT; CREATE PUBLICATION p FOR TABLE deck_a, deck_b`)
+	u.configure(k.Unique(), ", tables: [public.deck_*], publication: p, publication-mode: existing", "", "")
+	u.sh(0, "walrelay run -c c.yaml --until-caught-up")
+	u.sh(0, "walrelay verify -c c.yaml", "public.deck_b: equal")
+	u.pg.Exec("ALTER PUBLICATION p DROP TABLE deck_b; INSERT INTO deck VALUES (2)")
+	u.sh(4, "walrelay run -c c.yaml --until-caught-up")
+	u.sh(4, "walrelay verify -c c.yaml", "public.deck_a: equal", "public.deck_b: refused")
+}
+
 func TestAProtectedTableReturnsWhenItsPartitioningIsUndone(t *testing.T) {
 	t.Parallel()
 	for secret, source := range map[string]string{
