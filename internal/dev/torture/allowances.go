@@ -49,7 +49,9 @@ func (w *world) mayLackKeys(t *table) {
 	if w.debezium() {
 		w.allow(t, oracle.TruncateRuledOut)
 	}
-	t.staysStale = w.debezium() && w.get("format.debezium.truncates", "") == ""
+	truncates := w.get("format.debezium.truncates", "")
+	twoPartitions := w.get("topics.create", "") == "false" // see createTopics
+	t.staysStale = w.debezium() && (truncates == "" || truncates == "ordered" && twoPartitions)
 }
 
 // mayBeSetAside allows for a source.hold that is shorter than a fault. Nor is a table with a gap waited for.

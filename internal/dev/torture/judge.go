@@ -115,6 +115,7 @@ func (w *world) readDatabase(e *oracle.Evidence) {
 				Tag: atoi(r[0]), ID: atoi(r[1]), Ver: atoi(r[2]), Amount: atoi(r[3]), Note: r[4], Big: r[5],
 			})
 		}
+		t.ByPages = w.get("snapshot.order", "") == "physical" // the tables are too small for auto to choose it
 		e.Tables = append(e.Tables, &t.Table)
 	}
 }

@@ -42,7 +42,6 @@ type table struct {
 
 	region     string // the value of the first column of a composite key
 	secret     string // the current name of its hidden column
-	touched    bool   // it has an entry under source.skip-unchanged
 	staysStale bool   // its topic may have rows without a key, and no truncate may be sent
 	wasFull    bool   // a migration gave it REPLICA IDENTITY FULL
 	listed     bool   // the configuration has an entry for it
@@ -224,7 +223,7 @@ func (p *plan) drawTable(name string, s shape) *table {
 	if p.chance(40) {
 		entry(p.drawHidden(t, columns), "source", "columns")
 	}
-	if t.touched = t.full && !t.Keyless && p.chance(40); t.touched {
+	if t.SkipsUnchanged = t.full && !t.Keyless && p.chance(40); t.SkipsUnchanged {
 		entry(section{"ignore": []string{"seen"}}, "source", "skip-unchanged")
 	}
 	if p.chance(25) && p.publication == "" && p.major >= 15 && s != insertsOnly {

@@ -158,7 +158,7 @@ func (t *table) change(d dice, writer, rows int) string {
 		return update + "big = " + largeValue + some + ";"
 	case n < 14 && t.shape == partitioned:
 		return update + "part = 1 - least(part, 1)" + some + ";"
-	case n < 14 && t.touched:
+	case n < 14 && t.SkipsUnchanged:
 		return "UPDATE " + t.own() + " SET seen = " + fmt.Sprint(d.IntN(1e6)) + some + ";"
 	}
 	return update + fmt.Sprintf("amount = amount + 1, note = 'n%d'", d.IntN(1e6)) + some + ";"

@@ -231,6 +231,11 @@ func TestASnapshotRowIsSentOncePerRead(t *testing.T) {
 		{"again after it", "[doubled]", func(s *story) { s.under(AutomaticRead, s.read); s.read() }},
 	})
 	judgeTales(t, func(t *Table) { t.MaskedKey = true }, []tale{{"twice with a masked key", "[]", twice(FirstSnapshot)}})
+	judgeTales(t, func(t *Table) { t.ByPages = true }, []tale{{"twice by pages", "[doubled]", twice(FirstSnapshot)}})
+	judgeTales(t, func(t *Table) { t.ByPages, t.SkipsUnchanged = true, true }, []tale{
+		{"twice by pages, with skipped updates", "[]", twice(FirstSnapshot)},
+		{"again after that read", "[doubled]", func(s *story) { s.under(FirstSnapshot, s.read); s.read() }},
+	})
 }
 
 func TestOnlyTheWarningOfAnOpenLimitExcusesAStaleTopic(t *testing.T) {

@@ -48,6 +48,8 @@ type Table struct {
 	Whole bool
 	// MaskedKey means that its read starts again after a restart.
 	MaskedKey bool
+	// ByPages means that it is read in physical order, and SkipsUnchanged that some updates have no record or stamp.
+	ByPages, SkipsUnchanged bool
 	// Visible is the row filter; nil passes every row.
 	Visible func(id, ver int64) bool
 	// Constants has the columns whose value never changes, with its JSON. "" accepts any value, but only one.

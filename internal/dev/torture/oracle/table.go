@@ -105,7 +105,8 @@ func (j *judge) readOnce(t *Table, items []item) {
 		if it.op != 'r' || it.Headers["repair"] == "audit" {
 			continue
 		}
-		stamp, allowed := it.row.Ver, t.allows(readsOften, it.sent)
+		stamp := it.row.Ver
+		allowed := t.allows(readsOften, it.sent) || j.mayHaveMoved(t, it)
 		for i, a := range t.Allowances {
 			if !allowed && a.Limit.effects()&readsOnce != 0 && a.covers(it.sent) && !used[use{stamp, i}] {
 				allowed, used[use{stamp, i}] = true, true
@@ -116,6 +117,15 @@ func (j *judge) readOnce(t *Table, items []item) {
 		}
 		read[stamp] = it.Where()
 	}
+}
+
+// mayHaveMoved reports whether a read in physical order may have sent a row both from its page and by its key. That
+// takes a change during the read which was skipped, or may have omitted a large value.
+func (j *judge) mayHaveMoved(t *Table, it item) bool {
+	return t.ByPages && slices.ContainsFunc(t.Allowances, func(a Allowance) bool {
+		changed := j.seen[it.row.Ver] != "" && it.row.Big != "" && a.covers(at(it.row.Ver))
+		return a.Limit.effects()&readsOnce != 0 && a.covers(it.sent) && (changed || t.SkipsUnchanged)
+	})
 }
 
 // removable returns the ids that the source did not have throughout.
