@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -183,7 +184,9 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	// limits.md: "A table without a key is truncated, with format.types: debezium"
 	// repairs.md: there is a warning if a truncate would remove rows "that --dismiss has kept"
 	noTruncate := t.key == nil && (s.routerOptions().Debezium != nil || s.did["dismiss "+t.id])
-	if !caused && !unfinished && !noTruncate {
+	// limits.md: "A restart falls into a truncate that is not sent, during a --replace of its table"
+	interrupted := kind == policy.Truncate && s.did["truncate "+t.id] && s.did["kill"]
+	if !caused && !unfinished && !noTruncate && !interrupted {
 		s.fail("%s has a warning without a cause: %s", t, mark.Text)
 	}
 	if !slices.Contains(s.state.Warnings.List(), mark.Text) {

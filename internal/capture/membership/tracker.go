@@ -110,6 +110,11 @@ func (m *Tracker) Update(r *Report) {
 		if old, ok := m.known[c.table]; ok && old.OID != c.member.OID && (!c.member.Outbox || m.skipsRows(old, c.member)) {
 			c.difference = replication.DifferenceTable
 		}
+		// It may also have introduced this table under a name with another topic.
+		if p, introduced := m.schedule.Progress(c.member.OID); introduced && !c.member.Outbox && c.member.Left == nil &&
+			m.known[c.table].OID == 0 && !m.rules.sameTopic(p.Table, c.table) {
+			c.difference = cmp.Or(c.difference, differenceName)
+		}
 		// The Watcher does not know a table that was set aside before any poll saw it.
 		if old := m.known[c.table]; old.Left != nil && Dropped(old) {
 			c.difference = cmp.Or(c.difference, replication.DifferenceLeft)

@@ -23,7 +23,8 @@ func TestADifferenceStaysOutOfTheCheckpointUntilItIsSettled(t *testing.T) {
 		return checkpoint.Member{OID: oid, Entries: []checkpoint.Entry{{Publication: 1, Row: row, Sends: "iudt"}}}
 	}
 	old := map[string]checkpoint.Member{"a": member(1, 10), "b": member(2, 20)}
-	m := NewTracker(checkpoint.Checkpoint{Members: old, LastPoll: look(100)}, nil, nil, zerolog.Nop())
+	schedule := plan.NewSchedule(snapshot.NewMerger(snapshot.Options{}, 100), nil, nil)
+	m := NewTracker(checkpoint.Checkpoint{Members: old, LastPoll: look(100)}, schedule, nil, zerolog.Nop())
 	steps := []struct {
 		name   string
 		look   checkpoint.CatalogPoll
@@ -63,7 +64,8 @@ func TestADifferenceStaysOutOfTheCheckpointUntilItIsSettled(t *testing.T) {
 
 // Who upgrades has names and OIDs only: a table that has taken another one's name is found by these.
 func TestMembersOfACheckpointWithoutSome(t *testing.T) {
-	m := NewTracker(checkpoint.Checkpoint{Tables: map[uint32]checkpoint.TableProgress{7: {Table: "a", State: checkpoint.TableDone}}}, nil, nil, zerolog.Nop())
+	schedule := plan.NewSchedule(snapshot.NewMerger(snapshot.Options{}, 100), nil, nil)
+	m := NewTracker(checkpoint.Checkpoint{Tables: map[uint32]checkpoint.TableProgress{7: {Table: "a", State: checkpoint.TableDone}}}, schedule, nil, zerolog.Nop())
 	if d := cmp.Diff(map[string]checkpoint.Member{"a": {OID: 7}}, m.known); d != "" {
 		t.Error(d)
 	}

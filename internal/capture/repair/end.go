@@ -65,6 +65,8 @@ func (s *Set) replaceHint(t sweep.Table, needsTruncate bool) string {
 		return "the topic is shared, so it cannot be truncated; see docs/scale-out.md"
 	case needsTruncate && s.truncates() == router.TruncatesNone:
 		return "set format.debezium.truncates (docs/debezium.md#truncates), and " + hint
+	case needsTruncate && s.truncates() == router.TruncatesOrdered:
+		return "if its topic gets no truncates (docs/debezium.md#truncates), give the table a new one; otherwise " + hint
 	}
 	return hint
 }

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
@@ -60,6 +61,8 @@ func (s *Set) sweepTruncate(c *replication.Change) {
 	}
 	if _, repairing := s.sweeper.Repair(def.String()); !repairing {
 		r := checkpoint.Repair{Reason: policy.Truncate, Topic: s.o.Topic(rel.Schema, rel.Name)}
+		// Deletes of former keys that wait are now sent, and a consumer may apply them to rows from after the truncate.
+		r.Again = slices.Contains(policy.PendingDeletes.Details(s.members.Member(def.String())), policy.Key)
 		s.sweeper.Begin(s.Describe(def), r, false)
 	}
 	s.sweeper.Truncated(def.String(), checkpoint.Cut{CommitLSN: c.Txn.CommitLSN, Changes: c.Seq + 1})
