@@ -252,8 +252,8 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 			for _, d := range s.differences(t) {
 				s.dismissed[d] = true
 			}
-			for id, k := range s.keys {
-				if id.table == t.id && k.inFormerPartition(s.did) && id != s.currentKey(t, id.word) {
+			for id, k := range s.keys { // differences leaves out former partitions, and rows that are dead letters
+				if id.table == t.id && (k.live() || k.inFormerPartition(s.did)) && id != s.currentKey(t, id.word) {
 					s.dismissed[difference{id, -1}] = true
 				}
 			}
