@@ -23,6 +23,9 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 	table := rel.Schema + "." + rel.Name
 	r, repairing := s.sweeper.Repair(table)
 	p, _ := s.schedule.Progress(rel.OID)
+	if sent && c.Read == nil {
+		s.endFormerRepairs(rel)
+	}
 	switch {
 	case sent && c.Read != nil && r.Reading: // the marks end with the read
 		s.sweeper.Emptied(table)
@@ -45,6 +48,17 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 			s.sweeper.Emptied(table)
 		}
 		s.members.TruncateRouted(c, sent, false)
+	}
+}
+
+// endFormerRepairs is for a truncate that has emptied a topic. A repair that began under another name of the table
+// would not recognize it.
+func (s *Set) endFormerRepairs(rel *replication.Relation) {
+	for _, name := range s.members.OtherNames(rel.Schema+"."+rel.Name, rel.OID) {
+		if r, repairing := s.sweeper.Repair(name); repairing && r.Topic.Name == s.o.Topic(rel.Schema, rel.Name).Name {
+			s.end(name, rel.OID)
+			s.members.ClearStale(name)
+		}
 	}
 }
 
