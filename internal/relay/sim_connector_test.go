@@ -103,6 +103,12 @@ func (s *sim) startSession(state *capture.State) {
 	cp, log, options, selection := s.load(), s.logger(), s.routerOptions(), s.selection(state)
 	s.kafka.decoded = nil // cp belongs to the session
 	s.logf("start at %d, slot at %d", cp.Position.LSN, s.db.slot)
+	for _, t := range s.db.tables {
+		// limits.md: "A table is taken out of the publication and added again before any checkpoint knows it"
+		if len(cp.Members) == 0 && s.did["gap "+t.id] {
+			s.lost[t.id], s.harsh = true, true
+		}
+	}
 	ctx, stop := context.WithCancel(context.Background())
 	jobs, stopJobs := context.WithCancel(context.Background())
 	s.simSession = &simSession{
