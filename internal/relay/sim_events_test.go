@@ -150,13 +150,25 @@ func (s *sim) write(t *simTable, published bool) {
 }
 
 // swap replaces a table by a copy that lacks some rows.
+// unknownOID returns an OID that the checkpoint has for no other table.
+// limits.md: "After a restore, a new table gets the OID that another one had in the lost history"
+func (s *sim) unknownOID(t *simTable) uint32 {
+	oid := s.db.newOID()
+	for name, m := range s.load().Members {
+		if m.OID == oid && tableOf(s.db.tables, name).id != t.id {
+			return s.unknownOID(t)
+		}
+	}
+	return oid
+}
+
 func (s *sim) swap(t *simTable) {
 	if s.wouldBeAnotherTable(t, "rename") {
 		return
 	}
 	s.restartAfter(t, "rename")
 	s.happened("swap", t)
-	t.define(s.db.newOID(), t.rel.Name)
+	t.define(s.unknownOID(t), t.rel.Name)
 	t.entry, t.file = t.rel.OID, t.rel.OID
 	t.rows = slices.DeleteFunc(slices.Clone(t.rows), func(simRow) bool { return s.r.IntN(3) == 0 })
 	s.happened("gap", t)
