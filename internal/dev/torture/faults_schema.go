@@ -57,6 +57,7 @@ func some(fits func(*table) bool) func(*plan) bool {
 
 func alterable(t *table) bool     { return t.shape != parent && t.shape != heir }
 func hasSecret(t *table) bool     { return t.secret != "" }
+func isProtected(t *table) bool   { return hasSecret(t) || t.MaskedKey || t.Visible != nil }
 func isPartitioned(t *table) bool { return t.shape == partitioned }
 func replaceable(t *table) bool   { return t.shape == keyed && !t.listed && !t.full }
 func unfiltered(t *table) bool    { return t.Visible == nil && t.shape != insertsOnly }
@@ -175,10 +176,23 @@ func (w *world) adopt(t *table) bool {
 	w.ready()
 	w.await("the publication of "+t.Name, func() bool {
 		_, s, _ := w.leader()
+		if s.takesForCopy(t) && slices.ContainsFunc(w.tables, isProtected) {
+			w.vouchFor(t)
+		}
+		w.replenish()
 		return s.Phase != "" && len(s.SetAside) == 0 &&
 			w.value(t.expand("SELECT count(*) FROM pg_publication_tables WHERE tablename = '"+t.name+"'")) != "0"
 	})
 	return w.catchUp()
+}
+
+// vouchFor decides to send a table as it is. See docs/columns.md#decide-about-a-copy.
+func (w *world) vouchFor(t *table) {
+	w.gap(t)
+	w.add("source.tables", t.Name)
+	t.listed = true
+	w.writeConfig()
+	w.killAll()
 }
 
 func createTable(w *world, d dice) bool {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -47,6 +48,13 @@ type status struct {
 	SetAside           []struct{ Table, Reason string } `json:"set_aside"`
 	Snapshot           struct{ Done, Total int }
 	raw                []byte
+}
+
+// takesForCopy reports whether a table waits for a decision because of its likeness to a protected one.
+func (s status) takesForCopy(t *table) bool {
+	return slices.ContainsFunc(s.SetAside, func(a struct{ Table, Reason string }) bool {
+		return t.isNamed(a.Table) && strings.Contains(a.Reason, "looks like a copy")
+	})
 }
 
 // instance is a process of "walrelay run".

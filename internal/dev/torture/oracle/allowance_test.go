@@ -18,6 +18,7 @@ type story struct {
 	stamp  int64
 	commit int
 	missed bool
+	big    string // of the rows that are written
 }
 
 // newStory begins with the rows 1 to 3, which are streamed.
@@ -39,8 +40,8 @@ func (s *story) next() int64 {
 
 func (s *story) send(seq int, id, oldVer int64, op string, r Row) {
 	out := record("t", s.commit, seq, fmt.Sprint(id), fmt.Sprintf(
-		`{"op":%q,"before":{"ver":%d},"after":{"tag":1,"id":%d,"ver":%d,"amount":%d,"note":"","big":""}}`,
-		op, oldVer, r.ID, r.Ver, r.Amount))
+		`{"op":%q,"before":{"ver":%d},"after":{"tag":1,"id":%d,"ver":%d,"amount":%d,"note":"","big":%q}}`,
+		op, oldVer, r.ID, r.Ver, r.Amount, r.Big))
 	if s.table.Keyless {
 		out.Key = nil
 	}
@@ -54,7 +55,7 @@ func (s *story) write(ids ...int64) {
 	s.commit++
 	for seq, id := range ids {
 		old, op := s.rows[id], byte('u')
-		r := Row{Tag: 1, ID: id, Ver: s.next(), Amount: old.Amount - 1}
+		r := Row{Tag: 1, ID: id, Ver: s.next(), Amount: old.Amount - 1, Big: s.big}
 		if old.Ver == 0 {
 			op, r.Amount = 'c', 10
 		} else if seq == 0 {
@@ -231,7 +232,22 @@ func TestASnapshotRowIsSentOncePerRead(t *testing.T) {
 		{"again after it", "[doubled]", func(s *story) { s.under(AutomaticRead, s.read); s.read() }},
 	})
 	judgeTales(t, func(t *Table) { t.MaskedKey = true }, []tale{{"twice with a masked key", "[]", twice(FirstSnapshot)}})
-	judgeTales(t, func(t *Table) { t.ByPages = true }, []tale{{"twice by pages", "[doubled]", twice(FirstSnapshot)}})
+	written := func(s *story, big string) { s.big = big; s.write(1, 2, 3); s.big = "" }
+	during := func(big string) func(*story) {
+		return func(s *story) { s.under(FirstSnapshot, func() { written(s, big); s.read(); s.read() }) }
+	}
+	judgeTales(t, nil, []tale{{"twice by keys, with large values written meanwhile", "[doubled]", during("large")}})
+	judgeTales(t, func(t *Table) { t.ByPages = true }, []tale{
+		{"twice by pages", "[doubled]", twice(FirstSnapshot)},
+		{"with large values written meanwhile", "[]", during("large")},
+		{"with small ones", "[doubled]", during("")},
+		{"with large ones written before", "[doubled]", func(s *story) {
+			written(s, "large")
+			s.open(FirstSnapshot)
+			s.read()
+			s.read()
+		}},
+	})
 	judgeTales(t, func(t *Table) { t.ByPages, t.SkipsUnchanged = true, true }, []tale{
 		{"twice by pages, with skipped updates", "[]", twice(FirstSnapshot)},
 		{"again after that read", "[doubled]", func(s *story) { s.under(FirstSnapshot, s.read); s.read() }},
