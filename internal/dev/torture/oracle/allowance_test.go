@@ -162,13 +162,37 @@ func TestAGapEndsWithItsRepair(t *testing.T) {
 	})
 }
 
+func TestALostDeleteIsFoundAlthoughTheTopicFolds(t *testing.T) {
+	lose := func(s *story) { s.miss(func() { s.remove('d', 3) }) }
+	replace := func(s *story) { s.under(Replace, s.replace) }
+	judgeTales(t, nil, []tale{
+		{"a delete, and the key again", "[]", func(s *story) { s.remove('d', 3); s.write(3) }},
+		{"the key again", "[lost]", func(s *story) { lose(s); s.write(3) }},
+		{"a second delete", "[lost]", func(s *story) { lose(s); s.write(3); s.remove('d', 3) }},
+		{"a sweep", "[lost]", func(s *story) { lose(s); s.under(AutomaticRead, func() { s.send(-1, 3, 0, "d", Row{}) }) }},
+		{"a replace", "[lost]", func(s *story) { lose(s); replace(s) }},
+		{"in a gap", "[]", func(s *story) { s.under(Gap, func() { lose(s) }); replace(s) }},
+		{"before the stream began", "[]", func(s *story) { lose(s); s.table.Since = s.next(); replace(s) }},
+		{"a delete after a change that was taken back", "[]", func(s *story) {
+			from, row := s.next(), s.rows[3]
+			s.write(3)
+			s.Lost, s.Journal, s.rows[3] = [][2]int64{{from, s.next()}}, s.Journal[:3], row
+			s.remove('d', 3)
+		}},
+	})
+	judgeTales(t, func(t *Table) { t.Keyless, t.Whole = true, true }, []tale{
+		{"a delete without a key", "[]", func(s *story) { s.remove('d', 3) }},
+		{"a replace without a key", "[lost]", func(s *story) { lose(s); replace(s) }},
+	})
+}
+
 func TestOnlyASkippedOperationLeavesARow(t *testing.T) {
 	loseDelete := func(s *story) { s.miss(func() { s.remove('d', 3) }) }
 	judgeTales(t, func(t *Table) { t.Skipped = "t" }, []tale{
 		{"a truncated row", "[]", func(s *story) { s.remove('t', 3) }},
-		{"a lost delete", "[fold]", loseDelete},
+		{"a lost delete", "[fold lost]", loseDelete},
 		{"a delete in a gap, which no sweep follows", "[]", func(s *story) { s.under(Gap, func() { loseDelete(s) }) }},
-		{"a lost delete after a gap", "[fold]", func(s *story) { s.under(Gap, func() {}); loseDelete(s) }},
+		{"a lost delete after a gap", "[fold lost]", func(s *story) { s.under(Gap, func() {}); loseDelete(s) }},
 	})
 	judgeTales(t, func(t *Table) { t.Skipped = "dt" }, []tale{
 		{"a skipped delete", "[]", loseDelete},
@@ -262,7 +286,7 @@ func TestOnlyTheWarningOfAnOpenLimitExcusesAStaleTopic(t *testing.T) {
 	stale := func(l Limit, op byte, warning string) func(*story) {
 		return func(s *story) {
 			s.open(l)
-			s.miss(func() { s.remove(op, 3) })
+			s.under(Gap, func() { s.miss(func() { s.remove(op, 3) }) })
 			s.Warnings = []string{warning}
 		}
 	}

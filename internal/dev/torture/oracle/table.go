@@ -23,7 +23,7 @@ func (j *judge) table(t *Table, all []item) {
 	if j.Format.Versions {
 		j.versions(items)
 	}
-	j.complete(t)
+	j.complete(t, items)
 	j.readOnce(t, items)
 	if t.Total != 0 {
 		j.balanced(t, items)
@@ -83,14 +83,44 @@ func (j *judge) content(t *Table, items []item) {
 	}
 }
 
-// complete checks that every insert and update has a record.
-func (j *judge) complete(t *Table) {
+// complete checks that every insert and update has a record, and every delete of a row that the topic had. The fold
+// would miss a lost delete once its key is written again, swept or truncated.
+func (j *judge) complete(t *Table, items []item) {
+	undeleted := j.undeleted(t, items)
 	for _, c := range j.Journal {
-		due := c.Tag == t.Tag && (c.Op == 'c' || c.Op == 'u') && t.Since < c.Ver
-		if due && t.visible(c.ID, c.Ver) && j.seen[c.Ver] == "" && !t.allows(omits, at(c.Ver)) {
-			j.pending("lost", t.Name, "the change of id %d with stamp %d is in no topic", c.ID, c.Ver)
+		missing := (c.Op == 'c' || c.Op == 'u') && t.visible(c.ID, c.Ver) && j.seen[c.Ver] == "" ||
+			c.Op == 'd' && undeleted[c.OldVer] && !strings.Contains(t.Skipped, "d")
+		if missing && c.Tag == t.Tag && t.Since < c.Ver && !t.allows(omits, at(c.Ver)) {
+			j.pending("lost", t.Name, "the change (%c) of id %d with stamp %d is in no topic", c.Op, c.ID, c.Ver)
 		}
 	}
+}
+
+// undeleted returns the stamps of the rows that no streamed delete follows before their key's next change.
+func (j *judge) undeleted(t *Table, items []item) map[int64]bool {
+	undeleted, current := map[int64]bool{}, map[place][]int64{}
+	for _, it := range items {
+		at, stamp := place{it.Topic, it.Partition, string(it.Key)}, it.row.Ver
+		switch {
+		case it.op == 'd' && !it.position.Snapshot && it.Key == nil:
+			undeleted[it.oldVer] = false
+		case it.op == 'd' && !it.position.Snapshot:
+			for _, stamp := range current[at] {
+				undeleted[stamp] = false
+			}
+		case it.op != 'c' && it.op != 'r', j.lost(stamp):
+		case it.Key == nil && !t.Keyless: // its delete may have a key
+		default:
+			if _, known := undeleted[stamp]; !known {
+				undeleted[stamp] = true
+			}
+			if it.op == 'c' {
+				current[at] = nil
+			}
+			current[at] = append(current[at], stamp)
+		}
+	}
+	return undeleted
 }
 
 // readOnce checks that a row has a further snapshot record only for a further read. The audit's repairs are judged with
