@@ -1,5 +1,5 @@
-// Package oracle judges one world of the torture program. It compares the topics with the database, and shares no
-// code with walrelay.
+// Package oracle judges one world of the torture program. It compares the topics with the database, and shares only
+// the parser of positions with walrelay.
 //
 // Every change, event and message of the workload takes a stamp from one sequence, and writes it to a journal
 // in the same transaction. So the journal has exactly what was committed, whatever crashed in between. The stamps of
