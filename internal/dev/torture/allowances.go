@@ -16,9 +16,17 @@ type repairWatch struct {
 	after time.Time // the next one counts if it is later; zero until the stream has passed the fault
 }
 
-// allow opens an allowance for everything that is not delivered yet.
+// allow opens an allowance for everything that is not delivered yet. One that leaves a topic stale also reaches the
+// repairs that are under way.
 func (w *world) allow(t *table, limit oracle.Limit) {
-	t.Allowances = append(t.Allowances, oracle.Allowance{Limit: limit, From: w.delivered, To: oracle.Open})
+	from := w.delivered
+	for _, a := range t.Allowances {
+		if a.To == oracle.Open && limit.MayStayStale() && limit != oracle.RemovedPartition {
+			from = min(from, a.From)
+		}
+	}
+	w.judgeAuditSoFar()
+	t.Allowances = append(t.Allowances, oracle.Allowance{Limit: limit, From: from, To: oracle.Open})
 	t.repair = repairWatch{polls: 1}
 	if t.shape == partitioned { // the checkpoint may name a poll whose partitions are not acted on yet
 		t.repair.polls = 2
@@ -73,6 +81,7 @@ func (t *table) hasOpen(limits ...oracle.Limit) bool {
 func (w *world) end(t *table, stamp int64, over func(oracle.Limit) bool) {
 	for i, a := range t.Allowances {
 		if a.To == oracle.Open && over(a.Limit) {
+			w.judgeAuditSoFar()
 			t.Allowances[i].To = stamp
 			w.note("the allowance %q of %s covers the stamps (%d, %d]", a.Limit, t.Name, a.From, stamp)
 		}
@@ -89,6 +98,7 @@ func (w *world) closeAllowances() (busy []string) {
 	if err != nil { // the brokers may be in another world's fault
 		return []string{"every table: " + err.Error()}
 	}
+	w.closeOutboxGap()
 	_, s, _ := w.leader()
 	for _, t := range w.tables {
 		marks, done := t.stateIn(cp)
@@ -100,6 +110,22 @@ func (w *world) closeAllowances() (busy []string) {
 		w.quietly(func() { w.end(t, w.stamp(), func(l oracle.Limit) bool { return !outlasts(l, marks) }) })
 	}
 	return busy
+}
+
+// closeOutboxGap closes the allowance of an outbox that is published again, once its missed events are marked.
+func (w *world) closeOutboxGap() {
+	if w.outbox == nil || !w.outbox.missesEvents() ||
+		w.value("SELECT count(*) FROM pg_publication_tables WHERE tablename = 'outbox'") == "0" {
+		return
+	}
+	w.quietly(func() {
+		if !w.wait(time.Second, func() bool { return len(w.unmarked()) == 0 }) {
+			return
+		}
+		for i, a := range w.outbox.Allowances {
+			w.outbox.Allowances[i].To = min(a.To, w.stamp())
+		}
+	})
 }
 
 // awaitRepairs closes every allowance that needs no operator, and writes changes that none of them covers.

@@ -19,17 +19,25 @@ import (
 // damagedPrefix starts the names of the tables whose topics are damaged. The workload and the oracle leave them alone.
 const damagedPrefix = "damaged_"
 
+// damageFault is not drawn. It follows the other faults in each world that it fits.
+const damageFault = "topic-damage"
+
 // checksAudit reports whether the world has an audit, and the minutes that its rounds take.
 func (w *world) checksAudit() bool { return w.get("audit.enabled", "") == "true" && !w.rig.quick }
 
+// damageable reports whether the audit must notice the damage of a new table's topic.
+func (p *plan) damageable() bool {
+	return p.get("audit.enabled", "") == "true" && p.publication != "TABLE" && p.get("source.skip", "") == ""
+}
+
 // challengeAudit damages a topic in each world whose audit must notice that.
 func (w *world) challengeAudit() {
-	if !w.checksAudit() || w.publication == "TABLE" || w.get("source.skip", "") != "" {
+	if w.rig.quick || !w.damageable() {
 		return
 	}
-	w.note("topic-damage")
+	w.note(damageFault)
 	if w.damageTopic(newDice(w.spec.Seed, 4)); w.ctx.Err() == nil {
-		w.struck["topic-damage"]++
+		w.struck[damageFault]++
 	}
 }
 
@@ -151,8 +159,7 @@ func (w *world) checkRepairs(topic string, damaged []cdctest.Record) {
 	}
 }
 
-// judgeAudit lets the audit get to every table once more. Then it fails if the audit has ever reported a table that the
-// oracle holds to its promise.
+// judgeAudit lets the audit get to every table once more.
 func (w *world) judgeAudit() {
 	if !w.checksAudit() {
 		return
@@ -163,7 +170,19 @@ func (w *world) judgeAudit() {
 			return !a.Equal.After(since) && a.Problem == "" && a.Differences == nil && !w.mayDiffer(a.Table)
 		})
 	})
-	for line := range bytes.Lines(w.output.bytes()) {
+	w.judgeAuditSoFar()
+}
+
+// judgeAuditSoFar fails if the audit has reported a table that the oracle holds to its promise. It reads the output
+// since its last call, so call it before an allowance opens or closes.
+func (w *world) judgeAuditSoFar() {
+	if !w.checksAudit() {
+		return
+	}
+	output := w.output.bytes()[w.audited:]
+	output = output[:bytes.LastIndexByte(output, '\n')+1]
+	w.audited += len(output)
+	for line := range bytes.Lines(output) {
 		var entry struct{ Message, Table string }
 		if json.Unmarshal(line, &entry) == nil && entry.Message == logmsg.AuditDifferences && !w.mayDiffer(entry.Table) {
 			w.fail("audit-false", "%s", bytes.TrimSpace(line))
@@ -171,12 +190,14 @@ func (w *world) judgeAudit() {
 	}
 }
 
-// mayDiffer reports whether something has happened to a table, or its root, that walrelay need not repair.
+// mayDiffer reports whether a table, or its root, is under a limit that leaves its topic different.
 func (w *world) mayDiffer(name string) bool {
-	return strings.HasPrefix(name, "app."+damagedPrefix) || len(w.lost) > 0 ||
+	return strings.HasPrefix(name, "app."+damagedPrefix) ||
 		slices.ContainsFunc(w.tables, func(t *table) bool {
 			renamedMask := t.Constants["secret"] != "" && t.secret != "secret" // older records lack the new name
-			stale := slices.ContainsFunc(t.Allowances, func(a oracle.Allowance) bool { return a.Limit.MayStayStale() })
+			stale := slices.ContainsFunc(t.Allowances, func(a oracle.Allowance) bool {
+				return a.To == oracle.Open && (a.Limit.MayStayStale() || a.Limit == oracle.Restore)
+			})
 			return (stale || renamedMask) && (name == t.Name || strings.HasPrefix(name, t.Name+"_p"))
 		})
 }

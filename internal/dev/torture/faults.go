@@ -27,6 +27,9 @@ type action struct {
 
 func streams(p *plan) bool { return !p.polling }
 
+// clusterWeight lets each fault of real brokers strike about once in a world, because a long run has few such worlds.
+const clusterWeight = 14
+
 // faults returns the kinds that are possible on the rig's brokers.
 func (r *rig) faults() []fault {
 	all := slices.Concat(processFaults(), networkFaults(), requestFaults(), postgresFaults(), failoverFaults(), migrations(),
@@ -36,7 +39,7 @@ func (r *rig) faults() []fault {
 		return append(all, fakeBrokerFaults()...)
 	}
 	for _, f := range r.cluster.Faults() {
-		all = append(all, fault{name: f.Name, weight: f.Weight, do: func(w *world, d dice) bool {
+		all = append(all, fault{name: f.Name, weight: clusterWeight, do: func(w *world, d dice) bool {
 			return w.disturbCluster(d, f)
 		}})
 	}
@@ -119,6 +122,7 @@ func (w *world) inject(a action) {
 	if f.do(w, d) && w.ctx.Err() == nil {
 		w.struck[f.name]++
 	} else {
+		w.struck[f.name] += 0 // so that the tally shows a kind that never strikes
 		w.note("%s did not strike", a.Fault)
 	}
 	w.supervise()

@@ -23,7 +23,7 @@ func fakeBrokerFaults() []fault {
 		{name: "leaders-moved", weight: 6, do: moveLeaders, fits: func(p *plan) bool { return p.fake.nodes > 1 }},
 		{name: "acl-topic", weight: 5, do: denyTopic, fits: acls},
 		{name: "acl-checkpoint", weight: 2, do: denyCheckpoint, fits: acls},
-		{name: "topic-deleted", weight: 1, do: deleteTopic, fits: func(p *plan) bool {
+		{name: "topic-deleted", weight: 15, do: deleteTopic, fits: func(p *plan) bool {
 			return some(replaceable)(p) && p.get("topics.create", "") == ""
 		}},
 		{name: "topics-compacted", weight: 2, do: compact, fits: streams},
@@ -33,13 +33,14 @@ func fakeBrokerFaults() []fault {
 	}
 }
 
-// disturbCluster runs a fault of real brokers, unless another world's is running.
+// disturbCluster runs a fault of real brokers, after those of other worlds.
 func (w *world) disturbCluster(d dice, f brokerFault) bool {
 	c, g := w.rig.cluster, w.kafka.gate
-	if !w.catchUp() || !c.turn.TryLock() {
+	c.turn.Lock()
+	defer c.turn.Unlock()
+	if !w.catchUp() {
 		return false
 	}
-	defer c.turn.Unlock()
 	c.faulted.Store(true)
 	defer c.faulted.Store(false)
 	v := victim{

@@ -143,7 +143,7 @@ func (w *world) compareReplay(live, again []cdctest.Record) {
 		slices.SortStableFunc(records, func(a, b cdctest.Record) int { return comparePositions(&a, &b) })
 		return records
 	}
-	if again = changes(again); len(again) == 0 || len(w.lost) > 0 { // after a restore, positions repeat
+	if again = changes(again); len(again) == 0 {
 		return
 	}
 	live = slices.DeleteFunc(changes(live), func(r cdctest.Record) bool {

@@ -267,7 +267,8 @@ func unpublishOutbox(w *world, d dice) bool {
 	if publication == "" {
 		return false
 	}
-	w.outbox.Unordered = true
+	w.outbox.Allowances = append(w.outbox.Allowances,
+		oracle.Allowance{Limit: oracle.UnorderedRead, From: w.delivered, To: oracle.Open})
 	w.sql("ALTER PUBLICATION " + publication + " DROP TABLE app.outbox")
 	w.quietly(func() { w.sql(w.outbox.emit(d, 0, "")) })
 	return true
@@ -376,7 +377,7 @@ func detachExcluded(w *world, d dice) bool {
 
 // oversizeEvent writes an event that no topic accepts.
 func oversizeEvent(w *world, d dice) bool {
-	if w.outbox.Unordered { // see unpublishOutbox
+	if w.outbox.missesEvents() { // see unpublishOutbox
 		return false
 	}
 	w.quietly(func() {

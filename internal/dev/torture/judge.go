@@ -2,8 +2,12 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
@@ -17,6 +21,7 @@ import (
 // says, and asks again.
 func (w *world) judge() {
 	w.catchUp()
+	w.showCheckpoints()
 	verdict := w.verdict()
 	repaired := false
 	for _, t := range w.tables {
@@ -29,6 +34,20 @@ func (w *world) judge() {
 	if repaired {
 		w.verdict()
 	}
+}
+
+// showCheckpoints adds the checkpoint topic to the output, in which the oracle looks for secrets.
+func (w *world) showCheckpoints() {
+	w.await("the checkpoint topic", func() bool {
+		log, err := cdctest.ReadCommitted(w.ctx, regexp.QuoteMeta(w.checkpointTopic()), w.kafka.options...)
+		if err != nil { // the brokers may be in another world's fault
+			return false
+		}
+		for _, r := range log.Records {
+			fmt.Fprintf(&w.output, "%s %s\n", r.Key, r.Value)
+		}
+		return true
+	})
 }
 
 // replace has a table read again from scratch.
@@ -96,11 +115,13 @@ func (w *world) readDatabase(e *oracle.Evidence) {
 		})
 	}
 	if w.outbox != nil {
-		// See docs/reference/limits.md#outboxes.
-		adopted := bytes.Contains(w.output.bytes(), []byte(logmsg.SlotAdopted))
-		w.outbox.LooseBacklog = w.outbox.LooseBacklog || w.fromStandby || adopted
-		w.outbox.Unmarked = w.unmarked()
-		e.Events = append(e.Events, &w.outbox.Events)
+		events := w.outbox.Events
+		if w.outbox.unsorted || w.fromStandby || bytes.Contains(w.output.bytes(), []byte(logmsg.SlotAdopted)) {
+			events.Allowances = append(slices.Clip(events.Allowances),
+				oracle.Allowance{Limit: oracle.UnorderedRead, To: cmp.Or(w.began, oracle.Open)})
+		}
+		events.Unmarked = w.unmarked()
+		e.Events = append(e.Events, &events)
 	}
 	if w.messages {
 		e.Events = append(e.Events, &oracle.Events{Name: "messages", Tag: messagesTag, Since: w.began})
@@ -126,5 +147,8 @@ func (w *world) registeredSchema(id int) (string, error) {
 		return "", err
 	}
 	schema, err := client.SchemaByID(w.ctx, id)
+	if strings.Contains(schema.Schema, oracle.Secret) {
+		w.fail("leak", "schema %d has a hidden value: %s", id, schema.Schema)
+	}
 	return schema.Schema, err
 }

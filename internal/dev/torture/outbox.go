@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
@@ -19,7 +20,9 @@ type outbox struct {
 	pending string
 	// recoverable means that its marks show which events were missed.
 	recoverable bool
-	topics      []string
+	// unsorted means that no column shows the order of its rows.
+	unsorted bool
+	topics   []string
 }
 
 // emit returns a statement that writes an event. Each aggregate has one writer, so its stamps rise in commit order.
@@ -28,8 +31,13 @@ func (o *outbox) emit(d dice, writer int, filler string) string {
 		filler = "''"
 	}
 	return fmt.Sprintf(`WITH e AS (SELECT n, lpad(n::text, 32, '0')::uuid AS uuid, 'a%d' AS aggregate, '%s' AS kind,
-		json_build_object('at', 'stamp-' || n || '.', 'filler', %s) AS payload FROM oracle.event(%d) n) %s;`,
+		json_build_object('at', 'stamp-' || n || '.%[2]s.a%[1]d', 'filler', %[3]s) AS payload FROM oracle.event(%d) n) %s;`,
 		d.IntN(3)*writers+writer, pick(d, "paid", "sent"), filler, o.Tag, o.insert)
+}
+
+// missesEvents reports whether events that the stream has missed may not have been read yet.
+func (o *outbox) missesEvents() bool {
+	return slices.ContainsFunc(o.Allowances, func(a oracle.Allowance) bool { return a.To == oracle.Open })
 }
 
 func (p *plan) drawOutbox() {
@@ -98,7 +106,7 @@ func (o *outbox) layOut(layout int, entry section) {
 	case 4: // Debezium's
 		o.create = "(id uuid PRIMARY KEY, aggregatetype text, aggregateid text, type text, payload jsonb)"
 		o.insert = "INSERT INTO app.outbox SELECT uuid, 'order', aggregate, kind, payload FROM e"
-		o.pending, o.LooseBacklog, entry["snapshot"] = "", true, "all"
+		o.pending, o.unsorted, entry["snapshot"] = "", true, "all"
 	default:
 		o.insert = `SELECT pg_logical_emit_message(true, 'outbox', json_build_object('event_id', uuid,
 			'event_type', kind, 'aggregate_id', aggregate, 'payload', payload)::text) FROM e`
@@ -123,5 +131,5 @@ func (p *plan) drawAfter(o *outbox, entry section) {
 	if !p.polling && (p.chance(15) || p.get("snapshot.mode", "") == "never") {
 		entry["snapshot"], o.Since, o.pending = "none", math.MaxInt64, ""
 	}
-	o.recoverable = o.pending != "" && !o.LooseBacklog
+	o.recoverable = o.pending != "" && !o.unsorted
 }

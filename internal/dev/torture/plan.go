@@ -318,7 +318,7 @@ func (p *plan) drawStream() {
 	p.maybe(40, "source.catch-up.readers", 0, 3)
 	p.signals = p.maybe(20, "source.signal-table", "app.signals")
 	p.maybe(10, "source.heartbeat-query", "INSERT INTO oracle.padding VALUES ('beat')")
-	if p.maybe(15, "audit.enabled", true) {
+	if p.maybe(22, "audit.enabled", true) {
 		p.maybe(50, "audit.budget", "10%")
 		p.maybe(60, "audit.repair", true)
 		p.maybe(20, "audit.repair-limit", 5)

@@ -103,14 +103,21 @@ func TestEveryKeyIsDrawnOrListed(t *testing.T) {
 }
 
 func TestEveryKindOfFaultIsDrawnOftenInALongRun(t *testing.T) {
-	faults, drawn := balanced(new(rig).faults()), map[string]int{}
+	onFake, drawn := balanced(new(rig).faults()), map[string]int{}
+	onReal := balanced((&rig{cluster: &sharedCluster{brokers: &realBrokers{nodes: 3, isolated: true}}}).faults())
 	for seed := range uint64(300) {
-		p := drawPlan(spec{Seed: 1000 + seed, Postgres: 14 + int(seed%5), Kafka: fakeKafka}, "w")
+		p, faults := drawPlan(spec{Seed: 1000 + seed, Postgres: 14 + int(seed%5), Kafka: fakeKafka}, "w"), onFake
+		if seed < 40 {
+			faults = onReal
+		}
 		for _, a := range drawActions(p, 1000+seed, faults, 40) {
 			drawn[a.Fault]++
 		}
+		if p.damageable() {
+			drawn[damageFault]++
+		}
 	}
-	for _, f := range faults {
+	for _, f := range slices.Concat(onFake, onReal, []fault{{name: damageFault}}) {
 		// A fault must strike 30 times, and not every one that is drawn strikes.
 		if least := 45; drawn[f.name] < least {
 			t.Errorf("%s is drawn %d times in 300 worlds, want %d", f.name, drawn[f.name], least)

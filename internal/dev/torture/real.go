@@ -27,6 +27,7 @@ type realBrokers struct {
 	cluster  *kafkaserver.Cluster
 	client   *kgo.Client
 	admin    *kadm.Client
+	nodes    int
 	isolated bool
 }
 
@@ -68,7 +69,9 @@ func startReal(ctx context.Context, version string, nodes int) (brokers, error) 
 	if err != nil {
 		return nil, errors.Join(err, cluster.Close())
 	}
-	r := &realBrokers{cluster: cluster, client: client, admin: kadm.NewClient(client), isolated: options.Isolated}
+	r := &realBrokers{
+		cluster: cluster, client: client, admin: kadm.NewClient(client), nodes: nodes, isolated: options.Isolated,
+	}
 	// The first lookup creates the transaction log, which would otherwise count as the first world's stall.
 	if _, err := r.coordinator(ctx, "torture"); err != nil {
 		return nil, errors.Join(err, r.Close())

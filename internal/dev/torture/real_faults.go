@@ -12,19 +12,19 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
-// Faults implements brokers. Most of them stall every world on the cluster, so they are rare.
+// Faults implements brokers. Most of them stall every world on the cluster.
 func (r *realBrokers) Faults() []brokerFault {
 	faults := []brokerFault{
-		{Name: "broker-kill", Weight: 1, Do: r.restartAfter(r.cluster.Kill)},
-		{Name: "broker-pause", Weight: 1, Do: r.pause},
-		{Name: "quota", Weight: 2, Do: r.quota},
-		{Name: "broker-acl", Weight: 3, Do: r.deny},
+		{Name: "broker-kill", Do: r.restartAfter(r.cluster.Kill)},
+		{Name: "broker-pause", Do: r.pause},
+		{Name: "quota", Do: r.quota},
+		{Name: "broker-acl", Do: r.deny},
 	}
-	if len(r.Addrs()) > 1 {
-		faults = append(faults, brokerFault{Name: "broker-stop", Weight: 1, Do: r.restartAfter(r.cluster.Stop)})
+	if r.nodes > 1 {
+		faults = append(faults, brokerFault{Name: "broker-stop", Do: r.restartAfter(r.cluster.Stop)})
 	}
 	if r.isolated {
-		faults = append(faults, brokerFault{Name: "broker-partition", Weight: 2, Do: r.partition})
+		faults = append(faults, brokerFault{Name: "broker-partition", Do: r.partition})
 	}
 	return faults
 }

@@ -54,6 +54,7 @@ type world struct {
 	history
 	output  output // of walrelay
 	diary   output // the same, between the steps of this program
+	audited int    // the bytes of output that judgeAuditSoFar has read
 	struck  map[string]int
 	objects int          // for unique names
 	records *cdctest.Log // as last read

@@ -25,6 +25,7 @@ const (
 	TruncateRuledOut Limit = "truncate ruled out"
 	RemovedPartition Limit = "removed partition"
 	ExpiredRecords   Limit = "expired records"
+	UnorderedRead    Limit = "unordered read"
 )
 
 // effect is a set of results that are wrong without an allowance.

@@ -196,7 +196,7 @@ func TestOnlyASkippedOperationLeavesARow(t *testing.T) {
 	})
 	judgeTales(t, func(t *Table) { t.Skipped = "dt" }, []tale{
 		{"a skipped delete", "[]", loseDelete},
-		{"a row that never existed", "[fold]", func(s *story) { s.send(-1, 9, 0, "r", Row{ID: 9, Ver: 99}) }},
+		{"a row that never existed", "[fold invented]", func(s *story) { s.send(-1, 9, 0, "r", Row{ID: 9, Ver: 99}) }},
 	})
 }
 
@@ -220,6 +220,21 @@ func TestARestoreExcusesOnlyWhatItTookBack(t *testing.T) {
 		e := correct()
 		e.Events[0].Allowances, e.Events[0].Unmarked = []Allowance{{Restore, 6, 7}}, []int64{stamp}
 		expectRules(t, fmt.Sprint("unmarked event ", stamp), e, rules)
+	}
+}
+
+func TestOnlyEventsThatAreReadInTheirRangeHaveNoOrder(t *testing.T) {
+	for _, c := range []struct {
+		from  int64
+		read  bool
+		rules string
+	}{{6, true, "[]"}, {7, true, "[order]"}, {6, false, "[order]"}} {
+		e := correct()
+		e.Events[0].Allowances = []Allowance{{UnorderedRead, c.from, 8}}
+		if e.Log.Records[6], e.Log.Records[7] = event(2, 8), event(3, 7); c.read {
+			e.Log.Records[7].Headers["position"] = fmt.Sprintf("%016X-snapshot", 3)
+		}
+		expectRules(t, fmt.Sprint(c), e, c.rules)
 	}
 }
 
@@ -299,6 +314,10 @@ func TestOnlyTheWarningOfAnOpenLimitExcusesAStaleTopic(t *testing.T) {
 		{"a repair is owed", "[fold]", stale(AutomaticRead, 'd', missed)},
 		{"a partition's row", "[]", stale(RemovedPartition, 'x', detached)},
 		{"a lost delete beside it", "[fold]", stale(RemovedPartition, 'd', detached)},
+		{"a row from before the limit", "[fold]", func(s *story) {
+			stale(AutomaticRead, 'd', missed)(s)
+			s.open(RepairRuledOut)
+		}},
 		{"the limit is over", "[fold]", func(s *story) {
 			stale(RepairRuledOut, 'd', missed)(s)
 			s.table.Allowances[0].To = s.next()

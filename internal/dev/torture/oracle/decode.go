@@ -50,14 +50,17 @@ type item struct {
 	oldVer  int64
 	source  string // schema.table, if there is an envelope
 	columns map[string]any
+	// kind and aggregate are those that an event's payload names.
+	kind, aggregate string
 }
 
 func (it *item) samePartition(o *item) bool {
 	return it.Topic == o.Topic && it.Partition == o.Partition
 }
 
-// stampText is how the payload of an event or message has its stamp.
-var stampText = regexp.MustCompile(`stamp-(\d+)\.`)
+// stampText is how the payload of an event or message has its stamp. That of an event goes on with its type and
+// aggregate.
+var stampText = regexp.MustCompile(`stamp-(\d+)\.(?:(\w+)\.(\w+))?`)
 
 // decode returns the records by topic, partition and offset.
 func (j *judge) decode() []item {
@@ -112,6 +115,7 @@ func (it *item) readStamp(payload []byte) error {
 		return errors.New("neither an event of the workload nor its dead letter")
 	}
 	it.op, it.row.Ver = 'e', number(string(match[1]))
+	it.kind, it.aggregate = string(match[2]), string(match[3])
 	return nil
 }
 

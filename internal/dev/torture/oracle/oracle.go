@@ -71,13 +71,9 @@ type Table struct {
 
 // Events is an outbox, or the logical messages.
 type Events struct {
-	Name  string
-	Tag   int64
-	Since int64 // every event with a later stamp must be there
-	// LooseBacklog means that the rows from before the first start have no order.
-	LooseBacklog bool
-	// Unordered means the same for the rows that were read because the stream had missed them.
-	Unordered   bool
+	Name        string
+	Tag         int64
+	Since       int64 // every event with a later stamp must be there
 	AtLeastOnce bool
 	// Dead has the stamps that must be dead letters instead.
 	Dead map[int64]bool
@@ -213,10 +209,10 @@ func crosses(restore [2]int64, a, b *item) bool {
 	return takenBack && (b.stamp() > lost.To || b.stamp() == 0 && b.sent.last > lost.To)
 }
 
-// once checks that each change and event was committed, and has one record.
+// once checks that each row and event was committed, and that each change and event has one record.
 func (j *judge) once(items []item) {
 	for _, it := range items {
-		if it.op != 'c' && it.op != 'e' {
+		if it.op != 'c' && it.op != 'r' && it.op != 'e' {
 			continue
 		}
 		stamp := it.row.Ver
@@ -226,17 +222,19 @@ func (j *judge) once(items []item) {
 		case j.lost(stamp):
 		case !committed:
 			j.wrong("invented", it.Where(), "stamp %d was never committed", stamp)
-		case it.op == 'c' && (c.ID != it.row.ID || c.Amount != it.row.Amount):
+		case it.op != 'e' && (c.ID != it.row.ID || c.Amount != it.row.Amount):
 			j.wrong("altered", it.Where(), "id %d and amount %d were written as %d and %d",
 				it.row.ID, it.row.Amount, c.ID, c.Amount)
-		case j.seen[stamp] != "" && !repeats:
+		case it.op != 'r' && j.seen[stamp] != "" && !repeats:
 			j.wrong("doubled", it.Where(), "stamp %d is also at %s", stamp, j.seen[stamp])
 		}
-		j.seen[stamp] = it.Where()
+		if it.op != 'r' { // see readOnce
+			j.seen[stamp] = it.Where()
+		}
 	}
 }
 
-// events checks that each event is there, and that the first copies of one key are in order.
+// events checks that each event is there, under its topic and key, and that the first copies of one key are in order.
 func (j *judge) events(e *Events, items []item) {
 	last, first, dead := map[string]int64{}, map[int64]bool{}, map[int64]bool{}
 	for _, it := range items {
@@ -248,8 +246,15 @@ func (j *judge) events(e *Events, items []item) {
 		if dead[stamp] != e.Dead[stamp] {
 			j.wrong("dead-letter", it.Where(), "event %d: %.300s", stamp, it.Value)
 		}
-		if it.Topic == j.MessageTopic || it.position.Snapshot && (e.LooseBacklog || e.Unordered) {
-			continue // concurrent writers share the key of messages
+		if it.Topic == j.MessageTopic { // concurrent writers share the key of messages
+			continue
+		}
+		if !dead[stamp] && (!strings.HasSuffix(it.Topic, "."+it.kind) || !bytes.Contains(it.Key, []byte(it.aggregate))) {
+			j.wrong("misrouted", it.Where(), "event %d has the type %s and the aggregate %s, but the key %q",
+				stamp, it.kind, it.aggregate, it.Key)
+		}
+		if it.position.Snapshot && covered(e.Allowances, UnorderedRead, stamp) {
+			continue
 		}
 		key := it.Topic + " " + string(it.Key)
 		if stamp < last[key] {

@@ -24,7 +24,7 @@ func row(commit, seq, id, ver, amount int) cdctest.Record {
 }
 
 func event(commit, stamp int) cdctest.Record {
-	r := record("e", commit, 9, "a", fmt.Sprintf("stamp-%d.", stamp))
+	r := record("e.paid", commit, 9, "a", fmt.Sprintf("stamp-%d.paid.a", stamp))
 	r.Headers["id"] = fmt.Sprint(stamp)
 	return r
 }
@@ -43,7 +43,7 @@ func correct() *Evidence {
 			{'c', 1, 1, 1, 10, 0, 0}, {'c', 1, 2, 2, 10, 0, 0}, {'u', 1, 1, 3, 9, 1, 1}, {'u', 1, 2, 4, 11, 2, 2},
 			{'u', 1, 1, 5, 8, 1, 3}, {'u', 1, 2, 6, 12, 2, 4}, {Op: 'e', Tag: 2, Ver: 7}, {Op: 'e', Tag: 2, Ver: 8},
 		},
-		Log: &cdctest.Log{Partitions: map[string]int32{"t": 1, "e": 1, "dead": 1}, Records: []cdctest.Record{
+		Log: &cdctest.Log{Partitions: map[string]int32{"t": 1, "u": 1, "e.paid": 1, "e.sent": 1, "dead": 1}, Records: []cdctest.Record{
 			row(1, -1, 1, 1, 10), row(1, -1, 2, 2, 10), row(2, 0, 1, 3, 9), row(2, 1, 2, 4, 11),
 			row(3, 0, 1, 5, 8), row(3, 1, 2, 6, 12), event(2, 7), event(3, 8),
 		}},
@@ -61,21 +61,31 @@ func TestEachKindOfDamageIsFound(t *testing.T) {
 		damage func(*Evidence)
 		rules  string
 	}{
-		"none":                   {add(), "[]"},
-		"a change is lost":       {remove(3), "[lost transfer]"},
-		"an event is lost":       {remove(6), "[lost]"},
-		"a change is repeated":   {add(row(4, 0, 2, 6, 12)), "[doubled]"},
-		"an event is repeated":   {add(event(4, 8)), "[doubled]"},
-		"a rollback is sent":     {add(event(4, 9)), "[invented]"},
-		"a stale row is read":    {add(row(3, -1, 1, 3, 9)), "[fold order]"},
-		"a key is gone a while":  {add(record("t", 3, -1, "1", `{"op":"d"}`), row(3, -1, 1, 5, 8)), "[emptied]"},
-		"a truncate, then rows":  {add(record("t", 3, -1, "", `{"op":"t"}`), row(3, -1, 1, 5, 8), row(3, -1, 2, 6, 12)), "[emptied]"},
-		"a value is not JSON":    {add(record("t", 4, 0, "1", "{")), "[unreadable]"},
-		"a record has a secret":  {func(e *Evidence) { e.Log.Records[0].Headers["x"] = Secret }, "[leak]"},
-		"the log has a secret":   {func(e *Evidence) { e.Output = []byte(Secret) }, "[leak]"},
-		"a constant differs":     {func(e *Evidence) { e.Tables[0].Constants["day"] = `"04.03.2026"` }, "[altered]"},
-		"an event is dead":       {func(e *Evidence) { e.Log.Records[7].Topic = "dead" }, "[dead-letter]"},
-		"events are swapped":     {func(e *Evidence) { e.Log.Records[6], e.Log.Records[7] = event(2, 8), event(3, 7) }, "[order]"},
+		"none":                  {add(), "[]"},
+		"a change is lost":      {remove(3), "[lost transfer]"},
+		"an event is lost":      {remove(6), "[lost]"},
+		"a change is repeated":  {add(row(4, 0, 2, 6, 12)), "[doubled]"},
+		"an event is repeated":  {add(event(4, 8)), "[doubled]"},
+		"a rollback is sent":    {add(event(4, 9)), "[invented]"},
+		"a stale row is read":   {add(row(3, -1, 1, 3, 9)), "[fold order]"},
+		"a key is gone a while": {add(record("t", 3, -1, "1", `{"op":"d"}`), row(3, -1, 1, 5, 8)), "[emptied]"},
+		"a truncate, then rows": {add(record("t", 3, -1, "", `{"op":"t"}`), row(3, -1, 1, 5, 8), row(3, -1, 2, 6, 12)), "[emptied]"},
+		"a value is not JSON":   {add(record("t", 4, 0, "1", "{")), "[unreadable]"},
+		"a record has a secret": {func(e *Evidence) { e.Log.Records[0].Headers["x"] = Secret }, "[leak]"},
+		"the log has a secret":  {func(e *Evidence) { e.Output = []byte(Secret) }, "[leak]"},
+		"a constant differs":    {func(e *Evidence) { e.Tables[0].Constants["day"] = `"04.03.2026"` }, "[altered]"},
+		"an event is dead":      {func(e *Evidence) { e.Log.Records[7].Topic = "dead" }, "[dead-letter]"},
+		"events are swapped":    {func(e *Evidence) { e.Log.Records[6], e.Log.Records[7] = event(2, 8), event(3, 7) }, "[order]"},
+		"another event's topic": {func(e *Evidence) { e.Log.Records[7].Topic = "e.sent" }, "[misrouted]"},
+		"another event's key":   {func(e *Evidence) { e.Log.Records[7].Key = []byte("b") }, "[misrouted]"},
+		"a rollback is read":    {func(e *Evidence) { e.Log.Records[0] = row(1, -1, 1, 0, 10) }, "[invented]"},
+		"a read alters a row":   {func(e *Evidence) { e.Log.Records[0] = row(1, -1, 1, 1, 11) }, "[altered transfer]"},
+		"a filtered row is in another topic": {func(e *Evidence) {
+			e.Tables[0].Visible = func(id, _ int64) bool { return id != 3 }
+			e.Journal = append(e.Journal, Change{'c', 1, 3, 9, 0, 0, 0})
+			e.Log.Records = append(e.Log.Records, row(4, -1, 3, 9, 0))
+			e.Log.Records[8].Topic = "u"
+		}, "[leak]"},
 		"a filtered row is sent": {func(e *Evidence) { e.Tables[0].Visible = func(_, ver int64) bool { return ver != 3 } }, "[leak]"},
 	} {
 		e := correct()

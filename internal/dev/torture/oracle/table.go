@@ -18,6 +18,9 @@ func (j *judge) table(t *Table, all []item) {
 		if slices.Contains(t.Topics, it.Topic) && !other {
 			items = append(items, it)
 		}
+		if it.row.Tag == t.Tag && !t.visible(it.row.ID, it.row.Ver) { // in any topic, such as a detached partition's
+			j.wrong("leak", it.Where(), "the row filter excludes id %d with stamp %d", it.row.ID, it.row.Ver)
+		}
 	}
 	j.content(t, items)
 	if j.Format.Versions {
@@ -41,9 +44,9 @@ func (j *judge) table(t *Table, all []item) {
 // excused reports whether an open allowance explains a difference, and the status warns about just that.
 func (j *judge) excused(t *Table, d difference) bool {
 	for _, a := range t.Allowances {
-		removed := d.removedBy.Op == 'x' && a.covers(at(d.removedBy.Ver))
 		extra := d.removedBy.Op != 0 // a read adds the rows that are missing, whatever has expired
-		if a.To != Open || a.Limit == RemovedPartition && !removed || a.Limit == ExpiredRecords && !extra {
+		if a.To != Open || extra && !a.covers(at(d.removedBy.Ver)) ||
+			a.Limit == RemovedPartition && d.removedBy.Op != 'x' || a.Limit == ExpiredRecords && !extra {
 			continue
 		}
 		for _, name := range append([]string{t.Name}, t.Leaves...) {
@@ -60,15 +63,12 @@ func (j *judge) shared(t *Table, it item) bool {
 	return it.source != t.Name && slices.ContainsFunc(j.Tables, func(o *Table) bool { return o.Name == it.source })
 }
 
-// content checks the constant columns and the row filter.
+// content checks the constant columns.
 func (j *judge) content(t *Table, items []item) {
 	want := maps.Clone(t.Constants)
 	for _, it := range items {
 		if it.op != 'c' && it.op != 'r' {
 			continue
-		}
-		if !t.visible(it.row.ID, it.row.Ver) {
-			j.wrong("leak", it.Where(), "the row filter excludes id %d with stamp %d", it.row.ID, it.row.Ver)
 		}
 		for name, text := range want {
 			value, sent := it.columns[name]
