@@ -232,12 +232,14 @@ SELECT EXISTS (SELECT FROM pg_catalog.pg_publication_rel r WHERE (
 
 // blamesPublication reports whether a statement has failed because a row filter or column list uses a column. It ends
 // the transaction.
-func (t *trial) blamesPublication(ctx context.Context, e *pgconn.PgError) (blames bool) {
+func (t *trial) blamesPublication(ctx context.Context, e *pgconn.PgError) (blames bool, err error) {
 	if e.Routine == "CheckCmdReplicaIdentity" {
-		return true
+		return true, nil
 	}
-	_, err := t.conn.Exec(ctx, "ROLLBACK")
-	return err == nil && t.conn.QueryRow(ctx, publicationNamedSQL, e.Detail).Scan(&blames) == nil && blames
+	if _, err = t.conn.Exec(ctx, "ROLLBACK"); err == nil {
+		err = t.conn.QueryRow(ctx, publicationNamedSQL, e.Detail).Scan(&blames)
+	}
+	return blames, err
 }
 
 func (t *trial) explain(ctx context.Context, where string, err error) error {
@@ -254,9 +256,13 @@ func (t *trial) explain(ctx context.Context, where string, err error) error {
 	case pgErr.Routine == "CheckCmdReplicaIdentity" && pgErr.Code == "55000":
 		next = "the real migration fails too, because the table is published; " +
 			"set REPLICA IDENTITY FULL on it before its key is dropped"
-	case t.blamesPublication(ctx, pgErr):
-		next = fmt.Sprintf("the real migration fails too (%s); first change the row filter or column list that uses "+
-			"the column, or stop capturing the table", pgErr.Detail)
+	default:
+		if blames, err := t.blamesPublication(ctx, pgErr); err != nil {
+			next = fmt.Sprintf("whether a publication is the cause is not known (%v); try again", err)
+		} else if blames {
+			next = fmt.Sprintf("the real migration fails too (%s); first change the row filter or column list that "+
+				"uses the column, or stop capturing the table", pgErr.Detail)
+		}
 	}
 	return fmt.Errorf("the migration could not be tried, and was rolled back: %s: %w; %s", where, err, next)
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
@@ -49,6 +51,20 @@ CREATE PUBLICATION shop FOR TABLE books WHERE (price > 0) WITH (publish = insert
 		if len(found) != 1 || !strings.Contains(found[0].Message, c.want) {
 			t.Errorf("%+v: got %+v", c, found)
 		}
+	}
+}
+
+func TestATrialThatCannotLookForTheCauseSaysSo(t *testing.T) {
+	conn, err := replication.NewConnector(harness.Postgres(t).DSN(), "test")(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := conn.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	got := (&trial{conn: conn}).explain(t.Context(), "line 1", &pgconn.PgError{Code: "2BP01"})
+	if !strings.Contains(got.Error(), "is not known (conn closed)") {
+		t.Errorf("got %v", got)
 	}
 }
 
