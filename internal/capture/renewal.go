@@ -3,6 +3,7 @@ package capture
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 
@@ -19,6 +20,7 @@ var ErrRenewWalsender = errors.New("starting a new walsender: " +
 type Renewal struct {
 	At     checkpoint.LSN
 	tables []uint32
+	trees  map[uint32]checkpoint.Tree
 }
 
 // CheckRenewal returns ErrRenewWalsender if a renewal is due at the confirmed LSN. The session must then end.
@@ -30,6 +32,9 @@ func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
 		if p, _ := g.merger.Known(oid); p.State == checkpoint.TableWaiting { // see releaseBeforeRenewal
 			g.o.State.renewed.Store(oid, true)
 		}
+	}
+	for root, tree := range g.renewal.trees {
+		g.o.State.renewed.trees.Store(root, tree)
 	}
 	return ErrRenewWalsender
 }
@@ -65,6 +70,7 @@ type renewer struct {
 
 	bound     checkpoint.XID // those transactions have lower xids; 0 if no table was added
 	tables    []uint32
+	trees     map[uint32]checkpoint.Tree // of the tables that have got a partition, by root
 	requested bool
 }
 
@@ -86,10 +92,16 @@ func (r *renewer) tablesAdded(ctx context.Context, db Catalog) error {
 
 // partitionsChanged records partitions that were attached with rows, whether or not they will be read.
 func (r *renewer) partitionsChanged(ctx context.Context, db Catalog, changes []partitions.Change) error {
-	if !r.forAttached || !slices.ContainsFunc(changes, partitions.Change.AttachesRows) {
-		return nil
+	for _, c := range changes {
+		if !r.forAttached || !c.AttachesRows() || r.renewed.covers(c) {
+			continue
+		}
+		if err := r.request(ctx, db); err != nil {
+			return err
+		}
+		r.trees[c.Root] = c.Tree
 	}
-	return r.request(ctx, db)
+	return nil
 }
 
 func (r *renewer) request(ctx context.Context, db Catalog) error {
@@ -107,12 +119,23 @@ func (r *renewer) due(ctx context.Context, db Catalog, visible snapshot.MVCC) (R
 	if err != nil || !reached {
 		return Renewal{}, err
 	}
-	return Renewal{At: at, tables: slices.Clone(r.tables)}, nil
+	return Renewal{At: at, tables: slices.Clone(r.tables), trees: maps.Clone(r.trees)}, nil
 }
 
 // renewedTables is the set of tables for which a new walsender was started. A table stays in it until its read may
 // start, even across later renewals. Otherwise each waiting table would ask for yet another walsender.
-type renewedTables struct{ sync.Map }
+type renewedTables struct {
+	sync.Map
+	// trees has the partitions of each table as they were before the last renewal. Every session finds an attachment
+	// again until its read is scheduled, which may have to wait for another read.
+	trees sync.Map
+}
+
+// covers reports whether a new walsender was started after a change.
+func (r *renewedTables) covers(c partitions.Change) bool {
+	tree, ok := r.trees.Load(c.Root)
+	return ok && maps.Equal(tree.(checkpoint.Tree), c.Tree)
+}
 
 func (r *renewedTables) contains(oid uint32) bool {
 	_, ok := r.Load(oid)

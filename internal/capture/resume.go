@@ -72,7 +72,10 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	if err != nil {
 		return nil, err
 	}
-	renewal := renewer{needed: p.StaleWalsender, forAttached: p.SkipsAttached, renewed: &g.o.State.renewed}
+	renewal := renewer{
+		needed: p.StaleWalsender, forAttached: p.SkipsAttached,
+		renewed: &g.o.State.renewed, trees: map[uint32]checkpoint.Tree{},
+	}
 	if err := renewal.partitionsChanged(ctx, db, changes); err != nil {
 		return nil, err
 	}
