@@ -92,6 +92,9 @@ func (m *Tracker) Update(r *Report) {
 		}
 	}
 	for _, c := range r.changes {
+		if f, ended := m.endJoined(c, r); ended {
+			byOID[c.member.OID] = f
+		}
 		w, ok := m.waiting[c.table]
 		if !ok && c.member.Left == nil {
 			w, ok = byOID[c.member.OID]
@@ -129,6 +132,19 @@ func (m *Tracker) Update(r *Report) {
 	m.lastPoll = r.poll
 	m.shared.columns = r.deferrable
 	m.advanceCleanPoll()
+}
+
+// endJoined ends the membership under a name that only the stream has seen, once a poll finds the table under another.
+// The Watcher does not know the first name, and so never reports that it has left. It returns what waited for it.
+func (m *Tracker) endJoined(c change, r *Report) (f change, ended bool) {
+	f, ok := m.ongoing(c.member.OID)
+	if !ok || f.table == c.table || f.member.OID != c.member.OID || c.member.Left != nil || c.member.Outbox ||
+		slices.ContainsFunc(r.changes, func(other change) bool { return other.table == f.table }) {
+		return f, false
+	}
+	delete(m.waiting, f.table)
+	m.store(f.table, checkpoint.Member{OID: f.member.OID, Left: &f.since})
+	return f, true
 }
 
 // skipsRows reports whether an outbox table that replaces another was published later, and its rows are not read.
@@ -197,11 +213,15 @@ func (m *Tracker) Refiltered(table string) bool {
 }
 
 // Join records an ordinary captured table that the stream sends before a poll has seen it. Another table may take its
-// name before the next poll.
+// name before the next poll. If a poll has seen it under another name, that one's topic may lack the change.
 func (m *Tracker) Join(rel *replication.Relation) {
 	name := rel.Schema + "." + rel.Name
-	if _, known := m.known[name]; !known {
-		m.store(name, checkpoint.Member{OID: rel.OID})
+	if _, known := m.known[name]; known {
+		return
+	}
+	m.addMember(name, rel.OID)
+	if f, ok := m.ongoing(rel.OID); ok && f.table != name && !m.rules.sameTopic(f.table, name) {
+		m.endAt(max(f.pollAfter, f.member.Since), f.because(replication.DifferenceRenamed))
 	}
 }
 

@@ -28,6 +28,24 @@ func TestATableThatIsRenamedAndRenamedBackIsReadAgain(t *testing.T) {
 	b.waitReread(b.stream(), "public.a", 1)
 }
 
+func TestANewTableThatIsRenamedBeforeAnyPollIsReadOnce(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION own FOR ALL TABLES")
+	b.set("source.publication-mode", "existing")
+	b.set("source.publication", "own")
+	p := b.stream()
+	b.waitTable(p, "public.a", allRows)
+	b.pg.Exec(`CREATE TABLE draft (id int PRIMARY KEY); INSERT INTO draft VALUES (2);
+		ALTER TABLE draft RENAME TO b; INSERT INTO b VALUES (3)`)
+	b.expectVerified(p, "--table", "public.b")
+	for _, name := range []string{"c", "d"} {
+		b.waitCatalogPoll(p, name)
+	}
+	if got := b.loggedValues(p, membersRead, "public.b", "why"); len(got) > 1 {
+		t.Errorf("the table was read again for %q, want at most once", got)
+	}
+}
+
 func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
