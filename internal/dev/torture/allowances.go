@@ -51,6 +51,15 @@ func (w *world) gap(t *table) {
 	w.needsRead(t)
 }
 
+// losesName records a gap. If the table is a copy whose swap is not delivered yet, nothing shows any more that it took a
+// captured table's name. The rows that filled it may then reach the topic of its first name.
+func (w *world) losesName(t *table) {
+	w.gap(t)
+	if t.swapped > w.delivered && w.publication == "ALL TABLES" {
+		w.interimTopics = append(w.interimTopics, w.tableTopic(t.interim))
+	}
+}
+
 // mayLackKeys records that rows without a key may reach the topic. Only a truncate removes them, if one may be sent.
 func (w *world) mayLackKeys(t *table) {
 	w.allow(t, oracle.RowsWithoutKey)

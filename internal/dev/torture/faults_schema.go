@@ -229,7 +229,7 @@ func renameTable(w *world, d dice) bool {
 		w.createTopics(w.tableTopic(name))
 	}
 	w.sometimesStopped(d)
-	w.gap(t)
+	w.losesName(t)
 	w.quietly(func() {
 		w.migrate(t, "ALTER TABLE @ RENAME TO %s", name)
 		t.name, t.Name, t.Topics = name, "app."+name, []string{w.tableTopic(name)}
@@ -241,7 +241,7 @@ func renameTable(w *world, d dice) bool {
 func renameAndBack(w *world, d dice) bool {
 	w.sometimesStopped(d)
 	t, away := w.victim(d, replaceable), fmt.Sprint("away", w.unique())
-	w.gap(t)
+	w.losesName(t)
 	w.quietly(func() {
 		w.migrate(t, "ALTER TABLE @ RENAME TO %s", away)
 		w.migrate(t, "DELETE FROM app.%s WHERE id %% 11 = 0; UPDATE app.%[1]s SET ver = DEFAULT WHERE id %% 11 = 1", away)
@@ -277,16 +277,17 @@ func unpublishOutbox(w *world, d dice) bool {
 // replaceTable swaps in a copy that lacks some rows.
 func replaceTable(w *world, d dice) bool {
 	w.sometimesStopped(d)
-	t := w.victim(d, replaceable)
-	w.gap(t)
+	t, interim := w.victim(d, replaceable), fmt.Sprint("copy", w.unique())
+	w.losesName(t)
 	if t.wasFull { // the old table's last changes then have no key: see docs/reference/limits.md
 		w.mayLackKeys(t)
 	}
 	w.quietly(func() {
-		w.migrate(t, `LOCK @; CREATE TABLE app.copy (LIKE @ INCLUDING ALL);
-			INSERT INTO app.copy SELECT * FROM @ WHERE id %% 7 <> 0;
+		t.interim, t.swapped = interim, w.stamp()
+		w.migrate(t, `LOCK @; CREATE TABLE app.%[1]s (LIKE @ INCLUDING ALL);
+			INSERT INTO app.%[1]s SELECT * FROM @ WHERE id %% 7 <> 0;
 			INSERT INTO oracle.journal SELECT 'x', `+removedRow+` FROM @ WHERE id %% 7 = 0;
-			DROP TABLE @; ALTER TABLE app.copy RENAME TO %s;%s`, quote(t.name), journalTrigger+w.publish())
+			DROP TABLE @; ALTER TABLE app.%[1]s RENAME TO %s;%s`, interim, quote(t.name), journalTrigger+w.publish())
 	})
 	return w.ctx.Err() == nil
 }

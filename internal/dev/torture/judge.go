@@ -89,6 +89,9 @@ func (w *world) ask() oracle.Verdict {
 	}
 	w.consume(e.Log)
 	w.withoutOtherConnectors(e.Log)
+	e.Log.Records = slices.DeleteFunc(e.Log.Records, func(r cdctest.Record) bool {
+		return slices.Contains(w.interimTopics, r.Topic)
+	})
 	w.records = e.Log
 	w.readDatabase(e)
 	_, s, _ := w.leader()

@@ -44,6 +44,8 @@ type table struct {
 	secret     string // the current name of its hidden column
 	staysStale bool   // its topic may have rows without a key, and no truncate may be sent
 	wasFull    bool   // a migration gave it REPLICA IDENTITY FULL
+	interim    string // its name as a copy, before it was swapped in
+	swapped    int64  // the stamp of that
 	listed     bool   // the configuration has an entry for it
 	expired    bool   // its topic has lost records to retention
 	repair     repairWatch

@@ -69,6 +69,8 @@ type history struct {
 	lost      [][2]int64
 	repairDue bool // because of the current fault
 	streamed  bool // PostgreSQL has sent a transaction before its end
+	// interimTopics are not judged. See losesName.
+	interimTopics []string
 }
 
 type kafkaSide struct {
