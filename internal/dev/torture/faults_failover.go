@@ -155,6 +155,10 @@ func promote(w *world, d dice) bool {
 	if w.polling { // it refuses a standby
 		w.mayExit = refused
 	}
+	// Until the first checkpoint after a promotion, a standby would take itself for consistent too early, and may panic.
+	if w.value("SELECT min_recovery_end_lsn > '0/0' FROM pg_control_recovery()") == "t" {
+		w.sql("CHECKPOINT")
+	}
 	w.db.outage(func(s *pgserver.Server) {
 		w.must(s.Quit())
 		w.startPromoted(d, s)

@@ -314,6 +314,11 @@ func TestOnlyTheWarningOfAnOpenLimitExcusesAStaleTopic(t *testing.T) {
 		{"a repair is owed", "[fold]", stale(AutomaticRead, 'd', missed)},
 		{"a partition's row", "[]", stale(RemovedPartition, 'x', detached)},
 		{"a lost delete beside it", "[fold]", stale(RemovedPartition, 'd', detached)},
+		{"a row under a second key, which has expired", "[]", func(s *story) {
+			s.open(ExpiredRecords)
+			s.under(AutomaticRead, func() { s.send(-1, 9, 0, "r", s.rows[3]) })
+			s.Warnings = []string{"consumers of app.t may have stale rows, because retention has removed records"}
+		}},
 		{"a row from before the limit", "[fold]", func(s *story) {
 			stale(AutomaticRead, 'd', missed)(s)
 			s.open(RepairRuledOut)

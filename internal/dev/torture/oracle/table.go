@@ -44,9 +44,9 @@ func (j *judge) table(t *Table, all []item) {
 // excused reports whether an open allowance explains a difference, and the status warns about just that.
 func (j *judge) excused(t *Table, d difference) bool {
 	for _, a := range t.Allowances {
-		extra := d.removedBy.Op != 0 // a read adds the rows that are missing, whatever has expired
-		if a.To != Open || extra && !a.covers(at(d.removedBy.Ver)) ||
-			a.Limit == RemovedPartition && d.removedBy.Op != 'x' || a.Limit == ExpiredRecords && !extra {
+		if a.To != Open || d.removedBy.Op != 0 && !a.covers(at(d.removedBy.Ver)) ||
+			a.Limit == RemovedPartition && d.removedBy.Op != 'x' ||
+			a.Limit == ExpiredRecords && !d.extra { // a read adds the rows that are missing, whatever has expired
 			continue
 		}
 		for _, name := range append([]string{t.Name}, t.Leaves...) {
@@ -233,7 +233,8 @@ func (j *judge) fold(t *Table, items []item) []item {
 // difference is a row in which a table and the fold of its topic differ.
 type difference struct {
 	detail    string
-	removedBy Change // if only the topic has the row
+	extra     bool   // only the topic has the row, or has it under another key too
+	removedBy Change // if the table no longer has it
 }
 
 // kept reports whether source.skip explains a row that only the topic has. See docs/tables.md#skip-operations.
@@ -272,7 +273,7 @@ func (j *judge) compare(t *Table, folded []item) (found []difference) {
 		switch {
 		case !ok && !j.kept(t, it):
 			differ("%s has id %d with stamp %d, and the table does not", it.Where(), it.row.ID, it.row.Ver)
-			found[len(found)-1].removedBy = j.ended[it.row.Ver]
+			found[len(found)-1].extra, found[len(found)-1].removedBy = true, j.ended[it.row.Ver]
 		case ok && row != it.row:
 			differ("%s folds to %s, and the table has %s", it.Where(), it.row, row)
 		}
