@@ -132,6 +132,7 @@ func (w *world) readDatabase(e *oracle.Evidence) {
 	if w.polling {
 		return
 	}
+	byPages := bytes.Contains(w.output.bytes(), []byte("reading table in physical order")) // a reload changes the key
 	for _, t := range w.tables {
 		t.Rows = nil
 		for _, r := range w.sql("SELECT tag, id, ver, amount, note, big FROM " + t.own()) {
@@ -139,7 +140,7 @@ func (w *world) readDatabase(e *oracle.Evidence) {
 				Tag: atoi(r[0]), ID: atoi(r[1]), Ver: atoi(r[2]), Amount: atoi(r[3]), Note: r[4], Big: r[5],
 			})
 		}
-		t.ByPages = w.get("snapshot.order", "") == "physical" // the tables are too small for auto to choose it
+		t.ByPages = byPages
 		e.Tables = append(e.Tables, &t.Table)
 	}
 }
