@@ -17,6 +17,10 @@ import (
 // stage is one run of go test.
 type stage struct{ name, args string }
 
+func (s stage) command() *exec.Cmd {
+	return exec.Command("go", strings.Fields("test -vet=off -failfast -timeout 10m "+s.args)...)
+}
+
 // stages returns the runs for a bug in a package, the cheapest first.
 func stages(pkg string) []stage {
 	return []stage{
@@ -89,7 +93,7 @@ func try(b bug, last string) (by string, err error) {
 	}
 	all := stages("./" + filepath.Dir(b.file))
 	for i, s := range all {
-		cmd := exec.Command("go", strings.Fields("test -vet=off -failfast -timeout 10m "+s.args)...)
+		cmd := s.command()
 		// In the environment, it also reaches the binary that a test builds.
 		cmd.Env = append(os.Environ(), "GOFLAGS="+strings.TrimSpace(string(flags))+" -overlay="+overlay)
 		out, err := cmd.CombinedOutput()
@@ -97,6 +101,9 @@ func try(b bug, last string) (by string, err error) {
 		case err != nil && failed == nil:
 			return "", fmt.Errorf("bug %s: no test has run: %w\n%s", b.name, err, out)
 		case err != nil:
+			if out, err := s.command().CombinedOutput(); err != nil { // the go command caches a success
+				return "", fmt.Errorf("bug %s: the tests fail without it too: %w\n%s", b.name, err, out)
+			}
 			return s.name + ": " + strings.TrimPrefix(string(failed), "--- FAIL: "), nil
 		case s.name == last && (i+1 == len(all) || all[i+1].name != last):
 			return "", nil
