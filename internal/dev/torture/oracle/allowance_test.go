@@ -279,6 +279,9 @@ func TestASnapshotRowIsSentOncePerRead(t *testing.T) {
 	judgeTales(t, func(t *Table) { t.ByPages = true }, []tale{
 		{"twice by pages", "[doubled]", twice(FirstSnapshot)},
 		{"with large values written meanwhile", "[]", during("large")},
+		{"with large ones, and small ones after them", "[]", func(s *story) {
+			s.under(FirstSnapshot, func() { written(s, "large"); written(s, ""); s.read(); s.read() })
+		}},
 		{"with small ones", "[doubled]", during("")},
 		{"with large ones written before", "[doubled]", func(s *story) {
 			written(s, "large")

@@ -131,12 +131,16 @@ func (j *judge) readOnce(t *Table, items []item) {
 		allowance int
 	}
 	read, used := map[int64]string{}, map[use]bool{}
+	large := map[int64][]int64{} // by id, the stamps of the changes so far to a row with a large value
 	for _, it := range items {
+		if it.op == 'c' && it.row.Big != "" {
+			large[it.row.ID] = append(large[it.row.ID], it.row.Ver)
+		}
 		if it.op != 'r' || it.Headers["repair"] == "audit" {
 			continue
 		}
 		stamp := it.row.Ver
-		allowed := t.allows(readsOften, it.sent) || j.mayHaveMoved(t, it)
+		allowed := t.allows(readsOften, it.sent) || mayHaveMoved(t, it, large[it.row.ID])
 		for i, a := range t.Allowances {
 			if !allowed && a.Limit.effects()&readsOnce != 0 && a.covers(it.sent) && !used[use{stamp, i}] {
 				allowed, used[use{stamp, i}] = true, true
@@ -151,9 +155,9 @@ func (j *judge) readOnce(t *Table, items []item) {
 
 // mayHaveMoved reports whether a read in physical order may have sent a row both from its page and by its key. That
 // takes a change during the read which was skipped, or may have omitted a large value.
-func (j *judge) mayHaveMoved(t *Table, it item) bool {
+func mayHaveMoved(t *Table, it item, large []int64) bool {
 	return t.ByPages && slices.ContainsFunc(t.Allowances, func(a Allowance) bool {
-		changed := j.seen[it.row.Ver] != "" && it.row.Big != "" && a.covers(at(it.row.Ver))
+		changed := slices.ContainsFunc(large, func(stamp int64) bool { return a.covers(at(stamp)) })
 		return a.Limit.effects()&readsOnce != 0 && a.covers(it.sent) && (changed || t.SkipsUnchanged)
 	})
 }
