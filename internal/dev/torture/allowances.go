@@ -103,6 +103,7 @@ func (w *world) closeAllowances() (busy []string) {
 	if !w.catchUp() || w.polling {
 		return nil
 	}
+	w.answerDoubts()
 	cp, err := w.checkpoint()
 	if err != nil { // the brokers may be in another world's fault
 		return []string{"every table: " + err.Error()}

@@ -51,7 +51,11 @@ type audited struct {
 // awaitAudit waits until the leader's entries meet a condition. That takes a whole round and several polls.
 func (w *world) awaitAudit(what string, done func([]audited) bool) bool {
 	var s struct{ Audit []audited }
-	if w.wait(3*w.rig.bound, func() bool {
+	limit := 3 * w.rig.bound
+	if w.rig.cluster != nil { // audit.budget counts a wait for a broker that is down, and pauses 20 times as long
+		limit *= 2
+	}
+	if w.wait(limit, func() bool {
 		w.replenish()
 		_, now, _ := w.leader()
 		s.Audit = nil

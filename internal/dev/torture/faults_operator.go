@@ -32,6 +32,41 @@ func rereadable(t *table) bool {
 	return alterable(t) && !t.Whole && !t.Unread && t.Skipped == "" && t.Leaves == nil
 }
 
+// answerDoubts sends the new tables as they are that wait because they look like a protected one. No other table may
+// wait for that. See docs/columns.md#decide-about-a-copy.
+func (w *world) answerDoubts() {
+	isLate := func(t *table) bool { return t.late }
+	isProtected := func(t *table) bool { return hasSecret(t) || t.MaskedKey || t.Visible != nil }
+	if !slices.ContainsFunc(w.tables, isLate) || !slices.ContainsFunc(w.tables, isProtected) {
+		return
+	}
+	_, s, _ := w.leader()
+	for _, t := range w.tables {
+		if t.late && s.takesForCopy(t) {
+			w.vouchFor(t)
+		}
+	}
+}
+
+// vouchFor names a table in source.tables until it is captured. A later fault may rename it.
+func (w *world) vouchFor(t *table) {
+	selected := w.section("source")["tables"].([]string)
+	w.gap(t)
+	w.set("source.tables", append(slices.Clone(selected), t.Name))
+	w.writeConfig()
+	w.killAll()
+	w.await("the capture of "+t.Name, func() bool {
+		w.replenish()
+		cp, err := w.checkpoint()
+		_, done := t.stateIn(cp)
+		return err == nil && done
+	})
+	w.set("source.tables", selected)
+	w.writeConfig()
+	w.killAll()
+	w.ready()
+}
+
 // decide rewrites a table that is above snapshot.reread-limit, and answers the question that this causes.
 func (w *world) decide(d dice, answer string) (t *table, answered bool) {
 	t = w.victim(d, rereadable)

@@ -57,7 +57,6 @@ func some(fits func(*table) bool) func(*plan) bool {
 
 func alterable(t *table) bool     { return t.shape != parent && t.shape != heir }
 func hasSecret(t *table) bool     { return t.secret != "" }
-func isProtected(t *table) bool   { return hasSecret(t) || t.MaskedKey || t.Visible != nil }
 func isPartitioned(t *table) bool { return t.shape == partitioned }
 func replaceable(t *table) bool   { return t.shape == keyed && !t.listed && !t.full }
 func unfiltered(t *table) bool    { return t.Visible == nil && t.shape != insertsOnly }
@@ -175,24 +174,12 @@ func (w *world) publish() string {
 func (w *world) adopt(t *table) bool {
 	w.ready()
 	w.await("the publication of "+t.Name, func() bool {
+		w.answerDoubts()
 		_, s, _ := w.leader()
-		if s.takesForCopy(t) && slices.ContainsFunc(w.tables, isProtected) {
-			w.vouchFor(t)
-		}
-		w.replenish()
 		return s.Phase != "" && len(s.SetAside) == 0 &&
 			w.value(t.expand("SELECT count(*) FROM pg_publication_tables WHERE tablename = '"+t.name+"'")) != "0"
 	})
 	return w.catchUp()
-}
-
-// vouchFor decides to send a table as it is. See docs/columns.md#decide-about-a-copy.
-func (w *world) vouchFor(t *table) {
-	w.gap(t)
-	w.add("source.tables", t.Name)
-	t.listed = true
-	w.writeConfig()
-	w.killAll()
 }
 
 func createTable(w *world, d dice) bool {
@@ -200,6 +187,7 @@ func createTable(w *world, d dice) bool {
 		return false
 	}
 	t := w.newTable(fmt.Sprint("late", w.unique()), keyed)
+	t.late = true
 	creates := w.get("topics.create", "") != "false"
 	if creates && w.kafka.fake != nil && d.chance(40) { // as during a rolling restart
 		defer w.kafka.fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.CreateTopics}, Err: kerr.InvalidReplicationFactor}).Remove()
@@ -283,7 +271,7 @@ func replaceTable(w *world, d dice) bool {
 		w.mayLackKeys(t)
 	}
 	w.quietly(func() {
-		t.interim, t.swapped = interim, w.stamp()
+		t.late, t.interim, t.swapped = true, interim, w.stamp()
 		w.migrate(t, `LOCK @; CREATE TABLE app.%[1]s (LIKE @ INCLUDING ALL);
 			INSERT INTO app.%[1]s SELECT * FROM @ WHERE id %% 7 <> 0;
 			INSERT INTO oracle.journal SELECT 'x', `+removedRow+` FROM @ WHERE id %% 7 = 0;

@@ -53,6 +53,7 @@ func (w *world) showCheckpoints() {
 // replace has a table read again from scratch.
 func (w *world) replace(t *table) {
 	w.await("the request to replace "+t.Name, func() bool {
+		w.answerDoubts()
 		return w.requestRead(t, "--replace") || !w.sleep(time.Second) // it may meet the rest of an earlier fault
 	})
 }
@@ -61,6 +62,7 @@ func (w *world) verdict() (v oracle.Verdict) {
 	pause := 100 * time.Millisecond
 	w.wait(w.rig.bound, func() bool {
 		w.replenish()
+		w.answerDoubts()
 		v = w.ask()
 		if len(v.Wrong) > 0 || len(v.Pending) == 0 {
 			return true

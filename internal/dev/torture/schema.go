@@ -44,6 +44,7 @@ type table struct {
 	secret     string // the current name of its hidden column
 	staysStale bool   // its topic may have rows without a key, and no truncate may be sent
 	wasFull    bool   // a migration gave it REPLICA IDENTITY FULL
+	late       bool   // it was created after the first start, maybe as a copy
 	interim    string // its name as a copy, before it was swapped in
 	swapped    int64  // the stamp of that
 	listed     bool   // the configuration has an entry for it

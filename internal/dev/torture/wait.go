@@ -27,8 +27,8 @@ func slowdown() float64 {
 // sleep reports whether the world goes on.
 func (w *world) sleep(d time.Duration) bool { return connect.Sleep(w.ctx, d) == nil }
 
-// wait waits for a condition. The limit is stretched on a busy machine. If it is the bound, it starts again while
-// another world disturbs the brokers.
+// wait waits for a condition. The limit is stretched on a busy machine. If it is at least the bound, it starts again
+// while another world disturbs the brokers.
 func (w *world) wait(limit time.Duration, done func() bool) bool {
 	var waited time.Duration
 	for pause := 20 * time.Millisecond; ; pause = min(pause*2, 500*time.Millisecond) {
@@ -43,7 +43,7 @@ func (w *world) wait(limit time.Duration, done func() bool) bool {
 			return false
 		}
 		waited += time.Duration(float64(time.Since(began)) / slowdown())
-		if limit == w.rig.bound && w.rig.cluster != nil && w.rig.cluster.faulted.Load() {
+		if limit >= w.rig.bound && w.rig.cluster != nil && w.rig.cluster.faulted.Load() {
 			waited = 0
 		}
 	}
