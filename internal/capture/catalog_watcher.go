@@ -60,6 +60,7 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 	if u.Renewal, err = cw.renewer.due(ctx, reads, u.Visible); err != nil {
 		return u, err
 	}
+	bound := cw.renewer.bound
 	if len(waits) == 0 && cw.waitLogged {
 		cw.reportWaiting(nil)
 	}
@@ -80,7 +81,11 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 			slices.Equal(plan.OIDs(cw.listed), plan.OIDs(u.tables))
 		cw.listed = u.tables
 	}
+	if cw.renewer.bound > bound { // the Renewal is too early for a partition that this poll has found
+		u.Renewal = Renewal{}
+	}
 	cw.renewer.requested = cw.renewer.requested || u.Renewal.At > 0
+	u.noRenewal = !cw.renewer.requested
 	return u, nil
 }
 

@@ -100,6 +100,7 @@ func (r *renewer) partitionsChanged(ctx context.Context, db Catalog, changes []p
 			return err
 		}
 		r.trees[c.Root] = c.Tree
+		r.renewed.Delete(c.Root) // its waiting read may absorb the change, which no later session then finds
 	}
 	return nil
 }

@@ -64,6 +64,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 // The connector:
 //
 //	start         a new process, from the stored checkpoint; what the last one has not delivered is lost
+//	reconnect     a new session of the same process
 //	renew         a new session, if the Coordinator asks for a new walsender
 //	poll          a catalog poll; "poll fails" is one whose last query fails, and "poll waits" only checks the waits
 //	stream        receive the WAL up to its end; "stream open" stops before the next commit
@@ -244,6 +245,8 @@ func (s *script) connector(name string, args []string) bool {
 	switch name {
 	case "start":
 		s.start()
+	case "reconnect":
+		s.startSession()
 	case "poll":
 		s.poll(strings.Join(args, ""))
 	case "stream":

@@ -25,6 +25,7 @@ type Update struct {
 	Swept    func() // finishes a sweep.Job
 
 	awaitRenewal []snapshot.Wait // waits that lack only a new walsender
+	noRenewal    bool            // an earlier Renewal is too early for what was found since; another will follow
 
 	polled     bool // the remaining fields are the result of a catalog poll
 	tables     []snapshot.Table
@@ -83,7 +84,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	if newOutbox {
 		return ErrNewOutbox
 	}
-	if u.Renewal.At > 0 {
+	if u.Renewal.At > 0 || u.noRenewal {
 		g.renewal = u.Renewal
 	}
 	return nil
