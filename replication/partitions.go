@@ -143,7 +143,8 @@ func inspect(ctx context.Context, conn *pgx.Conn, f func(tx pgx.Tx) error) error
 
 // PartBounds describes a partition whose rows may have to be read.
 type PartBounds struct {
-	// Rows means that its file has pages, so it may have rows.
+	// Rows means that its file has pages, so it may have rows. On PostgreSQL 14 it is also set for an empty partition
+	// that was written or truncated, because the walsender may skip its later rows.
 	Rows bool
 	// Condition is the partition's constraint in SQL, its ancestors' included; empty if
 	// there is none.
@@ -158,7 +159,9 @@ func ReadPartBounds(ctx context.Context, conn *pgx.Conn, parts []uint32) (map[ui
 	}
 	err := inspect(ctx, conn, func(tx pgx.Tx) error {
 		rows := catalogsql.Query(ctx, tx, `
-SELECT oid, coalesce(pg_catalog.pg_relation_size(oid) > 0, false),
+SELECT oid, coalesce(pg_catalog.pg_relation_size(oid) > 0, false)
+            OR pg_catalog.current_setting('server_version_num')::int < 150000
+               AND (relfilenode NOT IN (0, oid) OR pg_catalog.pg_stat_get_tuples_inserted(oid) > 0),
        coalesce(pg_catalog.pg_get_partition_constraintdef(oid), '')
   FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[])`, parts)
 		var oid uint32

@@ -61,6 +61,29 @@ func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 	}
 }
 
+// PostgreSQL 14 keeps skipping a table once it has decoded any change of it, even a truncate.
+func TestAPartitionThatWasEmptiedBeforeItWasAttachedIsStreamed(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
+		CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (10) TO (20); INSERT INTO p VALUES (10);
+		CREATE TABLE spare (id int PRIMARY KEY); INSERT INTO spare VALUES (1)`)
+	b.set("source.tables", []string{"public.p"})
+	p := b.stream()
+	b.waitTable(p, "public.p", allRows)
+	b.pg.Exec("TRUNCATE spare")
+	b.pg.Exec("ALTER TABLE p ATTACH PARTITION spare FOR VALUES FROM (0) TO (10)")
+	harness.WaitFor(t, "a poll to find the empty partition", longTimeout, func() (bool, error) {
+		for _, r := range b.kafka.Committed(t, b.checkpointTopic()) {
+			if strings.Contains(string(r.Value), "public.spare") {
+				return true, nil
+			}
+		}
+		return false, nil
+	})
+	b.pg.Exec("INSERT INTO p VALUES (2)")
+	b.expectVerified(p, "--table", "public.p")
+}
+
 func TestVerifyWaitsForAnAttachedPartitionAndForANewTable(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE PUBLICATION own FOR TABLE p
