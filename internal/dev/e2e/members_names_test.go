@@ -66,7 +66,7 @@ func TestAPartitionThatWasEmptiedBeforeItWasAttachedIsStreamed(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
 		CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (10) TO (20); INSERT INTO p VALUES (10);
-		CREATE TABLE spare (id int PRIMARY KEY); INSERT INTO spare VALUES (1)`)
+		CREATE TABLE spare (id int PRIMARY KEY); INSERT INTO spare VALUES (1)`, harness.Major(14))
 	b.set("source.tables", []string{"public.p"})
 	p := b.stream()
 	b.waitTable(p, "public.p", allRows)

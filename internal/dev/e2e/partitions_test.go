@@ -459,7 +459,8 @@ func TestAPartitionThatWasAttachedEmptyToAnOutboxLeavesNoWarning(t *testing.T) {
 	t.Parallel()
 	b := newPartitionsFixture(t, `CREATE TABLE ev (id bigserial, day int, event_type text DEFAULT 'made', payload text,
 			published_at timestamptz, PRIMARY KEY (id, day)) PARTITION BY LIST (day);
-		CREATE TABLE ev_1 PARTITION OF ev FOR VALUES IN (1); INSERT INTO ev (day, payload) VALUES (1, 'a')`)
+		CREATE TABLE ev_1 PARTITION OF ev FOR VALUES IN (1); INSERT INTO ev (day, payload) VALUES (1, 'a')`,
+		harness.Major(max(15, harness.DefaultMajor(t)))) // 14 may skip events after a comparison, so it warns
 	b.set("outbox", []map[string]any{{"table": "public.ev", "topic": b.name + ".ev", "after": "mark"}})
 	p := b.begin()
 	b.waitRead(p, "public.ev")
