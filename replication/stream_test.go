@@ -107,7 +107,8 @@ func TestNothingIsConfirmedBeforeConfirm(t *testing.T) {
 			t.Errorf("the slot went from %s to %s before anything was confirmed", start, got)
 		}
 		s.Confirm(end)
-		pg.WaitValue(end.String(), `select confirmed_flush_lsn from pg_replication_slots where slot_name = $1`, pg.Name)
+		pg.WaitValue(fmt.Sprint(uint64(end)),
+			`select confirmed_flush_lsn - '0/0' from pg_replication_slots where slot_name = $1`, pg.Name)
 		pg.WaitValue(fmt.Sprintf("%s %s %s", end, end, end), positions, s.PID())
 		// A confirmed position never goes back.
 		s.Confirm(start)
@@ -132,7 +133,8 @@ func TestAConfirmIsSentAtOnce(t *testing.T) {
 	pg.Exec(`insert into t values (1)`)
 	end := nextCommit(t, s)
 	s.Confirm(end)
-	pg.WaitValue(end.String(), `select confirmed_flush_lsn from pg_replication_slots where slot_name = $1`, pg.Name)
+	pg.WaitValue(fmt.Sprint(uint64(end)),
+		`select confirmed_flush_lsn - '0/0' from pg_replication_slots where slot_name = $1`, pg.Name)
 }
 
 func TestCloseMakesTheLastConfirmVisible(t *testing.T) {

@@ -52,6 +52,9 @@ func TestExtremeValuesComeBack(t *testing.T) {
 			}
 			s.exec(`DROP TABLE IF EXISTS v; CREATE TABLE v (v ` + c.typ + `)`)
 			for _, value := range c.values {
+				if major < 15 && strings.Contains(value, "2562047788:") {
+					continue // 14 cannot read more than 2^31 hours
+				}
 				s.exec(`TRUNCATE v`)
 				s.query(`INSERT INTO v VALUES ($1::text::`+c.typ+`)`, value)
 				names, types := s.columnTypes(&r, "v")

@@ -187,6 +187,15 @@ func negativeScale(major int) difference {
 	}}
 }
 
+// paddedLSN is how PostgreSQL 19 prints a pg_lsn. The captures are from an earlier release.
+func paddedLSN(major int) difference {
+	return difference{"public.nets", func(r *debeziumRow) {
+		if major >= 19 {
+			r.replace("lsn", "0/16B3748", "0/016B3748")
+		}
+	}}
+}
+
 var debeziumCaptures = []debeziumCapture{
 	{file: "default", partitions: 3, differ: []difference{preciseDiffers}},
 	{
@@ -293,7 +302,9 @@ func (d debeziumCapture) withoutSweeps(t *testing.T, records []rawRecord) []rawR
 }
 
 func (d debeziumCapture) compare(t *testing.T, theirs, ours []rawRecord) {
-	d.differ = slices.Concat(debeziumDiffers, d.differ, []difference{generatedColumn(d.major), negativeScale(d.major)})
+	d.differ = slices.Concat(debeziumDiffers, d.differ, []difference{
+		generatedColumn(d.major), negativeScale(d.major), paddedLSN(d.major),
+	})
 	want, got := d.byTable(t, theirs), d.byTable(t, ours)
 	tables := slices.Sorted(maps.Keys(want))
 	if diff := cmp.Diff(tables, slices.Sorted(maps.Keys(got))); diff != "" || len(tables) < 30 {

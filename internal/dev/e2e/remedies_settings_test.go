@@ -25,6 +25,9 @@ func TestPrintedServerSettingsEndTheirFindings(t *testing.T) {
 		u.pg.WaitValue("1d", "SHOW idle_replication_slot_timeout")
 		want++
 	}
+	if harness.DefaultMajor(t) >= 19 { // it needs no wal_level above replica
+		want--
+	}
 	statement := regexp.MustCompile(`(?m)(ALTER SYSTEM SET (\w+).*?)(, then .*)?$`)
 	applied := map[string]bool{}
 	for _, m := range statement.FindAllStringSubmatch(u.sh(3, "walrelay check -c c.yaml", "each standby server first"), -1) {
