@@ -31,7 +31,7 @@ type CatalogWatcher struct {
 	renewer    renewer
 	log        zerolog.Logger
 
-	waits      *atomic.Pointer[[]snapshot.Wait] // see Coordinator.waits
+	waits      *atomic.Pointer[sharedWaits]     // see Coordinator.waits
 	bounds     map[snapshot.Wait]checkpoint.XID // a wait is over when all lower xids have ended
 	listed     []snapshot.Table                 // by the last catalog poll
 	settled    bool
@@ -49,12 +49,13 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 		}
 		u.polled, u.aside = true, cw.selection.SetAside()
 	}
-	waits := *cw.waits.Load()
+	shared := cw.waits.Load()
+	waits := shared.all
 	maps.DeleteFunc(cw.bounds, func(w snapshot.Wait, _ checkpoint.XID) bool { return !slices.Contains(waits, w) })
 	if u.Visible, err = reads.Visible(ctx); err != nil {
 		return u, err
 	}
-	if u.Released, u.awaitRenewal, err = cw.checkWaits(ctx, reads, waits, u.Visible); err != nil {
+	if u.Released, u.awaitRenewal, err = cw.checkWaits(ctx, reads, shared, u.Visible); err != nil {
 		return u, err
 	}
 	if u.Renewal, err = cw.renewer.due(ctx, reads, u.Visible); err != nil {
@@ -100,10 +101,10 @@ func (cw *CatalogWatcher) Repeat(u *Update, poll checkpoint.CatalogPoll) {
 
 // checkWaits returns the waits whose transactions have all ended. They are released unless a new walsender is due.
 func (cw *CatalogWatcher) checkWaits(
-	ctx context.Context, db Catalog, waits []snapshot.Wait, visible snapshot.MVCC,
+	ctx context.Context, db Catalog, waits *sharedWaits, visible snapshot.MVCC,
 ) (released, awaitRenewal []snapshot.Wait, err error) {
 	var running []replication.RunningTransaction
-	for _, w := range waits {
+	for _, w := range waits.all {
 		switch bound, known := cw.bounds[w]; {
 		case !known:
 			// The bound must not be read earlier: the Merger remembers a table's changes only once the table waits.
@@ -111,7 +112,9 @@ func (cw *CatalogWatcher) checkWaits(
 				return nil, nil, err
 			}
 			cw.bounds[w] = bound
-			cw.renewer.tableWaits(w.OID, cw.partitions.IsRoot(w.OID), bound)
+			if !waits.keysOnly[w.OID] {
+				cw.renewer.tableWaits(w.OID, cw.partitions.IsRoot(w.OID), bound)
+			}
 		case visible.Xmin >= bound:
 			// A table that the stream introduced also waits for a catalog poll. Otherwise a partition that is
 			// attached during its read would go unnoticed.

@@ -80,7 +80,7 @@ type Coordinator struct {
 	parts
 	requests *plan.Requests
 	report   *plan.Reporter
-	waits    atomic.Pointer[[]snapshot.Wait] // for transactions to end; the CatalogWatcher reads them
+	waits    atomic.Pointer[sharedWaits] // the CatalogWatcher reads them
 	audit    *audit.Auditor
 
 	roster     roster

@@ -79,7 +79,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	g.scheduleReads(u.Requests, u.partitions, now)
 	g.audit.Step(now, u.polled)
 	if g.merger.Active() {
-		g.waits.Store(new(g.repairs.Admit(g.merger.Waiting()))) // with that of the audit
+		g.shareWaits() // with that of the audit
 	}
 	if newOutbox {
 		return ErrNewOutbox
@@ -101,5 +101,22 @@ func (g *Coordinator) scheduleReads(requests plan.RequestBatch, changes []partit
 		}
 	}
 	g.partitions.Update(changes, g.received, now)
-	g.waits.Store(new(g.repairs.Admit(g.merger.Waiting())))
+	g.shareWaits()
+}
+
+// sharedWaits are the reads that wait for transactions to end.
+type sharedWaits struct {
+	all []snapshot.Wait
+	// keysOnly has the tables of which only some keys are read, for the audit. Such a table was not added, so it needs no
+	// new walsender. A new session would forget the read, and its successor would ask for another.
+	keysOnly map[uint32]bool
+}
+
+// shareWaits passes the current waits to the CatalogWatcher.
+func (g *Coordinator) shareWaits() {
+	waits := &sharedWaits{all: g.repairs.Admit(g.merger.Waiting()), keysOnly: map[uint32]bool{}}
+	for _, w := range waits.all {
+		waits.keysOnly[w.OID] = g.merger.ReadsKeys(w.OID)
+	}
+	g.waits.Store(waits)
 }

@@ -399,12 +399,23 @@ func TestPartitionsPublishedUnderTheirOwnNames(t *testing.T) {
 // Rows that cannot be read on their own are reported, never silently omitted.
 func TestAttachedRowsThatAreNotRead(t *testing.T) {
 	t.Parallel()
+	attachRowsThatAreNotRead(t, harness.DefaultMajor(t))
+}
+
+// Its reads of partitioned tables wait for a new walsender. A repair's read would not outlast that.
+func TestAttachedRowsAreRepairedOnPostgreSQL14(t *testing.T) {
+	t.Parallel()
+	attachRowsThatAreNotRead(t, 14)
+}
+
+func attachRowsThatAreNotRead(t *testing.T, major int) {
 	b := newPartitionsFixture(t, `CREATE TABLE k (id int, v text) PARTITION BY RANGE (id); ALTER TABLE k REPLICA IDENTITY FULL;
 		CREATE TABLE k_1 PARTITION OF k FOR VALUES FROM (0) TO (10); INSERT INTO k VALUES (1, 'x');
 		CREATE TABLE k_2 (id int, v text); INSERT INTO k_2 VALUES (11, 'y');
 		CREATE TABLE ev (event_id uuid, at timestamptz, event_type text, aggregate_id text, payload json, PRIMARY KEY (event_id, at)) PARTITION BY RANGE (at);
 		CREATE TABLE ev_1 PARTITION OF ev FOR VALUES FROM ('2026-01-01') TO ('2026-02-01');
-		CREATE TABLE ev_2 (LIKE ev INCLUDING ALL); INSERT INTO ev_2 VALUES (gen_random_uuid(), '2026-02-02', 'made', 'a', '{}')`)
+		CREATE TABLE ev_2 (LIKE ev INCLUDING ALL); INSERT INTO ev_2 VALUES (gen_random_uuid(), '2026-02-02', 'made', 'a', '{}')`,
+		harness.Major(major))
 	b.set("source.tables", []string{"public.p", "public.looks", "public.k"})
 	b.set("source.keyless", "inserts")
 	b.set("outbox", []map[string]any{{"table": "public.ev", "topic": b.name + ".ev", "snapshot": "all"}})
