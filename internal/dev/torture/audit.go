@@ -88,7 +88,11 @@ func (w *world) damageTopic(d dice) {
 	if w.get("topics.create", "") == "false" {
 		w.createTopics(topic)
 	}
-	w.sql("SET LOCAL ROLE app; CREATE TABLE " + table + " (id int PRIMARY KEY, n int NOT NULL)")
+	create := "SET LOCAL ROLE app; CREATE TABLE " + table + " (id int PRIMARY KEY, n int NOT NULL)"
+	if !w.byLeaf && d.chance(50) {
+		create += fmt.Sprintf(" PARTITION BY RANGE (id); CREATE TABLE %s_p0 PARTITION OF %[1]s DEFAULT", table)
+	}
+	w.sql(create)
 	isEqual := func(since time.Time) func(audited) bool { return func(a audited) bool { return a.Equal.After(since) } }
 	w.awaitAuditOf(table, "compare", isEqual(time.Time{}))
 	w.sql("INSERT INTO " + table + " VALUES (1, 0), (2, 0), (3, 0)")
