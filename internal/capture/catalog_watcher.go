@@ -105,7 +105,10 @@ func (cw *CatalogWatcher) checkWaits(
 ) (released, awaitRenewal []snapshot.Wait, err error) {
 	var running []replication.RunningTransaction
 	for _, w := range waits.all {
+		listed := slices.ContainsFunc(cw.listed, func(t snapshot.Table) bool { return t.OID == w.OID })
 		switch bound, known := cw.bounds[w]; {
+		case !known && cw.renewer.forAttached && !listed && !cw.partitions.IsRoot(w.OID):
+			// Only a catalog poll shows whether it is partitioned, and so needs a new walsender.
 		case !known:
 			// The bound must not be read earlier: the Merger remembers a table's changes only once the table waits.
 			if bound, err = db.RunningBound(ctx); err != nil {
@@ -118,7 +121,6 @@ func (cw *CatalogWatcher) checkWaits(
 		case visible.Xmin >= bound:
 			// A table that the stream introduced also waits for a catalog poll. Otherwise a partition that is
 			// attached during its read would go unnoticed.
-			listed := slices.ContainsFunc(cw.listed, func(t snapshot.Table) bool { return t.OID == w.OID })
 			if listed && cw.renewer.bound == 0 {
 				released = append(released, w)
 				cw.renewer.renewed.Delete(w.OID)
