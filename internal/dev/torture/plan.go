@@ -247,6 +247,9 @@ func (p *plan) drawFormat() {
 		p.maybe(40, "format.schema-registry.subject", "record", "topic-record")
 		p.maybe(20, "format.schema-registry.compatibility", "NONE")
 		p.maybe(20, "format.schema-registry.on-incompatible", "set-aside", "dead-letter")
+		if p.get("dead-letter.on-error", "") == "stop" && p.get("format.schema-registry.on-incompatible", "") == "dead-letter" {
+			p.set("format.schema-registry.on-incompatible", nil) // they contradict each other
+		}
 	}
 	if p.polling {
 		return

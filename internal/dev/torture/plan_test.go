@@ -11,10 +11,13 @@ import (
 	"github.com/walrelay/walrelay/internal/config"
 )
 
-// drawnConfigs returns the files of enough worlds to have every key that is drawn at all.
-func drawnConfigs(t *testing.T) (files [][]byte) {
+// everyKey is a number of worlds that have every key that is drawn at all.
+const everyKey = 400
+
+// drawnConfigs returns the files of the first worlds.
+func drawnConfigs(t *testing.T, worlds uint64) (files [][]byte) {
 	t.Helper()
-	for seed := range uint64(400) {
+	for seed := range worlds {
 		p := drawPlan(spec{Seed: seed, Postgres: 18, Kafka: fakeKafka}, "shop")
 		p.connect("127.0.0.1:1", "127.0.0.1:2", []string{"127.0.0.1:1"}, "http://127.0.0.1:1")
 		file, err := json.Marshal(p.config)
@@ -27,7 +30,7 @@ func drawnConfigs(t *testing.T) (files [][]byte) {
 }
 
 func TestEveryDrawnConfigurationIsValid(t *testing.T) {
-	for seed, file := range drawnConfigs(t) {
+	for seed, file := range drawnConfigs(t, 3000) { // enough for rare pairs of keys
 		if _, err := config.Parse(file, os.LookupEnv, os.ReadFile); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
@@ -35,7 +38,7 @@ func TestEveryDrawnConfigurationIsValid(t *testing.T) {
 }
 
 func TestASeedGivesOneWorld(t *testing.T) {
-	if !reflect.DeepEqual(drawnConfigs(t), drawnConfigs(t)) {
+	if !reflect.DeepEqual(drawnConfigs(t, everyKey), drawnConfigs(t, everyKey)) {
 		t.Error("the same seeds gave other configurations")
 	}
 }
@@ -71,7 +74,7 @@ func TestEveryKeyIsDrawnOrListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	drawn := map[string]bool{}
-	for _, file := range drawnConfigs(t) {
+	for _, file := range drawnConfigs(t, everyKey) {
 		var value any
 		if err := json.Unmarshal(file, &value); err != nil {
 			t.Fatal(err)
