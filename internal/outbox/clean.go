@@ -182,8 +182,12 @@ func (t *Table) cleanable(olderThan time.Duration) (string, error) {
 	if at == "" {
 		return published, nil
 	}
-	return fmt.Sprintf("%s AND %s <= pg_catalog.now() - interval '%d microseconds'",
-		published, pgx.Identifier{at}.Sanitize(), olderThan.Microseconds()), nil
+	return fmt.Sprintf("%s AND %s <= %s", published, pgx.Identifier{at}.Sanitize(), agoSQL(olderThan)), nil
+}
+
+// agoSQL returns an expression for the time d ago. It is no literal, whose fields have only 32 bits on PostgreSQL 14.
+func agoSQL(d time.Duration) string {
+	return fmt.Sprintf("pg_catalog.now() - pg_catalog.make_interval(secs => %.6f)", d.Seconds())
 }
 
 // leaf is a table that holds rows itself: the table, or one of its partitions.
@@ -300,8 +304,8 @@ func (l *leaf) drop(ctx context.Context, conn *pgx.Conn, d dropRule) (dropped bo
 		return false, "it is not a time range with an upper bound, so it may still receive rows", nil
 	}
 	var past bool
-	err = conn.QueryRow(ctx, fmt.Sprintf("SELECT $1::text::%s <= pg_catalog.now() - interval '%d microseconds'",
-		l.columnType, d.olderThan.Microseconds()), l.upper).Scan(&past)
+	err = conn.QueryRow(ctx, fmt.Sprintf("SELECT $1::text::%s <= %s", l.columnType, agoSQL(d.olderThan)), l.upper).
+		Scan(&past)
 	if err != nil {
 		return false, "", fmt.Errorf("read the bounds of %s: %w", l.name, err)
 	}

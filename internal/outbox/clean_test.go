@@ -24,9 +24,9 @@ func TestWhichRowsAreCleaned(t *testing.T) {
 		want  string
 	}{
 		"published_at": {Table{Mark: "published_at", Published: markTime, Pending: `"published_at" IS NULL`, Created: "created_at"},
-			`NOT ("published_at" IS NULL) AND "published_at" <= pg_catalog.now() - interval '3600000000 microseconds'`},
+			`NOT ("published_at" IS NULL) AND "published_at" <= pg_catalog.now() - pg_catalog.make_interval(secs => 3600.000000)`},
 		"status": {Table{Mark: "status", Pending: `"status" IS DISTINCT FROM 1`, Created: "Created"},
-			`NOT ("status" IS DISTINCT FROM 1) AND "Created" <= pg_catalog.now() - interval '3600000000 microseconds'`},
+			`NOT ("status" IS DISTINCT FROM 1) AND "Created" <= pg_catalog.now() - pg_catalog.make_interval(secs => 3600.000000)`},
 	} {
 		if got, err := tt.table.cleanable(time.Hour); err != nil || got != tt.want {
 			t.Errorf("%s: %s, %v; want %s", name, got, err, tt.want)

@@ -30,9 +30,9 @@ const outboxSchema = `CREATE TABLE outbox (
   UNIQUE (aggregate_id, aggregate_seq))`
 
 // newOutboxScenario creates a scenario with an outbox table.
-func newOutboxScenario(t *testing.T, table, schema string) *scenario {
+func newOutboxScenario(t *testing.T, table, schema string, options ...harness.PGOption) *scenario {
 	t.Helper()
-	c := newScenario(t)
+	c := newScenario(t, options...)
 	c.pg.Exec(schema)
 	return c.set(yamlMap{"outbox": []yamlMap{{"table": table}}})
 }

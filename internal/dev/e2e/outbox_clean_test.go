@@ -104,7 +104,8 @@ func TestCleaningDropsOldPartitionsWhoseRowsAreAllPublished(t *testing.T) {
 		CREATE TABLE o_rest PARTITION OF outbox DEFAULT;
 		INSERT INTO outbox (event_type, payload, aggregate_seq, created_at, published_at) VALUES
 			('a', '{}', 1, '2020-01-05', '2020-01-06'), ('a', '{}', 2, '2020-02-05', '2020-02-06'), ('a', '{}', 3, '2020-02-07', NULL),
-			('a', '{}', 4, '2020-03-05', '2020-03-06'), ('a', '{}', 5, '3000-01-01', '2020-03-06')`)
+			('a', '{}', 4, '2020-03-05', '2020-03-06'), ('a', '{}', 5, '3000-01-01', '2020-03-06')`,
+		harness.Major(14)) // it cannot parse a large number in an interval
 	c.clean(0, []string{"--drop-partitions"}, "3 rows deleted, 1 partitions dropped: public.o_done", "public.o_open: it holds rows that are not published", "public.o_rest: it is not a time range")
 	if got := c.remainingSeqs(); got != "3" {
 		t.Errorf("left: %s", got)
