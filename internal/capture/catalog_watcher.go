@@ -34,6 +34,7 @@ type CatalogWatcher struct {
 	waits      *atomic.Pointer[sharedWaits]     // see Coordinator.waits
 	bounds     map[snapshot.Wait]checkpoint.XID // a wait is over when all lower xids have ended
 	listed     []snapshot.Table                 // by the last catalog poll
+	listedOIDs []uint32                         // the same, sorted
 	settled    bool
 	waitLogged bool
 }
@@ -80,7 +81,7 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 		}
 		cw.settled = u.members.Unchanged() && len(u.partitions) == 0 && (cw.partitions.Settled() || len(u.tables) == 0) &&
 			slices.Equal(plan.OIDs(cw.listed), plan.OIDs(u.tables))
-		cw.listed = u.tables
+		cw.listed, cw.listedOIDs = u.tables, slices.Sorted(slices.Values(plan.OIDs(u.tables)))
 	}
 	if cw.renewer.bound > bound { // the Renewal is too early for a partition that this poll has found
 		u.Renewal = Renewal{}
@@ -105,7 +106,7 @@ func (cw *CatalogWatcher) checkWaits(
 ) (released, awaitRenewal []snapshot.Wait, err error) {
 	var running []replication.RunningTransaction
 	for _, w := range waits.all {
-		listed := slices.ContainsFunc(cw.listed, func(t snapshot.Table) bool { return t.OID == w.OID })
+		_, listed := slices.BinarySearch(cw.listedOIDs, w.OID)
 		switch bound, known := cw.bounds[w]; {
 		case !known && cw.renewer.forAttached && !listed && !cw.partitions.IsRoot(w.OID):
 			// Only a catalog poll shows whether it is partitioned, and so needs a new walsender.

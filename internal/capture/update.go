@@ -25,7 +25,7 @@ type Update struct {
 	Swept    func() // finishes a sweep.Job
 
 	awaitRenewal []snapshot.Wait // waits that lack only a new walsender
-	noRenewal    bool            // an earlier Renewal is too early for what was found since; another will follow
+	noRenewal    bool            // none is requested, so an earlier Renewal no longer holds
 
 	polled     bool // the remaining fields are the result of a catalog poll
 	tables     []snapshot.Table
