@@ -101,7 +101,8 @@ func TestLostCheckpointsAreRefusedAndTheRemedyRepeatsNothing(t *testing.T) {
 // The captured tables are quiet while others write, so no delivered transaction shows the restore.
 func TestCommitsAfterARestoreAreNotSkippedWhereTheStreamWasIdle(t *testing.T) {
 	t.Parallel()
-	c := newScenario(t, harness.Dedicated())
+	// PostgreSQL 14 sends the others' transactions, though empty. So its stream is not idle.
+	c := newScenario(t, harness.Dedicated(), harness.Major(max(15, harness.DefaultMajor(t))))
 	c.set(yamlMap{"source": yamlMap{"tables": []string{"public.t"}}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()

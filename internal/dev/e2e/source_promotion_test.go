@@ -21,7 +21,7 @@ func insertIDs(pg *harness.PG, first, last int) {
 
 func TestAStandbyThatIsPromotedWhileItIsTheSource(t *testing.T) {
 	t.Parallel()
-	primary := harness.Postgres(t, harness.Dedicated())
+	primary := harness.Postgres(t, harness.Dedicated(), harness.Major(max(16, harness.DefaultMajor(t))))
 	primary.Exec(`CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION cdc FOR TABLE t`)
 	standby := primary.Standby(nil)
 	b := newFixtureOn(t, standby, harness.Kafka(t))
