@@ -144,7 +144,7 @@ func inspect(ctx context.Context, conn *pgx.Conn, f func(tx pgx.Tx) error) error
 // PartBounds describes a partition whose rows may have to be read.
 type PartBounds struct {
 	// Rows means that its file has pages, so it may have rows. On PostgreSQL 14 it is also set for an empty partition
-	// that was written or truncated, because the walsender may skip its later rows.
+	// that was written or truncated, because the walsender may have skipped rows that are gone again.
 	Rows bool
 	// Condition is the partition's constraint in SQL, its ancestors' included; empty if
 	// there is none.

@@ -63,8 +63,10 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 		return u, err
 	}
 	bound := cw.renewer.bound
-	if len(waits) == 0 && cw.waitLogged {
-		cw.reportWaiting(nil)
+	if len(waits) == 0 {
+		if err = cw.reportDeferred(ctx, reads, u.Visible); err != nil {
+			return u, err
+		}
 	}
 	if catalog {
 		// The watchers come last, because they report each change only once.
@@ -136,6 +138,18 @@ func (cw *CatalogWatcher) checkWaits(
 		}
 	}
 	return released, awaitRenewal, nil
+}
+
+// reportDeferred reports the transactions that delay a new walsender, and with it a change of partitions.
+func (cw *CatalogWatcher) reportDeferred(ctx context.Context, db Catalog, visible snapshot.MVCC) (err error) {
+	var running []replication.RunningTransaction
+	if len(cw.renewer.trees) > 0 && visible.Xmin < cw.renewer.bound {
+		_, _, running, err = db.HorizonReached(ctx, cw.renewer.bound)
+	}
+	if len(running) > 0 || cw.waitLogged {
+		cw.reportWaiting(running)
+	}
+	return err
 }
 
 func (cw *CatalogWatcher) reportWaiting(running []replication.RunningTransaction) {

@@ -64,13 +64,13 @@ func (r *roster) releaseBeforeRenewal(waits []snapshot.Wait, received checkpoint
 // same stale state.
 type renewer struct {
 	needed bool
-	// forAttached means that a partition needs one too, if it was written before it was attached.
+	// forAttached means that a partition that is attached or detached needs one too.
 	forAttached bool
 	renewed     *renewedTables
 
 	bound     checkpoint.XID // those transactions have lower xids; 0 if no table was added
 	tables    []uint32
-	trees     map[uint32]checkpoint.Tree // of the tables that have got a partition, by root
+	trees     map[uint32]checkpoint.Tree // of the tables whose changes are deferred, by root
 	requested bool
 }
 
@@ -90,17 +90,21 @@ func (r *renewer) tablesAdded(ctx context.Context, db Catalog) error {
 	return r.request(ctx, db)
 }
 
-// partitionsChanged records partitions that were attached with rows, whether or not they will be read.
+// partitionsChanged asks for a new walsender if a partition was attached or detached, and defers that change and the
+// table's later ones. The checkpoint keeps the old tree, so every session finds them again, also after a kill. Only
+// one whose walsender is new enough acts on them, and it sees what the old walsender has skipped.
 func (r *renewer) partitionsChanged(ctx context.Context, db Catalog, changes []partitions.Change) error {
-	for _, c := range changes {
-		if !r.forAttached || !c.AttachesRows() || r.renewed.covers(c) {
-			continue
+	for i, c := range changes {
+		_, deferred := r.trees[c.Root]
+		if r.forAttached && c.Moves && !r.renewed.covers(c) {
+			if err := r.request(ctx, db); err != nil {
+				return err
+			}
+			deferred = true
 		}
-		if err := r.request(ctx, db); err != nil {
-			return err
+		if deferred {
+			r.trees[c.Root], changes[i].Deferred = c.Tree, true
 		}
-		r.trees[c.Root] = c.Tree
-		r.renewed.Delete(c.Root) // its waiting read may absorb the change, which no later session then finds
 	}
 	return nil
 }
@@ -127,15 +131,14 @@ func (r *renewer) due(ctx context.Context, db Catalog, visible snapshot.MVCC) (R
 // start, even across later renewals. Otherwise each waiting table would ask for yet another walsender.
 type renewedTables struct {
 	sync.Map
-	// trees has the partitions of each table as they were before the last renewal. Every session finds an attachment
-	// again until its read is scheduled, which may have to wait for another read.
+	// trees has the partitions of each table as they were before the last renewal.
 	trees sync.Map
 }
 
 // covers reports whether a new walsender was started after a change.
 func (r *renewedTables) covers(c partitions.Change) bool {
 	tree, ok := r.trees.Load(c.Root)
-	return ok && maps.Equal(tree.(checkpoint.Tree), c.Tree)
+	return ok && maps.EqualFunc(tree.(checkpoint.Tree), c.Tree, func(a, b checkpoint.Part) bool { return a.Link == b.Link })
 }
 
 func (r *renewedTables) contains(oid uint32) bool {

@@ -23,9 +23,9 @@ import (
 // A tree enters the checkpoint only after all work for its change is scheduled, in the same Kafka transaction as the
 // read request. If the process dies before that, the next start finds the same change again.
 type Tracker struct {
-	// SkipsAttached is set on PostgreSQL 14. Its walsender remembers that a table is not published once it has decoded
-	// a change of it, and ATTACH PARTITION does not make it forget. The partition's changes are then missing from the
-	// stream until a new walsender starts.
+	// SkipsAttached is set on PostgreSQL 14. Once its walsender has decoded a change of a table, it remembers whether
+	// that is published, and as which root. ATTACH and DETACH do not make it forget. So the stream lacks the changes
+	// of an attached partition, and has those of a detached one, until a new walsender starts.
 	SkipsAttached bool
 	// CompareOutbox must be set. It has an outbox compared with its topics, and calls ReportUnsent unless each row has
 	// its event. The catalog does not show whether a partition's rows are older than its attachment.
@@ -38,6 +38,7 @@ type Tracker struct {
 	known    map[uint32]checkpoint.Tree         // by root OID, as of the next checkpoint
 	next     map[uint32]checkpoint.Tree         // trees that wait for attached or files
 	attached map[uint32]map[uint32]attachedPart // partitions whose read is not scheduled yet
+	deferred map[uint32]bool                    // roots whose next tree this session does not store
 	files    []Change                           // changes with new files that are not checked yet
 	dirty    map[uint32]bool
 }
@@ -50,7 +51,7 @@ func NewTracker(known map[uint32]checkpoint.Tree, s *plan.Schedule, mark MarkSta
 	p := &Tracker{
 		schedule: s, mark: mark, log: log,
 		known: map[uint32]checkpoint.Tree{}, next: map[uint32]checkpoint.Tree{},
-		attached: map[uint32]map[uint32]attachedPart{}, dirty: map[uint32]bool{},
+		attached: map[uint32]map[uint32]attachedPart{}, deferred: map[uint32]bool{}, dirty: map[uint32]bool{},
 	}
 	maps.Copy(p.known, known)
 	return p
@@ -71,7 +72,8 @@ func (p *Tracker) Update(changes []Change, received checkpoint.LSN, now time.Tim
 		}
 	}
 	for root, tree := range p.next {
-		if p.attached[root] == nil && !slices.ContainsFunc(p.files, func(c Change) bool { return c.Root == root }) {
+		if !p.deferred[root] && p.attached[root] == nil &&
+			!slices.ContainsFunc(p.files, func(c Change) bool { return c.Root == root }) {
 			p.store(root, tree)
 		}
 	}
@@ -79,6 +81,13 @@ func (p *Tracker) Update(changes []Change, received checkpoint.LSN, now time.Tim
 
 func (p *Tracker) add(c Change) {
 	p.next[c.Root] = c.Tree
+	if c.Deferred {
+		// The next session finds it again, and the attachments that still wait for their read. But it cannot tell
+		// what happened to a partition that the stored tree lacks.
+		p.deferred[c.Root] = true
+		delete(p.attached, c.Root)
+		c = c.notIn(p.known[c.Root])
+	}
 	for oid, part := range c.attached {
 		if p.attached[c.Root] == nil {
 			p.attached[c.Root] = map[uint32]attachedPart{}
@@ -138,8 +147,7 @@ func (p *Tracker) readAttached(root uint32, parts map[uint32]attachedPart, now t
 	facts := policy.Facts{Wanted: p.schedule.Wanted(t), Partial: !t.Outbox && !t.Whole && !s.Whole}
 	switch reads := policy.Decide(policy.Attached, facts).Reads(); {
 	case facts.Wanted && !t.Outbox && s.State == checkpoint.TableWaiting && readsAllRows(s),
-		reads && s.State == checkpoint.TablePending && s.Began.IsZero() && readsAllRows(s) &&
-			!p.SkipsAttached: // only a read that still waits comes after the new walsender
+		reads && s.State == checkpoint.TablePending && s.Began.IsZero() && readsAllRows(s):
 		// The scheduled read has not started and will include these rows.
 	case !reads:
 		p.reportUnread(t, names, log)
@@ -160,7 +168,7 @@ func (p *Tracker) reportUnread(t snapshot.Table, names string, log zerolog.Logge
 		log.Warn().Msg("partition with rows was attached; its rows are not sent because snapshots of the table are off")
 	case t.Outbox && !p.SkipsAttached:
 		p.CompareOutbox(t, names)
-	case t.Outbox: // events can be skipped after a comparison, too
+	case t.Outbox: // a comparison does not find skipped events whose rows are gone
 		p.ReportUnsent(t, names)
 	case !wanted:
 		p.warnf(t, causeAttached, names, "was attached to %s: PostgreSQL 14 may have left out its first changes; "+
@@ -268,6 +276,7 @@ func (p *Tracker) Changing(root uint32) bool {
 func (p *Tracker) Remove(root uint32) {
 	delete(p.next, root)
 	delete(p.attached, root)
+	delete(p.deferred, root)
 	if p.known[root] != nil {
 		delete(p.known, root)
 		p.dirty[root] = true
@@ -290,7 +299,7 @@ func (p *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
 func (p *Tracker) Dirty() bool { return len(p.dirty) > 0 }
 
 // Finished reports whether all work is done and stored in a checkpoint.
-func (p *Tracker) Finished() bool { return !p.Dirty() && len(p.attached) == 0 && len(p.files) == 0 }
+func (p *Tracker) Finished() bool { return !p.Dirty() && len(p.next) == 0 && len(p.files) == 0 }
 
 // summarize joins the first few names for a message.
 func summarize(names []string) string { return wording.List(names, 5) }

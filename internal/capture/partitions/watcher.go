@@ -23,6 +23,10 @@ type Watcher struct {
 type Change struct {
 	Root uint32
 	Tree checkpoint.Tree
+	// Moves means that a leaf was attached, even an empty one, or detached.
+	Moves bool
+	// Deferred is set by the caller. It leaves the change to a later session, which finds it again.
+	Deferred bool
 
 	// ownRows means that Root is a partition that is published under its own name, and was attached again with rows.
 	// Its member shows that too, and causes a repair. So the remaining fields are empty.
@@ -37,6 +41,22 @@ type Change struct {
 
 // AttachesRows reports whether a partition with rows was attached.
 func (c Change) AttachesRows() bool { return len(c.attached) > 0 || c.ownRows }
+
+// notIn returns the losses of those partitions that a tree does not have as leaves.
+func (c Change) notIn(tree checkpoint.Tree) Change {
+	leaves := map[string]bool{}
+	for _, part := range tree {
+		leaves[part.Name] = leaves[part.Name] || part.File != 0
+	}
+	rest := Change{Root: c.Root, Tree: c.Tree, walEnd: c.walEnd}
+	for _, l := range c.lost {
+		if names := slices.DeleteFunc(slices.Clone(l.names), func(name string) bool { return leaves[name] }); len(names) > 0 {
+			rest.lost = append(rest.lost, loss{l.cause, names})
+		}
+	}
+	rest.files = slices.DeleteFunc(slices.Clone(c.files), func(f newFile) bool { return tree[f.oid].File != 0 })
+	return rest
+}
 
 // IsRoot reports whether a table is a partitioned one that was polled.
 func (w *Watcher) IsRoot(oid uint32) bool {
@@ -145,11 +165,15 @@ func (w *Watcher) compare(ctx context.Context, db Catalog, t replication.Partiti
 	if sameTree(old, d.tree) {
 		return nil, nil
 	}
+	c.Moves = len(d.attached) > 0
+	for oid := range d.gone {
+		c.Moves = c.Moves || d.tree[oid].Detached
+	}
 	if err := c.findAttached(ctx, db, d); err != nil {
 		return nil, err
 	}
 	if _, ownName := d.tree[t.Root]; ownName {
-		return &Change{Root: t.Root, Tree: d.tree, ownRows: len(c.attached) > 0}, nil
+		return &Change{Root: t.Root, Tree: d.tree, Moves: c.Moves, ownRows: len(c.attached) > 0}, nil
 	}
 	if len(d.gone)+len(d.reattached)+len(d.files) == 0 {
 		return c, nil

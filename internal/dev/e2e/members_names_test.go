@@ -61,16 +61,16 @@ func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 	}
 }
 
-// PostgreSQL 14 keeps skipping a table once it has decoded any change of it, even a truncate.
+// PostgreSQL 14 keeps skipping a table once it has decoded any change of it, even a truncate. That leaves no trace
+// in the transaction that has created the table.
 func TestAPartitionThatWasEmptiedBeforeItWasAttachedIsStreamed(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
-		CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (10) TO (20); INSERT INTO p VALUES (10);
-		CREATE TABLE spare (id int PRIMARY KEY); INSERT INTO spare VALUES (1)`, harness.Major(14))
+		CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (10) TO (20); INSERT INTO p VALUES (10)`, harness.Major(14))
 	b.set("source.tables", []string{"public.p"})
 	p := b.stream()
 	b.waitTable(p, "public.p", allRows)
-	b.pg.Exec("TRUNCATE spare")
+	b.pg.Exec("CREATE TABLE spare (id int PRIMARY KEY); TRUNCATE spare")
 	b.pg.Exec("ALTER TABLE p ATTACH PARTITION spare FOR VALUES FROM (0) TO (10)")
 	harness.WaitFor(t, "a poll to find the empty partition", longTimeout, func() (bool, error) {
 		for _, r := range b.kafka.Committed(t, b.checkpointTopic()) {

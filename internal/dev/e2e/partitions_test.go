@@ -351,19 +351,25 @@ func TestTheReadOfAnAttachedPartitionOutlivesAKill(t *testing.T) {
 	open := b.session()
 	b.mustExec(open, "BEGIN; SELECT pg_current_xact_id()")
 	b.exec(partsAttach)
-	p.WaitLog(snapshotTimeout, exactMessage(partsAttached))
 	p.WaitLog(snapshotTimeout, harness.Field("message", logmsg.SnapshotWaits))
-	harness.WaitFor(t, "a checkpoint with the pending read", longTimeout, func() (bool, error) {
-		return b.progress("public.p") != checkpoint.TableDone, nil
-	})
+	deferred := harness.DefaultMajor(t) == 14 // it schedules the read only after the wait, with a new walsender
+	if !deferred {
+		p.WaitLog(snapshotTimeout, exactMessage(partsAttached))
+		harness.WaitFor(t, "a checkpoint with the pending read", longTimeout, func() (bool, error) {
+			return b.progress("public.p") != checkpoint.TableDone, nil
+		})
+	}
 	p.Kill()
 	b.exec("UPDATE p SET v = 'changed' WHERE id = 8")
 	p = b.stream()
 	b.mustExec(open, "COMMIT")
+	p.WaitLog(snapshotTimeout, exactMessage("table read"))
 	b.waitTable(p, "public.p", allRows)
 	log := b.expectTopicMatchesP(p)
 	b.wantOps(log, "p", 9, 9, "r")
-	b.wantRead(p) // the previous instance logged it
+	if !deferred {
+		b.wantRead(p) // the previous instance logged it
+	}
 }
 
 // With publish_via_partition_root off each leaf is a table of its own.

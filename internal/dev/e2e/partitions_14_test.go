@@ -1,0 +1,61 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+// The first walsender after the kill still decodes the truncate, and so skips the partition. The partition is unused
+// until the second one starts, so nothing is missing and nothing is reported.
+func TestAKillDoesNotCancelTheNewWalsenderForAnAttachedPartition(t *testing.T) {
+	t.Parallel()
+	c := newOutboxScenario(t, "public.outbox", `CREATE TABLE outbox (event_id uuid, aggregate_id text,
+			aggregate_seq bigint, event_type text, payload jsonb, PRIMARY KEY (event_id, aggregate_seq))
+			PARTITION BY RANGE (aggregate_seq);
+		CREATE TABLE o1 PARTITION OF outbox FOR VALUES FROM (0) TO (10)`, harness.Major(14))
+	c.catchUp()
+	c.pg.Exec("CREATE TABLE o2 (LIKE outbox INCLUDING ALL); TRUNCATE o2")
+	c.pg.Exec("ALTER TABLE outbox ATTACH PARTITION o2 FOR VALUES FROM (10) TO (20);" + c.insertEvent("a", 1))
+	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, 1))
+	c.waitKilled()
+	c.waitSlotReleased()
+
+	c.start()
+	harness.WaitFor(t, "the checkpoint to have the partition", longTimeout, func() (bool, error) {
+		for _, tree := range c.checkpoint().Trees {
+			return len(tree) == 2, nil
+		}
+		return false, nil
+	})
+	c.pg.Exec(c.insertEvent("a", 11))
+	if ids := c.deliveredIDs(); len(ids) != 2 {
+		t.Errorf("events %v, want 2", ids)
+	}
+	if log := c.proc.Stderr(); strings.Contains(log, "was attached to an outbox") {
+		t.Errorf("a false warning: %s", log)
+	}
+}
+
+func TestADetachedPartitionIsNotSentAsItsRootAfterTheWarning(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Major(14)).set(yamlMap{"source": yamlMap{"tables": []string{"public.p"}}})
+	c.pg.Exec(`CREATE TABLE p (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
+		CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (10)`)
+	c.catchUp()
+	c.start()
+	c.pg.Exec("INSERT INTO p VALUES (1, 'current')")
+	c.pg.Exec("ALTER TABLE p DETACH PARTITION p1")
+	c.proc.WaitLog(longTimeout, exactMessage(logmsg.PartitionRowsLost))
+	c.pg.Exec("INSERT INTO p1 VALUES (2, 'archived')")
+	var values []string
+	for _, r := range c.topic(c.deliveredLog(), c.name+".public.p") {
+		values = append(values, string(r.Value))
+	}
+	if len(values) != 1 || !strings.Contains(values[0], "current") {
+		t.Errorf("records: %q", values)
+	}
+}
