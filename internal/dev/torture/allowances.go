@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -63,12 +64,15 @@ func (w *world) losesName(t *table) {
 // mayLackKeys records that rows without a key may reach the topic. Only a truncate removes them, if one may be sent.
 func (w *world) mayLackKeys(t *table) {
 	w.allow(t, oracle.RowsWithoutKey)
-	if w.debezium() {
+	// See docs/reference/formats.md#kafka-connect-sinks.
+	forConnect := w.format.Value != "json" && w.get("format.kafka-connect", "") != "never" &&
+		(!w.format.Envelope || w.compacts() && w.get("format.key", "") == w.format.Value)
+	if w.debezium() || forConnect {
 		w.allow(t, oracle.TruncateRuledOut)
 	}
 	truncates := w.get("format.debezium.truncates", "")
 	twoPartitions := w.get("topics.create", "") == "false" // see createTopics
-	t.staysStale = w.debezium() && (truncates == "" || truncates == "ordered" && twoPartitions)
+	t.staysStale = forConnect || w.debezium() && (truncates == "" || truncates == "ordered" && twoPartitions)
 }
 
 // mayBeSetAside allows for a source.hold that is shorter than a fault. Nor is a table with a gap waited for.
@@ -113,13 +117,32 @@ func (w *world) closeAllowances() (busy []string) {
 	for _, t := range w.tables {
 		marks, done := t.stateIn(cp)
 		aside := slices.ContainsFunc(s.SetAside, func(a struct{ Table, Reason string }) bool { return t.isNamed(a.Table) })
-		if !t.repair.polled(cp.LastPoll) || !done || aside || s.Phase == "" {
+		if !t.repair.polled(cp.LastPoll) || !done || aside || s.Phase == "" || !w.knowsPartitions(cp, t) {
 			busy = append(busy, t.Name)
 			continue
 		}
 		w.quietly(func() { w.end(t, w.stamp(), func(l oracle.Limit) bool { return !outlasts(l, marks) }) })
 	}
 	return busy
+}
+
+// knowsPartitions reports whether the checkpoint has a table's partitions and their files. On PostgreSQL 14 a change
+// waits for a new walsender, which takes longer than a poll.
+func (w *world) knowsPartitions(cp checkpoint.Checkpoint, t *table) bool {
+	if t.shape != partitioned || w.byLeaf || w.major > 14 {
+		return true
+	}
+	stored, actual := map[int64]int64{}, map[int64]int64{}
+	for oid, part := range cp.Trees[cp.Members[t.Name].OID] {
+		if !part.Detached {
+			stored[int64(oid)] = int64(part.File)
+		}
+	}
+	const sql = "SELECT oid, relfilenode FROM pg_partition_tree('@') JOIN pg_class ON oid = relid WHERE level > 0"
+	for _, r := range w.sql(t.expand(sql)) {
+		actual[atoi(r[0])] = atoi(r[1])
+	}
+	return maps.Equal(stored, actual)
 }
 
 // closeOutboxGap closes the allowance of an outbox that is published again, once its missed events are marked.

@@ -26,7 +26,8 @@ type brokers interface {
 
 // brokerFault is a fault of a whole cluster. One runs at a time.
 type brokerFault struct {
-	Name string
+	Name   string
+	Weight int
 	// Do injects the fault, undoes it, and returns when the cluster is whole again. struck is false if it hit
 	// nothing. An error is a failure of the program, not a finding.
 	Do func(ctx context.Context, rng *rand.Rand, v victim) (struck bool, err error)

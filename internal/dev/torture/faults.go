@@ -27,8 +27,12 @@ type action struct {
 
 func streams(p *plan) bool { return !p.polling }
 
-// clusterWeight lets each fault of real brokers strike about once in a world, because a long run has few such worlds.
-const clusterWeight = 14
+// A long run has few worlds on real brokers, and fewer on three nodes. So each of their faults strikes about once in a
+// world, and one that needs three nodes twice.
+const (
+	clusterWeight   = 14
+	threeNodeWeight = 26
+)
 
 // faults returns the kinds that are possible on the rig's brokers.
 func (r *rig) faults() []fault {
@@ -39,7 +43,7 @@ func (r *rig) faults() []fault {
 		return append(all, fakeBrokerFaults()...)
 	}
 	for _, f := range r.cluster.Faults() {
-		all = append(all, fault{name: f.Name, weight: clusterWeight, do: func(w *world, d dice) bool {
+		all = append(all, fault{name: f.Name, weight: f.Weight, do: func(w *world, d dice) bool {
 			return w.disturbCluster(d, f)
 		}})
 	}

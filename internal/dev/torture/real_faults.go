@@ -15,16 +15,16 @@ import (
 // Faults implements brokers. Most of them stall every world on the cluster.
 func (r *realBrokers) Faults() []brokerFault {
 	faults := []brokerFault{
-		{Name: "broker-kill", Do: r.restartAfter(r.cluster.Kill)},
-		{Name: "broker-pause", Do: r.pause},
-		{Name: "quota", Do: r.quota},
-		{Name: "broker-acl", Do: r.deny},
+		{Name: "broker-kill", Weight: clusterWeight, Do: r.restartAfter(r.cluster.Kill)},
+		{Name: "broker-pause", Weight: clusterWeight, Do: r.pause},
+		{Name: "quota", Weight: clusterWeight, Do: r.quota},
+		{Name: "broker-acl", Weight: clusterWeight, Do: r.deny},
 	}
 	if r.nodes > 1 {
-		faults = append(faults, brokerFault{Name: "broker-stop", Do: r.restartAfter(r.cluster.Stop)})
+		faults = append(faults, brokerFault{Name: "broker-stop", Weight: threeNodeWeight, Do: r.restartAfter(r.cluster.Stop)})
 	}
 	if r.isolated {
-		faults = append(faults, brokerFault{Name: "broker-partition", Do: r.partition})
+		faults = append(faults, brokerFault{Name: "broker-partition", Weight: threeNodeWeight, Do: r.partition})
 	}
 	return faults
 }
