@@ -188,7 +188,15 @@ func TestALostDeleteIsFoundAlthoughTheTopicFolds(t *testing.T) {
 
 func TestOnlyASkippedOperationLeavesARow(t *testing.T) {
 	loseDelete := func(s *story) { s.miss(func() { s.remove('d', 3) }) }
+	readWithoutKey := func(s *story) {
+		s.under(AutomaticRead, func() {
+			s.table.Keyless = true
+			s.read()
+			s.table.Keyless = false
+		})
+	}
 	judgeTales(t, func(t *Table) { t.Skipped = "t" }, []tale{
+		{"a read while the key was dropped", "[]", func(s *story) { s.under(RowsWithoutKey, func() { readWithoutKey(s) }) }},
 		{"a truncated row", "[]", func(s *story) { s.remove('t', 3) }},
 		{"a lost delete", "[fold lost]", loseDelete},
 		{"a delete in a gap, which no sweep follows", "[]", func(s *story) { s.under(Gap, func() { loseDelete(s) }) }},

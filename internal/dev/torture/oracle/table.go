@@ -253,7 +253,9 @@ func (j *judge) kept(t *Table, it item) bool {
 	}
 	// No repair removes anything, so what the stream could not remove stays too.
 	unswept := op == 'x' || ended && t.allows(omits, at(end.Ver)) ||
-		it.Key == nil && covered(t.Allowances, RowsWithoutKey, it.row.Ver)
+		it.Key == nil && slices.ContainsFunc(t.Allowances, func(a Allowance) bool {
+			return a.Limit == RowsWithoutKey && a.covers(it.sent)
+		})
 	return unswept || strings.IndexByte(t.Skipped, op) >= 0
 }
 
@@ -268,6 +270,8 @@ func (j *judge) compare(t *Table, folded []item) (found []difference) {
 			want[row.Ver] = row
 		}
 	}
+	// If a row is there with a key and without, the latter is the extra one.
+	slices.SortFunc(folded, func(a, b item) int { return cmp.Compare(len(b.Key), len(a.Key)) })
 	for _, it := range folded {
 		row, ok := want[it.row.Ver]
 		delete(want, it.row.Ver)
