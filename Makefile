@@ -45,6 +45,8 @@ build: check-go ## build the static binary bin/walrelay
 demo: build ## run the demo: a shop, PostgreSQL, Kafka and the connector, all temporary
 	./bin/walrelay demo
 
+# The tests that run on real Kafka are not repeated on kfake.
+test: e2e_skip = $$($(has_java) && echo "-skip ^($$($(kafka_tests)))$$")
 test: e2e real-kafka ## run the tests that every change must pass
 
 unit: check-go ## run the tests that need no server (go test -short)
@@ -56,7 +58,7 @@ core: check-go ## check a change in the relay quickly: unit tests, and delivery 
 	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) ./internal/dev/e2e -run '$(core_tests)'
 
 e2e: check-go ## run all tests, with real PostgreSQL (downloaded once) and kfake; WALRELAY_TEST_PG=all for every version
-	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./...
+	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) $(e2e_skip) ./...
 
 recordings: check-go ## record the cases in cmd/walrelay/testdata/records from real PostgreSQL; CASE=name for one
 	go test -count 1 ./cmd/walrelay -run 'TestRecordsLive//$(CASE)' -record

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -22,6 +23,7 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 	}
+	debug.SetGCPercent(300) // kfake and the clients that read topics make much garbage; connectors do not inherit this
 	harness.EnableBackgroundWAL()
 	os.Exit(harness.Main(m))
 }

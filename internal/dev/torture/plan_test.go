@@ -30,7 +30,11 @@ func drawnConfigs(t *testing.T, worlds uint64) (files [][]byte) {
 }
 
 func TestEveryDrawnConfigurationIsValid(t *testing.T) {
-	for seed, file := range drawnConfigs(t, 3000) { // enough for rare pairs of keys
+	worlds := uint64(3000) // enough for rare pairs of keys
+	if testing.Short() {
+		worlds = everyKey
+	}
+	for seed, file := range drawnConfigs(t, worlds) {
 		if _, err := config.Parse(file, os.LookupEnv, os.ReadFile); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
