@@ -116,8 +116,7 @@ func (w *world) closeAllowances() (busy []string) {
 	_, s, _ := w.leader()
 	for _, t := range w.tables {
 		marks, done := t.stateIn(cp)
-		aside := slices.ContainsFunc(s.SetAside, func(a struct{ Table, Reason string }) bool { return t.isNamed(a.Table) })
-		if !t.repair.polled(cp.LastPoll) || !done || aside || s.Phase == "" || !w.knowsPartitions(cp, t) {
+		if !t.repair.polled(cp.LastPoll) || !done || s.setsAside(t) || s.Phase == "" || !w.knowsPartitions(cp, t) {
 			busy = append(busy, t.Name)
 			continue
 		}
@@ -201,6 +200,10 @@ func (r *repairWatch) polled(last checkpoint.CatalogPoll) bool {
 		r.polls, r.after = r.polls-1, time.Now()
 	}
 	return r.polls == 0
+}
+
+func (s status) setsAside(t *table) bool {
+	return slices.ContainsFunc(s.SetAside, func(a struct{ Table, Reason string }) bool { return t.isNamed(a.Table) })
 }
 
 func (t *table) isNamed(name string) bool { return name == t.Name || slices.Contains(t.Leaves, name) }

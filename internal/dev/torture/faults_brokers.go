@@ -130,6 +130,11 @@ func (w *world) deny(d dice, acl *kadm.ACLBuilder) (struck bool) {
 
 func denyTopic(w *world, d dice) bool {
 	t := pick(d, w.tables[1:]...)
+	cp, _, err := w.kafka.store.Peek(w.ctx)
+	w.must(err)
+	if _, polled := cp.Members[t.Name]; t.late && !polled {
+		w.gap(t) // a new table is not waited for
+	}
 	for _, other := range w.tables {
 		if other.Topics[0] == t.Topics[0] {
 			w.mayBeSetAside(other)
