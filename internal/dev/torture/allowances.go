@@ -64,15 +64,16 @@ func (w *world) losesName(t *table) {
 // mayLackKeys records that rows without a key may reach the topic. Only a truncate removes them, if one may be sent.
 func (w *world) mayLackKeys(t *table) {
 	w.allow(t, oracle.RowsWithoutKey)
-	// See docs/reference/formats.md#kafka-connect-sinks.
+	// See docs/reference/formats.md#kafka-connect-sinks, and docs/scale-out.md#what-a-shared-topic-changes.
 	forConnect := w.format.Value != "json" && w.get("format.kafka-connect", "") != "never" &&
 		(!w.format.Envelope || w.compacts() && w.get("format.key", "") == w.format.Value)
-	if w.debezium() || forConnect {
+	never := forConnect || w.get("topics.shared", "") != ""
+	if w.debezium() || never {
 		w.allow(t, oracle.TruncateRuledOut)
 	}
 	truncates := w.get("format.debezium.truncates", "")
 	twoPartitions := w.get("topics.create", "") == "false" // see createTopics
-	t.staysStale = forConnect || w.debezium() && (truncates == "" || truncates == "ordered" && twoPartitions)
+	t.staysStale = never || w.debezium() && (truncates == "" || truncates == "ordered" && twoPartitions)
 }
 
 // mayBeSetAside allows for a source.hold that is shorter than a fault. Nor is a table with a gap waited for.
