@@ -208,6 +208,22 @@ func TestOnlyASkippedOperationLeavesARow(t *testing.T) {
 	})
 }
 
+// With format.key: string, a key can equal the stamp of a row that has none.
+func TestRowsWithoutKeyAreNotMistakenForKeys(t *testing.T) {
+	judgeTales(t, func(*Table) {}, []tale{{"a read while the key was dropped", "[]", func(s *story) {
+		s.under(RowsWithoutKey, func() {
+			s.under(AutomaticRead, func() {
+				s.write(4, 3) // key 3 gets a later stamp than 3
+				s.send(-1, 0, 0, "t", Row{})
+				s.table.Keyless = true
+				s.send(-1, 3, 0, "r", Row{Tag: 1, ID: 3, Ver: 3, Amount: 10, Big: s.big})
+				s.table.Keyless = false
+				s.replace()
+			})
+		})
+	}}})
+}
+
 func TestARestoreExcusesOnlyWhatItTookBack(t *testing.T) {
 	restore := func(s *story) {
 		s.restore(func() { s.write(1, 2); s.write(2, 3); s.write(4); s.remove('d', 3) })

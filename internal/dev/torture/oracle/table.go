@@ -183,6 +183,9 @@ type place struct {
 	key       string
 }
 
+// inBag stands for the key of a row that has none. It differs from every real key, such as a number as text.
+func inBag(stamp int64) string { return fmt.Sprint("no key, stamp ", stamp) }
+
 // fold rebuilds the table as a consumer does, and checks each step. Keys are compared as bytes, like compaction does.
 func (j *judge) fold(t *Table, items []item) []item {
 	rows, newest, removable := map[place]item{}, map[place]int64{}, j.removable(t)
@@ -195,7 +198,7 @@ func (j *judge) fold(t *Table, items []item) []item {
 	for _, it := range items {
 		at := place{it.Topic, it.Partition, string(it.Key)}
 		if it.Key == nil && it.op != 't' { // such rows are a bag, and an update names the one that it replaces
-			at.key = fmt.Sprint(it.oldVer)
+			at.key = inBag(it.oldVer)
 			if it.op == 'c' && it.row.Big == unchanged {
 				it.row.Big = rows[at].row.Big
 			}
@@ -204,7 +207,7 @@ func (j *judge) fold(t *Table, items []item) []item {
 				continue
 			}
 			delete(rows, at)
-			at.key = fmt.Sprint(it.row.Ver)
+			at.key = inBag(it.row.Ver)
 			if _, twice := rows[at]; twice {
 				at.key = it.Where() // a consumer has both
 			}
