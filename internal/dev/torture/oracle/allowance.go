@@ -126,6 +126,11 @@ func (t *Table) allows(e effect, s span) bool {
 	return slices.ContainsFunc(t.Allowances, func(a Allowance) bool { return a.covers(s) && t.effects(a.Limit)&e != 0 })
 }
 
+// sentUnder reports whether a record was sent while a limit applied.
+func (t *Table) sentUnder(l Limit, it item) bool {
+	return slices.ContainsFunc(t.Allowances, func(a Allowance) bool { return a.Limit == l && a.covers(it.sent) })
+}
+
 func covered(allowances []Allowance, l Limit, stamp int64) bool {
 	return slices.ContainsFunc(allowances, func(a Allowance) bool { return a.Limit == l && a.covers(at(stamp)) })
 }

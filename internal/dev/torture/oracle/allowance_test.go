@@ -208,6 +208,17 @@ func TestOnlyASkippedOperationLeavesARow(t *testing.T) {
 	})
 }
 
+func TestOnlyAFirstSnapshotRepeatsARowAfterASkippedUpdate(t *testing.T) {
+	twiceUnder := func(l Limit) func(*story) {
+		return func(s *story) { s.under(l, func() { s.read(); s.write(1, 2); s.send(-1, 3, 0, "r", s.rows[3]) }) }
+	}
+	judgeTales(t, func(t *Table) { t.SkipsUnchanged = true }, []tale{
+		{"a first snapshot", "[]", twiceUnder(FirstSnapshot)},
+		{"a requested read", "[doubled]", twiceUnder(RequestedRead)},
+	})
+	judgeTales(t, func(*Table) {}, []tale{{"no update is skipped", "[doubled]", twiceUnder(FirstSnapshot)}})
+}
+
 // With format.key: string, a key can equal the stamp of a row that has none.
 func TestRowsWithoutKeyAreNotMistakenForKeys(t *testing.T) {
 	judgeTales(t, func(*Table) {}, []tale{{"a read while the key was dropped", "[]", func(s *story) {

@@ -140,7 +140,8 @@ func (j *judge) readOnce(t *Table, items []item) {
 			continue
 		}
 		stamp := it.row.Ver
-		allowed := t.allows(readsOften, it.sent) || mayHaveMoved(t, it, large[it.row.ID])
+		allowed := t.allows(readsOften, it.sent) || mayHaveMoved(t, it, large[it.row.ID]) ||
+			t.SkipsUnchanged && t.sentUnder(FirstSnapshot, it) // a restart re-reads the key of a skipped update
 		for i, a := range t.Allowances {
 			if !allowed && a.Limit.effects()&readsOnce != 0 && a.covers(it.sent) && !used[use{stamp, i}] {
 				allowed, used[use{stamp, i}] = true, true
@@ -256,9 +257,7 @@ func (j *judge) kept(t *Table, it item) bool {
 	}
 	// No repair removes anything, so what the stream could not remove stays too.
 	unswept := op == 'x' || ended && t.allows(omits, at(end.Ver)) ||
-		it.Key == nil && slices.ContainsFunc(t.Allowances, func(a Allowance) bool {
-			return a.Limit == RowsWithoutKey && a.covers(it.sent)
-		})
+		it.Key == nil && t.sentUnder(RowsWithoutKey, it)
 	return unswept || strings.IndexByte(t.Skipped, op) >= 0
 }
 
