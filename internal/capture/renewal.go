@@ -23,10 +23,16 @@ type Renewal struct {
 	trees  map[uint32]checkpoint.Tree
 }
 
+// AwaitsRenewal reports whether a Renewal is requested.
+func (g *Coordinator) AwaitsRenewal() bool { return g.renewal.At > 0 }
+
 // CheckRenewal returns ErrRenewWalsender if a renewal is due at the confirmed LSN. The session must then end.
 func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
-	if g.renewal.At == 0 || confirmed < g.renewal.At {
+	if !g.AwaitsRenewal() || confirmed < g.renewal.At {
 		return nil
+	}
+	if len(g.renewal.trees) > 0 && (g.partitions.ChecksFiles() || g.members.Dirty()) {
+		return nil // the next session would not find the loss of a partition that is newer than the stored tree
 	}
 	for _, oid := range g.renewal.tables {
 		if p, _ := g.merger.Known(oid); p.State == checkpoint.TableWaiting { // see releaseBeforeRenewal

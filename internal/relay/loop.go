@@ -389,7 +389,7 @@ func (l *loop) handleUpdate(ctx context.Context, u update) error {
 	if err := l.tables.Apply(u.tables, l.now); err != nil {
 		return err
 	}
-	if u.tables.Renewal.At > 0 {
+	if l.tables.AwaitsRenewal() {
 		return l.checkRestart()
 	}
 	return nil

@@ -80,14 +80,11 @@ func (p *Tracker) Update(changes []Change, received checkpoint.LSN, now time.Tim
 }
 
 func (p *Tracker) add(c Change) {
-	p.next[c.Root] = c.Tree
 	if c.Deferred {
-		// The next session finds it again, and the attachments that still wait for their read. But it cannot tell
-		// what happened to a partition that the stored tree lacks.
-		p.deferred[c.Root] = true
-		delete(p.attached, c.Root)
-		c = c.notIn(p.known[c.Root])
+		p.deferChange(c)
+		return
 	}
+	p.next[c.Root] = c.Tree
 	for oid, part := range c.attached {
 		if p.attached[c.Root] == nil {
 			p.attached[c.Root] = map[uint32]attachedPart{}
@@ -103,6 +100,38 @@ func (p *Tracker) add(c Change) {
 		}
 	} else if ok && len(c.returned) > 0 {
 		p.reportReturned(t, summarize(c.returned))
+	}
+}
+
+// deferChange leaves a change to the next session, with the attachments that still wait for their read. That session
+// cannot tell what happens to a leaf that the stored tree lacks, so this one reports it.
+func (p *Tracker) deferChange(c Change) {
+	stored, before := p.known[c.Root], p.next[c.Root]
+	p.next[c.Root], p.deferred[c.Root] = c.Tree, true
+	delete(p.attached, c.Root)
+	t, ok := p.schedule.Table(c.Root)
+	if !ok {
+		return
+	}
+	for _, oid := range slices.Sorted(maps.Keys(before)) {
+		was := before[oid]
+		now, exists := c.Tree[oid]
+		switch {
+		case was.File == 0 || stored[oid].File != 0 || now.Link == was.Link:
+		case t.Outbox:
+			p.ReportUnsent(t, was.Name) // the walsender may have skipped its events
+		case len(c.lost) == 0: // deletes are not published
+		case !exists:
+			p.reportLoss(t, loss{causeDropped, []string{was.Name}})
+		case now.Detached:
+			p.reportLoss(t, loss{causeDetached, []string{was.Name}})
+		default:
+			p.reportLoss(t, loss{causeReattached, []string{was.Name}})
+		}
+	}
+	c.files = slices.DeleteFunc(slices.Clone(c.files), func(f newFile) bool { return stored[f.oid].File != 0 })
+	if len(c.files) > 0 && !t.Outbox {
+		p.files = append(p.files, c)
 	}
 }
 
@@ -271,6 +300,9 @@ func (p *Tracker) Changing(root uint32) bool {
 	_, waits := p.next[root]
 	return waits
 }
+
+// ChecksFiles reports whether a leaf may have been truncated, which is decided when the stream has passed the poll.
+func (p *Tracker) ChecksFiles() bool { return len(p.files) > 0 }
 
 // Remove forgets a table that is no longer published.
 func (p *Tracker) Remove(root uint32) {

@@ -42,22 +42,6 @@ type Change struct {
 // AttachesRows reports whether a partition with rows was attached.
 func (c Change) AttachesRows() bool { return len(c.attached) > 0 || c.ownRows }
 
-// notIn returns the losses of those partitions that a tree does not have as leaves.
-func (c Change) notIn(tree checkpoint.Tree) Change {
-	leaves := map[string]bool{}
-	for _, part := range tree {
-		leaves[part.Name] = leaves[part.Name] || part.File != 0
-	}
-	rest := Change{Root: c.Root, Tree: c.Tree, walEnd: c.walEnd}
-	for _, l := range c.lost {
-		if names := slices.DeleteFunc(slices.Clone(l.names), func(name string) bool { return leaves[name] }); len(names) > 0 {
-			rest.lost = append(rest.lost, loss{l.cause, names})
-		}
-	}
-	rest.files = slices.DeleteFunc(slices.Clone(c.files), func(f newFile) bool { return tree[f.oid].File != 0 })
-	return rest
-}
-
 // IsRoot reports whether a table is a partitioned one that was polled.
 func (w *Watcher) IsRoot(oid uint32) bool {
 	_, ok := w.known[oid]

@@ -9,14 +9,15 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
+const outboxBySeq = `CREATE TABLE outbox (event_id uuid, aggregate_id text, aggregate_seq bigint, event_type text,
+		payload jsonb, PRIMARY KEY (event_id, aggregate_seq)) PARTITION BY RANGE (aggregate_seq);
+	CREATE TABLE o1 PARTITION OF outbox FOR VALUES FROM (0) TO (10)`
+
 // The first walsender after the kill still decodes the truncate, and so skips the partition. The partition is unused
 // until the second one starts, so nothing is missing and nothing is reported.
 func TestAKillDoesNotCancelTheNewWalsenderForAnAttachedPartition(t *testing.T) {
 	t.Parallel()
-	c := newOutboxScenario(t, "public.outbox", `CREATE TABLE outbox (event_id uuid, aggregate_id text,
-			aggregate_seq bigint, event_type text, payload jsonb, PRIMARY KEY (event_id, aggregate_seq))
-			PARTITION BY RANGE (aggregate_seq);
-		CREATE TABLE o1 PARTITION OF outbox FOR VALUES FROM (0) TO (10)`, harness.Major(14))
+	c := newOutboxScenario(t, "public.outbox", outboxBySeq, harness.Major(14))
 	c.catchUp()
 	c.pg.Exec("CREATE TABLE o2 (LIKE outbox INCLUDING ALL); TRUNCATE o2")
 	c.pg.Exec("ALTER TABLE outbox ATTACH PARTITION o2 FOR VALUES FROM (10) TO (20);" + c.insertEvent("a", 1))
@@ -58,4 +59,18 @@ func TestADetachedPartitionIsNotSentAsItsRootAfterTheWarning(t *testing.T) {
 	if len(values) != 1 || !strings.Contains(values[0], "current") {
 		t.Errorf("records: %q", values)
 	}
+}
+
+// No later session knows of the partition, whose event the old walsender has skipped.
+func TestAPartitionThatLeavesAnOutboxBeforeTheNewWalsenderIsReported(t *testing.T) {
+	t.Parallel()
+	c := newOutboxScenario(t, "public.outbox", outboxBySeq, harness.Major(14))
+	c.catchUp()
+	c.start()
+	c.exec(c.session(), "BEGIN; SELECT pg_current_xact_id()")
+	c.pg.Exec("CREATE TABLE o2 (LIKE outbox INCLUDING ALL); TRUNCATE o2")
+	c.pg.Exec("ALTER TABLE outbox ATTACH PARTITION o2 FOR VALUES FROM (10) TO (20);" + c.insertEvent("a", 11))
+	c.proc.WaitLog(longTimeout, exactMessage(logmsg.SnapshotWaits))
+	c.pg.Exec("DROP TABLE o2")
+	c.proc.WaitLog(longTimeout, harness.Message("attached to an outbox table; its rows are not sent"))
 }
