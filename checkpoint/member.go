@@ -34,7 +34,9 @@ type Member struct {
 	// Constraint is the OID of the primary key that Key comes from, or 0 for another index. It changes if the key
 	// is dropped and added again, but not on REINDEX.
 	Constraint uint32
-	Key        []string // the columns of the records' keys; nil for none
+	// Key lists the columns of the records' keys, or is nil for none. Without Entries it is the key that the stream has
+	// sent: empty for none, and nil if unknown.
+	Key []string
 	// File identifies the files that hold the rows. A rewriting ALTER TABLE creates new ones and is not in the
 	// stream.
 	File string

@@ -32,9 +32,8 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 	if !ok || member.Outbox {
 		return
 	}
-	// The repair that began a membership covers older changes. A first snapshot does not remove the keys that they had.
 	older := c.Txn.CommitLSN < member.Since
-	if older && (!m.inFirstSnapshot(oid) || !hasName(c.Relation, table)) {
+	if older && (!m.keepsOlderKeys(member, c.Txn.CommitLSN) || !hasName(c.Relation, table)) {
 		return
 	}
 	switch {
@@ -119,9 +118,31 @@ func (m *Tracker) endAt(lsn checkpoint.LSN, f change) {
 	}
 }
 
-func (m *Tracker) inFirstSnapshot(oid uint32) bool {
-	p, _ := m.schedule.Progress(oid)
-	return m.schedule.Unfinished(oid) && p.Request == nil
+// keepsOlderKeys reports whether the key of a change from before a membership stays in the topic. The repair that began
+// the membership removes it. A first snapshot does not, and a table whose snapshots are off has had no repair unasked.
+func (m *Tracker) keepsOlderKeys(member checkpoint.Member, commit checkpoint.LSN) bool {
+	if p, _ := m.schedule.Progress(member.OID); m.schedule.Unfinished(member.OID) {
+		return p.Request == nil
+	}
+	t, ok := m.schedule.Table(member.OID)
+	return ok && !m.schedule.Wanted(t) && commit >= member.ReadAt
+}
+
+// keyNames returns the sorted columns of a relation's key. It is never nil, which would stand for an unknown key.
+func keyNames(rel *replication.Relation) []string {
+	names := []string{}
+	for _, i := range rel.Key() {
+		names = append(names, rel.Columns[i].Name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// streamedOtherKey reports whether the stream has sent a table with another key than its first poll finds.
+func (m *Tracker) streamedOtherKey(polled checkpoint.Member) bool {
+	joined := m.known[m.names[polled.OID]]
+	return joined.OID == polled.OID && joined.Entries == nil && joined.Key != nil && !polled.Outbox &&
+		!slices.Equal(joined.Key, slices.Sorted(slices.Values(polled.Key)))
 }
 
 // hasName reports whether table is the relation's schema.name. It does not allocate.
@@ -138,7 +159,7 @@ func hasOtherKey(rel *replication.Relation, member checkpoint.Member) bool {
 	key := rel.Key()
 	switch {
 	case member.Entries == nil: // not polled yet
-		return false
+		return member.Key != nil && !slices.Equal(member.Key, keyNames(rel))
 	case rel.Identity == replication.IdentityIndex:
 	case member.Key == nil, key == nil && member.Constraint != 0 && rel.Identity != replication.IdentityDefault:
 		return false

@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -92,6 +93,7 @@ func (m *Tracker) Update(r *Report) {
 		}
 	}
 	for _, c := range r.changes {
+		rekeyed := m.streamedOtherKey(c.member)
 		if f, ended := m.endJoined(c, r); ended {
 			byOID[c.member.OID] = f
 		}
@@ -108,6 +110,9 @@ func (m *Tracker) Update(r *Report) {
 			if c.member.Left != nil {
 				c.member.Left = &w.since
 			}
+		}
+		if rekeyed {
+			c = c.because(replication.DifferenceKey)
 		}
 		// The stream may have sent another table under this name before any poll saw it.
 		if old, ok := m.known[c.table]; ok && old.OID != c.member.OID && (!c.member.Outbox || m.skipsRows(old, c.member)) {
@@ -181,9 +186,20 @@ func (m *Tracker) store(table string, member checkpoint.Member) {
 }
 
 func (m *Tracker) advanceCleanPoll() {
-	if len(m.waiting) == 0 {
+	if !m.anyWaits() {
 		m.cleanPoll = m.lastPoll
 	}
+}
+
+// anyWaits reports whether a difference is still to be stored. That of a table which only the stream has seen does not
+// count once a later poll lacks the table: it may be dropped, and then no poll ever reports it.
+func (m *Tracker) anyWaits() bool {
+	for _, c := range m.waiting {
+		if _, found := m.schedule.Table(c.member.OID); found || c.member.Entries != nil || m.lastPoll.LSN < c.pollAfter {
+			return true
+		}
+	}
+	return false
 }
 
 // AwaitsReread reports whether a table is about to be re-read.
@@ -213,13 +229,17 @@ func (m *Tracker) Refiltered(table string) bool {
 }
 
 // Join records an ordinary captured table that the stream sends before a poll has seen it. Another table may take its
-// name before the next poll. If a poll has seen it under another name, that one's topic may lack the change.
+// name before the next poll, or it may get another key. If a poll has seen it under another name, that one's topic may
+// lack the change.
 func (m *Tracker) Join(rel *replication.Relation) {
 	name := rel.Schema + "." + rel.Name
 	if _, known := m.known[name]; known {
 		return
 	}
 	m.addMember(name, rel.OID)
+	if m.known[name].Left == nil && len(glob.Value(m.rules.keys, name)) == 0 {
+		m.edit(name, func(member *checkpoint.Member) { member.Key = keyNames(rel) })
+	}
 	if f, ok := m.ongoing(rel.OID); ok && f.table != name && !m.rules.sameTopic(f.table, name) {
 		m.endAt(max(f.pollAfter, f.member.Since), f.because(replication.DifferenceRenamed))
 	}
@@ -272,4 +292,4 @@ func (m *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
 func (m *Tracker) Dirty() bool { return len(m.dirty) > 0 }
 
 // Finished reports whether all work is done and stored in a checkpoint.
-func (m *Tracker) Finished() bool { return !m.Dirty() && len(m.waiting) == 0 }
+func (m *Tracker) Finished() bool { return !m.Dirty() && !m.anyWaits() }

@@ -86,7 +86,7 @@ func unfinished(cp checkpoint.Checkpoint, queued []checkpoint.Request) map[strin
 		for _, name := range r.Tables {
 			if _, busy := reads[name]; !busy && r.Action == "" {
 				m := cp.Members[name]
-				p := checkpoint.TableProgress{Request: &r, Whole: m.Key == nil || cp.Tables[m.OID].Whole}
+				p := checkpoint.TableProgress{Request: &r, Whole: len(m.Key) == 0 || cp.Tables[m.OID].Whole}
 				reads[name] = read{p, m.Outbox, cp.Trees[m.OID] != nil}
 			}
 		}

@@ -321,12 +321,7 @@ func attachPartition(w *world, d dice) bool {
 	if w.publication == "ALL TABLES" && w.compacts() {
 		w.gap(t) // the new table has no key yet, so it is set aside
 	}
-	including := "INCLUDING DEFAULTS INCLUDING STORAGE"
-	switch {
-	case w.publication != "ALL TABLES" || !w.byLeaf:
-	case t.Unread: // nothing would report rows without a key: see "A new table's key" in docs/reference/limits.md
-		including += " INCLUDING INDEXES"
-	default: // its first rows reach its own topic, without a key
+	if w.publication == "ALL TABLES" && w.byLeaf { // its first rows reach its own topic, without a key
 		w.needsRead(t)
 		w.mayLackKeys(t)
 	}
@@ -340,11 +335,10 @@ func attachPartition(w *world, d dice) bool {
 	}
 	// Negative stamps show that these rows were never changes of the table. FOR ALL TABLES may still send them as
 	// those of the new one, so the journal has them.
-	return w.migrate(t, `CREATE TABLE app.%[1]s (LIKE @ %[4]s);
+	return w.migrate(t, `CREATE TABLE app.%[1]s (LIKE @ INCLUDING DEFAULTS INCLUDING STORAGE);
 		INSERT INTO app.%[1]s (id, part, ver) SELECT %[2]s, %[3]d, -nextval('oracle.stamps') FROM generate_series(1, 15);
 		INSERT INTO oracle.journal SELECT 'c', tag, id, ver, amount FROM app.%[1]s;
-		LOCK @; ALTER TABLE @ ATTACH PARTITION app.%[1]s FOR VALUES IN (%[3]d)`+refresh,
-		t.leaf(part), newID(0), part, including)
+		LOCK @; ALTER TABLE @ ATTACH PARTITION app.%[1]s FOR VALUES IN (%[3]d)`+refresh, t.leaf(part), newID(0), part)
 }
 
 // removePartition takes rows away without deletes. The status must say so.
