@@ -235,6 +235,9 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	}
 	g.former.pass(c)
 	verdict := g.merger.Change(c)
+	if verdict != snapshot.Drop {
+		g.members.Sent(c.Relation)
+	}
 	if g.roster.discoverErr != nil {
 		return verdict, g.roster.discoverErr
 	}

@@ -38,7 +38,7 @@ func (s *script) statement(name string, args []string) bool {
 	case "unpublish":
 		s.table(args[0]).entry = 0
 	case "key":
-		s.table(args[0]).key = args[1:]
+		s.table(args[0]).key = append([]string(nil), args[1:]...) // the catalog has NULL for no key
 	case "new-constraint":
 		s.table(args[0]).constraint = d.newOID()
 	case "identity-full":

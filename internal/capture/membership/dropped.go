@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
 )
 
 // reasonDropped marks a table that has lost changes while it was set aside.
@@ -43,10 +44,11 @@ func (m *Tracker) Captured(oid uint32) bool {
 // what is lost.
 func (m *Tracker) Leave(oid uint32) {
 	for table, member := range m.known {
-		if member.OID != oid || member.Left != nil {
+		w, waits := m.waiting[table] // then the stream has ended the membership, and the repair is still to come
+		if member.OID != oid || member.Left != nil && (!waits || w.difference != replication.DifferenceKey) {
 			continue
 		}
-		member.Left = new(m.cleanPoll)
+		member.Left = cmp.Or(member.Left, new(m.cleanPoll))
 		m.store(table, member)
 		if !member.Outbox { // the gap of an outbox has its own recovery
 			m.markDropped(table, oid)

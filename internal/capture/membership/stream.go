@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -41,7 +42,7 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 		f.difference = differenceAlteredRenamed
 	case !hasName(c.Relation, table):
 		f = f.because(replication.DifferenceRenamed)
-	case len(glob.Value(keys, table)) == 0 && hasOtherKey(c.Relation, f.member), leafLacksKey(c.Leaf, f.member):
+	case len(glob.Value(keys, table)) == 0 && hasOtherKey(c.Relation, f.member, older), leafLacksKey(c.Leaf, f.member):
 		f = f.because(replication.DifferenceKey)
 	case shared && !older && member.Left == nil: // otherwise a re-read follows anyway, and must not be put off
 		f.difference = replication.DifferenceSharedKey
@@ -60,6 +61,7 @@ func (m *Tracker) CheckRead(rel *replication.Relation, received checkpoint.LSN) 
 	if m.checkedRead == rel {
 		return true
 	}
+	m.Sent(rel)
 	table, named := m.names[rel.OID]
 	owner, known := m.known[rel.Schema+"."+rel.Name]
 	taken := known && owner.Left == nil
@@ -118,11 +120,12 @@ func (m *Tracker) endAt(lsn checkpoint.LSN, f change) {
 	}
 }
 
-// keepsOlderKeys reports whether the key of a change from before a membership stays in the topic. The repair that began
-// the membership removes it. A first snapshot does not, and a table whose snapshots are off has had no repair unasked.
+// keepsOlderKeys reports whether the key of a change from before a membership stays in the topic. Only a repair removes
+// it, and a table whose snapshots are off has had none unasked.
 func (m *Tracker) keepsOlderKeys(member checkpoint.Member, commit checkpoint.LSN) bool {
 	if p, _ := m.schedule.Progress(member.OID); m.schedule.Unfinished(member.OID) {
-		return p.Request == nil
+		_, repairs := policy.OriginOf(p.Request, false)
+		return !repairs
 	}
 	t, ok := m.schedule.Table(member.OID)
 	return ok && !m.schedule.Wanted(t) && commit >= member.ReadAt
@@ -154,13 +157,14 @@ func hasName(rel *replication.Relation, table string) bool {
 // hasOtherKey reports whether records of rel get another key than the member's.
 //
 // It must be false for a table that was not altered, or the re-reads would never end. So it ignores columns that are
-// not published, and a primary key that only the catalog or only the stream accepts.
-func hasOtherKey(rel *replication.Relation, member checkpoint.Member) bool {
+// not published, and a primary key that only the catalog or only the stream accepts. The exception is a change that is
+// older than the member: no poll shows that its key was dropped, and there are no more of them after a re-read.
+func hasOtherKey(rel *replication.Relation, member checkpoint.Member, older bool) bool {
 	key := rel.Key()
 	switch {
 	case member.Entries == nil: // not polled yet
 		return member.Key != nil && !slices.Equal(member.Key, keyNames(rel))
-	case rel.Identity == replication.IdentityIndex:
+	case rel.Identity == replication.IdentityIndex, older && key != nil:
 	case member.Key == nil, key == nil && member.Constraint != 0 && rel.Identity != replication.IdentityDefault:
 		return false
 	}

@@ -40,6 +40,7 @@ type Tracker struct {
 	truncated  map[uint32]uint32              // by OID, the 32-bit xid of the last truncate in the stream
 	backlogs   map[uint32]bool                // by OID; see Member.Backlog
 	eventsFrom map[uint32]checkpoint.ChangeID // by OID; see Member.EventsFrom
+	unsent     map[uint32]string              // by OID, the tables that have joined and have no record yet
 	// checked holds, by OID, the last definition in the stream that has matched its member since the last poll.
 	checked     map[uint32]*replication.Relation
 	checkedRead *replication.Relation // the same for snapshot rows, since the last store
@@ -62,6 +63,7 @@ func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, w *Warnings, log zer
 		checked: map[uint32]*replication.Relation{}, emptyTopic: map[uint32]bool{}, shown: map[string]shownMarks{},
 	}
 	m.eventsFrom, m.everNamed = map[uint32]checkpoint.ChangeID{}, map[uint32][]string{}
+	m.unsent = map[uint32]string{}
 	if m.known == nil {
 		m.known = map[string]checkpoint.Member{}
 		for oid, p := range cp.Tables {
@@ -229,19 +231,30 @@ func (m *Tracker) Refiltered(table string) bool {
 }
 
 // Join records an ordinary captured table that the stream sends before a poll has seen it. Another table may take its
-// name before the next poll, or it may get another key. If a poll has seen it under another name, that one's topic may
-// lack the change.
+// name before the next poll. If a poll has seen it under another name, that one's topic may lack the change.
 func (m *Tracker) Join(rel *replication.Relation) {
 	name := rel.Schema + "." + rel.Name
 	if _, known := m.known[name]; known {
 		return
 	}
 	m.addMember(name, rel.OID)
-	if m.known[name].Left == nil && len(glob.Value(m.rules.keys, name)) == 0 {
-		m.edit(name, func(member *checkpoint.Member) { member.Key = keyNames(rel) })
+	if len(glob.Value(m.rules.keys, name)) == 0 {
+		m.unsent[rel.OID] = name
 	}
 	if f, ok := m.ongoing(rel.OID); ok && f.table != name && !m.rules.sameTopic(f.table, name) {
 		m.endAt(max(f.pollAfter, f.member.Since), f.because(replication.DifferenceRenamed))
+	}
+}
+
+// Sent must be called for each change that is not dropped. It stores the key of a table that no poll has seen yet.
+func (m *Tracker) Sent(rel *replication.Relation) {
+	name, first := m.unsent[rel.OID]
+	if !first {
+		return
+	}
+	delete(m.unsent, rel.OID)
+	if member := m.known[name]; member.OID == rel.OID && member.Entries == nil && member.Left == nil {
+		m.edit(name, func(member *checkpoint.Member) { member.Key = keyNames(rel) })
 	}
 }
 
