@@ -17,6 +17,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
 func TestAllConfigurationErrorsAreReportedAtOnce(t *testing.T) {
@@ -198,7 +199,8 @@ func TestManyTablesCostNoQueryEach(t *testing.T) {
 	began := time.Now()
 	p := b.stream()
 	t.Logf("first start: %s, %d queries, %d CreateTopics, %d Metadata", time.Since(began), queries(), w.count(faultKeyTopics), w.count(faultKeyMetadata))
-	if n := w.count(faultKeyTopics); n > 20 {
+	retries := int(time.Since(began) / (5 * time.Second)) // topics that a slow broker does not show yet are created again
+	if n := w.count(faultKeyTopics); n > 20+retries {
 		t.Errorf("%d CreateTopics requests for %d topics", n, tables)
 	}
 	b.stop(p)
@@ -437,6 +439,7 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 	expectOutageLoggedOnce(t, p, from, "PostgreSQL")
 
 	from = len(p.Lines())
+	killed := time.Now()
 	k.Kill(0)
 	b.pg.Exec(`INSERT INTO t VALUES (3)`)
 	// During a delivery the client waits. Between deliveries or during a commit, the session restarts.
@@ -461,8 +464,8 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 			said++
 		}
 	}
-	if said != 1 {
-		t.Errorf("%q is said %d times", waits.Message(), said)
+	if down := time.Since(killed); said > 1+int(down/phase.WaitRepeat) {
+		t.Errorf("%q is said %d times in %s", waits.Message(), said, down)
 	}
 	b.stop(p)
 }

@@ -258,7 +258,7 @@ func TestMissedChangesAreReportedIfRereadsAreDisabled(t *testing.T) {
 func TestPossiblyMissingEventsAreReported(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE ev (id uuid DEFAULT gen_random_uuid(), event_type text, payload jsonb)")
-	b.set("outbox", []map[string]any{{"table": "public.ev"}})
+	b.set("outbox", []map[string]any{{"table": "public.ev", "topic": b.topic("ev")}})
 	p := b.stream()
 	insert := "INSERT INTO ev (event_type, payload) VALUES ('e', '{}');"
 	drop := "ALTER PUBLICATION " + b.slot() + "_insert DROP TABLE ev;"
@@ -289,7 +289,7 @@ func TestMissingEventsOfAMarkedOutboxAreSent(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE ev (id bigserial PRIMARY KEY, event_type text, payload jsonb, published_at timestamptz);
 		INSERT INTO ev (event_type, payload, published_at) VALUES ('e', '{}', now())`)
-	b.set("outbox", []map[string]any{{"table": "public.ev", "after": "mark"}})
+	b.set("outbox", []map[string]any{{"table": "public.ev", "topic": b.topic("ev"), "after": "mark"}})
 	p := b.stream()
 	insert := "INSERT INTO ev (event_type, payload) SELECT 'e', '{}' FROM generate_series(1, 20);"
 	drop, add := "ALTER PUBLICATION "+b.slot()+"_insert DROP TABLE ev;", "ALTER PUBLICATION "+b.slot()+"_insert ADD TABLE ev;"

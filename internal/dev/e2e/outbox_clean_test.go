@@ -96,6 +96,13 @@ func TestCleaningContinuesAfterAMisconfiguredTable(t *testing.T) {
 
 func TestCleaningDropsOldPartitionsWhoseRowsAreAllPublished(t *testing.T) {
 	t.Parallel()
+	t.Run("default", func(t *testing.T) { cleanOldPartitions(t) })
+	// It cannot parse a large number in an interval.
+	t.Run("14", func(t *testing.T) { cleanOldPartitions(t, harness.Major(14)) })
+}
+
+func cleanOldPartitions(t *testing.T, options ...harness.PGOption) {
+	t.Parallel()
 	c := newOutboxScenario(t, "public.outbox", `CREATE TABLE outbox (id bigserial, event_id uuid NOT NULL DEFAULT gen_random_uuid(), event_type text, payload json,
 		aggregate_seq int, created_at timestamptz NOT NULL, published_at timestamptz) PARTITION BY RANGE (created_at);
 		CREATE TABLE o_done PARTITION OF outbox FOR VALUES FROM ('2020-01-01') TO ('2020-02-01');
@@ -105,7 +112,7 @@ func TestCleaningDropsOldPartitionsWhoseRowsAreAllPublished(t *testing.T) {
 		INSERT INTO outbox (event_type, payload, aggregate_seq, created_at, published_at) VALUES
 			('a', '{}', 1, '2020-01-05', '2020-01-06'), ('a', '{}', 2, '2020-02-05', '2020-02-06'), ('a', '{}', 3, '2020-02-07', NULL),
 			('a', '{}', 4, '2020-03-05', '2020-03-06'), ('a', '{}', 5, '3000-01-01', '2020-03-06')`,
-		harness.Major(14)) // it cannot parse a large number in an interval
+		options...)
 	c.clean(0, []string{"--drop-partitions"}, "3 rows deleted, 1 partitions dropped: public.o_done", "public.o_open: it holds rows that are not published", "public.o_rest: it is not a time range")
 	if got := c.remainingSeqs(); got != "3" {
 		t.Errorf("left: %s", got)

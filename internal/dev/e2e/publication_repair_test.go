@@ -39,7 +39,7 @@ func TestADroppedInsertPublicationIsReplaced(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE calm (id serial PRIMARY KEY); INSERT INTO calm DEFAULT VALUES;
 		CREATE TABLE ev (id bigserial PRIMARY KEY, event_type text, payload jsonb, published_at timestamptz)`)
-	b.set("outbox", []map[string]any{{"table": "public.ev", "after": "mark"}})
+	b.set("outbox", []map[string]any{{"table": "public.ev", "topic": b.topic("ev"), "after": "mark"}})
 	const write = "INSERT INTO ev (event_type, payload) VALUES ('e', '{}'); INSERT INTO calm DEFAULT VALUES"
 	drop := func() {
 		b.pg.Exec(write)
