@@ -76,6 +76,8 @@ type Row struct {
 	Xmin     checkpoint.XID // of the MVCC snapshot that the row was read under
 	Truncate bool
 	Outbox   bool
+	// Restarts is set on a truncate if the read may have emitted rows before, and starts over.
+	Restarts bool
 }
 
 // ErrReadInterrupted means that the connection was lost while a table was being read whole. The rows read so far

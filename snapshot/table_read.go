@@ -347,6 +347,7 @@ func (t *table) next(row *Row) bool {
 			t.m.discardReads(t)
 		}
 		*row = Row{Table: t.def.OID, Relation: t.shape, Truncate: true, Outbox: t.def.Outbox, Time: t.began}
+		row.Restarts = !t.emitBefore || t.rows > 0
 		return true
 	}
 chunks:

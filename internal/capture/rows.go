@@ -176,6 +176,10 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 		delete(e.held, row.Table)
 		return false, nil
 	}
+	if row.Restarts && e.repairs.StartsOver(row.Relation) {
+		delete(e.held, row.Table)
+		return false, nil
+	}
 	if row.Truncate {
 		c.Op, c.New = replication.OpTruncate, nil
 		if e.repairs.WithholdsTruncate(row.Relation) {

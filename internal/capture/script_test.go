@@ -68,7 +68,8 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	renew         a new session, if the Coordinator asks for a new walsender
 //	poll          a catalog poll; "poll fails" is one whose last query fails, and "poll waits" only checks the waits
 //	stream        receive the WAL up to its end; "stream open" stops before the next commit
-//	read          execute the read orders and the jobs of sweeps, and emit their rows and deletes
+//	read          execute the read orders and the jobs of sweeps, and emit their rows and deletes; "read one" stops
+//	              after one record
 //	deliver       commit the records and the checkpoint
 //	run           all four, until nothing is left to do
 //	given         start and run, without a trace
@@ -135,6 +136,7 @@ type script struct {
 	records         []string     // not delivered yet
 	produced        []kgo.Record // the same
 	warnings        []string     // as last traced
+	oneRow          bool         // see "read one"
 }
 
 func newScript(t *testing.T) *script {
@@ -252,7 +254,9 @@ func (s *script) connector(name string, args []string) bool {
 	case "stream":
 		s.stream(len(args) > 0)
 	case "read":
+		s.oneRow = slices.Contains(args, "one")
 		s.read()
+		s.oneRow = false
 	case "deliver":
 		s.deliver()
 	case "run":
@@ -471,7 +475,7 @@ func (s *script) deliver() {
 
 // Output
 
-func (s *script) AcceptsRows() bool { return true }
+func (s *script) AcceptsRows() bool { return !s.oneRow || len(s.records) == 0 }
 
 func (s *script) RouteChange(_ context.Context, c *replication.Change) (bool, error) {
 	if c.Op == replication.OpTruncate {

@@ -98,6 +98,24 @@ func (s *Set) WithholdsTruncate(rel *replication.Relation) bool {
 	return published && policy.Automatic(p.Request) && !s.mayEmpty(s.Describe(def))
 }
 
+// StartsOver is for a read that has been interrupted, and begins again with a truncate. If a sweep follows, it orders
+// the read anew and returns true. The rows of both attempts can have the same position, so only new end offsets tell
+// them apart. Without those, the sweep would keep a row that was deleted in between.
+func (s *Set) StartsOver(rel *replication.Relation) bool {
+	p, _ := s.schedule.Progress(rel.OID)
+	r, _ := s.sweeper.Repair(p.Table)
+	def, published := s.schedule.Table(rel.OID)
+	if !published || !r.Reading || r.Offsets == nil || !s.hasKey(rel) {
+		return false
+	}
+	if r.Offsets, r.Kept = nil, nil; !sweep.Streamed(r.Truncate) {
+		r.Truncate = checkpoint.Cut{}
+	}
+	s.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableWaiting, Request: p.Request})
+	s.sweeper.Begin(s.Describe(def), r, true)
+	return true
+}
+
 // CheckName ends a repair whose rows go to the topic of another name. Their keys would seem to be gone.
 func (s *Set) CheckName(read *replication.Relation) {
 	if s.lastRead == read || s.sweeper.Idle() {
