@@ -48,7 +48,7 @@ type Options struct {
 	// FirstRows, if not nil, returns the SQL condition that limits a snapshot without a request, or "".
 	FirstRows func(Table) string
 	// Discover, if not nil, is called once for each table that appears in the stream without having been added. It
-	// returns false if the table should not be read.
+	// returns false if the table should not be read. It is called again if such a table gets a key before its read.
 	Discover func(rel *replication.Relation) (Table, checkpoint.TableProgress, bool)
 }
 
@@ -298,15 +298,8 @@ func (m *Merger) resending() bool {
 // chunk in memory has them.
 func (m *Merger) Change(c *replication.Change) Verdict {
 	t := m.tables[c.Relation.OID]
-	if t == nil && m.o.Discover != nil && !m.ignored[c.Relation.OID] {
-		def, p, ok := m.o.Discover(c.Relation)
-		if !ok {
-			m.ignored[c.Relation.OID] = true
-			return Emit
-		}
-		m.Add(def, p)
-		t = m.tables[c.Relation.OID]
-		t.markDirty()
+	if t == nil && m.o.Discover != nil && !m.ignored[c.Relation.OID] || t != nil && t.gainsKey(c.Relation) {
+		t = m.discover(c.Relation)
 	}
 	if t == nil || t.state == checkpoint.TableDone {
 		return Emit
@@ -340,6 +333,23 @@ func (m *Merger) Change(c *replication.Change) Verdict {
 	}
 	t.change(c)
 	return Emit
+}
+
+// discover adds a table that the stream has introduced, if it should be read. It returns the table, or nil.
+func (m *Merger) discover(rel *replication.Relation) *table {
+	def, p, ok := m.o.Discover(rel)
+	switch known := m.tables[rel.OID]; {
+	case ok:
+		m.Add(def, p)
+		t := m.tables[rel.OID]
+		t.streamedKeyless = def.Whole && def.Key == nil
+		t.markDirty()
+	case known != nil:
+		known.streamedKeyless = false
+	default:
+		m.ignored[rel.OID] = true
+	}
+	return m.tables[rel.OID]
 }
 
 // Reached records that the stream has sent everything that ends at or before lsn, and that no source transaction is

@@ -86,6 +86,8 @@ type table struct {
 	rowsEmitted bool           // the last row was emitted
 	holdAll     bool           // a change is held that no later one may overtake
 	probed      bool           // in this pause a snapshot has seen everything that has passed
+	// streamedKeyless means that the table is read whole only because its first change in the stream had no key.
+	streamedKeyless bool
 }
 
 // passed holds the passed changes of one transaction to a table.

@@ -24,6 +24,12 @@ func (t *table) becomeWhole() {
 	t.markDirty()
 }
 
+// gainsKey reports whether a new table has got a key before its read has begun, as after a load. It is then discovered
+// anew, so that its further changes are not dropped. The wait for running transactions covers those that were.
+func (t *table) gainsKey(rel *replication.Relation) bool {
+	return t.streamedKeyless && !t.opened && !t.truncateDue && t.state != checkpoint.TableDone && rel.Key() != nil
+}
+
 // wholeChange returns the verdict on a change to a table that is read whole.
 func (t *table) wholeChange(c *replication.Change) Verdict {
 	if t.opened && !t.snapshot.Sees(t.m.txn) {
