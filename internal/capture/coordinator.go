@@ -235,7 +235,7 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	}
 	g.former.pass(c)
 	verdict := g.merger.Change(c)
-	if verdict != snapshot.Drop {
+	if verdict != snapshot.Drop && c.Op != replication.OpTruncate {
 		g.members.Sent(c.Relation)
 	}
 	if g.roster.discoverErr != nil {

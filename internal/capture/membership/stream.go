@@ -42,6 +42,8 @@ func (m *Tracker) CheckChange(c *replication.Change, keys map[string][]string) {
 		f.difference = differenceAlteredRenamed
 	case !hasName(c.Relation, table):
 		f = f.because(replication.DifferenceRenamed)
+	case c.Op == replication.OpTruncate: // it has no key
+		return
 	case len(glob.Value(keys, table)) == 0 && hasOtherKey(c.Relation, f.member, older), leafLacksKey(c.Leaf, f.member):
 		f = f.because(replication.DifferenceKey)
 	case shared && !older && member.Left == nil: // otherwise a re-read follows anyway, and must not be put off
@@ -125,7 +127,7 @@ func (m *Tracker) endAt(lsn checkpoint.LSN, f change) {
 func (m *Tracker) keepsOlderKeys(member checkpoint.Member, commit checkpoint.LSN) bool {
 	if p, _ := m.schedule.Progress(member.OID); m.schedule.Unfinished(member.OID) {
 		_, repairs := policy.OriginOf(p.Request, false)
-		return !repairs
+		return !repairs && (!p.Whole || p.Request != nil) // a first whole read drops such a change
 	}
 	t, ok := m.schedule.Table(member.OID)
 	return ok && !m.schedule.Wanted(t) && commit >= member.ReadAt

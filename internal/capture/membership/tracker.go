@@ -246,7 +246,7 @@ func (m *Tracker) Join(rel *replication.Relation) {
 	}
 }
 
-// Sent must be called for each change that is not dropped. It stores the key of a table that no poll has seen yet.
+// Sent must be called for each row change that is not dropped. It stores the key of a table that no poll has seen yet.
 func (m *Tracker) Sent(rel *replication.Relation) {
 	name, first := m.unsent[rel.OID]
 	if !first {

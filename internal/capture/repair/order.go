@@ -84,6 +84,9 @@ const noTruncate = "it has no key, so reading it again takes a truncate, which t
 
 // refuseRead ends the read and the repair of a table without a key, which may not be truncated.
 func (s *Set) refuseRead(def snapshot.Table, t sweep.Table, why string) {
+	if p, _ := s.schedule.Progress(def.OID); p.Request == nil && s.schedule.Unfinished(def.OID) {
+		s.members.ReadCancelled(def) // its first snapshot ends too
+	}
 	s.members.RepairCancelled(t.String())
 	s.sweeper.Forget(t.String())
 	s.members.SetRepair(t.String(), t.OID, nil)
