@@ -52,7 +52,7 @@ func (t *table) wholeChange(c *replication.Change) Verdict {
 		return Hold
 	case c.Op == replication.OpCreate && !t.rowsEmitted:
 		return Emit
-	case c.Op == replication.OpTruncate, t.def.Key != nil, t.m.o.ImpliedKeys:
+	case c.Op == replication.OpTruncate, t.def.Key != nil, t.m.o.ImpliedKeys, c.Relation.Key() != nil:
 		t.holdAll = true // if records have keys, an insert must not overtake the delete of its key
 	}
 	return Hold
