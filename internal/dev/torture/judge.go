@@ -25,7 +25,8 @@ func (w *world) judge() {
 	verdict := w.verdict()
 	repaired := false
 	for _, t := range w.tables {
-		if slices.Contains(verdict.Excused, &t.Table) && t.Skipped == "" && !t.staysStale && w.ctx.Err() == nil {
+		staysStale := t.Skipped != "" || t.staysStale || t.hasOpen(oracle.ExpiredRecords) && !w.replaceTruncates()
+		if slices.Contains(verdict.Excused, &t.Table) && !staysStale && w.ctx.Err() == nil {
 			w.end(t, w.stamp(), oracle.Limit.MayStayStale)
 			w.replace(t)
 			repaired = true
@@ -34,6 +35,14 @@ func (w *world) judge() {
 	if repaired {
 		w.verdict()
 	}
+}
+
+// replaceTruncates reports whether --replace sends a truncate. A sweep cannot remove keys whose records have expired.
+func (w *world) replaceTruncates() bool {
+	forConnect := w.format.Value != "json" && w.get("format.kafka-connect", "") != "never" &&
+		(!w.format.Envelope || w.get("format.key", "") == w.format.Value)
+	return !forConnect && w.get("topics.shared", "") == "" &&
+		(!w.debezium() || w.get("format.debezium.truncates", "") == "per-partition")
 }
 
 // showCheckpoints adds the checkpoint topic to the output, in which the oracle looks for secrets.
