@@ -51,10 +51,7 @@ type audited struct {
 // awaitAudit waits until the leader's entries meet a condition. That takes a whole round and several polls.
 func (w *world) awaitAudit(what string, done func([]audited) bool) bool {
 	var s struct{ Audit []audited }
-	limit := 3 * w.rig.bound
-	if w.rig.cluster != nil { // audit.budget counts a wait for a broker that is down, and pauses 20 times as long
-		limit *= 2
-	}
+	limit := 6 * w.rig.bound // audit.budget counts a wait for a server that is stalled, and pauses 20 times as long
 	if w.wait(limit, func() bool {
 		w.replenish()
 		_, now, _ := w.leader()
