@@ -99,6 +99,8 @@ type Coordinator struct {
 	// A restart rebuilds the Merger's memory from changes that the server sends again. These limit what may be
 	// confirmed: confirmable now, and confirmableNext once the batch in flight is committed.
 	confirmable, confirmableNext checkpoint.LSN
+	// rediscovered means that the Merger has just found a key for a new table that had none.
+	rediscovered bool
 }
 
 // NewCoordinator returns a Coordinator without tables, for a stream that starts at from.
@@ -117,6 +119,7 @@ func NewCoordinator(
 		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.roster.firstRows,
 		MaySkip: func(t snapshot.Table) bool { return glob.All(o.Sweep.Format.Router.SkipUnchanged, t.String()) != nil },
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
+			_, g.rediscovered = g.merger.Known(rel.OID)
 			t, found := g.roster.discover(ctx, rel, g.xid)
 			return t, checkpoint.TableProgress{State: checkpoint.TableWaiting}, found
 		},
@@ -235,6 +238,10 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	}
 	g.former.pass(c)
 	verdict := g.merger.Change(c)
+	if g.rediscovered { // the first check took c for a change that a whole read drops
+		g.rediscovered = false
+		g.members.CheckChange(c, g.o.Planner.Selection.Keys)
+	}
 	if verdict != snapshot.Drop && c.Op != replication.OpTruncate {
 		g.members.Sent(c.Relation)
 	}
