@@ -35,7 +35,8 @@ func repeatEndTxn(t *testing.T, first fate) {
 			})
 			b := s.batch(ids(rel, "1", "2")...)
 			delivered := p.Deliver(s.context(), b, s.checkpoint(b))
-			if n := s.faults.count(apiEndTxn); n != 2 {
+			// A real coordinator has the client try again until it has finished the first copy's commit.
+			if n := s.faults.count(apiEndTxn); n < 2 || n > 2 && !harness.KafkaIsReal() {
 				t.Fatalf("%d EndTxn requests, want 2", n)
 			}
 			_, after, err := p.client.ProducerID(s.context())
