@@ -85,6 +85,7 @@ func (c *Cluster) startReal(o *kafkaOptions) {
 			})
 		}
 	} else {
+		options.HeapMiB = 2048 // it keeps the topics of all tests, which have over 12,000 partitions
 		c.real, err = get(shared, "kafka", start, (*kafkaserver.Cluster).Dir)
 	}
 	if err != nil {
