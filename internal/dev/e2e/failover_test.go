@@ -218,10 +218,11 @@ func (f *failover) resumesOn(primary *harness.PG) {
 
 // prove makes the other instance take over too, and compares both topics with the primary.
 func (f *failover) prove() {
-	if code, _ := f.get(f.instances[0], "/readyz?role=leader"); code != 200 {
+	// The leader is not ready while its walsender waits for a returning standby, so the phase must tell them apart.
+	harness.WaitFor(f.t, "an instance that stands by", harness.DefaultTimeout, func() (bool, error) {
 		slices.Reverse(f.instances)
-	}
-	f.waitPhase(f.instances[1], "standby")
+		return f.metrics(f.instances[1])[`walrelay_state{phase="standby"}`] == 1, nil
+	})
 	f.step("SIGKILL for the instance that streams")
 	f.instances[0].Kill()
 	f.resumesOn(f.pg)
