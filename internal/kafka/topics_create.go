@@ -61,6 +61,7 @@ func (c *Topics) findOrCreate(ctx context.Context, names []string, spec TopicSpe
 		}
 		if len(create) > 0 && !spec.exists {
 			if !spec.Create {
+				slices.Sort(create) // a broker may answer in any order
 				return nil, missingTopics(create, spec)
 			}
 			c.creating.Store(&create)
