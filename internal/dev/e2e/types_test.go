@@ -70,7 +70,7 @@ func TestASnapshotUsesCurrentFieldNames(t *testing.T) {
 	c.pg.Exec("INSERT INTO v VALUES (3, '(1,2)', '(1,2,3)')")
 	c.catchUp()
 	var after []string
-	for _, r := range c.parse(c.log().Records) {
+	for _, r := range c.parse(c.topic(c.log(), c.name+".public.v")) {
 		after = append(after, string(r.After))
 	}
 	want := []string{
