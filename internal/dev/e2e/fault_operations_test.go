@@ -197,7 +197,8 @@ func TestManyTablesCostNoQueryEach(t *testing.T) {
 		return n
 	}
 	began := time.Now()
-	p := b.stream()
+	p := b.start()
+	p.WaitLog(snapshotTimeout, exactMessage("streaming")) // a busy real broker needs a minute for the topics
 	t.Logf("first start: %s, %d queries, %d CreateTopics, %d Metadata", time.Since(began), queries(), w.count(faultKeyTopics), w.count(faultKeyMetadata))
 	retries := int(time.Since(began) / (5 * time.Second)) // topics that a slow broker does not show yet are created again
 	if n := w.count(faultKeyTopics); n > 20+retries {
