@@ -80,7 +80,8 @@ func TestTheAuditRepairsDamageAndNothingElse(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			limitWriteHeavy(t)
-			b := newSnapshotFixture(t, verifyTables+";"+calmTable)
+			// A truncate without an envelope looks at the checkpoints of all connectors, and a shared Kafka has hundreds.
+			b := newSnapshotFixtureOn(t, harness.Postgres(t), harness.Kafka(t, harness.OwnKafka()), verifyTables+";"+calmTable)
 			for path, value := range settings {
 				b.set(path, value)
 			}
