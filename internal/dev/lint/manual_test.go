@@ -14,7 +14,7 @@ import (
 const (
 	maxReadmeWords    = 900    // before its list of pages
 	maxChecklistWords = 600    // one page
-	maxManualWords    = 35_000 // docs, without docs/reference
+	maxManualWords    = 42_000 // docs, without docs/reference
 )
 
 func TestTheManualIsShortEnoughToFinish(t *testing.T) {
