@@ -97,25 +97,28 @@ func newRootCommand(a *app) *cobra.Command {
 	root.SetErr(a.stderr)
 	root.CompletionOptions.DisableDefaultCmd = true // see completion.go
 	a.addLogFlags(root.PersistentFlags())
-	root.AddCommand(
-		newInitCommand(a),
-		newCheckCommand(a),
-		newMigrateCommand(a),
-		newRunCommand(a),
-		newStatusCommand(a),
-		newTailCommand(a),
-		newSnapshotCommand(a),
-		newOutboxCommand(a),
-		newVerifyCommand(a),
-		newReplayCommand(a),
-		newCheckpointCommand(a),
-		newSlotCommand(a),
-		newResetCommand(a),
-		newDemoCommand(),
-		newConfigCommand(a),
-		newVersionCommand(),
-		newCompletionCommand(),
-	)
+	root.Long = root.Short + ".\n\n" + whereToStart
+	addSection(root, "Set up:",
+		newDemoCommand(), newInitCommand(a), newCheckCommand(a), newMigrateCommand(a), newConfigCommand(a))
+	addSection(root, "Run and watch:", newRunCommand(a), newStatusCommand(a), newTailCommand(a), newOutboxCommand(a))
+	addSection(root, "Compare and repair:", newVerifyCommand(a), newSnapshotCommand(a), newReplayCommand(a))
+	addSection(root, "Move or remove a connector:", newCheckpointCommand(a), newSlotCommand(a), newResetCommand(a))
+	root.AddCommand(newVersionCommand(), newCompletionCommand())
 	a.watchStart(root)
 	return root
+}
+
+const whereToStart = `To see it work without any set-up, run "walrelay demo". For your own database:
+
+  1. "walrelay init" writes a configuration file.
+  2. "walrelay check" lists what PostgreSQL and Kafka lack, with the fixes.
+  3. "walrelay run" sends the existing rows, and then every change.`
+
+// addSection adds commands that --help lists under one title.
+func addSection(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		root.AddCommand(cmd)
+	}
 }

@@ -157,7 +157,7 @@ func (r *docReader) inspect(b docBlock) {
 			// An unknown flag fails. An unknown command gets the help of its parent.
 			words, _, _ := strings.Cut(strings.TrimSpace(m[1]), " -")
 			help := r.sh(`"$0" ` + m[1] + " --help")
-			if strings.Contains(help, "Available Commands") && !strings.Contains(help, "walrelay "+words) {
+			if strings.Contains(help, "[command]") && !strings.Contains(help, "walrelay "+words) {
 				r.t.Errorf("walrelay %s is not a command", words)
 			}
 		}
