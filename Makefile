@@ -5,8 +5,8 @@ SHELL := bash
 .DEFAULT_GOAL := help
 
 GO_MIN  := 1.26
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-LDFLAGS := -s -w -X main.version=$(VERSION)
+# VERSION overrides the number in cmd/walrelay/version.go.
+LDFLAGS := -s -w $(if $(VERSION),-X main.version=$(VERSION))
 
 # Pinned, so that lint results are reproducible and a new linter release breaks no branch.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2

@@ -4,10 +4,10 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-ARG VERSION=unknown
+ARG VERSION
 ARG TARGETOS TARGETARCH
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
-    go build -trimpath -ldflags "-s -w -X main.version=${VERSION}" -o /walrelay ./cmd/walrelay
+    go build -trimpath -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /walrelay ./cmd/walrelay
 
 # Only the binary and CA certificates. A read-only root works. To sweep or verify a large table, walrelay needs a
 # volume on /tmp.

@@ -160,8 +160,8 @@ func TestVersionLine(t *testing.T) {
 		want    string
 	}{
 		{"v1.2.3", info, "walrelay v1.2.3 (commit 0123456789ab with local changes, go1.26.8, linux/arm64)"},
-		{"", &debug.BuildInfo{Main: debug.Module{Version: "v1.0.0"}, GoVersion: "go1.26.8"}, "walrelay v1.0.0 (go1.26.8)"},
-		{"", nil, "walrelay (devel)"},
+		{"v1.0.0", &debug.BuildInfo{Main: debug.Module{Version: "(devel)"}, GoVersion: "go1.26.8"}, "walrelay v1.0.0 (go1.26.8)"},
+		{"v1.0.0", nil, "walrelay v1.0.0"},
 	} {
 		if got := versionLine(c.version, c.info); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"runtime/debug"
 
@@ -9,14 +8,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// version is set by the release build: -ldflags "-X main.version=v1.2.3". If it is empty, the module version
-// recorded by go install is used.
-var version string
+// version is the release's number. It stands in the source, so that every build knows it, also one without git. It
+// equals the first section of CHANGELOG.md. A packager may override it: -ldflags "-X main.version=v1.2.3".
+var version = "v0.7.0-dev"
 
 func newVersionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "Print the version and what the build recorded",
+		Short: "Print the release's number, and how the binary was built",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			info, _ := debug.ReadBuildInfo()
@@ -35,7 +34,7 @@ func versionLine(version string, info *debug.BuildInfo) string {
 		info = &debug.BuildInfo{}
 	}
 	settings := buildSettings(info)
-	line := "walrelay " + cmp.Or(version, info.Main.Version, "(devel)")
+	line := "walrelay " + version
 	var facts string
 	if commit := settings["vcs.revision"]; commit != "" {
 		facts = ", commit " + commit[:min(len(commit), 12)]
@@ -62,7 +61,7 @@ func buildInfo() prometheus.Collector {
 		info = &debug.BuildInfo{}
 	}
 	labels := prometheus.Labels{
-		"version": cmp.Or(version, info.Main.Version, "(devel)"), "goversion": info.GoVersion,
+		"version": version, "goversion": info.GoVersion,
 		"revision": buildSettings(info)["vcs.revision"],
 	}
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
