@@ -19,8 +19,9 @@ import (
 // backlog describes rows that are written before a connector starts, and how they are delivered.
 type backlog struct {
 	rows, perTxn int
-	padding      int // bytes added to a table's row
-	tables       int // more than one share a topic
+	padding      int    // bytes added to a table's row
+	tables       int    // more than one share a topic, unless spread is set
+	spread       string // one of spreads: each table has its own topic
 	outbox       bool
 	topics       int    // of the outbox
 	after        string // the outbox's setting
@@ -47,17 +48,32 @@ func (l *backlog) setRetainedWAL(mib int) {
 	l.rows, l.settings = 3*l.rows, settings{"replay.retain-wal": fmt.Sprint(mib, "MiB")}
 }
 
+// prepare resets the database, and returns the statement that writes the backlog.
+func (b *bench) prepare(ctx context.Context, l *backlog) (fill string, err error) {
+	create := ""
+	switch {
+	case l.spread != "":
+		fill = fmt.Sprintf(`CALL fill_spread(%d, %d, %d, %d, '%s')`, l.rows, l.perTxn, b.seed, l.tables, l.spread)
+		return fill, b.createSpread(ctx)
+	case l.outbox:
+		fill = fmt.Sprintf(`CALL fill_outbox(%d, %d, %d, %d)`, l.rows, l.perTxn, b.seed, l.topics)
+	case l.tables > 1:
+		create = fmt.Sprintf(`CALL create_tables(%d)`, l.tables)
+		fill = fmt.Sprintf(`CALL fill_tables(%d, %d, %d)`, l.rows, b.seed, l.tables)
+	default:
+		fill = fmt.Sprintf(`CALL fill_orders(%d, %d, %d, %d)`, l.rows, l.perTxn, b.seed, l.padding)
+	}
+	return fill, b.db.reset(ctx, create, `ANALYZE pg_class, pg_attribute`)
+}
+
 // write resets the database and writes the backlog.
 func (b *bench) write(ctx context.Context, l *backlog) error {
 	b.logf("writing %d rows", l.rows)
-	create, fill := "", fmt.Sprintf(`CALL fill_orders(%d, %d, %d, %d)`, l.rows, l.perTxn, b.seed, l.padding)
-	if l.outbox {
-		fill = fmt.Sprintf(`CALL fill_outbox(%d, %d, %d, %d)`, l.rows, l.perTxn, b.seed, l.topics)
-	} else if l.tables > 1 {
-		create = fmt.Sprintf(`CALL create_tables(%d)`, l.tables)
-		fill = fmt.Sprintf(`CALL fill_tables(%d, %d, %d)`, l.rows, b.seed, l.tables)
+	fill, err := b.prepare(ctx, l)
+	if err != nil {
+		return err
 	}
-	if err := b.db.reset(ctx, create, `ANALYZE pg_class, pg_attribute`, createSlot(backlogSlot), fill); err != nil {
+	if err := b.db.exec(ctx, createSlot(backlogSlot), fill); err != nil {
 		return err
 	}
 	if err := b.db.conn.QueryRow(ctx, `SELECT pg_current_wal_insert_lsn()::text`).Scan(&l.end); err != nil {
@@ -72,12 +88,15 @@ func (b *bench) write(ctx context.Context, l *backlog) error {
 
 // withBacklog calls f with a job that has its slot and topics. Then it checks that the topics have every row
 // once, unless they may repeat.
-func (b *bench) withBacklog(ctx context.Context, l *backlog, f func(j *job, topic string) error) error {
+func (b *bench) withBacklog(ctx context.Context, l *backlog, f func(j *job, topics []string) error) error {
 	return b.withJob(ctx, "orders", func(j *job) error {
 		topics := []string{j.topic()}
 		if l.outbox {
 			j.setOutbox(l.after)
 			j.settings["source.tables"], topics = []string{"public.outbox"}, j.eventTopics(l.topics)
+		} else if l.spread != "" {
+			j.useSpread(l.dsn)
+			topics = j.topics(l.tables)
 		} else if l.tables > 1 {
 			j.settings["source.tables"], j.settings["topics.table"] = []string{"public.orders*"}, j.topic()
 		}
@@ -87,7 +106,7 @@ func (b *bench) withBacklog(ctx context.Context, l *backlog, f func(j *job, topi
 		if err != nil {
 			return err
 		}
-		if err := f(j, topics[0]); err != nil || l.mayRepeat {
+		if err := f(j, topics); err != nil || l.mayRepeat {
 			return err
 		}
 		return b.kafka.checkCount(ctx, l.rows, topics...)
@@ -108,11 +127,13 @@ func (b *bench) readFloor(ctx context.Context, l *backlog) (usage, error) {
 
 // catchUp times walrelay from its start until its exit.
 func (b *bench) catchUp(ctx context.Context, l *backlog, r relay) (u usage, err error) {
-	err = b.withBacklog(ctx, l, func(j *job, topic string) error {
+	err = b.withBacklog(ctx, l, func(j *job, topics []string) error {
 		maps.Copy(j.settings, r.settings)
+		before := cpuOf(b.kafka.pid)
+		defer func() { u.brokerCPU = cpuOf(b.kafka.pid) - before }()
 		group, ctx := errgroup.WithContext(ctx)
 		if l.stall > 0 {
-			group.Go(func() error { return b.kafka.stall(ctx, topic, l.stall) })
+			group.Go(func() error { return b.kafka.stall(ctx, topics[0], l.stall) })
 		}
 		group.Go(func() (err error) {
 			u, err = b.command(ctx, j, r.binary, "run", "--until-caught-up")

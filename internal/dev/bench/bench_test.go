@@ -25,13 +25,13 @@ func TestMain(m *testing.M) {
 // runTiny runs workloads at their smallest size, and returns the directory of the results.
 func runTiny(t *testing.T, binary, only string) (string, error) {
 	dir := t.TempDir()
-	args := strings.Fields("-embedded -rows 1000 -runs 1 -window 200ms -rate 100 -only " + only)
+	args := strings.Fields("-embedded -rows 1000 -runs 1 -window 200ms -rate 100 -tables 5 -only " + only)
 	return dir, run(t.Context(), append(args, "-binary", binary, "-out", dir), io.Discard, t.Output())
 }
 
 func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 	harness.SkipInShort(t)
-	const only = "outbox,latency,snapshot,snapshot-uuid,long-checkpoint,many-tables"
+	const only = "outbox,latency,snapshot,snapshot-uuid,long-checkpoint,many-tables,spread,spread-latency,spread-snapshot,small-tables"
 	dir, err := runTiny(t, harness.Binary(t), only)
 	if err != nil {
 		t.Fatal(err)

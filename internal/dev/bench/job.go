@@ -22,6 +22,8 @@ type settings map[string]any
 type job struct {
 	name     string // also that of its slot, and the prefix of its topics
 	table    string
+	pattern  string // a regular expression for the tables, if there are several
+	latency  bool   // a peer is tuned for latency instead of throughput
 	dir      string
 	settings settings
 }
@@ -29,7 +31,7 @@ type job struct {
 // withJob calls f with a new job, and then removes the job's slots and topics.
 func (b *bench) withJob(ctx context.Context, table string, f func(*job) error) error {
 	b.jobs++
-	j := &job{name: fmt.Sprint("bench", b.jobs), table: table, dir: b.dir}
+	j := &job{name: fmt.Sprint("bench", b.jobs), table: table, latency: table == ticksTable, dir: b.dir}
 	j.settings = settings{
 		"name": j.name, "source.dsn": b.db.dsn, "source.slot": j.name, "source.tables": []string{"public." + table},
 		"source.publication": "bench", "source.publication-mode": "existing", "snapshot.mode": "never",

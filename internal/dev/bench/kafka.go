@@ -149,14 +149,18 @@ func (k *broker) waitForOffsets(ctx context.Context, n int, topics ...string) er
 		err := waitFor(ctx, fmt.Sprintf("%d records in %s", n, topics[0]), func() (bool, error) {
 			var sum int
 			sum, lastErr = offsets(ctx, client, topics...)
-			return lastErr == nil && sum >= n, nil
+			if lastErr == nil && sum >= n {
+				return true, nil
+			}
+			// The offsets of many topics cost the broker enough to slow the subject down.
+			return false, connect.Sleep(ctx, time.Duration(len(topics))*time.Millisecond)
 		})
 		return errors.Join(err, lastErr)
 	})
 }
 
 // waitForKeys consumes records until it has seen n different keys.
-func (k *broker) waitForKeys(ctx context.Context, n int, topic string) error {
+func (k *broker) waitForKeys(ctx context.Context, n int, topics ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	return k.withClient(func(client *kgo.Client) error {
@@ -164,12 +168,12 @@ func (k *broker) waitForKeys(ctx context.Context, n int, topic string) error {
 		for len(seen) < n {
 			fetches := client.PollFetches(ctx)
 			if err := fetches.Err(); err != nil {
-				return fmt.Errorf("wait for %d more keys in %s: %w", n-len(seen), topic, err)
+				return fmt.Errorf("wait for %d more keys in %s: %w", n-len(seen), topics[0], err)
 			}
 			fetches.EachRecord(func(r *kgo.Record) { seen[maphash.Bytes(seed, r.Key)] = true })
 		}
 		return nil
-	}, kgo.ConsumeTopics(topic))
+	}, kgo.ConsumeTopics(topics...))
 }
 
 // checkCount consumes the topics, so that no subject can be fast by losing records.

@@ -56,6 +56,8 @@ func workloads() []workload {
 		{"tables", sweep(func(l *backlog, n int) { l.tables = n }, 1, 100, 1000, 10_000)},
 		{"partitions", sweep(func(l *backlog, n int) { l.partitions = n }, 1, 10, 100, 1000)},
 		{"topics", sweep(func(l *backlog, n int) { l.outbox, l.partitions, l.topics = true, 1, n }, 1, 10, 100, 1000)},
+		{"spread", (*bench).spreadBacklog}, {"spread-latency", (*bench).spreadLatency},
+		{"spread-snapshot", (*bench).spreadSnapshot}, {"small-tables", (*bench).smallTables},
 		{"idle", (*bench).idle}, {"many-tables", (*bench).manyTables}, {"setup", (*bench).setup},
 	}
 }
@@ -69,7 +71,7 @@ type options struct {
 	embedded, debezium     bool
 	keep                   bool
 	peer, budget, wrap     string
-	postgres               int
+	postgres, tables       int
 	shards, shardRate      int
 	shardWindow            time.Duration
 }
@@ -87,6 +89,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.IntVar(&o.rate, "rate", 1000, "transactions per second while latency is measured")
 	flags.IntVar(&o.seed, "seed", 1, "determines the content of the rows")
 	flags.DurationVar(&o.window, "window", 10*time.Second, "duration of one latency measurement")
+	flags.IntVar(&o.tables, "tables", 300, "tables of the workloads spread, spread-latency and spread-snapshot")
 	flags.IntVar(&o.shards, "shards", 32, "databases and connectors of the workload shards")
 	flags.IntVar(&o.shardRate, "shard-rate", 10, "transactions per second in each of them")
 	flags.DurationVar(&o.shardWindow, "shard-window", time.Minute, "duration of their load, without and with kills")
@@ -99,7 +102,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.StringVar(&o.out, "out", "bin/bench", "directory for results.json and results.md")
 	flags.BoolVar(&o.keep, "keep", false, "keep today's results of the other workloads, to continue a run")
 	flags.BoolVar(&o.embedded, "embedded", false, "use the embedded Kafka, which needs neither Java nor Maven")
-	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads table, latency and snapshot-peers")
+	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads table, latency, snapshot-peers and spread*")
 	flags.StringVar(&o.peer, "peer", "", "likewise, add the connector that this script starts; see docs/performance.md")
 	if err := flags.Parse(args); err != nil {
 		return o, err
@@ -117,6 +120,8 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 		return o, errors.New("-rows must be at least 1000; -runs, -rate and -window must be positive")
 	case o.shards < 1 || o.shardRate < 1 || o.shardWindow <= 0:
 		return o, errors.New("-shards, -shard-rate and -shard-window must be positive")
+	case o.tables < 1 || o.tables > maxProbedTables:
+		return o, fmt.Errorf("-tables must be between 1 and %d", maxProbedTables)
 	case o.embedded && o.debezium:
 		return o, errors.New("-debezium needs real Kafka; remove -embedded")
 	}

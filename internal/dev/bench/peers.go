@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -60,26 +61,26 @@ func (b *bench) startPeers(ctx context.Context) error {
 func (b *bench) peerCatchUp(ctx context.Context, l *backlog, p peer) (u usage, err error) {
 	atLeastOnce := *l
 	atLeastOnce.mayRepeat = true
-	err = b.withBacklog(ctx, &atLeastOnce, func(j *job, topic string) error {
-		return p.run(ctx, j, b.timeDelivery(topic, l.rows, &u))
+	err = b.withBacklog(ctx, &atLeastOnce, func(j *job, topics []string) error {
+		return p.run(ctx, j, b.timeDelivery(l.rows, &u, topics...))
 	})
 	return u, err
 }
 
 // timeDelivery returns an observer that stores in u what a connector uses from its first record to its last.
-func (b *bench) timeDelivery(topic string, rows int, u *usage) observer {
+func (b *bench) timeDelivery(rows int, u *usage, topics ...string) observer {
 	return func(ctx context.Context, pid int) error {
-		if err := b.kafka.waitForOffsets(ctx, 1, topic); err != nil {
+		if err := b.kafka.waitForOffsets(ctx, 1, topics[0]); err != nil {
 			return err
 		}
 		began, cpu := time.Now(), cpuOf(pid)
-		err := b.kafka.waitForOffsets(ctx, rows, topic)
+		err := b.kafka.waitForOffsets(ctx, rows, topics...)
 		*u = usage{wall: time.Since(began), cpu: cpuOf(pid) - cpu, peakBytes: peakOf(pid)}
 		if err != nil {
 			return err
 		}
 		// The offsets include transaction markers and repeats, so a few rows may still be missing.
-		return b.kafka.waitForKeys(ctx, rows, topic)
+		return b.kafka.waitForKeys(ctx, rows, topics...)
 	}
 }
 
@@ -142,7 +143,7 @@ func (d *debezium) String() string {
 func (d *debezium) config(j *job) map[string]string {
 	config := debeziumserver.SourceConfig(j.name, d.db, map[string]string{
 		"publication.name": "bench", "publication.autocreate.mode": "disabled", "snapshot.mode": "no_data",
-		"table.include.list": "public." + j.table, "database.sslmode": "disable",
+		"table.include.list": cmp.Or(j.pattern, "public."+j.table), "database.sslmode": "disable",
 	})
 	if j.settings["snapshot.mode"] == "initial" { // it splits the table into a chunk per thread
 		config["snapshot.mode"], config["snapshot.max.threads"] = "initial", strconv.Itoa(max(runtime.NumCPU(), 2))
@@ -153,7 +154,7 @@ func (d *debezium) config(j *job) map[string]string {
 			"producer.override.compression.type": "lz4", "producer.override.batch.size": "262144",
 			"producer.override.linger.ms": "20",
 		})
-		if j.table == ticksTable { // tuned for latency
+		if j.latency {
 			config["producer.override.linger.ms"], config["producer.override.batch.size"] = "0", "16384"
 		}
 	}

@@ -25,14 +25,17 @@ const (
 		VALUES ($1::int8::text, 1, 'created0', '{"amount_cents": 12800}')`
 	// firstID is a row id with more digits than any other number in a record's key.
 	firstID = 7_770_000_000
+	// maxProbedTables keeps the first digits of firstID out of the names of key columns, which have their table's number.
+	maxProbedTables = 777
 )
 
 // probe commits one-row transactions at a fixed rate, and notes when a read_committed consumer receives each.
 type probe struct {
-	insert   string // takes an id, which must appear in the record's key
-	topic    string
-	rate     int        // transactions per second; 0 means that of the flag
-	onCommit chan<- int // may be nil
+	insert     string // takes an id, which must appear in the record's key
+	topic      string
+	moreTopics []string   // if the rows go to several
+	rate       int        // transactions per second; 0 means that of the flag
+	onCommit   chan<- int // may be nil
 
 	mu        sync.Mutex
 	committed []time.Time // by id - firstID
@@ -47,7 +50,8 @@ func (b *bench) withProbe(ctx context.Context, p *probe, f func(context.Context)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return p.write(ctx, b.db.dsn, cmp.Or(p.rate, b.rate)) })
 	group.Go(func() error {
-		return b.kafka.withClient(func(c *kgo.Client) error { return p.consume(ctx, c) }, kgo.ConsumeTopics(p.topic))
+		topics := kgo.ConsumeTopics(append([]string{p.topic}, p.moreTopics...)...)
+		return b.kafka.withClient(func(c *kgo.Client) error { return p.consume(ctx, c) }, topics)
 	})
 	group.Go(func() error {
 		if err := waitFor(ctx, "the first commit", func() (bool, error) { return p.count() > 0, nil }); err != nil {

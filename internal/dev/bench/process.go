@@ -41,6 +41,7 @@ func waitFor(ctx context.Context, what string, condition func() (bool, error)) e
 // usage is what one process used. Fields that could not be measured are 0.
 type usage struct {
 	wall, cpu    time.Duration
+	brokerCPU    time.Duration // what the broker used meanwhile
 	peakBytes    int64
 	instructions float64
 }
@@ -50,7 +51,7 @@ func (u usage) per(rows int) values {
 	v := values{rowsPerSecond: n / u.wall.Seconds()}
 	for m, x := range (values{
 		cpuPerMillion: u.cpu.Seconds() * 1e6 / n, peakMiB: float64(u.peakBytes) / (1 << 20),
-		instructions: u.instructions / n,
+		instructions: u.instructions / n, brokerCPU: u.brokerCPU.Seconds(),
 	}) {
 		if x > 0 {
 			v[m] = x

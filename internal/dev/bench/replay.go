@@ -27,7 +27,8 @@ func (b *bench) replay(ctx context.Context) error {
 	if err := b.advanceAnchor(ctx, from, l.end); err != nil {
 		return err
 	}
-	return b.withBacklog(ctx, l, func(j *job, topic string) error {
+	return b.withBacklog(ctx, l, func(j *job, topics []string) error {
+		topic := topics[0]
 		_, err := b.command(ctx, j, b.binary, "run", "--until-caught-up")
 		anchor := j.name + "_anchor"
 		if err = errors.Join(err, b.db.dropSlots(ctx, anchor), b.db.exec(ctx, copyBacklogSlot(anchor))); err != nil {

@@ -58,3 +58,32 @@ BEGIN
     IF i % greatest(1000 * tables / total, 1) = 0 THEN COMMIT; END IF; -- at least 1,000 rows per transaction
   END LOOP;
 END $$;
+
+-- table_of returns the number of a row's table, from 0. "skewed" follows Zipf's law: of 300 tables, the first gets an
+-- eighth of the rows, and the first 16 get half.
+CREATE FUNCTION table_of(n bigint, tables int, spread text) RETURNS int LANGUAGE sql IMMUTABLE AS $$
+  SELECT CASE spread WHEN 'even' THEN (n % tables)::int
+    ELSE floor((tables + 1) ^ ((hashint8(n) & 1048575) / 1048576::float8))::int - 1 END
+$$;
+
+-- insert_spread prepares each table's statement once per session. Planning it for each row would dominate the load.
+CREATE FUNCTION insert_spread(n bigint, seed int, tables int, spread text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF current_setting('bench.prepared', true) IS NULL THEN
+    FOR i IN 0..tables - 1 LOOP
+      EXECUTE format('PREPARE insert%s (bigint) AS INSERT INTO orders%s SELECT * FROM order_rows($1, $1, 1, %s, 0)',
+        i, nullif(i, 0), seed);
+    END LOOP;
+    SET plan_cache_mode = force_generic_plan;
+    SET bench.prepared = true;
+  END IF;
+  EXECUTE format('EXECUTE insert%s (%s)', table_of(n, tables, spread), n);
+END $$;
+
+CREATE PROCEDURE fill_spread(total bigint, per_txn int, seed int, tables int, spread text) LANGUAGE plpgsql AS $$
+BEGIN
+  FOR n IN 1..total LOOP
+    PERFORM insert_spread(n, seed, tables, spread);
+    IF n % per_txn = 0 THEN COMMIT; END IF;
+  END LOOP;
+END $$;

@@ -67,7 +67,7 @@ func (b *bench) peerSnapshot(ctx context.Context, p peer, rows int) (u usage, er
 		if err := b.kafka.createTopics(ctx, defaultPartitions, j.topic()); err != nil {
 			return err
 		}
-		return p.run(ctx, j, b.timeDelivery(j.topic(), rows, &u))
+		return p.run(ctx, j, b.timeDelivery(rows, &u, j.topic()))
 	})
 	return u, err
 }
