@@ -179,6 +179,9 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 	if err := d.FindSecrets(ctx, conn); err != nil {
 		return d, "", err
 	}
+	if err := d.ReadLoads(ctx, conn); err != nil {
+		return d, "", err
+	}
 	return d, conn.Config().Password, context.Cause(ctx)
 }
 

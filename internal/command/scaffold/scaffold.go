@@ -28,6 +28,7 @@ type Draft struct {
 	tables  []*Table          // with names and types only, until they are read
 	// hiding holds the entries of source.columns, and secrets names their columns as schema.table.column.
 	hiding, secrets []string
+	loads           []load // of the chosen tables
 }
 
 // Suggest returns a name, table patterns and outbox tables for a database.
@@ -171,8 +172,7 @@ source:
 %s%ssnapshot:
   delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval
 topics:
-  partitions: %d  # of new topics; adding partitions later moves keys
-  # replication-factor: 3
+%s  # replication-factor: 3
   # config: {min.insync.replicas: "2"}
   # Kafka removes records after a week by default. If all tables have a key, add "cleanup.policy: compact" to
   # config. New consumers then get every row, and repairs find every key. Events are not compacted.
@@ -200,7 +200,7 @@ func (d Draft) YAML() []byte {
 		compression = "  compression: gzip  # this service supports no other\n"
 	}
 	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, sequence(d.Tables), d.columnsYAML(), entries,
-		defaults.Topics.Partitions, findTenants(d.tables).routes(), sequence(d.Brokers), compression)
+		d.partitionsYAML(), findTenants(d.tables).routes(), sequence(d.Brokers), compression)
 }
 
 func sequence(values []string) string {
