@@ -204,7 +204,7 @@ func relayOptionsWith(
 			MaxRetained: int64(c.Source.MaxRetainedWAL),
 		},
 		MessagePrefixes: c.Source.Messages,
-		DefaultLimits:   batchLimits(c.Batch) == batchLimits(config.Default().Batch),
+		DefaultLimits:   !c.BatchSet,
 		MaxDelay:        c.Batch.MaxDelay.Std(),
 		StopTimeout:     c.StopTimeout.Std(),
 		ExitOnFenced:    c.OnFenced == config.OnFencedExit,

@@ -42,6 +42,8 @@ type Config struct {
 	Files []string `yaml:"-" json:"-"`
 	// Warnings lists the values that are valid, but probably not what the user meant.
 	Warnings []Problem `yaml:"-" json:"-"`
+	// BatchSet reports whether the file has a key under batch, even with its default value. The limits are then fixed.
+	BatchSet bool `yaml:"-" json:"-"`
 }
 
 // Source configures the database connection and what is captured.

@@ -126,6 +126,7 @@ func TestEverythingSet(t *testing.T) {
 			Compression: "zstd", TransactionalID: "t", TransactionTimeout: Duration(90 * time.Second), CheckpointTopic: "c",
 		},
 		Batch:      Batch{MaxBytes: 1e6, MaxRecords: 10, MaxDelay: 0},
+		BatchSet:   true,
 		Replay:     Replay{RetainWAL: 0, RetainTime: Duration(24 * time.Hour)},
 		Audit:      Audit{Enabled: true, Budget: 50, Repair: true, RepairLimit: 7},
 		DeadLetter: DeadLetter{Topic: "dl", On: []string{"encode"}, OnError: OnErrorStop},
@@ -176,6 +177,7 @@ func TestEffectiveConfigurationReadsBack(t *testing.T) {
 			t.Errorf("%s: keys (-want +got):\n%s", file, diff)
 		}
 		got.Source.Keys = nil
+		want.BatchSet = true // the printed file spells the limits out, which fixes them
 		if diff := cmp.Diff(want, got, cmpEmpty()); diff != "" {
 			t.Errorf("%s: (-want +got):\n%s", file, diff)
 		}

@@ -91,6 +91,11 @@ func (d *decoder) decode(root *yaml.Node, c *Config) {
 		return
 	}
 	d.value(root, "", reflect.ValueOf(c).Elem())
+	for _, f := range fieldsOf(reflect.ValueOf(&c.Batch).Elem()) {
+		if _, set := d.seen[join("batch", f.key)]; set {
+			c.BatchSet = true
+		}
+	}
 	// A TLS file implies TLS, unless enabled is set explicitly.
 	tls := &c.Kafka.TLS
 	if _, set := d.seen["kafka.tls.enabled"]; !set && (tls.CA != "" || tls.Cert != "" || tls.Key != "") {

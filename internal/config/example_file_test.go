@@ -88,6 +88,7 @@ func TestExampleFileUnsetKeysAreRight(t *testing.T) {
 	named.Name = "shop"
 	named.FillNames()
 	for _, c := range []struct{ got, want any }{
+		{got.Batch, named.Batch},
 		{got.Source.Slot, named.Source.Slot},
 		{got.Source.Publication, named.Source.Publication},
 		{got.Topics.Prefix, named.Topics.Prefix},

@@ -19,16 +19,19 @@ const distantBroker, distantFactor = 15 * time.Millisecond, 3
 
 // batchSizer lowers batch.max-bytes while Kafka cannot take that much within one transaction, as under a quota. The
 // same batch would otherwise be aborted and sent again forever. It raises the default limits for a snapshot if the
-// brokers are distant. It outlives the sessions.
+// brokers are distant, and for a backlog over many partitions (batch_spread.go). It outlives the sessions.
 type batchSizer struct {
 	configured router.Limits
-	mayGrow    bool          // the configured limits are the defaults
+	mayGrow    bool          // the file sets no key under batch
 	timeout    time.Duration // of a Kafka transaction
 	throttled  func(since time.Time) bool
 	log        zerolog.Logger
 
-	bytes   atomic.Int64 // the lowered limit, or 0; only the deliverer writes it
-	distant atomic.Bool  // likewise
+	bytes        atomic.Int64 // the lowered limit, or 0; only the deliverer writes it
+	distant      atomic.Bool  // likewise
+	spreadFactor atomic.Int64 // likewise; 0 means 1
+
+	spreadPausedUntil time.Time // only the deliverer uses it
 }
 
 // limits returns the limits for a new batch.
@@ -36,6 +39,8 @@ func (s *batchSizer) limits() router.Limits {
 	l := s.configured
 	if n := s.bytes.Load(); n > 0 {
 		l.Bytes = int(n)
+	} else if factor := int(s.spreadFactor.Load()); factor > 1 {
+		l.Bytes, l.Records = factor*l.Bytes, factor*l.Records
 	}
 	return l
 }
@@ -61,7 +66,7 @@ func (s *batchSizer) observe(size int, began, ended time.Time, err error) {
 	limit, took := s.limits().Bytes, ended.Sub(began)
 	switch {
 	case err != nil && took >= s.timeout && (size > smallBatch || s.throttled(began)):
-		limit = max(min(size, limit)/4, 1)
+		limit = max(min(size, limit, s.configured.Bytes)/4, 1)
 		s.bytes.Store(int64(limit))
 		s.log.Warn().Int("bytes", size).Int("max_bytes", limit).Bool("throttled", s.throttled(began)).
 			Msg("Kafka did not accept a batch within the transaction's timeout; sending smaller batches")

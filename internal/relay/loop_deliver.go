@@ -117,7 +117,8 @@ func (l *loop) due(drained bool) bool {
 	if drained {
 		return l.fillTime(now) <= 0
 	}
-	return now.Sub(l.firstRecordAt) >= max(behindFactor*l.maxDelay, l.tables.Rows.FillTime(l.current.Bytes()))
+	limit := max(behindFactor*l.maxDelay, l.tables.Rows.FillTime(l.current.Bytes()), l.sizer.backlogFillTime())
+	return now.Sub(l.firstRecordAt) >= limit
 }
 
 // awaited reports whether the server or the end of the run waits for the current position.
@@ -127,7 +128,7 @@ func (l *loop) awaited() bool { return l.urgent || l.target > 0 && l.pos.LSN >= 
 func (l *loop) fillTime(now time.Time) time.Duration {
 	delay := l.maxDelay
 	if l.catchingUp && !l.awaited() {
-		delay = max(delay, min(catchUpDelay, behindFactor*delay))
+		delay = max(delay, min(catchUpDelay, behindFactor*delay), l.sizer.backlogFillTime())
 	}
 	if !l.urgent {
 		delay = max(delay, l.tables.Rows.FillTime(l.current.Bytes()))

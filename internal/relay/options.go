@@ -44,7 +44,7 @@ type Options struct {
 	// SetAsideIncompatible makes a schema that the registry rejects such a problem, instead of an error.
 	SetAsideIncompatible bool
 
-	// DefaultLimits means that Limits are the defaults, which a snapshot may exceed if the brokers are distant.
+	// DefaultLimits means that the file sets neither Limits nor MaxDelay. batchSizer may then exceed them.
 	DefaultLimits bool
 
 	MaxDelay    time.Duration

@@ -1,0 +1,83 @@
+package relay
+
+import (
+	"time"
+
+	"github.com/walrelay/walrelay/router"
+)
+
+// Each partition of a Kafka transaction costs the broker a record batch, a verification and a marker, however few
+// records it gets. So a backlog over many partitions is sent in fewer and larger transactions.
+const (
+	// manyPartitions is where those costs begin to rival the cost of a default batch's records.
+	manyPartitions = 200
+	// maxSpreadFactor is limited by memory: two such batches, and the client's copy of one, fit into 256 MiB.
+	maxSpreadFactor = 5
+	// spreadStep is how much the factor grows per delivery. A quota shows itself only after a delivery has exceeded it.
+	spreadStep = 2
+	// spreadFillTime is how long an enlarged batch may fill, while the stream is at least that far behind anyway.
+	spreadFillTime = time.Second
+	// spreadPause follows an enlarged batch that failed. The broker may have a limit on requests that it does not report.
+	spreadPause = time.Hour
+)
+
+// spread describes a committed batch.
+type spread struct {
+	bytes, records, partitions int
+}
+
+// spreadOf counts the partitions that a batch can have reached. It does not hash the keys again.
+func spreadOf(b *router.Batch) spread {
+	records := b.Prefix()
+	s := spread{bytes: b.Bytes(), records: len(records)}
+	if len(records) < manyPartitions {
+		return s
+	}
+	byTopic := map[*router.Topic]int{}
+	for i := 0; i < len(records); {
+		topic, first := records[i].Topic(), i
+		for i < len(records) && records[i].Topic() == topic {
+			i++
+		}
+		byTopic[topic] += i - first
+	}
+	for topic, n := range byTopic {
+		s.partitions += min(n, int(topic.Partitions))
+	}
+	return s
+}
+
+// observeSpread decides by which factor the next batches may exceed the default limits.
+func (s *batchSizer) observeSpread(batch spread, began, ended time.Time, err error) {
+	factor, took := max(s.spreadFactor.Load(), 1), ended.Sub(began)
+	backlog := batch.bytes >= s.configured.Bytes/8 || batch.records >= s.configured.Records/8
+	if err != nil && factor > 1 {
+		s.spreadPausedUntil = ended.Add(spreadPause)
+	}
+	switch {
+	case !s.mayGrow, err != nil, s.bytes.Load() > 0, ended.Before(s.spreadPausedUntil):
+		factor = 1
+	case !backlog, batch.partitions < manyPartitions:
+		factor = 1
+	case s.throttled(ended.Add(-s.timeout)), took > s.timeout/4: // the bandwidth is the limit, not the partitions
+		factor = 1
+	case s.farFromTimeout(batch.bytes, took, factor+spreadStep):
+		factor = min(factor+spreadStep, maxSpreadFactor)
+	}
+	s.spreadFactor.Store(factor)
+}
+
+// farFromTimeout reports whether a full batch of that factor would take at most a quarter of the timeout, at the
+// speed of the last delivery.
+func (s *batchSizer) farFromTimeout(bytes int, took time.Duration, factor int64) bool {
+	expected := took.Seconds() * float64(factor) * float64(s.configured.Bytes) / float64(max(bytes, 1))
+	return expected <= s.timeout.Seconds()/4
+}
+
+// backlogFillTime returns how long a batch may wait to become full during a backlog, or 0 if max-delay decides.
+func (s *batchSizer) backlogFillTime() time.Duration {
+	if s == nil || s.spreadFactor.Load() <= 1 {
+		return 0
+	}
+	return spreadFillTime
+}

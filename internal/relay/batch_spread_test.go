@@ -1,0 +1,50 @@
+package relay
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/walrelay/walrelay/router"
+)
+
+func TestDefaultBatchesGrowForABacklogOverManyPartitions(t *testing.T) {
+	wide := spread{bytes: 8000, records: 800, partitions: 600}
+	type delivery struct {
+		batch     spread
+		took      time.Duration
+		throttled bool
+		err       error
+	}
+	fast := delivery{batch: wide, took: time.Second}
+	for name, c := range map[string]struct {
+		configured bool
+		deliveries []delivery
+		factor     int
+		fill       time.Duration
+	}{
+		"in steps":            {deliveries: []delivery{fast}, factor: 3, fill: time.Second},
+		"up to a limit":       {deliveries: []delivery{fast, fast, fast, fast}, factor: 5, fill: time.Second},
+		"configured limits":   {configured: true, deliveries: []delivery{fast}, factor: 1},
+		"few partitions":      {deliveries: []delivery{{batch: spread{8000, 800, 6}}}, factor: 1},
+		"the backlog is over": {deliveries: []delivery{fast, {batch: spread{900, 240, 240}}}, factor: 1},
+		"a quota":             {deliveries: []delivery{fast, {batch: wide, throttled: true}}, factor: 1},
+		"a slow link":         {deliveries: []delivery{{batch: wide, took: 6 * time.Second}}, factor: 1},
+		"a link that slows":   {deliveries: []delivery{fast, {batch: wide, took: 16 * time.Second}}, factor: 1},
+		"a failure":           {deliveries: []delivery{fast, {batch: wide, err: errors.New("fenced")}, fast}, factor: 1},
+	} {
+		s := &batchSizer{
+			configured: router.Limits{Bytes: 8000, Records: 2000}, timeout: time.Minute,
+			mayGrow: !c.configured,
+		}
+		for _, d := range c.deliveries {
+			s.throttled = func(time.Time) bool { return d.throttled }
+			began := time.Now()
+			s.observeSpread(d.batch, began, began.Add(d.took), d.err)
+		}
+		want := router.Limits{Bytes: c.factor * 8000, Records: c.factor * 2000}
+		if got, fill := s.limits(), s.backlogFillTime(); got != want || fill != c.fill {
+			t.Errorf("%s: limits %+v and fill time %s, want %+v and %s", name, got, fill, want, c.fill)
+		}
+	}
+}
