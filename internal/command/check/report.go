@@ -45,6 +45,8 @@ type Finding struct {
 	subject, kind string
 	// multiline is set if Message quotes an error. In other messages, a line break is part of a name.
 	multiline bool
+	// scripted is set for a warning whose Fix is harmless, so that the script runs it.
+	scripted bool
 }
 
 // Report lists the findings. Those that need a restart of PostgreSQL come first.

@@ -141,7 +141,8 @@ func (r Report) script(comment, end string) string {
 		}
 		for _, f := range group {
 			text := ""
-			if remedy := cmp.Or(f.Remedy, f.Fix); f.Status == Problem && f.Fix != "" {
+			runs := f.Status == Problem || f.scripted
+			if remedy := cmp.Or(f.Remedy, f.Fix); runs && f.Fix != "" {
 				text = f.Fix + end
 			} else if remedy != "" {
 				text = prefixLines(comment, "by hand: "+remedy)
