@@ -149,14 +149,7 @@ func tablesSQL(major int) string {
 WITH rel AS (
   SELECT c.oid, c.relname, c.relnamespace, c.relowner, c.relkind, c.relreplident, c.relispartition,
          c.relpersistence, c.relrowsecurity,
-         CASE c.relreplident
-           WHEN 'f' THEN NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a
-                          WHERE a.attrelid = c.oid AND a.attgenerated = 'v' AND NOT a.attisdropped)
-           WHEN 'n' THEN false
-           ELSE EXISTS (SELECT FROM pg_catalog.pg_index i
-                 WHERE i.indrelid = c.oid AND ` + catalogsql.UniqueIndex + `
-                   AND ` + catalogsql.IdentityIndex("c") + `)
-         END AS updatable
+         ` + catalogsql.HasIdentity("c") + ` AS updatable
     FROM pg_catalog.pg_class c
    WHERE c.relkind IN ('r', 'p') AND c.oid >= 16384
 ), bad_leaf AS (

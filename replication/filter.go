@@ -190,9 +190,8 @@ func tryFilter(ctx context.Context, conn *pgx.Conn, t Table, filter string) erro
 		defer rollBack(ctx, conn, "ROLLBACK")
 	}
 	name := fmt.Sprintf("walrelay_trial_%d", conn.PgConn().PID())
-	_, err := conn.Exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = '%s'; "+
-		"CREATE PUBLICATION %s FOR TABLE ONLY %s%s WITH (publish_via_partition_root)",
-		syncLockTimeout, name, SQLName(t.Schema, t.Name), whereSQL(filter)))
+	_, err := conn.Exec(ctx, fmt.Sprintf("%s; CREATE PUBLICATION %s FOR TABLE ONLY %s%s WITH (publish_via_partition_root)",
+		shortWaitSQL, name, SQLName(t.Schema, t.Name), whereSQL(filter)))
 	if err != nil {
 		return err
 	}

@@ -355,7 +355,7 @@ func Release(ctx context.Context, conn *pgx.Conn, self Owner, publication string
 		return err // a standby cannot write; the record does no harm
 	}
 	statement := "COMMENT ON PUBLICATION " + quote(publication) + " IS " + QuoteLiteral(rest)
-	if err := runSync(ctx, conn, []string{statement}); err != nil {
+	if err := (mover{conn: conn}).commit(ctx, shortWaitSQL, []string{statement}, nil); err != nil {
 		return fmt.Errorf("release publication %s: %w", publication, err)
 	}
 	return nil

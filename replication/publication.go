@@ -23,9 +23,6 @@ const (
 	// syncChunk bounds the tables altered in one transaction. Each takes a lock, and
 	// the lock table holds about 6,400 with the default settings.
 	syncChunk = 2000
-	// syncLockTimeout limits the wait for a table locked by VACUUM FULL, CREATE INDEX or ALTER TABLE. The locks on
-	// earlier tables are held during the wait. Autovacuum yields after deadlock_timeout, by default 1 s.
-	syncLockTimeout = "1500ms"
 	// shownNames bounds the tables named in one message.
 	shownNames = 20
 )

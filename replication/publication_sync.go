@@ -29,12 +29,26 @@ func (c Changes) IsZero() bool {
 	return len(c.Created)+len(c.Altered)+len(c.Repaired)+len(c.Added)+len(c.Removed)+len(c.Moved) == 0
 }
 
+// add records a move that was committed.
+func (c *Changes) add(m move) {
+	switch {
+	case m.from == m.to: // repaired
+	case m.from != "" && m.to != "", m.stays:
+		c.Moved = append(c.Moved, m.table)
+	case m.to != "":
+		c.Added = append(c.Added, m.table)
+	default:
+		c.Removed = append(c.Removed, m.table)
+	}
+}
+
 // Sync makes the two managed publications match the plan. It creates them, even if empty, and adds, drops and moves
 // tables. A table moves within one transaction, so no change is missed. If nothing differs, Sync writes nothing and
 // needs no privileges.
 //
-// It uses one transaction per 2,000 tables. After an error, another call does the rest. Refusals come before the
-// first change. Never call it with publication-mode: existing.
+// It uses one transaction per 2,000 tables, and one for each table that is locked. It skips a table that was dropped,
+// renamed or left without a replica identity since the plan. After an error, another call does the rest. Refusals come
+// before the first change. Never call it with publication-mode: existing.
 func Sync(ctx context.Context, conn *pgx.Conn, plan Plan) (Changes, error) {
 	db, err := ReadDatabase(ctx, conn)
 	if err != nil {
@@ -219,49 +233,12 @@ func applySync(ctx context.Context, conn *pgx.Conn, work *syncWork) (Changes, er
 	// tables. Within one transaction either order is safe.
 	for len(head)+len(todo) > 0 {
 		n := min(len(todo), syncChunk)
-		locked, err := syncUnlocked(ctx, conn, head, targets, todo[:n])
-		if err != nil {
+		if err := (mover{conn, targets, &changes}).apply(ctx, head, todo[:n]); err != nil {
 			return Changes{}, err
-		}
-		for _, m := range todo[:n] {
-			switch {
-			case slices.Contains(locked, m.table.OID):
-				changes.Locked = append(changes.Locked, m.table)
-			case m.from == m.to: // repaired
-			case m.from != "" && m.to != "", m.stays:
-				changes.Moved = append(changes.Moved, m.table)
-			case m.to != "":
-				changes.Added = append(changes.Added, m.table)
-			default:
-				changes.Removed = append(changes.Removed, m.table)
-			}
 		}
 		head, todo = nil, todo[n:]
 	}
 	return changes, nil
-}
-
-// lockedSQL lists the relations on which ALTER PUBLICATION would wait. It needs SHARE UPDATE EXCLUSIVE.
-const lockedSQL = `
-SELECT ARRAY(SELECT DISTINCT l.relation FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.database
- WHERE l.locktype = 'relation' AND d.datname = current_database()
-   AND l.mode NOT IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock', 'SIReadLock'))`
-
-// syncUnlocked runs head and the moves in one transaction. After a lock timeout it tries again without the tables
-// that are locked, and returns their OIDs.
-func syncUnlocked(
-	ctx context.Context, conn *pgx.Conn, head []string, targets []target, todo []move,
-) (locked []uint32, err error) {
-	for range 3 {
-		free := slices.DeleteFunc(slices.Clone(todo), func(m move) bool { return slices.Contains(locked, m.table.OID) })
-		if err = runSync(ctx, conn, slices.Concat(head, alterStatements(targets, free))); !IsLocked(err) {
-			break
-		}
-		if err := conn.QueryRow(ctx, lockedSQL).Scan(&locked); err != nil {
-			return nil, fmt.Errorf("list locked tables: %w", err)
-		}
-	}
-	return locked, err
 }
 
 // alterStatements drops before it adds, so that no table is in both publications, even within the transaction.
@@ -289,26 +266,4 @@ func alterStatements(targets []target, todo []move) []string {
 		}
 	}
 	return append(drops, adds...)
-}
-
-func runSync(ctx context.Context, conn *pgx.Conn, statements []string) error {
-	// READ WRITE: the role may have default_transaction_read_only.
-	err := pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
-		for _, s := range append([]string{"SET LOCAL lock_timeout = '" + syncLockTimeout + "'"}, statements...) {
-			if _, err := tx.Exec(ctx, s); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	switch {
-	case err == nil:
-		return nil
-	case HasCode(err, CodeLockNotAvailable):
-		return fmt.Errorf("alter publications: a table is locked by another session (VACUUM, CREATE INDEX, "+
-			"ALTER TABLE) for more than %s, "+
-			"see pg_blocking_pids() and pg_stat_activity; will retry: %w", syncLockTimeout, err)
-	default:
-		return fmt.Errorf("alter publications: %w", err)
-	}
 }

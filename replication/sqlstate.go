@@ -22,6 +22,7 @@ const (
 	codeAmbiguousColumn       = "42702"
 	CodeUndefinedColumn       = "42703"
 	CodeUndefinedObject       = "42704"
+	codeDuplicateObject       = "42710"
 	CodeDatatypeMismatch      = "42804"
 	CodeWrongObjectType       = "42809"
 	CodeUndefinedFunction     = "42883"
