@@ -12,4 +12,10 @@
 //  4. A table that looks like a copy of a protected one is not selected until the configuration decides. A table that
 //     is captured already stays so.
 //  5. Likeness only withholds rows. It never selects a table.
+//
+// Each catalog poll calls Refresh. It merges the catalog into what is known (refresh.go), collects the protected tables
+// (originals.go), and judges the others against them (doubt.go, judge.go, resemble.go). Inspect does the same for a
+// table in the stream (stream.go). Selects gives the answer (lineage.go), and Bind what to store (tracker.go).
+//
+// Likeness is a safety net. Exact names in source.tables and include lists are the guarantee.
 package lineage

@@ -11,7 +11,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// Refresh reads the partition trees from the catalog.
+// Refresh reads the tables from the catalog, and decides about the new and the changed ones.
 func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 	t.reading.Lock()
 	defer t.reading.Unlock()
@@ -20,22 +20,36 @@ func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 		return err
 	}
 	f := t.merge(t.load(), c)
-	var oids []uint32
-	protects := len(t.rules.Hidden)+len(f.bound) > 0 || f.resumed != nil && len(f.resumed.lost) > 0
-	for oid, b := range f.tables {
-		if b.Dropped == 0 && !f.attached[oid] {
-			oids = append(oids, oid)
-		}
-		protects = protects || b.Name != "" && t.protects(f, oid)
-	}
 	var tables []replication.NumberedTable
-	if protects {
+	if t.protectsAny(f) {
+		var oids []uint32
+		for oid, b := range f.tables {
+			if b.Dropped == 0 && !f.attached[oid] {
+				oids = append(oids, oid)
+			}
+		}
 		if tables, err = replication.NumberedColumns(ctx, conn, nil, oids); err != nil {
 			return err
 		}
 	}
 	t.store(t.review(f, tables))
 	return nil
+}
+
+// protectsAny reports whether any table is protected, or was until this start. If none is, no columns are compared.
+func (t *Tracker) protectsAny(f forest) bool {
+	if len(t.rules.Hidden) > 0 || len(f.bound) > 0 {
+		return true
+	}
+	if f.resumed != nil && len(f.resumed.lost) > 0 {
+		return true
+	}
+	for oid, b := range f.tables {
+		if b.Name != "" && t.protects(f, oid) {
+			return true
+		}
+	}
+	return false
 }
 
 // merge returns old, brought up to date with the catalog.
@@ -46,139 +60,143 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 		accepted: maps.Clone(old.accepted), partitioned: map[uint32]bool{},
 		bound: old.bound, cleared: old.cleared, shapes: old.shapes, likeness: old.likeness,
 	}
-	takenIn := map[uint32]string{} // the excluded tables that were attached, by root
 	for oid, now := range c.tables {
-		b, seen := old.tables[oid]
+		was := old.tables[oid]
 		if now.parent != 0 {
-			// The WAL keeps the partition's own name if the publication is altered.
-			b.OwnName = c.hasOwnName(oid) || b.OwnName && b.Parent == now.parent
-			if b.Parent != now.parent { // its rows belong to the partitioned table from now on
-				if b.Excluded || b.Doubt.Why == WasExcluded {
-					takenIn[c.root(oid)] = b.String()
-				}
-				b.Excluded, b.Doubt = false, checkpoint.Doubt{}
-				b.Waited = b.Waited && b.OwnName // its own topic lacks the rows that were withheld
-			}
-			b.Parent, b.Guessed, f.attached[oid] = now.parent, false, true
+			was = asPartition(was, now.parent, c.hasOwnName(oid))
+			f.attached[oid] = true
 		}
-		names, counts := old.captured[oid], now.parent == 0 || b.OwnName
-		wasExcluded, former := counts && (b.Excluded || b.Name != "" && t.rules.excludes(b)), b.String()
-		b.Schema, b.Name, b.Dropped = now.schema, now.name, 0
-		b.Excluded = counts && t.rules.excludes(b)
-		b.Sent = b.Excluded && (b.Sent || names != nil) && !slices.Contains(names, b.String())
-		b.Late = b.Excluded && (b.Late || !seen && (old.resumed == nil || !old.resumed.first))
-		covers := func(entry string) bool { return glob.Covers(entry, b.String()) }
-		if at := slices.IndexFunc(t.rules.Filtered, covers); at >= 0 && now.parent == 0 {
-			if b.Filter != "" && former != b.String() && !decides(t.rules.Filtered, b.String(), former) {
-				b.Doubt = cmp.Or(b.Doubt, checkpoint.Doubt{Why: LikeFiltered, Of: former}) // it has left one of its filters
-			}
-			b.Filter = t.rules.Filtered[at]
-		} else if !slices.Contains(t.rules.Filtered, b.Filter) {
-			b.Filter = ""
-		}
-		switch {
-		case !wasExcluded || b.Excluded:
-		case former != b.String():
-			b.Doubt = checkpoint.Doubt{Why: WasExcluded, Of: former}
-		case t.rules.Match(b.Schema, b.Name): // the exclusion was removed from the configuration
-			f.captured[oid] = []string{former}
-		}
-		if f.tables[oid] = b; now.partitioned {
+		if now.partitioned {
 			f.partitioned[oid] = true
 		}
+		b := was
+		b.Schema, b.Name, b.Dropped = now.schema, now.name, 0
+		t.followFilter(&b, was, f.attached[oid])
+		if released := t.followExclusion(&b, was, f.attached[oid]); released {
+			f.captured[oid] = []string{b.String()}
+		}
+		old.noteExclusionHistory(&b, oid)
+		f.tables[oid] = b
 	}
-	for oid, now := range c.tables {
-		if len(takenIn) > 0 && now.parent != 0 && old.captured[oid] != nil && c.hasOwnName(oid) {
-			delete(takenIn, c.root(oid)) // it is captured through its partitions
+	f.doubtRootsOfExcluded(old, c)
+	f.keepDropped(old, c)
+	return f
+}
+
+// asPartition returns b as a current partition of parent. ownName is catalog.hasOwnName.
+func asPartition(b checkpoint.BoundTable, parent uint32, ownName bool) checkpoint.BoundTable {
+	b.Guessed = false
+	if b.Parent == parent {
+		// ALTER PUBLICATION … SET (publish_via_partition_root): the WAL still has rows under the partition's own name.
+		b.OwnName = b.OwnName || ownName
+		return b
+	}
+	// ATTACH PARTITION: its rows belong to the partitioned table from here on.
+	b.Parent, b.OwnName = parent, ownName
+	b.Excluded, b.Doubt = false, checkpoint.Doubt{}
+	b.Waited = b.Waited && ownName // its own topic lacks the rows that were withheld
+	return b
+}
+
+// followFilter sets b.Filter. A table keeps the entry of a former name for as long as the configuration has it.
+func (t *Tracker) followFilter(b *checkpoint.BoundTable, was checkpoint.BoundTable, attached bool) {
+	entries := t.rules.Filtered
+	at := slices.IndexFunc(entries, func(entry string) bool { return glob.Covers(entry, b.String()) })
+	if at < 0 || attached {
+		if !slices.Contains(entries, b.Filter) {
+			b.Filter = ""
+		}
+		return
+	}
+	b.Filter = entries[at]
+	// ALTER TABLE orders RENAME TO sales, with filters for "public.*" and public.orders: it has left one of them.
+	renamed := was.String() != b.String()
+	if was.Filter != "" && renamed && !coveredAlike(entries, b.String(), was.String()) {
+		b.Doubt = cmp.Or(b.Doubt, checkpoint.Doubt{Why: LikeFiltered, Of: was.String()})
+	}
+}
+
+// followExclusion sets b.Excluded. It reports whether the operator has released the table, by removing its exclusion.
+func (t *Tracker) followExclusion(b *checkpoint.BoundTable, was checkpoint.BoundTable, attached bool) (released bool) {
+	if attached && !b.OwnName { // its rows have the name of its root
+		b.Excluded = false
+		return false
+	}
+	b.Excluded = t.rules.excludes(*b)
+	formerNameExcluded := was.Name != "" && t.rules.excludes(was)
+	switch {
+	case b.Excluded:
+		return false
+	case !was.Excluded && !formerNameExcluded:
+		return false
+	case was.String() != b.String(): // ALTER TABLE salaries RENAME TO pay
+		b.Doubt = checkpoint.Doubt{Why: WasExcluded, Of: was.String()}
+		return false
+	}
+	return t.rules.matches(*b)
+}
+
+// noteExclusionHistory sets b.Sent and b.Late, from what f knew before. They decide about the rows that an excluded
+// table has in the WAL under another name.
+func (f forest) noteExclusionHistory(b *checkpoint.BoundTable, oid uint32) {
+	if !b.Excluded {
+		b.Sent, b.Late = false, false
+		return
+	}
+	switch {
+	case slices.Contains(f.captured[oid], b.String()): // the operator has excluded a captured table
+		b.Sent = false
+	case f.wasCaptured(oid): // ALTER TABLE orders SET SCHEMA archive
+		b.Sent = true
+	}
+	firstStart := f.resumed != nil && f.resumed.first
+	if _, seen := f.tables[oid]; !seen && !firstStart {
+		b.Late = true
+	}
+}
+
+// doubtRootsOfExcluded makes a new partitioned table wait if it has taken in an excluded one:
+// CREATE TABLE pay … PARTITION BY …; ALTER TABLE pay ATTACH PARTITION salaries.
+func (f forest) doubtRootsOfExcluded(old forest, c catalog) {
+	takenIn := map[uint32]string{} // by root
+	for _, oid := range slices.Sorted(maps.Keys(f.attached)) {
+		was := old.tables[oid]
+		excluded := was.Excluded || was.Doubt.Why == WasExcluded
+		if excluded && was.Parent != c.tables[oid].parent {
+			takenIn[c.root(oid)] = was.String()
+		}
+	}
+	for oid := range f.attached {
+		if len(takenIn) > 0 && old.wasCaptured(oid) && c.hasOwnName(oid) {
+			delete(takenIn, c.root(oid)) // it is not new: it is captured through its partitions
 		}
 	}
 	for root, name := range takenIn {
-		if b := f.tables[root]; old.captured[root] == nil && b.Parent == 0 {
+		if b := f.tables[root]; !old.wasCaptured(root) && b.Parent == 0 {
 			b.Doubt = checkpoint.Doubt{Why: LikeExcluded, Of: name}
 			f.tables[root] = b
 		}
 	}
-	keepDropped := func(oid uint32, b checkpoint.BoundTable) {
-		if _, kept := f.tables[oid]; kept {
-			return
+}
+
+// keepDropped carries over the captured names, and the dropped tables whose rows a slot can still send.
+func (f forest) keepDropped(old forest, c catalog) {
+	keep := func(oid uint32, b checkpoint.BoundTable) {
+		if _, kept := f.tables[oid]; !kept {
+			b.Dropped = cmp.Or(b.Dropped, c.walEnd)
+			f.tables[oid] = b
 		}
-		if b.Dropped == 0 {
-			b.Dropped = c.walEnd
-		}
-		f.tables[oid] = b
 	}
 	for oid, b := range old.tables {
 		if _, exists := c.tables[oid]; !exists && b.Dropped != 0 && b.Dropped < c.oldestSlot {
-			continue // no slot can send its rows any more
+			continue
 		}
-		keepDropped(oid, b)
+		keep(oid, b)
 		f.captured[oid] = slices.Concat(old.captured[oid], f.captured[oid])
 		for at, above := range old.ancestors(oid) {
-			keepDropped(at, above)
+			keep(at, above)
 		}
 	}
 	maps.DeleteFunc(f.captured, func(_ uint32, names []string) bool { return len(names) == 0 })
 	maps.DeleteFunc(f.unsent, func(n namedTable, _ bool) bool { _, kept := f.tables[n.oid]; return !kept })
-	return f
-}
-
-// Matters reports whether a table's history can change what happens to the rows that the stream sends for it.
-func (t *Tracker) Matters(oid uint32) bool {
-	f := t.load()
-	_, seen := f.tables[oid]
-	return f.likeness != nil || f.replaces(oid) || t.rules.Publication != "" && (len(f.partitioned) > 0 || !seen)
-}
-
-// Partitioned reports whether the database has a partitioned table.
-func (t *Tracker) Partitioned() bool { return len(t.load().partitioned) > 0 }
-
-// Inspect brings the Tracker up to date for a table that the stream describes. The table may be newer than the last
-// Refresh, and may be altered or dropped already.
-func (t *Tracker) Inspect(ctx context.Context, conn *replication.Conn, rel *replication.Relation) error {
-	parent, name, err := readTable(ctx, conn, rel.OID)
-	if err != nil {
-		return err
-	}
-	f := t.load()
-	known, seen := f.tables[rel.OID]
-	outdated := name != known.String() || f.attached[rel.OID] != (parent != 0) || parent != 0 && parent != known.Parent
-	if name == "" {
-		outdated = seen && known.Dropped == 0
-	}
-	if doubt, _ := t.doubtAbout(f, rel); outdated || name != "" && doubt.Why != "" {
-		if err := t.Refresh(ctx, conn); err != nil {
-			return err
-		}
-	}
-	return t.reviewRows(ctx, conn, rel)
-}
-
-// reviewRows withholds rows that look like those of a protected table, although the catalog does not show that.
-func (t *Tracker) reviewRows(ctx context.Context, conn *replication.Conn, rel *replication.Relation) (err error) {
-	t.reading.Lock()
-	defer t.reading.Unlock()
-	f := t.load()
-	doubt, of := t.doubtAbout(f, rel)
-	if doubt.Why == "" {
-		return nil
-	}
-	b, seen := f.tables[rel.OID]
-	if !seen {
-		if b.Dropped, _, err = ReadWAL(ctx, conn); err != nil {
-			return err
-		}
-	}
-	switch name := rel.Schema + "." + rel.Name; {
-	case b.Name != "" && b.String() != name:
-		f.unsent = maps.Clone(f.unsent)
-		f.unsent[namedTable{rel.OID, name}], b.Waited = true, b.Dropped == 0 && !b.Excluded
-	case !seen && of.why == LikeHidden && f.hidden[of.oid].Partitioned:
-		b.Parent = of.oid // probably a short-lived partition, which nobody can decide about any more
-	default:
-		b.Schema, b.Name, b.Doubt, b.Waited = rel.Schema, rel.Name, doubt, b.Dropped == 0
-	}
-	f.tables = maps.Clone(f.tables)
-	f.tables[rel.OID] = b
-	t.store(f)
-	return nil
 }
