@@ -44,7 +44,7 @@ func (h *HiddenColumns) check(ctx context.Context, rel *replication.Relation, tx
 	if checked[rel.OID] == rel {
 		return nil
 	}
-	if h.Existing || h.mayApply(rel) {
+	if h.Existing || h.mayApply(rel) || h.Columns.MayBeInherited(rel) {
 		if txn != nil {
 			if err := h.waitForDDL(rel, txn.XID); err != nil {
 				return err
