@@ -40,10 +40,15 @@ func (r *Router) Hold(c *replication.Change, side *Batch) {
 
 // stamp sets p.version for the next record of c, which goes to b.
 func (r *Router) stamp(p *tablePlan, c *replication.Change, b *Batch) {
-	if r.o.Extras.Version {
+	switch {
+	case !r.o.Extras.Version:
+		return
+	case r.o.Extras.CommitVersions:
+		p.version = lowestVersion(c)
+	default:
 		p.version = r.versions.next(c, b)
-		b.version = max(b.version, p.version)
 	}
+	b.version = max(b.version, p.version)
 }
 
 func (v *versions) next(c *replication.Change, b *Batch) int64 {

@@ -140,3 +140,20 @@ func TestABatchHasTheVersionOfItsPrefix(t *testing.T) {
 		t.Errorf("versions %d and %d, want %d and one more", b.Version(), next.Version(), want)
 	}
 }
+
+// Dead letters take no version, so a replay that delivers and counts them would pass the next transaction.
+func TestAReplayInPlaceStaysBelowANewerRow(t *testing.T) {
+	o, rel := testOptions(), relationOf(t, "t", "id int", "v text")
+	o.Extras.Version = true
+	newer, live, replayed := insertOf(rel, "1", "new"), new(Batch), new(Batch)
+	newer.Txn.CommitTime = newer.Txn.CommitTime.Add(time.Microsecond)
+	mustRoute(t, mustRouter(t, o, newFixedTopics()), newer, live)
+	o.Extras.CommitVersions = true
+	replay := mustRouter(t, o, newFixedTopics())
+	for range 5 {
+		mustRoute(t, replay, insertOf(rel, "1", "old"), replayed)
+	}
+	if got, limit := versionsOf(t, replayed), versionsOf(t, live)[0]; got[4] != limit-1 {
+		t.Errorf("the replay has versions %d, the newer row %d", got, limit)
+	}
+}
