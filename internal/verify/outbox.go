@@ -335,10 +335,16 @@ func (e *events) compare(c *comparison, w *worker, key []byte, changes []change,
 	topic := string(name)
 	shown := func() Value { return bytes.Join([][]byte{name, bytes.TrimPrefix(id, aggregateMark)}, []byte(" ")) }
 	if isAggregate(changes) {
-		findOutOfOrder(changes, func(x *change) {
-			d := Difference{Kind: kindDisordered, Key: shown(), Where: x.order.in(topic)}
-			w.addLasting(d, c.accepted.covers(topic, x.order))
-		})
+		// Positions may have gone backwards for good, as in a move to another cluster. So the events after
+		// --accept-duplicates are compared only with each other.
+		for _, accepted := range []bool{true, false} {
+			part := slices.DeleteFunc(slices.Clone(changes), func(x change) bool {
+				return c.accepted.covers(topic, x.order) != accepted
+			})
+			findOutOfOrder(part, func(x *change) {
+				w.addLasting(Difference{Kind: kindDisordered, Key: shown(), Where: x.order.in(topic)}, accepted)
+			})
+		}
 		return
 	}
 	slices.SortFunc(changes, func(a, b change) int { return a.order.compare(b.order) })

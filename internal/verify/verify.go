@@ -47,6 +47,9 @@ type Options struct {
 	OnProgress func(Progress)
 	// Simulated, if not nil, replaces the servers. Its connector always runs.
 	Simulated *Servers
+	// Assumed, if not nil, replaces the stored checkpoint. The caller holds the slot, so nothing is waited for, and a
+	// change that is not delivered is a difference.
+	Assumed *checkpoint.Checkpoint
 
 	forConnector bool // see Matches
 }
@@ -174,6 +177,11 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 	cp, err := k.RequireCheckpoint(ctx, v.notStarted)
 	if err != nil {
 		return err
+	}
+	if v.o.Assumed != nil {
+		cp = *v.o.Assumed
+		cp.Position = checkpoint.Position{LSN: math.MaxUint64}
+		v.Peek = func(context.Context) (checkpoint.Checkpoint, bool, error) { return cp, true, nil }
 	}
 	if s := cp.Source; s.Database != db.Name || db.SystemID != "" && s.SystemID != db.SystemID {
 		return &checkpoint.Refusal{
