@@ -22,6 +22,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/dev/hosting"
 )
 
 // newUser is a database and a directory in which commands run as the documentation shows them.
@@ -131,29 +132,7 @@ func (u *newUser) grantACLs(script string) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(u.broker), kgo.SASL(plain.Auth{User: "admin", Pass: "a"}.AsMechanism()))
 	u.must(err)
 	defer client.Close()
-	u.write("acls.sh", `echo "$@"`)
-	for line := range strings.Lines(u.sh(0, strings.ReplaceAll(script, "kafka-acls.sh", "sh acls.sh"))) {
-		args, acl := strings.Fields(line), kadm.NewACLs().AllowHosts("*").ResourcePatternType(kadm.ACLPatternLiteral)
-		var operations []kadm.ACLOperation
-		for i, value := range args[1:] {
-			switch args[i] {
-			case "--allow-principal":
-				acl.Allow(value)
-			case "--topic":
-				acl.Topics(value)
-			case "--transactional-id":
-				acl.TransactionalIDs(value)
-			case "--resource-pattern-type":
-				acl.ResourcePatternType(kadm.ACLPatternPrefixed)
-			case "--operation":
-				op, err := kmsg.ParseACLOperation(value)
-				u.must(err)
-				operations = append(operations, op)
-			}
-		}
-		_, err := kadm.NewClient(client).CreateACLs(u.t.Context(), acl.Operations(operations...))
-		u.must(err)
-	}
+	u.must(hosting.RunKafkaScript(u.t.Context(), kadm.NewClient(client), script))
 }
 
 func TestTheDocumentedRightsAreEnough(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,13 +29,15 @@ type Cluster struct {
 	unique  string
 	fake    *kfake.Cluster
 	real    *kafkaserver.Cluster
-	owned   bool // no other test uses it, so that nodes may be killed
+	login   []kgo.Opt // of the super user, if there are ACLs
+	owned   bool      // no other test uses it, so that nodes may be killed
 }
 
 type kafkaOptions struct {
 	nodes     int
 	proxy     bool
 	dedicated bool
+	acls      bool // clients log in, and may do only what an ACL allows
 	settings  map[string]string
 	fake      []kfake.Opt
 }
@@ -81,14 +84,17 @@ func Kafka(t testing.TB, options ...KafkaOption) *Cluster {
 		option(o)
 	}
 	c := &Cluster{t: t, unique: "t" + strings.ToLower(rand.Text()[:8])}
+	if o.acls {
+		c.requireACLs(o)
+	}
 	switch kind := os.Getenv("WALRELAY_TEST_KAFKA"); kind {
 	case "", "kfake":
 		c.startFake(o)
 	case "kafka":
 		c.startReal(o)
 	default:
-		if o.dedicated {
-			t.Fatalf("this test starts, stops or cuts off brokers, which WALRELAY_TEST_KAFKA=%s does not allow: "+
+		if o.dedicated || o.acls {
+			t.Fatalf("this test configures, stops or cuts off brokers, which WALRELAY_TEST_KAFKA=%s does not allow: "+
 				"set it to kfake or kafka", kind)
 		}
 		c.brokers = strings.Split(kind, ",")
@@ -112,7 +118,7 @@ func (c *Cluster) Unique() string { return c.unique }
 // Client returns a client that is closed at the test's end.
 func (c *Cluster) Client(t testing.TB, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.brokers...)}, options...)...)
+	client, err := kgo.NewClient(slices.Concat([]kgo.Opt{kgo.SeedBrokers(c.brokers...)}, c.login, options)...)
 	if err != nil {
 		t.Fatalf("create a Kafka client: %v", err)
 	}

@@ -2,12 +2,23 @@ package harness
 
 import (
 	"context"
+	"fmt"
 	"net"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
 )
+
+// requireACLs makes the test's own clients super users. kfake also gets the user of a World.
+func (c *Cluster) requireACLs(o *kafkaOptions) {
+	const super = kafkaserver.SuperUser
+	c.login = []kgo.Opt{kgo.SASL(plain.Auth{User: super, Pass: super}.AsMechanism())}
+	o.fake = append(o.fake, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", super, super),
+		kfake.User("SCRAM-SHA-256", c.unique, RestrictedPassword))
+}
 
 // startFake runs kfake in this process, so it survives when walrelay is killed. Each broker is behind a proxy,
 // which simulates kills, pauses and network faults.
@@ -63,6 +74,9 @@ func (c *Cluster) startReal(o *kafkaOptions) {
 	c.t.Helper()
 	SkipInShort(c.t)
 	options := kafkaserver.Options{Nodes: o.nodes, Settings: o.settings}
+	if o.acls {
+		options.ACLs, options.Logins = true, true
+	}
 	if o.proxy {
 		for range o.nodes {
 			c.Proxies = append(c.Proxies, StartProxy(c.t, ""))
@@ -86,7 +100,7 @@ func (c *Cluster) startReal(o *kafkaOptions) {
 		}
 	} else {
 		options.HeapMiB = 2048 // it keeps the topics of all tests, which have over 12,000 partitions
-		c.real, err = get(shared, "kafka", start, (*kafkaserver.Cluster).Dir)
+		c.real, err = get(shared, fmt.Sprint("kafka, ACLs: ", o.acls), start, (*kafkaserver.Cluster).Dir)
 	}
 	if err != nil {
 		c.t.Fatal(err)

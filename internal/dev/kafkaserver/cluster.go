@@ -46,6 +46,9 @@ type Options struct {
 	// ACLs turns on the authorizer. Clients are User:ANONYMOUS, and may use every resource that has no ACL. The log has
 	// a line for each denial.
 	ACLs bool
+	// Logins, with ACLs, makes clients log in: as SuperUser with PLAIN, or with SCRAM-SHA-256. They may then do only what
+	// an ACL allows.
+	Logins bool
 }
 
 // Cluster is a running Kafka cluster. Nodes are counted from 0 in every method (Kafka's own node.id is one more). Its
@@ -311,7 +314,12 @@ func (c *Cluster) properties(n *node, advertised, voters string) string {
 		protocol = "SASL_PLAINTEXT"
 		b.WriteString(aclProperties)
 	}
-	line("listener.security.protocol.map", "CONTROLLER:%s,INTERNAL:%[1]s,PLAINTEXT:PLAINTEXT", protocol)
+	forClients := "PLAINTEXT"
+	if c.options.Logins {
+		forClients = protocol
+		b.WriteString(loginProperties)
+	}
+	line("listener.security.protocol.map", "CONTROLLER:%s,INTERNAL:%[1]s,PLAINTEXT:%s", protocol, forClients)
 	line("log.dirs", "%s", n.data)
 	line("auto.create.topics.enable", "false")
 	line("default.replication.factor", "%d", replicas)
@@ -339,6 +347,14 @@ sasl.mechanism.inter.broker.protocol=PLAIN
 sasl.mechanism.controller.protocol=PLAIN
 listener.name.internal.plain.sasl.jaas.config=` + nodeLogin + `
 listener.name.controller.plain.sasl.jaas.config=` + nodeLogin + "\n"
+
+// SuperUser is the name and the password of the nodes' user.
+const SuperUser = "node"
+
+const loginProperties = `allow.everyone.if.no.acl.found=false
+listener.name.plaintext.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256
+listener.name.plaintext.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+listener.name.plaintext.plain.sasl.jaas.config=` + nodeLogin + "\n"
 
 const nodeLogin = `org.apache.kafka.common.security.plain.PlainLoginModule required ` +
 	`username="node" password="node" user_node="node";`
