@@ -32,6 +32,33 @@ type Bindings struct {
 	HandedBack bool `json:"handed_back,omitempty"`
 	// Connect means that the connector has had records for Kafka Connect's converters since its first start.
 	Connect bool `json:"connect,omitempty"`
+	// Placements says how the keys in the topics are divided among partitions, if not by the whole key. It is immutable.
+	Placements []Placement `json:"placements,omitempty"`
+	// Leaves holds the partitions that the stream has named, until a catalog poll accounts for them. It is immutable.
+	Leaves []StreamedLeaf `json:"leaves,omitempty"`
+}
+
+// Placement is the partition-by of a table's records in one topic.
+type Placement struct {
+	Topic   string `json:"topic"`
+	TopicID string `json:"topic_id,omitempty"`
+	Table   string `json:"table"` // schema.table
+	OID     uint32 `json:"oid"`
+	// Key lists all key columns in the table's order, and By those that choose the partition.
+	Key []string `json:"key,omitempty"`
+	By  []string `json:"by,omitempty"`
+	// JavaPartitions is the number of partitions for partition-hash: java, or 0.
+	JavaPartitions int32 `json:"java_partitions,omitempty"`
+	// Inherited means that it comes from a former name of the table, and not from the configuration of this one.
+	Inherited bool `json:"inherited,omitempty"`
+}
+
+// StreamedLeaf is a partition whose changes were sent as those of Root.
+type StreamedLeaf struct {
+	Root uint32 `json:"root"`
+	OID  uint32 `json:"oid"`
+	Name string `json:"name"` // schema.table, for display
+	XID  XID    `json:"xid"`  // of the first change
 }
 
 // BoundTable is a table and its place in a partition tree.
@@ -99,7 +126,8 @@ type HiddenTable struct {
 // IsZero reports whether nothing is bound.
 func (b *Bindings) IsZero() bool {
 	return b == nil ||
-		len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic) == 0
+		len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic)+
+			len(b.Placements)+len(b.Leaves) == 0
 }
 
 // Clone returns a copy of b, or empty Bindings if b is nil.
@@ -111,5 +139,6 @@ func (b *Bindings) Clone() *Bindings {
 		Connector: b.Connector, Slot: b.Slot, SchemaTopic: b.SchemaTopic, HandedBack: b.HandedBack, Connect: b.Connect,
 		Filtered: maps.Clone(b.Filtered), Hidden: maps.Clone(b.Hidden), Topics: maps.Clone(b.Topics),
 		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters), Retired: slices.Clone(b.Retired),
+		Placements: b.Placements, Leaves: b.Leaves,
 	}
 }

@@ -113,6 +113,10 @@ source:
   # under ignore. Needs REPLICA IDENTITY FULL. Example: {public.users: {ignore: [last_seen_at]}}
   skip-unchanged: {}
 
+  # What happens to the rows of a dropped, detached or truncated partition in the topic: warn, keep
+  # or delete. See docs/schema-changes.md. Example: {public.logs: keep, "audit.*": delete}
+  dropped-partitions: {}
+
   # A table with Debezium's columns id, type and data, such as public.debezium_signal. Its new rows
   # start, stop, pause and resume snapshots. It is always captured. See docs/debezium.md.
   signal-table: ""

@@ -174,10 +174,14 @@ func JudgeMember(
 			return DifferenceRewritten, r.XID, nil
 		}
 	}
-	if found, err := wasSetLogged(ctx, conn, now.OID, before); err != nil || found {
-		return DifferenceUnlogged, 0, err
+	switch found, err := wasSetLogged(ctx, conn, now.OID, before); {
+	case err != nil, !found:
+		return DifferenceNone, 0, err
+	case ServerMajor(conn.PgConn()) >= 19 && !now.Outbox:
+		// REPACK (CONCURRENTLY) leaves the same trace as SET LOGGED, and changes no row. Only a comparison can tell.
+		return DifferenceRewritten, 0, nil
 	}
-	return DifferenceNone, 0, nil
+	return DifferenceUnlogged, 0, nil
 }
 
 // CompareMembers is JudgeMember without the files and enums, which need queries.

@@ -190,7 +190,9 @@ type NewFile struct {
 	// relfrozenxid. TRUNCATE sets relfrozenxid to the oldest running transaction. The file's xid alone proves
 	// nothing: if it was created in a savepoint, the parent transaction has a lower xid.
 	Kept bool
-	// Altered means that the same transaction changed a column: ALTER TABLE rewrote it.
+	// OldestRow is the oldest xmin among its first rows. It is 0 if there is none, or if they may not be read.
+	OldestRow uint32
+	// Altered means that the same transaction changed a column of it and of its root: ALTER TABLE rewrote it.
 	Altered bool
 }
 
@@ -210,6 +212,8 @@ SELECT n.nspname, c.relname, c.xmin, c.relfrozenxid, c.reltuples,
        coalesce(pg_relation_size(c.oid) > 0, false),
        has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid),
        EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.xmin = c.xmin)
+         AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = coalesce(pg_partition_root(c.oid)::oid, c.oid)
+                        AND a.attnum > 0 AND NOT a.attisdropped AND a.xmin = c.xmin)
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = $1`, oid).
 			Scan(&schema, &name, &f.XID, &frozen, &tuples, &f.Pages, &readable, &f.Altered)
 		if errors.Is(err, pgx.ErrNoRows) {
@@ -223,9 +227,13 @@ SELECT n.nspname, c.relname, c.xmin, c.relfrozenxid, c.reltuples,
 		if !f.Pages || !readable {
 			return nil
 		}
-		return tx.QueryRow(ctx, fmt.Sprintf(`SELECT EXISTS (SELECT FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) s
-  WHERE age(x) > greatest(age('%d'::xid), age('%d'::xid)))`,
-			pgx.Identifier{schema, name}.Sanitize(), keptSample, f.XID, frozen)).Scan(&f.Kept)
+		err = tx.QueryRow(ctx, fmt.Sprintf(`SELECT x, age(x) > greatest(age('%d'::xid), age('%d'::xid))
+  FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) s ORDER BY age(x) DESC LIMIT 1`,
+			f.XID, frozen, pgx.Identifier{schema, name}.Sanitize(), keptSample)).Scan(&f.OldestRow, &f.Kept)
+		if errors.Is(err, pgx.ErrNoRows) {
+			return nil
+		}
+		return err
 	})
 	if err != nil {
 		return f, fmt.Errorf("inspect rewritten table %d: %w", oid, err)

@@ -32,7 +32,7 @@ type columnHeader struct {
 }
 
 // planExtras needs the table's columns and key.
-func (r *Router) planExtras(p *tablePlan, types []*format.Type) error {
+func (r *Router) planExtras(p *tablePlan, first *replication.Change, types []*format.Type) error {
 	if r.o.Extras.Table == nil {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (r *Router) planExtras(p *tablePlan, types []*format.Type) error {
 	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
 		p.headers = append(p.headers, columnHeader{name, o.Headers[name], p.sentColumn(o.Headers[name])})
 	}
-	return p.planPartition(o, types)
+	return p.planPartition(r.placement(p, first, o), types)
 }
 
 // sentColumn returns the index of a column that is not excluded, or -1.

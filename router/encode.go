@@ -158,7 +158,7 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if err := r.planExtras(p, types); err != nil {
+	if err := r.planExtras(p, first, types); err != nil {
 		return nil, err
 	}
 	if err := p.checkAddedNames(r.o.AddedNames()); err != nil {

@@ -22,6 +22,22 @@ type partitionPlan struct {
 	javaPartitions int32  // as in extras.Table
 }
 
+// placement returns the partition-by for a table's records. first is as in newPlan.
+func (r *Router) placement(p *tablePlan, first *replication.Change, configured extras.Table) extras.Table {
+	placer := r.o.Extras.Placer
+	if placer == nil {
+		return configured
+	}
+	t := extras.Target{Topic: p.topicName, Table: p.label, OID: p.rel.OID}
+	for _, i := range slices.Sorted(slices.Values(p.key)) {
+		t.Key = append(t.Key, p.rel.Columns[i].Name)
+	}
+	if first.Op == 0 {
+		return placer.Translate(t, configured)
+	}
+	return placer.Place(t, configured)
+}
+
 func (p *tablePlan) planPartition(o extras.Table, types []*format.Type) error {
 	p.javaPartitions = o.JavaPartitions
 	for _, name := range o.PartitionBy {

@@ -45,6 +45,7 @@ func tableEntries(c config.Config) []survey.Entry {
 	names("source.keys", slices.Sorted(maps.Keys(c.Source.Keys)))
 	names("source.rows", slices.Sorted(maps.Keys(c.Source.Rows)))
 	names("snapshot.rows", slices.Sorted(maps.Keys(c.Snapshot.Rows)))
+	names("source.dropped-partitions", slices.Sorted(maps.Keys(c.Source.DroppedPartitions)))
 	patterns("source.replica-identity", slices.Sorted(maps.Keys(c.Source.ReplicaIdentity)))
 	if c.Source.SignalTable != "" {
 		names("source.signal-table", []string{c.Source.SignalTable})

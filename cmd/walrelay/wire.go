@@ -164,6 +164,8 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 		Limits: batchLimits(c.Batch),
 		Buffer: readAhead(c.Batch),
 
+		DroppedPartitions: c.Source.DroppedPartitions,
+
 		SpoolLimit:     int64(c.Source.SpoolLimit),
 		CatchUpReaders: c.Source.CatchUp.Readers,
 	}, nil

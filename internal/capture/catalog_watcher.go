@@ -70,6 +70,7 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 	}
 	if catalog {
 		// The watchers come last, because they report each change only once.
+		cw.partitions.Saw(u.Visible)
 		before := cw.partitions.Clone()
 		if u.partitions, err = cw.partitions.Poll(ctx, db.PartitionCatalog(), u.tables); err != nil {
 			return u, err

@@ -141,22 +141,25 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.schedule = plan.NewSchedule(g.merger, nil, selection.Wanted)
 	g.requests = plan.NewRequests(g.schedule, o.Logger)
 	g.members = membership.NewTracker(cp, g.schedule, o.State.Warnings, o.Logger)
-	g.partitions = partitions.NewTracker(cp.Trees, g.schedule, g.members.MarkStale, o.Logger)
+	g.partitions = partitions.NewTracker(cp, g.schedule, g.members.MarkStale, o.Logger)
 	g.partitions.SkipsAttached = o.Planner.SkipsAttached
 	o.Sweep.Limits.Deletes = selection.DeleteLimit
 	g.repairs = repair.New(repair.Options{
 		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
 		Compare: o.Compare, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
-		Aside:    func(oid uint32) bool { return g.roster.aside[oid] },
-		Changing: g.partitions.Changing,
-		OnUnsent: g.partitions.ReportUnsent,
-		OnRead:   func(oid uint32) { delete(g.held, oid) },
-		Count:    func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
-		OnKept:   func(t snapshot.Table, since time.Time) { g.audit.KeepRows(t, since) },
-		OnChange: func() { g.report.Changed() },
+		Aside:     func(oid uint32) bool { return g.roster.aside[oid] },
+		Changing:  g.partitions.Changing,
+		OnUnsent:  g.partitions.ReportUnsent,
+		OnRemoved: g.partitions.Differs,
+		OnRead:    func(oid uint32) { delete(g.held, oid) },
+		Count:     func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
+		OnKept:    func(t snapshot.Table, since time.Time) { g.audit.KeepRows(t, since) },
+		OnChange:  func() { g.report.Changed() },
 	}, cp.Position)
 	g.partitions.CompareOutbox = g.repairs.CompareOutbox
 	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g.merger, g.schedule, g.members, g.repairs}, cp.Position)
+	g.partitions.Rows = removedRows{g.parts, g.audit.KeepRows}
+	g.bindings.follow(g.parts)
 	if o.Keys != nil {
 		o.Keys.Member, o.Keys.Store, g.members.OnKeyChange = g.members.Member, g.members.StoreLayouts, o.OnKeyChange
 	}
@@ -241,6 +244,9 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	if g.rediscovered { // the first check took c for a change that a whole read drops
 		g.rediscovered = false
 		g.members.CheckChange(c, g.o.Planner.Selection.Keys)
+	}
+	if c.Leaf != nil {
+		g.leafStreamed(c)
 	}
 	if verdict != snapshot.Drop && c.Op != replication.OpTruncate {
 		g.members.Sent(c.Relation)
@@ -344,6 +350,7 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 func (g *Coordinator) Delivered() {
 	g.confirmable = max(g.confirmable, g.confirmableNext)
 	g.repairs.Delivered()
+	g.partitions.Delivered(g.sending)
 	g.audit.Delivered()
 }
 

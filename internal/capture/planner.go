@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -25,6 +26,9 @@ type Planner struct {
 	State     *State
 	NewRouter func() (*router.Router, error) // returns a router for inspecting outbox tables
 	After     outbox.Policies
+
+	DroppedPartitions map[string]string // source.dropped-partitions
+	Placements        *placement.Book   // of the session's router; nil before that exists
 
 	Slot         string
 	Publications []string // all publications of the connector

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -30,9 +31,9 @@ type Topics interface {
 //
 // formerTopicOf, if not nil, names the topic that a release without members has used for a table.
 func (p *Planner) RefillTopics(
-	ctx context.Context, topics Topics, rules membership.Rules, topicOf, formerTopicOf func(schema, table string) string,
+	ctx context.Context, topics Topics, o router.Options, formerTopicOf func(schema, table string) string,
 ) ([]string, error) {
-	if len(p.Checkpoint.Partitions) == 0 {
+	if len(p.Checkpoint.Partitions)+len(p.Checkpoint.Members) == 0 {
 		return nil, nil // a first start
 	}
 	list := p.Selection.Names
@@ -43,11 +44,14 @@ func (p *Planner) RefillTopics(
 	if err != nil {
 		return nil, err
 	}
-	cp := p.Checkpoint
+	cp, rules := p.Checkpoint, membership.NewRules(o)
 	kept, moved := map[string][]snapshot.Table{}, map[string][]snapshot.Table{}
 	ids, why := map[string]string{}, map[string]string{}
 	for _, t := range tables {
-		topic, was := topicOf(t.Schema, t.Name), cp.Members[t.String()].Topic
+		if err := p.checkPlacement(ctx, topics, o, t); err != nil {
+			return nil, err
+		}
+		topic, was := o.TableTopic(t.Schema, t.Name), cp.Members[t.String()].Topic
 		if cp.Members == nil && formerTopicOf != nil && cp.Partitions[formerTopicOf(t.Schema, t.Name)] > 0 {
 			was.Name = formerTopicOf(t.Schema, t.Name)
 		}
@@ -65,11 +69,6 @@ func (p *Planner) RefillTopics(
 	if err != nil {
 		return nil, err
 	}
-	for _, topic := range slices.Sorted(maps.Keys(kept)) {
-		if err := p.checkPlacement(rules, topic, kept[topic]); err != nil && !slices.Contains(deleted, topic) {
-			return nil, err
-		}
-	}
 	for _, topic := range deleted {
 		if err := p.refill(ctx, topics, topic, append(kept[topic], moved[topic]...), logmsg.TopicDeleted); err != nil {
 			return nil, err
@@ -82,25 +81,6 @@ func (p *Planner) RefillTopics(
 		}
 	}
 	return slices.AppendSeq(slices.Collect(maps.Keys(kept)), maps.Keys(moved)), nil
-}
-
-// checkPlacement refuses a configuration that sends the keys in a topic to other partitions (invariant 4). No read
-// could repair that, because their earlier records stay where they are.
-func (p *Planner) checkPlacement(rules membership.Rules, topic string, tables []snapshot.Table) error {
-	const none = "no partition-by"
-	for _, t := range tables {
-		m := p.Checkpoint.Members[t.String()]
-		if now := rules.Placement(t.Schema, t.Name); m.Topic.Name == topic && m.Placement != now {
-			return &checkpoint.Refusal{
-				What: fmt.Sprintf("topic %s has records of %s with %s, but the configuration now has %s",
-					topic, t, cmp.Or(m.Placement, none), cmp.Or(now, none)),
-				Risk: "keys would be in two partitions, so consumers could keep old and deleted rows",
-				Remedy: "restore the earlier setting in topics.overrides, or give the table a new topic there, " +
-					"or delete the topic; a new or deleted topic is filled from the table",
-			}
-		}
-	}
-	return nil
 }
 
 // willBeReplaced reports whether all rows of a table are still to come.

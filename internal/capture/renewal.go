@@ -31,7 +31,7 @@ func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
 	if !g.AwaitsRenewal() || confirmed < g.renewal.At {
 		return nil
 	}
-	if len(g.renewal.trees) > 0 && (g.partitions.ChecksFiles() || g.members.Dirty()) {
+	if len(g.renewal.trees) > 0 && (g.partitions.AwaitsStream() || g.members.Dirty()) {
 		return nil // the next session would not find the loss of a partition that is newer than the stored tree
 	}
 	for _, oid := range g.renewal.tables {

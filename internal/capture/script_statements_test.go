@@ -95,6 +95,9 @@ func (s *script) write(insert bool, t *fakeTable, rows []string) {
 	for _, row := range rows {
 		value := replication.Value{Kind: replication.ValueText, Text: []byte(row)}
 		c := replication.Change{Op: replication.OpCreate, Relation: root.relation(), New: replication.Tuple{value, value}}
+		if root != t {
+			c.Leaf = t.relation()
+		}
 		if insert {
 			t.rows = append(t.rows, row)
 		} else {

@@ -51,7 +51,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //
 // The configuration, which applies from the next start:
 //
-//	limit ROWS
+//	limit ROWS, dropped-partitions keep|delete
 //	first-rows T  T has an entry in snapshot.rows
 //	waited        every table has waited for a decision in the configuration
 //	postgres-14   its walsender may skip an attached partition
@@ -115,6 +115,7 @@ type script struct {
 	skip      []replication.Op
 	compare   repair.Compare
 	version14 bool
+	dropped   map[string]string
 	result    string // of the next comparison
 
 	format router.Options
@@ -189,6 +190,8 @@ func (s *script) configure(name string, args []string) bool {
 	switch name {
 	case "postgres-14":
 		s.version14 = true
+	case "dropped-partitions":
+		s.dropped = map[string]string{"s.*": args[0]}
 	case "never":
 		s.snapshots.Never = true
 	case "exclude":
@@ -319,7 +322,7 @@ func (s *script) startSession() {
 		HidesKey: HidesKey(lookup.Columns{}, false, nil), SetAside: s.state.SetAside.OIDs, Waited: s.waited,
 	}
 	planner := &Planner{Selection: s.db.selection, State: s.state, Checkpoint: cp, Logger: log, Scripted: s.db}
-	planner.SkipsAttached = s.version14
+	planner.SkipsAttached, planner.DroppedPartitions = s.version14, s.dropped
 	var err error
 	s.tables, err = NewCoordinator(s.t.Context(), cp, cp.Position.LSN, Options{
 		Planner: planner, Hidden: &HiddenColumns{}, State: s.state, Limits: scriptLimits(), Skip: s.skip, Logger: log,

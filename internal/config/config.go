@@ -65,6 +65,8 @@ type Source struct {
 	Mode            string              `yaml:"mode"`             // wal | polling
 	// SkipUnchanged lists, by schema.table, the tables whose updates need a record only if they change something.
 	SkipUnchanged map[string]Unchanged `yaml:"skip-unchanged"`
+	// DroppedPartitions has warn, keep or delete, by schema.table or pattern.
+	DroppedPartitions map[string]string `yaml:"dropped-partitions"`
 	// ContextPrefix is the prefix of the logical messages whose members become headers. If empty, there are none.
 	ContextPrefix string `yaml:"context-prefix"`
 	// SignalTable is a table in Debezium's form, whose new rows request snapshots. If empty, there is none.

@@ -67,6 +67,11 @@ func specs() []spec {
 				"columns and those listed under ignore. Needs REPLICA IDENTITY FULL.",
 		},
 		{
+			path: "source.dropped-partitions",
+			doc: "By schema.table or pattern, what happens to the rows of a dropped, detached or truncated partition " +
+				"in the topic: warn (the default), keep or delete.",
+		},
+		{
 			path: "source.context-prefix",
 			doc:  "Prefix of a logical message whose JSON object becomes headers of its transaction's later records.",
 		},

@@ -78,6 +78,7 @@ func walOnly() []struct{ path, why string } {
 		{"source.rows", outboxOnly},
 		{"source.skip", outboxOnly},
 		{"source.skip-unchanged", outboxOnly},
+		{"source.dropped-partitions", outboxOnly},
 		{"source.signal-table", noSnapshot},
 		{"source.heartbeat-query", noSlot},
 		{"source.replica-identity", noSlot},

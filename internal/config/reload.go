@@ -41,7 +41,7 @@ func classOf(key string, from, to reflect.Value) reloadClass {
 		return tuning
 	case "source.tables", "source.columns", "source.rows", "source.keys", "source.keyless", "source.messages",
 		"source.signal-table", "source.replica-identity", "snapshot.rows",
-		"source.skip-unchanged", "snapshot.exclude", "topics.overrides",
+		"source.skip-unchanged", "source.dropped-partitions", "snapshot.exclude", "topics.overrides",
 		"topics.routes", "topics.shared", "topics.source-field", "topics.source":
 		return selection
 	case "source.dsn", "source.primary-dsn", "snapshot.dsn":

@@ -217,6 +217,7 @@ func (v *validator) source(c Config) {
 	v.columns(c)
 	v.rows(c)
 	v.skipUnchanged(c)
+	v.droppedPartitions(c)
 	v.signalTable(c)
 	v.replicaIdentities(s.ReplicaIdentity)
 	v.snapshotRows(c)

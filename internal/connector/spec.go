@@ -44,6 +44,8 @@ type Spec struct {
 	Limits   router.Limits
 	Buffer   int64 // bytes read ahead of the batch
 
+	DroppedPartitions map[string]string // source.dropped-partitions
+
 	SpoolLimit     int64 // source.spool-limit
 	CatchUpReaders int   // source.catch-up.readers
 }

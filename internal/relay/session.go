@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -62,6 +63,8 @@ type resources struct {
 	producer  *kafka.Producer
 	router    *router.Router
 	keyLookup *lookup.Keys
+
+	placements *placement.Book // of router
 }
 
 // run performs the start sequence and then streams.

@@ -11,7 +11,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/replication"
@@ -39,8 +38,8 @@ func (s *session) prepareRouting(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rules := membership.NewRules(s.o.Router)
-	written, err := s.planner().RefillTopics(ctx, s.topics(), rules, s.o.Router.TableTopic, s.o.FormerTopic)
+	s.placements.TopicID = s.catalog.ID
+	written, err := s.planner().RefillTopics(ctx, s.topics(), s.o.Router, s.o.FormerTopic)
 	if err != nil {
 		return err
 	}
@@ -122,7 +121,7 @@ func (s *session) createRouter(ctx context.Context) error {
 		stream.SetAside = append(stream.SetAside, a.Table)
 	}
 	r, err := routing.New(ctx, in, stream)
-	s.router, s.keyLookup, s.outboxes = r.Router, r.Keys, r.Outboxes
+	s.router, s.keyLookup, s.outboxes, s.placements = r.Router, r.Keys, r.Outboxes, r.Placements
 	if checkpoint.IsRefusal(err) { // DDL may have changed a hidden column since the survey
 		return cmp.Or(s.hiddenColumns().CheckNames(ctx), err)
 	}

@@ -23,7 +23,7 @@ func (s *session) surveyInput() survey.Input {
 	return survey.Input{
 		Conn: s.conn, Role: s.facts.Database.Role.Name, Checkpoint: s.facts.Checkpoint,
 		PublicationFound: s.facts.PublicationFound, Topics: s.catalog, Hidden: s.columns,
-		CheckTopics: s.topicCheck(), Writers: s.writers(),
+		CheckTopics: s.topicCheck(), Writers: s.writers(), Placements: s.placements,
 	}
 }
 
@@ -39,6 +39,7 @@ func (s *session) planner() *capture.Planner {
 			HidesKey: capture.HidesKey(s.columns, s.o.Existing, s.facts.Checkpoint.Trees), Lineage: s.surveyor.Lineage(),
 		},
 		Conn: s.conn, State: s.tables, NewRouter: s.trialRouters(), After: s.o.After,
+		DroppedPartitions: s.o.DroppedPartitions, Placements: s.placements,
 		Slot: s.o.Slot, Publications: s.o.PublicationNames(), Subscribed: s.subscribed, Existing: s.o.Existing,
 		Standby: s.facts.Database.InRecovery, StaleWalsender: s.facts.Database.KeepsUnpublished(),
 		SkipsAttached: s.facts.Database.Version < 150000,

@@ -3,6 +3,7 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"maps"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -24,13 +26,16 @@ type Input struct {
 	Checkpoint checkpoint.Checkpoint
 	// Lineage extends the settings of partitioned tables to their partitions. Only New needs it, and refreshes it.
 	Lineage *lineage.Tracker
+	// Placements, if not nil, is newer than Checkpoint. Only NewStatic uses it.
+	Placements *placement.Book
 }
 
 // Routing is a router with what was found out while it was created.
 type Routing struct {
-	Router   *router.Router
-	Keys     *lookup.Keys      // nil without `types: debezium`
-	Outboxes map[uint32]string // outbox entries by table OID; nil without a stream
+	Router     *router.Router
+	Placements *placement.Book
+	Keys       *lookup.Keys      // nil without `types: debezium`
+	Outboxes   map[uint32]string // outbox entries by table OID; nil without a stream
 }
 
 // Stream describes the stream whose changes a router receives.
@@ -47,6 +52,8 @@ type Stream struct {
 func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	o, l, cp := in.Options, in.Lookup, in.Checkpoint
 	resolveConnect(&o, cp)
+	r.Placements = placement.NewBook(cp)
+	o.Extras.Placer = r.Placements
 	guarded, slot := maps.Clone(o.Columns), ""
 	if stream == nil {
 		o.Types = newCurrentTypes(l).lookup
@@ -87,6 +94,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, error) {
 	o := in.Options
 	resolveConnect(&o, in.Checkpoint)
+	o.Extras.Placer = cmp.Or(in.Placements, placement.NewBook(in.Checkpoint))
 	if in.Lookup != nil {
 		types := newCurrentTypes(in.Lookup)
 		if err := types.loadColumns(preload); err != nil {

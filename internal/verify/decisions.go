@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -65,6 +67,11 @@ func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 		k.expected = append(k.expected, causedBySkip([]replication.Op{replication.OpUpdate})...)
 	}
 	return nil
+}
+
+// keepsPartitions reports whether the topic is meant to have the rows of the table's former partitions.
+func (c *tablePass) keepsPartitions() bool {
+	return glob.Value(c.o.DroppedPartitions, c.table.String()) == partitions.Keep
 }
 
 // omits reports whether a table is published without an operation of checkpoint.Entry.Sends.

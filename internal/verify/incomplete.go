@@ -24,7 +24,12 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 		return membership.RefuseDropped(table)
 	}
 	if c.o.forConnector && c.audit == nil {
-		return nil // it only asks whether a read would send anything else
+		// It asks whether a read would send anything else. But to rule out that consumers have removed rows, all their
+		// records must be seen.
+		if _, removal := policy.PendingRemoval.In(cp.Members[table]); removal {
+			c.explainGap(total)
+		}
+		return nil
 	}
 	marks := membership.StaleMarks(table, cp.Members[table])
 	why, mark := c.blindSpot(total, marks)
@@ -64,6 +69,9 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 func (c *tablePass) coverage(total *TableReport) fold.Coverage {
 	// The lack of a warning is no proof that all deletes were sent: a dismissal or checkpoint set leaves no trace.
 	v := fold.Coverage{Expiry: c.expiry, Doubted: true, Unproven: total.unsure, Kept: total.Kept}
+	if c.keepsPartitions() {
+		v.Kept = 0
+	}
 	if total.lostHistory {
 		v.Lost = total.gone + total.skipped
 	}

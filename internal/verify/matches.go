@@ -55,6 +55,9 @@ func (o Options) Equal(ctx context.Context, table string) (bool, error) {
 	if r.Refused != "" {
 		return false, errors.New(r.Refused)
 	}
+	if r.Incomplete != "" {
+		return false, errors.New(r.Incomplete)
+	}
 	if r.Kind == KindOutbox && r.unverified > 0 { // a row without an event may be one of those in doubt
 		return false, nil
 	}

@@ -61,11 +61,8 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	case !known: // new, unless it is set aside or the connector has another configuration
 		return !scheduled && time.Since(c.began) < returnTimeout, nil
 	}
-	if tree, partitioned := cp.Trees[c.table.OID]; partitioned {
-		attached, err := partitions.Attached(ctx, partitions.NewCatalog(c.conn, c.names), c.table, tree)
-		if err != nil || attached {
-			return attached, err
-		}
+	if pending, err := partitions.Pending(ctx, partitions.NewCatalog(c.conn, c.names), c.table, cp); err != nil || pending {
+		return pending, err
 	}
 	cp.Members = map[string]checkpoint.Member{c.table.String(): old}
 	report, err := membership.NewWatcher(cp, membership.NewRules(c.o.Router)).

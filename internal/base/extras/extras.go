@@ -34,6 +34,8 @@ type Options struct {
 
 	// Table, if not nil, returns the options of one table.
 	Table func(schema, table string) Table
+	// Placer, if not nil, has the last word on their partition-by.
+	Placer Placer
 }
 
 // Table holds the options that name a table's columns.

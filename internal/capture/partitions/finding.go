@@ -14,8 +14,8 @@ func (c Change) Findings(rootTruncated bool) (read, lost []string) {
 	for _, part := range c.attached {
 		read = append(read, part.name)
 	}
-	for _, l := range c.lost {
-		lost = append(lost, l.names...)
+	for _, names := range c.lost {
+		lost = append(lost, names...)
 	}
 	for _, f := range c.files {
 		if !rootTruncated || !f.allLeaves {
@@ -27,12 +27,24 @@ func (c Change) Findings(rootTruncated bool) (read, lost []string) {
 	return read, lost
 }
 
-// Attached reports whether a table has gained a partition with rows since the connector stored its tree.
-func Attached(ctx context.Context, db Catalog, t snapshot.Table, stored checkpoint.Tree) (bool, error) {
-	w := Watcher{known: map[uint32]checkpoint.Tree{t.OID: stored}}
+// Pending reports whether a table has gained or lost rows with a partition, and the connector has yet to act on that.
+func Pending(ctx context.Context, db Catalog, t snapshot.Table, cp checkpoint.Checkpoint) (bool, error) {
+	stored, partitioned := cp.Trees[t.OID]
+	if !partitioned {
+		return false, nil
+	}
+	w := NewWatcher()
+	w.known[t.OID] = stored
+	w.seen.list.Store(new(storedLeaves(cp.Bindings)))
 	changes, err := w.Poll(ctx, db, []snapshot.Table{t})
-	return slices.ContainsFunc(changes, Change.AttachesRows), err
+	for _, c := range changes {
+		loses := c.Root == t.OID && !t.Outbox && len(c.lost)+len(c.files)+len(c.vanished) > 0
+		if loses || c.AttachesRows() {
+			return true, nil
+		}
+	}
+	return false, err
 }
 
 // NewWatcher returns a Watcher that knows no table yet. It is for commands.
-func NewWatcher() *Watcher { return &Watcher{known: map[uint32]checkpoint.Tree{}} }
+func NewWatcher() *Watcher { return &Watcher{known: map[uint32]checkpoint.Tree{}, seen: &sightings{}} }

@@ -78,7 +78,7 @@ func TestWhatDiffersBetweenTwoLooksAtPartitions(t *testing.T) {
 
 // A truncate of the root is remembered until the files were looked at, and no longer.
 func TestATreeKeepsATruncateUntilItsFilesWereSeen(t *testing.T) {
-	p := NewTracker(map[uint32]checkpoint.Tree{1: {2: {Name: "a", File: 2, Truncated: 77}, 3: {Name: "b", File: 3, Truncated: 77}}}, nil, nil, zerolog.Nop())
+	p := NewTracker(checkpoint.Checkpoint{Trees: map[uint32]checkpoint.Tree{1: {2: {Name: "a", File: 2, Truncated: 77}, 3: {Name: "b", File: 3, Truncated: 77}}}}, nil, nil, zerolog.Nop())
 	p.store(1, checkpoint.Tree{2: {Name: "a", File: 2}, 3: {Name: "b", File: 9}})
 	if got := p.known[1]; got[2].Truncated != 77 || got[3].Truncated != 0 {
 		t.Errorf("%+v", got)

@@ -30,89 +30,129 @@ type Tracker struct {
 	// CompareOutbox must be set. It has an outbox compared with its topics, and calls ReportUnsent unless each row has
 	// its event. The catalog does not show whether a partition's rows are older than its attachment.
 	CompareOutbox func(t snapshot.Table, partitions string)
+	// Rows must be set.
+	Rows RemovedRows
 
 	schedule *plan.Schedule
 	mark     MarkStale
 	log      zerolog.Logger
 
 	known    map[uint32]checkpoint.Tree         // by root OID, as of the next checkpoint
-	next     map[uint32]checkpoint.Tree         // trees that wait for attached or files
+	waiting  []Change                           // for the stream, in the order of their polls
+	next     map[uint32]checkpoint.Tree         // trees that wait for attached
 	attached map[uint32]map[uint32]attachedPart // partitions whose read is not scheduled yet
 	deferred map[uint32]bool                    // roots whose next tree this session does not store
-	files    []Change                           // changes with new files that are not checked yet
 	dirty    map[uint32]bool
+	seen     sightings
+
+	delivered checkpoint.Position
+	horizon   checkpoint.XID // of the last poll before this session
 }
 
 // MarkStale records that the topic of a table may not match it. It keeps the last text for each reason.
 type MarkStale func(table string, oid uint32, reason, text string)
 
-// NewTracker resumes from the trees of a checkpoint.
-func NewTracker(known map[uint32]checkpoint.Tree, s *plan.Schedule, mark MarkStale, log zerolog.Logger) *Tracker {
+// NewTracker resumes from a checkpoint.
+func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, mark MarkStale, log zerolog.Logger) *Tracker {
 	p := &Tracker{
-		schedule: s, mark: mark, log: log,
+		schedule: s, mark: mark, log: log, delivered: cp.Position, horizon: cp.LastPoll.Horizon,
 		known: map[uint32]checkpoint.Tree{}, next: map[uint32]checkpoint.Tree{},
 		attached: map[uint32]map[uint32]attachedPart{}, deferred: map[uint32]bool{}, dirty: map[uint32]bool{},
 	}
-	maps.Copy(p.known, known)
+	maps.Copy(p.known, cp.Trees)
+	p.seen.list.Store(new(slices.Clone(storedLeaves(cp.Bindings))))
 	return p
 }
 
 // NewWatcher returns a Watcher that starts from a copy of the Tracker's trees.
-func (p *Tracker) NewWatcher() *Watcher { return &Watcher{known: maps.Clone(p.known)} }
+func (p *Tracker) NewWatcher() *Watcher {
+	return &Watcher{known: maps.Clone(p.known), seen: &p.seen, horizon: p.horizon}
+}
 
 // Update applies changes and retries deferred work. The stream has sent everything up to received.
 func (p *Tracker) Update(changes []Change, received checkpoint.LSN, now time.Time) {
-	for _, c := range changes {
-		p.add(c)
+	queue := slices.Concat(p.waiting, changes)
+	p.waiting = nil
+	for _, c := range queue {
+		switch {
+		case p.repeats(c):
+		case p.hasWaiting(c.Root), !p.passed(c, received):
+			p.waiting = append(p.waiting, c)
+		default:
+			p.apply(c)
+		}
 	}
-	p.checkFiles(received)
 	for root, parts := range p.attached {
 		if p.readAttached(root, parts, now) {
 			delete(p.attached, root)
 		}
 	}
 	for root, tree := range p.next {
-		if !p.deferred[root] && p.attached[root] == nil &&
-			!slices.ContainsFunc(p.files, func(c Change) bool { return c.Root == root }) {
+		if !p.deferred[root] && p.attached[root] == nil {
 			p.store(root, tree)
 		}
 	}
 }
 
-func (p *Tracker) add(c Change) {
-	if c.Deferred {
-		p.deferChange(c)
-		return
+// repeats reports whether c is about vanished leaves, like an earlier change that still waits.
+func (p *Tracker) repeats(c Change) bool {
+	return c.vanished != nil &&
+		slices.ContainsFunc(p.waiting, func(w Change) bool { return w.Root == c.Root && w.vanished != nil })
+}
+
+func (p *Tracker) hasWaiting(root uint32) bool {
+	return slices.ContainsFunc(p.waiting, func(c Change) bool { return c.Root == root })
+}
+
+// passed reports whether a change may be acted on. Until the stream has passed its poll, it may send more rows of a
+// partition that is gone, or the truncate that explains a new file.
+func (p *Tracker) passed(c Change, received checkpoint.LSN) bool {
+	t, published := p.schedule.Table(c.Root)
+	switch {
+	case !published, t.Outbox:
+		return true
+	case received < c.walEnd:
+		return false
+	case p.delivered.LSN < c.walEnd && p.Rows.Setting(t) == Keep:
+		// Only the records that are in Kafka count as kept. An idle stream would not write a checkpoint soon.
+		p.dirty[c.Root] = true
+		return false
 	}
-	p.next[c.Root] = c.Tree
-	for oid, part := range c.attached {
-		if p.attached[c.Root] == nil {
-			p.attached[c.Root] = map[uint32]attachedPart{}
+	return true
+}
+
+func (p *Tracker) apply(c Change) {
+	t, published := p.schedule.Table(c.Root)
+	switch {
+	case c.vanished != nil:
+	case c.Deferred:
+		c = p.deferChange(t, c)
+	default:
+		p.next[c.Root] = c.Tree
+		for oid, part := range c.attached {
+			if p.attached[c.Root] == nil {
+				p.attached[c.Root] = map[uint32]attachedPart{}
+			}
+			p.attached[c.Root][oid] = part
 		}
-		p.attached[c.Root][oid] = part
 	}
-	if t, ok := p.schedule.Table(c.Root); ok && !t.Outbox { // deletes from an outbox are not events
-		for _, l := range c.lost {
-			p.reportLoss(t, l)
-		}
-		if len(c.files) > 0 {
-			p.files = append(p.files, c)
-		}
-	} else if ok && len(c.returned) > 0 {
+	switch {
+	case !published:
+	case !t.Outbox: // deletes from an outbox are not events
+		p.handleLosses(t, c)
+	case len(c.returned) > 0:
 		p.reportReturned(t, summarize(c.returned))
 	}
+	p.seen.remove(c.Root, c.accountsFor)
 }
 
 // deferChange leaves a change to the next session, with the attachments that still wait for their read. That session
-// cannot tell what happens to a leaf that the stored tree lacks, so this one reports it.
-func (p *Tracker) deferChange(c Change) {
+// cannot tell what happens to a leaf that the stored tree lacks. The result has the losses of such leaves.
+func (p *Tracker) deferChange(t snapshot.Table, c Change) Change {
 	stored, before := p.known[c.Root], p.next[c.Root]
 	p.next[c.Root], p.deferred[c.Root] = c.Tree, true
 	delete(p.attached, c.Root)
-	t, ok := p.schedule.Table(c.Root)
-	if !ok {
-		return
-	}
+	rest := Change{Root: c.Root, gone: c.gone, lost: losses{}}
 	for _, oid := range slices.Sorted(maps.Keys(before)) {
 		was := before[oid]
 		now, exists := c.Tree[oid]
@@ -120,19 +160,17 @@ func (p *Tracker) deferChange(c Change) {
 		case was.File == 0 || stored[oid].File != 0 || now.Link == was.Link:
 		case t.Outbox:
 			p.ReportUnsent(t, was.Name) // the walsender may have skipped its events
-		case len(c.lost) == 0: // deletes are not published
+		case !c.sendsDeletes:
 		case !exists:
-			p.reportLoss(t, loss{causeDropped, []string{was.Name}})
+			rest.lost.add(causeDropped, was.Name)
 		case now.Detached:
-			p.reportLoss(t, loss{causeDetached, []string{was.Name}})
+			rest.lost.add(causeDetached, was.Name)
 		default:
-			p.reportLoss(t, loss{causeReattached, []string{was.Name}})
+			rest.lost.add(causeReattached, was.Name)
 		}
 	}
-	c.files = slices.DeleteFunc(slices.Clone(c.files), func(f newFile) bool { return stored[f.oid].File != 0 })
-	if len(c.files) > 0 && !t.Outbox {
-		p.files = append(p.files, c)
-	}
+	rest.files = slices.DeleteFunc(slices.Clone(c.files), func(f newFile) bool { return stored[f.oid].File != 0 })
+	return rest
 }
 
 // reportReturned warns of duplicate events. Deletes from a detached partition are not published, so a row that is
@@ -157,6 +195,7 @@ func (p *Tracker) store(root uint32, tree checkpoint.Tree) {
 	}
 	p.known[root], p.dirty[root] = tree, true
 	delete(p.next, root)
+	p.seen.remove(root, func(oid uint32) bool { return tree[oid].File != 0 })
 }
 
 // readAttached schedules a read of attached partitions. It returns false if that must be retried later.
@@ -226,48 +265,12 @@ func (p *Tracker) ReportUnsent(t snapshot.Table, names string) {
 
 func readsAllRows(p checkpoint.TableProgress) bool { return p.Request == nil || p.Request.Where == "" }
 
-// checkFiles decides whether leaves with a new file lost their rows. It waits until the stream has passed the catalog
-// poll, because by then the stream has sent any truncate of the root.
-func (p *Tracker) checkFiles(received checkpoint.LSN) {
-	p.files = slices.DeleteFunc(p.files, func(c Change) bool {
-		if received < c.walEnd {
-			return false
-		}
-		names := map[lossCause][]string{}
-		for _, f := range c.files {
-			k := p.known[c.Root][f.oid]
-			// After a savepoint the catalog has the subtransaction's xid, which does not match.
-			if k.Truncated != 0 && (k.Truncated == f.xid || f.allLeaves) {
-				continue
-			}
-			names[f.cause] = append(names[f.cause], f.name)
-		}
-		if t, ok := p.schedule.Table(c.Root); ok {
-			for _, cause := range []lossCause{causeTruncated, causeUnclear} {
-				if len(names[cause]) > 0 {
-					p.reportLoss(t, loss{cause, names[cause]})
-				}
-			}
-		}
-		return true
-	})
-}
-
 // causeAttached is about rows that are missing from the topic.
 const causeAttached lossCause = "attached"
 
 // warnf marks a topic as stale, with a text that begins with names. Each list of partitions has a mark of its own.
 func (p *Tracker) warnf(t snapshot.Table, cause lossCause, names, format string, args ...any) {
 	p.mark(t.String(), t.OID, "partition "+names+" "+string(cause), names+" "+fmt.Sprintf(format, args...))
-}
-
-func (p *Tracker) reportLoss(t snapshot.Table, l loss) {
-	slices.Sort(l.names)
-	names, repair := summarize(l.names), plan.RepairCommand(t)
-	p.warnf(t, l.cause, names, "of %s: %s; the stream has no deletes for the removed rows, "+
-		"so the topic still has them; repair with: %s", t, l.cause, repair)
-	p.log.Error().Str("table", t.String()).Str("partitions", names).Str("what", string(l.cause)).Str("hint", repair).
-		Msg(logmsg.PartitionRowsLost)
 }
 
 // Truncated records a truncate of a whole table that the stream has sent.
@@ -298,17 +301,19 @@ func (p *Tracker) HasLeaf(root, oid uint32) bool {
 // Changing reports whether a change of a table's partitions has not been acted on yet.
 func (p *Tracker) Changing(root uint32) bool {
 	_, waits := p.next[root]
-	return waits
+	return waits || p.hasWaiting(root)
 }
 
-// ChecksFiles reports whether a leaf may have been truncated, which is decided when the stream has passed the poll.
-func (p *Tracker) ChecksFiles() bool { return len(p.files) > 0 }
+// AwaitsStream reports whether a change waits for the stream to pass its poll.
+func (p *Tracker) AwaitsStream() bool { return len(p.waiting) > 0 }
 
 // Remove forgets a table that is no longer published.
 func (p *Tracker) Remove(root uint32) {
 	delete(p.next, root)
 	delete(p.attached, root)
 	delete(p.deferred, root)
+	p.waiting = slices.DeleteFunc(p.waiting, func(c Change) bool { return c.Root == root })
+	p.seen.remove(root, func(uint32) bool { return true })
 	if p.known[root] != nil {
 		delete(p.known, root)
 		p.dirty[root] = true
@@ -327,11 +332,16 @@ func (p *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
 	clear(p.dirty)
 }
 
+// Delivered records the position of a checkpoint that is committed.
+func (p *Tracker) Delivered(at checkpoint.Position) { p.delivered = at }
+
 // Dirty reports whether a tree has changed since the last checkpoint.
 func (p *Tracker) Dirty() bool { return len(p.dirty) > 0 }
 
 // Finished reports whether all work is done and stored in a checkpoint.
-func (p *Tracker) Finished() bool { return !p.Dirty() && len(p.next) == 0 && len(p.files) == 0 }
+func (p *Tracker) Finished() bool {
+	return !p.Dirty() && len(p.next)+len(p.waiting)+len(p.seen.all()) == 0
+}
 
 // summarize joins the first few names for a message.
 func summarize(names []string) string { return wording.List(names, 5) }

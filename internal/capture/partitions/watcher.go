@@ -17,6 +17,11 @@ type Watcher struct {
 	known  map[uint32]checkpoint.Tree // by root OID, from the previous poll or the checkpoint
 	digest string
 	gone   map[uint32]bool // roots that were not published at the previous poll
+	seen   *sightings
+
+	visible snapshot.MVCC // see Saw
+	// horizon is from the last poll that found the known files. Each lower xid had ended by then. It is 0 if unknown.
+	horizon checkpoint.XID
 }
 
 // Change describes how the partitions of one table have changed.
@@ -32,11 +37,17 @@ type Change struct {
 	// Its member shows that too, and causes a repair. So the remaining fields are empty.
 	ownRows bool
 
-	attached map[uint32]attachedPart
-	returned []string // see treeDiff
-	lost     []loss
-	files    []newFile
-	walEnd   checkpoint.LSN // at the poll; set if files is not empty
+	attached  map[uint32]attachedPart
+	returned  []string // see treeDiff
+	gone      []uint32 // leaves
+	lost      losses
+	files     []newFile
+	newcomers []newcomer
+	// vanished lists the leaves that the stream has named, and that Tree lacks. Such a Change has no other finding.
+	vanished     []uint32
+	sendsDeletes bool
+	// walEnd is the end of the WAL at the poll, if the stream must pass it before the change is acted on.
+	walEnd checkpoint.LSN
 }
 
 // AttachesRows reports whether a partition with rows was attached.
@@ -57,24 +68,7 @@ type attachedPart struct {
 	condition string // the partition constraint; empty if unknown
 }
 
-// loss names partitions whose rows left their table without a delete.
-type loss struct {
-	cause lossCause
-	names []string
-}
-
-// lossCause is shown in messages.
-type lossCause string
-
-const (
-	causeDetached   lossCause = "detached"
-	causeDropped    lossCause = "dropped"
-	causeReattached lossCause = "detached and attached again"
-	causeTruncated  lossCause = "truncated"
-	causeUnclear    lossCause = "truncated, or rewritten"
-)
-
-// newFile is a leaf whose relfilenode has changed. See Tracker.checkFiles.
+// newFile is a leaf whose relfilenode has changed. See Tracker.suspects.
 type newFile struct {
 	oid       uint32
 	name      string
@@ -90,9 +84,15 @@ func (w *Watcher) Clone() *Watcher {
 	return &c
 }
 
+// Saw passes an MVCC snapshot that was taken before the next Poll.
+func (w *Watcher) Saw(visible snapshot.MVCC) { w.visible = visible }
+
+// Unchanged records a poll that was skipped because the catalog is as before.
+func (w *Watcher) Unchanged(horizon checkpoint.XID) { w.horizon = horizon }
+
 // Poll returns the changes since the previous poll. Each change is returned only once.
 func (w *Watcher) Poll(ctx context.Context, db Catalog, tables []snapshot.Table) ([]Change, error) {
-	oids := plan.OIDs(tables)
+	oids, streamed := plan.OIDs(tables), w.visibleSightings()
 	trees, digest, err := db.Trees(ctx, oids, w.digest)
 	if err != nil {
 		return nil, err
@@ -103,6 +103,7 @@ func (w *Watcher) Poll(ctx context.Context, db Catalog, tables []snapshot.Table)
 		c, err := w.compare(ctx, db, t)
 		if replication.IsLocked(err) {
 			digest = "" // a partition is locked: compare again at the next poll
+			streamed = slices.DeleteFunc(streamed, func(l checkpoint.StreamedLeaf) bool { return l.Root == t.Root })
 			continue
 		}
 		if err != nil {
@@ -112,11 +113,19 @@ func (w *Watcher) Poll(ctx context.Context, db Catalog, tables []snapshot.Table)
 			changes = append(changes, *c)
 		}
 	}
+	known := maps.Clone(w.known)
 	for _, c := range changes {
-		w.known[c.Root] = c.Tree
+		known[c.Root] = c.Tree
 	}
-	w.digest = digest
-	return changes, nil
+	vanished, err := findVanished(ctx, db, known, streamed)
+	if err != nil {
+		return nil, err
+	}
+	w.known, w.digest = known, digest
+	if w.Settled() {
+		w.horizon = max(w.horizon, w.visible.Xmin)
+	}
+	return append(changes, vanished...), nil
 }
 
 // forget drops tables that are missing from two consecutive polls. The Tracker's caller uses the same rule.
@@ -139,7 +148,7 @@ func (w *Watcher) forget(published []uint32) {
 func (w *Watcher) compare(ctx context.Context, db Catalog, t replication.PartitionTree) (*Change, error) {
 	old, known := w.known[t.Root]
 	d := diffTree(old, t)
-	c := &Change{Root: t.Root, Tree: d.tree, returned: d.returned}
+	c := &Change{Root: t.Root, Tree: d.tree, returned: d.returned, gone: slices.Collect(maps.Keys(d.gone))}
 	if !known {
 		return c, nil // a read of the table that starts now sees all of these partitions
 	}
@@ -159,18 +168,34 @@ func (w *Watcher) compare(ctx context.Context, db Catalog, t replication.Partiti
 	if _, ownName := d.tree[t.Root]; ownName {
 		return &Change{Root: t.Root, Tree: d.tree, Moves: c.Moves, ownRows: len(c.attached) > 0}, nil
 	}
-	if len(d.gone)+len(d.reattached)+len(d.files) == 0 {
+	if len(d.gone)+len(d.reattached)+len(d.files)+len(d.newcomers) == 0 {
 		return c, nil
 	}
+	return c, w.findLosses(ctx, db, c, d)
+}
+
+// findLosses records the leaves that may have lost rows.
+func (w *Watcher) findLosses(ctx context.Context, db Catalog, c *Change, d treeDiff) error {
 	// If the publications send no deletes or no truncates anyway, consumers miss nothing.
 	deletes, truncates, err := db.Removals(ctx, c.Root)
-	if err == nil && deletes {
-		err = c.findRemoved(ctx, db, d)
+	if err != nil {
+		return err
 	}
-	if err == nil && truncates && len(d.files) > 0 {
-		err = c.findNewFiles(ctx, db, old, d)
+	if c.sendsDeletes = deletes; deletes {
+		c.findRemoved(d)
+		if err := c.findNewcomers(ctx, db, d); err != nil {
+			return err
+		}
 	}
-	return c, err
+	if truncates {
+		if err := w.findNewFiles(ctx, db, c, d); err != nil {
+			return err
+		}
+	}
+	if len(c.lost)+len(c.files)+len(c.newcomers) > 0 {
+		c.walEnd, err = db.WALEnd(ctx)
+	}
+	return err
 }
 
 // keepDetached adds the partitions to now that have left the tree but still exist.
@@ -214,38 +239,42 @@ func (c *Change) findAttached(ctx context.Context, db Catalog, d treeDiff) error
 }
 
 // findRemoved records the partitions that were detached or dropped.
-func (c *Change) findRemoved(ctx context.Context, db Catalog, d treeDiff) error {
-	exists, err := db.Existing(ctx, slices.Collect(maps.Keys(d.gone)))
-	if err != nil {
-		return err
-	}
-	var detached, dropped []string
+func (c *Change) findRemoved(d treeDiff) {
+	c.lost = losses{}
 	for oid, name := range d.gone {
-		if exists[oid] {
-			detached = append(detached, name)
+		if d.tree[oid].Detached {
+			c.lost.add(causeDetached, name)
 		} else {
-			dropped = append(dropped, name)
+			c.lost.add(causeDropped, name)
 		}
 	}
-	for _, l := range []loss{{causeDetached, detached}, {causeDropped, dropped}, {causeReattached, d.reattached}} {
-		if len(l.names) > 0 {
-			c.lost = append(c.lost, l)
-		}
+	for _, name := range d.reattached {
+		c.lost.add(causeReattached, name)
 	}
-	return nil
+}
+
+// keptRows reports whether a row shows that a leaf was rewritten, and not truncated.
+func (w *Watcher) keptRows(f replication.NewFile) bool {
+	if f.OldestRow == 0 || w.horizon == 0 {
+		return f.Kept
+	}
+	// TRUNCATE; INSERT; VACUUM FULL also leaves rows that are older than their file, but none from before the last poll.
+	return precedes(f.OldestRow, f.XID) && precedes(f.OldestRow, uint32(w.horizon))
 }
 
 // findNewFiles records the leaves that may have been truncated.
-func (c *Change) findNewFiles(ctx context.Context, db Catalog, old checkpoint.Tree, d treeDiff) error {
+func (w *Watcher) findNewFiles(ctx context.Context, db Catalog, c *Change, d treeDiff) error {
 	for _, p := range d.files {
 		f, err := db.NewFile(ctx, p.OID)
 		if err != nil {
 			return err
 		}
-		moved := f.Pages && old[p.OID].Space != p.Space
-		// ALTER TABLE rewrites all partitions or none.
-		if f.Gone || f.Kept || f.Altered && !(f.Empty && d.sameFiles > 0) || moved {
-			continue // rewritten with its rows, or dropped, which the next poll finds
+		if f.Gone || w.keptRows(f) {
+			continue // the next poll finds a leaf that was dropped
+		}
+		// ALTER TABLE root rewrites all partitions or none. The table's member causes a comparison for that.
+		if f.Altered && d.sameFiles == 0 {
+			continue
 		}
 		cause := causeUnclear
 		if f.Empty {
@@ -258,9 +287,7 @@ func (c *Change) findNewFiles(ctx context.Context, db Catalog, old checkpoint.Tr
 	for i := range c.files {
 		c.files[i].allLeaves = all
 	}
-	var err error
-	c.walEnd, err = db.WALEnd(ctx)
-	return err
+	return nil
 }
 
 // treeDiff is the difference between two polls of a table.
@@ -273,6 +300,7 @@ type treeDiff struct {
 	reattached []string           // tables that were detached and attached again
 	returned   []string           // those, and the ones that an earlier poll found detached
 	files      []replication.Part // leaves with a new file
+	newcomers  []replication.Part // see findNewcomers
 }
 
 // diffTree compares a tree with its previous state.
@@ -301,6 +329,10 @@ func diffTree(old checkpoint.Tree, t replication.PartitionTree) treeDiff {
 			continue
 		}
 		d.leaves++
+		untouched := p.CreatedAsPartition && p.File == p.OID
+		if old[p.OID].File == 0 && !untouched {
+			d.newcomers = append(d.newcomers, p)
+		}
 		read := false
 		for q, below := p, true; below && !read; q, below = parts[q.Parent] {
 			read = newlyAttached(q)

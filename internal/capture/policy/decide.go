@@ -9,17 +9,20 @@ import (
 
 // The causes of a repair. They are the values of the header repair and of the metric label reason.
 const (
-	Gap      = "gap"      // the stream lacks changes
-	Replaced = "replaced" // another table has the name
-	Key      = "key"      // the records have other keys
-	Rewrite  = "rewrite"  // DDL has changed values
-	Topic    = "topic"    // the topic is new, or has records from before the first snapshot
-	Truncate = "truncate" // a truncate may not be sent
-	Request  = "request"  // by an operator
+	Gap       = "gap"       // the stream lacks changes
+	Replaced  = "replaced"  // another table has the name
+	Key       = "key"       // the records have other keys
+	Rewrite   = "rewrite"   // DDL has changed values
+	Topic     = "topic"     // the topic is new, or has records from before the first snapshot
+	Truncate  = "truncate"  // a truncate may not be sent
+	Request   = "request"   // by an operator
+	Partition = "partition" // rows have left with their partition, and source.dropped-partitions deletes them
 )
 
 // Causes returns all causes of a repair.
-func Causes() []string { return []string{Gap, Replaced, Key, Rewrite, Topic, Truncate, Request} }
+func Causes() []string {
+	return []string{Gap, Replaced, Key, Rewrite, Topic, Truncate, Request, Partition}
+}
 
 // Origin is how a need has come about.
 type Origin uint8

@@ -51,10 +51,11 @@ type Pending string
 
 // The kinds of work that is due.
 const (
-	PendingRead       Pending = "waiting:" // followed by the cause
-	PendingDeletes    Pending = "deletes:" // followed by the cause
-	PendingComparison Pending = "doubt:"   // followed by the replication.Difference, or an outbox's partitions
-	PendingEvents     Pending = "events "  // followed by what identifies a gap in an outbox
+	PendingRead       Pending = "waiting:"       // followed by the cause
+	PendingDeletes    Pending = "deletes:"       // followed by the cause
+	PendingComparison Pending = "doubt:"         // followed by the replication.Difference, or an outbox's partitions
+	PendingRemoval    Pending = "doubt:removed:" // a PendingComparison about the rows of partitions
+	PendingEvents     Pending = "events "        // followed by what identifies a gap in an outbox
 )
 
 // Expired is the reason of the mark for a sweep that could not see all records.

@@ -28,23 +28,30 @@ type comparison struct {
 
 // A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
 // comparison that began after it has ended. So a restart compares again.
-func (s *Set) doubt(t snapshot.Table, detail, text string) {
+func (s *Set) doubt(t snapshot.Table, kind policy.Pending, detail, text string) {
 	if r := s.running; r != nil && r.table == t.String() {
 		r.outdated = true // its result may be older than this difference
 	}
-	s.members.MarkStale(t.String(), t.OID, string(policy.PendingComparison)+detail, text)
+	s.members.MarkStale(t.String(), t.OID, string(kind)+detail, text)
 }
 
 func (s *Set) compareTable(t snapshot.Table, why string) {
-	s.doubt(t, why, fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
+	s.doubt(t, policy.PendingComparison, why,
+		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
 	s.o.Logger.Info().Stringer("table", t).Str("why", why).Msg(logmsg.TableInDoubt)
 }
 
 // CompareOutbox finds out whether partitions that were attached to an outbox have rows without an event.
 func (s *Set) CompareOutbox(t snapshot.Table, partitions string) {
-	s.doubt(t, partitions, fmt.Sprintf("%s is being compared with its events, because %s was attached", t, partitions))
+	s.doubt(t, policy.PendingComparison, partitions,
+		fmt.Sprintf("%s is being compared with its events, because %s was attached", t, partitions))
 	s.o.Logger.Info().Stringer("table", t).Str("partitions", partitions).
 		Msg("partition was attached to an outbox table; checking that each row has its event")
+}
+
+// CompareRemoved finds out whether a topic has rows that partitions may have lost. A difference causes no repair.
+func (s *Set) CompareRemoved(t snapshot.Table, detail, text string) {
+	s.doubt(t, policy.PendingRemoval, detail, text)
 }
 
 // CompareNext starts to compare a table that is in doubt, unless a comparison is running.
@@ -91,6 +98,9 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	if s.gaveWay || !published || len(doubts) == 0 || c.outdated || c.table != t.String() {
 		return
 	}
+	removals := policy.PendingRemoval.Details(s.members.Member(t.String()))
+	s.members.RemoveMarks(t.String(), policy.PendingRemoval.Is)
+	doubts = policy.PendingComparison.Details(s.members.Member(t.String()))
 	s.members.RemoveMarks(t.String(), policy.PendingComparison.Is)
 	if equal {
 		s.o.Logger.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
@@ -99,7 +109,10 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	if err != nil {
 		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
 	}
-	if !t.Outbox {
+	for _, detail := range removals { // first, so that a repair covers their marks
+		s.o.OnRemoved(t, detail)
+	}
+	if !t.Outbox && len(doubts) > 0 {
 		s.Order(membership.Need{Table: t, Cause: membership.CauseOf(doubts[0]), Why: doubts[0]})
 		return
 	}

@@ -98,6 +98,9 @@ func (s *Set) truncatesOwnRows(r checkpoint.Repair, why sweep.Obstacle) bool {
 
 // replaceInstead orders a read that begins with a truncate, if that can do what the sweep cannot.
 func (s *Set) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) bool {
+	if r.Reason == policy.Partition {
+		return false // a retention job would empty the consumers' copies every day
+	}
 	def, published := s.schedule.Table(t.OID)
 	if !s.truncatesOwnRows(r, why) || !published || !r.Truncate.IsZero() ||
 		policy.Decide(policy.Unswept, s.facts(def, t, policy.Unswept)) != policy.TruncateThenRead {
@@ -121,7 +124,8 @@ func (s *Set) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
 
 // Reading implements sweep.Host.
 func (s *Set) Reading(t sweep.Table) bool {
-	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String())
+	// A change of partitions may turn out to remove rows that are to be kept.
+	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String()) || s.o.Changing(t.OID)
 }
 
 // Keeps implements sweep.Host. A sweep covers the table's former names, and may begin before FollowRenames has moved

@@ -41,6 +41,8 @@ type Options struct {
 	Count func(cause string)
 	// OnUnsent is called after CompareOutbox, unless each row has its event.
 	OnUnsent func(t snapshot.Table, partitions string)
+	// OnRemoved is called after CompareRemoved, unless the table equals its topic.
+	OnRemoved func(t snapshot.Table, detail string)
 	// OnKept is audit.Auditor.KeepRows.
 	OnKept func(snapshot.Table, time.Time)
 	// OnChange is called when the progress of a repair has changed.

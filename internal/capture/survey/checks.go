@@ -307,7 +307,7 @@ func (s *Surveyor) trialRouter(ctx context.Context, v *Result) (*router.Router, 
 	o := s.o.Router
 	o.Columns = v.Columns.Options
 	return routing.NewStatic(routing.Input{
-		Options: o, Topics: v.in.Topics, Checkpoint: v.in.Checkpoint,
+		Options: o, Topics: v.in.Topics, Checkpoint: v.in.Checkpoint, Placements: v.in.Placements,
 		Lookup: lookup.New(context.WithoutCancel(ctx), v.in.Conn),
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -38,6 +39,8 @@ type Options struct {
 
 // Input is the state that one survey runs against.
 type Input struct {
+	Placements *placement.Book // of the running session, or nil
+
 	Conn             *replication.Conn
 	Role             string                // the database role of Conn
 	Checkpoint       checkpoint.Checkpoint // zero before the first start

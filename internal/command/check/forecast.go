@@ -125,7 +125,13 @@ func (t *trial) reportReads(changed map[uint32]bool) {
 		} else if len(read) > 0 {
 			t.add(Warning, "table %s gets partitions whose rows will not be sent: %s", table, strings.Join(read, ", "))
 		}
-		if len(lost) > 0 {
+		switch setting := glob.Value(f.spec.DroppedPartitions, table.String()); {
+		case len(lost) == 0:
+		case setting == partitions.Keep:
+			t.add(OK, "table %s loses rows that its topic is set to keep, those of %s", table, strings.Join(lost, ", "))
+		case setting == partitions.Delete && table.Key != nil:
+			t.add(Warning, "table %s %s, to delete the rows of %s", table, t.describeReread(table), strings.Join(lost, ", "))
+		default:
 			t.add(Warning, "table %s loses rows that will stay in its topic, those of %s", table, strings.Join(lost, ", "))
 		}
 	}

@@ -13,6 +13,7 @@ source:
   keys: {public.events: [tenant, id]}
   skip: [truncate]
   skip-unchanged: {public.users: {ignore: [last_seen_at]}}
+  dropped-partitions: {public.users: keep}
   max-retained-wal: 50GiB
   hold: 1h
   spool-limit: 1GiB

@@ -1,0 +1,54 @@
+package capture
+
+import (
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// removedRows is the partitions.RemovedRows of the Coordinator.
+type removedRows struct {
+	parts
+	keep func(snapshot.Table, time.Time)
+}
+
+// Setting implements partitions.RemovedRows.
+func (r removedRows) Setting(t snapshot.Table) string {
+	return glob.Value(r.o.Planner.DroppedPartitions, t.String())
+}
+
+// Compare implements partitions.RemovedRows.
+func (r removedRows) Compare(t snapshot.Table, detail, text string) {
+	r.repairs.CompareRemoved(t, detail, text)
+}
+
+// Keep implements partitions.RemovedRows.
+func (r removedRows) Keep(t snapshot.Table) { r.keep(t, time.Now()) }
+
+// Delete implements partitions.RemovedRows.
+func (r removedRows) Delete(t snapshot.Table, why string) bool {
+	if r.repairs.Describe(t).Key == nil {
+		return false
+	}
+	r.repairs.Order(membership.Need{Table: t, Cause: policy.Partition, Why: why})
+	return true
+}
+
+// leafStreamed is for a change that names its partition. The rows that leave an outbox are no events.
+func (g *Coordinator) leafStreamed(c *replication.Change) {
+	rel, selection := c.Relation, g.o.Planner.Selection
+	if selection.Selects(rel.OID, rel.Schema, rel.Name) && !selection.IsOutbox(rel) {
+		g.partitions.Streamed(c)
+	}
+}
+
+// Due reports whether the next catalog poll has work even if the catalog is unchanged.
+func (cw *CatalogWatcher) Due() bool { return cw.partitions.Due() }
+
+// Unchanged records a catalog poll that was skipped. All xids below horizon had ended by then.
+func (cw *CatalogWatcher) Unchanged(horizon checkpoint.XID) { cw.partitions.Unchanged(horizon) }

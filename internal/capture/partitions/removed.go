@@ -1,0 +1,139 @@
+package partitions
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// This file decides what happens to rows that have left a table without a delete.
+
+// The values of source.dropped-partitions, besides the default, which warns.
+const (
+	Keep   = "keep"
+	Delete = "delete"
+)
+
+// RemovedRows does the work for such rows. The effect of each method enters the next checkpoint.
+type RemovedRows interface {
+	// Setting returns a table's value of source.dropped-partitions.
+	Setting(t snapshot.Table) string
+	// Compare has a table compared with its topic. Tracker.Differs gets detail unless they are equal. text is for the
+	// status meanwhile.
+	Compare(t snapshot.Table, detail, text string)
+	// Keep accepts that the records which are in the topic by now may have no row.
+	Keep(t snapshot.Table)
+	// Delete has the keys without a row deleted. It returns false if the table's rows have no key.
+	Delete(t snapshot.Table, why string) bool
+}
+
+// lossCause is shown in messages.
+type lossCause string
+
+const (
+	causeDetached   lossCause = "detached"
+	causeDropped    lossCause = "dropped"
+	causeReattached lossCause = "detached and attached again"
+	causeTruncated  lossCause = "truncated"
+	causeUnclear    lossCause = "truncated, or rewritten"
+	causeVanished   lossCause = "detached or dropped"
+)
+
+// losses holds the names of partitions whose rows may have left their table.
+type losses map[lossCause][]string
+
+func (l losses) add(cause lossCause, name string) { l[cause] = append(l[cause], name) }
+
+// each calls f with a summary of the names for each cause.
+func (l losses) each(f func(cause lossCause, names string)) {
+	for _, cause := range slices.Sorted(maps.Keys(l)) {
+		f(cause, summarize(slices.Sorted(slices.Values(l[cause]))))
+	}
+}
+
+// handleLosses acts on the rows that a change may have removed. The stream must have passed its poll.
+func (p *Tracker) handleLosses(t snapshot.Table, c Change) {
+	handle := p.removed
+	if p.mayBeCovered(c) {
+		handle = p.doubt
+	}
+	c.lost.each(func(cause lossCause, names string) { handle(t, cause, names) })
+	p.suspects(c).each(func(cause lossCause, names string) { p.doubt(t, cause, names) })
+}
+
+// mayBeCovered reports whether something else may remove the lost rows from the topic.
+func (p *Tracker) mayBeCovered(c Change) bool {
+	// DROP TABLE leaf; TRUNCATE root. The catalog does not show which came first.
+	for _, oid := range c.gone {
+		if p.known[c.Root][oid].Truncated != 0 {
+			return true
+		}
+	}
+	// The same migration has caused a repair.
+	read, _ := p.schedule.Progress(c.Root)
+	return read.State == checkpoint.TableWaiting && readsAllRows(read)
+}
+
+// suspects returns the leaves for which only a comparison can tell whether the topic has rows that they have lost.
+func (p *Tracker) suspects(c Change) losses {
+	found := losses{}
+	for _, f := range c.files {
+		if p.known[c.Root][f.oid].Truncated != f.xid { // otherwise TRUNCATE root, which the stream has sent
+			found.add(f.cause, f.name)
+		}
+	}
+	for _, n := range c.newcomers {
+		leaf, written := p.seen.find(c.Root, n.OID)
+		if cause := n.lostSince(uint32(leaf.XID)); written && cause != "" {
+			found.add(cause, n.Name)
+		}
+	}
+	for _, oid := range c.vanished {
+		if leaf, written := p.seen.find(c.Root, oid); written && c.sendsDeletes {
+			found.add(causeVanished, leaf.Name)
+		}
+	}
+	return found
+}
+
+func (p *Tracker) doubt(t snapshot.Table, cause lossCause, names string) {
+	if p.Rows.Setting(t) == Keep {
+		p.removed(t, cause, names) // at once, or the sweep of another repair could delete them meanwhile
+		return
+	}
+	p.Rows.Compare(t, string(cause)+": "+names,
+		fmt.Sprintf("%s is being compared with its topic, because %s may have lost rows: %s", t, names, cause))
+	p.log.Info().Stringer("table", t).Str("partitions", names).Str("what", string(cause)).Msg(logmsg.PartitionInDoubt)
+}
+
+// Differs is called if a comparison that RemovedRows.Compare has ordered does not find the table equal to its topic.
+func (p *Tracker) Differs(t snapshot.Table, detail string) {
+	cause, names, _ := strings.Cut(detail, ": ")
+	p.removed(t, lossCause(cause), names)
+}
+
+// removed applies source.dropped-partitions.
+func (p *Tracker) removed(t snapshot.Table, cause lossCause, names string) {
+	log := p.log.With().Stringer("table", t).Str("partitions", names).Str("what", string(cause)).Logger()
+	switch p.Rows.Setting(t) {
+	case Keep:
+		p.Rows.Keep(t)
+		log.Info().Msg(logmsg.PartitionRowsKept)
+		return
+	case Delete:
+		if p.Rows.Delete(t, fmt.Sprintf("partition %s was %s", names, cause)) {
+			return
+		}
+		log = log.With().Str("why", "source.dropped-partitions cannot delete rows that have no key").Logger()
+	}
+	repair := plan.RepairCommand(t)
+	p.warnf(t, cause, names, "of %s: %s; the stream has no deletes for the removed rows, "+
+		"so the topic still has them; repair with: %s", t, cause, repair)
+	log.Error().Str("hint", repair).Msg(logmsg.PartitionRowsLost)
+}
