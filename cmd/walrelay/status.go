@@ -302,7 +302,8 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	if r := s.Replay; r != nil {
 		since := ""
 		if r.OldestTime != nil {
-			since = " (" + r.OldestTime.UTC().Format(time.RFC3339) + ")"
+			oldest := r.OldestTime.Add(time.Second - 1) // rounded up, because replay refuses an earlier time
+			since = " (" + oldest.UTC().Format(time.RFC3339) + ")"
 		}
 		line("replay", "back to %s%s; %s retains %s of WAL", r.OldestLSN, since, r.Slot, units.Bytes(r.Retained))
 	}
@@ -423,6 +424,8 @@ func formatRows(rows, estimate int64) string {
 func (s *statusOutput) caughtUp() string {
 	reading := s.Snapshot != nil && s.Snapshot.Done+s.Snapshot.Paused < s.Snapshot.Total
 	switch v := float64(s.CatchUp); {
+	case s.NothingCaptured:
+		return "no, because no table is captured"
 	case math.IsInf(v, 0) && reading && s.Consumed == 0: // there is no rate to extrapolate
 		return "not known during the snapshot"
 	case math.IsInf(v, 0):

@@ -86,9 +86,7 @@ func newMetrics(reg prometheus.Registerer, lag func() float64) *metrics {
 func (p *Poller) setPhase(now phase.Phase) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.status.Phase != now {
-		p.status.Phase, p.status.Since = now, time.Now()
-	}
+	p.status.Phase, p.status.Since = now, phase.Since(p.status.Phase, now, p.status.Since, time.Now())
 	p.metrics.state.Set(now)
 }
 

@@ -97,7 +97,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	}
 	stopLog := r.status.waitLog(r.o.Logger).Start(ctx, r.o.Intervals.Sample)
 	defer stopLog()
-	return r.status.supervisor.Run(ctx, connector.Mode{
+	err := r.status.supervisor.Run(ctx, connector.Mode{
 		Session: func(ctx context.Context) error {
 			return (&session{services: r.services, o: r.o, log: r.o.Logger}).run(ctx)
 		},
@@ -105,6 +105,13 @@ func (r *Relay) Run(ctx context.Context) error {
 		StartMessage: logmsg.StartRetry, RestartMessage: logmsg.SessionRestart,
 		SetPhase: r.status.setPhase, SetProblem: r.status.setProblem,
 	})
+	if err != nil || ctx.Err() != nil {
+		return err
+	}
+	if refusal := r.refuseNothingCaptured(); refusal != nil { // the run has ended by itself, as if its work were done
+		return refusal
+	}
+	return nil
 }
 
 // countPending starts counting undelivered outbox rows. It is independent of the sessions, so the count is available

@@ -42,13 +42,15 @@ type Status struct {
 	AuditProgress string `json:"audit_progress,omitempty"`
 	// Captured has the tables that are being captured, with the planner's estimate of their rows, or -1.
 	Captured map[string]int64 `json:"captured,omitempty"`
+	// NothingCaptured means that all that the file selects is set aside.
+	NothingCaptured bool `json:"nothing_captured,omitempty"`
 	// Replay is how far back a replay can start, or nil without an anchor slot.
 	Replay *anchor.Status `json:"replay,omitempty"`
 	// WaitingFor lists the transactions that slot creation, a horizon or a snapshot waits for.
 	WaitingFor []string `json:"waiting_for,omitempty"`
 	Problems   []string `json:"problems,omitempty"`
 	// SetAside lists the selected tables that are not captured for now. They make the connector unready only if
-	// they were captured before.
+	// they were captured before, or with NothingCaptured.
 	SetAside []survey.SetAside `json:"set_aside,omitempty"`
 	// Warnings describe, for example, what the configuration omits on purpose, such as updates of tables without a
 	// replica identity. They do not make the connector unready.
@@ -66,6 +68,10 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 	s.Snapshot, s.Replay = r.tables.Snapshot(), r.anchor.Status()
 	s.Captured, s.SetAside, s.Audit = r.tables.Captured(), r.tables.SetAside.List(), r.tables.Audit.Status(now)
 	s.Describe(slices.Concat(own, r.status.problems(), r.tables.Stale()), now)
+	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.Streaming {
+		p := problem.Problem{Code: problem.Refused, Text: refusal.What, Advice: problem.Advice{Remedy: refusal.Remedy}}
+		s.NothingCaptured, s.Problems, s.Details = true, append(s.Problems, p.Text), append(s.Details, p)
+	}
 	return s
 }
 

@@ -39,6 +39,8 @@ type statusBoard struct {
 	committed checkpoint.Position
 	sampled   bool      // the lag was measured in the running session
 	sampledAt time.Time // when the lag was last measured, or the process started
+	// undelivered is when the first delivery since the last successful one began, or zero.
+	undelivered time.Time
 
 	// Each of these has one writer, which replaces it.
 	failure      []problem.Problem // why the last session ended, or the catalog poll is refused
@@ -137,8 +139,12 @@ func (b *statusBoard) setPhase(p phase.Phase) {
 	if starting(p) && !starting(b.status.Phase) {
 		b.startingSince = time.Now()
 	}
-	if b.status.Phase != p {
-		b.status.Phase, b.status.Since = p, time.Now()
+	b.status.Phase, b.status.Since = p, phase.Since(b.status.Phase, p, b.status.Since, time.Now())
+	if p == phase.Standby {
+		b.undelivered = time.Time{}
+	}
+	if phase.Outage(p) && !b.undelivered.IsZero() { // the outage began before the session gave up
+		b.status.Since = b.undelivered
 	}
 	b.metrics.state.Set(p)
 	b.sampled = b.sampled && (p == phase.Streaming || p == phase.Stopping)
@@ -217,13 +223,21 @@ func (b *statusBoard) setBuffered(bytes int64) {
 	b.status.BufferBytes = bytes
 }
 
-func (b *statusBoard) setDelivering(since time.Time) { b.stall.Delivering(since) }
+func (b *statusBoard) setDelivering(since time.Time) {
+	b.stall.Delivering(since)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.undelivered.IsZero() {
+		b.undelivered = since
+	}
+}
 
 func (b *statusBoard) addDelivered(batch *router.Batch) {
 	b.setPosition(batch.Position())
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.deliveries++
+	b.undelivered = time.Time{}
 	b.status.Transactions += uint64(batch.Transactions())
 	b.status.Records += uint64(batch.Records())
 }

@@ -70,3 +70,18 @@ func (c *Credentials) Healthy() error {
 	return fmt.Errorf("the credentials have been refused for %s: correct them; restart unless they come from a file",
 		time.Since(c.since).Round(time.Second))
 }
+
+// Outage reports whether an instance in phase p is trying to get a role. It passes through several such phases with
+// each attempt, so the status times them as one.
+func Outage(p Phase) bool { return Role(p) == "" && p != Stopping && p != Stopped }
+
+// Since returns the time that the status shows after a change of phase. since is the time that it showed before.
+func Since(from, to Phase, since, now time.Time) time.Time {
+	if from == to {
+		return since
+	}
+	if Outage(from) && Outage(to) && !since.IsZero() {
+		return since
+	}
+	return now
+}

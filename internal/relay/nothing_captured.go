@@ -1,0 +1,30 @@
+package relay
+
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/router"
+)
+
+// refuseNothingCaptured returns a refusal if the file selects only tables, and all of them are set aside. The position
+// of such a connector advances, so it would look caught up.
+func (r *Relay) refuseNothingCaptured() *checkpoint.Refusal {
+	isMessages := func(o router.OutboxOptions) bool { return o.Prefix != "" }
+	if len(r.o.MessagePrefixes) > 0 || slices.ContainsFunc(r.o.Router.Outbox, isMessages) {
+		return nil
+	}
+	var aside []string
+	for _, a := range r.tables.SetAside.List() {
+		aside = append(aside, a.Table)
+	}
+	if len(aside) == 0 || len(r.tables.Captured()) > 0 {
+		return nil
+	}
+	return &checkpoint.Refusal{
+		What:   "no table is captured, because every selected table is set aside: " + wording.List(aside, 8),
+		Risk:   "no change reaches Kafka",
+		Remedy: "walrelay check -c FILE --fix prints the causes and their fixes",
+	}
+}
