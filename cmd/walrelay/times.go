@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/config"
 )
 
@@ -13,6 +14,10 @@ import (
 func parseTime(flag, s string) (time.Time, error) {
 	if s == "" {
 		return time.Time{}, nil
+	}
+	if strings.HasPrefix(s, tail.SentPrefix) {
+		return time.Time{}, &exitError{exitUsage, fmt.Errorf("%s %q is when a record was sent, which is after its commit; "+
+			"pass the record's position to --from-lsn or --to-lsn instead", flag, s)}
 	}
 	if ago, err := config.ParseDuration(s); err == nil && ago > 0 {
 		return time.Now().Add(-ago.Std()), nil

@@ -2,6 +2,7 @@ package tail
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -40,15 +41,12 @@ func Text(r *kgo.Record, colored bool) string {
 		}
 		return fmt.Sprintf("\x1b[%dm%s\x1b[0m", color, s)
 	}
-	_, e := members(r.Value)
-	if e["schema"] != nil { // format.debezium.schemas-enable
-		_, e = members(e["payload"])
-	}
+	e := payload(r.Value)
 	label, color, isChange := operation(e)
 	if r.Value == nil {
 		label, color = "- tombstone", red
 	}
-	words := []string{r.Timestamp.Format(time.DateTime), quoting.Terminal(r.Topic), paint(color, label)}
+	words := []string{shownTime(r), cmp.Or(show(position(r)), "-"), quoting.Terminal(r.Topic), paint(color, label)}
 	if _, k := members(r.Key); k["schema"] != nil && k["payload"] != nil {
 		words = append(words, show(k["payload"]))
 	} else if r.Key != nil {
@@ -142,6 +140,9 @@ func JSON(r *kgo.Record) string {
 	object := map[string]any{
 		"topic": r.Topic, "partition": r.Partition, "offset": r.Offset, "headers": headers,
 		"timestamp": r.Timestamp.UTC().Format(time.RFC3339Nano),
+	}
+	if at, ok := commitTime(r); ok {
+		object["commit_time"] = at.UTC().Format(timeLayout)
 	}
 	for name, b := range map[string][]byte{"key": r.Key, "value": r.Value} {
 		switch {

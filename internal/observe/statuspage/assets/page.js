@@ -164,6 +164,16 @@ function wal({status: s, gauges: g, role}) {
   ];
 }
 
+// replay shows how far back a replay can start. The time is rounded up, because an earlier one is refused.
+function replay({oldest_lsn: lsn, oldest_time: time}) {
+  const from = time && new Date(Math.floor(new Date(time) / 1000 + 1) * 1000).toISOString().replace('.000', '');
+  return [
+    el('p', 'Changes can be delivered again from ', el('code', lsn), from && [' or ', el('code', from), ` (${age(time)} ago)`]),
+    muted('This command counts them. To start later, give it the position of a record, or use --from-time.'),
+    copyable(runnable(`walrelay replay -c FILE --from-lsn ${lsn} --dry-run`), 'the replay command'),
+  ];
+}
+
 function snapshot(n) {
   if (!n?.total) return [muted('No table is being read.')];
   if (n.done === n.total) return [el('p.value', 'Complete'), muted(`${count(n.done)} of ${count(n.total)} tables read`)];
@@ -248,6 +258,7 @@ function render() {
   $('charts').hidden = state.role === 'standby';
   section('wal', !polling && wal(state));
   section('snapshot', !polling && snapshot(s.snapshot));
+  section('replay', s.replay && replay(s.replay));
   section('audit', audit(s));
   renderTables();
   section('outbox', polling && table(['Table', 'Pending rows', 'Oldest'],
