@@ -268,8 +268,8 @@ func refuseLostSlot(f Facts) error {
 }
 
 // startFromScratch is the remedy if the position has to be abandoned.
-const startFromScratch = "walrelay reset -c FILE, then start, which reads the tables again; " +
-	"walrelay snapshot -c FILE --table T --replace removes rows from the topics that were deleted meanwhile"
+const startFromScratch = "walrelay reset -c FILE, then start, which reads the tables again " +
+	"and sends deletes for the rows that are gone"
 
 // verifySlotMissing allows a missing slot only on a first start.
 func verifySlotMissing(f Facts) error {
@@ -354,7 +354,9 @@ func verifyRanBefore(f Facts) error {
 		What: fmt.Sprintf("there is no checkpoint in topic %q, although this connector ran before: %s",
 			f.CheckpointTopic, sign),
 		Risk: "the delivered position is unknown, so changes would be repeated or missing",
-		Remedy: "restore the topic, or set the position by hand: walrelay checkpoint set -c FILE --lsn L; " +
+		Remedy: "check kafka.brokers and kafka.checkpoint-topic, or restore the topic; " +
+			"or set the position by hand: walrelay checkpoint set -c FILE --lsn L " +
+			"(see docs/moves.md#replace-a-lost-kafka-cluster); " +
 			"or start from scratch: " + startFromScratch + "; " +
 			"the topic must have cleanup.policy=compact, as retention deletes the checkpoint",
 	}
@@ -398,7 +400,7 @@ func verifyWALEnd(f Facts) error {
 			"and new ones would be mistaken for old ones and skipped",
 		Remedy: fmt.Sprintf("point source.dsn to the server that has the commits; "+
 			"or accept the loss: walrelay checkpoint set -c FILE --lsn %s, which skips no new commit, "+
-			"then walrelay snapshot -c FILE --table T --replace for the affected tables", resume),
+			"then start, and run walrelay verify -c FILE --repair", resume),
 	}
 }
 
@@ -416,8 +418,8 @@ func verifyConfirmed(f Facts) error {
 			f.SlotName, confirmed, uint64(confirmed-p), p),
 		Risk: fmt.Sprintf("changes committed between %s and %s may be missing in Kafka, "+
 			"and this slot does not send them any more", p, confirmed),
-		Remedy: fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s accepts the gap (then walrelay snapshot -c "+
-			"FILE --table T --replace reads the tables again); "+
+		Remedy: fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s accepts the gap "+
+			"(then walrelay verify -c FILE --repair sends the rows that differ); "+
 			"with --lsn %s it recreates the slot from the anchor slot, if that still retains this LSN, "+
 			"but changes that did reach Kafka are then sent twice", confirmed, p),
 	}

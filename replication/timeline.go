@@ -79,7 +79,7 @@ func CheckTimeline(cp checkpoint.Source, p checkpoint.LSN, current int32, histor
 			p, cp.Timeline, how),
 		Risk: "the server lost commits in a failover or restore that Kafka already holds, " +
 			"and new ones would be mistaken for old ones and skipped",
-		Remedy: remedy + ", then walrelay snapshot -c FILE --table T --replace for the affected tables",
+		Remedy: remedy + ", then start, and run walrelay verify -c FILE --repair",
 	}
 }
 

@@ -95,6 +95,9 @@ func (a *app) readConfig() (config.Config, error) {
 		return config.Config{}, &exitError{exitUsage, errors.New("no configuration file: give one with -c FILE or " +
 			"$WALRELAY_CONFIG, or write walrelay.yaml with walrelay init")}
 	}
+	if _, done := a.stderr.(adviceWriter); !done { // a reload comes here again
+		a.stderr = adviceWriter{a.stderr, a.configFile}
+	}
 	c, err := config.Load(a.configFile, a.env)
 	if err != nil {
 		return config.Config{}, err
@@ -149,7 +152,7 @@ func (a *app) exit(cmd *cobra.Command, err error) int {
 		}
 		return exitUsage
 	}
-	_, _ = fmt.Fprintf(a.stderr, "walrelay: %v\n", err)
+	_, _ = fmt.Fprintf(a.stderr, "walrelay: %s\n", errorLines(err))
 	code := exitCode(err)
 	if !a.started || code == exitUsage {
 		_, _ = fmt.Fprintf(a.stderr, "See '%s --help'.\n", cmd.CommandPath())

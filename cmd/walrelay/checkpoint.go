@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -31,7 +32,8 @@ func newCheckpointCommand(a *app) *cobra.Command {
 		Long: "Moves the position of a stopped connector. Moving forward skips the changes in\n" +
 			"between and reports their number. Moving backward works to any LSN that the anchor\n" +
 			"slot still retains, by replacing the slot with a copy of it. --accept-source accepts\n" +
-			"a new system identifier, after pg_upgrade or a restore from a dump.\n\n" +
+			"another cluster, as after a major upgrade. It first compares the tables with their\n" +
+			"topics for up to 20 seconds, and says what it could verify.\n\n" +
 			"The command is refused while an instance is running.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.checkpointSet(cmd.Context(), f) },
@@ -134,6 +136,10 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 		return err
 	}
 	o.LSN, o.Changes, o.AcceptSource = lsn, changes, f.acceptSource
+	if o.Comparison, err = verifyOptions(c, a); err != nil {
+		return err
+	}
+	o.Comparison.Logger = zerolog.Nop() // the question has the result
 	o.Confirm = func(text string) error {
 		if f.yes {
 			_, err := fmt.Fprintln(a.stderr, text)

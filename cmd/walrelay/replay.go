@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/router"
@@ -22,7 +24,7 @@ type replayFlags struct {
 	tables                           []string
 	prefix                           string
 	inPlace, yes, dryRun             bool
-	resume                           string
+	resume, clean                    string
 	output                           choice
 }
 
@@ -41,40 +43,55 @@ func newReplayCommand(a *app) *cobra.Command {
 			"walrelay snapshot to read them again.",
 		Example: "  walrelay replay -c walrelay.yaml --from-lsn 0/1A2B3C8 --dry-run\n" +
 			"  walrelay replay -c walrelay.yaml --from-time 2026-12-01T08:00:00Z --to-time 2026-12-01T09:00:00Z " +
-			"--table public.orders",
+			"--table public.orders\n" +
+			"  walrelay replay -c walrelay.yaml --clean 20261201-091500-k3xq7a",
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.replay(cmd.Context(), f) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("clean") {
+				return a.cleanReplay(cmd.Context(), f)
+			}
+			return a.replay(cmd.Context(), f)
+		},
 	}
 	a.addConfigFlag(cmd.Flags())
 	flags := cmd.Flags()
-	flags.StringVar(&f.fromLSN, "from-lsn", "", "start after this LSN, `X/Y` or a record's position")
-	flags.StringVar(&f.toLSN, "to-lsn", "", "end at this LSN, `X/Y` or a record's position")
+	flags.StringVar(&f.fromLSN, "from-lsn", "", "start after this LSN: `X/Y`, a decimal number or a record's position")
+	flags.StringVar(&f.toLSN, "to-lsn", "", "end at this LSN: `X/Y`, a decimal number or a record's position")
 	flags.StringVar(&f.fromTime, "from-time", "",
 		"begin with the first transaction committed at this `time` or later (RFC 3339, or 1h for an hour ago)")
 	flags.StringVar(&f.toTime, "to-time", "",
 		"end with the last transaction committed at this `time` or before (RFC 3339)")
-	flags.StringArrayVar(&f.tables, "table", nil, "only table `T`, written schema.table; may be repeated")
+	flags.StringArrayVar(&f.tables, "table", nil, "only table `T` (schema.table; public. is optional); may be repeated")
 	flags.StringVar(&f.prefix, "topic-prefix", "",
 		"value of {prefix} in topic names; prepended to names without it (default replay.ID)")
 	flags.BoolVar(&f.inPlace, "in-place", false, "write to the live topics")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "only count the records; change nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "count the records and check the rights; change nothing")
 	flags.StringVar(&f.resume, "resume", "", "resume the interrupted replay `ID`, with the same range")
+	flags.StringVar(&f.clean, "clean", "", "delete the topics of the replay `ID`, instead of replaying")
 	addOutputFlag(flags, &f.output)
 	cmd.MarkFlagsMutuallyExclusive("topic-prefix", "in-place")
 	cmd.MarkFlagsMutuallyExclusive("from-lsn", "from-time")
 	cmd.MarkFlagsMutuallyExclusive("to-lsn", "to-time")
-	cmd.MarkFlagsOneRequired("from-lsn", "from-time")
+	cmd.MarkFlagsOneRequired("from-lsn", "from-time", "clean")
+	for _, other := range []string{
+		"from-lsn", "from-time", "to-lsn", "to-time", "table", "topic-prefix", "in-place", "dry-run", "resume",
+	} {
+		cmd.MarkFlagsMutuallyExclusive("clean", other)
+	}
 	return cmd
 }
 
-// parseLSN reads X/Y, or a record's position, whose seq is ignored.
+// parseLSN reads X/Y, a decimal number as in Debezium's source.lsn, or a record's position, whose seq is ignored.
 func parseLSN(flag, s string) (checkpoint.LSN, error) {
 	if s == "" {
 		return 0, nil
 	}
 	if lsn, err := checkpoint.ParseLSN(s); err == nil && lsn > 0 {
 		return lsn, nil
+	}
+	if n, err := strconv.ParseUint(s, 10, 64); err == nil && n > 0 && s[0] != '0' { // 0… is half a position, in hex
+		return checkpoint.LSN(n), nil
 	}
 	if lsn, _, _, err := checkpoint.ParseHeader(s); err == nil && lsn > 0 {
 		return lsn, nil
@@ -98,8 +115,8 @@ func (f replayFlags) parseRange() (r replay.Range, err error) {
 	if r.To > 0 && r.To < r.From || !r.ToTime.IsZero() && r.ToTime.Before(r.FromTime) {
 		return r, &exitError{exitUsage, errors.New("the range ends before it begins; swap its start and end")}
 	}
-	for _, t := range f.tables {
-		if schema, name, ok := strings.Cut(t, "."); !ok || schema == "" || name == "" {
+	for _, t := range f.qualifiedTables() {
+		if schema, name, _ := strings.Cut(t, "."); schema == "" || name == "" {
 			errs[0] = errors.Join(errs[0],
 				fmt.Errorf("--table %q must have the form schema.table, such as public.orders", t))
 		}
@@ -110,12 +127,55 @@ func (f replayFlags) parseRange() (r replay.Range, err error) {
 	return r, nil
 }
 
+// qualifiedTables returns the values of --table. As in every command, a name without a schema is in public.
+func (f replayFlags) qualifiedTables() (names []string) {
+	for _, name := range f.tables {
+		if !strings.Contains(name, ".") {
+			name = "public." + name
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+// noReplay explains why polling mode has no replay.
+const noReplay = "which reads no WAL to replay: to publish outbox rows again, clear their published mark"
+
+func (a *app) cleanReplay(ctx context.Context, f replayFlags) error {
+	if router.ValidTopicName(f.clean) != nil {
+		return &exitError{exitUsage, fmt.Errorf("--clean %q is not the id that a replay has printed", f.clean)}
+	}
+	c, err := a.loadWALConfig(noReplay)
+	if err != nil {
+		return err
+	}
+	o, err := a.replayOptions(c, f)
+	if err != nil {
+		return err
+	}
+	done, err := replay.Clean(ctx, o, func(found replay.Cleanup) error {
+		if f.yes {
+			return nil
+		}
+		return a.confirm(ctx, fmt.Sprintf("These topics belong to replay %s:\n  %s\nDelete them with their records?",
+			o.ID, strings.Join(found.Deleted, "\n  ")))
+	})
+	if err != nil {
+		return err
+	}
+	text := "deleted " + strings.Join(done.Deleted, ", ") + "\n"
+	if len(done.Kept) > 0 {
+		text += "kept " + strings.Join(done.Kept, ", ") + ": these topics may have other records too\n"
+	}
+	return a.printResult(f.output, done, text)
+}
+
 func (a *app) replay(ctx context.Context, f replayFlags) error {
 	r, err := f.parseRange()
 	if err != nil {
 		return err
 	}
-	c, err := a.loadWALConfig("which reads no WAL to replay: to publish outbox rows again, clear their published mark")
+	c, err := a.loadWALConfig(noReplay)
 	if err != nil {
 		return err
 	}
@@ -154,7 +214,12 @@ func (a *app) replay(ctx context.Context, f replayFlags) error {
 		return err
 	}
 	o.Logger.Info().Str("replay", o.ID).Int64("records", report.Records).Msg("replay done")
-	return a.printResult(f.output, report, reportText(report))
+	text := reportText(report)
+	if !o.DryRun {
+		text += fmt.Sprintf("Once consumers have read it, clean up: walrelay replay -c %s --clean %s\n",
+			quoting.Shell(a.configFile), o.ID)
+	}
+	return a.printResult(f.output, report, text)
 }
 
 // progressInterval is the time between progress log lines if stderr is not a terminal.
@@ -183,15 +248,16 @@ func (a *app) replayOptions(c config.Config, f replayFlags) (replay.Options, err
 	if err != nil {
 		return replay.Options{}, err
 	}
-	id := cmp.Or(f.resume, replay.NewID(time.Now()))
+	id := cmp.Or(f.resume, f.clean, replay.NewID(time.Now()))
 	o := replay.Options{
 		Spec: live, Own: live.Checkpoint, LivePrefix: c.Topics.Prefix, Prefix: f.prefix, InPlace: f.inPlace,
-		ID: id, Resume: f.resume != "", Tables: f.tables, DryRun: f.dryRun, Logger: log,
+		ID: id, Resume: f.resume != "", Tables: f.qualifiedTables(), DryRun: f.dryRun, Logger: log,
+		KafkaUser: c.Kafka.SASL.Username,
 	}
 	o.AppName += "_replay"
-	o.Own.Topic += ".replay." + id
+	o.Own.Topic = replay.CheckpointTopic(o.Own.Topic, id)
 	o.Producer.CheckpointTopic = o.Own.Topic
-	o.Producer.TransactionalID += "-replay-" + id
+	o.Producer.TransactionalID = replay.TransactionalID(o.Producer.TransactionalID, id)
 	if err := router.ValidTopicName(o.Own.Topic); err != nil {
 		return o, &exitError{exitUsage, fmt.Errorf("--resume: %w", err)}
 	}
@@ -199,7 +265,7 @@ func (a *app) replayOptions(c config.Config, f replayFlags) (replay.Options, err
 		o.Prefix = c.Topics.Prefix
 		return o, nil
 	}
-	o.Prefix = cmp.Or(o.Prefix, "replay."+id)
+	o.Prefix = cmp.Or(o.Prefix, replay.DefaultPrefix(id))
 	if err := router.ValidTopicName(o.Prefix); err != nil {
 		return o, &exitError{exitUsage, fmt.Errorf("--topic-prefix: %w", err)}
 	}

@@ -9,8 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/command/reset"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/relay"
 )
 
 // newResetCommand returns the reset command, which restores the state before the first start.
@@ -22,7 +25,9 @@ func newResetCommand(a *app) *cobra.Command {
 		Long: "Removes the connector's slot, anchor slot, managed publications and checkpoint\n" +
 			"topic, after listing them and asking for confirmation. Data topics are kept. The\n" +
 			"next start reads the tables again. The command is refused while an instance is\n" +
-			"running, and for objects that belong to another connector.",
+			"running, and for objects that belong to another connector.\n\n" +
+			"It first checks its rights, and says what the next start will need. Publications that\n" +
+			"the role could not create again are kept.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.remove(cmd.Context(), yes, true,
@@ -48,12 +53,16 @@ func (a *app) remove(ctx context.Context, yes, everything bool, consequence stri
 	if err != nil {
 		return err
 	}
-	o, err := newSpec(c, zerolog.Nop())
+	o, err := relayOptions(c, zerolog.Nop(), nil)
 	if err != nil {
 		return err
 	}
+	var start check.Start
+	if c.Source.Mode != config.ModePolling {
+		start = &relay.DryRun{Options: o}
+	}
 	found, err := reset.Run(ctx, reset.Options{
-		Spec: o, Everything: everything,
+		Spec: o.Spec, Everything: everything, Start: start, KafkaUser: c.Kafka.SASL.Username,
 		Confirm: func(f reset.Found) error {
 			text := fmt.Sprintf("These belong to connector %s and will be removed:\n  %s\n%s\n", c.Name,
 				strings.Join(f.Names(), "\n  "), consequence)
@@ -69,6 +78,9 @@ func (a *app) remove(ctx context.Context, yes, everything bool, consequence stri
 						"Delivered events whose rows were not marked or deleted are sent twice. "+
 						"To skip all existing rows, set outbox[].snapshot: none.\n", table)
 				}
+			}
+			if start != nil {
+				text += c.Redactor().Replace(nextStart(f))
 			}
 			if yes {
 				_, err := fmt.Fprint(a.stderr, text)
@@ -86,10 +98,38 @@ func (a *app) remove(ctx context.Context, yes, everything bool, consequence stri
 	for name, user := range found.Shared {
 		_, _ = fmt.Fprintf(a.stderr, "kept publication %s: connector %s streams from it\n", name, user)
 	}
+	for _, name := range found.Kept {
+		_, _ = fmt.Fprintf(a.stderr, "kept publication %s for the next start; to remove the connector for good, run: "+
+			"DROP PUBLICATION %s\n", name, quoting.SQLName(name))
+	}
 	if found.IsZero() {
 		_, err = fmt.Fprintf(a.stdout, "nothing to remove for connector %s\n", c.Name)
 		return err
 	}
 	_, err = fmt.Fprintf(a.stdout, "removed %s\n", strings.Join(found.Names(), ", "))
 	return err
+}
+
+// nextStart says what the connector needs to run again.
+func nextStart(f reset.Found) (text string) {
+	if len(f.Kept) > 0 {
+		text = "These publications are kept, because this role could not create them again: " +
+			strings.Join(f.Kept, ", ") + ".\n"
+	}
+	if f.Recreate != "" {
+		return text + "If the connector has a checkpoint, its next start is refused. To continue with that checkpoint, " +
+			"run in psql:\n  " + strings.ReplaceAll(f.Recreate, "\n", "\n  ") + "\n" +
+			"Then accept the gap: walrelay checkpoint set -c FILE --accept-source\n" +
+			"Start the connector, and send the rows that it has missed: walrelay verify -c FILE --repair\n" +
+			"Or discard the checkpoint, and start from scratch: walrelay reset -c FILE\n"
+	}
+	if len(f.Obstacles) == 0 {
+		return text + "The next start needs no preparation: walrelay run -c FILE\n"
+	}
+	text += "Warning: the next start needs these fixes first. After the reset, walrelay check -c FILE --fix prints " +
+		"the scripts for an administrator.\n"
+	for _, err := range f.Obstacles {
+		text += "- " + errorLines(err) + "\n"
+	}
+	return text
 }

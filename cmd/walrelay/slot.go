@@ -25,7 +25,8 @@ func newSlotCommand(a *app) *cobra.Command {
 		Long: "Drops the connector's slot, anchor slot and managed publications. Changes committed\n" +
 			"until a new slot is created are not streamed. The command is refused while an\n" +
 			"instance is running, and for a slot of another connector, database or plugin.\n\n" +
-			"The checkpoint is kept, so the next start is refused. walrelay reset removes it too.",
+			"Publications that the role could not create again are kept. So is the checkpoint, and\n" +
+			"the next start is refused until you take one of the steps that the command prints.",
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.slotDrop(cmd.Context(), yes) },
 	}
 	a.addConfigFlag(drop.Flags())

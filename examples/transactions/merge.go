@@ -49,6 +49,19 @@ type entry struct {
 	listings int // when it was fetched
 }
 
+// before reports whether walrelay sent e before o. Positions show that only within one run of the connector: they go
+// back in a rewind, and may do so when the database moves to another cluster. Each run has a higher producer epoch.
+func (e *entry) before(o *entry) bool {
+	sameProducer := e.Attrs.IsTransactional() && e.ProducerID == o.ProducerID
+	switch {
+	case sameProducer && e.ProducerEpoch != o.ProducerEpoch:
+		return e.ProducerEpoch < o.ProducerEpoch
+	case e.ProducerID != o.ProducerID && !e.Timestamp.Equal(o.Timestamp): // Kafka replaces the id now and then
+		return e.Timestamp.Before(o.Timestamp)
+	}
+	return e.position < o.position
+}
+
 func newMerger(ctx context.Context, brokers, topics []string, from Offsets) (*merger, error) {
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(brokers...),
@@ -97,14 +110,14 @@ func (m *merger) ready() (entry, bool) {
 	return entry{}, false
 }
 
-// first returns the waiting record with the lowest position, and whether every partition has one or is at its end.
+// first returns the earliest waiting record, and whether every partition has one or is at its end.
 func (m *merger) first() (first *entry, complete bool) {
 	for _, p := range m.partitions {
 		if len(p.queue) == 0 {
 			if p.fetched < p.end {
 				return nil, false
 			}
-		} else if e := &p.queue[0]; first == nil || e.position < first.position {
+		} else if e := &p.queue[0]; first == nil || e.before(first) {
 			first = e
 		}
 	}

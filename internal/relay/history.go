@@ -165,8 +165,8 @@ func (e *restoredError) refusal(resume checkpoint.LSN) error {
 			"new commits below %s would be mistaken for delivered ones, "+
 			"and Kafka has changes that the database does not have", e.last.LSN),
 		Remedy: fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s resumes after the last transaction that both "+
-			"have; walrelay snapshot -c FILE --table T --replace makes each topic equal to its table; "+
-			"walrelay verify -c FILE lists the differences", resume),
+			"have; walrelay verify -c FILE then lists the differences, and with --repair sends them; "+
+			"if that leaves any, walrelay snapshot -c FILE --table T --replace empties and refills the consumers' copies", resume),
 	}
 }
 

@@ -69,6 +69,7 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 		if !o.Polling {
 			k.checkTransactions(ctx)
 			store = k.checkCheckpoint(ctx)
+			k.checkIncidentCommands(ctx)
 		}
 	}
 	db := &database{section: section{area: areaPostgres}, o: o}

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -68,7 +66,7 @@ func (k *cluster) checkTransactions(ctx context.Context) {
 	}
 	k.checkTransactionLimits(ctx)
 	id := k.o.Producer.TransactionalID
-	switch err := k.tryTransactionalID(ctx); {
+	switch err := k.principal().TryTransactionalID(ctx, id); {
 	case kafka.TransactionalIDRefused(err):
 		k.add(Problem, "not authorized to use transactional id %s", id).
 			Fix = k.grant("--transactional-id "+quoting.Shell(id), "Write", "Describe")
@@ -82,41 +80,6 @@ func (k *cluster) checkTransactions(ctx context.Context) {
 	default:
 		k.add(OK, "transactions are supported, and transactional id %s is authorized", id)
 	}
-}
-
-// tryTransactionalID sends a request for a producer that does not exist. Brokers authorize a request before they look
-// up its producer, so this tests the ACL and cannot affect a running connector (invariant 1).
-func (k *cluster) tryTransactionalID(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, connect.KafkaTimeout)
-	defer cancel()
-	req := kmsg.NewPtrAddPartitionsToTxnRequest()
-	req.TransactionalID, req.ProducerID = k.o.Producer.TransactionalID, math.MaxInt64
-	req.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: k.o.Checkpoint.Topic, Partitions: []int32{0}}}
-	resp, err := req.RequestWith(ctx, k.client)
-	// A new cluster creates its transaction log on the first request.
-	for errors.Is(err, kerr.CoordinatorNotAvailable) && connect.Sleep(ctx, 250*time.Millisecond) == nil {
-		last := err
-		if resp, err = req.RequestWith(ctx, k.client); err != nil && ctx.Err() != nil {
-			return last
-		}
-	}
-	if err != nil {
-		return err
-	}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			err = kerr.ErrorForCode(p.ErrorCode)
-		}
-	}
-	for _, passed := range []error{
-		kerr.InvalidProducerIDMapping, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed,
-		kerr.ConcurrentTransactions, // the running connector is committing
-	} {
-		if errors.Is(err, passed) {
-			return nil
-		}
-	}
-	return err
 }
 
 // checkTransactionLimits assumes Kafka's default timeout limit if the brokers' settings may not be read.
@@ -178,12 +141,7 @@ func (k *cluster) command(tool, args string) string {
 }
 
 func (k *cluster) grant(resource string, operations ...string) string {
-	principal := `"User:${KAFKA_USER:?}"`
-	if k.o.KafkaUser != "" {
-		principal = quoting.Shell("User:" + k.o.KafkaUser)
-	}
-	return k.command("acls", fmt.Sprintf("--add --allow-principal %s --operation %s %s",
-		principal, strings.Join(operations, " --operation "), resource))
+	return k.principal().Grant(resource, operations...)
 }
 
 func (k *cluster) alter(topic, setting string) string {

@@ -21,7 +21,7 @@ func TestACommitOfTheRunningConnectorIsNoFinding(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer k.client.Close()
-	if err := k.tryTransactionalID(t.Context()); err != nil {
+	if err := k.principal().TryTransactionalID(t.Context(), k.o.Producer.TransactionalID); err != nil {
 		t.Error(err)
 	}
 }

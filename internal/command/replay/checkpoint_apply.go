@@ -21,16 +21,19 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 		if err := s.replace(ctx, slot); err != nil {
 			return err
 		}
+	} else if o.AcceptSource && !slot.Failover { // the operator has created the slot
+		if err := s.enableFailover(ctx); err != nil {
+			return err
+		}
 	}
 	cp := m.moved(s.live)
-	sameCluster := cp.Source.SystemID == s.db.SystemID && cp.Source.Database == s.db.Name
 	cp.Source = s.db.Source()
 	cp.AcceptedRequests = nil
 	if o.Once {
 		cp.Rewound = o.LSN
 	}
 	if m.foreign {
-		if err := adopt(ctx, s.conn, &cp, sameCluster); err != nil {
+		if err := adopt(ctx, s.conn, &cp, s.sameCluster()); err != nil {
 			return err
 		}
 	}
@@ -122,8 +125,19 @@ func (s *session) replace(ctx context.Context, slot replication.Slot) error {
 	if _, err := replication.CopySlot(ctx, s.conn, replication.AnchorName(s.o.Slot), s.o.Slot); err != nil {
 		return fmt.Errorf("slot %s was dropped; run the same command again to recreate it: %w", s.o.Slot, err)
 	}
-	if s.db.Version < 170000 || s.db.InRecovery || !slot.Failover && slot.Name != "" {
+	if !slot.Failover && slot.Name != "" {
 		return nil
+	}
+	return s.enableFailover(ctx)
+}
+
+// enableFailover lets standbys synchronize the slot, if the server can do that.
+func (s *session) enableFailover(ctx context.Context) error {
+	if s.db.Version < 170000 || s.db.InRecovery {
+		return nil
+	}
+	if err := s.awaitFree(ctx); err != nil {
+		return err
 	}
 	cfg, err := s.config()
 	if err != nil {

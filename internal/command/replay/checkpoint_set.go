@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/verify"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -25,6 +26,8 @@ type SetOptions struct {
 	// AcceptSource adopts the server as the checkpoint's source, whatever its system identifier, database and
 	// timeline.
 	AcceptSource bool
+	// Comparison compares the tables of such a server with their topics.
+	Comparison verify.Options
 	// Once is for run --from-lsn. It only moves backwards, and does nothing if the checkpoint records a rewind to
 	// LSN.
 	Once bool
@@ -225,6 +228,9 @@ func (s *session) acquireSlot(ctx context.Context, confirmed checkpoint.LSN) (*r
 		return nil, err
 	}
 	s.selectOrDefault(confirmed)
+	if !s.live.IsZero() && !s.sameCluster() { // the horizons are LSNs of the old server
+		s.publications = s.o.PublicationNames()
+	}
 	err = stream.Start(ctx, replication.StreamOptions{
 		Slot: s.o.Slot, Publications: s.publications, Near: s.db.TransactionEnd, Buffer: s.o.Buffer,
 	})
@@ -286,6 +292,7 @@ func (s *session) move(
 		to, _, err = s.endBefore(ctx, max(s.oldest, to-min(to, maxCommitRecord)), to, time.Time{})
 	case to < at.LSN:
 		to, _, err = s.lastEnd(ctx, stream, slot.ConfirmedFlush, to, time.Time{})
+	case o.LSN == 0: // the slot has nothing before its own position
 	default:
 		to, err = s.countSkipped(ctx, stream, max(at.LSN, slot.ConfirmedFlush), to, &r)
 	}
@@ -312,7 +319,20 @@ func (s *session) move(
 	default:
 		r.Direction, m.resend = "forwards", s.unmarked() && !m.replace && r.Changes >= 0
 	}
-	if err := o.Confirm(s.consequences(m, r, slot)); err != nil {
+	text := s.consequences(m, r, slot)
+	newSlot := o.AcceptSource && o.LSN == 0 && r.Direction == "forwards"
+	if newSlot {
+		text = fmt.Sprintf("The connector goes from %s forwards to the slot at %s. Whatever was committed in between "+
+			"is never delivered.", at.LSN, to)
+	}
+	if moved := m.foreign || newSlot; moved && !s.live.IsZero() {
+		e, err := s.gatherEvidence(ctx, o, m, stream)
+		if err != nil {
+			return r, err
+		}
+		text += "\n" + e.String()
+	}
+	if err := o.Confirm(text); err != nil {
 		return r, err
 	}
 	if stream != nil {
@@ -345,6 +365,9 @@ func (s *session) consequences(m movement, r SetResult, slot replication.Slot) s
 	at := s.live.Position.LSN
 	var text string
 	switch {
+	case s.live.IsZero():
+		text = fmt.Sprintf("There is no checkpoint, so the connector starts anew at %s. It delivers everything that was "+
+			"committed after that, and reads the tables as on a first start.", m.to)
 	case r.Direction == "backwards":
 		text = fmt.Sprintf("The connector goes back from %s to %s. Everything committed after %s is delivered again "+
 			"to the live topics, in order and with its original positions. Consumers that do not deduplicate by "+
@@ -355,7 +378,7 @@ func (s *session) consequences(m movement, r SetResult, slot replication.Slot) s
 		}
 	case r.Direction == "forwards":
 		text = fmt.Sprintf("The connector goes from %s forwards to %s. %s are skipped and never delivered; "+
-			"walrelay snapshot -c FILE --table T --replace re-reads the current rows.", at, m.to, skipped(r))
+			"walrelay verify -c FILE --repair then sends the rows that differ.", at, m.to, skipped(r))
 		if !m.replace && slot.ConfirmedFlush > at {
 			text += fmt.Sprintf(" The slot no longer sends the changes between %s and %s, so they are not counted.",
 				at, slot.ConfirmedFlush)
@@ -374,17 +397,15 @@ func (s *session) consequences(m movement, r SetResult, slot replication.Slot) s
 	if m.replace {
 		text += fmt.Sprintf(" Slot %s is replaced by a copy of the anchor slot.", s.o.Slot)
 	}
-	if m.foreign {
+	if m.foreign && !s.live.IsZero() {
 		text += fmt.Sprintf(" The checkpoint of cluster %s, database %q, timeline %d, is adopted for cluster %s, "+
-			"database %q, timeline %d. Changes on either cluster that are not in Kafka yet may be missing; "+
-			"walrelay snapshot -c FILE --table T --replace reads the tables again. Positions of the two clusters "+
-			"are not comparable: reset consumers that rely on positions, or change topics.prefix.",
+			"database %q, timeline %d.",
 			s.live.Source.SystemID, s.live.Source.Database, s.live.Source.Timeline, s.db.SystemID, s.db.Name,
 			s.db.Timeline)
 	} else if was := s.live.Source.Timeline; was != 0 && was != s.db.Timeline {
 		text += fmt.Sprintf(" The checkpoint moves from timeline %d to %d. Undelivered changes of the old timeline "+
 			"are lost, and delivered changes that the new timeline lacks stay in Kafka; "+
-			"walrelay snapshot -c FILE --table T --replace reads the tables again.", was, s.db.Timeline)
+			"walrelay verify -c FILE --repair then sends the rows that differ.", was, s.db.Timeline)
 	}
 	return text
 }
@@ -394,13 +415,17 @@ func (s *session) refuseNoSlot() error {
 		What: fmt.Sprintf("slot %s does not exist on this server, or is lost, and there is no anchor slot to "+
 			"recreate it from", s.o.Slot),
 		Risk: "changes committed before a new slot exists are not streamed",
-		Remedy: fmt.Sprintf("drop a lost slot with walrelay slot drop -c FILE; recreate the publications, "+
-			"then the slot: SELECT pg_create_logical_replication_slot('%s', 'pgoutput'); "+
-			"then walrelay checkpoint set -c FILE --accept-source continues at the slot's position, "+
-			"and walrelay snapshot -c FILE --table T --replace reads the tables again; "+
+		Remedy: "if the slot is lost, first run walrelay slot drop -c FILE, which prints the next steps; " +
+			"otherwise make sure that the publications exist, and create the slot: " + CreateSlotSQL(s.o.Slot) + "; " +
+			"then walrelay checkpoint set -c FILE --accept-source continues at the slot's position; " +
+			"after the start, walrelay verify -c FILE --repair sends the rows that were missed; " +
 			"or discard the position: walrelay reset -c FILE, then start",
-			s.o.Slot),
 	}
+}
+
+// CreateSlotSQL returns the statement with which an operator creates the slot. --accept-source enables its failover.
+func CreateSlotSQL(slot string) string {
+	return fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput')", slot) // a slot's name needs no escapes
 }
 
 // refuseBack explains why the connector cannot go back to an LSN.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
@@ -33,6 +34,7 @@ type Options struct {
 	// LivePrefix and Prefix are the values of {prefix} for the connector and for the replay.
 	LivePrefix, Prefix string
 	InPlace            bool
+	KafkaUser          string // for the commands that grant ACLs; empty if unknown
 
 	ID     string
 	Resume bool
@@ -76,12 +78,13 @@ const maxCommitRecord = 16 << 20
 
 // session is the state of one Run or Set.
 type session struct {
-	o       Options
-	conn    *replication.Conn
-	lookup  *lookup.Lookup
-	catalog *kafka.Topics
-	live    checkpoint.Checkpoint
-	db      replication.Database
+	o         Options
+	conn      *replication.Conn
+	lookup    *lookup.Lookup
+	catalog   *kafka.Topics
+	principal rights.Principal
+	live      checkpoint.Checkpoint
+	db        replication.Database
 	// source is the slot that is copied to read the WAL, and oldest is its position. A replay uses the temporary
 	// slot of hold, which nobody else can move.
 	source       string
@@ -105,7 +108,7 @@ type session struct {
 // Run replays a range and reports what was delivered, or with DryRun what would be. It returns a usage error for an
 // invalid range and a *checkpoint.Refusal if the replay is impossible or unsafe.
 func Run(ctx context.Context, o Options) (Report, error) {
-	s := &session{o: o, base: context.WithoutCancel(ctx), tables: newTableFilter(o.Tables)}
+	s := &session{o: o, base: context.WithoutCancel(ctx)}
 	s.catchUp = catchup.New(o.CatchUpReaders, o.Logger)
 	defer s.close()
 	report, err := s.run(ctx)
@@ -122,7 +125,7 @@ func (s *session) run(ctx context.Context) (Report, error) {
 		return Report{}, err
 	}
 	defer k.Close()
-	s.catalog = k.Topics
+	s.catalog, s.principal = k.Topics, o.principal(k.Client)
 	found := false
 	if s.live, found, err = k.Store.Peek(ctx); err != nil {
 		return Report{}, err
@@ -133,6 +136,9 @@ func (s *session) run(ctx context.Context) (Report, error) {
 			Risk:   "there is nothing to replay",
 			Remedy: "start the connector with walrelay run -c FILE",
 		}
+	}
+	if err := s.checkOwnRights(ctx); err != nil {
+		return Report{}, err
 	}
 	own := kafka.NewStore(k.Client, o.Own)
 	var begun checkpoint.Checkpoint
@@ -152,13 +158,19 @@ func (s *session) run(ctx context.Context) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	if err := s.selectTables(ctx); err != nil {
+		return Report{}, err
+	}
 	s.report = Report{
 		ID: o.ID, From: s.from.String(), To: s.to.String(), DryRun: o.DryRun, InPlace: o.InPlace, Prefix: o.Prefix,
 	}
-	if !o.DryRun {
-		if cp, err = s.fence(ctx, own, cp); err != nil {
-			return Report{}, err
-		}
+	if o.DryRun {
+		err = own.CheckTopic(ctx)
+	} else {
+		cp, err = s.fence(ctx, own, cp)
+	}
+	if err != nil {
+		return Report{}, err
 	}
 	if err := s.deliver(ctx, cp); err != nil {
 		return Report{}, err
@@ -176,7 +188,7 @@ func (s *session) run(ctx context.Context) (Report, error) {
 // deliver sends the range from the position of cp on. A backlog that was read only in part needs a new stream.
 func (s *session) deliver(ctx context.Context, cp checkpoint.Checkpoint) error {
 	for {
-		s.o.Router.Extras.LastVersion = cp.RecordVersion // its own, so that it never overtakes the connector's
+		s.o.Router.Extras.LastVersion = cp.RecordVersion // the replay's own
 		if err := s.prepare(ctx, cp.Position.LSN); err != nil {
 			return err
 		}
@@ -390,6 +402,7 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	s.stream = s.hold
 	ro := s.o.Router
 	ro.Database, ro.Replay, ro.Encoding.DryRun = s.db.Name, s.o.ID, s.o.DryRun
+	ro.Extras.CommitVersions = s.o.InPlace
 	bindings := s.live.Bindings.Clone()
 	if !s.o.InPlace {
 		bindings.Topics = nil // these are live topics
@@ -435,6 +448,12 @@ func (s *session) ensureTopic(ctx context.Context, name string, c *replication.C
 			}
 		}
 	}
+	if err := router.ValidTopicName(name); err != nil {
+		return err
+	}
+	if err := s.checkTopic(ctx, name, spec); err != nil {
+		return err
+	}
 	known := s.catalog.Ensure
 	if s.o.DryRun {
 		known = s.catalog.Preview
@@ -456,7 +475,7 @@ func refuseCompacted(topic string) error {
 		Risk: "the newest state of a key would be removed for every consumer, and keys that were deleted would " +
 			"come back",
 		Remedy: "choose another --topic-prefix, or leave the topic's table out with --table; " +
-			"walrelay snapshot -c FILE --table T --replace sends a table's current rows to its topic",
+			"walrelay snapshot -c FILE --table T sends a table's current rows to its topic",
 	}
 }
 

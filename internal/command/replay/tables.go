@@ -1,9 +1,16 @@
 package replay
 
 import (
+	"context"
+	"maps"
 	"slices"
+	"strings"
 
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // tableFilter selects the changes of some tables. An empty filter selects everything.
@@ -51,4 +58,84 @@ func (f *tableFilter) unseen() (list []string) {
 	}
 	slices.Sort(list)
 	return list
+}
+
+// selectTables sets the filter for --table. As in snapshot and verify, a partitioned table stands for its partitions
+// if those are published. A name that matches nothing is an error before anything is written.
+func (s *session) selectTables(ctx context.Context) error {
+	if len(s.o.Tables) == 0 {
+		return nil
+	}
+	captured, err := s.published(ctx)
+	if err != nil {
+		return err
+	}
+	trees := lineage.New(s.o.Lineage(), s.live)
+	if err := trees.Refresh(ctx, s.conn); err != nil {
+		return err
+	}
+	var names, unknown []string
+	for _, name := range s.o.Tables {
+		leaves := trees.Leaves(name)
+		names = append(names, name)
+		names = append(names, leaves...)
+		if len(leaves) == 0 && !captured[name] {
+			unknown = append(unknown, name)
+		}
+	}
+	s.tables = newTableFilter(names)
+	if len(unknown) == 0 || s.o.Resume {
+		return nil
+	}
+	if unknown, err = s.withoutChanges(ctx, unknown); err != nil || len(unknown) == 0 {
+		return err
+	}
+	return connector.Usagef("--table %s matches neither a captured table nor a change in the range; write "+
+		"schema.table as in the catalog, and name a partition by its root; the captured tables are %s",
+		strings.Join(unknown, ", "), wording.List(slices.Sorted(maps.Keys(captured)), shownTables))
+}
+
+// withoutChanges returns the names that no change in the range has. The others were dropped or renamed since.
+func (s *session) withoutChanges(ctx context.Context, names []string) ([]string, error) {
+	stream, err := s.open(ctx, s.from)
+	if err != nil {
+		return nil, err
+	}
+	defer stream.Abort()
+	for filter := newTableFilter(names); len(names) > 0; {
+		ev, err := stream.Next(ctx)
+		switch {
+		case err != nil:
+			return nil, err
+		case ev.Kind == replication.KindBegin && ev.Txn.CommitLSN >= s.to,
+			ev.Kind == replication.KindProgress && ev.LSN >= s.to:
+			return names, nil
+		case ev.Kind == replication.KindChange && ev.Change.Txn != nil:
+			if ev.Change.Txn.CommitLSN >= s.from && filter.wants(ev.Change.Relation) {
+				names = filter.unseen()
+			}
+		}
+	}
+	return nil, nil
+}
+
+// published returns the names of the tables in the connector's publications.
+func (s *session) published(ctx context.Context) (map[string]bool, error) {
+	tables, err := snapshot.Tables(ctx, s.conn, s.o.PublicationNames())
+	names := map[string]bool{}
+	for _, t := range tables {
+		names[t.String()] = true
+	}
+	return names, err
+}
+
+// unpublished returns the tables that the checkpoint lists as captured, but that are in no publication.
+func (s *session) unpublished(ctx context.Context) (names []string, err error) {
+	published, err := s.published(ctx)
+	for _, name := range slices.Sorted(maps.Keys(s.live.Members)) {
+		if s.live.Members[name].Left == nil && !published[name] {
+			names = append(names, name)
+		}
+	}
+	return names, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -22,6 +23,8 @@ type Options struct {
 	connector.Spec
 	// Everything removes the checkpoint topic too.
 	Everything bool
+	KafkaUser  string      // for the commands that grant ACLs; empty if unknown
+	Start      check.Start // tries the start after a reset; nil in polling mode
 	// Confirm is called before anything is removed. An error cancels the reset.
 	Confirm func(Found) error
 }
@@ -37,6 +40,14 @@ type Found struct {
 	Left []string
 	// Shared maps the publications that are kept for another connector to its name.
 	Shared map[string]string
+	// Kept lists the connector's publications that stay, because its role could not create them again.
+	Kept    []string
+	Replays []string // the checkpoint topics of replays
+
+	// Obstacles must be resolved before the start after a reset captures every table.
+	Obstacles []error
+	// Recreate is the SQL with which a connector can continue after slot drop.
+	Recreate string
 }
 
 // IsZero reports whether there is nothing to remove.
@@ -53,6 +64,9 @@ func (f Found) Names() []string {
 	}
 	if f.Topic != "" {
 		names = append(names, "checkpoint topic "+f.Topic)
+	}
+	for _, topic := range f.Replays {
+		names = append(names, "checkpoint topic "+topic)
 	}
 	return names
 }
@@ -78,6 +92,16 @@ func Run(ctx context.Context, o Options) (Found, error) {
 	if err != nil || found.IsZero() {
 		return found, err
 	}
+	if found.Topic != "" {
+		if err := s.checkKafka(ctx, k.Client, &found); err != nil {
+			return found, err
+		}
+	}
+	if !o.Everything {
+		found.Recreate = s.recreateSQL(found)
+	} else if o.Start != nil {
+		found.Obstacles = append(found.Obstacles, s.tryFirstStart(ctx)...)
+	}
 	if err := o.Confirm(found); err != nil {
 		return found, err
 	}
@@ -87,6 +111,11 @@ func Run(ctx context.Context, o Options) (Found, error) {
 	if found.Topic != "" {
 		if err := s.store.Delete(ctx); err != nil {
 			return found, fmt.Errorf("slots and publications are removed, the checkpoint is not: %w", err)
+		}
+	}
+	for _, topic := range found.Replays {
+		if err := kafka.NewStore(k.Client, kafka.StoreOptions{Topic: topic}).Delete(ctx); err != nil {
+			return found, fmt.Errorf("the connector is reset, but a topic of a replay is left: %w", err)
 		}
 	}
 	return found, nil
@@ -129,9 +158,11 @@ func (s *search) run(ctx context.Context) (f Found, err error) {
 		return f, err
 	}
 	f.Publications, f.Left, err = s.publications(ctx, len(f.Slots) > 0)
-	if err == nil {
-		s.keepShared(ctx, &f)
+	if err != nil {
+		return f, err
 	}
+	s.keepShared(ctx, &f)
+	err = s.keepIrreplaceable(ctx, &f)
 	return f, err
 }
 

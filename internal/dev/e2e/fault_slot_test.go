@@ -198,7 +198,7 @@ func TestASlotThatIsOlderThanItsPublicationIsRefused(t *testing.T) {
 		b := newFixture(t, faultTable)
 		b.pg.Exec(`SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, b.slot())
 		b.pg.Exec(`INSERT INTO t VALUES (1)`)
-		b.expectRefusal(b.start(), b.slot(), "a slot cannot be used with a publication created after it", "walrelay slot drop -c FILE")
+		b.expectRefusal(b.start(), b.slot(), "a slot cannot be used with a publication created after it", "walrelay slot drop -c /")
 		if n := b.pg.Value(`SELECT count(*) FROM pg_publication`); n != "0" {
 			t.Errorf("%s publications were made", n)
 		}

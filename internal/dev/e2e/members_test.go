@@ -241,7 +241,7 @@ func TestMissedChangesAreReportedIfRereadsAreDisabled(t *testing.T) {
 	b.pg.Exec("ALTER PUBLICATION " + b.slot() + " DROP TABLE a; DELETE FROM a WHERE id = 1; ALTER PUBLICATION " + b.slot() + " ADD TABLE a")
 	line := p.WaitLog(snapshotTimeout, harness.Field("message", membersUnread), harness.Field("table", "public.a"))
 	const hint = "walrelay snapshot -c FILE --table public.a --replace"
-	if line.Level() != "error" || line.Field("hint") != hint || !strings.Contains(b.warnings(p), hint) {
+	if line.Level() != "error" || line.Field("hint") != strings.Replace(hint, "FILE", p.ConfigFile, 1) || !strings.Contains(b.warnings(p), hint) {
 		t.Errorf("said %s; warnings of /status: %s", line.Raw, b.warnings(p))
 	}
 	b.waitCaughtUp(p)

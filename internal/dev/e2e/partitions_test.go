@@ -244,7 +244,7 @@ func TestDetachedAndDroppedPartitionsAreReported(t *testing.T) {
 		}
 	}
 	hints := b.loggedPartitions(p, partsLost, "hint")
-	if len(hints) == 0 || hints[0] != "walrelay snapshot -c FILE --table public.p --replace" {
+	if len(hints) == 0 || hints[0] != "walrelay snapshot -c "+p.ConfigFile+" --table public.p --replace" {
 		t.Fatalf("hints: %q", hints)
 	}
 	for _, line := range p.Lines() {
@@ -253,7 +253,7 @@ func TestDetachedAndDroppedPartitionsAreReported(t *testing.T) {
 		}
 	}
 	warnings := strings.Join(b.warnings(p), "\n")
-	if !strings.Contains(warnings, "public.p_mar") || !strings.Contains(warnings, hints[0]) {
+	if !strings.Contains(warnings, "public.p_mar") || !strings.Contains(warnings, "walrelay snapshot -c FILE --table public.p --replace") {
 		t.Errorf("warnings of /status: %s", warnings)
 	}
 	if code, _ := b.get(p, "/readyz"); code != 200 {

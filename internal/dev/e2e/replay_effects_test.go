@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -175,16 +174,16 @@ func TestReplayOfOneTableKeepsItsPositions(t *testing.T) {
 	begin := c.walEnd().String()
 	c.exec(c.session(), "BEGIN; INSERT INTO u VALUES (1, 'a'); SELECT pg_logical_emit_message(true, 'x', 'y'); INSERT INTO t VALUES (6, 'b'); COMMIT")
 	c.waitDelivered()
-	r := c.mustReplay("--from-lsn", begin, "--table", "public.t", "--table", "public.nowhere")
+	r := c.mustReplay("--from-lsn", begin, "--table", "t")
 	again := c.kafka.WaitCommitted(t, r.Prefix+".public.t", 1)
 	sameButReplay(t, c.kafka.WaitCommitted(t, c.name+".public.t", 1), again, r.ID)
 	if r.Records != 1 || !strings.HasSuffix(replayHeader(again[0], "position"), "-0000000002") {
 		t.Errorf("%d records, the position is %s; want seq 2", r.Records, replayHeader(again[0], "position"))
 	}
-	if code, _, stderr := c.command("replay", "--from-lsn", begin, "--table", "public.nowhere", "--dry-run"); code != 0 || !strings.Contains(stderr, logmsg.ReplayTableUnchanged) {
+	if code, _, stderr := c.command("replay", "--from-lsn", begin, "--table", "public.nowhere", "--dry-run"); code != 2 || !strings.Contains(stderr, "matches neither") {
 		t.Errorf("a table that is not there: exit code %d, %s", code, stderr)
 	}
-	if code, _, stderr := c.command("replay", "--from-lsn", begin, "--table", "t"); code != 2 || !strings.Contains(stderr, "schema.table") {
+	if code, _, stderr := c.command("replay", "--from-lsn", begin, "--table", ".t"); code != 2 || !strings.Contains(stderr, "schema.table") {
 		t.Errorf("a table without its schema: exit code %d, %s; want 2", code, stderr)
 	}
 	c.expectNoWarnings()

@@ -11,7 +11,7 @@ import (
 // runAdvice runs the command of a refusal that begins with walrelay and what.
 func (c *scenario) runAdvice(says, what string) {
 	c.t.Helper()
-	if !regexp.MustCompile(`walrelay ` + what + ` -c FILE\b`).MatchString(says) {
+	if !regexp.MustCompile(`walrelay ` + what + ` -c /`).MatchString(says) {
 		c.t.Fatalf("the refusal does not advise walrelay %s: %s", what, says)
 	}
 	if code, _, stderr := c.command(append(strings.Fields(what), "--yes")...); code != 0 {

@@ -1,0 +1,51 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/config"
+)
+
+func TestEachRemedyHasItsOwnLineAndTheRealFile(t *testing.T) {
+	var out strings.Builder
+	_, _ = fmt.Fprint(adviceWriter{&out, "my shop.yaml"}, errorLines(&checkpoint.Refusal{
+		What: "it broke", Risk: "rows",
+		Remedy: `wait (a day; no more); ask the table's owner; DROP TABLE "a; b"; walrelay verify -c FILE --table 'a'\''; b'`,
+	}))
+	const want = `it broke; at risk: rows
+  to resolve: wait (a day; no more);
+              ask the table's owner;
+              DROP TABLE "a; b";
+              walrelay verify -c 'my shop.yaml' --table 'a'\''; b'`
+	if out.String() != want {
+		t.Errorf("got\n%s\nwant\n%s", &out, want)
+	}
+}
+
+func TestTheLogStaysJSONWithTheRealFile(t *testing.T) {
+	var out strings.Builder
+	log, err := newLogger(config.Default(), adviceWriter{&out, `a"b.yaml`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	log.Warn().Msg("walrelay verify -c FILE")
+	var line struct{ Message string }
+	if err := json.Unmarshal([]byte(out.String()), &line); err != nil || line.Message != `walrelay verify -c 'a"b.yaml'` {
+		t.Errorf("%s: %v", &out, err)
+	}
+}
+
+func TestTheFormsOfAnLSN(t *testing.T) {
+	for text, want := range map[string]checkpoint.LSN{
+		"0/1A2B3C8": 0x1A2B3C8, "27440072": 0x1A2B3C8, "0000000001A2B3C8-0000000003": 0x1A2B3C8,
+		"0": 0, "-1": 0, "1A2B3C8": 0, "0000000001523800": 0, "18446744073709551616": 0,
+	} {
+		if got, err := parseLSN("--from-lsn", text); got != want || (err != nil) != (want == 0) {
+			t.Errorf("%s is %s, %v; want %s", text, got, err, want)
+		}
+	}
+}

@@ -1,0 +1,173 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/replication"
+)
+
+const (
+	// evidenceTimeout limits each search for evidence, because the application is paused meanwhile.
+	evidenceTimeout = 20 * time.Second
+	shownTables     = 8
+)
+
+// evidence is what --accept-source can find out about a move. The old server may be gone, so it is not asked. But a
+// change that it did not deliver, like a write before the new slot, leaves a row that differs from its topic.
+type evidence struct {
+	was checkpoint.Position // on the old server
+	to  checkpoint.LSN      // on the new one
+
+	unpublished []string // tables that the connector has captured
+	report      *verify.Report
+	written     bool  // the new slot has changes
+	err         error // why there is no report, or written is not known
+}
+
+// gatherEvidence compares the new server with the topics. stream is at the start of the new slot, or nil.
+func (s *session) gatherEvidence(
+	ctx context.Context, o SetOptions, m movement, stream *replication.Stream,
+) (evidence, error) {
+	e := evidence{was: s.live.Position, to: m.to}
+	var err error
+	if e.unpublished, err = s.unpublished(ctx); err != nil {
+		return e, err
+	}
+	if m.replace || o.LSN != 0 {
+		e.err = errors.New("--lsn has chosen the position")
+		return e, nil
+	}
+	cp := m.moved(s.live)
+	cp.Source = s.db.Source()
+	if err := adopt(ctx, s.conn, &cp, s.sameCluster()); err != nil {
+		return e, err
+	}
+	limited, cancel := context.WithTimeout(ctx, evidenceTimeout)
+	defer cancel()
+	o.Comparison.Assumed = &cp
+	if e.report, e.err = verify.Run(limited, o.Comparison); limited.Err() != nil {
+		e.err = fmt.Errorf("comparing the tables with their topics takes more than %s", evidenceTimeout)
+	}
+	// This comes last, so that it also finds a write during the comparison.
+	if e.written, err = s.slotHasChanges(ctx, stream); err != nil {
+		e.err = fmt.Errorf("read the new slot: %w", err)
+	}
+	return e, context.Cause(ctx)
+}
+
+// sameCluster reports whether only the timeline can differ between the checkpoint and the server.
+func (s *session) sameCluster() bool {
+	return s.live.Source.SystemID == s.db.SystemID && s.live.Source.Database == s.db.Name
+}
+
+// slotHasChanges reports whether the stream has a change of a captured table before the flushed end of the WAL.
+func (s *session) slotHasChanges(ctx context.Context, stream *replication.Stream) (bool, error) {
+	var text string
+	err := s.conn.QueryRow(ctx, `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery()
+ THEN pg_catalog.pg_last_wal_replay_lsn() ELSE pg_catalog.pg_current_wal_flush_lsn() END)::text`).Scan(&text)
+	if err != nil {
+		return false, err
+	}
+	end, err := checkpoint.ParseLSN(text)
+	if err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, evidenceTimeout)
+	defer cancel()
+	for {
+		ev, err := stream.Next(ctx)
+		switch {
+		case err != nil:
+			return false, err
+		case ev.Kind == replication.KindChange && ev.Change.Relation != nil:
+			if _, captured := s.live.Members[ev.Change.Relation.Schema+"."+ev.Change.Relation.Name]; captured {
+				return true, nil
+			}
+		case ev.Kind == replication.KindProgress && ev.LSN >= end:
+			return false, nil
+		}
+	}
+}
+
+// String has one line for each finding. It begins with "verified", "not verified" or "warning".
+func (e evidence) String() string {
+	var lines []string
+	if !e.was.CommitTime.IsZero() {
+		lines = append(lines, "The last transaction that the old server delivered was committed at "+
+			e.was.CommitTime.UTC().Format(time.RFC3339Nano)+".")
+	}
+	if !e.was.Cut.IsZero() {
+		lines = append(lines, "warning: the old server was not drained: a transaction is only partly delivered.", drainRemedy)
+	}
+	if len(e.unpublished) > 0 {
+		lines = append(lines, "warning: these tables are not published on this server, so the slot lacks their changes: "+
+			wording.List(e.unpublished, shownTables)+".",
+			"  Answer no, drop the slot, restore the publications, and create the slot again.")
+	}
+	lines = append(lines, e.comparison()...)
+	if e.to >= e.was.LSN {
+		lines = append(lines, fmt.Sprintf("verified: positions keep growing, from %s to %s.", e.was.LSN, e.to))
+	} else {
+		lines = append(lines, fmt.Sprintf("warning: positions go backwards, from %s to %s.", e.was.LSN, e.to),
+			"  A consumer that compares positions would skip new records; see docs/moves.md#if-positions-go-backwards")
+	}
+	return strings.Join(lines, "\n")
+}
+
+const (
+	noGap       = "the old server was drained, and nothing was written before the new slot"
+	drainRemedy = "  If the old server still has its slot, answer no, point source.dsn to it, and run: " +
+		"walrelay run -c FILE --until-caught-up"
+	verifyLater = "  Once the connector runs, compare with: walrelay verify -c FILE"
+)
+
+func (e evidence) comparison() (lines []string) {
+	if e.written {
+		return []string{
+			"not verified: that " + noGap + ": the new slot already has changes, so the tables are ahead of their topics.",
+			"  If the application made them, they are delivered. If a subscription or a restore did, they would be " +
+				"sent twice: answer no, and drop and create the slot when that has ended.", verifyLater,
+		}
+	}
+	if e.err != nil {
+		return []string{fmt.Sprintf("not verified: that %s: %v.", noGap, e.err), verifyLater}
+	}
+	var differing, unknown []string
+	for _, t := range e.report.Tables {
+		switch {
+		case t.Refused != "", t.Incomplete != "":
+			unknown = append(unknown, t.Table)
+		case t.Extra+t.Differing > 0:
+			differing = append(differing, t.Table)
+		case t.Missing > 0 && t.MayLackRecords:
+			unknown = append(unknown, t.Table)
+		case t.Missing > 0:
+			differing = append(differing, t.Table)
+		case t.Kind == verify.KindOutbox && t.Rows == 0: // the application may delete each row at once
+			unknown = append(unknown, t.Table)
+		}
+	}
+	if len(differing) > 0 {
+		lines = append(lines, "warning: these tables differ from their topics: "+wording.List(differing, shownTables)+
+			". Unless they differed before, the old server was not drained, or something was written before the new slot.",
+			drainRemedy, "  Otherwise start the connector, and run for each table: walrelay verify -c FILE --repair --table T")
+	} else if equal := len(e.report.Tables) - len(unknown); equal > 0 {
+		lines = append(lines, fmt.Sprintf("verified: %d of %d tables equal their topics. As far as their rows show, %s.",
+			equal, len(e.report.Tables), noGap))
+	}
+	if len(unknown) > 0 {
+		lines = append(lines, "not verified: the rows and records of these tables cannot show a gap: "+
+			wording.List(unknown, shownTables)+".")
+	}
+	for _, note := range e.report.Notes {
+		lines = append(lines, "not verified: "+note+".")
+	}
+	return lines
+}

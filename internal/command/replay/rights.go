@@ -1,0 +1,104 @@
+package replay
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/walrelay/walrelay/internal/command/rights"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/kafka"
+)
+
+// CheckpointTopic returns the name of a replay's checkpoint topic, given the connector's.
+func CheckpointTopic(connectors, id string) string { return connectors + ".replay." + id }
+
+// TransactionalID returns a replay's transactional id, given the connector's.
+func TransactionalID(connectors, id string) string { return connectors + "-replay-" + id }
+
+// DefaultPrefix returns the value of {prefix} for a replay without --topic-prefix.
+func DefaultPrefix(id string) string { return "replay." + id }
+
+// DefaultNeeds returns the ACLs with which any replay under the default prefix can be run, read and cleaned up.
+func DefaultNeeds(live connector.Spec) []rights.Need {
+	id := NewID(time.Now())
+	topic, transactional := CheckpointTopic(live.Checkpoint.Topic, id), TransactionalID(live.Producer.TransactionalID, id)
+	records := need(DefaultPrefix(id), id, append(producing(live.Topics.Create), rights.Read, rights.Delete))
+	return append(ownNeeds(topic, transactional, id, rights.Delete), records)
+}
+
+// ownNeeds returns the ACLs for a replay's checkpoint topic and transactional id. more are operations on the topic.
+func ownNeeds(topic, transactionalID, id string, more ...string) []rights.Need {
+	transactions := need(transactionalID, id, []string{rights.Write, rights.Describe})
+	transactions.TransactionalID = true
+	return []rights.Need{need(topic, id, slices.Concat(producing(true), []string{rights.Read}, more)), transactions}
+}
+
+// need returns an ACL for name that also covers the replays with other ids.
+func need(name, id string, operations []string) rights.Need {
+	n := rights.Need{Name: name, Operations: operations}
+	if before, _, found := strings.Cut(name, id); found {
+		n.Prefix = before
+	}
+	return n
+}
+
+func producing(create bool) []string {
+	operations := []string{rights.Write, rights.Describe, rights.DescribeConfigs}
+	if create {
+		return append(operations, rights.Create)
+	}
+	return operations
+}
+
+func (o *Options) principal(cl *kafka.Client) rights.Principal {
+	return rights.Principal{Client: cl, Brokers: o.Kafka.Brokers, User: o.KafkaUser, CheckpointTopic: o.Checkpoint.Topic}
+}
+
+// topicNeed returns the ACL for a topic of records. It covers the other topics under the replay's prefix too.
+func (s *session) topicNeed(name string, create bool) rights.Need {
+	n := need(name, s.o.ID, producing(create))
+	if n.Prefix == "" && strings.HasPrefix(name, s.o.Prefix+".") {
+		n.Prefix = s.o.Prefix + "."
+	}
+	return n
+}
+
+// checkOwnRights refuses a replay that could not store its checkpoint.
+func (s *session) checkOwnRights(ctx context.Context) error {
+	missing, err := s.principal.Missing(ctx, ownNeeds(s.o.Own.Topic, s.o.Producer.TransactionalID, s.o.ID)...)
+	if err != nil || len(missing) == 0 {
+		return err
+	}
+	if !s.o.InPlace { // the administrator should be asked only once
+		more, err := s.principal.Missing(ctx, s.topicNeed(s.o.Router.DeadLetterTopic, s.o.Topics.Create))
+		if err != nil {
+			return err
+		}
+		missing = append(missing, more...)
+	}
+	return s.principal.Refuse("the replay", missing)
+}
+
+// checkTopic refuses a topic that the replay may not write to. A dry run also tries whether it could be created.
+func (s *session) checkTopic(ctx context.Context, name string, spec kafka.TopicSpec) error {
+	missing, err := s.principal.Missing(ctx, s.topicNeed(name, false)) // the topic may exist
+	if err != nil {
+		return err
+	}
+	if len(missing) > 0 {
+		return s.principal.Refuse("the replay", []rights.Need{s.topicNeed(name, spec.Create)})
+	}
+	if !s.o.DryRun {
+		return nil
+	}
+	rejected, err := s.catalog.Check(ctx, []string{name}, spec)
+	if err != nil {
+		return err
+	}
+	if kafka.TopicDenied(rejected[name]) {
+		return s.principal.Refuse("the replay", []rights.Need{s.topicNeed(name, spec.Create)})
+	}
+	return rejected[name]
+}

@@ -1,0 +1,35 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Authorized is what the brokers say about the principal's ACLs on a topic, which need not exist.
+type Authorized struct {
+	Hidden bool  // not even Describe is allowed
+	listed int32 // one bit for each kmsg.ACLOperation; not positive if the broker does not list them
+}
+
+// Denies reports whether the broker has listed the allowed operations, and op is not among them.
+func (a Authorized) Denies(op kmsg.ACLOperation) bool { return a.listed > 0 && a.listed&(1<<op) == 0 }
+
+// ReadAuthorized returns the principal's rights by topic.
+func ReadAuthorized(ctx context.Context, cl *Client, names ...string) (map[string]Authorized, error) {
+	req := metadataRequest(slices.Compact(slices.Sorted(slices.Values(names)))...)
+	req.IncludeTopicAuthorizedOperations = true
+	resp, err := cl.Request(ctx, uncachedRequest{req})
+	if err != nil {
+		return nil, err
+	}
+	topics := map[string]Authorized{}
+	for _, t := range resp.(*kmsg.MetadataResponse).Topics {
+		if t.Topic != nil {
+			topics[*t.Topic] = Authorized{t.ErrorCode == kerr.TopicAuthorizationFailed.Code, t.AuthorizedOperations}
+		}
+	}
+	return topics, nil
+}
