@@ -14,6 +14,7 @@ import (
 type columnFiller struct {
 	names  [][]byte // in quotes, in the order of the table
 	values [][]byte // values in rows that predate the column
+	former *formerNames
 	buffer []byte
 }
 
@@ -31,7 +32,7 @@ func (c *tablePass) newColumnFiller(ctx context.Context) (*columnFiller, error) 
 	if err != nil {
 		return nil, fmt.Errorf("encode an empty row of %s: %w", c.table, err)
 	}
-	y := &columnFiller{}
+	y := &columnFiller{former: c.comparison.former}
 	m := fold.Object(encoded)
 	for name, value, ok := m.Next(); ok; name, value, ok = m.Next() {
 		if v, ok := defaults[string(name)]; ok {
@@ -51,6 +52,9 @@ func (y *columnFiller) complete(row []byte) (whole []byte, lacked bool) {
 	y.buffer = y.buffer[:0]
 	for i, name := range y.names {
 		value := fold.Member(row, string(name))
+		if value == nil {
+			value = y.former.value(row, name)
+		}
 		if value == nil {
 			value, lacked = y.values[i], true
 		}

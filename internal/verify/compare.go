@@ -29,6 +29,7 @@ type comparison struct {
 	placeholders map[string][]byte
 	// defaults holds the values of columns in rows that predate the column.
 	defaults map[string][]byte
+	former   *formerNames
 	// threshold is the largest hash that is compared. sampled is set if it may exclude keys.
 	threshold  uint64
 	sampled    bool
@@ -317,6 +318,8 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.Kept += o.Kept
 	t.firstAccepted = cmp.Or(t.firstAccepted, o.firstAccepted)
 	t.rewound += o.rewound
+	t.split += o.split
+	t.renames = append(t.renames, o.renames...)
 	t.uncertain += o.uncertain
 	t.changing += o.changing
 	t.defaulted += o.defaulted
@@ -345,7 +348,9 @@ func compareDigests(c *comparison, w *worker, key []byte, changes []change, rows
 	}
 	changes = c.folded(changes)
 	alive := isAlive(changes)
-	switch {
+	switch _, split := leftBehind(changes); {
+	case split:
+		c.deferKey(w, key)
 	case len(rows) == 0 && !c.isExtra(w, changes):
 	case alive && len(rows) == 1 && bytes.Equal(changes[len(changes)-1].row, rows[0].value):
 		w.report.Compared++

@@ -56,6 +56,7 @@ func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 	if c.table.Outbox || c.keyless && !c.exact {
 		return nil
 	}
+	c.report.keepsPartitions = glob.Value(c.o.DroppedPartitions, c.table.String()) == partitions.Keep
 	c.report.keepsDeleted = omits(m, 'd')
 	if c.audit == nil {
 		return nil
@@ -67,11 +68,6 @@ func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 		k.expected = append(k.expected, causedBySkip([]replication.Op{replication.OpUpdate})...)
 	}
 	return nil
-}
-
-// keepsPartitions reports whether the topic is meant to have the rows of the table's former partitions.
-func (c *tablePass) keepsPartitions() bool {
-	return glob.Value(c.o.DroppedPartitions, c.table.String()) == partitions.Keep
 }
 
 // omits reports whether a table is published without an operation of checkpoint.Entry.Sends.

@@ -29,6 +29,7 @@ func compareColumns(c *comparison, w *worker, key []byte, changes []change, rows
 		w.report.rewound++
 	}
 	changes = c.folded(changes)
+	c.reportSplit(w, key, changes)
 	// If the visibility of the last records is uncertain, the row may match the state before any of them.
 	for n := len(changes); n > 0 && changes[n-1].flags&flagUncertain != 0; n-- {
 		if c.equal(w, changes[:n-1], rows) {
@@ -145,6 +146,9 @@ func (c *comparison) fill(w *worker, changes []change) (moved *change) {
 		m := fold.Object(x.row)
 		for name, v, ok := m.Next(); ok; name, v, ok = m.Next() {
 			at := w.find(name, next)
+			if at < 0 {
+				at = c.former.column(w, x.row, name, v, next)
+			}
 			if at < 0 {
 				continue // a column that was dropped
 			}

@@ -69,7 +69,7 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 func (c *tablePass) coverage(total *TableReport) fold.Coverage {
 	// The lack of a warning is no proof that all deletes were sent: a dismissal or checkpoint set leaves no trace.
 	v := fold.Coverage{Expiry: c.expiry, Doubted: true, Unproven: total.unsure, Kept: total.Kept}
-	if c.keepsPartitions() {
+	if total.keepsPartitions {
 		v.Kept = 0
 	}
 	if total.lostHistory {

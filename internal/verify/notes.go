@@ -2,6 +2,7 @@ package verify
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -36,6 +37,10 @@ func (c *tablePass) notes(r *TableReport) {
 	if r.defaulted > 0 {
 		note("%d rows have columns that were added later and are in no record; they count as equal, because the "+
 			"table has NULL or the column's original default there", r.defaulted)
+	}
+	for _, rename := range slices.Compact(slices.Sorted(slices.Values(r.renames))) {
+		note("column %s; older records have the old name, and were compared under it; walrelay snapshot sends them "+
+			"with the new name", rename)
 	}
 	if r.trimmed > 0 {
 		note("%d rows have trimmed values, which are not in the topic and were not compared (format.oversize)", r.trimmed)
@@ -79,6 +84,11 @@ func (c *tablePass) notes(r *TableReport) {
 
 // noteDecisions explains the differences that an operator has accepted, or can accept.
 func (c *tablePass) noteDecisions(r *TableReport, note func(string, ...any)) {
+	if r.split > 0 {
+		note("%d keys are in two partitions, as after partitions were added; consumers may apply the older row last, "+
+			"and compaction keeps it; give the table a new topic, or if it gets truncates, run: %s",
+			r.split, plan.RepairCommand(c.table))
+	}
 	if r.Doubled+r.Disordered > 0 {
 		note("doubled and disordered records stay in the topic; once consumers have dealt with them, accept them " +
 			"with walrelay verify --accept-duplicates")
@@ -87,7 +97,9 @@ func (c *tablePass) noteDecisions(r *TableReport, note func(string, ...any)) {
 		note("%d doubled or disordered records were accepted, or a repair follows them; they are not counted as "+
 			"differences; one is %s", r.Accepted, r.firstAccepted)
 	}
-	if r.Kept > 0 {
+	if r.Kept > 0 && r.keepsPartitions {
+		note("%d rows are in the topic but not in the table, which source.dropped-partitions allows", r.Kept)
+	} else if r.Kept > 0 {
 		note("%d rows are in the topic but not in the table, as accepted with walrelay snapshot --dismiss; they are "+
 			"not counted as differences; remove them with: %s", r.Kept, plan.RepairCommand(c.table))
 	}

@@ -52,7 +52,7 @@ type TableReport struct {
 	Extra      int64 `json:"extra"`      // in the topic, not in the table
 	Differing  int64 `json:"differing"`  // in both, with different values
 	Doubled    int64 `json:"doubled"`    // duplicate records
-	Disordered int64 `json:"disordered"` // events that follow a later one of their aggregate
+	Disordered int64 `json:"disordered"` // events that follow a later one of their aggregate, and keys in two partitions
 	Unreadable int64 `json:"unreadable"` // records that are not in the connector's format
 
 	// These are no differences. Accepted counts the doubled and disordered records that were accepted, or that a repair
@@ -88,10 +88,13 @@ type TableReport struct {
 	skipped     int64 // differences that source.skip explains
 	leftOut     int64 // rows without a record that snapshot.rows explains
 	rewound     int64 // keys whose last record is an older one from a replay
+	split       int64 // keys that are in two partitions
 
-	firstAccepted string
-	lostHistory   bool // the topic has records that this server has never committed
-	keepsDeleted  bool // the publication omits deletes
+	renames         []string // see formerNames.renames
+	firstAccepted   string
+	lostHistory     bool // the topic has records that this server has never committed
+	keepsDeleted    bool // the publication omits deletes
+	keepsPartitions bool // source.dropped-partitions: keep
 }
 
 // Differences returns the total number of differences.

@@ -32,6 +32,7 @@ type tablePass struct {
 	*run
 	pass
 	table  snapshot.Table
+	member checkpoint.Member // before the snapshot
 	report TableReport
 
 	form         *router.RowForm
@@ -107,6 +108,7 @@ func (c *tablePass) prepare(ctx context.Context) error {
 	if err := c.snapshotDone(cp); err != nil {
 		return err
 	}
+	c.member = cp.Members[c.table.String()]
 	c.visibleBelow, c.firstRows = cp.Position.LSN, c.firstRowsOf(cp)
 	// Record the end offsets before taking our snapshot. The connector's snapshot rows after them may be newer than
 	// ours.
@@ -149,7 +151,9 @@ func (c *tablePass) readBoth(ctx context.Context) error {
 
 func (c *tablePass) compare() error {
 	c.report.Kind, c.report.Snapshot, c.report.LSN = c.kind(), c.mvcc.String(), c.lsn.String()
-	return c.comparison.run(c.records, c.rows)
+	err := c.comparison.run(c.records, c.rows)
+	c.report.renames = c.comparison.former.renames()
+	return err
 }
 
 // snapshotDone returns a refusal if the table's snapshot is unfinished.
@@ -285,6 +289,9 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 	}
 	k.expected = causedBySkip(c.o.Router.Skip)
 	c.keyless = !c.form.Keyed()
+	if err := c.followRenames(ctx); err != nil {
+		return err
+	}
 	c.report.Topic, k.topic = c.form.Topic(), c.form.Topic()
 	if c.keyless {
 		// A table without a replica identity publishes only inserts.

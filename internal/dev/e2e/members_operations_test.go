@@ -35,7 +35,7 @@ INSERT INTO k SELECT g, 'v' FROM generate_series(1, 3) g;
 INSERT INTO p VALUES (1, 1), (11, 1);`
 	for i, row := range regexp.MustCompile("(?m)^\\| (.*) \\| `(.*)` \\| (([^,;\n]*).*) \\|$").FindAllStringSubmatch(section, -1) {
 		o := operation{schema: fmt.Sprintf("o%02d", i), name: row[1], transactions: strings.Split(row[2], "` `"), result: row[4]}
-		o.staysStale = o.result == "warning" || strings.Contains(row[3], "earlier records")
+		o.staysStale = o.result == "warning"
 		setup += fmt.Sprintf("CREATE SCHEMA %s; SET search_path = %[1]s;", o.schema)
 		for line := range strings.Lines(definitions) {
 			table := regexp.MustCompile(`(?:TABLE|INTO) ([tkp])`).FindStringSubmatch(line)

@@ -1,0 +1,68 @@
+package e2e
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+)
+
+func TestNoRenameMovesAKeyOrBlocksAStart(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
+	configure := func(table string, by ...string) {
+		c.config["topics"] = yamlMap{"partitions": 6, "table": "{prefix}.all", "overrides": yamlMap{table: yamlMap{"partition-by": by}}}
+	}
+	c.pg.Exec(`CREATE TABLE a (tenant int, id int, v int, PRIMARY KEY (id, tenant)); INSERT INTO a SELECT 7, generate_series(1, 20)`)
+	configure("public.a", "tenant")
+	c.start().WaitLog(snapshotTimeout, exactMessage("table read"))
+	c.pg.Exec("ALTER TABLE a RENAME tenant TO org; UPDATE a SET v = 1")
+	c.proc.WaitLog(snapshotTimeout, exactMessage(logmsg.TableSwept))
+	c.stop()
+
+	// The file has a column's first name. Then it has names that the WAL does not have yet. Then it has no entry.
+	c.catchUp()
+	c.pg.Exec("UPDATE a SET v = 2; ALTER TABLE a RENAME TO b; UPDATE b SET v = 3; ALTER TABLE b RENAME org TO shop")
+	configure("public.b", "id")
+	c.startRefused("with partition-by: [shop], but")
+	configure("public.b", "shop")
+	c.catchUp()
+	c.pg.Exec("ALTER TABLE b RENAME TO c; UPDATE c SET v = 4")
+	c.catchUp()
+	c.pg.Exec("DELETE FROM c WHERE id > 10")
+	c.catchUp()
+
+	records := c.kafka.Committed(t, c.name+".all")
+	if first, last := records[0].Partition, records[len(records)-1].Partition; first != last {
+		t.Errorf("one tenant's records are in the partitions %d and %d", first, last)
+	}
+	c.expectCommand(0, "equal: 10 rows", "verify")
+}
+
+func TestVerifyReportsAKeyInTwoPartitionsUntilTheTopicIsReplaced(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}, "topics": yamlMap{"partitions": 1}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT generate_series(1, 20)")
+	c.catchUp()
+	if _, err := kadm.NewClient(c.kafka.Client(t)).UpdatePartitions(t.Context(), 4, c.name+".public.t"); err != nil {
+		t.Fatal(err)
+	}
+	c.pg.Exec("UPDATE t SET v = 1; DELETE FROM t WHERE id > 10")
+	c.catchUp()
+	c.expectCommand(3, `keys are in two partitions.* --table public.t --replace`, "verify")
+	c.expectCommand(0, "", "snapshot", "--table", "public.t", "--replace")
+	c.catchUp()
+	c.expectCommand(0, "equal: 10 rows", "verify")
+}
+
+func TestVerifyNamesARenamedColumnAndFindsNoDifference(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
+	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE k (id int, a text); ALTER TABLE k REPLICA IDENTITY FULL;
+		INSERT INTO t VALUES (1, 'x'), (2, 'y'); INSERT INTO k TABLE t`)
+	c.catchUp()
+	c.pg.Exec("ALTER TABLE t RENAME a TO b; ALTER TABLE k RENAME a TO b; DELETE FROM k WHERE id = 2")
+	c.catchUp()
+	c.expectCommand(0, `(?s)(column "a" was renamed to "b".*){2}`, "verify")
+}
