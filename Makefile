@@ -68,6 +68,13 @@ recordings: check-go ## record the cases in cmd/walrelay/testdata/records from r
 failover: check-go ## drill failovers under load, see internal/dev/e2e/FAILOVER.md; WAY=standby, patroni, cloudnativepg or rds for one
 	WALRELAY_TEST_SPEEDUP=1 go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestFailoverDrill/$(WAY)'
 
+OLD_BIN ?= /usr/lib/postgresql/15/bin
+NEW_BIN ?= /usr/lib/postgresql/18/bin
+
+.PHONY: moves
+moves: check-go ## drill docs/moves.md under load; OLD_BIN and NEW_BIN are full PostgreSQL installations; WAY=pg_upgrade, subscription, mirror, … for one
+	OLD_BIN='$(OLD_BIN)' NEW_BIN='$(NEW_BIN)' go test -count 1 $(TESTFLAGS) -tags moves -parallel 2 -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestMoveDrill/$(WAY)'
+
 .PHONY: upstream
 upstream: check-go ## check that PostgreSQL still has the faults that limit streaming (needs psql and pg_recvlogical)
 	go test -count 1 $(TESTFLAGS) -tags upstream -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run TestUpstream
@@ -143,7 +150,7 @@ plots: ## copy the results in bin/bench to docs/reference/benchmarks, and draw t
 lint: check-go ## gofmt, go vet, staticcheck, errorlint, revive
 	@bad=$$(git ls-files -z --cached --others --exclude-standard '*.go' | xargs -0r gofmt -l); \
 		[ -z "$$bad" ] || { echo "not formatted, run gofmt -w:"; echo "$$bad"; exit 1; }
-	go vet -tags browser,consumers,debezium,failover,frameworks,upstream ./...
+	go vet -tags browser,consumers,debezium,failover,frameworks,moves,upstream ./...
 	go run $(STATICCHECK) ./...
 	go run $(ERRORLINT) ./...
 	go run $(REVIVE) -config revive.toml -set_exit_status ./...

@@ -42,7 +42,7 @@ func TestNoNeedCausesMoreThanItMay(t *testing.T) {
 }
 
 func TestTheManualHasTheDecision(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/repairs.md")
+	page, err := os.ReadFile("../../../docs/reference/repairs.md")
 	if err != nil {
 		t.Fatal(err)
 	}
