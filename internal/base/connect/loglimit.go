@@ -2,6 +2,7 @@ package connect
 
 import (
 	"cmp"
+	"sync"
 	"time"
 )
 
@@ -26,6 +27,21 @@ func (l *LogLimiter) Allow(now time.Time) bool {
 
 // Reset allows the next message at once.
 func (l *LogLimiter) Reset() { l.next = time.Time{} }
+
+// Sometimes is a LogLimiter for concurrent use. The zero value is ready.
+type Sometimes struct {
+	mu      sync.Mutex
+	limiter LogLimiter
+}
+
+// Do calls log at once, and then at most once per LogInterval.
+func (s *Sometimes) Do(log func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.limiter.Allow(time.Now()) {
+		log()
+	}
+}
 
 // Outage counts consecutive failed attempts and decides which of them to log. The zero value means no outage.
 // Callers only read the fields.

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/router/schema"
 )
 
@@ -27,7 +28,8 @@ const (
 	levelNone = "NONE"
 )
 
-// ErrNeverReached is the schema.ErrUnavailable of a Client that has had no answer yet. It affects every table.
+// ErrNeverReached is the schema.ErrUnavailable of a Client that has had no answer yet, or that is throttled. It affects
+// every table.
 var ErrNeverReached = fmt.Errorf("%w", schema.ErrUnavailable)
 
 // Options configures a Client.
@@ -46,7 +48,7 @@ type Options struct {
 type api interface {
 	ping(context.Context) error
 	// versions returns those of a subject, oldest first.
-	versions(ctx context.Context, subject string) ([]schema.Version, error)
+	versions(ctx context.Context, subject string, p *progress) ([]schema.Version, error)
 	// lookup returns v with the id that it has in the subject.
 	lookup(ctx context.Context, subject string, v schema.Version) (schema.Version, error)
 	add(ctx context.Context, subject string, v schema.Version) (schema.Version, error)
@@ -64,6 +66,10 @@ type Client struct {
 	reached  atomic.Bool  // the registry has answered a request, if only to deny access to a subject
 	first    atomic.Int32 // the index of the URL that answered last
 	decoders sync.Map     // result of idOf → *schema.Decoder, or an error that wraps schema.ErrUnreadable
+
+	patience    time.Duration // with a throttled request
+	unfinished  sync.Map      // subject → *progress
+	logThrottle connect.Sometimes
 }
 
 type answer struct {
@@ -73,7 +79,7 @@ type answer struct {
 }
 
 // New returns a Client. It does not connect.
-func New(o Options) *Client { return &Client{o: o} }
+func New(o Options) *Client { return &Client{o: o, patience: defaultPatience} }
 
 // Register returns the version for a codec, and adds it to the subject if it is new.
 func (c *Client) Register(subject string, codec *schema.Codec) (schema.Version, error) {
@@ -93,6 +99,7 @@ func (c *Client) Register(subject string, codec *schema.Codec) (schema.Version, 
 		return err
 	})
 	if !errors.Is(err, schema.ErrUnavailable) {
+		c.unfinished.Delete(subject)
 		c.answers.Store(key, answer{v, err, time.Now()})
 	}
 	return v, err
@@ -101,7 +108,7 @@ func (c *Client) Register(subject string, codec *schema.Codec) (schema.Version, 
 // find returns the version for a codec. Its ID is 0 if the subject lacks it. This needs only the right to read.
 // It rejects a new version that readers of an earlier one would misread, which registries do not check.
 func (c *Client) find(ctx context.Context, cl api, subject string, codec *schema.Codec) (schema.Version, error) {
-	history := sync.OnceValues(func() ([]schema.Version, error) { return cl.versions(ctx, subject) })
+	history := sync.OnceValues(func() ([]schema.Version, error) { return cl.versions(ctx, subject, c.progressOf(subject)) })
 	v, err := codec.Choose(history)
 	if err != nil || v.ID != 0 {
 		return v, err
@@ -124,13 +131,31 @@ func (c *Client) find(ctx context.Context, cl api, subject string, codec *schema
 
 // Check reports whether Register would succeed.
 func (c *Client) Check(subject string, codec *schema.Codec) error {
-	return c.call("check subject "+subject, func(cl api) error {
+	err := c.call("check subject "+subject, func(cl api) error {
 		ctx := context.Background()
 		v, err := c.find(ctx, cl, subject, codec)
 		if err != nil || v.ID != 0 || c.o.Compatibility == levelNone {
 			return err
 		}
 		return cl.check(ctx, subject, v)
+	})
+	if !errors.Is(err, schema.ErrUnavailable) {
+		c.unfinished.Delete(subject)
+	}
+	return err
+}
+
+// CheckReading reports whether a schema may be read by its id, which in Glue is a right of its own.
+func (c *Client) CheckReading(ctx context.Context) error {
+	if c.o.Glue == nil {
+		return nil
+	}
+	return c.call("read a schema by its id", func(cl api) error {
+		_, err := cl.read(ctx, schema.Version{UUID: [16]byte{6: 0x40, 8: 0x80}}) // a valid id that no schema has
+		if errors.Is(err, schema.ErrUnreadable) {
+			return nil
+		}
+		return err
 	})
 }
 
@@ -150,7 +175,7 @@ func (c *Client) call(what string, requests func(api) error) error {
 	var err error
 	for first, i := int(c.first.Load()), 0; i < len(urls); i++ {
 		at := (first + i) % len(urls)
-		if err = c.callURL(strings.Trim(urls[at], " /"), requests); !isNodeFault(err) {
+		if err = c.callURL(strings.Trim(urls[at], " /"), i == len(urls)-1, requests); !isNodeFault(err) {
 			c.first.Store(int32(at))
 			break
 		}
@@ -167,12 +192,16 @@ func (c *Client) call(what string, requests func(api) error) error {
 	if status == http.StatusUnauthorized || status == http.StatusForbidden {
 		next = "check format.schema-registry.username and password or the token, and the user's rights on the subject"
 		if c.o.Glue != nil {
-			next = "check the AWS identity, and its permissions for the registry and its schemas"
+			next = "check the AWS identity, and its permissions for the registry and its schemas; " +
+				`to decode records, allow glue:GetSchemaVersion on the resource "*"`
 		}
 	}
 	kind := schema.ErrUnavailable
 	if status != http.StatusForbidden && !c.reached.Load() {
 		kind = ErrNeverReached
+	}
+	if isThrottled(err) {
+		kind, next = ErrNeverReached, "the registry throttles this client; wait, or raise its rate limit"
 	}
 	// The cause is not wrapped: callers would mistake it for a lost connection to PostgreSQL or Kafka.
 	return fmt.Errorf("%w at %s: %s: %.400s; %s", kind, cmp.Or(c.o.URL, "AWS Glue"), what, cause, next)
@@ -188,7 +217,8 @@ func isNodeFault(err error) bool {
 		status >= http.StatusInternalServerError
 }
 
-func (c *Client) callURL(url string, requests func(api) error) error {
+// callURL waits for a node that throttles only if it is the last to be tried.
+func (c *Client) callURL(url string, last bool, requests func(api) error) error {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
 	defer transport.CloseIdleConnections()
 	open := openConfluent
@@ -202,7 +232,11 @@ func (c *Client) callURL(url string, requests func(api) error) error {
 			return err
 		}
 	}
-	cl, err := open(c.o, url, &http.Client{Transport: transport, Timeout: requestTimeout}, login)
+	client := &http.Client{Transport: transport, Timeout: requestTimeout}
+	if last {
+		client.Transport = patientTransport{transport, c}
+	}
+	cl, err := open(c.o, url, client, login)
 	if err != nil {
 		return err
 	}

@@ -55,17 +55,16 @@ func (cl confluent) read(ctx context.Context, v schema.Version) (schema.Version,
 	return versionOf(v.ID, s), err
 }
 
-func (cl confluent) versions(ctx context.Context, subject string) (all []schema.Version, _ error) {
+func (cl confluent) versions(ctx context.Context, subject string, p *progress) ([]schema.Version, error) {
 	numbers, err := cl.SubjectVersions(ctx, subject)
-	slices.Sort(numbers)
-	for _, n := range numbers {
-		s, err := cl.SchemaByVersion(ctx, subject, n)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, versionOf(s.ID, s.Schema))
+	if err != nil {
+		return nil, unlessMissing(err)
 	}
-	return all, unlessMissing(err)
+	slices.Sort(numbers)
+	return p.read(numbers, func(n int) (schema.Version, error) {
+		s, err := cl.SchemaByVersion(ctx, subject, n)
+		return versionOf(s.ID, s.Schema), err
+	})
 }
 
 // isVerdict reports whether err is a registry's final no to a schema. Other codes with status 422, such as read-only
@@ -99,6 +98,10 @@ func (cl confluent) add(ctx context.Context, subject string, v schema.Version) (
 func (cl confluent) check(ctx context.Context, subject string, v schema.Version) error {
 	const asWhenRegistering = -2 // a transitive level looks at all versions
 	result, err := cl.CheckCompatibility(sr.WithParams(ctx, sr.Verbose), subject, asWhenRegistering, schemaOf(v))
+	if lacksRoute(err) { // Karapace tests only against a named version
+		const latest = -1
+		result, err = cl.CheckCompatibility(sr.WithParams(ctx, sr.Verbose), subject, latest, schemaOf(v))
+	}
 	switch {
 	case isVerdict(err):
 		return rejected(subject, err.Error())
@@ -108,6 +111,11 @@ func (cl confluent) check(ctx context.Context, subject string, v schema.Version)
 		return rejected(subject, strings.Join(append([]string{"not compatible"}, result.Messages...), ": "))
 	}
 	return cl.checkLevel(ctx, subject)
+}
+
+func lacksRoute(err error) bool {
+	status := responseOf(unlessMissing(err)).StatusCode
+	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed
 }
 
 // checkLevel fails if the registry has judged a new version under a level that does not imply the one that Register

@@ -58,6 +58,7 @@ type glueVersion struct {
 	ID         string `json:"SchemaVersionId"`
 	Number     int    `json:"VersionNumber"`
 	Latest     int    `json:"LatestSchemaVersion"`
+	Next       int    `json:"NextSchemaVersion"`
 	Definition string `json:"SchemaDefinition"`
 	Format     string `json:"DataFormat"`
 	Status     string `json:"Status"`
@@ -73,14 +74,21 @@ func openGlue(o Options, url string, client *http.Client, _ http.Header) (api, e
 	if region = cmp.Or(o.Glue.Region, region); region == "" {
 		return nil, errors.New("the AWS region is not known; set format.schema-registry.region")
 	}
-	domain := "amazonaws.com"
-	if strings.HasPrefix(region, "cn-") {
-		domain += ".cn"
-	}
 	return &glue{
-		client: client, keys: keys, url: cmp.Or(url, "https://glue."+region+"."+domain), region: region,
+		client: client, keys: keys, url: cmp.Or(url, "https://glue."+region+"."+awsDomain(region)), region: region,
 		registry: cmp.Or(o.Glue.Registry, glueDefault), level: strings.Replace(o.Compatibility, "_TRANSITIVE", "_ALL", 1),
 	}, nil
+}
+
+// awsDomain returns the domain of a region's endpoints.
+func awsDomain(region string) string {
+	switch prefix, _, _ := strings.Cut(region, "-"); prefix {
+	case "cn":
+		return "amazonaws.com.cn"
+	case "eusc":
+		return "amazonaws.eu"
+	}
+	return "amazonaws.com"
 }
 
 func (g *glue) id(subject string) object {
@@ -95,24 +103,44 @@ func (g *glue) ping(ctx context.Context) error {
 	return err
 }
 
-func (g *glue) versions(ctx context.Context, subject string) (all []schema.Version, _ error) {
+func (g *glue) versions(ctx context.Context, subject string, p *progress) ([]schema.Version, error) {
 	s, err := g.request(ctx, "GetSchema", object{"SchemaId": g.id(subject)})
 	if err != nil && !isNotFound(err) {
 		return nil, err
 	}
+	var numbers []int
 	for n := 1; n <= s.Latest; n++ {
-		found, err := g.request(ctx, "GetSchemaVersion",
-			object{"SchemaId": g.id(subject), "SchemaVersionNumber": object{"VersionNumber": n}})
-		if isNotFound(err) || err == nil && found.Status != glueAvailable {
-			continue // deleted or rejected
-		}
-		v, err := found.version(err)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, v)
+		numbers = append(numbers, n)
 	}
-	return all, nil
+	return p.read(numbers, func(n int) (schema.Version, error) {
+		found, err := g.byNumber(ctx, subject, n)
+		if err != nil || found.Status != glueAvailable { // a deleted or rejected version is left out
+			return schema.Version{}, unlessMissing(err)
+		}
+		return found.version(nil)
+	})
+}
+
+func (g *glue) byNumber(ctx context.Context, subject string, n int) (glueVersion, error) {
+	return g.request(ctx, "GetSchemaVersion",
+		object{"SchemaId": g.id(subject), "SchemaVersionNumber": object{"VersionNumber": n}})
+}
+
+// byID returns a version of a subject. A request by id names no schema, so IAM allows it only on the resource "*".
+// Delivery does without that right, by searching the subject.
+func (g *glue) byID(ctx context.Context, subject, id string) (glueVersion, error) {
+	found, denied := g.request(ctx, "GetSchemaVersion", object{"SchemaVersionId": id})
+	if responseOf(denied).StatusCode != http.StatusForbidden {
+		return found, denied
+	}
+	s, err := g.request(ctx, "GetSchema", object{"SchemaId": g.id(subject)})
+	// Versions that are pending or have failed may lie above the latest.
+	for n := max(s.Latest, s.Next-1); n > 0 && unlessMissing(err) == nil; n-- {
+		if found, err = g.byNumber(ctx, subject, n); found.ID == id {
+			return found, err
+		}
+	}
+	return found, cmp.Or(unlessMissing(err), denied)
 }
 
 func (g *glue) lookup(ctx context.Context, subject string, v schema.Version) (schema.Version, error) {
@@ -174,10 +202,10 @@ func (g *glue) setLevel(ctx context.Context, subject string) error {
 
 // await returns v with an id, once Glue has accepted it. Glue checks compatibility after it has stored a version.
 func (g *glue) await(ctx context.Context, subject string, v schema.Version, id string) (schema.Version, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	pending, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for {
-		found, err := g.request(ctx, "GetSchemaVersion", object{"SchemaVersionId": id})
+		found, err := g.byID(ctx, subject, id)
 		stored, err := found.version(err)
 		switch {
 		case err != nil:
@@ -188,7 +216,7 @@ func (g *glue) await(ctx context.Context, subject string, v schema.Version, id s
 		case found.Status == glueFailure:
 			return v, rejected(subject, fmt.Sprintf("version %d failed Glue's compatibility check; Glue keeps that "+
 				"result until you delete the version", found.Number))
-		case found.Status != gluePending || connect.Sleep(ctx, gluePoll) != nil:
+		case found.Status != gluePending || connect.Sleep(pending, gluePoll) != nil:
 			return v, fmt.Errorf("version %d has the status %s", found.Number, found.Status)
 		}
 	}
@@ -285,6 +313,8 @@ func glueError(action string, response *http.Response, body []byte) error {
 		r.ErrorCode = sr.ErrInvalidSchema.Code
 	case "AlreadyExistsException":
 		r.StatusCode = http.StatusConflict
+	case "ThrottlingException", "Throttling", "TooManyRequestsException", "RequestLimitExceeded":
+		r.StatusCode = http.StatusTooManyRequests
 	case "AccessDeniedException":
 		r.StatusCode = http.StatusForbidden
 	case "UnrecognizedClientException", "InvalidSignatureException", "ExpiredTokenException":

@@ -137,7 +137,7 @@ func TestOnlyGluesVerdictRejectsASchema(t *testing.T) {
 	f.mu.Lock()
 	f.versions = f.versions[:1]
 	f.mu.Unlock()
-	for _, fault := range []string{"AccessDeniedException", "ThrottlingException", "ExpiredTokenException"} {
+	for _, fault := range []string{"AccessDeniedException", "InternalServiceException", "ExpiredTokenException"} {
 		f.set(glueAvailable, fault)
 		want(prices(2, "a:string"), schema.ErrUnavailable, fault)
 	}
