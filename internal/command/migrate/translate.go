@@ -348,7 +348,11 @@ func (t *translator) isSet(option string) bool {
 func (t *translator) reportUnread() {
 	t.ignore(overridden)
 	for _, option := range t.options("") {
-		if t.isSet(option) && !t.read[option] && !t.needless(option) {
+		switch {
+		case !t.isSet(option), t.read[option], t.needless(option):
+		case t.ignoredByDebezium(option):
+			t.note(option, "ignored, as by Debezium's PostgreSQL connector")
+		default:
 			r, _ := ruleFor(option)
 			t.differ(option, "no counterpart: "+strings.ReplaceAll(r.remark, "`", ""), r.status != statusMissing)
 		}
