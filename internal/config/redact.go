@@ -18,6 +18,9 @@ const redactMin = 8
 // base64-encoded or JSON-escaped. It is a last line of defense for text produced by drivers; nothing may rely on
 // it. A secret that equals a DSN's user, host or database is not masked, because those are public.
 //
+// A secret such as "postgres" is part of walrelay's own words. A gap in those would break scripts and give the secret
+// away, so it is masked only where a connection string has its password.
+//
 // It masks the secrets of others too.
 func (c Config) Redactor(others ...Config) *strings.Replacer {
 	forms := c.secretForms()
@@ -28,9 +31,17 @@ func (c Config) Redactor(others ...Config) *strings.Replacer {
 	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) })
 	var pairs []string
 	for _, f := range slices.Compact(forms) {
-		pairs = append(pairs, f, masked)
+		if isFixedWord(f) {
+			pairs = append(pairs, ":"+f+"@", ":"+masked+"@", "password="+f, "password="+masked)
+		} else {
+			pairs = append(pairs, f, masked)
+		}
 	}
 	return strings.NewReplacer(pairs...)
+}
+
+func isFixedWord(text string) bool {
+	return slices.ContainsFunc(strings.Fields(fixedWords), func(word string) bool { return strings.Contains(word, text) })
 }
 
 func (c Config) secretForms() []string {
