@@ -4,8 +4,8 @@ import "errors"
 
 // ErrInvalidUTF8 reports text that is not UTF-8. It is never repaired, because a replacement character would change
 // the value.
-var ErrInvalidUTF8 = errors.New("the text is not valid UTF-8; correct the value in the database, or set up the " +
-	"connection with client_encoding UTF8")
+var ErrInvalidUTF8 = errors.New("the text is not valid UTF-8; correct the value in the database, by writing it " +
+	"again as UTF-8")
 
 // ErrFieldCount reports a composite value whose number of fields differs from its type in the catalog. The type was
 // altered, and the value is older or newer than the Resolver's version. If it is newer, looking the type up again
