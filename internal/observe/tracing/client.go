@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"os"
@@ -31,6 +32,7 @@ type client struct {
 	header     http.Header
 	grpc, gzip bool
 
+	jitter    float64       // the largest random addition to a pause, as a share of the back-off
 	closing   chan struct{} // once it is closed, nothing waits for a retry
 	notBefore time.Time     // of the next request; the SDK exports from one goroutine at a time
 }
@@ -47,15 +49,25 @@ func setting(name string) string {
 	return cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_"+name), os.Getenv("OTEL_EXPORTER_OTLP_"+name))
 }
 
+// protocolSetting returns the protocol to use, and whether a value was ignored. OpenTelemetry's specification treats an
+// unknown value as unset.
+func protocolSetting() (protocol string, ignored bool) {
+	for _, name := range []string{"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"} {
+		value := strings.ToLower(os.Getenv(name))
+		if value == "grpc" || value == "http/protobuf" {
+			return value, ignored
+		}
+		ignored = ignored || value != ""
+	}
+	return "http/protobuf", ignored
+}
+
 // newClient reads the environment. Its errors quote no values, which may be secret.
 func newClient(version string) (_ *client, err error) {
-	protocol := cmp.Or(setting("PROTOCOL"), "http/protobuf")
+	protocol, _ := protocolSetting()
 	c := &client{header: http.Header{}, grpc: protocol == "grpc", gzip: setting("COMPRESSION") == "gzip"}
-	c.closing = make(chan struct{})
+	c.closing, c.jitter = make(chan struct{}), 0.5
 	c.header.Set("User-Agent", "walrelay/"+version)
-	if !c.grpc && protocol != "http/protobuf" {
-		return nil, errors.New("OTEL_EXPORTER_OTLP_PROTOCOL must be http/protobuf or grpc")
-	}
 	if c.url, err = endpoint(c.grpc); err != nil {
 		return nil, err
 	}
@@ -148,7 +160,8 @@ func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpan
 		if !ok {
 			break
 		}
-		c.notBefore = time.Now().Add(max(failure.delay, backoff))
+		jitter := time.Duration(rand.Float64() * c.jitter * float64(backoff)) // or all clients would return at once
+		c.notBefore = time.Now().Add(max(failure.delay, backoff) + jitter)
 	}
 	return err
 }

@@ -75,6 +75,20 @@ func TestTheCollectorsAnswerIsFollowed(t *testing.T) {
 	}
 }
 
+func TestRetriesHaveJitter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := newClient("v1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := &script{answers: []answer{{status: 503}, {status: 200}}, start: time.Now()}
+		c.http = http.Client{Transport: s}
+		if err := c.UploadTraces(t.Context(), nil); err != nil || s.asked[1] <= firstBackoff || s.asked[1] > 2*firstBackoff {
+			t.Errorf("asked at %v: %v", s.asked, err)
+		}
+	})
+}
+
 func TestAStopDoesNotWaitForARetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{answers: []answer{{}}, start: time.Now()}

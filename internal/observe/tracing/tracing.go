@@ -45,6 +45,9 @@ func New(ctx context.Context, connector, version string, log zerolog.Logger) (*T
 	case exporters != "" && !slices.Contains(strings.Split(exporters, ","), "otlp"):
 		return nil, fmt.Errorf("OTEL_TRACES_EXPORTER is %q: use otlp or none", exporters)
 	}
+	if protocol, ignored := protocolSetting(); ignored {
+		log.Warn().Str("using", protocol).Msg("OTEL_EXPORTER_OTLP_PROTOCOL is ignored; write http/protobuf or grpc")
+	}
 	c, err := newClient(version)
 	if err != nil {
 		return nil, err

@@ -174,3 +174,13 @@ func TestAMalformedHeaderIsNotQuoted(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAnUnknownProtocolIsIgnored(t *testing.T) {
+	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "http/json")
+	for general, grpc := range map[string]bool{"": false, "GRPC": true} {
+		t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", general)
+		if c, err := newClient("v1"); err != nil || c.grpc != grpc {
+			t.Errorf("%q: %v", general, err)
+		}
+	}
+}
