@@ -27,6 +27,7 @@ const (
 // ClientOptions holds the settings shared by all Kafka clients of a process. Its secrets are never logged.
 type ClientOptions struct {
 	Brokers []string         // host:port of the seed brokers
+	ID      string           // client.id, by which a quota can name us; empty for the library's
 	TLS     *tls.Config      // nil for plain text
 	SASL    []sasl.Mechanism // tried in order; none for no authentication
 	Logger  zerolog.Logger   // receives the client's internal log
@@ -45,11 +46,15 @@ func (o ClientOptions) Opts() []kgo.Opt {
 		kgo.SeedBrokers(o.Brokers...),
 		kgo.WithLogger(&kgoLogger{o.Logger}),
 		kgo.DialTimeout(dialTimeout),
-		kgo.RequestTimeoutOverhead(requestTimeout),
+		kgo.RequestTimeoutOverhead(requestTimeoutAt(o.Brokers)),
+		kgo.ProduceRequestTimeout(requestTimeoutAt(o.Brokers)),
 		kgo.RetryTimeout(retryTimeout),
 		// How soon a moved leader is looked up; the client's default is five seconds.
 		// Auto-creation is off by default: Topics.Ensure creates topics as configured.
 		kgo.MetadataMinAge(time.Second),
+	}
+	if o.ID != "" {
+		opts = append(opts, kgo.ClientID(o.ID))
 	}
 	if o.Trouble != nil {
 		opts = append(opts, kgo.WithLogger(troubleLogger{&kgoLogger{o.Logger}, o.Trouble}), kgo.WithHooks(o.Trouble))
@@ -107,7 +112,7 @@ func (o ClientOptions) dialTLS(ctx context.Context, network, addr string) (net.C
 // NewAdminClient returns a non-transactional, non-consuming client for Topics and Store. It connects on first use.
 // The caller closes it.
 func NewAdminClient(o ClientOptions) (*kgo.Client, error) {
-	cl, err := kgo.NewClient(o.Opts()...)
+	cl, err := kgo.NewClient(append(o.Opts(), kgo.WithHooks(&throttleLog{log: o.Logger}))...)
 	if err != nil {
 		return nil, fmt.Errorf("configure Kafka client: %w (see the keys under kafka)", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -21,6 +22,15 @@ const otherService = "use a cluster with transactions and compaction (Confluent 
 
 var eventHubs = regexp.MustCompile(`(?i)\.servicebus\.(windows\.net|usgovcloudapi\.net|chinacloudapi\.cn)\.?(:\d+)?$`)
 
+// requestTimeoutAt returns how long the brokers at these addresses get for a request. Microsoft supports only timeouts
+// above 20 s.
+func requestTimeoutAt(brokers []string) time.Duration {
+	if slices.ContainsFunc(brokers, eventHubs.MatchString) {
+		return 30 * time.Second
+	}
+	return requestTimeout
+}
+
 // VerifyCompression refuses a codec that the service at these addresses is known to reject. It sends no request.
 func VerifyCompression(brokers []string, codec kgo.CompressionCodec) error {
 	if codec == kgo.GzipCompression() || codec == kgo.NoCompression() ||
@@ -34,7 +44,7 @@ func VerifyCompression(brokers []string, codec kgo.CompressionCodec) error {
 	}
 }
 
-// VerifyTransactions refuses a service that does not offer the requests for transactions.
+// VerifyTransactions refuses a service that does not offer the requests for transactions and their checkpoint.
 func VerifyTransactions(ctx context.Context, cl *kgo.Client) error {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "walrelay", "1"
@@ -46,6 +56,13 @@ func VerifyTransactions(ctx context.Context, cl *kgo.Client) error {
 	for _, key := range []kmsg.Key{kmsg.InitProducerID, kmsg.EndTxn} {
 		if resp.ErrorCode == 0 && !offered.HasKey(key.Int16()) { // after an error the list is incomplete
 			return refuseTransactions(fmt.Errorf("the broker does not offer %s", key.Name()))
+		}
+	}
+	if resp.ErrorCode == 0 && !offered.HasKey(kmsg.DescribeConfigs.Int16()) {
+		return &checkpoint.Refusal{
+			What:   "this Kafka service does not offer DescribeConfigs, so the settings of topics cannot be read",
+			Risk:   "if the checkpoint topic is not compacted, retention deletes the position",
+			Remedy: "use a service or tier that offers it",
 		}
 	}
 	return nil

@@ -112,6 +112,9 @@ func (s *Store) requestLeader(ctx context.Context, request func() kmsg.Request, 
 		if err == nil {
 			return nil
 		}
+		if throttled, ok := errors.AsType[throttledFetch](err); ok {
+			deadline = time.Now().Add(throttled.pause + leaderTimeout)
+		}
 		// Treat a timeout as a lost leader.
 		again := kerr.IsRetriable(err) || errors.Is(err, context.DeadlineExceeded)
 		if !again || ctx.Err() != nil || time.Now().After(deadline) {

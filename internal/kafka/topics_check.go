@@ -130,7 +130,7 @@ func (c *Topics) checkMissing(ctx context.Context, names []string, spec TopicSpe
 			rejected[name] = &router.TopicNameError{Name: name, Reason: "it collides with topic " + taken[key]}
 		}
 	}
-	found, err := c.create(ctx, slices.Sorted(maps.Values(taken)), spec, true)
+	found, err := c.tryCreate(ctx, slices.Sorted(maps.Values(taken)), spec)
 	maps.Copy(rejected, found.rejected)
 	return errors.Join(err, found.passing)
 }

@@ -26,9 +26,13 @@ func (c *Topics) findOrCreate(ctx context.Context, names []string, spec TopicSpe
 	var all []foundTopic
 	var passing error // why the last attempt to create a topic failed
 	created := make(map[string]time.Time)
-	ctx, cancel := context.WithTimeoutCause(ctx, topicTimeout,
-		errors.New("the topics have no leaders yet: check the brokers and the controller"))
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(topicTimeout, func() {
+		cancel(errors.New("the topics have no leaders yet: check the brokers and the controller"))
+	})
+	defer timeout.Stop()
+	deadline, throttled := time.Now().Add(topicTimeout), false
 	defer c.creating.Store(nil)
 	for todo := names; ; {
 		md, err := fetchMetadata(ctx, c.cl, todo)
@@ -65,7 +69,14 @@ func (c *Topics) findOrCreate(ctx context.Context, names []string, spec TopicSpe
 				return nil, missingTopics(create, spec)
 			}
 			c.creating.Store(&create)
+			// The client holds the request back for as long as a quota demands. It has its own limit for the answer.
+			timeout.Stop()
 			result, err := c.create(ctx, create, spec, false)
+			if result.throttled || throttled {
+				deadline = time.Now().Add(topicTimeout)
+			}
+			throttled = result.throttled
+			timeout.Reset(time.Until(deadline))
 			if err != nil {
 				return nil, err
 			}
@@ -105,8 +116,9 @@ const UncleanElections = "unclean.leader.election.enable"
 
 // creation is the result of a request to create topics.
 type creation struct {
-	rejected map[string]error // by topic; a retry would fail the same way
-	passing  error            // of a topic that a retry may create
+	rejected  map[string]error // by topic; a retry would fail the same way
+	passing   error            // of a topic that a retry may create
+	throttled bool             // the quota for new partitions is used up
 }
 
 // create creates the topics. It ignores those that were created concurrently, and leaves retries to findOrCreate.
@@ -120,6 +132,8 @@ func (c *Topics) create(ctx context.Context, names []string, spec TopicSpec, dry
 		}
 		for _, t := range created {
 			switch {
+			case errors.Is(t.Err, kerr.ThrottlingQuotaExceeded):
+				result.throttled = true
 			case t.Err == nil, errors.Is(t.Err, kerr.TopicAlreadyExists), kerr.IsRetriable(t.Err):
 			case c.canPass(t.Err, spec):
 				result.passing = fmt.Errorf("create topic %s: %w (%s)", t.Topic, t.Err, t.ErrMessage)
@@ -137,7 +151,7 @@ func (c *Topics) requestCreation(
 	ctx context.Context, names []string, spec TopicSpec, dryRun bool,
 ) (kadm.CreateTopicResponses, error) {
 	admin := kadm.NewClient(c.cl)
-	admin.SetTimeoutMillis(int32(requestTimeout.Milliseconds()))
+	admin.SetTimeoutMillis(int32(requestTimeoutAt(c.seeds).Milliseconds()))
 	request := admin.CreateTopics
 	if dryRun {
 		request = admin.ValidateCreateTopics

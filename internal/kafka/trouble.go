@@ -44,7 +44,7 @@ func (t *Trouble) Cause(since time.Time) string {
 	defer t.mu.Unlock()
 	switch {
 	case t.throttledUntil.After(since) && t.throttledUntil.After(t.failedAt):
-		return "a broker throttles this client; check its quotas, such as producer_byte_rate"
+		return "a broker throttles this client; check its quotas, such as producer_byte_rate or controller_mutation_rate"
 	case t.failedAt.After(since):
 		return t.failure
 	}
