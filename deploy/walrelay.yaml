@@ -593,6 +593,10 @@ kafka:
   # none, gzip, snappy, lz4 or zstd.
   compression: lz4
 
+  # The brokers' logs and quotas know the connector by this id. "walrelay init" writes
+  # walrelay-<name>.
+  client-id: kgo
+
   # A new instance fences an older one by this id. Default: walrelay-<name>.
   #transactional-id: walrelay-shop
 

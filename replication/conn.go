@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -18,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 )
 
 const (
@@ -31,38 +31,6 @@ const (
 	keepaliveInterval = 5 * time.Second
 	keepaliveCount    = 3
 )
-
-// sessionSettings returns the startup parameters of every connection. They override ALTER ROLE … SET, ALTER
-// DATABASE … SET and the DSN's options=-c …, so the text of a value never depends on those. The stream and the
-// snapshot must use the same settings, or they would format a row differently.
-func sessionSettings() map[string]string {
-	return map[string]string{
-		"client_encoding":    "UTF8",
-		"TimeZone":           "UTC",
-		"DateStyle":          "ISO, MDY",
-		"IntervalStyle":      "postgres",
-		"bytea_output":       "hex",
-		"extra_float_digits": "1", // any value above 0: the shortest text that reads back exactly
-		// These change how our SQL is parsed, and how the server prints the names and expressions that we compare.
-		"standard_conforming_strings": "on",
-		"backslash_quote":             "safe_encoding",
-		"array_nulls":                 "on",
-		"quote_all_identifiers":       "off",
-		"transform_null_equals":       "off",
-		// A standby rejects serializable, and on a primary it can fail or delay a catalog query.
-		"default_transaction_isolation": "read committed",
-		// PostgreSQL 18 only warns when it skips changes (NoticeTooNew).
-		"client_min_messages": "warning",
-		// A role's timeouts are meant for applications. Here they would cancel slot creation, or the decoding of a
-		// large transaction, on every attempt.
-		"statement_timeout":                   "0",
-		"lock_timeout":                        "0",
-		"idle_in_transaction_session_timeout": "0",
-		"idle_session_timeout":                "0",
-		// The planner overestimates the catalog polls, and compiling them takes longer than running them.
-		"jit": "off",
-	}
-}
 
 // ConnOption changes how a connection is made.
 type ConnOption func(*pgconn.Config)
@@ -122,6 +90,10 @@ func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx
 	// plan must not change result type".
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeDescribeExec
 	cfg.StatementCacheCapacity, cfg.DescriptionCacheCapacity = 0, 0
+	if pgsession.ForPooler(&cfg.Config) {
+		// The session that has described a statement may not be the one that runs it. This mode sends the text again.
+		cfg.DefaultQueryExecMode, cfg.DescriptionCacheCapacity = pgx.QueryExecModeCacheDescribe, 1
+	}
 	conn, err := pgx.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return nil, connectFailure(&cfg.Config, err)
@@ -188,7 +160,7 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 	for _, name := range []string{"default_query_exec_mode", "statement_cache_capacity", "description_cache_capacity"} {
 		delete(cfg.RuntimeParams, name) // driver settings, which only pgx.ParseConfig removes
 	}
-	settings := sessionSettings()
+	settings := pgsession.Defaults()
 	settings["application_name"] = appName
 	// Parameter names are case-insensitive on the server but not in the map. With both the DSN's "timezone" and our
 	// "TimeZone", the result would be random.
@@ -236,19 +208,16 @@ func identifyBackend(ctx context.Context, conn *pgconn.PgConn, more string) erro
 		// transaction at the same point after every reconnect.
 		more += ", set_config('transaction_timeout', '0', false)"
 	}
-	results, err := conn.Exec(ctx, "SELECT pg_backend_pid(), "+serverStartSQL+
-		", current_setting('client_min_messages')"+more).ReadAll()
+	// A pooler that drops the startup parameters gives no row, so nothing is set in the session that it lends.
+	results, err := conn.Exec(ctx, "SELECT pg_backend_pid(), "+serverStartSQL+more+` FROM pg_catalog.pg_settings
+ WHERE name = 'client_min_messages' AND setting = 'warning' AND source IN ('client', 'session')`).ReadAll()
 	if err != nil {
 		return err
 	}
 	if len(results) != 1 || len(results[0].Rows) != 1 {
-		return errors.New("identify the server process: no row")
+		return fmt.Errorf("%w: walrelay's session settings are not in effect", ErrPooler)
 	}
 	row := results[0].Rows[0]
-	if setting := string(row[2]); setting != sessionSettings()["client_min_messages"] {
-		return fmt.Errorf("%w: walrelay's session settings are not in effect (client_min_messages is %s)",
-			ErrPooler, setting)
-	}
 	pid, err := strconv.Atoi(string(row[0]))
 	if err != nil {
 		return fmt.Errorf("identify the server process: %w", err)

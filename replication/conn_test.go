@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 )
 
 func TestNoErrorShowsThePassword(t *testing.T) {
@@ -177,7 +178,7 @@ func TestSettingsWinOverRoleAndDatabase(t *testing.T) {
 				mustExec(t, admin, "ALTER "+where+" SET "+set)
 			}
 		}
-		want := sessionSettings()
+		want := pgsession.Defaults()
 		if version >= 17 {
 			want["transaction_timeout"] = "0"
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 )
 
 // Connection failures that a retry cannot fix; see IsConfiguration. All others (refused, timed out, server starting
@@ -149,7 +150,10 @@ func classifyConnect(err error) (advice string, kind error) {
 		if strings.Contains(pgErr.Message, "unsupported startup parameter") { // from PgBouncer
 			return poolerAdvice, ErrPooler
 		}
-		switch pgErr.Code {
+		if pgsession.AtLimit(err) {
+			return "raise the limit, or close other connections; walrelay check counts those that it needs", nil
+		}
+		switch loginCode(pgErr) {
 		case CodeInvalidPassword, CodeInvalidAuthorization:
 			return "check user and password in source.dsn, and the server's pg_hba.conf", ErrAuth
 		case CodeInsufficientPrivilege:
@@ -175,6 +179,18 @@ func classifyConnect(err error) (advice string, kind error) {
 		return "if this lasts, check that the port in source.dsn is PostgreSQL's, and not Kafka's, for example", nil
 	}
 	return "", nil
+}
+
+// loginCode returns PostgreSQL's code for a refused login. PgBouncer has one code for all of its errors.
+func loginCode(e *pgconn.PgError) string {
+	switch {
+	case e.Code != CodeProtocolViolation:
+	case strings.Contains(e.Message, "authentication failed"):
+		return CodeInvalidPassword
+	case strings.HasPrefix(e.Message, "no such database"):
+		return CodeInvalidCatalogName
+	}
+	return e.Code
 }
 
 func isTLSFailure(err error) bool {

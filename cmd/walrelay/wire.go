@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/credentials"
@@ -121,6 +122,8 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 	return connector.Spec{
 		DSN:          c.Source.DSN.Reveal(),
 		ConnOptions:  creds.Postgres(),
+		Connections:  pgsession.NewQueue(),
+		AllowPooler:  c.Source.Mode == config.ModePolling,
 		AppName:      "walrelay_" + c.Name,
 		Slot:         c.Source.Slot,
 		DefaultSlot:  defaultSlot(c.Name),
@@ -313,7 +316,7 @@ func minInsync(c map[string]string) int {
 
 func kafkaOptions(k config.Kafka, creds *credentials.Provider, log zerolog.Logger) (kafka.ClientOptions, error) {
 	o := kafka.ClientOptions{
-		Brokers: k.Brokers, SASL: creds.SASL(), Logger: log.With().Str("component", "kafka").Logger(),
+		Brokers: k.Brokers, ID: k.ClientID, SASL: creds.SASL(), Logger: log.With().Str("component", "kafka").Logger(),
 	}
 	var err error
 	if k.TLS.Enabled {

@@ -246,6 +246,7 @@ type Kafka struct {
 	TLS                TLS      `yaml:"tls"`
 	SASL               SASL     `yaml:"sasl"`
 	Compression        string   `yaml:"compression"` // none | gzip | snappy | lz4 | zstd
+	ClientID           string   `yaml:"client-id"`
 	TransactionalID    string   `yaml:"transactional-id"`
 	TransactionTimeout Duration `yaml:"transaction-timeout"`
 	CheckpointTopic    string   `yaml:"checkpoint-topic"`
@@ -430,7 +431,7 @@ func Default() Config {
 				HstoreHandling: "json", Placeholder: "__debezium_unavailable_value",
 			},
 		},
-		Kafka:  Kafka{Compression: "lz4", TransactionTimeout: Duration(60 * time.Second)},
+		Kafka:  Kafka{Compression: "lz4", ClientID: "kgo", TransactionTimeout: Duration(60 * time.Second)},
 		Batch:  Batch{MaxBytes: 8 << 20, MaxRecords: 20000, MaxDelay: Duration(5 * time.Millisecond)},
 		Replay: Replay{RetainWAL: 1 << 30, RetainTime: Duration(6 * time.Hour)},
 		Audit:  Audit{Budget: 5 * 100, RepairLimit: 10000},

@@ -124,7 +124,7 @@ func TestEverythingSet(t *testing.T) {
 		Kafka: Kafka{
 			Brokers: []string{"a:9092", "[::1]:9093"}, TLS: TLS{Enabled: true, CA: "/ca.pem", Cert: "/c.pem", Key: "/k.pem"},
 			SASL:        SASL{Mechanism: SASLSCRAM512, Username: "from file", Password: NewSecret("x: [1]\nname: evil")},
-			Compression: "zstd", TransactionalID: "t", TransactionTimeout: Duration(90 * time.Second), CheckpointTopic: "c",
+			Compression: "zstd", ClientID: "kgo", TransactionalID: "t", TransactionTimeout: Duration(90 * time.Second), CheckpointTopic: "c",
 		},
 		Batch:      Batch{MaxBytes: 1e6, MaxRecords: 10, MaxDelay: 0},
 		BatchSet:   true,

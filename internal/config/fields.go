@@ -541,6 +541,10 @@ func specs() []spec {
 			doc: "Compression of record batches.",
 		},
 		{
+			path: "kafka.client-id",
+			doc:  "Client id of all connections to Kafka, by which a quota can name this connector.",
+		},
+		{
 			path: "kafka.transactional-id",
 			doc:  "Transactional id, the identity that fences an older instance. Default walrelay-<name>.",
 		},

@@ -83,6 +83,9 @@ func (v *validator) kafka(c Config) {
 				"write host:port, such as 127.0.0.1:9092")
 		}
 	}
+	if k.ClientID == "" || len(k.ClientID) > 255 {
+		v.report("kafka.client-id", quoteEmpty(k.ClientID), "must have 1 to 255 bytes", "write walrelay-"+c.Name)
+	}
 	v.tlsFiles("kafka.tls", k.TLS)
 	v.sasl(k.SASL)
 	if bad := topicProblem(k.CheckpointTopic); bad != "" && c.Name != "" && !v.reported("name") {

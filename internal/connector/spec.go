@@ -4,6 +4,7 @@ package connector
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
@@ -25,6 +27,8 @@ type Spec struct {
 	DSN         string
 	AppName     string // application_name of all connections
 	ConnOptions []replication.ConnOption
+	Connections *pgsession.Queue // shared by all copies of the Spec; may be nil
+	AllowPooler bool             // DSN may lead through a pooler; see pgsession.ThroughPooler
 
 	Slot         string
 	DefaultSlot  string // the slot's name if source.slot is not set
@@ -52,13 +56,25 @@ type Spec struct {
 
 // Connect is the replication.Connector of the server with the slot.
 func (s Spec) Connect(ctx context.Context, more ...replication.ConnOption) (*replication.Conn, error) {
-	return replication.Connect(ctx, s.DSN, s.AppName, slices.Concat(s.ConnOptions, more)...)
+	open := replication.NewConnector(s.DSN, s.AppName, slices.Concat(s.ConnOptions, more)...)
+	conn, err := s.Connections.Open(ctx, func() (*replication.Conn, error) { return open(ctx) })
+	if !s.AllowPooler || !errors.Is(err, replication.ErrPooler) {
+		return conn, err
+	}
+	if conn, err = open(ctx, pgsession.ThroughPooler); errors.Is(err, replication.ErrPooler) {
+		err = fmt.Errorf("%w; or remove that parameter from source.dsn and PGOPTIONS", err)
+	}
+	return conn, err
 }
 
 // ConnectPrimary is the replication.Connector of the server on which tables are read and outbox rows are marked. It
 // differs from Connect only if the connector streams from a standby.
 func (s Spec) ConnectPrimary(ctx context.Context, more ...replication.ConnOption) (*replication.Conn, error) {
-	return replication.NewPrimaryConnector(s.Snapshot.PrimaryDSN, s.DSN, s.AppName, s.ConnOptions...)(ctx, more...)
+	if s.Snapshot.PrimaryDSN == "" {
+		return s.Connect(ctx, more...)
+	}
+	open := replication.NewPrimaryConnector(s.Snapshot.PrimaryDSN, s.DSN, s.AppName, s.ConnOptions...)
+	return s.Connections.Open(ctx, func() (*replication.Conn, error) { return open(ctx, more...) })
 }
 
 // Replica returns the replication.Connector of snapshot.dsn, or nil if that is not set.

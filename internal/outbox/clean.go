@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -52,8 +53,12 @@ func CleanAll(ctx context.Context, primary replication.Connector, c Config, o Cl
 	if err != nil {
 		return nil, err
 	}
-	defer closeQuietly(ctx, conn)
-	tables, invalid, err := readTables(ctx, conn, all, c.Router)
+	var invalid map[string]error
+	tables, err := pgsession.Get(ctx, conn, func() (tables []Table, err error) {
+		tables, invalid, err = readTables(ctx, conn, all, c.Router)
+		return tables, err
+	})
+	closeQuietly(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +109,7 @@ func Clean(ctx context.Context, primary replication.Connector, t Table, o CleanO
 	if err := t.refuseGuess(ctx, conn); err != nil {
 		return c, err
 	}
-	leaves, err := t.leaves(ctx, conn)
+	leaves, err := pgsession.Get(ctx, conn, func() ([]leaf, error) { return t.leaves(ctx, conn) })
 	if err != nil {
 		return c, err
 	}
@@ -138,14 +143,14 @@ func (t *Table) refuseGuess(ctx context.Context, conn *pgx.Conn) error {
 	if !t.IsGuess() {
 		return nil
 	}
-	tx, err := conn.Begin(ctx)
+	tx, err := pgsession.Begin(ctx, conn)
 	if err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }() // nothing was changed
 	// CheckGuess does not read a table without the privilege, and its partitions may grant more.
 	if _, err := tx.Exec(ctx, "SET LOCAL statement_timeout = 0; SELECT status FROM "+t.SQL()+" LIMIT 0"); err != nil {
-		return (&leaf{name: t.PrintableSQL()}).explain("read", "DELETE", err)
+		return (&leaf{name: t.PrintableSQL(), role: conn.Config().User}).explain("read", "DELETE", err)
 	}
 	doubt, err := t.CheckGuess(ctx, conn)
 	if doubt != nil {
@@ -194,6 +199,7 @@ func agoSQL(d time.Duration) string {
 type leaf struct {
 	oid       uint32
 	name      string // quoted
+	role      string // that cleans it
 	partition bool
 	bytes     int64
 	// For a partition by range of one time column, upper is the upper bound and columnType the column's type.
@@ -221,6 +227,7 @@ SELECT c.oid, quote_ident(n.nspname) || '.' || quote_ident(c.relname), false, pg
  WHERE c.oid = $1::oid AND c.relkind = 'r' AND NOT EXISTS (SELECT FROM pg_catalog.pg_partition_tree($1::oid::regclass))
  ORDER BY 2`, t.OID)
 	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (l leaf, err error) {
+		l.role = conn.Config().User
 		err = row.Scan(&l.oid, &l.name, &l.partition, &l.bytes, &l.upper, &l.columnType)
 		return l, err
 	})
@@ -246,7 +253,9 @@ func (l *leaf) deleteRows(
 	for from := int64(0); from < pages; from += pagesPerStep {
 		for attempt := 1; ; {
 			first, end := fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", from+pagesPerStep)
-			tag, err := conn.Exec(ctx, sql, first, end, batch)
+			tag, err := pgsession.Get(ctx, conn, func() (pgconn.CommandTag, error) {
+				return conn.Exec(ctx, sql, first, end, batch)
+			})
 			if isLocked(err) {
 				if attempt++; attempt <= lockAttempts {
 					continue
@@ -275,12 +284,15 @@ const lockAttempts = 20
 
 func (l *leaf) explain(what, right string, err error) error {
 	if replication.CauseOf(err) == replication.CausePrivilege {
+		remedy := "run this with the table's owner as user in source.dsn"
+		if right != "ownership" {
+			remedy = fmt.Sprintf("GRANT SELECT, DELETE ON %s TO %s; or %s", l.name, quoting.SQLName(l.role), remedy)
+		}
 		return &checkpoint.Refusal{
-			What: fmt.Sprintf("the database role may not %s %s", what, l.name),
-			Risk: "nothing; its published rows stay",
-			Remedy: fmt.Sprintf("grant the role SELECT and %s on %s, or run this with the table's owner as user in "+
-				"source.dsn", right, l.name),
-			Err: err,
+			What:   fmt.Sprintf("the database role may not %s %s", what, l.name),
+			Risk:   "nothing; its published rows stay",
+			Remedy: remedy,
+			Err:    err,
 		}
 	}
 	return fmt.Errorf("%s %s: %w", what, l.name, err)
@@ -304,8 +316,8 @@ func (l *leaf) drop(ctx context.Context, conn *pgx.Conn, d dropRule) (dropped bo
 		return false, "it is not a time range with an upper bound, so it may still receive rows", nil
 	}
 	var past bool
-	err = conn.QueryRow(ctx, fmt.Sprintf("SELECT $1::text::%s <= %s", l.columnType, agoSQL(d.olderThan)), l.upper).
-		Scan(&past)
+	sql := fmt.Sprintf("SELECT $1::text::%s <= %s", l.columnType, agoSQL(d.olderThan))
+	err = pgsession.Do(ctx, conn, func() error { return conn.QueryRow(ctx, sql, l.upper).Scan(&past) })
 	if err != nil {
 		return false, "", fmt.Errorf("read the bounds of %s: %w", l.name, err)
 	}
@@ -335,7 +347,7 @@ func (l *leaf) drop(ctx context.Context, conn *pgx.Conn, d dropRule) (dropped bo
 
 // hasRow reports whether a row matches the condition.
 func (l *leaf) hasRow(ctx context.Context, conn *pgx.Conn, condition string) (found bool, err error) {
-	tx, err := conn.Begin(ctx)
+	tx, err := pgsession.Begin(ctx, conn)
 	if err != nil {
 		return false, fmt.Errorf("begin: %w", err)
 	}
@@ -356,7 +368,7 @@ const dropAttempts = 10
 // tryDrop blocks writers from the final check until the drop, so that no row is added in between. LockWait and
 // checkTimeout limit how long they wait.
 func (l *leaf) tryDrop(ctx context.Context, conn *pgx.Conn, d dropRule) (dropped bool, why string, err error) {
-	tx, err := conn.Begin(ctx)
+	tx, err := pgsession.Begin(ctx, conn)
 	if err != nil {
 		return false, "", fmt.Errorf("begin: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -54,13 +55,12 @@ func (m *Marker) run(ctx context.Context) {
 	defer close(m.ended)
 	defer m.disconnect(ctx)
 	for {
-		select {
-		case j := <-m.jobs:
-			m.work(ctx, j)
-			m.done <- j
-		case <-ctx.Done():
+		j, ok := pgsession.Idle(ctx, m.conn, m.disconnect, m.jobs)
+		if !ok {
 			return
 		}
+		m.work(ctx, j)
+		m.done <- j
 	}
 }
 
@@ -73,18 +73,24 @@ const (
 	statementTimeout = 30 * time.Second
 )
 
-// settings overrides the role's defaults for a connection that changes rows:
+// configure overrides the role's defaults for a connection that changes rows:
 //   - A stricter isolation level would fail on concurrently changed rows, and read-only mode on all rows.
 //   - A row security policy must cause an error instead of hiding rows.
 //   - A server crash could lose an asynchronous commit after a checkpoint has recorded the row as marked.
 //   - The connection is idle for as long as nothing is delivered.
-func settings() string {
-	return fmt.Sprintf("SET lock_timeout = %d; SET statement_timeout = %d; SET idle_session_timeout = 0; "+
-		"SET default_transaction_isolation = 'read committed'; SET default_transaction_read_only = off; "+
-		"SET row_security = off; "+
-		"SELECT pg_catalog.set_config('synchronous_commit', CASE s WHEN 'off' THEN 'local' ELSE s END, "+
-		"false) FROM pg_catalog.current_setting('synchronous_commit') s",
-		LockWait.Milliseconds(), statementTimeout.Milliseconds())
+func configure(ctx context.Context, conn *pgx.Conn) error {
+	var commit string
+	if err := conn.QueryRow(ctx, "SHOW synchronous_commit").Scan(&commit); err != nil {
+		return err
+	}
+	if commit == "off" {
+		commit = "local"
+	}
+	return pgsession.Set(ctx, conn, pgsession.Settings{
+		"lock_timeout": fmt.Sprint(LockWait.Milliseconds()), "statement_timeout": fmt.Sprint(statementTimeout.Milliseconds()),
+		"default_transaction_isolation": "read committed", "default_transaction_read_only": "off",
+		"row_security": "off", "synchronous_commit": commit, "idle_session_timeout": "0",
+	})
 }
 
 func (m *Marker) work(ctx context.Context, j *Job) {
@@ -149,7 +155,7 @@ func open(ctx context.Context, connect replication.Connector) (*pgx.Conn, error)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := conn.PgConn().Exec(ctx, settings()).ReadAll(); err != nil {
+	if err := configure(ctx, conn); err != nil {
 		_ = conn.Close(ctx) // the setup error is the one to report
 		return nil, fmt.Errorf("set up the connection for outbox rows: %w", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -77,7 +78,11 @@ type TableLister func(ctx context.Context, conn *pgx.Conn) ([]Table, error)
 func (p *Pending) Run(ctx context.Context, primary replication.Connector, tables TableLister, log zerolog.Logger) {
 	p.tables, p.log = tables, log
 	var conn *pgx.Conn
-	defer func() { closeQuietly(ctx, conn) }()
+	release := func(ctx context.Context) {
+		closeQuietly(ctx, conn)
+		conn = nil
+	}
+	defer release(ctx)
 	for {
 		pause := pendingInterval
 		var err error
@@ -97,7 +102,7 @@ func (p *Pending) Run(ctx context.Context, primary replication.Connector, tables
 		if conn != nil && conn.IsClosed() {
 			conn = nil
 		}
-		if connect.Sleep(ctx, pause) != nil {
+		if _, ok := pgsession.Idle(ctx, conn, release, time.After(pause)); !ok {
 			return
 		}
 	}
@@ -126,11 +131,12 @@ func (p *Pending) report(err error) {
 func (p *Pending) countAll(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*statementTimeout)
 	defer cancel()
-	tables, problem := p.tables(ctx, conn)
+	tables, problem := pgsession.Get(ctx, conn, func() ([]Table, error) { return p.tables(ctx, conn) })
 	if problem != nil && len(tables) == 0 {
 		return problem
 	}
-	if _, err := conn.Exec(ctx, fmt.Sprintf("SET statement_timeout = %d", pendingTimeout.Milliseconds())); err != nil {
+	limit := pgsession.Settings{"statement_timeout": fmt.Sprint(pendingTimeout.Milliseconds())}
+	if err := pgsession.Set(ctx, conn, limit); err != nil {
 		return fmt.Errorf("set statement_timeout: %w", err)
 	}
 	if problem == nil { // otherwise the list is incomplete
@@ -139,7 +145,7 @@ func (p *Pending) countAll(ctx context.Context, conn *pgx.Conn) error {
 	var counts []Count
 	problems := []error{problem}
 	for i := range tables {
-		w, err := p.count(ctx, conn, &tables[i])
+		w, err := pgsession.Get(ctx, conn, func() (Count, error) { return p.count(ctx, conn, &tables[i]) })
 		if err == nil {
 			counts = append(counts, w)
 			continue

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing"
@@ -103,7 +104,7 @@ func (s *session) inspect(ctx context.Context) error {
 				Msg(logmsg.PollingLeftoverSlot)
 		})
 	}
-	f, err := s.p.loadSchema(ctx, s.conn, s.catalog, db.Name)
+	f, err := pgsession.Get(ctx, s.conn, func() (schema, error) { return s.p.loadSchema(ctx, s.conn, s.catalog, db.Name) })
 	if err != nil {
 		return err
 	}
@@ -111,7 +112,7 @@ func (s *session) inspect(ctx context.Context) error {
 	s.warnUnmatched(f.outboxes)
 	var problems []error
 	for i, o := range f.outboxes {
-		t, err := s.inspectTable(ctx, &f, o, f.relations[i])
+		t, err := pgsession.Get(ctx, s.conn, func() (*table, error) { return s.inspectTable(ctx, &f, o, f.relations[i]) })
 		if err != nil {
 			problems = append(problems, err)
 			continue
@@ -218,7 +219,6 @@ func (s *session) checkPrivileges(ctx context.Context) error {
 	for _, t := range s.tables {
 		if err := refused[t.relation.OID]; err != nil {
 			problems = append(problems, err)
-			continue
 		}
 		rights := "UPDATE" // FOR UPDATE needs it too
 		if t.Delete {
@@ -250,7 +250,10 @@ func (s *session) prepare(ctx context.Context, t *table) error {
 		if sql == "" {
 			continue
 		}
-		_, err := s.conn.PgConn().Prepare(ctx, "", sql, nil)
+		err := pgsession.Do(ctx, s.conn, func() error {
+			_, err := s.conn.PgConn().Prepare(ctx, "", sql, nil)
+			return err
+		})
 		switch {
 		case err == nil:
 		case replication.CauseOf(err).Transient():

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/replication"
@@ -57,7 +58,7 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 	// From here on, the stop signal leaves time to finish the current batch.
 	working, cancel := s.untilStop(ctx)
 	defer cancel()
-	if err := s.exec(working, "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE"); err != nil {
+	if err := s.conn.PgConn().Exec(working, pgsession.BeginSQL(s.conn)).Close(); err != nil {
 		return outcome{}, err
 	}
 	defer func() {
@@ -125,7 +126,9 @@ func (s *session) untilStop(ctx context.Context) (context.Context, context.Cance
 
 // pendingShards returns the shards of the oldest pending rows, and the number of these rows.
 func (s *session) pendingShards(ctx context.Context, t *table) (found []int64, pending int, err error) {
-	rows, err := s.query(ctx, t.shardsSQL, numbers(t.held))
+	rows, err := pgsession.Get(ctx, s.conn, func() ([][][]byte, error) {
+		return s.query(ctx, t.shardsSQL, numbers(t.held))
+	})
 	if err != nil {
 		return nil, 0, fmt.Errorf("find pending rows of %s: %w", t.name(), err)
 	}

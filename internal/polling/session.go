@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -104,23 +104,21 @@ func (s *session) open(ctx context.Context) (err error) {
 
 // configure applies the settings that are specific to polling.
 func (s *session) configure(ctx context.Context) error {
-	settings := []string{
+	settings := pgsession.Settings{
 		// A policy that hides rows must cause an error, or their events would never be published.
-		"SET row_security = off",
+		"row_security": "off",
 		// A round waits for Kafka for at most twice publishTimeout. If it is idle for longer, the instance is dead
 		// or frozen, and the server must release its rows.
-		fmt.Sprintf("SET idle_in_transaction_session_timeout = %d", abandonedAfter.Milliseconds()),
-		// Without an index a poll scans the table, and should use only one process for that. JIT compilation would
-		// take longer than scanning a small table.
-		"SET max_parallel_workers_per_gather = 0",
-		"SET jit = off",
+		"idle_in_transaction_session_timeout": fmt.Sprint(abandonedAfter.Milliseconds()),
+		// Without an index a poll scans the table, and should use only one process for that.
+		"max_parallel_workers_per_gather": "0",
 	}
 	if s.conn.PgConn().ParameterStatus("server_encoding") == "SQL_ASCII" {
 		// As in the stream: such a server validates text that it cannot convert. One invalid UTF-8 value would fail
 		// the whole query.
-		settings = append(settings, "SET client_encoding = 'SQL_ASCII'")
+		settings["client_encoding"] = "SQL_ASCII"
 	}
-	if _, err := s.conn.PgConn().Exec(ctx, strings.Join(settings, "; ")).ReadAll(); err != nil {
+	if err := pgsession.Set(ctx, s.conn, settings); err != nil {
 		return fmt.Errorf("set up the connection: %w", err)
 	}
 	return nil

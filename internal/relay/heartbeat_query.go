@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -41,9 +42,7 @@ func (h *heartbeatQuery) run(ctx context.Context) {
 		} else if _, ended := outage.End(); ended {
 			h.log.Info().Msg("source.heartbeat-query works again")
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if _, ok := pgsession.Idle(ctx, h.conn, h.close, tick.C); !ok {
 			return
 		}
 	}

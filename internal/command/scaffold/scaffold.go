@@ -178,6 +178,7 @@ topics:
   # config. New consumers then get every row, and repairs find every key. Events are not compacted.
 %skafka:
   brokers: %s
+  client-id: %q
 %s  # tls: {enabled: true}
   # sasl: {mechanism: scram-sha-512, username: walrelay, password: "${KAFKA_PASSWORD}"}
 `
@@ -200,7 +201,7 @@ func (d Draft) YAML() []byte {
 		compression = "  compression: gzip  # this service supports no other\n"
 	}
 	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, sequence(d.Tables), d.columnsYAML(), entries,
-		d.partitionsYAML(), findTenants(d.tables).routes(), sequence(d.Brokers), compression)
+		d.partitionsYAML(), findTenants(d.tables).routes(), sequence(d.Brokers), "walrelay-"+d.Name, compression)
 }
 
 func sequence(values []string) string {

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -115,9 +116,7 @@ func (k *Keeper) Run(ctx context.Context, source replication.Connector, named []
 			k.outage.End()
 			k.log.Info().Str("slot", k.name).Msg("anchor slot maintenance recovered")
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if _, ok := pgsession.Idle(ctx, k.conn, k.disconnect, tick.C); !ok {
 			return
 		}
 	}
