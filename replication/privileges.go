@@ -47,14 +47,15 @@ func createPublicationSQL(publication string, tables []Table) string {
 		" WITH (publish_via_partition_root = true)"
 }
 
-// PreparePublicationsSQL returns the statements with which a superuser creates the empty managed publications for the
-// connector's role.
+// PreparePublicationsSQL returns the statements with which an administrator creates the empty managed publications for
+// the connector's role. Each creates its publication completely, or leaves an existing one as it is.
 func PreparePublicationsSQL(db Database, o PlanOptions) string {
 	var sql []string
 	for _, t := range []target{{name: o.Publication}, {name: o.Publication + InsertSuffix, insertOnly: true}} {
 		t.generated = db.Version >= 180000
-		sql = append(sql, "CREATE PUBLICATION "+quote(t.name)+" WITH "+t.options(), o.Owner.commentSQL(t.name, ""),
-			"ALTER PUBLICATION "+quote(t.name)+" OWNER TO "+quote(db.Role.Name))
+		sql = append(sql, quoting.SQLDo("BEGIN CREATE PUBLICATION "+quote(t.name)+" WITH "+t.options()+"; "+
+			o.Owner.commentSQL(t.name, "")+"; ALTER PUBLICATION "+quote(t.name)+" OWNER TO "+quote(db.Role.Name)+
+			"; EXCEPTION WHEN duplicate_object THEN RAISE NOTICE '%', SQLERRM; END"))
 	}
 	return strings.Join(sql, ";\n")
 }

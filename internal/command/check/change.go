@@ -22,7 +22,8 @@ func Change(ctx context.Context, running *Options, next Options) error {
 	}
 	var added []error
 	for _, f := range report {
-		if f.Status == Problem && !slices.Contains(known, f) {
+		same := func(k Finding) bool { return k.Status == f.Status && k.Message == f.Message && k.Remedy == f.Remedy }
+		if f.Status == Problem && !slices.ContainsFunc(known, same) {
 			added = append(added, errors.New(strings.TrimSuffix(f.Message+"; "+f.Remedy, "; ")))
 		}
 	}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
@@ -30,15 +32,8 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		return
 	}
 	defer func() { _ = d.conn.Close(ctx) }() // nothing was written
-	if _, err := d.conn.Exec(ctx, "SET statement_timeout = '30s'; SET lock_timeout = '5s'"); d.failed(err) {
+	if d.failed(pgsession.Set(ctx, d.conn, pgsession.Settings{"statement_timeout": "30s", "lock_timeout": "5s"})) {
 		return
-	}
-	if d.o.Primary != nil {
-		if primary, err := d.o.Primary(ctx); err != nil {
-			d.failed(fmt.Errorf("source.primary-dsn: %w", err))
-		} else {
-			_ = primary.Close(ctx) // it was not used
-		}
 	}
 	d.facts, err = d.o.Start.Facts(ctx, d.conn, store)
 	db := d.facts.Database
@@ -46,6 +41,8 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		return
 	}
 	d.add(OK, "PostgreSQL %d.%d, database %s, role %s", db.Version/10000, db.Version%10000, db.Name, db.Role.Name)
+	d.failed(d.checkConnections(ctx, d.conn, "source.dsn"))
+	d.failed(d.checkPrimary(ctx))
 	if !d.o.Polling {
 		if err == nil {
 			d.add(OK, "wal_level is %s, and a replication connection works without a pooler in between", db.WALLevel)
@@ -55,6 +52,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		}
 		d.checkRelease()
 		d.failed(d.checkCapacity(ctx))
+		d.failed(d.checkCatchUp(ctx))
 		d.failed(d.checkRetention(ctx))
 		d.failed(d.checkSynchronous(ctx))
 		d.failed(d.checkReplica(ctx))
@@ -63,6 +61,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	d.area = areaTables
 	d.checkTables(ctx)
 	d.failed(d.checkNewTables(ctx))
+	d.failed(d.noteOwners(ctx))
 	if len(d.preview.Tables)+len(d.preview.NotSelected) == 0 {
 		return
 	}
@@ -71,6 +70,18 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	if d.summary, err = d.summarize(ctx); !d.failed(err) {
 		d.summary.Columns = columns
 	}
+}
+
+func (d *database) checkPrimary(ctx context.Context) error {
+	if d.o.Primary == nil {
+		return nil
+	}
+	conn, err := d.o.Primary(ctx)
+	if err != nil {
+		return fmt.Errorf("source.primary-dsn: %w", err)
+	}
+	defer func() { _ = conn.Close(ctx) }() // nothing was written
+	return d.checkConnections(ctx, conn, "source.primary-dsn")
 }
 
 func (d *database) checkRelease() {
@@ -171,7 +182,7 @@ func (f *Finding) fixBySetting(setting string) {
 // service is a managed PostgreSQL service, on which ALTER SYSTEM is not allowed.
 type service struct {
 	name    string
-	setting string // exists only there
+	sign    string // a setting or a role that exists only there
 	logical string // how to enable logical decoding
 	warning string
 }
@@ -184,15 +195,22 @@ var services = []service{
 		"up to PostgreSQL 16, a failover loses the slot unless pg_failover_slots is enabled"},
 	{"Neon", "neon.timeline_id", "enable logical replication in the project's settings",
 		"inactive slots are dropped after about 40 hours, and restoring a branch drops all slots"},
+	{"Supabase", "supabase_admin", "set the parameter wal_level = logical", ""},
+	{"Crunchy Bridge", "crunchy_superuser", "set the parameter wal_level = logical", ""},
 }
+
+// neonSlotAge is a little less than the age at which Neon drops a slot, because it needs 10,000 snapshot files.
+const neonSlotAge = 40 * time.Hour
 
 // checkSettings checks readiness for a failover, and adapts the fixes found so far to a managed service.
 func (d *database) checkSettings(ctx context.Context) error {
 	var standbys bool
+	var roles []string
 	var settings map[string]string
 	err := d.conn.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary),
-       json_object_agg(name, setting) FROM pg_catalog.pg_settings`).Scan(&standbys, &settings)
+       ARRAY(SELECT rolname::text FROM pg_catalog.pg_roles),
+       json_object_agg(name, setting) FROM pg_catalog.pg_settings`).Scan(&standbys, &roles, &settings)
 	if err != nil {
 		return fmt.Errorf("read settings: %w", err)
 	}
@@ -203,7 +221,7 @@ SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_slots WHERE slot_type = 'ph
 	}
 	d.checkFeedback(settings)
 	for _, s := range services {
-		if _, found := settings[s.setting]; found {
+		if _, found := settings[s.sign]; found || slices.Contains(roles, s.sign) {
 			d.adapt(s)
 			break
 		}
@@ -233,9 +251,13 @@ func (d *database) adapt(s service) {
 		case isSetting:
 			setting, _, _ = strings.Cut(strings.TrimSuffix(setting, thenReload), ";")
 			f.Fix, f.Remedy = "", s.name+": "+where+"set the parameter "+setting
-		case strings.HasSuffix(f.Fix, " REPLICATION") && strings.HasPrefix(s.setting, "rds."):
+		case strings.HasSuffix(f.Fix, " REPLICATION") && strings.HasPrefix(s.sign, "rds."):
 			f.Fix, f.Remedy = "GRANT rds_replication TO "+replication.SQLName(d.facts.Database.Role.Name), ""
 		}
+	}
+	if s.name == "Neon" && d.o.Anchor.Enabled() && d.o.Anchor.Time > neonSlotAge {
+		d.add(Warning, "Neon drops a slot that is about 42 hours behind, so the anchor slot cannot keep "+
+			"replay.retain-time: %s", d.o.Anchor.Time).Remedy = "lower replay.retain-time to 36h"
 	}
 	if s.warning != "" {
 		d.add(Warning, "%s: %s", s.name, s.warning)

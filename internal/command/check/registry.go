@@ -21,6 +21,9 @@ func checkRegistry(ctx context.Context, o Options) []Finding {
 		s.add(Problem, "%v", err)
 	} else {
 		s.add(OK, "the schema registry answers")
+		if err := o.Registry.CheckReading(ctx); err != nil {
+			s.add(Warning, "repairs, verify and tail cannot decode records: %v", err)
+		}
 	}
 	return s.found
 }

@@ -38,6 +38,7 @@ type Finding struct {
 	Fix     string `json:"fix,omitempty"`
 	Restart bool   `json:"restart,omitempty"` // the remedy needs a restart of PostgreSQL
 
+	owners  string // the roles whose rights the fixes of tables need, as a list of SQL literals
 	missing *missingTopic
 	table   tableFix // Fix, if it is for a table that is set aside
 	// subject is the table, topic or column, if the same finding can concern many. kind is equal for such findings. If it
@@ -47,6 +48,14 @@ type Finding struct {
 	multiline bool
 	// scripted is set for a warning whose Fix is harmless, so that the script runs it.
 	scripted bool
+}
+
+// runs reports whether a script runs f.Fix.
+func (f Finding) runs() bool {
+	if f.Fix == "" {
+		return false
+	}
+	return f.Status == Problem || f.scripted
 }
 
 // Report lists the findings. Those that need a restart of PostgreSQL come first.

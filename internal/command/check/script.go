@@ -10,7 +10,8 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/survey"
 )
 
-const sqlHeader = `-- PostgreSQL: review, then run in the source database as a superuser, with psql -v ON_ERROR_STOP=1
+const sqlHeader = `-- PostgreSQL: review, then run in the source database with psql -v ON_ERROR_STOP=1
+-- Run it as a superuser, or as the administrator that a managed service gives you.
 -- Do not run it as one transaction (psql -1), which would keep every lock until the end.
 -- If it stops, print it again: the new script has only what is left.
 `
@@ -22,7 +23,8 @@ const retryProcedure = `
 -- tries again after a second, up to 60 times. It exists only in this session.
 CREATE OR REPLACE PROCEDURE pg_temp.retry(VARIADIC statements text[]) LANGUAGE plpgsql AS $$ ` +
 	`DECLARE s text; BEGIN FOR attempt IN 1..60 LOOP ` +
-	`BEGIN FOREACH s IN ARRAY statements LOOP EXECUTE s; END LOOP; RETURN; ` +
+	`BEGIN FOREACH s IN ARRAY statements LOOP ` +
+	`BEGIN EXECUTE s; EXCEPTION WHEN duplicate_object THEN RAISE NOTICE 'done before: %', s; END; END LOOP; RETURN; ` +
 	`EXCEPTION WHEN lock_not_available OR deadlock_detected THEN ` +
 	`IF attempt = 1 THEN RAISE NOTICE 'waiting for a lock: %', s; END IF; PERFORM pg_catalog.pg_sleep(1); END; ` +
 	`END LOOP; RAISE 'the table stayed locked: %', s USING ERRCODE = 'lock_not_available', ` +
@@ -94,7 +96,7 @@ func (r Report) SQLScript() string {
 		}
 		lines[f.table.lock] += f.table.call
 	}
-	script := general.script("-- ", ";\n")
+	script := r.membershipScript() + general.script("-- ", ";\n")
 	if text := lines[survey.NoLock]; text != "" {
 		script += lockSections[survey.NoLock] + text
 	}
@@ -141,8 +143,7 @@ func (r Report) script(comment, end string) string {
 		}
 		for _, f := range group {
 			text := ""
-			runs := f.Status == Problem || f.scripted
-			if remedy := cmp.Or(f.Remedy, f.Fix); runs && f.Fix != "" {
+			if remedy := cmp.Or(f.Remedy, f.Fix); f.runs() {
 				text = f.Fix + end
 			} else if remedy != "" {
 				text = prefixLines(comment, "by hand: "+remedy)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -16,7 +17,10 @@ func (d *database) checkTables(ctx context.Context) {
 	d.preview = p
 	d.failed(err)
 	o, f := d.o.Survey, d.facts
-	if f.Managed && !f.PublicationFound && !f.SlotFound &&
+	if f.Managed {
+		d.failed(d.checkPublicationOwners(ctx))
+	}
+	if d.lacksPublications() &&
 		slices.ContainsFunc(p.Tables, func(t replication.Table) bool { return !t.Owned }) {
 		// The fixes of those tables add them to the publications.
 		found := d.add(Problem, "role %s does not own all tables, so it cannot publish them", f.Database.Role.Name)
@@ -93,7 +97,7 @@ const (
 
 // sampleRows measures the largest rows. Only a table with TOAST data can have a large one.
 func (d *database) sampleRows(ctx context.Context) error {
-	if _, err := d.conn.Exec(ctx, "SET statement_timeout = '3s'"); err != nil {
+	if err := pgsession.Set(ctx, d.conn, pgsession.Settings{"statement_timeout": "3s"}); err != nil {
 		return fmt.Errorf("sample row sizes: %w", err)
 	}
 	d.rowSizes = map[uint32]int{}
@@ -101,7 +105,7 @@ func (d *database) sampleRows(ctx context.Context) error {
 	deadline := time.Now().Add(sampleTime)
 	for i, t := range d.preview.Tables {
 		d.o.OnProgress("sampling row sizes", i, len(d.preview.Tables))
-		if time.Now().After(deadline) || d.sampleTable(ctx, t) != nil {
+		if time.Now().After(deadline) || pgsession.Do(ctx, d.conn, func() error { return d.sampleTable(ctx, t) }) != nil {
 			skipped = append(skipped, t.String())
 		}
 	}

@@ -85,17 +85,25 @@ func (k *cluster) describe(ctx context.Context, names []string) (map[string]topi
 		}
 		topics[*m.Topic] = t
 	}
-	// Errors of these two requests leave the settings unknown. Catalog.Check and Store.CheckTopic report them.
+	// Errors of these requests leave the settings unknown. Catalog.Check and Store.CheckTopic report them.
 	configs, _ := admin.DescribeTopicConfigs(ctx, readable...)
 	for _, r := range configs {
 		for _, c := range r.Configs {
 			topics[r.Name].config[c.Key] = c.MaybeValue()
 		}
 	}
-	tried, _ := admin.ValidateCreateTopics(ctx, 1, -1, nil, missing...)
+	tried, _ := admin.ValidateCreateTopics(ctx, kafka.NoPartitions, -1, nil, missing...)
+	var defaults *kadm.CreateTopicResponse
 	for _, name := range missing {
 		t, r, spec := topics[name], tried[name], k.o.Topics.For(name)
 		t.creatable = !errors.Is(r.Err, kerr.TopicAuthorizationFailed)
+		if t.creatable {
+			if defaults == nil { // only once, because it costs a partition of the quota
+				passed, _ := admin.ValidateCreateTopics(ctx, 1, -1, nil, name)
+				defaults = new(passed[name])
+			}
+			r = *defaults
+		}
 		t.partitions = int(spec.Partitions)
 		t.replicas = int(cmp.Or(max(spec.ReplicationFactor, 0), r.ReplicationFactor))
 		for key, c := range r.Configs {
@@ -146,7 +154,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 	tables, shared := k.tableTopics(p)
 	unreadable, expiring := []string{}, map[string][]string{}
 	alike, example := map[string][]string{}, map[string]topic{} // by description
-	done := 0
+	done, all, catalog := 0, map[string]topic{}, kafka.NewTopics(k.client)
 	for chunk := range slices.Chunk(names, 250) {
 		k.o.OnProgress("checking the topics", done, len(names))
 		done += len(chunk)
@@ -154,7 +162,8 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 		if k.failed(err) {
 			return
 		}
-		rejected, err := kafka.NewTopics(k.client).Check(ctx, chunk, k.o.Topics)
+		maps.Copy(all, topics)
+		rejected, err := catalog.Check(ctx, chunk, k.o.Topics)
 		if k.failed(err) {
 			return
 		}
@@ -164,6 +173,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 				continue
 			}
 			k.checkSize(name, t, sizes[name])
+			k.checkAsConfigured(name, t, tables[name])
 			if tables[name] && t.needs(false, kmsg.ACLOperationRead) != nil {
 				unreadable = append(unreadable, name)
 			}
@@ -183,6 +193,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 	k.reportUnreadable(unreadable, shared)
 	k.reportRetention(expiring)
 	k.checkTemplatedTopics(ctx, sizes)
+	k.adaptToServerless(all)
 }
 
 func displayName(topic string) string { return strings.Replace(topic, probeSuffix, "*", 1) }

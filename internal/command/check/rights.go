@@ -1,0 +1,130 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// checkPublicationOwners finds the managed publications that the role may not alter.
+func (d *database) checkPublicationOwners(ctx context.Context) error {
+	var owners map[string]string
+	err := d.conn.QueryRow(ctx, `
+SELECT json_object_agg(pubname, pg_catalog.pg_get_userbyid(pubowner)) FROM pg_catalog.pg_publication
+ WHERE NOT puballtables AND NOT pg_catalog.pg_has_role(pubowner, 'USAGE')`).Scan(&owners)
+	if err != nil {
+		return fmt.Errorf("read the roles that own publications: %w", err)
+	}
+	db := d.facts.Database
+	role, claims := replication.SQLName(db.Role.Name), d.facts.Claims.Trust(d.facts.Checkpoint, db)
+	for _, name := range d.o.ManagedNames() {
+		claim, _ := claims.Find(name)
+		ours := claim.Owner == claims.Self || slices.Contains(claims.Known, name)
+		if owners[name] == "" || !ours { // the start refuses a publication of somebody else
+			continue
+		}
+		f := d.add(Problem, "publication %s belongs to role %s, so walrelay cannot remove a table that loses its key, "+
+			"and the application's UPDATE of that table would keep failing", name, owners[name])
+		if !db.Role.Create { // without it, only a superuser can make the role an owner
+			f.Fix = "GRANT CREATE ON DATABASE " + replication.SQLName(db.Name) + " TO " + role + ";\n"
+		}
+		f.Fix += "ALTER PUBLICATION " + replication.SQLName(name) + " OWNER TO " + role
+	}
+	return nil
+}
+
+// lacksPublications reports whether a first start would have to create a managed publication.
+func (d *database) lacksPublications() bool {
+	if !d.facts.Managed || d.facts.SlotFound {
+		return false
+	}
+	return slices.ContainsFunc(d.o.ManagedNames(), func(name string) bool {
+		_, found := d.facts.Claims.Find(name)
+		return !found
+	})
+}
+
+// noteOwners records in the fixes whose rights they need. A superuser has them all.
+func (d *database) noteOwners(ctx context.Context) error {
+	var tables []uint32
+	for _, t := range d.preview.Tables {
+		tables = append(tables, t.OID)
+	}
+	var owners []string
+	err := d.conn.QueryRow(ctx, `
+SELECT ARRAY(SELECT DISTINCT r.rolname::text
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+  JOIN pg_catalog.pg_roles r ON r.oid IN (c.relowner, n.nspowner)
+ WHERE c.oid = ANY ($1) AND NOT r.rolsuper AND r.oid >= 16384)`, tables).Scan(&owners)
+	if err != nil {
+		return fmt.Errorf("read the roles that own the tables: %w", err)
+	}
+	if role := d.facts.Database.Role; d.facts.Managed && !role.Superuser {
+		owners = append(owners, role.Name) // of the publications
+	}
+	for i, owner := range owners {
+		owners[i] = sqlLiteral(owner)
+	}
+	slices.Sort(owners)
+	literals := strings.Join(slices.Compact(owners), ", ")
+	for i, f := range d.found {
+		if f.Area == areaTables || strings.HasPrefix(f.Fix, "CREATE PUBLICATION") {
+			d.found[i].owners = literals
+		}
+	}
+	return nil
+}
+
+const membershipComment = `
+-- Only their owners may change tables and publications. Unless you are a superuser, this makes you a member of them.
+-- On Amazon RDS, revoke that before you grant rds_iam to such a role, or your own password stops working.
+`
+
+// membershipSQL takes the list of roles. If a GRANT is denied, the statements that need it fail by themselves.
+const membershipSQL = `DECLARE r name; iam oid := pg_catalog.to_regrole('rds_iam'); ` +
+	`switch text := CASE WHEN pg_catalog.current_setting('server_version_num')::int < 160000 THEN 'MEMBER' ELSE 'SET' END; ` +
+	`BEGIN FOREACH r IN ARRAY ARRAY[%s] LOOP ` +
+	`CONTINUE WHEN pg_catalog.pg_has_role(r, 'USAGE') AND pg_catalog.pg_has_role(r, switch); ` +
+	`IF pg_catalog.pg_has_role(r, iam, 'USAGE') AND NOT pg_catalog.pg_has_role(iam, 'USAGE') THEN ` +
+	`RAISE 'as a member of %% you could log in only with IAM', r ` +
+	`USING HINT = 'Run this script as an administrator who has the role rds_iam.'; END IF; ` +
+	`BEGIN EXECUTE pg_catalog.format('GRANT %%I TO CURRENT_USER', r); ` +
+	`EXCEPTION WHEN insufficient_privilege OR invalid_grant_operation THEN ` +
+	`RAISE WARNING 'cannot become a member of %%: %%', r, SQLERRM; END; END LOOP; END`
+
+// membershipScript returns the start of the SQL script, which gives its user the rights for the rest.
+func (r Report) membershipScript() string {
+	i := slices.IndexFunc(r, func(f Finding) bool { return f.runs() && f.owners != "" })
+	if i < 0 {
+		return ""
+	}
+	return membershipComment + quoting.SQLDo(fmt.Sprintf(membershipSQL, r[i].owners)) + ";\n"
+}
+
+// checkCatchUp finds a role that may not read a backlog through copies of the slot.
+func (d *database) checkCatchUp(ctx context.Context) error {
+	db := d.facts.Database
+	if d.o.CatchUpReaders == 0 || db.InRecovery {
+		return nil
+	}
+	if allowed, err := catchup.Allowed(ctx, d.conn); allowed || err != nil {
+		return err
+	}
+	role := replication.SQLName(db.Role.Name)
+	f := d.add(Warning, "a backlog is read more slowly, because role %s may not set temp_file_limit", db.Role.Name)
+	// The script leaves this to the reader, because it also limits an application that shares the role.
+	f.Remedy = "ALTER ROLE " + role + " SET temp_file_limit = '" + catchup.FileLimit() + "'; " +
+		"if the service does not allow that, set source.catch-up.readers: 0"
+	if db.Version >= 150000 {
+		grant := "GRANT SET ON PARAMETER temp_file_limit TO " + role
+		f.Remedy, f.scripted = grant+", or "+f.Remedy, true
+		f.Fix = quoting.SQLDo("BEGIN " + grant + "; EXCEPTION WHEN insufficient_privilege THEN " +
+			"RAISE NOTICE 'skipped, and not required: %', SQLERRM; END")
+	}
+	return nil
+}
