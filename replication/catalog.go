@@ -81,9 +81,9 @@ SELECT d.datname::text,
        current_setting('wal_level'),
        pg_is_in_recovery(),
        CASE WHEN pg_is_in_recovery() THEN (SELECT timeline_id FROM pg_control_checkpoint())
-            ELSE ('x' || substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int END,
+            ELSE ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int END,
        (CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0')
-         ELSE pg_current_wal_insert_lsn() END)::text,
+         ELSE ` + catalogsql.WALEnd + ` END)::text,
        current_setting('wal_block_size')::int,
        pg_size_bytes(current_setting('wal_segment_size')),
        current_setting('max_replication_slots')::int,
@@ -368,7 +368,7 @@ func TextResults(ctx context.Context, conn *pgx.Conn, queries ...string) ([][][]
 	return rows, nil
 }
 
-// WALEndQuery selects the current end of the WAL or, on a standby, the replay position.
+// WALEndQuery selects the insert position of the WAL or, on a standby, the replay position.
 const WALEndQuery = `SELECT (CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0')
        ELSE pg_current_wal_insert_lsn() END)::text`
 

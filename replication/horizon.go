@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -39,6 +40,9 @@ func (t RunningTransaction) String() string {
 	if t.State != "" && t.PID != 0 {
 		s += ", " + t.State
 	}
+	if t.PID == 0 {
+		s += "; it has no session, so end it in that database with COMMIT PREPARED or ROLLBACK PREPARED"
+	}
 	return s + ")"
 }
 
@@ -48,6 +52,11 @@ const shownTransactions = 100
 // running lists the transactions that have an xid, including prepared ones, oldest first. It omits pid and marks
 // the transaction that pid waits for. backend_xid is visible to every role, unlike state and xact_start.
 func running(ctx context.Context, conn *pgx.Conn, pid uint32) ([]RunningTransaction, error) {
+	return runningIn(ctx, conn, pid, true)
+}
+
+// runningIn is running. Unless cluster is set, it omits the transactions of other databases.
+func runningIn(ctx context.Context, conn *pgx.Conn, pid uint32, cluster bool) ([]RunningTransaction, error) {
 	rows := catalogsql.Query(ctx, conn, `
 WITH waits AS (
   SELECT l.transactionid AS xid FROM pg_catalog.pg_locks l
@@ -62,8 +71,9 @@ SELECT t.pid, t.gid, t.xid, t.since, t.state, t.usename, t.datname,
         UNION ALL
         SELECT 0, p.gid, p.transaction, p.prepared, 'prepared', p.owner::text, p.database::text
           FROM pg_catalog.pg_prepared_xacts p) t
+ WHERE $3 OR t.datname IN ('', pg_catalog.current_database()::text)
  ORDER BY pg_catalog.age(t.xid) DESC
- LIMIT $2`, int32(pid), shownTransactions)
+ LIMIT $2`, int32(pid), shownTransactions, cluster)
 	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (t RunningTransaction, err error) {
 		var xid uint32
 		var near checkpoint.XID
@@ -115,35 +125,55 @@ func RunningBound(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 	return widen(uint32(age)+first, near), nil
 }
 
-// HorizonReached reports whether all transactions below bound have ended, including prepared ones and those of
-// other databases. If so, it returns the horizon: an LSN after which no change is decoded with the old catalog.
-// Otherwise waiting lists the transactions. Callers poll.
+// HorizonReached reports whether all transactions of this database below bound have ended, including prepared ones. If
+// so, it returns the horizon: an LSN after which no change is decoded with the old catalog. Otherwise waiting lists the
+// transactions. Callers poll, outside any transaction. For other databases, see snapshot/DESIGN.md.
 func HorizonReached(
 	ctx context.Context, conn *pgx.Conn, bound checkpoint.XID,
 ) (horizon checkpoint.LSN, reached bool, waiting []RunningTransaction, err error) {
-	var xmin checkpoint.XID
-	var block, segment uint64
-	// The statement's snapshot is taken before the functions run, so the LSN is read after it. A transaction leaves
-	// the snapshot's list only after its commit record is in the WAL.
-	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text, pg_current_wal_insert_lsn()::text,
-       current_setting('wal_block_size')::int, pg_size_bytes(current_setting('wal_segment_size'))`).
-		Scan(scanXID(&xmin), scanLSN(&horizon), &block, &segment)
+	h, err := readHorizon(ctx, conn, "pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())")
 	if err != nil {
-		return 0, false, nil, fmt.Errorf("read horizon: %w", err)
+		return 0, false, nil, err
 	}
-	if xmin < bound {
-		all, err := running(ctx, conn, 0)
-		if err != nil {
+	if h.xmin >= bound {
+		return h.end, true, nil, nil
+	}
+	// PREPARE TRANSACTION moves a transaction from one view to the other. One list may miss it, but the next has it.
+	for range 2 {
+		if waiting, err = runningIn(ctx, conn, 0, false); err != nil {
 			return 0, false, nil, err
 		}
-		for _, t := range all {
-			if t.XID < bound {
-				waiting = append(waiting, t)
-			}
+		waiting = slices.DeleteFunc(waiting, func(t RunningTransaction) bool { return t.XID >= bound })
+		if len(waiting) > 0 {
+			return 0, false, waiting, nil
 		}
-		return 0, false, waiting, nil
 	}
-	return RecordEnd(horizon, block, segment), true, nil, nil
+	// A service may hide sessions. So each transaction that the snapshot lists must be shown in another database.
+	if h, err = readHorizon(ctx, conn, catalogsql.DatabaseXmin); err != nil || h.xmin < min(bound, h.xmax) {
+		return 0, false, nil, err
+	}
+	return h.end, true, nil, nil
+}
+
+// horizonReading is a snapshot, and an LSN after every commit that it sees.
+type horizonReading struct {
+	xmin, xmax checkpoint.XID
+	end        checkpoint.LSN
+}
+
+// readHorizon takes a snapshot, with the given expression for its xmin. The statement's snapshot is taken before the
+// functions run, and a transaction leaves the snapshot's list only after its commit record is in the WAL.
+func readHorizon(ctx context.Context, conn *pgx.Conn, xmin string) (h horizonReading, err error) {
+	var block, segment uint64
+	err = conn.QueryRow(ctx, `SELECT `+xmin+`::text, pg_snapshot_xmax(pg_current_snapshot())::text,
+       `+catalogsql.WALEnd+`::text,
+       current_setting('wal_block_size')::int, pg_size_bytes(current_setting('wal_segment_size'))`).
+		Scan(scanXID(&h.xmin), scanXID(&h.xmax), scanLSN(&h.end), &block, &segment)
+	if err != nil {
+		return h, fmt.Errorf("read horizon: %w", err)
+	}
+	h.end = RecordEnd(h.end, block, segment)
+	return h, nil
 }
 
 // scanLSN and scanXID return destinations for Scan, for a column with the text form.

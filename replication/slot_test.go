@@ -247,7 +247,7 @@ func TestTerminateHolder(t *testing.T) {
 	})
 }
 
-func TestHorizonWaitsForEveryTransaction(t *testing.T) {
+func TestHorizonWaitsForEveryTransactionOfItsDatabase(t *testing.T) {
 	onServers(t, func(t *testing.T, s server) {
 		conn := mustConnect(t, s.dsn)
 		pid, gid, end := openTransactions(t, s)
@@ -259,7 +259,7 @@ func TestHorizonWaitsForEveryTransaction(t *testing.T) {
 		mustExec(t, later, "BEGIN", "SELECT pg_current_xact_id()")
 		_, reached, waiting, err := HorizonReached(t.Context(), conn, bound)
 		text := fmt.Sprint(waiting)
-		if err != nil || reached || len(waiting) < 2 || !strings.Contains(text, gid) || !strings.Contains(text, fmt.Sprintf("pid %d (xid", pid)) ||
+		if err != nil || reached || !strings.Contains(text, "ROLLBACK PREPARED") || !strings.Contains(text, gid) || strings.Contains(text, fmt.Sprintf("pid %d (xid", pid)) ||
 			strings.Contains(text, fmt.Sprintf("pid %d (xid", later.PgConn().PID())) {
 			t.Errorf("reached %v, waiting for %s, %v", reached, text, err)
 		}

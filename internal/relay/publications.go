@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture"
@@ -164,7 +165,7 @@ func syncPublications(
 ) (replication.Changes, error) {
 	var text string
 	if err := conn.QueryRow(ctx, `SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN '0/0'
- ELSE pg_catalog.pg_current_wal_insert_lsn()::text END`).Scan(&text); err != nil {
+ ELSE `+catalogsql.WALEnd+`::text END`).Scan(&text); err != nil {
 		return replication.Changes{}, fmt.Errorf("look up the end of the WAL: %w", err)
 	}
 	before, err := checkpoint.ParseLSN(text)

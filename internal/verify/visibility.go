@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -20,7 +21,7 @@ type visibilityBound struct {
 // Running implements Database. A transaction holds the lock on its own id for longer than it counts as running.
 func (d database) Running(ctx context.Context) (end checkpoint.LSN, running []uint32, err error) {
 	var lsn string
-	if err = d.QueryRow(ctx, "SELECT pg_catalog.pg_current_wal_insert_lsn()::text").Scan(&lsn); err == nil {
+	if err = d.QueryRow(ctx, "SELECT "+catalogsql.WALEnd+"::text").Scan(&lsn); err == nil {
 		end, err = checkpoint.ParseLSN(lsn)
 	}
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -69,7 +70,7 @@ func (c *Cache) readTypes(oids []uint32) ([]TypeRow, error) {
 	if err := c.loadCatalogXmin(); err != nil {
 		return nil, err
 	}
-	results, err := c.Query(TypesQueryFor(oids), replication.WALEndQuery)
+	results, err := c.Query(TypesQueryFor(oids), catalogsql.WALEndQuery)
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +173,7 @@ func (c *Cache) Current(lsn checkpoint.LSN) (changed bool, err error) {
 		return false, nil
 	}
 	oids := c.resolver.Composites()
-	results, err := c.Query(replication.WALEndQuery, AlteringQueryFor(oids))
+	results, err := c.Query(catalogsql.WALEndQuery, AlteringQueryFor(oids))
 	if err != nil {
 		return false, fmt.Errorf("refresh composite types: %w", err)
 	}

@@ -1,0 +1,28 @@
+package catalogsql
+
+// WALEnd is an expression for the end of a primary's WAL, which is after every commit that a query sees.
+//
+// That is the insert position, because an asynchronous commit is visible before it is written. But Aurora is reported to
+// return positions of another log from some functions, while its write position is that of the slots. So the insert
+// position counts only if it is shortly after the write position, which is read first. PostgreSQL itself is ahead by at
+// most its WAL buffers and the records that are being inserted, which stays far below 64 GiB. Aurora gets 64 MiB.
+const WALEnd = `(SELECT CASE WHEN inserted - written BETWEEN 0 AND
+           CASE WHEN pg_catalog.to_regproc('aurora_version') IS NULL THEN 68719476736 ELSE 67108864 END
+         THEN inserted ELSE written END
+    FROM (SELECT written, pg_catalog.pg_current_wal_insert_lsn() AS inserted
+            FROM pg_catalog.pg_current_wal_lsn() AS written OFFSET 0) AS wal)`
+
+// WALEndQuery selects WALEnd or, on a standby, the replay position.
+const WALEndQuery = `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery()
+       THEN coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0') ELSE ` + WALEnd + ` END)::text`
+
+// DatabaseXmin is an expression for the xmin of the statement's snapshot on a primary, without the transactions that
+// are shown to belong to another database. Every lower xid of this database has ended.
+const DatabaseXmin = `(SELECT coalesce(min(x::text::int8),
+           pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8)
+    FROM pg_catalog.pg_snapshot_xip(pg_catalog.pg_current_snapshot()) AS x
+   WHERE x::pg_catalog.xid <> ALL (ARRAY(
+           SELECT backend_xid FROM pg_catalog.pg_stat_activity
+            WHERE backend_xid IS NOT NULL AND datname <> pg_catalog.current_database()
+           UNION ALL
+           SELECT transaction FROM pg_catalog.pg_prepared_xacts WHERE database <> pg_catalog.current_database())))`
