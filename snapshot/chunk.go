@@ -49,7 +49,7 @@ const (
 	OrderPlan OrderKind = iota + 1
 	// OrderRange reads the keys in (After, To] in order, until Rows or Bytes is reached.
 	OrderRange
-	// OrderKeys reads the rows of Keys.
+	// OrderKeys reads the rows of Keys, in any order. An order of a Merger stops when Bytes is reached.
 	OrderKeys
 	// OrderWhole reads the table in one transaction and returns several Chunks. The first has no rows and is sent
 	// as soon as the MVCC snapshot is known. The others are limited by Rows and Bytes, and the final one has Last
@@ -74,7 +74,7 @@ type Order struct {
 	// Pages, if not nil, replaces After and To: the rows are read in physical order.
 	Pages  *checkpoint.PageRange
 	Pieces int  // for OrderPlan: how many ranges are wanted
-	End    bool // for OrderPlan: asks for the greatest key
+	End    bool // for OrderPlan and OrderRange: asks for the greatest key
 
 	Rows  int
 	Bytes int64
@@ -95,14 +95,22 @@ type Order struct {
 	span      *span
 	floor     MVCC
 	cancelled atomic.Bool
-	early     bool   // see earlyRereads
-	order     string // for OrderPlan: Options.Order, if it may choose physical order
+	rereads   []*reread                         // of Keys
+	omits     func(*replication.Relation) []int // see Options.Omits
+	order     string                            // for OrderPlan: Options.Order, if it may choose physical order
 
-	needs checkpoint.LSN // private to the reader: what a replica must have replayed
+	needs   checkpoint.LSN        // what a replica must have replayed; if 0, the reader sets it
+	failure atomic.Pointer[error] // why the reader retries
+	// See xmin.go.
+	asksXmin     bool
+	databaseXmin checkpoint.XID
 }
 
 // Cancelled reports whether the result is no longer needed. The reader may stop, but must still return a Chunk.
 func (o *Order) Cancelled() bool { return o.cancelled.Load() }
+
+// stopsAtBytes reports whether the order's query is cut at Bytes. Only a Merger asks again for the keys that are left.
+func (o *Order) stopsAtBytes() bool { return o.Kind == OrderRange || o.rereads != nil }
 
 // Chunk is the result of an Order.
 type Chunk struct {
@@ -134,10 +142,11 @@ type Chunk struct {
 	// leaf cannot be read in physical order. The chunk has no rows.
 	Pages *checkpoint.PageRange
 
-	Rows   Rows
-	Xmins  []checkpoint.XID // by row, if requested
-	Passed []bool           // likewise
-	places []uint64         // by row, for Order.Pages
+	Rows    Rows
+	Xmins   []checkpoint.XID // by row, if requested
+	Passed  []bool           // likewise
+	places  []uint64         // by row, for Order.Pages
+	omitted []int            // the columns that are null because they were not fetched
 	// Unbroken means that the table's inserts and updates have been published continuously since Order.Since, and
 	// that it was not altered or rewritten.
 	Unbroken bool

@@ -23,7 +23,8 @@ func (m *Merger) Suspend(oid uint32, now time.Time) bool {
 	m.discardReads(t)
 	m.endPause(t, now)
 	m.active = slices.DeleteFunc(m.active, func(q *table) bool { return q == t })
-	t.probed = false
+	t.probed, t.pauses = false, pauses{}
+	t.relistAll()
 	if t.opened {
 		t.restartWhole()
 	}
@@ -35,7 +36,7 @@ func (m *Merger) Suspend(oid uint32, now time.Time) bool {
 // every transaction that has passed.
 func (t *table) restartWhole() {
 	t.opened, t.rowsEmitted, t.holdAll, t.emitBefore = false, false, false, false
-	t.truncateDue, t.rows = true, 0
+	t.truncateDue, t.rows, t.headway = true, 0, headway{}
 	if t.behind() { // it catches up with them
 		return
 	}

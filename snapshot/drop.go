@@ -8,17 +8,27 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// chunk is a Chunk in memory, with the set of its dropped rows.
+// rowState is what the passed changes have made of a chunk's row.
+type rowState uint8
+
+const (
+	rowCurrent  rowState = iota
+	rowOutdated          // by a change without a record: it is emitted, but completes no change
+	rowDropped           // the stream has sent a newer one
+	rowOwed              // superseded, but consumers may lack its values: its key is listed in its place
+)
+
+// chunk is a Chunk in memory, with the states of its rows.
 type chunk struct {
 	*Chunk
 	cursor     int // rows before it are emitted or dropped
 	allDropped bool
-	bits       []uint64 // dropped rows
+	states     []rowState // nil: all are current
 	// identity holds the columns that match changes to rows.
 	identity []int
 
-	// unresolved holds the joined keys of an OrderKeys that need another re-read after this one.
-	unresolved map[string]bool
+	// asked holds the keys of an OrderKeys, with nil for those that the chunk is too old for. It overrules states.
+	asked map[string]*reread
 
 	// slots is an open-addressing hash table from key to row number + 1, built on first use.
 	slots []int32
@@ -33,9 +43,6 @@ var seed = maphash.MakeSeed()
 
 func newChunk(c *Chunk) *chunk {
 	ch := &chunk{Chunk: c, identity: c.Shape.Key}
-	if c.Order.Kind == OrderKeys {
-		ch.unresolved = map[string]bool{}
-	}
 	if names := c.Order.Table.Identity; names != nil {
 		ch.identity = columnsOf(c.Shape.Relation, names)
 	}
@@ -44,8 +51,43 @@ func newChunk(c *Chunk) *chunk {
 
 func (c *chunk) dropAll() { c.allDropped = true }
 
-func (c *chunk) dropped(i int) bool {
-	return c.allDropped || len(c.bits) > 0 && c.bits[i>>6]&(1<<(i&63)) != 0
+func (c *chunk) state(i int) rowState {
+	switch {
+	case c.allDropped:
+		return rowDropped
+	case c.states == nil:
+		return rowCurrent
+	}
+	return c.states[i]
+}
+
+func (c *chunk) setState(i int, s rowState) {
+	if c.states == nil {
+		c.states = make([]rowState, c.Rows.Len())
+	}
+	c.states[i] = s
+}
+
+// supersede applies a change that the chunk does not see. The order of the calls does not matter.
+func (c *chunk) supersede(e passedChange) {
+	state := rowDropped
+	switch {
+	case e.skipped:
+		state = rowOutdated
+	case e.incomplete && e.old == e.key && c.Order.Pages == nil: // otherwise it is a move, which lists its key itself
+		state = rowOwed
+	}
+	c.raise(e.old, state)
+	if e.key != e.old {
+		c.raise(e.key, state)
+	}
+}
+
+// raise gives the row with a joined key at least the state s.
+func (c *chunk) raise(key string, s rowState) {
+	if i := c.lookup(key); i >= 0 {
+		c.setState(i, max(s, c.state(i)))
+	}
 }
 
 // drop drops the row with a joined key, if present.
@@ -55,23 +97,26 @@ func (c *chunk) drop(key string) {
 	}
 }
 
-func (c *chunk) dropRow(i int) {
-	if c.bits == nil {
-		c.bits = make([]uint64, (c.Rows.Len()+63)/64)
-	}
-	c.bits[i>>6] |= 1 << (i & 63)
-}
+func (c *chunk) dropRow(i int) { c.setState(i, rowDropped) }
 
 // has reports whether the row with a joined key was read, even if it was dropped since.
 func (c *chunk) has(key string) bool { return c.lookup(key) >= 0 }
 
-// find returns the row with a joined key, or -1 if it is absent, emitted or dropped.
-func (c *chunk) find(key string) int {
+// current returns the row with a joined key as of the passed changes, or nil if it is absent, emitted or superseded.
+// The row is valid until the chunk is used again.
+func (c *chunk) current(key string) replication.Tuple {
 	i := c.lookup(key)
-	if i < c.cursor || c.dropped(i) {
-		return -1
+	if i < c.cursor {
+		return nil
 	}
-	return i
+	c.tuple = c.Rows.Tuple(i, c.tuple)
+	switch r, asked := c.asked[key]; {
+	case asked && c.answers(r):
+		r.apply(c.tuple, c.Snapshot)
+	case asked, c.state(i) != rowCurrent:
+		return nil
+	}
+	return c.tuple
 }
 
 func (c *chunk) lookup(key string) int {
@@ -116,10 +161,10 @@ func (c *chunk) appendKey(dst []byte, i int) []byte {
 	return appendKey(dst, c.tuple, nil, c.identity)
 }
 
-// identityOf returns the values of the identity columns of row i.
-func (c *chunk) identityOf(i int) []string {
+// joinedKey returns the joined identity columns of row i.
+func (c *chunk) joinedKey(i int) string {
 	c.buf = c.appendKey(c.buf[:0], i)
-	return splitKey(string(c.buf), len(c.identity))
+	return string(c.buf)
 }
 
 // keyOf is the key of row i.
@@ -132,34 +177,22 @@ func (c *chunk) keyOf(i int) []string {
 	return key
 }
 
-// fill copies a change's missing columns from the row that it supersedes. The values point into the chunk.
-func (c *chunk) fill(ch *replication.Change, row int) {
-	filled := false
-	for i := range ch.New {
-		if ch.New[i].Kind != replication.ValueUnchanged {
-			continue
-		}
-		if !filled {
-			c.mapColumns(ch.Relation)
-			c.tuple = c.Rows.Tuple(row, c.tuple)
-			filled = true
-		}
-		if at := c.mapped[i]; at >= 0 {
-			ch.New[i] = c.tuple[at]
-		}
-	}
-}
-
-// mapColumns maps the columns of a change's relation to the chunk's, which may differ after DDL.
-func (c *chunk) mapColumns(rel *replication.Relation) {
+// mapColumns maps the columns of a change's relation to the chunk's, which may differ after DDL. A column that
+// the chunk lacks, or has not fetched, gets -1.
+func (c *chunk) mapColumns(rel *replication.Relation) []int {
 	if c.relation == rel {
-		return
+		return c.mapped
 	}
 	c.relation, c.mapped = rel, c.mapped[:0]
 	for _, column := range rel.Columns {
 		same := func(own replication.Column) bool { return own.Name == column.Name && own.TypeOID == column.TypeOID }
-		c.mapped = append(c.mapped, slices.IndexFunc(c.Shape.Relation.Columns, same))
+		at := slices.IndexFunc(c.Shape.Relation.Columns, same)
+		if slices.Contains(c.omitted, at) {
+			at = -1
+		}
+		c.mapped = append(c.mapped, at)
 	}
+	return c.mapped
 }
 
 // appendKey appends the joined key: a unique encoding of the key columns. Unchanged values are taken from old.

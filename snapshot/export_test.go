@@ -16,3 +16,21 @@ func (o *Order) Needs(end checkpoint.LSN) checkpoint.LSN { return o.replayTo(end
 
 // CommittedBefore returns the Snapshot of a replica's chunk.
 var CommittedBefore = committedBefore
+
+// Kept returns the bytes of the values that are kept with listed keys, and the tracked changes and transactions.
+func (m *Merger) Kept() (values, changes int) {
+	for _, t := range m.queue {
+		for r := range t.again.all() {
+			for _, v := range r.values {
+				values += laterValueSize + len(v.Text)
+			}
+		}
+		for _, p := range t.passed {
+			changes += 1 + len(p.changes)
+		}
+	}
+	return values, changes
+}
+
+// StopsAtBytes reports whether a reader ends the order's chunk at Order.Bytes.
+func (o *Order) StopsAtBytes() bool { return o.stopsAtBytes() }

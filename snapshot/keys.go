@@ -40,7 +40,7 @@ func (t *table) unknown() bool { return t.onlyKeys != nil && t.onlyKeys.State ==
 // plannedKeys is planned for ReadKeys. It gives up if the table has another key by now.
 func (t *table) plannedKeys(c *Chunk) {
 	if c.Shape.Whole || !slices.Equal(c.Shape.names(), t.def.Key) {
-		t.rereadKeys = nil
+		t.again.clear()
 	}
 	t.key, t.shape, t.state = t.def.Key, c.Shape.Relation, checkpoint.TableReading
 }

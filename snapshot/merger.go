@@ -26,8 +26,8 @@ type Options struct {
 	// Delivered is the position at the restart. The changes resent up to there rebuild the record of passed
 	// changes. Nothing is read until they have passed.
 	Delivered checkpoint.Position
-	// MaxPassed limits the tracked changes per table, and the tracked transactions in total. 0 means
-	// DefaultMaxPassed.
+	// MaxPassed limits the tracked changes of the tables that are being read, and the tracked transactions. A change with
+	// a long key counts as several. 0 means DefaultMaxPassed.
 	MaxPassed int
 	// MaxAgain limits the keys of a table that wait for a re-read. Beyond it, the whole table is re-read. 0 means
 	// DefaultMaxAgain.
@@ -45,6 +45,9 @@ type Options struct {
 	Skips func(c *replication.Change) bool
 	// MaySkip, if not nil, reports whether Skips can be true for an update of a table.
 	MaySkip func(Table) bool
+	// Omits, if not nil, returns the indexes of the columns that no record has. They are not fetched, and a change
+	// without them is complete. The readers call it too, from their own goroutines.
+	Omits func(*replication.Relation) []int
 	// FirstRows, if not nil, returns the SQL condition that limits a snapshot without a request, or "".
 	FirstRows func(Table) string
 	// Discover, if not nil, is called once for each table that appears in the stream without having been added. It
@@ -73,7 +76,7 @@ type Row struct {
 	Relation *replication.Relation
 	Tuple    replication.Tuple // valid until the next call of Next
 	Time     time.Time
-	Xmin     checkpoint.XID // of the MVCC snapshot that the row was read under
+	Xmin     checkpoint.XID // the row's MVCC snapshot sees every lower xid of its database
 	Truncate bool
 	Outbox   bool
 	// Restarts is set on a truncate if the read may have emitted rows before, and starts over.
@@ -83,9 +86,6 @@ type Row struct {
 // ErrReadInterrupted means that the connection was lost while a table was being read whole. The rows read so far
 // are invalid. The caller must end the session, and the next one reads the table from the beginning.
 var ErrReadInterrupted = errors.New("the connection was lost while reading a table in a single transaction")
-
-// pauseTimeout is how long the stream may pause for a read that must see all passed changes.
-const pauseTimeout = time.Second
 
 // Merger merges chunks into the stream. It is pure: it has no I/O, clock or goroutine. A change has "passed" once
 // it was given to Change.
@@ -133,18 +133,19 @@ type Merger struct {
 	unseen   []passedAt // transactions that changed a queued table and that latest does not see
 	overflow passedAt   // summary of those beyond MaxPassed: the largest xid and the first position
 
-	failed    error     // why the Merger cannot continue
-	clock     time.Time // the latest time passed in
-	pause     *pause
-	nextPause time.Time // the earliest time of the next pause
-	recycled  []*Chunk
-	row       Row
-	tuple     replication.Tuple
-	scratch   []byte
+	failed     error     // why the Merger cannot continue
+	clock      time.Time // the latest time passed in
+	advancedAt time.Time // when a read last made progress
+	pause      *pause
+	nextPause  time.Time // the earliest time of the next pause
+	recycled   []*Chunk
+	row        Row
+	tuple      replication.Tuple
+	scratch    []byte
 }
 
-// DefaultMaxPassed changes take about 50 MB. The limit is only reached while no snapshots arrive, because the
-// primary is unreachable.
+// DefaultMaxPassed changes take about 50 MB. The limit is reached while the primary is unreachable, or if a replica
+// lags by that many.
 const DefaultMaxPassed = 500_000
 
 // DefaultMaxAgain limits the keys to re-read that the checkpoint holds for a table.
@@ -285,6 +286,9 @@ func (m *Merger) Begin(xid checkpoint.XID, before checkpoint.LSN) {
 // delivered reports whether the change was delivered before the restart.
 func (m *Merger) delivered(c *replication.Change) bool {
 	d := m.o.Delivered
+	if c.Txn == nil {
+		return false
+	}
 	return d.HasTransaction(c.Txn.CommitLSN) || c.Seq < d.Skip(c.Txn.CommitLSN)
 }
 
@@ -321,6 +325,8 @@ func (m *Merger) Change(c *replication.Change) Verdict {
 	if m.txn = m.xid; m.o.Replica {
 		m.txn = checkpoint.XID(c.Txn.CommitLSN)
 	}
+	t.changes++
+	t.newest, t.again.completed = max(t.newest, m.txn), nil
 	if t.truncateDue && len(t.chunks) > 0 && !t.chunks[0].Snapshot.Sees(m.txn) {
 		t.firstOutdated = true
 	}
@@ -453,6 +459,7 @@ func (m *Merger) Arrived(c *Chunk, now time.Time) error {
 		m.Remove(o.Table.OID)
 		return nil
 	}
+	t.databaseXmin = max(t.databaseXmin, o.databaseXmin)
 	if m.o.Replica {
 		if later(c.Snapshot, t.replayed) {
 			t.replayed = c.Snapshot
@@ -474,7 +481,11 @@ func (m *Merger) Arrived(c *Chunk, now time.Time) error {
 	}
 	switch o.Kind {
 	case OrderPlan:
-		t.planned(c)
+		if t.whole {
+			t.rehearsed(c, now)
+		} else {
+			t.planned(c)
+		}
 		m.recycle(c)
 	case OrderRange, OrderKeys:
 		t.arrived(c, now)
@@ -521,6 +532,7 @@ func (m *Merger) Next() (*Row, bool) {
 			i--
 		}
 	}
+	m.takeTurns()
 	return nil, false
 }
 

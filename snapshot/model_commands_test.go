@@ -12,7 +12,7 @@ import (
 
 // command does one command of a script:
 //
-//	options ROWS READERS [PASSED [AGAIN]] of the Merger
+//	options ROWS READERS [PASSED [AGAIN [BYTES]]] of the Merger
 //	physical                      tables are read by pages
 //	replica                       tables are read on a replica
 //	replay [N] · rewind N         it replays N records that matter; it restarts, N of them back
@@ -72,6 +72,7 @@ func (s *sim) setUp(word string, args []string) (bool, error) {
 	case "options":
 		o := &s.options
 		o.ChunkRows, o.Readers, o.MaxPassed, o.MaxAgain = number(args[0], 2), number(args[1], 1), number(args[2], 0), number(args[3], 0)
+		o.ChunkBytes = int64(number(args[4], 1<<20))
 	case "physical":
 		if s.started {
 			return true, errNotNow

@@ -59,7 +59,7 @@ func (w *world) readPages(c *snapshot.Chunk, t *modelTable, rows []*version) {
 		if v.leaf() != found.Leaf || v.place < o.Pages.From || v.place >= o.Pages.To || o.Where == oddRows && v.stamp%2 == 0 {
 			continue
 		}
-		if c.Rows.Len() == o.Rows {
+		if isFull(c) {
 			c.Last = false
 			break
 		}

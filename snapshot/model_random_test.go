@@ -64,7 +64,8 @@ func (g *generator) setUp() error {
 	// One in four remembers hardly anything.
 	passed := max(0, g.r.IntN(16)-12)
 	again := []int{0, 0, 0, 1, 2, 3, 19, 19}[g.r.IntN(8)] // 19: keys are re-read early, and fit
-	if err := g.do("options %d %d %d %d", 1+g.r.IntN(4), 1+g.r.IntN(3), passed, again); err != nil {
+	bytes := []int{1, 30, 200, 1 << 20}[g.r.IntN(4)]
+	if err := g.do("options %d %d %d %d %d", 1+g.r.IntN(4), 1+g.r.IntN(3), passed, again, bytes); err != nil {
 		return err
 	}
 	if epoch := g.r.IntN(4); epoch < 2 {

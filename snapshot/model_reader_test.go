@@ -52,14 +52,14 @@ func (w *world) read(r *modelRead, now time.Time, race int) bool {
 	first.Unbroken = !t.rewritten && !t.insert && !t.joined
 	first.Rows.Reset(len(t.columns))
 	rows := w.visible(t)
+	if o.End && len(rows) > 0 {
+		first.End = strings.Split(rows[len(rows)-1].key, "/")
+	}
 	switch o.Kind {
 	case snapshot.OrderPlan:
 		if w.physical && !t.outbox {
 			first.Pages = &checkpoint.PageRange{}
 			break
-		}
-		if o.End && len(rows) > 0 {
-			first.End = strings.Split(rows[len(rows)-1].key, "/")
 		}
 		for i := 1; i < o.Pieces; i++ {
 			if at := i * len(rows) / o.Pieces; at > 0 {
@@ -71,6 +71,10 @@ func (w *world) read(r *modelRead, now time.Time, race int) bool {
 	case snapshot.OrderKeys:
 		for _, v := range rows {
 			if slices.ContainsFunc(o.Keys, func(k []string) bool { return strings.Join(k, "/") == v.key }) {
+				if o.StopsAtBytes() && int64(first.Rows.Bytes()) >= o.Bytes {
+					first.Last = false
+					break
+				}
 				w.give(first, v)
 			}
 		}
@@ -87,7 +91,7 @@ func (w *world) read(r *modelRead, now time.Time, race int) bool {
 			if o.Where == oddRows && v.stamp%2 == 0 {
 				continue
 			}
-			if first.Rows.Len() == o.Rows {
+			if isFull(first) {
 				first.Last = false
 				break
 			}
@@ -100,7 +104,7 @@ func (w *world) read(r *modelRead, now time.Time, race int) bool {
 			piece := *first
 			piece.Rows = snapshot.Rows{}
 			piece.Rows.Reset(len(t.columns))
-			for ; len(rows) > 0 && piece.Rows.Len() < o.Rows; rows = rows[1:] {
+			for ; len(rows) > 0 && !isFull(&piece); rows = rows[1:] {
 				w.give(&piece, rows[0])
 			}
 			piece.Last = len(rows) == 0
@@ -111,6 +115,10 @@ func (w *world) read(r *modelRead, now time.Time, race int) bool {
 		}
 	}
 	return true
+}
+
+func isFull(c *snapshot.Chunk) bool {
+	return c.Rows.Len() == c.Order.Rows || int64(c.Rows.Bytes()) >= c.Order.Bytes
 }
 
 // give adds a row to a chunk.

@@ -17,7 +17,7 @@ type replica struct {
 // image is the database after a WAL record that matters to a reader.
 type image struct {
 	start, end checkpoint.LSN
-	xmax       checkpoint.XID
+	xmin, xmax checkpoint.XID
 	tables     map[*modelTable]*modelTable
 }
 
@@ -50,6 +50,12 @@ func (w *world) ship(x *modelTxn) {
 			}
 		}
 		i.tables[t] = &copied
+	}
+	i.xmin = i.xmax
+	for _, x := range w.open {
+		if x.commit == 0 {
+			i.xmin = min(i.xmin, x.xid)
+		}
 	}
 	w.replica.images = append(w.replica.images, i)
 }
@@ -94,7 +100,7 @@ func (w *world) readReplica(c *snapshot.Chunk, t *modelTable, race int) (*modelT
 		after = r.images[r.at].start
 	}
 	c.Snapshot, c.LSN = snapshot.CommittedBefore(before), min(after+1, w.flushed)
-	c.SetOwn(snapshot.MVCC{Xmin: w.first, Xmax: seen.xmax})
+	c.SetOwn(snapshot.MVCC{Xmin: seen.xmin, Xmax: seen.xmax})
 	return seen.tables[t], true
 }
 

@@ -153,7 +153,8 @@ func (s *sim) settle() error {
 	}
 	// Without a retry time, a truncate or outbox rows older than the slot must be emitted first.
 	paused, wake := s.m.Paused(s.now)
-	if paused && !wake.IsZero() && wake.Sub(s.now) > time.Second {
+	keyless := slices.ContainsFunc(s.w.tables, func(t *modelTable) bool { return t.whole })
+	if paused && !wake.IsZero() && !keyless {
 		return fmt.Errorf("the stream is to stand still for another %v", wake.Sub(s.now))
 	}
 	if paused && !wake.IsZero() && !wake.After(s.now) {

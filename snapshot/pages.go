@@ -65,7 +65,11 @@ func (t *table) openFile(s *span, found checkpoint.PageRange) {
 	switch asked := *s.pages; {
 	case found.Leaf != 0 && found.File == 0:
 		t.readByKey()
+	case asked.File != 0 && found.Leaf == asked.Leaf && t.rewritten == asked.Leaf: // key order outlasts any rewrite
+		t.readByKey()
+		t.startsOver(causeRewritten)
 	case asked.File != 0: // rewritten, emptied, or no longer a partition
+		t.rewritten = asked.Leaf
 		t.m.discardReads(t)
 		t.ranges = slices.DeleteFunc(t.ranges, func(r *span) bool {
 			return r.pages != nil && r.pages.File != 0 && r.pages.Leaf == asked.Leaf
@@ -89,29 +93,18 @@ func (t *table) readByKey() {
 // displaced handles a change without a record, which may have moved its row to a page that is not read any more.
 func (t *table) displaced(key string) {
 	if t.readsPages() && t.state == checkpoint.TableReading {
-		t.addReread(splitKey(key, len(t.identity())))
+		t.addReread(key, false)
 	}
 }
 
-// earlyRereads returns an order for keys while pages are left, or nil. In physical order they are too many to wait
-// for the end. The stream does not pause: a key that has changed again goes to the back of the list.
-func (t *table) earlyRereads(now time.Time) *Order {
-	const share = 20 // of MaxAgain
-	if !t.readsPages() || t.truncateDue || len(t.rereadKeys) <= t.m.o.MaxAgain/share || now.Before(t.retryAt) ||
-		t.behind() || slices.ContainsFunc(t.orders, func(o *Order) bool { return o.early }) ||
-		slices.ContainsFunc(t.chunks, func(ch *chunk) bool { return ch.Order.early }) {
-		return nil
-	}
-	o := t.rereadOrder()
-	o.early = true
-	return o
-}
-
-// distinguish gives a chunk a millisecond of its own. Pages and a re-read may have the same row, and equal records at
+// distinguish gives a chunk a millisecond of its own. A range and a re-read may have the same row, and equal records at
 // one position would look like a duplicate.
 func (t *table) distinguish(c *Chunk) {
-	if next := t.chunkTime.Add(time.Millisecond); c.Time.Before(next) {
+	t.mayRepeat = t.mayRepeat || c.Order.Pages != nil || c.Order.Kind == OrderKeys
+	if next := t.chunkTime.Add(time.Millisecond); t.mayRepeat && c.Time.Before(next) {
 		c.Time = next
 	}
-	t.chunkTime = c.Time
+	if c.Time.After(t.chunkTime) {
+		t.chunkTime = c.Time
+	}
 }

@@ -21,19 +21,28 @@ func (w *reader) plan(o *Order, d *description) error {
 			return w.classify(err, o, d.table.ref(), true)
 		}
 	}
-	if o.End && !d.shape.Whole && len(d.keys) > 0 {
-		results, err := w.simple(d.endSQL())
-		if err != nil {
-			return w.classify(err, o, d.table.ref(), false)
-		}
-		for _, row := range results[0].Rows {
-			c.End = texts(row)
-		}
+	if err := w.readEnd(c, d); err != nil {
+		return err
 	}
 	if err := w.commit(); err != nil {
 		return err
 	}
 	w.send(c)
+	return nil
+}
+
+// readEnd sets c.End, if the order asks for it.
+func (w *reader) readEnd(c *Chunk, d *description) error {
+	if !c.Order.End || d.shape.Whole || len(d.keys) == 0 {
+		return nil
+	}
+	results, err := w.simple(d.endSQL())
+	if err != nil {
+		return w.classify(err, c.Order, d.table.ref(), false)
+	}
+	for _, row := range results[0].Rows {
+		c.End = texts(row)
+	}
 	return nil
 }
 

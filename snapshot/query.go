@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -144,8 +145,12 @@ func (d *description) selectSQL(o *Order, condition, tail string) string {
 	if o.Test != "" {
 		list = append(list, "("+o.Test+"\n) IS TRUE")
 	}
-	for _, c := range d.shape.Relation.Columns {
-		list = append(list, quote(c.Name))
+	for i, c := range d.shape.Relation.Columns {
+		if slices.Contains(d.omitted, i) {
+			list = append(list, "NULL")
+		} else {
+			list = append(list, quote(c.Name))
+		}
 	}
 	return "SELECT " + strings.Join(list, ", ") + " FROM " + from +
 		where(condition, d.filter, o.Table.Where, o.Where) + tail

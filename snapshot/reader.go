@@ -137,7 +137,9 @@ func (w *reader) attempt(o *Order) error {
 		return err
 	}
 	w.wire.sink = nil
-	if err != nil {
+	if isUnfitServer(err) {
+		w.disconnect() // the address may lead to a better server next time
+	} else if err != nil {
 		w.rollback()
 	}
 	return err
@@ -161,6 +163,9 @@ func (w *reader) simple(sql string) ([]*pgconn.Result, error) {
 }
 
 func (w *reader) execute(o *Order) error {
+	if err := w.readXmin(o); err != nil {
+		return err
+	}
 	if err := w.awaitReplay(o); err != nil {
 		return err
 	}
@@ -192,6 +197,10 @@ func (w *reader) execute(o *Order) error {
 		return nil
 	}
 	w.r.cacheShape(d)
+	if o.omits != nil {
+		d.omitted = slices.DeleteFunc(slices.Clone(o.omits(d.shape.Relation)),
+			func(i int) bool { return slices.Contains(d.shape.Key, i) })
+	}
 	d.unbroken = !o.Since.IsZero() && unbroken(d.history, o.Since, d.snapshot.Xmax)
 	d.xmin = o.Xmin && (o.Since.IsZero() || d.unbroken)
 	switch o.Kind {
@@ -314,7 +323,7 @@ func (w *reader) commit() error {
 // chunk returns a Chunk without rows.
 func (d *description) chunk(o *Order) *Chunk {
 	c := &Chunk{Order: o, Snapshot: d.snapshot, own: d.snapshot, LSN: d.lsn, Time: d.time, Shape: d.shape,
-		Unbroken: d.unbroken}
+		Unbroken: d.unbroken, omitted: d.omitted}
 	if d.replayed > 0 {
 		c.Snapshot = committedBefore(d.replayed)
 	}
@@ -324,6 +333,9 @@ func (d *description) chunk(o *Order) *Chunk {
 // rows executes an OrderRange or OrderKeys.
 func (w *reader) rows(o *Order, d *description) error {
 	c := d.chunk(o)
+	if err := w.readEnd(c, d); err != nil {
+		return err
+	}
 	columns := d.keys
 	if o.Kind == OrderKeys {
 		columns = d.identity
@@ -334,14 +346,15 @@ func (w *reader) rows(o *Order, d *description) error {
 	switch {
 	case !matchesKey(columns, o.Key):
 	case o.Kind == OrderKeys:
+		limit = len(o.Keys)
 		sql = d.selectSQL(o, oneOf(columns, o.Keys), "")
 	case o.Pages != nil:
-		limit = w.r.rowLimit(o)
+		limit = int(w.r.shrunk(o, int64(w.r.rowLimit(o))))
 		if sql, err = w.pagesSQL(c, d, limit); err != nil {
 			return w.classify(err, o, d.table.ref(), true)
 		}
 	default:
-		limit = w.r.rowLimit(o)
+		limit = int(w.r.shrunk(o, int64(w.r.rowLimit(o))))
 		sql = d.rangeSQL(o, limit)
 	}
 	if sql == "" { // the key or the file has changed, so return no rows
@@ -352,18 +365,25 @@ func (w *reader) rows(o *Order, d *description) error {
 	}
 	s := &sink{columns: len(d.shape.Relation.Columns), xmin: d.xmin, next: d.snapshot.Xmax, test: o.Test != "",
 		ctid: o.Pages != nil}
-	if o.Kind == OrderRange {
-		s.limit, s.full = o.Bytes, func() error { return w.cut(s, limit) }
+	if o.stopsAtBytes() {
+		s.limit, s.full = w.r.shrunk(o, o.Bytes), func() error { return w.cut(s, limit) }
 	}
 	rows := w.r.getRows(s.columns)
 	s.rows = &rows
-	if err := w.query(sql+"; COMMIT", s); err != nil {
+	err = w.query(sql+"; COMMIT", s)
+	w.r.recordOutcome(o, err)
+	if err != nil {
 		w.r.putRows(rows, o.Bytes)
 		return w.classify(err, o, d.table.ref(), true)
 	}
-	w.r.recordRowSize(o, &rows)
 	c.Rows, c.Xmins, c.Passed, c.places = rows, s.xmins, s.passed, s.places
-	c.Last = o.Kind == OrderKeys || !s.cut && (limit <= 0 || rows.Len() < limit)
+	c.Last = !s.cut
+	if o.Kind == OrderRange {
+		w.r.recordRowSize(o, &rows)
+		if limit > 0 && rows.Len() >= limit {
+			c.Last = false
+		}
+	}
 	return w.sendFlushed(c)
 }
 
@@ -405,7 +425,7 @@ func (w *reader) query(sql string, s *sink) error {
 	return err
 }
 
-// cut cancels a range query at its byte limit. The chunk ends at the current row, and later rows are discarded. The
+// cut cancels a query at its byte limit. The chunk ends at the current row, and later rows are discarded. The
 // cancel request completes before the query returns, so it cannot hit the next statement.
 func (w *reader) cut(s *sink, limit int) error {
 	s.done = true

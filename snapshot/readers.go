@@ -22,6 +22,8 @@ const (
 	keptArenas = 3
 	// ordersPerReader is how many orders may be queued per reader before Do blocks.
 	ordersPerReader = 16
+	// A failed query halves the table's chunks, at most maxHalvings times. chunksPerHalving good ones undo that.
+	maxHalvings, chunksPerHalving = 16, 16
 )
 
 // ReaderOptions of Readers.
@@ -52,14 +54,15 @@ type Readers struct {
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu     sync.Mutex // guards what follows
-	free   []Rows
-	shapes map[uint32]*replication.Relation
-	refs   map[uint32]tableRef
-	sizes  map[uint32]float64 // bytes per row in previous chunks
-	locked map[uint32]connect.LogLimiter
-	failed map[*reader]bool // those that retry an order
-	down   string           // the kind of outage that has been logged
+	mu       sync.Mutex // guards what follows
+	free     []Rows
+	shapes   map[uint32]*replication.Relation
+	refs     map[uint32]tableRef
+	sizes    map[uint32]float64 // bytes per row in previous chunks
+	setbacks map[uint32]int     // see recordOutcome
+	locked   map[uint32]connect.LogLimiter
+	failed   map[*reader]bool // those that retry an order
+	down     string           // the kind of outage that has been logged
 }
 
 // NewReaders starts o.N readers, which connect on demand. They stop when ctx ends. The caller must call Close.
@@ -69,7 +72,7 @@ func NewReaders(ctx context.Context, o ReaderOptions) *Readers {
 	r := &Readers{
 		o: o, done: ctx.Done(), stop: stop, orders: make(chan *Order, n*ordersPerReader), chunks: make(chan *Chunk, n),
 		shapes: map[uint32]*replication.Relation{}, refs: map[uint32]tableRef{}, sizes: map[uint32]float64{},
-		locked: map[uint32]connect.LogLimiter{}, failed: map[*reader]bool{},
+		locked: map[uint32]connect.LogLimiter{}, failed: map[*reader]bool{}, setbacks: map[uint32]int{},
 	}
 	for range n {
 		r.wg.Add(1)
@@ -172,11 +175,12 @@ func (w *reader) executeWithRetry(o *Order) {
 			w.send(&Chunk{Order: o, Err: fatal.err})
 			return
 		case errors.Is(err, errMoved), errors.Is(err, errStop):
-		case used && w.conn == nil:
+		case used && w.conn == nil && !isUnfitServer(err):
 			// An idle connection may have been closed long ago. That is not an outage.
 		default:
 			w.r.logFailure(err, o)
 			w.setFailure(err)
+			o.failure.Store(&err)
 		}
 		if w.headSent {
 			w.send(&Chunk{Order: o, Broken: true})
@@ -233,6 +237,17 @@ func (r *Readers) logFailure(err error, o *Order) {
 	}
 	r.down = kind
 	r.o.Logger.Warn().Err(err).Str("table", o.Table.String()).Msg("snapshot read failed; retrying")
+}
+
+// describeFailure returns the cause of a stall for the error of an order that is retried.
+func describeFailure(err error) string {
+	switch {
+	case replication.IsLocked(err):
+		return "the table is locked; end the transaction that has its AccessExclusiveLock in pg_locks"
+	case replication.HasCode(err, replication.CodeSerializationFailure): // a conflict with recovery
+		return "the replica cancels its query; set hot_standby_feedback = on there, or raise max_standby_streaming_delay"
+	}
+	return err.Error()
 }
 
 func (r *Readers) recovered() {
@@ -298,4 +313,25 @@ func (r *Readers) recordRowSize(o *Order, rows *Rows) {
 		size = (before + size) / 2 // increase immediately, decrease gradually
 	}
 	r.sizes[o.Table.OID] = size
+}
+
+// recordOutcome adapts the size of a table's chunks to the result of a query. A replica or a proxy may end every query
+// that takes too long.
+func (r *Readers) recordOutcome(o *Order, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch n := r.setbacks[o.Table.OID]; {
+	case err == nil && n > 0:
+		r.setbacks[o.Table.OID] = n - 1
+	case err != nil && isTransient(err):
+		r.setbacks[o.Table.OID] = min(n+chunksPerHalving, maxHalvings*chunksPerHalving)
+	}
+}
+
+// shrunk returns a limit of an order after the halvings of its table. 0 stands for no limit.
+func (r *Readers) shrunk(o *Order, limit int64) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	halvings := (r.setbacks[o.Table.OID] + chunksPerHalving - 1) / chunksPerHalving
+	return max(limit>>halvings, min(limit, 1))
 }

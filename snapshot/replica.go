@@ -51,11 +51,20 @@ func (m *Merger) maySee(lsn checkpoint.LSN, xmax checkpoint.XID) bool {
 	return m.o.Replica && checkpoint.LSN(m.txn) < lsn && m.xid < xmax
 }
 
+// wholeSees reports whether the snapshot of a whole read certainly sees the open transaction. A replica's xmin settles
+// most doubts: every lower xid had ended.
+func (t *table) wholeSees() bool {
+	return t.snapshot.Sees(t.m.txn) || t.m.maySee(t.upTo, t.own.Xmin)
+}
+
 // settleWhole gives up the snapshot of a whole read if it may see the open transaction. No row has been emitted then,
 // because the stream has not reached upTo, and every change has been dropped.
 func (t *table) settleWhole() {
-	if t.m.maySee(t.upTo, t.xmax) {
+	if t.m.maySee(t.upTo, t.own.Xmax) {
+		// The stream is level with the replica, so the next snapshot follows at once.
+		replayed := committedBefore(checkpoint.LSN(t.m.txn) + 1)
 		t.m.discardReads(t)
+		t.replayed, t.m.nextPause, t.headway.refused = replayed, time.Time{}, true
 		t.opened, t.probed, t.emitBefore = false, false, false
 	} else if t.m.o.Replica {
 		t.upTo = min(t.upTo, checkpoint.LSN(t.m.txn)) // it does not see a later commit either

@@ -47,6 +47,14 @@ const (
 	errScattered replicaState = "is another one for each connection; set snapshot.dsn to one replica, and restart"
 )
 
+// isUnfitServer reports whether snapshot.dsn has led to a server that cannot be read at present.
+func isUnfitServer(err error) bool {
+	if _, fatal := errors.AsType[*fatalError](err); fatal {
+		return false
+	}
+	return errors.As(err, new(replicaState)) || errors.As(err, new(*checkpoint.Refusal))
+}
+
 // VerifyReplica returns an error unless tables can be read on o.Replica once it has caught up. That is a
 // *checkpoint.Refusal if it has another cluster or database than o.Source.
 func VerifyReplica(ctx context.Context, o ReaderOptions) error {

@@ -197,7 +197,7 @@ func awaitsDDL(t *testing.T, s *stand, replica *harness.PG) {
 func TestAnOrderWaitsForTheCommitThatADiscardedChunkLacked(t *testing.T) {
 	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id", Identity: true}}}
 	for name, c := range map[string]struct{ maxPassed, changes int }{
-		"large transaction": {0, maxPassedKeys + 1}, "too many changes": {2, 3},
+		"large transaction": {0, DefaultMaxPassed + 1}, "too many changes": {2, 3},
 	} {
 		m, now := NewMerger(Options{Readers: 1, Replica: true, MaxPassed: c.maxPassed}, 100), time.Unix(1000, 0)
 		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TablePending})

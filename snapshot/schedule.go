@@ -25,6 +25,11 @@ func (m *Merger) chunksInFlight() int {
 // reached.
 func (m *Merger) Order(now time.Time) *Order {
 	m.clock = now
+	for _, t := range m.active {
+		if !now.Before(t.again.retryAt) {
+			t.again.retryAt = time.Time{}
+		}
+	}
 	if len(m.queue) == 0 || len(m.outstanding) >= m.o.Readers || m.resending() {
 		return nil
 	}
@@ -32,7 +37,10 @@ func (m *Merger) Order(now time.Time) *Order {
 	// so they must not count against the limit.
 	backlog := m.backlog()
 	for _, t := range m.active {
-		if o := t.earlyRereads(now); o != nil && !backlog {
+		if backlog || m.chunksInFlight() > 2*m.o.Readers { // one beyond the limit, because all others may wait for it
+			break
+		}
+		if o := t.earlyRereads(now); o != nil {
 			return m.issue(t, o)
 		}
 	}
@@ -51,8 +59,10 @@ func (m *Merger) Order(now time.Time) *Order {
 		if !backlog && len(m.active) >= 2*m.o.Readers {
 			break
 		}
-		if t.state == checkpoint.TableWaiting || t.suspended || backlog && !t.inBacklog() ||
-			slices.Contains(m.active, t) {
+		if backlog && !t.inBacklog() {
+			continue
+		}
+		if !m.mayStart(t) {
 			continue
 		}
 		m.active = append(m.active, t)
@@ -63,6 +73,34 @@ func (m *Merger) Order(now time.Time) *Order {
 	return nil
 }
 
+// takeTurns lets other tables go before one that keeps getting new keys, as rows enter its row filter.
+func (m *Merger) takeTurns() {
+	at := slices.IndexFunc(m.active, func(t *table) bool { return t.again.served })
+	if at < 0 {
+		return
+	}
+	t := m.active[at]
+	t.again.served = false
+	if t.again.listedAt.IsZero() || len(t.ranges)+len(t.orders)+len(t.chunks) > 0 {
+		return
+	}
+	m.active = append(slices.Delete(m.active, at, at+1), t)
+	next := slices.IndexFunc(m.queue, m.mayStart)
+	if next < 0 {
+		return
+	}
+	m.active[len(m.active)-1] = m.queue[next]
+	t.relistAll()
+	t.replayed = MVCC{} // so it tracks nothing meanwhile
+	t.queueRank = m.queue[len(m.queue)-1].queueRank
+	m.queue = append(slices.DeleteFunc(m.queue, func(q *table) bool { return q == t }), t)
+}
+
+// mayStart reports whether a queued table only waits for its turn.
+func (m *Merger) mayStart(t *table) bool {
+	return t.state != checkpoint.TableWaiting && !t.suspended && !slices.Contains(m.active, t)
+}
+
 // issue completes an order of t, and counts it as outstanding.
 func (m *Merger) issue(t *table, o *Order) *Order {
 	m.nextID++
@@ -71,6 +109,10 @@ func (m *Merger) issue(t *table, o *Order) *Order {
 	if o.Kind != OrderKeys || t.def.Outbox { // other keys complete changes that were streamed, wherever their rows are
 		o.Where = t.condition()
 	}
+	if !t.def.Outbox {
+		o.omits = m.o.Omits
+	}
+	o.asksXmin, o.databaseXmin = t.needsXmin(), t.databaseXmin
 	m.outstanding[o.ID] = o
 	t.orders = append(t.orders, o)
 	return o
@@ -102,8 +144,8 @@ func (m *Merger) backlog() bool {
 }
 
 // Paused reports whether the caller must not start another source transaction, because a read must see all passed
-// changes. A pause lasts at most a second, except for an outbox backlog. wake, if not zero, is when to call Paused
-// again.
+// changes. That is the read of an outbox backlog, or the start of a whole read. wake, if not zero, is when to call
+// Paused again.
 func (m *Merger) Paused(now time.Time) (paused bool, wake time.Time) {
 	m.clock = now
 	if m.resending() {
@@ -127,9 +169,9 @@ func (m *Merger) Paused(now time.Time) (paused bool, wake time.Time) {
 		return true, time.Time{} // until the transaction ends or the truncate is emitted
 	case p.began.IsZero():
 		p.began = now
-		return true, now.Add(pauseTimeout)
-	case now.Sub(p.began) < pauseTimeout:
-		return true, p.began.Add(pauseTimeout)
+		return true, now.Add(p.t.pauses.limit())
+	case now.Sub(p.began) < p.t.pauses.limit():
+		return true, p.began.Add(p.t.pauses.limit())
 	default:
 		p.t.pauseFailed(now)
 		m.endPause(p.t, now)
@@ -155,8 +197,13 @@ func (m *Merger) pausedFor(t *table) bool { return m.pause != nil && m.pause.t =
 func (m *Merger) Wake() time.Time {
 	var wake time.Time
 	for _, t := range m.active {
-		if !t.retryAt.IsZero() && (wake.IsZero() || t.retryAt.Before(wake)) {
-			wake = t.retryAt
+		for _, at := range [...]time.Time{t.retryAt, t.again.retryAt} {
+			if at.IsZero() {
+				continue
+			}
+			if wake.IsZero() || at.Before(wake) {
+				wake = at
+			}
 		}
 	}
 	return wake

@@ -25,7 +25,7 @@ import (
 // sent tracks what the stream has sent during a table's first snapshot.
 type sent struct {
 	on     bool                // rows may be skipped
-	partly [][]string          // keys of rows that were not emitted in full; disjoint from rereadKeys
+	partly [][]string          // keys of rows that were not emitted in full; disjoint from table.again
 	keys   map[string]struct{} // partly, joined
 }
 
@@ -63,12 +63,11 @@ func (t *table) sentPartly(key string, columns int) {
 	if _, known := t.sent.keys[key]; known {
 		return
 	}
-	k := splitKey(key, columns)
-	if slices.ContainsFunc(t.rereadKeys, func(a []string) bool { return slices.Equal(a, k) }) {
+	if t.again.byKey[key] != nil {
 		return // it is read in any case
 	}
 	t.markDirty()
-	if len(t.rereadKeys)+len(t.sent.partly) >= t.m.o.MaxAgain/2 {
+	if t.again.len()+len(t.sent.partly) >= t.m.o.MaxAgain/2 {
 		// Too many for the checkpoint. The other half is reserved for keys to re-read, whose overflow would cause a
 		// full re-read.
 		t.sent = sent{}
@@ -78,7 +77,7 @@ func (t *table) sentPartly(key string, columns int) {
 		t.sent.keys = map[string]struct{}{}
 	}
 	t.sent.keys[key] = struct{}{}
-	t.sent.partly = append(t.sent.partly, k)
+	t.sent.partly = append(t.sent.partly, splitKey(key, columns))
 }
 
 // forget removes a key whose row is being read.
@@ -101,14 +100,15 @@ func (m *Merger) NotSent(c *replication.Change) {
 		return
 	}
 	unplanned := t.state != checkpoint.TableDone && t.key == nil && !t.whole && t.mayReadPages()
-	if !t.sent.on && !t.readsPages() && !unplanned {
+	if !t.sent.on && !t.readsPages() && !unplanned && t.again.completed == nil {
 		return
 	}
 	index := t.keyIndex.of(c.Relation, t.identity())
 	if index == nil {
 		return // table.keyMissing turns skipping off
 	}
-	_, key := t.changedKeys(c, index)
+	old, key := t.changedKeys(c, index)
+	t.unsent(c, old, key)
 	t.sentPartly(key, len(index))
 	t.displaced(key)
 	if p := t.passed[m.txn]; unplanned && p != nil && len(p.changes) > 0 && p.changes[len(p.changes)-1].key == key {

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -33,6 +34,7 @@ type description struct {
 	xmin     bool   // read each row's xmin
 	updates  bool   // the stream has all updates
 	leaf     string // the quoted partition whose pages are read, if it is read by its own name
+	omitted  []int  // see Chunk.omitted
 	// identity holds the key columns for an OrderKeys.
 	identity []keyColumn
 }
@@ -49,7 +51,7 @@ type attribute struct {
 // taken before its functions run. A transaction only stops counting as running after its commit record is in the
 // WAL. On a replica the LSN is that of the replay; see reader.bracket.
 func nowSQL(replica bool) string {
-	lsn := "pg_catalog.pg_current_wal_insert_lsn()"
+	lsn := catalogsql.WALEnd
 	if replica {
 		lsn = replayedSQL
 	}

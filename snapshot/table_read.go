@@ -1,7 +1,7 @@
 package snapshot
 
 import (
-	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,6 +18,9 @@ func (t *table) order(now time.Time) *Order {
 	case checkpoint.TablePending, checkpoint.TableReading:
 	default:
 		return nil
+	}
+	if t.pauses.rehearses {
+		return t.rehearsalOrder(now)
 	}
 	if t.behind() {
 		return t.catchUpOrder(now)
@@ -42,8 +45,14 @@ func (t *table) order(now time.Time) *Order {
 		if i > 0 && s.whole() {
 			continue // a full re-read runs alone, after the other ranges
 		}
-		s.ordered = true
+		if !s.begun && s.whole() {
+			t.requireMoves() // this read may replace too many single keys
+		}
+		s.ordered, s.begun = true, true
 		o := &Order{Kind: OrderRange, Key: t.key, After: s.readAfter, To: s.To, span: s}
+		if s.To == nil && s.readAfter != nil { // a read that followed the growing end might never reach it
+			o.To, o.End = s.end, s.end == nil
+		}
 		if s.pages != nil {
 			o.Pages = t.nextPages(i)
 		}
@@ -53,17 +62,10 @@ func (t *table) order(now time.Time) *Order {
 		}
 		return o
 	}
-	if len(t.ranges) == 0 && len(t.rereadKeys) > 0 && t.m.pausedFor(t) && len(t.orders) == 0 && len(t.chunks) == 0 {
-		return t.rereadOrder()
+	if len(t.ranges) == 0 && t.mayReread(now) {
+		return t.rereadOrder(true)
 	}
 	return nil
-}
-
-func (t *table) rereadOrder() *Order {
-	n := min(len(t.rereadKeys), cmp.Or(t.rereadLimit, rereadsPerOrder))
-	o := &Order{Kind: OrderKeys, Key: t.identity(), Keys: slices.Clone(t.rereadKeys[:n])}
-	t.limits(o)
-	return o
 }
 
 func (t *table) limits(o *Order) {
@@ -104,7 +106,8 @@ func (t *table) planned(c *Chunk) {
 	}
 	former := t.identity()
 	t.key, t.shape = c.Shape.names(), c.Shape.Relation
-	if !slices.Equal(former, t.identity()) || len(t.rereadKeys) > 0 && len(t.rereadKeys[0]) != len(former) {
+	otherWidth := func(key []string) bool { return len(key) != len(former) }
+	if !slices.Equal(former, t.identity()) || slices.ContainsFunc(t.again.keys(), otherWidth) {
 		t.forgetKeys() // the key has changed, maybe since the checkpoint
 	}
 	t.ranges = nil
@@ -127,13 +130,21 @@ func (t *table) planned(c *Chunk) {
 }
 
 // rereadMoved schedules re-reads for the rows that were moved without a complete record before the first chunk. It
-// skips those that the plan's snapshot sees, because every chunk is at least as new.
+// skips those that the plan's snapshot sees, because every chunk is at least as new. Chunks must see the changes
+// whose keys are unknown.
 func (t *table) rereadMoved(plan MVCC) {
-	columns := len(t.identity())
-	for x, p := range t.passed {
-		for i := range p.changes {
-			if e := &p.changes[i]; !plan.Sees(x) && (e.moved || t.readsPages() && (e.incomplete || e.skipped)) {
-				t.addReread(splitKey(e.key, columns))
+	t.requireWhere(func(passedChange) bool { return false })
+	for _, x := range slices.Sorted(maps.Keys(t.passed)) {
+		if plan.Sees(x) {
+			continue
+		}
+		for i, e := range t.passed[x].changes {
+			if t.readsPages() {
+				e.moved = e.incomplete || e.skipped
+			}
+			if e.moved {
+				t.passed[x].changes[i].moved = true // for requireMoves
+				t.addReread(e.key, false)
 			}
 		}
 	}
@@ -149,21 +160,20 @@ func (s *Shape) names() []string {
 }
 
 // startOver restarts the table's snapshot because its key changed.
-func (t *table) startOver(now time.Time) {
+func (t *table) startOver() {
 	t.m.discardReads(t)
 	t.key, t.ranges = nil, nil
 	t.forgetKeys()
 	t.state, t.resumed = checkpoint.TablePending, false
 	t.markDirty()
-	t.m.endPause(t, now)
+	t.startsOver(causeKeyChanged)
 }
 
 // forgetKeys gives up what was tracked under a former key. Chunks must then see all that has passed.
 func (t *table) forgetKeys() {
-	t.rereadKeys, t.sent = nil, sent{}
-	for _, p := range t.passed {
-		t.requireVisible(p)
-	}
+	t.again.clear()
+	t.sent = sent{}
+	t.requireAll()
 }
 
 func (t *table) inMemoryOf(s *span) int {
@@ -184,11 +194,15 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 	}
 	if c.Shape.Whole || !slices.Equal(c.Shape.names(), t.key) {
 		t.m.recycle(c)
-		t.startOver(now)
+		t.startOver()
 		return
 	}
-	if t.tooOld(c.Snapshot) {
-		t.retryWith(t.overflow, c, now)
+	required, unknown := t.missing(c.Snapshot)
+	if required == 0 && o.Kind == OrderRange {
+		required = t.await(unknown, c.Snapshot)
+	}
+	if required != 0 {
+		t.retryWith(required, c, now)
 		return
 	}
 	if !o.Since.IsZero() && !c.Unbroken {
@@ -196,39 +210,10 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 		t.markDirty()
 	}
 	ch := newChunk(c)
-	// A read of all keys may replace too many single ones. It can only replace those whose moves it sees.
-	readsAll := o.Kind == OrderRange && o.Pages == nil && o.After == nil && o.To == nil
-	for x, p := range t.passed {
-		if c.Snapshot.Sees(x) {
-			continue
-		}
-		if p.mustBeVisible {
-			t.retryWith(x, c, now)
-			return
-		}
-		t.firstOutdated = t.truncateDue
-		if p.truncated {
-			ch.dropAll()
-		}
-		for _, e := range p.changes {
-			if t.supersede(ch, e); e.moved && readsAll {
-				t.addReread(splitKey(e.key, len(t.identity())))
-			}
-			if o.Kind == OrderKeys { // c does not see the latest change of these keys
-				ch.unresolved[e.key] = true
-				ch.unresolved[e.old] = true
-			}
-		}
-	}
-	t.inserted.dropFrom(ch)
-	if o.Kind == OrderKeys && !o.early && !t.rereadArrived(ch, now) {
-		t.m.recycle(c)
-		return
-	}
-	if o.Pages != nil || !t.chunkTime.IsZero() {
-		t.distinguish(c)
-	}
-	if o.early { // ahead of the pages, or the keys would pile up behind them
+	t.applyPassed(ch, unknown != 0)
+	t.distinguish(c)
+	if o.Kind == OrderKeys { // ahead of the ranges, or the keys would pile up behind them
+		t.rereadArrived(ch, now)
 		t.chunks = slices.Insert(t.chunks, 0, ch)
 		return
 	}
@@ -239,8 +224,44 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 			s.readAfter = ch.keyOf(n - 1)
 		}
 		s.fullyRead = c.Last
+		if o.End {
+			s.end = c.End
+		}
 	}
 	t.chunks = append(t.chunks, ch)
+}
+
+// await returns the transaction for which a range's chunk is read again, or 0. unknown is the newest with unknown keys
+// that s lacks. One wait gets past a single large transaction. If others follow, the chunk is used for its keys.
+func (t *table) await(unknown checkpoint.XID, s MVCC) checkpoint.XID {
+	if unknown == 0 || t.awaited == 0 {
+		t.awaited = unknown
+	}
+	if s.Sees(t.awaited) {
+		return 0
+	}
+	return t.awaited
+}
+
+// applyPassed applies the passed changes that a new chunk does not see. unknown means that some of their keys are.
+func (t *table) applyPassed(ch *chunk, unknown bool) {
+	if unknown {
+		ch.states = slices.Repeat([]rowState{rowOwed}, ch.Rows.Len())
+		t.firstOutdated = t.truncateDue
+	}
+	for x, p := range t.passed {
+		if ch.Snapshot.Sees(x) {
+			continue
+		}
+		t.firstOutdated = t.truncateDue
+		if p.truncated {
+			ch.dropAll()
+		}
+		for _, e := range p.changes {
+			ch.supersede(e)
+		}
+	}
+	t.inserted.dropFrom(ch)
 }
 
 // retryWith discards a chunk that lacks the transaction x. On a replica, later orders wait for x. Their readers then
@@ -262,74 +283,8 @@ func (t *table) discardStale(c *Chunk, now time.Time) {
 		t.orders, t.probed = nil, false
 	}
 	t.retryAt = now.Add(retryAfter)
+	t.headway.refused = true
 	t.m.recycle(c)
-}
-
-// supersede drops the rows that a passed change has superseded.
-func (t *table) supersede(ch *chunk, e passedChange) {
-	if e.skipped {
-		return
-	}
-	old := e.old
-	if old == "" {
-		old = e.key
-	}
-	if e.incomplete && ch.has(e.key) {
-		// The change was emitted without a column that only this row has.
-		t.addReread(splitKey(e.key, len(t.identity())))
-	}
-	ch.drop(old)
-	if e.key != "" && e.key != old {
-		ch.drop(e.key)
-	}
-}
-
-// rereadArrived reports whether a chunk of re-read keys is usable: it must see all passed changes of those keys.
-// Otherwise the keys that it does resolve are requested again on their own, during the same pause.
-func (t *table) rereadArrived(ch *chunk, now time.Time) bool {
-	stuck := func(k []string) bool { return ch.unresolved[joinKey(k)] }
-	asked := ch.Order.Keys
-	if !slices.ContainsFunc(asked, stuck) {
-		t.rereadLimit, t.failures = 0, 0
-		t.m.endPause(t, now)
-		return true
-	}
-	var first, last [][]string
-	for _, k := range t.rereadKeys {
-		if stuck(k) {
-			last = append(last, k)
-		} else {
-			first = append(first, k)
-		}
-	}
-	t.rereadLimit = len(slices.DeleteFunc(slices.Clone(asked), stuck))
-	t.rereadKeys = append(first, last...)
-	if t.rereadLimit == 0 {
-		t.retryAt = now.Add(retryAfter / 4)
-	}
-	return false
-}
-
-// wantsPause reports whether the stream must pause for this table.
-func (t *table) wantsPause(now time.Time) bool {
-	if now.Before(t.retryAt) || t.behind() || t.state != checkpoint.TablePending && t.state != checkpoint.TableReading {
-		return false
-	}
-	if t.whole {
-		return !t.opened && len(t.orders) == 0
-	}
-	return t.key != nil && len(t.ranges) == 0 && len(t.rereadKeys) > 0 && len(t.orders) == 0 && len(t.chunks) == 0
-}
-
-// pauseFailed postpones a read that did not get a recent enough snapshot during the pause.
-func (t *table) pauseFailed(now time.Time) {
-	for _, o := range t.orders {
-		o.cancelled.Store(true)
-	}
-	t.orders = nil
-	t.probed, t.replayed = false, MVCC{} // the stream does not pause again for a replica that is away
-	t.failures++
-	t.retryAt = now.Add(min(pauseAfter<<min(t.failures, 10), maxPauseAfter))
 }
 
 // next sets row to the table's next row to emit, and reports whether there is one.
@@ -340,59 +295,79 @@ func (t *table) next(row *Row) bool {
 		t.markDirty()
 		t.m.endPause(t, t.m.clock)
 		// The truncate erases all earlier changes, so the chunks must contain their effects.
-		for _, p := range t.passed {
-			t.requireVisible(p)
-		}
-		if t.rereadKeys = nil; t.firstOutdated && !t.whole {
+		t.requireAll()
+		t.again.clear()
+		if t.firstOutdated && !t.whole {
 			t.m.discardReads(t)
 		}
 		*row = Row{Table: t.def.OID, Relation: t.shape, Truncate: true, Outbox: t.def.Outbox, Time: t.began}
 		row.Restarts = !t.emitBefore || t.rows > 0
 		return true
 	}
-chunks:
-	for len(t.chunks) > 0 {
-		ready := -1
-		for i, ch := range t.chunks {
-			if t.mayEmit(ch) && (ch.Order.span == nil || ch.first(t.chunks[:i])) {
-				ready = i
-				break
-			}
-		}
-		if ready < 0 {
+	for {
+		at := slices.IndexFunc(t.chunks, t.ready)
+		if at < 0 {
 			return false
 		}
-		ch := t.chunks[ready]
+		ch := t.chunks[at]
 		if s := ch.Order.span; s != nil {
 			s.last = ch
 		}
-		for ch.cursor < ch.Rows.Len() {
-			i := ch.cursor
-			ch.cursor++
-			t.markDirty()
-			if ch.dropped(i) || t.skipSent(ch, i) {
-				continue
-			}
-			if backlog := t.inBacklog(); t.deferRow(ch, i) {
-				if backlog && t.beside {
-					continue chunks // from now on, chunks wait for the stream
-				}
-				continue
-			}
-			if ch.Order.Kind == OrderKeys {
-				key := ch.identityOf(i)
-				t.rereadDone(key)
-				delete(ch.unresolved, joinKey(key))
-			}
-			t.m.tuple = ch.Rows.Tuple(i, t.m.tuple)
+		if ch.cursor == ch.Rows.Len() {
+			t.finishChunk(at)
+		} else if t.takeRow(ch) {
 			t.rows++
 			*row = Row{Table: t.def.OID, Relation: ch.Shape.Relation, Tuple: t.m.tuple, Time: ch.Time,
-				Xmin: cmp.Or(ch.own.Xmin, ch.Snapshot.Xmin), Outbox: t.def.Outbox}
+				Xmin: ch.rowXmin(), Outbox: t.def.Outbox}
 			return true
 		}
-		t.finishChunk(ready)
 	}
-	return false
+}
+
+// ready reports whether the chunk's cursor may advance.
+func (t *table) ready(ch *chunk) bool {
+	if !t.mayEmit(ch) || t.waitsForRoom(ch) {
+		return false
+	}
+	return ch.Order.span == nil || ch.first(t.chunks[:slices.Index(t.chunks, ch)])
+}
+
+// waitsForRoom reports whether a range's next row must be listed, and the list has no room for it.
+func (t *table) waitsForRoom(ch *chunk) bool {
+	return ch.Order.span != nil && ch.cursor < ch.Rows.Len() && ch.state(ch.cursor) == rowOwed && t.crowded()
+}
+
+// takeRow advances the chunk's cursor by one row. If that row is to be emitted, it sets Merger.tuple and returns true.
+func (t *table) takeRow(ch *chunk) bool {
+	i := ch.cursor
+	ch.cursor++
+	t.markDirty()
+	if ch.Order.Kind != OrderKeys {
+		t.stepped()
+		t.headway.covered++
+	} else if r, asked := ch.asked[ch.joinedKey(i)]; asked { // otherwise the key has another spelling, like 1.0 for 1
+		return t.takeReread(ch, i, r)
+	}
+	switch state := ch.state(i); {
+	case state == rowDropped, t.skipSent(ch, i), t.deferRow(ch, i):
+		return false
+	case state == rowOwed:
+		t.addReread(ch.joinedKey(i), true)
+		return false
+	}
+	t.m.tuple = ch.Rows.Tuple(i, t.m.tuple)
+	return true
+}
+
+// takeReread is takeRow for the row of a listed key.
+func (t *table) takeReread(ch *chunk, i int, r *reread) bool {
+	if !ch.answers(r) {
+		return false
+	}
+	t.m.tuple = ch.Rows.Tuple(i, t.m.tuple)
+	r.apply(t.m.tuple, ch.Snapshot)
+	t.rereadDone(r)
+	return true
 }
 
 // deferRow postpones an outbox row that may also be in the stream, and reports whether it did. That is a row
@@ -402,16 +377,11 @@ func (t *table) deferRow(ch *chunk, i int) bool {
 	if !t.def.Outbox || len(ch.Xmins) == 0 || t.beside || t.m.o.SlotSnapshot.Sees(ch.Xmins[i]) {
 		return false
 	}
-	t.rereadKeys, t.rereadSet = append(t.rereadKeys, ch.identityOf(i)), nil
-	if len(t.rereadKeys) >= t.m.o.MaxAgain && !t.beside {
+	t.addReread(ch.joinedKey(i), true)
+	if t.again.len() >= t.m.o.MaxAgain {
 		t.endBacklog()
 	}
 	return true
-}
-
-// rereadDone removes a key from the keys to re-read.
-func (t *table) rereadDone(key []string) {
-	t.rereadKeys = slices.DeleteFunc(t.rereadKeys, func(a []string) bool { return slices.Equal(a, key) })
 }
 
 // endBacklog lets the stream run concurrently with the rest of an outbox table's read.
@@ -445,6 +415,8 @@ func (t *table) finishChunk(i int) {
 	case s != nil:
 		s.advance()
 		s.last = nil
+		t.stepped()
+		t.again.rows, t.again.bytes = 0, 0
 		if ch.Pages != nil {
 			t.openFile(s, *ch.Pages)
 		}
@@ -453,11 +425,7 @@ func (t *table) finishChunk(i int) {
 			t.finishRanges()
 		}
 	case ch.Order.Kind == OrderKeys:
-		for _, k := range ch.Order.Keys { // keys without a row, or whose row was dropped
-			if t.rereadDone(k); ch.unresolved[joinKey(k)] {
-				t.addReread(k)
-			}
-		}
+		t.finishReread(ch)
 	case t.whole && ch.Last:
 		t.rowsEmitted = true
 	}
@@ -469,7 +437,7 @@ func (t *table) finishRanges() {
 	if len(t.ranges) > 0 {
 		return
 	}
-	t.inserted = inserted{} // re-reads by key happen while the stream is paused
+	t.inserted = inserted{} // from here on, an insert takes its key off the list
 	if t.inBacklog() {
 		t.endBacklog()
 	}
@@ -478,13 +446,13 @@ func (t *table) finishRanges() {
 // finished reports whether nothing is left to do.
 func (t *table) finished() bool {
 	return !t.whole && t.state == checkpoint.TableReading && t.key != nil && len(t.ranges) == 0 &&
-		len(t.rereadKeys) == 0 &&
+		t.again.len() == 0 &&
 		len(t.orders) == 0 && len(t.chunks) == 0 && !t.truncateDue
 }
 
 func (t *table) finish() {
 	t.state = checkpoint.TableDone
 	t.markDirty()
-	t.key, t.ranges, t.rereadKeys = nil, nil, nil
+	t.key, t.ranges, t.again = nil, nil, rereading{}
 	t.passed, t.inserted, t.sent, t.request = nil, inserted{}, sent{}, nil
 }

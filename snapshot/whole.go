@@ -32,7 +32,7 @@ func (t *table) gainsKey(rel *replication.Relation) bool {
 
 // wholeChange returns the verdict on a change to a table that is read whole.
 func (t *table) wholeChange(c *replication.Change) Verdict {
-	if t.opened && !t.snapshot.Sees(t.m.txn) {
+	if t.opened && !t.wholeSees() {
 		t.settleWhole()
 	}
 	if !t.opened {
@@ -44,7 +44,7 @@ func (t *table) wholeChange(c *replication.Change) Verdict {
 		}
 		return Drop
 	}
-	if t.snapshot.Sees(t.m.txn) {
+	if t.wholeSees() {
 		return Drop
 	}
 	switch {
@@ -60,15 +60,8 @@ func (t *table) wholeChange(c *replication.Change) Verdict {
 
 // unseenBy reports whether something has passed that s does not see.
 func (t *table) unseenBy(s MVCC) bool {
-	if t.tooOld(s) {
-		return true
-	}
-	for x, p := range t.passed {
-		if p.mustBeVisible && !s.Sees(x) {
-			return true
-		}
-	}
-	return false
+	required, _ := t.missing(s)
+	return required != 0
 }
 
 // wholeOrder requests snapshots until one sees all passed changes, and then the rows. The stream is paused
@@ -103,7 +96,7 @@ func (t *table) wholeArrived(c *Chunk, now time.Time) {
 		t.discardStale(c, now)
 		return
 	case !t.opened:
-		t.opened, t.snapshot, t.upTo, t.xmax = true, c.Snapshot, c.LSN, c.own.Xmax
+		t.opened, t.snapshot, t.upTo, t.own = true, c.Snapshot, c.LSN, c.own
 		t.passed, t.tracked = map[checkpoint.XID]*passed{}, 0
 		t.shape = c.Shape.Relation
 		if !t.truncateDue {

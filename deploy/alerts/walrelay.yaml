@@ -108,6 +108,14 @@ groups:
           description: New changes arrive, but earlier rows may be wrong until you approve the re-read.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayrereadwaiting
 
+      - alert: WalrelaySnapshotStalled
+        expr: walrelay_snapshot_stalls > 0 unless ignoring (phase) walrelay_state{phase="standby"} == 1
+        labels: {severity: ticket}
+        annotations:
+          summary: "A snapshot of {{ $labels.instance }} makes no progress"
+          description: Existing rows are missing in Kafka until the read ends. The status has the cause.
+          runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaysnapshotstalled
+
       - alert: WalrelayAuditDifferences
         expr: >-
           walrelay_audit_open_differences > 0

@@ -87,7 +87,7 @@ func (p *parts) markEntered(t snapshot.Table, why string) {
 // lacksValue reports whether the new row lacks a value that its record would have.
 func (e *enteringRows) lacksValue(c *replication.Change) bool {
 	for i := range c.New {
-		if c.New[i].Kind == replication.ValueUnchanged && !e.o.Hidden.omits(c.Relation, i) {
+		if c.New[i].Kind == replication.ValueUnchanged && !slices.Contains(e.o.Hidden.omitted(c.Relation), i) {
 			return true
 		}
 	}

@@ -118,13 +118,6 @@ func (g *Coordinator) Renamed(
 	return bound
 }
 
-// omits reports whether records lack a column, as far as the table's own entry shows.
-func (h *HiddenColumns) omits(rel *replication.Relation, column int) bool {
-	o, name := h.Columns.Options[rel.Schema+"."+rel.Name], rel.Columns[column].Name
-	_, masked := o.Masks[name]
-	return o.Hides(name) && !masked
-}
-
 // mayApply reports whether source.columns has an entry for the table, or for one that it may be a partition of.
 func (h *HiddenColumns) mayApply(rel *replication.Relation) bool {
 	for _, tables := range h.Columns.Bound {

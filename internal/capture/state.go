@@ -33,6 +33,7 @@ type State struct {
 	signals        *prometheus.CounterVec
 
 	unpublished sync.Map // see Published
+	blocker     blocker
 	renewed     renewedTables
 	unfilled    map[uint32]string // marks from RefillTopics, until a Coordinator stores them
 	orderLogged map[uint32]bool   // outbox tables that warnUnordered has reported
@@ -75,6 +76,9 @@ func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "walrelay_stale_tables", Help: "Tables whose topic may be stale or incomplete until it is repaired.",
 		}, func() float64 { return float64(s.Warnings.Tables()) }))
+		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "walrelay_snapshot_stalls", Help: "Reads of tables that make no progress.",
+		}, func() float64 { return float64(len(s.Stalls())) }))
 	}
 	return s
 }

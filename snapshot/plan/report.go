@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -39,6 +40,8 @@ type TableStatus struct {
 	Request  string   `json:"request,omitempty"`
 	Rate     float64  `json:"rows_per_second,omitempty"`
 	Left     *float64 `json:"seconds_left,omitempty"`
+	// Stall is not empty if the read makes no progress. It has the cause, and what to change.
+	Stall string `json:"stall,omitempty"`
 }
 
 const (
@@ -55,6 +58,7 @@ type Reporter struct {
 
 	began       time.Time // of the current snapshot; zero while nothing is read
 	rows        int64     // delivered since then
+	remaining   int64     // rows, as of the last report
 	publishedAt time.Time
 	loggedAt    time.Time
 	last        map[uint32]reported
@@ -67,6 +71,7 @@ type reported struct {
 	state checkpoint.TableState
 	rows  int64
 	began time.Time
+	stall string
 }
 
 // States that are only displayed. The checkpoint stores them as flags.
@@ -131,7 +136,7 @@ func (r *Reporter) report(now time.Time, verbose bool) *Status {
 	if took := now.Sub(r.began).Seconds(); took > 0 && !r.began.IsZero() {
 		s.Rate = float64(r.rows) / took
 		if sizesKnown {
-			s.Left = secondsLeft(s.Estimate-s.Rows, s.Rate)
+			s.Left = secondsLeft(r.remaining, s.Rate)
 		}
 	}
 	if verbose && running > 0 {
@@ -150,6 +155,7 @@ func (r *Reporter) collect(now time.Time, verbose bool) (s *Status, sizesKnown b
 	s, sizesKnown = &Status{Tables: map[string]TableStatus{}}, true
 	counts := map[checkpoint.TableState]int{}
 	var earlier Status // the tables that were done before the current snapshot
+	r.remaining = 0
 	r.merger.Each(func(t snapshot.Table, p checkpoint.TableProgress) {
 		counts[displayState(p)]++
 		s.Total++
@@ -178,8 +184,8 @@ func (r *Reporter) collect(now time.Time, verbose bool) (s *Status, sizesKnown b
 	case s.Done == s.Total:
 		s.Part = 1
 		clear(r.current)
-	case sizesKnown && s.Estimate > s.Rows:
-		s.Part = float64(s.Rows-earlier.Rows) / float64(s.Estimate-earlier.Rows)
+	case sizesKnown && r.remaining > 0:
+		s.Part = float64(s.Rows-earlier.Rows) / float64(s.Rows+r.remaining-earlier.Rows)
 	default:
 		s.Part = float64(s.Done-earlier.Done) / float64(s.Total-earlier.Done)
 	}
@@ -193,7 +199,12 @@ func (r *Reporter) table(now time.Time, t snapshot.Table, p checkpoint.TableProg
 		s.Request = p.Request.ID
 	}
 	before, seen := r.last[t.OID]
-	r.last[t.OID] = reported{p.State, p.Rows, p.Began}
+	remaining, stall := r.merger.Outlook(t.OID, now)
+	r.remaining, s.Stall = r.remaining+remaining, stall
+	r.last[t.OID] = reported{p.State, p.Rows, p.Began, stall}
+	if stall != "" && before.stall == "" {
+		problem.Line(r.log, problem.ReadWaits, nil).Str("table", t.String()).Msg(stall)
+	}
 	if !before.began.Equal(p.Began) || p.Rows < before.rows { // a re-read counts from 0
 		before.rows = 0
 	}
@@ -214,7 +225,7 @@ func (r *Reporter) table(now time.Time, t snapshot.Table, p checkpoint.TableProg
 	if took := now.Sub(p.Began).Seconds(); took > 0 {
 		s.Rate = float64(p.Rows) / took
 		if t.Estimate >= 0 { // unknown before the first ANALYZE
-			s.Left = secondsLeft(t.Estimate-p.Rows, s.Rate)
+			s.Left = secondsLeft(remaining, s.Rate)
 		}
 	}
 	if verbose {

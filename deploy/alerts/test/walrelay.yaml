@@ -230,6 +230,21 @@ tests:
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayrereadwaiting
       - {eval_time: 12m, alertname: WalrelayRereadWaiting}
 
+  - name: a read stalls and continues
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_snapshot_stalls{instance="a"}', values: 0 1 1 0}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: WalrelaySnapshotStalled
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations:
+              summary: A snapshot of a makes no progress
+              description: Existing rows are missing in Kafka until the read ends. The status has the cause.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaysnapshotstalled
+      - {eval_time: 3m, alertname: WalrelaySnapshotStalled}
+
   - name: the audit repairs one table and never gets to another
     interval: 4m
     input_series:
