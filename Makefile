@@ -76,7 +76,7 @@ moves: check-go ## drill docs/moves.md under load; OLD_BIN and NEW_BIN are full 
 	OLD_BIN='$(OLD_BIN)' NEW_BIN='$(NEW_BIN)' go test -count 1 $(TESTFLAGS) -tags moves -parallel 2 -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestMoveDrill/$(WAY)'
 
 .PHONY: upstream
-upstream: check-go ## check that PostgreSQL still has the faults that limit streaming (needs psql and pg_recvlogical)
+upstream: check-go ## check that PostgreSQL and Kafka still have their known faults (needs psql, pg_recvlogical and Java)
 	go test -count 1 $(TESTFLAGS) -tags upstream -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run TestUpstream
 
 .PHONY: torture

@@ -46,6 +46,10 @@ type Options struct {
 	// ACLs turns on the authorizer. Clients are User:ANONYMOUS, and may use every resource that has no ACL. The log has
 	// a line for each denial.
 	ACLs bool
+	// SecondDisk gives each node another log directory, for FailDisks.
+	SecondDisk bool
+	// FilterMarkers sets Cluster.Markers. It needs a single node.
+	FilterMarkers bool
 	// Logins, with ACLs, makes clients log in: as SuperUser with PLAIN, or with SCRAM-SHA-256. They may then do only what
 	// an ACL allows.
 	Logins bool
@@ -55,6 +59,9 @@ type Options struct {
 // methods must not be called concurrently. The brokers end with this process (on Linux; elsewhere Close must have
 // been called).
 type Cluster struct {
+	// Markers is nil unless Options.FilterMarkers is set.
+	Markers *MarkerFilter
+
 	options Options
 	dir     string
 	libs    string
@@ -118,6 +125,11 @@ func (c *Cluster) start(ctx context.Context) error {
 			return fmt.Errorf("format Kafka's node %d: %w: %s", n.id, err, lastLines(string(out), 3))
 		}
 	}
+	return c.launchAll(ctx)
+}
+
+// launchAll starts the nodes together, because none gets ready without a quorum.
+func (c *Cluster) launchAll(ctx context.Context) error {
 	for _, n := range c.nodes {
 		if err := c.launch(n); err != nil {
 			return err
@@ -187,6 +199,9 @@ func (c *Cluster) Close() error {
 		if n.process != nil {
 			errs = append(errs, n.process.End(syscall.SIGKILL, stopGrace))
 		}
+	}
+	if c.Markers != nil {
+		errs = append(errs, c.Markers.close())
 	}
 	if c.network != nil {
 		errs = append(errs, c.network.close())
@@ -279,6 +294,11 @@ func (c *Cluster) layOut() error {
 		}
 		voters = append(voters, fmt.Sprintf("%d@%s:%d", n.id+1, n.host, n.control))
 	}
+	if c.options.FilterMarkers {
+		if c.Markers, err = startMarkerFilter(local(c.nodes[0].internal)); err != nil {
+			return err
+		}
+	}
 	for i, n := range c.nodes {
 		advertised := local(n.client)
 		if len(c.options.Advertised) > 0 {
@@ -332,6 +352,15 @@ func (c *Cluster) properties(n *node, advertised, voters string) string {
 	line("share.coordinator.state.topic.replication.factor", "%d", replicas)
 	line("share.coordinator.state.topic.min.isr", "%d", insync)
 	line("group.initial.rebalance.delay.ms", "0")
+	if c.options.SecondDisk {
+		line("log.dirs", "%s,%s", n.dir(FirstDisk), n.dir(SecondDisk))
+		// A node notices a failed disk when it writes to it, and reports that with its heartbeat.
+		line("replica.high.watermark.checkpoint.interval.ms", "500")
+		line("broker.heartbeat.interval.ms", "500")
+	}
+	if c.Markers != nil {
+		line("advertised.listeners", "PLAINTEXT://%s,INTERNAL://%s", advertised, c.Markers.listener.Addr())
+	}
 	for key, value := range c.options.Settings { // order does not matter: the keys differ, and the last line wins
 		line(key, "%s", value)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
@@ -21,6 +22,10 @@ type brokers interface {
 	// Addrs returns host:port of every node, as advertised.
 	Addrs() []string
 	Faults() []brokerFault
+	// Place, FailDisks and Crash are those of kafkaserver.Cluster. Crash returns when the cluster is whole again.
+	Place(context.Context, kafkaserver.Disk, map[string][]int32) error
+	FailDisks() error
+	Crash(context.Context) error
 	Close() error
 }
 
@@ -46,6 +51,9 @@ type sharedCluster struct {
 	brokers
 	turn    sync.Mutex // held during a fault
 	faulted atomic.Bool
+
+	mu   sync.Mutex
+	next *clusterCrash // the one that worlds can still join, or nil
 }
 
 const (

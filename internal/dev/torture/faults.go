@@ -47,7 +47,7 @@ func (r *rig) faults() []fault {
 			return w.disturbCluster(d, f)
 		}})
 	}
-	return all
+	return append(all, markerFaults()...)
 }
 
 // balanced raises the weights of the faults that fit few worlds, so that every kind strikes in a long run.

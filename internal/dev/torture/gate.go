@@ -52,6 +52,7 @@ type gate struct {
 
 	requests, throttled atomic.Int64
 	clientID            atomic.Value
+	hold                atomic.Pointer[hold]
 
 	mu     sync.Mutex
 	armed  *trap
@@ -108,6 +109,42 @@ func (g *gate) arm(t *trap) (disarm func()) {
 		defer g.mu.Unlock()
 		g.armed, g.parked = nil, nil
 		t.release()
+	}
+}
+
+// hold keeps every EndTxn from the brokers, also those that the client repeats.
+type hold struct {
+	struck atomic.Bool
+	// end sends them on, or loses them. Only its first call counts.
+	end  func(lose bool)
+	over chan struct{}
+	lost bool
+}
+
+func (g *gate) holdEndTxns() *hold {
+	h := &hold{over: make(chan struct{})}
+	h.end = func(lose bool) {
+		if g.hold.CompareAndSwap(h, nil) {
+			h.lost = lose
+			close(h.over)
+		}
+	}
+	g.hold.Store(h)
+	return h
+}
+
+// admit waits while a request is held, and reports whether it is then sent.
+func (g *gate) admit(ctx context.Context, key kmsg.Key) bool {
+	h := g.hold.Load()
+	if h == nil || key != kmsg.EndTxn {
+		return true
+	}
+	h.struck.Store(true)
+	select {
+	case <-h.over:
+		return !h.lost
+	case <-ctx.Done():
+		return false
 	}
 }
 
@@ -180,6 +217,9 @@ func (l *link) requests(ctx context.Context) {
 		l.gate.requests.Add(1)
 		if n := int(binary.BigEndian.Uint16(frame[12:])); r.key == kmsg.Produce && 14+n <= len(frame) {
 			l.gate.clientID.Store(string(frame[14 : 14+n]))
+		}
+		if !l.gate.admit(ctx, r.key) {
+			return
 		}
 		t, first := l.gate.inspect(r.key)
 		if first != nil {

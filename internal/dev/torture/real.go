@@ -55,6 +55,7 @@ func realSettings() map[string]string {
 func startReal(ctx context.Context, version string, nodes int) (brokers, error) {
 	options := kafkaserver.Options{
 		Version: version, Nodes: nodes, HeapMiB: 384, Settings: realSettings(), ACLs: true, Isolated: nodes > 1,
+		SecondDisk: true,
 	}
 	cluster, err := kafkaserver.Start(ctx, options)
 	if errors.Is(err, kafkaserver.ErrNoIsolation) {
@@ -72,6 +73,9 @@ func startReal(ctx context.Context, version string, nodes int) (brokers, error) 
 	r := &realBrokers{
 		cluster: cluster, client: client, admin: kadm.NewClient(client), nodes: nodes, isolated: options.Isolated,
 	}
+	if err := r.Place(ctx, kafkaserver.FirstDisk, map[string][]int32{"__transaction_state": {0, 1, 2}}); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
 	// The first lookup creates the transaction log, which would otherwise count as the first world's stall.
 	if _, err := r.coordinator(ctx, "torture"); err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -81,6 +85,24 @@ func startReal(ctx context.Context, version string, nodes int) (brokers, error) 
 
 // Addrs implements brokers.
 func (r *realBrokers) Addrs() []string { return r.cluster.Brokers() }
+
+// Place implements brokers.
+func (r *realBrokers) Place(ctx context.Context, d kafkaserver.Disk, partitions map[string][]int32) error {
+	return r.retry(ctx, "place partitions", func(ctx context.Context) error {
+		return r.cluster.Place(ctx, r.client, d, partitions)
+	})
+}
+
+// FailDisks implements brokers.
+func (r *realBrokers) FailDisks() error { return r.cluster.FailDisks() }
+
+// Crash implements brokers.
+func (r *realBrokers) Crash(ctx context.Context) error {
+	if err := r.cluster.Crash(ctx); err != nil {
+		return err
+	}
+	return r.waitWhole(ctx)
+}
 
 // Close implements brokers.
 func (r *realBrokers) Close() error {

@@ -78,6 +78,7 @@ func (w *world) used() (names []string) {
 		"audit of every table":   w.checksAudit(),
 		"catch-up pass begun":    logged("reading a backlog through temporary copies of the slot"),
 		"catch-up pass finished": logged(`"backlog read"`),
+		"open transaction ended": logged("ended a transaction that Kafka had left open"),
 		"streamed transaction":   w.streamed,
 		"sweep":                  logged(logmsg.TableSwept),
 	} {

@@ -78,6 +78,7 @@ type kafkaSide struct {
 	fake     *kfake.Cluster // nil on real brokers
 	registry *srfake.Registry
 	options  []kgo.Opt // of a client that bypasses the gate
+	client   *kgo.Client
 	admin    *kadm.Client
 	store    *kafka.Store
 }
@@ -163,6 +164,9 @@ func (w *world) build() {
 		w.note("ALTER ROLE walrelay SET %s", setting)
 		w.sql("ALTER ROLE walrelay SET " + setting)
 	}
+	if w.rig.cluster != nil {
+		w.placeTopics()
+	}
 	if w.get("topics.create", "") == "false" {
 		w.createTopics(w.topicsToCreate()...)
 	}
@@ -217,6 +221,7 @@ func (w *world) startKafka() (err error) {
 	if err != nil {
 		return err
 	}
+	k.client = client
 	k.admin, k.store = kadm.NewClient(client), kafka.NewStore(client, kafka.StoreOptions{Topic: w.checkpointTopic()})
 	w.closes = append(w.closes, k.admin.Close, w.deleteTopics)
 	if k.gate, err = newGate(addrs); err != nil {
