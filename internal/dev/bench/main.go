@@ -58,7 +58,8 @@ func workloads() []workload {
 		{"topics", sweep(func(l *backlog, n int) { l.outbox, l.partitions, l.topics = true, 1, n }, 1, 10, 100, 1000)},
 		{"spread", (*bench).spreadBacklog}, {"spread-latency", (*bench).spreadLatency},
 		{"spread-snapshot", (*bench).spreadSnapshot}, {"small-tables", (*bench).smallTables},
-		{"idle", (*bench).idle}, {"many-tables", (*bench).manyTables}, {"setup", (*bench).setup},
+		{"idle", (*bench).idle}, {"many-tables", (*bench).manyTables}, {"many-topics", (*bench).manyTopics},
+		{"setup", (*bench).setup},
 	}
 }
 

@@ -24,7 +24,7 @@ func (j *job) useDefaults() {
 }
 
 // firstRecord inserts a row, and measures the time from walrelay's start until that row is visible in its topic.
-func (b *bench) firstRecord(ctx context.Context, variant string, j *job) error {
+func (b *bench) firstRecord(ctx context.Context, r relay, variant string, j *job) error {
 	before := 0
 	if err := b.kafka.withClient(func(client *kgo.Client) (err error) {
 		before, err = offsets(ctx, client, j.topic())
@@ -33,13 +33,13 @@ func (b *bench) firstRecord(ctx context.Context, variant string, j *job) error {
 		return err
 	}
 	began := time.Now()
-	return b.relay().run(ctx, j, func(ctx context.Context, pid int) error {
+	return r.run(ctx, j, func(ctx context.Context, pid int) error {
 		if err := b.kafka.waitForOffsets(ctx, before+1, j.topic()); err != nil {
 			return err
 		}
 		v := values{seconds: time.Since(began).Seconds(), peakMiB: float64(peakOf(pid)) / (1 << 20)}
 		maps.DeleteFunc(v, func(_ metric, x float64) bool { return x == 0 })
-		b.record(variant, "walrelay", v)
+		b.record(variant, r.name, v)
 		return nil
 	})
 }
@@ -47,8 +47,10 @@ func (b *bench) firstRecord(ctx context.Context, variant string, j *job) error {
 // restarts measures firstRecord repeatedly.
 func (b *bench) restarts(ctx context.Context, variant string, j *job) error {
 	for range b.runs {
-		if err := b.firstRecord(ctx, variant, j); err != nil {
-			return err
+		for _, r := range b.relays() {
+			if err := b.firstRecord(ctx, r, variant, j); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -61,7 +63,7 @@ func (b *bench) longCheckpoint(ctx context.Context) error {
 		if err := errors.Join(b.db.reset(ctx), b.kafka.createTopics(ctx, defaultPartitions, j.topic())); err != nil {
 			return err
 		}
-		if err := b.firstRecord(ctx, "first start", j); err != nil {
+		if err := b.firstRecord(ctx, b.relay(), "first start", j); err != nil {
 			return err
 		}
 		records := 10 * b.rows
@@ -147,8 +149,33 @@ func (b *bench) manyTables(ctx context.Context) error {
 	return nil
 }
 
+// manyTopics measures only the restart with many topics, all of which the checkpoint lists. Their rows are streamed,
+// which takes less time than a snapshot.
+func (b *bench) manyTopics(ctx context.Context) error {
+	tables := b.rows / 100
+	return b.withTables(ctx, tables, func(j *job) error {
+		j.settings["snapshot.mode"] = "never"
+		catchUp := func() error {
+			_, err := b.command(ctx, j, b.binary, "run", "--until-caught-up")
+			return err
+		}
+		if err := catchUp(); err != nil {
+			return err
+		}
+		for i := 1; i < tables; i++ {
+			if err := b.db.exec(ctx, fmt.Sprintf(`UPDATE orders%d SET id = id`, i)); err != nil {
+				return err
+			}
+		}
+		if err := errors.Join(catchUp(), b.kafka.checkCount(ctx, tables-1, j.topics(tables)...)); err != nil {
+			return err
+		}
+		return b.restarts(ctx, fmt.Sprintf("restart with %d topics", tables), j)
+	})
+}
+
 func (b *bench) firstSnapshot(ctx context.Context, j *job, tables int) error {
-	if err := b.firstRecord(ctx, fmt.Sprintf("first start with %d tables", tables), j); err != nil {
+	if err := b.firstRecord(ctx, b.relay(), fmt.Sprintf("first start with %d tables", tables), j); err != nil {
 		return err
 	}
 	before, err := b.db.backendCPU(ctx)
