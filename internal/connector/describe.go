@@ -34,6 +34,8 @@ func codeOf(err error) problem.Code {
 		return problem.DiskFull
 	case checkpoint.IsRefusal(err):
 		return problem.Refused
+	case errors.Is(err, kafka.ErrOpenTransaction):
+		return problem.OpenTransaction
 	case replication.ConnectFailed(err), replication.IsShutdown(err):
 		return problem.SourceUnreachable
 	case onKafka && (isNetwork(err) || errors.Is(err, kafka.ErrUnknownOutcome)):

@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
 const (
-	// minPause separates two transactions, and two requests to the coordinator.
+	// minPause separates a commit from the first question about its markers, and two such questions.
 	minPause = time.Millisecond
 	// brokerStep is the default of add.partitions.to.txn.retry.backoff.ms.
 	brokerStep = 20 * time.Millisecond
@@ -20,13 +18,13 @@ const (
 	// askTimeout limits the wait for a coordinator that does not answer.
 	askTimeout = time.Second
 	// smallBatch is the size in bytes up to which latency counts. A larger batch means a backlog or a snapshot, and
-	// the markers are written while the next one is encoded.
+	// the coordinator completes the transaction while the next one is encoded.
 	smallBatch = 256 << 10
 )
 
-// markerWaiter delays the next transaction until the markers of the last one are written. It only affects latency.
+// markerWaiter delays the next transaction until the coordinator has completed the last one. It only affects latency.
 //
-// EndTxn returns before the markers are written (KIP-890). Until they are, the broker holds back the next
+// The coordinator does so shortly after the markers are written (KIP-890). Until then, the broker holds back the next
 // transaction's records, in steps of brokerStep. That is several times what the markers take. A pause of any fixed or
 // learned length is sometimes too short, and those steps then make up the p99. So the coordinator is asked.
 type markerWaiter struct {
@@ -37,20 +35,12 @@ type markerWaiter struct {
 	backoff   connect.Backoff
 }
 
-// newMarkerWaiter uses DescribeTransactions (KIP-664). The WRITE ACL on the transactional id allows that request.
-func newMarkerWaiter(client *Client, transactionalID string) *markerWaiter {
-	admin := kadm.NewClient(client)
-	return &markerWaiter{
-		backoff: connect.Backoff{Initial: time.Second, Max: 10 * time.Minute},
-		pending: func(ctx context.Context) (bool, error) {
-			described, err := admin.DescribeTransactions(ctx, transactionalID)
-			if err != nil {
-				return false, err
-			}
-			return described[transactionalID].State == "PrepareCommit", described[transactionalID].Err
-		},
-	}
+func newMarkerWaiter(pending func(context.Context) (bool, error)) *markerWaiter {
+	return &markerWaiter{pending: pending, backoff: connect.Backoff{Initial: time.Second, Max: 10 * time.Minute}}
 }
+
+// distant reports whether a request costs about as much as the step that it would avoid.
+func (w *markerWaiter) distant() bool { return w.roundTrip >= brokerStep/2 }
 
 // wait is called after a batch of this many bytes was committed by a request that took endTxn. An error means that
 // the markers may still be pending.
@@ -60,16 +50,15 @@ func (w *markerWaiter) wait(ctx context.Context, bytes int, endTxn time.Duration
 		w.roundTrip = endTxn
 	}
 	began := time.Now()
-	// With distant brokers, a request would cost about as much as the step that it avoids.
-	if bytes > smallBatch || w.roundTrip >= brokerStep/2 || began.Before(w.retryAt) {
+	if bytes > smallBatch || w.distant() || began.Before(w.retryAt) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	for pending := true; pending && time.Since(began) < maxMarkerWait; {
-		err := connect.Sleep(ctx, max(minPause, time.Since(began)/4))
-		if err == nil {
-			pending, err = w.pending(ctx)
+		var err error
+		if pending, err = w.pending(ctx); pending && err == nil {
+			err = pause(ctx, began)
 		}
 		if err != nil {
 			w.retryAt = time.Now().Add(w.backoff.Next())

@@ -13,16 +13,16 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// coordinator answers a markerWaiter on synctest's clock.
-type coordinator struct {
+// fakeCoordinator answers a markerWaiter on synctest's clock.
+type fakeCoordinator struct {
 	*markerWaiter
 	writtenAt time.Time
 	silent    bool
 	questions int
 }
 
-func newCoordinator() *coordinator {
-	c := &coordinator{markerWaiter: newMarkerWaiter(nil, "")}
+func newCoordinator() *fakeCoordinator {
+	c := &fakeCoordinator{markerWaiter: newMarkerWaiter(nil)}
 	c.pending = func(ctx context.Context) (bool, error) {
 		if c.questions++; c.silent {
 			<-ctx.Done()
@@ -33,7 +33,7 @@ func newCoordinator() *coordinator {
 }
 
 // commit returns how long the wait took for markers that take the given time.
-func (c *coordinator) commit(bytes int, endTxn, markers time.Duration) (time.Duration, error) {
+func (c *fakeCoordinator) commit(bytes int, endTxn, markers time.Duration) (time.Duration, error) {
 	began := time.Now()
 	c.writtenAt, c.questions = began.Add(markers), 0
 	err := c.wait(context.Background(), bytes, endTxn)
@@ -48,7 +48,7 @@ func TestTheWaitFollowsWhatTheMarkersTake(t *testing.T) {
 			bytes                     int
 			endTxn, markers, from, to time.Duration
 		}{
-			{"written at once", 100, ms, 0, ms, ms},
+			{"written at once", 100, ms, 0, 0, 0},
 			{"fast", 100, ms, 3 * ms, 3 * ms, 3 * ms},
 			{"slow", 100, ms, 40 * ms, 40 * ms, 50 * ms},
 			{"a partition has no leader", 100, ms, time.Hour, maxMarkerWait, 125 * ms},

@@ -20,6 +20,10 @@ type Metrics struct {
 	Sequences *prometheus.CounterVec
 	// Toast counts the outcomes of source.toast: lookup.
 	Toast *prometheus.CounterVec
+
+	openPartitions prometheus.Gauge
+	leftoversEnded *prometheus.CounterVec
+	lastEnded      atomic.Pointer[endedLeftover]
 }
 
 // NewMetrics creates and registers the metrics; reg may be nil.
@@ -54,7 +58,17 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "walrelay_toast_values_total",
 			Help: "Unchanged TOAST values that were filled from memory, read from the table, or missing.",
 		}, []string{"table", "outcome"}),
+		openPartitions: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
+			Name: "walrelay_open_transaction_partitions",
+			Help: "Partitions that delivery waits for, because Kafka may have left a transaction open in them.",
+		}),
+		leftoversEnded: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
+			Name: "walrelay_open_transactions_ended_total",
+			Help: "Transactions that Kafka left open in a partition, and that walrelay has committed or aborted there.",
+		}, []string{"outcome"}),
 	}
+	m.leftoversEnded.WithLabelValues(string(committed))
+	m.leftoversEnded.WithLabelValues(string(aborted))
 	m.Records.WithLabelValues("", outcomeSetAside) // so that a query for it has a result from the start
 	return m
 }

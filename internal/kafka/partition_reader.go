@@ -34,6 +34,7 @@ type PartitionReader struct {
 
 	cl           *kgo.Client
 	bytes        int32
+	isolation    int8
 	topic        string
 	id           [16]byte
 	partition    int32
@@ -46,6 +47,7 @@ type PartitionReader struct {
 func NewPartitionReader(cl *kgo.Client, topic string, partition, bytes int32) *PartitionReader {
 	return &PartitionReader{
 		cl: cl, bytes: bytes, topic: topic, partition: partition, leader: -1, decompressor: kgo.DefaultDecompressor(),
+		isolation: readCommitted,
 	}
 }
 
@@ -95,7 +97,7 @@ func (f *PartitionReader) fetch(ctx context.Context, offset int64) (fp kgo.Fetch
 		}
 	}
 	one := partitionFetch{
-		topic: f.topic, partition: f.partition, offset: offset, bytes: f.bytes, wait: readWait, isolation: readCommitted,
+		topic: f.topic, partition: f.partition, offset: offset, bytes: f.bytes, wait: readWait, isolation: f.isolation,
 	}
 	sent := time.Now()
 	resp, err := f.cl.Broker(int(f.leader)).RetriableRequest(ctx, one.request(f.id, anyEpoch))

@@ -16,7 +16,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/killpoint"
-	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -67,6 +66,9 @@ type Producer struct {
 	results produceResults
 	endTxns endTxnCounter
 	dropped droppedRequests
+
+	leftovers *leftovers
+	unproved  firstOffsets // the partitions of the last transaction whose markers were not seen yet
 }
 
 // refreshAge is the maximum age of the partition counts used for a batch.
@@ -74,64 +76,35 @@ const refreshAge = time.Second
 
 // NewProducer returns a Producer. Call Fence, then Resume, then Deliver.
 func NewProducer(o ProducerOptions, catalog *Topics, m *Metrics) (*Producer, error) {
-	p := &Producer{o: o, catalog: catalog, metrics: m, topics: map[*router.Topic]int{}}
-	client, err := catalog.newProducerClient(o.Client, o.Compression, o.MaxRecords,
-		kgo.TransactionalID(o.TransactionalID),
-		kgo.TransactionTimeout(o.TransactionTimeout),
+	l, err := newLeftovers(o, catalog, m)
+	if err != nil {
+		return nil, err
+	}
+	p := &Producer{
+		o: o, catalog: catalog, metrics: m, topics: map[*router.Topic]int{},
+		leftovers: l, unproved: firstOffsets{}, markers: newMarkerWaiter(l.coordinator.markersPending),
+	}
+	if p.client, err = p.newClient(); err != nil {
+		l.cl.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+func (p *Producer) newClient() (*kgo.Client, error) {
+	return p.catalog.newProducerClient(p.o.Client, p.o.Compression, p.o.MaxRecords,
+		kgo.TransactionalID(p.o.TransactionalID),
+		kgo.TransactionTimeout(time.Duration(forDelivery.timeout(p.o.TransactionTimeout))*time.Millisecond),
 		kgo.WithHooks(&p.endTxns, &p.dropped),
 		kgo.ConcurrentTransactionsBackoff(2*time.Millisecond),
 		kgo.RetryBackoffFn(retryBackoff),
 	)
-	if err != nil {
-		return nil, err
-	}
-	p.client, p.markers = client, newMarkerWaiter(client, o.TransactionalID)
-	return p, nil
 }
 
-// Close closes the client. The next Fence aborts any open transaction.
-func (p *Producer) Close() { p.client.Close() }
-
-// NoCoordinatorRemedy is the next step if Kafka cannot create its transaction log.
-const NoCoordinatorRemedy = "start all brokers; with fewer than 3, lower transaction.state.log.replication.factor " +
-	"and transaction.state.log.min.isr on them"
-
-// Fence initialises the transactional id. This aborts an older instance's open transaction and fences that instance
-// (KIP-98, KIP-360). It blocks while Kafka is unreachable. The checkpoint topic must exist.
-//
-// Invariant 3: only the holder of the slot calls it.
-func (p *Producer) Fence(ctx context.Context) error {
-	if _, _, err := p.client.ProducerID(ctx); err != nil {
-		if errors.Is(err, kerr.InvalidTransactionTimeout) {
-			return &checkpoint.Refusal{
-				What: fmt.Sprintf("kafka.transaction-timeout %s is more than the brokers allow "+
-					"(transaction.max.timeout.ms)", p.o.TransactionTimeout),
-				Risk:   "no transaction can begin",
-				Remedy: "lower kafka.transaction-timeout, or raise transaction.max.timeout.ms on the brokers",
-				Err:    err,
-			}
-		}
-		if refusal := RefuseUnsupported(err); refusal != nil {
-			return refusal
-		}
-		if TransactionalIDRefused(err) {
-			return fmt.Errorf("the Kafka principal is not authorized to use transactional id %s: %w; "+
-				"it needs an ACL that allows WRITE and DESCRIBE on it: "+
-				"kafka-acls.sh --bootstrap-server HOST:PORT --add --allow-principal User:NAME --operation Write "+
-				"--operation Describe --transactional-id %s",
-				p.o.TransactionalID, err, quoting.Shell(p.o.TransactionalID))
-		}
-		if errors.Is(err, kerr.CoordinatorNotAvailable) {
-			return fmt.Errorf("initialise transactional id %s: %w; if this persists, %s", p.o.TransactionalID, err,
-				NoCoordinatorRemedy)
-		}
-		return fmt.Errorf("initialise transactional id %s: %w", p.o.TransactionalID, err)
-	}
-	// Load the checkpoint topic's max.message.bytes.
-	if err := p.catalog.Ensure(ctx, []string{p.o.CheckpointTopic}, TopicSpec{exists: true}); err != nil {
-		return fmt.Errorf("describe checkpoint topic: %w", err)
-	}
-	return nil
+// Close closes the clients. The next Fence aborts any open transaction.
+func (p *Producer) Close() {
+	p.client.Close()
+	p.leftovers.cl.Close()
 }
 
 // Resume sets the checkpoint that deliveries continue from.
@@ -168,10 +141,11 @@ func (a *produceResults) promise(r *kgo.Record, err error) {
 // Deliver writes the batch's records and then the checkpoint cp in one Kafka transaction. If it returns nil, both
 // are committed and cp may be confirmed.
 //
-// After any error the Producer is unusable. The transaction was not committed, unless the error is
-// ErrUnknownOutcome. ErrFenced means that the epoch has ended.
+// After any error the Producer is unusable, and only the checkpoint shows whether the transaction has committed.
+// ErrFenced means that the epoch has ended.
 //
-// It returns once Kafka is ready for the next transaction, so that the caller can fill the next batch until then.
+// It returns once every partition has the commit marker, and Kafka is ready for the next transaction. The caller can
+// fill the next batch until then.
 //
 // Invariant 2 (records and checkpoint commit together).
 func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint) error {
@@ -195,10 +169,10 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	if err := p.refreshTopics(ctx, b); err != nil {
 		return err
 	}
-	killpoint.At(killpoint.BatchFilled)
-	if err := connect.Sleep(ctx, minPause-time.Since(p.ended)); err != nil { // see markerWaiter
+	if err := p.checkNewPartitions(ctx); err != nil {
 		return err
 	}
+	killpoint.At(killpoint.BatchFilled)
 	id, epoch, err := p.client.ProducerID(ctx)
 	if err != nil {
 		return fmt.Errorf("begin Kafka transaction: %w", classifyKafka(err))
@@ -223,10 +197,11 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	if err != nil {
 		return p.abort(err)
 	}
-	for _, r := range records {
+	checkpoints := make([]kgo.Record, len(records))
+	for i, r := range records {
 		n++
-		p.client.Produce(ctx, &kgo.Record{Topic: p.o.CheckpointTopic, Key: r.Key, Value: r.Value},
-			p.checkpointPromise(r.Key))
+		checkpoints[i] = kgo.Record{Topic: p.o.CheckpointTopic, Key: r.Key, Value: r.Value}
+		p.client.Produce(ctx, &checkpoints[i], p.checkpointPromise(r.Key))
 	}
 	if err := p.dropped.flush(ctx, p.client, deadline); err != nil {
 		return p.abort(fmt.Errorf("flush Kafka transaction: %w", err))
@@ -235,19 +210,21 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 		return p.abort(err)
 	}
 	killpoint.At(killpoint.CheckpointAcked)
+	clear(p.unproved)
+	p.unproved.add(p.records)
+	p.unproved.add(checkpoints)
 	if err := p.commit(ctx, id, epoch); err != nil {
 		return err
 	}
 	killpoint.At(killpoint.Committed)
 	p.log.Committed(p.results.stateOffset)
 	p.count(b)
-	return nil
+	return p.proveMarkers(ctx, id)
 }
 
-// WaitVisible waits until the last delivery is visible to read_committed consumers. EndTxn returns once the commit
-// is certain, but the markers are written later (KIP-98, noticeably with transaction version 2). Use it at the end
-// of a run, because the user may read the topics immediately. An error only means that visibility was not
-// confirmed.
+// WaitVisible waits until the last delivery is visible to read_committed consumers. Its markers are written, but
+// another producer's open transaction can hide it. Use it at the end of a run, because the user may read the topics
+// immediately. An error only means that visibility was not confirmed.
 func (p *Producer) WaitVisible(ctx context.Context) error {
 	admin := kadm.NewClient(p.client)
 	names := append([]string{p.o.CheckpointTopic}, p.names...)
@@ -298,6 +275,8 @@ func (p *Producer) commit(ctx context.Context, id int64, epoch int16) error {
 		return p.abort(fmt.Errorf("commit Kafka transaction: "+
 			"producer id changed from %d:%d to %d:%d during the transaction", id, epoch, nowID, nowEpoch))
 	}
+	waitForPoll := p.pollDuringCommit(ctx)
+	defer waitForPoll()
 	began := time.Now()
 	if err := p.client.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		if isFenced(err) {

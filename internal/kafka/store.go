@@ -45,9 +45,9 @@ const (
 	leaderTimeout  = 30 * time.Second
 )
 
-// ErrOpenTransaction means that a transaction is still open in the checkpoint topic after fencing, so another
-// producer writes there. It could still commit, so no checkpoint is read. The error may clear when that transaction
-// times out.
+// ErrOpenTransaction means that a transaction is still open after fencing. In the checkpoint topic, another producer's
+// could still commit, so no checkpoint is read. The error may clear when that transaction times out. A wait for a
+// transaction that Kafka may have left open matches it too, with a text of its own.
 var ErrOpenTransaction = errors.New("a transaction of another producer is open in the checkpoint topic")
 
 // Store reads the checkpoint topic, and writes requests and slot creation records. Checkpoints are written by

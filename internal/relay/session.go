@@ -134,7 +134,12 @@ func (s *session) fence(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return onKafka(s.producer.Fence(ctx))
+	slot, _, err := replication.ReadSlot(ctx, s.conn, s.o.Slot) // its previous holder may have confirmed more
+	if err != nil {
+		return err
+	}
+	known := kafka.FenceOptions{Store: s.store, Peeked: s.facts.Checkpoint, Confirmed: slot.ConfirmedFlush}
+	return onKafka(s.producer.FenceWith(ctx, known))
 }
 
 // resume returns the checkpoint to stream from. If there is none, it writes the first one.

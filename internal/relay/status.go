@@ -67,7 +67,8 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 	s.DeadLetters = r.kafkaMetrics.DeadLetters()
 	s.Snapshot, s.Replay = r.tables.Snapshot(), r.anchor.Status()
 	s.Captured, s.SetAside, s.Audit = r.tables.Captured(), r.tables.SetAside.List(), r.tables.Audit.Status(now)
-	s.Describe(slices.Concat(own, r.status.problems(), r.tables.Stalls(), r.tables.Stale()), now)
+	ended := problem.Warnings(problem.OpenTransaction, r.kafkaMetrics.Warnings(now)...)
+	s.Describe(slices.Concat(own, ended, r.status.problems(), r.tables.Stalls(), r.tables.Stale()), now)
 	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.Streaming {
 		p := problem.Problem{Code: problem.Refused, Text: refusal.What, Advice: problem.Advice{Remedy: refusal.Remedy}}
 		s.NothingCaptured, s.Problems, s.Details = true, append(s.Problems, p.Text), append(s.Details, p)

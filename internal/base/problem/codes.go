@@ -20,6 +20,7 @@ const (
 	Differs           Code = "audit-differs"
 	NotCompared       Code = "audit-failed"
 	HiddenRenamed     Code = "hidden-column-renamed"
+	OpenTransaction   Code = "open-transaction"
 	Reload            Code = "reload"
 	Setup             Code = "setup" // of the configuration, the tables or the topics
 	Other             Code = "other"
@@ -48,6 +49,7 @@ var advice = map[Code]Advice{
 		"of its log: a full disk stops it. After a failover, source.dsn must lead to the new primary."},
 	KafkaUnreachable: {Runbook: "kafka-is-unreachable",
 		Remedy: "Check that all brokers run and are reachable. walrelay continues by itself."},
+	OpenTransaction: {Runbook: "a-transaction-stays-open"},
 	HiddenRenamed: {Runbook: "a-hidden-column-was-renamed",
 		Remedy: "Write the new name under source.columns, then send SIGHUP or restart."},
 	Waiting:     {Runbook: "walrelaynotstreaming"},

@@ -137,7 +137,8 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 		}
 		defer stream.Abort()
 	}
-	if err := s.producer.Fence(ctx); err != nil {
+	fence := kafka.FenceOptions{Confirmed: slot.ConfirmedFlush, AcceptLoss: !o.Once}
+	if err := s.producer.FenceWith(ctx, fence); err != nil {
 		return SetResult{}, err
 	}
 	if s.live, _, err = store.Load(ctx); err != nil {

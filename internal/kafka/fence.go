@@ -1,0 +1,239 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+)
+
+// NoCoordinatorRemedy is the next step if Kafka cannot create its transaction log.
+const NoCoordinatorRemedy = "start all brokers; with fewer than 3, lower transaction.state.log.replication.factor " +
+	"and transaction.state.log.min.isr on them"
+
+// FenceOptions is what the caller of FenceWith knows already. All fields are optional.
+type FenceOptions struct {
+	// Store and Peeked save decoding the checkpoint once more. See Store.LoadAfterPeek.
+	Store  *Store
+	Peeked checkpoint.Checkpoint
+	// Confirmed is the slot's confirmed LSN, read while holding the slot.
+	Confirmed checkpoint.LSN
+	// AcceptLoss continues although Kafka may have aborted committed records.
+	AcceptLoss bool
+}
+
+// Fence is FenceWith without options.
+func (p *Producer) Fence(ctx context.Context) error { return p.FenceWith(ctx, FenceOptions{}) }
+
+// FenceWith initialises the transactional id. This aborts an older instance's open transaction and fences that
+// instance (KIP-98, KIP-360). It then ends what Kafka has left open of the last transaction, or returns
+// ErrOpenTransaction. It blocks while Kafka is unreachable. The checkpoint topic must exist.
+//
+// Invariant 3: only the holder of the slot calls it.
+func (p *Producer) FenceWith(ctx context.Context, o FenceOptions) error {
+	l := p.leftovers
+	err := l.fence(ctx, o.AcceptLoss)
+	describable := !errors.Is(err, errNotOffered)
+	if !describable {
+		l.epoch, err = p.epoch(ctx)
+	}
+	if err != nil {
+		return p.explainFence(err)
+	}
+	// Load the checkpoint topic's max.message.bytes.
+	if err := p.catalog.Ensure(ctx, []string{p.o.CheckpointTopic}, TopicSpec{exists: true}); err != nil {
+		return fmt.Errorf("describe checkpoint topic: %w", err)
+	}
+	if err := l.endAtStart(ctx, o); err != nil || !describable {
+		return err
+	}
+	return p.takeDeliveryEpoch(ctx)
+}
+
+// epoch returns the producing client's epoch. The first call initialises the transactional id.
+func (p *Producer) epoch(ctx context.Context) (e producerEpoch, err error) {
+	e.id, e.epoch, err = p.client.ProducerID(ctx)
+	return e, err
+}
+
+// errEpochSkipped means that another instance may have had the transactional id for a while.
+var errEpochSkipped = errors.New("the transactional id was initialised once more in the meantime; starting over")
+
+// takeDeliveryEpoch lets the producing client, which must be unused, take over from the epoch that ended the leftovers.
+func (p *Producer) takeDeliveryEpoch(ctx context.Context) error {
+	l := p.leftovers
+	if err := l.verifyEpoch(ctx); err != nil {
+		return err
+	}
+	e, err := p.epoch(ctx)
+	if err != nil {
+		return p.explainFence(err)
+	}
+	before := l.epoch
+	l.epoch, l.purpose = e, forDelivery
+	if e.succeeds(before) {
+		return nil
+	}
+	// Either the client has repeated its request, or this process was frozen while another one delivered.
+	if p.log != nil {
+		return errEpochSkipped
+	}
+	if err := l.endAtStart(ctx, FenceOptions{}); err != nil {
+		return err
+	}
+	if l.purpose != forDelivery {
+		return errEpochSkipped
+	}
+	return nil
+}
+
+// endLeftovers runs end between two transactions. If that has needed an epoch, the producing client is replaced.
+func (p *Producer) endLeftovers(ctx context.Context, end func(context.Context) error) (err error) {
+	if p.leftovers.epoch, err = p.epoch(ctx); err != nil {
+		return classifyKafka(err)
+	}
+	if err := end(ctx); err != nil || p.leftovers.purpose == forDelivery {
+		return err
+	}
+	client, err := p.newClient()
+	if err != nil {
+		return err
+	}
+	p.client.Close()
+	p.client = client
+	return p.takeDeliveryEpoch(ctx)
+}
+
+// explainFence adds the remedy to an error of the first requests for the transactional id.
+func (p *Producer) explainFence(err error) error {
+	switch {
+	case checkpoint.IsRefusal(err):
+		return err
+	case errors.Is(err, kerr.InvalidTransactionTimeout):
+		return &checkpoint.Refusal{
+			What: fmt.Sprintf("kafka.transaction-timeout %s is more than the brokers allow "+
+				"(transaction.max.timeout.ms)", p.o.TransactionTimeout),
+			Risk:   "no transaction can begin",
+			Remedy: "lower kafka.transaction-timeout, or raise transaction.max.timeout.ms on the brokers",
+			Err:    err,
+		}
+	case RefuseUnsupported(err) != nil:
+		return RefuseUnsupported(err)
+	case TransactionalIDRefused(err):
+		return fmt.Errorf("the Kafka principal is not authorized to use transactional id %s: %w; "+
+			"it needs an ACL that allows WRITE and DESCRIBE on it: "+
+			"kafka-acls.sh --bootstrap-server HOST:PORT --add --allow-principal User:NAME --operation Write "+
+			"--operation Describe --transactional-id %s",
+			p.o.TransactionalID, err, quoting.Shell(p.o.TransactionalID))
+	case errors.Is(err, kerr.CoordinatorNotAvailable):
+		return fmt.Errorf("initialise transactional id %s: %w; if this persists, %s", p.o.TransactionalID, err,
+			NoCoordinatorRemedy)
+	}
+	return fmt.Errorf("initialise transactional id %s: %w", p.o.TransactionalID, err)
+}
+
+// fence shuts out every producer of records, and keeps the outcome of the last transaction as the epoch's purpose.
+func (l *leftovers) fence(ctx context.Context, acceptLoss bool) error {
+	for began := time.Now(); ; {
+		s, err := l.coordinator.describe(ctx)
+		if err != nil {
+			return err
+		}
+		done, err := l.fenceFrom(ctx, s, acceptLoss)
+		if done {
+			return nil
+		}
+		if checkpoint.IsRefusal(err) {
+			return err
+		}
+		retry := transient(err) && time.Since(began) < retryTimeout
+		if err != nil && !retry {
+			return err
+		}
+		if err := pause(ctx, began); err != nil {
+			return err
+		}
+	}
+}
+
+// fenceFrom takes the step that follows state s. Unless it is done, the state must be read again.
+func (l *leftovers) fenceFrom(ctx context.Context, s txnState, acceptLoss bool) (done bool, err error) {
+	last := lastOutcome(s.state, s.purpose)
+	l.formerID = s.id
+	if s.purpose == forCommit && s.state == stateCompleteAbort {
+		if !acceptLoss {
+			return false, l.refuseAbortedCommit(ctx)
+		}
+	} else if s.purpose == forCommit || s.purpose == forAbort {
+		// The last process was interrupted here. A new epoch would abort what it was about to commit.
+		if s.state == stateOngoing {
+			return false, l.coordinator.endTransaction(ctx, s.producerEpoch, last)
+		}
+		l.epoch, l.purpose = s.producerEpoch, s.purpose
+		return true, nil
+	}
+	// If a transaction is running, Kafka aborts it and answers CONCURRENT_TRANSACTIONS.
+	l.purpose = last.purpose()
+	if l.epoch, err = l.coordinator.newEpoch(ctx, l.purpose, l.o.TransactionTimeout); err != nil {
+		return false, err
+	}
+	if l.purpose != forUnknown && !l.epoch.succeeds(s.producerEpoch) { // s was not the last state
+		l.purpose = forUnknown
+		l.epoch, err = l.coordinator.newEpoch(ctx, l.purpose, l.o.TransactionTimeout)
+	}
+	return err == nil, err
+}
+
+// refuseAbortedCommit reports that the transaction that was to repeat a commit has timed out.
+func (l *leftovers) refuseAbortedCommit(ctx context.Context) error {
+	cp, _, err := l.newStore().Peek(ctx)
+	if err != nil {
+		return err
+	}
+	return &checkpoint.Refusal{
+		What: fmt.Sprintf("transactional id %s was interrupted while it repeated a commit that Kafka had left open, "+
+			"and Kafka has aborted that transaction since", l.o.TransactionalID),
+		Risk: "some partitions may lack the records of the last delivery",
+		Remedy: fmt.Sprintf(`continue with "walrelay checkpoint set --lsn %s"; then run "walrelay verify", `+
+			`and send what is missing with "walrelay snapshot" or "walrelay replay"`, cp.Position.LSN),
+	}
+}
+
+// verifyEpoch returns ErrFenced if another instance has taken over, so that this one does not fence it in turn.
+func (l *leftovers) verifyEpoch(ctx context.Context) error {
+	s, err := l.coordinator.describe(ctx)
+	switch {
+	case err != nil:
+		return fmt.Errorf("describe transactional id %s: %w", l.o.TransactionalID, err)
+	case s.state == "": // some services describe an id only during a transaction
+		return nil
+	case s.producerEpoch != l.epoch:
+		return fmt.Errorf("%w: transactional id %s has a later epoch", ErrFenced, l.o.TransactionalID)
+	}
+	return nil
+}
+
+// useEpochFor makes sure that the current epoch is one that repeats o.
+func (l *leftovers) useEpochFor(ctx context.Context, o outcome) error {
+	if err := l.verifyEpoch(ctx); err != nil || l.purpose == o.purpose() {
+		return err
+	}
+	e, err := l.coordinator.newEpoch(ctx, o.purpose(), l.o.TransactionTimeout)
+	if err != nil {
+		return fmt.Errorf("initialise transactional id %s: %w", l.o.TransactionalID, err)
+	}
+	if !e.succeeds(l.epoch) { // o may not be the last outcome, so it must not stay stored
+		_, err := l.coordinator.newEpoch(ctx, forUnknown, l.o.TransactionTimeout)
+		return errors.Join(errEpochSkipped, err)
+	}
+	if e.id != l.epoch.id {
+		l.formerID = l.epoch.id
+	}
+	l.epoch, l.purpose = e, o.purpose()
+	return nil
+}

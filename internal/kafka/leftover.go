@@ -1,0 +1,359 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+// foreignGrace is how long a transaction of an unknown owner may take to end by itself. Most are another producer's.
+const foreignGrace = 250 * time.Millisecond
+
+// leftovers finds and ends the transactions that the coordinator has completed without a marker in every partition
+// (KAFKA-20734). The producer's next records would join such a transaction, and share its fate. See DESIGN.md.
+type leftovers struct {
+	o           ProducerOptions
+	cl          *kgo.Client
+	coordinator *coordinator
+	leaders     *leaders
+	catalog     *Topics
+	metrics     *Metrics
+	patience    time.Duration // until a wait for a leader or for evidence becomes an error
+	now         func() time.Time
+
+	epoch    producerEpoch
+	purpose  purpose // of epoch
+	formerID int64   // the producer id that the transactional id had before epoch; may be the same
+
+	// checked holds how many partitions of each topic are known to have no leftover, apart from the last delivery's.
+	checked map[string]int32
+}
+
+func newLeftovers(o ProducerOptions, catalog *Topics, m *Metrics) (*leftovers, error) {
+	cl, err := catalog.newControlClient(o.Client)
+	if err != nil {
+		return nil, err
+	}
+	c := &coordinator{cl: cl, id: o.TransactionalID, node: -1}
+	return &leftovers{
+		o: o, cl: cl, coordinator: c, catalog: catalog, metrics: m, patience: DefaultStableTimeout, now: time.Now,
+		leaders: &leaders{cl: cl, coordinator: c, known: map[topicPartition]leadership{}},
+		purpose: forDelivery, formerID: -1, checked: map[string]int32{},
+	}, nil
+}
+
+func (l *leftovers) newStore() *Store {
+	return NewStore(l.cl, StoreOptions{Topic: l.o.CheckpointTopic})
+}
+
+// suspect is a partition that may have a leftover.
+type suspect struct {
+	// below is an offset below which a leftover would begin; -1 if not known yet.
+	below  int64
+	stable int64 // the last stable offset
+	end    int64 // the high watermark
+	// marked, if not nil, is the leadership from before the last marker was due. That marker is not below markedFrom.
+	marked     *leadership
+	markedFrom int64
+
+	producer *activeProducer // of the leftover; nil if the topic may not be read
+	evidence evidence
+	repeated outcome // what was sent to end it; empty before
+}
+
+// search is one check of some partitions. It is complete when no suspect remains.
+type search struct {
+	suspects map[topicPartition]*suspect
+	began    time.Time
+	last     outcome // see evidence
+	// delivered means that the suspects are the partitions of the transaction that this producer has just committed.
+	// Its first record in each is directly before suspect.below.
+	delivered bool
+	// beforeWrite means that a topic that is denied must not be skipped.
+	beforeWrite bool
+	fence       FenceOptions
+	history     *history // nil until needed
+}
+
+// newSearch suspects the partitions that are not checked yet, and counts them as checked. After an error of the
+// search, the Producer is not used again.
+func (l *leftovers) newSearch(counts map[string]int32, last outcome) *search {
+	s := &search{suspects: map[topicPartition]*suspect{}, began: time.Now(), last: last}
+	for topic, count := range counts {
+		for partition := l.checked[topic]; partition < count; partition++ {
+			s.suspects[topicPartition{topic, partition}] = &suspect{below: -1}
+		}
+		l.checked[topic] = count
+	}
+	return s
+}
+
+// endAtStart ends the leftovers in the checkpoint topic, and then in all topics that the checkpoint lists.
+func (l *leftovers) endAtStart(ctx context.Context, o FenceOptions) error {
+	last := undecided
+	if l.purpose != forDelivery {
+		last = lastOutcome("", l.purpose)
+	}
+	clear(l.checked)
+	s := l.newSearch(map[string]int32{l.o.CheckpointTopic: 1}, last)
+	s.fence, s.beforeWrite = o, true
+	if err := l.end(ctx, s); err != nil {
+		return err
+	}
+	if l.purpose == forCommit { // the open checkpoint, which was the last transaction's, has shown it
+		last = committed
+	}
+	if o.Store == nil {
+		o.Store = l.newStore()
+	}
+	cp, _, err := o.Store.LoadAfterPeek(ctx, o.Peeked)
+	if err != nil {
+		return err
+	}
+	return l.end(ctx, l.newSearch(cp.Partitions, last))
+}
+
+// endBeforeFirstWrite ends the leftovers in topics or partitions that the start did not know.
+func (l *leftovers) endBeforeFirstWrite(ctx context.Context, counts map[string]int32) error {
+	s := l.newSearch(counts, undecided)
+	s.beforeWrite = true
+	return l.end(ctx, s)
+}
+
+// endAfterCommit returns when the transaction that producer id has committed has ended in these partitions. It waits
+// without limit for their leaders, as a coordinator without the fault does.
+func (l *leftovers) endAfterCommit(ctx context.Context, id int64, first firstOffsets) error {
+	s := l.newSearch(nil, committed)
+	s.delivered, l.formerID = true, id
+	for tp, offset := range first {
+		sp := &suspect{below: -1, marked: new(l.leaders.known[tp]), markedFrom: offset + 1}
+		if offset >= 0 {
+			sp.below = offset + 1
+		}
+		s.suspects[tp] = sp
+	}
+	return l.end(ctx, s)
+}
+
+// end examines the suspects and ends their leftovers, until none remains.
+func (l *leftovers) end(ctx context.Context, s *search) error {
+	for len(s.suspects) > 0 {
+		err := l.round(ctx, s)
+		if len(s.suspects) == 0 {
+			break
+		}
+		waiting, ok := errors.AsType[*waitError](err)
+		if !ok {
+			return err
+		}
+		if time.Since(s.began) > foreignGrace {
+			l.reportWait(s, waiting)
+		}
+		unlimited := s.delivered && waiting.passes
+		if !unlimited && time.Since(s.began) > l.patience {
+			return err
+		}
+		if stopped := pause(ctx, s.began); stopped != nil {
+			return fmt.Errorf("%w: %w", stopped, err)
+		}
+	}
+	l.metrics.openPartitions.Set(0)
+	return nil
+}
+
+// round removes the suspects that have no leftover, and sends markers to the others. Unless none remains, it returns an
+// error; a *waitError if another round may help.
+func (l *leftovers) round(ctx context.Context, s *search) error {
+	if !s.delivered { // proveMarkers has just done that
+		if err := s.run(ctx, l.findLeaders, l.compareOffsets); err != nil || len(s.suspects) == 0 {
+			return err
+		}
+	}
+	// A transaction is left open only once the coordinator has no markers pending.
+	_, err := l.coordinator.describe(ctx)
+	describable := !errors.Is(err, errNotOffered)
+	if err != nil && describable {
+		return fmt.Errorf("describe transactional id %s: %w", l.o.TransactionalID, err)
+	}
+	if err := s.run(ctx, l.findLeaders, l.compareOffsets, l.identify); err != nil || len(s.suspects) == 0 {
+		return err
+	}
+	for tp, sp := range s.suspects {
+		if decide(sp.evidence) == undecided || !describable {
+			return l.explainUndecided(tp, sp, describable)
+		}
+		if sp.evidence.owner == ownerUnknown && time.Since(s.began) < foreignGrace {
+			return stillOpen(tp, sp)
+		}
+	}
+	return l.repeatOutcome(ctx, s)
+}
+
+// run calls the steps in turn, while suspects remain.
+func (s *search) run(ctx context.Context, steps ...func(context.Context, *search) error) error {
+	for _, step := range steps {
+		err := step(ctx, s)
+		if transient(err) && !checkpoint.IsRefusal(err) {
+			return cannotCheck(err)
+		}
+		if err != nil || len(s.suspects) == 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// findLeaders also removes the suspects that do not exist or are denied.
+func (l *leftovers) findLeaders(ctx context.Context, s *search) error {
+	failed, err := l.leaders.refresh(ctx, keys(byTopic(keys(s.suspects))))
+	if err != nil {
+		return err
+	}
+	var unknown, denied []string
+	for topic, err := range failed {
+		if TopicDenied(err) {
+			denied = append(denied, topic)
+		} else if errors.Is(err, kerr.UnknownTopicOrPartition) {
+			unknown = append(unknown, topic)
+		}
+	}
+	deleted, err := l.catalog.Missing(ctx, unknown) // the coordinator's metadata may be stale
+	if err != nil {
+		return err
+	}
+	l.skip(s, deleted)
+	for tp := range s.suspects {
+		absent := failed[tp.topic] == nil && !l.leaders.has(tp) // the topic was created again, with fewer partitions
+		if absent && !s.beforeWrite {
+			delete(s.suspects, tp)
+			l.checked[tp.topic] = min(l.checked[tp.topic], tp.partition)
+		}
+	}
+	return l.skipDenied(s, denied)
+}
+
+// skip leaves topics unchecked until the next write to them.
+func (l *leftovers) skip(s *search, topics []string) {
+	for _, topic := range topics {
+		for partition := range l.checked[topic] {
+			delete(s.suspects, topicPartition{topic, partition})
+		}
+		delete(l.checked, topic)
+	}
+}
+
+// skipDenied lets the other tables continue while one is set aside for lack of an ACL.
+func (l *leftovers) skipDenied(s *search, topics []string) error {
+	if len(topics) == 0 {
+		return nil
+	}
+	if s.beforeWrite || s.delivered {
+		return fmt.Errorf("check topic %s for an open transaction: %w", topics[0], kerr.TopicAuthorizationFailed)
+	}
+	l.skip(s, topics)
+	return nil
+}
+
+// compareOffsets removes the suspects that are stable up to where they ended. Later transactions of other producers do
+// not count. It removes all that it can, even if it returns an error.
+func (l *leftovers) compareOffsets(ctx context.Context, s *search) error {
+	ends, endErr := l.leaders.offsets(ctx, keys(s.suspects), readUncommitted)
+	for tp, end := range ends {
+		sp := s.suspects[tp]
+		sp.end = end
+		if sp.below < 0 || end < sp.below {
+			sp.below = end
+		}
+		if end == 0 {
+			delete(s.suspects, tp)
+			delete(ends, tp)
+		}
+	}
+	stable, err := l.leaders.offsets(ctx, keys(ends), readCommitted)
+	for tp, offset := range stable {
+		sp := s.suspects[tp]
+		if offset >= sp.below {
+			l.remove(s, tp)
+		}
+		sp.stable = offset
+	}
+	if endErr != nil {
+		return endErr
+	}
+	return err
+}
+
+// remove drops a suspect that shows no leftover.
+func (l *leftovers) remove(s *search, tp topicPartition) {
+	if sp := s.suspects[tp]; sp.repeated != "" {
+		l.reportEnded(tp, sp)
+	}
+	delete(s.suspects, tp)
+}
+
+// repeatOutcome sends markers to the suspects of one outcome. Those of the last transaction's come first, because an
+// epoch for the other outcome erases it.
+func (l *leftovers) repeatOutcome(ctx context.Context, s *search) error {
+	groups := map[outcome][]topicPartition{}
+	for tp, sp := range s.suspects {
+		groups[decide(sp.evidence)] = append(groups[decide(sp.evidence)], tp)
+	}
+	o := s.last
+	if groups[o] == nil {
+		o = slices.Max(slices.Collect(maps.Keys(groups)))
+	}
+	waiting := stillOpen(groups[o][0], s.suspects[groups[o][0]])
+	id := l.epoch.id
+	if err := l.useEpochFor(ctx, o); err != nil {
+		return err
+	}
+	if l.epoch.id != id { // the epochs were used up, so the owners must be identified again
+		return waiting
+	}
+	var current []topicPartition
+	for _, tp := range groups[o] {
+		sp := s.suspects[tp]
+		if sp.evidence.owner != ownerFormer {
+			current = append(current, tp)
+			continue
+		}
+		if err := l.leaders.writeMarker(ctx, tp, sp.producer, o); err != nil {
+			return explainFormer(tp, sp, err)
+		}
+		sp.repeated = o
+	}
+	if err := l.transactEmpty(ctx, s, current, o); err != nil {
+		return fmt.Errorf("repeat the %s in %s: %w", o, current[0], classifyKafka(err))
+	}
+	return waiting
+}
+
+// transactEmpty has the coordinator write a marker to each partition.
+func (l *leftovers) transactEmpty(ctx context.Context, s *search, partitions []topicPartition, o outcome) error {
+	if len(partitions) == 0 {
+		return nil
+	}
+	// A stop must not separate the two requests: Kafka aborts the transaction if nobody ends it in time.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	denied, err := l.coordinator.addPartitions(ctx, l.epoch, partitions)
+	if err != nil {
+		return err
+	}
+	if len(denied) > 0 {
+		return l.skipDenied(s, denied)
+	}
+	for _, tp := range partitions {
+		sp := s.suspects[tp]
+		sp.repeated, sp.marked, sp.markedFrom = o, new(l.leaders.known[tp]), sp.end
+	}
+	return l.coordinator.endTransaction(ctx, l.epoch, o)
+}
