@@ -18,7 +18,7 @@ name: shop
 
 source:
   # The connection string: a URL or key=value pairs, as in libpq. The role needs LOGIN and
-  # REPLICATION. Connect directly, not through a pooler such as PgBouncer. The value of a
+  # REPLICATION. Only polling works through a pooler such as PgBouncer. The value of a
   # ${reference} is escaped automatically. If you write a password into the URL itself,
   # percent-encode its special characters.
   dsn: postgres://walrelay:${PGPASSWORD}@db:5432/shop
