@@ -2,6 +2,8 @@ package relay
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -27,7 +29,7 @@ func (c simCatalog) Names(_ context.Context, s *plan.Selection) ([]snapshot.Tabl
 }
 
 func (d *simDatabase) list(aside map[uint32]bool) (tables []snapshot.Table) {
-	for _, t := range d.tables {
+	for _, t := range d.all() {
 		if !aside[t.rel.OID] {
 			tables = append(tables, snapshot.Table{
 				OID: t.rel.OID, Schema: "s", Name: t.rel.Name, Key: t.key, Whole: t.key == nil, Estimate: int64(len(t.rows)),
@@ -79,7 +81,7 @@ func (c simCatalog) RunningBound(context.Context) (checkpoint.XID, error) { retu
 func (c simCatalog) WALEnd(context.Context) (checkpoint.LSN, error)       { return c.end, nil }
 func (c simCatalog) Ping(context.Context) error                           { return nil }
 func (c simCatalog) MemberCatalog() membership.Catalog                    { return c }
-func (c simCatalog) PartitionCatalog() partitions.Catalog                 { return noPartitions{} }
+func (c simCatalog) PartitionCatalog() partitions.Catalog                 { return simPartitions{db: c.simDatabase} }
 
 // No transaction is ever running, every table may be read, and none has defaults or other keys.
 
@@ -110,11 +112,42 @@ func (simCatalog) KeyKept(context.Context, uint32, uint32, checkpoint.CatalogPol
 	return true, nil
 }
 
-// noPartitions has no tree, so nothing else is asked of it.
-type noPartitions struct{ partitions.Catalog }
-
-func (noPartitions) Trees(context.Context, []uint32, string) ([]replication.PartitionTree, string, error) {
-	return nil, "none", nil
+// simPartitions answers what is asked about partitions that are only created and dropped.
+type simPartitions struct {
+	partitions.Catalog
+	db *simDatabase
 }
 
-func (noPartitions) Existing(context.Context, []uint32) (map[uint32]bool, error) { return nil, nil }
+func (p simPartitions) Trees(
+	_ context.Context, oids []uint32, digest string,
+) (trees []replication.PartitionTree, _ string, _ error) {
+	for _, t := range p.db.drafts {
+		if t.parts != nil && slices.Contains(oids, t.rel.OID) {
+			trees = append(trees, replication.PartitionTree{Root: t.rel.OID, Parts: slices.Clone(t.parts)})
+		}
+	}
+	if now := fmt.Sprint(trees); now != digest {
+		return trees, now, nil
+	}
+	return nil, digest, nil
+}
+
+func (p simPartitions) WALEnd(context.Context) (checkpoint.LSN, error) { return p.db.end, nil }
+
+func (p simPartitions) Existing(_ context.Context, oids []uint32) (map[uint32]bool, error) {
+	exists := map[uint32]bool{}
+	for _, oid := range oids {
+		if p.db.byOID(oid) != nil {
+			exists[oid] = true
+		}
+	}
+	return exists, nil
+}
+
+func (simPartitions) Removals(context.Context, uint32) (deletes, truncates bool, _ error) {
+	return true, true, nil
+}
+
+func (simPartitions) Bounds(context.Context, []uint32) (map[uint32]replication.PartBounds, error) {
+	return nil, nil
+}

@@ -34,7 +34,9 @@ func (s *sim) verifyOptions(ctx context.Context) verify.Options {
 			if err := s.await(ctx); err != nil {
 				return checkpoint.Checkpoint{}, false, err
 			}
-			return s.load(), true, nil
+			cp := s.load()
+			cp.Trees = nil // verify would look for attached partitions in SQL, and there are none
+			return cp, true, nil
 		},
 	}
 	return o

@@ -63,7 +63,7 @@ func (s *sim) routerOptions() router.Options {
 
 func (s *sim) topicOf(table string) string {
 	switch {
-	case s.with["own-topics"]:
+	case s.with["own-topics"], isDraft(table):
 		return table
 	case table[0] == 'k':
 		return "k"
@@ -81,6 +81,9 @@ func (s *sim) selection(state *capture.State) *plan.Selection {
 	}
 	if s.with["delete-limit"] {
 		selection.DeleteLimit = simDeleteLimit
+	}
+	if s.with["unread"] {
+		selection.Exclude = func(_, table string) bool { return isDraft(table) }
 	}
 	if s.with["filter"] {
 		selection.Filters = map[string]string{"s.a": "true"}
@@ -103,18 +106,13 @@ func (s *sim) startSession(state *capture.State) {
 	cp, log, options, selection := s.load(), s.logger(), s.routerOptions(), s.selection(state)
 	s.kafka.decoded = nil // cp belongs to the session
 	s.logf("start at %d, slot at %d", cp.Position.LSN, s.db.slot)
-	for _, t := range s.db.tables {
-		// limits.md: "A table is taken out of the publication and added again before any checkpoint knows it"
-		if len(cp.Members) == 0 && s.did["gap "+t.id] {
-			s.lost[t.id], s.harsh = true, true
-		}
-	}
 	ctx, stop := context.WithCancel(context.Background())
 	jobs, stopJobs := context.WithCancel(context.Background())
 	s.simSession = &simSession{
 		state: state, stream: newSimStream(s), log: checkpoint.NewLog(cp), ctx: jobs, stop: stop, stopJobs: stopJobs,
 	}
 	s.survey()
+	s.draftsPolled()
 	// A batch is soon full, so that rows, deletes and transactions are delivered in pieces.
 	limits := router.Limits{Bytes: 1 << 10 << s.r.IntN(6), Records: 2 + s.r.IntN(10)}
 	r, err := router.NewRouter(options, s.kafka)
@@ -127,8 +125,8 @@ func (s *sim) startSession(state *capture.State) {
 		},
 		Hidden: &capture.HiddenColumns{}, State: state, Limits: limits, Logger: log, OnPartition: r.Partition,
 		SignalTable: "s." + signalRelation.Name, Rules: membership.NewRules(options),
-		Topic:   func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topicOf(table)} },
-		Compare: s.equal, Audit: s.auditOptions(state),
+		Topic:       func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topicOf(table)} },
+		OnKeyChange: r.ForgetKey, Compare: s.equal, Audit: s.auditOptions(state),
 		Sweep: sweep.Options{
 			Format: sweep.Format{Router: options, Producers: s.producers}, Topics: simReader{s}, Logger: log,
 			Limits: sweep.Limits{Memory: 1 << 20, Touched: 4, Page: 2}, Run: s.runJob,
@@ -205,6 +203,7 @@ func (s *sim) tell(order int, u capture.Update, done func()) {
 }
 
 func (s *sim) poll() {
+	s.draftsPolled()
 	u, err := s.watcher.Poll(context.Background(), nil, nil, true)
 	s.must(err)
 	s.polling = true

@@ -15,6 +15,7 @@ import (
 // commit ends 10 later.
 type simDatabase struct {
 	tables  []simTable
+	drafts  []*simTable
 	lastOID uint32
 	wal     []simTxn // the first creates the tables
 	end     checkpoint.LSN
@@ -35,6 +36,7 @@ type simTable struct {
 	truncated uint32 // the xid that has made the file, if that was by a truncate
 	rewritten uint32 // the last xid that has made a file with other rows
 	retyped   int
+	parts     []replication.Part // of a draft that is partitioned
 }
 
 type simRow struct {
@@ -159,10 +161,17 @@ func (d *simDatabase) restore(n int) {
 	copy(d.tables, last.tables)
 }
 
-func (d *simDatabase) byOID(oid uint32) *simTable {
+func (d *simDatabase) all() (tables []*simTable) {
 	for i := range d.tables {
-		if d.tables[i].rel.OID == oid {
-			return &d.tables[i]
+		tables = append(tables, &d.tables[i])
+	}
+	return append(tables, d.drafts...)
+}
+
+func (d *simDatabase) byOID(oid uint32) *simTable {
+	for _, t := range d.all() {
+		if t.rel.OID == oid {
+			return t
 		}
 	}
 	return nil

@@ -48,6 +48,11 @@ var simEvents = []simEvent{
 		s.survey()
 	}},
 
+	// Migrations, with the setting drafts
+	migration("migrate", 8, nil), migration("recreate", 3, (*sim).recreate),
+	migration("rename-draft", 3, (*sim).renameDraft), migration("republish", 3, (*sim).republish),
+	migration("key-gap", 3, (*sim).insertWithoutKey), migration("drop-partition", 3, (*sim).dropPartition),
+
 	// The process
 	{"kill", 4, true, func(s *sim, _ *simTable) {
 		s.kill()
@@ -155,7 +160,7 @@ func (s *sim) write(t *simTable, published bool) {
 func (s *sim) unknownOID(t *simTable) uint32 {
 	oid := s.db.newOID()
 	for name, m := range s.load().Members {
-		if m.OID == oid && tableOf(s.db.tables, name).id != t.id {
+		if m.OID == oid && !isDraft(name) && tableOf(s.db.tables, name).id != t.id {
 			return s.unknownOID(t)
 		}
 	}
@@ -166,7 +171,6 @@ func (s *sim) swap(t *simTable) {
 	if s.wouldBeAnotherTable(t, "rename") {
 		return
 	}
-	s.restartAfter(t, "rename")
 	s.happened("swap", t)
 	t.define(s.unknownOID(t), t.rel.Name)
 	t.entry, t.file = t.rel.OID, t.rel.OID
@@ -181,7 +185,6 @@ func (s *sim) rename(t *simTable) {
 	if s.wouldBeAnotherTable(t, "swap") {
 		return
 	}
-	s.restartAfter(t, "swap")
 	name := t.id
 	if t.rel.Name == name {
 		name += "2"
@@ -195,20 +198,11 @@ func (s *sim) rename(t *simTable) {
 // wouldBeAnotherTable reports whether the connector has yet to see the other of a rename and a swap. After both, it
 // would rightly find a dropped table and a new one with the same keys, which may not share a topic.
 func (s *sim) wouldBeAnotherTable(t *simTable, other string) bool {
-	// limits.md: "A table is renamed and then replaced, and no catalog poll comes between".
-	if s.with["own-topics"] && other == "swap" || !s.did[other+" "+t.id] {
+	if s.with["own-topics"] || !s.did[other+" "+t.id] {
 		return false
 	}
 	m := s.load().Members[t.String()]
 	return !s.idle() || m.OID != t.rel.OID || m.Left != nil
-}
-
-// restartAfter avoids a case of limits.md: "A table that shares its topic is both replaced and renamed".
-func (s *sim) restartAfter(t *simTable, other string) {
-	if !s.with["own-topics"] && s.did[other+" "+t.id] {
-		s.kill()
-		s.start()
-	}
 }
 
 // rewrite is ALTER TABLE with a USING clause, which may leave all values as they are.
@@ -228,6 +222,9 @@ func (s *sim) rewrite(t *simTable, changes bool) {
 func (s *sim) restore(t *simTable) {
 	d, delivered := s.db, s.kafka.position
 	if !s.with["own-topics"] && s.did["swap"] && s.did["rename"] { // see wouldBeAnotherTable
+		return
+	}
+	if len(d.drafts) > 0 { // the WAL does not keep their earlier states
 		return
 	}
 	s.kill()

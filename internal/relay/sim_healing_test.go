@@ -19,6 +19,7 @@ func (s *sim) heal() {
 	clear(s.aside)
 	s.survey()
 	s.resumeAll()
+	s.sessionAtEnd = s.simSession
 	if s.with["audit"] {
 		s.awaitAudit()
 		s.kill()
@@ -26,6 +27,7 @@ func (s *sim) heal() {
 		s.start()
 		s.catchUp()
 	}
+	s.judgeDrafts()
 	s.checkVerify()
 	for i := range s.db.tables {
 		if t := &s.db.tables[i]; s.lost[t.id] { // limits.md: "PostgreSQL loses delivered commits in a failover or restore"
@@ -100,6 +102,9 @@ func (s *sim) awaitAudit() {
 	for steps, since := 0, time.Now(); ; steps++ {
 		status := s.state.Audit.Status(time.Now())
 		unproven := func(t audit.TableStatus) bool {
+			if isDraft(t.Table) {
+				return false
+			}
 			return tableOf(s.db.tables, t.Table).key != nil && (t.Equal.Before(since) || len(t.Differences) > 0)
 		}
 		if len(status) >= 2 && !slices.ContainsFunc(status, unproven) {
@@ -199,6 +204,9 @@ func (s *sim) checkNothingLost() {
 	for _, txn := range s.db.wal {
 		for seq, c := range txn.changes {
 			if c.Relation == signalRelation || c.Op == replication.OpTruncate || c.New != nil && c.New[2].Text[0] == 0xff {
+				continue
+			}
+			if isDraft(c.Relation.Name) { // a whole read may take its place
 				continue
 			}
 			t := tableOf(s.db.tables, c.Relation.Name)

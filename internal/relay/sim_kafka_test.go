@@ -41,13 +41,20 @@ const deadTopic = "dead"
 func newSimKafka() *simKafka {
 	k := &simKafka{topics: map[string]*simTopic{}, producer: 1, position: checkpoint.Beginning(simStart)}
 	for _, name := range []string{"t", "a", "a2", "b", "b2", "k", "k2", deadTopic} {
-		k.topics[name] = &simTopic{
-			Topic: router.Topic{Name: name, MaxMessageBytes: 1 << 20}, start: fold.Offsets{}, end: fold.Offsets{},
-		}
+		k.addTopic(name)
 	}
 	k.addPartition()
 	k.addPartition()
 	return k
+}
+
+func (k *simKafka) addTopic(name string) {
+	t := &simTopic{Topic: router.Topic{Name: name, MaxMessageBytes: 1 << 20}, start: fold.Offsets{}, end: fold.Offsets{}}
+	for partition := range k.partitions {
+		t.start[partition], t.end[partition] = 0, 0
+	}
+	t.SetPartitions(k.partitions)
+	k.topics[name] = t
 }
 
 func (k *simKafka) addPartition() {

@@ -19,6 +19,9 @@ type simOracle struct {
 	keys map[keyID]*simKey
 	bags map[string]map[int]int // by topic, how often it has each version of a row without a key
 
+	drafts       map[string]*draftTopic // by name
+	sessionAtEnd *simSession            // when the faults have ended
+
 	did       map[string]bool // each kind of event so far; with a simTable.id, those that had an effect on that table
 	harsh     bool            // one of them was not mild
 	strangers map[string]bool // topics that the other connector has written to
@@ -40,7 +43,7 @@ type simOracle struct {
 // mustBeChecked lists what the rules count. If one becomes rare, the worlds no longer test it.
 var mustBeChecked = []string{
 	"deletes of sweeps", "deletes of the audit", "rows of the audit", "signals", "refused restores", "equal tables",
-	"audits that end equal",
+	"audits that end equal", "equal drafts",
 }
 
 func newSimOracle() simOracle {
@@ -48,7 +51,7 @@ func newSimOracle() simOracle {
 		keys: map[keyID]*simKey{}, bags: map[string]map[int]int{}, did: map[string]bool{}, strangers: map[string]bool{},
 		streamed: map[checkpoint.Cut]bool{}, dismissed: map[difference]bool{}, keptSince: map[string]time.Time{},
 		repairOf: map[string]string{}, swept: map[string]int{}, lost: map[string]bool{}, checked: map[string]int{},
-		repairSince: map[string]time.Time{},
+		repairSince: map[string]time.Time{}, drafts: map[string]*draftTopic{},
 	}
 }
 
@@ -78,6 +81,10 @@ func (s *sim) forgetLostHistory(fork checkpoint.LSN) {
 func (s *sim) checkCommit(records []kgo.Record, cp *checkpoint.Checkpoint) {
 	for i := range records {
 		if records[i].Topic == deadTopic {
+			continue
+		}
+		if isDraft(records[i].Topic) {
+			s.consumeDraft(&records[i])
 			continue
 		}
 		r := s.parse(&records[i])
@@ -221,6 +228,10 @@ func (s *sim) checkSignals(cp *checkpoint.Checkpoint) {
 // followDecisions notes the repairs that a checkpoint begins, and the operator's requests that it accepts.
 func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 	for name, member := range cp.Members {
+		if isDraft(name) {
+			s.followDraft(name, member)
+			continue
+		}
 		t := tableOf(s.db.tables, name)
 		if r := member.Repair; r != nil && r.Request != s.repairOf[t.id] {
 			s.repairOf[t.id], s.repairSince[t.id], s.swept[t.id] = r.Request, time.Now(), 0

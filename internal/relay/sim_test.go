@@ -21,6 +21,7 @@ var (
 	traceLines = flag.Int("model.trace", 100, "how many lines of its trace a failure shows")
 	traceLog   = flag.Bool("model.log", false, "add the connector's log to the trace")
 	keepGoing  = flag.Bool("model.keep-going", false, "show the first world for each rule that is broken")
+	always     = flag.String("model.with", "", "settings that every world has, separated by commas")
 	without    = flag.String("model.without", "", "settings and events that no world has, separated by commas")
 )
 

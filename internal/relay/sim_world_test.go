@@ -27,6 +27,7 @@ var simSettings = []string{
 	"others-visible", // the other connector's checkpoint can be read
 	"reread-limit", "delete-limit",
 	"audit",
+	"drafts", "unread", // migrations create further tables; their snapshots are off
 }
 
 func drawWorld(seed uint64) (w world) {
@@ -49,6 +50,9 @@ func drawWorld(seed uint64) (w world) {
 	}
 	for range 40 + r.IntN(120) {
 		w = append(w, scripted{urn[r.IntN(len(urn))], 1 + r.Uint64N(999)})
+	}
+	for name := range strings.FieldsFuncSeq(*always, func(r rune) bool { return r == ',' }) {
+		w = append(w, scripted{name: name})
 	}
 	left := strings.Split(*without, ",")
 	return slices.DeleteFunc(w, func(e scripted) bool { return slices.Contains(left, e.name) })
