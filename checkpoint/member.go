@@ -34,8 +34,7 @@ type Member struct {
 	// Constraint is the OID of the primary key that Key comes from, or 0 for another index. It changes if the key
 	// is dropped and added again, but not on REINDEX.
 	Constraint uint32
-	// Key lists the columns of the records' keys, or is nil for none. Without Entries it is the key that the stream has
-	// sent: empty for none, and nil if unknown.
+	// Key lists the columns of the records' keys, or is nil for none.
 	Key []string
 	// File identifies the files that hold the rows. A rewriting ALTER TABLE creates new ones and is not in the
 	// stream.
@@ -56,6 +55,11 @@ type Member struct {
 	ReadAt LSN
 	// Left is the last catalog poll that found the table captured; nil while it still is.
 	Left *CatalogPoll
+	// Wrote describes the last record under this name. It is nil if there was none since the last repair began, or since
+	// a format before 1.6.
+	Wrote *Written
+	// Guests holds the OIDs of the last other tables that have written under this name before any poll saw them.
+	Guests []uint32
 	// Marks lists why the topic may not match the table. It is kept while the table is not captured.
 	Marks []StaleMark
 	// Repair is nil unless the topic is being repaired.
@@ -71,6 +75,14 @@ type Member struct {
 
 	Implied []string    // the columns that replace Key; see replication.ImpliedKeys
 	Layouts []KeyLayout // of the keys in the topic, newest first
+}
+
+// Written is what all records under one name have in common, unless their topic needs a repair. It is immutable.
+type Written struct {
+	OID uint32
+	Key []string // sorted; nil for none
+	// Implied means that `types: debezium` has chosen Key in place of the table's own.
+	Implied bool
 }
 
 // Topic identifies a Kafka topic. A topic that is deleted and created again gets another ID.
@@ -155,6 +167,8 @@ func appendMember(dst []byte, m Member) []byte {
 	if m.Left != nil {
 		dst = field(dst, "left", *m.Left, appendPoll)
 	}
+	dst = optional(dst, "wrote", m.Wrote, appendWritten)
+	dst = optionalList(dst, "guests", m.Guests, appendNumber)
 	dst = optional(dst, "reread", m.Reread, appendText)
 	dst = optionalKey(dst, "implied", m.Implied)
 	dst = optionalList(dst, "layouts", m.Layouts, appendJSON)
@@ -164,6 +178,15 @@ func appendMember(dst []byte, m Member) []byte {
 		dst = append(appendName(dst, "audit"), m.Audit...)
 	}
 	dst = optional(dst, "stale", m.Stale, strconv.AppendBool)
+	return append(dst, '}')
+}
+
+// appendWritten appends w in the form of writtenRecord.
+func appendWritten(dst []byte, w *Written) []byte {
+	dst = append(dst, '{')
+	dst = field(dst, "oid", w.OID, appendNumber)
+	dst = optionalKey(dst, "key", w.Key)
+	dst = optional(dst, "implied", w.Implied, strconv.AppendBool)
 	return append(dst, '}')
 }
 
@@ -217,7 +240,15 @@ type memberRecord struct {
 	Repair     *repairRecord `json:"repair"`
 	Stale      bool          `json:"stale"`
 
-	Audit json.RawMessage `json:"audit"`
+	Audit  json.RawMessage `json:"audit"`
+	Wrote  *writtenRecord  `json:"wrote"`
+	Guests []uint32        `json:"guests"`
+}
+
+type writtenRecord struct {
+	OID     uint32  `json:"oid"`
+	Key     jsonKey `json:"key"`
+	Implied bool    `json:"implied"`
 }
 
 type entryRecord struct {
@@ -257,7 +288,10 @@ func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 		m.Implied, m.Layouts, m.Stale = r.Implied.key(), append(m.Layouts, r.Layouts...), r.Stale
 		m.Marks, m.Repair, m.Audit = append(m.Marks, r.Marks...), r.Repair.repair(), string(r.Audit)
 		m.Topic, m.KeyForm, m.WasOutbox = Topic{Name: r.Topic, ID: r.TopicID}, r.KeyForm, r.WasOutbox
-		m.Placement = r.Placement
+		m.Placement, m.Guests = r.Placement, append(m.Guests, r.Guests...)
+		if w := r.Wrote; w != nil {
+			m.Wrote = &Written{OID: w.OID, Key: w.Key.key(), Implied: w.Implied}
+		}
 		if r.EventsFrom != nil {
 			var err error
 			if m.EventsFrom, err = changeID(r.EventsFrom); err != nil {

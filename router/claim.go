@@ -30,6 +30,7 @@ func (c claim) String() string { return c.schema + "." + c.name }
 // A topic with one table has neither counts nor an index, which saves memory with thousands of topics.
 type claims struct {
 	byTopic map[string][]claim
+	topics  map[uint32][]string     // by OID, those that it has a claim on
 	index   map[inTopic[uint32]]int // into byTopic, by OID
 	groups  map[inTopic[[2]string]]int
 	shapes  map[inTopic[string]]int
@@ -43,6 +44,7 @@ type inTopic[T comparable] struct {
 func newClaims() claims {
 	return claims{
 		byTopic: map[string][]claim{}, index: map[inTopic[uint32]]int{},
+		topics: map[uint32][]string{},
 		groups: map[inTopic[[2]string]]int{}, shapes: map[inTopic[string]]int{},
 	}
 }
@@ -73,6 +75,9 @@ func (s claims) rivals(topic string, c claim) []claim {
 // store adds c, or replaces its table's earlier claim on topic.
 func (s claims) store(topic string, c claim) {
 	all, table := s.byTopic[topic], inTopic[uint32]{topic, c.oid}
+	if !slices.Contains(s.topics[c.oid], topic) {
+		s.topics[c.oid] = append(s.topics[c.oid], topic)
+	}
 	if len(all) == 0 || len(all) == 1 && all[0].oid == c.oid {
 		s.byTopic[topic] = append(all[:0], c)
 		return
@@ -88,6 +93,31 @@ func (s claims) store(topic string, c claim) {
 		s.index[table], s.byTopic[topic] = len(all), append(all, c)
 	}
 	s.count(topic, c, 1)
+}
+
+// release ends the claims of a table.
+func (s claims) release(oid uint32) {
+	for _, topic := range s.topics[oid] {
+		s.remove(topic, oid)
+	}
+	delete(s.topics, oid)
+}
+
+func (s claims) remove(topic string, oid uint32) {
+	all := s.byTopic[topic]
+	if len(all) == 1 {
+		delete(s.byTopic, topic)
+		return
+	}
+	i, last := s.index[inTopic[uint32]{topic, oid}], len(all)-1
+	s.count(topic, all[i], -1)
+	all[i], s.index[inTopic[uint32]{topic, all[last].oid}] = all[last], i
+	delete(s.index, inTopic[uint32]{topic, oid})
+	s.byTopic[topic] = all[:last]
+	if last == 1 { // the remaining table is alone
+		s.count(topic, all[0], -1)
+		delete(s.index, inTopic[uint32]{topic, all[0].oid})
+	}
 }
 
 // ClaimTopic reserves a table's topic before its first row. key lists the columns of its record key. It returns a

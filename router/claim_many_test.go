@@ -39,3 +39,25 @@ func TestTablesOfOneTopicAreComparedOnlyIfTheyMayConflict(t *testing.T) {
 		}
 	}
 }
+
+func TestAForgottenTableFreesItsKeyAndNoOther(t *testing.T) {
+	for tables := uint32(1); tables <= 3; tables++ {
+		for gone := range tables {
+			r := &Router{claimed: newClaims(), o: Options{TableTopic: func(_, _ string) string { return "t" }}}
+			claim := func(oid, key uint32) error {
+				return r.ClaimTopic(oid, "s", fmt.Sprint("t", oid), []string{fmt.Sprint("id", key)})
+			}
+			for oid := range tables {
+				if err := claim(oid, oid); err != nil {
+					t.Fatal(err)
+				}
+			}
+			r.ForgetKey(gone)
+			for key := range tables {
+				if err := claim(100+key, key); (err == nil) != (key == gone) {
+					t.Errorf("%d tables without %d: the claim of key %d has the error %v", tables, gone, key, err)
+				}
+			}
+		}
+	}
+}

@@ -27,8 +27,9 @@ func (r *Router) planKey(p *tablePlan, first *replication.Change) (err error) {
 	return p.chooseKey(names, r.o.Debezium != nil)
 }
 
-// ForgetKey makes the Router choose a table's key again.
+// ForgetKey makes the Router choose a table's key again. Until then the table has no claim on its topic.
 func (r *Router) ForgetKey(oid uint32) {
+	r.claimed.release(oid)
 	delete(r.plans, oid)
 	delete(r.readPlans, oid)
 	r.last = nil

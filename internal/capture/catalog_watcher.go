@@ -27,11 +27,12 @@ type CatalogWatcher struct {
 	selection  *plan.Selection
 	subscribed []string
 	partitions *partitions.Watcher
-	members    *membership.Watcher
 	renewer    renewer
 	log        zerolog.Logger
 
 	waits      *atomic.Pointer[sharedWaits]     // see Coordinator.waits
+	proofs     *atomic.Pointer[membership.View] // see Coordinator.proofs
+	members    *membership.Report               // of the last catalog poll
 	bounds     map[snapshot.Wait]checkpoint.XID // a wait is over when all lower xids have ended
 	listed     []snapshot.Table                 // by the last catalog poll
 	listedOIDs []uint32                         // the same, sorted
@@ -39,11 +40,13 @@ type CatalogWatcher struct {
 	waitLogged bool
 }
 
-// Poll returns the next update. It must reach Coordinator.Apply, because findings are not repeated. source connects
+// Poll returns the next update. It must reach Coordinator.Apply, because partitions are reported once.
+// source connects
 // to the server that streams, and primary to the one that tables are read from. If catalog is false, Poll checks only
 // transactions.
 func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication.Conn, catalog bool) (u Update, err error) {
 	db, reads := cw.open(source), cw.open(primary)
+	proofs := cw.proofs.Load() // first, so that it has no table that is newer than the list
 	if catalog {
 		if u.tables, err = db.Published(ctx, cw.subscribed); err != nil {
 			return u, err
@@ -69,19 +72,20 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 		}
 	}
 	if catalog {
-		// The watchers come last, because they report each change only once.
+		// The partitions come last, because their watcher reports each change only once.
 		cw.partitions.Saw(u.Visible)
 		before := cw.partitions.Clone()
 		if u.partitions, err = cw.partitions.Poll(ctx, db.PartitionCatalog(), u.tables); err != nil {
 			return u, err
 		}
 		if err = cw.renewer.partitionsChanged(ctx, reads, u.partitions); err == nil {
-			u.members, err = cw.members.Poll(ctx, db.MemberCatalog(), u.tables)
+			u.members, err = proofs.Poll(ctx, db.MemberCatalog(), u.tables)
 		}
 		if err != nil {
 			cw.partitions = before // the update is discarded, so the next poll must find its changes again
 			return u, err
 		}
+		cw.members = u.members
 		cw.settled = u.members.Unchanged() && len(u.partitions) == 0 && (cw.partitions.Settled() || len(u.tables) == 0) &&
 			slices.Equal(plan.OIDs(cw.listed), plan.OIDs(u.tables))
 		cw.listed, cw.listedOIDs = u.tables, slices.Sorted(slices.Values(plan.OIDs(u.tables)))
@@ -97,10 +101,15 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 // Settled reports whether the last catalog poll has compared all tables, and found them as before.
 func (cw *CatalogWatcher) Settled() bool { return cw.settled }
 
+// Outdated reports whether a member was stored since the last catalog poll began, so that it cannot be repeated.
+func (cw *CatalogWatcher) Outdated() bool {
+	return cw.members == nil || cw.members.Outdated(cw.proofs.Load())
+}
+
 // Repeat makes u, a result of Poll without the catalog, that of a catalog poll. The last one must have been Settled. Up
 // to poll, neither the catalog nor the list of tables that are set aside may have changed since.
 func (cw *CatalogWatcher) Repeat(u *Update, poll checkpoint.CatalogPoll) {
-	u.polled, u.tables, u.aside, u.members = true, cw.listed, cw.selection.SetAside(), cw.members.Repeat(poll)
+	u.polled, u.tables, u.aside, u.members = true, cw.listed, cw.selection.SetAside(), cw.members.At(poll)
 }
 
 // checkWaits returns the waits whose transactions have all ended. They are released unless a new walsender is due.

@@ -43,8 +43,9 @@ type Options struct {
 	Rules                membership.Rules
 	// Compare, if not nil, spares a table in doubt its re-read.
 	Compare repair.Compare
-	// Keys is nil unless records have Debezium's keys. OnKeyChange is then called if it may choose another key.
-	Keys        *lookup.Keys
+	// Keys is nil unless records have Debezium's keys.
+	Keys *lookup.Keys
+	// OnKeyChange, if not nil, is router.Router.ForgetKey.
 	OnKeyChange func(oid uint32)
 	// Lineage, if not nil, inspects the tables that the stream introduces, and is stored in the checkpoint.
 	Lineage *lookup.Selection
@@ -80,7 +81,8 @@ type Coordinator struct {
 	parts
 	requests *plan.Requests
 	report   *plan.Reporter
-	waits    atomic.Pointer[sharedWaits] // the CatalogWatcher reads them
+	waits    atomic.Pointer[sharedWaits]     // the CatalogWatcher reads them
+	proofs   atomic.Pointer[membership.View] // the same
 	audit    *audit.Auditor
 
 	roster     roster
@@ -99,8 +101,6 @@ type Coordinator struct {
 	// A restart rebuilds the Merger's memory from changes that the server sends again. These limit what may be
 	// confirmed: confirmable now, and confirmableNext once the batch in flight is committed.
 	confirmable, confirmableNext checkpoint.LSN
-	// rediscovered means that the Merger has just found a key for a new table that had none.
-	rediscovered bool
 }
 
 // NewCoordinator returns a Coordinator without tables, for a stream that starts at from.
@@ -119,7 +119,6 @@ func NewCoordinator(
 		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.roster.firstRows,
 		MaySkip: func(t snapshot.Table) bool { return glob.All(o.Sweep.Format.Router.SkipUnchanged, t.String()) != nil },
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
-			_, g.rediscovered = g.merger.Known(rel.OID)
 			t, found := g.roster.discover(ctx, rel, g.xid)
 			return t, checkpoint.TableProgress{State: checkpoint.TableWaiting}, found
 		},
@@ -140,7 +139,8 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	o, selection := g.o, g.o.Planner.Selection
 	g.schedule = plan.NewSchedule(g.merger, nil, selection.Wanted)
 	g.requests = plan.NewRequests(g.schedule, o.Logger)
-	g.members = membership.NewTracker(cp, g.schedule, o.State.Warnings, o.Logger)
+	g.members = membership.NewTracker(cp, o.Rules, g.schedule, o.State.Warnings, o.Logger)
+	g.members.IsOutbox, g.members.OnKeyChange = selection.IsOutbox, o.OnKeyChange
 	g.partitions = partitions.NewTracker(cp, g.schedule, g.members.MarkStale, o.Logger)
 	g.partitions.SkipsAttached = o.Planner.SkipsAttached
 	o.Sweep.Limits.Deletes = selection.DeleteLimit
@@ -148,6 +148,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
 		Compare: o.Compare, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
 		Aside:     func(oid uint32) bool { return g.roster.aside[oid] },
+		Received:  func() checkpoint.LSN { return g.received },
 		Changing:  g.partitions.Changing,
 		OnUnsent:  g.partitions.ReportUnsent,
 		OnRemoved: g.partitions.Differs,
@@ -161,7 +162,8 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.partitions.Rows = removedRows{g.parts, g.audit.KeepRows}
 	g.bindings.follow(g.parts)
 	if o.Keys != nil {
-		o.Keys.Member, o.Keys.Store, g.members.OnKeyChange = g.members.Member, g.members.StoreLayouts, o.OnKeyChange
+		o.Keys.Member, o.Keys.Store = g.members.Member, g.members.StoreLayouts
+		g.members.ChosenKey = o.Keys.Chosen
 	}
 	g.report = plan.NewReporter(g.merger, o.State.snapshotTables, func(s *plan.Status) {
 		longest := g.Rows.bottleneck.longest()
@@ -223,12 +225,13 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	if err := g.o.Hidden.check(ctx, c.Relation, c.Txn); err != nil {
 		return snapshot.Drop, g.SetAside(ctx, c.Relation, err)
 	}
-	g.members.CheckChange(c, g.o.Planner.Selection.Keys)
+	g.members.LendKey(c)
+	g.members.Observe(c)
+	g.repairs.Passing(c)
 	g.countedCut.check(c)
 	g.Rows.streamed(now)
 	if c.Op == replication.OpTruncate {
 		g.partitions.Truncated(c)
-		g.members.Truncated(c)
 	}
 	if g.roster.refiltered(c.Relation) {
 		return snapshot.Drop, nil
@@ -241,20 +244,22 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	}
 	g.former.pass(c)
 	verdict := g.merger.Change(c)
-	if g.rediscovered { // the first check took c for a change that a whole read drops
-		g.rediscovered = false
-		g.members.CheckChange(c, g.o.Planner.Selection.Keys)
-	}
 	if c.Leaf != nil {
 		g.leafStreamed(c)
-	}
-	if verdict != snapshot.Drop && c.Op != replication.OpTruncate {
-		g.members.Sent(c.Relation)
 	}
 	if g.roster.discoverErr != nil {
 		return verdict, g.roster.discoverErr
 	}
 	return verdict, g.merger.Err()
+}
+
+// Sent records that a change or a snapshot row has become a record of its table.
+func (g *Coordinator) Sent(c *replication.Change) {
+	if c.Read != nil && c.Op == replication.OpDelete {
+		return // the delete of a repair has the key of an old record
+	}
+	g.members.Sent(c, g.received)
+	g.repairs.Sent(c)
 }
 
 // NotSent records that a change produced no record in its table's topic.
@@ -335,6 +340,7 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	g.signals.Checkpoint(cp)
 	g.partitions.Checkpoint(cp)
 	g.members.Checkpoint(cp)
+	g.proofs.Store(g.members.View())
 	g.bindings.checkpoint(cp)
 	g.Rows.endBatch()
 	g.sending = cp.Position

@@ -35,6 +35,6 @@ func (k *countedCut) check(c *replication.Change) {
 				"walrelay verify -c FILE --table %s --repair; with after: delete, the skipped rows stay until you delete them",
 			t, whyCountedCut, quoting.Shell(t.String())))
 	default:
-		k.repairs.Order(membership.Need{Table: t, Origin: policy.Doubted, Cause: policy.Gap, Why: whyCountedCut})
+		k.members.MarkDue(t, membership.Need{Cause: membership.InDoubt, Why: whyCountedCut})
 	}
 }

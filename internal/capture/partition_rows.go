@@ -35,7 +35,7 @@ func (r removedRows) Delete(t snapshot.Table, why string) bool {
 	if r.repairs.Describe(t).Key == nil {
 		return false
 	}
-	r.repairs.Order(membership.Need{Table: t, Cause: policy.Partition, Why: why})
+	r.members.MarkDue(t, membership.Need{Cause: policy.Partition, Why: why})
 	return true
 }
 

@@ -104,7 +104,7 @@ func (r *roster) recordTopics() {
 			r.members.TopicReplaced(t)
 		}
 		if text, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {
-			r.repairs.Order(membership.Need{Table: t, Cause: policy.Topic, Why: text})
+			r.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: text})
 		} else if ok {
 			r.members.MarkStale(t.String(), t.OID, policy.Topic, text)
 		}

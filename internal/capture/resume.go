@@ -33,8 +33,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 		}
 	}
 	g.schedule.Published = tables
-	memberWatcher := g.members.NewWatcher(g.o.Rules)
-	members, err := memberWatcher.Poll(ctx, db.MemberCatalog(), tables)
+	members, err := g.members.View().Poll(ctx, db.MemberCatalog(), tables)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +58,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	g.roster.forgetUnpublished(cp, all)
 	g.repairs.Resume(ctx, cp)
 	for _, t := range rekeyed {
-		g.repairs.Order(g.members.KeysChanged(t))
+		g.members.KeysChanged(t)
 	}
 
 	// Load partitions and requests now, so that --until-caught-up waits for them.
@@ -85,8 +84,9 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 			g.former.parents = append(g.former.parents, t.OID)
 		}
 	}
+	g.proofs.Store(g.members.View())
 	return &CatalogWatcher{
-		selection: p.Selection, subscribed: p.Subscribed, partitions: partitionWatcher, members: memberWatcher,
+		selection: p.Selection, subscribed: p.Subscribed, partitions: partitionWatcher, proofs: &g.proofs,
 		open: p.catalog, waits: &g.waits, bounds: map[snapshot.Wait]checkpoint.XID{}, log: g.o.Logger,
 		renewer: renewal,
 	}, nil
@@ -177,6 +177,9 @@ func (r *roster) resumeTable(
 		}
 	}
 	r.merger.Add(t, p)
+	if p.State != checkpoint.TableDone && p.Request == nil && !p.Streamed {
+		r.repairs.FirstRead(t)
+	}
 	if !stored {
 		r.merger.Note(t.OID)
 	}

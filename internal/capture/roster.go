@@ -23,7 +23,7 @@ type roster struct {
 // addNewTables schedules the tables that are newly published. It reports whether one of them is an outbox.
 func (r *roster) addNewTables() (newOutbox bool) {
 	for _, t := range r.schedule.Published {
-		if _, known := r.merger.Known(t.OID); known || r.members.AwaitsReread(t.OID) {
+		if _, known := r.merger.Known(t.OID); known || r.members.AwaitsReread(t.OID) || !r.members.Judged(t.String()) {
 			continue
 		}
 		r.markWithheld(t)
@@ -37,6 +37,7 @@ func (r *roster) addNewTables() (newOutbox bool) {
 			continue
 		}
 		r.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableWaiting})
+		r.repairs.FirstRead(t)
 		r.o.Logger.Info().Str("table", t.String()).Msg("table is new; reading it after the running transactions end")
 	}
 	return newOutbox
@@ -100,13 +101,16 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 		}
 	}
 	if r.o.Planner.Selection.Selects(rel.OID, rel.Schema, rel.Name) && !r.o.Planner.Selection.IsOutbox(rel) {
-		r.members.Join(rel)
+		r.members.Introduce(rel.Schema+"."+rel.Name, rel.OID)
 	}
 	t, found, err := r.o.Planner.describeNew(ctx, rel)
 	if errors.Is(err, ErrNewOutbox) {
 		r.discoverErr = err
 	} else if err != nil {
 		r.discoverErr = fmt.Errorf("describe new table %s: %w", t, err)
+	}
+	if found {
+		r.repairs.FirstRead(t)
 	}
 	return t, found
 }

@@ -171,7 +171,7 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 	*point = replication.ReadPoint{CommitLSN: at, Time: row.Time, Xmin: row.Xmin}
 	*c = replication.Change{Op: replication.OpRead, Relation: row.Relation, New: row.Tuple, Read: point}
 	e.repairs.CheckName(row.Relation)
-	if !row.Outbox && !e.members.CheckRead(row.Relation, *e.received) {
+	if !row.Outbox && e.members.Replaced(row.Relation, *e.received) {
 		e.merger.Remove(row.Table) // it is read from the beginning if it is still captured
 		delete(e.held, row.Table)
 		return false, nil
@@ -182,6 +182,7 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 	}
 	if row.Truncate {
 		c.Op, c.New = replication.OpTruncate, nil
+		e.repairs.Passing(c)
 		if e.repairs.WithholdsTruncate(row.Relation) {
 			e.audit.Abandon(c.Relation.Schema + "." + c.Relation.Name)
 			e.repairs.TruncateRouted(c, false)
@@ -193,6 +194,9 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 	}
 	if e.merger.ReadsKeys(row.Table) {
 		return e.emitRepair(ctx, out, c)
+	}
+	if e.repairs.Repeats(c) {
+		return false, nil
 	}
 	return out.RouteChange(ctx, c)
 }

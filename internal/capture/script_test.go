@@ -493,6 +493,7 @@ func (s *script) RouteChange(_ context.Context, c *replication.Change) (bool, er
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: sharing.Header, Value: []byte(".s." + table)})
 	}
 	s.records, s.produced = append(s.records, describeChange(c)), append(s.produced, r)
+	s.tables.Sent(c)
 	return true, nil
 }
 

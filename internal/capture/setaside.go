@@ -87,7 +87,9 @@ func (g *Coordinator) RecordIfDropped(c *replication.Change, b *router.Batch) {
 			name = rel.Schema + "." + rel.Name
 		}
 		g.members.Drop(name, rel.OID)
-	case !g.roster.refiltered(rel):
+	case g.roster.refiltered(rel):
+		g.members.Withheld(c)
+	default:
 		return
 	}
 	b.CountSetAside(g.o.Topic(rel.Schema, rel.Name).Name)

@@ -53,23 +53,20 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)
 		g.members.Update(u.members)
 	}
-	needs, newOutbox := g.members.Reread(g.received, now, g.o.Planner.marksShowDelivery)
-	for _, need := range needs {
-		g.repairs.Order(need)
+	stored, newOutbox := g.members.StorePassed(g.received, g.o.Planner.marksShowDelivery)
+	if u.polled || stored {
+		g.roster.recordTopics()
 	}
-	g.repairs.CompareNext()
+	g.repairs.Reconcile(u.polled)
 	if u.polled {
-		g.repairs.FollowRenames(g.received)
-		g.o.State.rereadsWaiting.Set(float64(g.repairs.Review()))
+		g.o.State.rereadsWaiting.Set(float64(g.repairs.Unapproved()))
 		g.requests.CatalogPolled()
 		newOutbox = g.roster.addNewTables() || newOutbox
 		g.roster.removeUnpublished()
 		g.roster.countTables()
 		g.members.ShowMarks(g.roster.aside)
 	}
-	if u.polled || len(needs) > 0 {
-		g.roster.recordTopics()
-	}
+	g.proofs.Store(g.members.View())
 	for _, w := range slices.Concat(u.Released, g.roster.releaseBeforeRenewal(u.awaitRenewal, g.received)) {
 		g.merger.Release(w)
 		g.merger.Note(w.OID)

@@ -294,11 +294,8 @@ func (l *loop) route(ctx context.Context, c *replication.Change, b *router.Batch
 		} else {
 			err = l.notices.Route(c, b, l.current)
 		}
-		if err == nil && c.Relation != nil && c.Read == nil && (b.Records() == records || b.LastIsDeadLetter()) {
-			l.tables.NotSent(c)
-		}
-		if err == nil && b.Records() > records && b.LastIsDeadLetter() {
-			l.tables.DeadLettered(c, l.router.RecordKey)
+		if err == nil && c.Relation != nil {
+			l.reportRouted(c, b, b.Records() > records)
 		}
 		missing, ok := errors.AsType[*router.MissingTopicError](err)
 		if !ok {
@@ -310,6 +307,20 @@ func (l *loop) route(ctx context.Context, c *replication.Change, b *router.Batch
 			}
 			return &survey.TopicError{Err: err}
 		}
+	}
+}
+
+// reportRouted tells the Coordinator what has become of a row. appended means that it has the last record of b.
+func (l *loop) reportRouted(c *replication.Change, b *router.Batch, appended bool) {
+	if appended && !b.LastIsDeadLetter() {
+		l.tables.Sent(c)
+		return
+	}
+	if c.Read == nil {
+		l.tables.NotSent(c)
+	}
+	if appended {
+		l.tables.DeadLettered(c, l.router.RecordKey)
 	}
 }
 

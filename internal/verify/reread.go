@@ -65,7 +65,7 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 		return pending, err
 	}
 	cp.Members = map[string]checkpoint.Member{c.table.String(): old}
-	report, err := membership.NewWatcher(cp, membership.NewRules(c.o.Router)).
+	report, err := membership.NewView(cp, membership.NewRules(c.o.Router)).
 		Poll(ctx, c.Members, []snapshot.Table{c.table})
 	if err != nil || report.Settled() {
 		return false, err

@@ -8,7 +8,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// Catalog is what a Watcher asks the database. The functions of package replication describe each answer.
+// Catalog is what a poll asks the database. The functions of package replication describe each answer.
 type Catalog interface {
 	Members(ctx context.Context, tables []uint32) (replication.Members, error)
 	ImpliedKeys(ctx context.Context, tables []uint32) (map[uint32][]string, error)
@@ -56,7 +56,7 @@ func (d database) Judge(
 
 // KeyKept has two proofs. ALTER TABLE reuses the index when it widens a key, so a file that is older than the former
 // constraint has kept the key unique. Or the table's row is unchanged, so its replica identity was an index all along.
-// Tracker.CheckChange then notices any change that was written while there was none.
+// Tracker.LendKey then notices any change that was written while there was none.
 func (d database) KeyKept(
 	ctx context.Context, table, former uint32, before checkpoint.CatalogPoll,
 ) (kept bool, err error) {

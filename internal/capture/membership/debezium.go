@@ -49,12 +49,12 @@ func (m *Tracker) AcceptStale() {
 	}
 }
 
-// KeysChanged records that a table's new records may not replace those in its topic, and returns the need for that.
-func (m *Tracker) KeysChanged(t snapshot.Table) Need {
+// KeysChanged records that a table's new records may not replace those in its topic.
+func (m *Tracker) KeysChanged(t snapshot.Table) {
 	m.MarkStale(t.String(), t.OID, policy.Key, staleText(t.String(), "its keys changed"))
 	m.log.Warn().Str("table", t.String()).
 		Msg("record keys now have Debezium's bytes; updates and deletes may not replace the topic's earlier records")
-	return Need{Table: t, Cause: policy.Key, Why: "its keys changed"}
+	m.MarkDue(t, Need{Cause: policy.Key, Why: "its keys changed"})
 }
 
 // TopicReplaced records that a table's topic has none of its earlier records.

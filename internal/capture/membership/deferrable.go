@@ -13,20 +13,29 @@ import (
 // row need not be in it. So the table is re-read if a transaction gives a key to a row and later takes it from one.
 
 // deferrableKeys returns the record keys that only a deferrable constraint keeps unique, by table.
-func (w *Watcher) deferrableKeys(indexes map[uint32][]replication.UniqueIndex) map[uint32][]string {
+func deferrableKeys(
+	proofs map[string]checkpoint.Member, indexes map[uint32][]replication.UniqueIndex,
+) map[uint32][]string {
 	keys := map[uint32][]string{}
-	for _, m := range w.known {
-		deferrable, immediate := false, false
-		for _, x := range indexes[m.OID] {
-			if !slices.ContainsFunc(x.Columns, func(c string) bool { return !slices.Contains(m.Key, c) }) {
-				deferrable, immediate = deferrable || x.Deferrable, immediate || !x.Deferrable
-			}
-		}
-		if deferrable && !immediate && m.Left == nil && !m.Outbox {
+	for _, m := range proofs {
+		if !m.Outbox && isDeferrable(m.Key, indexes[m.OID]) {
 			keys[m.OID] = m.Key
 		}
 	}
 	return keys
+}
+
+func isDeferrable(key []string, indexes []replication.UniqueIndex) (deferrable bool) {
+	for _, x := range indexes {
+		if slices.ContainsFunc(x.Columns, func(c string) bool { return !slices.Contains(key, c) }) {
+			continue // it does not keep the key unique
+		}
+		if !x.Deferrable {
+			return false
+		}
+		deferrable = true
+	}
+	return deferrable
 }
 
 // maxGivenKeys bounds the memory for one transaction. Beyond it, every key counts as given.
@@ -42,7 +51,10 @@ type sharedKeys struct {
 
 // observe reports whether c takes a key from a row after its transaction has given that key to a row.
 func (s *sharedKeys) observe(c *replication.Change) bool {
-	if s.columns[c.Relation.OID] == nil || c.Txn == nil || len(c.Old) == 0 && c.Op != replication.OpCreate {
+	if s.columns[c.Relation.OID] == nil || c.Txn == nil {
+		return false
+	}
+	if len(c.Old) == 0 && c.Op != replication.OpCreate { // the key is unchanged
 		return false
 	}
 	if s.given == nil || s.txn != c.Txn.CommitLSN {
@@ -56,7 +68,10 @@ func (s *sharedKeys) observe(c *replication.Change) bool {
 	if len(c.New) > 0 && !full {
 		s.given[to] = true
 	}
-	return len(c.Old) > 0 && (full || s.given[from])
+	if len(c.Old) == 0 {
+		return false
+	}
+	return full || s.given[from]
 }
 
 // hashKey hashes the table of c and the key in row, which is c.Old or c.New.

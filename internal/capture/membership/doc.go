@@ -2,5 +2,6 @@
 // (DESIGN, invariant 10).
 //
 // A table can be removed from its publication and added again, replaced by another table, or rewritten. The stream
-// shows none of this. A [Watcher] finds it in the catalog, and a [Tracker] acts on it.
+// shows none of this. [View.Poll] finds it in the catalog. A [Tracker] stores that, compares each record with the
+// earlier ones, and marks the tables that package repair must decide about.
 package membership

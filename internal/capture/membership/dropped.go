@@ -2,11 +2,11 @@ package membership
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/replication"
 )
 
 // reasonDropped marks a table that has lost changes while it was set aside.
@@ -43,16 +43,14 @@ func (m *Tracker) Captured(oid uint32) bool {
 // A captured table counts as Dropped from now on, because it may leave the publication. The stream would then not show
 // what is lost.
 func (m *Tracker) Leave(oid uint32) {
-	for table, member := range m.known {
-		w, waits := m.waiting[table] // then the stream has ended the membership, and the repair is still to come
-		if member.OID != oid || member.Left != nil && (!waits || w.difference != replication.DifferenceKey) {
-			continue
-		}
-		member.Left = cmp.Or(member.Left, new(m.cleanPoll))
-		m.store(table, member)
-		if !member.Outbox { // the gap of an outbox has its own recovery
-			m.markDropped(table, oid)
-		}
+	maps.DeleteFunc(m.waiting, func(_ string, f finding) bool { return f.member.OID == oid })
+	table := m.nameOf(oid)
+	if table == "" {
+		return
+	}
+	m.leave(table)
+	if !m.known[table].Outbox { // the gap of an outbox has its own recovery
+		m.markDropped(table, oid)
 	}
 }
 
@@ -62,7 +60,7 @@ func (m *Tracker) Drop(table string, oid uint32) {
 	if member.OID == oid && member.Left != nil && member.Repair == nil && Dropped(member) {
 		return
 	}
-	m.store(table, checkpoint.Member{OID: oid, Left: cmp.Or(member.Left, new(m.cleanPoll))})
+	m.store(table, checkpoint.Member{OID: oid, Left: cmp.Or(member.Left, new(m.view.lastTrue(table)))})
 	m.markDropped(table, oid)
 }
 

@@ -8,6 +8,37 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
+// Report is the result of a poll.
+type Report struct {
+	view       *View // with which the catalog was compared
+	poll       checkpoint.CatalogPoll
+	findings   []finding
+	locked     []finding           // tables that could not be judged
+	deferrable map[uint32][]string // see deferrableKeys
+}
+
+// finding is a table that is published differently than its proof says.
+type finding struct {
+	table  string
+	base   string            // the name of that proof; it differs from table after a rename, and is "" for a new table
+	member checkpoint.Member // the new proof
+	// difference is the reason to re-read the table, or DifferenceNone.
+	difference replication.Difference
+	since      checkpoint.CatalogPoll // the last poll before the difference
+	// walEnd is the end of WAL at the poll. What the stream sends before it may be older than the difference.
+	walEnd checkpoint.LSN
+	// rewrite is the 32-bit xid of a truncate that would explain the table's new file, or 0.
+	rewrite uint32
+
+	// The Tracker sets the remaining fields while the finding waits.
+
+	repeated int // by this many later polls
+	// unrecoverable means that the session's start could not determine which rows of an outbox table were sent.
+	unrecoverable bool
+	// recovering means that this session reads the missed events. A later change of the table resets it.
+	recovering bool
+}
+
 // Finding is a table whose topic a change in the catalog has put in question.
 type Finding struct {
 	Table string
@@ -19,29 +50,41 @@ type Finding struct {
 	MayBeTruncate bool
 }
 
-// NewWatcher returns a Watcher that finds what a connector with this checkpoint would. It is for commands.
-func NewWatcher(cp checkpoint.Checkpoint, rules Rules) *Watcher {
-	known := map[string]checkpoint.Member{}
-	maps.Copy(known, cp.Members)
-	return &Watcher{rules: rules, known: known, lastPoll: cp.LastPoll}
-}
-
 // Findings returns the tables that the connector would compare or read again after this poll.
 func (r *Report) Findings() (found []Finding) {
-	for _, c := range r.changes {
-		if c.difference != replication.DifferenceNone {
-			found = append(found, Finding{c.table, c.member.OID, c.difference, inDoubt(c.difference), c.rewrite != 0})
+	for _, f := range r.findings {
+		if f.difference != replication.DifferenceNone {
+			found = append(found, Finding{f.table, f.member.OID, f.difference, inDoubt(f.difference), f.rewrite != 0})
 		}
 	}
 	return found
 }
 
+// Complete reports whether all tables were judged. A locked one is left to the next poll.
+func (r *Report) Complete() bool { return len(r.locked) == 0 }
+
+// Unchanged reports whether the poll has compared all tables and found no change.
+func (r *Report) Unchanged() bool { return r.Complete() && len(r.findings) == 0 }
+
 // Settled reports whether the connector has nothing to do: every member is still published, and has no difference.
 func (r *Report) Settled() bool {
-	return r.complete && !slices.ContainsFunc(r.changes, func(c change) bool {
-		return c.difference != replication.DifferenceNone || c.member.Left != nil
-	})
+	needsWork := func(f finding) bool { return f.difference != replication.DifferenceNone || f.member.Left != nil }
+	return r.Complete() && !slices.ContainsFunc(r.findings, needsWork)
 }
 
-// Complete reports whether all tables were judged. A locked one is left to the next poll.
-func (r *Report) Complete() bool { return r.complete }
+// Outdated reports whether a later View has other proofs than the poll has compared.
+func (r *Report) Outdated(v *View) bool { return r.view.stores != v.stores }
+
+// At returns an Unchanged report as that of a later poll. The catalog must not have changed in between.
+func (r *Report) At(poll checkpoint.CatalogPoll) *Report {
+	return &Report{view: r.view, poll: poll, deferrable: r.deferrable}
+}
+
+// Stored returns the View of a connector that has stored all findings. It is for commands that poll more than once.
+func (r *Report) Stored() *View {
+	v := &View{rules: r.view.rules, proofs: maps.Clone(r.view.proofs), lastPoll: r.poll}
+	for _, f := range r.findings {
+		v.proofs[f.table] = &f.member
+	}
+	return v
+}

@@ -28,6 +28,9 @@ func inDoubt(d replication.Difference) bool {
 	return d == replication.DifferenceRewritten || d == differenceKeyAltered
 }
 
+// isCertain reports whether a difference causes a repair without a comparison.
+func isCertain(d replication.Difference) bool { return d != replication.DifferenceNone && !inDoubt(d) }
+
 // CanCompare reports whether topics with these records are expected to equal their tables. If not, a table in doubt is
 // read again at once.
 func CanCompare(o router.Options) bool {
@@ -49,9 +52,10 @@ type Rules struct {
 
 // NewRules returns the Rules for the records that o describes.
 func NewRules(o router.Options) Rules {
+	embedsSchemas := o.Debezium != nil && o.Debezium.Schemas
 	return Rules{
 		keys: o.Keys, topic: o.TableTopic, sharing: o.Sharing, extras: o.Extras, debezium: o.Debezium != nil,
-		typedKeys: o.Debezium != nil && o.Debezium.Schemas || o.Encoding.Key.Registered(),
+		typedKeys: embedsSchemas || o.Encoding.Key.Registered(),
 	}
 }
 
@@ -62,12 +66,12 @@ func (r Rules) judge(
 	constraint := old.Constraint
 	old.Constraint = now.Constraint // a new constraint on the same columns is judged below
 	d, truncate, err = db.Judge(ctx, old, now, before)
-	if err != nil || now.Outbox || old.Entries == nil || d != replication.DifferenceNone && !inDoubt(d) {
+	if err != nil || now.Outbox || old.Entries == nil || isCertain(d) {
 		return d, truncate, err
 	}
 	typed := r.compareTypes(old, now)
 	switch {
-	case typed != replication.DifferenceNone && !inDoubt(typed):
+	case isCertain(typed):
 		return typed, 0, nil
 	case typed == replication.DifferenceNone && constraint == now.Constraint:
 		return d, truncate, nil
@@ -143,6 +147,21 @@ func keyColumns(m checkpoint.Member) func(int) bool {
 	}
 	return func(i int) bool { return slices.Contains(hashes, columns[i]) }
 }
+
+// judgeRename returns what it means for its topic that a table has another name than its proof.
+func (r Rules) judgeRename(former, table string, now checkpoint.Member) replication.Difference {
+	switch {
+	case former == table, now.Outbox:
+	case !r.sameTopic(former, table):
+		return differenceName
+	case r.typedKeys && len(now.Key)+len(now.Implied) > 0: // the schema of a key has the name of its table
+		return replication.DifferenceKey
+	}
+	return replication.DifferenceNone
+}
+
+// recordsAlike reports whether a table's records under one name replace those under the other.
+func (r Rules) recordsAlike(a, b string) bool { return r.sameTopic(a, b) && !r.typedKeys }
 
 // sameTopic reports whether two tables, as schema.table, have one topic in which their records look alike.
 func (r Rules) sameTopic(a, b string) bool {

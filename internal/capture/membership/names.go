@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -13,33 +14,108 @@ import (
 // OtherNames returns the names that a table has had besides this one, unless another table has taken them.
 func (m *Tracker) OtherNames(table string, oid uint32) (names []string) {
 	for _, name := range m.everNamed[oid] {
-		next, waits := m.waiting[name]
-		if name != table && m.known[name].OID == oid && (!waits || next.member.OID == oid) {
+		if next, waits := m.waiting[name]; waits && next.member.OID != oid {
+			continue
+		}
+		if name != table && m.known[name].OID == oid {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// nameStreamed stores a name under which the stream sends a table to its topic. No poll may ever see that name.
-func (m *Tracker) nameStreamed(table string, rel *replication.Relation) {
-	name := rel.Schema + "." + rel.Name
-	if _, known := m.known[name]; !known && m.rules.sameTopic(table, name) {
-		m.store(name, checkpoint.Member{OID: rel.OID, Left: new(m.cleanPoll)})
+// nameOf returns the name under which a table is captured, or "".
+func (m *Tracker) nameOf(oid uint32) string {
+	table := m.names[oid]
+	if proof := m.view.proofs[table]; proof == nil || proof.OID != oid || proof.Left != nil {
+		return ""
 	}
+	return table
 }
 
-// addMember stores a name unless it is known. If the table is captured under another one, only a poll may change that:
-// it may have its name back by then.
-func (m *Tracker) addMember(table string, oid uint32) {
+// Introduce gives a name a member, unless it has one. If the table has had another name, only a poll makes this one
+// the name under which it is captured: it may have the other back by then.
+func (m *Tracker) Introduce(table string, oid uint32) {
 	if _, known := m.known[table]; known {
 		return
 	}
 	member := checkpoint.Member{OID: oid}
-	if _, captured := m.ongoing(oid); captured {
-		member.Left = new(m.cleanPoll)
+	if len(m.everNamed[oid]) > 0 {
+		member.Left = new(m.view.lastPoll)
 	}
 	m.store(table, member)
+}
+
+// maxGuests limits Member.Guests. A job may create, fill and drop a table of the same name for years.
+const maxGuests = 8
+
+// noteGuest records that a table without a member has written under another table's name.
+func (m *Tracker) noteGuest(table string, oid uint32) {
+	guests := m.known[table].Guests
+	if slices.Contains(guests, oid) {
+		return
+	}
+	if len(guests) == maxGuests {
+		m.removeName(table, guests[0])
+		guests = guests[1:]
+	}
+	m.edit(table, func(member *checkpoint.Member) { member.Guests = append(slices.Clone(guests), oid) })
+	m.addName(table, oid)
+}
+
+// usedOtherName reports whether a table that no member has was written or read under a name that is another's by now.
+func (m *Tracker) usedOtherName(table string, oid uint32) bool {
+	if p, scheduled := m.schedule.Progress(oid); scheduled && p.Table != table {
+		return true
+	}
+	return slices.ContainsFunc(m.everNamed[oid], func(name string) bool { return name != table })
+}
+
+// endFormerName is for a table that keeps a new name.
+func (m *Tracker) endFormerName(former, table string) {
+	m.passDue(former, table)
+	if _, replaced := m.waiting[former]; !replaced {
+		m.clearDue(former)
+		m.leave(former)
+	}
+}
+
+// passDue makes what is due under a former name due under the current one. That the table was written to under another
+// name concerns only the former.
+func (m *Tracker) passDue(former, table string) {
+	for _, n := range m.needs(former) {
+		if n != needFor(replication.DifferenceRenamed) {
+			m.markDue(table, m.known[former].OID, n, max(m.due[former].streamAt, m.view.lastPoll.LSN))
+		}
+	}
+}
+
+// endDueOfUnusedNames ends the marks of the names that no table has. A table that takes such a name is read again anyway.
+func (m *Tracker) endDueOfUnusedNames() {
+	for _, name := range slices.Sorted(maps.Keys(m.due)) {
+		if _, waits := m.waiting[name]; waits || m.unjudged[name] || m.known[name].Left == nil {
+			continue
+		}
+		if table := m.nameOf(m.known[name].OID); table != "" && m.rules.sameTopic(name, table) {
+			m.passDue(name, table)
+		}
+		m.clearDue(name)
+	}
+}
+
+// removeName undoes addName. With a table's last name, all that is known by its OID goes.
+func (m *Tracker) removeName(table string, oid uint32) {
+	m.everNamed[oid] = slices.DeleteFunc(m.everNamed[oid], func(name string) bool { return name == table })
+	if len(m.everNamed[oid]) > 0 {
+		return
+	}
+	delete(m.everNamed, oid)
+	delete(m.names, oid)
+	delete(m.sent, oid)
+	delete(m.keyless, oid)
+	delete(m.truncated, oid)
+	delete(m.backlogs, oid)
+	delete(m.eventsFrom, oid)
 }
 
 func (m *Tracker) addName(table string, oid uint32) {
@@ -50,11 +126,13 @@ func (m *Tracker) addName(table string, oid uint32) {
 
 // passNames gives the former names of a table to the one that replaces it, and so takes over the rows in its topic.
 func (m *Tracker) passNames(table string, from, to uint32) {
+	if from == 0 { // the name is new, or its table is unknown since checkpoint set
+		return
+	}
 	for _, name := range m.OtherNames(table, from) {
 		if former := m.known[name]; former.Left != nil && !former.Outbox && former.Repair == nil {
 			former.OID = to
-			m.known[name], m.dirty[name] = former, struct{}{}
-			m.addName(name, to)
+			m.putProof(name, former)
 		}
 	}
 }

@@ -16,6 +16,7 @@ func (m *Tracker) BecomeOutbox(t snapshot.Table, from checkpoint.ChangeID) {
 	m.edit(t.String(), func(member *checkpoint.Member) {
 		member.EventsFrom, member.Repair, member.Stale = from, nil, false
 	})
+	m.clearDue(t.String())
 	m.ClearStale(t.String())
 }
 

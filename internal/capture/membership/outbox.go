@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/quoting"
@@ -43,7 +41,7 @@ func (m *Tracker) Recover(t snapshot.Table, now time.Time) *checkpoint.Request {
 	m.log.Warn().Str("table", c.table).Time("from", c.since.At).
 		Stringer("from_lsn", c.since.LSN).Stringer("to_lsn", c.walEnd).
 		Msg(logmsg.OutboxRecovery)
-	r := newRequest(c.table, now)
+	r := &checkpoint.Request{ID: policy.ForRepair.ID(checkpoint.NewRequestID(now)), Tables: []string{c.table}, At: now}
 	if !m.backlogs[t.OID] { // older unmarked rows were skipped on purpose or dead-lettered
 		r.Where = fmt.Sprintf("age(xmin) BETWEEN 0 AND age('%d'::xid)", uint32(c.since.Horizon))
 	}
@@ -73,11 +71,9 @@ func (m *Tracker) finishOutboxReads() {
 			m.storeAgain(oid)
 		}
 	}
-	for table, c := range m.waiting {
+	for _, c := range m.waiting {
 		if c.recovering && done(c.member.OID) {
-			delete(m.waiting, table)
-			m.store(table, c.member)
-			m.advanceCleanPoll()
+			m.storeFinding(c)
 		}
 	}
 }
@@ -86,12 +82,12 @@ func (m *Tracker) finishOutboxReads() {
 func (m *Tracker) storeAgain(oid uint32) {
 	for table, member := range m.known {
 		if member.OID == oid && member.Backlog != m.backlogs[oid] {
-			m.store(table, member)
+			m.edit(table, func(member *checkpoint.Member) { member.Backlog = m.backlogs[oid] })
 		}
 	}
 }
 
-func (m *Tracker) reportMissingEvents(log zerolog.Logger, t snapshot.Table, c change) {
+func (m *Tracker) reportMissingEvents(t snapshot.Table, c finding) {
 	if p, _ := m.schedule.Progress(t.OID); p.State == "" {
 		m.schedule.Set(t, checkpoint.TableProgress{Table: c.table, State: checkpoint.TableDone})
 		if m.backlogs[t.OID] { // the rest of the backlog is missing too
@@ -100,8 +96,9 @@ func (m *Tracker) reportMissingEvents(log zerolog.Logger, t snapshot.Table, c ch
 	}
 	hint := plan.VerifyCommand(t)
 	m.markEvents(t, c.walEnd.String(), fmt.Sprintf(" between %s and %s (%s to %s): %s",
-		formatTime(c.since.At), formatTime(m.lastPoll.At), c.since.LSN, c.walEnd, c.difference))
-	log.Error().Time("from", c.since.At).Time("to", m.lastPoll.At).
+		formatTime(c.since.At), formatTime(m.view.lastPoll.At), c.since.LSN, c.walEnd, c.difference))
+	m.log.Error().Str("table", c.table).Str("why", string(c.difference)).
+		Time("from", c.since.At).Time("to", m.view.lastPoll.At).
 		Stringer("from_lsn", c.since.LSN).Stringer("to_lsn", c.walEnd).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
 }
 

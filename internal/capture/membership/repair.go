@@ -15,7 +15,7 @@ func (m *Tracker) All() iter.Seq2[string, checkpoint.Member] { return maps.All(m
 
 // SetRepair stores the state of a table's repair, or nil for none.
 func (m *Tracker) SetRepair(table string, oid uint32, r *checkpoint.Repair) {
-	m.addMember(table, oid)
+	m.Introduce(table, oid)
 	marks := m.Marks(table)
 	m.edit(table, func(member *checkpoint.Member) { member.Repair = r })
 	m.setMarks(table, marks)

@@ -22,6 +22,9 @@ const (
 // StaleMarks returns why the topic of a table may be stale. Formats before 1.3 have two fields for that.
 func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
 	marks := slices.Clip(m.Marks)
+	if slices.ContainsFunc(marks, policy.PendingDecision.Is) { // those are no warnings
+		marks = slices.DeleteFunc(slices.Clone(marks), policy.PendingDecision.Is)
+	}
 	if m.Reread != "" {
 		marks = append(marks, checkpoint.StaleMark{Reason: markMissed, Text: missedText(table, m.Reread)})
 	}
@@ -50,7 +53,7 @@ func (m *Tracker) Marks(table string) []checkpoint.StaleMark {
 // MarkStale records that the topic of a table may not match it. text is the line for the status. It replaces an earlier
 // one with the same reason. The mark stays until it is cleared, a truncate is sent, or a later repair is finished.
 func (m *Tracker) MarkStale(table string, oid uint32, reason, text string) {
-	m.addMember(table, oid)
+	m.Introduce(table, oid)
 	mark, marks := checkpoint.StaleMark{Reason: reason, Text: text}, m.Marks(table)
 	if !slices.Contains(marks, mark) {
 		m.RemoveMarks(table, func(old checkpoint.StaleMark) bool { return old.Reason == reason })
@@ -93,7 +96,9 @@ func (m *Tracker) RemoveMarks(table string, remove func(checkpoint.StaleMark) bo
 	return true
 }
 
+// setMarks stores the warnings of a name, and what is due for it.
 func (m *Tracker) setMarks(table string, marks []checkpoint.StaleMark) {
+	marks = slices.Concat(marks, m.dueMarks(table))
 	if len(marks) == 0 {
 		marks = nil
 	}

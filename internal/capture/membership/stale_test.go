@@ -13,7 +13,7 @@ import (
 func TestMarksOfOneKindAreLimitedAndOnlyOlderOnesEndWithARepair(t *testing.T) {
 	var status Warnings
 	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"s.a": {OID: 1, Reread: "from format 1.2"}}}
-	m := NewTracker(cp, nil, &status, zerolog.Nop())
+	m := NewTracker(cp, Rules{}, nil, &status, zerolog.Nop())
 	for i := range maxMarksOfKind + 2 {
 		m.MarkStale("s.a", 1, fmt.Sprint("partition ", i), fmt.Sprint(i))
 	}

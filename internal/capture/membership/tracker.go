@@ -1,261 +1,189 @@
 package membership
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// Tracker holds the members as the checkpoint stores them, and finds out which tables need a repair. It does no I/O and
-// belongs to the loop's goroutine.
+// Tracker holds the members as the checkpoint stores them, and marks those that may need a repair. It belongs to the
+// loop's goroutine.
 //
 // Invariants:
 //
-//  1. A member's new state enters the checkpoint only together with its re-read request, or if it needs none.
-//     A restart therefore finds either the request or the same difference again. That of an outbox table enters only
-//     once the read is done.
-//  2. A re-read is ordered only after the stream has passed the poll that found the difference.
-//     An earlier change in the stream may have been undone by a change that the stream missed.
+//  1. A new proof enters the checkpoint only with its mark, or if it needs none. A restart therefore finds either the
+//     mark or the same difference again. That of an outbox table enters only once its missed events are read.
+//  2. A record enters the topic only with the checkpoint that has its Member.Wrote, and the mark that it has caused.
+//  3. A mark is taken only after the stream has passed it. An earlier change in the stream may have been undone by a
+//     change that the stream missed.
 type Tracker struct {
+	// IsOutbox must be set. It reports whether the rows of a relation are events.
+	IsOutbox func(*replication.Relation) bool
+	// OnKeyChange, if not nil, is called when a table's Member.Implied changes, or when another table replaces it.
+	OnKeyChange func(oid uint32)
+	// ChosenKey, if not nil, returns the key columns that `types: debezium` has given the record of a change.
+	ChosenKey func(*replication.Change) []string
+
 	schedule *plan.Schedule
-	warnings *Warnings
 	log      zerolog.Logger
-	rules    Rules // of its Watcher
+	rules    Rules
 
 	known      map[string]checkpoint.Member // by schema.table, as of the next checkpoint
-	cleanPoll  checkpoint.CatalogPoll       // the last poll that left nothing waiting
-	lastPoll   checkpoint.CatalogPoll
-	waiting    map[string]change // until the stream has passed their poll
 	dirty      map[string]struct{}
-	names      map[uint32]string              // by OID, the name under which a table was last captured
+	names      map[uint32]string              // by OID; see nameOf
 	everNamed  map[uint32][]string            // by OID; see OtherNames
-	truncated  map[uint32]uint32              // by OID, the 32-bit xid of the last truncate in the stream
 	backlogs   map[uint32]bool                // by OID; see Member.Backlog
 	eventsFrom map[uint32]checkpoint.ChangeID // by OID; see Member.EventsFrom
-	unsent     map[uint32]string              // by OID, the tables that have joined and have no record yet
-	// checked holds, by OID, the last definition in the stream that has matched its member since the last poll.
-	checked     map[uint32]*replication.Relation
-	checkedRead *replication.Relation // the same for snapshot rows, since the last store
-	shared      sharedKeys
-	shown       map[string]shownMarks // by schema.table
-	doubts      bool                  // false if no table awaits a comparison
+
+	pollState
+	recordState
+	markState
+}
+
+// pollState is the part of a Tracker that is about proofs. Its maps are by schema.table.
+type pollState struct {
+	view       View
+	viewShared bool               // a poll may be reading its maps
+	firstPoll  checkpoint.LSN     // of this session
+	waiting    map[string]finding // until the stream has passed their poll
+	unjudged   map[string]bool    // by the last poll
+	missed     map[string]bool    // names without a proof that the last poll did not find
+}
+
+// recordState is the part of a Tracker that is about records.
+type recordState struct {
+	sent      map[uint32]*sentTable
+	unprobed  map[string]bool // see ProbeKeys
+	keyless   map[uint32]keylessRelation
+	borrower  *replication.Relation // the last that LendKey has given a key
+	truncated map[uint32]uint32     // by OID, the 32-bit xid of the last truncate in the stream
+	shared    sharedKeys
 	// emptyTopic holds the tables whose next re-read fills a new topic, and so needs no truncate.
 	emptyTopic map[uint32]bool
-	// OnKeyChange, if not nil, is called when a table's Member.Implied changes.
-	OnKeyChange func(oid uint32)
+}
+
+// markState is the part of a Tracker that is about marks. Its maps are by schema.table.
+type markState struct {
+	due      map[string]*dueName
+	warnings *Warnings
+	shown    map[string]shownMarks
+	doubts   bool // false if no table awaits a comparison
 }
 
 // NewTracker resumes from a checkpoint. A checkpoint of a release without members supplies only names and OIDs.
-func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, w *Warnings, log zerolog.Logger) *Tracker {
-	m := &Tracker{
-		schedule: s, warnings: w, log: log, doubts: true,
-		known: maps.Clone(cp.Members), cleanPoll: cp.LastPoll, lastPoll: cp.LastPoll,
-		waiting: map[string]change{}, dirty: map[string]struct{}{},
-		names: map[uint32]string{}, truncated: map[uint32]uint32{}, backlogs: map[uint32]bool{},
-		checked: map[uint32]*replication.Relation{}, emptyTopic: map[uint32]bool{}, shown: map[string]shownMarks{},
-	}
-	m.eventsFrom, m.everNamed = map[uint32]checkpoint.ChangeID{}, map[uint32][]string{}
-	m.unsent = map[uint32]string{}
-	if m.known == nil {
-		m.known = map[string]checkpoint.Member{}
+func NewTracker(cp checkpoint.Checkpoint, rules Rules, s *plan.Schedule, w *Warnings, log zerolog.Logger) *Tracker {
+	if cp.Members == nil {
+		cp.Members = map[string]checkpoint.Member{}
 		for oid, p := range cp.Tables {
-			m.known[p.Table] = checkpoint.Member{OID: oid}
+			cp.Members[p.Table] = checkpoint.Member{OID: oid}
 		}
 	}
-	for table, member := range m.known {
-		m.addName(table, member.OID)
-		if member.Left == nil {
-			m.names[member.OID] = table
-		}
-		if member.Backlog {
-			m.backlogs[member.OID] = true
-		}
-		if member.Outbox && !member.EventsFrom.IsZero() {
-			m.eventsFrom[member.OID] = member.EventsFrom
-		}
+	m := &Tracker{
+		schedule: s, log: log, rules: rules, known: maps.Clone(cp.Members), dirty: map[string]struct{}{},
+		everNamed: map[uint32][]string{}, backlogs: map[uint32]bool{}, eventsFrom: map[uint32]checkpoint.ChangeID{},
+		pollState: pollState{view: *NewView(cp, rules)},
+		recordState: recordState{
+			sent: map[uint32]*sentTable{}, unprobed: map[string]bool{}, keyless: map[uint32]keylessRelation{},
+			truncated: map[uint32]uint32{}, emptyTopic: map[uint32]bool{},
+		},
+		markState: markState{due: map[string]*dueName{}, warnings: w, shown: map[string]shownMarks{}, doubts: true},
+	}
+	m.names = m.view.latestNames()
+	for _, table := range slices.Sorted(maps.Keys(m.known)) {
+		m.resume(table, m.known[table])
 	}
 	return m
 }
 
-// Update applies the result of a catalog poll. Call Reread afterwards.
-func (m *Tracker) Update(r *Report) {
-	clear(m.checked)
-	byOID := map[uint32]change{} // a difference that still waits follows its table to a new name
-	for _, w := range m.waiting {
-		if w.difference != replication.DifferenceRenamed {
-			byOID[w.member.OID] = w
-		}
-	}
-	for _, c := range r.changes {
-		rekeyed := m.streamedOtherKey(c.member)
-		if f, ended := m.endJoined(c, r); ended {
-			byOID[c.member.OID] = f
-		}
-		w, ok := m.waiting[c.table]
-		if !ok && c.member.Left == nil {
-			w, ok = byOID[c.member.OID]
-		}
-		if ok {
-			delete(m.waiting, c.table)
-			c.since, c.pollAfter, c.walEnd = w.since, w.pollAfter, max(c.walEnd, w.walEnd)
-			if c.difference == replication.DifferenceNone || inDoubt(c.difference) && !inDoubt(w.difference) {
-				c.difference, c.rewrite = w.difference, 0
-			}
-			if c.member.Left != nil {
-				c.member.Left = &w.since
-			}
-		}
-		if rekeyed {
-			c = c.because(replication.DifferenceKey)
-		}
-		// The stream may have sent another table under this name before any poll saw it.
-		if old, ok := m.known[c.table]; ok && old.OID != c.member.OID && (!c.member.Outbox || m.skipsRows(old, c.member)) {
-			c.difference = replication.DifferenceTable
-		}
-		// It may also have introduced this table under a name with another topic.
-		if p, introduced := m.schedule.Progress(c.member.OID); introduced && !c.member.Outbox && c.member.Left == nil &&
-			m.known[c.table].OID == 0 && !m.rules.sameTopic(p.Table, c.table) {
-			c.difference = cmp.Or(c.difference, differenceName)
-		}
-		// The Watcher does not know a table that was set aside before any poll saw it.
-		if old := m.known[c.table]; old.Left != nil && Dropped(old) {
-			c.difference = cmp.Or(c.difference, replication.DifferenceLeft)
-		}
-		if c.difference == replication.DifferenceNone || c.member.Left != nil {
-			c.member.Since = cmp.Or(m.known[c.table].Since, c.walEnd)
-			m.store(c.table, c.member)
-			continue
-		}
-		m.waiting[c.table] = c
-	}
-	m.lastPoll = r.poll
-	m.shared.columns = r.deferrable
-	m.advanceCleanPoll()
-}
-
-// endJoined ends the membership under a name that only the stream has seen, once a poll finds the table under another.
-// The Watcher does not know the first name, and so never reports that it has left. It returns what waited for it.
-func (m *Tracker) endJoined(c change, r *Report) (f change, ended bool) {
-	f, ok := m.ongoing(c.member.OID)
-	if !ok || f.table == c.table || f.member.OID != c.member.OID || c.member.Left != nil || c.member.Outbox ||
-		slices.ContainsFunc(r.changes, func(other change) bool { return other.table == f.table }) {
-		return f, false
-	}
-	delete(m.waiting, f.table)
-	m.store(f.table, checkpoint.Member{OID: f.member.OID, Left: &f.since})
-	return f, true
-}
-
-// skipsRows reports whether an outbox table that replaces another was published later, and its rows are not read.
-func (m *Tracker) skipsRows(old, now checkpoint.Member) bool {
-	t, ok := m.schedule.Table(now.OID)
-	return ok && old.Outbox && !m.schedule.Wanted(t) && !slices.Equal(old.Entries, now.Entries)
-}
-
-// store puts a member into the next checkpoint.
-func (m *Tracker) store(table string, member checkpoint.Member) {
-	if member.Left != nil { // it will be re-read in any case, so keep the checkpoint small
-		member = checkpoint.Member{OID: member.OID, Outbox: member.Outbox, Left: member.Left}
-	} else {
-		m.names[member.OID] = table
-		was := m.known[table] // only SetTopic changes these
-		member.Topic, member.KeyForm, member.Placement = was.Topic, was.KeyForm, was.Placement
-	}
-	old := m.known[table]
-	member.Layouts, member.Marks, member.Reread, member.Stale = old.Layouts, old.Marks, old.Reread, old.Stale
-	member.Repair, member.ReadAt = old.Repair, old.ReadAt
-	if m.OnKeyChange != nil && member.Left == nil && (old.Left != nil || !slices.Equal(old.Implied, member.Implied)) {
-		m.OnKeyChange(member.OID)
-	}
-	member.Backlog = m.backlogs[member.OID]
-	if old.OID == member.OID {
-		member.WasOutbox, member.EventsFrom = !member.Outbox && (old.Outbox || old.WasOutbox), old.EventsFrom
-		member.Audit = old.Audit
-	} else {
-		member.Audit = audit.Decisions(old.Audit)
-		m.passNames(table, old.OID, member.OID)
+func (m *Tracker) resume(table string, member checkpoint.Member) {
+	if member.Entries == nil && member.Key != nil { // format 1.5 has the key of a table's first records there
+		member.Wrote, member.Key = &checkpoint.Written{OID: member.OID, Key: member.Key}, nil
+		m.known[table] = member
 	}
 	m.addName(table, member.OID)
-	m.known[table], m.dirty[table], m.checkedRead = member, struct{}{}, nil
-}
-
-func (m *Tracker) advanceCleanPoll() {
-	if !m.anyWaits() {
-		m.cleanPoll = m.lastPoll
+	for _, oid := range member.Guests {
+		m.addName(table, oid)
+	}
+	m.resumeDue(table, member)
+	m.unprobed[table] = true
+	if member.Backlog {
+		m.backlogs[member.OID] = true
+	}
+	if member.Outbox && !member.EventsFrom.IsZero() {
+		m.eventsFrom[member.OID] = member.EventsFrom
 	}
 }
 
-// anyWaits reports whether a difference is still to be stored. That of a table which only the stream has seen does not
-// count once a later poll lacks the table: it may be dropped, and then no poll ever reports it.
-func (m *Tracker) anyWaits() bool {
-	for _, c := range m.waiting {
-		if _, found := m.schedule.Table(c.member.OID); found || c.member.Entries != nil || m.lastPoll.LSN < c.pollAfter {
-			return true
-		}
+// store puts a new proof into the next checkpoint. The rest of the member describes the topic, and stays.
+func (m *Tracker) store(table string, proof checkpoint.Member) {
+	old := m.known[table]
+	member := withProof(old, proof)
+	member.Backlog = m.backlogs[member.OID]
+	m.compareAgain(table)
+	m.unmatch(member.OID)
+	if member.Left == nil {
+		m.names[member.OID] = table
 	}
-	return false
+	if m.OnKeyChange != nil && old.OID != member.OID {
+		m.OnKeyChange(old.OID)
+	}
+	if m.OnKeyChange != nil && m.rules.debezium && mayImplyOtherKey(old, member) {
+		m.OnKeyChange(member.OID)
+	}
+	if old.OID != member.OID {
+		m.passNames(table, old.OID, member.OID)
+	}
+	m.putProof(table, member)
 }
 
-// AwaitsReread reports whether a table is about to be re-read.
-func (m *Tracker) AwaitsReread(oid uint32) bool {
-	for _, c := range m.waiting {
-		if c.member.OID == oid {
-			return true
-		}
-	}
-	return false
+// putProof stores a member whose proof has changed. A poll that has begun says nothing about it.
+func (m *Tracker) putProof(table string, member checkpoint.Member) {
+	m.addName(table, member.OID)
+	m.known[table], m.dirty[table] = member, struct{}{}
+	m.ownView()
+	m.view.proofs[table] = &member
+	m.view.stores++
+	delete(m.view.trueAt, table)
 }
 
-// Superseded reports whether a re-read is certain to replace the changes of a table that the stream sends now.
-func (m *Tracker) Superseded(table string) bool {
-	c, ok := m.waiting[table]
-	// A doubt may turn out to be unfounded, and the re-read for a shared key may be postponed.
-	if !ok || inDoubt(c.difference) || c.difference == replication.DifferenceSharedKey {
+// withProof returns a member with another proof.
+func withProof(old, member checkpoint.Member) checkpoint.Member {
+	if member.Left != nil { // it will be re-read in any case, so keep the checkpoint small
+		member = checkpoint.Member{OID: member.OID, Outbox: member.Outbox, Left: member.Left}
+	} else { // only SetTopic changes these
+		member.Topic, member.KeyForm, member.Placement = old.Topic, old.KeyForm, old.Placement
+	}
+	member.Layouts, member.Marks, member.Reread, member.Stale = old.Layouts, old.Marks, old.Reread, old.Stale
+	member.Repair, member.ReadAt, member.Wrote, member.Guests = old.Repair, old.ReadAt, old.Wrote, old.Guests
+	if old.OID != member.OID {
+		member.Audit = audit.Decisions(old.Audit)
+		return member
+	}
+	member.Audit, member.EventsFrom = old.Audit, old.EventsFrom
+	if !member.Outbox {
+		member.WasOutbox = old.Outbox || old.WasOutbox
+	}
+	return member
+}
+
+func mayImplyOtherKey(old, now checkpoint.Member) bool {
+	if now.Left != nil {
 		return false
 	}
-	t, ok := m.schedule.Table(c.member.OID)
-	return ok && !t.Outbox && m.schedule.Wanted(t)
+	return old.Left != nil || !slices.Equal(old.Implied, now.Implied)
 }
 
-// Refiltered reports whether a table is Superseded, and may have been published with another row filter until then.
-func (m *Tracker) Refiltered(table string) bool {
-	return m.Superseded(table) && !slices.Equal(m.known[table].Entries, m.waiting[table].member.Entries)
-}
-
-// Join records an ordinary captured table that the stream sends before a poll has seen it. Another table may take its
-// name before the next poll. If a poll has seen it under another name, that one's topic may lack the change.
-func (m *Tracker) Join(rel *replication.Relation) {
-	name := rel.Schema + "." + rel.Name
-	if _, known := m.known[name]; known {
-		return
-	}
-	m.addMember(name, rel.OID)
-	if len(glob.Value(m.rules.keys, name)) == 0 {
-		m.unsent[rel.OID] = name
-	}
-	if f, ok := m.ongoing(rel.OID); ok && f.table != name && !m.rules.sameTopic(f.table, name) {
-		m.endAt(max(f.pollAfter, f.member.Since), f.because(replication.DifferenceRenamed))
-	}
-}
-
-// Sent must be called for each row change that is not dropped. It stores the key of a table that no poll has seen yet.
-func (m *Tracker) Sent(rel *replication.Relation) {
-	name, first := m.unsent[rel.OID]
-	if !first {
-		return
-	}
-	delete(m.unsent, rel.OID)
-	if member := m.known[name]; member.OID == rel.OID && member.Entries == nil && member.Left == nil {
-		m.edit(name, func(member *checkpoint.Member) { member.Key = keyNames(rel) })
-	}
+// leave records that a name is not captured.
+func (m *Tracker) leave(table string) {
+	member := m.known[table]
+	member.Left = new(m.view.lastTrue(table))
+	m.store(table, member)
 }
 
 // SetTopic records where a captured table's records are sent, the form of their keys, and their placement.
@@ -273,24 +201,17 @@ func (m *Tracker) SetAudit(table, a string) {
 	m.edit(table, func(member *checkpoint.Member) { member.Audit = a })
 }
 
-// Truncated records a truncate in the stream, which gives its table a new file.
-func (m *Tracker) Truncated(c *replication.Change) {
-	if c.Txn != nil {
-		m.truncated[c.Relation.OID] = uint32(c.Txn.XID)
-	}
-}
-
 // ReadBegins records that a table may be read now, with the stream at lsn. See checkpoint.Member.ReadAt.
 func (m *Tracker) ReadBegins(oid uint32, lsn checkpoint.LSN) {
 	if p, _ := m.schedule.Progress(oid); p.Request != nil && p.Request.Where == "" {
-		m.edit(p.Table, func(member *checkpoint.Member) { member.ReadAt = max(lsn, m.lastPoll.LSN) })
+		m.edit(p.Table, func(member *checkpoint.Member) { member.ReadAt = max(lsn, m.view.lastPoll.LSN) })
 	}
 }
 
 // Checkpoint stores the changed members in cp.
 func (m *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
 	m.finishOutboxReads()
-	cp.LastPoll = m.cleanPoll
+	cp.LastPoll = m.oldestPoll()
 	if len(m.dirty) == 0 {
 		return
 	}
@@ -305,4 +226,11 @@ func (m *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
 func (m *Tracker) Dirty() bool { return len(m.dirty) > 0 }
 
 // Finished reports whether all work is done and stored in a checkpoint.
-func (m *Tracker) Finished() bool { return !m.Dirty() && !m.anyWaits() }
+func (m *Tracker) Finished() bool {
+	for table := range m.unprobed {
+		if needsProbe(m.known[table]) {
+			return false
+		}
+	}
+	return !m.Dirty() && len(m.waiting) == 0 && len(m.due) == 0
+}

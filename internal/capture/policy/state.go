@@ -14,7 +14,7 @@ const (
 	Idle           State = iota
 	AwaitsApproval       // of a read, or of deletes
 	Comparing
-	AwaitsStream // a difference is found, and the stream has not passed it yet; this is not stored
+	AwaitsStream // a difference is found, and the stream has not passed it yet
 	Waiting      // for the topic's end offsets, and then for the running transactions
 	Reading
 	Paused
@@ -38,6 +38,8 @@ func StateOf(m checkpoint.Member, p checkpoint.TableProgress) State {
 		return Sweeping
 	case m.Left != nil:
 		return Left
+	case PendingDecision.Details(m) != nil:
+		return AwaitsStream
 	case InDoubt(m):
 		return Comparing
 	case NeedsApproval(m):
@@ -51,6 +53,7 @@ type Pending string
 
 // The kinds of work that is due.
 const (
+	PendingDecision   Pending = "due:"           // followed by the cause, a colon, and why
 	PendingRead       Pending = "waiting:"       // followed by the cause
 	PendingDeletes    Pending = "deletes:"       // followed by the cause
 	PendingComparison Pending = "doubt:"         // followed by the replication.Difference, or an outbox's partitions
@@ -92,7 +95,8 @@ func InDoubt(m checkpoint.Member) bool {
 func NeedsApproval(m checkpoint.Member) bool {
 	_, read := PendingRead.In(m)
 	_, deletes := PendingDeletes.In(m)
-	return (read || deletes) && m.Left == nil
+	waits := read || deletes
+	return waits && m.Left == nil
 }
 
 // ReadsUnasked reports whether the connector is reading or sweeping a table on its own, or has scheduled that.
@@ -101,7 +105,7 @@ func ReadsUnasked(cp checkpoint.Checkpoint, table string, oid uint32) bool {
 	m, p := cp.Members[table], cp.Tables[oid]
 	switch state := StateOf(m, p); {
 	case state != Waiting && state != Reading:
-		return state == Sweeping
+		return state == Sweeping || state == AwaitsStream
 	case m.Repair != nil:
 		return true
 	case p.Request != nil:

@@ -23,8 +23,7 @@ func command(table, flag string) string {
 }
 
 // askApproval puts off a read above snapshot.reread-limit.
-func (s *Set) askApproval(n membership.Need) {
-	t := n.Table
+func (s *Set) askApproval(t snapshot.Table, n membership.Need) {
 	rows, _ := s.aboveLimit(t)
 	if _, known := s.schedule.Progress(t.OID); !known { // or it would be read as a new table
 		s.schedule.Set(t, checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: rows})
@@ -70,9 +69,10 @@ func (s *Set) Approve(def snapshot.Table) bool {
 }
 
 func (s *Set) release(def snapshot.Table, r checkpoint.Repair) {
-	s.members.RemoveMarks(def.String(), func(mark checkpoint.StaleMark) bool {
-		return policy.PendingRead.Is(mark) || r.Approved && policy.PendingDeletes.Is(mark)
-	})
+	s.members.RemoveMarks(def.String(), policy.PendingRead.Is)
+	if r.Approved {
+		s.members.RemoveMarks(def.String(), policy.PendingDeletes.Is)
+	}
 	t := s.Describe(def)
 	decided := policy.Decide(policy.Admitted, s.facts(def, t, policy.Admitted))
 	if !decided.Reads() {
@@ -84,8 +84,9 @@ func (s *Set) release(def snapshot.Table, r checkpoint.Repair) {
 	s.o.Logger.Info().Stringer("table", t).Str("request", request).Msg(logmsg.RereadApproved)
 }
 
-// Review starts the waiting reads that are no longer above the limit. It returns how many tables still wait.
-func (s *Set) Review() (waiting int) {
+// releaseShrunk starts the waiting reads of the tables that have come below the limit.
+func (s *Set) releaseShrunk() {
+	s.unapproved = 0
 	for _, t := range s.schedule.Published {
 		m := s.members.Member(t.String())
 		if !policy.NeedsApproval(m) {
@@ -95,11 +96,13 @@ func (s *Set) Review() (waiting int) {
 		if _, above := s.aboveLimit(t); read && !above && s.schedule.Wanted(t) {
 			s.release(t, checkpoint.Repair{Reason: cause})
 		} else {
-			waiting++
+			s.unapproved++
 		}
 	}
-	return waiting
 }
+
+// Unapproved returns how many tables waited for approval at the last catalog poll.
+func (s *Set) Unapproved() int { return s.unapproved }
 
 // Dismiss accepts a table's topic as it is. It reports whether the table had a mark, and whether one was about rows
 // that the topic may still have. The caller must store that those are kept.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
@@ -54,8 +55,8 @@ func (s *Set) CompareRemoved(t snapshot.Table, detail, text string) {
 	s.doubt(t, policy.PendingRemoval, detail, text)
 }
 
-// CompareNext starts to compare a table that is in doubt, unless a comparison is running.
-func (s *Set) CompareNext() {
+// compareNext starts to compare a table that is in doubt, unless a comparison is running.
+func (s *Set) compareNext() {
 	if r := s.running; r != nil {
 		// The comparison of a table that is gone would wait for hours, and all others behind it.
 		if t, published := s.schedule.Table(r.oid); !published || t.String() != r.table {
@@ -107,13 +108,15 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 		return
 	}
 	if err != nil {
+		// Nothing suggests that a new table's topic is wrong. So one that may not be read causes no repair.
+		doubts = slices.DeleteFunc(doubts, func(why string) bool { return why == whyUnaccounted })
 		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
 	}
 	for _, detail := range removals { // first, so that a repair covers their marks
 		s.o.OnRemoved(t, detail)
 	}
 	if !t.Outbox && len(doubts) > 0 {
-		s.Order(membership.Need{Table: t, Cause: membership.CauseOf(doubts[0]), Why: doubts[0]})
+		s.members.MarkDue(t, membership.Need{Cause: membership.CauseOf(doubts[0]), Why: doubts[0]})
 		return
 	}
 	for _, partitions := range doubts {

@@ -3,7 +3,6 @@ package repair
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -93,7 +92,10 @@ func (s *Set) markExpired(t sweep.Table) {
 // be read does not show who writes to it. So it must be known from an earlier snapshot, and the truncate must name its
 // source.
 func (s *Set) truncatesOwnRows(r checkpoint.Repair, why sweep.Obstacle) bool {
-	return why == sweep.Keyless || why == sweep.Forbidden && r.Request != "" && !s.o.Sweep.Format.Router.Unwrapped
+	if why == sweep.Keyless {
+		return true
+	}
+	return why == sweep.Forbidden && r.Request != "" && !s.o.Sweep.Format.Router.Unwrapped
 }
 
 // replaceInstead orders a read that begins with a truncate, if that can do what the sweep cannot.
@@ -128,11 +130,11 @@ func (s *Set) Reading(t sweep.Table) bool {
 	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String()) || s.o.Changing(t.OID)
 }
 
-// Keeps implements sweep.Host. A sweep covers the table's former names, and may begin before FollowRenames has moved
+// Keeps implements sweep.Host. A sweep covers the table's former names, and may begin before followRenames has moved
 // their decisions.
 func (s *Set) Keeps(t sweep.Table) bool {
 	return slices.ContainsFunc(append([]string{t.String()}, t.OtherNames...), func(name string) bool {
-		if schema, table, _ := strings.Cut(name, "."); name != t.String() && s.o.Topic(schema, table).Name != t.Topic {
+		if name != t.String() && !s.usesTopic(name, t.Topic) {
 			return false
 		}
 		state, err := audit.ParseState(s.members.Member(name).Audit)
@@ -160,7 +162,8 @@ func (s *Set) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle)
 // Swept implements sweep.Host. The table's marks end only here, and whatever is not known becomes a new one.
 func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
 	s.end(t.String(), t.OID)
-	if o.Deleted > 0 || r.Request != "" && r.Offsets != nil {
+	reread := r.Request != "" && r.Offsets != nil
+	if o.Deleted > 0 || reread {
 		s.o.Logger.Info().Stringer("table", t).Str("reason", r.Reason).Int64("deletes", o.Deleted).Msg(logmsg.TableSwept)
 	}
 	if s.replaceInstead(t, r, o.Obstacle) {
@@ -180,7 +183,7 @@ func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
 	if o.Obstacle != sweep.NoObstacle {
 		s.markUnswept(t, string(o.Obstacle))
 	}
-	if (r.Offsets != nil || !r.Truncate.IsZero()) && o.DeletedAll() {
+	if sweeps(r) && o.DeletedAll() {
 		s.endDismissal(t)
 	}
 }

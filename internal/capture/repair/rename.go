@@ -3,37 +3,48 @@ package repair
 import (
 	"strings"
 
-	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/verify/audit"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
-// FollowRenames ends the marks that tables have under former names, where no repair would reach them. A table that has
-// kept its topic is repaired instead, and keeps the rows that an operator has decided to keep. The stream has sent
-// everything up to received.
-func (s *Set) FollowRenames(received checkpoint.LSN) {
+// followRenames ends the warnings that tables have under former names, where no repair would reach them.
+func (s *Set) followRenames() {
 	for _, t := range s.schedule.Published {
-		for _, name := range s.members.OtherNames(t.String(), t.OID) {
-			if state := s.State(t); state == policy.AwaitsStream || state == policy.Left || t.Outbox {
-				break
-			}
-			schema, table, _ := strings.Cut(name, ".")
-			former, sameTopic := s.members.Member(name), s.o.Topic(schema, table).Name == s.o.Topic(t.Schema, t.Name).Name
-			if state, err := audit.ParseState(former.Audit); sameTopic && err == nil && !state.Kept.IsZero() {
-				s.o.OnKept(t, state.Kept)
-				s.members.SetAudit(name, "")
-			}
-			// No repair deletes the keys that have another source.
-			sharing := s.o.Sweep.Format.Router.Sharing.Of
-			beyondRepair := sameTopic && sharing(schema, table).KeyForm(false) != sharing(t.Schema, t.Name).KeyForm(false)
-			if beyondRepair || former.Repair != nil || received < s.members.Member(t.String()).Since {
-				continue
-			}
-			marked := s.members.ClearStale(name)
-			if marked && sameTopic {
-				s.Order(membership.Need{Table: t, Cause: policy.Gap, Why: "it had a warning as " + name})
-			}
+		names := s.members.OtherNames(t.String(), t.OID)
+		if len(names) == 0 || t.Outbox || s.o.Changing(t.OID) || !s.members.IsCurrent(t.String(), s.o.Received()) {
+			continue
+		}
+		for _, former := range names {
+			s.followRename(t, former)
 		}
 	}
+}
+
+// followRename takes over from one former name. A table that has kept its topic is repaired in place of the warning,
+// and keeps the rows that an operator has decided to keep.
+func (s *Set) followRename(t snapshot.Table, name string) {
+	schema, table, _ := strings.Cut(name, ".")
+	former, sameTopic := s.members.Member(name), s.usesTopic(name, s.o.Topic(t.Schema, t.Name).Name)
+	if state, err := audit.ParseState(former.Audit); sameTopic && err == nil && !state.Kept.IsZero() {
+		s.o.OnKept(t, state.Kept)
+		s.members.SetAudit(name, "")
+	}
+	sharing := s.o.Sweep.Format.Router.Sharing.Of
+	if sameTopic && sharing(schema, table).KeyForm(false) != sharing(t.Schema, t.Name).KeyForm(false) {
+		return // no repair deletes the keys that have another source
+	}
+	if former.Repair != nil {
+		return // it may leave a warning
+	}
+	if warned := s.members.ClearStale(name); warned && sameTopic {
+		s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: "it had a warning as " + name})
+	}
+}
+
+// usesTopic reports whether the records of schema.table go to a topic.
+func (s *Set) usesTopic(name, topic string) bool {
+	schema, table, _ := strings.Cut(name, ".")
+	return s.o.Topic(schema, table).Name == topic
 }

@@ -29,6 +29,8 @@ type Options struct {
 	Compare   Compare          // nil if tables in doubt cannot be compared with their topics
 	// Topic identifies a table's topic.
 	Topic func(schema, table string) checkpoint.Topic
+	// Received returns the LSN up to which the stream has sent everything.
+	Received func() checkpoint.LSN
 	// Aside reports whether a table is set aside.
 	Aside func(oid uint32) bool
 	// Changing reports whether a change of a table's partitions has not been acted on yet.
@@ -57,19 +59,24 @@ type Set struct {
 	members  *membership.Tracker
 	sweeper  *sweep.Sweeper
 
-	now     time.Time // of the last Step
-	orders  int       // reads that were ordered since then
-	running *comparison
-	gaveWay bool // see ErrTableWanted
+	now        time.Time // of the last Step
+	reads      int       // that Reconcile has ordered
+	unapproved int
+	running    *comparison
+	gaveWay    bool // see ErrTableWanted
 	// truncated holds the definitions of truncated tables, which may be dropped before they are swept.
 	truncated map[string]*replication.Relation
 	described *replication.Relation // of the table that is swept
 	lastRead  *replication.Relation // of the last snapshot row
+
+	ledgers    map[uint32]*ledger // of the first reads, by OID
+	ledgerRows int                // in all of them
 }
 
 // New returns a Set for a session that continues after committed. Call Step and Resume before anything is delivered.
 func New(o Options, committed checkpoint.Position) *Set {
 	s := &Set{o: o, schedule: o.Schedule, members: o.Members, truncated: map[string]*replication.Relation{}}
+	s.ledgers = map[uint32]*ledger{}
 	s.sweeper = sweep.New(o.Sweep, s, committed)
 	return s
 }
@@ -114,13 +121,16 @@ func (s *Set) Close() { s.sweeper.Close() }
 func (s *Set) ShowSweeps(status *plan.Status) {
 	s.sweeper.Each(func(t sweep.Table, r checkpoint.Repair) {
 		table, known := status.Tables[t.String()]
-		if known && table.State == string(checkpoint.TableDone) && (r.Offsets != nil || !r.Truncate.IsZero()) {
+		if known && table.State == string(checkpoint.TableDone) && sweeps(r) {
 			table.State = "sweeping"
 			status.Tables[t.String()] = table
 			status.Done--
 		}
 	})
 }
+
+// sweeps reports whether a repair knows which records are old, and so ends with a sweep.
+func sweeps(r checkpoint.Repair) bool { return r.Offsets != nil || !r.Truncate.IsZero() }
 
 // facts returns what policy.Decide needs. Whether a truncate may be sent can take a request to Kafka, so that is only
 // looked up if it can matter.
@@ -173,7 +183,12 @@ func (s *Set) truncates() router.Truncates {
 	if o.Debezium != nil && o.Debezium.Truncates != router.TruncatesPerPartition {
 		return o.Debezium.Truncates
 	}
-	if e := o.Encoding; (e.Connect || e.ConnectAuto) && (e.Key.Registered() || o.Unwrapped && e.Value.Registered()) {
+	e := o.Encoding
+	if !e.Connect && !e.ConnectAuto {
+		return router.TruncatesPerPartition
+	}
+	rowIsRegistered := o.Unwrapped && e.Value.Registered()
+	if e.Key.Registered() || rowIsRegistered {
 		return router.TruncatesOrdered // as there, the table and its topic decide
 	}
 	return router.TruncatesPerPartition

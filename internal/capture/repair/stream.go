@@ -69,15 +69,12 @@ func (s *Set) hasKey(rel *replication.Relation) bool {
 // sweepTruncate deletes the keys from before a streamed truncate that is not sent.
 func (s *Set) sweepTruncate(c *replication.Change) {
 	rel := c.Relation
-	def := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name}
-	for _, i := range rel.Key() {
-		def.Key = append(def.Key, rel.Columns[i].Name)
-	}
+	def := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name, Key: keyColumns(rel)}
 	if _, repairing := s.sweeper.Repair(def.String()); !repairing {
 		r := checkpoint.Repair{Reason: policy.Truncate, Topic: s.o.Topic(rel.Schema, rel.Name)}
 		// Deletes of former keys that wait are now sent, and a consumer may apply them to rows from after the truncate.
 		r.Again = slices.Contains(policy.PendingDeletes.Details(s.members.Member(def.String())), policy.Key)
-		s.sweeper.Begin(s.Describe(def), r, false)
+		s.run(s.Describe(def), r, false)
 	}
 	s.sweeper.Truncated(def.String(), checkpoint.Cut{CommitLSN: c.Txn.CommitLSN, Changes: c.Seq + 1})
 	s.truncated[def.String()] = rel
@@ -108,11 +105,12 @@ func (s *Set) StartsOver(rel *replication.Relation) bool {
 	if !published || !r.Reading || r.Offsets == nil || !s.hasKey(rel) {
 		return false
 	}
-	if r.Offsets, r.Kept = nil, nil; !sweep.Streamed(r.Truncate) {
+	r.Offsets, r.Kept = nil, nil
+	if !sweep.Streamed(r.Truncate) {
 		r.Truncate = checkpoint.Cut{}
 	}
 	s.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableWaiting, Request: p.Request})
-	s.sweeper.Begin(s.Describe(def), r, true)
+	s.run(s.Describe(def), r, true)
 	return true
 }
 
@@ -176,9 +174,12 @@ func (s *Set) Relation(ctx context.Context, t sweep.Table) (*replication.Relatio
 		return s.described, nil
 	}
 	rel, err := s.o.Describe(ctx, t.OID)
-	if err == nil && (rel == nil || rel.Schema != t.Schema || rel.Name != t.Name) {
+	if err != nil {
+		return nil, err
+	}
+	if rel == nil || rel.Schema != t.Schema || rel.Name != t.Name { // TRUNCATE a; DROP TABLE a
 		rel = s.truncated[t.String()]
 	}
 	s.described = rel
-	return rel, err
+	return rel, nil
 }

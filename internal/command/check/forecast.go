@@ -22,7 +22,7 @@ import (
 // before the migration, and one inside its transaction.
 type forecast struct {
 	spec       connector.Spec
-	members    *membership.Watcher
+	members    *membership.View
 	partitions *partitions.Watcher
 
 	tables   []snapshot.Table // captured, at the last poll
@@ -33,7 +33,7 @@ type forecast struct {
 func newForecast(spec connector.Spec) *forecast {
 	return &forecast{
 		spec: spec, partitions: partitions.NewWatcher(),
-		members: membership.NewWatcher(checkpoint.Checkpoint{}, membership.NewRules(spec.Router)),
+		members: membership.NewView(checkpoint.Checkpoint{}, membership.NewRules(spec.Router)),
 	}
 }
 
@@ -67,6 +67,7 @@ func (f *forecast) poll(ctx context.Context, conn *replication.Conn, preview sur
 	if err != nil {
 		return err
 	}
+	f.members = report.Stored()
 	if f.findings = report.Findings(); !report.Complete() {
 		return errors.New("inspect the altered tables: another session holds a lock")
 	}

@@ -223,7 +223,7 @@ func (t *table) stateIn(cp checkpoint.Checkpoint) (marks []checkpoint.StaleMark,
 		}
 		marks = append(marks, m.Marks...)
 	}
-	return marks, !hasMark(marks, "doubt:")
+	return marks, !hasMark(marks, "doubt:") && !hasMark(marks, "due:")
 }
 
 func hasMark(marks []checkpoint.StaleMark, prefix string) bool {

@@ -30,6 +30,13 @@ type Keys struct {
 	configured map[string][]string
 	hidden     map[string]router.ColumnOptions
 	schemas    bool // keys include their schema
+	chosen     map[planOf][]checkpoint.KeyColumn
+}
+
+// planOf identifies a plan of the router, which has one for a table's changes and one for its snapshot rows.
+type planOf struct {
+	oid  uint32
+	read bool
 }
 
 // FollowKeys sets o.Key and o.Definitions. members is from the connector's checkpoint. It returns nil unless o has
@@ -39,6 +46,7 @@ func (l *Lookup) FollowKeys(o *router.Options, members map[string]checkpoint.Mem
 		return nil
 	}
 	k := &Keys{lookup: l, configured: o.Keys, hidden: o.Columns, schemas: o.Debezium.Schemas}
+	k.chosen = map[planOf][]checkpoint.KeyColumn{}
 	k.Member, o.Key = func(table string) checkpoint.Member { return members[table] }, k.key
 	o.Definitions = func(oid uint32) ([]checkpoint.KeyColumn, error) {
 		ctx, cancel := context.WithTimeout(l.base, Timeout)
@@ -104,7 +112,14 @@ func (k *Keys) key(c *replication.Change) ([]checkpoint.KeyColumn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return k.choose(c.Relation, definitions[oid]), nil
+	key := k.choose(c.Relation, definitions[oid])
+	k.chosen[planOf{oid, c.Txn == nil}] = key
+	return key, nil
+}
+
+// Chosen returns the key columns of a change or a row that the router has just routed.
+func (k *Keys) Chosen(c *replication.Change) []string {
+	return layoutNames(checkpoint.KeyLayout{Columns: k.chosen[planOf{c.Relation.OID, c.Txn == nil}]})
 }
 
 // choose returns the key of one version of a table, and stores it if it is new. now is zero for a dropped table.

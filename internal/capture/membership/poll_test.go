@@ -5,8 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/rs/zerolog"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
@@ -29,16 +27,17 @@ func TestARenameDuringAPollIsFoundByTheNextOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := NewTracker(checkpoint.Checkpoint{}, nil, nil, zerolog.Nop()).NewWatcher(Rules{})
+	view := NewView(checkpoint.Checkpoint{}, Rules{})
 	poll := func(name string, want ...string) {
 		t.Helper()
 		table := snapshot.Table{OID: listed[0].OID, Schema: "public", Name: name}
-		r, err := w.Poll(t.Context(), NewCatalog(conn, "none", publications), []snapshot.Table{table})
+		r, err := view.Poll(t.Context(), NewCatalog(conn, "none", publications), []snapshot.Table{table})
 		if err != nil {
 			t.Fatal(err)
 		}
+		view = r.Stored()
 		var changed []string
-		for _, c := range r.changes {
+		for _, c := range r.findings {
 			changed = append(changed, c.table)
 		}
 		if !slices.Equal(changed, want) {
@@ -48,6 +47,7 @@ func TestARenameDuringAPollIsFoundByTheNextOne(t *testing.T) {
 	poll("a", "public.a")
 	pg.Exec(`ALTER TABLE a RENAME TO b`)
 	poll("a")
-	poll("b", "public.b", "public.a")
+	poll("b", "public.b")
+	poll("b", "public.a") // a Tracker ends that name when it stores the new one
 	poll("b")
 }

@@ -1,0 +1,105 @@
+package membership
+
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// A migration may write to a table between two primary keys:
+//
+//	ALTER TABLE a DROP CONSTRAINT a_pkey; INSERT INTO a …; ALTER TABLE a ADD PRIMARY KEY (id)
+//
+// Only a truncate could remove a record without a key, and that would empty the consumers' copies. So such a change
+// borrows the key of the records before it. Nothing has kept that key unique, so the table is in doubt afterwards.
+
+// keylessPolls is how many further polls must find a table without its key, before it counts as one that has none.
+const keylessPolls = 4
+
+// keylessRelation is the last definition without a key that the stream has sent for a table.
+type keylessRelation struct {
+	streamed *replication.Relation
+	routed   *replication.Relation // the same, or a copy with a borrowed key
+}
+
+// LendKey gives a change of an ordinary table the key of the earlier records, if its table has none at the moment.
+func (m *Tracker) LendKey(c *replication.Change) {
+	rel := c.Relation
+	if c.Txn == nil || hasKey(rel) {
+		return
+	}
+	last := m.keyless[rel.OID]
+	if last.streamed != rel {
+		last = keylessRelation{rel, withKey(rel, m.keyToLend(rel, c.Txn.CommitLSN))}
+		m.keyless[rel.OID] = last
+	}
+	c.Relation = last.routed
+	if last.routed != rel {
+		m.borrower = last.routed
+	}
+}
+
+func (m *Tracker) hasBorrowedKey(rel *replication.Relation) bool { return rel == m.borrower }
+
+// hasKey is rel.Key() != nil, without an allocation.
+func hasKey(rel *replication.Relation) bool {
+	if keyIsLookedUp(rel) {
+		return rel.PrimaryKey != nil
+	}
+	return slices.ContainsFunc(rel.Columns, func(c replication.Column) bool { return c.Identity })
+}
+
+func keyIsLookedUp(rel *replication.Relation) bool {
+	return rel.Identity == replication.IdentityFull || rel.Identity == replication.IdentityNothing
+}
+
+// keyToLend returns the key of the earlier records of a table, or nil if a change without a key stays as it is.
+func (m *Tracker) keyToLend(rel *replication.Relation, commit checkpoint.LSN) []string {
+	table := rel.Schema + "." + rel.Name
+	member := m.known[table]
+	proven := member.OID == rel.OID && member.Entries != nil
+	switch last := member.Wrote; {
+	case member.Outbox, len(glob.Value(m.rules.keys, table)) > 0:
+		return nil
+	case proven && len(member.Key) == 0: // it has lost its key for good
+		return nil
+	case last != nil && last.OID == rel.OID && !last.Implied:
+		return last.Key
+	case last == nil && proven && commit >= member.Since: // no record since the last repair, or since an upgrade
+		return member.Key
+	}
+	return nil
+}
+
+// withKey returns a copy of rel with these key columns. It returns rel if there are none, or if it lacks one.
+func withKey(rel *replication.Relation, key []string) *replication.Relation {
+	var at []int
+	for i, c := range rel.Columns {
+		if slices.Contains(key, c.Name) {
+			at = append(at, i)
+		}
+	}
+	if len(key) == 0 || len(at) < len(key) {
+		return rel
+	}
+	keyed := *rel
+	if keyIsLookedUp(rel) {
+		keyed.PrimaryKey = at
+		return &keyed
+	}
+	keyed.Columns = slices.Clone(rel.Columns)
+	for _, i := range at {
+		keyed.Columns[i].Identity = true
+	}
+	return &keyed
+}
+
+// losesKey reports whether a finding is about a table that had a key, and has none.
+func (f finding) losesKey() bool {
+	return f.difference == replication.DifferenceKey && len(f.member.Key)+len(f.member.Implied) == 0
+}
+
+// mayRegainKey reports whether a finding waits for the next primary key.
+func (f finding) mayRegainKey() bool { return f.losesKey() && f.repeated < keylessPolls }

@@ -1,0 +1,106 @@
+package repair
+
+import (
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// The stream sends the changes of a new table before its first read does. A ledger of those records has two uses. The
+// read skips the rows that the topic has already. And it shows whether a row was deleted while the table was not
+// published, before any poll could notice:
+//
+//	CREATE TABLE a …; INSERT INTO a …; ALTER PUBLICATION p DROP TABLE a; DELETE FROM a; ALTER PUBLICATION p ADD TABLE a
+
+// maxLedgerRows limits all ledgers together, to about 30 MB.
+const maxLedgerRows = 500_000
+
+const (
+	whyUnaccounted = "it was written to before a catalog poll had seen it"
+	whyUnread      = "rows that were sent before its first read are gone without a delete"
+)
+
+// FirstRead must be called when a table's first read is scheduled or resumed, unless the slot's snapshot covers it.
+func (s *Set) FirstRead(t snapshot.Table) {
+	if t.Outbox || t.Whole { // a whole read drops the changes instead
+		return
+	}
+	s.closeLedger(t.OID)
+	l := newLedger(func(rel *replication.Relation) []string {
+		return s.recordKey(rel.Schema+"."+rel.Name, keyColumns(rel))
+	})
+	l.partial = s.members.IsUnaccounted(t.OID)
+	s.ledgers[t.OID] = l
+}
+
+func keyColumns(rel *replication.Relation) (names []string) {
+	for _, i := range rel.Key() {
+		names = append(names, rel.Columns[i].Name)
+	}
+	return names
+}
+
+// Passing must see every change of the stream, and the truncate of a read.
+func (s *Set) Passing(c *replication.Change) {
+	if l := s.ledgers[c.Relation.OID]; l != nil {
+		before := len(l.rows)
+		l.passing(c)
+		s.ledgerRows += len(l.rows) - before
+	}
+}
+
+// Sent must follow Passing if the change has become a record of its table.
+func (s *Set) Sent(c *replication.Change) {
+	l := s.ledgers[c.Relation.OID]
+	if l == nil || c.Txn == nil || len(c.New) == 0 {
+		return
+	}
+	before, early := len(l.rows), s.members.MarkIfEarly(c, whyUnaccounted)
+	l.sent(c, early, s.ledgerRows >= maxLedgerRows)
+	s.ledgerRows += len(l.rows) - before
+}
+
+// Repeats must see every row of a read. It reports whether a row is skipped, because the topic has it.
+func (s *Set) Repeats(c *replication.Change) bool {
+	l := s.ledgers[c.Relation.OID]
+	if l == nil {
+		return false
+	}
+	before := len(l.rows)
+	repeats := l.repeats(c)
+	s.ledgerRows += len(l.rows) - before
+	return repeats
+}
+
+// accountForFirstRead decides about the early records of a table whose first read has ended.
+func (s *Set) accountForFirstRead(t snapshot.Table) {
+	switch l := s.ledgers[t.OID]; {
+	case s.keepsRows(), !s.schedule.Wanted(t), s.o.Selection.FirstRows(t) != "":
+		// The topic is not meant to equal the table.
+	case s.o.Changing(t.OID):
+		// DROP TABLE a_2025: the rows of a partition have their own rule, which goes first.
+		s.members.MarkDue(t, membership.Need{Cause: membership.Unaccounted, Why: whyUnaccounted})
+	case len(s.members.Marks(t.String())) > 0: // the read was cancelled, or another reason to look at the topic is known
+	case l != nil && l.hasUnreadRows():
+		s.decide(t, membership.Need{Cause: membership.InDoubt, Why: whyUnread})
+	case l != nil && !l.partial:
+	case s.o.Compare != nil:
+		s.compareTable(t, whyUnaccounted)
+	}
+}
+
+// closeLedgers discards the ledgers of the reads that have ended. A later read must send every row.
+func (s *Set) closeLedgers() {
+	for oid := range s.ledgers {
+		if !s.schedule.Unfinished(oid) {
+			s.closeLedger(oid)
+		}
+	}
+}
+
+func (s *Set) closeLedger(oid uint32) {
+	if l := s.ledgers[oid]; l != nil {
+		s.ledgerRows -= len(l.rows)
+		delete(s.ledgers, oid)
+	}
+}
