@@ -128,11 +128,8 @@ func (x *extractor) appendFields(dst []byte, p *tablePlan, c *replication.Change
 	return dst
 }
 
-// reopen prepares the object at the end of dst for another member. A row without columns is null.
+// reopen prepares the object at the end of dst for another member.
 func reopen(dst []byte) []byte {
-	if dst[len(dst)-1] != '}' {
-		return append(dst[:len(dst)-len("null")], '{')
-	}
 	if dst = dst[:len(dst)-1]; dst[len(dst)-1] != '{' {
 		dst = append(dst, ',')
 	}

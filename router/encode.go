@@ -167,6 +167,9 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 	if err := r.shape.plan(p, types); err != nil {
 		return nil, err
 	}
+	if err := r.fitPlaceholders(p, types); err != nil {
+		return nil, err
+	}
 	return p, r.planEncoding(p, types)
 }
 
@@ -368,13 +371,10 @@ func (r *Router) fill(p *tablePlan, c *replication.Change) replication.Tuple {
 	return r.filled
 }
 
-// appendRow appends a row as a JSON object, or null if it is empty. With onlyKey, columns outside the replica
+// appendRow appends a row as a JSON object. With onlyKey, columns outside the replica
 // identity are omitted or null. An unchanged TOAST value comes from fill. If fill lacks it too, it is omitted or
 // replaced by the placeholder.
 func (p *tablePlan) appendRow(dst []byte, row, fill replication.Tuple, onlyKey bool) ([]byte, error) {
-	if len(row) == 0 {
-		return append(dst, "null"...), nil
-	}
 	if enc := p.marksNull; enc != nil { // keys and events share the encoder, and keep their bytes
 		enc.NullSuffix = schema.JSONNullSuffix
 		defer func() { enc.NullSuffix = "" }()

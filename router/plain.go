@@ -99,9 +99,18 @@ func (s *plainShape) appendRow(dst []byte, p *tablePlan, c *replication.Change, 
 
 // appendBeforeAfter opens an envelope and appends both rows.
 func (p *tablePlan) appendBeforeAfter(dst []byte, w *rowRecord) ([]byte, error) {
-	dst, err := p.appendRow(append(dst, `{"before":`...), w.before, nil, w.beforeIsKey)
-	if err != nil {
-		return dst, err
+	// The row of a table without columns is empty too, so the operation decides whether there is one.
+	deleted := w.op == replication.OpDelete
+	if dst = append(dst, `{"before":`...); len(w.before) > 0 || deleted {
+		var err error
+		if dst, err = p.appendRow(dst, w.before, nil, w.beforeIsKey); err != nil {
+			return dst, err
+		}
+	} else {
+		dst = append(dst, "null"...)
+	}
+	if deleted {
+		return append(dst, `,"after":null`...), nil
 	}
 	return p.appendRow(append(dst, `,"after":`...), w.after, w.fill, false)
 }

@@ -31,7 +31,7 @@ type records struct {
 	begin        fold.Offsets    // offsets before the snapshot was taken
 	keyless      bool
 	filler       *columnFiller // for a keyless table
-	noColumns    bool          // the table has no columns; its rows are encoded as null
+	noColumns    bool          // the table has no columns; earlier releases wrote its rows as null
 	owner        *fold.Owner
 	neighbors    bool // other tables of this connector have records in the topic
 	threshold    uint64
@@ -116,7 +116,7 @@ func (s *records) add(r *kgo.Record) error {
 		return nil
 	}
 	if !ok && s.noColumns && (s.format.Bare || e.Op != 0) {
-		e.After, ok = []byte("null"), true
+		e.After, ok = []byte("{}"), true
 		if e.Op == 0 {
 			e.Op = 'c'
 		}
@@ -343,7 +343,7 @@ func (s *records) put() error {
 // withoutAdded returns a bare row without the added fields, which follow its columns.
 func (s *records) withoutAdded(row []byte) []byte {
 	if row != nil && s.noColumns {
-		return []byte("null")
+		return []byte("{}")
 	}
 	for m := fold.Object(row); ; {
 		at := m.At
