@@ -114,6 +114,8 @@ type row struct {
 	Filter    *string `json:"filter"`
 	Estimate  float64 `json:"estimate"`
 	Indexes   []index `json:"indexes"`
+
+	MayCompress bool `json:"may_compress"`
 }
 
 func (r *row) published() (Published, error) {
@@ -258,7 +260,8 @@ WITH rel AS MATERIALIZED (
               SELECT coalesce(sum(l.reltuples) FILTER (WHERE l.reltuples >= 0), -1)
                 FROM ` + replication.PartitionTreeSQL("r.oid") + ` t
                 JOIN pg_catalog.pg_class l ON l.oid = t.relid WHERE t.isleaf) END AS estimate,
-         (SELECT json_agg(x ORDER BY x.oid) FROM (` + indexesSQL + `) x) AS indexes
+         (SELECT json_agg(x ORDER BY x.oid) FROM (` + indexesSQL + `) x) AS indexes,
+         ` + mayCompressSQL + ` AS may_compress
     FROM published p
     JOIN pg_catalog.pg_class r ON r.oid = p.oid
     JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace

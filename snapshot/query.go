@@ -132,7 +132,7 @@ func where(conditions ...string) string {
 // selectSQL selects the published columns, preceded by ctid, xmin and Order.Test if requested.
 func (d *description) selectSQL(o *Order, condition, tail string) string {
 	var list []string
-	from := d.table.ref().from()
+	from := d.from()
 	if d.leaf != "" {
 		from = "ONLY " + d.leaf + " AS " + quote(d.table.Name)
 	}
@@ -174,7 +174,7 @@ func (d *description) rangeSQL(o *Order, limit int) string {
 // endSQL selects the greatest key. It ignores the table's conditions, because a row may meet them by the time it is
 // read.
 func (d *description) endSQL() string {
-	return "SELECT " + listOf(d.keys, keyColumn.quoted) + " FROM " + d.table.ref().from() + " ORDER BY " +
+	return "SELECT " + listOf(d.keys, keyColumn.quoted) + " FROM " + d.from() + " ORDER BY " +
 		listOf(d.keys, func(k keyColumn) string { return k.expr() + " DESC" }) + " LIMIT 1"
 }
 

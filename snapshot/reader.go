@@ -201,7 +201,10 @@ func (w *reader) execute(o *Order) error {
 		d.omitted = slices.DeleteFunc(slices.Clone(o.omits(d.shape.Relation)),
 			func(i int) bool { return slices.Contains(d.shape.Key, i) })
 	}
-	d.unbroken = !o.Since.IsZero() && unbroken(d.history, o.Since, d.snapshot.Xmax)
+	if err := w.readCompression(d); err != nil {
+		return w.classify(err, o, at, false)
+	}
+	d.unbroken = !o.Since.IsZero() && !d.compressed && unbroken(d.history, o.Since, d.snapshot.Xmax)
 	d.xmin = o.Xmin && (o.Since.IsZero() || d.unbroken)
 	switch o.Kind {
 	case OrderPlan:

@@ -37,6 +37,8 @@ type description struct {
 	omitted  []int  // see Chunk.omitted
 	// identity holds the key columns for an OrderKeys.
 	identity []keyColumn
+
+	mayCompress, compressed bool // see readCompression
 }
 
 type attribute struct {
@@ -138,6 +140,7 @@ func (d *description) parseShape(values [][]byte, t Table) (err error) {
 	if d.table, err = r.published(); err != nil {
 		return err
 	}
+	d.mayCompress = r.MayCompress
 	if d.updates = r.Updates; r.Filter != nil {
 		d.filter = *r.Filter
 	}
