@@ -26,7 +26,7 @@ type checkFlags struct {
 	migration, migrationDSN string
 	strimzi                 string
 	migrationTimeout        time.Duration
-	verbose, columns        bool
+	verbose, columns, guard bool
 }
 
 const verboseUsage = "list every finding, instead of grouping equal ones"
@@ -57,6 +57,8 @@ func newCheckCommand(a *app) *cobra.Command {
 	flags.Lookup("fix").NoOptDefVal = "all"
 	f.newTables.choices = check.NewTableWays()
 	flags.Var(&f.newTables, "new-tables", "with --fix: "+newTablesUsage)
+	flags.BoolVar(&f.guard, "guard", false,
+		"with --fix: add an event trigger that keeps UPDATE and DELETE working if a table loses its primary key")
 	flags.VarP(&f.output, "output", "o", "format of the report")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, verboseUsage)
 	flags.BoolVar(&f.columns, "columns", false, "list every column that leaves the database, and what happens to it")
@@ -161,7 +163,7 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 	o := check.Options{
 		Spec: r.Spec, Start: &relay.DryRun{Options: r}, Source: replication.NewConnector(r.DSN, app, r.ConnOptions...),
 		Survey: r.Survey(), Anchor: r.Anchor, Messages: len(r.MessagePrefixes) > 0, KafkaUser: c.Kafka.SASL.Username,
-		Registry: registryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value,
+		Registry: registryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value, Guard: f.guard,
 	}
 	if c.Source.Mode == config.ModePolling {
 		o.Polling, o.Start = true, polling.DryRun{Poller: polling.New(pollingOptions(c, runFlags{}, r, zerolog.Nop()))}
@@ -171,8 +173,13 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		o.Primary = replication.NewConnector(dsn, app, r.ConnOptions...)
 		writer = o.Primary
 	}
+	printsSQL := f.fix.value == "all" || f.fix.value == "sql"
 	switch {
-	case o.NewTables != "" && (f.fix.value == "" || f.fix.value == "kafka"):
+	case o.Guard && !printsSQL:
+		return o, errors.New("--guard needs --fix or --fix=sql, which prints its SQL")
+	case o.Guard && o.Polling:
+		return o, errors.New("--guard protects published tables, and source.mode: polling publishes none; leave it out")
+	case o.NewTables != "" && !printsSQL:
 		return o, errors.New("--new-tables needs --fix or --fix=sql, which prints its SQL")
 	case o.NewTables != "" && (o.Polling || r.Existing):
 		return o, errors.New("--new-tables needs publications that walrelay manages; with source.publication-mode: " +

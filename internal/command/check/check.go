@@ -42,6 +42,7 @@ type Options struct {
 	Tables []string // source.tables
 	// NewTables is one of NewTableWays, whose SQL becomes a fix. If it is empty, the report offers them.
 	NewTables string
+	Guard     bool // the SQL that installs the event trigger of package guard becomes a fix
 
 	Columns bool // fill in Summary.Columns
 	// OnProgress, if not nil, is called as each step begins and proceeds. total is 0 if the step is not counted.

@@ -253,9 +253,8 @@ func (t *trial) explain(ctx context.Context, where string, err error) error {
 	case replication.HasCode(err, replication.CodeQueryCanceled), errors.Is(err, context.DeadlineExceeded):
 		next = "check a copy of the database, or raise --migration-timeout if tables may be locked for longer"
 	case pgErr == nil:
-	case pgErr.Routine == "CheckCmdReplicaIdentity" && pgErr.Code == "55000":
-		next = "the real migration fails too, because the table is published; " +
-			"set REPLICA IDENTITY FULL on it before its key is dropped"
+	case forbiddenRemedy(pgErr) != "":
+		next = "the real migration fails too, because the table is published; " + forbiddenRemedy(pgErr)
 	default:
 		if blames, err := t.blamesPublication(ctx, pgErr); err != nil {
 			next = fmt.Sprintf("whether a publication is the cause is not known (%v); try again", err)

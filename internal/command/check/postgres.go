@@ -61,6 +61,10 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	d.area = areaTables
 	d.checkTables(ctx)
 	d.failed(d.checkNewTables(ctx))
+	if !d.o.Polling {
+		d.failed(d.checkGuard(ctx))
+		d.failed(d.checkExtensions(ctx))
+	}
 	d.failed(d.noteOwners(ctx))
 	if len(d.preview.Tables)+len(d.preview.NotSelected) == 0 {
 		return

@@ -83,7 +83,8 @@ func (r Report) SQLScript() string {
 	var general, last Report
 	lines, seen := map[survey.Lock]string{}, map[string]bool{}
 	for _, f := range r {
-		if f.kind == kindChosenWay { // a running connector would race the script for the tables
+		// With the chosen way, a running connector would race the script for the tables. A service may refuse the guard.
+		if f.kind == kindChosenWay || f.kind == kindGuard {
 			last = append(last, f)
 		} else if f.Area != areaKafka && f.table == (tableFix{}) {
 			general = append(general, f)

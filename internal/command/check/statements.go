@@ -66,6 +66,9 @@ func (s statement) handling() handling {
 		if setsConfig.MatchString(s.sql) || s.verb == "WITH" && writesRows.MatchString(s.sql) {
 			return executed
 		}
+		if createsHypertable.MatchString(s.sql) {
+			return executed
+		}
 		// A function may do anything, and no rollback undoes setval.
 		rest := s.sql
 		for harmlessPart.MatchString(rest) {
@@ -80,6 +83,11 @@ func (s statement) handling() handling {
 	}
 	return untried
 }
+
+// createsHypertable matches TimescaleDB's DDL in the form of a query, if it calls no other function. It fails on a
+// published table.
+var createsHypertable = regexp.MustCompile(`(?i)^SELECT\s+(\*\s+FROM\s+)?(\w+\.)?create_hypertable\s*` +
+	`\(([^()]|\bby_(range|hash)\s*\([^()]*\))*\)\s*;?$`)
 
 var schemaChange = regexp.MustCompile(`(?i)\s(alter|create|drop|truncate)\s`)
 

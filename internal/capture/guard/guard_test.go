@@ -1,0 +1,105 @@
+package guard
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/replication"
+)
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
+
+const (
+	tables = `CREATE SCHEMA app AUTHORIZATION pg_database_owner; SET search_path = app; SET ROLE pg_database_owner;
+		CREATE DOMAIN code AS int; CREATE TABLE t (id code PRIMARY KEY, u int NOT NULL, v int); CREATE UNIQUE INDEX t_u ON t (u);
+		CREATE TABLE tree (id int, u int, v int) PARTITION BY LIST (id); ALTER TABLE tree REPLICA IDENTITY FULL; RESET ROLE`
+	dropKey  = "ALTER TABLE t DROP CONSTRAINT t_pkey; "
+	addKey   = "ALTER TABLE t ADD PRIMARY KEY (u)"
+	useIndex = "ALTER TABLE t REPLICA IDENTITY USING INDEX t_u; "
+)
+
+// After each statement of a migration, the application updates and deletes.
+func TestWritesWorkThroughoutAMigration(t *testing.T) {
+	pg := harness.Postgres(t)
+	var warnings []string
+	conn, err := replication.Connect(t.Context(), pg.DSN(), "test", replication.WithNotice(func(n *pgconn.Notice) {
+		if strings.Contains(n.Message, "walrelay guard: cannot") {
+			warnings = append(warnings, n.Message)
+		}
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	exec := func(sql string) {
+		t.Helper()
+		if _, err := conn.Exec(t.Context(), sql); err != nil {
+			t.Fatalf("%s: %v", sql, err)
+		}
+	}
+	g := Guard{Publication: `o'd$$ "{unique}"`, Major: replication.ServerMajor(conn.PgConn())}
+	expectState := func(wantExists, wantCurrent bool) {
+		t.Helper()
+		if exists, current, err := g.Installed(t.Context(), conn); err != nil || exists != wantExists || current != wantCurrent {
+			t.Errorf("exists: %t, current: %t, error: %v", exists, current, err)
+		}
+	}
+	exec(g.CreateSQL())
+	type migration struct{ publishes, statements, identity string }
+	cases := []migration{
+		{"TABLE t", dropKey + "ALTER TABLE t ALTER u DROP NOT NULL", "f"},
+		{"TABLE t", dropKey + addKey, "d"},
+		{"TABLE t", "BEGIN; " + dropKey + addKey + "; COMMIT", "d"},
+		{"TABLE t", dropKey + addKey + " DEFERRABLE", "f"},
+		{"TABLE t", dropKey + "ALTER TABLE t REPLICA IDENTITY FULL; " + addKey, "f"},
+		{"TABLE t", "ALTER TABLE t DROP id", "f"},
+		{"TABLE t", "DROP DOMAIN code CASCADE", "f"},
+		{"TABLE t", "ALTER TABLE t REPLICA IDENTITY NOTHING", "f"},
+		{"TABLE t", useIndex + "DROP INDEX t_u", "f"},
+		{"TABLE t", useIndex + "DROP INDEX CONCURRENTLY t_u", "f"},
+		{"TABLE t", "ALTER TABLE t ALTER id TYPE bigint; CREATE TEMP TABLE scratch ()", "d"},
+		{"TABLE t WITH (publish = 'insert')", dropKey, "d"},
+		{"TABLE tree", dropKey, "d"},
+		{"TABLE tree", "CREATE TABLE leaf PARTITION OF tree DEFAULT", "d"},
+		{"TABLE tree", "CREATE TABLE leaf (LIKE tree); ALTER TABLE tree ATTACH PARTITION leaf DEFAULT", "d"},
+		{"ALL TABLES", "CREATE TABLE fresh AS SELECT 1 AS v; DELETE FROM fresh", "d"},
+	}
+	if g.Major >= 15 {
+		cases = append(cases, migration{"TABLES IN SCHEMA app", dropKey, "f"},
+			migration{"TABLE t WHERE (u > 0)", useIndex + "ALTER TABLE t REPLICA IDENTITY DEFAULT", "f"},
+			migration{"TABLE t (id, v)", "ALTER TABLE t ADD w int", "d"})
+	}
+	publication := quoting.SQLName(g.Publication)
+	for _, c := range cases {
+		t.Log(c)
+		exec(tables + "; CREATE PUBLICATION " + publication + " FOR " + c.publishes + "; SET ROLE pg_database_owner")
+		for statement := range strings.SplitSeq(c.statements, "; ") {
+			exec(statement + ";")
+			exec("UPDATE t SET v = 1; DELETE FROM t; DELETE FROM tree")
+		}
+		var identity string
+		err := conn.QueryRow(t.Context(), "SELECT relreplident::text FROM pg_class WHERE oid = to_regclass('t')").Scan(&identity)
+		if err != nil || identity != c.identity || warnings != nil {
+			t.Fatalf("identity %q, error %v, warnings %q", identity, err, warnings)
+		}
+		exec("RESET ROLE; DROP PUBLICATION " + publication + "; DROP SCHEMA app CASCADE")
+	}
+
+	exec(tables + "; CREATE PUBLICATION " + publication + " FOR TABLE t; SET walrelay.switched = 'no array'")
+	if exec(dropKey); len(warnings) != 1 {
+		t.Errorf("an error in the guard gave the warnings %q", warnings)
+	}
+
+	expectState(true, true)
+	exec("ALTER EVENT TRIGGER " + quoting.SQLName(g.Name()) + " DISABLE")
+	expectState(true, false)
+	exec(g.CreateSQL())
+	expectState(true, true)
+	exec(g.DropSQL())
+	expectState(false, false)
+}

@@ -1,0 +1,72 @@
+package check
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/capture/guard"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// This file checks what publishing a table does to the application's own statements.
+
+const (
+	kindGuard = "guard" // of the finding that holds its SQL
+
+	forbiddenPage = "docs/schema-changes.md#statements-that-fail-on-a-published-table"
+
+	hypertableRemedy = "call create_hypertable in the transaction that creates the table, and use no publication " +
+		"FOR ALL TABLES; see " + forbiddenPage
+)
+
+// checkGuard reports the state of the guard, and adds the fix that installs it if Options.Guard asks for that.
+func (d *database) checkGuard(ctx context.Context) error {
+	g := guard.Guard{Publication: d.o.Publications.Publication, Major: replication.ServerMajor(d.conn.PgConn())}
+	exists, current, err := g.Installed(ctx, d.conn)
+	switch {
+	case err != nil:
+		return err
+	case current:
+		d.add(OK, "event trigger %s guards the replica identities of published tables", g.Name())
+	case d.o.Guard:
+		f := d.add(Problem, "--guard is not set up yet: an event trigger sets REPLICA IDENTITY FULL on a published table "+
+			"that loses its replica identity; to remove it: %s", g.DropSQL())
+		f.Fix, f.kind = g.CreateSQL(), kindGuard
+	case exists:
+		d.add(Warning, "event trigger %s is disabled, or is from another release of walrelay or PostgreSQL", g.Name()).
+			Remedy = "run the script of check --fix --guard again"
+	}
+	return nil
+}
+
+// checkExtensions warns about installed extensions that reject statements on a published table.
+func (d *database) checkExtensions(ctx context.Context) error {
+	var timescale bool
+	err := d.conn.QueryRow(ctx, "SELECT "+catalogsql.HasTimescale).Scan(&timescale)
+	if err != nil {
+		return fmt.Errorf("list extensions: %w", err)
+	}
+	if timescale {
+		d.add(Warning, "TimescaleDB does not turn a published table into a hypertable, so such a migration fails").
+			Remedy = hypertableRemedy
+	}
+	return nil
+}
+
+// forbiddenRemedy returns what to do about a statement that was rejected because its table is published. It is empty
+// for any other error. Messages may be translated, so it goes by the code and the routine.
+func forbiddenRemedy(e *pgconn.PgError) string {
+	const timescaleUnsupported = "TS101"
+	switch [2]string{e.Code, e.Routine} {
+	case [2]string{replication.CodeObjectNotReady, "CheckCmdReplicaIdentity"}:
+		return "set REPLICA IDENTITY FULL on it before its key is dropped, or install the guard with check --fix --guard"
+	case [2]string{replication.CodeObjectNotReady, "ATPrepChangePersistence"}:
+		return "leave out SET UNLOGGED, or exclude the table under source.tables first; see " + forbiddenPage
+	case [2]string{timescaleUnsupported, "ts_hypertable_create_from_info"}:
+		return hypertableRemedy
+	}
+	return ""
+}
