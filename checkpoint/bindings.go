@@ -68,6 +68,10 @@ type BoundTable struct {
 	Name   string `json:"name,omitempty"`
 	// Parent is the table that it is a partition of, or last was.
 	Parent uint32 `json:"parent,omitempty"`
+	// Inherits holds the OIDs of the tables that it INHERITS from, or did when it was dropped. Inherited holds those that
+	// it has left. Spaces separate them.
+	Inherits  string `json:"inherits,omitempty"`
+	Inherited string `json:"inherited,omitempty"`
 	// Guessed means that it was never seen attached, and only has columns like those of Parent.
 	Guessed bool `json:"guessed,omitempty"`
 	// OwnName means that it was published under its own name while it was attached.

@@ -175,6 +175,7 @@ SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.rel
    AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
                     WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = r.oid
+                      AND r.oid <> ALL ($1)
                       AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e')
  ORDER BY 2, 3`
 }
@@ -184,7 +185,7 @@ SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.rel
 // out, because they are published through their root.
 func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) { return TablesWith(ctx, conn, nil) }
 
-// TablesWith is like Tables, but also lists the given partitions.
+// TablesWith is like Tables, but also lists the given partitions and tables of extensions.
 func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Table, error) {
 	rows := catalogsql.Query(ctx, conn, tablesSQL(ServerMajor(conn.PgConn())), append([]uint32{}, partitions...))
 	tables, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (Table, error) {

@@ -111,7 +111,7 @@ func (r *Router) hidden(c *replication.Change) (_ *ColumnOptions, doubt string, 
 	if err := r.loadAncestors(rel.OID); err != nil {
 		return nil, "", err
 	}
-	g := r.guardOf(rel.OID, rel.Schema+"."+rel.Name, nil)
+	g := r.guardOf(rel.OID, rel.Schema+"."+rel.Name, r.inheritsFrom(rel.OID))
 	var retired []checkpoint.HiddenTable
 	if c.Txn != nil {
 		retired = r.retiredOf(rel.OID, nil)

@@ -74,7 +74,7 @@ func (r *Router) planEncoding(p *tablePlan, types []*format.Type) (err error) {
 		return err
 	}
 	r.addTruncatedField(p, value)
-	value.Optional = r.o.Unwrapped && len(types) == 0 // a row without columns is null
+	value.Optional = r.o.Unwrapped && len(types) == 0 // as in the schemas that earlier releases registered
 	p.javaKey = p.javaKey && !r.wire.Key.Registered()
 	p.keyType, p.keySubject = key, r.wire.newSubject(p.topicName, keySide, key)
 	if p.valueSubject = r.wire.newSubject(p.topicName, valueSide, value); p.valueSubject != nil && len(types) > 0 {
@@ -113,6 +113,9 @@ func (r *Router) plainTypes(p *tablePlan, types []*format.Type) (key, value *sch
 	namespace := p.topicName
 	if r.wire.Subject == "record" || r.wire.Subject == "topic-record" {
 		namespace = r.o.Prefix + "." + p.label // tables that share a topic need different names
+		if root := p.sharing.Root; root.OID != 0 {
+			namespace = r.o.Prefix + "." + root.String() // a row keeps its key when it moves to another child
+		}
 	}
 	row, all := schema.Struct(namespace+".Value"), make([]*schema.Type, len(types))
 	for i, c := range p.rel.Columns {

@@ -24,7 +24,26 @@ func (r *Router) selects(rel *replication.Relation) bool {
 	return r.o.Selection.Selects(rel.OID, rel.Schema, rel.Name)
 }
 
-// followSelection discards the plans of the tables that have entered or left Options.Selection.
+// inheritsFrom returns the tables whose hidden columns an INHERITS child has too, if Options.Selection knows them.
+func (r *Router) inheritsFrom(oid uint32) []uint32 {
+	if s, ok := r.o.Selection.(interface{ InheritsFrom(oid uint32) []uint32 }); ok {
+		return s.InheritsFrom(oid)
+	}
+	return nil
+}
+
+// reselected reports whether a table has entered or left Options.Selection or a family since its plan was made.
+func (r *Router) reselected(p *tablePlan) bool {
+	switch {
+	case p.outbox != nil:
+		return false
+	case p.excluded:
+		return r.selects(p.rel)
+	}
+	return !r.selects(p.rel) || p.sharing.Root != r.o.Sharing.Of(p.rel.Schema, p.rel.Name).Root
+}
+
+// followSelection discards the plans that Options.Selection has outdated.
 func (r *Router) followSelection(c *replication.Change) error {
 	s, rel := r.o.Selection, c.Relation
 	if (r.last == nil || r.last.rel != rel) && c.Txn != nil && r.inspected[rel.OID] != rel {
@@ -36,7 +55,7 @@ func (r *Router) followSelection(c *replication.Change) error {
 		r.inspected[rel.OID] = rel
 	}
 	if version := s.Version(); version != r.selectionVersion {
-		outdated := func(_ uint32, p *tablePlan) bool { return p.outbox == nil && p.excluded == r.selects(p.rel) }
+		outdated := func(_ uint32, p *tablePlan) bool { return r.reselected(p) }
 		maps.DeleteFunc(r.plans, outdated)
 		maps.DeleteFunc(r.readPlans, outdated)
 		r.selectionVersion, r.last = version, nil

@@ -73,8 +73,13 @@ func (o Options) MayTruncate(topic, schema, table string, keyed bool) (bool, err
 
 // shareClaim adjusts a claim for a table with a route or a shared topic.
 func (r *Router) shareClaim(c *claim) {
+	c.sharing = r.o.Sharing.Of(c.schema, c.name).TowardOthers()
+	if root := c.sharing.Root; root.OID != 0 { // a table and its children claim the topic as one
+		c.oid, c.schema, c.name = root.OID, root.Schema, root.Name
+		c.group = r.claimGroup(*c)
+	}
 	// No name contains a NUL.
-	switch c.sharing = r.o.Sharing.Of(c.schema, c.name); {
+	switch {
 	case c.sharing.Shared && c.sharing.Field != "" && c.keyShape != "":
 		c.group, c.keyShape = [2]string{"\x00shared"}, c.keyShape+"\x00\x00"+c.sharing.Source
 	case c.sharing.Shared:

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -273,6 +274,7 @@ func (a *app) replayOptions(c config.Config, f replayFlags) (replay.Options, err
 	if o.Router.TableTopic, o.Topics, err = tableTopics(c, o.Prefix); err != nil {
 		return o, &exitError{exitUsage, err}
 	}
+	o.Router.TableTopic = connector.ByRoot(o.Families, o.Router.TableTopic)
 	o.Router.MessageTopic, o.Router.DeadLetterTopic = fixed(c.Topics.Message), fixed(c.DeadLetter.Topic)
 	o.Router.TopicPrefix = o.Prefix
 	return o, nil

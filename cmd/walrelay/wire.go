@@ -119,7 +119,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 		}
 		publications.Outbox = append(publications.Outbox, o.Table)
 	}
-	return connector.Spec{
+	spec := connector.Spec{
 		DSN:          c.Source.DSN.Reveal(),
 		ConnOptions:  creds.Postgres(),
 		Connections:  pgsession.NewQueue(),
@@ -171,7 +171,11 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 
 		SpoolLimit:     int64(c.Source.SpoolLimit),
 		CatchUpReaders: c.Source.CatchUp.Readers,
-	}, nil
+	}
+	if c.Source.Children == config.ChildrenFollow {
+		spec.FollowChildren()
+	}
+	return spec, nil
 }
 
 // loggedSpec is newSpec for a command that logs to stderr.
@@ -203,7 +207,7 @@ func relayOptionsWith(
 	return relay.Options{
 		Spec:        spec,
 		Entries:     tableEntries(c),
-		FormerTopic: formerTopic,
+		FormerTopic: connector.ByRoot(spec.Families, formerTopic),
 		Anchor: anchor.Retention{
 			WAL: int64(c.Replay.RetainWAL), Time: c.Replay.RetainTime.Std(),
 			MaxRetained: int64(c.Source.MaxRetainedWAL),

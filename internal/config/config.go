@@ -55,11 +55,12 @@ type Source struct {
 	Tables          Globs               `yaml:"tables"`
 	Columns         map[string]Columns  `yaml:"columns"` // schema.table → hidden columns
 	Messages        PrefixGlobs         `yaml:"messages"`
-	Keyless         string              `yaml:"keyless"` // refuse | inserts
-	Keys            map[string][]string `yaml:"keys"`    // schema.table → key columns
-	Rows            map[string]string   `yaml:"rows"`    // schema.table → row filter
-	Skip            []string            `yaml:"skip"`    // operations without a record
-	TOAST           string              `yaml:"toast"`   // omit | marker | lookup
+	Keyless         string              `yaml:"keyless"`  // refuse | inserts
+	Children        string              `yaml:"children"` // separate | follow
+	Keys            map[string][]string `yaml:"keys"`     // schema.table → key columns
+	Rows            map[string]string   `yaml:"rows"`     // schema.table → row filter
+	Skip            []string            `yaml:"skip"`     // operations without a record
+	TOAST           string              `yaml:"toast"`    // omit | marker | lookup
 	TOASTMemory     Size                `yaml:"toast-memory"`
 	MaxRetainedWAL  Size                `yaml:"max-retained-wal"` // 0: no limit
 	Mode            string              `yaml:"mode"`             // wal | polling
@@ -323,6 +324,9 @@ const (
 	KeylessRefuse  = "refuse"
 	KeylessInserts = "inserts"
 
+	ChildrenSeparate = "separate"
+	ChildrenFollow   = "follow"
+
 	ModeWAL     = "wal"
 	ModePolling = "polling"
 
@@ -397,6 +401,7 @@ func Default() Config {
 			PublicationMode: PublicationManaged,
 			Tables:          Globs{"*.*"},
 			Keyless:         KeylessRefuse,
+			Children:        ChildrenSeparate,
 			TOAST:           TOASTOmit,
 			TOASTMemory:     32 << 20,
 			Mode:            ModeWAL,

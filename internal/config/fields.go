@@ -50,6 +50,11 @@ func specs() []spec {
 				"names one without a pattern. inserts: publish only their inserts.",
 		},
 		{
+			path: "source.children", enum: []string{ChildrenSeparate, ChildrenFollow},
+			doc: "Tables that inherit from a selected one, such as TimescaleDB's chunks. separate: each is selected by " +
+				"its own name, and has its own topic. follow: they are selected with their parent, and use its topic.",
+		},
+		{
 			path: "source.keys",
 			doc:  "Record key columns by schema.table, for tables that have no key or need a different one.",
 		},

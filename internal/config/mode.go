@@ -74,6 +74,7 @@ func walOnly() []struct{ path, why string } {
 		{"source.messages", outboxOnly},
 		{"source.context-prefix", "messages exist only in the WAL"},
 		{"source.keyless", outboxOnly},
+		{"source.children", outboxOnly},
 		{"source.keys", outboxOnly},
 		{"source.rows", outboxOnly},
 		{"source.skip", outboxOnly},

@@ -26,6 +26,8 @@ var workingCopies = []*regexp.Regexp{
 	regexp.MustCompile(`\._.+_(gho|ghc|del)$`),
 	// pg_partman, create_parent: template_SCHEMA_TABLE, in the extension's schema. It never has rows.
 	regexp.MustCompile(`^partman\.template_`),
+	// TimescaleDB: the storage of compressed chunks. Its rows are read through the chunks.
+	regexp.MustCompile(`^_timescaledb_internal\.(_compressed_hypertable_[0-9]+|compress_.+|.+_compressed)$`),
 }
 
 // replacement matches the working copies that end under the name of an application's table.

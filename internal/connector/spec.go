@@ -36,6 +36,7 @@ type Spec struct {
 	Existing     bool // publication-mode: existing
 	// Explicit reports whether source.tables excludes a table, or lists its exact name.
 	Explicit func(schema, table string) bool
+	Families *lineage.Families // see FollowChildren
 
 	Kafka      kafka.ClientOptions
 	Producer   kafka.ProducerOptions
@@ -133,7 +134,7 @@ func (s Spec) Lineage() lineage.Rules {
 	r := lineage.Rules{
 		Match: s.Router.Tables, Explicit: s.Explicit,
 		Hidden: slices.Collect(maps.Keys(s.Router.Columns)), Filtered: slices.Sorted(maps.Keys(s.Publications.Rows)),
-		Outboxes: s.Publications.Outbox, Topic: s.Router.TableTopic,
+		Outboxes: s.Publications.Outbox, Topic: s.Router.TableTopic, Families: s.Families,
 	}
 	columns := s.Router.Columns
 	r.Wants = func(entry string) []string {

@@ -120,6 +120,9 @@ func (v *run) unpublished(ctx context.Context, cp checkpoint.Checkpoint) (names 
 	for _, t := range tables {
 		selected := v.lineage.Selects(t.OID, t.Schema, t.Name) || glob.Any(v.o.Publications.Outbox, t.String()) ||
 			missed[t.String()] && v.lineage.Doubt(t.OID).Why != ""
+		if outbox, intended := v.lineage.MissesOutbox(t.OID); outbox != "" && !intended {
+			selected = true
+		}
 		if selected && !compared[t.String()] {
 			names = append(names, t.String())
 		}

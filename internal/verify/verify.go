@@ -277,9 +277,8 @@ func (v *run) choose() ([]snapshot.Table, error) {
 		full := schema + "." + table
 		at := slices.IndexFunc(v.Tables, func(t snapshot.Table) bool { return t.String() == full })
 		switch leaves := v.lineage.Leaves(full); {
-		case at >= 0:
-			chosen = append(chosen, v.Tables[at])
-		case len(leaves) > 0:
+		case at >= 0, len(leaves) > 0:
+			leaves = slices.Concat([]string{full}, leaves, v.lineage.Followers(full))
 			for _, t := range v.Tables {
 				if slices.Contains(leaves, t.String()) {
 					chosen = append(chosen, t)

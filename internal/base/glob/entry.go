@@ -48,16 +48,20 @@ func Lookup[V any](entries map[string]V, table string) (value V, ok bool) {
 	return value, ok
 }
 
-// All returns the values of all entries that cover a table, the most specific first.
-func All[V any](entries map[string]V, table string) (values []V) {
-	var keys []string
+// Covering returns the entries that cover a table, the most specific first.
+func Covering[V any](entries map[string]V, table string) (keys []string) {
 	for entry := range entries {
 		if Covers(entry, table) {
 			keys = append(keys, entry)
 		}
 	}
 	sort.Slice(keys, func(i, j int) bool { return Precedes(keys[i], keys[j]) })
-	for _, key := range keys {
+	return keys
+}
+
+// All returns the values of the entries that Covering returns.
+func All[V any](entries map[string]V, table string) (values []V) {
+	for _, key := range Covering(entries, table) {
 		values = append(values, entries[key])
 	}
 	return values
@@ -70,8 +74,10 @@ func Value[V any](entries map[string]V, table string) V {
 }
 
 // Condition returns the SQL condition that holds if those of all entries for a table do, or "".
-func Condition(entries map[string]string, table string) string {
-	all := All(entries, table)
+func Condition(entries map[string]string, table string) string { return And(All(entries, table)) }
+
+// And joins SQL conditions.
+func And(all []string) string {
 	if len(all) < 2 {
 		return strings.Join(all, "")
 	}

@@ -20,6 +20,10 @@ type Table struct {
 	// Namespace, if not empty, replaces prefix.schema.table in the names of Debezium's schemas. Tables with the same
 	// columns then have the same schema.
 	Namespace string
+	// Root is not zero for the tables that share the topic under source.children: follow.
+	Root Root
+
+	onlyFamily bool // Shared is set only because of Root
 }
 
 // HasHeader reports whether the table's records have Header.

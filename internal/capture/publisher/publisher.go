@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -38,16 +39,24 @@ SELECT f.proowner AS owner, pg_catalog.obj_description(f.oid, 'pg_proc') AS patt
 		schema, publication, role)
 }
 
-// AcceptsSQL returns the condition that a pattern matches the table c in the schema n. A schema with a dot in its name
-// could pass for another, and a partition may belong to an excluded table.
+// AcceptsSQL returns the condition that a pattern matches the table c. A schema with a dot in its name could
+// pass for another, and a partition may belong to an excluded table.
 func AcceptsSQL(pattern string) string {
-	return "NOT c.relispartition AND pg_catalog.strpos(n.nspname, '.') = 0 AND n.nspname || '.' || c.relname ~ " + pattern
+	return `NOT c.relispartition AND EXISTS (
+  SELECT FROM pg_catalog.pg_class a JOIN pg_catalog.pg_namespace s ON s.oid = a.relnamespace
+   WHERE a.oid = ANY (ARRAY(` + catalogsql.SelfAndAncestors("c.oid") + `))
+     AND (a.oid = c.oid OR pg_catalog.starts_with(` + pattern + `, '` + withChildren + `'))
+     AND pg_catalog.strpos(s.nspname, '.') = 0 AND s.nspname || '.' || a.relname ~ ` + pattern + `)`
 }
+
+// withChildren begins a pattern that also accepts the INHERITS children of its tables. To PostgreSQL it is a comment.
+const withChildren = "(?#children)"
 
 var globPart = regexp.MustCompile(`(?s)\\?.`)
 
-// Pattern converts source.tables to a regular expression of PostgreSQL for schema.table.
-func Pattern(tables []string) string {
+// Pattern converts source.tables to a regular expression of PostgreSQL for schema.table. follow is
+// source.children: follow.
+func Pattern(tables []string, follow bool) string {
 	convert := func(glob, char string) string {
 		return globPart.ReplaceAllStringFunc(glob, func(part string) string {
 			switch part {
@@ -70,7 +79,11 @@ func Pattern(tables []string) string {
 			included = append(included, name)
 		}
 	}
-	return "^" + excluded + "(" + strings.Join(included, "|") + ")$"
+	pattern := "^" + excluded + "(" + strings.Join(included, "|") + ")$"
+	if follow {
+		return withChildren + pattern
+	}
+	return pattern
 }
 
 const body = `
@@ -94,15 +107,11 @@ BEGIN
 END
 `
 
-// CreateSQL returns the transaction that creates or replaces the function. tables is source.tables.
-func CreateSQL(publication, role string, tables []string) string {
-	text, pattern := quoting.SQLString, quoting.SQLString(Pattern(tables))
+// CreateSQL returns the transaction that creates or replaces the function. accepts comes from Pattern.
+func CreateSQL(publication, role, accepts string) string {
+	text, pattern := quoting.SQLString, quoting.SQLString(accepts)
 	code := fmt.Sprintf(body, text(role), text(publication+replication.InsertSuffix), text(publication),
 		AcceptsSQL(pattern))
-	tag := "$$"
-	for i := 0; strings.Contains(code, tag); i++ {
-		tag = fmt.Sprintf("$f%d$", i)
-	}
 	return fmt.Sprintf(`BEGIN;
 CREATE SCHEMA IF NOT EXISTS %[1]s;
 GRANT USAGE ON SCHEMA %[1]s TO %[3]s;
@@ -112,5 +121,6 @@ CREATE FUNCTION %[2]s RETURNS void
 COMMENT ON FUNCTION %[2]s IS %[5]s;
 REVOKE ALL ON FUNCTION %[2]s FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION %[2]s TO %[3]s;
-COMMIT`, schema, Name(publication)+"(relation oid, inserts_only boolean)", quoting.SQLName(role), tag+code+tag, pattern)
+COMMIT`, schema, Name(publication)+"(relation oid, inserts_only boolean)", quoting.SQLName(role),
+		quoting.SQLBody(code), pattern)
 }

@@ -103,7 +103,7 @@ func (s *Surveyor) keepAttached(ctx context.Context, v *Result, kept []uint32) e
 		return nil
 	}
 	v.others = slices.DeleteFunc(v.others, func(r replication.OtherRelation) bool { return slices.Contains(kept, r.OID) })
-	v.all, err = replication.TablesWith(ctx, v.in.Conn, kept)
+	v.all, err = replication.TablesWith(ctx, v.in.Conn, slices.Concat(kept, v.ofExtensions))
 	return err
 }
 

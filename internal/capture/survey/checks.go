@@ -24,14 +24,14 @@ type check func(ctx context.Context, v *Result) ([]SetAside, error)
 func (s *Surveyor) checks() []check {
 	if s.o.Existing {
 		return []check{
-			s.checkKind, s.checkOutboxRoot, s.checkDecided, s.checkCovered,
-			mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
+			s.checkKind, s.checkOutboxRoot, s.checkOutboxChildren, s.checkDecided, s.checkCovered,
+			mistakes(s.checkFollowers), mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
 			s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 		}
 	}
 	return []check{
-		s.checkKind, s.checkOutboxRoot, s.checkDecided, s.checkIdentity, s.checkRows, s.checkOwner,
-		mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
+		s.checkKind, s.checkOutboxRoot, s.checkOutboxChildren, s.checkDecided, s.checkIdentity, s.checkRows, s.checkOwner,
+		mistakes(s.checkFollowers), mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
 		s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 	}
 }
@@ -40,7 +40,10 @@ func (s *Surveyor) checks() []check {
 // explicitly.
 func (s *Surveyor) checkKind(_ context.Context, v *Result) (found []SetAside, err error) {
 	for _, r := range v.others {
-		if !s.selects(r.Schema, r.Name) || r.Kind != replication.KindUnlogged && !s.namesToCapture(r.String()) {
+		// ALTER EXTENSION … ADD TABLE must not end a capture in silence.
+		adopted := r.Kind == replication.KindExtension && s.everCaptured(v.in.Checkpoint, r.String())
+		expected := adopted || r.Kind == replication.KindUnlogged || s.namesToCapture(r.String())
+		if !expected || !s.selects(r.Schema, r.Name) {
 			continue
 		}
 		if r.Kind == replication.KindPartition && s.o.Existing {

@@ -21,6 +21,9 @@ type Preview struct {
 
 	Columns lookup.Columns // source.columns, under the current names
 
+	// Filter returns the row filter of a table, or "".
+	Filter func(replication.Table) string
+
 	Warnings []Warning
 	Schemas  []error // why schemas could not be registered
 	// NotForConnect lists tables by the kind of their records that Kafka Connect's converters cannot read.
@@ -43,7 +46,9 @@ func (p Preview) Matches(e Entry) (names []string) {
 
 // Preview summarizes a survey that ran with Input.AllReasons. The caller fills in the warnings.
 func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
-	p := Preview{SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, all: v.all}
+	p := Preview{
+		SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, Filter: s.filterOf, all: v.all,
+	}
 	// REPLICA IDENTITY FULL does not work with a virtual generated column.
 	var virtual []uint32
 	err := v.in.Conn.QueryRow(ctx, `SELECT array_agg(DISTINCT attrelid) FROM pg_catalog.pg_attribute

@@ -33,12 +33,16 @@ func filterHash(text string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// filterOf returns the row filter of a table, from all entries that cover it, or "".
+// filterOf returns the row filter of a table, from all entries that cover it or its parents, or "".
 func (s *Surveyor) filterOf(t replication.Table) string {
 	if s.isOutbox(t) {
 		return ""
 	}
-	return glob.Condition(s.o.Publications.Rows, t.String())
+	var conditions []string
+	for _, entry := range s.filterEntries(t) {
+		conditions = append(conditions, s.o.Publications.Rows[entry])
+	}
+	return glob.And(conditions)
 }
 
 // filterRemedy returns the lines of the configuration for a table that has the rows of a filtered one.
@@ -60,7 +64,8 @@ func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, 
 	for _, t := range v.Selected {
 		var err error
 		entry, own := v.filteredAs[t.String()], s.o.Publications.Rows[t.String()] != ""
-		filtered := s.filterOf(t) != "" && (own || entry == "" || glob.Covers(entry, t.String()))
+		keepsEntry := own || entry == "" || slices.Contains(s.filterEntries(t), entry)
+		filtered := s.filterOf(t) != "" && keepsEntry
 		o.Rows = map[string]string{t.String(): s.filterOf(t)}
 		if filtered {
 			err = replication.CheckFilter(ctx, v.in.Conn, db, t, o)
@@ -191,6 +196,7 @@ func (s *Surveyor) bindFilters(v *Result) map[string]string {
 		}
 		bind(r.OID, r.Root)
 	}
+	s.bindInheritedFilters(v, roots)
 	return roots
 }
 

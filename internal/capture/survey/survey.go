@@ -67,10 +67,11 @@ type Result struct {
 	Columns  lookup.Columns      // source.columns, under the current names
 	Keys     map[uint32][]string // record keys of tables that share a topic
 
-	in     Input
-	all    []replication.Table // every table in the catalog
-	others []replication.OtherRelation
-	listed map[uint32]bool // see replication.Plan.Listed
+	in           Input
+	all          []replication.Table // every table in the catalog
+	others       []replication.OtherRelation
+	ofExtensions []uint32        // the part of all that addExtensionTables has added
+	listed       map[uint32]bool // see replication.Plan.Listed
 	// withheld holds the tables that match source.tables, but keep or inherit an exclusion.
 	withheld map[uint32]bool
 	// filteredAs is the result of bindFilters.
@@ -182,6 +183,9 @@ func (s *Surveyor) readCatalog(ctx context.Context, v *Result, partitions []uint
 		return err
 	}
 	if v.others, err = replication.OtherRelations(ctx, v.in.Conn); err != nil {
+		return err
+	}
+	if err := s.addExtensionTables(ctx, v); err != nil {
 		return err
 	}
 	if err := s.keepAttached(ctx, v, partitions); err != nil {

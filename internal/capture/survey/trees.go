@@ -81,20 +81,20 @@ SELECT CASE WHEN c.relispartition THEN coalesce(pg_catalog.pg_partition_root(c.o
 					"partitions, and source.tables excludes them all; remove the exclusion, or exclude the table too", t))
 		}
 	}
-	return append(warnings, Warnings(s.withheldWarnings()...)...), nil
+	compressed, err := s.compressionWarnings(ctx, v)
+	return slices.Concat(warnings, Warnings(s.withheldWarnings()...), s.inheritanceWarnings(v), compressed), err
 }
 
 func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf bool) (warnings []Warning) {
 	var foreign, outside, excluded []string
-	patterns := map[string]bool{}
 	for _, c := range children {
 		switch {
 		case c.Foreign && (c.Partition || !s.excludes(c, false)):
 			foreign = append(foreign, c.String())
 		case c.Partition && !byLeaf && s.excludes(c, true):
 			excluded = append(excluded, c.String())
-		case !c.Partition && !s.selects(c.Schema, c.Name) && !s.excludes(c, false):
-			outside, patterns[fmt.Sprintf("%q", c.Schema+".*")] = append(outside, c.String()), true
+		case !c.Partition && !s.isOutbox(t) && !s.selects(c.Schema, c.Name) && !s.excludes(c, false):
+			outside = append(outside, c.String())
 		}
 	}
 	if len(foreign) > 0 {
@@ -105,8 +105,8 @@ func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf b
 	if len(outside) > 0 {
 		warnings = append(warnings, warnAbout(t.String(),
 			"%s has inheritance children that source.tables does not select, so "+
-				"their rows are not captured: %s; add %s to source.tables, or exclude them",
-			t, listTables(outside), listTables(slices.Sorted(maps.Keys(patterns)))))
+				"their rows are not captured: %s; set source.children: follow, or select or exclude them by name",
+			t, listTables(outside)))
 	}
 	if len(excluded) > 0 {
 		warnings = append(warnings, warnAbout(t.String(),

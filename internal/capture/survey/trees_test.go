@@ -28,7 +28,7 @@ func TestRowsThatLiveElsewhereAreNamed(t *testing.T) {
 	}
 	defer conn.Close(t.Context())
 	for _, c := range []struct{ tables, existing, filter, planned, want string }{
-		{tables: "public.metrics", planned: "metrics", want: `not captured: chunks.c1; add "chunks.*" to source.tables`},
+		{tables: "public.metrics", planned: "metrics", want: `not captured: chunks.c1; set source.children: follow`},
 		{tables: "public.metrics !chunks.*", planned: "metrics"},
 		{tables: "public.logs", planned: "logs", want: "whose changes are not captured: public.logs_far"},
 		{tables: "public.pay !public.pay_1", planned: "pay", want: "although source.tables excludes public.pay_1"},

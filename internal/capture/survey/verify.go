@@ -18,7 +18,8 @@ func (s *Surveyor) VerifyStart(ctx context.Context, v *Result) error {
 	if err := s.verifyRowEntries(v); err != nil {
 		return err
 	}
-	err := errors.Join(v.refuseUnknownOutboxes(), s.refuseNamed(v), s.refuseMistakes(v), s.verifyTables(ctx, v))
+	err := errors.Join(v.refuseUnknownOutboxes(), s.refuseOutboxChildren(v), s.refuseNamed(v), s.refuseMistakes(v),
+		s.verifyTables(ctx, v))
 	if err != nil {
 		return err
 	}

@@ -53,6 +53,8 @@ func (r Report) ChosenWay() string {
 func (d *database) checkNewTables(ctx context.Context) error {
 	role, publication, way := d.facts.Database.Role, d.facts.Publication, d.o.NewTables
 	later := slices.ContainsFunc(d.o.Tables, func(p string) bool { return glob.IsPattern(p) && p[0] != '!' })
+	follow := d.o.Families != nil
+	later = later || follow
 	if d.o.Polling || !d.facts.Managed || role.Superuser || !later && way == "" {
 		return nil
 	}
@@ -72,11 +74,12 @@ func (d *database) checkNewTables(ctx context.Context) error {
 		f := d.add(Problem, "--new-tables=%s is not set up yet: %s", way, price)
 		f.Fix, f.kind = sql, kindChosenWay
 	}
-	switch current := slices.Contains(installed, publisher.Pattern(d.o.Tables)); {
+	pattern := publisher.Pattern(d.o.Tables, follow)
+	switch current := slices.Contains(installed, pattern); {
 	case current && way != ByOwner:
 		d.add(OK, "new tables are published through function %s", publisher.Name(publication))
 	case way == ByFunction:
-		choose(functionPrice, publisher.CreateSQL(publication, role.Name, d.o.Tables))
+		choose(functionPrice, publisher.CreateSQL(publication, role.Name, pattern))
 	case len(foreign) == 0 && len(d.preview.Tables) > 0:
 		d.add(OK, "new tables are published automatically if they have the same owner as the selected ones")
 	case way == ByOwner:

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/replication"
@@ -21,6 +22,8 @@ type Table struct {
 	Full         bool // REPLICA IDENTITY FULL
 	// Identity is the replica identity, or with Full the primary key. Key is walrelay's key, unless source.keys has one.
 	Identity, Key, DebeziumKey []string
+	// Parents holds the schema and the name of each table that it inherits from.
+	Parents [][2]string
 }
 
 // Column is a column of a Table.
@@ -96,10 +99,14 @@ func ReadTables(ctx context.Context, o Relay) ([]Table, error) {
 }
 
 // In tablesSQL, t is a column's type, and e the base of a domain, the element of an array, or else t.
-const tablesSQL = `
+var tablesSQL = `
 WITH published AS MATERIALIZED (SELECT relid FROM pg_catalog.pg_get_publication_tables($1::text))
 SELECT json_agg(json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname,
   'published', c.oid IN (TABLE published), 'full', c.relreplident = 'f',
+  'parents', ARRAY(SELECT ARRAY[s.nspname, p.relname]
+                     FROM pg_catalog.pg_class p JOIN pg_catalog.pg_namespace s ON s.oid = p.relnamespace
+                    WHERE p.oid = ANY (ARRAY(` + catalogsql.SelfAndAncestors("c.oid") + `))
+                      AND p.oid <> c.oid AND NOT c.relispartition),
   'debeziumkey',
        (SELECT ARRAY(SELECT a.attname FROM unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
                        JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum = k.attnum

@@ -12,6 +12,19 @@ import (
 	"github.com/walrelay/walrelay/internal/config"
 )
 
+// nameChildrenOfExcluded keeps the captured tables selected that would inherit an exclusion. In Debezium they do not.
+func (t *translator) nameChildrenOfExcluded(globs config.Globs) config.Globs {
+	excluded := func(name [2]string) bool { return globs.Explicit(name[0], name[1]) && !globs.Match(name[0], name[1]) }
+	for _, table := range t.captured {
+		if slices.ContainsFunc(table.Parents, excluded) && !globs.Explicit(table.Schema, table.Name) {
+			globs = append(globs, table.glob())
+			t.note("table.include.list", table.String()+" inherits from an excluded table, so it is listed by name; "+
+				"do the same for new children")
+		}
+	}
+	return globs
+}
+
 // selectTables writes globs if they select the same tables as Debezium's expressions, and otherwise names.
 func (t *translator) selectTables() {
 	schemas, tables := t.filter("schema"), t.filter("table")
@@ -40,6 +53,7 @@ func (t *translator) selectTables() {
 		t.unsafe("table.include.list", "globs cannot express the table and schema lists; the current tables are "+
 			"listed by name, so add new ones to source.tables")
 	}
+	globs = t.nameChildrenOfExcluded(globs)
 	t.set("source.tables", slices.DeleteFunc(globs, func(g string) bool {
 		name, literal := config.ExactName(g)
 		absent := literal && g[0] != '!' && !slices.Contains(names, g)

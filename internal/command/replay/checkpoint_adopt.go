@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
@@ -145,8 +146,8 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 		if _, added := here.Tables[number]; !added {
 			if here.Tables[number] = t; t.Parent != 0 {
 				t.Parent = add(t.Parent)
-				here.Tables[number] = t
 			}
+			here.Tables[number] = lineage.RenumberParents(t, add)
 		}
 		return number
 	}

@@ -76,7 +76,7 @@ func (s *session) selectTables(ctx context.Context) error {
 	}
 	var names, unknown []string
 	for _, name := range s.o.Tables {
-		leaves := trees.Leaves(name)
+		leaves := append(trees.Leaves(name), trees.Followers(name)...)
 		names = append(names, name)
 		names = append(names, leaves...)
 		if len(leaves) == 0 && !captured[name] {

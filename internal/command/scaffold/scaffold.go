@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -28,7 +29,8 @@ type Draft struct {
 	tables  []*Table          // with names and types only, until they are read
 	// hiding holds the entries of source.columns, and secrets names their columns as schema.table.column.
 	hiding, secrets []string
-	loads           []load // of the chosen tables
+	inheritance     map[uint32][]uint32 // the tables above each INHERITS child
+	loads           []load              // of the chosen tables
 }
 
 // Suggest returns a name, table patterns and outbox tables for a database.
@@ -54,6 +56,9 @@ func Suggest(ctx context.Context, conn *replication.Conn) (d Draft, err error) {
 	}
 	relations, err := replication.Describe(ctx, conn, oids)
 	if err != nil {
+		return d, err
+	}
+	if d.inheritance, err = lineage.ReadInheritance(ctx, conn, 0); err != nil {
 		return d, err
 	}
 	d.entries = map[string]*Entry{}
@@ -200,7 +205,7 @@ func (d Draft) YAML() []byte {
 	if kafka.VerifyCompression(d.Brokers, kafka.Compression(defaults.Kafka.Compression)) != nil {
 		compression = "  compression: gzip  # this service supports no other\n"
 	}
-	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, sequence(d.Tables), d.columnsYAML(), entries,
+	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, sequence(d.Tables), d.childrenYAML()+d.columnsYAML(), entries,
 		d.partitionsYAML(), findTenants(d.tables).routes(), sequence(d.Brokers), "walrelay-"+d.Name, compression)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -28,10 +29,12 @@ type Selection struct {
 	// Events has a glob over event topics, by outbox table or message prefix. That of a pattern may contain {schema}
 	// and {table}.
 	Events map[string]string
+
+	parents map[string][]string // the tables above each INHERITS child; see topics
 }
 
 // topics returns the selected topics that exist, and the names that have none.
-func (s Selection) topics(ctx context.Context, cl *kgo.Client) (topics, unknown []string, err error) {
+func (s *Selection) topics(ctx context.Context, cl *kgo.Client) (topics, unknown []string, err error) {
 	listed, err := kadm.NewClient(cl).ListTopics(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("list topics: %w", err)
@@ -42,8 +45,10 @@ func (s Selection) topics(ctx context.Context, cl *kgo.Client) (topics, unknown 
 			return nil, nil, fmt.Errorf("read the connector's topics from its checkpoint: %w", err)
 		}
 	}
+	s.parents = lineage.ParentNames(cp.Bindings)
+	named := *s
 	if cp.Bindings != nil {
-		s.Router.TableTopic = router.KeepTopics(s.Router.TableTopic, cp.Bindings.Topics)
+		named.Router.TableTopic = router.KeepTopics(s.Router.TableTopic, cp.Bindings.Topics)
 	}
 	own := slices.Collect(maps.Keys(cp.Partitions))
 	if cp.IsZero() { // polling stores no checkpoint
@@ -57,7 +62,7 @@ func (s Selection) topics(ctx context.Context, cl *kgo.Client) (topics, unknown 
 		return own, nil, nil
 	}
 	for _, name := range s.Names {
-		found := s.resolve(name, own, listed)
+		found := named.resolve(name, own, listed)
 		if s.OwnOnly {
 			found = slices.DeleteFunc(found, func(t string) bool { return !slices.Contains(own, t) })
 		}
@@ -104,7 +109,8 @@ func (s Selection) omits(r *kgo.Record) bool {
 		return source != nil && !ours
 	}
 	return !slices.ContainsFunc(s.Names, func(name string) bool {
-		return name == r.Topic || glob.Any([]string{name, "public." + name}, table)
+		asked := func(table string) bool { return glob.Any([]string{name, "public." + name}, table) }
+		return name == r.Topic || asked(table) || slices.ContainsFunc(s.parents[table], asked)
 	})
 }
 

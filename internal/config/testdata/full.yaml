@@ -10,6 +10,7 @@ source:
     public.old: {exclude: [a], gone: [a]}
   messages: [a*]
   keyless: inserts
+  children: follow
   keys: {public.events: [tenant, id]}
   skip: [truncate]
   skip-unchanged: {public.users: {ignore: [last_seen_at]}}

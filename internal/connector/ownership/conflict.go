@@ -13,7 +13,7 @@ import (
 // strict means that the table must not enter the topic. It is false for a table without a route under the default of
 // topics.shared, because connectors with one prefix are a supported way to merge databases whose keys differ.
 func Conflict(o router.Options, schema, table string, others []Writer) (_ *checkpoint.Refusal, strict bool) {
-	s, label, topic := o.Sharing.Of(schema, table), schema+"."+table, o.TableTopic(schema, table)
+	s, label, topic := o.Sharing.Of(schema, table).TowardOthers(), schema+"."+table, o.TableTopic(schema, table)
 	for _, w := range others {
 		r := &checkpoint.Refusal{Risk: "a row of one could overwrite or delete a row of the other"}
 		switch {

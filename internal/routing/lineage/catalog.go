@@ -22,6 +22,7 @@ type catalog struct {
 type catalogTable struct {
 	schema, name string
 	parent       uint32 // 0 unless it is a partition
+	inherits     string // see checkpoint.BoundTable
 	partitioned  bool
 	listed       bool // by the publication: itself, its schema, or all tables
 }
@@ -44,7 +45,7 @@ func (c catalog) root(oid uint32) uint32 {
 	return oid
 }
 
-// parentSQL is the parent of the table c, or 0. Inheritance children are tables of their own.
+// parentSQL is the table that c is a partition of, or 0.
 const parentSQL = `CASE WHEN c.relispartition
   THEN coalesce((SELECT min(inhparent::int8) FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid), 0) ELSE 0 END::oid`
 
@@ -56,7 +57,7 @@ func readCatalog(ctx context.Context, conn *replication.Conn, publication string
 	}
 	rows := catalogsql.Query(ctx, conn, `
 WITH p AS (SELECT oid, puballtables, pubviaroot FROM pg_catalog.pg_publication WHERE pubname = $1)
-SELECT c.oid, n.nspname::text, c.relname::text, `+parentSQL+`, c.relkind = 'p',
+SELECT c.oid, n.nspname::text, c.relname::text, `+parentSQL+`, `+inheritsSQL+`, c.relkind = 'p',
        ((SELECT puballtables FROM p) OR c.oid IN (
            SELECT prrelid FROM pg_catalog.pg_publication_rel WHERE prpubid = (SELECT oid FROM p))`+inSchema+`) IS TRUE,
        (SELECT pubviaroot FROM p) IS TRUE
@@ -67,7 +68,7 @@ SELECT c.oid, n.nspname::text, c.relname::text, `+parentSQL+`, c.relkind = 'p',
 		oid uint32
 		t   catalogTable
 	)
-	columns := []any{&oid, &t.schema, &t.name, &t.parent, &t.partitioned, &t.listed, &c.viaRoot}
+	columns := []any{&oid, &t.schema, &t.name, &t.parent, &t.inherits, &t.partitioned, &t.listed, &c.viaRoot}
 	if _, err := pgx.ForEachRow(rows, columns, func() error { c.tables[oid] = t; return nil }); err != nil {
 		return catalog{}, fmt.Errorf("read partition trees: %w", err)
 	}
@@ -78,7 +79,7 @@ SELECT c.oid, n.nspname::text, c.relname::text, `+parentSQL+`, c.relkind = 'p',
 
 // ReadWAL returns the end of the WAL, and the LSN before which no slot of the database sends anything.
 func ReadWAL(ctx context.Context, conn *replication.Conn) (end, oldestSlot checkpoint.LSN, err error) {
-	err = conn.QueryRow(ctx, replication.WALEndQuery+`, (SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
+	err = conn.QueryRow(ctx, catalogsql.WALEndQuery+`, (SELECT coalesce(min(confirmed_flush_lsn), '0/0')::text
   FROM pg_catalog.pg_replication_slots WHERE database = current_database())`).
 		Scan(catalogsql.Parsed(&end, checkpoint.ParseLSN), catalogsql.Parsed(&oldestSlot, checkpoint.ParseLSN))
 	if err != nil {
@@ -87,13 +88,14 @@ func ReadWAL(ctx context.Context, conn *replication.Conn) (end, oldestSlot check
 	return end, oldestSlot, nil
 }
 
-// readTable returns the parent and the schema.table of a table. The name is empty if it does not exist.
-func readTable(ctx context.Context, conn *replication.Conn, oid uint32) (parent uint32, name string, err error) {
-	err = conn.QueryRow(ctx, `SELECT `+parentSQL+`, coalesce(n.nspname || '.' || c.relname, '')
+// readTable returns the name and the parents of a table. The name is empty if it does not exist.
+func readTable(ctx context.Context, conn *replication.Conn, oid uint32) (t catalogTable, err error) {
+	err = conn.QueryRow(ctx, `SELECT `+parentSQL+`, `+inheritsSQL+`,
+       coalesce(n.nspname::text, ''), coalesce(c.relname::text, '')
   FROM (SELECT) one LEFT JOIN pg_catalog.pg_class c ON c.oid = $1
-  LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace`, oid).Scan(&parent, &name)
+  LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace`, oid).Scan(&t.parent, &t.inherits, &t.schema, &t.name)
 	if err != nil {
-		return 0, "", fmt.Errorf("read the parent of table %d: %w", oid, err)
+		return t, fmt.Errorf("read the parent of table %d: %w", oid, err)
 	}
-	return parent, name, nil
+	return t, nil
 }

@@ -7,8 +7,9 @@
 // Invariants:
 //
 //  1. The nearest table that source.tables excludes, or names exactly, decides: the table itself, then its ancestors.
-//  2. An exclusion reaches every later name of its table, and every current and former partition.
+//  2. An exclusion reaches every later name of its table, and every current and former partition and INHERITS child.
 //  3. A selection reaches only the partitions that were published under their own name while they were attached.
+//     It reaches children only through Families.
 //  4. A table that looks like a copy of a protected one is not selected until the configuration decides. A table that
 //     is captured already stays so.
 //  5. Likeness only withholds rows. It never selects a table.

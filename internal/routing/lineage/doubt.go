@@ -166,8 +166,8 @@ func (t *Tracker) Doubt(oid uint32) checkpoint.Doubt { return t.load().tables[oi
 // Alike returns why a captured table would wait for a decision if it were new. Why is empty if it would not.
 func (t *Tracker) Alike(oid uint32) checkpoint.Doubt { return t.load().alike[oid] }
 
-// Waited reports whether a table, or one that it is or was a partition of, has waited for a decision and has not been
-// read since.
+// Waited reports whether a table, or one above it, has waited for a decision and has not been read since.
 func (t *Tracker) Waited(oid uint32) bool {
-	return slices.ContainsFunc(append(t.Ancestors(oid), oid), func(at uint32) bool { return t.load().tables[at].Waited })
+	line := slices.Concat([]uint32{oid}, t.Ancestors(oid), t.InheritsFrom(oid))
+	return slices.ContainsFunc(line, func(at uint32) bool { return t.load().tables[at].Waited })
 }

@@ -27,6 +27,9 @@ func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
 		names = t.exposed(f, s, s.columns)
 	}
 	for _, o := range f.likeness.candidates(s, names) {
+		if f.rootVouches(s, o) {
+			continue
+		}
 		if d := t.compare(f, s, o); d.Why != "" && !t.decided(f, s, d) && !t.harmless(f, s, o, d) {
 			return d, o
 		}
@@ -42,6 +45,13 @@ func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
 	return checkpoint.Doubt{}, original{}
 }
 
+// rootVouches reports whether a child has only the columns of the root that it follows. The root is judged itself, so
+// the child needs no decision of its own. A root says nothing about an entry that was written for another child.
+func (f forest) rootVouches(s shape, o original) bool {
+	root, follows := f.roots[s.oid]
+	return follows && f.roots[o.oid] != root && containsAll(f.shapes[root].columns, s.columns)
+}
+
 // leavesOpen reports whether nothing but a pattern of source.tables speaks for sending a table.
 func (r Rules) leavesOpen(t checkpoint.BoundTable) bool {
 	return t.Parent == 0 && !waits(t) && r.matches(t) && !r.namesTable(t)
@@ -51,7 +61,9 @@ func (r Rules) leavesOpen(t checkpoint.BoundTable) bool {
 func (t *Tracker) lacksEntriesOf(f forest, s shape, o original) bool {
 	name, other := s.table.String(), o.table.String()
 	if o.why == LikeFiltered && !coveredAlike(t.rules.Filtered, name, other) {
-		return true
+		if !t.inheritsAnswer(f, s, checkpoint.Doubt{Why: LikeFiltered, Of: other}) {
+			return true
+		}
 	}
 	return len(t.exposed(f, s, o.hidden)) > 0 && !coveredAlike(t.rules.Hidden, name, other)
 }
@@ -88,10 +100,11 @@ func (t *Tracker) compare(f forest, s shape, o original) checkpoint.Doubt {
 
 // exposed returns those of the columns that s would send in clear.
 func (t *Tracker) exposed(f forest, s shape, columns []string) []string {
-	if own := f.hidden[s.oid]; own != nil {
-		columns = without(columns, own.names)
-		if slices.Contains(own.names, "") {
-			columns = common(columns, own.Layout) // its include list leaves out the others
+	for _, oid := range append(f.inheritsFrom(s.oid), s.oid) {
+		h := cmp.Or(f.hidden[oid], &hiddenTable{})
+		columns = without(columns, h.names)
+		if slices.Contains(h.names, "") {
+			columns = common(columns, h.Layout) // its include list leaves out the others
 		}
 	}
 	hidden := func(column string) bool { return t.rules.hides(s.table.String(), column) }
@@ -104,7 +117,7 @@ func (t *Tracker) decided(f forest, s shape, d checkpoint.Doubt) bool {
 	aboutRows := d.Why == LikeExcluded || d.Why == LikeFiltered
 	hasOwnFilter := slices.Contains(r.Filtered, name)
 	switch {
-	case r.namesTable(s.table):
+	case r.namesTable(s.table), t.inheritsAnswer(f, s, d):
 		return true
 	case aboutRows && t.isListedTenant(f, s, d.Of):
 		return true

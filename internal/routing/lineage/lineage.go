@@ -37,6 +37,12 @@ func (t *Tracker) decide(f forest, oid uint32, schema, table string) (selected b
 	if f.historyWithholds(oid, schema+"."+table) {
 		return false, 0
 	}
+	if at := t.withholdingParent(f, oid); at != 0 {
+		return false, at
+	}
+	if _, follows := f.roots[oid]; follows {
+		selected = true
+	}
 	ownName := f.tables[oid].OwnName
 	sent := selected && f.wasCaptured(oid)
 	newlyDetached := !f.attached[oid] && !f.wasCaptured(oid) && !ownName
@@ -118,9 +124,13 @@ func (t *Tracker) SelectsName(schema, table string) bool {
 	return t.rules.Match(schema, table)
 }
 
-// Inherits reports whether match accepts a table that oid is or was a partition of.
+// Inherits reports whether match accepts a table that oid is or was a partition of, or the root that it follows.
 func (t *Tracker) Inherits(oid uint32, match func(schema, table string) bool) bool {
-	for _, above := range t.load().ancestors(oid) {
+	f := t.load()
+	if root, follows := f.roots[oid]; follows && match(f.tables[root].Schema, f.tables[root].Name) {
+		return true
+	}
+	for _, above := range f.ancestors(oid) {
 		if match(above.Schema, above.Name) {
 			return true
 		}

@@ -70,7 +70,8 @@ func (t *Tracker) unreleased(f forest, lost map[uint32]checkpoint.Doubt) map[uin
 	former := map[string]bool{} // the names that a hidden column has lost in any table
 	for oid, s := range f.shapes {
 		d, isLost := lost[oid]
-		if isLost && s.table.Parent == 0 && !glob.Covers(d.Of, s.table.String()) && !t.rules.mentions(s.table) {
+		standsAlone := s.table.Parent == 0 && s.table.Inherits == ""
+		if isLost && standsAlone && !glob.Covers(d.Of, s.table.String()) && !t.rules.mentions(s.table) {
 			left[d.Of] = true
 		}
 		for _, column := range f.formerHiddenNames(oid) {
@@ -81,6 +82,8 @@ func (t *Tracker) unreleased(f forest, lost map[uint32]checkpoint.Doubt) map[uin
 	maps.DeleteFunc(kept, func(oid uint32, d checkpoint.Doubt) (released bool) {
 		name, columns := f.tables[oid].String(), SplitNames(d.Columns)
 		switch {
+		case slices.ContainsFunc(f.inheritsFrom(oid), func(at uint32) bool { return lost[at].Of == d.Of }):
+			return true // a child is withheld for as long as its parent waits
 		case !glob.Covers(d.Of, name):
 			return f.releasedWithAncestor(oid, columns)
 		case !glob.IsPattern(d.Of):

@@ -71,6 +71,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 		}
 		b := was
 		b.Schema, b.Name, b.Dropped = now.schema, now.name, 0
+		setParents(&b, now.inherits)
 		t.followFilter(&b, was, f.attached[oid])
 		if released := t.followExclusion(&b, was, f.attached[oid]); released {
 			f.captured[oid] = []string{b.String()}
@@ -80,6 +81,10 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 	}
 	f.doubtRootsOfExcluded(old, c)
 	f.keepDropped(old, c)
+	if t.rules.Families != nil { // before the review, which asks for selections and topics by name
+		f.roots = t.findRoots(f)
+		t.rules.Families.publish(f)
+	}
 	return f
 }
 
@@ -195,6 +200,9 @@ func (f forest) keepDropped(old forest, c catalog) {
 		f.captured[oid] = slices.Concat(old.captured[oid], f.captured[oid])
 		for at, above := range old.ancestors(oid) {
 			keep(at, above)
+		}
+		for _, at := range old.everInheritedFrom(oid) {
+			keep(at, old.tables[at])
 		}
 	}
 	maps.DeleteFunc(f.captured, func(_ uint32, names []string) bool { return len(names) == 0 })

@@ -13,7 +13,7 @@ import (
 // Matters reports whether a table's history can change what happens to the rows that the stream sends for it.
 func (t *Tracker) Matters(oid uint32) bool {
 	f := t.load()
-	if f.likeness != nil || f.replaces(oid) {
+	if f.likeness != nil || f.replaces(oid) || t.rules.Families != nil {
 		return true
 	}
 	if t.rules.Publication == "" { // a managed publication sends no partition under its own name
@@ -29,11 +29,11 @@ func (t *Tracker) Partitioned() bool { return len(t.load().partitioned) > 0 }
 // Inspect brings the Tracker up to date for a table that the stream describes. The table may be newer than the last
 // Refresh, and may be altered or dropped already.
 func (t *Tracker) Inspect(ctx context.Context, conn *replication.Conn, rel *replication.Relation) error {
-	parent, name, err := readTable(ctx, conn, rel.OID)
+	now, err := readTable(ctx, conn, rel.OID)
 	if err != nil {
 		return err
 	}
-	if t.needsRefresh(t.load(), rel, parent, name) {
+	if t.needsRefresh(t.load(), rel, now) {
 		if err := t.Refresh(ctx, conn); err != nil {
 			return err
 		}
@@ -42,16 +42,18 @@ func (t *Tracker) Inspect(ctx context.Context, conn *replication.Conn, rel *repl
 }
 
 // needsRefresh compares f with the result of readTable.
-func (t *Tracker) needsRefresh(f forest, rel *replication.Relation, parent uint32, name string) bool {
+func (t *Tracker) needsRefresh(f forest, rel *replication.Relation, now catalogTable) bool {
 	known, seen := f.tables[rel.OID]
 	switch {
-	case name == "": // DROP TABLE
+	case now.name == "": // DROP TABLE
 		return seen && known.Dropped == 0
-	case name != known.String(): // CREATE TABLE, or RENAME
+	case now.schema != known.Schema, now.name != known.Name: // CREATE TABLE, or RENAME
 		return true
-	case f.attached[rel.OID] != (parent != 0): // ATTACH or DETACH PARTITION
+	case f.attached[rel.OID] != (now.parent != 0): // ATTACH or DETACH PARTITION
 		return true
-	case parent != 0 && parent != known.Parent: // both
+	case now.parent != 0 && now.parent != known.Parent: // both
+		return true
+	case now.inherits != known.Inherits: // INHERIT or NO INHERIT
 		return true
 	}
 	doubt, _ := t.doubtAbout(f, rel) // ADD or RENAME COLUMN

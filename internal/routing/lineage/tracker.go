@@ -24,6 +24,7 @@ type forest struct {
 	tables      map[uint32]checkpoint.BoundTable // all tables that were seen, by OID
 	attached    map[uint32]bool                  // the current partitions
 	partitioned map[uint32]bool
+	roots       map[uint32]uint32 // by child; see Families
 
 	bound, hidden map[uint32]*hiddenTable // as set by Tracker.Hide, and with what the catalog shows since
 	// captured holds the names under which each table is or was captured, and owners the reverse.
@@ -118,6 +119,9 @@ func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 			kept[oid] = table
 		}
 		maps.Insert(kept, f.ancestors(oid))
+		for _, at := range f.everInheritedFrom(oid) {
+			kept[at] = f.tables[at]
+		}
 	}
 	for _, h := range next.Retired {
 		retired[h.OID] = true
@@ -168,7 +172,10 @@ func (t *Tracker) dependsOnAncestor(f forest, oid uint32, retired map[uint32]boo
 			return true
 		}
 	}
-	return false
+	if _, follows := f.roots[oid]; follows {
+		return true
+	}
+	return slices.ContainsFunc(f.everInheritedFrom(oid), func(at uint32) bool { return t.protects(f, at) })
 }
 
 // protects reports whether any values of a table must not be sent, or not as plain rows.

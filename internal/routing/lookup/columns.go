@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -52,20 +53,24 @@ func BindColumns(
 			oids = append(oids, t.OID)
 		}
 	}
-	tables, err := replication.NumberedColumns(ctx, conn, entries, oids)
+	above, err := lineage.ReadInheritance(ctx, conn, 0)
+	if err != nil {
+		return Columns{}, err
+	}
+	tables, err := replication.NumberedColumns(ctx, conn, entries, slices.AppendSeq(oids, maps.Keys(above)))
 	if err != nil {
 		return Columns{}, err
 	}
 	addDetached(known, configured, tables)
-	c := bindColumns(configured, known.Hidden, tables)
+	c := bindColumns(configured, known.Hidden, tables, above)
 	c.Retired, err = retire(ctx, conn, known.Retired, c.removed(known.Hidden, tables))
 	return c, err
 }
 
 func isName(entry string) bool { return !glob.IsPattern(entry) }
 
-// Check returns ErrRebind if c is out of date for a table, or for one that it is a partition of. Its cost does not grow
-// with the catalog.
+// Check returns ErrRebind if c is out of date for a table, or for one above it. Its cost does not grow with
+// the catalog.
 func (c Columns) Check(
 	ctx context.Context, conn *replication.Conn, configured map[string]router.ColumnOptions, oid uint32,
 ) error {
@@ -75,13 +80,19 @@ func (c Columns) Check(
 	if err != nil {
 		return fmt.Errorf("read the ancestors of table %d: %w", oid, err)
 	}
+	above, err := lineage.ReadInheritance(ctx, conn, oid)
+	if err != nil {
+		return err
+	}
+	oids = append(oids, above[oid]...)
 	tables, err := replication.NumberedColumns(ctx, conn, nil, oids)
 	if err != nil {
 		return err
 	}
 	tables = slices.DeleteFunc(tables, func(t replication.NumberedTable) bool { // as in candidateTables
 		_, named := configured[t.String()]
-		return t.OID != oids[0] && !named && c.names[t.OID] == ""
+		isPartition := t.OID != oids[0] && !slices.Contains(above[oid], t.OID)
+		return isPartition && !named && c.names[t.OID] == ""
 	})
 	known := map[string][]checkpoint.HiddenTable{}
 	for entry, bound := range c.Bound {
@@ -91,7 +102,7 @@ func (c Columns) Check(
 			}
 		}
 	}
-	now := bindColumns(configured, known, tables)
+	now := bindColumns(configured, known, tables, above)
 	if slices.ContainsFunc(oids, func(oid uint32) bool { return now.names[oid] != c.names[oid] }) {
 		return ErrRebind
 	}
@@ -118,10 +129,12 @@ func Bind(
 	return err
 }
 
+// bindColumns is the pure part of BindColumns. above is the result of lineage.ReadInheritance.
 func bindColumns(
 	configured map[string]router.ColumnOptions, known map[string][]checkpoint.HiddenTable,
-	tables []replication.NumberedTable,
+	tables []replication.NumberedTable, above map[uint32][]uint32,
 ) Columns {
+	tables = parentsFirst(tables, above)
 	c := Columns{
 		Options: map[string]router.ColumnOptions{}, Bound: map[string][]checkpoint.HiddenTable{},
 		names: map[uint32]string{}, detached: map[uint32]router.ColumnOptions{},
@@ -141,6 +154,10 @@ func bindColumns(
 		}
 		for i, t := range tables {
 			was, isKnown := byOID[t.OID]
+			if parent, inherits := c.boundParent(entry, above[t.OID]); inherits {
+				c.addChild(entry, configured[entry], was, parent, t)
+				continue
+			}
 			if covers := glob.Covers(entry, names[i]); isKnown || covers {
 				_, own := configured[names[i]]
 				// An entry that was written for another table releases no column of this one.
@@ -197,9 +214,7 @@ func (c *Columns) add(
 		return o, false
 	}
 	if !isName(entry) { // the tables of a pattern need not have all of its columns
-		named := slices.Concat(o.Include, o.Exclude, slices.Collect(maps.Keys(o.Masks)))
-		exists := func(column string) bool { return slices.Contains(bound.Layout, column) }
-		o.Gone = append(o.Gone, slices.DeleteFunc(named, exists)...)
+		o.Gone = append(o.Gone, missingColumns(o, bound)...)
 	}
 	c.Options[name] = c.Options[name].Merge(o)
 	if moved {
@@ -212,6 +227,12 @@ func (c *Columns) add(
 		}
 	}
 	return o, true
+}
+
+// missingColumns returns the columns that o names and a table lacks.
+func missingColumns(o router.ColumnOptions, t checkpoint.HiddenTable) []string {
+	named := slices.Concat(o.Include, o.Exclude, slices.Collect(maps.Keys(o.Masks)))
+	return slices.DeleteFunc(named, func(column string) bool { return slices.Contains(t.Layout, column) })
 }
 
 // knownAs returns the previous bindings of an entry. If it was corrected, they are stored under the old one.

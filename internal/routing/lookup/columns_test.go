@@ -43,7 +43,7 @@ func TestHiddenColumnsAreFoundUnderTheirNamesOfToday(t *testing.T) {
 		{"the table dropped", nil, map[string]string{"public.users": "pw; email; "}, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := bindColumns(configured, known, tt.tables)
+			c := bindColumns(configured, known, tt.tables, nil)
 			got := map[string]string{}
 			for name, o := range c.Options {
 				got[name] = strings.Join([]string{strings.Join(o.Exclude, " "), strings.Join(slices.Sorted(maps.Keys(o.Masks)), " "), strings.Join(o.Gone, " ")}, "; ")
@@ -54,7 +54,7 @@ func TestHiddenColumnsAreFoundUnderTheirNamesOfToday(t *testing.T) {
 			if said := strings.Join(c.Renamed, "\n"); !strings.Contains(said, tt.says) || tt.says == "" && said != "" {
 				t.Errorf("it says %q, want %q", said, tt.says)
 			}
-			again := bindColumns(configured, c.Bound, tt.tables)
+			again := bindColumns(configured, c.Bound, tt.tables, nil)
 			if again.Names != c.Names {
 				t.Errorf("the names are %s, and then %s", c.Names, again.Names)
 			}
@@ -65,7 +65,7 @@ func TestHiddenColumnsAreFoundUnderTheirNamesOfToday(t *testing.T) {
 	}
 	// The configuration was corrected. Values under the old name in the WAL remain hidden.
 	corrected := map[string]router.ColumnOptions{"public.users": {Masks: map[string]format.Mask{"mail": mask}}}
-	c := bindColumns(corrected, known, []replication.NumberedTable{table(1, "users", "id", "pw", "mail")})
+	c := bindColumns(corrected, known, []replication.NumberedTable{table(1, "users", "id", "pw", "mail")}, nil)
 	if o := c.Options["public.users"]; o.Masks["email"].Kind != mask.Kind || !slices.Equal(o.Gone, []string{"email"}) || len(o.Exclude) != 0 {
 		t.Errorf("after the correction: %+v", o)
 	}
@@ -76,7 +76,7 @@ func TestAHiddenColumnKeepsEveryNameThatItHasHad(t *testing.T) {
 		configured := map[string]router.ColumnOptions{entry: {Exclude: []string{"ss?"}}}
 		var c Columns
 		bind := func(oid uint32, columns map[int16]string) router.ColumnOptions {
-			c = bindColumns(configured, c.Bound, []replication.NumberedTable{{OID: oid, Schema: "public", Name: "users", Columns: columns}})
+			c = bindColumns(configured, c.Bound, []replication.NumberedTable{{OID: oid, Schema: "public", Name: "users", Columns: columns}}, nil)
 			return c.Options["public.users"]
 		}
 		for _, name := range []string{"ssn", "old", "older"} {
@@ -108,7 +108,7 @@ func TestTheFormerNamesOfAColumnWithoutANumberStayHidden(t *testing.T) {
 	}}
 	for _, column := range []string{"name", "pw", "pw_old"} {
 		table := replication.NumberedTable{OID: 1, Schema: "public", Name: "users", Columns: map[int16]string{1: "id", 2: column}}
-		c := bindColumns(configured, known, []replication.NumberedTable{table})
+		c := bindColumns(configured, known, []replication.NumberedTable{table}, nil)
 		if known = c.Bound; !c.Options["public.users"].Hides("pw_old") {
 			t.Errorf("beside %s, the former name is not hidden: %+v", column, c.Options)
 		}
@@ -123,7 +123,7 @@ func TestAReplacementKeepsItsOwnHiddenColumns(t *testing.T) {
 	}}
 	tables := []replication.NumberedTable{{OID: 2, Schema: "a", Name: "users", Columns: map[int16]string{1: "ssn", 2: "dob"}}}
 	for range 2 {
-		if c = bindColumns(configured, c.Bound, tables); !c.Options["a.users"].Hides("dob") {
+		if c = bindColumns(configured, c.Bound, tables, nil); !c.Options["a.users"].Hides("dob") {
 			t.Errorf("dob is sent: %+v", c.Options)
 		}
 	}
@@ -131,8 +131,8 @@ func TestAReplacementKeepsItsOwnHiddenColumns(t *testing.T) {
 
 // A partition's rows may have a column that was added and dropped since. Only the rules of its root hide it.
 func TestAPatternBindsAPartitionedTableWithoutSuchAColumn(t *testing.T) {
-	c := bindColumns(map[string]router.ColumnOptions{"*.users": {Exclude: []string{"*token*"}}}, nil,
-		[]replication.NumberedTable{{OID: 1, Schema: "a", Name: "users", Columns: map[int16]string{1: "id"}, Partitioned: true}})
+	c := bindColumns(map[string]router.ColumnOptions{"*.users": {Exclude: []string{"*token*"}}}, nil, []replication.NumberedTable{{OID: 1, Schema: "a", Name: "users", Columns: map[int16]string{1: "id"}, Partitioned: true}}, nil)
+
 	if !c.Options["a.users"].Hides("token") {
 		t.Errorf("it has no rules: %+v", c.Options)
 	}

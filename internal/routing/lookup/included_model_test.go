@@ -214,7 +214,7 @@ func (m *includeModel) bind() Columns {
 	configured := router.ColumnOptions{
 		Include: modelIncluded, Masks: map[string]format.Mask{"email": {Kind: format.MaskSHA256}},
 	}
-	return bindColumns(map[string]router.ColumnOptions{modelTable: configured}, known, []replication.NumberedTable{table})
+	return bindColumns(map[string]router.ColumnOptions{modelTable: configured}, known, []replication.NumberedTable{table}, nil)
 }
 
 type anyTopic struct{}

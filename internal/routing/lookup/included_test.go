@@ -27,7 +27,7 @@ func TestTheOperatorChangesAnIncludeList(t *testing.T) {
 			table.Columns[int16(i+1)] = name
 		}
 		o := router.ColumnOptions{Include: strings.Fields(step.include), Gone: strings.Fields(step.gone)}
-		c = bindColumns(map[string]router.ColumnOptions{modelTable: o}, c.Bound, []replication.NumberedTable{table})
+		c = bindColumns(map[string]router.ColumnOptions{modelTable: o}, c.Bound, []replication.NumberedTable{table}, nil)
 		sent := strings.Join(slices.DeleteFunc(columns, c.Options[modelTable].Hides), " ")
 		warned := strings.Join(c.Renamed, "\n")
 		if sent != step.sent || !strings.Contains(warned, step.warns) || step.warns == "" && warned != "" {

@@ -37,7 +37,7 @@ func TestOnlyDroppedColumnsThatNoEntryHidesAreRetired(t *testing.T) {
 		{"table dropped", nil, nil, "map[pw:[2] ssn:[3]]"},
 	} {
 		got := ""
-		for _, part := range bindColumns(c.entries, known, c.tables).removed(known, c.tables) {
+		for _, part := range bindColumns(c.entries, known, c.tables, nil).removed(known, c.tables) {
 			got += fmt.Sprint(part.Columns)
 		}
 		if got != c.want {
@@ -73,7 +73,7 @@ func TestADroppedTableKeepsOnlyWhatItsEntryStillHides(t *testing.T) {
 			Names: map[int16][]string{2: {"pass"}, 3: {"tax"}},
 		}}}
 		entries := map[string]router.ColumnOptions{"t*.users": c.entry}
-		first := bindColumns(entries, known, nil)
+		first := bindColumns(entries, known, nil, nil)
 		if retired := first.removed(known, nil); len(retired) != 1 || fmt.Sprint(retired[0].Columns) != "map[ssn:[3]]" {
 			t.Errorf("%s: retired %+v", name, retired)
 		}
@@ -82,7 +82,7 @@ func TestADroppedTableKeepsOnlyWhatItsEntryStillHides(t *testing.T) {
 		if want := "map[pw:[2]] map[2:[pass]] " + c.want; got != want {
 			t.Errorf("%s: kept %s, want %s", name, got, want)
 		}
-		if again := bindColumns(entries, first.Bound, nil).removed(first.Bound, nil); again != nil {
+		if again := bindColumns(entries, first.Bound, nil, nil).removed(first.Bound, nil); again != nil {
 			t.Errorf("%s: retired again: %+v", name, again)
 		}
 	}

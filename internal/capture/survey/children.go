@@ -1,0 +1,163 @@
+package survey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// This file has the checks for tables that inherit from others. Package lineage knows which those are.
+
+// checkOutboxChildren finds the children of an outbox that no outbox entry covers. Their rows would not become events.
+func (s *Surveyor) checkOutboxChildren(_ context.Context, v *Result) (found []SetAside, err error) {
+	for _, t := range v.all {
+		if outbox, intended := s.lineage.MissesOutbox(t.OID); outbox != "" && !intended {
+			found = append(found, SetAside{
+				oid: t.OID, Table: t.String(), Captured: true, noExclusion: true,
+				Reason: fmt.Sprintf("it inherits from outbox %s, and no outbox entry covers it", outbox),
+				Remedy: outboxChildRemedy(outbox, t),
+			})
+		}
+	}
+	return found, nil
+}
+
+// refuseOutboxChildren refuses a start for what checkOutboxChildren finds. A child that appears while the connector runs
+// does not stop the other tables.
+func (s *Surveyor) refuseOutboxChildren(v *Result) error {
+	if s.streamed {
+		return nil
+	}
+	var problems []error
+	printed := map[string]bool{}
+	for _, t := range v.all {
+		outbox, intended := s.lineage.MissesOutbox(t.OID)
+		if outbox == "" || intended || printed[seriesOf(t)] {
+			continue
+		}
+		printed[seriesOf(t)] = true
+		problems = append(problems, &checkpoint.Refusal{
+			What:   fmt.Sprintf("%s inherits from outbox %s, and no outbox entry covers it", t, outbox),
+			Risk:   "its rows would not be sent as events",
+			Remedy: outboxChildRemedy(outbox, t),
+		})
+	}
+	return errors.Join(problems...)
+}
+
+func outboxChildRemedy(outbox string, child replication.Table) string {
+	return fmt.Sprintf("repeat the outbox entry of %s with table: %s; if its rows are not events, %s",
+		outbox, quoting.YAML(seriesOf(child)), exclusion(child.String()))
+}
+
+// numbered finds the prefix of a name such as outbox_2026_01. In _hyper_3_17_chunk, 3 is the hypertable.
+var numbered = regexp.MustCompile(`^(_hyper_\d+_|.*?\D)\d[\d_]*(chunk)?$`)
+
+// seriesOf suggests an entry for a child and for those that will follow it.
+func seriesOf(child replication.Table) string {
+	if m := numbered.FindStringSubmatch(child.Name); m != nil {
+		return quoting.Glob(child.Schema+"."+m[1]) + "*"
+	}
+	return child.String()
+}
+
+// checkFollowers finds the children that would put other keys into their root's topic than source.keys asks for.
+func (s *Surveyor) checkFollowers(_ context.Context, v *Result) (found []SetAside, err error) {
+	for _, t := range v.Selected {
+		root := s.lineage.Root(t.OID)
+		if root == "" {
+			continue
+		}
+		key := glob.Value(s.o.Router.Keys, root)
+		if key == nil || slices.Equal(key, glob.Value(s.o.Router.Keys, t.String())) {
+			continue
+		}
+		var quoted []string
+		for _, column := range key {
+			quoted = append(quoted, quoting.YAML(column))
+		}
+		found = append(found, SetAside{
+			oid: t.OID, Table: t.String(),
+			Reason: fmt.Sprintf("it uses the topic of %s, but lacks that table's entry in source.keys", root),
+			Remedy: fmt.Sprintf("add %s: [%s] to source.keys", quoting.YAML(seriesOf(t)), strings.Join(quoted, ", ")),
+		})
+	}
+	return found, nil
+}
+
+// filterEntries returns the entries of source.rows that cover a table, or one that it inherits from. The table's own
+// come first, from the most specific on.
+func (s *Surveyor) filterEntries(t replication.Table) (entries []string) {
+	if len(s.o.Publications.Rows) == 0 {
+		return nil
+	}
+	entries = glob.Covering(s.o.Publications.Rows, t.String())
+	for _, parent := range s.lineage.InheritsFrom(t.OID) {
+		for _, entry := range glob.Covering(s.o.Publications.Rows, s.lineage.Name(parent)) {
+			if !slices.Contains(entries, entry) {
+				entries = append(entries, entry)
+			}
+		}
+	}
+	return entries
+}
+
+// bindInheritedFilters completes bindFilters for children. A child is then set aside if it loses its parent's filter,
+// by NO INHERIT or because the parent is renamed.
+func (s *Surveyor) bindInheritedFilters(v *Result, filteredAs map[string]string) {
+	for _, t := range v.all {
+		for _, parent := range s.lineage.InheritsFrom(t.OID) { // the farthest has the last word
+			if entry := s.filtered[parent]; entry != "" && !s.isOutbox(t) {
+				s.filtered[t.OID], filteredAs[t.String()] = entry, entry
+			}
+		}
+	}
+}
+
+// inheritanceWarnings names the children whose rows are not where the configuration may suggest.
+func (s *Surveyor) inheritanceWarnings(v *Result) (warnings []Warning) {
+	withheld, noEvents := map[string][]string{}, map[string][]string{} // by parent
+	for _, t := range v.all {
+		outbox, intended := s.lineage.MissesOutbox(t.OID)
+		if intended {
+			noEvents[outbox] = append(noEvents[outbox], t.String())
+		}
+		if outbox != "" || !v.withheld[t.OID] {
+			continue
+		}
+		if parent := s.lineage.WithheldBy(t.OID); parent != "" {
+			withheld[parent] = append(withheld[parent], t.String())
+		}
+	}
+	for _, parent := range slices.Sorted(maps.Keys(withheld)) {
+		w := warnAbout(parent, "the rows of %s are not sent, and so neither are those of its inheritance children: %s; "+
+			"to capture one, add its exact name to source.tables; to end this warning, exclude them too",
+			parent, listTables(withheld[parent]))
+		wasCaptured := func(child string) bool { return s.everCaptured(v.in.Checkpoint, child) }
+		w.standing = !slices.ContainsFunc(withheld[parent], wasCaptured)
+		warnings = append(warnings, w)
+	}
+	for _, outbox := range slices.Sorted(maps.Keys(noEvents)) {
+		w := warnAbout(outbox, "outbox %s has inheritance children whose rows are not sent as events: %s; "+
+			"if they are events, repeat the outbox entry for them", outbox, listTables(noEvents[outbox]))
+		w.standing = true
+		warnings = append(warnings, w)
+	}
+	departed := s.lineage.Departed()
+	for _, child := range slices.Sorted(maps.Keys(departed)) {
+		w := warnAbout(child, "%s was dropped or has left %s, and its rows stay in that table's topic; "+
+			"to remove a child's rows, delete them first", child, departed[child])
+		w.standing = true
+		warnings = append(warnings, w)
+	}
+	return warnings
+}
