@@ -2,17 +2,30 @@ package check
 
 import (
 	"context"
+	"strings"
 
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/command/rights"
+	"github.com/walrelay/walrelay/router"
 )
 
-// checkIncidentCommands tries the ACLs of replay and reset. The connector runs without them, so they are warnings. The
-// script grants them all the same, because an incident leaves no time to ask for ACLs.
+// checkIncidentCommands tries the ACLs that only commands need. The connector runs without them, so they are warnings.
+// The script grants them all the same, because an incident leaves no time to ask for ACLs.
 func (k *cluster) checkIncidentCommands(ctx context.Context) {
 	k.checkCommand(ctx, "reset", rights.Need{Name: k.o.Checkpoint.Topic, Operations: []string{rights.Delete}})
 	if k.o.Anchor.WAL > 0 && k.o.Anchor.Time > 0 {
 		k.checkCommand(ctx, "replay", replay.DefaultNeeds(k.o.Spec)...)
+	}
+	for _, outbox := range k.o.Router.Outbox {
+		name := eventDestination(outbox, k.o.Router.Prefix)
+		if router.ValidTopicName(name) != nil {
+			continue // checkTopics reports it
+		}
+		need := rights.Need{Name: name, Operations: []string{rights.Read}}
+		if prefix, probe := strings.CutSuffix(name, probeSuffix); probe {
+			need.Prefix = prefix
+		}
+		k.checkCommand(ctx, "verify or tail", need)
 	}
 }
 
