@@ -34,7 +34,7 @@ func IDs(topics []string, connectors string) (ids []string) {
 
 // Cleanup lists the topics of a replay.
 type Cleanup struct {
-	// Deleted has the topics with the replay's id in their name. The checkpoint topic is last.
+	// Deleted has the topics that it wrote to and that are named after it. The checkpoint topic is last.
 	Deleted []string `json:"deleted"`
 	// Kept has the other topics that it wrote to. They may have records of the connector, or of other replays.
 	Kept []string `json:"kept"`
@@ -90,11 +90,16 @@ func (o *Options) findTopics(ctx context.Context, k *connector.Kafka) (Cleanup, 
 		}
 	}
 	for _, topic := range listed.Names() {
+		// The name alone proves nothing: a mirror's copy and a consumer's retry topic contain it too.
+		written := own.Partitions[topic] > 0
+		if !listed.Has(o.Own.Topic) {
+			written = strings.HasPrefix(topic, DefaultPrefix(o.ID)+".")
+		}
 		switch {
-		case topic == o.Own.Topic:
+		case topic == o.Own.Topic, !written:
 		case strings.Contains(topic, DefaultPrefix(o.ID)):
 			c.Deleted = append(c.Deleted, topic)
-		case own.Partitions[topic] > 0:
+		default:
 			c.Kept = append(c.Kept, topic)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -34,8 +35,10 @@ SELECT coalesce(bool_and(pg_catalog.pg_has_role(p.pubowner, 'USAGE')), true),
 		return fmt.Errorf("look up the owners of the publications: %w", err)
 	}
 	if !ownsPublications {
-		return fmt.Errorf("nothing was dropped: role %s does not own the connector's publications; "+
-			"walrelay check -c FILE --fix=sql prints the statements that change the owner", s.db.Role.Name)
+		return fmt.Errorf("nothing was dropped: role %s does not own the connector's publications; to resolve: "+
+			"walrelay check -c FILE --fix=sql prints the statements that change the owner; or, to free the WAL at once: "+
+			"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('%s')",
+			s.db.Role.Name, strings.Join(f.Slots, "', '"))
 	}
 	if !ownsTables || !s.db.Role.Create {
 		f.Kept, f.Publications = f.Publications, nil

@@ -60,7 +60,10 @@ func TestFromTailToACleanedReplayWithThePrintedRights(t *testing.T) {
 	_, clean, _ := strings.Cut(strings.TrimSpace(first), "clean up: ")
 	u.sh(2, clean, "not confirmed")
 	u.sh(0, tail(first), `{"id":2}`)
+	copied := "replay." + strings.Fields(first)[1] + ".copy" // not the first replay's, despite its name
+	u.sh(0, replay+" --topic-prefix "+copied)
 	u.sh(0, clean+" --yes")
+	u.sh(0, "walrelay tail -c c.yaml "+copied+".public.orders", `{"id":2}`)
 	u.sh(4, tail(first))
 	u.sh(0, tail(second), `{"id":2}`)
 
@@ -123,4 +126,15 @@ func TestTheStepsThatSlotDropPrintsContinueTheConnector(t *testing.T) {
 			u.sh(0, "walrelay tail -c c.yaml orders", `{"id":2}`)
 		})
 	}
+}
+
+func TestARoleThatDoesNotOwnThePublicationsIsToldHowToFreeTheWAL(t *testing.T) {
+	t.Parallel()
+	u := startOnCall(t)
+	u.pg.Exec("ALTER PUBLICATION walrelay_shop OWNER TO CURRENT_USER")
+	_, sql, _ := strings.Cut(u.sh(1, "walrelay slot drop -c c.yaml --yes 2>&1", "nothing was dropped"), "at once: ")
+	if dropped := u.pg.Query("SET ROLE " + u.role + "; " + sql); len(dropped) != 2 {
+		t.Errorf("%d slots were dropped, want 2", len(dropped))
+	}
+	u.pg.Exec("RESET ROLE")
 }
