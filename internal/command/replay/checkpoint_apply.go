@@ -37,6 +37,12 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 			return err
 		}
 	}
+	if m.foreign && !m.replace {
+		var err error
+		if cp.Publications, err = s.horizons(ctx, slot.ConfirmedFlush); err != nil {
+			return err
+		}
+	}
 	if cp.Bindings != nil {
 		cp.Bindings = cp.Bindings.Clone()
 		cp.Bindings.Connector, cp.Bindings.Slot = s.o.Publications.Owner.Connector, s.o.Slot
@@ -55,6 +61,9 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 			return fmt.Errorf("the checkpoint was set to %s, but the slot only advances once the connector "+
 				"runs: %w", m.to, err)
 		}
+	}
+	if o.AcceptSource {
+		return s.publishGenerated(ctx)
 	}
 	return nil
 }

@@ -26,6 +26,7 @@ type evidence struct {
 	to  checkpoint.LSN      // on the new one
 
 	unpublished []string // tables that the connector has captured
+	newer       []string // publications that may be newer than the slot
 	report      *verify.Report
 	written     bool  // the new slot has changes
 	err         error // why there is no report, or written is not known
@@ -43,6 +44,15 @@ func (s *session) gatherEvidence(
 	if m.replace || o.LSN != 0 {
 		e.err = errors.New("--lsn has chosen the position")
 		return e, nil
+	}
+	publications, err := s.horizons(ctx, m.to)
+	if err != nil {
+		return e, err
+	}
+	for _, p := range publications {
+		if p.Horizon == 0 {
+			e.newer = append(e.newer, p.Name)
+		}
 	}
 	cp := m.moved(s.live)
 	cp.Source = s.db.Source()
@@ -109,7 +119,12 @@ func (e evidence) String() string {
 	if len(e.unpublished) > 0 {
 		lines = append(lines, "warning: these tables are not published on this server, so the slot lacks their changes: "+
 			wording.List(e.unpublished, shownTables)+".",
-			"  Answer no, drop the slot, restore the publications, and create the slot again.")
+			"  After a restore, answer no, drop the slot, restore the publications, and create the slot again.")
+	}
+	if len(e.newer) > 0 {
+		lines = append(lines, "warning: these publications are missing, or may be newer than the slot, so their first "+
+			"changes can be lost: "+strings.Join(e.newer, ", ")+".",
+			"  If the application has not written yet, answer no, and create the slot again once they exist.")
 	}
 	lines = append(lines, e.comparison()...)
 	if e.to >= e.was.LSN {

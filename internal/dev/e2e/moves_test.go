@@ -38,6 +38,7 @@ func TestMoveDrill(t *testing.T) {
 	for way, drill := range map[string]func(*move){
 		"pg_upgrade":   (*move).upgrade,
 		"gap":          (*move).upgradeWithGap,
+		"generated":    (*move).upgradeWithGeneratedColumn,
 		"same-server":  (*move).abandonUpgrade,
 		"subscription": func(m *move) { m.subscribe(true) },
 		"backwards":    func(m *move) { m.subscribe(false) },
@@ -71,6 +72,24 @@ func (m *move) upgradeWithGap() {
 	m.step(stepAccept, "warning: these tables differ", "public.payments", "public.outbox")
 	m.resume()
 	m.sh(0, "walrelay verify -c shop.yaml --repair --table payments --table accounts --table outbox")
+}
+
+// upgradeWithGeneratedColumn updates a table that PostgreSQL 18 would not let the old publication send.
+func (m *move) upgradeWithGeneratedColumn() {
+	m.sql(m.old, "shop", `CREATE TABLE prices (id int PRIMARY KEY, net int, gross int GENERATED ALWAYS AS (2 * net) STORED);
+ALTER TABLE prices REPLICA IDENTITY FULL; INSERT INTO prices VALUES (1, 1), (2, 2)`)
+	m.sql(m.old, "shop", m.sh(3, "walrelay check -c shop.yaml --fix=sql"))
+	m.pause()
+	m.step(stepDrain)
+	m.runUpgrade()
+	m.accept("verified: 4 of 4")
+	m.sql(m.next, "shop", "UPDATE prices SET net = 3 WHERE id = 1")
+	m.resume()
+	m.sh(3, "walrelay verify -c shop.yaml", "gross")
+	m.sh(0, "walrelay snapshot -c shop.yaml --table prices")
+	m.pause()
+	m.step(stepDrain)
+	m.step(stepVerify)
 }
 
 func (m *move) abandonUpgrade() {
@@ -205,7 +224,13 @@ func (m *move) accept(texts ...string) {
 
 func (m *move) until(database, sql string) {
 	m.t.Helper()
-	harness.WaitFor(m.t, sql, harness.DefaultTimeout, func() (bool, error) { return m.sql(m.current, database, sql) == "t", nil })
+	conn, err := pgx.Connect(m.t.Context(), m.current.dsn("postgres:"+m.password, database))
+	m.must(err)
+	defer conn.Close(m.t.Context())
+	harness.WaitFor(m.t, sql, harness.DefaultTimeout, func() (done bool, err error) {
+		err = conn.QueryRow(m.t.Context(), "SELECT ("+sql+") IS TRUE").Scan(&done)
+		return done, err
+	})
 }
 
 // awaitEvents waits until 200 new events are delivered and marked.
@@ -268,6 +293,9 @@ func (m *move) payments() int {
 func (m *move) proveExactlyOnce() {
 	m.pause()
 	for _, line := range m.connector.Lines() {
+		if line.Message() == "duplicates accepted" { // the operator has asked for that
+			continue
+		}
 		if line.Level() == "warn" || line.Level() == "error" {
 			m.t.Errorf("after the move: %s", line.Raw)
 		}
@@ -281,6 +309,7 @@ func (m *move) proveExactlyOnce() {
 	}
 	m.proveEvents(true)
 	m.startExample("transactions", "copy", "TRANSACTIONS=shop.transactions", "TOPICS=shop.public.accounts,shop.public.payments")
+	m.awaitCount("SELECT count(*) FROM copy", n+4)
 	m.until("postgres", fmt.Sprintf(`SELECT count(*) = %d AND sum(("row"->'n')::int) = %d FROM copy`, n+4, n))
 }
 
@@ -293,7 +322,16 @@ func (m *move) proveEvents(once bool) {
 	}
 	m.until("shop", "SELECT count(*) = count(published_at) FROM outbox")
 	m.startExample("consumer", "aggregates", "TOPIC=shop.events", "GROUP=balances")
-	m.until("postgres", fmt.Sprintf("SELECT sum(balance) = %d FROM aggregates", n))
+	m.awaitCount("SELECT sum(balance) FROM aggregates", n)
+}
+
+// awaitCount waits until an example's result is want. The time limit applies to each 500, because a slower machine also
+// gives the application longer to write.
+func (m *move) awaitCount(sql string, want int) {
+	for n := 500; n < want; n += 500 {
+		m.until("postgres", fmt.Sprintf("SELECT (%s) >= %d", sql, n))
+	}
+	m.until("postgres", fmt.Sprintf("SELECT (%s) = %d", sql, want))
 }
 
 // startExample returns when the example has created a table.

@@ -1,0 +1,54 @@
+package replay
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// horizons returns the publications for the checkpoint of a new server whose slot is at confirmed. One that may be
+// newer than the slot has no horizon.
+func (s *session) horizons(ctx context.Context, confirmed checkpoint.LSN) (list []checkpoint.Publication, _ error) {
+	for _, name := range s.o.PublicationNames() {
+		older, err := replication.ProvablyOlder(ctx, s.conn, name, s.o.Slot)
+		if err != nil {
+			return nil, err
+		}
+		p := checkpoint.Publication{Name: name}
+		if older {
+			p.Horizon = confirmed
+		}
+		list = append(list, p)
+	}
+	return list, nil
+}
+
+// publishGenerated gives managed publications from an older server the option that they have from PostgreSQL 18 on.
+// The next start would be too late: until then, the server rejects updates of a table whose replica identity includes
+// a stored generated column.
+func (s *session) publishGenerated(ctx context.Context) error {
+	if s.o.Existing || s.db.Version < 180000 || s.db.InRecovery {
+		return nil
+	}
+	claims, err := replication.ReadClaims(ctx, s.conn, s.o.Publications.Owner)
+	if err != nil {
+		return err
+	}
+	for _, name := range s.o.ManagedNames() {
+		p, _, err := replication.ReadPublication(ctx, s.conn, name)
+		if err != nil {
+			return err
+		}
+		if p.GeneratedStored || !claims.Owns(name) {
+			continue
+		}
+		sql := "ALTER PUBLICATION " + quoting.SQLName(name) + " SET (publish_generated_columns = stored)"
+		if _, err := s.conn.Exec(ctx, sql); err != nil {
+			return fmt.Errorf("the source is accepted, but an administrator must run %s: %w", sql, err)
+		}
+	}
+	return nil
+}
