@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/pgsession"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -146,6 +148,8 @@ func (r *Readers) work(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-idle.C:
+			w.disconnect()
+		case <-pgsession.Wanted(cmp.Or(w.primary, w.conn)):
 			w.disconnect()
 		case o := <-r.orders:
 			w.executeWithRetry(o)

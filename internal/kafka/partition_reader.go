@@ -23,6 +23,8 @@ const (
 	// stallTimeout bounds the time without progress: longer than a transaction may stay
 	// open with kafka.transaction-timeout's default.
 	stallTimeout = 3 * time.Minute
+	// throttledBytes is the size to which fetches shrink under a quota.
+	throttledBytes = 256 << 10
 )
 
 // PartitionReader reads a partition like a read_committed consumer, up to a known offset. It sends fetch requests
@@ -56,7 +58,16 @@ func (f *PartitionReader) Read(ctx context.Context, from, to int64, handle func(
 	progress := time.Now()
 	for from < to {
 		fp, next, err := f.fetch(ctx, from)
+		throttled, isThrottled := errors.AsType[throttledFetch](err)
 		switch {
+		case isThrottled:
+			// The broker answers only a fetch that fits into what others have left of the quota.
+			f.bytes = max(f.bytes/2, min(f.bytes, throttledBytes))
+			if err := connect.Sleep(ctx, throttled.pause); err != nil {
+				return err
+			}
+			progress = time.Now()
+			continue
 		case err == nil:
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -147,6 +158,10 @@ func (f partitionFetch) request(topicID [16]byte, leaderEpoch int32) *kmsg.Fetch
 func (f partitionFetch) parse(r kmsg.Response, d kgo.Decompressor) (fp kgo.FetchPartition, next int64, size int) {
 	resp := r.(*kmsg.FetchResponse)
 	if fp.Err = kerr.ErrorForCode(resp.ErrorCode); fp.Err != nil {
+		return fp, 0, 0
+	}
+	if len(resp.Topics) == 0 && resp.ThrottleMillis > 0 {
+		fp.Err = throttledFetch{time.Duration(resp.ThrottleMillis) * time.Millisecond}
 		return fp, 0, 0
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {

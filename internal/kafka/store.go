@@ -171,6 +171,15 @@ func (s *Store) create(ctx context.Context, dryRun bool) error {
 				otherService,
 		}
 	}
+	if errors.Is(err, kerr.ThrottlingQuotaExceeded) { // Kafka tests its quota for new partitions last
+		if dryRun {
+			return nil
+		}
+		if err := connect.Sleep(ctx, time.Second); err != nil { // the client adds the pause that the broker asks for
+			return err
+		}
+		return s.create(ctx, false)
+	}
 	if err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
 		return nil
 	}

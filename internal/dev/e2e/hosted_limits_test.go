@@ -1,0 +1,83 @@
+package e2e
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/dev/hosting"
+)
+
+func TestTheFewestConnectionsThatCheckAcceptsAreEnough(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	r.asApp("INSERT INTO orders SELECT generate_series(2, 200)")
+	config := r.use(r.Config("  heartbeat-query: SELECT 1\nsnapshot: {readers: 4, chunk-rows: 50}\n" + markedOutbox))
+	r.SQL("ALTER ROLE " + r.Role + " CONNECTION LIMIT 3; ALTER DATABASE " + r.PG.Name + " CONNECTION LIMIT 4")
+	report := r.sh(3, "walrelay check", "the connection limit of role", "the connection limit of database")
+	r.SetUp(config)
+	least := regexp.MustCompile(`the connector needs (\d+)`).FindStringSubmatch(report)[1]
+	r.SQL("ALTER ROLE " + r.Role + " CONNECTION LIMIT " + least)
+	r.sh(0, "walrelay check", "take turns")
+
+	harness.Start(t, config)
+	topic := r.Name + ".public.orders"
+	r.Kafka.WaitCommitted(t, topic, 200)
+	r.PG.WaitValue("1", "SELECT count(published_at) FROM outbox")
+	r.PG.WaitValue("2", "SELECT count(*) FROM pg_replication_slots WHERE database = current_database() AND NOT temporary")
+	r.asApp("ALTER TABLE orders ALTER note TYPE text USING 'rewritten'") // is compared, and then read
+	r.Kafka.WaitCommitted(t, topic, 400)
+	if !strings.Contains(r.PG.Server.Log(), `too many connections for role "`+r.Role) {
+		t.Error("the limit was never reached")
+	}
+}
+
+func TestCheckFindsATopicThatIsNotAsTheFileAsks(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	r.Kafka.CreateTopic(t, r.Name+".public.orders", 1)
+	r.SetUp(r.use(r.Config("topics: {partitions: 2, config: {cleanup.policy: compact, retention.ms: '60000'}}")))
+	r.KafkaScript(r.sh(0, "walrelay check --fix=kafka", "retention removes its rows", "has 1 partitions",
+		"# by hand: kafka-configs.sh"))
+	if report := r.sh(0, "walrelay check", "asks for 60000"); strings.Contains(report, "asks for compact") {
+		t.Error("the script has not compacted the topic")
+	}
+}
+
+// The quota allows a burst of 55 partitions. The tables need 72.
+//
+//test:real-kafka
+func TestQuotasOnlySlowTheConnectorDown(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	for i := range 10 {
+		r.asApp(fmt.Sprintf("CREATE TABLE t%d (id int PRIMARY KEY)", i))
+	}
+	r.asApp(`INSERT INTO orders SELECT i, (SELECT string_agg(md5(i || ':' || j), '') FROM generate_series(1, 30) j)
+  FROM generate_series(2, 1500) i`)
+	r.SetUp(r.use(r.Config("batch: {max-bytes: 256KiB}")))
+	r.SetQuotas(hosting.Quotas{ConsumedBytes: 100 << 10, CreatedPartitions: 5})
+	var throttled []string
+	if r.Kafka.IsReal() {
+		throttled = []string{"a broker throttles this client"}
+	}
+	r.sh(0, "walrelay run --until-caught-up", throttled...)
+	r.sh(0, "walrelay verify --table public.orders", append(throttled, "equal: 1500 rows")...)
+}
+
+func TestCheckRecognizesAServiceByItsRole(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	r.use(r.Config(""))
+	for role, service := range map[string]string{"supabase_admin": "Supabase: ", "crunchy_superuser": "Crunchy Bridge: "} {
+		func() {
+			r.PG.Exec("CREATE ROLE " + role)
+			defer r.PG.Exec("DROP ROLE " + role)
+			if strings.Contains(r.sh(3, "walrelay check --fix=sql", service), "ALTER SYSTEM") {
+				t.Error(service + "the script has ALTER SYSTEM")
+			}
+		}()
+	}
+}

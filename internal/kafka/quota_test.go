@@ -1,0 +1,89 @@
+package kafka
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+func TestCheckingManyTopicsSpendsOnePartitionOfTheQuota(t *testing.T) {
+	cl, cluster := fakeKafka(t)
+	var spent atomic.Int32
+	cluster.ControlKey(kmsg.CreateTopics.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		for _, topic := range r.(*kmsg.CreateTopicsRequest).Topics {
+			spent.Add(topic.NumPartitions)
+		}
+		return nil, nil, false
+	})
+	topics := NewTopics(cl)
+	for _, names := range []string{"a b c d", "e f"} {
+		results, err := topics.Check(t.Context(), strings.Fields(names), TopicSpec{Create: true, Partitions: 6, ReplicationFactor: -1})
+		if err != nil || results["a"] != nil || spent.Load() != 1 {
+			t.Fatalf("spent %d partitions: %v, %v", spent.Load(), results, err)
+		}
+	}
+}
+
+func TestAThrottledFetchIsRepeated(t *testing.T) {
+	cl, cluster := fakeKafka(t, kfake.SeedTopics(1, "t"))
+	if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	cluster.ControlKey(kmsg.Fetch.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		empty := r.ResponseKind().(*kmsg.FetchResponse)
+		empty.ThrottleMillis = 5
+		return empty, nil, true
+	})
+	read := 0
+	err := NewPartitionReader(cl, "t", 0, 1<<20).Read(t.Context(), 0, 1, func(records []*kgo.Record) error {
+		read += len(records)
+		return nil
+	})
+	if err != nil || read != 1 {
+		t.Errorf("read %d records: %v", read, err)
+	}
+}
+
+func TestTheCheckpointTopicWaitsForTheQuota(t *testing.T) {
+	cl, cluster := fakeKafka(t)
+	fault := cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.CreateTopics}, Err: kerr.ThrottlingQuotaExceeded, Count: 2})
+	store := NewStore(cl, StoreOptions{Topic: "position", ReplicationFactor: -1})
+	for _, err := range []error{store.CheckTopic(t.Context()), store.EnsureTopic(t.Context())} {
+		if err != nil || fault.Hits() != 2 {
+			t.Errorf("after %d refusals: %v", fault.Hits(), err)
+		}
+	}
+}
+
+func TestAClientHasItsIDAndTheTimeoutOfItsService(t *testing.T) {
+	cl, err := NewAdminClient(ClientOptions{Brokers: []string{"127.0.0.1:1"}, ID: "walrelay-shop"}) // does not connect
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	if id := cl.OptValue(kgo.ClientID); id != "walrelay-shop" {
+		t.Errorf("the client id is %v", id)
+	}
+	if timeout := requestTimeoutAt([]string{"a.servicebus.windows.net:9093"}); timeout <= 20*time.Second {
+		t.Errorf("Event Hubs gets %s", timeout)
+	}
+}
+
+func TestAServiceWithoutDescribeConfigsIsRefused(t *testing.T) {
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.DescribeConfigs.Int16(), -1)
+	cl, _ := fakeKafka(t, kfake.MaxVersions(versions))
+	if err := VerifyTransactions(t.Context(), cl); !checkpoint.IsRefusal(err) || !strings.Contains(fmt.Sprint(err), "DescribeConfigs") {
+		t.Error(err)
+	}
+}
