@@ -29,6 +29,7 @@ func failoverFaults() []fault {
 		}},
 		{name: "standby-crash", weight: 8, do: crashStandby, fits: hasStandby},
 		{name: "replica-pause", weight: 8, do: pauseReplica, fits: func(p *plan) bool { return p.onReplica }},
+		{name: "read-under-load", weight: 4, do: readUnderLoad, fits: some(readsUnderLoad), slow: true},
 	}
 }
 
