@@ -188,7 +188,7 @@ snapshot:
   exclude: []
 
   # A chunk ends at whichever limit is reached first. It stays in memory until the stream catches up
-  # with it; there are at most 2 × readers chunks. After a kill, unfinished chunks are read again.
+  # with it; there are at most 2 × readers + 1 chunks. After a kill, unfinished chunks are read again.
   chunk-rows: 20000
   chunk-bytes: 16MiB
 

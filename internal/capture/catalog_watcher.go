@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -28,12 +29,13 @@ type CatalogWatcher struct {
 	subscribed []string
 	partitions *partitions.Watcher
 	renewer    renewer
+	blocker    *blocker
 	log        zerolog.Logger
 
 	waits      *atomic.Pointer[sharedWaits]     // see Coordinator.waits
 	proofs     *atomic.Pointer[membership.View] // see Coordinator.proofs
 	members    *membership.Report               // of the last catalog poll
-	bounds     map[snapshot.Wait]checkpoint.XID // a wait is over when all lower xids have ended
+	bounds     map[snapshot.Wait]checkpoint.XID // a wait is over when all lower xids of the database have ended
 	listed     []snapshot.Table                 // by the last catalog poll
 	listedOIDs []uint32                         // the same, sorted
 	settled    bool
@@ -62,7 +64,7 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 	if u.Released, u.awaitRenewal, err = cw.checkWaits(ctx, reads, shared, u.Visible); err != nil {
 		return u, err
 	}
-	if u.Renewal, err = cw.renewer.due(ctx, reads, u.Visible); err != nil {
+	if u.Renewal, err = cw.renewer.due(ctx, reads); err != nil {
 		return u, err
 	}
 	bound := cw.renewer.bound
@@ -116,7 +118,10 @@ func (cw *CatalogWatcher) Repeat(u *Update, poll checkpoint.CatalogPoll) {
 func (cw *CatalogWatcher) checkWaits(
 	ctx context.Context, db Catalog, waits *sharedWaits, visible snapshot.MVCC,
 ) (released, awaitRenewal []snapshot.Wait, err error) {
-	var running []replication.RunningTransaction
+	ended, err := cw.endedBelow(ctx, db, visible)
+	if err != nil {
+		return nil, nil, err
+	}
 	for _, w := range waits.all {
 		_, listed := slices.BinarySearch(cw.listedOIDs, w.OID)
 		switch bound, known := cw.bounds[w]; {
@@ -131,7 +136,7 @@ func (cw *CatalogWatcher) checkWaits(
 			if !waits.keysOnly[w.OID] {
 				cw.renewer.tableWaits(w.OID, cw.partitions.IsRoot(w.OID), bound)
 			}
-		case visible.Xmin >= bound:
+		case ended >= bound:
 			// A table that the stream introduced also waits for a catalog poll. Otherwise a partition that is
 			// attached during its read would go unnoticed.
 			if listed && cw.renewer.bound == 0 {
@@ -140,14 +145,33 @@ func (cw *CatalogWatcher) checkWaits(
 			} else if listed {
 				awaitRenewal = append(awaitRenewal, w)
 			}
-		case running == nil:
-			if _, _, running, err = db.HorizonReached(ctx, bound); err != nil {
-				return nil, nil, err
-			}
-			cw.reportWaiting(running)
 		}
 	}
 	return released, awaitRenewal, nil
+}
+
+// endedBelow returns an xid below which the database's transactions have ended. It reports those that the next wait
+// is for.
+func (cw *CatalogWatcher) endedBelow(ctx context.Context, db Catalog, visible snapshot.MVCC) (checkpoint.XID, error) {
+	ended := visible.Xmin
+	for _, bound := range slices.Sorted(maps.Values(cw.bounds)) {
+		if bound <= ended {
+			continue
+		}
+		_, reached, running, err := db.HorizonReached(ctx, bound)
+		if err != nil {
+			return 0, err
+		}
+		if !reached {
+			cw.reportWaiting(running)
+			return ended, nil
+		}
+		ended = bound
+	}
+	if len(cw.bounds) > 0 || !cw.waitLogged { // otherwise reportDeferred decides
+		cw.blocker.found(nil, time.Now())
+	}
+	return ended, nil
 }
 
 // reportDeferred reports the transactions that delay a new walsender, and with it a change of partitions.
@@ -168,6 +192,7 @@ func (cw *CatalogWatcher) reportWaiting(running []replication.RunningTransaction
 		list = append(list, t.String())
 	}
 	cw.OnWaiting(list)
+	cw.blocker.found(running, time.Now())
 	if len(list) > 0 && !cw.waitLogged {
 		cw.log.Warn().Strs("transactions", list).Msg(logmsg.SnapshotWaits)
 	}

@@ -117,6 +117,7 @@ func NewCoordinator(
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
 		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.roster.firstRows,
+		Omits:   o.Hidden.omitted,
 		MaySkip: func(t snapshot.Table) bool { return glob.All(o.Sweep.Format.Router.SkipUnchanged, t.String()) != nil },
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
 			t, found := g.roster.discover(ctx, rel, g.xid)

@@ -122,8 +122,8 @@ func (r *renewer) request(ctx context.Context, db Catalog) error {
 }
 
 // due returns the Renewal after the transactions have ended, unless it was already requested.
-func (r *renewer) due(ctx context.Context, db Catalog, visible snapshot.MVCC) (Renewal, error) {
-	if r.bound == 0 || r.requested || visible.Xmin < r.bound {
+func (r *renewer) due(ctx context.Context, db Catalog) (Renewal, error) {
+	if r.bound == 0 || r.requested {
 		return Renewal{}, nil
 	}
 	at, reached, _, err := db.HorizonReached(ctx, r.bound)
