@@ -23,6 +23,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/credentials"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/admin"
+	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/verify/audit"
@@ -152,7 +153,8 @@ func (a *app) newInstance(
 ) (*instance, error) {
 	creds, registry := credentials.New(c, log), prometheus.NewRegistry()
 	registry.MustRegister(creds, buildInfo())
-	o, err := relayOptionsWith(creds, c, log, registry)
+	tables := series.New(registry)
+	o, err := relayOptionsWith(creds, c, log, tables)
 	if err != nil {
 		return nil, err
 	}
@@ -169,7 +171,7 @@ func (a *app) newInstance(
 		return nil, err
 	}
 	watch.attach(&o)
-	o.Kafka.Hooks = kafka.ClientMetrics(registry)
+	o.Series, o.Kafka.Hooks = tables, kafka.ClientMetrics(tables)
 	o.Producer.Client.Hooks = o.Kafka.Hooks
 	if c.Source.Mode == config.ModePolling {
 		if f.takeover {

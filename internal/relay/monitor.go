@@ -114,6 +114,7 @@ func (m *monitor) round(sessionCtx context.Context, catalog bool) error {
 	}
 	m.inbox.send(sessionCtx, found) // without a timeout, because findings are not repeated
 	if catalog {
+		m.tables.endSeries(poll.surveyed, wal.End, m.status.committedLSN())
 		return m.finishCatalogPoll(ctx, conn, poll.surveyed)
 	}
 	return nil

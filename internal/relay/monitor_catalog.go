@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/identity"
 	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -84,6 +85,9 @@ type tableSync struct {
 	identities       *identity.Setter
 	identityWarnings []string // from the last survey
 	last             *survey.Result
+
+	series   *series.Tables
+	existing map[string]bool // the names of all tables in last
 }
 
 func (t *tableSync) survey(

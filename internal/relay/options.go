@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/verify/audit"
 	"github.com/walrelay/walrelay/replication"
@@ -59,6 +60,7 @@ type Options struct {
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer
+	Series     *series.Tables // learns which tables are gone; may be nil
 }
 
 // Survey returns the options for a survey of the configured tables.

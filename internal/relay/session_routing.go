@@ -112,6 +112,7 @@ func (s *session) mustWaitFor(t replication.PublishedTable) bool {
 func (s *session) createRouter(ctx context.Context) error {
 	in := s.routingInput()
 	o := &in.Options
+	o.TableTopic = s.countedTopic
 	o.Bound, o.Extras.LastVersion = s.columns.BoundFrom(in.Checkpoint.Position.LSN), in.Checkpoint.RecordVersion
 	o.Toast.OnValue = func(table, outcome string) { s.kafkaMetrics.Toast.WithLabelValues(table, outcome).Inc() }
 	o.OnSequenceFault = reportSequenceFaults(s.kafkaMetrics, s.log)

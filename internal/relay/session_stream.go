@@ -149,7 +149,7 @@ func (s *session) newMonitor(
 		horizons: newHorizonFinder(publications), isrShort: s.catalog.ISRShort, status: s.status, inbox: in, log: s.log,
 		gate: quiet.Gate{Logger: s.log},
 		tables: tableSync{
-			surveyor: s.surveyor, input: s.surveyInput(), state: s.tables, outboxes: s.outboxes,
+			surveyor: s.surveyor, input: s.surveyInput(), state: s.tables, outboxes: s.outboxes, series: s.o.Series,
 			subscribed: s.subscribed, managed: !s.o.Existing, startPlan: s.plan, identities: s.o.identitySetter(),
 		},
 	}

@@ -88,6 +88,9 @@ func (b *partitionsFixture) loggedPartitions(p *harness.Proc, message, field str
 // wantLossLogged checks the log lines about lost rows, each written as "what: partitions".
 func (b *partitionsFixture) wantLossLogged(p *harness.Proc, want ...string) {
 	b.t.Helper()
+	harness.WaitFor(b.t, "the losses to be logged, some after a comparison", snapshotTimeout, func() (bool, error) {
+		return len(b.loggedPartitions(p, partsLost, "what")) >= len(want), nil
+	})
 	what, parts := b.loggedPartitions(p, partsLost, "what"), b.loggedPartitions(p, partsLost, "partitions")
 	for i := range what {
 		what[i] += ": " + parts[i]
@@ -301,6 +304,7 @@ func TestTruncatedPartitionsAreReportedButRewrittenOnesAreNot(t *testing.T) {
 	b.waitCatalogPoll(p)
 	b.mustExec(b.session(), "BEGIN; SAVEPOINT s; TRUNCATE p; RELEASE s; INSERT INTO p VALUES (5, '2026-01-06', 'new'); COMMIT")
 	b.waitCatalogPoll(p)
+	b.expectVerified(p, "--table", "public.p") // the catalog has the savepoint's xid, so the connector compares too
 	if len(b.warnings(p)) != 0 {
 		t.Errorf("the whole table was truncated, and that is in the stream; warnings: %q", b.warnings(p))
 	}

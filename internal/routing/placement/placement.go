@@ -46,14 +46,22 @@ func (b *Book) load() {
 		return
 	}
 	b.byName, b.names = map[inTopic[string]]checkpoint.Placement{}, map[inTopic[uint32]]string{}
+	oids := map[uint32]bool{}
 	for table, m := range b.from.Members {
+		oids[m.OID] = true
 		if m.Topic.Name != "" {
 			b.put(ofMember(table, m))
 		}
 	}
-	if b.from.Bindings != nil {
-		for _, p := range b.from.Bindings.Placements {
+	if b.from.Bindings == nil {
+		return
+	}
+	for _, p := range b.from.Bindings.Placements {
+		// A start stores a table's new name here before its member, so the name alone does not decide.
+		if _, named := b.from.Members[p.Table]; named || oids[p.OID] || b.from.Members == nil {
 			b.put(p)
+		} else { // DROP TABLE, so long ago that the checkpoint has forgotten the name
+			b.changed = true
 		}
 	}
 }

@@ -87,3 +87,13 @@ func TestOnlyAChangeOfAPartitionByIsStored(t *testing.T) {
 		t.Error("a former name is not forgotten")
 	}
 }
+
+func TestAPlacementEndsWithItsMember(t *testing.T) {
+	b := NewBook(checkpoint.Checkpoint{})
+	b.Place(target("a", 1, "tenant id"), by("tenant"))
+	b.Place(target("b", 2, "tenant code"), by("tenant"))
+	cp := checkpoint.Checkpoint{Bindings: b.Bind(nil), Members: map[string]checkpoint.Member{"b": {OID: 2}}}
+	if got := NewBook(cp).Bind(cp.Bindings).Placements; len(got) != 1 || got[0].Table != "b" {
+		t.Error(got)
+	}
+}
