@@ -155,24 +155,12 @@ func (s *sim) write(t *simTable, published bool) {
 }
 
 // swap replaces a table by a copy that lacks some rows.
-// unknownOID returns an OID that the checkpoint has for no other table.
-// limits.md: "After a restore, a new table gets the OID that another one had in the lost history"
-func (s *sim) unknownOID(t *simTable) uint32 {
-	oid := s.db.newOID()
-	for name, m := range s.load().Members {
-		if m.OID == oid && !isDraft(name) && tableOf(s.db.tables, name).id != t.id {
-			return s.unknownOID(t)
-		}
-	}
-	return oid
-}
-
 func (s *sim) swap(t *simTable) {
 	if s.wouldBeAnotherTable(t, "rename") {
 		return
 	}
 	s.happened("swap", t)
-	t.define(s.unknownOID(t), t.rel.Name)
+	t.define(s.db.newOID(), t.rel.Name)
 	t.entry, t.file = t.rel.OID, t.rel.OID
 	t.rows = slices.DeleteFunc(slices.Clone(t.rows), func(simRow) bool { return s.r.IntN(3) == 0 })
 	s.happened("gap", t)
@@ -246,7 +234,11 @@ func (s *sim) restore(t *simTable) {
 	}
 	s.kafka.decoded = nil
 	if cp := s.load(); fork < max(cp.Position.LSN, cp.Position.Cut.CommitLSN+1) {
-		cp = replay.Rewind(cp, fork)
+		oids := map[string]uint32{}
+		for _, t := range d.all() {
+			oids[t.String()] = t.rel.OID
+		}
+		cp = replay.ForgetLostOIDs(replay.Rewind(cp, fork), fork, oids)
 		s.must(s.kafka.store(checkpoint.NewLog(cp), &cp))
 	}
 	s.start()

@@ -43,6 +43,11 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 			return err
 		}
 	}
+	if !m.foreign && m.to < s.live.Position.LSN {
+		if err := s.forgetLostOIDs(ctx, &cp); err != nil {
+			return err
+		}
+	}
 	if cp.Bindings != nil {
 		cp.Bindings = cp.Bindings.Clone()
 		cp.Bindings.Connector, cp.Bindings.Slot = s.o.Publications.Owner.Connector, s.o.Slot
