@@ -36,6 +36,8 @@ type Bindings struct {
 	Placements []Placement `json:"placements,omitempty"`
 	// Leaves holds the partitions that the stream has named, until a catalog poll accounts for them. It is immutable.
 	Leaves []StreamedLeaf `json:"leaves,omitempty"`
+	// Forgotten is a Bloom filter of the names whose members were removed. It is immutable.
+	Forgotten []byte `json:"forgotten,omitempty"`
 }
 
 // Placement is the partition-by of a table's records in one topic.
@@ -131,7 +133,7 @@ type HiddenTable struct {
 func (b *Bindings) IsZero() bool {
 	return b == nil ||
 		len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic)+
-			len(b.Placements)+len(b.Leaves) == 0
+			len(b.Placements)+len(b.Leaves)+len(b.Forgotten) == 0
 }
 
 // Clone returns a copy of b, or empty Bindings if b is nil.
@@ -143,6 +145,6 @@ func (b *Bindings) Clone() *Bindings {
 		Connector: b.Connector, Slot: b.Slot, SchemaTopic: b.SchemaTopic, HandedBack: b.HandedBack, Connect: b.Connect,
 		Filtered: maps.Clone(b.Filtered), Hidden: maps.Clone(b.Hidden), Topics: maps.Clone(b.Topics),
 		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters), Retired: slices.Clone(b.Retired),
-		Placements: b.Placements, Leaves: b.Leaves,
+		Placements: b.Placements, Leaves: b.Leaves, Forgotten: b.Forgotten,
 	}
 }

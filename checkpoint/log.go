@@ -158,7 +158,8 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 	for _, r := range c.NewRequests {
 		l.records = append(l.records, Record{Key: []byte(RequestKey(r.ID)), Value: EncodeRequest(nil, &r)})
 	}
-	if l.sentState = l.mustWriteState(); !l.sentState {
+	removes := l.forgetRemoved(c.Members) // a delta cannot express that
+	if l.sentState = removes || l.mustWriteState(); !l.sentState {
 		l.position, l.deltaBytes = encodePosition(l.position[:0], c, l.stateOffset, &l.delta)
 		l.sentState = l.stateDue()
 	}
@@ -172,6 +173,20 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 	}
 	l.records = append(l.records, Record{Key: l.keys[1], Value: l.position})
 	return l.records, nil
+}
+
+// forgetRemoved discards what is known about the topics of removed members, and reports whether there are any.
+func (l *Log) forgetRemoved(members map[string]Member) (found bool) {
+	for table, m := range members {
+		if m.isRemoval() {
+			found = true
+			delete(l.counts, m.Topic.Name)
+			delete(l.delta.Partitions, m.Topic.Name)
+			delete(l.schemas.values, table)
+			delete(l.schemas.changed, table)
+		}
+	}
+	return found
 }
 
 // mustWriteState reports whether a state record is certainly due. Records then need not encode a large delta.

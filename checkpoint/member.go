@@ -12,6 +12,8 @@ import (
 // Member identifies the membership of a captured table. While it is unchanged, the stream has sent every change of
 // the table. It is stored by table name, because the name determines the topic. A new table with the same name
 // inherits the old table's records.
+//
+// A Member without OID, Left and Marks makes a Log forget the name, its columns, and the partition count of Topic.
 type Member struct {
 	OID    uint32
 	Outbox bool
@@ -139,8 +141,17 @@ const RereadPrefix = "reread-"
 // IsZero reports whether there was no poll yet.
 func (l CatalogPoll) IsZero() bool { return l == CatalogPoll{} }
 
-// setMember stores a member. Members are never removed, because their topics remain.
-func setMember(members map[string]Member, table string, m Member) { members[table] = m }
+// isRemoval reports whether m stands for the removal of a member.
+func (m Member) isRemoval() bool { return m.OID == 0 && m.Left == nil && m.Marks == nil }
+
+// setMember stores or removes a member.
+func setMember(members map[string]Member, table string, m Member) {
+	if m.isRemoval() {
+		delete(members, table)
+	} else {
+		members[table] = m
+	}
+}
 
 // appendMember appends m in the form of memberRecord.
 func appendMember(dst []byte, m Member) []byte {

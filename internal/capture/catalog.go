@@ -52,6 +52,13 @@ func (p *Planner) describe(ctx context.Context, oid uint32) (*replication.Relati
 	return p.catalog(p.Conn).Describe(ctx, oid)
 }
 
+// existing returns those of some tables that exist.
+func (p *Planner) existing(oids []uint32) (map[uint32]bool, error) {
+	ctx, cancel := queryContext(context.Background())
+	defer cancel()
+	return p.catalog(p.Conn).PartitionCatalog().Existing(ctx, oids)
+}
+
 type database struct {
 	conn *replication.Conn
 	p    *Planner

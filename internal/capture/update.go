@@ -64,6 +64,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		newOutbox = g.roster.addNewTables() || newOutbox
 		g.roster.removeUnpublished()
 		g.roster.countTables()
+		g.members.ForgetGone(g.received, g.o.Planner.existing)
 		g.members.ShowMarks(g.roster.aside)
 	}
 	g.proofs.Store(g.members.View())

@@ -48,6 +48,7 @@ type Rules struct {
 	debezium bool
 	// typedKeys means that a key's bytes include its schema or the schema's id.
 	typedKeys bool
+	unwrapped bool // records have no envelope
 }
 
 // NewRules returns the Rules for the records that o describes.
@@ -55,7 +56,7 @@ func NewRules(o router.Options) Rules {
 	embedsSchemas := o.Debezium != nil && o.Debezium.Schemas
 	return Rules{
 		keys: o.Keys, topic: o.TableTopic, sharing: o.Sharing, extras: o.Extras, debezium: o.Debezium != nil,
-		typedKeys: embedsSchemas || o.Encoding.Key.Registered(),
+		typedKeys: embedsSchemas || o.Encoding.Key.Registered(), unwrapped: o.Unwrapped,
 	}
 }
 
@@ -162,6 +163,21 @@ func (r Rules) judgeRename(former, table string, now checkpoint.Member) replicat
 
 // recordsAlike reports whether a table's records under one name replace those under the other.
 func (r Rules) recordsAlike(a, b string) bool { return r.sameTopic(a, b) && !r.typedKeys }
+
+// topicOf returns the topic of schema.table.
+func (r Rules) topicOf(table string) string {
+	if r.topic == nil {
+		return table
+	}
+	t := named(table)
+	return r.topic(t.Schema, t.Name)
+}
+
+// isAnonymous reports whether the records of schema.table do not name it.
+func (r Rules) isAnonymous(table string) bool {
+	t := named(table)
+	return r.unwrapped && !r.sharing.Of(t.Schema, t.Name).HasHeader()
+}
 
 // sameTopic reports whether two tables, as schema.table, have one topic in which their records look alike.
 func (r Rules) sameTopic(a, b string) bool {

@@ -44,6 +44,7 @@ type Tracker struct {
 	pollState
 	recordState
 	markState
+	goneState
 }
 
 // pollState is the part of a Tracker that is about proofs. Its maps are by schema.table.
@@ -94,6 +95,10 @@ func NewTracker(cp checkpoint.Checkpoint, rules Rules, s *plan.Schedule, w *Warn
 		},
 		markState: markState{due: map[string]*dueName{}, warnings: w, shown: map[string]shownMarks{}, doubts: true},
 	}
+	m.removed = map[string]checkpoint.Topic{}
+	if cp.Bindings != nil {
+		m.forgotten = slices.Clone(cp.Bindings.Forgotten)
+	}
 	m.names = m.view.latestNames()
 	for _, table := range slices.Sorted(maps.Keys(m.known)) {
 		m.resume(table, m.known[table])
@@ -122,7 +127,7 @@ func (m *Tracker) resume(table string, member checkpoint.Member) {
 
 // store puts a new proof into the next checkpoint. The rest of the member describes the topic, and stays.
 func (m *Tracker) store(table string, proof checkpoint.Member) {
-	old := m.known[table]
+	old, known := m.known[table]
 	member := withProof(old, proof)
 	member.Backlog = m.backlogs[member.OID]
 	m.compareAgain(table)
@@ -140,6 +145,9 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 		m.passNames(table, old.OID, member.OID)
 	}
 	m.putProof(table, member)
+	if !known && !member.Outbox && m.forgotten.mayHave(table) {
+		m.markDue(table, member.OID, Need{InDoubt, whyForgotten}, 0)
+	}
 }
 
 // putProof stores a member whose proof has changed. A poll that has begun says nothing about it.
@@ -217,8 +225,13 @@ func (m *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
 	}
 	cp.Members = make(map[string]checkpoint.Member, len(m.dirty))
 	for table := range m.dirty {
-		cp.Members[table] = m.known[table]
+		member, known := m.known[table]
+		if !known {
+			member.Topic = m.removed[table] // see checkpoint.Member
+		}
+		cp.Members[table] = member
 	}
+	clear(m.removed)
 	clear(m.dirty)
 }
 
