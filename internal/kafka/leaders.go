@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -37,6 +38,8 @@ type leaders struct {
 	cl          *kgo.Client
 	coordinator *coordinator
 	known       map[topicPartition]leadership
+	// readDenied is when Read on a topic was last denied. Brokers log each denial, so not every delivery asks again.
+	readDenied map[string]time.Time
 }
 
 // refresh reads the leaders of these topics from the coordinator. It returns the error of each topic that has one.
@@ -158,6 +161,9 @@ func (l *leaders) openProducers(
 	if !l.coordinator.offered.HasKey(kmsg.DescribeProducers.Int16()) {
 		return open, nil
 	}
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(tp topicPartition) bool {
+		return time.Since(l.readDenied[tp.topic]) < time.Minute
+	})
 	request := func(topics map[string][]int32) kmsg.Request {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		for topic, list := range topics {
@@ -173,7 +179,9 @@ func (l *leaders) openProducers(
 				switch err := kerr.ErrorForCode(p.ErrorCode); {
 				case err == nil:
 					open[tp] = slices.DeleteFunc(p.ActiveProducers, ended)
-				case !TopicDenied(err) && !notOffered(err):
+				case TopicDenied(err):
+					l.readDenied[t.Topic] = time.Now()
+				case !notOffered(err):
 					return fmt.Errorf("describe the producers of %s: %w", tp, err)
 				}
 			}

@@ -35,6 +35,9 @@ type leftovers struct {
 
 	// checked holds how many partitions of each topic are known to have no leftover, apart from the last delivery's.
 	checked map[string]int32
+
+	foreign      map[topicPartition]*foreignTxn
+	foreignAsked time.Time
 }
 
 func newLeftovers(o ProducerOptions, catalog *Topics, m *Metrics) (*leftovers, error) {
@@ -45,8 +48,10 @@ func newLeftovers(o ProducerOptions, catalog *Topics, m *Metrics) (*leftovers, e
 	c := &coordinator{cl: cl, id: o.TransactionalID, node: -1}
 	return &leftovers{
 		o: o, cl: cl, coordinator: c, catalog: catalog, metrics: m, patience: DefaultStableTimeout, now: time.Now,
-		leaders: &leaders{cl: cl, coordinator: c, known: map[topicPartition]leadership{}},
-		purpose: forDelivery, formerID: -1, checked: map[string]int32{},
+		leaders: &leaders{
+			cl: cl, coordinator: c, known: map[topicPartition]leadership{}, readDenied: map[string]time.Time{},
+		},
+		purpose: forDelivery, formerID: -1, checked: map[string]int32{}, foreign: map[topicPartition]*foreignTxn{},
 	}, nil
 }
 
@@ -79,8 +84,10 @@ type search struct {
 	delivered bool
 	// beforeWrite means that a topic that is denied must not be skipped.
 	beforeWrite bool
-	fence       FenceOptions
-	history     *history // nil until needed
+	// running means that leaders are waited for without limit, as for a write.
+	running bool
+	fence   FenceOptions
+	history *history // nil until needed
 }
 
 // newSearch suspects the partitions that are not checked yet, and counts them as checked. After an error of the
@@ -124,7 +131,7 @@ func (l *leftovers) endAtStart(ctx context.Context, o FenceOptions) error {
 // endBeforeFirstWrite ends the leftovers in topics or partitions that the start did not know.
 func (l *leftovers) endBeforeFirstWrite(ctx context.Context, counts map[string]int32) error {
 	s := l.newSearch(counts, undecided)
-	s.beforeWrite = true
+	s.beforeWrite, s.running = true, true
 	return l.end(ctx, s)
 }
 
@@ -132,7 +139,7 @@ func (l *leftovers) endBeforeFirstWrite(ctx context.Context, counts map[string]i
 // without limit for their leaders, as a coordinator without the fault does.
 func (l *leftovers) endAfterCommit(ctx context.Context, id int64, first firstOffsets) error {
 	s := l.newSearch(nil, committed)
-	s.delivered, l.formerID = true, id
+	s.delivered, s.running, l.formerID = true, true, id
 	for tp, offset := range first {
 		sp := &suspect{below: -1, marked: new(l.leaders.known[tp]), markedFrom: offset + 1}
 		if offset >= 0 {
@@ -157,7 +164,7 @@ func (l *leftovers) end(ctx context.Context, s *search) error {
 		if time.Since(s.began) > foreignGrace {
 			l.reportWait(s, waiting)
 		}
-		unlimited := s.delivered && waiting.passes
+		unlimited := s.running && waiting.passes
 		if !unlimited && time.Since(s.began) > l.patience {
 			return err
 		}
@@ -232,7 +239,8 @@ func (l *leftovers) findLeaders(ctx context.Context, s *search) error {
 	l.skip(s, deleted)
 	for tp := range s.suspects {
 		absent := failed[tp.topic] == nil && !l.leaders.has(tp) // the topic was created again, with fewer partitions
-		if absent && !s.beforeWrite {
+		mayBeNew := s.beforeWrite && time.Since(s.began) < leaderTimeout
+		if absent && !mayBeNew {
 			delete(s.suspects, tp)
 			l.checked[tp.topic] = min(l.checked[tp.topic], tp.partition)
 		}

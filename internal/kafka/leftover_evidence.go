@@ -77,6 +77,7 @@ func (l *leftovers) identify(ctx context.Context, s *search) error {
 			return err
 		}
 		if own == nil {
+			l.noteForeign(tp, sp.stable)
 			l.remove(s, tp)
 			continue
 		}
@@ -95,6 +96,7 @@ func (l *leftovers) identifyUnread(s *search, tp topicPartition) {
 	ours := s.delivered && sp.stable == sp.below-1
 	steady := sp.marked != nil && *sp.marked == l.leaders.known[tp]
 	if steady && sp.end > sp.markedFrom && !ours {
+		l.noteForeign(tp, sp.stable)
 		delete(s.suspects, tp)
 		return
 	}

@@ -102,25 +102,28 @@ func (l *leftovers) reportEnded(tp topicPartition, sp *suspect) {
 		Str("outcome", string(sp.repeated)).Str("found", sp.describe(tp)).
 		Msg("ended a transaction that Kafka had left open (KAFKA-20734); no record is lost or doubled")
 	l.metrics.leftoversEnded.WithLabelValues(string(sp.repeated)).Inc()
-	l.metrics.lastEnded.Store(&endedLeftover{tp, sp.repeated, time.Now()})
-}
-
-type endedLeftover struct {
-	partition topicPartition
-	outcome   outcome
-	at        time.Time
+	l.metrics.endedWarning.Store(&warning{
+		until: l.now().Add(endedShown),
+		text: fmt.Sprintf("Kafka left a transaction open in %s, which held up consumers; walrelay repeated its %s at %s, "+
+			"and no record is lost or doubled", tp, sp.repeated, l.now().UTC().Format(time.RFC3339)),
+	})
 }
 
 // endedShown is how long the status shows a leftover that has ended.
 const endedShown = 15 * time.Minute
 
-// Warnings returns a text for the status if a transaction that Kafka had left open was ended recently.
-func (m *Metrics) Warnings(now time.Time) []string {
-	e := m.lastEnded.Load()
-	if e == nil || now.Sub(e.at) > endedShown {
-		return nil
+// warning is a text for the status. Metrics holds it, because it outlives a session.
+type warning struct {
+	text  string
+	until time.Time
+}
+
+// Warnings returns what the status shows about open transactions.
+func (m *Metrics) Warnings(now time.Time) (texts []string) {
+	for _, w := range []*warning{m.endedWarning.Load(), m.foreignWarning.Load()} {
+		if w != nil && now.Before(w.until) {
+			texts = append(texts, w.text)
+		}
 	}
-	return []string{fmt.Sprintf("Kafka left a transaction open in %s, which held up consumers; "+
-		"walrelay repeated its %s at %s, and no record is lost or doubled",
-		e.partition, e.outcome, e.at.UTC().Format(time.RFC3339))}
+	return texts
 }

@@ -260,7 +260,18 @@ func TestAnotherProducersTransactionStallsNothing(t *testing.T) {
 	s.deliver(s.p, s.row("2"))
 	s.restart()
 	s.deliver(s.p, s.row("3"))
+	wantWarnings := func(after time.Duration, n int) {
+		t.Helper()
+		s.p.leftovers.now = func() time.Time { return time.Now().Add(after) }
+		s.deliver(s.p, s.batch())
+		if got := s.metrics.Warnings(time.Now()); len(got) != n {
+			t.Errorf("warnings after %s: %q", after, got)
+		}
+	}
+	wantWarnings(0, 0)
+	wantWarnings(time.Minute, 1)
 	commit()
+	wantWarnings(2*time.Minute, 0)
 	s.want("1", "2", "3", "9")
 }
 

@@ -21,9 +21,9 @@ type Metrics struct {
 	// Toast counts the outcomes of source.toast: lookup.
 	Toast *prometheus.CounterVec
 
-	openPartitions prometheus.Gauge
-	leftoversEnded *prometheus.CounterVec
-	lastEnded      atomic.Pointer[endedLeftover]
+	openPartitions               prometheus.Gauge
+	leftoversEnded               *prometheus.CounterVec
+	endedWarning, foreignWarning atomic.Pointer[warning]
 }
 
 // NewMetrics creates and registers the metrics; reg may be nil.

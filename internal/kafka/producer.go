@@ -152,6 +152,7 @@ func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.
 	if err := p.transact(ctx, b, cp); err != nil {
 		return err
 	}
+	p.leftovers.reportForeign(ctx)
 	if err := p.markers.wait(ctx, b.Bytes(), p.endTxn); err != nil { // the batch is committed nevertheless
 		p.o.Logger.Debug().Err(err).Msg("cannot wait for transaction markers; latency may be higher")
 	}
