@@ -18,14 +18,17 @@ import (
 // markerFaults strike real brokers at the end of a transaction. Kafka 4.3 and 4.4 then drop markers (KAFKA-20734).
 func markerFaults() []fault {
 	return []fault{
-		{name: "leaderless-commit", weight: clusterWeight / 2, do: leaderlessCommit, fits: streams},
-		{name: "leaderless-abort", weight: clusterWeight / 2, do: leaderlessAbort, fits: streams},
-		{name: "cluster-kill", weight: clusterWeight / 2, do: killCluster, fits: streams},
+		{name: "leaderless-commit", weight: crashWeight, do: leaderlessCommit, fits: streams},
+		{name: "leaderless-abort", weight: crashWeight, do: leaderlessAbort, fits: streams},
+		{name: "cluster-kill", weight: crashWeight, do: killCluster, fits: streams},
 	}
 }
 
+// crashWeight is above clusterWeight, because these faults do not fit every world.
+const crashWeight = 18
+
 // gatherTime is how long a crash waits for more worlds to join.
-const gatherTime = 8 * time.Second
+const gatherTime = 12 * time.Second
 
 // clusterCrash is one kill and restart of all nodes. That takes long, so the worlds that want one share it.
 type clusterCrash struct {
@@ -56,7 +59,7 @@ func (c *sharedCluster) runCrash(ctx context.Context, k *clusterCrash) {
 	defer close(k.over)
 	c.turn.Lock()
 	defer c.turn.Unlock()
-	k.err = connect.Sleep(ctx, gatherTime)
+	k.err = connect.Sleep(ctx, time.Duration(float64(gatherTime)*slowdown()))
 	c.mu.Lock()
 	c.next = nil
 	c.mu.Unlock()
