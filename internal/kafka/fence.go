@@ -23,6 +23,8 @@ type FenceOptions struct {
 	Peeked checkpoint.Checkpoint
 	// Confirmed is the slot's confirmed LSN, read while holding the slot.
 	Confirmed checkpoint.LSN
+	// KeepsRunning means that the caller heeds NeedsDelivery, so that a topic without a leader can be checked later.
+	KeepsRunning bool
 	// AcceptLoss continues although Kafka may have aborted committed records.
 	AcceptLoss bool
 }
@@ -169,6 +171,7 @@ func (l *leftovers) fenceFrom(ctx context.Context, s txnState, acceptLoss bool) 
 		if !acceptLoss {
 			return false, l.refuseAbortedCommit(ctx)
 		}
+		l.o.Logger.Warn().Msg(`Kafka has aborted a repeated commit, so records may be missing; run "walrelay verify"`)
 	} else if s.purpose == forCommit || s.purpose == forAbort {
 		// The last process was interrupted here. A new epoch would abort what it was about to commit.
 		if s.state == stateOngoing {
@@ -195,12 +198,16 @@ func (l *leftovers) refuseAbortedCommit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	remedy := fmt.Sprintf(`continue with "walrelay checkpoint set --lsn %s"; then run "walrelay verify", `+
+		`and send what is missing with "walrelay snapshot" or "walrelay replay"`, cp.Position.LSN)
+	if cp.Replay != nil {
+		remedy = "start a new replay instead of resuming this one"
+	}
 	return &checkpoint.Refusal{
 		What: fmt.Sprintf("transactional id %s was interrupted while it repeated a commit that Kafka had left open, "+
 			"and Kafka has aborted that transaction since", l.o.TransactionalID),
-		Risk: "some partitions may lack the records of the last delivery",
-		Remedy: fmt.Sprintf(`continue with "walrelay checkpoint set --lsn %s"; then run "walrelay verify", `+
-			`and send what is missing with "walrelay snapshot" or "walrelay replay"`, cp.Position.LSN),
+		Risk:   "some partitions may lack the records of the last delivery",
+		Remedy: remedy,
 	}
 }
 

@@ -77,6 +77,8 @@ func (l *leaders) has(tp topicPartition) bool {
 	return ok
 }
 
+func (l *leaders) isLed(tp topicPartition) bool { return l.has(tp) && l.known[tp].node >= 0 }
+
 // ask sends one request to each leader at once, and passes the responses to read, one at a time. It asks all that it
 // can, and returns the first error.
 func (l *leaders) ask(

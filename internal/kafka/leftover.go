@@ -36,8 +36,9 @@ type leftovers struct {
 	// checked holds how many partitions of each topic are known to have no leftover, apart from the last delivery's.
 	checked map[string]int32
 
-	foreign      map[topicPartition]*foreignTxn
-	foreignAsked time.Time
+	foreign   map[topicPartition]*foreignTxn
+	postponed map[string]int32 // partition counts; see postpone
+	rechecked time.Time
 }
 
 func newLeftovers(o ProducerOptions, catalog *Topics, m *Metrics) (*leftovers, error) {
@@ -52,6 +53,7 @@ func newLeftovers(o ProducerOptions, catalog *Topics, m *Metrics) (*leftovers, e
 			cl: cl, coordinator: c, known: map[topicPartition]leadership{}, readDenied: map[string]time.Time{},
 		},
 		purpose: forDelivery, formerID: -1, checked: map[string]int32{}, foreign: map[topicPartition]*foreignTxn{},
+		postponed: map[string]int32{},
 	}, nil
 }
 
@@ -84,6 +86,8 @@ type search struct {
 	delivered bool
 	// beforeWrite means that a topic that is denied must not be skipped.
 	beforeWrite bool
+	// mayPostpone means that a topic without a leader is waited for only for a while.
+	mayPostpone bool
 	// running means that leaders are waited for without limit, as for a write.
 	running bool
 	fence   FenceOptions
@@ -99,6 +103,7 @@ func (l *leftovers) newSearch(counts map[string]int32, last outcome) *search {
 			s.suspects[topicPartition{topic, partition}] = &suspect{below: -1}
 		}
 		l.checked[topic] = count
+		delete(l.postponed, topic)
 	}
 	return s
 }
@@ -125,7 +130,9 @@ func (l *leftovers) endAtStart(ctx context.Context, o FenceOptions) error {
 	if err != nil {
 		return err
 	}
-	return l.end(ctx, l.newSearch(cp.Partitions, last))
+	s = l.newSearch(cp.Partitions, last)
+	s.mayPostpone = o.KeepsRunning
+	return l.end(ctx, s)
 }
 
 // endBeforeFirstWrite ends the leftovers in topics or partitions that the start did not know.
@@ -245,7 +252,13 @@ func (l *leftovers) findLeaders(ctx context.Context, s *search) error {
 			l.checked[tp.topic] = min(l.checked[tp.topic], tp.partition)
 		}
 	}
-	return l.skipDenied(s, denied)
+	if err := l.skipDenied(s, denied); err != nil {
+		return err
+	}
+	if s.mayPostpone && time.Since(s.began) >= l.patience/2 {
+		return l.postponeLeaderless(ctx, s)
+	}
+	return nil
 }
 
 // skip leaves topics unchecked until the next write to them.
@@ -266,7 +279,7 @@ func (l *leftovers) skipDenied(s *search, topics []string) error {
 	if s.beforeWrite || s.delivered {
 		return fmt.Errorf("check topic %s for an open transaction: %w", topics[0], kerr.TopicAuthorizationFailed)
 	}
-	l.skip(s, topics)
+	l.postpone(s, topics)
 	return nil
 }
 

@@ -79,10 +79,10 @@ func decide(e evidence) outcome {
 
 func decideCheckpoint(e evidence) outcome {
 	switch {
-	case e.remembered() != undecided:
-		return e.remembered()
 	case e.slotConfirmed == yes, e.visible == yes:
 		return committed
+	case e.remembered() != undecided:
+		return e.remembered()
 	case e.slotConfirmed == no && e.visible == no:
 		return aborted // no consumer has seen any of it, and the slot sends it again
 	}

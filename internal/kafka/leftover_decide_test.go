@@ -32,6 +32,7 @@ func TestALeftoverIsEndedOnlyByEvidence(t *testing.T) {
 		{"former id, still running", evidence{owner: ownerFormer, place: placePast, mayBeRunning: true}, undecided},
 		{"checkpoint, commit", evidence{owner: ownerCurrent, last: committed, inCheckpoint: true, place: placePast}, committed},
 		{"checkpoint, abort", evidence{owner: ownerCurrent, last: aborted, inCheckpoint: true}, aborted},
+		{"checkpoint, committed just before the fence", evidence{last: aborted, inCheckpoint: true, visible: yes}, committed},
 		{"checkpoint, confirmed", open(yes, no), committed},
 		{"checkpoint, records visible", open(no, yes), committed},
 		{"checkpoint, seen by nobody", open(no, no), aborted},

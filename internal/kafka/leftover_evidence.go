@@ -1,9 +1,8 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
-	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -36,12 +35,16 @@ func (l *leftovers) readHistory(ctx context.Context) (*history, error) {
 	if h.cp, err = h.store.decode(ctx, sp.start, h.record); err != nil {
 		return nil, err
 	}
-	err = h.store.scan(ctx, h.record.Offset+1, sp.end, readUncommitted, true, func(r *kgo.Record) (bool, error) {
+	return h, h.readMarker(ctx, sp.end)
+}
+
+// readMarker sets endsEpoch.
+func (h *history) readMarker(ctx context.Context, end int64) error {
+	return h.store.scan(ctx, h.record.Offset+1, end, readUncommitted, true, func(r *kgo.Record) (bool, error) {
 		marker := r.Attrs.IsControl() && r.ProducerID == h.record.ProducerID
 		h.endsEpoch = marker && r.ProducerEpoch > h.record.ProducerEpoch
 		return !marker, nil
 	})
-	return h, err
 }
 
 // writer returns the producer id that has committed the checkpoint, or -1 if there is none or it is a mirror's copy.
@@ -172,16 +175,66 @@ func (l *leftovers) readEvidence(ctx context.Context, s *search, tp topicPartiti
 	}
 	open := producerEpoch{p.ProducerID, int16(p.ProducerEpoch)}
 	e.place = s.history.place(open, first)
-	if e.inCheckpoint && e.remembered() == undecided {
+	switch h := s.history; {
+	case e.inCheckpoint && e.remembered() != committed:
 		e.slotConfirmed, e.visible, err = l.searchForCommit(ctx, s, tp, open)
+	case e.inCheckpoint, h.writer() < 0:
+	case e.place == placeCovered && h.compare(open, h.record) < 0:
+		e.last = undecided // it is that of a later transaction
+		e.place, err = h.placeEarlier(ctx, open, first)
+	case e.place == placeUnknown && e.last == aborted && !h.writtenBefore(first):
+		e.last = undecided // a start that has postponed this topic looks like an abort
 	}
 	return e, err
+}
+
+// writtenBefore reports whether the checkpoint is older than r, which may be nil, by the producer's clock.
+func (h *history) writtenBefore(r *kgo.Record) bool {
+	return r != nil && r.Attrs.TimestampType() == 0 && r.Timestamp.After(h.record.Timestamp)
+}
+
+// compare orders an epoch of this connector and that of a record.
+func (h *history) compare(e producerEpoch, r *kgo.Record) int {
+	ids := h.cp.Producers
+	return cmp.Or(slices.Index(ids, e.id)-slices.Index(ids, r.ProducerID), cmp.Compare(e.epoch, r.ProducerEpoch))
+}
+
+// placeEarlier is for records that the connector has gone past without checking their partition. It compares them with
+// the last checkpoint up to their epoch. If compaction has removed that one, the result of place stands.
+func (h *history) placeEarlier(ctx context.Context, open producerEpoch, first *kgo.Record) (place, error) {
+	sp, err := h.store.committedSpan(ctx)
+	if err != nil {
+		return placeUnknown, err
+	}
+	then := &history{store: h.store}
+	for from, to := sp.start, h.record.Offset; from < to; {
+		middle := (from + to + 1) / 2
+		switch r, err := h.store.lastBefore(ctx, from, middle, checkpoint.KeyPosition); {
+		case err != nil:
+			return placeUnknown, err
+		case r == nil:
+			from = middle
+		case h.compare(open, r) >= 0:
+			then.record, from = r, middle
+		default:
+			to = r.Offset
+		}
+	}
+	if then.record == nil {
+		return placeCovered, nil
+	}
+	if then.cp, _, _, err = checkpoint.DecodePosition(then.record.Value); err != nil {
+		return placeUnknown, err
+	}
+	err = then.readMarker(ctx, sp.end)
+	return then.place(open, first), err
 }
 
 // place compares open records with the checkpoint. open is the epoch of the last of them; first may be nil.
 //
 // Records from before the checkpoint's transaction count as committed. Had they been aborted, they would have been sent
-// to their partition again, and that transaction's marker would follow them.
+// to their partition again, and that transaction's marker would follow them. That does not hold for a table that was
+// set aside, so placeEarlier has the last word.
 func (h *history) place(open producerEpoch, first *kgo.Record) place {
 	if first != nil && first.ProducerEpoch != open.epoch {
 		return placeMixed
@@ -220,103 +273,4 @@ func (h *history) placeByPosition(r *kgo.Record) place {
 		return placeUnknown
 	}
 	return placePast
-}
-
-// searchForCommit looks for signs that the transaction that is open in the checkpoint topic has committed.
-func (l *leftovers) searchForCommit(
-	ctx context.Context, s *search, tp topicPartition, open producerEpoch,
-) (slotConfirmed, visible answer, err error) {
-	h, sp := s.history, s.suspects[tp]
-	lsn, counts, err := h.readOpen(ctx, open.id, sp.producer.CurrentTxnStartOffset, sp.below)
-	if err != nil {
-		return notKnown, notKnown, fmt.Errorf("read the open checkpoint: %w", err)
-	}
-	switch confirmed := s.fence.Confirmed; {
-	case h.record == nil: // the first checkpoint is at the slot's position, and has no records
-		slotConfirmed = no
-	case confirmed == 0:
-	case confirmed <= h.cp.Position.LSN:
-		slotConfirmed = no
-	case confirmed <= lsn:
-		return yes, notKnown, nil
-	}
-	visible, err = l.searchVisible(ctx, h, open, keys(counts))
-	return slotConfirmed, visible, err
-}
-
-// readOpen returns the LSN of the uncommitted checkpoint in a range of offsets, and the topics that it lists.
-func (h *history) readOpen(ctx context.Context, id, from, to int64) (checkpoint.LSN, map[string]int32, error) {
-	var lsn checkpoint.LSN
-	counts := map[string]int32{}
-	maps.Copy(counts, h.cp.Partitions)
-	err := h.store.scan(ctx, from, to, readUncommitted, false, func(r *kgo.Record) (_ bool, err error) {
-		var c checkpoint.Checkpoint
-		var delta checkpoint.Delta
-		switch {
-		case r.ProducerID != id:
-		case string(r.Key) == checkpoint.KeyState:
-			err = checkpoint.DecodeState(r.Value, &c)
-		case string(r.Key) == checkpoint.KeyPosition:
-			c, _, delta, err = checkpoint.DecodePosition(r.Value)
-		}
-		lsn = max(lsn, c.Position.LSN)
-		maps.Copy(counts, c.Partitions)
-		maps.Copy(counts, delta.Partitions)
-		return true, err
-	})
-	return lsn, counts, err
-}
-
-// searchVisible reports whether a topic has a committed record of the open transaction.
-func (l *leftovers) searchVisible(ctx context.Context, h *history, open producerEpoch, topics []string) (answer, error) {
-	since := time.UnixMilli(0)
-	if h.record != nil {
-		since = h.record.Timestamp.Add(-clockSkew)
-	}
-	visible := no
-	err := readSince(ctx, l.cl, topics, since, func(r *kgo.Record, _ int) bool {
-		if visible == yes || open != (producerEpoch{r.ProducerID, r.ProducerEpoch}) {
-			return visible != yes
-		}
-		switch h.place(open, r) {
-		case placePast:
-			visible = yes
-		case placeUnknown:
-			visible = notKnown
-		}
-		return true
-	})
-	switch {
-	case visible == yes:
-		return yes, nil
-	case TopicDenied(err):
-		return notKnown, nil
-	case err != nil, visible == notKnown:
-		return notKnown, err
-	}
-	return l.verifyNoneHidden(ctx, open.id, topics)
-}
-
-// clockSkew is how far the clock of the instance that wrote the open transaction may be behind that of the last one.
-const clockSkew = time.Minute
-
-// verifyNoneHidden returns no, unless another producer's open transaction may hide committed records in the topics.
-func (l *leftovers) verifyNoneHidden(ctx context.Context, id int64, topics []string) (answer, error) {
-	partitions, err := listPartitions(ctx, l.cl, topics)
-	if err != nil {
-		return notKnown, err
-	}
-	if _, err := l.leaders.refresh(ctx, topics); err != nil {
-		return notKnown, err
-	}
-	open, err := l.leaders.openProducers(ctx, partitions)
-	if err != nil || len(open) < len(partitions) {
-		return notKnown, err
-	}
-	for _, producers := range open {
-		if slices.ContainsFunc(producers, func(p activeProducer) bool { return p.ProducerID != id }) {
-			return notKnown, nil
-		}
-	}
-	return no, nil
 }

@@ -6,12 +6,8 @@ import (
 	"time"
 )
 
-const (
-	// hiddenAfter is how long another producer's transaction may hide records before that is reported.
-	hiddenAfter = 45 * time.Second
-	// hiddenInterval is how often such partitions are asked again.
-	hiddenInterval = 10 * time.Second
-)
+// hiddenAfter is how long another producer's transaction may hide records before that is reported.
+const hiddenAfter = 45 * time.Second
 
 // foreignTxn is another producer's transaction that hides this connector's records. It is never ended. But Kafka may
 // have dropped its marker too, and then nobody else may notice.
@@ -28,12 +24,8 @@ func (l *leftovers) noteForeign(tp topicPartition, start int64) {
 	}
 }
 
-// reportForeign warns about those that last. It sends no request unless one is due.
+// reportForeign warns about those that last.
 func (l *leftovers) reportForeign(ctx context.Context) {
-	if len(l.foreign) == 0 || l.now().Sub(l.foreignAsked) < hiddenInterval {
-		return
-	}
-	l.foreignAsked = l.now()
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	stable, err := l.leaders.offsets(ctx, keys(l.foreign), readCommitted)

@@ -3,8 +3,10 @@ package kafka
 import (
 	"context"
 	"errors"
+	"reflect"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -206,6 +208,16 @@ func otherDrops() map[string]func(*dropShop) {
 			s.deliver(s.p, s.row("2"))
 			s.want("1", "2")
 		},
+		"abort dropped in a topic that is denied for a while": func(s *dropShop) {
+			s.dieBeforeCommit(s.row("2"), s.rows)
+			s.passDenied()
+			s.want("1")
+		},
+		"commit dropped in a topic that is denied for a while": func(s *dropShop) {
+			s.dieAfterCommit(s.row("2"), s.rows)
+			s.passDenied()
+			s.want("1", "2")
+		},
 		"an instance that was taken over ends nothing": func(s *dropShop) {
 			old := s.p
 			s.faults = newFaults() // so that only its successor is cut off
@@ -310,6 +322,34 @@ func TestADeliveryWaitsForALeaderToShowItsMarker(t *testing.T) {
 	s.must(<-done)
 	if n := testutil.ToFloat64(s.metrics.openPartitions); n != 0 {
 		t.Errorf("%v partitions are still shown", n)
+	}
+}
+
+func TestAnIdleTopicWithoutALeaderIsCheckedLater(t *testing.T) {
+	t.Setenv("WALRELAY_TEST_KAFKA", "kfake")
+	s := newDropShop(t, nil)
+	req := metadataRequest(s.rows)
+	req.IncludeTopicAuthorizedOperations = true
+	leaderless, err := req.RequestWith(s.context(), s.admin)
+	s.must(err)
+	leaderless.Topics[0].Partitions[0].Leader = -1
+	var back atomic.Bool
+	s.kafka.Fake().ControlKey(kmsg.Metadata.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		s.kafka.Fake().KeepControl()
+		topics := r.(*kmsg.MetadataRequest).Topics
+		return leaderless, nil, !back.Load() && len(topics) == 1 && reflect.DeepEqual(topics[0].Topic, &s.rows)
+	})
+	s.wantWait(s.newProducer(), "LEADER_NOT_AVAILABLE")
+	p := s.newProducer()
+	p.leftovers.patience = 0
+	s.must(p.FenceWith(s.context(), FenceOptions{KeepsRunning: true}))
+	p.Resume(checkpoint.Checkpoint{})
+	for _, led := range []bool{false, true} {
+		back.Store(led)
+		s.deliver(p, s.batch())
+		if p.leftovers.rechecked = (time.Time{}); p.NeedsDelivery() == led {
+			t.Fatalf("with leader %t, NeedsDelivery is %t", led, led)
+		}
 	}
 }
 

@@ -152,7 +152,6 @@ func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.
 	if err := p.transact(ctx, b, cp); err != nil {
 		return err
 	}
-	p.leftovers.reportForeign(ctx)
 	if err := p.markers.wait(ctx, b.Bytes(), p.endTxn); err != nil { // the batch is committed nevertheless
 		p.o.Logger.Debug().Err(err).Msg("cannot wait for transaction markers; latency may be higher")
 	}
@@ -168,6 +167,9 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 		defer func(began time.Time) { p.o.OnDelivery(b, began, err) }(time.Now())
 	}
 	if err := p.refreshTopics(ctx, b); err != nil {
+		return err
+	}
+	if err := p.recheck(ctx); err != nil {
 		return err
 	}
 	if err := p.checkNewPartitions(ctx); err != nil {

@@ -34,6 +34,8 @@ type source interface {
 type sink interface {
 	// Deliver commits a batch and its checkpoint in one transaction.
 	Deliver(context.Context, *router.Batch, *checkpoint.Checkpoint) error
+	// NeedsDelivery reports whether to deliver a checkpoint even if nothing has changed. No batch may be in flight.
+	NeedsDelivery() bool
 	// Diagnose converts an error of Deliver to the error that ends the session.
 	Diagnose(context.Context, error) error
 	// WaitVisible waits until consumers can see the last batch.

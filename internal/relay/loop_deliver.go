@@ -68,7 +68,8 @@ func (l *loop) advance(endsTxn bool) {
 // maybeDeliver starts the delivery of the current batch if it is due. No batch may be in flight.
 func (l *loop) maybeDeliver(drained bool) {
 	changed := l.current.Moved() || l.newHorizon || l.tables.NeedsCheckpoint() || l.marks.NeedsCheckpoint()
-	if !changed || !l.due(drained) {
+	wanted := changed || l.sink.NeedsDelivery()
+	if !wanted || !l.due(drained) {
 		return
 	}
 	b := l.current

@@ -138,7 +138,9 @@ func (s *session) fence(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	known := kafka.FenceOptions{Store: s.store, Peeked: s.facts.Checkpoint, Confirmed: slot.ConfirmedFlush}
+	known := kafka.FenceOptions{
+		Store: s.store, Peeked: s.facts.Checkpoint, Confirmed: slot.ConfirmedFlush, KeepsRunning: true,
+	}
 	return onKafka(s.producer.FenceWith(ctx, known))
 }
 

@@ -80,5 +80,8 @@ func (k *kafkaSink) holdsSlot(ctx context.Context) bool {
 	return err == nil && found && uint32(slot.ActivePID) == k.walsender
 }
 
+// NeedsDelivery implements sink.
+func (k *kafkaSink) NeedsDelivery() bool { return k.producer.NeedsDelivery() }
+
 // WaitVisible implements sink.
 func (k *kafkaSink) WaitVisible(ctx context.Context) error { return k.producer.WaitVisible(ctx) }
