@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/verify/audit"
+	"github.com/walrelay/walrelay/internal/capture/audit"
 )
 
 // openAudit adapts the comparison once the table's shape is known.

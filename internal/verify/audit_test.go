@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/verify/audit"
+	"github.com/walrelay/walrelay/internal/capture/audit"
 )
 
 // audited runs the passes of an audit over the same records and rows. It returns each finding as "kind columns".

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/verify/audit"
+	"github.com/walrelay/walrelay/internal/capture/audit"
 )
 
 // An application may create and drop tables for years. The members of the oldest dropped ones are removed from the

@@ -114,6 +114,7 @@ func TestImportRulesBite(t *testing.T) {
 		{"internal/kafka", []string{"github.com/twmb/franz-go/pkg/kfake"}},
 		{"internal/command/verify", []string{"internal/connector/credentials"}},
 		{"internal/capture", []string{"internal/command/verify"}},
+		{"internal/capture/repair", []string{"internal/verify"}},
 		{"internal/polling", []string{"internal/relay"}},
 		{"internal/command/demo", []string{"internal/dev/harness"}},
 		{"internal/newthing", []string{"fmt"}},
@@ -233,6 +234,8 @@ func forbidden(p, imported string) string {
 	case from == leaf:
 		return "it imports nothing of ours"
 	case treeOf(p) == treeOf(imported):
+	case treeOf(p) == "internal/capture" && treeOf(imported) == "internal/verify":
+		return "verify builds on capture; take a callback"
 	case from == job && imported == "internal/relay":
 		return "commands run beside the relay, not on top of it"
 	case from == to && from == component:
