@@ -36,7 +36,9 @@ func (n Need) Certain() bool { return n.Cause != InDoubt && n.Cause != Unaccount
 // weight chooses among the needs of one table. The cause of the heaviest becomes that of the repair.
 func (n Need) weight() int {
 	const others = ""
-	order := []string{Unaccounted, InDoubt, others, policy.Gap, policy.Rewrite, policy.Topic, policy.Key, policy.Replaced}
+	order := []string{
+		Unaccounted, InDoubt, others, policy.Gap, policy.Rewrite, policy.Topic, policy.Key, policy.Replaced,
+	}
 	if i := slices.Index(order, n.Cause); i >= 0 {
 		return i
 	}
@@ -142,12 +144,12 @@ func (m *Tracker) TakeDue(received checkpoint.LSN, now time.Time) (list []Due) {
 		if !m.hasPassed(table, received) {
 			continue
 		}
-		t, published := m.publishedAs(table)
-		if !published || m.postpone(t, now) {
+		need := slices.MaxFunc(m.due[table].needs, func(a, b Need) int { return a.weight() - b.weight() })
+		if need.Cause == Unaccounted && m.schedule.Unfinished(m.known[table].OID) {
 			continue
 		}
-		need := slices.MaxFunc(m.due[table].needs, func(a, b Need) int { return a.weight() - b.weight() })
-		if need.Cause == Unaccounted && m.schedule.Unfinished(t.OID) {
+		t, published := m.publishedAs(table)
+		if !published || m.postpone(t, now) {
 			continue
 		}
 		m.clearDue(table)

@@ -11,8 +11,8 @@ import (
 )
 
 // An application may create and drop tables for years. The members of the oldest dropped ones are removed from the
-// checkpoint. Their topics remain, so their names enter a filter of a fixed size. A new table whose name may be in it is
-// compared with its topic.
+// checkpoint. Their topics remain, so their names enter a filter of a fixed size. A new table whose name may be in it
+// is compared with its topic.
 
 const (
 	// keptGone is how many members of dropped tables stay. They are removed goneBatch or more at a time, because each

@@ -90,7 +90,7 @@ func (m *Tracker) passDue(former, table string) {
 	}
 }
 
-// endDueOfUnusedNames ends the marks of the names that no table has. A table that takes such a name is read again anyway.
+// endDueOfUnusedNames ends the marks of the names that no table has. A table that takes one is read again anyway.
 func (m *Tracker) endDueOfUnusedNames() {
 	for _, name := range slices.Sorted(maps.Keys(m.due)) {
 		if _, waits := m.waiting[name]; waits || m.unjudged[name] || m.known[name].Left == nil {

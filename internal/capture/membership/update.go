@@ -42,7 +42,7 @@ func (m *Tracker) Update(r *Report) {
 		f.difference = cmp.Or(f.difference, m.unseenDifference(f, earlier[f.table]))
 		switch {
 		case streaming && f.member.Left != nil && f.member.Entries == nil && !missed[f.table]:
-			// CREATE TABLE …; INSERT …: the stream has the row before its commit is visible, and so before this poll can.
+			// CREATE TABLE …; INSERT …: the stream has the row before a poll can see its commit.
 			m.missed[f.table] = true
 		case f.difference == replication.DifferenceNone:
 			harmless = append(harmless, f)
@@ -131,6 +131,9 @@ func (m *Tracker) unseenDifference(f, earlier finding) replication.Difference {
 	case f.member.Outbox:
 		// DROP TABLE outbox; CREATE TABLE outbox …: the events that the first table has missed are still missing.
 		return earlier.difference
+	case inDoubt(earlier.difference):
+		// ALTER TABLE … USING …; VACUUM FULL: later DDL may hide what a poll has seen.
+		return earlier.difference
 	case f.base == "" && m.usedOtherName(f.table, f.member.OID):
 		return differenceName
 	}
@@ -148,7 +151,7 @@ func (m *Tracker) skipsRows(old, now checkpoint.Member) bool {
 
 // await keeps a finding out of the checkpoint until the stream has passed its poll.
 func (m *Tracker) await(f, earlier finding) {
-	if earlier.table != "" && sameProof(earlier.member, f.member) {
+	if earlier.difference == f.difference && sameProof(earlier.member, f.member) {
 		f = earlier // or a stream that lags would never pass it
 		f.repeated++
 	}

@@ -10,7 +10,8 @@ import (
 // read skips the rows that the topic has already. And it shows whether a row was deleted while the table was not
 // published, before any poll could notice:
 //
-//	CREATE TABLE a …; INSERT INTO a …; ALTER PUBLICATION p DROP TABLE a; DELETE FROM a; ALTER PUBLICATION p ADD TABLE a
+//	CREATE TABLE a …; INSERT INTO a …;
+//	ALTER PUBLICATION p DROP TABLE a; DELETE FROM a; ALTER PUBLICATION p ADD TABLE a
 
 // maxLedgerRows limits all ledgers together, to about 30 MB.
 const maxLedgerRows = 500_000
@@ -80,7 +81,7 @@ func (s *Set) accountForFirstRead(t snapshot.Table) {
 	case s.o.Changing(t.OID):
 		// DROP TABLE a_2025: the rows of a partition have their own rule, which goes first.
 		s.members.MarkDue(t, membership.Need{Cause: membership.Unaccounted, Why: whyUnaccounted})
-	case len(s.members.Marks(t.String())) > 0: // the read was cancelled, or another reason to look at the topic is known
+	case len(s.members.Marks(t.String())) > 0: // the read was cancelled, or the topic has a warning already
 	case l != nil && l.hasUnreadRows():
 		s.decide(t, membership.Need{Cause: membership.InDoubt, Why: whyUnread})
 	case l != nil && !l.partial:
