@@ -160,17 +160,20 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		return check.Options{}, err
 	}
 	app := r.AppName + "_check"
+	own := r.Spec
+	own.AppName = app
 	o := check.Options{
-		Spec: r.Spec, Start: &relay.DryRun{Options: r}, Source: replication.NewConnector(r.DSN, app, r.ConnOptions...),
+		Spec: r.Spec, Start: &relay.DryRun{Options: r}, Source: own.Connect,
+		Audit:  c.Audit.Enabled,
 		Survey: r.Survey(), Anchor: r.Anchor, Messages: len(r.MessagePrefixes) > 0, KafkaUser: c.Kafka.SASL.Username,
 		Registry: registryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value, Guard: f.guard,
 	}
 	if c.Source.Mode == config.ModePolling {
 		o.Polling, o.Start = true, polling.DryRun{Poller: polling.New(pollingOptions(c, runFlags{}, r, zerolog.Nop()))}
 	}
-	writer := o.Source
-	if dsn := r.Snapshot.PrimaryDSN; dsn != "" {
-		o.Primary = replication.NewConnector(dsn, app, r.ConnOptions...)
+	writer := replication.NewConnector(r.DSN, app, r.ConnOptions...) // a migration needs a session of its own
+	if r.Snapshot.PrimaryDSN != "" {
+		o.Primary = own.ConnectPrimary
 		writer = o.Primary
 	}
 	printsSQL := f.fix.value == "all" || f.fix.value == "sql"

@@ -33,6 +33,8 @@ type Options struct {
 	Survey          survey.Options
 	Anchor          anchor.Retention
 
+	Audit bool // audit.enabled
+
 	Messages  bool   // the message topic is used
 	KafkaUser string // empty if the principal is unknown
 

@@ -17,6 +17,8 @@ const (
 	// comparisonConnections are for a repair that compares first: the catalog, the rows, and a watch on their locks.
 	// No other part needs as many at once.
 	comparisonConnections = 3
+	// auditConnections stay open for a whole pass of the audit.
+	auditConnections = 2
 	// commandConnections are for a command beside the connector, such as verify.
 	commandConnections = 3
 )
@@ -28,6 +30,9 @@ func (o *Options) connections(version int) (least, ample int) {
 		return 2, 3 // rounds and the count of pending rows; a command
 	}
 	least = residentConnections + comparisonConnections
+	if o.Audit {
+		least += auditConnections
+	}
 	if limitCountsWalsenders(version) {
 		least++
 	}
