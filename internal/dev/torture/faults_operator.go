@@ -155,6 +155,9 @@ func replay(w *world, d dice) bool {
 	to := w.lsn("pg_current_wal_flush_lsn")
 	w.catchUp()
 	prefix := fmt.Sprint(w.name, "again", w.unique())
+	if w.restricted != nil {
+		prefix = "replay." + prefix // which the printed ACLs cover
+	}
 	if code, text := w.command("replay", "--table", t.Name, "--topic-prefix", prefix,
 		"--from-lsn", from.String(), "--to-lsn", to.String()); code != 0 {
 		w.note("%s", text) // the anchor slot may be gone, or past the start

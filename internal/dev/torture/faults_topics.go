@@ -125,6 +125,7 @@ func secondConnector(w *world, d dice) bool {
 	w.must(err)
 	file := filepath.Join(w.dir, name+".yaml")
 	w.must(os.WriteFile(file, text, 0o600))
+	w.grantPrintedACLs(file)
 	code, _ := w.command("run", "--until-caught-up", "-c", file)
 	w.await("the other connector's slot to be dropped", func() bool {
 		_, err := shard.run(w.ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = '"+name+"'")

@@ -229,6 +229,8 @@ func (w *world) ready() (leader *instance) {
 func (w *world) command(args ...string) (code int, text string) {
 	var log output
 	w.note("walrelay %s", args)
+	w.limitConnections(commandRoom)
+	defer w.limitConnections(0)
 	p := w.walrelay(&log, nil, args...)
 	if !w.await(fmt.Sprint("the end of walrelay ", args), func() bool { return !p.Running() }) {
 		w.must(p.End(syscall.SIGKILL, time.Minute))

@@ -15,15 +15,23 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 // TestFixedWorldsSurviveTheirFaults is the part of "make torture" that every change must pass. A change in what is
 // drawn gives these seeds other worlds, so run it a few times after one.
 func TestFixedWorldsSurviveTheirFaults(t *testing.T) {
+	survive(t, "-seed", "1", "-worlds", "6", "-faults", "20", "-restricted", "0")
+}
+
+func TestRestrictedWorldsSurviveTheirFaults(t *testing.T) {
+	survive(t, "-seed", "100", "-worlds", "2", "-faults", "8", "-restricted", "100")
+}
+
+func survive(t *testing.T, flags ...string) {
 	harness.EachMajor(t, func(t *testing.T, major int) {
 		var out strings.Builder
 		dir := t.TempDir()
 		tally := filepath.Join(dir, "tally")
-		err := torture(t.Context(), []string{
-			"-binary", harness.Binary(t), "-pg", strconv.Itoa(major), "-seed", "1", "-worlds", "6", "-parallel", "4",
-			"-faults", "20", "-quick", "-without", "postgres-restore",
+		err := torture(t.Context(), append([]string{
+			"-binary", harness.Binary(t), "-pg", strconv.Itoa(major), "-parallel", "4",
+			"-quick", "-without", "postgres-restore",
 			"-shrink", "0", "-cases", dir, "-tally", tally,
-		}, &out)
+		}, flags...), &out)
 		t.Log(&out)
 		if err != nil {
 			t.Error(err)

@@ -32,6 +32,8 @@ type plan struct {
 	format oracle.Format
 	fake   fakeSpec
 
+	restricted *restrictions // nil in a world without limits
+
 	server    map[string]string // PostgreSQL's settings
 	role      []string          // those of walrelay's role
 	instances int
@@ -118,6 +120,12 @@ func drawPlan(s spec, name string) *plan {
 		p.instances = 2
 	}
 	p.polling, p.speedup = p.chance(6), pick(p.dice, 1, 2, 2, 3)
+	limits := newDice(s.Seed, 21)
+	if s.Restricted {
+		p.fake.acls = s.Kafka == fakeKafka
+		p.polling = p.polling || limits.chance(12)
+		p.set("kafka.client-id", "walrelay-"+name)
+	}
 	p.drawSettings()
 	p.drawCommon()
 	p.drawFormat()
@@ -138,6 +146,9 @@ func drawPlan(s spec, name string) *plan {
 		if p.format.Versions = newDice(s.Seed, 9).chance(60); p.format.Versions {
 			p.set("format.version", true)
 		}
+	}
+	if s.Restricted {
+		p.drawRestrictions(limits)
 	}
 	return p
 }

@@ -18,7 +18,7 @@ const everyKey = 400
 func drawnConfigs(t *testing.T, worlds uint64) (files [][]byte) {
 	t.Helper()
 	for seed := range worlds {
-		p := drawPlan(spec{Seed: seed, Postgres: 18, Kafka: fakeKafka}, "shop")
+		p := drawPlan(spec{Seed: seed, Postgres: 18, Kafka: fakeKafka, Restricted: seed%8 == 7}, "shop")
 		p.connect("127.0.0.1:1", "127.0.0.1:2", []string{"127.0.0.1:1"}, "http://127.0.0.1:1")
 		file, err := json.Marshal(p.config)
 		if err != nil {

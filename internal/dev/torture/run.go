@@ -26,6 +26,8 @@ type spec struct {
 	Kafka    string   `json:"kafka"`
 	Nodes    int      `json:"nodes,omitempty"` // of real brokers
 	Actions  []action `json:"actions"`
+
+	Restricted bool `json:"restricted,omitempty"` // see restrictions
 }
 
 // rig is what the worlds of one invocation share.
@@ -75,12 +77,14 @@ func (r *rig) run(ctx context.Context, s spec) (o outcome, ok bool) {
 func (w *world) used() (names []string) {
 	logged := func(message string) bool { return bytes.Contains(w.output.bytes(), []byte(message)) }
 	for name, ran := range map[string]bool{
-		"audit of every table":   w.checksAudit(),
-		"catch-up pass begun":    logged("reading a backlog through temporary copies of the slot"),
-		"catch-up pass finished": logged(`"backlog read"`),
-		"open transaction ended": logged("ended a transaction that Kafka had left open"),
-		"streamed transaction":   w.streamed,
-		"sweep":                  logged(logmsg.TableSwept),
+		"audit of every table":     w.checksAudit(),
+		"catch-up pass begun":      logged("reading a backlog through temporary copies of the slot"),
+		"catch-up pass finished":   logged(`"backlog read"`),
+		"open transaction ended":   logged("ended a transaction that Kafka had left open"),
+		"streamed transaction":     w.streamed,
+		"restrictions":             w.restricted != nil,
+		"quota on reads or topics": logged("continues more slowly"),
+		"sweep":                    logged(logmsg.TableSwept),
 	} {
 		if ran {
 			names = append(names, name)

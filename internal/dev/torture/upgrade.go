@@ -16,7 +16,7 @@ func laterKeys() []string {
 }
 
 // upgradable reports whether the last release writes the records that the plan asks for.
-func upgradable(p *plan) bool { return streams(p) && !p.format.Versions }
+func upgradable(p *plan) bool { return streams(p) && p.restricted == nil && !p.format.Versions }
 
 // withUpgrade puts an upgrade among the first actions. Only faults of delivery stay before it, because the release has
 // faults in its repairs and in streamed transactions that are corrected since.

@@ -179,6 +179,7 @@ func (w *world) build() {
 		w.allow(t, oracle.FirstSnapshot)
 	}
 	w.writeConfig()
+	w.restrict()
 }
 
 func (w *world) startPostgres() error {
