@@ -113,6 +113,12 @@ debezium: check-go ## compare with the real Debezium (needs Java 17 and Maven); 
 consumers: check-go ## rebuild tables in ClickHouse, Iceberg, Flink, Spark, a JDBC sink and Kafka clients (needs JDK 17, Maven and pip)
 	WALRELAY_TEST_KAFKA=kafka go test -count 1 -v -tags consumers $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/consumers
 
+# The default is the history of the LiteLLM proxy, whose Python package has its Prisma migrations.
+MIGRATIONS ?= -wheel litellm-proxy-extras==0.4.110 -files '*/migrations/*/migration.sql' -deploy 110
+.PHONY: migrations
+migrations: check-go ## run an application's migrations beside walrelay; MIGRATIONS='-files DIR' for yours (CONTRIBUTING.md)
+	go test -count 1 -v -tags migrations $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/migrations -args $(MIGRATIONS)
+
 .PHONY: frameworks
 frameworks: check-go ## send the events of real outbox libraries, configured by init (needs pip and npm)
 	go test -count 1 -v -tags frameworks $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/frameworks
@@ -150,7 +156,7 @@ plots: ## copy the results in bin/bench to docs/reference/benchmarks, and draw t
 lint: check-go ## gofmt, go vet, staticcheck, errorlint, revive
 	@bad=$$(git ls-files -z --cached --others --exclude-standard '*.go' | xargs -0r gofmt -l); \
 		[ -z "$$bad" ] || { echo "not formatted, run gofmt -w:"; echo "$$bad"; exit 1; }
-	go vet -tags browser,consumers,debezium,failover,frameworks,moves,upstream ./...
+	go vet -tags browser,consumers,debezium,failover,frameworks,migrations,moves,upstream ./...
 	go run $(STATICCHECK) ./...
 	go run $(ERRORLINT) ./...
 	go run $(REVIVE) -config revive.toml -set_exit_status ./...
