@@ -97,6 +97,11 @@ source:
   # inserts: capture only their inserts.
   keyless: refuse
 
+  # What to do with tables that inherit from a selected one, such as TimescaleDB's chunks.
+  # separate: each is selected by its own name, and has its own topic.
+  # follow:   they are selected with their parent, and use its topic. No two may have the same key.
+  children: separate
+
   # Record key columns by table, if a table has no key or you want another one. Example:
   # {public.events: [event_id]}.
   keys: {}
