@@ -152,11 +152,11 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		Received:  func() checkpoint.LSN { return g.received },
 		Changing:  g.partitions.Changing,
 		OnUnsent:  g.partitions.ReportUnsent,
-		OnRemoved: g.partitions.Differs,
-		OnRead:    func(oid uint32) { delete(g.held, oid) },
-		Count:     func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
-		OnKept:    func(t snapshot.Table, since time.Time) { g.audit.KeepRows(t, since) },
-		OnChange:  func() { g.report.Changed() },
+		OnRemoved: g.partitions.Differs, KeepsPartitions: g.partitions.Keeps,
+		OnRead:   func(oid uint32) { delete(g.held, oid) },
+		Count:    func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
+		OnKept:   func(t snapshot.Table, since time.Time) { g.audit.KeepRows(t, since) },
+		OnChange: func() { g.report.Changed() },
 	}, cp.Position)
 	g.partitions.CompareOutbox = g.repairs.CompareOutbox
 	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g.merger, g.schedule, g.members, g.repairs}, cp.Position)

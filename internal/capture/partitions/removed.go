@@ -57,6 +57,9 @@ func (l losses) each(f func(cause lossCause, names string)) {
 	}
 }
 
+// Keeps reports whether a table has partitions, and its topic is meant to keep the rows of former ones.
+func (p *Tracker) Keeps(t snapshot.Table) bool { return p.Has(t.OID) && p.Rows.Setting(t) == Keep }
+
 // handleLosses acts on the rows that a change may have removed. The stream must have passed its poll.
 func (p *Tracker) handleLosses(t snapshot.Table, c Change) {
 	handle := p.removed
@@ -104,7 +107,7 @@ func (p *Tracker) suspects(c Change) losses {
 
 func (p *Tracker) doubt(t snapshot.Table, cause lossCause, names string) {
 	if p.Rows.Setting(t) == Keep {
-		p.removed(t, cause, names) // at once, or the sweep of another repair could delete them meanwhile
+		p.removed(t, cause, names) // a comparison would change nothing in the topic
 		return
 	}
 	p.Rows.Compare(t, string(cause)+": "+names,

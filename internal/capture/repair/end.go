@@ -126,13 +126,16 @@ func (s *Set) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
 
 // Reading implements sweep.Host.
 func (s *Set) Reading(t sweep.Table) bool {
-	// A change of partitions may turn out to remove rows that are to be kept.
-	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String()) || s.o.Changing(t.OID)
+	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String())
 }
 
 // Keeps implements sweep.Host. A sweep covers the table's former names, and may begin before followRenames has moved
 // their decisions.
 func (s *Set) Keeps(t sweep.Table) bool {
+	// DROP TABLE partition during the read: the sweep may come before the poll that finds it.
+	if s.o.KeepsPartitions != nil && s.o.KeepsPartitions(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}) {
+		return true
+	}
 	return slices.ContainsFunc(append([]string{t.String()}, t.OtherNames...), func(name string) bool {
 		if name != t.String() && !s.usesTopic(name, t.Topic) {
 			return false

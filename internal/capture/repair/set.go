@@ -43,6 +43,8 @@ type Options struct {
 	Count func(cause string)
 	// OnUnsent is called after CompareOutbox, unless each row has its event.
 	OnUnsent func(t snapshot.Table, partitions string)
+	// KeepsPartitions, if not nil, is partitions.Tracker.Keeps.
+	KeepsPartitions func(snapshot.Table) bool
 	// OnRemoved is called after CompareRemoved, unless the table equals its topic.
 	OnRemoved func(t snapshot.Table, detail string)
 	// OnKept is audit.Auditor.KeepRows.
