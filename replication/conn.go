@@ -17,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/walrelay/walrelay/internal/base/bigrow"
-	"github.com/walrelay/walrelay/internal/base/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
 func TestNoErrorShowsThePassword(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
 // Connection failures that a retry cannot fix; see IsConfiguration. All others (refused, timed out, server starting

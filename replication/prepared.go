@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
 // queryPrepared is QueryRow for the queries that a connector repeats every few seconds. Planning them would be most of

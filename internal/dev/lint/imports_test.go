@@ -137,7 +137,7 @@ const (
 	unknown   layer = iota
 	leaf            // imports nothing of ours
 	stored          // checkpoint
-	support         // configuration; independent of the pipeline
+	support         // configuration and PostgreSQL's sessions; independent of the pipeline
 	source          // replication
 	transform       // snapshot and router
 	sink            // internal/kafka
@@ -153,6 +153,7 @@ var layers = map[string]layer{
 	"internal/base":      leaf,
 	"checkpoint":         stored,
 	"internal/config":    support,
+	"internal/pgsession": support,
 	"replication":        source,
 	"router":             transform,
 	"snapshot":           transform,
@@ -224,8 +225,8 @@ func forbidden(p, imported string) string {
 			return "in the pipeline, only internal/kafka connects to Kafka"
 		}
 	case isPostgresClient(imported):
-		// internal/config only parses the connection string.
-		if !mayUseClients && p != "replication" && p != "snapshot" && p != "internal/config" {
+		// internal/config only parses the connection string, and internal/pgsession only sets up connections of others.
+		if !mayUseClients && p != "replication" && p != "snapshot" && from != support {
 			return "in the pipeline, only replication and snapshot connect to PostgreSQL"
 		}
 	case treeOf(p) == "router" && slices.Contains([]string{"net", "net/http", "os", "internal/base/connect"}, imported):
