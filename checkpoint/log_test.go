@@ -100,11 +100,12 @@ func progressGen(t *rapid.T, old TableProgress) TableProgress {
 		return TableProgress{}
 	}
 	p := TableProgress{
-		Table: "public." + text.Draw(t, "table"),
-		State: rapid.SampledFrom([]TableState{TableWaiting, TablePending, TableReading, TableDone}).Draw(t, "state"),
-		Key:   maybe("key"),
-		Whole: rapid.Bool().Draw(t, "whole"),
-		Rows:  rapid.Int64Range(0, 9).Draw(t, "rows"),
+		Table:    "public." + text.Draw(t, "table"),
+		State:    rapid.SampledFrom([]TableState{TableWaiting, TablePending, TableReading, TableDone}).Draw(t, "state"),
+		Key:      maybe("key"),
+		KeyOrder: text.Draw(t, "key order"),
+		Whole:    rapid.Bool().Draw(t, "whole"),
+		Rows:     rapid.Int64Range(0, 9).Draw(t, "rows"),
 	}
 	for range rapid.IntRange(0, 2).Draw(t, "ranges") {
 		p.Ranges = append(p.Ranges, Range{After: maybe("after"), To: maybe("to")})

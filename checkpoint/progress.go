@@ -26,6 +26,8 @@ type TableProgress struct {
 	// Key holds the columns by which the ranges are read, in their order. Nil before the
 	// first chunk, and for a table that is read whole.
 	Key []string
+	// KeyOrder identifies how Key sorts, which the ranges depend on. It is empty if unknown.
+	KeyOrder string
 	// Ranges are those not finished; nil before the first chunk and when all are read.
 	Ranges []Range
 	// Pages holds what is left of a read in physical order. Ranges then has one range of all keys, so a release that

@@ -21,6 +21,7 @@ func appendTable(dst []byte, p *TableDelta) []byte {
 	dst = field(dst, "table", p.Table, appendText)
 	dst = field(dst, "state", string(p.State), appendString)
 	dst = optionalKey(dst, "key", p.Key)
+	dst = optional(dst, "key_order", p.KeyOrder, appendText)
 	dst = optionalList(dst, "ranges", p.Ranges, appendRange)
 	dst = optionalList(dst, "pages", p.Pages, appendJSON)
 	dst = optionalList(dst, "again", p.Again, appendKey)
@@ -107,6 +108,7 @@ type tableRecord struct {
 	Table     *jsonText      `json:"table"`
 	State     TableState     `json:"state"`
 	Key       jsonKey        `json:"key"`
+	KeyOrder  jsonText       `json:"key_order"`
 	Ranges    []rangeRecord  `json:"ranges"`
 	Pages     []PageRange    `json:"pages"`
 	Again     []jsonKey      `json:"again"`
@@ -142,7 +144,7 @@ func (r *tableRecord) table() (*TableDelta, error) {
 	d.TableProgress = TableProgress{
 		Table: string(*r.Table), State: r.State, Key: r.Key.key(), Paused: r.Paused, Cancelled: r.Cancelled,
 		Whole: r.Whole, Beside: r.Beside, Streamed: r.Streamed, Rows: *r.Rows, Began: timeOf(r.BeganUS),
-		FirstInsert: LSN(r.First), Unpublished: LSN(r.Before), Pages: r.Pages,
+		FirstInsert: LSN(r.First), Unpublished: LSN(r.Before), Pages: r.Pages, KeyOrder: string(r.KeyOrder),
 	}
 	for _, x := range r.Ranges {
 		d.Ranges = append(d.Ranges, Range{After: x.After.key(), To: x.To.key()})

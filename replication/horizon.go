@@ -140,7 +140,11 @@ func HorizonReached(
 	}
 	// PREPARE TRANSACTION moves a transaction from one view to the other. One list may miss it, but the next has it.
 	for range 2 {
-		if waiting, err = runningIn(ctx, conn, 0, false); err != nil {
+		waiting, err = runningIn(ctx, conn, 0, false)
+		if HasCode(err, CodeInsufficientPrivilege) { // without the views, the wait is for the whole cluster
+			return 0, false, nil, nil
+		}
+		if err != nil {
 			return 0, false, nil, err
 		}
 		waiting = slices.DeleteFunc(waiting, func(t RunningTransaction) bool { return t.XID >= bound })

@@ -63,7 +63,11 @@ func TestHorizonIgnoresOtherDatabases(t *testing.T) {
 		if err != nil || reached || len(waiting) != 1 || waiting[0].PID != int32(own.PgConn().PID()) {
 			t.Errorf("reached %t, waiting for %v, %v", reached, waiting, err)
 		}
-		mustExec(t, own, "COMMIT")
+		mustExec(t, own, "COMMIT", "REVOKE SELECT ON pg_stat_activity FROM PUBLIC")
+		if _, reached, _, err = HorizonReached(t.Context(), conn, bound); reached || err != nil {
+			t.Errorf("without pg_stat_activity: reached %t, %v", reached, err)
+		}
+		mustExec(t, own, "GRANT SELECT ON pg_stat_activity TO PUBLIC")
 		waitFor(t, "the horizon", func() bool {
 			_, reached, _, err = HorizonReached(t.Context(), conn, bound)
 			return err == nil && reached

@@ -99,8 +99,10 @@ type Order struct {
 	omits     func(*replication.Relation) []int // see Options.Omits
 	order     string                            // for OrderPlan: Options.Order, if it may choose physical order
 
-	needs   checkpoint.LSN        // what a replica must have replayed; if 0, the reader sets it
-	failure atomic.Pointer[error] // why the reader retries
+	needs    checkpoint.LSN        // what a replica must have replayed; if 0, the reader sets it
+	failure  atomic.Pointer[error] // why the reader retries
+	keyOrder string                // of After and To; see sortsAlike
+	seen     uint64                // the order sees the changes up to this number; see Merger.changes
 	// See xmin.go.
 	asksXmin     bool
 	databaseXmin checkpoint.XID
@@ -131,7 +133,8 @@ type Chunk struct {
 
 	// Shape is the table's definition under the snapshot. Its Relation pointer only changes when the definition
 	// does.
-	Shape Shape
+	Shape    Shape
+	keyOrder string // see sortsAlike
 	// Splits, for OrderPlan, holds the keys that divide the table into Order.Pieces ranges of similar size. A small
 	// table gets fewer.
 	Splits [][]string

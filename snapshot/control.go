@@ -43,7 +43,8 @@ func (t *table) restartWhole() {
 	for _, p := range t.m.unseen {
 		t.passed[p.xid] = &passed{mustBeVisible: true}
 	}
-	t.tracked, t.overflow = len(t.passed), max(t.overflow, t.m.overflow.xid)
+	t.tracked = len(t.passed)
+	t.overflow.raise(bound{t.m.overflow.xid, t.m.changes})
 }
 
 func (t *table) setSuspended(suspended bool) {

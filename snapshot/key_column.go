@@ -21,7 +21,12 @@ type keyColumn struct {
 	Enum bool `json:"enum"`
 	// Ops holds schema and name of the operators by strategy.
 	Ops map[string][]string `json:"ops"`
+	// Sorting names the index's operator family and collation. The types of a family sort alike, as int and bigint do.
+	Sorting string `json:"sorting"`
 }
+
+// sortsAlike reports whether the bounds of a range that were found under one TableProgress.KeyOrder hold under another.
+func sortsAlike(before, now string) bool { return before == "" || before == now }
 
 // keyColumnsSQL is the JSON text of the keyColumns of all unique indexes of the table whose OID is $1.
 const keyColumnsSQL = `
@@ -30,6 +35,8 @@ const keyColumnsSQL = `
                                    THEN json_build_array(cn.nspname, co.collname) END,
                  'cast', CASE WHEN t.typtype = 'c' OR t.enum THEN json_build_array(tn.nspname, t.typname) END,
                  'enum', t.enum,
+                 'sorting', concat_ws(' ', (SELECT opfname FROM pg_catalog.pg_opfamily WHERE oid = o.opcfamily),
+                                      co.collname),
                  'ops', (SELECT json_object_agg(am.amopstrategy::text, json_build_array(opn.nspname, op.oprname))
                            FROM pg_catalog.pg_amop am JOIN pg_catalog.pg_operator op ON op.oid = am.amopopr
                            JOIN pg_catalog.pg_namespace opn ON opn.oid = op.oprnamespace

@@ -130,6 +130,7 @@ type Merger struct {
 	txn      checkpoint.XID // the same, as a chunk's Snapshot knows it: xid, or with a replica the commit LSN
 	before   checkpoint.LSN // where it began
 	open     bool
+	changes  uint64     // numbers the changes of queued tables
 	unseen   []passedAt // transactions that changed a queued table and that latest does not see
 	overflow passedAt   // summary of those beyond MaxPassed: the largest xid and the first position
 
@@ -153,8 +154,9 @@ const DefaultMaxAgain = 10_000
 
 // passedAt is a transaction and the stream position before it.
 type passedAt struct {
-	xid    checkpoint.XID
-	before checkpoint.LSN
+	xid     checkpoint.XID
+	before  checkpoint.LSN
+	changes uint64 // Merger.changes at that position
 }
 
 // window is a snapshot and the LSN at which all its visible transactions have passed.
@@ -315,18 +317,19 @@ func (m *Merger) Change(c *replication.Change) Verdict {
 		if n >= m.o.MaxPassed {
 			// Too many to track individually. They are released together, once all are visible.
 			if m.overflow.xid == 0 {
-				m.overflow.before = m.before
+				m.overflow.before, m.overflow.changes = m.before, m.changes
 			}
 			m.overflow.xid = max(m.overflow.xid, m.xid)
 		} else {
-			m.unseen = append(m.unseen, passedAt{m.xid, m.before})
+			m.unseen = append(m.unseen, passedAt{m.xid, m.before, m.changes})
 		}
 	}
 	if m.txn = m.xid; m.o.Replica {
 		m.txn = checkpoint.XID(c.Txn.CommitLSN)
 	}
-	t.changes++
+	m.changes++
 	t.newest, t.again.completed = max(t.newest, m.txn), nil
+	t.supersedes = false
 	if t.truncateDue && len(t.chunks) > 0 && !t.chunks[0].Snapshot.Sees(m.txn) {
 		t.firstOutdated = true
 	}

@@ -19,12 +19,11 @@ const (
 type history struct {
 	passed  map[checkpoint.XID]*passed
 	tracked int            // the transactions in passed, and their weights
-	changes uint64         // counts the table's changes
-	newest  checkpoint.XID // the greatest of their transactions
+	newest  checkpoint.XID // the greatest transaction that has changed the table
 
 	// Two bounds replace the transactions that were given up. A chunk is unusable unless it sees all up to overflow.
 	// Unless it sees all up to forgotten, any of its rows may have changed.
-	overflow, forgotten checkpoint.XID
+	overflow, forgotten bound
 	// awaited is the transaction with unknown keys for which a chunk is being read again, or 0.
 	awaited checkpoint.XID
 }
@@ -43,7 +42,7 @@ type passed struct {
 
 type passedChange struct {
 	old, key   string // joined; key is empty for a delete
-	number     uint64 // see history.changes
+	number     uint64 // see Merger.changes
 	incomplete bool   // emitted with a missing column
 	// moved marks a change without a complete record whose row may not be in any chunk that the change supersedes.
 	moved bool
@@ -84,15 +83,41 @@ func (t *table) prune() {
 	}
 }
 
-// lacksUpTo reports whether s may not see all transactions up to bound. A bound of 0 stands for none.
-func lacksUpTo(s MVCC, bound checkpoint.XID) bool { return bound > 0 && s.Xmin <= bound }
+// bound stands for some passed changes, by their greatest transaction and number. With an xid of 0, there are none.
+type bound struct {
+	xid    checkpoint.XID
+	number uint64
+}
+
+func (b *bound) raise(to bound) { b.xid, b.number = max(b.xid, to.xid), max(b.number, to.number) }
+
+// lacks reports whether c may not see all changes of b. The xmin alone would wait for every older transaction of the
+// cluster.
+func (c *Chunk) lacks(b bound) bool {
+	return b.xid > 0 && c.Snapshot.Xmin <= b.xid && c.Order.seen < b.number
+}
+
+// seenChanges returns the number up to which an order that is issued now sees all changes.
+func (m *Merger) seenChanges() uint64 {
+	if m.o.Replica {
+		return 0
+	}
+	seen := m.changes
+	if len(m.unseen) > 0 {
+		seen = m.unseen[0].changes
+	}
+	if m.overflow.xid > 0 {
+		seen = min(seen, m.overflow.changes)
+	}
+	return seen
+}
 
 // track returns the entry of the open transaction in passed, or nil if it needs none.
 func (t *table) track() *passed {
 	t.makeRoom()
 	p := t.passed[t.m.txn]
 	if p == nil && !t.floor().Sees(t.m.txn) {
-		p = &passed{first: t.changes}
+		p = &passed{first: t.m.changes}
 		t.passed[t.m.txn] = p
 		t.tracked++
 	}
@@ -113,7 +138,7 @@ func (t *table) remember(e passedChange) {
 		t.forgetChanges(p)
 	default:
 		weight := 1 + (len(e.old)+len(e.key))/passedKeyBytes
-		e.number = t.changes
+		e.number = t.m.changes
 		p.changes = append(p.changes, e)
 		p.weight += weight
 		t.tracked += weight
@@ -134,9 +159,9 @@ func (t *table) makeRoom() {
 	}
 	for x, p := range t.passed {
 		if p.mustBeVisible {
-			t.overflow = max(t.overflow, x)
+			t.overflow.raise(bound{x, t.m.changes})
 		} else {
-			t.forgotten = max(t.forgotten, x)
+			t.forgotten.raise(bound{x, t.m.changes})
 		}
 	}
 	clear(t.passed)
@@ -158,7 +183,7 @@ func (t *table) requireVisible(p *passed) {
 
 // requireWhere is requireVisible for the transactions with a matching change, and those whose changes are unknown.
 func (t *table) requireWhere(match func(passedChange) bool) {
-	t.overflow = max(t.overflow, t.forgotten)
+	t.overflow.raise(t.forgotten)
 	for _, p := range t.passed {
 		if p.keysUnknown || slices.ContainsFunc(p.changes, match) {
 			t.requireVisible(p)
@@ -171,24 +196,24 @@ func (t *table) requireMoves() { t.requireWhere(func(e passedChange) bool { retu
 
 // requireAll makes chunks unusable unless they see all that has passed.
 func (t *table) requireAll() {
-	t.overflow = max(t.overflow, t.forgotten)
+	t.overflow.raise(t.forgotten)
 	for _, p := range t.passed {
 		t.requireVisible(p)
 	}
 }
 
-// missing returns the greatest transaction that s must see and does not, and the greatest with unknown keys that it
+// missing returns the greatest transaction that c must see and does not, and the greatest with unknown keys that it
 // does not see. Each is 0 if there is none.
-func (t *table) missing(s MVCC) (required, unknown checkpoint.XID) {
-	if lacksUpTo(s, t.overflow) {
-		required = t.overflow
+func (t *table) missing(c *Chunk) (required, unknown checkpoint.XID) {
+	if c.lacks(t.overflow) {
+		required = t.overflow.xid
 	}
-	if lacksUpTo(s, t.forgotten) {
-		unknown = t.forgotten
+	if c.lacks(t.forgotten) {
+		unknown = t.forgotten.xid
 	}
 	for x, p := range t.passed {
 		switch {
-		case s.Sees(x):
+		case c.Snapshot.Sees(x):
 		case p.mustBeVisible:
 			required = max(required, x)
 		case p.keysUnknown:

@@ -327,6 +327,9 @@ func (w *reader) commit() error {
 func (d *description) chunk(o *Order) *Chunk {
 	c := &Chunk{Order: o, Snapshot: d.snapshot, own: d.snapshot, LSN: d.lsn, Time: d.time, Shape: d.shape,
 		Unbroken: d.unbroken, omitted: d.omitted}
+	if !o.Table.Outbox { // its read cannot start over
+		c.keyOrder = listOf(d.keys, func(k keyColumn) string { return k.Sorting })
+	}
 	if d.replayed > 0 {
 		c.Snapshot = committedBefore(d.replayed)
 	}
@@ -347,7 +350,7 @@ func (w *reader) rows(o *Order, d *description) error {
 	var err error
 	limit := 0
 	switch {
-	case !matchesKey(columns, o.Key):
+	case !matchesKey(columns, o.Key), !sortsAlike(o.keyOrder, c.keyOrder):
 	case o.Kind == OrderKeys:
 		limit = len(o.Keys)
 		sql = d.selectSQL(o, oneOf(columns, o.Keys), "")

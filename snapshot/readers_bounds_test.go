@@ -40,6 +40,21 @@ func TestAChunkHasNoMoreThanItNeeds(t *testing.T) {
 	}
 }
 
+func TestARangeIsReadOnlyWhileItsKeySortsAlike(t *testing.T) {
+	s := mustStand(t, 18, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	table, keyOrder := s.mustTable("public.t"), ""
+	for _, step := range []struct {
+		keyType string
+		rows    int
+	}{{"int", 1}, {"bigint", 1}, {"text", 0}, {"varchar", 1}, {`text COLLATE "C"`, 0}} {
+		s.Exec("ALTER TABLE t ALTER id TYPE " + step.keyType)
+		c := s.mustDo(&Order{Kind: OrderRange, Table: table, Key: table.Key, keyOrder: keyOrder})
+		if keyOrder = c.keyOrder; c.Rows.Len() != step.rows {
+			t.Errorf("%s sorts as %q, and %d rows are read", step.keyType, keyOrder, c.Rows.Len())
+		}
+	}
+}
+
 func TestReadersReturnToTheReplica(t *testing.T) {
 	pg := harness.Postgres(t, harness.Dedicated())
 	pg.Exec("CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION " + testPublication + " FOR ALL TABLES")

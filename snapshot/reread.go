@@ -43,7 +43,7 @@ type rereading struct {
 // list lists a joined key, unless it is listed.
 func (t *table) list(joined string, key []string, fromRange bool) {
 	if t.again.byKey[joined] == nil {
-		t.again.add(&reread{key: key, joined: joined, fromRange: fromRange, after: t.changes, newest: t.newest})
+		t.again.add(&reread{key: key, joined: joined, fromRange: fromRange, after: t.m.changes, newest: t.newest})
 	}
 }
 
@@ -230,7 +230,7 @@ func (t *table) rereadArrived(ch *chunk, now time.Time) {
 // eachUnseen calls f with the key and the number of each passed change that a re-read does not see. A change whose key
 // is unknown counts for all keys.
 func (t *table) eachUnseen(ch *chunk, f func(key string, number uint64)) {
-	firstUnknown := t.changes + 1
+	firstUnknown := t.m.changes + 1
 	for x, p := range t.passed {
 		if ch.Snapshot.Sees(x) {
 			continue
@@ -245,7 +245,7 @@ func (t *table) eachUnseen(ch *chunk, f func(key string, number uint64)) {
 	}
 	for _, r := range ch.Order.rereads {
 		f(r.joined, firstUnknown)
-		if lacksUpTo(ch.Snapshot, min(t.forgotten, r.newest)) {
+		if ch.lacks(t.forgotten) && ch.lacks(bound{r.newest, r.after}) {
 			f(r.joined, 0)
 		}
 	}

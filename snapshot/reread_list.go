@@ -18,7 +18,7 @@ type reread struct {
 	// fromRange means that a range has listed the key. Ranges wait for such keys; the stream cannot wait for its own.
 	fromRange bool
 
-	// after and newest are table.changes and table.newest when the key was listed.
+	// after and newest are Merger.changes and table.newest when the key was listed.
 	after  uint64
 	newest checkpoint.XID
 

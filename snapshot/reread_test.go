@@ -171,6 +171,57 @@ func TestADeadLetterDoesNotReplaceAReread(t *testing.T) {
 	d.wantRows("1 b new", true)
 }
 
+func TestADeadLetterDoesNotReplaceTheRowOfARange(t *testing.T) {
+	for _, inMemory := range []bool{true, false} {
+		d := newDocs(t, Options{})
+		c := d.read("1 a old")
+		if inMemory {
+			d.arrive(c)
+		}
+		d.NotSent(d.stream(replication.OpUpdate, "", "1 unfit new"))
+		if !inMemory {
+			d.arrive(c)
+		}
+		d.stream(replication.OpUpdate, "", "1 b ~")
+		d.wantRows("", false)
+		d.arrive(d.read("1 b new"))
+		d.wantRows("1 b new", true)
+	}
+}
+
+func TestForgottenChangesNeedNoEndOfAnOlderTransaction(t *testing.T) {
+	d := newDocs(t, Options{MaxPassed: 4})
+	besideOld := func() MVCC { return MVCC{Xmin: 5, Xmax: d.xid, Running: []checkpoint.XID{5}} }
+	c := d.read("1 a text")
+	c.Snapshot = besideOld()
+	for range 20 {
+		d.stream(replication.OpUpdate, "", "1 b ~")
+		d.Saw(besideOld())
+	}
+	d.arrive(c)
+	d.now = d.now.Add(retryAfter)
+	c = d.read("1 b text")
+	c.Snapshot = besideOld()
+	d.arrive(c)
+	d.wantRows("1 b text", true)
+}
+
+func TestAReadStartsOverIfItsKeySortsDifferentlyAfterARestart(t *testing.T) {
+	d := newDocs(t, Options{})
+	c := d.read("300 a b")
+	c.keyOrder, c.Last = "integer_ops", false
+	d.arrive(c)
+	d.wantRows("300 a b", false)
+	d.Add(c.Order.Table, d.Progress()[1])
+	c = d.read()
+	c.keyOrder = "text_ops default"
+	d.arrive(c)
+	d.wantRows("", false)
+	if o := d.read().Order; o.Kind != OrderPlan {
+		t.Errorf("the next order is of kind %d, want a plan", o.Kind)
+	}
+}
+
 func TestRowsThatKeepEnteringAFilterStarveNoOtherTable(t *testing.T) {
 	d := newDocs(t, Options{}, []string{"1"})
 	d.add(2, []string{"1"})

@@ -113,6 +113,7 @@ func (m *Merger) issue(t *table, o *Order) *Order {
 		o.omits = m.o.Omits
 	}
 	o.asksXmin, o.databaseXmin = t.needsXmin(), t.databaseXmin
+	o.seen = m.seenChanges()
 	m.outstanding[o.ID] = o
 	t.orders = append(t.orders, o)
 	return o

@@ -99,8 +99,7 @@ func (m *Merger) NotSent(c *replication.Change) {
 	if t == nil || len(c.New) == 0 {
 		return
 	}
-	unplanned := t.state != checkpoint.TableDone && t.key == nil && !t.whole && t.mayReadPages()
-	if !t.sent.on && !t.readsPages() && !unplanned && t.again.completed == nil {
+	if t.state == checkpoint.TableDone || t.whole || t.def.Outbox {
 		return
 	}
 	index := t.keyIndex.of(c.Relation, t.identity())
@@ -111,7 +110,9 @@ func (m *Merger) NotSent(c *replication.Change) {
 	t.unsent(c, old, key)
 	t.sentPartly(key, len(index))
 	t.displaced(key)
-	if p := t.passed[m.txn]; unplanned && p != nil && len(p.changes) > 0 && p.changes[len(p.changes)-1].key == key {
-		p.changes[len(p.changes)-1].incomplete = true // for rereadMoved
+	if t.supersedes && c.Op == replication.OpUpdate {
+		t.deadLettered(c, old, key)
+	} else if last := t.lastPassed(); last != nil {
+		last.incomplete = true // for rereadMoved
 	}
 }

@@ -22,12 +22,13 @@ type table struct {
 	state checkpoint.TableState
 	whole bool // read in one piece: see whole.go
 
-	key     []string // key columns of the ranges and chunks; nil before the plan
-	ranges  []*span
-	again   rereading
-	rows    int64
-	began   time.Time
-	request *checkpoint.Request
+	key      []string // key columns of the ranges and chunks; nil before the plan
+	keyOrder string   // see sortsAlike
+	ranges   []*span
+	again    rereading
+	rows     int64
+	began    time.Time
+	request  *checkpoint.Request
 	// beside means that the stream no longer waits for this outbox table's backlog.
 	beside  bool
 	removed bool
@@ -57,6 +58,7 @@ type table struct {
 	emitBefore    bool // emit changes before the truncate, because consumers have the table
 	shape         *replication.Relation
 	retryAt       time.Time
+	supersedes    bool // the current change has dropped its rows from the chunks; see Merger.NotSent
 	headway       headway
 	omitted       omittedColumns
 	rewritten     uint32         // the last leaf whose file was replaced during its read
@@ -114,7 +116,7 @@ func (s *span) advance() {
 
 func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 	t := &table{
-		m: m, def: def, state: p.State, whole: def.Whole, key: p.Key,
+		m: m, def: def, state: p.State, whole: def.Whole, key: p.Key, keyOrder: p.KeyOrder,
 		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside,
 		early:     earlyInserts{unpublished: p.Unpublished, first: p.FirstInsert, passed: noInsert},
 		history:   history{passed: map[checkpoint.XID]*passed{}},
@@ -194,7 +196,7 @@ func (t *table) progress() checkpoint.TableProgress {
 	if t.state != checkpoint.TableReading {
 		return p
 	}
-	p.Key = t.key
+	p.Key, p.KeyOrder = t.key, t.keyOrder
 	for _, s := range t.ranges {
 		s.advance()
 		if s.pages == nil {

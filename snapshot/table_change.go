@@ -27,6 +27,7 @@ func (t *table) change(c *replication.Change) {
 		return
 	}
 	t.complete(c, oldKey)
+	t.supersedes = true
 	e := passedChange{old: oldKey, key: newKey, incomplete: t.incomplete(c)}
 	if e.incomplete {
 		e.moved = c.Op == replication.OpCreate || newKey != oldKey || t.readsPages()
@@ -116,6 +117,32 @@ func (t *table) pass(c *replication.Change, e passedChange) {
 	if wasListed || t.mayMiss(c) {
 		t.addReread(e.key, false)
 	}
+}
+
+// deadLettered handles an update that has superseded its row, and then got no record in the topic. Consumers lack its
+// values, which later updates may leave out. So it counts as incomplete.
+func (t *table) deadLettered(c *replication.Change, old, key string) {
+	e := passedChange{old: old, key: key, number: t.m.changes, incomplete: true, moved: old != key || t.readsPages()}
+	for _, ch := range t.chunks {
+		if !ch.Snapshot.Sees(t.m.txn) {
+			ch.supersede(e)
+		}
+	}
+	if last := t.lastPassed(); last != nil {
+		*last = e
+	}
+	if e.moved && t.mayMiss(c) {
+		t.addReread(key, false)
+	}
+}
+
+// lastPassed returns the current change, if it is remembered.
+func (t *table) lastPassed() *passedChange {
+	p := t.passed[t.m.txn]
+	if p == nil || len(p.changes) == 0 || p.changes[len(p.changes)-1].number != t.m.changes {
+		return nil
+	}
+	return &p.changes[len(p.changes)-1]
 }
 
 // stores reports whether the stored progress accounts for c: its key is listed, or has been re-read.

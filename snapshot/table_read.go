@@ -49,7 +49,7 @@ func (t *table) order(now time.Time) *Order {
 			t.requireMoves() // this read may replace too many single keys
 		}
 		s.ordered, s.begun = true, true
-		o := &Order{Kind: OrderRange, Key: t.key, After: s.readAfter, To: s.To, span: s}
+		o := &Order{Kind: OrderRange, Key: t.key, After: s.readAfter, To: s.To, span: s, keyOrder: t.keyOrder}
 		if s.To == nil && s.readAfter != nil { // a read that followed the growing end might never reach it
 			o.To, o.End = s.end, s.end == nil
 		}
@@ -105,7 +105,7 @@ func (t *table) planned(c *Chunk) {
 		return
 	}
 	former := t.identity()
-	t.key, t.shape = c.Shape.names(), c.Shape.Relation
+	t.key, t.keyOrder, t.shape = c.Shape.names(), c.keyOrder, c.Shape.Relation
 	otherWidth := func(key []string) bool { return len(key) != len(former) }
 	if !slices.Equal(former, t.identity()) || slices.ContainsFunc(t.again.keys(), otherWidth) {
 		t.forgetKeys() // the key has changed, maybe since the checkpoint
@@ -192,12 +192,15 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 	if o.span != nil {
 		o.span.ordered = false
 	}
-	if c.Shape.Whole || !slices.Equal(c.Shape.names(), t.key) {
+	if c.Shape.Whole || !slices.Equal(c.Shape.names(), t.key) || !sortsAlike(o.keyOrder, c.keyOrder) {
 		t.m.recycle(c)
 		t.startOver()
 		return
 	}
-	required, unknown := t.missing(c.Snapshot)
+	if t.keyOrder == "" {
+		t.keyOrder = c.keyOrder
+	}
+	required, unknown := t.missing(c)
 	if required == 0 && o.Kind == OrderRange {
 		required = t.await(unknown, c.Snapshot)
 	}

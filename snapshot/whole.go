@@ -58,9 +58,9 @@ func (t *table) wholeChange(c *replication.Change) Verdict {
 	return Hold
 }
 
-// unseenBy reports whether something has passed that s does not see.
-func (t *table) unseenBy(s MVCC) bool {
-	required, _ := t.missing(s)
+// unseenBy reports whether something has passed that c does not see.
+func (t *table) unseenBy(c *Chunk) bool {
+	required, _ := t.missing(c)
 	return required != 0
 }
 
@@ -85,13 +85,13 @@ func (t *table) wholeArrived(c *Chunk, now time.Time) {
 	}
 	switch {
 	case c.Order.Kind == OrderSnapshot:
-		t.probed = !t.unseenBy(c.Snapshot)
+		t.probed = !t.unseenBy(c)
 		if !t.probed {
 			t.retryAt = now.Add(retryAfter / 4)
 		}
 		t.m.recycle(c)
 		return
-	case !t.opened && t.unseenBy(c.Snapshot):
+	case !t.opened && t.unseenBy(c):
 		// The stream resumed before this snapshot arrived.
 		t.discardStale(c, now)
 		return

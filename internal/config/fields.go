@@ -174,7 +174,7 @@ func specs() []spec {
 		{path: "snapshot.chunk-rows", min: "1", max: "10000000", doc: "Maximum rows per chunk."},
 		{
 			path: "snapshot.chunk-bytes", min: "64KiB", max: "1GiB",
-			doc: "Maximum bytes per chunk. Up to 2 × readers chunks are in memory.",
+			doc: "Maximum bytes per chunk. Up to 2 × readers + 1 chunks are in memory.",
 		},
 		{path: "snapshot.readers", min: "1", max: "64", doc: "Number of connections that read concurrently."},
 		{
