@@ -99,6 +99,10 @@ func (c Config) Reload(file Config) (Config, Changes) {
 			d.from.Set(d.to)
 		}
 	}
+	if c.BatchSet != file.BatchSet && c.Batch == file.Batch { // a default value was written out, or removed
+		changes.Applied = append(changes.Applied, "batch")
+	}
+	merged.BatchSet = file.BatchSet
 	if changed[address] {
 		return merged, changes
 	}

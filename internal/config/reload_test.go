@@ -27,3 +27,14 @@ func TestAReloadHoldsBackWhatDependsOnARestart(t *testing.T) {
 		}
 	}
 }
+
+func TestABatchLimitThatAReloadAddsIsFixed(t *testing.T) {
+	for want, size := range map[string]Size{"[batch.max-bytes]": 64 << 20, "[batch]": Default().Batch.MaxBytes} {
+		file := Default()
+		file.Batch.MaxBytes, file.BatchSet = size, true
+		merged, changes := Default().Reload(file)
+		if got := fmt.Sprint(changes.Applied); got != want || !merged.BatchSet {
+			t.Errorf("applied %s, want %s; the limit is fixed: %t", got, want, merged.BatchSet)
+		}
+	}
+}
