@@ -33,6 +33,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 		}
 	}
 	g.schedule.Published = tables
+	g.o.State.captured.Store(new(slices.Clone(tables))) // a short run ends before the first catalog poll
 	members, err := g.members.View().Poll(ctx, db.MemberCatalog(), tables)
 	if err != nil {
 		return nil, err

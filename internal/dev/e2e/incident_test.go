@@ -12,6 +12,12 @@ import (
 
 const catchUpCommand = "walrelay run -c c.yaml --until-caught-up"
 
+// advisingMessage matches a message in which the log has replaced FILE by a path.
+func advisingMessage(text string) harness.Match {
+	before, _, _ := strings.Cut(text, "FILE")
+	return harness.Message(before + "/")
+}
+
 // startOnCall runs a connector with the README's role. It has the printed ACLs, but none on a line with one of without.
 func startOnCall(t *testing.T, without ...string) *newUser {
 	u := startNewUser(t)
@@ -93,6 +99,8 @@ func TestReplayAndResetAskForTheirACLsBeforeTheyChangeAnything(t *testing.T) {
 func TestAConnectorThatCapturesNothingIsNeitherReadyNorCaughtUp(t *testing.T) {
 	t.Parallel()
 	u := startOnCall(t)
+	u.pg.Exec("CREATE TABLE unpublished (id int PRIMARY KEY)")
+	u.sh(0, catchUpCommand, "table is set aside") // but the others are captured
 	u.pg.Exec("ALTER PUBLICATION walrelay_shop DROP TABLE orders, outbox")
 	u.sh(0, "walrelay reset -c c.yaml --yes", "table public.orders would be set aside", "check -c c.yaml --fix")
 	u.sh(4, catchUpCommand, "no table is captured")
@@ -137,4 +145,18 @@ func TestARoleThatDoesNotOwnThePublicationsIsToldHowToFreeTheWAL(t *testing.T) {
 		t.Errorf("%d slots were dropped, want 2", len(dropped))
 	}
 	u.pg.Exec("RESET ROLE")
+}
+
+func TestAReplayOfAParentIncludesTheChildrenThatFollowIt(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"source": yamlMap{"children": "follow"}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (t)")
+	c.start()
+	c.waitAnchor()
+	from := c.walEnd().String()
+	c.pg.Exec("INSERT INTO t VALUES (1); INSERT INTO child VALUES (2)")
+	c.waitDelivered()
+	if r := c.mustReplay("--from-lsn", from, "--table", "t"); r.Records != 2 {
+		t.Errorf("%d records, want 2", r.Records)
+	}
 }

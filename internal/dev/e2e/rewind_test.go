@@ -50,7 +50,7 @@ func TestRunFromLSNDeliversAgainOnceHoweverOftenItIsStarted(t *testing.T) {
 	const done = logmsg.RewindAlreadyDone
 	for range 2 {
 		p := c.runFrom(back)
-		p.WaitLog(harness.DefaultTimeout, harness.Field("message", done))
+		p.WaitLog(harness.DefaultTimeout, advisingMessage(done))
 		c.waitStreaming()
 		c.waitDelivered()
 		p.Kill()
