@@ -109,3 +109,24 @@ func TestLargeTransactionsAreNotHeldInMemory(t *testing.T) {
 		must(t, err)
 	}
 }
+
+func TestALaterRunFollowsAlthoughItsPositionsAreLower(t *testing.T) {
+	ctx, reader := open(t)
+	brokers := reader.records.client.OptValue(kgo.SeedBrokers).([]string)
+	commits := []int{9, 1}
+	for i, commit := range commits {
+		run, err := kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.TransactionalID("shop"),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		must(t, err)
+		t.Cleanup(run.Close)
+		must(t, run.BeginTransaction())
+		must(t, run.ProduceSync(ctx, record("a", int32(i), commit, 0, ""), end(0, commit, 1, `"a":1`)).FirstErr())
+		must(t, run.EndTransaction(ctx, kgo.TryCommit))
+	}
+	for _, commit := range commits {
+		txn, err := reader.Read(ctx, func(*kgo.Record) error { return nil })
+		if must(t, err); txn.CommitLSN != fmt.Sprint("0/", commit) {
+			t.Errorf("got %s, want 0/%d", txn.CommitLSN, commit)
+		}
+	}
+}

@@ -119,6 +119,7 @@ func (m *move) subscribe(raiseLSN bool) {
 	m.step(stepSubscribe)
 	m.awaitEvents()
 	m.pause()
+	m.step(stepDrain)
 	m.step(stepUnsubscribe)
 	m.use(m.next)
 	if raiseLSN {
