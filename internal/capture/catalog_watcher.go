@@ -43,9 +43,8 @@ type CatalogWatcher struct {
 }
 
 // Poll returns the next update. It must reach Coordinator.Apply, because partitions are reported once.
-// source connects
-// to the server that streams, and primary to the one that tables are read from. If catalog is false, Poll checks only
-// transactions.
+// source connects to the server that streams, and primary to the one that tables are read from. If catalog is false,
+// Poll checks only transactions.
 func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication.Conn, catalog bool) (u Update, err error) {
 	db, reads := cw.open(source), cw.open(primary)
 	proofs := cw.proofs.Load() // first, so that it has no table that is newer than the list

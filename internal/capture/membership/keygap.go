@@ -6,6 +6,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // A migration may write to a table between two primary keys:
@@ -35,10 +36,18 @@ func (m *Tracker) LendKey(c *replication.Change) {
 		last = keylessRelation{rel, withKey(rel, m.keyToLend(rel, c.Txn.CommitLSN))}
 		m.keyless[rel.OID] = last
 	}
-	c.Relation = last.routed
-	if last.routed != rel {
-		m.borrower = last.routed
+	if last.routed == rel {
+		return
 	}
+	// ALTER TABLE a DROP id, ADD id uuid; UPDATE a SET id = …: only the column's name is that of the key.
+	if key := last.routed.Key(); hasNull(c.Old, key) || hasNull(c.New, key) {
+		return
+	}
+	c.Relation, m.borrower = last.routed, last.routed
+}
+
+func hasNull(row replication.Tuple, columns []int) bool {
+	return len(row) > 0 && slices.ContainsFunc(columns, func(i int) bool { return row[i].Kind == replication.ValueNull })
 }
 
 func (m *Tracker) hasBorrowedKey(rel *replication.Relation) bool { return rel == m.borrower }
@@ -57,11 +66,15 @@ func keyIsLookedUp(rel *replication.Relation) bool {
 
 // keyToLend returns the key of the earlier records of a table, or nil if a change without a key stays as it is.
 func (m *Tracker) keyToLend(rel *replication.Relation, commit checkpoint.LSN) []string {
-	table := rel.Schema + "." + rel.Name
+	t := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name}
+	table := t.String()
 	member := m.known[table]
 	proven := member.OID == rel.OID && member.Entries != nil
 	switch last := member.Wrote; {
 	case member.Outbox, len(glob.Value(m.rules.keys, table)) > 0:
+		return nil
+	case rel.Identity == replication.IdentityFull && !m.schedule.Wanted(t):
+		// DELETE of a duplicate would remove the key of the row that stays, and no re-read would bring it back.
 		return nil
 	case proven && len(member.Key) == 0: // it has lost its key for good
 		return nil

@@ -247,3 +247,23 @@ func TestASharedKeyDoesNotInterruptARead(t *testing.T) {
 		}
 	}
 }
+
+func TestADeleteBorrowsNoKeyThatIsNullOrThatNoReadWouldRepair(t *testing.T) {
+	for _, c := range []struct {
+		id            replication.Value
+		wanted, keyed bool
+	}{
+		{replication.Value{Kind: replication.ValueText}, true, true},
+		{replication.Value{Kind: replication.ValueNull}, true, false},
+		{replication.Value{Kind: replication.ValueText}, false, false},
+	} {
+		b, rel := newBench(t), relationOf("id", "v")
+		b.schedule.Wanted, rel.Identity = func(snapshot.Table) bool { return c.wanted }, replication.IdentityFull
+		change := &replication.Change{
+			Op: replication.OpDelete, Relation: rel, Old: replication.Tuple{c.id, c.id}, Txn: &replication.Transaction{},
+		}
+		if b.LendKey(change); hasKey(change.Relation) != c.keyed {
+			t.Errorf("%+v: the record has the key %v", c, change.Relation.Key())
+		}
+	}
+}

@@ -75,6 +75,7 @@ func (s *Set) Admit(waits []snapshot.Wait) []snapshot.Wait {
 	return slices.DeleteFunc(waits, func(w snapshot.Wait) bool {
 		p, _ := s.schedule.Progress(w.OID)
 		if p.Request != nil && !s.readsFor(p.Table, p.Request.ID) {
+			s.closeLedger(w.OID) // a request sends every row
 			s.admit(w.OID, p.Request)
 		}
 		return s.sweeper.Holds(p.Table)

@@ -213,3 +213,14 @@ func TestTheReadOfARepairSkipsNoRow(t *testing.T) {
 		t.Error("the row is skipped, so the sweep would delete it")
 	}
 }
+
+func TestARequestInPlaceOfAFirstReadSkipsNoRow(t *testing.T) {
+	b := newBench(t)
+	b.FirstRead(b.table)
+	b.Sent(&replication.Change{Relation: testRelation("a"), New: rowOf("1", "x"), Txn: &replication.Transaction{}})
+	b.schedule.Read(b.table, checkpoint.Request{ID: "1"})
+	b.Admit([]snapshot.Wait{{OID: 1}})
+	if b.Repeats(&replication.Change{Relation: testRelation("a"), New: rowOf("1", "x")}) {
+		t.Error("the row is skipped")
+	}
+}
