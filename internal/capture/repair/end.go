@@ -116,7 +116,13 @@ func (s *Set) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obsta
 // readAgain orders another read for a repair.
 func (s *Set) readAgain(def snapshot.Table, t sweep.Table, r checkpoint.Repair, o policy.Origin) {
 	next := checkpoint.Repair{Reason: r.Reason, Approved: r.Approved}
-	s.read(def, t, next, policy.Decide(o, s.facts(def, t, o)), o == policy.Replace)
+	// TRUNCATE a; ALTER TABLE a ADD PRIMARY KEY (id): the read has another key than the repair began with.
+	t.Key = s.recordKey(def.String(), def.Key)
+	if decided := policy.Decide(o, s.facts(def, t, o)); decided.Reads() {
+		s.read(def, t, next, decided, o == policy.Replace)
+	} else {
+		s.refuseRead(def, t, noTruncate)
+	}
 }
 
 // StoreRepair implements sweep.Host.
