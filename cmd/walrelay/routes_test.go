@@ -42,7 +42,10 @@ topics:
 			t.Fatal(err)
 		}
 		schema, table, _ := strings.Cut(tt.table, ".")
-		if got := fmt.Sprint(spec.Router.TableTopic(schema, table), " ", spec.Router.Sharing(schema, table)); got != tt.want {
+		s := spec.Router.Sharing(schema, table)
+		got := fmt.Sprintf("%s {%t %t %s %s %s}", spec.Router.TableTopic(schema, table),
+			s.Routed, s.Shared, s.Field, s.Source, s.Namespace)
+		if got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.table, got, tt.want)
 		}
 		if replayed, _, err := tableTopics(c, "r"); err != nil || replayed(schema, table) != tt.replayed {

@@ -21,8 +21,7 @@ type Preview struct {
 
 	Columns lookup.Columns // source.columns, under the current names
 
-	// Filter returns the row filter of a table, or "".
-	Filter func(replication.Table) string
+	Filters map[uint32]string // the row filters of Tables, by OID
 
 	Warnings []Warning
 	Schemas  []error // why schemas could not be registered
@@ -47,7 +46,8 @@ func (p Preview) Matches(e Entry) (names []string) {
 // Preview summarizes a survey that ran with Input.AllReasons. The caller fills in the warnings.
 func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	p := Preview{
-		SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, Filter: s.filterOf, all: v.all,
+		SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, all: v.all,
+		Filters: map[uint32]string{},
 	}
 	// REPLICA IDENTITY FULL does not work with a virtual generated column.
 	var virtual []uint32
@@ -60,6 +60,7 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	for _, t := range v.all {
 		if s.selects(t.Schema, t.Name) && !v.withheld[t.OID] {
 			p.Tables = append(p.Tables, t)
+			p.Filters[t.OID] = s.filterOf(t)
 			safe[t.OID] = t.Updatable || !s.o.Existing && !slices.Contains(virtual, t.OID)
 		} else {
 			p.NotSelected = append(p.NotSelected, t)

@@ -80,7 +80,7 @@ func (d *database) treat(ctx context.Context, t replication.Table, table *TableC
 	}
 	rules, outbox := d.preview.Columns.Of(t.OID, table.Table, names), d.o.isOutbox(table.Table)
 	if !outbox {
-		table.Topic, table.Filter = d.preview.TableTopic(t.Schema, t.Name), d.preview.Filter(t)
+		table.Topic, table.Filter = d.preview.TableTopic(t.Schema, t.Name), d.preview.Filters[t.OID]
 	}
 	for i := range table.Columns {
 		c := &table.Columns[i]
