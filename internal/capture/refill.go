@@ -52,6 +52,7 @@ func (p *Planner) RefillTopics(
 			return nil, err
 		}
 		topic, was := o.TableTopic(t.Schema, t.Name), cp.Members[t.String()].Topic
+		p.State.topics[t.String()] = topic
 		if cp.Members == nil && formerTopicOf != nil && cp.Partitions[formerTopicOf(t.Schema, t.Name)] > 0 {
 			was.Name = formerTopicOf(t.Schema, t.Name)
 		}
@@ -94,11 +95,18 @@ func (p *Planner) willBeReplaced(t snapshot.Table) bool {
 // recordTopics stores the tables' topics in their members, for the next start's RefillTopics. This start's requests
 // are durable by now.
 func (r *roster) recordTopics() {
+	seen := r.o.State.topics
+	r.o.State.topics = make(map[string]string, len(seen))
 	for _, t := range r.schedule.Published {
 		if t.Outbox {
 			continue
 		}
 		was, now := r.members.Member(t.String()).Topic, r.o.Topic(t.Schema, t.Name)
+		if former := seen[t.String()]; former != "" && former != now.Name {
+			r.members.Moved(t)
+		}
+		r.members.CompareTopic(t)
+		r.o.State.topics[t.String()] = now.Name
 		usedBefore := was.Name != now.Name && r.o.Planner.Checkpoint.Partitions[now.Name] > 0
 		if was.ID != "" && now.ID != "" && was.ID != now.ID && !usedBefore {
 			r.members.TopicReplaced(t)

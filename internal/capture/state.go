@@ -36,6 +36,7 @@ type State struct {
 	blocker     blocker
 	renewed     renewedTables
 	unfilled    map[uint32]string // marks from RefillTopics, until a Coordinator stores them
+	topics      map[string]string // by table, as RefillTopics or recordTopics has last seen them
 	orderLogged map[uint32]bool   // outbox tables that warnUnordered has reported
 }
 
@@ -46,6 +47,7 @@ func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 		Audit:       audit.NewBoard(reg),
 		orderLogged: map[uint32]bool{},
 		unfilled:    map[uint32]string{},
+		topics:      map[string]string{},
 		snapshotRows: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "walrelay_snapshot_rows_total", Help: "Rows read and sent by snapshots, by table.",
 		}, []string{"table"}),

@@ -6,6 +6,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // This file compares each record with the earlier records under its name. DDL that is undone before the next poll, or
@@ -21,6 +22,7 @@ const (
 type sentTable struct {
 	streamed, read *replication.Relation // the last definitions that have matched; nil after a member has changed
 	commit         checkpoint.LSN        // of the last change
+	table, topic   string                // see CompareTopic
 }
 
 func (s *sentTable) matched(c *replication.Change) **replication.Relation {
@@ -51,6 +53,7 @@ func (m *Tracker) Sent(c *replication.Change, received checkpoint.LSN) {
 	}
 	table := rel.Schema + "." + rel.Name
 	m.Introduce(table, rel.OID)
+	m.CompareTopic(snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name})
 	ownName := m.checkName(table, c, at)
 	if c.Op == replication.OpTruncate { // it has no key
 		return
