@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -94,6 +95,19 @@ func (s *Surveyor) checkFollowers(_ context.Context, v *Result) (found []SetAsid
 	return found, nil
 }
 
+// filterParents returns the tables whose row filters reach a child. An entry with a child's exact name replaces the
+// filters above that child.
+func (s *Surveyor) filterParents(t replication.Table) []uint32 {
+	parents := s.lineage.InheritsFrom(t.OID)
+	var replaced []uint32
+	for _, oid := range append([]uint32{t.OID}, parents...) {
+		if s.o.Publications.Rows[s.lineage.Name(oid)] != "" {
+			replaced = append(replaced, s.lineage.InheritsFrom(oid)...)
+		}
+	}
+	return slices.DeleteFunc(parents, func(oid uint32) bool { return slices.Contains(replaced, oid) })
+}
+
 // filterEntries returns the entries of source.rows that cover a table, or one that it inherits from. The table's own
 // come first, from the most specific on.
 func (s *Surveyor) filterEntries(t replication.Table) (entries []string) {
@@ -101,7 +115,7 @@ func (s *Surveyor) filterEntries(t replication.Table) (entries []string) {
 		return nil
 	}
 	entries = glob.Covering(s.o.Publications.Rows, t.String())
-	for _, parent := range s.lineage.InheritsFrom(t.OID) {
+	for _, parent := range s.filterParents(t) {
 		for _, entry := range glob.Covering(s.o.Publications.Rows, s.lineage.Name(parent)) {
 			if !slices.Contains(entries, entry) {
 				entries = append(entries, entry)
@@ -115,12 +129,65 @@ func (s *Surveyor) filterEntries(t replication.Table) (entries []string) {
 // by NO INHERIT or because the parent is renamed.
 func (s *Surveyor) bindInheritedFilters(v *Result, filteredAs map[string]string) {
 	for _, t := range v.all {
-		for _, parent := range s.lineage.InheritsFrom(t.OID) { // the farthest has the last word
+		for _, parent := range s.filterParents(t) { // the farthest has the last word
 			if entry := s.filtered[parent]; entry != "" && !s.isOutbox(t) {
 				s.filtered[t.OID], filteredAs[t.String()] = entry, entry
 			}
 		}
 	}
+}
+
+// refuseNewlyInherited refuses a start that would take rows from a captured child, although the rules for its parent
+// have not changed. That happens after INHERIT, and with a checkpoint from before format 1.6. The child may have been
+// leaking, or its parent may be only a template, so the operator must say which.
+func (s *Surveyor) refuseNewlyInherited(v *Result) error {
+	if s.streamed {
+		return nil
+	}
+	known := v.in.Checkpoint.Bindings.Clone()
+	var problems []error
+	for _, t := range v.all {
+		newChild := len(s.lineage.InheritsFrom(t.OID)) > 0 && known.Tables[t.OID].Inherits == ""
+		if !newChild || !s.selects(t.Schema, t.Name) || !s.isCurrent(v, t.OID, t.String()) {
+			continue
+		}
+		if v.withheld[t.OID] {
+			problems = append(problems, s.refuseInheritedExclusion(v, t))
+		} else {
+			problems = append(problems, s.refuseInheritedFilter(known, t))
+		}
+	}
+	return errors.Join(problems...)
+}
+
+func (s *Surveyor) refuseInheritedExclusion(v *Result, t replication.Table) error {
+	parent := s.lineage.WithheldBy(t.OID)
+	justExcluded := s.isCurrent(v, v.in.Checkpoint.Members[parent].OID, parent)
+	if parent == "" || justExcluded {
+		return nil
+	}
+	return &checkpoint.Refusal{
+		What: fmt.Sprintf("%s is captured, but inherits from %s, which is excluded", t, parent),
+		Risk: "its changes would be dropped",
+		Remedy: fmt.Sprintf("to keep sending it, add %s to source.tables; or %s",
+			quoting.YAML(quoting.Glob(t.String())), exclusion(t.String())),
+	}
+}
+
+func (s *Surveyor) refuseInheritedFilter(known *checkpoint.Bindings, t replication.Table) error {
+	rows := s.o.Publications.Rows
+	for _, parent := range s.filterParents(t) {
+		filter := rows[known.Filtered[parent]]
+		if filter == "" || s.isOutbox(t) || slices.Contains(glob.All(rows, t.String()), filter) {
+			continue
+		}
+		return &checkpoint.Refusal{
+			What:   fmt.Sprintf("%s is captured without the row filter of its parent %s", t, s.lineage.Name(parent)),
+			Risk:   "the rows that the filter rejects would be deleted from its topic",
+			Remedy: s.filterRemedy(t.String(), s.lineage.Name(parent)),
+		}
+	}
+	return nil
 }
 
 // inheritanceWarnings names the children whose rows are not where the configuration may suggest.
@@ -154,6 +221,9 @@ func (s *Surveyor) inheritanceWarnings(v *Result) (warnings []Warning) {
 	}
 	departed := s.lineage.Departed()
 	for _, child := range slices.Sorted(maps.Keys(departed)) {
+		if glob.Value(s.o.Dropped, departed[child]) == partitions.Keep {
+			continue
+		}
 		w := warnAbout(child, "%s was dropped or has left %s, and its rows stay in that table's topic; "+
 			"to remove a child's rows, delete them first", child, departed[child])
 		w.standing = true
