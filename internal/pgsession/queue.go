@@ -18,7 +18,7 @@ const patience = 3 * time.Second
 
 const wantedKey = "walrelay wanted"
 
-// Queue lets the parts of one process take turns when the server allows fewer connections than they would keep open.
+// Queue lets the parts of one process take turns when their role is allowed fewer connections than they would keep open.
 // Until the server refuses one, it does nothing. It is safe for concurrent use.
 type Queue struct {
 	// first is held by the part that has waited longest. Others line up behind it, or a part that has just released its
@@ -64,13 +64,20 @@ func AtLimit(err error) bool {
 	return ok && answer.Code == tooManyConnections
 }
 
-// Open calls open. At a limit, it asks for the idle connections and tries again. q may be nil.
+// atRoleLimit is AtLimit for the role's own limit. The other limits are shared with the application, whose waiting
+// clients would take every connection that a part releases. Unlike the message, the routine is never translated.
+func atRoleLimit(err error) bool {
+	answer, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && AtLimit(err) && answer.Routine == "InitializeSessionUserId"
+}
+
+// Open calls open. At the role's limit, it asks for the idle connections and tries again. q may be nil.
 func (q *Queue) Open(ctx context.Context, open func() (*pgx.Conn, error)) (*pgx.Conn, error) {
 	if q == nil {
 		return open()
 	}
 	if len(q.first) == 0 {
-		if conn, err := q.try(open); !AtLimit(err) {
+		if conn, err := q.try(open); !atRoleLimit(err) {
 			return conn, err
 		}
 	}
@@ -84,7 +91,7 @@ func (q *Queue) Open(ctx context.Context, open func() (*pgx.Conn, error)) (*pgx.
 	backoff := connect.Backoff{Initial: 20 * time.Millisecond, Max: time.Second}
 	for {
 		conn, err := q.try(open)
-		if !AtLimit(err) || backoff.Wait(ctx) != nil {
+		if !atRoleLimit(err) || backoff.Wait(ctx) != nil {
 			return conn, err
 		}
 	}
@@ -96,7 +103,7 @@ func (q *Queue) try(open func() (*pgx.Conn, error)) (*pgx.Conn, error) {
 	defer q.mu.Unlock()
 	if err == nil {
 		conn.PgConn().CustomData()[wantedKey] = q.wanted
-	} else if AtLimit(err) {
+	} else if atRoleLimit(err) {
 		close(q.wanted)
 		q.wanted = make(chan struct{})
 	}

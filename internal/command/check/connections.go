@@ -23,11 +23,11 @@ const (
 	commandConnections = 3
 )
 
-// connections returns how many connections the connector needs if its parts take turns, and with how many neither a
-// part nor a command has to wait.
-func (o *Options) connections(version int) (least, ample int) {
+// connections returns how many connections the connector needs if its parts take turns, how many if they do not, and
+// with how many neither a part nor a command has to wait.
+func (o *Options) connections(version int) (least, withoutTurns, ample int) {
 	if o.Polling {
-		return 2, 3 // rounds and the count of pending rows; a command
+		return 2, 2, 3 // rounds and the count of pending rows; a command
 	}
 	least = residentConnections + comparisonConnections
 	if o.Audit {
@@ -37,11 +37,11 @@ func (o *Options) connections(version int) (least, ample int) {
 		least++
 	}
 	const anchorAndHeartbeat, marksAndCount = 2, 2
-	ample = least + anchorAndHeartbeat + o.Snapshot.Readers + o.CatchUpReaders + commandConnections
+	withoutTurns = least + anchorAndHeartbeat
 	if len(o.After) > 0 {
-		ample += marksAndCount
+		withoutTurns += marksAndCount
 	}
-	return least, ample
+	return least, withoutTurns, withoutTurns + o.Snapshot.Readers + o.CatchUpReaders + commandConnections
 }
 
 // limitCountsWalsenders reports whether a release counts replication connections against CONNECTION LIMIT.
@@ -69,7 +69,7 @@ SELECT l.* FROM pg_catalog.pg_roles r, pg_catalog.pg_database d, LATERAL (VALUES
 
 // checkConnections compares the connections that the configuration needs with the limits of the server behind key.
 func (d *database) checkConnections(ctx context.Context, conn *replication.Conn, key string) error {
-	least, ample := d.o.connections(d.facts.Database.Version)
+	least, withoutTurns, ample := d.o.connections(d.facts.Database.Version)
 	if pgsession.Pooled(conn) {
 		d.add(OK, "%s leads through a pooler; its pool must have %d connections for each instance", key, least)
 		return nil
@@ -86,11 +86,15 @@ func (d *database) checkConnections(ctx context.Context, conn *replication.Conn,
 		if kind != "" {
 			limit = "the connection limit of " + strings.ToLower(kind) + " " + name
 		}
-		if free < least && !d.o.skipRows { // the load of other programs must not decide about a reload
+		needed := withoutTurns
+		if kind == "ROLE" { // see pgsession.Queue
+			needed = least
+		}
+		if free < needed && !d.o.skipRows { // the load of other programs must not decide about a reload
 			status = Problem
 		}
 		f := d.add(status, "%s leaves %d of %d connections at %s; the connector needs %d, and with fewer than %d its "+
-			"parts take turns and a command beside it may be refused", limit, free, most, key, least, ample)
+			"parts may wait and a command beside it may be refused", limit, free, most, key, needed, ample)
 		if kind == "" {
 			f.Remedy = fmt.Sprintf("close other connections, or raise max_connections to %d", used+ample)
 		} else {

@@ -34,9 +34,9 @@ func (k *cluster) checkAsConfigured(name string, t topic, ofTable bool) {
 			want = "[" + want + "]"
 		}
 		f.subject, f.Fix = name, k.alter(name, quoting.Shell(key+"="+want))
-		// The script leaves other settings to its reader: a shorter retention, for example, deletes records at once.
+		// The script leaves this to its reader, because compaction and retention remove records that consumers may need.
 		if key == cleanupPolicy && want == "compact" && ofTable {
-			f.Message, f.scripted = f.Message+"; retention removes its rows", true
+			f.Message += "; retention removes its rows, while compaction removes only the earlier records of each key"
 		}
 	}
 	// The default is nothing that the file has asked for.

@@ -18,9 +18,9 @@ func TestTheFewestConnectionsThatCheckAcceptsAreEnough(t *testing.T) {
 	r.SQL("ALTER ROLE " + r.Role + " CONNECTION LIMIT 3; ALTER DATABASE " + r.PG.Name + " CONNECTION LIMIT 4")
 	report := r.sh(3, "walrelay check", "the connection limit of role", "the connection limit of database")
 	r.SetUp(config)
-	least := regexp.MustCompile(`the connector needs (\d+)`).FindStringSubmatch(report)[1]
+	least := regexp.MustCompile(`limit of role.*the connector needs (\d+)`).FindStringSubmatch(report)[1]
 	r.SQL("ALTER ROLE " + r.Role + " CONNECTION LIMIT " + least)
-	r.sh(0, "walrelay check", "take turns")
+	r.sh(0, "walrelay check", "may wait")
 
 	harness.Start(t, config)
 	topic := r.Name + ".public.orders"
@@ -39,10 +39,14 @@ func TestCheckFindsATopicThatIsNotAsTheFileAsks(t *testing.T) {
 	r := startRenter(t)
 	r.Kafka.CreateTopic(t, r.Name+".public.orders", 1)
 	r.SetUp(r.use(r.Config("topics: {partitions: 2, config: {cleanup.policy: compact, retention.ms: '60000'}}")))
-	r.KafkaScript(r.sh(0, "walrelay check --fix=kafka", "retention removes its rows", "has 1 partitions",
-		"# by hand: kafka-configs.sh"))
+	script := r.sh(0, "walrelay check --fix=kafka", "retention removes its rows", "has 1 partitions")
+	byHand := regexp.MustCompile(`# by hand: (kafka-configs.sh .*compact.*)`).FindStringSubmatch(script)
+	if byHand == nil {
+		t.Fatal("the script does not leave the compaction to its reader")
+	}
+	r.KafkaScript(byHand[1])
 	if report := r.sh(0, "walrelay check", "asks for 60000"); strings.Contains(report, "asks for compact") {
-		t.Error("the script has not compacted the topic")
+		t.Error("the command has not compacted the topic")
 	}
 }
 
