@@ -348,7 +348,7 @@ func compareDigests(c *comparison, w *worker, key []byte, changes []change, rows
 	}
 	changes = c.folded(changes)
 	alive := isAlive(changes)
-	switch _, split := leftBehind(changes); {
+	switch _, _, split := leftBehind(changes); {
 	case split:
 		c.deferKey(w, key)
 	case len(rows) == 0 && !c.isExtra(w, changes):

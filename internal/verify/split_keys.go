@@ -1,34 +1,29 @@
 package verify
 
-// leftBehind returns a row that is the last record of its key in one partition, although the key has continued in
-// another. Consumers may apply it last, and compaction keeps it for good. folded is the result of comparison.folded.
-func leftBehind(folded []change) (row order, found bool) {
-	if len(folded) < 2 {
-		return row, false
+import "slices"
+
+// leftBehind returns a row that is the last record of its key in one partition, and the key's last record, which is in
+// another. Consumers may apply that row last, and compaction keeps it for good. folded is from comparison.folded.
+func leftBehind(folded []change) (row, last order, found bool) {
+	if !slices.ContainsFunc(folded, func(x change) bool { return x.order.partition != folded[0].order.partition }) {
+		return row, last, false
 	}
-	current := folded[len(folded)-1].order.partition
-	split := false
-	for i := range folded {
-		split = split || folded[i].order.partition != current
-	}
-	if !split {
-		return row, false
-	}
+	// Another program's record has no order across partitions. It is reported for what it does to the row.
+	folded = slices.DeleteFunc(slices.Clone(folded), func(x change) bool { return x.flags&flagNoPosition != 0 })
 	for _, live := range liveIn(folded) {
-		if live.partition != current && !live.byPosition {
-			return live, true
+		if last = folded[len(folded)-1].order; live.partition != last.partition && !live.byPosition {
+			return live, last, true
 		}
 	}
-	return row, false
+	return row, last, false
 }
 
 // reportSplit adds a key that is in two partitions to the report.
 func (c *comparison) reportSplit(w *worker, key []byte, folded []change) {
-	row, found := leftBehind(folded)
+	row, last, found := leftBehind(folded)
 	if !found {
 		return
 	}
-	last := folded[len(folded)-1].order
 	accepted := c.accepted.covers(c.topic, row)
 	w.addLasting(Difference{
 		Kind: kindDisordered, Key: key, Where: row.in(c.topic) + ", and in another partition at " + last.in(c.topic),

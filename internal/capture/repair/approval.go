@@ -44,7 +44,11 @@ func (s *Set) HoldDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 		}
 	}
 	add(o.AboveLimit, fmt.Sprintf("are more than snapshot.delete-limit (%d)", s.o.Sweep.Limits.Deletes))
-	add(o.Kept, "may be rows that --dismiss has kept")
+	if s.o.KeepsPartitions != nil && s.o.KeepsPartitions(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}) {
+		add(o.Kept, "may be rows that source.dropped-partitions keeps")
+	} else {
+		add(o.Kept, "may be rows that --dismiss has kept")
+	}
 	add(o.Unproven, "may belong to another writer of topic "+t.Topic)
 	if len(reasons) == 0 {
 		return
