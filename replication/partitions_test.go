@@ -146,7 +146,10 @@ func TestATruncatedTableIsToldFromARewrittenOne(t *testing.T) {
 			mustExec(t, conn, `TRUNCATE t`, `INSERT INTO t SELECT generate_series(1, 9)`, `SELECT pg_current_xact_id()`)
 			mustExec(t, conn, c.sql...)
 			f, err := ReadNewFile(t.Context(), conn, oid)
-			f.XID = 0
+			if hasRows := f.OldestRow != 0; hasRows == c.want.Empty {
+				t.Errorf("%s: the oldest row has the xid %d", c.what, f.OldestRow)
+			}
+			f.XID, f.OldestRow = 0, 0
 			if err != nil || f != c.want {
 				t.Errorf("%s: %+v, %v; want %+v", c.what, f, err, c.want)
 			}
