@@ -150,7 +150,7 @@ func (m mover) outdated(ctx context.Context, moves []move) (found []uint32, err 
 	for _, move := range moves {
 		oids = append(oids, move.table.OID)
 		names = append(names, move.table.String())
-		updated = append(updated, move.to == m.targets[0].name && move.table.Updatable)
+		updated = append(updated, move.to == m.targets[0].name)
 	}
 	err = m.conn.QueryRow(ctx, `
 SELECT ARRAY(SELECT t.oid FROM unnest($1::oid[], $2::text[], $3::bool[]) t (oid, name, updated)
