@@ -147,10 +147,14 @@ func (m mover) outdated(ctx context.Context, moves []move) (found []uint32, err 
 		names   []string
 		updated []bool // its updates will be published, and the plan found a replica identity
 	)
+	hadIdentity := map[uint32]bool{}
+	for _, t := range m.targets[0].want {
+		hadIdentity[t.OID] = t.Updatable
+	}
 	for _, move := range moves {
 		oids = append(oids, move.table.OID)
 		names = append(names, move.table.String())
-		updated = append(updated, move.to == m.targets[0].name)
+		updated = append(updated, move.to == m.targets[0].name && hadIdentity[move.table.OID])
 	}
 	err = m.conn.QueryRow(ctx, `
 SELECT ARRAY(SELECT t.oid FROM unnest($1::oid[], $2::text[], $3::bool[]) t (oid, name, updated)
