@@ -141,7 +141,16 @@ ALTER TABLE deck ATTACH PARTITION old DEFAULT`,
 				"UPDATE cards SET color = 'second'",
 			} {
 				u.pg.Exec(migration)
-				u.sh(0, "walrelay run -c c.yaml --until-caught-up")
+				partitioned := u.pg.Value("SELECT to_regclass('deck') IS NOT NULL") == "t"
+				if !partitioned || !strings.Contains(source, "rows:") {
+					u.sh(0, "walrelay run -c c.yaml --until-caught-up")
+					continue
+				}
+				// The filter names neither old nor deck, and there is no other table.
+				u.sh(4, "walrelay run -c c.yaml --until-caught-up", "no table is captured")
+				if strings.Contains(sentValues(t, k, "cards", "old", "deck"), "first") {
+					t.Error("a table is captured after all")
+				}
 			}
 			u.sh(0, "walrelay verify -c c.yaml", "public.cards: equal")
 			if sent := sentValues(t, k, "cards", "old", "deck"); strings.Contains(sent, secret) {
