@@ -163,7 +163,7 @@ func (b *bench) manyTopics(ctx context.Context) error {
 			return err
 		}
 		for i := 1; i < tables; i++ {
-			if err := b.db.exec(ctx, fmt.Sprintf(`UPDATE orders%d SET id = id`, i)); err != nil {
+			if err := b.db.exec(ctx, fmt.Sprintf(`UPDATE orders%d SET note = note`, i)); err != nil {
 				return err
 			}
 		}
