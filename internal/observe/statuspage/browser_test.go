@@ -170,7 +170,9 @@ func TestInBrowser(t *testing.T) {
 	u := user{t, tab}
 	s := relay.Status{
 		Name: "shop", Slot: "walrelay_shop", Phase: phase.Streaming, Since: time.Now().Add(-72 * time.Hour),
-		Confirmed: "2A/1A2B3C8", Replay: &anchor.Status{Slot: "walrelay_shop_anchor", Retained: 2 << 30},
+		Confirmed: "2A/1A2B3C8", Replay: &anchor.Status{
+			Slot: "walrelay_shop_anchor", Retained: 2 << 30, OldestLSN: "29/81A2B3C8", OldestTime: new(time.Now().Add(-5 * time.Hour)),
+		},
 		Snapshot: &plan.Status{
 			Done: 11, Total: 12, Rows: 6e6, Estimate: 9e6, Rate: 900, Part: 0.4, Left: new(3300.0),
 			Tables: map[string]plan.TableStatus{"public.orders": {State: "reading", Rows: 2e6, Estimate: 5e6}},
@@ -199,6 +201,7 @@ func TestInBrowser(t *testing.T) {
 	u.use("#login button")
 	u.sees("Delivering", "leader · streaming for 3 days", "peak 8.2 s", "2 GiB of 20 GiB", "It retains 1.5 GiB", "55 min left", "payments")
 	u.wait("document.querySelector('#snapshot progress').value === 0.4")
+	u.sees("delivered again from 29/81A2B3C8", "(5 h ago)", "--from-lsn 29/81A2B3C8 --dry-run")
 	u.sees("300 of 499 tables compared and equal", "500 in all", "snapshot reading")
 	u.wait("document.querySelectorAll('#tables tbody tr').length === 500 && document.querySelector('#loading').hidden")
 	u.look("light", 1100)
