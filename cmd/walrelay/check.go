@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -150,7 +149,11 @@ func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) e
 	if text += "\n"; summary != nil && f.migration == "" {
 		text += summary.String()
 	}
-	_, err := fmt.Fprint(a.stdout, cmp.Or(out.SQL+out.Kafka, check.FormatColumns(out.Columns)+text+r.Totals()))
+	if script := out.SQL + out.Kafka; script != "" {
+		_, err := fmt.Fprint(a.stdout, script)
+		return err
+	}
+	_, err := fmt.Fprint(adviceWriter{a.stdout, a.configFile}, check.FormatColumns(out.Columns)+text+r.Totals())
 	return err
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
@@ -75,4 +76,13 @@ func clauses(text string) (list []string) {
 		previous = r
 	}
 	return append(list, text[start:])
+}
+
+// gentlerThanReplace precedes the warnings that advise --replace. They name that command because it works for every
+// table, but it leaves the consumers' copies incomplete until the read ends.
+const gentlerThanReplace = "for a table with a key, `walrelay verify -c FILE --repair --table T` sends only the rows " +
+	"that differ; see docs/runbook.md#walrelaytopicsstale"
+
+func advisesReplace(p problem.Problem) bool {
+	return p.Code == problem.Stale && strings.Contains(p.Text, "--replace")
 }

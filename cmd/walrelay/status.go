@@ -325,6 +325,9 @@ func (s *statusOutput) writeProblems(line func(label, format string, args ...any
 	for _, text := range s.WaitingFor {
 		line("waiting for", "%s", text)
 	}
+	if slices.ContainsFunc(details, advisesReplace) {
+		line("try first", "%s", gentlerThanReplace)
+	}
 	shown, omitted := map[string]int{}, 0
 	for _, p := range details {
 		label, text := "problem", p.Text
