@@ -20,15 +20,19 @@ func ignoreOurSettings() string {
 
 // pooledSettings returns the settings of three sessions of a pool, which it opens if necessary.
 func (r *renter) pooledSettings(dsn string) (all string) {
+	var held []*pgconn.PgConn
 	for range 3 {
 		conn, err := pgconn.Connect(r.newUser.t.Context(), dsn)
 		r.must(err)
-		defer conn.Close(context.Background())
+		held = append(held, conn)
 		results, err := conn.Exec(context.Background(), "BEGIN; SELECT string_agg(name || '=' || setting, ' ') "+
 			"FROM pg_settings WHERE setting <> reset_val AND name <> 'application_name'").ReadAll()
 		r.must(err)
-		defer func() { r.must(conn.Exec(context.Background(), "COMMIT").Close()) }()
 		all += string(results[1].Rows[0][0]) + "\n"
+	}
+	for _, conn := range held {
+		r.must(conn.Exec(context.Background(), "COMMIT").Close())
+		r.must(conn.Close(context.Background()))
 	}
 	return all
 }
