@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -101,8 +102,22 @@ func (r *realBrokers) Crash(ctx context.Context) error {
 	if err := r.cluster.Crash(ctx); err != nil {
 		return err
 	}
+	if err := errors.Join(r.waitWhole(ctx), connect.Sleep(ctx, 2*time.Second)); err != nil { // for the pending markers
+		return err
+	}
+	for node := range r.nodes {
+		if strings.Contains(r.cluster.Log(node), stuckCoordinator) {
+			fmt.Fprintf(os.Stderr, "restarting Kafka's node %d, whose coordinator is stuck\n", node)
+			if err := r.cluster.Restart(ctx, node); err != nil {
+				return err
+			}
+		}
+	}
 	return r.waitWhole(ctx)
 }
+
+// stuckCoordinator is what Kafka 3.9.1 logs when it stops completing transactions. See docs/reference/services.md.
+const stuckCoordinator = "while trying to remove partitions whose txn marker has been sent"
 
 // Close implements brokers.
 func (r *realBrokers) Close() error {
