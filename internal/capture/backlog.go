@@ -122,7 +122,9 @@ func (p *Planner) backlog(ctx context.Context, t snapshot.Table) (outbox.Table, 
 		}
 	}
 	copied := onlyPending && b.After == outbox.Keep && p.recreated(t.OID, entry)
-	if (!onlyPending || b.Mark != "" && doubt == nil && !copied) && b.Order.Primary != nil {
+	marksAreReliable := b.Mark != "" && doubt == nil && !copied
+	rowsAreKnown := !onlyPending || marksAreReliable
+	if rowsAreKnown && b.Order.Primary != nil {
 		return b, nil
 	}
 	if p.Creation.WasEmpty(t.OID) {

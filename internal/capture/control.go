@@ -31,7 +31,8 @@ func (c *controls) apply(r checkpoint.Request, now time.Time) (applied bool) {
 	}
 	var tables []snapshot.Table
 	c.merger.Each(func(t snapshot.Table, p checkpoint.TableProgress) {
-		if (len(r.Tables) == 0 || slices.Contains(r.Tables, t.String())) && !signals.Spares(r, p) {
+		named := len(r.Tables) == 0 || slices.Contains(r.Tables, t.String())
+		if named && !signals.Spares(r, p) {
 			tables = append(tables, t)
 		}
 	})

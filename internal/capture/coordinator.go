@@ -301,7 +301,10 @@ func (g *Coordinator) Chunks() <-chan *snapshot.Chunk { return g.Rows.readers.Ch
 func (g *Coordinator) HandleChunk(ctx context.Context, c *snapshot.Chunk, now time.Time) error {
 	t := c.Order.Table
 	err := g.Rows.arrived(c, now)
-	if err != nil && (g.controls.failRepair(t, err) || g.controls.failRequest(t, err)) {
+	if err != nil && g.controls.failRepair(t, err) {
+		err = nil
+	}
+	if err != nil && g.controls.failRequest(t, err) {
 		err = nil
 	}
 	g.Rows.recycle()
@@ -313,8 +316,9 @@ func (g *Coordinator) HandleChunk(ctx context.Context, c *snapshot.Chunk, now ti
 
 // NextWake returns the delay after which Dispatch or Emit has work even if nothing arrives, or 0 for never.
 func (g *Coordinator) NextWake(now time.Time) time.Duration {
-	wake := g.merger.Wake()
-	if rest := g.Rows.restUntil; rest.After(now) && (wake.IsZero() || rest.Before(wake)) {
+	wake, rest := g.merger.Wake(), g.Rows.restUntil
+	restEndsFirst := wake.IsZero() || rest.Before(wake)
+	if rest.After(now) && restEndsFirst {
 		wake = rest
 	}
 	if wake.IsZero() {

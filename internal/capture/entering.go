@@ -96,12 +96,14 @@ func (e *enteringRows) lacksValue(c *replication.Change) bool {
 
 // readsKeys reports whether single rows of a table can be read. Without snapshots, the role may lack the right.
 func (p *Planner) readsKeys(ctx context.Context, t snapshot.Table) (bool, error) {
-	if t.Whole || p.Standby && p.Selection.PrimaryDSN == "" {
+	lacksPrimary := p.Standby && p.Selection.PrimaryDSN == ""
+	if t.Whole || lacksPrimary {
 		return false, nil
 	}
 	ctx, cancel := queryContext(ctx)
 	defer cancel()
 	access, err := replication.ReadAccess(ctx, p.Conn, []uint32{t.OID})
 	a, exists := access[t.OID] // the reader finds out that a table was dropped
-	return !exists || a.Select && !a.RowSecurity, err
+	readable := a.Select && !a.RowSecurity
+	return !exists || readable, err
 }

@@ -58,8 +58,10 @@ func TestEnteringRowsThatAreGivenUpLeaveAMark(t *testing.T) {
 					New: replication.Tuple{{Kind: replication.ValueText, Text: []byte("x")}, {Kind: replication.ValueUnchanged}},
 				}, time.Now())
 				s.check(err)
-				if c.end == "cancel" && !g.controls.controlTable(checkpoint.ActionCancel, def, time.Now()) ||
-					c.end == "reject" && !g.controls.failRequest(def, &pgconn.PgError{Code: "22012"}) {
+				if c.end == "cancel" && !g.controls.controlTable(checkpoint.ActionCancel, def, time.Now()) {
+					t.Fatal("the read is not cancelled")
+				}
+				if c.end == "reject" && !g.controls.failRequest(def, &pgconn.PgError{Code: "22012"}) {
 					t.Fatal("the read goes on")
 				}
 				marks := g.members.Marks("s.a")

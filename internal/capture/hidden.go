@@ -145,7 +145,9 @@ func HidesKey(bound lookup.Columns, existing bool, trees map[uint32]checkpoint.T
 		inAny = inAny.Merge(o)
 	}
 	return func(table string, key []string) bool {
-		return byLeaf && slices.ContainsFunc(key, inAny.Hides) ||
-			slices.ContainsFunc(key, bound.Of(0, table, nil).Hides)
+		if byLeaf && slices.ContainsFunc(key, inAny.Hides) {
+			return true
+		}
+		return slices.ContainsFunc(key, bound.Of(0, table, nil).Hides)
 	}
 }

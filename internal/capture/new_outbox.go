@@ -18,7 +18,10 @@ import (
 // ordinaryMember returns the member of an outbox table that is an ordinary table in the checkpoint, under any name.
 // A member without Entries holds only an OID, and may be an outbox.
 func (p *Planner) ordinaryMember(t snapshot.Table) (member checkpoint.Member, ok bool) {
-	if !t.Outbox || p.Checkpoint.Members[t.String()].OID == t.OID && p.Checkpoint.Members[t.String()].Outbox {
+	if !t.Outbox {
+		return member, false
+	}
+	if stored := p.Checkpoint.Members[t.String()]; stored.OID == t.OID && stored.Outbox {
 		return member, false
 	}
 	for _, m := range p.Checkpoint.Members {

@@ -131,7 +131,10 @@ func (p *Planner) needsRead(t snapshot.Table) bool {
 		return false // an outbox table that returns has no backlog
 	}
 	progress := p.progress(t)
-	return progress.State != checkpoint.TableDone && (p.Selection.Wanted(t) || plan.MustFinish(progress))
+	if progress.State == checkpoint.TableDone {
+		return false
+	}
+	return p.Selection.Wanted(t) || plan.MustFinish(progress)
 }
 
 // planned lists the tables that will be published. On a first start they are not published yet.

@@ -88,8 +88,13 @@ func (p *Planner) RefillTopics(
 func (p *Planner) willBeReplaced(t snapshot.Table) bool {
 	progress := p.Checkpoint.Tables[t.OID]
 	r := progress.Request
-	return p.Checkpoint.Members[t.String()].Left != nil ||
-		progress.State == checkpoint.TableWaiting && r != nil && (r.Replace || policy.Automatic(r)) && r.Where == ""
+	if p.Checkpoint.Members[t.String()].Left != nil {
+		return true
+	}
+	if progress.State != checkpoint.TableWaiting || r == nil || r.Where != "" {
+		return false
+	}
+	return r.Replace || policy.Automatic(r)
 }
 
 // recordTopics stores the tables' topics in their members, for the next start's RefillTopics. This start's requests

@@ -31,7 +31,8 @@ func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
 	if !g.AwaitsRenewal() || confirmed < g.renewal.At {
 		return nil
 	}
-	if len(g.renewal.trees) > 0 && (g.partitions.AwaitsStream() || g.members.Dirty()) {
+	unstored := g.partitions.AwaitsStream() || g.members.Dirty()
+	if len(g.renewal.trees) > 0 && unstored {
 		return nil // the next session would not find the loss of a partition that is newer than the stored tree
 	}
 	for _, oid := range g.renewal.tables {
@@ -82,7 +83,9 @@ type renewer struct {
 
 // tableWaits records a table that waits to be read. bound was read after the table was added.
 func (r *renewer) tableWaits(oid uint32, partitioned bool, bound checkpoint.XID) {
-	if (r.needed || r.forAttached && partitioned) && !r.renewed.contains(oid) {
+	maySkipLeaf := r.forAttached && partitioned
+	maySkip := r.needed || maySkipLeaf
+	if maySkip && !r.renewed.contains(oid) {
 		r.bound = max(r.bound, bound)
 		r.tables = append(r.tables, oid)
 	}

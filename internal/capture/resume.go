@@ -109,7 +109,8 @@ func (r *roster) storeKeyLayouts(
 	}
 	for _, t := range r.schedule.Published {
 		was, now := cp.Members[t.String()].Topic, r.o.Topic(t.Schema, t.Name)
-		if differs[t.OID] && cp.Partitions[now.Name] > 0 && (was.ID == "" || was == now) {
+		sameTopic := was.ID == "" || was == now
+		if differs[t.OID] && cp.Partitions[now.Name] > 0 && sameTopic {
 			rekeyed = append(rekeyed, t)
 		}
 	}
@@ -189,15 +190,26 @@ func (r *roster) resumeTable(
 
 // skipSnapshot records a table in snapshot.exclude as done, so that it is not read when it leaves that list.
 func (r *roster) skipSnapshot(t snapshot.Table) {
-	if s := r.o.Planner.Selection; (!s.Never || s.Waited != nil && s.Waited(t.OID)) && !t.Outbox {
+	if t.Outbox {
+		return
+	}
+	if !r.o.Planner.Selection.Never || r.hasWaited(t) {
 		r.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableDone})
 	}
 }
 
+// hasWaited reports whether a table has waited for a decision in the configuration.
+func (r *roster) hasWaited(t snapshot.Table) bool {
+	s := r.o.Planner.Selection
+	return s.Waited != nil && s.Waited(t.OID)
+}
+
 // markWithheld warns if a table has waited for a decision, and its first read does not supply all of its rows.
 func (r *roster) markWithheld(t snapshot.Table) {
-	s := r.o.Planner.Selection
-	if s.Waited != nil && s.Waited(t.OID) && !t.Outbox && (!s.Wanted(t) || s.FirstRows(t) != "") {
+	if t.Outbox || !r.hasWaited(t) {
+		return
+	}
+	if s := r.o.Planner.Selection; !s.Wanted(t) || s.FirstRows(t) != "" {
 		r.members.Missed(t, "it has waited for a decision, and is under snapshot.exclude or snapshot.rows")
 	}
 }

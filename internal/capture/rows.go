@@ -81,7 +81,10 @@ func (e *Emitter) Paused(now time.Time) (paused bool, until time.Time) {
 	}
 	for oid, b := range e.held {
 		// To bound memory, the stream waits for the table's rows once a full batch is held.
-		e.awaited = e.awaited || b.Full() && e.merger.HeldMayWait(oid)
+		if b.Full() && e.merger.HeldMayWait(oid) {
+			e.awaited = true
+			break
+		}
 	}
 	if !e.awaited {
 		e.awaited, until = e.merger.Paused(now)

@@ -482,7 +482,8 @@ func (s *script) AcceptsRows() bool { return !s.oneRow || len(s.records) == 0 }
 
 func (s *script) RouteChange(_ context.Context, c *replication.Change) (bool, error) {
 	if c.Op == replication.OpTruncate {
-		sent := s.format.Debezium == nil && (c.Read != nil || !slices.Contains(s.skip, c.Op))
+		skipped := c.Read == nil && slices.Contains(s.skip, c.Op)
+		sent := s.format.Debezium == nil && !skipped
 		if s.tables.TruncateRouted(c, sent); !sent {
 			return true, nil
 		}

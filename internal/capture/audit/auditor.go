@@ -212,7 +212,8 @@ func (a *Auditor) followTables() {
 		case t != nil && t.def.OID == def.OID && t.def.Outbox == def.Outbox:
 			t.def = def
 			delete(left, def.String())
-		case t == nil && (a.o.Enabled || a.host.Member(def.String()).Audit != ""):
+		case t != nil: // another table has taken the name
+		case a.o.Enabled, a.host.Member(def.String()).Audit != "":
 			a.table(def)
 		}
 	}
@@ -299,7 +300,8 @@ func (a *Auditor) pendingKeys() (n int) {
 }
 
 func (a *Auditor) startJob(l lane) {
-	if a.jobs[l] != nil || l != laneRequests && !a.o.Enabled || a.pendingKeys() >= maxPending {
+	disabled := l != laneRequests && !a.o.Enabled
+	if a.jobs[l] != nil || disabled || a.pendingKeys() >= maxPending {
 		return
 	}
 	due := a.dueTables(l)
@@ -345,10 +347,11 @@ func (a *Auditor) compare(ctx context.Context, tasks []Task, paced bool) ([]Resu
 }
 
 func (a *Auditor) taskOf(t *table) Task {
+	repairsUnasked := a.o.Repair && !t.def.Outbox
 	task := Task{
 		Table: t.def, To: Slots, Events: t.state.Events, Unread: !a.host.Wanted(t.def),
 		Strict: t.answers && !t.def.Outbox, // an expired event must not be sent again
-		Repair: t.answers || a.o.Repair && !t.def.Outbox,
+		Repair: t.answers || repairsUnasked,
 	}
 	if t.answers && len(t.state.Differences) == 0 {
 		task.Events.Full = time.Time{} // the operator has found something before the floor

@@ -158,7 +158,12 @@ func (a *Auditor) readRows(t *table) {
 // repaired moves the differences that a repair has covered out of the open ones.
 func (t *table) repaired(now time.Time) {
 	done := &Repaired{At: now, Differences: map[string]int64{}}
-	open := func(kind string) bool { return kind == "doubled" || kind == "extra" && t.repairs.keeps }
+	open := func(kind string) bool {
+		if kind == "extra" {
+			return t.repairs.keeps
+		}
+		return kind == "doubled"
+	}
 	t.shown.Repaired, t.state.Differences, t.shown.Examples = done, map[string]int64{}, nil
 	for kind, n := range t.result.Differences {
 		if open(kind) {

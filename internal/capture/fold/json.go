@@ -7,11 +7,13 @@ import "bytes"
 
 // skipSpace returns the index of the next non-whitespace byte.
 func skipSpace(b []byte, i int) int {
-	for i < len(b) && (b[i] == ' ' || b[i] == '\n' || b[i] == '\t' || b[i] == '\r') {
+	for i < len(b) && isSpace(b[i]) {
 		i++
 	}
 	return i
 }
+
+func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\t' || c == '\r' }
 
 // skipString returns the index after the string that starts at i, or -1 if it is unterminated.
 func skipString(b []byte, i int) int {

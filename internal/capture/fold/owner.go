@@ -107,7 +107,8 @@ func (o *Owner) ByContent(r *kgo.Record, key []byte, e *Envelope) (Whose, error)
 		return OtherConnector, nil
 	case runID != nil && !ourRun && positioned,
 		// The prefix and the database may have had other names.
-		e != nil && !ourRun && (!bytes.Equal(e.Name, o.prefix) || !bytes.Equal(e.Database, o.database)):
+		e != nil && !ourRun && !bytes.Equal(e.Name, o.prefix),
+		e != nil && !ourRun && !bytes.Equal(e.Database, o.database):
 		return OtherConnector, nil
 	case source != nil && bytes.Equal(source, o.source):
 		return Own, nil

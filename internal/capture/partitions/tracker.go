@@ -295,7 +295,8 @@ func (p *Tracker) Has(root uint32) bool { return p.known[root] != nil || p.next[
 
 // HasLeaf reports whether a partition holds rows of root.
 func (p *Tracker) HasLeaf(root, oid uint32) bool {
-	return oid != root && (p.known[root][oid].File != 0 || p.next[root][oid].File != 0)
+	hasFile := p.known[root][oid].File != 0 || p.next[root][oid].File != 0
+	return oid != root && hasFile
 }
 
 // Changing reports whether a change of a table's partitions has not been acted on yet.

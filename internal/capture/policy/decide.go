@@ -99,7 +99,7 @@ func (p Plan) Reads() bool { return p >= ReadPart }
 func Decide(o Origin, f Facts) Plan {
 	mayEmpty := f.MayTruncate && !f.KeepsRows
 	switch unasked := o == Detected || o == Doubted; {
-	case (unasked || o == Attached) && !f.Wanted:
+	case unasked && !f.Wanted, o == Attached && !f.Wanted:
 		return Mark
 	case o == Truncated && f.KeepsRows:
 		return Nothing

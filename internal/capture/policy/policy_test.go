@@ -18,21 +18,28 @@ func eachNeed(f func(Origin, Facts)) {
 	}
 }
 
+func rulesOutTruncate(f Facts) bool { return f.KeepsRows || !f.MayTruncate }
+
 func TestNoNeedCausesMoreThanItMay(t *testing.T) {
 	eachNeed(func(o Origin, f Facts) {
 		p, unasked := Decide(o, f), o == Detected || o == Doubted
+		forbidden := !f.Wanted || f.AboveLimit
+		unsweepable := f.KeepsRows || !f.Keyed
+		requested := o == Replace || o == Refill
+		partial := p == ReadPart || p == Sweep
+		putOff := p == AskApproval || p == Compare
 		for rule, broken := range map[string]bool{
-			"no read against the configuration": p.Reads() && unasked && (!f.Wanted || f.AboveLimit),
+			"no read against the configuration": p.Reads() && unasked && forbidden,
 			"no truncate if a sweep will do":    p == TruncateThenRead && f.Keyed && o != Replace && o != Unswept,
 			"no truncate of others' or kept rows": p == TruncateThenRead && o != Replace && o != Refill &&
-				(f.KeepsRows || !f.MayTruncate),
-			"no sweep of kept rows, or without keys": p == ReadThenSweep && (f.KeepsRows || !f.Keyed),
+				rulesOutTruncate(f),
+			"no sweep of kept rows, or without keys": p == ReadThenSweep && unsweepable,
 			"no read that leaves stale rows":         p == Read && !f.KeepsRows,
-			"a request is served":                    !p.Reads() && (o == Replace || o == Refill),
-			"a part is repaired only on its own":     (p == ReadPart || p == Sweep) != (o >= Attached && p != Mark && p != Nothing),
+			"a request is served":                    !p.Reads() && requested,
+			"a part is repaired only on its own":     partial != (o >= Attached && p != Mark && p != Nothing),
 			"nothing is left in silence":             p == Nothing && !f.KeepsRows,
 			"no sweep of rows that stay":             p == Sweep && f.KeepsRows,
-			"nobody is asked twice":                  !unasked && (p == AskApproval || p == Compare),
+			"nobody is asked twice":                  !unasked && putOff,
 		} {
 			if broken {
 				t.Errorf("%s: origin %d with %+v causes %q", rule, o, f, p)
@@ -60,7 +67,7 @@ func TestTheManualHasTheDecision(t *testing.T) {
 			"no read of the whole table is running":                   f.Partial,
 			"a truncate is not ruled out, and becomes a record":       f.MayTruncate && !f.KeepsRows && f.Truncates,
 			"the topic can be compared":                               f.Compares,
-			"rows have no key, and a truncate is ruled out":           !f.Keyed && (f.KeepsRows || !f.MayTruncate),
+			"rows have no key, and a truncate is ruled out":           !f.Keyed && rulesOutTruncate(f),
 			"the table is above `snapshot.reread-limit`":              f.AboveLimit,
 			"rows have no key":                                        !f.Keyed,
 			"a truncate reaches every partition, and only this table": f.MayTruncate && f.Truncates,
@@ -84,8 +91,12 @@ func TestADeleteNeedsProofOrApproval(t *testing.T) {
 		for bits := range 1 << 6 {
 			is := func(i int) bool { return bits>>i&1 == 1 }
 			twin, a := is(0), Authority{is(1), is(2), is(3), is(4), is(5)}
-			ours := e == Proven || e == Stray && a.Audit
-			want := e != Contested && (a.Approved || ours && (!a.Kept || twin || a.Empties || a.Asked))
+			audited := e == Stray && a.Audit
+			ours := e == Proven || audited
+			unprotected := !a.Kept || twin || a.Empties || a.Asked
+			needsNoApproval := ours && unprotected
+			allowed := a.Approved || needsNoApproval
+			want := e != Contested && allowed
 			if v := Gate(e, twin, a); (v == Delete) != want || (v == Leave) != (e == Contested) {
 				t.Errorf("evidence %d, twin %t, %+v has verdict %d", e, twin, a, v)
 			}

@@ -51,7 +51,8 @@ func exec(t *testing.T, conn *replication.Conn, sql string) {
 func (p *poller) skips(due bool) bool {
 	p.t.Helper()
 	horizon, skip, err := p.gate.Skip(p.t.Context(), p.conn, func() bool { return due })
-	if err != nil || skip && horizon == 0 {
+	lacksHorizon := skip && horizon == 0
+	if err != nil || lacksHorizon {
 		p.t.Fatalf("horizon %d, error %v", horizon, err)
 	}
 	return skip

@@ -140,5 +140,8 @@ func newPattern(text, flags string) pattern {
 
 func (p pattern) match(schema, table string) bool {
 	name := schema + "." + table
-	return name == p.text || p.expression != nil && p.expression.MatchString(name)
+	if name == p.text {
+		return true
+	}
+	return p.expression != nil && p.expression.MatchString(name)
 }

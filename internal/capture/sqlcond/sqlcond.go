@@ -62,7 +62,10 @@ const (
 // ok is false for any other statement.
 func OfSelect(statement, schema, table string) (condition string, ok bool) {
 	m := regexp.MustCompile(query).FindStringSubmatch(statement)
-	if m == nil || m[1] != "" && unquote(m[1]) != schema || unquote(m[2]) != table {
+	if m == nil || unquote(m[2]) != table {
+		return "", false
+	}
+	if m[1] != "" && unquote(m[1]) != schema {
 		return "", false
 	}
 	return m[3], true

@@ -34,7 +34,10 @@ func (s *Surveyor) findAttached(v *Result) []replication.OtherRelation {
 	return slices.DeleteFunc(slices.Clone(v.others), func(r replication.OtherRelation) bool {
 		wanted := func(name string) bool {
 			schema, table, _ := strings.Cut(name, ".")
-			return name != "" && s.selects(schema, table) && (name == r.String() || !glob.Any(s.o.Publications.Outbox, name))
+			if name == "" || !s.selects(schema, table) {
+				return false
+			}
+			return name == r.String() || !glob.Any(s.o.Publications.Outbox, name)
 		}
 		if r.Kind != replication.KindPartition || !slices.ContainsFunc(append(names[r.OID], s.capturedAs[r.OID]), wanted) {
 			return true

@@ -86,7 +86,9 @@ func (s *Surveyor) refuseMisspelled(v *Result) error {
 // publicationOf returns the managed publication that a table belongs in.
 func (s *Surveyor) publicationOf(t replication.Table) string {
 	o := &s.o.Publications
-	if s.isOutbox(t) && !t.DeletesPublished() || !t.Updatable && o.KeylessInserts {
+	onlyEvents := s.isOutbox(t) && !t.DeletesPublished()
+	onlyInserts := !t.Updatable && o.KeylessInserts
+	if onlyEvents || onlyInserts {
 		return o.Publication + replication.InsertSuffix
 	}
 	return o.Publication
@@ -128,7 +130,8 @@ func (s *Surveyor) planned(ctx context.Context, v *Result) ([]replication.Table,
 	for _, t := range v.eligible() {
 		found := findings[t.OID]
 		keep := len(found) == 0
-		if !keep && !s.o.Existing && !s.isOutbox(t) && (t.Updatable || o.KeylessInserts) &&
+		publishable := t.Updatable || o.KeylessInserts
+		if !keep && !s.o.Existing && !s.isOutbox(t) && publishable &&
 			!slices.ContainsFunc(found, func(a SetAside) bool { return a.unpublish }) {
 			keep = found[0].topicOnly || slices.Contains(t.Publications, s.publicationOf(t))
 			if !keep && o.Rows[t.String()] != "" {

@@ -87,12 +87,16 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 	for _, t := range v.Selected {
 		publication := s.publicationOf(t)
 		// An outbox stays in either publication. Setting it aside would unpublish it and lose its events.
-		if slices.Contains(t.Publications, publication) || s.isOutbox(t) &&
-			(slices.Contains(t.Publications, o.Publication) ||
-				slices.Contains(t.Publications, o.Publication+replication.InsertSuffix)) {
+		inEither := slices.Contains(t.Publications, o.Publication) ||
+			slices.Contains(t.Publications, o.Publication+replication.InsertSuffix)
+		if inEither && s.isOutbox(t) {
 			continue
 		}
-		if slices.Contains(foreign, publication) && (v.in.Streaming || !v.in.Checkpoint.IsZero()) {
+		if slices.Contains(t.Publications, publication) {
+			continue
+		}
+		hasRun := v.in.Streaming || !v.in.Checkpoint.IsZero()
+		if slices.Contains(foreign, publication) && hasRun {
 			found = append(found, SetAside{
 				oid: t.OID, Table: t.String(),
 				Reason: fmt.Sprintf("role %s may not add it to publication %s, which another role owns",
@@ -102,7 +106,8 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 			continue
 		}
 		// checkRows reports a table that has a filter, or lacks the one that its rows had.
-		if t.Owned || t.Publisher != "" || s.filterOf(t) != "" || v.filteredAs[t.String()] != "" && !s.isOutbox(t) {
+		wasFiltered := v.filteredAs[t.String()] != "" && !s.isOutbox(t)
+		if t.Owned || t.Publisher != "" || s.filterOf(t) != "" || wasFiltered {
 			continue
 		}
 		found = append(found, SetAside{
@@ -142,7 +147,8 @@ func (s *Surveyor) checkCovered(ctx context.Context, v *Result) (found []SetAsid
 			oid: t.OID, Table: t.String(),
 			Reason: fmt.Sprintf("configured but not published by publication %s", o.Publication),
 		}.fixedBy(addTable(o.Publication, replication.SQLName(t.Schema, t.Name)))
-		if p := cover.Publication; !t.Updatable && (p.Update || p.Delete) {
+		needsIdentity := cover.Publication.Update || cover.Publication.Delete
+		if !t.Updatable && needsIdentity {
 			a.Reason += "; give it a replica identity first, or UPDATE and DELETE on it fail once it is published"
 		}
 		if cover.Publication.AllTables && replication.ServerMajor(v.in.Conn.PgConn()) >= 19 {
@@ -181,7 +187,8 @@ func (s *Surveyor) findMismatches(ctx context.Context, v *Result) (found []SetAs
 	byOID := tablesWith(v.Selected, func(t replication.Table) bool {
 		_, keyed := glob.Lookup(s.o.Router.Keys, t.String())
 		_, hidden := v.Columns.Options[t.String()]
-		return (keyed || hidden || s.o.Router.Encoding.Key == schema.String) && !s.isOutbox(t)
+		configured := keyed || hidden || s.o.Router.Encoding.Key == schema.String
+		return configured && !s.isOutbox(t)
 	})
 	if len(byOID) == 0 {
 		return nil, nil
@@ -229,7 +236,8 @@ func (s *Surveyor) checkLeaves(ctx context.Context, v *Result) (found []SetAside
 	}
 	if s.o.Existing {
 		p, exists, err := replication.ReadPublication(ctx, v.in.Conn, s.o.Publications.Publication)
-		if err != nil || !exists || !p.ViaRoot || !p.Update && !p.Delete {
+		sendsOldRows := p.Update || p.Delete
+		if err != nil || !exists || !p.ViaRoot || !sendsOldRows {
 			return nil, err // no old row is published under the root's name
 		}
 	}

@@ -15,7 +15,10 @@ import (
 // just stays excluded, unless consumers expect rows under its new name.
 func (s *Surveyor) isUndecided(v *Result, t replication.Table) bool {
 	why := s.lineage.Doubt(t.OID).Why
-	return why != "" && (why != lineage.WasExcluded || s.everCaptured(v.in.Checkpoint, t.String()))
+	if why == lineage.WasExcluded {
+		return s.everCaptured(v.in.Checkpoint, t.String())
+	}
+	return why != ""
 }
 
 // checkDecided finds tables that may hold what the configuration protects in another table, or under another name.

@@ -81,7 +81,9 @@ func nearest(e Entry, names [][2]string) string {
 	schema, table, _ := strings.Cut(e.Pattern, ".")
 	best, found := 1+max(len(schema), len(table))/3, [2]string{}
 	for _, n := range names {
-		if d := distance(e.Pattern, n[0]+"."+n[1], e.Exact == ""); d < best || d == best && found == [2]string{} {
+		d := distance(e.Pattern, n[0]+"."+n[1], e.Exact == "")
+		firstAtLimit := d == best && found == [2]string{}
+		if d < best || firstAtLimit {
 			best, found = d, n
 		}
 	}

@@ -103,7 +103,8 @@ func (s *Surveyor) chooseIndex(v *Result, t replication.Table, indexes []uniqueI
 	// A row filter may use any column, and source.skip-unchanged compares them all. A root with FULL has partitions that
 	// rely on it.
 	_, compares := glob.Lookup(s.o.Router.SkipUnchanged, t.String())
-	if s.filterOf(t) != "" || compares || t.Partitioned && t.Identity == replication.IdentityFull {
+	fullRoot := t.Partitioned && t.Identity == replication.IdentityFull
+	if s.filterOf(t) != "" || compares || fullRoot {
 		return nil
 	}
 	hidden := v.Columns.Options[t.String()].Hides

@@ -19,7 +19,8 @@ func (s *Surveyor) checkKeySent(ctx context.Context, v *Result) (found []SetAsid
 		return nil, err
 	}
 	tables := tablesWith(v.Selected, func(t replication.Table) bool {
-		return !s.isOutbox(t) && (slices.Contains(generated, t.OID) || len(glob.Value(s.o.Router.Keys, t.String())) > 0)
+		mayBeUnsent := slices.Contains(generated, t.OID) || len(glob.Value(s.o.Router.Keys, t.String())) > 0
+		return !s.isOutbox(t) && mayBeUnsent
 	})
 	if len(tables) == 0 {
 		return nil, nil
@@ -29,7 +30,8 @@ func (s *Surveyor) checkKeySent(ctx context.Context, v *Result) (found []SetAsid
 		return nil, err
 	}
 	publication := ""
-	if s.o.Existing && (v.in.PublicationFound || v.in.Streaming) {
+	exists := v.in.PublicationFound || v.in.Streaming
+	if s.o.Existing && exists {
 		publication = s.o.Publications.Publication
 	}
 	for oid, key := range keys {

@@ -22,7 +22,8 @@ func (s *Surveyor) verifyMark(ctx context.Context, v *Result, t outbox.Table) er
 		return err
 	}
 	backlog, _ := glob.Lookup(s.o.Snapshot.Outbox, name)
-	if !marks && (backlog != plan.BacklogPending || !s.everCaptured(cp, name)) {
+	readsPending := backlog == plan.BacklogPending && s.everCaptured(cp, name)
+	if !marks && !readsPending {
 		return nil
 	}
 	doubt, err := t.SampleGuess(ctx, v.in.Conn)

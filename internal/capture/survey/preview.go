@@ -61,7 +61,8 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 		if s.selects(t.Schema, t.Name) && !v.withheld[t.OID] {
 			p.Tables = append(p.Tables, t)
 			p.Filters[t.OID] = s.filterOf(t)
-			safe[t.OID] = t.Updatable || !s.o.Existing && !slices.Contains(virtual, t.OID)
+			managedSafely := !s.o.Existing && !slices.Contains(virtual, t.OID)
+			safe[t.OID] = t.Updatable || managedSafely
 		} else {
 			p.NotSelected = append(p.NotSelected, t)
 		}

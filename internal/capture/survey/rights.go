@@ -97,7 +97,8 @@ func (s *Surveyor) checkSelect(_ context.Context, v *Result) (found []SetAside, 
 				Reason: fmt.Sprintf("role %s may not read it, so its existing rows would be missing", v.in.Role),
 			}.fixedBy(grantSelect(t, v.in.Role)...))
 		}
-		if r.secured && (readable || v.in.AllReasons) {
+		wantsReason := readable || v.in.AllReasons
+		if r.secured && wantsReason {
 			found = append(found, SetAside{
 				oid: t.OID, Table: t.String(),
 				Reason: fmt.Sprintf("row-level security hides rows from role %s, so they would be missing; "+

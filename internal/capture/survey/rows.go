@@ -67,9 +67,10 @@ func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, 
 		keepsEntry := own || entry == "" || slices.Contains(s.filterEntries(t), entry)
 		filtered := s.filterOf(t) != "" && keepsEntry
 		o.Rows = map[string]string{t.String(): s.filterOf(t)}
+		coveredOutbox := entry != "" && s.isOutbox(t) && glob.Covers(entry, t.String())
 		if filtered {
 			err = replication.CheckFilter(ctx, v.in.Conn, db, t, o)
-		} else if entry != "" && (!s.isOutbox(t) || !glob.Covers(entry, t.String())) {
+		} else if entry != "" && !coveredOutbox {
 			err = &checkpoint.Refusal{
 				What:   fmt.Sprintf("%s holds rows that were filtered as %s, and has no row filter of its own", t, entry),
 				Remedy: s.filterRemedy(t.String(), entry),
@@ -123,7 +124,8 @@ func (s *Surveyor) keepFilter(
 		return false, err
 	}
 	b := v.in.Checkpoint.Bindings
-	if s.streamed || b != nil && slices.Equal(glob.All(b.Filters, t.String()), glob.All(s.FilterHashes(), t.String())) {
+	unedited := b != nil && slices.Equal(glob.All(b.Filters, t.String()), glob.All(s.FilterHashes(), t.String()))
+	if s.streamed || unedited {
 		v.keptFilters[t.String()] = published
 		return true, nil
 	}
@@ -160,7 +162,8 @@ func (s *Surveyor) bindFilters(v *Result) map[string]string {
 	}
 	// remember keeps an entry that a table has left, unless the new one names it.
 	remember := func(oid uint32, entry string) {
-		if entry != "" && (rows[known[oid]] == "" || !glob.IsPattern(entry)) {
+		replaces := rows[known[oid]] == "" || !glob.IsPattern(entry)
+		if entry != "" && replaces {
 			known[oid] = entry
 		}
 	}

@@ -14,7 +14,8 @@ import (
 // checkSchemas fills in p.Schemas and p.NotForConnect.
 func (s *Surveyor) checkSchemas(ctx context.Context, v *Result, p *Preview) error {
 	o, d := s.o.Router, s.o.Router.Debezium
-	if o.Encoding.Registry == nil && (d == nil || !d.Schemas || d.Truncates == router.TruncatesNone) {
+	truncatesWithSchema := d != nil && d.Schemas && d.Truncates != router.TruncatesNone
+	if o.Encoding.Registry == nil && !truncatesWithSchema {
 		return nil
 	}
 	p.NotForConnect = map[string][]string{}

@@ -165,7 +165,8 @@ func (r *SetAsideList) AddFailed(a SetAside) (held error) {
 		for range min(r.failures[a.oid], 10) {
 			delay = min(retryFactor*delay, maxRetryDelay)
 		}
-		if a.passing || a.refusal != nil && replication.HasCode(a.refusal.Err, replication.CodeInsufficientPrivilege) {
+		denied := a.refusal != nil && replication.HasCode(a.refusal.Err, replication.CodeInsufficientPrivilege)
+		if a.passing || denied {
 			delay = min(delay, maxPassingDelay)
 		}
 		r.failures[a.oid]++

@@ -351,7 +351,8 @@ func (s *Surveyor) configChanges(v *Result) (warnings []Warning) {
 	found := map[uint32]Warning{}
 	for _, t := range v.all {
 		member := cp.Members[t.String()]
-		known := member.OID == t.OID && member.Left == nil || s.captured[t.String()] || cp.Tables[t.OID].State != ""
+		isMember := member.OID == t.OID && member.Left == nil
+		known := isMember || s.captured[t.String()] || cp.Tables[t.OID].State != ""
 		switch {
 		case s.configWarnings[t.OID].Text != "":
 			found[t.OID] = s.configWarnings[t.OID]

@@ -89,7 +89,7 @@ func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf b
 	var foreign, outside, excluded []string
 	for _, c := range children {
 		switch {
-		case c.Foreign && (c.Partition || !s.excludes(c, false)):
+		case c.Foreign && c.Partition, c.Foreign && !s.excludes(c, false):
 			foreign = append(foreign, c.String())
 		case c.Partition && !byLeaf && s.excludes(c, true):
 			excluded = append(excluded, c.String())
@@ -119,7 +119,8 @@ func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf b
 // excludes reports whether source.tables excludes a table. With exact, patterns do not count.
 func (s *Surveyor) excludes(c child, exact bool) bool {
 	return slices.ContainsFunc(s.o.Entries, func(e Entry) bool {
-		return e.Path == EntryTables && e.Excludes && (!exact || e.Exact != "") && e.Match(c.Schema, c.Name)
+		counts := !exact || e.Exact != ""
+		return e.Path == EntryTables && e.Excludes && counts && e.Match(c.Schema, c.Name)
 	})
 }
 

@@ -101,7 +101,7 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 		_, exists := named[name]
 		switch {
 		case glob.IsPattern(name): // its tables come and go
-		case isTable || exists && (byLeaf || !v.in.Checkpoint.IsZero()):
+		case isTable, exists && byLeaf, exists && !v.in.Checkpoint.IsZero():
 			// If a table became a partition later, its hidden columns are hidden in its root too.
 		case exists:
 			refusals = append(refusals, &checkpoint.Refusal{
@@ -147,7 +147,8 @@ func (s *Surveyor) unmatchedColumns(v *Result, patterns bool) (texts []string) {
 		}
 		names := slices.Collect(maps.Keys(bound))
 		for _, column := range slices.Concat(o.Exclude, slices.Sorted(maps.Keys(o.Masks))) {
-			checked := glob.IsPattern(entry) != glob.IsPattern(column) && (patterns || glob.IsPattern(entry))
+			wanted := patterns || glob.IsPattern(entry)
+			checked := glob.IsPattern(entry) != glob.IsPattern(column) && wanted
 			if checked && !slices.Contains(o.Gone, column) &&
 				!slices.ContainsFunc(names, func(name string) bool { return glob.CoversColumn(column, name) }) {
 				texts = append(texts, fmt.Sprintf("source.columns hides column %q of %s, and there is no such column",

@@ -47,7 +47,8 @@ func (s *Surveyor) checkWriters(ctx context.Context, v *Result, tables []replica
 		w.begun, w.due = true, now.Add(writersInterval)
 	}
 	unknown := slices.ContainsFunc(slices.Collect(maps.Keys(entering)), func(topic string) bool { return !w.asked[topic] })
-	if unknown || v.in.AllReasons || v.in.Streaming && w.isDue(now) {
+	due := v.in.Streaming && w.isDue(now)
+	if unknown || v.in.AllReasons || due {
 		byTopic, err := v.in.Writers(ctx, func(topic string) bool { return topics[topic] })
 		w.asked, w.due = topics, time.Time{}
 		if err != nil || unknown {

@@ -180,7 +180,9 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		if start[partition] > k.read[partition] {
 			// Retention has removed records unread, and one may show that a row exists. So earlier ones prove nothing.
 			k.epochs[partition]++
-			blind = blind || k.repair.Offsets != nil && !k.old(partition, start[partition]-1)
+			if k.repair.Offsets != nil && !k.old(partition, start[partition]-1) {
+				blind = true
+			}
 		}
 	}
 	k.expiry.Continue(k.read, starts[topic])

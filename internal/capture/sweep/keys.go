@@ -131,7 +131,8 @@ func (k *keys) fresh(r *kgo.Record, until checkpoint.LSN) bool {
 func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) error {
 	k.census.add(r)
 	whose, marked := k.source.ByHeader(r)
-	raw, fresh := r.Key, (!marked || whose == fold.Own) && k.fresh(r, until)
+	mayBeOwn := !marked || whose == fold.Own
+	raw, fresh := r.Key, mayBeOwn && k.fresh(r, until)
 	key, err := k.source.decodeKey(ctx, r)
 	if err != nil {
 		return err
@@ -143,7 +144,8 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	if spared && !mayBeTruncate {
 		return nil
 	}
-	if r.Value != nil && (!fresh || mayBeTruncate || fold.Header(r, "repair") != nil) {
+	needsValue := !fresh || mayBeTruncate || fold.Header(r, "repair") != nil
+	if r.Value != nil && needsValue {
 		switch op, whose, err := k.source.parse(ctx, r, key); {
 		case err != nil:
 			return err

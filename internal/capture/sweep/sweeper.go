@@ -347,7 +347,7 @@ func (s *Sweeper) startFold() {
 		empty := r.Truncate.IsZero() && r.only == nil && c.lacks(r.table, r.Offsets) &&
 			(!c.expired || s.o.Format.joins(r.Repair, r.table))
 		switch {
-		case !ready || !empty && !earlier || s.host.Reading(r.table):
+		case !ready, !empty && !earlier, s.host.Reading(r.table):
 		case empty:
 			s.end(r, Outcome{})
 		default:
@@ -469,7 +469,8 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 		}
 		r.deleted++
 		// A consumer that finds rows by their columns may apply the delete of a former key to a row that exists.
-		if !r.Again && (gone.twin || r.Reason == policy.Key || f.keys.source.hasOtherWidth(gone.columns)) {
+		formerKey := gone.twin || r.Reason == policy.Key || f.keys.source.hasOtherWidth(gone.columns)
+		if !r.Again && formerKey {
 			r.Again = true
 			s.store(r)
 		}
