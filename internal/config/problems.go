@@ -102,6 +102,6 @@ func inside(path, outer string) bool {
 	return ok && outer != "" && rest != "" && (rest[0] == '.' || rest[0] == '[')
 }
 
-func oneLine(s string) string {
-	return strings.NewReplacer("\r", `\r`, "\n", `\n`).Replace(s)
-}
+var lineBreaks = strings.NewReplacer("\r", `\r`, "\n", `\n`)
+
+func oneLine(s string) string { return lineBreaks.Replace(s) }
