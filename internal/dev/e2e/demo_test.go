@@ -1,0 +1,16 @@
+package e2e
+
+import (
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+// The demo is the README's first command. The tests of its package run an imitation of the connector.
+func TestTheDemoLosesNothingWithTheRealConnector(t *testing.T) {
+	t.Parallel()
+	harness.SkipInShort(t)
+	u := &newUser{t: t, dir: t.TempDir()}
+	u.sh(0, "walrelay demo --rate 50 --events 50 --seed 1 --listen 127.0.0.1:0",
+		"each exactly once and in order", "all of them arrived")
+}
