@@ -35,7 +35,8 @@ func newInitCommand(a *app) *cobra.Command {
 		Short: "Write a configuration file for a database, and check it",
 		Long: "Inspects a database, recognizes its outbox tables, writes a short configuration\n" +
 			"file and checks it. On a terminal it asks for the values that no flag gives.\n" +
-			"A password in the DSN goes to FILE.password. The exit code is that of check.",
+			"A password in the DSN goes to FILE.password. The exit code is 3 if the file is\n" +
+			"written but the check finds problems, such as the missing rights of a new role.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.initFile(cmd.Context(), f) },
 	}
@@ -122,6 +123,10 @@ func (a *app) checkDraft(ctx context.Context, f initFlags) error {
 		}
 	}
 	if f.newTables.value == "" {
+		if report.Count(check.Problem) > 0 && report.Fixable() {
+			_, _ = fmt.Fprintf(a.stderr, "%s is written. Missing rights and settings are normal before a first start.\n",
+				f.file)
+		}
 		return problems
 	}
 	flags.fix.value, flags.newTables = "sql", f.newTables

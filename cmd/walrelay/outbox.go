@@ -34,7 +34,8 @@ func newOutboxCleanCommand(a *app) *cobra.Command {
 		Long: "Deletes published rows from the configured outbox tables, one transaction per\n" +
 			"batch. It is safe to run while the connector is running. outbox[].published\n" +
 			"defines which rows are published. Unpublished rows are never deleted, whatever\n" +
-			"their age, and a table whose mark is in doubt is refused.",
+			"their age. If it is unclear which rows of a table are published, that table is\n" +
+			"left alone, and the exit code is 4.",
 		Example: "  walrelay outbox clean -c walrelay.yaml\n" +
 			"  walrelay outbox clean -c walrelay.yaml --older-than 36h --drop-partitions",
 		Args: cobra.NoArgs,

@@ -37,10 +37,11 @@ func newReplayCommand(a *app) *cobra.Command {
 			"[--topic-prefix P | --in-place [--yes]] [--dry-run] [--resume ID]",
 		Short: "Deliver a range of the WAL again, while the connector runs",
 		Long: "Delivers a range of the WAL again. It uses a copy of the anchor slot and its own\n" +
-			"transactional id, so the connector keeps running. The records are identical to the\n" +
-			"originals, plus a replay header. They go to separate topics unless --in-place is set.\n\n" +
-			"--from-lsn replays what was committed after that LSN. A record's commit_lsn or\n" +
-			"position includes that record. Snapshot rows are not in the WAL; use\n" +
+			"transactional id, so the connector keeps running. The records equal the originals,\n" +
+			"plus a replay header; docs/reference/limits.md#replays has the exceptions. They go\n" +
+			"to separate topics unless --in-place is set.\n\n" +
+			"--from-lsn replays what was committed after that LSN. To start at a record, give\n" +
+			"its commit_lsn or position. Snapshot rows are not in the WAL; use\n" +
 			"walrelay snapshot to read them again.",
 		Example: "  walrelay replay -c walrelay.yaml --from-lsn 0/1A2B3C8 --dry-run\n" +
 			"  walrelay replay -c walrelay.yaml --from-time 2026-12-01T08:00:00Z --to-time 2026-12-01T09:00:00Z " +

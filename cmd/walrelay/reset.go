@@ -23,7 +23,7 @@ func newResetCommand(a *app) *cobra.Command {
 		Use:   "reset [-c FILE] [--yes]",
 		Short: "Remove all state of the connector, so that it starts from scratch",
 		Long: "Removes the connector's slot, anchor slot, managed publications and checkpoint\n" +
-			"topic, after listing them and asking for confirmation. Data topics are kept. The\n" +
+			"topics, also those of replays. It lists them and asks first. Data topics stay. The\n" +
 			"next start reads the tables again. The command is refused while an instance is\n" +
 			"running, and for objects that belong to another connector.\n\n" +
 			"It first checks its rights, and says what the next start will need. Publications that\n" +

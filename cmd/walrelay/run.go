@@ -40,7 +40,7 @@ func newRunCommand(a *app) *cobra.Command {
 			"On SIGTERM or SIGINT, the current batch is delivered and confirmed within\n" +
 			"stop-timeout, and the exit code is 0. A second signal aborts.\n\n" +
 			"SIGHUP reloads the file, and logs each changed key that needs a restart.\n\n" +
-			"Another instance with the same configuration stands by and takes over.",
+			"A second instance with the same file stands by, and takes over if the first ends.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.run(cmd.Context(), f) },
 	}

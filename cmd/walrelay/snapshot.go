@@ -68,7 +68,7 @@ func newSnapshotCommand(a *app) *cobra.Command {
 			"of all tables. The stream continues. A cancel can leave a topic incomplete; the\n" +
 			"command and walrelay status then show the repair.\n\n" +
 			"--approve starts an automatic re-read that waits because of snapshot.reread-limit.\n" +
-			"It also sends the deletes of a repair that wait, as above snapshot.delete-limit.\n" +
+			"It also allows deletes that wait, for example because of snapshot.delete-limit.\n" +
 			"--dismiss accepts a table's topic as it is, and clears its warnings.",
 		Example: "  walrelay snapshot -c walrelay.yaml --table public.orders\n" +
 			"  walrelay snapshot -c walrelay.yaml --table public.orders --where \"id <= 1000\"\n" +
@@ -86,7 +86,7 @@ func newSnapshotCommand(a *app) *cobra.Command {
 	flags.BoolVar(&f.pause, "pause", false, "stop reading until --resume, also across restarts")
 	flags.BoolVar(&f.resume, "resume", false, "continue paused reads")
 	flags.BoolVar(&f.cancel, "cancel", false, "end reads without sending their remaining rows")
-	flags.BoolVar(&f.approve, "approve", false, "start a re-read that waits for approval")
+	flags.BoolVar(&f.approve, "approve", false, "allow the re-read or the deletes that wait for approval")
 	flags.BoolVar(&f.dismiss, "dismiss", false, "accept the topic as it is, and clear the warning that it may be stale")
 	addOutputFlag(flags, &f.output)
 	return cmd

@@ -41,8 +41,8 @@ func newVerifyCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify [-c FILE] [--table T] [--sample N] [--repair] [--accept-duplicates]",
 		Short: "Compare the topics with the tables, while the connector runs",
-		Long: "Reads each table under one snapshot and its topic (read_committed) up to the same\n" +
-			"transactions. Lists missing, extra and different keys, and duplicate records. Each\n" +
+		Long: "Compares each table, as of one moment, with the records committed up to that\n" +
+			"moment. Lists missing, extra and different keys, and duplicate records. Each\n" +
 			"row of an outbox table must have exactly one event. The comparison is exact on a\n" +
 			"live system, changes nothing, and uses bounded memory plus temporary files.\n\n" +
 			"With --repair, the running connector then sends the rows and deletes that differ, and\n" +

@@ -111,7 +111,7 @@ UPDATE outbox SET aggregate_type = '` + k.Unique() + "'")
 		"kafka:9092", k.Brokers()[0], "walrelay run", "walrelay run --until-caught-up").Replace
 	steps := u.blocks("README.md", "## Your own database in five minutes", "sh")
 
-	u.sh(3, local(steps[0]), "REPLICATION", "REPLICA IDENTITY FULL", "BYPASSRLS")
+	u.sh(3, local(steps[0]), "REPLICATION", "REPLICA IDENTITY FULL", "BYPASSRLS", "shop.yaml is written")
 	file := u.sh(0, "cat shop.yaml", `table: "public.outbox"`)
 	if strings.Count(file, "\n") >= 40 || strings.Contains(file, "secret") || strings.Contains(file, "jobs") {
 		t.Error("the file is too long, has the password, or mistakes a job queue for an outbox")
@@ -123,6 +123,7 @@ UPDATE outbox SET aggregate_type = '` + k.Unique() + "'")
 	u.sh(0, local(steps[2]))
 	k.WaitCommitted(t, k.Unique()+".public.orders", 1)
 	k.WaitCommitted(t, "outbox.event."+k.Unique(), 1)
+	u.sh(0, "walrelay verify -c shop.yaml", "public.orders: equal")
 	u.pg.Exec("UPDATE keyless SET a = 1")
 	u.sh(0, "walrelay check -c shop.yaml")
 }
