@@ -15,6 +15,8 @@ type Checkpoint struct {
 	// Producers holds the Kafka producer ids with which the connector has committed, oldest first. They show which
 	// records are its own. Like Partitions, only Load sets it.
 	Producers []int64
+	// Postponed holds the topics that may have an open Kafka transaction. Like Partitions, only Load sets it.
+	Postponed []Postponed
 	// Tables is the snapshot progress by table OID. Load returns all tables. A delivery passes only those that
 	// changed, and the Log keeps the rest. A TableProgress without a State removes the table. The Log copies the
 	// values, except for individual keys and Requests, which must not be modified.

@@ -28,7 +28,7 @@ const StateInSameTxn int64 = -1
 // field that an older release can safely ignore and drop. Any other change increases the major version. A release
 // refuses unknown major versions. See FORMAT.md.
 const (
-	formatVersion = "1.6"
+	formatVersion = "1.7"
 	formatMajor   = 1
 )
 
@@ -113,20 +113,20 @@ func appendReplay(dst []byte, r Replay) []byte {
 	return append(dst, '}')
 }
 
-// EncodeState appends the state record of c to dst: its Partitions, Tables, Trees, Members, Schemas, Bindings and
-// Producers.
+// EncodeState appends the state record of c to dst: its Partitions, Tables, Trees, Members, Schemas, Bindings,
+// Producers and Postponed.
 func EncodeState(dst []byte, c *Checkpoint) []byte {
 	tables := make(map[uint32]*TableDelta, len(c.Tables))
 	for oid, p := range c.Tables {
 		tables[oid] = &TableDelta{TableProgress: p}
 	}
-	return encodeState(dst, c.Partitions, tables, c.Trees, c.Members, c.Schemas, c.Bindings, c.Producers)
+	return encodeState(dst, c.Partitions, tables, c.Trees, c.Members, c.Schemas, c.Bindings, c.Producers, c.Postponed)
 }
 
 // encodeState expects tables with the complete Again list.
 func encodeState(
 	dst []byte, partitions map[string]int32, tables map[uint32]*TableDelta, trees map[uint32]Tree,
-	members map[string]Member, schemas Schemas, bindings *Bindings, producers []int64,
+	members map[string]Member, schemas Schemas, bindings *Bindings, producers []int64, postponed []Postponed,
 ) []byte {
 	dst = beginRecord(dst)
 	dst = appendMap(appendName(dst, "partitions"), partitions, appendString, appendNumber)
@@ -140,6 +140,7 @@ func encodeState(
 		dst = field(dst, "bindings", bindings, appendJSON)
 	}
 	dst = optionalList(dst, "producers", producers, appendNumber)
+	dst = optionalList(dst, "postponed", postponed, appendJSON)
 	return append(dst, '}')
 }
 
@@ -214,6 +215,7 @@ type stateRecord struct {
 	Compressed []byte                   `json:"schemas_gzip"`
 	Bindings   *Bindings                `json:"bindings"`
 	Producers  []int64                  `json:"producers"`
+	Postponed  []Postponed              `json:"postponed"`
 }
 
 // DecodePosition decodes a position record. The result has no Partitions, Tables, Trees or Members. To get them,
@@ -336,6 +338,7 @@ func DecodeState(data []byte, c *Checkpoint) error {
 	}
 	c.Partitions, c.Tables, c.Trees, c.Members, c.Bindings = p, tables, trees, members, r.Bindings
 	c.Producers = append([]int64(nil), r.Producers...)
+	c.Postponed = append([]Postponed(nil), r.Postponed...)
 	if c.Schemas = nil; len(r.Schemas) > 0 {
 		c.Schemas = r.Schemas
 	}

@@ -238,7 +238,7 @@ func TestNewerMajorIsRefused(t *testing.T) {
 		errState := DecodeState(data, new(Checkpoint))
 		for _, err := range []error{err, errState} {
 			var ve *VersionError
-			if !errors.As(err, &ve) || ve.Version != v || !strings.Contains(err.Error(), `"`+v+`"`) || !strings.Contains(err.Error(), `"1.6"`) {
+			if !errors.As(err, &ve) || ve.Version != v || !strings.Contains(err.Error(), `"`+v+`"`) || !strings.Contains(err.Error(), `"1.7"`) {
 				t.Errorf("version %s: %v", v, err)
 			}
 		}
@@ -363,10 +363,11 @@ func FuzzDecodePosition(f *testing.F) {
 
 func FuzzDecodeState(f *testing.F) {
 	f.Add([]byte(`{"version":"1.0","partitions":{"a":1,"b":2}}`))
-	f.Add([]byte(`{"version":"1.6","partitions":{},"x":[]}`))
+	f.Add([]byte(`{"version":"1.7","partitions":{},"x":[]}`))
 	_, _, delta := full()
 	f.Add(encodeState(nil, delta.Partitions, map[uint32]*TableDelta{1: {TableProgress: delta.Tables[16384].TableProgress}}, map[uint32]Tree{1: {}, 16500: fullTrees()[16500]}, fullMembers(),
-		Schemas{"public.t": {{Name: "id", Type: "integer", Key: true}}}, fullBindings(), []int64{3, 7}))
+		Schemas{"public.t": {{Name: "id", Type: "integer", Key: true}}}, fullBindings(), []int64{3, 7},
+		[]Postponed{{Topics: map[string]int32{"t": 1}, Outcome: "abort", Producer: 7}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var c, c2 Checkpoint
 		if DecodeState(data, &c) != nil {

@@ -48,20 +48,21 @@ type Record struct {
 //
 // A Log is not safe for concurrent use.
 type Log struct {
-	counts      map[string]int32 // every topic, as the caller set it
-	tables      tableLog
-	trees       valueLog[uint32, Tree]
-	members     valueLog[string, Member]
-	schemas     valueLog[string, []SchemaColumn]
-	bindings    *Bindings // committed
-	producers   []int64
-	newProducer bool     // no state record has the last of producers yet
-	delta       Delta    // since the committed state record, including the current transaction
-	stateOffset int64    // of the committed state record; StateInSameTxn: none yet
-	stateBytes  int      // its size
-	age         int      // committed position records with a delta since then
-	carried     int      // bytes of their deltas
-	last        Position // committed
+	counts       map[string]int32 // every topic, as the caller set it
+	tables       tableLog
+	trees        valueLog[uint32, Tree]
+	members      valueLog[string, Member]
+	schemas      valueLog[string, []SchemaColumn]
+	bindings     *Bindings // committed
+	producers    []int64
+	postponed    []Postponed
+	stateChanged bool     // producers or postponed differ from the committed state record
+	delta        Delta    // since the committed state record, including the current transaction
+	stateOffset  int64    // of the committed state record; StateInSameTxn: none yet
+	stateBytes   int      // its size
+	age          int      // committed position records with a delta since then
+	carried      int      // bytes of their deltas
+	last         Position // committed
 
 	// What the last call of Records put into the current transaction.
 	pending      Position
@@ -92,6 +93,7 @@ func NewLog(last Checkpoint) *Log {
 		schemas:     newValueLog(last.Schemas, setSchema),
 		bindings:    last.Bindings,
 		producers:   last.Producers,
+		postponed:   last.Postponed,
 		stateOffset: StateInSameTxn,
 		last:        last.Position,
 		maxDelta:    DefaultMaxDelta,
@@ -125,7 +127,7 @@ const maxProducers = 2000
 // SetProducer records the producer id of the next transaction.
 func (l *Log) SetProducer(id int64) {
 	if n := len(l.producers); n == 0 || l.producers[n-1] != id {
-		l.producers, l.newProducer = append(slices.Clip(l.producers[max(0, n+1-maxProducers):]), id), true
+		l.producers, l.stateChanged = append(slices.Clip(l.producers[max(0, n+1-maxProducers):]), id), true
 	}
 }
 
@@ -167,7 +169,7 @@ func (l *Log) Records(c *Checkpoint) ([]Record, error) {
 		l.sentDelta = maps.Clone(l.delta.Partitions)
 		members := l.members.whole()
 		l.state = encodeState(make([]byte, 0, tableBytes*len(members)), l.counts, l.tables.whole(), l.trees.whole(),
-			members, l.schemas.whole(), l.sentBindings, l.producers)
+			members, l.schemas.whole(), l.sentBindings, l.producers, l.postponed)
 		l.position, l.deltaBytes = encodePosition(l.position[:0], c, StateInSameTxn, nil)
 		l.records = append(l.records, Record{Key: l.keys[0], Value: l.state})
 	}
@@ -192,7 +194,7 @@ func (l *Log) forgetRemoved(members map[string]Member) (found bool) {
 // mustWriteState reports whether a state record is certainly due. Records then need not encode a large delta.
 func (l *Log) mustWriteState() bool {
 	return l.stateOffset == StateInSameTxn || len(l.delta.Members) > maxDeltaMembers ||
-		l.sentBindings != l.bindings || l.newProducer
+		l.sentBindings != l.bindings || l.stateChanged
 }
 
 // stateDue reports whether the current transaction must write a state record instead of the encoded delta.
@@ -228,5 +230,5 @@ func (l *Log) Committed(stateOffset int64) {
 		}
 	}
 	l.stateOffset, l.stateBytes, l.age, l.carried = stateOffset, len(l.state), 0, 0
-	l.sentState, l.sentDelta, l.state, l.newProducer = false, nil, nil, false
+	l.sentState, l.sentDelta, l.state, l.stateChanged = false, nil, nil, false
 }

@@ -9,10 +9,10 @@ import (
 )
 
 // The samples were written by the released binaries, at a kill. TestThisBuildFinishesWhatAnEarlierReleaseBegan saves
-// them with -save-checkpoints.
+// them with -save-checkpoints. Those of f591c429 are the golden files of its encoder.
 func TestRecordsOfEachReleaseOpenWhole(t *testing.T) {
 	for release, version := range map[string]string{
-		"9371723": "1.0", "c560d6f": "1.1", "028d2fd": "1.2", "cb94ced": "1.2", "37ab1bd": "1.3",
+		"9371723": "1.0", "c560d6f": "1.1", "028d2fd": "1.2", "cb94ced": "1.2", "37ab1bd": "1.3", "f591c429": "1.6",
 	} {
 		files, err := filepath.Glob("testdata/releases/" + release + "-*.json")
 		if err != nil || len(files) < 2 {

@@ -209,7 +209,7 @@ func (c *coordinator) newEpoch(ctx context.Context, p purpose, timeout time.Dura
 		})
 	}
 	// If a transaction of this epoch times out, Kafka aborts committed records.
-	if p == forCommit && timeout < longestTimeout {
+	if p.repeats() == committed && timeout < longestTimeout {
 		if err := request(longestTimeout); !errors.Is(err, kerr.InvalidTransactionTimeout) {
 			return e, err
 		}

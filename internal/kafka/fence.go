@@ -51,8 +51,15 @@ func (p *Producer) FenceWith(ctx context.Context, o FenceOptions) error {
 	if err := p.catalog.Ensure(ctx, []string{p.o.CheckpointTopic}, TopicSpec{exists: true}); err != nil {
 		return fmt.Errorf("describe checkpoint topic: %w", err)
 	}
-	if err := l.endAtStart(ctx, o); err != nil || !describable {
+	if err := l.endAtStart(ctx, o); err != nil {
 		return err
+	}
+	if !describable {
+		l.postponed.unlisted = false // no start reads an outcome from these brokers
+		return nil
+	}
+	if l.deliveryPurpose() != forDelivery {
+		return p.replaceClient(ctx)
 	}
 	return p.takeDeliveryEpoch(ctx)
 }
@@ -77,7 +84,7 @@ func (p *Producer) takeDeliveryEpoch(ctx context.Context) error {
 		return p.explainFence(err)
 	}
 	before := l.epoch
-	l.epoch, l.purpose = e, forDelivery
+	l.epoch, l.purpose = e, l.deliveryPurpose()
 	if e.succeeds(before) {
 		return nil
 	}
@@ -88,7 +95,7 @@ func (p *Producer) takeDeliveryEpoch(ctx context.Context) error {
 	if err := l.endAtStart(ctx, FenceOptions{}); err != nil {
 		return err
 	}
-	if l.purpose != forDelivery {
+	if l.purpose != l.deliveryPurpose() {
 		return errEpochSkipped
 	}
 	return nil
@@ -99,10 +106,19 @@ func (p *Producer) endLeftovers(ctx context.Context, end func(context.Context) e
 	if p.leftovers.epoch, err = p.epoch(ctx); err != nil {
 		return classifyKafka(err)
 	}
-	if err := end(ctx); err != nil || p.leftovers.purpose == forDelivery {
+	if err := end(ctx); err != nil {
 		return err
 	}
-	client, err := p.newClient()
+	p.storePostponed()
+	if p.leftovers.purpose == p.leftovers.deliveryPurpose() {
+		return nil
+	}
+	return p.replaceClient(ctx)
+}
+
+// replaceClient continues with a new producing client, and so with a new epoch.
+func (p *Producer) replaceClient(ctx context.Context) error {
+	client, err := p.newClient(p.leftovers.deliveryPurpose())
 	if err != nil {
 		return err
 	}
@@ -167,15 +183,15 @@ func (l *leftovers) fence(ctx context.Context, acceptLoss bool) error {
 func (l *leftovers) fenceFrom(ctx context.Context, s txnState, acceptLoss bool) (done bool, err error) {
 	last := lastOutcome(s.state, s.purpose)
 	l.formerID = s.id
-	if s.purpose == forCommit && s.state == stateCompleteAbort {
+	if s.purpose.repeats() == committed && s.state == stateCompleteAbort {
 		if !acceptLoss {
 			return false, l.refuseAbortedCommit(ctx)
 		}
 		l.o.Logger.Warn().Msg(`Kafka has aborted a repeated commit, so records may be missing; run "walrelay verify"`)
-	} else if s.purpose == forCommit || s.purpose == forAbort {
+	} else if s.purpose.repeats() != undecided {
 		// The last process was interrupted here. A new epoch would abort what it was about to commit.
 		if s.state == stateOngoing {
-			return false, l.coordinator.endTransaction(ctx, s.producerEpoch, last)
+			return false, l.coordinator.endTransaction(ctx, s.producerEpoch, s.purpose.repeats())
 		}
 		l.epoch, l.purpose = s.producerEpoch, s.purpose
 		return true, nil
@@ -225,22 +241,22 @@ func (l *leftovers) verifyEpoch(ctx context.Context) error {
 	return nil
 }
 
-// useEpochFor makes sure that the current epoch is one that repeats o.
-func (l *leftovers) useEpochFor(ctx context.Context, o outcome) error {
-	if err := l.verifyEpoch(ctx); err != nil || l.purpose == o.purpose() {
+// useEpochFor makes sure that the current epoch has the purpose p.
+func (l *leftovers) useEpochFor(ctx context.Context, p purpose) error {
+	if err := l.verifyEpoch(ctx); err != nil || l.purpose == p {
 		return err
 	}
-	e, err := l.coordinator.newEpoch(ctx, o.purpose(), l.o.TransactionTimeout)
+	e, err := l.coordinator.newEpoch(ctx, p, l.o.TransactionTimeout)
 	if err != nil {
 		return fmt.Errorf("initialise transactional id %s: %w", l.o.TransactionalID, err)
 	}
-	if !e.succeeds(l.epoch) { // o may not be the last outcome, so it must not stay stored
+	if !e.succeeds(l.epoch) { // p may not show the last outcome, so it must not stay stored
 		_, err := l.coordinator.newEpoch(ctx, forUnknown, l.o.TransactionTimeout)
 		return errors.Join(errEpochSkipped, err)
 	}
 	if e.id != l.epoch.id {
 		l.formerID = l.epoch.id
 	}
-	l.epoch, l.purpose = e, o.purpose()
+	l.epoch, l.purpose = e, p
 	return nil
 }

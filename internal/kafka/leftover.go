@@ -37,7 +37,7 @@ type leftovers struct {
 	checked map[string]int32
 
 	foreign   map[topicPartition]*foreignTxn
-	postponed map[string]int32 // partition counts; see postpone
+	postponed postponedTopics
 	rechecked time.Time
 }
 
@@ -53,7 +53,6 @@ func newLeftovers(o ProducerOptions, catalog *Topics, m *Metrics) (*leftovers, e
 			cl: cl, coordinator: c, known: map[topicPartition]leadership{}, readDenied: map[string]time.Time{},
 		},
 		purpose: forDelivery, formerID: -1, checked: map[string]int32{}, foreign: map[topicPartition]*foreignTxn{},
-		postponed: map[string]int32{},
 	}, nil
 }
 
@@ -92,18 +91,20 @@ type search struct {
 	running bool
 	fence   FenceOptions
 	history *history // nil until needed
+	// resumed holds those of its topics that were postponed before.
+	resumed map[string]postponedTopic
 }
 
 // newSearch suspects the partitions that are not checked yet, and counts them as checked. After an error of the
 // search, the Producer is not used again.
 func (l *leftovers) newSearch(counts map[string]int32, last outcome) *search {
 	s := &search{suspects: map[topicPartition]*suspect{}, began: time.Now(), last: last}
+	s.resumed = l.postponed.remove(counts)
 	for topic, count := range counts {
 		for partition := l.checked[topic]; partition < count; partition++ {
 			s.suspects[topicPartition{topic, partition}] = &suspect{below: -1}
 		}
 		l.checked[topic] = count
-		delete(l.postponed, topic)
 	}
 	return s
 }
@@ -130,7 +131,13 @@ func (l *leftovers) endAtStart(ctx context.Context, o FenceOptions) error {
 	if err != nil {
 		return err
 	}
-	s = l.newSearch(cp.Partitions, last)
+	if len(cp.Postponed) > 0 && !o.Store.loaded.Attrs.IsTransactional() {
+		cp.Postponed = nil // a mirror has copied them, and its topics have no transaction of the other cluster
+	}
+	l.postponed = loadPostponed(cp.Postponed, last)
+	counts := l.postponed.counts()
+	maps.Copy(counts, cp.Partitions)
+	s = l.newSearch(counts, last)
 	s.mayPostpone = o.KeepsRunning
 	return l.end(ctx, s)
 }
@@ -252,7 +259,7 @@ func (l *leftovers) findLeaders(ctx context.Context, s *search) error {
 			l.checked[tp.topic] = min(l.checked[tp.topic], tp.partition)
 		}
 	}
-	if err := l.skipDenied(s, denied); err != nil {
+	if err := l.skipDenied(ctx, s, denied); err != nil {
 		return err
 	}
 	if s.mayPostpone && time.Since(s.began) >= l.patience/2 {
@@ -272,15 +279,14 @@ func (l *leftovers) skip(s *search, topics []string) {
 }
 
 // skipDenied lets the other tables continue while one is set aside for lack of an ACL.
-func (l *leftovers) skipDenied(s *search, topics []string) error {
+func (l *leftovers) skipDenied(ctx context.Context, s *search, topics []string) error {
 	if len(topics) == 0 {
 		return nil
 	}
 	if s.beforeWrite || s.delivered {
 		return fmt.Errorf("check topic %s for an open transaction: %w", topics[0], kerr.TopicAuthorizationFailed)
 	}
-	l.postpone(s, topics)
-	return nil
+	return l.postpone(ctx, s, topics)
 }
 
 // compareOffsets removes the suspects that are stable up to where they ended. Later transactions of other producers do
@@ -333,7 +339,7 @@ func (l *leftovers) repeatOutcome(ctx context.Context, s *search) error {
 	}
 	waiting := stillOpen(groups[o][0], s.suspects[groups[o][0]])
 	id := l.epoch.id
-	if err := l.useEpochFor(ctx, o); err != nil {
+	if err := l.useEpochFor(ctx, s.purposeFor(groups[o][0], o)); err != nil {
 		return err
 	}
 	if l.epoch.id != id { // the epochs were used up, so the owners must be identified again
@@ -357,6 +363,19 @@ func (l *leftovers) repeatOutcome(ctx context.Context, s *search) error {
 	return waiting
 }
 
+// purposeFor returns the purpose of the epoch that ends the leftover in tp with o.
+func (s *search) purposeFor(tp topicPartition, o outcome) purpose {
+	switch {
+	case o == s.last:
+		return o.purpose()
+	case o == aborted:
+		return forEarlierAbort
+	case s.suspects[tp].evidence.inCheckpoint: // that is the last transaction, and it lists the postponed topics
+		return forCommit
+	}
+	return forEarlierCommit
+}
+
 // transactEmpty has the coordinator write a marker to each partition.
 func (l *leftovers) transactEmpty(ctx context.Context, s *search, partitions []topicPartition, o outcome) error {
 	if len(partitions) == 0 {
@@ -370,7 +389,7 @@ func (l *leftovers) transactEmpty(ctx context.Context, s *search, partitions []t
 		return err
 	}
 	if len(denied) > 0 {
-		return l.skipDenied(s, denied)
+		return l.skipDenied(ctx, s, denied)
 	}
 	for _, tp := range partitions {
 		sp := s.suspects[tp]

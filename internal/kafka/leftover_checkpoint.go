@@ -65,10 +65,10 @@ func (l *leftovers) searchVisible(ctx context.Context, h *history, open producer
 	}
 	visible := no
 	err := readSince(ctx, l.cl, topics, since, func(r *kgo.Record, _ int) bool {
-		if visible == yes || open != (producerEpoch{r.ProducerID, r.ProducerEpoch}) {
+		if visible == yes || open != epochOf(r) {
 			return visible != yes
 		}
-		switch h.place(open, r) {
+		switch h.place(h.boundary, open, r) {
 		case placePast:
 			visible = yes
 		case placeUnknown:

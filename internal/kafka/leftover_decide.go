@@ -46,7 +46,7 @@ const (
 type evidence struct {
 	owner owner
 	// last is the outcome of the transactional id's last transaction. No earlier one can be open, because a transaction
-	// begins only when the one before has ended in all its partitions.
+	// begins only when the one before has ended in all its partitions. For a postponed topic, it is the stored one.
 	last outcome
 	// idChanged means that the last checkpoint has another producer id than the transactional id has by now.
 	idChanged bool
@@ -111,12 +111,23 @@ const (
 	forDelivery                // every earlier transaction has ended in all its partitions
 	forCommit                  // writes no record, and commits what is left open
 	forAbort                   // writes no record, and aborts what is left open
+
+	// These two are for a leftover that may be older than the last transaction. They say nothing about other leftovers.
+	forEarlierCommit
+	forEarlierAbort
+
+	// forFirstDelivery delivers until a checkpoint lists the postponed topics. Its abort says nothing about their
+	// leftovers, so its timeout is that of forUnknown.
+	forFirstDelivery
 )
 
 const (
 	deliveryDigit = 9
 	commitDigits  = 997
 	abortDigits   = 998
+
+	earlierCommitDigits = 995
+	earlierAbortDigits  = 996
 )
 
 // timeout returns the transaction timeout in milliseconds that shows p, and is closest below limit.
@@ -130,6 +141,10 @@ func (p purpose) timeout(limit time.Duration) int32 {
 		return endingIn(commitDigits, 1000)
 	case forAbort:
 		return endingIn(abortDigits, 1000)
+	case forEarlierCommit:
+		return endingIn(earlierCommitDigits, 1000)
+	case forEarlierAbort:
+		return endingIn(earlierAbortDigits, 1000)
 	}
 	return endingIn(10, 10)
 }
@@ -142,11 +157,26 @@ func purposeOf(timeoutMillis int32) purpose {
 		return forCommit
 	case timeoutMillis%1000 == abortDigits:
 		return forAbort
+	case timeoutMillis%1000 == earlierCommitDigits:
+		return forEarlierCommit
+	case timeoutMillis%1000 == earlierAbortDigits:
+		return forEarlierAbort
 	}
 	return forUnknown
 }
 
-// purpose returns that of an epoch that repeats o.
+// repeats returns the outcome of the empty transactions of an epoch, or undecided if it has none.
+func (p purpose) repeats() outcome {
+	switch p {
+	case forCommit, forEarlierCommit:
+		return committed
+	case forAbort, forEarlierAbort:
+		return aborted
+	}
+	return undecided
+}
+
+// purpose returns that of an epoch that repeats o, the outcome of the last transaction.
 func (o outcome) purpose() purpose {
 	switch o {
 	case committed:
@@ -171,6 +201,8 @@ func lastOutcome(state string, p purpose) outcome {
 		return committed
 	case p == forAbort:
 		return aborted
+	case p == forEarlierCommit, p == forEarlierAbort:
+		return undecided
 	case state == stateOngoing:
 		return undecided // its producer can still commit
 	case state == stateCompleteCommit:

@@ -46,11 +46,11 @@ func TestALeftoverIsEndedOnlyByEvidence(t *testing.T) {
 }
 
 func TestTheCoordinatorShowsTheLastOutcome(t *testing.T) {
-	for state, want := range map[string][4]outcome{ // by purpose: unknown, delivery, commit, abort
-		"Empty":             {undecided, aborted, committed, aborted},
-		stateOngoing:        {undecided, undecided, committed, aborted},
-		stateCompleteCommit: {committed, committed, committed, aborted},
-		stateCompleteAbort:  {undecided, aborted, committed, aborted},
+	for state, want := range map[string][6]outcome{ // by purpose: unknown, delivery, commit, abort, the earlier two
+		"Empty":             {undecided, aborted, committed, aborted, undecided, undecided},
+		stateOngoing:        {undecided, undecided, committed, aborted, undecided, undecided},
+		stateCompleteCommit: {committed, committed, committed, aborted, undecided, undecided},
+		stateCompleteAbort:  {undecided, aborted, committed, aborted, undecided, undecided},
 	} {
 		for p := range want {
 			if got := lastOutcome(state, purpose(p)); got != want[p] {
@@ -63,7 +63,7 @@ func TestTheCoordinatorShowsTheLastOutcome(t *testing.T) {
 func TestEveryTimeoutCanShowEveryPurpose(t *testing.T) {
 	for _, from := range []time.Duration{time.Second, 24 * 24 * time.Hour} {
 		for limit := from; limit < from+2*time.Second; limit += time.Millisecond {
-			for p := range forAbort + 1 {
+			for p := range forFirstDelivery {
 				ms := p.timeout(limit)
 				less := limit.Milliseconds() - int64(ms)
 				if purposeOf(ms) != p || less < 0 || less >= 1000 {
@@ -75,10 +75,8 @@ func TestEveryTimeoutCanShowEveryPurpose(t *testing.T) {
 }
 
 func TestOpenRecordsAreComparedWithTheCheckpoint(t *testing.T) {
-	h := history{
-		cp:     checkpoint.Checkpoint{Position: checkpoint.Position{LSN: 0x200, CommitLSN: 0x100}, Producers: []int64{6, 7}},
-		record: &kgo.Record{ProducerID: 7, ProducerEpoch: 5, Attrs: kgo.NewRecordAttrs(kgo.RecordAttrsOpts{Transactional: true})},
-	}
+	h := history{cp: checkpoint.Checkpoint{Producers: []int64{6, 7, 3}}}
+	b := boundary{writer: producerEpoch{7, 5}, position: checkpoint.Position{LSN: 0x200, CommitLSN: 0x100}}
 	record := func(epoch int16, commit checkpoint.LSN, snapshot bool) *kgo.Record {
 		position := checkpoint.AppendHeader(nil, commit, 0)
 		if snapshot {
@@ -95,6 +93,7 @@ func TestOpenRecordsAreComparedWithTheCheckpoint(t *testing.T) {
 	}{
 		{"later epoch", producerEpoch{7, 6}, nil, false, placePast},
 		{"later id", producerEpoch{8, 0}, nil, false, placePast},
+		{"id of a later checkpoint", producerEpoch{3, 0}, nil, false, placePast},
 		{"earlier epoch", producerEpoch{7, 4}, record(4, 0x100, true), false, placeCovered},
 		{"earlier id", producerEpoch{6, 9}, record(9, 0x100, false), false, placeCovered},
 		{"earlier epoch, not sent again yet", producerEpoch{7, 4}, record(4, 0x300, false), true, placePast},
@@ -105,8 +104,8 @@ func TestOpenRecordsAreComparedWithTheCheckpoint(t *testing.T) {
 		{"version 1, at the position", producerEpoch{7, 5}, record(5, 0x200, false), false, placeUnknown},
 		{"version 1, snapshot row", producerEpoch{7, 5}, record(5, 0x100, true), false, placeUnknown},
 	} {
-		h.endsEpoch = tt.endsEpoch
-		if got := h.place(tt.open, tt.first); got != tt.want {
+		b.endsEpoch = tt.endsEpoch
+		if got := h.place(b, tt.open, tt.first); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.name, got, tt.want)
 		}
 	}

@@ -14,45 +14,74 @@ import (
 // abortInterval is more than the default of transaction.abort.timed.out.transaction.cleanup.interval.ms.
 const abortInterval = 15 * time.Second
 
+// boundary is a committed checkpoint, as far as open records are compared with it.
+type boundary struct {
+	writer producerEpoch // its id is -1 if there is no checkpoint, or it is a mirror's copy
+	// endsEpoch means that no later transaction has the writer's epoch, as with transaction version 2.
+	endsEpoch bool
+	position  checkpoint.Position
+}
+
 // history is the last checkpoint below the checkpoint topic's last stable offset.
 type history struct {
+	boundary
 	store  *Store
 	cp     checkpoint.Checkpoint
 	record *kgo.Record // its position record; nil if there is no checkpoint
-	// endsEpoch means that no later transaction has the record's epoch, as with transaction version 2.
-	endsEpoch bool
 }
 
-func (l *leftovers) readHistory(ctx context.Context) (*history, error) {
-	h := &history{store: l.newStore()}
-	sp, err := h.store.committedSpan(ctx)
+// loadHistory sets s.history, unless it is set.
+func (l *leftovers) loadHistory(ctx context.Context, s *search) (err error) {
+	if s.history == nil {
+		s.history, err = readHistory(ctx, l.newStore())
+	}
+	return err
+}
+
+func readHistory(ctx context.Context, store *Store) (*history, error) {
+	h := &history{store: store, boundary: boundary{writer: producerEpoch{id: -1}}}
+	sp, err := store.committedSpan(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if h.record, err = h.store.lastBefore(ctx, sp.start, sp.end, checkpoint.KeyPosition); err != nil || h.record == nil {
-		return h, err
-	}
-	if h.cp, err = h.store.decode(ctx, sp.start, h.record); err != nil {
+	if h.record, err = store.lastBefore(ctx, sp.start, sp.end, checkpoint.KeyPosition); err != nil {
 		return nil, err
 	}
-	return h, h.readMarker(ctx, sp.end)
+	if h.record == nil {
+		return h, nil
+	}
+	if h.cp, err = store.decode(ctx, sp.start, h.record); err != nil {
+		return nil, err
+	}
+	if h.boundary, err = store.readBoundary(ctx, h.record, h.cp.Position, sp.end); err != nil {
+		return nil, err
+	}
+	return h, nil
 }
 
-// readMarker sets endsEpoch.
-func (h *history) readMarker(ctx context.Context, end int64) error {
-	return h.store.scan(ctx, h.record.Offset+1, end, readUncommitted, true, func(r *kgo.Record) (bool, error) {
-		marker := r.Attrs.IsControl() && r.ProducerID == h.record.ProducerID
-		h.endsEpoch = marker && r.ProducerEpoch > h.record.ProducerEpoch
+// readBoundary returns the boundary of a position record, whose marker is below end.
+func (s *Store) readBoundary(ctx context.Context, record *kgo.Record, at checkpoint.Position, end int64) (boundary, error) {
+	b := boundary{writer: epochOf(record), position: at}
+	if !record.Attrs.IsTransactional() {
+		b.writer.id = -1
+		return b, nil
+	}
+	err := s.scan(ctx, record.Offset+1, end, readUncommitted, true, func(r *kgo.Record) (bool, error) {
+		marker := r.Attrs.IsControl() && r.ProducerID == record.ProducerID
+		b.endsEpoch = marker && r.ProducerEpoch > record.ProducerEpoch
 		return !marker, nil
 	})
+	return b, err
 }
 
-// writer returns the producer id that has committed the checkpoint, or -1 if there is none or it is a mirror's copy.
-func (h *history) writer() int64 {
-	if h.record == nil || !h.record.Attrs.IsTransactional() {
-		return -1
+func epochOf(r *kgo.Record) producerEpoch { return producerEpoch{r.ProducerID, r.ProducerEpoch} }
+
+// boundaryOf returns the last checkpoint whose transaction can be open in a topic.
+func (s *search) boundaryOf(topic string) boundary {
+	if t, postponed := s.resumed[topic]; postponed {
+		return t.since
 	}
-	return h.record.ProducerID
+	return s.history.boundary
 }
 
 // identify removes the suspects in which only other producers have a transaction open. For the rest, it collects the
@@ -62,12 +91,10 @@ func (l *leftovers) identify(ctx context.Context, s *search) error {
 	if err != nil {
 		return err
 	}
-	if s.history == nil && !s.delivered {
-		h, err := l.readHistory(ctx)
-		if err != nil {
+	if !s.delivered {
+		if err := l.loadHistory(ctx, s); err != nil {
 			return err
 		}
-		s.history = h
 	}
 	for tp, sp := range s.suspects {
 		producers, readable := open[tp]
@@ -116,9 +143,13 @@ func (l *leftovers) commonEvidence(s *search, tp topicPartition) evidence {
 		e.idChanged = l.formerID != l.epoch.id
 		return e
 	}
-	e.idChanged = s.history.writer() >= 0 && s.history.writer() != l.epoch.id
+	writer, listed := s.boundaryOf(tp.topic).writer.id, s.history.cp.Partitions[tp.topic]
+	if t, postponed := s.resumed[tp.topic]; postponed {
+		e.last, listed = t.outcome, t.partitions
+	}
+	e.idChanged = writer >= 0 && writer != l.epoch.id
 	e.inCheckpoint = tp.topic == l.o.CheckpointTopic
-	e.neverCommitted = !e.inCheckpoint && tp.partition >= s.history.cp.Partitions[tp.topic]
+	e.neverCommitted = !e.inCheckpoint && tp.partition >= listed
 	return e
 }
 
@@ -130,8 +161,8 @@ func (l *leftovers) findOwn(
 		switch {
 		case p.ProducerID == l.epoch.id, p.ProducerID == l.formerID:
 			return &p, nil
-		case s.delivered, s.history.writer() < 0:
-		case p.ProducerID == s.history.writer():
+		case s.delivered, s.history.writer.id < 0:
+		case p.ProducerID == s.history.writer.id, p.ProducerID == s.boundaryOf(tp.topic).writer.id:
 			return &p, nil
 		case slices.Contains(s.history.cp.Producers, p.ProducerID):
 			// After a move to a mirror, the list has ids of another cluster, which may be anybody's here.
@@ -174,39 +205,33 @@ func (l *leftovers) readEvidence(ctx context.Context, s *search, tp topicPartiti
 		return e, err
 	}
 	open := producerEpoch{p.ProducerID, int16(p.ProducerEpoch)}
-	e.place = s.history.place(open, first)
-	switch h := s.history; {
+	h, b := s.history, s.boundaryOf(tp.topic)
+	e.place = h.place(b, open, first)
+	switch {
 	case e.inCheckpoint && e.remembered() != committed:
 		e.slotConfirmed, e.visible, err = l.searchForCommit(ctx, s, tp, open)
-	case e.inCheckpoint, h.writer() < 0:
-	case e.place == placeCovered && h.compare(open, h.record) < 0:
+	case e.inCheckpoint:
+	case e.place == placeCovered && h.compare(open, b.writer) < 0:
 		e.last = undecided // it is that of a later transaction
 		e.place, err = h.placeEarlier(ctx, open, first)
-	case e.place == placeUnknown && e.last == aborted && !h.writtenBefore(first):
-		e.last = undecided // a start that has postponed this topic looks like an abort
 	}
 	return e, err
 }
 
-// writtenBefore reports whether the checkpoint is older than r, which may be nil, by the producer's clock.
-func (h *history) writtenBefore(r *kgo.Record) bool {
-	return r != nil && r.Attrs.TimestampType() == 0 && r.Timestamp.After(h.record.Timestamp)
-}
-
-// compare orders an epoch of this connector and that of a record.
-func (h *history) compare(e producerEpoch, r *kgo.Record) int {
+// compare orders two epochs of this connector.
+func (h *history) compare(a, b producerEpoch) int {
 	ids := h.cp.Producers
-	return cmp.Or(slices.Index(ids, e.id)-slices.Index(ids, r.ProducerID), cmp.Compare(e.epoch, r.ProducerEpoch))
+	return cmp.Or(slices.Index(ids, a.id)-slices.Index(ids, b.id), cmp.Compare(a.epoch, b.epoch))
 }
 
-// placeEarlier is for records that the connector has gone past without checking their partition. It compares them with
-// the last checkpoint up to their epoch. If compaction has removed that one, the result of place stands.
+// placeEarlier is for records that an older release has gone past without checking their partition. It compares them
+// with the last checkpoint up to their epoch. If compaction has removed that one, their place is unknown.
 func (h *history) placeEarlier(ctx context.Context, open producerEpoch, first *kgo.Record) (place, error) {
 	sp, err := h.store.committedSpan(ctx)
 	if err != nil {
 		return placeUnknown, err
 	}
-	then := &history{store: h.store}
+	var record *kgo.Record
 	for from, to := sp.start, h.record.Offset; from < to; {
 		middle := (from + to + 1) / 2
 		switch r, err := h.store.lastBefore(ctx, from, middle, checkpoint.KeyPosition); {
@@ -214,44 +239,45 @@ func (h *history) placeEarlier(ctx context.Context, open producerEpoch, first *k
 			return placeUnknown, err
 		case r == nil:
 			from = middle
-		case h.compare(open, r) >= 0:
-			then.record, from = r, middle
+		case h.compare(open, epochOf(r)) >= 0:
+			record, from = r, middle
 		default:
 			to = r.Offset
 		}
 	}
-	if then.record == nil {
-		return placeCovered, nil
+	if record == nil {
+		return placeUnknown, nil
 	}
-	if then.cp, _, _, err = checkpoint.DecodePosition(then.record.Value); err != nil {
+	cp, _, _, err := checkpoint.DecodePosition(record.Value)
+	if err != nil {
 		return placeUnknown, err
 	}
-	err = then.readMarker(ctx, sp.end)
-	return then.place(open, first), err
+	then, err := h.store.readBoundary(ctx, record, cp.Position, sp.end)
+	return h.place(then, open, first), err
 }
 
-// place compares open records with the checkpoint. open is the epoch of the last of them; first may be nil.
+// place compares open records with the checkpoint b. open is the epoch of the last of them; first may be nil.
 //
 // Records from before the checkpoint's transaction count as committed. Had they been aborted, they would have been sent
 // to their partition again, and that transaction's marker would follow them. That does not hold for a table that was
 // set aside, so placeEarlier has the last word.
-func (h *history) place(open producerEpoch, first *kgo.Record) place {
+func (h *history) place(b boundary, open producerEpoch, first *kgo.Record) place {
 	if first != nil && first.ProducerEpoch != open.epoch {
 		return placeMixed
 	}
 	switch {
-	case h.writer() < 0:
+	case b.writer.id < 0:
 		return placeUnknown
-	case open.id != h.writer() && !slices.Contains(h.cp.Producers, open.id):
+	case open.id != b.writer.id && !slices.Contains(h.cp.Producers, open.id):
 		return placePast
-	case open.id == h.writer() && open.epoch > h.record.ProducerEpoch:
+	case h.compare(open, b.writer) > 0:
 		return placePast
 	}
-	sameEpoch := open == producerEpoch{h.writer(), h.record.ProducerEpoch}
-	if sameEpoch && h.endsEpoch {
+	sameEpoch := open == b.writer
+	if sameEpoch && b.endsEpoch {
 		return placeCovered
 	}
-	byPosition := h.placeByPosition(first)
+	byPosition := b.placeByPosition(first)
 	if sameEpoch || byPosition == placePast {
 		return byPosition
 	}
@@ -259,12 +285,12 @@ func (h *history) place(open producerEpoch, first *kgo.Record) place {
 }
 
 // placeByPosition goes by the position header of r, which may be nil. That of a snapshot row does not show its batch.
-func (h *history) placeByPosition(r *kgo.Record) place {
+func (b boundary) placeByPosition(r *kgo.Record) place {
 	if r == nil {
 		return placeUnknown
 	}
 	d, ok := parseDelivered(r)
-	switch at := h.cp.Position; {
+	switch at := b.position; {
 	case !ok, d.Snapshot:
 		return placeUnknown
 	case at.HasTransaction(d.Commit), d.Seq < at.Skip(d.Commit):

@@ -52,7 +52,7 @@ func (sp *suspect) describe(tp topicPartition) string {
 		text += fmt.Sprintf("; confirmed to PostgreSQL: %s; committed in other topics: %s",
 			cmp.Or(e.slotConfirmed, "unknown"), cmp.Or(e.visible, "unknown"))
 	}
-	return fmt.Sprintf("%s; last outcome at the coordinator: %s)", text, e.last)
+	return fmt.Sprintf("%s; last known outcome: %s)", text, e.last)
 }
 
 const allowCommand = "kafka-acls.sh --bootstrap-server HOST:PORT --add --allow-principal User:NAME"

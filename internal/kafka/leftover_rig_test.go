@@ -159,23 +159,6 @@ func (s *dropShop) setRead(read bool) {
 	})
 }
 
-// passDenied moves the checkpoint on while the topic is denied. It then allows the topic, and writes nothing to it.
-func (s *dropShop) passDenied() {
-	s.t.Helper()
-	s.allow(kadm.NewACLs().Topics(s.rows), kadm.OpCreate)
-	harness.WaitFor(s.t, "the topic to be denied", time.Minute, func() (bool, error) {
-		denied, err := s.catalog.Unwritable(s.context(), []string{s.rows})
-		return len(denied) == 1, err
-	})
-	for range 2 {
-		s.restart()
-		s.deliver(s.p, s.batch())
-	}
-	s.setRead(true)
-	s.p.leftovers.rechecked = time.Time{}
-	s.deliver(s.p, s.batch())
-}
-
 // beginForeign writes row 9 in another producer's transaction. The result requires that it is still open, and commits.
 func (s *dropShop) beginForeign() (commit func()) {
 	s.t.Helper()

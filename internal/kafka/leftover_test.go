@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"maps"
 	"reflect"
 	"strconv"
 	"strings"
@@ -37,7 +38,10 @@ func TestADroppedMarkerLosesAndDoublesNothing(t *testing.T) {
 		}
 	})
 	t.Setenv("WALRELAY_TEST_KAFKA", broker.Brokers()[0])
-	for name, run := range dropsThatNeedNoRead() {
+	needNoRead, others := dropsThatNeedNoRead(), otherDrops()
+	maps.Copy(needNoRead, deniedDropsThatNeedNoRead())
+	maps.Copy(others, otherDeniedDrops())
+	for name, run := range needNoRead {
 		for suffix, read := range map[string]bool{"": true, ", without Read": false} {
 			t.Run(name+suffix, func(t *testing.T) {
 				s := newIdleDropShop(t, broker.Markers)
@@ -48,7 +52,7 @@ func TestADroppedMarkerLosesAndDoublesNothing(t *testing.T) {
 			})
 		}
 	}
-	for name, run := range otherDrops() {
+	for name, run := range others {
 		t.Run(name, func(t *testing.T) { run(newDropShop(t, broker.Markers)) })
 	}
 	t.Run("former producer id", func(t *testing.T) { dropOfFormerID(newDropShop(t, broker.Markers)) })
@@ -206,16 +210,6 @@ func otherDrops() map[string]func(*dropShop) {
 				s.t.Errorf("a write after the repeated abort has the error %v", err)
 			}
 			s.deliver(s.p, s.row("2"))
-			s.want("1", "2")
-		},
-		"abort dropped in a topic that is denied for a while": func(s *dropShop) {
-			s.dieBeforeCommit(s.row("2"), s.rows)
-			s.passDenied()
-			s.want("1")
-		},
-		"commit dropped in a topic that is denied for a while": func(s *dropShop) {
-			s.dieAfterCommit(s.row("2"), s.rows)
-			s.passDenied()
 			s.want("1", "2")
 		},
 		"an instance that was taken over ends nothing": func(s *dropShop) {

@@ -84,17 +84,17 @@ func NewProducer(o ProducerOptions, catalog *Topics, m *Metrics) (*Producer, err
 		o: o, catalog: catalog, metrics: m, topics: map[*router.Topic]int{},
 		leftovers: l, unproved: firstOffsets{}, markers: newMarkerWaiter(l.coordinator.markersPending),
 	}
-	if p.client, err = p.newClient(); err != nil {
+	if p.client, err = p.newClient(forDelivery); err != nil {
 		l.cl.Close()
 		return nil, err
 	}
 	return p, nil
 }
 
-func (p *Producer) newClient() (*kgo.Client, error) {
+func (p *Producer) newClient(use purpose) (*kgo.Client, error) {
 	return p.catalog.newProducerClient(p.o.Client, p.o.Compression, p.o.MaxRecords,
 		kgo.TransactionalID(p.o.TransactionalID),
-		kgo.TransactionTimeout(time.Duration(forDelivery.timeout(p.o.TransactionTimeout))*time.Millisecond),
+		kgo.TransactionTimeout(time.Duration(use.timeout(p.o.TransactionTimeout))*time.Millisecond),
 		kgo.WithHooks(&p.endTxns, &p.dropped),
 		kgo.ConcurrentTransactionsBackoff(2*time.Millisecond),
 		kgo.RetryBackoffFn(retryBackoff),

@@ -17,6 +17,9 @@ type Authorized struct {
 // Denies reports whether the broker has listed the allowed operations, and op is not among them.
 func (a Authorized) Denies(op kmsg.ACLOperation) bool { return a.listed > 0 && a.listed&(1<<op) == 0 }
 
+// Allows reports whether the broker has listed op among the allowed operations.
+func (a Authorized) Allows(op kmsg.ACLOperation) bool { return a.listed > 0 && !a.Denies(op) }
+
 // ReadAuthorized returns the principal's rights by topic.
 func ReadAuthorized(ctx context.Context, cl *Client, names ...string) (map[string]Authorized, error) {
 	req := metadataRequest(slices.Compact(slices.Sorted(slices.Values(names)))...)
