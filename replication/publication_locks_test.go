@@ -46,3 +46,16 @@ func TestSyncLetsAMigrationFinish(t *testing.T) {
 		}
 	})
 }
+
+func TestSyncNeedsNoRightsOnAPublishedTableThatWasDropped(t *testing.T) {
+	onServers(t, func(t *testing.T, s server) {
+		conn := mustConnect(t, s.dsn)
+		mustExec(t, conn, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE PUBLICATION p FOR TABLE a")
+		plan := mustPlan(t, conn, PlanOptions{Publication: "p", Match: anyTable})
+		plan.All[0].Owned = false
+		mustExec(t, conn, "DROP TABLE a")
+		if _, err := Sync(t.Context(), conn, plan); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -107,6 +107,14 @@ func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_
 		}
 	}
 	todo := plan.deferDrops(plan.keepUnlisted(moves(targets)))
+	// A table that was dropped since the plan has left the publication, and so looks like one that must be added.
+	if len(notOwned(plan, todo)) > 0 {
+		outdated, err := mover{conn: conn, targets: targets}.outdated(ctx, todo)
+		if err != nil {
+			return nil, err
+		}
+		_, todo = splitMoves(todo, outdated)
+	}
 	if err := verifySync(db, plan, targets, todo); err != nil {
 		return nil, err
 	}
