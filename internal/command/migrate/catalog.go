@@ -57,6 +57,16 @@ func (t Table) String() string { return t.Schema + "." + t.Name }
 
 func (t Table) glob() string { return quoting.Glob(t.String()) }
 
+// inheritsExclusion reports whether source.tables excludes a table above t, and does not name t itself.
+func (t Table) inheritsExclusion(globs config.Globs) bool {
+	excluded := func(name [2]string) bool { return globs.Explicit(name[0], name[1]) && !globs.Match(name[0], name[1]) }
+	return slices.ContainsFunc(t.Parents, excluded) && !globs.Explicit(t.Schema, t.Name)
+}
+
+func (t Table) capturedBy(s config.Source) bool {
+	return s.Capture(t.Schema, t.Name) && !t.inheritsExclusion(s.Tables)
+}
+
 // ReadTables returns the published tables, and the others that are not part of a published partition tree.
 func ReadTables(ctx context.Context, o Relay) ([]Table, error) {
 	conn, err := o.Connect(ctx)
@@ -157,7 +167,7 @@ func VerifyFile(file, translated config.Config, tables []Table) error {
 		}
 	}
 	for _, t := range tables {
-		if t.Published && have.Capture(t.Schema, t.Name) != want.Capture(t.Schema, t.Name) {
+		if t.Published && t.capturedBy(have) != t.capturedBy(want) {
 			refuse("and the connector disagree on whether " + t.String() + " is captured")
 		}
 		for _, c := range t.Columns {

@@ -14,9 +14,8 @@ import (
 
 // nameChildrenOfExcluded keeps the captured tables selected that would inherit an exclusion. In Debezium they do not.
 func (t *translator) nameChildrenOfExcluded(globs config.Globs) config.Globs {
-	excluded := func(name [2]string) bool { return globs.Explicit(name[0], name[1]) && !globs.Match(name[0], name[1]) }
 	for _, table := range t.captured {
-		if slices.ContainsFunc(table.Parents, excluded) && !globs.Explicit(table.Schema, table.Name) {
+		if table.inheritsExclusion(globs) {
 			globs = append(globs, table.glob())
 			t.note("table.include.list", table.String()+" inherits from an excluded table, so it is listed by name; "+
 				"do the same for new children")
