@@ -16,13 +16,15 @@ import (
 )
 
 var (
-	files   = flag.String("files", "", "a folder of SQL files, or a pattern such as 'db/*/up.sql'")
-	wheel   = flag.String("wheel", "", "a Python package, as name==version, that has -files")
-	command = flag.String("command", "", "a shell command that migrates $DATABASE_URL, instead of -files")
-	names   = flag.String("steps", "1", "run -command once for each of these words, which it gets as $STEP")
-	before  = flag.Int("before", 1, "steps that run before walrelay is set up")
-	deploy  = flag.Int("deploy", 50, "steps after which the topics are compared")
-	fix     = flag.String("fix", "--new-tables=function --guard", "flags for check --fix")
+	files     = flag.String("files", "", "a folder of SQL files, or a pattern such as 'db/*/up.sql'")
+	wheel     = flag.String("wheel", "", "a Python package, as name==version, that has -files")
+	command   = flag.String("command", "", "a shell command that migrates $DATABASE_URL, instead of -files")
+	names     = flag.String("steps", "1", "run -command once for each of these words, which it gets as $STEP")
+	before    = flag.Int("before", 1, "steps that run before walrelay is set up")
+	deploy    = flag.Int("deploy", 50, "steps after which the topics are compared")
+	fix       = flag.String("fix", "--new-tables=function --guard", "flags for check --fix")
+	setup     = flag.String("setup", "", "SQL to run first, such as for a table that the migration tool creates")
+	superuser = flag.Bool("superuser", false, "the migrations need a superuser; walrelay's role stays as it is")
 )
 
 const (
@@ -78,6 +80,10 @@ func TestMigrationsNeedNobody(t *testing.T) {
 	defer a.rows.Close(t.Context())
 	a.exec(string(functions))
 	a.SQL("CREATE TABLE walrelay_first (id int PRIMARY KEY);") // a connector needs a table to start
+	if *superuser {
+		a.exec("ALTER ROLE " + a.Admin + " SUPERUSER")
+	}
+	must(t, runSQL(t, a.AdminDSN(), *setup))
 
 	earlier := min(*before, len(steps)-1)
 	for _, s := range steps[:earlier] {
@@ -96,6 +102,9 @@ func TestMigrationsNeedNobody(t *testing.T) {
 	levels := map[string]int{}
 	for _, line := range p.Lines() {
 		levels[line.Level()]++
+		if line.Level() != "info" {
+			t.Log(line.Raw)
+		}
 	}
 	t.Logf("%d migrations; walrelay logged %d warnings and %d errors", a.writes, levels["warn"], levels["error"])
 }
