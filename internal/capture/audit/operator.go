@@ -56,7 +56,7 @@ func (a *Auditor) whyKeep(t *table) string {
 	case len(a.host.Marks(t.def.String())) > 0:
 		return "the table has a warning, which snapshot --dismiss accepts"
 	case !t.state.Kept.IsZero():
-		return "a warning of the table was dismissed"
+		return "--dismiss or source.dropped-partitions has kept rows"
 	case t.task.Unread:
 		return "snapshots of the table are off"
 	}
