@@ -36,6 +36,8 @@ type Bindings struct {
 	Placements []Placement `json:"placements,omitempty"`
 	// Leaves holds the partitions that the stream has named, until a catalog poll accounts for them. It is immutable.
 	Leaves []StreamedLeaf `json:"leaves,omitempty"`
+	// Children holds the INHERITS children that have records in the topic of another table. It is immutable.
+	Children []Child `json:"children,omitempty"`
 	// Forgotten is a Bloom filter of the names whose members were removed. It is immutable.
 	Forgotten []byte `json:"forgotten,omitempty"`
 }
@@ -61,6 +63,16 @@ type StreamedLeaf struct {
 	OID  uint32 `json:"oid"`
 	Name string `json:"name"` // schema.table, for display
 	XID  XID    `json:"xid"`  // of the first change
+}
+
+// Child is a name under which an INHERITS child has written to the topic of Root.
+type Child struct {
+	Root    uint32 `json:"root"`
+	OID     uint32 `json:"oid"`
+	Name    string `json:"name"` // schema.table
+	Keyless bool   `json:"keyless,omitempty"`
+	// Departed means that it was dropped or has left Root, whose repair therefore deletes its rows.
+	Departed bool `json:"departed,omitempty"`
 }
 
 // BoundTable is a table and its place in a partition tree.
@@ -133,7 +145,7 @@ type HiddenTable struct {
 func (b *Bindings) IsZero() bool {
 	return b == nil ||
 		len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic)+
-			len(b.Placements)+len(b.Leaves)+len(b.Forgotten) == 0
+			len(b.Placements)+len(b.Leaves)+len(b.Children)+len(b.Forgotten) == 0
 }
 
 // Clone returns a copy of b, or empty Bindings if b is nil.
@@ -145,6 +157,6 @@ func (b *Bindings) Clone() *Bindings {
 		Connector: b.Connector, Slot: b.Slot, SchemaTopic: b.SchemaTopic, HandedBack: b.HandedBack, Connect: b.Connect,
 		Filtered: maps.Clone(b.Filtered), Hidden: maps.Clone(b.Hidden), Topics: maps.Clone(b.Topics),
 		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters), Retired: slices.Clone(b.Retired),
-		Placements: b.Placements, Leaves: b.Leaves, Forgotten: b.Forgotten,
+		Placements: b.Placements, Leaves: b.Leaves, Children: b.Children, Forgotten: b.Forgotten,
 	}
 }

@@ -91,6 +91,7 @@ type Coordinator struct {
 	entering   enteringRows
 	countedCut countedCut
 	former     formerOutboxes
+	followed   followed
 	bindings   bindings
 	renewal    Renewal
 
@@ -144,7 +145,8 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.members.IsOutbox, g.members.OnKeyChange = selection.IsOutbox, o.OnKeyChange
 	g.partitions = partitions.NewTracker(cp, g.schedule, g.members.MarkStale, o.Logger)
 	g.partitions.SkipsAttached = o.Planner.SkipsAttached
-	o.Sweep.Limits.Deletes = selection.DeleteLimit
+	o.Sweep.Limits.Deletes, o.Sweep.Adopted = selection.DeleteLimit, g.followed.adopted
+	keeps := func(t snapshot.Table) bool { return g.partitions.Keeps(t) || g.followed.keeps(t) }
 	g.repairs = repair.New(repair.Options{
 		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
 		Compare: o.Compare, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
@@ -152,7 +154,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		Received:  func() checkpoint.LSN { return g.received },
 		Changing:  g.partitions.Changing,
 		OnUnsent:  g.partitions.ReportUnsent,
-		OnRemoved: g.partitions.Differs, KeepsPartitions: g.partitions.Keeps,
+		OnRemoved: g.partitions.Differs, KeepsPartitions: keeps,
 		OnRead:   func(oid uint32) { delete(g.held, oid) },
 		Count:    func(cause string) { o.State.rereads.WithLabelValues(cause).Inc() },
 		OnKept:   func(t snapshot.Table, since time.Time) { g.audit.KeepRows(t, since) },
@@ -161,7 +163,9 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.partitions.CompareOutbox = g.repairs.CompareOutbox
 	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g.merger, g.schedule, g.members, g.repairs}, cp.Position)
 	g.partitions.Rows = removedRows{g.parts, g.audit.KeepRows}
+	g.followed.resume(g.parts, cp)
 	g.bindings.follow(g.parts)
+	g.bindings.binders = append(g.bindings.binders, g.followed.bind)
 	if o.Keys != nil {
 		o.Keys.Member, o.Keys.Store = g.members.Member, g.members.StoreLayouts
 		g.members.ChosenKey = o.Keys.Chosen
@@ -220,6 +224,9 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 			return snapshot.Drop, err
 		}
 	}
+	if err := g.followed.change(c); err != nil {
+		return snapshot.Drop, err
+	}
 	if g.roster.drops(c.Relation) {
 		return snapshot.Drop, nil
 	}
@@ -261,6 +268,7 @@ func (g *Coordinator) Sent(c *replication.Change) {
 	}
 	g.members.Sent(c, g.received)
 	g.repairs.Sent(c)
+	g.followed.sent(c.Relation)
 }
 
 // NotSent records that a change produced no record in its table's topic.
@@ -371,5 +379,5 @@ func (g *Coordinator) Confirmable() checkpoint.LSN { return g.confirmable }
 // Finished reports whether every table is read and swept, and a checkpoint records that.
 func (g *Coordinator) Finished() bool {
 	return !g.merger.Active() && g.repairs.Idle() && !g.NeedsCheckpoint() &&
-		g.requests.Empty() && g.signals.Empty() && g.partitions.Finished() && g.members.Finished()
+		g.requests.Empty() && g.signals.Empty() && g.partitions.Finished() && g.members.Finished() && g.followed.finished()
 }

@@ -57,6 +57,9 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	if u.polled || stored {
 		g.roster.recordTopics()
 	}
+	if u.polled {
+		g.followed.polled(g.received)
+	}
 	g.repairs.Reconcile(u.polled)
 	if u.polled {
 		g.o.State.rereadsWaiting.Set(float64(g.repairs.Unapproved()))

@@ -68,7 +68,7 @@ func (o Options) Survey() survey.Options {
 	return survey.Options{
 		Publications: o.Publications, Existing: o.Existing, Entries: o.Entries, Router: o.Router,
 		Snapshot: o.Snapshot, After: o.After, FormerTopic: o.FormerTopic, Logger: o.Logger,
-		Lineage: o.Lineage(), Dropped: o.DroppedPartitions,
+		Lineage: o.Lineage(),
 	}
 }
 

@@ -10,7 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/partitions"
 )
 
 // This file decides which records of a topic concern the table, if other tables or connectors write there too.
@@ -23,7 +25,26 @@ func (c *tablePass) newOwner(cp checkpoint.Checkpoint) *fold.Owner {
 			owner.AddNames(name)
 		}
 	}
+	if cp.Bindings != nil && !c.keyless {
+		owner.Adopt(c.formerChildren(cp.Bindings.Children)...)
+	}
 	return owner
+}
+
+// formerChildren returns the children whose rows the table has lost, and its topic is not meant to keep.
+func (c *tablePass) formerChildren(children []checkpoint.Child) (names []string) {
+	if glob.Value(c.o.DroppedPartitions, c.table.String()) == partitions.Keep {
+		return nil
+	}
+	for _, child := range children {
+		if child.Root != c.table.OID {
+			continue
+		}
+		if _, dropped := c.lineage.Exists(child.OID); child.Departed || dropped != 0 {
+			names = append(names, child.Name)
+		}
+	}
+	return names
 }
 
 // withoutForeign returns a handler that drops the records whose header names another table or connector. It comes

@@ -31,7 +31,8 @@ type Owner struct {
 	o            router.Options
 	topic, label string
 	sharing      sharing.Table
-	ids          []string // the values of sharing.Header that the table has had
+	ids          []string        // the values of sharing.Header that the table has had
+	adopted      map[string]bool // those of its former children
 	runID        string
 	// These are JSON strings.
 	connector, prefix, database, source []byte
@@ -67,6 +68,15 @@ func (o *Owner) AddNames(names ...string) {
 	}
 }
 
+// Adopt makes the keyed records of former children count as the table's own. names has them as schema.table.
+func (o *Owner) Adopt(names ...string) {
+	o.adopted = map[string]bool{}
+	for _, name := range names {
+		schema, table, _ := strings.Cut(name, ".")
+		o.adopted[sharing.HeaderValue(o.o.Name, schema, table)] = true
+	}
+}
+
 // Sharing returns how the table uses its topic.
 func (o *Owner) Sharing() sharing.Table { return o.sharing }
 
@@ -74,6 +84,10 @@ func (o *Owner) Sharing() sharing.Table { return o.sharing }
 func (o *Owner) ByHeader(r *kgo.Record) (whose Whose, ok bool) {
 	id := Header(r, sharing.Header)
 	if slices.Contains(o.ids, string(id)) {
+		return Own, true
+	}
+	// The truncate of a child has not removed the rows of the others.
+	if o.adopted[string(id)] && r.Key != nil && string(r.Key) != "{}" {
 		return Own, true
 	}
 	return Foreign, id != nil

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -28,3 +29,6 @@ func (m *Tracker) CompareTopic(t snapshot.Table) {
 	}
 	sent.table, sent.topic = t.String(), topic
 }
+
+// LastPoll returns the LSN of the last catalog poll.
+func (m *Tracker) LastPoll() checkpoint.LSN { return m.view.lastPoll.LSN }

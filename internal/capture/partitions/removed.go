@@ -115,6 +115,19 @@ func (p *Tracker) doubt(t snapshot.Table, cause lossCause, names string) {
 	p.log.Info().Stringer("table", t).Str("partitions", names).Str("what", string(cause)).Msg(logmsg.PartitionInDoubt)
 }
 
+// ChildrenLeft is for INHERITS children whose records t has adopted. They may have been emptied first.
+func (p *Tracker) ChildrenLeft(t snapshot.Table, names string, dropped bool) {
+	cause := causeDetached
+	if dropped {
+		cause = causeDropped
+	}
+	if p.Rows.Setting(t) == Delete {
+		p.removed(t, cause, names)
+	} else {
+		p.doubt(t, cause, names)
+	}
+}
+
 // Differs is called if a comparison that RemovedRows.Compare has ordered does not find the table equal to its topic.
 func (p *Tracker) Differs(t snapshot.Table, detail string) {
 	cause, names, _ := strings.Cut(detail, ": ")

@@ -12,7 +12,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -216,16 +215,6 @@ func (s *Surveyor) inheritanceWarnings(v *Result) (warnings []Warning) {
 	for _, outbox := range slices.Sorted(maps.Keys(noEvents)) {
 		w := warnAbout(outbox, "outbox %s has inheritance children whose rows are not sent as events: %s; "+
 			"if they are events, repeat the outbox entry for them", outbox, listTables(noEvents[outbox]))
-		w.standing = true
-		warnings = append(warnings, w)
-	}
-	departed := s.lineage.Departed()
-	for _, child := range slices.Sorted(maps.Keys(departed)) {
-		if glob.Value(s.o.Dropped, departed[child]) == partitions.Keep {
-			continue
-		}
-		w := warnAbout(child, "%s was dropped or has left %s, and its rows stay in that table's topic; "+
-			"to remove a child's rows, delete them first", child, departed[child])
 		w.standing = true
 		warnings = append(warnings, w)
 	}

@@ -32,7 +32,6 @@ type Options struct {
 	Router       router.Options
 	Snapshot     plan.Options
 	After        outbox.Policies
-	Dropped      map[string]string // source.dropped-partitions
 	// FormerTopic, if not nil, returns the topic name that older releases gave a table.
 	FormerTopic func(schema, table string) string
 	Logger      zerolog.Logger

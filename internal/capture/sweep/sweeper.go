@@ -40,6 +40,8 @@ type Options struct {
 	Limits  Limits
 	TempDir string // empty for the system's
 	Logger  zerolog.Logger
+	// Adopted, if not nil, returns the former children whose records count as a table's own.
+	Adopted func(oid uint32) []string
 }
 
 // Obstacle is why a sweep cannot remove all rows that are gone.
@@ -329,7 +331,16 @@ func (s *Sweeper) logRetry(topic string, err error) {
 }
 
 func (s *Sweeper) source(r *repair) *source {
-	return newSource(s.o.Format, r.table, r.Request == "" && r.Truncate.IsZero() && r.only == nil)
+	source := newSource(s.o.Format, r.table, r.Request == "" && r.Truncate.IsZero() && r.only == nil)
+	source.Adopt(s.adopted(r.table)...)
+	return source
+}
+
+func (s *Sweeper) adopted(t Table) []string {
+	if s.o.Adopted == nil {
+		return nil
+	}
+	return s.o.Adopted(t.OID)
 }
 
 // startFold begins the sweep that has waited longest, unless one is running.
@@ -344,8 +355,8 @@ func (s *Sweeper) startFold() {
 		earlier := next == nil || cmp.Or(r.storedBy-next.storedBy, cmp.Compare(r.table.OID, next.table.OID)) < 0
 		// Retention may have removed the records of a table that was read before.
 		c := s.censuses[r.table.Topic]
-		empty := r.Truncate.IsZero() && r.only == nil && c.lacks(r.table, r.Offsets) &&
-			(!c.expired || s.o.Format.joins(r.Repair, r.table))
+		complete := !c.expired || s.o.Format.joins(r.Repair, r.table)
+		empty := r.Truncate.IsZero() && r.only == nil && complete && c.lacks(r.table, r.Offsets) && s.adopted(r.table) == nil
 		switch {
 		case !ready, !empty && !earlier, s.host.Reading(r.table):
 		case empty:

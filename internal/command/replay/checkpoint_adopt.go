@@ -131,6 +131,14 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 			here.Filtered[a.oid(oid)] = entry
 		}
 	}
+	here.Children = nil
+	for _, c := range b.Children {
+		// A child that is missing may only have another name here, so its rows must not be deleted.
+		if c.Departed || exists(c.OID) {
+			c.Root, c.OID = a.oid(c.Root), a.oid(c.OID)
+			here.Children = append(here.Children, c)
+		}
+	}
 	// A dropped parent still passes on its exclusion. A protected table that is missing may have been renamed, and is
 	// then recognized like a copy. Both get a number that no user table has.
 	placeholders := map[uint32]uint32{}

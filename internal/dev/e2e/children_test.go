@@ -108,6 +108,7 @@ func TestACapturedTableJoinsAndLeavesAParent(t *testing.T) {
 	b := newMembersFixture(t, `CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY);
 		INSERT INTO a VALUES (1); INSERT INTO b VALUES (2)`)
 	b.set("source.children", "follow")
+	b.set("source.dropped-partitions", yamlMap{"public.*": "delete"})
 	p := b.stream()
 	b.waitLiveIDs("public.b", 2)
 	b.pg.Exec("ALTER TABLE b INHERIT a; INSERT INTO b VALUES (3)")
@@ -118,6 +119,7 @@ func TestACapturedTableJoinsAndLeavesAParent(t *testing.T) {
 	b.waitLiveIDs("public.c", 1, 3)
 	b.pg.Exec("ALTER TABLE b NO INHERIT c")
 	b.waitLiveIDs("public.b", 3)
+	b.waitLiveIDs("public.c", 1)
 	b.snapshotFixture.expectVerified(p)
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sharing"
 )
 
@@ -104,21 +105,14 @@ func (t *Tracker) Followers(parent string) (names []string) {
 	return names
 }
 
-// Departed returns the captured children that were dropped or have left their family, with the name of the parent.
-func (t *Tracker) Departed() map[string]string {
-	f, parents := t.load(), map[string]string{}
-	if t.rules.Families == nil {
-		return nil
-	}
-	for oid, b := range f.tables {
-		if stays := b.Dropped == 0 && f.roots[oid] != 0; stays || !f.wasCaptured(oid) {
-			continue
-		}
-		for _, at := range f.everInheritedFrom(oid) {
-			if above := f.tables[at]; above.Dropped == 0 && f.wasCaptured(at) && !t.rules.isOutbox(above) {
-				parents[b.String()] = above.String()
-			}
-		}
-	}
-	return parents
+// FollowsChildren reports whether source.children is follow.
+func (t *Tracker) FollowsChildren() bool { return t.rules.Families != nil }
+
+// RootOID returns the table whose topic a child uses, or 0.
+func (t *Tracker) RootOID(oid uint32) uint32 { return t.load().roots[oid] }
+
+// Exists reports whether the last Refresh has found a table. dropped is checkpoint.BoundTable.Dropped.
+func (t *Tracker) Exists(oid uint32) (exists bool, dropped checkpoint.LSN) {
+	b, seen := t.load().tables[oid]
+	return seen && b.Dropped == 0, b.Dropped
 }

@@ -40,6 +40,22 @@ func (s *Selection) Inspect(rel *replication.Relation, xid checkpoint.XID) error
 	return s.Tracker.Inspect(ctx, s.l.conn, rel)
 }
 
+// PossibleRoots is lineage.Tracker.PossibleRoots if a table in the stream was dropped unseen, and otherwise nil.
+func (s *Selection) PossibleRoots(rel *replication.Relation, xid checkpoint.XID) ([]uint32, error) {
+	if s.Seen(rel.OID) {
+		return nil, nil
+	}
+	if err := s.Inspect(rel, xid); err != nil {
+		return nil, err
+	}
+	if exists, _ := s.Exists(rel.OID); exists {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(s.l.base, Timeout)
+	defer cancel()
+	return s.Tracker.PossibleRoots(ctx, s.l.conn, rel)
+}
+
 // FollowLineage refreshes t, and makes a router select tables by it. Hidden columns then also follow to current and
 // former partitions. o.Bound must be set already.
 func (l *Lookup) FollowLineage(ctx context.Context, o *router.Options, t *lineage.Tracker) error {

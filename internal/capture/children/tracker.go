@@ -1,0 +1,214 @@
+package children
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/rs/zerolog"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+// Lineage is what the catalog has shown. *lineage.Tracker implements it.
+type Lineage interface {
+	// RootOID returns the table whose topic a child uses, or 0.
+	RootOID(oid uint32) uint32
+	// Exists reports whether a table exists. Otherwise dropped is an LSN after its drop, or 0 if that is not known.
+	Exists(oid uint32) (exists bool, dropped checkpoint.LSN)
+	InheritsFrom(oid uint32) []uint32
+}
+
+// Roots acts on the tables that children follow.
+type Roots interface {
+	// UsesTopic reports whether the records of schema.table go to the topic of root.
+	UsesTopic(table string, root uint32) bool
+	// Captures reports whether a table is selected, and goes to the topic of root under its current name.
+	Captures(root, oid uint32) bool
+	// Lose applies source.dropped-partitions. It returns false if the topic is meant to keep the rows.
+	Lose(l Loss, names []string) (adopts bool)
+	// Unsettled reports whether a table has a mark or a repair.
+	Unsettled(root uint32) bool
+}
+
+// Loss is how children have departed.
+type Loss struct {
+	Root    uint32
+	Dropped bool // and not NO INHERIT
+	Keyless bool
+}
+
+// maxAdopted limits the checkpoint of a connector whose warnings nobody answers.
+const maxAdopted = 1000
+
+// Tracker holds checkpoint.Bindings.Children. It belongs to the loop's goroutine.
+type Tracker struct {
+	lineage Lineage
+	roots   Roots
+	log     zerolog.Logger
+
+	byName  map[string][]*child
+	changed bool // since Bind
+}
+
+type child struct {
+	checkpoint.Child
+	leftAt checkpoint.LSN // what the stream must pass before it departs; 0 until a poll has missed it
+}
+
+// NewTracker resumes from a checkpoint.
+func NewTracker(b *checkpoint.Bindings, l Lineage, r Roots, log zerolog.Logger) *Tracker {
+	t := &Tracker{lineage: l, roots: r, log: log, byName: map[string][]*child{}}
+	for _, c := range b.Clone().Children {
+		t.byName[c.Name] = append(t.byName[c.Name], &child{Child: c})
+	}
+	return t
+}
+
+// Writes records that a table sends records under a name. It need not be a child.
+func (t *Tracker) Writes(name string, oid uint32, keyless bool) {
+	now, listed := checkpoint.Child{Root: t.lineage.RootOID(oid), OID: oid, Name: name, Keyless: keyless}, false
+	for _, c := range slices.Clone(t.byName[name]) {
+		if c.Child == now {
+			listed = true
+		} else if c.Root == now.Root || t.roots.UsesTopic(name, c.Root) {
+			t.remove(c) // DROP TABLE a; CREATE TABLE a …: the repair of the new table covers the old one's records
+		}
+	}
+	if now.Root != 0 && !listed {
+		t.byName[name], t.changed = append(t.byName[name], &child{Child: now}), true
+	}
+}
+
+// Lists reports whether Writes has recorded a child with its current root.
+func (t *Tracker) Lists(name string, oid uint32) bool {
+	return slices.ContainsFunc(t.byName[name], func(c *child) bool {
+		return c.OID == oid && c.Root == t.lineage.RootOID(oid) && !c.Departed
+	})
+}
+
+func (t *Tracker) remove(c *child) {
+	t.byName[c.Name] = slices.DeleteFunc(t.byName[c.Name], func(other *child) bool { return other == c })
+	if len(t.byName[c.Name]) == 0 {
+		delete(t.byName, c.Name)
+	}
+	t.changed = true
+}
+
+// all returns the children, oldest first.
+func (t *Tracker) all() []*child {
+	all := slices.Concat(slices.Collect(maps.Values(t.byName))...)
+	slices.SortFunc(all, func(a, b *child) int {
+		return cmp.Or(cmp.Compare(a.OID, b.OID), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Root, b.Root))
+	})
+	return all
+}
+
+// hasLeft reports whether a query on the root lacks a child's rows.
+func (t *Tracker) hasLeft(c *child) bool {
+	exists, _ := t.lineage.Exists(c.OID)
+	return !exists || !slices.Contains(t.lineage.InheritsFrom(c.OID), c.Root)
+}
+
+// isMoot reports whether nothing is left to account for.
+func (t *Tracker) isMoot(c *child) bool {
+	if exists, _ := t.lineage.Exists(c.Root); !exists {
+		return true
+	}
+	if c.Departed {
+		return !t.roots.Unsettled(c.Root)
+	}
+	if !t.hasLeft(c) { // if it is excluded, or follows another parent, the root still has its rows
+		return t.lineage.RootOID(c.OID) != c.Root
+	}
+	// ALTER TABLE … NO INHERIT, with a route that keeps the table in the same topic.
+	exists, _ := t.lineage.Exists(c.OID)
+	return exists && t.roots.Captures(c.Root, c.OID)
+}
+
+// Polled acts on the children that a catalog poll at an LSN has missed. The stream has sent everything up to received.
+func (t *Tracker) Polled(poll, received checkpoint.LSN) {
+	var losses []Loss
+	lost := map[Loss][]*child{}
+	for _, c := range t.all() {
+		if t.isMoot(c) {
+			t.remove(c)
+			continue
+		}
+		if c.Departed || !t.hasLeft(c) {
+			c.leftAt = 0
+			continue
+		}
+		exists, dropped := t.lineage.Exists(c.OID)
+		c.leftAt = cmp.Or(c.leftAt, poll)
+		if received < max(c.leftAt, dropped) {
+			continue
+		}
+		l := Loss{Root: c.Root, Dropped: !exists, Keyless: c.Keyless}
+		if lost[l] == nil {
+			losses = append(losses, l)
+		}
+		lost[l] = append(lost[l], c)
+	}
+	for _, l := range losses {
+		t.depart(l, lost[l])
+	}
+}
+
+func (t *Tracker) depart(l Loss, children []*child) {
+	var names []string
+	for _, c := range children {
+		names = append(names, c.Name)
+	}
+	adopts := t.roots.Lose(l, names)
+	for _, c := range children {
+		c.Departed, t.changed = true, true
+		if !adopts || c.Keyless {
+			t.remove(c)
+		}
+	}
+	adopted := slices.DeleteFunc(t.all(), func(c *child) bool { return !c.Departed || c.Root != l.Root })
+	for _, c := range adopted[:max(0, len(adopted)-max(maxAdopted, len(children)))] {
+		t.log.Error().Str("table", c.Name).Str("hint", "set source.dropped-partitions for its parent").
+			Msg("too many former children wait for a repair; the rows of the oldest stay in the topic for good")
+		t.remove(c)
+	}
+}
+
+// Adopted returns the names of the former children whose records count as those of root.
+func (t *Tracker) Adopted(root uint32) (names []string) {
+	for _, c := range t.all() {
+		if c.Departed && c.Root == root {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// Leaving returns the roots that a table has left by NO INHERIT, at a place that the stream may not have reached.
+func (t *Tracker) Leaving(name string, oid uint32) (roots []uint32) {
+	for _, c := range t.byName[name] {
+		if c.OID == oid && !c.Departed && !slices.Contains(t.lineage.InheritsFrom(oid), c.Root) {
+			roots = append(roots, c.Root)
+		}
+	}
+	return roots
+}
+
+// Finished reports whether each child that has left is accounted for.
+func (t *Tracker) Finished() bool {
+	return !slices.ContainsFunc(t.all(), func(c *child) bool { return !c.Departed && t.hasLeft(c) })
+}
+
+// Bind returns b, or a copy of it that has the current children.
+func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
+	if !t.changed {
+		return b
+	}
+	b, t.changed = b.Clone(), false
+	b.Children = nil
+	for _, c := range t.all() {
+		b.Children = append(b.Children, c.Child)
+	}
+	return b
+}

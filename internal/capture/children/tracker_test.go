@@ -1,0 +1,130 @@
+package children
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/rs/zerolog"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+const root, first, second = 1, 2, 3
+
+// family is a root and the tables around it. It is the Lineage and the Roots of its Tracker.
+type family struct {
+	*Tracker
+	t       *testing.T
+	stored  *checkpoint.Bindings
+	dropped map[uint32]checkpoint.LSN
+	parted  map[uint32]bool
+	losses  int
+
+	keeps, routed, marked bool
+}
+
+func newFamily(t *testing.T) *family {
+	f := &family{t: t, dropped: map[uint32]checkpoint.LSN{}, parted: map[uint32]bool{}}
+	f.Tracker = NewTracker(nil, f, f, zerolog.Nop())
+	f.Writes("s.a", first, false)
+	return f
+}
+
+func (f *family) RootOID(oid uint32) uint32 {
+	if f.parted[oid] {
+		return 0
+	}
+	return root
+}
+
+func (f *family) Exists(oid uint32) (bool, checkpoint.LSN) {
+	return f.dropped[oid] == 0, f.dropped[oid]
+}
+func (f *family) InheritsFrom(oid uint32) []uint32 { return []uint32{f.RootOID(oid)} }
+func (f *family) UsesTopic(string, uint32) bool    { return f.routed }
+func (f *family) Captures(_, _ uint32) bool        { return f.routed }
+func (f *family) Unsettled(uint32) bool            { return f.marked }
+
+func (f *family) Lose(Loss, []string) bool {
+	f.losses++
+	f.marked = !f.keeps
+	return f.marked
+}
+
+// expect restarts from a checkpoint, and compares the number of its children and the adopted names.
+func (f *family) expect(listed int, adopted ...string) {
+	f.t.Helper()
+	f.stored = f.Bind(f.stored)
+	f.Tracker = NewTracker(f.stored, f, f, zerolog.Nop())
+	if len(f.stored.Children) != listed || !slices.Equal(f.Adopted(root), adopted) {
+		f.t.Fatalf("got %+v, want %d children, and %v adopted", f.stored.Children, listed, adopted)
+	}
+}
+
+func TestAChildIsAdoptedFromItsDropUntilTheRootIsSettled(t *testing.T) {
+	f := newFamily(t)
+	f.Writes("s.renamed", first, false)
+	f.dropped[first] = 20
+	f.Polled(10, 19)
+	if f.expect(2); f.Finished() {
+		t.Error("finished before the stream has passed the drop")
+	}
+	f.Polled(30, 29)
+	f.Polled(40, 30) // a stream that lags never passes the latest poll
+	f.expect(2, "s.a", "s.renamed")
+	f.Polled(50, 50)
+	if f.expect(2, "s.a", "s.renamed"); f.losses != 1 || !f.Finished() {
+		t.Errorf("got %d losses, want one, and nothing left to do", f.losses)
+	}
+	f.marked = false
+	f.Polled(60, 60)
+	f.expect(0)
+}
+
+func TestANameThatWritesToTheTopicAgainIsNotAdopted(t *testing.T) {
+	f := newFamily(t)
+	f.parted[first] = true
+	f.Polled(1, 1)
+	f.Writes("s.a", first, false) // to its own topic
+	f.expect(1, "s.a")
+	f.Writes("s.a", second, false)
+	f.expect(1)
+
+	f.dropped[second] = 2
+	f.Polled(2, 2)
+	f.expect(1, "s.a")
+	f.routed = true
+	f.Writes("s.a", first, false)
+	f.expect(0)
+}
+
+func TestNothingIsAdoptedThatMustNotBeDeleted(t *testing.T) {
+	for name, prepare := range map[string]func(*family){
+		"kept":               func(f *family) { f.keeps = true },
+		"without a key":      func(f *family) { f.Writes("s.a", first, true) },
+		"in the same topic":  func(f *family) { f.routed = true },
+		"of a dropped table": func(f *family) { f.dropped[root] = 1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFamily(t)
+			prepare(f)
+			f.parted[first] = true
+			f.Polled(1, 1)
+			f.expect(0)
+		})
+	}
+}
+
+func TestUnansweredWarningsDoNotGrowTheCheckpointWithoutLimit(t *testing.T) {
+	f := newFamily(t)
+	var names []string
+	for i := range uint32(2 * maxAdopted) {
+		names = append(names, fmt.Sprint("s.c", i))
+		f.Writes(names[i], second+i, false)
+		if f.dropped[second+i] = 1; i%100 == 99 {
+			f.Polled(1, 1)
+		}
+	}
+	f.expect(maxAdopted+1, names[maxAdopted:]...)
+}

@@ -1,0 +1,112 @@
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/kafka"
+)
+
+// familySQL creates the table # with the row 1, and its children #_1 and #_2 with the rows 10 and 20.
+const familySQL = `CREATE TABLE # (id int PRIMARY KEY, #_v text); INSERT INTO # VALUES (1);
+	CREATE TABLE #_1 (PRIMARY KEY (id)) INHERITS (#); INSERT INTO #_1 VALUES (10);
+	CREATE TABLE #_2 (PRIMARY KEY (id)) INHERITS (#); INSERT INTO #_2 VALUES (20);`
+
+const newChildSQL = "CREATE TABLE #_3 (PRIMARY KEY (id)) INHERITS (#); INSERT INTO #_3 VALUES (30); "
+
+// Each statement is a transaction, and no poll comes between them.
+func TestAParentIsMarkedExactlyIfItsTopicMayDiffer(t *testing.T) {
+	t.Parallel()
+	const stale, missed = "the topic still has them", "may lack changes"
+	cases := map[string]struct{ sql, mark string }{
+		"dropped":  {"DROP TABLE #_1", stale},
+		"parted":   {"ALTER TABLE #_1 NO INHERIT #", stale},
+		"late":     {"INSERT INTO #_1 VALUES (11); ALTER TABLE #_1 NO INHERIT #", missed},
+		"unseen":   {newChildSQL + "DROP TABLE #_3", missed},
+		"emptied":  {"DELETE FROM #_1; DROP TABLE #_1", ""},
+		"renamed":  {"ALTER TABLE #_1 RENAME TO #_0", ""},
+		"replaced": {"DROP TABLE #_1; " + strings.ReplaceAll(newChildSQL, "#_3", "#_1") + "SELECT", ""},
+		"stranger": {"CREATE TABLE #_3 (id int PRIMARY KEY); INSERT INTO #_3 VALUES (30); DROP TABLE #_3", ""},
+	}
+	c := newScenario(t)
+	c.set(yamlMap{
+		"snapshot": yamlMap{"mode": "initial"}, "topics": yamlMap{"partitions": 1},
+		"source": yamlMap{"children": "follow", "publication": "everything", "publication-mode": "existing"},
+	})
+	c.pg.Exec("CREATE PUBLICATION everything FOR ALL TABLES")
+	for table := range cases {
+		c.pg.Exec(strings.ReplaceAll(familySQL, "#", table))
+	}
+	c.catchUp()
+	for table, tc := range cases {
+		for sql := range strings.SplitSeq(strings.ReplaceAll(tc.sql, "#", table), "; ") {
+			c.pg.Exec(sql)
+		}
+	}
+	c.catchUp()
+	cp := c.checkpoint()
+	for table, tc := range cases {
+		marks := cp.Members["public."+table].Marks
+		if (len(marks) == 0) != (tc.mark == "") || !strings.Contains(fmt.Sprint(marks), tc.mark) {
+			t.Errorf("%s has the marks %v, want %q", table, marks, tc.mark)
+		}
+	}
+}
+
+func TestADroppedChildIsTreatedLikeADroppedPartition(t *testing.T) {
+	t.Parallel()
+	w := harness.Restricted(t)
+	deletes := map[string]int{"kept": 0, "deleted": 2, "warned": 2, "keyless": 0}
+	each := func(sql string) {
+		for table := range deletes {
+			w.SQL(strings.ReplaceAll(sql, "#", table))
+		}
+	}
+	each(familySQL)
+	w.SQL("ALTER TABLE keyless DROP CONSTRAINT keyless_pkey;")
+	config := w.Config("  children: follow\n" +
+		"  dropped-partitions: {public.deleted: delete, public.keyless: delete, public.kept: keep}\ntopics: {partitions: 1}")
+	w.SetUp(config)
+	expect := func(code int, command, text string) {
+		t.Helper()
+		p := harness.Start(t, config, strings.Fields(command)...)
+		if got := p.Wait(snapshotTimeout); got != code || !strings.Contains(p.Stdout()+p.Stderr(), text) {
+			t.Fatalf("%s: exit code %d, want %d and %q: %s", command, got, code, text, p.Stdout())
+		}
+	}
+	expectMarked := func(want ...string) {
+		t.Helper()
+		cp, _, err := kafka.NewStore(w.Kafka.Client(t), kafka.StoreOptions{Topic: "_walrelay." + w.Name}).Load(t.Context())
+		maps.DeleteFunc(cp.Members, func(_ string, m checkpoint.Member) bool { return len(m.Marks) == 0 })
+		if got := slices.Sorted(maps.Keys(cp.Members)); err != nil || !slices.Equal(got, want) {
+			t.Fatalf("%v have warnings, want %v: %v", got, want, err)
+		}
+	}
+	const run = "run --until-caught-up"
+	expect(0, run, "")
+	each("INSERT INTO #_1 VALUES (11), (12); INSERT INTO #_2 VALUES (12); DROP TABLE #_1;") // 12 has moved
+	expect(0, run, "--table public.keyless --dismiss")
+	expect(0, "verify --table public.kept --table public.deleted", "")
+	expect(3, "verify --table public.warned -o json", `"extra": 2`)
+	expectMarked("public.keyless", "public.warned")
+
+	expect(0, "snapshot --table public.warned --replace", "")
+	expect(0, "snapshot --table public.keyless --dismiss", "")
+	expect(0, run, "")
+	expect(0, "verify", "")
+	expectMarked()
+	for table, want := range deletes {
+		var values string
+		for _, r := range w.Kafka.Committed(t, w.Name+".public."+table) {
+			values += string(r.Value)
+		}
+		if strings.Count(values, `"op":"d"`) != want || strings.Contains(values, `"op":"t"`) {
+			t.Errorf("%s: want %d deletes and no truncate: %s", table, want, values)
+		}
+	}
+}
