@@ -136,7 +136,7 @@ test-matrix: check-go ## upgrade from every release; run all tests on every Post
 
 race: check-go ## run the unit tests and some real sessions with the race detector (needs a C compiler)
 	CGO_ENABLED=1 go test -race -short $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./...
-	CGO_ENABLED=1 WALRELAY_TEST_RACE=1 GORACE=halt_on_error=1 \
+	WALRELAY_TEST_RACE=1 GORACE=halt_on_error=1 \
 		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run '$(race_tests)'
 
 fuzz: check-go ## run every Fuzz function for FUZZTIME (100000x means 100000 runs)

@@ -81,11 +81,12 @@ func goBuild(pkg, path string) error {
 		return err
 	}
 	args := []string{"build", "-ldflags=-w", "-o", path} // links faster without debug information
+	env := os.Environ()
 	if os.Getenv("WALRELAY_TEST_RACE") == "1" {
-		args = append(args, "-race")
+		args, env = append(args, "-race"), append(env, "CGO_ENABLED=1")
 	}
 	cmd := exec.Command("go", append(args, pkg)...)
-	cmd.Dir = root
+	cmd.Dir, cmd.Env = root, env
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build %s: %w: %s", pkg, err, out)
 	}
