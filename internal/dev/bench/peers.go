@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"time"
 
@@ -41,6 +42,9 @@ func (b *bench) startPeers(ctx context.Context) error {
 		return err
 	}
 	for _, tuned := range []bool{false, true} {
+		if !tuned && !b.usesDefaultDebezium() {
+			continue
+		}
 		d, err := b.startDebezium(ctx, tuned)
 		if err != nil {
 			return fmt.Errorf("start Debezium: %w", err)
@@ -54,6 +58,10 @@ func (b *bench) startPeers(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (b *bench) usesDefaultDebezium() bool {
+	return slices.Contains(b.only, "table") || slices.Contains(b.only, "latency")
 }
 
 // peerCatchUp times a peer from its first record to its last. Unlike walrelay, it is not charged for its start,
@@ -154,6 +162,12 @@ func (d *debezium) config(j *job) map[string]string {
 			"producer.override.compression.type": "lz4", "producer.override.batch.size": "262144",
 			"producer.override.linger.ms": "20",
 		})
+		if j.pattern != "" { // the producer reserves a whole batch for each partition
+			maps.Copy(config, map[string]string{
+				"producer.override.batch.size": "65536", "producer.override.buffer.memory": "268435456",
+				"producer.override.linger.ms": "500",
+			})
+		}
 		if j.latency {
 			config["producer.override.linger.ms"], config["producer.override.batch.size"] = "0", "16384"
 		}
