@@ -69,23 +69,29 @@ func (p *Producer) awaitPartition(ctx context.Context, topic string, partition i
 	}
 }
 
+const (
+	// ManyPartitions is where a transaction's costs per partition begin to rival those of a default batch's records.
+	ManyPartitions = 200
+	// portionBytes of a batch over many partitions are sent together.
+	portionBytes = 2 << 20
+)
+
 // produce passes the prefix's records to the client and returns their number.
 func (p *Producer) produce(ctx context.Context, b *router.Batch) int {
-	slots := p.layOut(b)
+	p.layout.plan(b)
+	p.records = grow(p.records, p.layout.records)
 	p.headers = grow(p.headers, b.Headers())
 	for i := range p.headers {
 		p.headers[i].Key, p.headers[i].Value = b.Header(i)
 	}
 	// Once per batch, not per record: the method value allocates, and the client would read the clock each time.
 	promise, now := p.results.promise, time.Now()
-	next := 0
-	for i, in := range p.partitions {
+	byPartition := p.layout.partitions >= ManyPartitions
+	for i, in := range p.layout.targets {
 		r := &b.Prefix()[i]
 		from, to := r.Headers()
 		for partition := in.first; partition < in.end; partition++ {
-			out := &p.records[slots[lane(partition)]]
-			slots[lane(partition)]++
-			next++
+			out := &p.records[p.layout.take(in.topic, partition)]
 			*out = kgo.Record{
 				Topic:     r.Topic().Name,
 				Partition: partition,
@@ -94,40 +100,38 @@ func (p *Producer) produce(ctx context.Context, b *router.Batch) int {
 				Headers:   p.headers[from:to:to],
 				Timestamp: now,
 			}
+			if byPartition {
+				continue
+			}
 			p.client.Produce(ctx, out, promise)
-			if next == 1 {
+			if i == 0 && partition == in.first {
 				killpoint.At(killpoint.FirstProduced)
 			}
 		}
 	}
-	return next
+	if byPartition {
+		p.produceByPartition(ctx, promise)
+	}
+	return len(p.records)
 }
 
-// lanes is the number of areas in Producer.records. The client walks a partition's records twice, to write and to
-// acknowledge them. That misses the cache less often if they are neighbours. The order of producing does not change.
-const lanes = 64
-
-func lane(partition int32) uint32 { return uint32(partition) % lanes }
-
-// partitionRange is the result of router.Record.Partitions.
-type partitionRange struct{ first, end int32 }
-
-// layOut chooses the partitions of the prefix, and returns the index in p.records at which each lane begins.
-func (p *Producer) layOut(b *router.Batch) (slots [lanes + 1]int) {
-	p.partitions = grow(p.partitions, len(b.Prefix()))
-	for i := range p.partitions {
-		r := &b.Prefix()[i]
-		first, end := r.Partitions(b.Key(r))
-		p.partitions[i] = partitionRange{first, end}
-		for partition := first; partition < end; partition++ {
-			slots[lane(partition)+1]++
+// produceByPartition sends p.records in portions, so that the broker stores one while the next is compressed. In the
+// batch's own order, each request would carry a few records for every partition, or a single request would carry all.
+func (p *Producer) produceByPartition(ctx context.Context, promise func(*kgo.Record, error)) {
+	noWait, cancel := context.WithCancel(ctx)
+	cancel()
+	bytes := 0
+	for i := range p.records {
+		bytes += len(p.records[i].Key) + len(p.records[i].Value)
+		p.client.Produce(ctx, &p.records[i], promise)
+		if i == 0 {
+			killpoint.At(killpoint.FirstProduced)
+		}
+		if bytes >= portionBytes {
+			_ = p.client.Flush(noWait) // only ends the lingering; its one error is that of the context
+			bytes = 0
 		}
 	}
-	for i := range lanes {
-		slots[i+1] += slots[i]
-	}
-	p.records = grow(p.records, slots[lanes])
-	return slots
 }
 
 func grow[T any](s []T, n int) []T {

@@ -54,9 +54,9 @@ type Producer struct {
 	log     *checkpoint.Log
 
 	// These are reused from batch to batch.
-	records    []kgo.Record
-	headers    []kgo.RecordHeader
-	partitions []partitionRange // by record of the prefix
+	records []kgo.Record
+	headers []kgo.RecordHeader
+	layout  layout
 
 	topics  map[*router.Topic]int // records per topic in the current batch; counted after the commit
 	names   []string
@@ -67,6 +67,7 @@ type Producer struct {
 	endTxns endTxnCounter
 	dropped droppedRequests
 
+	usedOnce  usedOnce
 	leftovers *leftovers
 	unproved  firstOffsets // the partitions of the last transaction whose markers were not seen yet
 }
@@ -81,7 +82,7 @@ func NewProducer(o ProducerOptions, catalog *Topics, m *Metrics) (*Producer, err
 		return nil, err
 	}
 	p := &Producer{
-		o: o, catalog: catalog, metrics: m, topics: map[*router.Topic]int{},
+		o: o, catalog: catalog, metrics: m, topics: map[*router.Topic]int{}, usedOnce: newUsedOnce(),
 		leftovers: l, unproved: firstOffsets{}, markers: newMarkerWaiter(l.coordinator.markersPending),
 	}
 	if p.client, err = p.newClient(forDelivery); err != nil {
@@ -161,6 +162,9 @@ func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.
 // RoundTrip returns about the shortest recent time of a commit, or 0 before the first.
 func (p *Producer) RoundTrip() time.Duration { return p.markers.roundTrip }
 
+// Partitions returns the number of partitions that the last batch has gone to.
+func (p *Producer) Partitions() int { return p.layout.partitions }
+
 // transact runs the Kafka transaction of Deliver.
 func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint) (err error) {
 	if p.o.OnDelivery != nil {
@@ -180,6 +184,7 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	if err != nil {
 		return fmt.Errorf("begin Kafka transaction: %w", classifyKafka(err))
 	}
+	p.client.PurgeTopicsFromProducing(p.usedOnce.begin(p.names, producerEpoch{id, epoch})...)
 	if err := p.client.BeginTransaction(); err != nil {
 		return fmt.Errorf("begin Kafka transaction: %w", classifyKafka(err))
 	}

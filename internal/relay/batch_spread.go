@@ -3,14 +3,12 @@ package relay
 import (
 	"time"
 
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/internal/kafka"
 )
 
 // Each partition of a Kafka transaction costs the broker a record batch, a verification and a marker, however few
 // records it gets. So a backlog over many partitions is sent in fewer and larger transactions.
 const (
-	// manyPartitions is where those costs begin to rival the cost of a default batch's records.
-	manyPartitions = 200
 	// maxSpreadFactor is limited by memory: two such batches, and the client's copy of one, fit into 256 MiB.
 	maxSpreadFactor = 5
 	// spreadStep is how much the factor grows per delivery. A quota shows itself only after a delivery has exceeded it.
@@ -26,27 +24,6 @@ type spread struct {
 	bytes, records, partitions int
 }
 
-// spreadOf counts the partitions that a batch can have reached. It does not hash the keys again.
-func spreadOf(b *router.Batch) spread {
-	records := b.Prefix()
-	s := spread{bytes: b.Bytes(), records: len(records)}
-	if len(records) < manyPartitions {
-		return s
-	}
-	byTopic := map[*router.Topic]int{}
-	for i := 0; i < len(records); {
-		topic, first := records[i].Topic(), i
-		for i < len(records) && records[i].Topic() == topic {
-			i++
-		}
-		byTopic[topic] += i - first
-	}
-	for topic, n := range byTopic {
-		s.partitions += min(n, int(topic.Partitions))
-	}
-	return s
-}
-
 // observeSpread decides by which factor the next batches may exceed the default limits.
 func (s *batchSizer) observeSpread(batch spread, began, ended time.Time, err error) {
 	factor, took := max(s.spreadFactor.Load(), 1), ended.Sub(began)
@@ -57,7 +34,7 @@ func (s *batchSizer) observeSpread(batch spread, began, ended time.Time, err err
 	switch {
 	case !s.mayGrow, err != nil, s.bytes.Load() > 0, ended.Before(s.spreadPausedUntil):
 		factor = 1
-	case !backlog, batch.partitions < manyPartitions:
+	case !backlog, batch.partitions < kafka.ManyPartitions:
 		factor = 1
 	case s.throttled(ended.Add(-s.timeout)), took > s.timeout/4: // the bandwidth is the limit, not the partitions
 		factor = 1

@@ -43,7 +43,8 @@ func (k *kafkaSink) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint
 	err := k.producer.Deliver(ctx, b, cp)
 	if ctx.Err() == nil {
 		k.sizer.observe(b.Bytes(), began, time.Now(), err)
-		k.sizer.observeSpread(spreadOf(b), began, time.Now(), err)
+		batch := spread{bytes: b.Bytes(), records: len(b.Prefix()), partitions: k.producer.Partitions()}
+		k.sizer.observeSpread(batch, began, time.Now(), err)
 		k.sizer.observeDistance(k.producer.RoundTrip(), time.Since(began))
 	}
 	return err
