@@ -112,7 +112,9 @@ func (o ClientOptions) dialTLS(ctx context.Context, network, addr string) (net.C
 // NewAdminClient returns a non-transactional, non-consuming client for Topics and Store. It connects on first use.
 // The caller closes it.
 func NewAdminClient(o ClientOptions) (*kgo.Client, error) {
-	cl, err := kgo.NewClient(append(o.Opts(), kgo.WithHooks(&throttleLog{log: o.Logger}))...)
+	throttles := &throttleLog{log: o.Logger}
+	ctx := context.WithValue(context.Background(), throttleKey{}, throttles)
+	cl, err := kgo.NewClient(append(o.Opts(), kgo.WithHooks(throttles), kgo.WithContext(ctx))...)
 	if err != nil {
 		return nil, fmt.Errorf("configure Kafka client: %w (see the keys under kafka)", err)
 	}

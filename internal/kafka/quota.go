@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -29,13 +30,25 @@ func (throttledFetch) Unwrap() error { return kerr.ThrottlingQuotaExceeded }
 type throttleLog struct {
 	log       zerolog.Logger
 	sometimes connect.Sometimes
+	seen      Trouble
+}
+
+// throttleKey is where the context of an admin client has its *throttleLog.
+type throttleKey struct{}
+
+// throttledSince reports whether a broker has throttled an admin client after a time. The client then holds back the
+// requests of all its users, most of which never see a throttled answer.
+func throttledSince(cl *kgo.Client, since time.Time) bool {
+	l, ok := cl.Context().Value(throttleKey{}).(*throttleLog)
+	return ok && l.seen.Throttled(since)
 }
 
 // OnBrokerThrottle implements kgo.HookBrokerThrottle.
-func (l *throttleLog) OnBrokerThrottle(_ kgo.BrokerMetadata, pause time.Duration, _ bool) {
+func (l *throttleLog) OnBrokerThrottle(broker kgo.BrokerMetadata, pause time.Duration, after bool) {
+	l.seen.OnBrokerThrottle(broker, pause, after)
 	l.sometimes.Do(func() {
 		l.log.Warn().Dur("pause_seconds", pause).Msg("a broker throttles this client, which continues more slowly; " +
-			"check its quotas: controller_mutation_rate for new topics, consumer_byte_rate for reads")
+			"check its quotas: controller_mutation_rate for new and deleted topics, consumer_byte_rate for reads")
 	})
 }
 
@@ -80,8 +93,7 @@ func (c *Topics) screen(ctx context.Context, names []string, spec TopicSpec) (do
 }
 
 func (c *Topics) acceptsSettings(ctx context.Context, name string, spec TopicSpec) (bool, error) {
-	key := spec.Flags()
-	if _, known := c.accepted.Load(key); known {
+	if _, known := c.passed(spec); known {
 		return true, nil
 	}
 	for _, partitions := range slices.Compact([]int32{1, spec.Partitions}) { // a policy may require several
@@ -91,9 +103,42 @@ func (c *Topics) acceptsSettings(ctx context.Context, name string, spec TopicSpe
 			return false, err
 		}
 		if err := answers[name].Err; err == nil || errors.Is(err, kerr.ThrottlingQuotaExceeded) { // which is tested last
-			c.accepted.Store(key, true)
+			c.accepted.Store(spec.Flags(), answers[name])
 			return true, nil
 		}
 	}
 	return false, nil
+}
+
+// DryRun returns the brokers' answer when Check tried these settings. It is empty if no such topic has passed.
+func (c *Topics) DryRun(spec TopicSpec) kadm.CreateTopicResponse {
+	answer, _ := c.passed(spec)
+	return answer
+}
+
+func (c *Topics) passed(spec TopicSpec) (kadm.CreateTopicResponse, bool) {
+	for _, partitions := range []int32{1, spec.Partitions} {
+		spec.Partitions = partitions
+		if answer, ok := c.accepted.Load(spec.Flags()); ok {
+			return answer.(kadm.CreateTopicResponse), true
+		}
+	}
+	return kadm.CreateTopicResponse{}, false
+}
+
+// DeleteTopic deletes a topic, unless it is missing. It waits for the quota, which counts deleted partitions too.
+func DeleteTopic(ctx context.Context, cl *Client, topic string) error {
+	backoff := connect.Backoff{Initial: pollInterval, Max: time.Second} // the client adds the broker's pause
+	for {
+		_, err := kadm.NewClient(cl).DeleteTopic(ctx, topic)
+		if errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return nil
+		}
+		if !errors.Is(err, kerr.ThrottlingQuotaExceeded) {
+			return err
+		}
+		if err := backoff.Wait(ctx); err != nil {
+			return err
+		}
+	}
 }

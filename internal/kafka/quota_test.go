@@ -26,8 +26,8 @@ func TestCheckingManyTopicsSpendsOnePartitionOfTheQuota(t *testing.T) {
 		return nil, nil, false
 	})
 	topics := NewTopics(cl)
-	for _, names := range []string{"a b c d", "e f"} {
-		results, err := topics.Check(t.Context(), strings.Fields(names), TopicSpec{Create: true, Partitions: 6, ReplicationFactor: -1})
+	for i, names := range []string{"a b c d", "e f"} {
+		results, err := topics.Check(t.Context(), strings.Fields(names), TopicSpec{Create: true, Partitions: int32(6 + i), ReplicationFactor: -1})
 		if err != nil || results["a"] != nil || spent.Load() != 1 {
 			t.Fatalf("spent %d partitions: %v, %v", spent.Load(), results, err)
 		}
@@ -85,5 +85,45 @@ func TestAServiceWithoutDescribeConfigsIsRefused(t *testing.T) {
 	cl, _ := fakeKafka(t, kfake.MaxVersions(versions))
 	if err := VerifyTransactions(t.Context(), cl); !checkpoint.IsRefusal(err) || !strings.Contains(fmt.Sprint(err), "DescribeConfigs") {
 		t.Error(err)
+	}
+}
+
+func TestADeletionWaitsForTheQuota(t *testing.T) {
+	cl, cluster := fakeKafka(t, kfake.SeedTopics(1, "position"))
+	fault := cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DeleteTopics}, Err: kerr.ThrottlingQuotaExceeded, Count: 2})
+	if err := NewStore(cl, StoreOptions{Topic: "position"}).Delete(t.Context()); err != nil || fault.Hits() != 2 {
+		t.Errorf("after %d refusals: %v", fault.Hits(), err)
+	}
+}
+
+func TestAShortReadOfTheCheckpointOutlastsAnotherReadersThrottle(t *testing.T) {
+	t.Setenv("WALRELAY_TEST_KAFKA", "kfake")
+	s := newDropShop(t, nil)
+	cl, err := NewAdminClient(ClientOptions{Brokers: s.kafka.Brokers()})
+	s.must(err)
+	defer cl.Close()
+	s.kafka.Fake().ControlKey(kmsg.Fetch.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		empty := r.ResponseKind().(*kmsg.FetchResponse)
+		empty.ThrottleMillis = 1000
+		return empty, nil, true
+	})
+	if _, _, err := NewPartitionReader(cl, s.checkpointTopic(), 0, 1).fetch(t.Context(), 0); err == nil {
+		t.Fatal("the other reader is not throttled")
+	}
+	if _, found, err := NewStore(cl, s.store.o).peekWithin(t.Context(), 100*time.Millisecond); !found {
+		t.Errorf("no checkpoint; error %v", err)
+	}
+}
+
+func TestADeniedTopicDoesNotFailTheListOfTopics(t *testing.T) {
+	cl, cluster := fakeKafka(t, kfake.SeedTopics(3, "t"))
+	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Metadata}, Topic: "denied", Err: kerr.TopicAuthorizationFailed, Count: -1})
+	for range 2 {
+		if listed, err := ListAll(t.Context(), cl); err != nil || len(listed) != 1 || listed["t"] != 3 {
+			t.Errorf("listed %v, error %v", listed, err)
+		}
+		if _, err := listPartitions(t.Context(), cl, []string{"denied", "missing"}); !TopicDenied(err) {
+			t.Fatalf("the topic is not denied; error %v", err)
+		}
 	}
 }

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,11 +21,7 @@ func (s *Store) Exists(ctx context.Context) (bool, error) {
 // Delete deletes the checkpoint topic and waits until it is gone, so that it can be created again. A missing topic
 // is not an error.
 func (s *Store) Delete(ctx context.Context) error {
-	r, err := s.adm.DeleteTopic(ctx, s.o.Topic)
-	if err == nil {
-		err = r.Err
-	}
-	if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+	if err := DeleteTopic(ctx, s.cl, s.o.Topic); err != nil {
 		return fmt.Errorf("delete checkpoint topic %s: %w (the user needs the ACL Delete on it; or run: "+
 			"kafka-topics.sh --bootstrap-server HOST:PORT --delete --topic %s)",
 			s.o.Topic, err, s.o.Topic)

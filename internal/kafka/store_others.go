@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
@@ -22,9 +23,9 @@ const othersReaders = 8
 func (s *Store) EachOther(ctx context.Context, handle func(topic string, cp checkpoint.Checkpoint)) error {
 	listing, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	topics, err := s.adm.ListTopics(listing)
+	topics, err := ListAll(listing, s.cl)
 	if err != nil {
-		return fmt.Errorf("list the checkpoint topics of other connectors: %w", err)
+		return fmt.Errorf("find the checkpoint topics of other connectors: %w", err)
 	}
 	var g errgroup.Group
 	var mu sync.Mutex
@@ -34,10 +35,8 @@ func (s *Store) EachOther(ctx context.Context, handle func(topic string, cp chec
 			continue
 		}
 		g.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-			defer cancel()
-			cp, found, err := NewStore(s.cl, StoreOptions{Topic: name}).Peek(ctx)
-			if err != nil && (ctx.Err() != nil || kerr.IsRetriable(err) && !errors.Is(err, kerr.UnknownTopicOrPartition)) {
+			cp, found, err := NewStore(s.cl, StoreOptions{Topic: name}).peekWithin(ctx, attemptTimeout)
+			if mayPass(err) {
 				return fmt.Errorf("read the checkpoint of another connector in %s: %w", name, err)
 			}
 			if err == nil && found {
@@ -53,8 +52,34 @@ func (s *Store) EachOther(ctx context.Context, handle func(topic string, cp chec
 
 // Producers returns the producer ids in the committed checkpoint. It is safe for concurrent use.
 func (s *Store) Producers(ctx context.Context) ([]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
-	cp, _, err := NewStore(s.cl, s.o).Peek(ctx)
+	cp, _, err := NewStore(s.cl, s.o).peekWithin(ctx, attemptTimeout)
 	return cp.Producers, err
+}
+
+var errTooSlow = errors.New("the checkpoint was not read in time")
+
+// peekWithin is Peek with a timeout, which is lifted if a quota is what takes the time. A repair that asks has used up
+// the quota itself, and would otherwise fail at the same point each time.
+func (s *Store) peekWithin(ctx context.Context, timeout time.Duration) (checkpoint.Checkpoint, bool, error) {
+	began := time.Now()
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	cp, found, err := s.Peek(limited)
+	if err == nil || limited.Err() == nil {
+		return cp, found, err
+	}
+	if throttledSince(s.cl, began) {
+		if cp, found, err = s.Peek(ctx); err == nil {
+			return cp, found, nil
+		}
+	}
+	return cp, found, fmt.Errorf("%w: %w", errTooSlow, err)
+}
+
+// mayPass reports whether a later attempt may read a checkpoint that peekWithin could not.
+func mayPass(err error) bool {
+	if errors.Is(err, errTooSlow) {
+		return true
+	}
+	return kerr.IsRetriable(err) && !errors.Is(err, kerr.UnknownTopicOrPartition)
 }

@@ -114,6 +114,8 @@ func (s *Store) requestLeader(ctx context.Context, request func() kmsg.Request, 
 		}
 		if throttled, ok := errors.AsType[throttledFetch](err); ok {
 			deadline = time.Now().Add(throttled.pause + leaderTimeout)
+		} else if throttledSince(s.cl, time.Now()) {
+			deadline = time.Now().Add(leaderTimeout)
 		}
 		// Treat a timeout as a lost leader.
 		again := kerr.IsRetriable(err) || errors.Is(err, context.DeadlineExceeded)

@@ -107,7 +107,7 @@ type Topics struct {
 	isrShort atomic.Int64
 	creating atomic.Pointer[[]string] // the topics that Ensure is creating, or nil
 	checked  map[string]error         // results of Check
-	accepted sync.Map                 // the settings that have passed a dry run, as TopicSpec.Flags
+	accepted sync.Map                 // the answers to the dry runs that have passed, by TopicSpec.Flags
 	intact   map[string]string        // IDs of the topics that Deleted found unchanged
 
 	// Connect sets these.

@@ -131,6 +131,9 @@ func (c *Topics) create(ctx context.Context, names []string, spec TopicSpec, dry
 			return result, fmt.Errorf("create topics %s: %w", listTopics(chunk), err)
 		}
 		for _, t := range created {
+			if dryRun && t.Err == nil {
+				c.accepted.Store(spec.Flags(), t)
+			}
 			switch {
 			case errors.Is(t.Err, kerr.ThrottlingQuotaExceeded):
 				result.throttled = true

@@ -10,7 +10,6 @@ import (
 	"sync"
 
 	"github.com/rs/zerolog"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -97,9 +96,9 @@ func (c *Topics) WithOutboxPrefix(ctx context.Context, o router.Options) ([]stri
 	if len(starts) == 0 {
 		return nil, nil
 	}
-	listed, err := kadm.NewClient(c.cl).ListTopics(ctx)
+	listed, err := ListAll(ctx, c.cl)
 	if err != nil {
-		return nil, fmt.Errorf("list topics: %w", err)
+		return nil, err
 	}
 	return slices.DeleteFunc(listed.Names(), func(name string) bool { return !beginsWithAny(name, starts) }), nil
 }

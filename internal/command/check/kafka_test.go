@@ -1,12 +1,14 @@
 package check
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
@@ -39,5 +41,31 @@ func TestACheckpointTopicThatCannotBeCreatedIsNotAltered(t *testing.T) {
 	defer k.client.Close()
 	if k.checkCheckpoint(t.Context()); k.found.Count(Problem) != 1 || k.found.Fixable() {
 		t.Errorf("want a problem without a script:\n%s", k.found)
+	}
+}
+
+func TestEachKindOfTopicIsTriedWithOnePartition(t *testing.T) {
+	fake := kfake.MustCluster(kfake.NumBrokers(1))
+	defer fake.Close()
+	var spent atomic.Int32
+	fake.ControlKey(kmsg.CreateTopics.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		for _, topic := range r.(*kmsg.CreateTopicsRequest).Topics {
+			spent.Add(topic.NumPartitions)
+		}
+		return nil, nil, false
+	})
+	var k cluster
+	k.o.Checkpoint.Topic, k.o.Survey.Router.DeadLetterTopic = "position", "dead"
+	k.o.Topics = kafka.TopicSpec{Create: true, Partitions: 6, ReplicationFactor: -1}
+	k.o.OnProgress = func(string, int, int) {}
+	var err error
+	if k.client, err = kafka.NewAdminClient(kafka.ClientOptions{Brokers: fake.ListenAddrs()}); err != nil {
+		t.Fatal(err)
+	}
+	defer k.client.Close()
+	k.checkCheckpoint(t.Context())
+	k.checkTopics(t.Context(), survey.Preview{}, nil)
+	if k.found.Count(OK) != 2 || spent.Load() != 2 {
+		t.Errorf("spent %d partitions of the quota:\n%s", spent.Load(), k.found)
 	}
 }

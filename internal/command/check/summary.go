@@ -8,10 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -90,13 +89,13 @@ const maxReplicasPerBroker = 4000
 
 // countPartitions completes the summary, and warns if the new topics are too much for the brokers.
 func (k *cluster) countPartitions(ctx context.Context, s *Summary) {
-	existing, err := kadm.NewClient(k.client).ListTopics(ctx)
+	existing, err := kafka.ListAll(ctx, k.client)
 	if k.failed(err) {
 		return
 	}
 	replicas := 0
 	for _, name := range s.topics {
-		n := len(existing[name].Partitions)
+		n := existing[name]
 		if spec := k.o.Topics.For(name); n == 0 {
 			n = max(int(spec.Partitions), 1)
 			replicas += n * max(int(spec.ReplicationFactor), 1)

@@ -55,8 +55,7 @@ func (t topic) needs(create bool, more ...kmsg.ACLOperation) (names []string) {
 	return names
 }
 
-// describe asks the brokers what the principal may do with topics, and for their settings. For a missing topic, these
-// come from a dry run of its creation, and from the configuration.
+// describe asks the brokers what the principal may do with topics, and for the settings of those that exist.
 func (k *cluster) describe(ctx context.Context, names []string) (map[string]topic, error) {
 	req := kmsg.NewPtrMetadataRequest() // kadm would fail at the first topic that is not authorized
 	req.IncludeTopicAuthorizedOperations = true
@@ -93,27 +92,25 @@ func (k *cluster) describe(ctx context.Context, names []string) (map[string]topi
 		}
 	}
 	tried, _ := admin.ValidateCreateTopics(ctx, kafka.NoPartitions, -1, nil, missing...)
-	var defaults *kadm.CreateTopicResponse
 	for _, name := range missing {
-		t, r, spec := topics[name], tried[name], k.o.Topics.For(name)
-		t.creatable = !errors.Is(r.Err, kerr.TopicAuthorizationFailed)
-		if t.creatable {
-			if defaults == nil { // only once, because it costs a partition of the quota
-				passed, _ := admin.ValidateCreateTopics(ctx, 1, -1, nil, name)
-				defaults = new(passed[name])
-			}
-			r = *defaults
-		}
-		t.partitions = int(spec.Partitions)
-		t.replicas = int(cmp.Or(max(spec.ReplicationFactor, 0), r.ReplicationFactor))
-		for key, c := range r.Configs {
-			t.config[key] = c.MaybeValue()
-		}
-		delete(t.config, kafka.UncleanElections) // the connector turns it off
-		maps.Copy(t.config, spec.Config)
+		t := topics[name]
+		t.creatable = !errors.Is(tried[name].Err, kerr.TopicAuthorizationFailed)
 		topics[name] = t
 	}
 	return topics, nil
+}
+
+// asCreated returns a missing topic with the settings that it would get. dryRun has the brokers' defaults, if known.
+func (t topic) asCreated(spec kafka.TopicSpec, dryRun kadm.CreateTopicResponse) topic {
+	t.partitions = int(spec.Partitions)
+	t.replicas = int(cmp.Or(max(spec.ReplicationFactor, 0), dryRun.ReplicationFactor))
+	t.config = map[string]string{}
+	for key, c := range dryRun.Configs {
+		t.config[key] = c.MaybeValue()
+	}
+	delete(t.config, kafka.UncleanElections) // the connector turns it off
+	maps.Copy(t.config, spec.Config)
+	return t
 }
 
 // probeSuffix completes the common prefix of an outbox's topics to a name that can be tried.
@@ -162,13 +159,16 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 		if k.failed(err) {
 			return
 		}
-		maps.Copy(all, topics)
 		rejected, err := catalog.Check(ctx, chunk, k.o.Topics)
 		if k.failed(err) {
 			return
 		}
 		for _, name := range chunk {
 			t := topics[name]
+			if spec := k.o.Topics.For(name); !t.exists {
+				t = t.asCreated(spec, catalog.DryRun(spec))
+			}
+			all[name] = t
 			if !k.checkAccess(name, t, rejected[name], tables) {
 				continue
 			}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -80,9 +79,9 @@ func (t *tally) result(tombstones bool) Result {
 // countRepeats reads what Debezium has written since shortly before its offset.
 func (s *session) countRepeats(ctx context.Context, o Offset, l location) (Result, error) {
 	t := tally{offset: o, at: l}
-	all, err := kadm.NewClient(s.client).ListTopics(ctx)
+	all, err := kafka.ListAll(ctx, s.client)
 	if err != nil {
-		return Result{}, fmt.Errorf("list topics: %w", err)
+		return Result{}, err
 	}
 	own := config.PrefixGlobs{}
 	for _, table := range s.Tables {

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -64,7 +62,7 @@ func Clean(ctx context.Context, o Options, confirm func(Cleanup) error) (Cleanup
 		return c, err
 	}
 	for _, topic := range c.Deleted {
-		if _, err := kadm.NewClient(k.Client).DeleteTopic(ctx, topic); err != nil {
+		if err := kafka.DeleteTopic(ctx, k.Client, topic); err != nil {
 			return c, fmt.Errorf("delete topic %s: %w; repeat the command to delete the rest", topic, err)
 		}
 	}
@@ -73,9 +71,9 @@ func Clean(ctx context.Context, o Options, confirm func(Cleanup) error) (Cleanup
 
 func (o *Options) findTopics(ctx context.Context, k *connector.Kafka) (Cleanup, error) {
 	c := Cleanup{Kept: []string{}}
-	listed, err := kadm.NewClient(k.Client).ListTopics(ctx)
+	listed, err := kafka.ListAll(ctx, k.Client)
 	if err != nil {
-		return c, fmt.Errorf("list topics: %w", err)
+		return c, err
 	}
 	known := cmp.Or(strings.Join(IDs(listed.Names(), o.Checkpoint.Topic), ", "), "none")
 	unknown := connector.Usagef("--clean %s: no topic belongs to such a replay; the connector's replays are: %s",

@@ -141,7 +141,7 @@ func (p Principal) missingOnTopic(ctx context.Context, n Need) (missing []string
 		}
 		denied := topic.Denies(op)
 		if denied && name == Create { // an ACL on the cluster allows it too
-			tried, err := kadm.NewClient(p.Client).ValidateCreateTopics(ctx, 1, -1, nil, n.Name)
+			tried, err := kadm.NewClient(p.Client).ValidateCreateTopics(ctx, kafka.NoPartitions, -1, nil, n.Name)
 			if err != nil {
 				return nil, err
 			}

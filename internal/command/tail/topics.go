@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -35,9 +34,9 @@ type Selection struct {
 
 // topics returns the selected topics that exist, and the names that have none.
 func (s *Selection) topics(ctx context.Context, cl *kgo.Client) (topics, unknown []string, err error) {
-	listed, err := kadm.NewClient(cl).ListTopics(ctx)
+	listed, err := kafka.ListAll(ctx, cl)
 	if err != nil {
-		return nil, nil, fmt.Errorf("list topics: %w", err)
+		return nil, nil, err
 	}
 	var cp checkpoint.Checkpoint
 	if listed.Has(s.Checkpoint.Topic) {
@@ -75,7 +74,7 @@ func (s *Selection) topics(ctx context.Context, cl *kgo.Client) (topics, unknown
 }
 
 // resolve returns the topics of one name. A table takes precedence over a topic of the same name.
-func (s Selection) resolve(name string, own []string, listed kadm.TopicDetails) []string {
+func (s Selection) resolve(name string, own []string, listed kafka.Listed) []string {
 	schema, table, ok := strings.Cut(name, ".")
 	if !ok {
 		schema, table = "public", name
