@@ -13,3 +13,6 @@ func SQLBody(code string) string {
 	}
 	return tag + code + tag
 }
+
+// SQLDo returns the statement that runs a block of PL/pgSQL, whatever names and strings it contains.
+func SQLDo(block string) string { return "DO " + SQLBody(" "+block+" ") }
