@@ -169,7 +169,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 				t = t.asCreated(spec, catalog.DryRun(spec))
 			}
 			all[name] = t
-			if !k.checkAccess(name, t, rejected[name], tables) {
+			if !k.checkAccess(ctx, name, t, rejected[name], tables) {
 				continue
 			}
 			k.checkSize(name, t, sizes[name])
@@ -229,23 +229,23 @@ func (k *cluster) aclResource(name string) (subject, resource string) {
 }
 
 // checkAccess reports whether a topic can be used or created. tables has the topics that repairs must read.
-func (k *cluster) checkAccess(name string, t topic, rejected error, tables map[string]bool) bool {
+func (k *cluster) checkAccess(ctx context.Context, name string, t topic, rejected error, tables map[string]bool) bool {
 	spec := k.o.Topics.For(name)
 	prefix, probe := strings.CutSuffix(name, probeSuffix)
 	need := t.needs(spec.Create)
 	if need != nil {
-		status := Problem
+		status, scripted := Problem, true
 		subject, resource := k.aclResource(name)
 		if tables[name] || tables[subject] {
 			need = t.needs(spec.Create, kmsg.ACLOperationRead)
 		}
 		if probe && !spec.Create {
-			status = Warning // each event topic may have its own ACL
+			status, scripted = k.checkOwnACLs(ctx, prefix)
 		}
 		fix := k.grant(resource, need...)
 		if !slices.ContainsFunc(k.found, func(f Finding) bool { return f.Fix == fix }) {
 			f := k.add(status, "not authorized for topic %s: %s needs %s", displayName(name), subject, list(need))
-			f.subject, f.Fix = name, fix
+			f.subject, f.Fix, f.scripted = name, fix, scripted
 		}
 	}
 	switch {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/router"
@@ -31,6 +32,32 @@ func (k *cluster) specifyEventTopics() (complete map[string]bool) {
 	}
 	maps.Copy(k.o.Topics.Overrides, spec.Overrides)
 	return complete
+}
+
+// checkOwnACLs is for a prefix of event topics that no ACL covers, and whose topics an operator creates. Each may then
+// have its own ACL. It returns how grave the missing one is, and whether the script should grant it.
+func (k *cluster) checkOwnACLs(ctx context.Context, prefix string) (status string, scripted bool) {
+	listed, err := kafka.ListAll(ctx, k.client)
+	if k.failed(err) {
+		return Warning, false
+	}
+	names := slices.DeleteFunc(listed.Names(), func(name string) bool { return !strings.HasPrefix(name, prefix) })
+	if len(names) == 0 {
+		return Warning, true
+	}
+	topics, err := k.describe(ctx, names)
+	if k.failed(err) {
+		return Warning, false
+	}
+	denied := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return topics[name].needs(false) == nil })
+	if len(denied) == len(names) {
+		return Problem, true
+	}
+	if len(denied) > 0 { // they may be another application's
+		k.add(Warning, "not authorized to send events to these topics: %s", list(denied)).
+			Remedy = "allow Write, Describe and DescribeConfigs on those that this connector's events go to"
+	}
+	return Warning, false
 }
 
 func (k *cluster) checkCompaction(name string, t topic) {

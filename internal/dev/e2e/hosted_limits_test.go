@@ -85,3 +85,22 @@ func TestCheckRecognizesAServiceByItsRole(t *testing.T) {
 		}()
 	}
 }
+
+func TestTheScriptCoversEventTopicsThatAnOperatorCreates(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	topic := r.Name + "-events.paid"
+	r.Kafka.CreateTopic(t, topic, 1)
+	config := r.use(r.Config("topics: {create: false, partitions: 1}\n" +
+		"outbox: [{table: public.outbox, after: mark, topic: '{prefix}-events.{event_type}'}]"))
+	script := r.sh(3, "walrelay check --fix=kafka")
+	granted := regexp.MustCompile(`\nkafka-acls.sh .*Write.*-events\. `).MatchString(script)
+	if !granted || strings.Contains(script, "TOPIC_AUTHORIZATION_FAILED") {
+		t.Errorf("the script lacks the grant, or has an error without a remedy:\n%s", script)
+	}
+	r.KafkaScript("kafka-acls.sh --add --allow-principal User:" + r.Name + " --operation Read --topic " + topic)
+	r.sh(3, "walrelay check --fix=kafka", "problem: not authorized for topic "+r.Name+"-events.*")
+	r.SetUp(config)
+	r.sh(0, "walrelay run --until-caught-up")
+	r.Kafka.WaitCommitted(t, topic, 1)
+}
