@@ -187,6 +187,10 @@ func (s *session) route(ctx context.Context, c *replication.Change) error {
 			}
 			return fmt.Errorf("look up topic %s: %w", missing.Topic, connector.OnKafka(err))
 		}
+		// Under a quota, several new topics can take longer than abandonedAfter. The rows could then not be marked.
+		if err := s.exec(ctx, "SELECT"); err != nil {
+			return fmt.Errorf("continue after looking up topic %s: %w", missing.Topic, err)
+		}
 	}
 }
 

@@ -28,6 +28,8 @@ const (
 	// publishTimeout is how long a round waits for Kafka before it releases its rows. A broker restart takes
 	// seconds. A longer transaction would hold back vacuum in the whole database.
 	publishTimeout = 30 * time.Second
+	// throttledTimeout is the limit under a quota. A broker also throttles the repeats of a request that it rejects.
+	throttledTimeout = 15 * time.Minute
 	// abandonedAfter is the idle_in_transaction_session_timeout. It must be well above publishTimeout.
 	abandonedAfter = 2 * time.Minute
 )
@@ -41,6 +43,7 @@ type outcome struct {
 
 // round publishes one batch of a table. The package documentation lists the steps.
 func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
+	s.awaitQuota(ctx)
 	if ctx.Err() != nil {
 		return outcome{}, nil
 	}
