@@ -230,7 +230,8 @@ func (r *recognition) advise() {
 	note := func(format string, args ...any) { r.notes = append(r.notes, fmt.Sprintf(format, args...)) }
 	if r.table.Unread != "" {
 		r.doubt("its rows could not be read (%q), so its mark and topic rest on names alone; after the script of "+
-			"check --fix and before the first run, repeat init with --force, which overwrites the file", r.table.Unread)
+			"check --fix and before the first run, repeat init with another -o file, and copy this entry from there",
+			r.table.Unread)
 	}
 	if r.table.Key == nil || r.keys["published"] == "" && r.keys["snapshot"] == "" {
 		r.keys["snapshot"] = "none"

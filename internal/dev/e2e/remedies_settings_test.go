@@ -93,7 +93,7 @@ CREATE TABLE outbox (id int PRIMARY KEY, payload jsonb, erledigt timestamptz, pa
 INSERT INTO outbox VALUES (1, '{}', now(), 0), (2, '{}', NULL, 0); ALTER TABLE outbox ENABLE ROW LEVEL SECURITY;
 GRANT SELECT ON outbox TO ` + u.role)
 	u.sh(3, "walrelay init --yes -o c.yaml --name "+name+" --dsn '"+u.dsn+"' --brokers "+u.broker, "row-level security",
-		"repeat init with --force")
+		"repeat init with another -o")
 	file := u.sh(0, "cat c.yaml")
 	mark := regexp.MustCompile(`replace snapshot with (.*)`).FindStringSubmatch(file)
 	partition := regexp.MustCompile(`add (partition: \w+)`).FindStringSubmatch(file)
@@ -102,6 +102,10 @@ GRANT SELECT ON outbox TO ` + u.role)
 	}
 	u.write("c.yaml", strings.Replace(file, "snapshot: none", mark[1]+"\n    "+partition[1], 1)+"admin: {listen: ''}\n")
 	fix()
+	again := u.sh(0, "walrelay init --yes -o again.yaml --name "+name+" --dsn '"+u.dsn+"' --brokers "+u.broker)
+	if strings.Contains(again, "could not be read") {
+		t.Error("the second init has not read the rows")
+	}
 	u.sh(0, "walrelay run -c c.yaml --until-caught-up")
 	if got := records("events"); got != 1 {
 		t.Errorf("got %d events, want the pending one", got)
