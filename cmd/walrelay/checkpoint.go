@@ -151,5 +151,10 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 	if err != nil {
 		return err
 	}
-	return printJSON(a.stdout, r)
+	if err := printJSON(a.stdout, r); err != nil || !f.acceptSource {
+		return err
+	}
+	_, err = fmt.Fprintf(a.stderr, "The connector continues on this server at %s. Start it, and then compare the topics "+
+		"with the tables: walrelay verify -c FILE\n", r.To)
+	return err
 }

@@ -431,6 +431,8 @@ func (s *statusOutput) caughtUp() string {
 		return "no, because no table is captured"
 	case math.IsInf(v, 0) && reading && s.Consumed == 0: // there is no rate to extrapolate
 		return "not known during the snapshot"
+	case math.IsInf(v, 0) && s.LagBytes == 0: // the stream has just started
+		return "not measured yet"
 	case math.IsInf(v, 0):
 		return "never at these rates"
 	case s.LagBytes == 0:

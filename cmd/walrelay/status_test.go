@@ -182,6 +182,10 @@ func TestStatusPredictsNoCatchUpDuringASnapshot(t *testing.T) {
 	s := statusOutput{Status: relay.Status{CatchUp: relay.Seconds(math.Inf(1)), Snapshot: &plan.Status{Done: 1, Total: 2}}}
 	during := s.caughtUp()
 	s.Snapshot.Done = 2
+	if got := s.caughtUp(); got != "not measured yet" {
+		t.Errorf("before the first sample: %s", got)
+	}
+	s.LagBytes = 1
 	if after := s.caughtUp(); during != "not known during the snapshot" || after != "never at these rates" {
 		t.Errorf("during the snapshot: %s; after it: %s", during, after)
 	}
