@@ -26,6 +26,8 @@ BEGIN
      WHERE l.pid = pg_backend_pid() AND l.locktype = 'relation'
        AND (l.mode = 'AccessExclusiveLock' OR (l.mode = 'ShareUpdateExclusiveLock' AND tg_tag = 'DROP INDEX'))
        AND c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND c.oid >= 16384
+       -- REFRESH MATERIALIZED VIEW fills a transient table, and its query may call a function that runs DDL.
+       AND c.relrewrite = 0
        AND (c.relreplident <> 'f' OR c.oid = ANY (switched))
        AND ({any filter} OR NOT EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND {identity}))
      ORDER BY 1

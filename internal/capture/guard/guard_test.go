@@ -68,6 +68,8 @@ func TestWritesWorkThroughoutAMigration(t *testing.T) {
 		{"TABLE tree", "CREATE TABLE leaf PARTITION OF tree DEFAULT", "d"},
 		{"TABLE tree", "CREATE TABLE leaf (LIKE tree); ALTER TABLE tree ATTACH PARTITION leaf DEFAULT", "d"},
 		{"ALL TABLES", "CREATE TABLE fresh AS SELECT 1 AS v; DELETE FROM fresh", "d"},
+		{"ALL TABLES", "CREATE FUNCTION ddl() RETURNS int LANGUAGE sql AS 'DROP INDEX IF EXISTS app.t_u;SELECT 1'; " +
+			"CREATE MATERIALIZED VIEW m AS SELECT ddl(); REFRESH MATERIALIZED VIEW m", "d"},
 	}
 	if g.Major >= 15 {
 		cases = append(cases, migration{"TABLES IN SCHEMA app", dropKey, "f"},
