@@ -132,3 +132,18 @@ func TestProtectedTablesThatARestoredClusterLacksStayKnown(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
+
+func TestARestoredClusterDoesNotTakeAMissingChildForADroppedOne(t *testing.T) {
+	names := map[uint32]string{101: "public.root", 102: "public.here", 103: "public.renamed"}
+	a := newAdoption(names, []replication.NumberedTable{restored(102, "root"), restored(101, "here")})
+	got := a.bindings(&checkpoint.Bindings{Children: []checkpoint.Child{
+		{Root: 101, OID: 102, Name: "public.here"}, {Root: 101, OID: 103, Name: "public.renamed"},
+		{Root: 101, OID: 104, Name: "public.dropped", Departed: true},
+	}})
+	want := []checkpoint.Child{
+		{Root: 102, OID: 101, Name: "public.here"}, {Root: 102, Name: "public.dropped", Departed: true},
+	}
+	if diff := cmp.Diff(want, got.Children); diff != "" {
+		t.Error(diff)
+	}
+}
