@@ -62,6 +62,7 @@ const (
 // Order is a read order from the Merger to a reader. It runs in one REPEATABLE READ READ ONLY transaction, which
 // locks the table before it takes its snapshot.
 type Order struct {
+	orderBox
 	ID    uint64
 	Kind  OrderKind
 	Table Table
@@ -95,14 +96,17 @@ type Order struct {
 	span      *span
 	floor     MVCC
 	cancelled atomic.Bool
-	rereads   []*reread                         // of Keys
-	omits     func(*replication.Relation) []int // see Options.Omits
-	order     string                            // for OrderPlan: Options.Order, if it may choose physical order
+	rereads   []question // of Keys
+	onReplica bool
+	order     string // for OrderPlan: Options.Order, if it may choose physical order
 
 	needs    checkpoint.LSN        // what a replica must have replayed; if 0, the reader sets it
 	failure  atomic.Pointer[error] // why the reader retries
 	keyOrder string                // of After and To; see sortsAlike
 	seen     uint64                // the order sees the changes up to this number; see Merger.changes
+	// pins asks for the keys of the range instead of rows. pinned, if not nil, limits the rows. See pinned.go.
+	pins   bool
+	pinned *pinnedKeys
 	// See xmin.go.
 	asksXmin     bool
 	databaseXmin checkpoint.XID
@@ -144,6 +148,9 @@ type Chunk struct {
 	// has. It then is all of the first leaf from that one on that has pages, or zero if there is none. File is 0 if that
 	// leaf cannot be read in physical order. The chunk has no rows.
 	Pages *checkpoint.PageRange
+	// pinned is for the next order of the range. pinFailure says why it is nil although the order had or wanted keys.
+	pinned     *pinnedKeys
+	pinFailure string
 
 	Rows    Rows
 	Xmins   []checkpoint.XID // by row, if requested

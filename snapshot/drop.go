@@ -111,7 +111,7 @@ func (c *chunk) current(key string) replication.Tuple {
 	}
 	c.tuple = c.Rows.Tuple(i, c.tuple)
 	switch r, asked := c.asked[key]; {
-	case asked && c.answers(r):
+	case asked && c.answers(r) && r.joined == key:
 		r.apply(c.tuple, c.Snapshot)
 	case asked, c.state(i) != rowCurrent:
 		return nil

@@ -1,6 +1,10 @@
 package snapshot
 
-import "github.com/walrelay/walrelay/checkpoint"
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
 
 // AddPlace sets the place of a chunk's newest row.
 func (c *Chunk) AddPlace(place uint64) { c.places = append(c.places, place) }
@@ -34,3 +38,21 @@ func (m *Merger) Kept() (values, changes int) {
 
 // StopsAtBytes reports whether a reader ends the order's chunk at Order.Bytes.
 func (o *Order) StopsAtBytes() bool { return o.stopsAtBytes() }
+
+// Pins reports whether the order asks for the keys of its range.
+func (o *Order) Pins() bool { return o.pins }
+
+// Admits reports whether the order's pinned keys, if any, include key.
+func (o *Order) Admits(key []string) bool {
+	return o.pinned == nil || slices.ContainsFunc(o.pinned.keys, func(k []string) bool { return slices.Equal(k, key) })
+}
+
+// EndRange completes the chunk of a range as a reader does. keys are those that its order pins.
+func (c *Chunk) EndRange(keys [][]string) {
+	if c.Order.pinned != nil {
+		c.advancePinned()
+	}
+	for _, part := range slices.Backward(slices.Collect(slices.Chunk(keys, c.Order.Rows))) {
+		c.pinned, c.Last = &pinnedKeys{keys: part, next: c.pinned, loaded: true}, false
+	}
+}

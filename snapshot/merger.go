@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -27,7 +28,7 @@ type Options struct {
 	// changes. Nothing is read until they have passed.
 	Delivered checkpoint.Position
 	// MaxPassed limits the tracked changes of the tables that are being read, and the tracked transactions. A change with
-	// a long key counts as several. 0 means DefaultMaxPassed.
+	// a long key counts as several. The tables that wait share as many again. 0 means DefaultMaxPassed.
 	MaxPassed int
 	// MaxAgain limits the keys of a table that wait for a re-read. Beyond it, the whole table is re-read. 0 means
 	// DefaultMaxAgain.
@@ -45,9 +46,6 @@ type Options struct {
 	Skips func(c *replication.Change) bool
 	// MaySkip, if not nil, reports whether Skips can be true for an update of a table.
 	MaySkip func(Table) bool
-	// Omits, if not nil, returns the indexes of the columns that no record has. They are not fetched, and a change
-	// without them is complete. The readers call it too, from their own goroutines.
-	Omits func(*replication.Relation) []int
 	// FirstRows, if not nil, returns the SQL condition that limits a snapshot without a request, or "".
 	FirstRows func(Table) string
 	// Discover, if not nil, is called once for each table that appears in the stream without having been added. It
@@ -109,12 +107,14 @@ var ErrReadInterrupted = errors.New("the connection was lost while reading a tab
 //     is re-read before the table is done.
 //  4. A skipped change supersedes nothing. If it changes the key, the new key is re-read.
 type Merger struct {
-	o       Options
-	tables  map[uint32]*table
-	queue   []*table // not done, in the order in which they are read; outbox tables first
-	active  []*table // the queued tables that are being read
-	ignored map[uint32]bool
-	dirty   []*table // whose progress changed
+	mergerBox
+	o           Options
+	tables      map[uint32]*table
+	queue       []*table // not done, in the order in which they are read; outbox tables first
+	active      []*table // the queued tables that are being read
+	ignored     map[uint32]bool
+	dirty       []*table // whose progress changed
+	listedBytes int      // of the listed keys of all queued tables
 
 	nextID      uint64
 	nextWait    uint64
@@ -176,8 +176,10 @@ func NewMerger(o Options, since checkpoint.LSN) *Merger {
 	o.MaxPassed = cmp.Or(o.MaxPassed, DefaultMaxPassed)
 	o.MaxAgain = cmp.Or(o.MaxAgain, DefaultMaxAgain)
 	o.MaxInserted = cmp.Or(o.MaxInserted, DefaultMaxInserted)
-	return &Merger{o: o, tables: map[uint32]*table{}, ignored: map[uint32]bool{}, outstanding: map[uint64]*Order{},
+	m := &Merger{o: o, tables: map[uint32]*table{}, ignored: map[uint32]bool{}, outstanding: map[uint64]*Order{},
 		start: since, reached: since}
+	sealed.Open(m).m = m
+	return m
 }
 
 // Add adds a table with its progress. A new table is pending if it is safe to read, or waiting if it needs Release
@@ -194,6 +196,7 @@ func (m *Merger) Add(def Table, p checkpoint.TableProgress) {
 	if p.State == checkpoint.TableDone {
 		return
 	}
+	t.again.countIn(&m.listedBytes)
 	m.nextWait++
 	t.wait = Wait{OID: def.OID, Number: m.nextWait}
 	t.since = m.reached
@@ -223,6 +226,7 @@ func (m *Merger) Remove(oid uint32) {
 
 // dequeue removes a table from the queue.
 func (m *Merger) dequeue(t *table) {
+	t.again.countIn(nil)
 	m.queue = slices.DeleteFunc(m.queue, func(q *table) bool { return q == t })
 	m.active = slices.DeleteFunc(m.active, func(q *table) bool { return q == t })
 	if m.pause != nil && m.pause.t == t {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -33,6 +35,7 @@ import (
 //	commit X [async|wait]         async: seen but not flushed; wait: flushed but not seen, until `show X`
 //	show X · flush · noise        noise is WAL that is none of ours
 //	deliver [N]                   the stream's next transaction, or N changes of it
+//	upcoming                      the Merger learns which transaction is next
 //	keepalive                     the stream says how far it is
 //	order · read [I [RACE]] · arrive [I]
 //	                              an order is given; is carried out; its next chunk arrives
@@ -258,6 +261,8 @@ func (s *sim) stream(word string, args []string) (bool, error) {
 	switch word {
 	case "deliver":
 		return true, s.deliver(number(args[0], -1))
+	case "upcoming":
+		return true, s.upcoming()
 	case "keepalive":
 		if s.open != nil {
 			return true, errNotNow
@@ -287,6 +292,20 @@ func (s *sim) stream(word string, args []string) (bool, error) {
 		return false, nil
 	}
 	return true, nil
+}
+
+func (s *sim) upcoming() error {
+	m, isReal := s.m.(*snapshot.Merger)
+	if !isReal || s.open != nil {
+		return errNotNow
+	}
+	for _, x := range s.w.wal[s.sent:] {
+		if x.end <= s.w.flushed && len(x.changes) > 0 {
+			sealed.Open(m).Upcoming(&replication.Transaction{XID: x.xid, CommitLSN: x.commit})
+			return nil
+		}
+	}
+	return errNotNow
 }
 
 func (s *sim) reader(word string, args []string) (bool, error) {

@@ -83,6 +83,7 @@ func (w *world) read(r *modelRead, now time.Time, race int) bool {
 			w.readPages(first, t, rows)
 			break
 		}
+		var keys [][]string
 		for _, v := range rows {
 			if o.After != nil && t.compareKeys(v.key, strings.Join(o.After, "/")) <= 0 ||
 				o.To != nil && t.compareKeys(v.key, strings.Join(o.To, "/")) > 0 {
@@ -91,12 +92,20 @@ func (w *world) read(r *modelRead, now time.Time, race int) bool {
 			if o.Where == oddRows && v.stamp%2 == 0 {
 				continue
 			}
+			key := strings.Split(v.key, "/")
+			if o.Pins() {
+				keys = append(keys, key)
+			}
+			if o.Pins() || !o.Admits(key) {
+				continue
+			}
 			if isFull(first) {
 				first.Last = false
 				break
 			}
 			w.give(first, v)
 		}
+		first.EndRange(keys)
 	case snapshot.OrderWhole:
 		r.table.readers++
 		r.chunks[0].Last = false
@@ -184,6 +193,9 @@ func describe(o *snapshot.Order, t *modelTable) string {
 	}
 	if o.Pages != nil {
 		s = fmt.Sprintf("pages %s %x", t.name, *o.Pages)
+	}
+	if o.Pins() {
+		s += " pins"
 	}
 	if o.Where != "" {
 		s += " where " + o.Where

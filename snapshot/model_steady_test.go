@@ -37,6 +37,8 @@ type load struct {
 	Rewrites          float64       // the share of updates that change the document
 	Moves             float64       // the share of transactions that change a key
 	Appends           int           // inserts per transaction, after the greatest key
+	Tenants           int           // if not 0, keys are (tenant, id), and new ones go to each tenant in turn
+	Wanderer          bool          // every transaction changes the key of one and the same row
 }
 
 func drawLoad(r *rand.Rand) load {
@@ -55,11 +57,12 @@ type steady struct {
 	load
 	t          *testing.T
 	r          *rand.Rand
-	keys       []int
+	keys       []string
 	lastKey    int
 	shipped    []time.Time // by image of the replica
 	due        map[*snapshot.Chunk]time.Time
 	pageChunks int  // have arrived
+	rowsAtPin  int  // when the last pinned keys arrived
 	stopped    bool // the replica replays nothing
 	// paused is the current pause of the stream, and longestPause the longest.
 	paused, longestPause time.Duration
@@ -79,7 +82,7 @@ func newSteady(t *testing.T, l load, r *rand.Rand) *steady {
 	s.do("table t %s", l.Kind)
 	for range steadyRows {
 		s.keys = append(s.keys, s.newKey())
-		s.do("row t %d %s", s.lastKey, s.document())
+		s.do("row t %s %s", s.keys[len(s.keys)-1], s.document())
 	}
 	s.do("start")
 	return s
@@ -92,9 +95,18 @@ func (s *steady) do(format string, args ...any) {
 	}
 }
 
-func (s *steady) newKey() int {
+func (s *steady) newKey() string {
 	s.lastKey++
-	return s.lastKey
+	if s.Tenants > 0 {
+		return fmt.Sprintf("%d/%d", s.lastKey%s.Tenants, s.lastKey)
+	}
+	return strconv.Itoa(s.lastKey)
+}
+
+func (s *steady) move(x string, row int) {
+	to := s.newKey()
+	s.do("move %s t %s %s", x, s.keys[row], to)
+	s.keys[row] = to
 }
 
 func (s *steady) document() string { return strings.Repeat(string(rune('a'+s.r.IntN(26))), s.Document) }
@@ -111,14 +123,16 @@ func (s *steady) commit() {
 		if s.r.Float64() < s.Rewrites {
 			document = s.document()
 		}
-		s.do("update %s t %d %s", x, s.keys[row], document)
+		s.do("update %s t %s %s", x, s.keys[row], document)
 	}
 	if row := s.r.IntN(steadyRows); s.r.Float64() < s.Moves {
-		s.do("move %s t %d %d", x, s.keys[row], s.newKey())
-		s.keys[row] = s.lastKey
+		s.move(x, row)
+	}
+	if s.Wanderer {
+		s.move(x, 1)
 	}
 	for range s.Appends {
-		s.do("insert %s t %d %s", x, s.newKey(), s.document())
+		s.do("insert %s t %s %s", x, s.newKey(), s.document())
 	}
 	s.do("commit %s", x)
 }
@@ -146,6 +160,9 @@ func (s *steady) transfer() {
 		}
 		if s.now.Before(s.due[c]) {
 			continue
+		}
+		if r.order.Pins() {
+			s.rowsAtPin = s.lastKey
 		}
 		if r.order.Pages != nil {
 			s.pageChunks++
@@ -241,6 +258,28 @@ func TestAReadEndsAlthoughItsTableGrowsFaster(t *testing.T) {
 	l := load{Kind: "int", Readers: 1, Link: 1000, Document: 300, Appends: 1}
 	if reads := newSteady(t, l, rand.New(rand.NewPCG(1, 1))).finish(); reads > 2*steadyRows {
 		t.Errorf("%d rows are sent", reads)
+	}
+}
+
+func TestAReadEndsAlthoughInsertsLandAheadOfItsCursor(t *testing.T) {
+	for seed := range uint64(4) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		l := drawLoad(r)
+		l.Kind, l.Tenants, l.Appends, l.Moves = "pair", 2+r.IntN(3), 1, 0
+		l.Physical, l.Link, l.Document, l.Lag = false, 300, 300, min(l.Lag, 2*time.Second)
+		l.Replica = seed == 0 // the model copies the table for each commit
+		s := newSteady(t, l, r)
+		if reads := s.finish(); reads > s.rowsAtPin {
+			t.Errorf("%+v: %d rows are sent, and the table had %d when it was pinned", l, reads, s.rowsAtPin)
+		}
+	}
+}
+
+func TestAReadEndsAlthoughARowChangesItsKeyDuringEveryReread(t *testing.T) {
+	for _, replica := range []bool{false, true} {
+		l := load{Kind: "int", Readers: 1, Link: 1e6, Document: 1, Wanderer: true,
+			Replica: replica, Lag: 8 * time.Second, Latency: time.Second}
+		newSteady(t, l, rand.New(rand.NewPCG(1, 1))).finish()
 	}
 }
 

@@ -15,6 +15,8 @@ const stallAfter = 40 * time.Second
 const (
 	causeTooManyKeys = "rows change their key or enter the row filter without their large values, faster than they " +
 		"are read again; set REPLICA IDENTITY FULL on the table"
+	causeOutgrown = "rows are inserted faster than they are read, and the keys of the older rows cannot be listed (%s); " +
+		"give TMPDIR room on a disk, or raise snapshot.max-rate"
 	causeRewritten  = "the table is rewritten during its read; postpone VACUUM FULL, CLUSTER and ALTER TABLE"
 	causeKeyChanged = "the table's key is changed during its read; postpone ALTER TABLE"
 	causeInvisible  = "a committed transaction is not visible to queries; " +
@@ -66,12 +68,12 @@ func (t *table) startsOver(cause string) {
 
 // Outlook estimates the rows that remain of a table's read. stall is empty unless they have not become fewer for a
 // while. It then has the cause and what to change. Call it about once a second.
-func (m *Merger) Outlook(oid uint32, now time.Time) (remaining int64, stall string) {
-	t := m.tables[oid]
+func (s *sealedMerger) Outlook(oid uint32, now time.Time) (remaining int64, stall string) {
+	t := s.m.tables[oid]
 	if t == nil || t.state == checkpoint.TableDone {
 		return 0, ""
 	}
-	m.clock = now
+	s.m.clock = now
 	h, keys := &t.headway, t.again.len()
 	if len(t.ranges) == 0 && keys > 0 {
 		if h.fewestKeys == 0 || keys < h.fewestKeys {
@@ -104,7 +106,9 @@ func (t *table) obstacle(now time.Time) string {
 	}
 	const long = stallAfter / 2
 	switch h := &t.headway; {
-	case h.steps < h.best:
+	case h.steps < h.best && t.growth.failure != "" && len(t.ranges) > 0:
+		return fmt.Sprintf(causeOutgrown, t.growth.failure)
+	case h.steps < h.best && h.restart != "":
 		return h.restart
 	case t.whole && !t.opened && t.pauses.failures > 0:
 		return causeKeyless

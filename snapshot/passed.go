@@ -145,9 +145,14 @@ func (t *table) remember(e passedChange) {
 	}
 }
 
-// makeRoom frees at least half of a full history. The tables that are being read share the limit.
+// makeRoom frees at least half of a full history. The tables that are being read share the limit, and so do
+// those that wait.
 func (t *table) makeRoom() {
-	limit := t.m.o.MaxPassed / max(1, len(t.m.active))
+	sharing := len(t.m.active)
+	if !slices.Contains(t.m.active, t) {
+		sharing = len(t.m.queue) - len(t.m.active)
+	}
+	limit := t.m.o.MaxPassed / max(1, sharing)
 	if t.tracked <= limit {
 		return
 	}

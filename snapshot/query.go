@@ -156,7 +156,8 @@ func (d *description) selectSQL(o *Order, condition, tail string) string {
 		where(condition, d.filter, o.Table.Where, o.Where) + tail
 }
 
-func (d *description) rangeSQL(o *Order, limit int) string {
+// inRange returns the condition for the keys of an order's range.
+func (d *description) inRange(o *Order) string {
 	var conditions []string
 	if o.After != nil {
 		conditions = append(conditions, beyond(d.keys, o.After))
@@ -164,11 +165,18 @@ func (d *description) rangeSQL(o *Order, limit int) string {
 	if o.To != nil {
 		conditions = append(conditions, upTo(d.keys, o.To))
 	}
+	return strings.Join(conditions, " AND ")
+}
+
+func (d *description) rangeSQL(o *Order, limit int) string {
+	if o.pinned != nil {
+		return d.pinnedSQL(o, limit)
+	}
 	tail := orderBy(d.keys)
 	if limit > 0 {
 		tail += " LIMIT " + strconv.Itoa(limit)
 	}
-	return d.selectSQL(o, strings.Join(conditions, " AND "), tail)
+	return d.selectSQL(o, d.inRange(o), tail)
 }
 
 // endSQL selects the greatest key. It ignores the table's conditions, because a row may meet them by the time it is

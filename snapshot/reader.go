@@ -15,6 +15,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/bigrow"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -133,7 +134,7 @@ func (w *reader) attempt(o *Order) error {
 		w.disconnect() // the server may be blocked in sending rows
 		return &fatalError{stalledError{}}
 	}
-	if w.conn == nil { // a whole read was cancelled in the middle of its query
+	if w.conn == nil { // the order was given up in the middle of its query
 		return err
 	}
 	w.wire.sink = nil
@@ -197,8 +198,8 @@ func (w *reader) execute(o *Order) error {
 		return nil
 	}
 	w.r.cacheShape(d)
-	if o.omits != nil {
-		d.omitted = slices.DeleteFunc(slices.Clone(o.omits(d.shape.Relation)),
+	if omits := sealed.Open(o).Omits; omits != nil {
+		d.omitted = slices.DeleteFunc(slices.Clone(omits(d.shape.Relation)),
 			func(i int) bool { return slices.Contains(d.shape.Key, i) })
 	}
 	if err := w.readCompression(d); err != nil {
@@ -354,6 +355,10 @@ func (w *reader) rows(o *Order, d *description) error {
 	case o.Kind == OrderKeys:
 		limit = len(o.Keys)
 		sql = d.selectSQL(o, oneOf(columns, o.Keys), "")
+	case o.pins:
+		return w.pin(c, d)
+	case o.pinned != nil && !sameRelation(o.pinned.file.relation, d.shape.Relation): // the keys may have other values
+		return w.sendUnpinned(c, errAltered)
 	case o.Pages != nil:
 		limit = int(w.r.shrunk(o, int64(w.r.rowLimit(o))))
 		if sql, err = w.pagesSQL(c, d, limit); err != nil {
@@ -380,6 +385,9 @@ func (w *reader) rows(o *Order, d *description) error {
 	w.r.recordOutcome(o, err)
 	if err != nil {
 		w.r.putRows(rows, o.Bytes)
+		if o.pinned != nil && !isTransient(err) { // as after ALTER TYPE … RENAME VALUE
+			return w.sendUnpinned(c, err)
+		}
 		return w.classify(err, o, d.table.ref(), true)
 	}
 	c.Rows, c.Xmins, c.Passed, c.places = rows, s.xmins, s.passed, s.places
@@ -389,6 +397,9 @@ func (w *reader) rows(o *Order, d *description) error {
 		if limit > 0 && rows.Len() >= limit {
 			c.Last = false
 		}
+	}
+	if o.pinned != nil {
+		c.advancePinned()
 	}
 	return w.sendFlushed(c)
 }
@@ -444,69 +455,6 @@ func (w *reader) cut(s *sink, limit int) error {
 	if err := w.conn.PgConn().CancelRequest(ctx); err != nil {
 		return errCut // ends the connection
 	}
-	return nil
-}
-
-// whole executes an OrderWhole in pieces. At most two pieces are in use at a time. Meanwhile the server waits, with
-// its transaction open, unless delivery stalls.
-func (w *reader) whole(o *Order, d *description) error {
-	if o.Flushed {
-		if err := w.waitForFlush(o, d.lsn); err != nil {
-			return err
-		}
-	}
-	slots := make(chan struct{}, 2)
-	s := &sink{columns: len(d.shape.Relation.Columns), xmin: d.xmin, next: d.snapshot.Xmax, limit: o.Bytes,
-		count: o.Rows, test: o.Test != ""}
-	var rows Rows
-	next := func() error {
-		if o.Cancelled() {
-			return errStop
-		}
-		if err := sendInTransaction(w, slots, struct{}{}); err != nil {
-			return err
-		}
-		rows = w.r.getRows(s.columns)
-		s.rows, s.xmins, s.passed = &rows, nil, nil
-		return nil
-	}
-	sendPiece := func(last bool) error {
-		c := d.chunk(o)
-		c.Rows, c.Xmins, c.Passed, c.Last, c.slot = rows, s.xmins, s.passed, last, slots
-		rows = Rows{}
-		if !last {
-			return sendInTransaction(w, w.r.chunks, c)
-		}
-		w.send(c)
-		return w.ctx.Err()
-	}
-	s.full = func() error {
-		if err := sendPiece(false); err != nil {
-			return err
-		}
-		return next()
-	}
-	sql := d.selectSQL(o, "", "")
-	if err := sendInTransaction(w, w.r.chunks, d.chunk(o)); err != nil {
-		return err
-	}
-	w.headSent = true
-	if err := next(); err != nil {
-		return w.stopped(o, err)
-	}
-	if err := w.query(sql+"; COMMIT", s); err != nil {
-		return w.stopped(o, w.classify(err, o, d.table.ref(), true))
-	}
-	return sendPiece(true)
-}
-
-// stopped sends the final chunk of a cancelled order. If the order is not cancelled, it returns err.
-func (w *reader) stopped(o *Order, err error) error {
-	if !o.Cancelled() || w.stalled {
-		return err
-	}
-	w.rollback()
-	w.send(&Chunk{Order: o, Last: true})
 	return nil
 }
 

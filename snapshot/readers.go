@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -55,6 +56,8 @@ type Readers struct {
 	done   <-chan struct{}
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
+
+	keyFiles atomic.Int64 // their size
 
 	mu       sync.Mutex // guards what follows
 	free     []Rows

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -20,13 +21,14 @@ func TestAChunkHasNoMoreThanItNeeds(t *testing.T) {
 		$$ BEGIN IF id > 2 THEN RAISE query_canceled; END IF; RETURN true; END $$`)
 	table, keys := s.mustTable("public.t"), [][]string{{"1"}, {"2"}, {"3"}}
 
-	c := s.mustDo(&Order{Kind: OrderKeys, Table: table, Key: table.Key, Keys: keys, Bytes: 150000, rereads: []*reread{}})
+	c := s.mustDo(&Order{Kind: OrderKeys, Table: table, Key: table.Key, Keys: keys, Bytes: 150000, rereads: []question{}})
 	if c.Rows.Len() != 2 || c.Last {
 		t.Errorf("a re-read has %d rows, last %t; want it cut after 2", c.Rows.Len(), c.Last)
 	}
 
-	c = s.mustDo(&Order{Kind: OrderRange, Table: table, Key: table.Key, Rows: 1, End: true,
-		omits: func(*replication.Relation) []int { return []int{0, 1} }})
+	o := &Order{Kind: OrderRange, Table: table, Key: table.Key, Rows: 1, End: true}
+	sealed.Open(o).Omits = func(*replication.Relation) []int { return []int{0, 1} }
+	c = s.mustDo(o)
 	if row := c.Rows.Tuple(0, nil); string(row[0].Text) != "1" || row[1].Kind != replication.ValueNull {
 		t.Errorf("%d bytes are fetched, want only the key", c.Rows.Bytes())
 	}

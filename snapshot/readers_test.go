@@ -233,6 +233,10 @@ func TestEveryRowOnceWhateverTheKey(t *testing.T) {
 						t.Errorf("in chunks of %d: %q, want %q", n, got, want)
 					}
 				}
+				pinned, failure := s.pinnedRows(s.pin(table))
+				if !slices.Equal(pinned, s.all(&Order{Table: table})) {
+					t.Errorf("pinned: %q, failure %q", pinned, failure)
+				}
 				// Each key alone, and all of them.
 				c := s.mustDo(&Order{Kind: OrderRange, Table: table, Key: table.Key, Rows: 1000})
 				var keys [][]string

@@ -21,7 +21,9 @@ const (
 	rereadsPerOrder = 500
 	// maxRangeKeyBytes limits the size of the keys that ranges list.
 	maxRangeKeyBytes = 256 << 10
-	// earlyShare of Options.MaxAgain keys may wait for the end of the ranges.
+	// maxListBytes limits the listed keys of one table. Above maxListsBytes for all tables, each has an equal share.
+	maxListBytes, maxListsBytes = 4 << 20, 32 << 20
+	// earlyShare of a full list may wait for the end of the ranges.
 	earlyShare = 20
 )
 
@@ -55,17 +57,35 @@ func (t *table) addReread(joined string, fromRange bool) {
 	if t.rereadsAll() {
 		return
 	}
+	overflows := !fromRange && t.again.byKey[joined] == nil && t.listFull()
 	t.list(joined, key, fromRange)
 	if len(t.ranges) == 0 {
 		t.again.listedAt = t.m.clock
 	}
-	if t.again.len() > t.m.o.MaxAgain && !t.def.Outbox {
+	if overflows {
 		t.again.clear()
 		t.sent = sent{}
 		t.ranges = append(t.ranges, &span{})
 		t.startsOver(causeTooManyKeys)
 	}
 }
+
+// listFull reports whether a read of all keys replaces the list if the stream adds one more.
+func (t *table) listFull() bool {
+	l := &t.again
+	if l.len() >= t.m.o.MaxAgain || l.keyBytes >= maxListBytes {
+		return true
+	}
+	return t.m.listedBytes >= maxListsBytes && l.keyBytes >= t.m.listShare()
+}
+
+// ListFull is table.listFull.
+func (s *sealedMerger) ListFull(oid uint32) bool {
+	t := s.m.tables[oid]
+	return t != nil && t.listFull()
+}
+
+func (m *Merger) listShare() int { return maxListsBytes / max(1, len(m.queue)) }
 
 // unlist removes r, which may be nil.
 func (t *table) unlist(r *reread) {
@@ -107,6 +127,8 @@ func (t *table) follow(c *replication.Change, e passedChange) (moved bool) {
 		t.again.completed = cmp.Or(to, from)
 	case inPlace:
 		t.keepValues(to, c)
+	case c.Op == replication.OpUpdate && to == nil:
+		t.rekey(from, c, e.key)
 	default:
 		t.relist(to)
 		t.unlist(from)
@@ -162,7 +184,9 @@ func (t *table) earlyRereads(now time.Time) *Order {
 		return nil
 	case slices.ContainsFunc(t.chunks, t.waitsForRoom):
 		return t.rereadOrder(true)
-	case t.again.len() <= o.MaxAgain/earlyShare, t.again.rows >= o.ChunkRows, int64(t.again.bytes) >= o.ChunkBytes:
+	case t.again.len() <= o.MaxAgain/earlyShare && t.again.keyBytes <= maxListBytes/earlyShare:
+		return nil
+	case t.again.rows >= o.ChunkRows, int64(t.again.bytes) >= o.ChunkBytes:
 		return nil
 	}
 	return t.rereadOrder(false)
@@ -171,24 +195,27 @@ func (t *table) earlyRereads(now time.Time) *Order {
 // rereadOrder returns an order for the oldest keys. Unless it may wait, it has only those that a replica is known to be
 // ready for, and is nil without any.
 func (t *table) rereadOrder(mayWait bool) *Order {
-	var asked []*reread
+	var asked []question
 	for r := range t.again.all() {
 		if len(asked) == cmp.Or(t.again.perOrder, rereadsPerOrder) {
 			break
 		}
 		if t.m.o.Replica && !mayWait && !t.replayed.Sees(r.newest) {
+			if r.moved != (move{}) { // it is newer than its place says
+				continue
+			}
 			break
 		}
-		asked = append(asked, r)
+		asked = append(asked, r.ask())
 	}
 	if asked == nil {
 		return nil
 	}
 	o := &Order{Kind: OrderKeys, Key: t.identity(), rereads: asked}
-	for _, r := range asked {
-		o.Keys = append(o.Keys, r.key)
+	for _, q := range asked {
+		o.Keys = append(o.Keys, q.row.key)
 		if t.m.o.Replica {
-			o.needs = max(o.needs, checkpoint.LSN(t.replayed.Xmin), checkpoint.LSN(r.newest)+1)
+			o.needs = max(o.needs, checkpoint.LSN(t.replayed.Xmin), checkpoint.LSN(q.since.xid)+1)
 		}
 	}
 	t.limits(o)
@@ -199,12 +226,13 @@ func (t *table) rereadOrder(mayWait bool) *Order {
 // The others go to the back of the list.
 func (t *table) rereadArrived(ch *chunk, now time.Time) {
 	ch.asked = make(map[string]*reread, len(ch.Order.rereads))
-	for _, r := range ch.Order.rereads {
-		ch.asked[r.joined] = r
+	since := make(map[string]uint64, len(ch.Order.rereads))
+	for _, q := range ch.Order.rereads {
+		ch.asked[q.key], since[q.key] = q.row, q.since.number
 	}
 	postponed := 0
 	postpone := func(key string, unseen uint64) {
-		if r := ch.asked[key]; r.listed() && unseen <= r.after {
+		if r := ch.asked[key]; r.listed() && unseen <= since[key] {
 			ch.asked[key] = nil
 			t.again.order.MoveToBack(r.place)
 			postponed++
@@ -243,24 +271,26 @@ func (t *table) eachUnseen(ch *chunk, f func(key string, number uint64)) {
 			f(e.old, e.number)
 		}
 	}
-	for _, r := range ch.Order.rereads {
-		f(r.joined, firstUnknown)
-		if ch.lacks(t.forgotten) && ch.lacks(bound{r.newest, r.after}) {
-			f(r.joined, 0)
+	for _, q := range ch.Order.rereads {
+		f(q.key, firstUnknown)
+		if ch.lacks(t.forgotten) && ch.lacks(q.since) {
+			f(q.key, 0)
 		}
 	}
 }
 
 // answers reports whether a row of ch, with the values of r, is the current one. r is from ch.asked.
-func (ch *chunk) answers(r *reread) bool { return r.listed() && r.fits(ch.Shape.Relation) }
+func (ch *chunk) answers(r *reread) bool {
+	return r.listed() && r.fits(ch.Shape.Relation) && ch.precedes(r.moved)
+}
 
 // finishReread handles the keys of a re-read that have got no record.
 func (t *table) finishReread(ch *chunk) {
 	t.again.served = true
-	for _, asked := range ch.Order.rereads {
-		switch r := ch.asked[asked.joined]; {
+	for _, q := range ch.Order.rereads {
+		switch r := ch.asked[q.key]; {
 		case !r.listed():
-		case ch.has(r.joined): // its columns have changed
+		case r.moved != (move{}), ch.has(q.key): // its key or its columns have changed
 			t.relist(r)
 		case ch.Last: // it has no row
 			t.rereadDone(r)

@@ -21,6 +21,7 @@ type reread struct {
 	// after and newest are Merger.changes and table.newest when the key was listed.
 	after  uint64
 	newest checkpoint.XID
+	moved  move // the first since the row was last asked for
 
 	relation *replication.Relation // of values
 	values   []laterValue          // by column; nil if there was no update
@@ -64,6 +65,8 @@ type rereadList struct {
 
 	fromRanges, rangeBytes int // the keys with fromRange, and their size
 	valueBytes             int
+	keyBytes               int  // see keySize
+	total                  *int // if not nil, it includes keyBytes
 	// oversized is the one key whose values may exceed the limit, so that rows of any size are completed.
 	oversized *reread
 }
@@ -107,7 +110,34 @@ func (l *rereadList) remove(r *reread) {
 	r.place, r.relation, r.values, r.size = nil, nil, nil, 0
 }
 
+// rekey gives r a joined key that is not listed.
+func (l *rereadList) rekey(r *reread, joined string) {
+	l.count(r, -1)
+	delete(l.byKey, r.joined)
+	r.key, r.joined = splitKey(joined, len(r.key)), joined
+	l.byKey[joined] = r
+	l.count(r, 1)
+}
+
+// keySize returns about the memory that a joined key takes in a list.
+func keySize(joined string) int { return 256 + len(joined) }
+
+// countIn moves the size of the keys to another total, which may be nil.
+func (l *rereadList) countIn(total *int) {
+	l.addToTotal(-l.keyBytes)
+	l.total = total
+	l.addToTotal(l.keyBytes)
+}
+
+func (l *rereadList) addToTotal(bytes int) {
+	if l.total != nil {
+		*l.total += bytes
+	}
+}
+
 func (l *rereadList) count(r *reread, sign int) {
+	l.keyBytes += sign * keySize(r.joined)
+	l.addToTotal(sign * keySize(r.joined))
 	l.valueBytes += sign * r.size
 	if r.fromRange {
 		l.fromRanges += sign

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 )
 
 // chunksInFlight returns the number of chunks in memory or being read.
@@ -110,10 +111,10 @@ func (m *Merger) issue(t *table, o *Order) *Order {
 		o.Where = t.condition()
 	}
 	if !t.def.Outbox {
-		o.omits = m.o.Omits
+		sealed.Open(o).Omits = sealed.Open(m).Omits
 	}
 	o.asksXmin, o.databaseXmin = t.needsXmin(), t.databaseXmin
-	o.seen = m.seenChanges()
+	o.seen, o.onReplica = m.seenChanges(), m.o.Replica
 	m.outstanding[o.ID] = o
 	t.orders = append(t.orders, o)
 	return o

@@ -27,6 +27,7 @@ type sent struct {
 	on     bool                // rows may be skipped
 	partly [][]string          // keys of rows that were not emitted in full; disjoint from table.again
 	keys   map[string]struct{} // partly, joined
+	bytes  int                 // of keys; see keySize
 }
 
 // secondEpoch is the first transaction id after the 32-bit ids wrap around.
@@ -67,7 +68,8 @@ func (t *table) sentPartly(key string, columns int) {
 		return // it is read in any case
 	}
 	t.markDirty()
-	if t.again.len()+len(t.sent.partly) >= t.m.o.MaxAgain/2 {
+	tooLarge := t.sent.bytes >= min(maxListBytes, t.m.listShare())/2
+	if tooLarge || t.again.len()+len(t.sent.partly) >= t.m.o.MaxAgain/2 {
 		// Too many for the checkpoint. The other half is reserved for keys to re-read, whose overflow would cause a
 		// full re-read.
 		t.sent = sent{}
@@ -77,6 +79,7 @@ func (t *table) sentPartly(key string, columns int) {
 		t.sent.keys = map[string]struct{}{}
 	}
 	t.sent.keys[key] = struct{}{}
+	t.sent.bytes += keySize(key)
 	t.sent.partly = append(t.sent.partly, splitKey(key, columns))
 }
 
@@ -90,6 +93,7 @@ func (s *sent) forget(key []string) {
 		return
 	}
 	delete(s.keys, joined)
+	s.bytes -= keySize(joined)
 	s.partly = slices.DeleteFunc(s.partly, func(k []string) bool { return slices.Equal(k, key) })
 }
 

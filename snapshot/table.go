@@ -60,6 +60,7 @@ type table struct {
 	retryAt       time.Time
 	supersedes    bool // the current change has dropped its rows from the chunks; see Merger.NotSent
 	headway       headway
+	growth        growth
 	omitted       omittedColumns
 	rewritten     uint32         // the last leaf whose file was replaced during its read
 	databaseXmin  checkpoint.XID // see xmin.go
@@ -88,7 +89,8 @@ type span struct {
 	readAfter []string // the last key that was read, delivered or not
 	// end replaces a To of nil once it is known. Greater keys are newer than the read, and in the stream.
 	end       []string
-	begun     bool // it has had an order
+	pinned    *pinnedKeys // for the next order; nil: any key
+	begun     bool        // it has had an order
 	ordered   bool
 	fullyRead bool   // the last chunk has arrived
 	last      *chunk // the chunk being emitted; its cursor determines After
@@ -98,6 +100,7 @@ type span struct {
 func (s *span) rewind() {
 	s.advance()
 	s.readAfter, s.ordered, s.fullyRead, s.last = s.After, false, false, nil
+	s.pinned = nil
 	if s.pages != nil {
 		s.readFrom = s.pages.From
 	}

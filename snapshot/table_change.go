@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -110,6 +111,7 @@ func (t *table) pass(c *replication.Change, e passedChange) {
 			ch.supersede(e)
 		}
 	}
+	t.countNewKey(c, e)
 	wasListed := t.follow(c, e)
 	if !e.moved || t.stores(c) {
 		return
@@ -195,7 +197,8 @@ func (t *table) incomplete(c *replication.Change) bool {
 
 // lacks reports whether the stream has no value for column i of the new row, and the record needs one.
 func (t *table) lacks(c *replication.Change, i int) bool {
-	return streamedValue(c, i).Kind == replication.ValueUnchanged && !t.omitted.has(t.m.o.Omits, c.Relation, i)
+	return streamedValue(c, i).Kind == replication.ValueUnchanged &&
+		!t.omitted.has(sealed.Open(t.m).Omits, c.Relation, i)
 }
 
 // streamedValue returns column i of the new row. An unchanged value is taken from the old row or key, if it is there.
@@ -208,7 +211,7 @@ func streamedValue(c *replication.Change, i int) replication.Value {
 	return c.New[i]
 }
 
-// omittedColumns caches the result of Options.Omits for one relation.
+// omittedColumns caches the result of sealedMerger.Omits for one relation.
 type omittedColumns struct {
 	relation *replication.Relation
 	columns  []int

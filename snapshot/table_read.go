@@ -50,8 +50,8 @@ func (t *table) order(now time.Time) *Order {
 		}
 		s.ordered, s.begun = true, true
 		o := &Order{Kind: OrderRange, Key: t.key, After: s.readAfter, To: s.To, span: s, keyOrder: t.keyOrder}
-		if s.To == nil && s.readAfter != nil { // a read that followed the growing end might never reach it
-			o.To, o.End = s.end, s.end == nil
+		if s.readAfter != nil {
+			t.fixRest(o, s)
 		}
 		if s.pages != nil {
 			o.Pages = t.nextPages(i)
@@ -201,7 +201,7 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 		t.keyOrder = c.keyOrder
 	}
 	required, unknown := t.missing(c)
-	if required == 0 && o.Kind == OrderRange {
+	if required == 0 && o.Kind == OrderRange && !o.pins {
 		required = t.await(unknown, c.Snapshot)
 	}
 	if required != 0 {
@@ -227,6 +227,7 @@ func (t *table) arrived(c *Chunk, now time.Time) {
 			s.readAfter = ch.keyOf(n - 1)
 		}
 		s.fullyRead = c.Last
+		t.pinnedArrived(c)
 		if o.End {
 			s.end = c.End
 		}
@@ -456,6 +457,7 @@ func (t *table) finished() bool {
 func (t *table) finish() {
 	t.state = checkpoint.TableDone
 	t.markDirty()
+	t.again.countIn(nil)
 	t.key, t.ranges, t.again = nil, nil, rereading{}
 	t.passed, t.inserted, t.sent, t.request = nil, inserted{}, sent{}, nil
 }

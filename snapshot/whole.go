@@ -115,3 +115,15 @@ func (t *table) wholeArrived(c *Chunk, now time.Time) {
 // mayTruncate reports whether the truncate may be emitted. It waits for the first rows, so that a table that cannot be
 // read is not emptied. The snapshot of a whole read also contains all earlier changes.
 func (t *table) mayTruncate() bool { return len(t.chunks) > 0 && (t.whole || t.mayEmit(t.chunks[0])) }
+
+// Upcoming announces the stream's next transaction, before Begin. If a whole read sees neither it nor a later one, its
+// rows may go first. The stream might otherwise reach the LSN of their snapshot only with that transaction's end.
+func (s *sealedMerger) Upcoming(txn *replication.Transaction) {
+	for _, t := range s.m.active {
+		unreplayed := s.m.o.Replica && txn.XID >= t.own.Xmax
+		follows := txn.CommitLSN >= t.upTo || unreplayed
+		if t.opened && follows {
+			t.upTo = min(t.upTo, s.m.reached)
+		}
+	}
+}

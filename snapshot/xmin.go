@@ -10,7 +10,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// Row.Xmin tells whether a row is newer than a definition, such as that of a composite type. A read does not wait for a
+// Row.Xmin shows whether a row is newer than a definition, such as that of a composite type. A read does not wait for a
 // transaction of another database, which holds back the xmin of every snapshot. So a table's first order asks the
 // primary for the xmin of this database alone. That order and all later ones see every transaction below it.
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -48,7 +49,7 @@ func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now 
 	p, known := e.schedule.Progress(oid)
 	if known && p.State != checkpoint.TableDone {
 		// With one more key, the Merger reads the table again instead, but under the same condition.
-		if len(p.Again) >= snapshot.DefaultMaxAgain && e.hasCondition(t, p.Request) {
+		if sealed.Open(e.merger).ListFull(oid) && e.hasCondition(t, p.Request) {
 			e.markEntered(t, "too many of them waited for a read")
 		}
 		return nil
@@ -87,7 +88,7 @@ func (p *parts) markEntered(t snapshot.Table, why string) {
 // lacksValue reports whether the new row lacks a value that its record would have.
 func (e *enteringRows) lacksValue(c *replication.Change) bool {
 	for i := range c.New {
-		if c.New[i].Kind == replication.ValueUnchanged && !slices.Contains(e.o.Hidden.omitted(c.Relation), i) {
+		if c.New[i].Kind == replication.ValueUnchanged && !slices.Contains(e.o.omitted(c.Relation), i) {
 			return true
 		}
 	}

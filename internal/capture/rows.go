@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
@@ -67,15 +68,17 @@ func (e *Emitter) HeldBatch(oid uint32) (*router.Batch, error) {
 	}
 	// The stream cannot pause inside a source transaction. A new read of the table will include this transaction.
 	if limit := maxHeldBatches * e.o.Limits.Bytes; b.Bytes() > limit {
+		e.o.State.rowsFirst[oid] = true
 		return nil, fmt.Errorf("%w: a transaction changes more than %d bytes of table %s during its snapshot; "+
-			"the table is re-read after that transaction", snapshot.ErrReadInterrupted, limit, e.merger.Label(oid))
+			"the table is re-read after that transaction, and the stream waits for its rows",
+			snapshot.ErrReadInterrupted, limit, e.merger.Label(oid))
 	}
 	return b, nil
 }
 
 // Paused reports whether the stream must wait before the next source transaction. until is zero if unknown.
 func (e *Emitter) Paused(now time.Time) (paused bool, until time.Time) {
-	e.awaited = false
+	e.awaited = e.rowsGoFirst()
 	if !e.merger.Active() {
 		return false, time.Time{}
 	}
@@ -90,6 +93,27 @@ func (e *Emitter) Paused(now time.Time) (paused bool, until time.Time) {
 		e.awaited, until = e.merger.Paused(now)
 	}
 	return e.awaited, until
+}
+
+// rowsGoFirst reports whether the stream waits for a table whose held changes could overflow again.
+func (e *Emitter) rowsGoFirst() bool {
+	for oid := range e.o.State.rowsFirst {
+		if !e.schedule.Unfinished(oid) {
+			delete(e.o.State.rowsFirst, oid)
+		} else if e.merger.HeldMayWait(oid) {
+			return true
+		}
+	}
+	return false
+}
+
+// Precedes reports whether rows must go before the stream's next transaction. Paused then holds until they are out.
+func (e *Emitter) Precedes(txn *replication.Transaction) bool {
+	if len(e.o.State.rowsFirst) == 0 {
+		return false
+	}
+	sealed.Open(e.merger).Upcoming(txn)
+	return e.rowsGoFirst()
 }
 
 // quota returns how many bytes of snapshot rows a batch may have.

@@ -38,6 +38,7 @@ type State struct {
 	unfilled    map[uint32]string // marks from RefillTopics, until a Coordinator stores them
 	topics      map[string]string // by table, as RefillTopics or recordTopics has last seen them
 	orderLogged map[uint32]bool   // outbox tables that warnUnordered has reported
+	rowsFirst   map[uint32]bool   // tables whose held changes have overflowed; the stream waits for their next read
 }
 
 // NewState returns an empty State. It registers its metrics with reg, if not nil.
@@ -45,6 +46,7 @@ func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 	s := &State{
 		Warnings:    &membership.Warnings{},
 		Audit:       audit.NewBoard(reg),
+		rowsFirst:   map[uint32]bool{},
 		orderLogged: map[uint32]bool{},
 		unfilled:    map[uint32]string{},
 		topics:      map[string]string{},

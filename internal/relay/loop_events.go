@@ -28,6 +28,8 @@ type openTxn struct {
 	open    bool
 	skipAll bool // it was delivered before the restart
 	cursor  cut.Cursor
+	// postponed is the BEGIN of a transaction that waits for snapshot rows, or nil.
+	postponed *replication.Event
 }
 
 // readEvents handles a limited number of events. drained means that no more can be read now. If that is because the
@@ -48,7 +50,7 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 		if !l.marks.CanStream(l.progress()) {
 			return true, l.now.Add(time.Second), nil
 		}
-		ev, err := l.source.TryNext()
+		ev, err := l.nextEvent()
 		if err != nil {
 			return false, time.Time{}, err
 		}
@@ -62,9 +64,21 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 	return false, time.Time{}, nil
 }
 
+func (l *loop) nextEvent() (*replication.Event, error) {
+	if ev := l.txn.postponed; ev != nil {
+		l.txn.postponed = nil
+		return ev, nil
+	}
+	return l.source.TryNext()
+}
+
 func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 	switch ev.Kind {
 	case replication.KindBegin:
+		if l.betweenTxns() && l.tables.Rows.Precedes(ev.Txn) {
+			l.txn.postponed = ev
+			return nil
+		}
 		return l.handleBegin(ev.Txn)
 	case replication.KindChange:
 		return l.handleChange(ctx, ev.Change)

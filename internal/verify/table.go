@@ -211,6 +211,7 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 		}
 	}()
 	o.Table, o.Test, o.Bytes = c.table, c.firstRows, min(chunkBytes, c.o.Memory/32)
+	c.omitExcluded(o)
 	readers.Do(o)
 	var tuple replication.Tuple
 	tick := time.NewTicker(pingInterval)

@@ -64,6 +64,7 @@ const (
 type run struct {
 	Servers
 	lineage *lineage.Tracker
+	columns lookup.Columns
 	o       Options
 	conn    *replication.Conn
 	names   []string // publications
@@ -191,7 +192,7 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 			Remedy: "set source.dsn and source.primary-dsn to the database that the connector reads",
 		}
 	}
-	if err := lookup.Bind(ctx, v.conn, &v.o.Router, cp.Bindings, math.MaxUint64); err != nil {
+	if v.columns, err = lookup.Bind(ctx, v.conn, &v.o.Router, cp.Bindings, math.MaxUint64); err != nil {
 		return err
 	}
 	v.o.Router.Database, v.o.Router.OthersWrite = db.Name, ownership.OthersWrite(ctx, k.Store, db)

@@ -407,7 +407,7 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	if !s.o.InPlace {
 		bindings.Topics = nil // these are live topics
 	}
-	if err := lookup.Bind(ctx, s.conn, &ro, bindings, 0); err != nil {
+	if _, err := lookup.Bind(ctx, s.conn, &ro, bindings, 0); err != nil {
 		return err
 	}
 	in := routing.Input{Options: ro, Topics: s.catalog, Lookup: s.lookup, Checkpoint: s.live}

@@ -49,20 +49,28 @@ func TestABacklogThatIsNotWantedAnyMoreEnds(t *testing.T) {
 }
 
 // TestATransactionOverATableThatIsReadWholeIsNotHeldWithoutBound changes each row of a
-// table without a key, in one transaction, while the table's rows are being read.
+// table without a key, in one transaction, while the table's rows are being read. It does so again during the next read.
 func TestATransactionOverATableThatIsReadWholeIsNotHeldWithoutBound(t *testing.T) {
 	t.Parallel()
 	const rows = 20_000
 	b := newSnapshotFixture(t, fmt.Sprintf(`CREATE TABLE t (id int, v text); ALTER TABLE t REPLICA IDENTITY FULL;
 		INSERT INTO t SELECT g, repeat('x', 100) FROM generate_series(1, %d) g`, rows))
 	b.set("batch.max-bytes", "64KiB")
-	b.gate.on(gateOnce(gateHoldReply, rowsOf("t")))
+	b.gate.on(func(sql string, _ int) gateAction { return gateOnce(gateHoldReply, rowsOf("t"))(sql, 0) })
 	p := b.start()
 	b.gate.waitHeld(t)
 	b.pg.Exec("UPDATE t SET v = repeat('y', 100)")
 	p.WaitLog(snapshotTimeout, harness.Field("reason", "snapshot"))
+	reads := func() int { return len(b.gate.seen(rowsOf("t"))) }
+	harness.WaitFor(t, "the second read", snapshotTimeout, func() (bool, error) { return reads() == 2, nil })
+	b.pg.Exec("UPDATE t SET v = repeat('z', 100) WHERE id <= 3000")
+	b.pg.WaitValue("true", `SELECT bool_or(sent_lsn >= pg_current_wal_flush_lsn())::text
+		FROM pg_stat_replication JOIN pg_stat_activity USING (pid) WHERE datname = current_database()`)
 	b.gate.release()
 	b.waitTable(p, "public.t", allRows)
+	if n := reads(); n != 2 {
+		t.Errorf("the table is read %d times", n)
+	}
 	b.expectTopicMatches(b.deliveredLog(p), "", snapTable("t", "id:int4 v:text"))
 }
 

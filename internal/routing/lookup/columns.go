@@ -30,6 +30,8 @@ type Columns struct {
 
 	names    map[uint32]string               // the parts of Names, by table
 	detached map[uint32]router.ColumnOptions // of former partitions, which Options lacks
+	// optionKeys holds the keys of Options that apply to a table and its partitions.
+	optionKeys map[uint32][]string
 }
 
 // ErrRebind ends a session that finds hidden columns under new names, or in new tables. The next session follows them.
@@ -122,11 +124,11 @@ func (c Columns) Of(oid uint32, table string, columns []string) router.ColumnOpt
 // connector. from is where they begin to read the WAL, or the highest LSN if they read only tables.
 func Bind(
 	ctx context.Context, conn *replication.Conn, o *router.Options, b *checkpoint.Bindings, from checkpoint.LSN,
-) error {
+) (Columns, error) {
 	o.TableTopic = router.KeepTopics(o.TableTopic, b.Clone().Topics)
 	columns, err := BindColumns(ctx, conn, o.Columns, b)
 	o.Columns, o.Bound = columns.Options, columns.BoundFrom(from)
-	return err
+	return columns, err
 }
 
 // bindColumns is the pure part of BindColumns. above is the result of lineage.ReadInheritance.
@@ -137,7 +139,7 @@ func bindColumns(
 	tables = parentsFirst(tables, above)
 	c := Columns{
 		Options: map[string]router.ColumnOptions{}, Bound: map[string][]checkpoint.HiddenTable{},
-		names: map[uint32]string{}, detached: map[uint32]router.ColumnOptions{},
+		names: map[uint32]string{}, detached: map[uint32]router.ColumnOptions{}, optionKeys: map[uint32][]string{},
 	}
 	names, exists := make([]string, len(tables)), map[uint32]bool{}
 	for i, t := range tables {
@@ -209,6 +211,7 @@ func (c *Columns) add(
 	c.names[t.OID] += namesOf(bound, t)
 	if bound.Detached { // the router finds it by OID
 		c.detached[t.OID] = c.detached[t.OID].Merge(o)
+		c.optionKeys[t.OID] = append(c.optionKeys[t.OID], entry)
 	}
 	if replaced || bound.Detached {
 		return o, false
@@ -217,6 +220,7 @@ func (c *Columns) add(
 		o.Gone = append(o.Gone, missingColumns(o, bound)...)
 	}
 	c.Options[name] = c.Options[name].Merge(o)
+	c.optionKeys[t.OID] = append(c.optionKeys[t.OID], name)
 	if moved {
 		// The old name must stay in the file if another table has it, or will.
 		renamed = append(renamed, "the table is "+name+" now, and its columns stay hidden; add an entry for that name")

@@ -1,0 +1,17 @@
+package verify
+
+import (
+	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// omitExcluded keeps an order from fetching the columns that no record has.
+func (v *run) omitExcluded(o *snapshot.Order) {
+	if o.Table.Outbox || len(v.columns.Options) == 0 {
+		return
+	}
+	sealed.Open(o).Omits = func(rel *replication.Relation) []int {
+		return v.columns.Omitted(rel, v.lineage.Ancestors(rel.OID))
+	}
+}

@@ -1,0 +1,25 @@
+package snapshot
+
+import (
+	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/replication"
+)
+
+type (
+	mergerBox = sealed.Box[sealedMerger]
+	orderBox  = sealed.Box[sealedOrder]
+)
+
+// sealedMerger is what sealed.Open returns for a Merger.
+type sealedMerger struct {
+	m *Merger
+	// Omits is passed on to the orders. A change without these columns is complete.
+	Omits func(*replication.Relation) []int
+}
+
+// sealedOrder is what sealed.Open returns for an Order.
+type sealedOrder struct {
+	// Omits, if not nil, returns the indexes of the columns that no record has. They are not fetched. The readers call
+	// it from their own goroutines.
+	Omits func(*replication.Relation) []int
+}
