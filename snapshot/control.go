@@ -43,7 +43,7 @@ func (t *table) restartWhole() {
 	for _, p := range t.m.unseen {
 		t.passed[p.xid] = &passed{mustBeVisible: true}
 	}
-	t.tracked = len(t.passed)
+	t.tracked, t.m.tracking[t] = len(t.passed), true
 	t.overflow.raise(bound{t.m.overflow.xid, t.m.changes})
 }
 

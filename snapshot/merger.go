@@ -113,8 +113,9 @@ type Merger struct {
 	queue       []*table // not done, in the order in which they are read; outbox tables first
 	active      []*table // the queued tables that are being read
 	ignored     map[uint32]bool
-	dirty       []*table // whose progress changed
-	listedBytes int      // of the listed keys of all queued tables
+	dirty       []*table        // whose progress changed
+	tracking    map[*table]bool // the queued tables that may have passed changes
+	listedBytes int             // of the listed keys of all queued tables
 
 	nextID      uint64
 	nextWait    uint64
@@ -177,7 +178,7 @@ func NewMerger(o Options, since checkpoint.LSN) *Merger {
 	o.MaxAgain = cmp.Or(o.MaxAgain, DefaultMaxAgain)
 	o.MaxInserted = cmp.Or(o.MaxInserted, DefaultMaxInserted)
 	m := &Merger{o: o, tables: map[uint32]*table{}, ignored: map[uint32]bool{}, outstanding: map[uint64]*Order{},
-		start: since, reached: since}
+		tracking: map[*table]bool{}, start: since, reached: since}
 	sealed.Open(m).m = m
 	return m
 }
@@ -227,6 +228,7 @@ func (m *Merger) Remove(oid uint32) {
 // dequeue removes a table from the queue.
 func (m *Merger) dequeue(t *table) {
 	t.again.countIn(nil)
+	delete(m.tracking, t)
 	m.queue = slices.DeleteFunc(m.queue, func(q *table) bool { return q == t })
 	m.active = slices.DeleteFunc(m.active, func(q *table) bool { return q == t })
 	if m.pause != nil && m.pause.t == t {
@@ -421,8 +423,10 @@ func (m *Merger) Saw(s MVCC) {
 	if m.latest.Xmin > m.overflow.xid {
 		m.overflow = passedAt{}
 	}
-	for _, t := range m.queue {
-		t.prune()
+	for t := range m.tracking {
+		if t.prune(); len(t.passed) == 0 {
+			delete(m.tracking, t)
+		}
 	}
 }
 

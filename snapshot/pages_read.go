@@ -31,8 +31,15 @@ const thrashesSQL = `sum(pg_catalog.pg_relation_size(oid)) * 2 >
        AND (SELECT count(*) FROM pg_catalog.pg_stats WHERE attname IN (%[2]s) AND abs(correlation) >= 0.99
                AND schemaname = %[3]s AND tablename = %[4]s AND inherited = %[5]t) < %[6]d`
 
+// fitsCacheSQL is true if the own file of the table $1 is too small for thrashesSQL, which takes long to plan.
+const fitsCacheSQL = `pg_catalog.pg_relation_size($1) * 2 <=
+         pg_catalog.pg_size_bytes(pg_catalog.current_setting('shared_buffers'))`
+
 // choosesPages reports whether a plan chooses physical order.
 func (w *reader) choosesPages(o *Order, d *description) (bool, error) {
+	if o.order == orderAuto && d.fitsCache && !d.table.Partitioned {
+		return false, nil
+	}
 	// A condition that qualifies a column with the root's schema does not work on a partition.
 	conditions := o.Where + o.Table.Where
 	if o.order == "" || d.shape.Whole || len(d.keys) == 0 || !d.updates || d.table.Partitioned &&

@@ -120,6 +120,7 @@ func (t *table) track() *passed {
 		p = &passed{first: t.m.changes}
 		t.passed[t.m.txn] = p
 		t.tracked++
+		t.m.tracking[t] = true
 	}
 	return p
 }

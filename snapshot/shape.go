@@ -29,12 +29,13 @@ type description struct {
 	filter string      // the publications' row filter; empty: none
 	keys   []keyColumn // of shape.Key
 	// history lists the transactions that wrote the catalog rows of the table and its publications, if requested.
-	history  string
-	unbroken bool   // see Chunk.Unbroken
-	xmin     bool   // read each row's xmin
-	updates  bool   // the stream has all updates
-	leaf     string // the quoted partition whose pages are read, if it is read by its own name
-	omitted  []int  // see Chunk.omitted
+	history   string
+	unbroken  bool   // see Chunk.Unbroken
+	xmin      bool   // read each row's xmin
+	updates   bool   // the stream has all updates
+	leaf      string // the quoted partition whose pages are read, if it is read by its own name
+	omitted   []int  // see Chunk.omitted
+	fitsCache bool   // see fitsCacheSQL
 	// identity holds the key columns for an OrderKeys.
 	identity []keyColumn
 
@@ -69,7 +70,8 @@ func describeSQL(major int, publications []string, since, replica bool) string {
 	if since {
 		history = unbrokenSQL(major)
 	}
-	return publishedSQL(major, publications, oneTable) + "\nSELECT " + nowSQL(replica) + ",\n" + shapeSQL + ",\n" + history
+	return publishedSQL(major, publications, oneTable) + "\nSELECT " + nowSQL(replica) + ",\n" + shapeSQL + ",\n" +
+		history + ",\n" + fitsCacheSQL
 }
 
 // shapeSQL selects the columns for parseShape. It must follow publishedSQL.
@@ -108,7 +110,7 @@ func parseDescription(values [][]byte, t Table) (d description, err error) {
 	if d, err = parseNow(values); err != nil {
 		return d, err
 	}
-	d.history = string(values[8])
+	d.history, d.fitsCache = string(values[8]), string(values[9]) == "t"
 	err = d.parseShape(values[5:], t)
 	return d, err
 }
