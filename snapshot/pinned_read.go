@@ -106,7 +106,7 @@ func (d *description) pinnedSQL(o *Order, limit int) string {
 		}
 		values.WriteString(")")
 	}
-	sql := fmt.Sprintf(`SET LOCAL enable_sort = on; SELECT "walrelay row".*
+	sql := fmt.Sprintf(`SELECT "walrelay row".*
   FROM (VALUES (%s)%s ORDER BY 1) AS "walrelay key"(%s), LATERAL (%s) AS "walrelay row" ORDER BY "walrelay n"`,
 		strings.Join(types, ", "), &values, strings.Join(names, ", "),
 		d.selectSQL(o, strings.Join(conditions, " AND "), " OFFSET 0"))

@@ -261,7 +261,7 @@ func (w *reader) find(oid uint32) (p tableRef, ok bool, err error) {
 // an empty table.
 func (w *reader) begin(o *Order, at tableRef) (*description, error) {
 	sort := "on"
-	if o.Kind == OrderRange && o.Pages == nil && o.Table.Identity == nil {
+	if o.Kind == OrderRange && o.Pages == nil && o.pinned == nil && o.Table.Identity == nil {
 		// Force the use of the key's index. With stale statistics the planner might sort the table for every chunk.
 		sort = "off"
 	}

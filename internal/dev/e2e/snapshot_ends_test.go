@@ -22,7 +22,7 @@ func TestAReadLeavesInsertsAheadOfItsCursorToTheStream(t *testing.T) {
 	b.gate.release()
 	b.waitTable(p, "public.t", allRows)
 	b.expectTopicMatches(b.deliveredLog(p), "", snapTable("t", "id:int4:key v:text"))
-	if n := len(b.gate.seen(pinned)) + len(b.gate.seen(rowsOf("t"))); n > 25 {
+	if n := len(b.gate.seen(rowsOf("t"))); n > 25 {
 		t.Errorf("%d queries for the first 200 rows", n)
 	}
 }
