@@ -56,7 +56,7 @@ func (c *Topics) newProducerClient(
 		kgo.ProducerBatchMaxBytesFn(c.maxBatchBytes),
 		// A whole batch is produced and then flushed. Lingering until then maximises the size of record batches.
 		kgo.ProducerLinger(time.Second),
-		kgo.MaxBufferedRecords(2*maxRecords+1<<16),
+		kgo.MaxBufferedRecords(MaxBatchFactor*maxRecords+1<<16),
 		kgo.MetadataMaxAge(30*time.Second),
 		kgo.MetadataMinAge(250*time.Millisecond),
 		kgo.BrokerMaxWriteBytes(c.requestBytes),

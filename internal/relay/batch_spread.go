@@ -9,8 +9,6 @@ import (
 // Each partition of a Kafka transaction costs the broker a record batch, a verification and a marker, however few
 // records it gets. So a backlog over many partitions is sent in fewer and larger transactions.
 const (
-	// maxSpreadFactor is limited by memory: two such batches, and the client's copy of one, fit into 256 MiB.
-	maxSpreadFactor = 5
 	// spreadStep is how much the factor grows per delivery. A quota shows itself only after a delivery has exceeded it.
 	spreadStep = 2
 	// spreadFillTime is how long an enlarged batch may fill, while the stream is at least that far behind anyway.
@@ -39,7 +37,7 @@ func (s *batchSizer) observeSpread(batch spread, began, ended time.Time, err err
 	case s.throttled(ended.Add(-s.timeout)), took > s.timeout/4: // the bandwidth is the limit, not the partitions
 		factor = 1
 	case s.farFromTimeout(batch.bytes, took, factor+spreadStep):
-		factor = min(factor+spreadStep, maxSpreadFactor)
+		factor = min(factor+spreadStep, kafka.MaxBatchFactor)
 	}
 	s.spreadFactor.Store(factor)
 }
