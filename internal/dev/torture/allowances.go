@@ -216,9 +216,11 @@ func (t *table) stateIn(cp checkpoint.Checkpoint) (marks []checkpoint.StaleMark,
 		names = []string{t.Name}
 	}
 	for _, name := range names {
-		m, known := cp.Members[name]
+		m := cp.Members[name]
 		progress, read := cp.Tables[m.OID]
-		if !known || m.Left != nil || m.Repair != nil || read && progress.State != checkpoint.TableDone {
+		captured := m.Entries != nil && m.Left == nil // a member that only the stream has named is not scheduled yet
+		reading := read && progress.State != checkpoint.TableDone
+		if !captured || reading || m.Repair != nil {
 			return nil, false
 		}
 		marks = append(marks, m.Marks...)

@@ -90,9 +90,13 @@ func (s fakeSpec) start() (*kfake.Cluster, []kgo.Opt, error) {
 				Operation: kmsg.ACLOperationAll, Allow: true,
 			}
 		}
+		// kfake checks the fetch of a deleted topic's id against the ACLs of the empty name, and would deny it. Kafka
+		// answers UNKNOWN_TOPIC_ID first.
+		deletedTopics := all(kmsg.ACLResourceTypeTopic)
+		deletedTopics.Name = ""
 		options = append(options, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "admin"),
 			kfake.User("PLAIN", kafkaUser, kafkaPassword,
-				all(kmsg.ACLResourceTypeTopic), all(kmsg.ACLResourceTypeTransactionalId)))
+				all(kmsg.ACLResourceTypeTopic), all(kmsg.ACLResourceTypeTransactionalId), deletedTopics))
 		admin = append(admin, kgo.SASL(plain.Auth{User: "admin", Pass: "admin"}.AsMechanism()))
 	}
 	cluster, err := kfake.NewCluster(options...)
