@@ -174,7 +174,11 @@ func JudgeMember(
 			return DifferenceRewritten, r.XID, nil
 		}
 	}
-	switch found, err := wasSetLogged(ctx, conn, now.OID, before); {
+	found, err := wasSetLogged(ctx, conn, now.OID, before)
+	if err == nil && !found && now.Outbox {
+		found, err = mayBeSetLogged(ctx, conn, now.OID, before)
+	}
+	switch {
 	case err != nil, !found:
 		return DifferenceNone, 0, err
 	case ServerMajor(conn.PgConn()) >= 19 && !now.Outbox:

@@ -48,3 +48,33 @@ SELECT EXISTS (
 	}
 	return found, nil
 }
+
+// mayBeSetLogged is wasSetLogged for an outbox table or its partitions, if they have no TOAST table. It reports whether
+// a new file may hold events, and no row shows that it comes from VACUUM FULL or CLUSTER. An ordinary table is compared
+// with its topic instead.
+func mayBeSetLogged(ctx context.Context, conn *pgx.Conn, oid uint32, before checkpoint.CatalogPoll) (bool, error) {
+	horizon := uint32(before.Horizon)
+	var leaves []uint32
+	err := conn.QueryRow(ctx, `
+SELECT array_agg(c.oid) FROM pg_catalog.pg_class c
+ WHERE c.oid IN (SELECT $1::oid UNION SELECT relid::oid FROM `+PartitionTreeSQL("$1::oid")+` t)
+   AND c.relkind = 'r' AND c.relpersistence = 'p' AND c.reltoastrelid = 0 AND c.relfilenode <> c.oid
+   AND `+sinceSQL(fileXIDSQL, "$2")+`
+   AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND `+sinceSQL("i.xmin", "$2")+`)
+   AND NOT EXISTS (SELECT FROM pg_catalog.pg_publication_rel r WHERE r.prrelid = c.oid)`,
+		oid, fmt.Sprint(horizon)).Scan(&leaves)
+	if err != nil {
+		return false, fmt.Errorf("find the new files of table %d: %w", oid, err)
+	}
+	for _, leaf := range leaves {
+		f, err := ReadNewFile(ctx, conn, leaf)
+		if err != nil {
+			return false, err
+		}
+		hasOldRow := f.OldestRow != 0 && int32(f.OldestRow-horizon) < 0
+		if f.Pages && !f.Altered && !hasOldRow {
+			return true, nil
+		}
+	}
+	return false, nil
+}
