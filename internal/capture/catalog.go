@@ -102,7 +102,7 @@ func (d database) MemberCatalog() membership.Catalog {
 
 // PartitionCatalog implements Catalog.
 func (d database) PartitionCatalog() partitions.Catalog {
-	return partitions.NewCatalog(d.conn, d.p.Subscribed)
+	return partitions.NewCatalog(d.conn, d.p.Subscribed, d.p.Checkpoint.LastPoll.At)
 }
 
 // Visible implements Catalog.

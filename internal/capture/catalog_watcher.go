@@ -87,8 +87,8 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 			return u, err
 		}
 		cw.members = u.members
-		treesCompared := cw.partitions.Settled() || len(u.tables) == 0
-		cw.settled = u.members.Unchanged() && len(u.partitions) == 0 && treesCompared &&
+		u.uncompared = len(u.tables) > 0 && !cw.partitions.Settled()
+		cw.settled = u.members.Unchanged() && len(u.partitions) == 0 && !u.uncompared &&
 			slices.Equal(plan.OIDs(cw.listed), plan.OIDs(u.tables))
 		cw.listed, cw.listedOIDs = u.tables, slices.Sorted(slices.Values(plan.OIDs(u.tables)))
 	}

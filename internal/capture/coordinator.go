@@ -352,8 +352,8 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	cp.SlotSnapshot = g.slotSnapshot
 	g.requests.Checkpoint(cp)
 	g.signals.Checkpoint(cp)
-	g.partitions.Checkpoint(cp)
 	g.members.Checkpoint(cp)
+	g.partitions.Checkpoint(cp) // it needs the members' LastPoll
 	g.proofs.Store(g.members.View())
 	g.bindings.checkpoint(cp)
 	g.Rows.endBatch()

@@ -68,6 +68,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	if err != nil {
 		return nil, err
 	}
+	g.partitions.Polled(changes, len(tables) > 0 && !partitionWatcher.Settled())
 	requests, err := load(ctx, cp.Requests)
 	if err != nil {
 		return nil, err

@@ -31,6 +31,7 @@ type Update struct {
 	tables     []snapshot.Table
 	aside      map[uint32]bool
 	partitions []partitions.Change
+	uncompared bool // see partitions.Tracker.Polled
 	members    *membership.Report
 }
 
@@ -52,6 +53,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.roster.replaceAside(u.aside)
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)
 		g.members.Update(u.members)
+		g.partitions.Polled(u.partitions, u.uncompared)
 	}
 	stored, newOutbox := g.members.StorePassed(g.received, g.o.Planner.marksShowDelivery)
 	if u.polled || stored {

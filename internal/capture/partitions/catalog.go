@@ -2,6 +2,9 @@ package partitions
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
@@ -17,21 +20,48 @@ type Catalog interface {
 	WALEnd(ctx context.Context) (checkpoint.LSN, error)
 }
 
-// NewCatalog returns the Catalog of a database, for the publications that the stream subscribes to.
-func NewCatalog(conn *replication.Conn, publications []string) Catalog {
-	return database{conn, publications}
+// NewCatalog returns the Catalog of a database, for the publications that the stream subscribes to. compared is
+// when the trees with which the Watcher begins were last found true.
+func NewCatalog(conn *replication.Conn, publications []string, compared time.Time) Catalog {
+	return database{conn, publications, compared}
 }
 
 type database struct {
 	conn         *replication.Conn
 	publications []string
+	compared     time.Time
 }
 
 // Trees implements Catalog.
 func (d database) Trees(
 	ctx context.Context, tables []uint32, digest string,
 ) ([]replication.PartitionTree, string, error) {
-	return replication.PartitionTrees(ctx, d.conn, d.publications, tables, digest)
+	trees, now, err := replication.PartitionTrees(ctx, d.conn, d.publications, tables, digest)
+	if err == nil && digest == "" && len(trees) > 0 {
+		err = d.doubtReplayed(ctx, trees)
+	}
+	return trees, now, err
+}
+
+// doubtReplayed clears CreatedAsPartition if its proof may come from replayed WAL. A server forgets its recovery when
+// it is restarted, so each start since the last comparison may hide one.
+func (d database) doubtReplayed(ctx context.Context, trees []replication.PartitionTree) error {
+	var replayed []uint32
+	err := d.conn.QueryRow(ctx, `
+SELECT array_agg(i.inhrelid ORDER BY i.inhrelid)
+  FROM pg_catalog.pg_inherits i JOIN pg_catalog.pg_attribute a ON a.attrelid = i.inhrelid AND a.attname = 'tableoid'
+ WHERE a.cmin = '0' AND pg_catalog.pg_postmaster_start_time() > $1::timestamptz`, d.compared).Scan(&replayed)
+	if err != nil {
+		return fmt.Errorf("find partitions from before the server's start: %w", err)
+	}
+	for _, tree := range trees {
+		for i, part := range tree.Parts {
+			if _, found := slices.BinarySearch(replayed, part.OID); found {
+				tree.Parts[i].CreatedAsPartition = false
+			}
+		}
+	}
+	return nil
 }
 
 // Existing implements Catalog.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // A partition may be created, filled and dropped between two polls, and is then in no tree. But the stream names each
@@ -35,6 +36,8 @@ func (s *sightings) find(root, oid uint32) (checkpoint.StreamedLeaf, bool) {
 	return checkpoint.StreamedLeaf{}, false
 }
 
+func (s *sightings) add(leaf checkpoint.StreamedLeaf) { s.list.Store(new(append(s.all(), leaf))) }
+
 // remove removes some leaves of a table.
 func (s *sightings) remove(root uint32, selected func(oid uint32) bool) {
 	s.list.Store(new(slices.DeleteFunc(slices.Clone(s.all()), func(leaf checkpoint.StreamedLeaf) bool {
@@ -48,12 +51,35 @@ func (p *Tracker) Streamed(c *replication.Change) {
 	if p.delivered.HasTransaction(c.Txn.CommitLSN) {
 		return // the session that delivered it has recorded it
 	}
-	if _, seen := p.seen.find(root, leaf.OID); seen || p.known[root][leaf.OID].File != 0 {
-		return
+	if !p.remembers(root, leaf.OID) {
+		p.seen.add(checkpoint.StreamedLeaf{Root: root, OID: leaf.OID, Name: leaf.Schema + "." + leaf.Name, XID: c.Txn.XID})
 	}
-	p.seen.list.Store(new(append(p.seen.all(), checkpoint.StreamedLeaf{
-		Root: root, OID: leaf.OID, Name: leaf.Schema + "." + leaf.Name, XID: c.Txn.XID,
-	})))
+}
+
+// remembers reports whether the next checkpoint has a leaf.
+func (p *Tracker) remembers(root, oid uint32) bool {
+	_, seen := p.seen.find(root, oid)
+	return seen || p.known[root][oid].File != 0
+}
+
+// rememberDeferred keeps the names of an outbox's leaves that wait for a new walsender. The stream may skip their
+// events, and they may be dropped before the next session.
+func (p *Tracker) rememberDeferred(root uint32) {
+	for _, oid := range slices.Sorted(maps.Keys(p.next[root])) {
+		if part := p.next[root][oid]; part.File != 0 && !p.remembers(root, oid) {
+			p.seen.add(checkpoint.StreamedLeaf{Root: root, OID: oid, Name: part.Name})
+		}
+	}
+}
+
+// reportVanished warns about the leaves of rememberDeferred that have left their outbox.
+func (p *Tracker) reportVanished(t snapshot.Table, leaves []uint32) {
+	for _, oid := range leaves {
+		// One with an xid was streamed while the table was no outbox.
+		if leaf, seen := p.seen.find(t.OID, oid); seen && leaf.XID == 0 {
+			p.ReportUnsent(t, leaf.Name)
+		}
+	}
 }
 
 // Bind returns b, which may be nil, or a copy of it with the current leaves.

@@ -47,6 +47,10 @@ type Tracker struct {
 
 	delivered checkpoint.Position
 	horizon   checkpoint.XID // of the last poll before this session
+	compared  time.Time      // the stored trees were true then
+
+	incoming   []Change // between Polled and Update
+	uncompared bool     // see Polled
 }
 
 // MarkStale records that the topic of a table may not match it. It keeps the last text for each reason.
@@ -55,7 +59,7 @@ type MarkStale func(table string, oid uint32, reason, text string)
 // NewTracker resumes from a checkpoint.
 func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, mark MarkStale, log zerolog.Logger) *Tracker {
 	p := &Tracker{
-		schedule: s, mark: mark, log: log, delivered: cp.Position, horizon: cp.LastPoll.Horizon,
+		schedule: s, mark: mark, log: log, delivered: cp.Position, horizon: cp.LastPoll.Horizon, compared: cp.LastPoll.At,
 		known: map[uint32]checkpoint.Tree{}, next: map[uint32]checkpoint.Tree{},
 		attached: map[uint32]map[uint32]attachedPart{}, deferred: map[uint32]bool{}, dirty: map[uint32]bool{},
 	}
@@ -69,10 +73,16 @@ func (p *Tracker) NewWatcher() *Watcher {
 	return &Watcher{known: maps.Clone(p.known), seen: &p.seen, horizon: p.horizon}
 }
 
+// Polled announces the changes that the next Update brings. uncompared means that their poll has left out a tree,
+// because a partition was locked.
+func (p *Tracker) Polled(changes []Change, uncompared bool) {
+	p.incoming, p.uncompared = changes, uncompared
+}
+
 // Update applies changes and retries deferred work. The stream has sent everything up to received.
 func (p *Tracker) Update(changes []Change, received checkpoint.LSN, now time.Time) {
 	queue := slices.Concat(p.waiting, changes)
-	p.waiting = nil
+	p.waiting, p.incoming = nil, nil
 	for _, c := range queue {
 		switch {
 		case p.repeats(c):
@@ -140,10 +150,15 @@ func (p *Tracker) apply(c Change) {
 	case !published:
 	case !t.Outbox: // deletes from an outbox are not events
 		p.handleLosses(t, c)
+	case c.vanished != nil:
+		p.reportVanished(t, c.vanished)
 	case len(c.returned) > 0:
 		p.reportReturned(t, summarize(c.returned))
 	}
 	p.seen.remove(c.Root, c.accountsFor)
+	if t.Outbox && p.deferred[c.Root] {
+		p.rememberDeferred(c.Root)
+	}
 }
 
 // deferChange leaves a change to the next session, with the attachments that still wait for their read. That session
@@ -299,10 +314,13 @@ func (p *Tracker) HasLeaf(root, oid uint32) bool {
 	return oid != root && hasFile
 }
 
-// Changing reports whether a change of a table's partitions has not been acted on yet.
+// Changing reports whether a change of a table's partitions has not been acted on yet. A leaf that only the
+// stream has named is one.
 func (p *Tracker) Changing(root uint32) bool {
 	_, waits := p.next[root]
-	return waits || p.hasWaiting(root)
+	polled := slices.ContainsFunc(p.incoming, func(c Change) bool { return c.Root == root })
+	streamed := slices.ContainsFunc(p.seen.all(), func(l checkpoint.StreamedLeaf) bool { return l.Root == root })
+	return waits || polled || streamed || p.hasWaiting(root)
 }
 
 // AwaitsStream reports whether a change waits for the stream to pass its poll.
@@ -321,8 +339,13 @@ func (p *Tracker) Remove(root uint32) {
 	}
 }
 
-// Checkpoint stores the changed trees in cp.
+// Checkpoint stores the changed trees in cp, whose LastPoll must be set. That poll's time does not advance while a tree
+// is out of date, because the next session asks whether the server has started since.
 func (p *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
+	if p.uncompared || len(p.next)+len(p.waiting) > 0 {
+		cp.LastPoll.At = p.compared
+	}
+	p.compared = cp.LastPoll.At
 	if len(p.dirty) == 0 {
 		return
 	}

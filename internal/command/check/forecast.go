@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -71,7 +72,7 @@ func (f *forecast) poll(ctx context.Context, conn *replication.Conn, preview sur
 	if f.findings = report.Findings(); !report.Complete() {
 		return errors.New("inspect the altered tables: another session holds a lock")
 	}
-	f.changes, err = f.partitions.Poll(ctx, partitions.NewCatalog(conn, publications), f.tables)
+	f.changes, err = f.partitions.Poll(ctx, partitions.NewCatalog(conn, publications, time.Now()), f.tables)
 	return err
 }
 
