@@ -25,6 +25,7 @@ func (e *Emitter) order(now time.Time) (active bool) {
 // arrived passes a chunk to the Merger.
 func (e *Emitter) arrived(c *snapshot.Chunk, now time.Time) error {
 	e.chunks++
+	e.roster.awaitKey(c, now)
 	return e.merger.Arrived(c, now)
 }
 

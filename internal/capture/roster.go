@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
@@ -18,6 +19,8 @@ type roster struct {
 	discoverErr error           // of discover, which the Merger calls
 	aside       map[uint32]bool // tables whose changes are dropped
 	unpublished map[uint32]bool // tables that the last catalog poll did not find
+
+	keylessSince map[uint32]time.Time // see awaitKey
 }
 
 // addNewTables schedules the tables that are newly published. It reports whether one of them is an outbox.
