@@ -203,7 +203,8 @@ func (d *fakeDatabase) Members(_ context.Context, oids []uint32) (replication.Me
 	for _, oid := range oids {
 		t := d.byOID(oid)
 		m.List[oid] = checkpoint.Member{
-			OID: oid, Key: t.key, File: fmt.Sprint(t.file), Entries: []checkpoint.Entry{{Row: t.entry, Sends: "iudt"}},
+			OID: oid, Key: t.key, File: fmt.Sprint(t.file),
+			Entries:    []checkpoint.Entry{{Row: t.entry, Added: t.entry, Sends: "iudt"}},
 			Constraint: t.constraint, Types: t.types, Columns: t.columns(),
 		}
 	}

@@ -74,7 +74,7 @@ func (s *script) traceStored(before, after checkpoint.Checkpoint) {
 	}
 }
 
-var noise = regexp.MustCompile(`,"at_us":\d+|"(publication|options|owner)":0,|"`)
+var noise = regexp.MustCompile(`,"(at_us|added)":\d+|"(publication|options|owner)":0,|"`)
 
 type storedObject = map[string]json.RawMessage
 

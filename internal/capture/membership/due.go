@@ -109,6 +109,12 @@ func (m *Tracker) needs(table string) []Need {
 // MarkDue records that a table's topic may not match it.
 func (m *Tracker) MarkDue(t snapshot.Table, n Need) { m.markDue(t.String(), t.OID, n, 0) }
 
+// MarkDueAfterPoll is MarkDue for a need that waits until a poll has passed lsn.
+func (m *Tracker) MarkDueAfterPoll(t snapshot.Table, n Need, lsn checkpoint.LSN) {
+	d := m.markDue(t.String(), t.OID, n, 0)
+	d.pollAt = max(d.pollAt, lsn)
+}
+
 // markDue is MarkDue for a need that waits until the stream has passed lsn.
 func (m *Tracker) markDue(table string, oid uint32, n Need, lsn checkpoint.LSN) *dueName {
 	d := m.due[table]
@@ -241,22 +247,4 @@ func (m *Tracker) Superseded(table string) bool {
 func (m *Tracker) Refiltered(table string) bool {
 	f, waits := m.waiting[table]
 	return waits && m.Superseded(table) && !slices.Equal(m.known[table].Entries, f.member.Entries)
-}
-
-// MarkIfEarly reports whether a change is older than its table's first proof, and then marks the table Unaccounted.
-func (m *Tracker) MarkIfEarly(c *replication.Change, why string) bool {
-	table := m.nameOf(c.Relation.OID)
-	if table == "" {
-		return false // it is read again under whichever name a poll finds it
-	}
-	if proof := m.view.proofs[table]; proof.Entries != nil && c.Txn.CommitLSN >= proof.Since {
-		return false
-	}
-	m.markDue(table, c.Relation.OID, Need{Unaccounted, why}, 0)
-	return true
-}
-
-// IsUnaccounted reports whether a table has the mark of MarkIfEarly.
-func (m *Tracker) IsUnaccounted(oid uint32) bool {
-	return slices.ContainsFunc(m.needs(m.nameOf(oid)), func(n Need) bool { return n.Cause == Unaccounted })
 }

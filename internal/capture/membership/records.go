@@ -23,6 +23,8 @@ type sentTable struct {
 	streamed, read *replication.Relation // the last definitions that have matched; nil after a member has changed
 	commit         checkpoint.LSN        // of the last change
 	table, topic   string                // see CompareTopic
+	earlyWriter    uint32                // the 32-bit xid of the first early record, or 0
+	beforePoll     bool                  // that record was sent before any poll had found the table
 }
 
 func (s *sentTable) matched(c *replication.Change) **replication.Relation {
@@ -53,7 +55,9 @@ func (m *Tracker) Sent(c *replication.Change, received checkpoint.LSN) {
 	}
 	table := rel.Schema + "." + rel.Name
 	m.Introduce(table, rel.OID)
-	m.CompareTopic(snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name})
+	t := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name}
+	m.CompareTopic(t)
+	m.noteEarly(c, t)
 	ownName := m.checkName(table, c, at)
 	if c.Op == replication.OpTruncate { // it has no key
 		return

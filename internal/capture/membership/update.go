@@ -204,5 +204,9 @@ func (m *Tracker) storeFinding(f finding) {
 	if f.member.Left == nil && former != "" && former != f.table {
 		m.endFormerName(former, f.table)
 	}
+	early := isFirstProofAfterRecords(m.known[f.table], f.member)
 	m.store(f.table, f.member)
+	if early {
+		m.markIfUnread(f.member.OID)
+	}
 }

@@ -108,12 +108,20 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 		return
 	}
 	if err != nil {
-		// Nothing suggests that a new table's topic is wrong. So one that may not be read causes no repair.
-		doubts = slices.DeleteFunc(doubts, func(why string) bool { return why == whyUnaccounted })
 		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
+	}
+	if i := slices.Index(doubts, membership.WhyUnaccounted); err != nil && i >= 0 {
+		// Nothing shows that a new table's topic is wrong. So one that may not be read causes no repair.
+		doubts = slices.Delete(doubts, i, i+1)
+		s.warnOfEarlyRisk(t)
 	}
 	for _, detail := range removals { // first, so that a repair covers their marks
 		s.o.OnRemoved(t, detail)
+	}
+	if slices.ContainsFunc(doubts, isAboutEarlyRecords) {
+		// DROP TABLE a_2025 explains the difference too, and only a later poll shows that.
+		s.members.MarkDueAfterPoll(t, membership.Need{Cause: membership.Unaccounted, Why: whyUnequal}, s.o.Received())
+		doubts = slices.DeleteFunc(doubts, isAboutEarlyRecords)
 	}
 	if !t.Outbox && len(doubts) > 0 {
 		s.members.MarkDue(t, membership.Need{Cause: membership.CauseOf(doubts[0]), Why: doubts[0]})

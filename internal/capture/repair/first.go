@@ -2,24 +2,28 @@ package repair
 
 import (
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // The stream sends the changes of a new table before its first read does. A ledger of those records has two uses. The
 // read skips the rows that the topic has already. And it shows whether a row was deleted while the table was not
-// published, before any poll could notice:
-//
-//	CREATE TABLE a …; INSERT INTO a …;
-//	ALTER PUBLICATION p DROP TABLE a; DELETE FROM a; ALTER PUBLICATION p ADD TABLE a
+// published, before any poll could notice.
 
 // maxLedgerRows limits all ledgers together, to about 30 MB.
 const maxLedgerRows = 500_000
 
 const (
-	whyUnaccounted = "it was written to before a catalog poll had seen it"
-	whyUnread      = "rows that were sent before its first read are gone without a delete"
+	whyUnread  = "rows that were sent before its first read are gone without a delete"
+	whyUnequal = "it was not found equal to its topic after its first read"
 )
+
+// isAboutEarlyRecords reports whether accountForFirstRead has raised a doubt.
+func isAboutEarlyRecords(why string) bool {
+	return why == whyUnread || why == membership.WhyUnaccounted
+}
 
 // FirstRead must be called when a table's first read is scheduled or resumed, unless the slot's snapshot covers it.
 func (s *Set) FirstRead(t snapshot.Table) {
@@ -56,7 +60,7 @@ func (s *Set) Sent(c *replication.Change) {
 	if l == nil || c.Txn == nil || len(c.New) == 0 {
 		return
 	}
-	before, early := len(l.rows), s.members.MarkIfEarly(c, whyUnaccounted)
+	before, early := len(l.rows), s.members.MarkIfEarly(c)
 	l.sent(c, early, s.ledgerRows >= maxLedgerRows)
 	s.ledgerRows += len(l.rows) - before
 }
@@ -74,19 +78,33 @@ func (s *Set) Repeats(c *replication.Change) bool {
 }
 
 // accountForFirstRead decides about the early records of a table whose first read has ended.
-func (s *Set) accountForFirstRead(t snapshot.Table) {
+func (s *Set) accountForFirstRead(t snapshot.Table, n membership.Need) {
 	switch l := s.ledgers[t.OID]; {
-	case s.keepsRows(), !s.schedule.Wanted(t), s.o.Selection.FirstRows(t) != "":
-		// The topic is not meant to equal the table.
+	case !s.schedule.Wanted(t), s.o.Selection.FirstRows(t) != "":
+		s.warnOfEarlyRisk(t) // the topic is not meant to equal the table, so no comparison can tell
+	case s.keepsRows(): // the read has sent every row, and none is meant to be removed
 	case s.o.Changing(t.OID):
 		// DROP TABLE a_2025: the rows of a partition have their own rule, which goes first.
-		s.members.MarkDue(t, membership.Need{Cause: membership.Unaccounted, Why: whyUnaccounted})
+		s.members.MarkDue(t, n)
 	case len(s.members.Marks(t.String())) > 0: // the read was cancelled, or the topic has a warning already
+	case n.Why == whyUnequal:
+		s.decide(t, membership.Need{Cause: policy.Gap, Why: whyUnequal})
 	case l != nil && l.hasUnreadRows():
 		s.decide(t, membership.Need{Cause: membership.InDoubt, Why: whyUnread})
 	case l != nil && !l.partial:
 	case s.o.Compare != nil:
-		s.compareTable(t, whyUnaccounted)
+		s.compareTable(t, membership.WhyUnaccounted)
+	default:
+		s.warnOfEarlyRisk(t)
+	}
+}
+
+// warnOfEarlyRisk is for early records that neither a read nor a comparison accounts for. It sets no stale mark,
+// because a busy table that is published for the first time looks the same.
+func (s *Set) warnOfEarlyRisk(t snapshot.Table) {
+	if why := s.members.EarlyRisk(t.OID); why != "" {
+		s.o.Logger.Warn().Stringer("table", t).Str("why", why).Str("hint", plan.VerifyCommand(t)).
+			Msg("cannot confirm that the stream has all changes of this new table")
 	}
 }
 

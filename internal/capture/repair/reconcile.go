@@ -28,7 +28,7 @@ func (s *Set) Reconcile(polled bool) {
 	s.reads = 0
 	for _, due := range s.members.TakeDue(s.o.Received(), s.now) {
 		if due.Cause == membership.Unaccounted {
-			s.accountForFirstRead(due.Table)
+			s.accountForFirstRead(due.Table, due.Need)
 		} else {
 			s.decide(due.Table, due.Need)
 		}

@@ -35,7 +35,7 @@ func newBench(t *testing.T) *bench {
 	selection, log := &plan.Selection{}, zerolog.New(&b.log)
 	merger := snapshot.NewMerger(snapshot.Options{Readers: 1}, 1)
 	schedule := plan.NewSchedule(merger, []snapshot.Table{b.table}, selection.Wanted)
-	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{
+	cp := checkpoint.Checkpoint{LastPoll: checkpoint.CatalogPoll{LSN: 200}, Members: map[string]checkpoint.Member{
 		"s.a": {OID: 1, Since: 100, Entries: []checkpoint.Entry{{Sends: "iudt"}}},
 	}}
 	b.Set = New(Options{
