@@ -86,8 +86,8 @@ func (d database) CheckCondition(ctx context.Context, t snapshot.Table, conditio
 
 // Exists implements Catalog.
 func (d database) Exists(ctx context.Context, table uint32) (bool, error) {
-	described, err := replication.Describe(ctx, d.conn, []uint32{table})
-	return described[table] != nil, err
+	exists, err := d.PartitionCatalog().Existing(ctx, []uint32{table})
+	return exists[table], err
 }
 
 // Describe implements Catalog.
