@@ -67,10 +67,12 @@ type StreamedLeaf struct {
 
 // Child is a name under which an INHERITS child has written to the topic of Root.
 type Child struct {
-	Root    uint32 `json:"root"`
-	OID     uint32 `json:"oid"`
-	Name    string `json:"name"` // schema.table
-	Keyless bool   `json:"keyless,omitempty"`
+	// Root is 0 while no table has RootName, which determines the topic.
+	Root     uint32 `json:"root"`
+	RootName string `json:"root_name"`
+	OID      uint32 `json:"oid"`
+	Name     string `json:"name"` // schema.table
+	Keyless  bool   `json:"keyless,omitempty"`
 	// Departed means that it was dropped or has left Root, whose repair therefore deletes its rows.
 	Departed bool `json:"departed,omitempty"`
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/capture/children"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -162,9 +164,17 @@ func (f *followed) topicOf(table string) string {
 	return f.o.Topic(schema, name).Name
 }
 
-// UsesTopic implements children.Roots.
-func (f *followed) UsesTopic(table string, root uint32) bool {
-	return f.topicOf(table) == f.topicOf(f.o.Lineage.Name(root))
+// SameTopic implements children.Roots.
+func (f *followed) SameTopic(a, b string) bool { return a == b || f.topicOf(a) == f.topicOf(b) }
+
+// Successor implements children.Roots.
+func (f *followed) Successor(name string) (oid uint32, known bool) {
+	oid = f.members.Member(name).OID
+	exists, _ := f.o.Lineage.Exists(oid)
+	if !exists || f.o.Lineage.Name(oid) != name || f.o.Lineage.RootOID(oid) != 0 {
+		return 0, oid != 0
+	}
+	return oid, true
 }
 
 // Captures implements children.Roots.
@@ -175,7 +185,14 @@ func (f *followed) Captures(root, oid uint32) bool {
 // reaches reports whether the changes that a table has under a name go to the topic of root.
 func (f *followed) reaches(root, oid uint32, table string) bool {
 	schema, name, _ := strings.Cut(table, ".")
-	return f.o.Lineage.Selects(oid, schema, name) && f.UsesTopic(table, root)
+	return f.o.Lineage.Selects(oid, schema, name) && f.SameTopic(table, f.o.Lineage.Name(root))
+}
+
+// Resend implements children.Roots.
+func (f *followed) Resend(oid uint32) {
+	t := snapshot.Table{OID: oid}
+	t.Schema, t.Name, _ = strings.Cut(f.o.Lineage.Name(oid), ".")
+	f.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: "another table has taken the name in its records"})
 }
 
 // Unsettled implements children.Roots.

@@ -17,16 +17,22 @@ type Lineage interface {
 	// Exists reports whether a table exists. Otherwise dropped is an LSN after its drop, or 0 if that is not known.
 	Exists(oid uint32) (exists bool, dropped checkpoint.LSN)
 	InheritsFrom(oid uint32) []uint32
+	Name(oid uint32) string
 }
 
 // Roots acts on the tables that children follow.
 type Roots interface {
-	// UsesTopic reports whether the records of schema.table go to the topic of root.
-	UsesTopic(table string, root uint32) bool
+	// SameTopic reports whether the records of two names go to the same topic.
+	SameTopic(a, b string) bool
+	// Successor returns the captured table that has the name of a former root, or 0. known is false once the checkpoint
+	// has forgotten the name.
+	Successor(name string) (oid uint32, known bool)
 	// Captures reports whether a table is selected, and goes to the topic of root under its current name.
 	Captures(root, oid uint32) bool
 	// Lose applies source.dropped-partitions. It returns false if the topic is meant to keep the rows.
 	Lose(l Loss, names []string) (adopts bool)
+	// Resend has a child read again.
+	Resend(oid uint32)
 	// Unsettled reports whether a table has a mark or a repair.
 	Unsettled(root uint32) bool
 }
@@ -68,11 +74,12 @@ func NewTracker(b *checkpoint.Bindings, l Lineage, r Roots, log zerolog.Logger) 
 // Writes records that a table sends records under a name. It need not be a child.
 func (t *Tracker) Writes(name string, oid uint32, keyless bool) {
 	now, listed := checkpoint.Child{Root: t.lineage.RootOID(oid), OID: oid, Name: name, Keyless: keyless}, false
+	now.RootName = t.lineage.Name(now.Root)
 	for _, c := range slices.Clone(t.byName[name]) {
 		if c.Child == now {
 			listed = true
-		} else if c.Root == now.Root || t.roots.UsesTopic(name, c.Root) {
-			t.remove(c) // DROP TABLE a; CREATE TABLE a …: the repair of the new table covers the old one's records
+		} else if t.roots.SameTopic(name, c.RootName) {
+			t.passName(c, oid)
 		}
 	}
 	if now.Root != 0 && !listed {
@@ -80,10 +87,21 @@ func (t *Tracker) Writes(name string, oid uint32, keyless bool) {
 	}
 }
 
+// passName is for a child whose name another table may have taken. The repair of that table deletes the older records
+// under the name, so a child that was only renamed must send its rows again:
+//
+//	ALTER TABLE today RENAME TO yesterday; CREATE TABLE today (…) INHERITS (root)
+func (t *Tracker) passName(c *child, to uint32) {
+	if c.OID != to && !t.hasLeft(c) {
+		t.roots.Resend(c.OID)
+	}
+	t.remove(c)
+}
+
 // Lists reports whether Writes has recorded a child with its current root.
 func (t *Tracker) Lists(name string, oid uint32) bool {
 	return slices.ContainsFunc(t.byName[name], func(c *child) bool {
-		return c.OID == oid && c.Root == t.lineage.RootOID(oid) && !c.Departed
+		return c.OID == oid && c.Root != 0 && c.Root == t.lineage.RootOID(oid) && !c.Departed
 	})
 }
 
@@ -110,10 +128,26 @@ func (t *Tracker) hasLeft(c *child) bool {
 	return !exists || !slices.Contains(t.lineage.InheritsFrom(c.OID), c.Root)
 }
 
+func (t *Tracker) isLeaving(c *child) bool { return c.Root != 0 && !c.Departed && t.hasLeft(c) }
+
+// followTopic keeps a child's records with the table that has their topic, after DROP TABLE root CASCADE or a rename.
+func (t *Tracker) followTopic(c *child) {
+	was := c.Child
+	exists, _ := t.lineage.Exists(c.Root)
+	if name := t.lineage.Name(c.Root); exists && t.roots.SameTopic(name, c.RootName) {
+		c.RootName = name
+	} else {
+		c.Root, _ = t.roots.Successor(c.RootName)
+		c.Departed = false
+	}
+	t.changed = t.changed || c.Child != was
+}
+
 // isMoot reports whether nothing is left to account for.
 func (t *Tracker) isMoot(c *child) bool {
-	if exists, _ := t.lineage.Exists(c.Root); !exists {
-		return true
+	if c.Root == 0 {
+		_, known := t.roots.Successor(c.RootName)
+		return !known
 	}
 	if c.Departed {
 		return !t.roots.Unsettled(c.Root)
@@ -131,11 +165,12 @@ func (t *Tracker) Polled(poll, received checkpoint.LSN) {
 	var losses []Loss
 	lost := map[Loss][]*child{}
 	for _, c := range t.all() {
+		t.followTopic(c)
 		if t.isMoot(c) {
 			t.remove(c)
 			continue
 		}
-		if c.Departed || !t.hasLeft(c) {
+		if !t.isLeaving(c) {
 			c.leftAt = 0
 			continue
 		}
@@ -188,7 +223,7 @@ func (t *Tracker) Adopted(root uint32) (names []string) {
 // Leaving returns the roots that a table has left by NO INHERIT, at a place that the stream may not have reached.
 func (t *Tracker) Leaving(name string, oid uint32) (roots []uint32) {
 	for _, c := range t.byName[name] {
-		if c.OID == oid && !c.Departed && !slices.Contains(t.lineage.InheritsFrom(oid), c.Root) {
+		if c.OID == oid && t.isLeaving(c) && !slices.Contains(t.lineage.InheritsFrom(oid), c.Root) {
 			roots = append(roots, c.Root)
 		}
 	}
@@ -197,7 +232,13 @@ func (t *Tracker) Leaving(name string, oid uint32) (roots []uint32) {
 
 // Finished reports whether each child that has left is accounted for.
 func (t *Tracker) Finished() bool {
-	return !slices.ContainsFunc(t.all(), func(c *child) bool { return !c.Departed && t.hasLeft(c) })
+	return !slices.ContainsFunc(t.all(), func(c *child) bool {
+		if c.Root != 0 {
+			return t.isLeaving(c)
+		}
+		successor, _ := t.roots.Successor(c.RootName)
+		return successor != 0
+	})
 }
 
 // Bind returns b, or a copy of it that has the current children.

@@ -21,7 +21,10 @@ type family struct {
 	parted  map[uint32]bool
 	losses  int
 
-	keeps, routed, marked bool
+	successor uint32
+	resent    []uint32
+
+	keeps, routed, marked, ownTopic, remembered bool
 }
 
 func newFamily(t *testing.T) *family {
@@ -39,12 +42,16 @@ func (f *family) RootOID(oid uint32) uint32 {
 }
 
 func (f *family) Exists(oid uint32) (bool, checkpoint.LSN) {
-	return f.dropped[oid] == 0, f.dropped[oid]
+	return oid != 0 && f.dropped[oid] == 0, f.dropped[oid]
 }
 func (f *family) InheritsFrom(oid uint32) []uint32 { return []uint32{f.RootOID(oid)} }
-func (f *family) UsesTopic(string, uint32) bool    { return f.routed }
+func (f *family) Name(uint32) string               { return "s.root" }
+func (f *family) Successor(string) (uint32, bool)  { return f.successor, f.remembered }
+func (f *family) SameTopic(a, b string) bool       { return a == b || f.routed || !f.ownTopic }
 func (f *family) Captures(_, _ uint32) bool        { return f.routed }
 func (f *family) Unsettled(uint32) bool            { return f.marked }
+
+func (f *family) Resend(oid uint32) { f.resent = append(f.resent, oid) }
 
 func (f *family) Lose(Loss, []string) bool {
 	f.losses++
@@ -86,8 +93,10 @@ func TestANameThatWritesToTheTopicAgainIsNotAdopted(t *testing.T) {
 	f := newFamily(t)
 	f.parted[first] = true
 	f.Polled(1, 1)
-	f.Writes("s.a", first, false) // to its own topic
+	f.ownTopic = true
+	f.Writes("s.a", first, false)
 	f.expect(1, "s.a")
+	f.ownTopic = false
 	f.Writes("s.a", second, false)
 	f.expect(1)
 
@@ -101,10 +110,10 @@ func TestANameThatWritesToTheTopicAgainIsNotAdopted(t *testing.T) {
 
 func TestNothingIsAdoptedThatMustNotBeDeleted(t *testing.T) {
 	for name, prepare := range map[string]func(*family){
-		"kept":               func(f *family) { f.keeps = true },
-		"without a key":      func(f *family) { f.Writes("s.a", first, true) },
-		"in the same topic":  func(f *family) { f.routed = true },
-		"of a dropped table": func(f *family) { f.dropped[root] = 1 },
+		"kept":                 func(f *family) { f.keeps = true },
+		"without a key":        func(f *family) { f.Writes("s.a", first, true) },
+		"in the same topic":    func(f *family) { f.routed = true },
+		"of a forgotten table": func(f *family) { f.dropped[root] = 1 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFamily(t)
@@ -127,4 +136,27 @@ func TestUnansweredWarningsDoNotGrowTheCheckpointWithoutLimit(t *testing.T) {
 		}
 	}
 	f.expect(maxAdopted+1, names[maxAdopted:]...)
+}
+
+func TestTheSuccessorOfARootAdoptsItsChildren(t *testing.T) {
+	f := newFamily(t)
+	f.dropped[root], f.dropped[first], f.remembered = 1, 1, true
+	f.Polled(1, 1)
+	if f.expect(1); !f.Finished() {
+		t.Error("waits for a table that may never be created")
+	}
+	f.successor = second
+	f.Polled(2, 2)
+	if got := f.Adopted(second); !slices.Equal(got, []string{"s.a"}) {
+		t.Errorf("got %v adopted, want s.a", got)
+	}
+}
+
+func TestAChildIsReadAgainIfAnotherTakesItsFormerName(t *testing.T) {
+	f := newFamily(t)
+	f.Writes("s.renamed", first, false)
+	f.Writes("s.a", second, false)
+	if f.expect(2); !slices.Equal(f.resent, []uint32{first}) {
+		t.Errorf("%v are read again, want the renamed child", f.resent)
+	}
 }

@@ -132,7 +132,21 @@ func (s *Set) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
 
 // Reading implements sweep.Host.
 func (s *Set) Reading(t sweep.Table) bool {
-	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String())
+	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String()) || s.siblingResends(t)
+}
+
+// siblingResends reports whether another child of t's family is being read into their topic. It may have had t's name,
+// and until that read ends, its rows would look like rows that t has lost.
+func (s *Set) siblingResends(t sweep.Table) (found bool) {
+	if s.o.Sweep.Format.Router.Sharing.Of(t.Schema, t.Name).Root.OID == 0 {
+		return false
+	}
+	s.sweeper.Each(func(other sweep.Table, r checkpoint.Repair) {
+		if r.Reading && r.Reason == policy.Topic && other.Topic == t.Topic {
+			found = true
+		}
+	})
+	return found
 }
 
 // Keeps implements sweep.Host. A sweep covers the table's former names, and may begin before followRenames has moved

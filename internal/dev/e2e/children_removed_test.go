@@ -110,3 +110,29 @@ func TestADroppedChildIsTreatedLikeADroppedPartition(t *testing.T) {
 		}
 	}
 }
+
+func TestATopicFollowsTheNamesOfAFamily(t *testing.T) {
+	t.Parallel()
+	named := func(table, sql string) string { return strings.ReplaceAll(sql, "#", table) }
+	b := newMembersFixture(t, named("dropped", familySQL)+named("swapped", familySQL)+named("rotated", familySQL))
+	b.set("source.children", "follow")
+	b.set("source.dropped-partitions", yamlMap{"public.*": "delete"})
+	b.untilCaughtUp()
+	const successor = "CREATE TABLE # (id int PRIMARY KEY); " + newChildSQL
+	b.pg.Exec(named("dropped", "DROP TABLE # CASCADE; "+successor))
+	b.pg.Exec(named("swapped", "ALTER TABLE # RENAME TO former; "+successor))
+	b.pg.Exec(named("rotated", "ALTER TABLE #_1 RENAME TO #_0; "+strings.ReplaceAll(newChildSQL, "#_3", "#_1")))
+	b.untilCaughtUp()
+	b.waitLiveIDs("public.dropped", 30)
+	b.waitLiveIDs("public.swapped", 30)
+	b.waitLiveIDs("public.former", 1, 10, 20)
+	b.waitLiveIDs("public.rotated", 1, 10, 20, 30)
+	b.pg.Exec("DROP TABLE rotated_1")
+	b.untilCaughtUp()
+	b.waitLiveIDs("public.rotated", 1, 10, 20)
+	for _, r := range b.log().Records {
+		if r.Topic == b.name+".public.rotated" && r.Value == nil && string(r.Key) != `{"id":30}` {
+			t.Errorf("%s was deleted for a while", r.Key)
+		}
+	}
+}
