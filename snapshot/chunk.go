@@ -105,8 +105,9 @@ type Order struct {
 	keyOrder string                // of After and To; see sortsAlike
 	seen     uint64                // the order sees the changes up to this number; see Merger.changes
 	// pins asks for the keys of the range instead of rows. pinned, if not nil, limits the rows. See pinned.go.
-	pins   bool
-	pinned *pinnedKeys
+	pins    bool
+	pinned  *pinnedKeys
+	pinning *keyFile // what earlier orders have pinned, if that is not all
 	// See xmin.go.
 	asksXmin     bool
 	databaseXmin checkpoint.XID
@@ -148,8 +149,9 @@ type Chunk struct {
 	// has. It then is all of the first leaf from that one on that has pages, or zero if there is none. File is 0 if that
 	// leaf cannot be read in physical order. The chunk has no rows.
 	Pages *checkpoint.PageRange
-	// pinned is for the next order of the range. pinFailure says why it is nil although the order had or wanted keys.
+	// pinned or pinning is for the next order of the range. pinFailure says why the keys were given up.
 	pinned     *pinnedKeys
+	pinning    *keyFile
 	pinFailure string
 
 	Rows    Rows

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -22,30 +23,41 @@ var errKeyFilesFull = fmt.Errorf("they exceed %d MiB, or %d MiB if TMPDIR is in 
 
 // keyFile holds the pinned keys of a range, compressed, in a temporary file. It is written once and then read once.
 type keyFile struct {
-	relation *replication.Relation // under which the keys have this text
-	spool    *spool.Spool
-	used     *atomic.Int64 // by all files
-	limit    int64         // of used
-	close    func()
+	shape Shape // under which the keys have this text
+	count int
+	last  []string // the key after which the next ones follow
+
+	spool   *spool.Spool
+	used    *atomic.Int64 // by all files
+	limit   int64         // of used
+	release func()
 
 	compressor *flate.Writer
 	encoder    *gob.Encoder
 	decoder    *gob.Decoder
 }
 
-func newKeyFile(rel *replication.Relation, used *atomic.Int64) (*keyFile, error) {
+func newKeyFile(shape Shape, after []string, used *atomic.Int64) (*keyFile, error) {
 	s := &spool.Spool{}
-	f := &keyFile{relation: rel, spool: s, used: used, limit: spool.Limit(maxKeyFiles)}
-	f.close = sync.OnceFunc(func() {
+	f := &keyFile{shape: shape, last: after, spool: s, used: used, limit: spool.Limit(maxKeyFiles)}
+	f.release = sync.OnceFunc(func() {
 		used.Add(-s.Size())
 		s.Close()
 	})
 	// The Merger has no I/O, so it only forgets the keys of a read that it gives up.
-	runtime.AddCleanup(f, func(closeFile func()) { closeFile() }, f.close)
+	runtime.AddCleanup(f, func(closeFile func()) { closeFile() }, f.release)
 	var err error
 	f.compressor, err = flate.NewWriter(f, flate.BestSpeed)
 	f.encoder = gob.NewEncoder(f.compressor)
 	return f, err
+}
+
+// fits reports whether the key columns still have their types. ALTER TABLE may round the values otherwise.
+func (f *keyFile) fits(now Shape) bool {
+	return slices.EqualFunc(f.shape.Key, now.Key, func(i, j int) bool {
+		a, b := f.shape.Relation.Columns[i], now.Relation.Columns[j]
+		return a.TypeOID == b.TypeOID && a.TypeMod == b.TypeMod
+	})
 }
 
 // Write takes the compressor's output.
@@ -70,6 +82,7 @@ func (f *keyFile) add(rows *Rows) error {
 			keys[i] = append(keys[i], string(v.Text))
 		}
 	}
+	f.count, f.last = f.count+len(keys), keys[len(keys)-1]
 	rows.Reset(rows.columns)
 	return f.encoder.Encode(keys)
 }
@@ -89,7 +102,7 @@ func (f *keyFile) load() (*pinnedKeys, error) {
 	p := &pinnedKeys{file: f}
 	switch err := f.decoder.Decode(&p.keys); {
 	case errors.Is(err, io.EOF): // a file that is cut short gives io.ErrUnexpectedEOF
-		f.close()
+		f.release()
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("read a temporary file: %w", err)

@@ -5,48 +5,70 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// maxPinnedBytes limits the pinned keys of one query.
-const maxPinnedBytes = 256 << 10
+const (
+	// maxPinnedBytes limits the pinned keys of one query.
+	maxPinnedBytes = 256 << 10
+	// pinTime is how long a transaction begins further queries for keys. DDL waits for its lock, and the application
+	// waits behind the DDL.
+	pinTime = 250 * time.Millisecond
+)
 
-var errAltered = errors.New("the table was altered")
+var errAltered = errors.New("the type of the key was altered")
 
-// pin executes an order that pins the keys of its range.
-func (w *reader) pin(c *Chunk, d *description) error {
-	f, err := newKeyFile(d.shape.Relation, &w.r.keyFiles)
+// pin executes an order that pins the next keys of its range.
+func (w *reader) pin(c *Chunk, d *description) (err error) {
+	f := c.Order.pinning
+	c.Order.pinning = nil // a retry must not build on this attempt, which a crash of the server may have undone
+	if f == nil {
+		f, err = newKeyFile(d.shape, c.Order.After, &w.r.keyFiles)
+	}
 	if err == nil {
-		c.pinned, err = w.copyKeys(c.Order, d, f)
+		err = w.copyKeys(c, d, f)
+	}
+	if err == nil {
+		err = w.commit()
 	}
 	if err != nil {
-		f.close()
+		f.release()
 		return w.sendUnpinned(c, err)
 	}
-	c.Last = c.pinned == nil
+	c.Last = c.pinned == nil && c.pinning == nil
 	return w.sendFlushed(c)
 }
 
-// copyKeys writes the keys of the order's range to f, and returns the first ones.
-func (w *reader) copyKeys(o *Order, d *description, f *keyFile) (*pinnedKeys, error) {
+// copyKeys adds keys of the range to f. It sets c.pinning if more are left, and otherwise c.pinned.
+func (w *reader) copyKeys(c *Chunk, d *description, f *keyFile) (err error) {
+	if !f.fits(d.shape) {
+		return errAltered
+	}
+	o, began := c.Order, time.Now()
 	rows := &Rows{columns: len(d.keys)}
 	s := &sink{rows: rows, columns: len(d.keys), count: w.r.rowLimit(o), limit: maxPinnedBytes}
-	s.full = func() error {
-		if o.Cancelled() {
-			return errStop
+	s.full = func() error { return f.add(rows) }
+	for limit := max(1, o.Rows); ; limit *= 2 {
+		before := f.count
+		sql := "SELECT " + listOf(d.keys, keyColumn.quoted) + " FROM " + d.from() +
+			where(d.inRange(f.last, o.To), d.filter, o.Table.Where, o.Where) + orderBy(d.keys)
+		if err := w.query(sql+" LIMIT "+strconv.Itoa(limit), s); err != nil {
+			return err
 		}
-		return f.add(rows)
+		if err := f.add(rows); err != nil {
+			return err
+		}
+		if f.count-before < limit {
+			c.pinned, err = f.first()
+			return err
+		}
+		if time.Since(began) >= pinTime {
+			c.pinning = f
+			return nil
+		}
 	}
-	sql := "SELECT " + listOf(d.keys, keyColumn.quoted) + " FROM " + d.from() +
-		where(d.inRange(o), d.filter, o.Table.Where, o.Where) + orderBy(d.keys)
-	if err := w.query(sql+"; COMMIT", s); err != nil {
-		return nil, err
-	}
-	if err := f.add(rows); err != nil {
-		return nil, err
-	}
-	return f.first()
 }
 
 // sendUnpinned sends a chunk without rows, after which the range is read without pinned keys. A retry might fail in
@@ -56,7 +78,7 @@ func (w *reader) sendUnpinned(c *Chunk, cause error) error {
 		return cause
 	}
 	w.rollback()
-	c.pinFailure = cause.Error()
+	c.pinned, c.pinning, c.pinFailure = nil, nil, cause.Error()
 	if failed, ok := errors.AsType[*pgconn.PgError](cause); ok { // its message may quote a hidden key
 		c.pinFailure = "the query failed with SQLSTATE " + failed.Code
 	}

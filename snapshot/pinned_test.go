@@ -8,13 +8,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // pin pins all keys of a table, three for a chunk.
 func (s *stand) pin(t Table) *Chunk {
-	return s.mustDo(&Order{Kind: OrderRange, Table: t, Key: t.Key, Rows: 3, pins: true})
+	for c := (&Chunk{}); ; {
+		c = s.mustDo(&Order{Kind: OrderRange, Table: t, Key: t.Key, Rows: 3, pins: true, pinning: c.pinning})
+		if c.pinning == nil {
+			return c
+		}
+	}
 }
 
 // pinnedRows reads the rest of a range after c, in chunks of two rows.
@@ -47,6 +54,7 @@ func TestAPinnedRangeHasTheCurrentRowsOfItsKeys(t *testing.T) {
 	}
 	for ddl, want := range map[string]string{
 		"ALTER TABLE t ALTER id TYPE numeric(5, 0)": errAltered.Error(),
+		"ALTER TABLE t ADD note text":               "",
 		"ALTER TYPE e RENAME VALUE 'a' TO 'c'":      "the query failed with SQLSTATE 22P02",
 	} {
 		c = s.pin(table)
@@ -98,5 +106,35 @@ func TestAReadThatIsOutgrownAndCannotBePinnedSaysSo(t *testing.T) {
 	}
 	if !strings.Contains(stall, "cannot be listed (no room)") || attempts != 4 {
 		t.Errorf("%d attempts; stall %q", attempts, stall)
+	}
+}
+
+func TestSlowKeysArePinnedInSeveralTransactions(t *testing.T) {
+	s := mustStand(t, 18, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 5)")
+	table := s.mustTable("public.t")
+	table.Where = "id > 1 OR pg_sleep(0.25) IS NOT NULL"
+	c := s.pin(table)
+	orders := s.id
+	if rows, _ := s.pinnedRows(c); orders != 2 || strings.Join(rows, "") != "(1)(2)(3)(4)(5)" {
+		t.Errorf("%d orders have pinned %v", orders, rows)
+	}
+}
+
+func TestOnlyInsertsWithinARangePinIt(t *testing.T) {
+	for end, want := range map[string]bool{"5": false, "500": true} {
+		d := newDocs(t, Options{})
+		d.rel.Columns[0].TypeOID = pgtype.Int4OID
+		for _, row := range []string{"1 a b", "2 a b"} {
+			c := d.read(row)
+			c.Last, c.End = false, []string{end}
+			d.arrive(c)
+			d.wantRows(row, false)
+		}
+		for range 20 {
+			d.stream(replication.OpCreate, "", d.xid.String()+" a b")
+		}
+		if got := d.read().Order.pins; got != want {
+			t.Errorf("a range up to %s is pinned: %t", end, got)
+		}
 	}
 }

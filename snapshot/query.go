@@ -156,14 +156,14 @@ func (d *description) selectSQL(o *Order, condition, tail string) string {
 		where(condition, d.filter, o.Table.Where, o.Where) + tail
 }
 
-// inRange returns the condition for the keys of an order's range.
-func (d *description) inRange(o *Order) string {
+// inRange returns the condition for the keys in (after, to]. Each bound may be nil.
+func (d *description) inRange(after, to []string) string {
 	var conditions []string
-	if o.After != nil {
-		conditions = append(conditions, beyond(d.keys, o.After))
+	if after != nil {
+		conditions = append(conditions, beyond(d.keys, after))
 	}
-	if o.To != nil {
-		conditions = append(conditions, upTo(d.keys, o.To))
+	if to != nil {
+		conditions = append(conditions, upTo(d.keys, to))
 	}
 	return strings.Join(conditions, " AND ")
 }
@@ -176,7 +176,7 @@ func (d *description) rangeSQL(o *Order, limit int) string {
 	if limit > 0 {
 		tail += " LIMIT " + strconv.Itoa(limit)
 	}
-	return d.selectSQL(o, d.inRange(o), tail)
+	return d.selectSQL(o, d.inRange(o.After, o.To), tail)
 }
 
 // endSQL selects the greatest key. It ignores the table's conditions, because a row may meet them by the time it is

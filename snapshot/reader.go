@@ -364,7 +364,7 @@ func (w *reader) rows(o *Order, d *description) error {
 		sql = d.selectSQL(o, oneOf(columns, o.Keys), "")
 	case o.pins:
 		return w.pin(c, d)
-	case o.pinned != nil && !sameRelation(o.pinned.file.relation, d.shape.Relation): // the keys may have other values
+	case o.pinned != nil && !o.pinned.file.fits(d.shape):
 		return w.sendUnpinned(c, errAltered)
 	case o.Pages != nil:
 		limit = int(w.r.shrunk(o, int64(w.r.rowLimit(o))))

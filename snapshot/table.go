@@ -90,6 +90,7 @@ type span struct {
 	// end replaces a To of nil once it is known. Greater keys are newer than the read, and in the stream.
 	end       []string
 	pinned    *pinnedKeys // for the next order; nil: any key
+	pinning   *keyFile    // for the next order, until all keys are pinned
 	begun     bool        // it has had an order
 	ordered   bool
 	fullyRead bool   // the last chunk has arrived
@@ -100,7 +101,7 @@ type span struct {
 func (s *span) rewind() {
 	s.advance()
 	s.readAfter, s.ordered, s.fullyRead, s.last = s.After, false, false, nil
-	s.pinned = nil
+	s.pinned, s.pinning = nil, nil
 	if s.pages != nil {
 		s.readFrom = s.pages.From
 	}
