@@ -9,9 +9,7 @@ import (
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
 )
 
 const (
@@ -74,11 +72,12 @@ func (s *session) checkUnaltered(ctx context.Context, t *table) error {
 }
 
 // read locks the listed rows and routes them until the batch is full. It returns the rows in the batch and the keys
-// with a row that could not be locked. After a *router.StopError the batch holds the preceding rows.
+// with a row that could not be locked. After a *router.StopError or a *slowTopic, the batch holds the preceding rows.
 func (s *session) read(
 	ctx context.Context, t *table, locked []int64, listed []listedRow,
 ) (rows []lockedRow, held map[int64]bool, err error) {
 	s.batch.Reset()
+	s.topicTime = 0
 	held = map[int64]bool{}
 	for len(listed) > 0 && !s.batch.Full() && err == nil {
 		room := float64(max(s.p.o.Limits.Bytes-s.batch.Bytes(), 0))
@@ -171,32 +170,4 @@ func tuple(to replication.Tuple, values [][]byte) replication.Tuple {
 		to = append(to, replication.Value{Kind: kind, Text: v})
 	}
 	return to
-}
-
-// route appends the row's record. An unknown topic is looked up or created first.
-func (s *session) route(ctx context.Context, c *replication.Change) error {
-	for {
-		err := s.router.Route(c, s.batch)
-		var missing *router.MissingTopicError
-		if !errors.As(err, &missing) {
-			return err
-		}
-		if err := s.ensureTopic(ctx, missing.Topic, c); err != nil {
-			if s.router.RejectTopic(c, missing.Topic, err) {
-				continue // it becomes a dead letter
-			}
-			return fmt.Errorf("look up topic %s: %w", missing.Topic, connector.OnKafka(err))
-		}
-		// Under a quota, several new topics can take longer than abandonedAfter. The rows could then not be marked.
-		if err := s.exec(ctx, "SELECT"); err != nil {
-			return fmt.Errorf("continue after looking up topic %s: %w", missing.Topic, err)
-		}
-	}
-}
-
-// ensureTopic limits the wait for Kafka to publishTimeout, because rows are locked.
-func (s *session) ensureTopic(ctx context.Context, topic string, c *replication.Change) error {
-	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
-	defer cancel()
-	return s.events.Ensure(ctx, topic, s.router.OutboxEntry(c.Relation))
 }

@@ -39,6 +39,8 @@ type outcome struct {
 	published int
 	// complete: every row that was pending when the round began is published.
 	complete bool
+	// awaitedTopic: the round has ended early, and its other rows are still pending.
+	awaitedTopic bool
 }
 
 // round publishes one batch of a table. The package documentation lists the steps.
@@ -84,6 +86,10 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 		return outcome{}, err
 	}
 	rows, held, stopped := s.read(working, t, locked, listed)
+	slow, isSlow := errors.AsType[*slowTopic](stopped)
+	if isSlow {
+		stopped = nil
+	}
 	if stopped != nil && !errors.As(stopped, new(*router.StopError)) {
 		return outcome{}, stopped
 	}
@@ -96,6 +102,9 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 		return outcome{}, err
 	}
 	t.hold(held, max(pending, len(listed)) >= limit, limit)
+	if o.awaitedTopic = isSlow; isSlow {
+		s.awaitTopic(ctx, slow)
+	}
 	// An undeliverable row stays pending, but the rows before it are published.
 	return o, stopped
 }

@@ -38,10 +38,13 @@ type session struct {
 	leftoverSlot bool      // the connector ran with source.mode: wal
 	warnings     []string  // about the tables
 	listedAt     time.Time // when the tables of patterns were last listed
+
+	topicTime   time.Duration    // for which the current round has waited for topics
+	topicErrors map[string]error // of awaitTopic, until a row needs the topic
 }
 
 func (p *Poller) session(ctx context.Context) error {
-	s := &session{p: p, log: p.o.Logger}
+	s := &session{p: p, log: p.o.Logger, topicErrors: map[string]error{}}
 	defer s.close(ctx)
 	p.setPhase(phase.Connecting)
 	p.setBusy(true)
@@ -160,7 +163,7 @@ func (s *session) poll(ctx context.Context) error {
 				return err
 			}
 			s.p.setBusy(false)
-			busy = busy || r.published > 0
+			busy = busy || r.published > 0 || r.awaitedTopic
 			caughtUp[i] = caughtUp[i] || r.complete
 			all = all && caughtUp[i]
 		}
