@@ -197,8 +197,13 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 // afterConnect applies the settings that older servers would reject as startup parameters. It also records the
 // server process for watchedConn.
 func afterConnect(ctx context.Context, conn *pgconn.PgConn) error {
-	return identifyBackend(ctx, conn, "")
+	return identifyBackend(ctx, conn, serverKeepalive)
 }
+
+// serverKeepalive makes the server end an idle session within a minute after its client has vanished. By default that
+// takes over two hours, during which the session counts against the connection limits and can lock its successor out.
+const serverKeepalive = `, set_config('tcp_keepalives_idle', '30', false),
+  set_config('tcp_keepalives_interval', '10', false), set_config('tcp_keepalives_count', '3', false)`
 
 // identifyBackend runs a single statement, because a PostgreSQL 14 walsender accepts only one. more is appended to
 // the select list.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -100,6 +101,9 @@ func (d *database) checkConnections(ctx context.Context, conn *replication.Conn,
 		} else {
 			f.Fix = fmt.Sprintf("ALTER %s %s CONNECTION LIMIT %d", kind, replication.SQLName(name), used+ample)
 		}
+		if kind == "ROLE" && d.facts.Database.Version < 160000 {
+			tolerateDenial(f, "before PostgreSQL 16, only a superuser may alter a role with REPLICATION")
+		}
 		return nil
 	})
 	if err != nil {
@@ -109,4 +113,11 @@ func (d *database) checkConnections(ctx context.Context, conn *replication.Conn,
 		d.add(OK, "%s allows the %d connections that the connector and a command may use", key, ample)
 	}
 	return nil
+}
+
+// tolerateDenial lets the script continue with a warning if its user may not run the fix of f.
+func tolerateDenial(f *Finding, why string) {
+	f.Remedy = f.Fix + "; -- " + why
+	f.Fix = quoting.SQLDo("BEGIN " + f.Fix + "; EXCEPTION WHEN insufficient_privilege THEN " +
+		"RAISE WARNING 'ask a superuser or your service to run: %', " + sqlLiteral(f.Fix) + "; END")
 }

@@ -6,8 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/dev/hosting"
+	"github.com/walrelay/walrelay/replication"
 )
 
 func TestTheFewestConnectionsThatCheckAcceptsAreEnough(t *testing.T) {
@@ -15,12 +20,17 @@ func TestTheFewestConnectionsThatCheckAcceptsAreEnough(t *testing.T) {
 	r := startRenter(t)
 	r.asApp("INSERT INTO orders SELECT generate_series(2, 200)")
 	config := r.use(r.Config("  heartbeat-query: SELECT 1\nsnapshot: {readers: 4, chunk-rows: 50}\n" + markedOutbox))
-	r.SQL("ALTER ROLE " + r.Role + " CONNECTION LIMIT 3; ALTER DATABASE " + r.PG.Name + " CONNECTION LIMIT 4")
+	r.PG.Exec("ALTER ROLE " + r.Role + " CONNECTION LIMIT 3; ALTER DATABASE " + r.PG.Name + " CONNECTION LIMIT 4")
 	report := r.sh(3, "walrelay check", "the connection limit of role", "the connection limit of database")
+	if r.PG.Server.Version() < 16 { // the administrator may not raise the role's limit, but gets through the script
+		r.SQL(r.sh(3, "walrelay check --fix=sql"))
+		r.PG.Exec(regexp.MustCompile(`ALTER ROLE .* CONNECTION LIMIT .*only a superuser.*`).FindString(report))
+	}
 	r.SetUp(config)
 	least := regexp.MustCompile(`limit of role.*the connector needs (\d+)`).FindStringSubmatch(report)[1]
-	r.SQL("ALTER ROLE " + r.Role + " CONNECTION LIMIT " + least)
+	r.PG.Exec("ALTER ROLE " + r.Role + " CONNECTION LIMIT " + least)
 	r.sh(0, "walrelay check", "may wait")
+	wantServerKeepalive(t, r.PG.DSN())
 
 	harness.Start(t, config)
 	topic := r.Name + ".public.orders"
@@ -31,6 +41,21 @@ func TestTheFewestConnectionsThatCheckAcceptsAreEnough(t *testing.T) {
 	r.Kafka.WaitCommitted(t, topic, 400)
 	if !strings.Contains(r.PG.Server.Log(), `too many connections for role "`+r.Role) {
 		t.Error("the limit was never reached")
+	}
+}
+
+// wantServerKeepalive requires that the sessions of a vanished instance would free their places within a minute.
+func wantServerKeepalive(t *testing.T, dsn string) {
+	conn, err := replication.Connect(t.Context(), dsn, "keepalive")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	var seconds int
+	err = conn.QueryRow(t.Context(), `SELECT current_setting('tcp_keepalives_idle')::int +
+  current_setting('tcp_keepalives_interval')::int * current_setting('tcp_keepalives_count')::int`).Scan(&seconds)
+	if err != nil || seconds != 60 {
+		t.Errorf("the server's keepalive takes %d s; error %v", seconds, err)
 	}
 }
 
@@ -102,5 +127,24 @@ func TestTheScriptCoversEventTopicsThatAnOperatorCreates(t *testing.T) {
 	r.sh(3, "walrelay check --fix=kafka", "problem: not authorized for topic "+r.Name+"-events.*")
 	r.SetUp(config)
 	r.sh(0, "walrelay run --until-caught-up")
+	r.Kafka.WaitCommitted(t, topic, 1)
+}
+
+func TestPollingHoldsNoLockWhileATopicWaitsForTheQuota(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	if r.Kafka.IsReal() {
+		t.Skip("only kfake can refuse a topic until the test allows it")
+	}
+	config, topic := r.use(r.Config("  mode: polling\n"+markedOutbox)), r.Name+".events"
+	r.SetUp(config)
+	quota := r.Kafka.Fake().Fault(kfake.Fault{
+		Keys: []kmsg.Key{kmsg.CreateTopics}, Topic: topic, Err: kerr.ThrottlingQuotaExceeded, Count: -1,
+	})
+	harness.Start(t, config)
+	harness.WaitFor(t, "the quota to act", harness.DefaultTimeout, func() (bool, error) { return quota.Hits() > 0, nil })
+	r.asApp("SET LOCAL lock_timeout = '20s'; LOCK TABLE outbox")
+	quota.Remove()
+	r.PG.WaitValue("1", "SELECT count(published_at) FROM outbox")
 	r.Kafka.WaitCommitted(t, topic, 1)
 }

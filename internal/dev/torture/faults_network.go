@@ -96,6 +96,11 @@ func longStall(w *world, d dice, proxies []*harness.Proxy) bool {
 // silence drops the bytes of the open connections for good. walrelay has to notice by itself.
 func silence(w *world, d dice, proxies []*harness.Proxy) bool {
 	struck := w.disturb(d, proxies, func(p *harness.Proxy, direction harness.Direction) { p.Forget(direction) })
+	if w.restricted != nil && proxies[0] == w.db.proxy {
+		// The old sessions fill the role's limit until the server's keepalive ends them. The proxy answers its probes.
+		keepalive := time.AfterFunc(time.Minute, func() { w.db.proxy.Cut() })
+		defer keepalive.Stop()
+	}
 	w.catchUp()
 	cut(w, d, proxies) // an idle connection would otherwise be the next fault's
 	return struck
