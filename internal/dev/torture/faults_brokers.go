@@ -65,6 +65,9 @@ func (w *world) disturbCluster(d dice, f brokerFault) bool {
 		}
 	}
 	w.must(err)
+	if f.Name == "quota" { // it has replaced the world's own
+		w.setQuotas()
+	}
 	w.catchUp()
 	return struck
 }

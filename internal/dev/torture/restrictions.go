@@ -28,7 +28,7 @@ func (p *plan) drawRestrictions(d dice) {
 	p.restricted = &restrictions{
 		connections: p.instances*least + d.between(0, 2),
 		quotas: hosting.Quotas{
-			ProducedBytes: pick(d, 1e6, 4e6), ConsumedBytes: pick(d, 3e5, 1e6), CreatedPartitions: pick(d, 2.0, 10.0),
+			ProducedBytes: pick(d, 5e4, 2e5), ConsumedBytes: pick(d, 1.5e5, 3e5), CreatedPartitions: pick(d, 1.0, 2.0),
 		},
 	}
 	if p.polling {
@@ -46,7 +46,7 @@ func (w *world) restrict() {
 	if r.poolMode != "" {
 		w.startPooler()
 	}
-	w.must(r.quotas.Set(w.ctx, w.kafka.admin, "client-id", w.get("kafka.client-id", "")))
+	w.setQuotas()
 	if w.fake.acls {
 		_, err := w.kafka.admin.DeleteACLs(w.ctx, kadm.NewACLs().Topics("*").TransactionalIDs("*").Allow().AllowHosts().
 			Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral))
@@ -54,6 +54,17 @@ func (w *world) restrict() {
 	}
 	w.grantPrintedACLs(w.configFile())
 	w.limitConnections(0)
+}
+
+func (w *world) setQuotas() {
+	if w.restricted != nil {
+		w.must(w.restricted.quotas.Set(w.ctx, w.kafka.admin, "client-id", w.get("kafka.client-id", "")))
+	}
+}
+
+// producerThrottled reports whether a quota has acted on a produce request.
+func (w *world) producerThrottled() bool {
+	return w.kafka.gate != nil && w.kafka.gate.throttled.Load() > 0
 }
 
 func (w *world) startPooler() {

@@ -82,6 +82,8 @@ func (w *world) used() (names []string) {
 		"catch-up pass finished":   logged(`"backlog read"`),
 		"open transaction ended":   logged("ended a transaction that Kafka had left open"),
 		"streamed transaction":     w.streamed,
+		"throttled producer":       w.producerThrottled(),
+		"throttled read or topic":  logged("a broker throttles this client, which"),
 		"restrictions":             w.restricted != nil,
 		"quota on reads or topics": logged("continues more slowly"),
 		"sweep":                    logged(logmsg.TableSwept),
