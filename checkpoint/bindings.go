@@ -75,6 +75,8 @@ type Child struct {
 	Keyless  bool   `json:"keyless,omitempty"`
 	// Departed means that it was dropped or has left Root, whose repair therefore deletes its rows.
 	Departed bool `json:"departed,omitempty"`
+	// Displaced means that another table has taken Name, and this one has not been read again yet.
+	Displaced bool `json:"displaced,omitempty"`
 }
 
 // BoundTable is a table and its place in a partition tree.

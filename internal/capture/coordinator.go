@@ -146,7 +146,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.members.IsOutbox, g.members.OnKeyChange = selection.IsOutbox, o.OnKeyChange
 	g.partitions = partitions.NewTracker(cp, g.schedule, g.members.MarkStale, o.Logger)
 	g.partitions.SkipsAttached = o.Planner.SkipsAttached
-	o.Sweep.Limits.Deletes, o.Sweep.Adopted = selection.DeleteLimit, g.followed.adopted
+	o.Sweep.Limits.Deletes, o.Sweep.Adopted, o.Sweep.Mixed = selection.DeleteLimit, g.followed.adopted, g.followed.mixed
 	keeps := func(t snapshot.Table) bool { return g.partitions.Keeps(t) || g.followed.keeps(t) }
 	g.repairs = repair.New(repair.Options{
 		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,

@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -54,6 +55,28 @@ func (f *followed) adopted(root uint32) []string {
 		return nil
 	}
 	return f.tracker.Adopted(root)
+}
+
+// mixed reports whether a table's records may include live rows of a renamed child, which no read is about to resend.
+func (f *followed) mixed(t sweep.Table) bool {
+	if f.tracker == nil {
+		return false
+	}
+	names := slices.Concat([]string{t.String()}, t.OtherNames, f.tracker.Adopted(t.OID))
+	return slices.ContainsFunc(names, func(name string) bool {
+		return slices.ContainsFunc(f.tracker.Displaced(name), func(oid uint32) bool {
+			return oid != t.OID && f.awaitsOperator(oid)
+		})
+	})
+}
+
+func (f *followed) awaitsOperator(oid uint32) bool {
+	t, published := f.schedule.Table(oid)
+	if !published || !f.schedule.Wanted(t) {
+		return true
+	}
+	_, waits := policy.PendingRead.In(f.members.Member(t.String()))
+	return waits
 }
 
 func (f *followed) finished() bool { return f.tracker == nil || f.tracker.Finished() }

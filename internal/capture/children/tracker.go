@@ -92,16 +92,28 @@ func (t *Tracker) Writes(name string, oid uint32, keyless bool) {
 //
 //	ALTER TABLE today RENAME TO yesterday; CREATE TABLE today (…) INHERITS (root)
 func (t *Tracker) passName(c *child, to uint32) {
-	if c.OID != to && !t.hasLeft(c) {
+	if c.OID == to || t.hasLeft(c) {
+		t.remove(c)
+	} else if !c.Displaced {
 		t.roots.Resend(c.OID)
+		c.Displaced, c.Departed, t.changed = true, false, true
 	}
-	t.remove(c)
+}
+
+// Displaced returns the children that may still have rows under a name which another table has taken.
+func (t *Tracker) Displaced(name string) (oids []uint32) {
+	for _, c := range t.byName[name] {
+		if c.Displaced {
+			oids = append(oids, c.OID)
+		}
+	}
+	return oids
 }
 
 // Lists reports whether Writes has recorded a child with its current root.
 func (t *Tracker) Lists(name string, oid uint32) bool {
 	return slices.ContainsFunc(t.byName[name], func(c *child) bool {
-		return c.OID == oid && c.Root != 0 && c.Root == t.lineage.RootOID(oid) && !c.Departed
+		return c.OID == oid && c.Root != 0 && c.Root == t.lineage.RootOID(oid) && !c.Departed && !c.Displaced
 	})
 }
 
@@ -145,6 +157,9 @@ func (t *Tracker) followTopic(c *child) {
 
 // isMoot reports whether nothing is left to account for.
 func (t *Tracker) isMoot(c *child) bool {
+	if c.Displaced { // it must never depart, because the name has another table's rows too
+		return t.hasLeft(c) || !t.roots.Unsettled(c.OID)
+	}
 	if c.Root == 0 {
 		_, known := t.roots.Successor(c.RootName)
 		return !known

@@ -156,7 +156,24 @@ func TestAChildIsReadAgainIfAnotherTakesItsFormerName(t *testing.T) {
 	f := newFamily(t)
 	f.Writes("s.renamed", first, false)
 	f.Writes("s.a", second, false)
-	if f.expect(2); !slices.Equal(f.resent, []uint32{first}) {
+	f.Writes("s.a", second, false)
+	if f.expect(3); !slices.Equal(f.resent, []uint32{first}) {
 		t.Errorf("%v are read again, want the renamed child", f.resent)
 	}
+	f.marked = true
+	f.Polled(1, 1)
+	if got := f.Displaced("s.a"); !slices.Equal(got, []uint32{first}) {
+		t.Errorf("%v are displaced before the read has ended, want the renamed child", got)
+	}
+	f.marked = false
+	f.Polled(2, 2)
+	f.expect(2)
+}
+
+func TestADisplacedChildDoesNotTakeItsFormerNameAlong(t *testing.T) {
+	f := newFamily(t)
+	f.Writes("s.a", second, false)
+	f.marked, f.dropped[first] = true, 1
+	f.Polled(1, 1)
+	f.expect(1)
 }

@@ -22,6 +22,8 @@ type Authority struct {
 	// Kept means that an operator has decided to keep rows that the table has lost. No record shows whether its key is
 	// among those: a stream that lags writes the rows of a detached partition after the decision.
 	Kept bool
+	// Mixed means that another table has written under this table's name, and still has its rows.
+	Mixed bool
 }
 
 // Verdict is what happens to a key that is gone.
@@ -45,6 +47,8 @@ func Gate(e Evidence, twin bool, a Authority) Verdict {
 	case a.Approved:
 		return Delete
 	case e == Unproven, e == Stray && !a.Audit: // undoing stray records is what an audit is for
+		return WaitUnproven
+	case a.Mixed:
 		return WaitUnproven
 	case a.Kept && !twin && !a.Empties && !a.Asked:
 		return WaitKept

@@ -42,6 +42,8 @@ type Options struct {
 	Logger  zerolog.Logger
 	// Adopted, if not nil, returns the former children whose records count as a table's own.
 	Adopted func(oid uint32) []string
+	// Mixed, if not nil, gives policy.Authority.Mixed.
+	Mixed func(Table) bool
 }
 
 // Obstacle is why a sweep cannot remove all rows that are gone.
@@ -115,10 +117,10 @@ type repair struct {
 	asked        bool
 }
 
-func (r *repair) authority(kept bool) policy.Authority {
+func (s *Sweeper) authority(r *repair) policy.Authority {
 	return policy.Authority{
 		Approved: r.Approved, Empties: r.Reason == policy.Request || Streamed(r.Truncate),
-		Audit: r.only != nil, Asked: r.asked, Kept: kept,
+		Audit: r.only != nil, Asked: r.asked, Kept: s.host.Keeps(r.table), Mixed: s.o.Mixed != nil && s.o.Mixed(r.table),
 	}
 }
 
@@ -368,7 +370,7 @@ func (s *Sweeper) startFold() {
 	if next != nil {
 		keys := newKeys(s.source(next), next.Repair, s.o.TempDir, s.o.Limits.Memory)
 		keys.gate = gate{
-			authority: next.authority(s.host.Keeps(next.table)), only: next.only, limit: s.o.Limits.Deletes,
+			authority: s.authority(next), only: next.only, limit: s.o.Limits.Deletes,
 		}
 		s.folding = &folding{repair: next, keys: keys, behind: true, touched: map[uint64]struct{}{}}
 	}

@@ -136,3 +136,26 @@ func TestATopicFollowsTheNamesOfAFamily(t *testing.T) {
 		}
 	}
 }
+
+func TestARenamedChildKeepsItsRowsUntilItIsReadAgain(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, strings.ReplaceAll(familySQL, "#", "t"))
+	b.set("source.children", "follow")
+	p := b.untilCaughtUp()
+	b.set("snapshot.mode", "never")
+	for _, sql := range []string{
+		"ALTER TABLE t_1 RENAME TO t_0; CREATE TABLE t_1 (PRIMARY KEY (id)) INHERITS (t)",
+		"INSERT INTO t_1 VALUES (30)",
+		"TRUNCATE t_1",
+	} {
+		b.pg.Exec(sql)
+		b.untilCaughtUp()
+	}
+	b.waitLiveIDs("public.t", 1, 10, 20, 30)
+	for _, table := range []string{"public.t_0", "public.t_1"} {
+		b.mustRequestSnapshot(p, "--table", table, "--replace")
+		b.untilCaughtUp()
+		b.untilCaughtUp() // a poll after the read
+	}
+	b.waitLiveIDs("public.t", 1, 10, 20)
+}
