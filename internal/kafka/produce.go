@@ -74,9 +74,9 @@ const (
 	ManyPartitions = 200
 	// MaxBatchFactor is how many times the configured limits a batch may have. Memory limits it: by default, two such
 	// batches and the client's records of one fit into 256 MiB.
-	MaxBatchFactor = 5
+	MaxBatchFactor = 4
 	// portionBytes of a batch over many partitions are sent together.
-	portionBytes = 2 << 20
+	portionBytes = 1 << 20
 )
 
 // produce passes the prefix's records to the client and returns their number.

@@ -32,6 +32,7 @@ type batchSizer struct {
 	spreadFactor atomic.Int64 // likewise; 0 means 1
 
 	spreadPausedUntil time.Time // only the deliverer uses it
+	lastWide          time.Time // likewise: the last delivery of a backlog over many partitions
 }
 
 // limits returns the limits for a new batch.

@@ -9,8 +9,8 @@ import (
 // Each partition of a Kafka transaction costs the broker a record batch, a verification and a marker, however few
 // records it gets. So a backlog over many partitions is sent in fewer and larger transactions.
 const (
-	// spreadStep is how much the factor grows per delivery. A quota shows itself only after a delivery has exceeded it.
-	spreadStep = 2
+	// spreadGap is how long a backlog may pause, as while the server decodes its next part, before batches shrink.
+	spreadGap = 10 * time.Second
 	// spreadFillTime is how long an enlarged batch may fill, while the stream is at least that far behind anyway.
 	spreadFillTime = time.Second
 	// spreadPause follows an enlarged batch that failed. The broker may have a limit on requests that it does not report.
@@ -26,26 +26,30 @@ type spread struct {
 func (s *batchSizer) observeSpread(batch spread, began, ended time.Time, err error) {
 	factor, took := max(s.spreadFactor.Load(), 1), ended.Sub(began)
 	backlog := batch.bytes >= s.configured.Bytes/8 || batch.records >= s.configured.Records/8
+	wide := backlog && batch.partitions >= kafka.ManyPartitions
+	if wide {
+		s.lastWide = ended
+	}
 	if err != nil && factor > 1 {
 		s.spreadPausedUntil = ended.Add(spreadPause)
 	}
 	switch {
 	case !s.mayGrow, err != nil, s.bytes.Load() > 0, ended.Before(s.spreadPausedUntil):
 		factor = 1
-	case !backlog, batch.partitions < kafka.ManyPartitions:
+	case ended.Sub(s.lastWide) > spreadGap:
 		factor = 1
 	case s.throttled(ended.Add(-s.timeout)), took > s.timeout/4: // the bandwidth is the limit, not the partitions
 		factor = 1
-	case s.farFromTimeout(batch.bytes, took, factor+spreadStep):
-		factor = min(factor+spreadStep, kafka.MaxBatchFactor)
+	case wide && s.farFromTimeout(batch.bytes, took):
+		factor = kafka.MaxBatchFactor
 	}
 	s.spreadFactor.Store(factor)
 }
 
-// farFromTimeout reports whether a full batch of that factor would take at most a quarter of the timeout, at the
+// farFromTimeout reports whether an enlarged batch would take at most a quarter of the timeout, at the
 // speed of the last delivery.
-func (s *batchSizer) farFromTimeout(bytes int, took time.Duration, factor int64) bool {
-	expected := took.Seconds() * float64(factor) * float64(s.configured.Bytes) / float64(max(bytes, 1))
+func (s *batchSizer) farFromTimeout(bytes int, took time.Duration) bool {
+	expected := took.Seconds() * kafka.MaxBatchFactor * float64(s.configured.Bytes) / float64(max(bytes, 1))
 	return expected <= s.timeout.Seconds()/4
 }
 

@@ -17,17 +17,20 @@ func TestDefaultBatchesGrowForABacklogOverManyPartitions(t *testing.T) {
 		err       error
 	}
 	fast := delivery{batch: wide, took: time.Second}
+	small := delivery{batch: spread{900, 240, 240}, took: spreadGap - time.Second}
 	for name, c := range map[string]struct {
 		configured bool
 		deliveries []delivery
 		factor     int
 		fill       time.Duration
 	}{
-		"in steps":            {deliveries: []delivery{fast}, factor: 3, fill: time.Second},
-		"up to a limit":       {deliveries: []delivery{fast, fast, fast, fast}, factor: 5, fill: time.Second},
+		"at once":             {deliveries: []delivery{fast}, factor: 4, fill: time.Second},
+		"up to a limit":       {deliveries: []delivery{fast, fast, fast, fast}, factor: 4, fill: time.Second},
 		"configured limits":   {configured: true, deliveries: []delivery{fast}, factor: 1},
 		"few partitions":      {deliveries: []delivery{{batch: spread{8000, 800, 6}}}, factor: 1},
-		"the backlog is over": {deliveries: []delivery{fast, {batch: spread{900, 240, 240}}}, factor: 1},
+		"the backlog pauses":  {deliveries: []delivery{fast, small}, factor: 4, fill: time.Second},
+		"the backlog is over": {deliveries: []delivery{fast, small, small}, factor: 1},
+		"no backlog":          {deliveries: []delivery{{batch: small.batch}}, factor: 1},
 		"a quota":             {deliveries: []delivery{fast, {batch: wide, throttled: true}}, factor: 1},
 		"a slow link":         {deliveries: []delivery{{batch: wide, took: 6 * time.Second}}, factor: 1},
 		"a link that slows":   {deliveries: []delivery{fast, {batch: wide, took: 16 * time.Second}}, factor: 1},
@@ -37,10 +40,11 @@ func TestDefaultBatchesGrowForABacklogOverManyPartitions(t *testing.T) {
 			configured: router.Limits{Bytes: 8000, Records: 2000}, timeout: time.Minute,
 			mayGrow: !c.configured,
 		}
+		began := time.Now()
 		for _, d := range c.deliveries {
 			s.throttled = func(time.Time) bool { return d.throttled }
-			began := time.Now()
 			s.observeSpread(d.batch, began, began.Add(d.took), d.err)
+			began = began.Add(d.took)
 		}
 		want := router.Limits{Bytes: c.factor * 8000, Records: c.factor * 2000}
 		if got, fill := s.limits(), s.backlogFillTime(); got != want || fill != c.fill {

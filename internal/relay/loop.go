@@ -186,7 +186,8 @@ func (l *loop) run(ctx context.Context) error {
 	cancel(errLoopEnded)
 	close(l.deliveries)
 	deliverer.Wait()
-	if err == nil || l.stop.cause != nil {
+	mayExit := l.stop.cause != nil && !errors.Is(l.stop.cause, catchup.ErrEnded)
+	if err == nil || mayExit {
 		l.waitVisible(context.WithoutCancel(ctx))
 	}
 	if err == nil && l.target > 0 && !l.stop.begun {
