@@ -54,7 +54,7 @@ func (b *bench) prepare(ctx context.Context, l *backlog) (fill string, err error
 	switch {
 	case l.spread != "":
 		fill = fmt.Sprintf(`CALL fill_spread(%d, %d, %d, %d, '%s')`, l.rows, l.perTxn, b.seed, l.tables, l.spread)
-		return fill, b.createSpread(ctx)
+		return fill, b.createSpread(ctx, l.tables)
 	case l.outbox:
 		fill = fmt.Sprintf(`CALL fill_outbox(%d, %d, %d, %d)`, l.rows, l.perTxn, b.seed, l.topics)
 	case l.tables > 1:
@@ -95,7 +95,7 @@ func (b *bench) withBacklog(ctx context.Context, l *backlog, f func(j *job, topi
 			j.setOutbox(l.after)
 			j.settings["source.tables"], topics = []string{"public.outbox"}, j.eventTopics(l.topics)
 		} else if l.spread != "" {
-			j.useSpread(l.dsn)
+			j.useSpread(l.dsn, l.tables)
 			topics = j.topics(l.tables)
 		} else if l.tables > 1 {
 			j.settings["source.tables"], j.settings["topics.table"] = []string{"public.orders*"}, j.topic()

@@ -20,12 +20,13 @@ type settings map[string]any
 
 // job is the task of one connector in one run.
 type job struct {
-	name     string // also that of its slot, and the prefix of its topics
-	table    string
-	pattern  string // a regular expression for the tables, if there are several
-	latency  bool   // a peer is tuned for latency instead of throughput
-	dir      string
-	settings settings
+	name       string // also that of its slot, and the prefix of its topics
+	table      string
+	pattern    string // a regular expression for the tables, if there are several
+	partitions int    // of all its topics, if it has a pattern
+	latency    bool   // a peer is tuned for latency instead of throughput
+	dir        string
+	settings   settings
 }
 
 // withJob calls f with a new job, and then removes the job's slots and topics.

@@ -162,7 +162,7 @@ func (d *debezium) config(j *job) map[string]string {
 			"producer.override.compression.type": "lz4", "producer.override.batch.size": "262144",
 			"producer.override.linger.ms": "20",
 		})
-		if j.pattern != "" { // the producer reserves a whole batch for each partition
+		if j.partitions > defaultPartitions { // the producer reserves a whole batch for each partition
 			maps.Copy(config, map[string]string{
 				"producer.override.batch.size": "65536", "producer.override.buffer.memory": "268435456",
 				"producer.override.linger.ms": "500",
