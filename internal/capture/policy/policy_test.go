@@ -88,13 +88,13 @@ func TestTheManualHasTheDecision(t *testing.T) {
 
 func TestADeleteNeedsProofOrApproval(t *testing.T) {
 	for e := range Contested + 1 {
-		for bits := range 1 << 6 {
+		for bits := range 1 << 7 {
 			is := func(i int) bool { return bits>>i&1 == 1 }
-			twin, a := is(0), Authority{is(1), is(2), is(3), is(4), is(5)}
+			twin, a := is(0), Authority{is(1), is(2), is(3), is(4), is(5), is(6)}
 			audited := e == Stray && a.Audit
 			ours := e == Proven || audited
 			unprotected := !a.Kept || twin || a.Empties || a.Asked
-			needsNoApproval := ours && unprotected
+			needsNoApproval := ours && unprotected && !a.Mixed
 			allowed := a.Approved || needsNoApproval
 			want := e != Contested && allowed
 			if v := Gate(e, twin, a); (v == Delete) != want || (v == Leave) != (e == Contested) {

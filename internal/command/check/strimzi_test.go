@@ -15,7 +15,7 @@ func TestMissingTopicsBecomeKafkaTopicObjects(t *testing.T) {
 	k.o.Topics = kafka.TopicSpec{Partitions: 6, ReplicationFactor: -1, Overrides: map[string]kafka.TopicSpec{
 		"_Order_items": {Partitions: 2, ReplicationFactor: 3, Config: map[string]string{"cleanup.policy": "compact"}},
 	}}
-	k.checkAccess("exists", topic{exists: true}, nil, nil)
+	k.checkAccess(t.Context(), "exists", topic{exists: true}, nil, nil)
 	for _, name := range []string{"event." + probeSuffix, "shop.dead-letter", "_Order_items"} {
 		k.checkAccess(name, topic{}, nil, nil)
 	}
