@@ -615,7 +615,7 @@ kafka:
 
 # The limits of one Kafka transaction. A larger source transaction is split. Two batches are in
 # memory, because the next one fills while one commits. While none of the three keys is set, batches
-# grow up to five times as large for a backlog over many partitions.
+# grow up to four times as large for a backlog over many partitions.
 batch:
   #max-bytes: 8MiB
   #max-records: 20000

@@ -564,7 +564,7 @@ func specs() []spec {
 		{
 			path: "batch.max-bytes", min: "1KiB", max: "1GiB",
 			doc: "Bytes of records in a batch. Two batches are in memory at a time. If no key under batch is set, " +
-				"a backlog over 200 or more partitions gets batches of up to five times the size, which fill for up to 1s.",
+				"a backlog over 200 or more partitions gets batches of up to four times the size, which fill for up to 1s.",
 		},
 		{path: "batch.max-records", min: "1", max: "10000000", doc: "Records in a batch."},
 		{
