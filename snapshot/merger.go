@@ -179,7 +179,7 @@ func NewMerger(o Options, since checkpoint.LSN) *Merger {
 	o.MaxInserted = cmp.Or(o.MaxInserted, DefaultMaxInserted)
 	m := &Merger{o: o, tables: map[uint32]*table{}, ignored: map[uint32]bool{}, outstanding: map[uint64]*Order{},
 		tracking: map[*table]bool{}, start: since, reached: since}
-	sealed.Open(m).m = m
+	sealed.Open(&m.mergerBox).m = m
 	return m
 }
 

@@ -111,7 +111,7 @@ func (m *Merger) issue(t *table, o *Order) *Order {
 		o.Where = t.condition()
 	}
 	if !t.def.Outbox {
-		sealed.Open(o).Omits = sealed.Open(m).Omits
+		sealed.Open(&o.orderBox).Omits = sealed.Open(m).Omits
 	}
 	o.asksXmin, o.databaseXmin = t.needsXmin(), t.databaseXmin
 	o.seen, o.onReplica = m.seenChanges(), m.o.Replica

@@ -17,7 +17,7 @@ func TestMissingTopicsBecomeKafkaTopicObjects(t *testing.T) {
 	}}
 	k.checkAccess(t.Context(), "exists", topic{exists: true}, nil, nil)
 	for _, name := range []string{"event." + probeSuffix, "shop.dead-letter", "_Order_items"} {
-		k.checkAccess(name, topic{}, nil, nil)
+		k.checkAccess(t.Context(), name, topic{}, nil, nil)
 	}
 	_, got, _ := strings.Cut(k.found.KafkaTopics("events"), "\n")
 	const want = `# warning: topics.create is false: create each topic event.* before its first event
