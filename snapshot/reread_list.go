@@ -129,9 +129,9 @@ func (l *rereadList) countIn(total *int) {
 	l.addToTotal(l.keyBytes)
 }
 
-func (l *rereadList) addToTotal(bytes int) {
+func (l *rereadList) addToTotal(size int) {
 	if l.total != nil {
-		*l.total += bytes
+		*l.total += size
 	}
 }
 
