@@ -125,7 +125,7 @@ func (s *Surveyor) publishForeign(v *Result, t replication.Table) []Statement {
 	target := "ONLY " + replication.SQLName(t.Schema, t.Name)
 	if filter != "" && v.listed[t.OID] { // with another row filter
 		drop := fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s", replication.SQLName(publication), target)
-		fix = append(fix, Statement{SQL: drop, Lock: ShareUpdateExclusive})
+		fix = append(fix, Statement{SQL: drop, Lock: ShareUpdateExclusive, ReplacesFilter: true})
 	}
 	if strings.Contains(filter, "--") { // a newline ends the comment
 		target += " WHERE (" + filter + "\n)"

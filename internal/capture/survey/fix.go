@@ -23,6 +23,8 @@ type Statement struct {
 	Lock Lock
 	// Caution, if not empty, says how the application's writes can fail afterwards. It does not name the table.
 	Caution string
+	// ReplacesFilter means that a connector with the former row filter would undo the statement.
+	ReplacesFilter bool
 }
 
 // JoinSQL returns the statements as one line.

@@ -100,3 +100,11 @@ func TestLooksSecret(t *testing.T) {
 		}
 	}
 }
+
+func TestTheScriptAsksForAStopBeforeItReplacesARowFilter(t *testing.T) {
+	drop := survey.Statement{SQL: "ALTER PUBLICATION p DROP TABLE t", Lock: survey.ShareUpdateExclusive, ReplacesFilter: true}
+	script := Report{{table: newTableFix([]survey.Statement{drop})}}.SQLScript()
+	if !strings.Contains(script, filterCaution+"CALL pg_temp.retry('"+drop.SQL) {
+		t.Errorf("no caution precedes the statement in:\n%s", script)
+	}
+}

@@ -51,6 +51,8 @@ const publishCaution = `
 -- a primary key must not change rows in between. Try migrations with walrelay check --migration.
 `
 
+const filterCaution = "-- CAUTION: stop the connector before the next statement, or it restores its former row filter.\n"
+
 // tableFix is the fix of a table that is set aside, as lines of the script.
 type tableFix struct {
 	unlocked string      // the statements that lock no table
@@ -63,6 +65,9 @@ func newTableFix(statements []survey.Statement) (f tableFix) {
 	var locking []string
 	for _, s := range statements {
 		f.lock, f.caution = max(f.lock, s.Lock), cmp.Or(f.caution, s.Caution)
+		if s.ReplacesFilter {
+			f.call = filterCaution
+		}
 		if s.Lock == survey.NoLock {
 			f.unlocked += s.SQL + ";\n"
 		} else {
@@ -70,7 +75,7 @@ func newTableFix(statements []survey.Statement) (f tableFix) {
 		}
 	}
 	if len(locking) > 0 {
-		f.call = "CALL pg_temp.retry(" + strings.Join(locking, ", ") + ");\n"
+		f.call += "CALL pg_temp.retry(" + strings.Join(locking, ", ") + ");\n"
 	}
 	return f
 }
