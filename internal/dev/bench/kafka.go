@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -128,6 +130,10 @@ func (k *broker) deleteTopics(ctx context.Context) error {
 		}
 		for chunk := range slices.Chunk(topics.Names(), 500) {
 			deleted, err := admin.DeleteTopics(ctx, chunk...)
+			// The broker may still list topics that the controller has deleted for the last job.
+			maps.DeleteFunc(deleted, func(_ string, r kadm.DeleteTopicResponse) bool {
+				return errors.Is(r.Err, kerr.UnknownTopicOrPartition)
+			})
 			if err = errors.Join(err, deleted.Error()); err != nil {
 				return fmt.Errorf("delete topics: %w", err)
 			}
