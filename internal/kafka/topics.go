@@ -175,18 +175,24 @@ func (c *Topics) Ensure(ctx context.Context, names []string, spec TopicSpec) err
 	if err != nil {
 		return err
 	}
+	if err := c.describe(ctx, c.reuseDescriptions(found)); err != nil {
+		return err
+	}
+	return c.add(found, c.now())
+}
+
+// add puts described topics into the topic cache. seen is when their partitions were read.
+func (c *Topics) add(found []foundTopic, seen time.Time) error {
 	for _, f := range found {
 		if id := c.intact[f.topic.Name]; id != "" && id != f.topic.id {
 			return fmt.Errorf("topic %s was deleted and created again", f.topic.Name)
 		}
 	}
-	if err := c.describe(ctx, c.reuseDescriptions(found)); err != nil {
-		return err
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, f := range found {
 		c.update(f.topic, f.partitions)
+		f.topic.seen = seen
 		c.topics[f.topic.Name] = f.topic
 	}
 	return nil

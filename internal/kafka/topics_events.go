@@ -54,7 +54,8 @@ type EventTopics struct {
 	spec    TopicSpec
 	prefix  string // {prefix}
 	log     zerolog.Logger
-	chosen  map[string]bool // the topics in use whose names come from templates and routes
+	chosen  map[string]bool       // the topics in use whose names come from templates and routes
+	ahead   map[string]*lookAhead // by the fixed start of a template
 
 	mu        sync.Mutex
 	count     int
@@ -65,7 +66,10 @@ type EventTopics struct {
 func NewEventTopics(
 	catalog *Topics, spec TopicSpec, o router.Options, earlier []string, log zerolog.Logger,
 ) *EventTopics {
-	e := &EventTopics{catalog: catalog, spec: spec, prefix: o.Prefix, log: log, chosen: map[string]bool{}}
+	e := &EventTopics{
+		catalog: catalog, spec: spec, prefix: o.Prefix, log: log,
+		chosen: map[string]bool{}, ahead: map[string]*lookAhead{},
+	}
 	fixed := append(o.Notices.Topics(), o.DeadLetterTopic, o.MessageTopic, o.CheckpointTopic)
 	var starts []string
 	for _, outbox := range o.Outbox {
@@ -114,11 +118,11 @@ func (e *EventTopics) Ensure(ctx context.Context, name string, entry *router.Out
 		return e.catalog.Ensure(ctx, []string{name}, e.spec)
 	}
 	spec := e.spec.ForEvents(entry)
-	_, fixed := entry.TopicStart(e.prefix)
+	start, fixed := entry.TopicStart(e.prefix)
 	counts := !fixed && !e.chosen[name]
 	limited := counts && spec.Create && spec.MaxOutboxTopics > 0 && len(e.chosen) >= spec.MaxOutboxTopics
 	spec.Create = spec.Create && !limited
-	err := e.catalog.Ensure(ctx, []string{name}, spec)
+	err := e.ensureChosen(ctx, name, start, spec)
 	if absent, ok := errors.AsType[*router.AbsentTopicError](err); ok && limited {
 		return &router.AbsentTopicError{Refusal: &checkpoint.Refusal{
 			What: fmt.Sprintf("topic %s does not exist, and events already use the %d topics of "+

@@ -84,14 +84,14 @@ func explainTopicError(err error) error {
 // EnsureTopic is like ensure for a topic that the change c needs. It warns if a topic that had events was deleted.
 func (k kafkaTopics) EnsureTopic(ctx context.Context, topic string, c *replication.Change) error {
 	if k.written[topic] != 0 {
-		deleted, err := k.Deleted(ctx, map[string]string{topic: ""})
-		if len(deleted) > 0 {
+		deleted, err := k.events.WasDeleted(ctx, topic)
+		if deleted {
 			k.log.Warn().Str("topic", topic).
 				Str("hint", "walrelay replay -c FILE --from-time T --in-place resends the events still in the WAL").
 				Msg(logmsg.TopicDeleted + " without its earlier events")
 		}
 		if err != nil {
-			return err
+			return onKafka(err)
 		}
 	}
 	return explainTopicError(k.events.Ensure(ctx, topic, k.entryOf(c)))

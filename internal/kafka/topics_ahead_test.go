@@ -1,0 +1,71 @@
+package kafka
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/walrelay/walrelay/router"
+)
+
+func TestTheTopicsOfATemplateAreLookedUpTogether(t *testing.T) {
+	for _, template := range []string{"x.{type}", "{type}"} {
+		t.Run(template, func(t *testing.T) {
+			cl, cluster := fakeKafka(t)
+			admin := kadm.NewClient(cl)
+			var names []string
+			for i := range 3 * lookAheadAfter {
+				names = append(names, fmt.Sprint("x.", i))
+			}
+			limit := map[string]*string{"max.message.bytes": kadm.StringPtr("5000")}
+			if _, err := admin.CreateTopics(t.Context(), 2, 1, limit, names...); err != nil {
+				t.Fatal(err)
+			}
+			intact, late := names[2*lookAheadAfter], names[len(names)-1]
+			if err := cl.ProduceSync(t.Context(), &kgo.Record{Topic: intact}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+			var described atomic.Int64
+			cluster.ControlKey(kmsg.DescribeConfigs.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+				described.Add(1)
+				return nil, nil, false
+			})
+			catalog, now := NewTopics(cl), time.Now()
+			catalog.now = func() time.Time { return now }
+			o := router.Options{Outbox: []router.OutboxOptions{{Topic: template}}}
+			e := NewEventTopics(catalog, TopicSpec{}, o, names, zerolog.Nop())
+
+			for _, name := range names[:len(names)-1] {
+				if catalog.Lookup(name) != nil {
+					t.Errorf("%s is in use before its first event", name)
+				}
+				if deleted, err := e.WasDeleted(t.Context(), name); err != nil || deleted == (name == intact) {
+					t.Errorf("%s was deleted: %t, %v; only %s has its records", name, deleted, err, intact)
+				}
+				if err := e.Ensure(t.Context(), name, &o.Outbox[0]); err != nil {
+					t.Fatal(err)
+				}
+				if got := catalog.Lookup(name); got.Partitions != 2 || got.MaxMessageBytes != 5000 {
+					t.Errorf("%s has %d partitions and a limit of %d", name, got.Partitions, got.MaxMessageBytes)
+				}
+			}
+			if got := described.Load(); got != lookAheadAfter+1 {
+				t.Errorf("%d requests for configurations, want %d", got, lookAheadAfter+1)
+			}
+
+			if _, err := admin.DeleteTopic(t.Context(), late); err != nil {
+				t.Fatal(err)
+			}
+			now = now.Add(maxDescriptionAge + time.Second)
+			if err := e.Ensure(t.Context(), late, &o.Outbox[0]); err == nil {
+				t.Error("an old lookup hides that the topic is gone")
+			}
+		})
+	}
+}
