@@ -101,6 +101,11 @@ func (p *Producer) takeDeliveryEpoch(ctx context.Context) error {
 	return nil
 }
 
+// renewEpoch replaces the producing client between two transactions, if deliveries need an epoch with another purpose.
+func (p *Producer) renewEpoch(ctx context.Context) error {
+	return p.endLeftovers(ctx, func(context.Context) error { return nil })
+}
+
 // endLeftovers runs end between two transactions. If that has needed an epoch, the producing client is replaced.
 func (p *Producer) endLeftovers(ctx context.Context, end func(context.Context) error) (err error) {
 	if p.leftovers.epoch, err = p.epoch(ctx); err != nil {

@@ -178,7 +178,7 @@ func (p *Producer) recheck(ctx context.Context) error {
 	p.storePostponed()
 	if l.postponed.unlisted && !p.ended.IsZero() { // the first delivery has listed them, so its epoch is replaced
 		l.postponed.unlisted = false
-		if err := p.endLeftovers(ctx, func(context.Context) error { return nil }); err != nil {
+		if err := p.renewEpoch(ctx); err != nil {
 			return err
 		}
 	}
