@@ -210,6 +210,9 @@ func (l *loop) stream(ctx context.Context) error {
 		l.catchingUp = pausedUntil.IsZero() && l.source.CatchingUp()
 		if l.inFlight == nil {
 			if l.finished() {
+				if l.backlogWasAll() {
+					l.stop = stopState{} // the run ends as if the stream had reached the target
+				}
 				return l.stop.cause
 			}
 			l.maybeDeliver(drained)
@@ -365,12 +368,24 @@ func (l *loop) finished() bool {
 	case l.stop.begun:
 		return !l.current.Moved() && l.marks.Drained(l.now)
 	case l.target > 0:
-		return l.committed.LSN >= l.target && l.tables.Finished() && !l.marks.AwaitsResend(l.progress()) &&
-			l.marks.Drained(l.now)
+		return l.reachedTarget() && l.marks.Drained(l.now)
 	case l.snapshotOnly:
 		return l.tables.Finished() && l.marks.Drained(l.now)
 	}
 	return false
+}
+
+// reachedTarget reports whether everything that --until-caught-up waits for is in Kafka.
+func (l *loop) reachedTarget() bool {
+	return l.committed.LSN >= l.target && l.tables.Finished() && !l.marks.AwaitsResend(l.progress())
+}
+
+// backlogWasAll reports whether a backlog has ended the stream, and left nothing to do for another session.
+func (l *loop) backlogWasAll() bool {
+	if l.target == 0 || !errors.Is(l.stop.cause, catchup.ErrEnded) {
+		return false
+	}
+	return l.reachedTarget() && !l.marks.HasWork()
 }
 
 // handleMarked handles the result of marking outbox rows.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -153,8 +154,14 @@ func (b *bench) TryNext() (*replication.Event, error) {
 	if b.queue = b.queue[1:]; ev == nil {
 		return nil, io.ErrUnexpectedEOF
 	}
+	if ev == backlogRead {
+		return nil, catchup.ErrEnded
+	}
 	return ev, nil
 }
+
+// backlogRead in the queue ends the stream as a pass through a copy of the slot does.
+var backlogRead = &replication.Event{}
 
 // Confirm checks invariant 1 itself, so that -rewrite cannot accept a violation.
 func (b *bench) Confirm(lsn checkpoint.LSN) {

@@ -48,6 +48,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //	message LSN       a non-transactional message
 //	keepalive LSN [urgent]
 //	backlog on|off    the server is sending old transactions
+//	backlog-read      a copy of the slot has sent them, which ends the stream
 //	disconnect
 //
 // Everything else:
@@ -207,6 +208,8 @@ func (s *script) stream(name string, args []string) bool {
 		add(replication.Event{Kind: replication.KindProgress, LSN: s.lsn(args[0]), Urgent: len(args) > 1})
 	case "backlog":
 		s.catchingUp.Store(args[0] == "on")
+	case "backlog-read":
+		s.events = append(s.events, backlogRead)
 	case "disconnect":
 		s.events = append(s.events, nil)
 	default:
