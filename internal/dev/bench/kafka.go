@@ -32,6 +32,7 @@ const kafkaMode = "-as-kafka"
 type broker struct {
 	addr                 string
 	pid                  int
+	embedded             bool
 	pause, resume, close func() error
 }
 
@@ -72,11 +73,12 @@ func startEmbedded() (*broker, error) {
 		return nil, errors.Join(fmt.Errorf("read its address: %w", err), p.End(syscall.SIGKILL, time.Second))
 	}
 	return &broker{
-		addr:   strings.TrimSpace(line),
-		pid:    p.PID(),
-		pause:  func() error { return p.Signal(syscall.SIGSTOP) },
-		resume: func() error { return p.Signal(syscall.SIGCONT) },
-		close:  func() error { return p.End(syscall.SIGKILL, time.Second) },
+		addr:     strings.TrimSpace(line),
+		pid:      p.PID(),
+		embedded: true,
+		pause:    func() error { return p.Signal(syscall.SIGSTOP) },
+		resume:   func() error { return p.Signal(syscall.SIGCONT) },
+		close:    func() error { return p.End(syscall.SIGKILL, time.Second) },
 	}, nil
 }
 
@@ -105,7 +107,24 @@ func (k *broker) withClient(f func(*kgo.Client) error, opts ...kgo.Opt) error {
 	return f(client)
 }
 
-// createTopics returns once the broker serves all their partitions.
+// settle waits until a real broker has finished the work that follows the creation or deletion of topics. Otherwise a
+// subject would pay for the one before it.
+func (k *broker) settle(ctx context.Context) error {
+	const step, limit = 250 * time.Millisecond, 30 * time.Second
+	for began := time.Now(); !k.embedded && time.Since(began) < limit; {
+		before := cpuOf(k.pid)
+		syscall.Sync()
+		if err := connect.Sleep(ctx, step); err != nil {
+			return err
+		}
+		if cpuOf(k.pid)-before < step/5 {
+			break
+		}
+	}
+	return nil
+}
+
+// createTopics returns once the broker serves all their partitions, and has settled.
 func (k *broker) createTopics(ctx context.Context, partitions int, topics ...string) error {
 	return k.withClient(func(client *kgo.Client) error {
 		for chunk := range slices.Chunk(topics, 500) {
@@ -117,7 +136,7 @@ func (k *broker) createTopics(ctx context.Context, partitions int, topics ...str
 				return err
 			}
 		}
-		return nil
+		return k.settle(ctx)
 	})
 }
 
