@@ -96,7 +96,7 @@ func (f forest) historyWithholds(oid uint32, name string) bool {
 	}
 	// The rows were written before an ALTER TABLE … RENAME.
 	switch {
-	case slices.Contains(f.captured[oid], name):
+	case f.wasCapturedAs(oid, name):
 		return false
 	case waits(b), f.unsent[namedTable{oid, name}]:
 		return true
@@ -111,7 +111,9 @@ func (f forest) historyWithholds(oid uint32, name string) bool {
 
 // replaces reports whether a table has taken the name of another captured table. Its rows are read under that name.
 func (f forest) replaces(oid uint32) bool {
-	return slices.ContainsFunc(f.owners[f.tables[oid].String()], func(other uint32) bool { return other != oid })
+	name := f.tables[oid].String()
+	polled := slices.ContainsFunc(f.owners[name], func(other uint32) bool { return other != oid })
+	return polled || f.writers.hasOther(name, oid)
 }
 
 // SelectsName is Selects for the existing table with a name. Without such a table, only the name counts.

@@ -33,6 +33,7 @@ func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 		}
 	}
 	t.store(t.review(f, tables))
+	f.writers.expire(c)
 	return nil
 }
 
@@ -58,7 +59,7 @@ func (t *Tracker) merge(old forest, c catalog) forest {
 		tables: make(map[uint32]checkpoint.BoundTable, len(c.tables)), attached: map[uint32]bool{},
 		hidden: old.hidden, captured: map[uint32][]string{}, unsent: maps.Clone(old.unsent), resumed: old.resumed,
 		accepted: maps.Clone(old.accepted), partitioned: map[uint32]bool{},
-		bound: old.bound, cleared: old.cleared, shapes: old.shapes, likeness: old.likeness,
+		bound: old.bound, cleared: old.cleared, shapes: old.shapes, likeness: old.likeness, writers: old.writers,
 	}
 	for oid, now := range c.tables {
 		was := old.tables[oid]

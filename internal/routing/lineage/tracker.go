@@ -30,6 +30,7 @@ type forest struct {
 	// captured holds the names under which each table is or was captured, and owners the reverse.
 	captured map[uint32][]string
 	owners   map[string][]uint32
+	writers  *writers
 	// unsent holds the former names of tables under which their rows in the stream are not sent.
 	unsent map[namedTable]bool
 	// alike holds the captured tables that would wait for a decision if they were new.
@@ -50,6 +51,10 @@ type namedTable struct {
 // wasCaptured reports whether a table is or was captured under any name.
 func (f forest) wasCaptured(oid uint32) bool { return f.captured[oid] != nil }
 
+func (f forest) wasCapturedAs(oid uint32, name string) bool {
+	return slices.Contains(f.captured[oid], name)
+}
+
 // New returns a Tracker that continues from a checkpoint. Call Refresh before anything else.
 func New(rules Rules, cp checkpoint.Checkpoint) *Tracker {
 	t := &Tracker{rules: rules}
@@ -65,6 +70,7 @@ func (t *Tracker) Restore(cp checkpoint.Checkpoint) {
 	f := forest{
 		tables: map[uint32]checkpoint.BoundTable{}, captured: map[uint32][]string{}, bound: hiddenTables(b.Hidden),
 		resumed: newResumed(t.rules, cp), accepted: map[uint32]bool{}, unsent: map[namedTable]bool{},
+		writers: storedWriters(cp.Members),
 	}
 	add := func(oid uint32, name string) {
 		f.tables[oid] = checkpoint.BoundTable{}

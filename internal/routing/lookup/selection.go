@@ -19,11 +19,18 @@ type Selection struct {
 // Selection returns a Selection that keeps t up to date with the stream.
 func (l *Lookup) Selection(t *lineage.Tracker) *Selection { return &Selection{Tracker: t, l: l} }
 
-// Inspect finds the ancestors of a table that transaction xid has written to.
+// Inspect finds the ancestors of a table that transaction xid has written to, and notes the name that it had then.
 func (s *Selection) Inspect(rel *replication.Relation, xid checkpoint.XID) error {
-	if !s.Matters(rel.OID) {
-		return nil
+	if s.Matters(rel.OID) {
+		if err := s.lookUp(rel, xid); err != nil {
+			return err
+		}
 	}
+	s.Streamed(rel)
+	return nil
+}
+
+func (s *Selection) lookUp(rel *replication.Relation, xid checkpoint.XID) error {
 	visible, err := s.l.WaitForDDL(rel.OID, xid)
 	if err != nil {
 		return err
