@@ -273,7 +273,10 @@ func (g *Coordinator) Sent(c *replication.Change) {
 }
 
 // NotSent records that a change produced no record in its table's topic.
-func (g *Coordinator) NotSent(c *replication.Change) { g.merger.NotSent(c) }
+func (g *Coordinator) NotSent(c *replication.Change) {
+	g.merger.NotSent(c)
+	g.members.NotSent(c)
+}
 
 // Active reports whether any table is being read or waits to be read.
 func (g *Coordinator) Active() bool { return g.merger.Active() }

@@ -75,6 +75,26 @@ func (m *Tracker) Withheld(c *replication.Change) {
 	m.checkName(c.Relation.Schema+"."+c.Relation.Name, c, c.Txn.CommitLSN+1)
 }
 
+// NotSent must be called for each change that the router has made no record of. A captured table may have had a name
+// whose rows are not sent, and its topic lacks the change then:
+//
+//	ALTER TABLE a RENAME TO unselected; DELETE FROM unselected; ALTER TABLE unselected RENAME TO a
+func (m *Tracker) NotSent(c *replication.Change) {
+	rel := c.Relation
+	captured := m.nameOf(rel.OID)
+	if captured == "" || captured == rel.Schema+"."+rel.Name {
+		return
+	}
+	member := m.known[captured]
+	hasRecords := member.Wrote != nil && member.Wrote.OID == rel.OID
+	switch {
+	case member.Outbox:
+	case c.Txn.CommitLSN < member.Since && !hasRecords: // it was filled before it got the name, and is read under that
+	default:
+		m.markStreamed(captured, rel.OID, replication.DifferenceRenamed, c.Txn.CommitLSN+1)
+	}
+}
+
 // checkName reports whether a record has the name under which its table is captured. Otherwise it marks the topics
 // that are affected.
 func (m *Tracker) checkName(table string, c *replication.Change, at checkpoint.LSN) bool {

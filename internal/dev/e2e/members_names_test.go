@@ -46,6 +46,44 @@ func TestANewTableThatIsRenamedBeforeAnyPollIsReadOnce(t *testing.T) {
 	}
 }
 
+func TestACopyThatTakesANameWhichNoPollHasSeenFillsOnlyThatTopic(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION own FOR ALL TABLES")
+	b.set("source.publication-mode", "existing")
+	b.set("source.publication", "own")
+	p := b.stream()
+	b.waitTable(p, "public.a", allRows)
+	b.pg.Exec(`ALTER TABLE a RENAME TO b; INSERT INTO b VALUES (1), (2);
+		CREATE TABLE draft (LIKE b INCLUDING ALL); INSERT INTO draft VALUES (2), (3);
+		DROP TABLE b; ALTER TABLE draft RENAME TO b`)
+	b.waitReread(p, "public.b", 1)
+	b.wantIDs("draft", nil)
+}
+
+func TestACopyThatIsRenamedAndRenamedBackAfterItsSwapIsReadAgain(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION own FOR ALL TABLES")
+	b.set("source.publication-mode", "existing")
+	b.set("source.publication", "own")
+	p := b.stream()
+	b.waitTable(p, "public.a", allRows)
+	b.pg.Exec(`CREATE TABLE draft (LIKE a INCLUDING ALL); INSERT INTO draft VALUES (1), (2);
+		ALTER TABLE a RENAME TO old; ALTER TABLE draft RENAME TO a`)
+	b.waitReread(p, "public.a", 1)
+	b.pg.Exec("ALTER TABLE a RENAME TO tmp; DELETE FROM tmp WHERE id = 1; ALTER TABLE tmp RENAME TO a")
+	b.waitReread(p, "public.a", 2)
+}
+
+func TestATableThatIsWrittenToUnderAnUnselectedNameIsReadAgain(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2)")
+	b.set("source.tables", []string{"public.a"})
+	p := b.stream()
+	b.waitTable(p, "public.a", allRows)
+	b.pg.Exec("ALTER TABLE a RENAME TO tmp; DELETE FROM tmp WHERE id = 1; ALTER TABLE tmp RENAME TO a")
+	b.waitReread(p, "public.a", 1)
+}
+
 func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
