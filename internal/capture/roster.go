@@ -9,6 +9,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -107,6 +109,9 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 		r.members.Introduce(rel.Schema+"."+rel.Name, rel.OID)
 	}
 	t, found, err := r.o.Planner.describeNew(ctx, rel)
+	if found && t.Whole {
+		found, err = r.readReplacesChanges(ctx, t, xid)
+	}
 	if errors.Is(err, ErrNewOutbox) {
 		r.discoverErr = err
 	} else if err != nil {
@@ -116,4 +121,26 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 		r.repairs.FirstRead(t)
 	}
 	return t, found
+}
+
+// readReplacesChanges reports whether the changes of a new table without a key can be dropped, because a read will
+// contain them. If the catalog lacks the table, there may never be a read, so they must be sent.
+func (r *roster) readReplacesChanges(ctx context.Context, t snapshot.Table, writer checkpoint.XID) (bool, error) {
+	ctx, cancel := queryContext(ctx)
+	defer cancel()
+	db := r.o.Planner.catalog(r.o.Planner.Conn)
+	visible, err := db.Visible(ctx) // first, so that Exists sees at least as much
+	if err != nil {
+		return false, err
+	}
+	exists, err := db.Exists(ctx, t.OID)
+	if err != nil {
+		return false, err
+	}
+	if !exists && !visible.Sees(writer) {
+		// BEGIN; CREATE TABLE a (v text); INSERT INTO a …; COMMIT, which waits for a synchronous standby. The table
+		// appears later, and a first read would send its rows again.
+		r.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: "its first rows were sent before it was visible"})
+	}
+	return exists, nil
 }

@@ -29,6 +29,7 @@ type fakeDatabase struct {
 	end       checkpoint.LSN
 	wal       []fakeTxn
 	open      checkpoint.XID // a transaction that keeps running, or 0
+	invisible *fakeTable     // created by that transaction
 	failing   bool           // the next query for members fails
 }
 

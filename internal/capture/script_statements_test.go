@@ -59,7 +59,13 @@ func (s *script) statement(name string, args []string) bool {
 	case "open-transaction":
 		d.open = d.xid()
 	case "end-transaction":
-		d.open = 0
+		if t := d.invisible; t != nil {
+			d.tables[t.name] = t
+		}
+		d.open, d.invisible = 0, nil
+	case "invisible":
+		d.invisible = s.table(args[0])
+		delete(d.tables, args[0])
 	default:
 		return false
 	}

@@ -48,6 +48,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	create-partition ROOT T, attach ROOT T, detach T
 //	backup, restore             the server loses the transactions in between
 //	lock T, unlock T, open-transaction, end-transaction
+//	invisible T                 the catalog lacks T until end-transaction
 //
 // The configuration, which applies from the next start:
 //
