@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
 // document is a value of 32 kB. Two of them fill the smallest chunk, and a record with both of a change's rows still
@@ -45,6 +46,10 @@ func readUnderLoad(w *world, d dice) bool {
 		if err != nil {
 			return false
 		}
+		if t.hasOpen(oracle.Gap) && lacksRead(cp, t.Name, asked) {
+			w.requestRead(t) // a table that is set aside or unpublished loses its request
+			return false
+		}
 		p := cp.Tables[cp.Members[t.Name].OID]
 		if kills && len(p.Again) > 0 {
 			kills = false
@@ -52,6 +57,20 @@ func readUnderLoad(w *world, d dice) bool {
 		}
 		return p.State == checkpoint.TableDone && p.Began.After(asked)
 	})
+}
+
+// lacksRead reports whether a table is captured, but no read of it is scheduled or has begun since a request. cp is
+// from world.checkpoint.
+func lacksRead(cp checkpoint.Checkpoint, table string, asked time.Time) bool {
+	m := cp.Members[table]
+	if m.Entries == nil || m.Left != nil {
+		return false
+	}
+	p, known := cp.Tables[m.OID]
+	if !known {
+		return true
+	}
+	return p.State == checkpoint.TableDone && !p.Began.After(asked)
 }
 
 // delayReplica alters a setting of the replica.

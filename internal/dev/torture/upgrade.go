@@ -10,7 +10,8 @@ import (
 // with that release.
 const upgradeFault = "upgrade"
 
-// laterKeys returns the keys that the last release does not know. The file gets them with the upgrade.
+// laterKeys returns the keys that the file gets with the upgrade, so a read that the release has begun ends under other
+// settings. A drawn key that the last release does not know must be among them.
 func laterKeys() []string {
 	return []string{"snapshot.delete-limit", "snapshot.dsn", "snapshot.order", "snapshot.priority"}
 }
@@ -47,7 +48,7 @@ func upgrade(w *world, d dice) bool {
 	return w.catchUp()
 }
 
-// withoutLaterKeys returns a configuration file that the last release accepts.
+// withoutLaterKeys returns the configuration file of the last release.
 func withoutLaterKeys(text []byte) ([]byte, error) {
 	var config section
 	if err := json.Unmarshal(text, &config); err != nil {
