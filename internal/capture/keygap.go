@@ -49,7 +49,7 @@ func (r *roster) lacksProvenKey(c *snapshot.Chunk) bool {
 	if t.Outbox || t.Whole || r.merger.ReadsKeys(t.OID) {
 		return false
 	}
-	if r.o.Planner.Checkpoint.Tables[t.OID].Whole {
+	if p := r.o.Planner.Checkpoint.Tables[t.OID]; p.Whole && p.State != checkpoint.TableDone {
 		return false // a whole read that a restart has interrupted still owes its truncate
 	}
 	member := r.members.Member(t.String())
