@@ -3,6 +3,7 @@ package capture
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -23,12 +24,17 @@ type Renewal struct {
 	trees  map[uint32]checkpoint.Tree
 }
 
-// AwaitsRenewal reports whether a Renewal is requested.
-func (g *Coordinator) AwaitsRenewal() bool { return g.renewal.At > 0 }
+// AwaitsRenewal reports whether a new walsender is requested.
+func (g *Coordinator) AwaitsRenewal() bool {
+	return g.renewal.At > 0 || g.members.SchemaOutdatedAt() > 0
+}
 
 // CheckRenewal returns ErrRenewWalsender if a renewal is due at the confirmed LSN. The session must then end.
 func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
-	if !g.AwaitsRenewal() || confirmed < g.renewal.At {
+	if at := g.members.SchemaOutdatedAt(); at > 0 && confirmed >= at {
+		return fmt.Errorf("%w, or keep the former name of a schema", ErrRenewWalsender)
+	}
+	if g.renewal.At == 0 || confirmed < g.renewal.At {
 		return nil
 	}
 	unstored := g.partitions.AwaitsStream() || g.members.Dirty()

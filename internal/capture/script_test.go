@@ -42,6 +42,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //
 //	create T ROW...             also create-keyless, create-unindexed, create-partitioned, create-unpublished
 //	insert T ROW..., delete T ROW..., truncate T, drop T, rename T NEW
+//	rename T unselected         changes under that name become no records
 //	publish T, unpublish T, key T COLUMN...
 //	new-constraint T, identity-full T, types T MEMBER-TYPES
 //	rewrite T, vacuum T         a new file, with computed values or with the same rows
@@ -482,6 +483,10 @@ func (s *script) deliver() {
 func (s *script) AcceptsRows() bool { return !s.oneRow || len(s.records) == 0 }
 
 func (s *script) RouteChange(_ context.Context, c *replication.Change) (bool, error) {
+	if c.Relation.Name == "unselected" {
+		s.tables.NotSent(c)
+		return true, nil
+	}
 	if c.Op == replication.OpTruncate {
 		skipped := c.Read == nil && slices.Contains(s.skip, c.Op)
 		sent := s.format.Debezium == nil && !skipped

@@ -80,11 +80,13 @@ func (m *Tracker) endFormerName(former, table string) {
 	}
 }
 
-// passDue makes what is due under a former name due under the current one. That the table was written to under another
-// name concerns only the former.
+// passDue makes what is due under a former name due under the current one.
 func (m *Tracker) passDue(former, table string) {
 	for _, n := range m.needs(former) {
-		if n != needFor(replication.DifferenceRenamed) {
+		switch {
+		case n == needFor(differenceAlias): // the topic has those changes
+		case n == needFor(replication.DifferenceRenamed) && !m.rules.sameTopic(former, table): // the new topic is filled
+		default:
 			m.markDue(table, m.known[former].OID, n, max(m.due[former].streamAt, m.view.lastPoll.LSN))
 		}
 	}

@@ -15,6 +15,7 @@ import (
 // The differences that only records show.
 const (
 	differenceReadRenamed replication.Difference = "it was read while it had another name"
+	differenceAlias       replication.Difference = "its topic has changes under another name"
 	differenceIncomplete  replication.Difference = "rows were sent without a column that may have been a hidden one"
 )
 
@@ -25,6 +26,16 @@ type sentTable struct {
 	table, topic   string                // see CompareTopic
 	earlyWriter    uint32                // the 32-bit xid of the first early record, or 0
 	beforePoll     bool                  // that record was sent before any poll had found the table
+	otherSchema    otherSchema
+}
+
+func (m *Tracker) sentOf(oid uint32) *sentTable {
+	sent := m.sent[oid]
+	if sent == nil {
+		sent = &sentTable{}
+		m.sent[oid] = sent
+	}
+	return sent
 }
 
 func (s *sentTable) matched(c *replication.Change) **replication.Relation {
@@ -38,11 +49,7 @@ func (s *sentTable) matched(c *replication.Change) **replication.Relation {
 // The stream has sent everything up to received.
 func (m *Tracker) Sent(c *replication.Change, received checkpoint.LSN) {
 	rel, at := c.Relation, received
-	sent := m.sent[rel.OID]
-	if sent == nil {
-		sent = &sentTable{}
-		m.sent[rel.OID] = sent
-	}
+	sent := m.sentOf(rel.OID)
 	if c.Txn != nil {
 		sent.commit, at = c.Txn.CommitLSN, c.Txn.CommitLSN+1
 	}
@@ -85,14 +92,24 @@ func (m *Tracker) NotSent(c *replication.Change) {
 	if captured == "" || captured == rel.Schema+"."+rel.Name {
 		return
 	}
-	member := m.known[captured]
-	hasRecords := member.Wrote != nil && member.Wrote.OID == rel.OID
-	switch {
+	switch member := m.known[captured]; {
 	case member.Outbox:
-	case c.Txn.CommitLSN < member.Since && !hasRecords: // it was filled before it got the name, and is read under that
+	case c.Txn.CommitLSN < member.Since && !m.mayHaveRecords(captured, rel.OID):
+		// It was filled before it got the name, and is read under that.
 	default:
 		m.markStreamed(captured, rel.OID, replication.DifferenceRenamed, c.Txn.CommitLSN+1)
+		m.compareSchema(captured, c)
 	}
+}
+
+// mayHaveRecords reports whether a table has written to the topic of a name, or has had it under another one.
+func (m *Tracker) mayHaveRecords(table string, oid uint32) bool {
+	if last := m.known[table].Wrote; last != nil && last.OID == oid {
+		return true
+	}
+	return slices.ContainsFunc(m.everNamed[oid], func(name string) bool {
+		return name != table && m.rules.sameTopic(name, table)
+	})
 }
 
 // checkName reports whether a record has the name under which its table is captured. Otherwise it marks the topics
@@ -117,8 +134,12 @@ func (m *Tracker) checkName(table string, c *replication.Change, at checkpoint.L
 		m.markStreamed(captured, oid, differenceReadRenamed, at)
 	case c.Txn.CommitLSN < m.known[captured].Since && m.rules.recordsAlike(table, captured):
 		// The stream has yet to reach a rename that changes neither the topic nor the keys.
+	case m.rules.sameTopic(table, captured):
+		m.markStreamed(captured, oid, differenceAlias, at)
+		m.compareSchema(captured, c)
 	default:
 		m.markStreamed(captured, oid, replication.DifferenceRenamed, at)
+		m.compareSchema(captured, c)
 	}
 	return false
 }

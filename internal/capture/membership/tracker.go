@@ -45,6 +45,8 @@ type Tracker struct {
 	recordState
 	markState
 	goneState
+
+	schemaOutdatedAt checkpoint.LSN
 }
 
 // pollState is the part of a Tracker that is about proofs. Its maps are by schema.table.

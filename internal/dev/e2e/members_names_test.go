@@ -84,6 +84,28 @@ func TestATableThatIsWrittenToUnderAnUnselectedNameIsReadAgain(t *testing.T) {
 	b.waitReread(p, "public.a", 1)
 }
 
+// The walsender of PostgreSQL 15 keeps the former name, under which the table is not selected.
+func TestATableIsStreamedAfterItsSchemaHasGotASelectedName(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TABLE a (id int PRIMARY KEY); CREATE PUBLICATION own FOR ALL TABLES;
+		CREATE SCHEMA staging; CREATE TABLE staging.t (id serial PRIMARY KEY)`, harness.Major(15))
+	b.set("source.publication-mode", "existing")
+	b.set("source.publication", "own")
+	b.set("source.tables", []string{"public.a", "live.*"})
+	p := b.stream()
+	b.waitTable(p, "public.a", allRows)
+	b.pg.Exec("INSERT INTO staging.t DEFAULT VALUES")
+	b.pg.Exec("ALTER SCHEMA staging RENAME TO live")
+	harness.WaitFor(t, "a new walsender", snapshotTimeout, func() (bool, error) {
+		b.pg.Exec("INSERT INTO live.t DEFAULT VALUES")
+		return strings.Contains(p.Stderr(), "the former name of a schema"), nil
+	})
+	b.expectVerified(p, "--table", "live.t")
+	repairs := len(b.loggedValues(p, membersRead, "live.t", "why"))
+	b.pg.Exec("INSERT INTO live.t DEFAULT VALUES")
+	b.waitReread(p, "live.t", repairs)
+}
+
 func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
