@@ -241,7 +241,8 @@ WITH rel AS MATERIALIZED (
   SELECT l.oid, l.relkind, l.ancestor, p.oid AS pub, p.pubviaroot AS viaroot, ` + generated + ` AS gen,
          p.pubupdate AS updates, p.puballtables OR ` + inSchema + ` AS wide, ` + attrs + ` AS attrs, ` + filter + ` AS filter
     FROM line l CROSS JOIN named p
-    LEFT JOIN pg_catalog.pg_publication_rel pr ON pr.prpubid = p.oid AND pr.prrelid = l.ancestor ` + schemas + `
+    LEFT JOIN LATERAL (SELECT * FROM pg_catalog.pg_publication_rel
+                        WHERE prrelid = l.ancestor AND prpubid = p.oid OFFSET 0) pr ON true ` + schemas + `
    WHERE CASE WHEN p.puballtables THEN NOT ` + excepted + ` ELSE pr.oid IS NOT NULL OR ` + inSchema + ` END
 ), taken AS (
   SELECT oid, pub, bool_or(gen) AS gen, bool_and(updates) AS updates,

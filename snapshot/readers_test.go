@@ -310,6 +310,9 @@ func TestDescribingATableDoesNotScanTheCatalogs(t *testing.T) {
 	pg.Exec(fmt.Sprintf(`DO $$ BEGIN FOR i IN 1..%d LOOP
 		EXECUTE format('CREATE TABLE t%%s (id int PRIMARY KEY)', i); END LOOP; END $$`, tables))
 	pg.Exec(`CREATE PUBLICATION p FOR ALL TABLES; ANALYZE pg_class, pg_attribute, pg_index`)
+	// A first start lists its tables in a publication, and reads them before that list is analyzed.
+	pg.Exec(fmt.Sprintf(`DO $$ BEGIN EXECUTE 'CREATE PUBLICATION listed FOR TABLE ' ||
+		(SELECT string_agg('t' || i, ', ') FROM generate_series(1, %d) i); END $$`, tables))
 	var major, oid uint32
 	if _, err := fmt.Sscan(pg.Value(`SELECT current_setting('server_version_num')::int / 10000 || ' ' ||
 		't999'::regclass::oid`), &major, &oid); err != nil {
@@ -319,7 +322,7 @@ func TestDescribingATableDoesNotScanTheCatalogs(t *testing.T) {
 	for _, sort := range []string{"on", "off"} {
 		pg.Exec(`SET jit = off; SET enable_sort = ` + sort + `; SET enable_incremental_sort = ` + sort +
 			`; SET plan_cache_mode = force_generic_plan; PREPARE sort_` + sort + `(oid) AS ` +
-			describeSQL(int(major), []string{"p"}, true, false))
+			describeSQL(int(major), []string{"p", "listed"}, true, false))
 		for _, line := range pg.Query(fmt.Sprintf(`EXPLAIN (ANALYZE, COSTS OFF) EXECUTE sort_%s(%d)`, sort, oid)) {
 			if scan.MatchString(line[0]) {
 				t.Errorf("enable_sort %s: %s", sort, strings.TrimSpace(line[0]))

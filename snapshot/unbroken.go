@@ -37,8 +37,8 @@ func unbrokenSQL(major int) string {
           SELECT CASE WHEN p.pubinsert AND p.pubupdate THEN p.xmin::text ELSE '` + never + `' END AS x
             FROM pub b JOIN pg_catalog.pg_publication p ON p.oid = b.pub
           UNION ALL SELECT r.xmin::text FROM pub b
-                      JOIN pg_catalog.pg_publication_rel r
-                        ON r.prpubid = b.pub AND r.prrelid = b.ancestor` + schemas + `
+                      JOIN LATERAL (SELECT xmin FROM pg_catalog.pg_publication_rel
+                                     WHERE prrelid = b.ancestor AND prpubid = b.pub OFFSET 0) r ON true` + schemas + `
           UNION ALL SELECT CASE WHEN c.relkind = 'p' OR c.relam = ` + heap + `
                                 THEN c.xmin::text ELSE '` + never + `' END
                       FROM pg_catalog.pg_class c WHERE c.oid = ANY (ARRAY(TABLE tree))
