@@ -27,6 +27,8 @@ const (
 	stallAfter = time.Minute
 	// answerTimeout limits each wait for the server. Only the stream reports a silent one, and it is not read meanwhile.
 	answerTimeout = time.Minute
+	// shortStart is how many times shorter than the longest range the first one is.
+	shortStart = 16
 	// pageBoundary is a multiple of every WAL page size.
 	pageBoundary = 64 << 10
 )
@@ -109,8 +111,12 @@ func (p *pass) plan(ctx context.Context, readers int, minBacklog, maxRange check
 	}
 	ends := split(p.from, end, readers, maxRange)
 	readers = min(readers, len(ends))
-	if !p.anyReread && !worthwhile(p.from-min(restart, p.from), end-p.from, len(ends)+readers) {
+	behind := p.from - min(restart, p.from)
+	if !p.anyReread && !worthwhile(behind, end-p.from, len(ends)+readers) {
 		return nil
+	}
+	if readers == 1 { // several overlap by taking turns
+		ends = withShortStart(p.from, ends, behind, maxRange/shortStart)
 	}
 	p.to, p.ends, p.readers = end, ends, readers
 	return p.first.limitFile(ctx)
@@ -137,6 +143,17 @@ func split(from, to checkpoint.LSN, readers int, maxRange checkpoint.LSN) (ends 
 		}
 	}
 	return append(ends, to)
+}
+
+// withShortStart splits about size bytes off the first range. Nothing is sent while the server decodes that range, and
+// the first batches are the slowest, because they open their topics and partitions. This way they are delivered while
+// the server decodes the rest. The extra call reads the old WAL, behind, once more, so that must be little.
+func withShortStart(from checkpoint.LSN, ends []checkpoint.LSN, behind, size checkpoint.LSN) []checkpoint.LSN {
+	end := (from + size) / pageBoundary * pageBoundary // see split
+	if behind > size || end <= from || ends[0] < end+size {
+		return ends
+	}
+	return append([]checkpoint.LSN{end}, ends...)
 }
 
 // run has the readers take turns. The server decodes a whole range before it sends the first row, so each reader's

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,4 +35,21 @@ func TestAPassEndsIfTheServerIsSilent(t *testing.T) {
 		}
 		<-conn.CleanupDone()
 	})
+}
+
+func TestAPassStartsWithAShortRangeIfThatCostsLittle(t *testing.T) {
+	const from, size = 10*pageBoundary + 40, 2 * pageBoundary
+	for name, tt := range map[string]struct {
+		behind, size checkpoint.LSN
+		ends, want   []checkpoint.LSN
+	}{
+		"long range":       {size, size, []checkpoint.LSN{50 * size}, []checkpoint.LSN{12 * pageBoundary, 50 * size}},
+		"much old WAL":     {size + 1, size, []checkpoint.LSN{50 * size}, []checkpoint.LSN{50 * size}},
+		"short range":      {0, size, []checkpoint.LSN{from + size}, []checkpoint.LSN{from + size}},
+		"less than a page": {0, 512, []checkpoint.LSN{50 * size}, []checkpoint.LSN{50 * size}},
+	} {
+		if got := withShortStart(from, tt.ends, tt.behind, tt.size); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: the ranges end at %v, want %v", name, got, tt.want)
+		}
+	}
 }
