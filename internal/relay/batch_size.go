@@ -41,7 +41,7 @@ func (s *batchSizer) limits() router.Limits {
 	if n := s.bytes.Load(); n > 0 {
 		l.Bytes = int(n)
 	} else if factor := int(s.spreadFactor.Load()); factor > 1 {
-		l.Bytes, l.Records = factor*l.Bytes, factor*l.Records
+		l.Bytes, l.Records = factor*l.Bytes, min(factor, spreadRecordFactor)*l.Records
 	}
 	return l
 }

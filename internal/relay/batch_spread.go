@@ -9,6 +9,9 @@ import (
 // Each partition of a Kafka transaction costs the broker a record batch, a verification and a marker, however few
 // records it gets. So a backlog over many partitions is sent in fewer and larger transactions.
 const (
+	// spreadRecordFactor limits the growth of batch.max-records. An event with its headers needs about 1 KB of memory
+	// that batch.max-bytes does not count.
+	spreadRecordFactor = 3
 	// spreadGap is how long a backlog may pause, as while the server decodes its next part, before batches shrink.
 	spreadGap = 10 * time.Second
 	// spreadFillTime is how long an enlarged batch may fill, while the stream is at least that far behind anyway.

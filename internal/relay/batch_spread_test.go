@@ -46,9 +46,27 @@ func TestDefaultBatchesGrowForABacklogOverManyPartitions(t *testing.T) {
 			s.observeSpread(d.batch, began, began.Add(d.took), d.err)
 			began = began.Add(d.took)
 		}
-		want := router.Limits{Bytes: c.factor * 8000, Records: c.factor * 2000}
+		want := router.Limits{Bytes: c.factor * 8000, Records: min(c.factor, 3) * 2000}
 		if got, fill := s.limits(), s.backlogFillTime(); got != want || fill != c.fill {
 			t.Errorf("%s: limits %+v and fill time %s, want %+v and %s", name, got, fill, want, c.fill)
+		}
+	}
+}
+
+func TestAnEnlargedBatchDoesNotWaitThroughAPauseOfTheServer(t *testing.T) {
+	began := time.Now()
+	l := &loop{loopConfig: loopConfig{sizer: &batchSizer{}, maxDelay: 5 * time.Millisecond}}
+	l.sizer.spreadFactor.Store(4)
+	l.firstRecordAt, l.deliveredAt = began, began
+	const ms = time.Millisecond
+	for _, c := range []struct{ now, lastEvent, want time.Duration }{
+		{now: 300 * ms, lastEvent: 290 * ms, want: 340 * ms},
+		{now: 300 * ms, lastEvent: 200 * ms, want: 250 * ms},
+		{now: 990 * ms, lastEvent: 990 * ms, want: time.Second},
+	} {
+		l.lastEventAt = began.Add(c.lastEvent)
+		if got := l.backlogDelay(began.Add(c.now)); got != c.want {
+			t.Errorf("at %s, after an event at %s, the batch is due at %s, want %s", c.now, c.lastEvent, got, c.want)
 		}
 	}
 }

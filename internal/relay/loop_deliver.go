@@ -36,6 +36,7 @@ type batches struct {
 	urgent        bool      // the server is waiting for a confirmation
 	catchingUp    bool      // the server is sending a backlog
 	firstRecordAt time.Time // when the current batch got its first record
+	lastEventAt   time.Time // start of the last round that read an event
 	deliveredAt   time.Time // when the last delivery ended
 }
 
@@ -129,12 +130,25 @@ func (l *loop) awaited() bool { return l.urgent || l.target > 0 && l.pos.LSN >= 
 func (l *loop) fillTime(now time.Time) time.Duration {
 	delay := l.maxDelay
 	if l.catchingUp && !l.awaited() {
-		delay = max(delay, min(catchUpDelay, behindFactor*delay), l.sizer.backlogFillTime())
+		delay = l.backlogDelay(now)
 	}
 	if !l.urgent {
 		delay = max(delay, l.tables.Rows.FillTime(l.current.Bytes()))
 	}
-	return delay - max(now.Sub(l.firstRecordAt), now.Sub(l.deliveredAt))
+	return delay - l.batchAge(now)
+}
+
+// batchAge returns how long the current batch has had to fill.
+func (l *loop) batchAge(now time.Time) time.Duration {
+	return max(now.Sub(l.firstRecordAt), now.Sub(l.deliveredAt))
+}
+
+// backlogDelay replaces max-delay while the server sends a backlog. An enlarged batch waits longest, but not through a
+// pause of the server.
+func (l *loop) backlogDelay(now time.Time) time.Duration {
+	ageAtLastEvent := l.batchAge(now) - now.Sub(l.lastEventAt)
+	enlarged := min(l.sizer.backlogFillTime(), ageAtLastEvent+catchUpDelay)
+	return max(l.maxDelay, min(catchUpDelay, behindFactor*l.maxDelay), enlarged)
 }
 
 // nextWake returns the delay after which the loop has work even if nothing arrives, or 0 for never.
