@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -26,6 +27,7 @@ type backlog struct {
 	topics       int    // of the outbox
 	after        string // the outbox's setting
 	partitions   int
+	usedTopics   bool // see useTopics
 	dsn          string
 	settings     settings
 	stall        time.Duration // how long Kafka is suspended
@@ -42,6 +44,14 @@ func (b *bench) newBacklog(rows int, outbox bool) *backlog {
 
 // setRowBytes writes fewer rows if they are large, but enough that walrelay's start hardly counts.
 func (l *backlog) setRowBytes(n int) { l.padding, l.rows = n-200, min(l.rows, l.rows*2000/n) }
+
+// setTopics makes the rows events for this many topics, with one partition each.
+func (l *backlog) setTopics(n int) { l.outbox, l.partitions, l.topics = true, 1, n }
+
+func (l *backlog) setUsedTopics(n int) {
+	l.setTopics(n)
+	l.usedTopics = true
+}
 
 // setRetainedWAL writes more rows, so that the anchor slot has time to advance.
 func (l *backlog) setRetainedWAL(mib int) {
@@ -103,6 +113,9 @@ func (b *bench) withBacklog(ctx context.Context, l *backlog, f func(j *job, topi
 		j.settings["source.dsn"] = l.dsn
 		maps.Copy(j.settings, l.settings)
 		err := errors.Join(b.db.exec(ctx, copyBacklogSlot(j.name)), b.kafka.createTopics(ctx, l.partitions, topics...))
+		if err == nil && l.usedTopics {
+			err = b.kafka.useTopics(ctx, l.partitions, topics...)
+		}
 		if err != nil {
 			return err
 		}
@@ -152,13 +165,13 @@ func (b *bench) compare(ctx context.Context, variant string, l *backlog, runs in
 	if err := b.write(ctx, l); err != nil {
 		return err
 	}
-	for range runs {
+	for run := range runs {
 		floor, err := b.readFloor(ctx, l)
 		if err != nil {
 			return err
 		}
 		b.record(variant, "pg_recvlogical", floor.per(l.rows))
-		for _, r := range rs {
+		for _, r := range inTurn(run, rs) {
 			u, err := b.catchUp(ctx, l, r)
 			if err != nil {
 				return fmt.Errorf("%s: %w", r, err)
@@ -174,6 +187,15 @@ func (b *bench) compare(ctx context.Context, variant string, l *backlog, runs in
 		}
 	}
 	return nil
+}
+
+// inTurn reverses the subjects in every second run, so that none always meets the coldest broker.
+func inTurn[T any](run int, subjects []T) []T {
+	subjects = slices.Clone(subjects)
+	if run%2 == 1 {
+		slices.Reverse(subjects)
+	}
+	return subjects
 }
 
 func (u usage) against(floor usage, rows int) values {

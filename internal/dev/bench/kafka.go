@@ -140,6 +140,29 @@ func (k *broker) createTopics(ctx context.Context, partitions int, topics ...str
 	})
 }
 
+// fillerKey is the key of the records of useTopics, which no subject has sent.
+const fillerKey = "filler"
+
+// useTopics makes new topics resemble those of a running connector. A broker maps a partition's index files at the
+// first write after its first 4 KiB, which can take a millisecond each.
+func (k *broker) useTopics(ctx context.Context, partitions int, topics ...string) error {
+	value := make([]byte, 5<<10)
+	return k.withClient(func(client *kgo.Client) error {
+		for range 2 {
+			var records []*kgo.Record
+			for _, topic := range topics {
+				for p := range int32(partitions) {
+					records = append(records, &kgo.Record{Topic: topic, Partition: p, Key: []byte(fillerKey), Value: value})
+				}
+			}
+			if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+				return fmt.Errorf("write the first records: %w", err)
+			}
+		}
+		return k.settle(ctx)
+	}, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+}
+
 func (k *broker) deleteTopics(ctx context.Context) error {
 	return k.withClient(func(client *kgo.Client) error {
 		admin := kadm.NewClient(client)
@@ -215,7 +238,7 @@ func (k *broker) checkCount(ctx context.Context, want int, topics ...string) err
 				id := fmt.Sprint(p.Topic, "/", p.Partition)
 				end := next[id]
 				for _, r := range p.Records {
-					if end = r.Offset + 1; !r.Attrs.IsControl() {
+					if end = r.Offset + 1; !r.Attrs.IsControl() && string(r.Key) != fillerKey {
 						got++
 					}
 				}

@@ -12,20 +12,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
-// prepareLatency resets the database. The first time, it also warms Kafka up further: on two slow cores, the JVM is
-// still compiling after the first minute.
-func (b *bench) prepareLatency(ctx context.Context) error {
-	if err := b.db.reset(ctx); err != nil || b.embedded || b.warmUp <= 0 || b.warm {
-		return err
-	}
-	b.warm = true
-	b.logf("warming up Kafka with small transactions for %s", 2*b.warmUp)
-	_, _, err := b.latencyOf(ctx, b.relay(), 2*b.warmUp)
-	return err
-}
-
 func (b *bench) latency(ctx context.Context) error {
-	if err := b.prepareLatency(ctx); err != nil {
+	if err := b.db.reset(ctx); err != nil {
 		return err
 	}
 	var subjects []peer

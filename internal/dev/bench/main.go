@@ -55,7 +55,7 @@ func workloads() []workload {
 		{"retained-wal-mib", sweep((*backlog).setRetainedWAL, 0, 16, 1024)},
 		{"tables", sweep(func(l *backlog, n int) { l.tables = n }, 1, 100, 1000, 10_000)},
 		{"partitions", sweep(func(l *backlog, n int) { l.partitions = n }, 1, 10, 100, 1000)},
-		{"topics", sweep(func(l *backlog, n int) { l.outbox, l.partitions, l.topics = true, 1, n }, 1, 10, 100, 1000)},
+		{"topics", sweep((*backlog).setTopics, 1, 10, 100, 1000)}, {"used-topics", sweep((*backlog).setUsedTopics, 1000)},
 		{"spread", (*bench).spreadBacklog}, {"spread-latency", (*bench).spreadLatency},
 		{"spread-snapshot", (*bench).spreadSnapshot}, {"small-tables", (*bench).smallTables},
 		{"idle", (*bench).idle}, {"many-tables", (*bench).manyTables}, {"many-topics", (*bench).manyTopics},
@@ -94,7 +94,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.IntVar(&o.shards, "shards", 32, "databases and connectors of the workload shards")
 	flags.IntVar(&o.shardRate, "shard-rate", 10, "transactions per second in each of them")
 	flags.DurationVar(&o.shardWindow, "shard-window", time.Minute, "duration of their load, without and with kills")
-	flags.DurationVar(&o.warmUp, "warm-up", time.Minute, "how long each JVM is loaded first")
+	flags.DurationVar(&o.warmUp, "warm-up", 3*time.Minute, "how long each JVM is loaded first")
 	flags.StringVar(&o.budget, "budget", "5%", "audit.budget in the workload audit")
 	flags.IntVar(&o.postgres, "pg", pgserver.DefaultMajor, "major version of PostgreSQL")
 	flags.StringVar(&o.wrap, "wrap", "", "run the readers of a backlog under this command, such as a profiler")
@@ -145,7 +145,6 @@ type bench struct {
 	report   report
 	workload string // the current one
 	jobs     int    // created so far
-	warm     bool   // prepareLatency has warmed Kafka up
 	cleanups []func() error
 }
 

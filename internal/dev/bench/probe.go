@@ -108,6 +108,9 @@ func (p *probe) consume(ctx context.Context, client *kgo.Client) error {
 		}
 		now := time.Now()
 		for r := range fetches.RecordsAll() {
+			if string(r.Key) == fillerKey {
+				continue
+			}
 			at := max(0, bytes.Index(r.Key, digits[:3]))
 			id, err := strconv.Atoi(string(r.Key[at:min(at+len(digits), len(r.Key))]))
 			if err != nil {

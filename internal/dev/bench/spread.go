@@ -95,12 +95,9 @@ func (b *bench) spreadBacklog(ctx context.Context) error {
 }
 
 func (b *bench) spreadLatency(ctx context.Context) error {
-	if err := b.prepareLatency(ctx); err != nil {
-		return err
-	}
 	for _, spread := range spreads() {
-		for range b.minorRuns() {
-			for _, subject := range b.spreadSubjects() {
+		for run := range b.minorRuns() {
+			for _, subject := range inTurn(run, b.spreadSubjects()) {
 				if err := b.spreadLatencyOf(ctx, spread, subject); err != nil {
 					return fmt.Errorf("%s: %w", subject, err)
 				}
@@ -120,6 +117,9 @@ func (b *bench) spreadLatencyOf(ctx context.Context, spread string, subject peer
 		topics := j.topics(b.tablesOf(spread))
 		err := errors.Join(b.db.exec(ctx, createSlot(j.name)), b.kafka.createTopics(ctx, defaultPartitions, topics...))
 		if err != nil {
+			return err
+		}
+		if err := b.kafka.useTopics(ctx, defaultPartitions, topics...); err != nil {
 			return err
 		}
 		p := &probe{
