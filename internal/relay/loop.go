@@ -149,8 +149,8 @@ type loop struct {
 // stopState tracks the graceful stop.
 type stopState struct {
 	begun    bool
-	signal   <-chan struct{}  // nil once begun
-	deadline <-chan time.Time // nil until begun
+	signal   <-chan struct{}  // nil after beginStop
+	deadline <-chan time.Time // nil until beginStop
 	cause    error            // a change that cannot be decoded, delivered or dead-lettered; nil for a signal
 }
 
@@ -237,12 +237,17 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 	}
 	drained, pausedUntil, err = l.readEvents(ctx)
 	_, undeliverable := errors.AsType[*router.StopError](err)
-	if undeliverable || errors.Is(err, survey.ErrHeld) || replication.PublicationTooNew(err) ||
-		errors.Is(err, catchup.ErrEnded) || errors.Is(err, replication.ErrStreamed) {
+	switch {
+	case errors.Is(err, catchup.ErrEnded):
+		// Nobody waits for an exit, and under a quota the last batches may need longer than stop-timeout.
+		l.stop.cause = err
+		l.stopReading()
+	case undeliverable, errors.Is(err, survey.ErrHeld), replication.PublicationTooNew(err),
+		errors.Is(err, replication.ErrStreamed):
 		// The transactions before the failed change are still delivered.
 		l.stop.cause = err
 		l.beginStop()
-	} else if err != nil {
+	case err != nil:
 		return false, pausedUntil, err
 	}
 	if !pausedUntil.IsZero() {
@@ -354,11 +359,16 @@ func (l *loop) accepting() bool { return !l.stalled && !l.stop.begun }
 // lower positions. So the stream must not pause for those rows either.
 func (l *loop) betweenTxns() bool { return !l.txn.open && l.pos.Cut.IsZero() }
 
-// beginStop starts the graceful stop. The loop reads no more events and drops the open transaction. It has
-// stop-timeout to deliver the rest.
-func (l *loop) beginStop() {
-	l.stop.begun, l.stop.signal, l.stop.deadline = true, nil, time.After(l.stopTimeout)
+// stopReading drops the open transaction. The loop reads no more events, and ends once it has delivered the rest.
+func (l *loop) stopReading() {
+	l.stop.begun = true
 	l.current.DropTail()
+}
+
+// beginStop starts the graceful stop: stopReading, with stop-timeout to deliver the rest.
+func (l *loop) beginStop() {
+	l.stopReading()
+	l.stop.signal, l.stop.deadline = nil, time.After(l.stopTimeout)
 	l.observer.setPhase(phase.Stopping)
 }
 
