@@ -229,6 +229,9 @@ func renameTable(w *world, d dice) bool {
 func renameAndBack(w *world, d dice) bool {
 	w.sometimesStopped(d)
 	t, away := w.victim(d, replaceable), fmt.Sprint("away", w.unique())
+	if w.get("topics.create", "") == "false" { // or the stream would wait for that topic until source.hold ends
+		w.createTopics(w.tableTopic(away))
+	}
 	w.losesName(t)
 	w.quietly(func() {
 		w.migrate(t, "ALTER TABLE @ RENAME TO %s", away)
