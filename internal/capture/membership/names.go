@@ -36,7 +36,8 @@ func (m *Tracker) nameOf(oid uint32) string {
 // Introduce gives a name a member, unless it has one. If the table has had another name, only a poll makes this one
 // the name under which it is captured: it may have the other back by then.
 func (m *Tracker) Introduce(table string, oid uint32) {
-	if _, known := m.known[table]; known {
+	if holder, known := m.known[table]; known {
+		m.yieldTopic(holder.OID, oid)
 		return
 	}
 	member := checkpoint.Member{OID: oid}
@@ -44,6 +45,17 @@ func (m *Tracker) Introduce(table string, oid uint32) {
 		member.Left = new(m.view.lastPoll)
 	}
 	m.store(table, member)
+}
+
+// yieldTopic ends a table's claim on its topic when the stream shows a successor under its name, as the next poll would.
+// The router accepts a successor only under the name of the last record, which a rename may have outdated:
+//
+//	ALTER TABLE a RENAME TO b; /* a poll */ DROP TABLE b; CREATE TABLE b …; INSERT INTO b …
+func (m *Tracker) yieldTopic(holder, successor uint32) {
+	renamed := len(m.everNamed[holder]) > 1
+	if m.OnKeyChange != nil && renamed && holder != successor {
+		m.OnKeyChange(holder)
+	}
 }
 
 // maxGuests limits Member.Guests. A job may create, fill and drop a table of the same name for years.
