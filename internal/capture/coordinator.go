@@ -149,7 +149,8 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	o.Sweep.Limits.Deletes, o.Sweep.Adopted, o.Sweep.Mixed = selection.DeleteLimit, g.followed.adopted, g.followed.mixed
 	keeps := func(t snapshot.Table) bool { return g.partitions.Keeps(t) || g.followed.keeps(t) }
 	g.repairs = repair.New(repair.Options{
-		Schedule: g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
+		NeedsCheckpoint: g.NeedsCheckpoint,
+		Schedule:        g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
 		Compare: o.Compare, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
 		Aside:     func(oid uint32) bool { return g.roster.aside[oid] },
 		Received:  func() checkpoint.LSN { return g.received },

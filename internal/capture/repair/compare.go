@@ -25,6 +25,9 @@ type comparison struct {
 	table    string
 	cancel   context.CancelFunc
 	outdated bool // its result does not count
+
+	job    sweep.Job // nil once it has begun
+	awaits int       // deliveries before it begins
 }
 
 // A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
@@ -85,7 +88,28 @@ func (s *Set) compareNext() {
 			equal, err := s.o.Compare(ctx, c.table)
 			return func() { s.compared(c, equal, err) }
 		})
-		s.running, c.cancel = c, cancel
+		s.running, c.job, c.cancel, c.awaits = c, job, cancel, s.unstoredCheckpoints()
+		s.beginIfStored()
+	}
+}
+
+// unstoredCheckpoints returns how many deliveries it takes until Kafka has the present state of the tables.
+func (s *Set) unstoredCheckpoints() (n int) {
+	if s.inFlight {
+		n++
+	}
+	if s.o.NeedsCheckpoint != nil && s.o.NeedsCheckpoint() {
+		n++
+	}
+	return n
+}
+
+// beginIfStored begins the comparison that waits. It reads the checkpoint from Kafka, and would be refused if that
+// still showed the table's read.
+func (s *Set) beginIfStored() {
+	if c := s.running; c != nil && c.job != nil && c.awaits == 0 {
+		job := c.job
+		c.job = nil
 		s.o.Sweep.Run(job)
 	}
 }

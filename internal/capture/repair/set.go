@@ -31,6 +31,8 @@ type Options struct {
 	Topic func(schema, table string) checkpoint.Topic
 	// Received returns the LSN up to which the stream has sent everything.
 	Received func() checkpoint.LSN
+	// NeedsCheckpoint, if not nil, reports whether the tables have changed since the last checkpoint was taken.
+	NeedsCheckpoint func() bool
 	// Aside reports whether a table is set aside.
 	Aside func(oid uint32) bool
 	// Changing reports whether a change of a table's partitions has not been acted on yet.
@@ -65,6 +67,7 @@ type Set struct {
 	reads      int       // that Reconcile has ordered
 	unapproved int
 	running    *comparison
+	inFlight   bool // a batch is being delivered
 	gaveWay    bool // see ErrTableWanted
 	// truncated holds the definitions of truncated tables, which may be dropped before they are swept.
 	truncated map[string]*replication.Relation
@@ -111,10 +114,20 @@ func (s *Set) Idle() bool { return s.sweeper.Idle() && !s.members.InDoubt() }
 func (s *Set) Dispatch() { s.sweeper.Dispatch() }
 
 // Sending must be called with each batch before it is delivered, once its checkpoint is taken.
-func (s *Set) Sending(b *router.Batch, at checkpoint.Position) { s.sweeper.Sending(b, at) }
+func (s *Set) Sending(b *router.Batch, at checkpoint.Position) {
+	s.inFlight = true
+	s.sweeper.Sending(b, at)
+}
 
 // Delivered records that the batch is committed.
-func (s *Set) Delivered() { s.sweeper.Delivered() }
+func (s *Set) Delivered() {
+	s.inFlight = false
+	s.sweeper.Delivered()
+	if c := s.running; c != nil && c.awaits > 0 {
+		c.awaits--
+		s.beginIfStored()
+	}
+}
 
 // Close releases the temporary files of a sweep. None of its jobs may be running.
 func (s *Set) Close() { s.sweeper.Close() }
