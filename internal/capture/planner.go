@@ -172,6 +172,13 @@ func (p *Planner) describeNew(ctx context.Context, rel *replication.Relation) (s
 	t.HiddenKey = p.Selection.HidesKey(t.String(), t.Key)
 	if t.Key == nil {
 		t.Whole, t.Key = true, glob.Value(p.Selection.Keys, t.String())
+		// Changes of a keyless table are dropped, because its snapshot will contain them. If the table no longer
+		// exists there will be no snapshot, so the changes must be sent.
+		ctx, cancel := queryContext(ctx)
+		defer cancel()
+		if exists, err := p.catalog(p.Conn).Exists(ctx, rel.OID); err != nil || !exists {
+			return t, false, err
+		}
 	}
 	return t, true, nil
 }

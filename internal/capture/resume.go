@@ -147,7 +147,7 @@ func (r *roster) resumeTable(
 	case !wanted:
 		r.skipSnapshot(t)
 		return nil
-	case r.members.AwaitsReread(t.OID):
+	case r.members.AwaitsReread(t.OID), r.repairInsteadOfFirstRead(t):
 		return nil
 	case planner.Creation.WasPublished(t.OID) && planner.Creation.Snapshot != "":
 		// The table was published before the slot was created. Whatever the slot does not send is visible to every

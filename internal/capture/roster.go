@@ -41,6 +41,9 @@ func (r *roster) addNewTables() (newOutbox bool) {
 			r.o.Logger.Info().Str("table", t.String()).Msg(logmsg.OutboxTableNew)
 			continue
 		}
+		if r.repairInsteadOfFirstRead(t) {
+			continue
+		}
 		r.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableWaiting})
 		r.repairs.FirstRead(t)
 		r.o.Logger.Info().Str("table", t.String()).Msg("table is new; reading it after the running transactions end")
@@ -109,13 +112,14 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 		r.members.Introduce(rel.Schema+"."+rel.Name, rel.OID)
 	}
 	t, found, err := r.o.Planner.describeNew(ctx, rel)
-	if found && t.Whole {
-		found, err = r.readReplacesChanges(ctx, t, xid)
-	}
 	if errors.Is(err, ErrNewOutbox) {
 		r.discoverErr = err
 	} else if err != nil {
 		r.discoverErr = fmt.Errorf("describe new table %s: %w", t, err)
+	}
+	_, scheduled := r.schedule.Progress(t.OID)
+	if found && !scheduled && r.repairInsteadOfFirstRead(t) {
+		return t, false
 	}
 	if found {
 		r.repairs.FirstRead(t)
@@ -123,24 +127,18 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 	return t, found
 }
 
-// readReplacesChanges reports whether the changes of a new table without a key can be dropped, because a read will
-// contain them. If the catalog lacks the table, there may never be a read, so they must be sent.
-func (r *roster) readReplacesChanges(ctx context.Context, t snapshot.Table, writer checkpoint.XID) (bool, error) {
-	ctx, cancel := queryContext(ctx)
-	defer cancel()
-	db := r.o.Planner.catalog(r.o.Planner.Conn)
-	visible, err := db.Visible(ctx) // first, so that Exists sees at least as much
-	if err != nil {
-		return false, err
+// repairInsteadOfFirstRead reports whether a table without a key has records already, and then makes its repair due. A
+// first read would add those rows again. Changes are sent before that read if it did not seem to be needed:
+//
+//	BEGIN; CREATE TABLE a (v text); INSERT INTO a …; COMMIT, which waits for a synchronous standby
+//	DROP TABLE a; CREATE TABLE a (v text); /* a poll */ ALTER TABLE a RENAME TO b; INSERT INTO b …
+func (r *roster) repairInsteadOfFirstRead(t snapshot.Table) bool {
+	if t.Outbox || t.Key != nil {
+		return false
 	}
-	exists, err := db.Exists(ctx, t.OID)
-	if err != nil {
-		return false, err
+	if last := r.members.Member(t.String()).Wrote; last == nil || last.OID != t.OID {
+		return false
 	}
-	if !exists && !visible.Sees(writer) {
-		// BEGIN; CREATE TABLE a (v text); INSERT INTO a …; COMMIT, which waits for a synchronous standby. The table
-		// appears later, and a first read would send its rows again.
-		r.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: "its first rows were sent before it was visible"})
-	}
-	return exists, nil
+	r.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: "it has no key, and rows were sent before its first read"})
+	return true
 }
