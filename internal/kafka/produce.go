@@ -73,7 +73,7 @@ const (
 	// ManyPartitions is where a transaction's costs per partition begin to rival those of a default batch's records.
 	ManyPartitions = 200
 	// MaxBatchFactor is how many times the configured limits a batch may have. Memory limits it: with default
-	// settings, the process should fit into 256 MiB.
+	// settings, the process then needs about 256 MiB.
 	MaxBatchFactor = 4
 	// portionBytes of a batch over many partitions are sent together.
 	portionBytes = 1 << 20
