@@ -28,7 +28,7 @@ const (
 // audit damages the topic of a large table that is being updated, turns the audit on, and waits for the repairs.
 func (b *bench) audit(ctx context.Context) error {
 	l := b.newBacklog(10*b.rows, false)
-	if err := b.db.reset(ctx); err != nil { // the stream alone would be slow, and flatter the audit
+	if err := b.db.reset(ctx); err != nil {
 		return err
 	}
 	if err := b.fillTable(ctx, l); err != nil {
