@@ -89,7 +89,7 @@ func (r *roster) countTables() {
 // firstRows returns the condition that limits a table's first snapshot. There is none if a sweep follows, which would
 // delete the keys of the other rows.
 func (r *roster) firstRows(t snapshot.Table) string {
-	if r.repairs.Reads(t.String()) {
+	if r.repairs.Reads(t.String(), t.OID) {
 		return ""
 	}
 	return r.o.Planner.Selection.FirstRows(t)

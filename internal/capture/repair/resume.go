@@ -71,7 +71,7 @@ func (s *Set) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
 	var topics []string
 	for _, t := range s.schedule.Published {
 		_, stored := cp.Tables[t.OID]
-		if stored || t.Outbox || !s.schedule.Unfinished(t.OID) || s.Reads(t.String()) {
+		if stored || t.Outbox || !s.schedule.Unfinished(t.OID) || s.Reads(t.String(), t.OID) {
 			continue
 		}
 		if topic := s.o.Topic(t.Schema, t.Name).Name; cp.Partitions[topic] == 0 {

@@ -102,10 +102,7 @@ func (s *Set) State(t snapshot.Table) policy.State {
 }
 
 // Reads reports whether the read of a table is part of a repair.
-func (s *Set) Reads(table string) bool {
-	r, _ := s.sweeper.Repair(table)
-	return r.Reading
-}
+func (s *Set) Reads(table string, oid uint32) bool { return s.sweeper.ReadOf(table, oid).Reading }
 
 // Idle reports whether no repair and no comparison is left.
 func (s *Set) Idle() bool { return s.sweeper.Idle() && !s.members.InDoubt() }

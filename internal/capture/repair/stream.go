@@ -88,7 +88,7 @@ func (s *Set) WithholdsTruncate(rel *replication.Relation) bool {
 	if p.Request != nil && p.Request.Replace {
 		return false
 	}
-	if r, _ := s.sweeper.Repair(p.Table); r.Reading && r.Offsets != nil && s.hasKey(rel) {
+	if r := s.sweeper.ReadOf(p.Table, rel.OID); r.Offsets != nil && s.hasKey(rel) {
 		return true // the sweep does its work
 	}
 	def, published := s.schedule.Table(rel.OID)
@@ -100,9 +100,9 @@ func (s *Set) WithholdsTruncate(rel *replication.Relation) bool {
 // them apart. Without those, the sweep would keep a row that was deleted in between.
 func (s *Set) StartsOver(rel *replication.Relation) bool {
 	p, _ := s.schedule.Progress(rel.OID)
-	r, _ := s.sweeper.Repair(p.Table)
+	r := s.sweeper.ReadOf(p.Table, rel.OID)
 	def, published := s.schedule.Table(rel.OID)
-	if !published || !r.Reading || r.Offsets == nil || !s.hasKey(rel) {
+	if !published || r.Offsets == nil || !s.hasKey(rel) {
 		return false
 	}
 	r.Offsets, r.Kept = nil, nil
@@ -119,7 +119,7 @@ func (s *Set) CheckName(read *replication.Relation) {
 	if s.lastRead == read || s.sweeper.Idle() {
 		return
 	}
-	if p, _ := s.schedule.Progress(read.OID); s.Reads(p.Table) && p.Table != read.Schema+"."+read.Name {
+	if p, _ := s.schedule.Progress(read.OID); s.Reads(p.Table, read.OID) && p.Table != read.Schema+"."+read.Name {
 		s.Abandon(p.Table, read.OID)
 	} else {
 		s.lastRead = read

@@ -216,6 +216,15 @@ func (s *Sweeper) Repair(table string) (checkpoint.Repair, bool) {
 	return checkpoint.Repair{}, false
 }
 
+// ReadOf returns the repair under a name if it awaits the read of the table with this OID, and otherwise a zero one.
+// A read keeps the name under which it was scheduled, and another table may be repaired under that name by now.
+func (s *Sweeper) ReadOf(table string, oid uint32) checkpoint.Repair {
+	if r := s.repairs[table]; r != nil && r.table.OID == oid && r.Reading {
+		return r.Repair
+	}
+	return checkpoint.Repair{}
+}
+
 // Idle reports whether no repair is left.
 func (s *Sweeper) Idle() bool { return len(s.repairs) == 0 }
 
