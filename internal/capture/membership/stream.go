@@ -10,6 +10,12 @@ import (
 
 // This file has what a change or a row shows by itself.
 
+// truncate is the transaction of a TRUNCATE.
+type truncate struct {
+	xid    uint32
+	commit checkpoint.LSN
+}
+
 // Observe must see every change, even one that was delivered before a restart.
 func (m *Tracker) Observe(c *replication.Change) {
 	oid := c.Relation.OID
@@ -20,7 +26,7 @@ func (m *Tracker) Observe(c *replication.Change) {
 		return
 	}
 	if c.Op == replication.OpTruncate {
-		m.truncated[oid] = uint32(c.Txn.XID)
+		m.truncated[oid] = truncate{xid: uint32(c.Txn.XID), commit: c.Txn.CommitLSN}
 		return
 	}
 	if shared := m.shared.observe(c); shared || c.Leaf != nil {

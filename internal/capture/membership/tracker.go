@@ -65,7 +65,7 @@ type recordState struct {
 	unprobed  map[string]bool // see ProbeKeys
 	keyless   map[uint32]keylessRelation
 	borrower  *replication.Relation // the last that LendKey has given a key
-	truncated map[uint32]uint32     // by OID, the 32-bit xid of the last truncate in the stream
+	truncated map[uint32]truncate   // by OID, the last in the stream
 	shared    sharedKeys
 	// emptyTopic holds the tables whose next re-read fills a new topic, and so needs no truncate.
 	emptyTopic map[uint32]bool
@@ -93,7 +93,7 @@ func NewTracker(cp checkpoint.Checkpoint, rules Rules, s *plan.Schedule, w *Warn
 		pollState: pollState{view: *NewView(cp, rules)},
 		recordState: recordState{
 			sent: map[uint32]*sentTable{}, unprobed: map[string]bool{}, keyless: map[uint32]keylessRelation{},
-			truncated: map[uint32]uint32{}, emptyTopic: map[uint32]bool{},
+			truncated: map[uint32]truncate{}, emptyTopic: map[uint32]bool{},
 		},
 		markState: markState{due: map[string]*dueName{}, warnings: w, shown: map[string]shownMarks{}, doubts: true},
 	}

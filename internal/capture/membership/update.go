@@ -192,9 +192,14 @@ func (m *Tracker) StorePassed(received checkpoint.LSN, recoverable func(snapshot
 	return stored, restart
 }
 
-// isStreamedTruncate reports whether a table's new file comes from a TRUNCATE, which is in the stream.
+// isStreamedTruncate reports whether a table's new file comes from a TRUNCATE, which is in the stream. The stream
+// may have a later one by now. That has removed the file's rows, wherever they came from.
 func (m *Tracker) isStreamedTruncate(f finding) bool {
-	return f.difference == replication.DifferenceRewritten && f.rewrite != 0 && m.truncated[f.member.OID] == f.rewrite
+	if f.difference != replication.DifferenceRewritten || f.rewrite == 0 {
+		return false
+	}
+	last := m.truncated[f.member.OID]
+	return last.xid == f.rewrite || last.commit >= f.walEnd
 }
 
 // storeFinding stores a new proof. A table is captured under one name, so its former name leaves.
