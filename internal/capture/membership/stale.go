@@ -35,6 +35,16 @@ func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
 	return marks
 }
 
+// IsLeftToOperator reports whether a mark explains a difference between a table and its topic that only an operator
+// may have repaired: a cancelled read, work that waits for approval, or the rows of former partitions and children.
+func IsLeftToOperator(mark checkpoint.StaleMark) bool {
+	switch kind, _, _ := strings.Cut(mark.Reason, " "); kind {
+	case markCancelled, "partition", "child":
+		return true
+	}
+	return policy.PendingRead.Is(mark) || policy.PendingDeletes.Is(mark) || policy.PendingRemoval.Is(mark)
+}
+
 func missedText(table, why string) string {
 	return "the stream may have missed changes of " + table + ": " + why + "; repair with: " + repairCommand(table)
 }

@@ -1,6 +1,8 @@
 package repair
 
 import (
+	"slices"
+
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
@@ -86,7 +88,7 @@ func (s *Set) accountForFirstRead(t snapshot.Table, n membership.Need) {
 	case s.o.Changing(t.OID):
 		// DROP TABLE a_2025: the rows of a partition have their own rule, which goes first.
 		s.members.MarkDue(t, n)
-	case len(s.members.Marks(t.String())) > 0: // the read was cancelled, or the topic has a warning already
+	case slices.ContainsFunc(s.members.Marks(t.String()), membership.IsLeftToOperator):
 	case n.Why == whyUnequal:
 		s.decide(t, membership.Need{Cause: policy.Gap, Why: whyUnequal})
 	case l != nil && l.hasUnreadRows():
