@@ -280,6 +280,7 @@ func (e *Emitter) emitDelete(
 			e.audit.Abandon(t.String())
 			if repair.Reason != audit.Reason {
 				e.repairs.Abandon(t.String(), t.OID)
+				e.members.SweepMissedTable(t.String(), t.OID, *e.received)
 			}
 			return nil
 		}

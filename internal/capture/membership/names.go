@@ -97,6 +97,7 @@ func (m *Tracker) passDue(former, table string) {
 	for _, n := range m.needs(former) {
 		switch {
 		case n == needFor(differenceAlias): // the topic has those changes
+		case n == needFor(differenceSweptRenamed): // its warning follows the rename
 		case n == needFor(replication.DifferenceRenamed) && !m.rules.sameTopic(former, table): // the new topic is filled
 		default:
 			m.markDue(table, m.known[former].OID, n, max(m.due[former].streamAt, m.view.lastPoll.LSN))
