@@ -29,7 +29,7 @@ type lookAhead struct {
 	tried   bool
 
 	found   map[string]foundTopic
-	empty   map[string]bool // those of found that never had a record
+	empty   map[string]bool // the result of neverWritten, for the topics that once had records
 	foundAt time.Time
 }
 
@@ -103,10 +103,8 @@ func (e *EventTopics) lookAhead(ctx context.Context, a *lookAhead, start string)
 	if err := e.catalog.describe(ctx, slices.Collect(maps.Values(found))); err != nil {
 		return err
 	}
-	a.found, a.empty, a.foundAt = found, map[string]bool{}, began
-	for _, name := range e.catalog.neverWritten(ctx, written) {
-		a.empty[name] = true
-	}
+	a.found, a.empty, a.foundAt = found, e.catalog.neverWritten(ctx, written), began
+
 	return nil
 }
 
@@ -130,8 +128,9 @@ func (e *EventTopics) likelyTopics(ctx context.Context, start string) ([]string,
 // WasDeleted reports whether a topic that once had records was deleted, even if it exists again.
 func (e *EventTopics) WasDeleted(ctx context.Context, name string) (bool, error) {
 	for _, a := range e.ahead {
-		if _, ok := a.get(name, e.catalog.now()); ok && e.chosen[name] {
-			return a.empty[name], nil
+		_, recent := a.get(name, e.catalog.now())
+		if empty, known := a.empty[name]; recent && known {
+			return empty, nil
 		}
 	}
 	deleted, err := e.catalog.Deleted(ctx, map[string]string{name: ""})

@@ -8,11 +8,51 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/router"
 )
+
+func TestAFailedLookAheadHidesNoDeletedTopic(t *testing.T) {
+		recreated := fmt.Sprint("x.", lookAheadAfter)
+	for _, fault := range []kfake.Fault{
+		{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: recreated},
+		{Keys: []kmsg.Key{kmsg.DescribeConfigs}, Resource: recreated},
+	} {
+		t.Run(fault.Keys[0].Name(), func(t *testing.T) {
+			cl, cluster := fakeKafka(t)
+			var names []string
+			for i := range lookAheadAfter + 1 {
+				names = append(names, fmt.Sprint("x.", i))
+			}
+			if _, err := kadm.NewClient(cl).CreateTopics(t.Context(), 1, 1, nil, names...); err != nil {
+				t.Fatal(err)
+			}
+			o := router.Options{Outbox: []router.OutboxOptions{{Topic: "x.{type}"}}}
+			e := NewEventTopics(NewTopics(cl), TopicSpec{}, o, names, zerolog.Nop())
+			
+			fault.Count, fault.Err = -1, kerr.TopicAuthorizationFailed
+			denial := cluster.Fault(fault)
+
+			for _, name := range names[:lookAheadAfter] {
+				if err := e.Ensure(t.Context(), name, &o.Outbox[0]); err != nil {
+					t.Fatalf("a denial for another topic stops %s: %v", name, err)
+				}
+			}
+			if denial.Hits() == 0 {
+				t.Fatal("nothing was looked up ahead")
+			}
+			denial.Remove()
+
+			if deleted, err := e.WasDeleted(t.Context(), recreated); err != nil || !deleted {
+				t.Errorf("%s has lost its records, but WasDeleted returns %t, %v", recreated, deleted, err)
+			}
+		})
+	}
+}
 
 func TestTheTopicsOfATemplateAreLookedUpTogether(t *testing.T) {
 	for _, template := range []string{"x.{type}", "{type}"} {

@@ -182,11 +182,16 @@ func (c *Topics) Deleted(ctx context.Context, written map[string]string) ([]stri
 	if len(missing) < len(failed) { // the ID of such a topic was not compared
 		return nil, fmt.Errorf("look up topics %s: their metadata is not available yet", listTopics(failed))
 	}
-	return slices.Concat(missing, recreated, c.neverWritten(ctx, withoutID)), nil
+	empty := c.neverWritten(ctx, withoutID)
+	emptied := slices.DeleteFunc(withoutID, func(name string) bool { return !empty[name] })
+	return slices.Concat(missing, recreated, emptied), nil
 }
 
-// neverWritten returns the topics whose end offsets are all known to be 0. Retention and compaction never lower them.
-func (c *Topics) neverWritten(ctx context.Context, names []string) (empty []string) {
+// neverWritten reports for each topic whether its end offsets are all 0. Retention and compaction never lower them.
+// The result lacks a topic if one of its offsets is not known.
+func (c *Topics) neverWritten(ctx context.Context, names []string) map[string]bool {
+	empty := map[string]bool{}
+
 	for chunk := range slices.Chunk(names, topicsPerRequest) {
 		ctx, cancel := context.WithTimeout(ctx, offsetsTimeout)
 		ends, err := kadm.NewClient(c.cl).ListEndOffsets(ctx, chunk...)
@@ -195,12 +200,14 @@ func (c *Topics) neverWritten(ctx context.Context, names []string) (empty []stri
 			break // the result may lack partitions
 		}
 		for topic, partitions := range ends {
-			written := len(partitions) == 0
+						known, written := len(partitions) > 0, false
 			for _, p := range partitions {
-				written = written || p.Err != nil || p.Offset != 0
+				known = known && p.Err == nil
+				written = written || p.Offset != 0
 			}
-			if !written {
-				empty = append(empty, topic)
+			if known {
+				empty[topic] = !written
+
 			}
 		}
 	}
