@@ -151,8 +151,8 @@ func (b *bench) spreadSnapshot(ctx context.Context) error {
 		if err := b.db.exec(ctx, `VACUUM ANALYZE`, `CHECKPOINT`); err != nil {
 			return err
 		}
-		for range b.minorRuns() {
-			for _, subject := range b.spreadSubjects() {
+		for run := range b.minorRuns() {
+			for _, subject := range inTurn(run, b.spreadSubjects()) {
 				u, err := b.spreadSnapshotOf(ctx, l, subject)
 				if err != nil {
 					return fmt.Errorf("%s: %w", subject, err)
