@@ -57,7 +57,9 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 		if ev == nil {
 			return true, time.Time{}, nil
 		}
-		l.lastEventAt = l.now
+		if n == 0 {
+			l.lastEventAt = l.now
+		}
 		if err := l.handleEvent(ctx, ev); err != nil {
 			return false, time.Time{}, err
 		}
