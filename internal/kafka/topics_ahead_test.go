@@ -17,7 +17,7 @@ import (
 )
 
 func TestAFailedLookAheadHidesNoDeletedTopic(t *testing.T) {
-		recreated := fmt.Sprint("x.", lookAheadAfter)
+	recreated := fmt.Sprint("x.", lookAheadAfter)
 	for _, fault := range []kfake.Fault{
 		{Keys: []kmsg.Key{kmsg.ListOffsets}, Topic: recreated},
 		{Keys: []kmsg.Key{kmsg.DescribeConfigs}, Resource: recreated},
@@ -33,7 +33,7 @@ func TestAFailedLookAheadHidesNoDeletedTopic(t *testing.T) {
 			}
 			o := router.Options{Outbox: []router.OutboxOptions{{Topic: "x.{type}"}}}
 			e := NewEventTopics(NewTopics(cl), TopicSpec{}, o, names, zerolog.Nop())
-			
+
 			fault.Count, fault.Err = -1, kerr.TopicAuthorizationFailed
 			denial := cluster.Fault(fault)
 

@@ -200,7 +200,7 @@ func (c *Topics) neverWritten(ctx context.Context, names []string) map[string]bo
 			break // the result may lack partitions
 		}
 		for topic, partitions := range ends {
-						known, written := len(partitions) > 0, false
+			known, written := len(partitions) > 0, false
 			for _, p := range partitions {
 				known = known && p.Err == nil
 				written = written || p.Offset != 0
