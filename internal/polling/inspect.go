@@ -246,7 +246,7 @@ func (s *session) checkPrivileges(ctx context.Context) error {
 // prepare has the server check the names and types of all statements. An invalid one then fails the start, instead
 // of failing each round after publishing. With after: delete only dead letters are marked, so the mark is optional.
 func (s *session) prepare(ctx context.Context, t *table) error {
-	for _, sql := range []string{t.shardsSQL, t.listSQL, t.readSQL, t.markSQL, t.deleteSQL} {
+	for _, sql := range []string{t.shardsSQL, t.listSQL, t.lockRowSQL, t.readSQL, t.markSQL, t.deleteSQL} {
 		if sql == "" {
 			continue
 		}

@@ -55,7 +55,7 @@ func (s *session) list(ctx context.Context, t *table, locked []int64) ([]listedR
 		}
 		listed[i] = listedRow{row{string(r[0]), string(r[1]), string(r[2])}, key, bytes}
 	}
-	return listed, s.checkUnaltered(ctx, t)
+	return listed, nil
 }
 
 // checkUnaltered verifies that the table's definition is unchanged. list has locked the table, so it cannot be
@@ -102,15 +102,8 @@ func (s *session) read(
 func (s *session) readChunk(
 	ctx context.Context, t *table, locked []int64, chunk []listedRow, held map[int64]bool, rows []lockedRow,
 ) ([]lockedRow, int, error) {
-	ctids := make([]string, len(chunk))
-	var oids []string
-	for i, h := range chunk {
-		ctids[i] = h.ctid
-		if !slices.Contains(oids, h.table) {
-			oids = append(oids, h.table)
-		}
-	}
-	found, err := s.query(ctx, t.readSQL, array(ctids), array(oids), numbers(locked))
+	ctids, oids := locations(chunk)
+	found, err := s.query(ctx, t.readSQL, ctids, oids, numbers(locked))
 	if err != nil {
 		return rows, 0, fmt.Errorf("read pending rows of %s: %w", t.name(), err)
 	}
@@ -147,6 +140,19 @@ func (s *session) readChunk(
 		}
 	}
 	return rows, bytes, nil
+}
+
+// locations returns the ctids of the rows and the OIDs of their tables, as array literals.
+func locations(chunk []listedRow) (ctidArray, oidArray string) {
+	ctids := make([]string, len(chunk))
+	var oids []string
+	for i, h := range chunk {
+		ctids[i] = h.ctid
+		if !slices.Contains(oids, h.table) {
+			oids = append(oids, h.table)
+		}
+	}
+	return array(ctids), array(oids)
 }
 
 // refuseToDelete is the error for a row whose dead letter is truncated.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -63,9 +64,6 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 	// From here on, the stop signal leaves time to finish the current batch.
 	working, cancel := s.untilStop(ctx)
 	defer cancel()
-	if err := s.conn.PgConn().Exec(working, pgsession.BeginSQL(s.conn)).Close(); err != nil {
-		return outcome{}, err
-	}
 	defer func() {
 		if err == nil {
 			return
@@ -77,15 +75,24 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 			err = fmt.Errorf("%w: %s", context.Cause(working), err.Error())
 		}
 	}()
-	locked, err := s.lock(working, t, wanted)
+	durable, err := s.makeDurable(working, t, wanted)
 	if err != nil {
 		return outcome{}, err
 	}
-	listed, err := s.list(working, t, locked)
+	locked, listed, err := s.begin(working, t, durable.shards)
 	if err != nil {
 		return outcome{}, err
 	}
-	rows, held, stopped := s.read(working, t, locked, listed)
+	if len(listed) > 0 {
+		if err := s.checkUnaltered(working, t); err != nil {
+			return outcome{}, err
+		}
+	}
+	ready, waiting := durable.filter(listed)
+	rows, held, stopped := s.read(working, t, locked, ready)
+	if len(rows) == 0 {
+		maps.Copy(held, waiting) // their rows are locked or keep changing, and may fill every list
+	}
 	slow, isSlow := errors.AsType[*slowTopic](stopped)
 	if isSlow {
 		stopped = nil
@@ -96,7 +103,7 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 	limit := s.p.o.Limits.Records
 	o = outcome{
 		published: len(rows),
-		complete:  len(locked) == all && len(t.held) == 0 && pending < limit && len(rows) == len(listed),
+		complete:  len(locked) == all && len(t.held) == 0 && pending < limit && len(rows) == durable.pending,
 	}
 	if err := s.publish(working, t, rows); err != nil {
 		return outcome{}, err
@@ -107,6 +114,18 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 	}
 	// An undeliverable row stays pending, but the rows before it are published.
 	return o, stopped
+}
+
+// begin starts a transaction, locks those of the wanted shards that are free, and lists their pending rows.
+func (s *session) begin(ctx context.Context, t *table, wanted []int64) (locked []int64, listed []listedRow, err error) {
+	if err := s.conn.PgConn().Exec(ctx, pgsession.BeginSQL(s.conn)).Close(); err != nil {
+		return nil, nil, err
+	}
+	if locked, err = s.lock(ctx, t, wanted); err != nil {
+		return nil, nil, err
+	}
+	listed, err = s.list(ctx, t, locked)
+	return locked, listed, err
 }
 
 // hold records the keys that the next round skips. more means that their rows could otherwise fill the whole round.

@@ -33,7 +33,7 @@ type table struct {
 
 	// The statements of a round. deleteSQL is empty unless rows are deleted. markSQL is empty if the table has no
 	// usable mark column.
-	shardsSQL, lockSQL, listSQL, readSQL, markSQL, deleteSQL string
+	shardsSQL, lockSQL, listSQL, lockRowSQL, readSQL, markSQL, deleteSQL string
 
 	// held lists keys with a row that could not be locked. The next round skips them to reach the rows of other
 	// keys.
@@ -60,9 +60,11 @@ func newTable(o Outbox, mark outbox.Table, rel *replication.Relation, c router.O
 	const place = "t.tableoid::oid::text, t.ctid::text, t.xmin::text, "
 	t.listSQL = "SELECT " + place + hash + "::text, (" + strings.Join(sizes, " + ") + ")::text FROM " + name +
 		" WHERE " + pending + " AND " + shard + " = ANY ($1::int8[]) AND " + hash + " <> ALL ($2::int8[])" + order
-	t.readSQL = "SELECT " + place + strings.Join(columns, ", ") + " FROM " + name +
+	fromListed := " FROM " + name +
 		" WHERE t.ctid = ANY ($1::tid[]) AND t.tableoid = ANY ($2::oid[]) AND " + pending + " AND " + shard +
-		" = ANY ($3::int8[]) FOR UPDATE SKIP LOCKED"
+		" = ANY ($3::int8[])"
+	t.lockRowSQL = "SELECT 1" + fromListed + " LIMIT 1 FOR UPDATE SKIP LOCKED"
+	t.readSQL = "SELECT " + place + strings.Join(columns, ", ") + fromListed + " FOR UPDATE SKIP LOCKED"
 	const these = " WHERE t.tableoid = $1::oid AND t.ctid = ANY ($2::tid[])"
 	if o.Delete {
 		t.deleteSQL = "WITH done AS (DELETE FROM " + name + these + " RETURNING 1) SELECT count(*)::text, '0' FROM done"
