@@ -19,7 +19,8 @@ type Options struct {
 	ChunkRows   int
 	ChunkBytes  int64
 	Readers     int // concurrent orders; twice as many chunks may be in flight
-	// Order is auto or physical if tables may be read by pages. Otherwise they are read by key.
+	// Order is auto or physical if tables may be read by pages. Otherwise they are read by key. A read that has
+	// sent rows keeps its order.
 	Order string
 	// SlotSnapshot is the MVCC snapshot at the slot's creation, or zero if unknown. Transactions that it does not
 	// see are in the stream.

@@ -22,15 +22,42 @@ const orderAuto, orderPhysical = "auto", "physical"
 const itemBits = 16
 
 // mayReadPages reports whether the table's plan may choose physical order. That re-reads the row of each skipped
-// insert or update. It may be sent twice then, which must be asked for, and the read's condition would not apply to it.
+// insert or update. It may be sent twice then, which must be asked for.
 func (t *table) mayReadPages() bool {
-	o := &t.m.o
-	if o.Order != orderAuto && o.Order != orderPhysical || t.def.Outbox || t.onlyKeys != nil {
+	switch t.m.o.Order {
+	case orderPhysical:
+		return t.canReadPages()
+	case orderAuto:
+		return t.canReadPages() && !t.skipsWrites()
+	}
+	return false
+}
+
+// mayResumePages reports whether a read in physical order continues after a restart. If it has sent rows, it does so
+// whatever Options.Order says, because key order would send them all again.
+func (t *table) mayResumePages() bool {
+	if t.rows > 0 {
+		return t.canReadPages()
+	}
+	return t.mayReadPages()
+}
+
+// canReadPages reports whether physical order gives the right rows. The read's condition would not apply to the
+// re-read of a skipped insert or update.
+func (t *table) canReadPages() bool {
+	if t.def.Outbox || t.onlyKeys != nil {
 		return false
 	}
-	skips := slices.Contains(o.Skip, replication.OpCreate) || slices.Contains(o.Skip, replication.OpUpdate) ||
-		o.MaySkip != nil && o.MaySkip(t.def)
-	return !skips || o.Order == orderPhysical && t.condition() == ""
+	return !t.skipsWrites() || t.condition() == ""
+}
+
+// skipsWrites reports whether an insert or update of the table may have no record.
+func (t *table) skipsWrites() bool {
+	o := &t.m.o
+	if slices.Contains(o.Skip, replication.OpCreate) || slices.Contains(o.Skip, replication.OpUpdate) {
+		return true
+	}
+	return o.MaySkip != nil && o.MaySkip(t.def)
 }
 
 // readsPages reports whether pages are left to read. Any update may then move a row out of them.

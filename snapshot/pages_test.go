@@ -158,3 +158,31 @@ func TestASkippedUpdateBeforeTheTruncateLosesNoRow(t *testing.T) {
 		t.Error("the row is not re-read, and the pages are not counted again")
 	}
 }
+
+// Another order would send the delivered rows again.
+func TestAResumedReadKeepsItsOrder(t *testing.T) {
+	skip, first := []replication.Op{replication.OpUpdate}, func(Table) string { return "n > 10" }
+	left := []checkpoint.PageRange{{Leaf: 1, File: 1, From: 5, To: 1 << itemBits}}
+	for name, c := range map[string]struct {
+		o     Options
+		rows  int64
+		left  []checkpoint.PageRange
+		pages bool
+	}{
+		"key is asked for":      {Options{Order: "key"}, 4, left, true},
+		"no row was sent":       {Options{Order: "key"}, 0, left, false},
+		"auto, skip":            {Options{Order: orderAuto, Skip: skip}, 4, left, true},
+		"skip, and a condition": {Options{Order: orderPhysical, Skip: skip, FirstRows: first}, 4, left, false},
+		"physical is asked for": {Options{Order: orderPhysical}, 4, nil, false},
+	} {
+		c.o.Readers = 1
+		m := NewMerger(c.o, 0)
+		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{
+			State: checkpoint.TableReading, Key: []string{"id"}, Ranges: []checkpoint.Range{{}}, Pages: c.left, Rows: c.rows,
+		})
+		o := m.Order(time.Now())
+		if got := o.Pages != nil && *o.Pages == left[0]; o.Kind != OrderRange || got != c.pages {
+			t.Errorf("%s: order of kind %v continues the pages: %t, want %t", name, o.Kind, got, c.pages)
+		}
+	}
+}

@@ -132,7 +132,7 @@ func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 	for _, r := range p.Ranges {
 		t.ranges = append(t.ranges, &span{Range: r, readAfter: r.After})
 	}
-	if len(p.Pages) > 0 && t.mayReadPages() {
+	if len(p.Pages) > 0 && t.mayResumePages() {
 		t.ranges = pageSpans(p.Pages...)
 	}
 	switch reading := p.State == checkpoint.TableReading; {
