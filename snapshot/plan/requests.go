@@ -74,7 +74,8 @@ func (q *Requests) paused(t snapshot.Table) bool {
 }
 
 // Dispatch queues b like Update, but passes each request with an action to apply, which reports whether it had an
-// effect. Such a request never waits. It also affects the earlier requests that it unblocks, but no later ones.
+// effect. Such a request never waits. It also affects the earlier requests that it unblocks or whose table it
+// names, but no later ones.
 func (q *Requests) Dispatch(b RequestBatch, apply func(checkpoint.Request) bool) {
 	for _, r := range b.Requests {
 		if r.Action == "" {
@@ -83,7 +84,7 @@ func (q *Requests) Dispatch(b RequestBatch, apply func(checkpoint.Request) bool)
 		}
 		q.started = append(q.started, r.ID)
 		applied := false
-		for q.Update(RequestBatch{}); apply(r); q.Update(RequestBatch{}) {
+		for q.startFor(r); apply(r); q.startFor(r) {
 			applied = true
 		}
 		if !applied {
@@ -92,6 +93,31 @@ func (q *Requests) Dispatch(b RequestBatch, apply func(checkpoint.Request) bool)
 		}
 	}
 	q.Update(RequestBatch{Next: b.Next})
+}
+
+// startFor starts every request that can start before control is applied. A pause or cancel acts only on reads, so the
+// requests for its tables pass those for other tables. The requests for one table stay in order.
+func (q *Requests) startFor(control checkpoint.Request) {
+	q.Update(RequestBatch{})
+	if control.Action != checkpoint.ActionPause && control.Action != checkpoint.ActionCancel {
+		return
+	}
+	passed := map[string]bool{} // tables of the requests that stay queued
+	isNamed := func(t snapshot.Table) bool { return slices.Contains(control.Tables, t.String()) }
+	isBusy := func(t snapshot.Table) bool { return passed[t.String()] || q.schedule.Unfinished(t.OID) }
+	var waiting []queuedRequest
+	for _, r := range q.queue {
+		tables, unknown := resolve(r.Request, q.schedule.Published)
+		if len(unknown) == 0 && slices.ContainsFunc(tables, isNamed) && !slices.ContainsFunc(tables, isBusy) {
+			q.start(r.Request, tables, nil)
+			continue
+		}
+		for _, name := range r.Tables {
+			passed[name] = true
+		}
+		waiting = append(waiting, r)
+	}
+	q.queue = waiting
 }
 
 // resolve finds a request's tables among the published ones.

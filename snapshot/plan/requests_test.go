@@ -143,3 +143,41 @@ func TestARereadStartsAtZeroAndEndsInTheLogWithoutRows(t *testing.T) {
 		t.Errorf("parts %v, log:\n%s", parts, &log)
 	}
 }
+
+func TestAControlReachesARequestThatWaitsBehindAnotherTable(t *testing.T) {
+	tables := []snapshot.Table{{OID: 1, Schema: "s", Name: "a"}, {OID: 2, Schema: "s", Name: "b"}, {OID: 3, Schema: "s", Name: "c"}}
+	ask := func(id string, tables ...string) checkpoint.Request {
+		return checkpoint.Request{ID: id, Tables: tables}
+	}
+	for name, c := range map[string]struct {
+		action   checkpoint.Action
+		blocked  []string
+		accepted []string
+	}{
+		"pause":                 {checkpoint.ActionPause, []string{"s.a"}, []string{"1", "control", "4"}},
+		"cancel":                {checkpoint.ActionCancel, []string{"s.a"}, []string{"1", "control", "4", "5"}},
+		"order within a table":  {checkpoint.ActionCancel, []string{"s.a", "s.b"}, []string{"1", "control"}},
+		"resume starts nothing": {checkpoint.ActionResume, []string{"s.a"}, []string{"1", "control"}},
+	} {
+		m := snapshot.NewMerger(snapshot.Options{Readers: 1}, 1)
+		q := NewRequests(NewSchedule(m, tables, nil), zerolog.Nop())
+		list := []checkpoint.Request{
+			ask("1", "s.a"), ask("2", c.blocked...), ask("3", "s.c"), ask("4", "s.b"), ask("5", "s.b"),
+			{ID: "control", Action: c.action, Tables: []string{"s.b"}},
+		}
+		q.Dispatch(RequestBatch{Requests: list, From: 10, Next: 20}, func(r checkpoint.Request) bool {
+			if r.Action == checkpoint.ActionCancel {
+				return m.Cancel(2)
+			}
+			return m.Suspend(2, time.Now())
+		})
+		var cp checkpoint.Checkpoint
+		q.Checkpoint(&cp)
+		if !slices.Equal(cp.AcceptedRequests, c.accepted) || cp.Requests != 10 {
+			t.Errorf("%s: offset %d, accepted %v, want %v", name, cp.Requests, cp.AcceptedRequests, c.accepted)
+		}
+		if p, started := m.Known(2); started && !p.Paused && !p.Cancelled {
+			t.Errorf("%s: s.b is read: %+v", name, p)
+		}
+	}
+}

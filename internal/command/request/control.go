@@ -72,6 +72,8 @@ func Control(
 type read struct {
 	checkpoint.TableProgress
 	outbox, partitioned bool
+	// waitsFor lists the other tables of a queued request that have an earlier read.
+	waitsFor []string
 }
 
 // unfinished returns the next read of each table that has one, by name.
@@ -79,15 +81,19 @@ func unfinished(cp checkpoint.Checkpoint, queued []checkpoint.Request) map[strin
 	reads := map[string]read{}
 	for oid, p := range cp.Tables {
 		if p.State != checkpoint.TableDone {
-			reads[p.Table] = read{p, cp.Members[p.Table].Outbox, cp.Trees[oid] != nil}
+			reads[p.Table] = read{p, cp.Members[p.Table].Outbox, cp.Trees[oid] != nil, nil}
 		}
 	}
 	for _, r := range queued {
+		waitsFor := slices.DeleteFunc(slices.Clone(r.Tables), func(name string) bool {
+			_, busy := reads[name]
+			return !busy
+		})
 		for _, name := range r.Tables {
 			if _, busy := reads[name]; !busy && r.Action == "" {
 				m := cp.Members[name]
 				p := checkpoint.TableProgress{Request: &r, Whole: len(m.Key) == 0 || cp.Tables[m.OID].Whole}
-				reads[name] = read{p, m.Outbox, cp.Trees[m.OID] != nil}
+				reads[name] = read{p, m.Outbox, cp.Trees[m.OID] != nil, waitsFor}
 			}
 		}
 	}
@@ -106,6 +112,7 @@ func predict(r checkpoint.Request, reads map[string]read) (effects []Effect, err
 	var refused []error
 	for _, name := range names {
 		t, found := reads[name]
+		unnamed := slices.IndexFunc(t.waitsFor, func(other string) bool { return !slices.Contains(names, other) })
 		switch {
 		case !found:
 			refused = append(refused, refuseIdle("no snapshot of "+name+" is running"))
@@ -115,6 +122,8 @@ func predict(r checkpoint.Request, reads map[string]read) (effects []Effect, err
 				Risk:   "a pause would retain WAL without limit, and a cancel would lose events",
 				Remedy: "let it finish; to give up its events, set snapshot: none in its outbox entry and restart",
 			})
+		case unnamed >= 0 && r.Action != checkpoint.ActionResume:
+			refused = append(refused, refuseQueued(r.Action, name, t.waitsFor[unnamed]))
 		}
 		effects = append(effects, t.effect(r.Action, name))
 	}
@@ -146,6 +155,15 @@ func (t read) effect(a checkpoint.Action, name string) Effect {
 		e.Repair = plan.RepairCommand(snapshot.Table{Schema: schema, Name: table})
 	}
 	return e
+}
+
+func refuseQueued(a checkpoint.Action, name, other string) error {
+	return &checkpoint.Refusal{
+		What: fmt.Sprintf("cannot %s the read of %s alone: it was requested together with %s, "+
+			"and waits for an earlier read of that table", a, name, other),
+		Risk:   "the request would have no effect",
+		Remedy: fmt.Sprintf("name %s with --table too, or repeat the command once the read of %s has begun", other, name),
+	}
 }
 
 func refuseIdle(what string) error {

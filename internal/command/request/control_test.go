@@ -1,6 +1,7 @@
 package request
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -29,6 +30,19 @@ func TestACancelNamesTheRepairOrIsRefused(t *testing.T) {
 		r := checkpoint.Request{Action: checkpoint.ActionCancel, Tables: []string{"first", table}}
 		if _, err := predict(r, reads); !checkpoint.IsRefusal(err) {
 			t.Errorf("%s: %v, want a refusal", table, err)
+		}
+	}
+}
+
+func TestAControlIsRefusedIfItsTablesRequestWaitsForAnotherTable(t *testing.T) {
+	cp := checkpoint.Checkpoint{Tables: map[uint32]checkpoint.TableProgress{1: {Table: "a", State: checkpoint.TableReading}}}
+	reads := unfinished(cp, []checkpoint.Request{{ID: "1", Tables: []string{"a", "b"}}, {ID: "2", Tables: []string{"c", "d"}}})
+	for _, action := range []checkpoint.Action{checkpoint.ActionPause, checkpoint.ActionCancel} {
+		for tables, refused := range map[string]bool{"b": true, "a b": false, "": false, "a": false, "d": false} {
+			_, err := predict(checkpoint.Request{Action: action, Tables: strings.Fields(tables)}, reads)
+			if checkpoint.IsRefusal(err) != refused {
+				t.Errorf("%s of %q: %v, want a refusal: %t", action, tables, err, refused)
+			}
 		}
 	}
 }
