@@ -50,6 +50,8 @@ type Facts struct {
 	CheckpointTopicUsed bool
 	// AnchorFound means that the connector's anchor slot exists. It is only created after the first checkpoint.
 	AnchorFound bool
+	// AnchorLost means that the anchor slot exists, but PostgreSQL has invalidated it.
+	AnchorLost bool
 
 	// Claims are the owners of the database's publications.
 	Claims Claims
@@ -248,8 +250,7 @@ func refuseLostSlot(f Facts) error {
 	from := max(s.ConfirmedFlush, f.Checkpoint.Position.LSN)
 	again := "walrelay slot drop -c FILE, then start again"
 	if !f.Checkpoint.IsZero() {
-		again = fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s recreates the slot from the anchor slot, "+
-			"if that still retains this LSN; otherwise accept the gap: %s", f.Checkpoint.Position.LSN, startFromScratch)
+		again = replaceSlot(f)
 	}
 	prevent := "raise max_slot_wal_keep_size (or idle_replication_slot_timeout)"
 	switch s.Invalidation {
@@ -271,6 +272,15 @@ func refuseLostSlot(f Facts) error {
 const startFromScratch = "walrelay reset -c FILE, then start, which reads the tables again " +
 	"and sends deletes for the rows that are gone"
 
+// replaceSlot is the remedy if the slot of a connector with a checkpoint is lost or missing.
+func replaceSlot(f Facts) string {
+	if f.AnchorLost {
+		return "the anchor slot is lost too, so accept the gap: " + startFromScratch
+	}
+	return fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s recreates the slot from the anchor slot, "+
+		"if that still retains this LSN; otherwise accept the gap: %s", f.Checkpoint.Position.LSN, startFromScratch)
+}
+
 // verifySlotMissing allows a missing slot only on a first start.
 func verifySlotMissing(f Facts) error {
 	if f.Checkpoint.IsZero() {
@@ -280,9 +290,8 @@ func verifySlotMissing(f Facts) error {
 	return &checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q does not exist, although the checkpoint in topic %q is at %s: it was dropped, "+
 			"or lost in a failover", f.SlotName, f.CheckpointTopic, p),
-		Risk: fmt.Sprintf("changes committed after %s may be missing: a new slot begins where it is created", p),
-		Remedy: fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s recreates the slot from the anchor slot, "+
-			"if that still retains this LSN; otherwise accept the gap: %s", p, startFromScratch),
+		Risk:   fmt.Sprintf("changes committed after %s may be missing: a new slot begins where it is created", p),
+		Remedy: replaceSlot(f),
 	}
 }
 
@@ -412,15 +421,18 @@ func verifyConfirmed(f Facts) error {
 	if !f.SlotFound || p == 0 || confirmed <= p {
 		return nil
 	}
+	remedy := fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s accepts the gap "+
+		"(then walrelay verify -c FILE --repair sends the rows that differ)", confirmed)
+	if !f.AnchorLost {
+		remedy += fmt.Sprintf("; with --lsn %s it recreates the slot from the anchor slot, if that still retains this LSN, "+
+			"but changes that did reach Kafka are then sent twice", p)
+	}
 	return &checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q is confirmed up to %s, %d bytes past the checkpoint at %s: "+
 			"it was recreated or advanced by another client, or Kafka has lost the newest checkpoints",
 			f.SlotName, confirmed, uint64(confirmed-p), p),
 		Risk: fmt.Sprintf("changes committed between %s and %s may be missing in Kafka, "+
 			"and this slot does not send them any more", p, confirmed),
-		Remedy: fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s accepts the gap "+
-			"(then walrelay verify -c FILE --repair sends the rows that differ); "+
-			"with --lsn %s it recreates the slot from the anchor slot, if that still retains this LSN, "+
-			"but changes that did reach Kafka are then sent twice", confirmed, p),
+		Remedy: remedy,
 	}
 }

@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -222,6 +223,23 @@ func TestForkedBefore(t *testing.T) {
 	} {
 		if got := ForkedBefore(tt.cp, history); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestNoRemedyOffersALostAnchorSlot(t *testing.T) {
+	for name, damage := range map[string]func(*Facts){
+		"lost":     func(f *Facts) { f.Slot.WALStatus = "lost" },
+		"dropped":  func(f *Facts) { f.SlotFound = false },
+		"advanced": func(f *Facts) { f.Slot.ConfirmedFlush = 0x4010 },
+	} {
+		for _, lost := range []bool{false, true} {
+			f := with(healthy(), damage)
+			f.AnchorLost = lost
+			r, ok := errors.AsType[*checkpoint.Refusal](VerifyResume(f))
+			if !ok || strings.Contains(r.Remedy, "from the anchor slot") == lost || !strings.Contains(r.Remedy, "the gap") {
+				t.Errorf("slot %s, anchor slot lost: %t: %v", name, lost, r)
+			}
 		}
 	}
 }

@@ -100,9 +100,12 @@ func (s *session) readFacts(ctx context.Context) (err error) {
 	if err := s.readSlot(ctx); err != nil {
 		return err
 	}
-	if _, f.AnchorFound, err = replication.ReadSlot(ctx, s.conn, replication.AnchorName(s.o.Slot)); err != nil {
+	anchor, found, err := replication.ReadSlot(ctx, s.conn, replication.AnchorName(s.o.Slot))
+	if err != nil {
 		return err
 	}
+	f.AnchorFound = found
+	f.AnchorLost = anchor.Invalidation != "" || anchor.WALStatus == "lost"
 	if s.store == nil {
 		return nil // a DryRun without Kafka
 	}
