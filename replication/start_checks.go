@@ -365,7 +365,8 @@ func verifyRanBefore(f Facts) error {
 		Risk: "the delivered position is unknown, so changes would be repeated or missing",
 		Remedy: "check kafka.brokers and kafka.checkpoint-topic, or restore the topic; " +
 			"or set the position by hand: walrelay checkpoint set -c FILE --lsn L " +
-			"(see docs/moves.md#replace-a-lost-kafka-cluster); " +
+			"(see docs/reference/replay.md#replace-a-lost-checkpoint, " +
+			"or docs/moves.md#replace-a-lost-kafka-cluster if the other topics are lost too); " +
 			"or start from scratch: " + startFromScratch + "; " +
 			"the topic must have cleanup.policy=compact, as retention deletes the checkpoint",
 	}
