@@ -279,8 +279,7 @@ func (e *Emitter) emitDelete(
 		if rel == nil {
 			e.audit.Abandon(t.String())
 			if repair.Reason != audit.Reason {
-				e.repairs.Abandon(t.String(), t.OID)
-				e.members.SweepMissedTable(t.String(), t.OID, *e.received)
+				e.repairs.LostName(t)
 			}
 			return nil
 		}

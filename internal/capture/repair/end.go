@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/router"
@@ -52,6 +53,12 @@ func (s *Set) end(table string, oid uint32) {
 func (s *Set) Abandon(table string, oid uint32) {
 	s.members.RepairAbandoned(table, oid)
 	s.end(table, oid)
+}
+
+// LostName abandons a repair whose table is not found under its name. It is repeated if the table has the name back.
+func (s *Set) LostName(t sweep.Table) {
+	s.Abandon(t.String(), t.OID)
+	s.members.SweepMissedTable(t.String(), t.OID, s.o.Received())
 }
 
 // replaceHint returns how an operator removes all rows of a table from its consumers, or why that is not possible.
@@ -113,8 +120,16 @@ func (s *Set) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obsta
 	return true
 }
 
-// readAgain orders another read for a repair.
+// readAgain orders another read for a repair. A read answers only for the name that its table has, because the marks
+// under a former one may be about another table.
 func (s *Set) readAgain(def snapshot.Table, t sweep.Table, r checkpoint.Repair, o policy.Origin) {
+	if def.String() != t.String() {
+		s.LostName(t)
+		if s.usesTopic(def.String(), t.Topic) {
+			s.members.MarkDue(def, membership.Need{Cause: r.Reason, Why: "it was renamed during its repair"})
+		}
+		return
+	}
 	next := checkpoint.Repair{Reason: r.Reason, Approved: r.Approved}
 	// TRUNCATE a; ALTER TABLE a ADD PRIMARY KEY (id): the read has another key than the repair began with.
 	t.Key = s.recordKey(def.String(), def.Key)
