@@ -55,7 +55,8 @@ func (s *Set) inspects(t sweep.Table, p policy.Plan, asked bool) bool {
 	return t.Key == nil && !asked && !s.o.Sweep.Format.NamesConnector()
 }
 
-const noTruncate = "it has no key, so reading it again takes a truncate, which the configuration or --dismiss rules out"
+const noTruncate = "it has no key and was not read: that takes a truncate, " +
+	"which the configuration or --dismiss rules out"
 
 // refuseRead ends the read and the repair of a table without a key, which may not be truncated.
 func (s *Set) refuseRead(def snapshot.Table, t sweep.Table, why string) {
