@@ -47,6 +47,18 @@ func (m *Tracker) Introduce(table string, oid uint32) {
 	m.store(table, member)
 }
 
+// releaseTopic ends the claims of all tables that have had a name before its new owner, also between two polls. They
+// would keep that owner out of the topic once it is renamed.
+func (m *Tracker) releaseTopic(replaced checkpoint.Member) {
+	if m.OnKeyChange == nil {
+		return
+	}
+	m.OnKeyChange(replaced.OID)
+	for _, guest := range replaced.Guests {
+		m.OnKeyChange(guest)
+	}
+}
+
 // yieldTopic ends a table's claim on its topic when the stream shows a successor under its name, as the next poll would.
 // The router accepts a successor only under the name of the last record, which a rename may have outdated:
 //

@@ -137,13 +137,11 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 	if member.Left == nil {
 		m.names[member.OID] = table
 	}
-	if m.OnKeyChange != nil && old.OID != member.OID {
-		m.OnKeyChange(old.OID)
-	}
 	if m.OnKeyChange != nil && m.rules.debezium && mayImplyOtherKey(old, member) {
 		m.OnKeyChange(member.OID)
 	}
 	if old.OID != member.OID {
+		m.releaseTopic(old)
 		m.passNames(table, old.OID, member.OID)
 	}
 	m.putProof(table, member)
