@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -98,9 +99,21 @@ func (m *Tracker) usedOtherName(table string, oid uint32) bool {
 // endFormerName is for a table that keeps a new name.
 func (m *Tracker) endFormerName(former, table string) {
 	m.passDue(former, table)
+	m.repairIfWarned(table, m.known[former].OID)
 	if _, replaced := m.waiting[former]; !replaced {
 		m.clearDue(former)
 		m.leave(former)
+	}
+}
+
+// repairIfWarned is for a table that takes a name back. A renamed table is repaired in place of its warnings, and that
+// may not have begun under the other name:
+//
+//	ALTER TABLE a RENAME TO b; /* a poll; the repair of a is interrupted */ ALTER TABLE b RENAME TO a
+func (m *Tracker) repairIfWarned(table string, oid uint32) {
+	member := m.known[table]
+	if member.OID == oid && member.Repair == nil && len(m.Marks(table)) > 0 {
+		m.markDue(table, oid, Need{policy.Gap, "it had a warning when it was renamed"}, m.view.lastPoll.LSN)
 	}
 }
 
