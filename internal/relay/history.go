@@ -27,6 +27,8 @@ type history struct {
 	later   replication.Transaction // precedes last in the WAL, but has a later commit time
 	same    bool                    // see resendsSame
 	skipped bool                    // the server has sent a transaction before last
+	// restarted means that the server was started after last, as it is in a restore.
+	restarted bool
 	// lastSeen means that the first test is over, or does not apply.
 	lastSeen bool
 	// idleUntil is the end of the second test's range; 0 if it does not apply.
@@ -48,9 +50,10 @@ const (
 )
 
 // newHistory returns nil if the server resends nothing that can be tested.
-func newHistory(cp checkpoint.Checkpoint, slot checkpoint.LSN, r resends) *history {
+func newHistory(cp checkpoint.Checkpoint, slot checkpoint.LSN, r resends, serverStart time.Time) *history {
 	p := cp.Position
 	h := &history{last: p, same: r == resendsSame, lastSeen: p.CommitTime.IsZero() || slot > p.CommitLSN}
+	h.restarted = serverStart.After(p.CommitTime)
 	if r != resendsMore && max(slot, p.CommitLSN+1) < p.LSN {
 		h.idleUntil = p.LSN
 	}
@@ -128,13 +131,16 @@ func (h *history) reached(lsn checkpoint.LSN) (done bool, err error) {
 }
 
 // passed is called once the stream is past the last delivered transaction. If this stream may lack its
-// publication, only a later commit time proves a restore.
+// publication, only a later commit time proves a restore. Otherwise its absence needs one more sign, because a
+// walsender may also leave out a transaction that was open while its table left the publication.
 func (h *history) passed() error {
 	switch {
 	case h.lastSeen:
 		return nil
 	case h.same && h.skipped:
 		return h.refusal("the server has no transaction at that LSN, but has others before it")
+	case h.same && h.restarted:
+		return h.refusal("the server has restarted since, and has no transaction at that LSN")
 	case h.later.CommitLSN == 0:
 		return nil
 	}

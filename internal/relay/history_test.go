@@ -33,7 +33,7 @@ func TestWhatIsSentAgainHasToBeWhatWasDelivered(t *testing.T) {
 		{"not sent again", 0x1F8, []any{txn(0x1F0, time.Second), txn(0x300, 0)}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			h, refused := newHistory(checkpoint.Checkpoint{Position: last}, tt.slot, resendsLess), false
+			h, refused := newHistory(checkpoint.Checkpoint{Position: last}, tt.slot, resendsLess, time.Time{}), false
 			for _, sent := range tt.sent {
 				if h == nil {
 					break
@@ -61,18 +61,33 @@ func TestWhatIsSentAgainHasToBeWhatWasDelivered(t *testing.T) {
 			}
 		})
 	}
-	h := newHistory(checkpoint.Checkpoint{Position: last}, 0x100, resendsSame)
+	h := newHistory(checkpoint.Checkpoint{Position: last}, 0x100, resendsSame, time.Time{})
 	if _, err := h.begins(&replication.Transaction{CommitLSN: 0x110, CommitTime: at.Add(-time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := h.reached(0x200); !checkpoint.IsRefusal(err) {
 		t.Errorf("the same publications lack the last transaction, beside a clock that went back: %v", err)
 	}
-	if h := newHistory(checkpoint.Checkpoint{Position: checkpoint.Beginning(0x200)}, 0x100, resendsSame); h != nil {
+	if h := newHistory(checkpoint.Checkpoint{Position: checkpoint.Beginning(0x200)}, 0x100, resendsSame, time.Time{}); h != nil {
 		t.Error("a beginning has nothing to be compared")
 	}
-	if h := newHistory(checkpoint.Checkpoint{Position: last}, 0x1F8, resendsMore); h != nil {
+	if h := newHistory(checkpoint.Checkpoint{Position: last}, 0x1F8, resendsMore, time.Time{}); h != nil {
 		t.Error("another publication may have transactions in the idle range")
+	}
+}
+
+func TestAMissingTransactionAloneIsARestoreOnlyAfterARestartOfTheServer(t *testing.T) {
+	at := time.Date(2026, 12, 2, 12, 0, 0, 0, time.UTC)
+	cp := checkpoint.Checkpoint{Position: checkpoint.Position{LSN: 0x280, CommitLSN: 0x1F0, CommitTime: at}}
+	for _, tt := range []struct {
+		stream  resends
+		started time.Duration
+		refused bool
+	}{{resendsSame, time.Hour, true}, {resendsSame, -time.Hour, false}, {resendsLess, time.Hour, false}} {
+		_, err := newHistory(cp, 0x100, tt.stream, at.Add(tt.started)).reached(0x300)
+		if checkpoint.IsRefusal(err) != tt.refused {
+			t.Errorf("%+v: %v", tt, err)
+		}
 	}
 }
 
@@ -89,7 +104,7 @@ func TestOnlyATableThatLosesNothingIsNoSignOfARestore(t *testing.T) {
 	}
 	for oid := uint32(1); oid <= 6; oid++ {
 		c := &replication.Change{LSN: 200, Txn: &replication.Transaction{CommitLSN: 400}, Relation: &replication.Relation{OID: oid}}
-		if err := newHistory(cp, 110, resendsSame).changes(c); checkpoint.IsRefusal(err) != (oid != 2 && oid != 4) {
+		if err := newHistory(cp, 110, resendsSame, time.Time{}).changes(c); checkpoint.IsRefusal(err) != (oid != 2 && oid != 4) {
 			t.Errorf("table %d: %v", oid, err)
 		}
 	}

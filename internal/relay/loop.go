@@ -84,6 +84,7 @@ type loopConfig struct {
 	subscribed     subscription
 	slotLSN        checkpoint.LSN // where the server starts to send
 	resends        resends
+	serverStart    time.Time
 	streamingPause streamingPause
 	// restartLSN is a restart_lsn that the slot has had. No change that is still to come has a lower LSN.
 	restartLSN checkpoint.LSN
@@ -160,7 +161,7 @@ func newLoop(parts loopParts, config loopConfig, cp checkpoint.Checkpoint) *loop
 	return &loop{
 		loopParts: parts, loopConfig: config, batches: newBatches(config.limits),
 		now: time.Now(), received: config.slotLSN, pos: cp.Position, committed: cp.Position,
-		history: newHistory(cp, config.slotLSN, config.resends),
+		history: newHistory(cp, config.slotLSN, config.resends, config.serverStart),
 		template: checkpoint.Checkpoint{
 			Source: cp.Source, Publications: cp.Publications, Rewound: cp.Rewound, RecordVersion: cp.RecordVersion,
 		},

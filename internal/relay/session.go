@@ -28,8 +28,9 @@ type session struct {
 	o   Options
 	log zerolog.Logger
 
-	facts  replication.Facts
-	system replication.System // of the server that streams
+	facts       replication.Facts
+	system      replication.System // of the server that streams
+	serverStart time.Time
 	// historyErr is why the timeline history is unreadable. It matters only if the checkpoint is on another timeline.
 	historyErr error
 	created    bool // this session created the slot

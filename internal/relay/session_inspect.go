@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -93,6 +94,9 @@ func (s *session) readFacts(ctx context.Context) (err error) {
 	f.Publication, f.CheckpointTopic = s.o.Publications.Publication, s.o.Checkpoint.Topic
 	if err := s.readDatabase(ctx); err != nil {
 		return err
+	}
+	if err := s.conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&s.serverStart); err != nil {
+		return fmt.Errorf("read the server's start time: %w", err)
 	}
 	if s.o.UntilCaughtUp && s.memory.target == 0 {
 		s.memory.target = f.Database.WALEnd // later commits need not be delivered

@@ -105,7 +105,7 @@ func (s *session) loopConfig() loopConfig {
 		maxDelay: s.o.MaxDelay, idleInterval: s.o.Intervals.Idle, stopTimeout: s.o.StopTimeout,
 		target: s.memory.target, snapshotOnly: s.o.Snapshot.Only,
 		subscribed: s.subscribed, slotLSN: s.facts.Slot.ConfirmedFlush, resends: compareStreams(s.facts, s.subscribed),
-		restartLSN: s.facts.Slot.RestartLSN, streamingPause: s.memory.streamingPause,
+		restartLSN: s.facts.Slot.RestartLSN, streamingPause: s.memory.streamingPause, serverStart: s.serverStart,
 	}
 }
 

@@ -46,6 +46,23 @@ func TestARestoredDatabaseIsRefusedAlthoughItsWALHasGrown(t *testing.T) {
 	c.wantEachKeyOnce(5)
 }
 
+// No commit of the restored server is below the checkpoint, so only the missing transaction shows the restore.
+func TestARestoreOfAQuietDatabaseIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Dedicated())
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
+	c.catchUp()
+	c.whileServerIsDown(copyData)
+	c.pg.Exec("INSERT INTO t VALUES (0)")
+	c.catchUp()
+	c.whileServerIsDown(restoreData)
+	c.pg.Exec("SELECT pg_logical_emit_message(false, 'filler', 'x'); SELECT pg_switch_wal()")
+	c.pg.Exec("INSERT INTO t VALUES (1)")
+	c.runRemedy(c.startRefused("has no transaction at that LSN"), 0)
+	c.start()
+	c.wantEachKeyOnce(2)
+}
+
 // wantEachKeyOnce expects one record of t for each id from 0 to n-1.
 func (c *scenario) wantEachKeyOnce(n int) {
 	c.t.Helper()
