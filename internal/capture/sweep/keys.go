@@ -69,6 +69,9 @@ const (
 	entryClears byte = iota // a delete, or somebody else's record
 	entryFresh              // it proves that the row exists
 	entryOld                // the row existed once
+	// entryTombstone is a streamed one since the repair began. It may be all that compaction has left of a fresh row,
+	// and a resumed sweep must find no more keys than snapshot.delete-limit has allowed.
+	entryTombstone
 )
 
 // spillError is a failure of the local disk, which trying again does not cure.
@@ -168,11 +171,19 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 		}
 	} else if r.Value != nil {
 		kind = entryFresh
+	} else if fresh && isStreamed(r) {
+		kind = entryTombstone
 	}
 	if raw == nil || spared {
 		return nil
 	}
 	return k.put(kind, evidence, r.Partition, raw, key)
+}
+
+// isStreamed reports whether a record stands for a change in the WAL.
+func isStreamed(r *kgo.Record) bool {
+	_, _, read, err := checkpoint.ParseHeader(string(fold.Header(r, "position")))
+	return err == nil && !read
 }
 
 // put spills an entry: the hash of the row as its key, its kind, the hash of raw and the partition. An old record adds
@@ -300,8 +311,11 @@ func (k *keys) search(part *fold.Part) error {
 		} else {
 			delete(live, at)
 		}
-		if kind == entryFresh {
+		switch kind {
+		case entryFresh:
 			freshKeys[at.key], freshRows[gone.row] = struct{}{}, struct{}{}
+		case entryTombstone:
+			freshKeys[at.key] = struct{}{}
 		}
 		if keyBytes+int64(liveSize*len(live)+freshSize*len(freshKeys)) > k.memory*2/3 && level < fold.MaxLevel {
 			return errPartTooLarge
