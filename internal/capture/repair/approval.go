@@ -43,7 +43,11 @@ func (s *Set) HoldDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 			reasons = append(reasons, fmt.Sprintf("%d %s", n, why))
 		}
 	}
-	add(o.AboveLimit, fmt.Sprintf("are more than snapshot.delete-limit (%d)", s.o.Sweep.Limits.Deletes))
+	aboveLimit := fmt.Sprintf("are more than snapshot.delete-limit (%d)", s.o.Sweep.Limits.Deletes)
+	if o.Kept > 0 {
+		aboveLimit += " together with the kept keys"
+	}
+	add(o.AboveLimit, aboveLimit)
 	if s.o.KeepsPartitions != nil && s.o.KeepsPartitions(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}) {
 		add(o.Kept, "may be rows that source.dropped-partitions keeps")
 	} else {

@@ -52,6 +52,8 @@ func (g *gate) count(v policy.Verdict) (n int64) {
 }
 
 // applyLimit counts the keys that are gone before the first is deleted. Later records can only make them fewer.
+//
+// Kept keys count too: one is deleted as soon as the stream sends its row under another spelling of the key.
 func (k *keys) applyLimit(ctx context.Context) error {
 	if k.limit == 0 || !k.authority.Limited() {
 		return nil
@@ -63,7 +65,8 @@ func (k *keys) applyLimit(ctx context.Context) error {
 		}
 		more = len(page) > 0
 	}
-	k.aboveLimit, k.limit = k.count(policy.Delete) > k.limit, 0
+	deletable := k.count(policy.Delete) + k.count(policy.WaitKept)
+	k.aboveLimit, k.limit = deletable > k.limit, 0
 	if k.aboveLimit {
 		return nil
 	}
