@@ -132,7 +132,7 @@ func (h *history) reached(lsn checkpoint.LSN) (done bool, err error) {
 
 // passed is called once the stream is past the last delivered transaction. If this stream may lack its
 // publication, only a later commit time proves a restore. Otherwise its absence needs one more sign, because a
-// walsender may also leave out a transaction that was open while its table left the publication.
+// walsender may also leave out a transaction that was open while its table joined or left the publication.
 func (h *history) passed() error {
 	switch {
 	case h.lastSeen:
