@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -181,7 +182,12 @@ func (p *plan) drawTables() {
 // drawTenants adds two tables that share a topic. Ids are unique across all tables.
 func (p *plan) drawTenants() {
 	route := section{"match": `app\.tenant(\d+)_(.*)`, "topic": "{prefix}.all.$2"}
-	switch p.IntN(3) {
+	ways := 3
+	// drawTables has chosen such tables because truncates are sent. In Debezium's format, topics.shared rules them out.
+	if p.debezium() && slices.ContainsFunc(p.tables, func(t *table) bool { return t.Keyless }) {
+		ways = 2
+	}
+	switch p.IntN(ways) {
 	case 0:
 		route["shared"] = "unique-keys"
 	case 1:
