@@ -107,7 +107,8 @@ func (r *rollbacks) judge(report *TableReport, note func(string, ...any)) {
 		report.Found = slices.DeleteFunc(report.Found, func(d Difference) bool { return d.Kind == kindExtra })
 	}
 	if report.Extra == 0 {
-		note("events whose rows are gone from the table are only checked for duplicates")
+		note("events whose rows are gone from the table are only checked for duplicates; " +
+			"if rows choose their topic, only in the topics of the remaining rows")
 		return
 	}
 	note("%d events have no row, although no row was ever deleted: their inserts were rolled back, unless another "+
