@@ -161,3 +161,33 @@ func TestAnInvalidFilterDoesNotAbortTheTrialOfAMigration(t *testing.T) {
 		t.Errorf("the finding lacks the published filter: %s", got)
 	}
 }
+
+func TestAFilterThatSomebodyElseHasPublishedIsNotKept(t *testing.T) {
+	pg := harness.Postgres(t, harness.Major(max(15, harness.DefaultMajor(t))), harness.Dedicated())
+	pg.Exec(`CREATE ROLE relay`) // it may not create the publication that tries a filter
+	all := func(string, string) bool { return true }
+	o := Options{
+		Publications: replication.PlanOptions{Publication: "p", Match: all, Rows: map[string]string{"public.t": "v > 0"}},
+		Router:       router.Options{Tables: all, TableTopic: func(_, table string) string { return table }},
+	}
+	for _, owner := range []string{"CURRENT_USER", "relay"} {
+		pg.Exec(`DROP PUBLICATION IF EXISTS p; DROP TABLE IF EXISTS t; CREATE TABLE t (v int PRIMARY KEY);
+			CREATE PUBLICATION p FOR TABLE t WHERE (v > 0); ALTER PUBLICATION p OWNER TO relay;
+			GRANT SELECT ON t TO relay; ALTER TABLE t OWNER TO ` + owner)
+		in, running := capturedInput(t, pg, false), New(o)
+		if _, err := in.Conn.Exec(t.Context(), "SET ROLE relay"); err != nil {
+			t.Fatal(err)
+		}
+		if got := outcome(t, running, in); got != "captured" {
+			t.Fatalf("owned by %s, at first: %s", owner, got)
+		}
+		pg.Exec(`ALTER PUBLICATION p SET TABLE t WHERE (v > -5)`)
+		if got := outcome(t, New(o), in); got != "refused" {
+			t.Errorf("owned by %s, at a start: %s", owner, got)
+		}
+		in.Streaming = true
+		if got := outcome(t, running, in); got != "set aside, unpublished" {
+			t.Errorf("owned by %s, beside the stream: %s", owner, got)
+		}
+	}
+}

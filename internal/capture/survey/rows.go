@@ -86,8 +86,8 @@ func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, 
 		a.unpublish, a.passing = true, replication.IsLocked(err)
 		a.noExclusion = !filtered
 		// Only then is the filter known to fit the replica identity, so that the application's writes keep working.
-		if replication.HasCode(a.refusal.Err, replication.CodeInsufficientPrivilege) &&
-			(t.Updatable || s.publicationOf(t) != o.Publication) {
+		publishable := t.Updatable || s.publicationOf(t) != o.Publication
+		if lacksOnlyRights(a) && !t.Owned && publishable {
 			a = a.fixedBy(s.publishForeign(v, t)...)
 		}
 		if !a.passing && filtered && s.isCurrent(v, t.OID, t.String()) {
@@ -102,9 +102,15 @@ func (s *Surveyor) checkRows(ctx context.Context, v *Result) (found []SetAside, 
 	return found, nil
 }
 
+// lacksOnlyRights reports whether a refused filter fits its table's columns, but the role may not publish it.
+func lacksOnlyRights(a SetAside) bool {
+	return replication.HasCode(a.refusal.Err, replication.CodeInsufficientPrivilege)
+}
+
 // keepFilter handles a captured table whose entry in source.rows cannot be applied, although the table is safe as it is
-// published. If the entry was applied before, a column was renamed, and PostgreSQL's filter has followed. The table then
-// continues with that filter. Otherwise the entry is a mistake, which keepFilter notes in a.
+// published. If the entry was applied before and does not fit the columns, one was renamed, and PostgreSQL's filter has
+// followed. The table then continues with that filter. Anything else is a mistake, which keepFilter notes in a.
+
 func (s *Surveyor) keepFilter(
 	ctx context.Context, v *Result, db replication.Database, t replication.Table, a *SetAside,
 ) (kept bool, err error) {
@@ -125,7 +131,9 @@ func (s *Surveyor) keepFilter(
 	}
 	b := v.in.Checkpoint.Bindings
 	unedited := b != nil && slices.Equal(glob.All(b.Filters, t.String()), glob.All(s.FilterHashes(), t.String()))
-	if s.streamed || unedited {
+	wasApplied := s.streamed || unedited
+	// ALTER PUBLICATION … SET TABLE t WHERE (…): the entry still fits, and the published filter may let other rows pass.
+	if wasApplied && !lacksOnlyRights(*a) {
 		v.keptFilters[t.String()] = published
 		return true, nil
 	}
