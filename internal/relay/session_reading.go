@@ -23,14 +23,22 @@ func (s *session) chooseReading(o *replication.StreamOptions) {
 		Wanted: func() bool {
 			return status.current().Phase == phase.Streaming && readsAllowPass(tables.Snapshot(), outboxes)
 		},
+		ReadsWait: func() bool { // they are unknown during a start
+			return status.current().Phase != phase.Streaming || hasUnfinished(tables.Snapshot())
+		},
 	})
+}
+
+// hasUnfinished reports whether a table is neither read nor paused.
+func hasUnfinished(reads *plan.Status) bool {
+	return reads != nil && reads.Done+reads.Paused != reads.Total
 }
 
 // readsAllowPass reports whether a catch-up pass, which ends the session, undoes no work of the snapshot. A table that
 // has sent no row yet loses nothing: its rows wait for the backlog anyway. But an unread outbox table holds the slot
 // back, so the next session would receive the backlog again.
 func readsAllowPass(reads *plan.Status, outboxes map[string]string) bool {
-	if reads == nil || reads.Done+reads.Paused == reads.Total {
+	if !hasUnfinished(reads) {
 		return true
 	}
 	for name, t := range reads.Tables {

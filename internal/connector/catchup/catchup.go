@@ -73,6 +73,8 @@ type Source struct {
 	Tables  int            // that a new session must load
 	Until   checkpoint.LSN // where a pass ends at the latest; 0 for the end of the WAL
 	Wanted  func() bool    // if not nil, reports whether the stream may be ended for a pass now
+	// ReadsWait, if not nil, reports whether tables may be waiting to be read. Each pass makes their reads begin again.
+	ReadsWait func() bool
 }
 
 // Reader decides when a pass is worthwhile, and runs it. It outlives a stream, but serves one at a time.
@@ -86,6 +88,8 @@ type Reader struct {
 	expansion float64        // bytes of temporary file per byte of WAL, as the stream suggests
 	notBefore checkpoint.LSN // the end of a pass that has failed
 	next      time.Time      // of the next question to the server
+	// readsFrom is where the WAL ended when a pass first delayed the waiting reads; 0 if none has.
+	readsFrom checkpoint.LSN
 
 	// The stream's state when it was first seen catching up.
 	since              time.Time
@@ -112,7 +116,7 @@ func (r *Reader) Backlog(s Source) func(context.Context, checkpoint.LSN, Send) e
 	}
 	r.since = time.Time{}
 	return func(ctx context.Context, from checkpoint.LSN, send Send) error {
-		if from < r.notBefore || !r.due(s.Stream, from, time.Now) {
+		if r.yieldsToReads(s, from) || from < r.notBefore || !r.due(s.Stream, from, time.Now) {
 			return nil
 		}
 		if s.Wanted != nil && !s.Wanted() {
@@ -121,6 +125,17 @@ func (r *Reader) Backlog(s Source) func(context.Context, checkpoint.LSN, Send) e
 		}
 		return r.pass(ctx, s, from, send)
 	}
+}
+
+func (s Source) readsWait() bool { return s.ReadsWait != nil && s.ReadsWait() }
+
+// yieldsToReads reports whether the waiting reads have been delayed for one whole backlog. A busy application writes
+// the next backlog during each pass, so they would otherwise never send a row.
+func (r *Reader) yieldsToReads(s Source, at checkpoint.LSN) bool {
+	if r.readsFrom != 0 && !s.readsWait() {
+		r.readsFrom = 0
+	}
+	return r.readsFrom != 0 && at >= r.readsFrom
 }
 
 // due reports whether the walsender's sending has been the limit for a while.
@@ -174,6 +189,9 @@ func (r *Reader) pass(ctx context.Context, s Source, from checkpoint.LSN, send S
 		r.log.Info().Stringer("from", from).Stringer("to", p.to).Int("readers", p.readers).
 			Msg("reading a backlog through temporary copies of the slot")
 		err = p.run(ctx)
+		if r.readsFrom == 0 && s.readsWait() {
+			r.readsFrom = p.walEnd
+		}
 	}
 	switch {
 	case ctx.Err() != nil:

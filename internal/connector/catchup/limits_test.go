@@ -88,3 +88,26 @@ func TestRangesShrinkIfTheirChangesAreLargerThanTheirWAL(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitingReadsAreDelayedForOnlyOneBacklog(t *testing.T) {
+	pg := harness.Postgres(t, harness.Dedicated())
+	pg.Exec(`CREATE TABLE t (v text); CREATE PUBLICATION p FOR TABLE t`)
+	pg.Exec(`SELECT pg_create_logical_replication_slot('s', 'pgoutput')`)
+	server, err := replication.NewConnector(pg.DSN(), "test")(t.Context())
+	must(t, err)
+	defer server.Close(t.Context())
+	r := New(1, zerolog.Nop())
+	r.minBacklog, r.eager = 1, true
+	for i, step := range []struct{ readsWait, passes bool }{{true, true}, {true, false}, {false, true}, {true, true}} {
+		from, err := checkpoint.ParseLSN(pg.Value(`SELECT pg_current_wal_insert_lsn()`))
+		must(t, err)
+		pg.Exec(`SET synchronous_commit = on; INSERT INTO t SELECT 'x' FROM generate_series(1, 1000)`)
+		err = r.Backlog(Source{
+			Server: server, Slot: "s", Publications: []string{"p"}, ReadsWait: func() bool { return step.readsWait },
+			Config: func() (*pgconn.Config, error) { return replication.WalsenderConfig(pg.DSN(), "test") },
+		})(t.Context(), from, func(checkpoint.LSN, []byte) error { return nil })
+		if errors.Is(err, ErrEnded) != step.passes {
+			t.Errorf("backlog %d: got %v, want %+v", i, err, step)
+		}
+	}
+}

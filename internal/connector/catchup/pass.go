@@ -47,6 +47,7 @@ type pass struct {
 	Source
 	send      Send
 	from, to  checkpoint.LSN
+	walEnd    checkpoint.LSN // when it was planned
 	readers   int
 	ends      []checkpoint.LSN // of the ranges
 	anyReread bool             // see TestEnv
@@ -55,7 +56,7 @@ type pass struct {
 	sent  bool        // belongs to the reader whose turn it is
 }
 
-// planSQL returns where a pass may end, the number of free slots, and the slot's restart_lsn.
+// planSQL returns where a pass may end, the number of free slots, the slot's restart_lsn and the end of the WAL.
 //
 // A walsender sends nothing that the synchronized standbys lack, but a copy of its slot would. The margin is for a
 // record that begins before their position. The slot must also survive the WAL that is written during the pass.
@@ -69,7 +70,7 @@ SELECT least(pg_catalog.pg_current_wal_flush_lsn(),
            WHERE pg_catalog.btrim(name) <> ''),
          $2::pg_catalog.pg_lsn + greatest(coalesce(s.safe_wal_size, 1e12), 0) / 2),
        pg_catalog.current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_catalog.pg_replication_slots),
-       s.restart_lsn
+       s.restart_lsn, pg_catalog.pg_current_wal_flush_lsn()
   FROM pg_catalog.pg_replication_slots s
  WHERE s.slot_name = $1 AND s.confirmed_flush_lsn <= $2::pg_catalog.pg_lsn AND NOT pg_catalog.pg_is_in_recovery()`
 
@@ -94,6 +95,9 @@ func (p *pass) plan(ctx context.Context, readers int, minBacklog, maxRange check
 	}
 	restart, err := checkpoint.ParseLSN(row[2])
 	if err != nil {
+		return err
+	}
+	if p.walEnd, err = checkpoint.ParseLSN(row[3]); err != nil {
 		return err
 	}
 	if p.Until != 0 {
