@@ -44,8 +44,8 @@ func (s *Set) HoldDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 		}
 	}
 	aboveLimit := fmt.Sprintf("are more than snapshot.delete-limit (%d)", s.o.Sweep.Limits.Deletes)
-	if o.Kept > 0 {
-		aboveLimit += " together with the kept keys"
+	if o.Deleted > 0 {
+		aboveLimit += fmt.Sprintf(" together with the %d that were sent", o.Deleted)
 	}
 	add(o.AboveLimit, aboveLimit)
 	if s.o.KeepsPartitions != nil && s.o.KeepsPartitions(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}) {

@@ -28,6 +28,7 @@ type gate struct {
 	only      map[uint64]bool // hashes of the keys that may be deleted; nil for all
 
 	limit      int64 // 0 for none, and once the keys are counted
+	deleted    int64 // by the repair's earlier folds in this session
 	aboveLimit bool
 	verdicts   [fold.Fan][policy.Verdicts]int64 // by part
 }
@@ -51,9 +52,8 @@ func (g *gate) count(v policy.Verdict) (n int64) {
 	return n
 }
 
-// applyLimit counts the keys that are gone before the first is deleted. Later records can only make them fewer.
-//
-// Kept keys count too: one is deleted as soon as the stream sends its row under another spelling of the key.
+// applyLimit counts the keys that are gone before the first is deleted. Later records make them fewer, except
+// that a kept key can get a twin. So Sweeper.Next watches the limit too.
 func (k *keys) applyLimit(ctx context.Context) error {
 	if k.limit == 0 || !k.authority.Limited() {
 		return nil
@@ -65,8 +65,7 @@ func (k *keys) applyLimit(ctx context.Context) error {
 		}
 		more = len(page) > 0
 	}
-	deletable := k.count(policy.Delete) + k.count(policy.WaitKept)
-	k.aboveLimit, k.limit = deletable > k.limit, 0
+	k.aboveLimit, k.limit = k.deleted+k.count(policy.Delete) > k.limit, 0
 	if k.aboveLimit {
 		return nil
 	}

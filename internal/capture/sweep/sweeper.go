@@ -379,7 +379,7 @@ func (s *Sweeper) startFold() {
 	if next != nil {
 		keys := newKeys(s.source(next), next.Repair, s.o.TempDir, s.o.Limits.Memory)
 		keys.gate = gate{
-			authority: s.authority(next), only: next.only, limit: s.o.Limits.Deletes,
+			authority: s.authority(next), only: next.only, limit: s.o.Limits.Deletes, deleted: next.deleted,
 		}
 		s.folding = &folding{repair: next, keys: keys, behind: true, touched: map[uint64]struct{}{}}
 	}
@@ -469,6 +469,12 @@ func (s *Sweeper) Close() {
 	}
 }
 
+// reachedLimit reports whether a further delete of a repair would exceed snapshot.delete-limit.
+func (s *Sweeper) reachedLimit(r *repair) bool {
+	limit := s.o.Limits.Deletes
+	return limit > 0 && r.deleted >= limit && s.authority(r).Limited()
+}
+
 // Next calls route with the next key to delete, and reports whether there was one. route must append the records to
 // the current batch b. The stream must be between source transactions.
 func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) error) (bool, error) {
@@ -488,6 +494,10 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 		f.page = f.page[1:]
 		if _, touched := f.touched[maphash.Bytes(s.seed, gone.key)]; touched {
 			continue
+		}
+		if s.reachedLimit(r) {
+			s.Refold(r.table.String()) // the next fold counts the keys that must wait
+			break
 		}
 		r.deleted++
 		// A consumer that finds rows by their columns may apply the delete of a former key to a row that exists.
