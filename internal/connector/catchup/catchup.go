@@ -189,7 +189,8 @@ func (r *Reader) pass(ctx context.Context, s Source, from checkpoint.LSN, send S
 		r.log.Info().Stringer("from", from).Stringer("to", p.to).Int("readers", p.readers).
 			Msg("reading a backlog through temporary copies of the slot")
 		err = p.run(ctx)
-		if r.readsFrom == 0 && s.readsWait() {
+		endsSession := err == nil || p.sent
+		if endsSession && r.readsFrom == 0 && s.readsWait() {
 			r.readsFrom = p.walEnd
 		}
 	}
