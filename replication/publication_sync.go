@@ -100,6 +100,7 @@ func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_
 	claims.Known = plan.Known
 	for i := range targets {
 		targets[i].ours = claims.Manages(targets[i].name)
+		targets[i].acceptPlanned()
 	}
 	if !plan.Owner.IsZero() { // VerifyStart has checked the publications without an owner
 		if err := claims.VerifyPublications(true, plan.Publication, plan.InsertPublication); err != nil {
@@ -119,6 +120,22 @@ func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_
 		return nil, err
 	}
 	return &syncWork{targets: targets, todo: todo, claims: claimSQL(targets, claims)}, nil
+}
+
+// acceptPlanned leaves the row filter and column list of a table that the plan counts as published, if the role could not
+// add it again. A refusal would hold up all other tables.
+func (t *target) acceptPlanned() {
+	for i, have := range t.have.Tables {
+		if !t.ours || !have.narrowed() {
+			continue
+		}
+		stays := func(w Table) bool {
+			return w.OID == have.OID && !w.Owned && w.Publisher == "" && slices.Contains(w.Publications, t.name)
+		}
+		if slices.ContainsFunc(t.want, stays) {
+			t.have.Tables[i].Filter, t.have.Tables[i].ColumnList = false, false
+		}
+	}
 }
 
 // verifySync refuses a plan that cannot be applied, before anything is changed.

@@ -105,13 +105,20 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 				replication.SQLName(publication), replication.SQLName(role))))
 			continue
 		}
-		// checkRows reports a table that has a filter, or lacks the one that its rows had.
-		wasFiltered := v.filteredAs[t.String()] != "" && !s.isOutbox(t)
-		if t.Owned || t.Publisher != "" || s.filterOf(t) != "" || wasFiltered {
+		if t.Owned || t.Publisher != "" {
 			continue
 		}
+		// checkRows reports a table that has another filter, or lacks the one that its rows had.
+		filtered := s.filterOf(t) != ""
+		if filtered && !v.hasColumnList[listing{t.OID, publication}] {
+			continue
+		}
+		if !filtered && v.filteredAs[t.String()] != "" && !s.isOutbox(t) {
+			continue
+		}
+		narrowed := v.lists(publication, t) // as after a filter was removed from the file; its changes are in the WAL
 		found = append(found, SetAside{
-			oid: t.OID, Table: t.String(),
+			oid: t.OID, Table: t.String(), mistake: narrowed, unpublish: narrowed,
 			Reason: fmt.Sprintf("it belongs to role %s, so a superuser must add it to the publication for role %s",
 				t.Owner, role),
 		}.fixedBy(s.publishForeign(v, t)...))
@@ -123,9 +130,8 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 func (s *Surveyor) publishForeign(v *Result, t replication.Table) []Statement {
 	fix, publication, filter := grantSelect(t, v.in.Role), s.publicationOf(t), s.filterOf(t)
 	target := "ONLY " + replication.SQLName(t.Schema, t.Name)
-	if filter != "" && v.listed[t.OID] { // with another row filter
-		drop := fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s", replication.SQLName(publication), target)
-		fix = append(fix, Statement{SQL: drop, Lock: ShareUpdateExclusive, ReplacesFilter: true})
+	if v.lists(publication, t) { // with another row filter, or a column list
+		fix = append(fix, dropTable(publication, target))
 	}
 	if strings.Contains(filter, "--") { // a newline ends the comment
 		target += " WHERE (" + filter + "\n)"

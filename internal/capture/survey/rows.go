@@ -110,7 +110,6 @@ func lacksOnlyRights(a SetAside) bool {
 // keepFilter handles a captured table whose entry in source.rows cannot be applied, although the table is safe as it is
 // published. If the entry was applied before and does not fit the columns, one was renamed, and PostgreSQL's filter has
 // followed. The table then continues with that filter. Anything else is a mistake, which keepFilter notes in a.
-
 func (s *Surveyor) keepFilter(
 	ctx context.Context, v *Result, db replication.Database, t replication.Table, a *SetAside,
 ) (kept bool, err error) {

@@ -3,7 +3,6 @@ package survey
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -72,6 +71,10 @@ type Result struct {
 	others       []replication.OtherRelation
 	ofExtensions []uint32        // the part of all that addExtensionTables has added
 	listed       map[uint32]bool // see replication.Plan.Listed
+	// hasColumnList has an element for each listing.
+	hasColumnList map[listing]bool
+	// narrowedOutboxes are the warnings of keepNarrowedOutboxes.
+	narrowedOutboxes []Warning
 	// withheld holds the tables that match source.tables, but keep or inherit an exclusion.
 	withheld map[uint32]bool
 	// filteredAs is the result of bindFilters.
@@ -153,6 +156,7 @@ func (s *Surveyor) checkTables(ctx context.Context, in Input, partitions []uint3
 	if err := s.readCatalog(ctx, v, partitions); err != nil {
 		return nil, err
 	}
+	s.keepNarrowedOutboxes(v)
 	if !in.Streaming {
 		s.keepTopics(v)
 	}
@@ -175,7 +179,7 @@ func (s *Surveyor) checkTables(ctx context.Context, in Input, partitions []uint3
 
 func (s *Surveyor) readCatalog(ctx context.Context, v *Result, partitions []uint32) (err error) {
 	if !s.o.Existing {
-		if v.listed, err = listedTables(ctx, v.in.Conn, s.o.Publications.Publication); err != nil {
+		if err := v.readListings(ctx, s.o.Publications.Publication); err != nil {
 			return err
 		}
 	}
@@ -218,22 +222,6 @@ func (s *Surveyor) bindColumns(ctx context.Context, v *Result) (err error) {
 		return lookup.ErrRebind
 	}
 	return err
-}
-
-// listedTables returns the tables of both managed publications. The result is not nil.
-func listedTables(ctx context.Context, conn *replication.Conn, publication string) (map[uint32]bool, error) {
-	var oids []uint32
-	err := conn.QueryRow(ctx, `SELECT ARRAY(SELECT r.prrelid FROM pg_catalog.pg_publication_rel r
-  JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid WHERE p.pubname IN ($1, $2))`,
-		publication, publication+replication.InsertSuffix).Scan(&oids)
-	if err != nil {
-		return nil, fmt.Errorf("list the published tables: %w", err)
-	}
-	listed := make(map[uint32]bool, len(oids))
-	for _, oid := range oids {
-		listed[oid] = true
-	}
-	return listed, nil
 }
 
 // selects reports whether the configuration selects a table.
@@ -314,7 +302,7 @@ func (s *Surveyor) PlanInDetail(ctx context.Context, v *Result) (p replication.P
 	}
 	warnings = slices.Concat(Warnings(unmatchedEntries...), trees,
 		coded(problem.HiddenRenamed, Warnings(v.Columns.Renamed...)), s.configChanges(v),
-		v.attached.warnings, s.doubtWarnings(v), Warnings(s.unmatchedColumns(v, true)...),
+		v.attached.warnings, v.narrowedOutboxes, s.doubtWarnings(v), Warnings(s.unmatchedColumns(v, true)...),
 		v.unloggedPartitions(), Warnings(v.filterWarnings()...), Warnings(s.sharedTopicWarnings(v)...),
 		Warnings(s.writerWarnings(v)...), s.truncateWarnings(v), Warnings(s.patternWarnings(v)...), s.markWarnings)
 	if s.o.Existing {

@@ -1,0 +1,81 @@
+package survey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/replication"
+)
+
+// listing is a table's place in a managed publication. replication.Table.Publications lacks those that have a row filter
+// or a column list.
+type listing struct {
+	table       uint32
+	publication string
+}
+
+// readListings fills in v.listed and v.hasColumnList from both managed publications.
+func (v *Result) readListings(ctx context.Context, publication string) error {
+	columnList := "r.prattrs IS NOT NULL"
+	if replication.ServerMajor(v.in.Conn.PgConn()) < 15 {
+		columnList = "false"
+	}
+	rows, err := v.in.Conn.Query(ctx, `SELECT r.prrelid, p.pubname, `+columnList+` FROM pg_catalog.pg_publication_rel r
+  JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid WHERE p.pubname IN ($1, $2)`,
+		publication, publication+replication.InsertSuffix)
+	if err != nil {
+		return fmt.Errorf("list the published tables: %w", err)
+	}
+	v.listed, v.hasColumnList = map[uint32]bool{}, map[listing]bool{}
+	var l listing
+	var hasColumnList bool
+	_, err = pgx.ForEachRow(rows, []any{&l.table, &l.publication, &hasColumnList}, func() error {
+		v.listed[l.table], v.hasColumnList[l] = true, hasColumnList
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("list the published tables: %w", err)
+	}
+	return nil
+}
+
+// lists reports whether a managed publication has a table, even with a row filter or a column list.
+func (v *Result) lists(publication string, t replication.Table) bool {
+	_, found := v.hasColumnList[listing{t.OID, publication}]
+	return found
+}
+
+// keepNarrowedOutboxes counts an outbox as published, with a warning, if somebody has given it a row filter or a column
+// list that the role cannot undo. Setting it aside would unpublish it, and lose all of its events.
+func (s *Surveyor) keepNarrowedOutboxes(v *Result) {
+	main := s.o.Publications.Publication
+	for i, t := range v.Selected {
+		if t.Owned || t.Publisher != "" || !s.isOutbox(t) {
+			continue
+		}
+		for _, publication := range []string{main, main + replication.InsertSuffix} {
+			if !v.lists(publication, t) || slices.Contains(t.Publications, publication) {
+				continue
+			}
+			t.Publications = append(slices.Clip(t.Publications), publication)
+			v.Selected[i] = t
+			if at := slices.IndexFunc(v.all, func(a replication.Table) bool { return a.OID == t.OID }); at >= 0 {
+				v.all[at].Publications = t.Publications
+			}
+			target := "ONLY " + replication.SQLName(t.Schema, t.Name)
+			fix := []Statement{dropTable(publication, target), addTable(publication, target)}
+			v.narrowedOutboxes = append(v.narrowedOutboxes, warnAbout(t.String(),
+				"outbox table %s is published with a row filter or a column list, so events may be missing or incomplete; "+
+					"to resolve, as a superuser: BEGIN; %s; COMMIT", t, JoinSQL(fix)))
+		}
+	}
+}
+
+// dropTable returns the statement that precedes addTable, to replace a row filter or a column list.
+func dropTable(publication, target string) Statement {
+	drop := fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s", replication.SQLName(publication), target)
+	return Statement{SQL: drop, Lock: ShareUpdateExclusive, ReplacesFilter: true}
+}
