@@ -122,7 +122,10 @@ SELECT CASE WHEN pg_catalog.md5(list) <> $3 THEN list::json END, pg_catalog.md5(
 }
 
 // inspectTimeout limits the wait for a partition that is being rewritten. The next catalog poll retries.
-const inspectTimeout = "SET LOCAL lock_timeout = '1s'"
+//
+// pg_get_partition_constraintdef locks a partition before its parent, and a migration does the opposite. The limit is
+// below the default deadlock_timeout, so that the migration is not the one to fail.
+const inspectTimeout = "SET LOCAL lock_timeout = '500ms'"
 
 // inspect runs f in a read-only transaction with a short lock timeout. Its search_path makes the server qualify all
 // names in expressions. If conn is in a transaction, as in the trial of a migration, only an error ends that.

@@ -478,7 +478,8 @@ func (c *tablePass) defaults(ctx context.Context) (map[string][]byte, error) {
 	return defaults, nil
 }
 
-// Defaults implements Database.
+// Defaults implements Database. It locks no table: pg_partition_tree would lock the partitions, and pg_get_expr with an
+// OID then their root, which deadlocks with a migration.
 func (d database) Defaults(ctx context.Context, table uint32, constants bool) (map[string]string, error) {
 	rows, _ := d.Query(ctx, `
 SELECT DISTINCT ON (a.attname) a.attname::text, CASE
@@ -487,11 +488,10 @@ SELECT DISTINCT ON (a.attname) a.attname::text, CASE
        WHEN d.e IN ('true', 'false') THEN left(d.e, 1)
        ELSE replace(substring(d.e FROM $r$^'((?:[^']|'')*)'::[^']+$$r$), $$''$$, $$'$$) END
   FROM pg_catalog.pg_attribute a
-  LEFT JOIN LATERAL (SELECT pg_catalog.pg_get_expr(adbin, adrelid) AS e FROM pg_catalog.pg_attrdef
+  LEFT JOIN LATERAL (SELECT pg_catalog.pg_get_expr(adbin, 0) AS e FROM pg_catalog.pg_attrdef
                       WHERE adrelid = a.attrelid AND adnum = a.attnum AND adbin::text LIKE '{CONST %') d ON $2
-		WHERE a.attrelid IN (SELECT $1::pg_catalog.oid
-			UNION SELECT relid::pg_catalog.oid
-			FROM pg_catalog.pg_partition_tree($1::pg_catalog.oid::pg_catalog.regclass))
+ WHERE a.attrelid = ANY ($1::pg_catalog.oid ||
+         ARRAY(SELECT relid FROM `+replication.PartitionTreeSQL("$1::pg_catalog.oid")+` t))
    AND (a.atthasmissing OR d.e IS NOT NULL) AND NOT a.attisdropped
  ORDER BY a.attname, a.atthasmissing DESC`, table, constants) // ForEachRow returns the error
 	texts := map[string]string{}
