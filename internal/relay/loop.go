@@ -85,6 +85,7 @@ type loopConfig struct {
 	slotLSN        checkpoint.LSN // where the server starts to send
 	resends        resends
 	serverStart    time.Time
+	skipsAttached  bool // see staleResend
 	streamingPause streamingPause
 	// restartLSN is a restart_lsn that the slot has had. No change that is still to come has a lower LSN.
 	restartLSN checkpoint.LSN
@@ -130,12 +131,13 @@ type loop struct {
 	loopConfig
 	batches
 
-	now       time.Time           // start of this round
-	received  checkpoint.LSN      // the stream has sent everything up to here
-	pos       checkpoint.Position // after everything that was added to a batch
-	committed checkpoint.Position // in Kafka
-	txn       openTxn
-	history   *history // nil once the resent WAL is verified
+	now         time.Time           // start of this round
+	received    checkpoint.LSN      // the stream has sent everything up to here
+	pos         checkpoint.Position // after everything that was added to a batch
+	committed   checkpoint.Position // in Kafka
+	txn         openTxn
+	history     *history // nil once the resent WAL is verified
+	staleResend staleResend
 
 	// template has the fields that one checkpoint passes on to the next.
 	template   checkpoint.Checkpoint
@@ -161,7 +163,8 @@ func newLoop(parts loopParts, config loopConfig, cp checkpoint.Checkpoint) *loop
 	return &loop{
 		loopParts: parts, loopConfig: config, batches: newBatches(config.limits),
 		now: time.Now(), received: config.slotLSN, pos: cp.Position, committed: cp.Position,
-		history: newHistory(cp, config.slotLSN, config.resends, config.serverStart),
+		history:     newHistory(cp, config.slotLSN, config.resends, config.serverStart),
+		staleResend: newStaleResend(config, cp),
 		template: checkpoint.Checkpoint{
 			Source: cp.Source, Publications: cp.Publications, Rewound: cp.Rewound, RecordVersion: cp.RecordVersion,
 		},

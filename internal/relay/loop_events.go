@@ -28,7 +28,7 @@ type openTxn struct {
 	open    bool
 	skipAll bool // it was delivered before the restart
 	cursor  cut.Cursor
-	// postponed is the BEGIN of a transaction that waits for snapshot rows, or nil.
+	// postponed is the BEGIN of a transaction that waits for snapshot rows, the first event after a staleResend, or nil.
 	postponed *replication.Event
 }
 
@@ -59,6 +59,12 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 		}
 		if n == 0 {
 			l.lastEventAt = l.now
+		}
+		if l.staleResend.isOverAt(ev) {
+			if wait, err := l.endStaleResend(); wait || err != nil {
+				l.txn.postponed = ev
+				return true, l.staleResend.deadline, err
+			}
 		}
 		if err := l.handleEvent(ctx, ev); err != nil {
 			return false, time.Time{}, err

@@ -106,6 +106,7 @@ func (s *session) loopConfig() loopConfig {
 		target: s.memory.target, snapshotOnly: s.o.Snapshot.Only,
 		subscribed: s.subscribed, slotLSN: s.facts.Slot.ConfirmedFlush, resends: compareStreams(s.facts, s.subscribed),
 		restartLSN: s.facts.Slot.RestartLSN, streamingPause: s.memory.streamingPause, serverStart: s.serverStart,
+		skipsAttached: s.facts.Database.Version < 150000,
 	}
 }
 

@@ -74,3 +74,29 @@ func TestAPartitionThatLeavesAnOutboxBeforeTheNewWalsenderIsReported(t *testing.
 	c.pg.Exec("DROP TABLE o2")
 	c.proc.WaitLog(longTimeout, harness.Message("attached to an outbox table; its rows are not sent"))
 }
+
+// The slot goes back as in a restart of PostgreSQL, so a walsender decodes the partition's first row again.
+func TestAnAttachedPartitionIsStreamedAfterTheSlotHasGoneBack(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Major(14)).set(yamlMap{
+		"source": yamlMap{"tables": []string{"public.p"}, "slot": "goes_back"},
+		"outbox": []yamlMap{{"table": "public.outbox", "after": "delete", "topic": "{prefix}.e"}},
+	})
+	c.pg.Exec(`CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE p1 (LIKE p);
+		CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text, aggregate_id text, payload jsonb)`)
+	c.catchUp()
+	c.pg.Exec("SELECT pg_copy_logical_replication_slot('goes_back', 'saved')")
+	c.pg.Exec("INSERT INTO outbox VALUES (1, 'a', '1', '{}')")
+	c.pg.Exec("INSERT INTO p1 VALUES (1)")
+	c.pg.Exec("ALTER TABLE p ATTACH PARTITION p1 DEFAULT")
+	c.catchUp()
+	c.pg.Exec("SELECT pg_drop_replication_slot('goes_back')")
+	c.pg.Exec("SELECT pg_copy_logical_replication_slot('saved', 'goes_back')")
+	c.pg.Exec("SELECT pg_drop_replication_slot('saved')")
+	c.pg.Exec("INSERT INTO p VALUES (2)")
+	c.start()
+	log := c.deliveredLog()
+	if rows, events := len(c.topic(log, c.name+".public.p")), len(c.topic(log, c.name+".e")); rows != 1 || events != 1 {
+		t.Errorf("got %d rows and %d events, want one of each", rows, events) // snapshots are off
+	}
+}

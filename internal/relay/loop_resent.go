@@ -1,0 +1,67 @@
+package relay
+
+import (
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// A restart of PostgreSQL takes the slot back to where it was last saved, and the walsender decodes delivered WAL again.
+// On PostgreSQL 14 it learns from that WAL which tables are partitions, and misses their ATTACH or DETACH once more.
+// No catalog poll would notice, because the checkpoint has those partitions already. So the loop takes nothing new from
+// such a walsender: it moves the slot past the resent WAL, and asks for another.
+
+// resentMarksWait limits the wait for the marks of resent outbox rows, which hold the slot back.
+const resentMarksWait = 5 * time.Second
+
+// staleResend is the state of that replacement.
+type staleResend struct {
+	end      checkpoint.LSN // of the resent WAL; 0 if the walsender may stay
+	deadline time.Time      // for the marks; zero until the stream has reached end
+}
+
+func newStaleResend(config loopConfig, cp checkpoint.Checkpoint) staleResend {
+	if config.skipsAttached && len(cp.Trees) > 0 && config.slotLSN < cp.Position.LSN {
+		return staleResend{end: cp.Position.LSN}
+	}
+	return staleResend{}
+}
+
+// isOverAt reports whether all resent WAL precedes an event.
+func (r staleResend) isOverAt(ev *replication.Event) bool {
+	switch {
+	case r.end == 0:
+		return false
+	case ev.Kind == replication.KindBegin:
+		return ev.Txn.CommitLSN >= r.end
+	case ev.Kind == replication.KindProgress:
+		return ev.LSN >= r.end
+	}
+	return ev.Kind == replication.KindChange && ev.Change.Txn == nil && ev.Change.LSN > r.end
+}
+
+// endStaleResend returns capture.ErrRenewWalsender if another walsender would start later than this one. wait means
+// that it must be called again, at the latest at the deadline, before the stream continues.
+func (l *loop) endStaleResend() (wait bool, err error) {
+	r := &l.staleResend
+	if r.deadline.IsZero() {
+		r.deadline = l.now.Add(resentMarksWait)
+		if l.history != nil {
+			if err := l.historyChecked(l.history.reached(r.end)); err != nil {
+				return false, err
+			}
+		}
+		l.reached(r.end)
+	}
+	if l.marks.HasWork() && l.now.Before(r.deadline) {
+		return true, nil
+	}
+	r.end = 0
+	if l.history != nil || l.confirmable() <= l.slotLSN {
+		return false, nil
+	}
+	l.confirm()
+	return false, capture.ErrRenewWalsender
+}
