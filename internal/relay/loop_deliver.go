@@ -69,7 +69,7 @@ func (l *loop) advance(endsTxn bool) {
 // maybeDeliver starts the delivery of the current batch if it is due. No batch may be in flight.
 func (l *loop) maybeDeliver(drained bool) {
 	changed := l.current.Moved() || l.newHorizon || l.tables.NeedsCheckpoint() || l.marks.NeedsCheckpoint()
-	wanted := changed || l.sink.NeedsDelivery()
+	wanted := changed || l.staleResend.wantsCheckpoint || l.sink.NeedsDelivery()
 	if !wanted || !l.due(drained) {
 		return
 	}
@@ -80,6 +80,7 @@ func (l *loop) maybeDeliver(drained bool) {
 	b.MoveTail(l.spare)
 	l.current, l.spare, l.inFlight = l.spare, nil, b
 	l.stalled, l.urgent, l.newHorizon = false, false, false
+	l.staleResend.wantsCheckpoint = false
 	l.firstRecordAt = time.Now()
 	l.template.Publications = l.subscribed.raiseHorizons(l.template.Publications, b.Position())
 	l.template.RecordVersion = max(l.template.RecordVersion, b.Version())
@@ -104,7 +105,7 @@ func (l *loop) maybeDeliver(drained bool) {
 // a Kafka transaction. If events keep arriving, the stream is behind; the batch fills longer, which catches up faster.
 func (l *loop) due(drained bool) bool {
 	switch {
-	case !l.accepting(), l.newHorizon, l.tables.Rows.QuotaReached(l.now),
+	case !l.accepting(), l.newHorizon, l.staleResend.wantsCheckpoint, l.tables.Rows.QuotaReached(l.now),
 		drained && !l.current.Ready() && l.tables.NeedsCheckpoint(),
 		drained && l.marks.NeedsCheckpoint():
 		return true

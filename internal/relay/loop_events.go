@@ -28,7 +28,7 @@ type openTxn struct {
 	open    bool
 	skipAll bool // it was delivered before the restart
 	cursor  cut.Cursor
-	// postponed is the BEGIN of a transaction that waits for snapshot rows, the first event after a staleResend, or nil.
+	// postponed is a BEGIN that waits for snapshot rows, the first event after a staleResend, or nil.
 	postponed *replication.Event
 }
 
@@ -63,7 +63,7 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 		if l.staleResend.isOverAt(ev) {
 			if wait, err := l.endStaleResend(); wait || err != nil {
 				l.txn.postponed = ev
-				return true, l.staleResend.deadline, err
+				return true, l.staleResend.nextCheck, err
 			}
 		}
 		if err := l.handleEvent(ctx, ev); err != nil {

@@ -13,13 +13,20 @@ import (
 // No catalog poll would notice, because the checkpoint has those partitions already. So the loop takes nothing new from
 // such a walsender: it moves the slot past the resent WAL, and asks for another.
 
-// resentMarksWait limits the wait for the marks of resent outbox rows, which hold the slot back.
-const resentMarksWait = 5 * time.Second
+const (
+	// resentWait limits the wait for what holds the slot back: the marks of resent outbox rows, and unfinished reads.
+	resentWait = 10 * time.Second
+	// resentCheckEvery separates the checkpoints of that wait. Reads release the slot only with a checkpoint.
+	resentCheckEvery = 200 * time.Millisecond
+)
 
 // staleResend is the state of that replacement.
 type staleResend struct {
-	end      checkpoint.LSN // of the resent WAL; 0 if the walsender may stay
-	deadline time.Time      // for the marks; zero until the stream has reached end
+	end       checkpoint.LSN // of the resent WAL; 0 if the walsender may stay
+	deadline  time.Time      // zero until the stream has reached end
+	nextCheck time.Time
+
+	wantsCheckpoint bool
 }
 
 func newStaleResend(config loopConfig, cp checkpoint.Checkpoint) staleResend {
@@ -43,11 +50,11 @@ func (r staleResend) isOverAt(ev *replication.Event) bool {
 }
 
 // endStaleResend returns capture.ErrRenewWalsender if another walsender would start later than this one. wait means
-// that it must be called again, at the latest at the deadline, before the stream continues.
+// that it must be called again, at the latest at nextCheck, before the stream continues.
 func (l *loop) endStaleResend() (wait bool, err error) {
 	r := &l.staleResend
 	if r.deadline.IsZero() {
-		r.deadline = l.now.Add(resentMarksWait)
+		r.deadline = l.now.Add(resentWait)
 		if l.history != nil {
 			if err := l.historyChecked(l.history.reached(r.end)); err != nil {
 				return false, err
@@ -55,7 +62,10 @@ func (l *loop) endStaleResend() (wait bool, err error) {
 		}
 		l.reached(r.end)
 	}
-	if l.marks.HasWork() && l.now.Before(r.deadline) {
+	if l.confirmable() < r.end && l.now.Before(r.deadline) {
+		if !l.now.Before(r.nextCheck) {
+			r.nextCheck, r.wantsCheckpoint = l.now.Add(resentCheckEvery), l.tables.Confirmable() < r.end
+		}
 		return true, nil
 	}
 	r.end = 0

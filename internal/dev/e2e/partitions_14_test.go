@@ -75,14 +75,17 @@ func TestAPartitionThatLeavesAnOutboxBeforeTheNewWalsenderIsReported(t *testing.
 	c.proc.WaitLog(longTimeout, harness.Message("attached to an outbox table; its rows are not sent"))
 }
 
-// The slot goes back as in a restart of PostgreSQL, so a walsender decodes the partition's first row again.
+// The slot goes back as in a restart of PostgreSQL, so a walsender decodes the partition's first row again. An event
+// and a slow read hold the slot back at first.
 func TestAnAttachedPartitionIsStreamedAfterTheSlotHasGoneBack(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Major(14)).set(yamlMap{
-		"source": yamlMap{"tables": []string{"public.p"}, "slot": "goes_back"},
-		"outbox": []yamlMap{{"table": "public.outbox", "after": "delete", "topic": "{prefix}.e"}},
+		"source":   yamlMap{"tables": []string{"public.p", "public.slow"}, "slot": "goes_back"},
+		"snapshot": yamlMap{"mode": "never", "max-rate": 1, "chunk-rows": 1},
+		"outbox":   []yamlMap{{"table": "public.outbox", "after": "delete", "topic": "{prefix}.e"}},
 	})
 	c.pg.Exec(`CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE p1 (LIKE p);
+		CREATE TABLE slow (id int PRIMARY KEY); INSERT INTO slow SELECT generate_series(1, 1000);
 		CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text, aggregate_id text, payload jsonb)`)
 	c.catchUp()
 	c.pg.Exec("SELECT pg_copy_logical_replication_slot('goes_back', 'saved')")
@@ -90,6 +93,11 @@ func TestAnAttachedPartitionIsStreamedAfterTheSlotHasGoneBack(t *testing.T) {
 	c.pg.Exec("INSERT INTO p1 VALUES (1)")
 	c.pg.Exec("ALTER TABLE p ATTACH PARTITION p1 DEFAULT")
 	c.catchUp()
+	c.expectCommand(0, "requested", "snapshot", "--table", "public.slow")
+	c.start()
+	c.proc.WaitLog(longTimeout, exactMessage("snapshot requested; it starts when the running transactions have ended"))
+	c.waitDelivered()
+	c.stop()
 	c.pg.Exec("SELECT pg_drop_replication_slot('goes_back')")
 	c.pg.Exec("SELECT pg_copy_logical_replication_slot('saved', 'goes_back')")
 	c.pg.Exec("SELECT pg_drop_replication_slot('saved')")
