@@ -122,18 +122,18 @@ func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_
 	return &syncWork{targets: targets, todo: todo, claims: claimSQL(targets, claims)}, nil
 }
 
-// acceptPlanned leaves the row filter and column list of a table that the plan counts as published, if the role could not
-// add it again. A refusal would hold up all other tables.
+// acceptPlanned leaves the column list of a table that the plan counts as published, if the role could not add it
+// again. A refusal would hold up all other tables.
 func (t *target) acceptPlanned() {
 	for i, have := range t.have.Tables {
-		if !t.ours || !have.narrowed() {
+		if !t.ours || !have.ColumnList {
 			continue
 		}
 		stays := func(w Table) bool {
 			return w.OID == have.OID && !w.Owned && w.Publisher == "" && slices.Contains(w.Publications, t.name)
 		}
 		if slices.ContainsFunc(t.want, stays) {
-			t.have.Tables[i].Filter, t.have.Tables[i].ColumnList = false, false
+			t.have.Tables[i].ColumnList = false
 		}
 	}
 }

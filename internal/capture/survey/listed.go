@@ -7,11 +7,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/replication"
 )
 
-// listing is a table's place in a managed publication. replication.Table.Publications lacks those that have a row filter
-// or a column list.
+// listing is a table's place in a managed publication. replication.Table.Publications lacks those that have a row
+// filter or a column list.
 type listing struct {
 	table       uint32
 	publication string
@@ -48,30 +50,57 @@ func (v *Result) lists(publication string, t replication.Table) bool {
 	return found
 }
 
-// keepNarrowedOutboxes counts an outbox as published, with a warning, if somebody has given it a row filter or a column
-// list that the role cannot undo. Setting it aside would unpublish it, and lose all of its events.
-func (s *Surveyor) keepNarrowedOutboxes(v *Result) {
-	main := s.o.Publications.Publication
+// keepNarrowedOutboxes counts an outbox as published, with a warning, if somebody has given it a harmless column list
+// that the role cannot undo. Setting it aside would unpublish it, and lose the events whose rows are deleted.
+func (s *Surveyor) keepNarrowedOutboxes(ctx context.Context, v *Result) error {
+	// In the main publication, a column list can make the application's updates fail.
+	publication := s.o.Publications.Publication + replication.InsertSuffix
 	for i, t := range v.Selected {
-		if t.Owned || t.Publisher != "" || !s.isOutbox(t) {
+		if t.Owned || !v.hasColumnList[listing{t.OID, publication}] || !s.isOutbox(t) || s.publicationOf(t) != publication {
 			continue
 		}
-		for _, publication := range []string{main, main + replication.InsertSuffix} {
-			if !v.lists(publication, t) || slices.Contains(t.Publications, publication) {
-				continue
-			}
-			t.Publications = append(slices.Clip(t.Publications), publication)
-			v.Selected[i] = t
-			if at := slices.IndexFunc(v.all, func(a replication.Table) bool { return a.OID == t.OID }); at >= 0 {
-				v.all[at].Publications = t.Publications
-			}
-			target := "ONLY " + replication.SQLName(t.Schema, t.Name)
-			fix := []Statement{dropTable(publication, target), addTable(publication, target)}
-			v.narrowedOutboxes = append(v.narrowedOutboxes, warnAbout(t.String(),
-				"outbox table %s is published with a row filter or a column list, so events may be missing or incomplete; "+
-					"to resolve, as a superuser: BEGIN; %s; COMMIT", t, JoinSQL(fix)))
+		if whole, err := s.sendsWholeEvents(ctx, v, t); err != nil {
+			return err
+		} else if !whole {
+			continue
 		}
+		t.Publications = append(slices.Clip(t.Publications), publication)
+		v.Selected[i] = t
+		if at := slices.IndexFunc(v.all, func(a replication.Table) bool { return a.OID == t.OID }); at >= 0 {
+			v.all[at].Publications = t.Publications
+		}
+		target := "ONLY " + replication.SQLName(t.Schema, t.Name)
+		fix := []Statement{dropTable(publication, target), addTable(publication, target)}
+		v.narrowedOutboxes = append(v.narrowedOutboxes, warnAbout(t.String(),
+			"outbox table %s is published with a column list, and is set aside once its events use another column; "+
+				"to resolve, as a superuser: BEGIN; %s; COMMIT", t, JoinSQL(fix)))
 	}
+	return nil
+}
+
+// sendsWholeEvents reports whether an outbox is published with all rows, and with all columns that its events use.
+func (s *Surveyor) sendsWholeEvents(ctx context.Context, v *Result, t replication.Table) (bool, error) {
+	if filter, err := s.publishedFilter(ctx, v, t); err != nil || filter != "" {
+		return false, err
+	}
+	unsent, err := replication.UnsentColumns(ctx, v.in.Conn, t.OID, s.publicationOf(t))
+	if err != nil {
+		return false, err
+	}
+	described, err := replication.Describe(ctx, v.in.Conn, []uint32{t.OID})
+	if err != nil || described[t.OID] == nil {
+		return false, err
+	}
+	trial, err := routing.NewStatic(routing.Input{Options: s.o.Router, Topics: v.in.Topics})
+	if err != nil {
+		return false, err
+	}
+	uses, err := trial.OutboxUses(described[t.OID])
+	if checkpoint.IsRefusal(err) { // the entry does not fit the table, which verifyOutboxes reports
+		return false, nil
+	}
+	isUsed := func(column string) bool { return uses[column] != nil }
+	return err == nil && !slices.ContainsFunc(unsent, isUsed), err
 }
 
 // dropTable returns the statement that precedes addTable, to replace a row filter or a column list.

@@ -156,7 +156,9 @@ func (s *Surveyor) checkTables(ctx context.Context, in Input, partitions []uint3
 	if err := s.readCatalog(ctx, v, partitions); err != nil {
 		return nil, err
 	}
-	s.keepNarrowedOutboxes(v)
+	if err := s.keepNarrowedOutboxes(ctx, v); err != nil {
+		return nil, err
+	}
 	if !in.Streaming {
 		s.keepTopics(v)
 	}

@@ -38,11 +38,16 @@ func TestNothingIsDroppedWhileAPublicationIsNarrowerThanTheFile(t *testing.T) {
 		t.Errorf("got %d records without the filter, want 1", got)
 	}
 
-	u.pg.Exec("ALTER PUBLICATION p_insert SET TABLE outbox WHERE (id > 0)")
-	log := u.sh(0, run+" 2>&1", "published with a row filter or a column list")
+	const used = "(id, aggregate_type, aggregate_id, payload)"
+	for _, harmful := range []string{used + " WHERE (id > 5)", "(id, aggregate_type, payload)"} {
+		u.pg.Exec("ALTER PUBLICATION p_insert SET TABLE outbox " + harmful)
+		u.sh(4, run, "its changes would be dropped")
+	}
+	u.pg.Exec("ALTER TABLE outbox ADD note text; ALTER PUBLICATION p_insert SET TABLE outbox " + used)
+	log := u.sh(0, run+" 2>&1", "published with a column list")
 	u.pg.Exec("INSERT INTO outbox VALUES (2, 'order', '1', '{}'); DELETE FROM outbox")
 	u.pg.Exec(strings.ReplaceAll(regexp.MustCompile(`BEGIN; .*?; COMMIT`).FindString(log), `\"`, `"`))
-	if log := u.sh(0, run+" 2>&1"); strings.Contains(log, "published with a row filter") {
+	if log := u.sh(0, run+" 2>&1"); strings.Contains(log, "published with a column list") {
 		t.Errorf("the warning outlasts its remedy: %s", log)
 	}
 	if got := records("e"); got != 1 {
