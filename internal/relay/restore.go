@@ -141,6 +141,7 @@ func (s *session) explainRestore(ctx context.Context, err error) error {
 	if !ok {
 		return err
 	}
+	s.restored = true
 	lsn := s.facts.Slot.ConfirmedFlush
 	if err = s.stream.Close(ctx); err == nil {
 		err = s.startStream(ctx)

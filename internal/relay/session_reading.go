@@ -13,6 +13,9 @@ import (
 
 // chooseReading sets the faster ways in which the stream may read. Neither changes its events.
 func (s *session) chooseReading(o *replication.StreamOptions) {
+	if s.restored {
+		return // either can end the stream early, and the remedy would then repeat changes
+	}
 	if p := &s.memory.streamingPause; p.over(s.facts.Slot.RestartLSN, time.Now()) {
 		p.active, o.SpoolLimit = false, s.o.SpoolLimit
 	}
