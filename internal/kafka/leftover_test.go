@@ -309,8 +309,12 @@ func TestADeliveryWaitsForALeaderToShowItsMarker(t *testing.T) {
 	})
 	b, done := s.row("2"), make(chan error, 1)
 	go func(ctx context.Context) { done <- s.p.Deliver(ctx, b, s.checkpoint(b)) }(s.context())
-	harness.WaitFor(t, "the wait to show", time.Minute, func() (bool, error) {
-		return strings.Contains(trouble.Cause(time.Time{}), s.rows) && testutil.ToFloat64(s.metrics.openPartitions) == 1, nil
+	harness.WaitFor(t, "the wait to show", 2*time.Minute, func() (bool, error) { // the delivery's context ends first
+		cause, open := trouble.Cause(time.Time{}), testutil.ToFloat64(s.metrics.openPartitions)
+		if len(done) > 0 {
+			t.Fatalf("the delivery has ended with error %v; cause %q, %v open partitions", <-done, cause, open)
+		}
+		return strings.Contains(cause, s.rows) && open == 1, nil
 	})
 	fault.Remove()
 	s.must(<-done)
