@@ -69,6 +69,28 @@ func (p *Producer) awaitPartition(ctx context.Context, topic string, partition i
 	}
 }
 
+// awaitListed waits until the client lists every partition of the transaction.
+//
+// The client sends a topic's first records just before it lists their partitions. A commit in between would not reset
+// their sequence numbers, and the broker would reject the next transaction.
+func (p *Producer) awaitListed(ctx context.Context) error {
+	began := time.Now()
+	for tp := range p.unproved {
+		for {
+			if leader, _, loadErr := p.client.PartitionLeader(tp.topic, tp.partition); leader != -1 || loadErr != nil {
+				break
+			}
+			if time.Since(began) > requestTimeout {
+				return fmt.Errorf("commit Kafka transaction: the client does not list %s", tp)
+			}
+			if err := pause(ctx, began); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 const (
 	// ManyPartitions is where a transaction's costs per partition begin to rival those of a default batch's records.
 	ManyPartitions = 200

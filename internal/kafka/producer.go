@@ -221,6 +221,9 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	clear(p.unproved)
 	p.unproved.add(p.records)
 	p.unproved.add(checkpoints)
+	if err := p.awaitListed(ctx); err != nil {
+		return p.abort(err)
+	}
 	if err := p.commit(ctx, id, epoch); err != nil {
 		return err
 	}
