@@ -279,7 +279,7 @@ func (e *Emitter) emitDelete(
 		if rel == nil {
 			e.audit.Abandon(t.String())
 			if repair.Reason != audit.Reason {
-				e.repairs.LostName(t)
+				e.repairs.LostName(t.String(), t.OID)
 			}
 			return nil
 		}

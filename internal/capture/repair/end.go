@@ -56,9 +56,9 @@ func (s *Set) Abandon(table string, oid uint32) {
 }
 
 // LostName abandons a repair whose table is not found under its name. It is repeated if the table has the name back.
-func (s *Set) LostName(t sweep.Table) {
-	s.Abandon(t.String(), t.OID)
-	s.members.SweepMissedTable(t.String(), t.OID, s.o.Received())
+func (s *Set) LostName(table string, oid uint32) {
+	s.Abandon(table, oid)
+	s.members.SweepMissedTable(table, oid, s.o.Received())
 }
 
 // replaceHint returns how an operator removes all rows of a table from its consumers, or why that is not possible.
@@ -124,7 +124,7 @@ func (s *Set) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obsta
 // under a former one may be about another table.
 func (s *Set) readAgain(def snapshot.Table, t sweep.Table, r checkpoint.Repair, o policy.Origin) {
 	if def.String() != t.String() {
-		s.LostName(t)
+		s.LostName(t.String(), t.OID)
 		if s.usesTopic(def.String(), t.Topic) {
 			s.members.MarkDue(def, membership.Need{Cause: r.Reason, Why: "it was renamed during its repair"})
 		}

@@ -32,7 +32,11 @@ func (s *Set) resume(name string, member checkpoint.Member, at checkpoint.Positi
 	r := *member.Repair
 	def, published := s.schedule.Table(member.OID)
 	// A table that has left is read again anyway. That is also how a rewind and a restore end a repair.
-	left := !published || member.Left != nil || def.String() != name || def.Outbox
+	left := !published || member.Left != nil || def.Outbox
+	if !left && def.String() != name {
+		s.LostName(name, member.OID)
+		return
+	}
 	readIsGone := r.Reading && !s.schedule.Unfinished(def.OID)
 	if left || readIsGone || undelivered(r.Truncate, at) {
 		s.Abandon(name, member.OID)
