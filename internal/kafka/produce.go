@@ -77,7 +77,8 @@ func (p *Producer) awaitListed(ctx context.Context) error {
 	began := time.Now()
 	for tp := range p.unproved {
 		for {
-			if leader, _, loadErr := p.client.PartitionLeader(tp.topic, tp.partition); leader != -1 || loadErr != nil {
+			// A listed partition keeps its leader through load errors. An unlisted one may have its topic's old error.
+			if leader, _, _ := p.client.PartitionLeader(tp.topic, tp.partition); leader != -1 {
 				break
 			}
 			if time.Since(began) > requestTimeout {
