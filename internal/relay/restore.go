@@ -81,10 +81,19 @@ func (h *commonHistory) end() checkpoint.LSN {
 	return h.proven
 }
 
-// lastCommon returns where a restored server's new commits begin. The stream must be unread. With an error the result
-// may be earlier, which repeats changes but skips none.
+// lastCommon returns where a restored server's new commits begin. With an error the result may be earlier, which
+// repeats changes but skips none.
+//
+// It starts a plain stream of its own: the session's may be consumed, or end early at a large transaction.
 func (s *session) lastCommon(ctx context.Context, last checkpoint.Position) (checkpoint.LSN, error) {
 	h := &commonHistory{proven: s.facts.Slot.ConfirmedFlush}
+	s.restored = true
+	if err := s.stream.Close(ctx); err != nil {
+		return h.proven, err
+	}
+	if err := s.startStream(ctx); err != nil {
+		return h.proven, err
+	}
 	since, streamErr := s.readResent(ctx, h, last)
 	if len(h.resent) == 0 {
 		return h.proven, streamErr
@@ -135,28 +144,25 @@ func (s *session) readResent(
 	return since, nil
 }
 
-// explainRestore adds the remedy to the loop's *restoredError. The loop has consumed the stream, so it starts again.
+// explainRestore adds the remedy to the loop's *restoredError.
 func (s *session) explainRestore(ctx context.Context, err error) error {
 	restored, ok := errors.AsType[*restoredError](err)
 	if !ok {
 		return err
 	}
-	s.restored = true
-	lsn := s.facts.Slot.ConfirmedFlush
-	if err = s.stream.Close(ctx); err == nil {
-		err = s.startStream(ctx)
-	}
-	if err == nil {
-		lsn, err = s.lastCommon(ctx, restored.last)
-	}
-	return restored.explain(lsn, err)
+	return restored.explain(s.lastCommon(ctx, restored.last))
 }
 
 // explain returns the refusal. cause is why lsn may be too early, or nil.
 func (e *restoredError) explain(lsn checkpoint.LSN, cause error) error {
+	return refuseRestored(e.refusal(lsn), cause)
+}
+
+// refuseRestored returns the refusal of a restored server. cause is the error of lastCommon.
+func refuseRestored(refusal, cause error) error {
 	// A standby instance took the slot in between. Whoever holds it next can name the exact LSN.
 	if errors.Is(cause, replication.ErrSlotActive) {
 		return fmt.Errorf("compare the restored server with the topics: %w", cause)
 	}
-	return withDoubt(e.refusal(lsn), cause)
+	return withDoubt(refusal, cause)
 }

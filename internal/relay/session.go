@@ -39,7 +39,7 @@ type session struct {
 	creation   *checkpoint.SlotCreation
 	subscribed subscription
 	from       checkpoint.LSN // where the stream is asked to start; 0 for the slot's position
-	// restored means that the loop has found a restore, and the stream is only compared with the topics.
+	// restored means that a restore has been found, and the stream is only compared with the topics.
 	restored bool
 
 	plan        replication.Plan

@@ -61,7 +61,7 @@ func (s *session) verifyResume(ctx context.Context) error {
 	if p := f.Checkpoint.Position; p.LSN > f.Database.WALEnd {
 		lsn, doubt := s.lastCommon(ctx, p)
 		f.Slot.ConfirmedFlush = lsn
-		return withDoubt(replication.VerifyResume(f), doubt)
+		return refuseRestored(replication.VerifyResume(f), doubt)
 	}
 	if lost := s.verifyLastCheckpoint(ctx); lost != nil {
 		refusal = lost
