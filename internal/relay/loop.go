@@ -452,5 +452,9 @@ func (l *loop) checkRestart() error {
 		l.target == 0 {
 		return errStreamAgain
 	}
+	if l.history == nil && l.staleResend.isRenewalDue(confirmed) {
+		l.confirm()
+		return capture.ErrRenewWalsender
+	}
 	return l.tables.CheckRenewal(confirmed)
 }

@@ -27,6 +27,8 @@ type staleResend struct {
 	nextCheck time.Time
 
 	wantsCheckpoint bool
+	// renewAt is end, if the stream has had to continue with this walsender. It is replaced when the slot is there.
+	renewAt checkpoint.LSN
 }
 
 func newStaleResend(config loopConfig, cp checkpoint.Checkpoint) staleResend {
@@ -49,6 +51,11 @@ func (r staleResend) isOverAt(ev *replication.Event) bool {
 	return ev.Kind == replication.KindChange && ev.Change.Txn == nil && ev.Change.LSN > r.end
 }
 
+// isRenewalDue reports whether a walsender that had to stay can be replaced at the confirmed LSN.
+func (r staleResend) isRenewalDue(confirmed checkpoint.LSN) bool {
+	return r.renewAt > 0 && confirmed >= r.renewAt
+}
+
 // endStaleResend returns capture.ErrRenewWalsender if another walsender would start later than this one. wait means
 // that it must be called again, at the latest at nextCheck, before the stream continues.
 func (l *loop) endStaleResend() (wait bool, err error) {
@@ -68,8 +75,14 @@ func (l *loop) endStaleResend() (wait bool, err error) {
 		}
 		return true, nil
 	}
+	end := r.end
 	r.end = 0
 	if l.history != nil || l.confirmable() <= l.slotLSN {
+		r.renewAt = end
+		l.log.Warn().Stringer("resent_from", l.slotLSN).Stringer("resent_to", end).
+			Str("hint", "if a partition was attached or detached in that WAL, run walrelay verify -c FILE --repair "+
+				"after the next reconnect").
+			Msg("cannot replace the walsender yet; PostgreSQL 14 may miss an ATTACH or DETACH in the WAL that it has resent")
 		return false, nil
 	}
 	l.confirm()

@@ -36,6 +36,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //	unmarked C        the outbox rows from transaction C on are not marked
 //	target LSN        --until-caught-up
 //	publication       add a publication that the stream does not subscribe to
+//	partitions-on-14  the server is PostgreSQL 14, and a table is partitioned
 //	snapshots, marks  see bench
 //
 // The stream:
@@ -171,6 +172,8 @@ func (s *script) setup(name string, args []string) bool {
 		s.cp.Publications = []checkpoint.Publication{{Name: "new"}}
 	case "snapshots":
 		s.snapshots = true
+	case "partitions-on-14":
+		s.config.skipsAttached, s.cp.Trees = true, map[uint32]checkpoint.Tree{1: {2: {File: 2}}}
 	case "marks":
 		s.marks = true
 	default:
