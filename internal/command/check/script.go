@@ -51,7 +51,7 @@ const publishCaution = `
 -- a primary key must not change rows in between. Try migrations with walrelay check --migration.
 `
 
-const filterCaution = "-- CAUTION: stop the connector before the next statement, or it restores its former row filter.\n"
+const filterCaution = "-- CAUTION: stop the connector before the next statement, or it may publish the table as before.\n"
 
 // tableFix is the fix of a table that is set aside, as lines of the script.
 type tableFix struct {
