@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -83,15 +84,9 @@ func (h *commonHistory) end() checkpoint.LSN {
 
 // lastCommon returns where a restored server's new commits begin. With an error the result may be earlier, which
 // repeats changes but skips none.
-//
-// It starts a plain stream of its own: the session's may be consumed, or end early at a large transaction.
 func (s *session) lastCommon(ctx context.Context, last checkpoint.Position) (checkpoint.LSN, error) {
 	h := &commonHistory{proven: s.facts.Slot.ConfirmedFlush}
-	s.restored = true
-	if err := s.stream.Close(ctx); err != nil {
-		return h.proven, err
-	}
-	if err := s.startStream(ctx); err != nil {
+	if err := s.restartPlainStream(ctx); err != nil {
 		return h.proven, err
 	}
 	since, streamErr := s.readResent(ctx, h, last)
@@ -107,6 +102,20 @@ func (s *session) lastCommon(ctx context.Context, last checkpoint.Position) (che
 	until := h.resent[len(h.resent)-1].commit
 	err := kafka.ReadCommits(ctx, s.admin, s.deliveredTopics(), h.since, until, h.addDelivered)
 	return h.end(), cmp.Or(streamErr, err, storeErr)
+}
+
+// restartPlainStream replaces the session's stream, which may be consumed, or end early at a large transaction.
+// It tries more than once, because a busy walsender keeps the slot for a while after its connection is closed.
+func (s *session) restartPlainStream(ctx context.Context) error {
+	s.restored = true
+	backoff := connect.Backoff{Initial: 200 * time.Millisecond, Max: 2 * time.Second, Jitter: true}
+	for deadline := time.Now().Add(evidenceTimeout); ; {
+		s.closeStream(ctx)
+		err := s.startStream(ctx)
+		if err == nil || time.Now().After(deadline) || backoff.Wait(ctx) != nil {
+			return err
+		}
+	}
 }
 
 // readResent collects the commits that may have been delivered, and returns the earliest time of one.

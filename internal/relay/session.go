@@ -111,12 +111,7 @@ func (s *session) run(ctx context.Context) error {
 func (s *session) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	if s.stream != nil {
-		s.status.stream.Store(nil)
-		if err := s.stream.Close(ctx); err != nil {
-			s.log.Debug().Err(err).Msg("replication stream closed")
-		}
-	}
+	s.closeStream(ctx)
 	if s.producer != nil {
 		s.producer.Close()
 	}
@@ -128,6 +123,17 @@ func (s *session) close(ctx context.Context) {
 			s.log.Debug().Err(err).Msg("database connection closed")
 		}
 	}
+}
+
+func (s *session) closeStream(ctx context.Context) {
+	if s.stream == nil {
+		return
+	}
+	s.status.stream.Store(nil)
+	if err := s.stream.Close(ctx); err != nil {
+		s.log.Debug().Err(err).Msg("replication stream closed")
+	}
+	s.stream = nil
 }
 
 // fence shuts out older instances. Only the holder of the slot may call it.
