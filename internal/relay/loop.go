@@ -452,7 +452,8 @@ func (l *loop) checkRestart() error {
 		l.target == 0 {
 		return errStreamAgain
 	}
-	if l.history == nil && l.staleResend.isRenewalDue(confirmed) {
+	// A renewal that the tables await replaces the walsender too, and they may have something to store first.
+	if l.history == nil && l.staleResend.isRenewalDue(confirmed) && !l.tables.AwaitsRenewal() {
 		l.confirm()
 		return capture.ErrRenewWalsender
 	}

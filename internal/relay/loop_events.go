@@ -61,7 +61,7 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 			l.lastEventAt = l.now
 		}
 		if l.staleResend.isOverAt(ev) {
-			if wait, err := l.endStaleResend(); wait || err != nil {
+			if wait, err := l.endStaleResend(ev); wait || err != nil {
 				l.txn.postponed = ev
 				return true, l.staleResend.nextCheck, err
 			}

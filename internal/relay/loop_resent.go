@@ -23,6 +23,7 @@ const (
 // staleResend is the state of that replacement.
 type staleResend struct {
 	end       checkpoint.LSN // of the resent WAL; 0 if the walsender may stay
+	cut       checkpoint.LSN // the commit of a transaction that is delivered in part; only its BEGIN rules out a restore
 	deadline  time.Time      // zero until the stream has reached end
 	nextCheck time.Time
 
@@ -33,7 +34,7 @@ type staleResend struct {
 
 func newStaleResend(config loopConfig, cp checkpoint.Checkpoint) staleResend {
 	if config.skipsAttached && len(cp.Trees) > 0 && config.slotLSN < cp.Position.LSN {
-		return staleResend{end: cp.Position.LSN}
+		return staleResend{end: cp.Position.LSN, cut: cp.Position.Cut.CommitLSN}
 	}
 	return staleResend{}
 }
@@ -46,7 +47,7 @@ func (r staleResend) isOverAt(ev *replication.Event) bool {
 	case ev.Kind == replication.KindBegin:
 		return ev.Txn.CommitLSN >= r.end
 	case ev.Kind == replication.KindProgress:
-		return ev.LSN >= r.end
+		return ev.LSN >= r.end && ev.LSN > r.cut
 	}
 	return ev.Kind == replication.KindChange && ev.Change.Txn == nil && ev.Change.LSN > r.end
 }
@@ -58,12 +59,17 @@ func (r staleResend) isRenewalDue(confirmed checkpoint.LSN) bool {
 
 // endStaleResend returns capture.ErrRenewWalsender if another walsender would start later than this one. wait means
 // that it must be called again, at the latest at nextCheck, before the stream continues.
-func (l *loop) endStaleResend() (wait bool, err error) {
+func (l *loop) endStaleResend(next *replication.Event) (wait bool, err error) {
 	r := &l.staleResend
 	if r.deadline.IsZero() {
 		r.deadline = l.now.Add(resentWait)
 		if l.history != nil {
 			if err := l.historyChecked(l.history.reached(r.end)); err != nil {
+				return false, err
+			}
+		}
+		if l.history != nil && next.Kind == replication.KindBegin { // the last delivered transaction is cut
+			if err := l.historyChecked(l.history.begins(next.Txn)); err != nil {
 				return false, err
 			}
 		}
@@ -80,8 +86,8 @@ func (l *loop) endStaleResend() (wait bool, err error) {
 	if l.history != nil || l.confirmable() <= l.slotLSN {
 		r.renewAt = end
 		l.log.Warn().Stringer("resent_from", l.slotLSN).Stringer("resent_to", end).
-			Str("hint", "if a partition was attached or detached in that WAL, run walrelay verify -c FILE --repair "+
-				"after the next reconnect").
+			Str("hint", "if a partition was attached or detached in that WAL, run this for its table after the next "+
+				"reconnect: walrelay verify -c FILE --repair --table TABLE").
 			Msg("cannot replace the walsender yet; PostgreSQL 14 may miss an ATTACH or DETACH in the WAL that it has resent")
 		return false, nil
 	}
