@@ -150,6 +150,10 @@ func newRequestOutput(c config.Config, shares sharing.Func, r checkpoint.Request
 			"so rows that no longer exist get deletes after the read, if they have a key; " +
 			"see docs/scale-out.md#what-a-shared-topic-changes"
 	}
+	if out.Warning != "" && (slices.Contains(c.Source.Skip, "delete") || slices.Contains(c.Source.Skip, "truncate")) {
+		out.Warning = "no truncate is sent, and source.skip rules out deletes in its place, so rows that no longer exist " +
+			"stay in the topic; see docs/tables.md#skip-operations"
+	}
 	if r.Where != "" {
 		out.Where = &r.Where
 	}

@@ -141,7 +141,7 @@ func (s *Store) state(ctx context.Context, start, at, position int64) (found *kg
 			What: fmt.Sprintf("the position record at offset %d of checkpoint topic %s refers to a missing state "+
 				"record at offset %d", position, s.o.Topic, at),
 			Risk:   "records were deleted from the topic, and more may be missing",
-			Remedy: "restore the topic from a mirror, or start over with another kafka.checkpoint-topic and slot",
+			Remedy: "restore the topic from a mirror, or delete it: the next start then says how to go on without it",
 		}
 	}
 	return found, err

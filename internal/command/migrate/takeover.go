@@ -132,7 +132,8 @@ func (s *session) verifyOffset() error {
 	case s.stored.Unfinished() && (!slices.Contains(s.Accept, "snapshot") || s.Config.Snapshot.Mode == "never"):
 		return &checkpoint.Refusal{
 			What: "Debezium's snapshot is unfinished", Risk: "rows that it has not read would be missing",
-			Remedy: "let Debezium finish it; or pass --accept snapshot, and walrelay reads all tables again",
+			Remedy: "let Debezium finish it; or set snapshot.mode: initial and pass --accept snapshot, " +
+				"and walrelay reads all tables again",
 		}
 	case s.at.slotAhead && !slices.Contains(s.Accept, "slot"):
 		return &checkpoint.Refusal{

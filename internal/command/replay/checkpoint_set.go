@@ -374,7 +374,8 @@ func (s *session) consequences(m movement, r SetResult, slot replication.Slot) s
 			"to the live topics, in order and with its original positions. Consumers that do not deduplicate by "+
 			"position see it twice.", at, m.to, m.to)
 		if len(m.undone) > 0 {
-			text += fmt.Sprintf(" That undoes the last re-read of these tables, so they are read again: %s.",
+			text += fmt.Sprintf(" That undoes the last re-read of these tables, so they are read again, "+
+				"or get a warning if their snapshots are off: %s.",
 				strings.Join(m.undone, ", "))
 		}
 	case r.Direction == "forwards":
