@@ -98,27 +98,14 @@ func newRootCommand(a *app) *cobra.Command {
 	root.CompletionOptions.DisableDefaultCmd = true // see completion.go
 	a.addLogFlags(root.PersistentFlags())
 	root.Long = root.Short + ".\n\n" + whereToStart
-	addSection(root, "Set up:",
+	addSection(root, "set up",
 		newDemoCommand(), newInitCommand(a), newCheckCommand(a), newMigrateCommand(a), newConfigCommand(a))
-	addSection(root, "Run and watch:", newRunCommand(a), newStatusCommand(a), newTailCommand(a), newOutboxCommand(a))
-	addSection(root, "Compare and repair:", newVerifyCommand(a), newSnapshotCommand(a), newReplayCommand(a))
-	addSection(root, "Move or remove a connector:", newCheckpointCommand(a), newSlotCommand(a), newResetCommand(a))
-	root.AddCommand(newVersionCommand(), newCompletionCommand())
+	addSection(root, "operate", newRunCommand(a), newStatusCommand(a), newTailCommand(a), newOutboxCommand(a))
+	addSection(root, "repair", newVerifyCommand(a), newSnapshotCommand(a), newReplayCommand(a))
+	addSection(root, "state", newCheckpointCommand(a), newSlotCommand(a), newResetCommand(a))
+	addSection(root, "other", newVersionCommand(), newCompletionCommand())
+	root.SetHelpCommandGroupID("other")
+	listBySection(root)
 	a.watchStart(root)
 	return root
-}
-
-const whereToStart = `To see it work without any set-up, run "walrelay demo". For your own database:
-
-  1. "walrelay init" writes a configuration file.
-  2. "walrelay check" lists what PostgreSQL and Kafka lack, with the fixes.
-  3. "walrelay run" sends the existing rows, and then every change.`
-
-// addSection adds commands that --help lists under one title.
-func addSection(root *cobra.Command, title string, commands ...*cobra.Command) {
-	root.AddGroup(&cobra.Group{ID: title, Title: title})
-	for _, cmd := range commands {
-		cmd.GroupID = title
-		root.AddCommand(cmd)
-	}
 }
