@@ -241,8 +241,8 @@ func (s *session) refuseOld(lsn checkpoint.LSN, reach time.Time) error {
 		What: fmt.Sprintf("%s older than the WAL that the anchor slot retains: the oldest LSN available is %s%s",
 			what, s.oldest, when),
 		Risk: "earlier changes are no longer in the WAL, and the server would skip them silently",
-		Remedy: fmt.Sprintf("start at --from-lsn %s; older changes are in the topics, and walrelay snapshot -c FILE "+
-			"--table T sends a table's current rows; raise replay.retain-wal and replay.retain-time to reach "+
-			"further back from now on", s.oldest),
+		Remedy: fmt.Sprintf("start at --from-lsn %s (for checkpoint set, --lsn); older changes are in the topics, and "+
+			"walrelay snapshot -c FILE --table T sends a table's current rows; "+
+			"raise replay.retain-wal and replay.retain-time to reach further back from now on", s.oldest),
 	}
 }

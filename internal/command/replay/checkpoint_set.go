@@ -288,6 +288,8 @@ func (s *session) move(
 		// LSNs of different clusters are not comparable.
 	case to == at.LSN:
 		m.keep = true // including a cut transaction
+	case m.replace && !m.foreign && !s.live.IsZero() && to > at.LSN:
+		to, err = s.countFromAnchor(ctx, to, &r)
 	case m.replace:
 		s.selectOrDefault(to)
 		to, _, err = s.endBefore(ctx, max(s.oldest, to-min(to, maxCommitRecord)), to, time.Time{})
@@ -342,6 +344,18 @@ func (s *session) move(
 	return r, s.apply(ctx, o, slot, m)
 }
 
+// countFromAnchor is countSkipped for WAL that only the anchor slot still has.
+func (s *session) countFromAnchor(ctx context.Context, to checkpoint.LSN, r *SetResult) (checkpoint.LSN, error) {
+	from := max(s.oldest, s.live.Position.LSN)
+	s.selectOrDefault(from)
+	stream, err := s.open(ctx, from)
+	if err != nil {
+		return 0, err
+	}
+	defer stream.Abort()
+	return s.countSkipped(ctx, stream, from, to, r)
+}
+
 // movement is the plan for a move.
 type movement struct {
 	to      checkpoint.LSN
@@ -381,9 +395,13 @@ func (s *session) consequences(m movement, r SetResult, slot replication.Slot) s
 	case r.Direction == "forwards":
 		text = fmt.Sprintf("The connector goes from %s forwards to %s. %s are skipped and never delivered; "+
 			"walrelay verify -c FILE --repair then sends the rows that differ.", at, m.to, skipped(r))
-		if !m.replace && slot.ConfirmedFlush > at {
+		counted := slot.ConfirmedFlush
+		if m.replace {
+			counted = s.oldest
+		}
+		if counted > at {
 			text += fmt.Sprintf(" The slot no longer sends the changes between %s and %s, so they are not counted.",
-				at, slot.ConfirmedFlush)
+				at, counted)
 		}
 		if s.unmarked() && !m.resend {
 			text += " Delivered outbox rows that are not yet marked or deleted may stay pending."

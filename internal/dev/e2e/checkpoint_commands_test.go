@@ -89,6 +89,30 @@ func TestCheckpointSetMovesTheConnectorBothWays(t *testing.T) {
 	}
 }
 
+func TestCheckpointSetCountsWhatItSkipsAlsoWithoutTheSlot(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t)
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
+	c.start()
+	c.waitAnchor()
+	c.pg.Exec("INSERT INTO t VALUES (1)")
+	c.waitDelivered()
+	c.stop()
+	c.pg.Exec("SELECT pg_drop_replication_slot('walrelay_" + c.name + "')")
+	c.pg.Exec("INSERT INTO t VALUES (2), (3)")
+	skip := c.walEnd()
+	c.pg.Exec("INSERT INTO t VALUES (4)")
+	if r := c.mustSet("--lsn", skip.String()); r.Transactions != 1 || r.Changes != 2 {
+		t.Errorf("%+v; want 1 transaction with 2 changes", r)
+	}
+	c.start()
+	c.waitDelivered()
+	want := []string{`{"id":1}`, `{"id":4}`}
+	if got := replayKeys(c.kafka.WaitCommitted(t, c.name+".public.t", len(want))); !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}
+
 func TestSlotDropDropsTheAnchorToo(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
