@@ -162,7 +162,8 @@ func (v *validator) columns(c Config) {
 				"keep sensitive data out of the topic, key, headers and payload")
 		case !c.Source.Capture(schema, name) && !v.reportedWithin("source.tables"):
 			v.report(path, "", "is not captured; if the name is misspelled, the intended table is not protected",
-				"correct the name, add the table to source.tables, or remove this entry")
+				"correct the name, also after a rename, or add the table to source.tables; "+
+					"without this entry, its columns can be sent")
 		}
 	}
 }

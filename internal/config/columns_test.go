@@ -52,7 +52,7 @@ func TestWhatIsWrongWithColumns(t *testing.T) {
 		{"{users: {exclude: [a]}}", "source.columns.users: is not of the form schema.table; write for example public.users (line 6, value users)"},
 		{"{'!public.*': {exclude: [a]}}", "source.columns.!public.*: cannot exclude tables here"},
 		{"{'users*': {exclude: [a]}}", "source.columns.users*: the pattern is not of the form schema.table"},
-		{"{audit.users: {exclude: [a]}}", "source.columns.audit.users: is not captured; if the name is misspelled, the intended table is not protected; correct the name, add the table to source.tables, or remove this entry (line 6)"},
+		{"{audit.users: {exclude: [a]}}", "source.columns.audit.users: is not captured; if the name is misspelled, the intended table is not protected; correct the name, also after a rename, or add the table to source.tables; without this entry, its columns can be sent (line 6)"},
 		{"{public.outbox: {exclude: [a]}}", "source.columns.public.outbox: is an outbox table; masks and exclusions do not apply to events"},
 		{"{public.events_1: {exclude: [a]}}", "source.columns.public.events_1: is an outbox table"},
 		{"{public.users: {}}", users + ": names no column"},

@@ -307,7 +307,8 @@ func specs() []spec {
 		{
 			path: "outbox[].snapshot", omitEmpty: true, enum: []string{OutboxPending, OutboxAll, OutboxNone},
 			doc: "Which existing rows become events at the first start. pending (default): those not marked as " +
-				"published. all: every row. none: no row. Required if the table has rows and no mark.",
+				"published. all: every row. none: no row. Required if the table has rows and no mark. " +
+				"With snapshot.mode: never, no existing row is sent.",
 		},
 
 		{path: "topics", doc: "Where records go, and how a missing topic is created."},
@@ -580,7 +581,8 @@ func specs() []spec {
 		},
 		{
 			path: "replay.retain-wal", min: "0", max: "1000TiB",
-			doc: "Amount of WAL that the anchor slot retains. 0: no anchor slot.",
+			doc: "Amount of WAL that the anchor slot retains, up to half of max_slot_wal_keep_size and half of " +
+				"source.max-retained-wal. 0: no anchor slot.",
 		},
 		{
 			path: "replay.retain-time", min: "0s", max: "3650d",
