@@ -259,7 +259,11 @@ func TestCheckpointSetAcceptsTheClusterOfARestoredDump(t *testing.T) {
 		t.Errorf("%+v; want another system identifier than %s", r, old.SystemID)
 	}
 	c.start()
-	c.waitAnchor()
+	// The new publication ends the first session, perhaps between creating the anchor slot and logging that.
+	harness.WaitFor(t, "the anchor slot", harness.DefaultTimeout, func() (bool, error) {
+		const exists = "SELECT count(confirmed_flush_lsn) FROM pg_replication_slots WHERE slot_name = $1"
+		return c.pg.Value(exists, "walrelay_"+c.name+"_anchor") == "1", nil
+	})
 	c.pg.Exec("INSERT INTO t VALUES (3)")
 	c.waitDelivered()
 	keys := map[string]int{}
