@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -114,6 +115,9 @@ func (w *world) closeAllowances() (busy []string) {
 		return []string{"every table: " + err.Error()}
 	}
 	w.closeOutboxGap()
+	if w.wasRestoredIntoOutboxGap() {
+		busy = append(busy, "app.outbox")
+	}
 	_, s, _ := w.leader()
 	for _, t := range w.tables {
 		marks, done := t.stateIn(cp)
@@ -151,6 +155,9 @@ func (w *world) closeOutboxGap() {
 		w.value("SELECT count(*) FROM pg_publication_tables WHERE tablename = 'outbox'") == "0" {
 		return
 	}
+	if w.wasRestoredIntoOutboxGap() { // see docs/failover.md
+		w.command("verify", "--repair", "--table", "app.outbox")
+	}
 	w.quietly(func() {
 		if !w.wait(time.Second, func() bool { return len(w.unmarked()) == 0 }) {
 			return
@@ -159,6 +166,15 @@ func (w *world) closeOutboxGap() {
 			w.outbox.Allowances[i].To = min(a.To, w.stamp())
 		}
 	})
+}
+
+// wasRestoredIntoOutboxGap reports whether walrelay asks for the repair of an outbox, and a restore may be why.
+func (w *world) wasRestoredIntoOutboxGap() bool {
+	if w.outbox == nil || !w.outbox.missesEvents() || len(w.lost) == 0 {
+		return false
+	}
+	_, s, _ := w.leader()
+	return bytes.Contains(s.raw, []byte("events of outbox table app.outbox may be missing"))
 }
 
 // awaitRepairs closes every allowance that needs no operator, and writes changes that none of them covers.
