@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -50,6 +51,7 @@ func (s *session) adoptTimeline() error {
 			Msg("the server was promoted and lost WAL, but no delivered transaction; " +
 				"streaming from the start of its timeline")
 		f.Checkpoint.Position.LSN = fork
+		membership.ForgetHorizonsAfter(&f.Checkpoint, fork)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -44,6 +45,7 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 		}
 	}
 	if !m.foreign && m.to < s.live.Position.LSN {
+		membership.ForgetHorizonsAfter(&cp, m.to)
 		if err := s.forgetLostOIDs(ctx, &cp); err != nil {
 			return err
 		}

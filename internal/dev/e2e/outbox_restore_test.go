@@ -1,0 +1,44 @@
+package e2e
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+// The restored server assigns xids again, so they do not tell which unmarked rows were sent.
+func TestARestoreToWhenAnOutboxWasUnpublishedIsReported(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Dedicated())
+	c.set(yamlMap{
+		"snapshot": yamlMap{"mode": "initial"},
+		"outbox":   []yamlMap{{"table": "public.ev", "topic": "{prefix}.events", "after": "mark"}},
+	})
+	c.pg.Exec(gapOutbox)
+	c.catchUp()
+	c.pg.Exec("ALTER PUBLICATION walrelay_" + c.name + "_insert DROP TABLE ev;" + gapEvent("a"))
+	c.whileServerIsDown(copyData)
+	c.catchUp()
+	c.pg.Exec(gapEvent("b"))
+	c.catchUp()
+	c.whileServerIsDown(restoreData)
+	c.pg.Exec(gapEvent("c"))
+	c.runRemedy(c.startRefused("checkpoint set"), 0)
+
+	c.start()
+	c.proc.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.OutboxEventsMissed))
+	c.waitDelivered()
+	if code, out, stderr := c.command("verify", "--repair", "--table", "public.ev"); code != 0 {
+		t.Errorf("verify --repair: exit code %d: %s%s", code, out, stderr)
+	}
+	want := []string{"a", "b", "c"}
+	got := replayKeys(c.kafka.WaitCommitted(t, c.name+".events", len(want)))
+	if slices.Sort(got); !slices.Equal(got, want) {
+		t.Errorf("events %v, want %v", got, want)
+	}
+	harness.WaitFor(t, "the mark of c", harness.DefaultTimeout, func() (bool, error) {
+		return c.pg.Value("SELECT count(published_at) FROM ev WHERE aggregate_id = 'c'") == "1", nil
+	})
+}
