@@ -51,7 +51,11 @@ func (s *session) adoptTimeline() error {
 			Msg("the server was promoted and lost WAL, but no delivered transaction; " +
 				"streaming from the start of its timeline")
 		f.Checkpoint.Position.LSN = fork
-		membership.ForgetHorizonsAfter(&f.Checkpoint, fork)
+	}
+	for _, change := range f.History {
+		if change.Timeline == f.Checkpoint.Source.Timeline { // a poll can be ahead of the position
+			membership.ForgetHorizonsAfter(&f.Checkpoint, change.At)
+		}
 	}
 	return nil
 }

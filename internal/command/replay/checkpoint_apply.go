@@ -45,7 +45,9 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 		}
 	}
 	if !m.foreign && m.to < s.live.Position.LSN {
-		membership.ForgetHorizonsAfter(&cp, m.to)
+		if err := s.forgetLostHorizons(ctx, &cp); err != nil {
+			return err
+		}
 		if err := s.forgetLostOIDs(ctx, &cp); err != nil {
 			return err
 		}
@@ -71,6 +73,21 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 	}
 	if o.AcceptSource {
 		return s.publishGenerated(ctx)
+	}
+	return nil
+}
+
+// forgetLostHorizons is for a move back. On a server that has run since the last poll, that is a plain rewind, and
+// the horizons still hold.
+func (s *session) forgetLostHorizons(ctx context.Context, cp *checkpoint.Checkpoint) error {
+	var started time.Time
+	if err := s.conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&started); err != nil {
+		return fmt.Errorf("look up when the server started: %w", err)
+	}
+	restarted := started.After(cp.LastPoll.At)
+	promoted := s.db.Timeline != s.live.Source.Timeline
+	if restarted || promoted || s.db.WALEnd < cp.LastPoll.LSN {
+		membership.ForgetHorizonsAfter(cp, cp.Position.LSN)
 	}
 	return nil
 }

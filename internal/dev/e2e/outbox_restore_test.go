@@ -12,10 +12,7 @@ import (
 func TestARestoreToWhenAnOutboxWasUnpublishedIsReported(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated())
-	c.set(yamlMap{
-		"snapshot": yamlMap{"mode": "initial"},
-		"outbox":   []yamlMap{{"table": "public.ev", "topic": "{prefix}.events", "after": "mark"}},
-	})
+	c.set(markedEvents())
 	c.pg.Exec(gapOutbox)
 	c.catchUp()
 	c.pg.Exec("ALTER PUBLICATION walrelay_" + c.name + "_insert DROP TABLE ev;" + gapEvent("a"))
@@ -41,4 +38,32 @@ func TestARestoreToWhenAnOutboxWasUnpublishedIsReported(t *testing.T) {
 	harness.WaitFor(t, "the mark of c", harness.DefaultTimeout, func() (bool, error) {
 		return c.pg.Value("SELECT count(published_at) FROM ev WHERE aggregate_id = 'c'") == "1", nil
 	})
+}
+
+func TestAPlainRewindLeavesTheRecoveryOfAnOutboxOn(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t)
+	c.set(markedEvents())
+	c.pg.Exec(gapOutbox)
+	c.start()
+	c.waitAnchor()
+	c.stop()
+	back := c.walEnd()
+	c.pg.Exec("SELECT pg_logical_emit_message(true, 'filler', 'x')")
+	c.catchUp()
+	c.pg.Exec("ALTER PUBLICATION walrelay_" + c.name + "_insert DROP TABLE ev;" + gapEvent("a"))
+	if r := c.mustSet("--lsn", back.String()); r.Direction != "backwards" {
+		t.Fatalf("%+v; want a rewind", r)
+	}
+	c.catchUp()
+	if got := c.pg.Value("SELECT count(published_at) FROM ev"); got != "1" {
+		t.Errorf("%s events are delivered and marked, want 1", got)
+	}
+}
+
+func markedEvents() yamlMap {
+	return yamlMap{
+		"snapshot": yamlMap{"mode": "initial"},
+		"outbox":   []yamlMap{{"table": "public.ev", "topic": "{prefix}.events", "after": "mark"}},
+	}
 }
