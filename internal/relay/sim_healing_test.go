@@ -29,6 +29,9 @@ func (s *sim) heal() {
 	}
 	s.judgeDrafts()
 	s.checkVerify()
+	if !s.idle() { // a requested repair has ended meanwhile, so the status may be ahead of the checkpoint
+		s.catchUp()
+	}
 	for i := range s.db.tables {
 		if t := &s.db.tables[i]; s.lost[t.id] { // limits.md: "PostgreSQL loses delivered commits in a failover or restore"
 			s.request(t.String(), true)
