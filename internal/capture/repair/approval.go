@@ -125,6 +125,8 @@ func (s *Set) Dismiss(table string) (dismissed, keeps bool) {
 	}
 	s.o.Logger.Warn().Str("table", table).Strs("warnings", texts).Msg(logmsg.StaleDismissed)
 	s.members.ClearStale(table)
-	s.sweeper.Refold(table)
+	for _, name := range append(s.members.OtherNames(table, s.members.Member(table).OID), table) {
+		s.sweeper.Refold(name)
+	}
 	return true, slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool { return m.Reason != policy.Expired })
 }

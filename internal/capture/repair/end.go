@@ -164,14 +164,15 @@ func (s *Set) siblingResends(t sweep.Table) (found bool) {
 	return found
 }
 
-// Keeps implements sweep.Host. A sweep covers the table's former names, and may begin before followRenames has moved
-// their decisions.
+// Keeps implements sweep.Host. The decision may be stored under any name of the table, also one that it has got since
+// the repair began.
 func (s *Set) Keeps(t sweep.Table) bool {
 	// DROP TABLE partition during the read: the sweep may come before the poll that finds it.
 	if s.o.KeepsPartitions != nil && s.o.KeepsPartitions(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}) {
 		return true
 	}
-	return slices.ContainsFunc(append([]string{t.String()}, t.OtherNames...), func(name string) bool {
+	names := slices.Concat([]string{t.String()}, t.OtherNames, s.members.OtherNames(t.String(), t.OID))
+	return slices.ContainsFunc(names, func(name string) bool {
 		if name != t.String() && !s.usesTopic(name, t.Topic) {
 			return false
 		}

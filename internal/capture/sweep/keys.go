@@ -39,6 +39,8 @@ type keys struct {
 	used   bool
 	entry  []byte
 	census census
+	// sweptTwin means that a search has found a repair's delete of a row that exists under another spelling of its key.
+	sweptTwin bool
 
 	// The parts of spill before part are finished. splits leads from that part to the piece in which found was found.
 	part    int
@@ -72,6 +74,8 @@ const (
 	// entryTombstone is a streamed one since the repair began. It may be all that compaction has left of a fresh row,
 	// and a resumed sweep must find no more keys than snapshot.delete-limit has allowed.
 	entryTombstone
+	// entrySwept is a delete that a repair has sent since this one began.
+	entrySwept
 )
 
 // spillError is a failure of the local disk, which trying again does not cure.
@@ -147,7 +151,8 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	if spared && !mayBeTruncate {
 		return nil
 	}
-	needsValue := !fresh || mayBeTruncate || fold.Header(r, "repair") != nil
+	fromRepair := fresh && fold.Header(r, "repair") != nil
+	needsValue := !fresh || mayBeTruncate || fromRepair
 	if r.Value != nil && needsValue {
 		switch op, whose, err := k.source.parse(ctx, r, key); {
 		case err != nil:
@@ -173,6 +178,9 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 		kind = entryFresh
 	} else if fresh && isStreamed(r) {
 		kind = entryTombstone
+	}
+	if kind == entryClears && fromRepair {
+		kind = entrySwept
 	}
 	if raw == nil || spared {
 		return nil
@@ -301,6 +309,7 @@ func (k *keys) search(part *fold.Part) error {
 		return err
 	}
 	live, freshKeys, freshRows := map[slot]goneKey{}, map[uint64]struct{}{}, map[uint64]struct{}{}
+	sweptRows := map[uint64]uint64{} // by key
 	var keyBytes int64
 	err := part.Each(func(entry []byte) error {
 		kind, at, gone := parseEntry(entry)
@@ -316,8 +325,11 @@ func (k *keys) search(part *fold.Part) error {
 			freshKeys[at.key], freshRows[gone.row] = struct{}{}, struct{}{}
 		case entryTombstone:
 			freshKeys[at.key] = struct{}{}
+		case entrySwept:
+			sweptRows[at.key] = gone.row
 		}
-		if keyBytes+int64(liveSize*len(live)+freshSize*len(freshKeys)) > k.memory*2/3 && level < fold.MaxLevel {
+		size := keyBytes + int64(liveSize*len(live)+freshSize*(len(freshKeys)+len(sweptRows)))
+		if size > k.memory*2/3 && level < fold.MaxLevel {
 			return errPartTooLarge
 		}
 		return nil
@@ -325,6 +337,12 @@ func (k *keys) search(part *fold.Part) error {
 	if errors.Is(err, errPartTooLarge) {
 		k.splits = append(k.splits, split{Spill: fold.NewSpill(k.dir, k.memory/16, level+1)})
 		return part.Split(k.splits[level].Spill, binary.LittleEndian.Uint64)
+	}
+	for key, row := range sweptRows {
+		_, keyExists := freshKeys[key]
+		if _, rowExists := freshRows[row]; rowExists && !keyExists {
+			k.sweptTwin = true
+		}
 	}
 	for at, gone := range live {
 		_, exists := freshKeys[at.key] // in any partition: consumers would take a delete for the row's

@@ -86,6 +86,8 @@ type Host interface {
 //  3. Deletes are emitted between source transactions, after the current batch is scanned. So no record of the key can
 //     come between the decision and the delete.
 //  4. Nothing about a fold is stored. The next session folds again, and finds the deletes that were committed.
+//  5. A scan cannot decode keys, so it misses another spelling of one. A sweep that has deleted beside the stream
+//     therefore ends only after a search of all parts has seen those deletes, and the records before them.
 type Sweeper struct {
 	o    Options
 	host Host
@@ -112,6 +114,8 @@ type repair struct {
 	checkpoint.Repair
 	wantsOffsets bool
 	storedBy     int // the checkpoint that has this state
+	// besideStream is the checkpoint of the last delete that has followed records which were only scanned.
+	besideStream int
 	deleted      int64
 	only         map[uint64]bool // see Delete
 	asked        bool
@@ -146,6 +150,8 @@ type folding struct {
 	touched map[uint64]struct{}
 	scanned int // records of the current batch
 	page    []goneKey
+	// covers is a checkpoint whose records are folded before the first part is searched.
+	covers int
 }
 
 // New returns a Sweeper for a session that continues after committed.
@@ -330,7 +336,7 @@ func (s *Sweeper) Dispatch() {
 	}
 	switch f := s.folding; {
 	case f == nil || f.busy:
-	case f.behind && !s.inFlight:
+	case f.behind && !s.inFlight && s.checkpoints >= f.covers:
 		s.catchUp(f)
 	case !f.behind && len(f.page) == 0:
 		s.nextPage(f)
@@ -381,7 +387,9 @@ func (s *Sweeper) startFold() {
 		keys.gate = gate{
 			authority: s.authority(next), only: next.only, limit: s.o.Limits.Deletes, deleted: next.deleted,
 		}
-		s.folding = &folding{repair: next, keys: keys, behind: true, touched: map[uint64]struct{}{}}
+		s.folding = &folding{
+			repair: next, keys: keys, behind: true, touched: map[uint64]struct{}{}, covers: next.besideStream,
+		}
 	}
 }
 
@@ -439,7 +447,14 @@ func (s *Sweeper) foldDone(f *folding) {
 		f.dropped = true // the next fold is for the later truncate
 		return
 	}
-	s.end(f.repair, f.keys.outcome())
+	r := f.repair
+	r.Again = r.Again || f.keys.sweptTwin
+	if !r.Again && r.besideStream > f.covers { // invariant 5
+		f.covers, f.behind = r.besideStream, true
+		f.keys.part = 0
+		return
+	}
+	s.end(r, f.keys.outcome())
 }
 
 func (s *Sweeper) foldFailed(f *folding, err error) {
@@ -509,6 +524,10 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 		err := route(r.table, &replication.Repair{
 			Reason: r.Reason, Key: gone.key, Columns: gone.columns, Partition: gone.partition,
 		})
+		sent := b.Records() > f.scanned
+		if sent && len(f.touched) > 0 && r.only == nil { // an audit folds no other keys, and compares again
+			r.besideStream = s.checkpoints + 1
+		}
 		f.scanned = b.Records() // the same key may be live in another partition, too
 		return true, err
 	}
