@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/command/request"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -150,7 +151,7 @@ func newRequestOutput(c config.Config, shares sharing.Func, r checkpoint.Request
 			"so rows that no longer exist get deletes after the read, if they have a key; " +
 			"see docs/scale-out.md#what-a-shared-topic-changes"
 	}
-	if out.Warning != "" && (slices.Contains(c.Source.Skip, "delete") || slices.Contains(c.Source.Skip, "truncate")) {
+	if out.Warning != "" && policy.KeepsRows(skippedOps(c.Source.Skip)) {
 		out.Warning = "no truncate is sent, and source.skip rules out deletes in its place, so rows that no longer exist " +
 			"stay in the topic; see docs/tables.md#skip-operations"
 	}

@@ -159,12 +159,8 @@ func (s *session) explainRestore(ctx context.Context, err error) error {
 	if !ok {
 		return err
 	}
-	return restored.explain(s.lastCommon(ctx, restored.last))
-}
-
-// explain returns the refusal. cause is why lsn may be too early, or nil.
-func (e *restoredError) explain(lsn checkpoint.LSN, cause error) error {
-	return refuseRestored(e.refusal(lsn), cause)
+	lsn, cause := s.lastCommon(ctx, restored.last)
+	return refuseRestored(restored.refusal(lsn), cause)
 }
 
 // refuseRestored returns the refusal of a restored server. cause is the error of lastCommon.

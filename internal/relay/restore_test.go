@@ -132,7 +132,7 @@ func TestAPromotionDuringAStartEndsTheSession(t *testing.T) {
 
 func TestNoRemedyForARestoreIsGuessedWhileAnotherInstanceHoldsTheSlot(t *testing.T) {
 	for cause, refuses := range map[error]bool{nil: true, errors.New("denied"): true, replication.ErrSlotActive: false} {
-		err := new(restoredError).explain(0x100, cause)
+		err := refuseRestored(new(restoredError).refusal(0x100), cause)
 		if _, refused := errors.AsType[*checkpoint.Refusal](err); refused != refuses || err == nil {
 			t.Errorf("after %v: %v", cause, err)
 		}

@@ -166,6 +166,21 @@ func TestATableIsReadAgainAfterTheDeletesOfItsFormerKeys(t *testing.T) {
 	}
 }
 
+// A session may be killed after a delete, and before it has seen the twin that the stream has sent meanwhile.
+func TestAResumedSweepFindsTheTwinOfAKeyThatIsDeletedAlready(t *testing.T) {
+	const old, twin = `{"id":1}`, `{"schema":{"type":"struct"},"payload":{"id":1}}`
+	for fresh, again := range map[string]bool{twin: true, twin + "@1": true, old: false, `{"id":2}`: false} {
+		for _, value := range []string{envelope("d", ours), ""} { // compaction leaves only the tombstone
+			b := newBench(t, record(1, old, envelope("c", ours)),
+				record(100, old, value, "repair", policy.Gap), record(101, fresh, envelope("c", ours)))
+			b.Begin(testTable(), checkpoint.Repair{Reason: policy.Gap, Offsets: []int64{100}}, false)
+			if b.run(t); !b.Idle() || b.swept.Again != again {
+				t.Errorf("with the row %s and the delete %q, the repair ends as %+v", fresh, value, b.swept)
+			}
+		}
+	}
+}
+
 func TestNoRecordOfTheConnectorIsPassedOverInSilence(t *testing.T) {
 	const one, renamed = `{"id":1}`, `"connector":"postgresql","name":"p","db":"former","schema":"s","table":"a"`
 	runID := testFormat().Router.RunID()

@@ -41,7 +41,7 @@ func (s *session) moveInto(
 	cut := checkpoint.Cut{CommitLSN: o.LSN, Changes: o.Changes}
 	m.into = &checkpoint.Position{LSN: m.to, CommitLSN: o.LSN, CommitTime: txn.CommitTime, Cut: cut}
 	m.resend, r.To = s.unmarked(), m.to.String()
-	if err := o.Confirm(s.consequences(m, r, slot) + fmt.Sprintf(
+	if err := o.Confirm(s.consequences(m, r, slot.ConfirmedFlush) + fmt.Sprintf(
 		" The first %d changes of the transaction with commit LSN %s are skipped too.", o.Changes, o.LSN)); err != nil {
 		return r, err
 	}

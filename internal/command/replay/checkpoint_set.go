@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/verify"
@@ -322,7 +321,7 @@ func (s *session) move(
 	default:
 		r.Direction, m.resend = "forwards", s.unmarked() && !m.replace && r.Changes >= 0
 	}
-	text := s.consequences(m, r, slot)
+	text := s.consequences(m, r, begin)
 	newSlot := o.AcceptSource && o.LSN == 0 && r.Direction == "forwards"
 	if newSlot {
 		text = fmt.Sprintf("The connector goes from %s forwards to the slot at %s. Whatever was committed in between "+
@@ -344,18 +343,6 @@ func (s *session) move(
 	return r, s.apply(ctx, o, slot, m)
 }
 
-// countFromAnchor is countSkipped for WAL that only the anchor slot still has.
-func (s *session) countFromAnchor(ctx context.Context, to checkpoint.LSN, r *SetResult) (checkpoint.LSN, error) {
-	from := max(s.oldest, s.live.Position.LSN)
-	s.selectOrDefault(from)
-	stream, err := s.open(ctx, from)
-	if err != nil {
-		return 0, err
-	}
-	defer stream.Abort()
-	return s.countSkipped(ctx, stream, from, to, r)
-}
-
 // movement is the plan for a move.
 type movement struct {
 	to      checkpoint.LSN
@@ -375,8 +362,8 @@ func (s *session) unmarked() bool {
 	return a != nil && a.Done.Before(s.live.Position.Next())
 }
 
-// consequences describes the move for the confirmation prompt.
-func (s *session) consequences(m movement, r SetResult, slot replication.Slot) string {
+// consequences describes the move for the confirmation prompt. The WAL can be decoded from begin on.
+func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) string {
 	at := s.live.Position.LSN
 	var text string
 	switch {
@@ -395,13 +382,9 @@ func (s *session) consequences(m movement, r SetResult, slot replication.Slot) s
 	case r.Direction == "forwards":
 		text = fmt.Sprintf("The connector goes from %s forwards to %s. %s are skipped and never delivered; "+
 			"walrelay verify -c FILE --repair then sends the rows that differ.", at, m.to, skipped(r))
-		counted := slot.ConfirmedFlush
-		if m.replace {
-			counted = s.oldest
-		}
-		if counted > at {
+		if begin > at {
 			text += fmt.Sprintf(" The slot no longer sends the changes between %s and %s, so they are not counted.",
-				at, counted)
+				at, begin)
 		}
 		if s.unmarked() && !m.resend {
 			text += " Delivered outbox rows that are not yet marked or deleted may stay pending."
@@ -462,52 +445,4 @@ func (s *session) refuseBack(ctx context.Context, to checkpoint.LSN) error {
 		return err
 	}
 	return s.refuseOld(to, reach)
-}
-
-func skipped(r SetResult) string {
-	if r.Changes < 0 {
-		return "The transactions in between, which PostgreSQL cannot decode,"
-	}
-	return fmt.Sprintf("%d transactions with %d changes", r.Transactions, r.Changes)
-}
-
-// countSkipped counts the skipped transactions and changes. It returns the last transaction end at or before to, or
-// last if there is none. If the server cannot decode the WAL, it returns to and sets the counts to -1.
-func (s *session) countSkipped(
-	ctx context.Context, stream *replication.Stream, last, to checkpoint.LSN, r *SetResult,
-) (checkpoint.LSN, error) {
-	at := s.live.Position
-	var changes int64
-	var cursor cut.Cursor
-	for {
-		ev, err := stream.Next(ctx)
-		switch {
-		case replication.DecodingFailed(err):
-			r.Transactions, r.Changes = -1, -1
-			return to, nil
-		case err != nil:
-			return 0, err
-		case ev.Kind == replication.KindBegin && ev.Txn.CommitLSN >= to,
-			ev.Kind == replication.KindProgress && ev.LSN >= to:
-			return last, nil
-		case ev.Kind == replication.KindBegin:
-			changes, cursor = 0, cut.Begin(ev.Txn, at)
-		case ev.Kind == replication.KindChange && ev.Change.Txn == nil:
-			if ev.Change.LSN > to {
-				return last, nil
-			}
-			if !at.HasMessage(ev.Change.LSN) {
-				r.Changes++
-				last = ev.Change.LSN
-			}
-		case ev.Kind == replication.KindChange:
-			if !cursor.Locate(ev.Change) {
-				changes++
-			}
-		case ev.Kind == replication.KindCommit && ev.Txn.EndLSN <= to && !at.HasTransaction(ev.Txn.CommitLSN):
-			r.Transactions++
-			r.Changes += changes
-			last = ev.Txn.EndLSN
-		}
-	}
 }
