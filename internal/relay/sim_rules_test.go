@@ -260,7 +260,11 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 		}
 		if r.Action == checkpoint.ActionDismiss {
 			s.logf("%s is dismissed with %v", r.Tables[0], s.differences(t))
-			for _, d := range s.differences(t) {
+			// The table may have another name for a moment, and its keys another schema.
+			named := *t
+			named.rel = new(*t.rel)
+			named.rel.Name = strings.TrimPrefix(r.Tables[0], "s.")
+			for _, d := range append(s.differences(t), s.differences(&named)...) {
 				s.dismissed[d] = true
 			}
 			for id, k := range s.keys { // differences leaves out former partitions, and rows that are dead letters

@@ -23,9 +23,14 @@ func newCensus(connector string, offsets []int64) census {
 	return census{prefix: []byte(connector + "."), offsets: offsets, tables: map[string]bool{}}
 }
 
-// add must be called with every record of the topic.
+// add must be called with every record of the topic. A repair's records count at any offset: compaction may have
+// left nothing else of a sweep that was interrupted before its last search.
 func (c *census) add(r *kgo.Record) {
-	if c.tables == nil || int(r.Partition) >= len(c.offsets) || r.Offset >= c.offsets[r.Partition] {
+	if c.tables == nil {
+		return
+	}
+	old := int(r.Partition) < len(c.offsets) && r.Offset < c.offsets[r.Partition]
+	if !old && fold.Header(r, "repair") == nil {
 		return
 	}
 	id := fold.Header(r, sharing.Header)

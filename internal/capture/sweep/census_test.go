@@ -17,6 +17,10 @@ func TestACensusOnlyRulesOutTablesWithoutOldRecords(t *testing.T) {
 	if c.lacks(old, offsets) || !c.lacks(fresh, offsets) || c.lacks(fresh, []int64{101}) {
 		t.Errorf("wrong answers from %v", c.tables)
 	}
+	c.add(record(102, "1", "", sharing.Header, "shop.s.swept", "repair", "gap"))
+	if c.lacks(Table{Schema: "s", Name: "swept"}, offsets) {
+		t.Error("a table whose sweep has begun was ruled out")
+	}
 	if c.add(record(3, "1", "{}")); c.lacks(fresh, offsets) {
 		t.Error("a record without a header was ruled out")
 	}

@@ -58,12 +58,8 @@ func (k *keys) applyLimit(ctx context.Context) error {
 	if k.limit == 0 || !k.authority.Limited() {
 		return nil
 	}
-	for more := true; more; {
-		page, err := k.next(DefaultLimits().Page)
-		if err := cmp.Or(err, ctx.Err()); err != nil {
-			return err
-		}
-		more = len(page) > 0
+	if err := k.searchRest(ctx); err != nil {
+		return err
 	}
 	k.aboveLimit, k.limit = k.deleted+k.count(policy.Delete) > k.limit, 0
 	if k.aboveLimit {

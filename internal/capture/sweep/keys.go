@@ -250,6 +250,16 @@ func (k *keys) next(n int) ([]goneKey, error) {
 	return page, nil
 }
 
+// searchRest searches the parts that are left, and passes none of their keys on.
+func (k *keys) searchRest(ctx context.Context) error {
+	for {
+		page, err := k.next(DefaultLimits().Page)
+		if err := cmp.Or(err, ctx.Err()); err != nil || len(page) == 0 {
+			return err
+		}
+	}
+}
+
 // nextPart returns the next part or piece of a part, or nil.
 func (k *keys) nextPart() *fold.Part {
 	for i := len(k.splits) - 1; i >= 0; i-- {

@@ -152,6 +152,8 @@ type folding struct {
 	page    []goneKey
 	// covers is a checkpoint whose records are folded before the first part is searched.
 	covers int
+	// outcome is set after the last delete. What follows is only the search of invariant 5.
+	outcome *Outcome
 }
 
 // New returns a Sweeper for a session that continues after committed.
@@ -338,6 +340,8 @@ func (s *Sweeper) Dispatch() {
 	case f == nil || f.busy:
 	case f.behind && !s.inFlight && s.checkpoints >= f.covers:
 		s.catchUp(f)
+	case !f.behind && f.outcome != nil:
+		s.run(f, f.keys.searchRest, func() { s.foldDone(f) })
 	case !f.behind && len(f.page) == 0:
 		s.nextPage(f)
 	}
@@ -447,6 +451,9 @@ func (s *Sweeper) foldDone(f *folding) {
 		f.dropped = true // the next fold is for the later truncate
 		return
 	}
+	if f.outcome == nil {
+		f.outcome = new(f.keys.outcome())
+	}
 	r := f.repair
 	r.Again = r.Again || f.keys.sweptTwin
 	if !r.Again && r.besideStream > f.covers { // invariant 5
@@ -454,7 +461,7 @@ func (s *Sweeper) foldDone(f *folding) {
 		f.keys.part = 0
 		return
 	}
-	s.end(r, f.keys.outcome())
+	s.end(r, *f.outcome)
 }
 
 func (s *Sweeper) foldFailed(f *folding, err error) {
@@ -525,7 +532,7 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 			Reason: r.Reason, Key: gone.key, Columns: gone.columns, Partition: gone.partition,
 		})
 		sent := b.Records() > f.scanned
-		if sent && len(f.touched) > 0 && r.only == nil { // an audit folds no other keys, and compares again
+		if sent && len(f.touched) > 0 && r.only == nil { // an audit folds only the keys that it may delete
 			r.besideStream = s.checkpoints + 1
 		}
 		f.scanned = b.Records() // the same key may be live in another partition, too
