@@ -6,8 +6,10 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // A restored server gives out the OIDs of the lost history again. A new table with such an OID would be taken for the
@@ -15,6 +17,9 @@ import (
 
 // ForgetLostOIDs returns cp without the OIDs that it may have learned after lsn, unless their tables still have one of
 // their names. tables holds the server's OIDs by schema.table. The table that has such a name is read again.
+//
+// If the OID has an unknown name and no table has any of the known ones, the restore may have undone a rename. The
+// records under those names are stale whichever table it is. So they stay with the OID, and its repair covers them.
 func ForgetLostOIDs(cp checkpoint.Checkpoint, lsn checkpoint.LSN, tables map[string]uint32) checkpoint.Checkpoint {
 	names := map[uint32][]string{}
 	for _, name := range slices.Sorted(maps.Keys(cp.Members)) {
@@ -23,6 +28,10 @@ func ForgetLostOIDs(cp checkpoint.Checkpoint, lsn checkpoint.LSN, tables map[str
 		}
 	}
 	cp.Members, cp.Tables, cp.Trees = maps.Clone(cp.Members), maps.Clone(cp.Tables), maps.Clone(cp.Trees)
+	exists := map[uint32]bool{}
+	for _, oid := range tables {
+		exists[oid] = true
+	}
 	for oid, list := range names {
 		confirmed := slices.ContainsFunc(list, func(name string) bool { return tables[name] == oid })
 		recent := slices.ContainsFunc(list, func(name string) bool { return mayBeNewer(cp.Members[name], lsn) })
@@ -31,9 +40,14 @@ func ForgetLostOIDs(cp checkpoint.Checkpoint, lsn checkpoint.LSN, tables map[str
 		}
 		delete(cp.Tables, oid)
 		delete(cp.Trees, oid)
+		nameTaken := slices.ContainsFunc(list, func(name string) bool { return tables[name] != 0 })
+		mayBeRenamed := exists[oid] && !nameTaken
 		for _, name := range list {
 			m := cp.Members[name]
-			m.OID, m.Wrote, m.Left = 0, nil, &checkpoint.CatalogPoll{LSN: lsn}
+			m.Wrote, m.Left = nil, &checkpoint.CatalogPoll{LSN: lsn}
+			if !mayBeRenamed {
+				m.OID = 0
+			}
 			cp.Members[name] = m
 		}
 	}
@@ -50,9 +64,19 @@ func mayBeNewer(m checkpoint.Member, lsn checkpoint.LSN) bool {
 
 // forgetLostOIDs is for a move backwards, which is how a restore is accepted.
 func (s *session) forgetLostOIDs(ctx context.Context, cp *checkpoint.Checkpoint) error {
-	tables, err := replication.Named(ctx, s.conn, slices.Collect(maps.Keys(cp.Members)))
+	rows := catalogsql.Query(ctx, s.conn, `
+SELECT n.nspname || '.' || c.relname, c.oid
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+ WHERE c.relkind IN ('r', 'p')`)
+	var name string
+	var oid uint32
+	tables := map[string]uint32{}
+	_, err := pgx.ForEachRow(rows, []any{&name, &oid}, func() error {
+		tables[name] = oid
+		return nil
+	})
 	if err != nil {
-		return fmt.Errorf("look up the checkpoint's tables: %w", err)
+		return fmt.Errorf("list the server's tables: %w", err)
 	}
 	*cp = ForgetLostOIDs(*cp, cp.Position.LSN, tables)
 	return nil
