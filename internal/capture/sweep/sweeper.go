@@ -300,7 +300,7 @@ func (s *Sweeper) end(r *repair, o Outcome) {
 
 // Sending must be called with each batch before it is delivered, once its checkpoint is taken.
 func (s *Sweeper) Sending(b *router.Batch, at checkpoint.Position) {
-	if f := s.folding; f != nil {
+	if f := s.folding; f != nil && f.outcome == nil {
 		s.scan(f, b)
 		f.scanned = 0
 	}
