@@ -1,5 +1,6 @@
 # docker build -f deploy/Dockerfile -t walrelay .
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+ARG GO_VERSION=1.26
+FROM --platform=$BUILDPLATFORM golang:$GO_VERSION AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

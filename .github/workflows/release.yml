@@ -30,6 +30,8 @@ jobs:
           case $GITHUB_REF_NAME in *-*) ;; *) tags+=(--tag "$image:latest") ;; esac
           docker buildx create --use
           build=(docker buildx build --file deploy/Dockerfile --build-arg VERSION="$GITHUB_REF_NAME")
+          go=$(go env GOVERSION) # the one that has passed the checks above
+          build+=(--build-arg GO_VERSION="${go#go}")
           "${build[@]}" --load --tag walrelay .
           docker run --rm --read-only walrelay version
           echo "$GH_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin

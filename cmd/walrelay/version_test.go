@@ -23,3 +23,16 @@ func TestEveryBuildPrintsTheNumberOfTheChangelogsFirstRelease(t *testing.T) {
 		t.Errorf("exit code %d and %q, want %q", code, out.String(), want)
 	}
 }
+
+// The manual installs the chart from a clone, where no release workflow sets its number.
+func TestTheChartHasTheReleasesNumber(t *testing.T) {
+	chart, err := os.ReadFile("../../deploy/helm/Chart.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range []string{"version", "appVersion"} {
+		if line := key + ": " + strings.TrimPrefix(version, "v"); !strings.Contains(string(chart), "\n"+line+"\n") {
+			t.Errorf("Chart.yaml lacks the line %q", line)
+		}
+	}
+}

@@ -2,9 +2,9 @@ apiVersion: v2
 name: walrelay
 description: Streams PostgreSQL databases into Kafka, exactly once
 type: application
-# The release workflow sets both to the version that is released.
-version: 0.0.0
-appVersion: latest
+# Both equal the number that "walrelay version" prints.
+version: 0.7.0
+appVersion: 0.7.0
 kubeVersion: ">=1.27.0-0"
 home: https://github.com/walrelay/walrelay
 sources: [https://github.com/walrelay/walrelay]
