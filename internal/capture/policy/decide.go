@@ -24,6 +24,12 @@ func Causes() []string {
 	return []string{Gap, Replaced, Key, Rewrite, Topic, Truncate, Request, Partition}
 }
 
+// ChangesKeys reports whether the keys that a repair with this cause deletes may be former keys of rows that exist.
+// Their text need not show that:
+//
+//	ALTER TABLE a ALTER at TYPE timestamptz -- the key "…T00:00:00" becomes "…T00:00:00Z"
+func ChangesKeys(cause string) bool { return cause == Key || cause == Rewrite }
+
 // Origin is how a need has come about.
 type Origin uint8
 

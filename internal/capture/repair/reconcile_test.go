@@ -121,6 +121,20 @@ func TestWhatAMarkCausesAndHowThatIsLogged(t *testing.T) {
 	}
 }
 
+func TestATruncateThatSendsTheWaitingDeletesOfFormerKeysIsFollowedByARead(t *testing.T) {
+	for cause, want := range map[string]bool{policy.Key: true, policy.Rewrite: true, policy.Gap: false} {
+		b := newBench(t)
+		b.HoldDeletes(b.Describe(b.table), cause, sweep.Outcome{AboveLimit: 1})
+		b.TruncateRouted(&replication.Change{
+			Op: replication.OpTruncate, Relation: &replication.Relation{OID: 1, Schema: "s", Name: "a"},
+			Txn: &replication.Transaction{CommitLSN: 150},
+		}, false)
+		if r := b.members.Member("s.a").Repair; r == nil || r.Again != want {
+			t.Errorf("after deletes for the cause %s, the repair is %+v", cause, r)
+		}
+	}
+}
+
 func TestSeveralMarksCauseOneRepairAndALaterOneAnother(t *testing.T) {
 	b := newBench(t)
 	b.mark(membership.InDoubt, policy.Key, policy.Gap)

@@ -73,7 +73,7 @@ func (s *Set) sweepTruncate(c *replication.Change) {
 	if _, repairing := s.sweeper.Repair(def.String()); !repairing {
 		r := checkpoint.Repair{Reason: policy.Truncate, Topic: s.o.Topic(rel.Schema, rel.Name)}
 		// Deletes of former keys that wait are now sent, and a consumer may apply them to rows from after the truncate.
-		r.Again = slices.Contains(policy.PendingDeletes.Details(s.members.Member(def.String())), policy.Key)
+		r.Again = slices.ContainsFunc(policy.PendingDeletes.Details(s.members.Member(def.String())), policy.ChangesKeys)
 		s.run(s.Describe(def), r, false)
 	}
 	s.sweeper.Truncated(def.String(), checkpoint.Cut{CommitLSN: c.Txn.CommitLSN, Changes: c.Seq + 1})

@@ -523,7 +523,7 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 		}
 		r.deleted++
 		// A consumer that finds rows by their columns may apply the delete of a former key to a row that exists.
-		formerKey := gone.twin || r.Reason == policy.Key || f.keys.source.hasOtherWidth(gone.columns)
+		formerKey := gone.twin || policy.ChangesKeys(r.Reason) || f.keys.source.hasOtherWidth(gone.columns)
 		if !r.Again && formerKey {
 			r.Again = true
 			s.store(r)

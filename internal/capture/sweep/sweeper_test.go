@@ -154,6 +154,8 @@ func TestATableIsReadAgainAfterTheDeletesOfItsFormerKeys(t *testing.T) {
 		{policy.Replaced, `{"id":1}`, `{"id":1,"day":2}`, []string{"id", "day"}, true},
 		{policy.Replaced, `{"id":1,"day":2}`, `{"id":1}`, []string{"id"}, true},
 		{policy.Key, `{"id":"1.0"}`, `{"id":"1.00"}`, []string{"id"}, true},
+		{policy.Rewrite, `{"id":"2024-01-01T00:00:00"}`, `{"id":"2024-01-01T00:00:00Z"}`, []string{"id"}, true},
+		{policy.Rewrite, `{"id":1}`, `{"id":1}`, []string{"id"}, false},
 		{policy.Gap, `{"id":1}`, `{"id":2}`, []string{"id"}, false},
 		{policy.Gap, `{"id":1,"__source":"x"}`, `{"id":2}`, []string{"id"}, false},
 		{policy.Gap, `1`, `2`, []string{"id"}, false},
