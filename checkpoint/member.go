@@ -62,6 +62,9 @@ type Member struct {
 	Wrote *Written
 	// Guests holds the OIDs of the last other tables that have written under this name before any poll saw them.
 	Guests []uint32
+	// FormerKeyTypes lists the other types that the key's columns have had, while the topic may still have such keys.
+	// FORMAT.md describes an item.
+	FormerKeyTypes []string
 	// Marks lists why the topic may not match the table. It is kept while the table is not captured.
 	Marks []StaleMark
 	// Repair is nil unless the topic is being repaired.
@@ -180,6 +183,7 @@ func appendMember(dst []byte, m Member) []byte {
 	}
 	dst = optional(dst, "wrote", m.Wrote, appendWritten)
 	dst = optionalList(dst, "guests", m.Guests, appendNumber)
+	dst = optionalKey(dst, "former_key_types", m.FormerKeyTypes)
 	dst = optional(dst, "reread", m.Reread, appendText)
 	dst = optionalKey(dst, "implied", m.Implied)
 	dst = optionalList(dst, "layouts", m.Layouts, appendJSON)
@@ -254,6 +258,8 @@ type memberRecord struct {
 	Audit  json.RawMessage `json:"audit"`
 	Wrote  *writtenRecord  `json:"wrote"`
 	Guests []uint32        `json:"guests"`
+
+	FormerKeyTypes jsonKey `json:"former_key_types"`
 }
 
 type writtenRecord struct {
@@ -300,6 +306,7 @@ func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 		m.Marks, m.Repair, m.Audit = append(m.Marks, r.Marks...), r.Repair.repair(), string(r.Audit)
 		m.Topic, m.KeyForm, m.WasOutbox = Topic{Name: r.Topic, ID: r.TopicID}, r.KeyForm, r.WasOutbox
 		m.Placement, m.Guests = r.Placement, append(m.Guests, r.Guests...)
+		m.FormerKeyTypes = r.FormerKeyTypes.key()
 		if w := r.Wrote; w != nil {
 			m.Wrote = &Written{OID: w.OID, Key: w.Key.key(), Implied: w.Implied}
 		}

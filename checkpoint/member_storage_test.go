@@ -10,7 +10,7 @@ func TestAMembersFilesAndColumnsAreStored(t *testing.T) {
 	want := map[string]Member{"public.t": {
 		OID: 1, Entries: []Entry{{Publication: 2, Moved: 3, Sends: "i"}},
 		Unlogged: []uint32{4, 5}, Columns: "uAu3,,njZp8Sk+", Types: "i4,,1700.655366", Enums: []string{"6:2:1480"},
-		Placement: "partition-by: [tenant]",
+		Placement: "partition-by: [tenant]", FormerKeyTypes: []string{"1114,i", "s"},
 	}}
 	var got Checkpoint
 	if err := DecodeState(EncodeState(nil, &Checkpoint{Members: want}), &got); err != nil {

@@ -169,6 +169,7 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 	}
 	member.Layouts, member.Marks, member.Reread, member.Stale = old.Layouts, old.Marks, old.Reread, old.Stale
 	member.Repair, member.ReadAt, member.Wrote, member.Guests = old.Repair, old.ReadAt, old.Wrote, old.Guests
+	member.FormerKeyTypes = formerKeyTypes(old, member)
 	if old.OID != member.OID {
 		member.Audit = audit.Decisions(old.Audit)
 		return member

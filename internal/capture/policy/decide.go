@@ -27,7 +27,7 @@ func Causes() []string {
 // ChangesKeys reports whether the keys that a repair with this cause deletes may be former keys of rows that exist.
 // Their text need not show that:
 //
-//	ALTER TABLE a ALTER at TYPE timestamptz -- the key "…T00:00:00" becomes "…T00:00:00Z"
+//	ALTER TABLE a ALTER email TYPE text USING lower(email) -- a consumer may compare keys without regard to case
 func ChangesKeys(cause string) bool { return cause == Key || cause == Rewrite }
 
 // Origin is how a need has come about.

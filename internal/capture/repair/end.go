@@ -208,6 +208,9 @@ func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
 	if s.replaceInstead(t, r, o.Obstacle) {
 		return
 	}
+	if sweeps(r) && o.DeletedAll() {
+		s.members.FormerKeysDeleted(t.String(), t.FormerKeyTypes)
+	}
 	if def, published := s.schedule.Table(t.OID); r.Again && published {
 		s.o.Logger.Info().Stringer("table", t).
 			Msg("deleted keys were other spellings of existing ones; reading the table once more")

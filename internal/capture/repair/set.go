@@ -220,6 +220,7 @@ func (s *Set) Describe(def snapshot.Table) sweep.Table {
 	s.described = nil // it may be from before DDL
 	t := sweep.Table{OID: def.OID, Schema: def.Schema, Name: def.Name, Key: s.recordKey(def.String(), def.Key)}
 	t.Topic, t.OtherNames = s.o.Topic(t.Schema, t.Name).Name, s.members.OtherNames(t.String(), t.OID)
+	t.FormerKeyTypes = s.members.Member(t.String()).FormerKeyTypes
 	if o := &s.o.Sweep.Format.Router; !o.Unwrapped || o.Sharing.Of(t.Schema, t.Name).HasHeader() {
 		return t // its records name their table
 	}

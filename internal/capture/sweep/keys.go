@@ -250,6 +250,13 @@ func (k *keys) next(n int) ([]goneKey, error) {
 	return page, nil
 }
 
+// mayBeFormerKey reports whether a consumer that finds rows by their columns may apply the delete of a key to a row
+// that exists.
+func (k *keys) mayBeFormerKey(gone goneKey) bool {
+	retyped := len(k.source.table.FormerKeyTypes) > 0
+	return gone.twin || retyped || policy.ChangesKeys(k.repair.Reason) || k.source.hasOtherWidth(gone.columns)
+}
+
 // searchRest searches the parts that are left, and passes none of their keys on.
 func (k *keys) searchRest(ctx context.Context) error {
 	for {

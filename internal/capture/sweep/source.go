@@ -43,6 +43,8 @@ type Table struct {
 	OtherNames   []string // that it has had, as schema.table
 	// Neighbors holds the Key of each other table that has used the topic.
 	Neighbors [][]string
+	// FormerKeyTypes is that of its member. If there are any, a key that is gone may be another text for a row's key.
+	FormerKeyTypes []string
 }
 
 func (t Table) String() string { return t.Schema + "." + t.Name }

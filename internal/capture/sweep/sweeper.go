@@ -522,9 +522,7 @@ func (s *Sweeper) Next(b *router.Batch, route func(Table, *replication.Repair) e
 			break
 		}
 		r.deleted++
-		// A consumer that finds rows by their columns may apply the delete of a former key to a row that exists.
-		formerKey := gone.twin || policy.ChangesKeys(r.Reason) || f.keys.source.hasOtherWidth(gone.columns)
-		if !r.Again && formerKey {
+		if !r.Again && f.keys.mayBeFormerKey(gone) {
 			r.Again = true
 			s.store(r)
 		}
