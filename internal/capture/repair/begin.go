@@ -77,7 +77,8 @@ func (s *Set) Admit(waits []snapshot.Wait) []snapshot.Wait {
 		p, _ := s.schedule.Progress(w.OID)
 		if p.Request != nil && !s.readsFor(p.Table, p.Request.ID) {
 			s.closeLedger(w.OID) // a request sends every row
-			s.admit(w.OID, p.Request)
+			s.admit(w.OID, p)
+			p, _ = s.schedule.Progress(w.OID)
 		}
 		return s.sweeper.Holds(p.Table)
 	})
@@ -89,11 +90,16 @@ func (s *Set) readsFor(table, request string) bool {
 	return r.Reading && r.Request == request
 }
 
-func (s *Set) admit(oid uint32, request *checkpoint.Request) {
+func (s *Set) admit(oid uint32, p checkpoint.TableProgress) {
+	request := p.Request
 	def, published := s.schedule.Table(oid)
 	origin, repairs := policy.OriginOf(request, def.Whole && def.Key != nil)
 	if !published || def.Outbox || !repairs {
 		return
+	}
+	// ALTER TABLE a RENAME TO b while the read waits: a read finds its repair by name, and that begins under b.
+	if p.Table != def.String() {
+		s.schedule.Read(def, *request)
 	}
 	t, r := s.Describe(def), checkpoint.Repair{Reason: policy.Request, Request: request.ID}
 	if origin == policy.Refill {

@@ -33,6 +33,8 @@ func (s *Set) Follow() {
 		case p.Cancelled: // it has a mark of its own
 			s.members.RepairCancelled(t.String())
 			s.end(t.String(), t.OID)
+		case p.State == checkpoint.TableDone && s.sweeper.Holds(t.String()): // without offsets, no sweep can follow
+			s.Abandon(t.String(), t.OID)
 		case p.State == checkpoint.TableDone:
 			s.sweeper.ReadDone(t.String())
 		case p.State == "" || request != r.Request:

@@ -147,6 +147,14 @@ func TestSeveralMarksCauseOneRepairAndALaterOneAnother(t *testing.T) {
 	}
 }
 
+func TestAReadThatHasNotWaitedForItsOffsetsLeavesAWarning(t *testing.T) {
+	b := newBench(t)
+	b.mark(policy.Gap)
+	b.want("repair:gap")
+	b.setProgress(checkpoint.TableDone)
+	b.want("unswept")
+}
+
 func TestAWaitingReadBeginsWithApprovalOrOnceItsTableHasShrunk(t *testing.T) {
 	for _, release := range []func(*bench){
 		func(b *bench) { b.Approve(b.table) },
