@@ -30,6 +30,7 @@ type bed struct {
 	read   [][]string
 
 	marks          []checkpoint.StaleMark
+	formerKeyTypes []string
 	unread, outbox bool
 	eventsSent     int
 }
@@ -65,8 +66,10 @@ func (b *bed) HoldDeletes(sweep.Table, string, sweep.Outcome) {}
 func (b *bed) EventsSent(string)                              { b.eventsSent++ }
 func (*bed) State(snapshot.Table) policy.State                { return policy.Idle }
 func (b *bed) Wanted(snapshot.Table) bool                     { return !b.unread }
-func (b *bed) Member(string) checkpoint.Member                { return checkpoint.Member{Audit: b.stored} }
 func (b *bed) SetAudit(_, state string)                       { b.stored = state }
+func (b *bed) Member(string) checkpoint.Member {
+	return checkpoint.Member{Audit: b.stored, FormerKeyTypes: b.formerKeyTypes}
+}
 func (b *bed) Describe(snapshot.Table) sweep.Table {
 	b.t.Fatal("keys are deleted")
 	return sweep.Table{}
@@ -164,6 +167,16 @@ func TestRowsThatMayBeKeptOnPurposeAreNotDeleted(t *testing.T) {
 		b.expect("differs: extra 3")
 		b.answer(Result{Differences: map[string]int64{"extra": 3}, Gone: r.Gone})
 		b.expect("differs: extra 3; extra rows are not deleted automatically, because " + why)
+	}
+}
+
+func TestNoKeyIsDeletedThatMayBeAFormerTextOfARowsKey(t *testing.T) {
+	b := newBed(t)
+	b.formerKeyTypes = []string{"1114"}
+	b.answer(Result{Differences: map[string]int64{"extra": 1}, Gone: make([]replication.Repair, 1)})
+	b.expect("differs: extra 1; its key has had another type")
+	if b.answer(missing(1)); len(b.read) != 1 {
+		t.Errorf("%d rows are read, want the missing one", len(b.read))
 	}
 }
 

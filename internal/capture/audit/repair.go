@@ -83,7 +83,12 @@ func (a *Auditor) whyNoRepair(t *table) string {
 		rows -= r.Differences["extra"]
 	}
 	rows = rows * Slots / int64(t.task.To-t.task.From)
+	retyped := len(a.host.Member(t.def.String()).FormerKeyTypes) > 0
 	switch {
+	case retyped && keep == "" && len(r.Gone) > 0:
+		// ALTER TABLE a ALTER id TYPE numeric(12,2); UPDATE a …: the row is not missing, so it would not follow the delete.
+		return "its key has had another type, so a consumer could apply the delete of an extra key to a row that " +
+			"exists; " + lastResort
 	case keep != "" && r.Differences["extra"] > 0 && rows <= a.o.RepairLimit && len(r.Rows) == 0:
 		if t.def.Whole {
 			command = plan.RepairCommand(t.def)

@@ -123,15 +123,19 @@ func kindOf(item string) string {
 }
 
 // sameScale reports whether two items of Member.Types are numerics with the same scale.
-func sameScale(a, b string) bool {
-	scale := func(item string) int {
-		typmod, err := strconv.Atoi(strings.TrimPrefix(item, "1700."))
-		if err != nil || !strings.HasPrefix(item, "1700.") {
-			return -1
-		}
-		return typmod & 0xffff
+func sameScale(a, b string) bool { return scaleOf(a) >= 0 && scaleOf(a) == scaleOf(b) }
+
+// numericPrefix begins the item of Member.Types for a numeric with a modifier.
+const numericPrefix = "1700."
+
+// scaleOf returns the scale of a numeric, or -1 for any other item of Member.Types.
+func scaleOf(item string) int {
+	modifier, isNumeric := strings.CutPrefix(item, numericPrefix)
+	typmod, err := strconv.Atoi(modifier)
+	if err != nil || !isNumeric {
+		return -1
 	}
-	return scale(a) >= 0 && scale(a) == scale(b)
+	return (typmod - 4) & 0xffff // PostgreSQL adds 4 to the precision and scale
 }
 
 // keyColumns returns a function that reports whether the column with an index in Member.Types may be in the key.

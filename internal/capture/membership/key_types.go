@@ -2,6 +2,7 @@ package membership
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -12,33 +13,44 @@ import (
 //	ALTER TABLE a ALTER at TYPE timestamptz -- "…T00:00:00" becomes "…T00:00:00Z"
 //
 // The repair that deletes the former keys may come much later, and have any cause. So a member remembers the types
-// that its key has had, until a sweep has deleted those keys.
+// that its key has had, until a sweep, a truncate or a comparison shows that those keys are gone.
 
 // keyTypes describes the types of a proof's key columns. It is empty without a key, or if the types are unknown.
-func keyTypes(m checkpoint.Member) string {
+func (r Rules) keyTypes(m checkpoint.Member) string {
 	if m.Types == "" || len(m.Key)+len(m.Implied) == 0 {
 		return ""
 	}
 	var types []string
 	inKey := keyColumns(m)
 	for i, item := range strings.Split(m.Types, ",") {
-		if item == "" || !inKey(i) {
-			continue
+		if item != "" && inKey(i) {
+			types = append(types, r.keyType(item))
 		}
-		if !strings.Contains(item, ".") { // a modifier counts: numeric(10,1) writes 1.0, and numeric(10,2) writes 1.00
-			item = kindOf(item)
-		}
-		types = append(types, item)
 	}
 	slices.Sort(types) // a table that replaces another may order its columns differently
 	return strings.Join(types, ",")
 }
 
+// keyType returns the part of an item of Member.Types that decides how a key's value is written.
+func (r Rules) keyType(item string) string {
+	item, _, _ = strings.Cut(item, "/") // the collation
+	switch scale := scaleOf(item); {
+	case item[0] == 'i':
+		return "i"
+	case scale >= 0: // numeric(10,1) writes 1.0, and numeric(10,2) writes 1.00
+		return numericPrefix + strconv.Itoa(scale)
+	case r.debezium: // timestamp(3) is written in milliseconds, and timestamp(6) in microseconds
+		return item
+	}
+	withoutModifier, _, _ := strings.Cut(item, ".")
+	return withoutModifier
+}
+
 // formerKeyTypes returns Member.FormerKeyTypes for the proof that follows old.
-func formerKeyTypes(old, proof checkpoint.Member) []string {
+func (r Rules) formerKeyTypes(old, proof checkpoint.Member) []string {
 	var former []string
-	now := keyTypes(proof)
-	for _, types := range append(slices.Clone(old.FormerKeyTypes), keyTypes(old)) {
+	now := r.keyTypes(proof)
+	for _, types := range append(slices.Clone(old.FormerKeyTypes), r.keyTypes(old)) {
 		if types != "" && types != now {
 			former = append(former, types)
 		}
@@ -46,8 +58,8 @@ func formerKeyTypes(old, proof checkpoint.Member) []string {
 	return former
 }
 
-// FormerKeysDeleted records that a name's topic has no key left that was written with these types.
-func (m *Tracker) FormerKeysDeleted(table string, types []string) {
+// FormerKeysGone records that a name's topic has no key left that was written with these types.
+func (m *Tracker) FormerKeysGone(table string, types []string) {
 	if len(types) == 0 {
 		return
 	}

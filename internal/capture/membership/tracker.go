@@ -132,6 +132,7 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 	old, known := m.known[table]
 	member := withProof(old, proof)
 	member.Backlog = m.backlogs[member.OID]
+	member.FormerKeyTypes = m.rules.formerKeyTypes(old, member)
 	m.compareAgain(table)
 	m.unmatch(member.OID)
 	if member.Left == nil {
@@ -169,7 +170,6 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 	}
 	member.Layouts, member.Marks, member.Reread, member.Stale = old.Layouts, old.Marks, old.Reread, old.Stale
 	member.Repair, member.ReadAt, member.Wrote, member.Guests = old.Repair, old.ReadAt, old.Wrote, old.Guests
-	member.FormerKeyTypes = formerKeyTypes(old, member)
 	if old.OID != member.OID {
 		member.Audit = audit.Decisions(old.Audit)
 		return member

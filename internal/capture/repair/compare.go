@@ -26,6 +26,8 @@ type comparison struct {
 	cancel   context.CancelFunc
 	outdated bool // its result does not count
 
+	formerKeyTypes []string // of the member, before it began
+
 	job    sweep.Job // nil once it has begun
 	awaits int       // deliveries before it begins
 }
@@ -79,7 +81,7 @@ func (s *Set) compareNext() {
 		if s.running != nil || s.State(t) != policy.Comparing {
 			continue
 		}
-		c := &comparison{oid: t.OID, table: t.String()}
+		c := &comparison{oid: t.OID, table: t.String(), formerKeyTypes: s.members.Member(t.String()).FormerKeyTypes}
 		if s.o.Compare == nil { // the configuration has changed
 			s.compared(c, false, nil)
 			continue
@@ -128,6 +130,7 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	doubts = policy.PendingComparison.Details(s.members.Member(t.String()))
 	s.members.RemoveMarks(t.String(), policy.PendingComparison.Is)
 	if equal {
+		s.members.FormerKeysGone(t.String(), c.formerKeyTypes)
 		s.o.Logger.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
 		return
 	}

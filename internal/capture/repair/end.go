@@ -211,11 +211,16 @@ func (s *Set) Swept(t sweep.Table, r checkpoint.Repair, o sweep.Outcome) {
 		return
 	}
 	if sweeps(r) && o.DeletedAll() {
-		s.members.FormerKeysDeleted(t.String(), t.FormerKeyTypes)
+		s.members.FormerKeysGone(t.String(), t.FormerKeyTypes)
 	}
 	if def, published := s.schedule.Table(t.OID); r.Again && published {
 		s.o.Logger.Info().Stringer("table", t).
 			Msg("deleted keys were other spellings of existing ones; reading the table once more")
+		// The former keys are gone, so further deletes must cause no read. Under source.keyless: inserts, each sweep
+		// finds rows that the application has deleted since the last one.
+		if o.DeletedAll() && policy.ChangesKeys(r.Reason) {
+			r.Reason = policy.Gap
+		}
 		s.readAgain(def, t, r, policy.Admitted)
 		return
 	}

@@ -147,6 +147,18 @@ func TestSeveralMarksCauseOneRepairAndALaterOneAnother(t *testing.T) {
 	}
 }
 
+// If the application's deletes are not published, each sweep has some to send.
+func TestOnlyASweepThatLeavesFormerKeysCanCauseAThirdRead(t *testing.T) {
+	for want, outcome := range map[string]sweep.Outcome{
+		"repair:gap":     {Deleted: 1},
+		"repair:rewrite": {Deleted: 1, AboveLimit: 1},
+	} {
+		b := newBench(t)
+		b.Swept(b.Describe(b.table), checkpoint.Repair{Reason: policy.Rewrite, Offsets: []int64{1}, Again: true}, outcome)
+		b.want(want)
+	}
+}
+
 func TestAReadThatHasNotWaitedForItsOffsetsLeavesAWarning(t *testing.T) {
 	b := newBench(t)
 	b.mark(policy.Gap)

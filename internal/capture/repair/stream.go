@@ -23,6 +23,9 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 	table := rel.Schema + "." + rel.Name
 	r, repairing := s.sweeper.Repair(table)
 	p, _ := s.schedule.Progress(rel.OID)
+	if sent {
+		s.members.FormerKeysGone(table, s.members.Member(table).FormerKeyTypes)
+	}
 	if sent && c.Read == nil {
 		s.endFormerRepairs(rel)
 	}
