@@ -180,10 +180,15 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		if start[partition] > k.read[partition] {
 			// Retention has removed records unread, and one may show that a row exists. So earlier ones prove nothing.
 			k.epochs[partition]++
-			if k.repair.Offsets != nil && !k.old(partition, start[partition]-1) {
+			if k.repair.Offsets == nil {
+				k.lost.partitions[partition] = true
+			} else if !k.old(partition, start[partition]-1) {
 				blind = true
 			}
 		}
+	}
+	if k.repair.Offsets == nil {
+		k.lost.count = int32(len(end))
 	}
 	k.expiry.Continue(k.read, starts[topic])
 	if k.only != nil && !k.source.NamesConnector() && k.source.copies == nil {
@@ -201,7 +206,7 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 	if err != nil {
 		return err
 	}
-	if blind { // a fresh record is gone, and its key may have an old one in another partition
+	if blind || k.lost.mayHideRows() { // a fresh record is gone, and its key may have an old one in another partition
 		for partition := range end {
 			k.epochs[partition]++
 		}

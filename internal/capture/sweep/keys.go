@@ -35,6 +35,7 @@ type keys struct {
 	epochs  map[int32]uint64 // by partition, how often a truncate or retention has voided its earlier records
 	keyless keylessRows      // the old ones
 	expiry  fold.Expiry
+	lost    lostFresh // only for a repair without offsets
 	// used means that the topic has an old record that may be the table's.
 	used   bool
 	entry  []byte
@@ -93,7 +94,7 @@ func newKeys(s *source, r checkpoint.Repair, dir string, memory int64) *keys {
 	return &keys{
 		source: s, repair: r, dir: dir, memory: memory, spill: fold.NewSpill(dir, memory/3, 0),
 		read: fold.Offsets{}, epochs: map[int32]uint64{}, keyless: keylessRows{},
-		expiry: fold.Expiry{},
+		expiry: fold.Expiry{}, lost: lostFresh{partitions: map[int32]bool{}},
 		census: newCensus(s.Router.Name, r.Offsets),
 	}
 }
@@ -147,6 +148,9 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	kind, evidence := entryClears, policy.Proven
 	// The value of a fresh row is of no interest. A streamed delete that counts as one also leaves nothing to delete.
 	mayBeTruncate := raw == nil || string(key) == "{}"
+	if k.lost.count > 0 && mayBeOwn && !mayBeTruncate && fold.Header(r, "position") != nil {
+		k.lost.add(r.Partition, raw, fresh)
+	}
 	spared := k.only != nil && !k.only[hashOf(raw)]
 	if spared && !mayBeTruncate {
 		return nil
