@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -70,12 +71,46 @@ func (p *Planner) lostFirstEvents(ctx context.Context, t snapshot.Table) (delete
 		slices.Contains(p.Selection.Outboxes, t.String()) && !replaces {
 		return false, nil
 	}
+	return p.anyPartition(ctx, t, hadDeletes)
+}
+
+// Conditions for anyPartition. The statistics lag and can be reset, so a table with pages counts as written to.
+const (
+	hadDeletes = "pg_catalog.pg_stat_get_tuples_deleted(relid) > 0"
+	hadInserts = "pg_catalog.pg_stat_get_tuples_inserted(relid) > 0 OR pg_catalog.pg_relation_size(relid) > 0"
+)
+
+// anyPartition reports whether a condition on relid holds for a table or one of its partitions.
+func (p *Planner) anyPartition(ctx context.Context, t snapshot.Table, condition string) (holds bool, err error) {
 	err = p.Conn.QueryRow(ctx, `
-SELECT coalesce(sum(pg_catalog.pg_stat_get_tuples_deleted(relid)), 0) > 0
+SELECT coalesce(bool_or(`+condition+`), false)
   FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r`,
-		t.OID).Scan(&deleted)
+		t.OID).Scan(&holds)
 	if err != nil {
-		return false, fmt.Errorf("count the deleted rows of %s: %w", t, err)
+		return false, fmt.Errorf("read the statistics of %s: %w", t, err)
 	}
-	return deleted, nil
+	return holds, nil
+}
+
+// awaitOutboxes records the outbox tables that are set aside, so that a restart knows it too.
+func (r *roster) awaitOutboxes() {
+	for _, a := range r.o.State.SetAside.List() {
+		if s := r.o.Planner.Selection; r.aside[a.OID()] && glob.Any(s.Outboxes, s.Entry(a.OID(), a.Table)) {
+			r.members.AwaitOutbox(a.Table, a.OID())
+		}
+	}
+}
+
+// endAside decides whether an outbox table has lost events while it was set aside, before it was first published. Any
+// insert may be lost, unless the backlog is read. That lacks only the rows that were deleted.
+func (r *roster) endAside(ctx context.Context, t snapshot.Table) error {
+	condition := hadInserts
+	if r.o.Planner.Selection.Wanted(t) {
+		condition = hadDeletes
+	}
+	lost, err := r.o.Planner.anyPartition(ctx, t, condition)
+	if err == nil {
+		r.members.EndAside(t, lost)
+	}
+	return err
 }

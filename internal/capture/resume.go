@@ -39,6 +39,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 		return nil, err
 	}
 	g.members.Update(members)
+	g.roster.awaitOutboxes()
 	if slices.Contains(g.o.Skip, replication.OpTruncate) {
 		g.members.AcceptStale()
 	}
@@ -130,6 +131,12 @@ func (r *roster) resumeTable(
 	if r.becomeOutbox(t) {
 		p, stored = planner.progress(t), false
 	}
+	wasAside := r.members.WasAside(t)
+	if wasAside {
+		if err := r.endAside(ctx, t); err != nil {
+			return err
+		}
+	}
 	if inBacklog := stored && p.State != checkpoint.TableDone && p.Request == nil; r.members.HasGap(t) && !inBacklog {
 		return r.recoverEvents(ctx, t)
 	}
@@ -170,7 +177,7 @@ func (r *roster) resumeTable(
 		}
 		if lost, err := planner.lostFirstEvents(ctx, t); err != nil {
 			return err
-		} else if lost {
+		} else if lost && !wasAside {
 			r.members.ReportDeletedEarly(t)
 		}
 	}

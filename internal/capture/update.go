@@ -53,6 +53,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.roster.replaceAside(u.aside)
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)
 		g.members.Update(u.members)
+		g.roster.awaitOutboxes()
 		g.partitions.Polled(u.partitions, u.uncompared)
 	}
 	stored, newOutbox := g.members.StorePassed(g.received, g.o.Planner.marksShowDelivery)

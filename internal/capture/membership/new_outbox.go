@@ -1,6 +1,8 @@
 package membership
 
 import (
+	"slices"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/policy"
@@ -40,7 +42,69 @@ func (m *Tracker) ReportRowsSent(t snapshot.Table) {
 func (m *Tracker) ReportDeletedEarly(t snapshot.Table) {
 	const why = "rows were deleted from it, perhaps before it was published"
 	const hint = "to avoid that for new tables, see docs/outbox.md#use-an-outbox-per-tenant"
-	m.MarkStale(t.String(), t.OID, string(policy.PendingEvents)+"first", "the first events of outbox table "+t.String()+
+	m.MarkStale(t.String(), t.OID, markFirst, "the first events of outbox table "+t.String()+
 		" may be missing, because "+why+"; have the application send them again, and end this with --dismiss; "+hint)
 	m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
+}
+
+// An outbox table can be set aside before it is first published, and the stream then lacks its events:
+//
+//  1. AwaitOutbox gives it a member that has left at no LSN. That is no warning, so it cannot be dismissed.
+//  2. Its first proof replaces that member as for a new table, and is stored with the mark markAside.
+//  3. The start of a session, which can query the table, keeps or removes that warning with EndAside.
+
+// Reasons of the marks about the first events of an outbox table.
+const (
+	gapAside  = "aside"
+	markAside = string(policy.PendingEvents) + gapAside // until EndAside
+	markFirst = string(policy.PendingEvents) + "first"
+)
+
+// AwaitOutbox records that an outbox table is set aside, unless it has a member. Call it after Update.
+func (m *Tracker) AwaitOutbox(table string, oid uint32) {
+	if _, known := m.known[table]; !known && m.nameOf(oid) == "" {
+		// Member.Outbox stays false, because that means that the table has sent events.
+		m.putProof(table, checkpoint.Member{OID: oid, Left: &checkpoint.CatalogPoll{At: m.view.lastPoll.At}})
+	}
+}
+
+// isAwaited reports whether old is from AwaitOutbox, and now is the first proof of that outbox table.
+func isAwaited(old, now checkpoint.Member) bool {
+	if old.Left == nil || old.Left.LSN != 0 || old.Left.At.IsZero() {
+		return false
+	}
+	return now.Outbox && now.Left == nil && now.OID == old.OID
+}
+
+// markIfAwaited must follow the storing of a proof that was compared with old.
+func (m *Tracker) markIfAwaited(table string, old, proof checkpoint.Member) {
+	if !isAwaited(old, proof) {
+		return
+	}
+	t := named(table)
+	t.OID, t.Outbox = proof.OID, true
+	m.markEvents(t, gapAside, ": it was set aside from "+formatTime(old.Left.At)+" until it was first published")
+}
+
+// WasAside reports whether EndAside must be called for a table.
+func (m *Tracker) WasAside(t snapshot.Table) bool {
+	isAside := func(mark checkpoint.StaleMark) bool { return mark.Reason == markAside }
+	return t.Outbox && slices.ContainsFunc(m.known[t.String()].Marks, isAside)
+}
+
+// EndAside decides about the warning of a table for which WasAside is true. lost means that the table may have had
+// events that neither the stream nor its backlog has.
+func (m *Tracker) EndAside(t snapshot.Table, lost bool) {
+	marks := m.Marks(t.String())
+	aside := marks[slices.IndexFunc(marks, func(mark checkpoint.StaleMark) bool { return mark.Reason == markAside })]
+	m.ClearStale(t.String(), markAside)
+	switch {
+	case !lost:
+	case m.schedule.Wanted(t):
+		m.ReportDeletedEarly(t)
+	default:
+		const why = "it was set aside before it was first published, and its existing rows are not read"
+		m.MarkStale(t.String(), t.OID, markFirst, aside.Text)
+		m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", aside.Text).Msg(logmsg.OutboxEventsMissed)
+	}
 }

@@ -149,7 +149,7 @@ func (v *View) compare(
 ) (f finding, changed bool, err error) {
 	f = finding{table: table, base: base, member: now, since: v.lastTrue(base)}
 	old := v.proofs[base]
-	if old == nil {
+	if old == nil || isAwaited(*old, now) {
 		return f, true, nil
 	}
 	if f.difference, f.rewrite, err = v.rules.judge(ctx, db, *old, now, f.since); err != nil {

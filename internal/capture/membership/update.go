@@ -210,7 +210,9 @@ func (m *Tracker) storeFinding(f finding) {
 		m.endFormerName(former, f.table)
 	}
 	early := isFirstProofAfterRecords(m.known[f.table], f.member)
+	old := m.known[f.base]
 	m.store(f.table, f.member)
+	m.markIfAwaited(f.table, old, f.member)
 	if early {
 		m.markIfUnread(f.member.OID)
 	}

@@ -43,6 +43,9 @@ type SetAside struct {
 	unpublish bool
 }
 
+// OID returns the OID of the table, or 0 if it does not exist.
+func (a SetAside) OID() uint32 { return a.oid }
+
 // String formats a for a list of problems.
 func (a SetAside) String() string {
 	return fmt.Sprintf("table %s is not captured: %s; to resolve: %s", a.Table, a.Reason, a.Remedy)
