@@ -10,6 +10,9 @@ jobs:
   ci:
     runs-on: ubuntu-latest
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix: {part: [main, extended]}
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the API check and the upgrade test build earlier releases
@@ -22,5 +25,5 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/walrelay
-          key: servers-${{ hashFiles('go.sum', 'internal/dev/kafkaserver/pom.xml') }}
-      - run: bash .ci/run
+          key: servers-${{ matrix.part }}-${{ hashFiles('go.sum', 'internal/dev/kafkaserver/pom.xml') }}
+      - run: bash .ci/run ${{ matrix.part }}
