@@ -2,7 +2,6 @@ package router
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
@@ -142,23 +142,8 @@ func (x *extractor) appendHeaders(b *Batch, p *tablePlan, c *replication.Change,
 	before := len(b.headers)
 	for _, f := range x.fields {
 		if !onlyOp || f.Member == "op" {
-			b.headers = append(b.headers, header{name: f.Name, value: b.put(scalarText(x.value(f)))})
+			b.headers = append(b.headers, header{name: f.Name, value: b.put(quoting.ScalarText(x.value(f)))})
 		}
 	}
 	return len(b.headers) - before
-}
-
-// scalarText returns the text of a JSON scalar, or nil for null.
-func scalarText(v []byte) []byte {
-	switch {
-	case v[0] == 'n':
-		return nil
-	case v[0] != '"':
-		return v
-	case bytes.IndexByte(v, '\\') < 0:
-		return v[1 : len(v)-1]
-	}
-	var text string
-	_ = json.Unmarshal(v, &text) // the envelope is valid JSON
-	return []byte(text)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
@@ -98,7 +99,7 @@ func (r *Router) putColumnHeaders(p *tablePlan, b *Batch, w *rowRecord) (n int, 
 		if r.visible, err = p.appendValue(r.visible[:0], h.column, v); err != nil {
 			return 0, err
 		}
-		b.headers, n = append(b.headers, header{name: h.name, value: b.put(scalarText(r.visible))}), n+1
+		b.headers, n = append(b.headers, header{name: h.name, value: b.put(quoting.ScalarText(r.visible))}), n+1
 	}
 	return n, nil
 }
@@ -111,7 +112,7 @@ func (p *tablePlan) putKeyHeaders(b *Batch, key []byte) (n int) {
 	members, _ := p.keyMembers(key) // nil for a key of another version of the table, whose columns are not known
 	for _, h := range p.headers {
 		if value := members[h.from]; value != nil && h.column >= 0 && len(value) <= maxHeaderValue {
-			b.headers, n = append(b.headers, header{name: h.name, value: b.put(scalarText(value))}), n+1
+			b.headers, n = append(b.headers, header{name: h.name, value: b.put(quoting.ScalarText(value))}), n+1
 		}
 	}
 	return n

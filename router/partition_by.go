@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
@@ -81,7 +82,7 @@ func (r *Router) place(p *tablePlan, rec *Record, row, old replication.Tuple) (e
 		if n > 0 {
 			r.hashed = append(r.hashed, 0) // text has no zero bytes
 		}
-		r.hashed = append(r.hashed, scalarText(r.visible)...)
+		r.hashed = append(r.hashed, quoting.ScalarText(r.visible)...)
 	}
 	if p.javaPartitions == 0 {
 		rec.where, rec.partition = placeByHash, int32(murmur2(r.hashed)&math.MaxInt32)
@@ -107,7 +108,7 @@ func javaHash(value []byte, long bool) (hash uint32) {
 		}
 		return uint32(n)
 	}
-	for _, unit := range utf16.Encode([]rune(string(scalarText(value)))) {
+	for _, unit := range utf16.Encode([]rune(string(quoting.ScalarText(value)))) {
 		hash = 31*hash + uint32(unit)
 	}
 	return hash

@@ -1,5 +1,6 @@
 // Package quoting keeps text inert in the languages that walrelay writes: SQL, shell, YAML, table patterns and
-// terminal output. Whoever can create a table chooses its name, and operators paste what walrelay prints.
+// terminal output. Whoever can create a table chooses its name, and operators paste what walrelay prints. It also
+// unquotes JSON.
 package quoting
 
 import (

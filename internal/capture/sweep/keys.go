@@ -94,7 +94,7 @@ func newKeys(s *source, r checkpoint.Repair, dir string, memory int64) *keys {
 	return &keys{
 		source: s, repair: r, dir: dir, memory: memory, spill: fold.NewSpill(dir, memory/3, 0),
 		read: fold.Offsets{}, epochs: map[int32]uint64{}, keyless: keylessRows{},
-		expiry: fold.Expiry{}, lost: lostFresh{partitions: map[int32]bool{}},
+		expiry: fold.Expiry{}, lost: newLostFresh(s),
 		census: newCensus(s.Router.Name, r.Offsets),
 	}
 }
@@ -149,7 +149,7 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	// The value of a fresh row is of no interest. A streamed delete that counts as one also leaves nothing to delete.
 	mayBeTruncate := raw == nil || string(key) == "{}"
 	if k.lost.count > 0 && mayBeOwn && !mayBeTruncate && fold.Header(r, "position") != nil {
-		k.lost.add(r.Partition, raw, fresh)
+		k.lost.add(r.Partition, raw, key, fresh)
 	}
 	spared := k.only != nil && !k.only[hashOf(raw)]
 	if spared && !mayBeTruncate {
