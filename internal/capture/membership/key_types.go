@@ -58,6 +58,28 @@ func (r Rules) formerKeyTypes(old, proof checkpoint.Member) []string {
 	return former
 }
 
+// keyTypesUnder returns the former key types that a renamed table has left in its topic under another name:
+//
+//	ALTER TABLE a1 ALTER id TYPE numeric(10,2); ALTER TABLE a1 RENAME TO a2 -- one route has both names
+func (m *Tracker) keyTypesUnder(former string, f finding) []string {
+	renamed := f.member.Left == nil && former != "" && former != f.table
+	if !renamed || m.rules.topicOf(former) != m.rules.topicOf(f.table) {
+		return nil
+	}
+	return m.rules.formerKeyTypes(m.known[former], f.member)
+}
+
+func (m *Tracker) addFormerKeyTypes(table string, types []string) {
+	if len(types) == 0 {
+		return
+	}
+	m.edit(table, func(member *checkpoint.Member) {
+		all := slices.Concat(member.FormerKeyTypes, types)
+		slices.Sort(all)
+		member.FormerKeyTypes = slices.Compact(all)
+	})
+}
+
 // FormerKeysGone records that a name's topic has no key left that was written with these types.
 func (m *Tracker) FormerKeysGone(table string, types []string) {
 	if len(types) == 0 {

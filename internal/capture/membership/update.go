@@ -206,12 +206,14 @@ func (m *Tracker) isStreamedTruncate(f finding) bool {
 func (m *Tracker) storeFinding(f finding) {
 	delete(m.waiting, f.table)
 	former := m.nameOf(f.member.OID)
+	keyTypes := m.keyTypesUnder(cmp.Or(former, f.base), f)
 	if f.member.Left == nil && former != "" && former != f.table {
 		m.endFormerName(former, f.table)
 	}
 	early := isFirstProofAfterRecords(m.known[f.table], f.member)
 	old := m.known[f.base]
 	m.store(f.table, f.member)
+	m.addFormerKeyTypes(f.table, keyTypes)
 	m.markIfAwaited(f.table, old, f.member)
 	if early {
 		m.markIfUnread(f.member.OID)
