@@ -60,20 +60,44 @@ const (
 	markFirst = string(policy.PendingEvents) + "first"
 )
 
-// AwaitOutbox records that an outbox table is set aside, unless it has a member. Call it after Update.
+// AwaitOutbox records that an outbox table is set aside, unless it or its name has been captured. The time stays the
+// same if the table is renamed, or is dropped and created again. Call it after Update.
 func (m *Tracker) AwaitOutbox(table string, oid uint32) {
-	if _, known := m.known[table]; !known && m.nameOf(oid) == "" {
-		// Member.Outbox stays false, because that means that the table has sent events.
-		m.putProof(table, checkpoint.Member{OID: oid, Left: &checkpoint.CatalogPoll{At: m.view.lastPoll.At}})
+	member, known := m.known[table]
+	recreated := isPlaceholder(member) && member.OID != oid
+	if known && !recreated {
+		return
 	}
+	if m.nameOf(oid) != "" {
+		return
+	}
+	since := m.view.lastPoll.At
+	for _, name := range append(m.OtherNames(table, oid), table) {
+		if earlier := m.known[name]; isPlaceholder(earlier) && earlier.Left.At.Before(since) {
+			since = earlier.Left.At
+		}
+	}
+	// Member.Outbox stays false, because that means that the table has sent events.
+	member.OID, member.Left = oid, &checkpoint.CatalogPoll{At: since}
+	m.putProof(table, member)
+}
+
+// isPlaceholder reports whether a member is from AwaitOutbox.
+func isPlaceholder(m checkpoint.Member) bool {
+	return m.Left != nil && m.Left.LSN == 0 && !m.Left.At.IsZero()
+}
+
+// WasStreamed reports whether a member stands for a table that was captured, or whose changes were dropped.
+func WasStreamed(m checkpoint.Member) bool {
+	if isPlaceholder(m) {
+		return Dropped(m)
+	}
+	return m.OID != 0
 }
 
 // isAwaited reports whether old is from AwaitOutbox, and now is the first proof of that outbox table.
 func isAwaited(old, now checkpoint.Member) bool {
-	if old.Left == nil || old.Left.LSN != 0 || old.Left.At.IsZero() {
-		return false
-	}
-	return now.Outbox && now.Left == nil && now.OID == old.OID
+	return isPlaceholder(old) && now.Outbox && now.Left == nil && now.OID == old.OID
 }
 
 // markIfAwaited must follow the storing of a proof that was compared with old.

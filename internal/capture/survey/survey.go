@@ -138,7 +138,7 @@ func (s *Surveyor) Run(ctx context.Context, in Input) (*Result, error) {
 	for i, a := range v.SetAside {
 		v.SetAside[i].noExclusion = a.noExclusion || glob.Any(s.o.Publications.Outbox, a.Table)
 		v.SetAside[i].Captured = a.Captured || s.captured[a.Table] ||
-			in.Checkpoint.Tables[a.oid].State != "" || in.Checkpoint.Members[a.Table].OID != 0
+			in.Checkpoint.Tables[a.oid].State != "" || membership.WasStreamed(in.Checkpoint.Members[a.Table])
 		v.SetAside[i].intact = s.isCurrent(v, a.oid, a.Table) && !membership.Dropped(in.Checkpoint.Members[a.Table])
 	}
 	s.selected = make(map[uint32]bool, len(v.Selected))
@@ -273,7 +273,7 @@ func (s *Surveyor) findMissingOutboxes(v *Result) {
 
 // everCaptured reports whether the connector has captured a table of this name.
 func (s *Surveyor) everCaptured(cp checkpoint.Checkpoint, name string) bool {
-	if s.captured[name] || cp.Members[name].OID != 0 {
+	if s.captured[name] || membership.WasStreamed(cp.Members[name]) {
 		return true
 	}
 	for _, p := range cp.Tables {

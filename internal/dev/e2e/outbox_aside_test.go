@@ -41,10 +41,14 @@ func TestEventsOfAnOutboxThatWasSetAsideFromTheStartAreReported(t *testing.T) {
 			c.set(yamlMap{"outbox": entries})
 			if restart {
 				c.catchUp()
+				c.catchUp()
 			} else {
 				c.start()
 			}
-			c.proc.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.TableSetAside))
+			aside := c.proc.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.TableSetAside))
+			if aside.Fields["captured_before"] != false {
+				t.Errorf("an outbox that was never published makes the connector unready: %s", aside.Raw)
+			}
 			c.pg.Exec(`INSERT INTO unread DEFAULT VALUES; INSERT INTO kept DEFAULT VALUES;
 				INSERT INTO deleted DEFAULT VALUES; DELETE FROM deleted`)
 			c.pg.WaitValue("1", "SELECT pg_stat_get_tuples_deleted('deleted'::regclass)")
