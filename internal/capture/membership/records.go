@@ -195,7 +195,7 @@ func (m *Tracker) compareAgain(table string) {
 	if member.Wrote != nil {
 		m.unmatch(member.Wrote.OID)
 	}
-	m.unprobed[table] = true
+	m.unprobed[table] = agreeingProbes
 }
 
 func (m *Tracker) unmatch(oid uint32) {
@@ -243,12 +243,22 @@ func (m *Tracker) ProbeKeys(received checkpoint.LSN, describe func(oid uint32) (
 		if rel == nil {
 			continue // the next poll finds that it has left
 		}
-		delete(m.unprobed, table)
-		if !slices.Equal(member.Wrote.Key, m.keyOf(table, rel)) {
+		differs := !slices.Equal(member.Wrote.Key, m.keyOf(table, rel))
+		m.unprobed[table]--
+		if differs || m.unprobed[table] == 0 {
+			delete(m.unprobed, table)
+		}
+		if differs {
 			m.markStreamed(table, member.OID, replication.DifferenceKey, received)
 		}
 	}
 }
+
+// agreeingProbes is how many probes must find the key of the records, each after a poll that has found another. One
+// alone may fall between two statements that no poll sees:
+//
+//	ALTER TABLE a REPLICA IDENTITY USING INDEX i; INSERT INTO a …; /* a probe */ ALTER TABLE a REPLICA IDENTITY DEFAULT
+const agreeingProbes = 2
 
 func needsProbe(member checkpoint.Member) bool {
 	if member.Wrote == nil || member.Entries == nil || member.Left != nil || member.Outbox {

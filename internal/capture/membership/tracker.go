@@ -62,7 +62,7 @@ type pollState struct {
 // recordState is the part of a Tracker that is about records.
 type recordState struct {
 	sent      map[uint32]*sentTable
-	unprobed  map[string]bool // see ProbeKeys
+	unprobed  map[string]int // the probes that are left; see ProbeKeys
 	keyless   map[uint32]keylessRelation
 	borrower  *replication.Relation // the last that LendKey has given a key
 	truncated map[uint32]truncate   // by OID, the last in the stream
@@ -92,7 +92,7 @@ func NewTracker(cp checkpoint.Checkpoint, rules Rules, s *plan.Schedule, w *Warn
 		everNamed: map[uint32][]string{}, backlogs: map[uint32]bool{}, eventsFrom: map[uint32]checkpoint.ChangeID{},
 		pollState: pollState{view: *NewView(cp, rules)},
 		recordState: recordState{
-			sent: map[uint32]*sentTable{}, unprobed: map[string]bool{}, keyless: map[uint32]keylessRelation{},
+			sent: map[uint32]*sentTable{}, unprobed: map[string]int{}, keyless: map[uint32]keylessRelation{},
 			truncated: map[uint32]truncate{}, emptyTopic: map[uint32]bool{},
 		},
 		markState: markState{due: map[string]*dueName{}, warnings: w, shown: map[string]shownMarks{}, doubts: true},
@@ -118,7 +118,7 @@ func (m *Tracker) resume(table string, member checkpoint.Member) {
 		m.addName(table, oid)
 	}
 	m.resumeDue(table, member)
-	m.unprobed[table] = true
+	m.unprobed[table] = agreeingProbes
 	if member.Backlog {
 		m.backlogs[member.OID] = true
 	}
