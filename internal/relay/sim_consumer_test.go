@@ -34,6 +34,7 @@ type simKey struct {
 	lastRow    kgo.Record
 	written    time.Time      // of that
 	walEnd     checkpoint.LSN // at that time
+	rejected   time.Time      // when a read last found its row, which became a dead letter
 
 	newest    checkpoint.Cut // the last change of the row that a record has shown
 	kept      bool           // the operator has accepted that it stays without a row
@@ -108,6 +109,14 @@ func (s *sim) parse(record *kgo.Record) simRecord {
 		r.table = "k"
 	}
 	return r
+}
+
+func (s *sim) noteDeadLetter(letter *kgo.Record) {
+	r := s.parse(letter)
+	r.topic = string(fold.Header(letter, "source-topic"))
+	if k := s.keys[r.keyID]; k != nil && r.read {
+		k.rejected = time.Now()
+	}
 }
 
 // currentKey returns the key that a row has by the table's definition.

@@ -81,6 +81,7 @@ func (s *sim) forgetLostHistory(fork checkpoint.LSN) {
 func (s *sim) checkCommit(records []kgo.Record, cp *checkpoint.Checkpoint) {
 	for i := range records {
 		if records[i].Topic == deadTopic {
+			s.noteDeadLetter(&records[i])
 			continue
 		}
 		if isDraft(records[i].Topic) {
@@ -280,7 +281,7 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 func (s *sim) keep(t *simTable, name string, since time.Time) {
 	for _, d := range s.differences(t) {
 		if k := s.keys[d.keyID]; d.version < 0 && k != nil && d.topic == s.topicOf(name[2:]) {
-			k.kept = k.written.Before(since)
+			k.kept = k.written.Before(since) && k.rejected.Before(since)
 		}
 	}
 }
