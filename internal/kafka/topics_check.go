@@ -151,6 +151,19 @@ func (c *Topics) ID(name string) string {
 	return ""
 }
 
+// CurrentIDs asks Kafka for the IDs of topics. One that is missing or denied has "". Any goroutine may call it.
+func (c *Topics) CurrentIDs(ctx context.Context, names []string) (map[string]string, error) {
+	md, err := fetchMetadata(ctx, c.cl, slices.Compact(slices.Sorted(slices.Values(names))))
+	if err != nil {
+		return nil, err
+	}
+	ids := make(map[string]string, len(md))
+	for i := range md {
+		ids[*md[i].Topic] = topicID(md[i].TopicID)
+	}
+	return ids, nil
+}
+
 // offsetsTimeout limits the wait for end offsets. A partition without a leader must not hold up a start.
 const offsetsTimeout = 5 * time.Second
 

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -43,7 +44,8 @@ func (s *Set) resume(name string, member checkpoint.Member, at checkpoint.Positi
 		return
 	}
 	now := s.o.Topic(def.Schema, def.Name)
-	recreated := r.Topic.ID != "" && r.Topic.ID != now.ID
+	// The session may not have looked the topic up yet. The sweep then compares the IDs.
+	recreated := r.Topic.ID != "" && now.ID != "" && r.Topic.ID != now.ID
 	if r.Topic.Name != now.Name || recreated || s.keepsRows() {
 		// The offsets are those of another topic, which is filled anyway; or nothing may be removed any more.
 		r.Topic, r.Offsets, r.Truncate = now, nil, checkpoint.Cut{}
@@ -85,7 +87,7 @@ func (s *Set) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
 	if len(topics) == 0 {
 		return
 	}
-	ends, err := sweep.EndOffsets(ctx, s.o.Sweep.Topics, topics)
+	ends, ids, err := s.o.Sweep.EndOffsets(ctx, topics)
 	if err != nil {
 		s.o.Logger.Warn().Err(err).Msg("cannot tell whether the topics have records; their snapshots wait for that")
 	}
@@ -98,7 +100,7 @@ func (s *Set) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
 		switch {
 		case t.Key != nil && s.keepsRows():
 		case t.Key != nil && err == nil:
-			r.Offsets = ends[topics[i]]
+			r.Offsets, r.Topic.ID = ends[topics[i]], cmp.Or(ids[topics[i]], r.Topic.ID)
 			s.run(t, r, false)
 		default:
 			s.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableWaiting})

@@ -83,22 +83,28 @@ func list(ctx context.Context, from Topics, topics ...string) (start, end map[st
 // startTimeout limits EndOffsets. A partition without a leader must not hold up a start.
 const startTimeout = 5 * time.Second
 
-// EndOffsets returns the end offsets of those topics that have ever had a record. It waits for new topics' leaders.
-func EndOffsets(ctx context.Context, from Topics, topics []string) (map[string][]int64, error) {
+// EndOffsets returns the end offsets of those topics that have ever had a record, and the topics' IDs. It waits for new
+// topics' leaders.
+func (o Options) EndOffsets(
+	ctx context.Context, topics []string,
+) (used map[string][]int64, ids map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	retry := connect.Backoff{Initial: 20 * time.Millisecond, Max: time.Second}
-	_, ends, err := from.List(ctx, topics...)
-	for kerr.IsRetriable(err) && connect.Sleep(ctx, retry.Next()) == nil {
-		_, ends, err = from.List(ctx, topics...)
+	if ids, err = o.topicIDs(ctx, topics); err != nil {
+		return nil, nil, err
 	}
-	used := map[string][]int64{}
+	retry := connect.Backoff{Initial: 20 * time.Millisecond, Max: time.Second}
+	_, ends, err := o.Topics.List(ctx, topics...)
+	for kerr.IsRetriable(err) && connect.Sleep(ctx, retry.Next()) == nil {
+		_, ends, err = o.Topics.List(ctx, topics...)
+	}
+	used = map[string][]int64{}
 	for topic, end := range ends {
 		if offsets := byPartition(end); slices.Max(offsets) > 0 {
 			used[topic] = offsets
 		}
 	}
-	return used, err
+	return used, ids, err
 }
 
 // byPartition converts offsets for checkpoint.Repair. A topic that does not exist counts as one empty partition.

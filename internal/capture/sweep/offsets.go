@@ -1,7 +1,9 @@
 package sweep
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 )
@@ -29,12 +31,12 @@ func (s *Sweeper) listOffsets() {
 		if connect.Sleep(ctx, delay) != nil {
 			return func() {}
 		}
-		found := inspectAll(ctx, s.o.Topics, topics, sources)
+		found := inspectAll(ctx, s.o, topics, sources)
 		return func() {
 			s.listing, s.listDelay = false, 0
 			for i, r := range waiting {
 				if found[i].err == nil {
-					s.listed(r, found[i].end, found[i].obstacle)
+					s.listed(r, found[i])
 				} else if s.listDelay == 0 {
 					s.logRetry(topics[i], found[i].err)
 					s.listDelay = s.backoff.Next()
@@ -49,6 +51,7 @@ func (s *Sweeper) listOffsets() {
 
 // inspection is what a read must know about its topic before it begins.
 type inspection struct {
+	topicID  string
 	end      []int64
 	obstacle Obstacle
 	err      error
@@ -56,12 +59,16 @@ type inspection struct {
 
 // inspectAll inspects the topic of each source. One topic without an ACL or a leader fails a whole listing, which is
 // then halved.
-func inspectAll(ctx context.Context, from Topics, topics []string, sources []*source) []inspection {
-	start, end, err := list(ctx, from, topics...)
+func inspectAll(ctx context.Context, o Options, topics []string, sources []*source) []inspection {
+	ids, err := o.topicIDs(ctx, topics)
+	if err != nil {
+		return slices.Repeat([]inspection{{err: err}}, len(topics))
+	}
+	start, end, err := list(ctx, o.Topics, topics...)
 	switch half := len(topics) / 2; {
 	case err != nil && half > 0:
-		first := inspectAll(ctx, from, topics[:half], sources[:half])
-		return append(first, inspectAll(ctx, from, topics[half:], sources[half:])...)
+		first := inspectAll(ctx, o, topics[:half], sources[:half])
+		return append(first, inspectAll(ctx, o, topics[half:], sources[half:])...)
 	case forbidden(err):
 		return []inspection{{obstacle: Denied}}
 	case err != nil:
@@ -69,21 +76,21 @@ func inspectAll(ctx context.Context, from Topics, topics []string, sources []*so
 	}
 	found := make([]inspection, len(topics))
 	for i, topic := range topics {
-		found[i].end = byPartition(end[topic])
-		found[i].obstacle, found[i].err = sources[i].inspect(ctx, from, start[topic], end[topic])
+		found[i].topicID, found[i].end = ids[topic], byPartition(end[topic])
+		found[i].obstacle, found[i].err = sources[i].inspect(ctx, o.Topics, start[topic], end[topic])
 	}
 	return found
 }
 
-func (s *Sweeper) listed(r *repair, end []int64, why Obstacle) {
+func (s *Sweeper) listed(r *repair, found inspection) {
 	if s.repairs[r.table.String()] != r {
 		return
 	}
 	r.wantsOffsets = false
-	if why != NoObstacle {
-		s.host.Obstructed(r.table, r.Repair, why)
+	if found.obstacle != NoObstacle {
+		s.host.Obstructed(r.table, r.Repair, found.obstacle)
 	} else if r.table.Key != nil {
-		r.Offsets = end
+		r.Offsets, r.Topic.ID = found.end, cmp.Or(found.topicID, r.Topic.ID)
 		s.store(r)
 	}
 }

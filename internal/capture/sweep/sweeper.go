@@ -40,6 +40,8 @@ type Options struct {
 	Limits  Limits
 	TempDir string // empty for the system's
 	Logger  zerolog.Logger
+	// TopicIDs, if not nil, returns the present IDs of those topics that have one.
+	TopicIDs func(ctx context.Context, topics []string) (map[string]string, error)
 	// Adopted, if not nil, returns the former children whose records count as a table's own.
 	Adopted func(oid uint32) []string
 	// Mixed, if not nil, gives policy.Authority.Mixed.
@@ -88,6 +90,7 @@ type Host interface {
 //  4. Nothing about a fold is stored. The next session folds again, and finds the deletes that were committed.
 //  5. A scan cannot decode keys, so it misses another spelling of one. A sweep that has deleted beside the stream
 //     therefore ends only after a search of all parts has seen those deletes, and the records before them.
+//  6. Offsets are stored with their topic's ID. They make no record old in a topic that was created again.
 type Sweeper struct {
 	o    Options
 	host Host
@@ -425,7 +428,8 @@ func (s *Sweeper) catchUp(f *folding) {
 		if err := connect.Sleep(ctx, delay); err != nil {
 			return err
 		}
-		return f.keys.catchUp(ctx, s.o.Topics, func() checkpoint.LSN { return checkpoint.LSN(s.until.Load()) })
+		err := f.keys.catchUp(ctx, s.o.Topics, func() checkpoint.LSN { return checkpoint.LSN(s.until.Load()) })
+		return cmp.Or(s.o.checkTopicID(ctx, f.keys.repair.Topic), err)
 	}, func() {})
 }
 
@@ -465,6 +469,10 @@ func (s *Sweeper) foldDone(f *folding) {
 }
 
 func (s *Sweeper) foldFailed(f *folding, err error) {
+	if recreated, ok := errors.AsType[recreatedError](err); ok {
+		s.followRecreated(f.repair, recreated.id)
+		return
+	}
 	switch _, local := errors.AsType[spillError](err); {
 	case forbidden(err):
 		s.end(f.repair, Outcome{Obstacle: Denied})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -85,4 +86,45 @@ func TestATopicThatWasDeletedIsFilledAgain(t *testing.T) {
 	const partitions = 6 // each gets the truncate of --replace
 	c.kafka.WaitCommitted(t, c.name+".public.b", partitions+1)
 	c.stop()
+}
+
+// With an existing publication, nothing looks up the topic of a returning table before its first record.
+func TestARepairDeletesNoRowOfATopicThatWasDeletedBeforeItsRead(t *testing.T) {
+	t.Parallel()
+	for name, restart := range map[string]bool{"running": false, "restarted": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newScenario(t).set(yamlMap{
+				"source":   yamlMap{"publication-mode": "existing", "publication": "own"},
+				"snapshot": yamlMap{"mode": "initial"},
+			})
+			c.pg.Exec(`CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY);
+				INSERT INTO a SELECT generate_series(1, 30); CREATE PUBLICATION own FOR TABLE a, b`)
+			await := func(what string, holds func(checkpoint.Member) bool) {
+				harness.WaitFor(t, what, harness.DefaultTimeout, func() (bool, error) {
+					return holds(c.checkpoint().Members["public.a"]), nil
+				})
+			}
+			c.catchUp()
+			c.pg.Exec("ALTER PUBLICATION own DROP TABLE a")
+			c.start()
+			await("the table to leave", func(m checkpoint.Member) bool { return m.Left != nil })
+			c.stop()
+
+			c.pg.Exec("INSERT INTO a SELECT generate_series(31, 90); ALTER PUBLICATION own ADD TABLE a")
+			open := c.session()
+			c.exec(open, "BEGIN; INSERT INTO b VALUES (1)") // the read waits for it
+			c.start()
+			await("the offsets", func(m checkpoint.Member) bool { return m.Repair != nil && m.Repair.Offsets != nil })
+			c.deleteTopic(c.name + ".public.a")
+			if restart {
+				c.stop()
+				c.start()
+			}
+			c.exec(open, "COMMIT")
+			await("the repair's end", func(m checkpoint.Member) bool { return m.Repair == nil })
+			c.expectOutput("verify --table public.a", 0, "equal: 90 rows")
+			c.stop()
+		})
+	}
 }
