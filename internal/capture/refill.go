@@ -51,7 +51,7 @@ func (p *Planner) RefillTopics(
 		if err := p.checkPlacement(ctx, topics, o, t); err != nil {
 			return nil, err
 		}
-		topic, was := o.TableTopic(t.Schema, t.Name), cp.Members[t.String()].Topic
+		topic, was := o.TableTopic(t.Schema, t.Name), storedTopic(cp.Members[t.String()])
 		p.State.topics[t.String()] = topic
 		if cp.Members == nil && formerTopicOf != nil && cp.Partitions[formerTopicOf(t.Schema, t.Name)] > 0 {
 			was.Name = formerTopicOf(t.Schema, t.Name)
@@ -82,6 +82,14 @@ func (p *Planner) RefillTopics(
 		}
 	}
 	return slices.AppendSeq(slices.Collect(maps.Keys(kept)), maps.Keys(moved)), nil
+}
+
+// storedTopic returns a member's topic. Its repair may know the ID before a catalog poll has stored it.
+func storedTopic(m checkpoint.Member) checkpoint.Topic {
+	if m.Topic.ID == "" && m.Repair != nil && m.Repair.Topic.Name == m.Topic.Name {
+		return m.Repair.Topic
+	}
+	return m.Topic
 }
 
 // willBeReplaced reports whether all rows of a table are still to come.

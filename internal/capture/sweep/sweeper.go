@@ -90,7 +90,8 @@ type Host interface {
 //  4. Nothing about a fold is stored. The next session folds again, and finds the deletes that were committed.
 //  5. A scan cannot decode keys, so it misses another spelling of one. A sweep that has deleted beside the stream
 //     therefore ends only after a search of all parts has seen those deletes, and the records before them.
-//  6. Offsets are stored with their topic's ID. They make no record old in a topic that was created again.
+//  6. Stored offsets have their topic's ID, and make no record old in a topic that was created again. Those of Delete
+//     are not stored; they end with the session, which a new topic ends.
 type Sweeper struct {
 	o    Options
 	host Host
@@ -429,7 +430,7 @@ func (s *Sweeper) catchUp(f *folding) {
 			return err
 		}
 		err := f.keys.catchUp(ctx, s.o.Topics, func() checkpoint.LSN { return checkpoint.LSN(s.until.Load()) })
-		return cmp.Or(s.o.checkTopicID(ctx, f.keys.repair.Topic), err)
+		return errors.Join(err, s.o.checkTopicID(ctx, f.keys.repair.Topic))
 	}, func() {})
 }
 

@@ -38,6 +38,8 @@ func (o Options) checkTopicID(ctx context.Context, listed checkpoint.Topic) erro
 
 // followRecreated continues a repair in a new topic, in which only a truncate can make a record old.
 func (s *Sweeper) followRecreated(r *repair, id string) {
+	s.o.Logger.Info().Stringer("table", r.table).
+		Msg("the topic was created again during a repair; continuing in the new one")
 	r.Topic.ID = id
 	if r.Offsets != nil {
 		r.Offsets = byPartition(nil)
