@@ -75,6 +75,9 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	}
 	g.proofs.Store(g.members.View())
 	for _, w := range slices.Concat(u.Released, g.roster.releaseBeforeRenewal(u.awaitRenewal, g.received)) {
+		if g.repairs.Holds(w.OID) { // its repair has begun again since the wait was shared, as after a TRUNCATE
+			continue
+		}
 		g.merger.Release(w)
 		g.merger.Note(w.OID)
 		g.members.ReadBegins(w.OID, g.received)

@@ -78,10 +78,15 @@ func (s *Set) Admit(waits []snapshot.Wait) []snapshot.Wait {
 		if p.Request != nil && !s.readsFor(p.Table, p.Request.ID) {
 			s.closeLedger(w.OID) // a request sends every row
 			s.admit(w.OID, p)
-			p, _ = s.schedule.Progress(w.OID)
 		}
-		return s.sweeper.Holds(p.Table)
+		return s.Holds(w.OID)
 	})
+}
+
+// Holds reports whether a table's read must not be released yet, because its repair lacks the topic's end offsets.
+func (s *Set) Holds(oid uint32) bool {
+	p, _ := s.schedule.Progress(oid)
+	return s.sweeper.Holds(p.Table)
 }
 
 // readsFor reports whether a table's repair has the read of a request.
