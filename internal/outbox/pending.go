@@ -114,7 +114,7 @@ func closeQuietly(ctx context.Context, conn *pgx.Conn) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	_ = conn.Close(ctx) // nothing depends on it
+	_ = pgsession.Close(ctx, conn) // nothing depends on it
 }
 
 // report logs when counting fails and when it recovers.

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
 // Failing to count one table does not affect the others, and a dropped table leaves no stale count.
@@ -48,5 +51,23 @@ func TestPendingRowsOfSeveralTables(t *testing.T) {
 		if rows, age := testutil.ToFloat64(p.rows.WithLabelValues(name)), testutil.ToFloat64(p.oldest.WithLabelValues(name)); rows != 0 || age != 0 {
 			t.Errorf("%s: %v rows, the oldest of %v s; want 0 and 0", name, rows, age)
 		}
+	}
+}
+
+// If the process exited during the cancel request, some releases of PgBouncer would crash.
+func TestClosingAnInterruptedCountWaitsForItsCancelRequest(t *testing.T) {
+	conn := newStand(t, schema).connect()
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if _, err := conn.Exec(ctx, "SELECT pg_sleep(60)"); err == nil {
+		t.Fatal("the query was not interrupted")
+	}
+	if err := pgsession.Close(t.Context(), conn); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-conn.PgConn().CleanupDone():
+	default:
+		t.Error("the cancel request is still under way")
 	}
 }

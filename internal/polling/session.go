@@ -137,7 +137,7 @@ func (s *session) close(ctx context.Context) {
 		s.admin.Close()
 	}
 	if s.conn != nil {
-		if err := s.conn.Close(ctx); err != nil {
+		if err := pgsession.Close(ctx, s.conn); err != nil {
 			s.log.Debug().Err(err).Msg("database connection closed")
 		}
 	}

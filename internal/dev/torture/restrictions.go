@@ -75,6 +75,7 @@ func (w *world) startPooler() {
 	if w.must(err); err != nil {
 		return
 	}
+	w.pooler = pooler
 	w.closes = append(w.closes, func() { w.must(pooler.Close()) })
 	w.set("source.dsn", dsn("walrelay", pooler.Addr()))
 	w.writeConfig()

@@ -108,6 +108,9 @@ func (w *world) evidence() map[string][]byte {
 	if w.db != nil {
 		files["postgres.log"] = []byte(w.db.server.Load().Log())
 	}
+	if w.pooler != nil {
+		files["pgbouncer.log"] = []byte(w.pooler.Log())
+	}
 	if w.records != nil {
 		var text []byte
 		for _, r := range w.records.Records {

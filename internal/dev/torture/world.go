@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/dev/hosting"
 	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -41,11 +42,12 @@ type world struct {
 	dir    string
 	closes []func()
 
-	db    *database
-	admin *session
-	load  workload
-	kafka kafkaSide
-	fleet []*instance
+	db     *database
+	admin  *session
+	pooler *hosting.Pooler // nil without one
+	load   workload
+	kafka  kafkaSide
+	fleet  []*instance
 	// released means that the fleet still runs the last release.
 	released bool
 	// mayExit, if not nil, reports whether the current fault explains an exit.
