@@ -298,3 +298,5 @@ func (d *fakeDatabase) NewFile(_ context.Context, oid uint32) (replication.NewFi
 	rows := len(t.rows) > 0
 	return replication.NewFile{XID: t.fileXID, Empty: !rows, Pages: rows, Kept: rows}, nil
 }
+
+func (*fakeDatabase) LastAltered(context.Context, uint32) (uint32, error) { return 0, nil }

@@ -151,3 +151,5 @@ func (simPartitions) Removals(context.Context, uint32) (deletes, truncates bool,
 func (simPartitions) Bounds(context.Context, []uint32) (map[uint32]replication.PartBounds, error) {
 	return nil, nil
 }
+
+func (simCatalog) LastAltered(context.Context, uint32) (uint32, error) { return 0, nil }

@@ -63,7 +63,12 @@ func isFirstProofAfterRecords(old, proof checkpoint.Member) bool {
 // markIfUnread is for a table that has both early records and a proof. It sets the mark that no first read will.
 func (m *Tracker) markIfUnread(oid uint32) {
 	t, published := m.schedule.Table(oid)
-	if published && !t.Outbox && !m.schedule.Wanted(t) && m.EarlyRisk(oid) != "" {
+	if !published || t.Outbox || m.schedule.Wanted(t) {
+		return
+	}
+	if m.sent[oid].rewrittenAfterRecords() {
+		m.markDue(m.nameOf(oid), oid, needFor(replication.DifferenceRewritten), 0)
+	} else if m.EarlyRisk(oid) != "" {
 		m.markDue(m.nameOf(oid), oid, Need{Unaccounted, WhyUnaccounted}, 0)
 	}
 }

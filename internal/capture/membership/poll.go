@@ -149,6 +149,9 @@ func (v *View) compare(
 ) (f finding, changed bool, err error) {
 	f = finding{table: table, base: base, member: now, since: v.lastTrue(base)}
 	old := v.proofs[base]
+	if f.rewriter, err = v.findRewriter(ctx, db, old, now); err != nil {
+		return f, false, err
+	}
 	if old == nil || isAwaited(*old, now) {
 		return f, true, nil
 	}

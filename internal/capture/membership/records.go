@@ -26,6 +26,7 @@ type sentTable struct {
 	table, topic   string                // see CompareTopic
 	earlyWriter    uint32                // the 32-bit xid of the first early record, or 0
 	beforePoll     bool                  // that record was sent before any poll had found the table
+	rewriter       uint32                // as in the finding of its first proof
 	otherSchema    otherSchema
 }
 

@@ -215,6 +215,9 @@ func (m *Tracker) storeFinding(f finding) {
 	m.store(f.table, f.member)
 	m.addFormerKeyTypes(f.table, keyTypes)
 	m.markIfAwaited(f.table, old, f.member)
+	if f.rewriter != 0 {
+		m.sentOf(f.member.OID).rewriter = f.rewriter
+	}
 	if early {
 		m.markIfUnread(f.member.OID)
 	}

@@ -1,0 +1,58 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// A first proof has no earlier file to differ from. So only the order of transactions shows that early records are
+// outdated, unless the table is read:
+//
+//	CREATE TABLE a …; INSERT INTO a …; ALTER TABLE a ALTER v TYPE text USING v || 'x'
+
+// findRewriter returns the 32-bit xid of an ALTER TABLE that may have rewritten a table between the last poll and its
+// first proof, or 0. old is the stored member, if any.
+func (v *View) findRewriter(
+	ctx context.Context, db Catalog, old *checkpoint.Member, now checkpoint.Member,
+) (uint32, error) {
+	hasProof := old != nil && old.Entries != nil
+	hasFirstFile := now.File == "" || now.File == strconv.FormatUint(uint64(now.OID), 10)
+	if hasProof || hasFirstFile || now.Outbox || v.lastPoll.Horizon == 0 {
+		return 0, nil
+	}
+	xid, err := db.LastAltered(ctx, now.OID)
+	if err != nil || int32(xid-uint32(v.lastPoll.Horizon)) < 0 {
+		return 0, err
+	}
+	return xid, nil
+}
+
+// rewrittenAfterRecords is for a table with early records. s may be nil.
+func (s *sentTable) rewrittenAfterRecords() bool {
+	if s == nil || s.rewriter == 0 {
+		return false
+	}
+	sentByEarlierSession := s.earlyWriter == 0
+	return sentByEarlierSession || int32(s.rewriter-s.earlyWriter) >= 0
+}
+
+// LastAltered implements Catalog. The row of a system column keeps the xid of CREATE TABLE.
+func (d database) LastAltered(ctx context.Context, oid uint32) (xid uint32, err error) {
+	err = d.conn.QueryRow(ctx, `
+SELECT coalesce((
+  SELECT a.xmin::text::int8
+    FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
+    JOIN pg_catalog.pg_class c ON c.oid = r.relid AND c.relfilenode NOT IN (0, c.oid)
+    JOIN pg_catalog.pg_attribute created ON created.attrelid = c.oid AND created.attnum = -1
+    JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
+   WHERE a.xmin <> created.xmin AND pg_catalog.age(a.xmin) >= 0
+   ORDER BY pg_catalog.age(a.xmin) LIMIT 1), 0)`, oid).Scan(&xid)
+	if err != nil {
+		return 0, fmt.Errorf("find the last change to the columns of table %d: %w", oid, err)
+	}
+	return xid, nil
+}
