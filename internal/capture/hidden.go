@@ -131,9 +131,12 @@ func (h *HiddenColumns) mayApply(rel *replication.Relation) bool {
 // HidesKey returns the function for plan.Selection.HidesKey.
 //
 // Columns hidden in a partitioned table are hidden in its partitions too. A partition may appear under its own name in
-// an existing publication, or after it is detached. In those cases every column with a hidden name counts.
-func HidesKey(bound lookup.Columns, existing bool, trees map[uint32]checkpoint.Tree) func(string, []string) bool {
-	byLeaf := existing || lookup.HasPartitioned(bound.Bound)
+// an existing publication, or after it is detached. In those cases every column with a hidden name counts. While no
+// partitioned table has hidden columns, a table that stands alone is exempt: a new parent would end the session.
+func HidesKey(
+	bound lookup.Columns, existing bool, trees map[uint32]checkpoint.Tree, standsAlone func(table string) bool,
+) func(string, []string) bool {
+	byLeaf := lookup.HasPartitioned(bound.Bound)
 	for _, tree := range trees {
 		for _, part := range tree {
 			byLeaf = byLeaf || part.Detached
@@ -145,7 +148,11 @@ func HidesKey(bound lookup.Columns, existing bool, trees map[uint32]checkpoint.T
 		inAny = inAny.Merge(o)
 	}
 	return func(table string, key []string) bool {
-		if byLeaf && slices.ContainsFunc(key, inAny.Hides) {
+		mayInherit := byLeaf
+		if existing && !standsAlone(table) {
+			mayInherit = true
+		}
+		if mayInherit && slices.ContainsFunc(key, inAny.Hides) {
 			return true
 		}
 		return slices.ContainsFunc(key, bound.Of(0, table, nil).Hides)

@@ -321,7 +321,7 @@ func (s *script) startSession() {
 	cp, log := s.load(), zerolog.New(s)
 	s.db.selection = &plan.Selection{
 		Options: s.snapshots, Match: func(string, string) bool { return true },
-		HidesKey: HidesKey(lookup.Columns{}, false, nil), SetAside: s.state.SetAside.OIDs, Waited: s.waited,
+		HidesKey: HidesKey(lookup.Columns{}, false, nil, nil), SetAside: s.state.SetAside.OIDs, Waited: s.waited,
 	}
 	planner := &Planner{Selection: s.db.selection, State: s.state, Checkpoint: cp, Logger: log, Scripted: s.db}
 	planner.SkipsAttached, planner.DroppedPartitions = s.version14, s.dropped

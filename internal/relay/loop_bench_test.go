@@ -89,7 +89,7 @@ func (b *bench) newLoop() *loop {
 	}, b)
 	b.check(err)
 	selection := &plan.Selection{
-		Options: plan.Options{Never: !b.snapshots, Readers: 1}, Match: all, HidesKey: capture.HidesKey(lookup.Columns{}, false, nil),
+		Options: plan.Options{Never: !b.snapshots, Readers: 1}, Match: all, HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil),
 	}
 	tables, err := capture.NewCoordinator(b.t.Context(), b.cp, b.config.slotLSN, capture.Options{
 		Planner: &capture.Planner{Selection: selection}, Hidden: &capture.HiddenColumns{},

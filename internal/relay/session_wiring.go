@@ -36,7 +36,8 @@ func (s *session) planner() *capture.Planner {
 		Selection: &plan.Selection{
 			Options: s.o.Snapshot, Match: s.o.Router.Tables, Keys: s.o.Router.Keys, Filters: s.o.Publications.Rows,
 			Outboxes: s.o.Publications.Outbox, Entries: s.outboxes, SetAside: s.tables.SetAside.OIDs, Waited: waited,
-			HidesKey: capture.HidesKey(s.columns, s.o.Existing, s.facts.Checkpoint.Trees), Lineage: s.surveyor.Lineage(),
+			HidesKey: capture.HidesKey(s.columns, s.o.Existing, s.facts.Checkpoint.Trees, s.surveyor.Lineage().StandsAlone),
+			Lineage:  s.surveyor.Lineage(),
 		},
 		Conn: s.conn, State: s.tables, NewRouter: s.trialRouters(), After: s.o.After,
 		DroppedPartitions: s.o.DroppedPartitions, Placements: s.placements,

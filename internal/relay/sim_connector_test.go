@@ -74,7 +74,7 @@ func (s *sim) topicOf(table string) string {
 func (s *sim) selection(state *capture.State) *plan.Selection {
 	selection := &plan.Selection{
 		Options: plan.Options{Readers: 1, Rows: 3, Bytes: 1 << 20}, Match: s.routerOptions().Tables,
-		HidesKey: capture.HidesKey(lookup.Columns{}, false, nil), SetAside: state.SetAside.OIDs,
+		HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil), SetAside: state.SetAside.OIDs,
 	}
 	if s.with["reread-limit"] {
 		selection.RereadLimit = 5

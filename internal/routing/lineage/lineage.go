@@ -140,6 +140,17 @@ func (t *Tracker) Inherits(oid uint32, match func(schema, table string) bool) bo
 	return false
 }
 
+// StandsAlone reports whether a captured name is known, and no table that had it is partitioned or has had a parent.
+func (t *Tracker) StandsAlone(table string) bool {
+	f := t.load()
+	for _, oid := range f.owners[table] {
+		if f.partitioned[oid] || len(t.Ancestors(oid)) > 0 || len(f.inheritsFrom(oid)) > 0 {
+			return false
+		}
+	}
+	return len(f.owners[table]) > 0
+}
+
 // Attached reports whether a table is a partition now.
 func (t *Tracker) Attached(oid uint32) bool { return t.load().attached[oid] }
 
