@@ -36,7 +36,7 @@ func ReadRewrite(
 	err = inspect(ctx, conn, func(tx pgx.Tx) error {
 		var partitioned, named, ancient bool
 		err := tx.QueryRow(ctx, `
-SELECT `+fileXIDSQL+`::text::oid, c.relkind = 'p', age($2::text::xid) < 0,
+SELECT `+catalogsql.FileXID+`::text::oid, c.relkind = 'p', age($2::text::xid) < 0,
        EXISTS (SELECT FROM pg_attribute a
                 WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND `+sinceSQL("a.xmin", "$2")+`),
        EXISTS (SELECT FROM pg_publication_rel r WHERE r.prrelid = c.oid AND NOT `+sinceSQL("r.xmin", "$2")+`)
@@ -58,12 +58,6 @@ SELECT `+fileXIDSQL+`::text::oid, c.relkind = 'p', age($2::text::xid) < 0,
 	}
 	return r, nil
 }
-
-// fileXIDSQL is the oldest xmin of table c and its indexes. Whatever gives the table a new file also writes the rows of
-// the indexes, which GRANT and most kinds of ALTER TABLE do not.
-const fileXIDSQL = `(SELECT x.xmin FROM pg_class x
-  WHERE x.oid = ANY (c.oid || ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = c.oid))
-  ORDER BY age(x.xmin) DESC LIMIT 1)`
 
 // sinceSQL returns the condition that xid is not older than horizon, a text parameter. An xid that was assigned after
 // the transaction first called age() has a negative age. So have half of the frozen xmins, hence the lower bound.
@@ -92,7 +86,7 @@ WITH RECURSIVE tree (oid) AS (
     JOIN pg_class c ON c.oid = i.inhrelid AND c.relispartition
 )
 SELECT n.nspname::text, c.relname::text,
-       c.oid <> $1 AND (c.relfilenode = c.oid OR NOT `+sinceSQL(fileXIDSQL, "$2")+`),
+       c.oid <> $1 AND (c.relfilenode = c.oid OR NOT `+sinceSQL(catalogsql.FileXID, "$2")+`),
        EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.xmin = c.xmin),
        c.reltuples < 0 AND coalesce(pg_relation_size(c.oid), 0) = 0,
        has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid)

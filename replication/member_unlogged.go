@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // unloggedSQL continues the WITH list of membersSQL. It lists the unlogged leaves of each partitioned table.
@@ -59,7 +60,7 @@ func mayBeSetLogged(ctx context.Context, conn *pgx.Conn, oid uint32, before chec
 SELECT array_agg(c.oid) FROM pg_catalog.pg_class c
  WHERE c.oid IN (SELECT $1::oid UNION SELECT relid::oid FROM `+PartitionTreeSQL("$1::oid")+` t)
    AND c.relkind = 'r' AND c.relpersistence = 'p' AND c.reltoastrelid = 0 AND c.relfilenode <> c.oid
-   AND `+sinceSQL(fileXIDSQL, "$2")+`
+   AND `+sinceSQL(catalogsql.FileXID, "$2")+`
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits i WHERE i.inhrelid = c.oid AND `+sinceSQL("i.xmin", "$2")+`)
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_publication_rel r WHERE r.prrelid = c.oid)`,
 		oid, fmt.Sprint(horizon)).Scan(&leaves)

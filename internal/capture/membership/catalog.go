@@ -11,7 +11,7 @@ import (
 // Catalog is what a poll asks the database. The functions of package replication describe each answer.
 type Catalog interface {
 	Members(ctx context.Context, tables []uint32) (replication.Members, error)
-	// LastAltered returns the 32-bit xid that has last altered a column of a table with a new file, or 0.
+	// LastAltered returns the latest 32-bit xid at which ALTER TABLE may have rewritten a table, or 0.
 	LastAltered(ctx context.Context, oid uint32) (uint32, error)
 	ImpliedKeys(ctx context.Context, tables []uint32) (map[uint32][]string, error)
 	DeferrableIndexes(ctx context.Context) (map[uint32][]replication.UniqueIndex, error)

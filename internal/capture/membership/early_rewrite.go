@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -40,17 +41,20 @@ func (s *sentTable) rewrittenAfterRecords() bool {
 	return sentByEarlierSession || int32(s.rewriter-s.earlyWriter) >= 0
 }
 
-// LastAltered implements Catalog. The row of a system column keeps the xid of CREATE TABLE.
+// LastAltered implements Catalog. The row of a system column keeps the xid of CREATE TABLE. A rewrite writes both
+// the column and the file, so it is no later than the older of the two.
 func (d database) LastAltered(ctx context.Context, oid uint32) (xid uint32, err error) {
 	err = d.conn.QueryRow(ctx, `
 SELECT coalesce((
-  SELECT a.xmin::text::int8
+  SELECT older.xid::text::int8
     FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
     JOIN pg_catalog.pg_class c ON c.oid = r.relid AND c.relfilenode NOT IN (0, c.oid)
     JOIN pg_catalog.pg_attribute created ON created.attrelid = c.oid AND created.attnum = -1
     JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
-   WHERE a.xmin <> created.xmin AND pg_catalog.age(a.xmin) >= 0
-   ORDER BY pg_catalog.age(a.xmin) LIMIT 1), 0)`, oid).Scan(&xid)
+   CROSS JOIN LATERAL (SELECT xid FROM (VALUES (a.xmin), (`+catalogsql.FileXID+`)) v (xid)
+                        ORDER BY pg_catalog.age(xid) DESC LIMIT 1) older
+   WHERE a.xmin <> created.xmin AND pg_catalog.age(older.xid) >= 0
+   ORDER BY pg_catalog.age(older.xid) LIMIT 1), 0)`, oid).Scan(&xid)
 	if err != nil {
 		return 0, fmt.Errorf("find the last change to the columns of table %d: %w", oid, err)
 	}

@@ -27,12 +27,19 @@ func TestARewriteBeforeTheFirstPollIsReportedWithoutSnapshots(t *testing.T) {
 		"CREATE TABLE vacuumed (id int PRIMARY KEY); INSERT INTO vacuumed VALUES (1)",
 		"TRUNCATE vacuumed; INSERT INTO vacuumed VALUES (2)",
 		"VACUUM FULL vacuumed",
+
+		"CREATE TABLE widened (id int PRIMARY KEY)",
+		"VACUUM FULL widened",
+		"INSERT INTO widened VALUES (1)",
+		"ALTER TABLE widened ADD v text",
 	} {
 		c.pg.Exec(transaction)
 	}
 	c.catchUp()
 	members := c.checkpoint().Members
-	for table, stale := range map[string]bool{"stale": true, "tree": true, "filled_later": false, "vacuumed": false} {
+	for table, stale := range map[string]bool{
+		"stale": true, "tree": true, "filled_later": false, "vacuumed": false, "widened": false,
+	} {
 		if marks := members["public."+table].Marks; (len(marks) > 0) != stale {
 			t.Errorf("%s has the marks %v", table, marks)
 		}
