@@ -41,11 +41,16 @@ type Member struct {
 	// File identifies the files that hold the rows. A rewriting ALTER TABLE creates new ones and is not in the
 	// stream.
 	File string
+	// Rewriter is the 32-bit xid of an ALTER TABLE that may have rewritten the table just before its first poll, or 0.
+	Rewriter uint32
 	// Unlogged holds the OIDs of the unlogged partitions, whose changes are not in the WAL.
 	Unlogged []uint32
 	// Columns has one comma-separated item per attnum. An item has a four-character hash of each name that the column
 	// has had since the last automatic re-read.
 	Columns string
+	// UnpolledColumns has the column names that records have had and Columns lacks, hashed as there. Each has the LSN
+	// of its first record. The map is immutable.
+	UnpolledColumns map[string]LSN
 	// Types has one comma-separated item per attnum, which FORMAT.md describes. It is empty before format 1.3.
 	Types string
 	// Enums identifies the labels of each enum in the table's values, as "type OID:count:sum of xmins".
@@ -172,8 +177,10 @@ func appendMember(dst []byte, m Member) []byte {
 	dst = optional(dst, "constraint", m.Constraint, appendNumber)
 	dst = optionalKey(dst, "key", m.Key)
 	dst = optional(dst, "file", m.File, appendString)
+	dst = optional(dst, "rewriter", m.Rewriter, appendNumber)
 	dst = optionalList(dst, "unlogged", m.Unlogged, appendNumber)
 	dst = optional(dst, "columns", m.Columns, appendString)
+	dst = optionalMap(dst, "unpolled_columns", m.UnpolledColumns, appendString, appendLSN)
 	dst = optional(dst, "types", m.Types, appendString)
 	dst = optionalKey(dst, "enums", m.Enums)
 	dst = optional(dst, "read_at", m.ReadAt, appendLSN)
@@ -259,7 +266,9 @@ type memberRecord struct {
 	Wrote  *writtenRecord  `json:"wrote"`
 	Guests []uint32        `json:"guests"`
 
-	FormerKeyTypes jsonKey `json:"former_key_types"`
+	FormerKeyTypes  jsonKey            `json:"former_key_types"`
+	UnpolledColumns map[string]jsonLSN `json:"unpolled_columns"`
+	Rewriter        uint32             `json:"rewriter"`
 }
 
 type writtenRecord struct {
@@ -288,6 +297,18 @@ func (r *pollRecord) poll() CatalogPoll {
 	return CatalogPoll{LSN: LSN(r.LSN), At: timeOf(r.AtUS), Horizon: XID(r.Horizon)}
 }
 
+// lsnsOf decodes a map of LSNs. An empty one becomes nil.
+func lsnsOf(records map[string]jsonLSN) map[string]LSN {
+	if len(records) == 0 {
+		return nil
+	}
+	lsns := make(map[string]LSN, len(records))
+	for name, lsn := range records {
+		lsns[name] = LSN(lsn)
+	}
+	return lsns
+}
+
 // membersOf decodes members.
 func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 	if len(records) == 0 {
@@ -307,6 +328,7 @@ func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 		m.Topic, m.KeyForm, m.WasOutbox = Topic{Name: r.Topic, ID: r.TopicID}, r.KeyForm, r.WasOutbox
 		m.Placement, m.Guests = r.Placement, append(m.Guests, r.Guests...)
 		m.FormerKeyTypes = r.FormerKeyTypes.key()
+		m.UnpolledColumns, m.Rewriter = lsnsOf(r.UnpolledColumns), r.Rewriter
 		if w := r.Wrote; w != nil {
 			m.Wrote = &Written{OID: w.OID, Key: w.Key.key(), Implied: w.Implied}
 		}

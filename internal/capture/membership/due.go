@@ -61,7 +61,8 @@ func CauseOf(difference string) string {
 		return policy.Replaced
 	case replication.DifferenceKey, replication.DifferenceSharedKey, differenceKeyAltered:
 		return policy.Key
-	case replication.DifferenceRewritten, replication.DifferenceColumn, replication.DifferenceEnum, differenceType:
+	case replication.DifferenceRewritten, replication.DifferenceColumn, replication.DifferenceEnum, differenceType,
+		differenceUnpolledColumn:
 		return policy.Rewrite
 	case differenceName:
 		return policy.Topic

@@ -66,7 +66,7 @@ func (m *Tracker) markIfUnread(oid uint32) {
 	if !published || t.Outbox || m.schedule.Wanted(t) {
 		return
 	}
-	if m.sent[oid].rewrittenAfterRecords() {
+	if m.sent[oid].rewrittenAfterRecords(m.known[m.nameOf(oid)].Rewriter) {
 		m.markDue(m.nameOf(oid), oid, needFor(replication.DifferenceRewritten), 0)
 	} else if m.EarlyRisk(oid) != "" {
 		m.markDue(m.nameOf(oid), oid, Need{Unaccounted, WhyUnaccounted}, 0)

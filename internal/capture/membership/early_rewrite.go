@@ -21,6 +21,9 @@ func (v *View) findRewriter(
 	ctx context.Context, db Catalog, old *checkpoint.Member, now checkpoint.Member,
 ) (uint32, error) {
 	hasProof := old != nil && old.Entries != nil
+	if hasProof && old.OID == now.OID {
+		return old.Rewriter, nil // the stream may not have reached the early records yet
+	}
 	hasFirstFile := now.File == "" || now.File == strconv.FormatUint(uint64(now.OID), 10)
 	if hasProof || hasFirstFile || now.Outbox || v.lastPoll.Horizon == 0 {
 		return 0, nil
@@ -33,12 +36,12 @@ func (v *View) findRewriter(
 }
 
 // rewrittenAfterRecords is for a table with early records. s may be nil.
-func (s *sentTable) rewrittenAfterRecords() bool {
-	if s == nil || s.rewriter == 0 {
+func (s *sentTable) rewrittenAfterRecords(rewriter uint32) bool {
+	if rewriter == 0 {
 		return false
 	}
-	sentByEarlierSession := s.earlyWriter == 0
-	return sentByEarlierSession || int32(s.rewriter-s.earlyWriter) >= 0
+	sentByEarlierSession := s == nil || s.earlyWriter == 0
+	return sentByEarlierSession || int32(rewriter-s.earlyWriter) >= 0
 }
 
 // LastAltered implements Catalog. The row of a system column keeps the xid of CREATE TABLE. A rewrite writes both

@@ -29,8 +29,8 @@ type finding struct {
 	walEnd checkpoint.LSN
 	// rewrite is the 32-bit xid of a truncate that would explain the table's new file, or 0.
 	rewrite uint32
-	// rewriter is set only for a first proof. See View.findRewriter.
-	rewriter uint32
+	// columnCameAndWent makes even a finding without a difference wait, because only the stream has that column's name.
+	columnCameAndWent bool
 
 	// The Tracker sets the remaining fields while the finding waits.
 

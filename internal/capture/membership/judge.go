@@ -2,8 +2,6 @@ package membership
 
 import (
 	"context"
-	"crypto/md5"
-	"encoding/base64"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,7 +23,7 @@ const (
 // inDoubt reports whether every record may still be right. The catalog does not show whether ALTER TABLE had a USING
 // clause, or what happened while a key was missing. So the table is compared with its topic before it is read again.
 func inDoubt(d replication.Difference) bool {
-	return d == replication.DifferenceRewritten || d == differenceKeyAltered
+	return d == replication.DifferenceRewritten || d == differenceKeyAltered || d == differenceUnpolledColumn
 }
 
 // isCertain reports whether a difference causes a repair without a comparison.
@@ -143,8 +141,7 @@ func keyColumns(m checkpoint.Member) func(int) bool {
 	columns := strings.Split(m.Columns, ",")
 	var hashes []string
 	for _, name := range slices.Concat(m.Key, m.Implied) {
-		sum := md5.Sum([]byte(name))
-		hash := base64.StdEncoding.EncodeToString(sum[:3])
+		hash := hashColumn(name)
 		if !slices.Contains(columns, hash) {
 			return func(int) bool { return true } // the server has hashed the name in another encoding
 		}

@@ -149,7 +149,7 @@ func (v *View) compare(
 ) (f finding, changed bool, err error) {
 	f = finding{table: table, base: base, member: now, since: v.lastTrue(base)}
 	old := v.proofs[base]
-	if f.rewriter, err = v.findRewriter(ctx, db, old, now); err != nil {
+	if f.member.Rewriter, err = v.findRewriter(ctx, db, old, now); err != nil {
 		return f, false, err
 	}
 	if old == nil || isAwaited(*old, now) {
@@ -163,6 +163,7 @@ func (v *View) compare(
 	}
 	if !isCertain(f.difference) && old.OID == now.OID { // the topic keeps records with the former names
 		f.member.Columns, _ = replication.MergeColumns(old.Columns, now.Columns)
+		f.columnCameAndWent = columnCameAndWent(*old, now)
 	}
 	if old.Left != nil {
 		f.since = *old.Left

@@ -26,7 +26,6 @@ type sentTable struct {
 	table, topic   string                // see CompareTopic
 	earlyWriter    uint32                // the 32-bit xid of the first early record, or 0
 	beforePoll     bool                  // that record was sent before any poll had found the table
-	rewriter       uint32                // as in the finding of its first proof
 	otherSchema    otherSchema
 }
 
@@ -71,6 +70,7 @@ func (m *Tracker) Sent(c *replication.Change, received checkpoint.LSN) {
 		return
 	}
 	m.compareWritten(table, m.writtenBy(table, c), at)
+	m.noteUnpolledColumns(rel, at)
 	if m.hasBorrowedKey(rel) {
 		m.markStreamed(table, rel.OID, differenceKeyAltered, at)
 	} else if ownName {

@@ -44,7 +44,7 @@ func (m *Tracker) Update(r *Report) {
 		case streaming && f.member.Left != nil && f.member.Entries == nil && !missed[f.table]:
 			// CREATE TABLE …; INSERT …: the stream has the row before a poll can see its commit.
 			m.missed[f.table] = true
-		case f.difference == replication.DifferenceNone:
+		case f.difference == replication.DifferenceNone && !f.columnCameAndWent:
 			harmless = append(harmless, f)
 		default:
 			m.await(f, earlier[f.table])
@@ -177,6 +177,7 @@ func (m *Tracker) StorePassed(received checkpoint.LSN, recoverable func(snapshot
 		switch {
 		case !published: // it has been set aside; the next poll does not repeat the finding
 			continue
+		case f.difference == replication.DifferenceNone:
 		case m.isStreamedTruncate(f):
 		case t.Outbox && !f.unrecoverable && recoverable(t):
 			restart = restart || !m.schedule.Unfinished(t.OID) // a read in progress finishes first
@@ -212,11 +213,13 @@ func (m *Tracker) storeFinding(f finding) {
 	}
 	early := isFirstProofAfterRecords(m.known[f.table], f.member)
 	old := m.known[f.base]
+	var nameReused bool
+	f.member.UnpolledColumns, nameReused = matchUnpolledColumns(old, f)
 	m.store(f.table, f.member)
 	m.addFormerKeyTypes(f.table, keyTypes)
 	m.markIfAwaited(f.table, old, f.member)
-	if f.rewriter != 0 {
-		m.sentOf(f.member.OID).rewriter = f.rewriter
+	if nameReused {
+		m.markDue(f.table, f.member.OID, needFor(differenceUnpolledColumn), f.walEnd)
 	}
 	if early {
 		m.markIfUnread(f.member.OID)
