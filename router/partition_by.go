@@ -79,10 +79,7 @@ func (r *Router) place(p *tablePlan, rec *Record, row, old replication.Tuple) (e
 			sum += javaHash(r.visible, p.longs[n])
 			continue
 		}
-		if n > 0 {
-			r.hashed = append(r.hashed, 0) // text has no zero bytes
-		}
-		r.hashed = append(r.hashed, quoting.ScalarText(r.visible)...)
+		r.hashed = quoting.AppendPartitionValue(r.hashed, n, r.visible)
 	}
 	if p.javaPartitions == 0 {
 		rec.where, rec.partition = placeByHash, int32(murmur2(r.hashed)&math.MaxInt32)

@@ -19,3 +19,12 @@ func ScalarText(v []byte) []byte {
 	_ = json.Unmarshal(v, &text) // v is valid
 	return []byte(text)
 }
+
+// AppendPartitionValue appends a JSON scalar to the bytes whose hash chooses a record's partition. index is the place
+// of its column in partition-by. The result must never change, or keys would move to other partitions.
+func AppendPartitionValue(hashed []byte, index int, value []byte) []byte {
+	if index > 0 {
+		hashed = append(hashed, 0) // text has no zero bytes
+	}
+	return append(hashed, ScalarText(value)...)
+}

@@ -53,10 +53,7 @@ func (l *lostFresh) staysIn(partition int32, key, columns []byte) bool {
 		if len(value) == 0 { // the key spells the name differently, or has no fields
 			return false
 		}
-		if i > 0 {
-			hashed = append(hashed, 0)
-		}
-		hashed = append(hashed, quoting.ScalarText(value)...)
+		hashed = quoting.AppendPartitionValue(hashed, i, value)
 	}
 	return router.Partition(hashed, l.count) == partition
 }
