@@ -123,7 +123,7 @@ type job struct {
 type Auditor struct {
 	o       Options
 	host    Host
-	run     func(sweep.Job)
+	sweeps  sweep.Options
 	sweeper *sweep.Sweeper
 	pacer   *pacer
 
@@ -140,7 +140,7 @@ type Auditor struct {
 // New returns an Auditor for a session that continues after committed. Its jobs run like those of sweeps.
 func New(o Options, sweeps sweep.Options, host Host, committed checkpoint.Position) *Auditor {
 	a := &Auditor{
-		o: o, host: host, run: sweeps.Run, pacer: &pacer{budget: o.Budget, lagging: o.Lagging},
+		o: o, host: host, sweeps: sweeps, pacer: &pacer{budget: o.Budget, lagging: o.Lagging},
 		tables: map[string]*table{}, active: map[string]*table{}, logged: map[string]time.Time{},
 	}
 	a.sweeper = sweep.New(sweeps, a, committed)
@@ -318,8 +318,9 @@ func (a *Auditor) startJob(l lane) {
 	// The last records of a read or a repair may not be in Kafka yet. Their keys would be repaired a second time.
 	a.jobs[l], j.after = j, a.checkpoints+1
 	a.store(due[0])
+	topics := a.topicsToBind(tasks)
 	j.work, j.cancel = sweep.Cancellable(func(ctx context.Context) func() {
-		results, err := a.compare(ctx, tasks, l != laneRequests)
+		results, err := a.compareBound(ctx, tasks, topics, l != laneRequests)
 		return func() {
 			a.jobs[l], a.wake = nil, true
 			for i, t := range due {

@@ -67,7 +67,7 @@ func (a *Auditor) report(t *table) {
 		return
 	}
 	a.setPhase(t, deleting)
-	a.sweeper.Delete(a.host.Describe(t.def), Reason, r.Gone, r.Read, t.answers)
+	a.sweeper.Delete(a.host.Describe(t.def), Reason, r.Gone, r.Read, r.topicID, t.answers)
 }
 
 // whyNoRepair returns advice for the operator, or "" if the differences are repaired now.
@@ -222,7 +222,7 @@ func (a *Auditor) Sending(b *router.Batch, at checkpoint.Position) {
 func (a *Auditor) Delivered() {
 	for _, j := range a.jobs {
 		if j != nil && j.work != nil && j.after <= a.checkpoints {
-			a.run(j.work)
+			a.sweeps.Run(j.work)
 			j.work = nil
 		}
 	}

@@ -53,6 +53,8 @@ type Result struct {
 	Gone []replication.Repair
 	// Read is how far the topic was read. Below it, each key in Gone has only records from before the table was read.
 	Read fold.Offsets
+	// topicID is the ID of the topic to which Gone and Read apply, or "" if it has none. The Auditor sets it.
+	topicID string
 }
 
 // Example is one difference. It has nothing that source.columns hides.

@@ -90,7 +90,7 @@ func (o Options) EndOffsets(
 ) (used map[string][]int64, ids map[string]string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if ids, err = o.topicIDs(ctx, topics); err != nil {
+	if ids, err = o.ReadTopicIDs(ctx, topics); err != nil {
 		return nil, nil, err
 	}
 	retry := connect.Backoff{Initial: 20 * time.Millisecond, Max: time.Second}

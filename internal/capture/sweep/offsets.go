@@ -60,7 +60,7 @@ type inspection struct {
 // inspectAll inspects the topic of each source. One topic without an ACL or a leader fails a whole listing, which is
 // then halved.
 func inspectAll(ctx context.Context, o Options, topics []string, sources []*source) []inspection {
-	ids, err := o.topicIDs(ctx, topics)
+	ids, err := o.ReadTopicIDs(ctx, topics)
 	if err != nil {
 		return slices.Repeat([]inspection{{err: err}}, len(topics))
 	}

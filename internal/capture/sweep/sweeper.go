@@ -88,8 +88,7 @@ type Host interface {
 //  4. Nothing about a fold is stored. The next session folds again, and finds the deletes that were committed.
 //  5. A scan cannot decode keys, so it misses another spelling of one. A sweep that has deleted beside the stream
 //     therefore ends only after a search of all parts has seen those deletes, and the records before them.
-//  6. Stored offsets have their topic's ID, and make no record old in a topic that was created again. Those of Delete
-//     are not stored; they end with the session, which a new topic ends.
+//  6. A repair's offsets have their topic's ID, and make no record old in a topic that was created again.
 type Sweeper struct {
 	o    Options
 	host Host
@@ -159,9 +158,13 @@ func (s *Sweeper) Begin(t Table, r checkpoint.Repair, listOffsets bool) {
 
 // Delete begins a repair of some keys that a comparison has found gone as of the offsets read, in place of an earlier
 // one. They are folded and pass the gate like any others. asked means that an operator has ordered the repair.
-func (s *Sweeper) Delete(t Table, reason string, gone []replication.Repair, read fold.Offsets, asked bool) {
+// topicID is from before the comparison.
+func (s *Sweeper) Delete(
+	t Table, reason string, gone []replication.Repair, read fold.Offsets, topicID string, asked bool,
+) {
 	r := &repair{table: t, only: map[uint64]bool{}, asked: asked}
 	r.Reason, r.Offsets = reason, byPartition(read)
+	r.Topic = checkpoint.Topic{Name: t.Topic, ID: topicID}
 	for _, g := range gone {
 		r.only[hashOf(g.Key)] = true
 	}

@@ -14,8 +14,8 @@ type recreatedError struct{ id string }
 
 func (e recreatedError) Error() string { return "the topic was created again, with the ID " + e.id }
 
-// topicIDs must precede the listing of offsets, so that no offsets of a deleted topic get the ID of its successor.
-func (o Options) topicIDs(ctx context.Context, topics []string) (map[string]string, error) {
+// ReadTopicIDs must precede the listing of offsets, so that no offsets of a deleted topic get the ID of its successor.
+func (o Options) ReadTopicIDs(ctx context.Context, topics []string) (map[string]string, error) {
 	if o.TopicIDs == nil {
 		return map[string]string{}, nil
 	}
@@ -29,7 +29,7 @@ func (o Options) checkTopicID(ctx context.Context, listed checkpoint.Topic) erro
 	if listed.ID == "" {
 		return nil
 	}
-	ids, err := o.topicIDs(ctx, []string{listed.Name})
+	ids, err := o.ReadTopicIDs(ctx, []string{listed.Name})
 	if now := ids[listed.Name]; now != "" && now != listed.ID {
 		return recreatedError{now}
 	}
@@ -40,6 +40,10 @@ func (o Options) checkTopicID(ctx context.Context, listed checkpoint.Topic) erro
 func (s *Sweeper) followRecreated(r *repair, id string) {
 	s.o.Logger.Info().Stringer("table", r.table).
 		Msg("the topic was created again during a repair; continuing in the new one")
+	if r.only != nil { // the extra keys went with the deleted topic
+		s.end(r, Outcome{})
+		return
+	}
 	r.Topic.ID = id
 	if r.Offsets != nil {
 		r.Offsets = byPartition(nil)
