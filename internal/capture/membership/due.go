@@ -228,7 +228,7 @@ func (n Need) isUrgent() bool { return n.Certain() && !n.isSharedKey() }
 // AwaitsReread reports whether a table may be about to be re-read.
 func (m *Tracker) AwaitsReread(oid uint32) bool {
 	for _, f := range m.waiting {
-		if f.member.OID == oid {
+		if f.member.OID == oid && f.difference != replication.DifferenceNone {
 			return true
 		}
 	}

@@ -70,7 +70,7 @@ func (m *Tracker) Sent(c *replication.Change, received checkpoint.LSN) {
 		return
 	}
 	m.compareWritten(table, m.writtenBy(table, c), at)
-	m.noteUnpolledColumns(rel, at)
+	m.noteUnpolledColumns(c, at)
 	if m.hasBorrowedKey(rel) {
 		m.markStreamed(table, rel.OID, differenceKeyAltered, at)
 	} else if ownName {

@@ -25,14 +25,17 @@ func hashColumn(name string) string {
 }
 
 // noteUnpolledColumns stores the column names of a record that its table's proof lacks.
-func (m *Tracker) noteUnpolledColumns(rel *replication.Relation, at checkpoint.LSN) {
-	table := m.nameOf(rel.OID)
+func (m *Tracker) noteUnpolledColumns(c *replication.Change, at checkpoint.LSN) {
+	table := m.nameOf(c.Relation.OID)
 	member := m.known[table]
 	if member.Columns == "" {
 		return
 	}
+	if c.Txn == nil { // a read can be ahead of the stream
+		at = max(at, m.view.lastPoll.LSN+1)
+	}
 	unpolled := map[string]checkpoint.LSN{}
-	for _, column := range rel.Columns {
+	for _, column := range c.Relation.Columns {
 		if name := hashColumn(column.Name); !strings.Contains(member.Columns, name) {
 			unpolled[name] = at
 		}
@@ -52,8 +55,8 @@ func columnCameAndWent(old, now checkpoint.Member) bool {
 	return len(columns) > known && slices.Contains(columns[known:], "")
 }
 
-// matchUnpolledColumns returns the unpolled names that the proof of a finding still lacks. reused means that the proof
-// has one of the names, and that it may be another column's than in the records.
+// matchUnpolledColumns returns the unpolled names that the proof of a finding still lacks. reused means that a name in
+// the proof may be another column's than in the records.
 func matchUnpolledColumns(old checkpoint.Member, f finding) (left map[string]checkpoint.LSN, reused bool) {
 	if old.OID != f.member.OID || isCertain(f.difference) {
 		return nil, false // a repair or its warning answers for those records
@@ -61,11 +64,16 @@ func matchUnpolledColumns(old checkpoint.Member, f finding) (left map[string]che
 	lackedAt := max(f.since.LSN, old.Since) // the last poll that found none of the names
 	left = maps.Clone(old.UnpolledColumns)
 	for name, firstRecord := range old.UnpolledColumns {
-		if !strings.Contains(f.member.Columns, name) {
-			continue
+		inProof, sinceLastPoll := strings.Contains(f.member.Columns, name), firstRecord > lackedAt
+		if inProof {
+			delete(left, name)
 		}
-		delete(left, name)
-		if f.columnCameAndWent || firstRecord <= lackedAt {
+		switch {
+		case inProof && !sinceLastPoll: // the name has returned
+			reused = true
+		case sinceLastPoll && f.columnCameAndWent:
+			// That column may have had any of the record's names:
+			// RENAME v TO old; ADD v …; UPDATE …; DROP v; RENAME old TO v
 			reused = true
 		}
 	}

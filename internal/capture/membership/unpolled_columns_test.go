@@ -36,13 +36,14 @@ func (b *bench) sendColumns(commit checkpoint.LSN, names []string) {
 func TestAColumnNameThatOnlyRecordsHadIsNotReusedInSilence(t *testing.T) {
 	for steps, doubt := range map[string]bool{
 		"record id c; poll id - c":                                   true,
-		"record id c; poll id -; catch-up; restart; poll id - c":     true,
+		"poll id v; record id old v; poll id v -":                    true,
+		"record id c; poll id -; compared; restart; poll id - c":     true,
 		"poll id -; poll id - c; restart; poll id - c; late id c":    true,
 		"record id c; poll id d; poll id d c":                        true,
 		"record id c; restart; poll id c":                            false,
 		"poll id c; late id c":                                       false,
 		"poll id - c":                                                false,
-		"record id t; poll id -; catch-up; record id c; poll id - c": false,
+		"record id t; poll id -; compared; record id c; poll id - c": false,
 	} {
 		t.Run(steps, func(t *testing.T) {
 			b := newBench(t)
@@ -56,8 +57,8 @@ func TestAColumnNameThatOnlyRecordsHadIsNotReusedInSilence(t *testing.T) {
 					b.sendColumns(b.end, words[1:])
 				case "late":
 					b.sendColumns(begin, words[1:])
-				case "catch-up":
-					b.wantDue(b.end)
+				case "compared":
+					b.wantDue(b.end, InDoubt)
 				case "restart":
 					b.start(b.stored())
 				}
@@ -69,5 +70,15 @@ func TestAColumnNameThatOnlyRecordsHadIsNotReusedInSilence(t *testing.T) {
 			b.Update(b.poll())
 			b.wantDue(b.end)
 		})
+	}
+}
+
+// A table that awaits a re-read gets no first read, so its streamed rows would be sent again.
+func TestAColumnThatCameAndWentHoldsBackNoRead(t *testing.T) {
+	b := newBench(t)
+	b.pollColumns([]string{"id"})
+	b.pollColumns([]string{"id", "-"})
+	if b.AwaitsReread(1) {
+		t.Error("the table awaits a re-read")
 	}
 }
