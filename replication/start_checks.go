@@ -275,10 +275,23 @@ const startFromScratch = "walrelay reset -c FILE, then start, which reads the ta
 // replaceSlot is the remedy if the slot of a connector with a checkpoint is lost or missing.
 func replaceSlot(f Facts) string {
 	if f.AnchorLost {
-		return "the anchor slot is lost too, so accept the gap: " + startFromScratch
+		return "the anchor slot is lost too, so accept the gap: " + acceptGap(f)
 	}
 	return fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s recreates the slot from the anchor slot, "+
-		"if that still retains this LSN; otherwise accept the gap: %s", f.Checkpoint.Position.LSN, startFromScratch)
+		"if that still retains this LSN; otherwise accept the gap: %s", f.Checkpoint.Position.LSN, acceptGap(f))
+}
+
+// acceptGap is the remedy if no slot has the WAL after the checkpoint. The way that keeps the checkpoint comes first,
+// because it disturbs consumers least.
+func acceptGap(f Facts) string {
+	// A slot's name needs no escapes.
+	sql := fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput')", f.SlotName)
+	if f.SlotFound {
+		sql = fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); %s", f.SlotName, sql)
+	}
+	return "run " + sql + "; then walrelay checkpoint set -c FILE --accept-source; after the start, " +
+		"walrelay verify -c FILE --repair sends only the rows that differ (repeat it with --table for each outbox); " +
+		"or start from scratch: " + startFromScratch
 }
 
 // verifySlotMissing allows a missing slot only on a first start.

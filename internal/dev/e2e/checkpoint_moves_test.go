@@ -429,3 +429,39 @@ func TestCheckpointSetOfAConnectorThatNeverRanCreatesNothing(t *testing.T) {
 		t.Errorf("%s slots", n)
 	}
 }
+
+func TestTheRefusalOfALostSlotHasStepsThatKeepTheCheckpoint(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Dedicated()).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	c.start()
+	c.waitAnchor()
+	c.kafka.WaitCommitted(t, c.name+".public.t", 1)
+	c.waitRead()
+	c.stop()
+	c.pg.Exec("INSERT INTO t VALUES (2)")
+	c.pg.Exec("ALTER SYSTEM SET max_slot_wal_keep_size = 0")
+	c.pg.Exec("SELECT pg_reload_conf()")
+	harness.WaitFor(t, "the slots to be lost", longTimeout, func() (bool, error) {
+		c.pg.Exec("SELECT pg_switch_wal()")
+		c.pg.Exec("CHECKPOINT")
+		return c.pg.Value("SELECT count(*) FROM pg_replication_slots WHERE wal_status = 'lost'") == "2", nil
+	})
+	c.pg.Exec("ALTER SYSTEM RESET max_slot_wal_keep_size")
+	c.pg.Exec("SELECT pg_reload_conf()")
+
+	code, _, stderr := c.command("run", "--until-caught-up")
+	steps := regexp.MustCompile(`(?s)(SELECT .*?);\s+then .*--accept-source.*--repair.*reset`).FindStringSubmatch(stderr)
+	if code != 4 || steps == nil {
+		t.Fatalf("exit code %d, %s; want 4, and the steps before reset", code, stderr)
+	}
+	c.pg.Exec(steps[1])
+	c.mustSet("--accept-source")
+	c.start()
+	if code, out, stderr := c.command("verify", "--repair"); code != 0 {
+		t.Fatalf("verify --repair: exit code %d: %s%s", code, out, stderr)
+	}
+	if n := len(c.kafka.Committed(t, c.name+".public.t")); n != 2 {
+		t.Errorf("%d records, want each of the 2 rows once", n)
+	}
+}
