@@ -33,7 +33,8 @@ func newCheckpointCommand(a *app) *cobra.Command {
 			"between and reports their number. Moving backward works to any LSN that the anchor\n" +
 			"slot still retains, by replacing the slot with a copy of it. --accept-source accepts\n" +
 			"another cluster, as after a major upgrade. It first compares the tables with their\n" +
-			"topics for up to 20 seconds, and says what it could verify.\n\n" +
+			"topics for up to 20 seconds, and says what it could verify. A count of -1 in the\n" +
+			"result means that the number is unknown.\n\n" +
 			"The command is refused while an instance is running.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.checkpointSet(cmd.Context(), f) },

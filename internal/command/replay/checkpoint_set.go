@@ -36,6 +36,9 @@ type SetOptions struct {
 	Confirm func(consequences string) error
 }
 
+// unknownCount stands in a SetResult for transactions and changes that cannot be counted.
+const unknownCount = -1
+
 // SetResult is what was done.
 type SetResult struct {
 	From         string `json:"from_lsn"`
@@ -328,6 +331,7 @@ func (s *session) move(
 			"is never delivered.", at.LSN, to)
 	}
 	if moved := m.foreign || newSlot; moved && !s.live.IsZero() {
+		r.Transactions, r.Changes = unknownCount, unknownCount // no slot of this server has the gap
 		e, err := s.gatherEvidence(ctx, o, m, stream)
 		if err != nil {
 			return r, err

@@ -17,7 +17,7 @@ func skipped(r SetResult) string {
 }
 
 // countSkipped counts the skipped transactions and changes. It returns the last transaction end at or before to, or
-// last if there is none. If the server cannot decode the WAL, it returns to and sets the counts to -1.
+// last if there is none. If the server cannot decode the WAL, it returns to and the counts are unknown.
 func (s *session) countSkipped(
 	ctx context.Context, stream *replication.Stream, last, to checkpoint.LSN, r *SetResult,
 ) (checkpoint.LSN, error) {
@@ -28,7 +28,7 @@ func (s *session) countSkipped(
 		ev, err := stream.Next(ctx)
 		switch {
 		case replication.DecodingFailed(err):
-			r.Transactions, r.Changes = -1, -1
+			r.Transactions, r.Changes = unknownCount, unknownCount
 			return to, nil
 		case err != nil:
 			return 0, err

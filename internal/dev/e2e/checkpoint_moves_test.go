@@ -255,6 +255,9 @@ func TestCheckpointSetAcceptsTheClusterOfARestoredDump(t *testing.T) {
 	c.pg.Exec(create)
 	c.pg.Exec("INSERT INTO t VALUES (2)")
 	r := c.mustSet("--accept-source")
+	if r.Transactions != -1 || r.Changes != -1 {
+		t.Errorf("%+v; want -1, because the old server is not asked", r)
+	}
 	if r.SystemID == old.SystemID || r.SystemID != c.pg.Value("SELECT system_identifier FROM pg_control_system()") {
 		t.Errorf("%+v; want another system identifier than %s", r, old.SystemID)
 	}
@@ -456,7 +459,9 @@ func TestTheRefusalOfALostSlotHasStepsThatKeepTheCheckpoint(t *testing.T) {
 		t.Fatalf("exit code %d, %s; want 4, and the steps before reset", code, stderr)
 	}
 	c.pg.Exec(steps[1])
-	c.mustSet("--accept-source")
+	if r := c.mustSet("--accept-source"); r.Transactions != -1 || r.Changes != -1 {
+		t.Errorf("%+v; want -1 for a loss that is unknown", r)
+	}
 	c.start()
 	if code, out, stderr := c.command("verify", "--repair"); code != 0 {
 		t.Fatalf("verify --repair: exit code %d: %s%s", code, out, stderr)
