@@ -120,7 +120,8 @@ func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 		}
 		l.pos = checkpoint.Position{LSN: ev.Txn.EndLSN, CommitLSN: ev.Txn.CommitLSN, CommitTime: ev.Txn.CommitTime}
 		l.filling.Advance(l.pos, l.inRange)
-		if l.inRange {
+		selected := len(l.s.o.Tables) == 0 || l.s.counts.endsWith(ev.Txn.CommitLSN)
+		if l.inRange && selected {
 			l.s.report.Transactions++
 		}
 		l.reportProgress()

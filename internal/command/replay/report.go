@@ -18,7 +18,7 @@ type Report struct {
 	DryRun       bool         `json:"dry_run"`
 	InPlace      bool         `json:"in_place"`
 	Prefix       string       `json:"topic_prefix"`
-	Transactions int64        `json:"transactions"`
+	Transactions int64        `json:"transactions"` // with Options.Tables, only those with records
 	Records      int64        `json:"records"`
 	Topics       []TopicCount `json:"topics"`
 }
@@ -74,6 +74,11 @@ func (n *counts) add(b *router.Batch, from int, c *replication.Change) {
 		}
 		n.lastCount.latest, n.lastCount.lastTime = commit, at
 	})
+}
+
+// endsWith reports whether the last record belongs to the transaction with this commit LSN.
+func (n *counts) endsWith(commit checkpoint.LSN) bool {
+	return n.lastCount != nil && n.lastCount.latest == commit
 }
 
 func (n *counts) list() []TopicCount {

@@ -198,3 +198,21 @@ func TestReplayedRecordsAreTheLiveOnesByteForByte(t *testing.T) {
 	}
 	c.expectNoWarnings()
 }
+
+func TestAReplayOfATableCountsOnlyItsTransactions(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t)
+	c.pg.Exec("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
+	c.start()
+	c.waitAnchor()
+	from := c.walEnd().String()
+	c.pg.Exec("INSERT INTO b VALUES (1)")
+	c.pg.Exec("INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (2)")
+	c.pg.Exec("INSERT INTO b VALUES (3)")
+	c.waitDelivered()
+	for table, want := range map[string]int64{"a": 1, "b": 3} {
+		if r := c.mustReplay("--from-lsn", from, "--table", table); r.Transactions != want {
+			t.Errorf("%d transactions of %s, want %d", r.Transactions, table, want)
+		}
+	}
+}
