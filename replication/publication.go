@@ -137,15 +137,18 @@ func refuseKeyless(tables []Table) error {
 	if more := len(tables) - shownNames; more > 0 {
 		why = append(why, fmt.Sprintf("%d more", more))
 	}
-	t := tables[0]
+	t, addKey := tables[0], ""
+	if t.Identity == IdentityDefault { // no other identity uses the primary key
+		addKey = "add a primary key, or "
+	}
 	return &checkpoint.Refusal{
 		What: "tables without a usable replica identity: " + strings.Join(why, ", "),
 		Risk: "once published, every UPDATE and DELETE that the application makes on them would fail (SQLSTATE 55000)",
-		Remedy: fmt.Sprintf(`for each of them, exclude it in source.tables ("!%s"), `+
+		Remedy: fmt.Sprintf(`for each of them, %sexclude it in source.tables ("!%s"), `+
 			`or ALTER TABLE %s REPLICA IDENTITY FULL `+
 			`(for a partitioned table, on each partition too), `+
 			`or set source.keyless: inserts (its updates and deletes are then not captured)`,
-			t, quoting.SQLName(t.Schema, t.Name)),
+			addKey, t, quoting.SQLName(t.Schema, t.Name)),
 	}
 }
 

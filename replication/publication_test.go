@@ -38,7 +38,7 @@ func TestNewPlan(t *testing.T) {
 		{name: "unless that could make the application's fail", tables: []Table{{OID: 5, Schema: "app", Name: "outbox", Partitioned: true, Identity: IdentityDefault}},
 			opts: PlanOptions{Match: onlyPublic, Outbox: []string{"app.outbox"}}, insert: "app.outbox"},
 		{name: "keyless tables are refused with the remedies", tables: []Table{good, keyless}, opts: PlanOptions{Match: anyTable}, all: "public.orders",
-			refusal: `public.npk|"!public.npk"|ALTER TABLE "public"."npk" REPLICA IDENTITY FULL|keyless: inserts`},
+			refusal: `public.npk|add a primary key|"!public.npk"|ALTER TABLE "public"."npk" REPLICA IDENTITY FULL|keyless: inserts`},
 		{name: "keyless tables that are excluded are no problem", tables: []Table{keyless}, opts: PlanOptions{Match: func(_, n string) bool { return n != "npk" }}},
 		{name: "keyless: inserts publishes their inserts", tables: []Table{good, keyless}, opts: PlanOptions{Match: anyTable, KeylessInserts: true},
 			all: "public.orders", insert: "public.npk", warnings: 1},

@@ -43,10 +43,15 @@ func (s *Surveyor) checkIdentity(ctx context.Context, v *Result) (found []SetAsi
 	}
 	for _, oid := range oids {
 		t := tables[oid]
+		addKey := "" // not in the remedy, which is SQL that runs as it stands
+		hasKey := slices.ContainsFunc(indexes[oid], func(i uniqueIndex) bool { return i.Primary })
+		if t.Identity == replication.IdentityDefault && !hasKey {
+			addKey = "add a primary key if you can, or "
+		}
 		a := SetAside{
 			oid: oid, Table: t.String(),
 			Reason: t.Obstacle + ", so UPDATE and DELETE on it would fail once it is published " +
-				"(set source.keyless: inserts to publish only its inserts)",
+				"(" + addKey + "set source.keyless: inserts to publish only its inserts)",
 		}
 		if t.Partitioned { // the obstacle may name a partition
 			a.cause = "a partitioned table without a replica identity"

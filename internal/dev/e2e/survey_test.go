@@ -353,3 +353,15 @@ func TestAHiddenColumnWhoseNameAnotherOneTakesStaysHidden(t *testing.T) {
 	b.expectNoLeak(true, []*harness.Proc{p}, secretText)
 	b.stop(p)
 }
+
+func TestATableWithoutAKeyIsCapturedWithTheAdvisedPrimaryKey(t *testing.T) {
+	t.Parallel()
+	b := newSnapshotFixture(t, `CREATE TABLE orders (id int PRIMARY KEY)`)
+	b.set("source.tables", []string{"public.*"})
+	p := b.stream()
+	b.pg.Exec(`CREATE TABLE keyless AS SELECT 1 AS id`)
+	b.waitAside(p, "public.keyless", "add a primary key")
+	b.pg.Exec(`ALTER TABLE keyless ADD PRIMARY KEY (id)`)
+	b.waitNoAside(p)
+	b.waitTable(p, "public.keyless", allRows)
+}
