@@ -56,10 +56,17 @@ func (w *world) restrict() {
 	w.limitConnections(0)
 }
 
+// setQuotas retries, because another world may have stopped the brokers.
 func (w *world) setQuotas() {
-	if w.restricted != nil {
-		w.must(w.restricted.quotas.Set(w.ctx, w.kafka.admin, "client-id", w.get("kafka.client-id", "")))
+	if w.restricted == nil {
+		return
 	}
+	var err error
+	w.wait(w.rig.bound, func() bool {
+		err = w.restricted.quotas.Set(w.ctx, w.kafka.admin, "client-id", w.get("kafka.client-id", ""))
+		return err == nil
+	})
+	w.must(err)
 }
 
 // producerThrottled reports whether a quota has acted on a produce request.
