@@ -47,7 +47,7 @@ func (w *world) disturbCluster(d dice, f brokerFault) bool {
 		TransactionalID: w.transactionalID(), CheckpointTopic: w.checkpointTopic(),
 		Requests: g.requests.Load, Throttled: g.throttled.Load,
 	}
-	v.ClientID, _ = g.clientID.Load().(string)
+	v.ClientID = w.get("kafka.client-id", "kgo")
 	w.mayExit = w.restartIfDenied
 	var struck bool
 	var err error

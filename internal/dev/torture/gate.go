@@ -51,7 +51,6 @@ type gate struct {
 	stop    func()
 
 	requests, throttled atomic.Int64
-	clientID            atomic.Value
 	hold                atomic.Pointer[hold]
 
 	mu     sync.Mutex
@@ -215,9 +214,6 @@ func (l *link) requests(ctx context.Context) {
 		}
 		r := request{key: kmsg.Key(binary.BigEndian.Uint16(frame[4:])), version: int16(binary.BigEndian.Uint16(frame[6:]))}
 		l.gate.requests.Add(1)
-		if n := int(binary.BigEndian.Uint16(frame[12:])); r.key == kmsg.Produce && 14+n <= len(frame) {
-			l.gate.clientID.Store(string(frame[14 : 14+n]))
-		}
 		if !l.gate.admit(ctx, r.key) {
 			return
 		}
