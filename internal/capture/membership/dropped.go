@@ -57,7 +57,9 @@ func (m *Tracker) Leave(oid uint32) {
 // Drop records that a change of a table that is set aside was dropped, even if the table was never captured.
 func (m *Tracker) Drop(table string, oid uint32) {
 	member := m.known[table]
-	if member.OID == oid && member.Left != nil && member.Repair == nil && Dropped(member) {
+	hasLeft := member.OID == oid && member.Left != nil
+	staysMarked := Dropped(member) && member.Repair == nil // the end of a repair would remove the mark
+	if hasLeft && staysMarked {
 		return
 	}
 	m.store(table, checkpoint.Member{OID: oid, Left: cmp.Or(member.Left, new(m.view.lastTrue(table)))})

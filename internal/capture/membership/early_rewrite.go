@@ -24,8 +24,14 @@ func (v *View) findRewriter(
 	if hasProof && old.OID == now.OID {
 		return old.Rewriter, nil // the stream may not have reached the early records yet
 	}
+	if hasProof || now.Outbox { // a table that replaces another is read again, and events are never outdated
+		return 0, nil
+	}
 	hasFirstFile := now.File == "" || now.File == strconv.FormatUint(uint64(now.OID), 10)
-	if hasProof || hasFirstFile || now.Outbox || v.lastPoll.Horizon == 0 {
+	if hasFirstFile {
+		return 0, nil
+	}
+	if v.lastPoll.Horizon == 0 { // there is no earlier poll to date the rewrite by
 		return 0, nil
 	}
 	xid, err := db.LastAltered(ctx, now.OID)

@@ -65,8 +65,11 @@ func (r Rules) judge(
 	constraint := old.Constraint
 	old.Constraint = now.Constraint // a new constraint on the same columns is judged below
 	d, truncate, err = db.Judge(ctx, old, now, before)
-	if err != nil || now.Outbox || old.Entries == nil || isCertain(d) {
+	if err != nil || isCertain(d) {
 		return d, truncate, err
+	}
+	if now.Outbox || old.Entries == nil { // events are not sent again, and a first proof has no former types
+		return d, truncate, nil
 	}
 	typed := r.compareTypes(old, now)
 	switch {
@@ -95,14 +98,18 @@ func (r Rules) compareTypes(old, now checkpoint.Member) (d replication.Differenc
 	former, types, inKey := strings.Split(old.Types, ","), strings.Split(now.Types, ","), keyColumns(now)
 	for i := range min(len(former), len(types)) {
 		a, b := former[i], types[i]
-		if a == b || a == "" || b == "" {
+		dropped := a == "" || b == ""
+		if a == b || dropped {
 			continue
 		}
 		modified := strings.Contains(a+b, ".")
+		modifierCounts := modified && r.debezium
 		switch {
-		case kindOf(a) != kindOf(b), modified && r.debezium && !sameScale(a, b):
+		case kindOf(a) != kindOf(b): // ALTER TABLE a ALTER v TYPE text, from integer
 			return differenceType
-		case inKey(i) && r.typedKeys:
+		case modifierCounts && !sameScale(a, b): // ALTER TABLE a ALTER v TYPE timestamp(6), from timestamp(3)
+			return differenceType
+		case inKey(i) && r.typedKeys: // ALTER TABLE a ALTER id TYPE bigint, from integer
 			return replication.DifferenceKey
 		case inKey(i) && !modified: // the keys may have another order, in which an unfinished read has skipped some
 			d = differenceKeyAltered

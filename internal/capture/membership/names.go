@@ -133,7 +133,10 @@ func (m *Tracker) passDue(former, table string) {
 // endDueOfUnusedNames ends the marks of the names that no table has. A table that takes one is read again anyway.
 func (m *Tracker) endDueOfUnusedNames() {
 	for _, name := range slices.Sorted(maps.Keys(m.due)) {
-		if _, waits := m.waiting[name]; waits || m.unjudged[name] || m.known[name].Left == nil {
+		if m.known[name].Left == nil {
+			continue
+		}
+		if _, waits := m.waiting[name]; waits || m.unjudged[name] { // a table may have the name by now
 			continue
 		}
 		if table := m.nameOf(m.known[name].OID); table != "" && m.rules.sameTopic(name, table) {

@@ -64,11 +64,11 @@ const (
 // same if the table is renamed, or is dropped and created again. Call it after Update.
 func (m *Tracker) AwaitOutbox(table string, oid uint32) {
 	member, known := m.known[table]
-	recreated := isPlaceholder(member) && member.OID != oid
+	recreated := isPlaceholder(member) && member.OID != oid // DROP TABLE outbox; CREATE TABLE outbox …
 	if known && !recreated {
 		return
 	}
-	if m.nameOf(oid) != "" {
+	if m.nameOf(oid) != "" { // ALTER TABLE outbox RENAME TO events: it has been captured under the former name
 		return
 	}
 	since := m.view.lastPoll.At

@@ -12,10 +12,13 @@ import (
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// If an outbox table was not published for a while, the stream lacks its events of that time. They can be recovered
-// from the table if walrelay marks the rows that it delivers. An unmarked row written since then is either a missing
-// event, or one that the stream sends again after a restart, because nothing is confirmed before it is marked. The
-// Merger distinguishes the two, as it does for a new outbox table.
+// If an outbox table was not published for a while, the stream lacks its events of that time:
+//
+//	ALTER PUBLICATION p DROP TABLE outbox; INSERT INTO outbox …; ALTER PUBLICATION p ADD TABLE outbox
+//
+// They can be recovered from the table if walrelay marks the rows that it delivers. An unmarked row written since then
+// is either a missing event, or one that the stream sends again after a restart, because nothing is confirmed before it
+// is marked. The Merger distinguishes the two, as it does for a new outbox table.
 //
 // The old member stays in the checkpoint until that read is done. A stored request would not be enough, because a
 // table's progress is discarded if it leaves the publication again. So every session finds the gap and starts the read

@@ -262,7 +262,11 @@ func (m *Tracker) ProbeKeys(received checkpoint.LSN, describe func(oid uint32) (
 const agreeingProbes = 2
 
 func needsProbe(member checkpoint.Member) bool {
-	if member.Wrote == nil || member.Entries == nil || member.Left != nil || member.Outbox {
+	hasProof := member.Entries != nil && member.Left == nil
+	if !hasProof || member.Outbox {
+		return false
+	}
+	if member.Wrote == nil {
 		return false
 	}
 	return !member.Wrote.Implied && !slices.Equal(member.Wrote.Key, slices.Sorted(slices.Values(member.Key)))

@@ -40,8 +40,10 @@ func (m *Tracker) Update(r *Report) {
 	var harmless []finding
 	for _, f := range findings {
 		f.difference = cmp.Or(f.difference, m.unseenDifference(f, earlier[f.table]))
+		neverFound := f.member.Left != nil && f.member.Entries == nil
+		firstMiss := neverFound && !missed[f.table]
 		switch {
-		case streaming && f.member.Left != nil && f.member.Entries == nil && !missed[f.table]:
+		case streaming && firstMiss:
 			// CREATE TABLE …; INSERT …: the stream has the row before a poll can see its commit.
 			m.missed[f.table] = true
 		case f.difference == replication.DifferenceNone && !f.columnCameAndWent:
@@ -170,7 +172,10 @@ func (m *Tracker) StorePassed(received checkpoint.LSN, recoverable func(snapshot
 	m.finishOutboxReads()
 	for _, table := range slices.Sorted(maps.Keys(m.waiting)) {
 		f := m.waiting[table]
-		if received < f.walEnd || m.unjudged[table] || f.mayRegainKey() {
+		if received < f.walEnd || m.unjudged[table] {
+			continue
+		}
+		if f.mayRegainKey() { // ALTER TABLE a DROP CONSTRAINT a_pkey; /* a poll */ ALTER TABLE a ADD PRIMARY KEY …
 			continue
 		}
 		t, published := m.schedule.Table(f.member.OID)
@@ -208,7 +213,8 @@ func (m *Tracker) storeFinding(f finding) {
 	delete(m.waiting, f.table)
 	former := m.nameOf(f.member.OID)
 	keyTypes := m.keyTypesUnder(cmp.Or(former, f.base), f)
-	if f.member.Left == nil && former != "" && former != f.table {
+	hasOtherName := former != "" && former != f.table
+	if hasOtherName && f.member.Left == nil { // ALTER TABLE a RENAME TO b
 		m.endFormerName(former, f.table)
 	}
 	early := isFirstProofAfterRecords(m.known[f.table], f.member)

@@ -121,8 +121,14 @@ func (s *Set) beginIfStored() {
 func (s *Set) compared(c *comparison, equal bool, err error) {
 	s.running, s.gaveWay = nil, errors.Is(err, ErrTableWanted)
 	t, published := s.schedule.Table(c.oid)
+	if s.gaveWay || c.outdated { // the mark stays, so the table is compared again
+		return
+	}
+	if !published || c.table != t.String() { // DROP TABLE a, or ALTER TABLE a RENAME TO b
+		return
+	}
 	doubts := policy.PendingComparison.Details(s.members.Member(t.String()))
-	if s.gaveWay || !published || len(doubts) == 0 || c.outdated || c.table != t.String() {
+	if len(doubts) == 0 { // a repair, a truncate or a dismissal has ended them meanwhile
 		return
 	}
 	removals := policy.PendingRemoval.Details(s.members.Member(t.String()))

@@ -113,8 +113,13 @@ func (s *Set) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obsta
 		return false // a retention job would empty the consumers' copies every day
 	}
 	def, published := s.schedule.Table(t.OID)
-	if !s.truncatesOwnRows(r, why) || !published || !r.Truncate.IsZero() ||
-		policy.Decide(policy.Unswept, s.facts(def, t, policy.Unswept)) != policy.TruncateThenRead {
+	if !published || !s.truncatesOwnRows(r, why) {
+		return false
+	}
+	if !r.Truncate.IsZero() { // TRUNCATE a: the sweep stands in for a truncate that may not be sent
+		return false
+	}
+	if policy.Decide(policy.Unswept, s.facts(def, t, policy.Unswept)) != policy.TruncateThenRead {
 		return false
 	}
 	s.o.Logger.Warn().Stringer("table", t).Str("why", string(why)).Msg(logmsg.SweepImpossible)

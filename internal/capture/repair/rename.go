@@ -9,11 +9,16 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// followRenames ends the warnings that tables have under former names, where no repair would reach them.
+// followRenames ends the warnings that tables have under former names, where no repair would reach them:
+//
+//	/* a gets a warning */ ALTER TABLE a RENAME TO b
 func (s *Set) followRenames() {
 	for _, t := range s.schedule.Published {
 		names := s.members.OtherNames(t.String(), t.OID)
-		if len(names) == 0 || t.Outbox || s.o.Changing(t.OID) || !s.members.IsCurrent(t.String(), s.o.Received()) {
+		if len(names) == 0 || t.Outbox {
+			continue
+		}
+		if s.o.Changing(t.OID) || !s.members.IsCurrent(t.String(), s.o.Received()) { // a later poll tries again
 			continue
 		}
 		for _, former := range names {

@@ -77,7 +77,11 @@ func (s *Set) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
 	var topics []string
 	for _, t := range s.schedule.Published {
 		_, stored := cp.Tables[t.OID]
-		if stored || t.Outbox || !s.schedule.Unfinished(t.OID) || s.Reads(t.String(), t.OID) {
+		beginsFirstSnapshot := !stored && s.schedule.Unfinished(t.OID)
+		if !beginsFirstSnapshot || t.Outbox {
+			continue
+		}
+		if s.Reads(t.String(), t.OID) { // it has a repair already
 			continue
 		}
 		if topic := s.o.Topic(t.Schema, t.Name).Name; cp.Partitions[topic] == 0 {

@@ -29,16 +29,18 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 	if sent && c.Read == nil {
 		s.endFormerRepairs(rel)
 	}
+	beginsRepairRead := c.Read != nil && r.Reading
+	canSweep := r.Offsets != nil && s.hasKey(rel)
 	switch {
-	case sent && c.Read != nil && r.Reading: // the marks end with the read
+	case sent && beginsRepairRead: // the marks end with the read
 		s.sweeper.Emptied(table)
 		s.endDismissal(s.Describe(snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name}))
 	case sent && repairing:
 		s.end(table, rel.OID)
 		s.members.ClearStale(table)
-	case !sent && c.Read != nil && r.Reading && r.Offsets != nil && s.hasKey(rel):
+	case beginsRepairRead && canSweep: // the sweep's deletes replace the truncate
 		s.sweeper.Truncated(table, sweep.AtRead(c.Read.CommitLSN))
-	case !sent && c.Read == nil:
+	case !sent && c.Read == nil: // TRUNCATE a, in a format that has no record for it
 		// A whole read may send older rows after the truncate.
 		facts := policy.Facts{KeepsRows: s.keepsRows(), Partial: !p.Whole || !s.schedule.Unfinished(rel.OID)}
 		if decided := policy.Decide(policy.Truncated, facts); decided == policy.Sweep {
@@ -47,7 +49,7 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 			s.members.TruncateRouted(c, false, decided == policy.Nothing)
 		}
 	default:
-		if r.Reading && c.Read != nil {
+		if beginsRepairRead {
 			s.sweeper.Emptied(table)
 		}
 		s.members.TruncateRouted(c, sent, false)

@@ -70,7 +70,8 @@ func (fs *Families) publish(f forest) {
 		}
 		byName[root.String()] = root
 	}
-	for oid, b := range f.tables { // a name belongs to the table that has it, not to one that had it
+	// ALTER TABLE child RENAME TO b; CREATE TABLE child …: a name belongs to the table that has it now.
+	for oid, b := range f.tables {
 		if b.Dropped != 0 {
 			continue
 		}

@@ -58,7 +58,9 @@ func boundName(t checkpoint.HiddenTable, n int16) string {
 }
 
 // hiddenNow adds the names that hidden columns have got since they were bound. One migration may add or rename such a
-// column and copy its table, and the stream shows the copy first.
+// column and copy its table, and the stream shows the copy first:
+//
+//	ALTER TABLE users RENAME ssn TO tax_id; CREATE TABLE users_copy AS TABLE users
 func (t *Tracker) hiddenNow(f forest, tables []replication.NumberedTable) map[uint32]*hiddenTable {
 	all := map[uint32]*hiddenTable{}
 	maps.Copy(all, f.bound)

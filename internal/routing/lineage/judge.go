@@ -30,7 +30,11 @@ func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
 		if f.rootVouches(s, o) {
 			continue
 		}
-		if d := t.compare(f, s, o); d.Why != "" && !t.decided(f, s, d) && !t.harmless(f, s, o, d) {
+		d := t.compare(f, s, o)
+		if d.Why == "" || t.decided(f, s, d) {
+			continue
+		}
+		if !t.harmless(f, s, o, d) {
 			return d, o
 		}
 	}

@@ -202,7 +202,11 @@ func (t *Tracker) Withheld() map[string][]string {
 	f, byRoot := t.load(), map[string][]string{}
 	for _, oid := range slices.Sorted(maps.Keys(f.tables)) {
 		b := f.tables[oid]
-		if b.Parent == 0 || b.Dropped != 0 || f.attached[oid] || !t.rules.Match(b.Schema, b.Name) {
+		detached := b.Parent != 0 && !f.attached[oid]
+		if !detached || b.Dropped != 0 {
+			continue
+		}
+		if !t.rules.Match(b.Schema, b.Name) {
 			continue
 		}
 		if _, at := t.decide(f, oid, b.Schema, b.Name); at != 0 {

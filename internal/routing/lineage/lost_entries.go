@@ -71,7 +71,7 @@ func (t *Tracker) unreleased(f forest, lost map[uint32]checkpoint.Doubt) map[uin
 	for oid, s := range f.shapes {
 		d, isLost := lost[oid]
 		standsAlone := s.table.Parent == 0 && s.table.Inherits == ""
-		if isLost && standsAlone && !glob.Covers(d.Of, s.table.String()) && !t.rules.mentions(s.table) {
+		if isLost && standsAlone && t.rules.hasLeftEntry(s.table, d.Of) {
 			left[d.Of] = true
 		}
 		for _, column := range f.formerHiddenNames(oid) {
@@ -96,6 +96,13 @@ func (t *Tracker) unreleased(f forest, lost map[uint32]checkpoint.Doubt) map[uin
 		return !slices.ContainsFunc(without(columns, f.formerHiddenNames(oid)), notMigrated)
 	})
 	return kept
+}
+
+// hasLeftEntry reports whether a table is renamed out of an entry, and has got no other:
+//
+//	ALTER TABLE tenant_1.users RENAME TO people
+func (r Rules) hasLeftEntry(t checkpoint.BoundTable, entry string) bool {
+	return !glob.Covers(entry, t.String()) && !r.mentions(t)
 }
 
 // releasedWithAncestor reports whether a table loses its protection together with the table that it had it from.

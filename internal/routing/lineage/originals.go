@@ -94,7 +94,8 @@ func (t *Tracker) rowProtection(f forest, oid uint32) string {
 	switch b := f.tables[oid]; {
 	case b.Excluded, b.Doubt.Why == WasExcluded:
 		return LikeExcluded
-	case f.partitioned[oid] && t.rules.isOutbox(b): // a table with its columns may be a detached partition
+	case f.partitioned[oid] && t.rules.isOutbox(b):
+		// ALTER TABLE outbox DETACH PARTITION …: a table with its columns may be a former partition.
 		return LikeExcluded
 	case b.Filter != "":
 		return LikeFiltered

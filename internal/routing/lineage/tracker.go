@@ -163,7 +163,10 @@ func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 
 // hasOwnHistory reports whether something is known about a table itself that the catalog will not show later.
 func hasOwnHistory(t checkpoint.BoundTable) bool {
-	return t.Excluded || t.Waited || waits(t) || t.Filter != "" || t.Columns != ""
+	protected := t.Excluded || t.Filter != ""
+	doubted := t.Waited || waits(t)
+	hasStoredColumns := t.Columns != "" // by which its copies are known after a DROP
+	return protected || doubted || hasStoredColumns
 }
 
 // dependsOnAncestor reports whether a rule of an ancestor applies to a table. retired holds the tables of
@@ -187,6 +190,14 @@ func (t *Tracker) dependsOnAncestor(f forest, oid uint32, retired map[uint32]boo
 // protects reports whether any values of a table must not be sent, or not as plain rows.
 func (t *Tracker) protects(f forest, oid uint32) bool {
 	r, b := t.rules, f.tables[oid]
-	return r.withholds(b) || f.hidden[oid] != nil || slices.Contains(r.Hidden, b.String()) ||
-		b.Filter != "" || glob.Any(r.Filtered, b.String()) || glob.Any(r.Outboxes, b.String())
+	if r.withholds(b) {
+		return true
+	}
+	if f.hidden[oid] != nil || slices.Contains(r.Hidden, b.String()) {
+		return true
+	}
+	if b.Filter != "" || glob.Any(r.Filtered, b.String()) {
+		return true
+	}
+	return glob.Any(r.Outboxes, b.String())
 }

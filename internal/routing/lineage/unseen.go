@@ -21,7 +21,9 @@ func (t *Tracker) Seen(oid uint32) bool {
 
 // PossibleRoots returns the tables that a dropped one would have followed, if it was a child. A child has all columns of
 // its parent, and relhassubclass outlasts the last child until the next ANALYZE. That is no proof, so the result only
-// serves a warning (invariant 5).
+// serves a warning (invariant 5). No poll sees this child:
+//
+//	CREATE TABLE child () INHERITS (a); INSERT INTO child …; DROP TABLE child
 func (t *Tracker) PossibleRoots(ctx context.Context, conn *replication.Conn, rel *replication.Relation) ([]uint32, error) {
 	if t.rules.explicit(rel.Schema, rel.Name) && !t.rules.Match(rel.Schema, rel.Name) {
 		return nil, nil
