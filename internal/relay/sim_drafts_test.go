@@ -155,7 +155,7 @@ func (s *sim) renameDraft(t *simTable) {
 
 // republish writes to a draft while it is out of the publication.
 func (s *sim) republish(t *simTable) {
-	if s.with["unread"] { // limits.md: "A new table whose snapshots are off"
+	if s.with["unread"] { // limits.md: "A new table gets no full snapshot"
 		return
 	}
 	s.drafts[t.rel.Name].mayRepair = true

@@ -124,7 +124,7 @@ func (s *sim) write(t *simTable, published bool) {
 		switch at, exists := t.find(word); {
 		case s.r.IntN(60) == 0:
 			s.happened("truncate", t)
-			// limits.md: "A table is truncated after that, before the WAL has passed the lost commits"
+			// limits.md: "A failover or restore has lost delivered commits, so the server uses their LSNs again"
 			s.lost[t.id] = s.lost[t.id] || d.end <= s.lostEnd && s.routerOptions().Debezium != nil
 			c.Op, t.rows = replication.OpTruncate, nil
 			t.file, t.truncated, t.rewritten = d.newOID(), uint32(d.xid()), uint32(d.xid())
@@ -225,7 +225,7 @@ func (s *sim) restore(t *simTable) {
 	synctest.Wait()
 	shows := false
 	for range s.r.IntN(8) {
-		// limits.md: "No transaction shows a restore"
+		// limits.md: "A restored server changes no published table until its WAL has grown past the checkpoint"
 		shows = shows || d.end <= delivered.CommitLSN && !delivered.CommitTime.IsZero()
 		s.write(t, true)
 	}

@@ -136,7 +136,7 @@ func (s *sim) checkVerify() {
 	}
 	for i, r := range s.verify(tables...).Tables {
 		s.logf("verify %s: %d differences %s%s", r.Table, r.Differences(), r.Refused, r.Incomplete)
-		// limits.md: "Keys have a schema, and the re-read after a rename waits or is cancelled"
+		// limits.md: "Record keys have a schema, as in Avro. The table is renamed"
 		t := &s.db.tables[i]
 		respelled := s.currentKey(t, "").schema != "" && s.did["rename "+t.id] &&
 			(len(s.load().Members[r.Table].Marks) > 0 || s.did["dismiss "+t.id])
@@ -192,7 +192,7 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	// limits.md: "A table without a key is truncated, with format.types: debezium"
 	// repairs.md: there is a warning if a truncate would remove rows "that --dismiss has kept"
 	noTruncate := t.key == nil && (s.routerOptions().Debezium != nil || s.did["dismiss "+t.id])
-	// limits.md: "A restart falls into a truncate that is not sent, during a --replace of its table"
+	// limits.md: "During a snapshot --replace, the table is truncated"
 	interrupted := kind == policy.Truncate && s.did["truncate "+t.id] && s.did["kill"]
 	if !caused && !unfinished && !noTruncate && !interrupted {
 		s.fail("%s has a warning without a cause: %s", t, mark.Text)
