@@ -284,13 +284,19 @@ func replaceSlot(f Facts) string {
 // acceptGap is the remedy if no slot has the WAL after the checkpoint. The way that keeps the checkpoint comes first,
 // because it disturbs consumers least.
 func acceptGap(f Facts) string {
+	for _, member := range f.Checkpoint.Members {
+		if member.Outbox && member.Left == nil {
+			// Once retention has removed events from a topic, verify cannot tell the gap's rows from theirs.
+			return startFromScratch
+		}
+	}
 	// A slot's name needs no escapes.
 	sql := fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput')", f.SlotName)
 	if f.SlotFound {
 		sql = fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); %s", f.SlotName, sql)
 	}
 	return "run " + sql + "; then walrelay checkpoint set -c FILE --accept-source; after the start, " +
-		"walrelay verify -c FILE --repair sends only the rows that differ (repeat it with --table for each outbox); " +
+		"walrelay verify -c FILE --repair sends only the rows that differ, also of tables whose snapshots are off; " +
 		"or start from scratch: " + startFromScratch
 }
 

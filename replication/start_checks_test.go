@@ -243,3 +243,15 @@ func TestNoRemedyOffersALostAnchorSlot(t *testing.T) {
 		}
 	}
 }
+
+// verify --repair would leave out the gap's events if retention has removed older ones.
+func TestALostSlotIsReplacedInPlaceOnlyWithoutAnOutbox(t *testing.T) {
+	for _, outbox := range []bool{false, true} {
+		f := with(healthy(), func(f *Facts) { f.Slot.WALStatus = "lost" })
+		f.Checkpoint.Members = map[string]checkpoint.Member{"public.t": {OID: 1, Outbox: outbox}}
+		r, ok := errors.AsType[*checkpoint.Refusal](VerifyResume(f))
+		if !ok || strings.Contains(r.Remedy, "--repair") == outbox || !strings.Contains(r.Remedy, "walrelay reset") {
+			t.Errorf("outbox: %t: %v", outbox, r)
+		}
+	}
+}
