@@ -74,7 +74,7 @@ func (c *tablePass) notes(r *TableReport) {
 		note("%s, so every row must have an event; to resolve: %s", doubt, outbox.NameTheMark)
 	}
 	if r.unverified > 0 {
-		note("%d marked rows have no event: they may have been published before the connector's first start "+
+		note("%d rows have no event: they may have been published before the connector's first start "+
 			"(outbox[].snapshot)", r.unverified)
 	}
 	if n := r.deadLetters; n > 0 {
