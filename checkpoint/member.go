@@ -49,7 +49,7 @@ type Member struct {
 	// has had since the last automatic re-read.
 	Columns string
 	// UnpolledColumns has the column names that records have had and Columns lacks, hashed as there. Each has the LSN
-	// of its first record. The map is immutable.
+	// of its first record. FORMAT.md describes one further item. The map is immutable.
 	UnpolledColumns map[string]LSN
 	// Types has one comma-separated item per attnum, which FORMAT.md describes. It is empty before format 1.3.
 	Types string

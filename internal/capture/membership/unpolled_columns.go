@@ -18,6 +18,12 @@ import (
 
 const differenceUnpolledColumn replication.Difference = "a column may have taken the name of a short-lived column"
 
+// displacedName is the item of Member.UnpolledColumns for the last record in which a name that the proof has follows
+// one that it lacks. New columns come last, so an old column was renamed, and another one may have had its name:
+//
+//	ALTER TABLE a RENAME v TO old; ALTER TABLE a ADD v text; UPDATE a …; ALTER TABLE a DROP v; … RENAME old TO v
+const displacedName = "displaced"
+
 // hashColumn returns a name as checkpoint.Member.Columns has it.
 func hashColumn(name string) string {
 	sum := md5.Sum([]byte(name))
@@ -34,14 +40,19 @@ func (m *Tracker) noteUnpolledColumns(c *replication.Change, at checkpoint.LSN) 
 	if c.Txn == nil { // a read can be ahead of the stream
 		at = max(at, m.view.lastPoll.LSN+1)
 	}
-	unpolled := map[string]checkpoint.LSN{}
+	unpolled, displaced := map[string]checkpoint.LSN{}, false
 	for _, column := range c.Relation.Columns {
 		if name := hashColumn(column.Name); !strings.Contains(member.Columns, name) {
 			unpolled[name] = at
+		} else if len(unpolled) > 0 {
+			displaced = true
 		}
 	}
-	maps.Copy(unpolled, member.UnpolledColumns) // the first record counts
-	if len(unpolled) > len(member.UnpolledColumns) {
+	maps.Copy(unpolled, member.UnpolledColumns) // the first record of a name counts
+	if displaced {
+		unpolled[displacedName] = max(at, unpolled[displacedName])
+	}
+	if !maps.Equal(unpolled, member.UnpolledColumns) {
 		m.edit(table, func(member *checkpoint.Member) { member.UnpolledColumns = unpolled })
 	}
 }
@@ -63,17 +74,18 @@ func matchUnpolledColumns(old checkpoint.Member, f finding) (left map[string]che
 	}
 	lackedAt := max(f.since.LSN, old.Since) // the last poll that found none of the names
 	left = maps.Clone(old.UnpolledColumns)
-	for name, firstRecord := range old.UnpolledColumns {
-		inProof, sinceLastPoll := strings.Contains(f.member.Columns, name), firstRecord > lackedAt
-		if inProof {
-			delete(left, name)
+	if displacedAt := left[displacedName]; displacedAt > lackedAt {
+		reused = f.columnCameAndWent
+	} else {
+		delete(left, displacedName)
+	}
+	for name, firstRecord := range left {
+		if !strings.Contains(f.member.Columns, name) {
+			continue // ALTER TABLE a ADD tmp …; UPDATE a …; ALTER TABLE a DROP tmp: harmless until the name returns
 		}
-		switch {
-		case inProof && !sinceLastPoll: // the name has returned
-			reused = true
-		case sinceLastPoll && f.columnCameAndWent:
-			// That column may have had any of the record's names:
-			// RENAME v TO old; ADD v …; UPDATE …; DROP v; RENAME old TO v
+		delete(left, name)
+		hasReturned := firstRecord <= lackedAt
+		if hasReturned || f.columnCameAndWent { // the column that went may have had the name first
 			reused = true
 		}
 	}

@@ -35,15 +35,19 @@ func (b *bench) sendColumns(commit checkpoint.LSN, names []string) {
 // The table begins with the column id. A late record is older than all polls of its case.
 func TestAColumnNameThatOnlyRecordsHadIsNotReusedInSilence(t *testing.T) {
 	for steps, doubt := range map[string]bool{
-		"record id c; poll id - c":                                   true,
-		"poll id v; record id old v; poll id v -":                    true,
-		"record id c; poll id -; compared; restart; poll id - c":     true,
-		"poll id -; poll id - c; restart; poll id - c; late id c":    true,
-		"record id c; poll id d; poll id d c":                        true,
-		"record id c; restart; poll id c":                            false,
-		"poll id c; late id c":                                       false,
-		"poll id - c":                                                false,
-		"record id t; poll id -; compared; record id c; poll id - c": false,
+		"record id c; poll id - c":                                 true,
+		"poll id v; record id old v; poll id v -":                  true,
+		"poll id v; record id old v; restart; poll id v -":         true,
+		"record id c; poll id -; passed; restart; poll id - c":     true,
+		"poll id -; poll id - c; restart; poll id - c; late id c":  true,
+		"record id c; poll id d; poll id d c":                      true,
+		"record id c; restart; poll id c":                          false,
+		"poll id c; late id c":                                     false,
+		"poll id - c":                                              false,
+		"poll id v; record id v t; poll id v -":                    false,
+		"poll id u v; record id w v; poll id w v":                  false,
+		"poll id u v; record id w v; poll id u v; poll id u v -":   false,
+		"record id t; poll id -; passed; record id c; poll id - c": false,
 	} {
 		t.Run(steps, func(t *testing.T) {
 			b := newBench(t)
@@ -57,8 +61,8 @@ func TestAColumnNameThatOnlyRecordsHadIsNotReusedInSilence(t *testing.T) {
 					b.sendColumns(b.end, words[1:])
 				case "late":
 					b.sendColumns(begin, words[1:])
-				case "compared":
-					b.wantDue(b.end, InDoubt)
+				case "passed":
+					b.wantDue(b.end)
 				case "restart":
 					b.start(b.stored())
 				}

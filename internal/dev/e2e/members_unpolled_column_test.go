@@ -21,3 +21,22 @@ func TestTheValuesOfAColumnThatNoPollSawAreRepairedWhenItsNameReturns(t *testing
 		c.expectOutput("verify", 0)
 	}
 }
+
+// A doubt about a table without snapshots is a warning, and one about a table without a key can cause a truncate.
+func TestAColumnThatNoPollSawCausesNoDoubtUnlessANameIsReused(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "never"}})
+	c.pg.Exec("CREATE TABLE scratch (id int PRIMARY KEY, v text); CREATE TABLE swapped (id int PRIMARY KEY, v text)")
+	c.catchUp()
+	c.pg.Exec("ALTER TABLE scratch ADD tmp text; INSERT INTO scratch VALUES (1, 'a', 'b'); ALTER TABLE scratch DROP tmp")
+	c.pg.Exec(`ALTER TABLE swapped RENAME v TO old; ALTER TABLE swapped ADD v text;
+INSERT INTO swapped VALUES (1, 'a', 'b'); ALTER TABLE swapped DROP v; ALTER TABLE swapped RENAME old TO v`)
+	c.catchUp()
+	members := c.checkpoint().Members
+	if marks := members["public.scratch"].Marks; len(marks) > 0 {
+		t.Errorf("scratch has the marks %v", marks)
+	}
+	if len(members["public.swapped"].Marks) == 0 {
+		t.Error("swapped has no mark")
+	}
+}
