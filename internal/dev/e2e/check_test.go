@@ -117,15 +117,29 @@ UPDATE outbox SET aggregate_type = '` + k.Unique() + "'")
 		t.Error("the file is too long, has the password, or mistakes a job queue for an outbox")
 	}
 	u.sh(2, local(steps[0]), "--force")
-	u.sh(3, steps[1]) // ends before psql, which the test servers lack
+	printFix, applyFix, _ := strings.Cut(steps[1], "\n")
+	u.sh(3, printFix)
 	u.pg.WaitValue("0", "SELECT count(*) FROM pg_publication")
-	u.pg.Exec(u.sh(0, `echo "admin: {listen: ''}" >> shop.yaml; cat fix.sql`))
+	u.applyWithPsql(strings.Replace(applyFix, "postgres://postgres@db/shop", "'"+u.pg.DSN()+"'", 1))
+	u.sh(0, `echo "admin: {listen: ''}" >> shop.yaml`)
 	u.sh(0, local(steps[2]))
 	k.WaitCommitted(t, k.Unique()+".public.orders", 1)
 	k.WaitCommitted(t, "outbox.event."+k.Unique(), 1)
 	u.sh(0, "walrelay verify -c shop.yaml", "public.orders: equal")
 	u.pg.Exec("UPDATE keyless SET a = 1")
 	u.sh(0, "walrelay check -c shop.yaml")
+}
+
+// applyWithPsql runs the README's command for fix.sql. The test servers come without psql, so outside CI a machine
+// that lacks it sends the file through a connection.
+func (u *newUser) applyWithPsql(command string) {
+	_, err := exec.LookPath("psql")
+	if err == nil || os.Getenv("WALRELAY_REQUIRE_REAL") == "1" {
+		u.sh(0, command, "ALTER ROLE")
+		return
+	}
+	u.t.Logf("sending fix.sql without psql: %v", err)
+	u.pg.Exec(u.sh(0, "cat fix.sql"))
 }
 
 // grantACLs runs a script with an imitation of kafka-acls.sh.

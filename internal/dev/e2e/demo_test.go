@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -11,6 +13,11 @@ func TestTheDemoLosesNothingWithTheRealConnector(t *testing.T) {
 	t.Parallel()
 	harness.SkipInShort(t)
 	u := &newUser{t: t, dir: t.TempDir()}
+	// The README's targets would build again, and start this suite. So make only prints their commands.
+	root, err := filepath.Abs("../../..")
+	u.must(err)
+	targets := u.blocks("README.md", "# walrelay", "sh")[0]
+	u.sh(0, strings.ReplaceAll(targets, "make ", "make -n -C '"+root+"' "), "./bin/walrelay demo\n", "go test ")
 	u.sh(0, "walrelay demo --rate 50 --events 50 --seed 1 --listen 127.0.0.1:0",
 		"each exactly once and in order", "all of them arrived")
 }
