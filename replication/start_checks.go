@@ -287,7 +287,8 @@ func acceptGap(f Facts) string {
 	for _, member := range f.Checkpoint.Members {
 		if member.Outbox && member.Left == nil {
 			// Once retention has removed events from a topic, verify cannot tell the gap's rows from theirs.
-			return startFromScratch
+			return startFromScratch + "; with snapshot.mode: never or outbox[].snapshot: none, that skips an " +
+				"outbox's undelivered rows, so first read docs/runbook.md#the-slot-is-missing-lost-or-ahead"
 		}
 	}
 	// A slot's name needs no escapes.

@@ -251,7 +251,10 @@ func TestALostSlotIsReplacedInPlaceOnlyWithoutAnOutbox(t *testing.T) {
 		f.Checkpoint.Members = map[string]checkpoint.Member{"public.t": {OID: 1, Outbox: outbox}}
 		r, ok := errors.AsType[*checkpoint.Refusal](VerifyResume(f))
 		if !ok || strings.Contains(r.Remedy, "--repair") == outbox || !strings.Contains(r.Remedy, "walrelay reset") {
-			t.Errorf("outbox: %t: %v", outbox, r)
+			t.Fatalf("outbox: %t: %v", outbox, r)
+		}
+		if outbox && !strings.Contains(r.Remedy, "skips an outbox's undelivered rows") {
+			t.Errorf("the remedy does not say when reset loses events: %v", r)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func newResetCommand(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.remove(cmd.Context(), yes, true,
 				"The position is discarded: changes committed before the next start are not streamed, and that "+
-					"start reads the tables again.")
+					"start reads the tables again, unless their snapshots are off.")
 		},
 	}
 	a.addConfigFlag(cmd.Flags())

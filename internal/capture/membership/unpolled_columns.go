@@ -18,8 +18,8 @@ import (
 
 const differenceUnpolledColumn replication.Difference = "a column may have taken the name of a short-lived column"
 
-// displacedName is the item of Member.UnpolledColumns for the last record in which a name that the proof has follows
-// one that it lacks. New columns come last, so an old column was renamed, and another one may have had its name:
+// displacedName is the item of Member.UnpolledColumns for the last definition in which a name that the proof has
+// follows one that it lacks. New columns come last, so an old column was renamed, and another may have had its name:
 //
 //	ALTER TABLE a RENAME v TO old; ALTER TABLE a ADD v text; UPDATE a …; ALTER TABLE a DROP v; … RENAME old TO v
 const displacedName = "displaced"

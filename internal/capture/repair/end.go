@@ -116,7 +116,7 @@ func (s *Set) replaceInstead(t sweep.Table, r checkpoint.Repair, why sweep.Obsta
 	if !published || !s.truncatesOwnRows(r, why) {
 		return false
 	}
-	if !r.Truncate.IsZero() { // TRUNCATE a: the sweep stands in for a truncate that may not be sent
+	if !r.Truncate.IsZero() { // the sweep stands in for a truncate that may not be sent
 		return false
 	}
 	if policy.Decide(policy.Unswept, s.facts(def, t, policy.Unswept)) != policy.TruncateThenRead {
