@@ -355,6 +355,11 @@ func removePartition(w *world, d dice) bool {
 		return w.migrate(t, "LOCK @;"+forget("x", "app."+t.leaf(1))+"TRUNCATE app.%s", t.leaf(1))
 	}
 	leaf := "app." + t.leaf(t.attached[0])
+	// A detached partition is a new table. If Kafka stalls when a poll finds it, the stream would wait for its topic
+	// until source.hold ends.
+	if w.get("topics.create", "") == "false" {
+		w.createTopics(w.tableTopic(t.leaf(t.attached[0])))
+	}
 	t.attached = t.attached[1:]
 	return w.migrate(t, "LOCK @;"+forget("x", leaf)+pick(d, "DROP TABLE %s", "ALTER TABLE @ DETACH PARTITION %s"), leaf)
 }
