@@ -19,7 +19,7 @@ const (
 	// A range takes a few milliseconds. After a timeout it shrinks, because a row filter may make it scan much more.
 	maxRangeRows, minRangeRows = 4000, 16
 	// rangeTimeout is how long a reader may retry one range, and rangeAttempts how often that may happen in a row.
-	rangeTimeout, rangeAttempts = 12 * time.Second, 6
+	rangeTimeout, rangeAttempts = audit.LongestStep, 6
 	// runningTimeout is how long a recheck of records without an xid waits for the transactions that are running.
 	runningTimeout = 5 * time.Minute
 )

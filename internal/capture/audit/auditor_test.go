@@ -254,6 +254,18 @@ func TestAWaitForKafkaCostsLessThanWork(t *testing.T) {
 	})
 }
 
+func TestAnOutageDoesNotPauseTheAuditForHours(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		m := &Meter{pacer: &pacer{budget: 0.05, lagging: func() bool { return false }, earned: began}, since: began}
+		time.Sleep(10 * time.Minute) // of the bubble's clock
+		answered := time.Now()
+		if err := m.Pace(t.Context()); err != nil || time.Since(answered) > 4*time.Minute {
+			t.Errorf("paused for %s, want at most 4m; error %v", time.Since(answered), err)
+		}
+	})
+}
+
 func TestWorkStaysWithinTheBudget(t *testing.T) {
 	p, began := &pacer{budget: 0.05}, time.Now()
 	now, worked := began, time.Duration(0)

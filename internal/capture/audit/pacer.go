@@ -21,6 +21,10 @@ const (
 	lagPoll = time.Second
 )
 
+// LongestStep limits how long a comparison reads a table between two calls of Pace. So a longer step has waited for a
+// server that did not answer, and the excess does not count as work.
+const LongestStep = 12 * time.Second
+
 // pacer shares one budget among all comparisons. It is safe for concurrent use.
 type pacer struct {
 	budget  float64 // share of the time
@@ -34,6 +38,7 @@ type pacer struct {
 func (p *pacer) charge(worked time.Duration, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	worked = min(worked, LongestStep)
 	if oldest := now.Add(-worked - savedUp); p.earned.Before(oldest) {
 		p.earned = oldest
 	}

@@ -51,7 +51,7 @@ type audited struct {
 // awaitAudit waits until the leader's entries meet a condition. That takes a whole round and several polls.
 func (w *world) awaitAudit(what string, done func([]audited) bool) bool {
 	var s struct{ Audit []audited }
-	limit := 6 * w.rig.bound // audit.budget counts a wait for a server that is stalled, and pauses 20 times as long
+	limit := 6 * w.rig.bound // audit.budget counts part of a wait for a stalled server, and then pauses for minutes
 	if w.wait(limit, func() bool {
 		w.replenish()
 		_, now, _ := w.leader()
