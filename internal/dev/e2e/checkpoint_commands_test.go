@@ -165,7 +165,7 @@ func TestStartingOverAsDocumented(t *testing.T) {
 	}
 	_, way, _ := strings.Cut(string(manual), "**Start anew**")
 	way, _, _ = strings.Cut(way, "\n\n")
-	drop := regexp.MustCompile("`walrelay ([a-z ]+) -c FILE`").FindStringSubmatch(way)
+	drop := regexp.MustCompile("`walrelay ([a-z ]+) -c shop.yaml`").FindStringSubmatch(way)
 	if drop == nil {
 		t.Fatalf("the manual does not say how to start anew: %s", way)
 	}
