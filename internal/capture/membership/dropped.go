@@ -35,7 +35,7 @@ func RefuseDropped(tables ...string) error {
 // Captured reports whether a catalog poll has found a table captured, and it has not left since.
 func (m *Tracker) Captured(oid uint32) bool {
 	member := m.known[m.names[oid]]
-	return member.OID == oid && member.Entries != nil && member.Left == nil
+	return member.OID == oid && isProvenMember(member)
 }
 
 // Leave records that a table is set aside. It is re-read when it returns.

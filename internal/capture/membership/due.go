@@ -181,13 +181,16 @@ func (m *Tracker) hasPassed(table string, received checkpoint.LSN) bool {
 	if d.resumed && received < m.firstPoll {
 		return false
 	}
-	return m.IsCurrent(table, received) && received >= d.streamAt && m.view.lastPoll.LSN >= d.pollAt
+	if received < d.streamAt || m.view.lastPoll.LSN < d.pollAt {
+		return false
+	}
+	return m.IsCurrent(table, received)
 }
 
 // IsCurrent reports whether the last poll has found a name's proof true, and the stream has reached that proof.
 func (m *Tracker) IsCurrent(table string, received checkpoint.LSN) bool {
 	member := m.known[table]
-	if member.Left != nil || member.Entries == nil {
+	if !isProvenMember(member) {
 		return false
 	}
 	if _, questioned := m.view.trueAt[table]; questioned {
@@ -241,11 +244,17 @@ func (m *Tracker) Superseded(table string) bool {
 		return false
 	}
 	t, published := m.publishedAs(table)
-	return published && !t.Outbox && m.schedule.Wanted(t)
+	if !published || t.Outbox {
+		return false
+	}
+	return m.schedule.Wanted(t)
 }
 
 // Refiltered reports whether a table is Superseded, and may have been published with another row filter until then.
 func (m *Tracker) Refiltered(table string) bool {
 	f, waits := m.waiting[table]
-	return waits && m.Superseded(table) && !slices.Equal(m.known[table].Entries, f.member.Entries)
+	if !waits || !m.Superseded(table) {
+		return false
+	}
+	return !slices.Equal(m.known[table].Entries, f.member.Entries)
 }

@@ -56,8 +56,11 @@ func (m *Tracker) noteEarly(c *replication.Change, t snapshot.Table) {
 
 // isFirstProofAfterRecords reports whether a table that only its records have shown gets a proof.
 func isFirstProofAfterRecords(old, proof checkpoint.Member) bool {
-	onlyNamed := old.OID == proof.OID && old.Entries == nil && old.Left == nil
-	return onlyNamed && old.Wrote != nil && proof.Left == nil
+	if old.OID != proof.OID || proof.Left != nil {
+		return false
+	}
+	neverPolled := old.Entries == nil && old.Left == nil
+	return neverPolled && old.Wrote != nil
 }
 
 // markIfUnread is for a table that has both early records and a proof. It sets the mark that no first read will.

@@ -62,8 +62,10 @@ func (r Rules) formerKeyTypes(old, proof checkpoint.Member) []string {
 //
 //	ALTER TABLE a1 ALTER id TYPE numeric(10,2); ALTER TABLE a1 RENAME TO a2 -- one route has both names
 func (m *Tracker) keyTypesUnder(former string, f finding) []string {
-	renamed := f.member.Left == nil && former != "" && former != f.table
-	if !renamed || m.rules.topicOf(former) != m.rules.topicOf(f.table) {
+	if renamed := former != "" && former != f.table; !renamed {
+		return nil
+	}
+	if f.member.Left != nil || m.rules.topicOf(former) != m.rules.topicOf(f.table) {
 		return nil
 	}
 	return m.rules.formerKeyTypes(m.known[former], f.member)

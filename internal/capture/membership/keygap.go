@@ -70,7 +70,10 @@ func (m *Tracker) keyToLend(rel *replication.Relation, commit checkpoint.LSN) []
 	table := t.String()
 	member := m.known[table]
 	proven := member.OID == rel.OID && member.Entries != nil
-	switch last := member.Wrote; {
+	last := member.Wrote
+	wroteLastRecord := last != nil && last.OID == rel.OID
+	followsProof := proven && commit >= member.Since
+	switch {
 	case member.Outbox, len(glob.Value(m.rules.keys, table)) > 0:
 		return nil
 	case rel.Identity == replication.IdentityFull && !m.schedule.Wanted(t):
@@ -78,9 +81,9 @@ func (m *Tracker) keyToLend(rel *replication.Relation, commit checkpoint.LSN) []
 		return nil
 	case proven && len(member.Key) == 0: // it has lost its key for good
 		return nil
-	case last != nil && last.OID == rel.OID && !last.Implied:
+	case wroteLastRecord && !last.Implied:
 		return last.Key
-	case last == nil && proven && commit >= member.Since: // no record since the last repair, or since an upgrade
+	case last == nil && followsProof: // no record since the last repair, or since an upgrade
 		return member.Key
 	}
 	return nil

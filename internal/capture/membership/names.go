@@ -65,8 +65,10 @@ func (m *Tracker) releaseTopic(replaced checkpoint.Member) {
 //
 //	ALTER TABLE a RENAME TO b; /* a poll */ DROP TABLE b; CREATE TABLE b …; INSERT INTO b …
 func (m *Tracker) yieldTopic(holder, successor uint32) {
-	renamed := len(m.everNamed[holder]) > 1
-	if m.OnKeyChange != nil && renamed && holder != successor {
+	if m.OnKeyChange == nil || holder == successor {
+		return
+	}
+	if renamed := len(m.everNamed[holder]) > 1; renamed {
 		m.OnKeyChange(holder)
 	}
 }
@@ -112,7 +114,8 @@ func (m *Tracker) endFormerName(former, table string) {
 //	ALTER TABLE a RENAME TO b; /* a poll; the repair of a is interrupted */ ALTER TABLE b RENAME TO a
 func (m *Tracker) repairIfWarned(table string, oid uint32) {
 	member := m.known[table]
-	if member.OID == oid && member.Repair == nil && len(m.Marks(table)) > 0 {
+	warnsWithoutRepair := len(m.Marks(table)) > 0 && member.Repair == nil
+	if member.OID == oid && warnsWithoutRepair {
 		m.markDue(table, oid, Need{policy.Gap, "it had a warning when it was renamed"}, m.view.lastPoll.LSN)
 	}
 }
@@ -173,7 +176,9 @@ func (m *Tracker) passNames(table string, from, to uint32) {
 		return
 	}
 	for _, name := range m.OtherNames(table, from) {
-		if former := m.known[name]; former.Left != nil && !former.Outbox && former.Repair == nil {
+		former := m.known[name]
+		isSettled := former.Left != nil && former.Repair == nil
+		if isSettled && !former.Outbox {
 			former.OID = to
 			m.putProof(name, former)
 		}

@@ -26,7 +26,10 @@ func (m *Tracker) BecomeOutbox(t snapshot.Table, from checkpoint.ChangeID) {
 // a change if its delivery was not confirmed.
 func (m *Tracker) SentAsRow(c *replication.Change) bool {
 	from, ok := m.eventsFrom[c.Relation.OID]
-	return ok && c.Txn != nil && checkpoint.ChangeID{CommitLSN: c.Txn.CommitLSN, Seq: c.Seq}.Before(from)
+	if !ok || c.Txn == nil {
+		return false
+	}
+	return checkpoint.ChangeID{CommitLSN: c.Txn.CommitLSN, Seq: c.Seq}.Before(from)
 }
 
 // ReportRowsSent warns that an outbox table was an ordinary table for a while, and that the events of that time are
@@ -97,7 +100,10 @@ func WasStreamed(m checkpoint.Member) bool {
 
 // isAwaited reports whether old is from AwaitOutbox, and now is the first proof of that outbox table.
 func isAwaited(old, now checkpoint.Member) bool {
-	return isPlaceholder(old) && now.Outbox && now.Left == nil && now.OID == old.OID
+	if !isPlaceholder(old) || now.OID != old.OID {
+		return false
+	}
+	return now.Outbox && now.Left == nil
 }
 
 // markIfAwaited must follow the storing of a proof that was compared with old.

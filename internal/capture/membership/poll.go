@@ -172,7 +172,10 @@ func (v *View) compare(
 		// The gap began at an unknown time. The horizon still covers its rows, because SET LOGGED rewrites them.
 		f.since = checkpoint.CatalogPoll{Horizon: f.since.Horizon}
 	}
-	return f, f.difference != replication.DifferenceNone || base != table || !sameProof(*old, f.member), nil
+	if renamed := base != table; renamed || f.difference != replication.DifferenceNone {
+		return f, true, nil
+	}
+	return f, !sameProof(*old, f.member), nil
 }
 
 // departures returns a finding for each captured name that is not in use.
@@ -188,10 +191,21 @@ func (v *View) departures(inUse map[string]bool) (found []finding) {
 	return found
 }
 
+// isProvenMember reports whether a poll has found a table published, and none has found it gone since.
+func isProvenMember(m checkpoint.Member) bool { return m.Entries != nil && m.Left == nil }
+
 func sameProof(a, b checkpoint.Member) bool {
-	return a.OID == b.OID && a.Outbox == b.Outbox && a.Constraint == b.Constraint && a.File == b.File &&
-		a.Columns == b.Columns && a.Types == b.Types &&
-		slices.Equal(a.Enums, b.Enums) && slices.Equal(a.Unlogged, b.Unlogged) &&
-		(a.Left == nil) == (b.Left == nil) && slices.Equal(a.Key, b.Key) && slices.Equal(a.Entries, b.Entries) &&
-		slices.Equal(a.Implied, b.Implied)
+	switch {
+	case a.OID != b.OID, a.Outbox != b.Outbox:
+		return false // another table
+	case (a.Left == nil) != (b.Left == nil), !slices.Equal(a.Entries, b.Entries):
+		return false // published in another way
+	case a.File != b.File, !slices.Equal(a.Unlogged, b.Unlogged):
+		return false // stored in another way
+	case a.Columns != b.Columns, a.Types != b.Types, !slices.Equal(a.Enums, b.Enums):
+		return false // other columns
+	case a.Constraint != b.Constraint, !slices.Equal(a.Key, b.Key), !slices.Equal(a.Implied, b.Implied):
+		return false // another key
+	}
+	return true
 }

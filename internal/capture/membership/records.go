@@ -262,8 +262,7 @@ func (m *Tracker) ProbeKeys(received checkpoint.LSN, describe func(oid uint32) (
 const agreeingProbes = 2
 
 func needsProbe(member checkpoint.Member) bool {
-	hasProof := member.Entries != nil && member.Left == nil
-	if !hasProof || member.Outbox {
+	if !isProvenMember(member) || member.Outbox {
 		return false
 	}
 	if member.Wrote == nil {

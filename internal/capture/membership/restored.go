@@ -19,7 +19,8 @@ func ForgetHorizonsAfter(cp *checkpoint.Checkpoint, lsn checkpoint.LSN) {
 	}
 	cp.Members = maps.Clone(cp.Members)
 	for table, member := range cp.Members {
-		if member.Outbox && member.Left != nil && member.Left.LSN > lsn {
+		leftInLostWAL := member.Left != nil && member.Left.LSN > lsn
+		if member.Outbox && leftInLostWAL {
 			member.Left = &checkpoint.CatalogPoll{LSN: member.Left.LSN, At: member.Left.At}
 			cp.Members[table] = member
 		}

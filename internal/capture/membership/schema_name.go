@@ -27,7 +27,9 @@ func (m *Tracker) compareSchema(captured string, c *replication.Change) {
 	if other.name != rel.Schema {
 		*other = otherSchema{name: rel.Schema, first: commit}
 	}
-	if poll := m.view.lastPoll.LSN; other.refuted == 0 && poll > other.first && m.IsCurrent(captured, commit) {
+	poll := m.view.lastPoll.LSN
+	confirmedSince := poll > other.first && m.IsCurrent(captured, commit)
+	if other.refuted == 0 && confirmedSince {
 		other.refuted = poll
 	}
 	if other.refuted != 0 && commit >= other.refuted {

@@ -28,7 +28,7 @@ func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
 	if m.Reread != "" {
 		marks = append(marks, checkpoint.StaleMark{Reason: markMissed, Text: missedText(table, m.Reread)})
 	}
-	if m.Stale && len(m.Marks) == 0 && m.Repair == nil {
+	if explained := len(m.Marks) > 0 || m.Repair != nil; m.Stale && !explained {
 		text := staleText(table, "a truncate was not sent or its keys changed")
 		marks = append(marks, checkpoint.StaleMark{Reason: policy.Truncate, Text: text})
 	}
@@ -146,7 +146,8 @@ func (m *Tracker) ShowMarks(aside map[uint32]bool) {
 func (m *Tracker) show(table string, visible bool) {
 	was, now := m.shown[table], shownMarks{m.known[table].OID, m.Marks(table)}
 	for _, mark := range slices.Concat(was.marks, now.marks) { // an earlier session may have shown the latter
-		if !visible || was.oid != now.oid || !slices.Contains(now.marks, mark) {
+		stillApplies := was.oid == now.oid && slices.Contains(now.marks, mark)
+		if !visible || !stillApplies {
 			m.warnings.remove(mark.Text, was.oid, now.oid)
 		}
 	}

@@ -77,7 +77,8 @@ func (m *Tracker) Replaced(rel *replication.Relation, received checkpoint.LSN) b
 		return false
 	}
 	owner, known := m.known[rel.Schema+"."+rel.Name]
-	if !known || owner.Left != nil || owner.OID == rel.OID {
+	nameIsFree := !known || owner.Left != nil
+	if nameIsFree || owner.OID == rel.OID {
 		return false
 	}
 	if captured := m.nameOf(rel.OID); captured != "" {

@@ -138,7 +138,8 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 	if member.Left == nil {
 		m.names[member.OID] = table
 	}
-	if m.OnKeyChange != nil && m.rules.debezium && mayImplyOtherKey(old, member) {
+	keyMayChange := m.rules.debezium && mayImplyOtherKey(old, member)
+	if keyMayChange && m.OnKeyChange != nil {
 		m.OnKeyChange(member.OID)
 	}
 	if old.OID != member.OID {
@@ -146,7 +147,8 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 		m.passNames(table, old.OID, member.OID)
 	}
 	m.putProof(table, member)
-	if !known && !member.Outbox && m.forgotten.mayHave(table) {
+	mayHaveBeenForgotten := !known && m.forgotten.mayHave(table)
+	if mayHaveBeenForgotten && !member.Outbox {
 		m.markDue(table, member.OID, Need{InDoubt, whyForgotten}, 0)
 	}
 }
@@ -198,8 +200,10 @@ func (m *Tracker) leave(table string) {
 // SetTopic records where a captured table's records are sent, the form of their keys, and their placement.
 func (m *Tracker) SetTopic(table string, topic checkpoint.Topic, keyForm, placement string) {
 	member, known := m.known[table]
-	differs := member.Topic != topic || member.KeyForm != keyForm || member.Placement != placement
-	if known && member.Left == nil && differs {
+	if !known || member.Left != nil {
+		return
+	}
+	if member.Topic != topic || member.KeyForm != keyForm || member.Placement != placement {
 		member.Topic, member.KeyForm, member.Placement = topic, keyForm, placement
 		m.known[table], m.dirty[table] = member, struct{}{}
 	}

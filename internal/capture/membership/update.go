@@ -79,7 +79,8 @@ func (m *Tracker) validFindings(r *Report) (valid []finding, unjudged map[string
 			delete(unjudged, f.table)
 		}
 		captured := m.nameOf(f.member.OID)
-		if !unjudged[f.table] && !unjudged[f.base] && !unjudged[captured] {
+		hasUnjudgedName := unjudged[f.table] || unjudged[f.base] || unjudged[captured]
+		if !hasUnjudgedName {
 			valid = append(valid, f)
 			continue
 		}
@@ -100,7 +101,7 @@ func (m *Tracker) isOnlyNamed(table string, oid uint32) bool {
 func (m *Tracker) advanceView(poll checkpoint.CatalogPoll, findings []finding, unjudged map[string]bool) {
 	trueAt := map[string]checkpoint.CatalogPoll{}
 	keep := func(table string) {
-		if proof := m.view.proofs[table]; proof != nil && proof.Left == nil && proof.Entries != nil {
+		if proof := m.view.proofs[table]; proof != nil && isProvenMember(*proof) {
 			trueAt[table] = m.view.lastTrue(table)
 		}
 	}
@@ -148,7 +149,8 @@ func (m *Tracker) skipsRows(old, now checkpoint.Member) bool {
 		return false
 	}
 	t, published := m.schedule.Table(now.OID)
-	return published && !m.schedule.Wanted(t) && !slices.Equal(old.Entries, now.Entries)
+	snapshotsAreOff := published && !m.schedule.Wanted(t)
+	return snapshotsAreOff && !slices.Equal(old.Entries, now.Entries)
 }
 
 // await keeps a finding out of the checkpoint until the stream has passed its poll.
@@ -159,7 +161,8 @@ func (m *Tracker) await(f, earlier finding) {
 	}
 	m.waiting[f.table] = f
 	// The mark outlasts the finding, which ends if the DDL is undone.
-	if isCertain(f.difference) && !f.member.Outbox && !f.losesKey() {
+	needsRepair := isCertain(f.difference) && !f.losesKey() // DROP CONSTRAINT a_pkey: the next key may be the same
+	if needsRepair && !f.member.Outbox {
 		m.markDue(f.table, f.member.OID, needFor(f.difference), f.walEnd)
 	}
 }

@@ -101,7 +101,9 @@ func (s *Set) releaseShrunk() {
 			continue
 		}
 		cause, read := policy.PendingRead.In(m)
-		if _, above := s.aboveLimit(t); read && !above && s.schedule.Wanted(t) {
+		_, above := s.aboveLimit(t)
+		needsNoApproval := !above && s.schedule.Wanted(t)
+		if read && needsNoApproval {
 			s.release(t, checkpoint.Repair{Reason: cause})
 		} else {
 			s.unapproved++

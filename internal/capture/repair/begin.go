@@ -52,7 +52,8 @@ func (s *Set) inspects(t sweep.Table, p policy.Plan, asked bool) bool {
 	if p == policy.ReadThenSweep {
 		return true
 	}
-	return t.Key == nil && !asked && !s.o.Sweep.Format.NamesConnector()
+	truncatesUnasked := t.Key == nil && !asked
+	return truncatesUnasked && !s.o.Sweep.Format.NamesConnector()
 }
 
 const noTruncate = "it has no key and was not read: that takes a truncate, " +
@@ -98,8 +99,11 @@ func (s *Set) readsFor(table, request string) bool {
 func (s *Set) admit(oid uint32, p checkpoint.TableProgress) {
 	request := p.Request
 	def, published := s.schedule.Table(oid)
+	if !published || def.Outbox {
+		return
+	}
 	origin, repairs := policy.OriginOf(request, def.Whole && def.Key != nil)
-	if !published || def.Outbox || !repairs {
+	if !repairs {
 		return
 	}
 	// ALTER TABLE a RENAME TO b while the read waits: a read finds its repair by name, and that begins under b.

@@ -164,7 +164,7 @@ func (s *Set) siblingResends(t sweep.Table) (found bool) {
 		return false
 	}
 	s.sweeper.Each(func(other sweep.Table, r checkpoint.Repair) {
-		if r.Reading && r.Reason == policy.Topic && other.Topic == t.Topic {
+		if refills := r.Reading && r.Reason == policy.Topic; refills && other.Topic == t.Topic {
 			found = true
 		}
 	})

@@ -26,7 +26,11 @@ func (s *Set) Resume(ctx context.Context, cp checkpoint.Checkpoint) {
 // undelivered reports whether a stored truncate of the application comes after the position. A restore may have lost
 // it, so it must not cause deletes. If it still exists, the stream has it again.
 func undelivered(truncate checkpoint.Cut, at checkpoint.Position) bool {
-	return sweep.Streamed(truncate) && !at.HasTransaction(truncate.CommitLSN) && truncate.CommitLSN != at.Cut.CommitLSN
+	if !sweep.Streamed(truncate) {
+		return false
+	}
+	partlyDelivered := truncate.CommitLSN == at.Cut.CommitLSN
+	return !at.HasTransaction(truncate.CommitLSN) && !partlyDelivered
 }
 
 func (s *Set) resume(name string, member checkpoint.Member, at checkpoint.Position) {
@@ -45,13 +49,16 @@ func (s *Set) resume(name string, member checkpoint.Member, at checkpoint.Positi
 	}
 	now := s.o.Topic(def.Schema, def.Name)
 	// The session may not have looked the topic up yet. The sweep then compares the IDs.
-	recreated := r.Topic.ID != "" && now.ID != "" && r.Topic.ID != now.ID
-	if r.Topic.Name != now.Name || recreated || s.keepsRows() {
+	bothIDsKnown := r.Topic.ID != "" && now.ID != ""
+	recreated := bothIDsKnown && r.Topic.ID != now.ID
+	otherTopic := recreated || r.Topic.Name != now.Name
+	if otherTopic || s.keepsRows() {
 		// The offsets are those of another topic, which is filled anyway; or nothing may be removed any more.
 		r.Topic, r.Offsets, r.Truncate = now, nil, checkpoint.Cut{}
 	}
 	t := s.Describe(def)
-	s.run(t, r, r.Reading && r.Offsets == nil && s.needsOffsets(def, t))
+	readsWithoutOffsets := r.Reading && r.Offsets == nil
+	s.run(t, r, readsWithoutOffsets && s.needsOffsets(def, t))
 	if !r.Reading {
 		s.sweeper.ReadDone(name)
 	}

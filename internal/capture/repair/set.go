@@ -133,7 +133,8 @@ func (s *Set) Close() { s.sweeper.Close() }
 func (s *Set) ShowSweeps(status *plan.Status) {
 	s.sweeper.Each(func(t sweep.Table, r checkpoint.Repair) {
 		table, known := status.Tables[t.String()]
-		if known && table.State == string(checkpoint.TableDone) && sweeps(r) {
+		isRead := known && table.State == string(checkpoint.TableDone)
+		if isRead && sweeps(r) {
 			table.State = "sweeping"
 			status.Tables[t.String()] = table
 			status.Done--
@@ -230,7 +231,9 @@ func (s *Set) Describe(def snapshot.Table) sweep.Table {
 			schema, table, _ := strings.Cut(name, ".")
 			topic = s.o.Topic(schema, table).Name
 		}
-		if topic == t.Topic && name != t.String() && m.OID != t.OID && !m.Outbox {
+		isItself := name == t.String() || m.OID == t.OID
+		writesRowsThere := topic == t.Topic && !m.Outbox
+		if writesRowsThere && !isItself {
 			t.Neighbors = append(t.Neighbors, s.recordKey(name, m.Key))
 		}
 	}

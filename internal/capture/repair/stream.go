@@ -97,7 +97,10 @@ func (s *Set) WithholdsTruncate(rel *replication.Relation) bool {
 		return true // the sweep does its work
 	}
 	def, published := s.schedule.Table(rel.OID)
-	return published && policy.Automatic(p.Request) && !s.mayEmpty(s.Describe(def))
+	if !published || !policy.Automatic(p.Request) {
+		return false
+	}
+	return !s.mayEmpty(s.Describe(def))
 }
 
 // StartsOver is for a read that has been interrupted, and begins again with a truncate. If a sweep follows, it orders
@@ -154,7 +157,10 @@ func (s *Set) DeadLettered(c *replication.Change, keyOf func(*replication.Change
 // others. If the read is an automatic one, Rejected marks the table and returns true. The caller must then cancel it.
 func (s *Set) Rejected(oid uint32) bool {
 	def, published := s.schedule.Table(oid)
-	if p, _ := s.schedule.Progress(oid); !published || def.Outbox || !policy.Automatic(p.Request) {
+	if !published || def.Outbox {
+		return false
+	}
+	if p, _ := s.schedule.Progress(oid); !policy.Automatic(p.Request) {
 		return false
 	}
 	const why = "the schema registry rejects its schema, so a re-read would only make dead letters"

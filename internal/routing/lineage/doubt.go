@@ -108,7 +108,8 @@ func (f forest) staysCleared(old forest, s shape) bool {
 		return false
 	}
 	was := old.shapes[s.oid]
-	return was.table == s.table && slices.Equal(was.columns, s.columns) && old.likeness.size() == f.likeness.size()
+	sameShape := was.table == s.table && slices.Equal(was.columns, s.columns)
+	return sameShape && old.likeness.size() == f.likeness.size()
 }
 
 // letsWait reports whether a table that is not captured yet waits because of a doubt.
@@ -147,7 +148,8 @@ func deservesWarning(s shape, d checkpoint.Doubt, of original) bool {
 // noteCaptured adds the current names of the selected tables to f.captured. compared means that the review had columns.
 func (t *Tracker) noteCaptured(f forest, compared bool) {
 	for oid, b := range f.tables {
-		if b.Dropped != 0 || f.attached[oid] || slices.Contains(f.captured[oid], b.String()) {
+		standsAlone := b.Dropped == 0 && !f.attached[oid]
+		if !standsAlone || slices.Contains(f.captured[oid], b.String()) {
 			continue
 		}
 		if _, judged := f.shapes[oid]; compared && !judged { // it has no columns, or was dropped between the queries

@@ -53,12 +53,16 @@ func (t *Tracker) judge(f forest, s shape) (checkpoint.Doubt, original) {
 // the child needs no decision of its own. A root says nothing about an entry that was written for another child.
 func (f forest) rootVouches(s shape, o original) bool {
 	root, follows := f.roots[s.oid]
-	return follows && f.roots[o.oid] != root && containsAll(f.shapes[root].columns, s.columns)
+	ofAnotherFamily := follows && f.roots[o.oid] != root
+	return ofAnotherFamily && containsAll(f.shapes[root].columns, s.columns)
 }
 
 // leavesOpen reports whether nothing but a pattern of source.tables speaks for sending a table.
 func (r Rules) leavesOpen(t checkpoint.BoundTable) bool {
-	return t.Parent == 0 && !waits(t) && r.matches(t) && !r.namesTable(t)
+	if t.Parent != 0 || waits(t) {
+		return false
+	}
+	return r.matches(t) && !r.namesTable(t)
 }
 
 // lacksEntriesOf reports whether s would put rows or columns into o's topic that o keeps out of it.

@@ -144,7 +144,8 @@ func (t *Tracker) Inherits(oid uint32, match func(schema, table string) bool) bo
 func (t *Tracker) StandsAlone(table string) bool {
 	f := t.load()
 	for _, oid := range f.owners[table] {
-		if f.partitioned[oid] || len(t.Ancestors(oid)) > 0 || len(f.inheritsFrom(oid)) > 0 {
+		hasParent := len(t.Ancestors(oid)) > 0 || len(f.inheritsFrom(oid)) > 0
+		if f.partitioned[oid] || hasParent {
 			return false
 		}
 	}
@@ -162,7 +163,11 @@ func (f forest) leaves() iter.Seq2[uint32, checkpoint.BoundTable] {
 			parents[f.tables[oid].Parent] = true
 		}
 		for oid := range f.attached {
-			if b := f.tables[oid]; b.OwnName && !parents[oid] && !yield(oid, b) {
+			b := f.tables[oid]
+			if !b.OwnName || parents[oid] {
+				continue
+			}
+			if !yield(oid, b) {
 				return
 			}
 		}

@@ -173,7 +173,10 @@ func (f forest) doubtRootsOfExcluded(old forest, c catalog) {
 		}
 	}
 	for oid := range f.attached {
-		if len(takenIn) > 0 && old.wasCaptured(oid) && c.hasOwnName(oid) {
+		if len(takenIn) == 0 {
+			break
+		}
+		if old.wasCaptured(oid) && c.hasOwnName(oid) {
 			delete(takenIn, c.root(oid)) // it is not new: it is captured through its partitions
 		}
 	}
@@ -194,7 +197,8 @@ func (f forest) keepDropped(old forest, c catalog) {
 		}
 	}
 	for oid, b := range old.tables {
-		if _, exists := c.tables[oid]; !exists && b.Dropped != 0 && b.Dropped < c.oldestSlot {
+		beyondAnyReplay := b.Dropped != 0 && b.Dropped < c.oldestSlot
+		if _, exists := c.tables[oid]; !exists && beyondAnyReplay {
 			continue
 		}
 		keep(oid, b)

@@ -94,7 +94,9 @@ func (r Rules) RefuseUndecided(cp checkpoint.Checkpoint, tables []string, risk s
 		if tables != nil && !slices.Contains(tables, t.String()) {
 			continue
 		}
-		if waits(t) && t.Dropped == 0 && r.matches(t) && !r.mentions(t) {
+		stillWaits := waits(t) && t.Dropped == 0
+		selectedOnlyByPattern := r.matches(t) && !r.mentions(t)
+		if stillWaits && selectedOnlyByPattern {
 			names = append(names, t.String())
 		}
 	}

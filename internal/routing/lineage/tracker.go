@@ -107,10 +107,14 @@ func (t *Tracker) Hide(bound map[string][]checkpoint.HiddenTable) {
 func (t *Tracker) load() forest { return *t.state.Load() }
 
 func (t *Tracker) store(f forest) {
-	if old := t.state.Swap(&f); old == nil || !maps.Equal(old.tables, f.tables) ||
-		!maps.Equal(old.attached, f.attached) || !maps.Equal(old.unsent, f.unsent) {
+	if old := t.state.Swap(&f); old == nil || !old.selectsLike(f) {
 		t.version.Add(1)
 	}
+}
+
+func (f forest) selectsLike(other forest) bool {
+	sameTrees := maps.Equal(f.tables, other.tables) && maps.Equal(f.attached, other.attached)
+	return sameTrees && maps.Equal(f.unsent, other.unsent)
 }
 
 // Version changes whenever the result of Selects or Bind may change.

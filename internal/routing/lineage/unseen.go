@@ -44,7 +44,9 @@ SELECT c.oid FROM pg_catalog.pg_class c
 	}
 	var roots []uint32
 	for _, oid := range parents {
-		if b := f.tables[oid]; b.Name != "" && t.Selects(oid, b.Schema, b.Name) && !t.rules.isOutbox(b) {
+		b := f.tables[oid]
+		selected := b.Name != "" && t.Selects(oid, b.Schema, b.Name)
+		if selected && !t.rules.isOutbox(b) {
 			roots = append(roots, cmp.Or(f.roots[oid], oid))
 		}
 	}
