@@ -150,15 +150,13 @@ func (r *roster) resumeTable(
 	case stored && p.State != checkpoint.TableDone && p.Request == nil && !wanted && !policy.ReadsOnlyKeys(p):
 		r.o.Logger.Warn().Str("table", t.String()).Msg("table is now excluded from snapshots; stopping its snapshot")
 		p, stored = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: p.Rows}, false
-	case stored && awaitsFirstReadByKey(p) && r.repairInsteadOfFirstRead(t):
-		// CREATE TABLE a …; INSERT INTO a …; /* a stop */ ALTER TABLE a DROP CONSTRAINT a_pkey
-		return nil
-	case stored, p.State == checkpoint.TableDone:
-	case !wanted:
+	case p.State == checkpoint.TableDone, p.State == checkpoint.TableReading, p.Request != nil:
+	case !stored && !wanted:
 		r.skipSnapshot(t)
 		return nil
-	case r.members.AwaitsReread(t.OID), r.repairInsteadOfFirstRead(t):
+	case !stored && r.members.AwaitsReread(t.OID), r.repairs.ReplacesFirstRead(t):
 		return nil
+	case stored:
 	case planner.Creation.WasPublished(t.OID) && planner.Creation.Snapshot != "":
 		// The table was published before the slot was created. Whatever the slot does not send is visible to every
 		// MVCC snapshot that covers the slot's.
@@ -197,11 +195,6 @@ func (r *roster) resumeTable(
 		r.merger.Note(t.OID)
 	}
 	return nil
-}
-
-// awaitsFirstReadByKey reports whether a table's changes are sent while its first read has yet to begin.
-func awaitsFirstReadByKey(p checkpoint.TableProgress) bool {
-	return p.State == checkpoint.TableWaiting && p.Request == nil && !p.Whole
 }
 
 // skipSnapshot records a table in snapshot.exclude as done, so that it is not read when it leaves that list.

@@ -9,8 +9,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -42,7 +40,7 @@ func (r *roster) addNewTables() (newOutbox bool) {
 			r.o.Logger.Info().Str("table", t.String()).Msg(logmsg.OutboxTableNew)
 			continue
 		}
-		if r.repairInsteadOfFirstRead(t) {
+		if r.repairs.ReplacesFirstRead(t) {
 			continue
 		}
 		r.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableWaiting})
@@ -119,27 +117,11 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 		r.discoverErr = fmt.Errorf("describe new table %s: %w", t, err)
 	}
 	_, scheduled := r.schedule.Progress(t.OID)
-	if found && !scheduled && r.repairInsteadOfFirstRead(t) {
+	if found && !scheduled && r.repairs.ReplacesFirstRead(t) {
 		return t, false
 	}
 	if found {
 		r.repairs.FirstRead(t)
 	}
 	return t, found
-}
-
-// repairInsteadOfFirstRead reports whether a table without a key has records already, and then makes its repair due. A
-// first read would add those rows again. Changes are sent before that read if it did not seem to be needed:
-//
-//	BEGIN; CREATE TABLE a (v text); INSERT INTO a …; COMMIT, which waits for a synchronous standby
-//	DROP TABLE a; CREATE TABLE a (v text); /* a poll */ ALTER TABLE a RENAME TO b; INSERT INTO b …
-func (r *roster) repairInsteadOfFirstRead(t snapshot.Table) bool {
-	if t.Outbox || t.Key != nil {
-		return false
-	}
-	if last := r.members.Member(t.String()).Wrote; last == nil || last.OID != t.OID {
-		return false
-	}
-	r.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: "it has no key, and rows were sent before its first read"})
-	return true
 }

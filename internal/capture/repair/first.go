@@ -20,11 +20,32 @@ const maxLedgerRows = 500_000
 const (
 	whyUnread  = "rows that were sent before its first read are gone without a delete"
 	whyUnequal = "it was not found equal to its topic after its first read"
+
+	whyRecordsCameFirst = "it cannot be read by key, and rows were sent before its first read"
 )
 
 // isAboutEarlyRecords reports whether accountForFirstRead has raised a doubt.
 func isAboutEarlyRecords(why string) bool {
 	return why == whyUnread || why == membership.WhyUnaccounted
+}
+
+// ReplacesFirstRead must be asked before a first read that has sent no row is scheduled or resumed. A whole read takes
+// the place of the changes before it, and sends every row. That is right only for a topic without rows of the table.
+// So a table that has records gets a mark, and the caller leaves the read to its repair. Records come first if the read
+// did not seem to be needed, or did not seem to be a whole one:
+//
+//	BEGIN; CREATE TABLE a (v text); INSERT INTO a …; COMMIT, which waits for a synchronous standby
+//	DROP TABLE a; CREATE TABLE a (v text); /* a poll */ ALTER TABLE a RENAME TO b; INSERT INTO b …
+//	CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a …; /* a stop */ ALTER TABLE a DROP CONSTRAINT a_pkey
+func (s *Set) ReplacesFirstRead(t snapshot.Table) bool {
+	if t.Outbox || !t.Whole {
+		return false
+	}
+	if last := s.members.Member(t.String()).Wrote; last == nil || last.OID != t.OID {
+		return false
+	}
+	s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: whyRecordsCameFirst})
+	return true
 }
 
 // FirstRead must be called when a table's first read is scheduled or resumed, unless the slot's snapshot covers it.
