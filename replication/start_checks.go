@@ -270,7 +270,7 @@ func refuseLostSlot(f Facts) error {
 
 // startFromScratch is the remedy if the position has to be abandoned.
 const startFromScratch = "walrelay reset -c FILE, then start, which reads the tables again " +
-	"and sends deletes for the rows that are gone"
+	"and sends deletes for the rows that are gone, unless their snapshots are off"
 
 // replaceSlot is the remedy if the slot of a connector with a checkpoint is lost or missing.
 func replaceSlot(f Facts) string {

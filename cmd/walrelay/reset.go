@@ -24,8 +24,8 @@ func newResetCommand(a *app) *cobra.Command {
 		Short: "Remove all state of the connector, so that it starts from scratch",
 		Long: "Removes the connector's slot, anchor slot, managed publications and checkpoint\n" +
 			"topics, also those of replays. It lists them and asks first. Data topics stay. The\n" +
-			"next start reads the tables again. The command is refused while an instance is\n" +
-			"running, and for objects that belong to another connector.\n\n" +
+			"next start reads the tables again, unless their snapshots are off. The command is\n" +
+			"refused while an instance is running, and for objects of another connector.\n\n" +
 			"It first checks its rights, and says what the next start will need. Publications that\n" +
 			"the role could not create again are kept.",
 		Args: cobra.NoArgs,
@@ -45,6 +45,18 @@ func defaultSlot(name string) string {
 	c := config.Config{Name: name}
 	c.FillNames()
 	return c.Source.Slot
+}
+
+// outboxWarning says what the start after a reset does with the rows that an outbox table has by then.
+func outboxWarning(table string, isRead bool) string {
+	if isRead {
+		return fmt.Sprintf("Warning: the next start sends the rows of outbox table %s as on a first start. "+
+			"Delivered events whose rows were not marked or deleted are sent twice. "+
+			"To skip all existing rows, set outbox[].snapshot: none.\n", table)
+	}
+	return fmt.Sprintf("Warning: the next start skips all rows of outbox table %s, because of snapshot.mode: never "+
+		"or outbox[].snapshot: none. Events that have not been delivered yet are not sent. To keep them, see "+
+		"docs/reference/replay.md#keep-an-outboxs-undelivered-events\n", table)
 }
 
 // remove implements slot drop, or reset if everything is true.
@@ -72,11 +84,8 @@ func (a *app) remove(ctx context.Context, yes, everything bool, consequence stri
 					s.Database, s.SystemID)
 			}
 			for _, table := range o.Publications.Outbox {
-				if f.Topic != "" && o.Snapshot.ReadsOutbox(table) {
-					text += fmt.Sprintf("Warning: the next start sends the rows of outbox table %s "+
-						"as on a first start. "+
-						"Delivered events whose rows were not marked or deleted are sent twice. "+
-						"To skip all existing rows, set outbox[].snapshot: none.\n", table)
+				if f.Topic != "" {
+					text += outboxWarning(table, o.Snapshot.ReadsOutbox(table))
 				}
 			}
 			if start != nil {

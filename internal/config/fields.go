@@ -593,7 +593,8 @@ func specs() []spec {
 		{path: "audit.enabled", doc: "Compare all tables with their topics, again and again."},
 		{
 			path: "audit.budget", min: "0.1%", max: "100%",
-			doc: "Share of the time in which the audit works or waits for PostgreSQL. Waits for Kafka count a quarter.",
+			doc: "Share of the time in which the audit works or waits for PostgreSQL. Waits for Kafka count a " +
+				"quarter. An outage counts as at most 12 seconds.",
 		},
 		{path: "audit.repair", doc: "Send the rows and deletes that the audit finds wrong. Never outbox events."},
 		{
