@@ -87,3 +87,27 @@ func TestTheNameIsUsableWithARecreatedDatabase(t *testing.T) {
 		t.Errorf("the first database has %s publications, want 2: nobody asked for it", n)
 	}
 }
+
+// The manual's steps for a lost slot: reset says what becomes of an outbox's rows, and snapshot: pending keeps them.
+func TestAnOutboxKeepsItsUndeliveredEventsThroughALostSlot(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, gapOutbox)
+	b.ownRole()
+	b.markEvents()
+	outbox := b.yaml["outbox"].([]yamlMap)[0]
+	outbox["snapshot"] = "none"
+	p := b.stream()
+	b.streamEvent("delivered")
+	b.stop(p)
+	b.pg.Exec(gapEvent("undelivered"))
+	b.pg.CleanupSlots()
+
+	b.expectRefusal(b.start(), "walrelay reset", "skips an outbox's undelivered rows")
+	b.expectExit(harness.Start(t, b.yaml, "reset"), 2, "skips all rows of outbox table public.ev")
+
+	outbox["snapshot"] = "pending"
+	b.expectExit(harness.Start(t, b.yaml, "reset", "--yes"), 0, "sends the rows of outbox table public.ev")
+	p = b.stream()
+	b.streamEvent("later")
+	b.wantEvents(p, "delivered later undelivered")
+}
