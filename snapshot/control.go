@@ -49,9 +49,6 @@ func (t *table) restartWhole() {
 
 func (t *table) setSuspended(suspended bool) {
 	t.suspended = suspended
-	if t.whole && t.truncateDue && !t.emitBefore {
-		t.state = checkpoint.TableReading // a restart begins with the truncate, too
-	}
 	t.markDirty()
 }
 

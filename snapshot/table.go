@@ -144,6 +144,9 @@ func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 		t.key, t.ranges, t.rows = nil, nil, 0
 		t.again.clear()
 		t.truncateDue = true
+		if !p.Whole {
+			t.markDirty() // it drops changes from now on, so no later session may continue after its last key
+		}
 	default:
 		t.truncateDue = p.Request != nil && (p.Request.Replace || t.whole)
 		t.emitBefore = t.truncateDue
@@ -219,6 +222,9 @@ func (t *table) progress() checkpoint.TableProgress {
 // which may be long, and name columns that can be renamed.
 func (t *table) stored() checkpoint.TableProgress {
 	p := t.progress()
+	if t.owesTruncate() {
+		p = startingOver(p)
+	}
 	if p.Request != nil && len(p.Request.Parts) > 0 {
 		p.Request = new(*p.Request)
 		p.Request.Where = replication.InParts(p.Request.Parts)

@@ -127,3 +127,18 @@ func (s *sealedMerger) Upcoming(txn *replication.Transaction) {
 		}
 	}
 }
+
+// owesTruncate reports whether a read has started over, and has yet to erase its earlier rows. Their changes may have
+// been dropped since.
+func (t *table) owesTruncate() bool {
+	return t.state != checkpoint.TableDone && t.truncateDue && !t.emitBefore
+}
+
+// startingOver returns p as that of an interrupted whole read. A restart then begins with the truncate, whether or not
+// the table has a key by then:
+//
+//	DROP INDEX a_id; /* a restart */ DELETE FROM a …; CREATE UNIQUE INDEX a_id ON a (id); /* a restart */
+func startingOver(p checkpoint.TableProgress) checkpoint.TableProgress {
+	p.State, p.Whole = checkpoint.TableReading, true
+	return p
+}

@@ -103,6 +103,14 @@ func (m *Tracker) NotSent(c *replication.Change) {
 	}
 }
 
+// HasWritten reports whether a table has written the last record under any of its names.
+func (m *Tracker) HasWritten(oid uint32) bool {
+	return slices.ContainsFunc(m.everNamed[oid], func(name string) bool {
+		last := m.known[name].Wrote
+		return last != nil && last.OID == oid
+	})
+}
+
 // mayHaveRecords reports whether a table has written to the topic of a name, or has had it under another one.
 func (m *Tracker) mayHaveRecords(table string, oid uint32) bool {
 	if last := m.known[table].Wrote; last != nil && last.OID == oid {

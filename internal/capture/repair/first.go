@@ -29,10 +29,10 @@ func isAboutEarlyRecords(why string) bool {
 	return why == whyUnread || why == membership.WhyUnaccounted
 }
 
-// ReplacesFirstRead must be asked before a first read that has sent no row is scheduled or resumed. A whole read takes
-// the place of the changes before it, and sends every row. That is right only for a topic without rows of the table.
-// So a table that has records gets a mark, and the caller leaves the read to its repair. Records come first if the read
-// did not seem to be needed, or did not seem to be a whole one:
+// ReplacesFirstRead must be asked before a first read is scheduled or resumed, unless it has begun as a whole read. A
+// whole read takes the place of the changes before it, and sends every row. That is right only for a topic without rows
+// of the table. So a table that has records gets a mark, and the caller leaves the read to its repair. Records come
+// first if the read did not seem to be needed, or did not seem to be a whole one:
 //
 //	BEGIN; CREATE TABLE a (v text); INSERT INTO a …; COMMIT, which waits for a synchronous standby
 //	DROP TABLE a; CREATE TABLE a (v text); /* a poll */ ALTER TABLE a RENAME TO b; INSERT INTO b …
@@ -41,7 +41,7 @@ func (s *Set) ReplacesFirstRead(t snapshot.Table) bool {
 	if t.Outbox || !t.Whole {
 		return false
 	}
-	if last := s.members.Member(t.String()).Wrote; last == nil || last.OID != t.OID {
+	if !s.members.HasWritten(t.OID) {
 		return false
 	}
 	s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: whyRecordsCameFirst})
