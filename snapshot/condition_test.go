@@ -65,3 +65,34 @@ func TestAConditionDoesNotKeepAnEnteringRowFromBeingCompleted(t *testing.T) {
 		})
 	}
 }
+
+// A whole read is interrupted, and its table has a key at the restart. The truncate erases rows outside the condition.
+func TestAReadThatStartsOverWithATruncateHasNoCondition(t *testing.T) {
+	for name, c := range map[string]struct {
+		request *checkpoint.Request
+		first   string
+	}{
+		"a request":     {request: &checkpoint.Request{Where: "id < 5"}},
+		"snapshot.rows": {first: "id < 5"},
+	} {
+		m := NewMerger(Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 1, FirstRows: func(Table) string { return c.first }}, 100)
+		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TableReading, Whole: true, Request: c.request})
+		if table := m.tables[1]; !table.truncateDue || table.condition() != "" {
+			t.Errorf("%s: truncate %v, condition %q; want a truncate and all rows", name, table.truncateDue, table.condition())
+		}
+	}
+}
+
+// Changes were dropped while the read was whole. A pause stores the progress before the truncate is sent.
+func TestAnOwedTruncateSurvivesAPauseAndASecondRestart(t *testing.T) {
+	o, def := Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 1}, Table{OID: 1, Key: []string{"id"}}
+	m := NewMerger(o, 100)
+	m.Add(def, checkpoint.TableProgress{State: checkpoint.TableReading, Whole: true})
+	m.Suspend(1, time.Unix(1000, 0))
+	stored := m.Progress()[1]
+	m = NewMerger(o, 100)
+	m.Add(def, stored)
+	if !m.tables[1].truncateDue {
+		t.Errorf("no truncate is due after a restart from %+v", stored)
+	}
+}

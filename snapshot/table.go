@@ -144,8 +144,8 @@ func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 		t.key, t.ranges, t.rows = nil, nil, 0
 		t.again.clear()
 		t.truncateDue = true
-		if !p.Whole {
-			t.markDirty() // it drops changes from now on, so no later session may continue after its last key
+		if t.condition() != "" {
+			t.whole = true // only a whole read ignores the condition, and so sends every row that the truncate erases
 		}
 	default:
 		t.truncateDue = p.Request != nil && (p.Request.Replace || t.whole)

@@ -17,6 +17,24 @@ import (
 // maxKeyWait ends that wait if the proof keeps a key that no read finds, as with a column list.
 const maxKeyWait = time.Minute
 
+// asStored returns a table as its stored read has known it. A read by key resumes as one, whatever the catalog says at
+// this moment. It then meets the missing key as it would have without a restart: it waits for the next one, or it
+// becomes a whole read that begins with a truncate. A read that were whole from the start would drop the changes of
+// rows that the topic has already:
+//
+//	/* a stop */ ALTER TABLE a DROP CONSTRAINT a_pkey; /* a start */ DELETE FROM a …; ALTER TABLE a ADD PRIMARY KEY (id)
+func (r *roster) asStored(t snapshot.Table, p checkpoint.TableProgress) snapshot.Table {
+	readsByKey := p.State != checkpoint.TableDone && !p.Whole
+	if !readsByKey || !t.Whole || t.Outbox {
+		return t
+	}
+	t.Whole = false
+	if last := r.members.Member(t.String()).Wrote; t.Key == nil && last != nil {
+		t.Key = last.Key
+	}
+	return t
+}
+
 // awaitKey must see each chunk before the Merger does. It puts off the read of a table that has just lost its key.
 func (r *roster) awaitKey(c *snapshot.Chunk, now time.Time) {
 	if c.Order.Kind != snapshot.OrderPlan || c.Order.Cancelled() {

@@ -150,18 +150,14 @@ func (r *roster) resumeTable(
 	case stored && p.State != checkpoint.TableDone && p.Request == nil && !wanted && !policy.ReadsOnlyKeys(p):
 		r.o.Logger.Warn().Str("table", t.String()).Msg("table is now excluded from snapshots; stopping its snapshot")
 		p, stored = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: p.Rows}, false
-	case p.State == checkpoint.TableDone, p.Request != nil: // no first read is due
-	case p.State == checkpoint.TableReading && p.Whole: // it starts over with a truncate
-	case !stored && !wanted:
+	case stored:
+		t = r.asStored(t, p)
+	case p.State == checkpoint.TableDone:
+	case !wanted:
 		r.skipSnapshot(t)
 		return nil
-	case !stored && r.members.AwaitsReread(t.OID):
+	case r.members.AwaitsReread(t.OID), r.repairs.ReplacesFirstRead(t):
 		return nil
-	case r.repairs.ReplacesFirstRead(t):
-		if !p.Paused { // a paused read stays, and passes its pause on to that of the repair
-			return nil
-		}
-	case stored:
 	case planner.Creation.WasPublished(t.OID) && planner.Creation.Snapshot != "":
 		// The table was published before the slot was created. Whatever the slot does not send is visible to every
 		// MVCC snapshot that covers the slot's.

@@ -29,14 +29,12 @@ func isAboutEarlyRecords(why string) bool {
 	return why == whyUnread || why == membership.WhyUnaccounted
 }
 
-// ReplacesFirstRead must be asked before a first read is scheduled or resumed, unless it has begun as a whole read. A
-// whole read takes the place of the changes before it, and sends every row. That is right only for a topic without rows
-// of the table. So a table that has records gets a mark, and the caller leaves the read to its repair. Records come
-// first if the read did not seem to be needed, or did not seem to be a whole one:
+// ReplacesFirstRead must be asked before a first read is scheduled. A whole read takes the place of the changes before
+// it, and sends every row. That is right only for a topic without rows of the table. So a table that has records gets a
+// mark, and the caller leaves the read to its repair. Records come first if the read did not seem to be needed:
 //
 //	BEGIN; CREATE TABLE a (v text); INSERT INTO a …; COMMIT, which waits for a synchronous standby
 //	DROP TABLE a; CREATE TABLE a (v text); /* a poll */ ALTER TABLE a RENAME TO b; INSERT INTO b …
-//	CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a …; /* a stop */ ALTER TABLE a DROP CONSTRAINT a_pkey
 func (s *Set) ReplacesFirstRead(t snapshot.Table) bool {
 	if t.Outbox || !t.Whole {
 		return false
