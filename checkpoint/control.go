@@ -32,6 +32,9 @@ func NewControl(a Action, tables []string, now time.Time) Request {
 // operator's request without a truncate. A full read of a partitioned table may also cover attached partitions.
 func (p TableProgress) Optional(partitioned bool) bool {
 	r := p.Request
-	manual := r != nil && r.ID[0] >= '0' && r.ID[0] <= '9' // the connector's own requests have a prefix
+	if r == nil || r.ID == "" {
+		return false
+	}
+	manual := r.ID[0] >= '0' && r.ID[0] <= '9' // the connector's own requests have a prefix
 	return manual && !r.Replace && !p.Whole && (r.Where != "" || !partitioned)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -72,13 +73,17 @@ func TestAReadThatStartsOverWithATruncateHasNoCondition(t *testing.T) {
 		request *checkpoint.Request
 		first   string
 	}{
-		"a request":     {request: &checkpoint.Request{Where: "id < 5"}},
+		"a request":     {request: &checkpoint.Request{ID: "1", Where: "id < 5"}},
+		"for all rows":  {request: &checkpoint.Request{ID: "1"}},
 		"snapshot.rows": {first: "id < 5"},
 	} {
 		m := NewMerger(Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 1, FirstRows: func(Table) string { return c.first }}, 100)
 		m.Add(Table{OID: 1, Key: []string{"id"}}, checkpoint.TableProgress{State: checkpoint.TableReading, Whole: true, Request: c.request})
 		if table := m.tables[1]; !table.truncateDue || table.condition() != "" {
 			t.Errorf("%s: truncate %v, condition %q; want a truncate and all rows", name, table.truncateDue, table.condition())
+		}
+		if p, _ := m.Known(1); p.Optional(false) {
+			t.Errorf("%s: a cancel would not warn", name)
 		}
 	}
 }
@@ -94,5 +99,22 @@ func TestAnOwedTruncateSurvivesAPauseAndASecondRestart(t *testing.T) {
 	m.Add(def, stored)
 	if !m.tables[1].truncateDue {
 		t.Errorf("no truncate is due after a restart from %+v", stored)
+	}
+}
+
+// The table had no key, or another one, when it was added.
+func TestAHiddenKeyThatAReadFindsIsNotStored(t *testing.T) {
+	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id"}, {Name: "email", Identity: true}}}
+	for _, added := range [][]string{nil, {"id"}} {
+		m, now := NewMerger(Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 1}, 100), time.Unix(1000, 0)
+		sealed.Open(m).HidesKey = func(_ string, key []string) bool { return slices.Contains(key, "email") }
+		m.Add(Table{OID: 1, Key: added}, checkpoint.TableProgress{State: checkpoint.TablePending})
+		plan := &Chunk{Order: m.Order(now), Shape: Shape{Relation: rel, Key: []int{1}}, Splits: [][]string{{"a@b"}}}
+		if err := m.Arrived(plan, now); err != nil {
+			t.Fatal(err)
+		}
+		if p := m.Progress()[1]; p.State != checkpoint.TablePending || p.Ranges != nil {
+			t.Errorf("added with the key %q: stored %+v, want no ranges", added, p)
+		}
 	}
 }

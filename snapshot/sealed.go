@@ -15,6 +15,8 @@ type sealedMerger struct {
 	m *Merger
 	// Omits is passed on to the orders. A change without these columns is complete.
 	Omits func(*replication.Relation) []int
+	// HidesKey, if not nil, is Table.HiddenKey for a key that a read has found or stored.
+	HidesKey func(table string, key []string) bool
 }
 
 // sealedOrder is what sealed.Open returns for an Order.

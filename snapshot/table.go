@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -144,9 +145,7 @@ func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 		t.key, t.ranges, t.rows = nil, nil, 0
 		t.again.clear()
 		t.truncateDue = true
-		if t.condition() != "" {
-			t.whole = true // only a whole read ignores the condition, and so sends every row that the truncate erases
-		}
+		t.whole = t.whole || t.mayLeaveRowsOut()
 	default:
 		t.truncateDue = p.Request != nil && (p.Request.Replace || t.whole)
 		t.emitBefore = t.truncateDue
@@ -229,13 +228,28 @@ func (t *table) stored() checkpoint.TableProgress {
 		p.Request = new(*p.Request)
 		p.Request.Where = replication.InParts(p.Request.Parts)
 	}
-	if !t.def.HiddenKey {
+	if !t.hasHiddenKey() {
 		return p
 	}
 	if p.Again = nil; p.State == checkpoint.TableReading && !p.Whole {
 		p.State, p.Key, p.Ranges, p.Pages, p.Rows = checkpoint.TablePending, nil, nil, nil, 0
 	}
 	return p
+}
+
+// hasHiddenKey reports whether the key by which the table is read has hidden columns. The table may have had another
+// key, or none, when it was added:
+//
+//	ALTER TABLE a DROP CONSTRAINT a_pkey; /* a start */ ALTER TABLE a ADD PRIMARY KEY (email)
+func (t *table) hasHiddenKey() bool {
+	if t.def.HiddenKey {
+		return true
+	}
+	hides := sealed.Open(t.m).HidesKey
+	if hides == nil || t.def.Outbox { // an outbox is read in an order of its own
+		return false
+	}
+	return hides(t.def.String(), t.key)
 }
 
 // discardChunk discards a chunk and all other reads of its range, because a range is delivered in order.

@@ -142,3 +142,10 @@ func startingOver(p checkpoint.TableProgress) checkpoint.TableProgress {
 	p.State, p.Whole = checkpoint.TableReading, true
 	return p
 }
+
+// mayLeaveRowsOut reports whether a read by key would be free to send only some rows: it has a condition, or an operator
+// may cancel it without a warning. After a truncate every row is needed, which only a whole read records.
+func (t *table) mayLeaveRowsOut() bool {
+	byKey := checkpoint.TableProgress{Request: t.request}
+	return t.condition() != "" || byKey.Optional(false)
+}

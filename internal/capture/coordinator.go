@@ -133,6 +133,7 @@ func NewCoordinator(
 	}
 	g.merger = snapshot.NewMerger(mo, from)
 	sealed.Open(g.merger).Omits = o.omitted
+	sealed.Open(g.merger).HidesKey = selection.HidesKey
 	g.assemble(cp)
 	return g, nil
 }

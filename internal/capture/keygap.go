@@ -23,14 +23,10 @@ const maxKeyWait = time.Minute
 // rows that the topic has already:
 //
 //	/* a stop */ ALTER TABLE a DROP CONSTRAINT a_pkey; /* a start */ DELETE FROM a …; ALTER TABLE a ADD PRIMARY KEY (id)
-func (r *roster) asStored(t snapshot.Table, p checkpoint.TableProgress) snapshot.Table {
+func asStored(t snapshot.Table, p checkpoint.TableProgress) snapshot.Table {
 	readsByKey := p.State != checkpoint.TableDone && !p.Whole
-	if !readsByKey || !t.Whole || t.Outbox {
-		return t
-	}
-	t.Whole = false
-	if last := r.members.Member(t.String()).Wrote; t.Key == nil && last != nil {
-		t.Key = last.Key
+	if readsByKey && !t.Outbox {
+		t.Whole = false
 	}
 	return t
 }

@@ -151,7 +151,7 @@ func (r *roster) resumeTable(
 		r.o.Logger.Warn().Str("table", t.String()).Msg("table is now excluded from snapshots; stopping its snapshot")
 		p, stored = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: p.Rows}, false
 	case stored:
-		t = r.asStored(t, p)
+		t = asStored(t, p)
 	case p.State == checkpoint.TableDone:
 	case !wanted:
 		r.skipSnapshot(t)
