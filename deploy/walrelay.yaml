@@ -635,6 +635,7 @@ replay:
 audit:
   enabled: false
   # The share of the time in which it works, or waits for PostgreSQL. Waits for Kafka count a quarter.
+  # An outage counts as at most 12 seconds.
   budget: 5%
   # Send the rows and deletes that are wrong. A missing outbox event is only reported.
   repair: false
