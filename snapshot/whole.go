@@ -144,7 +144,7 @@ func startingOver(p checkpoint.TableProgress) checkpoint.TableProgress {
 }
 
 // mayLeaveRowsOut reports whether a read by key would be free to send only some rows: it has a condition, or an operator
-// may cancel it without a warning. After a truncate every row is needed, which only a whole read records.
+// may cancel it without a warning. A whole read is free to do neither, so it can replace what a truncate erases.
 func (t *table) mayLeaveRowsOut() bool {
 	byKey := checkpoint.TableProgress{Request: t.request}
 	return t.condition() != "" || byKey.Optional(false)

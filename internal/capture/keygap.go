@@ -19,7 +19,7 @@ const maxKeyWait = time.Minute
 
 // asStored returns a table as its stored read has known it. A read by key resumes as one, whatever the catalog says at
 // this moment. It then meets the missing key as it would have without a restart: it waits for the next one, or it
-// becomes a whole read that begins with a truncate. A read that were whole from the start would drop the changes of
+// becomes a whole read that begins with a truncate. If it resumed as a whole read, it would drop the changes of
 // rows that the topic has already:
 //
 //	/* a stop */ ALTER TABLE a DROP CONSTRAINT a_pkey; /* a start */ DELETE FROM a …; ALTER TABLE a ADD PRIMARY KEY (id)

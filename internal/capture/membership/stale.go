@@ -28,7 +28,8 @@ func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
 	if m.Reread != "" {
 		marks = append(marks, checkpoint.StaleMark{Reason: markMissed, Text: missedText(table, m.Reread)})
 	}
-	if explained := len(m.Marks) > 0 || m.Repair != nil; m.Stale && !explained {
+	isExplained := len(m.Marks) > 0 || m.Repair != nil
+	if m.Stale && !isExplained {
 		text := staleText(table, "a truncate was not sent or its keys changed")
 		marks = append(marks, checkpoint.StaleMark{Reason: policy.Truncate, Text: text})
 	}

@@ -148,8 +148,8 @@ func deservesWarning(s shape, d checkpoint.Doubt, of original) bool {
 // noteCaptured adds the current names of the selected tables to f.captured. compared means that the review had columns.
 func (t *Tracker) noteCaptured(f forest, compared bool) {
 	for oid, b := range f.tables {
-		standsAlone := b.Dropped == 0 && !f.attached[oid]
-		if !standsAlone || slices.Contains(f.captured[oid], b.String()) {
+		isDroppedOrAttached := b.Dropped != 0 || f.attached[oid]
+		if isDroppedOrAttached || slices.Contains(f.captured[oid], b.String()) {
 			continue
 		}
 		if _, judged := f.shapes[oid]; compared && !judged { // it has no columns, or was dropped between the queries
