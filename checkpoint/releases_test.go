@@ -12,7 +12,8 @@ import (
 // them with -save-checkpoints. Those of f591c429 are the golden files of its encoder.
 func TestRecordsOfEachReleaseOpenWhole(t *testing.T) {
 	for release, version := range map[string]string{
-		"9371723": "1.0", "c560d6f": "1.1", "028d2fd": "1.2", "cb94ced": "1.2", "37ab1bd": "1.3", "f591c429": "1.6",
+		"9371723": "1.0", "c560d6f": "1.1", "028d2fd": "1.2", "cb94ced": "1.2", "37ab1bd": "1.3",
+		"ffab0f3f": "1.5", "f591c429": "1.6",
 	} {
 		files, err := filepath.Glob("testdata/releases/" + release + "-*.json")
 		if err != nil || len(files) < 2 {
