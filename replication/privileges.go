@@ -19,8 +19,28 @@ func foreignRemedy(plan Plan, t Table, exists bool) string {
 	if slices.ContainsFunc(plan.Insert, func(i Table) bool { return i.OID == t.OID }) {
 		name = plan.InsertPublication
 	}
-	return "for each of them, as a superuser: ALTER PUBLICATION " + quote(name) + " ADD TABLE ONLY " +
-		quoting.SQLName(t.Schema, t.Name)
+	return "for each of them, as a superuser: " + addTableSQL(name, t)
+}
+
+// addForeignSQL returns the statements with which an administrator adds tables of other roles to the publications that
+// the plan has for them. It leaves out a table with a row filter, which the statement would publish unfiltered, and one
+// that its publication lists already.
+func addForeignSQL(plan Plan, targets []target, foreign []Table) string {
+	var sql []string
+	for _, tg := range targets {
+		for _, t := range foreign {
+			wanted := slices.ContainsFunc(tg.want, func(w Table) bool { return w.OID == t.OID })
+			listed := slices.ContainsFunc(tg.have.Tables, func(h PublishedTable) bool { return h.OID == t.OID })
+			if wanted && !listed && plan.Rows[t.String()] == "" {
+				sql = append(sql, addTableSQL(tg.name, t))
+			}
+		}
+	}
+	return strings.Join(sql, ";\n")
+}
+
+func addTableSQL(publication string, t Table) string {
+	return "ALTER PUBLICATION " + quote(publication) + " ADD TABLE ONLY " + quoting.SQLName(t.Schema, t.Name)
 }
 
 // CreatePublicationSQL returns the statement that creates a publication of the configured tables, for

@@ -161,11 +161,15 @@ func verifySync(db Database, plan Plan, targets []target, todo []move) error {
 		})
 	}
 	if foreign := notOwned(plan, todo); len(foreign) > 0 {
-		problems = append(problems, &checkpoint.Refusal{
+		refusal := &checkpoint.Refusal{
 			What: fmt.Sprintf("role %q does not own tables that have to be added to a publication: %s",
 				db.Role.Name, names(foreign, shownNames)),
 			Remedy: foreignRemedy(plan, foreign[0], !create) + "; or exclude them in source.tables",
-		})
+		}
+		if !create {
+			refusal.SQL = addForeignSQL(plan, targets, foreign)
+		}
+		problems = append(problems, refusal)
 	}
 	return errors.Join(problems...)
 }

@@ -96,3 +96,23 @@ func TestTheScriptDoesNotPassIAMLoginsOnToTheAdministrator(t *testing.T) {
 	r.PG.Exec("GRANT rds_iam TO " + r.Admin)
 	r.SQL(script)
 }
+
+// The table must move to the publication of inserts, which the role may not do.
+func TestTheScriptTurnsACapturedTableOfAnotherOwnerIntoAnOutbox(t *testing.T) {
+	t.Parallel()
+	const event = `INSERT INTO outbox (aggregate_id, event_type, payload) VALUES ('1', 'paid', '{}')`
+	r := startRenter(t)
+	r.SetUp(r.use(r.Config("topics: {partitions: 1}")))
+	r.sh(0, "walrelay run --until-caught-up")
+	r.asApp(event)
+
+	r.use(r.Config(markedOutbox))
+	r.SQL(r.sh(3, "walrelay check --fix=sql"))
+	r.asApp(event)
+	r.sh(0, "walrelay check; walrelay run --until-caught-up")
+	r.asApp(event)
+	r.sh(0, "walrelay run --until-caught-up; walrelay verify --table public.outbox", "public.outbox: equal: 4 rows")
+	if unmarked := r.PG.Value("SELECT count(*) FROM outbox WHERE published_at IS NULL"); unmarked != "0" {
+		t.Errorf("%s rows are not marked", unmarked)
+	}
+}
