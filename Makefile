@@ -25,14 +25,11 @@ PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 3)))
 core_tests = TestKilledAtEachStep|TestRandomWorkload|TestATransactionCut|TestAnOutboxRowIs|TestALostEndTxn
 # Under the race detector, these make the loop, the monitor, the readers and the marks meet.
 race_tests = TestRandomWorkload|TestATransactionCut|TestAnOutboxRowIs|TestALostEndTxn|EarlierReleaseBegan
-# This line marks the end-to-end tests that depend on Kafka's behaviour.
-kafka_mark = //test:real-kafka
-kafka_tests = git grep -hA 1 '^$(kafka_mark)' -- internal/dev/e2e | sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd '|'
 
 .PHONY: registry help build demo test test-matrix unit core e2e recordings real-kafka debezium consumers race fuzz bench lint alerts chart vuln clean check-go
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 check-go:
 	@command -v go >/dev/null || { echo "Go $(GO_MIN) or newer is needed: https://go.dev/dl/"; exit 1; }
@@ -46,8 +43,12 @@ demo: build ## run the demo: a shop, PostgreSQL, Kafka and the connector, all te
 	./bin/walrelay demo
 
 # The tests that run on real Kafka are not repeated on kfake.
-test: e2e_skip = $$($(has_java) && echo "-skip ^($$($(kafka_tests)))$$")
-test: e2e real-kafka ## run the tests that every change must pass
+test: e2e_skip = -skip "$$(.ci/e2e-tests features $$($(has_java) && echo kafka))"
+test: e2e real-kafka ## run every package's tests, and the end-to-end tests of delivery, also on real Kafka
+
+.PHONY: test-features
+test-features: check-go ## run the end-to-end tests that "make test" leaves out
+	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run "$$(.ci/e2e-tests features)"
 
 unit: check-go ## run the tests that need no server (go test -short)
 	go test -short $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./...
@@ -100,7 +101,7 @@ real-kafka: check-go ## run the Kafka-specific tests against real brokers (downl
 	@if $(has_java); then \
 		set -x; export WALRELAY_TEST_KAFKA=kafka; \
 		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/kafka ./internal/dev/kafkaserver ./internal/dev/harness; \
-		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run "^($$($(kafka_tests)))$$"; \
+		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run "$$(.ci/e2e-tests kafka)"; \
 	else $(no_java); echo "real-kafka: NOT RUN"; [ "$$WALRELAY_REQUIRE_REAL" != 1 ]; fi
 
 registry: check-go ## test with Apicurio Registry and Debezium's Avro (needs Java 21 and Maven); SAVE=1 rewrites the capture

@@ -12,7 +12,7 @@ jobs:
     timeout-minutes: 60
     strategy:
       fail-fast: false
-      matrix: {part: [main, extended]}
+      matrix: {part: [main, features, extended]}
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the API check and the upgrade test build earlier releases
