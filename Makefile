@@ -25,6 +25,9 @@ PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 3)))
 core_tests = TestKilledAtEachStep|TestRandomWorkload|TestATransactionCut|TestAnOutboxRowIs|TestALostEndTxn
 # Under the race detector, these make the loop, the monitor, the readers and the marks meet.
 race_tests = TestRandomWorkload|TestATransactionCut|TestAnOutboxRowIs|TestALostEndTxn|EarlierReleaseBegan
+# These packages are the demo, the examples and the tests' own tools. "make test-features" tests them.
+tools = /(examples|internal/command/demo|internal/dev/(bench|cdctest|harness|kafkaserver))(/|$$)
+e2e_packages = ./...
 
 .PHONY: registry help build demo test test-matrix unit core e2e recordings real-kafka debezium consumers race fuzz bench lint alerts chart vuln clean check-go
 
@@ -44,10 +47,16 @@ demo: build ## run the demo: a shop, PostgreSQL, Kafka and the connector, all te
 
 # The tests that run on real Kafka are not repeated on kfake.
 test: e2e_skip = -skip "$$(.ci/e2e-tests features $$($(has_java) && echo kafka))"
-test: e2e real-kafka ## run every package's tests, and the end-to-end tests of delivery, also on real Kafka
+test: e2e_packages = $$(go list ./... | grep -Ev '$(tools)')
+test: e2e real-kafka ## run the product's package tests, and the end-to-end tests of delivery, also on real Kafka
 
 .PHONY: test-features
-test-features: check-go ## run the end-to-end tests that "make test" leaves out
+test-features: check-go ## run the tests that "make test" leaves out
+	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) $$(go list ./... | grep -E '$(tools)')
+	@if $(has_java); then \
+		set -x; WALRELAY_TEST_KAFKA=kafka \
+		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/kafkaserver ./internal/dev/harness; \
+	else $(no_java); echo "the harness on real Kafka: NOT RUN"; [ "$$WALRELAY_REQUIRE_REAL" != 1 ]; fi
 	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run "$$(.ci/e2e-tests features)"
 
 unit: check-go ## run the tests that need no server (go test -short)
@@ -59,7 +68,7 @@ core: check-go ## check a change in the relay quickly: unit tests, and delivery 
 	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) ./internal/dev/e2e -run '$(core_tests)'
 
 e2e: check-go ## run all tests, with real PostgreSQL (downloaded once) and kfake; WALRELAY_TEST_PG=all for every version
-	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) $(e2e_skip) ./...
+	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) $(e2e_skip) $(e2e_packages)
 
 recordings: check-go ## record the cases in cmd/walrelay/testdata/records from real PostgreSQL; CASE=name for one
 	go test -count 1 ./cmd/walrelay -run 'TestRecordsLive//$(CASE)' -record
@@ -100,7 +109,7 @@ no_java  = echo "real Kafka needs Java 17 and Maven: apt-get install openjdk-17-
 real-kafka: check-go ## run the Kafka-specific tests against real brokers (downloaded once; needs Java 17 and Maven)
 	@if $(has_java); then \
 		set -x; export WALRELAY_TEST_KAFKA=kafka; \
-		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/kafka ./internal/dev/kafkaserver ./internal/dev/harness; \
+		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/kafka; \
 		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run "$$(.ci/e2e-tests kafka)"; \
 	else $(no_java); echo "real-kafka: NOT RUN"; [ "$$WALRELAY_REQUIRE_REAL" != 1 ]; fi
 
