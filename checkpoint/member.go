@@ -22,8 +22,8 @@ type Member struct {
 	Backlog bool
 	// WasOutbox means that an ordinary table was an outbox table before, so some of its rows were sent as events.
 	WasOutbox bool
-	// EventsFrom is set for an outbox table that was an ordinary table before. Its earlier changes were delivered, but
-	// not as events.
+	// EventsFrom is set for a table that has become an outbox after the first start. Its earlier changes were not sent
+	// as events.
 	EventsFrom ChangeID
 	// Topic is where its records were sent. It is zero for an outbox table, and if unknown.
 	Topic Topic

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -196,8 +197,11 @@ func (p *Planner) refuseSentPartition(ctx context.Context, t snapshot.Table) err
 // recreated reports whether another table was the outbox of that name before. The member outlasts the progress, which
 // is discarded while the new table waits to be published.
 func (p *Planner) recreated(oid uint32, name string) bool {
-	if m := p.Checkpoint.Members[name]; m.Outbox && m.OID != oid {
+	switch m := p.Checkpoint.Members[name]; {
+	case m.Outbox && m.OID != oid:
 		return true
+	case !m.Outbox && !m.WasOutbox && membership.WasStreamed(m): // the name was that of an ordinary table
+		return false
 	}
 	for known, progress := range p.Checkpoint.Tables {
 		if known != oid && progress.Table == name {

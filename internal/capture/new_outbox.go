@@ -7,64 +7,59 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// An ordinary table becomes an outbox when it gets an entry. Its rows were sent, but not as events. So its progress is
-// discarded, and its backlog is read like that of a new outbox table. The new member and the new progress are stored in
-// the same checkpoint.
+// A table becomes an outbox when it gets an entry, or a name that has one. That takes effect at the start of a session.
+// Its earlier inserts were not sent as events, so its backlog must have their rows, even if the stream resends them.
+// The progress of an ordinary read is discarded. The new member and the new progress are stored in the same checkpoint.
 
-// ordinaryMember returns the member of an outbox table that is an ordinary table in the checkpoint, under any name.
-// A member without Entries holds only an OID, and may be an outbox.
-func (p *Planner) ordinaryMember(t snapshot.Table) (member checkpoint.Member, ok bool) {
-	if !t.Outbox {
-		return member, false
-	}
-	if stored := p.Checkpoint.Members[t.String()]; stored.OID == t.OID && stored.Outbox {
-		return member, false
-	}
-	for _, m := range p.Checkpoint.Members {
-		if m.OID == t.OID && m.Left == nil && m.Entries != nil && !m.Outbox {
-			return m, true
-		}
-	}
-	return member, false
+// past returns what an outbox table was before this session.
+func (p *Planner) past(t snapshot.Table) membership.Past {
+	return membership.PastOf(p.Checkpoint, t.String(), t.OID)
 }
 
 // progress returns a table's stored progress, or that with which it begins as an outbox. If it was an outbox before,
 // only marks can keep its earlier events from being sent again.
 func (p *Planner) progress(t snapshot.Table) checkpoint.TableProgress {
-	member, became := p.ordinaryMember(t)
-	switch {
-	case !became:
+	if !t.Outbox {
 		return p.Checkpoint.Tables[t.OID]
-	case !p.Selection.Wanted(t), member.WasOutbox && !p.marksShowDelivery(t):
+	}
+	switch past := p.past(t); {
+	case !past.IsOrdinary():
+		return p.Checkpoint.Tables[t.OID]
+	case !p.Selection.Wanted(t), past == membership.PastBoth && !p.marksShowDelivery(t):
 		return checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}
 	}
 	return checkpoint.TableProgress{}
 }
 
-// becomeOutbox reports whether an ordinary table has become an outbox, and records that.
-func (r *roster) becomeOutbox(t snapshot.Table) bool {
+// beginOutbox records where the events of a table begin, if this session is its first as an outbox. It reports whether
+// the stored progress is that of an ordinary table.
+func (r *roster) beginOutbox(t snapshot.Table) (wasOrdinary bool) {
 	p := r.o.Planner
-	member, became := p.ordinaryMember(t)
-	if !became {
+	past := p.past(t)
+	if past == membership.PastOutbox {
 		return false
 	}
-	r.members.BecomeOutbox(t, p.Checkpoint.Position.Next())
-	if member.WasOutbox && p.progress(t).State == checkpoint.TableDone {
+	r.members.BeginEvents(t, p.Checkpoint.Position.Next())
+	if past.IsOrdinary() {
+		r.members.EndRows(t)
+	}
+	if past == membership.PastBoth && p.progress(t).State == checkpoint.TableDone {
 		r.members.ReportRowsSent(t)
 	}
-	return true
+	return past.IsOrdinary()
 }
 
 // lostFirstEvents reports whether a new table of an outbox pattern, or one that replaces an outbox, may have had events
 // that are neither in the stream nor in its backlog: those whose rows were deleted before the connector published it.
 func (p *Planner) lostFirstEvents(ctx context.Context, t snapshot.Table) (deleted bool, err error) {
 	_, begun := p.Checkpoint.Tables[t.OID]
-	_, wasOrdinary := p.ordinaryMember(t)
+	wasOrdinary := p.past(t).IsOrdinary()
 	// With after: delete, the connector's own deletes in an earlier outbox that is now a partition would count.
 	replaces := p.recreated(t.OID, t.String()) && p.After.Of(t.String()) != outbox.Delete
 	if begun || wasOrdinary || p.Existing || p.Creation != nil ||
@@ -97,6 +92,7 @@ func (r *roster) awaitOutboxes() {
 	for _, a := range r.o.State.SetAside.List() {
 		if s := r.o.Planner.Selection; r.aside[a.OID()] && glob.Any(s.Outboxes, s.Entry(a.OID(), a.Table)) {
 			r.members.AwaitOutbox(a.Table, a.OID())
+			r.roles.meet(a.OID(), true)
 		}
 	}
 }

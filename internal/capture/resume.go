@@ -33,6 +33,9 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 		}
 	}
 	g.schedule.Published = tables
+	for _, t := range tables {
+		g.roster.roles.meet(t.OID, t.Outbox)
+	}
 	g.o.State.captured.Store(new(slices.Clone(tables))) // a short run ends before the first catalog poll
 	members, err := g.members.View().Poll(ctx, db.MemberCatalog(), tables)
 	if err != nil {
@@ -128,7 +131,7 @@ func (r *roster) resumeTable(
 ) (err error) {
 	planner := r.o.Planner
 	p, stored := progress[t.OID]
-	if r.becomeOutbox(t) {
+	if t.Outbox && r.beginOutbox(t) {
 		p, stored = planner.progress(t), false
 	}
 	wasAside := r.members.WasAside(t)

@@ -16,6 +16,7 @@ import (
 // roster decides which tables the Merger has: at the start, when one is published or leaves, and when one is set aside.
 type roster struct {
 	parts
+	roles       roles
 	discoverErr error           // of discover, which the Merger calls
 	aside       map[uint32]bool // tables whose changes are dropped
 	unpublished map[uint32]bool // tables that the last catalog poll did not find
@@ -99,7 +100,12 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 	if r.members.AwaitsReread(rel.OID) {
 		return snapshot.Table{}, false
 	}
-	if r.o.Lineage != nil && !r.o.Planner.Selection.IsOutbox(rel) {
+	if r.o.Planner.Selection.IsOutbox(rel) { // its first events must not pass for those of a dropped table
+		if err := r.o.waitForDDL(rel, xid); err != nil {
+			r.discoverErr = err
+			return snapshot.Table{}, false
+		}
+	} else if r.o.Lineage != nil {
 		if err := r.o.Lineage.Inspect(rel, xid); err != nil {
 			if !checkpoint.IsRefusal(err) { // the router meets a refusal too, and has the table set aside
 				r.discoverErr = err

@@ -197,6 +197,9 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 	c, point := &e.change, &e.point
 	*point = replication.ReadPoint{CommitLSN: at, Time: row.Time, Xmin: row.Xmin}
 	*c = replication.Change{Op: replication.OpRead, Relation: row.Relation, New: row.Tuple, Read: point}
+	if err := e.roster.roles.checkRow(row.Relation); err != nil {
+		return false, err
+	}
 	e.repairs.CheckName(row.Relation)
 	if !row.Outbox && e.members.Replaced(row.Relation, *e.received) {
 		e.merger.Remove(row.Table) // it is read from the beginning if it is still captured

@@ -46,6 +46,10 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.merger.Saw(u.Visible)
 	}
 	if u.polled {
+		// This comes first, because the proof of a new outbox would hide its past from the next session.
+		if err := g.roster.roles.checkPoll(u.tables); err != nil {
+			return err
+		}
 		// A table may have failed since the poll. What a later survey has found comes with that survey's poll, or the
 		// table could return before any poll has missed it.
 		maps.Copy(u.aside, g.o.State.SetAside.Failed())

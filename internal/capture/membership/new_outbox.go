@@ -11,20 +11,35 @@ import (
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// BecomeOutbox records that the changes of an ordinary table are events from a position on. Its topic is no longer
-// written, so it is not repaired either. Call it after the first Update.
-func (m *Tracker) BecomeOutbox(t snapshot.Table, from checkpoint.ChangeID) {
+// BeginEvents records that the inserts of a table are events from a position on. Call it after the first Update.
+func (m *Tracker) BeginEvents(t snapshot.Table, from checkpoint.ChangeID) {
 	m.eventsFrom[t.OID] = from
-	m.edit(t.String(), func(member *checkpoint.Member) {
-		member.EventsFrom, member.Repair, member.Stale = from, nil, false
-	})
+	m.edit(t.String(), func(member *checkpoint.Member) { member.EventsFrom = from })
+}
+
+// EndRows records that an ordinary table has become an outbox. Its topic is no longer written, so it is not repaired
+// either.
+func (m *Tracker) EndRows(t snapshot.Table) {
+	m.edit(t.String(), func(member *checkpoint.Member) { member.Repair, member.Stale = nil, false })
 	m.clearDue(t.String())
 	m.ClearStale(t.String())
 }
 
-// SentAsRow reports whether a change of an outbox table is from its time as an ordinary table. The stream resends such
-// a change if its delivery was not confirmed.
-func (m *Tracker) SentAsRow(c *replication.Change) bool {
+// resumeEvents restores Member.EventsFrom. A rewind may have taken the position back, and all that follows are events.
+func (m *Tracker) resumeEvents(table string, position checkpoint.Position) {
+	member := m.known[table]
+	if !member.Outbox || member.EventsFrom.IsZero() {
+		return
+	}
+	if next := position.Next(); next.Before(member.EventsFrom) {
+		m.edit(table, func(member *checkpoint.Member) { member.EventsFrom = next })
+	}
+	m.eventsFrom[member.OID] = m.known[table].EventsFrom
+}
+
+// PrecedesEvents reports whether a change of an outbox table is from before BeginEvents. The stream resends such a
+// change if its delivery was not confirmed.
+func (m *Tracker) PrecedesEvents(c *replication.Change) bool {
 	from, ok := m.eventsFrom[c.Relation.OID]
 	if !ok || c.Txn == nil {
 		return false

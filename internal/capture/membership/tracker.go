@@ -104,6 +104,7 @@ func NewTracker(cp checkpoint.Checkpoint, rules Rules, s *plan.Schedule, w *Warn
 	m.names = m.view.latestNames()
 	for _, table := range slices.Sorted(maps.Keys(m.known)) {
 		m.resume(table, m.known[table])
+		m.resumeEvents(table, cp.Position)
 	}
 	return m
 }
@@ -121,9 +122,6 @@ func (m *Tracker) resume(table string, member checkpoint.Member) {
 	m.unprobed[table] = agreeingProbes
 	if member.Backlog {
 		m.backlogs[member.OID] = true
-	}
-	if member.Outbox && !member.EventsFrom.IsZero() {
-		m.eventsFrom[member.OID] = member.EventsFrom
 	}
 }
 

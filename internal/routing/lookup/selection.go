@@ -30,6 +30,13 @@ func (s *Selection) Inspect(rel *replication.Relation, xid checkpoint.XID) error
 	return nil
 }
 
+// WaitForDDL is Lookup.WaitForDDL for a caller that must go on after the timeout, because walrelay may be the
+// synchronous standby that the transaction waits for.
+func (s *Selection) WaitForDDL(rel *replication.Relation, xid checkpoint.XID) error {
+	_, err := s.l.WaitForDDL(rel.OID, xid)
+	return err
+}
+
 func (s *Selection) lookUp(rel *replication.Relation, xid checkpoint.XID) error {
 	visible, err := s.l.WaitForDDL(rel.OID, xid)
 	if err != nil {

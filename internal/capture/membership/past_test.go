@@ -1,0 +1,77 @@
+package membership
+
+import (
+	"testing"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
+)
+
+func TestThePastOfAnOutbox(t *testing.T) {
+	type members = map[string]checkpoint.Member
+	const oid = 7
+	proof, left := []checkpoint.Entry{{Publication: 1}}, &checkpoint.CatalogPoll{LSN: 50}
+	for name, c := range map[string]struct {
+		members  members
+		progress checkpoint.TableState
+		unpolled bool
+		want     Past
+	}{
+		"an outbox":          {members: members{"s.a": {OID: oid, Outbox: true, Entries: proof}}, want: PastOutbox},
+		"an outbox, renamed": {members: members{"s.b": {OID: oid, Outbox: true, Entries: proof}}, want: PastOutbox},
+		"an outbox that has left": {
+			members: members{"s.b": {OID: oid, Outbox: true, Left: left}}, want: PastOutbox,
+		},
+		"an outbox that takes back the name that it had as an ordinary table": {
+			members: members{"s.a": {OID: oid, Left: left}, "s.b": {OID: oid, Outbox: true, Entries: proof}},
+			want:    PastOutbox,
+		},
+		"an outbox that was set aside from the start": {
+			members: members{"s.a": {OID: oid, Left: &checkpoint.CatalogPoll{At: time.Unix(1, 0)}}}, want: PastOutbox,
+		},
+		"a checkpoint without members": {unpolled: true, want: PastOutbox},
+		"progress without a member":    {progress: checkpoint.TableDone, want: PastOutbox},
+
+		"unknown":                 {want: PastNone},
+		"in place of an outbox":   {members: members{"s.a": {OID: 6, Outbox: true, Entries: proof}}, want: PastNone},
+		"captured":                {members: members{"s.a": {OID: oid, Entries: proof}}, want: PastOrdinary},
+		"captured, and renamed":   {members: members{"s.b": {OID: oid, Entries: proof}}, want: PastOrdinary},
+		"captured, before a poll": {members: members{"s.a": {OID: oid}}, want: PastOrdinary},
+		"no longer captured":      {members: members{"s.a": {OID: oid, Left: left}}, want: PastOrdinary},
+		"in place of an ordinary table, before a poll": {
+			members:  members{"s.a": {OID: 6, Entries: proof, Guests: []uint32{oid}}},
+			progress: checkpoint.TableWaiting, want: PastOrdinary,
+		},
+		"an outbox, then captured": {members: members{"s.a": {OID: oid, Entries: proof, WasOutbox: true}}, want: PastBoth},
+		"an outbox, then captured, then excluded": {
+			members: members{"s.a": {OID: oid, Left: left, WasOutbox: true}}, want: PastBoth,
+		},
+	} {
+		cp := checkpoint.Checkpoint{Members: c.members, Tables: map[uint32]checkpoint.TableProgress{oid: {State: c.progress}}}
+		if !c.unpolled {
+			cp.LastPoll.LSN = 100
+		}
+		if got := PastOf(cp, "s.a", oid); got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestARewindTakesTheFirstEventBack(t *testing.T) {
+	b := newBench(t)
+	b.start(checkpoint.Checkpoint{
+		Position: checkpoint.Position{LSN: 60},
+		Members:  map[string]checkpoint.Member{"s.a": {OID: 7, Outbox: true, EventsFrom: checkpoint.ChangeID{CommitLSN: 90}}},
+	})
+	for commit, want := range map[checkpoint.LSN]bool{59: true, 60: false} {
+		c := &replication.Change{Relation: &replication.Relation{OID: 7}, Txn: &replication.Transaction{CommitLSN: commit}}
+		if got := b.PrecedesEvents(c); got != want {
+			t.Errorf("a commit at %d precedes the events: %t, want %t", commit, got, want)
+		}
+	}
+	var next checkpoint.Checkpoint
+	if b.Checkpoint(&next); next.Members["s.a"].EventsFrom.CommitLSN != 60 {
+		t.Errorf("the next checkpoint has %+v", next.Members)
+	}
+}

@@ -1,0 +1,179 @@
+package e2e
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/relay"
+)
+
+// newScenarioWithoutOutbox reads existing rows, and has no outbox entry yet.
+func newScenarioWithoutOutbox(t *testing.T) *scenario {
+	t.Helper()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
+	c.pg.Exec("CREATE TABLE other (id int PRIMARY KEY)")
+	return c
+}
+
+func (c *scenario) useAllTables() {
+	c.pg.Exec("CREATE PUBLICATION everything FOR ALL TABLES WITH (publish_via_partition_root = true)")
+	c.set(yamlMap{"source": yamlMap{"publication-mode": "existing", "publication": "everything"}})
+}
+
+// holdSlot remembers the slot's position. The result takes the slot back there, as a restart of PostgreSQL may.
+func (c *scenario) holdSlot() (rewind func()) {
+	slot := "walrelay_" + c.name
+	c.pg.Exec("SELECT pg_copy_logical_replication_slot('" + slot + "', '" + slot + "_old')")
+	return func() {
+		c.waitSlotReleased()
+		c.pg.Exec("SELECT pg_drop_replication_slot('" + slot + "')")
+		c.pg.Exec("SELECT pg_copy_logical_replication_slot('" + slot + "_old', '" + slot + "')")
+		c.pg.Exec("SELECT pg_drop_replication_slot('" + slot + "_old')")
+	}
+}
+
+// holdReads keeps each new read waiting, until the result is called.
+func (c *scenario) holdReads() (release func()) {
+	conn := c.session()
+	c.exec(conn, "BEGIN; SELECT pg_current_xact_id()")
+	return func() { c.exec(conn, "COMMIT") }
+}
+
+func (c *scenario) expectEachEventOnce(last int) {
+	c.t.Helper()
+	var want []int
+	for seq := 1; seq <= last; seq++ {
+		want = append(want, seq)
+	}
+	if got := slices.Sorted(slices.Values(c.sequence())); !slices.Equal(got, want) {
+		c.t.Errorf("events %v, want %v", got, want)
+	}
+}
+
+// Each past leaves the rows 1 and 2 in a table without an entry, and the connector stopped. The server then sends the
+// delivered inserts again, which must not count as events.
+func TestATableGetsItsOutboxEntryLater(t *testing.T) {
+	t.Parallel()
+	beforeAnyPoll := func(c *scenario, ddl string) {
+		c.launch(relay.SpeedupEnv + "=1")
+		c.waitStreaming()
+		release := c.holdReads()
+		c.pg.Exec(ddl + ";" + c.insertEvent("a", 1))
+		c.insertEvents(2, 2)
+		c.waitDelivered()
+		c.stop()
+		release()
+	}
+	pasts := map[string]func(c *scenario) (rewind func()){
+		"no catalog poll has seen it": func(c *scenario) func() {
+			c.useAllTables()
+			c.catchUp()
+			rewind := c.holdSlot()
+			beforeAnyPoll(c, outboxSchema)
+			return rewind
+		},
+		"it has just replaced another table": func(c *scenario) func() {
+			c.useAllTables()
+			c.pg.Exec(outboxSchema)
+			c.catchUp()
+			rewind := c.holdSlot()
+			beforeAnyPoll(c, "DROP TABLE outbox;"+outboxSchema)
+			return rewind
+		},
+		"it was captured and then excluded": func(c *scenario) func() {
+			c.useAllTables()
+			c.pg.Exec(outboxSchema)
+			c.catchUp()
+			rewind := c.holdSlot()
+			c.insertEvents(1, 1)
+			c.catchUp()
+			c.set(yamlMap{"source": yamlMap{"tables": []string{"public.other"}}}).catchUp()
+			c.insertEvents(2, 2)
+			c.catchUp()
+			return rewind
+		},
+		"it was published and never selected": func(c *scenario) func() {
+			c.useAllTables()
+			c.pg.Exec(outboxSchema)
+			c.set(yamlMap{"source": yamlMap{"tables": []string{"public.other"}}}).catchUp()
+			rewind := c.holdSlot()
+			c.insertEvents(1, 2)
+			c.catchUp()
+			return rewind
+		},
+	}
+	for name, past := range pasts {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newScenarioWithoutOutbox(t)
+			past(c)()
+
+			// The first session ends before its read, so the second needs the checkpoint to tell rows from events.
+			c.setAfter(yamlMap{"after": "keep"})
+			release := c.holdReads()
+			c.start()
+			c.insertEvents(3, 3)
+			c.waitDelivered()
+			c.proc.Kill()
+			release()
+			c.catchUp()
+			c.catchUp()
+			c.expectEachEventOnce(3)
+		})
+	}
+}
+
+func TestATableIsRenamedToTheNameOfAnOutbox(t *testing.T) {
+	t.Parallel()
+	for name, table := range map[string]struct{ selected, unread bool }{
+		"after its read": {selected: true}, "before its read": {selected: true, unread: true}, "never selected": {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newScenarioWithoutOutbox(t)
+			c.useAllTables()
+			c.setAfter(yamlMap{"table": "public.outbox*", "after": "mark"})
+			if !table.selected {
+				c.set(yamlMap{"source": yamlMap{"tables": []string{"public.other"}}})
+			}
+			c.start()
+			release := func() {}
+			if table.unread {
+				release = c.holdReads()
+			}
+			c.pg.Exec(strings.ReplaceAll(outboxSchema+";"+c.insertEvent("a", 1), " outbox ", " next "))
+			c.waitDelivered()
+			if table.selected && !table.unread {
+				c.waitRead()
+			}
+
+			c.pg.Exec("ALTER TABLE next RENAME TO outbox;" + c.insertEvent("a", 2))
+			c.waitDelivered()
+			release()
+			c.kafka.WaitCommitted(t, c.eventTopic(), 2)
+			c.waitRead()
+			c.stop()
+			c.catchUp()
+			c.expectEachEventOnce(2)
+		})
+	}
+}
+
+// With after: keep, nothing shows which rows were sent while the table was an outbox before.
+func TestAFormerOutboxThatWasExcludedRepeatsNoEvent(t *testing.T) {
+	t.Parallel()
+	c := newScenarioWithoutOutbox(t).setAfter(yamlMap{"after": "keep"})
+	c.pg.Exec(outboxSchema)
+	c.insertEvents(1, 1)
+	c.catchUp()
+	delete(c.config, "outbox")
+	c.catchUp()
+	c.set(yamlMap{"source": yamlMap{"tables": []string{"public.other"}}}).catchUp()
+
+	c.setAfter(yamlMap{"after": "keep"}).catchUp()
+	c.expectEachEventOnce(1)
+	if !strings.Contains(c.proc.Stderr(), "may be missing") {
+		t.Errorf("no warning about the time without an entry: %s", c.proc.Stderr())
+	}
+}
