@@ -71,11 +71,7 @@ func (w *world) awaitAuditOf(table, what string, done func(audited) bool) bool {
 }
 
 func (w *world) readTopic(topic string) []cdctest.Record {
-	log, err := cdctest.ReadCommitted(w.ctx, w.ownTopics(), w.kafka.options...)
-	if w.must(err); err != nil {
-		return nil
-	}
-	return slices.DeleteFunc(log.Records, func(r cdctest.Record) bool { return r.Topic != topic })
+	return slices.DeleteFunc(w.read(w.ownTopics()).Records, func(r cdctest.Record) bool { return r.Topic != topic })
 }
 
 // damageTopic removes, alters and adds a row in the topic of a new table. Each must be reported, and repaired once.

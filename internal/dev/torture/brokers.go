@@ -21,6 +21,8 @@ import (
 type brokers interface {
 	// Addrs returns host:port of every node, as advertised.
 	Addrs() []string
+	// Log returns what a node has logged since its last start.
+	Log(node int) string
 	Faults() []brokerFault
 	// Place, FailDisks and Crash are those of kafkaserver.Cluster. Crash returns when the cluster is whole again.
 	Place(context.Context, kafkaserver.Disk, map[string][]int32) error

@@ -163,10 +163,7 @@ func replay(w *world, d dice) bool {
 		w.note("%s", text) // the anchor slot may be gone, or past the start
 		return false
 	}
-	again, err := cdctest.ReadCommitted(w.ctx, regexp.QuoteMeta(prefix)+`\..*accounts`, w.kafka.options...)
-	if w.must(err); err != nil {
-		return false
-	}
+	again := w.read(regexp.QuoteMeta(prefix) + `\..*accounts`)
 	w.compareReplay(w.readTopic(t.Topics[0]), again.Records)
 	return len(again.Records) > 0
 }

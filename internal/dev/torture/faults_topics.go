@@ -44,10 +44,7 @@ func (w *world) consume(log *cdctest.Log) {
 
 // consumeNow returns the records that Kafka still has, after keeping them for the oracle.
 func (w *world) consumeNow() []cdctest.Record {
-	log, err := cdctest.ReadCommitted(w.ctx, w.ownTopics(), w.kafka.options...)
-	if w.must(err); err != nil {
-		return nil
-	}
+	log := w.read(w.ownTopics())
 	present := log.Records
 	w.consume(log)
 	return present

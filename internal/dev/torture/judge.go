@@ -47,16 +47,9 @@ func (w *world) replaceTruncates() bool {
 
 // showCheckpoints adds the checkpoint topic to the output, in which the oracle looks for secrets.
 func (w *world) showCheckpoints() {
-	w.await("the checkpoint topic", func() bool {
-		log, err := cdctest.ReadCommitted(w.ctx, regexp.QuoteMeta(w.checkpointTopic()), w.kafka.options...)
-		if err != nil { // the brokers may be in another world's fault
-			return false
-		}
-		for _, r := range log.Records {
-			fmt.Fprintf(&w.output, "%s %s\n", r.Key, r.Value)
-		}
-		return true
-	})
+	for _, r := range w.read(regexp.QuoteMeta(w.checkpointTopic())).Records {
+		fmt.Fprintf(&w.output, "%s %s\n", r.Key, r.Value)
+	}
 }
 
 // replace has a table read again from scratch.

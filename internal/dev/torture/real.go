@@ -87,6 +87,9 @@ func startReal(ctx context.Context, version string, nodes int) (brokers, error) 
 // Addrs implements brokers.
 func (r *realBrokers) Addrs() []string { return r.cluster.Brokers() }
 
+// Log implements brokers.
+func (r *realBrokers) Log(node int) string { return r.cluster.Log(node) }
+
 // Place implements brokers.
 func (r *realBrokers) Place(ctx context.Context, d kafkaserver.Disk, partitions map[string][]int32) error {
 	return r.retry(ctx, "place partitions", func(ctx context.Context) error {

@@ -111,6 +111,11 @@ func (w *world) evidence() map[string][]byte {
 	if w.pooler != nil {
 		files["pgbouncer.log"] = []byte(w.pooler.Log())
 	}
+	if c := w.rig.cluster; c != nil {
+		for node := range c.Addrs() {
+			files[fmt.Sprintf("kafka-%d.log", node)] = []byte(c.Log(node))
+		}
+	}
 	if w.records != nil {
 		var text []byte
 		for _, r := range w.records.Records {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/dev/cdctest"
 )
 
 // slowdown estimates how much longer everything takes than on an idle machine. It is 1 where the load is unknown.
@@ -47,6 +48,22 @@ func (w *world) wait(limit time.Duration, done func() bool) bool {
 			waited = 0
 		}
 	}
+}
+
+// read returns the committed records of the topics that match a pattern, or none if the world has failed. It retries,
+// because the brokers may be in another world's fault.
+func (w *world) read(topics string) *cdctest.Log {
+	var log *cdctest.Log
+	var err error
+	try := func() bool {
+		log, err = cdctest.ReadCommitted(w.ctx, topics, w.kafka.options...)
+		return err == nil
+	}
+	if !try() && !w.wait(w.rig.bound, try) { // a wait would first restart the instances that the caller has killed
+		w.must(err)
+		return &cdctest.Log{}
+	}
+	return log
 }
 
 // poll is wait while the application writes, ever more slowly.
