@@ -51,7 +51,11 @@ func (d *database) checkColumns(ctx context.Context) (list []TableColumns, err e
 		})
 		for _, c := range exposed { // a table has one entry, so each remedy has all of its secrets
 			subject := table.Table + "." + c.Name
-			f := d.addAbout(subject, Warning, "column %s looks like a secret, and is sent in clear", subject)
+			sent := "is sent in clear"
+			if table.SetAside != "" {
+				sent = "would be sent in clear once its table is captured"
+			}
+			f := d.addAbout(subject, Warning, "column %s looks like a secret, and %s", subject, sent)
 			f.Remedy = "add under source.columns, or to the table's entry there: " +
 				HidingEntry(table.Table, exposed, d.area == areaMigration)
 		}
