@@ -50,13 +50,17 @@ test: e2e_skip = -skip "$$(.ci/e2e-tests features $$($(has_java) && echo kafka))
 test: e2e_packages = $$(go list ./... | grep -Ev '$(tools)')
 test: e2e real-kafka ## run the product's package tests, and the end-to-end tests of delivery, also on real Kafka
 
-.PHONY: test-features
-test-features: check-go ## run the tests that "make test" leaves out
+.PHONY: test-features test-tools test-feature-e2e
+test-features: test-tools test-feature-e2e ## run the tests that "make test" leaves out
+
+test-tools: check-go
 	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) $$(go list ./... | grep -E '$(tools)')
 	@if $(has_java); then \
 		set -x; WALRELAY_TEST_KAFKA=kafka \
 		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/kafkaserver ./internal/dev/harness; \
 	else $(no_java); echo "the harness on real Kafka: NOT RUN"; [ "$$WALRELAY_REQUIRE_REAL" != 1 ]; fi
+
+test-feature-e2e: check-go
 	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run "$$(.ci/e2e-tests features)"
 
 unit: check-go ## run the tests that need no server (go test -short)

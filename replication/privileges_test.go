@@ -147,3 +147,14 @@ func TestATableThatWasDroppedSinceItWasListedIsNotMissing(t *testing.T) {
 		}
 	})
 }
+
+func TestTheStatementsForForeignTablesPublishNoFilteredRow(t *testing.T) {
+	tables := []Table{
+		{OID: 1, Schema: "s", Name: "plain"}, {OID: 2, Schema: "s", Name: "filtered"}, {OID: 3, Schema: "s", Name: "listed"},
+	}
+	main := target{name: "p", want: tables, have: Publication{Tables: []PublishedTable{{OID: 3}}}}
+	got := addForeignSQL(Plan{Rows: map[string]string{"s.filtered": "id > 0"}}, []target{main}, tables)
+	if want := addTableSQL("p", tables[0]); got != want {
+		t.Errorf("statements %q, want %q", got, want)
+	}
+}
