@@ -55,14 +55,33 @@ func whereSQL(filter string) string {
 
 // normalize returns the planner's text of a condition over some columns of t. It reads no rows.
 func normalize(ctx context.Context, conn *pgx.Conn, t Table, columns, condition string) (string, error) {
+	rows, err := noRowsOf(ctx, conn, t)
+	if err != nil {
+		return "", err
+	}
 	var plans []struct{ Plan struct{ Output []string } }
-	err := conn.QueryRow(ctx, fmt.Sprintf("EXPLAIN (VERBOSE, FORMAT JSON) SELECT (%s\n) IS TRUE "+
-		"FROM (SELECT %s FROM pg_catalog.json_populate_recordset(NULL::%s, '[]')) %s",
-		condition, columns, SQLName(t.Schema, t.Name), quote(t.Name))).Scan(&plans)
+	err = conn.QueryRow(ctx, fmt.Sprintf("EXPLAIN (VERBOSE, FORMAT JSON) SELECT (%s\n) IS TRUE FROM (SELECT %s FROM %s) %s",
+		condition, columns, rows, quote(t.Name))).Scan(&plans)
 	if err != nil {
 		return "", err
 	}
 	return strings.Join(plans[0].Plan.Output, ", "), nil
+}
+
+// noRowsOf returns a FROM item with the columns of t. A role that may not use the table's schema cannot name its row
+// type, so the columns are then listed. A type that is not built in becomes text; no row filter may use it.
+func noRowsOf(ctx context.Context, conn *pgx.Conn, t Table) (string, error) {
+	var columns string
+	err := conn.QueryRow(ctx, `
+SELECT coalesce(string_agg(quote_ident(a.attname) || ' ' || CASE WHEN y.typnamespace = 'pg_catalog'::regnamespace
+         THEN pg_catalog.format_type(a.atttypid, a.atttypmod) ELSE 'text' END, ', ' ORDER BY a.attnum), '')
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid
+  JOIN pg_catalog.pg_type y ON y.oid = a.atttypid
+ WHERE c.oid = $1 AND a.attnum > 0 AND NOT pg_catalog.has_schema_privilege(c.relnamespace, 'USAGE')`, t.OID).Scan(&columns)
+	if columns != "" {
+		return "pg_catalog.json_to_recordset('[]') AS r (" + columns + ")", err
+	}
+	return "pg_catalog.json_populate_recordset(NULL::" + SQLName(t.Schema, t.Name) + ", '[]')", err
 }
 
 // publishedFilter returns t's row filter in a publication, and whether it is the same condition as filter.

@@ -116,3 +116,19 @@ func TestTheScriptTurnsACapturedTableOfAnotherOwnerIntoAnOutbox(t *testing.T) {
 		t.Errorf("%s rows are not marked", unmarked)
 	}
 }
+
+func TestOneScriptPublishesAFilteredTableInASchemaThatTheRoleMayNotUse(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t, harness.Major(max(15, harness.DefaultMajor(t))))
+	r.PG.Exec("CREATE SCHEMA s AUTHORIZATION " + r.app)
+	r.asApp(`CREATE TYPE s.size AS ENUM ('big');
+CREATE TABLE s.docks (id int PRIMARY KEY, gone int, is_test bool, size s.size); ALTER TABLE s.docks DROP gone;
+INSERT INTO s.docks VALUES (1, false), (2, true)`)
+	r.use(r.Config("  tables: [s.docks]\n  rows: {s.docks: NOT is_test}"))
+	r.sh(3, "walrelay check", "outside its replica identity")
+
+	r.asApp("ALTER TABLE s.docks REPLICA IDENTITY FULL")
+	r.KafkaScript(r.sh(3, "walrelay check --fix=kafka"))
+	r.SQL(r.sh(3, "walrelay check --fix=sql"))
+	r.sh(0, "walrelay check; walrelay run --until-caught-up; walrelay verify", "s.docks: equal: 1 rows")
+}
