@@ -22,6 +22,7 @@ type Preview struct {
 	Columns lookup.Columns // source.columns, under the current names
 
 	Filters map[uint32]string // the row filters of Tables, by OID
+	Keyless map[uint32]bool   // the Tables that are captured, and whose records have no key; by OID
 
 	Warnings []Warning
 	Schemas  []error // why schemas could not be registered
@@ -86,6 +87,26 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 		}
 	}
 	p.Unreadable = s.unreadable(v)
+	if p.Keyless, err = s.keyless(ctx, v); err != nil {
+		return p, err
+	}
 	err = s.checkSchemas(ctx, v, &p)
 	return p, err
+}
+
+// keyless returns the captured tables whose records have no key.
+func (s *Surveyor) keyless(ctx context.Context, v *Result) (map[uint32]bool, error) {
+	candidates := tablesWith(without(v.Selected, v.SetAside), func(t replication.Table) bool {
+		identityIsKey := t.Updatable && t.Identity != replication.IdentityFull
+		return !identityIsKey && !s.isOutbox(t)
+	})
+	if len(candidates) == 0 {
+		return nil, nil
+	}
+	keys, err := s.recordKeys(ctx, v, candidates)
+	keyless := map[uint32]bool{}
+	for oid := range candidates {
+		keyless[oid] = len(keys[oid]) == 0
+	}
+	return keyless, err
 }

@@ -94,7 +94,7 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 	}
 	if o.Migration != nil {
 		o.OnProgress("trying the migration", 0, 0)
-		rest = append(rest, o.Migration.check(ctx, o, db.facts)...)
+		rest = append(rest, o.Migration.check(ctx, o, db.facts, k)...)
 	}
 	return append(restart, rest...), db.summary
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -52,16 +53,18 @@ type trial struct {
 	marks       bool            // outbox rows; those rights are only known for the current role
 	forecast    *forecast       // nil with source.mode: polling
 	truncated   map[uint32]bool // by OID
+	migrated    survey.Preview  // the tables that are new, or have another name or no key any more
 }
 
 // schema is the state that is compared before and after a migration.
 type schema struct {
 	section
-	tables    []replication.Table
+	preview   survey.Preview
 	relations map[uint32]*replication.Relation
 }
 
-func (m *Migration) check(ctx context.Context, o Options, f replication.Facts) Report {
+// check tries the migration. k has checked the topics of today's tables, if it could reach Kafka.
+func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k *cluster) Report {
 	t := &trial{section: section{area: areaMigration}, o: o, facts: f}
 	t.marks, t.truncated = o.Polling || len(o.Survey.After) > 0, map[uint32]bool{}
 	if !o.Polling {
@@ -72,8 +75,13 @@ func (m *Migration) check(ctx context.Context, o Options, f replication.Facts) R
 	case f.Database.Name == "":
 		t.add(Problem, "the migration was not tried, because the source database cannot be read")
 	case len(statements) == 0:
-	case !t.failed(t.run(ctx, m, statements)) && t.found.Count(Problem) == 0:
-		t.add(OK, "the migration does not stop the capture of any table; it was rolled back")
+	case !t.failed(t.run(ctx, m, statements)):
+		if k.client != nil {
+			t.checkTopics(ctx, k)
+		}
+		if t.found.Count(Problem) == 0 {
+			t.add(OK, "the migration does not stop the capture of any table; it was rolled back")
+		}
 	}
 	return t.found
 }
@@ -130,6 +138,7 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 			"inspected: %w; try again, or check a copy of the database", err)
 	}
 	t.compare(before, after)
+	t.migrated = withOtherTopics(before.preview, after.preview)
 	if t.forecast == nil || after.relations == nil {
 		return nil
 	}
@@ -288,7 +297,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	if _, err := d.checkColumns(ctx); err != nil {
 		return s, err
 	}
-	s.section, s.tables = d.section, p.Tables
+	s.section, s.preview = d.section, p
 	s.relations, err = replication.Describe(ctx, t.conn, oids)
 	if err == nil && t.forecast != nil {
 		err = t.forecast.poll(ctx, t.conn, p)
@@ -306,11 +315,11 @@ func (t *trial) compare(before, after schema) {
 	if after.relations == nil {
 		return
 	}
-	for _, table := range before.tables {
+	for _, table := range before.preview.Tables {
 		replaces := func(n replication.Table) bool { return n.String() == table.String() && n.OID != table.OID }
 		switch was, is := before.relations[table.OID], after.relations[table.OID]; {
 		case t.forecast != nil && glob.Any(t.o.Survey.Publications.Outbox, table.String()) &&
-			slices.ContainsFunc(after.tables, replaces):
+			slices.ContainsFunc(after.preview.Tables, replaces):
 			t.reportReplacedOutbox(table.String())
 		case is == nil:
 			t.add(Warning, "table %s is dropped, replaced or no longer selected", table)
@@ -318,7 +327,7 @@ func (t *trial) compare(before, after schema) {
 			t.compareTable(table.String(), was, is)
 		}
 	}
-	for _, table := range after.tables {
+	for _, table := range after.preview.Tables {
 		if before.relations[table.OID] == nil {
 			t.add(OK, "table %s is new, and the configuration selects it", table)
 		}

@@ -47,7 +47,7 @@ CREATE PUBLICATION shop FOR TABLE books WHERE (price > 0) WITH (publish = insert
 		{migration: "ALTER TABLE books ADD a int", inspection: "SELECT pg_sleep(600)", want: "could not be inspected"},
 	} {
 		m := Migration{SQL: c.migration, Connect: replication.NewConnector(pg.DSN(), "test"), Timeout: time.Second}
-		found := m.check(t.Context(), Options{Start: sqlStart{sql: c.inspection}, Polling: true}, facts)
+		found := m.check(t.Context(), Options{Start: sqlStart{sql: c.inspection}, Polling: true}, facts, &cluster{})
 		if len(found) != 1 || !strings.Contains(found[0].Message, c.want) {
 			t.Errorf("%+v: got %+v", c, found)
 		}
@@ -86,7 +86,7 @@ func TestATrialWarnsOfTheSecretsThatItAdds(t *testing.T) {
 		Connect: replication.NewConnector(pg.DSN(), "test"), Timeout: time.Minute,
 	}
 	var got []string
-	for _, f := range m.check(t.Context(), Options{Start: allTables{}}, facts) {
+	for _, f := range m.check(t.Context(), Options{Start: allTables{}}, facts, &cluster{}) {
 		if _, entry, ok := strings.Cut(f.Remedy, ": "); ok && f.Area == areaMigration {
 			got = append(got, entry)
 		}

@@ -190,6 +190,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 		k.add(OK, "%s: %s", description, list(alike[description]))
 		k.checkReplicas(alike[description], example[description])
 	}
+	k.checkKeys(p, all)
 	k.reportUnreadable(unreadable, shared)
 	k.reportRetention(expiring)
 	k.checkTemplatedTopics(ctx, sizes)
