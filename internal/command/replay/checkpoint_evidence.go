@@ -124,7 +124,8 @@ func (e evidence) String() string {
 	if len(e.newer) > 0 {
 		lines = append(lines, "warning: these publications are missing, or may be newer than the slot, so their first "+
 			"changes can be lost: "+strings.Join(e.newer, ", ")+".",
-			"  If the application has not written yet, answer no, and create the slot again once they exist.")
+			"  If they existed before the slot, answer yes: an older slot or transaction can hide that.",
+			"  Otherwise, if the application has not written yet, answer no, and create the slot again once they exist.")
 	}
 	lines = append(lines, e.comparison()...)
 	if e.to >= e.was.LSN {

@@ -51,7 +51,7 @@ func bindIncluded(
 				former, name))
 		case !exists && was.Included[name] && !slices.Contains(configured.Gone, name):
 			warnings = append(warnings, fmt.Sprintf("included column %q was dropped or renamed, and is not sent; "+
-				"correct the name, or remove it", name))
+				"remove it, or add it to gone and its new name to include", name))
 			o.Gone = append(o.Gone, name)
 		}
 	}
