@@ -253,8 +253,8 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	if err := g.entering.complete(ctx, c, now); err != nil {
 		return snapshot.Drop, err
 	}
-	if g.members.PrecedesEvents(c) {
-		return snapshot.Emit, nil // the Merger would drop its row from the backlog, as if it were an event
+	if g.roster.isNoEvent(c) {
+		return snapshot.Unsent, nil // the Merger would drop its row from the backlog
 	}
 	g.former.pass(c)
 	verdict := g.merger.Change(c)

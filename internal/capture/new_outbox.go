@@ -14,7 +14,6 @@ import (
 )
 
 // A table becomes an outbox when it gets an entry, or a name that has one. That takes effect at the start of a session.
-// Its earlier inserts were not sent as events, so its backlog must have their rows, even if the stream resends them.
 // The progress of an ordinary read is discarded. The new member and the new progress are stored in the same checkpoint.
 
 // past returns what an outbox table was before this session.
@@ -22,19 +21,21 @@ func (p *Planner) past(t snapshot.Table) membership.Past {
 	return membership.PastOf(p.Checkpoint, t.String(), t.OID)
 }
 
-// progress returns a table's stored progress, or that with which it begins as an outbox. If it was an outbox before,
-// only marks can keep its earlier events from being sent again.
+// progress returns a table's stored progress, or that with which it begins as an outbox.
 func (p *Planner) progress(t snapshot.Table) checkpoint.TableProgress {
-	if !t.Outbox {
+	switch {
+	case !t.Outbox || !p.past(t).IsOrdinary():
 		return p.Checkpoint.Tables[t.OID]
-	}
-	switch past := p.past(t); {
-	case !past.IsOrdinary():
-		return p.Checkpoint.Tables[t.OID]
-	case !p.Selection.Wanted(t), past == membership.PastBoth && !p.marksShowDelivery(t):
+	case !p.Selection.Wanted(t), p.mayRepeatEvents(t):
 		return checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}
 	}
 	return checkpoint.TableProgress{}
+}
+
+// mayRepeatEvents reports whether the backlog of an ordinary table that becomes an outbox may have rows whose events
+// were sent. The table may have sent them itself, or be a copy of the outbox whose name it takes.
+func (p *Planner) mayRepeatEvents(t snapshot.Table) bool {
+	return p.past(t) == membership.PastBoth && !p.marksShowDelivery(t) || p.recreated(t.OID, t.String())
 }
 
 // beginOutbox records where the events of a table begin, if this session is its first as an outbox. It reports whether
@@ -45,14 +46,60 @@ func (r *roster) beginOutbox(t snapshot.Table) (wasOrdinary bool) {
 	if past == membership.PastOutbox {
 		return false
 	}
-	r.members.BeginEvents(t, p.Checkpoint.Position.Next())
-	if past.IsOrdinary() {
-		r.members.EndRows(t)
+	// This poll has found the table under its name. The stream may show that it had the name earlier; see isNoEvent.
+	from := checkpoint.ChangeID{CommitLSN: r.members.LastPoll()}
+	if next := p.Checkpoint.Position.Next(); from.Before(next) {
+		from = next
 	}
-	if past == membership.PastBoth && p.progress(t).State == checkpoint.TableDone {
-		r.members.ReportRowsSent(t)
+	r.members.BeginEvents(t.OID, from)
+	if !past.IsOrdinary() {
+		return false
 	}
-	return past.IsOrdinary()
+	r.members.EndRows(t)
+	read := p.Checkpoint.Tables[t.OID]
+	wasEmpty := read.State == checkpoint.TableDone && read.Rows == 0 && !r.members.HasWritten(t.OID)
+	hasUnreadRows := p.Selection.Wanted(t) && !wasEmpty
+	if p.mayRepeatEvents(t) && (hasUnreadRows || past == membership.PastBoth) {
+		r.members.ReportRowsUnread(t)
+	}
+	return true
+}
+
+// isNoEvent reports whether an insert into an outbox table is left to its backlog, because the table was not yet an
+// outbox. It must see every change.
+func (r *roster) isNoEvent(c *replication.Change) bool {
+	if c.Op != replication.OpCreate {
+		return false
+	}
+	p, rel := r.o.Planner, c.Relation
+	id := checkpoint.ChangeID{CommitLSN: c.Txn.CommitLSN, Seq: c.Seq}
+	early := r.members.PrecedesEvents(rel.OID, id)
+	awaited := r.aside[rel.OID] && !r.members.HasBegunAsOutbox(rel.OID)
+	if !early && !awaited || !p.Selection.IsOutbox(rel) {
+		return false
+	}
+	t := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name, Outbox: true}
+	resent := id.Before(p.Checkpoint.Position.Next())
+	if awaited {
+		// An existing publication sends it although it is set aside. The application may delete the row before any
+		// read, so the event is sent now, and the backlog must not repeat it.
+		if !resent && p.Selection.Wanted(t) {
+			r.members.NoteEventsAside(t)
+		}
+		return false
+	}
+	if resent {
+		return true
+	}
+	if glob.Any(p.Selection.Outboxes, t.String()) {
+		r.members.BeginEvents(rel.OID, id)
+		return false
+	}
+	// INSERT INTO next SELECT * FROM outbox; ALTER TABLE outbox RENAME TO old; ALTER TABLE next RENAME TO outbox
+	if t, captured := r.schedule.Table(rel.OID); captured && p.Selection.Wanted(t) && !r.schedule.Unfinished(t.OID) {
+		r.members.ReportRowsUnread(t)
+	}
+	return true
 }
 
 // lostFirstEvents reports whether a new table of an outbox pattern, or one that replaces an outbox, may have had events

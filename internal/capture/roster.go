@@ -117,6 +117,10 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 		r.members.Introduce(rel.Schema+"."+rel.Name, rel.OID)
 	}
 	t, found, err := r.o.Planner.describeNew(ctx, rel)
+	justSetAside := !r.aside[rel.OID] && r.o.State.SetAside.OIDs()[rel.OID] // the poll has yet to arrive
+	if err == nil && justSetAside && r.o.Planner.Selection.IsOutbox(rel) {
+		err = ErrNewOutbox
+	}
 	if errors.Is(err, ErrNewOutbox) {
 		r.discoverErr = err
 	} else if err != nil {

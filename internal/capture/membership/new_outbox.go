@@ -6,54 +6,60 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// BeginEvents records that the inserts of a table are events from a position on. Call it after the first Update.
-func (m *Tracker) BeginEvents(t snapshot.Table, from checkpoint.ChangeID) {
-	m.eventsFrom[t.OID] = from
-	m.edit(t.String(), func(member *checkpoint.Member) { member.EventsFrom = from })
+// BeginEvents records that the inserts of a table are events from a change on. Call it after the first Update.
+func (m *Tracker) BeginEvents(oid uint32, from checkpoint.ChangeID) {
+	m.eventsFrom[oid] = from
+	for _, name := range m.everNamed[oid] {
+		if member := m.known[name]; member.OID == oid && member.Outbox {
+			m.edit(name, func(member *checkpoint.Member) { member.EventsFrom = from })
+		}
+	}
+}
+
+// PrecedesEvents reports whether a change of a table is from before BeginEvents.
+func (m *Tracker) PrecedesEvents(oid uint32, change checkpoint.ChangeID) bool {
+	return change.Before(m.eventsFrom[oid])
+}
+
+// HasBegunAsOutbox reports whether a table is or was captured as an outbox, under a name that it still has a member for.
+func (m *Tracker) HasBegunAsOutbox(oid uint32) bool {
+	return slices.ContainsFunc(m.everNamed[oid], func(name string) bool {
+		return m.known[name].OID == oid && m.known[name].Outbox
+	})
+}
+
+// NoteEventsAside records that a table sends events although it is not captured as an outbox yet.
+func (m *Tracker) NoteEventsAside(t snapshot.Table) {
+	if holder := m.known[t.String()]; holder.Outbox { // it replaces that outbox, and has no member of its own
+		m.noteGuest(t.String(), t.OID)
+	}
+	for _, name := range m.everNamed[t.OID] {
+		if member := m.known[name]; member.OID == t.OID && !member.WasOutbox {
+			m.edit(name, func(member *checkpoint.Member) { member.WasOutbox = true })
+		}
+	}
 }
 
 // EndRows records that an ordinary table has become an outbox. Its topic is no longer written, so it is not repaired
-// either.
+// either. An earlier outbox of that name may still lack events.
 func (m *Tracker) EndRows(t snapshot.Table) {
 	m.edit(t.String(), func(member *checkpoint.Member) { member.Repair, member.Stale = nil, false })
 	m.clearDue(t.String())
-	m.ClearStale(t.String())
+	m.RemoveMarks(t.String(), func(mark checkpoint.StaleMark) bool { return !policy.PendingEvents.Is(mark) })
 }
 
-// resumeEvents restores Member.EventsFrom. A rewind may have taken the position back, and all that follows are events.
-func (m *Tracker) resumeEvents(table string, position checkpoint.Position) {
-	member := m.known[table]
-	if !member.Outbox || member.EventsFrom.IsZero() {
-		return
-	}
-	if next := position.Next(); next.Before(member.EventsFrom) {
-		m.edit(table, func(member *checkpoint.Member) { member.EventsFrom = next })
-	}
-	m.eventsFrom[member.OID] = m.known[table].EventsFrom
-}
-
-// PrecedesEvents reports whether a change of an outbox table is from before BeginEvents. The stream resends such a
-// change if its delivery was not confirmed.
-func (m *Tracker) PrecedesEvents(c *replication.Change) bool {
-	from, ok := m.eventsFrom[c.Relation.OID]
-	if !ok || c.Txn == nil {
-		return false
-	}
-	return checkpoint.ChangeID{CommitLSN: c.Txn.CommitLSN, Seq: c.Seq}.Before(from)
-}
-
-// ReportRowsSent warns that an outbox table was an ordinary table for a while, and that the events of that time are
-// not sent.
-func (m *Tracker) ReportRowsSent(t snapshot.Table) {
-	const why = "it had no outbox entry for a while, and no mark shows which of its rows were sent as events"
+// ReportRowsUnread warns that the existing rows of an outbox table are not read, because some may have their events.
+func (m *Tracker) ReportRowsUnread(t snapshot.Table) {
+	const why = "it had rows when it became an outbox, and nothing shows which of them were sent as events before"
 	hint := plan.VerifyCommand(t)
-	m.markEvents(t, "as rows", ": "+why)
-	m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
+	before := len(m.Marks(t.String()))
+	if m.markEvents(t, "as rows", ": "+why); len(m.Marks(t.String())) > before {
+		m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
+	}
 }
 
 // ReportDeletedEarly warns that rows of a new outbox table may have been deleted before it was published.

@@ -114,10 +114,12 @@ func (m *Tracker) ReportStaleWalsender(t snapshot.Table, lsn checkpoint.LSN) {
 }
 
 func (m *Tracker) markEvents(t snapshot.Table, gap, details string) {
-	remedy := "list them with: " + plan.VerifyCommand(t) + "; add --repair to send them"
+	dismiss := "walrelay snapshot -c FILE --dismiss --table " + quoting.Shell(t.String())
+	remedy := "list them with: " + plan.VerifyCommand(t) +
+		"; add --repair to send them; if none is missing, run: " + dismiss
 	if !m.schedule.Wanted(t) {
 		remedy = "with snapshot: none, verify cannot tell them from skipped rows; insert those that have no event " +
-			"again, then run: walrelay snapshot -c FILE --dismiss --table " + quoting.Shell(t.String())
+			"again, then run: " + dismiss
 	}
 	m.MarkStale(t.String(), t.OID, string(policy.PendingEvents)+gap, fmt.Sprintf(
 		"events of outbox table %s may be missing%s; %s", t, details, remedy))

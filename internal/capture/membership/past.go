@@ -17,11 +17,11 @@ const (
 	PastNone
 	// PastOrdinary means that its changes were rows.
 	PastOrdinary
-	// PastBoth is PastOrdinary for a table that was an outbox before that.
+	// PastBoth means that it has sent events, and was an ordinary table or set aside since.
 	PastBoth
 )
 
-// IsOrdinary reports whether the table was last captured as an ordinary table.
+// IsOrdinary reports whether any progress of the table is that of an ordinary read.
 func (p Past) IsOrdinary() bool { return p == PastOrdinary || p == PastBoth }
 
 // PastOf returns the past of the table with an OID, under any name. table is its current name.
@@ -29,37 +29,36 @@ func PastOf(cp checkpoint.Checkpoint, table string, oid uint32) Past {
 	if own := cp.Members[table]; own.OID == oid && own.Outbox {
 		return PastOutbox
 	}
-	var outbox, ordinary, both bool
+	var captured, left, guest, leftAsOutbox, hasSentEvents bool
 	for _, m := range cp.Members {
 		switch {
 		case m.OID != oid:
-			ordinary = ordinary || slices.Contains(m.Guests, oid)
+			if !slices.Contains(m.Guests, oid) {
+				continue
+			}
+			guest = true
 		case m.Outbox && m.Left == nil:
 			return PastOutbox
+		case m.Outbox:
+			leftAsOutbox = true
 		case m.Left == nil: // with or without a proof, because the stream introduces only ordinary tables
-			return pastOrdinary(m.WasOutbox)
-		case m.Outbox, !WasStreamed(m): // the latter is from AwaitOutbox
-			outbox = true
-		default:
-			ordinary, both = true, both || m.WasOutbox
+			captured = true
+		case WasStreamed(m):
+			left = true
 		}
+		hasSentEvents = hasSentEvents || m.Outbox || m.WasOutbox
 	}
 	// A release without members has stored none, and checkpoint set --accept-source drops those of outboxes.
-	mayLackMember := cp.LastPoll.LSN == 0 || cp.Tables[oid].State != ""
+	mayLackMember := cp.LastPoll.LSN == 0
 	switch {
-	case outbox:
+	case !captured && (leftAsOutbox || mayLackMember):
 		return PastOutbox
-	case ordinary:
-		return pastOrdinary(both)
-	case mayLackMember:
+	case hasSentEvents:
+		return PastBoth
+	case captured, left, guest:
+		return PastOrdinary
+	case cp.Tables[oid].State != "":
 		return PastOutbox
 	}
 	return PastNone
-}
-
-func pastOrdinary(wasOutbox bool) Past {
-	if wasOutbox {
-		return PastBoth
-	}
-	return PastOrdinary
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/replication"
 )
 
 func TestThePastOfAnOutbox(t *testing.T) {
@@ -28,7 +27,18 @@ func TestThePastOfAnOutbox(t *testing.T) {
 			want:    PastOutbox,
 		},
 		"an outbox that was set aside from the start": {
-			members: members{"s.a": {OID: oid, Left: &checkpoint.CatalogPoll{At: time.Unix(1, 0)}}}, want: PastOutbox,
+			members: members{"s.a": {OID: oid, Left: &checkpoint.CatalogPoll{At: time.Unix(1, 0)}}}, want: PastNone,
+		},
+		"an outbox that has sent events while it was set aside": {
+			members: members{"s.a": {OID: oid, Left: &checkpoint.CatalogPoll{At: time.Unix(1, 0)}, WasOutbox: true}},
+			want:    PastBoth,
+		},
+		"an outbox under another name, then captured": {
+			members: members{"s.a": {OID: oid, Entries: proof}, "s.b": {OID: oid, Outbox: true, Left: left}},
+			want:    PastBoth,
+		},
+		"an outbox with a former name, after --accept-source": {
+			members: members{"s.b": {OID: oid, Left: &checkpoint.CatalogPoll{}}}, unpolled: true, want: PastOutbox,
 		},
 		"a checkpoint without members": {unpolled: true, want: PastOutbox},
 		"progress without a member":    {progress: checkpoint.TableDone, want: PastOutbox},
@@ -43,6 +53,9 @@ func TestThePastOfAnOutbox(t *testing.T) {
 			members:  members{"s.a": {OID: 6, Entries: proof, Guests: []uint32{oid}}},
 			progress: checkpoint.TableWaiting, want: PastOrdinary,
 		},
+		"in place of an outbox, and has sent events while it was set aside": {
+			members: members{"s.a": {OID: 6, Outbox: true, Left: left, Guests: []uint32{oid}}}, want: PastBoth,
+		},
 		"an outbox, then captured": {members: members{"s.a": {OID: oid, Entries: proof, WasOutbox: true}}, want: PastBoth},
 		"an outbox, then captured, then excluded": {
 			members: members{"s.a": {OID: oid, Left: left, WasOutbox: true}}, want: PastBoth,
@@ -55,23 +68,5 @@ func TestThePastOfAnOutbox(t *testing.T) {
 		if got := PastOf(cp, "s.a", oid); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
-	}
-}
-
-func TestARewindTakesTheFirstEventBack(t *testing.T) {
-	b := newBench(t)
-	b.start(checkpoint.Checkpoint{
-		Position: checkpoint.Position{LSN: 60},
-		Members:  map[string]checkpoint.Member{"s.a": {OID: 7, Outbox: true, EventsFrom: checkpoint.ChangeID{CommitLSN: 90}}},
-	})
-	for commit, want := range map[checkpoint.LSN]bool{59: true, 60: false} {
-		c := &replication.Change{Relation: &replication.Relation{OID: 7}, Txn: &replication.Transaction{CommitLSN: commit}}
-		if got := b.PrecedesEvents(c); got != want {
-			t.Errorf("a commit at %d precedes the events: %t, want %t", commit, got, want)
-		}
-	}
-	var next checkpoint.Checkpoint
-	if b.Checkpoint(&next); next.Members["s.a"].EventsFrom.CommitLSN != 60 {
-		t.Errorf("the next checkpoint has %+v", next.Members)
 	}
 }

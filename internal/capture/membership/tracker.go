@@ -104,7 +104,6 @@ func NewTracker(cp checkpoint.Checkpoint, rules Rules, s *plan.Schedule, w *Warn
 	m.names = m.view.latestNames()
 	for _, table := range slices.Sorted(maps.Keys(m.known)) {
 		m.resume(table, m.known[table])
-		m.resumeEvents(table, cp.Position)
 	}
 	return m
 }
@@ -123,6 +122,9 @@ func (m *Tracker) resume(table string, member checkpoint.Member) {
 	if member.Backlog {
 		m.backlogs[member.OID] = true
 	}
+	if member.Outbox && !member.EventsFrom.IsZero() {
+		m.eventsFrom[member.OID] = member.EventsFrom
+	}
 }
 
 // store puts a new proof into the next checkpoint. The rest of the member describes the topic, and stays.
@@ -130,6 +132,9 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 	old, known := m.known[table]
 	member := withProof(old, proof)
 	member.Backlog = m.backlogs[member.OID]
+	if member.Outbox {
+		member.EventsFrom = m.eventsFrom[member.OID]
+	}
 	member.FormerKeyTypes = m.rules.formerKeyTypes(old, member)
 	m.compareAgain(table)
 	m.unmatch(member.OID)
@@ -174,7 +179,7 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 		member.Audit = audit.Decisions(old.Audit)
 		return member
 	}
-	member.Audit, member.EventsFrom = old.Audit, old.EventsFrom
+	member.Audit = old.Audit
 	if !member.Outbox {
 		member.WasOutbox = old.Outbox || old.WasOutbox
 	}

@@ -103,7 +103,7 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 		here := checkpoint.Member{
 			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Reread: m.Reread, Audit: audit.Decisions(m.Audit),
 			Stale: m.Stale && (m.Repair == nil || len(m.Marks) > 0), KeyForm: m.KeyForm, Placement: m.Placement,
-			FormerKeyTypes: m.FormerKeyTypes,
+			FormerKeyTypes: m.FormerKeyTypes, WasOutbox: m.WasOutbox,
 		}
 		if m.Left != nil { // a former name stays with its table
 			here.OID = cmp.Or(a.oid(m.OID), here.OID)

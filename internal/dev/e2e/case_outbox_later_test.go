@@ -1,10 +1,13 @@
 package e2e
 
 import (
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/relay"
 )
 
@@ -15,6 +18,9 @@ func newScenarioWithoutOutbox(t *testing.T) *scenario {
 	c.pg.Exec("CREATE TABLE other (id int PRIMARY KEY)")
 	return c
 }
+
+// inTable turns statements about the table outbox into statements about another.
+func inTable(table, sql string) string { return strings.ReplaceAll(sql, " outbox ", " "+table+" ") }
 
 func (c *scenario) useAllTables() {
 	c.pg.Exec("CREATE PUBLICATION everything FOR ALL TABLES WITH (publish_via_partition_root = true)")
@@ -142,7 +148,7 @@ func TestATableIsRenamedToTheNameOfAnOutbox(t *testing.T) {
 			if table.unread {
 				release = c.holdReads()
 			}
-			c.pg.Exec(strings.ReplaceAll(outboxSchema+";"+c.insertEvent("a", 1), " outbox ", " next "))
+			c.pg.Exec(inTable("next", outboxSchema+";"+c.insertEvent("a", 1)))
 			c.waitDelivered()
 			if table.selected && !table.unread {
 				c.waitRead()
@@ -173,7 +179,69 @@ func TestAFormerOutboxThatWasExcludedRepeatsNoEvent(t *testing.T) {
 
 	c.setAfter(yamlMap{"after": "keep"}).catchUp()
 	c.expectEachEventOnce(1)
-	if !strings.Contains(c.proc.Stderr(), "may be missing") {
-		t.Errorf("no warning about the time without an entry: %s", c.proc.Stderr())
+	c.expectMissingEventsWarning(true)
+}
+
+func (c *scenario) expectMissingEventsWarning(want bool) {
+	c.t.Helper()
+	marks := c.checkpoint().Members["public.outbox"].Marks
+	if got := slices.ContainsFunc(marks, policy.PendingEvents.Is); got != want {
+		c.t.Errorf("warning about missing events: %t, want %t; the marks are %v", got, want, marks)
 	}
+}
+
+// An existing publication sends the inserts of an outbox that the role may not read yet.
+func TestAnOutboxThatAwaitsItsGrantRepeatsNoEvent(t *testing.T) {
+	t.Parallel()
+	for name, replaces := range map[string]bool{"a new one": false, "in place of another": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newScenarioWithoutOutbox(t)
+			c.useAllTables()
+			role := "role_" + c.name
+			c.pg.Exec("CREATE ROLE " + role + " LOGIN REPLICATION PASSWORD 'x'; GRANT SELECT ON other TO " + role)
+			grant := "GRANT SELECT ON outbox TO " + role
+			dsn, err := url.Parse(c.pg.DSN())
+			if err != nil {
+				t.Fatal(err)
+			}
+			dsn.User = url.UserPassword(role, "x")
+			c.set(yamlMap{"source": yamlMap{"dsn": dsn.String()}})
+			c.setAfter(yamlMap{"table": "public.outbox*", "after": "keep", "snapshot": "all"})
+			if replaces {
+				c.pg.Exec(outboxSchema + ";" + grant)
+			}
+			c.start()
+			c.pg.Exec("DROP TABLE IF EXISTS outbox;" + outboxSchema)
+			c.insertEvents(1, 2)
+			c.waitDelivered()
+			c.stop()
+
+			c.pg.Exec(grant)
+			c.insertEvents(3, 3)
+			c.catchUp()
+			c.expectEachEventOnce(3)
+			c.expectMissingEventsWarning(true)
+		})
+	}
+}
+
+func TestAnOutboxWithAFormerNameIsNotReadAgainOnAnotherServer(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Dedicated()).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
+	c.pg.Exec(inTable("next", outboxSchema))
+	c.catchUp()
+	c.pg.Exec("ALTER TABLE next RENAME TO outbox;" + c.insertEvent("a", 1))
+	c.setAfter(yamlMap{"after": "keep"}).catchUp()
+
+	name := "walrelay_" + c.name
+	c.pg = harness.Postgres(t, harness.Dedicated())
+	c.set(yamlMap{"source": yamlMap{"dsn": c.pg.DSN()}})
+	c.pg.Exec(outboxSchema + ";" + c.insertEvent("a", 1) + "CREATE PUBLICATION " + name + ";" +
+		"CREATE PUBLICATION " + name + "_insert FOR TABLE outbox WITH (publish = 'insert')")
+	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", name)
+	c.mustSet("--accept-source")
+	c.insertEvents(2, 2)
+	c.catchUp()
+	c.expectEachEventOnce(2)
 }
