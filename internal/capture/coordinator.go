@@ -181,7 +181,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		g.repairs.ShowSweeps(s)
 		o.State.snapshot.Store(s)
 	}, o.Logger)
-	g.roster, g.former = roster{parts: g.parts, roles: newRoles(&g.o)}, formerOutboxes{parts: g.parts}
+	g.roster, g.former = roster{parts: g.parts, outboxes: newKnownOutboxes(&g.o)}, formerOutboxes{parts: g.parts}
 	g.Rows = &Emitter{
 		parts: g.parts, roster: &g.roster, audit: g.audit, received: &g.received,
 		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},
@@ -227,7 +227,7 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 			return snapshot.Drop, err
 		}
 	}
-	if err := g.roster.roles.checkChange(ctx, c.Relation, g.xid); err != nil {
+	if err := g.roster.outboxes.checkChange(ctx, c.Relation, g.xid); err != nil {
 		return snapshot.Drop, err
 	}
 	if err := g.followed.change(c); err != nil {
@@ -253,8 +253,8 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	if err := g.entering.complete(ctx, c, now); err != nil {
 		return snapshot.Drop, err
 	}
-	if g.roster.isNoEvent(c) {
-		return snapshot.Unsent, nil // the Merger would drop its row from the backlog
+	if verdict, decided := g.roster.beforeEvents(c); decided {
+		return verdict, nil
 	}
 	g.former.pass(c)
 	verdict := g.merger.Change(c)

@@ -46,7 +46,7 @@ func (r *roster) beginOutbox(t snapshot.Table) (wasOrdinary bool) {
 	if past == membership.PastOutbox {
 		return false
 	}
-	// This poll has found the table under its name. The stream may show that it had the name earlier; see isNoEvent.
+	// This poll has found the table under its name. The stream may show that it had the name earlier; see beforeEvents.
 	from := checkpoint.ChangeID{CommitLSN: r.members.LastPoll()}
 	if next := p.Checkpoint.Position.Next(); from.Before(next) {
 		from = next
@@ -56,50 +56,21 @@ func (r *roster) beginOutbox(t snapshot.Table) (wasOrdinary bool) {
 		return false
 	}
 	r.members.EndRows(t)
-	read := p.Checkpoint.Tables[t.OID]
-	wasEmpty := read.State == checkpoint.TableDone && read.Rows == 0 && !r.members.HasWritten(t.OID)
-	hasUnreadRows := p.Selection.Wanted(t) && !wasEmpty
+	hasUnreadRows := p.Selection.Wanted(t) && !r.wasEmpty(t.OID)
 	if p.mayRepeatEvents(t) && (hasUnreadRows || past == membership.PastBoth) {
 		r.members.ReportRowsUnread(t)
 	}
 	return true
 }
 
-// isNoEvent reports whether an insert into an outbox table is left to its backlog, because the table was not yet an
-// outbox. It must see every change.
-func (r *roster) isNoEvent(c *replication.Change) bool {
-	if c.Op != replication.OpCreate {
-		return false
-	}
-	p, rel := r.o.Planner, c.Relation
-	id := checkpoint.ChangeID{CommitLSN: c.Txn.CommitLSN, Seq: c.Seq}
-	early := r.members.PrecedesEvents(rel.OID, id)
-	awaited := r.aside[rel.OID] && !r.members.HasBegunAsOutbox(rel.OID)
-	if !early && !awaited || !p.Selection.IsOutbox(rel) {
-		return false
-	}
-	t := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name, Outbox: true}
-	resent := id.Before(p.Checkpoint.Position.Next())
-	if awaited {
-		// An existing publication sends it although it is set aside. The application may delete the row before any
-		// read, so the event is sent now, and the backlog must not repeat it.
-		if !resent && p.Selection.Wanted(t) {
-			r.members.NoteEventsAside(t)
-		}
-		return false
-	}
-	if resent {
-		return true
-	}
-	if glob.Any(p.Selection.Outboxes, t.String()) {
-		r.members.BeginEvents(rel.OID, id)
-		return false
-	}
-	// INSERT INTO next SELECT * FROM outbox; ALTER TABLE outbox RENAME TO old; ALTER TABLE next RENAME TO outbox
-	if t, captured := r.schedule.Table(rel.OID); captured && p.Selection.Wanted(t) && !r.schedule.Unfinished(t.OID) {
-		r.members.ReportRowsUnread(t)
-	}
-	return true
+// wasEmpty reports whether an ordinary table was read whole, and has had no row up to the checkpoint.
+func (r *roster) wasEmpty(oid uint32) bool {
+	p := r.o.Planner
+	read := p.Checkpoint.Tables[oid]
+	wasRead := read.State == checkpoint.TableDone && !read.Began.IsZero() && !read.Cancelled
+	wasFiltered := glob.Condition(p.Selection.Conditions, read.Table) != "" ||
+		glob.Condition(p.Selection.Filters, read.Table) != ""
+	return wasRead && !wasFiltered && read.Rows == 0 && !r.members.HasWritten(oid)
 }
 
 // lostFirstEvents reports whether a new table of an outbox pattern, or one that replaces an outbox, may have had events
@@ -139,7 +110,7 @@ func (r *roster) awaitOutboxes() {
 	for _, a := range r.o.State.SetAside.List() {
 		if s := r.o.Planner.Selection; r.aside[a.OID()] && glob.Any(s.Outboxes, s.Entry(a.OID(), a.Table)) {
 			r.members.AwaitOutbox(a.Table, a.OID())
-			r.roles.meet(a.OID(), true)
+			r.outboxes.add(a.OID())
 		}
 	}
 }

@@ -35,6 +35,9 @@ type Planner struct {
 	Subscribed   []string // those that the stream subscribes to
 	Existing     bool     // publication-mode: existing
 
+	// KeepsSchemaName means that the walsender keeps the former name of a renamed schema.
+	KeepsSchemaName bool
+
 	Standby        bool                     // the stream comes from a standby
 	StaleWalsender bool                     // see replication.Database.KeepsUnpublished
 	SkipsAttached  bool                     // see partitions.Tracker.SkipsAttached
@@ -183,9 +186,9 @@ func (p *Planner) describeNew(ctx context.Context, rel *replication.Relation) (s
 	return t, true, nil
 }
 
-// checkNewOutbox returns ErrNewOutbox if the backlog of an unknown outbox table must be read. None of its rows may be
-// sent first: only a session that knows the table can separate the backlog from streamed events. A table that was
-// dropped or renamed has no backlog.
+// checkNewOutbox is for a known outbox table that was set aside or not published when the session began. It returns
+// ErrNewOutbox if the table's backlog must be read now. None of its rows may be sent first: only a session that reads
+// the table can separate the backlog from streamed events. A table that was dropped or renamed has no backlog.
 func (p *Planner) checkNewOutbox(ctx context.Context, oid uint32) error {
 	ctx, cancel := queryContext(ctx)
 	defer cancel()

@@ -34,7 +34,9 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	}
 	g.schedule.Published = tables
 	for _, t := range tables {
-		g.roster.roles.meet(t.OID, t.Outbox)
+		if t.Outbox {
+			g.roster.outboxes.add(t.OID)
+		}
 	}
 	g.o.State.captured.Store(new(slices.Clone(tables))) // a short run ends before the first catalog poll
 	members, err := g.members.View().Poll(ctx, db.MemberCatalog(), tables)

@@ -16,7 +16,7 @@ import (
 // roster decides which tables the Merger has: at the start, when one is published or leaves, and when one is set aside.
 type roster struct {
 	parts
-	roles       roles
+	outboxes    knownOutboxes
 	discoverErr error           // of discover, which the Merger calls
 	aside       map[uint32]bool // tables whose changes are dropped
 	unpublished map[uint32]bool // tables that the last catalog poll did not find
@@ -100,12 +100,7 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 	if r.members.AwaitsReread(rel.OID) {
 		return snapshot.Table{}, false
 	}
-	if r.o.Planner.Selection.IsOutbox(rel) { // its first events must not pass for those of a dropped table
-		if err := r.o.waitForDDL(rel, xid); err != nil {
-			r.discoverErr = err
-			return snapshot.Table{}, false
-		}
-	} else if r.o.Lineage != nil {
+	if r.o.Lineage != nil && !r.o.Planner.Selection.IsOutbox(rel) {
 		if err := r.o.Lineage.Inspect(rel, xid); err != nil {
 			if !checkpoint.IsRefusal(err) { // the router meets a refusal too, and has the table set aside
 				r.discoverErr = err
@@ -117,10 +112,6 @@ func (r *roster) discover(ctx context.Context, rel *replication.Relation, xid ch
 		r.members.Introduce(rel.Schema+"."+rel.Name, rel.OID)
 	}
 	t, found, err := r.o.Planner.describeNew(ctx, rel)
-	justSetAside := !r.aside[rel.OID] && r.o.State.SetAside.OIDs()[rel.OID] // the poll has yet to arrive
-	if err == nil && justSetAside && r.o.Planner.Selection.IsOutbox(rel) {
-		err = ErrNewOutbox
-	}
 	if errors.Is(err, ErrNewOutbox) {
 		r.discoverErr = err
 	} else if err != nil {

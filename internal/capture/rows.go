@@ -197,7 +197,7 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 	c, point := &e.change, &e.point
 	*point = replication.ReadPoint{CommitLSN: at, Time: row.Time, Xmin: row.Xmin}
 	*c = replication.Change{Op: replication.OpRead, Relation: row.Relation, New: row.Tuple, Read: point}
-	if err := e.roster.roles.checkRow(row.Relation); err != nil {
+	if err := e.roster.outboxes.checkRow(row.Relation); err != nil {
 		return false, err
 	}
 	e.repairs.CheckName(row.Relation)

@@ -47,7 +47,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	}
 	if u.polled {
 		// This comes first, because the proof of a new outbox would hide its past from the next session.
-		if err := g.roster.roles.checkPoll(u.tables); err != nil {
+		if err := g.roster.outboxes.checkPoll(u.tables); err != nil {
 			return err
 		}
 		// A table may have failed since the poll. What a later survey has found comes with that survey's poll, or the

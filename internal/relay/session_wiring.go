@@ -43,8 +43,8 @@ func (s *session) planner() *capture.Planner {
 		DroppedPartitions: s.o.DroppedPartitions, Placements: s.placements,
 		Slot: s.o.Slot, Publications: s.o.PublicationNames(), Subscribed: s.subscribed, Existing: s.o.Existing,
 		Standby: s.facts.Database.InRecovery, StaleWalsender: s.facts.Database.KeepsUnpublished(),
-		SkipsAttached: s.facts.Database.Version < 150000,
-		Checkpoint:    s.facts.Checkpoint, Creation: s.creation, Logger: s.log,
+		SkipsAttached: s.facts.Database.Version < 150000, KeepsSchemaName: s.facts.Database.Version < 160000,
+		Checkpoint: s.facts.Checkpoint, Creation: s.creation, Logger: s.log,
 	}
 }
 

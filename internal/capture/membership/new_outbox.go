@@ -54,12 +54,24 @@ func (m *Tracker) EndRows(t snapshot.Table) {
 
 // ReportRowsUnread warns that the existing rows of an outbox table are not read, because some may have their events.
 func (m *Tracker) ReportRowsUnread(t snapshot.Table) {
-	const why = "it had rows when it became an outbox, and nothing shows which of them were sent as events before"
-	hint := plan.VerifyCommand(t)
-	before := len(m.Marks(t.String()))
-	if m.markEvents(t, "as rows", ": "+why); len(m.Marks(t.String())) > before {
-		m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
+	m.reportOnce(t, "as rows", "it had rows when it became an outbox, and nothing shows which of them were sent as events")
+}
+
+// ReportFormerSchema warns that inserts under the former name of a new outbox table's schema are not sent as events.
+func (m *Tracker) ReportFormerSchema(t snapshot.Table) {
+	m.reportOnce(t, "schema", "its schema had another name, and this PostgreSQL release does not show which inserts "+
+		"followed the rename; they count as existing rows")
+}
+
+// reportOnce warns of missing events, unless that warning stands.
+func (m *Tracker) reportOnce(t snapshot.Table, gap, why string) {
+	isIt := func(mark checkpoint.StaleMark) bool { return mark.Reason == string(policy.PendingEvents)+gap }
+	if slices.ContainsFunc(m.known[t.String()].Marks, isIt) {
+		return
 	}
+	m.markEvents(t, gap, ": "+why)
+	m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", plan.VerifyCommand(t)).
+		Msg(logmsg.OutboxEventsMissed)
 }
 
 // ReportDeletedEarly warns that rows of a new outbox table may have been deleted before it was published.

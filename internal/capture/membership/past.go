@@ -17,7 +17,7 @@ const (
 	PastNone
 	// PastOrdinary means that its changes were rows.
 	PastOrdinary
-	// PastBoth means that it has sent events, and was an ordinary table or set aside since.
+	// PastBoth means that it has sent events, and was not captured as an outbox under this name since.
 	PastBoth
 )
 
@@ -29,7 +29,7 @@ func PastOf(cp checkpoint.Checkpoint, table string, oid uint32) Past {
 	if own := cp.Members[table]; own.OID == oid && own.Outbox {
 		return PastOutbox
 	}
-	var captured, left, guest, leftAsOutbox, hasSentEvents bool
+	var captured, left, guest, hasSentEvents bool
 	for _, m := range cp.Members {
 		switch {
 		case m.OID != oid:
@@ -39,8 +39,6 @@ func PastOf(cp checkpoint.Checkpoint, table string, oid uint32) Past {
 			guest = true
 		case m.Outbox && m.Left == nil:
 			return PastOutbox
-		case m.Outbox:
-			leftAsOutbox = true
 		case m.Left == nil: // with or without a proof, because the stream introduces only ordinary tables
 			captured = true
 		case WasStreamed(m):
@@ -51,7 +49,7 @@ func PastOf(cp checkpoint.Checkpoint, table string, oid uint32) Past {
 	// A release without members has stored none, and checkpoint set --accept-source drops those of outboxes.
 	mayLackMember := cp.LastPoll.LSN == 0
 	switch {
-	case !captured && (leftAsOutbox || mayLackMember):
+	case !captured && mayLackMember:
 		return PastOutbox
 	case hasSentEvents:
 		return PastBoth

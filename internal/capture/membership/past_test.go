@@ -20,7 +20,10 @@ func TestThePastOfAnOutbox(t *testing.T) {
 		"an outbox":          {members: members{"s.a": {OID: oid, Outbox: true, Entries: proof}}, want: PastOutbox},
 		"an outbox, renamed": {members: members{"s.b": {OID: oid, Outbox: true, Entries: proof}}, want: PastOutbox},
 		"an outbox that has left": {
-			members: members{"s.b": {OID: oid, Outbox: true, Left: left}}, want: PastOutbox,
+			members: members{"s.a": {OID: oid, Outbox: true, Left: left}}, want: PastOutbox,
+		},
+		"an outbox that has left, and was renamed since": {
+			members: members{"s.b": {OID: oid, Outbox: true, Left: left}}, want: PastBoth,
 		},
 		"an outbox that takes back the name that it had as an ordinary table": {
 			members: members{"s.a": {OID: oid, Left: left}, "s.b": {OID: oid, Outbox: true, Entries: proof}},

@@ -1,11 +1,13 @@
 package e2e
 
 import (
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/relay"
@@ -25,6 +27,19 @@ func inTable(table, sql string) string { return strings.ReplaceAll(sql, " outbox
 func (c *scenario) useAllTables() {
 	c.pg.Exec("CREATE PUBLICATION everything FOR ALL TABLES WITH (publish_via_partition_root = true)")
 	c.set(yamlMap{"source": yamlMap{"publication-mode": "existing", "publication": "everything"}})
+}
+
+// useOwnRole has the connector log in with a role that may read only the table other, and returns the role.
+func (c *scenario) useOwnRole() string {
+	role := "role_" + c.name
+	c.pg.Exec("CREATE ROLE " + role + " LOGIN REPLICATION PASSWORD 'x'; GRANT SELECT ON other TO " + role)
+	dsn, err := url.Parse(c.pg.DSN())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	dsn.User = url.UserPassword(role, "x")
+	c.set(yamlMap{"source": yamlMap{"dsn": dsn.String()}})
+	return role
 }
 
 // holdSlot remembers the slot's position. The result takes the slot back there, as a restart of PostgreSQL may.
@@ -198,15 +213,7 @@ func TestAnOutboxThatAwaitsItsGrantRepeatsNoEvent(t *testing.T) {
 			t.Parallel()
 			c := newScenarioWithoutOutbox(t)
 			c.useAllTables()
-			role := "role_" + c.name
-			c.pg.Exec("CREATE ROLE " + role + " LOGIN REPLICATION PASSWORD 'x'; GRANT SELECT ON other TO " + role)
-			grant := "GRANT SELECT ON outbox TO " + role
-			dsn, err := url.Parse(c.pg.DSN())
-			if err != nil {
-				t.Fatal(err)
-			}
-			dsn.User = url.UserPassword(role, "x")
-			c.set(yamlMap{"source": yamlMap{"dsn": dsn.String()}})
+			grant := "GRANT SELECT ON outbox TO " + c.useOwnRole()
 			c.setAfter(yamlMap{"table": "public.outbox*", "after": "keep", "snapshot": "all"})
 			if replaces {
 				c.pg.Exec(outboxSchema + ";" + grant)
@@ -244,4 +251,42 @@ func TestAnOutboxWithAFormerNameIsNotReadAgainOnAnotherServer(t *testing.T) {
 	c.insertEvents(2, 2)
 	c.catchUp()
 	c.expectEachEventOnce(2)
+}
+
+func TestTheFirstEventOfAnOutboxWithoutASnapshotIsMarkedAfterAKill(t *testing.T) {
+	t.Parallel()
+	c := newScenarioWithoutOutbox(t)
+	c.useAllTables()
+	c.setAfter(yamlMap{"table": "public.outbox*", "after": "mark", "snapshot": "none"})
+	c.launch(relay.SpeedupEnv+"=1", killpoint.Env+"="+killpoint.Spec(killpoint.Marking, 1))
+	c.waitStreaming()
+	c.pg.Exec(outboxSchema + ";" + c.insertEvent("a", 1))
+	c.waitKilled()
+	c.catchUp()
+	c.expectEachEventOnce(1)
+	if marked := c.markedSeqs(); marked != "1" {
+		t.Errorf("the marked rows are %q, want 1", marked)
+	}
+}
+
+// Before PostgreSQL 16, the stream keeps the former name of a schema.
+func TestAnOutboxWhoseSchemaGetsAMatchingNameLosesNoEventInSilence(t *testing.T) {
+	t.Parallel()
+	for _, major := range []int{15, 16} {
+		t.Run(fmt.Sprint(major), func(t *testing.T) {
+			t.Parallel()
+			c := newScenario(t, harness.Major(major))
+			c.useAllTables()
+			c.pg.Exec("CREATE SCHEMA app; CREATE TABLE app.other (id int PRIMARY KEY)")
+			c.setAfter(yamlMap{"after": "keep", "table": "pub*.outbox"}).catchUp()
+			c.pg.Exec("DROP SCHEMA public; CREATE SCHEMA staging;" +
+				inTable("staging.outbox", outboxSchema+";"+c.insertEvent("a", 0)))
+			c.pg.Exec("ALTER SCHEMA staging RENAME TO public")
+			c.insertEvents(1, 1)
+			c.catchUp()
+			if c.expectMissingEventsWarning(major < 16); major >= 16 {
+				c.expectEachEventOnce(1)
+			}
+		})
+	}
 }

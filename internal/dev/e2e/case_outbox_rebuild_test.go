@@ -113,3 +113,41 @@ func TestAWarningAboutMissingEventsOutlastsItsTable(t *testing.T) {
 	c.finishAfter(3)
 	c.expectMissingEventsWarning(true)
 }
+
+func TestRowsThatAreCopiedToAnOutboxWithoutItsGrantAreNoEvents(t *testing.T) {
+	t.Parallel()
+	c := newScenarioWithoutOutbox(t)
+	c.useAllTables()
+	grant := "GRANT SELECT ON outbox TO " + c.useOwnRole()
+	c.pg.Exec(outboxSchema + ";" + grant)
+	c.setAfter(yamlMap{"after": "keep"}).start()
+	c.insertEvents(1, 2)
+	c.waitDelivered()
+	c.pg.Exec(createNext + copyToNext + swapInNext + c.insertEvent("a", 3))
+	c.waitDelivered()
+	c.pg.Exec(grant)
+	c.finishAfter(3)
+}
+
+func TestAReplacementThatWasNeverReadMayHaveRows(t *testing.T) {
+	t.Parallel()
+	c := newScenarioWithoutOutbox(t).set(yamlMap{"snapshot": yamlMap{"exclude": []string{"public.next*"}}})
+	c.startWithTwoEvents(yamlMap{"after": "mark"})
+	c.stop()
+	c.pg.Exec(createNext + inTable("next", c.insertEvent("a", 3)))
+	c.catchUp()
+	c.pg.Exec(swapInNext)
+	c.catchUp()
+	c.expectMissingEventsWarning(true)
+}
+
+func TestAnOutboxThatIsReplacedAndRenamedDuringOneStopLosesNoEvent(t *testing.T) {
+	t.Parallel()
+	c := newScenarioWithoutOutbox(t)
+	c.useAllTables()
+	c.startWithTwoEvents(yamlMap{"after": "keep", "snapshot": "none"})
+	c.stop()
+	c.pg.Exec(createNext + swapInNext + c.insertEvent("a", 3) + "ALTER TABLE outbox RENAME TO events")
+	c.setAfter(yamlMap{"table": "public.events", "after": "keep", "snapshot": "none"}).catchUp()
+	c.expectEachEventOnce(3)
+}
