@@ -225,7 +225,7 @@ func TestNewerMinorIsRead(t *testing.T) {
 		t.Error(c, err)
 	}
 	var s Checkpoint
-	if err := DecodeState([]byte(`{"version":"1.9","partitions":{"t":3},"snapshot":{"public.t":[1]}}`), &s); err != nil || s.Partitions["t"] != 3 {
+	if err := DecodeState([]byte(`{"version":"1.10","partitions":{"t":3},"snapshot":{"public.t":[1]}}`), &s); err != nil || s.Partitions["t"] != 3 {
 		t.Error(s, err)
 	}
 }
@@ -238,7 +238,7 @@ func TestNewerMajorIsRefused(t *testing.T) {
 		errState := DecodeState(data, new(Checkpoint))
 		for _, err := range []error{err, errState} {
 			var ve *VersionError
-			if !errors.As(err, &ve) || ve.Version != v || !strings.Contains(err.Error(), `"`+v+`"`) || !strings.Contains(err.Error(), `"1.9"`) {
+			if !errors.As(err, &ve) || ve.Version != v || !strings.Contains(err.Error(), `"`+v+`"`) || !strings.Contains(err.Error(), `"1.10"`) {
 				t.Errorf("version %s: %v", v, err)
 			}
 		}
@@ -363,7 +363,7 @@ func FuzzDecodePosition(f *testing.F) {
 
 func FuzzDecodeState(f *testing.F) {
 	f.Add([]byte(`{"version":"1.0","partitions":{"a":1,"b":2}}`))
-	f.Add([]byte(`{"version":"1.9","partitions":{},"x":[]}`))
+	f.Add([]byte(`{"version":"1.10","partitions":{},"x":[]}`))
 	_, _, delta := full()
 	f.Add(encodeState(nil, delta.Partitions, map[uint32]*TableDelta{1: {TableProgress: delta.Tables[16384].TableProgress}}, map[uint32]Tree{1: {}, 16500: fullTrees()[16500]}, fullMembers(),
 		Schemas{"public.t": {{Name: "id", Type: "integer", Key: true}}}, fullBindings(), []int64{3, 7},

@@ -20,7 +20,7 @@ type Member struct {
 	// Backlog means that the outbox table's existing rows are not all sent yet. Unlike the table's progress, it is
 	// kept while the table is not published.
 	Backlog bool
-	// WasOutbox means that some rows of an ordinary table, or of a new outbox that is set aside, were sent as events.
+	// WasOutbox means that an ordinary table was an outbox table before, so some of its rows were sent as events.
 	WasOutbox bool
 	// EventsFrom is set for a table that has become an outbox after the first start. Its earlier changes are no events.
 	// It may be ahead of the position, and then moves back to the first insert under a name with an outbox entry.

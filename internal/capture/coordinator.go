@@ -181,7 +181,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		g.repairs.ShowSweeps(s)
 		o.State.snapshot.Store(s)
 	}, o.Logger)
-	g.roster, g.former = roster{parts: g.parts, outboxes: newKnownOutboxes(&g.o)}, formerOutboxes{parts: g.parts}
+	g.roster, g.former = roster{parts: g.parts, outboxes: newKnownOutboxes(g.parts)}, formerOutboxes{parts: g.parts}
 	g.Rows = &Emitter{
 		parts: g.parts, roster: &g.roster, audit: g.audit, received: &g.received,
 		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},

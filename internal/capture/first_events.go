@@ -39,7 +39,7 @@ func (r *roster) beforeEvents(c *replication.Change) (verdict snapshot.Verdict, 
 	case p.Selection.Wanted(t):
 		// An existing publication sends the table although it is set aside. The application may delete the row before
 		// any read, so the event is sent now, and the backlog must not repeat it.
-		r.members.NoteEventsAside(t)
+		r.members.NoteEvents(t.OID)
 	}
 	return snapshot.Emit, false
 }

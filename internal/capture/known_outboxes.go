@@ -13,7 +13,7 @@ import (
 // entry, or is renamed to one. Only the start of a session records where a table's events begin, and replaces an
 // ordinary read with that of the backlog. A catalog poll, the stream or a read may be the first to show the name.
 type knownOutboxes struct {
-	o      *Options
+	parts
 	tables map[uint32]checkedTable // nil if there is no outbox entry
 }
 
@@ -27,12 +27,12 @@ func (t checkedTable) covers(rel *replication.Relation) bool {
 	return t.known || t.name == rel.Name && t.schema == rel.Schema
 }
 
-func newKnownOutboxes(o *Options) knownOutboxes {
-	selection := o.Planner.Selection
+func newKnownOutboxes(p parts) knownOutboxes {
+	selection := p.o.Planner.Selection
 	if len(selection.Outboxes) == 0 {
 		return knownOutboxes{}
 	}
-	k := knownOutboxes{o: o, tables: map[uint32]checkedTable{}}
+	k := knownOutboxes{parts: p, tables: map[uint32]checkedTable{}}
 	for oid := range selection.Entries {
 		k.add(oid)
 	}
@@ -40,20 +40,25 @@ func newKnownOutboxes(o *Options) knownOutboxes {
 }
 
 // add is for an outbox that the start has found, or that is set aside.
-func (k knownOutboxes) add(oid uint32) { k.tables[oid] = checkedTable{known: true} }
+func (k *knownOutboxes) add(oid uint32) { k.tables[oid] = checkedTable{known: true} }
 
 // checkPoll checks the tables that a catalog poll has found.
-func (k knownOutboxes) checkPoll(tables []snapshot.Table) error {
+func (k *knownOutboxes) checkPoll(tables []snapshot.Table) (err error) {
 	for _, t := range tables {
-		if t.Outbox && !k.tables[t.OID].known {
-			return k.endSession(t.String())
+		streamed := k.tables[t.OID]
+		if !t.Outbox || streamed.known {
+			continue
 		}
+		if k.o.Planner.KeepsSchemaName && streamed.name == t.Name && streamed.schema != t.Schema {
+			k.o.State.formerSchema[t.OID] = true
+		}
+		err = k.endSession(t.String())
 	}
-	return nil
+	return err
 }
 
 // checkRow checks the table of a snapshot row.
-func (k knownOutboxes) checkRow(rel *replication.Relation) error {
+func (k *knownOutboxes) checkRow(rel *replication.Relation) error {
 	if k.isNew(rel) {
 		return k.endSession(rel.Schema + "." + rel.Name)
 	}
@@ -61,7 +66,7 @@ func (k knownOutboxes) checkRow(rel *replication.Relation) error {
 }
 
 // checkChange checks the table of a change in transaction xid.
-func (k knownOutboxes) checkChange(ctx context.Context, rel *replication.Relation, xid checkpoint.XID) error {
+func (k *knownOutboxes) checkChange(ctx context.Context, rel *replication.Relation, xid checkpoint.XID) error {
 	if !k.isNew(rel) {
 		return nil
 	}
@@ -78,12 +83,13 @@ func (k knownOutboxes) checkChange(ctx context.Context, rel *replication.Relatio
 		return k.endSession(current.Schema + "." + current.Name)
 	}
 	// The table is gone, or has lost that name again. The next session would only come to the same change.
+	k.members.NoteEvents(rel.OID)
 	k.pass(rel)
 	return nil
 }
 
 // isNew reports whether a relation has the name of an outbox, and is not known as one.
-func (k knownOutboxes) isNew(rel *replication.Relation) bool {
+func (k *knownOutboxes) isNew(rel *replication.Relation) bool {
 	if k.tables == nil || k.tables[rel.OID].covers(rel) {
 		return false
 	}
@@ -94,11 +100,11 @@ func (k knownOutboxes) isNew(rel *replication.Relation) bool {
 	return false
 }
 
-func (k knownOutboxes) pass(rel *replication.Relation) {
+func (k *knownOutboxes) pass(rel *replication.Relation) {
 	k.tables[rel.OID] = checkedTable{schema: rel.Schema, name: rel.Name}
 }
 
-func (k knownOutboxes) endSession(table string) error {
+func (k *knownOutboxes) endSession(table string) error {
 	k.o.Logger.Info().Str("table", table).Msg(logmsg.OutboxTableNew)
 	return ErrNewOutbox
 }

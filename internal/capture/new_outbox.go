@@ -52,6 +52,9 @@ func (r *roster) beginOutbox(t snapshot.Table) (wasOrdinary bool) {
 		from = next
 	}
 	r.members.BeginEvents(t.OID, from)
+	if r.o.State.formerSchema[t.OID] {
+		r.members.ReportFormerSchema(t)
+	}
 	if !past.IsOrdinary() {
 		return false
 	}
@@ -77,10 +80,9 @@ func (r *roster) wasEmpty(oid uint32) bool {
 // that are neither in the stream nor in its backlog: those whose rows were deleted before the connector published it.
 func (p *Planner) lostFirstEvents(ctx context.Context, t snapshot.Table) (deleted bool, err error) {
 	_, begun := p.Checkpoint.Tables[t.OID]
-	wasOrdinary := p.past(t).IsOrdinary()
 	// With after: delete, the connector's own deletes in an earlier outbox that is now a partition would count.
 	replaces := p.recreated(t.OID, t.String()) && p.After.Of(t.String()) != outbox.Delete
-	if begun || wasOrdinary || p.Existing || p.Creation != nil ||
+	if begun || p.Existing || p.Creation != nil ||
 		slices.Contains(p.Selection.Outboxes, t.String()) && !replaces {
 		return false, nil
 	}
@@ -127,4 +129,16 @@ func (r *roster) endAside(ctx context.Context, t snapshot.Table) error {
 		r.members.EndAside(t, lost)
 	}
 	return err
+}
+
+// noteOutboxPartitions records the partitions of an outbox table. One that is detached may match an outbox pattern.
+func (r *roster) noteOutboxPartitions(root uint32, tree checkpoint.Tree) {
+	if t, captured := r.schedule.Table(root); !captured || !t.Outbox {
+		return
+	}
+	for oid := range tree {
+		if oid != root {
+			r.members.NoteEvents(oid)
+		}
+	}
 }

@@ -36,6 +36,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	for _, t := range tables {
 		if t.Outbox {
 			g.roster.outboxes.add(t.OID)
+			g.roster.noteOutboxPartitions(t.OID, cp.Trees[t.OID])
 		}
 	}
 	g.o.State.captured.Store(new(slices.Clone(tables))) // a short run ends before the first catalog poll
@@ -45,6 +46,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	}
 	g.members.Update(members)
 	g.roster.awaitOutboxes()
+	g.roster.reportRenamed()
 	if slices.Contains(g.o.Skip, replication.OpTruncate) {
 		g.members.AcceptStale()
 	}

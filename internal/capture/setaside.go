@@ -61,6 +61,17 @@ func (r *roster) replaceAside(oids map[uint32]bool) {
 	r.aside = oids
 }
 
+// reportRenamed tells the status which tables were captured until they got the name under which they are set aside.
+// A former name that another table has taken does not count, because that table fills its topic.
+func (r *roster) reportRenamed() {
+	lacksChanges := func(name string) bool { return membership.Dropped(r.members.Member(name)) }
+	renamed := map[uint32]bool{}
+	for _, a := range r.o.State.SetAside.List() {
+		renamed[a.OID()] = slices.ContainsFunc(r.members.OtherNames(a.Table, a.OID()), lacksChanges)
+	}
+	r.o.State.SetAside.SetRenamed(renamed)
+}
+
 // drops reports whether the changes of a relation are dropped. Unlike an outbox, a table is re-read when it returns.
 func (r *roster) drops(rel *replication.Relation) bool {
 	return rel != nil && r.aside[rel.OID] && !r.o.Planner.Selection.IsOutbox(rel)
@@ -102,7 +113,7 @@ func (g *Coordinator) RefuseDropped() error {
 		names = append(names, t.String())
 	}
 	for _, a := range g.o.State.SetAside.List() {
-		names = append(names, a.Table)
+		names = append(append(names, a.Table), g.members.OtherNames(a.Table, a.OID())...)
 	}
 	return membership.RefuseDropped(slices.DeleteFunc(names, func(name string) bool {
 		return !membership.Dropped(g.members.Member(name))

@@ -58,6 +58,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)
 		g.members.Update(u.members)
 		g.roster.awaitOutboxes()
+		g.roster.reportRenamed()
 		g.partitions.Polled(u.partitions, u.uncompared)
 	}
 	stored, newOutbox := g.members.StorePassed(g.received, g.o.Planner.marksShowDelivery)
@@ -110,6 +111,7 @@ func (g *Coordinator) scheduleReads(requests plan.RequestBatch, changes []partit
 		for oid := range c.Tree {
 			g.o.OnPartition(oid, c.Root)
 		}
+		g.roster.noteOutboxPartitions(c.Root, c.Tree)
 	}
 	g.partitions.Update(changes, g.received, now)
 	g.shareWaits()

@@ -82,7 +82,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 		return r, err
 	}
 	stream.Source.OnRelation(r.Router.Invalidate)
-	r.Outboxes, err = l.Outboxes(ctx, r.Router, o.Outbox, cp.Tables)
+	r.Outboxes, err = l.Outboxes(ctx, r.Router, o.Outbox, cp)
 	return r, err
 }
 

@@ -20,22 +20,28 @@ const (
 	keptGone, goneBatch = 64, 32
 
 	whyForgotten = "a table that was dropped long ago may have had its name"
+
+	msgDroppedUnknown = "cannot tell which tables were dropped; retrying"
 )
 
 // goneState is the part of a Tracker that is about dropped tables.
 type goneState struct {
 	forgotten nameFilter
-	unbound   bool                        // the Bindings lack a name of forgotten
+	unbound   bool                        // the Bindings lack a change of forgotten or eventTables
 	removed   map[string]checkpoint.Topic // by schema.table, those that the next checkpoint forgets with a member
 	// surplus holds the proofs to remove, by schema.table, once the stream has passed surplusAt, and so their tables.
 	surplus   map[string]*checkpoint.Member
 	surplusAt checkpoint.LSN
 	nextCheck int // the number of uncaptured names at which to look for them
+
+	eventTables         []uint32 // sorted; see NoteEvents
+	existingEventTables int      // at the last check
 }
 
 // ForgetGone must follow each catalog poll. The stream has sent everything up to received. existing returns those of
 // some tables that exist.
 func (m *Tracker) ForgetGone(received checkpoint.LSN, existing func([]uint32) (map[uint32]bool, error)) {
+	m.forgetDroppedEventTables(existing)
 	if m.surplus == nil {
 		m.findSurplus(existing)
 	}
@@ -72,7 +78,7 @@ func (m *Tracker) findSurplus(existing func([]uint32) (map[uint32]bool, error)) 
 	}
 	exists, err := existing(oids)
 	if err != nil {
-		m.log.Warn().Err(err).Msg("cannot tell which tables were dropped; retrying")
+		m.log.Warn().Err(err).Msg(msgDroppedUnknown)
 		return
 	}
 	names = slices.DeleteFunc(names, func(table string) bool { return exists[m.known[table].OID] })
@@ -126,11 +132,11 @@ func (m *Tracker) forget(table string) {
 	}
 }
 
-// Bind returns b, or a copy of it that has all forgotten names.
+// Bind returns b, or a copy of it that has all forgotten names and all tables of NoteEvents.
 func (m *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 	if m.unbound {
 		b, m.unbound = b.Clone(), false
-		b.Forgotten = slices.Clone(m.forgotten)
+		b.Forgotten, b.EventTables = slices.Clone(m.forgotten), slices.Clone(m.eventTables)
 	}
 	return b
 }

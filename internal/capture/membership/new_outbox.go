@@ -32,18 +32,6 @@ func (m *Tracker) HasBegunAsOutbox(oid uint32) bool {
 	})
 }
 
-// NoteEventsAside records that a table sends events although it is not captured as an outbox yet.
-func (m *Tracker) NoteEventsAside(t snapshot.Table) {
-	if holder := m.known[t.String()]; holder.Outbox { // it replaces that outbox, and has no member of its own
-		m.noteGuest(t.String(), t.OID)
-	}
-	for _, name := range m.everNamed[t.OID] {
-		if member := m.known[name]; member.OID == t.OID && !member.WasOutbox {
-			m.edit(name, func(member *checkpoint.Member) { member.WasOutbox = true })
-		}
-	}
-}
-
 // EndRows records that an ordinary table has become an outbox. Its topic is no longer written, so it is not repaired
 // either. An earlier outbox of that name may still lack events.
 func (m *Tracker) EndRows(t snapshot.Table) {

@@ -29,14 +29,13 @@ func PastOf(cp checkpoint.Checkpoint, table string, oid uint32) Past {
 	if own := cp.Members[table]; own.OID == oid && own.Outbox {
 		return PastOutbox
 	}
-	var captured, left, guest, hasSentEvents bool
+	var captured, left, guest bool
+	hasSentEvents := cp.Bindings != nil && slices.Contains(cp.Bindings.EventTables, oid)
 	for _, m := range cp.Members {
 		switch {
 		case m.OID != oid:
-			if !slices.Contains(m.Guests, oid) {
-				continue
-			}
-			guest = true
+			guest = guest || slices.Contains(m.Guests, oid)
+			continue
 		case m.Outbox && m.Left == nil:
 			return PastOutbox
 		case m.Left == nil: // with or without a proof, because the stream introduces only ordinary tables

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -12,10 +13,11 @@ func TestThePastOfAnOutbox(t *testing.T) {
 	const oid = 7
 	proof, left := []checkpoint.Entry{{Publication: 1}}, &checkpoint.CatalogPoll{LSN: 50}
 	for name, c := range map[string]struct {
-		members  members
-		progress checkpoint.TableState
-		unpolled bool
-		want     Past
+		members     members
+		progress    checkpoint.TableState
+		unpolled    bool
+		eventTables []uint32
+		want        Past
 	}{
 		"an outbox":          {members: members{"s.a": {OID: oid, Outbox: true, Entries: proof}}, want: PastOutbox},
 		"an outbox, renamed": {members: members{"s.b": {OID: oid, Outbox: true, Entries: proof}}, want: PastOutbox},
@@ -31,10 +33,6 @@ func TestThePastOfAnOutbox(t *testing.T) {
 		},
 		"an outbox that was set aside from the start": {
 			members: members{"s.a": {OID: oid, Left: &checkpoint.CatalogPoll{At: time.Unix(1, 0)}}}, want: PastNone,
-		},
-		"an outbox that has sent events while it was set aside": {
-			members: members{"s.a": {OID: oid, Left: &checkpoint.CatalogPoll{At: time.Unix(1, 0)}, WasOutbox: true}},
-			want:    PastBoth,
 		},
 		"an outbox under another name, then captured": {
 			members: members{"s.a": {OID: oid, Entries: proof}, "s.b": {OID: oid, Outbox: true, Left: left}},
@@ -56,20 +54,34 @@ func TestThePastOfAnOutbox(t *testing.T) {
 			members:  members{"s.a": {OID: 6, Entries: proof, Guests: []uint32{oid}}},
 			progress: checkpoint.TableWaiting, want: PastOrdinary,
 		},
-		"in place of an outbox, and has sent events while it was set aside": {
-			members: members{"s.a": {OID: 6, Outbox: true, Left: left, Guests: []uint32{oid}}}, want: PastBoth,
-		},
-		"an outbox, then captured": {members: members{"s.a": {OID: oid, Entries: proof, WasOutbox: true}}, want: PastBoth},
+		"without a member, but with events": {eventTables: []uint32{oid}, want: PastBoth},
+		"an outbox, then captured":          {members: members{"s.a": {OID: oid, Entries: proof, WasOutbox: true}}, want: PastBoth},
 		"an outbox, then captured, then excluded": {
 			members: members{"s.a": {OID: oid, Left: left, WasOutbox: true}}, want: PastBoth,
 		},
 	} {
 		cp := checkpoint.Checkpoint{Members: c.members, Tables: map[uint32]checkpoint.TableProgress{oid: {State: c.progress}}}
+		cp.Bindings = &checkpoint.Bindings{EventTables: c.eventTables}
 		if !c.unpolled {
 			cp.LastPoll.LSN = 100
 		}
 		if got := PastOf(cp, "s.a", oid); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
+	}
+}
+
+func TestAReplacedOutboxIsRememberedWhileItExists(t *testing.T) {
+	b := newBench(t)
+	for oid := range uint32(keptGone + 1) {
+		b.store("s.outbox", checkpoint.Member{OID: 100 + oid, Outbox: true})
+	}
+	bindings := b.Bind(nil)
+	if len(bindings.EventTables) != keptGone {
+		t.Fatalf("%d tables are remembered, want %d", len(bindings.EventTables), keptGone)
+	}
+	b.ForgetGone(0, func([]uint32) (map[uint32]bool, error) { return map[uint32]bool{101: true}, nil })
+	if got := b.Bind(bindings).EventTables; !slices.Equal(got, []uint32{101}) {
+		t.Errorf("after the others were dropped: %v, want 101", got)
 	}
 }

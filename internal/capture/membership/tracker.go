@@ -100,6 +100,7 @@ func NewTracker(cp checkpoint.Checkpoint, rules Rules, s *plan.Schedule, w *Warn
 	m.removed = map[string]checkpoint.Topic{}
 	if cp.Bindings != nil {
 		m.forgotten = slices.Clone(cp.Bindings.Forgotten)
+		m.eventTables = slices.Sorted(slices.Values(cp.Bindings.EventTables))
 	}
 	m.names = m.view.latestNames()
 	for _, table := range slices.Sorted(maps.Keys(m.known)) {
@@ -146,6 +147,9 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 		m.OnKeyChange(member.OID)
 	}
 	if old.OID != member.OID {
+		if old.Outbox || old.WasOutbox {
+			m.NoteEvents(old.OID)
+		}
 		m.releaseTopic(old)
 		m.passNames(table, old.OID, member.OID)
 	}

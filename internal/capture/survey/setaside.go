@@ -105,6 +105,7 @@ type SetAsideList struct {
 	failures map[uint32]int // how often each table has failed
 	holds    holds
 	dropped  map[uint32]bool // surveyed tables that have lost changes
+	renamed  map[uint32]bool // see SetRenamed
 }
 
 type failure struct {
@@ -222,6 +223,13 @@ func (r *SetAsideList) Dropped(oid uint32) (name string, ok bool) {
 	return a.Table, true
 }
 
+// SetRenamed records the tables whose topics fall behind under a former name.
+func (r *SetAsideList) SetRenamed(oids map[uint32]bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.renamed = oids
+}
+
 // OIDs returns the tables as a new set.
 func (r *SetAsideList) OIDs() map[uint32]bool {
 	oids := r.Failed()
@@ -254,7 +262,7 @@ func (r *SetAsideList) List() []SetAside {
 func (r *SetAsideList) listLocked() []SetAside {
 	list := slices.AppendSeq(slices.Collect(maps.Values(r.surveyed)), maps.Values(r.missing))
 	for i, a := range list {
-		list[i].Captured = a.Captured || r.dropped[a.oid]
+		list[i].Captured = a.Captured || r.dropped[a.oid] || r.renamed[a.oid]
 	}
 	for oid, f := range r.failed {
 		if _, listed := r.surveyed[oid]; !listed {

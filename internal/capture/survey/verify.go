@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -23,11 +24,7 @@ func (s *Surveyor) VerifyStart(ctx context.Context, v *Result) error {
 	if err != nil {
 		return err
 	}
-	known := map[uint32]string{}
-	for oid, p := range v.in.Checkpoint.Tables {
-		known[oid] = p.Table
-	}
-	return s.VerifyOutboxNames(v, known)
+	return s.VerifyOutboxNames(v, lookup.StoredOutboxes(v.in.Checkpoint, s.o.Publications.Outbox))
 }
 
 func (s *Surveyor) verifyTables(ctx context.Context, v *Result) error {

@@ -19,11 +19,17 @@ func (s *session) refuseDropped(ctx context.Context) error {
 		return err
 	}
 	for _, r := range others { // partitions that are published by name, and tables that became unlogged
-		tables = append(tables, replication.Table{Schema: r.Schema, Name: r.Name})
+		tables = append(tables, replication.Table{OID: r.OID, Schema: r.Schema, Name: r.Name})
+	}
+	lostChanges, captured := map[uint32]bool{}, map[uint32]bool{} // under any name
+	for _, m := range s.cp.Members {
+		lostChanges[m.OID] = lostChanges[m.OID] || membership.Dropped(m)
+		captured[m.OID] = captured[m.OID] || m.Left == nil
 	}
 	var dropped []string
 	for _, t := range tables {
-		if membership.Dropped(s.cp.Members[t.String()]) && s.Relay.Router.Tables(t.Schema, t.Name) {
+		lacks := membership.Dropped(s.cp.Members[t.String()]) || lostChanges[t.OID] && !captured[t.OID]
+		if lacks && s.Relay.Router.Tables(t.Schema, t.Name) {
 			dropped = append(dropped, t.String())
 		}
 	}

@@ -132,7 +132,12 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 			here.Filtered[a.oid(oid)] = entry
 		}
 	}
-	here.Children = nil
+	here.EventTables, here.Children = nil, nil
+	for _, oid := range b.EventTables {
+		if exists(oid) {
+			here.EventTables = append(here.EventTables, a.oid(oid))
+		}
+	}
 	for _, c := range b.Children {
 		// A child that is missing may only have another name here, so its rows must not be deleted.
 		if c.Departed || exists(c.OID) {

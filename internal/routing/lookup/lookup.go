@@ -89,7 +89,7 @@ func (l *Lookup) Types(name func(oid uint32) (replication.TypeName, bool)) *form
 // that have a configured name now, and those that had one in the checkpoint. It returns the configured names by
 // OID.
 func (l *Lookup) Outboxes(
-	ctx context.Context, r *router.Router, entries []router.OutboxOptions, known map[uint32]checkpoint.TableProgress,
+	ctx context.Context, r *router.Router, entries []router.OutboxOptions, cp checkpoint.Checkpoint,
 ) (map[uint32]string, error) {
 	if len(entries) == 0 {
 		return nil, nil
@@ -98,12 +98,7 @@ func (l *Lookup) Outboxes(
 	for _, o := range entries {
 		names = append(names, o.Schema+"."+o.Table)
 	}
-	outboxes := map[uint32]string{}
-	for oid, p := range known {
-		if glob.Any(names, p.Table) {
-			outboxes[oid] = p.Table
-		}
-	}
+	outboxes := StoredOutboxes(cp, names)
 	tables, err := replication.Tables(ctx, l.conn)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,29 @@
+package e2e
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+// The table is set aside until its new name has a filter. It leaves the publication, so no change of it is seen.
+func TestARenamedTableThatLosesItsFilterCountsAsDroppingChanges(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Major(max(15, harness.DefaultMajor(t))))
+	c.pg.Exec("CREATE TABLE other (id int PRIMARY KEY); CREATE TABLE o (id int PRIMARY KEY)")
+	c.set(yamlMap{
+		"source": yamlMap{"rows": yamlMap{"public.o": "id > 0"}}, "snapshot": yamlMap{"mode": "initial"},
+		"admin": yamlMap{"listen": "127.0.0.1:0"},
+	}).start()
+	c.waitRead()
+	c.pg.Exec("ALTER TABLE o RENAME TO o2")
+	harness.WaitFor(t, "the connector to be unready", harness.DefaultTimeout, func() (bool, error) {
+		code, _ := c.get(c.adminURL() + "/readyz")
+		return code == http.StatusServiceUnavailable, nil
+	})
+	c.stop()
+	c.expectCommand(4, "changes of public.o were dropped", "run", "--until-caught-up")
+
+	c.set(yamlMap{"source": yamlMap{"rows": yamlMap{"public.o2": "id > 0"}}}).catchUp()
+}
