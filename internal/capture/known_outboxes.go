@@ -43,18 +43,13 @@ func newKnownOutboxes(p parts) knownOutboxes {
 func (k *knownOutboxes) add(oid uint32) { k.tables[oid] = checkedTable{known: true} }
 
 // checkPoll checks the tables that a catalog poll has found.
-func (k *knownOutboxes) checkPoll(tables []snapshot.Table) (err error) {
+func (k *knownOutboxes) checkPoll(tables []snapshot.Table) error {
 	for _, t := range tables {
-		streamed := k.tables[t.OID]
-		if !t.Outbox || streamed.known {
-			continue
+		if t.Outbox && !k.tables[t.OID].known {
+			return k.endSession(t.String())
 		}
-		if k.o.Planner.KeepsSchemaName && streamed.name == t.Name && streamed.schema != t.Schema {
-			k.o.State.formerSchema[t.OID] = true
-		}
-		err = k.endSession(t.String())
 	}
-	return err
+	return nil
 }
 
 // checkRow checks the table of a snapshot row.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -52,13 +53,16 @@ func (r *roster) beginOutbox(t snapshot.Table) (wasOrdinary bool) {
 		from = next
 	}
 	r.members.BeginEvents(t.OID, from)
-	if r.o.State.formerSchema[t.OID] {
-		r.members.ReportFormerSchema(t)
-	}
 	if !past.IsOrdinary() {
 		return false
 	}
 	r.members.EndRows(t)
+	inOtherSchema := func(name string) bool { return strings.HasSuffix(name, "."+t.Name) }
+	wroteInOtherSchema := r.members.HasWritten(t.OID) &&
+		slices.ContainsFunc(r.members.OtherNames(t.String(), t.OID), inOtherSchema)
+	if p.KeepsSchemaName && wroteInOtherSchema {
+		r.members.ReportFormerSchema(t)
+	}
 	hasUnreadRows := p.Selection.Wanted(t) && !r.wasEmpty(t.OID)
 	if p.mayRepeatEvents(t) && (hasUnreadRows || past == membership.PastBoth) {
 		r.members.ReportRowsUnread(t)

@@ -37,22 +37,19 @@ type State struct {
 	renewed     renewedTables
 	unfilled    map[uint32]string // marks from RefillTopics, until a Coordinator stores them
 	topics      map[string]string // by table, as RefillTopics or recordTopics has last seen them
-	// formerSchema has the new outbox tables whose inserts a session has passed under the former name of their schema.
-	formerSchema map[uint32]bool
-	orderLogged  map[uint32]bool // outbox tables that warnUnordered has reported
-	rowsFirst    map[uint32]bool // tables whose held changes have overflowed; the stream waits for their next read
+	orderLogged map[uint32]bool   // outbox tables that warnUnordered has reported
+	rowsFirst   map[uint32]bool   // tables whose held changes have overflowed; the stream waits for their next read
 }
 
 // NewState returns an empty State. It registers its metrics with reg, if not nil.
 func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 	s := &State{
-		Warnings:     &membership.Warnings{},
-		Audit:        audit.NewBoard(reg),
-		rowsFirst:    map[uint32]bool{},
-		formerSchema: map[uint32]bool{},
-		orderLogged:  map[uint32]bool{},
-		unfilled:     map[uint32]string{},
-		topics:       map[string]string{},
+		Warnings:    &membership.Warnings{},
+		Audit:       audit.NewBoard(reg),
+		rowsFirst:   map[uint32]bool{},
+		orderLogged: map[uint32]bool{},
+		unfilled:    map[uint32]string{},
+		topics:      map[string]string{},
 		snapshotRows: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "walrelay_snapshot_rows_total", Help: "Rows read and sent by snapshots, by table.",
 		}, []string{"table"}),
