@@ -41,8 +41,13 @@ func (e Entry) String() string {
 func unmatched(
 	entries []Entry, tables []replication.Table, others []replication.OtherRelation, cache map[string]string,
 ) (found []Entry, texts []string) {
-	names := namesOf(tables, others)
+	isView := func(r replication.OtherRelation) bool { return r.Kind == replication.KindView }
+	withViews, withoutViews := namesOf(tables, others), namesOf(tables, slices.DeleteFunc(slices.Clone(others), isView))
 	for _, e := range entries {
+		names := withoutViews // a setting for a view does not reach its tables
+		if e.Path == EntryTables {
+			names = withViews
+		}
 		if slices.ContainsFunc(names, func(n [2]string) bool { return e.Match(n[0], n[1]) }) {
 			continue
 		}

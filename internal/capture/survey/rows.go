@@ -201,6 +201,9 @@ func (s *Surveyor) bindFilters(v *Result) map[string]string {
 		bind(t.OID, t.String())
 	}
 	for _, r := range slices.Concat(v.others, v.attached.list) { // a partition that is kept still binds its root
+		if r.Kind == replication.KindView {
+			continue
+		}
 		if rows[r.String()] != "" {
 			known[r.OID] = r.String()
 		}
@@ -210,18 +213,30 @@ func (s *Surveyor) bindFilters(v *Result) map[string]string {
 	return roots
 }
 
-// verifyRowEntries refuses entries of source.rows whose table never existed, because they may be misspelled.
+// verifyRowEntries refuses entries of source.rows whose table never existed. They may be misspelled, or name a view of
+// the table that was meant.
 func (s *Surveyor) verifyRowEntries(v *Result) error {
 	var problems []error
 	bound := slices.Collect(maps.Values(s.filtered))
 	for _, name := range slices.Sorted(maps.Keys(s.o.Publications.Rows)) {
 		if !glob.IsPattern(name) && !slices.Contains(bound, name) && !s.everCaptured(v.in.Checkpoint, name) {
-			problems = append(problems, &checkpoint.Refusal{
-				What:   fmt.Sprintf("source.rows names %s, and there is no such table", name),
-				Risk:   "all rows of the intended table would be sent",
-				Remedy: "correct the name, or create the table first",
-			})
+			problems = append(problems, v.refuseRowEntry(name))
 		}
 	}
 	return errors.Join(problems...)
+}
+
+func (v *Result) refuseRowEntry(name string) error {
+	r := &checkpoint.Refusal{
+		What:   fmt.Sprintf("source.rows names %s, and there is no such table", name),
+		Risk:   "all rows of the intended table would be sent",
+		Remedy: "correct the name, or create the table first",
+	}
+	for _, other := range v.others {
+		if other.String() == name && other.Kind == replication.KindView {
+			r.What = fmt.Sprintf("source.rows names %s, which is a view", name)
+			r.Remedy = "name the table that the view reads"
+		}
+	}
+	return r
 }

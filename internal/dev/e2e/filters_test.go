@@ -139,3 +139,15 @@ func TestUnsafeRowFiltersSetTheirTablesAside(t *testing.T) {
 		t.Errorf("records %v, want only a read of 2", ops)
 	}
 }
+
+// The filter would not apply to the table that the view reads.
+func TestARowFilterForAViewIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Major(max(15, harness.DefaultMajor(t))))
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); CREATE SCHEMA api; CREATE VIEW api.orders AS TABLE t")
+	c.set(yamlMap{"source": yamlMap{"rows": yamlMap{"api.orders": "id > 1"}}})
+	c.startRefused("source.rows names api.orders, which is a view")
+
+	c.config["source"].(yamlMap)["rows"] = yamlMap{"api.*": "id > 1"}
+	c.expectCommand(0, "no table matches .*api", "check")
+}
