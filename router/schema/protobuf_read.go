@@ -2,10 +2,12 @@ package schema
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
@@ -23,6 +25,9 @@ const maxProtoNumber = 99999
 
 // parseProto reads what protoText wrote, even if a registry has reformatted it. After an error, the file is empty.
 func parseProto(text string) (protoFile, error) {
+	if !utf8.ValidString(text) { // the parser panics at such a byte after a backslash
+		return protoFile{}, errors.New("the schema is not valid UTF-8")
+	}
 	handler := reporter.NewHandler(nil)
 	tree, err := parser.Parse("schema.proto", strings.NewReader(text), handler)
 	if err != nil {
