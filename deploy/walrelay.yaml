@@ -447,6 +447,8 @@ format:
       #ca: /etc/walrelay/registry-ca.pem
       #cert: /etc/walrelay/registry.pem
       #key: /etc/walrelay/registry.key
+      # As kafka.tls.verify.
+      #verify: full
 
     # How subjects are named.
     # topic: TOPIC-key and TOPIC-value; record: the record's name; topic-record: TOPIC-RECORD.
@@ -571,6 +573,8 @@ kafka:
     #ca: /etc/walrelay/ca.pem
     #cert: /etc/walrelay/client.pem
     #key: /etc/walrelay/client.key
+    # full checks the authority and the name of a broker's certificate. ca accepts any name, and needs the key ca.
+    #verify: full
 
   # Authentication. plain, scram-sha-256 and scram-sha-512 take username and
   # password. aws-msk-iam uses AWS's default credential chain, or access-key, secret-key and

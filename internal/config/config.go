@@ -260,7 +260,11 @@ type TLS struct {
 	CA      string `yaml:"ca"`
 	Cert    string `yaml:"cert"`
 	Key     string `yaml:"key"`
+	Verify  string `yaml:"verify"` // full | ca; "": full
 }
+
+// VerifyCA is the value of tls.verify that checks a certificate's authority, but not its name.
+const VerifyCA = "ca"
 
 // SASL holds the credentials of one mechanism; an empty Mechanism means none.
 type SASL struct {

@@ -96,9 +96,9 @@ func (d *decoder) decode(root *yaml.Node, c *Config) {
 			c.BatchSet = true
 		}
 	}
-	// A TLS file implies TLS, unless enabled is set explicitly.
+	// A TLS setting implies TLS, unless enabled is set explicitly.
 	tls := &c.Kafka.TLS
-	if _, set := d.seen["kafka.tls.enabled"]; !set && (tls.CA != "" || tls.Cert != "" || tls.Key != "") {
+	if _, set := d.seen["kafka.tls.enabled"]; !set && *tls != (TLS{}) {
 		tls.Enabled = true
 	}
 }

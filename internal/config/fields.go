@@ -397,6 +397,11 @@ func specs() []spec {
 		{path: "format.schema-registry.tls.cert", omitEmpty: true, doc: "PEM file of the client certificate."},
 		{path: "format.schema-registry.tls.key", omitEmpty: true, doc: "PEM file of the client certificate's key."},
 		{
+			path: "format.schema-registry.tls.verify", omitEmpty: true, enum: []string{"full", VerifyCA},
+			doc: "What is checked in the registry's certificate. full, the default: authority and name. " +
+				"ca: only the authority.",
+		},
+		{
 			path: "format.schema-registry.subject", enum: []string{"topic", "record", "topic-record"},
 			doc: "How subjects are named: TOPIC-key and TOPIC-value, the record's name, or TOPIC-RECORD.",
 		},
@@ -507,13 +512,18 @@ func specs() []spec {
 			doc: "TLS for broker connections. To enable it, set one of the files, or enabled: true to use the " +
 				"system's root certificates.",
 		},
-		{path: "kafka.tls.enabled", doc: "Whether TLS is used. Default: true if a file is set, else false."},
+		{path: "kafka.tls.enabled", doc: "Whether TLS is used. Default: true if another key of tls is set, else false."},
 		{
 			path: "kafka.tls.ca", omitEmpty: true,
 			doc: "PEM file of the certificate authorities to trust, or a directory of such files. Empty: the system's.",
 		},
 		{path: "kafka.tls.cert", omitEmpty: true, doc: "PEM file of the client certificate."},
 		{path: "kafka.tls.key", omitEmpty: true, doc: "PEM file of the client certificate's key."},
+		{
+			path: "kafka.tls.verify", omitEmpty: true, enum: []string{"full", VerifyCA},
+			doc: "What is checked in the broker's certificate. full, the default: authority and name. " +
+				"ca: only the authority.",
+		},
 		{path: "kafka.sasl", omitEmpty: true, doc: "SASL authentication with the brokers."},
 		{
 			path: "kafka.sasl.mechanism", omitEmpty: true,

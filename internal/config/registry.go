@@ -37,10 +37,14 @@ const RegistryGlue = "glue"
 
 // RegistryTLS holds paths of PEM files. The URL decides whether TLS is used.
 type RegistryTLS struct {
-	CA   string `yaml:"ca"`
-	Cert string `yaml:"cert"`
-	Key  string `yaml:"key"`
+	CA     string `yaml:"ca"`
+	Cert   string `yaml:"cert"`
+	Key    string `yaml:"key"`
+	Verify string `yaml:"verify"` // full | ca; "": full
 }
+
+// Settings returns t in the form of kafka.tls.
+func (t RegistryTLS) Settings() TLS { return TLS{CA: t.CA, Cert: t.Cert, Key: t.Key, Verify: t.Verify} }
 
 // UsesRegistry reports whether keys or values need the schema registry.
 func (f Format) UsesRegistry() bool {
@@ -130,7 +134,7 @@ func (v *validator) registryConnection(r SchemaRegistry) {
 		v.report(registryPath+".username", "", "is required with a password", "write the user or the API key")
 	}
 	v.registryLogin(r)
-	v.tlsFiles(registryPath+".tls", TLS{CA: r.TLS.CA, Cert: r.TLS.Cert, Key: r.TLS.Key})
+	v.tlsFiles(registryPath+".tls", r.TLS.Settings())
 }
 
 func (v *validator) registryLogin(r SchemaRegistry) {

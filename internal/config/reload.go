@@ -53,7 +53,7 @@ func classOf(key string, from, to reflect.Value) reloadClass {
 		registryPath + ".token", registryPath + ".token-url", registryPath + ".client-id",
 		registryPath + ".client-secret", registryPath + ".scope", registryPath + ".logical-cluster",
 		registryPath + ".identity-pool", registryPath + ".audience",
-		registryPath + ".tls.ca", registryPath + ".tls.cert", registryPath + ".tls.key":
+		registryPath + ".tls.ca", registryPath + ".tls.cert", registryPath + ".tls.key", registryPath + ".tls.verify":
 		return credential
 	case "kafka.brokers", registryPath + ".url":
 		return address

@@ -99,6 +99,11 @@ func (v *validator) tlsFiles(path string, t TLS) {
 			v.report(path+"."+f.key, masked, "contains PEM data", "write the path of the PEM file")
 		}
 	}
+	// Anybody can get a certificate for some name from one of the system's authorities.
+	if t.Verify == VerifyCA && t.CA == "" && !v.reportedWithin(path) {
+		v.report(path+".ca", "", "is required with verify: ca, which accepts every certificate of a trusted authority",
+			"write the path of the PEM file of the server's authority")
+	}
 	if (t.Cert == "") != (t.Key == "") && !v.reportedWithin(path) {
 		missing, there := "key", "cert"
 		if t.Cert == "" {

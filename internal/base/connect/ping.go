@@ -29,6 +29,9 @@ func PingKafka(ctx context.Context, client Pinger, brokers []string) error {
 			return fmt.Errorf("connect to Kafka at %s: the server answers like PostgreSQL; check the ports in "+
 				"kafka.brokers and source.dsn", strings.Join(brokers, ","))
 		}
+		if remedy := WrongNameRemedy(err, "kafka.tls"); remedy != "" {
+			return fmt.Errorf("connect to Kafka at %s: %w; %s", strings.Join(brokers, ","), err, remedy)
+		}
 		return fmt.Errorf("connect to Kafka at %s: %w; check kafka.brokers, kafka.tls and kafka.sasl, "+
 			"and that the brokers run", strings.Join(brokers, ","), err)
 	}

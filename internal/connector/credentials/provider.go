@@ -2,15 +2,12 @@ package credentials
 
 import (
 	"context"
-	"crypto/tls"
-	"fmt"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/walrelay/walrelay/internal/base/textfile"
 	"github.com/walrelay/walrelay/internal/config"
 )
 
@@ -82,27 +79,4 @@ func (p *Provider) Collect(ch chan<- prometheus.Metric) {
 			report("kafka", "certificate", c.Certificates[0].Leaf.NotAfter)
 		}
 	}
-}
-
-// KafkaTLS reads the files of kafka.tls.
-func (p *Provider) KafkaTLS() (*tls.Config, error) {
-	return loadTLS("kafka.tls", p.initial.Kafka.TLS)
-}
-
-func loadTLS(path string, t config.TLS) (*tls.Config, error) {
-	c := &tls.Config{MinVersion: tls.VersionTLS12}
-	if t.CA != "" {
-		var err error
-		if c.RootCAs, err = textfile.CertPool(t.CA); err != nil {
-			return nil, fmt.Errorf("%s.ca: %w", path, err)
-		}
-	}
-	if t.Cert != "" {
-		pair, err := textfile.KeyPair(t.Cert, t.Key)
-		if err != nil {
-			return nil, fmt.Errorf("%s.cert and key: %w", path, err)
-		}
-		c.Certificates = []tls.Certificate{pair}
-	}
-	return c, nil
 }

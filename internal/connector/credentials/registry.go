@@ -38,7 +38,7 @@ func (p *Provider) Registry() (http.Header, *tls.Config, error) {
 	if r.IdentityPool != "" {
 		login.Set("Confluent-Identity-Pool-Id", r.IdentityPool)
 	}
-	t, err := loadTLS(registryPath+".tls", config.TLS{CA: r.TLS.CA, Cert: r.TLS.Cert, Key: r.TLS.Key})
+	t, err := loadTLS(registryPath+".tls", r.TLS.Settings())
 	return login, t, err
 }
 

@@ -185,6 +185,7 @@ func (c *Client) call(what string, requests func(api) error) error {
 		return err
 	}
 	cause, next := err.Error(), "check the registry and format.schema-registry"
+	next = cmp.Or(connect.WrongNameRemedy(err, "format.schema-registry.tls"), next)
 	status := responseOf(err).StatusCode
 	if status != 0 {
 		cause = fmt.Sprintf("status %d: %s", status, strings.TrimSpace(cause))
