@@ -3,6 +3,8 @@ package checkpoint
 import (
 	"errors"
 	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/sealed"
 )
 
 // Refusal means that the state of the database or of Kafka makes it unsafe to continue, and that nothing was
@@ -18,7 +20,12 @@ type Refusal struct {
 	Restart bool   // the remedy needs a restart of PostgreSQL
 
 	FromRows bool // Err comes from reading rows, so it may quote one
+
+	stepsBox
 }
+
+// stepsBox holds the parts of Remedy for package advise. The pointer keeps Refusal comparable.
+type stepsBox = sealed.Box[*[]string]
 
 // Error returns "what: cause; at risk: risk; to resolve: remedy".
 func (r *Refusal) Error() string {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
@@ -187,11 +188,10 @@ func CheckPartitionIdentities(leaves []LeafIdentity, keys map[uint32][]string) m
 		if more := len(partitions) - shownNames; more > 0 {
 			what += fmt.Sprintf("; and %d more", more)
 		}
-		refused[root] = &checkpoint.Refusal{
-			What:   fmt.Sprintf("%s, and its records have the key %s", what, strings.Join(keys[root], ", ")),
-			Risk:   "deletes and key changes in that partition would lack the record key",
-			Remedy: strings.Join(fixes[root], "; "),
-		}
+		refused[root] = advise.With(&checkpoint.Refusal{
+			What: fmt.Sprintf("%s, and its records have the key %s", what, strings.Join(keys[root], ", ")),
+			Risk: "deletes and key changes in that partition would lack the record key",
+		}, fixes[root]...)
 	}
 	return refused
 }

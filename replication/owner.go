@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
@@ -239,13 +240,14 @@ func (c Claims) VerifyCheckpoint(topic string, owner Owner, source checkpoint.So
 	if !found || source.SystemID != db.SystemID || slot.Name == c.Self.Slot && slot.Database == db.Name {
 		return nil
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("the checkpoint belongs to database %q and its slot %q, which still exists; "+
 			"this file names database %q and slot %q", slot.Database, slot.Name, db.Name, c.Self.Slot),
 		Risk: fmt.Sprintf("the connector that uses that slot would lose its position in topic %s", topic),
-		Remedy: "correct source.dsn or source.slot in the file; a second connector needs its own name and " +
-			"kafka.checkpoint-topic; to replace the first one, remove it using its own file",
-	}
+	},
+		"correct source.dsn or source.slot in the file",
+		"a second connector needs its own name and kafka.checkpoint-topic",
+		"to replace the first one, remove it using its own file")
 }
 
 // RefuseCheckpoint is the refusal for the checkpoint topic of a connector with another name.
@@ -286,31 +288,32 @@ func (c Claims) VerifyPublications(adopted bool, names ...string) error {
 }
 
 func (c Claims) refuseManaged(claim Claim) error {
-	remedy := "give source.publication another name in this file, or leave it out; " +
+	remedy := []string{
+		"give source.publication another name in this file, or leave it out",
 		"or set source.publication-mode: existing in the files of both connectors, " +
-		"and keep the tables of the publication up to date yourself"
-	if !claim.SlotFound {
-		remedy += fmt.Sprintf("; or, if connector %q was removed (its slot does not exist), "+
-			"transfer the publication: %s",
-			claim.Owner.Connector, c.Self.commentSQL(claim.Publication, claim.Comment))
+			"and keep the tables of the publication up to date yourself",
 	}
-	return &checkpoint.Refusal{
+	if !claim.SlotFound {
+		remedy = append(remedy, fmt.Sprintf("or, if connector %q was removed (its slot does not exist), "+
+			"transfer the publication: %s", claim.Owner.Connector, c.Self.commentSQL(claim.Publication, claim.Comment)))
+	}
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("publication %q is managed by connector %q (slot %q)",
 			claim.Publication, claim.Owner.Connector, claim.Owner.Slot),
-		Risk:   "two connectors that manage one publication remove each other's tables from it, and lose changes",
-		Remedy: remedy,
-	}
+		Risk: "two connectors that manage one publication remove each other's tables from it, and lose changes",
+	}, remedy...)
 }
 
 func (c Claims) refuseUnclaimed(claim Claim) error {
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("publication %q exists, but there is no record that connector %q created it",
 			claim.Publication, c.Self.Connector),
 		Risk: "walrelay would change its tables and options, and its other users would lose changes",
-		Remedy: fmt.Sprintf("set source.publication-mode: existing to use it as it is; "+
-			"or give source.publication another name; or, if nobody else uses it, transfer it: %s",
-			c.Self.commentSQL(claim.Publication, claim.Comment)),
-	}
+	},
+		"set source.publication-mode: existing to use it as it is",
+		"or give source.publication another name",
+		fmt.Sprintf("or, if nobody else uses it, transfer it: %s",
+			c.Self.commentSQL(claim.Publication, claim.Comment)))
 }
 
 // OwnerError means that a publication that has to be managed is another connector's.

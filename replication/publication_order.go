@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 )
 
 // Order is the creation order of a publication and a slot. Decoding looks a publication up in the catalog as of
@@ -79,17 +80,17 @@ func NoticeTooNew(n *pgconn.Notice) bool {
 // RefuseNewPublication is the *checkpoint.Refusal for a slot whose WAL is older than
 // a publication; err may be nil.
 func RefuseNewPublication(publication, slot string, confirmed checkpoint.LSN, err error) error {
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q (confirmed %s) is older than publication %q, "+
 			"and a slot cannot be used with a publication created after it",
 			slot, confirmed, publication),
 		Risk: fmt.Sprintf("changes committed between %s and a new slot are not streamed; a snapshot reads the rows",
 			confirmed),
-		Remedy: "if source.publication was changed, set it back; otherwise " +
-			"walrelay slot drop -c FILE, then start again, or, if that is refused because of the checkpoint, " +
-			"walrelay reset -c FILE: publications are created first, then the slot",
 		Err: err,
-	}
+	},
+		"if source.publication was changed, set it back",
+		"otherwise walrelay slot drop -c FILE, then start again, or, if that is refused because of the "+
+			"checkpoint, walrelay reset -c FILE: publications are created first, then the slot")
 }
 
 // ProvablyOlder reports whether the publication is older than everything that the slot still decodes. That is so if

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
@@ -152,20 +153,20 @@ func verifySync(db Database, plan Plan, targets []target, todo []move) error {
 		problems = append(problems, verifyManaged(t, touched, db.Role.Name)...)
 	}
 	if create && !db.Role.Create {
-		problems = append(problems, &checkpoint.Refusal{
+		problems = append(problems, advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("role %q may not create publications in database %q", db.Role.Name, db.Name),
-			Remedy: fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s; "+
-				"or let the tables' owner create the publication and set source.publication-mode: existing",
-				quote(db.Name), quote(db.Role.Name)),
-			SQL: fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", quote(db.Name), quote(db.Role.Name)),
-		})
+			SQL:  fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", quote(db.Name), quote(db.Role.Name)),
+		},
+			fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", quote(db.Name), quote(db.Role.Name)),
+			"or let the tables' owner create the publication and set source.publication-mode: existing"))
 	}
 	if foreign := notOwned(plan, todo); len(foreign) > 0 {
-		refusal := &checkpoint.Refusal{
+		refusal := advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("role %q does not own tables that have to be added to a publication: %s",
 				db.Role.Name, names(foreign, shownNames)),
-			Remedy: foreignRemedy(plan, foreign[0], !create) + "; or exclude them in source.tables",
-		}
+		},
+			foreignRemedy(plan, foreign[0], !create),
+			"or exclude them in source.tables")
 		if !create {
 			refusal.SQL = addForeignSQL(plan, targets, foreign)
 		}
@@ -197,14 +198,14 @@ func verifyManaged(t target, touched bool, role string) (problems []error) {
 		}
 	}
 	if len(narrowed) > 0 {
-		problems = append(problems, &checkpoint.Refusal{
+		problems = append(problems, advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("publication %s has row filters or column lists: %s",
 				name, strings.Join(narrowed, ", ")),
 			Risk: "the excluded rows and columns would be silently missing",
-			Remedy: fmt.Sprintf("set source.publication-mode: existing if that is intended; "+
-				"otherwise ALTER PUBLICATION %s DROP TABLE %s, walrelay adds them again", name,
-				strings.Join(sql, ", ")),
-		})
+		},
+			"set source.publication-mode: existing if that is intended",
+			fmt.Sprintf("otherwise ALTER PUBLICATION %s DROP TABLE %s, walrelay adds them again",
+				name, strings.Join(sql, ", "))))
 	}
 	if touched && !t.have.Owned && t.have.Owner != role { // a migration is tried as another role
 		problems = append(problems, &checkpoint.Refusal{

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 )
 
 // minVersion is PostgreSQL 14. It added logical messages to pgoutput, and a change's seq counts them.
@@ -182,27 +184,26 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 		return nil
 	}
 	if cp.SystemID != db.SystemID {
-		return &checkpoint.Refusal{
+		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("the checkpoint belongs to another cluster: its system identifier is %s, "+
 				"the server's is %s", cp.SystemID, cmp.Or(db.SystemID, "unknown")),
 			Risk: "positions of two clusters cannot be compared, so changes would be skipped or repeated " +
 				"without notice",
-			Remedy: "point source.dsn to the cluster that the checkpoint belongs to; " +
-				"after pg_upgrade or a restore of a dump run walrelay checkpoint set -c FILE --accept-source; " +
-				"for a different database, use another connector name; " +
-				"if the old one no longer exists (such as a recreated development database), " +
-				"run walrelay reset -c FILE, then start",
-		}
+		},
+			"point source.dsn to the cluster that the checkpoint belongs to",
+			"after pg_upgrade or a restore of a dump run walrelay checkpoint set -c FILE --accept-source",
+			"for a different database, use another connector name",
+			"if the old one no longer exists (such as a recreated development database), "+
+				"run walrelay reset -c FILE, then start")
 	}
 	if cp.Database != db.Name {
-		return &checkpoint.Refusal{
+		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("the checkpoint belongs to database %q, source.dsn names %q", cp.Database, db.Name),
 			Risk: "the changes of one database would continue the topics of another",
-			Remedy: fmt.Sprintf("correct source.dsn, or, if the database was renamed, "+
-				"run walrelay checkpoint set -c FILE --accept-source; "+
-				"for a different database, use another connector name; "+
-				"if %q no longer exists, run walrelay reset -c FILE, then start", cp.Database),
-		}
+		},
+			"correct source.dsn, or, if the database was renamed, run walrelay checkpoint set -c FILE --accept-source",
+			"for a different database, use another connector name",
+			fmt.Sprintf("if %q no longer exists, run walrelay reset -c FILE, then start", cp.Database))
 	}
 	return nil
 }
@@ -248,7 +249,7 @@ func verifySlot(f Facts) error {
 func refuseLostSlot(f Facts) error {
 	s := f.Slot
 	from := max(s.ConfirmedFlush, f.Checkpoint.Position.LSN)
-	again := "walrelay slot drop -c FILE, then start again"
+	again := []string{"walrelay slot drop -c FILE, then start again"}
 	if !f.Checkpoint.IsZero() {
 		again = replaceSlot(f)
 	}
@@ -259,13 +260,12 @@ func refuseLostSlot(f Facts) error {
 	case "wal_level_insufficient":
 		prevent = "keep wal_level = logical on the primary"
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q is lost (wal_status %s, reason %s): PostgreSQL has invalidated it",
 			s.Name, cmp.Or(s.WALStatus, "unknown"), cmp.Or(s.Invalidation, "unknown")),
 		Risk: fmt.Sprintf("changes that were committed after %s and are not in Kafka cannot be read from the "+
 			"WAL any more", from),
-		Remedy: again + "; " + prevent + " so that it does not happen again",
-	}
+	}, append(again, prevent+" so that it does not happen again")...)
 }
 
 // startFromScratch is the remedy if the position has to be abandoned.
@@ -273,32 +273,39 @@ const startFromScratch = "walrelay reset -c FILE, then start, which reads the ta
 	"and sends deletes for the rows that are gone, unless their snapshots are off"
 
 // replaceSlot is the remedy if the slot of a connector with a checkpoint is lost or missing.
-func replaceSlot(f Facts) string {
+func replaceSlot(f Facts) []string {
 	if f.AnchorLost {
-		return "the anchor slot is lost too, so accept the gap: " + acceptGap(f)
+		return acceptGap(f, "the anchor slot is lost too, so accept the gap: ")
 	}
-	return fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s recreates the slot from the anchor slot, "+
-		"if that still retains this LSN; otherwise accept the gap: %s", f.Checkpoint.Position.LSN, acceptGap(f))
+	recreate := fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s recreates the slot from the anchor slot, "+
+		"if that still retains this LSN", f.Checkpoint.Position.LSN)
+	return append([]string{recreate}, acceptGap(f, "otherwise accept the gap: ")...)
 }
 
 // acceptGap is the remedy if no slot has the WAL after the checkpoint. The way that keeps the checkpoint comes first,
 // because it disturbs consumers least.
-func acceptGap(f Facts) string {
+func acceptGap(f Facts, introduction string) []string {
 	for _, member := range f.Checkpoint.Members {
 		if member.Outbox && member.Left == nil {
 			// Once retention has removed events from a topic, verify cannot tell the gap's rows from theirs.
-			return startFromScratch + "; with snapshot.mode: never or outbox[].snapshot: none, that skips an " +
-				"outbox's undelivered rows, so first read docs/runbook.md#the-slot-is-missing-lost-or-ahead"
+			return []string{
+				introduction + startFromScratch,
+				"with snapshot.mode: never or outbox[].snapshot: none, that skips an outbox's undelivered rows, " +
+					"so first read docs/runbook.md#the-slot-is-missing-lost-or-ahead",
+			}
 		}
 	}
 	// A slot's name needs no escapes.
-	sql := fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput')", f.SlotName)
+	steps := []string{fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput')", f.SlotName)}
 	if f.SlotFound {
-		sql = fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); %s", f.SlotName, sql)
+		steps = slices.Insert(steps, 0, fmt.Sprintf("SELECT pg_drop_replication_slot('%s')", f.SlotName))
 	}
-	return "run " + sql + "; then walrelay checkpoint set -c FILE --accept-source; after the start, " +
-		"walrelay verify -c FILE --repair sends only the rows that differ, also of tables whose snapshots are off; " +
-		"or start from scratch: " + startFromScratch
+	steps[0] = introduction + "run " + steps[0]
+	return append(steps,
+		"then walrelay checkpoint set -c FILE --accept-source",
+		"after the start, walrelay verify -c FILE --repair sends only the rows that differ, "+
+			"also of tables whose snapshots are off",
+		"or start from scratch: "+startFromScratch)
 }
 
 // verifySlotMissing allows a missing slot only on a first start.
@@ -307,12 +314,12 @@ func verifySlotMissing(f Facts) error {
 		return nil // verifyRanBefore handles an emptied topic
 	}
 	p := f.Checkpoint.Position.LSN
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q does not exist, although the checkpoint in topic %q is at %s: it was dropped, "+
-			"or lost in a failover", f.SlotName, f.CheckpointTopic, p),
-		Risk:   fmt.Sprintf("changes committed after %s may be missing: a new slot begins where it is created", p),
-		Remedy: replaceSlot(f),
-	}
+			"or lost in a failover; Patroni drops the slots that it does not know when PostgreSQL restarts",
+			f.SlotName, f.CheckpointTopic, p),
+		Risk: fmt.Sprintf("changes committed after %s may be missing: a new slot begins where it is created", p),
+	}, append(replaceSlot(f), "with Patroni, first add the slots to ignore_slots (docs/failover.md#patroni)")...)
 }
 
 // verifyPublication refuses a slot without its publication. Creating the publication now would make it newer than
@@ -379,17 +386,17 @@ func verifyRanBefore(f Facts) error {
 	if !f.CheckpointTopicUsed {
 		sign = "its anchor slot exists"
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("there is no checkpoint in topic %q, although this connector ran before: %s",
 			f.CheckpointTopic, sign),
 		Risk: "the delivered position is unknown, so changes would be repeated or missing",
-		Remedy: "check kafka.brokers and kafka.checkpoint-topic, or restore the topic; " +
-			"or set the position by hand: walrelay checkpoint set -c FILE --lsn L " +
-			"(see docs/reference/replay.md#replace-a-lost-checkpoint, " +
-			"or docs/moves.md#replace-a-lost-kafka-cluster if the other topics are lost too); " +
-			"or start from scratch: " + startFromScratch + "; " +
-			"the topic must have cleanup.policy=compact, as retention deletes the checkpoint",
-	}
+	},
+		"check kafka.brokers and kafka.checkpoint-topic, or restore the topic",
+		"or set the position by hand: walrelay checkpoint set -c FILE --lsn L (see "+
+			"docs/reference/replay.md#replace-a-lost-checkpoint, or docs/moves.md#replace-a-lost-kafka-cluster if "+
+			"the other topics are lost too)",
+		"or start from scratch: "+startFromScratch,
+		"the topic must have cleanup.policy=compact, as retention deletes the checkpoint")
 }
 
 // ErrStandbyBehind is the cause of a refusal that passes by itself. After a crash, a standby accepts connections before
@@ -422,16 +429,16 @@ func verifyWALEnd(f Facts) error {
 	if f.SlotFound {
 		resume = min(end, f.Slot.ConfirmedFlush)
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("the server's WAL is behind the checkpoint: it ends at %s on timeline %d, "+
 			"the checkpoint is at %s on timeline %d, %d bytes ahead",
 			end, f.Database.Timeline, p, f.Checkpoint.Source.Timeline, uint64(p-end)),
 		Risk: "the server lost commits in a failover or restore that Kafka already holds, " +
 			"and new ones would be mistaken for old ones and skipped",
-		Remedy: fmt.Sprintf("point source.dsn to the server that has the commits; "+
-			"or accept the loss: walrelay checkpoint set -c FILE --lsn %s, which skips no new commit, "+
-			"then start, and run walrelay verify -c FILE --repair", resume),
-	}
+	},
+		"point source.dsn to the server that has the commits",
+		fmt.Sprintf("or accept the loss: walrelay checkpoint set -c FILE --lsn %s, which skips no new commit, "+
+			"then start, and run walrelay verify -c FILE --repair", resume))
 }
 
 // verifyConfirmed refuses a slot that is ahead of the checkpoint. The connector never confirms that far (DESIGN,
@@ -442,18 +449,17 @@ func verifyConfirmed(f Facts) error {
 	if !f.SlotFound || p == 0 || confirmed <= p {
 		return nil
 	}
-	remedy := fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s accepts the gap "+
-		"(then walrelay verify -c FILE --repair sends the rows that differ)", confirmed)
+	remedy := []string{fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s accepts the gap "+
+		"(then walrelay verify -c FILE --repair sends the rows that differ)", confirmed)}
 	if !f.AnchorLost {
-		remedy += fmt.Sprintf("; with --lsn %s it recreates the slot from the anchor slot, if that still retains this LSN, "+
-			"but changes that did reach Kafka are then sent twice", p)
+		remedy = append(remedy, fmt.Sprintf("with --lsn %s it recreates the slot from the anchor slot, if that still "+
+			"retains this LSN, but changes that did reach Kafka are then sent twice", p))
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q is confirmed up to %s, %d bytes past the checkpoint at %s: "+
 			"it was recreated or advanced by another client, or Kafka has lost the newest checkpoints",
 			f.SlotName, confirmed, uint64(confirmed-p), p),
 		Risk: fmt.Sprintf("changes committed between %s and %s may be missing in Kafka, "+
 			"and this slot does not send them any more", p, confirmed),
-		Remedy: remedy,
-	}
+	}, remedy...)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 )
 
 // TimelineSwitch is a line of a timeline history file: an ancestor of the server's timeline, and the switch point.
@@ -66,21 +67,21 @@ func CheckTimeline(cp checkpoint.Source, p checkpoint.LSN, current int32, histor
 		return nil
 	}
 	how := fmt.Sprintf("the server is on timeline %d, which does not descend from timeline %d", current, cp.Timeline)
-	remedy := "point source.dsn to the server that has the checkpoint's timeline; " +
-		"or accept the loss: walrelay checkpoint set -c FILE --lsn L with an LSN of this server's WAL"
+	lsn := "L with an LSN of this server's WAL"
 	if i >= 0 {
 		how = fmt.Sprintf("the server left timeline %d at %s for timeline %d, %d bytes before the checkpoint",
 			cp.Timeline, history[i].At, current, uint64(p-history[i].At))
-		remedy = fmt.Sprintf("point source.dsn to the server that has the checkpoint's timeline; "+
-			"or accept the loss: walrelay checkpoint set -c FILE --lsn %s", history[i].At)
+		lsn = history[i].At.String()
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("the server's WAL is behind the checkpoint: the checkpoint is at %s on timeline %d, and %s",
 			p, cp.Timeline, how),
 		Risk: "the server lost commits in a failover or restore that Kafka already holds, " +
 			"and new ones would be mistaken for old ones and skipped",
-		Remedy: remedy + ", then start, and run walrelay verify -c FILE --repair",
-	}
+	},
+		"point source.dsn to the server that has the checkpoint's timeline",
+		"or accept the loss: walrelay checkpoint set -c FILE --lsn "+lsn+
+			", then start, and run walrelay verify -c FILE --repair")
 }
 
 // ForkedBefore returns the LSN at which the server left the checkpoint's timeline, if that is before the position

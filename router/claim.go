@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/replication"
@@ -173,14 +174,15 @@ func (r *Router) claim(topic string, c claim) error {
 			if r.wire.Key == schema.String {
 				key = "because format.key string omits the column's name"
 			}
-			return &checkpoint.Refusal{
+			return advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("tables %s and %s share topic %s, and their records have the same key, %s",
 					other, c, topic, key),
 				Risk: "a row of one table would overwrite or delete a row of the other",
-				Remedy: fmt.Sprintf("give each table its own topic: use topics.table with %s, such as "+
-					"{prefix}.{schema}.{table}; or set topics.shared; or exclude one under source.tables (%s)",
-					missingField(other, c), quoting.Exclusion(c.String())),
-			}
+			},
+				fmt.Sprintf("give each table its own topic: use topics.table with %s, such as "+
+					"{prefix}.{schema}.{table}", missingField(other, c)),
+				"or set topics.shared",
+				fmt.Sprintf("or exclude one under source.tables (%s)", quoting.Exclusion(c.String())))
 		}
 	}
 	r.claimed.store(topic, c)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -73,13 +74,14 @@ func (r *Router) guardTable(rel *replication.Relation) error {
 		if hasColumn(rel, name) {
 			continue
 		}
-		return &checkpoint.Refusal{
+		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("source.columns names column %q of %s, whose columns are %s",
 				name, label, listNames(columnNames(rel))),
 			Risk: "the intended column would be sent in clear text",
-			Remedy: "correct the name; if the column was renamed, add the same rule for its new name; " +
-				"if it was renamed or dropped, list the old name under gone, so that it stays hidden in older WAL",
-		}
+		},
+			"correct the name",
+			"if the column was renamed, add the same rule for its new name",
+			"if it was renamed or dropped, list the old name under gone, so that it stays hidden in older WAL")
 	}
 	for _, name := range o.names(o.Include...) {
 		if !hasColumn(rel, name) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -140,13 +141,13 @@ func (p *tablePlan) checkReplicaIdentity() error {
 	if !p.keyBeyondIdentity {
 		return nil
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("source.keys names columns of %s that are not in its replica identity, "+
 			"so updates and deletes do not include the old key", p.label),
 		Risk: "rows whose key changes would stay in the topic forever",
-		Remedy: fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY FULL; or use columns of its replica identity",
-			quoting.SQLName(p.rel.Schema, p.rel.Name)),
-	}
+	},
+		fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY FULL", quoting.SQLName(p.rel.Schema, p.rel.Name)),
+		"or use columns of its replica identity")
 }
 
 // keyChanged reports whether an update moves the row to another key.

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -118,13 +119,13 @@ func isoTime(text []byte) ([]byte, bool) {
 
 // tooManyInserts returns the refusal for exceeding MaxInserted.
 func (t *table) tooManyInserts() error {
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("more than %d rows were inserted into outbox table %s while its existing rows were read, "+
 			"and its key %v does not distinguish old rows from new ones",
 			t.m.o.MaxInserted, t.def, t.key),
 		Risk: "each insert must be tracked to avoid a duplicate event, so memory would grow without bound",
-		Remedy: "restart when there are fewer inserts (progress is kept); " +
-			"or set snapshot: none under its outbox entry, which leaves the remaining old rows unsent; " +
-			"to avoid this on future first starts, use an integer id or created_at NOT NULL",
-	}
+	},
+		"restart when there are fewer inserts (progress is kept)",
+		"or set snapshot: none under its outbox entry, which leaves the remaining old rows unsent",
+		"to avoid this on future first starts, use an integer id or created_at NOT NULL")
 }

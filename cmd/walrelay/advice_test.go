@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -57,24 +58,30 @@ func TestAdvisedCommandsExist(t *testing.T) {
 func TestNoRemedyTakesWhatIsSomebodyElses(t *testing.T) {
 	eachFile(t, ".go", func(path string, text []byte) {
 		ast.Inspect(parse(t, path, text), func(node ast.Node) bool {
-			field, ok := node.(*ast.KeyValueExpr)
-			if !ok {
-				return true
-			}
-			if name, ok := field.Key.(*ast.Ident); !ok || name.Name != "Remedy" {
-				return true
-			}
-			ast.Inspect(field.Value, func(value ast.Node) bool {
-				for _, harm := range []string{"pg_drop_replication_slot", "DROP PUBLICATION", "SUPERUSER", "DISABLE ROW LEVEL SECURITY"} {
-					if strings.Contains(literal(value), harm) {
-						t.Errorf("%s: a remedy says %s", path, harm)
+			for _, remedy := range remediesOf(node) {
+				ast.Inspect(remedy, func(value ast.Node) bool {
+					for _, harm := range []string{"pg_drop_replication_slot", "DROP PUBLICATION", "SUPERUSER", "DISABLE ROW LEVEL SECURITY"} {
+						if strings.Contains(literal(value), harm) {
+							t.Errorf("%s: a remedy says %s", path, harm)
+						}
 					}
-				}
-				return true
-			})
-			return false
+					return true
+				})
+			}
+			return true
 		})
 	})
+}
+
+// remediesOf returns the value of a field Remedy, or the steps in a call of advise.With.
+func remediesOf(node ast.Node) []ast.Expr {
+	if field, ok := node.(*ast.KeyValueExpr); ok && types.ExprString(field.Key) == "Remedy" {
+		return []ast.Expr{field.Value}
+	}
+	if call, ok := node.(*ast.CallExpr); ok && types.ExprString(call.Fun) == "advise.With" {
+		return call.Args[1:]
+	}
+	return nil
 }
 
 // eachFile returns the repository's files with an extension, but for tests.

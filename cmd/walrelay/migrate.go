@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/textfile"
 	"github.com/walrelay/walrelay/internal/command/check"
@@ -166,10 +167,12 @@ func (m *migration) configure(t migrate.Translation) (err error) {
 				return err
 			}
 			for _, t := range tables.SetAside {
-				err = errors.Join(err, &checkpoint.Refusal{
+				err = errors.Join(err, advise.With(&checkpoint.Refusal{
 					What: fmt.Sprintf("table %s would be set aside: %s", t.Table, t.Reason),
-					Risk: "its changes would not be sent", Remedy: t.Remedy + "; or pass --accept " + acceptCheck,
-				})
+					Risk: "its changes would not be sent",
+				},
+					t.Remedy,
+					"or pass --accept "+acceptCheck))
 			}
 			return err
 		},

@@ -2,10 +2,11 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"io"
 	"strings"
-	"unicode"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
@@ -39,43 +40,34 @@ func logFlag(stderr io.Writer) string {
 	return string(quoted[1 : len(quoted)-1])
 }
 
-// errorLines formats an error for a person. Each remedy of a refusal gets a line of its own.
+// errorLines formats an error for a person. Each step of a remedy gets a line of its own, and SQL keeps its semicolon.
 func errorLines(err error) string {
 	const label = "  to resolve: "
-	var lines []string
-	for line := range strings.SplitSeq(err.Error(), "\n") {
-		what, remedy, found := strings.Cut(line, "; to resolve: ")
-		lines = append(lines, what)
-		if found {
-			lines = append(lines, label+strings.Join(clauses(remedy), "\n"+strings.Repeat(" ", len(label))))
+	rest, steps := advise.Split(err)
+	var b strings.Builder
+	// A wrapper has no other way to show its own words than around those of its causes.
+	for _, cause := range causes(err) {
+		if before, after, quoted := strings.Cut(rest, cause.Error()); quoted {
+			b.WriteString(before + errorLines(cause))
+			rest = after
 		}
 	}
-	return strings.Join(lines, "\n")
+	b.WriteString(rest)
+	if len(steps) > 0 {
+		b.WriteString("\n" + label + strings.Join(steps, ";\n"+strings.Repeat(" ", len(label))))
+	}
+	return b.String()
 }
 
-// clauses splits text after each semicolon that is outside of quotes and parentheses. SQL needs the semicolons.
-func clauses(text string) (list []string) {
-	var quote, previous rune
-	start, depth := 0, 0
-	for i, r := range text {
-		switch {
-		case quote != 0:
-			if r == quote {
-				quote = 0
-			}
-		case previous == '\\':
-		case r == '"', r == '\'' && !unicode.IsLower(previous): // not the apostrophe of "table's"
-			quote = r
-		case r == '(':
-			depth++
-		case r == ')':
-			depth--
-		case r == ' ' && previous == ';' && depth == 0:
-			list, start = append(list, text[start:i]), i+1
-		}
-		previous = r
+// causes returns the errors that err wraps directly.
+func causes(err error) []error {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return joined.Unwrap()
 	}
-	return append(list, text[start:])
+	if cause := errors.Unwrap(err); cause != nil {
+		return []error{cause}
+	}
+	return nil
 }
 
 // gentlerThanReplace precedes the warnings that advise --replace. They name that command because it works for every

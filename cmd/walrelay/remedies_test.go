@@ -2,20 +2,21 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/config"
 )
 
 func TestEachRemedyHasItsOwnLineAndTheRealFile(t *testing.T) {
 	var out strings.Builder
-	_, _ = fmt.Fprint(adviceWriter{&out, "my shop.yaml"}, errorLines(&checkpoint.Refusal{
-		What: "it broke", Risk: "rows",
-		Remedy: `wait (a day; no more); ask the table's owner; DROP TABLE "a; b"; walrelay verify -c FILE --table 'a'\''; b'`,
-	}))
+	refusal := advise.With(&checkpoint.Refusal{What: "it broke", Risk: "rows"}, "wait (a day; no more)",
+		"ask the table's owner", `DROP TABLE "a; b"`, `walrelay verify -c FILE --table 'a'\''; b'`)
+	_, _ = fmt.Fprint(adviceWriter{&out, "my shop.yaml"}, errorLines(refusal))
 	const want = `it broke; at risk: rows
   to resolve: wait (a day; no more);
               ask the table's owner;
@@ -23,6 +24,23 @@ func TestEachRemedyHasItsOwnLineAndTheRealFile(t *testing.T) {
               walrelay verify -c 'my shop.yaml' --table 'a'\''; b'`
 	if out.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", &out, want)
+	}
+}
+
+func TestRemediesAreFoundInWrappedErrorsAndNotInText(t *testing.T) {
+	replaced := advise.With(&checkpoint.Refusal{What: "second"}, "old", "steps")
+	replaced.Remedy = "new"
+	err := fmt.Errorf("start: %w", errors.Join(
+		advise.Wrap(errors.New("first"), "ask the tables' owner (", "DO $$ BEGIN NULL; END $$"),
+		replaced, errors.New("no table a; to resolve: b")))
+	const want = `start: first
+  to resolve: ask the tables' owner (;
+              DO $$ BEGIN NULL; END $$
+second
+  to resolve: new
+no table a; to resolve: b`
+	if got := errorLines(err); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -284,16 +285,16 @@ const lockAttempts = 20
 
 func (l *leaf) explain(what, right string, err error) error {
 	if replication.CauseOf(err) == replication.CausePrivilege {
-		remedy := "run this with the table's owner as user in source.dsn"
+		const asOwner = "run this with the table's owner as user in source.dsn"
+		remedy := []string{asOwner}
 		if right != "ownership" {
-			remedy = fmt.Sprintf("GRANT SELECT, DELETE ON %s TO %s; or %s", l.name, quoting.SQLName(l.role), remedy)
+			remedy = []string{"GRANT SELECT, DELETE ON " + l.name + " TO " + quoting.SQLName(l.role), "or " + asOwner}
 		}
-		return &checkpoint.Refusal{
-			What:   fmt.Sprintf("the database role may not %s %s", what, l.name),
-			Risk:   "nothing; its published rows stay",
-			Remedy: remedy,
-			Err:    err,
-		}
+		return advise.With(&checkpoint.Refusal{
+			What: fmt.Sprintf("the database role may not %s %s", what, l.name),
+			Risk: "nothing; its published rows stay",
+			Err:  err,
+		}, remedy...)
 	}
 	return fmt.Errorf("%s %s: %w", what, l.name, err)
 }

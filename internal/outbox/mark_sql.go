@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
@@ -60,13 +61,13 @@ func (t *Target) SameKey(o *Target) bool {
 func NewTarget(ctx context.Context, conn *pgx.Conn, t Table) (*Target, error) {
 	target := &Target{Table: t}
 	if t.After == Mark && t.Mark == "" {
-		return nil, &checkpoint.Refusal{
+		return nil, advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("outbox table %s has no column to mark: neither published_at (a timestamp that is "+
 				"NULL in a new row) nor status (an integer, a text or an enum)", t.String()),
 			Risk: "delivered rows could not be distinguished from pending rows",
-			Remedy: fmt.Sprintf("ALTER TABLE %s ADD COLUMN published_at timestamptz; or in its outbox entry write "+
-				"published: {column: NAME, value: VALUE}, after: delete or after: keep", t.PrintableSQL()),
-		}
+		},
+			fmt.Sprintf("ALTER TABLE %s ADD COLUMN published_at timestamptz", t.PrintableSQL()),
+			"or in its outbox entry write published: {column: NAME, value: VALUE}, after: delete or after: keep")
 	}
 	if err := target.readKey(ctx, conn); err != nil {
 		return nil, err
@@ -175,20 +176,23 @@ SELECT quote_ident(current_user), has_schema_privilege(c.relnamespace, 'USAGE'),
 	}
 	switch {
 	case !schema || !reads || !writes:
-		return &checkpoint.Refusal{
+		grants := []string{fmt.Sprintf("GRANT SELECT, %s ON %s TO %s", grant, t.PrintableSQL(), role)}
+		if !schema {
+			grants = append(grants, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s", quoting.SQLName(t.Schema), role))
+		}
+		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("role %s may not %s delivered rows of outbox table %s", role, t.After, t.String()),
 			Risk: "delivered rows would stay pending, and the slot would retain WAL",
-			Remedy: fmt.Sprintf("GRANT SELECT, %s ON %s TO %s; and USAGE on its schema; or set after: "+
-				"keep under its outbox entry", grant, t.PrintableSQL(), role),
-			SQL: fmt.Sprintf("GRANT SELECT, %s ON %s TO %s", grant, t.PrintableSQL(), role),
-		}
+			SQL:  strings.Join(grants, "; "),
+		}, append(grants, "or set after: keep under its outbox entry")...)
 	case rowsFiltered:
-		return &checkpoint.Refusal{
+		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("a row-level security policy hides rows of outbox table %s from role %s",
 				t.String(), role),
-			Risk:   "a hidden row would be mistaken for a deleted one and stay pending",
-			Remedy: fmt.Sprintf("ALTER ROLE %s BYPASSRLS; or set after: keep under its outbox entry", role),
-		}
+			Risk: "a hidden row would be mistaken for a deleted one and stay pending",
+		},
+			fmt.Sprintf("ALTER ROLE %s BYPASSRLS", role),
+			"or set after: keep under its outbox entry")
 	}
 	return nil
 }

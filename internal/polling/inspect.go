@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -188,21 +189,23 @@ func checkMark(o Outbox, mark outbox.Table, facts replication.ColumnFacts) error
 		return nil
 	}
 	if slices.Contains(slices.Concat(facts.NotNull, facts.Filled), "published_at") {
-		return &checkpoint.Refusal{
+		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("column published_at of outbox table %s is NOT NULL, or has a default, "+
 				"so every row counts as published", o.name()),
 			Risk: "no event would ever be published",
-			Remedy: fmt.Sprintf("ALTER TABLE %s ALTER COLUMN published_at DROP NOT NULL, ALTER COLUMN published_at "+
-				"DROP DEFAULT; or set outbox[].after: delete", mark.PrintableSQL()),
-		}
+		},
+			fmt.Sprintf("ALTER TABLE %s ALTER COLUMN published_at DROP NOT NULL, ALTER COLUMN published_at "+
+				"DROP DEFAULT", mark.PrintableSQL()),
+			"or set outbox[].after: delete")
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("outbox table %s has no column that could mark a published row: "+
 			"published_at, a timestamp, or status, a number or a text", o.name()),
 		Risk: "every event would be published repeatedly",
-		Remedy: fmt.Sprintf("ALTER TABLE %s ADD COLUMN published_at timestamptz; or set outbox[].after: delete; "+
-			"or name the mark with outbox[].published", mark.PrintableSQL()),
-	}
+	},
+		fmt.Sprintf("ALTER TABLE %s ADD COLUMN published_at timestamptz", mark.PrintableSQL()),
+		"or set outbox[].after: delete",
+		"or name the mark with outbox[].published")
 }
 
 // checkPrivileges refuses tables that the role may not read, lock and mark.

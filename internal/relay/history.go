@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -165,15 +166,17 @@ func (e *restoredError) Error() string {
 func (e *restoredError) Unwrap() error { return &checkpoint.Refusal{What: e.Error()} }
 
 func (e *restoredError) refusal(resume checkpoint.LSN) error {
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: e.Error(),
 		Risk: fmt.Sprintf("the database was restored to an older state (from a volume or VM snapshot): "+
 			"new commits below %s would be mistaken for delivered ones, "+
 			"and Kafka has changes that the database does not have", e.last.LSN),
-		Remedy: fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s resumes after the last transaction that both "+
-			"have; walrelay verify -c FILE then lists the differences, and with --repair sends them; "+
-			"if that leaves any, walrelay snapshot -c FILE --table T --replace empties and refills the consumers' copies", resume),
-	}
+	},
+		fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s resumes after the last transaction that both have",
+			resume),
+		"walrelay verify -c FILE then lists the differences, and with --repair sends them",
+		"if that leaves any, walrelay snapshot -c FILE --table T --replace empties and refills the consumers' "+
+			"copies")
 }
 
 func (h *history) refusal(found string) error { return &restoredError{h.last, found} }

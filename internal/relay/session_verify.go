@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -100,16 +101,15 @@ func (s *session) verifyLastCheckpoint(ctx context.Context) error {
 		}
 		return nil
 	}
-	return withDoubt(&checkpoint.Refusal{
+	return withDoubt(advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("Kafka has lost the newest checkpoints, as in an unclean leader election: topic %s has "+
 			"records up to commit LSN %s that were written after the checkpoint at %s",
 			last.Topic, last.Commit, f.Checkpoint.Position),
 		Risk: "resuming at the checkpoint would send changes twice, and other topics may have lost records too",
-		Remedy: fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s resumes after those records; "+
-			"walrelay verify -c FILE then lists what the topics lack; "+
-			"set unclean.leader.election.enable=false on %s and the other topics",
-			s.after(ctx, last), f.CheckpointTopic),
-	}, err)
+	},
+		fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s resumes after those records", s.after(ctx, last)),
+		"walrelay verify -c FILE then lists what the topics lack",
+		fmt.Sprintf("set unclean.leader.election.enable=false on %s and the other topics", f.CheckpointTopic)), err)
 }
 
 // after returns the argument of --lsn that resumes after a record.
@@ -141,7 +141,8 @@ func (s *session) after(ctx context.Context, d kafka.Delivered) string {
 func withDoubt(refusal, cause error) error {
 	r, ok := errors.AsType[*checkpoint.Refusal](refusal)
 	if ok && cause != nil {
-		r.Remedy += fmt.Sprintf("; that LSN may repeat changes, because not all was read: %v", cause)
+		doubt := fmt.Sprintf("that LSN may repeat changes, because not all was read: %v", cause)
+		advise.With(r, append(advise.Steps(r), doubt)...)
 	}
 	return refusal
 }

@@ -2,8 +2,11 @@ package survey
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -25,15 +28,37 @@ type Statement struct {
 	Caution string
 	// ReplacesFilter means that a connector with the former row filter would undo the statement.
 	ReplacesFilter bool
+
+	needsPublication bool // it fails unless the publication exists
 }
 
 // JoinSQL returns the statements as one line.
-func JoinSQL(statements []Statement) string {
+func JoinSQL(statements []Statement) string { return strings.Join(sqlOf(statements), "; ") }
+
+func sqlOf(statements []Statement) []string {
 	texts := make([]string, len(statements))
 	for i, s := range statements {
 		texts[i] = s.SQL
 	}
-	return strings.Join(texts, "; ")
+	return texts
+}
+
+// refuseFirstStart returns the refusal of a first start that cannot capture a table.
+func (s *Surveyor) refuseFirstStart(a SetAside) error {
+	steps := []string{a.Remedy}
+	switch publishes := slices.ContainsFunc(a.fix, func(s Statement) bool { return s.needsPublication }); {
+	case publishes && !s.o.Existing:
+		// A refused start creates no publications. The script does, before it adds the table.
+		steps = []string{"walrelay check -c FILE --fix=sql prints the script for an administrator"}
+	case a.refusal != nil:
+		return a.refusal
+	case a.Remedy == JoinSQL(a.fix):
+		steps = sqlOf(a.fix)
+	}
+	if !a.noExclusion {
+		steps = append(steps, "or "+exclusion(a.Table))
+	}
+	return advise.With(&checkpoint.Refusal{What: "table " + a.Table + " cannot be captured: " + a.Reason}, steps...)
 }
 
 // fixedBy returns a with a remedy that is only SQL.
@@ -60,7 +85,7 @@ func grantSelect(t replication.Table, role string) []Statement {
 func addTable(publication, target string) Statement {
 	return Statement{
 		SQL:  fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s", replication.SQLName(publication), target),
-		Lock: ShareUpdateExclusive,
+		Lock: ShareUpdateExclusive, needsPublication: true,
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -167,12 +168,13 @@ func (s *Surveyor) verifyPublished(
 		if uses[column] == nil {
 			continue
 		}
-		problems = append(problems, &checkpoint.Refusal{
+		problems = append(problems, advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("column %q of outbox table %s.%s is used (%s), but it is not in the stream",
 				column, rel.Schema, rel.Name, strings.Join(uses[column], ", ")),
-			Risk:   "events would be sent without it, or not at all",
-			Remedy: remedy + "; or choose another column with columns: in the outbox entry",
-		})
+			Risk: "events would be sent without it, or not at all",
+		},
+			remedy,
+			"or choose another column with columns: in the outbox entry"))
 	}
 	return errors.Join(problems...)
 }

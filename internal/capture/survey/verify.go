@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -48,13 +49,8 @@ func (s *Surveyor) refuseNamed(v *Result) error {
 	missing, texts := unmatched(s.o.Entries, v.all, v.others, nil)
 	problems := refuseUnmatched(missing, texts)
 	for _, a := range v.SetAside {
-		switch {
-		case !s.names(a.Table), v.in.AllReasons: // a Preview lists the table itself
-		case a.refusal != nil:
-			problems = append(problems, a.refusal)
-		default:
-			what := fmt.Sprintf("table %s cannot be captured: %s", a.Table, a.Reason)
-			problems = append(problems, &checkpoint.Refusal{What: what, Remedy: a.Advice()})
+		if s.names(a.Table) && !v.in.AllReasons { // a Preview lists the table itself
+			problems = append(problems, s.refuseFirstStart(a))
 		}
 	}
 	return errors.Join(problems...)
@@ -107,14 +103,14 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 				Remedy: "write the entry for the partitioned table; it applies to all partitions",
 			})
 		case len(v.Columns.Bound[name]) == 0 && !entries[name].AllGone():
-			refusals = append(refusals, &checkpoint.Refusal{
+			refusals = append(refusals, advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("source.columns names %s, and there is no such table", name),
 				Risk: "the intended table would be sent in clear",
-				Remedy: fmt.Sprintf("correct the name; if the table was renamed, add an entry for its new name; "+
-					"if it was dropped, list all columns under gone, "+
-					"or remove the entry and add %s to source.tables to skip its remaining changes",
-					quoting.Exclusion(name)),
-			})
+			},
+				"correct the name",
+				"if the table was renamed, add an entry for its new name",
+				fmt.Sprintf("if it was dropped, list all columns under gone, or remove the entry and add %s to "+
+					"source.tables to skip its remaining changes", quoting.Exclusion(name))))
 		}
 	}
 	if !s.streamed { // after that, DDL is the cause, and must not stop the other tables

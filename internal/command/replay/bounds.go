@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -237,12 +238,12 @@ func (s *session) refuseOld(lsn checkpoint.LSN, reach time.Time) error {
 	if lsn > 0 {
 		what = fmt.Sprintf("LSN %s is", lsn)
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("%s older than the WAL that the anchor slot retains: the oldest LSN available is %s%s",
 			what, s.oldest, when),
 		Risk: "earlier changes are no longer in the WAL, and the server would skip them silently",
-		Remedy: fmt.Sprintf("start at --from-lsn %s (for checkpoint set, --lsn); older changes are in the topics, and "+
-			"walrelay snapshot -c FILE --table T sends a table's current rows; "+
-			"raise replay.retain-wal and replay.retain-time to reach further back from now on", s.oldest),
-	}
+	},
+		fmt.Sprintf("start at --from-lsn %s (for checkpoint set, --lsn)", s.oldest),
+		"older changes are in the topics, and walrelay snapshot -c FILE --table T sends a table's current rows",
+		"raise replay.retain-wal and replay.retain-time to reach further back from now on")
 }

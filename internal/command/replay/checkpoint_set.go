@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/verify"
@@ -260,12 +261,12 @@ func (s *session) move(
 	foreign := o.AcceptSource && s.live.Source != s.db.Source()
 	switch {
 	case o.Once && to > at.LSN:
-		return r, &checkpoint.Refusal{
+		return r, advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("--from-lsn %s is ahead of the checkpoint, which is at %s", to, at.LSN),
 			Risk: "the changes in between would never be delivered",
-			Remedy: "start without --from-lsn; to skip them on purpose: walrelay checkpoint set -c FILE --lsn " +
-				to.String(),
-		}
+		},
+			"start without --from-lsn",
+			"to skip them on purpose: walrelay checkpoint set -c FILE --lsn "+to.String())
 	case to == 0 && foreign:
 		to = slot.ConfirmedFlush
 	case to == 0: // the source was accepted earlier; only the slot may be behind
@@ -418,16 +419,16 @@ func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) st
 }
 
 func (s *session) refuseNoSlot() error {
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %s does not exist on this server, or is lost, and there is no anchor slot to "+
 			"recreate it from", s.o.Slot),
 		Risk: "changes committed before a new slot exists are not streamed",
-		Remedy: "if the slot is lost, first run walrelay slot drop -c FILE, which prints the next steps; " +
-			"otherwise make sure that the publications exist, and create the slot: " + CreateSlotSQL(s.o.Slot) + "; " +
-			"then walrelay checkpoint set -c FILE --accept-source continues at the slot's position; " +
-			"after the start, walrelay verify -c FILE --repair sends the rows that were missed; " +
-			"or discard the position: walrelay reset -c FILE, then start",
-	}
+	},
+		"if the slot is lost, first run walrelay slot drop -c FILE, which prints the next steps",
+		"otherwise make sure that the publications exist, and create the slot: "+CreateSlotSQL(s.o.Slot),
+		"then walrelay checkpoint set -c FILE --accept-source continues at the slot's position",
+		"after the start, walrelay verify -c FILE --repair sends the rows that were missed",
+		"or discard the position: walrelay reset -c FILE, then start")
 }
 
 // CreateSlotSQL returns the statement with which an operator creates the slot. --accept-source enables its failover.

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -469,14 +470,14 @@ func (s *session) ensureTopic(ctx context.Context, name string, c *replication.C
 
 // refuseCompacted is the error for --in-place on a compacted topic. Compaction goes by offset, not by position.
 func refuseCompacted(topic string) error {
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("topic %s is compacted (cleanup.policy): Kafka keeps the last record of each key, "+
 			"and --in-place writes old records after newer ones", topic),
 		Risk: "the newest state of a key would be removed for every consumer, and keys that were deleted would " +
 			"come back",
-		Remedy: "choose another --topic-prefix, or leave the topic's table out with --table; " +
-			"walrelay snapshot -c FILE --table T sends a table's current rows to its topic",
-	}
+	},
+		"choose another --topic-prefix, or leave the topic's table out with --table",
+		"walrelay snapshot -c FILE --table T sends a table's current rows to its topic")
 }
 
 // route appends the records of a change; topics that are not known yet are looked up or

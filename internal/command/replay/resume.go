@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
@@ -86,11 +87,12 @@ func (s *session) checkRetained(cp checkpoint.Checkpoint) error {
 	if cp.Position.LSN >= s.oldest {
 		return nil
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("replay %s is at %s, but the anchor slot has since advanced to %s",
 			s.o.ID, cp.Position.LSN, s.oldest),
 		Risk: "the changes in between are no longer in the WAL, and the server would skip them silently",
-		Remedy: fmt.Sprintf("delivered records are kept; run a new replay with --from-lsn %s, which leaves that "+
-			"gap; raise replay.retain-wal and replay.retain-time to have more time to resume", s.oldest),
-	}
+	},
+		"delivered records are kept",
+		fmt.Sprintf("run a new replay with --from-lsn %s, which leaves that gap", s.oldest),
+		"raise replay.retain-wal and replay.retain-time to have more time to resume")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
@@ -178,12 +179,13 @@ func (o *target) checkPublished(ctx context.Context, conn *pgx.Conn, t *replicat
 				"then restart walrelay run, which publishes and reads it automatically",
 		}
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("publication %s does not publish %s", names[0], t),
 		Risk: "its rows would never change in the topic",
-		Remedy: fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s, then retry; or set source.publication-mode: managed",
+	},
+		fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s, then retry",
 			quoting.SQLName(names[0]), quoting.SQLName(t.Schema, t.Name)),
-	}
+		"or set source.publication-mode: managed")
 }
 
 // keyed reports whether the table can be read by key ranges. The key is the replica identity index, the primary key

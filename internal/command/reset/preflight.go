@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -35,10 +36,11 @@ SELECT coalesce(bool_and(pg_catalog.pg_has_role(p.pubowner, 'USAGE')), true),
 		return fmt.Errorf("look up the owners of the publications: %w", err)
 	}
 	if !ownsPublications {
-		return fmt.Errorf("nothing was dropped: role %s does not own the connector's publications; to resolve: "+
-			"walrelay check -c FILE --fix=sql prints the statements that change the owner; or, to free the WAL at once: "+
-			"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('%s')",
-			s.db.Role.Name, strings.Join(f.Slots, "', '"))
+		return advise.Wrap(
+			fmt.Errorf("nothing was dropped: role %s does not own the connector's publications", s.db.Role.Name),
+			"walrelay check -c FILE --fix=sql prints the statements that change the owner",
+			"or, to free the WAL at once: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots "+
+				"WHERE slot_name IN ('"+strings.Join(f.Slots, "', '")+"')")
 	}
 	if !ownsTables || !s.db.Role.Create {
 		f.Kept, f.Publications = f.Publications, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -93,10 +94,9 @@ func (p Principal) Refuse(command string, missing []Need) error {
 	if names == nil {
 		return nil
 	}
-	return &checkpoint.Refusal{
-		What:   fmt.Sprintf("%s is not authorized: it needs %s", command, strings.Join(names, ", and ")),
-		Remedy: "have an administrator of Kafka run the following, then repeat the command; " + strings.Join(grants, "; "),
-	}
+	return advise.With(&checkpoint.Refusal{
+		What: fmt.Sprintf("%s is not authorized: it needs %s", command, strings.Join(names, ", and ")),
+	}, slices.Insert(grants, 0, "have an administrator of Kafka run the following, then repeat the command")...)
 }
 
 // Missing returns the needs that are not met, each with only the operations that it lacks.

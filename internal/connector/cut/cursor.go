@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -108,11 +109,11 @@ func (k *Cursor) Commit(txn *replication.Transaction) error {
 	if !k.ByCount() || k.count >= k.stored.Changes {
 		return nil
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("the checkpoint counts %d delivered changes of the transaction with commit LSN %s, "+
 			"but the server sends only %d", k.stored.Changes, txn.CommitLSN, k.count),
 		Risk: "it is not known which of them were delivered",
-		Remedy: fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s continues after the transaction; "+
-			"walrelay verify -c FILE --repair then sends what is missing", txn.EndLSN),
-	}
+	},
+		fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s continues after the transaction", txn.EndLSN),
+		"walrelay verify -c FILE --repair then sends what is missing")
 }

@@ -152,6 +152,7 @@ const (
 var layers = map[string]layer{
 	"internal/base":      leaf,
 	"checkpoint":         stored,
+	"internal/advise":    support,
 	"internal/config":    support,
 	"internal/pgsession": support,
 	"replication":        source,
