@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the API check and the upgrade test build earlier releases
       - uses: actions/setup-go@v5
-        with: {go-version: stable, check-latest: true}
+        with: {go-version: "1.26.x", check-latest: true}
       - uses: actions/setup-java@v4
         with: {distribution: temurin, java-version: "17"}
       - name: promtool, for the alert rules
