@@ -288,8 +288,11 @@ func (p *Producer) commit(ctx context.Context, id int64, epoch int16) error {
 	}
 	waitForPoll := p.pollDuringCommit(ctx)
 	defer waitForPoll()
+	// The client repeats an EndTxn for as long as its context lasts. Invariant 5 starts over instead.
+	endCtx, cancel := context.WithTimeout(ctx, max(p.o.TransactionTimeout, requestTimeoutAt(p.o.Client.Brokers)))
+	defer cancel()
 	began := time.Now()
-	if err := p.client.EndTransaction(ctx, kgo.TryCommit); err != nil {
+	if err := p.client.EndTransaction(endCtx, kgo.TryCommit); err != nil {
 		if isFenced(err) {
 			return fmt.Errorf("commit Kafka transaction: %w: %w", ErrFenced, err)
 		}

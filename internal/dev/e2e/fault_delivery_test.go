@@ -95,6 +95,7 @@ func TestALostEndTxnReplyOrRequestDeliversOnce(t *testing.T) {
 		t.Run("the "+fault.name+" is lost with every repeat", func(t *testing.T) {
 			t.Parallel()
 			b, w := newKafkaGateFixture(t, faultTable)
+			b.set("kafka.transaction-timeout", "15s") // the repeats end then
 			p := b.stream()
 			fences := w.count(faultKeyInitPID)
 			w.on(faultKeyEndTxn, func(int) kafkaAction { return fault.act })
