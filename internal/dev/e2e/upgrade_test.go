@@ -27,9 +27,9 @@ var upgradeCases = []struct {
 	run      func(u *upgrade)
 }{
 	{"cut", nil, upgradeInCutTransaction},
-	{"snapshot", []string{"ffab0f3f", "37ab1bd", "cb94ced", "028d2fd", "c560d6f"}, upgradeInSnapshot},
-	{"marks", []string{"ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeWithUnmarkedRows},
-	{"replay", []string{"ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeInReplay},
+	{"snapshot", []string{"bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd", "c560d6f"}, upgradeInSnapshot},
+	{"marks", []string{"bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeWithUnmarkedRows},
+	{"replay", []string{"bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeInReplay},
 	{"quiet-topic", []string{"028d2fd"}, upgradeKeepsEmptyTopic},
 	{"back-and-forth", []string{"028d2fd"}, upgradeAfterGoingBack},
 	{"keys", []string{"028d2fd"}, upgradeReportsKeys},
