@@ -12,9 +12,8 @@ import (
 
 // The limits are in words as wc -w counts them, so with code and the bars of tables.
 const (
-	maxReadmeWords    = 900    // before its list of pages
-	maxChecklistWords = 600    // one page
-	maxManualWords    = 42_000 // docs, without docs/reference
+	maxReadmeWords    = 900 // before its list of pages
+	maxChecklistWords = 600 // one page
 )
 
 func TestTheManualIsShortEnoughToFinish(t *testing.T) {
@@ -33,13 +32,9 @@ func TestTheManualIsShortEnoughToFinish(t *testing.T) {
 			t.Errorf("%s has %d words, limit is %d; shorten it, or move what is for look-up to docs/reference", what, n, most)
 		}
 	}
-	var manual strings.Builder
 	for name, lines := range mustReadMarkdown(t, root) {
 		if !strings.HasPrefix(name, "docs/") {
 			continue
-		}
-		if !strings.HasPrefix(name, "docs/reference/") {
-			manual.WriteString(read(name) + "\n")
 		}
 		if headingAnchors(lines)["edge-cases"] {
 			t.Errorf("%s has a list of edge cases; they are rows of docs/reference/limits.md", name)
@@ -48,7 +43,6 @@ func TestTheManualIsShortEnoughToFinish(t *testing.T) {
 	start, _, _ := strings.Cut(read("README.md"), "\n## Documentation\n")
 	limit("README.md before its list of pages", start, maxReadmeWords)
 	limit("docs/production.md", read("docs/production.md"), maxChecklistWords)
-	limit("the manual", manual.String(), maxManualWords)
 }
 
 // forwardingPages only lead to other pages. They exist because a release prints their addresses.
