@@ -56,7 +56,10 @@ func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 	if c.table.Outbox || c.keyless && !c.exact {
 		return nil
 	}
-	c.report.keepsPartitions = glob.Value(c.o.DroppedPartitions, c.table.String()) == partitions.Keep
+	// A pattern such as *.* also covers plain tables, whose extra rows no dropped partition explains.
+	_, partitioned := cp.Trees[c.table.OID]
+	hasParts := partitioned || c.o.Families != nil
+	c.report.keepsPartitions = hasParts && glob.Value(c.o.DroppedPartitions, c.table.String()) == partitions.Keep
 	c.report.keepsDeleted = omits(m, 'd')
 	if c.audit == nil {
 		return nil
