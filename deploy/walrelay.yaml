@@ -16,6 +16,10 @@
 # topic and topic prefix are named after it. Up to 47 lower-case letters, digits, - and _.
 name: shop
 
+# The set of defaults for the keys that a file omits. Without this key it is 1. This file shows set 2;
+# docs/reference/configuration.md#sets-of-defaults lists the differences.
+defaults: 2
+
 source:
   # The connection string: a URL or key=value pairs, as in libpq. The role needs LOGIN and
   # REPLICATION. Only polling works through a pooler such as PgBouncer. The value of a
@@ -120,7 +124,7 @@ source:
 
   # What happens to the rows of a dropped, detached or truncated partition in the topic: warn, keep
   # or delete. See docs/schema-changes.md. Example: {public.logs: keep, "audit.*": delete}
-  dropped-partitions: {}
+  dropped-partitions: {"*.*": keep}
 
   # A table with Debezium's columns id, type and data, such as public.debezium_signal. Its new rows
   # start, stop, pause and resume snapshots. It is always captured. See docs/debezium.md.
@@ -139,7 +143,7 @@ source:
   # omit:   as format.toast says.
   # marker: the column holds format.toast-marker.
   # lookup: they are filled in from up to toast-memory of recent rows, or else read from the table.
-  toast: omit
+  toast: lookup
   toast-memory: 32MiB
 
   # If the slots retain more WAL than this, walrelay logs a warning and the anchor slot (see replay)
@@ -149,7 +153,7 @@ source:
   # If a captured table cannot use its topic or the schema registry, the stream waits this long, and
   # the changes stay in the WAL. Then the table is set aside: its changes are dropped, the other
   # tables continue, and it is read again when it returns. 0s sets it aside at once.
-  hold: 5m
+  hold: 1d
 
   # The server sends a large transaction while it runs, so a bulk job does not hold back the others.
   # Its published changes wait for the commit in $TMPDIR, up to this size. 0: the server keeps them.
@@ -214,7 +218,7 @@ snapshot:
 
   # An automatic re-read of a table with more estimated rows waits for walrelay snapshot --approve
   # or --dismiss. The table is streamed meanwhile. 0: never wait.
-  reread-limit: 0
+  reread-limit: 1000000
 
   # If an automatic repair finds more keys to delete, it deletes none until walrelay snapshot
   # --approve. 0: never wait.

@@ -1,5 +1,6 @@
 # The connector of deploy/compose.yaml. deploy/walrelay.yaml explains every key.
 name: shop
+defaults: 2
 source:
   dsn: postgres://postgres:${PGPASSWORD}@db:5432/shop
 outbox:

@@ -4,6 +4,7 @@
 # connectors:
 #   shop:
 #     config:
+#       defaults: 2
 #       source:
 #         dsn: postgres://walrelay:${PGPASSWORD}@shop-rw:5432/shop
 #     env:
@@ -18,6 +19,7 @@
 #   orders:
 #     shards: ["001", "002", {name: "003", resources: {limits: {memory: 1Gi}}}]
 #     config:
+#       defaults: 2
 #       source:
 #         dsn: postgres://walrelay:${PGPASSWORD}@orders-${SHARD}-rw:5432/orders
 #     env:

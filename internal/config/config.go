@@ -20,6 +20,7 @@ import (
 // strings, validated against the choices in the field table.
 type Config struct {
 	Name        string     `yaml:"name"`
+	Defaults    int        `yaml:"defaults"` // see laterDefaults
 	Source      Source     `yaml:"source"`
 	Snapshot    Snapshot   `yaml:"snapshot"`
 	Outbox      []Outbox   `yaml:"outbox"`
@@ -397,10 +398,11 @@ const (
 	SASLAWSMSKIAM   = "aws-msk-iam"
 )
 
-// Default returns the default configuration. It lacks the required values (name, source.dsn, kafka.brokers) and
+// Default returns the first set of defaults. It lacks the required values (name, source.dsn, kafka.brokers) and
 // those that FillNames derives from the name. The caller may modify its slices and maps.
 func Default() Config {
 	return Config{
+		Defaults: 1,
 		Source: Source{
 			PublicationMode: PublicationManaged,
 			Tables:          Globs{"*.*"},

@@ -79,7 +79,7 @@ func TestEverythingSet(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Config{
-		Name: "shop",
+		Name: "shop", Defaults: 1,
 		Source: Source{
 			TOAST: TOASTOmit, TOASTMemory: 32 << 20,
 			DSN: NewDSN("host=db user=u password='s3cr3t-pg' dbname=shop"), Slot: "s", Publication: "p",

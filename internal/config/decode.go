@@ -91,6 +91,7 @@ func (d *decoder) decode(root *yaml.Node, c *Config) {
 		return
 	}
 	d.value(root, "", reflect.ValueOf(c).Elem())
+	c.applyDefaults(func(path string) bool { return d.at(path).line > 0 })
 	for _, f := range fieldsOf(reflect.ValueOf(&c.Batch).Elem()) {
 		if _, set := d.seen[join("batch", f.key)]; set {
 			c.BatchSet = true

@@ -1,5 +1,7 @@
 package config
 
+import "strconv"
+
 // spec holds the metadata of one key. In paths, [] denotes any list element, as in outbox[].table.
 type spec struct {
 	path string
@@ -20,6 +22,10 @@ func specs() []spec {
 			path: "name", required: true,
 			doc: "Name of this connector. The default slot, publication, transactional id, checkpoint topic and " +
 				"topic prefix are derived from it.",
+		},
+		{
+			path: "defaults", min: "1", max: strconv.Itoa(LatestDefaults),
+			doc: "The set of defaults for the keys that the file omits. Write 2 in a new file.",
 		},
 
 		{path: "source", doc: "The source database."},

@@ -76,7 +76,7 @@ func TestWhatIsWrongWithASingleKey(t *testing.T) {
 		{"log: {max_delay: 1s}", "log.max_delay: unknown key; valid keys: level, format (line 6)"},
 		{"batch: {max_delay: 1s}", "batch.max_delay: unknown key; did you mean max-delay? (line 6, value 1s)"},
 		{"max-delay: 1s", "max-delay: unknown key; it belongs at batch.max-delay (line 6)"},
-		{"verify: {sample: 1GiB}", "verify: unknown key; valid keys: name, source, "},
+		{"verify: {sample: 1GiB}", "verify: unknown key; valid keys: name, defaults, source, "},
 		{"log: {level: info, level: debug}", "log.level: duplicate key, first defined in line 6; keep one"},
 		{"name: again", "name: duplicate key, first defined in line 1"},
 		{"log: {<<: info}", "log: has a key that is not a plain string"},
@@ -314,7 +314,7 @@ func TestSyntaxErrorsHaveTheirLineAndNoText(t *testing.T) {
 		{"source:\n  password: 's3cr3t\n", "YAML syntax error"},
 		{"source:\n\tdsn: s3cr3t\n", "YAML syntax error"},
 		{"name: a\n---\nname: b\n", "the file has more than one YAML document"},
-		{"s3cr3t", "must be a mapping; write keys and values: name, source"},
+		{"s3cr3t", "must be a mapping; write keys and values: name, defaults, source"},
 		{"- a", "must be a mapping"},
 	} {
 		got := problemsOf(t, c.text)

@@ -24,7 +24,7 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 	}
 	got := mustRead(t, page)
 	intro, _, _ := strings.Cut(got, mark)
-	want := intro + mark + root.reference() + reloadReference()
+	want := intro + mark + defaultsReference() + root.reference() + reloadReference()
 	if *writeReference {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -37,6 +37,15 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 			t.Errorf("the reference lacks %s", s.path)
 		}
 	}
+}
+
+func defaultsReference() string {
+	text := "\n| key | set | value | effect |\n| --- | --- | --- | --- |\n"
+	for _, d := range laterDefaults() {
+		value, _ := json.Marshal(d.value)
+		text += fmt.Sprintf("| `%s` | %d | `%s` | %s |\n", d.path, d.since, strings.Trim(string(value), `"`), d.effect)
+	}
+	return text
 }
 
 // reloadReference lists the keys that SIGHUP applies, as classOf decides.

@@ -50,6 +50,9 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		if store == nil && d.facts.SlotFound {
 			d.add(Warning, "slot %s was not compared with the checkpoint, which cannot be read", d.facts.SlotName)
 		}
+		if d.facts.SlotFound {
+			d.add(OK, "%s", d.o.Defaults)
+		}
 		d.checkRelease()
 		d.failed(d.checkCapacity(ctx))
 		d.failed(d.checkCatchUp(ctx))

@@ -171,6 +171,7 @@ func (d *Draft) tenantRemarks() (lines []string) {
 
 const fileLayout = `# "walrelay config print -c FILE" shows every key with its effective value.
 name: %q  # names the slot, the publication and the topics; keep it after the first start
+defaults: %d  # the set of defaults for the keys that this file omits
 source:
   dsn: %q
   tables: %s  # "!public.audit_*" excludes tables
@@ -205,7 +206,8 @@ func (d Draft) YAML() []byte {
 	if kafka.VerifyCompression(d.Brokers, kafka.Compression(defaults.Kafka.Compression)) != nil {
 		compression = "  compression: gzip  # this service supports no other\n"
 	}
-	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, sequence(d.Tables), d.childrenYAML()+d.columnsYAML(), entries,
+	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, sequence(d.Tables),
+		d.childrenYAML()+d.columnsYAML(), entries,
 		d.partitionsYAML(), findTenants(d.tables).routes(), sequence(d.Brokers), "walrelay-"+d.Name, compression)
 }
 
