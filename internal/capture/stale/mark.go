@@ -1,0 +1,91 @@
+package stale
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+// Mark identifies a checkpoint.StaleMark. A member has each Mark at most once. Most kinds have no cause or subject.
+type Mark struct {
+	Kind    Kind
+	Cause   Cause
+	Subject Subject
+}
+
+// Kind is what a mark stands for. Its number is not stored.
+type Kind uint8
+
+// The kinds.
+const (
+	Unknown        Kind = iota // from a later release; the subject is its whole reason
+	Due                        // something was found, and what follows is not decided yet
+	Doubt                      // the table is to be compared with its topic, or an outbox with its events
+	RemovalDoubt               // the table is to be compared, because partitions may have lost rows
+	ReadWaits                  // for approval
+	DeletesWait                // for approval
+	Events                     // of an outbox may be missing
+	Partition                  // rows have come or gone with partitions, and the topic does not show that
+	Child                      // the same for INHERITS children
+	Missed                     // a re-read is due, but the configuration does not allow it
+	Unswept                    // a repair could not remove the rows that are gone
+	Expired                    // a sweep could not see all records
+	Cancelled                  // an operator has cancelled a read
+	Dropped                    // changes were dropped while the table was set aside
+	UnsentTruncate             // a truncate did not become a record
+	OtherKeys                  // new records may not replace the earlier ones
+	Unfilled                   // a new topic lacks the earlier rows
+	Incomplete                 // rows have entered the row filter without their large values
+	kindCount
+)
+
+// Is reports whether a stored mark is m.
+func (m Mark) Is(stored checkpoint.StaleMark) bool { return stored.Reason == m.Reason() }
+
+// In reports whether a member has m.
+func (m Mark) In(member checkpoint.Member) bool { return slices.ContainsFunc(member.Marks, m.Is) }
+
+// Is reports whether a stored mark is of this kind.
+func (k Kind) Is(stored checkpoint.StaleMark) bool {
+	return strings.HasPrefix(stored.Reason, forms[k].prefix) && Parse(stored).Kind == k // the prefix rules out most
+}
+
+// Pending returns a member's marks of this kind that no repair is about to end, oldest first.
+func (k Kind) Pending(member checkpoint.Member) (marks []Mark) {
+	for _, stored := range member.Marks {
+		if m := Parse(stored); m.Kind == k && !stored.Repairing {
+			marks = append(marks, m)
+		}
+	}
+	return marks
+}
+
+// FirstPending returns the first of Pending.
+func (k Kind) FirstPending(member checkpoint.Member) (m Mark, found bool) {
+	if marks := k.Pending(member); len(marks) > 0 {
+		return marks[0], true
+	}
+	return Mark{}, false
+}
+
+// IsPending reports whether Pending has any mark.
+func (k Kind) IsPending(member checkpoint.Member) bool { return len(k.Pending(member)) > 0 }
+
+// Warnings returns the marks that the status shows. The caller may append to the result, but not change its items.
+func Warnings(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
+	if slices.ContainsFunc(marks, Due.Is) {
+		return slices.DeleteFunc(slices.Clone(marks), Due.Is)
+	}
+	return slices.Clip(marks)
+}
+
+// IsLeftToOperator reports whether a mark explains a difference between a table and its topic that only an operator
+// may have repaired: a cancelled read, work that waits for approval, or the rows of former partitions and children.
+func IsLeftToOperator(stored checkpoint.StaleMark) bool {
+	switch Parse(stored).Kind {
+	case Cancelled, ReadWaits, DeletesWait, RemovalDoubt, Partition, Child:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,84 @@
+package stale
+
+import "github.com/walrelay/walrelay/replication"
+
+// The values in this file are identifiers in checkpoints, although many read like sentences. Never change one: reword
+// messages in wording.go. A new value needs only a word.
+
+// Cause is what has led to a mark. For Due, ReadWaits and DeletesWait it is the cause of a repair, such as policy.Gap.
+type Cause string
+
+// The causes of a Due mark that may be unfounded.
+const (
+	// InDoubt means that every record may still be right.
+	InDoubt Cause = "doubt"
+	// Unaccounted means that the topic has records from before the table's first proof. It waits for the first read.
+	Unaccounted Cause = "unaccounted"
+)
+
+// The causes of Partition and RemovalDoubt. PartAttached is about rows that the topic lacks.
+const (
+	PartAttached   Cause = "attached"
+	PartDetached   Cause = "detached"
+	PartDropped    Cause = "dropped"
+	PartReattached Cause = "detached and attached again"
+	PartTruncated  Cause = "truncated"
+	PartUnclear    Cause = "truncated, or rewritten"
+	PartVanished   Cause = "detached or dropped"
+)
+
+// The causes of Child.
+const (
+	ChildMissed   Cause = "missed"   // the topic may lack its changes
+	ChildDeparted Cause = "departed" // the topic still has its rows
+)
+
+// Subject is what a mark is about. Decisions depend only on the constants below. Any other subject is merely shown,
+// such as the names of partitions.
+type Subject string
+
+// The subjects of Due and Doubt that package replication defines.
+const (
+	WhyReplaced       = Subject(replication.DifferenceTable)
+	WhyLeft           = Subject(replication.DifferenceLeft)
+	WhyRepublished    = Subject(replication.DifferencePublished)
+	WhyNewKey         = Subject(replication.DifferenceKey)
+	WhyWrittenRenamed = Subject(replication.DifferenceRenamed)
+	WhyRewritten      = Subject(replication.DifferenceRewritten)
+	WhyUnlogged       = Subject(replication.DifferenceUnlogged)
+	WhyColumnReused   = Subject(replication.DifferenceColumn)
+	WhyEnumRenamed    = Subject(replication.DifferenceEnum)
+	WhySharedKey      = Subject(replication.DifferenceSharedKey)
+)
+
+// The other subjects of Due and Doubt.
+const (
+	WhyNewType         Subject = "a column has a type whose values are written differently"
+	WhyKeyAltered      Subject = "its key was altered, or dropped and added again"
+	WhyNewName         Subject = "it was renamed, and its new topic lacks the earlier rows"
+	WhyReadRenamed     Subject = "it was read while it had another name"
+	WhySweptRenamed    Subject = "its sweep did not find it under its name"
+	WhyRenamedInRepair Subject = "it was renamed during its repair"
+	WhyRenamedWarned   Subject = "it had a warning when it was renamed"
+	WhyAlias           Subject = "its topic has changes under another name"
+	WhyNameTaken       Subject = "another table has taken the name in its records"
+	WhyNameForgotten   Subject = "a table that was dropped long ago may have had its name"
+	WhyColumnWithheld  Subject = "rows were sent without a column that may have been a hidden one"
+	WhyUnpolledColumn  Subject = "a column may have taken the name of a short-lived column"
+	WhyKeyBytes        Subject = "its keys changed"
+	WhyNewTopic        Subject = "its topic has changed, and the new one lacks its earlier rows"
+	WhyCountedCut      Subject = "a large transaction was continued by the number of its delivered changes"
+	WhyEarlyRecords    Subject = "it was written to before a catalog poll had seen it"
+	WhyEarlyRowsGone   Subject = "rows that were sent before its first read are gone without a delete"
+	WhyEarlyUnequal    Subject = "it was not found equal to its topic after its first read"
+	WhyEarlyWholeRead  Subject = "it cannot be read by key, and rows were sent before its first read"
+)
+
+// The subjects of Events. Any other gap is identified by its LSN.
+const (
+	GapAside  Subject = "aside"   // the outbox was set aside until it was first published
+	GapFirst  Subject = "first"   // its first events may be in neither the stream nor the backlog
+	GapRows   Subject = "as rows" // its existing rows are not read, because some may have their events
+	GapSchema Subject = "schema"  // its schema had another name
+	GapCut    Subject = "cut"     // see WhyCountedCut
+)
