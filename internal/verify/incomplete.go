@@ -8,7 +8,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
@@ -26,7 +26,7 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 	if c.o.forConnector && c.audit == nil {
 		// It asks whether a read would send anything else. But to rule out that consumers have removed rows, all their
 		// records must be seen.
-		if _, removal := policy.PendingRemoval.In(cp.Members[table]); removal {
+		if stale.RemovalDoubt.IsPending(cp.Members[table]) {
 			c.explainGap(total)
 		}
 		return nil
@@ -48,7 +48,7 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 // blindSpot returns what the comparison could not see, and a warning of the connector that it therefore cannot refute.
 func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) (why string, mark checkpoint.StaleMark) {
 	if c.table.Outbox {
-		noGap := func(m checkpoint.StaleMark) bool { return !policy.PendingEvents.Is(m) }
+		noGap := func(m checkpoint.StaleMark) bool { return !stale.Events.Is(m) }
 		marks = slices.DeleteFunc(slices.Clone(marks), noGap)
 	}
 	switch gap := c.coverage(total).Gap(); {
