@@ -6,6 +6,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
 // decides reports whether an action is about a topic that may be stale, rather than about a running read.
@@ -24,7 +25,7 @@ func predictDecision(r checkpoint.Request, members map[string]checkpoint.Member)
 		switch {
 		case r.Action == checkpoint.ActionApprove && policy.NeedsApproval(members[name]):
 			effect := "the table is read again"
-			if _, deletes := policy.PendingDeletes.In(members[name]); deletes {
+			if stale.DeletesWait.IsPending(members[name]) {
 				effect += ", and the keys without a row are deleted"
 			}
 			effects = append(effects, Effect{Table: name, Effect: effect})
