@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -242,7 +243,7 @@ func (s *sim) consumeDraft(record *kgo.Record) {
 // followDraft notes that a checkpoint repairs a draft.
 func (s *sim) followDraft(name string, m checkpoint.Member) {
 	rereads := m.Repair != nil && m.Repair.Request != ""
-	missed := slices.ContainsFunc(m.Marks, func(mark checkpoint.StaleMark) bool { return mark.Reason == "missed" })
+	missed := slices.ContainsFunc(m.Marks, stale.Missed.Is)
 	if rereads || missed {
 		s.drafts[strings.TrimPrefix(name, "s.")].repaired = true
 	}
@@ -275,7 +276,7 @@ func (s *sim) judgeDrafts() {
 
 // mayWarnOfDraft reports whether a warning has a cause, such as a configuration that rules out a repair.
 func (s *sim) mayWarnOfDraft(topic *draftTopic, mark checkpoint.StaleMark) bool {
-	if strings.HasPrefix(mark.Reason, "partition ") { // limits.md: "One partition is detached, dropped or truncated"
+	if stale.Partition.Is(mark) { // limits.md: "One partition is detached, dropped or truncated"
 		return s.did["drop-partition"]
 	}
 	if s.with["unread"] || s.with["reread-limit"] || s.with["delete-limit"] {

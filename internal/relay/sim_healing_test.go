@@ -8,7 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -151,13 +151,13 @@ func (s *sim) checkVerify() {
 }
 
 // markCauses lists, by the first word of a mark's reason, the events and settings that can cause it.
-var markCauses = map[string][]string{
-	"cancelled": {"cancel", "signal"},
-	"expired":   {"expire"},
-	"unswept":   {"stranger", "aside", "rename", "restore"}, // the last three interrupt a repair
-	"waiting":   {"reread-limit"},
-	"deletes":   {"delete-limit", "dismiss", "stranger"},
-	"dropped":   {"reread-limit", "cancel"}, // it stays until the re-read is done
+var markCauses = map[stale.Kind][]string{
+	stale.Cancelled:   {"cancel", "signal"},
+	stale.Expired:     {"expire"},
+	stale.Unswept:     {"stranger", "aside", "rename", "restore"}, // the last three interrupt a repair
+	stale.ReadWaits:   {"reread-limit"},
+	stale.DeletesWait: {"delete-limit", "dismiss", "stranger"},
+	stale.Dropped:     {"reread-limit", "cancel"}, // it stays until the re-read is done
 }
 
 // judge fails unless each table equals the consumer's copy, or has a warning with a cause. It returns the warnings, by
@@ -186,14 +186,14 @@ func (s *sim) judge() map[string]string {
 }
 
 func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
-	kind, _, _ := strings.Cut(mark.Reason, ":")
+	kind := stale.Parse(mark).Kind
 	caused := slices.ContainsFunc(markCauses[kind], func(c string) bool { return s.did[c] || s.with[c] })
 	unfinished := s.did["cancel "+t.id] || s.with["reread-limit"] // older marks stay then
 	// limits.md: "A table without a key is truncated, with format.types: debezium"
 	// repairs.md: there is a warning if a truncate would remove rows "that --dismiss has kept"
 	noTruncate := t.key == nil && (s.routerOptions().Debezium != nil || s.did["dismiss "+t.id])
 	// limits.md: "During a snapshot --replace, the table is truncated"
-	interrupted := kind == policy.Truncate && s.did["truncate "+t.id] && s.did["kill"]
+	interrupted := kind == stale.UnsentTruncate && s.did["truncate "+t.id] && s.did["kill"]
 	if !caused && !unfinished && !noTruncate && !interrupted {
 		s.fail("%s has a warning without a cause: %s", t, mark.Text)
 	}

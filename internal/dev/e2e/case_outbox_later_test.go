@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/relay"
 )
@@ -200,7 +200,7 @@ func TestAFormerOutboxThatWasExcludedRepeatsNoEvent(t *testing.T) {
 func (c *scenario) expectMissingEventsWarning(want bool) {
 	c.t.Helper()
 	marks := c.checkpoint().Members["public.outbox"].Marks
-	if got := slices.ContainsFunc(marks, policy.PendingEvents.Is); got != want {
+	if got := slices.ContainsFunc(marks, stale.Events.Is); got != want {
 		c.t.Errorf("warning about missing events: %t, want %t; the marks are %v", got, want, marks)
 	}
 }

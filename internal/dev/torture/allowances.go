@@ -5,10 +5,10 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
@@ -241,17 +241,17 @@ func (t *table) stateIn(cp checkpoint.Checkpoint) (marks []checkpoint.StaleMark,
 		}
 		marks = append(marks, m.Marks...)
 	}
-	return marks, !hasMark(marks, "doubt:") && !hasMark(marks, "due:")
+	return marks, !hasMark(marks, stale.Doubt, stale.RemovalDoubt, stale.Due)
 }
 
-func hasMark(marks []checkpoint.StaleMark, prefix string) bool {
-	return slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool { return strings.HasPrefix(m.Reason, prefix) })
+func hasMark(marks []checkpoint.StaleMark, kinds ...stale.Kind) bool {
+	return slices.ContainsFunc(kinds, func(k stale.Kind) bool { return slices.ContainsFunc(marks, k.Is) })
 }
 
 // outlasts reports whether a limit still applies to a table that streams again, but has these marks.
 func outlasts(l oracle.Limit, marks []checkpoint.StaleMark) bool {
 	if l == oracle.AutomaticRead { // it begins by itself if the table shrinks below snapshot.reread-limit
-		return hasMark(marks, "waiting:")
+		return hasMark(marks, stale.ReadWaits)
 	}
 	return len(marks) > 0 && (l.MayStayStale() || l == oracle.RowsWithoutKey)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
@@ -74,7 +75,7 @@ func (w *world) decide(d dice, answer string) (t *table, answered bool) {
 	w.migrate(t, "%s ALTER TABLE @ ALTER note TYPE text USING note || 'z'; ANALYZE @", t.insert(d, 0, 30))
 	if !w.poll(patience, func() bool {
 		cp, err := w.checkpoint()
-		return err == nil && hasMark(cp.Members[t.Name].Marks, "waiting:")
+		return err == nil && hasMark(cp.Members[t.Name].Marks, stale.ReadWaits)
 	}) {
 		return t, false
 	}
