@@ -122,6 +122,7 @@ func TestTheStateOfAStoredTable(t *testing.T) {
 		{marked("deletes:gap", false), done, AwaitsApproval},
 		{marked("deletes:gap", true), done, Idle},
 		{marked("doubt:rewritten", false), done, Comparing},
+		{marked("doubt:removed:dropped: s.p", false), done, Comparing},
 		{repair, progress{State: checkpoint.TableWaiting}, Waiting},
 		{repair, progress{State: checkpoint.TablePending}, Reading},
 		{repair, progress{State: checkpoint.TableReading, Paused: true}, Paused},

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
 // State is what happens to a table besides the stream. docs/repairs.md has the transitions.
@@ -38,7 +39,7 @@ func StateOf(m checkpoint.Member, p checkpoint.TableProgress) State {
 		return Sweeping
 	case m.Left != nil:
 		return Left
-	case PendingDecision.Details(m) != nil:
+	case stale.Due.IsPending(m):
 		return AwaitsStream
 	case InDoubt(m):
 		return Comparing
@@ -87,15 +88,13 @@ func (k Pending) In(m checkpoint.Member) (detail string, found bool) {
 
 // InDoubt reports whether a table is still to be compared with its topic.
 func InDoubt(m checkpoint.Member) bool {
-	_, doubted := PendingComparison.In(m)
+	doubted := stale.Doubt.IsPending(m) || stale.RemovalDoubt.IsPending(m)
 	return doubted && m.Left == nil
 }
 
 // NeedsApproval reports whether a read or deletes of a table wait for an operator.
 func NeedsApproval(m checkpoint.Member) bool {
-	_, read := PendingRead.In(m)
-	_, deletes := PendingDeletes.In(m)
-	waits := read || deletes
+	waits := stale.ReadWaits.IsPending(m) || stale.DeletesWait.IsPending(m)
 	return waits && m.Left == nil
 }
 
