@@ -123,7 +123,7 @@ SELECT h.horizon, coalesce(r.oid, 0), e.numbers, e.sends, coalesce(k.con, 0), k.
 // Difference is the reason why a table's topic may not match its rows, such as changes that the stream missed.
 type Difference string
 
-// The differences. The texts are shown to operators and stored in checkpoint.Member.Reread.
+// The differences. Checkpoints store these values as identifiers, so they never change.
 const (
 	DifferenceNone      Difference = ""
 	DifferenceTable     Difference = "another table has taken its name"

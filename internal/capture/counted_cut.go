@@ -7,10 +7,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
-
-const whyCountedCut = "a large transaction was continued by the number of its delivered changes"
 
 // countedCut doubts the tables of a transaction whose cut has no place. Its count may have included other changes than
 // the server sends now, so some may be skipped or repeated.
@@ -33,8 +32,8 @@ func (k *countedCut) check(c *replication.Change) {
 		k.members.MarkStale(t.String(), oid, string(policy.PendingEvents)+"cut", fmt.Sprintf(
 			"events of %s may be missing or repeated: %s; find and send the missing ones with: "+
 				"walrelay verify -c FILE --table %s --repair; with after: delete, the skipped rows stay until you delete them",
-			t, whyCountedCut, quoting.Shell(t.String())))
+			t, stale.WhyCountedCut, quoting.Shell(t.String())))
 	default:
-		k.members.MarkDue(t, membership.Need{Cause: membership.InDoubt, Why: whyCountedCut})
+		k.members.MarkDue(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyCountedCut})
 	}
 }

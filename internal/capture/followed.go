@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -215,7 +216,7 @@ func (f *followed) reaches(root, oid uint32, table string) bool {
 func (f *followed) Resend(oid uint32) {
 	t := snapshot.Table{OID: oid}
 	t.Schema, t.Name, _ = strings.Cut(f.o.Lineage.Name(oid), ".")
-	f.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: "another table has taken the name in its records"})
+	f.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: stale.WhyNameTaken})
 }
 
 // Unsettled implements children.Roots.

@@ -7,6 +7,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -35,7 +36,7 @@ func (r removedRows) Delete(t snapshot.Table, why string) bool {
 	if r.repairs.Describe(t).Key == nil {
 		return false
 	}
-	r.members.MarkDue(t, membership.Need{Cause: policy.Partition, Why: why})
+	r.members.MarkDue(t, membership.Need{Cause: policy.Partition, Why: stale.Subject(why)})
 	return true
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -125,7 +126,7 @@ func (r *roster) recordTopics() {
 			r.members.TopicReplaced(t)
 		}
 		if text, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {
-			r.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: text})
+			r.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: stale.Subject(text)})
 		} else if ok {
 			r.members.MarkStale(t.String(), t.OID, policy.Topic, text)
 		}

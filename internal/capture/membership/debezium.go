@@ -4,6 +4,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -54,7 +55,7 @@ func (m *Tracker) KeysChanged(t snapshot.Table) {
 	m.MarkStale(t.String(), t.OID, policy.Key, staleText(t.String(), "its keys changed"))
 	m.log.Warn().Str("table", t.String()).
 		Msg("record keys now have Debezium's bytes; updates and deletes may not replace the topic's earlier records")
-	m.MarkDue(t, Need{Cause: policy.Key, Why: "its keys changed"})
+	m.MarkDue(t, Need{Cause: policy.Key, Why: stale.WhyKeyBytes})
 }
 
 // TopicReplaced records that a table's topic has none of its earlier records.

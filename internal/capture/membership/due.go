@@ -3,41 +3,33 @@ package membership
 import (
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// Whatever finds that a topic may be wrong sets a mark of the kind policy.PendingDecision, and does nothing else. The
-// name is then due. Only repair.Set.Reconcile takes these marks. They are no warnings, so the status does not have
-// them, and neither a truncate nor a dismissal ends them.
+// Whatever finds that a topic may be wrong sets a mark of the kind stale.Due, and does nothing else. The name is then
+// due. Only repair.Set.Reconcile takes these marks. They are no warnings, so the status does not have them, and neither
+// a truncate nor a dismissal ends them.
 
 // Need is why a table's topic may not match it.
 type Need struct {
-	Cause string // such as policy.Gap, or InDoubt or Unaccounted
-	Why   string // for messages
+	Cause stale.Cause // such as policy.Gap, or stale.InDoubt or stale.Unaccounted
+	Why   stale.Subject
 }
 
-// The causes of needs that may be unfounded.
-const (
-	// InDoubt means that every record may still be right.
-	InDoubt = "doubt"
-	// Unaccounted means that the topic has records from before the table's first proof. It waits for the first read.
-	Unaccounted = "unaccounted"
-)
-
 // Certain reports whether the topic must be taken to be wrong.
-func (n Need) Certain() bool { return n.Cause != InDoubt && n.Cause != Unaccounted }
+func (n Need) Certain() bool { return n.Cause != stale.InDoubt && n.Cause != stale.Unaccounted }
 
 // weight chooses among the needs of one table. The cause of the heaviest becomes that of the repair.
 func (n Need) weight() int {
 	const others = ""
-	order := []string{
-		Unaccounted, InDoubt, others, policy.Gap, policy.Rewrite, policy.Topic, policy.Key, policy.Replaced,
+	order := []stale.Cause{
+		stale.Unaccounted, stale.InDoubt, others, policy.Gap, policy.Rewrite, policy.Topic, policy.Key, policy.Replaced,
 	}
 	if i := slices.Index(order, n.Cause); i >= 0 {
 		return i
@@ -45,29 +37,13 @@ func (n Need) weight() int {
 	return slices.Index(order, others)
 }
 
-func (n Need) isSharedKey() bool { return n.Why == string(replication.DifferenceSharedKey) }
+func (n Need) isSharedKey() bool { return n.Why == stale.WhySharedKey }
 
-func needFor(d replication.Difference) Need {
-	if inDoubt(d) {
-		return Need{InDoubt, string(d)}
+func needFor(why stale.Subject) Need {
+	if inDoubt(replication.Difference(why)) {
+		return Need{stale.InDoubt, why}
 	}
-	return Need{CauseOf(string(d)), string(d)}
-}
-
-// CauseOf returns the cause of the repair that follows a replication.Difference.
-func CauseOf(difference string) string {
-	switch replication.Difference(difference) {
-	case replication.DifferenceTable:
-		return policy.Replaced
-	case replication.DifferenceKey, replication.DifferenceSharedKey, differenceKeyAltered:
-		return policy.Key
-	case replication.DifferenceRewritten, replication.DifferenceColumn, replication.DifferenceEnum, differenceType,
-		differenceUnpolledColumn:
-		return policy.Rewrite
-	case differenceName:
-		return policy.Topic
-	}
-	return policy.Gap
+	return Need{policy.CauseOf(why), why}
 }
 
 // dueName is what the marks of a due name say, and what they wait for.
@@ -82,9 +58,8 @@ type dueName struct {
 // resumeDue reads the marks of a stored member.
 func (m *Tracker) resumeDue(table string, member checkpoint.Member) {
 	var needs []Need
-	for _, detail := range policy.PendingDecision.Details(member) {
-		cause, why, _ := strings.Cut(detail, ":")
-		needs = append(needs, Need{cause, why})
+	for _, mark := range stale.Due.Pending(member) {
+		needs = append(needs, Need{mark.Cause, mark.Subject})
 	}
 	if needs != nil {
 		m.due[table] = &dueName{needs: needs, resumed: true}
@@ -94,8 +69,8 @@ func (m *Tracker) resumeDue(table string, member checkpoint.Member) {
 // dueMarks returns the stored form of a name's needs. An older release shows their texts as warnings.
 func (m *Tracker) dueMarks(table string) (marks []checkpoint.StaleMark) {
 	for _, n := range m.needs(table) {
-		reason := string(policy.PendingDecision) + n.Cause + ":" + n.Why
-		marks = append(marks, checkpoint.StaleMark{Reason: reason, Text: missedText(table, n.Why)})
+		mark := stale.Mark{Kind: stale.Due, Cause: n.Cause, Subject: n.Why}
+		marks = append(marks, mark.WithText(missedText(table, n.Why)))
 	}
 	return marks
 }
@@ -133,7 +108,7 @@ func (m *Tracker) markDue(table string, oid uint32, n Need, lsn checkpoint.LSN) 
 }
 
 // markStreamed is markDue for DDL that a record shows. A poll must follow too, which finds how the table is by then.
-func (m *Tracker) markStreamed(table string, oid uint32, why replication.Difference, lsn checkpoint.LSN) {
+func (m *Tracker) markStreamed(table string, oid uint32, why stale.Subject, lsn checkpoint.LSN) {
 	d := m.markDue(table, oid, needFor(why), lsn)
 	d.pollAt = max(d.pollAt, lsn)
 }
@@ -152,7 +127,7 @@ func (m *Tracker) TakeDue(received checkpoint.LSN, now time.Time) (list []Due) {
 			continue
 		}
 		need := slices.MaxFunc(m.due[table].needs, func(a, b Need) int { return a.weight() - b.weight() })
-		if need.Cause == Unaccounted && m.schedule.Unfinished(m.known[table].OID) {
+		if need.Cause == stale.Unaccounted && m.schedule.Unfinished(m.known[table].OID) {
 			continue
 		}
 		t, published := m.publishedAs(table)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -12,9 +13,6 @@ import (
 //
 //	CREATE TABLE a …; INSERT INTO a …;
 //	ALTER PUBLICATION p DROP TABLE a; DELETE FROM a; ALTER PUBLICATION p ADD TABLE a
-
-// WhyUnaccounted describes the need Unaccounted.
-const WhyUnaccounted = "it was written to before a catalog poll had seen it"
 
 func (m *Tracker) isEarly(c *replication.Change) bool {
 	table := m.nameOf(c.Relation.OID)
@@ -25,18 +23,18 @@ func (m *Tracker) isEarly(c *replication.Change) bool {
 	return proof.Entries == nil || c.Txn.CommitLSN < proof.Since
 }
 
-// MarkIfEarly reports whether a change is early, and then marks its table Unaccounted.
+// MarkIfEarly reports whether a change is early, and then marks its table stale.Unaccounted.
 func (m *Tracker) MarkIfEarly(c *replication.Change) bool {
 	early := m.isEarly(c)
 	if oid := c.Relation.OID; early {
-		m.markDue(m.nameOf(oid), oid, Need{Unaccounted, WhyUnaccounted}, 0)
+		m.markDue(m.nameOf(oid), oid, Need{stale.Unaccounted, stale.WhyEarlyRecords}, 0)
 	}
 	return early
 }
 
 // IsUnaccounted reports whether a table has the mark of MarkIfEarly.
 func (m *Tracker) IsUnaccounted(oid uint32) bool {
-	return slices.ContainsFunc(m.needs(m.nameOf(oid)), func(n Need) bool { return n.Cause == Unaccounted })
+	return slices.ContainsFunc(m.needs(m.nameOf(oid)), func(n Need) bool { return n.Cause == stale.Unaccounted })
 }
 
 // noteEarly remembers who wrote a table's first early record.
@@ -70,9 +68,9 @@ func (m *Tracker) markIfUnread(oid uint32) {
 		return
 	}
 	if m.sent[oid].rewrittenAfterRecords(m.known[m.nameOf(oid)].Rewriter) {
-		m.markDue(m.nameOf(oid), oid, needFor(replication.DifferenceRewritten), 0)
+		m.markDue(m.nameOf(oid), oid, needFor(stale.WhyRewritten), 0)
 	} else if m.EarlyRisk(oid) != "" {
-		m.markDue(m.nameOf(oid), oid, Need{Unaccounted, WhyUnaccounted}, 0)
+		m.markDue(m.nameOf(oid), oid, Need{stale.Unaccounted, stale.WhyEarlyRecords}, 0)
 	}
 }
 
@@ -80,7 +78,7 @@ func (m *Tracker) markIfUnread(oid uint32) {
 func (m *Tracker) EarlyRisk(oid uint32) string {
 	sent := m.sent[oid]
 	if sent == nil || sent.earlyWriter == 0 {
-		return WhyUnaccounted
+		return stale.WhyEarlyRecords.String()
 	}
 	precedesWriter := func(e checkpoint.Entry) bool {
 		isLater := func(xid uint32) bool { return xid != 0 && int32(xid-sent.earlyWriter) > 0 }

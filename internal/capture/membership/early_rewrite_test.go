@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -19,7 +20,7 @@ type alteredBy struct {
 func (c alteredBy) LastAltered(context.Context, uint32) (uint32, error) { return c.xid, nil }
 
 func TestARewriteBeforeTheFirstPollOutlastsARestartAndLaterProofs(t *testing.T) {
-	for writer, due := range map[checkpoint.XID][]string{699: {InDoubt}, 701: nil} {
+	for writer, due := range map[checkpoint.XID][]string{699: {string(stale.InDoubt)}, 701: nil} {
 		rewritten := proofOf(1, 10, "id")
 		rewritten.File = "2"
 		b := newBench(t)

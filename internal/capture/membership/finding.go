@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -41,11 +42,14 @@ type finding struct {
 	recovering bool
 }
 
+// why returns the difference as the subject of a mark or of a message.
+func (f finding) why() stale.Subject { return stale.Subject(f.difference) }
+
 // Finding is a table whose topic a change in the catalog has put in question.
 type Finding struct {
 	Table string
 	OID   uint32
-	Why   replication.Difference
+	Why   stale.Subject
 	// InDoubt means that the table is read again only if it differs from its topic.
 	InDoubt bool
 	// MayBeTruncate means that nothing is done if the stream has a truncate of the table.
@@ -56,7 +60,7 @@ type Finding struct {
 func (r *Report) Findings() (found []Finding) {
 	for _, f := range r.findings {
 		if f.difference != replication.DifferenceNone {
-			found = append(found, Finding{f.table, f.member.OID, f.difference, inDoubt(f.difference), f.rewrite != 0})
+			found = append(found, Finding{f.table, f.member.OID, f.why(), inDoubt(f.difference), f.rewrite != 0})
 		}
 	}
 	return found

@@ -19,8 +19,6 @@ const (
 	// removal writes a state record.
 	keptGone, goneBatch = 64, 32
 
-	whyForgotten = "a table that was dropped long ago may have had its name"
-
 	msgDroppedUnknown = "cannot tell which tables were dropped; retrying"
 )
 

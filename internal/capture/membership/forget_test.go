@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
 func TestTablesThatComeAndGoDoNotGrowTheCheckpoint(t *testing.T) {
@@ -51,5 +52,5 @@ func TestTablesThatComeAndGoDoNotGrowTheCheckpoint(t *testing.T) {
 	b.start(cp)
 	b.tables["s.t0"], b.tables["s.new"] = proofOf(1000, 1), proofOf(1001, 1)
 	b.Update(b.poll())
-	b.wantDue(b.end, InDoubt) // the topic of s.t0 still has the rows of the first table
+	b.wantDue(b.end, string(stale.InDoubt)) // the topic of s.t0 still has the rows of the first table
 }

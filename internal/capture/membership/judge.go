@@ -9,21 +9,23 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
 
 // The differences that only Rules finds.
 const (
-	differenceType       replication.Difference = "a column has a type whose values are written differently"
-	differenceKeyAltered replication.Difference = "its key was altered, or dropped and added again"
-	differenceName       replication.Difference = "it was renamed, and its new topic lacks the earlier rows"
+	differenceType       = replication.Difference(stale.WhyNewType)
+	differenceKeyAltered = replication.Difference(stale.WhyKeyAltered)
+	differenceName       = replication.Difference(stale.WhyNewName)
 )
 
 // inDoubt reports whether every record may still be right. The catalog does not show whether ALTER TABLE had a USING
 // clause, or what happened while a key was missing. So the table is compared with its topic before it is read again.
 func inDoubt(d replication.Difference) bool {
-	return d == replication.DifferenceRewritten || d == differenceKeyAltered || d == differenceUnpolledColumn
+	why := stale.Subject(d)
+	return why == stale.WhyRewritten || why == stale.WhyKeyAltered || why == stale.WhyUnpolledColumn
 }
 
 // isCertain reports whether a difference causes a repair without a comparison.

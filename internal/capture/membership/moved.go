@@ -3,6 +3,7 @@ package membership
 import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -13,7 +14,7 @@ import (
 
 // Moved marks a table whose earlier rows are in another topic.
 func (m *Tracker) Moved(t snapshot.Table) {
-	m.MarkDue(t, Need{Cause: policy.Topic, Why: "its topic has changed, and the new one lacks its earlier rows"})
+	m.MarkDue(t, Need{Cause: policy.Topic, Why: stale.WhyNewTopic})
 }
 
 // CompareTopic calls Moved if a table's last record went to another topic than the next one will. No poll may have seen

@@ -6,7 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
 // A renamed table keeps its topic if that does not depend on the name. The topic then has its records under both
@@ -116,7 +116,7 @@ func (m *Tracker) repairIfWarned(table string, oid uint32) {
 	member := m.known[table]
 	warnsWithoutRepair := len(m.Marks(table)) > 0 && member.Repair == nil
 	if member.OID == oid && warnsWithoutRepair {
-		m.markDue(table, oid, Need{policy.Gap, "it had a warning when it was renamed"}, m.view.lastPoll.LSN)
+		m.markDue(table, oid, Need{policy.Gap, stale.WhyRenamedWarned}, m.view.lastPoll.LSN)
 	}
 }
 
@@ -124,9 +124,9 @@ func (m *Tracker) repairIfWarned(table string, oid uint32) {
 func (m *Tracker) passDue(former, table string) {
 	for _, n := range m.needs(former) {
 		switch {
-		case n == needFor(differenceAlias): // the topic has those changes
-		case n == needFor(differenceSweptRenamed): // its warning follows the rename
-		case n == needFor(replication.DifferenceRenamed) && !m.rules.sameTopic(former, table): // the new topic is filled
+		case n == needFor(stale.WhyAlias): // the topic has those changes
+		case n == needFor(stale.WhySweptRenamed): // its warning follows the rename
+		case n == needFor(stale.WhyWrittenRenamed) && !m.rules.sameTopic(former, table): // the new topic is filled
 		default:
 			m.markDue(table, m.known[former].OID, n, max(m.due[former].streamAt, m.view.lastPoll.LSN))
 		}

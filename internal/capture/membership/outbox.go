@@ -99,8 +99,8 @@ func (m *Tracker) reportMissingEvents(t snapshot.Table, c finding) {
 	}
 	hint := plan.VerifyCommand(t)
 	m.markEvents(t, c.walEnd.String(), fmt.Sprintf(" between %s and %s (%s to %s): %s",
-		formatTime(c.since.At), formatTime(m.view.lastPoll.At), c.since.LSN, c.walEnd, c.difference))
-	m.log.Error().Str("table", c.table).Str("why", string(c.difference)).
+		formatTime(c.since.At), formatTime(m.view.lastPoll.At), c.since.LSN, c.walEnd, c.why()))
+	m.log.Error().Str("table", c.table).Stringer("why", c.why()).
 		Time("from", c.since.At).Time("to", m.view.lastPoll.At).
 		Stringer("from_lsn", c.since.LSN).Stringer("to_lsn", c.walEnd).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
 }

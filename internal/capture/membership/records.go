@@ -5,19 +5,13 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
 // This file compares each record with the earlier records under its name. DDL that is undone before the next poll, or
 // that precedes a table's first poll, shows nowhere else.
-
-// The differences that only records show.
-const (
-	differenceReadRenamed replication.Difference = "it was read while it had another name"
-	differenceAlias       replication.Difference = "its topic has changes under another name"
-	differenceIncomplete  replication.Difference = "rows were sent without a column that may have been a hidden one"
-)
 
 // sentTable spares the records of one table a comparison each.
 type sentTable struct {
@@ -72,7 +66,7 @@ func (m *Tracker) Sent(c *replication.Change, received checkpoint.LSN) {
 	m.compareWritten(table, m.writtenBy(table, c), at)
 	m.noteUnpolledColumns(c, at)
 	if m.hasBorrowedKey(rel) {
-		m.markStreamed(table, rel.OID, differenceKeyAltered, at)
+		m.markStreamed(table, rel.OID, stale.WhyKeyAltered, at)
 	} else if ownName {
 		*sent.matched(c) = rel
 	}
@@ -98,7 +92,7 @@ func (m *Tracker) NotSent(c *replication.Change) {
 	case c.Txn.CommitLSN < member.Since && !m.mayHaveRecords(captured, rel.OID):
 		// It was filled before it got the name, and is read under that.
 	default:
-		m.markStreamed(captured, rel.OID, replication.DifferenceRenamed, c.Txn.CommitLSN+1)
+		m.markStreamed(captured, rel.OID, stale.WhyWrittenRenamed, c.Txn.CommitLSN+1)
 		m.compareSchema(captured, c)
 	}
 }
@@ -128,7 +122,7 @@ func (m *Tracker) checkName(table string, c *replication.Change, at checkpoint.L
 	owner, captured := m.known[table].OID, m.nameOf(oid)
 	if owner != oid {
 		// DROP TABLE a; CREATE TABLE a …: the topic has rows of two tables, whichever of them a poll has seen.
-		m.markStreamed(table, owner, replication.DifferenceTable, at)
+		m.markStreamed(table, owner, stale.WhyReplaced, at)
 	}
 	if captured == "" && owner != oid {
 		// The same, followed by ALTER TABLE a RENAME TO b: no other name shows that b lacks this record.
@@ -140,14 +134,14 @@ func (m *Tracker) checkName(table string, c *replication.Change, at checkpoint.L
 	// ALTER TABLE a RENAME TO b; INSERT INTO b …; ALTER TABLE b RENAME TO a: the topic of a lacks the row.
 	switch {
 	case c.Txn == nil:
-		m.markStreamed(captured, oid, differenceReadRenamed, at)
+		m.markStreamed(captured, oid, stale.WhyReadRenamed, at)
 	case c.Txn.CommitLSN < m.known[captured].Since && m.rules.recordsAlike(table, captured):
 		// The stream has yet to reach a rename that changes neither the topic nor the keys.
 	case m.rules.sameTopic(table, captured):
-		m.markStreamed(captured, oid, differenceAlias, at)
+		m.markStreamed(captured, oid, stale.WhyAlias, at)
 		m.compareSchema(captured, c)
 	default:
-		m.markStreamed(captured, oid, replication.DifferenceRenamed, at)
+		m.markStreamed(captured, oid, stale.WhyWrittenRenamed, at)
 		m.compareSchema(captured, c)
 	}
 	return false
@@ -183,9 +177,9 @@ func (m *Tracker) compareWritten(table string, now checkpoint.Written, at checkp
 	switch last := m.known[table].Wrote; {
 	case last == nil:
 	case last.OID != now.OID:
-		m.markStreamed(table, now.OID, replication.DifferenceTable, at)
+		m.markStreamed(table, now.OID, stale.WhyReplaced, at)
 	case !slices.Equal(last.Key, now.Key):
-		m.markStreamed(table, now.OID, replication.DifferenceKey, at)
+		m.markStreamed(table, now.OID, stale.WhyNewKey, at)
 	case last.Implied == now.Implied:
 		return
 	}
@@ -258,7 +252,7 @@ func (m *Tracker) ProbeKeys(received checkpoint.LSN, describe func(oid uint32) (
 			delete(m.unprobed, table)
 		}
 		if differs {
-			m.markStreamed(table, member.OID, replication.DifferenceKey, received)
+			m.markStreamed(table, member.OID, stale.WhyNewKey, received)
 		}
 	}
 }

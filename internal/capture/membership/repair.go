@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -40,15 +40,13 @@ func (m *Tracker) RepairAbandoned(table string, oid uint32) {
 	m.MarkStale(table, oid, markUnswept, staleText(table, "its repair was interrupted"))
 }
 
-const differenceSweptRenamed replication.Difference = "its sweep did not find it under its name"
-
 // SweepMissedTable has the repair of a table repeated, if the polls still find the table under this name. Neither a
 // poll nor a record may show that it has had another:
 //
 //	ALTER TABLE a RENAME TO b; /* the sweep */ ALTER TABLE b RENAME TO a
 func (m *Tracker) SweepMissedTable(table string, oid uint32, received checkpoint.LSN) {
 	if m.nameOf(oid) == table {
-		m.markStreamed(table, oid, differenceSweptRenamed, received)
+		m.markStreamed(table, oid, stale.WhySweptRenamed, received)
 	}
 }
 

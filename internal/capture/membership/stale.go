@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -26,7 +27,7 @@ func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
 		marks = slices.DeleteFunc(slices.Clone(marks), policy.PendingDecision.Is)
 	}
 	if m.Reread != "" {
-		marks = append(marks, checkpoint.StaleMark{Reason: markMissed, Text: missedText(table, m.Reread)})
+		marks = append(marks, checkpoint.StaleMark{Reason: markMissed, Text: missedText(table, stale.Subject(m.Reread))})
 	}
 	isExplained := len(m.Marks) > 0 || m.Repair != nil
 	if m.Stale && !isExplained {
@@ -46,8 +47,9 @@ func IsLeftToOperator(mark checkpoint.StaleMark) bool {
 	return policy.PendingRead.Is(mark) || policy.PendingDeletes.Is(mark) || policy.PendingRemoval.Is(mark)
 }
 
-func missedText(table, why string) string {
-	return "the stream may have missed changes of " + table + ": " + why + "; repair with: " + repairCommand(table)
+func missedText(table string, why stale.Subject) string {
+	return "the stream may have missed changes of " + table + ": " + why.String() +
+		"; repair with: " + repairCommand(table)
 }
 
 func staleText(table, why string) string {
@@ -169,7 +171,7 @@ func (m *Tracker) ReadCancelled(t snapshot.Table) {
 }
 
 // Missed records that a table needs a re-read, which the configuration does not allow.
-func (m *Tracker) Missed(t snapshot.Table, why string) {
+func (m *Tracker) Missed(t snapshot.Table, why stale.Subject) {
 	m.MarkStale(t.String(), t.OID, markMissed, missedText(t.String(), why))
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -41,11 +42,11 @@ func (m *Tracker) checkOldKey(c *replication.Change, shared bool) {
 	case table == "", member.Outbox:
 	case commit < member.ReadAt: // a restart has the change again, but the table was read since
 	case leafLacksKey(c, member):
-		m.markStreamed(table, member.OID, replication.DifferenceKey, commit+1)
+		m.markStreamed(table, member.OID, stale.WhyNewKey, commit+1)
 	case !shared:
 	case commit < member.Since && m.schedule.Unfinished(member.OID): // the first read sends the row
 	case !slices.ContainsFunc(m.needs(table), Need.isSharedKey): // a later one must not put the re-read off
-		m.markStreamed(table, member.OID, replication.DifferenceSharedKey, commit+1)
+		m.markStreamed(table, member.OID, stale.WhySharedKey, commit+1)
 	}
 }
 
@@ -67,7 +68,7 @@ func leafLacksKey(c *replication.Change, member checkpoint.Member) bool {
 // Incomplete marks a table because the record of a change lacks a column.
 func (m *Tracker) Incomplete(c *replication.Change) {
 	rel := c.Relation
-	m.markStreamed(rel.Schema+"."+rel.Name, rel.OID, differenceIncomplete, c.Txn.CommitLSN+1)
+	m.markStreamed(rel.Schema+"."+rel.Name, rel.OID, stale.WhyColumnWithheld, c.Txn.CommitLSN+1)
 }
 
 // Replaced reports whether a row was read from a table whose name another table has taken since. That table's sweep
@@ -82,7 +83,7 @@ func (m *Tracker) Replaced(rel *replication.Relation, received checkpoint.LSN) b
 		return false
 	}
 	if captured := m.nameOf(rel.OID); captured != "" {
-		m.markStreamed(captured, rel.OID, differenceReadRenamed, received)
+		m.markStreamed(captured, rel.OID, stale.WhyReadRenamed, received)
 	}
 	return true
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -156,7 +157,7 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 	m.putProof(table, member)
 	mayHaveBeenForgotten := !known && m.forgotten.mayHave(table)
 	if mayHaveBeenForgotten && !member.Outbox {
-		m.markDue(table, member.OID, Need{InDoubt, whyForgotten}, 0)
+		m.markDue(table, member.OID, Need{stale.InDoubt, stale.WhyNameForgotten}, 0)
 	}
 }
 

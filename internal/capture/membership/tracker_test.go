@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -107,7 +108,7 @@ func (b *bench) wantDue(received checkpoint.LSN, want ...string) {
 	b.StorePassed(received, nil)
 	var got []string
 	for _, due := range b.TakeDue(received, time.Now()) {
-		got = append(got, due.Cause)
+		got = append(got, string(due.Cause))
 	}
 	if !slices.Equal(got, want) {
 		b.t.Fatalf("at %d, %q is due, want %q", received, got, want)
@@ -235,7 +236,7 @@ func TestASharedKeyDoesNotInterruptARead(t *testing.T) {
 	b := newBench(t)
 	b.Update(b.poll())
 	table, start := b.schedule.Published[0], time.Now()
-	b.MarkDue(table, needFor(replication.DifferenceSharedKey))
+	b.MarkDue(table, needFor(stale.WhySharedKey))
 	for _, step := range []struct {
 		state checkpoint.TableState
 		after time.Duration

@@ -16,8 +16,6 @@ import (
 //
 //	ALTER TABLE a ADD c text; UPDATE a SET c = 'x'; ALTER TABLE a DROP c; ALTER TABLE a ADD c text
 
-const differenceUnpolledColumn replication.Difference = "a column may have taken the name of a short-lived column"
-
 // displacedName is the item of Member.UnpolledColumns for the last definition in which a name that the proof has
 // follows one that it lacks. New columns come last, so an old column was renamed, and another may have had its name:
 //

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -68,7 +69,7 @@ func TestAColumnNameThatOnlyRecordsHadIsNotReusedInSilence(t *testing.T) {
 				}
 			}
 			if doubt {
-				b.wantDue(b.end, InDoubt)
+				b.wantDue(b.end, string(stale.InDoubt))
 			}
 			b.wantDue(b.end)
 			b.Update(b.poll())

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -163,7 +164,7 @@ func (m *Tracker) await(f, earlier finding) {
 	// The mark outlasts the finding, which ends if the DDL is undone.
 	needsRepair := isCertain(f.difference) && !f.losesKey() // DROP CONSTRAINT a_pkey: the next key may be the same
 	if needsRepair && !f.member.Outbox {
-		m.markDue(f.table, f.member.OID, needFor(f.difference), f.walEnd)
+		m.markDue(f.table, f.member.OID, needFor(f.why()), f.walEnd)
 	}
 }
 
@@ -193,7 +194,7 @@ func (m *Tracker) StorePassed(received checkpoint.LSN, recoverable func(snapshot
 		case t.Outbox:
 			m.reportMissingEvents(t, f)
 		default:
-			m.markDue(table, t.OID, needFor(f.difference), f.walEnd)
+			m.markDue(table, t.OID, needFor(f.why()), f.walEnd)
 		}
 		f.member.Since, stored = f.walEnd, true
 		m.storeFinding(f)
@@ -228,7 +229,7 @@ func (m *Tracker) storeFinding(f finding) {
 	m.addFormerKeyTypes(f.table, keyTypes)
 	m.markIfAwaited(f.table, old, f.member)
 	if nameReused {
-		m.markDue(f.table, f.member.OID, needFor(differenceUnpolledColumn), f.walEnd)
+		m.markDue(f.table, f.member.OID, needFor(stale.WhyUnpolledColumn), f.walEnd)
 	}
 	if early {
 		m.markIfUnread(f.member.OID)

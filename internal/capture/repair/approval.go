@@ -29,9 +29,9 @@ func (s *Set) askApproval(t snapshot.Table, n membership.Need) {
 		s.schedule.Set(t, checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: rows})
 	}
 	hint := "start it with: " + command(t.String(), "--approve") + "; or accept the topic as it is with --dismiss"
-	s.members.MarkStale(t.String(), t.OID, string(policy.PendingRead)+n.Cause, fmt.Sprintf(
+	s.members.MarkStale(t.String(), t.OID, string(policy.PendingRead)+string(n.Cause), fmt.Sprintf(
 		"a re-read of %s (about %d rows) waits for approval, and its topic may be stale: %s; %s", t, rows, n.Why, hint))
-	s.o.Logger.Warn().Stringer("table", t).Str("why", n.Why).Int64("rows", rows).
+	s.o.Logger.Warn().Stringer("table", t).Stringer("why", n.Why).Int64("rows", rows).
 		Int64("limit", s.o.Selection.RereadLimit).Str("hint", hint).Msg(logmsg.RereadWaits)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -41,10 +42,10 @@ func (s *Set) doubt(t snapshot.Table, kind policy.Pending, detail, text string) 
 	s.members.MarkStale(t.String(), t.OID, string(kind)+detail, text)
 }
 
-func (s *Set) compareTable(t snapshot.Table, why string) {
-	s.doubt(t, policy.PendingComparison, why,
+func (s *Set) compareTable(t snapshot.Table, why stale.Subject) {
+	s.doubt(t, policy.PendingComparison, string(why),
 		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
-	s.o.Logger.Info().Stringer("table", t).Str("why", why).Msg(logmsg.TableInDoubt)
+	s.o.Logger.Info().Stringer("table", t).Stringer("why", why).Msg(logmsg.TableInDoubt)
 }
 
 // CompareOutbox finds out whether partitions that were attached to an outbox have rows without an event.
@@ -127,14 +128,17 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	if !published || c.table != t.String() { // DROP TABLE a, or ALTER TABLE a RENAME TO b
 		return
 	}
-	doubts := policy.PendingComparison.Details(s.members.Member(t.String()))
-	if len(doubts) == 0 { // a repair, a truncate or a dismissal has ended them meanwhile
+	member := s.members.Member(t.String())
+	var doubts []stale.Subject
+	for _, mark := range stale.Doubt.Pending(member) {
+		doubts = append(doubts, mark.Subject)
+	}
+	removals := policy.PendingRemoval.Details(member)
+	if len(doubts)+len(removals) == 0 { // a repair, a truncate or a dismissal has ended them meanwhile
 		return
 	}
-	removals := policy.PendingRemoval.Details(s.members.Member(t.String()))
-	s.members.RemoveMarks(t.String(), policy.PendingRemoval.Is)
-	doubts = policy.PendingComparison.Details(s.members.Member(t.String()))
-	s.members.RemoveMarks(t.String(), policy.PendingComparison.Is)
+	s.members.RemoveMarks(t.String(), stale.RemovalDoubt.Is)
+	s.members.RemoveMarks(t.String(), stale.Doubt.Is)
 	if equal {
 		s.members.FormerKeysGone(t.String(), c.formerKeyTypes)
 		s.o.Logger.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
@@ -143,7 +147,7 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	if err != nil {
 		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
 	}
-	if i := slices.Index(doubts, membership.WhyUnaccounted); err != nil && i >= 0 {
+	if i := slices.Index(doubts, stale.WhyEarlyRecords); err != nil && i >= 0 {
 		// Nothing shows that a new table's topic is wrong. So one that may not be read causes no repair.
 		doubts = slices.Delete(doubts, i, i+1)
 		s.warnOfEarlyRisk(t)
@@ -153,14 +157,14 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	}
 	if slices.ContainsFunc(doubts, isAboutEarlyRecords) {
 		// DROP TABLE a_2025 explains the difference too, and only a later poll shows that.
-		s.members.MarkDueAfterPoll(t, membership.Need{Cause: membership.Unaccounted, Why: whyUnequal}, s.o.Received())
+		s.members.MarkDueAfterPoll(t, membership.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}, s.o.Received())
 		doubts = slices.DeleteFunc(doubts, isAboutEarlyRecords)
 	}
 	if !t.Outbox && len(doubts) > 0 {
-		s.members.MarkDue(t, membership.Need{Cause: membership.CauseOf(doubts[0]), Why: doubts[0]})
+		s.members.MarkDue(t, membership.Need{Cause: policy.CauseOf(doubts[0]), Why: doubts[0]})
 		return
 	}
 	for _, partitions := range doubts {
-		s.o.OnUnsent(t, partitions)
+		s.o.OnUnsent(t, string(partitions))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -133,7 +134,7 @@ func (s *Set) readAgain(def snapshot.Table, t sweep.Table, r checkpoint.Repair, 
 	if def.String() != t.String() {
 		s.LostName(t.String(), t.OID)
 		if s.usesTopic(def.String(), t.Topic) {
-			s.members.MarkDue(def, membership.Need{Cause: r.Reason, Why: "it was renamed during its repair"})
+			s.members.MarkDue(def, membership.Need{Cause: stale.Cause(r.Reason), Why: stale.WhyRenamedInRepair})
 		}
 		return
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -17,16 +18,9 @@ import (
 // maxLedgerRows limits all ledgers together, to about 30 MB.
 const maxLedgerRows = 500_000
 
-const (
-	whyUnread  = "rows that were sent before its first read are gone without a delete"
-	whyUnequal = "it was not found equal to its topic after its first read"
-
-	whyRecordsCameFirst = "it cannot be read by key, and rows were sent before its first read"
-)
-
 // isAboutEarlyRecords reports whether accountForFirstRead has raised a doubt.
-func isAboutEarlyRecords(why string) bool {
-	return why == whyUnread || why == membership.WhyUnaccounted
+func isAboutEarlyRecords(why stale.Subject) bool {
+	return why == stale.WhyEarlyRowsGone || why == stale.WhyEarlyRecords
 }
 
 // ReplacesFirstRead must be asked before a first read is scheduled. A whole read takes the place of the changes before
@@ -42,7 +36,7 @@ func (s *Set) ReplacesFirstRead(t snapshot.Table) bool {
 	if !s.members.HasWritten(t.OID) {
 		return false
 	}
-	s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: whyRecordsCameFirst})
+	s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: stale.WhyEarlyWholeRead})
 	return true
 }
 
@@ -108,13 +102,13 @@ func (s *Set) accountForFirstRead(t snapshot.Table, n membership.Need) {
 		// DROP TABLE a_2025: the rows of a partition have their own rule, which goes first.
 		s.members.MarkDue(t, n)
 	case slices.ContainsFunc(s.members.Marks(t.String()), membership.IsLeftToOperator):
-	case n.Why == whyUnequal:
-		s.decide(t, membership.Need{Cause: policy.Gap, Why: whyUnequal})
+	case n.Why == stale.WhyEarlyUnequal:
+		s.decide(t, membership.Need{Cause: policy.Gap, Why: stale.WhyEarlyUnequal})
 	case l != nil && l.hasUnreadRows():
-		s.decide(t, membership.Need{Cause: membership.InDoubt, Why: whyUnread})
+		s.decide(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyEarlyRowsGone})
 	case l != nil && !l.partial:
 	case s.o.Compare != nil:
-		s.compareTable(t, membership.WhyUnaccounted)
+		s.compareTable(t, stale.WhyEarlyRecords)
 	default:
 		s.warnOfEarlyRisk(t)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -27,7 +28,7 @@ func (s *Set) Reconcile(polled bool) {
 	}
 	s.reads = 0
 	for _, due := range s.members.TakeDue(s.o.Received(), s.now) {
-		if due.Cause == membership.Unaccounted {
+		if due.Cause == stale.Unaccounted {
 			s.accountForFirstRead(due.Table, due.Need)
 		} else {
 			s.decide(due.Table, due.Need)
@@ -47,7 +48,7 @@ func (s *Set) Reconcile(polled bool) {
 func (s *Set) decide(def snapshot.Table, n membership.Need) {
 	t, origin := s.Describe(def), policy.Detected
 	if !n.Certain() {
-		origin, n.Cause = policy.Doubted, membership.CauseOf(n.Why)
+		origin, n.Cause = policy.Doubted, policy.CauseOf(n.Why)
 	}
 	facts := s.facts(def, t, origin)
 	decided := policy.Decide(origin, facts)
@@ -56,11 +57,11 @@ func (s *Set) decide(def snapshot.Table, n membership.Need) {
 		return
 	}
 	s.members.CoverRecords(t.String(), s.o.Received())
-	log := s.o.Logger.With().Stringer("table", t).Str("why", n.Why).Logger()
+	log := s.o.Logger.With().Stringer("table", t).Stringer("why", n.Why).Logger()
 	switch {
 	case decided.Reads():
-		request := s.read(def, t, checkpoint.Repair{Reason: n.Cause}, decided, false)
-		s.o.Count(n.Cause)
+		request := s.read(def, t, checkpoint.Repair{Reason: string(n.Cause)}, decided, false)
+		s.o.Count(string(n.Cause))
 		s.reads++
 		if decided == policy.TruncateThenRead && s.reads <= maxLogged { // consumers notice that
 			log.Warn().Str("request", request).Msg(logmsg.TableReread)

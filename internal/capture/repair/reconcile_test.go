@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -56,9 +57,9 @@ func (b *bench) setProgress(state checkpoint.TableState) {
 	b.schedule.Set(b.table, checkpoint.TableProgress{State: state})
 }
 
-func (b *bench) mark(causes ...string) {
+func (b *bench) mark(causes ...stale.Cause) {
 	for _, cause := range causes {
-		b.members.MarkDue(b.table, membership.Need{Cause: cause, Why: string(replication.DifferenceRewritten)})
+		b.members.MarkDue(b.table, membership.Need{Cause: cause, Why: stale.WhyRewritten})
 	}
 }
 
@@ -94,12 +95,13 @@ func (b *bench) want(want string) {
 func TestWhatAMarkCausesAndHowThatIsLogged(t *testing.T) {
 	keyless := func(b *bench) { b.schedule.Published[0].Key = nil }
 	for name, c := range map[string]struct {
-		cause, want, level string
-		given              func(*bench)
+		cause       stale.Cause
+		want, level string
+		given       func(*bench)
 	}{
 		"routine":         {policy.Gap, "repair:gap", "info", func(*bench) {}},
-		"in doubt":        {membership.InDoubt, "doubt", "info", func(*bench) {}},
-		"no comparisons":  {membership.InDoubt, "repair:rewrite", "info", func(b *bench) { b.o.Compare = nil }},
+		"in doubt":        {stale.InDoubt, "doubt", "info", func(*bench) {}},
+		"no comparisons":  {stale.InDoubt, "repair:rewrite", "info", func(b *bench) { b.o.Compare = nil }},
 		"above the limit": {policy.Gap, "waiting", "warn", func(b *bench) { b.o.Selection.RereadLimit = 9 }},
 		"snapshots off":   {policy.Gap, "missed", "error", func(b *bench) { b.o.Selection.Never = true }},
 		"with a truncate": {policy.Gap, "repair:gap", "warn", keyless},
@@ -137,7 +139,7 @@ func TestATruncateThatSendsTheWaitingDeletesOfFormerKeysIsFollowedByARead(t *tes
 
 func TestSeveralMarksCauseOneRepairAndALaterOneAnother(t *testing.T) {
 	b := newBench(t)
-	b.mark(membership.InDoubt, policy.Key, policy.Gap)
+	b.mark(stale.InDoubt, policy.Key, policy.Gap)
 	b.want("repair:key")
 	first := b.members.Member("s.a").Repair.Request
 	b.mark(policy.Replaced)
@@ -184,7 +186,7 @@ func TestAWaitingReadBeginsWithApprovalOrOnceItsTableHasShrunk(t *testing.T) {
 func TestOnlyAComparisonThatBeganAfterADoubtEndsIt(t *testing.T) {
 	b := newBench(t)
 	for range 2 {
-		b.mark(membership.InDoubt)
+		b.mark(stale.InDoubt)
 		b.want("doubt")
 	}
 	b.equal = true

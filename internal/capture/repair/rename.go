@@ -6,6 +6,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -44,7 +45,7 @@ func (s *Set) followRename(t snapshot.Table, name string) {
 		return // it may leave a warning
 	}
 	if warned := s.members.ClearStale(name); warned && sameTopic {
-		s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: "it had a warning as " + name})
+		s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: stale.Subject("it had a warning as " + name)})
 	}
 }
 
