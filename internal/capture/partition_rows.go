@@ -24,8 +24,8 @@ func (r removedRows) Setting(t snapshot.Table) string {
 }
 
 // Compare implements partitions.RemovedRows.
-func (r removedRows) Compare(t snapshot.Table, detail, text string) {
-	r.repairs.CompareRemoved(t, detail, text)
+func (r removedRows) Compare(t snapshot.Table, doubt stale.Mark, text string) {
+	r.repairs.CompareRemoved(t, doubt, text)
 }
 
 // Keep implements partitions.RemovedRows.

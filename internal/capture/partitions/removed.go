@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -24,34 +24,22 @@ const (
 type RemovedRows interface {
 	// Setting returns a table's value of source.dropped-partitions.
 	Setting(t snapshot.Table) string
-	// Compare has a table compared with its topic. Tracker.Differs gets detail unless they are equal. text is for the
+	// Compare has a table compared with its topic. Tracker.Differs gets doubt unless they are equal. text is for the
 	// status meanwhile.
-	Compare(t snapshot.Table, detail, text string)
+	Compare(t snapshot.Table, doubt stale.Mark, text string)
 	// Keep accepts that the records which are in the topic by now may have no row.
 	Keep(t snapshot.Table)
 	// Delete has the keys without a row deleted. It returns false if the table's rows have no key.
 	Delete(t snapshot.Table, why string) bool
 }
 
-// lossCause is shown in messages.
-type lossCause string
-
-const (
-	causeDetached   lossCause = "detached"
-	causeDropped    lossCause = "dropped"
-	causeReattached lossCause = "detached and attached again"
-	causeTruncated  lossCause = "truncated"
-	causeUnclear    lossCause = "truncated, or rewritten"
-	causeVanished   lossCause = "detached or dropped"
-)
-
 // losses holds the names of partitions whose rows may have left their table.
-type losses map[lossCause][]string
+type losses map[stale.Cause][]string
 
-func (l losses) add(cause lossCause, name string) { l[cause] = append(l[cause], name) }
+func (l losses) add(cause stale.Cause, name string) { l[cause] = append(l[cause], name) }
 
 // each calls f with a summary of the names for each cause.
-func (l losses) each(f func(cause lossCause, names string)) {
+func (l losses) each(f func(cause stale.Cause, names string)) {
 	for _, cause := range slices.Sorted(maps.Keys(l)) {
 		f(cause, summarize(slices.Sorted(slices.Values(l[cause]))))
 	}
@@ -66,8 +54,8 @@ func (p *Tracker) handleLosses(t snapshot.Table, c Change) {
 	if p.mayBeCovered(c) {
 		handle = p.doubt
 	}
-	c.lost.each(func(cause lossCause, names string) { handle(t, cause, names) })
-	p.suspects(c).each(func(cause lossCause, names string) { p.doubt(t, cause, names) })
+	c.lost.each(func(cause stale.Cause, names string) { handle(t, cause, names) })
+	p.suspects(c).each(func(cause stale.Cause, names string) { p.doubt(t, cause, names) })
 }
 
 // mayBeCovered reports whether something else may remove the lost rows from the topic.
@@ -99,27 +87,27 @@ func (p *Tracker) suspects(c Change) losses {
 	}
 	for _, oid := range c.vanished {
 		if leaf, written := p.seen.find(c.Root, oid); written && c.sendsDeletes {
-			found.add(causeVanished, leaf.Name)
+			found.add(stale.PartVanished, leaf.Name)
 		}
 	}
 	return found
 }
 
-func (p *Tracker) doubt(t snapshot.Table, cause lossCause, names string) {
+func (p *Tracker) doubt(t snapshot.Table, cause stale.Cause, names string) {
 	if p.Rows.Setting(t) == Keep {
 		p.removed(t, cause, names) // a comparison would change nothing in the topic
 		return
 	}
-	p.Rows.Compare(t, string(cause)+": "+names,
+	p.Rows.Compare(t, stale.Mark{Kind: stale.RemovalDoubt, Cause: cause, Subject: stale.Subject(names)},
 		fmt.Sprintf("%s is being compared with its topic, because %s may have lost rows: %s", t, names, cause))
-	p.log.Info().Stringer("table", t).Str("partitions", names).Str("what", string(cause)).Msg(logmsg.PartitionInDoubt)
+	p.log.Info().Stringer("table", t).Str("partitions", names).Stringer("what", cause).Msg(logmsg.PartitionInDoubt)
 }
 
 // ChildrenLeft is for INHERITS children whose records t has adopted. They may have been emptied first.
 func (p *Tracker) ChildrenLeft(t snapshot.Table, names string, dropped bool) {
-	cause := causeDetached
+	cause := stale.PartDetached
 	if dropped {
-		cause = causeDropped
+		cause = stale.PartDropped
 	}
 	if p.Rows.Setting(t) == Delete {
 		p.removed(t, cause, names)
@@ -129,14 +117,13 @@ func (p *Tracker) ChildrenLeft(t snapshot.Table, names string, dropped bool) {
 }
 
 // Differs is called if a comparison that RemovedRows.Compare has ordered does not find the table equal to its topic.
-func (p *Tracker) Differs(t snapshot.Table, detail string) {
-	cause, names, _ := strings.Cut(detail, ": ")
-	p.removed(t, lossCause(cause), names)
+func (p *Tracker) Differs(t snapshot.Table, doubt stale.Mark) {
+	p.removed(t, doubt.Cause, string(doubt.Subject))
 }
 
 // removed applies source.dropped-partitions.
-func (p *Tracker) removed(t snapshot.Table, cause lossCause, names string) {
-	log := p.log.With().Stringer("table", t).Str("partitions", names).Str("what", string(cause)).Logger()
+func (p *Tracker) removed(t snapshot.Table, cause stale.Cause, names string) {
+	log := p.log.With().Stringer("table", t).Str("partitions", names).Stringer("what", cause).Logger()
 	switch p.Rows.Setting(t) {
 	case Keep:
 		p.Rows.Keep(t)

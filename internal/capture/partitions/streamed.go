@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -165,16 +166,16 @@ func (c *Change) findNewcomers(ctx context.Context, db Catalog, d treeDiff) erro
 }
 
 // lostSince returns what may have removed the rows that a transaction has written to the leaf, or "".
-func (n newcomer) lostSince(writer uint32) lossCause {
+func (n newcomer) lostSince(writer uint32) stale.Cause {
 	switch {
 	case n.fileXID == 0:
 	case n.fileXID != n.Link: // CREATE TABLE … PARTITION OF; INSERT; TRUNCATE
-		return causeUnclear
+		return stale.PartUnclear
 	case n.fileXID == writer: // the same in one transaction
-		return causeUnclear
+		return stale.PartUnclear
 	}
 	if !n.CreatedAsPartition && precedes(writer, n.Link) { // INSERT; DETACH; DELETE; ATTACH
-		return causeReattached
+		return stale.PartReattached
 	}
 	return ""
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -177,11 +178,11 @@ func (p *Tracker) deferChange(t snapshot.Table, c Change) Change {
 			p.ReportUnsent(t, was.Name) // the walsender may have skipped its events
 		case !c.sendsDeletes:
 		case !exists:
-			rest.lost.add(causeDropped, was.Name)
+			rest.lost.add(stale.PartDropped, was.Name)
 		case now.Detached:
-			rest.lost.add(causeDetached, was.Name)
+			rest.lost.add(stale.PartDetached, was.Name)
 		default:
-			rest.lost.add(causeReattached, was.Name)
+			rest.lost.add(stale.PartReattached, was.Name)
 		}
 	}
 	rest.files = slices.DeleteFunc(slices.Clone(c.files), func(f newFile) bool { return stored[f.oid].File != 0 })
@@ -193,8 +194,8 @@ func (p *Tracker) deferChange(t snapshot.Table, c Change) Change {
 func (p *Tracker) reportReturned(t snapshot.Table, names string) {
 	const risk = "any rows that were moved from it into the table meanwhile were sent twice"
 	hint := plan.VerifyCommand(t)
-	p.warnf(t, causeReattached, names, "of outbox table %s was %s: %s; list them with: %s",
-		t, causeReattached, risk, hint)
+	p.warnf(t, stale.PartReattached, names, "of outbox table %s was %s: %s; list them with: %s",
+		t, stale.PartReattached, risk, hint)
 	p.log.Warn().Str("table", t.String()).Str("partitions", names).Str("hint", hint).
 		Msg(logmsg.OutboxReattached + "; " + risk)
 }
@@ -254,12 +255,12 @@ func (p *Tracker) reportUnread(t snapshot.Table, names string, log zerolog.Logge
 	case t.Outbox: // a comparison does not find skipped events whose rows are gone
 		p.ReportUnsent(t, names)
 	case !wanted:
-		p.warnf(t, causeAttached, names, "was attached to %s: PostgreSQL 14 may have left out its first changes; "+
+		p.warnf(t, stale.PartAttached, names, "was attached to %s: PostgreSQL 14 may have left out its first changes; "+
 			"repair with: %s", t, plan.RepairCommand(t))
 		log.Error().Str("hint", plan.RepairCommand(t)).Msg("partition with rows was attached; " +
 			"PostgreSQL 14 may have left out its first changes, and snapshots of the table are off")
 	default:
-		p.warnf(t, causeAttached, names, "was attached to %s, which can only be read whole: "+
+		p.warnf(t, stale.PartAttached, names, "was attached to %s, which can only be read whole: "+
 			"its existing rows are missing; repair with: %s", t, plan.RepairCommand(t))
 		log.Error().Str("hint", plan.RepairCommand(t)).Msg("partition with rows was attached to a keyless table, " +
 			"which can only be read whole; its rows are missing from the topic")
@@ -271,7 +272,7 @@ func (p *Tracker) ReportUnsent(t snapshot.Table, names string) {
 	remedy := "send the missing ones with: " + plan.VerifyCommand(t) + " --repair; that leaves out rows whose events " +
 		"may have expired or predate the connector, so insert those as new rows only if consumers never got them; " +
 		"then run: walrelay snapshot -c FILE --dismiss --table " + quoting.Shell(t.String())
-	p.warnf(t, causeAttached, names,
+	p.warnf(t, stale.PartAttached, names,
 		"was attached to outbox table %s: its existing rows are not sent as events; %s", t, remedy)
 	p.log.Error().Stringer("table", t).Str("partitions", names).Str("hint", remedy).
 		Msg("partition with rows was attached to an outbox table; " +
@@ -280,12 +281,10 @@ func (p *Tracker) ReportUnsent(t snapshot.Table, names string) {
 
 func readsAllRows(p checkpoint.TableProgress) bool { return p.Request == nil || p.Request.Where == "" }
 
-// causeAttached is about rows that are missing from the topic.
-const causeAttached lossCause = "attached"
-
 // warnf marks a topic as stale, with a text that begins with names. Each list of partitions has a mark of its own.
-func (p *Tracker) warnf(t snapshot.Table, cause lossCause, names, format string, args ...any) {
-	p.mark(t.String(), t.OID, "partition "+names+" "+string(cause), names+" "+fmt.Sprintf(format, args...))
+func (p *Tracker) warnf(t snapshot.Table, cause stale.Cause, names, format string, args ...any) {
+	mark := stale.Mark{Kind: stale.Partition, Cause: cause, Subject: stale.Subject(names)}
+	p.mark(t.String(), t.OID, mark.Reason(), names+" "+fmt.Sprintf(format, args...))
 }
 
 // Truncated records a truncate of a whole table that the stream has sent.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -73,7 +74,7 @@ type newFile struct {
 	oid       uint32
 	name      string
 	xid       uint32 // transaction that created the file, according to the catalog
-	cause     lossCause
+	cause     stale.Cause
 	allLeaves bool // that transaction gave every leaf of the table a new file
 }
 
@@ -243,13 +244,13 @@ func (c *Change) findRemoved(d treeDiff) {
 	c.lost = losses{}
 	for oid, name := range d.gone {
 		if d.tree[oid].Detached {
-			c.lost.add(causeDetached, name)
+			c.lost.add(stale.PartDetached, name)
 		} else {
-			c.lost.add(causeDropped, name)
+			c.lost.add(stale.PartDropped, name)
 		}
 	}
 	for _, name := range d.reattached {
-		c.lost.add(causeReattached, name)
+		c.lost.add(stale.PartReattached, name)
 	}
 }
 
@@ -276,9 +277,9 @@ func (w *Watcher) findNewFiles(ctx context.Context, db Catalog, c *Change, d tre
 		if f.Altered && d.sameFiles == 0 {
 			continue
 		}
-		cause := causeUnclear
+		cause := stale.PartUnclear
 		if f.Empty {
-			cause = causeTruncated
+			cause = stale.PartTruncated
 		}
 		c.files = append(c.files, newFile{oid: p.OID, name: p.Name, xid: f.XID, cause: cause})
 	}

@@ -35,30 +35,30 @@ type comparison struct {
 
 // A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
 // comparison that began after it has ended. So a restart compares again.
-func (s *Set) doubt(t snapshot.Table, kind policy.Pending, detail, text string) {
+func (s *Set) doubt(t snapshot.Table, mark stale.Mark, text string) {
 	if r := s.running; r != nil && r.table == t.String() {
 		r.outdated = true // its result may be older than this difference
 	}
-	s.members.MarkStale(t.String(), t.OID, string(kind)+detail, text)
+	s.members.MarkStale(t.String(), t.OID, mark.Reason(), text)
 }
 
 func (s *Set) compareTable(t snapshot.Table, why stale.Subject) {
-	s.doubt(t, policy.PendingComparison, string(why),
+	s.doubt(t, stale.Mark{Kind: stale.Doubt, Subject: why},
 		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
 	s.o.Logger.Info().Stringer("table", t).Stringer("why", why).Msg(logmsg.TableInDoubt)
 }
 
 // CompareOutbox finds out whether partitions that were attached to an outbox have rows without an event.
 func (s *Set) CompareOutbox(t snapshot.Table, partitions string) {
-	s.doubt(t, policy.PendingComparison, partitions,
+	s.doubt(t, stale.Mark{Kind: stale.Doubt, Subject: stale.Subject(partitions)},
 		fmt.Sprintf("%s is being compared with its events, because %s was attached", t, partitions))
 	s.o.Logger.Info().Stringer("table", t).Str("partitions", partitions).
 		Msg("partition was attached to an outbox table; checking that each row has its event")
 }
 
 // CompareRemoved finds out whether a topic has rows that partitions may have lost. A difference causes no repair.
-func (s *Set) CompareRemoved(t snapshot.Table, detail, text string) {
-	s.doubt(t, policy.PendingRemoval, detail, text)
+func (s *Set) CompareRemoved(t snapshot.Table, removal stale.Mark, text string) {
+	s.doubt(t, removal, text)
 }
 
 // compareNext starts to compare a table that is in doubt, unless a comparison is running.
@@ -133,7 +133,7 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	for _, mark := range stale.Doubt.Pending(member) {
 		doubts = append(doubts, mark.Subject)
 	}
-	removals := policy.PendingRemoval.Details(member)
+	removals := stale.RemovalDoubt.Pending(member)
 	if len(doubts)+len(removals) == 0 { // a repair, a truncate or a dismissal has ended them meanwhile
 		return
 	}
@@ -152,8 +152,8 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 		doubts = slices.Delete(doubts, i, i+1)
 		s.warnOfEarlyRisk(t)
 	}
-	for _, detail := range removals { // first, so that a repair covers their marks
-		s.o.OnRemoved(t, detail)
+	for _, removal := range removals { // first, so that a repair covers their marks
+		s.o.OnRemoved(t, removal)
 	}
 	if slices.ContainsFunc(doubts, isAboutEarlyRecords) {
 		// DROP TABLE a_2025 explains the difference too, and only a later poll shows that.

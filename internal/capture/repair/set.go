@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -48,7 +49,7 @@ type Options struct {
 	// KeepsPartitions, if not nil, is partitions.Tracker.Keeps.
 	KeepsPartitions func(snapshot.Table) bool
 	// OnRemoved is called after CompareRemoved, unless the table equals its topic.
-	OnRemoved func(t snapshot.Table, detail string)
+	OnRemoved func(t snapshot.Table, doubt stale.Mark)
 	// OnKept is audit.Auditor.KeepRows.
 	OnKept func(snapshot.Table, time.Time)
 	// OnChange is called when the progress of a repair has changed.
