@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -29,7 +30,7 @@ func (s *Set) askApproval(t snapshot.Table, n membership.Need) {
 		s.schedule.Set(t, checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: rows})
 	}
 	hint := "start it with: " + command(t.String(), "--approve") + "; or accept the topic as it is with --dismiss"
-	s.members.MarkStale(t.String(), t.OID, string(policy.PendingRead)+string(n.Cause), fmt.Sprintf(
+	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause}.Reason(), fmt.Sprintf(
 		"a re-read of %s (about %d rows) waits for approval, and its topic may be stale: %s; %s", t, rows, n.Why, hint))
 	s.o.Logger.Warn().Stringer("table", t).Stringer("why", n.Why).Int64("rows", rows).
 		Int64("limit", s.o.Selection.RereadLimit).Str("hint", hint).Msg(logmsg.RereadWaits)
@@ -59,8 +60,8 @@ func (s *Set) HoldDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 	}
 	keys, why := o.AboveLimit+o.Kept+o.Unproven, strings.Join(reasons, ", and ")
 	hint := "delete them with: " + command(t.String(), "--approve") + "; or keep them with --dismiss"
-	s.members.RemoveMarks(t.String(), policy.PendingDeletes.Is)
-	s.members.MarkStale(t.String(), t.OID, string(policy.PendingDeletes)+cause, fmt.Sprintf(
+	s.members.RemoveMarks(t.String(), stale.DeletesWait.Is)
+	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.DeletesWait, Cause: stale.Cause(cause)}.Reason(), fmt.Sprintf(
 		"the topic of %s may have stale rows, because the deletes of %d keys wait for approval: %s; %s", t, keys, why, hint))
 	s.o.Logger.Warn().Stringer("table", t).Int64("keys", keys).Str("why", why).Str("hint", hint).Msg(logmsg.DeletesWait)
 }
@@ -68,18 +69,18 @@ func (s *Set) HoldDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 // Approve begins the repair of a table if its read or its deletes wait for approval, and reports whether they did.
 func (s *Set) Approve(def snapshot.Table) bool {
 	m := s.members.Member(def.String())
-	readCause, read := policy.PendingRead.In(m)
-	deletesCause, deletes := policy.PendingDeletes.In(m)
+	readMark, read := stale.ReadWaits.FirstPending(m)
+	deletesMark, deletes := stale.DeletesWait.FirstPending(m)
 	if read || deletes {
-		s.release(def, checkpoint.Repair{Reason: cmp.Or(readCause, deletesCause), Approved: deletes})
+		s.release(def, checkpoint.Repair{Reason: string(cmp.Or(readMark.Cause, deletesMark.Cause)), Approved: deletes})
 	}
 	return read || deletes
 }
 
 func (s *Set) release(def snapshot.Table, r checkpoint.Repair) {
-	s.members.RemoveMarks(def.String(), policy.PendingRead.Is)
+	s.members.RemoveMarks(def.String(), stale.ReadWaits.Is)
 	if r.Approved {
-		s.members.RemoveMarks(def.String(), policy.PendingDeletes.Is)
+		s.members.RemoveMarks(def.String(), stale.DeletesWait.Is)
 	}
 	t := s.Describe(def)
 	decided := policy.Decide(policy.Admitted, s.facts(def, t, policy.Admitted))
@@ -100,11 +101,11 @@ func (s *Set) releaseShrunk() {
 		if !policy.NeedsApproval(m) {
 			continue
 		}
-		cause, read := policy.PendingRead.In(m)
+		mark, read := stale.ReadWaits.FirstPending(m)
 		_, above := s.aboveLimit(t)
 		needsNoApproval := !above && s.schedule.Wanted(t)
 		if read && needsNoApproval {
-			s.release(t, checkpoint.Repair{Reason: cause})
+			s.release(t, checkpoint.Repair{Reason: string(mark.Cause)})
 		} else {
 			s.unapproved++
 		}
@@ -130,5 +131,5 @@ func (s *Set) Dismiss(table string) (dismissed, keeps bool) {
 	for _, name := range append(s.members.OtherNames(table, s.members.Member(table).OID), table) {
 		s.sweeper.Refold(name)
 	}
-	return true, slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool { return m.Reason != policy.Expired })
+	return true, slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool { return !stale.Expired.Is(m) })
 }

@@ -101,7 +101,7 @@ func (s *Set) accountForFirstRead(t snapshot.Table, n membership.Need) {
 	case s.o.Changing(t.OID):
 		// DROP TABLE a_2025: the rows of a partition have their own rule, which goes first.
 		s.members.MarkDue(t, n)
-	case slices.ContainsFunc(s.members.Marks(t.String()), membership.IsLeftToOperator):
+	case slices.ContainsFunc(s.members.Marks(t.String()), stale.IsLeftToOperator):
 	case n.Why == stale.WhyEarlyUnequal:
 		s.decide(t, membership.Need{Cause: policy.Gap, Why: stale.WhyEarlyUnequal})
 	case l != nil && l.hasUnreadRows():

@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -78,7 +79,8 @@ func (s *Set) sweepTruncate(c *replication.Change) {
 	if _, repairing := s.sweeper.Repair(def.String()); !repairing {
 		r := checkpoint.Repair{Reason: policy.Truncate, Topic: s.o.Topic(rel.Schema, rel.Name)}
 		// Deletes of former keys that wait are now sent, and a consumer may apply them to rows from after the truncate.
-		r.Again = slices.ContainsFunc(policy.PendingDeletes.Details(s.members.Member(def.String())), policy.ChangesKeys)
+		waiting := stale.DeletesWait.Pending(s.members.Member(def.String()))
+		r.Again = slices.ContainsFunc(waiting, func(m stale.Mark) bool { return policy.ChangesKeys(string(m.Cause)) })
 		s.run(s.Describe(def), r, false)
 	}
 	s.sweeper.Truncated(def.String(), checkpoint.Cut{CommitLSN: c.Txn.CommitLSN, Changes: c.Seq + 1})
