@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -20,9 +21,6 @@ import (
 //
 // The read need not wait for running transactions. The Merger tracks the insert, and a snapshot that sees it also sees
 // every earlier change of the row.
-
-// markIncomplete is the reason of the stale mark for such a row that is not read.
-const markIncomplete = "incomplete"
 
 // enteringRows has such rows read.
 type enteringRows struct {
@@ -80,7 +78,7 @@ func (e *enteringRows) hasCondition(t snapshot.Table, r *checkpoint.Request) boo
 
 // markEntered records that entering rows stay without their large values.
 func (p *parts) markEntered(t snapshot.Table, why string) {
-	p.members.MarkStale(t.String(), t.OID, markIncomplete, fmt.Sprintf(
+	p.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete}.Reason(), fmt.Sprintf(
 		"rows of %s entered its row filter without their large values, and %s; repair with: %s",
 		t, why, plan.RepairCommand(t)))
 }

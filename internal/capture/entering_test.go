@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -66,7 +67,7 @@ func TestEnteringRowsThatAreGivenUpLeaveAMark(t *testing.T) {
 				}
 				marks := g.members.Marks("s.a")
 				if slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool {
-					return m.Reason == markIncomplete && strings.Contains(m.Text, "walrelay snapshot")
+					return stale.Incomplete.Is(m) && strings.Contains(m.Text, "walrelay snapshot")
 				}) != c.marked {
 					t.Errorf("marks %v, want one: %t", marks, c.marked)
 				}

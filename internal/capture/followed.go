@@ -76,8 +76,7 @@ func (f *followed) awaitsOperator(oid uint32) bool {
 	if !published || !f.schedule.Wanted(t) {
 		return true
 	}
-	_, waits := policy.PendingRead.In(f.members.Member(t.String()))
-	return waits
+	return stale.ReadWaits.IsPending(f.members.Member(t.String()))
 }
 
 func (f *followed) finished() bool { return f.tracker == nil || f.tracker.Finished() }
@@ -175,7 +174,8 @@ func (f *followed) missed(root uint32, rel *replication.Relation, why string) {
 	if f.setting(root) == partitions.Delete { // its rows are not meant to be in the topic
 		return
 	}
-	f.members.MarkStale(table, root, "child "+child+" missed", fmt.Sprintf(
+	mark := stale.Mark{Kind: stale.Child, Cause: stale.ChildMissed, Subject: stale.Subject(child)}
+	f.members.MarkStale(table, root, mark.Reason(), fmt.Sprintf(
 		"the topic of %s may lack changes of %s, because %s; accept that with: %s", table, child, why, dismissal(table)))
 }
 
@@ -243,7 +243,8 @@ func (f *followed) Lose(l children.Loss, names []string) (adopts bool) {
 	}
 	const why = "deleting them needs a key in the child and in its captured parent"
 	hint := "remove them in the consumers, or keep them; then run: " + dismissal(table)
-	f.members.MarkStale(table, l.Root, "child "+list+" departed",
+	mark := stale.Mark{Kind: stale.Child, Cause: stale.ChildDeparted, Subject: stale.Subject(list)}
+	f.members.MarkStale(table, l.Root, mark.Reason(),
 		fmt.Sprintf("the topic of %s still has the rows of former children (%s), because %s; %s", table, list, why, hint))
 	log.Error().Str("why", why).Str("hint", hint).Msg(logmsg.PartitionRowsLost)
 	return true
