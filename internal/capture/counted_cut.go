@@ -28,7 +28,7 @@ func (k *countedCut) check(c *replication.Change) {
 	switch t, published := k.schedule.Table(oid); {
 	case !published:
 	case t.Outbox:
-		k.members.MarkStale(t.String(), oid, stale.Mark{Kind: stale.Events, Subject: stale.GapCut}.Reason(), fmt.Sprintf(
+		k.members.MarkStale(t.String(), oid, stale.Mark{Kind: stale.Events, Subject: stale.GapCut}, fmt.Sprintf(
 			"events of %s may be missing or repeated: %s; find and send the missing ones with: "+
 				"walrelay verify -c FILE --table %s --repair; with after: delete, the skipped rows stay until you delete them",
 			t, stale.WhyCountedCut, quoting.Shell(t.String())))

@@ -78,7 +78,7 @@ func (e *enteringRows) hasCondition(t snapshot.Table, r *checkpoint.Request) boo
 
 // markEntered records that entering rows stay without their large values.
 func (p *parts) markEntered(t snapshot.Table, why string) {
-	p.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete}.Reason(), fmt.Sprintf(
+	p.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete}, fmt.Sprintf(
 		"rows of %s entered its row filter without their large values, and %s; repair with: %s",
 		t, why, plan.RepairCommand(t)))
 }

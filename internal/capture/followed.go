@@ -175,7 +175,7 @@ func (f *followed) missed(root uint32, rel *replication.Relation, why string) {
 		return
 	}
 	mark := stale.Mark{Kind: stale.Child, Cause: stale.ChildMissed, Subject: stale.Subject(child)}
-	f.members.MarkStale(table, root, mark.Reason(), fmt.Sprintf(
+	f.members.MarkStale(table, root, mark, fmt.Sprintf(
 		"the topic of %s may lack changes of %s, because %s; accept that with: %s", table, child, why, dismissal(table)))
 }
 
@@ -244,7 +244,7 @@ func (f *followed) Lose(l children.Loss, names []string) (adopts bool) {
 	const why = "deleting them needs a key in the child and in its captured parent"
 	hint := "remove them in the consumers, or keep them; then run: " + dismissal(table)
 	mark := stale.Mark{Kind: stale.Child, Cause: stale.ChildDeparted, Subject: stale.Subject(list)}
-	f.members.MarkStale(table, l.Root, mark.Reason(),
+	f.members.MarkStale(table, l.Root, mark,
 		fmt.Sprintf("the topic of %s still has the rows of former children (%s), because %s; %s", table, list, why, hint))
 	log.Error().Str("why", why).Str("hint", hint).Msg(logmsg.PartitionRowsLost)
 	return true

@@ -128,7 +128,7 @@ func (r *roster) recordTopics() {
 		if text, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {
 			r.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: stale.Subject(text)})
 		} else if ok {
-			r.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Unfilled}.Reason(), text)
+			r.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Unfilled}, text)
 		}
 		delete(r.o.State.unfilled, t.OID)
 		r.members.SetTopic(t.String(), now, r.o.Rules.KeyForm(t.Schema, t.Name), r.o.Rules.Placement(t.Schema, t.Name))

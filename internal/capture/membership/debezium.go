@@ -39,20 +39,21 @@ func (m *Tracker) TruncateRouted(c *replication.Change, sent, accepted bool) {
 	m.log.Warn().Str("table", t.String()).Bool("reread", c.Read != nil).Str("hint", plan.VerifyCommand(t)).
 		Msg(logmsg.TruncateNotSent)
 	if !accepted {
-		m.MarkStale(t.String(), t.OID, policy.Truncate, staleText(t.String(), "a truncate was not sent"))
+		m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.UnsentTruncate},
+			staleText(t.String(), "a truncate was not sent"))
 	}
 }
 
 // AcceptStale removes the marks for truncates that were not sent.
 func (m *Tracker) AcceptStale() {
 	for table := range m.known {
-		m.ClearStale(table, policy.Truncate)
+		m.ClearStale(table, stale.UnsentTruncate)
 	}
 }
 
 // KeysChanged records that a table's new records may not replace those in its topic.
 func (m *Tracker) KeysChanged(t snapshot.Table) {
-	m.MarkStale(t.String(), t.OID, policy.Key, staleText(t.String(), "its keys changed"))
+	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.OtherKeys}, staleText(t.String(), "its keys changed"))
 	m.log.Warn().Str("table", t.String()).
 		Msg("record keys now have Debezium's bytes; updates and deletes may not replace the topic's earlier records")
 	m.MarkDue(t, Need{Cause: policy.Key, Why: stale.WhyKeyBytes})
@@ -61,5 +62,5 @@ func (m *Tracker) KeysChanged(t snapshot.Table) {
 // TopicReplaced records that a table's topic has none of its earlier records.
 func (m *Tracker) TopicReplaced(t snapshot.Table) {
 	m.emptyTopic[t.OID] = m.schedule.Wanted(t)
-	m.ClearStale(t.String(), policy.Truncate, policy.Key)
+	m.ClearStale(t.String(), stale.UnsentTruncate, stale.OtherKeys)
 }

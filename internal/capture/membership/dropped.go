@@ -7,14 +7,12 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 )
-
-// reasonDropped marks a table that has lost changes while it was set aside.
-const reasonDropped = "dropped"
 
 // Dropped reports whether changes of a table were dropped, and its topic is neither repaired nor accepted since.
 func Dropped(member checkpoint.Member) bool {
-	return slices.ContainsFunc(member.Marks, func(m checkpoint.StaleMark) bool { return m.Reason == reasonDropped })
+	return slices.ContainsFunc(member.Marks, stale.Dropped.Is)
 }
 
 // RefuseDropped returns the error of a command that must not succeed while these tables are Dropped, or nil.
@@ -67,6 +65,7 @@ func (m *Tracker) Drop(table string, oid uint32) {
 }
 
 func (m *Tracker) markDropped(table string, oid uint32) {
-	m.MarkStale(table, oid, reasonDropped, "changes of "+table+" were dropped while it was set aside, so its topic "+
-		"is incomplete; if it is not read again when it returns, repair with: "+repairCommand(table))
+	m.MarkStale(table, oid, stale.Mark{Kind: stale.Dropped},
+		"changes of "+table+" were dropped while it was set aside, so its topic is incomplete; "+
+			"if it is not read again when it returns, repair with: "+repairCommand(table))
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -37,24 +37,24 @@ func (m *Tracker) HasBegunAsOutbox(oid uint32) bool {
 func (m *Tracker) EndRows(t snapshot.Table) {
 	m.edit(t.String(), func(member *checkpoint.Member) { member.Repair, member.Stale = nil, false })
 	m.clearDue(t.String())
-	m.RemoveMarks(t.String(), func(mark checkpoint.StaleMark) bool { return !policy.PendingEvents.Is(mark) })
+	m.RemoveMarks(t.String(), func(mark checkpoint.StaleMark) bool { return !stale.Events.Is(mark) })
 }
 
 // ReportRowsUnread warns that the existing rows of an outbox table are not read, because some may have their events.
 func (m *Tracker) ReportRowsUnread(t snapshot.Table) {
-	m.reportOnce(t, "as rows", "it had rows when it became an outbox, and nothing shows which of them were sent as events")
+	m.reportOnce(t, stale.GapRows,
+		"it had rows when it became an outbox, and nothing shows which of them were sent as events")
 }
 
 // ReportFormerSchema warns that inserts under the former name of a new outbox table's schema are not sent as events.
 func (m *Tracker) ReportFormerSchema(t snapshot.Table) {
-	m.reportOnce(t, "schema", "its schema had another name, and this PostgreSQL release does not show which inserts "+
-		"followed the rename; they count as existing rows")
+	m.reportOnce(t, stale.GapSchema, "its schema had another name, and this PostgreSQL release does not show which "+
+		"inserts followed the rename; they count as existing rows")
 }
 
 // reportOnce warns of missing events, unless that warning stands.
-func (m *Tracker) reportOnce(t snapshot.Table, gap, why string) {
-	isIt := func(mark checkpoint.StaleMark) bool { return mark.Reason == string(policy.PendingEvents)+gap }
-	if slices.ContainsFunc(m.known[t.String()].Marks, isIt) {
+func (m *Tracker) reportOnce(t snapshot.Table, gap stale.Subject, why string) {
+	if eventsMark(gap).In(m.known[t.String()]) {
 		return
 	}
 	m.markEvents(t, gap, ": "+why)
@@ -66,7 +66,7 @@ func (m *Tracker) reportOnce(t snapshot.Table, gap, why string) {
 func (m *Tracker) ReportDeletedEarly(t snapshot.Table) {
 	const why = "rows were deleted from it, perhaps before it was published"
 	const hint = "to avoid that for new tables, see docs/outbox.md#use-an-outbox-per-tenant"
-	m.MarkStale(t.String(), t.OID, markFirst, "the first events of outbox table "+t.String()+
+	m.MarkStale(t.String(), t.OID, eventsMark(stale.GapFirst), "the first events of outbox table "+t.String()+
 		" may be missing, because "+why+"; have the application send them again, and end this with --dismiss; "+hint)
 	m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
 }
@@ -74,15 +74,8 @@ func (m *Tracker) ReportDeletedEarly(t snapshot.Table) {
 // An outbox table can be set aside before it is first published, and the stream then lacks its events:
 //
 //  1. AwaitOutbox gives it a member that has left at no LSN. That is no warning, so it cannot be dismissed.
-//  2. Its first proof replaces that member as for a new table, and is stored with the mark markAside.
+//  2. Its first proof replaces that member as for a new table, and is stored with a mark for stale.GapAside.
 //  3. The start of a session, which can query the table, keeps or removes that warning with EndAside.
-
-// Reasons of the marks about the first events of an outbox table.
-const (
-	gapAside  = "aside"
-	markAside = string(policy.PendingEvents) + gapAside // until EndAside
-	markFirst = string(policy.PendingEvents) + "first"
-)
 
 // AwaitOutbox records that an outbox table is set aside, unless it or its name has been captured. The time stays the
 // same if the table is renamed, or is dropped and created again. Call it after Update.
@@ -134,28 +127,27 @@ func (m *Tracker) markIfAwaited(table string, old, proof checkpoint.Member) {
 	}
 	t := named(table)
 	t.OID, t.Outbox = proof.OID, true
-	m.markEvents(t, gapAside, ": it was set aside from "+formatTime(old.Left.At)+" until it was first published")
+	m.markEvents(t, stale.GapAside, ": it was set aside from "+formatTime(old.Left.At)+" until it was first published")
 }
 
 // WasAside reports whether EndAside must be called for a table.
 func (m *Tracker) WasAside(t snapshot.Table) bool {
-	isAside := func(mark checkpoint.StaleMark) bool { return mark.Reason == markAside }
-	return t.Outbox && slices.ContainsFunc(m.known[t.String()].Marks, isAside)
+	return t.Outbox && eventsMark(stale.GapAside).In(m.known[t.String()])
 }
 
 // EndAside decides about the warning of a table for which WasAside is true. lost means that the table may have had
 // events that neither the stream nor its backlog has.
 func (m *Tracker) EndAside(t snapshot.Table, lost bool) {
 	marks := m.Marks(t.String())
-	aside := marks[slices.IndexFunc(marks, func(mark checkpoint.StaleMark) bool { return mark.Reason == markAside })]
-	m.ClearStale(t.String(), markAside)
+	aside := marks[slices.IndexFunc(marks, eventsMark(stale.GapAside).Is)]
+	m.RemoveMarks(t.String(), eventsMark(stale.GapAside).Is)
 	switch {
 	case !lost:
 	case m.schedule.Wanted(t):
 		m.ReportDeletedEarly(t)
 	default:
 		const why = "it was set aside before it was first published, and its existing rows are not read"
-		m.MarkStale(t.String(), t.OID, markFirst, aside.Text)
+		m.MarkStale(t.String(), t.OID, eventsMark(stale.GapFirst), aside.Text)
 		m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", aside.Text).Msg(logmsg.OutboxEventsMissed)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -98,7 +99,7 @@ func (m *Tracker) reportMissingEvents(t snapshot.Table, c finding) {
 		}
 	}
 	hint := plan.VerifyCommand(t)
-	m.markEvents(t, c.walEnd.String(), fmt.Sprintf(" between %s and %s (%s to %s): %s",
+	m.markEvents(t, stale.Subject(c.walEnd.String()), fmt.Sprintf(" between %s and %s (%s to %s): %s",
 		formatTime(c.since.At), formatTime(m.view.lastPoll.At), c.since.LSN, c.walEnd, c.why()))
 	m.log.Error().Str("table", c.table).Stringer("why", c.why()).
 		Time("from", c.since.At).Time("to", m.view.lastPoll.At).
@@ -108,12 +109,14 @@ func (m *Tracker) reportMissingEvents(t snapshot.Table, c finding) {
 // ReportStaleWalsender warns that an outbox table is read at lsn, while the walsender may still skip its events.
 func (m *Tracker) ReportStaleWalsender(t snapshot.Table, lsn checkpoint.LSN) {
 	const why = "this minor release of PostgreSQL may skip them for a while after the table is published; update it"
-	m.markEvents(t, lsn.String(), fmt.Sprintf(" after %s: %s", lsn, why))
+	m.markEvents(t, stale.Subject(lsn.String()), fmt.Sprintf(" after %s: %s", lsn, why))
 	m.log.Error().Str("table", t.String()).Str("why", why).Str("hint", plan.VerifyCommand(t)).
 		Msg(logmsg.OutboxEventsMissed)
 }
 
-func (m *Tracker) markEvents(t snapshot.Table, gap, details string) {
+func eventsMark(gap stale.Subject) stale.Mark { return stale.Mark{Kind: stale.Events, Subject: gap} }
+
+func (m *Tracker) markEvents(t snapshot.Table, gap stale.Subject, details string) {
 	dismiss := "walrelay snapshot -c FILE --dismiss --table " + quoting.Shell(t.String())
 	remedy := "list them with: " + plan.VerifyCommand(t) +
 		"; add --repair to send them; if none is missing, run: " + dismiss
@@ -121,12 +124,12 @@ func (m *Tracker) markEvents(t snapshot.Table, gap, details string) {
 		remedy = "with snapshot: none, verify cannot tell them from skipped rows; insert those that have no event " +
 			"again, then run: " + dismiss
 	}
-	m.MarkStale(t.String(), t.OID, string(policy.PendingEvents)+gap, fmt.Sprintf(
+	m.MarkStale(t.String(), t.OID, eventsMark(gap), fmt.Sprintf(
 		"events of outbox table %s may be missing%s; %s", t, details, remedy))
 }
 
 // EventsSent records that every row of an outbox table has its event.
-func (m *Tracker) EventsSent(table string) { m.RemoveMarks(table, policy.PendingEvents.Is) }
+func (m *Tracker) EventsSent(table string) { m.RemoveMarks(table, stale.Events.Is) }
 
 // formatTime formats a time for a message. The zero time means that it is unknown.
 func formatTime(t time.Time) string {

@@ -37,7 +37,7 @@ func (m *Tracker) RepairCancelled(table string) { m.setRepairing(table, false) }
 // RepairAbandoned records that a repair has ended before its work was done.
 func (m *Tracker) RepairAbandoned(table string, oid uint32) {
 	m.setRepairing(table, false)
-	m.MarkStale(table, oid, markUnswept, staleText(table, "its repair was interrupted"))
+	m.MarkStale(table, oid, stale.Mark{Kind: stale.Unswept}, staleText(table, "its repair was interrupted"))
 }
 
 // SweepMissedTable has the repair of a table repeated, if the polls still find the table under this name. Neither a
@@ -52,7 +52,8 @@ func (m *Tracker) SweepMissedTable(table string, oid uint32, received checkpoint
 
 // Unswept records that rows which are gone cannot be removed from a table's topic.
 func (m *Tracker) Unswept(table string, oid uint32, why, remedy string) {
-	m.MarkStale(table, oid, markUnswept, "the topic of "+table+" may have stale rows, because "+why+"; "+remedy)
+	m.MarkStale(table, oid, stale.Mark{Kind: stale.Unswept},
+		"the topic of "+table+" may have stale rows, because "+why+"; "+remedy)
 }
 
 func (m *Tracker) setRepairing(table string, repairing bool) {

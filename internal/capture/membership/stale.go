@@ -2,7 +2,6 @@ package membership
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
@@ -13,38 +12,18 @@ import (
 
 // That a table's topic may be stale is stored in one place, the marks of its member. The status only shows them.
 
-// Reasons of marks that only this package sets. The others are in package policy.
-const (
-	markMissed    = "missed"    // a re-read is due, but the configuration does not allow it
-	markUnswept   = "unswept"   // a repair could not remove the rows that are gone
-	markCancelled = "cancelled" // an operator has cancelled a read
-)
-
 // StaleMarks returns why the topic of a table may be stale. Formats before 1.3 have two fields for that.
 func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
-	marks := slices.Clip(m.Marks)
-	if slices.ContainsFunc(marks, policy.PendingDecision.Is) { // those are no warnings
-		marks = slices.DeleteFunc(slices.Clone(marks), policy.PendingDecision.Is)
-	}
+	marks := stale.Warnings(m.Marks)
 	if m.Reread != "" {
-		marks = append(marks, checkpoint.StaleMark{Reason: markMissed, Text: missedText(table, stale.Subject(m.Reread))})
+		marks = append(marks, stale.Mark{Kind: stale.Missed}.WithText(missedText(table, stale.Subject(m.Reread))))
 	}
 	isExplained := len(m.Marks) > 0 || m.Repair != nil
 	if m.Stale && !isExplained {
 		text := staleText(table, "a truncate was not sent or its keys changed")
-		marks = append(marks, checkpoint.StaleMark{Reason: policy.Truncate, Text: text})
+		marks = append(marks, stale.Mark{Kind: stale.UnsentTruncate}.WithText(text))
 	}
 	return marks
-}
-
-// IsLeftToOperator reports whether a mark explains a difference between a table and its topic that only an operator
-// may have repaired: a cancelled read, work that waits for approval, or the rows of former partitions and children.
-func IsLeftToOperator(mark checkpoint.StaleMark) bool {
-	switch kind, _, _ := strings.Cut(mark.Reason, " "); kind {
-	case markCancelled, "partition", "child":
-		return true
-	}
-	return policy.PendingRead.Is(mark) || policy.PendingDeletes.Is(mark) || policy.PendingRemoval.Is(mark)
 }
 
 func missedText(table string, why stale.Subject) string {
@@ -64,38 +43,19 @@ func (m *Tracker) Marks(table string) []checkpoint.StaleMark {
 }
 
 // MarkStale records that the topic of a table may not match it. text is the line for the status. It replaces an earlier
-// one with the same reason. The mark stays until it is cleared, a truncate is sent, or a later repair is finished.
-func (m *Tracker) MarkStale(table string, oid uint32, reason, text string) {
+// one of the same mark. The mark stays until it is cleared, a truncate is sent, or a later repair is finished.
+func (m *Tracker) MarkStale(table string, oid uint32, mark stale.Mark, text string) {
 	m.Introduce(table, oid)
-	mark, marks := checkpoint.StaleMark{Reason: reason, Text: text}, m.Marks(table)
-	if !slices.Contains(marks, mark) {
-		m.RemoveMarks(table, func(old checkpoint.StaleMark) bool { return old.Reason == reason })
-		m.setMarks(table, withoutSurplus(append(m.Marks(table), mark)))
+	if stored := mark.WithText(text); !slices.Contains(m.Marks(table), stored) {
+		m.RemoveMarks(table, mark.Is)
+		m.setMarks(table, stale.WithoutSurplus(append(m.Marks(table), stored)))
 	}
 }
 
-// maxMarksOfKind limits the marks whose reasons begin with the same word. A retention job loses a partition every day.
-const maxMarksOfKind = 5
-
-// withoutSurplus removes the oldest mark of the newest one's kind, if there are too many. It is still in the log.
-func withoutSurplus(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
-	kind, _, _ := strings.Cut(marks[len(marks)-1].Reason, " ")
-	n := 0
-	for i, mark := range slices.Backward(marks) {
-		if strings.HasPrefix(mark.Reason, kind+" ") {
-			n++
-		}
-		if n > maxMarksOfKind {
-			return slices.Delete(marks, i, i+1)
-		}
-	}
-	return marks
-}
-
-// ClearStale removes the marks with these reasons, or all if there are none. It reports whether it removed any.
-func (m *Tracker) ClearStale(table string, reasons ...string) bool {
+// ClearStale removes the marks of these kinds, or all if there are none. It reports whether it removed any.
+func (m *Tracker) ClearStale(table string, kinds ...stale.Kind) bool {
 	return m.RemoveMarks(table, func(mark checkpoint.StaleMark) bool {
-		return len(reasons) == 0 || slices.Contains(reasons, mark.Reason)
+		return len(kinds) == 0 || slices.Contains(kinds, stale.Parse(mark).Kind)
 	})
 }
 
@@ -166,13 +126,13 @@ func (m *Tracker) show(table string, visible bool) {
 
 // ReadCancelled records that a table's topic may lack rows.
 func (m *Tracker) ReadCancelled(t snapshot.Table) {
-	m.MarkStale(t.String(), t.OID, markCancelled,
+	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Cancelled},
 		"the topic may lack rows of "+t.String()+": its snapshot was cancelled; repair with: "+plan.RepairCommand(t))
 }
 
 // Missed records that a table needs a re-read, which the configuration does not allow.
 func (m *Tracker) Missed(t snapshot.Table, why stale.Subject) {
-	m.MarkStale(t.String(), t.OID, markMissed, missedText(t.String(), why))
+	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Missed}, missedText(t.String(), why))
 }
 
 // InDoubt reports whether any table is still to be compared with its topic.

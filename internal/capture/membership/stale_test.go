@@ -8,14 +8,15 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
 func TestMarksOfOneKindAreLimitedAndOnlyOlderOnesEndWithARepair(t *testing.T) {
 	var status Warnings
 	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"s.a": {OID: 1, Reread: "from format 1.2"}}}
 	m := NewTracker(cp, Rules{}, nil, &status, zerolog.Nop())
-	for i := range maxMarksOfKind + 2 {
-		m.MarkStale("s.a", 1, fmt.Sprint("partition ", i), fmt.Sprint(i))
+	for i := range stale.MaxAlike + 2 {
+		m.MarkStale("s.a", 1, stale.Mark{Kind: stale.Partition, Cause: stale.PartDropped, Subject: stale.Subject(fmt.Sprint(i))}, fmt.Sprint(i))
 	}
 	if got, want := status.List(), []string{missedText("s.a", "from format 1.2"), "2", "3", "4", "5", "6"}; !slices.Equal(got, want) {
 		t.Errorf("the status has %q, want %q", got, want)
@@ -26,7 +27,7 @@ func TestMarksOfOneKindAreLimitedAndOnlyOlderOnesEndWithARepair(t *testing.T) {
 		}
 	}
 	m.BeginRepair("s.a")
-	m.MarkStale("s.a", 1, "later", "later")
+	m.MarkStale("s.a", 1, stale.Mark{Kind: stale.Unknown, Subject: "later"}, "later")
 	m.RepairDone("s.a")
 	if got := status.List(); !slices.Equal(got, []string{"later"}) || !m.Member("s.a").Stale {
 		t.Errorf("after the repair the status has %q, and the member is %+v", got, m.Member("s.a"))

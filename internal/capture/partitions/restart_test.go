@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -54,7 +55,8 @@ func TestARestartAfterACrashDoesNotHideAnAttachment(t *testing.T) {
 // outboxTracker resumes with the outbox 1. It adds the reason of each warning to marks.
 func outboxTracker(cp checkpoint.Checkpoint, marks *[]string) *Tracker {
 	s := plan.NewSchedule(nil, []snapshot.Table{{OID: 1, Outbox: true}}, nil)
-	return NewTracker(cp, s, func(_ string, _ uint32, reason, _ string) { *marks = append(*marks, reason) }, zerolog.Nop())
+	note := func(_ string, _ uint32, m stale.Mark, text string) { *marks = append(*marks, m.WithText(text).Reason) }
+	return NewTracker(cp, s, note, zerolog.Nop())
 }
 
 func TestTheTimeOfAPollIsStoredOnlyWithItsTrees(t *testing.T) {

@@ -54,8 +54,8 @@ type Tracker struct {
 	uncompared bool     // see Polled
 }
 
-// MarkStale records that the topic of a table may not match it. It keeps the last text for each reason.
-type MarkStale func(table string, oid uint32, reason, text string)
+// MarkStale records that the topic of a table may not match it. It keeps the last text for each mark.
+type MarkStale func(table string, oid uint32, mark stale.Mark, text string)
 
 // NewTracker resumes from a checkpoint.
 func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, mark MarkStale, log zerolog.Logger) *Tracker {
@@ -284,7 +284,7 @@ func readsAllRows(p checkpoint.TableProgress) bool { return p.Request == nil || 
 // warnf marks a topic as stale, with a text that begins with names. Each list of partitions has a mark of its own.
 func (p *Tracker) warnf(t snapshot.Table, cause stale.Cause, names, format string, args ...any) {
 	mark := stale.Mark{Kind: stale.Partition, Cause: cause, Subject: stale.Subject(names)}
-	p.mark(t.String(), t.OID, mark.Reason(), names+" "+fmt.Sprintf(format, args...))
+	p.mark(t.String(), t.OID, mark, names+" "+fmt.Sprintf(format, args...))
 }
 
 // Truncated records a truncate of a whole table that the stream has sent.

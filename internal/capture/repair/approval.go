@@ -30,7 +30,7 @@ func (s *Set) askApproval(t snapshot.Table, n membership.Need) {
 		s.schedule.Set(t, checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: rows})
 	}
 	hint := "start it with: " + command(t.String(), "--approve") + "; or accept the topic as it is with --dismiss"
-	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause}.Reason(), fmt.Sprintf(
+	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause}, fmt.Sprintf(
 		"a re-read of %s (about %d rows) waits for approval, and its topic may be stale: %s; %s", t, rows, n.Why, hint))
 	s.o.Logger.Warn().Stringer("table", t).Stringer("why", n.Why).Int64("rows", rows).
 		Int64("limit", s.o.Selection.RereadLimit).Str("hint", hint).Msg(logmsg.RereadWaits)
@@ -61,7 +61,7 @@ func (s *Set) HoldDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 	keys, why := o.AboveLimit+o.Kept+o.Unproven, strings.Join(reasons, ", and ")
 	hint := "delete them with: " + command(t.String(), "--approve") + "; or keep them with --dismiss"
 	s.members.RemoveMarks(t.String(), stale.DeletesWait.Is)
-	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.DeletesWait, Cause: stale.Cause(cause)}.Reason(), fmt.Sprintf(
+	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.DeletesWait, Cause: stale.Cause(cause)}, fmt.Sprintf(
 		"the topic of %s may have stale rows, because the deletes of %d keys wait for approval: %s; %s", t, keys, why, hint))
 	s.o.Logger.Warn().Stringer("table", t).Int64("keys", keys).Str("why", why).Str("hint", hint).Msg(logmsg.DeletesWait)
 }

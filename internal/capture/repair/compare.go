@@ -39,7 +39,7 @@ func (s *Set) doubt(t snapshot.Table, mark stale.Mark, text string) {
 	if r := s.running; r != nil && r.table == t.String() {
 		r.outdated = true // its result may be older than this difference
 	}
-	s.members.MarkStale(t.String(), t.OID, mark.Reason(), text)
+	s.members.MarkStale(t.String(), t.OID, mark, text)
 }
 
 func (s *Set) compareTable(t snapshot.Table, why stale.Subject) {

@@ -93,7 +93,7 @@ func (s *Set) markExpired(t sweep.Table) {
 	if s.truncates() == router.TruncatesPerPartition && s.mayEmpty(t) {
 		hint = s.replaceHint(t, true) + "; or accept that with --dismiss"
 	}
-	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Expired}.Reason(),
+	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Expired},
 		fmt.Sprintf("consumers of %s may have stale rows, because %s; %s", t, why, hint))
 	s.o.Logger.Error().Stringer("table", t).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
 }

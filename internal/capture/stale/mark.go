@@ -41,7 +41,7 @@ const (
 )
 
 // Is reports whether a stored mark is m.
-func (m Mark) Is(stored checkpoint.StaleMark) bool { return stored.Reason == m.Reason() }
+func (m Mark) Is(stored checkpoint.StaleMark) bool { return stored.Reason == m.reason() }
 
 // In reports whether a member has m.
 func (m Mark) In(member checkpoint.Member) bool { return slices.ContainsFunc(member.Marks, m.Is) }

@@ -48,11 +48,11 @@ var forms = [kindCount]form{
 
 // WithText returns m as the checkpoint stores it. text is the line for the status.
 func (m Mark) WithText(text string) checkpoint.StaleMark {
-	return checkpoint.StaleMark{Reason: m.Reason(), Text: text}
+	return checkpoint.StaleMark{Reason: m.reason(), Text: text}
 }
 
-// Reason returns the stored form of m.
-func (m Mark) Reason() string {
+// reason returns the stored form of m.
+func (m Mark) reason() string {
 	f, cause, subject := forms[m.Kind], string(m.Cause), string(m.Subject)
 	switch f.layout {
 	case onlyCause:
