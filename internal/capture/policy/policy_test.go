@@ -117,7 +117,7 @@ func TestTheStateOfAStoredTable(t *testing.T) {
 		want State
 	}{
 		{member{}, progress{}, Idle},
-		{marked(Expired, false), done, Idle},
+		{marked("expired", false), done, Idle},
 		{marked("waiting:gap", false), done, AwaitsApproval},
 		{marked("deletes:gap", false), done, AwaitsApproval},
 		{marked("deletes:gap", true), done, Idle},

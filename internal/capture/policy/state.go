@@ -1,8 +1,6 @@
 package policy
 
 import (
-	"strings"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 )
@@ -47,43 +45,6 @@ func StateOf(m checkpoint.Member, p checkpoint.TableProgress) State {
 		return AwaitsApproval
 	}
 	return Idle
-}
-
-// Pending is a kind of mark that stands for work which is due. The mark's reason is the kind, followed by a detail.
-type Pending string
-
-// The kinds of work that is due.
-const (
-	PendingDecision   Pending = "due:"           // followed by the cause, a colon, and why
-	PendingRead       Pending = "waiting:"       // followed by the cause
-	PendingDeletes    Pending = "deletes:"       // followed by the cause
-	PendingComparison Pending = "doubt:"         // followed by the replication.Difference, or an outbox's partitions
-	PendingRemoval    Pending = "doubt:removed:" // a PendingComparison about the rows of partitions
-	PendingEvents     Pending = "events "        // followed by what identifies a gap in an outbox
-)
-
-// Expired is the reason of the mark for a sweep that could not see all records.
-const Expired = "expired"
-
-// Is reports whether a mark is of this kind.
-func (k Pending) Is(mark checkpoint.StaleMark) bool { return strings.HasPrefix(mark.Reason, string(k)) }
-
-// Details returns the details of a member's marks of this kind that no repair is about to end.
-func (k Pending) Details(m checkpoint.Member) (details []string) {
-	for _, mark := range m.Marks {
-		if k.Is(mark) && !mark.Repairing {
-			details = append(details, mark.Reason[len(k):])
-		}
-	}
-	return details
-}
-
-// In returns the first of Details.
-func (k Pending) In(m checkpoint.Member) (detail string, found bool) {
-	if details := k.Details(m); len(details) > 0 {
-		return details[0], true
-	}
-	return "", false
 }
 
 // InDoubt reports whether a table is still to be compared with its topic.
