@@ -1,0 +1,41 @@
+// Package memberstate names the states of a checkpoint.Member. They are not stored, but follow from its fields.
+// The DESIGN.md of package membership has the transitions.
+package memberstate
+
+import (
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+// State is whether a table is captured under a member's name.
+type State uint8
+
+const (
+	// Named means that the table is captured, but no catalog poll has a proof for it yet. The zero Member is Named too,
+	// so a caller that looks up a name must check that it has a member.
+	Named State = iota
+	// Proven means that a poll has found the table published, and none has found it gone since.
+	Proven
+	// Left means that the table is dropped, renamed, unpublished or set aside, or that checkpoint set has it read again.
+	Left
+	// Awaited means that an outbox table was set aside before it was ever published. It has left at no LSN.
+	Awaited
+)
+
+// Of returns the state of a member.
+func Of(m checkpoint.Member) State {
+	switch {
+	case m.Left == nil && m.Entries == nil:
+		return Named
+	case m.Left == nil:
+		return Proven
+	case m.Left.LSN == 0 && !m.Left.At.IsZero():
+		return Awaited
+	}
+	return Left
+}
+
+// IsCaptured reports whether a member is Named or Proven.
+func IsCaptured(m checkpoint.Member) bool { return m.Left == nil }
+
+// HasLeft reports whether a member is Left or Awaited. Member.Left then has the time.
+func HasLeft(m checkpoint.Member) bool { return m.Left != nil }

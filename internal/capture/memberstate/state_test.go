@@ -1,0 +1,32 @@
+package memberstate
+
+import (
+	"testing"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+func TestTheStateFollowsFromTheFields(t *testing.T) {
+	type member = checkpoint.Member
+	entries, at := []checkpoint.Entry{{Sends: "iudt"}}, time.Unix(1, 0)
+	for name, c := range map[string]struct {
+		m        member
+		want     State
+		captured bool
+	}{
+		"no member":       {member{}, Named, true},
+		"only streamed":   {member{OID: 1}, Named, true},
+		"polled":          {member{OID: 1, Entries: entries}, Proven, true},
+		"found gone":      {member{OID: 1, Entries: entries, Left: &checkpoint.CatalogPoll{LSN: 5, At: at}}, Left, false},
+		"adopted":         {member{OID: 1, Left: &checkpoint.CatalogPoll{}}, Left, false},
+		"never published": {member{OID: 1, Left: &checkpoint.CatalogPoll{At: at}}, Awaited, false},
+	} {
+		if got := Of(c.m); got != c.want {
+			t.Errorf("%s: state %d, want %d", name, got, c.want)
+		}
+		if IsCaptured(c.m) != c.captured || HasLeft(c.m) == c.captured {
+			t.Errorf("%s: IsCaptured is %v, and HasLeft is %v", name, IsCaptured(c.m), HasLeft(c.m))
+		}
+	}
+}
