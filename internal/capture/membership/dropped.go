@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
@@ -33,7 +34,7 @@ func RefuseDropped(tables ...string) error {
 // Captured reports whether a catalog poll has found a table captured, and it has not left since.
 func (m *Tracker) Captured(oid uint32) bool {
 	member := m.known[m.names[oid]]
-	return member.OID == oid && isProvenMember(member)
+	return member.OID == oid && memberstate.Of(member) == memberstate.Proven
 }
 
 // Leave records that a table is set aside. It is re-read when it returns.
@@ -55,7 +56,7 @@ func (m *Tracker) Leave(oid uint32) {
 // Drop records that a change of a table that is set aside was dropped, even if the table was never captured.
 func (m *Tracker) Drop(table string, oid uint32) {
 	member := m.known[table]
-	hasLeft := member.OID == oid && member.Left != nil
+	hasLeft := member.OID == oid && memberstate.HasLeft(member)
 	staysMarked := Dropped(member) && member.Repair == nil // the end of a repair would remove the mark
 	if hasLeft && staysMarked {
 		return

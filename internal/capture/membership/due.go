@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -165,7 +166,7 @@ func (m *Tracker) hasPassed(table string, received checkpoint.LSN) bool {
 // IsCurrent reports whether the last poll has found a name's proof true, and the stream has reached that proof.
 func (m *Tracker) IsCurrent(table string, received checkpoint.LSN) bool {
 	member := m.known[table]
-	if !isProvenMember(member) {
+	if memberstate.Of(member) != memberstate.Proven {
 		return false
 	}
 	if _, questioned := m.view.trueAt[table]; questioned {

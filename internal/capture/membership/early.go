@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -54,11 +55,10 @@ func (m *Tracker) noteEarly(c *replication.Change, t snapshot.Table) {
 
 // isFirstProofAfterRecords reports whether a table that only its records have shown gets a proof.
 func isFirstProofAfterRecords(old, proof checkpoint.Member) bool {
-	if old.OID != proof.OID || proof.Left != nil {
+	if old.OID != proof.OID || memberstate.HasLeft(proof) {
 		return false
 	}
-	neverPolled := old.Entries == nil && old.Left == nil
-	return neverPolled && old.Wrote != nil
+	return memberstate.Of(old) == memberstate.Named && old.Wrote != nil
 }
 
 // markIfUnread is for a table that has both early records and a proof. It sets the mark that no first read will.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -74,7 +75,9 @@ func (r *Report) Unchanged() bool { return r.Complete() && len(r.findings) == 0 
 
 // Settled reports whether the connector has nothing to do: every member is still published, and has no difference.
 func (r *Report) Settled() bool {
-	needsWork := func(f finding) bool { return f.difference != replication.DifferenceNone || f.member.Left != nil }
+	needsWork := func(f finding) bool {
+		return f.difference != replication.DifferenceNone || memberstate.HasLeft(f.member)
+	}
 	return r.Complete() && !slices.ContainsFunc(r.findings, needsWork)
 }
 

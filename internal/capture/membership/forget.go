@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 )
 
 // An application may create and drop tables for years. The members of the oldest dropped ones are removed from the
@@ -97,7 +98,7 @@ func (m *Tracker) removable() (names []string) {
 	}
 	for table, member := range m.known {
 		switch {
-		case member.Left == nil, !m.isIdle(table):
+		case memberstate.IsCaptured(member), !m.isIdle(table):
 		case audit.Decisions(member.Audit) != "": // an operator has decided about its topic
 		case m.rules.isAnonymous(table) && inUse[m.rules.topicOf(table)]:
 			// The sweep of a neighbor would take its records for the neighbor's own.

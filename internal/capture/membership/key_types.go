@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 )
 
 // A key column's new type can give a row's key another text, which no comparison of records recognizes:
@@ -65,7 +66,7 @@ func (m *Tracker) keyTypesUnder(former string, f finding) []string {
 	if renamed := former != "" && former != f.table; !renamed {
 		return nil
 	}
-	if f.member.Left != nil || m.rules.topicOf(former) != m.rules.topicOf(f.table) {
+	if memberstate.HasLeft(f.member) || m.rules.topicOf(former) != m.rules.topicOf(f.table) {
 		return nil
 	}
 	return m.rules.formerKeyTypes(m.known[former], f.member)

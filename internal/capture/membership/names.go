@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 )
@@ -28,7 +29,7 @@ func (m *Tracker) OtherNames(table string, oid uint32) (names []string) {
 // nameOf returns the name under which a table is captured, or "".
 func (m *Tracker) nameOf(oid uint32) string {
 	table := m.names[oid]
-	if proof := m.view.proofs[table]; proof == nil || proof.OID != oid || proof.Left != nil {
+	if proof := m.view.proofs[table]; proof == nil || proof.OID != oid || memberstate.HasLeft(*proof) {
 		return ""
 	}
 	return table
@@ -136,7 +137,7 @@ func (m *Tracker) passDue(former, table string) {
 // endDueOfUnusedNames ends the marks of the names that no table has. A table that takes one is read again anyway.
 func (m *Tracker) endDueOfUnusedNames() {
 	for _, name := range slices.Sorted(maps.Keys(m.due)) {
-		if m.known[name].Left == nil {
+		if memberstate.IsCaptured(m.known[name]) {
 			continue
 		}
 		if _, waits := m.waiting[name]; waits || m.unjudged[name] { // a table may have the name by now
@@ -177,7 +178,7 @@ func (m *Tracker) passNames(table string, from, to uint32) {
 	}
 	for _, name := range m.OtherNames(table, from) {
 		former := m.known[name]
-		isSettled := former.Left != nil && former.Repair == nil
+		isSettled := memberstate.HasLeft(former) && former.Repair == nil
 		if isSettled && !former.Outbox {
 			former.OID = to
 			m.putProof(name, former)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -81,7 +82,8 @@ func (m *Tracker) ReportDeletedEarly(t snapshot.Table) {
 // same if the table is renamed, or is dropped and created again. Call it after Update.
 func (m *Tracker) AwaitOutbox(table string, oid uint32) {
 	member, known := m.known[table]
-	recreated := isPlaceholder(member) && member.OID != oid // DROP TABLE outbox; CREATE TABLE outbox …
+	// DROP TABLE outbox; CREATE TABLE outbox …
+	recreated := memberstate.Of(member) == memberstate.Awaited && member.OID != oid
 	if known && !recreated {
 		return
 	}
@@ -90,7 +92,7 @@ func (m *Tracker) AwaitOutbox(table string, oid uint32) {
 	}
 	since := m.view.lastPoll.At
 	for _, name := range append(m.OtherNames(table, oid), table) {
-		if earlier := m.known[name]; isPlaceholder(earlier) && earlier.Left.At.Before(since) {
+		if earlier := m.known[name]; memberstate.Of(earlier) == memberstate.Awaited && earlier.Left.At.Before(since) {
 			since = earlier.Left.At
 		}
 	}
@@ -99,14 +101,9 @@ func (m *Tracker) AwaitOutbox(table string, oid uint32) {
 	m.putProof(table, member)
 }
 
-// isPlaceholder reports whether a member is from AwaitOutbox.
-func isPlaceholder(m checkpoint.Member) bool {
-	return m.Left != nil && m.Left.LSN == 0 && !m.Left.At.IsZero()
-}
-
 // WasStreamed reports whether a member stands for a table that was captured, or whose changes were dropped.
 func WasStreamed(m checkpoint.Member) bool {
-	if isPlaceholder(m) {
+	if memberstate.Of(m) == memberstate.Awaited {
 		return Dropped(m)
 	}
 	return m.OID != 0
@@ -114,10 +111,10 @@ func WasStreamed(m checkpoint.Member) bool {
 
 // isAwaited reports whether old is from AwaitOutbox, and now is the first proof of that outbox table.
 func isAwaited(old, now checkpoint.Member) bool {
-	if !isPlaceholder(old) || now.OID != old.OID {
+	if memberstate.Of(old) != memberstate.Awaited || now.OID != old.OID {
 		return false
 	}
-	return now.Outbox && now.Left == nil
+	return now.Outbox && memberstate.IsCaptured(now)
 }
 
 // markIfAwaited must follow the storing of a proof that was compared with old.

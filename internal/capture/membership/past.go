@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 )
 
 // Past is what a table was to the connector that wrote a checkpoint. It tells what became of the table's changes before
@@ -36,9 +37,9 @@ func PastOf(cp checkpoint.Checkpoint, table string, oid uint32) Past {
 		case m.OID != oid:
 			guest = guest || slices.Contains(m.Guests, oid)
 			continue
-		case m.Outbox && m.Left == nil:
+		case m.Outbox && memberstate.IsCaptured(m):
 			return PastOutbox
-		case m.Left == nil: // with or without a proof, because the stream introduces only ordinary tables
+		case memberstate.IsCaptured(m): // with or without a proof, because the stream introduces only ordinary tables
 			captured = true
 		case WasStreamed(m):
 			left = true

@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -106,7 +107,7 @@ func (v *View) readProofs(
 func (v *View) latestNames() map[uint32]string {
 	names := make(map[uint32]string, len(v.proofs))
 	for table, proof := range v.proofs {
-		if proof.Outbox && proof.Left != nil {
+		if proof.Outbox && memberstate.HasLeft(*proof) {
 			continue // under another name it is a new outbox
 		}
 		if other, taken := names[proof.OID]; !taken || v.isLater(table, other) {
@@ -118,10 +119,10 @@ func (v *View) latestNames() map[uint32]string {
 
 // isLater orders two names of one table.
 func (v *View) isLater(table, other string) bool {
-	a, b := v.proofs[table], v.proofs[other]
+	a, b := *v.proofs[table], *v.proofs[other]
 	switch {
-	case (a.Left == nil) != (b.Left == nil):
-		return a.Left == nil
+	case memberstate.IsCaptured(a) != memberstate.IsCaptured(b):
+		return memberstate.IsCaptured(a)
 	case a.Since != b.Since:
 		return a.Since > b.Since
 	}
@@ -134,9 +135,9 @@ func (v *View) baseOf(table string, now checkpoint.Member, latestNames map[uint3
 	switch {
 	case own == nil:
 		return latest
-	case own.OID != now.OID, own.Left == nil, now.Outbox, latest == "":
+	case own.OID != now.OID, memberstate.IsCaptured(*own), now.Outbox, latest == "":
 		return table
-	case v.proofs[latest].Left == nil:
+	case memberstate.IsCaptured(*v.proofs[latest]):
 		// ALTER TABLE a RENAME TO b; INSERT INTO b …: the stream has stored b before this poll, but a has the proof.
 		return latest
 	}
@@ -165,7 +166,7 @@ func (v *View) compare(
 		f.member.Columns, _ = replication.MergeColumns(old.Columns, now.Columns)
 		f.columnCameAndWent = columnCameAndWent(*old, now)
 	}
-	if old.Left != nil {
+	if memberstate.HasLeft(*old) {
 		f.since = *old.Left
 	}
 	if len(old.Unlogged) > 0 {
@@ -181,7 +182,7 @@ func (v *View) compare(
 // departures returns a finding for each captured name that is not in use.
 func (v *View) departures(inUse map[string]bool) (found []finding) {
 	for table, proof := range v.proofs {
-		if proof.Left != nil || inUse[table] {
+		if memberstate.HasLeft(*proof) || inUse[table] {
 			continue
 		}
 		f := finding{table: table, base: table, member: *proof}
@@ -191,14 +192,11 @@ func (v *View) departures(inUse map[string]bool) (found []finding) {
 	return found
 }
 
-// isProvenMember reports whether a poll has found a table published, and none has found it gone since.
-func isProvenMember(m checkpoint.Member) bool { return m.Entries != nil && m.Left == nil }
-
 func sameProof(a, b checkpoint.Member) bool {
 	switch {
 	case a.OID != b.OID, a.Outbox != b.Outbox:
 		return false // another table
-	case (a.Left == nil) != (b.Left == nil), !slices.Equal(a.Entries, b.Entries):
+	case memberstate.IsCaptured(a) != memberstate.IsCaptured(b), !slices.Equal(a.Entries, b.Entries):
 		return false // published in another way
 	case a.File != b.File, !slices.Equal(a.Unlogged, b.Unlogged):
 		return false // stored in another way

@@ -5,6 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -264,7 +265,7 @@ func (m *Tracker) ProbeKeys(received checkpoint.LSN, describe func(oid uint32) (
 const agreeingProbes = 2
 
 func needsProbe(member checkpoint.Member) bool {
-	if !isProvenMember(member) || member.Outbox {
+	if memberstate.Of(member) != memberstate.Proven || member.Outbox {
 		return false
 	}
 	if member.Wrote == nil {

@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 )
 
 // ForgetHorizonsAfter removes the horizons of the polls after lsn, whose WAL the server may have lost. It then assigns
@@ -19,7 +20,7 @@ func ForgetHorizonsAfter(cp *checkpoint.Checkpoint, lsn checkpoint.LSN) {
 	}
 	cp.Members = maps.Clone(cp.Members)
 	for table, member := range cp.Members {
-		leftInLostWAL := member.Left != nil && member.Left.LSN > lsn
+		leftInLostWAL := memberstate.HasLeft(member) && member.Left.LSN > lsn
 		if member.Outbox && leftInLostWAL {
 			member.Left = &checkpoint.CatalogPoll{LSN: member.Left.LSN, At: member.Left.At}
 			cp.Members[table] = member

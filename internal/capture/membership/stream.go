@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -78,7 +79,7 @@ func (m *Tracker) Replaced(rel *replication.Relation, received checkpoint.LSN) b
 		return false
 	}
 	owner, known := m.known[rel.Schema+"."+rel.Name]
-	nameIsFree := !known || owner.Left != nil
+	nameIsFree := !known || memberstate.HasLeft(owner)
 	if nameIsFree || owner.OID == rel.OID {
 		return false
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -140,7 +141,7 @@ func (m *Tracker) store(table string, proof checkpoint.Member) {
 	member.FormerKeyTypes = m.rules.formerKeyTypes(old, member)
 	m.compareAgain(table)
 	m.unmatch(member.OID)
-	if member.Left == nil {
+	if memberstate.IsCaptured(member) {
 		m.names[member.OID] = table
 	}
 	keyMayChange := m.rules.debezium && mayImplyOtherKey(old, member)
@@ -173,7 +174,7 @@ func (m *Tracker) putProof(table string, member checkpoint.Member) {
 
 // withProof returns a member with another proof.
 func withProof(old, member checkpoint.Member) checkpoint.Member {
-	if member.Left != nil { // it will be re-read in any case, so keep the checkpoint small
+	if memberstate.HasLeft(member) { // it will be re-read in any case, so keep the checkpoint small
 		member = checkpoint.Member{OID: member.OID, Outbox: member.Outbox, Left: member.Left}
 	} else { // only SetTopic changes these
 		member.Topic, member.KeyForm, member.Placement = old.Topic, old.KeyForm, old.Placement
@@ -192,10 +193,10 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 }
 
 func mayImplyOtherKey(old, now checkpoint.Member) bool {
-	if now.Left != nil {
+	if memberstate.HasLeft(now) {
 		return false
 	}
-	return old.Left != nil || !slices.Equal(old.Implied, now.Implied)
+	return memberstate.HasLeft(old) || !slices.Equal(old.Implied, now.Implied)
 }
 
 // leave records that a name is not captured.
@@ -208,7 +209,7 @@ func (m *Tracker) leave(table string) {
 // SetTopic records where a captured table's records are sent, the form of their keys, and their placement.
 func (m *Tracker) SetTopic(table string, topic checkpoint.Topic, keyForm, placement string) {
 	member, known := m.known[table]
-	if !known || member.Left != nil {
+	if !known || memberstate.HasLeft(member) {
 		return
 	}
 	if member.Topic != topic || member.KeyForm != keyForm || member.Placement != placement {

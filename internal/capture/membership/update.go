@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -41,7 +42,7 @@ func (m *Tracker) Update(r *Report) {
 	var harmless []finding
 	for _, f := range findings {
 		f.difference = cmp.Or(f.difference, m.unseenDifference(f, earlier[f.table]))
-		neverFound := f.member.Left != nil && f.member.Entries == nil
+		neverFound := memberstate.HasLeft(f.member) && f.member.Entries == nil
 		firstMiss := neverFound && !missed[f.table]
 		switch {
 		case streaming && firstMiss:
@@ -102,7 +103,7 @@ func (m *Tracker) isOnlyNamed(table string, oid uint32) bool {
 func (m *Tracker) advanceView(poll checkpoint.CatalogPoll, findings []finding, unjudged map[string]bool) {
 	trueAt := map[string]checkpoint.CatalogPoll{}
 	keep := func(table string) {
-		if proof := m.view.proofs[table]; proof != nil && isProvenMember(*proof) {
+		if proof := m.view.proofs[table]; proof != nil && memberstate.Of(*proof) == memberstate.Proven {
 			trueAt[table] = m.view.lastTrue(table)
 		}
 	}
@@ -129,7 +130,7 @@ func (m *Tracker) oldestPoll() checkpoint.CatalogPoll {
 // unseenDifference returns a difference that the two proofs of a finding do not show.
 func (m *Tracker) unseenDifference(f, earlier finding) replication.Difference {
 	switch {
-	case f.member.Left != nil:
+	case memberstate.HasLeft(f.member):
 	case f.member.Outbox && m.skipsRows(m.known[f.table], f.member):
 		return replication.DifferenceTable
 	case f.member.Outbox:
@@ -218,7 +219,7 @@ func (m *Tracker) storeFinding(f finding) {
 	former := m.nameOf(f.member.OID)
 	keyTypes := m.keyTypesUnder(cmp.Or(former, f.base), f)
 	hasOtherName := former != "" && former != f.table
-	if hasOtherName && f.member.Left == nil { // ALTER TABLE a RENAME TO b
+	if hasOtherName && memberstate.IsCaptured(f.member) { // ALTER TABLE a RENAME TO b
 		m.endFormerName(former, f.table)
 	}
 	early := isFirstProofAfterRecords(m.known[f.table], f.member)
