@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/placement"
@@ -130,7 +131,7 @@ func (p *Planner) VerifyReadable(ctx context.Context, managed replication.Plan, 
 }
 
 func (p *Planner) needsRead(t snapshot.Table) bool {
-	if m := p.Checkpoint.Members[t.String()]; t.Outbox && m.Outbox && m.Left != nil && m.OID == t.OID {
+	if m := p.Checkpoint.Members[t.String()]; t.Outbox && m.Outbox && memberstate.HasLeft(m) && m.OID == t.OID {
 		return false // an outbox table that returns has no backlog
 	}
 	progress := p.progress(t)

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/router"
@@ -97,7 +98,7 @@ func storedTopic(m checkpoint.Member) checkpoint.Topic {
 func (p *Planner) willBeReplaced(t snapshot.Table) bool {
 	progress := p.Checkpoint.Tables[t.OID]
 	r := progress.Request
-	if p.Checkpoint.Members[t.String()].Left != nil {
+	if memberstate.HasLeft(p.Checkpoint.Members[t.String()]) {
 		return true
 	}
 	if progress.State != checkpoint.TableWaiting || r == nil || r.Where != "" {

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
@@ -35,7 +36,7 @@ func StateOf(m checkpoint.Member, p checkpoint.TableProgress) State {
 		return Reading
 	case m.Repair != nil:
 		return Sweeping
-	case m.Left != nil:
+	case memberstate.HasLeft(m):
 		return Left
 	case stale.Due.IsPending(m):
 		return AwaitsStream
@@ -50,13 +51,13 @@ func StateOf(m checkpoint.Member, p checkpoint.TableProgress) State {
 // InDoubt reports whether a table is still to be compared with its topic.
 func InDoubt(m checkpoint.Member) bool {
 	doubted := stale.Doubt.IsPending(m) || stale.RemovalDoubt.IsPending(m)
-	return doubted && m.Left == nil
+	return doubted && memberstate.IsCaptured(m)
 }
 
 // NeedsApproval reports whether a read or deletes of a table wait for an operator.
 func NeedsApproval(m checkpoint.Member) bool {
 	waits := stale.ReadWaits.IsPending(m) || stale.DeletesWait.IsPending(m)
-	return waits && m.Left == nil
+	return waits && memberstate.IsCaptured(m)
 }
 
 // ReadsUnasked reports whether the connector is reading or sweeping a table on its own, or has scheduled that.

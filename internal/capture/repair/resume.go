@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
@@ -37,7 +38,7 @@ func (s *Set) resume(name string, member checkpoint.Member, at checkpoint.Positi
 	r := *member.Repair
 	def, published := s.schedule.Table(member.OID)
 	// A table that has left is read again anyway. That is also how a rewind and a restore end a repair.
-	left := !published || member.Left != nil || def.Outbox
+	left := !published || memberstate.HasLeft(member) || def.Outbox
 	if !left && def.String() != name {
 		s.LostName(name, member.OID)
 		return

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -25,7 +26,7 @@ func (s *Surveyor) isCurrent(v *Result, oid uint32, table string) bool {
 	case cp.Members == nil: // from a release without members
 		return cp.Tables[oid].Table == table
 	default:
-		return oid != 0 && member.OID == oid && member.Left == nil
+		return oid != 0 && member.OID == oid && memberstate.IsCaptured(member)
 	}
 }
 

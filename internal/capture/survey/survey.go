@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
@@ -340,7 +341,7 @@ func (s *Surveyor) configChanges(v *Result) (warnings []Warning) {
 	found := map[uint32]Warning{}
 	for _, t := range v.all {
 		member := cp.Members[t.String()]
-		isMember := member.OID == t.OID && member.Left == nil
+		isMember := member.OID == t.OID && memberstate.IsCaptured(member)
 		known := isMember || s.captured[t.String()] || cp.Tables[t.OID].State != ""
 		switch {
 		case s.configWarnings[t.OID].Text != "":
