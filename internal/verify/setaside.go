@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -21,7 +22,7 @@ const returnTimeout = 15 * time.Second
 func (v *run) refuseSetAside(ctx context.Context, table string) error {
 	for deadline := v.began.Add(min(returnTimeout, v.o.Timeout)); ; {
 		cp, err := v.checkpoint(ctx)
-		if m := cp.Members[table]; err != nil || m.Left == nil || !membership.Dropped(m) {
+		if m := cp.Members[table]; err != nil || memberstate.IsCaptured(m) || !membership.Dropped(m) {
 			return err
 		}
 		if stopped, err := v.slot.stopped(ctx, v); err != nil {
@@ -61,7 +62,7 @@ func (v *run) refuseUnpublished(ctx context.Context) (reports []TableReport, err
 		switch m, known := cp.Members[name]; {
 		case membership.Dropped(m):
 			refusal = membership.RefuseDropped(name)
-		case known && m.Left == nil:
+		case known && memberstate.IsCaptured(m):
 			refusal = &checkpoint.Refusal{
 				What:   name + " was captured, but is no longer published",
 				Risk:   "its changes do not reach Kafka",
