@@ -3,6 +3,7 @@ package lookup
 import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 )
 
 // StoredOutboxes returns, by OID, the tables that a checkpoint knows under a name with an outbox entry. They may have
@@ -10,11 +11,11 @@ import (
 func StoredOutboxes(cp checkpoint.Checkpoint, entries []string) map[uint32]string {
 	captured := map[uint32]bool{}
 	for _, m := range cp.Members {
-		captured[m.OID] = captured[m.OID] || m.Outbox && m.Left == nil
+		captured[m.OID] = captured[m.OID] || m.Outbox && memberstate.IsCaptured(m)
 	}
 	names := map[uint32]string{}
 	for name, m := range cp.Members {
-		isLater := m.Left == nil || names[m.OID] == ""
+		isLater := memberstate.IsCaptured(m) || names[m.OID] == ""
 		if m.Outbox && captured[m.OID] && isLater && glob.Any(entries, name) {
 			names[m.OID] = name
 		}
