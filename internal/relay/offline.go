@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
@@ -43,7 +44,7 @@ func Offline(ctx context.Context, o connector.Spec) Status {
 func storedWarnings(cp checkpoint.Checkpoint) (list []problem.Problem) {
 	for _, table := range slices.Sorted(maps.Keys(cp.Members)) {
 		for _, mark := range membership.StaleMarks(table, cp.Members[table]) {
-			if cp.Members[table].Left == nil {
+			if memberstate.IsCaptured(cp.Members[table]) {
 				list = append(list, problem.Problem{Code: problem.Stale, Warning: true, Tables: []string{table}, Text: mark.Text})
 			}
 		}
