@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -24,7 +25,7 @@ func (s *session) refuseDropped(ctx context.Context) error {
 	lostChanges, captured := map[uint32]bool{}, map[uint32]bool{} // under any name
 	for _, m := range s.cp.Members {
 		lostChanges[m.OID] = lostChanges[m.OID] || membership.Dropped(m)
-		captured[m.OID] = captured[m.OID] || m.Left == nil
+		captured[m.OID] = captured[m.OID] || memberstate.IsCaptured(m)
 	}
 	var dropped []string
 	for _, t := range tables {

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -42,7 +43,7 @@ func storedNames(cp checkpoint.Checkpoint) map[uint32]string {
 		names[oid] = p.Table
 	}
 	for table, m := range cp.Members {
-		if m.Left == nil {
+		if memberstate.IsCaptured(m) {
 			names[m.OID] = table
 		}
 	}
@@ -105,7 +106,7 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 			Stale: m.Stale && (m.Repair == nil || len(m.Marks) > 0), KeyForm: m.KeyForm, Placement: m.Placement,
 			FormerKeyTypes: m.FormerKeyTypes, WasOutbox: m.WasOutbox,
 		}
-		if m.Left != nil { // a former name stays with its table
+		if memberstate.HasLeft(m) { // a former name stays with its table
 			here.OID = cmp.Or(a.oid(m.OID), here.OID)
 		}
 		for _, layout := range m.Layouts {
@@ -113,7 +114,7 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 				here.Layouts = append(here.Layouts, checkpoint.KeyLayout{OID: here.OID, Columns: layout.Columns})
 			}
 		}
-		if m.Left != nil || m.Repair != nil || here.OID == 0 {
+		if memberstate.HasLeft(m) || m.Repair != nil || here.OID == 0 {
 			here.Left = &checkpoint.CatalogPoll{}
 		}
 		kept[table] = here

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -140,7 +141,7 @@ func readAll(tables map[uint32]checkpoint.TableProgress) map[uint32]checkpoint.T
 // values from before a rewrite, or rows that a filter now excludes. An unfinished repair cannot go back either.
 func undoneReads(members map[string]checkpoint.Member, lsn checkpoint.LSN) (tables []string) {
 	for _, table := range slices.Sorted(maps.Keys(members)) {
-		if m := members[table]; m.Left == nil && !m.Outbox && (m.ReadAt > lsn || m.Repair != nil) {
+		if m := members[table]; memberstate.IsCaptured(m) && !m.Outbox && (m.ReadAt > lsn || m.Repair != nil) {
 			tables = append(tables, table)
 		}
 	}

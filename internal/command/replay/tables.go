@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
@@ -133,7 +134,7 @@ func (s *session) published(ctx context.Context) (map[string]bool, error) {
 func (s *session) unpublished(ctx context.Context) (names []string, err error) {
 	published, err := s.published(ctx)
 	for _, name := range slices.Sorted(maps.Keys(s.live.Members)) {
-		if s.live.Members[name].Left == nil && !published[name] {
+		if memberstate.IsCaptured(s.live.Members[name]) && !published[name] {
 			names = append(names, name)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
@@ -89,7 +90,7 @@ func repairDone(ctx context.Context, store *kafka.Store, r checkpoint.Request, o
 	}
 	for _, table := range r.Tables {
 		m := cp.Members[table]
-		if state, err := audit.ParseState(m.Audit); err != nil || state.Requested && m.Left == nil {
+		if state, err := audit.ParseState(m.Audit); err != nil || state.Requested && memberstate.IsCaptured(m) {
 			return false, err
 		}
 	}
