@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
@@ -234,7 +235,7 @@ func (t *table) stateIn(cp checkpoint.Checkpoint) (marks []checkpoint.StaleMark,
 	for _, name := range names {
 		m := cp.Members[name]
 		progress, read := cp.Tables[m.OID]
-		captured := m.Entries != nil && m.Left == nil // a member that only the stream has named is not scheduled yet
+		captured := memberstate.Of(m) == memberstate.Proven // a member that is only Named is not scheduled yet
 		reading := read && progress.State != checkpoint.TableDone
 		if !captured || reading || m.Repair != nil {
 			return nil, false

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
@@ -63,7 +64,7 @@ func readUnderLoad(w *world, d dice) bool {
 // from world.checkpoint.
 func lacksRead(cp checkpoint.Checkpoint, table string, asked time.Time) bool {
 	m := cp.Members[table]
-	if m.Entries == nil || m.Left != nil {
+	if memberstate.Of(m) != memberstate.Proven {
 		return false
 	}
 	p, known := cp.Tables[m.OID]
