@@ -15,7 +15,7 @@ const (
 	Named State = iota
 	// Proven means that a poll has found the table published, and none has found it gone since.
 	Proven
-	// Left means that the table is dropped, renamed, unpublished or set aside, or that checkpoint set has it read again.
+	// Left means that the table is dropped, renamed, unpublished or set aside, or must be read after checkpoint set.
 	Left
 	// Awaited means that an outbox table was set aside before it was ever published. It has left at no LSN.
 	Awaited

@@ -157,7 +157,8 @@ func (s *Set) compared(c *comparison, equal bool, err error) {
 	}
 	if slices.ContainsFunc(doubts, isAboutEarlyRecords) {
 		// DROP TABLE a_2025 explains the difference too, and only a later poll shows that.
-		s.members.MarkDueAfterPoll(t, membership.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}, s.o.Received())
+		need := membership.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}
+		s.members.MarkDueAfterPoll(t, need, s.o.Received())
 		doubts = slices.DeleteFunc(doubts, isAboutEarlyRecords)
 	}
 	if !t.Outbox && len(doubts) > 0 {
