@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -66,7 +67,9 @@ func newHistory(cp checkpoint.Checkpoint, slot checkpoint.LSN, r resends, server
 		read := cp.Tables[m.OID]
 		unread := read.State == checkpoint.TableWaiting && read.Request == nil && !m.Outbox
 		ignored, seen := h.ignored[m.OID]
-		h.ignored[m.OID] = (ignored || !seen) && (m.Left != nil || unread)
+		underOtherNames := ignored || !seen
+		underThisName := memberstate.HasLeft(m) || unread
+		h.ignored[m.OID] = underOtherNames && underThisName
 	}
 	return h
 }
