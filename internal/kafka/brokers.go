@@ -60,6 +60,7 @@ func (c *Topics) newProducerClient(
 		kgo.MetadataMaxAge(30*time.Second),
 		kgo.MetadataMinAge(250*time.Millisecond),
 		kgo.BrokerMaxWriteBytes(c.requestBytes),
+		kgo.WithHooks(c.brokers),
 	)
 	if c.seeds != nil {
 		opts = append(opts, kgo.SeedBrokers(c.seeds...))

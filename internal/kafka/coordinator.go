@@ -23,7 +23,7 @@ func (c *Topics) newControlClient(o ClientOptions) (*kgo.Client, error) {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(kmsg.AddPartitionsToTxn.Int16(), 3) // later ones are for brokers
 	versions.SetMaxKeyVersion(kmsg.EndTxn.Int16(), 4)             // later ones change the epoch
-	opts := append(o.Opts(), kgo.MaxVersions(versions), kgo.DisableClientMetrics())
+	opts := append(o.Opts(), kgo.MaxVersions(versions), kgo.DisableClientMetrics(), kgo.WithHooks(c.brokers))
 	if c.seeds != nil {
 		opts = append(opts, kgo.SeedBrokers(c.seeds...))
 	}
@@ -81,6 +81,7 @@ func (c *coordinator) find(ctx context.Context) error {
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "walrelay", "1"
 	resp, err := req.RequestWith(ctx, c.cl.Broker(int(found.NodeID)))
 	if err != nil {
+		c.cl.ForceMetadataRefresh() // the broker may have a new address
 		return err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {

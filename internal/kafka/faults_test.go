@@ -27,8 +27,9 @@ const (
 // faults decides about every request of the clients that dial through it, so that one
 // and the same fault happens with kfake and with real brokers.
 type faults struct {
-	mu   sync.Mutex
-	seen map[int16]int
+	mu    sync.Mutex
+	seen  map[int16]int
+	conns []net.Conn
 	// decide gets the nth request of an API (from 1). It may block: the request then
 	// waits, and with it all that its connection sends later.
 	decide func(api int16, n int) fate
@@ -68,7 +69,19 @@ func (f *faults) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.conns = append(f.conns, conn)
 	return &faultyConn{Conn: conn, faults: f}, nil
+}
+
+// cutAll closes the connections that were dialed so far.
+func (f *faults) cutAll() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, conn := range f.conns {
+		_ = conn.Close() // the client may have closed it
+	}
 }
 
 // faultyConn is a connection on which each write is one request, as the client does it.

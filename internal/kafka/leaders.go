@@ -32,12 +32,13 @@ func byTopic(partitions []topicPartition) map[string][]int32 {
 // reason to drop a marker.
 type leadership struct{ node, epoch, coordinator int32 }
 
-// leaders asks the leaders of partitions what their logs show. It sends one request to each broker, and looks leaders
-// up only in refresh. Requests carry the leader epoch if they can, so that a deposed leader does not answer (KIP-320).
+// leaders asks the leaders of partitions what their logs show. It sends one request to each broker. Requests carry the
+// leader epoch if they can, so that a deposed leader does not answer (KIP-320).
 type leaders struct {
 	cl          *kgo.Client
 	coordinator *coordinator
-	known       map[topicPartition]leadership
+	// known is what the coordinator saw at the last refresh. That may be days ago, so a search refreshes it first.
+	known map[topicPartition]leadership
 	// readDenied is when Read on a topic was last denied. Brokers log each denial, so not every delivery asks again.
 	readDenied map[string]time.Time
 }
@@ -79,16 +80,27 @@ func (l *leaders) has(tp topicPartition) bool {
 
 func (l *leaders) isLed(tp topicPartition) bool { return l.has(tp) && l.known[tp].node >= 0 }
 
+// locator returns a partition's leader, or -1 if it has none.
+type locator func(topicPartition) (node, epoch int32)
+
+// refreshed is the locator of a search.
+func (l *leaders) refreshed(tp topicPartition) (node, epoch int32) {
+	if at, ok := l.known[tp]; ok {
+		return at.node, at.epoch
+	}
+	return -1, anyEpoch
+}
+
 // ask sends one request to each leader at once, and passes the responses to read, one at a time. It asks all that it
 // can, and returns the first error.
 func (l *leaders) ask(
-	ctx context.Context, partitions []topicPartition,
+	ctx context.Context, locate locator, partitions []topicPartition,
 	request func(map[string][]int32) kmsg.Request, read func(kmsg.Response) error,
 ) (first error) {
 	byNode := map[int32][]topicPartition{}
 	for _, tp := range partitions {
-		if at, ok := l.known[tp]; ok && at.node >= 0 {
-			byNode[at.node] = append(byNode[at.node], tp)
+		if node, _ := locate(tp); node >= 0 {
+			byNode[node] = append(byNode[node], tp)
 		} else if first == nil {
 			first = fmt.Errorf("%s: %w", tp, kerr.LeaderNotAvailable)
 		}
@@ -101,6 +113,7 @@ func (l *leaders) ask(
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
+				l.cl.ForceMetadataRefresh() // the broker may have a new address
 				first = cmp.Or(first, fmt.Errorf("broker %d, the leader of %s: %w", node, own[0], err))
 				return
 			}
@@ -114,7 +127,7 @@ func (l *leaders) ask(
 // offsets returns the last stable offsets for readCommitted, and otherwise the high watermarks. After an error, some
 // are missing. It needs only the ACL Describe.
 func (l *leaders) offsets(
-	ctx context.Context, partitions []topicPartition, isolation int8,
+	ctx context.Context, locate locator, partitions []topicPartition, isolation int8,
 ) (map[topicPartition]int64, error) {
 	offsets := make(map[topicPartition]int64, len(partitions))
 	request := func(topics map[string][]int32) kmsg.Request {
@@ -125,14 +138,14 @@ func (l *leaders) offsets(
 			for _, partition := range list {
 				p := kmsg.NewListOffsetsRequestTopicPartition()
 				p.Partition, p.Timestamp = partition, latest
-				p.CurrentLeaderEpoch = l.known[topicPartition{topic, partition}].epoch
+				_, p.CurrentLeaderEpoch = locate(topicPartition{topic, partition})
 				t.Partitions = append(t.Partitions, p)
 			}
 			req.Topics = append(req.Topics, t)
 		}
 		return req
 	}
-	err := l.ask(ctx, partitions, request, func(resp kmsg.Response) (first error) {
+	err := l.ask(ctx, locate, partitions, request, func(resp kmsg.Response) (first error) {
 		for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				tp := topicPartition{t.Topic, p.Partition}
@@ -174,7 +187,7 @@ func (l *leaders) openProducers(
 		return req
 	}
 	ended := func(p activeProducer) bool { return p.CurrentTxnStartOffset < 0 }
-	err := l.ask(ctx, partitions, request, func(resp kmsg.Response) error {
+	err := l.ask(ctx, l.refreshed, partitions, request, func(resp kmsg.Response) error {
 		for _, t := range resp.(*kmsg.DescribeProducersResponse).Topics {
 			for _, p := range t.Partitions {
 				tp := topicPartition{t.Topic, p.Partition}
@@ -204,7 +217,7 @@ func (l *leaders) writeMarker(ctx context.Context, tp topicPartition, p *activeP
 		req.Markers = append(req.Markers, m)
 		return req
 	}
-	return l.ask(ctx, []topicPartition{tp}, request, func(resp kmsg.Response) (first error) {
+	return l.ask(ctx, l.refreshed, []topicPartition{tp}, request, func(resp kmsg.Response) (first error) {
 		for _, m := range resp.(*kmsg.WriteTxnMarkersResponse).Markers {
 			for _, t := range m.Topics {
 				for _, p := range t.Partitions {

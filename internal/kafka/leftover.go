@@ -292,7 +292,7 @@ func (l *leftovers) skipDenied(ctx context.Context, s *search, topics []string) 
 // compareOffsets removes the suspects that are stable up to where they ended. Later transactions of other producers do
 // not count. It removes all that it can, even if it returns an error.
 func (l *leftovers) compareOffsets(ctx context.Context, s *search) error {
-	ends, endErr := l.leaders.offsets(ctx, keys(s.suspects), readUncommitted)
+	ends, endErr := l.leaders.offsets(ctx, l.leaders.refreshed, keys(s.suspects), readUncommitted)
 	for tp, end := range ends {
 		sp := s.suspects[tp]
 		sp.end = end
@@ -304,7 +304,7 @@ func (l *leftovers) compareOffsets(ctx context.Context, s *search) error {
 			delete(ends, tp)
 		}
 	}
-	stable, err := l.leaders.offsets(ctx, keys(ends), readCommitted)
+	stable, err := l.leaders.offsets(ctx, l.leaders.refreshed, keys(ends), readCommitted)
 	for tp, offset := range stable {
 		sp := s.suspects[tp]
 		if offset >= sp.below {

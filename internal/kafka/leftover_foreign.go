@@ -28,7 +28,7 @@ func (l *leftovers) noteForeign(tp topicPartition, start int64) {
 func (l *leftovers) reportForeign(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	stable, err := l.leaders.offsets(ctx, keys(l.foreign), readCommitted)
+	stable, err := l.leaders.offsets(ctx, l.leaders.refreshed, keys(l.foreign), readCommitted)
 	if err != nil { // the next delivery to such a partition notes it again
 		l.o.Logger.Debug().Err(err).Msg("cannot follow another producer's open transaction")
 	}

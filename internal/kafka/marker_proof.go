@@ -73,7 +73,10 @@ func (p *Producer) pollMarkers(ctx context.Context) bool {
 // removeProved reports false if a leader did not answer, or another producer's transaction hides a marker. The search
 // that follows then asks again, and reports errors.
 func (p *Producer) removeProved(ctx context.Context, partitions []topicPartition) bool {
-	stable, err := p.leftovers.leaders.offsets(ctx, partitions, readCommitted)
+	stable, err := p.leftovers.leaders.offsets(ctx, p.leaderOf, partitions, readCommitted)
+	if err != nil {
+		p.client.ForceMetadataRefresh() // a write does not reveal a new epoch of the same leader
+	}
 	conclusive := err == nil
 	for tp, offset := range stable {
 		switch first := p.unproved[tp]; {
@@ -84,6 +87,12 @@ func (p *Producer) removeProved(ctx context.Context, partitions []topicPartition
 		}
 	}
 	return conclusive
+}
+
+// leaderOf is the locator of the producing client. That broker has just acknowledged the partition's records.
+func (p *Producer) leaderOf(tp topicPartition) (node, epoch int32) {
+	node, epoch, _ = p.client.PartitionLeader(tp.topic, tp.partition) // the leader outlasts a load error
+	return node, epoch
 }
 
 // pollDuringCommit saves a round trip to distant brokers: its request follows the EndTxn without waiting for the

@@ -111,7 +111,7 @@ func (f *PartitionReader) fetch(ctx context.Context, offset int64) (fp kgo.Fetch
 		topic: f.topic, partition: f.partition, offset: offset, bytes: f.bytes, wait: readWait, isolation: f.isolation,
 	}
 	sent := time.Now()
-	resp, err := f.cl.Broker(int(f.leader)).RetriableRequest(ctx, one.request(f.id, anyEpoch))
+	resp, err := requestAtLeader(ctx, f.cl, f.leader, one.request(f.id, anyEpoch))
 	if f.OnWait != nil {
 		f.OnWait(time.Since(sent))
 	}
@@ -120,6 +120,19 @@ func (f *PartitionReader) fetch(ctx context.Context, offset int64) (fp kgo.Fetch
 	}
 	fp, next, _ = one.parse(resp, f.decompressor)
 	return fp, next, fp.Err
+}
+
+// requestAtLeader returns a retriable error if the broker has left the cluster, so that the caller looks for the new
+// leader. The client's error for that is neither retriable nor exported.
+func requestAtLeader(ctx context.Context, cl *kgo.Client, leader int32, req kmsg.Request) (kmsg.Response, error) {
+	resp, err := cl.Broker(int(leader)).RetriableRequest(ctx, req)
+	if !transient(err) {
+		return resp, err
+	}
+	if list := reloadBrokers(ctx, cl); list != nil && list[leader] == "" {
+		return nil, fmt.Errorf("broker %d: %w: %w", leader, kerr.LeaderNotAvailable, err)
+	}
+	return nil, err
 }
 
 // partitionFetch is one fetch of one partition.

@@ -139,7 +139,7 @@ func (s *Store) requestLeaderOnce(
 	}
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	resp, err := s.cl.Broker(int(s.leader)).RetriableRequest(ctx, request())
+	resp, err := requestAtLeader(ctx, s.cl, s.leader, request())
 	if err != nil {
 		return err
 	}

@@ -103,6 +103,7 @@ type Growth struct {
 // which only Refresh changes. Any goroutine may call Lookup and ISRShort.
 type Topics struct {
 	cl       *kgo.Client
+	brokers  *brokerWatch
 	now      func() time.Time
 	isrShort atomic.Int64
 	creating atomic.Pointer[[]string] // the topics that Ensure is creating, or nil
@@ -124,7 +125,7 @@ type Topics struct {
 // NewTopics returns an empty topic cache. The caller owns the client (see NewAdminClient).
 func NewTopics(cl *kgo.Client) *Topics {
 	return &Topics{
-		cl: cl, now: time.Now, requestBytes: defaultRequestBytes,
+		cl: cl, brokers: &brokerWatch{admin: cl}, now: time.Now, requestBytes: defaultRequestBytes,
 		checked: map[string]error{}, intact: map[string]string{},
 		topics: map[string]*topicState{}, described: map[string]*topicState{},
 	}
