@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/pgsession/libpq"
 )
 
 const (
@@ -30,6 +32,8 @@ const (
 	keepaliveIdle     = 10 * time.Second
 	keepaliveInterval = 5 * time.Second
 	keepaliveCount    = 3
+
+	tcpUserTimeout = 30 * time.Second // see hasUserTimeout
 )
 
 // ConnOption changes how a connection is made.
@@ -79,7 +83,7 @@ func NewPrimaryConnector(primary, dsn, appName string, opts ...ConnOption) Conne
 //
 // Errors are classified (see IsConfiguration) and never contain the password. The caller closes the connection.
 func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx.Conn, error) {
-	cfg, err := pgx.ParseConfig(dsn)
+	cfg, err := pgx.ParseConfig(libpq.Rewrite(dsn))
 	if err != nil {
 		return nil, dsnError(err)
 	}
@@ -94,6 +98,7 @@ func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx
 		// The session that has described a statement may not be the one that runs it. This mode sends the text again.
 		cfg.DefaultQueryExecMode, cfg.DescriptionCacheCapacity = pgx.QueryExecModeCacheDescribe, 1
 	}
+	pgsession.KeepAlive(&cfg.Config)
 	conn, err := pgx.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return nil, connectFailure(&cfg.Config, err)
@@ -105,7 +110,7 @@ func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx
 // (replication=database), with the same session settings as Connect. Pass it to
 // ConnectReplication.
 func WalsenderConfig(dsn, appName string, opts ...ConnOption) (*pgconn.Config, error) {
-	cfg, err := pgconn.ParseConfig(dsn)
+	cfg, err := pgconn.ParseConfig(libpq.Rewrite(dsn))
 	if err != nil {
 		return nil, dsnError(err)
 	}
@@ -175,14 +180,9 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 	if cfg.ConnectTimeout == 0 {
 		cfg.ConnectTimeout = DefaultConnectTimeout
 	}
-	dialer := &net.Dialer{
-		Timeout: cfg.ConnectTimeout,
-		Control: limitUnacknowledged,
-		KeepAliveConfig: net.KeepAliveConfig{
-			Enable: true, Idle: keepaliveIdle, Interval: keepaliveInterval, Count: keepaliveCount,
-		},
+	if err := applyLibpqOptions(cfg); err != nil {
+		return fmt.Errorf("%w: %w", ErrDSN, err)
 	}
-	cfg.DialFunc = dialer.DialContext
 	cfg.AfterConnect = afterConnect
 	cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
 		return pgproto3.NewFrontend(bigrow.NewReader(r, bigrow.Limit), w)
@@ -190,7 +190,32 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 	for _, o := range opts {
 		o(cfg)
 	}
+	if err := libpq.UseAddresses(cfg); err != nil { // after WithLogin, which needs the host's name
+		return fmt.Errorf("%w: %w", ErrDSN, err)
+	}
 	watchConnections(cfg, defaultSilenceLimits)
+	return nil
+}
+
+// applyLibpqOptions also sets the dialer, whose defaults those options can change.
+func applyLibpqOptions(cfg *pgconn.Config) error {
+	tcp := libpq.TCP{
+		KeepAlive: net.KeepAliveConfig{
+			Enable: true, Idle: keepaliveIdle, Interval: keepaliveInterval, Count: keepaliveCount,
+		},
+		UserTimeout: tcpUserTimeout,
+	}
+	if err := libpq.Apply(cfg, &tcp); err != nil {
+		return err
+	}
+	dialer := &net.Dialer{
+		Timeout: cfg.ConnectTimeout, KeepAliveConfig: tcp.KeepAlive,
+		KeepAlive: -1, // none, unless KeepAliveConfig enables them
+		Control: func(network, _ string, c syscall.RawConn) error {
+			return limitUnacknowledged(network, c, tcp.UserTimeout)
+		},
+	}
+	cfg.DialFunc = dialer.DialContext
 	return nil
 }
 

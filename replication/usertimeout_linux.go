@@ -11,20 +11,17 @@ import (
 // keepalives do not help, since none are sent while data is unacknowledged.
 const hasUserTimeout = true
 
-const tcpUserTimeout = 30 * time.Second
-
 // optionUserTimeout is TCP_USER_TIMEOUT, which package syscall does not have.
 const optionUserTimeout = 0x12
 
-// limitUnacknowledged is a net.Dialer's Control.
-func limitUnacknowledged(network, _ string, c syscall.RawConn) error {
+// limitUnacknowledged is for a net.Dialer's Control.
+func limitUnacknowledged(network string, c syscall.RawConn, timeout time.Duration) error {
 	if !strings.HasPrefix(network, "tcp") {
 		return nil
 	}
 	var serr error
 	err := c.Control(func(fd uintptr) {
-		serr = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, optionUserTimeout,
-			int(tcpUserTimeout.Milliseconds()))
+		serr = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, optionUserTimeout, int(timeout.Milliseconds()))
 	})
 	if err != nil {
 		return err

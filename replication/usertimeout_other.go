@@ -2,8 +2,11 @@
 
 package replication
 
-import "syscall"
+import (
+	"syscall"
+	"time"
+)
 
 const hasUserTimeout = false
 
-func limitUnacknowledged(string, string, syscall.RawConn) error { return nil }
+func limitUnacknowledged(string, syscall.RawConn, time.Duration) error { return nil }

@@ -70,3 +70,10 @@ func TestAConnectionInParts(t *testing.T) {
 		}
 	}
 }
+
+func TestAnotherHostaddrIsAnotherServer(t *testing.T) {
+	first := NewDSN("host=db hostaddr=127.0.0.1")
+	if !sameDatabase(first, first) || sameDatabase(first, NewDSN("host=db hostaddr=127.0.0.2")) {
+		t.Error("a reload does not compare hostaddr")
+	}
+}

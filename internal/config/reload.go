@@ -71,7 +71,8 @@ func sameDatabase(a, b DSN) bool {
 	x, errX := pgconn.ParseConfig(a.Reveal())
 	y, errY := pgconn.ParseConfig(b.Reveal())
 	return errX == nil && errY == nil && a.IsZero() == b.IsZero() &&
-		x.Host == y.Host && x.Port == y.Port && x.Database == y.Database
+		x.Host == y.Host && x.Port == y.Port && x.Database == y.Database &&
+		x.RuntimeParams["hostaddr"] == y.RuntimeParams["hostaddr"]
 }
 
 // Changes lists the keys in which a file differs from the running configuration. It has no values, which may be secret.

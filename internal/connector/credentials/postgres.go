@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/pgsession/libpq"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -74,7 +75,7 @@ func sourceToken(ctx context.Context, c config.Config) (token, error) {
 
 // parseLogin returns the zero Login if dsn is empty or invalid. Parsing also reads ~/.pgpass or PGPASSFILE.
 func parseLogin(dsn config.DSN) replication.Login {
-	c, err := pgconn.ParseConfig(dsn.Reveal())
+	c, err := pgconn.ParseConfig(libpq.Rewrite(dsn.Reveal()))
 	if err != nil || dsn.IsZero() {
 		return replication.Login{}
 	}
