@@ -9,12 +9,14 @@ ARG VERSION
 ARG TARGETOS TARGETARCH
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /walrelay ./cmd/walrelay
+# COPY keeps the mode of a directory only if it is inside the one that is copied.
+RUN mkdir -p /rootfs/tmp && chmod 1777 /rootfs/tmp
 
-# Only the binary and CA certificates. A read-only root works. To sweep or verify a large table, walrelay needs a
-# volume on /tmp.
+# Only the binary, CA certificates and /tmp. With a read-only root, mount a volume on /tmp.
 FROM scratch
 LABEL org.opencontainers.image.source=https://github.com/walrelay/walrelay
 LABEL org.opencontainers.image.licenses=Apache-2.0
+COPY --from=build /rootfs/ /
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /walrelay /walrelay
 USER 65532:65532

@@ -163,6 +163,13 @@ func imageConfig(t *testing.T) string {
 	return m[1]
 }
 
+func TestTheImageHasATemporaryDirectoryForEveryUser(t *testing.T) {
+	build, image, _ := strings.Cut(mustRead(t, "Dockerfile"), "\nFROM scratch\n")
+	if !strings.Contains(build, "chmod 1777 /rootfs/tmp\n") || !strings.Contains(image, "COPY --from=build /rootfs/ /\n") {
+		t.Error("the Dockerfile does not copy a writable /tmp into the image")
+	}
+}
+
 func TestDockerfilePort(t *testing.T) {
 	_, port, err := net.SplitHostPort(config.Default().Admin.Listen)
 	if err != nil || !strings.Contains(mustRead(t, "Dockerfile"), "\nEXPOSE "+port+"\n") {

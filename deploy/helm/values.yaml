@@ -62,6 +62,13 @@ defaults:
   # The Secret key that holds the token for /metrics and /status. Example: {name: shop-walrelay, key: token}.
   adminToken: {}
 
+  # Containers that run beside walrelay, such as Cloud SQL's proxy; also in the Jobs. They need Kubernetes 1.29.
+  sidecars: []
+
+  # The limit of /tmp, above which Kubernetes evicts the pod; "" for none. It must hold source.spool-limit, 1 GiB for
+  # snapshots, and the keys of the largest topic that is repaired or audited.
+  tmpSizeLimit: 20Gi
+
   # Standard container and pod settings.
   env: []
   envFrom: []

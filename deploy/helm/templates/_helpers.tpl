@@ -38,5 +38,7 @@ helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace 
 {{- $_ := set $known "kafka" $kafka }}
 {{- end }}
 {{- end }}
-{{- toYaml (mergeOverwrite $known (deepCopy .c.config)) }}
+{{- $config := deepCopy .c.config }}
+{{- include "walrelay.adapt" $config }}
+{{- toYaml (mergeOverwrite $known $config) }}
 {{- end }}

@@ -23,6 +23,13 @@ securityContext:
   fsGroup: 65532
   {{- end }}
   seccompProfile: {type: RuntimeDefault}
+{{- with $c.sidecars }}
+# As native sidecars, they start before walrelay, stop after it, and let a Job finish.
+initContainers:
+  {{- range . }}
+  - {{- toYaml (set (deepCopy .) "restartPolicy" "Always") | nindent 4 }}
+  {{- end }}
+{{- end }}
 containers:
   - name: walrelay
     image: "{{ $root.Values.image.repository }}:{{ $root.Values.image.tag | default $root.Chart.AppVersion }}"
@@ -78,8 +85,8 @@ containers:
 volumes:
   - name: config
     configMap: {name: {{ $fullname }}}
-  - name: tmp # to sweep or verify a large table
-    emptyDir: {}
+  - name: tmp # for large transactions, snapshots and repairs
+    emptyDir: { {{- with $c.tmpSizeLimit }}sizeLimit: {{ quote . }}{{ end -}} }
   {{- with $c.strimzi }}
   {{- if .cluster }}
   {{- if .trustAllCAs }}

@@ -46,7 +46,7 @@ under connectors if the connector is one of its shards. Takes root and out.
 {{- fail (printf "%s and %s have the same config.name, and would share a checkpoint: remove it, or use ${SHARD} in it" (get $names $name) .key) }}
 {{- end }}
 {{- $_ := set $names $name .key }}
-{{- $source := list .group .c.config.source .c.config.outbox .c.env .c.envFrom .c.volumes .c.volumeMounts .c.podAnnotations | toJson }}
+{{- $source := list .group .c.config.source .c.config.outbox .c.env .c.envFrom .c.volumes .c.volumeMounts .c.podAnnotations .c.sidecars | toJson }}
 {{- if hasKey $sources $source }}
 {{- fail (printf "%s and %s would read the same tables: use ${SHARD} in config.source.dsn, or in the name of its Secret" (get $sources $source) .key) }}
 {{- end }}
