@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -23,6 +24,8 @@ const (
 
 	// stopGrace is for a controlled shutdown; a broker that is the last one of its quorum may never complete it.
 	stopGrace = 20 * time.Second
+
+	defaultHeapMiB = 512
 )
 
 // Options configure a cluster. The zero value starts one node.
@@ -68,6 +71,8 @@ type Cluster struct {
 	nodes   []*node
 	ports   child.Ports
 	network *network // nil unless Options.Isolated
+
+	brokerFlags []string // for the JVM
 }
 
 type node struct {
@@ -85,7 +90,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 		options.Nodes = 1
 	}
 	if options.HeapMiB == 0 {
-		options.HeapMiB = 512
+		options.HeapMiB = defaultHeapMiB
 	}
 	if n := len(options.Advertised); n != 0 && n != options.Nodes {
 		return nil, fmt.Errorf("start Kafka: %d advertised addresses for %d nodes: give one each", n, options.Nodes)
@@ -94,18 +99,22 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	dir, err := os.MkdirTemp("", "walrelay-kafka-")
-	if err != nil {
-		return nil, fmt.Errorf("create Kafka's directory: %w", err)
+	c := &Cluster{options: options, libs: libs}
+	if !options.Production {
+		if err := c.useClassArchive(ctx); err != nil {
+			return nil, err
+		}
 	}
-	c := &Cluster{options: options, dir: dir, libs: libs}
 	if err := c.start(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
 }
 
-func (c *Cluster) start(ctx context.Context) error {
+func (c *Cluster) start(ctx context.Context) (err error) {
+	if c.dir, err = os.MkdirTemp("", "walrelay-kafka-"); err != nil {
+		return fmt.Errorf("create Kafka's directory: %w", err)
+	}
 	if c.options.Isolated {
 		c.network = &network{}
 		if err := c.network.create(c.options.Nodes); err != nil {
@@ -119,10 +128,8 @@ func (c *Cluster) start(ctx context.Context) error {
 	rand.Read(id) // never fails
 	clusterID := base64.RawURLEncoding.EncodeToString(id)
 	for _, n := range c.nodes {
-		// Pass flag and value as one argument, because one id in 64 begins with a dash.
-		cmd := c.java("kafka.tools.StorageTool", "format", "--cluster-id="+clusterID, "-c", n.properties)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("format Kafka's node %d: %w: %s", n.id, err, lastLines(string(out), 3))
+		if err := c.format(n, clusterID); err != nil {
+			return fmt.Errorf("format Kafka's node %d: %w", n.id, err)
 		}
 	}
 	return c.launchAll(ctx)
@@ -236,7 +243,7 @@ func (c *Cluster) launch(n *node) error {
 		return fmt.Errorf("open the log of Kafka's node %d: %w", n.id, err)
 	}
 	defer log.Close() // the broker has a descriptor of its own
-	cmd := c.java("kafka.Kafka", n.properties)
+	cmd := c.java(slices.Concat(c.brokerFlags, []string{"kafka.Kafka", n.properties})...)
 	if c.network != nil {
 		cmd = c.network.command(n.id, cmd.Args...)
 	}

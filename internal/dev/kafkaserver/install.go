@@ -11,7 +11,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
+
+	"github.com/walrelay/walrelay/internal/dev/diskcache"
 )
 
 // Version is the release of Apache Kafka that pom.xml pins.
@@ -52,27 +53,7 @@ func install(ctx context.Context, version string) (string, error) {
 // Jars returns the cache directory called name, which holds the runtime dependencies of a pom.xml. Maven downloads
 // them on first use.
 func Jars(ctx context.Context, name string, pom []byte) (string, error) {
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", fmt.Errorf("find the cache directory: %w (set HOME)", err)
-	}
-	base := filepath.Join(cache, "walrelay")
-	if err := os.MkdirAll(base, 0o755); err != nil {
-		return "", fmt.Errorf("create the cache for the jars: %w", err)
-	}
-	libs := filepath.Join(base, name)
-	lock, err := os.OpenFile(libs+".lock", os.O_CREATE|os.O_RDWR, 0o644)
-	if err != nil {
-		return "", fmt.Errorf("open the cache's lock: %w", err)
-	}
-	defer lock.Close() // releases the lock
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
-		return "", fmt.Errorf("lock the cache: %w", err)
-	}
-	if jars, err := os.ReadDir(libs); err == nil && len(jars) > 0 {
-		return libs, nil
-	}
-	return libs, fetch(ctx, base, libs, pom)
+	return diskcache.Dir(name, func(libs string) error { return fetch(ctx, name, libs, pom) })
 }
 
 func hasBroker(libs string) bool {
@@ -80,27 +61,23 @@ func hasBroker(libs string) bool {
 	return err == nil && len(jars) > 0
 }
 
-// fetch downloads the jars with Maven, and renames the directory into place when it is complete.
-func fetch(ctx context.Context, base, libs string, pom []byte) error {
+// fetch downloads the jars into libs with Maven.
+func fetch(ctx context.Context, name, libs string, pom []byte) error {
 	if _, err := exec.LookPath("mvn"); err != nil {
 		return errors.New("the first run needs Maven: apt-get install maven")
 	}
-	tmp, err := os.MkdirTemp(base, "fetch-")
+	tmp, err := os.MkdirTemp("", "walrelay-maven-")
 	if err != nil {
-		return fmt.Errorf("create a directory for the jars: %w", err)
+		return fmt.Errorf("create a directory for Maven: %w", err)
 	}
 	defer os.RemoveAll(tmp)
 	if err := os.WriteFile(filepath.Join(tmp, "pom.xml"), pom, 0o644); err != nil {
 		return fmt.Errorf("write pom.xml: %w", err)
 	}
-	got := filepath.Join(tmp, "libs")
 	cmd := exec.CommandContext(ctx, "mvn", "-q", "-B", "-f", filepath.Join(tmp, "pom.xml"),
-		"dependency:copy-dependencies", "-DincludeScope=runtime", "-DoutputDirectory="+got)
+		"dependency:copy-dependencies", "-DincludeScope=runtime", "-DoutputDirectory="+libs)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("download %s with Maven: %w: %s", filepath.Base(libs), err, lastLines(string(out), 3))
-	}
-	if err := os.Rename(got, libs); err != nil {
-		return fmt.Errorf("move the jars into the cache: %w", err)
+		return fmt.Errorf("download %s with Maven: %w: %s", name, err, lastLines(string(out), 3))
 	}
 	return nil
 }
