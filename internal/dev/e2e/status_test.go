@@ -58,7 +58,7 @@ func TestStatusOfARunningAndAStoppedConnector(t *testing.T) {
 //test:real-kafka
 func TestCatchUpTimeIsInfiniteWhileKafkaIsStalled(t *testing.T) {
 	t.Parallel()
-	k := harness.Kafka(t, harness.WithProxy())
+	k := harness.Kafka(t, harness.WithProxy(), harness.OwnKafka())
 	b := newFixtureOn(t, harness.Postgres(t), k)
 	b.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	p := b.stream()

@@ -50,13 +50,11 @@ func Nodes(n int) KafkaOption {
 	return func(o *kafkaOptions) { o.nodes, o.dedicated = n, true }
 }
 
-// WithProxy requests dedicated brokers, each behind a Proxy in Cluster.Proxies. The brokers advertise the proxies'
-// addresses, so no client bypasses them.
-func WithProxy() KafkaOption {
-	return func(o *kafkaOptions) { o.proxy, o.dedicated = true, true }
-}
+// WithProxy requests brokers that no other running test uses, each behind a Proxy in Cluster.Proxies. The brokers
+// advertise the proxies' addresses, so no client bypasses them. Without OwnKafka, a real broker is borrowed from a pool.
+func WithProxy() KafkaOption { return func(o *kafkaOptions) { o.proxy = true } }
 
-// OwnKafka requests dedicated brokers, for tests that kill, pause or restart them.
+// OwnKafka requests new brokers, for tests that kill, pause or restart them. They have never had a transaction.
 func OwnKafka() KafkaOption { return func(o *kafkaOptions) { o.dedicated = true } }
 
 // BrokerSetting sets a broker configuration value; kfake supports only some. It implies OwnKafka.
@@ -93,7 +91,7 @@ func Kafka(t testing.TB, options ...KafkaOption) *Cluster {
 	case "kafka":
 		c.startReal(o)
 	default:
-		if o.dedicated || o.acls {
+		if o.dedicated || o.proxy || o.acls {
 			t.Fatalf("this test configures, stops or cuts off brokers, which WALRELAY_TEST_KAFKA=%s does not allow: "+
 				"set it to kfake or kafka", kind)
 		}

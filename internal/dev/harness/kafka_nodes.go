@@ -69,10 +69,20 @@ func proxyAddrs(proxies []*Proxy) []string {
 	return addrs
 }
 
-// startReal starts dedicated brokers or uses the shared one.
+func startKafka(options kafkaserver.Options) (*kafkaserver.Cluster, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	return kafkaserver.Start(ctx, options)
+}
+
+// startReal starts dedicated brokers, borrows one, or uses the shared one.
 func (c *Cluster) startReal(o *kafkaOptions) {
 	c.t.Helper()
 	SkipInShort(c.t)
+	if o.proxy && !o.dedicated {
+		c.borrowBroker()
+		return
+	}
 	options := kafkaserver.Options{Nodes: o.nodes, Settings: o.settings}
 	if o.acls {
 		options.ACLs, options.Logins = true, true
@@ -83,11 +93,7 @@ func (c *Cluster) startReal(o *kafkaOptions) {
 		}
 		options.Advertised = proxyAddrs(c.Proxies)
 	}
-	start := func() (*kafkaserver.Cluster, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
-		defer cancel()
-		return kafkaserver.Start(ctx, options)
-	}
+	start := func() (*kafkaserver.Cluster, error) { return startKafka(options) }
 	var err error
 	if c.owned = o.dedicated; c.owned {
 		if c.real, err = start(); err == nil {

@@ -118,3 +118,22 @@ func ping(client *kgo.Client, d time.Duration) error {
 	defer cancel()
 	return client.Ping(ctx)
 }
+
+func TestABorrowedBrokerHasNothingOfThePreviousTest(t *testing.T) {
+	addresses := map[string]bool{}
+	for _, value := range []string{"a", "b"} {
+		t.Run(value, func(t *testing.T) {
+			k := harness.Kafka(t, harness.WithProxy())
+			addresses[k.Brokers()[0]] = true
+			k.CreateTopic(t, "things", 1)
+			mustProduce(t, k.Client(t, kgo.TransactionalID(k.Unique())), "things", kgo.TryCommit, value)
+			if got := values(k.WaitCommitted(t, "things", 1)); got != "["+value+"]" {
+				t.Errorf("committed %s", got)
+			}
+			k.Proxies[0].Refuse()
+		})
+	}
+	if harness.KafkaIsReal() && len(addresses) != 1 {
+		t.Errorf("the broker was not reused: %v", addresses)
+	}
+}

@@ -69,7 +69,7 @@ func Setting(name, value string) PGOption {
 }
 
 // Dedicated requests a new server that is not reused and has no background WAL. Use it if the test stops, kills or
-// reconfigures the server, or depends on exact WAL positions.
+// reconfigures the server, or depends on exact WAL positions. No other server of the test has its system identifier.
 func Dedicated() PGOption { return func(o *pgOptions) { o.dedicated = true } }
 
 // Fsync requests a server with fsync enabled.
@@ -124,7 +124,11 @@ func Postgres(t testing.TB, options ...PGOption) *PG {
 		t.Fatal(err)
 	}
 	pg := &PG{Server: server, Name: "test_" + strings.ToLower(rand.Text()[:10]), t: t, dedicated: o.dedicated}
-	if err := execOn(server.DSN(), "create database "+pg.Name); err != nil {
+	create := "create database " + pg.Name
+	if o.major >= 15 {
+		create += " strategy file_copy" // the default writes the whole database to the WAL
+	}
+	if err := execOn(server.DSN(), create); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(pg.close)
@@ -135,13 +139,17 @@ func Postgres(t testing.TB, options ...PGOption) *PG {
 }
 
 func (o *pgOptions) server(t testing.TB) (*pgserver.Server, error) {
+	template := "pooled"
+	if o.dedicated {
+		template = fmt.Sprint("dedicated ", shared.pool.countDedicated(t))
+	}
 	start := func() (*pgserver.Server, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 		defer cancel()
 		// Autovacuum would take locks and xids, and write WAL, at moments that no test controls.
 		settings := map[string]string{"autovacuum": "off"}
 		maps.Copy(settings, o.settings)
-		return pgsetup.Start(ctx, pgserver.Options{
+		return pgsetup.StartCopy(ctx, template, pgserver.Options{
 			Major: o.major, Release: o.release, Settings: settings, Fsync: o.fsync,
 		})
 	}

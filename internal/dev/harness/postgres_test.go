@@ -88,3 +88,13 @@ func TestAProxyStandsBetweenClientAndPostgres(t *testing.T) {
 		t.Errorf("after the cut: %v", err)
 	}
 }
+
+func TestDedicatedServersOfATestAreDifferentClusters(t *testing.T) {
+	ids := map[string]bool{}
+	for _, options := range [][]harness.PGOption{nil, {harness.Dedicated()}, {harness.Dedicated()}} {
+		ids[harness.Postgres(t, options...).Value("SELECT system_identifier FROM pg_control_system()")] = true
+	}
+	if len(ids) != 3 {
+		t.Errorf("three servers have the system identifiers %v", ids)
+	}
+}

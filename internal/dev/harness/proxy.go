@@ -53,8 +53,10 @@ func (p *pair) reset() {
 }
 
 // NewProxy listens on a free port of 127.0.0.1. The target may be empty and be set later. The caller must Close it.
-func NewProxy(target string) (*Proxy, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func NewProxy(target string) (*Proxy, error) { return newProxyAt("127.0.0.1:0", target) }
+
+func newProxyAt(addr, target string) (*Proxy, error) {
+	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for the proxy: %w", err)
 	}

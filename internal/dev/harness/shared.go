@@ -66,15 +66,29 @@ func (r *registry) close() error {
 	defer r.mu.Unlock()
 	var errs []error
 	for key, e := range r.entries {
-		if e.server != nil {
-			errs = append(errs, e.server.Close())
-		}
-		if e.reaper != nil {
-			errs = append(errs, e.reaper.release())
-		}
+		errs = append(errs, e.close())
 		delete(r.entries, key)
 	}
 	return errors.Join(errs...)
+}
+
+// discard stops a server that the caller has reserved. The next get starts a new one.
+func (r *registry) discard(key string) error {
+	r.mu.Lock()
+	e := r.entries[key]
+	delete(r.entries, key)
+	r.mu.Unlock()
+	return e.close()
+}
+
+func (e *entry) close() (err error) {
+	if e.server != nil {
+		err = e.server.Close()
+	}
+	if e.reaper != nil {
+		err = errors.Join(err, e.reaper.release())
+	}
+	return err
 }
 
 // Main runs the tests, closes the shared servers, and looks for goroutines that a test left behind. A package that uses

@@ -17,9 +17,9 @@ import (
 	"github.com/walrelay/walrelay/internal/command/demo/child"
 )
 
-// defaultSettings are those of a server that walrelay can read from, small enough that several fit on one machine.
+// DefaultSettings are those of a server that walrelay can read from, small enough that several fit on one machine.
 // Unix sockets are off: their path would have to be shorter than 108 bytes, which temporary directories are not.
-func defaultSettings(fsync bool) map[string]string {
+func DefaultSettings(fsync bool) map[string]string {
 	settings := map[string]string{
 		"listen_addresses":        "127.0.0.1",
 		"unix_socket_directories": "",
@@ -143,7 +143,7 @@ func (s *Server) initdb(ctx context.Context) error {
 	if err := os.WriteFile(filepath.Join(s.DataDir(), "pg_hba.conf"), []byte(hba), 0o600); err != nil {
 		return fmt.Errorf("write pg_hba.conf: %w", err)
 	}
-	settings := defaultSettings(s.options.Fsync)
+	settings := DefaultSettings(s.options.Fsync)
 	maps.Copy(settings, s.options.Settings)
 	return s.appendSettings(settings)
 }

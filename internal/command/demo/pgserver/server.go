@@ -45,7 +45,7 @@ type Options struct {
 	// temporary directory. Under root, every directory above it must be open to others (x), since the server runs as
 	// someone else.
 	Dir string
-	// Settings go into postgresql.conf, over the defaults of this package (see defaultSettings).
+	// Settings go into postgresql.conf, over the defaults of this package (see DefaultSettings).
 	Settings map[string]string
 	// Password of the superuser. Empty means a random one: the server's port is open to every user of the machine.
 	Password string
@@ -84,7 +84,7 @@ const (
 // must Close it. After an error nothing is left running and nothing is left in Dir.
 func Start(ctx context.Context, options Options) (*Server, error) {
 	options.Major, options.Password = cmp.Or(options.Major, DefaultMajor), cmp.Or(options.Password, rand.Text())
-	bin, err := options.binaries(ctx)
+	bin, err := options.Binaries(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,8 @@ func (s *Server) fill(ctx context.Context) error {
 	return s.appendSettings(s.options.Settings)
 }
 
-func (o Options) binaries(ctx context.Context) (string, error) {
+// Binaries returns the directory with the programs of the release that o selects.
+func (o Options) Binaries(ctx context.Context) (string, error) {
 	if o.Release != "" {
 		return releaseBinaries(ctx, o.Major, embeddedpostgres.PostgresVersion(o.Release), nil)
 	}
