@@ -18,7 +18,7 @@ import (
 // of the call. topics is a regular expression over whole names; internal topics are skipped. opts configure the
 // client (seed brokers, security) and must not select topics.
 // The log is also read with read_uncommitted, to derive the committed records from the control records. If the two
-// reads disagree, the broker or the client is wrong, and an error is returned.
+// reads disagree, the broker or the client is wrong, and the error is ErrReadsDisagree.
 func ReadCommitted(ctx context.Context, topics string, opts ...kgo.Opt) (*Log, error) {
 	r, err := newReader(ctx, topics, opts)
 	if err != nil {
@@ -48,7 +48,7 @@ func (r *reader) readCommitted(ctx context.Context) (*Log, error) {
 		return nil, fmt.Errorf("read committed: %w", err)
 	}
 	if err := agree(want, got); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", ErrReadsDisagree, err)
 	}
 	return &Log{Records: want, Partitions: r.partitions}, nil
 }

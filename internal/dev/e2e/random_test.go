@@ -87,9 +87,7 @@ func TestKilledAtEachStepOfADelivery(t *testing.T) {
 	t.Parallel()
 	for s := killpoint.Step(1); int(s) <= killpoint.Steps; s++ {
 		t.Run(strings.ReplaceAll(s.String(), " ", "-"), func(t *testing.T) {
-			if !harness.KafkaIsReal() { // each step would start its own JVM
-				t.Parallel()
-			}
+			t.Parallel()
 			seed := drawSeed(t)
 			r := startRun(t, newEnvironment(t), seed)
 			r.workload.Sessions = 2 // a light load is enough
@@ -307,7 +305,7 @@ func (r *run) watch(ctx context.Context) ([]*cdctest.Log, error) {
 		}
 		reading, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 		log, err := cdctest.ReadCommitted(reading, topics, r.env.Kafka()...)
-		for retries := 2; err != nil && retries > 0; retries-- { // the nemesis cuts these connections too
+		for retries := 2; cdctest.IsOutage(err) && retries > 0; retries-- { // the nemesis cuts these connections too
 			r.t.Logf("read the log again after: %v", err)
 			log, err = cdctest.ReadCommitted(reading, topics, r.env.Kafka()...)
 		}

@@ -89,7 +89,11 @@ func (w *world) ask() oracle.Verdict {
 	defer cancel()
 	var err error
 	if e.Log, err = cdctest.ReadCommitted(ctx, w.ownTopics(), w.kafka.options...); err != nil {
-		return oracle.Verdict{Pending: []cdctest.Violation{{Rule: "rig", Where: "Kafka", Detail: err.Error()}}}
+		failure := []cdctest.Violation{{Rule: "rig", Where: "Kafka", Detail: err.Error()}}
+		if cdctest.IsOutage(err) {
+			return oracle.Verdict{Pending: failure}
+		}
+		return oracle.Verdict{Wrong: failure}
 	}
 	w.consume(e.Log)
 	w.withoutOtherConnectors(e.Log)

@@ -50,17 +50,19 @@ func (w *world) wait(limit time.Duration, done func() bool) bool {
 	}
 }
 
-// read returns the committed records of the topics that match a pattern, or none if the world has failed. It retries,
-// because the brokers may be in another world's fault.
+// read returns the committed records of the topics that match a pattern, or none if the world has failed. It waits
+// out an outage, because the brokers may be in another world's fault.
 func (w *world) read(topics string) *cdctest.Log {
 	var log *cdctest.Log
 	var err error
 	try := func() bool {
 		log, err = cdctest.ReadCommitted(w.ctx, topics, w.kafka.options...)
-		return err == nil
+		return !cdctest.IsOutage(err)
 	}
-	if !try() && !w.wait(w.rig.bound, try) { // a wait would first restart the instances that the caller has killed
-		w.must(err)
+	if !try() { // a wait would first restart the instances that the caller has killed
+		w.wait(w.rig.bound, try)
+	}
+	if w.must(err); err != nil {
 		return &cdctest.Log{}
 	}
 	return log
