@@ -358,15 +358,18 @@ func (b *snapshotFixture) write(sessions int, pause time.Duration, step func(ctx
 	for session := range sessions {
 		conn := b.session()
 		w.wg.Go(func() {
-			tick := time.NewTicker(max(pause, time.Microsecond))
-			defer tick.Stop()
+			pace := newWriterPace(pause)
+			defer pace.tick.Stop()
 			for i := 0; ; i++ {
 				select {
 				case <-ctx.Done():
 					return
-				case <-tick.C:
+				case <-pace.tick.C:
 				}
 				err := step(context.WithoutCancel(ctx), conn, session, i)
+				if err == nil {
+					err = pace.adapt(context.WithoutCancel(ctx), conn, i)
+				}
 				w.mu.Lock()
 				w.n++
 				w.steps[session]++
