@@ -17,6 +17,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/pollhold"
 	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/command/replay"
@@ -170,6 +171,8 @@ func (a *app) newInstance(
 	if o.Intervals, err = relay.Speedup(speedup); err != nil {
 		return nil, err
 	}
+	hold, _ := a.env(pollhold.Env)
+	o.Intervals.CatalogHold = pollhold.File(hold)
 	watch.attach(&o)
 	o.Series, o.Kafka.Hooks = tables, kafka.ClientMetrics(tables)
 	o.Producer.Client.Hooks = o.Kafka.Hooks

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+
+	"github.com/walrelay/walrelay/internal/base/pollhold"
 )
 
 // Intervals sets how often a running connector polls. A zero field means the default.
@@ -12,6 +14,8 @@ type Intervals struct {
 	Catalog time.Duration // tables, publications and partitions; 5 s
 	Idle    time.Duration // between two checkpoints that carry no records; 2 s
 	Anchor  time.Duration // position of the anchor slot; 2 s
+
+	CatalogHold pollhold.File // only tests set it
 }
 
 // SpeedupEnv is the environment variable whose value main passes to Speedup. Tests set it: most

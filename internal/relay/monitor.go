@@ -48,8 +48,7 @@ func (m *monitor) run(ctx context.Context) {
 	defer m.conns.close(ctx, m.log)
 	var polledAt time.Time
 	for {
-		catalog := time.Since(polledAt) >= m.intervals.Catalog
-		err := m.round(ctx, catalog)
+		catalog, err := m.nextRound(ctx, time.Since(polledAt) >= m.intervals.Catalog)
 		if catalog {
 			polledAt = time.Now()
 		}
@@ -64,6 +63,21 @@ func (m *monitor) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// nextRound does one round, and reports whether it has included a catalog poll.
+func (m *monitor) nextRound(ctx context.Context, pollDue bool) (polled bool, err error) {
+	if !pollDue {
+		return false, m.round(ctx, false)
+	}
+	end, allowed, err := m.intervals.CatalogHold.Begin()
+	if err != nil {
+		return false, err
+	}
+	if allowed {
+		defer end()
+	}
+	return allowed, m.round(ctx, allowed)
 }
 
 // round does one round of polling. If catalog is false, it skips the tables and publications.

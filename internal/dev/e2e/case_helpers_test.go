@@ -20,6 +20,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/pollhold"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -42,6 +43,7 @@ type scenario struct {
 	first    map[string]map[int32]int64
 	barriers int
 	waiter   *kgo.Client // reads the barrier messages
+	pollHold pollhold.File
 }
 
 // newScenario creates a scenario with a new database.
@@ -54,6 +56,7 @@ func newScenario(t *testing.T, options ...harness.PGOption) *scenario {
 func newScenarioOn(t *testing.T, pg *harness.PG, cluster *harness.Cluster) *scenario {
 	t.Helper()
 	c := &scenario{t: t, pg: pg, kafka: cluster, name: cluster.Unique()}
+	c.pollHold = pollhold.File(filepath.Join(t.TempDir(), "poll-hold"))
 	c.config = yamlMap{
 		"name":     c.name,
 		"source":   yamlMap{"dsn": pg.DSN(), "messages": []string{barrierPrefix}},
@@ -102,9 +105,21 @@ func (c *scenario) waitStreaming() {
 // launch starts an instance. env are variables in the form NAME=value.
 func (c *scenario) launch(env ...string) *harness.Proc {
 	c.t.Helper()
-	args := append(slices.Clone(env), harness.Binary(c.t), "run", "-c", c.configFile())
+	args := append(slices.Clone(env), pollhold.Env+"="+string(c.pollHold), harness.Binary(c.t), "run", "-c", c.configFile())
 	c.proc = harness.StartProgram(c.t, "env", nil, args...)
 	return c.proc
+}
+
+// holdPolls waits for the running catalog poll. Instances of launch and start then poll only at the start of a session,
+// until the result is called.
+func (c *scenario) holdPolls() (release func()) {
+	c.t.Helper()
+	release, err := c.pollHold.Hold()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(release)
+	return release
 }
 
 // configFile writes the configuration and returns its path.

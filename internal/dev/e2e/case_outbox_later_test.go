@@ -10,7 +10,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/harness"
-	"github.com/walrelay/walrelay/internal/relay"
 )
 
 // newScenarioWithoutOutbox reads existing rows, and has no outbox entry yet.
@@ -77,14 +76,19 @@ func (c *scenario) expectEachEventOnce(last int) {
 func TestATableGetsItsOutboxEntryLater(t *testing.T) {
 	t.Parallel()
 	beforeAnyPoll := func(c *scenario, ddl string) {
-		c.launch(relay.SpeedupEnv + "=1")
-		c.waitStreaming()
+		c.start()
+		c.waitDelivered() // the poll of the start has ended
+		defer c.holdPolls()()
 		release := c.holdReads()
 		c.pg.Exec(ddl + ";" + c.insertEvent("a", 1))
 		c.insertEvents(2, 2)
 		c.waitDelivered()
 		c.stop()
 		release()
+		m := c.checkpoint().Members["public.outbox"]
+		if fmt.Sprint(m.OID) == c.pg.Value("SELECT 'outbox'::regclass::oid") && m.Entries != nil {
+			c.t.Fatalf("a catalog poll has seen the table: %+v", m)
+		}
 	}
 	pasts := map[string]func(c *scenario) (rewind func()){
 		"no catalog poll has seen it": func(c *scenario) func() {
@@ -258,8 +262,10 @@ func TestTheFirstEventOfAnOutboxWithoutASnapshotIsMarkedAfterAKill(t *testing.T)
 	c := newScenarioWithoutOutbox(t)
 	c.useAllTables()
 	c.setAfter(yamlMap{"table": "public.outbox*", "after": "mark", "snapshot": "none"})
-	c.launch(relay.SpeedupEnv+"=1", killpoint.Env+"="+killpoint.Spec(killpoint.Marking, 1))
+	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.Marking, 1))
 	c.waitStreaming()
+	c.waitDelivered()
+	c.holdPolls() // so only the stream can reveal the table
 	c.pg.Exec(outboxSchema + ";" + c.insertEvent("a", 1))
 	c.waitKilled()
 	c.catchUp()

@@ -369,7 +369,8 @@ func TestARowIsMarkedOnlyWhenItCanBeSeen(t *testing.T) {
 		harness.Setting("synchronous_standby_names", "nobody"), harness.Setting("synchronous_commit", "local"))
 	c := newScenarioOn(t, pg, harness.Kafka(t))
 	pg.Exec(outboxSchema)
-	c.setAfter(yamlMap{"after": "mark"})
+	gate := newPGGate(t, pg.Server.Addr())
+	c.setAfter(yamlMap{"after": "mark"}).set(yamlMap{"source": yamlMap{"dsn": pg.ProxyDSN(gate.addr())}})
 	c.start()
 	// This session's commit waits for a standby that does not exist, and is invisible meanwhile.
 	app := c.session()
@@ -380,6 +381,10 @@ func TestARowIsMarkedOnlyWhenItCanBeSeen(t *testing.T) {
 		ended <- err
 	}()
 	c.kafka.WaitCommitted(t, c.eventTopic(), 1)
+	// Each attempt begins with a snapshot, on the connection that marks. So the first has ended once there are two.
+	harness.WaitFor(t, "a whole attempt to mark the row", harness.DefaultTimeout, func() (bool, error) {
+		return gate.countBeside("SELECT pg_catalog.pg_current_snapshot()::text", "SHOW synchronous_commit") >= 2, nil
+	})
 	if got := pg.Value("SELECT count(*) FROM outbox"); got != "0" {
 		t.Fatalf("%s rows can be seen", got)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -46,6 +47,7 @@ type gateConn struct {
 	client, server net.Conn
 	replication    bool
 	replyHeld      bool
+	statements     []string
 }
 
 func newPGGate(t *testing.T, target string) *pgGate {
@@ -129,6 +131,20 @@ func (g *pgGate) seen(match func(sql string) bool) []string {
 		}
 	}
 	return out
+}
+
+// countBeside counts a statement on the open connections that have also sent the statement other.
+func (g *pgGate) countBeside(sql, other string) (n int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for c := range g.conns {
+		for _, s := range c.statements {
+			if s == sql && slices.Contains(c.statements, other) {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // cut ends every connection.
@@ -258,7 +274,7 @@ func readMessage(r io.Reader, typed bool) (body, raw []byte, err error) {
 func (g *pgGate) applyRule(c *gateConn, sql string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.statements = append(g.statements, sql)
+	g.statements, c.statements = append(g.statements, sql), append(c.statements, sql)
 	if g.rule == nil {
 		return
 	}

@@ -274,8 +274,17 @@ func TestARewriteOfTheTableHidesNoRows(t *testing.T) {
 		t.Fatalf("a table that was rewritten shows %d rows to an older snapshot, %v; the rest of this test rests on none", seen, err)
 	}
 	b.mustExec(conn, "ROLLBACK")
-	p := b.stream()
-	alters := 0
+	// One rewrite commits while a reader has begun its transaction and waits for its lock.
+	b.gate.on(gateAfterChunks("t", 2, lockOf("t")))
+	p := b.start()
+	b.gate.waitHeld(t)
+	b.mustExec(conn, "BEGIN")
+	b.mustExec(conn, "ALTER TABLE t ALTER v TYPE int")
+	b.gate.release()
+	b.pg.WaitValue("t", `SELECT count(*) > 0 FROM pg_stat_activity
+		WHERE datname = current_database() AND wait_event = 'relation' AND query LIKE '%LOCK TABLE%'`)
+	b.mustExec(conn, "COMMIT")
+	alters := 1
 	for ; alters < 100 && b.status(p).Snapshot.Tables["public.t"].State != "done"; alters++ {
 		b.pg.Exec("ALTER TABLE t ALTER v TYPE " + []string{"int", "bigint"}[alters%2])
 	}
