@@ -12,22 +12,26 @@ LDFLAGS := -s -w $(if $(VERSION),-X main.version=$(VERSION))
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ERRORLINT   := github.com/polyfloyd/go-errorlint@v1.8.0
 REVIVE      := github.com/mgechev/revive@v1.17.0
+GOTESTSUM_VERSION := v1.13.0
+GOTESTSUM   := bin/gotestsum-$(GOTESTSUM_VERSION)/gotestsum
 
 # A count, not a duration: with a duration, Go 1.26 may report "context deadline exceeded" (go.dev/issue/75804).
 FUZZTIME     ?= 100000x
 TEST_TIMEOUT ?= 50m
-TESTFLAGS    ?=
+# make lint runs go vet.
+TESTFLAGS    ?= -vet=off
+
+# Every target, and every program that a test builds, gets the same flags. So each package is compiled once.
+export GOFLAGS := $(filter-out -trimpath,$(shell go env GOFLAGS 2>/dev/null)) -trimpath
+export CGO_ENABLED := 0
 
 # Tests often wait for servers, so a few more run at once than there are cores. Many more would be slower, because
 # their writers and catalog polls cost CPU for as long as a test lasts.
-# They also run with -count 1: the test cache does not notice a change in a binary that a test builds.
 PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 3)))
 core_tests = TestKilledAtEachStep|TestRandomWorkload|TestATransactionCut|TestAnOutboxRowIs|TestALostEndTxn
 # Under the race detector, these make the loop, the monitor, the readers and the marks meet.
 race_tests = TestRandomWorkload|TestATransactionCut|TestAnOutboxRowIs|TestALostEndTxn|EarlierReleaseBegan
-# These packages are the demo, the examples and the tests' own tools. "make test-features" tests them.
-tools = /(examples|internal/command/demo|internal/dev/(bench|cdctest|harness|kafkaserver))(/|$$)
-e2e_packages = ./...
+tests = GOTESTSUM=$(GOTESTSUM) PARALLEL=$(PARALLEL) TEST_TIMEOUT=$(TEST_TIMEOUT) TESTFLAGS='$(TESTFLAGS)' .ci/tests
 
 .PHONY: registry help build demo test test-matrix unit core e2e recordings real-kafka debezium consumers race fuzz bench lint alerts chart vuln clean check-go
 
@@ -40,28 +44,29 @@ check-go:
 		{ echo "Go $(GO_MIN) or newer is needed, this is $$v: https://go.dev/dl/"; exit 1; }
 
 build: check-go ## build the static binary bin/walrelay
-	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/walrelay ./cmd/walrelay
+	go build -ldflags '$(LDFLAGS)' -o bin/walrelay ./cmd/walrelay
 
 demo: build ## run the demo: a shop, PostgreSQL, Kafka and the connector, all temporary
 	./bin/walrelay demo
 
-# The tests that run on real Kafka are not repeated on kfake.
-test: e2e_skip = -skip "$$(.ci/e2e-tests features $$($(has_java) && echo kafka))"
-test: e2e_packages = $$(go list ./... | grep -Ev '$(tools)')
-test: e2e real-kafka ## run the product's package tests, and the end-to-end tests of delivery, also on real Kafka
+$(GOTESTSUM): | check-go
+	GOBIN='$(CURDIR)/$(@D)' go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
 
-.PHONY: test-features test-tools test-feature-e2e
-test-features: test-tools test-feature-e2e ## run the tests that "make test" leaves out
+# Jobs that start side by side would each compile the same packages. With an empty cache, the compiler also spends much
+# of its time collecting garbage; the tests must not inherit that setting.
+.PHONY: compile-tests test-all test-rest
+compile-tests: check-go $(GOTESTSUM)
+	@echo "compiling the tests; the first time takes minutes"
+	@GOGC=400 go list -test -export -f '{{/* only compile */}}' ./...
 
-test-tools: check-go
-	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) $$(go list ./... | grep -E '$(tools)')
-	@if $(has_java); then \
-		set -x; WALRELAY_TEST_KAFKA=kafka \
-		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/kafkaserver ./internal/dev/harness; \
-	else $(no_java); echo "the harness on real Kafka: NOT RUN"; [ "$$WALRELAY_REQUIRE_REAL" != 1 ]; fi
+test: compile-tests ## test every package, and the main job on real PostgreSQL; about five minutes, and needs only Go
+	@$(tests) quick
 
-test-feature-e2e: check-go
-	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run "$$(.ci/e2e-tests features)"
+test-rest: compile-tests ## run the Go tests that "make test" leaves out, also on real Kafka (needs Java 17 and Maven)
+	@$(has_java) || { $(no_java); exit 1; }
+	@$(tests) rest
+
+test-all: test test-rest alerts page migrations chart ## run all tests (CONTRIBUTING.md lists what they need)
 
 unit: check-go ## run the tests that need no server (go test -short)
 	go test -short $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./...
@@ -72,7 +77,7 @@ core: check-go ## check a change in the relay quickly: unit tests, and delivery 
 	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) ./internal/dev/e2e -run '$(core_tests)'
 
 e2e: check-go ## run all tests, with real PostgreSQL (downloaded once) and kfake; WALRELAY_TEST_PG=all for every version
-	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) $(e2e_skip) $(e2e_packages)
+	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./...
 
 recordings: check-go ## record the cases in cmd/walrelay/testdata/records from real PostgreSQL; CASE=name for one
 	go test -count 1 ./cmd/walrelay -run 'TestRecordsLive//$(CASE)' -record
@@ -110,12 +115,9 @@ reference: check-go ## regenerate the keys and Debezium's options in docs/refere
 has_java = command -v java >/dev/null && { command -v mvn >/dev/null || [ -n "$$KAFKA_HOME" ]; }
 no_java  = echo "real Kafka needs Java 17 and Maven: apt-get install openjdk-17-jre-headless maven"
 
-real-kafka: check-go ## run the Kafka-specific tests against real brokers (downloaded once; needs Java 17 and Maven)
-	@if $(has_java); then \
-		set -x; export WALRELAY_TEST_KAFKA=kafka; \
-		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/kafka; \
-		go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run "$$(.ci/e2e-tests kafka)"; \
-	else $(no_java); echo "real-kafka: NOT RUN"; [ "$$WALRELAY_REQUIRE_REAL" != 1 ]; fi
+real-kafka: compile-tests ## run the Kafka-specific tests against real brokers (downloaded once; needs Java 17 and Maven)
+	@$(has_java) || { $(no_java); exit 1; }
+	@$(tests) kafka
 
 registry: check-go ## test with Apicurio Registry and Debezium's Avro (needs Java 21 and Maven); SAVE=1 rewrites the capture
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run Apicurio $(if $(SAVE),-save-avro)

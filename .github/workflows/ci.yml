@@ -9,10 +9,10 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     strategy:
       fail-fast: false
-      matrix: {part: [main, features, extended]}
+      matrix: {part: [main, extended]}
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the API check and the upgrade test build earlier releases

@@ -19,7 +19,7 @@ jobs:
       - name: promtool, for the alert rules
         run: sudo apt-get update -q && sudo apt-get install -yq --no-install-recommends prometheus
       - name: All that holds for a change holds for a release, and the newest Go has no known vulnerability
-        run: bash .ci/run && bash .ci/run features && bash .ci/run extended
+        run: bash .ci/run && bash .ci/run extended
         env: {WALRELAY_REQUIRE_VULN: "1"}
       - name: Build the archives, packages and checksums
         run: deploy/release "$GITHUB_REF_NAME"

@@ -257,6 +257,7 @@ func TestAnOutboxWithAFormerNameIsNotReadAgainOnAnotherServer(t *testing.T) {
 	c.expectEachEventOnce(2)
 }
 
+//test:quick
 func TestTheFirstEventOfAnOutboxWithoutASnapshotIsMarkedAfterAKill(t *testing.T) {
 	t.Parallel()
 	c := newScenarioWithoutOutbox(t)

@@ -83,6 +83,7 @@ func (c *scenario) expectNoTopic(log *cdctest.Log, topic string) {
 // A JSON converter would quote the payload once more, or take the id from the bigserial.
 //
 //test:real-kafka
+//test:quick
 func TestAnOutboxRowIsExactlyThisRecord(t *testing.T) {
 	t.Parallel()
 	c := newOutboxScenario(t, "public.outbox", outboxSchema)
@@ -262,6 +263,7 @@ func TestUpdatesDeletesAndTruncateOfAnOutboxAreNotEvents(t *testing.T) {
 // Ids or timestamps generated during delivery would differ between deliveries.
 //
 //test:real-kafka
+//test:quick
 func TestAnEventDeliveredAgainAfterACrashIsTheSame(t *testing.T) {
 	t.Parallel()
 	c := newOutboxScenario(t, "public.outbox", outboxSchema).set(yamlMap{"batch": yamlMap{"max-records": 10}})

@@ -211,6 +211,7 @@ func (c *scenario) endOffsets(topic string) (sum int64) {
 // The position must point into the cut transaction. Its end would skip the rest, and its start would repeat rows.
 //
 //test:real-kafka
+//test:quick
 func TestATransactionCutByTwoKillsIsDeliveredOnce(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"batch": yamlMap{"max-records": 1000}})

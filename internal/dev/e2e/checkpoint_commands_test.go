@@ -197,6 +197,7 @@ func TestStartingOverAsDocumented(t *testing.T) {
 }
 
 //test:real-kafka
+//test:quick
 func TestAKilledReplayResumes(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)

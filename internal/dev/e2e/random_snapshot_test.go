@@ -62,6 +62,7 @@ func (r *run) injectFaults(ctx context.Context, seed uint64, faults []cdctest.Fa
 // tables.
 //
 //test:real-kafka
+//test:quick
 func TestSnapshotsAreExactBesideRandomWritesThroughEveryFault(t *testing.T) {
 	t.Parallel()
 	seed := drawSeed(t)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
-	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 var (
@@ -83,6 +82,7 @@ func TestRandomWorkloadIsDeliveredExactlyOnceThroughEveryFault(t *testing.T) {
 // step.
 //
 //test:real-kafka
+//test:quick
 func TestKilledAtEachStepOfADelivery(t *testing.T) {
 	t.Parallel()
 	for s := killpoint.Step(1); int(s) <= killpoint.Steps; s++ {

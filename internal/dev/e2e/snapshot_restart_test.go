@@ -83,6 +83,7 @@ func (b *snapshotFixture) resumeSnapshot(table string) (*harness.Proc, int) {
 	return p, b.reads(b.log(), table)
 }
 
+//test:quick
 func TestARestartReadsWhatIsLeftAndNothingTwice(t *testing.T) {
 	t.Parallel()
 	const small, rows, chunk, readers = 1000, 40_000, 1000, 2

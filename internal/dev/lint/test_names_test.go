@@ -9,32 +9,42 @@ import (
 	"testing"
 )
 
-// "make test" skips end-to-end tests by name, in all packages. Another package's test of such a name would never run.
-func TestNoOtherTestHasTheNameOfAnEndToEndTest(t *testing.T) {
-	const e2e = "internal/dev/e2e"
-	testFunc := regexp.MustCompile(`(?m)^func (Test\w*)\(\w+ \*testing\.T\)`)
-	inE2E, elsewhere := map[string]bool{}, map[string]string{}
+// .ci/tests selects tests by the names under its labels. It would ignore a misspelled or misplaced label, and a test
+// with the name of another package's slow one would never run.
+func TestTheLabelsOfTestsSelectWhatTheySay(t *testing.T) {
+	onlyInE2E := map[string]bool{"//test:quick": true, "//test:real-kafka": true, "//test:slow": false}
+	testFunc := regexp.MustCompile(`(?m)^((?://test:.*\n)*)func (Test\w*)\(\w+ \*testing\.T\)`)
+	files := map[string][]string{}
+	var slow []string
 	root := os.DirFS(mustRoot(t))
 	err := fs.WalkDir(root, ".", func(name string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(name, "_test.go") {
 			return err
 		}
 		source, err := fs.ReadFile(root, name)
+		stray := strings.Count(string(source), "\n//test:")
 		for _, match := range testFunc.FindAllStringSubmatch(string(source), -1) {
-			if path.Dir(name) == e2e {
-				inE2E[match[1]] = true
-			} else {
-				elsewhere[match[1]] = name
+			files[match[2]] = append(files[match[2]], name)
+			for _, label := range strings.Fields(match[1]) {
+				stray--
+				if e2e, known := onlyInE2E[label]; !known || e2e != (path.Dir(name) == "internal/dev/e2e") {
+					t.Errorf("%s: %s has no meaning above %s", name, label, match[2])
+				} else if label == "//test:slow" {
+					slow = append(slow, match[2])
+				}
 			}
+		}
+		if stray != 0 {
+			t.Errorf("%s: a label does not stand directly above a test", name)
 		}
 		return err
 	})
-	if err != nil || len(inE2E) == 0 {
-		t.Fatalf("%d end-to-end tests: %v", len(inE2E), err)
+	if err != nil || len(slow) == 0 {
+		t.Fatalf("%d slow tests: %v", len(slow), err)
 	}
-	for test, file := range elsewhere {
-		if inE2E[test] {
-			t.Errorf("%s: %s is also a test in %s; rename one of them", file, test, e2e)
+	for _, test := range slow {
+		if len(files[test]) > 1 {
+			t.Errorf("the slow test %s is in %v; rename one of them", test, files[test])
 		}
 	}
 }

@@ -14,10 +14,13 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 // TestFixedWorldsSurviveTheirFaults is the part of "make torture" that every change must pass. A change in what is
 // drawn gives these seeds other worlds, so run it a few times after one.
+//
+//test:slow
 func TestFixedWorldsSurviveTheirFaults(t *testing.T) {
 	survive(t, "-seed", "1", "-worlds", "6", "-faults", "20", "-restricted", "0")
 }
 
+//test:slow
 func TestRestrictedWorldsSurviveTheirFaults(t *testing.T) {
 	survive(t, "-seed", "100", "-worlds", "2", "-faults", "8", "-restricted", "100")
 }

@@ -29,6 +29,7 @@ func drawnConfigs(t *testing.T, worlds uint64) (files [][]byte) {
 	return files
 }
 
+//test:slow
 func TestEveryDrawnConfigurationIsValid(t *testing.T) {
 	worlds := uint64(3000) // enough for rare pairs of keys
 	if testing.Short() {
