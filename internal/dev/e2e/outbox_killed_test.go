@@ -16,6 +16,7 @@ func TestKilledBetweenDeliveryAndMark(t *testing.T) {
 	for _, after := range []string{"mark", "delete"} {
 		for _, backlog := range []string{"pending", "all", "none"} {
 			t.Run(after+" "+backlog, func(t *testing.T) {
+				t.Parallel()
 				c := newMarkingScenario(t, outboxSchema, yamlMap{"after": after, "snapshot": backlog})
 				c.set(yamlMap{"snapshot": yamlMap{"mode": "initial", "chunk-rows": 500}, "batch": yamlMap{"max-records": 300}})
 				c.pg.Exec(fmt.Sprintf(afterBacklog, c.name))

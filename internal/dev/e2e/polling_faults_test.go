@@ -288,6 +288,9 @@ func TestPollingOfLargeRowsTakesLittleMemory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newPollingScenario(t, 20000)
 			c.set(yamlMap{"topics": yamlMap{"config": yamlMap{"max.message.bytes": "5000000"}}, "batch": yamlMap{"max-bytes": "8MiB"}})
+			if name == "not packed" { // the server would spend half a minute on finding that out
+				c.pg.Exec("ALTER TABLE outbox ALTER payload SET STORAGE EXTERNAL")
+			}
 			c.pg.Exec(`INSERT INTO outbox (aggregate_id, aggregate_seq, payload) SELECT 'a', s, jsonb_build_object('v', ` + value + `) FROM generate_series(1, 50) s`)
 			c.launch()
 			c.pg.WaitValue("0", pollingPending)
