@@ -151,6 +151,8 @@ func read(t *testing.T, pg *harness.PG, slot string, spool int64, reader *Reader
 }
 
 // Streamed transactions and ranges read through SQL must give exactly what a plain stream gives.
+//
+//test:slow
 func TestEveryWayOfReadingGivesTheSameEvents(t *testing.T) {
 	for _, major := range []int{14, 18} {
 		t.Run(fmt.Sprint(major), func(t *testing.T) {

@@ -29,6 +29,7 @@ func runTiny(t *testing.T, binary, only string) (string, error) {
 	return dir, run(t.Context(), append(args, "-binary", binary, "-out", dir), io.Discard, t.Output())
 }
 
+//test:slow
 func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 	harness.SkipInShort(t)
 	const only = "outbox,latency,snapshot,snapshot-uuid,long-checkpoint,many-tables,spread,spread-latency,spread-snapshot,small-tables"

@@ -448,6 +448,7 @@ func TestRightLogsPass(t *testing.T) {
 	})
 }
 
+//test:slow
 func TestEachDamageIsFoundByTheValidatorsInCharge(t *testing.T) {
 	skipUnderRace(t)
 	for _, d := range damages() {

@@ -53,6 +53,7 @@ func mustQuery(t *testing.T, dsn, sql string) []string {
 	return column
 }
 
+//test:slow
 func TestOldestAndNewestServerRun(t *testing.T) {
 	for _, major := range []int{14, 18} {
 		t.Run(fmt.Sprint(major), func(t *testing.T) {
