@@ -661,6 +661,9 @@ dead-letter:
   on: [oversize, route, encode, malformed]
   # dead-letter: write the change to the topic and continue. stop: exit at the change.
   on-error: dead-letter
+  # An outbox event that cannot be delivered. on-error: the keys above decide. wait (the default with
+  # defaults: 2): it waits with all that follows, until you fix the cause or run "walrelay outbox skip".
+  events: wait
 
 # What to do when another instance takes over: standby (wait to take over again) or exit (with code
 # 1).

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -34,9 +35,10 @@ func (r *Router) RejectTopic(c *replication.Change, topic string, err error) boo
 		return false
 	}
 	var (
-		name   *TopicNameError
-		absent *AbsentTopicError
-		entry  rejection
+		name    *TopicNameError
+		absent  *AbsentTopicError
+		refusal *checkpoint.Refusal
+		entry   rejection
 	)
 	switch {
 	case errors.As(err, &name): // unwrap, because the outer message is about tables
@@ -48,6 +50,13 @@ func (r *Router) RejectTopic(c *replication.Change, topic string, err error) boo
 	case errors.As(err, &absent) && p.FixedTopic() == "":
 		entry.why = fmt.Sprintf("topic %s does not exist and topics.create is false; "+
 			"correct the row's column, or set topics.create: true, or run: %s", topic, absent.Create)
+		entry.until = time.Now().Add(absentTopicTTL)
+	case r.o.Extras.OnFailedEvent != nil && errors.As(err, &refusal): // the event waits for a topic or an ACL
+		entry.why = refusal.What
+		if refusal.Err != nil {
+			entry.why += ": " + refusal.Err.Error()
+		}
+		entry.why += "; " + refusal.Remedy
 		entry.until = time.Now().Add(absentTopicTTL)
 	default:
 		return false

@@ -396,12 +396,8 @@ func (r *Router) deadLetter(c *replication.Change, b *Batch, fault *RouteError) 
 	if !r.o.Polled {
 		position = appendPosition(nil, c)
 	}
-	// No data is lost with a context, and nobody can correct a message in the WAL.
-	if !slices.Contains(r.o.DeadLetterOn, fault.Reason) && !r.isContext(c) {
-		return &StopError{
-			Reason: fault.Reason, Table: table, Key: r.keyText(c), Err: fault,
-			Position: string(position),
-		}
+	if err := r.allowDeadLetter(c, fault, table, string(position)); err != nil {
+		return err
 	}
 	topic := r.topics.Lookup(r.o.DeadLetterTopic)
 	if topic == nil {

@@ -143,6 +143,7 @@ type Merger struct {
 	nextPause  time.Time // the earliest time of the next pause
 	recycled   []*Chunk
 	row        Row
+	lastChunk  *chunk // of row, for PutBack
 	tuple      replication.Tuple
 	scratch    []byte
 }

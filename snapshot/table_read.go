@@ -321,6 +321,7 @@ func (t *table) next(row *Row) bool {
 			t.finishChunk(at)
 		} else if t.takeRow(ch) {
 			t.rows++
+			t.m.lastChunk = ch
 			*row = Row{Table: t.def.OID, Relation: ch.Shape.Relation, Tuple: t.m.tuple, Time: ch.Time,
 				Xmin: ch.rowXmin(), Outbox: t.def.Outbox}
 			return true
@@ -413,7 +414,7 @@ func (t *table) mayEmit(ch *chunk) bool {
 // finishChunk releases a chunk after its last row was emitted.
 func (t *table) finishChunk(i int) {
 	ch := t.chunks[i]
-	t.chunks = slices.Delete(t.chunks, i, i+1)
+	t.chunks, t.m.lastChunk = slices.Delete(t.chunks, i, i+1), nil
 	t.markDirty()
 	switch s := ch.Order.span; {
 	case s != nil:

@@ -16,7 +16,7 @@ import (
 
 // advised finds the command lines in a text: walrelay, its subcommands, and the arguments up to the next
 // punctuation or prose word.
-var advised = regexp.MustCompile(`\bwalrelay((?: (?:check|init|migrate|debezium|tail|run|status|snapshot|outbox|verify|replay|checkpoint|slot|reset|config|demo|clean|show|set|drop|print|schema)\b)+)((?: --?[a-z][a-z-]*(?:[ =][^ ,;:)]+)?)*)`)
+var advised = regexp.MustCompile(`\bwalrelay((?: (?:check|init|migrate|debezium|tail|run|status|snapshot|outbox|verify|replay|checkpoint|slot|reset|config|demo|clean|skip|show|set|drop|print|schema)\b)+)((?: --?[a-z][a-z-]*(?:[ =][^ ,;:)]+)?)*)`)
 
 // Every command that a message, a help text or the manual prints exists, with its flags.
 func TestAdvisedCommandsExist(t *testing.T) {

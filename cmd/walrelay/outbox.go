@@ -16,7 +16,8 @@ import (
 
 // newOutboxCommand returns the outbox command, for the maintenance of outbox tables.
 func newOutboxCommand(a *app) *cobra.Command {
-	return newGroup("outbox", "Clean outbox tables", newOutboxCleanCommand(a))
+	return newGroup("outbox", "Clean outbox tables, or skip a waiting event", newOutboxCleanCommand(a),
+		newOutboxSkipCommand(a))
 }
 
 type cleanFlags struct {

@@ -167,6 +167,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 		Limits: batchLimits(c.Batch),
 		Buffer: readAhead(c.Batch),
 
+		EventsWait:        c.DeadLetter.Events == config.EventsWait,
 		DroppedPartitions: c.Source.DroppedPartitions,
 
 		SpoolLimit:     int64(c.Source.SpoolLimit),

@@ -27,3 +27,19 @@ groups:
             walrelay_lag_bytes and walrelay_catch_up_seconds show whether the stream is behind; if not, marks fail or
             dead letters pile up.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayoutboxgrows
+
+      - alert: WalrelayEventWaits
+        # The series exists only while an event waits. The instances of a connector take turns at that event.
+        expr: min by (namespace, job, connector, outbox, event, reason, topic) (walrelay_event_wal_limit_seconds)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Event {{ $labels.event }} of {{ $labels.outbox }} cannot be delivered
+            ({{ $labels.reason }}{{ with $labels.topic }}, topic {{ . }}{{ end }})
+          description: >-
+            What follows it waits too.
+            {{ if lt $value 1e9 }}The slot reaches its WAL limit in {{ $value | humanizeDuration }}. {{ end -}}
+            Provide the topic, ACL or size limit that walrelay status names, or correct the file.
+            Or make the event a dead letter with walrelay outbox skip.
+          runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayeventwaits

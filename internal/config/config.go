@@ -307,6 +307,7 @@ type DeadLetter struct {
 	Topic   string   `yaml:"topic"` // template: {prefix}
 	On      []string `yaml:"on"`    // subset of oversize, route, encode, malformed
 	OnError string   `yaml:"on-error"`
+	Events  string   `yaml:"events"` // on-error | wait
 }
 
 // Admin configures the admin HTTP server. An empty Listen disables it.
@@ -381,6 +382,9 @@ const (
 	OnFencedStandby = "standby"
 	OnFencedExit    = "exit"
 
+	EventsOnError = "on-error"
+	EventsWait    = "wait"
+
 	OnErrorDeadLetter = "dead-letter"
 	OnErrorStop       = "stop"
 
@@ -450,6 +454,7 @@ func Default() Config {
 			Topic:   "{prefix}.dead-letter",
 			On:      []string{"oversize", "route", "encode", "malformed"},
 			OnError: OnErrorDeadLetter,
+			Events:  EventsOnError,
 		},
 		OnFenced:    OnFencedStandby,
 		StopTimeout: Duration(10 * time.Second),

@@ -130,7 +130,7 @@ func TestEverythingSet(t *testing.T) {
 		BatchSet:   true,
 		Replay:     Replay{RetainWAL: 0, RetainTime: Duration(24 * time.Hour)},
 		Audit:      Audit{Enabled: true, Budget: 50, Repair: true, RepairLimit: 7},
-		DeadLetter: DeadLetter{Topic: "dl", On: []string{"encode"}, OnError: OnErrorStop},
+		DeadLetter: DeadLetter{Topic: "dl", On: []string{"encode"}, OnError: OnErrorStop, Events: EventsWait},
 		OnFenced:   OnFencedExit, StopTimeout: Duration(36 * time.Hour),
 		Admin: Admin{Listen: "", Token: NewSecret("007")}, Log: Log{Level: "debug", Format: LogConsole},
 	}

@@ -28,6 +28,10 @@ type keysInFile func(path string) bool
 func laterDefaults() []laterDefault {
 	return []laterDefault{
 		{
+			since: 2, path: "dead-letter.events", value: EventsWait,
+			effect: "an event that cannot be delivered waits, with all that follows it",
+		},
+		{
 			since: 2, path: "source.hold", value: Duration(24 * time.Hour),
 			effect: "all tables wait a day for a topic or registry, while the slot retains WAL",
 		},

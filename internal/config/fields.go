@@ -628,6 +628,11 @@ func specs() []spec {
 			path: "dead-letter.on-error", enum: []string{OnErrorDeadLetter, OnErrorStop},
 			doc: "dead-letter: write the failed change to the topic and continue. stop: stop the connector.",
 		},
+		{
+			path: "dead-letter.events", enum: []string{EventsOnError, EventsWait},
+			doc: "An outbox event that cannot be delivered. on-error: it is treated like any change. wait: it waits " +
+				"with all that follows, until its cause is fixed or walrelay outbox skip makes it a dead letter.",
+		},
 
 		{
 			path: "on-fenced", enum: []string{OnFencedStandby, OnFencedExit},

@@ -37,7 +37,7 @@ func classOf(key string, from, to reflect.Value) reloadClass {
 		"source.max-retained-wal", "replay.retain-wal", "replay.retain-time", "on-fenced", "stop-timeout",
 		"audit.enabled", "audit.budget", "audit.repair", "audit.repair-limit",
 		"snapshot.max-rate", "snapshot.priority", "snapshot.reread-limit", "snapshot.delete-limit",
-		"snapshot.order", "source.heartbeat-query",
+		"dead-letter.events", "snapshot.order", "source.heartbeat-query",
 		"defaults": // each key that it changes has its own class
 		return tuning
 	case "source.tables", "source.columns", "source.rows", "source.keys", "source.keyless", "source.messages",

@@ -30,7 +30,7 @@ const (
 type Signal struct {
 	Err     error
 	Verdict Verdict
-	// Reason is the label for walrelay_restarts_total. A Restart without one is routine, and is not reported.
+	// Reason is the label for walrelay_restarts_total. A signal without one is no failure, and is not reported.
 	Reason string
 	// Expected means that the restart is counted and logged, but is no problem.
 	Expected bool

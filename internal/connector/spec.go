@@ -49,6 +49,7 @@ type Spec struct {
 	Limits   router.Limits
 	Buffer   int64 // bytes read ahead of the batch
 
+	EventsWait        bool              // dead-letter.events: wait
 	DroppedPartitions map[string]string // source.dropped-partitions
 
 	SpoolLimit     int64 // source.spool-limit

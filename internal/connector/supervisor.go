@@ -86,7 +86,7 @@ func (s *Supervisor) Run(ctx context.Context, m Mode) error {
 		if verdict == Restart {
 			continue
 		}
-		if ctx.Err() != nil {
+		if ctx.Err() != nil && reason != "" {
 			return fmt.Errorf("stopped while disconnected; the next start delivers the current batch: %w", err)
 		}
 		if backoff.Wait(ctx) != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 )
 
 // Options configures a Poller.
@@ -37,6 +38,7 @@ type Poller struct {
 	routerMetrics *kafka.Metrics
 	metrics       *metrics
 	pending       *outbox.Pending
+	wait          eventWait
 
 	supervisor *connector.Supervisor
 	reached    *connector.Reached
@@ -64,6 +66,10 @@ func New(o Options) *Poller {
 		pending:       outbox.NewPending(o.Registerer),
 		logged:        map[string]bool{},
 		status:        Status{Name: o.Router.Name, Mode: "polling", Phase: phase.Starting, Since: time.Now()},
+	}
+	p.wait.board = waiting.NewBoard(o.Registerer, o.Logger)
+	if o.EventsWait {
+		p.o.Router.Extras.OnFailedEvent = p.wait.decide
 	}
 	p.metrics = newMetrics(o.Registerer, func() float64 { return p.Status().LagSeconds })
 	p.connected.Register(o.Registerer, &p.stall)
@@ -96,6 +102,8 @@ func (p *Poller) Run(ctx context.Context) error {
 		Session: p.session, Reached: p.reached,
 		Signals: []connector.Signal{
 			{Err: errUnfinished, Verdict: connector.Fatal}, {Err: errAltered, Verdict: connector.Restart},
+			{Err: waiting.ErrEvent, Verdict: connector.Restart},
+			{Err: errTopicDenied, Verdict: connector.Retry, Reason: "kafka"},
 		},
 		StartMessage: logmsg.PollingRestart, RestartMessage: logmsg.PollingRestart,
 		SetPhase: p.setPhase, SetProblem: p.setProblem,

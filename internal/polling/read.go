@@ -72,7 +72,7 @@ func (s *session) checkUnaltered(ctx context.Context, t *table) error {
 }
 
 // read locks the listed rows and routes them until the batch is full. It returns the rows in the batch and the keys
-// with a row that could not be locked. After a *router.StopError or a *slowTopic, the batch holds the preceding rows.
+// with a row that could not be locked. If a row cannot be routed, the batch holds the preceding rows.
 func (s *session) read(
 	ctx context.Context, t *table, locked []int64, listed []listedRow,
 ) (rows []lockedRow, held map[int64]bool, err error) {
@@ -128,6 +128,7 @@ func (s *session) readChunk(
 		c.New = tuple(c.New, values)
 		records := s.batch.Records()
 		if err := s.route(ctx, &c); err != nil {
+			s.failedShard = h.key & (shards - 1)
 			return rows, bytes, err
 		}
 		if s.batch.Records() == records {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -42,6 +44,8 @@ type outcome struct {
 	complete bool
 	// awaitedTopic: the round has ended early, and its other rows are still pending.
 	awaitedTopic bool
+	// untried lists the shards with pending rows that the round has not locked.
+	untried []int64
 }
 
 // round publishes one batch of a table. The package documentation lists the steps.
@@ -56,7 +60,7 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 		t.held = nil
 		return o, err
 	}
-	all := len(wanted)
+	all, found := len(wanted), slices.Clone(wanted)
 	if pending >= shareFrom && all > shareShards {
 		at := rand.N(all)
 		wanted = append(wanted[at:], wanted[:at]...)[:shareShards]
@@ -88,22 +92,23 @@ func (s *session) round(ctx context.Context, t *table) (o outcome, err error) {
 			return outcome{}, err
 		}
 	}
-	ready, waiting := durable.filter(listed)
+	ready, unready := durable.filter(listed)
 	rows, held, stopped := s.read(working, t, locked, ready)
 	if len(rows) == 0 {
-		maps.Copy(held, waiting) // their rows are locked or keep changing, and may fill every list
+		maps.Copy(held, unready) // their rows are locked or keep changing, and may fill every list
 	}
 	slow, isSlow := errors.AsType[*slowTopic](stopped)
 	if isSlow {
 		stopped = nil
 	}
-	if stopped != nil && !errors.As(stopped, new(*router.StopError)) {
+	if stopped != nil && !errors.As(stopped, new(*router.StopError)) && !errors.Is(stopped, waiting.ErrEvent) {
 		return outcome{}, stopped
 	}
 	limit := s.p.o.Limits.Records
 	o = outcome{
 		published: len(rows),
 		complete:  len(locked) == all && len(t.held) == 0 && pending < limit && len(rows) == durable.pending,
+		untried:   slices.DeleteFunc(found, func(shard int64) bool { return slices.Contains(locked, shard) }),
 	}
 	if err := s.publish(working, t, rows); err != nil {
 		return outcome{}, err

@@ -41,6 +41,9 @@ type session struct {
 
 	topicTime   time.Duration    // for which the current round has waited for topics
 	topicErrors map[string]error // of awaitTopic, until a row needs the topic
+
+	waitingSince time.Time // when the first event of this session had to wait, or zero
+	failedShard  int64     // of the last row that could not be routed
 }
 
 func (p *Poller) session(ctx context.Context) error {
@@ -57,7 +60,7 @@ func (p *Poller) session(ctx context.Context) error {
 	p.supervisor.Recovered()
 	p.setPhase(phase.Polling)
 	s.log.Info().Int("tables", len(s.tables)).Dur("interval_seconds", p.o.Interval).Msg(logmsg.PollingStarted)
-	return s.poll(ctx)
+	return s.noteDenial(s.poll(ctx))
 }
 
 // open connects to PostgreSQL and Kafka and checks both. It changes nothing except for creating missing topics.
@@ -158,7 +161,7 @@ func (s *session) poll(ctx context.Context) error {
 		busy, all := false, true
 		for i, t := range s.tables {
 			s.p.setBusy(true)
-			r, err := s.round(ctx, t)
+			r, err := s.roundUnlessWaiting(ctx, t)
 			if err != nil {
 				return err
 			}
@@ -172,6 +175,9 @@ func (s *session) poll(ctx context.Context) error {
 			return nil
 		}
 		if err := s.checkPatterns(ctx); err != nil {
+			return err
+		}
+		if err := s.checkWaitingEvent(); err != nil {
 			return err
 		}
 		wait := s.p.o.Interval

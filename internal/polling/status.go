@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 )
 
 // Status is a copy of the poller's state, for /status.
@@ -24,6 +25,8 @@ type Status struct {
 	WaitingFor  []string      `json:"waiting_for,omitempty"`
 	Problems    []string      `json:"problems,omitempty"`
 	Warnings    []string      `json:"warnings,omitempty"`
+	// WaitingEvent is the event that cannot be delivered, or nil.
+	WaitingEvent *waiting.Status `json:"waiting_event,omitempty"`
 	// Details has the problems and warnings as values. Equal ones are combined.
 	Details []problem.Problem `json:"details,omitempty"`
 }
@@ -41,7 +44,8 @@ func (p *Poller) Status(own ...problem.Problem) Status {
 	defer p.mu.Unlock()
 	s := p.status
 	s.DeadLetters = p.routerMetrics.DeadLetters()
-	list := slices.Concat(own, p.failure, p.warnings, p.currentWait(time.Now()).Problems())
+	s.WaitingEvent = p.wait.board.Status()
+	list := slices.Concat(s.WaitingEvent.Problems(), own, p.failure, p.warnings, p.currentWait(time.Now()).Problems())
 	if events := p.events.Load(); events != nil {
 		s.WaitingFor, list = events.Creating(), append(list, problem.Warnings(problem.Setup, events.Warnings()...)...)
 	}

@@ -40,6 +40,8 @@ type table struct {
 	held []int64
 	// ratio is the rows' size divided by their stored size in the latest read.
 	ratio float64
+	// waits means that one of its events cannot be delivered in this session.
+	waits bool
 }
 
 // newTable builds the statements. limit is the maximum number of rows per round.

@@ -35,7 +35,7 @@ func (s *session) route(ctx context.Context, c *replication.Change) error {
 		case err == nil:
 		case errors.As(err, new(*slowTopic)):
 			return err
-		case !s.router.RejectTopic(c, missing.Topic, err): // otherwise it becomes a dead letter
+		case !s.router.RejectTopic(c, missing.Topic, err): // otherwise it becomes a dead letter, or waits
 			return fmt.Errorf("look up topic %s: %w", missing.Topic, connector.OnKafka(err))
 		}
 	}
@@ -50,7 +50,7 @@ func (s *session) ensureTopic(ctx context.Context, topic string, c *replication.
 	limited, cancel := context.WithTimeout(ctx, topicBudget-s.topicTime)
 	defer cancel()
 	began, entry := time.Now(), s.router.OutboxEntry(c.Relation)
-	err := s.events.Ensure(limited, topic, entry)
+	err := s.ensureWritable(limited, topic, entry)
 	s.topicTime += time.Since(began)
 	if err != nil && limited.Err() != nil {
 		return &slowTopic{name: topic, entry: entry}
@@ -62,7 +62,14 @@ func (s *session) ensureTopic(ctx context.Context, topic string, c *replication.
 func (s *session) awaitTopic(ctx context.Context, t *slowTopic) {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
-	if err := s.events.Ensure(ctx, t.name, t.entry); err != nil {
+	if err := s.ensureWritable(ctx, t.name, t.entry); err != nil {
 		s.topicErrors[t.name] = err
 	}
+}
+
+func (s *session) ensureWritable(ctx context.Context, topic string, entry *router.OutboxOptions) error {
+	if err := s.p.wait.acls.Check(ctx, s.catalog, topic); err != nil {
+		return err
+	}
+	return s.events.Ensure(ctx, topic, entry)
 }

@@ -16,6 +16,9 @@ func (p *Poller) currentWait(now time.Time) phase.Wait {
 	if w, ok := p.stall.Wait(now, "marked", trouble.Cause); ok {
 		return w
 	}
+	if e := p.wait.board.Status(); e != nil && len(p.failure) == 0 {
+		return e.Wait()
+	}
 	took := now.Sub(p.busySince)
 	if p.busySince.IsZero() || took < phase.WaitRepeat {
 		return phase.Wait{}

@@ -5,6 +5,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -21,6 +22,7 @@ func signals() []connector.Signal {
 		{Err: catchup.ErrEnded, Verdict: connector.Restart},
 		{Err: capture.ErrNewOutbox, Verdict: connector.Restart, Reason: "outbox"},
 		{Err: survey.ErrHeld, Verdict: connector.Retry, Reason: "table"},
+		{Err: waiting.ErrEvent, Verdict: connector.Retry},
 		{Err: errTopicDenied, Verdict: connector.Retry, Reason: "kafka"},
 		{Err: errOtherServer, Verdict: connector.Retry, Reason: "source"},
 		{Err: errPromoted, Verdict: connector.Retry, Reason: "source"},

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -68,6 +69,7 @@ type loopParts struct {
 	tables  *capture.Coordinator
 	marks   *outbox.Tracker
 	anchor  func() checkpoint.Anchor
+	retried retriedEvent
 	inbox   inbox
 	log     zerolog.Logger
 }
@@ -205,6 +207,7 @@ func (l *loop) stream(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	l.stop.signal = ctx.Done()
+	l.checkRetriedEvent() // another instance may have delivered it
 	for {
 		l.now = time.Now()
 		drained, pausedUntil, err := l.fill(ctx)
@@ -247,7 +250,7 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 		l.stop.cause = err
 		l.stopReading()
 	case undeliverable, errors.Is(err, survey.ErrHeld), replication.PublicationTooNew(err),
-		errors.Is(err, replication.ErrStreamed):
+		errors.Is(err, replication.ErrStreamed), errors.Is(err, waiting.ErrEvent):
 		// The transactions before the failed change are still delivered.
 		l.stop.cause = err
 		l.beginStop()
@@ -266,15 +269,28 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 	case !l.betweenTxns():
 		l.tables.Rows.Blocked(capture.OnStream, l.now)
 	default:
-		added, err := l.tables.Rows.Emit(ctx, l, l.current, l.pos.CommitLSN, l.now)
-		if err != nil {
+		if err := l.emitRows(ctx); err != nil {
 			return false, pausedUntil, err
-		}
-		if added {
-			l.advance(false)
 		}
 	}
 	return drained, pausedUntil, l.heartbeat()
+}
+
+// emitRows adds snapshot rows to the current batch. If one is an event that must wait, those before it are delivered.
+func (l *loop) emitRows(ctx context.Context) error {
+	added, err := l.tables.Rows.Emit(ctx, l, l.current, l.pos.CommitLSN, l.now)
+	if added {
+		l.advance(false)
+	}
+	if !errors.Is(err, waiting.ErrEvent) || !l.tables.Rows.PutBack() {
+		return err
+	}
+	if l.current.Tail() {
+		l.advance(false)
+	}
+	l.stop.cause = err
+	l.beginStop()
+	return nil
 }
 
 // acceptsHeartbeat reports whether a heartbeat may be added to the current batch.

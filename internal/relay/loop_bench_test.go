@@ -15,9 +15,11 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -86,6 +88,7 @@ func (b *bench) newLoop() *loop {
 		Tables: all, TableTopic: func(_, table string) string { return table },
 		Messages: func(string) bool { return true }, MessageTopic: "t",
 		Outbox: []router.OutboxOptions{{Schema: "public", Table: "events", Topic: "t"}},
+		Extras: extras.Options{OnFailedEvent: func(e extras.FailedEvent) error { return waiting.Decide(e) }},
 	}, b)
 	b.check(err)
 	selection := &plan.Selection{

@@ -88,6 +88,7 @@ func (l *loop) maybeDeliver(drained bool) {
 	cp.Position, cp.Anchor = b.Position(), l.anchor()
 	l.tables.Checkpoint(&cp)
 	l.tables.Sending(b)
+	l.retried.sending(&cp)
 	l.marks.Checkpoint(&cp, l.progress())
 	if l.notices != nil {
 		l.notices.Checkpoint(&cp, b)
@@ -202,6 +203,7 @@ func (l *loop) handleCommitted() error {
 	l.confirm()
 	killpoint.At(killpoint.Confirmed)
 	l.observer.addDelivered(b)
+	l.checkRetriedEvent()
 	b.Reset()
 	if l.sizer != nil && l.tables.Active() {
 		l.resize(l.sizer.snapshotLimits())

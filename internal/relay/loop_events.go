@@ -326,7 +326,7 @@ func (l *loop) route(ctx context.Context, c *replication.Change, b *router.Batch
 		}
 		if err := l.ensureTopic(ctx, missing.Topic, c); err != nil {
 			if l.router.RejectTopic(c, missing.Topic, err) {
-				continue // it becomes a dead letter
+				continue // it becomes a dead letter, or waits
 			}
 			return &survey.TopicError{Err: err}
 		}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -294,6 +295,9 @@ func (s *script) endDelivery(err error) {
 }
 
 func formatExit(err error) string {
+	if event, ok := errors.AsType[*waiting.Error](err); ok {
+		return "an event waits: " + event.Reason
+	}
 	if stop, ok := errors.AsType[*router.StopError](err); ok {
 		return "undeliverable change: " + stop.Reason
 	}

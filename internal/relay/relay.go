@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 )
 
@@ -48,6 +49,8 @@ type startMemory struct {
 	publicationLostAt checkpoint.LSN           // see handleLostPublication
 	creation          *checkpoint.SlotCreation // of a slot that this process created
 	streamingPause    streamingPause
+	skips             waiting.Skips
+	acls              waiting.ACLs
 }
 
 // New returns a Relay. It does not connect.

@@ -104,7 +104,7 @@ func (s *session) run(ctx context.Context) error {
 	if err := s.prepareRouting(ctx); err != nil {
 		return err
 	}
-	return s.explainRestore(ctx, s.runLoop(ctx, cp))
+	return s.explainRestore(ctx, s.reportWaitingEvent(ctx, s.runLoop(ctx, cp)))
 }
 
 // close releases the resources. The stream is closed before the producer, which gives up the lease.

@@ -117,6 +117,7 @@ func (s *session) createRouter(ctx context.Context) error {
 	o.Toast.OnValue = func(table, outcome string) { s.kafkaMetrics.Toast.WithLabelValues(table, outcome).Inc() }
 	o.OnSequenceFault = reportSequenceFaults(s.kafkaMetrics, s.log)
 	o.OnOversize, o.OthersWrite = s.topics().recheckLimit(ctx), s.othersWrite()
+	o.Extras.OnFailedEvent = s.decideFailedEvent(ctx)
 	stream := &routing.Stream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
 	for _, a := range s.tables.SetAside.List() {
 		stream.SetAside = append(stream.SetAside, a.Table)

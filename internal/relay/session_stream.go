@@ -62,7 +62,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	l := newLoop(loopParts{
 		source: s.stream, sink: out, topics: s.topics(), observer: s.status,
 		router: s.router, tables: tables, marks: marks, anchor: s.anchor.Position, inbox: in, log: s.log,
-		notices: router.NewNotices(s.router, cp, s.lookup.DescribeColumns),
+		notices: router.NewNotices(s.router, cp, s.lookup.DescribeColumns), retried: newRetriedEvent(s.status.event, cp),
 	}, s.loopConfig(), cp)
 	l.confirm()
 	s.status.setPosition(cp.Position)

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -30,6 +31,7 @@ type statusBoard struct {
 	kafka      kafka.Trouble
 	supervisor *connector.Supervisor
 	connected  phase.Connections
+	event      *waiting.Board
 	events     atomic.Pointer[kafka.EventTopics]  // of the latest session, or nil
 	stream     atomic.Pointer[replication.Stream] // the one that holds the slot, or nil
 	lag        lagMeter                           // only for the monitor
@@ -65,7 +67,7 @@ func newStatusBoard(reg prometheus.Registerer, log zerolog.Logger) *statusBoard 
 		seconds, catchUp := b.lagNow(time.Now())
 		return seconds, float64(catchUp)
 	})
-	b.supervisor = connector.NewSupervisor(reg, log)
+	b.supervisor, b.event = connector.NewSupervisor(reg, log), waiting.NewBoard(reg, log)
 	b.connected.Register(reg, &b.stall)
 	return b
 }
@@ -80,6 +82,7 @@ func (b *statusBoard) current() Status {
 		s.WaitingFor = append(s.WaitingFor, events.Creating()...)
 	}
 	s.LagSeconds, s.CatchUp = b.lagNow(time.Now())
+	s.WaitingEvent = b.waitingEvent(time.Now())
 	return s
 }
 

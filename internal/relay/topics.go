@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -25,6 +26,7 @@ type kafkaTopics struct {
 	catalog *kafka.Topics
 	events  *kafka.EventTopics
 	entryOf func(*replication.Change) *router.OutboxOptions
+	acls    *waiting.ACLs
 	store   *kafka.Store
 	spec    kafka.TopicSpec
 	written map[string]int32 // partition counts of the topics in the checkpoint
@@ -83,6 +85,12 @@ func explainTopicError(err error) error {
 
 // EnsureTopic is like ensure for a topic that the change c needs. It warns if a topic that had events was deleted.
 func (k kafkaTopics) EnsureTopic(ctx context.Context, topic string, c *replication.Change) error {
+	entry := k.entryOf(c)
+	if entry != nil {
+		if err := k.acls.Check(ctx, k.catalog, topic); err != nil {
+			return onKafka(err)
+		}
+	}
 	if k.written[topic] != 0 {
 		deleted, err := k.events.WasDeleted(ctx, topic)
 		if deleted {
@@ -94,7 +102,7 @@ func (k kafkaTopics) EnsureTopic(ctx context.Context, topic string, c *replicati
 			return onKafka(err)
 		}
 	}
-	return explainTopicError(k.events.Ensure(ctx, topic, k.entryOf(c)))
+	return explainTopicError(k.events.Ensure(ctx, topic, entry))
 }
 
 // Deleted implements capture.Topics.

@@ -50,6 +50,9 @@ func (b *statusBoard) currentWait(now time.Time) phase.Wait {
 			Problem: phase.WithCause("PostgreSQL keeps warning on the stream", s.text),
 		}
 	}
+	if e := b.waitingEvent(now); e != nil && len(b.failure) == 0 {
+		return e.Wait()
+	}
 	p, took := b.status.Phase, now.Sub(b.startingSince)
 	if !starting(p) || took < phase.WaitRepeat {
 		return phase.Wait{}

@@ -36,6 +36,10 @@ type Options struct {
 	Table func(schema, table string) Table
 	// Placer, if not nil, has the last word on their partition-by.
 	Placer Placer
+
+	// OnFailedEvent, if not nil, decides instead of the settings for dead letters. If it returns nil, the event becomes
+	// a dead letter. Otherwise the router returns its error.
+	OnFailedEvent func(FailedEvent) error
 }
 
 // Table holds the options that name a table's columns.

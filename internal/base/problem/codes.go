@@ -14,6 +14,7 @@ const (
 	Waiting           Code = "waiting"
 	ReadWaits         Code = "snapshot-waits"
 	Slot              Code = "slot"
+	EventWaits        Code = "event-waits"
 	OutboxMarks       Code = "outbox-marks"
 	SetAside          Code = "set-aside"
 	Stale             Code = "topic-stale"
@@ -55,6 +56,7 @@ var advice = map[Code]Advice{
 	Waiting:     {Runbook: "walrelaynotstreaming"},
 	ReadWaits:   {Runbook: "the-snapshot-waits"},
 	Slot:        {Runbook: "walrelayretainedwal"},
+	EventWaits:  {Runbook: "walrelayeventwaits"},
 	OutboxMarks: {Runbook: "walrelayoutboxpending"},
 	SetAside:    {Runbook: "walrelaytablessetaside"},
 	Stale:       {Runbook: "walrelaytopicsstale"},

@@ -86,6 +86,7 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 			k.countPartitions(ctx, db.summary)
 		}
 	}
+	db.found = append(db.found, checkOutboxes(ctx, db, k.client)...)
 	var restart, rest Report
 	for _, f := range slices.Concat(db.found, k.found, checkRegistry(ctx, o)) {
 		if f.Restart {

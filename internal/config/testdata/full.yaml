@@ -75,7 +75,7 @@ kafka:
 batch: {max-bytes: 1MB, max-records: 10, max-delay: 0}
 replay: {retain-wal: 0, retain-time: 1d}
 audit: {enabled: true, budget: 0.5%, repair: true, repair-limit: 7}
-dead-letter: {topic: dl, on: [encode], on-error: stop}
+dead-letter: {topic: dl, on: [encode], on-error: stop, events: wait}
 on-fenced: exit
 stop-timeout: 1d12h
 admin: {listen: "", token: 007}

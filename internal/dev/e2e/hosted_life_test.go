@@ -32,6 +32,7 @@ func TestAConnectorsWholeLifeOnRentedServers(t *testing.T) {
 	l.repair()
 	l.replayAndRewind()
 	l.clean()
+	l.skipAnEvent()
 	l.startOver()
 	l.pollInstead()
 	l.takeOverFromDebezium()
@@ -184,6 +185,16 @@ func (l *life) clean() {
 	l.SQL(regexp.MustCompile(`GRANT [^;\n]*`).FindString(refusal))
 	l.do("outbox clean --older-than 0s")
 	l.PG.WaitValue("0", "SELECT count(*) FROM outbox")
+}
+
+func (l *life) skipAnEvent() {
+	l.start()
+	l.asApp("INSERT INTO outbox (aggregate_id, event_type, payload) VALUES ('2', 'no topic', '{}')")
+	cause := l.running.WaitLog(harness.DefaultTimeout, harness.Field("code", "event-waits")).Field("cause")
+	l.do("outbox skip --yes " + regexp.MustCompile(`--event \S+`).FindString(cause))
+	l.Kafka.WaitCommitted(l.t, l.Name+".dead-letter", 1)
+	l.stop()
+	l.asApp("DELETE FROM outbox")
 }
 
 func (l *life) startOver() {

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/command/request"
+	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/polling"
+)
+
+type skipFlags struct {
+	event, addr string
+	all, yes    bool
+}
+
+func newOutboxSkipCommand(a *app) *cobra.Command {
+	var f skipFlags
+	cmd := &cobra.Command{
+		Use:   "skip [-c FILE] [--event TOKEN] [--all] [--yes]",
+		Short: "Make the waiting event a dead letter",
+		Long: "With dead-letter.events: wait, an event that cannot be delivered holds back what\n" +
+			"follows it. This command asks the connector for that event, names it, and makes\n" +
+			"it a dead letter. Consumers then get the later events without it. With --event,\n" +
+			"the connector need not be reachable.",
+		Example: "  walrelay outbox skip -c walrelay.yaml\n" +
+			"  walrelay outbox skip -c walrelay.yaml --all --yes",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.skipEvent(cmd.Context(), f) },
+	}
+	a.addConfigFlag(cmd.Flags())
+	flags := cmd.Flags()
+	flags.StringVar(&f.event, "event", "", "the event's `TOKEN`, from the status or the log")
+	flags.BoolVar(&f.all, "all", false, "also skip the events written so far that have the same outbox, reason and topic")
+	flags.StringVar(&f.addr, "addr", "", "`URL` of the connector (default: admin.listen)")
+	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	return cmd
+}
+
+func (a *app) skipEvent(ctx context.Context, f skipFlags) error {
+	if f.event != "" && !waiting.IsToken(f.event) {
+		return &exitError{exitUsage, fmt.Errorf("--event %q is no token: copy it from the command that the status "+
+			"or the log shows, or leave the flag out", f.event)}
+	}
+	c, err := a.loadConfig()
+	if err != nil {
+		return err
+	}
+	if c.DeadLetter.Events != config.EventsWait {
+		return &exitError{exitUsage, errors.New("no event waits with this file: that needs dead-letter.events: wait")}
+	}
+	event, err := findWaitingEvent(ctx, c, f)
+	if err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(a.stdout, quoting.Terminal(event.Text)); err != nil {
+		return err
+	}
+	question := "Make this event a dead letter?"
+	if f.all {
+		question = "Make dead letters of this event, and of all written so far with the same outbox, reason and topic?"
+	}
+	if !f.yes {
+		if err := a.confirm(ctx, question); err != nil {
+			return err
+		}
+	}
+	result, err := applySkip(ctx, c, waiting.Skip{Token: event.Token, All: f.all})
+	if err == nil {
+		_, err = fmt.Fprintln(a.stdout, result)
+	}
+	return err
+}
+
+// findWaitingEvent asks the connector. If that has no answer, the token of --event is enough.
+func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*waiting.Status, error) {
+	var s statusOutput
+	addr, err := adminURL(f.addr, c.Admin.Listen)
+	if err == nil {
+		s, _, err = getStatus(ctx, addr, c.Admin.Token.Reveal(), c.Name)
+	}
+	switch e := s.WaitingEvent; {
+	case err != nil && f.event == "":
+		return nil, fmt.Errorf("find the waiting event: %w; use --addr, or --event with the token from the log", err)
+	case err != nil:
+		return &waiting.Status{Token: f.event, Text: fmt.Sprintf("event %s; its details are unknown: %v", f.event, err)}, nil
+	case e == nil:
+		return nil, fmt.Errorf("no event waits at %s (phase %s), so nothing was done", addr, s.Phase)
+	case f.event != "" && f.event != e.Token:
+		return nil, fmt.Errorf("nothing was done, because another event waits now, with the token %s: %s", e.Token, e.Text)
+	}
+	return s.WaitingEvent, nil
+}
+
+// applySkip returns the result for the operator.
+func applySkip(ctx context.Context, c config.Config, skip waiting.Skip) (string, error) {
+	o, err := relayOptions(c, zerolog.Nop(), nil)
+	if err != nil {
+		return "", err
+	}
+	if c.Source.Mode != config.ModePolling {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute) // Kafka's client would retry forever
+		defer cancel()
+		return "skipped: the connector writes the dead letter at its next attempt, usually within 10 s",
+			request.SkipEvent(ctx, o.Spec, skip)
+	}
+	n, err := polling.New(pollingOptions(c, runFlags{}, o, zerolog.Nop())).Skip(ctx, skip)
+	if err == nil && n == 0 {
+		err = errors.New("nothing was skipped: the event was delivered, or another one waits before it; " +
+			"see walrelay status -c FILE")
+	}
+	return fmt.Sprintf("skipped; dead letters written: %d", n), err
+}

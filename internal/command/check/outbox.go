@@ -1,0 +1,124 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/routing"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// outboxes checks the pending rows of outbox tables.
+type outboxes struct {
+	section
+	o      Options
+	stored checkpoint.Checkpoint
+	conn   *replication.Conn
+	topics *kafka.Topics
+	router *router.Router
+}
+
+// checkOutboxes needs the results of db.check. client may be nil.
+func checkOutboxes(ctx context.Context, db *database, client *kafka.Client) Report {
+	var oids []uint32
+	for _, t := range db.preview.Tables {
+		if db.o.isOutbox(t.String()) {
+			oids = append(oids, t.OID)
+		}
+	}
+	if len(oids) == 0 || client == nil || db.o.skipRows {
+		return nil
+	}
+	c := &outboxes{section: section{area: areaTables}, o: db.o, stored: db.facts.Checkpoint}
+	c.topics = kafka.NewTopics(client)
+	if err := c.check(ctx, oids); err != nil {
+		c.add(Warning, "the pending rows of outboxes were not checked: %v", err)
+	}
+	return c.found
+}
+
+func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
+	if c.conn, err = c.o.Source(ctx); err != nil {
+		return err
+	}
+	defer func() { _ = c.conn.Close(ctx) }() // nothing was written
+	limits := pgsession.Settings{"statement_timeout": "30s", "lock_timeout": "5s"}
+	if err := pgsession.Set(ctx, c.conn, limits); err != nil {
+		return err
+	}
+	relations, err := replication.Describe(ctx, c.conn, oids)
+	if err != nil {
+		return err
+	}
+	in := routing.Input{Options: c.o.Router, Topics: c.topics, Lookup: lookup.New(ctx, c.conn)}
+	in.Options.Polled, in.Options.Encoding = c.o.Polling, router.Encoding{} // no schema may be registered
+	in.Options.Extras.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
+	if c.router, err = routing.NewStatic(in, slices.Collect(maps.Values(relations))...); err != nil {
+		return err
+	}
+	for _, oid := range oids {
+		rel := relations[oid]
+		if rel == nil { // dropped concurrently
+			continue
+		}
+		name := rel.Schema + "." + rel.Name
+		// The dry run of the start has reported each refusal.
+		if err := c.checkTable(ctx, rel, name); err != nil && !checkpoint.IsRefusal(err) {
+			c.addAbout(name, Warning, "the pending rows of outbox %s were not checked: %v", name, err)
+		}
+	}
+	return nil
+}
+
+func (c *outboxes) checkTable(ctx context.Context, rel *replication.Relation, name string) error {
+	var readable bool // the dry run of the start has reported a missing privilege, if the connector needs it
+	err := c.conn.QueryRow(ctx, `
+SELECT pg_catalog.has_table_privilege(oid, 'SELECT') AND pg_catalog.has_schema_privilege(relnamespace, 'USAGE')
+  FROM pg_catalog.pg_class WHERE oid = $1`, rel.OID).Scan(&readable)
+	if err != nil {
+		return fmt.Errorf("read its privileges: %w", err)
+	}
+	if !readable {
+		return nil
+	}
+	if _, err := c.router.Check(rel, true); err != nil {
+		return err
+	}
+	t, err := outbox.ReadTable(ctx, c.conn, c.router, rel, c.o.After.Of(name))
+	if err != nil {
+		return err
+	}
+	backlog := c.dueBacklog(&t)
+	if backlog == plan.BacklogAll {
+		t.Pending = ""
+	}
+	due := backlog != plan.BacklogNone
+	if !due && t.After == outbox.Keep { // no row shows whether it was sent
+		return nil
+	}
+	return c.routeRows(ctx, rel, &t, due)
+}
+
+// dueBacklog returns which of the rows that a table has now the connector has yet to begin with.
+func (c *outboxes) dueBacklog(t *outbox.Table) string {
+	switch state := c.stored.Tables[t.OID].State; {
+	case c.o.Polling:
+		return plan.BacklogPending
+	case c.o.Snapshot.Never, state == checkpoint.TableReading, state == checkpoint.TableDone:
+		return plan.BacklogNone
+	}
+	backlog, _ := glob.Lookup(c.o.Snapshot.Outbox, t.String())
+	return backlog
+}

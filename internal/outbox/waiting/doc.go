@@ -1,0 +1,6 @@
+// Package waiting implements dead-letter.events: wait (DESIGN, invariant 12).
+//
+// An event that cannot be delivered ends the session with an *Error, and the next session tries it again. Nothing about
+// the wait is stored: the event is still in the WAL or in its table. A Board shows the wait across those sessions. Only
+// an operator's Skip makes the event a dead letter.
+package waiting

@@ -1,0 +1,40 @@
+package waiting
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"github.com/walrelay/walrelay/internal/base/extras"
+)
+
+// ErrEvent matches every *Error.
+var ErrEvent = errors.New("an event waits")
+
+// Error ends a session before an event that cannot be delivered.
+type Error struct{ extras.FailedEvent }
+
+// Error names the event, the cause and the remedy.
+func (e *Error) Error() string {
+	name := fmt.Sprintf("event %q of %s", e.ID, e.Outbox)
+	if e.ID == "" {
+		name = "an event of " + e.Outbox
+	}
+	if e.Position != "" {
+		name += " at position " + e.Position
+	}
+	return fmt.Sprintf("%s cannot be delivered (%s): %s", name, e.Reason, e.Detail)
+}
+
+// Unwrap returns ErrEvent.
+func (e *Error) Unwrap() error { return ErrEvent }
+
+// Token names the event and its cause on a command line. It has no text of the row, so it needs no quotes.
+func (e *Error) Token() string { return digest(e.Outbox, e.Identity) + "-" + e.Cause() }
+
+// Cause is equal for the events that have the same outbox, reason and topic.
+func (e *Error) Cause() string { return digest(e.Outbox, e.Reason, e.Topic) }
+
+func digest(parts ...string) string {
+	return fmt.Sprintf("%.6x", sha256.Sum256(fmt.Appendf(nil, "%q", parts)))
+}

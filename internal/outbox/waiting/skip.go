@@ -1,0 +1,98 @@
+package waiting
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/extras"
+)
+
+// Skip is an operator's permission to make an event a dead letter. It does not affect an event that can be delivered.
+type Skip struct {
+	Token string `json:"event"`
+	// All extends it to the events with the same cause that were committed up to the LSN Until.
+	All   bool   `json:"all,omitempty"`
+	Until uint64 `json:"until,omitempty,string"`
+}
+
+var tokenForm = regexp.MustCompile(`^[0-9a-f]{12}-[0-9a-f]{12}$`)
+
+// IsToken reports whether text has the form of Error.Token.
+func IsToken(text string) bool { return tokenForm.MatchString(text) }
+
+func (s Skip) covers(token string, e *Error) bool {
+	if s.Token == token {
+		return true
+	}
+	return s.All && e.Commit <= s.Until && strings.HasSuffix(s.Token, "-"+e.Cause())
+}
+
+// Decide returns nil if one of skips covers the event, and otherwise its *Error.
+func Decide(event extras.FailedEvent, skips ...Skip) error {
+	e := &Error{event}
+	token := e.Token()
+	if slices.ContainsFunc(skips, func(s Skip) bool { return s.covers(token, e) }) {
+		return nil
+	}
+	return e
+}
+
+// Store keeps skips where every instance finds them. *kafka.Store implements it.
+type Store interface {
+	LoadSkips(ctx context.Context, from int64) (value []byte, next int64, err error)
+	WriteSkips(ctx context.Context, value []byte) error
+}
+
+// maxSkips limits the stored list. Earlier skips stay in it, because one source transaction may need several.
+const maxSkips = 1000
+
+// Skips is what a process has read from a Store. The zero value is ready to use.
+type Skips struct {
+	list []Skip
+	next int64
+}
+
+// Decide is like the function, with the skips of store.
+func (s *Skips) Decide(ctx context.Context, store Store, event extras.FailedEvent) error {
+	if Decide(event, s.list...) == nil {
+		return nil
+	}
+	if err := s.load(ctx, store); err != nil {
+		return err
+	}
+	return Decide(event, s.list...)
+}
+
+func (s *Skips) load(ctx context.Context, store Store) error {
+	value, next, err := store.LoadSkips(ctx, s.next)
+	if err != nil {
+		return fmt.Errorf("read the skipped events: %w", err)
+	}
+	if value != nil {
+		var list []Skip
+		if err := json.Unmarshal(value, &list); err != nil {
+			return fmt.Errorf("read the record with the key skips in the checkpoint topic: %w; "+
+				"remove it with a record that has this key and a null value", err)
+		}
+		s.list = list
+	}
+	s.next = next
+	return nil
+}
+
+// Add adds a skip to those of store.
+func Add(ctx context.Context, store Store, skip Skip) error {
+	var s Skips
+	if err := s.load(ctx, store); err != nil {
+		return err
+	}
+	value, err := json.Marshal(append(s.list[max(len(s.list)+1-maxSkips, 0):], skip))
+	if err != nil {
+		return fmt.Errorf("encode the skipped events: %w", err)
+	}
+	return store.WriteSkips(ctx, value)
+}

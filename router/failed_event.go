@@ -1,0 +1,63 @@
+package router
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// allowDeadLetter returns nil if c may become a dead letter.
+func (r *Router) allowDeadLetter(c *replication.Change, fault *RouteError, table, position string) error {
+	switch decide := r.o.Extras.OnFailedEvent; {
+	case r.isContext(c): // no data is lost with a context, and nobody can correct a message in the WAL
+		return nil
+	case decide != nil && r.outboxOf(c) != nil:
+		return decide(r.failedEvent(c, fault, table, position))
+	case slices.Contains(r.o.DeadLetterOn, fault.Reason):
+		return nil
+	}
+	return &StopError{Reason: fault.Reason, Table: table, Key: r.keyText(c), Err: fault, Position: position}
+}
+
+// failedEvent describes r.event, which c has become.
+func (r *Router) failedEvent(c *replication.Change, fault *RouteError, table, position string) extras.FailedEvent {
+	e := extras.FailedEvent{
+		Outbox: strings.ToValidUTF8(table, "_"), ID: strings.ToValidUTF8(cutText(string(r.event.ID)), "_"),
+		Reason: fault.Reason, Detail: fault.Detail,
+	}
+	if r.validEventTopic(r.event.Topic) == nil {
+		e.Topic = r.event.Topic
+	}
+	switch {
+	case c.Read != nil:
+		e.Commit, e.Table = uint64(c.Read.CommitLSN), c.Relation.OID
+	case c.Txn != nil:
+		e.Commit, e.Position = uint64(c.Txn.CommitLSN), position
+	default:
+		e.Commit, e.Position = uint64(messageCommit(c)), position
+	}
+	if e.Identity = e.Position + " " + string(r.event.ID); c.Read != nil && e.ID == "" {
+		e.Identity = digestOf(c.New)
+	}
+	switch {
+	case fault.Reason == ReasonIncompatible:
+		e.Detail += "; prepare the consumers, then relax the subject's compatibility level"
+	case fault.size > 0 && fault.size <= maxRecordBytes:
+		e.Detail += fmt.Sprintf("; to raise the limit, run: kafka-configs.sh --bootstrap-server HOST:PORT --alter "+
+			"--entity-type topics --entity-name %s --add-config max.message.bytes=%d",
+			fault.topic, fault.size+fault.size/4)
+	}
+	return e
+}
+
+func digestOf(row replication.Tuple) string {
+	var sums []byte
+	for _, v := range row {
+		sums = fmt.Appendf(sums, "%x", sha256.Sum256(v.Text))
+	}
+	return string(sums)
+}
