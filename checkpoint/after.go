@@ -114,6 +114,8 @@ type AfterTable struct {
 	// From is where marking starts. Earlier rows were delivered before marking was configured, or not at all.
 	From   ChangeID
 	FromAt Place // of From, if known
+	// KeptBelow, if not 0, is the next xid at the time when marking was configured for an outbox that ran without it.
+	KeptBelow XID
 	// Key holds the column names for Rows; nil if Rows is empty.
 	Key []string
 	// Rows are the keys of rows that a snapshot delivered and that are not marked yet. The
@@ -137,6 +139,7 @@ func appendAfterTable(dst []byte, t AfterTable) []byte {
 	dst = append(dst, '{')
 	dst = field(dst, "from", t.From, appendChangeID)
 	dst = optionalPlace(dst, "from_at", t.FromAt)
+	dst = optional(dst, "kept_below", t.KeptBelow, appendNumber)
 	if len(t.Rows) > 0 {
 		dst = field(dst, "key", t.Key, appendKey)
 	}
@@ -166,6 +169,7 @@ type afterRecord struct {
 type afterTableRecord struct {
 	From   *string   `json:"from"`
 	FromAt jsonPlace `json:"from_at"`
+	Kept   XID       `json:"kept_below"`
 	Key    jsonKey   `json:"key"`
 	Rows   []jsonKey `json:"rows"`
 }
@@ -222,7 +226,7 @@ func (r *afterRecord) after() (*After, error) {
 		if err != nil || t == nil {
 			return bad(fmt.Errorf("table %s is not an OID, or null", quote(name)))
 		}
-		table := AfterTable{FromAt: Place(t.FromAt), Key: t.Key.key()}
+		table := AfterTable{FromAt: Place(t.FromAt), KeptBelow: t.Kept, Key: t.Key.key()}
 		if table.From, err = changeID(t.From); err != nil {
 			return bad(err)
 		}

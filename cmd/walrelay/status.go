@@ -308,6 +308,9 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 		line("replay", "back to %s%s; %s retains %s of WAL", r.OldestLSN, since, r.Slot, units.Bytes(r.Retained))
 	}
 	for _, o := range s.Outbox {
+		if s.Mode == "" && o.Pending == 0 { // a stream may have an outbox for each of many tenants
+			continue
+		}
 		line("outbox", "%s: %d rows pending, the oldest for %s", o.Table, o.Pending,
 			units.Duration(seconds(o.OldestSeconds)))
 	}

@@ -13,8 +13,7 @@ groups:
           description: >-
             Its row is neither marked nor deleted. Check /status and the log for Kafka or marking errors, and check
             dead letters: walrelay_records_total{outcome="dead_lettered"}. Nothing is lost: the slot keeps the WAL.
-            Rows skipped by snapshot: none, or delivered under after: keep, stay pending until
-            you mark them by hand.
+            Rows skipped by snapshot: none stay pending until you mark them by hand.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayoutboxpending
 
       - alert: WalrelayOutboxGrows

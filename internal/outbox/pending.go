@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -25,19 +26,39 @@ type Pending struct {
 	log          zerolog.Logger
 	tables       TableLister
 
-	counted map[string]bool
-	since   map[string]time.Time // for tables without a time column: when pending rows were first seen
+	counted map[string]*ager
+	offsets []float64 // see likelyOffsets; nil until a table needs them in this round
 	outage  connect.Outage
 
 	mu     sync.Mutex
 	counts []Count
+	kept   Kept
 }
 
 // Count is the latest measurement of one table.
 type Count struct {
-	Table  string
-	Rows   int64
-	Oldest float64 // seconds; 0 if no row is pending
+	Table  string  `json:"table"`
+	Rows   int64   `json:"pending_rows"`
+	Oldest float64 `json:"oldest_pending_seconds"` // 0 if no row is pending
+
+	warning *problem.Problem // about rows that were kept
+}
+
+// Warnings returns what the operator must know about the rows that counts leave out.
+func Warnings(counts []Count) (list []problem.Problem) {
+	for _, c := range counts {
+		if c.warning != nil {
+			list = append(list, *c.warning)
+		}
+	}
+	return list
+}
+
+// SetKept makes the next counts leave rows out. It is safe for concurrent use.
+func (p *Pending) SetKept(kept Kept) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.kept = kept
 }
 
 // Counts returns the latest measurements. It is safe for concurrent use.
@@ -67,7 +88,7 @@ func NewPending(reg prometheus.Registerer) *Pending {
 			Name: "walrelay_outbox_oldest_pending_seconds",
 			Help: "Age of the oldest pending outbox row; 0 if there is none.",
 		}, []string{"table"}),
-		counted: map[string]bool{}, since: map[string]time.Time{},
+		counted: map[string]*ager{},
 	}
 }
 
@@ -131,19 +152,20 @@ func (p *Pending) report(err error) {
 func (p *Pending) countAll(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*statementTimeout)
 	defer cancel()
-	tables, problem := pgsession.Get(ctx, conn, func() ([]Table, error) { return p.tables(ctx, conn) })
-	if problem != nil && len(tables) == 0 {
-		return problem
+	tables, listErr := pgsession.Get(ctx, conn, func() ([]Table, error) { return p.tables(ctx, conn) })
+	if listErr != nil && len(tables) == 0 {
+		return listErr
 	}
 	limit := pgsession.Settings{"statement_timeout": fmt.Sprint(pendingTimeout.Milliseconds())}
 	if err := pgsession.Set(ctx, conn, limit); err != nil {
 		return fmt.Errorf("set statement_timeout: %w", err)
 	}
-	if problem == nil { // otherwise the list is incomplete
+	if listErr == nil { // otherwise the list is incomplete
 		p.forget(tables)
 	}
+	p.offsets = nil
 	var counts []Count
-	problems := []error{problem}
+	problems := []error{listErr}
 	for i := range tables {
 		w, err := pgsession.Get(ctx, conn, func() (Count, error) { return p.count(ctx, conn, &tables[i]) })
 		if err == nil {
@@ -168,7 +190,6 @@ func (p *Pending) forget(tables []Table) {
 			p.rows.DeleteLabelValues(name)
 			p.oldest.DeleteLabelValues(name)
 			delete(p.counted, name)
-			delete(p.since, name)
 		}
 	}
 }
@@ -176,44 +197,56 @@ func (p *Pending) forget(tables []Table) {
 // count measures one table and sets its metrics. It uses the same condition as marking, so a partial index applies:
 // CREATE INDEX ON outbox (created_at) WHERE published_at IS NULL.
 func (p *Pending) count(ctx context.Context, conn *pgx.Conn, t *Table) (Count, error) {
-	oldest := "NULL::pg_catalog.float8"
-	// Subtract epochs, because subtracting an infinite timestamp is an error.
-	if t.Created != "" {
-		oldest = fmt.Sprintf("(extract(epoch FROM pg_catalog.now()) - "+
-			"extract(epoch FROM min(t.%s)))::pg_catalog.float8", pgx.Identifier{t.Created}.Sanitize())
-	}
-	var rows int64
-	var seconds *float64
-	sql := fmt.Sprintf("SELECT count(*), %s FROM %s t WHERE %s", oldest, t.SQL(), t.NotPublished())
-	err := conn.QueryRow(ctx, sql).Scan(&rows, &seconds)
+	p.mu.Lock()
+	below := p.kept[t.OID]
+	p.mu.Unlock()
+	kept, err := keptSQL(ctx, conn, below)
 	if err != nil {
-		err = fmt.Errorf("count pending rows of %s: %w", t.String(), err)
-		if isTimeout(err) {
-			err = fmt.Errorf("%w; an index such as CREATE INDEX ON %s (…) WHERE %s makes it cheap",
-				err, t.PrintableSQL(), t.NotPublished())
-		}
 		return Count{}, err
 	}
+	r, keptRows, err := readPending(ctx, conn, t, kept)
+	if err != nil {
+		return Count{}, err
+	}
+	if r.local && r.oldest != nil && p.offsets == nil {
+		if p.offsets, err = likelyOffsets(ctx, conn); err != nil {
+			return Count{}, err
+		}
+	}
 	name := t.String()
-	p.counted[name] = true
-	p.rows.WithLabelValues(name).Set(float64(rows))
-	age := p.age(name, rows, seconds, time.Now())
-	p.oldest.WithLabelValues(name).Set(age)
-	return Count{Table: name, Rows: rows, Oldest: age}, nil
+	if p.counted[name] == nil {
+		p.counted[name] = &ager{}
+	}
+	c := Count{Table: name, Rows: r.rows, Oldest: p.counted[name].age(r, p.offsets)}
+	p.rows.WithLabelValues(name).Set(float64(c.Rows))
+	p.oldest.WithLabelValues(name).Set(c.Oldest)
+	if keptRows > 0 {
+		c.warning = new(keptWarning(t, kept))
+	}
+	return c, nil
 }
 
-// age returns the age of the oldest pending row. Without a time column it counts from when pending rows were first
-// seen, which is a lower bound.
-func (p *Pending) age(table string, rows int64, seconds *float64, now time.Time) float64 {
-	if rows == 0 {
-		delete(p.since, table)
-		return 0
+// readPending reads the unmarked rows. Those for which the condition kept holds are only counted, separately.
+func readPending(ctx context.Context, conn *pgx.Conn, t *Table, kept string) (r reading, keptRows int64, err error) {
+	created := "NULL::pg_catalog.timestamptz"
+	if t.Created != "" {
+		created = "t." + pgx.Identifier{t.Created}.Sanitize()
 	}
-	if seconds != nil {
-		return max(*seconds, 0)
+	// Read epochs, because subtracting an infinite timestamp is an error.
+	sql := fmt.Sprintf(`SELECT count(*) FILTER (WHERE NOT kept), count(*) FILTER (WHERE kept),
+       extract(epoch FROM pg_catalog.now())::pg_catalog.float8,
+       extract(epoch FROM min(created) FILTER (WHERE NOT kept))::pg_catalog.float8,
+       extract(epoch FROM max(created) FILTER (WHERE NOT kept))::pg_catalog.float8,
+       pg_catalog.pg_typeof(min(created)) = 'pg_catalog.timestamp'::pg_catalog.regtype
+  FROM (SELECT %s, %s FROM %s t WHERE %s) unmarked (created, kept)`, created, kept, t.SQL(), t.NotPublished())
+	err = conn.QueryRow(ctx, sql).Scan(&r.rows, &keptRows, &r.now, &r.oldest, &r.newest, &r.local)
+	if err == nil {
+		return r, keptRows, nil
 	}
-	if _, ok := p.since[table]; !ok {
-		p.since[table] = now
+	err = fmt.Errorf("count pending rows of %s: %w", t.String(), err)
+	if isTimeout(err) {
+		err = fmt.Errorf("%w; an index such as CREATE INDEX ON %s (…) WHERE %s makes it cheap",
+			err, t.PrintableSQL(), t.NotPublished())
 	}
-	return now.Sub(p.since[table]).Seconds()
+	return r, 0, err
 }

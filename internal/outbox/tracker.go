@@ -22,6 +22,7 @@ type TrackerOptions struct {
 	// It returns nil for a dropped table.
 	Targets     []*Target
 	LoadTarget  func(ctx context.Context, oid uint32, entry string) (*Target, error)
+	Kept        Kept // only stored
 	Primary     replication.Connector
 	StopTimeout time.Duration
 	// OnProblem is called with the reason why rows cannot be marked, and with "" once they can.
@@ -184,12 +185,15 @@ func (t *Tracker) renamedTargets() ([]*Target, error) {
 // restore starts tracking a table, with the unmarked snapshot rows that the checkpoint lists.
 func (t *Tracker) restore(target *Target) error {
 	t.lanes[target.OID] = newLane(target)
-	t.tables[target.OID] = nextID(t.start).markFrom()
+	stored := nextID(t.start).markFrom()
 	known, ok := t.old.Tables[target.OID]
-	if !ok {
+	if ok {
+		stored = fromOf(known).markFrom()
+	}
+	stored.KeptBelow = t.o.Kept[target.OID]
+	if t.tables[target.OID] = stored; !ok {
 		return nil // rows delivered before marking was enabled stay unmarked
 	}
-	t.tables[target.OID] = fromOf(known).markFrom()
 	lane := t.lanes[target.OID]
 	if slices.Equal(known.Key, target.ByEvent().Key) {
 		lane = lane.eventLane()

@@ -21,8 +21,7 @@ import (
 // Relay is the connector. It runs one session after another.
 type Relay struct {
 	services
-	o       Options
-	pending *outbox.Pending
+	o Options
 }
 
 // services are the components that outlive a session.
@@ -30,6 +29,7 @@ type services struct {
 	surveyor     *survey.Surveyor
 	tables       *capture.State
 	anchor       *anchor.Keeper
+	pending      *outbox.Pending
 	catchUp      *catchup.Reader
 	status       *statusBoard
 	kafkaMetrics *kafka.Metrics
@@ -62,7 +62,8 @@ func New(o Options) *Relay {
 	o.Router.TableTopic = surveyor.TableTopic
 	tables := capture.NewState(o.Registerer, o.Logger)
 	tables.SetAside.Hold = o.Hold
-	return &Relay{o: o, pending: outbox.NewPending(o.Registerer), services: services{
+	return &Relay{o: o, services: services{
+		pending:      outbox.NewPending(o.Registerer),
 		surveyor:     surveyor,
 		tables:       tables,
 		status:       status,

@@ -87,6 +87,9 @@ func (s *session) run(ctx context.Context) error {
 	if err := s.inspect(ctx); err != nil {
 		return err
 	}
+	if _, err := s.findKept(ctx); err != nil { // an instance that stands by counts pending rows too
+		return err
+	}
 	if err := s.ensureSlot(ctx); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/quiet"
@@ -18,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // runLoop assembles the loop and the goroutines around it, and streams from cp.
@@ -111,11 +113,30 @@ func (s *session) loopConfig() loopConfig {
 }
 
 func (s *session) newMarks(ctx context.Context, cp checkpoint.Checkpoint) (*outbox.Tracker, error) {
+	kept, err := s.findKept(ctx)
+	if err != nil {
+		return nil, err
+	}
 	return outbox.NewTracker(ctx, cp, outbox.TrackerOptions{
-		Policies: s.o.After, Entries: s.outboxes, Targets: s.targets,
+		Policies: s.o.After, Entries: s.outboxes, Targets: s.targets, Kept: kept,
 		LoadTarget: s.outboxCatalog().Target, Primary: s.o.ConnectPrimary, StopTimeout: s.o.StopTimeout,
 		OnProblem: s.status.setMarkProblem, OnBlocked: s.status.setMarksBlocked, Logger: s.log,
 	})
+}
+
+// findKept finds the outbox rows from a time with after: keep, and leaves them out of the count of pending rows.
+func (s *session) findKept(ctx context.Context) (outbox.Kept, error) {
+	if len(s.targets) == 0 {
+		return nil, nil
+	}
+	kept, err := outbox.FindKept(ctx, s.conn, s.facts.Checkpoint, s.targets, func(entry string) bool {
+		backlog, _ := glob.Lookup(s.o.Snapshot.Outbox, entry)
+		return !s.o.Snapshot.Never && backlog != plan.BacklogNone
+	})
+	if err == nil {
+		s.pending.SetKept(kept)
+	}
+	return kept, err
 }
 
 func (s *session) newCapture(

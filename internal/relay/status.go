@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -47,6 +48,8 @@ type Status struct {
 	NothingCaptured bool `json:"nothing_captured,omitempty"`
 	// Replay is how far back a replay can start, or nil without an anchor slot.
 	Replay *anchor.Status `json:"replay,omitempty"`
+	// Pending has the outbox tables whose rows are marked or deleted, under the same name as with polling.
+	Pending []outbox.Count `json:"tables,omitempty"`
 	// WaitingEvent is the event that cannot be delivered, or nil.
 	WaitingEvent *waiting.Status `json:"waiting_event,omitempty"`
 	// WaitingFor lists the transactions that slot creation, a horizon or a snapshot waits for.
@@ -71,7 +74,8 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 	s.Snapshot, s.Replay = r.tables.Snapshot(), r.anchor.Status()
 	s.Captured, s.SetAside, s.Audit = r.tables.Captured(), r.tables.SetAside.List(), r.tables.Audit.Status(now)
 	ended := problem.Warnings(problem.OpenTransaction, r.kafkaMetrics.Warnings(now)...)
-	own = append(s.WaitingEvent.Problems(), own...)
+	s.Pending = r.pending.Counts()
+	own = slices.Concat(s.WaitingEvent.Problems(), own, outbox.Warnings(s.Pending))
 	s.Describe(slices.Concat(own, ended, r.status.problems(), r.tables.Stalls(), r.tables.Stale()), now)
 	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.Streaming {
 		p := problem.Problem{Code: problem.Refused, Text: refusal.What, Advice: problem.Advice{Remedy: refusal.Remedy}}

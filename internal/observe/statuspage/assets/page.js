@@ -261,8 +261,9 @@ function render() {
   section('replay', s.replay && replay(s.replay));
   section('audit', audit(s));
   renderTables();
-  section('outbox', polling && table(['Table', 'Pending rows', 'Oldest'],
-    (s.tables ?? []).map(t => [t.table, count(t.pending_rows), duration(t.oldest_pending_seconds)])));
+  section('outbox', s.tables && table(['Table', 'Pending rows', 'Oldest'],
+    s.tables.toSorted((a, b) => b.oldest_pending_seconds - a.oldest_pending_seconds)
+      .map(t => [t.table, count(t.pending_rows), duration(t.oldest_pending_seconds)])));
   renderTopics();
   fill('errors', past(state.errors));
   fill('dead', past(state.dead?.map(d => ({...d, detail: d.detail && `position ${d.detail}`}))));

@@ -1,0 +1,66 @@
+package e2e
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/outbox"
+)
+
+// pending waits until the status has so many pending rows. It also returns the statement for the rows that were kept.
+func (s *eventShop) pending(rows int64) (count outbox.Count, remedy string) {
+	s.t.Helper()
+	harness.WaitFor(s.t, "the count of pending rows", longTimeout, func() (bool, error) {
+		var status struct {
+			Tables  []outbox.Count
+			Details []problem.Problem
+		}
+		if err := json.Unmarshal([]byte(s.get("/status")), &status); err != nil || len(status.Tables) == 0 {
+			return false, err
+		}
+		for _, p := range status.Details {
+			if p.Code == problem.OutboxMarks {
+				remedy = p.Command
+			}
+		}
+		count = status.Tables[0]
+		return count.Rows == rows, nil
+	})
+	return count, remedy
+}
+
+func TestRowsFromBeforeAChangeOfAfterAreNotPending(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		marking := s.config + "dead-letter: {events: on-error}\n"
+		s.config = strings.Replace(marking, "after: mark", "after: keep", 1)
+		for id := 1; id <= 2; id++ { // one is read, and one is streamed
+			s.emit(id, "good")
+			s.command(0, "run --until-caught-up")
+		}
+		s.config = marking
+		s.emit(3, "good")
+		s.command(0, "run --until-caught-up")
+		s.emit(4, "not valid")
+		s.start()
+		_, remedy := s.pending(1)
+		s.SQL(remedy)
+		s.PG.WaitValue("4", "SELECT string_agg(id::text, ' ') FROM outbox WHERE published_at IS NULL")
+	})
+}
+
+func TestTheAgeOfAPendingRowIsRightInTheZoneOfTheDatabase(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "polling", func(s *eventShop) {
+		s.SQL("ALTER DATABASE " + s.PG.Name + " SET timezone = 'Asia/Tokyo'")
+		s.SQL(`ALTER TABLE outbox ADD created_at timestamp DEFAULT now() - interval '1 hour';
+			INSERT INTO outbox VALUES (1, 'not valid')`)
+		s.start()
+		if count, _ := s.pending(1); count.Oldest < 3600 || count.Oldest > 7200 {
+			s.t.Errorf("a row of one hour has the age %v s", count.Oldest)
+		}
+	})
+}
