@@ -300,6 +300,9 @@ snapshot:
     # The same for keys only, as with Debezium's table.expand.json.payload=true.
     #json-key: false
 
+    # If true, a key that is one bytea column has its bytes. Otherwise it is text such as \x6f31.
+    #binary-key: true
+
     # If true, keys, headers and envelope fields are exactly those of Debezium's EventRouter, and
     # json-strings applies only to payloads. walrelay migrate debezium sets it.
     #event-router: false

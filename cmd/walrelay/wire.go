@@ -102,6 +102,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 	marks := slices.ContainsFunc(c.Outbox, func(o config.Outbox) bool { return o.After != config.AfterKeep })
 	for _, o := range c.Outbox {
 		schema, table, _ := strings.Cut(o.Table, ".")
+		keyIsText := c.Format.EncodesEventKeys() && !o.Raw
 		ro.Outbox = append(ro.Outbox, router.OutboxOptions{
 			Schema: schema, Table: table, Prefix: o.Prefix, Topic: o.Topic, Key: o.Key,
 			Columns: o.Columns, Headers: o.Headers, HeadersFrom: o.HeadersFrom, NullPayload: o.NullPayload,
@@ -109,6 +110,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 			JSONStrings: o.JSONStrings, JSONKey: o.JSONKey, Raw: o.Raw, Route: router.RouteOptions(o.Route),
 			Published: outbox.Published(o.Published), Decode: o.Decode, Where: o.Where,
 			HeaderNames: o.HeaderNames, HeaderValues: o.HeaderValues, EventRouter: o.EventRouter,
+			BinaryKey: o.BinaryKey && !keyIsText,
 		})
 		if o.Table == "" {
 			continue

@@ -140,6 +140,7 @@ type Outbox struct {
 	Envelope     []string          `yaml:"envelope"` // extra columns in the value, or column:member
 	JSONStrings  bool              `yaml:"json-strings"`
 	JSONKey      bool              `yaml:"json-key"`
+	BinaryKey    bool              `yaml:"binary-key"`
 	EventRouter  bool              `yaml:"event-router"`
 	Raw          bool              `yaml:"raw"`
 	Route        OutboxRoute       `yaml:"route"`

@@ -101,7 +101,7 @@ func TestEverythingSet(t *testing.T) {
 		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8},
 		Outbox: []Outbox{{
 			Table: "public.outbox", Partition: "part", Key: `{a}/{b|replace:\::-|default:x}`, CloudEvents: CloudEventsStructured,
-			HeadersFrom: "meta", Envelope: []string{"ver"}, JSONStrings: true, JSONKey: true, EventRouter: true, Route: OutboxRoute{By: "kind", Regex: "(a)(?P<b>.*)", Replacement: "x.$1.${b}"},
+			HeadersFrom: "meta", Envelope: []string{"ver"}, JSONStrings: true, JSONKey: true, BinaryKey: true, EventRouter: true, Route: OutboxRoute{By: "kind", Regex: "(a)(?P<b>.*)", Replacement: "x.$1.${b}"},
 			Columns: map[string]string{"id": "event_uuid"}, Headers: []string{"tenant"}, NullPayload: NullPayloadNull,
 			Format: FormatEnvelope, After: "keep", Snapshot: OutboxPending,
 		}},

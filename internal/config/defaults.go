@@ -47,6 +47,11 @@ func laterDefaults() []laterDefault {
 			fits:   func(c Config, _ keysInFile) bool { return !c.IsOutbox("*.*") },
 		},
 		{
+			since: 2, path: "outbox[].binary-key", value: true,
+			effect: "an event's bytea key has its bytes, and so another partition than with set 1",
+			fits:   func(c Config, _ keysInFile) bool { return !c.Format.EncodesEventKeys() },
+		},
+		{
 			since: 2, path: "snapshot.reread-limit", value: 1_000_000,
 			effect: "an automatic re-read of over a million rows waits for approval",
 		},

@@ -280,6 +280,11 @@ func specs() []spec {
 		},
 		{path: "outbox[].json-key", doc: "Like json-strings, but only for keys."},
 		{
+			path: "outbox[].binary-key",
+			doc: "A key that is one bytea column has its bytes, instead of hexadecimal text. It does not apply to JSON " +
+				"keys, to event-router, or to keys that a schema registry's format encodes.",
+		},
+		{
 			path: "outbox[].event-router",
 			doc: "Write keys, headers and envelope fields exactly as Debezium's EventRouter does. json-strings then " +
 				"applies only to payloads.",

@@ -46,6 +46,9 @@ type RegistryTLS struct {
 // Settings returns t in the form of kafka.tls.
 func (t RegistryTLS) Settings() TLS { return TLS{CA: t.CA, Cert: t.Cert, Key: t.Key, Verify: t.Verify} }
 
+// EncodesEventKeys reports whether format.key converts the keys of events, which must then be text.
+func (f Format) EncodesEventKeys() bool { return f.UsesRegistry() && f.Key != "json" }
+
 // UsesRegistry reports whether keys or values need the schema registry.
 func (f Format) UsesRegistry() bool {
 	return slices.ContainsFunc([]string{"avro", "json-schema", "protobuf"}, func(name string) bool {

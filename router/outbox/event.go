@@ -133,6 +133,9 @@ func (p *Plan) appendKey(ev *Event, s *Scratch, row replication.Tuple) error {
 		s.buf, _ = p.key.appendTo(s.buf, row)
 		if len(s.buf) > start {
 			ev.Key = s.since(start)
+			if p.binaryTemplate {
+				return decodeKey(ev, s)
+			}
 			return p.quoteKey(ev, s, format.AppendString)
 		}
 	}
@@ -143,6 +146,9 @@ func (p *Plan) appendKey(ev *Event, s *Scratch, row replication.Tuple) error {
 		if row[c].Kind == replication.ValueText {
 			s.buf = append(s.buf, row[c].Text...)
 			ev.Key = s.since(start)
+			if p.binaryKey && p.source.columns[c].isHex() {
+				return decodeKey(ev, s)
+			}
 			return p.quoteKey(ev, s, p.source.columns[c].json)
 		}
 	}

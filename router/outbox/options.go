@@ -55,6 +55,9 @@ type Options struct {
 	JSONStrings bool
 	// JSONKey does so for keys only.
 	JSONKey bool
+	// BinaryKey gives a key that is one bytea column its bytes, instead of hexadecimal text. JSON keys and EventRouter
+	// ignore it.
+	BinaryKey bool
 	// EventRouter writes events like Debezium's EventRouter. The key is aggregate_id alone, and JSONStrings does not
 	// apply to it. Of the fields, only the id is a header. The key, Headers and Envelope are converted like the columns
 	// of rows, and NULL gives a header without a value. A value that Route does not match is itself the topic.

@@ -46,6 +46,9 @@ type Plan struct {
 	cloud       cloudEvents
 	sequence    *seqWatch // nil if events have no sequence number
 
+	// With Options.BinaryKey: one of keyColumns is a bytea; the key template is one such column.
+	binaryKey, binaryTemplate bool
+
 	where   []condition
 	derived *derivedRow    // nil if no column is derived
 	object  *objectColumns // for messages only
@@ -114,6 +117,7 @@ func Compile(s Source, o *Options, env Env) (*Plan, error) {
 			return nil, fmt.Errorf("%s: %w", s.label, err)
 		}
 	}
+	p.compileBinaryKey(o)
 	p.watchSequence()
 	if p.source.isMessage() {
 		p.object = newObjectColumns(&p.source, o)

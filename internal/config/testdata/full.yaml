@@ -31,6 +31,7 @@ outbox:
     envelope: [ver]
     json-strings: true
     json-key: true
+    binary-key: true
     event-router: true
     route: {by: kind, regex: "(a)(?P<b>.*)", replacement: "x.$1.$${b}"}
     key: '{a}/{b|replace:\::-|default:x}'
