@@ -181,6 +181,7 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 	if err := d.SetOutbox(ctx, conn, splitList(ask(f.outbox, "Outbox tables", d.Outbox...))); err != nil {
 		return d, "", err
 	}
+	d.AskAfter(func(question, suggestion string) string { return ask("", question, suggestion) })
 	if err := d.FindSecrets(ctx, conn); err != nil {
 		return d, "", err
 	}

@@ -27,6 +27,8 @@ type Entry struct {
 	notes  []string
 	sample []string
 	doubts []string // about columns that could be the mark or the partition
+
+	mustKeep bool // others read its rows
 }
 
 // Table returns schema.table.
@@ -60,6 +62,9 @@ func (e *Entry) yaml() string {
 	for _, line := range e.Lines() {
 		if line == "snapshot: none" {
 			line += `  # existing rows may have been published already; "all" sends them`
+		}
+		if strings.HasPrefix(line, "after: ") {
+			line += e.afterComment()
 		}
 		fmt.Fprintf(&b, "    %s\n", line)
 	}
@@ -104,7 +109,7 @@ func (e *Entry) addSample(o *outbox.Options, env outbox.Env) {
 		err := plan.AppendEvent(&ev, new(outbox.Scratch), tupleOf(values))
 		switch {
 		case err != nil && i < len(t.Rows):
-			e.sample = []string{fmt.Sprintf("An existing row would be a dead letter: %q", err.Error())}
+			e.sample = []string{fmt.Sprintf("An existing row could not be delivered: %q", err.Error())}
 			return
 		case err == nil && !ev.LeftOut:
 			e.sample = describe(&ev, i == len(t.Rows))

@@ -1,5 +1,7 @@
 package scaffold
 
+import "github.com/walrelay/walrelay/internal/config"
+
 // layout holds what the names of a framework's columns do not show. Recognize applies it on top of what they do.
 // docs/reference/frameworks.md lists the results, and cmd/walrelay/testdata/frameworks has rows of each.
 type layout struct {
@@ -11,6 +13,8 @@ type layout struct {
 	roles map[string]string // "" removes a role
 	keys  map[string]string // further keys of the entry, with their YAML; "" removes one
 	note  string
+	// after is what its own relay does with a sent row. It is keep if rows must stay, and empty if that is not known.
+	after string
 	// optional, if set, is why the table is an outbox only if the user says so.
 	optional string
 	// unserved, if set, is why no entry can work.
@@ -42,14 +46,16 @@ var layouts = []layout{
 	},
 	{
 		name: "python-cqrs", columns: "event_id event_id_bin event_name topic payload",
-		keys: map[string]string{"headers": `[event_name, "event_id:message_id"]`},
-		note: "With a ZlibCompressor, add decode: [zlib].",
+		keys:  map[string]string{"headers": `[event_name, "event_id:message_id"]`},
+		note:  "With a ZlibCompressor, add decode: [zlib].",
+		after: config.AfterMark,
 	},
 	{
 		name: "django-outbox-pattern", columns: "id version destination body added expires_at retry status headers",
 		keys: map[string]string{
 			"topic": "", "route": lastSegment("destination"), "published": "{column: status, value: 2}",
 		},
+		after: config.AfterMark,
 	},
 	{
 		name: "Eventuate Tram", columns: "id destination headers payload published creation_time",
@@ -58,8 +64,9 @@ var layouts = []layout{
 	},
 	{
 		name: "goharvest", columns: "kafka_topic kafka_key kafka_value kafka_header_keys leader_id",
-		keys: map[string]string{"snapshot": "all"},
-		note: "Its relay deletes delivered rows; after: delete does the same.",
+		keys:  map[string]string{"snapshot": "all"},
+		note:  "Its relay deletes delivered rows.",
+		after: config.AfterDelete,
 	},
 	{
 		name: "Spring Modulith", columns: "listener_id event_type serialized_event publication_date completion_date",
@@ -89,7 +96,8 @@ var layouts = []layout{
 	},
 	{
 		name: "sbmt-outbox", columns: "uuid event_key bucket status errors_count",
-		keys: map[string]string{"published": "{column: status, value: 2, also: [3]}"},
+		keys:  map[string]string{"published": "{column: status, value: 2, also: [3]}"},
+		after: config.AfterMark,
 	},
 	{
 		name: "Symfony Messenger", columns: "body headers queue_name available_at delivered_at",
@@ -102,6 +110,7 @@ var layouts = []layout{
 	{
 		name: "Marten", columns: "seq_id id stream_id version data type mt_dotnet_type",
 		keys: map[string]string{"topic": anyTopic}, note: eventStore,
+		after: config.AfterKeep,
 	},
 	{
 		name: "Message DB", columns: "global_position position stream_name type data metadata",
@@ -109,16 +118,19 @@ var layouts = []layout{
 			"route": `{by: stream_name, regex: "([^-:+]+).*", replacement: "outbox.event.$1"}`, "topic": "",
 			"null-payload": `"null"`,
 		},
-		note: eventStore,
+		note:  eventStore,
+		after: config.AfterKeep,
 	},
 	{
 		name: "Commanded's EventStore", columns: "event_id event_type causation_id correlation_id data metadata",
 		inName: "events", keys: map[string]string{"headers-from": "metadata"},
-		note: "If it is an event store, never set after: delete. snapshot: all sends its history.",
+		note:  "If it is an event store, never set after: delete. snapshot: all sends its history.",
+		after: config.AfterKeep,
 	},
 	{
 		name: "Rails Event Store", columns: "event_id event_type metadata data valid_at",
 		keys: map[string]string{"topic": anyTopic}, note: eventStore,
+		after: config.AfterKeep,
 	},
 	{
 		name: "NServiceBus", columns: "MessageId Dispatched Operations",

@@ -38,7 +38,7 @@ func (r *recognition) findMark() (notes []string) {
 	}
 	// An application may set only one of several.
 	m := marks[max(slices.IndexFunc(marks, mark.inUse), 0)]
-	r.mark = m.column
+	r.mark, r.markInUse = m.column, m.inUse()
 	text := "{column: " + scalar(m.column.Name)
 	if len(m.values) > 0 {
 		text += ", value: " + scalar(m.values[0])

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/internal/base/outboxname"
+	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -23,7 +24,7 @@ type role struct {
 // roles is in the order of the written entry. An earlier role gets a column that two could have.
 var roles = []role{
 	{"id", (*Column).isIdentifier}, {"type", (*Column).isText}, {"aggregate_type", (*Column).isText},
-	{"aggregate_id", (*Column).isIdentifier}, {"partition_key", (*Column).isIdentifier},
+	{"aggregate_id", (*Column).isKey}, {"partition_key", (*Column).isKey},
 	{"payload", func(c *Column) bool { return c.isDocument() || c.is(pgtype.OIDOID) }},
 	{"seq", (*Column).isInteger}, {"occurred", (*Column).isTime}, {"schema_version", (*Column).isIdentifier},
 	{"correlation_id", (*Column).isIdentifier}, {"causation_id", (*Column).isIdentifier},
@@ -39,6 +40,8 @@ type recognition struct {
 	mark   *Column
 	rivals []string // the other columns that could be the mark
 	unsure []string // the values of the mark that may or may not mean published
+
+	markInUse bool // a row has it
 }
 
 // doubt adds what the user must decide to the file, and to the remarks.
@@ -87,6 +90,9 @@ func Recognize(t *Table, force bool) *Entry {
 	}
 	r.findPartition()
 	r.advise()
+	r.writeKey()
+	r.mustKeep = r.layout.after == config.AfterKeep
+	r.chooseAfter()
 	return r.Entry
 }
 
@@ -156,6 +162,16 @@ func (r *recognition) findTopic() {
 		r.keys["route"] = lastSegment(r.topic.Name)
 	case byDefault == nil || !r.namesTopics(byDefault):
 		r.keys["topic"] = anyTopic
+	default:
+		r.keys["topic"] = scalar("outbox.event.{" + byDefault.Name + "}")
+	}
+}
+
+// writeKey spells out the default key, so that a later column cannot change it. A template cannot hold every name.
+func (r *recognition) writeKey() {
+	column := cmp.Or(r.roles["partition_key"], r.roles["aggregate_id"], r.roles["id"])
+	if column != "" && !strings.ContainsAny(column, `{|}\`) {
+		r.keys["key"] = scalar("{" + column + "}")
 	}
 }
 
@@ -186,9 +202,9 @@ func (r *recognition) findPartition() {
 		case c.isInteger():
 			r.doubt("column %s is not used; if it is the Kafka partition, add partition: %s, "+
 				"and give the topics enough partitions", c.Name, scalar(c.Name))
-		case c.isIdentifier():
-			r.doubt("column %s is not used; if it is the record key, add partition_key: %s under columns",
-				c.Name, scalar(c.Name))
+		case c.isKey():
+			r.doubt("column %s is not used; if it is the record key, write key: %s",
+				c.Name, scalar("{"+c.Name+"}"))
 		}
 	}
 }
@@ -237,8 +253,8 @@ func (r *recognition) advise() {
 		r.keys["snapshot"] = "none"
 	}
 	if r.roles["aggregate_id"] == "" && r.roles["partition_key"] == "" {
-		note("The key is the event id, so related events are not in order. For order, map partition_key to a " +
-			"column, or to a field such as COLUMN->orderId.")
+		note("The key is the event id, so related events are not in order. For order, set key to another " +
+			"column, or to a field such as {COLUMN->orderId}.")
 	}
 	if c := r.first(outboxname.Delay, (*Column).isTime); c != nil && !strings.Contains(r.keys["where"], c.Name) {
 		note("Events are sent at once, whatever %s says.", c.Name)

@@ -15,7 +15,7 @@ import (
 func tableOf(name, columns string) *Table {
 	types := map[string]uint32{
 		"text": pgtype.TextOID, "json": pgtype.JSONBOID, "int": pgtype.Int4OID, "time": pgtype.TimestamptzOID,
-		"bool": pgtype.BoolOID, "oid": pgtype.OIDOID,
+		"bool": pgtype.BoolOID, "oid": pgtype.OIDOID, "bytea": pgtype.ByteaOID,
 	}
 	t := &Table{Schema: "public", Name: name}
 	for column := range strings.SplitSeq(columns, ", ") {
@@ -76,7 +76,7 @@ func TestTheMarkIsNeverAGuessedNumber(t *testing.T) {
 		"published int 0 1 2":                         "snapshot: none",
 	} {
 		lines := Recognize(tableOf("outbox", "id int, type text, payload json, "+columns), false).Lines()
-		if len(lines) != 2 || lines[1] != want {
+		if len(lines) != 5 || lines[3] != want {
 			t.Errorf("%s: got %q, want %s", columns, lines, want)
 		}
 	}
@@ -93,11 +93,11 @@ func TestAColumnThatMayBeTheMarkOrThePartitionGetsItsLine(t *testing.T) {
 		"processed_on oid":     "cannot be a mark",
 		"partition int":        "add partition: partition,",
 		"KafkaPartitionNo int": "add partition: KafkaPartitionNo,",
-		"partition_by text":    "add partition_key: partition_by under columns",
+		"partition_by text":    `write key: "{partition_by}"`,
 	} {
 		e := Recognize(tableOf("outbox", "id int, type text, payload json, "+column), false)
 		d := Draft{Outbox: []string{e.Table()}, entries: map[string]*Entry{e.Table(): e}}
-		if !strings.Contains(e.yaml(), want) || len(e.Lines()) != 2 || !e.skipsRows() ||
+		if !strings.Contains(e.yaml(), want) || len(e.Lines()) != 5 || !e.skipsRows() ||
 			!strings.Contains(d.Remarks()[0], strings.Fields(column)[0]) {
 			t.Errorf("%s: want only a note with %s, got %q and\n%s", column, want, d.Remarks(), e.yaml())
 		}

@@ -197,4 +197,6 @@ func (c *Column) isIdentifier() bool {
 	return c.isText() || c.isInteger() || c.is(pgtype.UUIDOID, pgtype.NumericOID)
 }
 
+func (c *Column) isKey() bool { return c.isIdentifier() || c.is(pgtype.ByteaOID) }
+
 func (c *Column) isDocument() bool { return c.isText() || c.isJSON() || c.is(pgtype.ByteaOID) }

@@ -86,7 +86,7 @@ func (l *life) setUp() {
 	l.use(strings.NewReplacer(
 		"\nsnapshot:\n", "\nsnapshot:\n  reread-limit: 10\n",
 		"  # tls:", "  sasl: "+l.SASL()+"\n  # tls:",
-		`- table: "public.outbox"`, "- after: mark\n    table: public.outbox",
+		"after: keep", "after: mark",
 	).Replace(l.sh(0, "cat walrelay.yaml", `client-id: "walrelay-`+l.Name)) +
 		"admin: {listen: '127.0.0.1:0'}\n")
 	l.SQL(l.exit(3, "check --fix=sql"))
