@@ -33,6 +33,9 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 	if err != nil {
 		return err
 	}
+	if due && !c.o.Polling && len(rows) > 1 {
+		c.checkOrder(t)
+	}
 	batch, causes := router.NewBatch(router.Limits{}), map[string]bool{}
 	for _, values := range rows {
 		batch.Reset()
