@@ -1,12 +1,12 @@
 package pgsession
 
 import (
-	"context"
-	"net"
+	"io"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 )
 
 const (
@@ -28,14 +28,11 @@ func KeepAlive(c *pgconn.Config) {
 	if ForPooler(c) || c.RuntimeParams["replication"] != "" {
 		return
 	}
-	before := c.AfterNetConnect
-	c.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, conn net.Conn) (_ net.Conn, err error) {
-		if before != nil {
-			if conn, err = before(ctx, own, conn); err != nil {
-				return conn, err
-			}
-		}
-		return newKeptConn(conn), nil
+	// The net.Conn itself must not be wrapped: the driver finds the certificate for SCRAM's channel binding by its type.
+	build := c.BuildFrontend
+	c.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
+		kept := newKeptConn(r, w)
+		return build(kept, kept)
 	}
 }
 
@@ -44,7 +41,8 @@ func KeepAlive(c *pgconn.Config) {
 // It sends nothing during a transaction or a statement. Any message stops the server's timer for
 // idle_in_transaction_session_timeout, and Flush does not restart it. A frozen process would then keep its locks.
 type keptConn struct {
-	net.Conn
+	r       io.Reader
+	w       io.Writer
 	writing sync.Mutex // keeps a statement from getting between the decision to send and the Flush
 
 	mu    sync.Mutex
@@ -52,19 +50,16 @@ type keptConn struct {
 	timer *time.Timer
 }
 
-func newKeptConn(conn net.Conn) *keptConn {
-	c := &keptConn{Conn: conn}
+func newKeptConn(r io.Reader, w io.Writer) *keptConn {
+	c := &keptConn{r: r, w: w}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.timer = time.AfterFunc(keepaliveInterval, c.keepAlive)
 	return c
 }
 
-// NetConn returns the connection underneath, as tls.Conn does.
-func (c *keptConn) NetConn() net.Conn { return c.Conn }
-
 func (c *keptConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
+	n, err := c.r.Read(p)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.tail = append(c.tail, lastBytes(p[:n])...)
@@ -81,13 +76,7 @@ func (c *keptConn) Write(p []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	c.endIdle()
-	return c.Conn.Write(p)
-}
-
-// Close also ends the keepalives.
-func (c *keptConn) Close() error {
-	c.endIdle()
-	return c.Conn.Close()
+	return c.w.Write(p)
 }
 
 func (c *keptConn) endIdle() {
@@ -103,14 +92,14 @@ func (c *keptConn) idle() bool {
 	return string(c.tail) == readyAndIdle
 }
 
-// keepAlive stops after an error. The connection is lost then, which the next statement reports.
+// keepAlive stops after an error. The connection is closed or lost then, which the next statement reports.
 func (c *keptConn) keepAlive() {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	if !c.idle() {
 		return
 	}
-	if _, err := c.Conn.Write([]byte(flush)); err == nil {
+	if _, err := c.w.Write([]byte(flush)); err == nil {
 		c.timer.Reset(keepaliveInterval)
 	}
 }

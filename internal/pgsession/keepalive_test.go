@@ -12,14 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// answeredConn reads a prepared answer.
-type answeredConn struct {
-	net.Conn
-	answer io.Reader
-}
-
-func (c answeredConn) Read(p []byte) (int, error) { return c.answer.Read(p) }
-
 func TestOnlyAnIdleSessionIsKeptAlive(t *testing.T) {
 	const done, query = "C\x00\x00\x00\x08SET\x00", "Q\x00\x00\x00\x05\x00"
 	for name, tt := range map[string]struct {
@@ -34,8 +26,8 @@ func TestOnlyAnIdleSessionIsKeptAlive(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			near, far := net.Pipe()
-			conn := newKeptConn(answeredConn{near, tt.answer})
-			time.AfterFunc(keepaliveInterval*5/2, func() { conn.Close() })
+			conn := newKeptConn(tt.answer, near)
+			time.AfterFunc(keepaliveInterval*5/2, func() { near.Close() })
 			go func() {
 				_, err := io.ReadAll(conn)
 				if err == nil && tt.next != "" {
@@ -59,7 +51,7 @@ func TestPoolersAndWalsendersGetNoKeepalives(t *testing.T) {
 	} {
 		c := &pgconn.Config{RuntimeParams: Defaults()}
 		option(c)
-		if KeepAlive(c); c.AfterNetConnect != nil {
+		if KeepAlive(c); c.BuildFrontend != nil {
 			t.Errorf("a %s gets them", name)
 		}
 	}
