@@ -21,6 +21,7 @@ type Refusal struct {
 
 	FromRows bool // Err comes from reading rows, so it may quote one
 
+	//lint:ignore U1000 package advise opens it
 	stepsBox
 }
 
