@@ -11,6 +11,7 @@ from cqrs.deserializers import JsonDeserializer, ProtobufDeserializer
 from cqrs.message_brokers.kafka import KafkaMessageBroker
 from cqrs.outbox.sqlalchemy import Base
 from google.protobuf.wrappers_pb2 import StringValue
+from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 VARIANT = os.environ["VARIANT"]
@@ -48,12 +49,14 @@ async def relay(repository):
     return recorder.sent
 
 
-async def check(repository):
+async def check(session, repository):
     records = json.load(sys.stdin)
     values = [base64.b64decode(r["value"]) for r in records]
     read = ProtobufDeserializer(Issued, StringValue) if VARIANT == "protobuf" else JsonDeserializer(Issued)
     invoices = [read(value).payload["invoice"] for value in values]
     assert invoices == ["pending", "später"], invoices
+    assert await relay(repository) == [], "the library does not accept walrelay's marks"
+    await session.execute(text("UPDATE outbox SET event_status = 'NEW' WHERE id > (SELECT min(id) FROM outbox)"))
     own = await relay(repository)
     assert [(topic, value) for topic, value, _ in own] == [("invoices", value) for value in values], (own, values)
     for record, (_, _, headers) in zip(records, own):
@@ -78,7 +81,7 @@ async def main(step, dsn):
         elif step == "after":
             repository.add(issued("später"))
         else:
-            await check(repository)
+            await check(session, repository)
         await repository.commit()
     await engine.dispose()
 

@@ -41,7 +41,8 @@ elif step == "after":
     publish("später")
 else:  # the library has no deserializer: its consumer parses the body as JSON
     records = json.load(sys.stdin)
-    rows = Published.objects.filter(status=StatusChoice.SCHEDULE).order_by("added")
+    # walrelay has marked two rows, and the step "before" the first one.
+    rows = Published.objects.filter(status=StatusChoice.SUCCEEDED).order_by("added")[1:]
     assert len(records) == len(rows) == 2, records
     for record, row in zip(records, rows):
         assert json.loads(base64.b64decode(record["value"])) == row.body, record
