@@ -75,6 +75,4 @@ func causes(err error) []error {
 const gentlerThanReplace = "for a table with a key, `walrelay verify -c FILE --repair --table T` sends only the rows " +
 	"that differ; see docs/runbook.md#walrelaytopicsstale"
 
-func advisesReplace(p problem.Problem) bool {
-	return p.Code == problem.Stale && strings.Contains(p.Text, "--replace")
-}
+func advisesReplace(p problem.Problem) bool { return p.RowsDiffer }

@@ -45,7 +45,7 @@ func storedWarnings(cp checkpoint.Checkpoint) (list []problem.Problem) {
 	for _, table := range slices.Sorted(maps.Keys(cp.Members)) {
 		for _, mark := range membership.StaleMarks(table, cp.Members[table]) {
 			if memberstate.IsCaptured(cp.Members[table]) {
-				list = append(list, problem.Problem{Code: problem.Stale, Warning: true, Tables: []string{table}, Text: mark.Text})
+				list = append(list, membership.ProblemOf(table, cp.Members[table], mark))
 			}
 		}
 	}

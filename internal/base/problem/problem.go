@@ -20,6 +20,8 @@ type Problem struct {
 	Tables []string `json:"tables,omitempty"`
 	Text   string   `json:"text"`
 	Advice
+	// RowsDiffer is set if the remedy of a stale topic is to send the table's rows again.
+	RowsDiffer bool `json:"rows_differ,omitempty"`
 	// Kind is equal for problems that differ only in details. If it is empty, they may differ only in their table.
 	Kind string `json:"-"`
 }

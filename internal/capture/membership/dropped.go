@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 )
@@ -21,14 +22,15 @@ func RefuseDropped(tables ...string) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: "changes of " + strings.Join(slices.Compact(slices.Sorted(slices.Values(tables))), ", ") +
 			" were dropped while set aside",
 		Risk: "they are not in Kafka",
-		Remedy: "fix what walrelay check reports, and let walrelay run read the table again (without automatic " +
-			"snapshots: walrelay snapshot --table TABLE --replace); or accept the topic with walrelay snapshot " +
-			"--dismiss --table TABLE; or exclude the table under source.tables",
-	}
+	},
+		"fix what walrelay check reports, and let walrelay run read the table again (without automatic "+
+			"snapshots: walrelay snapshot --table TABLE --replace)",
+		"or accept the topic with walrelay snapshot --dismiss --table TABLE",
+		"or exclude the table under source.tables")
 }
 
 // Captured reports whether a catalog poll has found a table captured, and it has not left since.

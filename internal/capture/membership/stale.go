@@ -119,7 +119,7 @@ func (m *Tracker) show(table string, visible bool) {
 		return
 	}
 	for _, mark := range now.marks {
-		m.warnings.add(now.oid, table, mark.Text)
+		m.warnings.add(now.oid, ProblemOf(table, m.known[table], mark))
 	}
 	m.shown[table] = now
 }
