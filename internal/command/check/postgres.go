@@ -58,6 +58,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		d.failed(d.checkCatchUp(ctx))
 		d.failed(d.checkRetention(ctx))
 		d.failed(d.checkSynchronous(ctx))
+		d.failed(d.checkPatroni(ctx))
 		d.failed(d.checkReplica(ctx))
 		d.failed(d.checkSettings(ctx)) // last, because it adapts the remedies
 	}

@@ -1,0 +1,28 @@
+package check
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/walrelay/walrelay/replication"
+)
+
+// checkPatroni warns if Patroni manages the server. Every role sees the names of its connections: "Patroni heartbeat",
+// or in older releases "Patroni". Its configuration is not in PostgreSQL, so the warning cannot end.
+func (d *database) checkPatroni(ctx context.Context) error {
+	var managed bool
+	err := d.conn.QueryRow(ctx,
+		`SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE application_name ~ '^Patroni( |$)')`).Scan(&managed)
+	if err != nil {
+		return fmt.Errorf("look for Patroni: %w", err)
+	}
+	if managed {
+		f := d.add(Warning, "Patroni manages this server, and drops the slots that it does not know when PostgreSQL "+
+			"or Patroni restarts")
+		// The anchor slot is named even if replay is off, because a reload can turn it on.
+		f.Remedy = fmt.Sprintf("unless patronictl show-config lists both slots, add them with patronictl edit-config "+
+			"(docs/failover.md#patroni):\nignore_slots:\n  - {name: %q}\n  - {name: %q}",
+			d.o.Slot, replication.AnchorName(d.o.Slot))
+	}
+	return nil
+}
