@@ -35,6 +35,7 @@ type migration struct {
 	exists bool // the configuration file
 	in     migrate.Input
 	o      migrate.Options
+	trial  migrate.TrialFiles
 }
 
 // newMigrateCommand returns the migrate command, which takes over from another tool.
@@ -48,7 +49,7 @@ func newMigrateCommand(a *app) *cobra.Command {
 			"With --offsets, it also stores the position of the stopped connector as walrelay's.\n" +
 			"--back stores walrelay's position as Debezium's. Both are safe to repeat.",
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return m.run(cmd.Context()) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return errors.Join(m.run(cmd.Context()), m.trial.Remove()) },
 	}
 	flags := debezium.Flags()
 	flags.StringVar(&m.connector, "connector", "", "the connector's JSON or properties `FILE`")
@@ -147,8 +148,8 @@ func (m *migration) readFiles() error {
 func (m *migration) configure(t migrate.Translation) (err error) {
 	if m.exists {
 		m.o.Config, err = m.loadWALConfig(noCheckpoint)
-	} else {
-		m.o.Config, err = t.Config(m.env)
+	} else if m.o.Config, err = t.Config(m.env); err == nil {
+		err = m.trial.Use(t, &m.o.Config)
 	}
 	if err != nil {
 		return err
@@ -192,20 +193,36 @@ func (m *migration) translate(ctx context.Context) (t migrate.Translation, err e
 		}
 		m.in.Offset = stored.Offset
 	}
+	m.o.Tables, m.in.Cluster = m.in.Tables, migrate.ReadCluster(ctx, m.o.Relay, m.in.Connector)
 	if t, err = migrate.Translate(m.in); err != nil {
 		return t, &exitError{exitUsage, err}
 	}
 	if err := m.report("some options cannot be translated exactly", t.Differences); err != nil {
 		return t, err
 	}
+	if err := m.use(t); err != nil {
+		return t, err
+	}
+	return t, m.report("some topics are too small for Debezium's records", t.SmallTopics(ctx, m.o))
+}
+
+// use continues with t, or with the existing file if that agrees with t.
+func (m *migration) use(t migrate.Translation) error {
 	if !m.exists {
-		return t, m.configure(t)
+		return m.configure(t)
 	}
 	translated, err := t.Config(m.env)
 	if err != nil {
-		return t, err
+		return err
 	}
-	return t, migrate.VerifyFile(m.o.Config, translated, m.in.Tables)
+	if err := migrate.VerifyFile(m.o.Config, translated, m.in.Tables); err != nil {
+		return err
+	}
+	if have, want := m.o.Config.Kafka.Compression, translated.Kafka.Compression; have != want && have != "none" {
+		m.printf("%-8s  kafka.compression: %s has %s, and Debezium %s; every consumer needs that codec",
+			"note", m.configFile, have, want)
+	}
+	return nil
 }
 
 // acceptCheck is the value of --accept for the problems that a start would have.
@@ -253,7 +270,6 @@ func (m *migration) report(what string, differences []migrate.Difference) error 
 }
 
 func (m *migration) takeOver(ctx context.Context) error {
-	m.o.Tables = m.in.Tables
 	r, err := migrate.TakeOver(ctx, m.o)
 	if err != nil {
 		return err

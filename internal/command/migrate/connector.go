@@ -88,10 +88,28 @@ func (c Connector) inherit(worker map[string]string) {
 			}
 		}
 	}
-	client := regexp.MustCompile(`^(bootstrap|security|sasl|ssl)\.`)
+	c.inheritProducer(worker)
+}
+
+// inheritProducer takes the worker's options for producers, and then those of its own connection.
+func (c Connector) inheritProducer(worker map[string]string) {
+	inherit := func(name, value string) {
+		if own, found := c[producer+name]; !found || name != nameCheck { // there, an empty value has a meaning
+			c[producer+name] = cmp.Or(own, value)
+		}
+	}
 	for name, value := range worker {
-		if name, ok := strings.CutPrefix(name, "producer."); ok || client.MatchString(name) {
-			c[producer+name] = cmp.Or(c[producer+name], worker["producer."+name], value)
+		if name, ok := strings.CutPrefix(name, "producer."); ok {
+			inherit(name, value)
+		}
+	}
+	client, ownSecurity := regexp.MustCompile(`^(bootstrap|security|sasl|ssl)\.`), c[producer+"security.protocol"] != ""
+	for name, value := range worker {
+		if name == nameCheck && ownSecurity {
+			continue // Debezium's producer checks the name
+		}
+		if client.MatchString(name) {
+			inherit(name, value)
 		}
 	}
 }

@@ -83,22 +83,27 @@ func (s *session) countRepeats(ctx context.Context, o Offset, l location) (Resul
 	if err != nil {
 		return Result{}, err
 	}
-	own := config.PrefixGlobs{}
-	for _, table := range s.Tables {
-		if table.Published && s.Config.Source.Capture(table.Schema, table.Name) {
-			own = append(own, s.Relay.Router.TableTopic(table.Schema, table.Name))
-		}
-	}
-	variable := regexp.MustCompile(`\$?\{[^}]*\}|\$\w+`)
-	for _, e := range s.Config.Outbox {
-		own = append(own, variable.ReplaceAllString(e.Topic+e.Route.Replacement, "*"))
-	}
-	own = append(own, s.Relay.Router.MessageTopic, "!__*", "!"+s.Relay.Checkpoint.Topic)
-	topics := slices.DeleteFunc(all.Names(), func(name string) bool { return !own.Match(name) })
+	topics := s.ownTopics(all)
 	if len(topics) > 0 && (l.inDoubt || !l.next.IsZero()) {
 		err = readTopics(ctx, s.client, max(0, o.Micros/1000-clockSlack.Milliseconds()), t.add, topics...)
 	}
 	return t.result(s.Config.Format.Tombstones), err
+}
+
+// ownTopics returns the topics that the connector may write its records to.
+func (o Options) ownTopics(all kafka.Listed) []string {
+	own := config.PrefixGlobs{}
+	for _, table := range o.Tables {
+		if table.Published && o.Config.Source.Capture(table.Schema, table.Name) {
+			own = append(own, o.Relay.Router.TableTopic(table.Schema, table.Name))
+		}
+	}
+	variable := regexp.MustCompile(`\$?\{[^}]*\}|\$\w+`)
+	for _, e := range o.Config.Outbox {
+		own = append(own, variable.ReplaceAllString(e.Topic+e.Route.Replacement, "*"))
+	}
+	own = append(own, o.Relay.Router.MessageTopic, "!__*", "!"+o.Relay.Checkpoint.Topic)
+	return slices.DeleteFunc(all.Names(), func(name string) bool { return !own.Match(name) })
 }
 
 // readTopics passes the committed records from a time on to handle, one partition after another.

@@ -22,6 +22,7 @@ import (
 type Input struct {
 	Connector Connector
 	Tables    []Table
+	Cluster   Cluster
 	// Offset is zero if it is not known. If its snapshot is unfinished, the configuration reads the tables.
 	Offset Offset
 	// DSN and Brokers, if set, replace the connector's addresses.
@@ -43,6 +44,8 @@ type Translation struct {
 	YAML        []byte
 	Secrets     map[string]string // contents by file name
 	Differences []Difference
+
+	compressedUpTo int // bytes of the largest record that Debezium would compress; 0 without compression
 }
 
 // Config loads the translation as if its files were written.
@@ -68,6 +71,7 @@ func Translate(in Input) (Translation, error) {
 
 func translateAll(in Input) *translator {
 	t := newTranslator(in)
+	t.laterDefaults()
 	t.copyOptions()
 	t.selectTables()
 	t.selectColumns()
@@ -83,6 +87,8 @@ func translateAll(in Input) *translator {
 	t.signalTable()
 	t.topics()
 	t.operations()
+	t.newTopics()
+	t.failures()
 	t.postProcessors()
 	t.heartbeatQuery()
 	t.snapshotStatements()
@@ -169,6 +175,17 @@ func (t *translator) ignore(prefix string) {
 	for _, option := range t.options(prefix) {
 		t.ignored[option] = true
 	}
+}
+
+// plugins returns the names in a list such as transforms. The options of a name that is not listed have no effect.
+func (t *translator) plugins(list string) []string {
+	names := splitList(t.get(list), ",")
+	for _, option := range t.options(list + ".") {
+		if !slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(option, list+"."+name+".") }) {
+			t.ignored[option] = true
+		}
+	}
+	return names
 }
 
 // at returns the mapping at a path of the configuration, creating it if needed.
@@ -318,7 +335,7 @@ func (t *translator) snapshot() {
 }
 
 func (t *translator) postProcessors() {
-	for _, name := range splitList(t.get("post.processors"), ",") {
+	for _, name := range t.plugins("post.processors") {
 		option := "post.processors." + name
 		if cmp.Or(t.class(option+".type"), t.class(name+".type")) != "ReselectColumnsPostProcessor" {
 			t.unsafe(option, "this post processor is not applied; it may hide or change data")
@@ -399,7 +416,7 @@ func (t *translator) finish() (Translation, error) {
 	for _, d := range t.out.Differences {
 		fmt.Fprintf(text, "# %s\n", quoting.Terminal(strings.Join(strings.Fields(d.Option+": "+d.Effect), " ")))
 	}
-	for _, key := range []string{"name", "source", "snapshot", "outbox", "topics", "format", "kafka"} {
+	for _, key := range []string{"name", "source", "snapshot", "outbox", "topics", "format", "kafka", "dead-letter"} {
 		if value, ok := t.doc[key]; ok {
 			e := yaml.NewEncoder(text)
 			e.SetIndent(2)

@@ -47,15 +47,11 @@ func (t *translator) kafka() {
 		}
 		t.set("kafka.brokers", brokers)
 	}
-	if codec := t.get(producer + "compression.type"); codec != "" {
-		t.set("kafka.compression", codec)
-	}
+	t.set("kafka.compression", t.compression())
 	protocol := strings.ToUpper(t.get(producer + "security.protocol"))
 	if strings.HasSuffix(protocol, "SSL") {
 		t.set("kafka.tls.enabled", true)
-		if t.get(producer+"ssl.truststore.type") == "PEM" {
-			t.set("kafka.tls.ca", t.get(producer+"ssl.truststore.location"))
-		}
+		tlsClient{t, "kafka", "kafka.tls", []string{producer}}.translate()
 	}
 	if !strings.HasPrefix(protocol, "SASL") {
 		return
@@ -173,6 +169,7 @@ func (t *translator) registry(side string, format encoding) encoding {
 	}
 	t.ignore(prefix + "basic.auth.credentials.source")
 	t.registryBearer(prefix)
+	tlsClient{t, "registry", "format.schema-registry.tls", []string{prefix + "schema.registry.", prefix}}.translate()
 	t.read[prefix+"auto.register.schemas"] = t.enabled(prefix+"auto.register.schemas", true)
 	subject, known := map[string]string{
 		"": "topic", "TopicNameStrategy": "topic", "RecordNameStrategy": "record",

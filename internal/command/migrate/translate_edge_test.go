@@ -50,7 +50,7 @@ func TestOnlyRealDifferencesMustBeAccepted(t *testing.T) {
 		{unchanged + "=true\ntable.include.list=a.whole,audit.log", "a whole id", "", "skip-unchanged: a.whole: {} slot"},
 		{unchanged + "=true", "a whole id", unchanged, "add new ones"},
 
-		{outbox + "skipped.operations=u,d", "", "", "!partitions"},
+		{outbox + "skipped.operations=u,d", "", "", "!partitions: 1"},
 		{outbox + "transforms.a.table.field.event.key=at", "", "", "aggregate_id: at"},
 		{outbox + "key.converter=StringConverter", "", "", "event-router: true json-strings: true"},
 		{outbox + "key.converter=StringConverter\ntransforms.a.table.field.event.key=price", "", "transforms.a", "price"},

@@ -23,6 +23,8 @@ key.converter=JsonConverter
 value.converter=JsonConverter
 `
 
+const brokerPartitions = 2 // num.partitions
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -39,7 +41,7 @@ func translate(t *testing.T, connector, worker string, more ...string) (Translat
 	c, err := ParseConnector(connector, worker)
 	must(t, err)
 	c.Resolve(testEnv)
-	in := Input{Connector: c, File: "/shop.yaml"}
+	in := Input{Connector: c, File: "/shop.yaml", Cluster: Cluster{Partitions: brokerPartitions}}
 	for _, line := range append([]string{
 		"audit log id", "public Mixed id", "public orders id region note",
 		"public outbox id payload aggregateid number:int8 at:timestamptz price:numeric",

@@ -11,7 +11,7 @@ import (
 
 // transforms translates the chain of transformations, in its order.
 func (t *translator) transforms() {
-	for _, name := range splitList(t.get("transforms"), ",") {
+	for _, name := range t.plugins("transforms") {
 		option := "transforms." + name
 		applies := t.predicate(option)
 		switch class := t.class(option + ".type"); class {

@@ -191,7 +191,7 @@ topics:
 
 // YAML returns the commented file.
 func (d Draft) YAML() []byte {
-	var entries, compression string
+	var entries string
 	if len(d.Outbox) > 0 {
 		entries = "outbox:  # each inserted row becomes an event; \"after: delete\" removes delivered rows\n"
 	}
@@ -203,6 +203,7 @@ func (d Draft) YAML() []byte {
 		}
 	}
 	defaults := config.Default()
+	compression := "  # compression: gzip  # with the default, lz4, KafkaJS and kafka-python need an extra package\n"
 	if kafka.VerifyCompression(d.Brokers, kafka.Compression(defaults.Kafka.Compression)) != nil {
 		compression = "  compression: gzip  # this service supports no other\n"
 	}
