@@ -27,6 +27,9 @@ func (t *translator) failures() {
 	tolerant := strings.EqualFold(t.get("errors.tolerance"), "all")
 	if !tolerant && strings.EqualFold(t.get("event.processing.failure.handling.mode"), "fail") {
 		t.set("dead-letter.on-error", "stop")
+		if len(t.outboxes) > 0 {
+			t.set("dead-letter.events", config.LatestDefault("dead-letter.events"))
+		}
 	}
 }
 
