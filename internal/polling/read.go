@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -158,13 +159,14 @@ func locations(chunk []listedRow) (ctidArray, oidArray string) {
 
 // refuseToDelete is the error for a row whose dead letter is truncated.
 func refuseToDelete(t *table) error {
-	return &checkpoint.Refusal{
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("an event of %s cannot be published and does not fit into the dead-letter topic either, "+
 			"and its row would be deleted (after: delete)", t.name()),
 		Risk: "the part that does not fit into the dead letter would be lost",
-		Remedy: fmt.Sprintf("ALTER TABLE %s ADD COLUMN published_at timestamptz, so that rows of dead letters are "+
-			"marked and stay; or raise max.message.bytes of the topics", t.mark.PrintableSQL()),
-	}
+	},
+		fmt.Sprintf("ALTER TABLE %s ADD COLUMN published_at timestamptz, so that rows of dead letters are "+
+			"marked and stay", t.mark.PrintableSQL()),
+		"or raise max.message.bytes of the topics")
 }
 
 func tuple(to replication.Tuple, values [][]byte) replication.Tuple {
