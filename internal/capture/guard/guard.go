@@ -8,12 +8,15 @@
 //  2. It fails no migration. Its errors become warnings, and it alters only tables that the migration has locked. It
 //     does not choose a unique index, because a later DROP NOT NULL on a column of that index would fail.
 //  3. It runs as a superuser, so it reads only the catalog, and plans no statement on the application's tables.
+//  4. It does not look again at the tables that earlier statements have touched. So it begins with the
+//     tables that the statement names. PostgreSQL does not name the table of a dropped index; a second trigger finds it.
 package guard
 
 import (
 	"context"
-	_ "embed" // for guard.sql
+	_ "embed" // for the bodies of the functions
 	"fmt"
+	"hash/crc32"
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
@@ -23,8 +26,18 @@ import (
 
 const schema = "walrelay_admin"
 
-//go:embed guard.sql
-var template string
+var (
+	//go:embed guard.sql
+	guardTemplate string
+	//go:embed drops.sql
+	dropsTemplate string
+)
+
+// lockedSQL lists the relations that a migration may have left without an identity. Only DROP INDEX CONCURRENTLY does
+// that under the weaker lock.
+const lockedSQL = `ARRAY(
+        SELECT DISTINCT relation FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation'
+           AND (mode = 'AccessExclusiveLock' OR (mode = 'ShareUpdateExclusiveLock' AND tg_tag = 'DROP INDEX')))`
 
 // Guard is the event trigger for one publication.
 type Guard struct {
@@ -35,48 +48,89 @@ type Guard struct {
 // Name returns the name of the trigger and of its function.
 func (g Guard) Name() string { return g.Publication + "_guard" }
 
-func (g Guard) function() string { return quoting.SQLName(schema, g.Name()) + "()" }
+// trigger is an event trigger, and its function of the same name.
+type trigger struct{ name, event, volatility, body string }
 
-func (g Guard) body() string {
-	inSchema, anyFilter := "false", "false"
+func (t trigger) function() string { return quoting.SQLName(schema, t.name) + "()" }
+
+func (g Guard) triggers() []trigger {
+	hasFilter, hasSchemas, inSchema := "false", "false", "false"
 	if g.Major >= 15 {
-		inSchema = "EXISTS (\n             SELECT FROM pg_publication_namespace " +
-			"WHERE pnpubid = pub.oid AND pnnspid IN (SELECT relnamespace FROM tree))"
-		anyFilter = "EXISTS (SELECT FROM pg_publication_rel WHERE prqual IS NOT NULL)"
+		hasFilter = "prqual IS NOT NULL"
+		hasSchemas = "EXISTS (SELECT FROM pg_publication_namespace)"
+		inSchema = "EXISTS (\n          SELECT FROM pg_publication_namespace WHERE pnpubid = pub\n" +
+			"             AND pnnspid = ANY (ARRAY(SELECT relnamespace FROM pg_class WHERE oid = ANY (tree))))"
 	}
-	return strings.NewReplacer(
+	id := fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(g.Publication)))
+	fill := strings.NewReplacer(
 		"{publication}", quoting.SQLString(g.Publication),
+		"{dropped}", "'walrelay.dropped_"+id+"'", // each guard empties its own list
+		"{locked}", lockedSQL,
 		"{unique}", catalogsql.UniqueIndex,
-		"{identity}", catalogsql.UniqueIndex+"\n             AND "+catalogsql.IdentityIndex("c"),
+		"{identity of c}", catalogsql.IdentityIndex("c"),
+		"{identity of t}", catalogsql.IdentityIndex("t"),
+		"{has filter}", hasFilter,
+		"{has schemas}", hasSchemas,
 		"{in schema}", inSchema,
-		"{any filter}", anyFilter,
-	).Replace(template)
+	).Replace
+	const maxIdentifier = 63
+	drops := g.Publication + "_drops"
+	if len(drops) > maxIdentifier { // PostgreSQL could cut both names to the same
+		drops = "walrelay_" + id + "_drops"
+	}
+	return []trigger{
+		{g.Name(), "ddl_command_end", "VOLATILE", fill(guardTemplate)},
+		{drops, "sql_drop", "STABLE", fill(dropsTemplate)},
+	}
 }
 
 // CreateSQL returns the transaction that creates or replaces the guard. ENABLE ALWAYS is for the migrations that set
-// session_replication_role.
+// session_replication_role. Each query is planned once, and must use an index even if the catalog is still small.
 func (g Guard) CreateSQL() string {
-	return fmt.Sprintf(`BEGIN;
-CREATE SCHEMA IF NOT EXISTS %[1]s;
-%[2]s;
-CREATE FUNCTION %[3]s RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER
-  SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' SET jit = off AS %[4]s;
-CREATE EVENT TRIGGER %[5]s ON ddl_command_end EXECUTE FUNCTION %[3]s;
-ALTER EVENT TRIGGER %[5]s ENABLE ALWAYS;
-COMMIT`, schema, g.DropSQL(), g.function(), quoting.SQLBody(g.body()), quoting.SQLName(g.Name()))
+	sql := "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + schema + ";\n" + g.DropSQL() + ";\n"
+	for _, t := range g.triggers() {
+		sql += fmt.Sprintf(`CREATE FUNCTION %[1]s RETURNS event_trigger LANGUAGE plpgsql %[2]s SECURITY DEFINER
+  SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' SET jit = off
+  SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS %[3]s;
+CREATE EVENT TRIGGER %[4]s ON %[5]s EXECUTE FUNCTION %[1]s;
+ALTER EVENT TRIGGER %[4]s ENABLE ALWAYS;
+`, t.function(), t.volatility, quoting.SQLBody(t.body), quoting.SQLName(t.name), t.event)
+	}
+	return sql + "COMMIT"
 }
 
 // DropSQL returns the statement that removes the guard.
-func (g Guard) DropSQL() string { return "DROP FUNCTION IF EXISTS " + g.function() + " CASCADE" }
+func (g Guard) DropSQL() string {
+	var functions []string
+	for _, t := range g.triggers() {
+		functions = append(functions, t.function())
+	}
+	return "DROP FUNCTION IF EXISTS " + strings.Join(functions, ", ") + " CASCADE"
+}
 
-// Installed reports whether the trigger exists, and whether it is enabled and as CreateSQL would create it.
+// Notes returns what an administrator must know before installing the guard.
+func (g Guard) Notes() string {
+	return `Only a superuser can restore event triggers. Other roles restore a dump of this database without them:
+  pg_restore -l DUMP | grep -v ' EVENT TRIGGER ' > list
+  pg_restore -L list --no-owner --no-acl -d DATABASE DUMP
+RDS and Azure refuse a major upgrade while event triggers exist. Remove the guard before it, and run the script of
+check --fix --guard again afterwards. To remove it: ` + g.DropSQL()
+}
+
+// Installed reports whether a trigger exists, and whether all are enabled and as CreateSQL would create them.
 func (g Guard) Installed(ctx context.Context, conn *replication.Conn) (exists, current bool, err error) {
-	err = conn.QueryRow(ctx, `
+	current = true
+	for _, t := range g.triggers() {
+		var found, same bool
+		err = conn.QueryRow(ctx, `
 SELECT count(*) > 0, bool_or(e.evtenabled = 'A' AND f.prosrc = $2) IS TRUE
   FROM pg_catalog.pg_event_trigger e JOIN pg_catalog.pg_proc f ON f.oid = e.evtfoid
- WHERE e.evtname = $1::text::name`, g.Name(), g.body()).Scan(&exists, &current)
-	if err != nil {
-		return false, false, fmt.Errorf("look for event trigger %s: %w", g.Name(), err)
+ WHERE e.evtname = $1::text::name`, t.name, t.body).Scan(&found, &same)
+		if err != nil {
+			return false, false, fmt.Errorf("look for event trigger %s: %w", t.name, err)
+		}
+		exists = exists || found
+		current = current && same
 	}
 	return exists, current, nil
 }

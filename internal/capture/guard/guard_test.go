@@ -50,6 +50,7 @@ func TestWritesWorkThroughoutAMigration(t *testing.T) {
 		}
 	}
 	exec(g.CreateSQL())
+	publication := quoting.SQLName(g.Publication)
 	type migration struct{ publishes, statements, identity string }
 	cases := []migration{
 		{"TABLE t", dropKey + "ALTER TABLE t ALTER u DROP NOT NULL", "f"},
@@ -64,7 +65,21 @@ func TestWritesWorkThroughoutAMigration(t *testing.T) {
 		{"TABLE t", useIndex + "DROP INDEX CONCURRENTLY t_u", "f"},
 		{"TABLE t", "ALTER TABLE t ALTER id TYPE bigint; CREATE TEMP TABLE scratch ()", "d"},
 		{"TABLE t WITH (publish = 'insert')", dropKey, "d"},
+		{"TABLE t", "BEGIN ISOLATION LEVEL REPEATABLE READ; " + useIndex + "DROP INDEX t_u; COMMIT", "f"},
+		{"TABLE t", "DO $$BEGIN CREATE UNIQUE INDEX i ON t (u);ALTER TABLE t REPLICA IDENTITY USING INDEX i;DROP INDEX i;END$$", "f"},
+		{"TABLE t", dropKey + "ALTER TABLE t ADD PRIMARY KEY USING INDEX t_u", "d"},
+		{"TABLE t", "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (u)", "d"},
 		{"TABLE tree", dropKey, "d"},
+		{"TABLE tree", "BEGIN; " + dropKey + "RESET ROLE; ALTER PUBLICATION " + publication + " ADD TABLE t; COMMIT", "f"},
+		{"TABLE tree", "ALTER TABLE tree ADD PRIMARY KEY (id); CREATE TABLE leaf PARTITION OF tree DEFAULT; " +
+			"ALTER TABLE tree DROP CONSTRAINT tree_pkey", "d"},
+		{"TABLE tree", "CREATE TABLE mid (LIKE tree) PARTITION BY LIST (u); CREATE TABLE leaf PARTITION OF mid DEFAULT; " +
+			"ALTER TABLE tree ATTACH PARTITION mid DEFAULT", "d"},
+		{"TABLE tree", "DROP TABLE t;CREATE TABLE t PARTITION OF tree DEFAULT; ALTER TABLE tree ADD PRIMARY KEY (id)", "d"},
+		{"ALL TABLES", "CREATE TABLE child (PRIMARY KEY (id)) INHERITS (t); ALTER TABLE t DROP id", "f"},
+		{"ALL TABLES", "ALTER TABLE t SET UNLOGGED; " + dropKey + "ALTER TABLE t SET LOGGED", "f"},
+		{"ALL TABLES", "SELECT 1 AS v INTO fresh; DELETE FROM fresh", "d"},
+		{"ALL TABLES", "RESET ROLE; CREATE SCHEMA s CREATE TABLE a (); DELETE FROM s.a; DROP SCHEMA s CASCADE", "d"},
 		{"TABLE tree", "CREATE TABLE leaf PARTITION OF tree DEFAULT", "d"},
 		{"TABLE tree", "CREATE TABLE leaf (LIKE tree); ALTER TABLE tree ATTACH PARTITION leaf DEFAULT", "d"},
 		{"ALL TABLES", "CREATE TABLE fresh AS SELECT 1 AS v; DELETE FROM fresh", "d"},
@@ -73,10 +88,10 @@ func TestWritesWorkThroughoutAMigration(t *testing.T) {
 	}
 	if g.Major >= 15 {
 		cases = append(cases, migration{"TABLES IN SCHEMA app", dropKey, "f"},
+			migration{"TABLES IN SCHEMA app", "CREATE TABLE public.a (); ALTER TABLE public.a SET SCHEMA app; DELETE FROM a", "d"},
 			migration{"TABLE t WHERE (u > 0)", useIndex + "ALTER TABLE t REPLICA IDENTITY DEFAULT", "f"},
 			migration{"TABLE t (id, v)", "ALTER TABLE t ADD w int", "d"})
 	}
-	publication := quoting.SQLName(g.Publication)
 	for _, c := range cases {
 		t.Log(c)
 		exec(tables + "; CREATE PUBLICATION " + publication + " FOR " + c.publishes + "; SET ROLE pg_database_owner")
@@ -92,9 +107,18 @@ func TestWritesWorkThroughoutAMigration(t *testing.T) {
 		exec("RESET ROLE; DROP PUBLICATION " + publication + "; DROP SCHEMA app CASCADE")
 	}
 
-	exec(tables + "; CREATE PUBLICATION " + publication + " FOR TABLE t; SET walrelay.switched = 'no array'")
+	exec(tables + "; CREATE PUBLICATION " + publication + " FOR TABLE t")
+	other := connect(t, pg)
+	other.exec("BEGIN; LOCK pg_publication")
 	if exec(dropKey); len(warnings) != 1 {
 		t.Errorf("an error in the guard gave the warnings %q", warnings)
+	}
+	other.exec("ROLLBACK")
+
+	// t has no identity now. A statement with a weak lock must not get a strong one.
+	exec("ALTER TABLE t ALTER v SET STATISTICS 10")
+	if got := pg.Value("SELECT relreplident::text FROM pg_class WHERE oid = 'app.t'::regclass"); got != "d" {
+		t.Errorf("a table that was not locked has the identity %q", got)
 	}
 
 	expectState(true, true)
@@ -104,4 +128,25 @@ func TestWritesWorkThroughoutAMigration(t *testing.T) {
 	expectState(true, true)
 	exec(g.DropSQL())
 	expectState(false, false)
+}
+
+// A second connector has the current guard all the time. Its publication has the longest possible name.
+func TestTheGuardOfAnEarlierReleaseWorksUntilItIsReplaced(t *testing.T) {
+	earlier, err := os.ReadFile("testdata/0.7.0.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pg := harness.Postgres(t)
+	s, g, other := connect(t, pg), Guard{"p", pg.Server.Version()}, Guard{strings.Repeat("a", 63), pg.Server.Version()}
+	s.exec(tables, "CREATE PUBLICATION p FOR TABLE t", "CREATE PUBLICATION "+other.Publication, other.CreateSQL())
+	for i, install := range []string{string(earlier), g.CreateSQL()} {
+		s.exec(install, dropKey, "DELETE FROM t", addKey)
+		if s.number("SELECT count(*) FROM pg_class WHERE oid = 't'::regclass AND relreplident = 'd'") != 1 {
+			t.Errorf("guard %d: the table has not returned to its key", i)
+		}
+		if exists, current, err := g.Installed(t.Context(), s.conn); err != nil || !exists || current != (i == 1) {
+			t.Errorf("guard %d exists: %t, current: %t, error: %v", i, exists, current, err)
+		}
+	}
+	s.exec(useIndex, "DROP INDEX t_u", "DELETE FROM t", g.DropSQL(), other.DropSQL(), "DROP SCHEMA walrelay_admin")
 }

@@ -33,8 +33,8 @@ func (d *database) checkGuard(ctx context.Context) error {
 		d.add(OK, "event trigger %s guards the replica identities of published tables", g.Name())
 	case d.o.Guard:
 		f := d.add(Problem, "--guard is not set up yet: an event trigger sets REPLICA IDENTITY FULL on a published table "+
-			"that loses its replica identity; to remove it: %s", g.DropSQL())
-		f.Fix, f.kind = g.CreateSQL(), kindGuard
+			"that loses its replica identity.\n%s", g.Notes())
+		f.Fix, f.kind, f.multiline = g.CreateSQL(), kindGuard, true
 	case exists:
 		d.add(Warning, "event trigger %s is disabled, or is from another release of walrelay or PostgreSQL", g.Name()).
 			Remedy = "run the script of check --fix --guard again"

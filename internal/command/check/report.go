@@ -44,7 +44,7 @@ type Finding struct {
 	// subject is the table, topic or column, if the same finding can concern many. kind is equal for such findings. If it
 	// is empty, their messages may differ only in the subject.
 	subject, kind string
-	// multiline is set if Message quotes an error. In other messages, a line break is part of a name.
+	// multiline is set if Message quotes an error or commands. Otherwise a line break is part of a name.
 	multiline bool
 	// scripted is set for a warning whose Fix is harmless, so that the script runs it.
 	scripted bool
