@@ -1,13 +1,10 @@
 package outbox
 
 import (
-	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/base/outboxname"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -19,8 +16,10 @@ type Order struct {
 	Columns []string
 	Primary []string // the primary key, if any
 	Lead    string   // the row number, or else the time; empty if there is neither
-	// PerAggregate means that Columns keeps the events of an aggregate in order.
+	// PerAggregate means that Columns keeps the events of an aggregate in order, unless ByTime is set and its transactions
+	// have overlapped: now() is the start of a transaction, which may then wait for a later one.
 	PerAggregate bool
+	ByTime       bool // Columns begins with a time
 	// Nullable lists the columns that would improve the order if they were NOT NULL.
 	Nullable []string
 
@@ -33,7 +32,6 @@ type orderFacts struct {
 	recognised router.Backlog // what the names of the columns suggest without seq
 	columns    router.OutboxColumns
 	mapped     map[string]string // the entry's columns
-	seqUnique  bool              // a unique index has columns.Seq
 }
 
 // hasRowNumber reports whether the recognised order begins with a number that grows with each row. That of
@@ -46,33 +44,11 @@ func (f orderFacts) hasRowNumber() bool {
 	return len(f.recognised.Primary) == 1 || lead == "id" || lead == "sequence_num" || slices.Contains(f.Filled, lead)
 }
 
-// numbersEvents reports whether the column seq is known to number the events of an aggregate. One named version may
-// hold that of the payload's schema, and init maps it by its name alone.
-func (f orderFacts) numbersEvents() bool {
-	if seq := f.columns.Seq; outboxname.Fold(seq) != "version" {
-		return seq != ""
-	}
-	mappedWithoutRowTime := f.mapped["seq"] != "" && !f.recognised.Ordered
-	return f.seqUnique || mappedWithoutRowTime
-}
-
-// isUnique reports whether a column is part of a unique index.
-func isUnique(ctx context.Context, conn *replication.Conn, oid uint32, column string) (unique bool, err error) {
-	if column == "" {
-		return false, nil
-	}
-	err = conn.QueryRow(ctx, `
-SELECT EXISTS (SELECT FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid
-                WHERE i.indrelid = $1 AND i.indisunique AND a.attname = $2 AND a.attnum = ANY (i.indkey))`,
-		oid, column).Scan(&unique)
-	if err != nil {
-		return false, fmt.Errorf("read the unique indexes of table %d: %w", oid, err)
-	}
-	return unique, nil
-}
-
-// newOrder orders rows by a row number. Without one it uses the number within their aggregate, their time and the
-// primary key. The time comes second because now() is the start of a transaction, which may then wait for a later one.
+// newOrder orders rows by a row number. Without one it uses their time, the number within their aggregate and the
+// primary key.
+//
+// The time comes first because it sorts new rows after the end of the read. Each new aggregate begins at number 1. A
+// read by that number meets those rows, and after snapshot.DefaultMaxAgain of them the stream overtakes it.
 func newOrder(rel *replication.Relation, f orderFacts) Order {
 	c, notNull := f.columns, f.NotNull
 	o := Order{Primary: f.recognised.Primary, PerAggregate: f.hasRowNumber(), notNull: notNull}
@@ -87,11 +63,12 @@ func newOrder(rel *replication.Relation, f orderFacts) Order {
 	columns := []string{o.Lead}
 	if !o.PerAggregate {
 		columns = []string{o.Lead, c.Seq}
-		if f.numbersEvents() {
+		o.PerAggregate, o.ByTime = slices.Contains(notNull, c.Seq), o.Lead != "" && !f.recognised.AggregateOrdered
+		if o.PerAggregate && f.mapped["seq"] != "" && !f.recognised.Ordered {
+			// The time of an event need not be that of its row, so the number is the better evidence.
 			slices.Reverse(columns)
+			o.ByTime = false
 		}
-		seqLeads := f.numbersEvents() || o.Lead == ""
-		o.PerAggregate = seqLeads && slices.Contains(notNull, c.Seq)
 		o.Nullable = slices.DeleteFunc([]string{c.Seq, c.Created}, func(name string) bool {
 			return name == "" || slices.Contains(notNull, name)
 		})

@@ -58,11 +58,6 @@ func ReadTable(
 	}
 	entry := r.OutboxEntry(rel)
 	order := orderFacts{ColumnFacts: facts, recognised: b, columns: c, mapped: entry.Columns}
-	if !order.hasRowNumber() {
-		if order.seqUnique, err = isUnique(ctx, conn, rel.OID, c.Seq); err != nil {
-			return Table{}, err
-		}
-	}
 	t := Table{
 		OID: rel.OID, Schema: rel.Schema, Name: rel.Name, After: after, EventID: c.EventID, Created: c.Created,
 		Where: c.Where, Order: newOrder(rel, order),

@@ -9,13 +9,13 @@ import (
 
 // checkOrder warns if nothing shows in which order the pending rows of a table were written.
 func (c *outboxes) checkOrder(t *outbox.Table) {
-	if t.Order.PerAggregate || t.Order.Primary == nil { // without a primary key, the start is refused
+	ordered := t.Order.PerAggregate && !t.Order.ByTime
+	if ordered || t.Order.Primary == nil { // without a primary key, the start is refused
 		return
 	}
-	f := c.addAbout(t.String(), Warning, "outbox %s has no usable sequence number, so its pending rows are sent in the "+
+	f := c.addAbout(t.String(), Warning, "outbox %s has no row number, so its pending rows are sent in the "+
 		"order of %s, and events of one aggregate can swap", t, list(t.Order.Columns))
-	f.Remedy = "let the present sender finish them first, or map a NOT NULL number as seq " +
-		"(docs/reference/events.md#order-of-existing-rows)"
+	f.Remedy = "let the present sender finish them first (docs/reference/events.md#order-of-existing-rows)"
 	var changes []string
 	for _, column := range t.Order.Nullable {
 		changes = append(changes, "ALTER "+quoting.SQLName(column)+" SET NOT NULL")

@@ -3,22 +3,16 @@ package e2e
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/snapshot"
 )
-
-// rowsAgainstTime has times that contradict the numbers, as those of transactions that wait for each other do.
-func rowsAgainstTime(number string) string {
-	return fmt.Sprintf(backlogRows, ", created_at, "+number, ", now() - s * interval '1 s', s")
-}
 
 func TestTheRemedyOfCheckGivesPendingRowsTheOrderOfTheirNumbers(t *testing.T) {
 	t.Parallel()
 	c := newBacklogScenario(t, "created_at timestamptz, aggregate_seq int", nil)
-	c.pg.Exec(rowsAgainstTime("aggregate_seq"))
+	c.pg.Exec(fmt.Sprintf(backlogRows, ", created_at, aggregate_seq", ", now(), s"))
 	check := harness.Start(t, c.config, "check")
 	check.Wait(longTimeout)
 	remedy := regexp.MustCompile(`ALTER TABLE .* SET NOT NULL`).FindString(check.Stdout())
@@ -30,24 +24,22 @@ func TestTheRemedyOfCheckGivesPendingRowsTheOrderOfTheirNumbers(t *testing.T) {
 	c.expectInOrder()
 }
 
-// Release 0.7.0 began by time even with the unique index.
-func TestABacklogThatBeganByTimeResumesByTime(t *testing.T) {
+// While a first start waits, the application creates many aggregates. Their low numbers must stay out of the read.
+func TestNewAggregatesDoNotLetTheStreamOvertakeTheBacklog(t *testing.T) {
 	t.Parallel()
-	c := newBacklogScenario(t, "created_at timestamptz NOT NULL, version int NOT NULL", nil)
-	c.pg.Exec(rowsAgainstTime("version"))
-	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.FirstProduced, 3))
-	c.waitKilled()
-	if n := len(c.kafka.Committed(t, c.name+".events")); n == 0 || n == 200 {
-		t.Fatalf("%d events before the restart, want some", n)
-	}
-	c.pg.Exec("CREATE UNIQUE INDEX ON outbox (aggregate_id, version)")
-	c.catchUp()
-	var events []string
-	for _, r := range c.kafka.Committed(t, c.name+".events") {
-		events = append(events, string(r.Key)+" "+string(r.Value))
-	}
-	slices.Sort(events)
-	if all, different := len(events), len(slices.Compact(events)); all != 200 || different != 200 {
-		t.Errorf("%d events, of which %d differ; want 200", all, different)
-	}
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		s.SQL(`ALTER TABLE outbox ALTER id TYPE text, ADD aggregate_seq int NOT NULL,
+			ADD created_at timestamptz NOT NULL DEFAULT now()`)
+		const insert = "INSERT INTO outbox (id, aggregate_type, aggregate_seq, payload) " +
+			"SELECT n, '%s', %s, 'x' FROM generate_series(%d, %d) n"
+		s.SQL(fmt.Sprintf(insert, "late", "n", 1, 3))
+		s.command(3, "check", "events of one aggregate can swap")
+		s.start()
+		s.waitsAt("1")
+		s.contains(s.get("/status"), "an updated row is sent after later events")
+		s.SQL(fmt.Sprintf(insert, "late", "n", 4, 4))
+		s.SQL(fmt.Sprintf(insert, "good", "1", 5, 5+snapshot.DefaultMaxAgain))
+		s.Kafka.CreateTopic(s.t, s.Name+".late", 1)
+		s.has("late", "1 2 3 4")
+	})
 }
