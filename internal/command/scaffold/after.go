@@ -9,17 +9,24 @@ import (
 )
 
 // chooseAfter sets the key after. Rows are marked or deleted only if their present sender does the same: its layout
-// says so, or rows have the one column set that can be the mark.
+// says so, or rows have the one column set that can be the mark, and that mark is a relay's.
 func (r *recognition) chooseAfter() {
 	_, layoutHasMark := r.layout.keys["published"]
 	after := r.layout.after
-	if after == "" && r.markInUse && !layoutHasMark && r.rivals == nil && r.unsure == nil {
+	if after == "" && r.markInUse && !layoutHasMark && r.rivals == nil && r.unsure == nil && r.marksPublishing() {
 		after = config.AfterMark
 	}
 	if !slices.Contains(r.afterChoices(), after) {
 		after = config.AfterKeep
 	}
 	r.keys["after"] = after
+}
+
+// marksPublishing reports whether the mark's name or value speaks of publishing. Any worker may set sent_at or
+// processed_at. The mailer of an email_outbox would never see a row that walrelay has marked.
+func (r *recognition) marksPublishing() bool {
+	mark := strings.ToLower(r.keys["published"])
+	return strings.Contains(mark, "publish") || strings.Contains(mark, "relay")
 }
 
 // afterChoices returns the values of after that the entry can have.

@@ -7,12 +7,15 @@ import (
 
 func TestRowsAreMarkedOrDeletedOnlyWithEvidence(t *testing.T) {
 	for columns, want := range map[string]string{
-		"n int":                                "keep",
-		"sent_at time false":                   "keep",
-		"sent_at time false true":              "mark",
-		"sent_at time true, status int=1 1 2":  "keep",
-		"status text='NEW'::text NEW SENT":     "mark",
-		"status text='NEW'::text SENT WAITING": "keep",
+		"n int":                                     "keep",
+		"published_at time false":                   "keep",
+		"published_at time false true":              "mark",
+		"published_at time true, status int=1 1 2":  "keep",
+		"status text='NEW'::text NEW PUBLISHED":     "mark",
+		"status text='NEW'::text PUBLISHED WAITING": "keep",
+		"recipient text, sent_at time false true":   "keep",
+		"processed_at time false true":              "keep",
+		"status text='NEW'::text NEW SENT":          "keep",
 		"kafka_topic text, kafka_key text, kafka_value text, kafka_header_keys text, leader_id int": "delete",
 	} {
 		lines := Recognize(tableOf("outbox", "id int, type text, payload json, "+columns), false).Lines()
