@@ -163,7 +163,7 @@ func (e *EventTopics) countWarning() string {
 		return ""
 	}
 	return fmt.Sprintf("outbox events use %d topics, and topics.max-outbox-topics is %d: at that limit, an event for "+
-		"a new topic is a dead letter; check the topic template, or raise the limit", e.count, limit)
+		"a new topic cannot be delivered; check the topic template, or raise the limit", e.count, limit)
 }
 
 // WarnIfCompacted warns if a topic that was ensured is compacted.
