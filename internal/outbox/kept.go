@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/capture/memberstate"
 )
 
 // Kept has, by OID, the tables that ran with after: keep before their rows were marked or deleted. Rows of transactions
@@ -34,7 +35,7 @@ func FindKept(
 	kept := Kept{}
 	for _, t := range targets {
 		m := cp.Members[t.String()]
-		streamed := m.Outbox && m.OID == t.OID && m.Left == nil
+		streamed := m.Outbox && m.OID == t.OID && memberstate.IsCaptured(m)
 		allRead := cp.Tables[t.OID].State == checkpoint.TableDone || !hasBacklog(t.Entry)
 		if stored, ok := marked[t.OID]; ok {
 			kept[t.OID] = stored.KeptBelow

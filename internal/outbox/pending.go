@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/pgsession"
@@ -30,9 +31,10 @@ type Pending struct {
 	offsets []float64 // see likelyOffsets; nil until a table needs them in this round
 	outage  connect.Outage
 
-	mu     sync.Mutex
-	counts []Count
-	kept   Kept
+	mu        sync.Mutex
+	counts    []Count
+	kept      Kept
+	keptUntil checkpoint.LSN
 }
 
 // Count is the latest measurement of one table.
@@ -44,9 +46,16 @@ type Count struct {
 	warning *problem.Problem // about rows that were kept
 }
 
-// Warnings returns what the operator must know about the rows that counts leave out.
-func Warnings(counts []Count) (list []problem.Problem) {
-	for _, c := range counts {
+// Warnings returns what the operator must know about the rows that the counts leave out. Kafka has the stream up to
+// delivered. While events of such rows may be undelivered, it returns nothing: the remedy would delete those rows too.
+// It is safe for concurrent use.
+func (p *Pending) Warnings(delivered checkpoint.LSN) (list []problem.Problem) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if delivered < p.keptUntil {
+		return nil
+	}
+	for _, c := range p.counts {
 		if c.warning != nil {
 			list = append(list, *c.warning)
 		}
@@ -54,11 +63,11 @@ func Warnings(counts []Count) (list []problem.Problem) {
 	return list
 }
 
-// SetKept makes the next counts leave rows out. It is safe for concurrent use.
-func (p *Pending) SetKept(kept Kept) {
+// SetKept makes the next counts leave rows out, which were written before walEnd. It is safe for concurrent use.
+func (p *Pending) SetKept(kept Kept, walEnd checkpoint.LSN) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.kept = kept
+	p.kept, p.keptUntil = kept, walEnd
 }
 
 // Counts returns the latest measurements. It is safe for concurrent use.

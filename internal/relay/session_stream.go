@@ -134,7 +134,7 @@ func (s *session) findKept(ctx context.Context) (outbox.Kept, error) {
 		return !s.o.Snapshot.Never && backlog != plan.BacklogNone
 	})
 	if err == nil {
-		s.pending.SetKept(kept)
+		s.pending.SetKept(kept, s.facts.Database.WALEnd)
 	}
 	return kept, err
 }

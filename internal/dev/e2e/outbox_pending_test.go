@@ -32,6 +32,36 @@ func (s *eventShop) pending(rows int64) (count outbox.Count, remedy string) {
 	return count, remedy
 }
 
+// keptRemedy waits for the statement that pending returns.
+func (s *eventShop) keptRemedy(rows int64) (remedy string) {
+	s.t.Helper()
+	harness.WaitFor(s.t, "the warning about kept rows", longTimeout, func() (bool, error) {
+		_, remedy = s.pending(rows)
+		return remedy != "", nil
+	})
+	return remedy
+}
+
+func TestNoStatementIsOfferedForRowsWhoseEventsAreUndelivered(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		marking := s.config
+		s.config = strings.Replace(marking, "after: mark", "after: keep", 1)
+		s.emit(1, "good")
+		s.command(0, "run --until-caught-up")
+		s.config = marking
+		s.emit(2, "late")
+		s.start()
+		s.waitsAt("2")
+		if _, remedy := s.pending(0); remedy != "" {
+			s.t.Fatalf("while event 2 waits, the status offers: %s", remedy)
+		}
+		s.Kafka.CreateTopic(s.t, s.Name+".late", 1)
+		s.keptRemedy(0)
+		s.has("late", "2")
+	})
+}
+
 func TestRowsFromBeforeAChangeOfAfterAreNotPending(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {
@@ -46,8 +76,7 @@ func TestRowsFromBeforeAChangeOfAfterAreNotPending(t *testing.T) {
 		s.command(0, "run --until-caught-up")
 		s.emit(4, "not valid")
 		s.start()
-		_, remedy := s.pending(1)
-		s.SQL(remedy)
+		s.SQL(s.keptRemedy(1))
 		s.PG.WaitValue("4", "SELECT string_agg(id::text, ' ') FROM outbox WHERE published_at IS NULL")
 	})
 }
