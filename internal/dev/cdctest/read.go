@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -36,13 +37,25 @@ func (r *reader) readCommitted(ctx context.Context) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list last stable offsets: %w", err)
 	}
-	ends := offsets(stable)
+	// A stable record's marker may lie behind another producer's open transaction, so read to the end.
+	high, err := r.admin.ListEndOffsets(ctx, r.topics...)
+	if err != nil {
+		return nil, fmt.Errorf("list end offsets: %w", err)
+	}
+	lso, ends := offsets(stable), offsets(high)
+	for topic, partitions := range lso {
+		for partition, offset := range partitions {
+			if ends[topic][partition] < offset { // its leader has gone between the two lists
+				return nil, fmt.Errorf("list the end of %s[%d]: %w", topic, partition, kerr.LeaderNotAvailable)
+			}
+		}
+	}
 	raw, err := r.consume(ctx, ends, kgo.ReadUncommitted())
 	if err != nil {
 		return nil, fmt.Errorf("read uncommitted: %w", err)
 	}
-	resolved := resolve(raw)
-	want := slices.DeleteFunc(slices.Clone(resolved), func(r Record) bool { return !r.Committed })
+	hidden := func(r Record) bool { return !r.Committed || r.Offset >= lso[r.Topic][r.Partition] }
+	want := slices.DeleteFunc(resolve(raw), hidden)
 	got, err := r.consume(ctx, lastVisible(want), kgo.ReadCommitted())
 	if err != nil {
 		return nil, fmt.Errorf("read committed: %w", err)

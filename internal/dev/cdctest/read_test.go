@@ -122,3 +122,25 @@ func TestReadOfNoTopicsIsAnEmptyLog(t *testing.T) {
 		t.Fatalf("%+v, %v", log, err)
 	}
 }
+
+// Two connectors that share a topic, or a replay beside the connector, write like this.
+func TestACommitMarkerBehindAnOpenTransactionCounts(t *testing.T) {
+	cluster := harness.Kafka(t)
+	topic, brokers := cluster.Unique(), kgo.SeedBrokers(cluster.Brokers()...)
+	cluster.CreateTopic(t, topic, 1)
+	a, b := mustProducer(t, topic+"a", brokers), mustProducer(t, topic+"b", brokers)
+	mustWrite(t, a, topic, "slow")
+	mustWrite(t, b, topic, "fast")
+	mustEnd(t, b, kgo.TryCommit)
+	mustWrite(t, b, topic, "open")
+	mustEnd(t, a, kgo.TryCommit)
+	mustWrite(t, a, topic, "behind it") // waits for the marker
+	mustEnd(t, a, kgo.TryCommit)
+	log, err := ReadCommitted(t.Context(), topic, brokers)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := fmt.Sprint(values(log)), "map[fast:true slow:true]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
