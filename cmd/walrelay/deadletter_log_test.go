@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/rs/zerolog"
+
+	"github.com/walrelay/walrelay/internal/config"
 )
 
 func TestDeadLettersAreSaidOnceAMinuteOfEachKind(t *testing.T) {
@@ -42,5 +44,22 @@ func TestDeadLettersAreSaidOnceAMinuteOfEachKind(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("lines (-want +got):\n%s", diff)
+	}
+}
+
+// migrate writes this pair of settings for an outbox.
+func TestASkippedEventIsLoggedIfOtherFailuresStop(t *testing.T) {
+	const file = `{name: shop, source: {dsn: "postgres://unused/shop"}, kafka: {brokers: ["unused:9092"]},
+  outbox: [{table: public.outbox}], dead-letter: {on-error: stop, events: wait}}`
+	c, err := config.Parse([]byte(file), func(string) (string, bool) { return "", false }, nil)
+	noError(t, err)
+	var out bytes.Buffer
+	o, err := relayOptions(c, zerolog.New(&out), nil)
+	noError(t, err)
+	if o.Router.OnDeadLetter == nil || o.Router.DeadLetterOn != nil {
+		t.Fatalf("want a log of dead letters, and no reason that allows one; got the reasons %q", o.Router.DeadLetterOn)
+	}
+	if o.Router.OnDeadLetter("public.outbox", "oversize", "p1"); !bytes.Contains(out.Bytes(), []byte("dead letter")) {
+		t.Errorf("the log has %q", &out)
 	}
 }

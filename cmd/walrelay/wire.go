@@ -69,8 +69,8 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 	}
 	if c.DeadLetter.OnError != config.OnErrorStop {
 		ro.DeadLetterOn = c.DeadLetter.On
-		ro.OnDeadLetter = newDeadLetterLog(log).add
 	}
+	ro.OnDeadLetter = newDeadLetterLog(log).add // a skipped event is a dead letter even with on-error: stop
 	ro.Toast = router.ToastOptions{Lookup: c.Source.TOAST == config.TOASTLookup, Memory: int(c.Source.TOASTMemory)}
 	if c.Format.TOAST == config.TOASTMarker || c.Source.TOAST == config.TOASTMarker {
 		ro.ToastMarker = &c.Format.TOASTMarker
