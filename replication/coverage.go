@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
@@ -201,9 +202,6 @@ func refuseNoPublication(name, create string) error {
 	if strings.Contains(create, "…") { // the operator has to list the tables
 		sql = ""
 	}
-	return &checkpoint.Refusal{
-		SQL:    sql,
-		What:   fmt.Sprintf("publication %q does not exist", name),
-		Remedy: create + ", before the slot is created; or set source.publication-mode: managed",
-	}
+	return advise.With(&checkpoint.Refusal{SQL: sql, What: fmt.Sprintf("publication %q does not exist", name)},
+		create, "run that before the slot is created", "or set source.publication-mode: managed")
 }
