@@ -22,11 +22,14 @@ type Refusal struct {
 	FromRows bool // Err comes from reading rows, so it may quote one
 
 	//lint:ignore U1000 package advise opens it
-	stepsBox
+	remedyBox
 }
 
-// stepsBox holds the parts of Remedy for package advise. The pointer keeps Refusal comparable.
-type stepsBox = sealed.Box[*[]string]
+// remedyBox holds the parts of Remedy for package advise. The pointer keeps Refusal comparable.
+type remedyBox = sealed.Box[struct {
+	Steps  *[]string
+	Change struct{ Setting, Value, ReplicationRole string }
+}]
 
 // Error returns "what: cause; at risk: risk; to resolve: remedy".
 func (r *Refusal) Error() string {

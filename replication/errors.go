@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
@@ -208,13 +209,13 @@ func noReplicationRight(err error) bool {
 }
 
 func refuseReplicationRight(role string, err error) error {
-	return &checkpoint.Refusal{
+	return advise.WithChange(&checkpoint.Refusal{
 		What: fmt.Sprintf("role %q may not use replication slots", role),
 		Remedy: "as a superuser: ALTER ROLE " + quote(role) +
 			" REPLICATION (on a managed service grant its replication role, such as rds_replication)",
 		SQL: "ALTER ROLE " + quote(role) + " REPLICATION",
 		Err: err,
-	}
+	}, advise.ServerChange{ReplicationRole: role})
 }
 
 // SlotPrivilegeError returns a *checkpoint.Refusal if err means that the role may not use replication slots.

@@ -129,12 +129,12 @@ func VerifyServer(f Facts) error {
 	}
 	// From PostgreSQL 19 on, wal_level = replica switches to logical when the first logical slot is created.
 	if db.WALLevel != "logical" && (db.WALLevel != "replica" || db.Version < 190000) {
-		problems = append(problems, &checkpoint.Refusal{
+		problems = append(problems, advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("wal_level is %s, but logical replication requires wal_level = logical", db.WALLevel),
 			Remedy: "ALTER SYSTEM SET wal_level = logical, then restart PostgreSQL (on a managed service, " +
-				"set rds.logical_replication or its equivalent)",
+				"set rds.logical_replication or its equivalent; under Patroni, use patronictl edit-config)",
 			SQL: "ALTER SYSTEM SET wal_level = logical", Restart: true,
-		})
+		}, advise.ServerChange{Setting: "wal_level", Value: "logical"}))
 	}
 	if !db.Role.Superuser && !db.Role.Replication {
 		problems = append(problems, refuseReplicationRight(db.Role.Name, nil))
@@ -147,13 +147,13 @@ func VerifyServer(f Facts) error {
 		})
 	}
 	if !f.SlotFound && db.MaxSlots > 0 && db.Slots >= db.MaxSlots {
-		problems = append(problems, &checkpoint.Refusal{
+		problems = append(problems, advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("no replication slot is free for %q: %d of max_replication_slots = %d are in use",
 				f.SlotName, db.Slots, db.MaxSlots),
 			Remedy: "raise max_replication_slots (needs a restart of PostgreSQL), or drop an unused slot: " +
 				"SELECT slot_name, active FROM pg_replication_slots",
 			SQL: fmt.Sprintf("ALTER SYSTEM SET max_replication_slots = %d", db.Slots+SpareSlots), Restart: true,
-		})
+		}, advise.ServerChange{Setting: "max_replication_slots", Value: fmt.Sprint(db.Slots + SpareSlots)}))
 	}
 	return errors.Join(problems...)
 }

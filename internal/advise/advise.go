@@ -13,9 +13,22 @@ const separator = "; "
 
 // With sets the remedy of r, and returns r. A step that is an alternative begins with "or".
 func With(r *checkpoint.Refusal, steps ...string) *checkpoint.Refusal {
-	r.Remedy, *sealed.Open(r) = strings.Join(steps, separator), &steps
+	r.Remedy, sealed.Open(r).Steps = strings.Join(steps, separator), &steps
 	return r
 }
+
+// ServerChange is a remedy that takes another form on a managed server. It sets Setting to Value, or lets
+// ReplicationRole use slots.
+type ServerChange struct{ Setting, Value, ReplicationRole string }
+
+// WithChange records what the SQL of r changes, and returns r.
+func WithChange(r *checkpoint.Refusal, c ServerChange) *checkpoint.Refusal {
+	sealed.Open(r).Change = c
+	return r
+}
+
+// Change returns what WithChange has recorded, or the zero value.
+func Change(r *checkpoint.Refusal) ServerChange { return sealed.Open(r).Change }
 
 // Wrap adds a remedy to an error that is no refusal.
 func Wrap(err error, steps ...string) error { return &advised{err, steps} }
@@ -48,7 +61,7 @@ func Steps(r *checkpoint.Refusal) []string {
 	if r.Remedy == "" {
 		return nil
 	}
-	if steps := *sealed.Open(r); steps != nil && strings.Join(*steps, separator) == r.Remedy {
+	if steps := sealed.Open(r).Steps; steps != nil && strings.Join(*steps, separator) == r.Remedy {
 		return *steps
 	}
 	return []string{r.Remedy}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
@@ -14,8 +15,10 @@ import (
 func Describe(err error) problem.Problem {
 	p := problem.Problem{Code: codeOf(err), Text: err.Error()}
 	if r, ok := errors.AsType[*checkpoint.Refusal](err); ok && r.Remedy != "" {
-		if text, last := strings.CutSuffix(p.Text, "; to resolve: "+r.Remedy); last {
-			p.Text, p.Remedy = text, r.Remedy
+		// A wrapper has no other way to show its own words than around those of its cause.
+		if wrappers, last := strings.CutSuffix(p.Text, r.Error()); last {
+			text, _ := advise.Split(r)
+			p.Text, p.Remedy = wrappers+text, r.Remedy
 		}
 	}
 	return p

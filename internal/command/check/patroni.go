@@ -17,6 +17,7 @@ func (d *database) checkPatroni(ctx context.Context) error {
 		return fmt.Errorf("look for Patroni: %w", err)
 	}
 	if managed {
+		d.adaptToPatroni()
 		f := d.add(Warning, "Patroni manages this server, and drops the slots that it does not know when PostgreSQL "+
 			"or Patroni restarts")
 		// The anchor slot is named even if replay is off, because a reload can turn it on.
@@ -25,4 +26,14 @@ func (d *database) checkPatroni(ctx context.Context) error {
 			d.o.Slot, replication.AnchorName(d.o.Slot))
 	}
 	return nil
+}
+
+// adaptToPatroni replaces ALTER SYSTEM for wal_level, max_replication_slots and max_wal_senders, which are the settings
+// that need a restart. Patroni passes them on the server's command line, so ALTER SYSTEM succeeds without an effect.
+func (d *database) adaptToPatroni() {
+	for i := range d.found {
+		if f := &d.found[i]; f.change.Setting != "" && f.Restart {
+			f.Fix, f.Remedy = "", fmt.Sprintf("patronictl edit-config --pg %s=%s", f.change.Setting, f.change.Value)
+		}
+	}
 }

@@ -1,13 +1,13 @@
 package check
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/pgsession"
@@ -58,9 +58,10 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		d.failed(d.checkCatchUp(ctx))
 		d.failed(d.checkRetention(ctx))
 		d.failed(d.checkSynchronous(ctx))
-		d.failed(d.checkPatroni(ctx))
 		d.failed(d.checkReplica(ctx))
-		d.failed(d.checkSettings(ctx)) // last, because it adapts the remedies
+		// These two are last, because they adapt the remedies.
+		d.failed(d.checkSettings(ctx))
+		d.failed(d.checkPatroni(ctx))
 	}
 	d.area = areaTables
 	d.checkTables(ctx)
@@ -116,7 +117,8 @@ func (d *database) checkCapacity(ctx context.Context) error {
 	const standbysFirst = "; raise it on each standby server first, or recovery pauses there"
 	raise := func(status, setting string, used, limit int, effect string) {
 		f := d.add(status, "%d of %s = %d are in use: %s", used, setting, limit, effect)
-		f.Fix, f.Restart = fmt.Sprintf("ALTER SYSTEM SET %s = %d", setting, used+replication.SpareSlots), true
+		f.change = advise.ServerChange{Setting: setting, Value: fmt.Sprint(used + replication.SpareSlots)}
+		f.Fix, f.Restart = alterSystem(f.change), true
 	}
 	spare := db.MaxSlots - db.Slots
 	if !f.SlotFound {
@@ -147,22 +149,25 @@ func (d *database) checkRetention(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	const resize = "choose what the disk can hold, such as " + alterSystem + "max_slot_wal_keep_size = '50GB'" + thenReload
+	resize := func(format string, args ...any) {
+		d.add(Warning, format, args...).
+			suggestSetting("choose what the disk can hold, such as ", "max_slot_wal_keep_size", "'50GB'")
+	}
 	switch limit := d.facts.Database.MaxSlotKeep; {
 	case wal.MaxKeep < 0:
-		d.add(Warning, "max_slot_wal_keep_size is unlimited: a stopped connector can fill the disk").Remedy = resize
+		resize("max_slot_wal_keep_size is unlimited: a stopped connector can fill the disk")
 	case wal.MaxKeep < max(1<<30, d.o.Anchor.WAL):
-		d.add(Warning, "max_slot_wal_keep_size is only %s: a short outage can lose the slot", limit).Remedy = resize
+		resize("max_slot_wal_keep_size is only %s: a short outage can lose the slot", limit)
 	default:
 		d.add(OK, "max_slot_wal_keep_size is %s", limit)
 	}
 	if wal.IdleTimeout > 0 {
 		d.add(Warning, "idle_replication_slot_timeout is %s: a longer outage loses the slot", wal.IdleTimeout).
-			fixBySetting("idle_replication_slot_timeout = 0")
+			fixBySetting("idle_replication_slot_timeout", "0")
 	}
 	switch s := d.facts.Slot; s.WALStatus {
 	case "unreserved":
-		d.add(Warning, "slot %s exceeds max_slot_wal_keep_size and is about to be lost", s.Name).Remedy = resize
+		resize("slot %s exceeds max_slot_wal_keep_size and is about to be lost", s.Name)
 	case "reserved", "extended":
 		retained := max(wal.WALEnd, s.RestartLSN) - s.RestartLSN
 		d.add(OK, "slot %s retains %d MiB of WAL", s.Name, uint64(retained>>20))
@@ -180,11 +185,20 @@ func (d *database) checkSynchronous(ctx context.Context) error {
 	return err
 }
 
-// A remedy keeps these apart. Sent as one command, as by psql -c, they form a transaction, which ALTER SYSTEM refuses.
-const alterSystem, thenReload = "ALTER SYSTEM SET ", ", then run SELECT pg_reload_conf()"
+func alterSystem(c advise.ServerChange) string {
+	return "ALTER SYSTEM SET " + c.Setting + " = " + c.Value
+}
 
-func (f *Finding) fixBySetting(setting string) {
-	f.Fix, f.Remedy = alterSystem+setting+"; SELECT pg_reload_conf()", alterSystem+setting+thenReload
+// suggestSetting keeps two statements apart. Sent as one command, as by psql -c, they form a transaction, which
+// ALTER SYSTEM refuses.
+func (f *Finding) suggestSetting(preface, setting, value string) {
+	f.preface, f.change = preface, advise.ServerChange{Setting: setting, Value: value}
+	f.Remedy = preface + alterSystem(f.change) + ", then run SELECT pg_reload_conf()"
+}
+
+func (f *Finding) fixBySetting(setting, value string) {
+	f.suggestSetting("", setting, value)
+	f.Fix = alterSystem(f.change) + "; SELECT pg_reload_conf()"
 }
 
 // service is a managed PostgreSQL service, on which ALTER SYSTEM is not allowed.
@@ -243,7 +257,7 @@ func (d *database) checkFeedback(settings map[string]string) {
 	case !d.facts.Database.InRecovery:
 	case settings["hot_standby_feedback"] != "on":
 		d.add(Warning, "hot_standby_feedback is off on this standby: the next vacuum of the primary's catalogs "+
-			"can invalidate the slot").fixBySetting("hot_standby_feedback = on")
+			"can invalidate the slot").fixBySetting("hot_standby_feedback", "on")
 	case settings["primary_slot_name"] == "":
 		d.add(Warning, "this standby has no physical slot: while it is disconnected, hot_standby_feedback does not "+
 			"protect the slot").Remedy = "create a physical slot on the primary, and set primary_slot_name to it here"
@@ -253,14 +267,13 @@ func (d *database) checkFeedback(settings map[string]string) {
 func (d *database) adapt(s service) {
 	for i := range d.found {
 		f := &d.found[i]
-		switch where, setting, isSetting := strings.Cut(cmp.Or(f.Fix, f.Remedy), alterSystem); {
-		case strings.HasPrefix(setting, "wal_level"):
+		switch c := f.change; {
+		case c.Setting == "wal_level":
 			f.Fix, f.Remedy = "", s.name+": "+s.logical
-		case isSetting:
-			setting, _, _ = strings.Cut(strings.TrimSuffix(setting, thenReload), ";")
-			f.Fix, f.Remedy = "", s.name+": "+where+"set the parameter "+setting
-		case strings.HasSuffix(f.Fix, " REPLICATION") && strings.HasPrefix(s.sign, "rds."):
-			f.Fix, f.Remedy = "GRANT rds_replication TO "+replication.SQLName(d.facts.Database.Role.Name), ""
+		case c.Setting != "":
+			f.Fix, f.Remedy = "", s.name+": "+f.preface+"set the parameter "+c.Setting+" = "+c.Value
+		case c.ReplicationRole != "" && strings.HasPrefix(s.sign, "rds."):
+			f.Fix, f.Remedy = "GRANT rds_replication TO "+replication.SQLName(c.ReplicationRole), ""
 		}
 	}
 	if s.name == "Neon" && d.o.Anchor.Enabled() && d.o.Anchor.Time > neonSlotAge {

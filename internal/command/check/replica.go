@@ -43,7 +43,7 @@ func (d *database) checkReplica(ctx context.Context) error {
 	}
 	if !feedback {
 		d.add(Warning, "hot_standby_feedback is off at snapshot.dsn: vacuum can cancel a long read, and a table without "+
-			"a key then starts over").Remedy = "on the replica: " + alterSystem + "hot_standby_feedback = on" + thenReload
+			"a key then starts over").suggestSetting("on the replica: ", "hot_standby_feedback", "on")
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/capture/survey"
@@ -41,6 +42,9 @@ type Finding struct {
 	owners  string // the roles whose rights the fixes of tables need, as a list of SQL literals
 	missing *missingTopic
 	table   tableFix // Fix, if it is for a table that is set aside
+	// change is what the remedy changes on the server, and preface is what the remedy says before that.
+	change  advise.ServerChange
+	preface string
 	// subject is the table, topic or column, if the same finding can concern many. kind is equal for such findings. If it
 	// is empty, their messages may differ only in the subject.
 	subject, kind string
@@ -148,11 +152,11 @@ func (s *section) failed(err error) bool {
 	case hasTable && !isJoined:
 		s.failedFor(about.Table, about.Err)
 	case refused:
-		text := (&checkpoint.Refusal{What: refusal.What, Err: refusal.Err, Risk: refusal.Risk}).Error()
+		text, _ := advise.Split(refusal)
 		if !slices.ContainsFunc(s.found, func(f Finding) bool { return f.Message == text }) {
 			f := s.add(Problem, "%s", text)
 			f.Remedy, f.Fix, f.Restart = refusal.Remedy, refusal.SQL, refusal.Restart
-			f.multiline = refusal.Err != nil
+			f.multiline, f.change = refusal.Err != nil, advise.Change(refusal)
 		}
 	default:
 		s.add(Problem, "%v", err)
