@@ -122,7 +122,7 @@ real-kafka: compile-tests ## run the Kafka-specific tests against real brokers (
 registry: check-go ## test with Apicurio Registry and Debezium's Avro (needs Java 21 and Maven); SAVE=1 rewrites the capture
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run Apicurio $(if $(SAVE),-save-avro)
 
-debezium: check-go ## compare with the real Debezium (needs Java 17 and Maven); SAVE=1 rewrites the captures
+debezium: check-go ## compare with the real Debezium (needs Java 17, Maven and npm); SAVE=1 rewrites the captures
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/debeziumserver
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run Debezium $(if $(SAVE),-save-captures)
 
