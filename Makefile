@@ -87,6 +87,11 @@ recordings: check-go ## record the cases in cmd/walrelay/testdata/records from r
 failover: check-go ## drill failovers under load, see internal/dev/e2e/FAILOVER.md; WAY=standby, patroni, cloudnativepg or rds for one
 	WALRELAY_TEST_SPEEDUP=1 go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestFailoverDrill/$(WAY)'
 
+.PHONY: lost-broker
+lost-broker: check-go ## freeze, move and restart three real brokers, and print the delays beside 0.6.0's (needs Java 17 and Maven)
+	WALRELAY_TEST_SPEEDUP=1 WALRELAY_TEST_KAFKA=kafka \
+		go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run TestLostBrokerDrill
+
 OLD_BIN ?= /usr/lib/postgresql/15/bin
 NEW_BIN ?= /usr/lib/postgresql/18/bin
 

@@ -149,6 +149,15 @@ func (c *Cluster) Restart(node int) {
 	})
 }
 
+// Move restarts a real broker at a new address. Brokers still has the former one, like a user's configuration.
+func (c *Cluster) Move(node int) {
+	c.t.Helper()
+	if len(c.Proxies) > 0 {
+		c.t.Fatalf("move broker %d: it must be a real one, without a proxy", node)
+	}
+	c.nodeOp("move", node, func(k *kafkaserver.Cluster, node int) error { return k.Move(c.t.Context(), node) }, nil)
+}
+
 // Pause freezes a broker: its connections stay open and nothing answers.
 func (c *Cluster) Pause(node int) {
 	c.t.Helper()

@@ -199,6 +199,25 @@ func (c *Cluster) Restart(ctx context.Context, node int) error {
 	return c.waitReady(ctx, n)
 }
 
+// Move is Restart with a new port for clients.
+func (c *Cluster) Move(ctx context.Context, node int) error {
+	n := c.nodes[node]
+	ports, err := c.ports.Reserve(1)
+	if err != nil {
+		return err
+	}
+	text, err := os.ReadFile(n.properties)
+	if err != nil {
+		return fmt.Errorf("read the properties of Kafka's node %d: %w", n.id, err)
+	}
+	moved := strings.ReplaceAll(string(text), local(n.client)+",", local(ports[0])+",")
+	if err := os.WriteFile(n.properties, []byte(moved), 0o644); err != nil {
+		return fmt.Errorf("write the properties of Kafka's node %d: %w", n.id, err)
+	}
+	n.client = ports[0]
+	return c.Restart(ctx, node)
+}
+
 // Close kills all nodes and removes their data.
 func (c *Cluster) Close() error {
 	var errs []error
