@@ -10,8 +10,10 @@ import (
 func TestRowsOfAMegabyteAreReadInBoundedMemory(t *testing.T) {
 	t.Parallel()
 	const rows = 400
-	b := newSnapshotFixture(t, fmt.Sprintf(`CREATE TABLE t (id int PRIMARY KEY, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
-		INSERT INTO t SELECT g, repeat(chr(97 + g %% 26), 1000000 - 1000) FROM generate_series(1, %d) g`, rows))
+	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL`)
+	for id := 1; id <= rows; id++ { // one statement for all would time out on a busy machine
+		b.pg.Exec(`INSERT INTO t VALUES ($1::int, repeat(repeat(chr(97 + $1::int % 26), 1000), 999))`, id)
+	}
 	b.set("snapshot.chunk-bytes", "4MiB")
 	p := b.start()
 	b.waitTable(p, "public.t", allRows)
