@@ -184,7 +184,8 @@ func TestNoClientWaitsForAFrozenBrokerThatKafkaHasRemoved(t *testing.T) {
 		harness.WaitFor(t, "both requests to "+what, time.Minute, func() (bool, error) { return n.Load() >= 2, nil })
 	}
 	waitForBoth("be sent", &dropped)
-	defer topics.brokers.start(t.Context())()
+	stop := topics.brokers.start(t.Context())
+	defer stop()
 	if err := fake.RemoveNode(lostNode); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,8 @@ func (p *Producer) Fence(ctx context.Context) error { return p.FenceWith(ctx, Fe
 //
 // Invariant 3: only the holder of the slot calls it.
 func (p *Producer) FenceWith(ctx context.Context, o FenceOptions) error {
-	defer p.catalog.brokers.start(ctx)()
+	stopWatch := p.catalog.brokers.start(ctx)
+	defer stopWatch()
 	l := p.leftovers
 	err := l.fence(ctx, o.AcceptLoss)
 	describable := !errors.Is(err, errNotOffered)

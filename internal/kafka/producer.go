@@ -150,7 +150,8 @@ func (a *produceResults) promise(r *kgo.Record, err error) {
 //
 // Invariant 2 (records and checkpoint commit together).
 func (p *Producer) Deliver(ctx context.Context, b *router.Batch, cp *checkpoint.Checkpoint) error {
-	defer p.catalog.brokers.start(ctx)()
+	stopWatch := p.catalog.brokers.start(ctx)
+	defer stopWatch()
 	if err := p.transact(ctx, b, cp); err != nil {
 		return err
 	}

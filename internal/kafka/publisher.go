@@ -44,7 +44,8 @@ func (p *Publisher) Publish(ctx context.Context, b *router.Batch) (acked []bool,
 	if p.o.OnDelivery != nil {
 		defer func(began time.Time) { p.o.OnDelivery(b, began, err) }(time.Now())
 	}
-	defer p.catalog.brokers.start(ctx)()
+	stopWatch := p.catalog.brokers.start(ctx)
+	defer stopWatch()
 	if err := p.refresh(ctx, b); err != nil {
 		return nil, err
 	}

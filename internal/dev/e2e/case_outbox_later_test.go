@@ -78,7 +78,8 @@ func TestATableGetsItsOutboxEntryLater(t *testing.T) {
 	beforeAnyPoll := func(c *scenario, ddl string) {
 		c.start()
 		c.waitDelivered() // the poll of the start has ended
-		defer c.holdPolls()()
+		releasePolls := c.holdPolls()
+		defer releasePolls()
 		release := c.holdReads()
 		c.pg.Exec(ddl + ";" + c.insertEvent("a", 1))
 		c.insertEvents(2, 2)
