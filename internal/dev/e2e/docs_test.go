@@ -173,6 +173,9 @@ func (r *docReader) complete(fragment string) (text string, ours bool) {
 	for key := range file {
 		ours = ours || schema.Properties[key] != nil
 	}
+	if _, isChart := file["defaults"].(map[string]any); isChart { // in walrelay's file, that key has a number
+		ours = false
+	}
 	for key, section := range map[string]map[string]any{
 		"source": {"dsn": "postgres://walrelay@db/shop"},
 		"kafka":  {"brokers": []string{"kafka:9092"}},
