@@ -101,6 +101,7 @@ func waitBalanced(t *testing.T, k *harness.Cluster) {
 }
 
 func TestLostBrokerDrill(t *testing.T) {
+	t.Parallel()
 	k := harness.Kafka(t, harness.Nodes(lossNodes), harness.BrokerSetting("leader.imbalance.check.interval.seconds", "2"))
 	current := startLossConnector(t, k, harness.Binary(t), "new")
 	baseline := startLossConnector(t, k, harness.ReleaseBinary(t, lossBaseline), "old")
