@@ -84,7 +84,7 @@ func TestParametersThatDoNotBelongIntoTheDSN(t *testing.T) {
 		for parameter, want := range map[string]string{
 			"pool_max_conns=5":            "pool_max_conns is a setting of a connection pool",
 			"replication=database":        "walrelay sets the parameter replication itself",
-			"keepalives=1":                `unrecognized configuration parameter "keepalives"`,
+			"keepalive=1":                 `unrecognized configuration parameter "keepalive"`,
 			"wal_level=logical":           `parameter "wal_level" cannot be changed`,
 			"default_toast_compression=x": "invalid value for parameter",
 		} {
