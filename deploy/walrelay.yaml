@@ -375,6 +375,10 @@ topics:
   # altered. cleanup.policy: compact does not apply to events, messages and dead letters.
   config: {}
 
+  # New topics of tables with a key are compacted, and keep every change for at least this long.
+  # Entries of config take precedence. 0s turns it off. With defaults: 2, it is 168h.
+  compact-after: 0s
+
   # If false, missing topics are not created, and the start reports them.
   create: true
 

@@ -184,6 +184,7 @@ type Topics struct {
 	Partitions        int               `yaml:"partitions"`
 	ReplicationFactor int               `yaml:"replication-factor"` // -1: the broker's default
 	Config            map[string]string `yaml:"config"`
+	CompactAfter      Duration          `yaml:"compact-after"` // 0: only Config decides about compaction
 	Create            bool              `yaml:"create"`
 	MaxOutboxTopics   int               `yaml:"max-outbox-topics"` // that templates and routes may create
 	Routes            []Route           `yaml:"routes"`            // the first match replaces Table

@@ -344,6 +344,11 @@ func specs() []spec {
 			doc: "Settings of a topic that is created, such as {min.insync.replicas: \"2\"}. Compaction does not " +
 				"apply to events, messages and dead letters.",
 		},
+		{
+			path: "topics.compact-after", min: "0s", max: "87600h",
+			doc: "New topics of tables with a key are compacted, and keep every change for at least this long. " +
+				"Entries of topics.config take precedence. 0s: off.",
+		},
 		{path: "topics.create", doc: "Whether missing topics are created."},
 		{
 			path: "topics.max-outbox-topics", min: "1", max: "10000000",

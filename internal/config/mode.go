@@ -96,6 +96,7 @@ func walOnly() []struct{ path, why string } {
 		{"audit", "it delivers at least once, so topics and tables cannot be compared exactly"},
 		{"batch.max-delay", "each poll forms one batch, and source.poll-interval sets the timing"},
 		{"topics.table", outboxOnly},
+		{"topics.compact-after", outboxOnly},
 		{"topics.overrides", outboxOnly},
 		{"topics.routes", outboxOnly},
 		{"topics.source-field", outboxOnly},

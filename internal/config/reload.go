@@ -31,7 +31,7 @@ func classOf(key string, from, to reflect.Value) reloadClass {
 	switch key {
 	case "log.level", "snapshot.chunk-rows", "snapshot.chunk-bytes", "snapshot.readers", "source.poll-interval",
 		"batch.max-bytes", "batch.max-records", "batch.max-delay", "kafka.compression", "kafka.transaction-timeout",
-		"topics.partitions", "topics.replication-factor", "topics.config", "topics.create",
+		"topics.partitions", "topics.replication-factor", "topics.config", "topics.compact-after", "topics.create",
 		"topics.max-outbox-topics", "kafka.client-id",
 		"source.hold", "source.spool-limit", "source.catch-up.readers",
 		"source.max-retained-wal", "replay.retain-wal", "replay.retain-time", "on-fenced", "stop-timeout",
