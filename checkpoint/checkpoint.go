@@ -48,6 +48,8 @@ type Checkpoint struct {
 	NewRequests []Request
 	// After is the restart state for marking or deleting outbox rows; nil if that is not configured.
 	After *After
+	// Undelivered is the JSON object that counts the events that are dead letters, or empty. FORMAT.md describes it.
+	Undelivered string
 	// Rewound is the LSN of the last run --from-lsn: a restart with the same one does not
 	// rewind again. 0 before the first.
 	Rewound LSN

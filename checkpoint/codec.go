@@ -82,6 +82,9 @@ func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 	if c.Replay != nil {
 		dst = field(dst, "replay", *c.Replay, appendReplay)
 	}
+	if c.Undelivered != "" {
+		dst = append(appendName(dst, "undelivered"), c.Undelivered...)
+	}
 	if c.After != nil {
 		dst = appendAfter(appendName(dst, "after"), c.After)
 	}
@@ -167,6 +170,7 @@ type positionRecord struct {
 	Anchor        *anchorRecord            `json:"anchor"`
 	Replay        *replayRecord            `json:"replay"`
 	After         *afterRecord             `json:"after"`
+	Undelivered   json.RawMessage          `json:"undelivered"`
 }
 
 type cutRecord struct {
@@ -261,7 +265,7 @@ func (r *positionRecord) checkpoint() (c Checkpoint, delta Delta, err error) {
 		c.Publications = append(c.Publications, Publication{Name: p.Name, Horizon: LSN(p.Horizon)})
 	}
 	c.SlotSnapshot, c.Requests, c.Rewound = r.SlotSnapshot, r.Requests, LSN(r.Rewound)
-	c.RecordVersion = r.RecordVersion
+	c.RecordVersion, c.Undelivered = r.RecordVersion, string(r.Undelivered)
 	if r.Anchor != nil && r.Anchor.LSN != 0 && r.Anchor.AtUS != nil { // 0/0 means no anchor
 		c.Anchor = Anchor{LSN: LSN(r.Anchor.LSN), At: timeOf(r.Anchor.AtUS)}
 	}
