@@ -43,6 +43,8 @@ type Bindings struct {
 	// EventTables holds the OIDs of tables whose rows may have been sent as events, although no member says so. It is
 	// immutable.
 	EventTables []uint32 `json:"event_tables,omitempty"`
+	// Outboxes holds the mappings of the outbox tables. It is immutable.
+	Outboxes []OutboxMapping `json:"outboxes,omitempty"`
 }
 
 // Placement is the partition-by of a table's records in one topic.
@@ -152,7 +154,7 @@ type HiddenTable struct {
 func (b *Bindings) IsZero() bool {
 	return b == nil ||
 		len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic)+
-			len(b.Placements)+len(b.Leaves)+len(b.Children)+len(b.Forgotten)+len(b.EventTables) == 0
+			len(b.Placements)+len(b.Leaves)+len(b.Children)+len(b.Forgotten)+len(b.Outboxes)+len(b.EventTables) == 0
 }
 
 // Clone returns a copy of b, or empty Bindings if b is nil.
@@ -165,6 +167,6 @@ func (b *Bindings) Clone() *Bindings {
 		Filtered: maps.Clone(b.Filtered), Hidden: maps.Clone(b.Hidden), Topics: maps.Clone(b.Topics),
 		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters), Retired: slices.Clone(b.Retired),
 		Placements: b.Placements, Leaves: b.Leaves, Children: b.Children, Forgotten: b.Forgotten,
-		EventTables: b.EventTables,
+		EventTables: b.EventTables, Outboxes: b.Outboxes,
 	}
 }

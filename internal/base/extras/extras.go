@@ -36,6 +36,8 @@ type Options struct {
 	Table func(schema, table string) Table
 	// Placer, if not nil, has the last word on their partition-by.
 	Placer Placer
+	// Mapper, if not nil, returns the mapping of an outbox table. Otherwise its columns are found by their names.
+	Mapper func(OutboxRows) (Mapping, error)
 
 	// OnFailedEvent, if not nil, decides instead of the settings for dead letters. If it returns nil, the event becomes
 	// a dead letter. Otherwise the router returns its error.
