@@ -17,6 +17,10 @@ type Bindings struct {
 	// Retired holds the dropped columns and tables that have left Hidden, until no slot can send their values. The
 	// oldest comes first.
 	Retired []HiddenTable `json:"retired,omitempty"`
+	// WithholdsSecrets means that the connector runs with source.secrets: withhold. Secrets then holds the columns that
+	// have been named like a secret, and about which the file does not decide. It is by OID and attnum, and immutable.
+	WithholdsSecrets bool                              `json:"withholds_secrets,omitempty"`
+	Secrets          map[uint32]map[int16]SecretColumn `json:"secrets,omitempty"`
 	// Filtered maps the OIDs of tables and partitions to the entry of source.rows that has applied to their rows.
 	Filtered map[uint32]string `json:"filtered,omitempty"`
 	// Filters maps the entries of source.rows to a hash of their text.
@@ -45,6 +49,13 @@ type Bindings struct {
 	EventTables []uint32 `json:"event_tables,omitempty"`
 	// Outboxes holds the mappings of the outbox tables. It is immutable.
 	Outboxes []OutboxMapping `json:"outboxes,omitempty"`
+}
+
+// SecretColumn is a column of Bindings.Secrets.
+type SecretColumn struct {
+	Name string `json:"name"` // as last seen
+	// Sent means that it was sent before the connector began to withhold secrets, and still is.
+	Sent bool `json:"sent,omitempty"`
 }
 
 // Placement is the partition-by of a table's records in one topic.
@@ -152,6 +163,9 @@ type HiddenTable struct {
 
 // IsZero reports whether nothing is bound.
 func (b *Bindings) IsZero() bool {
+	if b != nil && b.WithholdsSecrets {
+		return false
+	}
 	return b == nil ||
 		len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic)+
 			len(b.Placements)+len(b.Leaves)+len(b.Children)+len(b.Forgotten)+len(b.Outboxes)+len(b.EventTables) == 0
@@ -166,6 +180,7 @@ func (b *Bindings) Clone() *Bindings {
 		Connector: b.Connector, Slot: b.Slot, SchemaTopic: b.SchemaTopic, HandedBack: b.HandedBack, Connect: b.Connect,
 		Filtered: maps.Clone(b.Filtered), Hidden: maps.Clone(b.Hidden), Topics: maps.Clone(b.Topics),
 		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters), Retired: slices.Clone(b.Retired),
+		WithholdsSecrets: b.WithholdsSecrets, Secrets: b.Secrets,
 		Placements: b.Placements, Leaves: b.Leaves, Children: b.Children, Forgotten: b.Forgotten,
 		EventTables: b.EventTables, Outboxes: b.Outboxes,
 	}

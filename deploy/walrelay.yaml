@@ -86,6 +86,17 @@ source:
   #     mask: {email: sha256, city: null, phone: {hmac-sha256: "${file:/run/salt}"}}
   columns: {}
 
+  # What to do with a column that is named like a secret, such as totp_secret, until its table's entry
+  # under columns names it. The status warns in both cases.
+  # send:     send it.
+  # withhold: leave it out, unless the connector sends it already.
+  secrets: withhold
+
+  # Which of the tables and columns that are not sent get a warning. "walrelay init --exact" writes warn.
+  # ignore: only the columns that are newer than their include list.
+  # warn:   all that this file does not exclude.
+  unlisted: ignore
+
   # The logical messages (pg_logical_emit_message) to capture, as patterns over their prefix.
   # Example: ["audit.*"].
   messages: []

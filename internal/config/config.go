@@ -54,7 +54,9 @@ type Source struct {
 	Publication     string              `yaml:"publication"`
 	PublicationMode string              `yaml:"publication-mode"` // managed | existing
 	Tables          Globs               `yaml:"tables"`
-	Columns         map[string]Columns  `yaml:"columns"` // schema.table → hidden columns
+	Columns         map[string]Columns  `yaml:"columns"`  // schema.table → hidden columns
+	Secrets         string              `yaml:"secrets"`  // send | withhold
+	Unlisted        string              `yaml:"unlisted"` // ignore | warn
 	Messages        PrefixGlobs         `yaml:"messages"`
 	Keyless         string              `yaml:"keyless"`  // refuse | inserts
 	Children        string              `yaml:"children"` // separate | follow
@@ -414,6 +416,8 @@ func Default() Config {
 			Tables:          Globs{"*.*"},
 			Keyless:         KeylessRefuse,
 			Children:        ChildrenSeparate,
+			Secrets:         secretsSend,
+			Unlisted:        unlistedIgnore,
 			TOAST:           TOASTOmit,
 			TOASTMemory:     32 << 20,
 			Mode:            ModeWAL,

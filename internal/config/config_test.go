@@ -91,7 +91,7 @@ func TestEverythingSet(t *testing.T) {
 				}},
 				"public.old": {Exclude: []string{"a"}, Gone: []string{"a"}},
 			},
-			Children: ChildrenFollow, Keyless: KeylessInserts, Keys: map[string][]string{"public.events": {"tenant", "id"}},
+			Children: ChildrenFollow, Secrets: "withhold", Unlisted: "warn", Keyless: KeylessInserts, Keys: map[string][]string{"public.events": {"tenant", "id"}},
 			Skip:              []string{"truncate"},
 			SkipUnchanged:     map[string]Unchanged{"public.users": {Ignore: []string{"last_seen_at"}}},
 			DroppedPartitions: map[string]string{"public.users": "keep"},

@@ -32,6 +32,10 @@ func laterDefaults() []laterDefault {
 			effect: "an event that cannot be delivered waits, with all that follows it",
 		},
 		{
+			since: 2, path: "source.secrets", value: secretsWithhold,
+			effect: "a new column that is named like a secret is withheld, and one that is sent already stays",
+		},
+		{
 			since: 2, path: "source.hold", value: Duration(24 * time.Hour),
 			effect: "all tables wait a day for a topic or registry, while the slot retains WAL",
 		},

@@ -10,13 +10,17 @@ import (
 const (
 	oversizeDeadLetter, oversizeTrim = "dead-letter", "trim"
 	hashMurmur2, hashJava            = "murmur2", "java"
+
+	secretsSend, secretsWithhold = "send", "withhold"
+	unlistedIgnore, unlistedWarn = "ignore", "warn"
 )
 
 // Extras returns the options that add a version, headers or another partition to records.
 func (c Config) Extras() extras.Options {
 	return extras.Options{
 		Version: c.Format.Version, ContextPrefix: c.Source.ContextPrefix, ChangedColumns: c.Format.ChangedColumns,
-		Trim: c.Format.Oversize == oversizeTrim,
+		Trim:            c.Format.Oversize == oversizeTrim,
+		WithholdSecrets: c.Source.Secrets == secretsWithhold, Unlisted: c.Source.unlistedTables(),
 		Table: func(schema, table string) extras.Table {
 			o := c.Topics.Override(schema + "." + table)
 			t := extras.Table{Headers: o.Headers, PartitionBy: o.PartitionBy}
@@ -25,6 +29,16 @@ func (c Config) Extras() extras.Options {
 			}
 			return t
 		},
+	}
+}
+
+// unlistedTables returns extras.Options.Unlisted.
+func (s Source) unlistedTables() func(schema, table string) bool {
+	if s.Unlisted != unlistedWarn {
+		return nil
+	}
+	return func(schema, table string) bool {
+		return !s.Tables.Explicit(schema, table) && !isWorkingCopy(schema, table)
 	}
 }
 

@@ -49,6 +49,16 @@ func specs() []spec {
 				"{hmac-sha256: SALT}, {truncate: N} or {fixed: TEXT}) in all output. " +
 				"gone lists those that the table does not have.",
 		},
+		{
+			path: "source.secrets", enum: []string{secretsSend, secretsWithhold},
+			doc: "Columns that are named like a secret, and that source.columns does not name. send: send them. " +
+				"withhold: leave them out, unless the connector sends them already. Both warn.",
+		},
+		{
+			path: "source.unlisted", enum: []string{unlistedIgnore, unlistedWarn},
+			doc: "warn: name each table and column that is not sent, unless the file excludes it. " +
+				"ignore: name only the columns that are newer than their include list.",
+		},
 		{path: "source.messages", doc: "Prefixes of logical messages to capture, as globs; a leading ! excludes."},
 		{
 			path: "source.keyless", enum: []string{KeylessRefuse, KeylessInserts},

@@ -86,6 +86,8 @@ func walOnly() []struct{ path, why string } {
 		{"source.toast", outboxOnly},
 		{"source.toast-memory", outboxOnly},
 		{"source.columns", outboxOnly},
+		{"source.secrets", outboxOnly},
+		{"source.unlisted", outboxOnly},
 		{"source.max-retained-wal", noSlot},
 		{"source.hold", outboxOnly},
 		{"source.spool-limit", noSlot},

@@ -32,6 +32,12 @@ type Options struct {
 	ChangedColumns bool   // format.changed-columns
 	Trim           bool   // format.oversize: trim
 
+	WithholdSecrets bool // source.secrets: withhold
+	// Secrets, if not nil, applies that setting.
+	Secrets Secrets
+	// Unlisted reports whether a table that is not selected deserves a warning. It is nil with source.unlisted: ignore.
+	Unlisted func(schema, table string) bool
+
 	// Table, if not nil, returns the options of one table.
 	Table func(schema, table string) Table
 	// Placer, if not nil, has the last word on their partition-by.

@@ -11,6 +11,8 @@ source:
   messages: [a*]
   keyless: inserts
   children: follow
+  secrets: withhold
+  unlisted: warn
   keys: {public.events: [tenant, id]}
   skip: [truncate]
   skip-unchanged: {public.users: {ignore: [last_seen_at]}}
