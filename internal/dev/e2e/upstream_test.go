@@ -19,7 +19,7 @@ import (
 func TestUpstreamStillHasItsStreamingFaults(t *testing.T) {
 	t.Parallel()
 	harness.EachMajor(t, func(t *testing.T, major int) {
-		for _, script := range []string{"no-stream-abort.sh", "stale-snapshot.sh"} {
+		for _, script := range []string{"no-stream-abort.sh", "stale-snapshot.sh", "silent-job.sh"} {
 			pg := harness.Postgres(t, harness.Major(major), harness.Dedicated())
 			cfg, err := pgconn.ParseConfig(pg.DSN())
 			if err != nil {
