@@ -306,6 +306,9 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 			since = " (" + oldest.UTC().Format(time.RFC3339) + ")"
 		}
 		line("replay", "back to %s%s; %s retains %s of WAL", r.OldestLSN, since, r.Slot, units.Bytes(r.Retained))
+		if r.Reach != nil {
+			line("reach", "%s", r.Reach)
+		}
 	}
 	for _, o := range s.Outbox {
 		if s.Mode == "" && o.Pending == 0 { // a stream may have an outbox for each of many tenants

@@ -36,10 +36,12 @@ groups:
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayslowdelivery
 
       - alert: WalrelayRetainedWAL
-        # Set the limit well below the free disk space. A standby reports its last value.
+        # Set the limits well below the free disk space, and above replay.retain-wal. A standby reports its last value.
         expr: |
           (walrelay_slot_retained_wal_bytes > 20 * 1024 ^ 3
-            or walrelay_slot_retained_wal_bytes > 0.8 * walrelay_slot_wal_limit_bytes)
+            or walrelay_slot_retained_wal_bytes > 0.8 * walrelay_slot_wal_limit_bytes
+            or walrelay_anchor_retained_wal_bytes > 20 * 1024 ^ 3
+            or walrelay_anchor_retained_wal_bytes > 0.8 * walrelay_slot_wal_limit_bytes)
           unless ignoring (phase) walrelay_state{phase="standby"} == 1
         for: 5m
         labels: {severity: page}

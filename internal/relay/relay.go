@@ -76,7 +76,7 @@ func New(o Options) *Relay {
 			mayGrow: o.DefaultLimits, log: o.Logger,
 		},
 		anchor: anchor.New(anchor.Options{
-			Retention: o.Anchor, Slot: o.Slot, Interval: o.Intervals.Anchor,
+			Retention: o.Anchor, Slot: o.Slot, Interval: o.Intervals.Anchor, Registerer: o.Registerer,
 			DSN: o.DSN, AppName: o.AppName, ConnOptions: o.ConnOptions, Logger: o.Logger,
 		}),
 	}}

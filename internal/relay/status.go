@@ -75,7 +75,7 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 	s.Captured, s.SetAside, s.Audit = r.tables.Captured(), r.tables.SetAside.List(), r.tables.Audit.Status(now)
 	ended := problem.Warnings(problem.OpenTransaction, r.kafkaMetrics.Warnings(now)...)
 	s.Pending = r.pending.Counts()
-	own = slices.Concat(s.WaitingEvent.Problems(), own, r.pending.Warnings(r.status.committedLSN()))
+	own = slices.Concat(s.WaitingEvent.Problems(), own, r.pending.Warnings(r.status.committedLSN()), s.Replay.Problems())
 	s.Describe(slices.Concat(own, ended, r.status.problems(), r.tables.Stalls(), r.tables.Stale()), now)
 	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.Streaming {
 		p := problem.Problem{Code: problem.Refused, Text: refusal.What, Advice: problem.Advice{Remedy: refusal.Remedy}}

@@ -196,6 +196,22 @@ tests:
               description: New connections will fail unless it is renewed.
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaycredentialsexpire
 
+  - name: only the anchor slot retains much WAL
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_slot_retained_wal_bytes{job="shop", instance="a"}', values: 16777216x30}
+      - {series: 'walrelay_anchor_retained_wal_bytes{job="shop", instance="a"}', values: 0+1073741824x30}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: WalrelayRetainedWAL}
+      - eval_time: 30m
+        alertname: WalrelayRetainedWAL
+        exp_alerts:
+          - exp_labels: {severity: page, job: shop, instance: a}
+            exp_annotations:
+              summary: The replication slot of a keeps 30GiB of WAL on the database's disk
+              description: If the disk fills up, the database stops. Beyond max_slot_wal_keep_size the slot is lost.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayretainedwal
+
   - name: the slot nears a low limit of the server
     interval: 1m
     input_series:

@@ -14,6 +14,7 @@ const (
 	Waiting           Code = "waiting"
 	ReadWaits         Code = "snapshot-waits"
 	Slot              Code = "slot"
+	CatalogBloat      Code = "catalog-bloat"
 	EventWaits        Code = "event-waits"
 	OutboxMarks       Code = "outbox-marks"
 	SetAside          Code = "set-aside"
@@ -51,6 +52,7 @@ var advice = map[Code]Advice{
 	KafkaUnreachable: {Runbook: "kafka-is-unreachable",
 		Remedy: "Check that all brokers run and are reachable. walrelay continues by itself."},
 	OpenTransaction: {Runbook: "a-transaction-stays-open"},
+	CatalogBloat:    {Runbook: "the-system-catalogs-are-bloated"},
 	HiddenRenamed: {Runbook: "a-hidden-column-was-renamed",
 		Remedy: "Write the new name under source.columns, then send SIGHUP or restart."},
 	Waiting:     {Runbook: "walrelaynotstreaming"},

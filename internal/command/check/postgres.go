@@ -172,7 +172,7 @@ func (d *database) checkRetention(ctx context.Context) error {
 		retained := max(wal.WALEnd, s.RestartLSN) - s.RestartLSN
 		d.add(OK, "slot %s retains %d MiB of WAL", s.Name, uint64(retained>>20))
 	}
-	return nil
+	return d.checkReplay(ctx, wal)
 }
 
 func (d *database) checkSynchronous(ctx context.Context) error {

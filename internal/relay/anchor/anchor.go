@@ -1,12 +1,15 @@
 package anchor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -22,12 +25,13 @@ type Options struct {
 	Slot     string        // the connector's slot
 	Interval time.Duration // between two polls
 
-	// DSN, AppName and ConnOptions are for the replication connections that search the WAL for a commit.
+	// DSN, AppName and ConnOptions are for the replication connections that move the slot and search the WAL.
 	DSN         string
 	AppName     string
 	ConnOptions []replication.ConnOption
 
-	Logger zerolog.Logger
+	Registerer prometheus.Registerer // may be nil
+	Logger     zerolog.Logger
 }
 
 // Retention sets how far the anchor slot trails the stream. If WAL or Time is 0, there is no anchor slot.
@@ -40,22 +44,6 @@ type Retention struct {
 // Enabled reports whether there is an anchor slot.
 func (o Retention) Enabled() bool { return o.WAL > 0 && o.Time > 0 }
 
-// Status is how far back replay reaches.
-type Status struct {
-	Slot string `json:"slot"`
-	// OldestLSN is the lowest valid --from-lsn. OldestTime is the time of the first commit after it, or when the
-	// stream was there. It is null while unknown.
-	OldestLSN  string     `json:"oldest_lsn"`
-	OldestTime *time.Time `json:"oldest_time"`
-	Retained   int64      `json:"retained_wal_bytes"`
-}
-
-// point is a position that the anchor slot may advance to. The live slot was there, so it is a record boundary.
-type point struct {
-	lsn checkpoint.LSN
-	at  time.Time
-}
-
 // Keeper maintains the anchor slot on its own connection. The stream never waits for it and is not affected by its
 // errors.
 type Keeper struct {
@@ -67,33 +55,29 @@ type Keeper struct {
 	// connect reaches the server that streams.
 	connect replication.Connector
 
-	points     []point           // ascending
-	oldest     point             // the anchor slot's position
-	stored     checkpoint.Anchor // its position according to the checkpoint at the start
-	existed    bool              // the anchor slot has existed
-	touched    time.Time
-	pauseUntil time.Time // earliest time of the next advance
-	outage     connect.Outage
-	warned     bool // about max-retained-wal
+	trail
+	stored  checkpoint.Anchor // the anchor slot's position according to the checkpoint at the start
+	existed bool              // the anchor slot has existed
+	touched time.Time
+	outage  connect.Outage
+	logged  struct{ overMaxRetained, noWalsender bool }
 
+	status   atomic.Pointer[Status]
 	mu       sync.Mutex
-	status   *Status
 	position checkpoint.Anchor
 }
 
-const (
-	// queryTimeout limits catalog queries. Reading WAL has no timeout. A step reads from the start of the oldest
-	// transaction that was open at the anchor slot's position, and a cancelled step would have to start over.
-	queryTimeout = 2 * time.Minute
-	// pauseFactor times the duration of a step is the pause after it, which limits the load on the server.
-	pauseFactor = 4
-	// steps is the number of steps per window. Each advance reads one step of WAL.
-	steps = 16
-)
+// queryTimeout limits catalog queries. Reading WAL has no timeout. A step reads from the start of the oldest
+// transaction that was open at the anchor slot's position, and a cancelled step would have to start over.
+const queryTimeout = 2 * time.Minute
 
 // New returns a Keeper. It keeps its state from one call of Run to the next.
 func New(o Options) *Keeper {
-	return &Keeper{o: o, name: replication.AnchorName(o.Slot), log: o.Logger.With().Str("part", "anchor").Logger()}
+	k := &Keeper{o: o, name: replication.AnchorName(o.Slot), log: o.Logger.With().Str("part", "anchor").Logger()}
+	if o.Registerer != nil {
+		k.register(o.Registerer)
+	}
+	return k
 }
 
 // Run maintains the anchor slot until ctx ends. Call it only after the first checkpoint is written: an anchor slot
@@ -158,73 +142,42 @@ func (k *Keeper) poll(runCtx context.Context) (err error) {
 			k.log.Info().Str("slot", k.name).Msg("replay.retain-wal or retain-time is 0: dropping the anchor slot")
 			return replication.DropSlot(ctx, k.conn, k.name)
 		}
-		k.setStatus(nil)
+		k.status.Store(nil)
 		k.SetPosition(checkpoint.Anchor{})
 		return nil
 	}
-	k.addPoint(live.ConfirmedFlush, wal.Now)
+	stream := point{live.ConfirmedFlush, live.RestartLSN, wal.Now}
+	k.add(stream, k.window(wal))
 	if why := k.recreateReason(slot, found, live, wal); why != "" {
 		return k.recreate(ctx, found, why)
 	}
 	k.existed = true
+	bloat, bloatErr := ReadBloat(ctx, k.conn, k.o.Slot, k.oldest.at) // a failure must not keep the slot from moving
 	if err := k.loadOldest(runCtx, slot, live, wal.Now); err != nil {
 		return err
 	}
-	k.report(int64(wal.WALEnd - slot.RestartLSN))
-	if slot.Active || time.Now().Before(k.pauseUntil) {
-		return nil
+	k.oldest.restart = slot.RestartLSN
+	k.report(wal, bloat)
+	if !slot.Active {
+		err = k.advance(runCtx, stream, wal)
+		k.report(wal, bloat)
 	}
-	floor, err := replication.ReplayFloor(ctx, k.conn, k.o.Slot)
-	if err != nil {
-		return err
-	}
-	began := time.Now()
-	if err := k.advance(runCtx, live, floor, wal); err != nil {
-		return err
-	}
-	k.pauseUntil = time.Now().Add(pauseFactor * time.Since(began))
-	k.report(int64(wal.WALEnd - slot.RestartLSN))
-	return nil
-}
-
-// report publishes how far back replay reaches.
-func (k *Keeper) report(retained int64) {
-	at := k.oldest.at
-	k.setStatus(&Status{Slot: k.name, OldestLSN: k.oldest.lsn.String(), OldestTime: &at, Retained: retained})
-	k.SetPosition(checkpoint.Anchor{LSN: k.oldest.lsn, At: at})
+	return errors.Join(err, bloatErr)
 }
 
 // warn logs once when the live slot starts to retain more than max-retained-wal.
 func (k *Keeper) warn(retained int64) {
 	over := k.o.MaxRetained > 0 && retained > k.o.MaxRetained
-	if over && !k.warned {
+	if over && !k.logged.overMaxRetained {
 		k.log.Warn().Str("slot", k.o.Slot).Int64("bytes", retained).
 			Msg("the slot retains more WAL than source.max-retained-wal; check the lag and the server's disk space")
 	}
-	k.warned = over
+	k.logged.overMaxRetained = over
 }
 
-// addPoint records the stream's position, at most four times per step.
-func (k *Keeper) addPoint(lsn checkpoint.LSN, now time.Time) {
-	if n := len(k.points); n > 0 {
-		last := k.points[n-1]
-		if lsn <= last.lsn || int64(lsn-last.lsn) < k.o.WAL/(4*steps) && now.Sub(last.at) < k.o.Time/(4*steps) {
-			return
-		}
-	}
-	k.points = append(k.points, point{lsn, now})
-}
-
-// window returns how much WAL the anchor slot may retain. max_slot_wal_keep_size and max-retained-wal can lower it.
-func (k *Keeper) window(wal replication.WALRetention) int64 {
-	w := k.o.WAL
-	if wal.MaxKeep >= 0 {
-		w = min(w, wal.MaxKeep/2)
-	}
-	if k.o.MaxRetained > 0 {
-		w = min(w, k.o.MaxRetained/2)
-	}
-	return w
+func (k *Keeper) window(wal replication.WALRetention) window {
+	n, _ := k.o.Bytes(wal)
+	return window{n, k.o.Time}
 }
 
 // recreateReason returns a log message if the anchor slot is missing, is lost or retains too much WAL. Recreating
@@ -272,8 +225,8 @@ func (k *Keeper) recreate(ctx context.Context, found bool, why string) error {
 		e = k.log.Warn()
 	}
 	e.Str("slot", k.name).Stringer("lsn", lsn).Msg(why)
-	k.existed, k.oldest, k.touched = true, point{lsn, now}, now
-	k.report(0)
+	k.existed, k.oldest, k.touched = true, point{lsn, lsn, now}, now
+	k.report(wal, Bloat{})
 	return nil
 }
 
@@ -283,126 +236,77 @@ func (k *Keeper) loadOldest(ctx context.Context, slot, live replication.Slot, no
 		return nil
 	}
 	if k.stored.LSN == slot.ConfirmedFlush {
-		k.oldest = point{k.stored.LSN, k.stored.At}
+		k.oldest = point{lsn: k.stored.LSN, at: k.stored.At}
 		return nil
 	}
 	m, err := k.firstCommit(ctx, slot.ConfirmedFlush, live.ConfirmedFlush, now)
 	if err != nil {
 		return err
 	}
-	k.oldest = point{slot.ConfirmedFlush, m.at}
+	k.oldest = point{lsn: slot.ConfirmedFlush, at: m.at}
 	return nil
 }
 
 // firstCommit returns the LSN and time of the first commit at or after lsn.
 func (k *Keeper) firstCommit(ctx context.Context, lsn, live checkpoint.LSN, now time.Time) (point, error) {
-	cfg, err := replication.WalsenderConfig(k.o.DSN, k.o.AppName, k.o.ConnOptions...)
+	cfg, err := k.walsenderConfig()
 	if err != nil {
 		return point{}, err
 	}
-	replication.PinServer(cfg, k.conn)
 	t, err := replication.FirstCommit(ctx, cfg, k.name, replication.StreamOptions{
 		Slot: replication.ReplaySlot(k.o.Slot, "lookback"), Publications: k.publications, From: lsn,
 	}, live)
 	switch {
 	case errors.Is(err, replication.ErrNoCommit):
-		return point{live, now}, nil
+		return point{lsn: live, at: now}, nil
 	case err != nil:
 		return point{}, fmt.Errorf("find the oldest commit available for replay: %w", err)
 	}
-	return point{t.CommitLSN, t.CommitTime}, nil
+	return point{lsn: t.CommitLSN, at: t.CommitTime}, nil
 }
 
-// advance moves the anchor slot by a step if it is outside the window. If no point is known, as after a start, it
-// searches the WAL for one.
-func (k *Keeper) advance(
-	ctx context.Context, live replication.Slot, floor checkpoint.LSN, wal replication.WALRetention,
-) error {
-	to, searchFrom := k.target(live.ConfirmedFlush, floor, k.window(wal), wal.Now)
-	if searchFrom > 0 {
-		m, err := k.firstCommit(ctx, searchFrom, live.ConfirmedFlush, wal.Now)
-		if err != nil {
-			return err
-		}
-		k.insert(m)
-		to, _ = k.target(live.ConfirmedFlush, floor, k.window(wal), wal.Now)
-	}
+// advance moves the anchor slot if a step is due, and otherwise keeps it from becoming idle.
+func (k *Keeper) advance(ctx context.Context, live point, wal replication.WALRetention) error {
+	to, err := k.nextPoint(ctx, live, k.window(wal))
 	switch {
-	case to.lsn > k.oldest.lsn:
-		if err := replication.AdvanceSlot(ctx, k.conn, k.name, to.lsn); err != nil {
-			return err
-		}
-		k.oldest, k.touched = to, wal.Now
+	case err != nil:
+		return err
+	case to.lsn != 0:
+		err = k.step(ctx, to)
 	case wal.IdleTimeout > 0 && wal.Now.Sub(k.touched) > wal.IdleTimeout/4:
-		if err := replication.AdvanceSlot(ctx, k.conn, k.name, k.oldest.lsn); err != nil {
-			return err
-		}
+		err = replication.AdvanceSlot(ctx, k.conn, k.name, k.oldest.lsn)
+	default:
+		return nil
+	}
+	if err == nil {
 		k.touched = wal.Now
 	}
-	return nil
+	return err
 }
 
-// target returns the point to advance to or, if a point is missing, an LSN at which to search for a commit. Both
-// are zero if the anchor slot may stay. Neither is beyond live or floor, the position of the slowest replay (0 for
-// none).
-func (k *Keeper) target(live, floor checkpoint.LSN, window int64, now time.Time) (to point, searchFrom checkpoint.LSN) {
-	overWAL := int64(live-k.oldest.lsn) > window
-	overTime := now.Sub(k.oldest.at) > k.o.Time
-	if !overWAL && !overTime {
-		return to, 0
+// nextPoint returns the target of a step, or zero. It is never beyond a running replay. If no point is known, as after
+// a start, it searches the WAL for one.
+func (k *Keeper) nextPoint(ctx context.Context, live point, w window) (point, error) {
+	if byWAL, byTime := k.exceeds(live, w); !byWAL && !byTime {
+		return point{}, nil
 	}
-	limit := live
-	if floor > 0 {
-		limit = min(limit, floor)
+	queryCtx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	floor, err := replication.ReplayFloor(queryCtx, k.conn, k.o.Slot)
+	if err != nil {
+		return point{}, err
 	}
-	step := window / steps
-	next := point{} // the first point after the anchor slot
-	for _, m := range k.points {
-		if m.lsn <= k.oldest.lsn || m.lsn > limit {
-			continue
-		}
-		if next.lsn == 0 {
-			next = m
-		}
-		// Go one step further than necessary, so that the slot does not move on every poll.
-		byWAL := overWAL && int64(live-m.lsn) >= window-step
-		byTime := overTime && now.Sub(m.at) >= k.o.Time-k.o.Time/steps
-		if byWAL || byTime {
-			to = m
-		}
+	limit := min(live.lsn, cmp.Or(floor, live.lsn))
+	to, from := k.target(live, limit, w), k.searchFrom(live, limit, w)
+	if to.lsn != 0 || from == 0 {
+		return to, nil
 	}
-	for len(k.points) > 0 && k.points[0].lsn <= k.oldest.lsn {
-		k.points = k.points[1:]
+	commit, err := k.firstCommit(ctx, from, live.lsn, live.at)
+	if err != nil {
+		return point{}, err
 	}
-	if to.lsn == 0 && next.lsn > 0 && int64(next.lsn-k.oldest.lsn) > step && step > 0 {
-		return to, min(k.oldest.lsn+checkpoint.LSN(step), limit)
-	}
-	return to, 0
-}
-
-// insert adds a point in LSN order.
-func (k *Keeper) insert(m point) {
-	i := 0
-	for i < len(k.points) && k.points[i].lsn < m.lsn {
-		i++
-	}
-	if i < len(k.points) && k.points[i].lsn == m.lsn {
-		return
-	}
-	k.points = append(k.points[:i], append([]point{m}, k.points[i:]...)...)
-}
-
-// Status returns how far back replay reaches, or nil if there is no anchor slot. It is safe for concurrent use.
-func (k *Keeper) Status() *Status {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.status
-}
-
-func (k *Keeper) setStatus(s *Status) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.status = s
+	k.found(commit)
+	return k.target(live, limit, w), nil
 }
 
 // Position returns the anchor slot's position for the next checkpoint, or zero if it is unknown.

@@ -4,43 +4,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 )
 
-func TestTheAnchorMovesWhenItsWindowIsPassedAndNoFurther(t *testing.T) {
-	now := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
-	const step = 100
-	make16 := func() *Keeper {
-		a := &Keeper{o: Options{Retention: Retention{WAL: 16 * step, Time: 16 * time.Minute}}, oldest: point{1000, now.Add(-10 * time.Minute)}}
-		for i := range 40 {
-			a.points = append(a.points, point{checkpoint.LSN(1000 + 50*i), now.Add(time.Duration(i-40) * 15 * time.Second)})
-		}
-		return a
-	}
-	for _, tt := range []struct {
-		name        string
-		live, floor checkpoint.LSN
-		at          time.Time
-		want        checkpoint.LSN
-	}{
-		{"within the window it stays", 2600, 0, now, 0},
-		{"past it by WAL, by a step more", 2601, 0, now, 1100},
-		{"past it by time, by a step more", 2500, 0, now.Add(6*time.Minute + time.Second), 1000 + 50*4},
-		{"never past a running replay", 2900, 1070, now, 1050},
-		{"a replay that stands at the anchor holds it", 2900, 1000, now, 0},
+func TestTheReachNamesTheSettingThatLimitsIt(t *testing.T) {
+	for want, c := range map[string]struct{ rate, maxRetained, maxKeep int64 }{
+		"about 6.0 h at 0 B/s of WAL; for more, raise replay.retain-time":        {0, 0, -1},
+		"about 64 s at 16 MiB/s of WAL; for more, raise replay.retain-wal":       {16 << 20, 4 << 30, 4 << 30},
+		"about 32 s at 16 MiB/s of WAL; for more, raise source.max-retained-wal": {16 << 20, 1 << 30, -1},
+		"about 16 s at 16 MiB/s of WAL; for more, raise max_slot_wal_keep_size":  {16 << 20, 1 << 30, 1 << 29},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			a := make16()
-			if to, _ := a.target(tt.live, tt.floor, a.o.WAL, tt.at); to.lsn != tt.want {
-				t.Errorf("to %d, want %d", to.lsn, tt.want)
-			}
-		})
-	}
-	a := make16()
-	a.points = []point{{5000, now}}
-	if to, ask := a.target(5000, 0, a.o.WAL, now); to.lsn != 0 || ask != 1100 {
-		t.Errorf("without marks: to %d, ask %d; want to ask a step further", to.lsn, ask)
+		o := Retention{WAL: 1 << 30, Time: 6 * time.Hour, MaxRetained: c.maxRetained}
+		if got := o.Reach(replication.WALRetention{MaxKeep: c.maxKeep}, float64(c.rate)).String(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }
 

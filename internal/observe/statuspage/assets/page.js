@@ -165,11 +165,13 @@ function wal({status: s, gauges: g, role}) {
 }
 
 // replay shows how far back a replay can start. The time is rounded up, because an earlier one is refused.
-function replay({oldest_lsn: lsn, oldest_time: time}) {
+function replay({oldest_lsn: lsn, oldest_time: time, reach}) {
   const from = time && new Date(Math.floor(new Date(time) / 1000 + 1) * 1000).toISOString().replace('.000', '');
   return [
     el('p', 'Changes can be delivered again from ', el('code', lsn), from && [' or ', el('code', from), ` (${age(time)} ago)`]),
-    muted('This command counts them. To start later, give it the position of a record, or use --from-time.'),
+    reach && muted(`At ${bytes(reach.wal_bytes_per_second)}/s of WAL, replay reaches back about ` +
+      `${duration(reach.seconds)}. For more, raise ${reach.limited_by}.`),
+    muted('This command counts the changes. To start later, give it the position of a record, or use --from-time.'),
     copyable(runnable(`walrelay replay -c FILE --from-lsn ${lsn} --dry-run`), 'the replay command'),
   ];
 }
