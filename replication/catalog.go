@@ -1,9 +1,11 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 )
 
 // Table is the current catalog entry of a user table, used to plan publications. The columns of a change always
@@ -176,8 +179,7 @@ SELECT r.oid, n.nspname::text, r.relname::text, pg_catalog.pg_get_userbyid(r.rel
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
                     WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = r.oid
                       AND r.oid <> ALL ($1)
-                      AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e')
- ORDER BY 2, 3`
+                      AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e')`
 }
 
 // Tables lists the tables that can be captured: ordinary and partitioned ones that are
@@ -187,8 +189,7 @@ func Tables(ctx context.Context, conn *pgx.Conn) ([]Table, error) { return Table
 
 // TablesWith is like Tables, but also lists the given partitions and tables of extensions.
 func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Table, error) {
-	rows := catalogsql.Query(ctx, conn, tablesSQL(ServerMajor(conn.PgConn())), append([]uint32{}, partitions...))
-	tables, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (Table, error) {
+	tables, err := relist.Collect(ctx, conn, func(row pgx.CollectableRow) (Table, error) {
 		var (
 			t              Table
 			identity, leaf string
@@ -204,10 +205,13 @@ func TablesWith(ctx context.Context, conn *pgx.Conn, partitions []uint32) ([]Tab
 		t.Obstacle = obstacle(t, leaf)
 		t.Updatable = t.Obstacle == ""
 		return t, nil
-	})
+	}, tablesSQL(ServerMajor(conn.PgConn())), append([]uint32{}, partitions...))
 	if err != nil {
 		return nil, fmt.Errorf("list tables: %w", err)
 	}
+	slices.SortFunc(tables, func(a, b Table) int {
+		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Name, b.Name))
+	})
 	return tables, nil
 }
 

@@ -1,13 +1,16 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 )
 
 // UnsentColumns returns the columns of a table that are not in the stream: those outside the publication's column
@@ -49,6 +52,9 @@ func (t NumberedTable) String() string { return t.Schema + "." + t.Name }
 
 // NumberedColumns reads the tables that have one of the names, schema.table, or one of the OIDs.
 func NumberedColumns(ctx context.Context, conn *pgx.Conn, names []string, oids []uint32) ([]NumberedTable, error) {
+	if len(names) == 0 { // a poll asks in both ways, and relist keeps one result for each text
+		return numberedTables(ctx, conn, `c.oid = ANY ($1)`, oids)
+	}
 	return numberedTables(ctx, conn, `c.oid = ANY ($2) OR n.nspname || '.' || c.relname = ANY ($1)`, names, oids)
 }
 
@@ -66,15 +72,14 @@ func DetachedTables(ctx context.Context, conn *pgx.Conn, oid uint32) (detached, 
 }
 
 func numberedTables(ctx context.Context, conn *pgx.Conn, condition string, args ...any) ([]NumberedTable, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	query := `
 SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
        array_agg(a.attnum ORDER BY a.attnum), array_agg(a.attname::text ORDER BY a.attnum)
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
   JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
- WHERE c.relkind IN ('r', 'p') AND (`+condition+`)
- GROUP BY c.oid, n.nspname, c.relname, c.relkind
- ORDER BY c.oid`, args...)
-	tables, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (t NumberedTable, err error) {
+ WHERE c.relkind IN ('r', 'p') AND (` + condition + `)
+ GROUP BY c.oid, n.nspname, c.relname, c.relkind`
+	tables, err := relist.Collect(ctx, conn, func(row pgx.CollectableRow) (t NumberedTable, err error) {
 		var (
 			numbers []int16
 			columns []string
@@ -87,10 +92,11 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
 			t.Columns[n] = columns[i]
 		}
 		return t, nil
-	})
+	}, query, args...)
 	if err != nil {
 		return nil, fmt.Errorf("read the columns of tables: %w", err)
 	}
+	slices.SortFunc(tables, func(a, b NumberedTable) int { return cmp.Compare(a.OID, b.OID) })
 	return tables, nil
 }
 

@@ -1,13 +1,16 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 )
 
 // OtherRelation is a table-like relation that cannot be captured under its own name.
@@ -37,7 +40,7 @@ const (
 
 // OtherRelations lists the relations of the users' schemas that Tables leaves out.
 func OtherRelations(ctx context.Context, conn *pgx.Conn) ([]OtherRelation, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	list, err := relist.Collect(ctx, conn, pgx.RowToStructByPos[OtherRelation], `
 SELECT c.oid, CASE WHEN c.relpersistence = 't' THEN '' ELSE n.nspname END::text, c.relname::text,
        CASE WHEN c.relkind IN ('v', 'm') THEN 'view' WHEN c.relpersistence = 't' THEN 'temporary'
             WHEN c.relispartition THEN 'partition' WHEN c.relkind = 'f' THEN 'foreign'
@@ -52,12 +55,13 @@ SELECT c.oid, CASE WHEN c.relpersistence = 't' THEN '' ELSE n.nspname END::text,
         SELECT FROM pg_catalog.pg_depend d
          WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid
            AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e'))
-   AND (n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' OR n.nspname ~ '^pg_temp_')
- ORDER BY 2, 3`)
-	list, err := pgx.CollectRows(rows, pgx.RowToStructByPos[OtherRelation])
+   AND (n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' OR n.nspname ~ '^pg_temp_')`)
 	if err != nil {
 		return nil, fmt.Errorf("list other relations: %w", err)
 	}
+	slices.SortFunc(list, func(a, b OtherRelation) int {
+		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Name, b.Name))
+	})
 	return list, nil
 }
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 )
 
 // Coverage compares an existing publication with the configuration.
@@ -48,7 +48,7 @@ func Cover(ctx context.Context, conn *pgx.Conn, tables []Table, o PlanOptions) (
 		return Coverage{}, refuseNoPublication(o.Publication, CreatePublicationSQL(tables, o))
 	}
 	// A partitioned table counts as published if its root or all its leaves are published.
-	rows := catalogsql.Query(ctx, conn, `
+	oids, err := relist.Collect(ctx, conn, pgx.RowTo[uint32], `
 WITH published AS (
   SELECT t.relid FROM pg_catalog.pg_publication p, LATERAL `+publishedSQL(ServerMajor(conn.PgConn()))+` t
    WHERE p.oid = $1)
@@ -59,7 +59,6 @@ SELECT c.oid FROM pg_catalog.pg_class c
    AND EXISTS (SELECT FROM `+PartitionTreeSQL("c.oid")+` t WHERE t.isleaf AND t.relid <> c.oid)
    AND NOT EXISTS (SELECT FROM `+PartitionTreeSQL("c.oid")+` t
                     WHERE t.isleaf AND t.relid NOT IN (SELECT relid FROM published))`, pub.OID)
-	oids, err := pgx.CollectRows(rows, pgx.RowTo[uint32])
 	if err != nil {
 		return Coverage{}, fmt.Errorf("read published tables: %w", err)
 	}

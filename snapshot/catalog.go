@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -169,11 +170,7 @@ func listPublished(
 	ctx context.Context, conn *pgx.Conn, publications []string, query string, decode pgx.RowToFunc[Published],
 ) ([]Published, error) {
 	query = publishedSQL(replication.ServerMajor(conn.PgConn()), publications, allTables) + query
-	rows, err := conn.Query(ctx, query, pgx.QueryExecModeExec) // one round trip
-	if err != nil {
-		return nil, fmt.Errorf("list published tables: %w", err)
-	}
-	tables, err := pgx.CollectRows(rows, decode)
+	tables, err := relist.Collect(ctx, conn, decode, query, pgx.QueryExecModeExec) // one round trip
 	if err != nil {
 		return nil, fmt.Errorf("list published tables: %w", err)
 	}

@@ -103,6 +103,9 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 // Settled reports whether the last catalog poll has compared all tables, and found them as before.
 func (cw *CatalogWatcher) Settled() bool { return cw.settled }
 
+// Listed returns the sorted OIDs of the tables that the last catalog poll found captured.
+func (cw *CatalogWatcher) Listed() []uint32 { return cw.listedOIDs }
+
 // Outdated reports whether a member was stored since the last catalog poll began, so that it cannot be repeated.
 func (cw *CatalogWatcher) Outdated() bool {
 	return cw.members == nil || cw.members.Outdated(cw.proofs.Load())

@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -228,7 +229,9 @@ type monitorConns struct {
 
 func (c *monitorConns) toSource(ctx context.Context) (_ *replication.Conn, err error) {
 	if c.sourceConn == nil {
-		c.sourceConn, err = c.open(ctx)
+		if c.sourceConn, err = c.open(ctx); err == nil {
+			relist.Enable(c.sourceConn)
+		}
 	}
 	return c.sourceConn, err
 }

@@ -22,7 +22,8 @@ type catalogPoll struct {
 func (m *monitor) beginCatalogPoll(
 	ctx context.Context, conn *replication.Conn, wal replication.WAL,
 ) (p catalogPoll, err error) {
-	horizon, skip, err := m.gate.Skip(ctx, conn, func() bool { return m.poller.Due() || m.poller.Outdated() || m.tables.due(ctx) })
+	due := func() bool { return m.poller.Due() || m.poller.Outdated() || m.tables.due(ctx) }
+	horizon, skip, err := m.gate.Skip(ctx, conn, m.poller.Listed(), due)
 	if skip {
 		m.poller.Unchanged(horizon)
 	}

@@ -5,6 +5,7 @@
 package identity
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -77,8 +79,7 @@ SELECT n.nspname::text, c.relname::text, r.oid, rn.nspname::text, r.relname::tex
   JOIN pg_catalog.pg_namespace rn ON rn.oid = r.relnamespace
  WHERE c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND c.oid >= 16384 AND n.nspname <> 'information_schema'
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
-                    WHERE d.classid = 'pg_catalog.pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')
- ORDER BY c.oid = r.oid, 1, 2`
+                    WHERE d.classid = 'pg_catalog.pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')`
 
 type table struct {
 	schema, name         string
@@ -100,21 +101,27 @@ func (s *Setter) Due(ctx context.Context, conn *replication.Conn) (changes []Cha
 	if len(s.Identities) == 0 {
 		return nil, nil
 	}
-	rows, _ := conn.Query(ctx, tablesSQL) // ForEachRow returns the error
-	var t table
-	fields := []any{
-		&t.schema, &t.name, &t.root, &t.rootSchema, &t.rootName, &t.identity, &t.owned, &t.column, &t.indexes,
-	}
-	_, err = pgx.ForEachRow(rows, fields, func() error {
-		if c, due := t.change(s.wanted(t)); due {
-			changes = append(changes, c)
-		}
-		return nil
-	})
+	tables, err := relist.Collect(ctx, conn, func(row pgx.CollectableRow) (t table, err error) {
+		err = row.Scan(&t.schema, &t.name, &t.root, &t.rootSchema, &t.rootName, &t.identity, &t.owned, &t.column, &t.indexes)
+		return t, err
+	}, tablesSQL)
 	if err != nil {
 		return nil, fmt.Errorf("read replica identities: %w", err)
 	}
-	return changes, nil
+	slices.SortFunc(tables, func(a, b table) int {
+		return cmp.Or(cmp.Compare(a.schema, b.schema), cmp.Compare(a.name, b.name))
+	})
+	var ofRoots []Change // they follow those of partitions
+	for _, t := range tables {
+		switch c, due := t.change(s.wanted(t)); {
+		case !due:
+		case t.schema == t.rootSchema && t.name == t.rootName:
+			ofRoots = append(ofRoots, c)
+		default:
+			changes = append(changes, c)
+		}
+	}
+	return append(changes, ofRoots...), nil
 }
 
 // wanted returns the configured identity of a table, or "". For a partition, the entry of its root comes first.

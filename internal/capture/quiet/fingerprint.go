@@ -3,6 +3,7 @@ package quiet
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -87,4 +88,28 @@ func readFingerprint(ctx context.Context, conn *replication.Conn) (f fingerprint
 		return f, 0, fmt.Errorf("check the catalog for changes: %w", err)
 	}
 	return f, horizon, nil
+}
+
+// estimates is a digest of the row estimates of some tables and their partitions.
+type estimates struct {
+	tables []uint32
+	digest string
+	ofAll  string // that of all tables, read just before
+}
+
+// narrow returns the digest for tables, given that of all tables. It asks the server only if either has changed, so
+// that a quiet poll need not send thousands of OIDs.
+func (e *estimates) narrow(ctx context.Context, conn *replication.Conn, ofAll string, tables []uint32) (string, error) {
+	if ofAll == e.ofAll && slices.Equal(tables, e.tables) {
+		return e.digest, nil
+	}
+	now := estimates{tables: tables, ofAll: ofAll}
+	err := conn.QueryRow(ctx, `SELECT `+digest("oid, reltuples")+` FROM pg_catalog.pg_class WHERE oid = ANY ($1::oid[] ||
+  ARRAY(SELECT t.relid FROM unnest($1::oid[]) root, LATERAL `+replication.PartitionTreeSQL("root")+` t))`,
+		tables).Scan(&now.digest)
+	if err != nil {
+		return "", fmt.Errorf("check the row estimates for changes: %w", err)
+	}
+	*e = now
+	return e.digest, nil
 }

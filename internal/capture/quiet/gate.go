@@ -19,20 +19,21 @@ const maxSkipped = 60
 type Gate struct {
 	Logger zerolog.Logger
 
-	before   fingerprint // read before the latest full poll
-	findings []string    // of the last full poll that has finished, with its fingerprint of the definitions
-	stable   bool        // the latest full poll has finished and found nothing new
-	skipped  int
-	denied   bool // the role may not read one of the catalogs
+	before    fingerprint // read before the latest full poll
+	findings  []string    // of the last full poll that has finished, with its fingerprint of the definitions
+	stable    bool        // the latest full poll has finished and found nothing new
+	estimates estimates
+	skipped   int
+	denied    bool // the role may not read one of the catalogs
 }
 
 // Skip begins a catalog poll, and reports whether the result of the previous one still holds. It does so up to horizon,
 // and up to any end of WAL that was read before the call. due reports whether something outside the catalog has
-// changed. It is only called after a full poll has finished.
+// changed. It is only called after a full poll has finished. captured holds the tables of that poll.
 //
 // If skip is false, the caller must run a full poll, and call Finished if that succeeds.
 func (g *Gate) Skip(
-	ctx context.Context, conn *replication.Conn, due func() bool,
+	ctx context.Context, conn *replication.Conn, captured []uint32, due func() bool,
 ) (horizon checkpoint.XID, skip bool, err error) {
 	if g.denied {
 		return 0, false, nil
@@ -44,6 +45,9 @@ func (g *Gate) Skip(
 		return 0, false, nil
 	}
 	if err != nil {
+		return 0, false, err
+	}
+	if now.estimates, err = g.estimates.narrow(ctx, conn, now.estimates, captured); err != nil {
 		return 0, false, err
 	}
 	if g.stable && now == g.before && g.skipped < maxSkipped && !due() {

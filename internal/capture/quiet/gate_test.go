@@ -50,7 +50,12 @@ func exec(t *testing.T, conn *replication.Conn, sql string) {
 
 func (p *poller) skips(due bool) bool {
 	p.t.Helper()
-	horizon, skip, err := p.gate.Skip(p.t.Context(), p.conn, func() bool { return due })
+	var captured []uint32
+	const sql = `SELECT ARRAY(SELECT oid FROM pg_class WHERE relname IN ('t', 'root') ORDER BY 1)`
+	if err := p.conn.QueryRow(p.t.Context(), sql).Scan(&captured); err != nil {
+		p.t.Fatal(err)
+	}
+	horizon, skip, err := p.gate.Skip(p.t.Context(), p.conn, captured, func() bool { return due })
 	lacksHorizon := skip && horizon == 0
 	if err != nil || lacksHorizon {
 		p.t.Fatalf("horizon %d, error %v", horizon, err)
@@ -77,6 +82,8 @@ const statements = `
 0 INSERT INTO t SELECT n, '', n FROM generate_series(1, 10) n
 0 UPDATE t SET v = 'x'
 1 ANALYZE t
+2 CREATE TABLE uncaptured AS TABLE t
+0 ANALYZE uncaptured
 0 VACUUM FREEZE t
 0 VACUUM FREEZE pg_class, pg_attribute, pg_database
 0 VACUUM FULL pg_class, pg_attribute
@@ -116,6 +123,7 @@ const statements = `
 2 ALTER TYPE pair RENAME ATTRIBUTE a TO b
 2 CREATE TABLE root (LIKE t) PARTITION BY LIST (id)
 2 CREATE TABLE leaf PARTITION OF root FOR VALUES IN (1)
+1 ANALYZE leaf
 2 ALTER TABLE root DETACH PARTITION leaf CONCURRENTLY
 2 ALTER TABLE root ATTACH PARTITION leaf FOR VALUES IN (1)
 2 ALTER TABLE root DETACH PARTITION leaf; ALTER TABLE root ATTACH PARTITION leaf FOR VALUES IN (1)

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -8,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -57,16 +58,18 @@ func (c child) String() string { return c.Schema + "." + c.Name }
 
 // treeWarnings names the rows that are not sent although their table is captured, and the reverse.
 func (s *Surveyor) treeWarnings(ctx context.Context, v *Result) (warnings []Warning, err error) {
-	rows := catalogsql.Query(ctx, v.in.Conn, `
+	all, err := relist.Collect(ctx, v.in.Conn, pgx.RowToStructByPos[child], `
 SELECT CASE WHEN c.relispartition THEN coalesce(pg_catalog.pg_partition_root(c.oid)::oid, 0) ELSE i.inhparent END,
        n.nspname::text, c.relname::text, c.relispartition, c.relkind = 'f'
   FROM pg_catalog.pg_inherits i JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid
   JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
- WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't' ORDER BY 2, 3`)
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[child])
+ WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't'`)
 	if err != nil {
 		return nil, fmt.Errorf("list child tables: %w", err)
 	}
+	slices.SortFunc(all, func(a, b child) int {
+		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Name, b.Name))
+	})
 	children := map[uint32][]child{}
 	for _, c := range all {
 		children[c.Top] = append(children[c.Top], c)

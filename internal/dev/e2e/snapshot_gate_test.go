@@ -38,6 +38,8 @@ type pgGate struct {
 	gate       int // counts releases; what is held waits for the next
 	streamHeld bool
 	statements []string // all that were seen
+	sought     []byte   // see countAnswers
+	found      int
 	conns      map[*gateConn]struct{}
 	closed     bool
 }
@@ -298,6 +300,18 @@ func (g *pgGate) alive(c *gateConn) bool {
 	return ok && !g.closed
 }
 
+// countAnswers returns a function that reports how often the server has sent text since this call.
+func (g *pgGate) countAnswers(text string) func() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.sought, g.found = []byte(text), 0
+	return func() int {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		return g.found
+	}
+}
+
 // answers forwards what the server sends.
 func (g *pgGate) answers(c *gateConn) error {
 	buf := make([]byte, 64<<10)
@@ -305,6 +319,9 @@ func (g *pgGate) answers(c *gateConn) error {
 		n, err := c.server.Read(buf)
 		if n > 0 {
 			g.mu.Lock()
+			if g.sought != nil {
+				g.found += bytes.Count(buf[:n], g.sought)
+			}
 			for g.alive(c) && (c.replyHeld || c.replication && g.streamHeld) {
 				g.changed.Wait()
 			}

@@ -4,10 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -55,21 +54,21 @@ func readCatalog(ctx context.Context, conn *replication.Conn, publication string
 		inSchema = ` OR c.relnamespace IN (
            SELECT pnnspid FROM pg_catalog.pg_publication_namespace WHERE pnpubid = (SELECT oid FROM p))`
 	}
-	rows := catalogsql.Query(ctx, conn, `
+	query := `
 WITH p AS (SELECT oid, puballtables, pubviaroot FROM pg_catalog.pg_publication WHERE pubname = $1)
-SELECT c.oid, n.nspname::text, c.relname::text, `+parentSQL+`, `+inheritsSQL+`, c.relkind = 'p',
+SELECT c.oid, n.nspname::text, c.relname::text, ` + parentSQL + `, ` + inheritsSQL + `, c.relkind = 'p',
        ((SELECT puballtables FROM p) OR c.oid IN (
-           SELECT prrelid FROM pg_catalog.pg_publication_rel WHERE prpubid = (SELECT oid FROM p))`+inSchema+`) IS TRUE,
+           SELECT prrelid FROM pg_catalog.pg_publication_rel WHERE prpubid = (SELECT oid FROM p))` + inSchema + `) IS TRUE,
        (SELECT pubviaroot FROM p) IS TRUE
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
- WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`, publication)
+ WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
 	c := catalog{tables: map[uint32]catalogTable{}}
 	var (
 		oid uint32
 		t   catalogTable
 	)
 	columns := []any{&oid, &t.schema, &t.name, &t.parent, &t.inherits, &t.partitioned, &t.listed, &c.viaRoot}
-	if _, err := pgx.ForEachRow(rows, columns, func() error { c.tables[oid] = t; return nil }); err != nil {
+	if err := relist.ForEach(ctx, conn, columns, func() { c.tables[oid] = t }, query, publication); err != nil {
 		return catalog{}, fmt.Errorf("read partition trees: %w", err)
 	}
 	var err error

@@ -7,10 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -29,12 +28,12 @@ func ReadInheritance(ctx context.Context, conn *replication.Conn, only uint32) (
 	if only != 0 {
 		children = catalogsql.SelfAndAncestors(fmt.Sprintf("'%d'::oid", only))
 	}
-	rows := catalogsql.Query(ctx, conn, `SELECT c.oid, `+inheritsSQL+` FROM pg_catalog.pg_class c
- WHERE c.oid = ANY (ARRAY(`+children+`)) AND c.relkind = 'r' AND c.relpersistence <> 't' AND NOT c.relispartition`)
+	query := `SELECT c.oid, ` + inheritsSQL + ` FROM pg_catalog.pg_class c
+ WHERE c.oid = ANY (ARRAY(` + children + `)) AND c.relkind = 'r' AND c.relpersistence <> 't' AND NOT c.relispartition`
 	f := forest{tables: map[uint32]checkpoint.BoundTable{}}
 	var oid uint32
 	var b checkpoint.BoundTable
-	if _, err := pgx.ForEachRow(rows, []any{&oid, &b.Inherits}, func() error { f.tables[oid] = b; return nil }); err != nil {
+	if err := relist.ForEach(ctx, conn, []any{&oid, &b.Inherits}, func() { f.tables[oid] = b }, query); err != nil {
 		return nil, fmt.Errorf("read the parents of tables: %w", err)
 	}
 	above := map[uint32][]uint32{}

@@ -6,10 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -29,21 +28,17 @@ func HasPartitioned(bound map[string][]checkpoint.HiddenTable) bool {
 func candidateTables(
 	ctx context.Context, conn *replication.Conn, patterns []string, known map[uint32]checkpoint.BoundTable,
 ) (oids []uint32, err error) {
-	rows, err := conn.Query(ctx, `
+	var oid uint32
+	var name string
+	err = relist.ForEach(ctx, conn, []any{&oid, &name}, func() {
+		if known[oid].Parent != 0 || glob.Any(patterns, name) {
+			oids = append(oids, oid)
+		}
+	}, `
 SELECT c.oid, n.nspname || '.' || c.relname
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND NOT c.relispartition AND c.oid >= 16384
    AND ($1 OR c.oid = ANY ($2))`, len(patterns) > 0, slices.Collect(maps.Keys(known)))
-	if err == nil {
-		var oid uint32
-		var name string
-		_, err = pgx.ForEachRow(rows, []any{&oid, &name}, func() error {
-			if known[oid].Parent != 0 || glob.Any(patterns, name) {
-				oids = append(oids, oid)
-			}
-			return nil
-		})
-	}
 	if err != nil {
 		return nil, fmt.Errorf("list the tables of source.columns: %w", err)
 	}
