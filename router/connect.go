@@ -36,7 +36,11 @@ func (r *Router) truncateNeedsSubject(p *tablePlan, t *Topic) bool {
 
 // appendTruncateKey appends the key of a truncate in a compacted topic.
 func (r *Router) appendTruncateKey(dst []byte, p *tablePlan) []byte {
-	if r.wire.Connect && len(p.keyHead) > 0 { // JsonConverter requires both members if keys have schemas
+	hasSchema := len(p.keyHead) > 0
+	if p.key == nil {
+		hasSchema = r.keysEmbedSchemas()
+	}
+	if r.wire.Connect && hasSchema { // JsonConverter requires both members if keys have schemas
 		return append(dst, `{"schema":null,"payload":{}}`...)
 	}
 	return append(dst, "{}"...)

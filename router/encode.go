@@ -321,6 +321,11 @@ func (r *Router) putRow(p *tablePlan, c *replication.Change, b *Batch, w *rowRec
 	if len(w.trimmed) > 0 {
 		rec.headers.n += p.putColumnList(b, extras.HeaderTrimmed, w.trimmed)
 	}
+	if p.key == nil && p.topic.Compacted {
+		if err := r.putStandInKey(p, b, &rec); err != nil {
+			return err
+		}
+	}
 	return r.addRow(p, c, b, &rec, w)
 }
 

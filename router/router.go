@@ -8,7 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
@@ -130,6 +130,8 @@ type Topics interface {
 // Router turns changes into records. It does no I/O itself, but the callbacks in Options may query the catalog. It
 // is not safe for concurrent use.
 type Router struct {
+	routerBox
+
 	// OnTruncate, if not nil, is called for each truncate that Options.Skip allows. sent is false if
 	// DebeziumOptions.Truncates prevents its record, or if it could remove the rows of others from a shared topic.
 	OnTruncate func(c *replication.Change, sent bool)
@@ -197,6 +199,7 @@ func NewRouter(o Options, topics Topics) (*Router, error) {
 	}
 	r.retired, r.o.Bound = o.Bound[""], maps.Clone(o.Bound)
 	delete(r.o.Bound, "")
+	sealed.Open(r).r = r
 	r.followPatterns()
 	var err error
 	if r.shape, err = newShape(o); err != nil {
@@ -297,12 +300,8 @@ func (r *Router) route(c *replication.Change, b *Batch) error {
 		}
 	}
 	if p.key == nil && p.topic.Compacted {
-		return &checkpoint.Refusal{
-			What: fmt.Sprintf("table %s has no key, and its topic %s is compacted (cleanup.policy), "+
-				"so Kafka requires a key", p.label, p.topicName),
-			Risk: "its changes cannot be delivered",
-			Remedy: fmt.Sprintf("configure a key under source.keys, or set cleanup.policy=delete on %s, "+
-				"or exclude the table with %s under source.tables", p.topicName, quoting.Exclusion(p.label)),
+		if err := r.checkStandInKeys(p); err != nil {
+			return err
 		}
 	}
 	if p.doubted != nil && c.Op != replication.OpTruncate {

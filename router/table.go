@@ -73,7 +73,7 @@ func (r *Router) delete(p *tablePlan, c *replication.Change, b *Batch, moved oth
 	}
 	where := placeByKey
 	if p.key == nil {
-		if r.o.Debezium == nil || r.o.Unwrapped {
+		if r.o.Debezium == nil || r.o.Unwrapped || p.topic.Compacted {
 			return nil // a tombstone without a key is meaningless
 		}
 		where = placeFirst // meaningless, but Debezium sends it
@@ -107,10 +107,7 @@ func (r *Router) truncate(p *tablePlan, c *replication.Change, b *Batch) (err er
 		return nil
 	}
 	r.stamp(p, c, b)
-	key, subjectTopic := nullSpan, "" // a topic's own subjects cannot hold a second record type
-	if r.wire.Subject == "topic-record" {
-		subjectTopic = p.topicName
-	}
+	key, subjectTopic := nullSpan, r.fixedSubjectTopic(p)
 	if p.topic.Compacted {
 		at := len(b.arena)
 		b.arena = r.appendTruncateKey(b.arena, p)

@@ -13,7 +13,8 @@ type ToastOptions struct {
 	Lookup bool
 	Memory int // bytes of remembered values
 	// Read returns the given columns of the version of c.New that its transaction committed. It returns nil if that
-	// version cannot be identified or read. moved means that c gave the row its key.
+	// version cannot be identified or read. It returns an empty tuple instead if a later change of the row is certain.
+	// moved means that c gave the row its key.
 	Read func(c *replication.Change, columns []int, moved bool) (replication.Tuple, error)
 	// OnValue, if not nil, is called for each unchanged value with the outcome: memory, table or missing.
 	OnValue func(table, outcome string)
@@ -35,6 +36,8 @@ type toastState struct {
 	untracked      map[uint32]bool
 	oldKey, newKey []byte
 	read, missing  []string // columns of the current change, for its headers
+	// mayBeLast means that values are missing, and that no later record of the row is certain.
+	mayBeLast bool
 }
 
 // FillToast replaces the unchanged TOAST values in c.New, if that is configured. Call it once before Route.
@@ -54,7 +57,7 @@ func (r *Router) FillToast(c *replication.Change) error {
 
 func (r *Router) fillToast(c *replication.Change) error {
 	s := &r.toast
-	s.read, s.missing = s.read[:0], s.missing[:0]
+	s.read, s.missing, s.mayBeLast = s.read[:0], s.missing[:0], false
 	if c.Relation == nil || c.Read != nil {
 		return nil
 	}
@@ -160,7 +163,7 @@ func (r *Router) fillRow(p *tablePlan, c *replication.Change, last *toastRow, mo
 			continue
 		}
 		name, outcome, text := p.rel.Columns[i].Name, "memory", last.value(i)
-		if text == nil && stored != nil && stored[i].Text != nil {
+		if text == nil && len(stored) > 0 && stored[i].Text != nil {
 			outcome, text, last.readIn = "table", stored[i].Text, c.Txn.XID
 		}
 		if text == nil {
@@ -172,6 +175,9 @@ func (r *Router) fillRow(p *tablePlan, c *replication.Change, last *toastRow, mo
 			r.o.Toast.OnValue(p.label, outcome)
 		}
 	}
+	// Under source.skip-unchanged, the later change may get no record.
+	superseded := stored != nil && len(stored) == 0 && len(p.ignored) == 0
+	r.toast.mayBeLast = len(r.toast.missing) > 0 && !superseded
 	return nil
 }
 

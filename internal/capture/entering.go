@@ -61,12 +61,17 @@ func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now 
 		e.markEntered(t, "cannot be read; set REPLICA IDENTITY FULL, or allow snapshots of the table")
 		return nil
 	}
+	e.reopen(t, p, now)
+	return nil
+}
+
+// reopen returns a table that is done to the last phase of a read.
+func (e *enteringRows) reopen(t snapshot.Table, p checkpoint.TableProgress, now time.Time) {
 	if !e.merger.Active() {
 		e.quietUntil = now.Add(time.Second)
 	}
 	e.repairs.Follow()
 	e.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableReading, Key: t.Key, Rows: p.Rows, Began: now})
-	return nil
 }
 
 func (e *enteringRows) hasCondition(t snapshot.Table, r *checkpoint.Request) bool {

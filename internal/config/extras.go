@@ -19,8 +19,8 @@ const (
 func (c Config) Extras() extras.Options {
 	return extras.Options{
 		Version: c.Format.Version, ContextPrefix: c.Source.ContextPrefix, ChangedColumns: c.Format.ChangedColumns,
-		Trim:            c.Format.Oversize == oversizeTrim,
 		WithholdSecrets: c.Source.Secrets == secretsWithhold, Unlisted: c.Source.unlistedTables(),
+		Trim: c.Format.Oversize == oversizeTrim, WholeRows: c.Topics.CompactAfter > 0,
 		Table: func(schema, table string) extras.Table {
 			o := c.Topics.Override(schema + "." + table)
 			t := extras.Table{Headers: o.Headers, PartitionBy: o.PartitionBy}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/replication"
@@ -285,6 +286,11 @@ func (l *loop) RouteChange(ctx context.Context, c *replication.Change) (routed b
 	// The checkpoint lists an outbox row that where leaves out, like a dead letter. So a restart does not mark it,
 	// even if where has changed by then.
 	noEvent := l.current.Records() == records || l.current.LastIsDeadLetter()
+	if !noEvent && sealed.Open(l.router).LeavesRowIncomplete(c) {
+		if err := l.tables.CompleteRow(ctx, c, l.now); err != nil {
+			return true, err
+		}
+	}
 	return true, l.marks.Routed(c, noEvent, l.progress())
 }
 

@@ -3,6 +3,7 @@
 package extras
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -12,12 +13,16 @@ const (
 	HeaderVersion = "version"
 	HeaderChanged = "changed"
 	HeaderTrimmed = "trimmed"
-	HeaderContext = "context." // followed by a member's name
+	HeaderKeyless = "walrelay-keyless" // the record's key is a stand-in, and its row has none
+	HeaderContext = "context."         // followed by a member's name
 )
 
 // MinTrimmed is the size of the smallest value that is trimmed. A smaller one may take less room than its placeholder
 // and its name in the header.
 const MinTrimmed = 128
+
+// ErrNoStandInKey is the cause if rows without a key cannot go to a compacted topic in spite of Options.WholeRows.
+var ErrNoStandInKey = errors.New("the converters of Kafka Connect could not read a stand-in key")
 
 // Options selects the extras.
 type Options struct {
@@ -37,6 +42,10 @@ type Options struct {
 	Secrets Secrets
 	// Unlisted reports whether a table that is not selected deserves a warning. It is nil with source.unlisted: ignore.
 	Unlisted func(schema, table string) bool
+
+	// WholeRows is set with topics.compact-after. In a compacted topic, a row without a key then gets a stand-in key, and
+	// a row whose last record lacks a large value is read again.
+	WholeRows bool
 
 	// Table, if not nil, returns the options of one table.
 	Table func(schema, table string) Table

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -122,7 +123,8 @@ func (t *Toast) waitVisible(ctx context.Context, xid checkpoint.XID) error {
 	return nil
 }
 
-// selectRow returns the row with the key of c, if c's transaction wrote it and it has all values that c has.
+// selectRow returns the row with the key of c, if c's transaction wrote it and it has all values that c has. It returns
+// an empty tuple if no row has those values any more, whoever wrote it.
 func (t *Toast) selectRow(
 	ctx context.Context, c *replication.Change, columns []int, moved bool,
 ) (replication.Tuple, error) {
@@ -130,26 +132,50 @@ func (t *Toast) selectRow(
 	if err != nil {
 		return nil, err
 	}
-	result := t.l.conn.PgConn().ExecParams(ctx, versionQuery(c, columns, key, moved), nil, nil, nil, nil).Read()
-	if result.Err != nil {
-		delete(t.keys, c.Relation.OID) // a type or an operator may have been renamed
+	rows, err := t.matchingRows(ctx, c, columns, key+" AND "+versionCondition(c, moved))
+	if len(rows) == 1 {
+		return rows[0], nil
 	}
-	if replication.DefinitionChanged(result.Err) {
+	if err == nil {
+		unchanged := func(i int) bool { return c.New[i].Kind == replication.ValueUnchanged }
+		rows, err = t.matchingRows(ctx, c, slices.DeleteFunc(slices.Clone(columns), unchanged), key)
+	}
+	if replication.DefinitionChanged(err) {
 		return nil, nil // not logged: the message may quote a masked key
 	}
-	if result.Err != nil || len(result.Rows) != 1 {
+	if err != nil || len(rows) > 0 { // a savepoint or a rewrite gives the same row another xmin
+		return nil, err
+	}
+	return replication.Tuple{}, nil
+}
+
+// matchingRows returns those rows of the table of c that meet a condition, and have all values that c has.
+func (t *Toast) matchingRows(
+	ctx context.Context, c *replication.Change, columns []int, condition string,
+) (rows []replication.Tuple, _ error) {
+	result := t.l.conn.PgConn().ExecParams(ctx, rowQuery(c.Relation, columns, condition), nil, nil, nil, nil).Read()
+	if result.Err != nil {
+		delete(t.keys, c.Relation.OID) // a type or an operator may have been renamed
 		return nil, result.Err
 	}
-	row := make(replication.Tuple, len(c.New))
-	for n, i := range columns {
-		sent, text := c.New[i], result.Rows[0][n]
-		if (sent.Kind == replication.ValueNull) != (text == nil) ||
-			sent.Kind == replication.ValueText && !bytes.Equal(sent.Text, text) {
-			return nil, nil
+	for _, texts := range result.Rows {
+		row := make(replication.Tuple, len(c.New))
+		for n, i := range columns {
+			row[i].Text = texts[n]
 		}
-		row[i].Text = text
+		if !slices.ContainsFunc(columns, func(i int) bool { return contradicts(c.New[i], row[i].Text) }) {
+			rows = append(rows, row)
+		}
 	}
-	return row, nil
+	return rows, nil
+}
+
+// contradicts reports whether a streamed value is known to differ from a stored one, which is nil for NULL.
+func contradicts(sent replication.Value, stored []byte) bool {
+	if (sent.Kind == replication.ValueNull) != (stored == nil) {
+		return true
+	}
+	return sent.Kind == replication.ValueText && !bytes.Equal(sent.Text, stored)
 }
 
 // keyCondition returns the SQL condition for the replica identity of c.New.
@@ -171,21 +197,24 @@ func (t *Toast) keyCondition(ctx context.Context, c *replication.Change) (_ stri
 	return k.condition(values), nil
 }
 
-func versionQuery(c *replication.Change, columns []int, key string, moved bool) string {
-	rel := c.Relation
-	where := fmt.Sprintf(`t.xmin = '%d' AND (t.tableoid = '%[2]d' OR
-		'%[2]d'::oid IN (SELECT relid::oid FROM pg_catalog.pg_partition_ancestors(t.tableoid)))`,
-		uint32(c.Txn.XID), rel.OID)
+func versionCondition(c *replication.Change, moved bool) string {
+	condition := fmt.Sprintf("t.xmin = '%d'", uint32(c.Txn.XID))
 	if moved {
 		// Several rows can pass through a key in one transaction, but not before the first statement's row.
-		where += ` AND t.cmin = '0' AND t.xmax = '0'`
+		condition += ` AND t.cmin = '0' AND t.xmax = '0'`
 	}
+	return condition
+}
+
+func rowQuery(rel *replication.Relation, columns []int, condition string) string {
+	sameTable := fmt.Sprintf(`(t.tableoid = '%[1]d' OR
+		'%[1]d'::oid IN (SELECT relid::oid FROM pg_catalog.pg_partition_ancestors(t.tableoid)))`, rel.OID)
 	var list []string
 	for _, i := range columns {
 		list = append(list, "t."+replication.SQLName(rel.Columns[i].Name))
 	}
 	table := replication.SQLName(rel.Schema, rel.Name)
-	return "SELECT " + strings.Join(list, ", ") + " FROM " + table + " t WHERE " + key + " AND " + where
+	return "SELECT " + strings.Join(list, ", ") + " FROM " + table + " t WHERE " + condition + " AND " + sameTable
 }
 
 // sameColumn reports whether a name still refers to the column that had it, at index, when a change was written.

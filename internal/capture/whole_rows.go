@@ -1,0 +1,45 @@
+package capture
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// CompleteRow has the row of the current change read, like one that enters a row filter. Its record lacks a large value,
+// and compaction will remove the earlier record that has it. The key, or else a mark, commits with the record.
+func (g *Coordinator) CompleteRow(ctx context.Context, c *replication.Change, now time.Time) error {
+	t, captured := g.schedule.Table(c.Relation.OID)
+	if !captured {
+		return nil // its first read is still to come
+	}
+	if p, known := g.schedule.Progress(t.OID); !known || p.State == checkpoint.TableDone {
+		readable, err := g.o.Planner.readsKeys(ctx, t)
+		if err != nil {
+			return err
+		}
+		if !readable {
+			g.markIncomplete(t)
+			return nil
+		}
+		g.entering.reopen(t, p, now)
+		g.merger.Change(c) // it has ignored the change, because the table was done
+	}
+	if !sealed.Open(g.merger).Reread(c) {
+		g.markIncomplete(t)
+	}
+	return g.merger.Err()
+}
+
+func (g *Coordinator) markIncomplete(t snapshot.Table) {
+	g.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete}, fmt.Sprintf(
+		"updates of %s were sent without their large values, which compaction will remove; the rows are too many or "+
+			"cannot be read one by one; REPLICA IDENTITY FULL prevents this; repair with: %s", t, plan.RepairCommand(t)))
+}

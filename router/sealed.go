@@ -1,0 +1,34 @@
+package router
+
+import (
+	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/replication"
+)
+
+type routerBox = sealed.Box[sealedRouter]
+
+// sealedRouter is what sealed.Open returns for a Router.
+type sealedRouter struct{ r *Router }
+
+// TableTopic returns the topic of a change that Route has just seen, and whether its rows have a key. The topic is
+// empty for an event or a message.
+func (s *sealedRouter) TableTopic(c *replication.Change) (topic string, keyed bool) {
+	if c.Relation == nil {
+		return "", false
+	}
+	p, err := s.r.plan(c)
+	if err != nil || p.outbox != nil { // Route has reported the error
+		return "", false
+	}
+	return p.topicName, p.key != nil
+}
+
+// LeavesRowIncomplete reports whether the record that Route has just made lacks a large value, and may be all that
+// compaction keeps of its row.
+func (s *sealedRouter) LeavesRowIncomplete(c *replication.Change) bool {
+	if !s.r.toast.mayBeLast || !s.r.o.Extras.WholeRows {
+		return false
+	}
+	topic, keyed := s.TableTopic(c)
+	return keyed && s.r.topics.Lookup(topic).Compacted
+}

@@ -1,0 +1,28 @@
+package snapshot
+
+import (
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// Reread lists the key of the change that Merger.Change has just passed, because its record lacks a value. It returns
+// false if the row will not be read. A full list does not become a read of all keys, which nobody has asked for.
+func (s *sealedMerger) Reread(c *replication.Change) bool {
+	t := s.m.tables[c.Relation.OID]
+	if t == nil || t.whole {
+		return false
+	}
+	if t.state != checkpoint.TableReading && t.condition() == "" {
+		return true // the whole read is still to come
+	}
+	index := t.keyIndex.of(c.Relation, t.identity())
+	if index == nil {
+		return false
+	}
+	_, key := t.changedKeys(c, index)
+	if t.again.byKey[key] == nil && t.listFull() {
+		return false
+	}
+	t.addReread(key, false)
+	return true
+}
