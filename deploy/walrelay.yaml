@@ -163,7 +163,8 @@ source:
 
   # If a captured table cannot use its topic or the schema registry, the stream waits this long, and
   # the changes stay in the WAL. Then the table is set aside: its changes are dropped, the other
-  # tables continue, and it is read again when it returns. 0s sets it aside at once.
+  # tables continue, and it is read again when it returns. 0s sets it aside at once. The wait ends
+  # early if the slot retains three quarters of max_slot_wal_keep_size.
   hold: 1d
 
   # The server sends a large transaction while it runs, so a bulk job does not hold back the others.
@@ -387,8 +388,8 @@ topics:
   config: {}
 
   # New topics of tables with a key are compacted, and keep every change for at least this long.
-  # Entries of config take precedence. 0s turns it off. With defaults: 2, it is 168h.
-  compact-after: 0s
+  # Entries of config take precedence. 0s turns it off.
+  compact-after: 7d
 
   # If false, missing topics are not created, and the start reports them.
   create: true

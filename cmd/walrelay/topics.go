@@ -27,7 +27,7 @@ func tableTopics(c config.Config, replayPrefix string) (topicFunc, kafka.TopicSp
 		return nil, kafka.TopicSpec{}, err
 	}
 	spec := topicSpec(c.Topics)
-	spec.MaxOutboxTopics = c.Topics.MaxOutboxTopics
+	spec.MaxOutboxTopics, spec.CompactAfter = c.Topics.MaxOutboxTopics, c.Topics.CompactAfter.Std()
 	spec.Overrides, spec.Outboxes = map[string]kafka.TopicSpec{}, map[string]kafka.TopicSpec{}
 	for _, table := range slices.Sorted(maps.Keys(c.Topics.Overrides)) {
 		if c.IsOutbox(table) {

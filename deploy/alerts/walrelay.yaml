@@ -50,6 +50,30 @@ groups:
           description: If the disk fills up, the database stops. Beyond max_slot_wal_keep_size the slot is lost.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayretainedwal
 
+      - alert: WalrelayTableHeld
+        # The instances take turns during the wait. Keep "for" far below source.hold, which may be only 5 minutes.
+        expr: max by (namespace, job, connector) (walrelay_held_tables) > 0
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }} waits for the topic or schema of {{ $value }} tables"
+          description: All tables wait, and nothing is lost yet. When source.hold ends, changes are dropped.
+          runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaytableheld
+
+      - alert: WalrelayChangesDropped
+        # The gauge covers a table that is no longer published. The counter covers a drop between two scrapes, and the
+        # last line its first value, which increase() misses.
+        expr: |
+          group by (namespace, job, connector) (
+            (walrelay_dropping_tables > 0 unless ignoring (phase) walrelay_state{phase="standby"} == 1)
+            or increase(walrelay_records_total{outcome="set_aside"}[15m]) > 0
+            or (walrelay_records_total{outcome="set_aside"} > 0 unless walrelay_records_total{outcome="set_aside"} offset 15m))
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }} drops changes"
+          description: A table is set aside. Its repair will send the current rows, but not each change.
+          runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaychangesdropped
+
       - alert: WalrelayTablesSetAside
         expr: walrelay_tables{state="set_aside"} > 0 unless ignoring (phase, state) walrelay_state{phase="standby"} == 1
         for: 5m

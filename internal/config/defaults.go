@@ -37,13 +37,19 @@ func laterDefaults() []laterDefault {
 		},
 		{
 			since: 2, path: "source.hold", value: Duration(24 * time.Hour),
-			effect: "all tables wait a day for a topic or registry, while the slot retains WAL",
+			effect: "all tables wait a day for a topic or registry, or until the slot is in danger",
 		},
 		{
 			since: 2, path: "source.toast", value: TOASTLookup,
 			effect: "large values that an update leaves unchanged are looked up",
 			// Under this key, the file has already chosen what becomes of those values.
 			fits: func(_ Config, has keysInFile) bool { return !has("format.toast") },
+		},
+		{
+			since: 2, path: "topics.compact-after", value: Duration(7 * 24 * time.Hour),
+			effect: "new topics of tables with a key are compacted, and keep every change for a week",
+			// Without lookups, compaction would remove the only record that has a large value.
+			fits: func(c Config, _ keysInFile) bool { return c.Source.TOAST == TOASTLookup },
 		},
 		{
 			since: 2, path: "source.dropped-partitions", value: map[string]string{"*.*": "keep"},

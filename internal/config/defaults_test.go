@@ -107,6 +107,12 @@ func TestADefaultThatCannotApplyIsLeftOut(t *testing.T) {
 	}
 }
 
+func TestTheDefaultsCompactNoTopicWhoseRecordsLackLargeValues(t *testing.T) {
+	if c := mustParse(t, minimal("defaults: 2\nformat: {toast: marker}")); c.Topics.CompactAfter != 0 {
+		t.Errorf("topics.compact-after is %v", c.Topics.CompactAfter)
+	}
+}
+
 func TestAnUnknownSetOfDefaultsIsRefused(t *testing.T) {
 	for _, value := range []string{"0", "3", "latest"} {
 		_, err := Parse([]byte(minimal("defaults: "+value)), lookup(nil), noFile)

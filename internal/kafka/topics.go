@@ -69,6 +69,9 @@ type TopicSpec struct {
 	Outboxes map[string]TopicSpec
 	// MaxOutboxTopics limits the topics that the templates of outboxes create; 0 for no limit. See EventTopics.
 	MaxOutboxTopics int
+	// CompactAfter is topics.compact-after. It applies by a topic's Content, which is unknown if ContentOf is nil.
+	CompactAfter time.Duration
+	ContentOf    func(topic string) Content
 
 	// exists means that the topic is known to exist, so a broker that lacks it has stale metadata.
 	exists bool
@@ -79,7 +82,7 @@ func (s TopicSpec) For(topic string) TopicSpec {
 	if o, ok := s.override(topic); ok {
 		s.Partitions, s.ReplicationFactor, s.Config = o.Partitions, o.ReplicationFactor, o.Config
 	}
-	return s
+	return s.forContent(s.Content(topic))
 }
 
 func (s TopicSpec) override(topic string) (TopicSpec, bool) {

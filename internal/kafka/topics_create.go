@@ -141,7 +141,7 @@ func (c *Topics) create(ctx context.Context, names []string, spec TopicSpec, dry
 			case c.canPass(t.Err, spec):
 				result.passing = fmt.Errorf("create topic %s: %w (%s)", t.Topic, t.Err, t.ErrMessage)
 			default:
-				result.rejected[t.Topic] = topicError("create", t.Topic, t.Err, t.ErrMessage)
+				result.rejected[t.Topic] = spec.creationError(t)
 			}
 		}
 	}
@@ -196,17 +196,22 @@ func (c *Topics) noteReplicas(ps []kmsg.MetadataResponseTopicPartition) {
 
 // chunks splits names into requests whose topics have the same settings.
 func (s TopicSpec) chunks(names []string) (chunks [][]string) {
-	var rest []string
+	alike := map[Content][]string{}
 	for _, name := range names {
 		if _, ok := s.override(name); ok {
 			chunks = append(chunks, []string{name})
 		} else {
-			rest = append(rest, name)
+			content := s.Content(name)
+			alike[content] = append(alike[content], name)
 		}
 	}
-	perTopic := 2 + max(int(s.Partitions), 1) + len(s.Config) // with the topic's own record and UncleanElections
-	size := min(topicsPerRequest, max(recordsPerRequest/perTopic, 1))
-	return slices.AppendSeq(chunks, slices.Chunk(rest, size))
+	for _, content := range slices.Sorted(maps.Keys(alike)) {
+		// With the topic's own record and UncleanElections.
+		perTopic := 2 + max(int(s.Partitions), 1) + len(s.forContent(content).Config)
+		size := min(topicsPerRequest, max(recordsPerRequest/perTopic, 1))
+		chunks = slices.AppendSeq(chunks, slices.Chunk(alike[content], size))
+	}
+	return chunks
 }
 
 // topicError adds the next step to a broker's error.

@@ -26,6 +26,7 @@ func Compacts(config map[string]string) bool {
 // Uncompacted returns the settings for events, messages and dead letters. Each of those records counts, and compaction
 // would keep only the last one of a key.
 func (s TopicSpec) Uncompacted() TopicSpec {
+	s.CompactAfter = 0
 	if Compacts(s.Config) {
 		s.Config = maps.Clone(s.Config)
 		s.Config[cleanupPolicy] = "delete"
@@ -41,6 +42,7 @@ func (s TopicSpec) ForEvents(entry *router.OutboxOptions) TopicSpec {
 		return s.Uncompacted()
 	}
 	s.Partitions, s.ReplicationFactor, s.Config = o.Partitions, o.ReplicationFactor, o.Config
+	s.CompactAfter = 0
 	return s
 }
 
@@ -179,8 +181,9 @@ func (e *EventTopics) WarnIfCompacted(name string) {
 	}
 }
 
-// Warnings returns the current warnings, for the status.
+// Warnings returns the current warnings about topics, also those of tables, for the status.
 func (e *EventTopics) Warnings() (warnings []string) {
+	warnings = e.catalog.compactionWarnings(e.spec)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.compacted) > 0 {

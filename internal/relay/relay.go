@@ -59,9 +59,10 @@ func New(o Options) *Relay {
 	status := newStatusBoard(o.Registerer, o.Logger)
 	o.Kafka.Trouble, o.Producer.Client.Trouble = &status.kafka, &status.kafka
 	surveyor := survey.New(o.Survey())
-	o.Router.TableTopic = surveyor.TableTopic
+	o.Router.TableTopic, o.Topics.ContentOf = surveyor.TableTopic, surveyor.TopicContent
 	tables := capture.NewState(o.Registerer, o.Logger)
 	tables.SetAside.Hold = o.Hold
+	registerHoldMetrics(o.Registerer, tables.SetAside)
 	return &Relay{o: o, services: services{
 		pending:      outbox.NewPending(o.Registerer),
 		surveyor:     surveyor,

@@ -177,6 +177,9 @@ func (s *session) planTables(ctx context.Context) error {
 	if err := s.surveyor.VerifyStart(ctx, v); err != nil {
 		return err
 	}
+	if err := s.checkHeldWAL(ctx); err != nil {
+		return err
+	}
 	s.held = s.tables.SetAside.SetSurveyed(v.SetAside)
 	if s.o.Existing && !s.facts.PublicationFound {
 		s.facts.Create = replication.CreatePublicationSQL(v.Capturable(), s.o.Publications)

@@ -59,7 +59,7 @@ func (s *session) outboxCatalog() outbox.Catalog {
 func (s *session) topics() kafkaTopics {
 	return kafkaTopics{
 		catalog: s.catalog, store: s.store, spec: s.o.Topics, written: s.facts.Checkpoint.Partitions, log: s.log,
-		events: s.events, acls: &s.memory.acls,
+		events: s.events, acls: &s.memory.acls, router: s.router,
 		entryOf: func(c *replication.Change) *router.OutboxOptions { return routing.OutboxOf(s.router, s.o.Router, c) },
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -26,6 +27,7 @@ type kafkaTopics struct {
 	catalog *kafka.Topics
 	events  *kafka.EventTopics
 	entryOf func(*replication.Change) *router.OutboxOptions
+	router  *router.Router // nil early in a start
 	acls    *waiting.ACLs
 	store   *kafka.Store
 	spec    kafka.TopicSpec
@@ -59,13 +61,19 @@ func (k kafkaTopics) check(ctx context.Context, names []string) map[string]error
 }
 
 // watch ends the session if a topic is recreated, so that the next one refills it. A quiet table's topic would
-// otherwise stay empty.
+// otherwise stay empty. It also does so once an operator has compacted a topic, because its records then differ.
 func (k kafkaTopics) watch(ctx context.Context, interval time.Duration, to inbox) {
 	for connect.Sleep(ctx, interval) == nil {
 		if topic, err := k.catalog.FindRecreated(ctx); err != nil {
 			k.log.Debug().Err(err).Msg("cannot check topic IDs")
 		} else if topic != "" {
 			to.send(ctx, update{fatal: onKafka(fmt.Errorf("topic %s was deleted and created again", topic))})
+			return
+		}
+		if topic, err := k.catalog.FindCompacted(ctx, k.spec); err != nil {
+			k.log.Debug().Err(err).Msg("cannot check the cleanup.policy of topics")
+		} else if topic != "" {
+			to.send(ctx, update{fatal: onKafka(fmt.Errorf("the cleanup.policy of topic %s has changed", topic))})
 			return
 		}
 	}
@@ -101,6 +109,9 @@ func (k kafkaTopics) EnsureTopic(ctx context.Context, topic string, c *replicati
 		if err != nil {
 			return onKafka(err)
 		}
+	}
+	if own, keyed := sealed.Open(k.router).TableTopic(c); own == topic {
+		return explainTopicError(k.catalog.Ensure(ctx, []string{topic}, k.spec.WithFirstRow(topic, keyed)))
 	}
 	return explainTopicError(k.events.Ensure(ctx, topic, entry))
 }

@@ -102,6 +102,50 @@ tests:
               description: Their changes do not reach Kafka. The other tables continue.
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaytablessetaside
 
+  - name: a table is held, loses one change, loses another, and is unpublished
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_held_tables{job="shop", instance="a"}', values: 0x4 1x4 0x90}
+      - {series: 'walrelay_records_total{job="shop", instance="a", outcome="set_aside"}', values: 0x99}
+      - {series: 'walrelay_records_total{job="shop", instance="a", topic="t", outcome="set_aside"}', values: _x10 1x29 2x59}
+      - {series: 'walrelay_dropping_tables{job="shop", instance="a"}', values: 0x79 1x19}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: WalrelayTableHeld}
+      - {eval_time: 9m, alertname: WalrelayChangesDropped}
+      - {eval_time: 79m, alertname: WalrelayChangesDropped}
+      - eval_time: 6m
+        alertname: WalrelayTableHeld
+        exp_alerts:
+          - exp_labels: {severity: page, job: shop}
+            exp_annotations:
+              summary: shop waits for the topic or schema of 1 tables
+              description: All tables wait, and nothing is lost yet. When source.hold ends, changes are dropped.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaytableheld
+      - eval_time: 10m
+        alertname: WalrelayChangesDropped
+        exp_alerts:
+          - exp_labels: {severity: page, job: shop}
+            exp_annotations:
+              summary: shop drops changes
+              description: A table is set aside. Its repair will send the current rows, but not each change.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaychangesdropped
+      - eval_time: 40m
+        alertname: WalrelayChangesDropped
+        exp_alerts:
+          - exp_labels: {severity: page, job: shop}
+            exp_annotations:
+              summary: shop drops changes
+              description: A table is set aside. Its repair will send the current rows, but not each change.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaychangesdropped
+      - eval_time: 80m
+        alertname: WalrelayChangesDropped
+        exp_alerts:
+          - exp_labels: {severity: page, job: shop}
+            exp_annotations:
+              summary: shop drops changes
+              description: A table is set aside. Its repair will send the current rows, but not each change.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelaychangesdropped
+
   - name: the first dead letter, and one more
     interval: 1m
     input_series:

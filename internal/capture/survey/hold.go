@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/routing/registry"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/schema"
 )
@@ -23,7 +25,11 @@ type hold struct {
 	since, seen time.Time // the first and the last report
 	// walEnd is the end of WAL at the first catalog poll after the last report, or 0.
 	walEnd checkpoint.LSN
+	// over means that the stream waits no longer, because the time is up or the slot is in danger.
+	over bool
 }
+
+func (w hold) isWaiting(now time.Time) bool { return !w.over && now.Sub(w.seen) < holdGap }
 
 // holds are the waits in progress, by OID.
 type holds map[uint32]hold
@@ -33,17 +39,47 @@ func (h holds) wait(a SetAside, limit time.Duration, now time.Time) error {
 	if !a.passing || !a.intact {
 		return nil
 	}
-	since := now
+	w := hold{since: now, seen: now}
 	if last, ok := h[a.oid]; ok && now.Sub(last.seen) < holdGap {
-		since = last.since
+		w.since, w.over = last.since, last.over
 	}
-	h[a.oid] = hold{since: since, seen: now}
-	if until := since.Add(limit); now.Before(until) {
-		// The cause is not wrapped, because a refusal would end the run.
-		return fmt.Errorf("%w: %s: %s; to resolve: %s; nothing is lost until %s, when source.hold ends and the "+
-			"table is set aside", ErrHeld, a.Table, a.Reason, a.Remedy, until.Format(time.RFC3339))
+	until := w.since.Add(limit)
+	w.over = w.over || !now.Before(until)
+	if h[a.oid] = w; w.over {
+		return nil
 	}
-	return nil
+	// The cause is not wrapped, because a refusal would end the run.
+	return fmt.Errorf("%w: %s: %s; to resolve: %s; nothing is lost until %s, when source.hold ends and the "+
+		"table is set aside, or until the slot nears max_slot_wal_keep_size",
+		ErrHeld, a.Table, a.Reason, a.Remedy, until.Format(time.RFC3339))
+}
+
+// Held returns the number of tables that the stream waits for.
+func (r *SetAsideList) Held() (n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, w := range r.holds {
+		if w.isWaiting(time.Now()) {
+			n++
+		}
+	}
+	return n
+}
+
+// ProtectSlot ends all waits if the slot retains three quarters of its limit. A lost slot would cost the changes of
+// every table, and events. The last quarter is for the WAL that is written while the stream catches up.
+func (r *SetAsideList) ProtectSlot(wal replication.WAL) {
+	if wal.Limit < 0 || wal.Retained < wal.Limit/4*3 {
+		return
+	}
+	r.log.Error().Int64("retained_bytes", wal.Retained).Int64("limit_bytes", wal.Limit).
+		Msg("source.hold ends early, because the slot nears max_slot_wal_keep_size")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for oid, w := range r.holds {
+		w.over = true
+		r.holds[oid] = w
+	}
 }
 
 // end forgets the holds that the stream has got past, so that the next problem gets the full time again.
@@ -84,6 +120,7 @@ type Failure struct {
 func (f Failure) SetAside() (SetAside, bool) {
 	a, ok := FromRefusal(f.OID, f.Table, f.Err)
 	_, topic := errors.AsType[*TopicError](f.Err)
+	topic = topic || errors.Is(f.Err, extras.ErrNoStandInKey)
 	a.passing = topic && f.Captured
 	stop, _ := errors.AsType[*router.StopError](f.Err)
 	switch {

@@ -11,7 +11,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/routing/registry"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/schema"
 )
@@ -25,6 +27,7 @@ func TestWhichFailuresAreWaitedFor(t *testing.T) {
 		want string
 	}{
 		{"a topic", Failure{Err: &TopicError{refusal}, Captured: true}, "wait"},
+		{"a compacted topic", Failure{Err: &checkpoint.Refusal{Err: extras.ErrNoStandInKey}, Captured: true}, "wait"},
 		{"the topic of a new table", Failure{Err: &TopicError{refusal}}, "set aside"},
 		{"an outage of Kafka", Failure{Err: &TopicError{errors.New("timeout")}, Captured: true}, "error"},
 		{"a row that cannot be routed", Failure{Err: refusal, Captured: true}, "set aside"},
@@ -87,5 +90,20 @@ func TestATableThatLacksARightIsRetriedEveryMinute(t *testing.T) {
 	}
 	if wait := time.Until(list.failed[1].retryAt); wait > time.Minute {
 		t.Errorf("the next attempt is in %s", wait)
+	}
+}
+
+func TestAHoldEndsOnlyWhenTheSlotNearsItsLimit(t *testing.T) {
+	for limit, held := range map[int64]int{-1: 1, 104: 1, 100: 0} {
+		list := NewSetAsideList(func(int) {}, zerolog.Nop())
+		list.Hold = time.Hour
+		a := SetAside{oid: 1, Table: "public.t", passing: true, intact: true}
+		if err := list.AddFailed(a); !errors.Is(err, ErrHeld) {
+			t.Fatal(err)
+		}
+		list.ProtectSlot(replication.WAL{Retained: 75, Limit: limit})
+		if err := list.AddFailed(a); list.Held() != held || len(list.List()) != 1-held {
+			t.Errorf("limit %d: %d held, %v set aside, error %v", limit, list.Held(), list.List(), err)
+		}
 	}
 }

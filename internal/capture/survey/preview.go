@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -30,6 +31,10 @@ type Preview struct {
 	NotForConnect map[string][]string
 	// TableTopic names the topics of the tables that are not outboxes.
 	TableTopic func(schema, table string) string
+	// TopicContent is Surveyor.TopicContent at the time of the dry run. It is nil for polling.
+	TopicContent func(topic string) kafka.Content
+	// OmitsLargeValues holds the tables whose updates can lack unchanged large values in the WAL, by OID.
+	OmitsLargeValues map[uint32]bool
 
 	all []replication.Table
 }
@@ -88,6 +93,12 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	}
 	p.Unreadable = s.unreadable(v)
 	if p.Keyless, err = s.keyless(ctx, v); err != nil {
+		return p, err
+	}
+	if contents := s.topics.contents.Load(); contents != nil {
+		p.TopicContent = func(topic string) kafka.Content { return (*contents)[topic] }
+	}
+	if p.OmitsLargeValues, err = omitsLargeValues(ctx, v.in.Conn); err != nil {
 		return p, err
 	}
 	err = s.checkSchemas(ctx, v, &p)

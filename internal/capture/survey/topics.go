@@ -53,6 +53,9 @@ func (s *Surveyor) checkTopics(ctx context.Context, v *Result) (found []SetAside
 		found = append(found, a)
 	}
 	tables = without(tables, found)
+	if err := s.findContents(ctx, v, tables); err != nil {
+		return nil, err
+	}
 	taken := s.checkWriters(ctx, v, tables)
 	return slices.Concat(found, taken, s.checkInKafka(ctx, v, without(tables, taken))), nil
 }

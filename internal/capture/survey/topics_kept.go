@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -14,7 +15,8 @@ import (
 // tableTopics names the topics of tables. Other goroutines may ask for names while the first survey runs.
 type tableTopics struct {
 	configured func(schema, table string) string
-	kept       atomic.Pointer[map[string]string] // by schema.table; nil before the first survey
+	kept       atomic.Pointer[map[string]string]        // by schema.table; nil before the first survey
+	contents   atomic.Pointer[map[string]kafka.Content] // by topic; see Surveyor.TopicContent
 }
 
 func (t *tableTopics) name(schema, table string) string {

@@ -1,0 +1,141 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/router"
+)
+
+// Content is what tables write to a topic. It decides whether topics.compact-after applies.
+type Content int
+
+// The kinds of Content.
+const (
+	NoKnownRows Content = iota
+	KeyedRows           // the last record of a key makes the earlier ones needless
+	KeylessRows         // none has a key
+	MixedRows           // of several sources, and compaction would remove a record that one of them needs
+)
+
+// Kafka's cleaner skips each segment with a record younger than minCompactionLag, so that alone keeps every change,
+// tombstones included. deleteRetention counts from a tombstone's first cleaning. It is the time that a new consumer has
+// to get from an old row to its tombstone. Kafka rejects a minimum lag above the maximum.
+const (
+	minCompactionLag = "min.compaction.lag.ms"
+	maxCompactionLag = "max.compaction.lag.ms"
+	deleteRetention  = "delete.retention.ms"
+)
+
+// CompactionSettings names the settings that topics.compact-after supplies.
+func CompactionSettings() []string { return []string{cleanupPolicy, minCompactionLag, deleteRetention} }
+
+// Content returns what is known about a topic's records.
+func (s TopicSpec) Content(topic string) Content {
+	if s.ContentOf == nil {
+		return NoKnownRows
+	}
+	return s.ContentOf(topic)
+}
+
+// WithFirstRow returns the settings for a topic that a table's row needs now. The last survey may be older than the
+// table or its key.
+func (s TopicSpec) WithFirstRow(topic string, keyed bool) TopicSpec {
+	content := s.Content(topic)
+	if keyed && content != MixedRows {
+		content = KeyedRows
+	} else if content == NoKnownRows {
+		content = KeylessRows
+	}
+	s.ContentOf = func(string) Content { return content }
+	return s
+}
+
+// forContent applies CompactAfter. Each entry of Config takes precedence, except compaction for rows without a key.
+func (s TopicSpec) forContent(content Content) TopicSpec {
+	if s.CompactAfter == 0 {
+		return s
+	}
+	if content == KeylessRows {
+		return s.Uncompacted()
+	}
+	declined := s.Config[cleanupPolicy] != "" && !Compacts(s.Config)
+	if content != KeyedRows || declined {
+		return s
+	}
+	lag := s.CompactAfter.Milliseconds()
+	config := map[string]string{cleanupPolicy: "compact", deleteRetention: strconv.FormatInt(lag, 10)}
+	if limit, err := strconv.ParseInt(s.Config[maxCompactionLag], 10, 64); err == nil {
+		lag = min(lag, limit)
+	}
+	config[minCompactionLag] = strconv.FormatInt(lag, 10)
+	maps.Copy(config, s.Config)
+	s.Config = config
+	return s
+}
+
+// creationError explains why Kafka has rejected a topic. It names the settings that the file does not show.
+func (s TopicSpec) creationError(t kadm.CreateTopicResponse) error {
+	err := topicError("create", t.Topic, t.Err, t.ErrMessage)
+	supplied := s.CompactAfter > 0 && s.Content(t.Topic) == KeyedRows && Compacts(s.Config)
+	if refusal, ok := errors.AsType[*checkpoint.Refusal](err); ok && supplied && settingRejected(t.Err) {
+		refusal.Remedy = fmt.Sprintf("topics.compact-after sets %s: if Kafka rejects one of them, write an allowed "+
+			"value under topics.config, or write topics.compact-after: 0s; otherwise %s",
+			strings.Join(CompactionSettings(), ", "), refusal.Remedy)
+	}
+	return err
+}
+
+// lackingCompaction returns the topics in use that would be compacted if they were created now, in no fixed order.
+func (c *Topics) lackingCompaction(spec TopicSpec) (names []string) {
+	if spec.CompactAfter == 0 {
+		return nil
+	}
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for name, t := range c.topics {
+		if !t.Compacted && spec.Content(name) == KeyedRows && Compacts(spec.For(name).Config) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// compactionWarnings names the topics that are older than topics.compact-after, or than their table's key.
+func (c *Topics) compactionWarnings(spec TopicSpec) []string {
+	names := c.lackingCompaction(spec)
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return []string{fmt.Sprintf("topics of tables with a key are not compacted (%s): a new consumer lacks the rows "+
+		"that retention removes; walrelay check --fix=kafka prints the commands that compact them; to keep them as "+
+		"they are, write cleanup.policy: delete under topics.config or topics.overrides", listTopics(names))}
+}
+
+// FindCompacted returns a topic that lacked compaction when Ensure added it and has it now, or "". It checks as many
+// topics as fit into one request. Any goroutine may call it.
+func (c *Topics) FindCompacted(ctx context.Context, spec TopicSpec) (string, error) {
+	names := c.lackingCompaction(spec)
+	current := make([]foundTopic, min(len(names), topicsPerRequest))
+	for i := range current {
+		current[i].topic = &topicState{Topic: router.Topic{Name: names[i]}}
+	}
+	if err := c.describe(ctx, current); err != nil {
+		return "", err
+	}
+	for _, f := range current {
+		if f.topic.Compacted {
+			return f.topic.Name, nil
+		}
+	}
+	return "", nil
+}
