@@ -146,7 +146,8 @@ func (k *cluster) destinations(p survey.Preview, rowSizes map[uint32]int) map[st
 }
 
 func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes map[uint32]int) {
-	sizes := k.destinations(p, rowSizes)
+	k.o.Topics.ContentOf = p.TopicContent
+	sizes, partial := k.destinations(p, rowSizes), k.partialTopics(p)
 	complete, names := k.specifyEventTopics(), slices.Sorted(maps.Keys(sizes))
 	tables, shared := k.tableTopics(p)
 	unreadable, expiring := []string{}, map[string][]string{}
@@ -174,10 +175,13 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 			}
 			k.checkSize(name, t, sizes[name])
 			k.checkAsConfigured(name, t, tables[name])
+			if tables[name] {
+				k.checkTableCompaction(name, t, partial[name] && sizes[name] > toastThreshold)
+			}
 			if tables[name] && t.needs(false, kmsg.ACLOperationRead) != nil {
 				unreadable = append(unreadable, name)
 			}
-			if limit := t.retention(); tables[name] && limit != "" {
+			if limit := t.retention(); limit != "" && k.o.Topics.Content(name) == kafka.KeyedRows {
 				expiring[limit] = append(expiring[limit], name)
 			}
 			if complete[name] {
@@ -191,6 +195,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 		k.checkReplicas(alike[description], example[description])
 	}
 	k.checkKeys(p, all)
+	k.reportPartialRows(partial, all)
 	k.reportUnreadable(unreadable, shared)
 	k.reportRetention(expiring)
 	k.checkTemplatedTopics(ctx, sizes)

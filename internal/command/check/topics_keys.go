@@ -8,16 +8,28 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
-// checkKeys finds the tables whose records Kafka would reject, because a compacted topic needs a key.
+// checkKeys finds the tables that have no key, although their compacted topic needs one.
 func (k *cluster) checkKeys(p survey.Preview, topics map[string]topic) {
+	o := k.o.Survey.Router
+	forConnect := o.Encoding.Connect || o.Encoding.ConnectAuto
+	unreadable := forConnect && o.Encoding.Key.Registered()
+	standIns := o.Extras.WholeRows && !unreadable
 	for _, t := range p.Tables {
 		if !p.Keyless[t.OID] {
 			continue
 		}
-		if name := p.TableTopic(t.Schema, t.Name); kafka.Compacts(topics[name].config) {
-			f := k.add(Problem, "table %s cannot be captured: it has no key, and its topic %s is compacted", t, name)
-			f.Remedy = fmt.Sprintf("give it a primary key or an entry under source.keys; or set cleanup.policy=delete "+
-				"for its topic; or exclude it with %s under source.tables", quoting.Exclusion(t.String()))
+		name := p.TableTopic(t.Schema, t.Name)
+		if !kafka.Compacts(topics[name].config) {
+			continue
 		}
+		var f *Finding
+		if standIns {
+			f = k.add(Warning, "table %s has no key, and its topic %s is compacted, so its records get stand-in keys "+
+				"and are never removed", t, name)
+		} else {
+			f = k.add(Problem, "table %s cannot be captured: it has no key, and its topic %s is compacted", t, name)
+		}
+		f.Remedy = fmt.Sprintf("give it a primary key or an entry under source.keys; or set cleanup.policy=delete "+
+			"for its topic; or exclude it with %s under source.tables", quoting.Exclusion(t.String()))
 	}
 }

@@ -75,6 +75,7 @@ func (t topic) retention() string {
 func (k *cluster) reportRetention(byLimit map[string][]string) {
 	for _, limit := range slices.Sorted(maps.Keys(byLimit)) {
 		k.add(OK, "retention removes records %s; a new consumer then lacks the rows that have not changed since, and a "+
-			"repair cannot delete their keys; cleanup.policy=compact avoids both: %s", limit, list(byLimit[limit]))
+			"repair cannot delete their keys; topics.compact-after with source.toast: lookup avoids both: %s",
+			limit, list(byLimit[limit]))
 	}
 }

@@ -29,15 +29,11 @@ func (k *cluster) checkAsConfigured(name string, t topic, ofTable bool) {
 		if key == cleanupPolicy && !ofTable && !kafka.Compacts(spec.Config) {
 			continue // see checkCompaction
 		}
+		if ofTable && kafka.Compacts(spec.Config) && slices.Contains(kafka.CompactionSettings(), key) {
+			continue // see checkTableCompaction
+		}
 		f := k.add(Warning, "topic %s has %s=%s, but the configuration asks for %s", name, key, have, want)
-		if strings.Contains(want, ",") {
-			want = "[" + want + "]"
-		}
-		f.subject, f.Fix = name, k.alter(name, quoting.Shell(key+"="+want))
-		// The script leaves this to its reader, because compaction and retention remove records that consumers may need.
-		if key == cleanupPolicy && want == "compact" && ofTable {
-			f.Message += "; retention removes its rows, while compaction removes only the earlier records of each key"
-		}
+		f.subject, f.Fix = name, k.alter(name, quoting.Shell(assignment(key, want)))
 	}
 	// The default is nothing that the file has asked for.
 	if want := int(spec.Partitions); want > 0 && want != t.partitions && want != config.Default().Topics.Partitions {
@@ -48,6 +44,14 @@ func (k *cluster) checkAsConfigured(name string, t topic, ofTable bool) {
 		f := k.add(Warning, "topic %s has %d replicas, but the configuration asks for %d", name, t.replicas, want)
 		f.subject, f.Remedy = name, "add replicas with kafka-reassign-partitions.sh"
 	}
+}
+
+// assignment returns one entry of the flag --add-config.
+func assignment(key, value string) string {
+	if strings.Contains(value, ",") {
+		value = "[" + value + "]"
+	}
+	return key + "=" + value
 }
 
 // sameSetting ignores the spelling of numbers, and the order in lists.
@@ -97,7 +101,8 @@ func (k *cluster) adaptToServerless(topics map[string]topic) {
 	}
 	if compacted > serverlessCompacted && created > 0 {
 		k.add(Warning, "the topics need %d compacted partitions, and MSK Serverless allows %d in a cluster",
-			compacted, serverlessCompacted).Remedy = "lower topics.partitions, or compact fewer topics"
+			compacted, serverlessCompacted).Remedy = "lower topics.partitions, or compact fewer topics " +
+			"(topics.compact-after, topics.overrides)"
 	}
 	if created > serverlessCreated {
 		k.add(Warning, "the start waits for %d new partitions, and MSK Serverless creates %d in five minutes",

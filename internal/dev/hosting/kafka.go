@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -139,12 +140,15 @@ func (t tool) alterTopic(ctx context.Context) error {
 	if err := t.Parse(t.args); err != nil {
 		return err
 	}
-	key, value, _ := strings.Cut(*setting, "=")
-	if strings.Contains(value, ",") && !strings.HasPrefix(value, "[") {
-		return errors.New("a list needs brackets")
+	var changes []kadm.AlterConfig
+	for _, entry := range regexp.MustCompile(`(\[[^]]*]|[^,])+`).FindAllString(*setting, -1) {
+		key, value, found := strings.Cut(entry, "=")
+		if !found {
+			return errors.New("a list needs brackets")
+		}
+		changes = append(changes, kadm.AlterConfig{Name: key, Value: kadm.StringPtr(strings.Trim(value, "[]"))})
 	}
-	value = strings.Trim(value, "[]")
-	altered, err := t.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: key, Value: &value}}, *topic)
+	altered, err := t.admin.AlterTopicConfigs(ctx, changes, *topic)
 	if err != nil {
 		return err
 	}
@@ -153,7 +157,7 @@ func (t tool) alterTopic(ctx context.Context) error {
 		if err = cmp.Or(altered[0].Err, err); err != nil {
 			return false, err
 		}
-		applied := func(c kadm.Config) bool { return c.Key == key && c.MaybeValue() == value }
+		applied := func(c kadm.Config) bool { return c.Key == changes[0].Name && c.MaybeValue() == *changes[0].Value }
 		return slices.ContainsFunc(found[0].Configs, applied), nil
 	})
 }

@@ -1,0 +1,126 @@
+package e2e
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+const (
+	largeNote    = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 200) i)"
+	keylessLinks = "CREATE TABLE links (a int); ALTER TABLE links REPLICA IDENTITY FULL; INSERT INTO links VALUES (1)"
+)
+
+// compactsAfterAWeek requires that these topics do so, or that they are not compacted.
+func (r *renter) compactsAfterAWeek(want bool, topics ...string) {
+	r.newUser.t.Helper()
+	t := r.newUser.t
+	for _, topic := range topics {
+		found, err := kadm.NewClient(r.Kafka.Client(t)).DescribeTopicConfigs(t.Context(), r.Name+"."+topic)
+		r.must(err)
+		r.must(found[0].Err)
+		got := map[string]string{}
+		for _, c := range found[0].Configs {
+			got[c.Key] = c.MaybeValue()
+		}
+		if (got["cleanup.policy"] == "compact") != want || (got["min.compaction.lag.ms"] == "604800000") != want {
+			t.Errorf("topic %s has %v", topic, got)
+		}
+	}
+}
+
+//test:real-kafka
+func TestCompactedTopicsKeepWholeRows(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	r.asApp(keylessLinks + "; INSERT INTO orders SELECT g, " + largeNote + " FROM generate_series(2, 4) g;" +
+		"ALTER TABLE orders ADD n int")
+	r.SetUp(r.use(r.Config("defaults: 2\n" + markedOutbox)))
+	const catchUp = "walrelay run --until-caught-up"
+	r.sh(0, catchUp)
+	r.compactsAfterAWeek(true, "public.orders")
+	r.compactsAfterAWeek(false, "public.links", "events", "dead-letter")
+
+	// No lookup finds the version of a savepoint, nor a late key change. The first update of 3 needs none.
+	r.SQL(`BEGIN; SAVEPOINT s; UPDATE orders SET n = 1 WHERE id = 2; RELEASE s; UPDATE orders SET id = 5 WHERE id = 4;
+		UPDATE orders SET n = 1 WHERE id = 3; COMMIT; UPDATE orders SET n = 2 WHERE id = 3`)
+	r.sh(0, "! "+killpoint.Env+"="+killpoint.Spec(killpoint.Committed, 2)+" "+catchUp)
+	r.sh(0, catchUp)
+	compacted := func() map[string]string {
+		last := map[string]string{}
+		for _, record := range r.Kafka.Committed(t, r.Name+".public.orders") {
+			last[string(record.Key)] = string(record.Value)
+		}
+		return last
+	}
+	last := compacted()
+	for id, op := range map[string]string{"2": "r", "3": "u", "5": "r"} {
+		if value := last[`{"id":`+id+`}`]; len(value) < 6400 || !strings.Contains(value, `"op":"`+op) {
+			t.Errorf("the last record of %s is no whole %s: %s", id, op, value)
+		}
+	}
+
+	r.asApp("TRUNCATE orders; ALTER TABLE orders REPLICA IDENTITY FULL, DROP CONSTRAINT orders_pkey")
+	r.sh(0, catchUp)
+	r.asApp("INSERT INTO orders VALUES (7, 'twin'), (7, 'twin')")
+	r.sh(0, catchUp+" && walrelay check && walrelay verify", "stand-in keys", "public.orders: equal")
+	twins := 0
+	for _, value := range compacted() {
+		twins += strings.Count(value, "twin")
+	}
+	if twins < 2 {
+		t.Errorf("compaction would keep %d of two equal rows", twins)
+	}
+	r.asApp("ALTER TABLE orders ADD serial_id serial PRIMARY KEY")
+	r.sh(0, catchUp+" && walrelay verify", "public.orders: equal")
+}
+
+func TestAnAdministratorCreatesTopicsAsTheConnectorWould(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	r.asApp(keylessLinks)
+	config := r.use(r.Config("defaults: 2\ntopics: {create: false, partitions: 1}"))
+	if objects := r.sh(3, "walrelay check --strimzi main"); strings.Count(objects, `"min.compaction.lag.ms"`) != 2 {
+		t.Errorf("want a lag for the tables orders and outbox: %s", objects)
+	}
+	r.SetUp(config)
+	r.compactsAfterAWeek(true, "public.orders")
+	r.compactsAfterAWeek(false, "public.links", "dead-letter")
+}
+
+func TestOlderTopicsAreCompactedOnlyWhereThatDoesNoHarm(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	r.asApp(keylessLinks + "; UPDATE orders SET note = " + largeNote)
+	const tables = "  tables: [public.orders, public.links]\n"
+	r.SetUp(r.use(r.Config(tables + "topics: {partitions: 1}")))
+	r.sh(0, "walrelay run --until-caught-up")
+	byHand := regexp.MustCompile(`kafka-configs.sh .*compact.*`)
+
+	r.use(r.Config(tables + "topics: {partitions: 1, config: {cleanup.policy: compact}}"))
+	if command := byHand.FindString(r.sh(0, "walrelay check --fix=kafka", "compaction erases large values")); command != "" {
+		t.Errorf("harmful advice: %s", command)
+	}
+
+	s := &eventShop{World: r.World, t: t, config: r.use(r.Config(tables + "defaults: 2\ntopics: {partitions: 1}"))}
+	s.start()
+	statusHas := func(text string, want bool) {
+		t.Helper()
+		harness.WaitFor(t, "a change of the status: "+text, longTimeout, func() (bool, error) {
+			status := s.get("/status")
+			return strings.Contains(status, `"streaming"`) && strings.Contains(status, text) == want, nil
+		})
+	}
+	statusHas("not compacted ("+r.Name+".public.orders)", true)
+	r.KafkaScript(strings.Join(byHand.FindAllString(r.sh(0, "walrelay check --fix=kafka"), -1), "\n"))
+	r.compactsAfterAWeek(true, "public.orders")
+	r.compactsAfterAWeek(false, "public.links")
+	statusHas("not compacted", false)
+	r.asApp("ALTER TABLE links ADD PRIMARY KEY (a)")
+	statusHas("not compacted ("+r.Name+".public.links)", true)
+}
