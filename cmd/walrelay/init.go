@@ -188,6 +188,7 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 	if err := d.ReadLoads(ctx, conn); err != nil {
 		return d, "", err
 	}
+	d.AskForProduction(func(question, suggestion string) string { return ask("", question, suggestion) })
 	return d, conn.Config().Password, context.Cause(ctx)
 }
 

@@ -29,6 +29,8 @@ type load struct {
 	outbox  bool
 	bytes   float64
 	changes float64 // per second
+
+	partitioned bool
 }
 
 // partitions returns a count that many sizes of a consumer group divide.
@@ -46,7 +48,7 @@ func (l load) partitions() int {
 // migration's lock. The counters survive a restart, so the rate can be too high, which only leaves more room. A bulk
 // load into a new server is spread over a day.
 const loadSQL = `
-SELECT coalesce(pg_catalog.pg_partition_root(c.oid)::oid, c.oid),
+SELECT coalesce(pg_catalog.pg_partition_root(c.oid)::oid, c.oid), bool_or(c.relkind = 'p'),
        sum(greatest(c.relpages, 0)::float8 + coalesce(toast.relpages, 0)) * current_setting('block_size')::float8,
        sum(pg_catalog.pg_stat_get_tuples_inserted(c.oid) + pg_catalog.pg_stat_get_tuples_updated(c.oid)
            + pg_catalog.pg_stat_get_tuples_deleted(c.oid))::float8
@@ -64,7 +66,7 @@ func (d *Draft) ReadLoads(ctx context.Context, conn *replication.Conn) error {
 	if err == nil {
 		var oid uint32
 		var l load
-		_, err = pgx.ForEachRow(rows, []any{&oid, &l.bytes, &l.changes}, func() error {
+		_, err = pgx.ForEachRow(rows, []any{&oid, &l.partitioned, &l.bytes, &l.changes}, func() error {
 			byOID[oid] = l
 			return nil
 		})

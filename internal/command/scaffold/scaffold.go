@@ -12,7 +12,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -31,6 +30,7 @@ type Draft struct {
 	hiding, secrets []string
 	inheritance     map[uint32][]uint32 // the tables above each INHERITS child
 	loads           []load              // of the chosen tables
+	production      production
 }
 
 // Suggest returns a name, table patterns and outbox tables for a database.
@@ -178,10 +178,8 @@ source:
 %s%ssnapshot:
   delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval
 topics:
-%s  # replication-factor: 3
-  # config: {min.insync.replicas: "2"}
-  # Kafka removes records after a week by default. If all tables have a key, add "cleanup.policy: compact" to
-  # config. New consumers then get every row, and repairs find every key. Events are not compacted.
+%s  # Topics of tables with a key are compacted: they keep every row, and every change for a week.
+  # compact-after: 0s  # turns that off, and Kafka's retention then removes old rows
 %skafka:
   brokers: %s
   client-id: %q
@@ -202,14 +200,10 @@ func (d Draft) YAML() []byte {
 			entries += fmt.Sprintf("  - table: %q\n", table)
 		}
 	}
-	defaults := config.Default()
-	compression := "  # compression: gzip  # with the default, lz4, KafkaJS and kafka-python need an extra package\n"
-	if kafka.VerifyCompression(d.Brokers, kafka.Compression(defaults.Kafka.Compression)) != nil {
-		compression = "  compression: gzip  # this service supports no other\n"
-	}
 	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, sequence(d.Tables),
-		d.childrenYAML()+d.columnsYAML(), entries,
-		d.partitionsYAML(), findTenants(d.tables).routes(), sequence(d.Brokers), "walrelay-"+d.Name, compression)
+		d.droppedPartitionsYAML()+d.childrenYAML()+d.columnsYAML(), entries,
+		d.partitionsYAML()+d.replicasYAML(), findTenants(d.tables).routes(),
+		sequence(d.Brokers), "walrelay-"+d.Name, d.compressionYAML())
 }
 
 func sequence(values []string) string {
