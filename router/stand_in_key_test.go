@@ -24,7 +24,8 @@ func TestEqualRowsGetDistinctStandInKeysUnlessConnectMustReadThem(t *testing.T) 
 			t.Errorf("both records have the key %q", key)
 		}
 		o.Encoding.Connect = true
-		if err := mustRouter(t, o, oneTopic{Name: "t", Compacted: true}).Route(c, b); !errors.Is(err, extras.ErrNoStandInKey) {
+		err := mustRouter(t, o, oneTopic{Name: "t", Compacted: true}).Route(c, b)
+		if !errors.Is(err, extras.ErrNoStandInKey) {
 			t.Errorf("with Kafka Connect: %v", err)
 		}
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// CompleteRow has the row of the current change read, like one that enters a row filter. Its record lacks a large value,
-// and compaction will remove the earlier record that has it. The key, or else a mark, commits with the record.
+// CompleteRow has the row of the current change read, like one that enters a row filter. Its record lacks a large
+// value, and compaction will remove the record that has it. The key, or else a mark, commits with the record.
 func (g *Coordinator) CompleteRow(ctx context.Context, c *replication.Change, now time.Time) error {
 	t, captured := g.schedule.Table(c.Relation.OID)
 	if !captured {

@@ -66,7 +66,8 @@ func (k *cluster) checkTableCompaction(name string, t topic, erases bool) {
 		return
 	}
 	key := keys[at]
-	f := k.add(Warning, "topic %s has %s=%s, but the configuration asks for %s", name, key, t.config[key], want.config[key])
+	f := k.add(Warning, "topic %s has %s=%s, but the configuration asks for %s",
+		name, key, t.config[key], want.config[key])
 	f.subject, f.Fix = name, k.alter(name, quoting.Shell(strings.Join(changes, ",")))
 	switch {
 	case kafka.Compacts(t.config):

@@ -40,7 +40,8 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 	r := startRenter(t)
 	r.asApp(keylessLinks + "; INSERT INTO orders SELECT g, " + largeNote + " FROM generate_series(2, 4) g;" +
 		"ALTER TABLE orders ADD n int")
-	r.SetUp(r.use(r.Config("defaults: 2\n" + markedOutbox)))
+	config := r.use(r.Config("defaults: 2\n" + markedOutbox))
+	r.SetUp(config)
 	const catchUp = "walrelay run --until-caught-up"
 	r.sh(0, catchUp)
 	r.compactsAfterAWeek(true, "public.orders")
@@ -65,19 +66,24 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 		}
 	}
 
-	r.asApp("TRUNCATE orders; ALTER TABLE orders REPLICA IDENTITY FULL, DROP CONSTRAINT orders_pkey")
-	r.sh(0, catchUp)
-	r.asApp("INSERT INTO orders VALUES (7, 'twin'), (7, 'twin')")
-	r.sh(0, catchUp+" && walrelay check && walrelay verify", "stand-in keys", "public.orders: equal")
-	twins := 0
-	for _, value := range compacted() {
-		twins += strings.Count(value, "twin")
+	harness.Start(t, config)
+	migrate := func(sql, keyField string) {
+		t.Helper()
+		r.asApp(sql)
+		harness.WaitFor(t, "both twins with the key "+keyField, longTimeout, func() (bool, error) {
+			twins := 0
+			for key, value := range compacted() {
+				if strings.Contains(key, keyField) {
+					twins += strings.Count(value, "twin")
+				}
+			}
+			return twins >= 2 && harness.Start(t, config, "verify", "--table", "orders").Wait(longTimeout) == 0, nil
+		})
 	}
-	if twins < 2 {
-		t.Errorf("compaction would keep %d of two equal rows", twins)
-	}
-	r.asApp("ALTER TABLE orders ADD serial_id serial PRIMARY KEY")
-	r.sh(0, catchUp+" && walrelay verify", "public.orders: equal")
+	migrate(`TRUNCATE orders; ALTER TABLE orders REPLICA IDENTITY FULL, DROP CONSTRAINT orders_pkey;
+		INSERT INTO orders VALUES (7, 'twin'), (7, 'twin')`, "__walrelay_record")
+	r.sh(0, "walrelay check", "stand-in keys")
+	migrate("ALTER TABLE orders ADD serial_id serial PRIMARY KEY", "serial_id")
 }
 
 func TestAnAdministratorCreatesTopicsAsTheConnectorWould(t *testing.T) {
@@ -103,7 +109,8 @@ func TestOlderTopicsAreCompactedOnlyWhereThatDoesNoHarm(t *testing.T) {
 	byHand := regexp.MustCompile(`kafka-configs.sh .*compact.*`)
 
 	r.use(r.Config(tables + "topics: {partitions: 1, config: {cleanup.policy: compact}}"))
-	if command := byHand.FindString(r.sh(0, "walrelay check --fix=kafka", "compaction erases large values")); command != "" {
+	script := r.sh(0, "walrelay check --fix=kafka", "compaction erases large values")
+	if command := byHand.FindString(script); command != "" {
 		t.Errorf("harmful advice: %s", command)
 	}
 
