@@ -82,7 +82,12 @@ func (t *Tracker) compare(f forest, s shape, o original) checkpoint.Doubt {
 	if o.table.Name == "" {
 		d.Of = "a dropped table"
 	}
-	if columns := t.exposed(f, s, common(s.columns, o.hidden)); len(columns) > 0 {
+	columns := t.exposed(f, s, common(s.columns, o.hidden))
+	// An include list may leave out updated_at, which says nothing about other tables with that column.
+	if slices.ContainsFunc(columns, bookkeeping.MatchString) && !s.isCopyOrExtractOf(o.shape) {
+		columns = slices.DeleteFunc(columns, bookkeeping.MatchString)
+	}
+	if len(columns) > 0 {
 		d.Columns = joinNames(columns)
 		return d
 	}

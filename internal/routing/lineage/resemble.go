@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -9,8 +10,7 @@ import (
 )
 
 // The catalog does not show where a table's rows came from. Its name, its columns and its topic are all the evidence.
-// There are three tests of the columns, and each accepts all that the one before it accepts. With users (id, name, ssn,
-// city):
+// There are three tests of the columns, from the narrowest to the widest. With users (id, name, ssn, city):
 //
 //	isNearCopyOf       CREATE TABLE t AS SELECT id, name, ssn FROM users
 //	isCopyOrExtractOf  CREATE TABLE t AS SELECT id, name FROM users
@@ -44,11 +44,43 @@ func (s shape) isNearCopyOf(o shape) bool {
 }
 
 // isCopyOrExtractOf also accepts that one table has all of the other's columns, as after an extract or a join.
+// But ids and timestamps alone make no copy.
 func (s shape) isCopyOrExtractOf(o shape) bool {
+	if !s.namedAfter(o) && !s.sharesContent(o) {
+		return false
+	}
 	if both := overlapOf(s.columns, o.columns); both.nested() && both.common > 1 {
 		return true
 	}
 	return s.isNearCopyOf(o)
+}
+
+var (
+	// bookkeeping matches the columns that frameworks give to every table.
+	bookkeeping = regexp.MustCompile(`(?i)^((uu)?id|timestamp|` +
+		`(date_?|last_?)?(created?|inserted|updated?|modified|deleted)(_?(at|on|date|time))?)$`)
+	// idOrTime matches the usual names of other ids and timestamps.
+	idOrTime = regexp.MustCompile(`(_(id|uuid|at|on)|[a-z](Id|ID|At))$`)
+)
+
+// content returns the columns that say what a table is about.
+func content(columns []string) []string {
+	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool {
+		return bookkeeping.MatchString(name) || idOrTime.MatchString(name)
+	})
+}
+
+// sharesContent reports whether two tables have equal columns, or are alike even without their ids and timestamps.
+func (s shape) sharesContent(o shape) bool {
+	all := overlapOf(s.columns, o.columns)
+	if all.share() == 1 {
+		return true
+	}
+	rest := overlapOf(content(s.columns), content(o.columns))
+	if all.nested() {
+		return rest.common > 0
+	}
+	return rest.common > 1 && rest.share() >= 0.5
 }
 
 // mayDeriveFrom reports whether s shares most column names with o, or all of one of them, or some and is named after o.
