@@ -132,8 +132,16 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 	if doubt != "" {
 		p.doubted = new(first.Txn.CommitTime)
 	}
+	secrets, err := r.undecidedSecrets(first, hidden)
+	if err != nil {
+		return nil, err
+	}
 	var types []*format.Type
-	for _, c := range rel.Columns {
+	for i, c := range rel.Columns {
+		if slices.Contains(secrets, i) {
+			types, p.columns = append(types, nil), append(p.columns, columnPlan{excluded: true})
+			continue
+		}
 		column, t, err := r.planColumn(c, hidden)
 		if err != nil {
 			return nil, err
@@ -145,6 +153,9 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 		}
 	}
 	if err := r.planKey(p, first); err != nil {
+		return nil, err
+	}
+	if err := p.checkSecretKey(secrets); err != nil {
 		return nil, err
 	}
 	if err := r.planSharing(p); err != nil {

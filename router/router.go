@@ -497,7 +497,7 @@ func (r *Router) positionHeader(c *replication.Change, b *Batch) span {
 func (r *Router) Invalidate(oid uint32) {
 	delete(r.inspected, oid)
 	r.last = nil
-	if r.guards[oid] != nil { // the same names in the same order may be other columns
+	if r.guards[oid] != nil || r.followsSecrets(oid) { // the same names in the same order may be other columns
 		delete(r.plans, oid)
 	}
 	if p := r.plans[oid]; p != nil {

@@ -24,7 +24,7 @@ import (
 type initFlags struct {
 	dsn, brokers, name, tables, outbox, file string
 	newTables                                choice
-	yes, force, verbose                      bool
+	yes, force, verbose, exact               bool
 }
 
 // newInitCommand returns the init command, which writes a first configuration file.
@@ -49,6 +49,7 @@ func newInitCommand(a *app) *cobra.Command {
 	f.newTables.choices = check.NewTableWays()
 	flags.Var(&f.newTables, "new-tables", "write the DBA's script to FILE.sql; "+newTablesUsage)
 	flags.StringVarP(&f.file, "output", "o", defaultConfigFile, "`FILE` to write")
+	flags.BoolVar(&f.exact, "exact", false, "list each table and column, so that nothing else is ever sent")
 	flags.BoolVar(&f.yes, "yes", false, "accept the suggestions without asking")
 	flags.BoolVar(&f.force, "force", false, "overwrite existing files")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, verboseUsage)
@@ -182,7 +183,7 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 		return d, "", err
 	}
 	d.AskAfter(func(question, suggestion string) string { return ask("", question, suggestion) })
-	if err := d.FindSecrets(ctx, conn); err != nil {
+	if err := d.ChooseColumns(ctx, conn, f.exact); err != nil {
 		return d, "", err
 	}
 	if err := d.ReadLoads(ctx, conn); err != nil {

@@ -16,7 +16,8 @@ import (
 // DryRun runs the checks of a start, and continues after a refusal. It neither streams from the slot nor fences.
 type DryRun struct {
 	Options Options
-	store   *kafka.Store // from Facts, for Tables
+	store   *kafka.Store          // from Facts, for Tables
+	started checkpoint.Checkpoint // from the last call of Tables outside a transaction
 }
 
 func (d *DryRun) session(ctx context.Context, conn *replication.Conn) *session {
@@ -92,6 +93,7 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 	}
 	in := s.surveyInput()
 	in.AllReasons, in.CheckTopics, in.Identified = true, nil, identified
+	in.Migrated, in.Before = conn.PgConn().TxStatus() == 'T', d.started
 	v, err := s.surveyor.Run(ctx, in)
 	if err != nil {
 		return survey.Preview{}, err
@@ -99,6 +101,9 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 	p, err := s.surveyor.Preview(ctx, v)
 	if err != nil {
 		return p, err
+	}
+	if !in.Migrated {
+		d.started = p.Started
 	}
 	if f.PublicationFound && !s.facts.PublicationFound {
 		return p, replication.VerifyStart(s.facts)

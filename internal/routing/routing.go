@@ -24,7 +24,8 @@ type Input struct {
 	Lookup  *lookup.Lookup
 	// Checkpoint is the connector's. It knows former names, key layouts and partitions.
 	Checkpoint checkpoint.Checkpoint
-	// Lineage extends the settings of partitioned tables to their partitions. Only New needs it, and refreshes it.
+	// Lineage extends the settings of partitioned tables to their partitions. New refreshes it.
+	// NewStatic needs it only to apply source.secrets, which does not concern outboxes.
 	Lineage *lineage.Tracker
 	// Placements, if not nil, is newer than Checkpoint. Only NewStatic uses it.
 	Placements *placement.Book
@@ -54,6 +55,9 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	resolveConnect(&o, cp)
 	r.Placements = placement.NewBook(cp)
 	o.Extras.Placer = r.Placements
+	if o.Extras.WithholdSecrets {
+		o.Extras.Secrets = in.Lineage.Secrets()
+	}
 	guarded, slot := maps.Clone(o.Columns), ""
 	if stream == nil {
 		o.Types = newCurrentTypes(l).lookup
@@ -95,6 +99,9 @@ func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, erro
 	o := in.Options
 	resolveConnect(&o, in.Checkpoint)
 	o.Extras.Placer = cmp.Or(in.Placements, placement.NewBook(in.Checkpoint))
+	if o.Extras.WithholdSecrets && in.Lineage != nil {
+		o.Extras.Secrets = in.Lineage.Secrets()
+	}
 	if in.Lookup != nil {
 		types := newCurrentTypes(in.Lookup)
 		if err := types.loadColumns(preload); err != nil {

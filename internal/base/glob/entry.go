@@ -93,3 +93,11 @@ func CoversColumn(entry, column string) bool {
 func AnyColumn(entries []string, column string) bool {
 	return slices.ContainsFunc(entries, func(entry string) bool { return CoversColumn(entry, column) })
 }
+
+// ColumnEntry returns the entry that covers only this column.
+func ColumnEntry(column string) string {
+	if !IsPattern(column) {
+		return column
+	}
+	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`).Replace(column)
+}

@@ -22,6 +22,7 @@ const (
 	Differs           Code = "audit-differs"
 	NotCompared       Code = "audit-failed"
 	HiddenRenamed     Code = "hidden-column-renamed"
+	Undecided         Code = "column-undecided" // or a whole table
 	OpenTransaction   Code = "open-transaction"
 	Reload            Code = "reload"
 	Setup             Code = "setup" // of the configuration, the tables or the topics
@@ -56,6 +57,7 @@ var advice = map[Code]Advice{
 	HiddenRenamed: {Runbook: "a-hidden-column-was-renamed",
 		Remedy: "Write the new name under source.columns, then send SIGHUP or restart."},
 	Waiting:     {Runbook: "walrelaynotstreaming"},
+	Undecided:   {Runbook: "a-column-or-table-awaits-a-decision"},
 	ReadWaits:   {Runbook: "the-snapshot-waits"},
 	Slot:        {Runbook: "walrelayretainedwal"},
 	EventWaits:  {Runbook: "walrelayeventwaits"},

@@ -1,13 +1,12 @@
 package membership
 
 import (
-	"crypto/md5"
-	"encoding/base64"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -23,10 +22,7 @@ import (
 const displacedName = "displaced"
 
 // hashColumn returns a name as checkpoint.Member.Columns has it.
-func hashColumn(name string) string {
-	sum := md5.Sum([]byte(name))
-	return base64.StdEncoding.EncodeToString(sum[:3])
-}
+func hashColumn(name string) string { return catalogsql.HashColumn(name) }
 
 // noteUnpolledColumns stores the column names of a record that its table's proof lacks.
 func (m *Tracker) noteUnpolledColumns(c *replication.Change, at checkpoint.LSN) {

@@ -25,13 +25,13 @@ func (s *Surveyor) checks() []check {
 	if s.o.Existing {
 		return []check{
 			s.checkKind, s.checkOutboxRoot, s.checkOutboxChildren, s.checkDecided, s.checkCovered,
-			mistakes(s.checkFollowers), mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
+			mistakes(s.checkFollowers), s.checkSecrets, mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
 			s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 		}
 	}
 	return []check{
 		s.checkKind, s.checkOutboxRoot, s.checkOutboxChildren, s.checkDecided, s.checkIdentity, s.checkRows, s.checkOwner,
-		mistakes(s.checkFollowers), mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
+		mistakes(s.checkFollowers), s.checkSecrets, mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
 		s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 	}
 }
@@ -190,7 +190,7 @@ func (s *Surveyor) checkConfigured(ctx context.Context, v *Result) ([]SetAside, 
 }
 
 func (s *Surveyor) findMismatches(ctx context.Context, v *Result) (found []SetAside, err error) {
-	byOID := tablesWith(v.Selected, func(t replication.Table) bool {
+	byOID := tablesWith(without(slices.Clone(v.Selected), v.secretKeys), func(t replication.Table) bool {
 		_, keyed := glob.Lookup(s.o.Router.Keys, t.String())
 		_, hidden := v.Columns.Options[t.String()]
 		configured := keyed || hidden || s.o.Router.Encoding.Key == schema.String
@@ -325,6 +325,6 @@ func (s *Surveyor) trialRouter(ctx context.Context, v *Result) (*router.Router, 
 	o.Columns = v.Columns.Options
 	return routing.NewStatic(routing.Input{
 		Options: o, Topics: v.in.Topics, Checkpoint: v.in.Checkpoint, Placements: v.in.Placements,
-		Lookup: lookup.New(context.WithoutCancel(ctx), v.in.Conn),
+		Lookup: lookup.New(context.WithoutCancel(ctx), v.in.Conn), Lineage: s.lineage,
 	})
 }

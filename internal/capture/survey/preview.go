@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -21,6 +22,8 @@ type Preview struct {
 	Unreadable  []Unreadable
 
 	Columns lookup.Columns // source.columns, under the current names
+	// Started is what a first start would store about the protection of these tables.
+	Started checkpoint.Checkpoint
 
 	Filters map[uint32]string // the row filters of Tables, by OID
 	Keyless map[uint32]bool   // the Tables that are captured, and whose records have no key; by OID
@@ -53,7 +56,7 @@ func (p Preview) Matches(e Entry) (names []string) {
 func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	p := Preview{
 		SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, all: v.all,
-		Filters: map[uint32]string{},
+		Filters: map[uint32]string{}, Started: s.started(v), Warnings: v.columnWarnings(),
 	}
 	// REPLICA IDENTITY FULL does not work with a virtual generated column.
 	var virtual []uint32
@@ -103,6 +106,28 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	}
 	err = s.checkSchemas(ctx, v, &p)
 	return p, err
+}
+
+// started returns Preview.Started.
+func (s *Surveyor) started(v *Result) checkpoint.Checkpoint {
+	cp := checkpoint.Checkpoint{
+		Members: map[string]checkpoint.Member{}, LastPoll: checkpoint.CatalogPoll{LSN: 1},
+		Bindings: s.lineage.Bind(&checkpoint.Bindings{Hidden: v.Columns.Bound}),
+	}
+	for _, t := range v.all {
+		if s.lineage.Selects(t.OID, t.Schema, t.Name) {
+			cp.Members[t.String()] = checkpoint.Member{OID: t.OID}
+		}
+	}
+	return cp
+}
+
+// history returns the checkpoint that knows the earlier tables and columns.
+func (in Input) history() checkpoint.Checkpoint {
+	if in.Migrated && in.Checkpoint.IsZero() {
+		return in.Before
+	}
+	return in.Checkpoint
 }
 
 // keyless returns the captured tables whose records have no key.

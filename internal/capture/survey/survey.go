@@ -58,6 +58,10 @@ type Input struct {
 	// Hidden is the binding of source.columns that is in effect. During a start, the checkpoint's takes precedence.
 	// While streaming, a survey returns lookup.ErrRebind if it is out of date.
 	Hidden lookup.Columns
+	// Migrated means that Conn is in the transaction of check --migration. Before is Preview.Started from before that
+	// transaction. It stands in for a missing Checkpoint, so that new tables and columns count as new.
+	Migrated bool
+	Before   checkpoint.Checkpoint
 }
 
 // Result is the outcome of a survey.
@@ -76,6 +80,9 @@ type Result struct {
 	hasColumnList map[listing]bool
 	// narrowedOutboxes are the warnings of keepNarrowedOutboxes.
 	narrowedOutboxes []Warning
+	// undecided and secretKeys are what checkSecrets has found.
+	undecided  []Warning
+	secretKeys []SetAside
 	// withheld holds the tables that match source.tables, but keep or inherit an exclusion.
 	withheld map[uint32]bool
 	// filteredAs is the result of bindFilters.
@@ -103,6 +110,7 @@ type Surveyor struct {
 	markWarnings   []Warning         // see verifyMark
 	topicWarnings  []Warning         // see Due
 	standing       []problem.Problem // see statusWarnings
+	followed       uint64            // lineage.Secrets.Followed when checkSecrets last began
 	topics         *tableTopics
 	writers        writers
 	lineage        *lineage.Tracker
@@ -217,7 +225,7 @@ func (s *Surveyor) bindColumns(ctx context.Context, v *Result) (err error) {
 	known := &checkpoint.Bindings{Hidden: v.in.Hidden.Bound, Retired: v.in.Hidden.Retired}
 	if v.in.Streaming {
 		known = s.lineage.Bind(known)
-	} else if b := v.in.Checkpoint.Bindings; b != nil {
+	} else if b := v.in.history().Bindings; b != nil {
 		known = b
 	}
 	v.Columns, err = lookup.BindColumns(ctx, v.in.Conn, s.o.Router.Columns, known)
@@ -303,7 +311,11 @@ func (s *Surveyor) PlanInDetail(ctx context.Context, v *Result) (p replication.P
 	if err != nil {
 		return p, nil, err
 	}
-	warnings = slices.Concat(Warnings(unmatchedEntries...), trees,
+	unlisted, err := s.unlistedTables(ctx, v)
+	if err != nil {
+		return p, nil, err
+	}
+	warnings = slices.Concat(Warnings(unmatchedEntries...), trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
 		coded(problem.HiddenRenamed, Warnings(v.Columns.Renamed...)), s.configChanges(v),
 		v.attached.warnings, v.narrowedOutboxes, s.doubtWarnings(v), Warnings(s.unmatchedColumns(v, true)...),
 		v.unloggedPartitions(), Warnings(v.filterWarnings()...), Warnings(s.sharedTopicWarnings(v)...),

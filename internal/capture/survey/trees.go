@@ -22,7 +22,7 @@ func (s *Surveyor) Lineage() *lineage.Tracker { return s.lineage }
 // selectTables fills in v.Selected. An exclusion also holds under a later name, and for former partitions.
 func (s *Surveyor) selectTables(ctx context.Context, v *Result) error {
 	if !v.in.Streaming {
-		s.lineage.Restore(v.in.Checkpoint)
+		s.lineage.Restore(v.in.history())
 	}
 	s.lineage.Hide(v.Columns.BoundFrom(v.in.Checkpoint.Position.LSN))
 	if err := s.lineage.Refresh(ctx, v.in.Conn); err != nil {

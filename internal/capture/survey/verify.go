@@ -46,8 +46,10 @@ func (s *Surveyor) refuseNamed(v *Result) error {
 	if !v.in.Checkpoint.IsZero() {
 		return nil
 	}
-	missing, texts := unmatched(s.o.Entries, v.all, v.others, nil)
-	problems := refuseUnmatched(missing, texts)
+	var problems []error
+	if !s.listsEveryTable() {
+		problems = refuseUnmatched(unmatched(s.o.Entries, v.all, v.others, nil))
+	}
 	for _, a := range v.SetAside {
 		if s.names(a.Table) && !v.in.AllReasons { // a Preview lists the table itself
 			problems = append(problems, s.refuseFirstStart(a))
@@ -102,7 +104,7 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 				Risk:   "its hidden columns would be sent in clear",
 				Remedy: "write the entry for the partitioned table; it applies to all partitions",
 			})
-		case len(v.Columns.Bound[name]) == 0 && !entries[name].AllGone():
+		case len(v.Columns.Bound[name]) == 0 && !entries[name].AllGone() && !s.listsEveryTable():
 			refusals = append(refusals, advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("source.columns names %s, and there is no such table", name),
 				Risk: "the intended table would be sent in clear",

@@ -13,6 +13,8 @@ import (
 // Warning describes something that works now, but may cause trouble.
 type Warning struct {
 	Text string
+	// Remedy is empty if Text has it.
+	Remedy string
 	// Subject is the table or topic that Text names. It is empty unless the same warning can concern many.
 	Subject string
 	// Kind is equal for warnings that differ only in details. If it is empty, they may differ only in their subject.
@@ -68,6 +70,7 @@ func (s *Surveyor) statusWarnings(all []Warning) (shown []problem.Problem) {
 	var standing []problem.Problem
 	for _, w := range all {
 		p := problem.Problem{Code: cmp.Or(w.Code, problem.Setup), Warning: true, Text: w.Text, Kind: w.Kind}
+		p.Remedy = w.Remedy
 		if w.Subject != "" {
 			p.Tables = []string{w.Subject}
 		}

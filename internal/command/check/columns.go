@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -23,14 +26,28 @@ type TableColumns struct {
 	Columns  []Column `json:"columns"`
 }
 
-// checkColumns warns about columns that look like secrets and are sent in clear. With Options.Columns, it returns the
-// columns of all selected tables.
-func (d *database) checkColumns(ctx context.Context) (list []TableColumns, err error) {
+// Column is a column of a table, and what happens to it.
+type Column struct {
+	Name string `json:"name"`
+	Type string `json:"type"`
+	// Treatment is clear, masked, excluded, withheld, not published, or event for the columns of an outbox.
+	Treatment string `json:"treatment"`
+	Mask      string `json:"mask,omitempty"`
+	Secret    bool   `json:"looks_secret,omitempty"`
+	// Key means that it is part of the primary key or the replica identity, so it cannot be excluded.
+	Key bool `json:"key,omitempty"`
+}
+
+// listColumns returns the columns of all selected tables, if Options.Columns asks for them.
+func (d *database) listColumns(ctx context.Context) (list []TableColumns, err error) {
+	if !d.o.Columns {
+		return nil, nil
+	}
 	var oids []uint32
 	for _, t := range d.preview.Tables {
 		oids = append(oids, t.OID)
 	}
-	all, err := ReadColumns(ctx, d.conn, oids)
+	all, err := survey.ReadColumns(ctx, d.conn, oids)
 	if err != nil {
 		return nil, err
 	}
@@ -39,29 +56,14 @@ func (d *database) checkColumns(ctx context.Context) (list []TableColumns, err e
 		reasons[a.Table] = a.Reason
 	}
 	for _, t := range d.preview.Tables {
-		table := TableColumns{Table: t.String(), SetAside: reasons[t.String()], Columns: all[t.OID]}
-		if !d.o.Columns && !slices.ContainsFunc(table.Columns, func(c Column) bool { return c.Secret }) {
-			continue
+		table := TableColumns{Table: t.String(), SetAside: reasons[t.String()]}
+		for _, c := range all[t.OID] {
+			table.Columns = append(table.Columns, Column{Name: c.Name, Type: c.Type, Secret: c.Secret, Key: c.Key})
 		}
 		if err := d.treat(ctx, t, &table); err != nil {
 			return nil, err
 		}
-		exposed := slices.DeleteFunc(slices.Clone(table.Columns), func(c Column) bool {
-			return !c.Secret || c.Treatment != treatedClear
-		})
-		for _, c := range exposed { // a table has one entry, so each remedy has all of its secrets
-			subject := table.Table + "." + c.Name
-			sent := "is sent in clear"
-			if table.SetAside != "" {
-				sent = "would be sent in clear once its table is captured"
-			}
-			f := d.addAbout(subject, Warning, "column %s looks like a secret, and %s", subject, sent)
-			f.Remedy = "add under source.columns, or to the table's entry there: " +
-				HidingEntry(table.Table, exposed, d.area == areaMigration)
-		}
-		if d.o.Columns {
-			list = append(list, table)
-		}
+		list = append(list, table)
 	}
 	return list, nil
 }
@@ -86,6 +88,10 @@ func (d *database) treat(ctx context.Context, t replication.Table, table *TableC
 	if !outbox {
 		table.Topic, table.Filter = d.preview.TableTopic(t.Schema, t.Name), d.preview.Filters[t.OID]
 	}
+	var withheld []checkpoint.SecretColumn
+	if b := d.preview.Started.Bindings; b != nil {
+		withheld = slices.Collect(maps.Values(b.Secrets[t.OID]))
+	}
 	for i := range table.Columns {
 		c := &table.Columns[i]
 		switch mask, masked := rules.Masks[c.Name]; {
@@ -97,6 +103,8 @@ func (d *database) treat(ctx context.Context, t replication.Table, table *TableC
 			c.Treatment, c.Mask = "masked", mask.String()
 		case rules.Hides(c.Name):
 			c.Treatment = "excluded"
+		case slices.Contains(withheld, checkpoint.SecretColumn{Name: c.Name}):
+			c.Treatment = "withheld"
 		default:
 			c.Treatment = treatedClear
 		}

@@ -87,20 +87,6 @@ func TestTheScriptWarnsFirstAndTakesStrongLocksLast(t *testing.T) {
 	}
 }
 
-func TestLooksSecret(t *testing.T) {
-	for want, columns := range map[bool]string{
-		true: "password password_hash encrypted_password passwordHash access_token api_key apiKey otp_secret ssn " +
-			"email_change_token_new auth_code card_number",
-		false: "password_algorithm token_type tokens_used key cache_key secretary basalt passenger",
-	} {
-		for column := range strings.FieldsSeq(columns) {
-			if looksSecret(column) != want {
-				t.Errorf("%s: want %t", column, want)
-			}
-		}
-	}
-}
-
 func TestTheScriptAsksForAStopBeforeItReplacesARowFilter(t *testing.T) {
 	drop := survey.Statement{SQL: "ALTER PUBLICATION p DROP TABLE t", Lock: survey.ShareUpdateExclusive, ReplacesFilter: true}
 	script := Report{{table: newTableFix([]survey.Statement{drop})}}.SQLScript()

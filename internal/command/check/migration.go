@@ -293,11 +293,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	for _, table := range p.Tables {
 		oids = append(oids, table.OID)
 	}
-	d := database{section: s.section, o: t.o, conn: t.conn, preview: p}
-	if _, err := d.checkColumns(ctx); err != nil {
-		return s, err
-	}
-	s.section, s.preview = d.section, p
+	s.preview = p
 	s.relations, err = replication.Describe(ctx, t.conn, oids)
 	if err == nil && t.forecast != nil {
 		err = t.forecast.poll(ctx, t.conn, p)
@@ -308,7 +304,11 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 // compare adds the findings that are new, and the changes that consumers would notice.
 func (t *trial) compare(before, after schema) {
 	for _, f := range after.found {
-		if !slices.Contains(before.found, f) {
+		// Inside the trial, the remedy for a column also works before the migration.
+		same := func(old Finding) bool {
+			return old.Status == Warning && f.Status == Warning && old.Message == f.Message
+		}
+		if !slices.Contains(before.found, f) && !slices.ContainsFunc(before.found, same) {
 			t.found = append(t.found, f)
 		}
 	}

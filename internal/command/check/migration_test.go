@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
 )
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
@@ -72,8 +73,16 @@ func TestATrialThatCannotLookForTheCauseSaysSo(t *testing.T) {
 type allTables struct{ Start }
 
 func (allTables) Tables(ctx context.Context, conn *replication.Conn, _ replication.Facts) (survey.Preview, error) {
-	tables, err := replication.TablesWith(ctx, conn, nil)
-	return survey.Preview{Tables: tables, TableTopic: func(_, table string) string { return table }}, err
+	all := func(string, string) bool { return true }
+	s := survey.New(survey.Options{
+		Publications: replication.PlanOptions{Publication: "p", Match: all},
+		Router:       router.Options{Tables: all, TableTopic: func(_, table string) string { return table }},
+	})
+	v, err := s.Run(ctx, survey.Input{Conn: conn, AllReasons: true, Migrated: conn.PgConn().TxStatus() == 'T'})
+	if err != nil {
+		return survey.Preview{}, err
+	}
+	return s.Preview(ctx, v)
 }
 
 func TestATrialWarnsOfTheSecretsThatItAdds(t *testing.T) {
@@ -87,8 +96,8 @@ func TestATrialWarnsOfTheSecretsThatItAdds(t *testing.T) {
 	}
 	var got []string
 	for _, f := range m.check(t.Context(), Options{Start: allTables{}}, facts, &cluster{}) {
-		if _, entry, ok := strings.Cut(f.Remedy, ": "); ok && f.Area == areaMigration {
-			got = append(got, entry)
+		if entry, _, ok := strings.Cut(f.Remedy, " to hide"); ok && f.Area == areaMigration {
+			got = append(got, strings.TrimPrefix(entry, "under source.columns, add "))
 		}
 	}
 	want := []string{

@@ -74,7 +74,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	if len(d.preview.Tables)+len(d.preview.NotSelected) == 0 {
 		return
 	}
-	columns, err := d.checkColumns(ctx)
+	columns, err := d.listColumns(ctx)
 	d.failed(err)
 	if d.summary, err = d.summarize(ctx); !d.failed(err) {
 		d.summary.Columns = columns

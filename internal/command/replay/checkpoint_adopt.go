@@ -133,6 +133,7 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 			here.Filtered[a.oid(oid)] = entry
 		}
 	}
+	here.Secrets = a.secrets(b.Secrets)
 	here.EventTables, here.Children = nil, nil
 	for _, oid := range b.EventTables {
 		if exists(oid) {
@@ -184,6 +185,24 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 			case glob.IsPattern(entry): // the next start refuses a name that has no table
 				h.OID = add(h.OID)
 				here.Hidden[entry] = append(here.Hidden[entry], h)
+			}
+		}
+	}
+	return here
+}
+
+// secrets finds the columns of checkpoint.Bindings.Secrets by their last known names.
+func (a adoption) secrets(
+	stored map[uint32]map[int16]checkpoint.SecretColumn,
+) map[uint32]map[int16]checkpoint.SecretColumn {
+	here := maps.Clone(stored)
+	clear(here)
+	for oid, columns := range stored {
+		t, found := a.tables[a.names[oid]], map[int16]checkpoint.SecretColumn{}
+		for _, c := range columns {
+			if at := slices.Index(lookup.Layout(t), c.Name); at >= 0 {
+				found[int16(at+1)] = c
+				here[t.OID] = found
 			}
 		}
 	}

@@ -28,6 +28,8 @@ type Draft struct {
 	tables  []*Table          // with names and types only, until they are read
 	// hiding holds the entries of source.columns, and secrets names their columns as schema.table.column.
 	hiding, secrets []string
+	secretKeys      []string            // the secrets that are part of a key
+	listed          []string            // replaces Tables in the file of init --exact
 	inheritance     map[uint32][]uint32 // the tables above each INHERITS child
 	loads           []load              // of the chosen tables
 	production      production
@@ -174,8 +176,7 @@ name: %q  # names the slot, the publication and the topics; keep it after the fi
 defaults: %d  # the set of defaults for the keys that this file omits
 source:
   dsn: %q
-  tables: %s  # "!public.audit_*" excludes tables
-%s%ssnapshot:
+%s%s%ssnapshot:
   delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval
 topics:
 %s  # Topics of tables with a key are compacted: they keep every row, and every change for a week.
@@ -200,7 +201,7 @@ func (d Draft) YAML() []byte {
 			entries += fmt.Sprintf("  - table: %q\n", table)
 		}
 	}
-	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, sequence(d.Tables),
+	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, d.tablesYAML(),
 		d.droppedPartitionsYAML()+d.childrenYAML()+d.columnsYAML(), entries,
 		d.partitionsYAML()+d.replicasYAML(), findTenants(d.tables).routes(),
 		sequence(d.Brokers), "walrelay-"+d.Name, d.compressionYAML())

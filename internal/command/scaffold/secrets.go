@@ -3,41 +3,57 @@ package scaffold
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/command/check"
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/replication"
 )
 
-// FindSecrets finds the columns to hide in the chosen tables. Call it after SetOutbox.
-func (d *Draft) FindSecrets(ctx context.Context, conn *replication.Conn) error {
-	var oids []uint32
-	for _, t := range d.tables {
-		// An entry cannot name a table that has a quote in its name; check reports its secrets.
-		if config.Globs(d.Tables).Capture(t.Schema, t.Name) && !glob.Any(d.Outbox, t.String()) &&
-			!strings.ContainsAny(t.String(), `"*?`) {
-			oids = append(oids, t.oid)
-		}
+// ChooseColumns finds the columns to hide in the chosen tables. With exact, the file lists all tables and columns. Call
+// it after SetOutbox.
+func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn, exact bool) error {
+	tables := slices.DeleteFunc(slices.Clone(d.tables), func(t *Table) bool { return !d.captures(t) })
+	if exact {
+		tables = d.listTables(tables)
 	}
-	columns, err := check.ReadColumns(ctx, conn, oids)
-	for _, t := range d.tables {
-		if entry := check.HidingEntry(t.String(), columns[t.oid], false); entry != "" {
-			d.hiding = append(d.hiding, entry)
-		}
+	var oids []uint32
+	for _, t := range tables {
+		oids = append(oids, t.oid)
+	}
+	columns, err := survey.ReadColumns(ctx, conn, oids)
+	if err != nil {
+		return err
+	}
+	for _, t := range tables {
+		entry, caution := survey.FirstEntry(t.String(), columns[t.oid], exact), ""
 		for _, c := range columns[t.oid] {
-			if c.Secret {
-				d.secrets = append(d.secrets, t.String()+"."+c.Name)
+			if name := t.String() + "." + c.Name; c.Secret && c.Key {
+				d.secretKeys, caution = append(d.secretKeys, name), "  # "+survey.GuessableHash
+			} else if c.Secret {
+				d.secrets = append(d.secrets, name)
 			}
 		}
+		if entry != "" {
+			d.hiding = append(d.hiding, entry+caution)
+		}
 	}
-	return err
+	return nil
 }
 
-// SecretRemarks names the columns that the file hides.
+// captures reports whether the rows of a table become ordinary records.
+func (d Draft) captures(t *Table) bool {
+	return config.Globs(d.Tables).Capture(t.Schema, t.Name) && !glob.Any(d.Outbox, t.String())
+}
+
+// SecretRemarks names the columns that the file hides or hashes.
 func (d *Draft) SecretRemarks() (lines []string) {
 	const shown = 30
+	for _, name := range d.secretKeys {
+		lines = append(lines, "key column "+name+" looks like a secret, and is only hashed: "+survey.GuessableHash)
+	}
 	for _, name := range d.secrets {
 		lines = append(lines, "column "+name+" looks like a secret, so source.columns hides it")
 	}
@@ -48,9 +64,13 @@ func (d *Draft) SecretRemarks() (lines []string) {
 }
 
 func (d Draft) columnsYAML() string {
-	if len(d.secrets) == 0 {
-		return "  # Every column is sent unless you hide it:\n" +
+	if len(d.hiding) == 0 {
+		return "  # Every column is sent unless it is named like a secret, or you hide it:\n" +
 			"  # columns: {public.users: {exclude: [password_hash], mask: {email: sha256}}}\n"
+	}
+	if d.listed != nil {
+		return "  columns:  # only what is under include is sent; what is under exclude looks like a secret\n    " +
+			strings.Join(d.hiding, "\n    ") + "\n"
 	}
 	return "  columns:  # these look like secrets; all others are sent, as \"walrelay check --columns\" shows\n    " +
 		strings.Join(d.hiding, "\n    ") + "\n"

@@ -56,8 +56,10 @@ func TestPrintedYAMLEndsItsFinding(t *testing.T) {
 		entry = "outbox: [{table: @.t, %}]"
 	)
 	for i, c := range []struct{ sql, source, more, printed string }{
-		{table + `, "Api: Token" text, "*password" text, api_token text)`, own + ", columns: {%}", "", `entry there: (.*)`},
-		{"CREATE TABLE @.t (token text PRIMARY KEY)", own + ", columns: {%}", "", `entry there: (.*)`},
+		{table + `, "Api: Token" text, "*password" text, api_token text)`, own + ", columns: {%}", "", `add (.*) to hide`},
+		{table + `, "Api: Token" text, "*password" text, api_token text)`, own + ", columns: {%}", "", `, or (.*) to send`},
+		{"CREATE TABLE @.t (token text PRIMARY KEY)", own + ", columns: {%}", "", `add (.*) to hide`},
+		{"CREATE TABLE @.t (token text PRIMARY KEY)", own + ", columns: {%}", "", `, or (.*) to send`},
 		{"CREATE TABLE @.t (n int)", own + ", %", "", `set source\.(keyless: \w+)`},
 		{table + `); CREATE TABLE @."a, b" (n int)`, ", tables: [@.*, %]", "", `under source.tables \((.*?)\)`},
 		{

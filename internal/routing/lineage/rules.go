@@ -27,6 +27,8 @@ type Rules struct {
 	Topic func(schema, table string) string
 	// Publication is the name of an existing publication. It is empty for managed ones, which list only roots.
 	Publication string
+	// WithholdSecrets means source.secrets: withhold.
+	WithholdSecrets bool
 	// Families is nil with source.children: separate.
 	Families *Families
 }

@@ -17,6 +17,7 @@ type Tracker struct {
 	// reading is held from a catalog query until its result is stored, so that no result replaces a newer one.
 	reading sync.Mutex
 	state   atomic.Pointer[forest] // replaced, never modified
+	secrets Secrets
 }
 
 // forest is what a Tracker knows at one time.
@@ -58,6 +59,7 @@ func (f forest) wasCapturedAs(oid uint32, name string) bool {
 // New returns a Tracker that continues from a checkpoint. Call Refresh before anything else.
 func New(rules Rules, cp checkpoint.Checkpoint) *Tracker {
 	t := &Tracker{rules: rules}
+	t.secrets.tables, t.secrets.version = &t.state, &t.version
 	t.Restore(cp)
 	return t
 }
@@ -92,6 +94,7 @@ func (t *Tracker) Restore(cp checkpoint.Checkpoint) {
 		}
 		f.tables[oid] = table
 	}
+	t.secrets.restore(cp, f.bound)
 	t.store(f)
 }
 
@@ -158,7 +161,7 @@ func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 			keep(oid, f.tables[oid])
 		}
 	}
-	if maps.Equal(kept, next.Tables) {
+	if changed := t.secrets.bind(next, t.rules.WithholdSecrets); !changed && maps.Equal(kept, next.Tables) {
 		return b
 	}
 	next.Tables = kept

@@ -1,0 +1,146 @@
+package survey
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/secretname"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// This file reads columns from the catalog, and writes entries of source.columns for them.
+
+// Column is a column of a table.
+type Column struct {
+	Name, Type string
+	Secret     bool // by its name and type
+	// Key means that it is part of the primary key or the replica identity, so it cannot be excluded.
+	Key bool
+
+	number               int16
+	generated, inherited bool
+}
+
+// ReadColumns returns the columns of tables. It reads no rows.
+func ReadColumns(ctx context.Context, conn *replication.Conn, oids []uint32) (map[uint32][]Column, error) {
+	rows := catalogsql.Query(ctx, conn, `
+SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypmod), t.typcategory::text,
+       EXISTS (SELECT FROM pg_catalog.pg_index i
+                WHERE i.indrelid = a.attrelid AND (i.indisprimary OR i.indisreplident)
+                  AND array_position(i.indkey, a.attnum) < i.indnkeyatts),
+       a.attnum, a.attgenerated <> '', a.attinhcount > 0
+  FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+ WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum`, oids)
+	var (
+		oid      uint32
+		c        Column
+		category string
+	)
+	columns := map[uint32][]Column{}
+	fields := []any{&oid, &c.Name, &c.Type, &category, &c.Key, &c.number, &c.generated, &c.inherited}
+	_, err := pgx.ForEachRow(rows, fields, func() error {
+		c.Secret = secretname.MatchesType(c.Name, category)
+		columns[oid] = append(columns[oid], c)
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list columns: %w", err)
+	}
+	return columns, nil
+}
+
+// withSecretNames returns those of the tables that may have a secret. It judges a name once for all tenants.
+func withSecretNames(ctx context.Context, conn *replication.Conn, oids []uint32) (found []uint32, err error) {
+	rows := catalogsql.Query(ctx, conn, `
+SELECT attname::text, array_agg(attrelid) FROM pg_catalog.pg_attribute
+ WHERE attrelid = ANY ($1) AND attnum > 0 AND NOT attisdropped GROUP BY attname`, oids)
+	var (
+		name   string
+		tables []uint32
+	)
+	_, err = pgx.ForEachRow(rows, []any{&name, &tables}, func() error {
+		if secretname.Matches(name) {
+			found = append(found, tables...)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list column names: %w", err)
+	}
+	return found, nil
+}
+
+// GuessableHash is the caution that goes with the mask of a key column.
+const GuessableHash = `a short value can be guessed from its sha256, so prefer {hmac-sha256: "${file:/run/salt}"}`
+
+// TablePattern returns the element of source.tables for one schema.table. The file cannot have a quote in a name.
+func TablePattern(table string) string { return strings.ReplaceAll(quoting.Glob(table), `"`, "?") }
+
+// entryKey returns the key of a table's entry in source.columns.
+func entryKey(table string) string {
+	if strings.ContainsAny(table, `"*?`) {
+		return TablePattern(table)
+	}
+	return table
+}
+
+// FirstEntry returns the entry of source.columns that hides a table's secrets, or "". With exact, it lists all columns.
+func FirstEntry(table string, columns []Column, exact bool) string {
+	var sent, secrets []Column
+	for _, c := range columns {
+		if c.Secret {
+			secrets = append(secrets, c)
+		}
+		if !c.Secret || c.Key {
+			sent = append(sent, c)
+		}
+	}
+	rules := hidingRules(secrets)
+	switch {
+	case exact && sent == nil: // an include list cannot be empty
+		rules = []string{`exclude: ["*"]`}
+	case exact:
+		rules = append([]string{"include: [" + columnList(sent) + "]"}, rules...)
+	case rules == nil:
+		return ""
+	}
+	return formatEntry(entryKey(table), rules...)
+}
+
+// hidingRules returns the parts of an entry that hide the columns.
+func hidingRules(columns []Column) (rules []string) {
+	var excluded []Column
+	var masked []string
+	for _, c := range columns {
+		if c.Key {
+			masked = append(masked, quoting.YAMLKey(glob.ColumnEntry(c.Name))+": sha256")
+		} else {
+			excluded = append(excluded, c)
+		}
+	}
+	if excluded != nil {
+		rules = append(rules, "exclude: ["+columnList(excluded)+"]")
+	}
+	if masked != nil {
+		rules = append(rules, "mask: {"+strings.Join(masked, ", ")+"}")
+	}
+	return rules
+}
+
+func columnList(columns []Column) string {
+	names := make([]string, len(columns))
+	for i, c := range columns {
+		names[i] = quoting.YAML(glob.ColumnEntry(c.Name))
+	}
+	return strings.Join(names, ", ")
+}
+
+func formatEntry(key string, rules ...string) string {
+	return quoting.YAMLKey(key) + ": {" + strings.Join(rules, ", ") + "}"
+}

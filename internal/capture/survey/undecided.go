@@ -1,0 +1,242 @@
+package survey
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+)
+
+// This file finds the columns about which the configuration has yet to decide: secrets, and what include lists lack.
+
+// fate is what happens to an undecided column, in the words of its warning.
+type fate string
+
+const (
+	decided        fate = ""
+	secretSent     fate = "looks like a secret, and is sent in clear"
+	secretKept     fate = "looks like a secret, and stays in clear because it was sent before"
+	secretWithheld fate = "looks like a secret, and is withheld"
+	secretRenamed  fate = "was named like a secret, and stays withheld"
+	notIncluded    fate = "is withheld, because its include list lacks it"
+)
+
+// columnReview is one table whose columns are compared with source.columns.
+type columnReview struct {
+	table   replication.Table
+	columns []Column
+	entries []string // of source.columns that are bound to it
+	// parentWarns means that it inherits from a selected table, whose entry would cover it.
+	parentWarns bool
+}
+
+// checkSecrets finds the tables whose key would be withheld. It also collects the warnings about undecided columns.
+func (s *Surveyor) checkSecrets(ctx context.Context, v *Result) (found []SetAside, err error) {
+	s.followed = s.lineage.Secrets().Followed()
+	reviews, err := s.columnReviews(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range reviews {
+		byFate, err := s.undecidedColumns(ctx, v, r)
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range slices.Sorted(maps.Keys(byFate)) {
+			columns, withheld := byFate[f], f == secretWithheld || f == secretRenamed
+			if at := slices.IndexFunc(columns, isKey); withheld && at >= 0 {
+				found = append(found, SetAside{
+					oid: r.table.OID, Table: r.table.String(), cause: "a key column that looks like a secret",
+					Reason: fmt.Sprintf("key column %s.%s looks like a secret", r.table, columns[at].Name),
+					Remedy: s.columnDecisions(v, r, columns), noExclusion: true,
+				})
+				continue
+			}
+			columns = slices.DeleteFunc(columns, func(c Column) bool { return c.inherited && r.parentWarns })
+			if len(columns) > 0 {
+				v.undecided = append(v.undecided, columnWarning(r.table, f, columns, s.columnDecisions(v, r, columns)))
+			}
+		}
+	}
+	v.secretKeys = found
+	return found, nil
+}
+
+func isKey(c Column) bool { return c.Key }
+
+// columnReviews reads the selected tables that may have an undecided column.
+func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []columnReview, err error) {
+	tables := tablesWith(v.Selected, func(t replication.Table) bool { return !s.isOutbox(t) })
+	oids, err := withSecretNames(ctx, v.in.Conn, oidsOf(tables))
+	if err != nil {
+		return nil, err
+	}
+	entries := map[uint32][]string{}
+	for _, entry := range slices.Sorted(maps.Keys(v.Columns.Bound)) {
+		for _, t := range v.Columns.Bound[entry] {
+			entries[t.OID] = append(entries[t.OID], entry)
+		}
+	}
+	for oid := range tables {
+		if len(entries[oid])+len(s.lineage.Secrets().Withheld(oid)) > 0 {
+			oids = append(oids, oid)
+		}
+	}
+	if len(oids) == 0 {
+		return nil, nil
+	}
+	columns, err := ReadColumns(ctx, v.in.Conn, oids)
+	if err != nil {
+		return nil, err
+	}
+	read := tablesWith(v.Selected, func(t replication.Table) bool { return columns[t.OID] != nil })
+	keys, err := s.recordKeys(ctx, v, read)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range v.Selected {
+		r := columnReview{table: t, columns: columns[t.OID], entries: entries[t.OID]}
+		if r.columns == nil {
+			continue
+		}
+		for i, c := range r.columns {
+			r.columns[i].Key = c.Key || slices.Contains(keys[t.OID], c.Name)
+		}
+		r.parentWarns = slices.ContainsFunc(s.lineage.InheritsFrom(t.OID), func(at uint32) bool { return columns[at] != nil })
+		reviews = append(reviews, r)
+	}
+	return reviews, nil
+}
+
+// undecidedColumns leaves out the columns that PostgreSQL does not publish.
+func (s *Surveyor) undecidedColumns(ctx context.Context, v *Result, r columnReview) (map[fate][]Column, error) {
+	rules, byFate := v.Columns.Of(r.table.OID, r.table.String(), nil), map[fate][]Column{}
+	publication := ""
+	if exists := v.in.PublicationFound || v.in.Streaming; exists && s.o.Existing {
+		publication = s.o.Publications.Publication
+	}
+	for _, c := range r.columns {
+		f := s.fateOf(r, rules, c)
+		if f == decided {
+			continue
+		}
+		if c.generated || publication != "" {
+			unsent, err := replication.UnsentColumns(ctx, v.in.Conn, r.table.OID, publication)
+			if err != nil {
+				return nil, err
+			}
+			if slices.Contains(unsent, c.Name) {
+				continue
+			}
+		}
+		byFate[f] = append(byFate[f], c)
+	}
+	return byFate, nil
+}
+
+// fateOf also updates lineage.Secrets. rules are those that are in effect for the table.
+func (s *Surveyor) fateOf(r columnReview, rules router.ColumnOptions, c Column) fate {
+	secrets, withhold := s.lineage.Secrets(), s.o.Router.Extras.WithholdSecrets
+	switch {
+	case lacks(rules, c) && !s.leftOutOnPurpose(r, rules, c):
+		return notIncluded
+	case rules.Hides(c.Name), slices.Contains(rules.Include, glob.ColumnEntry(c.Name)):
+		secrets.Forget(r.table.OID, c.number)
+		return decided
+	}
+	withheld := withhold && secrets.Observe(r.table.OID, c.number, c.Name, c.Secret)
+	switch {
+	case withheld && c.Secret:
+		return secretWithheld
+	case withheld:
+		return secretRenamed
+	case !c.Secret:
+		return decided
+	case withhold:
+		return secretKept
+	}
+	return secretSent
+}
+
+// lacks reports whether there is an include list without the column.
+func lacks(o router.ColumnOptions, c Column) bool {
+	return o.Include != nil && !glob.AnyColumn(o.Include, c.Name)
+}
+
+// leftOutOnPurpose applies source.unlisted. Unlike the file, rules also exclude what existed when a list was written.
+func (s *Surveyor) leftOutOnPurpose(r columnReview, rules router.ColumnOptions, c Column) bool {
+	if s.o.Router.Extras.Unlisted == nil {
+		return glob.AnyColumn(rules.Exclude, c.Name)
+	}
+	return slices.ContainsFunc(r.entries, func(entry string) bool {
+		return glob.AnyColumn(s.o.Router.Columns[entry].Exclude, c.Name)
+	})
+}
+
+func columnWarning(t replication.Table, f fate, columns []Column, remedy string) Warning {
+	var others []string
+	for _, c := range columns[1:] {
+		others = append(others, c.Name)
+	}
+	kind := fmt.Sprintf("%s %s", columns[0].Name, f)
+	if others != nil {
+		kind += "; the same holds for " + wording.List(others, 20)
+	}
+	return Warning{
+		Text: fmt.Sprintf("column %s.%s", t, kind), Subject: t.String(), Kind: kind, Code: problem.Undecided, Remedy: remedy,
+	}
+}
+
+// columnWarnings returns v.undecided, as it reads once all checks have run.
+func (v *Result) columnWarnings() []Warning {
+	warnings := slices.Clone(v.undecided)
+	for i, w := range warnings {
+		if v.isSetAside(w.Subject) {
+			warnings[i].Text += " (once its table is captured)"
+		}
+	}
+	return warnings
+}
+
+// columnDecisions returns the lines that send the columns, and those that hide them.
+func (s *Surveyor) columnDecisions(v *Result, r columnReview, columns []Column) string {
+	key := s.entryToExtend(r, columns[0])
+	o, exists := s.o.Router.Columns[key]
+	names, hiding := columnList(columns), hidingRules(columns)
+	if v.in.Migrated || key != r.table.String() { // the entry's table may lack the columns
+		hiding = append(hiding, "gone: ["+names+"]")
+	}
+	if o.Include == nil {
+		names = `"*", ` + names
+	}
+	text := fmt.Sprintf("under source.columns, add %s to hide, or %s to send",
+		formatEntry(key, hiding...), formatEntry(key, "include: ["+names+"]"))
+	if exists {
+		text += "; merge that into the entry that is there"
+	}
+	if slices.ContainsFunc(columns, isKey) {
+		text += "; " + GuessableHash
+	}
+	return text
+}
+
+// entryToExtend prefers an existing entry, because a new one for a renamed table would replace that of its old name.
+func (s *Surveyor) entryToExtend(r columnReview, c Column) string {
+	key := entryKey(r.table.String())
+	_, hasOwn := s.o.Router.Columns[key]
+	for _, entry := range r.entries {
+		if lacks(s.o.Router.Columns[entry], c) {
+			return entry
+		}
+		if !hasOwn && !glob.IsPattern(entry) {
+			key = entry
+		}
+	}
+	return key
+}
