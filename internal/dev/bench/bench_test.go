@@ -104,6 +104,7 @@ func TestAConnectorThatDeliversNothingFailsTheRun(t *testing.T) {
 func TestWrongFlagsAreExplained(t *testing.T) {
 	for args, want := range map[string]string{
 		"-only A": "choose from outbox", "outbox": "with -only", "-rows 1": "at least", "-embedded -debezium": "remove",
+		"-sizes 5M": "want numbers",
 	} {
 		if _, err := parse(strings.Fields(args), io.Discard); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q", args, err, want)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,7 +23,7 @@ func (k *broker) withDistance(delay time.Duration, f func(addr string) error) er
 	if err != nil {
 		return err
 	}
-	p := distantBroker{addr: broker, proxy: l.Addr().(*net.TCPAddr).AddrPort(), delay: delay}
+	p := distantBroker{addr: broker, proxy: l.Addr().(*net.TCPAddr).AddrPort(), delay: delay, sent: &k.proxied}
 	var conns sync.WaitGroup
 	defer conns.Wait()
 	conns.Go(func() {
@@ -36,6 +37,7 @@ func (k *broker) withDistance(delay time.Duration, f func(addr string) error) er
 type distantBroker struct {
 	addr, proxy netip.AddrPort
 	delay       time.Duration
+	sent        *atomic.Int64
 }
 
 // serve ends when either side closes its connection. The client notices every error.
@@ -59,6 +61,7 @@ func (p distantBroker) serve(client net.Conn) {
 	copiers.Go(func() {
 		defer close(responses)
 		for data, err := p.readResponse(server); err == nil; data, err = p.readResponse(server) {
+			p.sent.Add(int64(len(data)))
 			responses <- response{data, time.Now().Add(p.delay)}
 		}
 	})

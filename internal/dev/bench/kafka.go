@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -34,6 +35,7 @@ type broker struct {
 	pid                  int
 	embedded             bool
 	pause, resume, close func() error
+	proxied              atomic.Int64 // bytes of responses through withDistance
 }
 
 func startBroker(ctx context.Context, embedded bool) (*broker, error) {

@@ -16,6 +16,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -47,7 +48,7 @@ func workloads() []workload {
 		{"snapshot-replica", (*bench).snapshotReplica}, {"snapshot-peers", (*bench).snapshotPeers},
 		{"snapshot-scale", (*bench).snapshotScale},
 		{"marks", (*bench).marks}, {"verify", (*bench).verify}, {"replay", (*bench).replay},
-		{"sweep", (*bench).reread}, {"audit", (*bench).audit},
+		{"sweep", (*bench).reread}, {"audit", (*bench).audit}, {"repairs", (*bench).repairs},
 		{"polling", (*bench).polling}, {"long-checkpoint", (*bench).longCheckpoint},
 		{"bulk", (*bench).bulk}, {"catch-up", (*bench).readers}, {"shards", (*bench).shardFleet},
 		{"rows-per-transaction", sweep(func(l *backlog, n int) { l.perTxn = n }, 1, 10, 1000, 100_000)},
@@ -74,6 +75,7 @@ type options struct {
 	peer, budget, wrap     string
 	postgres, tables       int
 	shards, shardRate      int
+	sizes                  []int
 	shardWindow            time.Duration
 }
 
@@ -86,6 +88,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.SetOutput(stderr)
 	only := flags.String("only", strings.Join(names, ","), "workloads to run")
 	flags.IntVar(&o.rows, "rows", 1_000_000, "rows of a backlog; the other sizes are multiples of it")
+	flags.Func("sizes", "`rows,rows` of the table in the workload repairs (default 0.5 and 5 times -rows)", o.addSizes)
 	flags.IntVar(&o.runs, "runs", 5, "runs of each subject; at most 3 in the minor workloads")
 	flags.IntVar(&o.rate, "rate", 1000, "transactions per second while latency is measured")
 	flags.IntVar(&o.seed, "seed", 1, "determines the content of the rows")
@@ -127,6 +130,17 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 		return o, errors.New("-debezium needs real Kafka; remove -embedded")
 	}
 	return o, nil
+}
+
+func (o *options) addSizes(list string) error {
+	for text := range strings.SplitSeq(list, ",") {
+		rows, err := strconv.Atoi(text)
+		if err != nil || rows < 1000 {
+			return errors.New("want numbers of at least 1000, such as 500000,5000000")
+		}
+		o.sizes = append(o.sizes, rows)
+	}
+	return nil
 }
 
 // minorRuns is the number of runs in workloads that show a trend rather than a headline figure.

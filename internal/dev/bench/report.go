@@ -54,6 +54,12 @@ const (
 	killCount          metric = "kills"
 	readsPerPage       metric = "reads per page"
 	primaryRows        metric = "rows scanned on the primary"
+
+	rowsChanged  metric = "rows changed"
+	rowsSent     metric = "rows sent"
+	databaseMiB  metric = "MiB from PostgreSQL"
+	kafkaMiB     metric = "MiB from Kafka"
+	temporaryMiB metric = "temporary MiB"
 )
 
 func metrics() []metric {
@@ -61,7 +67,7 @@ func metrics() []metric {
 		rowsPerSecond, timesFloor, seconds, cpuPerMillion, instructions, peakMiB, p50, p99, longest, txnsPerSecond,
 		serverCPU, brokerCPU, ownCores, busyCores, stolenCores, residentMiB, cpuSeconds, cpuPerMinute, serverCPUPerMinute,
 		brokerCPUPerMinute, pgConnections, kafkaConnections, requestsPerSecond, sentKiB, receivedKiB, sourceTxns,
-		recordCount, killCount, readsPerPage, primaryRows,
+		recordCount, killCount, readsPerPage, primaryRows, rowsChanged, rowsSent, databaseMiB, kafkaMiB, temporaryMiB,
 	}
 }
 
