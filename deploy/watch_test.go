@@ -108,7 +108,7 @@ func (s source) add(node ast.Node) bool {
 			s.addMetric(node.Value)
 		}
 	case *ast.CallExpr:
-		if len(node.Args) == 2 || len(node.Args) == 4 { // 4: prometheus.NewDesc
+		if len(node.Args) >= 2 && len(node.Args) <= 4 { // 3: with a function for its value; 4: prometheus.NewDesc
 			if _, ok := node.Args[1].(*ast.BasicLit); ok {
 				s.addMetric(node.Args[0])
 			}
