@@ -30,6 +30,9 @@ type TableProgress struct {
 	KeyOrder string
 	// Ranges are those not finished; nil before the first chunk and when all are read.
 	Ranges []Range
+	// Newest, if not empty, is the greatest value of Key's second column in an outbox's backlog. The first column is
+	// then a sequence number, which does not sort new rows after the end of Ranges.
+	Newest string
 	// Pages holds what is left of a read in physical order. Ranges then has one range of all keys, so a release that
 	// does not know Pages reads the table from the beginning.
 	Pages []PageRange

@@ -23,6 +23,7 @@ func appendTable(dst []byte, p *TableDelta) []byte {
 	dst = optionalKey(dst, "key", p.Key)
 	dst = optional(dst, "key_order", p.KeyOrder, appendText)
 	dst = optionalList(dst, "ranges", p.Ranges, appendRange)
+	dst = optional(dst, "newest", p.Newest, appendText)
 	dst = optionalList(dst, "pages", p.Pages, appendJSON)
 	dst = optionalList(dst, "again", p.Again, appendKey)
 	dst = optionalList(dst, "again_read", p.AgainRead, appendKey)
@@ -110,6 +111,7 @@ type tableRecord struct {
 	Key       jsonKey        `json:"key"`
 	KeyOrder  jsonText       `json:"key_order"`
 	Ranges    []rangeRecord  `json:"ranges"`
+	Newest    jsonText       `json:"newest"`
 	Pages     []PageRange    `json:"pages"`
 	Again     []jsonKey      `json:"again"`
 	AgainRead []jsonKey      `json:"again_read"`
@@ -145,6 +147,7 @@ func (r *tableRecord) table() (*TableDelta, error) {
 		Table: string(*r.Table), State: r.State, Key: r.Key.key(), Paused: r.Paused, Cancelled: r.Cancelled,
 		Whole: r.Whole, Beside: r.Beside, Streamed: r.Streamed, Rows: *r.Rows, Began: timeOf(r.BeganUS),
 		FirstInsert: LSN(r.First), Unpublished: LSN(r.Before), Pages: r.Pages, KeyOrder: string(r.KeyOrder),
+		Newest: string(r.Newest),
 	}
 	for _, x := range r.Ranges {
 		d.Ranges = append(d.Ranges, Range{After: x.After.key(), To: x.To.key()})
