@@ -22,6 +22,7 @@ type Order struct {
 	ByTime       bool // Columns begins with a time
 	// Nullable lists the columns that would improve the order if they were NOT NULL.
 	Nullable []string
+	Sequence Sequence
 
 	notNull []string
 }
@@ -45,13 +46,11 @@ func (f orderFacts) hasRowNumber() bool {
 }
 
 // newOrder orders rows by a row number. Without one it uses their time, the number within their aggregate and the
-// primary key.
-//
-// The time comes first because it sorts new rows after the end of the read. Each new aggregate begins at number 1. A
-// read by that number meets those rows, and after snapshot.DefaultMaxAgain of them the stream overtakes it.
+// primary key. Table.ChooseOrder corrects that if the rows need it.
 func newOrder(rel *replication.Relation, f orderFacts) Order {
 	c, notNull := f.columns, f.NotNull
 	o := Order{Primary: f.recognised.Primary, PerAggregate: f.hasRowNumber(), notNull: notNull}
+	o.Sequence = newSequence(rel, f)
 	if f.recognised.Ordered {
 		o.Lead = f.recognised.Order[0]
 	}
