@@ -108,6 +108,9 @@ type Order struct {
 	pins    bool
 	pinned  *pinnedKeys
 	pinning *keyFile // what earlier orders have pinned, if that is not all
+	// asksCeiling asks an OrderPlan for TableProgress.Newest. ceiling is that value, for an OrderRange.
+	asksCeiling bool
+	ceiling     string
 	// See xmin.go.
 	asksXmin     bool
 	databaseXmin checkpoint.XID
@@ -144,7 +147,8 @@ type Chunk struct {
 	// table gets fewer.
 	Splits [][]string
 	// End is the greatest key, if requested; nil if the table is empty.
-	End []string
+	End     []string
+	ceiling string // see Order.asksCeiling
 	// Pages is not nil if an OrderPlan chooses physical order, or if Order.Pages names another file than its leaf
 	// has. It then is all of the first leaf from that one on that has pages, or zero if there is none. File is 0 if that
 	// leaf cannot be read in physical order. The chunk has no rows.

@@ -128,6 +128,7 @@ type Merger struct {
 	windows  []window       // snapshots newer than past
 	start    checkpoint.LSN // of the stream
 	reached  checkpoint.LSN // everything up to here has been sent
+	ahead    checkpoint.LSN // see sealedMerger.ReachedAhead
 	xid      checkpoint.XID // of the open source transaction
 	txn      checkpoint.XID // the same, as a chunk's Snapshot knows it: xid, or with a replica the commit LSN
 	before   checkpoint.LSN // where it began

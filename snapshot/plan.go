@@ -31,17 +31,24 @@ func (w *reader) plan(o *Order, d *description) error {
 	return nil
 }
 
-// readEnd sets c.End, if the order asks for it.
+// readEnd sets c.End and c.ceiling, if the order asks for them.
 func (w *reader) readEnd(c *Chunk, d *description) error {
 	if !c.Order.End || d.shape.Whole || len(d.keys) == 0 {
 		return nil
 	}
-	results, err := w.simple(d.endSQL())
+	sql := d.endSQL(d.keys)
+	if c.Order.asksCeiling && len(d.keys) > 1 {
+		sql += "; " + d.endSQL(d.keys[1:2])
+	}
+	results, err := w.simple(sql)
 	if err != nil {
 		return w.classify(err, c.Order, d.table.ref(), false)
 	}
 	for _, row := range results[0].Rows {
 		c.End = texts(row)
+	}
+	if len(results) > 1 && c.End != nil {
+		c.ceiling = string(results[1].Rows[0][0])
 	}
 	return nil
 }

@@ -54,10 +54,13 @@ func (m *Merger) Hold() (lsn checkpoint.LSN, ok bool) {
 }
 
 // HoldsBack returns the table of a wait, if it is an outbox that limits Hold until it is read. That is so once the
-// stream has had one of its events.
+// stream has had one of its events, or waits for its rows.
 func (m *Merger) HoldsBack(w Wait) (Table, bool) {
 	t := m.tables[w.OID]
-	if t == nil || t.wait != w || t.state != checkpoint.TableWaiting || len(t.inserted.keys) == 0 {
+	if t == nil || t.wait != w || t.state != checkpoint.TableWaiting {
+		return Table{}, false
+	}
+	if len(t.inserted.keys) == 0 && !t.inBacklog() {
 		return Table{}, false
 	}
 	return t.def, true

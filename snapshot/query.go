@@ -176,14 +176,18 @@ func (d *description) rangeSQL(o *Order, limit int) string {
 	if limit > 0 {
 		tail += " LIMIT " + strconv.Itoa(limit)
 	}
-	return d.selectSQL(o, d.inRange(o.After, o.To), tail)
+	condition := d.inRange(o.After, o.To)
+	if o.ceiling != "" && o.To != nil && len(d.keys) > 1 {
+		condition += " AND " + upTo(d.keys[1:2], []string{o.ceiling})
+	}
+	return d.selectSQL(o, condition, tail)
 }
 
 // endSQL selects the greatest key. It ignores the table's conditions, because a row may meet them by the time it is
 // read.
-func (d *description) endSQL() string {
-	return "SELECT " + listOf(d.keys, keyColumn.quoted) + " FROM " + d.from() + " ORDER BY " +
-		listOf(d.keys, func(k keyColumn) string { return k.expr() + " DESC" }) + " LIMIT 1"
+func (d *description) endSQL(key []keyColumn) string {
+	return "SELECT " + listOf(key, keyColumn.quoted) + " FROM " + d.from() + " ORDER BY " +
+		listOf(key, func(k keyColumn) string { return k.expr() + " DESC" }) + " LIMIT 1"
 }
 
 // splitsSQL selects up to Pieces-1 split keys, in order, from a sample of pages. It selects none if the sample is

@@ -132,7 +132,7 @@ func (t *table) condition() string {
 	return ""
 }
 
-// backlog reports whether outbox rows from before the slot must be emitted before any streamed change.
+// backlog reports whether the pending rows of an outbox must be emitted before any streamed change.
 func (m *Merger) backlog() bool {
 	for _, t := range m.queue {
 		if !t.def.Outbox {

@@ -13,6 +13,8 @@ type (
 // sealedMerger is what sealed.Open returns for a Merger.
 type sealedMerger struct {
 	m *Merger
+	// LooksAhead means that the caller answers NeedsLookAhead.
+	LooksAhead bool
 	// Omits is passed on to the orders. A change without these columns is complete.
 	Omits func(*replication.Relation) []int
 	// HidesKey, if not nil, is Table.HiddenKey for a key that a read has found or stored.

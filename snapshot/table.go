@@ -25,12 +25,13 @@ type table struct {
 
 	key      []string // key columns of the ranges and chunks; nil before the plan
 	keyOrder string   // see sortsAlike
+	ceiling  string   // TableProgress.Newest
 	ranges   []*span
 	again    rereading
 	rows     int64
 	began    time.Time
 	request  *checkpoint.Request
-	// beside means that the stream no longer waits for this outbox table's backlog.
+	// beside means that the stream waits for this outbox table's backlog only if beginning.holds is set.
 	beside  bool
 	removed bool
 	dirty   bool // the progress changed
@@ -49,9 +50,10 @@ type table struct {
 	chunks    []*chunk       // in memory, in the order of arrival
 	replayed  MVCC           // what a replica's next chunk must see; see behind
 	history
-	inserted inserted     // of an outbox table
-	early    earlyInserts // of an outbox table
-	sent     sent
+	inserted  inserted     // of an outbox table
+	early     earlyInserts // of an outbox table
+	beginning beginning    // of an outbox table
+	sent      sent
 
 	truncateDue bool // emit a truncate before the first row
 	// firstOutdated means that a change has passed that the chunk before the truncate may not see.
@@ -122,7 +124,7 @@ func (s *span) advance() {
 func newTable(m *Merger, def Table, p checkpoint.TableProgress) *table {
 	t := &table{
 		m: m, def: def, state: p.State, whole: def.Whole, key: p.Key, keyOrder: p.KeyOrder,
-		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside,
+		rows: p.Rows, began: p.Began, request: p.Request, beside: p.Beside, ceiling: p.Newest,
 		early:     earlyInserts{unpublished: p.Unpublished, first: p.FirstInsert, passed: noInsert},
 		history:   history{passed: map[checkpoint.XID]*passed{}},
 		suspended: p.Paused && p.State != checkpoint.TableDone && !def.Outbox, cancelled: p.Cancelled,
@@ -178,12 +180,6 @@ func (t *table) rank() int {
 	return 4
 }
 
-// inBacklog reports whether rows from before the slot must be emitted before the stream.
-func (t *table) inBacklog() bool {
-	return t.def.Outbox && !t.beside && t.m.o.SlotSnapshot.Xmax > 0 && t.state != checkpoint.TableWaiting &&
-		t.state != checkpoint.TableDone
-}
-
 func (t *table) progress() checkpoint.TableProgress {
 	if t.removed {
 		return checkpoint.TableProgress{}
@@ -202,7 +198,7 @@ func (t *table) progress() checkpoint.TableProgress {
 	if t.state != checkpoint.TableReading {
 		return p
 	}
-	p.Key, p.KeyOrder = t.key, t.keyOrder
+	p.Key, p.KeyOrder, p.Newest = t.key, t.keyOrder, t.ceiling
 	for _, s := range t.ranges {
 		s.advance()
 		if s.pages == nil {
@@ -233,6 +229,7 @@ func (t *table) stored() checkpoint.TableProgress {
 	}
 	if p.Again = nil; p.State == checkpoint.TableReading && !p.Whole {
 		p.State, p.Key, p.Ranges, p.Pages, p.Rows = checkpoint.TablePending, nil, nil, nil, 0
+		p.Newest = ""
 	}
 	return p
 }

@@ -68,8 +68,13 @@ func (t *table) truncated() {
 // eventPassed keeps an outbox row that the stream has sent out of the read. If the row is not delivered, the stream
 // sends it again.
 func (t *table) eventPassed(c *replication.Change, key string) {
-	t.trackInsert(c, key)
 	t.unlist(t.again.byKey[key])
+	t.leaveToStream(c, key)
+}
+
+// leaveToStream keeps the row of an outbox insert out of all chunks.
+func (t *table) leaveToStream(c *replication.Change, key string) {
+	t.trackInsert(c, key)
 	for _, ch := range t.chunks {
 		ch.drop(key)
 	}
@@ -226,9 +231,13 @@ func (o *omittedColumns) has(omits func(*replication.Relation) []int, rel *repli
 
 // trackInsert tracks a streamed outbox row while ranges remain to be read.
 func (t *table) trackInsert(c *replication.Change, key string) {
-	if t.key == nil {
+	switch n := len(t.ranges); {
+	case t.key == nil:
 		t.inserted.add(c, key, nil, nil)
-	} else if n := len(t.ranges); n > 0 {
+	case n == 0:
+	case t.ceiling != "" && t.ranges[n-1].To != nil && len(t.key) > 1:
+		t.inserted.add(c, key, t.key[1:], []string{t.ceiling})
+	default:
 		t.inserted.add(c, key, t.key, t.ranges[n-1].To)
 	}
 	if len(t.inserted.keys) > t.m.o.MaxInserted && t.m.failed == nil {

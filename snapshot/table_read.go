@@ -50,6 +50,7 @@ func (t *table) order(now time.Time) *Order {
 		}
 		s.ordered, s.begun = true, true
 		o := &Order{Kind: OrderRange, Key: t.key, After: s.readAfter, To: s.To, span: s, keyOrder: t.keyOrder}
+		o.ceiling = t.ceiling
 		if s.readAfter != nil {
 			t.fixRest(o, s)
 		}
@@ -78,7 +79,7 @@ func (t *table) planOrder(now time.Time) *Order {
 	if len(t.orders) > 0 {
 		return nil
 	}
-	o := &Order{Kind: OrderPlan, Pieces: 1, End: t.def.Outbox}
+	o := &Order{Kind: OrderPlan, Pieces: 1, End: t.def.Outbox, asksCeiling: t.beginning.bySequence}
 	if t.def.Estimate >= int64(splitFrom*t.m.o.ChunkRows) && !t.def.Outbox {
 		o.Pieces = t.m.o.Readers
 	}
@@ -110,7 +111,7 @@ func (t *table) planned(c *Chunk) {
 	if !slices.Equal(former, t.identity()) || slices.ContainsFunc(t.again.keys(), otherWidth) {
 		t.forgetKeys() // the key has changed, maybe since the checkpoint
 	}
-	t.ranges = nil
+	t.ranges, t.ceiling = nil, c.ceiling
 	var after []string
 	for _, k := range c.Splits {
 		t.ranges = append(t.ranges, &span{Range: checkpoint.Range{After: after, To: k}, readAfter: after})
@@ -331,7 +332,7 @@ func (t *table) next(row *Row) bool {
 
 // ready reports whether the chunk's cursor may advance.
 func (t *table) ready(ch *chunk) bool {
-	if !t.mayEmit(ch) || t.waitsForRoom(ch) {
+	if !t.mayEmit(ch) || t.waitsForRoom(ch) || t.waitsForLookAhead(ch) {
 		return false
 	}
 	return ch.Order.span == nil || ch.first(t.chunks[:slices.Index(t.chunks, ch)])
@@ -373,26 +374,6 @@ func (t *table) takeReread(ch *chunk, i int, r *reread) bool {
 	r.apply(t.m.tuple, ch.Snapshot)
 	t.rereadDone(r)
 	return true
-}
-
-// deferRow postpones an outbox row that may also be in the stream, and reports whether it did. That is a row
-// inserted, or only updated, by a transaction that the slot's snapshot does not see. Its key is re-read once the
-// stream has shown which.
-func (t *table) deferRow(ch *chunk, i int) bool {
-	if !t.def.Outbox || len(ch.Xmins) == 0 || t.beside || t.m.o.SlotSnapshot.Sees(ch.Xmins[i]) {
-		return false
-	}
-	t.addReread(ch.joinedKey(i), true)
-	if t.again.len() >= t.m.o.MaxAgain {
-		t.endBacklog()
-	}
-	return true
-}
-
-// endBacklog lets the stream run concurrently with the rest of an outbox table's read.
-func (t *table) endBacklog() {
-	t.beside = true
-	t.markDirty()
 }
 
 // first reports whether no chunk of the same range precedes this one.
@@ -437,7 +418,7 @@ func (t *table) finishChunk(i int) {
 	t.m.recycle(ch.Chunk)
 }
 
-// finishRanges moves an outbox table on to its deferred rows once all ranges are read.
+// finishRanges moves an outbox table on to its listed keys once all ranges are read.
 func (t *table) finishRanges() {
 	if len(t.ranges) > 0 {
 		return
@@ -451,7 +432,7 @@ func (t *table) finishRanges() {
 // finished reports whether nothing is left to do.
 func (t *table) finished() bool {
 	return !t.whole && t.state == checkpoint.TableReading && t.key != nil && len(t.ranges) == 0 &&
-		t.again.len() == 0 &&
+		t.again.len() == 0 && !t.awaitsStream() &&
 		len(t.orders) == 0 && len(t.chunks) == 0 && !t.truncateDue
 }
 

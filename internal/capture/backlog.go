@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -17,20 +18,88 @@ import (
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// withBacklog returns the outbox table t, set up to read its backlog. Its Key is nil if there is nothing to read.
-func (p *Planner) withBacklog(ctx context.Context, t snapshot.Table) (snapshot.Table, error) {
+// Backlog says how the pending rows of an outbox table are read.
+type Backlog struct {
+	Table      snapshot.Table // its Key is nil if there is nothing to read
+	BySequence bool           // see outbox.Order.BySequence
+	// Settled means that every row from before the table's publication is visible. Empty means that none is pending.
+	Settled, Empty bool
+	// DeletedEarly means that rows may have been deleted before the table was published.
+	DeletedEarly bool
+}
+
+// planBacklog plans the read of an outbox table with this progress. It waits for the table's writers until deadline.
+func (p *Planner) planBacklog(
+	ctx context.Context, t snapshot.Table, progress checkpoint.TableProgress, deadline time.Time,
+) (planned Backlog, err error) {
 	b, err := p.backlog(ctx, t)
+	if err != nil {
+		return planned, err
+	}
+	if b.Order.Columns != nil && progress.Key == nil && !p.Creation.WasEmpty(t.OID) {
+		if planned, err = p.inspectRows(ctx, &b, progress, deadline); err != nil {
+			return planned, err
+		}
+	}
+	planned.BySequence = b.Order.BySequence()
+	if planned.Table, err = p.withBacklog(ctx, t, b); err != nil {
+		return planned, err
+	}
+	planned.DeletedEarly, err = p.lostFirstEvents(ctx, t)
+	return planned, err
+}
+
+// inspectRows chooses the order of a backlog whose read has not begun. It returns Settled and Empty.
+func (p *Planner) inspectRows(
+	ctx context.Context, b *outbox.Table, progress checkpoint.TableProgress, deadline time.Time,
+) (found Backlog, err error) {
+	found.Settled = progress.State != checkpoint.TableWaiting
+	if !found.Settled && !p.Standby {
+		if found.Settled, err = b.AwaitWriters(ctx, p.Conn, deadline); err != nil {
+			return found, err
+		}
+	}
+	complete := found.Settled || p.Standby // a standby does not show the writers
+	if complete && progress.Beside {
+		pending, err := b.HasPending(ctx, p.Conn)
+		if err != nil {
+			return found, err
+		}
+		found.Empty = !pending
+	}
+	return found, b.ChooseOrder(ctx, p.Conn, complete)
+}
+
+// withBacklog returns the outbox table t, set up to read the backlog b.
+func (p *Planner) withBacklog(ctx context.Context, t snapshot.Table, b outbox.Table) (snapshot.Table, error) {
 	t.Key, t.Identity, t.Whole, t.Where = b.Order.Columns, b.Order.Primary, false, b.Pending
-	if err != nil || t.Key == nil {
-		return t, err
+	if t.Key == nil {
+		return t, nil
 	}
 	if after := p.Checkpoint.After; after != nil && p.marksShowDelivery(t) {
 		t.Where = withoutDelivered(t.Where, after.Tables[t.OID])
 	}
-	if err = p.warnReplaced(ctx, t); err == nil && !b.Order.PerAggregate {
+	err := p.warnReplaced(ctx, t)
+	if err == nil && !b.Order.PerAggregate {
 		err = p.warnUnordered(ctx, t, b.Order.Lead != "")
 	}
 	return t, err
+}
+
+// warnIgnored warns if snapshot.mode: never keeps the rows of a new outbox from being sent, against its entry.
+func (p *Planner) warnIgnored(ctx context.Context, t snapshot.Table) error {
+	setting, _ := glob.Lookup(p.Selection.Outbox, p.Selection.Entry(t.OID, t.String()))
+	member := p.Checkpoint.Members[t.String()]
+	hasBegun := member.Outbox && member.OID == t.OID
+	if !p.Selection.Never || hasBegun || setting == "" || setting == plan.BacklogNone {
+		return nil
+	}
+	hasRows, err := outbox.MayHaveRows(ctx, p.Conn, t.OID)
+	if hasRows {
+		p.Logger.Warn().Str("table", t.String()).Str("snapshot", setting).
+			Str("hint", "to send them, run: "+plan.VerifyCommand(t)+" --repair").Msg(logmsg.BacklogIgnored)
+	}
+	return err
 }
 
 // withoutDelivered narrows the condition for pending rows. It excludes those that an earlier read has delivered and

@@ -134,6 +134,7 @@ func NewCoordinator(
 	g.merger = snapshot.NewMerger(mo, from)
 	sealed.Open(g.merger).Omits = o.omitted
 	sealed.Open(g.merger).HidesKey = selection.HidesKey
+	sealed.Open(g.merger).LooksAhead = true
 	g.assemble(cp)
 	return g, nil
 }
@@ -182,6 +183,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		o.State.snapshot.Store(s)
 	}, o.Logger)
 	g.roster, g.former = roster{parts: g.parts, outboxes: newKnownOutboxes(g.parts)}, formerOutboxes{parts: g.parts}
+	g.roster.beginnings = beginnings{parts: g.parts}
 	g.Rows = &Emitter{
 		parts: g.parts, roster: &g.roster, audit: g.audit, received: &g.received,
 		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},
@@ -256,7 +258,10 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	if verdict, decided := g.roster.beforeEvents(c); decided {
 		return verdict, nil
 	}
-	g.former.pass(c)
+	if err := g.roster.beginnings.check(c); err != nil {
+		return snapshot.Drop, err
+	}
+	g.former.pass(c, func(insert *replication.Change) { g.merger.Change(insert) })
 	verdict := g.merger.Change(c)
 	if c.Leaf != nil {
 		g.leafStreamed(c)

@@ -15,8 +15,8 @@ type formerOutboxes struct {
 	from, as *replication.Relation // the last partition, and its columns with the OID of its parent
 }
 
-// pass shows the Merger such an event as an insert into the parent.
-func (f *formerOutboxes) pass(c *replication.Change) {
+// pass calls show with such an event, as an insert into the parent.
+func (f *formerOutboxes) pass(c *replication.Change, show func(*replication.Change)) {
 	if c.Op != replication.OpCreate || !f.merger.Active() {
 		return
 	}
@@ -31,6 +31,6 @@ func (f *formerOutboxes) pass(c *replication.Change) {
 		// The Merger would take an LSN from before the parent was published for that of an insert which is no event.
 		insert := *c
 		insert.Relation, insert.LSN = f.as, math.MaxUint64
-		f.merger.Change(&insert)
+		show(&insert)
 	}
 }

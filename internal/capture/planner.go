@@ -47,7 +47,8 @@ type Planner struct {
 
 	Logger zerolog.Logger
 
-	Scripted Catalog // replaces the database in tests
+	Scripted        Catalog                      // replaces the database in tests
+	ScriptedBacklog func(snapshot.Table) Backlog // replaces the queries about an outbox in tests
 }
 
 // queryContext limits a catalog query made from the loop. The stop signal does not cancel it, because the current

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
@@ -138,6 +139,11 @@ func (r *roster) resumeTable(
 	if t.Outbox && r.beginOutbox(t) {
 		p, stored = planner.progress(t), false
 	}
+	if t.Outbox {
+		if err := planner.warnIgnored(ctx, t); err != nil {
+			return err
+		}
+	}
 	wasAside := r.members.WasAside(t)
 	if wasAside {
 		if err := r.endAside(ctx, t); err != nil {
@@ -170,23 +176,22 @@ func (r *roster) resumeTable(
 		// MVCC snapshot that covers the slot's.
 		p.State, p.Streamed = checkpoint.TablePending, !t.Outbox
 	default:
-		p.State, p.Beside = checkpoint.TableWaiting, t.Outbox // the stream does not pause for it
+		p.State, p.Beside = checkpoint.TableWaiting, t.Outbox // the stream pauses only at its first event
 		if t.Outbox {
 			p.Unpublished = r.o.State.unpublishedAt(t.OID)
 		}
 	}
+	var backlog Backlog
 	if t.Outbox && p.State != checkpoint.TableDone {
-		if t, err = planner.withBacklog(ctx, t); err != nil {
+		if backlog, err = r.beginnings.plan(ctx, t, p); err != nil {
 			return err
 		}
-		if t.Key == nil { // no backlog: all events come from the stream
+		if t = backlog.Table; t.Key == nil { // no backlog: all events come from the stream
 			p, stored = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}, false
 		} else if p.Request == nil {
 			r.members.BeginBacklog(t.OID)
 		}
-		if lost, err := planner.lostFirstEvents(ctx, t); err != nil {
-			return err
-		} else if lost && !wasAside {
+		if backlog.DeletedEarly && !wasAside {
 			r.members.ReportDeletedEarly(t)
 		}
 	}
@@ -195,7 +200,11 @@ func (r *roster) resumeTable(
 			return err
 		}
 	}
-	r.merger.Add(t, p)
+	if backlog.Table.Key != nil && p.Request == nil {
+		r.beginnings.add(backlog, p)
+	} else {
+		r.merger.Add(t, p)
+	}
 	if p.State != checkpoint.TableDone && p.Request == nil && !p.Streamed {
 		r.repairs.FirstRead(t)
 	}
@@ -238,11 +247,16 @@ func (r *roster) recoverEvents(ctx context.Context, t snapshot.Table) error {
 	if err != nil || !ok {
 		return err
 	}
-	if t, err = r.o.Planner.withBacklog(ctx, t); err != nil {
+	p := checkpoint.TableProgress{State: checkpoint.TableWaiting, Beside: true}
+	backlog, err := r.beginnings.plan(ctx, t, p)
+	if err != nil {
 		return err
 	}
-	request := r.members.Recover(t, time.Now())
-	r.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableWaiting, Request: request, Beside: true})
+	p.Request = r.members.Recover(t, time.Now())
+	r.schedule.Set(backlog.Table, p)
+	if backlog.BySequence {
+		sealed.Open(r.merger).ReadBySequence(t.OID)
+	}
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 type roster struct {
 	parts
 	outboxes    knownOutboxes
+	beginnings  beginnings
 	discoverErr error           // of discover, which the Merger calls
 	aside       map[uint32]bool // tables whose changes are dropped
 	unpublished map[uint32]bool // tables that the last catalog poll did not find

@@ -39,6 +39,8 @@ type State struct {
 	topics      map[string]string // by table, as RefillTopics or recordTopics has last seen them
 	orderLogged map[uint32]bool   // outbox tables that warnUnordered has reported
 	rowsFirst   map[uint32]bool   // tables whose held changes have overflowed; the stream waits for their next read
+
+	backlogFirst map[uint32]bool // outbox tables for which the next session pauses the stream; see ErrBacklogFirst
 }
 
 // NewState returns an empty State. It registers its metrics with reg, if not nil.
@@ -69,6 +71,7 @@ func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 			Name: "walrelay_signals_total", Help: "Rows of source.signal-table, by outcome.",
 		}, []string{"outcome"}),
 	}
+	s.backlogFirst = map[uint32]bool{}
 	s.signals.WithLabelValues(signalAccepted)
 	s.signals.WithLabelValues(signalRejected)
 	for _, reason := range policy.Causes() {

@@ -20,6 +20,8 @@ func signals() []connector.Signal {
 		{Err: replication.ErrStreamed, Verdict: connector.Restart, Reason: "large-transaction", Expected: true},
 		{Err: errStreamAgain, Verdict: connector.Restart},
 		{Err: catchup.ErrEnded, Verdict: connector.Restart},
+		{Err: capture.ErrBacklogFirst, Verdict: connector.Restart},
+		{Err: errLookedAhead, Verdict: connector.Restart},
 		{Err: capture.ErrNewOutbox, Verdict: connector.Restart, Reason: "outbox"},
 		{Err: survey.ErrHeld, Verdict: connector.Retry, Reason: "table"},
 		{Err: waiting.ErrEvent, Verdict: connector.Retry},

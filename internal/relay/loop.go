@@ -140,6 +140,7 @@ type loop struct {
 	txn         openTxn
 	history     *history // nil once the resent WAL is verified
 	staleResend staleResend
+	ahead       lookAhead
 
 	// template has the fields that one checkpoint passes on to the next.
 	template   checkpoint.Checkpoint
@@ -245,7 +246,7 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 	drained, pausedUntil, err = l.readEvents(ctx)
 	_, undeliverable := errors.AsType[*router.StopError](err)
 	switch {
-	case errors.Is(err, catchup.ErrEnded):
+	case errors.Is(err, catchup.ErrEnded), errors.Is(err, capture.ErrBacklogFirst), errors.Is(err, errLookedAhead):
 		// Nobody waits for an exit, and under a quota the last batches may need longer than stop-timeout.
 		l.stop.cause = err
 		l.stopReading()
@@ -273,7 +274,7 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 			return false, pausedUntil, err
 		}
 	}
-	return drained, pausedUntil, l.heartbeat()
+	return drained && !l.canLookAhead(), pausedUntil, l.heartbeat()
 }
 
 // emitRows adds snapshot rows to the current batch. If one is an event that must wait, those before it are delivered.
@@ -338,7 +339,7 @@ func (l *loop) wait(ctx context.Context, timer *time.Timer, pausedUntil time.Tim
 		wake = timer.C
 	}
 	var ready <-chan struct{}
-	if l.accepting() && pausedUntil.IsZero() {
+	if reads := pausedUntil.IsZero() || l.tables.NeedsLookAhead(); reads && l.accepting() {
 		ready = l.source.Ready()
 	}
 	select {

@@ -41,7 +41,12 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 			break
 		}
 		if l.betweenTxns() {
-			if paused, until := l.tables.Rows.Paused(l.now); paused {
+			paused, until := l.tables.Rows.Paused(l.now)
+			waits, err := l.awaitBacklog(paused)
+			if err != nil {
+				return false, time.Time{}, err
+			}
+			if paused || waits {
 				if until.IsZero() {
 					until = l.now.Add(time.Second)
 				}
@@ -85,6 +90,11 @@ func (l *loop) nextEvent() (*replication.Event, error) {
 func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 	switch ev.Kind {
 	case replication.KindBegin:
+		if l.followsBacklog(ev.Txn) {
+			l.reached(l.pos.LSN)
+			l.txn.postponed = ev
+			return nil
+		}
 		if l.betweenTxns() && l.tables.Rows.Precedes(ev.Txn) {
 			l.txn.postponed = ev
 			return nil

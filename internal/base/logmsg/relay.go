@@ -40,7 +40,10 @@ const (
 	OutboxReattached      = "partition of an outbox table was detached and attached again"
 	BacklogByKey          = "existing outbox rows have no NOT NULL sequence or time column and are sent in key order" +
 		BacklogOrderHint
-	BacklogByTime = "existing outbox rows are sent in time order, and in key order if times are equal" +
+	BacklogFirst     = "pausing the stream until the pending rows of the outbox are sent"
+	BacklogOvertaken = "events of a partly delivered transaction precede the pending rows of their outbox"
+	BacklogIgnored   = "the existing rows of the outbox are not sent, because snapshot.mode: never overrides its entry"
+	BacklogByTime    = "existing outbox rows are sent in time order, and in key order if times are equal" +
 		BacklogOrderHint
 
 	PartitionAttached = "partition with rows was attached; reading it after the running transactions end"

@@ -25,6 +25,7 @@ func TestTheRemedyOfCheckGivesPendingRowsTheOrderOfTheirNumbers(t *testing.T) {
 }
 
 // While a first start waits, the application creates many aggregates. Their low numbers must stay out of the read.
+// The row that it waits for is corrected, and keeps its place.
 func TestNewAggregatesDoNotLetTheStreamOvertakeTheBacklog(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "backlog", func(s *eventShop) {
@@ -33,10 +34,10 @@ func TestNewAggregatesDoNotLetTheStreamOvertakeTheBacklog(t *testing.T) {
 		const insert = "INSERT INTO outbox (id, aggregate_type, aggregate_seq, payload) " +
 			"SELECT n, '%s', %s, 'x' FROM generate_series(%d, %d) n"
 		s.SQL(fmt.Sprintf(insert, "late", "n", 1, 3))
-		s.command(3, "check", "events of one aggregate can swap")
+		s.SQL("UPDATE outbox SET created_at = created_at - aggregate_seq * interval '1s'")
 		s.start()
 		s.waitsAt("1")
-		s.contains(s.get("/status"), "an updated row is sent after later events")
+		s.SQL("UPDATE outbox SET payload = 'corrected' WHERE id = '1'")
 		s.SQL(fmt.Sprintf(insert, "late", "n", 4, 4))
 		s.SQL(fmt.Sprintf(insert, "good", "1", 5, 5+snapshot.DefaultMaxAgain))
 		s.Kafka.CreateTopic(s.t, s.Name+".late", 1)

@@ -48,8 +48,6 @@ func (s *Status) Problems() []problem.Problem {
 	fix := "fix the cause, and walrelay continues by itself; a changed outbox entry needs a restart"
 	if s.Position != "" {
 		fix += ", and a changed row does not help, because the event is in the WAL"
-	} else if s.outlook != "" { // unlike polling, a read postpones an updated row, which the stream may have too
-		fix += ", and an updated row is sent after later events of its aggregate"
 	}
 	return []problem.Problem{{
 		Code: problem.EventWaits, Text: s.Text + "; it waits, and so does what follows it" + s.outlook,

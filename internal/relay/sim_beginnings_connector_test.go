@@ -1,0 +1,133 @@
+package relay
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// restart kills the process, and starts another.
+func (s *beginningSim) restart() {
+	s.kill()
+	s.begin(capture.NewState(nil, zerolog.Nop()))
+}
+
+// begin is sim.startSession for a connector with an outbox.
+func (s *beginningSim) begin(state *capture.State) {
+	s.kafka.decoded = nil
+	planner, options, log := s.outboxPlanner(state), s.routerOptions(), s.logger()
+	s.kafka.decoded = nil
+	cp := planner.Checkpoint
+	s.logf("start at %d, slot at %d", cp.Position.LSN, s.db.slot)
+	if s.listed {
+		options.Outbox = []router.OutboxOptions{
+			{Schema: "s", Table: "a", Topic: "a", Columns: map[string]string{"aggregate_id": "v", "payload": "n"}},
+		}
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	s.simSession = &simSession{
+		state: state, stream: newSimStream(s.sim), log: checkpoint.NewLog(cp), stop: stop, stopJobs: func() {},
+	}
+	limits := router.Limits{Bytes: 1 << 20, Records: 2 + s.r.IntN(6)}
+	r, err := router.NewRouter(options, s.kafka)
+	s.must(err)
+	tables, err := capture.NewCoordinator(ctx, cp, s.db.slot, capture.Options{
+		Planner: planner, Hidden: &capture.HiddenColumns{}, State: state, Limits: limits, Logger: log,
+		Topic: func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topicOf(table)} },
+	})
+	s.must(err)
+	s.watcher, err = tables.Resume(ctx, cp, s.kafka.requestsFrom)
+	s.must(err)
+	s.watcher.OnWaiting = func([]string) {}
+	tables.Start(backlogReaders{s.newReaders(orderReader), s}, cp.Position.LSN)
+	marks, err := outbox.NewTracker(ctx, cp, outbox.TrackerOptions{Logger: log})
+	s.must(err)
+	s.loop = newLoop(loopParts{
+		source: s.stream, sink: beginningSink{simSink{s.sim}, s}, observer: noObserver{}, router: r, tables: tables,
+		marks: marks, anchor: func() checkpoint.Anchor { return checkpoint.Anchor{} }, inbox: newInbox(0), log: log,
+	}, loopConfig{
+		limits: limits, slotLSN: s.db.slot, resends: resendsSame, subscribed: subscription{"p"},
+		maxDelay: 2 * time.Millisecond, idleInterval: 8 * time.Millisecond, stopTimeout: 10 * time.Second,
+	}, cp)
+	s.running.Go(func() {
+		defer func() { s.failOnPanic(recover()) }()
+		s.err = s.loop.run(ctx)
+		s.ended = true
+	})
+	s.settle(time.Millisecond)
+}
+
+func (s *beginningSim) outboxPlanner(state *capture.State) *capture.Planner {
+	selection := s.selection(state)
+	selection.Exclude = func(_, _ string) bool { return true }
+	if s.listed {
+		selection.Outboxes = []string{"s.a"}
+	}
+	p := &capture.Planner{
+		Selection: selection, State: state, Checkpoint: s.load(), Existing: true, Logger: s.logger(),
+		Scripted: beginningCatalog{simCatalog{s.db, selection}, s},
+		ScriptedBacklog: func(t snapshot.Table) capture.Backlog {
+			t.Identity = t.Key
+			return capture.Backlog{Table: t, Settled: s.r.IntN(2) == 0, Empty: len(s.events) == 0}
+		},
+	}
+	if s.creation != nil && len(p.Checkpoint.Tables) == 0 {
+		p.Creation, p.Checkpoint.SlotSnapshot = s.creation, s.creation.Snapshot
+	}
+	return p
+}
+
+type beginningCatalog struct {
+	simCatalog
+	world *beginningSim
+}
+
+func (c beginningCatalog) Published(context.Context, []string) ([]snapshot.Table, error) {
+	tables := c.list(nil)
+	if !c.world.published {
+		return tables[1:], nil
+	}
+	tables[0].Outbox = true
+	return tables, nil
+}
+
+// backlogReaders reads the outbox.
+type backlogReaders struct {
+	*simReaders
+	world *beginningSim
+}
+
+func (r backlogReaders) Do(o *snapshot.Order) {
+	r.s.later(r.order, func() { r.handOver([]*snapshot.Chunk{r.world.readEvents(o)}) })
+}
+
+func (s *beginningSim) readEvents(o *snapshot.Order) *snapshot.Chunk {
+	c := &snapshot.Chunk{Order: o, Snapshot: s.db.mvcc(), LSN: s.db.end, Time: time.Now().UTC()}
+	c.Shape = snapshot.Shape{Relation: s.outbox(), Key: []int{0}, Estimate: -1}
+	c.Rows.Reset(len(s.outbox().Columns))
+	for _, e := range s.events {
+		switch id := e.values[0]; {
+		case o.Kind == snapshot.OrderPlan:
+			c.End = []string{id}
+		case o.After != nil && id <= o.After[0], o.To != nil && id > o.To[0]:
+		case o.Kind == snapshot.OrderKeys && !slices.Contains(slices.Concat(o.Keys...), id):
+		case o.Kind == snapshot.OrderRange && c.Rows.Len() == o.Rows:
+			return c
+		default:
+			c.Rows.Add([][]byte{[]byte(id), []byte(e.values[1]), []byte(e.values[2])})
+			if o.Xmin {
+				c.Xmins = append(c.Xmins, e.xmin)
+			}
+		}
+	}
+	c.Last = true
+	return c
+}
