@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -259,7 +258,7 @@ func (s *eventRecords) add(r *kgo.Record) error {
 	if !wanted {
 		return nil
 	}
-	x.key, x.row = s.key, seq
+	x.key, x.row = s.key, s.c.events.withAggregate(seq, r)
 	x.flags |= flagAggregate
 	return s.put(hash, &x)
 }
@@ -288,7 +287,7 @@ func (s *eventRecords) put(hash uint64, x *change) error {
 
 // findOutOfOrder finds events that follow a later event of the same aggregate in a partition. It compares
 // positions, or aggregate seqs if an event has no position. A seq that decreases while positions increase is not an
-// error: the application committed in that order.
+// error: the application committed in that order. The rows of a backlog are the exception; see sequences.
 func findOutOfOrder(changes []change, found func(*change)) {
 	if len(changes) == 1 {
 		return
@@ -296,17 +295,17 @@ func findOutOfOrder(changes []change, found func(*change)) {
 	slices.SortFunc(changes, func(a, b change) int {
 		return cmp.Or(cmp.Compare(a.order.partition, b.order.partition), cmp.Compare(a.order.offset, b.order.offset))
 	})
-	seen := map[order]bool{}
+	seen, numbered := map[order]bool{}, sequences{}
 	var latest *change
 	largest := int64(math.MinInt64)
 	for i := range changes {
 		x := &changes[i]
 		if i > 0 && changes[i-1].order.partition != x.order.partition {
 			latest, largest = nil, math.MinInt64 // there is no order across partitions
+			clear(numbered)
 		}
-		seq, err := strconv.ParseInt(string(x.row), 10, 64)
-		counted := err == nil
-		back := false
+		seq, _, counted := parseSequence(x.row)
+		back := numbered.add(x)
 		if x.flags&flagNoPosition != 0 {
 			back = counted && seq < largest
 		} else {
