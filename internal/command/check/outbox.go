@@ -38,7 +38,10 @@ func checkOutboxes(ctx context.Context, db *database, client *kafka.Client) Repo
 			oids = append(oids, t.OID)
 		}
 	}
-	if len(oids) == 0 || client == nil || db.o.skipRows {
+	if len(db.o.Publications.Outbox) == 0 || client == nil || db.o.skipRows {
+		return nil
+	}
+	if len(oids) == 0 && db.facts.Checkpoint.IsZero() { // otherwise an outbox may be set aside
 		return nil
 	}
 	c := &outboxes{section: section{area: areaTables}, o: db.o, stored: db.facts.Checkpoint}
@@ -56,6 +59,9 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 	defer func() { _ = c.conn.Close(ctx) }() // nothing was written
 	limits := pgsession.Settings{"statement_timeout": "30s", "lock_timeout": "5s"}
 	if err := pgsession.Set(ctx, c.conn, limits); err != nil {
+		return err
+	}
+	if err := c.checkBacklogs(ctx); err != nil {
 		return err
 	}
 	relations, err := replication.Describe(ctx, c.conn, oids)

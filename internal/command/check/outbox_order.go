@@ -9,13 +9,19 @@ import (
 
 // checkOrder warns if nothing shows in which order the pending rows of a table were written.
 func (c *outboxes) checkOrder(t *outbox.Table) {
-	ordered := t.Order.PerAggregate && !t.Order.ByTime
+	const letFinish = "let the present sender finish them first (docs/reference/events.md#order-of-existing-rows)"
+	if t.Order.BySequence() && t.Order.Sequence.SharedKey {
+		c.addAbout(t.String(), Warning, "the pending rows of outbox %s are sent in the order of %s, so events of "+
+			"different aggregates that share a key can swap", t, list(t.Order.Columns)).Remedy = letFinish
+	}
+	mayMislead := t.Order.ByTime && !t.Order.Sequence.Certain
+	ordered := t.Order.PerAggregate && !mayMislead
 	if ordered || t.Order.Primary == nil { // without a primary key, the start is refused
 		return
 	}
-	f := c.addAbout(t.String(), Warning, "outbox %s has no row number, so its pending rows are sent in the "+
-		"order of %s, and events of one aggregate can swap", t, list(t.Order.Columns))
-	f.Remedy = "let the present sender finish them first (docs/reference/events.md#order-of-existing-rows)"
+	f := c.addAbout(t.String(), Warning, "outbox %s has no usable row or sequence number, so its pending rows are "+
+		"sent in the order of %s, and events of one aggregate can swap", t, list(t.Order.Columns))
+	f.Remedy = letFinish
 	var changes []string
 	for _, column := range t.Order.Nullable {
 		changes = append(changes, "ALTER "+quoting.SQLName(column)+" SET NOT NULL")

@@ -34,6 +34,9 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 		return err
 	}
 	if due && !c.o.Polling && len(rows) > 1 {
+		if err := t.ChooseOrder(ctx, c.conn, true); err != nil {
+			return err
+		}
 		c.checkOrder(t)
 	}
 	batch, causes := router.NewBatch(router.Limits{}), map[string]bool{}
