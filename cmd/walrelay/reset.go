@@ -18,7 +18,7 @@ import (
 
 // newResetCommand returns the reset command, which restores the state before the first start.
 func newResetCommand(a *app) *cobra.Command {
-	var yes bool
+	var yes, resend bool
 	cmd := &cobra.Command{
 		Use:   "reset [-c FILE] [--yes]",
 		Short: "Remove all state of the connector, so that it starts from scratch",
@@ -30,13 +30,14 @@ func newResetCommand(a *app) *cobra.Command {
 			"the role could not create again are kept.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.remove(cmd.Context(), yes, true,
+			return a.remove(cmd.Context(), yes, reset.Options{Everything: true, ResendEvents: resend},
 				"The position is discarded: changes committed before the next start are not streamed, and that "+
 					"start reads the tables again, unless their snapshots are off.")
 		},
 	}
 	a.addConfigFlag(cmd.Flags())
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&resend, "resend-events", false, "after a lost slot, accept that events are sent again")
 	return cmd
 }
 
@@ -59,8 +60,8 @@ func outboxWarning(table string, isRead bool) string {
 		"docs/reference/replay.md#keep-an-outboxs-undelivered-events\n", table)
 }
 
-// remove implements slot drop, or reset if everything is true.
-func (a *app) remove(ctx context.Context, yes, everything bool, consequence string) error {
+// remove implements slot drop, or reset if scope.Everything is true.
+func (a *app) remove(ctx context.Context, yes bool, scope reset.Options, consequence string) error {
 	c, err := a.loadConfig()
 	if err != nil {
 		return err
@@ -74,7 +75,8 @@ func (a *app) remove(ctx context.Context, yes, everything bool, consequence stri
 		start = &relay.DryRun{Options: o}
 	}
 	found, err := reset.Run(ctx, reset.Options{
-		Spec: o.Spec, Everything: everything, Start: start, KafkaUser: c.Kafka.SASL.Username,
+		Spec: o.Spec, Start: start, KafkaUser: c.Kafka.SASL.Username,
+		Everything: scope.Everything, ResendEvents: scope.ResendEvents,
 		Confirm: func(f reset.Found) error {
 			text := fmt.Sprintf("These belong to connector %s and will be removed:\n  %s\n%s\n", c.Name,
 				strings.Join(f.Names(), "\n  "), consequence)

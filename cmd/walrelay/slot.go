@@ -6,6 +6,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
+	"github.com/walrelay/walrelay/internal/command/reset"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/credentials"
 	"github.com/walrelay/walrelay/replication"
@@ -105,7 +106,7 @@ func (a *app) slotShow(ctx context.Context) error {
 }
 
 func (a *app) slotDrop(ctx context.Context, yes bool) error {
-	return a.remove(ctx, yes, false,
+	return a.remove(ctx, yes, reset.Options{},
 		"Changes committed from now until a new slot is created are never streamed, and earlier changes can no "+
 			"longer be replayed.")
 }

@@ -23,8 +23,10 @@ type Options struct {
 	connector.Spec
 	// Everything removes the checkpoint topic too.
 	Everything bool
-	KafkaUser  string      // for the commands that grant ACLs; empty if unknown
-	Start      check.Start // tries the start after a reset; nil in polling mode
+	// ResendEvents accepts that the next start sends delivered events again, after a lost slot.
+	ResendEvents bool
+	KafkaUser    string      // for the commands that grant ACLs; empty if unknown
+	Start        check.Start // tries the start after a reset; nil in polling mode
 	// Confirm is called before anything is removed. An error cancels the reset.
 	Confirm func(Found) error
 }
@@ -90,6 +92,9 @@ func Run(ctx context.Context, o Options) (Found, error) {
 	s := &search{o: o, conn: conn, store: k.Store}
 	found, err := s.run(ctx)
 	if err != nil || found.IsZero() {
+		return found, err
+	}
+	if err := s.refuseRepeatedHistory(ctx, found); err != nil {
 		return found, err
 	}
 	if found.Topic != "" {
