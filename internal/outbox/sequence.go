@@ -83,7 +83,7 @@ func (t *Table) ChooseOrder(ctx context.Context, conn *replication.Conn, complet
 	return nil
 }
 
-// contradictsSequence reports whether Order.Columns sorts a pending row after one of its aggregate with a higher number.
+// contradictsSequence reports whether Order.Columns sorts a pending row after a higher number of its aggregate.
 func (t *Table) contradictsSequence(ctx context.Context, conn *replication.Conn) (contradicts bool, err error) {
 	s := t.Order.Sequence
 	seq, aggregate := pgx.Identifier{s.Column}.Sanitize(), "true::text"

@@ -62,8 +62,8 @@ func (l *loop) lookAhead() error {
 // canLookAhead reports whether another round would look further ahead.
 func (l *loop) canLookAhead() bool { return !l.ahead.starved && l.tables.NeedsLookAhead() }
 
-// followsBacklog reports whether a transaction must wait for the backlog of an outbox. The stream is not paused while it
-// resends, and only this BEGIN may show that it has resent everything.
+// followsBacklog reports whether a transaction must wait for the backlog of an outbox. The stream is not paused while
+// it resends, and only this BEGIN may show that it has resent everything.
 func (l *loop) followsBacklog(txn *replication.Transaction) bool {
 	return l.betweenTxns() && l.tables.HoldsStream() && !l.pos.HasTransaction(txn.CommitLSN)
 }
