@@ -3,14 +3,15 @@ package survey
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/secretname"
+	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -29,14 +30,14 @@ type Column struct {
 
 // ReadColumns returns the columns of tables. It reads no rows.
 func ReadColumns(ctx context.Context, conn *replication.Conn, oids []uint32) (map[uint32][]Column, error) {
-	rows := catalogsql.Query(ctx, conn, `
+	const query = `
 SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypmod), t.typcategory::text,
        EXISTS (SELECT FROM pg_catalog.pg_index i
                 WHERE i.indrelid = a.attrelid AND (i.indisprimary OR i.indisreplident)
                   AND array_position(i.indkey, a.attnum) < i.indnkeyatts),
-       a.attnum, a.attgenerated <> '', a.attinhcount > 0
+       a.attnum, a.attgenerated <> '' AS generated, a.attinhcount > 0 AS inherited
   FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
- WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum`, oids)
+ WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped`
 	var (
 		oid      uint32
 		c        Column
@@ -44,36 +45,36 @@ SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypm
 	)
 	columns := map[uint32][]Column{}
 	fields := []any{&oid, &c.Name, &c.Type, &category, &c.Key, &c.number, &c.generated, &c.inherited}
-	_, err := pgx.ForEachRow(rows, fields, func() error {
+	err := relist.ForEach(ctx, conn, fields, func() {
 		c.Secret = secretname.MatchesType(c.Name, category)
 		columns[oid] = append(columns[oid], c)
-		return nil
-	})
+	}, query, oids)
 	if err != nil {
 		return nil, fmt.Errorf("list columns: %w", err)
+	}
+	for _, list := range columns {
+		slices.SortFunc(list, func(a, b Column) int { return int(a.number - b.number) })
 	}
 	return columns, nil
 }
 
-// withSecretNames returns those of the tables that may have a secret. It judges a name once for all tenants.
-func withSecretNames(ctx context.Context, conn *replication.Conn, oids []uint32) (found []uint32, err error) {
-	rows := catalogsql.Query(ctx, conn, `
-SELECT attname::text, array_agg(attrelid) FROM pg_catalog.pg_attribute
- WHERE attrelid = ANY ($1) AND attnum > 0 AND NOT attisdropped GROUP BY attname`, oids)
-	var (
-		name   string
-		tables []uint32
-	)
-	_, err = pgx.ForEachRow(rows, []any{&name, &tables}, func() error {
-		if secretname.Matches(name) {
-			found = append(found, tables...)
-		}
-		return nil
-	})
+// withSecretNames returns the tables that may have a secret. It judges a name once for all tenants.
+func withSecretNames(ctx context.Context, conn *replication.Conn) ([]uint32, error) {
+	const columns = ` FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
+ WHERE c.oid >= 16384 AND c.relkind IN ('r', 'p') AND a.attnum > 0 AND NOT a.attisdropped`
+	names, err := relist.Collect(ctx, conn, pgx.RowTo[string], "SELECT DISTINCT a.attname::text"+columns)
 	if err != nil {
 		return nil, fmt.Errorf("list column names: %w", err)
 	}
-	return found, nil
+	if names = slices.DeleteFunc(names, func(name string) bool { return !secretname.Matches(name) }); len(names) == 0 {
+		return nil, nil
+	}
+	oids, err := relist.Collect(ctx, conn, pgx.RowTo[uint32],
+		"SELECT DISTINCT c.oid"+columns+" AND a.attname::text = ANY ($1::text[])", names)
+	if err != nil {
+		return nil, fmt.Errorf("list the tables with secrets: %w", err)
+	}
+	return oids, nil
 }
 
 // GuessableHash is the caution that goes with the mask of a key column.

@@ -73,10 +73,11 @@ func isKey(c Column) bool { return c.Key }
 // columnReviews reads the selected tables that may have an undecided column.
 func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []columnReview, err error) {
 	tables := tablesWith(v.Selected, func(t replication.Table) bool { return !s.isOutbox(t) })
-	oids, err := withSecretNames(ctx, v.in.Conn, oidsOf(tables))
+	oids, err := withSecretNames(ctx, v.in.Conn)
 	if err != nil {
 		return nil, err
 	}
+	oids = slices.DeleteFunc(oids, func(oid uint32) bool { return tables[oid].OID == 0 })
 	entries := map[uint32][]string{}
 	for _, entry := range slices.Sorted(maps.Keys(v.Columns.Bound)) {
 		for _, t := range v.Columns.Bound[entry] {
@@ -95,8 +96,10 @@ func (s *Surveyor) columnReviews(ctx context.Context, v *Result) (reviews []colu
 	if err != nil {
 		return nil, err
 	}
-	read := tablesWith(v.Selected, func(t replication.Table) bool { return columns[t.OID] != nil })
-	keys, err := s.recordKeys(ctx, v, read)
+	keys, err := s.recordKeys(ctx, v, tablesWith(v.Selected, func(t replication.Table) bool {
+		mayHaveOtherKey := s.o.Router.Debezium != nil || len(glob.Value(s.o.Router.Keys, t.String())) > 0
+		return mayHaveOtherKey && columns[t.OID] != nil
+	}))
 	if err != nil {
 		return nil, err
 	}
