@@ -143,6 +143,7 @@ func treeGen(t *rapid.T) Tree {
 		tree[rapid.Uint32Range(5, 8).Draw(t, "part")] = Part{
 			Name: "public.p", Link: rapid.Uint32Range(0, 2).Draw(t, "link"), File: rapid.Uint32Range(0, 2).Draw(t, "file"),
 			Truncated: rapid.Uint32Range(0, 2).Draw(t, "truncated"),
+			Empty:     rapid.Bool().Draw(t, "empty"),
 		}
 	}
 	return tree

@@ -24,6 +24,8 @@ type Part struct {
 	// Truncated is the 32-bit xid of the last truncate of the root that the stream has sent since File was read, or
 	// 0.
 	Truncated uint32
+	// Empty means that the file had no pages at a poll, and that the stream has sent no row of it since.
+	Empty bool
 	// Detached marks a former partition that still exists. The root's hidden columns stay hidden in it. All other
 	// fields except Name are then 0.
 	Detached bool
@@ -44,6 +46,7 @@ func appendPart(dst []byte, p Part) []byte {
 	dst = optional(dst, "file", p.File, appendNumber)
 	dst = optional(dst, "space", p.Space, appendNumber)
 	dst = optional(dst, "truncated", p.Truncated, appendNumber)
+	dst = optional(dst, "empty", p.Empty, strconv.AppendBool)
 	dst = optional(dst, "detached", p.Detached, strconv.AppendBool)
 	return append(dst, '}')
 }
@@ -54,6 +57,7 @@ type partRecord struct {
 	File      uint32    `json:"file"`
 	Space     uint32    `json:"space"`
 	Truncated uint32    `json:"truncated"`
+	Empty     bool      `json:"empty"`
 	Detached  bool      `json:"detached"`
 }
 
@@ -87,7 +91,7 @@ func (m treeRecords) trees(allowNull bool) (map[uint32]Tree, error) {
 				return nil, fmt.Errorf("partition %s: %w", quote(name), err)
 			}
 			tree[oid] = Part{Name: string(*p.Name), Link: *p.Link, File: p.File, Space: p.Space, Truncated: p.Truncated,
-				Detached: p.Detached}
+				Empty: p.Empty, Detached: p.Detached}
 		}
 		out[root] = tree
 	}

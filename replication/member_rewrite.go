@@ -67,13 +67,12 @@ func sinceSQL(xid, horizon string) string {
 
 // leafFile is the file of a table, or of a partition that was attached before the earlier poll.
 type leafFile struct {
-	Schema, Name string
-	Old          bool // than that poll
+	OID uint32
+	Old bool // than that poll
 	// Altered means that its last DDL changed a column. Nothing else then reports a truncate or SET LOGGED of it,
 	// unless it is Empty as in NewFile while another partition has its old file.
-	Altered  bool
-	Empty    bool
-	Readable bool
+	Altered bool
+	Empty   bool
 }
 
 // keptRows reports whether a file or row from before the horizon shows that ALTER TABLE has not rewritten the table.
@@ -85,12 +84,11 @@ WITH RECURSIVE tree (oid) AS (
   SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid AND NOT `+sinceSQL("i.xmin", "$2")+`
     JOIN pg_class c ON c.oid = i.inhrelid AND c.relispartition
 )
-SELECT n.nspname::text, c.relname::text,
+SELECT c.oid,
        c.oid <> $1 AND (c.relfilenode = c.oid OR NOT `+sinceSQL(catalogsql.FileXID, "$2")+`),
        EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.xmin = c.xmin),
-       c.reltuples < 0 AND coalesce(pg_relation_size(c.oid), 0) = 0,
-       has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid)
-  FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'r' JOIN pg_namespace n ON n.oid = c.relnamespace`,
+       c.reltuples < 0 AND coalesce(pg_relation_size(c.oid), 0) = 0
+  FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'r'`,
 		oid, horizon)
 	leaves, err := pgx.CollectRows(rows, pgx.RowToStructByPos[leafFile])
 	if err != nil {
@@ -102,11 +100,13 @@ SELECT n.nspname::text, c.relname::text,
 		if l.Old || kept && !l.Altered || oldFile && l.Empty {
 			continue
 		}
-		var oldRow bool
-		if l.Readable {
-			err = tx.QueryRow(ctx, fmt.Sprintf(`SELECT EXISTS (SELECT FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) s
-  WHERE NOT %s)`, pgx.Identifier{l.Schema, l.Name}.Sanitize(), keptSample, sinceSQL("x", "$1")), horizon).Scan(&oldRow)
+		sample, err := sampleSQL(ctx, tx, l.OID)
+		if err != nil {
+			return false, err
 		}
+		var oldRow bool
+		err = tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM (`+sample+`) s WHERE NOT `+sinceSQL("x", "$1")+`)`, horizon).
+			Scan(&oldRow)
 		if err != nil || l.Altered && !oldRow {
 			return false, err
 		}

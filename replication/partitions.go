@@ -34,6 +34,8 @@ type Part struct {
 	Space uint32 `json:"space"`
 	// Leaf means that it holds rows.
 	Leaf bool `json:"leaf"`
+	// Empty means that File has no pages. There are false negatives.
+	Empty bool `json:"-"`
 	// CreatedAsPartition means that it was created with CREATE TABLE … PARTITION OF, so it had no earlier rows.
 	// There are false negatives. It is also false if the table may have been created unlogged, unless JudgeMember can
 	// detect that.
@@ -52,6 +54,9 @@ func PartitionTrees(
 	var now string
 	err := conn.QueryRow(ctx, partitionTreesSQL(ServerMajor(conn.PgConn())), tables, publications, digest).
 		Scan(&trees, &now)
+	if err == nil {
+		err = markEmpty(ctx, conn, trees)
+	}
 	if err != nil {
 		return nil, "", fmt.Errorf("list partitions: %w", err)
 	}
@@ -197,28 +202,25 @@ type NewFile struct {
 	OldestRow uint32
 	// Altered means that the same transaction changed a column of it and of its root: ALTER TABLE rewrote it.
 	Altered bool
+	// Swapped means that XID has linked a TOAST table which an earlier transaction has created, as pg_repack does.
+	Swapped bool
 }
-
-// keptSample is how many rows are searched for one that is older than the file. VACUUM FULL and CLUSTER preserve
-// xmin, so nearly every row qualifies.
-const keptSample = 10_000
 
 // ReadNewFile inspects a table whose relfilenode has changed.
 func ReadNewFile(ctx context.Context, conn *pgx.Conn, oid uint32) (f NewFile, err error) {
 	err = inspect(ctx, conn, func(tx pgx.Tx) error {
-		var schema, name string
-		var readable bool
 		var tuples float32
 		var frozen uint32
 		err := tx.QueryRow(ctx, `
-SELECT n.nspname, c.relname, c.xmin, c.relfrozenxid, c.reltuples,
+SELECT c.xmin, c.relfrozenxid, c.reltuples,
        coalesce(pg_relation_size(c.oid) > 0, false),
-       has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid),
+       EXISTS (SELECT FROM pg_depend d JOIN pg_attribute toast ON toast.attrelid = d.objid AND toast.attnum = 1
+                WHERE d.classid = c.tableoid AND d.objid = c.reltoastrelid AND d.xmin = c.xmin AND toast.xmin <> c.xmin),
        EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.xmin = c.xmin)
          AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = coalesce(pg_partition_root(c.oid)::oid, c.oid)
                         AND a.attnum > 0 AND NOT a.attisdropped AND a.xmin = c.xmin)
-  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = $1`, oid).
-			Scan(&schema, &name, &f.XID, &frozen, &tuples, &f.Pages, &readable, &f.Altered)
+  FROM pg_class c WHERE c.oid = $1`, oid).
+			Scan(&f.XID, &frozen, &tuples, &f.Pages, &f.Swapped, &f.Altered)
 		if errors.Is(err, pgx.ErrNoRows) {
 			f.Gone = true
 			return nil
@@ -227,12 +229,15 @@ SELECT n.nspname, c.relname, c.xmin, c.relfrozenxid, c.reltuples,
 			return err
 		}
 		f.Empty = !f.Pages && tuples < 0
-		if !f.Pages || !readable {
+		if !f.Pages {
 			return nil
 		}
+		sample, err := sampleSQL(ctx, tx, oid)
+		if err != nil {
+			return err
+		}
 		err = tx.QueryRow(ctx, fmt.Sprintf(`SELECT x, age(x) > greatest(age('%d'::xid), age('%d'::xid))
-  FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) s ORDER BY age(x) DESC LIMIT 1`,
-			f.XID, frozen, pgx.Identifier{schema, name}.Sanitize(), keptSample)).Scan(&f.OldestRow, &f.Kept)
+  FROM (%s) s ORDER BY age(x) DESC LIMIT 1`, f.XID, frozen, sample)).Scan(&f.OldestRow, &f.Kept)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}

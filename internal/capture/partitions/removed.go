@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -75,7 +76,8 @@ func (p *Tracker) mayBeCovered(c Change) bool {
 func (p *Tracker) suspects(c Change) losses {
 	found := losses{}
 	for _, f := range c.files {
-		if p.known[c.Root][f.oid].Truncated != f.xid { // otherwise TRUNCATE root, which the stream has sent
+		streamed := p.known[c.Root][f.oid].Truncated == f.xid // TRUNCATE root
+		if !streamed && !p.onlyCompacted(c.Root, f) {
 			found.add(f.cause, f.name)
 		}
 	}
@@ -119,6 +121,20 @@ func (p *Tracker) ChildrenLeft(t snapshot.Table, names string, dropped bool) {
 // Differs is called if a comparison that RemovedRows.Compare has ordered does not find the table equal to its topic.
 func (p *Tracker) Differs(t snapshot.Table, doubt stale.Mark) {
 	p.removed(t, doubt.Cause, string(doubt.Subject))
+}
+
+// Undecided replaces Differs if the comparison has found no removed row, but could not rule one out.
+func (p *Tracker) Undecided(t snapshot.Table, doubt stale.Mark) {
+	if doubt.Cause != stale.PartUnclear || p.Rows.Setting(t) == Keep {
+		p.Differs(t, doubt)
+		return
+	}
+	remedy := "if it was only compacted, run: walrelay snapshot -c FILE --dismiss --table " + quoting.Shell(t.String()) +
+		"; otherwise repair with: " + plan.RepairCommand(t)
+	p.warnf(t, doubt.Cause, string(doubt.Subject), "of %s: %s; the topic cannot show whether rows were removed; %s",
+		t, doubt.Cause, remedy)
+	p.log.Warn().Stringer("table", t).Stringer("partitions", doubt.Subject).Str("hint", remedy).
+		Msg("cannot tell whether a partition was truncated or only compacted")
 }
 
 // removed applies source.dropped-partitions.

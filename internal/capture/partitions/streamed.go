@@ -49,6 +49,7 @@ func (s *sightings) remove(root uint32, selected func(oid uint32) bool) {
 // Streamed records the partition that a change of a captured table names. c.Leaf must not be nil.
 func (p *Tracker) Streamed(c *replication.Change) {
 	root, leaf := c.Relation.OID, c.Leaf
+	p.noteWritten(root, leaf.OID, c.Txn.XID)
 	if p.delivered.HasTransaction(c.Txn.CommitLSN) {
 		return // the session that delivered it has recorded it
 	}

@@ -45,6 +45,7 @@ type Tracker struct {
 	deferred map[uint32]bool                    // roots whose next tree this session does not store
 	dirty    map[uint32]bool
 	seen     sightings
+	writers  map[uint32]checkpoint.XID // by leaf: the newest transaction that has named it in this session
 
 	delivered checkpoint.Position
 	horizon   checkpoint.XID // of the last poll before this session
@@ -63,6 +64,7 @@ func NewTracker(cp checkpoint.Checkpoint, s *plan.Schedule, mark MarkStale, log 
 		schedule: s, mark: mark, log: log, delivered: cp.Position, horizon: cp.LastPoll.Horizon, compared: cp.LastPoll.At,
 		known: map[uint32]checkpoint.Tree{}, next: map[uint32]checkpoint.Tree{},
 		attached: map[uint32]map[uint32]attachedPart{}, deferred: map[uint32]bool{}, dirty: map[uint32]bool{},
+		writers: map[uint32]checkpoint.XID{},
 	}
 	maps.Copy(p.known, cp.Trees)
 	p.seen.list.Store(new(slices.Clone(storedLeaves(cp.Bindings))))
@@ -157,6 +159,7 @@ func (p *Tracker) apply(c Change) {
 		p.reportReturned(t, summarize(c.returned))
 	}
 	p.seen.remove(c.Root, c.accountsFor)
+	p.forgetDropped(c)
 	if t.Outbox && p.deferred[c.Root] {
 		p.rememberDeferred(c.Root)
 	}
@@ -206,8 +209,11 @@ func (p *Tracker) store(root uint32, tree checkpoint.Tree) {
 	for oid, part := range tree {
 		if old := p.known[root][oid]; old.File == part.File {
 			part.Truncated = old.Truncated
-			tree[oid] = part
 		}
+		if _, written := p.writers[oid]; written { // the stream need not name it again for its next row
+			part.Empty = false
+		}
+		tree[oid] = part
 	}
 	p.known[root], p.dirty[root] = tree, true
 	delete(p.next, root)

@@ -76,6 +76,11 @@ type newFile struct {
 	xid       uint32 // transaction that created the file, according to the catalog
 	cause     stale.Cause
 	allLeaves bool // that transaction gave every leaf of the table a new file
+	// stillEmpty means that the former file had no pages at a poll, and the new one has none.
+	stillEmpty bool
+	// repackedSince is set if pg_repack has made the file, and it has a row. It is the horizon of a poll of this session
+	// that found the former file.
+	repackedSince checkpoint.XID
 }
 
 // Clone returns an independent copy, which a caller can return to if it cannot pass on the result of Poll.
@@ -277,11 +282,16 @@ func (w *Watcher) findNewFiles(ctx context.Context, db Catalog, c *Change, d tre
 		if f.Altered && d.sameFiles == 0 {
 			continue
 		}
-		cause := stale.PartUnclear
-		if f.Empty {
-			cause = stale.PartTruncated
+		found := newFile{oid: p.OID, name: p.Name, xid: f.XID, cause: stale.PartUnclear}
+		switch {
+		case f.Empty:
+			found.cause = stale.PartTruncated
+		case !f.Pages:
+			found.stillEmpty = w.known[c.Root][p.OID].Empty
+		case f.Swapped && f.OldestRow != 0 && w.Settled():
+			found.repackedSince = w.horizon
 		}
-		c.files = append(c.files, newFile{oid: p.OID, name: p.Name, xid: f.XID, cause: cause})
+		c.files = append(c.files, found)
 	}
 	all := len(c.files) == d.leaves &&
 		!slices.ContainsFunc(c.files, func(f newFile) bool { return f.xid != c.files[0].xid })
@@ -319,7 +329,7 @@ func diffTree(old checkpoint.Tree, t replication.PartitionTree) treeDiff {
 		return !(known && k.Link == p.Link) && !p.CreatedAsPartition
 	}
 	for _, p := range t.Parts {
-		d.tree[p.OID] = checkpoint.Part{Name: p.Name, Link: p.Link, File: p.File, Space: p.Space}
+		d.tree[p.OID] = checkpoint.Part{Name: p.Name, Link: p.Link, File: p.File, Space: p.Space, Empty: p.Empty}
 		if k, known := old[p.OID]; known && k.Link != p.Link {
 			d.returned = append(d.returned, p.Name)
 			if !k.Detached {
