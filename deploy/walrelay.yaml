@@ -137,6 +137,10 @@ source:
   # or delete. See docs/schema-changes.md. Example: {public.logs: keep, "audit.*": delete}
   dropped-partitions: {"*.*": keep}
 
+  # A partition that is detached from a captured table. capture: a pattern in tables selects it, and
+  # its rows are sent again to a new topic. ignore: only its exact name selects it.
+  detached-partitions: ignore
+
   # A table with Debezium's columns id, type and data, such as public.debezium_signal. Its new rows
   # start, stop, pause and resume snapshots. It is always captured. See docs/debezium.md.
   signal-table: ""

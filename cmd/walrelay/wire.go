@@ -171,6 +171,7 @@ func newSpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logge
 
 		EventsWait:        c.DeadLetter.Events == config.EventsWait,
 		DroppedPartitions: c.Source.DroppedPartitions,
+		IgnoresDetached:   c.Source.DetachedPartitions == config.DetachedIgnore,
 
 		SpoolLimit:     int64(c.Source.SpoolLimit),
 		CatchUpReaders: c.Source.CatchUp.Readers,

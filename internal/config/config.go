@@ -71,6 +71,8 @@ type Source struct {
 	SkipUnchanged map[string]Unchanged `yaml:"skip-unchanged"`
 	// DroppedPartitions has warn, keep or delete, by schema.table or pattern.
 	DroppedPartitions map[string]string `yaml:"dropped-partitions"`
+	// DetachedPartitions says whether a pattern of Tables captures a former partition: capture or ignore.
+	DetachedPartitions string `yaml:"detached-partitions"`
 	// ContextPrefix is the prefix of the logical messages whose members become headers. If empty, there are none.
 	ContextPrefix string `yaml:"context-prefix"`
 	// SignalTable is a table in Debezium's form, whose new rows request snapshots. If empty, there is none.
@@ -337,6 +339,9 @@ const (
 	ChildrenSeparate = "separate"
 	ChildrenFollow   = "follow"
 
+	DetachedCapture = "capture"
+	DetachedIgnore  = "ignore"
+
 	ModeWAL     = "wal"
 	ModePolling = "polling"
 
@@ -425,6 +430,8 @@ func Default() Config {
 			SpoolLimit:      2 << 30,
 			CatchUp:         CatchUp{Readers: 1},
 			PollInterval:    Duration(500 * time.Millisecond),
+
+			DetachedPartitions: DetachedCapture,
 		},
 		Snapshot: Snapshot{
 			Mode: SnapshotInitial, ChunkRows: 20000, ChunkBytes: 16 << 20, Readers: 2, Priority: PriorityStream, Order: "auto",

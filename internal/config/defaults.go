@@ -57,6 +57,10 @@ func laterDefaults() []laterDefault {
 			fits:   func(c Config, _ keysInFile) bool { return !c.IsOutbox("*.*") },
 		},
 		{
+			since: 2, path: "source.detached-partitions", value: DetachedIgnore,
+			effect: "a detached partition is not sent again as a table of its own",
+		},
+		{
 			since: 2, path: "outbox[].binary-key", value: true,
 			effect: "an event's bytea key has its bytes, and so another partition than with set 1",
 			fits:   func(c Config, _ keysInFile) bool { return !c.Format.EncodesEventKeys() },

@@ -93,6 +93,11 @@ func specs() []spec {
 				"in the topic: warn (the default), keep or delete.",
 		},
 		{
+			path: "source.detached-partitions", enum: []string{DetachedCapture, DetachedIgnore},
+			doc: "A partition that is detached from a captured table. capture: a pattern in source.tables selects it, " +
+				"and its rows are sent again to a new topic. ignore: only its exact name selects it.",
+		},
+		{
 			path: "source.context-prefix",
 			doc:  "Prefix of a logical message whose JSON object becomes headers of its transaction's later records.",
 		},

@@ -80,6 +80,7 @@ func walOnly() []struct{ path, why string } {
 		{"source.skip", outboxOnly},
 		{"source.skip-unchanged", outboxOnly},
 		{"source.dropped-partitions", outboxOnly},
+		{"source.detached-partitions", outboxOnly},
 		{"source.signal-table", noSnapshot},
 		{"source.heartbeat-query", noSlot},
 		{"source.replica-identity", noSlot},

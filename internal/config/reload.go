@@ -41,7 +41,7 @@ func classOf(key string, from, to reflect.Value) reloadClass {
 		"defaults": // each key that it changes has its own class
 		return tuning
 	case "source.tables", "source.columns", "source.rows", "source.keys", "source.keyless", "source.messages",
-		"source.signal-table", "source.replica-identity", "snapshot.rows", "source.secrets", "source.unlisted",
+		"source.signal-table", "source.replica-identity", "snapshot.rows", "source.detached-partitions", "source.secrets", "source.unlisted",
 		"source.skip-unchanged", "source.dropped-partitions", "snapshot.exclude", "topics.overrides",
 		"topics.routes", "topics.shared", "topics.source-field", "topics.source":
 		return selection

@@ -51,6 +51,7 @@ type Spec struct {
 
 	EventsWait        bool              // dead-letter.events: wait
 	DroppedPartitions map[string]string // source.dropped-partitions
+	IgnoresDetached   bool              // source.detached-partitions: ignore
 
 	SpoolLimit     int64 // source.spool-limit
 	CatchUpReaders int   // source.catch-up.readers
@@ -133,7 +134,7 @@ func (s Spec) ManagedNames() []string {
 // Lineage returns the settings that pass from a table to its partitions, later names and copies.
 func (s Spec) Lineage() lineage.Rules {
 	r := lineage.Rules{
-		Match: s.Router.Tables, Explicit: s.Explicit,
+		Match: s.Router.Tables, Explicit: s.Explicit, IgnoresDetached: s.IgnoresDetached,
 		Hidden: slices.Collect(maps.Keys(s.Router.Columns)), Filtered: slices.Sorted(maps.Keys(s.Publications.Rows)),
 		Outboxes: s.Publications.Outbox, Topic: s.Router.TableTopic, Families: s.Families,
 		WithholdSecrets: s.Router.Extras.WithholdSecrets,

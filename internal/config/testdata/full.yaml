@@ -17,6 +17,7 @@ source:
   skip: [truncate]
   skip-unchanged: {public.users: {ignore: [last_seen_at]}}
   dropped-partitions: {public.users: keep}
+  detached-partitions: ignore
   max-retained-wal: 50GiB
   hold: 1h
   spool-limit: 1GiB

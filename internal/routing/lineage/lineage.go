@@ -66,7 +66,7 @@ func (t *Tracker) decide(f forest, oid uint32, schema, table string) (selected b
 			break
 		}
 	}
-	return selected, 0
+	return selected && !t.ignoresDetached(f, oid), 0
 }
 
 // waitsBecauseOf reports whether a parent waits because it lacks the entries of a partition, which still has them.

@@ -31,6 +31,8 @@ type Rules struct {
 	WithholdSecrets bool
 	// Families is nil with source.children: separate.
 	Families *Families
+	// IgnoresDetached stands for source.detached-partitions: ignore.
+	IgnoresDetached bool
 }
 
 func (r Rules) explicit(schema, table string) bool {

@@ -87,6 +87,9 @@ func (t *Tracker) Restore(cp checkpoint.Checkpoint) {
 	for name, m := range cp.Members {
 		add(m.OID, name)
 	}
+	if t.rules.IgnoresDetached {
+		f.restoreParents(cp.Trees)
+	}
 	for oid, table := range b.Tables {
 		if table.Waited && !waits(table) { // it was decided
 			f.captured[oid] = []string{table.String()}
@@ -141,7 +144,7 @@ func (t *Tracker) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 	}
 	for oid, table := range f.tables {
 		switch {
-		case hasOwnHistory(table):
+		case hasOwnHistory(table), t.ignoresDetached(f, oid):
 		case !t.dependsOnAncestor(f, oid, retired):
 			continue
 		case f.attached[oid]: // the catalog has its name, and a table may have thousands of partitions
