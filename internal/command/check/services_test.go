@@ -14,7 +14,8 @@ func TestTheLimitsOfMSKServerlessAreNamed(t *testing.T) {
 	for partitions, want := range map[int]int{119: 1, 120: 2, 251: 3} {
 		var k cluster
 		k.o.Kafka.Brokers, k.o.Topics.Config = []string{"boot-a.c1.kafka-serverless.eu-west-1.amazonaws.com:9098"}, compact
-		k.checkAsConfigured("old", topic{exists: true, config: map[string]string{cleanupPolicy: "delete"}}, true)
+		k.o.Topics = k.o.Topics.WithFirstRow("old", true)
+		k.checkTableCompaction("old", topic{exists: true, config: map[string]string{cleanupPolicy: "delete"}}, false)
 		k.adaptToServerless(map[string]topic{"new": {partitions: partitions, config: compact}})
 		if text := k.found.String(); strings.Count(text, "MSK Serverless") != want || strings.Contains(text, "--alter") {
 			t.Errorf("%d partitions:\n%s", partitions, text)
