@@ -99,7 +99,8 @@ func (m *Tracker) reportMissingEvents(t snapshot.Table, c finding) {
 		}
 	}
 	hint := plan.VerifyCommand(t)
-	m.markEvents(t, stale.Subject(c.walEnd.String()), fmt.Sprintf(" between %s and %s (%s to %s): %s",
+	window := stale.Window{From: c.since.At, To: m.view.lastPoll.At, Horizon: c.since.Horizon}
+	m.markEvents(t, stale.GapAt(c.walEnd, window), fmt.Sprintf(" between %s and %s (%s to %s): %s",
 		formatTime(c.since.At), formatTime(m.view.lastPoll.At), c.since.LSN, c.walEnd, c.why()))
 	m.log.Error().Str("table", c.table).Stringer("why", c.why()).
 		Time("from", c.since.At).Time("to", m.view.lastPoll.At).
