@@ -15,6 +15,7 @@ func (r *Router) allowDeadLetter(c *replication.Change, fault *RouteError, table
 	switch decide := r.o.Extras.OnFailedEvent; {
 	case r.isContext(c): // no data is lost with a context, and nobody can correct a message in the WAL
 		return nil
+	case isRepair(c) && r.outboxOf(c) != nil: // it stays undelivered, without another dead letter or a wait
 	case decide != nil && r.outboxOf(c) != nil:
 		return decide(r.failedEvent(c, fault, table, position))
 	case slices.Contains(r.o.DeadLetterOn, fault.Reason):

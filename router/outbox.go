@@ -208,7 +208,9 @@ func (r *Router) appendOutbox(
 	if err := r.add(b, rec, ev.Topic); err != nil {
 		return err
 	}
-	p.CheckSequence(row, r.o.OnSequenceFault)
+	if !isRepair(c) { // a late event says nothing about the application's numbers
+		p.CheckSequence(row, r.o.OnSequenceFault)
+	}
 	return nil
 }
 

@@ -481,7 +481,7 @@ func (r *Router) positionHeader(c *replication.Change, b *Batch) span {
 	b.arena = appendPosition(b.arena, c)
 	b.headers = append(b.headers, header{name: "position", value: b.spanFrom(at)})
 	name, value := "replay", r.o.Replay
-	if c.Op == replication.OpRead && c.Read != nil && c.Read.Repair != nil { // a replay reads no rows
+	if c.Op != replication.OpDelete && isRepair(c) { // a replay reads no rows
 		name, value = headerRepair, c.Read.Repair.Reason
 	}
 	if value == "" {

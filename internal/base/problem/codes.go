@@ -16,6 +16,7 @@ const (
 	Slot              Code = "slot"
 	CatalogBloat      Code = "catalog-bloat"
 	EventWaits        Code = "event-waits"
+	Undelivered       Code = "events-undelivered"
 	OutboxMarks       Code = "outbox-marks"
 	SetAside          Code = "set-aside"
 	Stale             Code = "topic-stale"
@@ -61,6 +62,7 @@ var advice = map[Code]Advice{
 	ReadWaits:   {Runbook: "the-snapshot-waits"},
 	Slot:        {Runbook: "walrelayretainedwal"},
 	EventWaits:  {Runbook: "walrelayeventwaits"},
+	Undelivered: {Runbook: "walrelayeventsundelivered"},
 	OutboxMarks: {Runbook: "walrelayoutboxpending"},
 	SetAside:    {Runbook: "walrelaytablessetaside"},
 	Stale:       {Runbook: "walrelaytopicsstale"},

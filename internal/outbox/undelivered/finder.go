@@ -1,0 +1,189 @@
+package undelivered
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/routing/registry"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+)
+
+// A page ends at either limit. Each page reads the topics of its events once.
+const pageEvents, pageBytes = 20_000, 16 << 20
+
+// Page is a part of the open letters of an outbox, in the order of their events.
+type Page struct {
+	Open   int64 // all open letters of the outbox, when the search began
+	Events []Event
+}
+
+// Search passes the pages for an order to each, at least one. Finder.Search is such a function.
+type Search func(ctx context.Context, outbox string, o Order, each func(Page) error) error
+
+// Finder turns open letters into events. It is not safe for concurrent use.
+type Finder struct {
+	Letters
+	Conn   *replication.Conn
+	Router *router.Router
+	Topics *kafka.Topics
+	// Checkpoint and Publications are zero with polling.
+	Checkpoint   checkpoint.Checkpoint
+	Publications []string
+}
+
+// Search implements the type of that name.
+func (f *Finder) Search(ctx context.Context, outbox string, o Order, each func(Page) error) error {
+	all, err := f.Find(ctx)
+	if err != nil {
+		return err
+	}
+	stubs := all[outbox].inOrder()
+	if o.Action == Dismiss {
+		stubs = slices.DeleteFunc(stubs, func(s stub) bool { return s.millis > o.Until.UnixMilli() })
+	}
+	for {
+		page := Page{Open: all[outbox].Open()}
+		for size := 0; len(stubs) > 0 && len(page.Events) < pageEvents && size < pageBytes; stubs = stubs[1:] {
+			page.Events = append(page.Events, Event{outbox: outbox, letter: stubs[0].place, outcome: outcomeDismissed})
+			size += stubs[0].bytes
+		}
+		if o.Action == Send && len(page.Events) > 0 {
+			if err := f.complete(ctx, outbox, page.Events); err != nil {
+				return err
+			}
+		}
+		if err := each(page); err != nil || len(stubs) == 0 {
+			return err
+		}
+	}
+}
+
+// complete gives each event its change, or the reason why it has none, and looks for it in its topic.
+func (f *Finder) complete(ctx context.Context, outbox string, events []Event) error {
+	from, err := f.openSource(ctx, outbox)
+	if err != nil {
+		return err
+	}
+	values, err := f.readLetters(ctx, events)
+	if err != nil {
+		return err
+	}
+	byTopic := map[string][]*Event{}
+	for i := range events {
+		e := &events[i]
+		e.outcome = outcomeSent
+		if e.err = from.restore(ctx, e, values[e.letter]); e.err == nil {
+			byTopic[e.topic] = append(byTopic[e.topic], e)
+		}
+	}
+	// A record that Kafka rejects would end the session.
+	denied, err := f.Topics.Unwritable(ctx, slices.Collect(maps.Keys(byTopic)))
+	if err != nil {
+		return err
+	}
+	for topic, list := range byTopic {
+		err := denied[topic]
+		if err == nil {
+			err = f.lookInTopic(ctx, topic, from.form, list)
+		}
+		for _, e := range list {
+			e.err = errors.Join(e.err, err)
+		}
+	}
+	return nil
+}
+
+func (f *Finder) readLetters(ctx context.Context, events []Event) (map[place][]byte, error) {
+	values, start, end := map[place][]byte{}, fold.Offsets{}, fold.Offsets{}
+	for i := range events {
+		at := events[i].letter
+		if first, known := start[at.partition]; !known || at.offset < first {
+			start[at.partition] = at.offset
+		}
+		values[at], end[at.partition] = nil, max(end[at.partition], at.offset+1)
+	}
+	err := f.Reader.Read(ctx, f.Options.DeadLetterTopic, start, end, func(r *kgo.Record) error {
+		at := place{r.Partition, r.Offset}
+		if _, wanted := values[at]; wanted {
+			values[at] = bytes.Clone(r.Value)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read dead-letter topic %s: %w", f.Options.DeadLetterTopic, err)
+	}
+	return values, nil
+}
+
+// lookInTopic finds the events that their topic has already.
+func (f *Finder) lookInTopic(ctx context.Context, topic string, form *router.RowForm, events []*Event) error {
+	byID := map[string][]*Event{}
+	for _, e := range events {
+		byID[e.id] = append(byID[e.id], e)
+	}
+	key, value := form.Registered()
+	client, _ := f.Options.Encoding.Registry.(*registry.Client)
+	handle := func(r *kgo.Record) error {
+		same := byID[eventID(r)]
+		if len(same) == 0 || isForeign(r, f.Options.Name) {
+			return nil
+		}
+		if key || value {
+			if err := client.Decode(ctx, r, key, value); err != nil {
+				return err
+			}
+		}
+		for _, e := range same {
+			e.compare(r)
+		}
+		return nil
+	}
+	start, end, err := f.Reader.List(ctx, topic)
+	if err == nil {
+		err = f.Reader.Read(ctx, topic, start[topic], end[topic], handle)
+	}
+	if err != nil {
+		return fmt.Errorf("check whether topic %s has it already, which needs the ACL Read: %w", topic, err)
+	}
+	return nil
+}
+
+// compare handles a record with the event's id. If both key and value differ, it is from another outbox.
+func (e *Event) compare(r *kgo.Record) {
+	sameKey, sameValue := sha256.Sum256(r.Key) == e.key, sha256.Sum256(r.Value) == e.value
+	switch {
+	case e.outcome == outcomeFound:
+	case sameKey && sameValue:
+		e.outcome, e.err = outcomeFound, nil
+	case sameKey, sameValue:
+		e.err = fmt.Errorf("topic %s has a similar event with this id at offset %d of partition %d; if that is "+
+			"another event, insert this one again with a new id", e.topic, r.Offset, r.Partition)
+	}
+}
+
+func eventID(r *kgo.Record) string {
+	for _, h := range r.Headers {
+		if h.Key == "id" || h.Key == "ce_id" {
+			return string(h.Value)
+		}
+	}
+	return ""
+}
+
+// isForeign reports whether a record in a shared topic names another connector.
+func isForeign(r *kgo.Record, connector string) bool {
+	source := fold.Header(r, sharing.Header)
+	return source != nil && !bytes.HasPrefix(source, []byte(connector+"."))
+}

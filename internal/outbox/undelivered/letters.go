@@ -1,0 +1,189 @@
+package undelivered
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/router"
+)
+
+// Reader reads topics. *fold.Reader implements it.
+type Reader interface {
+	List(ctx context.Context, topics ...string) (start, end map[string]fold.Offsets, err error)
+	Read(ctx context.Context, topic string, start, end fold.Offsets, handle func(*kgo.Record) error) error
+}
+
+// Letters reads the dead letters of a connector's events.
+type Letters struct {
+	Reader  Reader
+	Options router.Options
+	// Ledger may have outboxes that Options no longer has. It and Producers are from the checkpoint, if there is one.
+	Ledger    Ledger
+	Producers []int64
+}
+
+// NewLetters returns the Letters of a connector with a checkpoint.
+func NewLetters(r Reader, o router.Options, cp checkpoint.Checkpoint) (Letters, error) {
+	ledger, err := LedgerOf(cp)
+	return Letters{Reader: r, Options: o, Ledger: ledger, Producers: cp.Producers}, err
+}
+
+// place locates a letter in the dead-letter topic.
+type place struct {
+	partition int32
+	offset    int64
+}
+
+// stub is what a search keeps of each open letter.
+type stub struct {
+	place
+	commit checkpoint.LSN // 0 with polling
+	seq    uint64
+	millis int64
+	bytes  int
+}
+
+// Found describes the letters of one outbox.
+type Found struct {
+	Settled int64 // letters with a receipt
+	open    map[place]stub
+}
+
+// Open returns the number of letters without a receipt.
+func (f Found) Open() int64 { return int64(len(f.open)) }
+
+// Newest returns the time of the last open letter, or the start of 1970.
+func (f Found) Newest() time.Time {
+	var millis int64
+	for _, s := range f.open {
+		millis = max(millis, s.millis)
+	}
+	return time.UnixMilli(millis)
+}
+
+// inOrder returns the open letters as their events were routed. Those of one key share a partition.
+func (f Found) inOrder() []stub {
+	return slices.SortedFunc(maps.Values(f.open), func(a, b stub) int {
+		return cmp.Or(cmp.Compare(a.commit, b.commit), cmp.Compare(a.seq, b.seq),
+			cmp.Compare(a.partition, b.partition), cmp.Compare(a.offset, b.offset))
+	})
+}
+
+// Find reads the whole topic, and returns the letters by outbox. The result has every outbox of the Ledger.
+func (l Letters) Find(ctx context.Context) (map[string]Found, error) {
+	start, end, err := l.offsets(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]Found{}
+	for outbox := range l.Ledger {
+		all[outbox] = Found{}
+	}
+	onLetter := func(outbox string, r *kgo.Record) {
+		if all[outbox].open == nil {
+			all[outbox] = Found{open: map[place]stub{}}
+		}
+		all[outbox].open[place{r.Partition, r.Offset}] = stubOf(r)
+	}
+	onReceipt := func(outbox string, letter place) {
+		f := all[outbox]
+		if _, open := f.open[letter]; open {
+			delete(f.open, letter)
+			f.Settled++
+			all[outbox] = f
+		}
+	}
+	return all, l.scan(ctx, start, end, onLetter, onReceipt)
+}
+
+func stubOf(r *kgo.Record) stub {
+	s := stub{place: place{r.Partition, r.Offset}, millis: r.Timestamp.UnixMilli(), bytes: len(r.Value)}
+	if commit, seq, read, err := checkpoint.ParseHeader(string(fold.Header(r, "position"))); err == nil {
+		if s.commit, s.seq = commit, seq; read { // an existing row follows that transaction
+			s.seq = ^uint64(0)
+		}
+	}
+	return s
+}
+
+func (l Letters) offsets(ctx context.Context) (start, end fold.Offsets, err error) {
+	topic := l.Options.DeadLetterTopic
+	if topic == "" {
+		return nil, nil, nil
+	}
+	starts, ends, err := l.Reader.List(ctx, topic)
+	if err != nil {
+		return nil, nil, fmt.Errorf("look up dead-letter topic %s: %w", topic, err)
+	}
+	return starts[topic], ends[topic], nil
+}
+
+func (l Letters) scan(
+	ctx context.Context, start, end fold.Offsets, onLetter func(string, *kgo.Record), onReceipt func(string, place),
+) error {
+	err := l.Reader.Read(ctx, l.Options.DeadLetterTopic, start, end, func(r *kgo.Record) error {
+		if fold.Header(r, headerReceipt) != nil {
+			var x receipt
+			if err := json.Unmarshal(r.Value, &x); err != nil {
+				return fmt.Errorf("receipt at offset %d of partition %d: %w", r.Offset, r.Partition, err)
+			}
+			onReceipt(x.Outbox, place{r.Partition, x.Offset})
+		} else if outbox := l.outboxOf(r.Value); outbox != "" && l.IsOwn(r) {
+			onLetter(outbox, r)
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("read dead-letter topic %s: %w", l.Options.DeadLetterTopic, err)
+	}
+	return nil
+}
+
+// IsOwn reports whether a letter is this connector's, rather than that of a replay or of another connector.
+func (l Letters) IsOwn(r *kgo.Record) bool {
+	if fold.Header(r, "replay") != nil || isForeign(r, l.Options.Name) {
+		return false
+	}
+	return !r.Attrs.IsTransactional() || len(l.Producers) == 0 || slices.Contains(l.Producers, r.ProducerID)
+}
+
+// outboxOf returns the outbox of a dead letter, or "" if it is no event's.
+func (l Letters) outboxOf(value []byte) string {
+	table := textOf(fold.Member(value, `"table"`))
+	if table == "" {
+		if message := fold.Member(value, `"message"`); fold.Member(message, `"text"`) != nil {
+			return messageName + strconv.Quote(textOf(fold.Member(message, `"prefix"`)))
+		}
+		return ""
+	}
+	if op := textOf(fold.Member(value, `"op"`)); op != "c" && op != "r" {
+		return ""
+	}
+	covers := func(o router.OutboxOptions) bool { return o.Prefix == "" && glob.Covers(o.Schema+"."+o.Table, table) }
+	if _, known := l.Ledger[table]; known || slices.ContainsFunc(l.Options.Outbox, covers) {
+		return table
+	}
+	return ""
+}
+
+// messageName precedes the quoted prefix in the name of an outbox of logical messages.
+const messageName = "message "
+
+// textOf returns a JSON string's text, and "" for anything else.
+func textOf(value []byte) (text string) {
+	if json.Unmarshal(value, &text) != nil {
+		return ""
+	}
+	return text
+}

@@ -1,0 +1,218 @@
+package undelivered
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+)
+
+// letter is the value of a dead letter.
+type letter struct {
+	Row     map[string]*string `json:"row"`
+	Message struct {
+		Text string `json:"text"`
+	} `json:"message"`
+	Cut     []json.RawMessage `json:"cut"`
+	Escaped []json.RawMessage `json:"escaped"`
+	Omitted int               `json:"omitted_columns"`
+}
+
+// checkWhole returns an error unless the letter has all values as they were.
+func (l *letter) checkWhole() error {
+	switch {
+	case len(l.Cut) > 0, l.Omitted > 0:
+		return errors.New("it has no row, and its dead letter is truncated; write the event again")
+	case len(l.Escaped) > 0:
+		return errors.New("it has no row, and its dead letter has text that is not UTF-8; write the event again")
+	}
+	return nil
+}
+
+// source restores the events of one outbox.
+type source struct {
+	router *router.Router
+	form   *router.RowForm
+	prefix string // of logical messages
+
+	conn *replication.Conn
+	rel  *replication.Relation // nil for logical messages
+	key  []string              // the columns that identify a row
+	uses map[string][]string
+}
+
+var errNoEntry = errors.New("the outbox no longer exists, or the file has no entry for it")
+
+func (f *Finder) openSource(ctx context.Context, outbox string) (s *source, err error) {
+	s = &source{router: f.Router, conn: f.Conn}
+	if s.prefix, err = strconv.Unquote(strings.TrimPrefix(outbox, messageName)); err == nil {
+		if s.form = sealed.Open(f.Router).MessageForm(s.prefix); s.form == nil {
+			return nil, errNoEntry
+		}
+		return s, nil
+	}
+	if err := pgsession.Do(ctx, f.Conn, func() error { return f.describe(ctx, s, outbox) }); err != nil {
+		return nil, err
+	}
+	if p, known := f.Checkpoint.Tables[s.rel.OID]; known && p.State != checkpoint.TableDone {
+		return nil, ErrBeingRead
+	}
+	if s.form, err = f.Router.RowForm(s.rel); err != nil {
+		return nil, err
+	}
+	s.uses, err = f.Router.OutboxUses(s.rel)
+	return s, err
+}
+
+// ErrBeingRead refuses an event whose row a running read may send too.
+var ErrBeingRead error = &checkpoint.Refusal{
+	What: "the rows of the outbox are being read", Risk: "an event could be sent twice",
+	Remedy: "repeat the command when walrelay status shows no read of it",
+}
+
+// describe sets s.rel to the columns that the stream has. It follows a renamed table.
+func (f *Finder) describe(ctx context.Context, s *source, outbox string) error {
+	named, err := replication.Named(ctx, f.Conn, []string{outbox})
+	if err != nil {
+		return err
+	}
+	oid, exists := named[outbox]
+	if !exists {
+		oid = f.Checkpoint.Members[outbox].OID
+	}
+	described, err := replication.Describe(ctx, f.Conn, []uint32{oid})
+	if err != nil {
+		return err
+	}
+	if s.rel = described[oid]; s.rel == nil || f.Router.OutboxEntry(s.rel) == nil {
+		return errNoEntry
+	}
+	for _, i := range s.rel.PrimaryKey {
+		s.key = append(s.key, s.rel.Columns[i].Name)
+	}
+	s.rel.PrimaryKey = nil // its indexes would be outdated
+	for _, publication := range f.Publications {
+		unsent, err := replication.UnsentColumns(ctx, f.Conn, oid, publication)
+		if err != nil {
+			return err
+		}
+		s.rel.Columns = slices.DeleteFunc(s.rel.Columns, func(c replication.Column) bool {
+			return slices.Contains(unsent, c.Name)
+		})
+	}
+	return nil
+}
+
+// restore completes e from its row, or else from the value of its letter.
+func (s *source) restore(ctx context.Context, e *Event, value []byte) error {
+	var l letter
+	if err := json.Unmarshal(value, &l); err != nil {
+		return fmt.Errorf("read its dead letter: %w", err)
+	}
+	var row replication.Tuple
+	var err error
+	if s.rel != nil {
+		row, err = s.row(ctx, &l)
+		e.change = &replication.Change{Op: replication.OpRead, Relation: s.rel, New: row}
+	} else if err = l.checkWhole(); err == nil {
+		message := replication.Message{Prefix: s.prefix, Content: []byte(l.Message.Text)}
+		row, err = sealed.Open(s.router).MessageRow(s.form, message.Content)
+		e.change = &replication.Change{Op: replication.OpMessage, Message: message}
+	}
+	if err != nil {
+		return err
+	}
+	event, err := s.form.Event(row)
+	if err != nil {
+		return err
+	}
+	if event.LeftOut {
+		return errors.New("the condition where of its outbox entry leaves it out")
+	}
+	e.topic, e.id, e.key, e.value = event.Topic, string(event.ID), sha256.Sum256(event.Key), sha256.Sum256(event.Value)
+	return nil
+}
+
+func (s *source) row(ctx context.Context, l *letter) (replication.Tuple, error) {
+	values, err := s.readRow(ctx, l)
+	if err == nil && values == nil {
+		if sealed.Open(s.router).Redacts(s.form) {
+			return nil, errors.New("it has no row, and source.columns hides a part of its dead letter")
+		}
+		values, err = l.values(s.rel, s.uses)
+	}
+	row := make(replication.Tuple, len(values))
+	for i, text := range values {
+		if row[i] = (replication.Value{Kind: replication.ValueText, Text: text}); text == nil {
+			row[i].Kind = replication.ValueNull
+		}
+	}
+	return row, err
+}
+
+// readRow returns the values of the only row with the letter's primary key and event id, or nil.
+func (s *source) readRow(ctx context.Context, l *letter) ([][]byte, error) {
+	var columns, conditions []string
+	var arguments [][]byte
+	for _, c := range s.rel.Columns {
+		name := pgx.Identifier{c.Name}.Sanitize()
+		columns = append(columns, name)
+		identifies := c.Name == s.form.IDColumn() || slices.Contains(s.key, c.Name)
+		if text := l.Row[c.Name]; identifies && text != nil {
+			arguments = append(arguments, []byte(*text))
+			conditions = append(conditions, fmt.Sprintf("%s = $%d", name, len(arguments)))
+		}
+	}
+	hasKey := len(s.key) > 0 && !slices.ContainsFunc(s.key, func(name string) bool { return l.Row[name] == nil })
+	if !hasKey && l.Row[s.form.IDColumn()] == nil {
+		return nil, nil
+	}
+	sql := fmt.Sprintf("SELECT %s FROM %s WHERE %s LIMIT 2", strings.Join(columns, ", "),
+		pgx.Identifier{s.rel.Schema, s.rel.Name}.Sanitize(), strings.Join(conditions, " AND "))
+	rows, err := pgsession.Get(ctx, s.conn, func() ([][][]byte, error) {
+		result := s.conn.PgConn().ExecParams(ctx, sql, arguments, nil, nil, nil).Read()
+		return result.Rows, result.Err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read its row: %w", err)
+	}
+	if len(rows) != 1 {
+		return nil, nil
+	}
+	return rows[0], nil
+}
+
+// values returns the letter's row in the columns of rel. A column that was added since is NULL.
+func (l *letter) values(rel *replication.Relation, uses map[string][]string) ([][]byte, error) {
+	if err := l.checkWhole(); err != nil {
+		return nil, err
+	}
+	values, former, lacking := make([][]byte, len(rel.Columns)), maps.Clone(l.Row), ""
+	for i, c := range rel.Columns {
+		text, known := l.Row[c.Name]
+		if text != nil {
+			values[i] = []byte(*text)
+		} else if !known && len(uses[c.Name]) > 0 {
+			lacking = c.Name
+		}
+		delete(former, c.Name)
+	}
+	if lacking != "" && len(former) > 0 {
+		return nil, fmt.Errorf("it has no row, and column %q may have another name in its dead letter; "+
+			"insert the row again", lacking)
+	}
+	return values, nil
+}

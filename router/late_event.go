@@ -1,0 +1,48 @@
+package router
+
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/replication"
+)
+
+// This file has what sending an event for its dead letter needs.
+
+// isRepair reports whether c is sent because its topic lacks it.
+func isRepair(c *replication.Change) bool { return c.Read != nil && c.Read.Repair != nil }
+
+// MessageForm returns the RowForm of an outbox of logical messages, or nil. Only Event and Registered apply to it.
+func (s *sealedRouter) MessageForm(prefix string) *RowForm {
+	p := s.r.messageOutboxes[prefix]
+	if p == nil {
+		return nil
+	}
+	return &RowForm{r: s.r, p: &tablePlan{outbox: p}}
+}
+
+// MessageRow returns the row that f.Event needs for a message.
+func (*sealedRouter) MessageRow(f *RowForm, content []byte) (replication.Tuple, error) {
+	row, err := f.p.outbox.MessageRow(content)
+	return row, asRouteError(err)
+}
+
+// Redacts reports whether the dead letters of an outbox table have other text than its rows.
+func (*sealedRouter) Redacts(f *RowForm) bool {
+	return slices.ContainsFunc(f.p.columns, func(c columnPlan) bool { return c.redacted != nil })
+}
+
+// ForgetRejected has the topics that RejectTopic was given looked up again.
+func (s *sealedRouter) ForgetRejected() { clear(s.r.rejected) }
+
+// AppendReceipt appends a record with one header to a partition of the dead-letter topic.
+func (s *sealedRouter) AppendReceipt(b *Batch, partition int32, key, value []byte, name, text string) error {
+	topic := s.r.topics.Lookup(s.r.o.DeadLetterTopic)
+	if topic == nil {
+		return &MissingTopicError{Topic: s.r.o.DeadLetterTopic}
+	}
+	b.headers = append(b.headers, header{name: name, value: b.put([]byte(text))})
+	return s.r.add(b, Record{
+		topic: topic, key: b.put(key), value: b.put(value), headers: span{at: len(b.headers) - 1, n: 1},
+		where: placeAt, partition: partition, dead: true,
+	}, topic.Name)
+}
