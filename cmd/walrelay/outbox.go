@@ -16,8 +16,8 @@ import (
 
 // newOutboxCommand returns the outbox command, for the maintenance of outbox tables.
 func newOutboxCommand(a *app) *cobra.Command {
-	return newGroup("outbox", "Clean outbox tables, or skip a waiting event", newOutboxCleanCommand(a),
-		newOutboxSkipCommand(a))
+	return newGroup("outbox", "Clean outbox tables, or skip and dismiss events", newOutboxCleanCommand(a),
+		newOutboxSkipCommand(a), newOutboxDismissCommand(a))
 }
 
 type cleanFlags struct {

@@ -167,6 +167,7 @@ func (a *app) newInstance(
 		Enabled: c.Audit.Enabled, Budget: c.Audit.Budget.Fraction(), Repair: c.Audit.Repair,
 		RepairLimit: int64(c.Audit.RepairLimit), Compare: comparison.Audit,
 	}
+	o.SearchLetters = comparison.SearchLetters
 	speedup, _ := a.env(relay.SpeedupEnv)
 	if o.Intervals, err = relay.Speedup(speedup); err != nil {
 		return nil, err

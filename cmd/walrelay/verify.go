@@ -46,7 +46,8 @@ func newVerifyCommand(a *app) *cobra.Command {
 			"row of an outbox table must have exactly one event. The comparison is exact on a\n" +
 			"live system, changes nothing, and uses bounded memory plus temporary files.\n\n" +
 			"With --repair, the running connector then sends the rows and deletes that differ, and\n" +
-			"those tables are compared again. Missing outbox events are sent only with --table.\n" +
+			"those tables are compared again. Events that are dead letters are sent too, if their\n" +
+			"cause is gone. Other missing events are sent only with --table.\n" +
 			"Duplicates stay in a topic. After --accept-duplicates, only later ones are differences.\n\n" +
 			"Exit code 0: no difference; 3: differences; 4: a table could not be compared,\n" +
 			"for example because its snapshot is not done; 1: failed.",
@@ -84,10 +85,12 @@ func (a *app) verify(ctx context.Context, f verifyFlags) error {
 	if err := errors.Join(err, f.validate()); err != nil {
 		return &exitError{exitUsage, err}
 	}
-	c, err := a.loadWALConfig("which publishes at least once and stores no position, so topics and tables cannot be " +
-		"compared exactly: the marks in the outbox table record what is published")
+	c, err := a.loadConfig()
 	if err != nil {
 		return err
+	}
+	if c.Source.Mode == config.ModePolling {
+		return a.repairPolled(ctx, c, f)
 	}
 	o, err := verifyOptions(c, a)
 	if err != nil {
@@ -113,6 +116,9 @@ func (a *app) verify(ctx context.Context, f verifyFlags) error {
 	var repairErr error // the differences are printed in any case
 	if o.OnProgress = nil; f.repair {
 		repairErr = repair(ctx, o, report, int64(c.Audit.RepairLimit))
+	}
+	if f.repair && repairErr == nil {
+		repairErr = sendUndelivered(ctx, o, report)
 	}
 	if f.accept && repairErr == nil {
 		repairErr = acceptDuplicates(ctx, o, report, began)
@@ -194,6 +200,9 @@ func verifyOptions(c config.Config, a *app) (verify.Options, error) {
 		return verify.Options{}, err
 	}
 	v := comparisonOptions(o, log)
+	if o.EventsWait {
+		v.WaitingEvent = askWaitingEvent(c)
+	}
 	for _, outbox := range c.Outbox {
 		if outbox.Prefix != "" {
 			v.Messages = append(v.Messages, outbox.Prefix)

@@ -42,3 +42,12 @@ groups:
             Provide the topic, ACL or size limit that walrelay status names, or correct the file.
             Or make the event a dead letter with walrelay outbox skip.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayeventwaits
+
+      - alert: WalrelayEventsUndelivered
+        expr: max by (namespace, job, connector, outbox) (walrelay_undelivered_events) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} events of {{ $labels.outbox }} are dead letters"
+          description: Consumers lack them. Fix the cause, and run walrelay verify --repair before the dead letters expire.
+          runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayeventsundelivered

@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 )
 
@@ -39,6 +40,7 @@ type Poller struct {
 	metrics       *metrics
 	pending       *outbox.Pending
 	wait          eventWait
+	deadEvents    *undelivered.Board
 
 	supervisor *connector.Supervisor
 	reached    *connector.Reached
@@ -64,6 +66,7 @@ func New(o Options) *Poller {
 		reached:       &connector.Reached{},
 		routerMetrics: kafka.NewMetrics(o.Registerer),
 		pending:       outbox.NewPending(o.Registerer),
+		deadEvents:    undelivered.NewBoard(o.Registerer),
 		logged:        map[string]bool{},
 		status:        Status{Name: o.Router.Name, Mode: "polling", Phase: phase.Starting, Since: time.Now()},
 	}
@@ -91,6 +94,7 @@ func (p *Poller) Run(ctx context.Context) error {
 	counting, stopCounting := context.WithCancel(ctx)
 	var counter sync.WaitGroup
 	counter.Go(func() { p.pending.Run(counting, p.o.Connect, p.pendingTables, p.o.Logger) })
+	counter.Go(func() { p.watchLetters(counting) })
 	stopLog := p.waitLog().Start(ctx, time.Second)
 	defer func() {
 		stopLog()

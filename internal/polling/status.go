@@ -46,6 +46,7 @@ func (p *Poller) Status(own ...problem.Problem) Status {
 	s.DeadLetters = p.routerMetrics.DeadLetters()
 	s.WaitingEvent = p.wait.board.Status()
 	list := slices.Concat(s.WaitingEvent.Problems(), own, p.failure, p.warnings, p.currentWait(time.Now()).Problems())
+	list = append(list, p.deadEvents.Problems()...)
 	if events := p.events.Load(); events != nil {
 		s.WaitingFor, list = events.Creating(), append(list, problem.Warnings(problem.Setup, events.Warnings()...)...)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -70,6 +71,7 @@ type loopParts struct {
 	marks   *outbox.Tracker
 	anchor  func() checkpoint.Anchor
 	retried retriedEvent
+	late    *undelivered.Sender // may be nil
 	inbox   inbox
 	log     zerolog.Logger
 }
@@ -106,6 +108,7 @@ type update struct {
 	restartLSN checkpoint.LSN // of the slot; 0 if unknown
 	shutdown   error          // the server is shutting down
 	fatal      error          // ends the session
+	call       func()         // for the loop's goroutine
 }
 
 func newInbox(publications int) inbox {
@@ -273,6 +276,9 @@ func (l *loop) fill(ctx context.Context) (drained bool, pausedUntil time.Time, e
 		if err := l.emitRows(ctx); err != nil {
 			return false, pausedUntil, err
 		}
+		if err := l.emitLateEvents(ctx); err != nil {
+			return false, pausedUntil, err
+		}
 	}
 	return drained && !l.canLookAhead(), pausedUntil, l.heartbeat()
 }
@@ -431,10 +437,14 @@ func (l *loop) handleUpdate(ctx context.Context, u update) error {
 	switch {
 	case u.fatal != nil:
 		return u.fatal
+	case u.call != nil:
+		u.call()
+		return nil
 	case u.shutdown != nil:
 		return l.handleShutdown(ctx, u.shutdown)
 	}
 	l.restartLSN = max(l.restartLSN, u.restartLSN)
+	u.tables.Requests.Requests = l.late.Accept(u.tables.Requests.Requests)
 	if err := l.tables.Apply(u.tables, l.now); err != nil {
 		return err
 	}

@@ -69,7 +69,7 @@ func (l *loop) advance(endsTxn bool) {
 // maybeDeliver starts the delivery of the current batch if it is due. No batch may be in flight.
 func (l *loop) maybeDeliver(drained bool) {
 	changed := l.current.Moved() || l.newHorizon || l.tables.NeedsCheckpoint() || l.marks.NeedsCheckpoint()
-	wanted := changed || l.staleResend.wantsCheckpoint || l.sink.NeedsDelivery()
+	wanted := changed || l.staleResend.wantsCheckpoint || l.late.NeedsCheckpoint() || l.sink.NeedsDelivery()
 	if !wanted || !l.due(drained) {
 		return
 	}
@@ -89,6 +89,7 @@ func (l *loop) maybeDeliver(drained bool) {
 	l.tables.Checkpoint(&cp)
 	l.tables.Sending(b)
 	l.retried.sending(&cp)
+	l.late.Checkpoint(&cp, b)
 	l.marks.Checkpoint(&cp, l.progress())
 	if l.notices != nil {
 		l.notices.Checkpoint(&cp, b)
@@ -108,7 +109,7 @@ func (l *loop) due(drained bool) bool {
 	switch {
 	case !l.accepting(), l.newHorizon, l.staleResend.wantsCheckpoint, l.tables.Rows.QuotaReached(l.now),
 		drained && !l.current.Ready() && l.tables.NeedsCheckpoint(),
-		drained && l.marks.NeedsCheckpoint():
+		drained && l.marks.NeedsCheckpoint(), drained && l.late.NeedsCheckpoint():
 		return true
 	}
 	if l.tables.Rows.RowsPending(l.now) && !l.current.Tail() && l.current.Transactions() == 0 {
@@ -198,6 +199,7 @@ func (l *loop) handleCommitted() error {
 	l.inFlight, l.spare = nil, b
 	l.committed = b.Position()
 	l.tables.Delivered()
+	l.late.Delivered()
 	l.marks.Delivered(l.committed)
 	l.deliveredAt = time.Now()
 	l.confirm()

@@ -27,7 +27,7 @@ func Offline(ctx context.Context, o connector.Spec) Status {
 	case err != nil:
 		list = append(list, connector.Describe(fmt.Errorf("read the checkpoint: %w", err)))
 	case found:
-		s.Position, list = cp.Position.String(), storedWarnings(cp)
+		s.Position, list = cp.Position.String(), append(storedWarnings(cp), storedUndelivered(cp)...)
 	default:
 		list = problem.Warnings(problem.Setup,
 			fmt.Sprintf("checkpoint topic %s holds no checkpoint: the connector has not run yet", o.Checkpoint.Topic))

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/observe/series"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -31,6 +32,9 @@ type Options struct {
 	Compare repair.Compare
 	// Audit needs no Interval, Lagging, Board and Logger.
 	Audit audit.Options
+
+	// SearchLetters finds the events that are dead letters, for an operator's request.
+	SearchLetters undelivered.Search
 
 	Anchor anchor.Retention
 	// MessagePrefixes are the globs of captured messages. If there are none, the message topic is not created.

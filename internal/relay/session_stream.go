@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -31,8 +32,13 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	}
 	defer marks.Close()
 	in := newInbox(len(cp.Publications))
+	late, stopLate, err := s.newSender(ctx, cp, in)
+	defer stopLate()
+	if err != nil {
+		return err
+	}
 	sweepers := newSweepWorkers(ctx, in)
-	tables, poller, err := s.newCapture(ctx, cp, s.sweepOptions(sweepers))
+	tables, poller, err := s.newCapture(ctx, cp, s.sweepOptions(sweepers), late)
 	if err != nil {
 		sweepers.Close()
 		return err
@@ -62,7 +68,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 		defer out.timeline.close()
 	}
 	l := newLoop(loopParts{
-		source: s.stream, sink: out, topics: s.topics(), observer: s.status,
+		source: s.stream, sink: out, topics: s.topics(), observer: s.status, late: late,
 		router: s.router, tables: tables, marks: marks, anchor: s.anchor.Position, inbox: in, log: s.log,
 		notices: router.NewNotices(s.router, cp, s.lookup.DescribeColumns), retried: newRetriedEvent(s.status.event, cp),
 	}, s.loopConfig(), cp)
@@ -140,7 +146,7 @@ func (s *session) findKept(ctx context.Context) (outbox.Kept, error) {
 }
 
 func (s *session) newCapture(
-	ctx context.Context, cp checkpoint.Checkpoint, sweeps sweep.Options,
+	ctx context.Context, cp checkpoint.Checkpoint, sweeps sweep.Options, late *undelivered.Sender,
 ) (*capture.Coordinator, *capture.CatalogWatcher, error) {
 	tables, err := capture.NewCoordinator(ctx, cp, s.facts.Slot.ConfirmedFlush, capture.Options{
 		Planner: s.planner(), Hidden: s.hiddenColumns(), State: s.tables, Limits: s.o.Limits, Sweep: sweeps,
@@ -155,7 +161,7 @@ func (s *session) newCapture(
 	}
 	s.router.OnTruncate, s.router.OnIncomplete = tables.TruncateRouted, tables.Incomplete
 	s.router.OnRenamed = tables.Renamed
-	poller, err := tables.Resume(ctx, cp, requestLoader(s.store, s.status))
+	poller, err := tables.Resume(ctx, cp, withoutOrders(requestLoader(s.store, s.status), late))
 	if err != nil {
 		return nil, nil, err
 	}

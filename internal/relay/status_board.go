@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -32,6 +33,7 @@ type statusBoard struct {
 	supervisor *connector.Supervisor
 	connected  phase.Connections
 	event      *waiting.Board
+	deadEvents *undelivered.Board
 	events     atomic.Pointer[kafka.EventTopics]  // of the latest session, or nil
 	stream     atomic.Pointer[replication.Stream] // the one that holds the slot, or nil
 	lag        lagMeter                           // only for the monitor
@@ -68,6 +70,7 @@ func newStatusBoard(reg prometheus.Registerer, log zerolog.Logger) *statusBoard 
 		return seconds, float64(catchUp)
 	})
 	b.supervisor, b.event = connector.NewSupervisor(reg, log), waiting.NewBoard(reg, log)
+	b.deadEvents = undelivered.NewBoard(reg)
 	b.connected.Register(reg, &b.stall)
 	return b
 }
@@ -91,6 +94,7 @@ func (b *statusBoard) problems() []problem.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	list := slices.Concat(b.failure, b.warnings, b.syncWarning, b.readWait, b.currentWait(time.Now()).Problems())
+	list = append(list, b.deadEvents.Problems()...)
 	add := func(code problem.Code, text string) { list = append(list, problem.Problem{Code: code, Text: text}) }
 	if events := b.events.Load(); events != nil {
 		list = append(list, problem.Warnings(problem.Setup, events.Warnings()...)...)
@@ -144,6 +148,7 @@ func (b *statusBoard) setPhase(p phase.Phase) {
 	}
 	b.status.Phase, b.status.Since = p, phase.Since(b.status.Phase, p, b.status.Since, time.Now())
 	if p == phase.Standby {
+		b.deadEvents.Set(nil) // the leader shows them
 		b.undelivered = time.Time{}
 	}
 	if phase.Outage(p) && !b.undelivered.IsZero() { // the outage began before the session gave up

@@ -152,7 +152,11 @@ func (c *tablePass) confirm(ctx context.Context, total *TableReport) error {
 	r.Problem, r.Differences, r.Kept, r.Skipped = "", f.counts, total.Kept, total.skipped
 	r.Unchecked = f.unchecked + total.unverified + total.leftOut
 	if c.table.Outbox {
-		r.Unchecked += total.deadLetters
+		events, err := c.uncheckedEvents(ctx, total)
+		if err != nil {
+			return err
+		}
+		r.Unchecked += events
 		c.audit.scheduleFull(total)
 	}
 	coverage := c.coverage(total)

@@ -1,10 +1,13 @@
 package verify
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -25,6 +28,8 @@ const (
 	peekLimit   = 10000
 	peekTimeout = "30s"
 )
+
+const notRunning = "the connector is not running"
 
 // slotWatch is what the workers of a run know about a connector that may be stopped. They use the slot one at a time,
 // because a peek holds it: another worker's peek would fail, and the slot would look like a running connector's.
@@ -49,15 +54,15 @@ func (v *run) waitCaughtUp(ctx context.Context, lsn checkpoint.LSN) (checkpoint.
 			return cp, err
 		}
 		if done, err := v.slot.stoppedAndDelivered(ctx, v, cp.Position, lsn); done || err != nil {
-			return cp, err
+			return cp, v.explainWait(ctx, err)
 		}
 		if time.Now().After(deadline) {
-			return cp, &checkpoint.Refusal{
+			return cp, v.explainWait(ctx, &checkpoint.Refusal{
 				What: fmt.Sprintf("the connector is behind: after %s its checkpoint is at %s, the database was at %s",
 					v.o.Timeout, cp.Position, lsn),
 				Risk:   "undelivered changes would be reported as differences",
 				Remedy: "wait until it has caught up (walrelay status, /status), or wait longer with --timeout",
-			}
+			})
 		}
 		if err := v.pause(ctx); err != nil {
 			return cp, err
@@ -86,7 +91,7 @@ func (w *slotWatch) stoppedAndDelivered(
 		return false, err
 	case pending != 0:
 		return false, &checkpoint.Refusal{
-			What: fmt.Sprintf("the connector is not running, and the transaction that committed at %s is not in "+
+			What: fmt.Sprintf(notRunning+", and the transaction that committed at %s is not in "+
 				"Kafka: its checkpoint is at %s, the database at %s", pending, at, lsn),
 			Risk:   "undelivered changes would be reported as differences",
 			Remedy: "start walrelay run and verify while it runs, or run walrelay run --until-caught-up first",
@@ -160,8 +165,9 @@ func (v *run) firstPendingCommit(
 		names = append(names, pgx.Identifier{name}.Sanitize())
 	}
 	rows, _ := conn.Query(ctx, `SELECT data FROM pg_catalog.pg_logical_slot_peek_binary_changes(
-		$1, $2::text::pg_catalog.pg_lsn, $3, 'proto_version', '1', 'publication_names', $4)`,
-		v.o.Slot, lsn.String(), peekLimit, strings.Join(names, ",")) // ForEachRow returns the error
+		$1, $2::text::pg_catalog.pg_lsn, $3, 'proto_version', '1', 'publication_names', $4, 'messages', $5)`,
+		v.o.Slot, lsn.String(), peekLimit, strings.Join(names, ","),
+		strconv.FormatBool(len(v.o.Messages) > 0)) // ForEachRow returns the error
 	n := 0
 	var commit checkpoint.LSN
 	var data []byte
@@ -171,7 +177,7 @@ func (v *run) firstPendingCommit(
 		switch {
 		case len(data) >= 9 && data[0] == begin:
 			commit = checkpoint.LSN(binary.BigEndian.Uint64(data[1:]))
-		case len(data) > 0 && (data[0] == 'I' || data[0] == 'U' || data[0] == 'D' || data[0] == 'T'):
+		case v.isChange(data):
 			if first == 0 && !at.HasTransaction(commit) {
 				first = commit
 			}
@@ -186,6 +192,16 @@ func (v *run) firstPendingCommit(
 		return commit, nil // there may be more
 	}
 	return first, nil
+}
+
+// isChange reports whether a pgoutput message is a change of a table, or an event in a transactional message.
+func (v *run) isChange(data []byte) bool {
+	const prefixAt = 10 // after the type, the flags and the LSN
+	if len(data) > prefixAt && data[0] == 'M' && data[1] == 1 {
+		prefix, _, _ := bytes.Cut(data[prefixAt:], []byte{0})
+		return slices.Contains(v.o.Messages, string(prefix))
+	}
+	return len(data) > 0 && strings.IndexByte("IUDT", data[0]) >= 0
 }
 
 // errRetry means that the current pass must be repeated. errAltered means that the table must start over with the

@@ -329,6 +329,7 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.skipped += o.skipped
 	t.leftOut += o.leftOut
 	t.unverified += o.unverified
+	t.expirable += o.expirable
 	t.deadLetters += o.deadLetters
 	t.partial, t.lostHistory = t.partial || o.partial, t.lostHistory || o.lostHistory
 	t.Found = append(t.Found, o.Found[:min(len(o.Found), maxFound-len(t.Found))]...)

@@ -18,7 +18,7 @@ func (c *tablePass) notes(r *TableReport) {
 			"first start are not in the topic; walrelay snapshot reads them")
 	}
 	switch {
-	case c.deleted && c.table.Outbox && r.Missing > 0:
+	case c.deleted && c.table.Outbox && r.Missing > 0 && !c.events.expiry.hasJudged():
 		note("retention has deleted events, so those that are missing may have been delivered; if you insert their " +
 			"rows again or read the table, consumers may get them twice; --repair sends none of them")
 	case c.deleted && !c.table.Outbox:
@@ -77,7 +77,7 @@ func (c *tablePass) notes(r *TableReport) {
 		note("%d rows have no event: they may have been published before the connector's first start "+
 			"(outbox[].snapshot)", r.unverified)
 	}
-	if n := r.deadLetters; n > 0 {
+	if n := r.deadLetters; n > 0 && !c.table.Outbox {
 		note("%d rows cannot become records, and are dead letters (%s)", n, c.o.Router.DeadLetterTopic)
 	}
 }

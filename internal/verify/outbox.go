@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -19,6 +20,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
@@ -33,12 +35,14 @@ type events struct {
 	doubt   *outbox.Doubt // why the table's column status is not used as its mark
 
 	rollbacks rollbacks
+	expiry    eventExpiry
 }
 
 // Values of the first byte of a row's value.
 const (
-	rowRequired byte = iota
-	rowOptional      // the row may predate the first start and never have been sent
+	rowRequired  byte = iota
+	rowOptional       // the row may predate the first start and never have been sent
+	rowExpirable      // retention may have removed its event
 )
 
 // open initializes e from the table's columns.
@@ -62,6 +66,9 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 	e.mark = slices.IndexFunc(c.rel.Columns, func(c replication.Column) bool { return c.Name == e.table.Mark })
 	if e.doubt != nil {
 		e.mark = -1 // a guess excuses no missing event
+	}
+	if err := e.expiry.open(ctx, c); err != nil {
+		return err
 	}
 	return e.readRollbacks(ctx, c)
 }
@@ -90,9 +97,15 @@ func markTime(text string) (at time.Time, ok bool) {
 	return at, err == nil
 }
 
-// row spills the event expected for a row.
-func (e *events) row(c *tablePass, tuple replication.Tuple) error {
+// row spills the event expected for a row. beforeGap is as for need.
+func (e *events) row(ctx context.Context, c *tablePass, tuple replication.Tuple, beforeGap bool) error {
 	event, err := c.form.Event(tuple)
+	if errors.As(err, new(*router.RouteError)) && e.mayBeOlder(tuple) {
+		if c.first() {
+			c.report.unverified++
+		}
+		return nil
+	}
 	if err != nil {
 		return c.unencodable(err)
 	}
@@ -106,11 +119,9 @@ func (e *events) row(c *tablePass, tuple replication.Tuple) error {
 	if !c.sample.offer(hash) || !c.only.has(hash) {
 		return nil
 	}
-	flag := rowRequired
-	if optional, err := c.mayLackEvent(event.Topic, tuple, e.mayBeOlder(tuple)); err != nil {
+	flag, err := c.need(ctx, event.Topic, tuple, beforeGap)
+	if err != nil {
 		return err
-	} else if optional {
-		flag = rowOptional
 	}
 	c.value = appendEvent(append(c.value, flag), event.Key, event.Value)
 	if c.digests {
@@ -166,6 +177,9 @@ func (e *events) readTopics(ctx context.Context, c *tablePass, out *fold.Spill) 
 		if err := c.Topics.Read(ctx, topic, start, end, withoutForeign(c.owner, c.decoded(ctx, s.add))); err != nil {
 			return err
 		}
+		if err := c.checkRetained(ctx, topic); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -184,7 +198,14 @@ func (e *events) readDeadLetters(ctx context.Context, c *tablePass) error {
 	if err != nil {
 		return err
 	}
+	letters, err := c.letters(ctx)
+	if err != nil {
+		return err
+	}
 	return c.Topics.Read(ctx, topic, start, end, withoutForeign(c.owner, func(r *kgo.Record) error {
+		if !letters.IsOwn(r) {
+			return nil
+		}
 		e.addDeadLetter(r.Value, name, id)
 		for _, h := range r.Headers { // present if the id is inside a column
 			if h.Key == "id" && bytes.Equal(fold.Member(r.Value, `"table"`), name) {
@@ -367,8 +388,8 @@ func (e *events) compare(c *comparison, w *worker, key []byte, changes []change,
 		switch {
 		case x == nil && e.dead[string(id)]:
 			w.report.deadLetters++
-		case x == nil && r.value[0] == rowOptional:
-			w.report.unverified++
+		case x == nil && r.value[0] != rowRequired:
+			w.report.excuse(r.value[0])
 		case x == nil:
 			w.report.add(Difference{Kind: kindMissing, Key: shown(), Table: want}, false)
 		default:
@@ -408,11 +429,20 @@ func (e *events) compareDigests(c *comparison, w *worker, key []byte, changes []
 	case originals <= 1 && x != nil && len(rows) == 1 && bytes.Equal(x.row, rows[0].value[1:]):
 		w.report.Compared++
 		w.report.Equal++
-	case x == nil && len(rows) == 1 && rows[0].value[0] == rowOptional && len(e.dead) == 0:
+	case x == nil && len(rows) == 1 && rows[0].value[0] != rowRequired && len(e.dead) == 0:
 		w.report.Compared++
-		w.report.unverified++
+		w.report.excuse(rows[0].value[0])
 	default:
 		c.deferKey(w, key)
+	}
+}
+
+// excuse counts a row that has no event, and may need none.
+func (t *TableReport) excuse(need byte) {
+	if need == rowExpirable {
+		t.expirable++
+	} else {
+		t.unverified++
 	}
 }
 

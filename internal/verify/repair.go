@@ -23,7 +23,10 @@ func (r *Report) Repairable(limit int64, named bool) (tables []string) {
 	for i := range r.Tables {
 		t, why := &r.Tables[i], ""
 		switch n := t.repairable(); {
-		case t.Differences() == 0:
+		case named && n == 0 && t.expirable > 0: // the audit's floor may show that some of them are new
+			tables = append(tables, t.Table)
+			continue
+		case t.Differences() == t.Undelivered:
 			continue
 		case n == 0:
 			why = "no record can undo these kinds of differences"
@@ -59,16 +62,23 @@ func (r *Report) WithDuplicates() (tables []string) {
 // Replace replaces the results of the tables that were compared again.
 func (r *Report) Replace(again *Report) {
 	for _, now := range again.Tables {
-		t := r.table(now.Table)
-		if now.Refused != "" {
-			r.Refused++
-		} else if now.Incomplete != "" { // it had differences, so it is not counted yet
-			r.Incomplete++
-		}
-		r.Differences += now.Differences() - t.Differences()
-		*t = now
+		*r.table(now.Table) = now
 	}
 	r.Seconds += again.Seconds
+	r.sum()
+}
+
+// sum sets the totals.
+func (r *Report) sum() {
+	r.Differences, r.Refused, r.Incomplete = 0, 0, 0
+	for i := range r.Tables {
+		t := &r.Tables[i]
+		if r.Differences += t.Differences(); t.Refused != "" {
+			r.Refused++
+		} else if t.Incomplete != "" {
+			r.Incomplete++
+		}
+	}
 }
 
 func (r *Report) table(name string) *TableReport {
@@ -79,10 +89,13 @@ func (r *Report) table(name string) *TableReport {
 func (r *Report) Repaired(again *Report) {
 	for i := range again.Tables {
 		now := &again.Tables[i]
-		if t := r.table(now.Table); now.Refused == "" {
+		if t := r.table(now.Table); now.Refused == "" && t.repairable() > 0 {
 			now.Repaired = max(t.repairable()-now.repairable(), 0)
 			now.Notes = append(now.Notes, fmt.Sprintf("repaired %d of %d rows, such as %s", now.Repaired, t.repairable(),
 				t.foundKeys()))
+		}
+		if now.Repaired > 0 && now.Kind == KindOutbox {
+			now.Notes = append(now.Notes, "repaired events come late, after newer events of their aggregates")
 		}
 		if now.repairable() > 0 && now.Kind == KindOutbox {
 			now.Notes = append(now.Notes, "events that retention or compaction may have removed are never sent again; "+

@@ -54,6 +54,8 @@ type TableReport struct {
 	Doubled    int64 `json:"doubled"`    // duplicate records
 	Disordered int64 `json:"disordered"` // events that follow a later one of their aggregate, and keys in two partitions
 	Unreadable int64 `json:"unreadable"` // records that are not in the connector's format
+	// Undelivered counts the events that are dead letters, and the rows that are no valid events.
+	Undelivered int64 `json:"undelivered,omitempty"`
 
 	// These are no differences. Accepted counts the doubled and disordered records that were accepted, or that a repair
 	// follows. Kept counts the keys without a row that were accepted with snapshot --dismiss.
@@ -84,6 +86,7 @@ type TableReport struct {
 	unsure      int64 // keys without a row whose last record has flagUnsure
 	gone        int64 // keyless: rows in the topic that are no longer in the table
 	unverified  int64 // outbox: missing rows that may be older than the connector
+	expirable   int64 // outbox: missing rows whose events may have expired
 	deadLetters int64 // outbox: events that are dead letters
 	skipped     int64 // differences that source.skip explains
 	leftOut     int64 // rows without a record that snapshot.rows explains
@@ -92,6 +95,7 @@ type TableReport struct {
 
 	renames         []string // see formerNames.renames
 	firstAccepted   string
+	onlyLetters     bool // an outbox of which only the dead letters were read
 	lostHistory     bool // the topic has records that this server has never committed
 	keepsDeleted    bool // the publication omits deletes
 	keepsPartitions bool // source.dropped-partitions: keep
@@ -99,7 +103,7 @@ type TableReport struct {
 
 // Differences returns the total number of differences.
 func (t *TableReport) Differences() int64 {
-	return t.Missing + t.Extra + t.Differing + t.Doubled + t.Disordered + t.Unreadable
+	return t.Missing + t.Extra + t.Differing + t.Doubled + t.Disordered + t.Unreadable + t.Undelivered
 }
 
 // Difference is one key, row or event that is not the same on both sides.
@@ -229,6 +233,13 @@ func seconds(s float64) string {
 func (t *TableReport) write(b *strings.Builder) {
 	if t.Refused != "" {
 		fmt.Fprintf(b, "%s: refused: %s\n", quoting.Terminal(t.Table), quoting.Terminal(t.Refused))
+		if t.Undelivered > 0 {
+			t.writeLetters(b)
+		}
+		return
+	}
+	if t.onlyLetters {
+		t.writeLetters(b)
 		return
 	}
 	verdict := "equal"
@@ -239,7 +250,7 @@ func (t *TableReport) write(b *strings.Builder) {
 	}
 	fmt.Fprintf(b, "%s: %s: %d rows, %d records%s, as of %s, %s\n", quoting.Terminal(t.Table), verdict, t.Rows,
 		t.Records, strings.TrimSuffix(" of "+t.Topic, " of "), t.LSN, seconds(t.Seconds))
-	if t.Differences() > 0 {
+	if t.Differences() > t.Undelivered {
 		fmt.Fprintf(b, "  missing %d, extra %d, differing %d, doubled %d, disordered %d, unreadable %d\n",
 			t.Missing, t.Extra, t.Differing, t.Doubled, t.Disordered, t.Unreadable)
 	}
@@ -265,7 +276,7 @@ func (t *TableReport) write(b *strings.Builder) {
 			fmt.Fprintf(b, "    topic %s\n", d.Topic)
 		}
 	}
-	if n := t.Differences() - int64(len(t.Found)); n > 0 {
+	if n := t.Differences() - t.Undelivered - int64(len(t.Found)); n > 0 {
 		fmt.Fprintf(b, "  and %d more\n", n)
 	}
 }

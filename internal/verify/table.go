@@ -110,6 +110,9 @@ func (c *tablePass) prepare(ctx context.Context) error {
 	}
 	c.member = cp.Members[c.table.String()]
 	c.visibleBelow, c.firstRows = cp.Position.LSN, c.firstRowsOf(cp)
+	if c.table.Outbox {
+		c.prepareExpiry()
+	}
 	// Record the end offsets before taking our snapshot. The connector's snapshot rows after them may be newer than
 	// ours.
 	if !c.table.Outbox {
@@ -249,7 +252,7 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 		}
 		for i := range chunk.Rows.Len() {
 			tuple = chunk.Rows.Tuple(i, tuple)
-			if err := c.row(tuple, c.firstRows != "" && !chunk.Passed[i]); err != nil {
+			if err := c.row(ctx, tuple, c.firstRows != "" && !chunk.Passed[i]); err != nil {
 				return err
 			}
 		}
@@ -321,13 +324,13 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 func (c *tablePass) format() Format { return c.o.Format }
 
 // row spills one row.
-func (c *tablePass) row(tuple replication.Tuple, leftOut bool) (err error) {
+func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bool) (err error) {
 	if c.noTopic != nil {
 		return c.noTopic
 	}
 	c.report.Rows++
 	if c.table.Outbox {
-		return c.events.row(c, tuple)
+		return c.events.row(ctx, c, tuple, leftOut)
 	}
 	if c.keyless {
 		if c.value, err = c.form.AppendRow(c.value[:0], tuple); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -34,6 +35,10 @@ type Options struct {
 	Registry *registry.Client // nil without registry formats
 	// Messages lists the prefixes of message outboxes. Their events are in no table.
 	Messages []string
+	// Outboxes, if not empty, replaces Tables with the result of Report.WithUndelivered.
+	Outboxes []string
+	// WaitingEvent asks the connector for the event at which it waits. It is nil if events do not wait.
+	WaitingEvent func(context.Context) *waiting.Status
 
 	Tables  []string      // schema.table; empty: all captured tables
 	Sample  int           // keys of each table; 0: all
@@ -107,27 +112,25 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	}
 	report := &Report{Name: o.Router.Name}
 	var unpublished []TableReport
-	if len(o.Tables) == 0 {
+	if len(o.Tables)+len(o.Outboxes) == 0 {
 		if unpublished, err = v.refuseUnpublished(ctx); err != nil {
 			return nil, err
 		}
 		for _, prefix := range o.Messages {
 			report.Notes = append(report.Notes,
-				fmt.Sprintf("message outbox %q is skipped: there is no table to compare its events with", prefix))
+				fmt.Sprintf("message outbox %q has no table, so only its dead letters are checked", prefix))
 		}
 	}
 	if report.Tables, err = v.compareAll(ctx, o, db, k, chosen); err != nil {
 		return nil, err
 	}
 	report.Tables = append(report.Tables, unpublished...)
-	for _, r := range report.Tables {
-		report.Differences += r.Differences()
-		if r.Refused != "" {
-			report.Refused++
-		} else if r.Incomplete != "" {
-			report.Incomplete++
+	if v.forOperator() {
+		if err := v.addUndelivered(ctx, report); err != nil {
+			return nil, err
 		}
 	}
+	report.sum()
 	report.Seconds = time.Since(began).Seconds()
 	return report, nil
 }
@@ -258,8 +261,12 @@ func (v *run) notStarted(what string) error {
 
 // choose returns the requested tables.
 func (v *run) choose() ([]snapshot.Table, error) {
+	if len(v.o.Outboxes) > 0 {
+		other := func(t snapshot.Table) bool { return !slices.Contains(v.o.Outboxes, t.String()) }
+		return slices.DeleteFunc(slices.Clone(v.Tables), other), nil
+	}
 	if len(v.o.Tables) == 0 {
-		if len(v.Tables) == 0 {
+		if len(v.Tables)+len(v.o.Messages) == 0 {
 			return nil, &checkpoint.Refusal{
 				What:   fmt.Sprintf("publication %s publishes no captured table", v.names[0]),
 				Risk:   "there is nothing to compare",

@@ -359,6 +359,21 @@ tests:
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayreloadrejected
       - {eval_time: 12m, alertname: WalrelayReloadRejected}
 
+  - name: events stay undelivered until they are sent
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_undelivered_events{instance="a", outbox="public.outbox"}', values: 2x60 stale}
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: WalrelayEventsUndelivered
+        exp_alerts:
+          - exp_labels: {severity: ticket, outbox: public.outbox}
+            exp_annotations:
+              summary: 2 events of public.outbox are dead letters
+              description: Consumers lack them. Fix the cause, and run walrelay verify --repair before the dead letters expire.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayeventsundelivered
+      - {eval_time: 62m, alertname: WalrelayEventsUndelivered}
+
   - name: an event waits for its topic at two instances
     interval: 1m
     input_series:

@@ -76,6 +76,7 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 			store = k.checkCheckpoint(ctx)
 			k.checkIncidentCommands(ctx)
 		}
+		k.checkEventCommands(ctx)
 	}
 	db := &database{section: section{area: areaPostgres}, o: o}
 	o.OnProgress("checking PostgreSQL and the tables", 0, 0)

@@ -16,6 +16,13 @@ func (k *cluster) checkIncidentCommands(ctx context.Context) {
 	if k.o.Anchor.WAL > 0 && k.o.Anchor.Time > 0 {
 		k.checkCommand(ctx, "replay", replay.DefaultNeeds(k.o.Spec)...)
 	}
+}
+
+// checkEventCommands is checkIncidentCommands for the topics of events and their dead letters.
+func (k *cluster) checkEventCommands(ctx context.Context) {
+	if topic := k.o.Router.DeadLetterTopic; topic != "" && len(k.o.Router.Outbox) > 0 {
+		k.checkCommand(ctx, "verify --repair", rights.Need{Name: topic, Operations: []string{rights.Read}})
+	}
 	for _, outbox := range k.o.Router.Outbox {
 		name := eventDestination(outbox, k.o.Router.Prefix)
 		if router.ValidTopicName(name) != nil {

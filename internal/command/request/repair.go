@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -50,7 +51,7 @@ func sendAndWait(ctx context.Context, spec connector.Spec, r checkpoint.Request,
 	if slot, _, err := replication.ReadSlot(ctx, conn, spec.Slot); err != nil {
 		return err
 	} else if !slot.Active {
-		return refuseStopped("is not running", "start walrelay run, and repeat this command")
+		return refuseStopped("is not streaming", "start walrelay run, or resolve what walrelay status shows, and repeat this command")
 	}
 	offset, err := write(ctx, k.Store, r)
 	for seen := time.Now(); err == nil; {
@@ -87,6 +88,9 @@ func repairDone(ctx context.Context, store *kafka.Store, r checkpoint.Request, o
 	cp, _, err := store.Peek(ctx)
 	if err != nil {
 		return false, fmt.Errorf("read the checkpoint: %w", err)
+	}
+	if r.Action == undelivered.Send || r.Action == undelivered.Dismiss {
+		return ordersDone(cp, r.Tables)
 	}
 	for _, table := range r.Tables {
 		m := cp.Members[table]

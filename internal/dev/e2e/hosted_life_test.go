@@ -193,6 +193,7 @@ func (l *life) skipAnEvent() {
 	cause := l.running.WaitLog(harness.DefaultTimeout, harness.Field("code", "event-waits")).Field("cause")
 	l.do("outbox skip --yes " + regexp.MustCompile(`--event \S+`).FindString(cause))
 	l.Kafka.WaitCommitted(l.t, l.Name+".dead-letter", 1)
+	l.eventually("outbox dismiss --yes")
 	l.stop()
 	l.asApp("DELETE FROM outbox")
 }

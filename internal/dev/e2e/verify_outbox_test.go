@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -153,8 +154,7 @@ func TestVerifyOfAnOutboxOfMessages(t *testing.T) {
 	}
 }
 
-// TestVerifyLeavesDeadLettersOut counts them in a note.
-func TestVerifyLeavesDeadLettersOut(t *testing.T) {
+func TestVerifyCountsAnInvalidEventUntilItIsDismissed(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, fmt.Sprintf(eventsTable, "", ""))
 	b.set("outbox", []map[string]any{{"table": "public.outbox", "topic": "{prefix}.{event_type}"}})
@@ -163,7 +163,13 @@ func TestVerifyLeavesDeadLettersOut(t *testing.T) {
 	b.pg.Exec(eventSQL, "good", 1)
 	b.pg.Exec(`INSERT INTO outbox (event_id, event_type, aggregate_id, payload) VALUES ('bad', 'no topic''s name', 'x', '{}')`)
 	b.waitCaughtUp(p)
-	if r := b.expectVerified(p); r.Tables[0].Equal != 1 || !strings.Contains(strings.Join(r.Tables[0].Notes, " "), "1 rows cannot become records") {
+	if _, code, said := b.verify(p); code != 3 || !strings.Contains(said, "1 events became dead letters") {
+		t.Errorf("exit code %d, want 3 and the event: %s", code, said)
+	}
+	if out, err := exec.Command(harness.Binary(t), "outbox", "dismiss", "--yes", "-c", p.ConfigFile).CombinedOutput(); err != nil {
+		t.Fatalf("outbox dismiss: %v: %s", err, out)
+	}
+	if r := b.expectVerified(p); r.Tables[0].Equal != 1 || !strings.Contains(strings.Join(r.Tables[0].Notes, " "), "sent or dismissed") {
 		t.Errorf("%+v", r.Tables[0])
 	}
 }

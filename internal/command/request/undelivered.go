@@ -1,0 +1,66 @@
+package request
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+)
+
+// letterMemory sizes the fetches of dead letters.
+const letterMemory = 64 << 20
+
+// Undelivered returns the outboxes that have undelivered events. The Until of each is the time of its last letter.
+func Undelivered(ctx context.Context, spec connector.Spec, hasCheckpoint bool) (undelivered.Ledger, error) {
+	k, err := spec.OpenKafka(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer k.Close()
+	var cp checkpoint.Checkpoint
+	if hasCheckpoint {
+		if cp, _, err = k.Store.Peek(ctx); err != nil {
+			return nil, fmt.Errorf("read the checkpoint: %w", err)
+		}
+	}
+	letters, err := undelivered.NewLetters(fold.NewReader(k.Client, letterMemory), spec.Router, cp)
+	if err != nil {
+		return nil, err
+	}
+	found, err := letters.Find(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all := undelivered.Ledger{}
+	for name, f := range found {
+		e := letters.Ledger[name]
+		if e.Count, e.Until = max(e.Count, f.Open()), f.Newest(); e.Count > 0 {
+			all[name] = e
+		}
+	}
+	return all, nil
+}
+
+// Settle has the running connector send or dismiss the undelivered events of outboxes, and waits like Repair.
+func Settle(
+	ctx context.Context, spec connector.Spec, outboxes []string, o undelivered.Order, timeout time.Duration,
+) error {
+	r := checkpoint.NewControl(o.Action, outboxes, time.Now())
+	r.At = o.Until
+	return sendAndWait(ctx, spec, r, timeout)
+}
+
+// ordersDone reports whether none of the outboxes has an unfinished order.
+func ordersDone(cp checkpoint.Checkpoint, outboxes []string) (bool, error) {
+	ledger, err := undelivered.LedgerOf(cp)
+	for _, name := range outboxes {
+		if ledger[name].Action != "" {
+			return false, nil
+		}
+	}
+	return err == nil, err
+}
