@@ -1,6 +1,7 @@
 // Package guard defines the event trigger of check --fix --guard. PostgreSQL rejects UPDATE and DELETE on a published
 // table without a replica identity. The trigger gives such a table REPLICA IDENTITY FULL, in the statement that took its
-// identity away. If the same session then adds a primary key, the table returns to DEFAULT.
+// identity away. If the same session then adds a primary key, the table returns to DEFAULT. A further trigger publishes
+// new outbox tables, whose first events would otherwise be missing from the stream.
 //
 // Invariants:
 //
@@ -42,18 +43,30 @@ const lockedSQL = `ARRAY(
 // Guard is the event trigger for one publication.
 type Guard struct {
 	Publication string
-	Major       int // PostgreSQL's version
+	Major       int    // PostgreSQL's version
+	Role        string // the connector's
+	Outboxes    []Outbox
 }
 
 // Name returns the name of the trigger and of its function.
 func (g Guard) Name() string { return g.Publication + "_guard" }
 
-// trigger is an event trigger, and its function of the same name.
+// trigger is an event trigger, and its function of the same name. Without an event, it is only the function of a row
+// trigger.
 type trigger struct{ name, event, volatility, body string }
 
 func (t trigger) function() string { return quoting.SQLName(schema, t.name) + "()" }
 
+// triggers returns those that the configuration needs.
 func (g Guard) triggers() []trigger {
+	all := g.allTriggers()
+	if len(g.Outboxes) == 0 {
+		return all[:len(all)-2]
+	}
+	return all
+}
+
+func (g Guard) allTriggers() []trigger {
 	hasFilter, hasSchemas, inSchema := "false", "false", "false"
 	if g.Major >= 15 {
 		hasFilter = "prqual IS NOT NULL"
@@ -62,9 +75,20 @@ func (g Guard) triggers() []trigger {
 			"             AND pnnspid = ANY (ARRAY(SELECT relnamespace FROM pg_class WHERE oid = ANY (tree))))"
 	}
 	id := fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(g.Publication)))
+	const maxIdentifier = 63
+	name := func(suffix string) string {
+		if len(g.Publication+suffix) > maxIdentifier { // PostgreSQL could cut the names to the same
+			return "walrelay_" + id + suffix
+		}
+		return g.Publication + suffix
+	}
 	fill := strings.NewReplacer(
 		"{publication}", quoting.SQLString(g.Publication),
 		"{dropped}", "'walrelay.dropped_"+id+"'", // each guard empties its own list
+		"{insert publication}", quoting.SQLString(g.Publication+replication.InsertSuffix),
+		"{role}", quoting.SQLString(g.Role),
+		"{unpublished outboxes}", g.unpublishedSQL(),
+		"{publish function}", quoting.SQLString(trigger{name: name("_publish")}.function()),
 		"{locked}", lockedSQL,
 		"{unique}", catalogsql.UniqueIndex,
 		"{identity of c}", catalogsql.IdentityIndex("c"),
@@ -73,14 +97,11 @@ func (g Guard) triggers() []trigger {
 		"{has schemas}", hasSchemas,
 		"{in schema}", inSchema,
 	).Replace
-	const maxIdentifier = 63
-	drops := g.Publication + "_drops"
-	if len(drops) > maxIdentifier { // PostgreSQL could cut both names to the same
-		drops = "walrelay_" + id + "_drops"
-	}
 	return []trigger{
 		{g.Name(), "ddl_command_end", "VOLATILE", fill(guardTemplate)},
-		{drops, "sql_drop", "STABLE", fill(dropsTemplate)},
+		{name("_drops"), "sql_drop", "STABLE", fill(dropsTemplate)},
+		{name("_publish"), "", "VOLATILE", fill(publishTemplate)},
+		{name("_outbox"), "ddl_command_end", "VOLATILE", fill(outboxesTemplate)},
 	}
 }
 
@@ -89,12 +110,16 @@ func (g Guard) triggers() []trigger {
 func (g Guard) CreateSQL() string {
 	sql := "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + schema + ";\n" + g.DropSQL() + ";\n"
 	for _, t := range g.triggers() {
-		sql += fmt.Sprintf(`CREATE FUNCTION %[1]s RETURNS event_trigger LANGUAGE plpgsql %[2]s SECURITY DEFINER
+		result, then := "trigger", "REVOKE ALL ON FUNCTION "+t.function()+" FROM PUBLIC;\n"
+		if t.event != "" {
+			result, then = "event_trigger", fmt.Sprintf(`CREATE EVENT TRIGGER %[1]s ON %[2]s EXECUTE FUNCTION %[3]s;
+ALTER EVENT TRIGGER %[1]s ENABLE ALWAYS;
+`, quoting.SQLName(t.name), t.event, t.function())
+		}
+		sql += fmt.Sprintf(`CREATE FUNCTION %[1]s RETURNS %[4]s LANGUAGE plpgsql %[2]s SECURITY DEFINER
   SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' SET jit = off
   SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS %[3]s;
-CREATE EVENT TRIGGER %[4]s ON %[5]s EXECUTE FUNCTION %[1]s;
-ALTER EVENT TRIGGER %[4]s ENABLE ALWAYS;
-`, t.function(), t.volatility, quoting.SQLBody(t.body), quoting.SQLName(t.name), t.event)
+`, t.function(), t.volatility, quoting.SQLBody(t.body), result) + then
 	}
 	return sql + "COMMIT"
 }
@@ -102,7 +127,7 @@ ALTER EVENT TRIGGER %[4]s ENABLE ALWAYS;
 // DropSQL returns the statement that removes the guard.
 func (g Guard) DropSQL() string {
 	var functions []string
-	for _, t := range g.triggers() {
+	for _, t := range g.allTriggers() {
 		functions = append(functions, t.function())
 	}
 	return "DROP FUNCTION IF EXISTS " + strings.Join(functions, ", ") + " CASCADE"
@@ -123,9 +148,9 @@ func (g Guard) Installed(ctx context.Context, conn *replication.Conn) (exists, c
 	for _, t := range g.triggers() {
 		var found, same bool
 		err = conn.QueryRow(ctx, `
-SELECT count(*) > 0, bool_or(e.evtenabled = 'A' AND f.prosrc = $2) IS TRUE
-  FROM pg_catalog.pg_event_trigger e JOIN pg_catalog.pg_proc f ON f.oid = e.evtfoid
- WHERE e.evtname = $1::text::name`, t.name, t.body).Scan(&found, &same)
+SELECT count(e.oid) > 0, bool_or((e.evtenabled = 'A' OR $3) AND f.prosrc = $2) IS TRUE
+  FROM pg_catalog.pg_proc f LEFT JOIN pg_catalog.pg_event_trigger e ON f.oid = e.evtfoid
+ WHERE f.proname = $1::text::name`, t.name, t.body, t.event == "").Scan(&found, &same)
 		if err != nil {
 			return false, false, fmt.Errorf("look for event trigger %s: %w", t.name, err)
 		}

@@ -137,7 +137,7 @@ func TestTheGuardOfAnEarlierReleaseWorksUntilItIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	pg := harness.Postgres(t)
-	s, g, other := connect(t, pg), Guard{"p", pg.Server.Version()}, Guard{strings.Repeat("a", 63), pg.Server.Version()}
+	s, g, other := connect(t, pg), Guard{Publication: "p", Major: pg.Server.Version()}, Guard{Publication: strings.Repeat("a", 63), Major: pg.Server.Version()}
 	s.exec(tables, "CREATE PUBLICATION p FOR TABLE t", "CREATE PUBLICATION "+other.Publication, other.CreateSQL())
 	for i, install := range []string{string(earlier), g.CreateSQL()} {
 		s.exec(install, dropKey, "DELETE FROM t", addKey)
