@@ -116,7 +116,7 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 		if err != nil {
 			return nil, err
 		}
-		p.outbox, err = outbox.Compile(source, o, r.outboxEnv())
+		p.outbox, err = r.compileOutbox(source, o, first)
 		return p, err
 	}
 	p.topicName = r.o.TableTopic(rel.Schema, rel.Name)

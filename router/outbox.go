@@ -57,7 +57,8 @@ func (r *Router) OutboxEntry(rel *replication.Relation) *OutboxOptions {
 
 // OutboxColumns recognises the columns of the outbox table rel.
 func (r *Router) OutboxColumns(rel *replication.Relation) (OutboxColumns, error) {
-	p, err := r.newPlan(&replication.Change{Relation: rel})
+	// As for a row: while an event waits for a corrected entry, the rows before it must be read and marked.
+	p, err := r.newPlan(&replication.Change{Op: replication.OpRead, Relation: rel})
 	if err != nil {
 		return OutboxColumns{}, err
 	}

@@ -1,6 +1,8 @@
 package routing
 
 import (
+	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -16,4 +18,16 @@ func OutboxOf(r *router.Router, o router.Options, c *replication.Change) *router
 		}
 	}
 	return nil
+}
+
+func (in Input) mapper() func(extras.OutboxRows) (extras.Mapping, error) {
+	book := in.Mappings
+	if book == nil {
+		book = mapping.NewBook(in.Checkpoint.Bindings)
+	}
+	var entries []string
+	for _, o := range in.Options.Outbox {
+		entries = append(entries, o.Schema+"."+o.Table)
+	}
+	return book.Mapper(in.Lookup, entries)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -29,6 +30,8 @@ type Input struct {
 	Lineage *lineage.Tracker
 	// Placements, if not nil, is newer than Checkpoint. Only NewStatic uses it.
 	Placements *placement.Book
+	// Mappings, if not nil, replaces the outbox mappings of Checkpoint. Either needs Lookup.
+	Mappings *mapping.Book
 }
 
 // Routing is a router with what was found out while it was created.
@@ -54,7 +57,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	o, l, cp := in.Options, in.Lookup, in.Checkpoint
 	resolveConnect(&o, cp)
 	r.Placements = placement.NewBook(cp)
-	o.Extras.Placer = r.Placements
+	o.Extras.Placer, o.Extras.Mapper = r.Placements, in.mapper()
 	if o.Extras.WithholdSecrets {
 		o.Extras.Secrets = in.Lineage.Secrets()
 	}
@@ -110,7 +113,7 @@ func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, erro
 		if err := in.Lookup.ReadMoneyScale(&o); err != nil {
 			return nil, err
 		}
-		o.Types = types.lookup
+		o.Types, o.Extras.Mapper = types.lookup, in.mapper()
 		if o.Encoding.Registry != nil { // it must be asked about the real key schema
 			in.Lookup.FollowKeys(&o, in.Checkpoint.Members)
 		}

@@ -84,20 +84,20 @@ func (f eventField) rule() fieldRule { return fieldRules[f] }
 // mapFields finds each field's column: the configured one, or else the first recognised column that is still
 // unused. A message source has a column for every field.
 func mapFields(s *Source, o *Options) (fields fieldColumns, problems []error) {
-	byName := columnsByName(s)
-	taken := make(map[int]bool)
+	taken, lost := map[int]bool{}, map[eventField]string{}
 	for f := range numFields {
 		fields[f] = -1
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Columns)) {
 		f := slices.Index(fieldNames(), name)
-		c, exists := byName[o.Columns[name]]
+		c := s.named(o.Columns[name])
 		switch {
 		case f < 0:
 			problems = append(problems, fmt.Errorf("columns: no field %q; available: %s",
 				name, strings.Join(fieldNames(), ", ")))
 		case s.isMessage(), s.isPath(o.Columns[name]): // see deriveFields
-		case !exists:
+		case c < 0 && !eventField(f).decides(o) && s.omits(o.Columns[name]):
+		case c < 0:
 			problems = append(problems, fmt.Errorf("columns: %s: the table has no column %q", name, o.Columns[name]))
 		default:
 			fields[f] = c
@@ -114,36 +114,39 @@ func mapFields(s *Source, o *Options) (fields fieldColumns, problems []error) {
 		if _, configured := o.Columns[f.rule().name]; configured {
 			continue
 		}
-		c, err := recognise(f.rule(), byName, taken)
+		c, name, err := s.recognise(f.rule(), taken)
 		if err != nil {
 			problems = append(problems, err)
 		}
-		if c >= 0 {
-			fields[f] = c
-			taken[c] = true
+		if c < 0 {
+			lost[f] = name
+			continue
 		}
+		fields[f], taken[c] = c, true
+		s.watchNamesake(name, c)
 	}
-	return fields, problems
+	return fields, append(problems, requireLost(lost, o)...)
 }
 
-// recognise returns the column that matches rule, or -1.
-func recognise(rule fieldRule, byName map[string]int, taken map[int]bool) (int, error) {
-	found := -1
+// recognise returns the column that matches rule, or -1, and the name that has matched. No other column takes the place
+// of one that is gone.
+func (s *Source) recognise(rule fieldRule, taken map[int]bool) (found int, as string, err error) {
+	found = -1
 	for _, name := range rule.columns {
-		c, ok := byName[name]
+		c, ok := s.recognised(name)
 		if !ok || taken[c] {
 			continue
 		}
 		if found >= 0 {
-			return found, fmt.Errorf("%s may be column %s; choose one under columns",
+			return found, as, fmt.Errorf("%s may be column %s; choose one under columns",
 				rule.name, strings.Join(rule.columns, " or "))
 		}
-		found = c
+		found, as = c, name
 		if !rule.synonyms {
 			break
 		}
 	}
-	return found, nil
+	return found, as, nil
 }
 
 // requireFields reports missing required fields and an invalid null-payload.
@@ -190,6 +193,9 @@ func (p *Plan) deriveFields(o *Options) error {
 			}
 		}
 		if f == fieldPayload || !s.isPath(name) {
+			continue
+		}
+		if !f.decides(o) && s.omits(name) {
 			continue
 		}
 		c, err := s.column(name)
@@ -248,10 +254,11 @@ func (p *Plan) Columns() Columns {
 		c.EventID = p.columnName(i)
 	}
 	// Prefer created_at. The field "occurred" may be the time of the event instead of the row.
-	for i, column := range p.source.table.Columns {
-		if (column.Name == "created_at" || c.Created == "" && i == p.fields[fieldOccurred]) &&
-			isTimestamp(format.Builtin(column.TypeOID)) {
-			c.Created = column.Name
+	created, _ := p.source.recognised("created_at")
+	for _, i := range []int{created, p.source.byName("created_at"), p.fields[fieldOccurred]} {
+		if i >= 0 && !p.isDerived(i) && isTimestamp(format.Builtin(p.source.table.Columns[i].TypeOID)) {
+			c.Created = p.columnName(i)
+			break
 		}
 	}
 	if i := p.fields[fieldSeq]; i >= 0 && isInteger(format.Builtin(p.source.columns[i].typeOID)) {
@@ -267,7 +274,7 @@ func (p *Plan) Columns() Columns {
 
 // IDColumn returns the index of the event id column, or -1 if the id is inside a column.
 func (p *Plan) IDColumn() int {
-	if p.isDerived(p.fields[fieldID]) {
+	if c := p.fields[fieldID]; c < 0 || p.isDerived(c) {
 		return -1
 	}
 	return p.fields[fieldID]

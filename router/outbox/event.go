@@ -62,6 +62,11 @@ func (p *Plan) AppendEvent(ev *Event, s *Scratch, row replication.Tuple) error {
 	if err := p.checkRow(row); err != nil {
 		return err
 	}
+	if p.doubted {
+		if err := p.checkMapping(ev, row); err != nil {
+			return err
+		}
+	}
 	if s.derived != nil { // its own plan may not get another row for a long time
 		s.derived.shrink()
 	}

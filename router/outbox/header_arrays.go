@@ -22,6 +22,9 @@ func (p *Plan) compileHeaderArrays(o *Options) (err error) {
 	if o.HeaderNames == "" && o.HeaderValues == "" {
 		return nil
 	}
+	if p.source.omits(o.HeaderNames) || p.source.omits(o.HeaderValues) {
+		return nil
+	}
 	a := &headerArrays{}
 	if a.names, err = p.arrayColumn(o.HeaderNames); err != nil {
 		return fmt.Errorf("header-names: %w", err)

@@ -42,6 +42,9 @@ func (p *Plan) compileHeaders(o *Options) error {
 	}
 	for _, entry := range o.Headers {
 		name, key := p.source.alias(entry)
+		if p.source.omits(name) {
+			continue
+		}
 		c, err := p.source.column(name)
 		if err != nil {
 			return fmt.Errorf("headers: %w", err)
@@ -66,7 +69,7 @@ func (p *Plan) compileHeaders(o *Options) error {
 		p.traceState = p.source.derive(state.member, state)
 	}
 	p.headersFrom, p.names = -1, map[string]string{}
-	if o.HeadersFrom == "" {
+	if o.HeadersFrom == "" || p.source.omits(o.HeadersFrom) {
 		return nil
 	}
 	c, err := p.source.column(o.HeadersFrom)

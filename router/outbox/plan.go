@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
@@ -48,6 +49,9 @@ type Plan struct {
 
 	// With Options.BinaryKey: one of keyColumns is a bytea; the key template is one such column.
 	binaryKey, binaryTemplate bool
+
+	misfit  string // why no row can become an event; see sealedSource.FailRows
+	doubted bool   // rows must pass checkMapping
 
 	where   []condition
 	derived *derivedRow    // nil if no column is derived
@@ -90,14 +94,28 @@ func Compile(s Source, o *Options, env Env) (*Plan, error) {
 		topics:      make(map[string]topicEntry),
 	}
 	p.source.columns = slices.Clone(s.columns)
+	switch err := p.compile(o); {
+	case err != nil && !sealed.Open(&s).FailRows:
+		return nil, err
+	case err != nil:
+		p.misfit = "the row does not fit its outbox entry: " + strings.Join(strings.Fields(err.Error()), " ")
+	case s.mapping() != nil:
+		s.mapping().Named(o.Published.Column) // this binds it
+		s.mapping().Keep()
+	}
+	p.doubted = p.misfit != "" || len(p.source.namesakes) > 0
+	return p, nil
+}
+
+func (p *Plan) compile(o *Options) error {
 	var problems []error
 	p.fields, problems = mapFields(&p.source, o)
 	problems = append(problems, p.requireFields(o)...)
 	if len(problems) > 0 {
-		return nil, mappingError(&p.source, o, p.fields, problems)
+		return mappingError(&p.source, o, p.fields, problems)
 	}
 	if err := p.deriveFields(o); err != nil {
-		return nil, fmt.Errorf("%s: %w", s.label, err)
+		return fmt.Errorf("%s: %w", p.source.label, err)
 	}
 	for _, f := range []eventField{fieldPartitionKey, fieldAggregateID, fieldID} {
 		if c := p.fields[f]; c >= 0 {
@@ -107,14 +125,14 @@ func Compile(s Source, o *Options, env Env) (*Plan, error) {
 	err := errors.Join(p.compileTemplates(o), p.compileRoute(o), p.compilePartition(o), p.compileValue(o),
 		p.compileHeaders(o), p.compileHeaderArrays(o), p.compileWhere(o))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", s.label, err)
+		return fmt.Errorf("%s: %w", p.source.label, err)
 	}
 	if p.eventRouter {
 		p.compileEventRouter()
 	}
-	if env.TopicPrefix != "" {
+	if p.env.TopicPrefix != "" {
 		if err := p.applyTopicPrefix(o); err != nil {
-			return nil, fmt.Errorf("%s: %w", s.label, err)
+			return fmt.Errorf("%s: %w", p.source.label, err)
 		}
 	}
 	p.compileBinaryKey(o)
@@ -129,7 +147,7 @@ func Compile(s Source, o *Options, env Env) (*Plan, error) {
 			values: make(replication.Tuple, n), state: make([]derivedState, n), decoder: decoder{steps: o.Decode},
 		}
 	}
-	return p, nil
+	return nil
 }
 
 // compileTemplates sets topic and key.
@@ -166,14 +184,9 @@ func (p *Plan) scope() templateScope {
 			}
 		}
 	}
-	for i, c := range p.source.columns {
-		if c.step == stepNone {
-			s.columns[c.name] = i
-		}
-	}
 	s.add = func(name string) (int, error) {
 		if !p.source.isMessage() && !p.source.isPath(name) {
-			return -1, nil
+			return p.source.named(name), nil
 		}
 		return p.source.column(name)
 	}
@@ -181,6 +194,7 @@ func (p *Plan) scope() templateScope {
 		s.parts = map[string]columnPart{"event_name": {c, partName}, "event_version": {c, partVersion}}
 		names = append(names, "event_name", "event_version")
 	}
+	p.shadow(&s, append(names, "prefix"))
 	slices.Sort(names)
 	s.describe = fmt.Sprintf("the columns %s, the fields %s, and prefix",
 		strings.Join(p.source.names(), ", "), strings.Join(names, ", "))

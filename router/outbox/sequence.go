@@ -84,7 +84,8 @@ func (p *Plan) watchSequence() {
 	if c < 0 || p.fields[fieldAggregateID] < 0 {
 		return
 	}
-	p.sequence = newSeqWatch(p.source.columns[c].name != "sequence_num")
+	ofTable, _ := p.source.recognised("sequence_num")
+	p.sequence = newSeqWatch(c != ofTable && p.source.columns[c].name != "sequence_num")
 }
 
 // CheckSequence checks the sequence number of the row that AppendEvent converted last, if its event will be

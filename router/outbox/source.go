@@ -20,6 +20,9 @@ type Source struct {
 	// table is nil for messages. They have one column per field, named after it, plus any that the configuration
 	// mentions. A message may lack any of them, so presence is checked per row.
 	table *replication.Relation
+
+	sourceBox
+	namesakes []namesake
 }
 
 // eventColumn is one column of a source.
@@ -139,13 +142,14 @@ func (s *Source) isMessage() bool { return s.table == nil }
 
 // index returns the index of the named column. A message source adds the column if it is new.
 func (s *Source) index(name string) (int, bool) {
-	for i := range s.columns {
-		if c := &s.columns[i]; c.name == name && (c.step == stepNone || s.isMessage() && i < int(numFields)) {
+	if !s.isMessage() {
+		c := s.named(name)
+		return c, c >= 0
+	}
+	for i, c := range s.columns {
+		if isOwn := c.step == stepNone || i < int(numFields); isOwn && c.name == name {
 			return i, true
 		}
-	}
-	if !s.isMessage() {
-		return -1, false
 	}
 	s.columns = append(s.columns, eventColumn{name: name, typeOID: pgtype.TextOID, json: format.AppendString})
 	return len(s.columns) - 1, true

@@ -56,6 +56,9 @@ func (p *Plan) compileValue(o *Options) error {
 	}
 	for _, entry := range o.Envelope {
 		name, key := p.source.alias(entry)
+		if p.source.omits(name) {
+			continue
+		}
 		c, err := p.source.jsonColumn(name)
 		if err != nil {
 			return fmt.Errorf("envelope: %w", err)

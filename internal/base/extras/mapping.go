@@ -19,6 +19,8 @@ type Mapping interface {
 	Numbers() []int16
 	// Established reports whether the mapping is from an earlier time.
 	Established() bool
+	// Note adds a warning for the operator.
+	Note(text string)
 	// Keep stores the mapping, with the answers of Named. Call it if the entry fits the rows.
 	Keep()
 }

@@ -1,0 +1,151 @@
+package outbox
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// This file applies the stored mapping of a table; see package internal/routing/mapping.
+
+type sourceBox = sealed.Box[sealedSource]
+
+type sealedSource struct {
+	// Mapping is nil if columns are found by their names.
+	Mapping extras.Mapping
+	// FailRows makes Compile accept an entry that does not fit. Each row then fails with the reason.
+	FailRows bool
+}
+
+func (s *Source) mapping() extras.Mapping { return sealed.Open(s).Mapping }
+
+// byName returns the index of the table column that has a name in these rows, or -1.
+func (s *Source) byName(name string) int {
+	return slices.IndexFunc(s.columns, func(c eventColumn) bool { return c.name == name && c.step == stepNone })
+}
+
+// recognised is extras.Mapping.Recognised.
+func (s *Source) recognised(name string) (index int, known bool) {
+	if s.mapping() == nil {
+		index = s.byName(name)
+		return index, index >= 0
+	}
+	return s.mapping().Recognised(name)
+}
+
+// named returns the index of the table column that a name in the entry means, or -1.
+func (s *Source) named(name string) int {
+	if s.mapping() == nil {
+		return s.byName(name)
+	}
+	index, _ := s.mapping().Named(name)
+	s.watchNamesake(name, index)
+	return index
+}
+
+// omits reports whether the rows lack the column of a header or of a member, which events can do without. While the
+// mapping is new, such a name counts as a mistake.
+func (s *Source) omits(name string) bool {
+	if s.mapping() == nil || !s.mapping().Established() {
+		return false
+	}
+	if s.isPath(name) {
+		name, _, _ = strings.Cut(name, arrow)
+	}
+	if s.named(name) >= 0 {
+		return false
+	}
+	s.mapping().Note(fmt.Sprintf("its entry names column %q, which does not exist, so events are sent without it; "+
+		"add the column, or correct the entry", name))
+	return true
+}
+
+// namesake is a column that has taken the name of one that events use:
+//
+//	ALTER TABLE outbox RENAME payload TO old; ALTER TABLE outbox ADD payload jsonb
+type namesake struct{ used, other int }
+
+func (s *Source) watchNamesake(name string, used int) {
+	n := namesake{used, s.byName(name)}
+	if n.used >= 0 && n.other >= 0 && n.other != n.used && !slices.Contains(s.namesakes, n) {
+		s.namesakes = append(s.namesakes, n)
+		s.mapping().Note(s.describeNamesake(n))
+	}
+}
+
+func (s *Source) describeNamesake(n namesake) string {
+	return fmt.Sprintf("events use column %[1]q, whose former name %[2]q now belongs to another column; to keep "+
+		"using %[1]q, name it in the outbox entry; to use the other column, drop %[1]q",
+		s.columns[n.used].name, s.columns[n.other].name)
+}
+
+// checkMapping rejects a row if the entry does not fit it, or if the application has filled only a namesake.
+func (p *Plan) checkMapping(ev *Event, row replication.Tuple) error {
+	detail := p.misfit
+	for _, n := range p.source.namesakes {
+		if detail == "" && row[n.used].Kind == replication.ValueNull && row[n.other].Kind == replication.ValueText {
+			detail = "the row has NULL in a renamed column: " + p.source.describeNamesake(n)
+		}
+	}
+	if detail == "" {
+		return nil
+	}
+	if c := p.IDColumn(); c >= 0 {
+		ev.ID = row[c].Text
+	}
+	return &RowError{Reason: ReasonMalformed, Detail: detail}
+}
+
+// decides reports whether events need a field, or may have another topic or key without it.
+func (f eventField) decides(o *Options) bool {
+	defaultTopic := o.Topic == "" && o.Route.IsZero()
+	switch f {
+	case fieldID, fieldPayload:
+		return true
+	case fieldAggregateType:
+		return defaultTopic
+	case fieldType:
+		return o.Format == FormatCloudEvents || defaultTopic
+	case fieldAggregateID, fieldPartitionKey:
+		return o.Key == ""
+	}
+	return false
+}
+
+// requireLost reports the recognised columns that are gone, although they have chosen the topic or the key.
+// requireFields reports those without which there is no event at all.
+func requireLost(lost map[eventField]string, o *Options) (problems []error) {
+	for _, f := range []eventField{fieldAggregateType, fieldAggregateID, fieldPartitionKey} {
+		setting := "key"
+		if f == fieldAggregateType {
+			setting = "topic"
+		}
+		if lost[f] != "" && f.decides(o) {
+			problems = append(problems, fmt.Errorf("column %q has chosen the %[2]s of events, and is dropped or not "+
+				"published; set %[2]s in the outbox entry, or map %[3]s under columns", lost[f], setting, f.rule().name))
+		}
+	}
+	return problems
+}
+
+// shadow lets the columns take the place of the fields and constants with their names. A later column does not.
+func (p *Plan) shadow(s *templateScope, names []string) {
+	for _, name := range names {
+		c, known := p.source.recognised(name)
+		isMapped := slices.ContainsFunc(fieldRules[:], func(r fieldRule) bool {
+			return p.configured[r.name] != "" && slices.Contains([]string{r.name, r.alias}, name)
+		})
+		switch {
+		case c >= 0:
+			s.columns[name] = c
+		case known && !isMapped: // the template must not change its meaning because the column is dropped
+			delete(s.columns, name)
+			delete(s.parts, name)
+			delete(s.constants, name)
+		}
+	}
+}
