@@ -63,8 +63,8 @@ type Plan struct {
 	InsertPending bool
 	Owner         Owner
 	Known         []string // publications that the checkpoint names, see Claims
-	// Listed, if not nil, holds the tables that the publications had before the plan's tables were read. No other table
-	// is removed. Somebody has published it since, and only a later plan can tell whether it belongs there.
+	// Listed, if not nil, holds the only tables that may be removed. It lacks those that must stay, and those that
+	// somebody has published since the plan's tables were read. Only a later plan can judge these.
 	Listed map[uint32]bool
 	// Warnings, for the log, describe what works now but may fail later.
 	Warnings []string
@@ -297,7 +297,7 @@ func (t target) optionsDiffer() bool {
 		h.GeneratedStored != t.generated
 }
 
-// keepUnlisted removes the drops of tables that were published after the plan was made.
+// keepUnlisted removes the drops of tables that Listed lacks.
 func (p Plan) keepUnlisted(todo []move) []move {
 	return slices.DeleteFunc(todo, func(m move) bool { return m.to == "" && p.Listed != nil && !p.Listed[m.table.OID] })
 }

@@ -102,6 +102,7 @@ func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_
 	for i := range targets {
 		targets[i].ours = claims.Manages(targets[i].name)
 		targets[i].acceptPlanned()
+		targets[i].acceptUnlisted(plan.Listed)
 	}
 	if !plan.Owner.IsZero() { // VerifyStart has checked the publications without an owner
 		if err := claims.VerifyPublications(true, plan.Publication, plan.InsertPublication); err != nil {
@@ -135,6 +136,18 @@ func (t *target) acceptPlanned() {
 		}
 		if slices.ContainsFunc(t.want, stays) {
 			t.have.Tables[i].ColumnList = false
+		}
+	}
+}
+
+// acceptUnlisted leaves the row filter and column list of a table that the plan neither has nor may remove.
+func (t *target) acceptUnlisted(listed map[uint32]bool) {
+	for i, have := range t.have.Tables {
+		if !t.ours || listed == nil || listed[have.OID] {
+			continue
+		}
+		if !slices.ContainsFunc(t.want, func(w Table) bool { return w.OID == have.OID }) {
+			t.have.Tables[i].Filter, t.have.Tables[i].ColumnList = false, false
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/outbox"
 )
 
@@ -65,7 +66,7 @@ func (a *app) cleanOutbox(ctx context.Context, f cleanFlags) error {
 	if err != nil {
 		return err
 	}
-	o, _, err := a.loggedSpec(c)
+	o, log, err := a.loggedSpec(c)
 	if err != nil {
 		return err
 	}
@@ -73,6 +74,7 @@ func (a *app) cleanOutbox(ctx context.Context, f cleanFlags) error {
 		return &exitError{exitUsage, errors.New("the configuration names no outbox table; list them under outbox")}
 	}
 	tables := outbox.Config{Entries: o.Publications.Outbox, Policies: o.After, Router: o.Router}
+	tables.Mappings = storedMappings(ctx, o, c.Source.Mode == config.ModePolling, log)
 	list, err := outbox.CleanAll(ctx, o.ConnectPrimary, tables,
 		outbox.CleanOptions{OlderThan: age, Batch: f.batch, DropPartitions: f.dropPartitions})
 	return errors.Join(err, a.printResult(f.output, list, cleanedText(list)))

@@ -19,6 +19,9 @@ type bindings struct {
 // follow adds the parts of the Coordinator that store something in the Bindings.
 func (b *bindings) follow(p parts) {
 	b.binders = append(b.binders, p.partitions.Bind, p.members.Bind)
+	if book := p.o.Planner.Mappings; book != nil {
+		b.binders = append(b.binders, book.Bind)
+	}
 	if book := p.o.Planner.Placements; book != nil {
 		b.binders = append(b.binders, book.Bind)
 	}

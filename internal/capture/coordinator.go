@@ -321,6 +321,9 @@ func (g *Coordinator) Chunks() <-chan *snapshot.Chunk { return g.Rows.readers.Ch
 
 // HandleChunk passes a chunk to the Merger.
 func (g *Coordinator) HandleChunk(ctx context.Context, c *snapshot.Chunk, now time.Time) error {
+	if err := g.checkBacklogColumns(ctx, c); err != nil {
+		return err
+	}
 	t := c.Order.Table
 	err := g.Rows.arrived(c, now)
 	if err != nil && g.controls.failRepair(t, err) {

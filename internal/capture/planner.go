@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -30,6 +31,8 @@ type Planner struct {
 
 	DroppedPartitions map[string]string // source.dropped-partitions
 	Placements        *placement.Book   // of the session's router; nil before that exists
+
+	Mappings *mapping.Book // of the outbox tables; may be nil
 
 	Slot         string
 	Publications []string // all publications of the connector

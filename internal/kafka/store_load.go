@@ -183,8 +183,9 @@ func (s *Store) NeverCommitted(ctx context.Context) (never bool, reason string, 
 			s.o.Topic, sp.start), nil
 	}
 	err = s.scan(ctx, 0, sp.end, readCommitted, false, func(r *kgo.Record) (bool, error) {
-		if _, ok := checkpoint.RequestID(r.Key); (ok ||
-			string(r.Key) == checkpoint.KeySlot) && !r.Attrs.IsTransactional() {
+		_, request := checkpoint.RequestID(r.Key)
+		exempt := request || string(r.Key) == checkpoint.KeySlot || string(r.Key) == keyMappings
+		if exempt && !r.Attrs.IsTransactional() {
 			return true, nil
 		}
 		reason = fmt.Sprintf("checkpoint topic %s holds a committed record at offset %d", s.o.Topic, r.Offset)

@@ -52,7 +52,8 @@ func (s *Store) verifyRecords(ctx context.Context) error {
 	err = s.scan(ctx, sp.start, sp.end, readCommitted, false, func(r *kgo.Record) (bool, error) {
 		_, request := checkpoint.RequestID(r.Key)
 		key := string(r.Key)
-		known = request || key == checkpoint.KeyPosition || key == checkpoint.KeyState || key == checkpoint.KeySlot
+		known = request || key == checkpoint.KeyPosition || key == checkpoint.KeyState || key == checkpoint.KeySlot ||
+			key == keyMappings
 		read++
 		return !known && read < lookBack, nil
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -101,7 +102,7 @@ func (c Catalog) target(ctx context.Context, rel *replication.Relation, entry st
 	if err != nil {
 		return nil, err
 	}
-	t.Entry = entry
+	t.Entry, t.numbers = entry, columnNumbers(r)
 	conn := c.Conn
 	if c.Primary != nil {
 		if conn, err = c.Primary(ctx); err != nil {
@@ -117,12 +118,14 @@ type Config struct {
 	Entries  []string // names of all outbox entries
 	Policies Policies
 	Router   router.Options
+	// Mappings, if not nil, returns a copy of the stored mappings.
+	Mappings func() *mapping.Book
 }
 
 // Tables describes the tables whose rows are marked or deleted. If some do not match their configuration,
 // it returns the others together with an error.
 func (c Config) Tables(ctx context.Context, conn *replication.Conn) ([]Table, error) {
-	tables, invalid, err := readTables(ctx, conn, c.Policies, c.Router)
+	tables, invalid, err := readTables(ctx, conn, c.Policies, c)
 	problems := []error{err}
 	for _, name := range slices.Sorted(maps.Keys(invalid)) {
 		problems = append(problems, invalid[name])
@@ -133,14 +136,18 @@ func (c Config) Tables(ctx context.Context, conn *replication.Conn) ([]Table, er
 // readTables describes the tables that have a policy. invalid holds, by name, why a table does not match its
 // configuration.
 func readTables(
-	ctx context.Context, conn *replication.Conn, policies Policies, o router.Options,
+	ctx context.Context, conn *replication.Conn, policies Policies, c Config,
 ) (tables []Table, invalid map[string]error, err error) {
 	rels, err := policies.relations(ctx, conn)
 	if err != nil {
 		return nil, nil, err
 	}
 	// It routes nothing, so it needs no topics.
-	r, err := routing.NewStatic(routing.Input{Options: o, Lookup: lookup.New(context.WithoutCancel(ctx), conn)})
+	in := routing.Input{Options: c.Router, Lookup: lookup.New(context.WithoutCancel(ctx), conn)}
+	if c.Mappings != nil {
+		in.Mappings = c.Mappings()
+	}
+	r, err := routing.NewStatic(in)
 	if err != nil {
 		return nil, nil, err
 	}

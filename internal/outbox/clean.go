@@ -56,7 +56,7 @@ func CleanAll(ctx context.Context, primary replication.Connector, c Config, o Cl
 	}
 	var invalid map[string]error
 	tables, err := pgsession.Get(ctx, conn, func() (tables []Table, err error) {
-		tables, invalid, err = readTables(ctx, conn, all, c.Router)
+		tables, invalid, err = readTables(ctx, conn, all, c)
 		return tables, err
 	})
 	closeQuietly(ctx, conn)

@@ -16,16 +16,21 @@ import (
 // status first calls CheckGuess, which compares the table with the documented layouts.
 
 // guessMark sets the mark that the names of the columns suggest.
-func (t *Table) guessMark(rel *replication.Relation, b router.Backlog) {
+func (t *Table) guessMark(m mapped, b router.Backlog) {
 	t.Mark, t.Pending, t.Published = b.Mark, b.Pending, b.Published
-	if t.Mark != "status" {
+	if t.Mark == "" || t.Published == markTime {
 		return
 	}
 	t.Values, t.padded = []string{strings.Trim(b.Published, "'")}, true
-	for _, c := range rel.Columns {
-		t.layout = append(t.layout, c.Name)
+	t.layout = &layout{
+		documented: m.had("payload") && m.had("id", "event_id") &&
+			m.had("event_type", "type", "aggregate_type", "aggregatetype"),
+		retries: m.had("next_retry_at"),
 	}
 }
+
+// layout is what a table's other columns say about its column status.
+type layout struct{ documented, retries bool }
 
 // IsGuess reports whether the mark is a column status that the entry does not describe.
 func (t *Table) IsGuess() bool { return t.layout != nil }
@@ -116,8 +121,8 @@ func (t *Table) foundValues(ctx context.Context, conn *replication.Conn, sample 
 		settings, limit = fmt.Sprintf("SET LOCAL lock_timeout = %d; ", LockWait.Milliseconds()), fmt.Sprint(sampleRows)
 	}
 	results, err := conn.PgConn().Exec(ctx, settings+fmt.Sprintf(`SELECT DISTINCT status::pg_catalog.text
-FROM (SELECT status FROM %s WHERE %s LIMIT %s) t WHERE status IS NOT NULL ORDER BY 1 LIMIT %d`,
-		t.SQL(), t.events("true"), limit, maxFound+1)).ReadAll()
+FROM (SELECT %s AS status FROM %s WHERE %s LIMIT %s) t WHERE status IS NOT NULL ORDER BY 1 LIMIT %d`,
+		replication.SQLName(t.Mark), t.SQL(), t.events("true"), limit, maxFound+1)).ReadAll()
 	if err != nil {
 		return nil, err
 	}
@@ -130,11 +135,8 @@ FROM (SELECT status FROM %s WHERE %s LIMIT %s) t WHERE status IS NOT NULL ORDER 
 
 func isPendingText(value string) bool { return value == "pending" || value == "new" }
 
-// doubt returns how a column status differs from the documented layouts, or "". columns lists those of its table.
-func (c *markColumn) doubt(columns, found []string) string {
-	has := func(names ...string) bool {
-		return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(columns, name) })
-	}
+// doubt returns how a column status differs from the documented layouts, or "".
+func (c *markColumn) doubt(l *layout, found []string) string {
 	integer := c.integerBits() > 0
 	published, pending, documented := "processed", isPendingText, []string{"pending", "new", "processed"}
 	if integer {
@@ -148,9 +150,9 @@ func (c *markColumn) doubt(columns, found []string) string {
 		return "is an enum without the label processed, only with " + quoteAll(c.labels)
 	case c.initial != "" && !pending(initial):
 		return "has the default " + c.initial
-	case !has("payload") || !has("id", "event_id") || !has("event_type", "type", "aggregate_type", "aggregatetype"):
+	case !l.documented:
 		return "is not part of a documented layout"
-	case integer && c.initial == "" && slices.Equal(found, []string{"1"}) && !has("next_retry_at"):
+	case integer && c.initial == "" && slices.Equal(found, []string{"1"}) && !l.retries:
 		return "has no default, so 1 may be the value of a new row"
 	}
 	return ""

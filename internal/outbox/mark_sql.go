@@ -61,13 +61,13 @@ func (t *Target) SameKey(o *Target) bool {
 func NewTarget(ctx context.Context, conn *pgx.Conn, t Table) (*Target, error) {
 	target := &Target{Table: t}
 	if t.After == Mark && t.Mark == "" {
-		return nil, advise.With(&checkpoint.Refusal{
+		return nil, NoMark(advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("outbox table %s has no column to mark: neither published_at (a timestamp that is "+
 				"NULL in a new row) nor status (an integer, a text or an enum)", t.String()),
 			Risk: "delivered rows could not be distinguished from pending rows",
 		},
 			fmt.Sprintf("ALTER TABLE %s ADD COLUMN published_at timestamptz", t.PrintableSQL()),
-			"or in its outbox entry write published: {column: NAME, value: VALUE}, after: delete or after: keep")
+			"or in its outbox entry write published: {column: NAME, value: VALUE}, after: delete or after: keep"))
 	}
 	if err := target.readKey(ctx, conn); err != nil {
 		return nil, err

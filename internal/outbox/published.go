@@ -122,12 +122,12 @@ func (t *Table) readPublished(ctx context.Context, conn *replication.Conn, o *ro
 	if err == nil {
 		return nil
 	}
-	return &checkpoint.Refusal{
+	return NoMark(&checkpoint.Refusal{
 		What: fmt.Sprintf("published does not fit outbox table %s: %v", t.String(), err),
 		Risk: "published rows could not be distinguished from pending rows",
 		Remedy: "correct published in its outbox entry: {column: NAME} for a timestamp or a boolean, " +
 			"{column: NAME, value: VALUE} for a text, an enum or an integer",
-	}
+	})
 }
 
 // setMark makes c the table's mark. Marking writes value. It and also count as published.

@@ -35,8 +35,10 @@ type Table struct {
 	// KeyWarning, if not empty, names a column that looks like the record key, while the event id is the key.
 	KeyWarning string
 
-	padded bool     // Mark may be a char(n)
-	layout []string // the table's columns if Mark is a guess; see CheckGuess
+	// numbers returns the numbers of the columns of some rows, which may have other names than the table has now.
+	numbers func(*replication.Relation) ([]int16, error)
+	padded  bool    // Mark may be a char(n)
+	layout  *layout // not nil if Mark is a guess; see CheckGuess
 }
 
 // ReadTable describes an outbox table by its entry in r and the catalog. Whatever needs to know which rows are
@@ -52,11 +54,15 @@ func ReadTable(
 	if err != nil {
 		return Table{}, err
 	}
-	b, err := r.Backlog(rel, "", facts)
+	m, err := mappedBy(r, rel)
 	if err != nil {
 		return Table{}, err
 	}
-	entry := r.OutboxEntry(rel)
+	b, err := m.backlog(r, facts)
+	if err != nil {
+		return Table{}, err
+	}
+	entry := m.entry(r.OutboxEntry(rel))
 	order := orderFacts{ColumnFacts: facts, recognised: b, columns: c, mapped: entry.Columns}
 	t := Table{
 		OID: rel.OID, Schema: rel.Schema, Name: rel.Name, After: after, EventID: c.EventID, Created: c.Created,
@@ -66,7 +72,7 @@ func ReadTable(
 	if entry.Published.Column != "" {
 		err = t.readPublished(ctx, conn, entry)
 	} else {
-		t.guessMark(rel, b)
+		t.guessMark(m, b)
 	}
 	return t, err
 }

@@ -114,6 +114,7 @@ const (
 type keyPlan struct {
 	lane    *lane
 	columns []int
+	numbers []int16 // of all columns, if they are known
 }
 
 const (
@@ -249,8 +250,14 @@ func (t *Tracker) plan(rel *replication.Relation, at Progress) (*keyPlan, error)
 			}
 		}
 	}
+	if p.lane != nil && p.lane.target.numbers != nil {
+		var err error
+		if p.numbers, err = p.lane.target.numbers(rel); err != nil {
+			return nil, err
+		}
+	}
 	if p.lane != nil && !p.find(rel) {
-		// A key column was renamed or is not published. Fall back to the event id.
+		// A key column is newer than the row, or is not published. Fall back to the event id.
 		if p.lane = p.lane.eventLane(); !p.find(rel) {
 			return nil, &checkpoint.Refusal{
 				What: fmt.Sprintf("the stream does not send column %s of outbox table %s",
@@ -270,8 +277,11 @@ func (t *Tracker) plan(rel *replication.Relation, at Progress) (*keyPlan, error)
 // find locates the key columns in a relation and reports whether all exist.
 func (p *keyPlan) find(rel *replication.Relation) bool {
 	p.columns = p.columns[:0]
-	for _, name := range p.lane.target.Key {
+	for i, name := range p.lane.target.Key {
 		at := slices.IndexFunc(rel.Columns, func(c replication.Column) bool { return c.Name == name })
+		if at < 0 && p.numbers != nil {
+			at = slices.Index(p.numbers, p.lane.target.columns[i])
+		}
 		if at < 0 {
 			return false
 		}

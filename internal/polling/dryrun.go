@@ -5,21 +5,27 @@ import (
 
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // DryRun runs the checks of a start. It locks no rows.
 type DryRun struct{ Poller *Poller }
 
-// Facts describes the database.
-func (DryRun) Facts(ctx context.Context, conn *replication.Conn, _ *kafka.Store) (replication.Facts, error) {
+// Facts describes the database. Its checkpoint has only the stored mappings. store may be nil.
+func (DryRun) Facts(ctx context.Context, conn *replication.Conn, store *kafka.Store) (replication.Facts, error) {
 	db, err := replication.ReadDatabase(ctx, conn)
-	return replication.Facts{Database: db}, err
+	f := replication.Facts{Database: db}
+	if err == nil && store != nil {
+		f.Checkpoint.Bindings, err = store.LoadMappings(ctx)
+	}
+	return f, err
 }
 
 // Tables checks the outbox tables.
-func (d DryRun) Tables(ctx context.Context, conn *replication.Conn, _ replication.Facts) (p survey.Preview, err error) {
+func (d DryRun) Tables(ctx context.Context, conn *replication.Conn, f replication.Facts) (p survey.Preview, err error) {
 	s := &session{p: d.Poller, log: d.Poller.o.Logger, conn: conn, catalog: kafka.NewTopics(nil)}
+	s.mappings = mapping.NewBook(f.Checkpoint.Bindings)
 	err = s.inspect(ctx)
 	p.Warnings = survey.Warnings(s.warnings...)
 	for _, t := range s.tables {

@@ -1,6 +1,7 @@
 package polling
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -29,7 +31,7 @@ type schema struct {
 
 // loadSchema looks up the configured tables.
 func (p *Poller) loadSchema(
-	ctx context.Context, conn *replication.Conn, catalog *kafka.Topics, database string,
+	ctx context.Context, conn *replication.Conn, catalog *kafka.Topics, database string, mappings *mapping.Book,
 ) (f schema, err error) {
 	var oids []uint32
 	if f.outboxes, oids, err = p.findTables(ctx, conn); err != nil {
@@ -39,7 +41,7 @@ func (p *Poller) loadSchema(
 	if err != nil {
 		return schema{}, err
 	}
-	in := routing.Input{Options: p.o.Router, Topics: catalog, Lookup: lookup.New(ctx, conn)}
+	in := routing.Input{Options: p.o.Router, Topics: catalog, Lookup: lookup.New(ctx, conn), Mappings: mappings}
 	in.Options.Database = database
 	if f.router, err = routing.NewStatic(in, slices.Collect(maps.Values(relations))...); err != nil {
 		return schema{}, err
@@ -63,7 +65,7 @@ func (f *schema) describe(
 
 // pendingTables is an outbox.TableLister.
 func (p *Poller) pendingTables(ctx context.Context, conn *replication.Conn) ([]outbox.Table, error) {
-	f, err := p.loadSchema(ctx, conn, kafka.NewTopics(nil), "")
+	f, err := p.loadSchema(ctx, conn, kafka.NewTopics(nil), "", p.mappings.Load().Copy())
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +107,9 @@ func (s *session) inspect(ctx context.Context) error {
 				Msg(logmsg.PollingLeftoverSlot)
 		})
 	}
-	f, err := pgsession.Get(ctx, s.conn, func() (schema, error) { return s.p.loadSchema(ctx, s.conn, s.catalog, db.Name) })
+	f, err := pgsession.Get(ctx, s.conn, func() (schema, error) {
+		return s.p.loadSchema(ctx, s.conn, s.catalog, db.Name, s.mappings)
+	})
 	if err != nil {
 		return err
 	}
@@ -141,9 +145,14 @@ func (s *session) inspectTable(ctx context.Context, f *schema, o Outbox, rel *re
 		}
 	}
 	recognised, err := s.router.Check(rel, true)
-	if err != nil {
+	if refusal, ok := errors.AsType[*checkpoint.Refusal](err); ok && s.conn.IsClosed() {
+		return nil, cmp.Or(refusal.Err, err) // Check reads the catalog
+	} else if ok && s.waitsForFile {
+		s.warnings = append(s.warnings, err.Error())
+	} else if err != nil {
 		return nil, err
 	}
+	s.warnings = append(s.warnings, s.mappings.Notes(rel.OID)...)
 	facts, err := replication.ReadColumnFacts(ctx, s.conn, rel.OID)
 	if err != nil {
 		return nil, err
@@ -157,7 +166,7 @@ func (s *session) inspectTable(ctx context.Context, f *schema, o Outbox, rel *re
 		return nil, err
 	}
 	if err := checkMark(o, mark, facts); err != nil {
-		return nil, err
+		return nil, outbox.NoMark(err)
 	}
 	if err := s.checkGuess(ctx, mark); err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 )
 
 // Options configures a Poller.
@@ -47,6 +48,7 @@ type Poller struct {
 	logged     map[string]bool // keys of the messages that are logged only once
 
 	events    atomic.Pointer[kafka.EventTopics] // of the latest session, or nil
+	mappings  atomic.Pointer[mapping.Book]      // likewise
 	stall     phase.Stall
 	connected phase.Connections
 
@@ -107,6 +109,7 @@ func (p *Poller) Run(ctx context.Context) error {
 		Signals: []connector.Signal{
 			{Err: errUnfinished, Verdict: connector.Fatal}, {Err: errAltered, Verdict: connector.Restart},
 			{Err: waiting.ErrEvent, Verdict: connector.Restart},
+			{Err: errUnfit, Verdict: connector.Retry, Reason: "table"},
 			{Err: errTopicDenied, Verdict: connector.Retry, Reason: "kafka"},
 		},
 		StartMessage: logmsg.PollingRestart, RestartMessage: logmsg.PollingRestart,

@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/pgsession"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -42,6 +43,8 @@ type session struct {
 	topicTime   time.Duration    // for which the current round has waited for topics
 	topicErrors map[string]error // of awaitTopic, until a row needs the topic
 
+	mappings     *mapping.Book
+	waitsForFile bool      // an entry that does not fit its table is not refused
 	waitingSince time.Time // when the first event of this session had to wait, or zero
 	failedShard  int64     // of the last row that could not be routed
 }
@@ -86,7 +89,7 @@ func (s *session) open(ctx context.Context) (err error) {
 	}
 	s.p.reached.Kafka = true
 	s.admin, s.catalog = k.Client, k.Topics
-	if err := s.inspect(ctx); err != nil {
+	if err := s.inspectMapped(ctx, k.Store); err != nil {
 		return err
 	}
 	earlier, err := s.catalog.WithOutboxPrefix(ctx, o.Router)

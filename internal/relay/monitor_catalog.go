@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -61,7 +62,7 @@ func (m *monitor) finishCatalogPoll(ctx context.Context, conn *replication.Conn,
 	if m.tables.managed {
 		changes, err = syncPublications(ctx, conn, p, m.tables.state, m.log)
 	}
-	m.status.setWarnings(append(warnings, lockWarnings(changes.Locked)...))
+	m.status.setWarnings(append(warnings, lockWarnings(changes.Locked, surveyed)...))
 	if err != nil {
 		return err
 	}
@@ -104,7 +105,7 @@ func (t *tableSync) survey(
 	in.Conn, in.Streaming = conn, true
 	v, err := t.surveyor.Run(ctx, in)
 	if err == nil {
-		t.last, err = v, t.state.SetAside.SetSurveyed(v.SetAside)
+		t.last, err = v, cmp.Or(t.state.SetAside.SetSurveyed(v.SetAside), t.surveyor.HoldForOutbox(v))
 	}
 	return v, err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -199,11 +200,13 @@ func syncPublications(
 	return c, nil
 }
 
-// lockWarnings returns a status warning for each table that syncPublications has skipped.
-func lockWarnings(locked []replication.PublishedTable) (warnings []problem.Problem) {
+// lockWarnings returns a status warning for each table that syncPublications has skipped. For an outbox that is not
+// published yet, it returns a problem.
+func lockWarnings(locked []replication.PublishedTable, surveyed *survey.Result) (warnings []problem.Problem) {
 	for _, t := range locked {
 		warnings = append(warnings, problem.Problem{
-			Code: problem.Setup, Warning: true, Tables: []string{t.String()}, Text: t.String() + " " + logmsg.TableLocked,
+			Code: problem.Setup, Warning: !surveyed.IsUnpublishedOutbox(t.OID),
+			Tables: []string{t.String()}, Text: t.String() + " " + logmsg.TableLocked,
 		})
 	}
 	return warnings

@@ -51,6 +51,7 @@ type startMemory struct {
 	streamingPause    streamingPause
 	skips             waiting.Skips
 	acls              waiting.ACLs
+	mappings          outboxMappings
 }
 
 // New returns a Relay. It does not connect.
@@ -58,7 +59,9 @@ func New(o Options) *Relay {
 	o.Intervals = o.Intervals.withDefaults()
 	status := newStatusBoard(o.Registerer, o.Logger)
 	o.Kafka.Trouble, o.Producer.Client.Trouble = &status.kafka, &status.kafka
-	surveyor := survey.New(o.Survey())
+	selection := o.Survey()
+	selection.EventsWait = o.EventsWait
+	surveyor := survey.New(selection)
 	o.Router.TableTopic, o.Topics.ContentOf = surveyor.TableTopic, surveyor.TopicContent
 	tables := capture.NewState(o.Registerer, o.Logger)
 	tables.SetAside.Hold = o.Hold
@@ -104,7 +107,8 @@ func (r *Relay) Run(ctx context.Context) error {
 	defer stopLog()
 	err := r.status.supervisor.Run(ctx, connector.Mode{
 		Session: func(ctx context.Context) error {
-			return (&session{services: r.services, o: r.o, log: r.o.Logger}).run(ctx)
+			s := &session{services: r.services, o: r.o, log: r.o.Logger}
+			return s.waitForMark(s.run(ctx))
 		},
 		Signals: signals(), Reached: &r.memory.reached, ExitOnFenced: r.o.ExitOnFenced,
 		StartMessage: logmsg.StartRetry, RestartMessage: logmsg.SessionRestart,
@@ -123,7 +127,7 @@ func (r *Relay) Run(ctx context.Context) error {
 // while Kafka is unreachable.
 func (r *Relay) countPending(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	config := outbox.Config{Policies: r.o.After, Router: r.o.Router}
+	config := outbox.Config{Policies: r.o.After, Router: r.o.Router, Mappings: r.memory.mappings.latest}
 	log := r.o.Logger.With().Str("part", "outbox").Logger()
 	var counter sync.WaitGroup
 	counter.Go(func() { r.pending.Run(ctx, r.o.ConnectPrimary, config.Tables, log) })

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -180,7 +181,7 @@ func (s *session) planTables(ctx context.Context) error {
 	if err := s.checkHeldWAL(ctx); err != nil {
 		return err
 	}
-	s.held = s.tables.SetAside.SetSurveyed(v.SetAside)
+	s.held = cmp.Or(s.tables.SetAside.SetSurveyed(v.SetAside), s.surveyor.HoldForOutbox(v))
 	if s.o.Existing && !s.facts.PublicationFound {
 		s.facts.Create = replication.CreatePublicationSQL(v.Capturable(), s.o.Publications)
 		return nil // replication.VerifyStart refuses this

@@ -34,6 +34,9 @@ func (s *session) prepareRouting(ctx context.Context) error {
 	if err := s.createRouter(ctx); err != nil {
 		return err
 	}
+	if err := s.mapOutboxes(ctx); err != nil {
+		return err
+	}
 	names, err := s.claimTopics()
 	if err != nil {
 		return err

@@ -3,10 +3,12 @@ package relay
 import (
 	"cmp"
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -40,7 +42,7 @@ func (s *session) planner() *capture.Planner {
 			Lineage:  s.surveyor.Lineage(),
 		},
 		Conn: s.conn, State: s.tables, NewRouter: s.trialRouters(), After: s.o.After,
-		DroppedPartitions: s.o.DroppedPartitions, Placements: s.placements,
+		DroppedPartitions: s.o.DroppedPartitions, Placements: s.placements, Mappings: s.mappings(),
 		Slot: s.o.Slot, Publications: s.o.PublicationNames(), Subscribed: s.subscribed, Existing: s.o.Existing,
 		Standby: s.facts.Database.InRecovery, StaleWalsender: s.facts.Database.KeepsUnpublished(),
 		SkipsAttached: s.facts.Database.Version < 150000, KeepsSchemaName: s.facts.Database.Version < 160000,
@@ -93,12 +95,16 @@ func (s *session) routingInput() routing.Input {
 	}
 	return routing.Input{
 		Options: o, Topics: s.catalog, Lookup: s.lookup, Checkpoint: s.facts.Checkpoint, Lineage: s.surveyor.Lineage(),
+		Mappings: s.mappings(),
 	}
 }
 
 // trialRouters returns a function that creates routers for inspecting tables.
 func (s *session) trialRouters() func() (*router.Router, error) {
 	in, outboxes := s.routingInput(), s.outboxes
+	if s.o.EventsWait {
+		in.Options.Extras.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
+	}
 	return func() (*router.Router, error) {
 		r, err := routing.NewStatic(in)
 		if err != nil {

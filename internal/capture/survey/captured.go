@@ -112,7 +112,8 @@ func (s *Surveyor) publishedFilter(ctx context.Context, v *Result, t replication
 // planned returns the tables and row filters to publish.
 //
 // A table that is set aside stays published, so that its dropped changes are noticed and it can return without DDL. It
-// leaves only if it must: see SetAside.unpublish. It joins if nothing but its topic is missing.
+// leaves only if it must: see SetAside.unpublish. It joins if nothing but its topic is missing. An outbox that is
+// set aside is not in the plan, and removable keeps it published.
 func (s *Surveyor) planned(ctx context.Context, v *Result) ([]replication.Table, replication.PlanOptions, error) {
 	o := s.o.Publications
 	o.Rows = maps.Clone(o.Rows)

@@ -86,7 +86,7 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 	}
 	for _, t := range v.Selected {
 		publication := s.publicationOf(t)
-		// An outbox stays in either publication. Setting it aside would unpublish it and lose its events.
+		// Either publication sends an outbox's events.
 		inEither := slices.Contains(t.Publications, o.Publication) ||
 			slices.Contains(t.Publications, o.Publication+replication.InsertSuffix)
 		if inEither && s.isOutbox(t) {
@@ -116,9 +116,10 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 		if !filtered && v.filteredAs[t.String()] != "" && !s.isOutbox(t) {
 			continue
 		}
-		narrowed := v.lists(publication, t) // as after a filter was removed from the file; its changes are in the WAL
+		narrowed := v.lists(publication, t)        // as after a filter was removed from the file; its changes are in the WAL
+		staysUp := s.isOutbox(t) && s.o.EventsWait // the events that are published are still sent
 		found = append(found, SetAside{
-			oid: t.OID, Table: t.String(), mistake: narrowed, unpublish: narrowed,
+			oid: t.OID, Table: t.String(), mistake: narrowed && !staysUp, unpublish: narrowed,
 			Reason: fmt.Sprintf("it belongs to role %s, so a superuser must add it to the publication for role %s",
 				t.Owner, role),
 		}.fixedBy(s.publishForeign(v, t)...))

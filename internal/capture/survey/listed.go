@@ -7,8 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -51,7 +49,7 @@ func (v *Result) lists(publication string, t replication.Table) bool {
 }
 
 // keepNarrowedOutboxes counts an outbox as published, with a warning, if somebody has given it a harmless column list
-// that the role cannot undo. Setting it aside would unpublish it, and lose the events whose rows are deleted.
+// that the role cannot undo. Its events are whole, so it need not be set aside.
 func (s *Surveyor) keepNarrowedOutboxes(ctx context.Context, v *Result) error {
 	// In the main publication, a column list can make the application's updates fail.
 	publication := s.o.Publications.Publication + replication.InsertSuffix
@@ -91,12 +89,12 @@ func (s *Surveyor) sendsWholeEvents(ctx context.Context, v *Result, t replicatio
 	if err != nil || described[t.OID] == nil {
 		return false, err
 	}
-	trial, err := routing.NewStatic(routing.Input{Options: s.o.Router, Topics: v.in.Topics})
+	trial, _, err := s.outboxRouter(ctx, v)
 	if err != nil {
 		return false, err
 	}
 	uses, err := trial.OutboxUses(described[t.OID])
-	if checkpoint.IsRefusal(err) { // the entry does not fit the table, which verifyOutboxes reports
+	if err != nil && !v.in.Conn.IsClosed() { // the entry does not fit the table, which verifyOutboxes reports
 		return false, nil
 	}
 	isUsed := func(column string) bool { return uses[column] != nil }

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,12 +14,14 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
 
-// verifyOutboxes tests the outbox entries against their tables. A mapping that cannot work must fail the start, not
-// the stream at its first row. The table cannot be set aside instead, because its dropped events would be lost.
+// verifyOutboxes tests the outbox entries against their tables. Unless events wait, a mapping that cannot work fails
+// the start. The table cannot be set aside instead, because its dropped events would be lost.
 func (s *Surveyor) verifyOutboxes(
 	ctx context.Context, v *Result, tables []replication.Table,
 ) (problems []error, err error) {
@@ -36,7 +39,7 @@ func (s *Surveyor) verifyOutboxes(
 	if err != nil {
 		return nil, err
 	}
-	trial, err := routing.NewStatic(routing.Input{Options: s.o.Router, Topics: v.in.Topics})
+	trial, mappings, err := s.outboxRouter(ctx, v)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +49,14 @@ func (s *Surveyor) verifyOutboxes(
 			continue // not an outbox, or dropped concurrently
 		}
 		recognised, err := trial.Check(rel, true)
-		if err != nil {
+		for _, note := range mappings.Notes(t.OID) {
+			s.markWarnings = append(s.markWarnings, Warning{Text: note, Subject: t.String(), standing: true})
+		}
+		if refusal, ok := errors.AsType[*checkpoint.Refusal](err); ok && v.in.Conn.IsClosed() {
+			return nil, cmp.Or(refusal.Err, err) // Check reads the catalog
+		} else if ok && s.waitsForFile(v, t) {
+			s.markWarnings = append(s.markWarnings, warnAbout(t.String(), "%s", err))
+		} else if err != nil {
 			problems = append(problems, aboutTable(t, err))
 		} else if len(recognised) > 0 {
 			if !s.outboxesLogged {
@@ -65,6 +75,24 @@ func (s *Surveyor) verifyOutboxes(
 	}
 	s.outboxesLogged = true
 	return problems, nil
+}
+
+// outboxRouter returns a router for testing the outbox entries with the stored mappings.
+func (s *Surveyor) outboxRouter(ctx context.Context, v *Result) (*router.Router, *mapping.Book, error) {
+	in := routing.Input{
+		Options: s.o.Router, Topics: v.in.Topics, Mappings: mapping.NewBook(v.in.Checkpoint.Bindings),
+		Lookup: lookup.New(context.WithoutCancel(ctx), v.in.Conn),
+	}
+	r, err := routing.NewStatic(in)
+	return r, in.Mappings, err
+}
+
+// waitsForFile reports whether a session begins although an outbox does not fit its entry. Older rows in the WAL may
+// fit, and the first that does not waits. A new entry that names its table is refused, as on a first start.
+func (s *Surveyor) waitsForFile(v *Result, t replication.Table) bool {
+	cp := v.in.Checkpoint
+	isNewEntry := !cp.Members[t.String()].Outbox && slices.Contains(s.o.Publications.Outbox, t.String())
+	return s.o.EventsWait && !v.in.AllReasons && !cp.IsZero() && !isNewEntry
 }
 
 // refuseUnknownOutboxes refuses outbox tables that never existed.

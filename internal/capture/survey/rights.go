@@ -64,7 +64,8 @@ func (s *Surveyor) readRights(ctx context.Context, v *Result) error {
 			if r, found := v.rights[t.OID]; found {
 				tables[i].Owned = r.owned
 				// An outbox may need more rights than the function grants, and the lack of them stops the connector.
-				if r.delegated && !r.owned && unpublished(t) && !s.isOutbox(t) && s.filterOf(t) == "" {
+				isNewOutbox := s.isOutbox(t) && !v.listed[t.OID]
+				if r.delegated && !r.owned && unpublished(t) && !isNewOutbox && s.filterOf(t) == "" {
 					tables[i].Publisher = publisher.Name(publication)
 				}
 			}
@@ -85,12 +86,16 @@ func foreignPublications(ctx context.Context, in Input) (names []string, err err
 
 // checkSelect finds tables that need a snapshot but have rows that the role cannot see.
 func (s *Surveyor) checkSelect(_ context.Context, v *Result) (found []SetAside, err error) {
+	v.unreadOutboxes = map[uint32]bool{}
 	for _, t := range v.Selected {
 		r, exists := v.rights[t.OID]
 		if !exists || !s.needsSnapshot(v, t) {
 			continue
 		}
 		readable := r.readable || t.Publisher != ""
+		if hidesRows := !readable || r.secured; hidesRows && s.isOutbox(t) {
+			v.unreadOutboxes[t.OID] = s.o.Existing || v.listed[t.OID]
+		}
 		if !readable {
 			found = append(found, SetAside{
 				oid: t.OID, Table: t.String(),

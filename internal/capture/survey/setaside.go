@@ -24,7 +24,8 @@ type SetAside struct {
 	Table  string `json:"table"` // schema.table
 	Reason string `json:"reason"`
 	Remedy string `json:"remedy"` // runnable SQL, or a configuration change
-	// Captured is set if the table was captured before, or has dropped changes. Its topic is falling behind.
+	// Captured is set if the table was captured before, has dropped changes, or is an outbox.
+	// Its topic is falling behind.
 	Captured bool `json:"captured,omitempty"`
 
 	oid     uint32

@@ -32,6 +32,7 @@ type Options struct {
 	Router       router.Options
 	Snapshot     plan.Options
 	After        outbox.Policies
+	EventsWait   bool // dead-letter.events: wait
 	// FormerTopic, if not nil, returns the topic name that older releases gave a table.
 	FormerTopic func(schema, table string) string
 	Logger      zerolog.Logger
@@ -80,6 +81,8 @@ type Result struct {
 	hasColumnList map[listing]bool
 	// narrowedOutboxes are the warnings of keepNarrowedOutboxes.
 	narrowedOutboxes []Warning
+	// See HoldForOutbox and IsUnpublishedOutbox.
+	unreadOutboxes, unpublishedOutboxes map[uint32]bool
 	// undecided and secretKeys are what checkSecrets has found.
 	undecided  []Warning
 	secretKeys []SetAside
@@ -145,8 +148,9 @@ func (s *Surveyor) Run(ctx context.Context, in Input) (*Result, error) {
 	s.reportAttached(v)
 	s.findMissingOutboxes(v)
 	for i, a := range v.SetAside {
-		v.SetAside[i].noExclusion = a.noExclusion || glob.Any(s.o.Publications.Outbox, a.Table)
-		v.SetAside[i].Captured = a.Captured || s.captured[a.Table] ||
+		isOutbox := glob.Any(s.o.Publications.Outbox, a.Table) // no read can make up for its events
+		v.SetAside[i].noExclusion = a.noExclusion || isOutbox
+		v.SetAside[i].Captured = a.Captured || isOutbox || s.captured[a.Table] ||
 			in.Checkpoint.Tables[a.oid].State != "" || membership.WasStreamed(in.Checkpoint.Members[a.Table])
 		v.SetAside[i].intact = s.isCurrent(v, a.oid, a.Table) && !membership.Dropped(in.Checkpoint.Members[a.Table])
 	}
@@ -328,7 +332,8 @@ func (s *Surveyor) PlanInDetail(ctx context.Context, v *Result) (p replication.P
 		return p, append(warnings, Warnings(cover.Warnings()...)...), cover.Refusal()
 	}
 	p, refused := replication.NewPlan(tables, o)
-	p.Listed = v.listed
+	listed, kept := s.removable(v, p)
+	p.Listed, warnings = listed, append(warnings, kept...)
 	identities, err := identityWarnings(ctx, v, p.All)
 	return p, slices.Concat(warnings, identities, Warnings(p.Warnings...)), cmp.Or(err, refused)
 }

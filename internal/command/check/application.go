@@ -25,6 +25,7 @@ const (
 // checkGuard reports the state of the guard, and adds the fix that installs it if Options.Guard asks for that.
 func (d *database) checkGuard(ctx context.Context) error {
 	g := guard.Guard{Publication: d.o.Publications.Publication, Major: replication.ServerMajor(d.conn.PgConn())}
+	g.Role, g.Outboxes = d.facts.Database.Role.Name, d.o.guardedOutboxes()
 	exists, current, err := g.Installed(ctx, d.conn)
 	switch {
 	case err != nil:
@@ -33,10 +34,11 @@ func (d *database) checkGuard(ctx context.Context) error {
 		d.add(OK, "event trigger %s guards the replica identities of published tables", g.Name())
 	case d.o.Guard:
 		f := d.add(Problem, "--guard is not set up yet: an event trigger sets REPLICA IDENTITY FULL on a published table "+
-			"that loses its replica identity.\n%s", g.Notes())
+			"that loses its replica identity, and publishes new outbox tables.\n%s", g.Notes())
 		f.Fix, f.kind, f.multiline = g.CreateSQL(), kindGuard, true
 	case exists:
-		d.add(Warning, "event trigger %s is disabled, or is from another release of walrelay or PostgreSQL", g.Name()).
+		d.add(Warning, "event trigger %s is disabled, or is from another release of walrelay or PostgreSQL, "+
+			"or for other outbox entries", g.Name()).
 			Remedy = "run the script of check --fix --guard again"
 	}
 	return nil

@@ -75,6 +75,8 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 			k.checkTransactions(ctx)
 			store = k.checkCheckpoint(ctx)
 			k.checkIncidentCommands(ctx)
+		} else if o.EventsWait {
+			store = k.checkMappingStore(ctx)
 		}
 		k.checkEventCommands(ctx)
 	}

@@ -142,6 +142,9 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 	if t.forecast == nil || after.relations == nil {
 		return nil
 	}
+	if err := t.checkNewOutboxes(ctx, before.preview, after.preview); err != nil {
+		return err
+	}
 	limited, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
 	changed, err := t.changedValues(limited, m, before, after)
@@ -164,6 +167,10 @@ func (t *trial) migrate(ctx context.Context, timeout time.Duration, statements [
 		if err := t.exec(limited, s); err != nil {
 			return 0, t.explain(ctx, fmt.Sprintf("line %d", s.line), err)
 		}
+	}
+	// The guard publishes a new outbox when the transaction commits.
+	if _, err := t.conn.Exec(limited, "SET CONSTRAINTS ALL IMMEDIATE"); err != nil {
+		return 0, t.explain(ctx, "deferred constraints", err)
 	}
 	return time.Until(deadline), nil
 }

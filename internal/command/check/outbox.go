@@ -68,7 +68,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 	if err != nil {
 		return err
 	}
-	in := routing.Input{Options: c.o.Router, Topics: c.topics, Lookup: lookup.New(ctx, c.conn)}
+	in := routing.Input{Options: c.o.Router, Topics: c.topics, Lookup: lookup.New(ctx, c.conn), Checkpoint: c.stored}
 	in.Options.Polled, in.Options.Encoding = c.o.Polling, router.Encoding{} // no schema may be registered
 	in.Options.Extras.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
 	if c.router, err = routing.NewStatic(in, slices.Collect(maps.Values(relations))...); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -134,6 +135,7 @@ func (a adoption) bindings(b *checkpoint.Bindings) *checkpoint.Bindings {
 		}
 	}
 	here.Secrets = a.secrets(b.Secrets)
+	here.Outboxes = mapping.Adopt(b, func(name string) uint32 { return a.tables[name].OID })
 	here.EventTables, here.Children = nil, nil
 	for _, oid := range b.EventTables {
 		if exists(oid) {

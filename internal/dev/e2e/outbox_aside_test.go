@@ -46,8 +46,8 @@ func TestEventsOfAnOutboxThatWasSetAsideFromTheStartAreReported(t *testing.T) {
 				c.start()
 			}
 			aside := c.proc.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.TableSetAside))
-			if aside.Fields["captured_before"] != false {
-				t.Errorf("an outbox that was never published makes the connector unready: %s", aside.Raw)
+			if aside.Fields["captured_before"] != true {
+				t.Errorf("an outbox that was never published leaves the connector ready: %s", aside.Raw)
 			}
 			c.pg.Exec(`INSERT INTO unread DEFAULT VALUES; INSERT INTO kept DEFAULT VALUES;
 				INSERT INTO deleted DEFAULT VALUES; DELETE FROM deleted`)

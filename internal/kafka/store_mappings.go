@@ -1,0 +1,57 @@
+package kafka
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+const keyMappings = "outboxes"
+
+// WriteMappings durably stores the outbox mappings of a connector that polls, and so has no checkpoint.
+func (s *Store) WriteMappings(ctx context.Context, b *checkpoint.Bindings) error {
+	value, err := json.Marshal(b.Outboxes)
+	if err == nil {
+		err = s.cl.ProduceSync(ctx, &kgo.Record{Topic: s.o.Topic, Key: []byte(keyMappings), Value: value}).FirstErr()
+	}
+	if err != nil {
+		return fmt.Errorf("write the outbox mappings to checkpoint topic %s: %w", s.o.Topic, err)
+	}
+	return nil
+}
+
+// LoadMappings returns bindings with the newest outbox mappings, from WriteMappings or from a checkpoint, or nil.
+func (s *Store) LoadMappings(ctx context.Context) (*checkpoint.Bindings, error) {
+	if exists, err := s.Exists(ctx); err != nil || !exists {
+		return nil, err
+	}
+	sp, err := s.committedSpan(ctx)
+	if err != nil {
+		return nil, err
+	}
+	position, err := s.lastBefore(ctx, sp.start, sp.end, checkpoint.KeyPosition)
+	if err != nil {
+		return nil, err
+	}
+	if position != nil {
+		sp.start = position.Offset
+	}
+	r, err := s.lastBefore(ctx, sp.start, sp.end, keyMappings)
+	if err != nil {
+		return nil, err
+	}
+	if r == nil || r.Value == nil {
+		cp, _, err := s.Peek(ctx)
+		return cp.Bindings, err
+	}
+	var b checkpoint.Bindings
+	if err := json.Unmarshal(r.Value, &b.Outboxes); err != nil {
+		return nil, fmt.Errorf("read the record with the key %s in checkpoint topic %s: %w; remove it with a record "+
+			"that has this key and a null value", keyMappings, s.o.Topic, err)
+	}
+	return &b, nil
+}

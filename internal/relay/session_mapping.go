@@ -1,0 +1,76 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// outboxMappings holds the mappings of the latest session.
+type outboxMappings struct {
+	book atomic.Pointer[mapping.Book] // the count of pending rows reads it too
+	from *checkpoint.Bindings
+	conn *replication.Conn // identifies the session
+}
+
+func (m *outboxMappings) latest() *mapping.Book { return m.book.Load().Copy() }
+
+// mappings returns the outbox mappings of the checkpoint that the session has read last.
+func (s *session) mappings() *mapping.Book {
+	m, stored := &s.memory.mappings, s.facts.Checkpoint.Bindings
+	if m.book.Load() == nil || m.conn != s.conn || m.from != stored {
+		m.conn, m.from = s.conn, stored
+		m.book.Store(mapping.NewBook(stored))
+	}
+	return m.book.Load()
+}
+
+// mapOutboxes gives each outbox table its mapping, even if it has no event before its next migration. It also renames
+// the columns by which the checkpoint identifies delivered rows. Otherwise a backlog would begin again.
+func (s *session) mapOutboxes(ctx context.Context) error {
+	if len(s.outboxes) == 0 {
+		return nil
+	}
+	described, err := replication.Describe(ctx, s.conn, slices.Collect(maps.Keys(s.outboxes)))
+	if err != nil {
+		return err
+	}
+	trial, err := s.trialRouters()()
+	if err != nil {
+		return err
+	}
+	cp := &s.facts.Checkpoint // the loop's checkpoint shares its maps
+	for _, oid := range slices.Sorted(maps.Keys(described)) {
+		// The survey reports an entry that does not fit.
+		if _, err := trial.OutboxUses(described[oid]); err != nil && s.conn.IsClosed() {
+			return err
+		}
+		if p, ok := cp.Tables[oid]; ok {
+			p.Key = s.mappings().CurrentNames(oid, p.Key)
+			cp.Tables[oid] = p
+		}
+		if cp.After != nil && len(cp.After.Tables[oid].Key) > 0 {
+			unmarked := cp.After.Tables[oid]
+			unmarked.Key = s.mappings().CurrentNames(oid, unmarked.Key)
+			cp.After.Tables[oid] = unmarked
+		}
+	}
+	return nil
+}
+
+// waitForMark makes a connector whose events wait stay up if an outbox has lost its mark. err has ended the session.
+func (s *session) waitForMark(err error) error {
+	if !s.o.EventsWait || s.facts.Checkpoint.IsZero() || !errors.Is(err, outbox.ErrNoMark) {
+		return err
+	}
+	return fmt.Errorf("%w: %s", survey.ErrHeld, err.Error()) // a wrapped refusal would end the run
+}
