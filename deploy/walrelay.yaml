@@ -232,8 +232,9 @@ snapshot:
   # auto:     physical for a table above half of shared_buffers whose key does not follow its pages.
   order: auto
 
-  # An automatic re-read of a table with more estimated rows waits for walrelay snapshot --approve
-  # or --dismiss. The table is streamed meanwhile. 0: never wait.
+  # An automatic comparison or re-read waits if the table has more estimated rows, or its topic more
+  # records, until walrelay snapshot --approve or --dismiss.
+  # The table is streamed meanwhile. 0: never wait.
   reread-limit: 1000000
 
   # If an automatic repair finds more keys to delete, it deletes none until walrelay snapshot

@@ -44,3 +44,26 @@ func (t *table) plannedKeys(c *Chunk) {
 	}
 	t.key, t.shape, t.state = t.def.Key, c.Shape.Relation, checkpoint.TableReading
 }
+
+// KeysLeft returns the keys that a read of ReadKeys has not sent yet.
+func (s *sealedMerger) KeysLeft(oid uint32) [][]string {
+	if !s.m.ReadsKeys(oid) {
+		return nil
+	}
+	return s.m.tables[oid].again.keys()
+}
+
+// AddKeys adds the result of next to a read that has only a few keys of these columns left.
+func (s *sealedMerger) AddKeys(oid uint32, columns []string, next func() [][]string) {
+	t := s.m.tables[oid]
+	if t == nil || t.state != checkpoint.TableReading || len(t.ranges) > 0 || !slices.Equal(t.identity(), columns) {
+		return
+	}
+	if n := t.again.len(); n == 0 || n > 2*rereadsPerOrder || t.again.keyBytes > maxListBytes/4 {
+		return
+	}
+	for _, key := range next() {
+		t.list(joinKey(key), key, false)
+	}
+	t.markDirty()
+}

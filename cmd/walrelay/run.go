@@ -20,6 +20,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/pollhold"
 	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	tablerepair "github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector/credentials"
@@ -86,10 +87,16 @@ func (a *app) run(ctx context.Context, f runFlags) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	repairs := tablerepair.NewBackground(context.WithoutCancel(ctx))
+	defer func() {
+		if err := repairs.Close(); err != nil {
+			log.Warn().Err(err).Msg("cannot release temporary files")
+		}
+	}()
 	r := &reloader{
 		load: a.readConfig, check: checkReload, log: log, logs: logs, metrics: newReloadMetrics(registry),
 		build: func(c config.Config, previous *instance) (*instance, error) {
-			return a.newInstance(c, f, from, log, previous, &watch)
+			return a.newInstance(c, f, from, log, previous, &watch, repairs)
 		},
 	}
 	first, err := r.build(c, nil)
@@ -151,6 +158,7 @@ type instance struct {
 
 func (a *app) newInstance(
 	c config.Config, f runFlags, from checkpoint.LSN, log zerolog.Logger, previous *instance, watch *observers,
+	repairs *tablerepair.Background,
 ) (*instance, error) {
 	creds, registry := credentials.New(c, log), prometheus.NewRegistry()
 	registry.MustRegister(creds, buildInfo())
@@ -161,8 +169,9 @@ func (a *app) newInstance(
 	}
 	comparison := comparisonOptions(o.Spec, zerolog.Nop()) // the connector logs the results
 	if membership.CanCompare(o.Router) {
-		o.Compare = comparison.Matches
+		o.Compare = comparison.Audit
 	}
+	o.Background = repairs
 	o.Audit = audit.Options{
 		Enabled: c.Audit.Enabled, Budget: c.Audit.Budget.Fraction(), Repair: c.Audit.Repair,
 		RepairLimit: int64(c.Audit.RepairLimit), Compare: comparison.Audit,

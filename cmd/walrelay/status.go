@@ -413,7 +413,11 @@ func (s *statusOutput) writeSnapshot(line func(label, format string, args ...any
 	for _, name := range slices.Sorted(maps.Keys(n.Tables)) {
 		if t := n.Tables[name]; t.State != "done" {
 			if more++; more <= maxShownTables {
-				line("", "%s: %s, %s", name, t.State, formatRows(t.Rows, t.Estimate))
+				progress := formatRows(t.Rows, t.Estimate)
+				if t.ToScan > 0 {
+					progress = formatRows(t.Scanned, t.ToScan) + " and records"
+				}
+				line("", "%s: %s, %s", name, t.State, progress)
 			}
 		}
 	}

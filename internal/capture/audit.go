@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/snapshot"
@@ -9,7 +10,7 @@ import (
 
 // auditHost is the tables as the audit sees them. The embedded fields have the other methods of audit.Host.
 type auditHost struct {
-	merger   *snapshot.Merger
+	keyReader
 	schedule *plan.Schedule
 	*membership.Tracker
 	*repair.Set
@@ -18,9 +19,12 @@ type auditHost struct {
 // Tables implements audit.Host.
 func (g auditHost) Tables() []snapshot.Table { return g.schedule.Published }
 
+// keyReader has the Merger read single rows, for the audit and for repairs.
+type keyReader struct{ merger *snapshot.Merger }
+
 // ReadKeys implements audit.Host. The stream has passed the insert of a missing event, so an outbox needs none of the
 // Merger's care for a backlog.
-func (g auditHost) ReadKeys(t snapshot.Table, columns []string, keys [][]string) {
+func (g keyReader) ReadKeys(t snapshot.Table, columns []string, keys [][]string) {
 	t.Key, t.Identity, t.Whole = columns, nil, false
 	if t.Outbox {
 		t.Outbox, t.Where = false, ""
@@ -29,7 +33,17 @@ func (g auditHost) ReadKeys(t snapshot.Table, columns []string, keys [][]string)
 }
 
 // ReadsKeys implements audit.Host.
-func (g auditHost) ReadsKeys(t snapshot.Table) bool { return g.merger.ReadsKeys(t.OID) }
+func (g keyReader) ReadsKeys(t snapshot.Table) bool { return g.merger.ReadsKeys(t.OID) }
+
+// AddKeys implements repair.KeyReader.
+func (g keyReader) AddKeys(t snapshot.Table, columns []string, next func() [][]string) {
+	sealed.Open(g.merger).AddKeys(t.OID, columns, next)
+}
+
+// KeysLeft implements repair.KeyReader.
+func (g keyReader) KeysLeft(t snapshot.Table) [][]string {
+	return sealed.Open(g.merger).KeysLeft(t.OID)
+}
 
 // Wanted implements audit.Host.
 func (g auditHost) Wanted(t snapshot.Table) bool { return g.schedule.Wanted(t) }

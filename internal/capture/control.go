@@ -21,7 +21,7 @@ type controls struct {
 	report *plan.Reporter
 }
 
-// apply pauses, resumes or cancels reads. The result enters the same checkpoint that accepts the request.
+// apply pauses, resumes or cancels reads, comparisons and sweeps. The result enters the checkpoint that accepts r.
 func (c *controls) apply(r checkpoint.Request, now time.Time) (applied bool) {
 	if r.Action == checkpoint.ActionApprove || r.Action == checkpoint.ActionDismiss {
 		return c.decide(r, now)
@@ -38,6 +38,13 @@ func (c *controls) apply(r checkpoint.Request, now time.Time) (applied bool) {
 	})
 	for _, t := range tables {
 		applied = c.controlTable(r.Action, t, now) || applied
+	}
+	c.repairs.Follow()
+	for _, t := range c.schedule.Published {
+		named := len(r.Tables) == 0 || slices.Contains(r.Tables, t.String())
+		if named && !signals.Spares(r, checkpoint.TableProgress{}) {
+			applied = c.repairs.Control(r.Action, t) || applied
+		}
 	}
 	c.report.Changed()
 	return applied
@@ -141,6 +148,9 @@ func (c *controls) failRepair(t snapshot.Table, err error) bool {
 		return false
 	}
 	c.merger.ReadKeys(t, nil)
+	if c.repairs.Interrupt(t, "the rows that differ cannot be read: SQLSTATE "+replication.CodeOf(err)) {
+		return true
+	}
 	// The server's message may quote a hidden column.
 	c.o.Logger.Error().Stringer("table", t).Str("sqlstate", replication.CodeOf(err)).
 		Msg("the audit cannot read the rows of a repair")

@@ -42,8 +42,9 @@ type Options struct {
 	// SetAsideIncompatible is format.schema-registry.on-incompatible: set-aside.
 	SetAsideIncompatible bool
 	Rules                membership.Rules
-	// Compare, if not nil, spares a table in doubt its re-read.
-	Compare repair.Compare
+	// Compare, if not nil, finds the rows that a repair must send. Background may be nil.
+	Compare    audit.Compare
+	Background *repair.Background
 	// Keys is nil unless records have Debezium's keys.
 	Keys *lookup.Keys
 	// OnKeyChange, if not nil, is router.Router.ForgetKey.
@@ -153,6 +154,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.repairs = repair.New(repair.Options{
 		NeedsCheckpoint: g.NeedsCheckpoint,
 		Schedule:        g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
+		Keys: keyReader{g.merger}, Background: o.Background, OnUndecided: g.partitions.Undecided,
 		Compare: o.Compare, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
 		Aside:     func(oid uint32) bool { return g.roster.aside[oid] },
 		Received:  func() checkpoint.LSN { return g.received },
@@ -165,7 +167,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		OnChange: func() { g.report.Changed() },
 	}, cp.Position)
 	g.partitions.CompareOutbox = g.repairs.CompareOutbox
-	g.audit = audit.New(o.Audit, o.Sweep, auditHost{g.merger, g.schedule, g.members, g.repairs}, cp.Position)
+	g.audit = audit.New(o.Audit, o.Sweep, auditHost{keyReader{g.merger}, g.schedule, g.members, g.repairs}, cp.Position)
 	g.partitions.Rows = removedRows{g.parts, g.audit.KeepRows}
 	g.followed.resume(g.parts, cp)
 	g.bindings.follow(g.parts)
@@ -179,7 +181,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		if s.Done+s.Paused < s.Total {
 			s.WaitingFor = longest.String()
 		}
-		g.repairs.ShowSweeps(s)
+		g.repairs.Show(s)
 		o.State.snapshot.Store(s)
 	}, o.Logger)
 	g.roster, g.former = roster{parts: g.parts, outboxes: newKnownOutboxes(g.parts)}, formerOutboxes{parts: g.parts}

@@ -70,7 +70,7 @@ func (e *enteringRows) reopen(t snapshot.Table, p checkpoint.TableProgress, now 
 	if !e.merger.Active() {
 		e.quietUntil = now.Add(time.Second)
 	}
-	e.repairs.Follow()
+	e.repairs.Yield(t)
 	e.schedule.Set(t, checkpoint.TableProgress{State: checkpoint.TableReading, Key: t.Key, Rows: p.Rows, Began: now})
 }
 

@@ -42,8 +42,8 @@ func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
 		return nil // the next session would not find the loss of a partition that is newer than the stored tree
 	}
 	for _, oid := range g.renewal.tables {
-		if p, _ := g.merger.Known(oid); p.State == checkpoint.TableWaiting { // see releaseBeforeRenewal
-			g.o.State.renewed.Store(oid, true)
+		if p, _ := g.merger.Known(oid); p.State == checkpoint.TableWaiting || g.repairs.Waits(oid) {
+			g.o.State.renewed.Store(oid, true) // see releaseBeforeRenewal
 		}
 	}
 	for root, tree := range g.renewal.trees {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,8 +19,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -57,7 +56,8 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	first-rows T  T has an entry in snapshot.rows
 //	waited        every table has waited for a decision in the configuration
 //	postgres-14   its walsender may skip an attached partition
-//	comparisons   tables in doubt are compared with their topics; otherwise they are read at once
+//	comparisons   tables are compared with their topics first
+//	all-differ    the same, and each comparison finds at once that all rows differ
 //	never, exclude T..., skip-truncates, no-truncates (format.debezium.truncates: none)
 //	bare          format.envelope: false; the records of the script are then those of an unknown writer
 //	one-topic [unique-keys|source-in-key]    all tables use the topic t, with a route if it is shared
@@ -76,7 +76,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	run           all four, until nothing is left to do
 //	given         start and run, without a trace
 //	request T [replace], pause T, resume T, cancel T, approve T, dismiss T    walrelay snapshot
-//	compared equal|different|failed|wanted    the result of the comparison that has begun
+//	compared equal|different|failed|expired|row-1    the result of the comparison that has begun
 //	refuse T      a change of T cannot be routed
 //	aside [T...]  a survey sets exactly these tables aside
 //	finished      whether --until-caught-up may end, and its error
@@ -115,7 +115,7 @@ type script struct {
 	snapshots plan.Options
 	waited    func(oid uint32) bool
 	skip      []replication.Op
-	compare   repair.Compare
+	compare   audit.Compare
 	version14 bool
 	dropped   map[string]string
 	result    string // of the next comparison
@@ -232,14 +232,9 @@ func (s *script) configure(name string, args []string) bool {
 		_, err := fmt.Sscan(args[0], &s.snapshots.RereadLimit)
 		s.check(err)
 	case "comparisons":
-		s.compare = func(_ context.Context, table string) (bool, error) {
-			if s.result == "" {
-				s.comparison = s.job // it runs again once the script has its result
-				return false, nil
-			}
-			s.tracef("compare %s", table)
-			return s.result == "equal", map[string]error{"failed": io.EOF, "wanted": repair.ErrTableWanted}[s.result]
-		}
+		s.compare = s.compareTables
+	case "all-differ":
+		s.compare, s.result = s.compareTables, "different"
 	case "skip-truncates":
 		s.skip = append(s.skip, replication.OpTruncate)
 	default:

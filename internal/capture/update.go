@@ -38,7 +38,9 @@ type Update struct {
 // Apply applies an update and retries deferred work. The only error that it returns is ErrNewOutbox.
 func (g *Coordinator) Apply(u Update, now time.Time) error {
 	g.audit.Watch()
+	g.repairs.Watch()
 	g.repairs.Step(now)
+	u.Released = g.repairs.Release(u.Released)
 	if u.Swept != nil {
 		u.Swept()
 	}
@@ -130,6 +132,9 @@ func (g *Coordinator) shareWaits() {
 	waits := &sharedWaits{all: g.repairs.Admit(g.merger.Waiting()), keysOnly: map[uint32]bool{}}
 	for _, w := range waits.all {
 		waits.keysOnly[w.OID] = g.merger.ReadsKeys(w.OID)
+	}
+	for _, w := range g.repairs.Waiting() {
+		waits.all, waits.keysOnly[w.OID] = append(waits.all, w), false
 	}
 	g.waits.Store(waits)
 }

@@ -28,8 +28,9 @@ type Options struct {
 	// Rewind, if not nil, moves the checkpoint back. It runs once, before anything else.
 	Rewind func(ctx context.Context) error
 
-	// Compare, if not nil, compares a table with its topic after DDL that may have changed nothing.
-	Compare repair.Compare
+	// Compare, if not nil, finds the rows that a repair must send. Background, if not nil, lets that outlive a session.
+	Compare    audit.Compare
+	Background *repair.Background
 	// Audit needs no Interval, Lagging, Board and Logger.
 	Audit audit.Options
 

@@ -153,7 +153,7 @@ func (s *session) newCapture(
 		Skip: s.o.Router.Skip, Skips: s.router.SkipsUnchanged, SignalTable: s.o.SignalTable,
 		OnPartition: s.router.Partition, Topic: s.tableTopics(), Logger: s.log,
 		Keys: s.keyLookup, OnKeyChange: s.router.ForgetKey,
-		Rules: membership.NewRules(s.o.Router), Compare: s.o.Compare, Audit: s.auditOptions(),
+		Rules: membership.NewRules(s.o.Router), Compare: s.o.Compare, Background: s.o.Background, Audit: s.auditOptions(),
 		Lineage: s.lookup.Selection(s.surveyor.Lineage()), SetAsideIncompatible: s.o.SetAsideIncompatible,
 	})
 	if err != nil {

@@ -1,17 +1,17 @@
 package relay
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/verify"
-	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -42,16 +42,68 @@ func (s *sim) verifyOptions(ctx context.Context) verify.Options {
 	return o
 }
 
-// equal is for capture.Options.Compare.
-func (s *sim) equal(ctx context.Context, table string) (bool, error) {
+// compare is for capture.Options.Compare.
+func (s *sim) compare(ctx context.Context, tasks []audit.Task, m *audit.Meter) ([]audit.Result, error) {
 	if err := s.await(ctx); err != nil {
-		return false, err
+		return nil, err
 	}
-	equal, err := s.verifyOptions(ctx).Equal(ctx, table)
-	if ctx.Err() == nil {
-		s.logf("%s, in doubt, is equal: %t, %v", table, equal, err)
+	session := s.simSession
+	for _, task := range tasks {
+		if !isDraft(task.Table.Name) {
+			id := tableOf(s.db.tables, task.Table.String()).id
+			s.swept[id], s.comparedSince[id] = 0, time.Now() // another repair begins
+		}
 	}
-	return equal, err
+	results, err := s.verifyOptions(ctx).Audit(ctx, tasks, m)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	if session != s.simSession {
+		s.checked["comparisons that outlive a session"]++
+	}
+	for i := range results {
+		r := &results[i]
+		keys := r.Keys.Take(1)
+		slices.SortFunc(keys, slices.Compare) // their order comes from a hash with a random seed
+		for _, key := range keys {
+			r.Keys = fold.AppendBytes(r.Keys, []byte(key[0]))
+		}
+		s.logf("the comparison of %s finds %v %v, %d unknown %s", tasks[i].Table, r.Differences, keys, r.Unchecked, r.Problem)
+	}
+	return results, err
+}
+
+// simProcess is what outlives a session, but not a kill.
+type simProcess struct {
+	background *repair.Background
+	cancel     context.CancelFunc
+	running    sync.WaitGroup
+}
+
+// orderComparisons is above the orders of all steps that end with their session.
+const orderComparisons = 1 << 20
+
+func (s *sim) newProcess() *simProcess {
+	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), orderKey{}, orderComparisons))
+	p := &simProcess{cancel: cancel}
+	p.background = &repair.Background{Go: func(work func(context.Context)) {
+		p.running.Go(func() {
+			defer func() { s.failOnPanic(recover()) }()
+			work(ctx)
+		})
+	}}
+	return p
+}
+
+// kill ends the process.
+func (s *sim) kill() {
+	s.endSession()
+	s.process.cancel()
+	s.process.running.Wait()
+	if err := s.process.background.Close(); err != nil {
+		s.fail("%v", err)
+	}
+	s.steps = nil
 }
 
 func (s *sim) auditOptions(state *capture.State) audit.Options {
@@ -71,9 +123,6 @@ func (s *sim) audit(ctx context.Context, tasks []audit.Task, m *audit.Meter) ([]
 	}
 	for i, r := range results { // their order comes from a hash with a random seed
 		slices.SortFunc(r.Rows, slices.Compare)
-		slices.SortFunc(r.Gone, func(a, b replication.Repair) int {
-			return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Partition, b.Partition))
-		})
 		s.logf("the audit of %s finds %v %s", tasks[i].Table, r.Differences, r.Problem)
 	}
 	return results, err

@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing/synctest"
 	"time"
@@ -22,7 +23,7 @@ import (
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// simSession is what a kill destroys. It stands in for session.runLoop and the monitor, whose parts need servers.
+// simSession is what a reconnect destroys. It stands in for session.runLoop and the monitor, whose parts need servers.
 type simSession struct {
 	state   *capture.State // outlives a session that ends with an error
 	loop    *loop
@@ -99,7 +100,10 @@ func (s *sim) logger() zerolog.Logger {
 }
 
 // start starts a new process.
-func (s *sim) start() { s.startSession(capture.NewState(nil, zerolog.Nop())) }
+func (s *sim) start() {
+	s.process = s.newProcess()
+	s.startSession(capture.NewState(nil, zerolog.Nop()))
+}
 
 func (s *sim) startSession(state *capture.State) {
 	s.kafka.decoded = nil
@@ -126,7 +130,7 @@ func (s *sim) startSession(state *capture.State) {
 		Hidden: &capture.HiddenColumns{}, State: state, Limits: limits, Logger: log, OnPartition: r.Partition,
 		SignalTable: "s." + signalRelation.Name, Rules: membership.NewRules(options),
 		Topic:       func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topicOf(table)} },
-		OnKeyChange: r.ForgetKey, Compare: s.equal, Audit: s.auditOptions(state),
+		OnKeyChange: r.ForgetKey, Compare: s.compare, Background: s.process.background, Audit: s.auditOptions(state),
 		Sweep: sweep.Options{
 			Format: sweep.Format{Router: options, Producers: s.producers}, Topics: simReader{s}, Logger: log,
 			Limits: sweep.Limits{Memory: 1 << 20, Touched: 4, Page: 2}, Run: s.runJob,
@@ -156,8 +160,8 @@ func (s *sim) startSession(state *capture.State) {
 	s.pass(time.Millisecond)
 }
 
-// kill ends the session. Nothing that it does from now on reaches Kafka.
-func (s *sim) kill() {
+// endSession ends the session. Nothing that it does from now on reaches Kafka.
+func (s *sim) endSession() {
 	if s.simSession == nil || s.killed || s.loop == nil {
 		return
 	}
@@ -175,19 +179,21 @@ func (s *sim) kill() {
 	s.loop.tables.Close()
 	s.loop.marks.Close()
 	synctest.Wait()
-	s.steps = nil
+	s.steps = slices.DeleteFunc(s.steps, func(step *simStep) bool { return max(step.order, -step.order) < orderComparisons })
 }
 
 // handleEnd starts another session after the loop has returned.
 func (s *sim) handleEnd() {
 	s.logf("the session ends: %v", s.err)
-	s.kill()
+	s.endSession()
 	switch {
 	case s.err == nil: // a graceful stop
+		s.kill()
 		s.start()
 	case errors.Is(s.err, errConnectionLost), errors.Is(s.err, snapshot.ErrReadInterrupted):
 		s.startSession(s.state)
 	case checkpoint.IsRefusal(s.err) && s.restoring:
+		s.kill()
 		s.restoring = false
 	default:
 		s.must(s.err)

@@ -243,7 +243,7 @@ func (s *sim) consumeDraft(record *kgo.Record) {
 // followDraft notes that a checkpoint repairs a draft.
 func (s *sim) followDraft(name string, m checkpoint.Member) {
 	rereads := m.Repair != nil && m.Repair.Request != ""
-	missed := slices.ContainsFunc(m.Marks, stale.Missed.Is)
+	missed := slices.ContainsFunc(m.Marks, stale.Missed.Is) || stale.Found.IsPending(m)
 	if rereads || missed {
 		s.drafts[strings.TrimPrefix(name, "s.")].repaired = true
 	}

@@ -155,6 +155,7 @@ var markCauses = map[stale.Kind][]string{
 	stale.Cancelled:   {"cancel", "signal"},
 	stale.Expired:     {"expire"},
 	stale.Unswept:     {"stranger", "aside", "rename", "restore"}, // the last three interrupt a repair
+	stale.Undecided:   {"expire", "cancel", "reread-limit"},
 	stale.ReadWaits:   {"reread-limit"},
 	stale.DeletesWait: {"delete-limit", "dismiss", "stranger"},
 	stale.Dropped:     {"reread-limit", "cancel"}, // it stays until the re-read is done
@@ -194,6 +195,11 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	noTruncate := t.key == nil && (s.routerOptions().Debezium != nil || s.did["dismiss "+t.id])
 	// limits.md: "During a snapshot --replace, the table is truncated"
 	interrupted := kind == stale.UnsentTruncate && s.did["truncate "+t.id] && s.did["kill"]
+	// limits.md: "A table in doubt cannot be compared"
+	sharesOrLacksKey := !s.with["own-topics"] || t.key == nil
+	if s.with["bare"] && sharesOrLacksKey && s.did["rewrite"] {
+		caused = caused || kind == stale.Doubt || kind == stale.ReadWaits
+	}
 	if !caused && !unfinished && !noTruncate && !interrupted {
 		s.fail("%s has a warning without a cause: %s", t, mark.Text)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -28,14 +29,15 @@ type simOracle struct {
 	restoring bool            // the connector runs on a restored database, and has not refused yet
 	auditOff  bool
 
-	streamed    map[checkpoint.Cut]bool // changes that have become records
-	dismissed   map[difference]bool
-	keptSince   map[string]time.Time // by member, as stored
-	repairOf    map[string]string    // by table, the request of its repair
-	repairSince map[string]time.Time // and when it began
-	swept       map[string]int       // by table, the deletes of that repair
-	lost        map[string]bool      // tables that a restore has changed, and no --replace has read since
-	lostEnd     checkpoint.LSN       // the end of the longest history that was lost
+	streamed      map[checkpoint.Cut]bool // changes that have become records
+	dismissed     map[difference]bool
+	keptSince     map[string]time.Time // by member, as stored
+	repairOf      map[string]string    // by table, the request of its repair
+	repairSince   map[string]time.Time // and when it began
+	comparedSince map[string]time.Time // by table, when its last comparison began
+	swept         map[string]int       // by table, the deletes of that repair
+	lost          map[string]bool      // tables that a restore has changed, and no --replace has read since
+	lostEnd       checkpoint.LSN       // the end of the longest history that was lost
 
 	checked map[string]int
 }
@@ -43,7 +45,7 @@ type simOracle struct {
 // mustBeChecked lists what the rules count. If one becomes rare, the worlds no longer test it.
 var mustBeChecked = []string{
 	"deletes of sweeps", "deletes of the audit", "rows of the audit", "signals", "refused restores", "equal tables",
-	"audits that end equal", "equal drafts",
+	"audits that end equal", "equal drafts", "rows of a difference", "comparisons that outlive a session",
 }
 
 func newSimOracle() simOracle {
@@ -51,7 +53,7 @@ func newSimOracle() simOracle {
 		keys: map[keyID]*simKey{}, bags: map[string]map[int]int{}, did: map[string]bool{}, strangers: map[string]bool{},
 		streamed: map[checkpoint.Cut]bool{}, dismissed: map[difference]bool{}, keptSince: map[string]time.Time{},
 		repairOf: map[string]string{}, swept: map[string]int{}, lost: map[string]bool{}, checked: map[string]int{},
-		repairSince: map[string]time.Time{}, drafts: map[string]*draftTopic{},
+		comparedSince: map[string]time.Time{}, repairSince: map[string]time.Time{}, drafts: map[string]*draftTopic{},
 	}
 }
 
@@ -95,6 +97,7 @@ func (s *sim) checkCommit(records []kgo.Record, cp *checkpoint.Checkpoint) {
 		}
 		if !s.restoring { // the operator repairs what happens until the refusal
 			s.checkRecord(r, cp.Position)
+			s.checkRestraint(r)
 		}
 		s.consume(r)
 	}
@@ -126,6 +129,21 @@ func (s *sim) checkRecord(r simRecord, position checkpoint.Position) {
 	}
 	if r.repair == audit.Reason && isEvent {
 		s.checkAuditRecord(r)
+	}
+}
+
+// checkRestraint fails if a repair by difference sends a row that consumers have had since before its comparison.
+func (s *sim) checkRestraint(r simRecord) {
+	if !r.read || r.op != replication.OpCreate || r.repair != "" || r.table == "k" || s.harsh {
+		return
+	}
+	t, stored := tableOf(s.db.tables, r.table), s.load()
+	if policy.StateOf(stored.Members[t.String()], stored.Tables[t.rel.OID]) != policy.Comparing {
+		return
+	}
+	s.checked["rows of a difference"]++
+	if k := s.key(r.keyID); k.live() && !k.removed && k.version == r.after && k.written.Before(s.comparedSince[t.id]) {
+		s.fail("a repair sends %s, which does not differ", k)
 	}
 }
 

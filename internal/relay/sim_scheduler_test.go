@@ -21,8 +21,9 @@ type sim struct {
 	with map[string]bool // the settings
 	r    *rand.Rand      // only the scheduler's goroutine may use it
 
-	db    *simDatabase
-	kafka *simKafka
+	db      *simDatabase
+	kafka   *simKafka
+	process *simProcess
 	*simSession
 	simOracle
 

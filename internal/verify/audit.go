@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/audit"
@@ -39,6 +40,8 @@ type round struct {
 	task   audit.Task
 	result audit.Result
 	found  findings
+	// guessed has the forgotten defaults that the first pass has inferred, by quoted name.
+	guessed map[string][]byte
 }
 
 // auditPass is the part of a tablePass that only an audit has. The methods that verify's code calls accept nil.
@@ -60,6 +63,8 @@ type auditPass struct {
 	loss      topicLoss
 	current   order // of the last record of the key that is compared
 	outbox    outboxWindow
+	columns   completer
+	expired   bool // retention has removed records since the last truncate
 }
 
 // Audit is the audit.Compare of the running connector.
@@ -123,6 +128,7 @@ func (p *auditPass) failed(ctx context.Context, err error) error {
 		return err
 	}
 	p.result = audit.Result{Problem: problemOf(err)}
+	p.result.Forbidden, p.result.TooLarge = errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, errTooLarge)
 	return &checkpoint.Refusal{What: p.result.Problem}
 }
 

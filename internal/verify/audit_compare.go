@@ -22,6 +22,8 @@ func (c *tablePass) openAudit() {
 	case c.table.Outbox:
 		compare = p.compareEvents(compare)
 	case c.keyless: // it is read under one snapshot
+	case p.search() != nil:
+		compare = p.compareForRepair
 	case c.digests:
 		compare = p.compareDigests
 	default:
@@ -53,6 +55,9 @@ func (s *records) garbage(r *kgo.Record) error {
 	}
 	c := &s.change
 	c.key, c.kind = s.withoutSchema(r.Key), kindTombstone
+	if s.audit.search() != nil && c.flags&flagNoPosition == 0 { // a connector wrote it, in a former format
+		c.kind, c.flags, c.row = kindSet, c.flags|flagUnsure, []byte("{}")
+	}
 	if r.Offset >= s.begin[r.Partition] {
 		c.flags |= flagUncertain
 	}
@@ -98,12 +103,19 @@ func (p *auditPass) compareDigests(c *comparison, w *worker, key []byte, changes
 	if len(rows) == 0 && (len(uncertain) > 0 || !c.isExtra(w, certain)) {
 		return
 	}
-	for _, x := range live[max(len(certain)-1, 0):] {
-		if len(rows) == 1 && x.kind == kindSet && bytes.Equal(x.row, rows[0].value) {
-			return
+	if !hasDigest(live, len(certain), rows) {
+		c.deferKey(w, key)
+	}
+}
+
+// hasDigest reports whether a key has had its row after the certain records, or after any later one.
+func hasDigest(live []change, certain int, rows []row) bool {
+	for n := max(certain, 1); n <= len(live) && len(rows) == 1; n++ {
+		if bytes.HasPrefix(live[n-1].row, rows[0].value) && endsComplete(live[:n]) {
+			return true
 		}
 	}
-	c.deferKey(w, key)
+	return false
 }
 
 // compareColumns compares those columns of a row that no uncertain record has. They have not changed during the read.
@@ -205,8 +217,12 @@ func (p *auditPass) mismatch(d Difference, uncertain bool) {
 	switch {
 	case p.keyless && (uncertain || d.Kind == kindMissing && p.lacksRows()):
 		p.found.unchecked++
+	case p.keyless && d.Kind == kindMissing && p.expired:
+		p.found.unchecked++
 	case p.keyless:
 		p.found.count(d.Kind, 1) // its key is the whole row
+	case p.search() != nil:
+		p.listRow(d)
 	default:
 		p.found.add(d, p.current)
 	}

@@ -2,9 +2,7 @@ package verify
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -12,7 +10,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/replication"
 )
 
 const (
@@ -22,8 +19,6 @@ const (
 	findingSize     = 300 // without its key
 	// maxExample is the length at which an example key is cut.
 	maxExample = 200
-	// nearOffsets is how far apart two records may be for one read to fetch both.
-	nearOffsets = 2000
 )
 
 // findings are the differences of an audit.
@@ -135,6 +130,10 @@ func (c *tablePass) withdrawChanged(ctx context.Context) (err error) {
 
 // confirm completes the round's result after its last pass.
 func (c *tablePass) confirm(ctx context.Context, total *TableReport) error {
+	if c.audit.search() != nil && !c.table.Outbox {
+		c.endSearch(total)
+		return nil
+	}
 	f, r := &c.audit.round.found, &c.audit.result
 	if c.keyless && !c.exact {
 		f.count(kindMissing, -total.gone) // an update is not published, and leaves one row missing and one gone
@@ -165,10 +164,10 @@ func (c *tablePass) confirm(ctx context.Context, total *TableReport) error {
 	for _, x := range f.list[:min(len(f.list), maxFound)] {
 		r.Examples = append(r.Examples, audit.Example{Kind: x.Kind, Key: c.exampleKey(&x), Columns: x.Columns})
 	}
-	if !c.audit.task.Repair {
-		return nil
+	if c.audit.task.Repair {
+		c.collectRepairs()
 	}
-	return c.collectRepairs(ctx)
+	return nil
 }
 
 // exampleKey returns the key, or its place if the topic may have it from before a column was hidden.
@@ -195,8 +194,8 @@ func sameColumns(a, b []byte) bool {
 }
 
 // collectRepairs lists the rows to send and the keys to delete.
-func (c *tablePass) collectRepairs(ctx context.Context) error {
-	r, extra := &c.audit.result, map[int32]map[int64]*finding{}
+func (c *tablePass) collectRepairs() {
+	r := &c.audit.result
 	r.Key = c.table.Key
 	for i := range c.audit.round.found.list {
 		switch x := &c.audit.round.found.list[i]; {
@@ -206,38 +205,8 @@ func (c *tablePass) collectRepairs(ctx context.Context) error {
 			// It may be another spelling of a key that exists. A consumer that decodes keys would delete that row.
 		default:
 			for _, o := range x.live {
-				if extra[o.partition] == nil {
-					extra[o.partition] = map[int64]*finding{}
-				}
-				extra[o.partition][o.offset] = x
+				r.Gone = r.Gone.Add(o.partition, o.offset)
 			}
 		}
 	}
-	for _, partition := range slices.Sorted(maps.Keys(extra)) {
-		if err := c.fetchKeys(ctx, partition, extra[partition]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// fetchKeys adds the keys at some offsets to the result. A delete needs their exact bytes, which no pass keeps.
-func (c *tablePass) fetchKeys(ctx context.Context, partition int32, extra map[int64]*finding) error {
-	var err error
-	for offsets := slices.Sorted(maps.Keys(extra)); len(offsets) > 0 && err == nil; {
-		n := 1
-		for n < len(offsets) && offsets[n]-offsets[n-1] < nearOffsets {
-			n++
-		}
-		from, to := fold.Offsets{partition: offsets[0]}, fold.Offsets{partition: offsets[n-1] + 1}
-		err = c.Topics.Read(ctx, c.report.Topic, from, to, func(r *kgo.Record) error {
-			if x := extra[r.Offset]; x != nil {
-				gone := replication.Repair{Key: bytes.Clone(r.Key), Columns: x.Key, Partition: partition}
-				c.audit.result.Gone = append(c.audit.result.Gone, gone)
-			}
-			return nil
-		})
-		offsets, err = offsets[n:], cmp.Or(err, c.meter.Pace(ctx))
-	}
-	return err
 }

@@ -33,6 +33,9 @@ func (c *tablePass) auditTable(ctx context.Context) error {
 	if err := c.audit.pace(); err != nil {
 		return err
 	}
+	if err := c.beginSearch(ctx); err != nil {
+		return err
+	}
 	if c.table.Outbox {
 		return c.readOutbox(ctx)
 	}
@@ -80,7 +83,11 @@ func (c *tablePass) auditOrder(ctx context.Context, o *snapshot.Order) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, rangeTimeout)
 	defer cancel()
-	return c.readOrder(limited, o, func() {})
+	before := c.report.Rows
+	if err := c.readOrder(limited, o, func() {}); err != nil || c.audit.search() == nil {
+		return err
+	}
+	return c.audit.search().Progress.Add(ctx, c.report.Rows-before)
 }
 
 // connectReader opens the connection that reads rows.
@@ -174,7 +181,10 @@ func (p *auditPass) appendID(dst []byte, row replication.Tuple) []byte {
 
 // rowID returns the row.id with which a repair can read the row again, or nil.
 func (c *tablePass) rowID(row replication.Tuple) []byte {
-	if c.audit == nil || c.digests || !c.audit.task.Repair || c.table.Whole {
+	if c.audit == nil || !c.audit.task.Repair || c.table.Whole {
+		return nil
+	}
+	if c.digests && c.audit.search() == nil {
 		return nil
 	}
 	return c.audit.appendID(nil, row)

@@ -29,8 +29,9 @@ type pacedTopics struct {
 	config func(ctx context.Context, topic string) (map[string]string, error)
 	client *kgo.Client
 	meter  *audit.Meter
-	since  time.Time    // if not zero, older records are left out
-	end    fold.Offsets // of the last read
+	since  time.Time     // if not zero, older records are left out
+	end    fold.Offsets  // of the last read
+	search *audit.Search // of the current pass, or nil
 }
 
 // Read implements sweep.Topics. It returns errRetry if retention has overtaken it.
@@ -60,6 +61,11 @@ func (t *pacedTopics) readPartition(
 				n++
 				if n%paceEvery == 0 {
 					if err := t.meter.Pace(ctx); err != nil {
+						return err
+					}
+				}
+				if t.search != nil {
+					if err := t.search.Progress.Add(ctx, 1); err != nil {
 						return err
 					}
 				}
@@ -146,7 +152,8 @@ func configOf(client *kgo.Client) func(context.Context, string) (map[string]stri
 
 // auditTopics spills the records of the table's topics.
 func (c *tablePass) auditTopics(ctx context.Context) (err error) {
-	c.audit.ctx, c.paced.end = ctx, nil
+	c.audit.ctx, c.paced.end, c.paced.search = ctx, nil, c.audit.search()
+	c.chooseFills()
 	if c.digests { // an event that is not among the recent ones is looked for everywhere
 		c.paced.since = c.audit.outbox.since
 	}
@@ -157,6 +164,9 @@ func (c *tablePass) auditTopics(ctx context.Context) (err error) {
 	}
 	// Afterwards, because retention may begin during the read.
 	c.audit.found.read = c.paced.end
+	if c.audit.search() != nil {
+		return c.noteExpiry(ctx)
+	}
 	c.audit.loss, err = c.paced.loss(ctx, c.report.Topic, time.Time{})
 	return err
 }

@@ -161,7 +161,7 @@ func (v *run) endPass(ctx context.Context, j *job) (again bool, err error) {
 		if again {
 			return true, nil
 		}
-		if j.total.Differences() == 0 && !c.audit.differs() {
+		if j.total.Differences() == 0 && !c.audit.differs() && c.audit.search() == nil {
 			err = c.refuseIncomplete(ctx, &j.total)
 		}
 	}

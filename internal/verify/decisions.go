@@ -64,7 +64,8 @@ func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 	if c.audit == nil {
 		return nil
 	}
-	if c.report.keepsDeleted {
+	seeksLostRows := c.audit.search() != nil && c.audit.search().Lost
+	if c.report.keepsDeleted && !seeksLostRows {
 		k.expected = append(k.expected, causedBySkip([]replication.Op{replication.OpDelete})...)
 	}
 	if omits(m, 'u') && !c.audit.task.Strict {

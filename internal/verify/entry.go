@@ -88,8 +88,8 @@ func (c *change) append(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(c.order.partition))
 	dst = binary.AppendUvarint(dst, uint64(c.order.offset))
 	if c.order.seq == snapshotSeq {
-		dst = binary.LittleEndian.AppendUint64(dst, c.sum)
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(c.order.written))
+		dst = binary.AppendUvarint(dst, c.sum)
+		dst = binary.AppendVarint(dst, c.order.written)
 	}
 	if c.flags&flagMoved != 0 {
 		dst = fold.AppendBytes(dst, c.previous)
@@ -110,8 +110,10 @@ func parseChange(entry []byte) (c change) {
 	entry = entry[n:]
 	c.order.seq, c.order.partition, c.order.offset = seq-1, int32(partition), int64(offset)
 	if c.order.seq == snapshotSeq {
-		c.sum, c.order.written = binary.LittleEndian.Uint64(entry), int64(binary.LittleEndian.Uint64(entry[8:]))
-		entry = entry[16:]
+		c.sum, n = binary.Uvarint(entry)
+		entry = entry[n:]
+		c.order.written, n = binary.Varint(entry)
+		entry = entry[n:]
 	}
 	if c.flags&flagMoved != 0 {
 		c.previous, entry = fold.CutBytes(entry)

@@ -23,14 +23,6 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 	if membership.Dropped(cp.Members[table]) { // consumers have not seen those changes, whatever the rows are now
 		return membership.RefuseDropped(table)
 	}
-	if c.o.forConnector && c.audit == nil {
-		// It asks whether a read would send anything else. But to rule out that consumers have removed rows, all their
-		// records must be seen.
-		if stale.RemovalDoubt.IsPending(cp.Members[table]) {
-			c.explainGap(total)
-		}
-		return nil
-	}
 	marks := membership.StaleMarks(table, cp.Members[table])
 	why, mark := c.blindSpot(total, marks)
 	if why == "" {

@@ -111,7 +111,9 @@ func (s *records) add(r *kgo.Record) error {
 			return err
 		}
 	}
-	s.restarted = s.restarted || newer
+	if newer && s.audit.search() == nil { // the connector itself discards a search if the whole table is read
+		s.restarted = true
+	}
 	if newer && s.skips(r) {
 		return nil
 	}
@@ -128,7 +130,7 @@ func (s *records) add(r *kgo.Record) error {
 		return nil
 	}
 	seen, uncertain := s.sees(r, &e, last)
-	seen, uncertain = s.window(seen, uncertain)
+	seen, uncertain = s.window(seen, uncertain || newer)
 	last.order, last.seen, last.uncertain = c.order, seen, uncertain
 	if !seen {
 		return nil
@@ -273,7 +275,7 @@ func (s *records) keyed(r *kgo.Record, e *fold.Envelope) error {
 		c.kind = kindDelete
 	default:
 		c.row = s.comparer.markTrimmed(r, e.After)
-		if c.order.seq == snapshotSeq && !s.format.Bare {
+		if c.order.seq == snapshotSeq && !s.format.Bare && s.audit == nil { // only verify looks for doubled rows
 			c.sum = s.hash(r.Value)
 		}
 	}
@@ -330,10 +332,11 @@ func (s *records) put() error {
 	if hash > s.threshold || !s.only.has(hash) {
 		return nil
 	}
+	s.prepareForSearch(c)
 	if s.digests {
 		binary.LittleEndian.PutUint64(s.hashed[0][:], hash)
 		c.key = s.hashed[0][:]
-		c.row = s.digest(&s.hashed[1], c.row)
+		c.row = s.rowDigest(c)
 		c.flags, c.previous = c.flags&^flagMoved, nil
 	}
 	s.entry = c.append(s.entry[:0])

@@ -53,7 +53,7 @@ func newFormerNames(stored, now string, columns []replication.Column) (*formerNa
 
 // followRenames prepares the pass for renamed columns. The checkpoint lacks the new names if the connector is stopped.
 func (c *tablePass) followRenames(ctx context.Context) error {
-	if c.digests && !c.keyless {
+	if c.digests && !c.keyless && c.audit == nil {
 		return nil // it defers such rows to the next pass
 	}
 	stored := c.member

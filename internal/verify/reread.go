@@ -54,9 +54,9 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	p, scheduled := cp.Tables[c.table.OID]
 	old, known := cp.Members[c.table.String()]
 	switch {
-	case p.Paused:
+	case policy.StateOf(old, p) == policy.Paused:
 		return false, nil
-	case policy.ReadsUnasked(cp, c.table.String(), c.table.OID), policy.InDoubt(old) && !c.o.forConnector:
+	case policy.ReadsUnasked(cp, c.table.String(), c.table.OID), policy.InDoubt(old):
 		return true, nil
 	case !known: // new, unless it is set aside or the connector has another configuration
 		return !scheduled && time.Since(c.began) < returnTimeout, nil

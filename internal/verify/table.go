@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/format"
@@ -164,6 +165,9 @@ func (c *tablePass) snapshotDone(cp checkpoint.Checkpoint) error {
 	p, known := cp.Tables[c.table.OID]
 	c.noSnapshot = p.Began.IsZero() && p.Rows == 0 // an excluded table counts as done
 	c.events.began = p.Began
+	if c.audit.search() != nil && policy.CompletesRows(p) { // its rows count as uncertain records
+		return nil
+	}
 	if done := !known || p.State == checkpoint.TableDone; done && cp.Members[c.table.String()].Repair != nil {
 		return &checkpoint.Refusal{
 			What:   fmt.Sprintf("the sweep of %s is not done", c.table),
@@ -325,7 +329,7 @@ func (c *tablePass) format() Format { return c.o.Format }
 
 // row spills one row.
 func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bool) (err error) {
-	if c.noTopic != nil {
+	if c.noTopic != nil && c.audit.search() == nil {
 		return c.noTopic
 	}
 	c.report.Rows++
@@ -352,7 +356,7 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 	}
 	r := row{key: c.value, id: c.rowID(tuple), leftOut: leftOut}
 	if c.value, err = c.form.AppendRow(c.value, tuple); err == nil {
-		r.value = c.digest(&c.hashed, c.value[n:])
+		r.value = c.digest(&c.hashed, c.auditRow(c.value[n:]))
 	} else if err := c.unencodable(err); err != nil || c.audit == nil { // an audit must not take its key for extra
 		return err
 	}
@@ -453,7 +457,7 @@ func quoted(schema, table string) (s, t []byte, err error) {
 // not in the WAL, so no record has them. VACUUM FULL writes them into the rows and forgets them. So for a table with a
 // key, a constant default stands in; a keyless row is matched whole, and needs the one right value.
 func (c *tablePass) defaults(ctx context.Context) (map[string][]byte, error) {
-	texts, err := c.Database.Defaults(ctx, c.rel.OID, !c.keyless)
+	texts, err := c.Database.Defaults(ctx, c.rel.OID, !c.keyless && !c.audit.missed())
 	if err != nil {
 		return nil, fmt.Errorf("read the defaults of %s: %w", c.table, err)
 	}

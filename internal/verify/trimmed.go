@@ -44,5 +44,6 @@ func (c *comparison) markTrimmed(r *kgo.Record, row []byte) []byte {
 // shorter than the text that was measured. The table has a placeholder if its value is too large to be read.
 func (c *comparison) matches(k *column) bool {
 	return bytes.Equal(k.table, k.topic) || string(k.topic) == trimmedValue &&
-		(len(k.table) >= extras.MinTrimmed/4 || bytes.Equal(k.table, c.placeholders[string(k.name)]))
+		(len(k.table) >= extras.MinTrimmed/4 || isShortened(k.table) ||
+			bytes.Equal(k.table, c.placeholders[string(k.name)]))
 }

@@ -56,7 +56,7 @@ type Options struct {
 	// change that is not delivered is a difference.
 	Assumed *checkpoint.Checkpoint
 
-	forConnector bool // see Matches
+	forConnector bool // see Audit
 }
 
 // The defaults of Options.

@@ -41,6 +41,9 @@ type TableStatus struct {
 	Request  string   `json:"request,omitempty"`
 	Rate     float64  `json:"rows_per_second,omitempty"`
 	Left     *float64 `json:"seconds_left,omitempty"`
+	// Scanned counts the rows and records that a comparison or a sweep has read, of about ToScan.
+	Scanned int64 `json:"scanned,omitempty"`
+	ToScan  int64 `json:"to_scan,omitempty"`
 	// Stall is not empty if the read makes no progress. It has the cause, and what to change.
 	Stall string `json:"stall,omitempty"`
 }

@@ -284,12 +284,7 @@ func (a *Auditor) dueTables(l lane) (due []*table) {
 	slices.SortFunc(due, func(x, y *table) int {
 		return cmp.Or(x.state.Tried.Compare(y.state.Tried), cmp.Compare(x.def.OID, y.def.OID))
 	})
-	large := func(t *table) bool { return t.def.Estimate >= smallTable }
-	if len(due) > 0 && large(due[0]) {
-		return due[:1]
-	}
-	due = slices.DeleteFunc(due, large)
-	return due[:min(len(due), batchTables)]
+	return Batch(due, func(t *table) int64 { return t.def.Estimate })
 }
 
 func (a *Auditor) pendingKeys() (n int) {

@@ -14,7 +14,6 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
-	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -160,7 +159,7 @@ func TestRowsThatMayBeKeptOnPurposeAreNotDeleted(t *testing.T) {
 		keep(b)
 		b.restart()
 		r := missing(1)
-		r.Differences["extra"], r.Gone = 3, make([]replication.Repair, 3) // they do not count against the limit
+		r.Differences["extra"], r.Gone = 3, fold.Places{}.Add(0, 0) // they do not count against the limit
 		if b.answer(r); len(b.read) != 1 {
 			t.Errorf("%s: %d rows are read, want the missing one", why, len(b.read))
 		}
@@ -173,7 +172,7 @@ func TestRowsThatMayBeKeptOnPurposeAreNotDeleted(t *testing.T) {
 func TestNoKeyIsDeletedThatMayBeAFormerTextOfARowsKey(t *testing.T) {
 	b := newBed(t)
 	b.formerKeyTypes = []string{"1114"}
-	b.answer(Result{Differences: map[string]int64{"extra": 1}, Gone: make([]replication.Repair, 1)})
+	b.answer(Result{Differences: map[string]int64{"extra": 1}, Gone: fold.Places{}.Add(0, 0)})
 	b.expect("differs: extra 1; its key has had another type")
 	if b.answer(missing(1)); len(b.read) != 1 {
 		t.Errorf("%d rows are read, want the missing one", len(b.read))

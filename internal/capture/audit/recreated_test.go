@@ -34,7 +34,7 @@ func newTopicBed(t *testing.T) *topicBed {
 	o.Compare = func(context.Context, []Task, *Meter) ([]Result, error) {
 		b.onCompare()
 		return []Result{{
-			Differences: map[string]int64{"extra": 1}, Gone: []replication.Repair{{Key: []byte(extraKey)}},
+			Differences: map[string]int64{"extra": 1}, Gone: fold.Places{}.Add(0, 0),
 			Read: fold.Offsets{0: 1},
 		}}, nil
 	}

@@ -67,7 +67,9 @@ func (a *Auditor) report(t *table) {
 		return
 	}
 	a.setPhase(t, deleting)
-	a.sweeper.Delete(a.host.Describe(t.def), Reason, r.Gone, r.Read, r.topicID, t.answers)
+	a.sweeper.Delete(a.host.Describe(t.def), sweep.Found{
+		Records: r.Gone, Read: r.Read, TopicID: r.topicID, Reason: Reason, Audit: true, Asked: t.answers,
+	})
 }
 
 // whyNoRepair returns advice for the operator, or "" if the differences are repaired now.
@@ -126,9 +128,7 @@ func (l *repairLog) allows(r *Result) bool {
 	for _, key := range r.Rows {
 		add(strings.Join(key, "\x00"))
 	}
-	for _, gone := range r.Gone {
-		add(string(gone.Key))
-	}
+	add(fmt.Sprint(r.Gone))
 	if keys != l.keys {
 		l.keys, l.attempts = keys, 0
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -26,6 +25,8 @@ type Task struct {
 	Strict bool
 	// Repair asks for Result.Rows and Result.Gone.
 	Repair bool
+	// Search is nil unless the comparison is that of an automatic repair.
+	Search *Search
 }
 
 // Result is the outcome of a Task.
@@ -50,11 +51,13 @@ type Result struct {
 	// leave out what a repair cannot cure, and end at a limit of memory.
 	Key  []string
 	Rows [][]string
-	Gone []replication.Repair
+	Gone fold.Places
 	// Read is how far the topic was read. Below it, each key in Gone has only records from before the table was read.
 	Read fold.Offsets
 	// topicID is the ID of the topic to which Gone and Read apply, or "" if it has none. The Auditor sets it.
 	topicID string
+
+	Searched
 }
 
 // Example is one difference. It has nothing that source.columns hides.

@@ -26,17 +26,7 @@ type Need struct {
 // Certain reports whether the topic must be taken to be wrong.
 func (n Need) Certain() bool { return n.Cause != stale.InDoubt && n.Cause != stale.Unaccounted }
 
-// weight chooses among the needs of one table. The cause of the heaviest becomes that of the repair.
-func (n Need) weight() int {
-	const others = ""
-	order := []stale.Cause{
-		stale.Unaccounted, stale.InDoubt, others, policy.Gap, policy.Rewrite, policy.Topic, policy.Key, policy.Replaced,
-	}
-	if i := slices.Index(order, n.Cause); i >= 0 {
-		return i
-	}
-	return slices.Index(order, others)
-}
+func (n Need) weight() int { return policy.Weight(n.Cause) }
 
 func (n Need) isSharedKey() bool { return n.Why == stale.WhySharedKey }
 
@@ -118,6 +108,7 @@ func (m *Tracker) markStreamed(table string, oid uint32, why stale.Subject, lsn 
 type Due struct {
 	Table snapshot.Table
 	Need
+	All []Need
 }
 
 // TakeDue removes and returns the marks that wait for nothing. The stream has sent everything up to received. The
@@ -135,10 +126,10 @@ func (m *Tracker) TakeDue(received checkpoint.LSN, now time.Time) (list []Due) {
 		if !published || m.postpone(t, now) {
 			continue
 		}
-		m.clearDue(table)
 		if !t.Outbox {
-			list = append(list, Due{t, need})
+			list = append(list, Due{t, need, m.needs(table)})
 		}
+		m.clearDue(table)
 	}
 	return list
 }

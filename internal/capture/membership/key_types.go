@@ -36,7 +36,7 @@ func (r Rules) keyTypes(m checkpoint.Member) string {
 func (r Rules) keyType(item string) string {
 	item, _, _ = strings.Cut(item, "/") // the collation
 	switch scale := scaleOf(item); {
-	case item[0] == 'i':
+	case item[0] == 'i' && !r.typedKeys: // otherwise the key's schema has the width
 		return "i"
 	case scale >= 0: // numeric(10,1) writes 1.0, and numeric(10,2) writes 1.00
 		return numericPrefix + strconv.Itoa(scale)

@@ -69,3 +69,21 @@ func named(table string) snapshot.Table {
 	schema, name, _ := strings.Cut(table, ".")
 	return snapshot.Table{Schema: schema, Name: name}
 }
+
+// TypedKeys reports whether a key's bytes include its schema or the schema's id, which no comparison looks at.
+func (m *Tracker) TypedKeys() bool { return m.rules.typedKeys }
+
+// RepairedAsOf is ReadBegins for a repair that sends the difference, and whose comparison began at lsn.
+func (m *Tracker) RepairedAsOf(table string, lsn checkpoint.LSN) {
+	m.edit(table, func(member *checkpoint.Member) { member.ReadAt = lsn })
+}
+
+// AdoptRecords makes the records under a table's name its own. A repair by difference leaves most of them in place, so
+// later records must still have their key.
+func (m *Tracker) AdoptRecords(t snapshot.Table) {
+	if last := m.known[t.String()].Wrote; last != nil {
+		adopted := *last
+		adopted.OID = t.OID
+		m.setWritten(t.String(), &adopted)
+	}
+}

@@ -1,6 +1,8 @@
 package policy
 
 import (
+	"slices"
+
 	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
@@ -17,4 +19,14 @@ func CauseOf(why stale.Subject) stale.Cause {
 		return Topic
 	}
 	return Gap
+}
+
+// Weight chooses among the causes of one table's needs. The heaviest becomes that of the repair.
+func Weight(cause stale.Cause) int {
+	const others = ""
+	order := []stale.Cause{stale.Unaccounted, stale.InDoubt, others, Gap, Rewrite, Topic, Key, Replaced}
+	if i := slices.Index(order, cause); i >= 0 {
+		return i
+	}
+	return slices.Index(order, others)
 }

@@ -30,6 +30,12 @@ func Causes() []string {
 //	ALTER TABLE a ALTER email TYPE text USING lower(email) -- a consumer may compare keys without regard to case
 func ChangesKeys(cause string) bool { return cause == Key || cause == Rewrite }
 
+// Mends reports whether a repair with this cause can send only the rows that differ. After the others, no row has a
+// record under its present key.
+func Mends(cause string) bool {
+	return slices.Contains([]string{Gap, Replaced, Rewrite, Partition}, cause)
+}
+
 // Origin is how a need has come about.
 type Origin uint8
 
@@ -75,6 +81,15 @@ type Facts struct {
 	Partial bool
 }
 
+// ComparesFirst reports whether the work for a need begins with a comparison, at once or after an approval.
+func (f Facts) ComparesFirst(o Origin) bool {
+	if !f.Wanted || !f.Compares {
+		return false
+	}
+	byDifference := o == Detected && f.Keyed && f.Partial
+	return o == Doubted || byDifference
+}
+
 // Plan is what a need causes.
 type Plan uint8
 
@@ -115,8 +130,10 @@ func Decide(o Origin, f Facts) Plan {
 		return Sweep
 	case o >= Attached:
 		return ReadPart
-	case o == Doubted && f.Compares:
+	case f.ComparesFirst(o) && !f.AboveLimit:
 		return Compare
+	case o == Doubted:
+		return AskApproval
 	case o == Unswept && mayEmpty && f.Truncates:
 		return TruncateThenRead
 	case o == Unswept, !f.Keyed && !mayEmpty && o != Refill && o != Replace:

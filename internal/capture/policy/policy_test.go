@@ -39,6 +39,8 @@ func TestNoNeedCausesMoreThanItMay(t *testing.T) {
 			"a part is repaired only on its own":     partial != (o >= Attached && p != Mark && p != Nothing),
 			"nothing is left in silence":             p == Nothing && !f.KeepsRows,
 			"no sweep of rows that stay":             p == Sweep && f.KeepsRows,
+			"a doubt alone sends nothing":            o == Doubted && p.Reads(),
+			"no comparison above the limit":          p == Compare && forbidden,
 			"nobody is asked twice":                  !unasked && putOff,
 		} {
 			if broken {
@@ -59,19 +61,21 @@ func TestTheManualHasTheDecision(t *testing.T) {
 		holds := map[string]bool{
 			"found or in doubt": o == Detected || o == Doubted, "in doubt": o == Doubted, "`--replace`": o == Replace,
 			"any": true, "always": true, "an attached partition": o == Attached, "an unsent truncate": o == Truncated,
-			"an impossible sweep": o == Unswept, "found, in doubt or approved": o == Detected || o == Doubted || o == Admitted,
+			"an impossible sweep": o == Unswept,
+			"found":               o == Detected, "found or approved": o == Detected || o == Admitted,
 			"an attached partition or an entering row": o == Attached || o == Entered,
 
-			"snapshots of the table are off":                          !f.Wanted,
-			"those rows can be read on their own":                     f.Partial,
-			"no read of the whole table is running":                   f.Partial,
-			"a truncate is not ruled out, and becomes a record":       f.MayTruncate && !f.KeepsRows && f.Truncates,
-			"the topic can be compared":                               f.Compares,
-			"rows have no key, and a truncate is ruled out":           !f.Keyed && rulesOutTruncate(f),
-			"the table is above `snapshot.reread-limit`":              f.AboveLimit,
-			"rows have no key":                                        !f.Keyed,
-			"a truncate reaches every partition, and only this table": f.MayTruncate && f.Truncates,
-			"`source.skip` has deletes or truncates":                  f.KeepsRows,
+			"snapshots of the table are off":                              !f.Wanted,
+			"those rows can be read on their own":                         f.Partial,
+			"no read of the whole table is running":                       f.Partial,
+			"a truncate is not ruled out, and becomes a record":           f.MayTruncate && !f.KeepsRows && f.Truncates,
+			"the work is within the limit, and the topic can be compared": f.Compares && !f.AboveLimit,
+			"the work is within the limit, and single records will do":    f.Compares && !f.AboveLimit && f.Keyed && f.Partial,
+			"rows have no key, and a truncate is ruled out":               !f.Keyed && rulesOutTruncate(f),
+			"the work is above the limit":                                 f.AboveLimit,
+			"rows have no key":                                            !f.Keyed,
+			"a truncate reaches every partition, and only this table":     f.MayTruncate && f.Truncates,
+			"`source.skip` has deletes or truncates":                      f.KeepsRows,
 		}
 		var documented string
 		for row := range strings.Lines(table) {

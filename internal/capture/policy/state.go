@@ -34,6 +34,8 @@ func StateOf(m checkpoint.Member, p checkpoint.TableProgress) State {
 		return Waiting
 	case unfinished:
 		return Reading
+	case stale.Paused.IsPending(m) && Scans(m):
+		return Paused
 	case m.Repair != nil:
 		return Sweeping
 	case memberstate.HasLeft(m):
@@ -48,15 +50,21 @@ func StateOf(m checkpoint.Member, p checkpoint.TableProgress) State {
 	return Idle
 }
 
-// InDoubt reports whether a table is still to be compared with its topic.
+// InDoubt reports whether a table is still to be compared with its topic, and needs no operator for that.
 func InDoubt(m checkpoint.Member) bool {
-	doubted := stale.Doubt.IsPending(m) || stale.RemovalDoubt.IsPending(m)
-	return doubted && memberstate.IsCaptured(m)
+	doubted := stale.Doubt.IsPending(m) || stale.RemovalDoubt.IsPending(m) || stale.Found.IsPending(m)
+	return doubted && !stale.ReadWaits.IsPending(m) && memberstate.IsCaptured(m)
+}
+
+// Scans reports whether a table has a comparison or a sweep that an operator can pause or cancel.
+func Scans(m checkpoint.Member) bool {
+	sweeping := m.Repair != nil && !m.Repair.Reading
+	return sweeping || InDoubt(m)
 }
 
 // NeedsApproval reports whether a read or deletes of a table wait for an operator.
 func NeedsApproval(m checkpoint.Member) bool {
-	waits := stale.ReadWaits.IsPending(m) || stale.DeletesWait.IsPending(m)
+	waits := stale.ReadWaits.IsPending(m) || stale.DeletesWait.IsPending(m) || stale.Undecided.IsPending(m)
 	return waits && memberstate.IsCaptured(m)
 }
 
@@ -85,4 +93,9 @@ func ReadsUnasked(cp checkpoint.Checkpoint, table string, oid uint32) bool {
 // ReadsOnlyKeys reports whether all that is left of a read is keys to re-read.
 func ReadsOnlyKeys(p checkpoint.TableProgress) bool {
 	return p.State == checkpoint.TableReading && !p.Whole && len(p.Ranges) == 0
+}
+
+// CompletesRows reports whether a read only adds the large values that changes in the stream have lacked.
+func CompletesRows(p checkpoint.TableProgress) bool {
+	return ReadsOnlyKeys(p) && p.Key != nil && p.Request == nil
 }

@@ -32,6 +32,8 @@ func (s *Set) begin(t sweep.Table, r checkpoint.Repair, inspect bool) {
 	if earlier, _ := s.sweeper.Repair(t.String()); sweep.Streamed(earlier.Truncate) {
 		r.Truncate = earlier.Truncate
 	}
+	s.discard(t.String())
+	s.members.RemoveMarks(t.String(), controlsWork)
 	s.members.BeginRepair(t.String())
 	s.members.CoverRecords(t.String(), s.o.Received())
 	s.run(t, r, inspect)

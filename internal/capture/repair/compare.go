@@ -2,98 +2,174 @@ package repair
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// Compare reports whether a table's topic has exactly its rows. It needs the stream to continue meanwhile.
-type Compare func(ctx context.Context, table string) (equal bool, err error)
+// maxPending limits the memory of the differences that one job finds, and of those that wait to be sent.
+const maxPending = 24 << 20
 
-// ErrTableWanted is the error of a Compare that has given way to DDL. It is repeated.
-var ErrTableWanted = errors.New("another session waits for a lock on the table")
+// phase is what happens to a table that is compared. The phases follow each other in this order.
+type phase uint8
 
-// comparison is a call of Compare.
+const (
+	comparing phase = iota
+	held            // the result waits for the catalog polls that could explain it
+	deleting        // the Sweeper has the extra keys
+	sending         // the Merger has keys of rows
+)
+
+// comparison is the work for one table's question.
 type comparison struct {
-	oid      uint32
-	table    string
-	cancel   context.CancelFunc
-	outdated bool // its result does not count
+	question
+	table  snapshot.Table
+	topic  checkpoint.Topic
+	member checkpoint.Member // before it began
+	began  checkpoint.LSN
 
-	formerKeyTypes []string // of the member, before it began
+	phase    phase
+	progress fold.Progress
+	result   audit.Result
+	until    int // the poll that ends held
 
-	job    sweep.Job // nil once it has begun
-	awaits int       // deliveries before it begins
+	announced bool
+	swept     sweep.Outcome
+	rows      int64 // sent
 }
 
-// A difference that is in doubt becomes a mark, which enters the checkpoint with the new member. It stays until a
-// comparison that began after it has ended. So a restart compares again.
-func (s *Set) doubt(t snapshot.Table, mark stale.Mark, text string) {
-	if r := s.running; r != nil && r.table == t.String() {
-		r.outdated = true // its result may be older than this difference
-	}
-	s.members.MarkStale(t.String(), t.OID, mark, text)
+// job is one call of Options.Compare. One runs at a time.
+type job struct {
+	list   []*comparison
+	work   sweep.Job
+	cancel context.CancelFunc
+	awaits int // deliveries before it begins
+	// awaited means that a job of this session waits for it, and detached that it runs in the Background.
+	awaited, detached bool
+
+	done     chan struct{}
+	topicIDs map[string]string // from before it began
+	results  []audit.Result
+	err      error
 }
 
-func (s *Set) compareTable(t snapshot.Table, why stale.Subject) {
-	s.doubt(t, stale.Mark{Kind: stale.Doubt, Subject: why},
-		fmt.Sprintf("%s is being compared with its topic, and is read again if they differ: %s", t, why))
-	s.o.Logger.Info().Stringer("table", t).Stringer("why", why).Msg(logmsg.TableInDoubt)
-}
-
-// CompareOutbox finds out whether partitions that were attached to an outbox have rows without an event.
-func (s *Set) CompareOutbox(t snapshot.Table, partitions string) {
-	s.doubt(t, stale.Mark{Kind: stale.Doubt, Subject: stale.Subject(partitions)},
-		fmt.Sprintf("%s is being compared with its events, because %s was attached", t, partitions))
-	s.o.Logger.Info().Stringer("table", t).Str("partitions", partitions).
-		Msg("partition was attached to an outbox table; checking that each row has its event")
-}
-
-// CompareRemoved finds out whether a topic has rows that partitions may have lost. A difference causes no repair.
-func (s *Set) CompareRemoved(t snapshot.Table, removal stale.Mark, text string) {
-	s.doubt(t, removal, text)
-}
-
-// compareNext starts to compare a table that is in doubt, unless a comparison is running.
-func (s *Set) compareNext() {
-	if r := s.running; r != nil {
-		// The comparison of a table that is gone would wait for hours, and all others behind it.
-		if t, published := s.schedule.Table(r.oid); !published || t.String() != r.table {
-			r.outdated = true
-			r.cancel()
+// Watch discards the comparisons whose results no longer count. Call it before a read or a sweep can end.
+func (s *Set) Watch() {
+	for name, c := range s.background.comparisons {
+		if !s.isCurrent(c) {
+			s.discard(name)
 		}
+	}
+}
+
+func (s *Set) isCurrent(c *comparison) bool {
+	name := c.table.String()
+	t, published := s.schedule.Table(c.table.OID)
+	if !published || t.String() != name || t.Outbox != c.table.Outbox || s.o.Aside(t.OID) || s.isRead(t) {
+		return false
+	}
+	m := s.members.Member(name)
+	return m.OID == t.OID && policy.InDoubt(m) && s.o.Topic(t.Schema, t.Name).Name == c.topic.Name &&
+		slices.Equal(topicMarks(m), topicMarks(c.member))
+}
+
+func topicMarks(m checkpoint.Member) []checkpoint.StaleMark {
+	return slices.DeleteFunc(slices.Clone(stale.Warnings(m.Marks)), stale.Paused.Is)
+}
+
+// discard forgets a table's comparison. The table is compared again if its marks stay.
+func (s *Set) discard(name string) {
+	b := s.background
+	c := b.comparisons[name]
+	if c == nil {
 		return
 	}
-	if s.gaveWay { // the next round of updates tries again
-		s.gaveWay = false
-		return
+	delete(b.comparisons, name)
+	s.deleter.Forget(name)
+	c.progress.Paused.Store(false)
+	if c.phase == sending && s.o.Keys.ReadsKeys(c.table) {
+		s.o.Keys.ReadKeys(c.table, nil, nil)
 	}
+	if b.job != nil && !slices.ContainsFunc(b.job.list, s.counts) {
+		b.job.cancel()
+	}
+}
+
+func (s *Set) counts(c *comparison) bool { return s.background.comparisons[c.table.String()] == c }
+
+// advance moves each comparison on to its next phase, and begins those that are due.
+func (s *Set) advance() {
+	s.Watch()
+	pending := 0
+	for _, name := range slices.Sorted(maps.Keys(s.background.comparisons)) {
+		c := s.background.comparisons[name]
+		pending += cap(c.result.Keys) + c.result.Gone.Bytes()
+		switch {
+		case !s.compares(c.table):
+		case c.phase == held && s.polls >= c.until:
+			s.conclude(c)
+		case c.phase == sending:
+			s.sendRows(c)
+		}
+	}
+	due := s.dueTables()
+	s.applyPauses(len(due) > 0)
+	if len(due) > 0 && s.background.job == nil && pending < maxPending {
+		s.newJob(audit.Batch(due, func(t snapshot.Table) int64 { return t.Estimate }))
+	}
+	s.awaitJob()
+}
+
+// dueTables returns the tables whose comparison may begin. It asks for the approval of those above the limit.
+func (s *Set) dueTables() (due []snapshot.Table) {
 	if !s.members.InDoubt() {
-		return
+		return nil
 	}
 	for _, t := range s.schedule.Published {
-		if s.running != nil || s.State(t) != policy.Comparing {
+		m := s.members.Member(t.String())
+		if !policy.InDoubt(m) || s.background.comparisons[t.String()] != nil || !s.compares(t) {
 			continue
 		}
-		c := &comparison{oid: t.OID, table: t.String(), formerKeyTypes: s.members.Member(t.String()).FormerKeyTypes}
-		if s.o.Compare == nil { // the configuration has changed
-			s.compared(c, false, nil)
-			continue
+		q := questionOf(m)
+		switch rows, above := s.aboveLimit(t); {
+		case s.o.Compare == nil:
+			s.giveUp(t, q, notComparable)
+		case above && !q.approved:
+			s.askToCompare(t, q, stale.LargeTable, fmt.Sprintf("about %d rows", rows))
+		case !q.missed || s.hasWaited(t):
+			due = append(due, t)
 		}
-		job, cancel := sweep.Cancellable(func(ctx context.Context) func() {
-			equal, err := s.o.Compare(ctx, c.table)
-			return func() { s.compared(c, equal, err) }
-		})
-		s.running, c.job, c.cancel, c.awaits = c, job, cancel, s.unstoredCheckpoints()
-		s.beginIfStored()
 	}
+	return due
+}
+
+func (s *Set) newJob(tables []snapshot.Table) {
+	j, compare := &job{awaits: s.unstoredCheckpoints(), done: make(chan struct{})}, s.o.Compare
+	var tasks []audit.Task
+	for _, t := range tables {
+		m := s.members.Member(t.String())
+		c := &comparison{question: questionOf(m), table: t, topic: s.o.Topic(t.Schema, t.Name), member: m}
+		c.began, c.progress.Rate = max(s.o.Received(), s.members.LastPoll()), &s.background.rate
+		search := &audit.Search{Missed: c.missed, Lost: c.lost, Memory: maxPending / len(tables), Progress: &c.progress}
+		if !c.approved {
+			search.Limit = s.o.Selection.RereadLimit
+		}
+		tasks = append(tasks, audit.Task{Table: t, To: audit.Slots, Strict: !t.Outbox, Repair: !t.Outbox, Search: search})
+		j.list, s.background.comparisons[t.String()] = append(j.list, c), c
+	}
+	j.work, j.cancel = sweep.Cancellable(func(ctx context.Context) func() {
+		j.results, j.err = compare(ctx, tasks, nil)
+		return nil
+	})
+	s.background.job = j
 }
 
 // unstoredCheckpoints returns how many deliveries it takes until Kafka has the present state of the tables.
@@ -101,71 +177,79 @@ func (s *Set) unstoredCheckpoints() (n int) {
 	if s.inFlight {
 		n++
 	}
-	if s.o.NeedsCheckpoint != nil && s.o.NeedsCheckpoint() {
+	changed := s.o.NeedsCheckpoint != nil && s.o.NeedsCheckpoint()
+	if changed || s.unsent {
 		n++
 	}
 	return n
 }
 
-// beginIfStored begins the comparison that waits. It reads the checkpoint from Kafka, and would be refused if that
-// still showed the table's read.
-func (s *Set) beginIfStored() {
-	if c := s.running; c != nil && c.job != nil && c.awaits == 0 {
-		job := c.job
-		c.job = nil
-		s.o.Sweep.Run(job)
+// awaitJob has the session begin the job, or wait for the one that an earlier session has begun. A job reads the
+// checkpoint and the topic from Kafka, so all before it must be committed.
+func (s *Set) awaitJob() {
+	j, sweeps, detach := s.background.job, s.o.Sweep, s.background.Go
+	if j == nil || j.awaited || j.awaits > 0 {
+		return
+	}
+	j.awaited = true
+	sweeps.Run(func(ctx context.Context) func() {
+		if !j.detached {
+			j.begin(ctx, sweeps, detach)
+		}
+		if j.detached {
+			select {
+			case <-j.done:
+			case <-ctx.Done():
+				return func() {}
+			}
+		}
+		return func() { s.compared(j) }
+	})
+}
+
+// begin runs on a goroutine of the session.
+func (j *job) begin(ctx context.Context, sweeps sweep.Options, detach func(func(context.Context))) {
+	var topics []string
+	for _, c := range j.list {
+		if !c.table.Outbox {
+			topics = append(topics, c.topic.Name)
+		}
+	}
+	if len(topics) > 0 {
+		if j.topicIDs, j.err = sweeps.ReadTopicIDs(ctx, topics); j.err != nil {
+			return
+		}
+	}
+	if detach == nil {
+		j.work(ctx)
+		return
+	}
+	j.detached = true
+	detach(func(ctx context.Context) {
+		defer close(j.done)
+		j.work(ctx)
+	})
+}
+
+// compared takes the results of a job.
+func (s *Set) compared(j *job) {
+	s.background.job = nil
+	for i, c := range j.list {
+		if j.err != nil {
+			c.result.Problem = j.err.Error()
+		} else {
+			c.result = j.results[i]
+		}
+		c.topic.ID = j.topicIDs[c.topic.Name]
+		s.hold(c)
 	}
 }
 
-// compared ends the doubt about a table. Unless it equals its topic, it is repaired, or reported if it is an outbox.
-// err is why that is unknown.
-func (s *Set) compared(c *comparison, equal bool, err error) {
-	s.running, s.gaveWay = nil, errors.Is(err, ErrTableWanted)
-	t, published := s.schedule.Table(c.oid)
-	if s.gaveWay || c.outdated { // the mark stays, so the table is compared again
-		return
-	}
-	if !published || c.table != t.String() { // DROP TABLE a, or ALTER TABLE a RENAME TO b
-		return
-	}
-	member := s.members.Member(t.String())
-	var doubts []stale.Subject
-	for _, mark := range stale.Doubt.Pending(member) {
-		doubts = append(doubts, mark.Subject)
-	}
-	removals := stale.RemovalDoubt.Pending(member)
-	if len(doubts)+len(removals) == 0 { // a repair, a truncate or a dismissal has ended them meanwhile
-		return
-	}
-	s.members.RemoveMarks(t.String(), stale.RemovalDoubt.Is)
-	s.members.RemoveMarks(t.String(), stale.Doubt.Is)
-	if equal {
-		s.members.FormerKeysGone(t.String(), c.formerKeyTypes)
-		s.o.Logger.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
-		return
-	}
-	if err != nil {
-		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot compare the table with its topic")
-	}
-	if i := slices.Index(doubts, stale.WhyEarlyRecords); err != nil && i >= 0 {
-		// Nothing shows that a new table's topic is wrong. So one that may not be read causes no repair.
-		doubts = slices.Delete(doubts, i, i+1)
-		s.warnOfEarlyRisk(t)
-	}
-	for _, removal := range removals { // first, so that a repair covers their marks
-		s.o.OnRemoved(t, removal)
-	}
-	if slices.ContainsFunc(doubts, isAboutEarlyRecords) {
-		// DROP TABLE a_2025 explains the difference too, and only a later poll shows that.
-		need := membership.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}
-		s.members.MarkDueAfterPoll(t, need, s.o.Received())
-		doubts = slices.DeleteFunc(doubts, isAboutEarlyRecords)
-	}
-	if !t.Outbox && len(doubts) > 0 {
-		s.members.MarkDue(t, membership.Need{Cause: policy.CauseOf(doubts[0]), Why: doubts[0]})
-		return
-	}
-	for _, partitions := range doubts {
-		s.o.OnUnsent(t, string(partitions))
+// hold lets a result wait if DDL that no poll has seen yet may explain it, such as a dropped partition. The next poll
+// may have begun before the comparison ended. A row that is read again needs no such care.
+func (s *Set) hold(c *comparison) {
+	c.phase, c.until = held, s.polls
+	if r := &c.result; r.Differences[extra] > 0 || r.Problem != "" {
+		c.until += 2
 	}
 }

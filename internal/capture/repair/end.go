@@ -48,6 +48,7 @@ func (s *Set) end(table string, oid uint32) {
 	s.sweeper.Forget(table)
 	delete(s.truncated, table)
 	s.described = nil
+	s.discard(table)
 	s.members.SetRepair(table, oid, nil)
 	s.o.OnChange()
 }
@@ -155,7 +156,8 @@ func (s *Set) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
 
 // Reading implements sweep.Host.
 func (s *Set) Reading(t sweep.Table) bool {
-	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String()) || s.siblingResends(t)
+	return s.schedule.Unfinished(t.OID) || s.members.Superseded(t.String()) || s.siblingResends(t) ||
+		s.isPaused(t.String())
 }
 
 // siblingResends reports whether another child of t's family is being read into their topic. It may have had t's name,
@@ -196,6 +198,8 @@ func (s *Set) Keeps(t sweep.Table) bool {
 func (s *Set) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
 	def, published := s.schedule.Table(t.OID)
 	switch p, _ := s.schedule.Progress(t.OID); {
+	case why == sweep.TooLarge:
+		s.askToSweep(t, r)
 	case p.Request != nil && p.Request.Replace: // TruncateRouted sets a mark if it must
 	case p.Request != nil && t.Key == nil: // its read begins with a truncate
 		if published && !s.truncatesOwnRows(r, why) {

@@ -18,11 +18,6 @@ import (
 // maxLedgerRows limits all ledgers together, to about 30 MB.
 const maxLedgerRows = 500_000
 
-// isAboutEarlyRecords reports whether accountForFirstRead has raised a doubt.
-func isAboutEarlyRecords(why stale.Subject) bool {
-	return why == stale.WhyEarlyRowsGone || why == stale.WhyEarlyRecords
-}
-
 // ReplacesFirstRead must be asked before a first read is scheduled. A whole read takes the place of the changes before
 // it, and sends every row. That is right only for a topic without rows of the table. So a table that has records gets a
 // mark, and the caller leaves the read to its repair. Records come first if the read did not seem to be needed:
@@ -71,6 +66,7 @@ func (s *Set) Passing(c *replication.Change) {
 
 // Sent must follow Passing if the change has become a record of its table.
 func (s *Set) Sent(c *replication.Change) {
+	s.unsent = s.unsent || c.Read != nil
 	l := s.ledgers[c.Relation.OID]
 	if l == nil || c.Txn == nil || len(c.New) == 0 {
 		return
@@ -108,7 +104,7 @@ func (s *Set) accountForFirstRead(t snapshot.Table, n membership.Need) {
 		s.decide(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyEarlyRowsGone})
 	case l != nil && !l.partial:
 	case s.o.Compare != nil:
-		s.compareTable(t, stale.WhyEarlyRecords)
+		s.decide(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyEarlyRecords})
 	default:
 		s.warnOfEarlyRisk(t)
 	}

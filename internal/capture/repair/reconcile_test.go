@@ -2,7 +2,7 @@ package repair
 
 import (
 	"context"
-	"io"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
@@ -27,8 +28,8 @@ type bench struct {
 	log   strings.Builder
 	jobs  []sweep.Job
 
-	equal bool // the result of comparisons
-	err   error
+	result audit.Result // of comparisons
+	tasks  []audit.Task // of the last one
 }
 
 func newBench(t *testing.T) *bench {
@@ -41,9 +42,14 @@ func newBench(t *testing.T) *bench {
 	}}
 	b.Set = New(Options{
 		Schedule: schedule, Selection: selection, Logger: log,
-		Members:  membership.NewTracker(cp, membership.Rules{}, schedule, &membership.Warnings{}, log),
-		Sweep:    sweep.Options{Run: func(job sweep.Job) { b.jobs = append(b.jobs, job) }},
-		Compare:  func(context.Context, string) (bool, error) { return b.equal, b.err },
+		Members: membership.NewTracker(cp, membership.Rules{}, schedule, &membership.Warnings{}, log),
+		Sweep:   sweep.Options{Run: func(job sweep.Job) { b.jobs = append(b.jobs, job) }},
+		Compare: func(_ context.Context, tasks []audit.Task, _ *audit.Meter) ([]audit.Result, error) {
+			b.tasks = tasks
+			r := b.result
+			r.Differences = maps.Clone(r.Differences)
+			return []audit.Result{r}, nil
+		},
 		Topic:    func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: table} },
 		Received: func() checkpoint.LSN { return 200 },
 		Aside:    func(uint32) bool { return false }, Changing: func(uint32) bool { return false },
@@ -71,6 +77,9 @@ func (b *bench) finishComparison() {
 	job := b.jobs[0]
 	b.jobs = nil
 	job(b.t.Context())()
+	for range 2 { // a result may be held for that long
+		b.Reconcile(true)
+	}
 }
 
 // want runs a round, and checks the kinds of the table's marks and the cause of its repair.
@@ -99,10 +108,11 @@ func TestWhatAMarkCausesAndHowThatIsLogged(t *testing.T) {
 		want, level string
 		given       func(*bench)
 	}{
-		"routine":         {policy.Gap, "repair:gap", "info", func(*bench) {}},
+		"routine":         {policy.Gap, "found", "info", func(*bench) {}},
+		"other keys":      {policy.Key, "repair:key", "info", func(*bench) {}},
 		"in doubt":        {stale.InDoubt, "doubt", "info", func(*bench) {}},
-		"no comparisons":  {stale.InDoubt, "repair:rewrite", "info", func(b *bench) { b.o.Compare = nil }},
-		"above the limit": {policy.Gap, "waiting", "warn", func(b *bench) { b.o.Selection.RereadLimit = 9 }},
+		"no comparisons":  {stale.InDoubt, "undecided", "warn", func(b *bench) { b.o.Compare = nil }},
+		"above the limit": {policy.Gap, "found waiting", "warn", func(b *bench) { b.o.Selection.RereadLimit = 9 }},
 		"snapshots off":   {policy.Gap, "missed", "error", func(b *bench) { b.o.Selection.Never = true }},
 		"with a truncate": {policy.Gap, "repair:gap", "warn", keyless},
 		"no truncate allowed": {policy.Gap, "unswept", "error", func(b *bench) {
@@ -163,8 +173,8 @@ func TestOnlyASweepThatLeavesFormerKeysCanCauseAThirdRead(t *testing.T) {
 
 func TestAReadThatHasNotWaitedForItsOffsetsLeavesAWarning(t *testing.T) {
 	b := newBench(t)
-	b.mark(policy.Gap)
-	b.want("repair:gap")
+	b.mark(policy.Key)
+	b.want("repair:key")
 	b.setProgress(checkpoint.TableDone)
 	b.want("unswept")
 }
@@ -189,10 +199,9 @@ func TestOnlyAComparisonThatBeganAfterADoubtEndsIt(t *testing.T) {
 		b.mark(stale.InDoubt)
 		b.want("doubt")
 	}
-	b.equal = true
 	b.finishComparison()
 	b.want("doubt")
-	b.equal, b.err = false, io.EOF
+	b.result = differs(10)
 	b.finishComparison()
 	b.want("repair:rewrite")
 }
@@ -201,14 +210,14 @@ func TestAFirstReadAccountsForTheRecordsBeforeTheFirstProof(t *testing.T) {
 	for name, c := range map[string]struct {
 		commit              checkpoint.LSN
 		read, restart, full bool
-		err                 error // of the comparison, which otherwise finds a difference
+		problem             string // of the comparison, which otherwise finds a difference
 		want, afterwards    string
 	}{
 		"the row is read":            {commit: 99, read: true},
-		"it is gone":                 {commit: 99, err: io.EOF, want: "doubt", afterwards: "repair:gap"},
+		"it is gone":                 {commit: 99, want: "doubt", afterwards: "found"},
 		"it is newer than the proof": {commit: 100},
-		"a restart":                  {commit: 99, restart: true, want: "doubt", afterwards: "repair:gap"},
-		"no room, and no comparison": {commit: 99, full: true, err: io.EOF, want: "doubt"},
+		"a restart":                  {commit: 99, restart: true, want: "doubt", afterwards: "found"},
+		"no room, and no comparison": {commit: 99, full: true, problem: "forbidden", want: "doubt"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
@@ -229,7 +238,9 @@ func TestAFirstReadAccountsForTheRecordsBeforeTheFirstProof(t *testing.T) {
 			}
 			b.setProgress(checkpoint.TableDone)
 			b.want(c.want)
-			if b.err = c.err; c.want != "" {
+			b.result = differs(1)
+			b.result.Problem, b.result.Forbidden = c.problem, c.problem != ""
+			if c.want != "" {
 				b.finishComparison()
 			}
 			b.want(c.afterwards)

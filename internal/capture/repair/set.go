@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
@@ -22,12 +24,14 @@ import (
 
 // Options configures a Set.
 type Options struct {
-	Schedule  *plan.Schedule
-	Members   *membership.Tracker
-	Selection *plan.Selection
-	Sweep     sweep.Options
-	Skip      []replication.Op // source.skip
-	Compare   Compare          // nil if tables in doubt cannot be compared with their topics
+	Schedule   *plan.Schedule
+	Members    *membership.Tracker
+	Selection  *plan.Selection
+	Sweep      sweep.Options
+	Skip       []replication.Op // source.skip
+	Keys       KeyReader
+	Background *Background   // may be nil
+	Compare    audit.Compare // nil if tables cannot be compared with their topics
 	// Topic identifies a table's topic.
 	Topic func(schema, table string) checkpoint.Topic
 	// Received returns the LSN up to which the stream has sent everything.
@@ -48,8 +52,8 @@ type Options struct {
 	OnUnsent func(t snapshot.Table, partitions string)
 	// KeepsPartitions, if not nil, is partitions.Tracker.Keeps.
 	KeepsPartitions func(snapshot.Table) bool
-	// OnRemoved is called after CompareRemoved, unless the table equals its topic.
-	OnRemoved func(t snapshot.Table, doubt stale.Mark)
+	// OnRemoved is called after CompareRemoved if the topic has extra keys, and OnUndecided if that is not known.
+	OnRemoved, OnUndecided func(t snapshot.Table, doubt stale.Mark)
 	// OnKept is audit.Auditor.KeepRows.
 	OnKept func(snapshot.Table, time.Time)
 	// OnChange is called when the progress of a repair has changed.
@@ -62,14 +66,20 @@ type Set struct {
 	o        Options
 	schedule *plan.Schedule
 	members  *membership.Tracker
-	sweeper  *sweep.Sweeper
+	sweeper  *sweep.Sweeper // after reads
+	deleter  *sweep.Sweeper // after comparisons
+
+	background *Background
+	waits      map[uint32]wait // by OID
+	waitCount  uint64
+	polls      int
+	showsWork  bool // the status has had a comparison or a sweep at the last poll
 
 	now        time.Time // of the last Step
 	reads      int       // that Reconcile has ordered
 	unapproved int
-	running    *comparison
 	inFlight   bool // a batch is being delivered
-	gaveWay    bool // see ErrTableWanted
+	unsent     bool // the current batch has records of a read or a repair
 	// truncated holds the definitions of truncated tables, which may be dropped before they are swept.
 	truncated map[string]*replication.Relation
 	described *replication.Relation // of the table that is swept
@@ -83,7 +93,14 @@ type Set struct {
 func New(o Options, committed checkpoint.Position) *Set {
 	s := &Set{o: o, schedule: o.Schedule, members: o.Members, truncated: map[string]*replication.Relation{}}
 	s.ledgers = map[uint32]*ledger{}
-	s.sweeper = sweep.New(o.Sweep, s, committed)
+	s.background, s.waits = cmp.Or(o.Background, &Background{}), map[uint32]wait{}
+	o.Sweep.Rate = &s.background.rate
+	afterReads, afterComparisons := o.Sweep, o.Sweep
+	if b := o.Background; b != nil {
+		afterReads.Shelf, afterComparisons.Shelf = &b.shelves[0], &b.shelves[1]
+	}
+	s.sweeper, s.deleter = sweep.New(afterReads, s, committed), sweep.New(afterComparisons, deleteHost{s}, committed)
+	s.adopt(committed)
 	return s
 }
 
@@ -109,38 +126,34 @@ func (s *Set) Reads(table string, oid uint32) bool { return s.sweeper.ReadOf(tab
 func (s *Set) Idle() bool { return s.sweeper.Idle() && !s.members.InDoubt() }
 
 // Dispatch starts the jobs that are due.
-func (s *Set) Dispatch() { s.sweeper.Dispatch() }
+func (s *Set) Dispatch() {
+	s.sweeper.Dispatch()
+	s.deleter.Dispatch()
+	s.continueRows()
+}
 
 // Sending must be called with each batch before it is delivered, once its checkpoint is taken.
 func (s *Set) Sending(b *router.Batch, at checkpoint.Position) {
-	s.inFlight = true
+	s.inFlight, s.unsent, s.background.sent = true, false, at
+	s.deleter.Sending(b, at)
 	s.sweeper.Sending(b, at)
 }
 
 // Delivered records that the batch is committed.
 func (s *Set) Delivered() {
-	s.inFlight = false
+	s.inFlight, s.background.committed = false, s.background.sent
+	s.deleter.Delivered()
 	s.sweeper.Delivered()
-	if c := s.running; c != nil && c.awaits > 0 {
-		c.awaits--
-		s.beginIfStored()
+	if j := s.background.job; j != nil && j.awaits > 0 {
+		j.awaits--
+		s.awaitJob()
 	}
 }
 
 // Close releases the temporary files of a sweep. None of its jobs may be running.
-func (s *Set) Close() { s.sweeper.Close() }
-
-// ShowSweeps makes a status show a table as done only when its sweep is.
-func (s *Set) ShowSweeps(status *plan.Status) {
-	s.sweeper.Each(func(t sweep.Table, r checkpoint.Repair) {
-		table, known := status.Tables[t.String()]
-		isRead := known && table.State == string(checkpoint.TableDone)
-		if isRead && sweeps(r) {
-			table.State = "sweeping"
-			status.Tables[t.String()] = table
-			status.Done--
-		}
-	})
+func (s *Set) Close() {
+	s.sweeper.Close()
+	s.deleter.Close()
 }
 
 // sweeps reports whether a repair knows which records are old, and so ends with a sweep.
@@ -222,7 +235,7 @@ func (s *Set) Describe(def snapshot.Table) sweep.Table {
 	s.described = nil // it may be from before DDL
 	t := sweep.Table{OID: def.OID, Schema: def.Schema, Name: def.Name, Key: s.recordKey(def.String(), def.Key)}
 	t.Topic, t.OtherNames = s.o.Topic(t.Schema, t.Name).Name, s.members.OtherNames(t.String(), t.OID)
-	t.FormerKeyTypes = s.members.Member(t.String()).FormerKeyTypes
+	t.FormerKeyTypes, t.Rows = s.members.Member(t.String()).FormerKeyTypes, def.Estimate
 	if o := &s.o.Sweep.Format.Router; !o.Unwrapped || o.Sharing.Of(t.Schema, t.Name).HasHeader() {
 		return t // its records name their table
 	}

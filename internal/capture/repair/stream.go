@@ -22,6 +22,7 @@ import (
 func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 	rel := c.Relation
 	table := rel.Schema + "." + rel.Name
+	s.discard(table)
 	r, repairing := s.sweeper.Repair(table)
 	p, _ := s.schedule.Progress(rel.OID)
 	if sent {
@@ -162,7 +163,9 @@ func (s *Set) Rejected(oid uint32) bool {
 	if !published || def.Outbox {
 		return false
 	}
-	if p, _ := s.schedule.Progress(oid); !policy.Automatic(p.Request) {
+	if s.sendingOf(oid) != nil {
+		s.closeQuestion(def)
+	} else if p, _ := s.schedule.Progress(oid); !policy.Automatic(p.Request) {
 		return false
 	}
 	const why = "the schema registry rejects its schema, so a re-read would only make dead letters"
@@ -174,7 +177,13 @@ func (s *Set) Rejected(oid uint32) bool {
 
 // Next is sweep.Sweeper.Next.
 func (s *Set) Next(b *router.Batch, route func(sweep.Table, *replication.Repair) error) (bool, error) {
-	return s.sweeper.Next(b, route)
+	if found, err := s.sweeper.Next(b, route); found || err != nil {
+		return found, err
+	}
+	before := b.Records()
+	found, err := s.deleter.Next(b, route)
+	s.unsent = s.unsent || b.Records() > before
+	return found, err
 }
 
 // Relation returns the definition for a table's deletes. It is nil if the table is set aside, or if there is none under

@@ -37,6 +37,10 @@ const (
 	OtherKeys                  // new records may not replace the earlier ones
 	Unfilled                   // a new topic lacks the earlier rows
 	Incomplete                 // rows have entered the row filter without their large values
+	Found                      // the topic is wrong, and a comparison is to find the rows that differ
+	Undecided                  // only a read of the whole table would make sure that the topic is right
+	Approved                   // an operator has allowed the comparison, and what follows it
+	Paused                     // an operator has paused the comparison or the sweep
 	kindCount
 )
 
@@ -84,8 +88,24 @@ func Warnings(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
 // may have repaired: a cancelled read, work that waits for approval, or the rows of former partitions and children.
 func IsLeftToOperator(stored checkpoint.StaleMark) bool {
 	switch Parse(stored).Kind {
-	case Cancelled, ReadWaits, DeletesWait, RemovalDoubt, Partition, Child:
+	case Cancelled, ReadWaits, DeletesWait, RemovalDoubt, Partition, Child, Undecided:
 		return true
 	}
 	return false
+}
+
+// AsksComparison reports whether a mark stays until its table is compared with its topic.
+func AsksComparison(stored checkpoint.StaleMark) bool {
+	return Doubt.Is(stored) || RemovalDoubt.Is(stored) || Found.Is(stored)
+}
+
+// MayMeanExtraRows reports whether the topic of a table with this mark may have rows that the table has lost.
+func MayMeanExtraRows(stored checkpoint.StaleMark) bool {
+	switch m := Parse(stored); m.Kind {
+	case Expired, Unfilled, Incomplete, Events, Approved, Paused:
+		return false
+	case Partition:
+		return m.Cause != PartAttached
+	}
+	return true
 }

@@ -44,6 +44,10 @@ var forms = [kindCount]form{
 	OtherKeys:      {prefix: "key"},
 	Unfilled:       {prefix: "topic"},
 	Incomplete:     {prefix: "incomplete"},
+	Found:          {prefix: "found:", layout: causeThenSubject, separator: ":"},
+	Undecided:      {prefix: "undecided:", layout: onlyCause},
+	Approved:       {prefix: "approved:", layout: onlyCause},
+	Paused:         {prefix: "paused"},
 }
 
 // WithText returns m as the checkpoint stores it. text is the line for the status.
@@ -120,15 +124,17 @@ func cutLastCause(text, separator string) (subject, cause string) {
 	return text, ""
 }
 
-// MaxAlike limits the marks whose reasons begin with the same word. A retention job loses a partition every day.
+// MaxAlike limits the marks of one kind and cause whose subjects are only shown. A retention job loses a
+// partition every day.
 const MaxAlike = 5
 
 // WithoutSurplus removes the oldest mark that is like the last one, if there are too many. It is still in the log.
 func WithoutSurplus(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
-	word, _, _ := strings.Cut(marks[len(marks)-1].Reason, " ")
-	n := 0
+	last, n := Parse(marks[len(marks)-1]), 0
 	for i, mark := range slices.Backward(marks) {
-		if strings.HasPrefix(mark.Reason, word+" ") {
+		m := Parse(mark)
+		_, decides := subjectTexts[m.Subject]
+		if m.Kind == last.Kind && m.Cause == last.Cause && !decides {
 			n++
 		}
 		if n > MaxAlike {

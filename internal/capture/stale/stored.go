@@ -27,6 +27,19 @@ const (
 	PartVanished   Cause = "detached or dropped"
 )
 
+// The causes of a ReadWaits mark that holds back a comparison, and no read of the whole table.
+const (
+	LargeTable Cause = "large-table"
+	LargeTopic Cause = "large-topic"
+	Failed     Cause = "failed"
+)
+
+// The causes of Approved.
+const (
+	ForWork    Cause = "work"
+	ForDeletes Cause = "deletes" // also those that the gate has held back
+)
+
 // The causes of Child.
 const (
 	ChildMissed   Cause = "missed"   // the topic may lack its changes

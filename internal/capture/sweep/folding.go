@@ -53,7 +53,7 @@ func (s *Sweeper) startFold() {
 		}
 	}
 	if next != nil {
-		keys := newKeys(s.source(next), next.Repair, s.o.TempDir, s.o.Limits.Memory)
+		keys := s.keysFor(next)
 		keys.gate = gate{
 			authority: s.authority(next), only: next.only, limit: s.o.Limits.Deletes, deleted: next.deleted,
 		}
@@ -67,6 +67,7 @@ func (s *Sweeper) startFold() {
 func (s *Sweeper) run(f *folding, work func(context.Context) error, done func()) {
 	job, cancel := Cancellable(func(ctx context.Context) func() {
 		err := work(ctx)
+		_, f.keys.damaged = errors.AsType[spillError](err)
 		return func() {
 			f.busy = false
 			switch {

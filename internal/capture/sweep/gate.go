@@ -25,7 +25,7 @@ func (o Outcome) DeletedAll() bool {
 // gate is the part of a fold that policy.Gate needs, and what it has decided.
 type gate struct {
 	authority policy.Authority
-	only      map[uint64]bool // hashes of the keys that may be deleted; nil for all
+	only      fold.Places // the records whose keys may be deleted; nil for all
 
 	limit      int64 // 0 for none, and once the keys are counted
 	deleted    int64 // by the repair's earlier folds in this session
@@ -75,8 +75,9 @@ func (k *keys) outcome() Outcome {
 	if k.aboveLimit {
 		o.AboveLimit = k.count(policy.Delete)
 	}
+	o.Expiry = k.expiry
 	if k.only == nil { // otherwise a comparison has judged the rest of the topic
-		o.Expiry, o.Doubted = k.expiry, k.used || !k.source.joins(k.repair, k.source.table)
+		o.Doubted = k.used || !k.source.joins(k.repair, k.source.table)
 		o.Obstacle = k.keyless.obstacle()
 	}
 	if k.count(policy.Leave) > 0 {

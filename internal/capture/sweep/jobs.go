@@ -175,7 +175,7 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		return err
 	}
 	k.source.forget()
-	start, end, lsn, blind := fold.Offsets{}, ends[topic], until(), false
+	start, end, lsn := fold.Offsets{}, ends[topic], until()
 	for partition, offset := range k.repair.Offsets {
 		if now := end[int32(partition)]; now < offset {
 			return fmt.Errorf("%w: partition %d ends at %d, before %d", errShrunk, partition, now, offset)
@@ -189,7 +189,7 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 			if k.repair.Offsets == nil {
 				k.lost.partitions[partition] = true
 			} else if !k.old(partition, start[partition]-1) {
-				blind = true
+				k.blind = true
 			}
 		}
 	}
@@ -197,7 +197,11 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		k.lost.count = int32(len(end))
 	}
 	k.expiry.Continue(k.read, starts[topic])
-	if k.only != nil && !k.source.NamesConnector() && k.source.copies == nil {
+	if err := k.checkRoom(fold.Span(start, end)); err != nil {
+		return err
+	}
+	k.progress.Total.Store(k.progress.Done.Load() + fold.Span(start, end))
+	if k.authority.Audit && !k.source.NamesConnector() && k.source.copies == nil {
 		if err := k.findCopies(ctx, from, starts[topic], end); err != nil {
 			return err
 		}
@@ -207,16 +211,17 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 			return err
 		}
 		k.read[r.Partition] = r.Offset + 1
-		return nil
+		return k.progress.Add(ctx, 1)
 	})
 	if err != nil {
 		return err
 	}
-	if blind || k.lost.mayHideRows() { // a fresh record is gone, and its key may have an old one in another partition
+	if k.blind || k.lost.mayHideRows() { // a fresh record is gone, and its key may have an old one in another partition
 		for partition := range end {
 			k.epochs[partition]++
 		}
 	}
+	k.blind = false
 	if err := k.rewind(); err != nil {
 		return err
 	}
@@ -237,7 +242,7 @@ func (k *keys) findCopies(ctx context.Context, from Topics, start, end fold.Offs
 		})
 	}
 	err := each(fold.Unproven, func(r *kgo.Record, position []byte) {
-		if k.only[hashOf(r.Key)] {
+		if k.only.Has(r) {
 			copies[string(position)] = false
 		}
 	})

@@ -42,6 +42,10 @@ type keys struct {
 	census census
 	// sweptTwin means that a search has found a repair's delete of a row that exists under another spelling of its key.
 	sweptTwin bool
+	blind     bool     // retention has removed a fresh record since the last complete catchUp
+	damaged   bool     // the disk has failed
+	listed    []uint64 // a bit for the key of each record of only that was read
+	progress  fold.Progress
 
 	// The parts of spill before part are finished. splits leads from that part to the piece in which found was found.
 	part    int
@@ -151,7 +155,7 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 	if k.lost.count > 0 && mayBeOwn && !mayBeTruncate && fold.Header(r, "position") != nil {
 		k.lost.add(r.Partition, raw, key, fresh)
 	}
-	spared := k.only != nil && !k.only[hashOf(raw)]
+	spared := k.spares(r, raw)
 	if spared && !mayBeTruncate {
 		return nil
 	}
@@ -175,6 +179,7 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 		case raw == nil:
 			k.keyless.add(r.Partition, whose)
 			k.used = true
+		case k.only != nil && !k.only.Has(r):
 		default:
 			kind, evidence, k.used = entryOld, evidenceOf(whose), true
 		}

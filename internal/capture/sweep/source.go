@@ -39,6 +39,7 @@ type Table struct {
 	OID          uint32
 	Schema, Name string
 	Topic        string
+	Rows         int64    // estimated
 	Key          []string // the columns of its record keys; nil for none
 	OtherNames   []string // that it has had, as schema.table
 	// Neighbors holds the Key of each other table that has used the topic.
@@ -56,6 +57,7 @@ type source struct {
 	table Table
 	// first means that the connector has never written to the topic, as far as its checkpoint knows.
 	first bool
+	limit int64 // see Sweeper.Limit
 	// producers is nil until a record needs it.
 	producers []int64
 	copies    map[string]bool // by position; see findCopies

@@ -44,6 +44,9 @@ type Options struct {
 	Adopted func(oid uint32) []string
 	// Mixed, if not nil, gives policy.Authority.Mixed.
 	Mixed func(Table) bool
+	// Rate and Shelf may be nil. Each Sweeper needs a Shelf of its own.
+	Rate  *fold.Rate
+	Shelf *Shelf
 }
 
 // Obstacle is why a sweep cannot remove all rows that are gone.
@@ -57,6 +60,7 @@ const (
 	Keyless     Obstacle = "the topic has rows without a key"
 	Anonymous   Obstacle = "its earlier records may belong to another table or connector"
 	DeadLetters Obstacle = "too many of its rows became dead letters"
+	TooLarge    Obstacle = "its topic has more records than snapshot.reread-limit"
 	Failed      Obstacle = "its sweep failed (see the log)"
 )
 
@@ -85,7 +89,7 @@ type Host interface {
 //     in a batch that the Sweeper scans. A key in such a batch is not deleted.
 //  3. Deletes are emitted between source transactions, after the current batch is scanned. So no record of the key can
 //     come between the decision and the delete.
-//  4. Nothing about a fold is stored. The next session folds again, and finds the deletes that were committed.
+//  4. Nothing about a fold is stored. The next session continues or repeats it, and finds the committed deletes.
 //  5. A scan cannot decode keys, so it misses another spelling of one. A sweep that has deleted beside the stream
 //     therefore ends only after a search of all parts has seen those deletes, and the records before them.
 //  6. A repair's offsets have their topic's ID, and make no record old in a topic that was created again.
@@ -118,14 +122,15 @@ type repair struct {
 	// besideStream is the checkpoint of the last delete that has followed records which were only scanned.
 	besideStream int
 	deleted      int64
-	only         map[uint64]bool // see Delete
-	asked        bool
+	only         fold.Places // see Delete
+	audit, asked bool
+	limit        int64 // see Limit
 }
 
 func (s *Sweeper) authority(r *repair) policy.Authority {
 	return policy.Authority{
 		Approved: r.Approved, Empties: r.Reason == policy.Request || Streamed(r.Truncate),
-		Audit: r.only != nil, Asked: r.asked, Kept: s.host.Keeps(r.table), Mixed: s.o.Mixed != nil && s.o.Mixed(r.table),
+		Audit: r.audit, Asked: r.asked, Kept: s.host.Keeps(r.table), Mixed: s.o.Mixed != nil && s.o.Mixed(r.table),
 	}
 }
 
@@ -154,22 +159,6 @@ func (s *Sweeper) Begin(t Table, r checkpoint.Repair, listOffsets bool) {
 	s.Forget(t.String())
 	s.repairs[t.String()] = &repair{table: t, Repair: r, wantsOffsets: listOffsets}
 	s.store(s.repairs[t.String()])
-}
-
-// Delete begins a repair of some keys that a comparison has found gone as of the offsets read, in place of an earlier
-// one. They are folded and pass the gate like any others. asked means that an operator has ordered the repair.
-// topicID is from before the comparison.
-func (s *Sweeper) Delete(
-	t Table, reason string, gone []replication.Repair, read fold.Offsets, topicID string, asked bool,
-) {
-	r := &repair{table: t, only: map[uint64]bool{}, asked: asked}
-	r.Reason, r.Offsets = reason, byPartition(read)
-	r.Topic = checkpoint.Topic{Name: t.Topic, ID: topicID}
-	for _, g := range gone {
-		r.only[hashOf(g.Key)] = true
-	}
-	s.Forget(t.String())
-	s.repairs[t.String()] = r
 }
 
 // Forget ends a repair without telling the Host.
@@ -340,6 +329,7 @@ func (s *Sweeper) logRetry(topic string, err error) {
 
 func (s *Sweeper) source(r *repair) *source {
 	source := newSource(s.o.Format, r.table, r.Request == "" && r.Truncate.IsZero() && r.only == nil)
+	source.limit = r.limit
 	source.Adopt(s.adopted(r.table)...)
 	return source
 }
@@ -351,9 +341,9 @@ func (s *Sweeper) adopted(t Table) []string {
 	return s.o.Adopted(t.OID)
 }
 
-// Close releases temporary files. No job may be running.
+// Close releases temporary files, or leaves them on the Shelf. No job may be running.
 func (s *Sweeper) Close() {
-	if s.folding != nil {
+	if s.folding != nil && !s.shelve() {
 		s.closeFold()
 	}
 }

@@ -15,7 +15,7 @@ import (
 const (
 	// residentConnections stay open: that of the session, and that of the catalog poll.
 	residentConnections = 2
-	// comparisonConnections are for a repair that compares first: the catalog, the rows, and a watch on their locks.
+	// comparisonConnections are for a repair that compares first: the catalog and the rows, beside one other part.
 	// No other part needs as many at once.
 	comparisonConnections = 3
 	// auditConnections stay open for a whole pass of the audit.

@@ -110,7 +110,7 @@ func (t *trial) reportReads(changed map[uint32]bool) {
 		case !facts.Wanted:
 			t.add(Warning, "the topic of %s will be marked as stale, because snapshots of the table are off: %s",
 				table, found.Why)
-		case policy.Decide(origin, facts) != policy.Compare:
+		case origin == policy.Detected, policy.Decide(origin, facts) != policy.Compare:
 			t.add(Warning, "table %s %s: %s", table, t.describeReread(table), found.Why)
 		case known:
 			t.add(OK, "table %s will be compared with its topic; no value changes, so nothing is sent", table)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -72,6 +73,7 @@ func Control(
 type read struct {
 	checkpoint.TableProgress
 	outbox, partitioned bool
+	scans               bool // it is a comparison or a sweep
 	// waitsFor lists the other tables of a queued request that have an earlier read.
 	waitsFor []string
 }
@@ -81,7 +83,7 @@ func unfinished(cp checkpoint.Checkpoint, queued []checkpoint.Request) map[strin
 	reads := map[string]read{}
 	for oid, p := range cp.Tables {
 		if p.State != checkpoint.TableDone {
-			reads[p.Table] = read{p, cp.Members[p.Table].Outbox, cp.Trees[oid] != nil, nil}
+			reads[p.Table] = read{p, cp.Members[p.Table].Outbox, cp.Trees[oid] != nil, false, nil}
 		}
 	}
 	for _, r := range queued {
@@ -93,8 +95,13 @@ func unfinished(cp checkpoint.Checkpoint, queued []checkpoint.Request) map[strin
 			if _, busy := reads[name]; !busy && r.Action == "" {
 				m := cp.Members[name]
 				p := checkpoint.TableProgress{Request: &r, Whole: len(m.Key) == 0 || cp.Tables[m.OID].Whole}
-				reads[name] = read{p, m.Outbox, cp.Trees[m.OID] != nil, waitsFor}
+				reads[name] = read{p, m.Outbox, cp.Trees[m.OID] != nil, false, waitsFor}
 			}
+		}
+	}
+	for name, m := range cp.Members {
+		if _, busy := reads[name]; !busy && policy.Scans(m) {
+			reads[name] = read{scans: true}
 		}
 	}
 	return reads
@@ -136,6 +143,12 @@ func predict(r checkpoint.Request, reads map[string]read) (effects []Effect, err
 func (t read) effect(a checkpoint.Action, name string) Effect {
 	e := Effect{Table: name}
 	switch {
+	case t.scans && a == checkpoint.ActionResume:
+		e.Effect = "the repair continues"
+	case t.scans && a == checkpoint.ActionPause:
+		e.Effect = "the comparison or sweep stops until --resume"
+	case t.scans:
+		e.Effect = "the comparison or sweep ends; the topic may stay stale, and walrelay status has the remedy"
 	case t.outbox:
 		e.Effect = "not affected: an outbox table is always read to the end"
 	case a == checkpoint.ActionResume:

@@ -25,6 +25,9 @@ func predictDecision(r checkpoint.Request, members map[string]checkpoint.Member)
 		switch {
 		case r.Action == checkpoint.ActionApprove && policy.NeedsApproval(members[name]):
 			effect := "the table is read again"
+			if stale.Undecided.IsPending(members[name]) {
+				effect += " and sent whole"
+			}
 			if stale.DeletesWait.IsPending(members[name]) {
 				effect += ", and the keys without a row are deleted"
 			}

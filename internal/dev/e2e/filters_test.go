@@ -52,7 +52,12 @@ func TestSkipSparesEventsAndRereads(t *testing.T) {
 	b.pg.Exec(`TRUNCATE t; INSERT INTO t VALUES (1), (2); DELETE FROM t WHERE id = 1; INSERT INTO ev VALUES (1, 'e', '{}')`)
 	b.expectVerified(p)
 	b.pg.Exec("ALTER TABLE t ALTER id TYPE bigint")
-	b.waitReread(p, "public.t", 1)
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.RepairUndecided)) // without inserts, no comparison can tell
+	b.waitCaughtUp(p)
+	b.mustRequestSnapshot(p, "--approve", "--table", "t")
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.RereadApproved))
+	b.waitCaughtUp(p)
+	b.expectVerified(p)
 	ops := ""
 	for _, r := range b.records(b.log(), "t") {
 		ops += r.Op
@@ -82,7 +87,7 @@ func TestRowFiltersApplyEverywhereAndAChangeRereads(t *testing.T) {
 	b.waitReread(p, "public.t", 1)
 	b.waitReread(p, "public.p", 0)
 	log := b.log()
-	for id, want := range []string{1: "rd", 2: "cr", 3: "", 4: "rd", 5: "", 6: "r"} {
+	for id, want := range []string{1: "rd", 2: "c", 3: "", 4: "rd", 5: "", 6: "r"} {
 		b.wantOps(log, "t", id, id, want)
 	}
 	b.wantOps(log, "p", 1, 1, "")

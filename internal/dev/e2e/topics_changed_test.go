@@ -112,6 +112,7 @@ func TestARepairDeletesNoRowOfATopicThatWasDeletedBeforeItsRead(t *testing.T) {
 			c.stop()
 
 			c.pg.Exec("INSERT INTO a SELECT generate_series(31, 90); ALTER PUBLICATION own ADD TABLE a")
+			c.pg.Exec("ALTER TABLE a ALTER id TYPE text") // other keys, so no comparison comes first
 			open := c.session()
 			c.exec(open, "BEGIN; INSERT INTO b VALUES (1)") // the read waits for it
 			c.start()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/memberstate"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
@@ -126,6 +127,10 @@ func (w *world) closeAllowances() (busy []string) {
 			busy = append(busy, t.Name)
 			continue
 		}
+		if w.approveUndecided(t, cp) {
+			busy = append(busy, t.Name)
+			continue
+		}
 		w.quietly(func() { w.end(t, w.stamp(), func(l oracle.Limit) bool { return !outlasts(l, marks) }) })
 	}
 	return busy
@@ -237,12 +242,12 @@ func (t *table) stateIn(cp checkpoint.Checkpoint) (marks []checkpoint.StaleMark,
 		progress, read := cp.Tables[m.OID]
 		captured := memberstate.Of(m) == memberstate.Proven // a member that is only Named is not scheduled yet
 		reading := read && progress.State != checkpoint.TableDone
-		if !captured || reading || m.Repair != nil {
+		if !captured || reading || m.Repair != nil || policy.InDoubt(m) {
 			return nil, false
 		}
 		marks = append(marks, m.Marks...)
 	}
-	return marks, !hasMark(marks, stale.Doubt, stale.RemovalDoubt, stale.Due)
+	return marks, !hasMark(marks, stale.Due)
 }
 
 func hasMark(marks []checkpoint.StaleMark, kinds ...stale.Kind) bool {

@@ -87,6 +87,7 @@ func (w *world) used() (names []string) {
 		"restrictions":             w.restricted != nil,
 		"quota on reads or topics": logged("continues more slowly"),
 		"sweep":                    logged(logmsg.TableSwept),
+		"repair by difference":     logged(logmsg.DifferenceSent),
 	} {
 		if ran {
 			names = append(names, name)

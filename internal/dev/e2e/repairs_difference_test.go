@@ -1,0 +1,102 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+func TestARepairSendsOnlyWhatDiffers(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TYPE state AS ENUM ('new', 'rare');
+		CREATE TABLE t (id int PRIMARY KEY, n int, s state DEFAULT 'new', big text);
+		ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
+		INSERT INTO t SELECT g, g FROM generate_series(1, 5000) g;
+		UPDATE t SET s = 'rare', big = repeat('x', 3000) WHERE id <= 3`)
+	p := b.stream()
+	b.waitTable(p, "public.t", allRows)
+	b.pg.Exec("UPDATE t SET n = 0 WHERE id <= 3") // these records omit the large value
+	sends := func(sql, rows, deletes string) {
+		t.Helper()
+		from := len(p.Lines())
+		b.pg.Exec(sql)
+		line := p.WaitLogAfter(from, snapshotTimeout, exactMessage(logmsg.DifferenceSent))
+		if line.Field("rows") != rows || line.Field("deletes") != deletes {
+			t.Fatalf("%s has sent %s rows and %s deletes", sql, line.Field("rows"), line.Field("deletes"))
+		}
+	}
+	publication := "ALTER PUBLICATION " + b.slot()
+	sends("ALTER TABLE t ALTER big TYPE text USING CASE WHEN id <> 1 THEN big END", "1", "0")
+	sends("ALTER TYPE state RENAME VALUE 'rare' TO 'odd'", "3", "0")
+	sends(publication+" DROP TABLE t; DELETE FROM t WHERE id > 4990; UPDATE t SET n = -1 WHERE id <= 2100;"+
+		publication+" ADD TABLE t", "2100", "10")
+	b.expectVerified(p)
+	sends(`ALTER TABLE t ADD gift bool NOT NULL DEFAULT false; ALTER TABLE t ALTER gift DROP DEFAULT;
+		ALTER TABLE t ALTER n TYPE bigint USING nullif(n, 3000)`, "1", "0")
+	if n := b.reads(b.deliveredLog(p), "t"); n != 5000+2105 {
+		t.Errorf("the topic has %d snapshot rows", n)
+	}
+}
+
+func TestRowsWhoseRecordsHaveExpiredAreSentOnlyWithApproval(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, g FROM generate_series(1, 20) g")
+	p := b.stream()
+	b.waitTable(p, "public.t", allRows)
+	b.waitCaughtUp(p)
+	b.expire(b.topic("t"))
+	b.pg.Exec("ALTER TABLE t ALTER n TYPE bigint")
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.RepairUndecided))
+	if _, code, said := b.verify(p); code == 0 || len(b.loggedValues(p, membersRead, "public.t", "why")) > 0 {
+		t.Fatalf("the table was sent unasked: %s", said)
+	}
+	b.mustRequestSnapshot(p, "--approve", "--table", "t")
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.TableSwept))
+}
+
+func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial", "reread-limit": 100, "max-rate": 1}})
+	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)")
+	c.start().WaitLog(snapshotTimeout, exactMessage(logmsg.TableRead))
+	c.pg.Exec("DO $$ BEGIN FOR i IN 1..600 LOOP UPDATE t SET n = i; END LOOP; END $$")
+	c.pg.Exec("ALTER TABLE t ALTER n TYPE bigint")
+	control := func(flag string, once func(checkpoint.Member) bool) {
+		t.Helper()
+		harness.WaitFor(t, "the state for "+flag, snapshotTimeout, func() (bool, error) {
+			return once(c.checkpoint().Members["public.t"]), nil
+		})
+		c.expectOutput("snapshot --table t "+flag, 0)
+	}
+	shows := func(text string) {
+		t.Helper()
+		harness.WaitFor(t, "the status to show "+text, snapshotTimeout, func() (bool, error) {
+			_, body := c.get(c.adminURL() + "/status")
+			return strings.Contains(strings.ReplaceAll(body, " ", ""), text), nil
+		})
+	}
+	control("--approve", stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTopic}.In)
+	shows(`"scanned":256`) // the rate holds it there
+	control("--pause", policy.Scans)
+	shows(`"state":"paused"`)
+
+	const backends = "SELECT min(pid) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '%audit'"
+	c.pg.Exec("CREATE SCHEMA aside; CREATE TABLE aside.before AS " + backends)
+	c.waitDelivered()
+	from := len(c.proc.Lines())
+	c.pg.Exec("SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE database = current_database()")
+	c.proc.WaitLogAfter(from, snapshotTimeout, exactMessage("streaming"))
+	control("--resume", stale.Paused.IsPending)
+	shows(`"state":"comparing"`)
+	c.pg.WaitValue("1", "SELECT count(*) FROM aside.before WHERE min = ("+backends+")")
+
+	control("--cancel", policy.Scans)
+	c.pg.WaitValue("0", "SELECT count(min) FROM ("+backends+") b")
+	control("--dismiss", stale.Undecided.IsPending)
+}

@@ -1,0 +1,28 @@
+package main
+
+import (
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+)
+
+// approveUndecided answers the question that walrelay asks if no comparison can tell, and reports whether the table has
+// work left. The question needs a cause in the world. Otherwise it stays, and excuses nothing.
+func (w *world) approveUndecided(t *table, cp checkpoint.Checkpoint) (busy bool) {
+	hasCause := t.expired || t.Skipped != "" || w.get("snapshot.reread-limit", "") != ""
+	for name, m := range cp.Members {
+		if !t.isNamed(name) || !policy.NeedsApproval(m) {
+			continue
+		}
+		undecided := hasCause && stale.Undecided.IsPending(m)
+		// Faults can outlast the quick attempts, and the next one may be later than the world's bound.
+		failed := stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}.In(m)
+		if undecided || failed {
+			w.allow(t, oracle.AutomaticRead)
+			w.command("snapshot", "--approve", "--table", name)
+			busy = true
+		}
+	}
+	return busy
+}

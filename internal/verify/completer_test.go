@@ -1,0 +1,38 @@
+package verify
+
+import (
+	"bytes"
+	"hash/maphash"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/capture/audit"
+)
+
+func TestTheFirstPassDecidesRecordsFromBeforeColumnsWereAddedOrDropped(t *testing.T) {
+	const current = `{"id":1,"big":null,"gift":false}`
+	for name, c := range map[string]struct {
+		records      []string
+		missed, want bool
+	}{
+		"added":                  {[]string{`{"id":1}`}, false, true},
+		"dropped":                {[]string{`{"id":1,"old":2,"gift":false}`}, false, true},
+		"no guess after a gap":   {[]string{`{"id":1}`}, true, false},
+		"another value":          {[]string{`{"id":1,"gift":true}`}, false, false},
+		"an omitted large value": {[]string{`{"id":1,"big":"x"}`, `{"id":1}`}, false, false},
+	} {
+		p := &tablePass{pass: pass{seed: maphash.MakeSeed(), digests: true}}
+		p.audit = &auditPass{round: &round{task: audit.Task{Search: &audit.Search{Missed: c.missed}}}}
+		for range 3 {
+			p.auditRow([]byte(current))
+		}
+		p.chooseFills()
+		s := &records{pass: p.pass, comparer: &p.comparison}
+		var live []change
+		for _, text := range c.records {
+			live = append(live, change{row: bytes.Clone(s.rowDigest(&change{row: []byte(text)}))})
+		}
+		if got := hasDigest(live, len(live), []row{{value: p.digest(&p.hashed, []byte(current))}}); got != c.want {
+			t.Errorf("%s: equal is %t", name, got)
+		}
+	}
+}
