@@ -47,7 +47,7 @@ func (v *run) compareAll(
 	for len(workers) < n {
 		// Connections, routers and checkpoint stores are not safe for concurrent use.
 		w := &run{o: o, began: v.began, slot: v.slot}
-		w.Peek = kafka.NewStore(k.Client, o.Checkpoint).Peek
+		w.Peek, w.TopicConfig = kafka.NewStore(k.Client, o.Checkpoint).Peek, v.TopicConfig
 		if w.conn, err = o.ConnectPrimary(ctx); err != nil {
 			return nil, err
 		}

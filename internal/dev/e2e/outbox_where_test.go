@@ -58,7 +58,7 @@ func TestRowsThatWhereLeavesOutAreNoEvents(t *testing.T) {
 		SELECT 29, listener, replace(doc, 'e20', 'oversize'), repeat('x', 2000000) FROM outbox WHERE n = 20`)
 	c.catchUp()
 	c.expectShared("e10 e20", "10 20")
-	c.expectVerifyCode(0, "public.outbox")
+	c.expectCommand(3, "public.outbox: 1 DIFFERENCES", "verify", "--table", "public.outbox") // only the dead letter
 
 	// The server resends rows that were left out. A wider where must not turn them into delivered rows.
 	c.launch(killpoint.Env + "=" + killpoint.Spec(killpoint.Marking, 1))
