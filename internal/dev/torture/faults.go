@@ -37,7 +37,7 @@ const (
 // faults returns the kinds that are possible on the rig's brokers.
 func (r *rig) faults() []fault {
 	all := slices.Concat(processFaults(), networkFaults(), requestFaults(), postgresFaults(), failoverFaults(), migrations(),
-		operatorFaults(), topicFaults())
+		operatorFaults(), topicFaults(), eventFaults(), outboxFaults())
 	all = append(all, fault{name: upgradeFault, do: upgrade, fits: upgradable})
 	if r.cluster == nil {
 		return append(all, fakeBrokerFaults()...)

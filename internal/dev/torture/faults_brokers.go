@@ -115,9 +115,14 @@ func (w *world) restartIfDenied(in *instance) bool {
 	return true
 }
 
+func denyWrite(acl *kadm.ACLBuilder) *kadm.ACLBuilder {
+	return acl.Deny("User:" + kafkaUser).DenyHosts("*").Operations(kadm.OpWrite).
+		ResourcePatternType(kadm.ACLPatternLiteral)
+}
+
 // deny adds an ACL until walrelay has complained about it.
 func (w *world) deny(d dice, acl *kadm.ACLBuilder) (struck bool) {
-	acl = acl.Deny("User:" + kafkaUser).DenyHosts("*").Operations(kadm.OpWrite).ResourcePatternType(kadm.ACLPatternLiteral)
+	acl = denyWrite(acl)
 	from := len(w.output.bytes())
 	_, err := w.kafka.admin.CreateACLs(w.ctx, acl)
 	w.must(err)

@@ -241,9 +241,11 @@ func (w *world) rollBack(d dice, backup string, from int64) {
 		}
 	})
 	w.sql(fmt.Sprintf("SELECT setval('oracle.stamps', %d)", to+100))
-	if stamps := w.unmarked(); len(stamps) > 0 { // the restore may have taken their marks back
-		w.outbox.Allowances = append(w.outbox.Allowances,
-			oracle.Allowance{Limit: oracle.Restore, From: slices.Min(stamps) - 1, To: from})
+	for _, o := range w.outboxes() {
+		if stamps := w.unmarkedIn(o); len(stamps) > 0 { // the restore may have taken their marks back
+			o.Allowances = append(o.Allowances,
+				oracle.Allowance{Limit: oracle.Restore, From: slices.Min(stamps) - 1, To: from})
+		}
 	}
 }
 

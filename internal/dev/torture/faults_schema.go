@@ -38,9 +38,6 @@ func migrations() []fault {
 		{name: "partition-attached", weight: 3, do: attachPartition, fits: some(isPartitioned)},
 		{name: "partition-removed", weight: 1, do: removePartition, fits: some(isPartitioned)},
 		{name: "excluded-partition-detached", weight: 1, do: detachExcluded},
-		{name: "oversize-event", weight: 1, do: oversizeEvent, fits: func(p *plan) bool {
-			return p.outbox != nil && !p.polling && p.get("dead-letter.on-error", "") == ""
-		}},
 	}
 	for i := range faults {
 		if faults[i].fits == nil {
@@ -250,11 +247,11 @@ func changeIdentity(w *world, d dice) bool {
 
 // unpublishOutbox leaves walrelay to find the missed events by their marks. They arrive after newer ones.
 func unpublishOutbox(w *world, d dice) bool {
-	if len(w.outbox.Dead) > 0 { // a dead letter has no mark, and may be sent again
+	if len(w.outbox.Dead) > len(w.outbox.Resent) { // a dead letter has no mark, and may be sent again
 		return false
 	}
 	w.sometimesStopped(d)
-	publication := w.value("SELECT pubname FROM pg_publication_tables WHERE tablename = 'outbox'")
+	publication := w.publicationOf(w.outbox)
 	if publication == "" {
 		return false
 	}
@@ -370,16 +367,4 @@ func detachExcluded(w *world, d dice) bool {
 	return w.apply(fmt.Sprintf(`ALTER TABLE app.salaries DETACH PARTITION app.salaries_all;
 		ALTER TABLE app.salaries_all RENAME TO archive%d; INSERT INTO app.archive%[1]d DEFAULT VALUES;
 		CREATE TABLE app.salaries_all PARTITION OF app.salaries DEFAULT`, w.unique()))
-}
-
-// oversizeEvent writes an event that no topic accepts.
-func oversizeEvent(w *world, d dice) bool {
-	if w.outbox.missesEvents() { // see unpublishOutbox
-		return false
-	}
-	w.quietly(func() {
-		w.sql(w.outbox.emit(d, 0, "(SELECT string_agg(md5(g::text), '') FROM generate_series(1, 35000) g)"))
-		w.outbox.Dead[atoi(w.value("SELECT currval('oracle.stamps')"))] = true
-	})
-	return true
 }

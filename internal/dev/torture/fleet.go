@@ -47,6 +47,7 @@ type status struct {
 	Problems, Warnings []string
 	SetAside           []struct{ Table, Reason string } `json:"set_aside"`
 	Snapshot           struct{ Done, Total int }
+	Event              *struct{ Text string } `json:"waiting_event"`
 	raw                []byte
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
@@ -107,12 +105,14 @@ func (w *world) ask() oracle.Verdict {
 	return oracle.Judge(e)
 }
 
-// unmarked returns the stamps of the outbox rows that walrelay has yet to mark or delete.
-func (w *world) unmarked() (stamps []int64) {
-	if w.outbox == nil || w.outbox.pending == "" {
+func (w *world) unmarked() []int64 { return w.unmarkedIn(w.outbox) }
+
+// unmarkedIn returns the stamps of the outbox rows that walrelay has yet to mark or delete.
+func (w *world) unmarkedIn(o *outbox) (stamps []int64) {
+	if o.pending == "" {
 		return nil
 	}
-	for _, r := range w.sql(`SELECT substring(o::text FROM 'stamp-(\d+)') FROM app.outbox o WHERE ` + w.outbox.pending) {
+	for _, r := range w.sql(`SELECT substring(o::text FROM 'stamp-(\d+)') FROM ` + o.table + " o WHERE " + o.pending) {
 		stamps = append(stamps, atoi(r[0]))
 	}
 	return stamps
@@ -125,13 +125,9 @@ func (w *world) readDatabase(e *oracle.Evidence) {
 			OldID: atoi(r[5]), OldVer: atoi(r[6]),
 		})
 	}
-	if w.outbox != nil {
-		events := w.outbox.Events
-		if w.outbox.unsorted || w.fromStandby || bytes.Contains(w.output.bytes(), []byte(logmsg.SlotAdopted)) {
-			events.Allowances = append(slices.Clip(events.Allowances),
-				oracle.Allowance{Limit: oracle.UnorderedRead, To: cmp.Or(w.began, oracle.Open)})
-		}
-		events.Unmarked = w.unmarked()
+	for _, o := range w.outboxes() {
+		events := o.Events
+		events.Unmarked = w.unmarkedIn(o)
 		e.Events = append(e.Events, &events)
 	}
 	if w.messages {

@@ -31,7 +31,7 @@ type options struct {
 	worlds, parallel, faults, nodes, shrink, restricted int
 	majors                                              []int
 	bound, duration                                     time.Duration
-	quick, keepGoing, sum                               bool
+	quick, keepGoing, sum, outboxes                     bool
 }
 
 func parseFlags(args []string) (o options, rest []string, err error) {
@@ -58,6 +58,7 @@ func parseFlags(args []string) (o options, rest []string, err error) {
 	})
 	f.StringVar(&o.only, "only", "", "draw only these kinds of fault, separated by commas")
 	f.StringVar(&o.without, "without", "", "leave out these kinds of fault")
+	f.BoolVar(&o.outboxes, "outboxes", false, "pass over the seeds whose worlds have no outbox")
 	f.BoolVar(&o.quick, "quick", false, "leave out the faults that take a minute to detect, and the checks of the audit")
 	f.DurationVar(&o.bound, "bound", 150*time.Second, "time for any recovery; stretched on an overloaded machine")
 	f.IntVar(&o.shrink, "shrink", 20, "runs to spend on shortening a failed world's faults")
@@ -160,6 +161,15 @@ func (c *campaign) draw(seed uint64, faults []fault) spec {
 	return s
 }
 
+// drawFrom returns the first world from a seed on that -outboxes allows.
+func (c *campaign) drawFrom(seed uint64, faults []fault) spec {
+	for ; ; seed++ {
+		if s := c.draw(seed, faults); !c.outboxes || c.replayed != nil || drawPlan(s, "w").outbox != nil {
+			return s
+		}
+	}
+}
+
 func (c *campaign) run(ctx context.Context) error {
 	faults, err := c.chosenFaults()
 	if err != nil {
@@ -169,13 +179,15 @@ func (c *campaign) run(ctx context.Context) error {
 	defer stopOthers()
 	began, places := time.Now(), make(chan struct{}, max(1, c.parallel))
 	var wg sync.WaitGroup
-	for i := range uint64(c.worlds) {
+	seed := c.seed
+	for range c.worlds {
 		if places <- struct{}{}; others.Err() != nil || c.duration > 0 && time.Since(began) > c.duration {
 			break
 		}
+		s := c.drawFrom(seed, faults)
+		seed = s.Seed + 1
 		wg.Go(func() {
 			defer func() { <-places }()
-			s := c.draw(c.seed+i, faults)
 			if o, judged := c.rig.run(others, s); judged && !c.record(s, o) {
 				if !c.keepGoing {
 					stopOthers()

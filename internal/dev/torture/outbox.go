@@ -20,8 +20,10 @@ type outbox struct {
 	pending string
 	// recoverable means that its marks show which events were missed.
 	recoverable bool
-	// unsorted means that no column shows the order of its rows.
-	unsorted bool
+	// markless means that it has no column for them.
+	markless bool
+	layout   int
+	key      string // the column of the aggregate, in SQL
 	topics   []string
 }
 
@@ -30,9 +32,13 @@ func (o *outbox) emit(d dice, writer int, filler string) string {
 	if filler == "" {
 		filler = "''"
 	}
+	return o.event(d.IntN(3)*writers+writer, pick(d, "paid", "sent"), filler)
+}
+
+func (o *outbox) event(aggregate int, kind, filler string) string {
 	return fmt.Sprintf(`WITH e AS (SELECT n, lpad(n::text, 32, '0')::uuid AS uuid, 'a%d' AS aggregate, '%s' AS kind,
 		json_build_object('at', 'stamp-' || n || '.%[2]s.a%[1]d', 'filler', %[3]s) AS payload FROM oracle.event(%d) n) %s;`,
-		d.IntN(3)*writers+writer, pick(d, "paid", "sent"), filler, o.Tag, o.insert)
+		aggregate, kind, filler, o.Tag, o.insert)
 }
 
 // missesEvents reports whether events that the stream has missed may not have been read yet.
@@ -84,7 +90,7 @@ func (o *outbox) layOut(layout int, entry section) {
 		payload jsonb NOT NULL, created_at timestamptz NOT NULL DEFAULT now(), `
 	o.insert = "INSERT INTO app.outbox (event_id, aggregate_id, event_type, payload) " +
 		"SELECT uuid, aggregate, kind, payload FROM e"
-	o.pending = "published_at IS NULL"
+	o.pending, o.key, o.layout = "published_at IS NULL", "aggregate_id", layout
 	switch layout {
 	case 0:
 		o.create = standard + `published_at timestamptz, meta jsonb DEFAULT '{"tenant": "7"}', PRIMARY KEY (id))`
@@ -95,7 +101,7 @@ func (o *outbox) layOut(layout int, entry section) {
 		o.create = `(n bigserial PRIMARY KEY, body json, queue text, state text DEFAULT 'NEW', "Who" text)`
 		o.insert = `INSERT INTO app.outbox (body, queue, "Who") SELECT json_build_object('uuid', uuid, 'data', payload),
 			q, aggregate FROM e, unnest(ARRAY[kind, 'internal']) q`
-		o.pending = "state = 'NEW' AND queue <> 'internal'"
+		o.pending, o.key = "state = 'NEW' AND queue <> 'internal'", `"Who"`
 		entry["columns"] = section{"id": "body->uuid", "payload": "body->data", "type": "queue", "aggregate_id": "Who"}
 		entry["published"] = section{"column": "state", "value": "SENT", "also": []string{"SKIPPED"}}
 		entry["where"] = section{"queue": "!internal"}
@@ -103,10 +109,11 @@ func (o *outbox) layOut(layout int, entry section) {
 		o.create = standard + `published_at timestamptz, PRIMARY KEY (id)) PARTITION BY HASH (id);
 			CREATE TABLE app.box0 PARTITION OF app.outbox FOR VALUES WITH (MODULUS 2, REMAINDER 0);
 			CREATE TABLE app.box1 PARTITION OF app.outbox FOR VALUES WITH (MODULUS 2, REMAINDER 1)`
-	case 4: // Debezium's
+	case 4: // Debezium's; the order of its uuids is that of the stamps
+		o.key = "aggregateid"
 		o.create = "(id uuid PRIMARY KEY, aggregatetype text, aggregateid text, type text, payload jsonb)"
 		o.insert = "INSERT INTO app.outbox SELECT uuid, 'order', aggregate, kind, payload FROM e"
-		o.pending, o.unsorted, entry["snapshot"] = "", true, "all"
+		o.pending, o.markless, entry["snapshot"] = "", true, "all"
 	default:
 		o.insert = `SELECT pg_logical_emit_message(true, 'outbox', json_build_object('event_id', uuid,
 			'event_type', kind, 'aggregate_id', aggregate, 'payload', payload)::text) FROM e`
@@ -131,5 +138,5 @@ func (p *plan) drawAfter(o *outbox, entry section) {
 	if !p.polling && (p.chance(15) || p.get("snapshot.mode", "") == "never") {
 		entry["snapshot"], o.Since, o.pending = "none", math.MaxInt64, ""
 	}
-	o.recoverable = o.pending != "" && !o.unsorted
+	o.recoverable = o.pending != "" && !o.markless
 }

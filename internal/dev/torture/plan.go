@@ -42,7 +42,8 @@ type plan struct {
 
 	tables []*table
 	outbox *outbox
-	tags   int64 // handed out so far
+	later  []*outbox // those that faults have added
+	tags   int64     // handed out so far
 
 	polling, messages, signals bool
 	// publication is "" for a managed one, otherwise what it is FOR: "ALL TABLES" or "TABLE".
@@ -147,10 +148,38 @@ func drawPlan(s spec, name string) *plan {
 			p.set("format.version", true)
 		}
 	}
+	p.drawDefaults(newDice(s.Seed, 22))
 	if s.Restricted {
 		p.drawRestrictions(limits)
 	}
 	return p
+}
+
+// drawDefaults gives half of the worlds the second set of defaults.
+func (p *plan) drawDefaults(d dice) {
+	if d.chance(15) {
+		p.set("dead-letter.events", pick(d, "wait", "on-error"))
+	}
+	if d.chance(50) {
+		return
+	}
+	if p.set("defaults", 2); p.polling {
+		return
+	}
+	p.set("source.dropped-partitions", section{"*.*": "warn"}) // the oracle expects the warning
+	if p.get("format.key", "") == p.format.Value {
+		p.set("topics.compact-after", "0s") // a table that loses its key would wait for an operator
+	}
+}
+
+func (p *plan) laterDefaults() bool { return p.get("defaults", "") == "2" }
+
+// waits reports whether an event that cannot be delivered waits.
+func (p *plan) waits() bool {
+	if events := p.get("dead-letter.events", ""); events != "" {
+		return events == "wait"
+	}
+	return p.laterDefaults()
 }
 
 // drawValues draws settings that change only what a record holds.

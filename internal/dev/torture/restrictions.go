@@ -22,7 +22,7 @@ const commandRoom = 20
 
 func (p *plan) drawRestrictions(d dice) {
 	least := 5 // as check reports it
-	if p.get("audit.enabled", "") != "" {
+	if p.get("audit.enabled", "") != "" || p.laterDefaults() {
 		least += 2
 	}
 	p.restricted = &restrictions{

@@ -1,9 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"slices"
 	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
 // upgradeFault names the action that replaces the last release with the binary under test. A world that has it begins
@@ -13,7 +17,10 @@ const upgradeFault = "upgrade"
 // laterKeys returns the keys that the file gets with the upgrade, so a read that the release has begun ends under other
 // settings. A drawn key that the last release does not know must be among them.
 func laterKeys() []string {
-	return []string{"snapshot.delete-limit", "snapshot.dsn", "snapshot.order", "snapshot.priority"}
+	return []string{
+		"defaults", "dead-letter.events", "topics.compact-after",
+		"snapshot.delete-limit", "snapshot.dsn", "snapshot.order", "snapshot.priority",
+	}
 }
 
 // upgradable reports whether the last release writes the records that the plan asks for.
@@ -43,6 +50,10 @@ func upgrade(w *world, d dice) bool {
 		terminate(w, d)
 	}
 	w.killAll()
+	adopted := w.fromStandby || bytes.Contains(w.output.bytes(), []byte(logmsg.SlotAdopted))
+	if adopted && w.outbox != nil { // the release then lets newer events overtake the existing rows
+		w.outbox.Allowances = append(w.outbox.Allowances, oracle.Allowance{Limit: oracle.UnorderedRead, To: w.began})
+	}
 	w.released = false
 	w.writeConfig()
 	return w.catchUp()
@@ -55,6 +66,7 @@ func withoutLaterKeys(text []byte) ([]byte, error) {
 		return nil, err
 	}
 	for _, key := range laterKeys() {
+		delete(config, key)
 		parent, name, _ := strings.Cut(key, ".")
 		if keys, ok := config[parent].(section); ok {
 			delete(keys, name)

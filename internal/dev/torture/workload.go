@@ -104,6 +104,9 @@ func (w *world) transaction(d dice, writer, rows int) string {
 	for i := d.between(0, 2); i > 0 && w.outbox != nil; i-- {
 		sql = append(sql, w.outbox.emit(d, writer, ""))
 	}
+	if n := len(w.later); n > 0 {
+		sql = append(sql, w.later[n-1].emit(d, writer, ""))
+	}
 	if w.messages && d.chance(30) {
 		sql = append(sql, emitMessage())
 	}

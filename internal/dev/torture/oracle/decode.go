@@ -86,6 +86,9 @@ func (j *judge) read(d *decoder, it *item) (err error) {
 			return err
 		}
 	}
+	if j.isReceipt(it) {
+		return nil
+	}
 	if _, event := it.Headers["id"]; event || it.Topic == j.DeadLetterTopic {
 		return it.readStamp(it.Value)
 	}

@@ -77,6 +77,8 @@ type Events struct {
 	AtLeastOnce bool
 	// Dead has the stamps that must be dead letters instead.
 	Dead map[int64]bool
+	// Resent has those of them that a repair must also have sent.
+	Resent []int64
 	// Unmarked has the stamps of the rows that walrelay has yet to mark or delete.
 	Unmarked   []int64
 	Allowances []Allowance
@@ -173,6 +175,10 @@ func (j *judge) placement(items []item) {
 	var restores [][2]int64 // those that may still take the partition's positions back
 	for i := range items {
 		it := &items[i]
+		if j.isReceipt(it) {
+			j.receipt(it, items[:i])
+			continue
+		}
 		if n := j.Log.Partitions[it.Topic]; it.Key != nil && it.op != 't' && cdctest.PartitionOf(it.Key, n) != it.Partition {
 			j.wrong("partition", it.Where(), "the key belongs in partition %d", cdctest.PartitionOf(it.Key, n))
 		}
@@ -195,6 +201,19 @@ func (j *judge) placement(items []item) {
 	}
 }
 
+func (j *judge) isReceipt(it *item) bool {
+	return it.Topic == j.DeadLetterTopic && it.Headers["receipt"] != ""
+}
+
+// receipt checks that a receipt follows its dead letter in one partition.
+func (j *judge) receipt(it *item, earlier []item) {
+	if !slices.ContainsFunc(earlier, func(letter item) bool {
+		return letter.op == 'e' && letter.samePartition(it) && string(it.Key) == fmt.Sprint("receipt/", letter.Offset)
+	}) {
+		j.wrong("partition", it.Where(), "the receipt %s follows no such dead letter", it.Key)
+	}
+}
+
 // follows reports whether a record's position may come after that of the previous one.
 func (it *item) follows(previous *item) bool {
 	order := it.position.Compare(previous.position)
@@ -211,6 +230,7 @@ func crosses(restore [2]int64, a, b *item) bool {
 
 // once checks that each row and event was committed, and that each change and event has one record.
 func (j *judge) once(items []item) {
+	letters := map[int64]string{}
 	for _, it := range items {
 		if it.op != 'c' && it.op != 'r' && it.op != 'e' {
 			continue
@@ -218,6 +238,10 @@ func (j *judge) once(items []item) {
 		stamp := it.row.Ver
 		c, committed := j.written[stamp]
 		repeats := slices.ContainsFunc(j.Events, func(e *Events) bool { return e.Tag == c.Tag && e.AtLeastOnce })
+		seen := j.seen
+		if it.Topic == j.DeadLetterTopic {
+			seen = letters
+		}
 		switch {
 		case j.lost(stamp):
 		case !committed:
@@ -225,11 +249,11 @@ func (j *judge) once(items []item) {
 		case it.op != 'e' && (c.ID != it.row.ID || c.Amount != it.row.Amount):
 			j.wrong("altered", it.Where(), "id %d and amount %d were written as %d and %d",
 				it.row.ID, it.row.Amount, c.ID, c.Amount)
-		case it.op != 'r' && j.seen[stamp] != "" && !repeats:
-			j.wrong("doubled", it.Where(), "stamp %d is also at %s", stamp, j.seen[stamp])
+		case it.op != 'r' && seen[stamp] != "" && !repeats:
+			j.wrong("doubled", it.Where(), "stamp %d is also at %s", stamp, seen[stamp])
 		}
 		if it.op != 'r' { // see readOnce
-			j.seen[stamp] = it.Where()
+			seen[stamp] = it.Where()
 		}
 	}
 }
@@ -239,17 +263,21 @@ func (j *judge) events(e *Events, items []item) {
 	last, first, dead := map[string]int64{}, map[int64]bool{}, map[int64]bool{}
 	for _, it := range items {
 		stamp := it.row.Ver
-		if it.op != 'e' || j.written[stamp].Tag != e.Tag || first[stamp] {
+		if it.op != 'e' || j.written[stamp].Tag != e.Tag {
 			continue
 		}
-		first[stamp], dead[stamp] = true, it.Topic == j.DeadLetterTopic
-		if dead[stamp] != e.Dead[stamp] {
+		isLetter := it.Topic == j.DeadLetterTopic
+		if isLetter != e.Dead[stamp] && !slices.Contains(e.Resent, stamp) {
 			j.wrong("dead-letter", it.Where(), "event %d: %.300s", stamp, it.Value)
 		}
+		if dead[stamp] = dead[stamp] || isLetter; isLetter || first[stamp] {
+			continue
+		}
+		first[stamp] = true
 		if it.Topic == j.MessageTopic { // concurrent writers share the key of messages
 			continue
 		}
-		if !dead[stamp] && (!strings.HasSuffix(it.Topic, "."+it.kind) || !bytes.Contains(it.Key, []byte(it.aggregate))) {
+		if !strings.HasSuffix(it.Topic, "."+it.kind) || !bytes.Contains(it.Key, []byte(it.aggregate)) {
 			j.wrong("misrouted", it.Where(), "event %d has the type %s and the aggregate %s, but the key %q",
 				stamp, it.kind, it.aggregate, it.Key)
 		}
@@ -263,12 +291,14 @@ func (j *judge) events(e *Events, items []item) {
 		last[key] = stamp
 	}
 	for _, c := range j.Journal {
-		if c.Op == 'e' && c.Tag == e.Tag && c.Ver > e.Since && !first[c.Ver] {
+		staysDead := dead[c.Ver] && !slices.Contains(e.Resent, c.Ver)
+		if c.Op == 'e' && c.Tag == e.Tag && c.Ver > e.Since && !first[c.Ver] && !staysDead {
 			j.pending("lost", e.Name, "event %d is in no topic", c.Ver)
 		}
 	}
 	for _, stamp := range e.Unmarked {
-		if !e.Dead[stamp] && !covered(e.Allowances, Restore, stamp) {
+		staysDead := e.Dead[stamp] && !slices.Contains(e.Resent, stamp)
+		if !staysDead && !covered(e.Allowances, Restore, stamp) {
 			j.pending("unmarked", e.Name, "the row of event %d is neither marked nor deleted", stamp)
 		}
 	}

@@ -94,6 +94,24 @@ func TestEachKindOfDamageIsFound(t *testing.T) {
 	}
 }
 
+func TestADeadLetterHasItsEventOnceAndOnlyAfterARepair(t *testing.T) {
+	for _, c := range []struct {
+		resent []int64
+		copies int
+		rules  string
+	}{
+		{nil, 0, "[]"}, {nil, 1, "[dead-letter]"},
+		{[]int64{8}, 0, "[lost]"}, {[]int64{8}, 1, "[]"}, {[]int64{8}, 2, "[doubled]"},
+	} {
+		e := correct()
+		e.Log.Records[7].Topic, e.Events[0].Dead, e.Events[0].Resent = "dead", map[int64]bool{8: true}, c.resent
+		for i := range c.copies {
+			e.Log.Records = append(e.Log.Records, event(4+i, 8))
+		}
+		expectRules(t, fmt.Sprint(c), e, c.rules)
+	}
+}
+
 // expectRules judges records that are in the order of their offsets, and compares the rules that they break.
 func expectRules(t *testing.T, name string, e *Evidence, want string) {
 	t.Helper()

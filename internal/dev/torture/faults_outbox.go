@@ -1,0 +1,205 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+)
+
+// outboxFaults are the releases that add or migrate an outbox.
+func outboxFaults() []fault {
+	hasOutbox := func(p *plan) bool { return p.outbox != nil }
+	hasTable := func(p *plan) bool { return hasOutbox(p) && p.outbox.table != "" }
+	mapped := func(p *plan) bool { return hasTable(p) && p.storesMappings() }
+	return []fault{
+		{name: "outbox-added", weight: 2, do: addOutbox, fits: hasOutbox},
+		{name: "outbox-rolled-out", weight: 2, do: rollOutOutbox, fits: func(p *plan) bool {
+			return hasOutbox(p) && streams(p)
+		}},
+		{name: "outbox-column-added", weight: 2, do: addOutboxColumn, fits: mapped},
+		{name: "outbox-column-renamed", weight: 2, do: renameOutboxColumn, fits: mapped},
+		{name: "outbox-replaced", weight: 2, do: replaceOutbox, fits: hasTable},
+	}
+}
+
+func (p *plan) storesMappings() bool { return streams(p) || p.waits() }
+
+// outboxes returns the first outbox and the later ones.
+func (p *plan) outboxes() []*outbox {
+	if p.outbox == nil {
+		return nil
+	}
+	return append([]*outbox{p.outbox}, p.later...)
+}
+
+// createOutbox creates a table with pending rows, to which the workload writes from now on. It returns the table's
+// entry, which the file lacks so far.
+func (w *world) createOutbox(d dice) (*outbox, section) {
+	w.tags++
+	name := fmt.Sprint("events", w.unique())
+	o := &outbox{table: "later." + name, Events: oracle.Events{Name: "later." + name, Tag: w.tags, AtLeastOnce: w.polling}}
+	topic := w.name + ".event." + name
+	entry := section{"table": o.table, "topic": topic + ".{type}", "after": pick(d, "mark", "delete")}
+	o.layOut(0, entry)
+	o.insert = strings.ReplaceAll(o.insert, "app.outbox", o.table)
+	if !w.polling {
+		if entry["snapshot"] = "pending"; d.chance(30) {
+			entry["after"], o.pending = "keep", ""
+		}
+	}
+	if w.get("topics.create", "") == "false" {
+		asTable := strings.Replace(w.tableTopic(name), ".app.", ".later.", 1) // source.tables may select it
+		w.createTopics(topic+".paid", topic+".sent", asTable)
+	}
+	sql := "CREATE SCHEMA IF NOT EXISTS later;" + strings.ReplaceAll(o.create, "app.outbox", o.table)
+	for range d.between(10, 60) {
+		sql += o.emit(d, d.IntN(writers), "")
+	}
+	w.quietly(func() {
+		w.sql("SET LOCAL ROLE app;" + sql)
+		w.later = append(w.later, o)
+	})
+	if w.publication == "TABLE" {
+		w.sql("ALTER PUBLICATION " + w.publicationName() + " ADD TABLE " + o.table)
+	}
+	w.catchUp() // a standby must have the table
+	return o, entry
+}
+
+func (w *world) listOutbox(entry section) {
+	w.config["outbox"] = append(w.config["outbox"].([]section), entry)
+	w.writeConfig()
+	w.grantPrintedACLs(w.configFile())
+}
+
+// startUnderLoad waits for a leader while the application writes, and may kill it at once.
+func (w *world) startUnderLoad(d dice) bool {
+	w.await("an instance to deliver", func() bool {
+		w.replenish()
+		w.write(2)
+		leader, _, _ := w.leader()
+		return leader != nil
+	})
+	if w.linger(d, 500*time.Millisecond); d.chance(40) {
+		kill(w, d)
+	}
+	return w.catchUp()
+}
+
+// addOutbox restarts with a new outbox. Its pending rows must precede its newer events.
+func addOutbox(w *world, d dice) bool {
+	_, entry := w.createOutbox(d)
+	w.killAll()
+	w.listOutbox(entry)
+	return w.startUnderLoad(d)
+}
+
+// rollOutOutbox publishes a new outbox as the script for the new file does, while the old file is still in use. The
+// old instances, also restarted ones, must leave that alone.
+func rollOutOutbox(w *world, d dice) bool {
+	o, entry := w.createOutbox(d)
+	if w.publication == "" && w.publicationOf(o) == "" {
+		w.sql("ALTER PUBLICATION " + w.publicationName() + "_insert ADD TABLE " + o.table)
+	}
+	w.sometimesStopped(d)
+	watch := repairWatch{polls: 2}
+	w.await("two catalog polls with the old file", func() bool {
+		w.replenish()
+		w.write(1)
+		cp, err := w.checkpoint()
+		return err == nil && watch.polled(cp.LastPoll)
+	})
+	if w.ready(); w.publicationOf(o) == "" {
+		w.fail("lost", "an instance with the old file has unpublished %s", o.table)
+	}
+	old := slices.Clone(w.fleet)
+	w.listOutbox(entry)
+	w.limitConnections(commandRoom)
+	defer w.limitConnections(0)
+	w.start(nil)
+	w.linger(d, 2*time.Second)
+	for _, in := range old { // none of them may follow the new instance, which would be a rollback of the file
+		if in.Running() {
+			w.must(in.Signal(syscall.SIGSTOP))
+		}
+	}
+	for _, in := range old {
+		w.kill(in)
+	}
+	return w.startUnderLoad(d)
+}
+
+func (w *world) publicationOf(o *outbox) string {
+	return w.value("SELECT pubname FROM pg_publication_tables WHERE schemaname || '.' || tablename = '" + o.table + "'")
+}
+
+// migrateOutbox runs statements between two events, in one transaction. insert is the application's new statement.
+// Call it inside quietly.
+func (w *world) migrateOutbox(d dice, sql, insert string) {
+	before := w.outbox.emit(d, 0, "")
+	w.outbox.insert = insert
+	w.apply(before + sql + ";" + w.outbox.emit(d, 0, ""))
+}
+
+// addOutboxColumn adds a column that a first start would take for the key, the topic or the type.
+func addOutboxColumn(w *world, d dice) bool {
+	w.sometimesStopped(d)
+	column := pick(d, "partition_key", "partition_key", "topic", "aggregate_type", "event_name")
+	w.quietly(func() {
+		w.migrateOutbox(d, "ALTER TABLE app.outbox ADD IF NOT EXISTS "+column+" text DEFAULT 'wrong'", w.outbox.insert)
+	})
+	return true
+}
+
+// renameOutboxColumn renames the column of the key. The file stays as it is.
+func renameOutboxColumn(w *world, d dice) bool {
+	w.sometimesStopped(d)
+	o, name := w.outbox, fmt.Sprint("renamed", w.unique())
+	w.quietly(func() {
+		w.migrateOutbox(d, "ALTER TABLE app.outbox RENAME "+o.key+" TO "+name, strings.Replace(o.insert, o.key, name, 1))
+		o.key = name
+	})
+	return true
+}
+
+// replaceOutbox drops the outbox for a new table, which its migration publishes as the guard would.
+func replaceOutbox(w *world, d dice) bool {
+	o := w.outbox
+	if o.missesEvents() {
+		return false
+	}
+	fresh := &outbox{}
+	fresh.layOut(o.layout, section{})
+	sql := "DROP TABLE app.outbox;" + fresh.create
+	if streams(w.plan) && w.publication != "ALL TABLES" {
+		sql += "RESET ROLE; ALTER PUBLICATION " + w.publicationOf(o) + " ADD TABLE app.outbox;"
+	}
+	w.quietly(func() {
+		w.await("the rows of the old outbox", w.needsNoOutboxRow)
+		w.sometimesStopped(d)
+		if !w.polling {
+			sql = o.emit(d, 0, "") + sql
+		}
+		o.insert, o.key = fresh.insert, fresh.key
+		w.apply(sql + o.emit(d, 0, ""))
+		w.await("the new outbox", w.needsNoOutboxRow) // so that it has a mapping before its next migration
+	})
+	return true
+}
+
+// needsNoOutboxRow reports whether each row of the first outbox is delivered, or in the stream.
+func (w *world) needsNoOutboxRow() bool {
+	if w.replenish(); w.polling {
+		return len(w.unmarked()) == 0
+	}
+	cp, err := w.checkpoint()
+	m := cp.Members["app.outbox"]
+	progress, read := cp.Tables[m.OID]
+	reading := read && progress.State != checkpoint.TableDone
+	return err == nil && !reading && !m.Backlog && fmt.Sprint(m.OID) == w.value("SELECT 'app.outbox'::regclass::oid")
+}
