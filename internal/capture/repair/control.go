@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/internal/capture/sweep"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -55,6 +56,21 @@ func (s *Set) cancel(t snapshot.Table, m checkpoint.Member) {
 }
 
 func (s *Set) isPaused(table string) bool { return stale.Paused.IsPending(s.members.Member(table)) }
+
+// endOrphanedPauses lets the sweeps end that no operator could resume:
+//
+//	/* the sweep is paused */ DROP TABLE a
+func (s *Set) endOrphanedPauses() {
+	s.sweeper.Each(func(t sweep.Table, _ checkpoint.Repair) {
+		if !s.isPaused(t.String()) {
+			return
+		}
+		now, published := s.schedule.Table(t.OID)
+		if !published || now.String() != t.String() || s.members.Member(t.String()).OID != t.OID {
+			s.members.RemoveMarks(t.String(), stale.Paused.Is)
+		}
+	})
+}
 
 // applyPauses stops the work of the tables that are paused. It keeps its progress, unless other tables wait behind it.
 func (s *Set) applyPauses(othersDue bool) {

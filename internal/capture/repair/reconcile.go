@@ -47,6 +47,7 @@ func (s *Set) Reconcile(polled bool) {
 
 func (s *Set) polled() {
 	s.polls++
+	s.endOrphanedPauses()
 	s.releaseWaiting()
 	if s.Idle() {
 		s.clearShelves()
