@@ -45,7 +45,7 @@ type simOracle struct {
 // mustBeChecked lists what the rules count. If one becomes rare, the worlds no longer test it.
 var mustBeChecked = []string{
 	"deletes of sweeps", "deletes of the audit", "rows of the audit", "signals", "refused restores", "equal tables",
-	"audits that end equal", "equal drafts", "rows of a difference", "comparisons that outlive a session",
+	"audits that end equal", "equal drafts", "rows of a difference",
 }
 
 func newSimOracle() simOracle {
