@@ -179,7 +179,9 @@ func (s *sim) endSession() {
 	s.loop.tables.Close()
 	s.loop.marks.Close()
 	synctest.Wait()
-	s.steps = slices.DeleteFunc(s.steps, func(step *simStep) bool { return max(step.order, -step.order) < orderComparisons })
+	s.steps = slices.DeleteFunc(s.steps, func(step *simStep) bool {
+		return max(step.order, -step.order) < orderComparisons
+	})
 }
 
 // handleEnd starts another session after the loop has returned.

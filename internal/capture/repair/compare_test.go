@@ -51,8 +51,10 @@ func TestWhatFollowsAComparison(t *testing.T) {
 		"aged, and a USING": {stale.InDoubt, 3, 0, aged, "repair:rewrite"},
 		"other keys":        {stale.InDoubt, 1, 0, func(r *audit.Result) { r.Differences[extra] = 1 }, "repair:rewrite"},
 		"no ACL":            {policy.Gap, 0, 0, func(r *audit.Result) { r.Problem, r.Forbidden = "no", true }, "repair:gap"},
-		"a large topic":     {policy.Gap, 0, 0, func(r *audit.Result) { r.Problem, r.TooLarge = "no", true }, "found waiting"},
-		"no progress":       {policy.Gap, 2, 4, func(r *audit.Result) { r.More = true }, "undecided"},
+		"a large topic": {
+			policy.Gap, 0, 0, func(r *audit.Result) { r.Problem, r.TooLarge = "no", true }, "found waiting",
+		},
+		"no progress": {policy.Gap, 2, 4, func(r *audit.Result) { r.More = true }, "undecided"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, sent := newBench(t), &sentKeys{}
@@ -165,7 +167,8 @@ func TestDroppedPartitionsDoNotEvictTheWarningOfAnAttachedOne(t *testing.T) {
 	b.members.MarkStale("s.a", 1, attached, "text")
 	for i := range 2 * stale.MaxAlike {
 		name := strconv.Itoa(i)
-		b.members.MarkStale("s.a", 1, stale.Mark{Kind: stale.Partition, Cause: stale.PartDropped, Subject: stale.Subject(name)}, name)
+		b.members.MarkStale("s.a", 1,
+			stale.Mark{Kind: stale.Partition, Cause: stale.PartDropped, Subject: stale.Subject(name)}, name)
 	}
 	if m := b.members.Member("s.a"); !attached.In(m) || len(m.Marks) != stale.MaxAlike+1 {
 		t.Errorf("the marks are %v", m.Marks)
@@ -181,7 +184,8 @@ func TestADifferenceOutlastsAReadThatCompletesRowsOfTheStream(t *testing.T) {
 	b.want("doubt")
 	b.Yield(b.table)
 	*sent = nil
-	b.schedule.Set(b.table, checkpoint.TableProgress{State: checkpoint.TableReading, Key: b.table.Key, Again: [][]string{{"9"}}})
+	b.schedule.Set(b.table,
+		checkpoint.TableProgress{State: checkpoint.TableReading, Key: b.table.Key, Again: [][]string{{"9"}}})
 	b.want("doubt")
 	b.setProgress(checkpoint.TableDone)
 	b.want("doubt")

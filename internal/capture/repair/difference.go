@@ -121,7 +121,7 @@ func (s *Set) sendingOf(oid uint32) *comparison {
 	return nil
 }
 
-// ClaimsRow reports whether a row that was read by its key belongs to a repair, and not to the audit. It counts the row.
+// ClaimsRow reports whether a row that was read by its key belongs to a repair, and not to the audit. It counts it.
 func (s *Set) ClaimsRow(oid uint32) bool {
 	c := s.sendingOf(oid)
 	if c != nil {

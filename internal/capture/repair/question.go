@@ -77,7 +77,8 @@ func (s *Set) askAbout(t snapshot.Table, n membership.Need) {
 	if n.Certain() {
 		mark.Kind, mark.Cause = stale.Found, n.Cause
 	}
-	s.ask(t, mark, fmt.Sprintf("%s is to be compared with its topic, and the rows that differ are then sent: %s", t, n.Why))
+	s.ask(t, mark,
+		fmt.Sprintf("%s is to be compared with its topic, and the rows that differ are then sent: %s", t, n.Why))
 }
 
 // CompareOutbox finds out whether partitions that were attached to an outbox have rows without an event.
@@ -147,8 +148,8 @@ func (s *Set) needsWholeRead(stored checkpoint.StaleMark) bool {
 	return false
 }
 
-// isRead reports whether a table has an unfinished read or sweep. A read that only completes rows of the stream does not
-// count, because ordinary writes can cause one at any rate.
+// isRead reports whether a table has an unfinished read or sweep. A read that only completes rows of the stream does
+// not count, because ordinary writes can cause one at any rate.
 func (s *Set) isRead(t snapshot.Table) bool {
 	if _, repairing := s.sweeper.Repair(t.String()); repairing {
 		return true

@@ -45,7 +45,8 @@ func TestARepairSendsOnlyWhatDiffers(t *testing.T) {
 
 func TestRowsWhoseRecordsHaveExpiredAreSentOnlyWithApproval(t *testing.T) {
 	t.Parallel()
-	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, g FROM generate_series(1, 20) g")
+	b := newMembersFixture(t,
+		"CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, g FROM generate_series(1, 20) g")
 	p := b.stream()
 	b.waitTable(p, "public.t", allRows)
 	b.waitCaughtUp(p)
@@ -86,7 +87,8 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	control("--pause", policy.Scans)
 	shows(`"state":"paused"`)
 
-	const backends = "SELECT min(pid) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '%audit'"
+	const backends = "SELECT min(pid) FROM pg_stat_activity " +
+		"WHERE datname = current_database() AND application_name LIKE '%audit'"
 	c.pg.Exec("CREATE SCHEMA aside; CREATE TABLE aside.before AS " + backends)
 	c.waitDelivered()
 	from := len(c.proc.Lines())
