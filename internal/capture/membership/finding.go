@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/memberstate"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -33,6 +34,7 @@ type finding struct {
 	rewrite uint32
 	// columnCameAndWent makes even a finding without a difference wait, because only the stream has that column's name.
 	columnCameAndWent bool
+	oftenHarmless     bool // see that function
 
 	// The Tracker sets the remaining fields while the finding waits.
 
@@ -51,18 +53,36 @@ type Finding struct {
 	Table string
 	OID   uint32
 	Why   stale.Subject
-	// InDoubt means that the table is read again only if it differs from its topic.
+	// FormerOID is the table whose rows the topic has.
+	FormerOID uint32
+	// InDoubt means that every record may still be right.
 	InDoubt bool
 	// MayBeTruncate means that nothing is done if the stream has a truncate of the table.
 	MayBeTruncate bool
+	// Gap means that the stream is likely to lack changes.
+	Gap bool
+	// Retyped means that a column with another type may have other records, even for values with the same text.
+	Retyped bool
+	// OtherKeys means that the keys may have other bytes, so single records cannot repair the topic.
+	OtherKeys bool
 }
 
 // Findings returns the tables that the connector would compare or read again after this poll.
 func (r *Report) Findings() (found []Finding) {
 	for _, f := range r.findings {
-		if f.difference != replication.DifferenceNone {
-			found = append(found, Finding{f.table, f.member.OID, f.why(), inDoubt(f.difference), f.rewrite != 0})
+		if f.difference == replication.DifferenceNone {
+			continue
 		}
+		rules, old := r.view.rules, *r.view.proofs[f.base]
+		replaced := old.OID != f.member.OID
+		otherKeySchema := replaced && rules.typedKeys
+		found = append(found, Finding{
+			Table: f.table, OID: f.member.OID, FormerOID: old.OID, Why: f.why(),
+			InDoubt: !f.need().Certain(), MayBeTruncate: f.rewrite != 0,
+			Gap:       policy.CauseOf(f.why()) == policy.Gap && !f.oftenHarmless,
+			Retyped:   replaced || isCertain(rules.compareTypes(old, f.member)),
+			OtherKeys: otherKeySchema || len(rules.formerKeyTypes(old, f.member)) > 0,
+		})
 	}
 	return found
 }

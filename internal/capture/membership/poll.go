@@ -162,8 +162,9 @@ func (v *View) compare(
 	if d := v.rules.judgeRename(base, table, now); d != replication.DifferenceNone {
 		f.difference, f.rewrite = d, 0
 	}
-	if !isCertain(f.difference) && old.OID == now.OID { // the topic keeps records with the former names
-		f.member.Columns, _ = replication.MergeColumns(old.Columns, now.Columns)
+	f.oftenHarmless = oftenHarmless(f.difference, *old, now)
+	if f.leavesRecords() && old.OID == now.OID {
+		f.member.Columns = mergeColumns(old.Columns, now.Columns)
 		f.columnCameAndWent = columnCameAndWent(*old, now)
 	}
 	if memberstate.HasLeft(*old) {

@@ -63,7 +63,7 @@ func columnCameAndWent(old, now checkpoint.Member) bool {
 // matchUnpolledColumns returns the unpolled names that the proof of a finding still lacks. reused means that a name in
 // the proof may be another column's than in the records.
 func matchUnpolledColumns(old checkpoint.Member, f finding) (left map[string]checkpoint.LSN, reused bool) {
-	if old.OID != f.member.OID || isCertain(f.difference) {
+	if old.OID != f.member.OID || !f.leavesRecords() {
 		return nil, false // a repair or its warning answers for those records
 	}
 	lackedAt := max(f.since.LSN, old.Since) // the last poll that found none of the names

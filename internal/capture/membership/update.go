@@ -165,7 +165,7 @@ func (m *Tracker) await(f, earlier finding) {
 	// The mark outlasts the finding, which ends if the DDL is undone.
 	needsRepair := isCertain(f.difference) && !f.losesKey() // DROP CONSTRAINT a_pkey: the next key may be the same
 	if needsRepair && !f.member.Outbox {
-		m.markDue(f.table, f.member.OID, needFor(f.why()), f.walEnd)
+		m.markDue(f.table, f.member.OID, f.need(), f.walEnd)
 	}
 }
 
@@ -195,7 +195,7 @@ func (m *Tracker) StorePassed(received checkpoint.LSN, recoverable func(snapshot
 		case t.Outbox:
 			m.reportMissingEvents(t, f)
 		default:
-			m.markDue(table, t.OID, needFor(f.why()), f.walEnd)
+			m.markDue(table, t.OID, f.need(), f.walEnd)
 		}
 		f.member.Since, stored = f.walEnd, true
 		m.storeFinding(f)
