@@ -8,9 +8,10 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// Findings returns the names of the partitions that the connector would read after this change, and of those whose rows
-// it would report as left in the topic. rootTruncated means that the stream may have a truncate of the root.
-func (c Change) Findings(rootTruncated bool) (read, lost []string) {
+// Findings returns the names of the partitions that the connector would read after this change, of those whose rows
+// have left, and of those that it would suspect of that. rootTruncated means that the stream may have a truncate of the
+// root.
+func (c Change) Findings(rootTruncated bool) (read, lost, suspects []string) {
 	for _, part := range c.attached {
 		read = append(read, part.name)
 	}
@@ -18,13 +19,15 @@ func (c Change) Findings(rootTruncated bool) (read, lost []string) {
 		lost = append(lost, names...)
 	}
 	for _, f := range c.files {
-		if !rootTruncated || !f.allLeaves {
-			lost = append(lost, f.name)
+		streamed := rootTruncated && f.allLeaves
+		if !streamed && !f.stillEmpty {
+			suspects = append(suspects, f.name)
 		}
 	}
 	slices.Sort(read)
 	slices.Sort(lost)
-	return read, lost
+	slices.Sort(suspects)
+	return read, lost, suspects
 }
 
 // Pending reports whether a table has gained or lost rows with a partition, and the connector has yet to act on that.

@@ -36,6 +36,9 @@ func Mends(cause string) bool {
 	return slices.Contains([]string{Gap, Replaced, Rewrite, Partition}, cause)
 }
 
+// MostDiffer reports whether so many of a table's rows differ from their records that it is sent whole.
+func MostDiffer(differing, rows int64) bool { return differing > rows/2 }
+
 // Origin is how a need has come about.
 type Origin uint8
 

@@ -120,7 +120,7 @@ func (s *Set) whyWhole(c *comparison) string {
 	mayChangeKeys := c.has(policy.Rewrite) || c.has(policy.Key)
 	def, _ := s.schedule.Table(c.table.OID)
 	switch {
-	case unsent > rows/2:
+	case policy.MostDiffer(unsent, rows):
 		return "most rows differ"
 	case r.Unfit, mayChangeKeys && hasFormerKeys:
 		return "its keys may have changed"

@@ -4,15 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
-	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
@@ -28,18 +30,29 @@ type forecast struct {
 
 	tables   []snapshot.Table // captured, at the last poll
 	findings []membership.Finding
+	pending  []membership.Finding // of the poll before the migration
 	changes  []partitions.Change
+	added    []string // the tables whose names the last poll has found first, and that it would read
+	selected map[string]bool
+
+	sizes, formerSizes map[string]size      // by schema.table, at the last poll and the one before
+	diffs              map[uint32]rowDiff   // by OID, of the tables whose rows could be compared
+	topics             map[string]topicSize // by schema.table; one that is unknown is missing
+	inspected          bool                 // the poll inside the migration has succeeded
 }
 
-func newForecast(spec connector.Spec) *forecast {
+// newForecast begins with cp, which has the names that columns and tables had before earlier migrations.
+func newForecast(spec connector.Spec, cp checkpoint.Checkpoint) *forecast {
 	return &forecast{
-		spec: spec, partitions: partitions.NewWatcher(),
-		members: membership.NewView(checkpoint.Checkpoint{}, membership.NewRules(spec.Router)),
+		spec: spec, partitions: partitions.NewWatcher(), sizes: map[string]size{}, selected: map[string]bool{},
+		members: membership.NewView(cp, membership.NewRules(spec.Router)),
 	}
 }
 
 // poll compares the catalog with the previous poll.
-func (f *forecast) poll(ctx context.Context, conn *replication.Conn, preview survey.Preview) error {
+func (f *forecast) poll(
+	ctx context.Context, conn *replication.Conn, preview survey.Preview, relations map[uint32]*replication.Relation,
+) error {
 	publications := f.spec.PublicationNames()
 	published, err := snapshot.Tables(ctx, conn, publications)
 	if err != nil {
@@ -52,28 +65,39 @@ func (f *forecast) poll(ctx context.Context, conn *replication.Conn, preview sur
 	for _, t := range f.tables {
 		captured[t.String()] = true
 	}
-	f.tables = nil
+	f.tables, f.added = nil, nil
 	for _, t := range preview.Tables {
 		aside := slices.ContainsFunc(preview.SetAside, func(a survey.SetAside) bool { return a.Table == t.String() })
 		if aside || glob.Any(f.spec.Publications.Outbox, t.String()) {
 			continue
 		}
+		if !f.selected[t.String()] && f.spec.Snapshot.ReadsTable(t.Schema, t.Name) {
+			f.added = append(f.added, t.String())
+		}
+		f.selected[t.String()] = true
 		if p, ok := byOID[t.OID]; ok {
 			f.tables = append(f.tables, p.Table(glob.Value(f.spec.Router.Keys, t.String())))
 		} else if captured[t.String()] && !f.spec.Existing {
-			f.tables = append(f.tables, snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name, Estimate: -1})
+			table := snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name, Estimate: -1}
+			if rel := relations[t.OID]; rel != nil {
+				table.Key = keyNames(rel)
+			}
+			f.tables = append(f.tables, table)
 		}
 	}
 	report, err := f.members.Poll(ctx, republished{membership.NewCatalog(conn, f.spec.Slot, publications)}, f.tables)
 	if err != nil {
 		return err
 	}
-	f.members = report.Stored()
+	f.members, f.pending = report.Stored(), f.findings
 	if f.findings = report.Findings(); !report.Complete() {
 		return errors.New("inspect the altered tables: another session holds a lock")
 	}
 	f.changes, err = f.partitions.Poll(ctx, partitions.NewCatalog(conn, publications, time.Now()), f.tables)
-	return err
+	if err != nil {
+		return err
+	}
+	return f.readSizes(ctx, conn, preview.Tables)
 }
 
 // republished is the catalog after the connector has added the missing tables to its managed publication.
@@ -95,72 +119,49 @@ func (f *forecast) table(oid uint32) snapshot.Table {
 	return f.tables[slices.IndexFunc(f.tables, func(t snapshot.Table) bool { return t.OID == oid })]
 }
 
-// reportReads adds what the connector will read. changed has the tables in doubt whose rows could be compared.
-func (t *trial) reportReads(changed map[uint32]bool) {
-	f := t.forecast
-	for _, found := range f.findings {
-		table := f.table(found.OID)
-		differs, known := changed[found.OID]
-		origin := policy.Detected
-		if found.InDoubt && !differs {
-			origin = policy.Doubted
-		}
-		switch facts, _ := t.factsOf(table); {
-		case found.MayBeTruncate && t.truncated[found.OID]:
-		case !facts.Wanted:
-			t.add(Warning, "the topic of %s will be marked as stale, because snapshots of the table are off: %s",
-				table, found.Why)
-		case origin == policy.Detected, policy.Decide(origin, facts) != policy.Compare:
-			t.add(Warning, "table %s %s: %s", table, t.describeReread(table), found.Why)
-		case known:
-			t.add(OK, "table %s will be compared with its topic; no value changes, so nothing is sent", table)
-		default:
-			t.add(Warning, "table %s will be compared with its topic, because %s; if they differ, it %s",
-				table, found.Why, t.describeReread(table))
-		}
-	}
-	for _, c := range f.changes {
-		table := f.table(c.Root)
-		read, lost := c.Findings(t.truncated[c.Root])
-		if facts, _ := t.factsOf(table); len(read) > 0 && policy.Decide(policy.Attached, facts).Reads() {
-			t.add(OK, "table %s gets partitions whose rows will be read: %s", table, strings.Join(read, ", "))
-		} else if len(read) > 0 {
-			t.add(Warning, "table %s gets partitions whose rows will not be sent: %s", table, strings.Join(read, ", "))
-		}
-		switch setting := glob.Value(f.spec.DroppedPartitions, table.String()); {
-		case len(lost) == 0:
-		case setting == partitions.Keep:
-			t.add(OK, "table %s loses rows that its topic is set to keep, those of %s", table, strings.Join(lost, ", "))
-		case setting == partitions.Delete && table.Key != nil:
-			t.add(Warning, "table %s %s, to delete the rows of %s", table, t.describeReread(table), strings.Join(lost, ", "))
-		default:
-			t.add(Warning, "table %s loses rows that will stay in its topic, those of %s", table, strings.Join(lost, ", "))
-		}
-	}
+// size is what the statistics say about a table or partition.
+type size struct {
+	rows    int64
+	written int64 // the rows that the migration has inserted, updated or deleted
 }
 
-// factsOf returns what the connector will decide by, and the table's rows. It assumes that no other connector writes to
-// a topic that is not declared as shared.
-func (t *trial) factsOf(table snapshot.Table) (f policy.Facts, rows int64) {
-	spec := t.forecast.spec
-	f = policy.Facts{
-		Wanted: spec.Snapshot.ReadsTable(table.Schema, table.Name), Compares: membership.CanCompare(spec.Router),
-		Keyed: table.Key != nil, KeepsRows: policy.KeepsRows(spec.Router.Skip), Partial: !table.Whole,
+// sizeSQL returns each of the tables and their partitions with its size. It takes no lock.
+const sizeSQL = `
+SELECT n.nspname || '.' || c.relname,
+       sum(CASE WHEN l.reltuples > 0 THEN l.reltuples::int8
+                ELSE pg_catalog.pg_stat_get_live_tuples(l.oid) + inserted END)::int8,
+       sum(inserted + pg_catalog.pg_stat_get_xact_tuples_updated(l.oid)
+                    + pg_catalog.pg_stat_get_xact_tuples_deleted(l.oid))::int8
+  FROM pg_catalog.pg_class l, pg_catalog.pg_stat_get_xact_tuples_inserted(l.oid) inserted,
+       LATERAL (SELECT l.oid UNION SELECT pg_catalog.pg_partition_ancestors(l.oid)::oid) a (oid)
+  JOIN pg_catalog.pg_class c ON c.oid = a.oid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+ WHERE l.relkind = 'r' AND coalesce(pg_catalog.pg_partition_root(l.oid)::oid, l.oid) = ANY ($1::oid[])
+ GROUP BY 1`
+
+// readSizes updates f.sizes. A table that is gone keeps its entry.
+func (f *forecast) readSizes(ctx context.Context, conn *replication.Conn, tables []replication.Table) error {
+	var (
+		oids []uint32
+		name string
+		s    size
+	)
+	for _, t := range tables {
+		oids = append(oids, t.OID)
 	}
-	f.MayTruncate, _ = spec.Router.MayTruncate("", table.Schema, table.Name, f.Keyed) // it asks nobody, so cannot fail
-	rows, f.AboveLimit = policy.AboveLimit(table.Estimate, t.facts.Checkpoint.Tables[table.OID], spec.Snapshot.RereadLimit)
-	return f, rows
+	f.formerSizes = maps.Clone(f.sizes)
+	_, err := pgx.ForEachRow(catalogsql.Query(ctx, conn, sizeSQL, oids), []any{&name, &s.rows, &s.written}, func() error {
+		f.sizes[name] = s
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("read the sizes of tables: %w", err)
+	}
+	return nil
 }
 
-func (t *trial) describeReread(table snapshot.Table) string {
-	facts, rows := t.factsOf(table)
-	switch decided := policy.Decide(policy.Detected, facts); {
-	case decided == policy.Mark:
-		return "will have a stale topic, because it has no key and the configuration rules out a truncate"
-	case decided == policy.AskApproval:
-		return fmt.Sprintf("needs a re-read of about %d rows, which will wait for walrelay snapshot --approve", rows)
-	case rows > 0:
-		return fmt.Sprintf("will be read again (about %d rows)", rows)
+func sumRows(sizes map[string]size, names []string) (rows int64) {
+	for _, name := range names {
+		rows += sizes[name].rows
 	}
-	return "will be read again"
+	return rows
 }

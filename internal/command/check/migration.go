@@ -68,7 +68,7 @@ func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k
 	t := &trial{section: section{area: areaMigration}, o: o, facts: f}
 	t.marks, t.truncated = o.Polling || len(o.Survey.After) > 0, map[uint32]bool{}
 	if !o.Polling {
-		t.forecast = newForecast(o.Spec)
+		t.forecast = newForecast(o.Spec, f.Checkpoint)
 	}
 	statements := t.runnable(m.SQL)
 	switch {
@@ -76,6 +76,9 @@ func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k
 		t.add(Problem, "the migration was not tried, because the source database cannot be read")
 	case len(statements) == 0:
 	case !t.failed(t.run(ctx, m, statements)):
+		if t.forecast != nil && t.forecast.inspected {
+			t.reportForecast(ctx, k)
+		}
 		if k.client != nil {
 			t.checkTopics(ctx, k)
 		}
@@ -147,11 +150,10 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 	}
 	limited, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
-	changed, err := t.changedValues(limited, m, before, after)
-	if err != nil {
+	t.forecast.inspected = true
+	if t.forecast.diffs, err = t.compareRows(limited, m, before, after); err != nil {
 		t.add(Warning, "cannot tell whether the migration changes values: %v", err)
 	}
-	t.reportReads(changed)
 	return nil
 }
 
@@ -303,7 +305,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	s.preview = p
 	s.relations, err = replication.Describe(ctx, t.conn, oids)
 	if err == nil && t.forecast != nil {
-		err = t.forecast.poll(ctx, t.conn, p)
+		err = t.forecast.poll(ctx, t.conn, p, s.relations)
 	}
 	return s, errors.Join(ctx.Err(), err)
 }

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,71 +10,136 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
-// The connector compares a table in doubt with its topic. The trial predicts the result from a digest of the rows after
-// the migration, and one of the same rows before it.
+// The connector compares a table with its topic. The trial predicts the result from a digest of the rows after the
+// migration, and one of the rows before it.
 
-// changedValues reports, for the tables in doubt, whether the migration changes a value that records have. It rolls the
-// migration back. It leaves out a table whose rows the migration also writes, because the stream sends those.
-func (t *trial) changedValues(ctx context.Context, m *Migration, before, after schema) (map[uint32]bool, error) {
-	var tables []uint32
-	for _, f := range t.forecast.findings {
-		if !f.InDoubt || t.truncated[f.OID] || before.relations[f.OID] == nil || after.relations[f.OID] == nil {
-			continue
-		}
-		if written, err := t.written(ctx, f.OID); err != nil {
-			return nil, err
-		} else if !written {
-			tables = append(tables, f.OID)
+// digestSample is about how many rows of a table show the share that changes. Whether any changes is always exact.
+const digestSample = 50_000
+
+// rowDiff is what a migration does to the rows of a table.
+type rowDiff struct {
+	rows    int64 // afterwards
+	changed int64 // rows that are new, or have other values
+	gone    int64 // keys
+	// atMost means that fewer records may differ, because a column is new or has another type, or because the
+	// application could write between the two digests.
+	atMost bool
+}
+
+// digest describes the rows of a table at one time.
+type digest struct {
+	rows           int64
+	rowSum, keySum string
+	// The sample has the hashes of one in so many keys, and of their rows.
+	every                int64
+	rowSample, keySample []int64
+}
+
+// diff compares d with an earlier digest.
+func (d digest) diff(old digest) rowDiff {
+	r := rowDiff{rows: d.rows}
+	if d.rowSum == old.rowSum {
+		return r
+	}
+	r.changed = share(d.rowSample, old.rowSample, d.rows)
+	if d.keySum != old.keySum {
+		r.gone = max(share(old.keySample, d.keySample, old.rows), old.rows-d.rows)
+		if d.rows == old.rows {
+			r.gone = max(r.gone, 1)
 		}
 	}
-	if len(tables) == 0 {
+	if r.changed+r.gone == 0 { // too few for the sample
+		r.changed = d.every
+	}
+	return r
+}
+
+// share returns how many of total rows have a hash that other lacks. It sorts other.
+func share(sample, other []int64, total int64) int64 {
+	slices.Sort(other)
+	var lacking int64
+	for _, hash := range sample {
+		if _, found := slices.BinarySearch(other, hash); !found {
+			lacking++
+		}
+	}
+	return lacking * total / max(int64(len(sample)), 1)
+}
+
+// comparableFindings returns the findings whose effect two digests show. The stream sends what the migration itself writes to a
+// table, so those rows would count wrongly.
+func (t *trial) comparableFindings(before, after schema) (found []membership.Finding) {
+	for _, f := range t.forecast.findings {
+		written := t.truncated[f.OID] || t.forecast.sizes[f.Table].written > 0
+		switch {
+		case before.relations[f.FormerOID] == nil, after.relations[f.OID] == nil:
+		case f.Gap, written && f.OID == f.FormerOID:
+		case t.workFor(f).comparesFirst():
+			found = append(found, f)
+		}
+	}
+	return found
+}
+
+// compareRows returns what the migration does to the values that records have, by OID. It rolls the migration back.
+func (t *trial) compareRows(ctx context.Context, m *Migration, before, after schema) (map[uint32]rowDiff, error) {
+	findings := t.comparableFindings(before, after)
+	if len(findings) == 0 {
 		return nil, nil
 	}
 	if err := t.limit(ctx); err != nil {
 		return nil, err
 	}
-	// The migration has locked the tables, so this snapshot has the rows that it found.
+	// The migration has locked the tables that it alters, so this snapshot has the rows that it found.
 	old, err := m.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = old.Close(context.WithoutCancel(ctx)) }() // best effort
-	if _, err := old.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT"); err != nil {
+	if _, err := old.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "+sameTextSQL); err != nil {
 		return nil, err
 	}
-	columns, digests := map[uint32][]string{}, map[uint32]string{}
-	for _, oid := range tables {
-		if columns[oid], err = t.sentColumns(ctx, after.relations[oid]); err != nil {
+	// The connector's role may not have its grant on a new table yet.
+	if _, err := t.conn.Exec(ctx, "RESET ROLE; "+sameTextSQL); err != nil {
+		return nil, err
+	}
+	queries, digests := make([]digestQuery, len(findings)), make([]digest, len(findings))
+	for i, f := range findings {
+		if queries[i], err = t.newDigestQuery(ctx, f, after.relations[f.OID]); err != nil {
 			return nil, err
 		}
-		if digests[oid], err = digestOf(ctx, t.conn, after.relations[oid], columns[oid]); err != nil {
+		if digests[i], err = queries[i].run(ctx, t.conn, after.relations[f.OID]); err != nil {
 			return nil, err
 		}
 	}
 	if _, err := t.conn.Exec(ctx, "ROLLBACK"); err != nil {
 		return nil, err
 	}
-	changed := map[uint32]bool{}
-	for _, oid := range tables {
-		digest, err := digestOf(ctx, old, before.relations[oid], columns[oid])
+	diffs := map[uint32]rowDiff{}
+	for i, f := range findings {
+		was := before.relations[f.FormerOID]
+		earlier, err := queries[i].run(ctx, old, was)
 		if err != nil {
-			return nil, err
+			return diffs, err
 		}
-		changed[oid] = digest != digests[oid]
+		d := digests[i].diff(earlier)
+		unlocked := f.Why == stale.WhyEnumRenamed || f.Why == stale.WhyRepublished
+		d.atMost = unlocked || queries[i].values(was) != queries[i].values(after.relations[f.OID])
+		if d.atMost && f.Why == stale.WhyColumnReused {
+			continue // an earlier migration may have dropped the column, so only the topic has its values
+		}
+		diffs[f.OID] = d
 	}
-	return changed, nil
+	return diffs, nil
 }
 
-// written reports whether the migration has inserted, updated or deleted rows of a table.
-func (t *trial) written(ctx context.Context, oid uint32) (written bool, err error) {
-	err = t.conn.QueryRow(ctx, `
-SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_xact_all_tables WHERE n_tup_ins + n_tup_upd + n_tup_del > 0
-  AND (relid = $1 OR $1 IN (SELECT pg_catalog.pg_partition_ancestors(relid)::oid)))`, oid).Scan(&written)
-	return written, err
-}
+// sameTextSQL makes two sessions print values alike, whatever the migration has set. It also takes the snapshot.
+const sameTextSQL = `SET LOCAL timezone = 'UTC'; SET LOCAL datestyle = ISO; SET LOCAL search_path = pg_catalog; SELECT`
 
 // truncate runs a TRUNCATE statement. It records the tables that get new files, and those that they are partitions of.
 func (t *trial) truncate(ctx context.Context, run func() error) error {
@@ -111,22 +177,57 @@ func (t *trial) sentColumns(ctx context.Context, rel *replication.Relation) (nam
 	return names, err
 }
 
-// digestOf sums the hashes of a table's rows. A column that rel lacks counts as NULL, as it does in an earlier record.
-func digestOf(
-	ctx context.Context, conn *replication.Conn, rel *replication.Relation, columns []string,
-) (digest string, err error) {
+// digestQuery reads the digests of one table.
+type digestQuery struct {
+	columns, key []string
+	filter       string // source.rows
+	typed        bool   // a value counts as changed if its type has
+	every        int64
+}
+
+func (t *trial) newDigestQuery(
+	ctx context.Context, f membership.Finding, rel *replication.Relation,
+) (q digestQuery, err error) {
+	q = digestQuery{
+		key: t.forecast.table(f.OID).Key, filter: glob.Value(t.o.Publications.Rows, f.Table), typed: f.Retyped,
+		every: max(t.forecast.sizes[f.Table].rows, t.forecast.formerSizes[f.Table].rows)/digestSample + 1,
+	}
+	q.columns, err = t.sentColumns(ctx, rel)
+	return q, err
+}
+
+// values returns the expression for the hash of a row.
+func (q digestQuery) values(rel *replication.Relation) string {
+	return hashSQL(rel, q.columns, q.typed)
+}
+
+// hashSQL returns the expression for the hash of columns. One that rel lacks counts as NULL, as in an earlier record.
+func hashSQL(rel *replication.Relation, columns []string, typed bool) string {
 	values := make([]string, len(columns))
 	for i, name := range columns {
-		values[i] = "NULL::text"
-		if slices.ContainsFunc(rel.Columns, func(c replication.Column) bool { return c.Name == name }) {
-			values[i] = pgx.Identifier{name}.Sanitize()
+		values[i] = pgx.Identifier{name}.Sanitize()
+		if at := slices.IndexFunc(rel.Columns, func(c replication.Column) bool { return c.Name == name }); at < 0 {
+			values[i] = "NULL::text"
+		} else if typed {
+			values[i] += fmt.Sprintf("::text || ' %d %d'", rel.Columns[at].TypeOID, rel.Columns[at].TypeMod)
 		}
 	}
-	err = conn.QueryRow(ctx, fmt.Sprintf(
-		`SELECT coalesce(sum(pg_catalog.hashtextextended(ROW(%s)::text, 0)), 0)::text FROM %s`,
-		strings.Join(values, ", "), pgx.Identifier{rel.Schema, rel.Name}.Sanitize())).Scan(&digest)
-	if err != nil {
-		return "", fmt.Errorf("read %s.%s: %w", rel.Schema, rel.Name, err)
+	return "hashtextextended(ROW(" + strings.Join(values, ", ") + ")::text, 0)"
+}
+
+func (q digestQuery) run(ctx context.Context, conn *replication.Conn, rel *replication.Relation) (digest, error) {
+	d, key := digest{every: q.every}, q.values(rel)
+	if q.key != nil {
+		key = hashSQL(rel, q.key, false)
 	}
-	return digest, nil
+	err := conn.QueryRow(ctx, fmt.Sprintf(`
+SELECT count(*), coalesce(sum(r), 0)::text, coalesce(sum(k), 0)::text,
+       array_agg(r) FILTER (WHERE k %% $1 = 0), array_agg(k) FILTER (WHERE k %% $1 = 0)
+  FROM (SELECT %s, %s FROM %s WHERE (%s
+       ) OFFSET 0) s (r, k)`, q.values(rel), key, pgx.Identifier{rel.Schema, rel.Name}.Sanitize(), cmp.Or(q.filter, "true")),
+		q.every).Scan(&d.rows, &d.rowSum, &d.keySum, &d.rowSample, &d.keySample)
+	if err != nil {
+		return d, fmt.Errorf("read %s.%s: %w", rel.Schema, rel.Name, err)
+	}
+	return d, nil
 }

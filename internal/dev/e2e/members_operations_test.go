@@ -3,14 +3,11 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -24,22 +21,28 @@ type operation struct {
 
 // documentedOperations returns the operations, and the SQL that creates and fills the tables that they use.
 func documentedOperations(t *testing.T) (operations []operation, setup string) {
-	page, err := os.ReadFile("../../../docs/reference/ddl.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "# What each operation causes")
+	section, rows := ddlSection(t, "# What each operation causes")
 	definitions := regexp.MustCompile("(?s)```sql\n(.*?)```").FindStringSubmatch(section)[1] + `
 INSERT INTO t SELECT g, g, 'ok', g, '2020-01-01', 'ok' FROM generate_series(1, 3) g;
 INSERT INTO k SELECT g, 'v' FROM generate_series(1, 3) g;
-INSERT INTO p VALUES (1, 1), (11, 1);`
-	for i, row := range regexp.MustCompile("(?m)^\\| (.*) \\| `(.*)` \\| (([^,;\n]*).*) \\|$").FindAllStringSubmatch(section, -1) {
+INSERT INTO p VALUES (1, 1), (11, 1);
+INSERT INTO h VALUES ('low'), ('low'), ('low');
+ANALYZE t;
+ANALYZE k;
+ANALYZE p;
+ANALYZE h;`
+	users := strings.NewReplacer("TYPE mood", "t", "TYPE level", "h")
+	for i, line := range rows {
+		row := regexp.MustCompile("^\\| (.*) \\| `(.*)` \\| (([^,;]*).*) \\|$").FindStringSubmatch(line)
+		if row == nil {
+			t.Fatalf("this row has no example to run: %s", line)
+		}
 		o := operation{schema: fmt.Sprintf("o%02d", i), name: row[1], transactions: strings.Split(row[2], "` `"), result: row[4]}
 		o.staysStale = o.result == "warning"
 		setup += fmt.Sprintf("CREATE SCHEMA %s; SET search_path = %[1]s;", o.schema)
 		for line := range strings.Lines(definitions) {
-			table := regexp.MustCompile(`(?:TABLE|INTO) ([tkp])`).FindStringSubmatch(line)
-			if table == nil || regexp.MustCompile(`\b`+table[1]+`\d?\b`).MatchString(strings.ReplaceAll(row[2], "TYPE mood", "t")) {
+			table := regexp.MustCompile(`(?:TABLE|INTO|ANALYZE) ([tkph])`).FindStringSubmatch(line)
+			if table == nil || regexp.MustCompile(`\b`+table[1]+`\d?\b`).MatchString(users.Replace(row[2])) {
 				setup += line
 			}
 		}
@@ -52,7 +55,8 @@ INSERT INTO p VALUES (1, 1), (11, 1);`
 }
 
 // Each documented operation has its result in a running connector, in one that is stopped meanwhile, and in the
-// prediction of check --migration. Afterwards the topics equal the tables, so no read is missing.
+// prediction of check --migration. Afterwards the topics equal the tables, so no read is missing. The
+// predicted amounts also hold for a third connector, whose topics have lost records to retention.
 func TestEverydayOperations(t *testing.T) {
 	t.Parallel()
 	operations, setup := documentedOperations(t)
@@ -68,8 +72,20 @@ func TestEverydayOperations(t *testing.T) {
 			running, stopped := newOperationsFixture(t, pg, mode), newOperationsFixture(t, pg, mode)
 			stopped.untilCaughtUp()
 			running.untilCaughtUp()
+			var aged *membersFixture
+			var agedForecast forecasts
+			if mode == "managed" {
+				aged = newOperationsFixture(t, pg, mode)
+				first := aged.untilCaughtUp()
+				aged.expireFirstRecords(aged.name + ".")
+				agedForecast = aged.forecast(first, migrationOf(operations))
+			}
 			p := running.stream()
-			expectResults(t, "check --migration", operations, running.predict(p, operations))
+			forecast := running.forecast(p, migrationOf(operations))
+			if problems := forecast.problems + agedForecast.problems; problems != "" {
+				t.Errorf("check: %s", problems)
+			}
+			expectResults(t, "check --migration", operations, forecast.results())
 
 			conn := running.session()
 			for _, o := range operations {
@@ -87,6 +103,12 @@ func TestEverydayOperations(t *testing.T) {
 			}
 			stopped.untilCaughtUp()
 			expectResults(t, "stopped", operations, stopped.observe(operations, restarted))
+			stopped.expectForecast(forecast, restarted) // its topics began like those of the running connector
+			if aged != nil {
+				run := aged.untilCaughtUp()
+				run.WaitLog(snapshotTimeout, exactMessage(logmsg.RepairUndecided))
+				aged.expectForecast(agedForecast, run)
+			}
 		})
 	}
 }
@@ -94,7 +116,7 @@ func TestEverydayOperations(t *testing.T) {
 func newOperationsFixture(t *testing.T, pg *harness.PG, mode string) *membersFixture {
 	b := &membersFixture{newSnapshotFixtureOn(t, pg, harness.Kafka(t), "SELECT")}
 	b.set("source.dsn", pg.DSN())
-	b.set("source.tables", []string{"*.t", "*.u", "*.k", "*.p", "public.*"})
+	b.set("source.tables", []string{"*.t", "*.u", "*.k", "*.p", "*.h", "public.*"})
 	b.set("topics.partitions", 1)
 	if b.set("source.publication-mode", mode); mode == "existing" {
 		b.set("source.publication", "every")
@@ -111,33 +133,12 @@ func expectResults(t *testing.T, who string, operations []operation, got map[str
 	}
 }
 
-// predict returns the results that check --migration announces, by schema.
-func (b *membersFixture) predict(p *harness.Proc, operations []operation) map[string]string {
+func migrationOf(operations []operation) string {
 	var migration strings.Builder
 	for _, o := range operations {
 		fmt.Fprintf(&migration, "SET search_path = %s;\n%s;\n", o.schema, strings.Join(o.transactions, ";\n"))
 	}
-	file := filepath.Join(b.t.TempDir(), "migration.sql")
-	if err := os.WriteFile(file, []byte(migration.String()), 0o600); err != nil {
-		b.t.Fatal(err)
-	}
-	var report struct{ Findings check.Report }
-	b.commandJSON(&report, "check", "-c", p.ConfigFile, "--migration", file, "--migration-timeout", "2m")
-	results := map[string]string{}
-	for _, f := range report.Findings {
-		if f.Status == check.Problem {
-			b.t.Errorf("check: %s", f.Message)
-		}
-		for text, result := range map[string]string{
-			"will be read again": "read again", "so nothing is sent": "compared",
-			"whose rows will be read": "partition read", "will stay in its topic": "warning",
-		} {
-			if strings.Contains(f.Message, text) {
-				results[regexp.MustCompile(`o\d\d`).FindString(f.Message)] += "+" + result
-			}
-		}
-	}
-	return results
+	return migration.String()
 }
 
 // observe verifies the topics, and returns the results that the runs of a connector have logged, by schema.
@@ -169,9 +170,13 @@ func (b *membersFixture) observe(operations []operation, runs ...*harness.Proc) 
 	for _, line := range lines {
 		if result, ok := map[string]string{
 			logmsg.TableReread: "read again", logmsg.TableUnchanged: "compared",
+			logmsg.TableReadWhole: "read again", logmsg.DifferenceSent: "difference sent",
 			logmsg.PartitionAttached: "partition read", logmsg.PartitionRowsLost: "warning",
 		}[line.Field("message")]; ok {
 			schema, _, _ := strings.Cut(line.Field("table"), ".")
+			if result == "compared" || result == "difference sent" { // TableReread has only announced this repair
+				results[schema] = strings.TrimSuffix(results[schema], "+read again")
+			}
 			if !strings.Contains(results[schema], result) { // a stop may undo what was logged
 				results[schema] += "+" + result
 			}

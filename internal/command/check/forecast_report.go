@@ -1,0 +1,113 @@
+package check
+
+import (
+	"context"
+	"slices"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// reportForecast adds what the connector will read and send. It follows the rollback, because it asks Kafka.
+func (t *trial) reportForecast(ctx context.Context, k *cluster) {
+	f := t.forecast
+	var err error
+	if f.topics, err = t.measureTopics(ctx, k); err != nil {
+		t.add(Warning, "cannot measure the topics of the migrated tables: %v", err)
+	}
+	for _, found := range f.findings {
+		f.added = slices.DeleteFunc(f.added, func(name string) bool { return name == found.Table })
+		if !found.MayBeTruncate || !t.truncated[found.OID] {
+			status, text := t.workFor(found).describe()
+			t.add(status, "table %s %s; the cause: %s", found.Table, text, found.Why)
+		}
+	}
+	for _, c := range f.changes {
+		read, lost, suspects := c.Findings(t.truncated[c.Root])
+		t.reportAttached(f.table(c.Root), read)
+		t.reportRemoved(f.table(c.Root), lost, suspects)
+	}
+	for _, name := range f.added {
+		if rows := f.sizes[name].rows; rows > 0 {
+			t.add(OK, "table %s will be read for the first time, which sends about %d rows", name, rows)
+		}
+	}
+	for _, table := range f.tables {
+		if n := f.sizes[table.String()].written; n > 0 && !slices.Contains(f.added, table.String()) {
+			t.add(OK, "the migration writes to %s, so up to %d changes are streamed", table, n)
+		}
+	}
+}
+
+func (t *trial) reportAttached(table snapshot.Table, names []string) {
+	switch {
+	case len(names) == 0:
+	case policy.Decide(policy.Attached, t.newWork(table).facts).Reads():
+		t.add(OK, "table %s gets partitions whose rows will be read, which sends about %d rows: %s",
+			table, sumRows(t.forecast.sizes, names), list(names))
+	default:
+		t.add(Warning, "table %s gets partitions whose rows will not be sent: %s", table, list(names))
+	}
+}
+
+// reportRemoved applies source.dropped-partitions. The connector needs a comparison to be sure of the suspects.
+func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
+	names, w := slices.Concat(lost, suspects), t.newWork(table)
+	switch setting := glob.Value(t.o.DroppedPartitions, table.String()); {
+	case len(names) == 0:
+	case setting == partitions.Keep:
+		t.add(OK, "table %s loses rows that its topic is set to keep, those of %s", table, list(names))
+	case setting == partitions.Delete && w.facts.Keyed:
+		w.cause, w.diff = policy.Partition, &rowDiff{rows: w.rows, gone: max(sumRows(t.forecast.formerSizes, names), 1)}
+		_, text := w.describe()
+		t.add(Warning, "table %s %s; the cause: it loses the rows of %s", table, text, list(names))
+	case len(suspects) > 0 && w.facts.Compares:
+		t.add(Warning, "table %s loses rows that will stay in its topic, those of %s; it %s%s",
+			table, list(names), w.comparison(), w.approval())
+	default:
+		t.add(Warning, "table %s loses rows that will stay in its topic, those of %s", table, list(names))
+	}
+}
+
+// newWork returns what the connector will decide by. It assumes that no other connector writes to a topic that is not
+// declared as shared.
+func (t *trial) newWork(table snapshot.Table) work {
+	spec, name := t.forecast.spec, table.String()
+	w := work{rows: t.forecast.sizes[name].rows, limit: spec.Snapshot.RereadLimit}
+	w.facts = policy.Facts{
+		Wanted: spec.Snapshot.ReadsTable(table.Schema, table.Name), Compares: membership.CanCompare(spec.Router),
+		Keyed: table.Key != nil, KeepsRows: policy.KeepsRows(spec.Router.Skip), Partial: !table.Whole,
+	}
+	// It asks nobody, so it cannot fail.
+	w.facts.MayTruncate, _ = spec.Router.MayTruncate("", table.Schema, table.Name, w.facts.Keyed)
+	last := t.facts.Checkpoint.Tables[table.OID]
+	_, w.facts.AboveLimit = policy.AboveLimit(max(table.Estimate, w.rows), last, w.limit)
+	unread := last.Table != "" && last.State != checkpoint.TableDone
+	pending := slices.ContainsFunc(t.forecast.pending, func(f membership.Finding) bool { return f.Table == name })
+	w.unsettled = unread || pending || len(stale.Warnings(t.facts.Checkpoint.Members[name].Marks)) > 0
+	if measured, known := t.forecast.topics[name]; known {
+		w.topic = &measured
+	}
+	return w
+}
+
+// workFor is newWork for a change in the catalog.
+func (t *trial) workFor(f membership.Finding) work {
+	w := t.newWork(t.forecast.table(f.OID))
+	w.cause = string(policy.CauseOf(f.Why))
+	if f.InDoubt {
+		w.origin = policy.Doubted
+	}
+	w.otherKeys = f.OtherKeys || len(t.facts.Checkpoint.Members[f.Table].FormerKeyTypes) > 0
+	affectsAllRows := !f.InDoubt && !policy.Mends(w.cause)
+	w.facts.Partial = w.facts.Partial && !w.otherKeys && !affectsAllRows
+	if d, known := t.forecast.diffs[f.OID]; known {
+		w.diff, w.rows = &d, d.rows
+	}
+	return w
+}

@@ -1,0 +1,50 @@
+package check
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/capture/policy"
+)
+
+func TestTheForecastIsOKOnlyIfNothingIsSentOrAsked(t *testing.T) {
+	const harmless = "reads about 100 rows and up to 120 records; no value changes"
+	for want, change := range map[string]func(*work){
+		harmless:                           func(*work) {},
+		"its topic was not found":          func(w *work) { w.topic = nil },
+		"as by retention":                  func(w *work) { w.topic.shortened = true },
+		"may not be read, so it will be":   func(w *work) { w.topic.forbidden = true },
+		"the topic may be above":           func(w *work) { w.limit = 110 },
+		"the table is above":               func(w *work) { w.facts.AboveLimit = true },
+		"will differ is not known":         func(w *work) { w.diff = nil },
+		"not known, so at worst":           func(w *work) { w.unsettled = true },
+		"snapshots are off":                func(w *work) { w.facts.Wanted = false },
+		"source.skip; after an approval":   func(w *work) { w.facts.Compares = false },
+		"sends about 50 rows and 0 delete": func(w *work) { w.diff.changed = 50 },
+		"51 rows change, so it will be":    func(w *work) { w.diff.changed = 51 },
+		"2 rows change, so it will be":     func(w *work) { w.diff.changed, w.diff.gone = 2, 2 },
+		"100 rows after a truncate":        func(w *work) { w.diff.changed, w.facts.Keyed = 1, false },
+	} {
+		w := work{
+			origin: policy.Doubted, cause: policy.Rewrite, rows: 100, topic: &topicSize{records: 120}, diff: &rowDiff{rows: 100},
+			facts: policy.Facts{Wanted: true, Compares: true, Keyed: true, Partial: true, MayTruncate: true},
+		}
+		change(&w)
+		if status, text := w.describe(); !strings.Contains(text, want) || (status == OK) != (want == harmless) {
+			t.Errorf("%v: %s; want %q", status, text, want)
+		}
+	}
+}
+
+func TestAChangeOutsideTheSampleIsNoticed(t *testing.T) {
+	old := digest{rows: 20, rowSum: "1", keySum: "1", every: 10, rowSample: []int64{1, 2}, keySample: []int64{10, 20}}
+	now := old
+	now.rowSum = "2"
+	if d := now.diff(old); d.changed == 0 || d.gone != 0 {
+		t.Errorf("another value: %+v", d)
+	}
+	now.keySum = "2"
+	if d := now.diff(old); d.gone == 0 {
+		t.Errorf("another key: %+v", d)
+	}
+}

@@ -1,0 +1,129 @@
+package check
+
+import (
+	"fmt"
+
+	"github.com/walrelay/walrelay/internal/capture/policy"
+)
+
+// work is all that decides what the repair of one table reads and sends.
+type work struct {
+	origin policy.Origin
+	cause  string
+	facts  policy.Facts
+	rows   int64
+	limit  int64 // snapshot.reread-limit
+	// unsettled means that the topic may differ from the table even without the migration.
+	unsettled bool
+	otherKeys bool // see membership.Finding
+
+	topic *topicSize // nil if unknown
+	diff  *rowDiff   // nil if unknown
+}
+
+func (w work) comparesFirst() bool { return w.facts.ComparesFirst(w.origin) }
+
+// describe returns the forecast, to follow the table's name. Only a comparison that is sure to send nothing, and to need
+// no operator, is OK.
+func (w work) describe() (status, text string) {
+	switch {
+	case !w.facts.Wanted:
+		return Warning, "will be marked as stale, because its snapshots are off"
+	case !w.comparesFirst() && w.origin == policy.Doubted:
+		return Warning, "cannot be compared with its topic because of source.skip; after an approval it " + w.wholeRead()
+	case !w.comparesFirst():
+		return Warning, w.wholeRead() + w.approval()
+	case w.topic != nil && w.topic.forbidden:
+		return Warning, "has a topic that may not be read, so it " + w.wholeRead() + w.approval()
+	}
+	status, caveats := Warning, w.approval()+w.age()
+	if w.isHarmless() && caveats == "" {
+		status = OK
+	}
+	return status, w.comparison() + "; " + w.result() + caveats
+}
+
+func (w work) isHarmless() bool {
+	return !w.unsettled && w.diff != nil && w.diff.changed+w.diff.gone == 0
+}
+
+func (w work) comparison() string {
+	return fmt.Sprintf("will be compared with its topic, which reads about %d rows and %s", w.rows, w.records())
+}
+
+func (w work) records() string {
+	if w.topic == nil {
+		return "all records"
+	}
+	return fmt.Sprintf("up to %d records", w.topic.records)
+}
+
+// result says what follows the comparison.
+func (w work) result() string {
+	d, shortened := w.diff, w.topic != nil && w.topic.shortened
+	if w.isHarmless() {
+		return "no value changes, so nothing is sent"
+	}
+	if d == nil || w.unsettled {
+		return "how many rows will differ is not known, so at worst it " + w.wholeRead()
+	}
+	formerKeys := d.gone > 0 && policy.ChangesKeys(w.cause)
+	whole := !w.facts.Keyed || !w.facts.Partial || formerKeys || policy.MostDiffer(d.changed, d.rows)
+	amount := "about"
+	if d.atMost || shortened {
+		amount = "at most"
+	}
+	switch {
+	case shortened && d.changed > 0: // the rows that still have a record stand for all
+		return fmt.Sprintf("up to %d rows change, and at worst it %s", d.changed, w.wholeRead())
+	case whole && d.atMost:
+		return fmt.Sprintf("up to %d rows change, so at worst it %s", d.changed, w.wholeRead())
+	case whole:
+		return fmt.Sprintf("about %d rows change, so it %s", d.changed, w.wholeRead())
+	}
+	return fmt.Sprintf("the repair sends %s %d rows and %d deletes", amount, d.changed, d.gone)
+}
+
+func (w work) wholeRead() string {
+	read := fmt.Sprintf("will be read again, which sends about %d rows", w.rows)
+	switch decided := policy.Decide(policy.Admitted, w.facts); {
+	case decided == policy.Mark:
+		return "will have a stale topic, because it has no key and the configuration rules out a truncate"
+	case decided == policy.TruncateThenRead:
+		return read + " after a truncate"
+	case decided == policy.Read:
+		return read
+	case w.topic != nil && w.topic.forbidden:
+		return read + ", perhaps after a truncate"
+	}
+	read += ", and searches " + w.records() + " for keys to delete"
+	keepsKeys := w.diff != nil && w.diff.gone == 0
+	mayChangeKeys := policy.ChangesKeys(w.cause) && !keepsKeys
+	if w.otherKeys || mayChangeKeys {
+		read += "; if it deletes former keys, all rows are sent a second time"
+	}
+	return read
+}
+
+// approval says whether the work waits for the operator.
+func (w work) approval() string {
+	const command = "walrelay snapshot --approve"
+	switch {
+	case w.facts.AboveLimit:
+		return "; the table is above snapshot.reread-limit, so that will wait for " + command
+	case w.topic != nil && w.limit > 0 && w.topic.records > w.limit:
+		return "; the topic may be above snapshot.reread-limit, and that then waits for " + command
+	}
+	return ""
+}
+
+// age says what the comparison cannot see.
+func (w work) age() string {
+	switch {
+	case w.topic == nil:
+		return "; its topic was not found, so it is not known whether retention or its size makes walrelay ask for approval"
+	case w.topic.shortened:
+		return "; the topic has lost records, as by retention, so a warning may remain and ask whether to send all rows again"
+	}
+	return ""
+}
