@@ -30,7 +30,9 @@ func sampleSQL(ctx context.Context, tx pgx.Tx, oid uint32) (string, error) {
 	)
 	err := tx.QueryRow(ctx, `
 WITH line (oid, depth) AS (
-  SELECT $1::oid, 0::int8 UNION ALL SELECT relid::oid, n FROM pg_partition_ancestors($1::oid) WITH ORDINALITY a (relid, n)
+  SELECT $1::oid, 0::int8
+   UNION ALL
+  SELECT relid::oid, n FROM pg_partition_ancestors($1::oid) WITH ORDINALITY a (relid, n)
 )
 SELECT format('%I.%I', n.nspname, c.relname), c.oid = $1,
        coalesce(pg_get_partition_constraintdef(nullif($1, c.oid)), 'true'),

@@ -215,7 +215,8 @@ func ReadNewFile(ctx context.Context, conn *pgx.Conn, oid uint32) (f NewFile, er
 SELECT c.xmin, c.relfrozenxid, c.reltuples,
        coalesce(pg_relation_size(c.oid) > 0, false),
        EXISTS (SELECT FROM pg_depend d JOIN pg_attribute toast ON toast.attrelid = d.objid AND toast.attnum = 1
-                WHERE d.classid = c.tableoid AND d.objid = c.reltoastrelid AND d.xmin = c.xmin AND toast.xmin <> c.xmin),
+                WHERE d.classid = c.tableoid AND d.objid = c.reltoastrelid AND d.xmin = c.xmin
+                  AND toast.xmin <> c.xmin),
        EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND a.xmin = c.xmin)
          AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = coalesce(pg_partition_root(c.oid)::oid, c.oid)
                         AND a.attnum > 0 AND NOT a.attisdropped AND a.xmin = c.xmin)

@@ -23,8 +23,8 @@ type work struct {
 
 func (w work) comparesFirst() bool { return w.facts.ComparesFirst(w.origin) }
 
-// describe returns the forecast, to follow the table's name. Only a comparison that is sure to send nothing, and to need
-// no operator, is OK.
+// describe returns the forecast, to follow the table's name. Only a comparison that is sure to send nothing, and to
+// need no operator, is OK.
 func (w work) describe() (status, text string) {
 	switch {
 	case !w.facts.Wanted:

@@ -71,8 +71,8 @@ func share(sample, other []int64, total int64) int64 {
 	return lacking * total / max(int64(len(sample)), 1)
 }
 
-// comparableFindings returns the findings whose effect two digests show. The stream sends what the migration itself writes to a
-// table, so those rows would count wrongly.
+// comparableFindings returns the findings whose effect two digests show. The stream sends what the migration itself writes
+// to a table, so those rows would count wrongly.
 func (t *trial) comparableFindings(before, after schema) (found []membership.Finding) {
 	for _, f := range t.forecast.findings {
 		written := t.truncated[f.OID] || t.forecast.sizes[f.Table].written > 0
@@ -224,8 +224,8 @@ func (q digestQuery) run(ctx context.Context, conn *replication.Conn, rel *repli
 SELECT count(*), coalesce(sum(r), 0)::text, coalesce(sum(k), 0)::text,
        array_agg(r) FILTER (WHERE k %% $1 = 0), array_agg(k) FILTER (WHERE k %% $1 = 0)
   FROM (SELECT %s, %s FROM %s WHERE (%s
-       ) OFFSET 0) s (r, k)`, q.values(rel), key, pgx.Identifier{rel.Schema, rel.Name}.Sanitize(), cmp.Or(q.filter, "true")),
-		q.every).Scan(&d.rows, &d.rowSum, &d.keySum, &d.rowSample, &d.keySample)
+       ) OFFSET 0) s (r, k)`, q.values(rel), key, pgx.Identifier{rel.Schema, rel.Name}.Sanitize(),
+		cmp.Or(q.filter, "true")), q.every).Scan(&d.rows, &d.rowSum, &d.keySum, &d.rowSample, &d.keySample)
 	if err != nil {
 		return d, fmt.Errorf("read %s.%s: %w", rel.Schema, rel.Name, err)
 	}
