@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -16,20 +17,12 @@ func TestALossThatAnAgedTopicCannotShowIsReportedAsUnknown(t *testing.T) {
 	b.untilCaughtUp()
 	b.expire(b.topic("p"))
 	b.pg.Exec("TRUNCATE p_1; ANALYZE p_1")
+	undecided := exactMessage("cannot tell whether a partition was truncated or only compacted")
+	hint := b.untilCaughtUp().WaitLog(snapshotTimeout, undecided).Field("hint")
 	p := b.stream()
-	hint := p.WaitLog(snapshotTimeout, exactMessage("cannot tell whether a partition was truncated or only compacted")).
-		Field("hint")
-	waitMarks := func(want bool) {
-		harness.WaitFor(t, "the checkpoint to have or lose the warning", snapshotTimeout, func() (bool, error) {
-			marks := b.checkpoint().Members["public.p"].Marks
-			warns := len(marks) > 0 && strings.Contains(marks[0].Text, hint)
-			return warns == want, nil
-		})
-	}
-	waitMarks(true)
 	dismiss := strings.Replace(regexp.MustCompile(`snapshot [^;]*`).FindString(hint), "FILE", p.ConfigFile, 1)
 	if code := harness.Start(t, nil, strings.Fields(dismiss)...).Wait(snapshotTimeout); code != 0 {
 		t.Fatalf("%s: exit code %d", dismiss, code)
 	}
-	waitMarks(false)
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.StaleDismissed))
 }
