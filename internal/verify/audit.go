@@ -65,6 +65,8 @@ type auditPass struct {
 	outbox    outboxWindow
 	columns   completer
 	expired   bool // retention has removed records since the last truncate
+	// lacksValues is mayLackValues for the key that is compared.
+	lacksValues bool
 }
 
 // Audit is the audit.Compare of the running connector.

@@ -46,7 +46,13 @@ func (c *tablePass) beginSearch(ctx context.Context) error {
 			return err
 		}
 	}
-	return fold.CheckRoom(c.o.TempDir, rows*searchRowSize-c.o.Memory/4)
+	if err := fold.CheckRoom(c.o.TempDir, rows*searchRowSize-c.o.Memory/4); err != nil {
+		return err
+	}
+	if c.format().Bare && c.digests && !c.table.Outbox { // unlike an audit, it lists extra keys in its first pass
+		return c.awaitVisible(ctx)
+	}
+	return nil
 }
 
 func (c *tablePass) measureTopic(ctx context.Context, s *audit.Search) error {
@@ -82,6 +88,9 @@ func (s *records) prepareForSearch(c *change) {
 	if s.audit.search() == nil || s.keyless || c.kind != kindSet {
 		return
 	}
+	if s.format.Bare && c.order.seq != snapshotSeq {
+		c.op = 'u' // it may be one; see mayLackValues
+	}
 	if sample := s.audit.sampleKey; sample != nil && !sameColumns(c.key, sample) {
 		c.op = opOtherKey
 	}
@@ -104,8 +113,16 @@ func (p *auditPass) compareForRepair(c *comparison, w *worker, key []byte, chang
 	case c.digests:
 		p.decideByDigest(c, w, key, c.folded(changes), rows)
 	default:
+		p.lacksValues = p.mayLackValues(changes)
 		p.compareColumns(c, w, key, changes, rows)
+		p.lacksValues = false
 	}
+}
+
+// mayLackValues reports whether retention has left only updates of a key. Those omit unchanged large values, so the lack
+// of a column is no sign that DDL has changed it.
+func (p *auditPass) mayLackValues(changes []change) bool {
+	return p.expired && !p.missed() && !slices.ContainsFunc(changes, func(x change) bool { return x.op != 'u' })
 }
 
 func (p *auditPass) decideByDigest(c *comparison, w *worker, key []byte, live []change, rows []row) {
@@ -113,6 +130,8 @@ func (p *auditPass) decideByDigest(c *comparison, w *worker, key []byte, live []
 	switch {
 	case hasDigest(live, len(certain), rows):
 	case len(rows) > 1, isAlive(live) && !endsComplete(live), len(c.ignored) > 0:
+		c.deferKey(w, key)
+	case isAlive(live) && lackedBy(live[len(live)-1]) != 0 && p.mayLackValues(live):
 		c.deferKey(w, key)
 	case len(uncertain) > 0 && isAlive(live) && lackedBy(live[len(live)-1]) != 0:
 		// An update without its large values, of a row whose insert was missed.
@@ -133,6 +152,10 @@ func (p *auditPass) hasRoom() bool {
 }
 
 func (p *auditPass) listRow(d Difference) {
+	if onlyLacks := string(d.Topic) == "{}"; onlyLacks && p.lacksValues {
+		p.found.unchecked++
+		return
+	}
 	p.found.count(d.Kind, 1)
 	if p.hasRoom() {
 		p.result.Keys = append(p.result.Keys, d.id...)

@@ -1,0 +1,64 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"hash/maphash"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+func TestALargeValueThatHasExpiredIsNoDifferenceForASearch(t *testing.T) {
+	const key, current = `{"id":1}`, `{"id":1,"n":1,"big":"x"}`
+	for name, c := range map[string]struct {
+		op, record           string
+		expired              bool
+		differing, unchecked int64
+	}{
+		"only an update is left": {"u", `{"id":1,"n":1}`, true, 0, 1},
+		"another column differs": {"u", `{"id":1,"n":2}`, true, 1, 0},
+		"an insert lacks it":     {"c", `{"id":1,"n":1}`, true, 1, 0},
+		"a young topic":          {"u", `{"id":1,"n":1}`, false, 1, 0},
+	} {
+		r, again := &round{task: audit.Task{To: audit.Slots, Strict: true, Search: &audit.Search{}}}, true
+		for next := (pass{seed: maphash.MakeSeed(), digests: true}); again; {
+			next.audit = &auditPass{round: r, ctx: t.Context(), expired: c.expired}
+			b := newBed(t, 1<<20, next)
+			b.k.run = &run{o: Options{Memory: 1 << 20}}
+			b.k.openAudit()
+			b.row(key, string(b.k.auditRow([]byte(current))))
+			b.k.chooseFills()
+			b.record("10-0", key, value(c.op, c.record, 50))
+			b.run()
+			next.audit.passed(next.first())
+			next, again = b.k.next()
+		}
+		if f := r.found; f.counts[kindDiffering] != c.differing || f.unchecked != c.unchecked {
+			t.Errorf("%s: found %v and %d unchecked", name, f.counts, f.unchecked)
+		}
+	}
+}
+
+var errSnapshotTaken = errors.New("a snapshot was taken")
+
+// snapshotProbe is a Database that shows whether a pass looks at the running transactions.
+type snapshotProbe struct{ Database }
+
+func (snapshotProbe) Visible(context.Context) (snapshot.MVCC, error) {
+	return snapshot.MVCC{}, errSnapshotTaken
+}
+
+// An insert that waits for a synchronous standby is in the topic, and not yet in the table. Its key would be deleted.
+func TestASearchOfRecordsWithoutAnXIDFirstWaitsForRunningTransactions(t *testing.T) {
+	for bare, want := range map[bool]error{true: errSnapshotTaken, false: nil} {
+		c := &tablePass{run: &run{}, pass: pass{digests: true}, noTopic: errors.New("no topic")}
+		c.o.Format.Bare, c.Database = bare, snapshotProbe{}
+		c.audit = &auditPass{round: &round{task: audit.Task{Search: &audit.Search{Progress: &fold.Progress{}}}}}
+		if err := c.beginSearch(t.Context()); !errors.Is(err, want) {
+			t.Errorf("bare is %t: %v", bare, err)
+		}
+	}
+}
