@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/signals"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -32,7 +33,7 @@ func (c *controls) apply(r checkpoint.Request, now time.Time) (applied bool) {
 	var tables []snapshot.Table
 	c.merger.Each(func(t snapshot.Table, p checkpoint.TableProgress) {
 		named := len(r.Tables) == 0 || slices.Contains(r.Tables, t.String())
-		if named && !signals.Spares(r, p) {
+		if named && !signals.Spares(r, p) && !policy.ScansBeside(c.members.Member(t.String()), p) {
 			tables = append(tables, t)
 		}
 	})

@@ -222,7 +222,7 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 	if err := e.o.Hidden.check(ctx, row.Relation, nil); err != nil {
 		return false, err
 	}
-	if e.merger.ReadsKeys(row.Table) && !e.repairs.ClaimsRow(row.Table) {
+	if claimed := e.repairs.ClaimsRow(row.Table); !claimed && e.merger.ReadsKeys(row.Table) {
 		return e.emitRepair(ctx, out, c)
 	}
 	if e.repairs.Repeats(c) {

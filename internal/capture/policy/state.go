@@ -62,6 +62,12 @@ func Scans(m checkpoint.Member) bool {
 	return sweeping || InDoubt(m)
 }
 
+// ScansBeside reports whether a table Scans beside a read that only completes rows. Ordinary writes start and end such
+// reads all the time, so the status and an operator's request are about the scan.
+func ScansBeside(m checkpoint.Member, p checkpoint.TableProgress) bool {
+	return Scans(m) && CompletesRows(p) && !p.Paused
+}
+
 // NeedsApproval reports whether a read or deletes of a table wait for an operator.
 func NeedsApproval(m checkpoint.Member) bool {
 	waits := stale.ReadWaits.IsPending(m) || stale.DeletesWait.IsPending(m) || stale.Undecided.IsPending(m)

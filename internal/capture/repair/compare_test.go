@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // differs returns the result for a bench of which some rows differ.
@@ -35,6 +36,7 @@ func (k *sentKeys) KeysLeft(snapshot.Table) [][]string { return *k }
 func (*sentKeys) ReadsKeys(snapshot.Table) bool        { return false }
 
 func TestWhatFollowsAComparison(t *testing.T) {
+	forbidden := func(r *audit.Result) { r.Problem, r.Forbidden = "no", true }
 	aged := func(r *audit.Result) { r.Expired, r.Unchecked = true, 6 }
 	for name, c := range map[string]struct {
 		cause      stale.Cause
@@ -50,7 +52,8 @@ func TestWhatFollowsAComparison(t *testing.T) {
 		"aged, and a gap":   {policy.Gap, 3, 3, aged, "undecided expired"},
 		"aged, and a USING": {stale.InDoubt, 3, 0, aged, "repair:rewrite"},
 		"other keys":        {stale.InDoubt, 1, 0, func(r *audit.Result) { r.Differences[extra] = 1 }, "repair:rewrite"},
-		"no ACL":            {policy.Gap, 0, 0, func(r *audit.Result) { r.Problem, r.Forbidden = "no", true }, "repair:gap"},
+		"no ACL":            {policy.Gap, 0, 0, forbidden, "repair:gap"},
+		"no ACL, partition": {policy.Partition, 0, 0, forbidden, "unswept"},
 		"a large topic": {
 			policy.Gap, 0, 0, func(r *audit.Result) { r.Problem, r.TooLarge = "no", true }, "found waiting",
 		},
@@ -192,5 +195,31 @@ func TestADifferenceOutlastsAReadThatCompletesRowsOfTheStream(t *testing.T) {
 	b.want("")
 	if len(*sent) != 2 || len(b.jobs) != 1 {
 		t.Errorf("sent %v after %d comparisons", *sent, len(b.jobs))
+	}
+}
+
+func TestADroppedPartitionWaitsForARunningRead(t *testing.T) {
+	b := newBench(t)
+	b.setProgress(checkpoint.TableWaiting)
+	b.mark(policy.Partition)
+	b.want("found")
+	if len(b.jobs) > 0 {
+		t.Fatal("the table is compared during its read")
+	}
+	b.setProgress(checkpoint.TableDone)
+	b.want("found")
+	b.finishComparison()
+	b.want("")
+}
+
+func TestAReadThatCompletesRowsDoesNotHideAComparison(t *testing.T) {
+	b := newBench(t)
+	b.mark(stale.InDoubt)
+	b.want("doubt")
+	b.schedule.Set(b.table,
+		checkpoint.TableProgress{State: checkpoint.TableReading, Key: b.table.Key, Again: [][]string{{"9"}}})
+	status := plan.Status{Tables: map[string]plan.TableStatus{"s.a": {State: "reading"}}}
+	if b.Show(&status); status.Tables["s.a"].State != "comparing" || status.Done != 0 {
+		t.Errorf("the status is %+v", status)
 	}
 }

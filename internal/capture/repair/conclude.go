@@ -163,6 +163,9 @@ func (s *Set) failed(c *comparison, problem string) {
 	case a.failed < quickAttempts && !c.result.Forbidden:
 	case t.Outbox, len(c.needs) == 0, c.isPrecaution():
 		s.giveUp(t, c.question, problem)
+	case c.result.Forbidden && c.need().Cause == policy.Partition: // no read can remove the rows
+		s.closeQuestion(t)
+		s.markUnswept(s.Describe(t), string(sweep.Forbidden))
 	case c.result.Forbidden:
 		s.readInstead(c, string(sweep.Forbidden))
 	default:

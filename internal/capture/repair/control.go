@@ -102,7 +102,10 @@ func (s *Set) Show(status *plan.Status) {
 	}
 	for name, table := range status.Tables {
 		m := s.members.Member(name)
-		if table.State != string(checkpoint.TableDone) || !policy.Scans(m) {
+		p, _ := s.schedule.Progress(m.OID)
+		if table.State == string(checkpoint.TableDone) && policy.Scans(m) {
+			status.Done--
+		} else if !policy.ScansBeside(m, p) {
 			continue
 		}
 		var progress *fold.Progress
@@ -115,7 +118,6 @@ func (s *Set) Show(status *plan.Status) {
 			status.Paused++
 		}
 		status.Tables[name] = table
-		status.Done--
 	}
 }
 

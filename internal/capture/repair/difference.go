@@ -121,7 +121,8 @@ func (s *Set) sendingOf(oid uint32) *comparison {
 	return nil
 }
 
-// ClaimsRow reports whether a row that was read by its key belongs to a repair, and not to the audit. It counts it.
+// ClaimsRow reports whether a row that was read belongs to a difference, and counts it if so. That includes the rows of
+// a read that completes the stream's, because that read takes over the keys.
 func (s *Set) ClaimsRow(oid uint32) bool {
 	c := s.sendingOf(oid)
 	if c != nil {

@@ -116,16 +116,21 @@ func (s *Set) closeQuestion(t snapshot.Table) {
 	s.o.OnChange()
 }
 
-// mendable reports whether single records can repair a topic. A comparison sees the columns of keys, but neither their
-// other bytes nor the table that a record names.
+// mendable reports whether single records can repair a topic now.
 func (s *Set) mendable(def snapshot.Table, t sweep.Table) bool {
+	return !s.isRead(def) && s.mendableAfterRead(def, t)
+}
+
+// mendableAfterRead is mendable for the time after the table's read. A comparison sees the columns of keys, but neither
+// their other bytes nor the table that a record names.
+func (s *Set) mendableAfterRead(def snapshot.Table, t sweep.Table) bool {
 	if t.Key == nil || def.Whole || len(t.FormerKeyTypes) > 0 || s.hasAnonymousNeighbors(t) {
 		return false
 	}
 	if slices.ContainsFunc(t.OtherNames, func(name string) bool { return s.usesTopic(name, t.Topic) }) {
 		return false
 	}
-	return !s.isRead(def) && !slices.ContainsFunc(s.members.Marks(t.String()), s.needsWholeRead)
+	return !slices.ContainsFunc(s.members.Marks(t.String()), s.needsWholeRead)
 }
 
 func (s *Set) mends(cause stale.Cause) bool {

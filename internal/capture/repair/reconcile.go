@@ -66,6 +66,10 @@ func (s *Set) decide(def snapshot.Table, n membership.Need, others ...membership
 	}
 	facts := s.facts(def, t, origin)
 	facts.Partial = s.mendable(def, t) && !slices.ContainsFunc(needs, s.affectsAllRows)
+	// ALTER TABLE a ATTACH PARTITION a_new …; DROP TABLE a_old: the rows that a read has sent stay right.
+	if !slices.ContainsFunc(needs, func(n membership.Need) bool { return n.Cause != policy.Partition }) {
+		facts.Partial = s.mendableAfterRead(def, t)
+	}
 	if facts.ComparesFirst(origin) { // dueTables applies the limit
 		s.compareFirst(def, needs)
 		if origin == policy.Doubted {

@@ -82,7 +82,7 @@ type read struct {
 func unfinished(cp checkpoint.Checkpoint, queued []checkpoint.Request) map[string]read {
 	reads := map[string]read{}
 	for oid, p := range cp.Tables {
-		if p.State != checkpoint.TableDone {
+		if p.State != checkpoint.TableDone && !policy.ScansBeside(cp.Members[p.Table], p) {
 			reads[p.Table] = read{p, cp.Members[p.Table].Outbox, cp.Trees[oid] != nil, false, nil}
 		}
 	}
