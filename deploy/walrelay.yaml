@@ -241,6 +241,11 @@ snapshot:
   # --approve. 0: never wait.
   delete-limit: 0
 
+  # Earlier records after a column is added with a default, renamed, included, masked or excluded.
+  # report: the status warns of a change in this file, and verify notes a migration.
+  # repair: the rows are sent again, within reread-limit.
+  old-records: repair
+
   # SQL conditions that limit a table's first snapshot. The stream is not filtered.
   # Example: {public.orders: "placed >= '2026-01-01'"}
   rows: {}
@@ -374,6 +379,8 @@ topics:
   # Topic with a record for each change of a table's columns, such as "{prefix}.schema-changes".
   # Empty means none. See docs/reference/records.md.
   schema-changes: ""
+  # Such a record has the value of an added column in the rows that predate it.
+  added-values: true
 
   # Topic with a record for each source transaction, such as "{prefix}.transactions".
   transactions: ""
@@ -665,7 +672,7 @@ replay:
 # The leader compares topics with tables beside the stream, and shows the result in the status and
 # the metrics. It needs the ACL Read on the topics. See docs/repairs.md.
 audit:
-  enabled: false
+  enabled: true
   # The share of the time in which it works, or waits for PostgreSQL. Waits for Kafka count a quarter.
   # An outage counts as at most 12 seconds.
   budget: 5%
@@ -673,6 +680,10 @@ audit:
   repair: false
   # A table with more differing rows is not repaired, also by walrelay verify --repair.
   repair-limit: 10000
+  # The time between two comparisons of a table, also across restarts. 0: round after round.
+  interval: 24h
+  # Leave out the tables and topics above snapshot.reread-limit.
+  limited: true
 
 # Changes that cannot become records go to this topic, with the reason.
 dead-letter:

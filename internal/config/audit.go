@@ -14,6 +14,10 @@ type Audit struct {
 	Repair  bool    `yaml:"repair"`
 	// RepairLimit is how many rows of a table may differ for it to be repaired. It applies to verify --repair too.
 	RepairLimit int `yaml:"repair-limit"`
+	// Interval is the time between two comparisons of a table; 0: round after round.
+	Interval Duration `yaml:"interval"`
+	// Limited leaves out the tables and topics above Snapshot.RereadLimit.
+	Limited bool `yaml:"limited"`
 }
 
 // Percent is a share, in hundredths of a percent.

@@ -120,6 +120,8 @@ type Snapshot struct {
 	RereadLimit int `yaml:"reread-limit"`
 	// DeleteLimit is in keys; 0: the deletes of an automatic repair never wait because of their number.
 	DeleteLimit int `yaml:"delete-limit"`
+	// OldRecords is what happens if a table's earlier records no longer have the columns of new ones: report or repair.
+	OldRecords string `yaml:"old-records"`
 	// Rows maps schema.table to the SQL condition of its first snapshot.
 	Rows map[string]string `yaml:"rows"`
 }
@@ -184,6 +186,7 @@ type Topics struct {
 	SchemaChanges     string            `yaml:"schema-changes"` // like Message; "": off
 	Transactions      string            `yaml:"transactions"`   // likewise
 	Heartbeat         string            `yaml:"heartbeat"`      // likewise
+	AddedValues       bool              `yaml:"added-values"`   // in the records of SchemaChanges
 	HeartbeatInterval Duration          `yaml:"heartbeat-interval"`
 	Partitions        int               `yaml:"partitions"`
 	ReplicationFactor int               `yaml:"replication-factor"` // -1: the broker's default
@@ -435,6 +438,7 @@ func Default() Config {
 		},
 		Snapshot: Snapshot{
 			Mode: SnapshotInitial, ChunkRows: 20000, ChunkBytes: 16 << 20, Readers: 2, Priority: PriorityStream, Order: "auto",
+			OldRecords: oldRecordsReport,
 		},
 		Topics: Topics{
 			Table:             "{prefix}.{schema}.{table}",

@@ -98,7 +98,7 @@ func TestEverythingSet(t *testing.T) {
 			MaxRetainedWAL: 50 << 30, Hold: Duration(time.Hour), SpoolLimit: 1 << 30, CatchUp: CatchUp{Readers: 4},
 			Mode: ModeWAL, PollInterval: Duration(250 * time.Millisecond), PrimaryDSN: NewDSN("postgres://u:s3cr3t-primary@primary/shop"),
 		},
-		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8},
+		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8, OldRecords: oldRecordsRepair},
 		Outbox: []Outbox{{
 			Table: "public.outbox", Partition: "part", Key: `{a}/{b|replace:\::-|default:x}`, CloudEvents: CloudEventsStructured,
 			HeadersFrom: "meta", Envelope: []string{"ver"}, JSONStrings: true, JSONKey: true, BinaryKey: true, EventRouter: true, Route: OutboxRoute{By: "kind", Regex: "(a)(?P<b>.*)", Replacement: "x.$1.${b}"},
@@ -129,7 +129,7 @@ func TestEverythingSet(t *testing.T) {
 		Batch:      Batch{MaxBytes: 1e6, MaxRecords: 10, MaxDelay: 0},
 		BatchSet:   true,
 		Replay:     Replay{RetainWAL: 0, RetainTime: Duration(24 * time.Hour)},
-		Audit:      Audit{Enabled: true, Budget: 50, Repair: true, RepairLimit: 7},
+		Audit:      Audit{Enabled: true, Budget: 50, Repair: true, RepairLimit: 7, Interval: Duration(time.Hour), Limited: true},
 		DeadLetter: DeadLetter{Topic: "dl", On: []string{"encode"}, OnError: OnErrorStop, Events: EventsWait},
 		OnFenced:   OnFencedExit, StopTimeout: Duration(36 * time.Hour),
 		Admin: Admin{Listen: "", Token: NewSecret("007")}, Log: Log{Level: "debug", Format: LogConsole},

@@ -69,8 +69,30 @@ func laterDefaults() []laterDefault {
 			since: 2, path: "snapshot.reread-limit", value: 1_000_000,
 			effect: "an automatic re-read of over a million rows waits for approval",
 		},
+		{
+			since: 2, path: "snapshot.old-records", value: oldRecordsRepair,
+			effect: "old rows are sent again when a column is added with a default, renamed, included or hidden",
+		},
+		{
+			since: 2, path: "topics.added-values", value: true,
+			effect: "a schema-change record has the value of an added column",
+			// A registry may reject another property in the JSON Schema of an existing subject.
+			fits: func(c Config, _ keysInFile) bool { return c.Format.Value != "json-schema" },
+		},
+		{since: 2, path: "audit.enabled", value: true, effect: "the audit compares tables with their topics"},
+		{
+			since: 2, path: "audit.interval", value: Duration(24 * time.Hour), fits: leavesAuditOpen,
+			effect: "the audit compares each table once a day",
+		},
+		{
+			since: 2, path: "audit.limited", value: true, fits: leavesAuditOpen,
+			effect: "the audit leaves out tables and topics above the limit for re-reads",
+		},
 	}
 }
+
+// leavesAuditOpen is false for a file that turns the audit on itself, and so expects all tables, round after round.
+func leavesAuditOpen(_ Config, has keysInFile) bool { return !has("audit.enabled") }
 
 // applyDefaults gives the keys that the file omits the values of its set of defaults.
 func (c *Config) applyDefaults(has keysInFile) {

@@ -13,6 +13,8 @@ const (
 
 	secretsSend, secretsWithhold = "send", "withhold"
 	unlistedIgnore, unlistedWarn = "ignore", "warn"
+
+	oldRecordsReport, oldRecordsRepair = "report", "repair"
 )
 
 // Extras returns the options that add a version, headers or another partition to records.
@@ -21,6 +23,7 @@ func (c Config) Extras() extras.Options {
 		Version: c.Format.Version, ContextPrefix: c.Source.ContextPrefix, ChangedColumns: c.Format.ChangedColumns,
 		WithholdSecrets: c.Source.Secrets == secretsWithhold, Unlisted: c.Source.unlistedTables(),
 		Trim: c.Format.Oversize == oversizeTrim, WholeRows: c.Topics.CompactAfter > 0,
+		RepairOldRecords: c.Snapshot.OldRecords == oldRecordsRepair, AddedValues: c.Topics.AddedValues,
 		Table: func(schema, table string) extras.Table {
 			o := c.Topics.Override(schema + "." + table)
 			t := extras.Table{Headers: o.Headers, PartitionBy: o.PartitionBy}

@@ -221,6 +221,10 @@ func specs() []spec {
 			doc: "Keys above which the deletes of an automatic repair wait for walrelay snapshot --approve. 0: never wait.",
 		},
 		{
+			path: "snapshot.old-records", enum: []string{oldRecordsReport, oldRecordsRepair},
+			doc: "Earlier records after a column is added with a default, renamed, included, masked or excluded.",
+		},
+		{
 			path: "snapshot.rows",
 			doc:  "SQL conditions by schema.table that limit a table's first snapshot. The stream is not filtered.",
 		},
@@ -348,6 +352,7 @@ func specs() []spec {
 		{path: "topics.schema-changes", doc: "Topic for changes of the tables' columns; {prefix}. Empty: none."},
 		{path: "topics.transactions", doc: "Topic for one record per source transaction; {prefix}. Empty: none."},
 		{path: "topics.heartbeat", doc: "Topic for heartbeats; {prefix}. Empty: none."},
+		{path: "topics.added-values", doc: "A schema-change record has the value of an added column in older rows."},
 		{path: "topics.heartbeat-interval", min: "100ms", max: "24h", doc: "Time between heartbeats."},
 		{path: "topics.partitions", min: "1", max: "100000", doc: "Partitions of a topic that is created."},
 		{
@@ -642,6 +647,11 @@ func specs() []spec {
 			path: "audit.repair-limit", min: "1", max: "2000000000",
 			doc: "A table with more differing rows is not repaired, by the audit or by walrelay verify --repair.",
 		},
+		{
+			path: "audit.interval", min: "0", max: "8760h",
+			doc: "Time between two comparisons of a table, also across restarts. 0: round after round.",
+		},
+		{path: "audit.limited", doc: "Leave out the tables and topics above snapshot.reread-limit."},
 
 		{path: "dead-letter", doc: "Handling of changes that cannot be converted to records."},
 		{path: "dead-letter.topic", doc: "Template of the dead-letter topic; {prefix}."},

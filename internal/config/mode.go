@@ -106,6 +106,7 @@ func walOnly() []struct{ path, why string } {
 		{"topics.source", outboxOnly},
 		{"topics.message", outboxOnly},
 		{"topics.schema-changes", outboxOnly},
+		{"topics.added-values", outboxOnly},
 		{"topics.transactions", noSlot},
 		{"topics.heartbeat", noTransaction},
 		{"topics.heartbeat-interval", noTransaction},

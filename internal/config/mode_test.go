@@ -40,7 +40,7 @@ func TestPollingRefusesEveryKeyThatNobodyWouldObey(t *testing.T) {
 	text = strings.Replace(text, `brokers: ["127.0.0.1:9092"]`, `brokers: ["127.0.0.1:9092"], transactional-id: t, transaction-timeout: 60s, checkpoint-topic: c`, 1)
 	text += "snapshot: {mode: initial}\ntopics: {table: \"{prefix}.{schema}.{table}\", message: m, overrides: {}, " +
 		"routes: [], source-field: f, source: s, compact-after: 1d, " +
-		"schema-changes: s, transactions: x, heartbeat: h, heartbeat-interval: 1s}\non-fenced: standby\naudit: {}\nreplay: {retain-wal: 0}\nformat: {value: json}\nbatch: {max-delay: 5ms}\n"
+		"schema-changes: s, added-values: true, transactions: x, heartbeat: h, heartbeat-interval: 1s}\non-fenced: standby\naudit: {}\nreplay: {retain-wal: 0}\nformat: {value: json}\nbatch: {max-delay: 5ms}\n"
 	got := problemPaths(t, text)
 	var want []string
 	for _, k := range walOnly() {

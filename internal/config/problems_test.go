@@ -104,7 +104,7 @@ func TestWhatIsWrongWithASingleKey(t *testing.T) {
 		{"snapshot: {chunk-rows: 0}", "snapshot.chunk-rows: is below 1; write a value from 1 to 10000000 (line 6, value 0)"},
 		{"snapshot: {chunk-bytes: 63KiB}", "snapshot.chunk-bytes: is below 64KiB; write a value from 64KiB to 1GiB (line 6, value 63KiB)"},
 		{"snapshot: {readers: 65}", "snapshot.readers: is above 64; write a value from 1 to 64 (line 6, value 65)"},
-		{"snapshot: {chunk-size: 5}", "snapshot.chunk-size: unknown key; valid keys: dsn, mode, exclude, chunk-rows, chunk-bytes, readers, max-rate, priority, order, reread-limit, delete-limit, rows (line 6)"},
+		{"snapshot: {chunk-size: 5}", "snapshot.chunk-size: unknown key; valid keys: dsn, mode, exclude, chunk-rows, chunk-bytes, readers, max-rate, priority, order, reread-limit, delete-limit, old-records, rows (line 6)"},
 		{"snapshot: {exclude: [big]}", "snapshot.exclude[0]: the pattern is not of the form schema.table; write for example public.big or *.big (line 6, value big)"},
 		{"snapshot: {exclude: [\"!public.big\"]}", "snapshot.exclude: has only excluding patterns, so that nothing is left out; add an including pattern, such as \"*.*\" (line 6, value [!public.big])"},
 		{"outbox: [{table: public.o, snapshot: marked}]", "outbox[0].snapshot: is not one of the choices; write pending, all or none (line 6, value marked)"},

@@ -35,7 +35,8 @@ func classOf(key string, from, to reflect.Value) reloadClass {
 		"topics.max-outbox-topics", "kafka.client-id",
 		"source.hold", "source.spool-limit", "source.catch-up.readers",
 		"source.max-retained-wal", "replay.retain-wal", "replay.retain-time", "on-fenced", "stop-timeout",
-		"audit.enabled", "audit.budget", "audit.repair", "audit.repair-limit",
+		"audit.enabled", "audit.budget", "audit.repair", "audit.repair-limit", "audit.interval", "audit.limited",
+		"snapshot.old-records",
 		"snapshot.max-rate", "snapshot.priority", "snapshot.reread-limit", "snapshot.delete-limit",
 		"dead-letter.events", "snapshot.order", "source.heartbeat-query",
 		"defaults": // each key that it changes has its own class

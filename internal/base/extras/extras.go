@@ -46,6 +46,9 @@ type Options struct {
 	// WholeRows is set with topics.compact-after. In a compacted topic, a row without a key then gets a stand-in key, and
 	// a row whose last record lacks a large value is read again.
 	WholeRows bool
+	// RepairOldRecords is snapshot.old-records: repair. Each value of a row must then be in a record, under its name.
+	RepairOldRecords bool
+	AddedValues      bool // topics.added-values
 
 	// Table, if not nil, returns the options of one table.
 	Table func(schema, table string) Table

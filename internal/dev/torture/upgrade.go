@@ -18,7 +18,7 @@ const upgradeFault = "upgrade"
 // settings. A drawn key that the last release does not know must be among them.
 func laterKeys() []string {
 	return []string{
-		"defaults", "dead-letter.events", "topics.compact-after",
+		"defaults", "dead-letter.events", "topics.compact-after", "snapshot.old-records",
 		"snapshot.delete-limit", "snapshot.dsn", "snapshot.order", "snapshot.priority",
 	}
 }
