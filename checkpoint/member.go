@@ -76,6 +76,8 @@ type Member struct {
 	Repair *Repair
 	// Audit is the JSON object in which the audit keeps its progress, or empty. FORMAT.md describes it.
 	Audit string
+	// Content is the JSON object that describes what the records contain, or empty. FORMAT.md describes it.
+	Content string
 	// Reread and Stale stand for Marks in formats before 1.3. Reread is why a re-read is due that the configuration
 	// does not allow. Stale means that the topic may have outdated rows; it is also set with Marks or a Repair.
 	Reread string
@@ -196,6 +198,9 @@ func appendMember(dst []byte, m Member) []byte {
 	dst = optionalList(dst, "layouts", m.Layouts, appendJSON)
 	dst = optionalList(dst, "marks", m.Marks, appendMark)
 	dst = optional(dst, "repair", m.Repair, appendRepair)
+	if m.Content != "" {
+		dst = append(appendName(dst, "content"), m.Content...)
+	}
 	if m.Audit != "" {
 		dst = append(appendName(dst, "audit"), m.Audit...)
 	}
@@ -262,9 +267,10 @@ type memberRecord struct {
 	Repair     *repairRecord `json:"repair"`
 	Stale      bool          `json:"stale"`
 
-	Audit  json.RawMessage `json:"audit"`
-	Wrote  *writtenRecord  `json:"wrote"`
-	Guests []uint32        `json:"guests"`
+	Audit   json.RawMessage `json:"audit"`
+	Content json.RawMessage `json:"content"`
+	Wrote   *writtenRecord  `json:"wrote"`
+	Guests  []uint32        `json:"guests"`
 
 	FormerKeyTypes  jsonKey            `json:"former_key_types"`
 	UnpolledColumns map[string]jsonLSN `json:"unpolled_columns"`
@@ -327,7 +333,7 @@ func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 		m.Marks, m.Repair, m.Audit = append(m.Marks, r.Marks...), r.Repair.repair(), string(r.Audit)
 		m.Topic, m.KeyForm, m.WasOutbox = Topic{Name: r.Topic, ID: r.TopicID}, r.KeyForm, r.WasOutbox
 		m.Placement, m.Guests = r.Placement, append(m.Guests, r.Guests...)
-		m.FormerKeyTypes = r.FormerKeyTypes.key()
+		m.FormerKeyTypes, m.Content = r.FormerKeyTypes.key(), string(r.Content)
 		m.UnpolledColumns, m.Rewriter = lsnsOf(r.UnpolledColumns), r.Rewriter
 		if w := r.Wrote; w != nil {
 			m.Wrote = &Written{OID: w.OID, Key: w.Key.key(), Implied: w.Implied}

@@ -11,7 +11,7 @@ func TestAMembersFilesAndColumnsAreStored(t *testing.T) {
 		OID: 1, Entries: []Entry{{Publication: 2, Moved: 3, Sends: "i"}},
 		Unlogged: []uint32{4, 5}, Columns: "uAu3,,njZp8Sk+", Types: "i4,,1700.655366", Enums: []string{"6:2:1480"},
 		Placement: "partition-by: [tenant]", FormerKeyTypes: []string{"1114,i", "s"},
-		UnpolledColumns: map[string]LSN{"SooI": 0x1A2B3C9}, Rewriter: 812,
+		UnpolledColumns: map[string]LSN{"SooI": 0x1A2B3C9}, Rewriter: 812, Content: `{"oid":1}`,
 	}}
 	var got Checkpoint
 	if err := DecodeState(EncodeState(nil, &Checkpoint{Members: want}), &got); err != nil {

@@ -13,6 +13,8 @@ type ColumnDescription struct {
 	Type     string // as in SQL; empty if the type was dropped
 	Nullable bool   // it exists, and is not NOT NULL
 	Newer    bool   // it was altered or dropped after the change, so it may have been nullable then
+	// Added, if not nil, is its text in the rows that predate it. DescribeColumns leaves that to its caller.
+	Added *string `db:"-"`
 }
 
 // DescribeColumns returns a description of each column of a change's relation.

@@ -27,6 +27,14 @@ type schemaChange struct {
 	Added    []string       `json:"added"`
 	Dropped  []string       `json:"dropped"`
 	Altered  []string       `json:"altered"`
+	// AddedValues must stay last; see schemaChangeType.
+	AddedValues []addedValue `json:"added_values,omitempty"`
+}
+
+// addedValue is PostgreSQL's text for an added column in the rows that predate it.
+type addedValue struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
 }
 
 type schemaColumn struct {
@@ -56,6 +64,7 @@ func (n *Notices) announce(c *replication.Change, b *Batch, index int) error {
 	if next.columns = p.schemaColumns(described, last.columns); !known || !slices.Equal(last.columns, next.columns) {
 		value := compareSchemas(last.columns, next.columns)
 		value.Position, value.Table = string(appendPosition(nil, c)), p.label
+		value.AddedValues = p.addedValues(described, value.Added)
 		hidden := n.router.o.Columns[p.label]
 		value.Dropped = slices.DeleteFunc(value.Dropped, func(name string) bool { // excluded since the last record
 			return hasColumn(p.rel, name) || hidden.omits(name)
@@ -92,6 +101,16 @@ func (p *tablePlan) schemaColumns(
 		columns = append(columns, c)
 	}
 	return columns
+}
+
+// addedValues leaves out masked columns. added has no excluded one.
+func (p *tablePlan) addedValues(described []replication.ColumnDescription, added []string) (values []addedValue) {
+	for i, d := range described {
+		if name := p.rel.Columns[i].Name; d.Added != nil && p.columns[i].mask == nil && slices.Contains(added, name) {
+			values = append(values, addedValue{Name: name, Value: *d.Added})
+		}
+	}
+	return values
 }
 
 func compareSchemas(last, next []checkpoint.SchemaColumn) schemaChange {

@@ -10,11 +10,20 @@ import (
 )
 
 var (
-	textType      = &schema.Type{Kind: "string"}
-	heartbeatType = schema.Struct("walrelay.Heartbeat", schema.Fields("ts_ms:int64 lsn:string")...)
-	schemasType   = schema.Of(reflect.TypeFor[schemaChange]())
-	commitType    = schema.Of(reflect.TypeFor[transaction]())
+	textType                           = &schema.Type{Kind: "string"}
+	heartbeatType                      = schema.Struct("walrelay.Heartbeat", schema.Fields("ts_ms:int64 lsn:string")...)
+	schemasType, schemasWithValuesType = schemaChangeType(false), schemaChangeType(true)
+	commitType                         = schema.Of(reflect.TypeFor[transaction]())
 )
+
+// schemaChangeType has the field for topics.added-values only on demand, because it changes a registered schema.
+func schemaChangeType(addedValues bool) *schema.Type {
+	t := schema.Of(reflect.TypeFor[schemaChange]())
+	if !addedValues {
+		t.Fields = t.Fields[:len(t.Fields)-1]
+	}
+	return t
+}
 
 // putNotice appends the key and the JSON value of a notice, in their final formats.
 func (r *Router) putNotice(b *Batch, rec *Record, key, value []byte) (err error) {
@@ -22,6 +31,9 @@ func (r *Router) putNotice(b *Batch, rec *Record, key, value []byte) (err error)
 	switch topic {
 	case r.o.Notices.SchemaChanges:
 		t = schemasType
+		if r.o.Extras.AddedValues {
+			t = schemasWithValuesType
+		}
 	case r.o.Notices.Transactions:
 		t = commitType
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/content"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/sqlcond"
@@ -25,6 +26,7 @@ type Catalog interface {
 	Exists(ctx context.Context, table uint32) (bool, error)
 	// Describe returns a table as it is published, or nil.
 	Describe(ctx context.Context, table uint32) (*replication.Relation, error)
+	Layouts(ctx context.Context, tables []uint32) (map[uint32]content.Layout, error)
 	MemberCatalog() membership.Catalog
 	PartitionCatalog() partitions.Catalog
 
@@ -93,6 +95,11 @@ func (d database) Exists(ctx context.Context, table uint32) (bool, error) {
 // Describe implements Catalog.
 func (d database) Describe(ctx context.Context, table uint32) (*replication.Relation, error) {
 	return snapshot.Describe(ctx, d.conn, d.p.Subscribed, table)
+}
+
+// Layouts implements Catalog.
+func (d database) Layouts(ctx context.Context, tables []uint32) (map[uint32]content.Layout, error) {
+	return content.ReadLayouts(ctx, d.conn, tables)
 }
 
 // MemberCatalog implements Catalog.

@@ -52,6 +52,9 @@ func (cw *CatalogWatcher) Poll(ctx context.Context, source, primary *replication
 		if u.tables, err = db.Published(ctx, cw.subscribed); err != nil {
 			return u, err
 		}
+		if u.layouts, err = db.Layouts(ctx, plan.OIDs(u.tables)); err != nil {
+			return u, err
+		}
 		u.polled, u.aside = true, cw.selection.SetAside()
 	}
 	shared := cw.waits.Load()

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/capture/content"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/repair"
@@ -42,6 +43,7 @@ type Options struct {
 	// SetAsideIncompatible is format.schema-registry.on-incompatible: set-aside.
 	SetAsideIncompatible bool
 	Rules                membership.Rules
+	Settings             content.Settings
 	// Compare, if not nil, finds the rows that a repair must send. Background may be nil.
 	Compare    audit.Compare
 	Background *repair.Background
@@ -94,6 +96,7 @@ type Coordinator struct {
 	countedCut countedCut
 	former     formerOutboxes
 	followed   followed
+	old        oldRecords
 	bindings   bindings
 	renewal    Renewal
 
@@ -185,7 +188,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		o.State.snapshot.Store(s)
 	}, o.Logger)
 	g.roster, g.former = roster{parts: g.parts, outboxes: newKnownOutboxes(g.parts)}, formerOutboxes{parts: g.parts}
-	g.roster.beginnings = beginnings{parts: g.parts}
+	g.roster.beginnings, g.old = beginnings{parts: g.parts}, oldRecords{parts: g.parts}
 	g.Rows = &Emitter{
 		parts: g.parts, roster: &g.roster, audit: g.audit, received: &g.received,
 		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},

@@ -64,6 +64,11 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 		}
 	}
 	g.members.EndRecovery()
+	layouts, err := db.Layouts(ctx, plan.OIDs(tables))
+	if err != nil {
+		return nil, err
+	}
+	g.old.update(layouts)
 	g.roster.recordTopics()
 	g.roster.forgetUnpublished(cp, all)
 	g.repairs.Resume(ctx, cp)

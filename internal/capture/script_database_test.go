@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/content"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/replication"
@@ -300,3 +301,7 @@ func (d *fakeDatabase) NewFile(_ context.Context, oid uint32) (replication.NewFi
 }
 
 func (*fakeDatabase) LastAltered(context.Context, uint32) (uint32, error) { return 0, nil }
+
+func (*fakeDatabase) Layouts(context.Context, []uint32) (map[uint32]content.Layout, error) {
+	return map[uint32]content.Layout{}, nil
+}

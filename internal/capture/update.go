@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/content"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/snapshot"
@@ -33,6 +34,7 @@ type Update struct {
 	partitions []partitions.Change
 	uncompared bool // see partitions.Tracker.Polled
 	members    *membership.Report
+	layouts    map[uint32]content.Layout // nil if the poll is a repeated one
 }
 
 // Apply applies an update and retries deferred work. The only error that it returns is ErrNewOutbox.
@@ -65,6 +67,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	}
 	stored, newOutbox := g.members.StorePassed(g.received, g.o.Planner.marksShowDelivery)
 	if u.polled || stored {
+		g.old.update(u.layouts)
 		g.roster.recordTopics()
 	}
 	if u.polled {

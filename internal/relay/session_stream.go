@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/capture/content"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/quiet"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
@@ -70,7 +71,8 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	l := newLoop(loopParts{
 		source: s.stream, sink: out, topics: s.topics(), observer: s.status, late: late,
 		router: s.router, tables: tables, marks: marks, anchor: s.anchor.Position, inbox: in, log: s.log,
-		notices: router.NewNotices(s.router, cp, s.lookup.DescribeColumns), retried: newRetriedEvent(s.status.event, cp),
+		notices: router.NewNotices(s.router, cp, tables.WithAddedValues(ctx, s.lookup.DescribeColumns)),
+		retried: newRetriedEvent(s.status.event, cp),
 	}, s.loopConfig(), cp)
 	l.confirm()
 	s.status.setPosition(cp.Position)
@@ -152,7 +154,7 @@ func (s *session) newCapture(
 		Planner: s.planner(), Hidden: s.hiddenColumns(), State: s.tables, Limits: s.o.Limits, Sweep: sweeps,
 		Skip: s.o.Router.Skip, Skips: s.router.SkipsUnchanged, SignalTable: s.o.SignalTable,
 		OnPartition: s.router.Partition, Topic: s.tableTopics(), Logger: s.log,
-		Keys: s.keyLookup, OnKeyChange: s.router.ForgetKey,
+		Keys: s.keyLookup, OnKeyChange: s.router.ForgetKey, Settings: content.SettingsOf(s.o.Router),
 		Rules: membership.NewRules(s.o.Router), Compare: s.o.Compare, Background: s.o.Background, Audit: s.auditOptions(),
 		Lineage: s.lookup.Selection(s.surveyor.Lineage()), SetAsideIncompatible: s.o.SetAsideIncompatible,
 	})

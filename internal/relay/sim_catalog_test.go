@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/content"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/replication"
@@ -153,3 +154,7 @@ func (simPartitions) Bounds(context.Context, []uint32) (map[uint32]replication.P
 }
 
 func (simCatalog) LastAltered(context.Context, uint32) (uint32, error) { return 0, nil }
+
+func (simCatalog) Layouts(context.Context, []uint32) (map[uint32]content.Layout, error) {
+	return map[uint32]content.Layout{}, nil
+}

@@ -16,3 +16,6 @@ const (
 
 // VerifyWaits is logged by verify.
 const VerifyWaits = "waiting for the connector to read the table"
+
+// OldRecords is logged if a topic keeps records that were written with other columns, masks or formats.
+const OldRecords = "earlier records of the table do not match new ones"

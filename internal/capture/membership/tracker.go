@@ -181,6 +181,7 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 	}
 	member.Layouts, member.Marks, member.Reread, member.Stale = old.Layouts, old.Marks, old.Reread, old.Stale
 	member.Repair, member.ReadAt, member.Wrote, member.Guests = old.Repair, old.ReadAt, old.Wrote, old.Guests
+	member.Content = old.Content
 	if old.OID != member.OID {
 		member.Audit = audit.Decisions(old.Audit)
 		return member
@@ -221,6 +222,13 @@ func (m *Tracker) SetTopic(table string, topic checkpoint.Topic, keyForm, placem
 // SetAudit stores what the audit knows about a table.
 func (m *Tracker) SetAudit(table, a string) {
 	m.edit(table, func(member *checkpoint.Member) { member.Audit = a })
+}
+
+// SetContent stores what a table's records contain.
+func (m *Tracker) SetContent(table, content string) {
+	if m.known[table].Content != content {
+		m.edit(table, func(member *checkpoint.Member) { member.Content = content })
+	}
 }
 
 // ReadBegins records that a table may be read now, with the stream at lsn. See checkpoint.Member.ReadAt.

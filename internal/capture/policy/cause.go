@@ -15,6 +15,8 @@ func CauseOf(why stale.Subject) stale.Cause {
 		return Key
 	case stale.WhyRewritten, stale.WhyColumnReused, stale.WhyEnumRenamed, stale.WhyNewType, stale.WhyUnpolledColumn:
 		return Rewrite
+	case stale.WhyValueLacking, stale.WhyColumnRules, stale.WhyColumnExcluded:
+		return Rewrite
 	case stale.WhyNewName:
 		return Topic
 	}

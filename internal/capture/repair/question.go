@@ -143,6 +143,8 @@ func (s *Set) needsWholeRead(stored checkpoint.StaleMark) bool {
 	switch m := stale.Parse(stored); m.Kind {
 	case stale.ReadWaits:
 		return !holdsComparison(stored)
+	case stale.OldRecords: // a comparison sees only the columns that are sent
+		return m.Subject != stale.WhyColumnRules
 	case stale.DeletesWait:
 		return !s.mends(m.Cause) || policy.ChangesKeys(string(m.Cause))
 	case stale.Undecided:

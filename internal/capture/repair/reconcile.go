@@ -97,7 +97,7 @@ func (s *Set) decide(def snapshot.Table, n membership.Need, others ...membership
 // affectsAllRows reports whether a need takes a read of the whole table. Ordinary writes can share a deferrable key at
 // any rate, and would keep a comparison from ever ending.
 func (s *Set) affectsAllRows(n membership.Need) bool {
-	if n.Why == stale.WhySharedKey || n.Why == stale.WhyColumnWithheld {
+	if n.Why == stale.WhySharedKey || n.Why == stale.WhyColumnWithheld || n.Why == stale.WhyColumnExcluded {
 		return true
 	}
 	return n.Certain() && !s.mends(n.Cause)

@@ -41,6 +41,7 @@ const (
 	Undecided                  // only a read of the whole table would make sure that the topic is right
 	Approved                   // an operator has allowed the comparison, and what follows it
 	Paused                     // an operator has paused the comparison or the sweep
+	OldRecords                 // earlier records were written with other settings
 	kindCount
 )
 
@@ -104,6 +105,8 @@ func MayMeanExtraRows(stored checkpoint.StaleMark) bool {
 	switch m := Parse(stored); m.Kind {
 	case Expired, Unfilled, Incomplete, Events, Approved, Paused:
 		return false
+	case OldRecords:
+		return m.Subject == WhyKeySettings
 	case Partition:
 		return m.Cause != PartAttached
 	}

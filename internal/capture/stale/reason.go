@@ -48,6 +48,7 @@ var forms = [kindCount]form{
 	Undecided:      {prefix: "undecided:", layout: onlyCause},
 	Approved:       {prefix: "approved:", layout: onlyCause},
 	Paused:         {prefix: "paused"},
+	OldRecords:     {prefix: "old:", layout: onlySubject},
 }
 
 // WithText returns m as the checkpoint stores it. text is the line for the status.

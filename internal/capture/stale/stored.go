@@ -87,6 +87,15 @@ const (
 	WhyEarlyWholeRead  Subject = "it cannot be read by key, and rows were sent before its first read"
 )
 
+// The subjects for a change of what records contain. They belong to OldRecords, Due or Doubt.
+const (
+	WhyValueLacking   Subject = "value"
+	WhyColumnRules    Subject = "columns"
+	WhyColumnExcluded Subject = "excluded"
+	WhyFormat         Subject = "format"
+	WhyKeySettings    Subject = "keys"
+)
+
 // The subjects of Events. Any other gap is identified by its LSN.
 const (
 	GapAside  Subject = "aside"   // the outbox was set aside until it was first published

@@ -51,4 +51,10 @@ var subjectTexts = map[Subject]string{
 	WhyEarlyRowsGone:   "rows that were sent before its first read are gone without a delete",
 	WhyEarlyUnequal:    "it was not found equal to its topic after its first read",
 	WhyEarlyWholeRead:  "it cannot be read by key, and rows were sent before its first read",
+
+	WhyValueLacking:   "earlier records lack the value of an added or renamed column",
+	WhyColumnRules:    "earlier records lack a column that is now sent, or have it with another mask",
+	WhyColumnExcluded: "earlier records have a column that is now excluded",
+	WhyFormat:         "earlier records have another format",
+	WhyKeySettings:    "earlier records have keys with another mask or format, so new ones do not replace them",
 }

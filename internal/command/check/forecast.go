@@ -32,6 +32,7 @@ type forecast struct {
 	findings []membership.Finding
 	pending  []membership.Finding // of the poll before the migration
 	changes  []partitions.Change
+	columns  columnForecast
 	added    []string // the tables whose names the last poll has found first, and that it would read
 	selected map[string]bool
 

@@ -15,6 +15,7 @@ import (
 
 // reportForecast adds what the connector will read and send. It follows the rollback, because it asks Kafka.
 func (t *trial) reportForecast(ctx context.Context, k *cluster) {
+	t.reportColumns()
 	f := t.forecast
 	var err error
 	if f.topics, err = t.measureTopics(ctx, k); err != nil {

@@ -307,6 +307,9 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	if err == nil && t.forecast != nil {
 		err = t.forecast.poll(ctx, t.conn, p, s.relations)
 	}
+	if err == nil && t.forecast != nil {
+		err = t.pollColumns(ctx, p)
+	}
 	return s, errors.Join(ctx.Err(), err)
 }
 

@@ -1,0 +1,165 @@
+package capture
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/capture/content"
+	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// oldRecords stores what each table's records contain, and marks the table if its earlier records stop matching. Both
+// enter the same checkpoint. content/DESIGN.md has the rule.
+type oldRecords struct {
+	parts
+	layouts map[uint32]content.Layout // of the last catalog poll that has read them
+	stored  map[string]storedLayout   // by this session, by schema.table
+}
+
+type storedLayout struct {
+	oid    uint32
+	layout content.Layout
+}
+
+// update must precede roster.recordTopics. layouts is nil if the catalog is unchanged.
+func (r *oldRecords) update(layouts map[uint32]content.Layout) {
+	if layouts != nil {
+		r.layouts = layouts
+	}
+	before := r.stored
+	r.stored = make(map[string]storedLayout, len(before))
+	for _, t := range r.schedule.Published {
+		name := t.String()
+		layout, found := r.layouts[t.OID]
+		member := r.members.Member(name)
+		if !found || t.Outbox || member.OID != t.OID {
+			continue
+		}
+		if sameSession := before[name].oid == t.OID; !sameSession || !layout.Equal(before[name].layout) {
+			r.store(t, member, sameSession)
+		}
+		r.stored[name] = storedLayout{t.OID, layout}
+	}
+}
+
+func (r *oldRecords) store(t snapshot.Table, member checkpoint.Member, sameSession bool) {
+	was, err := content.Parse(member.Content)
+	if err != nil {
+		r.o.Logger.Warn().Err(err).Stringer("table", t).Str("hint", plan.VerifyCommand(t)).
+			Msg("cannot tell whether the table's earlier records match new ones")
+	}
+	next, changes := was.Next(r.describe(t, member), sameSession)
+	r.members.SetContent(t.String(), next.String())
+	topic := r.o.Topic(t.Schema, t.Name)
+	if isOtherTopic(member.Topic, topic) {
+		r.members.ClearStale(t.String(), stale.OldRecords)
+		return
+	}
+	hasRecords := r.o.Planner.Checkpoint.Partitions[topic.Name] > 0
+	for _, why := range slices.Sorted(maps.Keys(changes)) {
+		if hasRecords || why == stale.WhyValueLacking { // the stream may still bring rows from before the DDL
+			r.mark(t, why, changes[why])
+		}
+	}
+}
+
+func isOtherTopic(was, now checkpoint.Topic) bool {
+	if was.ID != "" && now.ID != "" {
+		return was != now
+	}
+	return was.Name != "" && was.Name != now.Name
+}
+
+func (r *oldRecords) describe(t snapshot.Table, member checkpoint.Member) content.Table {
+	table := content.Table{
+		OID: t.OID, Layout: r.layouts[t.OID], Key: slices.Concat(member.Key, member.Implied), Settings: r.o.Settings,
+	}
+	var above []uint32
+	if l := r.o.Lineage; l != nil {
+		above = l.Ancestors(t.OID)
+		if r.o.Sweep.Format.Router.Extras.WithholdSecrets {
+			table.Secrets = l.Secrets()
+		}
+	}
+	table.Hidden = r.o.Hidden.Columns.WithInherited(t.OID, t.String(), above)
+	return table
+}
+
+func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string) {
+	const newTopic = "give the table another topic under topics.overrides"
+	again := "send the table again with: " + plan.RepairCommand(t)
+	switch repairs := r.o.Sweep.Format.Router.Extras.RepairOldRecords; {
+	case why == stale.WhyKeySettings: // the deletes of a repair would send the former keys once more, in clear
+		r.warn(t, why, columns, newTopic)
+	case why == stale.WhyFormat: // a new consumer would still meet the former one first
+		r.warn(t, why, columns, newTopic+"; or, if consumers read both formats, "+again)
+	case why == stale.WhyValueLacking && !repairs: // check --migration and verify note it
+	case !repairs, !r.schedule.Wanted(t):
+		r.warn(t, why, columns, again)
+	case why == stale.WhyColumnExcluded:
+		r.members.MarkDue(t, membership.Need{Cause: policy.Rewrite, Why: why})
+	default:
+		r.members.MarkDue(t, membership.Need{Cause: stale.InDoubt, Why: why})
+	}
+}
+
+func (r *oldRecords) warn(t snapshot.Table, why stale.Subject, columns []string, remedy string) {
+	const shownColumns = 5
+	text := why.String()
+	if len(columns) > 0 && why != stale.WhyColumnExcluded { // an excluded column is never named
+		text += " (" + wording.List(columns, shownColumns) + ")"
+	}
+	remedy += "; or accept the topic with --dismiss"
+	r.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.OldRecords, Subject: why},
+		fmt.Sprintf("in the topic of %s, %s; %s", t, text, remedy))
+	r.o.Logger.Warn().Stringer("table", t).Str("why", text).Str("hint", remedy).Msg(logmsg.OldRecords)
+}
+
+// WithAddedValues completes describe for topics.added-values. The catalog has a value until the table is rewritten, and
+// the checkpoint has it from the first poll on.
+func (g *Coordinator) WithAddedValues(ctx context.Context, describe router.DescribeColumns) router.DescribeColumns {
+	if !g.o.Sweep.Format.Router.Extras.AddedValues {
+		return describe
+	}
+	return func(c *replication.Change) ([]replication.ColumnDescription, error) {
+		described, err := describe(c) // it waits until the DDL is visible
+		if err != nil {
+			return nil, err
+		}
+		values, err := g.old.addedValues(ctx, c.Relation)
+		for i, column := range c.Relation.Columns {
+			if value, found := values[column.Name]; found {
+				described[i].Added = &value
+			}
+		}
+		return described, err
+	}
+}
+
+func (r *oldRecords) addedValues(ctx context.Context, rel *replication.Relation) (map[string]string, error) {
+	stored, err := content.Parse(r.members.Member(rel.Schema + "." + rel.Name).Content)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := queryContext(ctx)
+	defer cancel()
+	layouts, err := r.o.Planner.catalog(r.o.Planner.Conn).Layouts(ctx, []uint32{rel.OID})
+	values := stored.AddedValues(rel)
+	for _, column := range layouts[rel.OID].Columns {
+		if column.HasValue {
+			values[column.Name] = column.Value
+		}
+	}
+	return values, err
+}
