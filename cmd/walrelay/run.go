@@ -174,7 +174,10 @@ func (a *app) newInstance(
 	o.Background = repairs
 	o.Audit = audit.Options{
 		Enabled: c.Audit.Enabled, Budget: c.Audit.Budget.Fraction(), Repair: c.Audit.Repair,
-		RepairLimit: int64(c.Audit.RepairLimit), Compare: comparison.Audit,
+		RepairLimit: int64(c.Audit.RepairLimit), Compare: comparison.Audit, Period: c.Audit.Interval.Std(),
+	}
+	if c.Audit.Limited {
+		o.Audit.Limit = int64(c.Snapshot.RereadLimit)
 	}
 	o.SearchLetters = comparison.SearchLetters
 	speedup, _ := a.env(relay.SpeedupEnv)

@@ -153,11 +153,11 @@ groups:
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayauditdifferences
 
       - alert: WalrelayAuditBehind
-        expr: time() - walrelay_audit_verified_timestamp_seconds > 86400 unless walrelay_audit_open_differences > 0
+        expr: time() - walrelay_audit_due_timestamp_seconds > 86400 unless walrelay_audit_open_differences > 0
         for: 6h
         labels: {severity: ticket}
         annotations:
-          summary: "The audit of {{ $labels.instance }} has not compared {{ $labels.table }} for more than a day"
+          summary: "The audit of {{ $labels.instance }} is more than a day late for {{ $labels.table }}"
           description: A difference would go unnoticed.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayauditbehind
 

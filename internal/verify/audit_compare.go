@@ -69,16 +69,17 @@ func (p *auditPass) lacksRows() bool {
 	return p != nil && !p.task.Strict && (p.loss.expired || p.task.Unread || p.noSnapshot)
 }
 
-// lacksColumns reports whether a column that is in no record is in order.
+// lacksColumns reports whether a column that is in no record is not known, instead of a difference.
 func (p *auditPass) lacksColumns() bool { return p.lacksRows() || p != nil && p.lastOnly() }
 
 // lastOnly reports whether only the last record of a key counts. Compaction may remove any other during the read.
 func (p *auditPass) lastOnly() bool { return p.loss.compacted && !p.task.Strict }
 
 // excused reports whether a key needs no comparison, and counts it.
-func (p *auditPass) excused(w *worker, changes []change, rows []row) bool {
+func (p *auditPass) excused(c *comparison, w *worker, changes []change, rows []row) bool {
 	deadLetter := len(rows) > 0 && len(rows[0].value) == 0
-	if deadLetter || len(changes) == 0 && p.lacksRows() {
+	unrecorded := len(changes) == 0 && p.lacksRows() && c.retention.owed(rows) == 0
+	if deadLetter || unrecorded {
 		p.found.unchecked += int64(len(rows))
 		return true
 	}
@@ -95,7 +96,7 @@ func cutUncertain(changes []change) (certain, uncertain []change) {
 
 // compareDigests accepts a row that equals its key's state at any moment of the read, and defers the others.
 func (p *auditPass) compareDigests(c *comparison, w *worker, key []byte, changes []change, rows []row) {
-	if p.excused(w, changes, rows) {
+	if p.excused(c, w, changes, rows) {
 		return
 	}
 	live := c.folded(changes)
@@ -120,7 +121,7 @@ func hasDigest(live []change, certain int, rows []row) bool {
 
 // compareColumns compares those columns of a row that no uncertain record has. They have not changed during the read.
 func (p *auditPass) compareColumns(c *comparison, w *worker, key []byte, changes []change, rows []row) {
-	if p.excused(w, changes, rows) {
+	if p.excused(c, w, changes, rows) {
 		return
 	}
 	live := c.folded(changes)
@@ -154,6 +155,8 @@ func (p *auditPass) compareRow(c *comparison, w *worker, certain, uncertain []ch
 		return
 	case !w.expand(r.value):
 		c.addMismatch(w, Difference{Kind: kindDiffering, Key: r.key, id: r.id}, false)
+		return
+	case len(uncertain) == 0 && c.judgeLast(w, r, last):
 		return
 	case p.lastOnly():
 		last.flags &^= flagMoved
@@ -215,7 +218,7 @@ func (p *auditPass) compareEvents(compare keyComparer) keyComparer {
 // mismatch records a difference of a table. Only a keyless one can have an uncertain one.
 func (p *auditPass) mismatch(d Difference, uncertain bool) {
 	switch {
-	case p.keyless && (uncertain || d.Kind == kindMissing && p.lacksRows()):
+	case p.keyless && uncertain:
 		p.found.unchecked++
 	case p.keyless && d.Kind == kindMissing && p.expired:
 		p.found.unchecked++

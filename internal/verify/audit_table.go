@@ -81,6 +81,9 @@ func (c *tablePass) auditOrder(ctx context.Context, o *snapshot.Order) error {
 	if err := c.audit.pace(); err != nil {
 		return err
 	}
+	if limit := c.audit.task.Limit; limit > 0 && c.report.Rows > limit { // the table has no estimate, or a wrong one
+		return errTooLarge
+	}
 	limited, cancel := context.WithTimeout(ctx, rangeTimeout)
 	defer cancel()
 	before := c.report.Rows

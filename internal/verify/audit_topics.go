@@ -32,6 +32,8 @@ type pacedTopics struct {
 	since  time.Time     // if not zero, older records are left out
 	end    fold.Offsets  // of the last read
 	search *audit.Search // of the current pass, or nil
+	// limit is audit.Task.Limit while a pass reads its topics, and records how many it has read.
+	limit, records int64
 }
 
 // Read implements sweep.Topics. It returns errRetry if retention has overtaken it.
@@ -59,6 +61,10 @@ func (t *pacedTopics) readPartition(
 		err := t.Topics.Read(ctx, topic, fold.Offsets{partition: from}, fold.Offsets{partition: to},
 			func(r *kgo.Record) error {
 				n++
+				t.records++
+				if t.limit > 0 && t.records > t.limit {
+					return errTooLarge
+				}
 				if n%paceEvery == 0 {
 					if err := t.meter.Pace(ctx); err != nil {
 						return err
@@ -157,8 +163,9 @@ func (c *tablePass) auditTopics(ctx context.Context) (err error) {
 	if c.digests { // an event that is not among the recent ones is looked for everywhere
 		c.paced.since = c.audit.outbox.since
 	}
+	c.paced.limit, c.paced.records = c.audit.task.Limit, 0
 	err = c.readRecords(ctx)
-	c.paced.since, c.audit.noSnapshot = time.Time{}, c.noSnapshot
+	c.paced.since, c.paced.limit, c.audit.noSnapshot = time.Time{}, 0, c.noSnapshot
 	if err != nil || c.table.Outbox || c.noTopic != nil {
 		return err
 	}
@@ -168,5 +175,8 @@ func (c *tablePass) auditTopics(ctx context.Context) (err error) {
 		return c.noteExpiry(ctx)
 	}
 	c.audit.loss, err = c.paced.loss(ctx, c.report.Topic, time.Time{})
+	if c.first() {
+		c.audit.result.Floor = c.nextFloor()
+	}
 	return err
 }

@@ -39,6 +39,8 @@ type comparison struct {
 	foldsReplays bool
 	// accepted is for duplicates, and kept for keys without a row; see audit.State.
 	accepted, kept horizon
+	retention      retention
+	compaction     compaction
 
 	mu       sync.Mutex // guards the fields below
 	report   *TableReport
@@ -328,6 +330,8 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.gone += o.gone
 	t.skipped += o.skipped
 	t.leftOut += o.leftOut
+	t.unknown += o.unknown
+	t.perishable += o.perishable
 	t.unverified += o.unverified
 	t.expirable += o.expirable
 	t.deadLetters += o.deadLetters
@@ -338,7 +342,7 @@ func (t *TableReport) addCounts(o *TableReport) {
 // compareDigests compares a row's digest with that of its key's last record. It defers all other cases to the next
 // pass.
 func compareDigests(c *comparison, w *worker, key []byte, changes []change, rows []row) {
-	if w.excuseLeftOut(changes, rows) {
+	if w.excuseLeftOut(changes, rows) || c.excuseExpired(w, changes, rows) {
 		return
 	}
 	doubled := false
@@ -374,11 +378,12 @@ func anyUncertain(changes []change) bool {
 // updates and deletes. Otherwise a row that is only in the topic may have been deleted or updated.
 func compareKeyless(exact bool) keyComparer {
 	return func(c *comparison, w *worker, key []byte, changes []change, rows []row) {
-		n, completed := 0, 0
+		n, sets, completed := 0, 0, 0
 		changes = c.dropReplayed(changes) // first, because a replayed copy may be in a partition without the truncate
 		for _, x := range c.afterTruncate(changes) {
 			if x.kind == kindSet {
 				n++
+				sets++
 				if x.flags&flagFilled != 0 {
 					completed++
 				}
@@ -387,10 +392,12 @@ func compareKeyless(exact bool) keyComparer {
 			}
 		}
 		want := len(rows)
+		unknown := c.unknownCopies(want-n, sets, rows)
 		doubt := anyUncertain(changes)
 		if c.digests {
 			findDuplicates(changes, func(_, _ *change) { doubt = true })
-			doubt = doubt || n < want || exact && n > want
+			surplus := exact && n > want
+			doubt = doubt || n+unknown < want || surplus
 		}
 		if doubt && (c.digests || !c.final) {
 			c.deferKey(w, key)
@@ -400,7 +407,8 @@ func compareKeyless(exact bool) keyComparer {
 		w.report.Compared += int64(want)
 		w.report.Equal += int64(min(max(n, 0), want))
 		w.report.defaulted += int64(min(completed, max(n, 0), want))
-		for range want - n {
+		w.report.unknown += int64(min(unknown, want))
+		for range want - n - unknown {
 			c.addMismatch(w, Difference{Kind: kindMissing, Key: key, Table: key}, doubt)
 		}
 		if !exact {

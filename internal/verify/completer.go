@@ -95,7 +95,7 @@ func (c *tablePass) chooseFills() {
 		return
 	}
 	p.guessed = map[string][]byte{}
-	mayGuess := p.search() != nil && !p.missed()
+	mayGuess := p.search() != nil && !p.missed() && !c.needsAllValues()
 	for i := range p.columns.columns {
 		column := &p.columns.columns[i]
 		name := string(column.name)

@@ -20,7 +20,7 @@ func TestTheFirstPassDecidesRecordsFromBeforeColumnsWereAddedOrDropped(t *testin
 		"another value":          {[]string{`{"id":1,"gift":true}`}, false, false},
 		"an omitted large value": {[]string{`{"id":1,"big":"x"}`, `{"id":1}`}, false, false},
 	} {
-		p := &tablePass{pass: pass{seed: maphash.MakeSeed(), digests: true}}
+		p := &tablePass{run: &run{}, pass: pass{seed: maphash.MakeSeed(), digests: true}}
 		p.audit = &auditPass{round: &round{task: audit.Task{Search: &audit.Search{Missed: c.missed}}}}
 		for range 3 {
 			p.auditRow([]byte(current))

@@ -127,16 +127,23 @@ type row struct {
 	key, value []byte
 	id         []byte // see tablePass.rowID
 	leftOut    bool   // snapshot.rows does not select it, so the topic has it only if it has changed
+	recent     bool   // it was written after the floor
 }
+
+// Flags of a row.
+const rowLeftOut, rowRecent byte = 1, 2
 
 func (r *row) append(dst []byte) []byte { return r.appendValue(fold.AppendBytes(dst, r.key)) }
 
 func (r *row) appendValue(dst []byte) []byte {
-	var leftOut byte
+	var flags byte
 	if r.leftOut {
-		leftOut = 1
+		flags |= rowLeftOut
 	}
-	return append(fold.AppendBytes(append(dst, leftOut), r.id), r.value...)
+	if r.recent {
+		flags |= rowRecent
+	}
+	return append(fold.AppendBytes(append(dst, flags), r.id), r.value...)
 }
 
 // appendRow appends a row, using hash as its key.
@@ -148,7 +155,7 @@ func appendRow(dst []byte, hash uint64, r row) []byte {
 
 func parseRow(entry []byte) (r row) {
 	r.key, entry = fold.CutBytes(entry)
-	r.leftOut = entry[0] != 0
+	r.leftOut, r.recent = entry[0]&rowLeftOut != 0, entry[0]&rowRecent != 0
 	r.id, r.value = fold.CutBytes(entry[1:])
 	return r
 }

@@ -22,7 +22,7 @@ func compareColumns(c *comparison, w *worker, key []byte, changes []change, rows
 		return
 	}
 	c.reportDuplicates(w, changes)
-	if w.excuseLeftOut(changes, rows) {
+	if w.excuseLeftOut(changes, rows) || c.excuseExpired(w, changes, rows) {
 		return
 	}
 	if rewound(changes) {
@@ -64,6 +64,9 @@ func compareColumns(c *comparison, w *worker, key []byte, changes []change, rows
 	if !w.expand(r.value) {
 		c.addMismatch(w, Difference{Kind: kindDiffering, Key: key, Table: r.value, Topic: changes[len(changes)-1].row},
 			uncertain)
+		return
+	}
+	if c.judgeLast(w, r, changes[len(changes)-1]) {
 		return
 	}
 	moved := c.fill(w, changes)
@@ -211,7 +214,7 @@ func (c *comparison) finishRow(w *worker, r row, moved *change, uncertain bool) 
 	}
 	d := Difference{Kind: kindDiffering, Key: r.key, id: r.id}
 	var table, topic []byte
-	defaulted, trimmed := false, false
+	defaulted, trimmed, unknown := false, false, false
 	for i := range w.columns {
 		k := &w.columns[i]
 		if c.matches(k) {
@@ -219,15 +222,19 @@ func (c *comparison) finishRow(w *worker, r row, moved *change, uncertain bool) 
 			continue
 		}
 		if k.topic == nil {
-			if r.leftOut || c.audit.lacksColumns() { // it has only had updates, which omit unchanged TOAST values
+			if r.leftOut { // it has only had updates, which omit unchanged TOAST values
 				continue
 			}
 			if moved != nil {
 				w.report.partial = true // its previous key was not read
 				continue
 			}
-			if fold.IsNull(k.table) || bytes.Equal(k.table, c.defaults[string(k.name)]) {
+			if c.isImplied(k) {
 				defaulted = true
+				continue
+			}
+			if c.retention.hides || c.audit.lacksColumns() {
+				unknown = true
 				continue
 			}
 		}
@@ -242,6 +249,10 @@ func (c *comparison) finishRow(w *worker, r row, moved *change, uncertain bool) 
 	}
 	if trimmed {
 		w.report.trimmed++
+	}
+	if unknown && len(d.Columns) == 0 {
+		w.report.unknown++
+		return
 	}
 	if len(d.Columns) == 0 {
 		w.report.Equal++

@@ -61,6 +61,7 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 func (c *tablePass) coverage(total *TableReport) fold.Coverage {
 	// The lack of a warning is no proof that all deletes were sent: a dismissal or checkpoint set leaves no trace.
 	v := fold.Coverage{Expiry: c.expiry, Doubted: true, Unproven: total.unsure, Kept: total.Kept}
+	v.Perishable = total.perishable
 	if total.keepsPartitions {
 		v.Kept = 0
 	}
@@ -78,7 +79,13 @@ func (c *tablePass) explainGap(total *TableReport) {
 	case fold.Complete:
 	case fold.UnprovenKeys:
 		total.Remedy = "give the table a topic of its own (topics.table), or check those keys in the consumers"
+	case fold.CompactedValues:
+		total.Remedy = "set source.toast: lookup, restart, and then run: " + plan.RepairCommand(c.table)
 	case fold.Expired:
+		if c.keyless { // compaction would stop the table
+			total.Remedy = "if a new consumer needs all rows, run: " + plan.RepairCommand(c.table)
+			return
+		}
 		total.Remedy = "keep it from happening again with cleanup.policy=compact; if no truncate can be sent, as into a " +
 			"shared topic, give the table a new topic (topics.routes); otherwise run: " + plan.RepairCommand(c.table)
 	default:

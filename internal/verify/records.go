@@ -133,6 +133,7 @@ func (s *records) add(r *kgo.Record) error {
 	seen, uncertain = s.window(seen, uncertain || newer)
 	last.order, last.seen, last.uncertain = c.order, seen, uncertain
 	if !seen {
+		s.comparer.supersede(s.withoutSchema(r.Key))
 		return nil
 	}
 	if uncertain {

@@ -57,7 +57,7 @@ func (c *tablePass) followRenames(ctx context.Context) error {
 		return nil // it defers such rows to the next pass
 	}
 	stored := c.member
-	if stored.OID != c.table.OID || stored.Columns == "" {
+	if stored.OID != c.table.OID || stored.Columns == "" || c.needsAllValues() {
 		return nil
 	}
 	now, err := c.Members.Members(ctx, []uint32{c.table.OID})

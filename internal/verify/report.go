@@ -90,6 +90,8 @@ type TableReport struct {
 	deadLetters int64 // outbox: events that are dead letters
 	skipped     int64 // differences that source.skip explains
 	leftOut     int64 // rows without a record that snapshot.rows explains
+	unknown     int64 // rows that lack a record or a value, which Kafka may have removed
+	perishable  int64 // see fold.Coverage
 	rewound     int64 // keys whose last record is an older one from a replay
 	split       int64 // keys that are in two partitions
 

@@ -61,6 +61,9 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	case !known: // new, unless it is set aside or the connector has another configuration
 		return !scheduled && time.Since(c.began) < returnTimeout, nil
 	}
+	if pending, err := c.columnsPending(ctx, old); err != nil || pending {
+		return pending, err
+	}
 	catalog := partitions.NewCatalog(c.conn, c.names, cp.LastPoll.At)
 	if pending, err := partitions.Pending(ctx, catalog, c.table, cp); err != nil || pending {
 		return pending, err

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/replication"
@@ -51,6 +52,8 @@ type tablePass struct {
 	firstRows  string // see firstRowsOf
 	deleted    bool   // the topic's oldest records are gone
 	expiry     fold.Expiry
+	floor      audit.Floor // see chooseFloor
+	recent     bool        // the current row is after it
 	// noTopic is the refusal for a topic that is not created yet. That is in order while the table has no row.
 	noTopic       error
 	sample        sample
@@ -118,7 +121,10 @@ func (c *tablePass) prepare(ctx context.Context) error {
 	// ours.
 	if !c.table.Outbox {
 		name := c.o.Router.TableTopic(c.table.Schema, c.table.Name)
-		_, c.ends, err = c.listOffsets(ctx, name)
+		var start fold.Offsets
+		if start, c.ends, err = c.listOffsets(ctx, name); err == nil {
+			err = c.chooseFloor(ctx, start)
+		}
 		if checkpoint.IsRefusal(err) && cp.Partitions[name] == 0 {
 			c.noTopic = err
 		} else if err != nil {
@@ -217,7 +223,7 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 			c.closeReaders()
 		}
 	}()
-	o.Table, o.Test, o.Bytes = c.table, c.firstRows, min(chunkBytes, c.o.Memory/32)
+	o.Table, o.Test, o.Bytes = c.table, c.rowTest(), min(chunkBytes, c.o.Memory/32)
 	c.omitExcluded(o)
 	readers.Do(o)
 	var tuple replication.Tuple
@@ -255,7 +261,7 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 			return err
 		}
 		for i := range chunk.Rows.Len() {
-			tuple = chunk.Rows.Tuple(i, tuple)
+			tuple, c.recent = chunk.Rows.Tuple(i, tuple), c.floor.XID != 0 && chunk.Passed[i]
 			if err := c.row(ctx, tuple, c.firstRows != "" && !chunk.Passed[i]); err != nil {
 				return err
 			}
@@ -344,7 +350,7 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 		if !c.sample.offer(hash) || !c.only.has(hash) {
 			return nil
 		}
-		return c.put(hash, row{key: c.value})
+		return c.put(hash, row{key: c.value, recent: c.recent})
 	}
 	if c.value, err = c.form.AppendKey(c.value[:0], tuple); err != nil {
 		return c.unencodable(err)
@@ -354,7 +360,7 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 	if !c.sample.offer(hash) || !c.only.has(hash) || c.audit.outside(c.value) {
 		return nil
 	}
-	r := row{key: c.value, id: c.rowID(tuple), leftOut: leftOut}
+	r := row{key: c.value, id: c.rowID(tuple), leftOut: leftOut, recent: c.recent}
 	if c.value, err = c.form.AppendRow(c.value, tuple); err == nil {
 		r.value = c.digest(&c.hashed, c.auditRow(c.value[n:]))
 	} else if err := c.unencodable(err); err != nil || c.audit == nil { // an audit must not take its key for extra
@@ -428,6 +434,9 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 	if s.neighbors, err = c.hasNeighbors(cp); err != nil {
 		return err
 	}
+	if err := c.noteCompaction(ctx); err != nil {
+		return err
+	}
 	if err := c.Topics.Read(ctx, k.topic, start, end, c.splitByOwner(ctx, s)); err != nil {
 		return err
 	}
@@ -439,7 +448,7 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 	if s.restarted {
 		return errRetry
 	}
-	return nil
+	return c.noteRetention(ctx)
 }
 
 // quoted encodes two names as JSON strings, exactly as in records.
@@ -454,10 +463,10 @@ func quoted(schema, table string) (s, t []byte, err error) {
 }
 
 // defaults returns, by quoted column name, the value of each added column in rows that predate it. These values are
-// not in the WAL, so no record has them. VACUUM FULL writes them into the rows and forgets them. So for a table with a
-// key, a constant default stands in; a keyless row is matched whole, and needs the one right value.
+// not in the WAL, so no record has them. VACUUM FULL writes them into the rows and forgets them. If the checkpoint
+// lacks one too, a constant default stands in. A keyless row is matched whole, so it needs the one right value.
 func (c *tablePass) defaults(ctx context.Context) (map[string][]byte, error) {
-	texts, err := c.Database.Defaults(ctx, c.rel.OID, !c.keyless && !c.audit.missed())
+	texts, err := c.addedTexts(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read the defaults of %s: %w", c.table, err)
 	}

@@ -309,8 +309,11 @@ tests:
     input_series:
       - {series: 'walrelay_audit_differences_total{instance="a", table="t", kind="extra"}', values: 0 0 3x500}
       - {series: 'walrelay_audit_open_differences{instance="a", table="t"}', values: 0x500}
-      - {series: 'walrelay_audit_verified_timestamp_seconds{instance="a", table="t"}', values: 0+240x500}
-      - {series: 'walrelay_audit_verified_timestamp_seconds{instance="a", table="u"}', values: 0x500}
+      - {series: 'walrelay_audit_due_timestamp_seconds{instance="a", table="t"}', values: 0+240x500}
+      - {series: 'walrelay_audit_due_timestamp_seconds{instance="a", table="u"}', values: 0x500}
+      - {series: 'walrelay_audit_due_timestamp_seconds{instance="a", table="daily"}', values: 86400x500}
+      # Retention hides rows of t, so it is compared, but never proved.
+      - {series: 'walrelay_audit_verified_timestamp_seconds{instance="a", table="t"}', values: 0x500}
     alert_rule_test:
       - eval_time: 30m
         alertname: WalrelayAuditDifferences
@@ -326,7 +329,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, table: u}
             exp_annotations:
-              summary: The audit of a has not compared u for more than a day
+              summary: The audit of a is more than a day late for u
               description: A difference would go unnoticed.
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayauditbehind
 

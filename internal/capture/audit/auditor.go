@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -27,6 +26,10 @@ type Options struct {
 	RepairLimit int64
 	// Interval is the least time between two comparisons of a table.
 	Interval time.Duration
+	// Period, if not 0, is the time between two rounds of a table, also across sessions.
+	Period time.Duration
+	// Limit is how many rows a table, and how many records its topic, may have to be compared unasked; 0 for any number.
+	Limit int64
 	// Compare is nil if nothing can be compared.
 	Compare Compare
 	Lagging func() bool // called concurrently
@@ -96,6 +99,9 @@ type table struct {
 	shown TableStatus
 	saved time.Time // when state was stored
 	due   time.Time
+
+	failures int            // in a row
+	readAt   checkpoint.LSN // see followRepairs
 
 	phase  phase
 	job    *job // nil if the result is of no use any more
@@ -198,7 +204,7 @@ func (a *Auditor) table(def snapshot.Table) *table {
 	if err != nil {
 		a.o.Logger.Warn().Err(err).Str("table", name).Msg("the audit of the table starts from the beginning")
 	}
-	t := &table{def: def, state: state}
+	t := &table{def: def, state: state, due: a.nextRound(state), readAt: a.host.Member(name).ReadAt}
 	a.tables[name] = t
 	a.show(t)
 	return t
@@ -211,6 +217,10 @@ func (a *Auditor) followTables() {
 		switch t := left[def.String()]; {
 		case t != nil && t.def.OID == def.OID && t.def.Outbox == def.Outbox:
 			t.def = def
+			a.followRepairs(t)
+			if t.shown.AboveLimit != a.leavesOut(t) {
+				a.show(t)
+			}
 			delete(left, def.String())
 		case t != nil: // another table has taken the name
 		case a.o.Enabled, a.host.Member(def.String()).Audit != "":
@@ -277,13 +287,11 @@ func (t *table) lane() lane {
 // dueTables returns the tables for a lane's next job: one large table, or several small ones.
 func (a *Auditor) dueTables(l lane) (due []*table) {
 	for _, t := range a.tables {
-		if t.lane() == l && t.phase == idle && !a.now.Before(t.due) && !a.host.State(t.def).Busy() {
+		if t.lane() == l && t.phase == idle && a.isDue(t) && !a.host.State(t.def).Busy() {
 			due = append(due, t)
 		}
 	}
-	slices.SortFunc(due, func(x, y *table) int {
-		return cmp.Or(x.state.Tried.Compare(y.state.Tried), cmp.Compare(x.def.OID, y.def.OID))
-	})
+	slices.SortFunc(due, a.compareTurns)
 	return Batch(due, func(t *table) int64 { return t.def.Estimate })
 }
 
@@ -349,6 +357,9 @@ func (a *Auditor) taskOf(t *table) Task {
 		Strict: t.answers && !t.def.Outbox, // an expired event must not be sent again
 		Repair: t.answers || repairsUnasked,
 	}
+	if !t.answers {
+		task.Limit = a.o.Limit
+	}
 	if t.answers && len(t.state.Differences) == 0 {
 		task.Events.Full = time.Time{} // the operator has found something before the floor
 	}
@@ -366,6 +377,13 @@ func (a *Auditor) compared(t *table, r Result) {
 		t.saved = time.Time{}
 	}
 	t.job, t.result = nil, r
+	t.state.TooLarge = r.TooLarge
+	if r.TooLarge {
+		r.Problem = "" // the file has chosen that
+	}
+	if a.retriesQuietly(t, r.Problem) {
+		return
+	}
 	if len(r.Differences) > 0 {
 		t.until = a.polls + 2 // the next poll may have begun before the comparison ended
 		a.setPhase(t, held)
@@ -409,7 +427,9 @@ func (a *Auditor) finish(t *table) {
 	if r.Problem == "" {
 		t.endPart()
 	}
+	a.schedule(t)
 	if s.Requested != before.Requested || s.Round != before.Round || !s.Kept.Equal(before.Kept) ||
+		!s.Ended.Equal(before.Ended) ||
 		a.now.Sub(t.saved) >= storeInterval || s.Equal.Compare(s.Differed) != before.Equal.Compare(before.Differed) {
 		a.store(t)
 	}
@@ -439,6 +459,12 @@ func (t *table) endPart() {
 	if !s.Round.Differs {
 		s.Equal, s.Differences, s.Events = s.Round.Began, nil, r.Events
 		t.shown.Incomplete = string(t.gap)
+		if s.Equal.After(s.Differed) {
+			s.Proved = s.Equal
+		}
+		if t.task.From == 0 {
+			s.Floor = r.Floor
+		}
 		t.shown.Examples, t.shown.Advice, t.repairs = nil, "", repairLog{}
 	}
 	s.Round = Round{}
@@ -449,6 +475,10 @@ func (a *Auditor) show(t *table) {
 	s := &t.shown
 	s.Table, s.Equal, s.Differences = t.def.String(), t.state.Equal, t.state.Differences
 	s.Repairing, s.differed = t.phase >= deleting, t.state.Differed
+	s.AboveLimit, s.proved, s.due = a.leavesOut(t), t.state.lastProof(), time.Time{}
+	if !s.Equal.IsZero() {
+		s.due = s.Equal.Add(a.o.Period)
+	}
 	if a.o.Enabled {
 		a.o.Board.set(*s, t.def.Outbox)
 	}

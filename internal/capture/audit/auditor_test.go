@@ -32,6 +32,10 @@ type bed struct {
 	formerKeyTypes []string
 	unread, outbox bool
 	eventsSent     int
+
+	period      time.Duration
+	limit, rows int64
+	readAt      checkpoint.LSN
 }
 
 func newBed(t *testing.T) *bed {
@@ -42,6 +46,7 @@ func newBed(t *testing.T) *bed {
 
 func (b *bed) restart() {
 	b.Auditor = New(Options{
+		Period: b.period, Limit: b.limit,
 		Enabled: true, Repair: true, RepairLimit: 2, Budget: 1, Board: NewBoard(nil), Lagging: func() bool { return false },
 		Compare: func(_ context.Context, tasks []Task, _ *Meter) ([]Result, error) {
 			b.tasks = append(b.tasks, tasks[0])
@@ -58,7 +63,7 @@ func (b *bed) step() {
 }
 
 func (b *bed) Tables() []snapshot.Table {
-	return []snapshot.Table{{OID: 1, Schema: "s", Name: "t", Outbox: b.outbox}}
+	return []snapshot.Table{{OID: 1, Schema: "s", Name: "t", Outbox: b.outbox, Estimate: b.rows}}
 }
 func (b *bed) Marks(string) []checkpoint.StaleMark            { return b.marks }
 func (b *bed) HoldDeletes(sweep.Table, string, sweep.Outcome) {}
@@ -67,7 +72,7 @@ func (*bed) State(snapshot.Table) policy.State                { return policy.Id
 func (b *bed) Wanted(snapshot.Table) bool                     { return !b.unread }
 func (b *bed) SetAudit(_, state string)                       { b.stored = state }
 func (b *bed) Member(string) checkpoint.Member {
-	return checkpoint.Member{Audit: b.stored, FormerKeyTypes: b.formerKeyTypes}
+	return checkpoint.Member{Audit: b.stored, FormerKeyTypes: b.formerKeyTypes, ReadAt: b.readAt}
 }
 func (b *bed) Describe(snapshot.Table) sweep.Table {
 	b.t.Fatal("keys are deleted")

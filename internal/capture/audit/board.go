@@ -35,8 +35,11 @@ type TableStatus struct {
 	Repaired    *Repaired        `json:"repaired,omitempty"`
 	// Problem is why the last comparison failed.
 	Problem string `json:"problem,omitempty"`
+	// AboveLimit means that audit.limited leaves the table out.
+	AboveLimit bool `json:"above_limit,omitempty"`
 
-	differed time.Time // see State
+	differed, proved time.Time // see State
+	due              time.Time // when Equal is a period old
 }
 
 // Repaired is the last repair of a table.
@@ -87,6 +90,8 @@ func (s *TableStatus) summarize(now time.Time) string {
 			add("%s", s.Advice)
 		}
 	case s.Problem != "":
+	case s.AboveLimit:
+		add("not compared: the table or its topic is above snapshot.reread-limit; walrelay verify compares it")
 	case !s.Equal.IsZero() && !s.Outdated: // an earlier comparison says nothing about a topic that has differed since
 		if s.Incomplete != "" {
 			add("no difference up to %s, but incomplete, because %s", clock(s.Equal, now), s.Incomplete)
@@ -120,8 +125,8 @@ func (s *TableStatus) rank() int {
 
 // Board publishes the results of the audit. It outlives sessions, and is safe for concurrent use.
 type Board struct {
-	verified, open *prometheus.GaugeVec
-	found          *prometheus.CounterVec
+	verified, due, incomplete, open *prometheus.GaugeVec
+	found                           *prometheus.CounterVec
 
 	mu     sync.Mutex
 	tables map[string]TableStatus
@@ -133,7 +138,14 @@ func NewBoard(reg prometheus.Registerer) *Board {
 		tables: map[string]TableStatus{},
 		verified: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "walrelay_audit_verified_timestamp_seconds",
-			Help: "Time up to which the audit found no difference between a table and its topic; 0 for never.",
+			Help: "Time up to which the audit proved a table equal to its topic; 0 for never.",
+		}, []string{"table"}),
+		due: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "walrelay_audit_due_timestamp_seconds",
+			Help: "Time of the last comparison without a difference, plus audit.interval; 0 if there was none.",
+		}, []string{"table"}),
+		incomplete: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "walrelay_audit_incomplete", Help: "1 if the audit cannot see all of a table, or leaves it out.",
 		}, []string{"table"}),
 		open: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "walrelay_audit_open_differences", Help: "Differences that the audit found and that are not repaired.",
@@ -143,7 +155,7 @@ func NewBoard(reg prometheus.Registerer) *Board {
 		}, []string{"table", "kind"}),
 	}
 	if reg != nil {
-		reg.MustRegister(b.verified, b.open, b.found)
+		reg.MustRegister(b.verified, b.due, b.incomplete, b.open, b.found)
 	}
 	return b
 }
@@ -174,9 +186,21 @@ func (b *Board) set(s TableStatus, outbox bool) {
 		}
 	}
 	b.tables[s.Table] = s
-	b.verified.WithLabelValues(label(s.Table)).Set(float64(max(s.Equal.UnixMilli(), 0)) / 1000)
+	b.verified.WithLabelValues(label(s.Table)).Set(timestamp(s.proved))
+	if s.AboveLimit {
+		b.due.DeleteLabelValues(label(s.Table))
+	} else {
+		b.due.WithLabelValues(label(s.Table)).Set(timestamp(s.due))
+	}
+	incomplete := 0.0
+	if s.AboveLimit || s.Equal.After(s.proved) {
+		incomplete = 1
+	}
+	b.incomplete.WithLabelValues(label(s.Table)).Set(incomplete)
 	b.open.WithLabelValues(label(s.Table)).Set(float64(sum(s.Differences)))
 }
+
+func timestamp(t time.Time) float64 { return float64(max(t.UnixMilli(), 0)) / 1000 }
 
 // count adds the differences that are new. Each comparison finds the unrepaired ones again.
 func (b *Board) count(table string, before, now map[string]int64) {
@@ -190,6 +214,8 @@ func (b *Board) remove(table string) {
 	defer b.mu.Unlock()
 	delete(b.tables, table)
 	b.verified.DeleteLabelValues(label(table))
+	b.due.DeleteLabelValues(label(table))
+	b.incomplete.DeleteLabelValues(label(table))
 	b.open.DeleteLabelValues(label(table))
 }
 

@@ -44,7 +44,7 @@ func (a *Auditor) compareAgain(t *table) {
 	if t.phase == comparing || t.phase == held {
 		a.abandon(t)
 	}
-	t.due, a.wake = time.Time{}, true
+	t.state.Ended, t.due, a.wake = time.Time{}, time.Time{}, true
 	a.store(t)
 }
 

@@ -13,7 +13,7 @@ func Progress(tables []TableStatus, now time.Time) string {
 	if len(tables) == 0 {
 		return ""
 	}
-	var equal, partly, differ, failed, pending int
+	var equal, partly, differ, failed, large, pending int
 	oldest := now
 	for _, t := range tables {
 		switch {
@@ -21,6 +21,8 @@ func Progress(tables []TableStatus, now time.Time) string {
 			differ++
 		case t.Problem != "":
 			failed++
+		case t.AboveLimit:
+			large++
 		case t.Equal.IsZero() || t.Outdated:
 			pending++
 		case t.Incomplete != "":
@@ -44,6 +46,7 @@ func Progress(tables []TableStatus, now time.Time) string {
 	add(partly, "compared only in part")
 	add(differ, "different")
 	add(failed, "not comparable")
+	add(large, "above the limit")
 	add(pending, "not compared yet")
 	return strings.Join(parts, ", ")
 }

@@ -188,7 +188,7 @@ func (t *table) repaired(now time.Time) {
 
 // endRepair makes a table the next to be compared.
 func (a *Auditor) endRepair(t *table) {
-	t.state.Tried, t.due = time.Time{}, time.Time{}
+	t.state.Tried, t.state.Ended, t.due = time.Time{}, time.Time{}, time.Time{}
 	a.store(t)
 	a.setPhase(t, idle)
 }

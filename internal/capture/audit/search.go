@@ -23,7 +23,7 @@ type Search struct {
 
 // Searched is the part of a Result that only a Search has.
 type Searched struct {
-	// Forbidden and TooLarge explain Result.Problem: the topic may not be read, or is above Search.Limit.
+	// Forbidden and TooLarge explain Result.Problem: the topic may not be read, or is above a limit.
 	Forbidden, TooLarge bool
 
 	TableRows int64

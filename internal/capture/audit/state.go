@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/fold"
 )
 
 // State is the content of checkpoint.Member.Audit. It holds no decision to send a record.
@@ -16,6 +17,12 @@ type State struct {
 	Differed time.Time `json:"differed,omitzero"`
 	// Tried is when the last comparison began. The table with the oldest is next.
 	Tried time.Time `json:"tried,omitzero"`
+	// Proved is Equal of the last comparison that was complete.
+	Proved time.Time `json:"proved,omitzero"`
+	// Ended is when Options.Period began; zero if the table is due at once.
+	Ended time.Time `json:"ended,omitzero"`
+	// TooLarge means that the last comparison has stopped at Options.Limit.
+	TooLarge bool `json:"too_large,omitempty"`
 	// Differences counts those that are not repaired, by kind.
 	Differences map[string]int64 `json:"differences,omitempty"`
 	// Requested means that an operator has asked for a repair, which is not done.
@@ -28,6 +35,35 @@ type State struct {
 
 	Round  Round  `json:"round,omitzero"`
 	Events Events `json:"events,omitzero"`
+	Floor  Floor  `json:"floor,omitzero"`
+}
+
+// lastProof is Proved, which formats before 1.11 lack.
+func (s State) lastProof() time.Time {
+	if s.Equal.After(s.Differed) {
+		return s.Equal
+	}
+	return s.Proved
+}
+
+// Floor tells new rows from those whose records may have expired. A transaction with XID or a higher one has its
+// records at Offsets or later.
+type Floor struct {
+	XID     checkpoint.XID `json:"xid"`
+	Offsets fold.Offsets   `json:"offsets"`
+	// File and TopicID are those of the table's member at that time.
+	File    string `json:"file"`
+	TopicID string `json:"topic_id,omitempty"`
+}
+
+// Retained reports whether a topic that begins at start still has all records after the floor.
+func (f Floor) Retained(start fold.Offsets) bool {
+	for partition, offset := range start {
+		if offset > f.Offsets[partition] {
+			return false
+		}
+	}
+	return f.XID != 0
 }
 
 // Slots is the number of parts into which the keys of a table can be divided.

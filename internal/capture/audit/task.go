@@ -25,6 +25,8 @@ type Task struct {
 	Strict bool
 	// Repair asks for Result.Rows and Result.Gone.
 	Repair bool
+	// Limit, if not 0, is after how many rows or records a pass ends with Result.TooLarge.
+	Limit int64
 	// Search is nil unless the comparison is that of an automatic repair.
 	Search *Search
 }
@@ -46,6 +48,8 @@ type Result struct {
 	Examples    []Example
 	// Events replaces Task.Events if there are no differences.
 	Events Events
+	// Floor replaces State.Floor likewise.
+	Floor Floor
 
 	// Rows has the values of the columns Key for each row that is missing or differs. Gone has the extra keys. Both
 	// leave out what a repair cannot cure, and end at a limit of memory.

@@ -27,6 +27,8 @@ type Coverage struct {
 	Unproven, Kept, Lost int64
 	// Unrecorded counts the rows that need no record, and so were not compared.
 	Unrecorded int64
+	// Perishable counts the rows whose last record, in a compacted topic, lacks a value.
+	Perishable int64
 }
 
 // Gap is why a fold is incomplete. It follows "because" in messages.
@@ -34,12 +36,13 @@ type Gap string
 
 // The gaps, gravest first.
 const (
-	Complete       Gap = ""
-	Expired        Gap = "retention has removed records, and consumers may have missed the deletes of their keys"
-	UnprovenKeys   Gap = "keys without a row may belong to this table or to another"
-	LostHistory    Gap = "rows may come from a history that the server has lost"
-	KeptKeys       Gap = "keys without a row are kept on purpose"
-	UnrecordedRows Gap = "rows have no record to compare with"
+	Complete        Gap = ""
+	Expired         Gap = "retention has removed records, and consumers may have missed the deletes of their keys"
+	UnprovenKeys    Gap = "keys without a row may belong to this table or to another"
+	LostHistory     Gap = "rows may come from a history that the server has lost"
+	CompactedValues Gap = "the last records of some rows lack values, which compaction removes"
+	KeptKeys        Gap = "keys without a row are kept on purpose"
+	UnrecordedRows  Gap = "rows have no record to compare with"
 )
 
 // Gap returns why the fold does not show all that consumers hold against the table.
@@ -51,6 +54,8 @@ func (c Coverage) Gap() Gap {
 		return UnprovenKeys
 	case c.Lost > 0:
 		return LostHistory
+	case c.Perishable > 0:
+		return CompactedValues
 	case c.Kept > 0:
 		return KeptKeys
 	case c.Unrecorded > 0:

@@ -455,9 +455,8 @@ func TestVerifyOfATopicThatRetentionHasCut(t *testing.T) {
 	if _, err := adm.DeleteRecords(t.Context(), cut); err != nil {
 		t.Fatal(err)
 	}
-	r := b.expectDifferences(p, "public.t", `missing {"id":1}`, `missing {"id":2}`)
-	if !strings.Contains(strings.Join(r.Tables[0].Notes, " "), "retention") {
-		t.Errorf("notes %q", r.Tables[0].Notes)
+	if _, code, said := b.verify(p); code != 4 || !strings.Contains(said, "10 rows are equal, and 2 are not known") {
+		t.Errorf("verify: exit code %d, want 4: %s", code, said)
 	}
 
 	// With a record for every row, the expired ones may still have been of keys that are gone.

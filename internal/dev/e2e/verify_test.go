@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -91,8 +92,16 @@ func (b *snapshotFixture) expectVerified(p *harness.Proc, args ...string) verify
 	b.t.Helper()
 	b.waitAskedReads(p, args...)
 	r, code, said := b.verify(p, args...)
-	if code != 0 || r.Differences != 0 || r.Refused != 0 {
-		b.t.Fatalf("verify: exit code %d, want 0: %s", code, said)
+	want := 0
+	for _, table := range r.Tables {
+		if table.Incomplete == string(fold.CompactedValues) && b.yaml["defaults"] == nil {
+			want = 4 // the test compacts by hand, without source.toast: lookup
+		} else if table.Incomplete != "" {
+			b.t.Fatalf("verify is incomplete: %s", said)
+		}
+	}
+	if code != want || r.Differences != 0 || r.Refused != 0 {
+		b.t.Fatalf("verify: exit code %d, want %d: %s", code, want, said)
 	}
 	return r
 }

@@ -1,0 +1,204 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+const threeRows = `CREATE TABLE t (id int PRIMARY KEY, v text, token text);
+	INSERT INTO t SELECT g, 'v', 'x' FROM generate_series(1, 3) g;`
+
+func newOldRecords(t *testing.T, sql string) *scenario {
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}, "topics": yamlMap{"partitions": 1}})
+	c.pg.Exec(sql)
+	return c
+}
+
+func (c *scenario) ruleForT(rule yamlMap) {
+	c.config["source"].(yamlMap)["columns"] = yamlMap{"public.t": rule}
+}
+
+// expectRecordsWith checks how many records of a topic have a text.
+func (c *scenario) expectRecordsWith(topic, text string, want int) {
+	c.t.Helper()
+	var all strings.Builder
+	for _, r := range c.kafka.Committed(c.t, c.name+"."+topic) {
+		all.Write(r.Value)
+	}
+	if got := strings.Count(all.String(), text); got != want {
+		c.t.Fatalf("%d records of %s have %s, want %d: %s", got, topic, text, want, &all)
+	}
+}
+
+// catchUpWithoutWork requires that no table is compared, repaired or marked.
+func (c *scenario) catchUpWithoutWork() {
+	c.t.Helper()
+	c.catchUp()
+	for _, line := range c.proc.Lines() {
+		switch line.Field("message") {
+		case logmsg.TableInDoubt, logmsg.TableReread, logmsg.OldRecords:
+			c.t.Fatal(line.Raw)
+		}
+	}
+}
+
+func (c *scenario) migrateAsForecast(sql string, texts ...string) {
+	c.t.Helper()
+	file := filepath.Join(c.t.TempDir(), "migration.sql")
+	if err := os.WriteFile(file, []byte(sql), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	c.expectOutput("check --migration-timeout 2m --migration "+file, 0, texts...)
+	c.pg.Exec(sql)
+}
+
+func TestOldRecordsAreRepaired(t *testing.T) {
+	t.Parallel()
+	c := newOldRecords(t, threeRows+`CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
+		CREATE TABLE p1 PARTITION OF p DEFAULT; INSERT INTO p VALUES (1);`+keylessLinks)
+	c.set(yamlMap{"defaults": 2, "topics": yamlMap{"schema-changes": "{prefix}.ddl"}})
+	c.catchUp()
+	c.pg.Exec("ALTER TABLE t ADD n int, DROP v")
+	c.ruleForT(yamlMap{"exclude": []string{"token"}})
+	c.catchUpWithoutWork()
+
+	c.migrateAsForecast(`ALTER TABLE t ADD unit text DEFAULT 'EUR'; ALTER TABLE p ADD n int DEFAULT 7;
+		ALTER TABLE links ADD n int DEFAULT 7`, "table public.t will be compared", "sends about 3 rows", "(unit)")
+	c.startWithKillAt(1)
+	c.waitKilled()
+	c.start()
+	c.expectOutput("verify --timeout 3m", 0)
+	c.expectRecordsWith("public.t", `"unit":"EUR"`, 3)
+	c.expectRecordsWith("public.p", `"n":7`, 1)
+	c.expectRecordsWith("public.links", `"n":7`, 1)
+	c.expectRecordsWith("ddl", `"added_values":[{"name":"unit","value":"EUR"}]`, 1)
+	for _, names := range []string{"unit TO currency", "currency TO unit"} {
+		c.pg.Exec("ALTER TABLE t RENAME " + names)
+		c.expectOutput("verify --timeout 3m --table t", 0)
+	}
+	c.expectRecordsWith("public.t", `"unit":"EUR"`, 6)
+	c.stop()
+
+	c.ruleForT(yamlMap{"include": []string{"*", "token"}})
+	c.catchUp()
+	c.expectRecordsWith("public.t", `"token":"x"`, 3)
+	c.ruleForT(yamlMap{"include": []string{"id"}})
+	c.catchUp()
+	c.expectRecordsWith("public.t", `"after":{"id":1}`, 1)
+}
+
+func TestOldRecordsAreReportedUntilTheirRemedyIsApplied(t *testing.T) {
+	t.Parallel()
+	c := newOldRecords(t, threeRows)
+	warns := func(want string) {
+		t.Helper()
+		c.catchUp()
+		var got strings.Builder
+		for _, mark := range c.checkpoint().Members["public.t"].Marks {
+			got.WriteString(mark.Reason)
+		}
+		if got.String() != want {
+			t.Fatalf("the marks are %q, want %q", &got, want)
+		}
+	}
+	warns("")
+	c.migrateAsForecast("ALTER TABLE t ADD paid bool DEFAULT false; ALTER TABLE t ALTER paid DROP DEFAULT",
+		"earlier records of public.t will lack the values of paid")
+	c.catchUpWithoutWork()
+	c.pg.Exec("VACUUM FULL t")
+	c.start()
+	c.expectOutput("verify", 0, "3 rows have columns that were added later")
+	c.stop()
+
+	c.set(yamlMap{"format": yamlMap{"envelope": false}})
+	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256"}})
+	warns("old:columnsold:format")
+	c.expectOutput("snapshot --table t --replace", 0)
+	warns("")
+	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256", "id": "sha256"}})
+	warns("old:keys")
+	c.set(yamlMap{"topics": yamlMap{"overrides": yamlMap{"public.t": yamlMap{"topic": c.name + ".masked"}}}})
+	warns("")
+	c.expectRecordsWith("masked", "paid", 3)
+}
+
+func TestAConnectorOfRelease070MovesToTheSecondSetWithoutNeedlessWork(t *testing.T) {
+	t.Parallel()
+	c := newOldRecords(t, threeRows+"ALTER TABLE t ADD n int DEFAULT 7; CREATE TABLE u (id int PRIMARY KEY);"+
+		"INSERT INTO u VALUES (1)")
+	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256"}})
+	old := harness.StartProgram(t, harness.ReleaseBinary(t, "bf90e6de"), nil,
+		"run", "-c", c.configFile(), "--until-caught-up")
+	if code := old.Wait(snapshotTimeout); code != 0 {
+		t.Fatalf("0.7.0 exits with %d", code)
+	}
+	c.pg.Exec("ALTER TABLE u ADD n int DEFAULT 7")
+	c.expectOutput("check -v", 0, `"defaults: 2" selects`)
+	c.catchUpWithoutWork()
+	c.set(yamlMap{"defaults": 2, "admin": yamlMap{"listen": "127.0.0.1:0"}})
+	c.expectOutput("check -v", 0, "defaults of set 2", "once a day", "snapshot.old-records", "cleanup.policy")
+	c.catchUpWithoutWork()
+
+	c.start()
+	audits := func(text string) {
+		t.Helper()
+		harness.WaitFor(t, text, snapshotTimeout, func() (bool, error) {
+			_, status := c.get(c.adminURL() + "/status")
+			return strings.Contains(status, text), nil
+		})
+	}
+	audits("public.u: differs: differing 1")
+	c.expectOutput("verify --repair --table u", 0)
+	audits("2 of 2 tables compared and equal")
+	c.expectRecordsWith("public.t", `"op"`, 3)
+}
+
+func TestANewRowIsCheckedOnAnAgedTopic(t *testing.T) {
+	t.Parallel()
+	b := newSnapshotFixture(t, threeRows+keylessLinks+`;
+		CREATE TABLE busy (id int PRIMARY KEY); INSERT INTO busy VALUES (1)`)
+	b.set("audit", map[string]any{"enabled": true, "budget": "100%", "interval": "1s", "limited": true})
+	b.set("snapshot.reread-limit", 10)
+	b.set("topics.config", map[string]any{"cleanup.policy": "delete", "retention.ms": "86400000"})
+	p := b.start()
+	b.waitRead(p, "public.t", "public.links", "public.busy")
+	b.pg.Exec(strings.Repeat("UPDATE busy SET id = id;", 10))
+	b.waitAudit(p, "public.busy", "the limit", func(s audit.TableStatus) bool { return s.AboveLimit })
+	b.expire(b.topic("t"))
+	b.expire(b.topic("links"))
+	b.waitEqual(p, "public.t", "public.links")
+	_, status := b.get(p, "/status")
+	if _, code, said := b.verify(p); code != 4 || strings.Contains(status, "public.links:") {
+		t.Fatalf("healthy topics: exit code %d, status %s: %s", code, status, said)
+	}
+	b.stop(p)
+
+	b.pg.Exec("INSERT INTO t VALUES (4); INSERT INTO links VALUES (1)")
+	lost := b.pg.Value("SELECT pg_current_wal_lsn()")
+	b.expectExit(harness.Start(t, b.yaml, "checkpoint", "set", "--yes", "--lsn", lost), 0)
+	p = b.stream()
+	for _, table := range []string{"public.t", "public.links"} {
+		b.waitAudit(p, table, "the lost row", func(s audit.TableStatus) bool { return s.Differences["missing"] == 1 })
+	}
+	b.expectDifferences(p, "public.t", `missing {"id":4}`)
+}
+
+func TestAnAddedValueFitsTheSchemasOfARegistry(t *testing.T) {
+	t.Parallel()
+	for _, value := range []string{"avro", "protobuf"} {
+		c := newOldRecords(t, threeRows+
+			"ALTER TABLE t ADD unit text DEFAULT 'EUR', ADD pin text DEFAULT 'private';"+keylessLinks)
+		c.setRegistry(yamlMap{"url": fakeRegistry(t).URL()}).ruleForT(yamlMap{"mask": yamlMap{"pin": "sha256"}})
+		c.set(yamlMap{"format": yamlMap{"value": value}})
+		c.set(yamlMap{"topics": yamlMap{"schema-changes": "{prefix}.ddl", "added-values": true}})
+		c.catchUp()
+		c.expectRecordsWith("ddl", "EUR", 1)
+		c.expectRecordsWith("ddl", "private", 0)
+	}
+}
