@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/partitions"
 	"github.com/walrelay/walrelay/internal/capture/policy"
@@ -104,6 +105,9 @@ func (t *trial) workFor(f membership.Finding) work {
 	if f.InDoubt {
 		w.origin = policy.Doubted
 	}
+	keepsPartitions := t.facts.Checkpoint.Trees[f.OID] != nil &&
+		glob.Value(t.o.DroppedPartitions, f.Table) == partitions.Keep
+	w.unsettled = w.unsettled || differsUnwarned(t.facts.Checkpoint.Members[f.Table], keepsPartitions)
 	w.otherKeys = f.OtherKeys || len(t.facts.Checkpoint.Members[f.Table].FormerKeyTypes) > 0
 	affectsAllRows := !f.InDoubt && !policy.Mends(w.cause)
 	w.facts.Partial = w.facts.Partial && !w.otherKeys && !affectsAllRows
@@ -111,4 +115,12 @@ func (t *trial) workFor(f membership.Finding) work {
 		w.diff, w.rows = &d, d.rows
 	}
 	return w
+}
+
+// differsUnwarned reports whether the audit has found differences, or a warning was dismissed. The next comparison
+// sends those rows too, whatever its cause. Kept partitions leave the same trace as a dismissal, and cause no record.
+func differsUnwarned(m checkpoint.Member, keepsPartitions bool) bool {
+	state, err := audit.ParseState(m.Audit)
+	dismissed := !state.Kept.IsZero() && !keepsPartitions
+	return err != nil || dismissed || len(state.Differences) > 0
 }

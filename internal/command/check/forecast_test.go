@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 )
 
@@ -14,6 +15,7 @@ func TestTheForecastIsOKOnlyIfNothingIsSentOrAsked(t *testing.T) {
 		"its topic was not found":          func(w *work) { w.topic = nil },
 		"as by retention":                  func(w *work) { w.topic.shortened = true },
 		"may not be read, so it will be":   func(w *work) { w.topic.forbidden = true },
+		"stale, because its topic may not": func(w *work) { w.topic.forbidden, w.cause = true, policy.Partition },
 		"the topic may be above":           func(w *work) { w.limit = 110 },
 		"the table is above":               func(w *work) { w.facts.AboveLimit = true },
 		"will differ is not known":         func(w *work) { w.diff = nil },
@@ -46,5 +48,17 @@ func TestAChangeOutsideTheSampleIsNoticed(t *testing.T) {
 	now.keySum = "2"
 	if d := now.diff(old); d.gone == 0 {
 		t.Errorf("another key: %+v", d)
+	}
+}
+
+func TestTheForecastDoesNotTrustATopicThatWasLeftWrong(t *testing.T) {
+	const kept = `{"kept":"2026-01-01T00:00:00Z"}`
+	for _, c := range []struct {
+		audit                 string
+		keepsPartitions, want bool
+	}{{"", false, false}, {kept, false, true}, {kept, true, false}, {`{"differences":{"missing":1}}`, true, true}} {
+		if got := differsUnwarned(checkpoint.Member{Audit: c.audit}, c.keepsPartitions); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
 	}
 }

@@ -33,6 +33,8 @@ func (w work) describe() (status, text string) {
 		return Warning, "cannot be compared with its topic because of source.skip; after an approval it " + w.wholeRead()
 	case !w.comparesFirst():
 		return Warning, w.wholeRead() + w.approval()
+	case w.topic != nil && w.topic.forbidden && w.cause == policy.Partition:
+		return Warning, "will be marked as stale, because its topic may not be read"
 	case w.topic != nil && w.topic.forbidden:
 		return Warning, "has a topic that may not be read, so it " + w.wholeRead() + w.approval()
 	}
