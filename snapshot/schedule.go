@@ -22,6 +22,16 @@ func (m *Merger) chunksInFlight() int {
 	return n
 }
 
+// backlogChunks is chunksInFlight for the backlogs that the stream waits for.
+func (m *Merger) backlogChunks() (n int) {
+	for _, t := range m.active {
+		if t.inBacklog() && t.key != nil {
+			n += len(t.orders) + len(t.chunks)
+		}
+	}
+	return n
+}
+
 // Order returns the next read order. It returns nil if there is nothing to read or the limits of Options are
 // reached.
 func (m *Merger) Order(now time.Time) *Order {
@@ -48,8 +58,15 @@ func (m *Merger) Order(now time.Time) *Order {
 	if !backlog && m.chunksInFlight() >= 2*m.o.Readers {
 		return nil
 	}
+	full := backlog && m.backlogChunks() >= 2*m.o.Readers
+	mustWait := func(t *table) bool {
+		if t.inBacklog() {
+			return full && t.key != nil // a plan has no rows, and limits the inserts that must be tracked
+		}
+		return backlog
+	}
 	for _, t := range m.active {
-		if backlog && !t.inBacklog() {
+		if mustWait(t) {
 			continue
 		}
 		if o := t.order(now); o != nil {
@@ -60,10 +77,7 @@ func (m *Merger) Order(now time.Time) *Order {
 		if !backlog && len(m.active) >= 2*m.o.Readers {
 			break
 		}
-		if backlog && !t.inBacklog() {
-			continue
-		}
-		if !m.mayStart(t) {
+		if mustWait(t) || !m.mayStart(t) {
 			continue
 		}
 		m.active = append(m.active, t)
