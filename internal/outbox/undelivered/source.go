@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/replication"
@@ -52,6 +53,8 @@ type source struct {
 	rel  *replication.Relation // nil for logical messages
 	key  []string              // the columns that identify a row
 	uses map[string][]string
+
+	mapping extras.Mapping // of rel; may be nil
 }
 
 var errNoEntry = errors.New("the outbox no longer exists, or the file has no entry for it")
@@ -71,6 +74,9 @@ func (f *Finder) openSource(ctx context.Context, outbox string) (s *source, err 
 		return nil, ErrBeingRead
 	}
 	if s.form, err = f.Router.RowForm(s.rel); err != nil {
+		return nil, err
+	}
+	if s.mapping, err = sealed.Open(f.Router).Mapping(&replication.Change{Relation: s.rel}); err != nil {
 		return nil, err
 	}
 	s.uses, err = f.Router.OutboxUses(s.rel)
@@ -147,6 +153,7 @@ func (s *source) restore(ctx context.Context, e *Event, value []byte) error {
 }
 
 func (s *source) row(ctx context.Context, l *letter) (replication.Tuple, error) {
+	l.followRenames(s.rel, s.mapping)
 	values, err := s.readRow(ctx, l)
 	if err == nil && values == nil {
 		if sealed.Open(s.router).Redacts(s.form) {
