@@ -6,8 +6,9 @@
 // Invariants:
 //
 //  1. It only protects. The connector does not know of it, and finds every change in the catalog.
-//  2. It fails no migration. Its errors become warnings, and it alters only tables that the migration has locked. It
-//     does not choose a unique index, because a later DROP NOT NULL on a column of that index would fail.
+//  2. It fails only a migration that would lose or repeat events. Its other errors become warnings, and it alters only
+//     tables that the migration has locked. It does not choose a unique index, because a later DROP NOT NULL on a
+//     column of that index would fail.
 //  3. It runs as a superuser, so it reads only the catalog, and plans no statement on the application's tables.
 //  4. It does not look again at the tables that earlier statements have touched. So it begins with the
 //     tables that the statement names. PostgreSQL does not name the table of a dropped index; a second trigger finds it.
@@ -88,6 +89,8 @@ func (g Guard) allTriggers() []trigger {
 		"{insert publication}", quoting.SQLString(g.Publication+replication.InsertSuffix),
 		"{role}", quoting.SQLString(g.Role),
 		"{unpublished outboxes}", g.unpublishedSQL(),
+		"{entry of c}", g.entrySQL(),
+		"{writes}", writesSQL,
 		"{publish function}", quoting.SQLString(trigger{name: name("_publish")}.function()),
 		"{locked}", lockedSQL,
 		"{unique}", catalogsql.UniqueIndex,

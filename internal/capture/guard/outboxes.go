@@ -32,16 +32,29 @@ type Outbox struct {
 // unpublishedSQL selects the outboxes among the variable tables that are not in their publications.
 func (g Guard) unpublishedSQL() string {
 	return `
-    SELECT c.oid, n.nspname, p.pubname, e.reads, e.after, e.marks
+    SELECT c.oid, c.relkind, n.nspname, p.pubname, e.exact, e.reads, e.after, e.marks
       FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, pg_publication p,
-           LATERAL (SELECT * FROM (VALUES ` + g.entriesSQL() + `) v (rank, pattern, reads, after, marks)
-                     WHERE n.nspname || '.' || c.relname ~ pattern ORDER BY rank LIMIT 1) e
+           LATERAL (` + g.entrySQL() + `) e
      WHERE c.oid = ANY (tables) AND c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND NOT c.relispartition
        AND strpos(n.nspname, '.') = 0 AND p.pubname = CASE WHEN c.relkind = 'p' AND c.relreplident = 'd' AND EXISTS (
              SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary AND ` + catalogsql.UniqueIndex + `)
            THEN ` + quoting.SQLString(g.Publication) + `
            ELSE ` + quoting.SQLString(g.Publication+replication.InsertSuffix) + ` END
        AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prrelid = c.oid AND prpubid = p.oid)`
+}
+
+// writesSQL counts the rows that this transaction has inserted into the variable outbox, and deleted from it. It leaves
+// out an old outbox that has become a partition. The counts may include the session's last transactions.
+const writesSQL = `
+    SELECT sum(pg_stat_get_xact_tuples_inserted(part)) AS inserted,
+           sum(pg_stat_get_xact_tuples_deleted(part)) AS deleted
+      FROM (SELECT outbox AS part UNION SELECT relid::oid FROM pg_partition_tree(outbox)
+             WHERE NOT EXISTS (SELECT FROM pg_publication_rel WHERE prrelid = relid)) parts`
+
+// entrySQL selects the entry of table c in schema n, if it has one.
+func (g Guard) entrySQL() string {
+	return `SELECT * FROM (VALUES ` + g.entriesSQL() + `) v (rank, exact, pattern, reads, after, marks)
+                     WHERE n.nspname || '.' || c.relname ~ pattern ORDER BY rank LIMIT 1`
 }
 
 // entriesSQL returns the rows of a VALUES list. The entry with the lowest rank wins.
@@ -61,7 +74,7 @@ func (g Guard) entriesSQL() string {
 		if o.Mark != "" {
 			marks = quoting.SQLString(o.Mark)
 		}
-		rows = append(rows, fmt.Sprintf("(%d, %s, %t, %s, ARRAY[%s])", rank,
+		rows = append(rows, fmt.Sprintf("(%d, %t, %s, %t, %s, ARRAY[%s])", rank, !glob.IsPattern(o.Table),
 			quoting.SQLString(publisher.Pattern([]string{table}, false)), o.Reads, quoting.SQLString(o.After), marks))
 	}
 	return strings.Join(rows, ", ")

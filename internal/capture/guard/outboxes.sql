@@ -1,6 +1,7 @@
 
 DECLARE
   tables oid[];
+  outbox oid;
   timing text;
   helper text;
 BEGIN
@@ -14,21 +15,27 @@ BEGIN
   END IF;
   IF NOT EXISTS ({unpublished outboxes}) THEN RETURN; END IF;
 
-  -- Rows that the migration copies from the old outbox must not become events again. So the table is published when the
-  -- migration commits, unless the outboxes are known to keep no rows.
+  -- Rows that the migration copies from an old outbox must not become events again. So a table is published when the
+  -- migration commits. The exception is a new tenant: its entry is a pattern, and no table has made way for it.
   timing := 'DEFERRABLE INITIALLY DEFERRED';
-  IF (SELECT bool_and(pg_stat_get_live_tuples(c.oid) = 0 AND c.reltuples <= 0 AND c.relkind = 'r')
-             AND bool_or(pg_stat_get_tuples_deleted(c.oid) > 0)
-        FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_class c ON c.oid = r.prrelid
-       WHERE p.pubname = {insert publication} OR (p.pubname = {publication} AND c.relkind = 'p')) THEN
+  IF (SELECT bool_and(NOT u.exact AND u.after <> 'mark' AND u.relkind = 'r') FROM ({unpublished outboxes}) u)
+     AND NOT EXISTS (  -- renamed
+       SELECT FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_class c ON c.oid = r.prrelid
+         JOIN pg_namespace n ON n.oid = c.relnamespace
+        WHERE (p.pubname = {insert publication} OR (p.pubname = {publication} AND c.oid = ANY ({locked})))
+          AND NOT EXISTS ({entry of c}))
+     AND NOT EXISTS (  -- dropped
+       SELECT FROM unnest({locked}) l WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = l)) THEN
     timing := 'NOT DEFERRABLE';
   END IF;
   helper := format('pg_temp.%I', 'walrelay_' || gen_random_uuid());
-  EXECUTE format('CREATE TEMPORARY TABLE %s (outbox oid) ON COMMIT DROP', helper);
+  EXECUTE format('CREATE TEMPORARY TABLE %s (outbox oid, deleted bigint) ON COMMIT DROP', helper);
   EXECUTE format('CREATE CONSTRAINT TRIGGER publish AFTER INSERT ON %s %s FOR EACH ROW EXECUTE FUNCTION %s',
                  helper, timing, {publish function});
   EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER publish', helper);
-  EXECUTE format('INSERT INTO %s SELECT unnest($1)', helper) USING tables;
+  FOREACH outbox IN ARRAY tables LOOP
+    EXECUTE format('INSERT INTO %s VALUES ($1, $2)', helper) USING outbox, (SELECT w.deleted FROM ({writes}) w);
+  END LOOP;
 EXCEPTION WHEN OTHERS THEN
   RAISE WARNING 'walrelay guard: cannot publish an outbox: %', SQLERRM;
 END

@@ -1,7 +1,11 @@
 package guard
 
 import (
+	"fmt"
+	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -16,7 +20,7 @@ func TestANewOutboxIsPublishedInsideItsMigration(t *testing.T) {
 	}}
 	odd := quoting.SQLName(`o'd$$ {role}`)
 	pg.Exec(`CREATE PUBLICATION p; CREATE PUBLICATION p_insert WITH (publish = 'insert');
-		CREATE SCHEMA t_1 AUTHORIZATION pg_database_owner; CREATE SCHEMA t_2; CREATE TABLE seen (published bigint)`)
+		CREATE SCHEMA t_1 AUTHORIZATION pg_database_owner; CREATE SCHEMA t_2`)
 	pg.Exec(g.CreateSQL())
 	for _, c := range []struct{ migration, table, want string }{
 		{"CREATE TABLE other (id int)", "other", "{}"},
@@ -39,19 +43,43 @@ func TestANewOutboxIsPublishedInsideItsMigration(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", c.migration, got, c.want)
 		}
 	}
+}
 
-	replace := func(old string) string {
-		pg.Exec(`BEGIN; ALTER TABLE t_1.box RENAME TO ` + old + `; CREATE TABLE t_1.box (id int); TRUNCATE seen;
-			INSERT INTO seen SELECT count(*) FROM pg_publication_rel WHERE prrelid = 't_1.box'::regclass; COMMIT`)
-		return pg.Value("TABLE seen")
+func TestAMigrationNeitherLosesNorRepeatsEvents(t *testing.T) {
+	pg := harness.Postgres(t)
+	g := Guard{Publication: "p", Major: harness.DefaultMajor(t), Outboxes: []Outbox{
+		{Table: "public.t_*", After: "keep"}, {Table: "public.box", After: "delete"},
+	}}
+	pg.Exec(`CREATE PUBLICATION p; CREATE PUBLICATION p_insert WITH (publish = 'insert');
+		CREATE PROCEDURE published(t regclass, want bool) LANGUAGE plpgsql AS
+		'BEGIN ASSERT EXISTS (SELECT FROM pg_publication_rel WHERE prrelid = t) = want; END'`)
+	pg.Exec(g.CreateSQL())
+	pg.Exec("CREATE TABLE box (id int); CREATE TABLE t_1 (id int)")
+	pg.Exec("INSERT INTO box VALUES (1)")
+	const (
+		replace = "DROP TABLE box; CREATE TABLE box (id int);"
+		event   = "INSERT INTO box VALUES (2); DELETE FROM box"
+	)
+	conn, err := pgx.Connect(t.Context(), pg.DSN())
+	if err != nil {
+		t.Fatal(err)
 	}
-	pg.Exec("DROP TABLE t_2.box; INSERT INTO t_1.box VALUES (1); DELETE FROM t_1.box")
-	pg.WaitValue("1", "SELECT pg_stat_get_tuples_deleted('t_1.box'::regclass)")
-	if replace("emptied") != "1" {
-		t.Error("the application deletes its events at once, but those of the migration would not be published")
+	defer conn.Close(t.Context())
+	for _, c := range []struct{ migration, failure string }{
+		{"CREATE TABLE t_2 (id int); CREATE TABLE t_3 (id int); CALL published('t_3', true)", ""},
+		{"DROP TABLE t_2; CREATE TABLE t_2 (id int); CALL published('t_2', false); INSERT INTO t_2 VALUES (1)", ""},
+		{"ALTER TABLE t_1 RENAME TO old; CREATE TABLE t_1 (id int); CALL published('t_1', false)", ""},
+		{"CREATE TABLE n AS TABLE box; DELETE FROM n; DROP TABLE t_3; ALTER TABLE n RENAME TO t_3", ""},
+		{"CREATE TABLE n AS TABLE box; DROP TABLE box; ALTER TABLE n RENAME TO box", "sent twice"},
+		{replace + event, "would be lost"},
+		{`DROP TABLE box; CREATE TABLE box (id int) PARTITION BY LIST (id);
+			CREATE TABLE rest PARTITION OF box DEFAULT;` + event, "would be lost"},
+		{replace + "SET CONSTRAINTS ALL IMMEDIATE; CALL published('box', true);" + event, ""},
+	} {
+		_, err := conn.Exec(t.Context(), c.migration)
+		if (err == nil) != (c.failure == "") || !strings.Contains(fmt.Sprint(err), c.failure) {
+			t.Errorf("%s: got %v, want %q", c.migration, err, c.failure)
+		}
 	}
-	pg.Exec("INSERT INTO t_1.box VALUES (1); ANALYZE t_1.box")
-	if replace("filled") != "0" {
-		t.Error("rows that the migration copies would become events again")
-	}
+	pg.Exec("CALL published('t_1', true); CALL published('t_2', true); CALL published('t_3', true)")
 }
