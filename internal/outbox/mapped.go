@@ -16,7 +16,7 @@ import (
 
 // This file applies the stored mapping to the mark, the order and the key of a table's rows.
 
-// ErrNoMark matches the refusal for a table that lacks the mark which its entry needs.
+// ErrNoMark matches the refusal for a table that lacks the mark which its entry needs, or the rights to set it.
 var ErrNoMark = errors.New("an outbox table has no usable mark")
 
 type noMarkError struct{ error }

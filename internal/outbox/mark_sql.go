@@ -73,7 +73,9 @@ func NewTarget(ctx context.Context, conn *pgx.Conn, t Table) (*Target, error) {
 		return nil, err
 	}
 	t = target.Table
-	if err := t.checkPrivileges(ctx, conn, target.Key); err != nil {
+	if err := t.checkPrivileges(ctx, conn, target.Key); checkpoint.IsRefusal(err) {
+		return nil, NoMark(err) // a new table or mark column has no grants yet
+	} else if err != nil {
 		return nil, err
 	}
 	types, err := target.readColumns(ctx, conn)
