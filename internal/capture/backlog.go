@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -37,6 +38,9 @@ func (p *Planner) planBacklog(
 		return planned, err
 	}
 	if b.Order.Columns != nil && progress.Key == nil && !p.Creation.WasEmpty(t.OID) {
+		if err := p.holdForCopies(ctx, t, &b); err != nil {
+			return planned, err
+		}
 		if planned, err = p.inspectRows(ctx, &b, progress, deadline); err != nil {
 			return planned, err
 		}
@@ -122,6 +126,25 @@ func withoutDelivered(pending string, delivered checkpoint.AfterTable) string {
 	}
 	return fmt.Sprintf("(%s) AND (%s) NOT IN (VALUES %s)",
 		pending, strings.Join(columns, ", "), strings.Join(rows, ", "))
+}
+
+// holdForCopies returns survey.ErrHeld if events wait, and the migration that replaced an outbox has left pending rows
+// in the new table. Only the operator knows whether they are copies, whose events come from the old table.
+func (p *Planner) holdForCopies(ctx context.Context, t snapshot.Table, b *outbox.Table) error {
+	_, begun := p.Checkpoint.Tables[t.OID]
+	if !p.EventsWait || begun || !p.recreated(t.OID, t.String()) || !p.marksShowDelivery(t) {
+		return nil
+	}
+	if p.Checkpoint.Members[t.String()].Backlog { // the copies may be all that is left of those rows
+		return nil
+	}
+	statement, err := b.Copies(ctx, p.Conn)
+	if statement == "" {
+		return err
+	}
+	return fmt.Errorf("%w: the migration that replaced outbox %s has left pending rows in it, and copies would be sent "+
+		"twice; to resolve: if they are new events, update them in any way; if they are copies, run: %s",
+		survey.ErrHeld, t, statement)
 }
 
 // warnReplaced warns if a table with rows has taken the place of an outbox table. A copy of a row does not get the

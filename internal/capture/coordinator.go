@@ -95,6 +95,7 @@ type Coordinator struct {
 	entering   enteringRows
 	countedCut countedCut
 	former     formerOutboxes
+	unclaimed  unclaimedOutboxes
 	followed   followed
 	old        oldRecords
 	bindings   bindings
@@ -189,6 +190,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	}, o.Logger)
 	g.roster, g.former = roster{parts: g.parts, outboxes: newKnownOutboxes(g.parts)}, formerOutboxes{parts: g.parts}
 	g.roster.beginnings, g.old = beginnings{parts: g.parts}, oldRecords{parts: g.parts}
+	g.unclaimed = unclaimedOutboxes{o.Planner, map[uint32]bool{}}
 	g.Rows = &Emitter{
 		parts: g.parts, roster: &g.roster, audit: g.audit, received: &g.received,
 		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},
@@ -235,6 +237,9 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 		}
 	}
 	if err := g.roster.outboxes.checkChange(ctx, c.Relation, g.xid); err != nil {
+		return snapshot.Drop, err
+	}
+	if err := g.unclaimed.check(ctx, c); err != nil {
 		return snapshot.Drop, err
 	}
 	if err := g.followed.change(c); err != nil {

@@ -34,6 +34,9 @@ type Planner struct {
 
 	Mappings *mapping.Book // of the outbox tables; may be nil
 
+	EventsWait bool                  // dead-letter.events: wait
+	Unclaimed  func(oid uint32) bool // survey.Surveyor.IsUnclaimedOutbox; needed only if events wait
+
 	Slot         string
 	Publications []string // all publications of the connector
 	Subscribed   []string // those that the stream subscribes to

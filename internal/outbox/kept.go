@@ -68,13 +68,18 @@ func keptSQL(ctx context.Context, conn *pgx.Conn, below checkpoint.XID) (string,
 	return fmt.Sprintf("pg_catalog.age(xmin) > pg_catalog.age('%d'::xid)", uint32(below)), nil
 }
 
-// keptWarning tells the operator about the rows for which condition holds. They stay in the table otherwise.
-func keptWarning(t *Table, condition string) problem.Problem {
+// afterByHand returns the statement with which an operator marks or deletes the pending rows for which condition holds.
+func (t *Table) afterByHand(condition string) string {
 	sql := "DELETE FROM " + t.PrintableSQL() + " t"
 	if t.After == Mark {
 		sql = "UPDATE " + t.PrintableSQL() + " t SET " + t.Set()
 	}
-	sql += " WHERE (" + t.NotPublished() + ") AND " + condition
+	return sql + " WHERE (" + t.NotPublished() + ") AND " + condition
+}
+
+// keptWarning tells the operator about the rows for which condition holds. They stay in the table otherwise.
+func keptWarning(t *Table, condition string) problem.Problem {
+	sql := t.afterByHand(condition)
 	return problem.Problem{
 		Code: problem.OutboxMarks, Warning: true, Tables: []string{t.String()},
 		Text: fmt.Sprintf("outbox %s has rows from before \"after: %s\" was set; walrelay leaves them alone, and does "+

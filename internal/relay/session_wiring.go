@@ -47,6 +47,7 @@ func (s *session) planner() *capture.Planner {
 		Standby: s.facts.Database.InRecovery, StaleWalsender: s.facts.Database.KeepsUnpublished(),
 		SkipsAttached: s.facts.Database.Version < 150000, KeepsSchemaName: s.facts.Database.Version < 160000,
 		Checkpoint: s.facts.Checkpoint, Creation: s.creation, Logger: s.log,
+		EventsWait: s.o.EventsWait, Unclaimed: s.surveyor.IsUnclaimedOutbox,
 	}
 }
 

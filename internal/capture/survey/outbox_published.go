@@ -16,7 +16,7 @@ import (
 // for each that stays although the file does not name it.
 func (s *Surveyor) removable(v *Result, p replication.Plan) (listed map[uint32]bool, warnings []Warning) {
 	listed, v.unpublishedOutboxes = maps.Clone(v.listed), map[uint32]bool{}
-	planned := map[uint32]string{}
+	planned, unclaimed := map[uint32]string{}, map[uint32]bool{}
 	for publication, tables := range map[string][]replication.Table{p.Publication: p.All, p.InsertPublication: p.Insert} {
 		for _, t := range tables {
 			planned[t.OID] = publication
@@ -32,12 +32,13 @@ func (s *Surveyor) removable(v *Result, p replication.Plan) (listed map[uint32]b
 		case s.isOutbox(t):
 			listed[t.OID] = planned[t.OID] != ""
 		case s.mayBecomeOutbox(v, t, publication, planned[t.OID] != ""):
-			listed[t.OID] = false
+			listed[t.OID], unclaimed[t.OID] = false, true
 			warnings = append(warnings, warnAbout(t.String(), "%s is published like an outbox, but has no outbox entry, "+
 				"so its rows are not sent as events; restart with the file that has the entry, or run: %s",
 				t, dropTable(publication, "ONLY "+replication.SQLName(t.Schema, t.Name)).SQL))
 		}
 	}
+	s.otherFiles.unclaimed.Store(&unclaimed)
 	return listed, warnings
 }
 
@@ -66,8 +67,8 @@ func (s *Surveyor) mayBecomeOutbox(v *Result, t replication.Table, publication s
 	captured := s.capturedAs[t.OID] != "" || v.in.Checkpoint.Tables[t.OID].State != ""
 	for _, m := range v.in.Checkpoint.Members {
 		if m.OID == t.OID && memberstate.IsCaptured(m) {
-			if m.Outbox {
-				return false
+			if m.Outbox { // an older instance may have restarted, and the newer one could not publish the table again
+				return !t.Owned && s.otherFiles.atFirst[t.OID] == t.String() && s.filterOf(t) == ""
 			}
 			captured = true
 		}

@@ -98,7 +98,8 @@ type Result struct {
 	attached        attachments
 }
 
-// Surveyor runs surveys and remembers what earlier ones found. Only TableTopic is safe for concurrent use.
+// Surveyor runs surveys and remembers what earlier ones found. Only TableTopic and IsUnclaimedOutbox are safe for
+// concurrent use.
 type Surveyor struct {
 	o Options
 
@@ -116,6 +117,7 @@ type Surveyor struct {
 	followed       uint64            // lineage.Secrets.Followed when checkSecrets last began
 	topics         *tableTopics
 	writers        writers
+	otherFiles     otherFiles
 	lineage        *lineage.Tracker
 }
 

@@ -17,6 +17,9 @@ import (
 
 // VerifyStart returns the refusals that prevent a start with the surveyed tables, or nil.
 func (s *Surveyor) VerifyStart(ctx context.Context, v *Result) error {
+	if err := s.verifyEntries(v); err != nil {
+		return err
+	}
 	if err := s.verifyRowEntries(v); err != nil {
 		return err
 	}

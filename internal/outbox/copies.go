@@ -1,0 +1,44 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/replication"
+)
+
+// Copies looks for pending rows that the transaction which named the table has written before publishing it. In a table
+// that replaces an outbox, they are probably copies. It returns the statement that marks or deletes them, or "".
+func (t *Table) Copies(ctx context.Context, conn *replication.Conn) (statement string, err error) {
+	// A table's row type changes with its name, and not with its grants or indexes. The guard publishes in a
+	// subtransaction, whose xid does not show its parent. But it continues the parent's command ids, and those of a
+	// later transaction begin at 0.
+	var migration string
+	var published *int64
+	err = conn.QueryRow(ctx, `
+SELECT y.xmin::text, (SELECT pg_catalog.max(r.cmin::text::int8) FROM pg_catalog.pg_publication_rel r
+                       WHERE r.prrelid = c.oid AND r.cmin::text::int8 > y.cmin::text::int8)
+  FROM pg_catalog.pg_class c JOIN pg_catalog.pg_type y ON y.oid = c.reltype WHERE c.oid = $1`,
+		t.OID).Scan(&migration, &published)
+	if errors.Is(err, pgx.ErrNoRows) { // dropped concurrently
+		return "", nil
+	} else if err != nil {
+		return "", fmt.Errorf("look up the transaction that named %s: %w", t, err)
+	}
+	copied := fmt.Sprintf("xmin = '%s'", migration)
+	if published != nil {
+		copied += fmt.Sprintf(" AND cmin::text::int8 < %d", *published)
+	}
+	var found bool
+	sql := "SELECT EXISTS (SELECT FROM " + t.SQL() + " t WHERE (" + t.NotPublished() + ") AND " + copied + ")"
+	if err := conn.QueryRow(ctx, sql).Scan(&found); err != nil {
+		return "", fmt.Errorf("look for copied rows in %s: %w", t, err)
+	}
+	if !found {
+		return "", nil
+	}
+	return t.afterByHand(copied), nil
+}
