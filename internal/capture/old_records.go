@@ -85,6 +85,7 @@ func (r *oldRecords) describe(t snapshot.Table, member checkpoint.Member) conten
 	table := content.Table{
 		OID: t.OID, Layout: r.layouts[t.OID], Key: slices.Concat(member.Key, member.Implied), Settings: r.o.Settings,
 	}
+	table.Streamed = slices.Collect(maps.Keys(r.o.Planner.Checkpoint.Members[t.String()].UnpolledColumns))
 	var above []uint32
 	if l := r.o.Lineage; l != nil {
 		above = l.Ancestors(t.OID)

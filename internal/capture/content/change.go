@@ -58,9 +58,13 @@ func (c Content) compareColumns(next Content, t Table, changes Changes) {
 		add := func(why stale.Subject) { changes[why] = append(changes[why], column.Name) }
 		was, is := c.Rules[i+1], next.Rules[i+1]
 		reconfigured := was != is && c.Columns != next.Columns
+		isNew := i >= len(former) || former[i] == ""
 		switch {
 		case column.Name == "":
-		case i >= len(former) || former[i] == "":
+		case isNew && is != omitted && c.Columns != next.Columns && slices.Contains(t.Streamed, names[i]):
+			// ALTER TABLE a ADD region text; UPDATE a …; and a restart with a wider list before the next poll
+			add(stale.WhyColumnRules)
+		case isNew:
 			// ALTER TABLE a ADD paid bool NOT NULL DEFAULT false; VACUUM FULL a
 			forgotten := column.Filled && c.Files != next.Files
 			if mayHaveValue := column.HasValue || forgotten; mayHaveValue && is != omitted {

@@ -75,6 +75,15 @@ func TestWhichChangesLeaveOldRecordsBehind(t *testing.T) {
 	}
 }
 
+func TestAColumnThatNoPollSawCountsOnlyIfRowsWereSentWithoutIt(t *testing.T) {
+	c, _ := Content{}.Next(tableOf("id", router.ColumnOptions{Include: []string{"id"}}), false)
+	now := tableOf("id early late", router.ColumnOptions{})
+	now.Streamed = strings.Split(now.Layout.Names(), ",")[1:2]
+	if _, changes := c.Next(now, false); !slices.Equal(changes[stale.WhyColumnRules], []string{"early"}) {
+		t.Error(changes)
+	}
+}
+
 func TestAnAddedValueOutlivesARewriteAndIsNeverAHiddenOne(t *testing.T) {
 	hidden := router.ColumnOptions{Exclude: []string{"note"}}
 	c, _ := Content{}.Next(tableOf("id n=7 note=private", hidden), false)

@@ -75,6 +75,8 @@ type Table struct {
 	Settings Settings
 	Hidden   router.ColumnOptions
 	Secrets  extras.Secrets // nil unless they are withheld
+	// Streamed has the hashed names of the columns that rows had before any poll saw them, in earlier sessions.
+	Streamed []string
 }
 
 // ruleOf returns the item of Content.Rules for a column. It follows the router's plan.
