@@ -16,7 +16,7 @@ import (
 
 // restart kills the process, and starts another.
 func (s *beginningSim) restart() {
-	s.kill()
+	s.endSession()
 	s.begin(capture.NewState(nil, zerolog.Nop()))
 }
 

@@ -52,7 +52,7 @@ func TestSimulationOfBeginnings(t *testing.T) {
 			synctest.Test(t, func(*testing.T) {
 				s = &beginningSim{sim: newSim(nil, true), kind: kind, written: map[string]int{}, received: map[string]int{}}
 				s.r = rand.New(rand.NewPCG(seed, 4))
-				defer s.kill()
+				defer s.endSession()
 				defer func() { s.failOnPanic(recover()) }()
 				s.live()
 			})
@@ -81,7 +81,7 @@ func (s *beginningSim) live() {
 		s.disturb(10)
 	}
 	if s.kind == beginsLater {
-		s.kill()
+		s.endSession()
 	}
 	s.listed, s.published = true, true
 	for range s.r.IntN(4) {
@@ -180,7 +180,7 @@ func (s *beginningSim) settle(d time.Duration) {
 	} else if !errors.Is(s.err, capture.ErrBacklogFirst) && !errors.Is(s.err, capture.ErrNewOutbox) {
 		s.must(s.err)
 	}
-	s.kill()
+	s.endSession()
 	s.begin(s.state)
 }
 
