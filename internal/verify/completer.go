@@ -103,7 +103,7 @@ func (c *tablePass) chooseFills() {
 		isCommon := column.lead > max(1, p.columns.rows/10) && !fold.IsNull(column.common)
 		if column.defaults > column.nulls {
 			column.fill = k.defaults[name]
-		} else if mayGuess && isCommon && k.defaults[name] == nil && column.nulls == 0 {
+		} else if mayGuess && isCommon && k.defaults[name] == nil && column.nulls == 0 && c.mayBeDefault(column) {
 			column.fill, p.guessed[name] = column.common, column.common
 		}
 	}

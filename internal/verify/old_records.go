@@ -40,3 +40,10 @@ func (c *tablePass) columnsPending(ctx context.Context, m checkpoint.Member) (bo
 	layout, exists := layouts[c.table.OID]
 	return exists && layout.Names() != stored.Names, err
 }
+
+// mayBeDefault reports whether the value of most rows may be the one with which a column was added. Otherwise a USING
+// clause has written it.
+func (c *tablePass) mayBeDefault(k *sampledColumn) bool {
+	stored, err := content.Parse(c.member.Content) // addedTexts has reported an error
+	return err == nil && !stored.Contradicts(unquote(k.name), unquote(k.common))
+}

@@ -22,7 +22,7 @@ func (c Content) Next(t Table, sameSession bool) (Content, Changes) {
 		OID: t.OID, Files: t.Layout.Files, Settings: t.Settings, Names: t.Layout.Names(),
 		Rules: map[int]string{}, Added: map[int]addedValue{},
 	}
-	sameTable := c.OID == t.OID
+	sameTable, formerColumns := c.OID == t.OID, strings.Count(c.Names, ",")+1
 	for i, column := range t.Layout.Columns {
 		number := i + 1
 		rule := t.ruleOf(number, column)
@@ -37,6 +37,8 @@ func (c Content) Next(t Table, sameSession bool) (Content, Changes) {
 			next.Added[number] = addedValue{Type: column.Type, Text: column.Value}
 		case sameTable && found:
 			next.Added[number] = stored
+		case sameTable && number > formerColumns && !column.HasValue && c.Files == next.Files:
+			next.Added[number] = addedValue{}
 		}
 	}
 	changes := Changes{}

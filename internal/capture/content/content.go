@@ -26,6 +26,7 @@ type Content struct {
 // omitted is the rule of a column that records lack.
 const omitted = "-"
 
+// addedValue is zero for NULL.
 type addedValue struct {
 	Type uint32 `json:"type"`
 	Text string `json:"text"`
@@ -57,4 +58,11 @@ func (c Content) AddedValues(rel *replication.Relation) map[string]string {
 		}
 	}
 	return values
+}
+
+// Contradicts reports whether a column is known to have been added with another value than text, in whatever type.
+func (c Content) Contradicts(column, text string) bool {
+	v, found := c.Added[slices.Index(strings.Split(c.Names, ","), catalogsql.HashColumn(column))+1]
+	same := v.Type != 0 && v.Text == text
+	return found && !same
 }
