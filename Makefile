@@ -140,6 +140,14 @@ MIGRATIONS ?= -wheel litellm-proxy-extras==0.4.110 -files '*/migrations/*/migrat
 migrations: check-go ## run an application's migrations beside walrelay; MIGRATIONS='-files DIR' for yours (CONTRIBUTING.md)
 	go test -count 1 -v -tags migrations $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/migrations -args $(MIGRATIONS)
 
+.PHONY: year year-short
+year: check-go ## run the file of init through an ordinary year on real Kafka; YEAR='-seed 2' (internal/dev/year/README.md)
+	@$(has_java) || { $(no_java); exit 1; }
+	WALRELAY_TEST_KAFKA=kafka go test -count 1 -v -tags year $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/year -args $(YEAR)
+
+year-short: ## the same twelve months with less load
+	$(MAKE) year YEAR='-transactions 40 -week 20s $(YEAR)'
+
 .PHONY: frameworks
 frameworks: check-go ## send the events of real outbox libraries, configured by init (needs pip and npm)
 	go test -count 1 -v -tags frameworks $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/frameworks
@@ -177,7 +185,7 @@ plots: ## copy the results in bin/bench to docs/reference/benchmarks, and draw t
 lint: check-go ## gofmt, go vet, staticcheck, errorlint, revive
 	@bad=$$(git ls-files -z --cached --others --exclude-standard '*.go' | xargs -0r gofmt -l); \
 		[ -z "$$bad" ] || { echo "not formatted, run gofmt -w:"; echo "$$bad"; exit 1; }
-	go vet -tags browser,consumers,debezium,failover,frameworks,migrations,moves,upstream ./...
+	go vet -tags browser,consumers,debezium,failover,frameworks,migrations,moves,upstream,year ./...
 	go run $(STATICCHECK) ./...
 	go run $(ERRORLINT) ./...
 	go run $(REVIVE) -config revive.toml -set_exit_status ./...

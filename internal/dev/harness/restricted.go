@@ -39,7 +39,13 @@ type World struct {
 // Restricted returns a World without tables.
 func Restricted(t testing.TB, options ...PGOption) *World {
 	t.Helper()
-	w := &World{t: t, PG: Postgres(t, options...), Kafka: Kafka(t, func(o *kafkaOptions) { o.acls = true })}
+	return RestrictedWith(t, Postgres(t, options...))
+}
+
+// RestrictedWith is Restricted with options for Kafka.
+func RestrictedWith(t testing.TB, pg *PG, options ...KafkaOption) *World {
+	t.Helper()
+	w := &World{t: t, PG: pg, Kafka: Kafka(t, append(options, func(o *kafkaOptions) { o.acls = true })...)}
 	w.Name, w.Admin, w.Role = w.Kafka.Unique(), "admin_"+w.PG.Name, "relay_"+w.PG.Name
 	w.PG.Exec(fmt.Sprintf("CREATE ROLE %s %s PASSWORD '%s'; ALTER DATABASE %s OWNER TO %[1]s",
 		w.Admin, hosting.AdminAttributes, RestrictedPassword, w.PG.Name))

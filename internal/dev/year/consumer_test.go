@@ -1,0 +1,163 @@
+//go:build year
+
+package year
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+// secretMark is in every value that must not leave the database.
+const secretMark = "TOP-SECRET"
+
+// consumer reads every topic from its first record on, and judges each record as it comes.
+type consumer struct {
+	report *report
+	name   string // of the connector
+
+	mu       sync.Mutex
+	tables   copies
+	revs     map[string]int // of the last streamed change, by topic and key
+	events   map[aggregate]int
+	streamed map[string][]*kgo.Record // the changes of tables, by topic
+}
+
+func follow(t *testing.T, w *harness.World, r *report) *consumer {
+	c := &consumer{
+		report: r, name: w.Name, tables: copies{}, revs: map[string]int{}, events: map[aggregate]int{},
+		streamed: map[string][]*kgo.Record{},
+	}
+	client := w.Kafka.Client(t, kgo.ConsumeRegex(), kgo.ConsumeTopics(".*"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(2*time.Second),
+		kgo.FetchMinBytes(1<<20), kgo.FetchMaxWait(time.Second/2))
+	var running sync.WaitGroup
+	running.Go(func() {
+		for fetches := client.PollFetches(t.Context()); t.Context().Err() == nil; fetches = client.PollFetches(t.Context()) {
+			if err := fetches.Err(); err != nil {
+				t.Errorf("consume: %v", err)
+			}
+			fetches.EachRecord(c.read)
+		}
+	})
+	t.Cleanup(running.Wait)
+	return c
+}
+
+func (c *consumer) read(r *kgo.Record) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if text := fmt.Sprintf("%s %s %s", r.Key, r.Value, r.Headers); strings.Contains(text, secretMark) {
+		c.report.fault(leaks, 1, "%s: %s", r.Topic, text)
+	}
+	switch {
+	case strings.HasPrefix(r.Topic, eventTopic("")):
+		c.readEvent(r)
+	case strings.HasPrefix(r.Topic, c.name+".public.visits_"):
+		c.report.add(rowsRead, 1)
+		c.report.fault(rowsRepeated, 1, "a partition is sent to the topic %s", r.Topic)
+	case strings.HasPrefix(r.Topic, c.name+".public."):
+		c.readChange(r)
+	case r.Topic == c.name+".dead-letter":
+		c.report.fault(wrongEvents, 1, "a dead letter: %s %s", r.Headers, r.Value)
+	}
+}
+
+func (c *consumer) readEvent(r *kgo.Record) {
+	var event struct{ Seq int }
+	about := aggregate{r.Topic, string(r.Key)}
+	if err := json.Unmarshal(r.Value, &event); err != nil || event.Seq != c.events[about]+1 {
+		c.report.fault(wrongEvents, 1, "%v: %s follows %d", about, r.Value, c.events[about])
+	}
+	c.events[about] = max(c.events[about], event.Seq)
+}
+
+func (c *consumer) readChange(r *kgo.Record) {
+	ch, err := parseChange(r)
+	if err != nil {
+		c.report.fault(wrongRows, 1, "%s: %v", r.Topic, err)
+		return
+	}
+	news := c.tables.of(r.Topic).apply(r, ch)
+	if ch.Op == "r" {
+		if c.report.add(rowsRead, 1); !news {
+			c.report.add(rowsRepeated, 1)
+		}
+		return
+	}
+	if !slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == "repair" }) {
+		c.streamed[r.Topic] = append(c.streamed[r.Topic], r)
+	}
+	if ch.After["rev"] == nil {
+		return
+	}
+	key := r.Topic + string(r.Key)
+	last, seen := c.revs[key]
+	rev, err := strconv.Atoi(string(ch.After["rev"]))
+	if skips := seen && rev != last+1; skips || err != nil {
+		c.report.fault(wrongRows, 1, "%s: revision %s follows %d", key, ch.After["rev"], last)
+	}
+	c.revs[key] = rev
+}
+
+func (c *consumer) changesOf(topic string) []*kgo.Record {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.streamed[topic])
+}
+
+// readAnew returns what a consumer that starts now gets from these topics.
+func (s *shop) readAnew(topics ...string) (records []*kgo.Record) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), harness.DefaultTimeout)
+	defer cancel()
+	ends, err := s.kafka.ListCommittedOffsets(ctx, topics...)
+	must(s.t, err)
+	must(s.t, ends.Error())
+	client := s.Kafka.Client(s.t, kgo.ConsumeTopics(topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.KeepControlRecords(), kgo.FetchMaxWait(time.Second/10))
+	defer client.Close()
+	reached := func(topic string, partition int32, offset int64) {
+		if offset >= ends[topic][partition].Offset {
+			delete(ends[topic], partition)
+		}
+		if len(ends[topic]) == 0 {
+			delete(ends, topic)
+		}
+	}
+	for len(ends) > 0 {
+		poll, stop := context.WithTimeout(ctx, time.Second)
+		fetches := client.PollFetches(poll)
+		idle := poll.Err() != nil
+		stop()
+		fetches.EachRecord(func(r *kgo.Record) {
+			if reached(r.Topic, r.Partition, r.Offset+1); !r.Attrs.IsControl() {
+				records = append(records, r)
+			}
+		})
+		if !idle {
+			must(s.t, fetches.Err())
+			continue
+		}
+		// The other partitions may be empty, or retention empties them now.
+		starts, err := s.kafka.ListStartOffsets(ctx, topics...)
+		if err != nil {
+			s.t.Fatalf("read up to %v: %v", ends, err)
+		}
+		for topic, partitions := range starts {
+			for partition, start := range partitions {
+				reached(topic, partition, start.Offset)
+			}
+		}
+	}
+	return records
+}
