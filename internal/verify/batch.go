@@ -8,6 +8,8 @@ import (
 	"hash/maphash"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -142,12 +144,21 @@ func (v *run) compareBatch(ctx context.Context, batch []*job) {
 func (v *run) endPass(ctx context.Context, j *job) (again bool, err error) {
 	c, err := j.current, j.err
 	j.current = nil
+	if errors.Is(err, kerr.OffsetOutOfRange) {
+		err = errShortened
+	}
 	switch {
 	case errors.Is(err, errRetry) && j.passes < maxPasses:
 		if errors.Is(err, errAltered) {
 			j.next = j.first
 		}
 		return true, nil
+	case errors.Is(err, errShortened):
+		err = &checkpoint.Refusal{
+			What:   fmt.Sprintf("retention kept removing records of %s while they were read", j.table),
+			Risk:   "their rows would be reported as differences",
+			Remedy: "verify again, or raise the topic's retention.ms for as long as verify runs",
+		}
 	case errors.Is(err, errRetry):
 		err = &checkpoint.Refusal{
 			What:   fmt.Sprintf("%s was being read by a snapshot, or altered, during every attempt", j.table),

@@ -209,4 +209,6 @@ func (v *run) isChange(data []byte) bool {
 var (
 	errRetry   = errors.New("the table was re-read or altered concurrently")
 	errAltered = fmt.Errorf("columns changed: %w", errRetry)
+	// errShortened is errRetry because retention has overtaken the pass.
+	errShortened = fmt.Errorf("records expired: %w", errRetry)
 )

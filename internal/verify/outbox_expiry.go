@@ -211,15 +211,15 @@ func (t *TableReport) explainExpirable() {
 	}
 }
 
-// checkRetained returns errRetry if a topic has lost records since the rows of a repair were judged.
+// checkRetained returns errShortened if a topic has lost records since the rows were judged.
 func (c *tablePass) checkRetained(ctx context.Context, topic string) error {
 	r, judged := c.events.expiry.topics[topic]
-	if !judged || c.audit == nil || c.digests {
+	if !judged || c.digests {
 		return nil
 	}
 	starts, _, err := c.Topics.List(ctx, topic)
 	if err == nil && !maps.Equal(starts[topic], r.start) {
-		return errRetry
+		return errShortened
 	}
 	return err
 }
