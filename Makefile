@@ -66,7 +66,7 @@ test-rest: compile-tests ## run the Go tests that "make test" leaves out, also o
 	@$(has_java) || { $(no_java); exit 1; }
 	@$(tests) rest
 
-test-all: test test-rest alerts page migrations chart ## run all tests (CONTRIBUTING.md lists what they need)
+test-all: test test-rest alerts page migrations year-short chart ## run all tests (CONTRIBUTING.md lists what they need)
 
 unit: check-go ## run the tests that need no server (go test -short)
 	go test -short $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./...

@@ -47,6 +47,7 @@ func setUpConnector(t *testing.T, w *harness.World, r *report) *connector {
 
 func shortenTimes(file section) {
 	under(file, "topics")["compact-after"] = week.String()
+	under(file, "audit")["interval"] = week.String() // a seventh of it would be shorter than one round
 }
 
 type section = map[string]any

@@ -28,6 +28,7 @@ type consumer struct {
 
 	mu       sync.Mutex
 	tables   copies
+	last     copies         // only the last record of each key, which is what compaction keeps
 	revs     map[string]int // of the last streamed change, by topic and key
 	events   map[aggregate]int
 	streamed map[string][]*kgo.Record // the changes of tables, by topic
@@ -36,7 +37,7 @@ type consumer struct {
 func follow(t *testing.T, w *harness.World, r *report) *consumer {
 	c := &consumer{
 		report: r, name: w.Name, tables: copies{}, revs: map[string]int{}, events: map[aggregate]int{},
-		streamed: map[string][]*kgo.Record{},
+		last: copies{}, streamed: map[string][]*kgo.Record{},
 	}
 	client := w.Kafka.Client(t, kgo.ConsumeRegex(), kgo.ConsumeTopics(".*"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(2*time.Second),
@@ -88,9 +89,11 @@ func (c *consumer) readChange(r *kgo.Record) {
 		c.report.fault(wrongRows, 1, "%s: %v", r.Topic, err)
 		return
 	}
-	news := c.tables.of(r.Topic).apply(r, ch)
+	c.tables.of(r.Topic).apply(r, ch)
+	previous := c.last.of(r.Topic)[keyOf(r, ch)]
+	c.last.of(r.Topic)[keyOf(r, ch)] = ch.After
 	if ch.Op == "r" {
-		if c.report.add(rowsRead, 1); !news {
+		if c.report.add(rowsRead, 1); ch.After.repeats(previous) {
 			c.report.add(rowsRepeated, 1)
 		}
 		return

@@ -3,6 +3,7 @@
 package year
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -10,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// row has no entry for NULL.
 type row map[string]json.RawMessage
 
 type rowKey struct {
@@ -34,8 +34,7 @@ func parseChange(r *kgo.Record) (c change, err error) {
 	return c, err
 }
 
-// apply reports whether the record has changed a row that exists afterwards.
-func (t tableCopy) apply(r *kgo.Record, c change) (news bool) {
+func keyOf(r *kgo.Record, c change) rowKey {
 	key := rowKey{r.Partition, string(r.Key)}
 	if r.Key == nil { // the rows of the join table are distinct, and never updated
 		key.key = fmt.Sprintf("%s", c.After)
@@ -43,24 +42,30 @@ func (t tableCopy) apply(r *kgo.Record, c change) (news bool) {
 			key.key = fmt.Sprintf("%s", c.Before)
 		}
 	}
-	switch c.Op {
-	case "t":
+	return key
+}
+
+func (t tableCopy) apply(r *kgo.Record, c change) {
+	switch key := keyOf(r, c); {
+	case c.Op == "t":
 		maps.DeleteFunc(t, func(k rowKey, _ row) bool { return k.partition == r.Partition })
-	case "d":
+	case c.Op == "d":
 		delete(t, key)
+	case t[key] == nil:
+		t[key] = maps.Clone(c.After)
 	default:
-		if t[key] == nil {
-			t[key] = row{}
-		}
-		for column, value := range c.After {
-			was := string(t[key][column])
-			if t[key][column] = value; string(value) == "null" {
-				delete(t[key], column)
-			}
-			news = news || string(t[key][column]) != was
+		maps.Copy(t[key], c.After)
+	}
+}
+
+// repeats reports whether an earlier record has all values of r. A column that it lacks counts as NULL.
+func (r row) repeats(earlier row) bool {
+	for column, value := range r {
+		if string(value) != cmp.Or(string(earlier[column]), "null") {
+			return false
 		}
 	}
-	return news
+	return true
 }
 
 // copies has a table for each topic.

@@ -41,7 +41,7 @@ func (s *shop) judge() {
 	s.relay.judgeMonth()
 	// A whole table may be read if most of its rows differ.
 	if repeated, all := s.report.count(rowsRepeated), s.report.count(rowsRead); 2*repeated > all {
-		s.t.Errorf("reads have sent %d rows, of which the consumer had %d already", all, repeated)
+		s.t.Errorf("reads have sent %d rows, of which the topics had %d already", all, repeated)
 	}
 }
 

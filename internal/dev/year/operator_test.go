@@ -31,7 +31,9 @@ type notice struct {
 }
 
 // isProgress reports whether the notice only shows work that needs nobody. It must end within its month.
-func (n notice) isProgress() bool { return n.Warning && strings.Contains(n.Text, "is being compared") }
+func (n notice) isProgress() bool {
+	return n.Warning && strings.Contains(n.Text, " compared with its topic, ")
+}
 
 // operator reads the status and the log. Whatever they report needs an incident that explains it.
 type operator struct {
