@@ -121,7 +121,7 @@ func (s *sealedMerger) InsertAhead(c *replication.Change) {
 	if !s.Awaits(c.Relation.OID) || c.LSN < t.early.unpublished {
 		return
 	}
-	index := t.keyIndex.of(c.Relation, t.identity())
+	index := t.identityIn(c.Relation)
 	if index == nil { // as in table.change, nothing shows which row it is
 		return
 	}

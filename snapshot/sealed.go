@@ -19,6 +19,9 @@ type sealedMerger struct {
 	Omits func(*replication.Relation) []int
 	// HidesKey, if not nil, is Table.HiddenKey for a key that a read has found or stored.
 	HidesKey func(table string, key []string) bool
+	// FindRenamed, if not nil, returns the indexes of an outbox table's columns in rows that have other names for them,
+	// or nil.
+	FindRenamed func(rel *replication.Relation, names []string) []int
 }
 
 // sealedOrder is what sealed.Open returns for an Order.

@@ -17,7 +17,7 @@ func (t *table) change(c *replication.Change) {
 		t.truncated()
 		return
 	}
-	index := t.keyIndex.of(c.Relation, t.identity())
+	index := t.identityIn(c.Relation)
 	if index == nil {
 		t.keyMissing()
 		return
@@ -38,6 +38,16 @@ func (t *table) change(c *replication.Change) {
 	if e.incomplete && !t.m.delivered(c) { // a delivered change is already in the stored progress
 		t.sentPartly(newKey, len(index))
 	}
+}
+
+// identityIn returns the indexes of the columns that match a change to its row, or nil. An outbox insert must find its
+// row even after ALTER TABLE … RENAME id, because the read would repeat its event.
+func (t *table) identityIn(rel *replication.Relation) []int {
+	findRenamed := sealed.Open(t.m).FindRenamed
+	if t.keyIndex.of(rel, t.identity()) == nil && t.def.Outbox && findRenamed != nil {
+		t.keyIndex.index = findRenamed(rel, t.identity())
+	}
+	return t.keyIndex.index
 }
 
 // truncated handles a TRUNCATE.

@@ -140,6 +140,9 @@ func NewCoordinator(
 	sealed.Open(g.merger).Omits = o.omitted
 	sealed.Open(g.merger).HidesKey = selection.HidesKey
 	sealed.Open(g.merger).LooksAhead = true
+	if book := o.Planner.Mappings; book != nil {
+		sealed.Open(g.merger).FindRenamed = book.Find
+	}
 	g.assemble(cp)
 	return g, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/replication"
 )
 
 // maxDropped is how many dropped tables keep their mappings, for the rows in the WAL and for their successors.
@@ -123,6 +124,30 @@ func (b *Book) Notes(oid uint32) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.notes[oid]
+}
+
+// Find returns the indexes of some columns in an earlier version of their table, or nil if that lacks one.
+func (b *Book) Find(rel *replication.Relation, names []string) (indexes []int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var earlier []string
+	for _, c := range rel.Columns {
+		earlier = append(earlier, c.Name)
+	}
+	cs := b.tables[rel.OID].columns.numbered()
+	aligned := align(earlier, cs)
+	for _, name := range names {
+		at := cs.find(name)
+		i := slices.Index(aligned, at)
+		if at < 0 || i < 0 {
+			return nil
+		}
+		if cs.find(earlier[i]) >= 0 && !slices.Contains(cs[at].Names, earlier[i]) {
+			return nil // a partition may have its columns in another order
+		}
+		indexes = append(indexes, i)
+	}
+	return indexes
 }
 
 // CurrentNames returns the latest names of some columns of a table.
