@@ -8,8 +8,12 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -17,27 +21,26 @@ import (
 // restart kills the process, and starts another.
 func (s *beginningSim) restart() {
 	s.endSession()
+	s.waits = waiting.NewBoard(nil, s.logger())
 	s.begin(capture.NewState(nil, zerolog.Nop()))
 }
 
 // begin is sim.startSession for a connector with an outbox.
 func (s *beginningSim) begin(state *capture.State) {
 	s.kafka.decoded = nil
-	planner, options, log := s.outboxPlanner(state), s.routerOptions(), s.logger()
-	s.kafka.decoded = nil
-	cp := planner.Checkpoint
+	planner, log := s.outboxPlanner(state), s.logger()
+	s.kafka.decoded, s.topics.refused = nil, map[string]bool{}
+	cp, options := planner.Checkpoint, s.outboxOptions(planner.Mappings)
 	s.logf("start at %d, slot at %d", cp.Position.LSN, s.db.slot)
-	if s.listed {
-		options.Outbox = []router.OutboxOptions{
-			{Schema: "s", Table: "a", Topic: "a", Columns: map[string]string{"aggregate_id": "v", "payload": "n"}},
-		}
+	if s.published {
+		s.mapOutbox(options, planner.Mappings, cp)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s.simSession = &simSession{
 		state: state, stream: newSimStream(s.sim), log: checkpoint.NewLog(cp), stop: stop, stopJobs: func() {},
 	}
 	limits := router.Limits{Bytes: 1 << 20, Records: 2 + s.r.IntN(6)}
-	r, err := router.NewRouter(options, s.kafka)
+	r, err := router.NewRouter(options, s.topics)
 	s.must(err)
 	tables, err := capture.NewCoordinator(ctx, cp, s.db.slot, capture.Options{
 		Planner: planner, Hidden: &capture.HiddenColumns{}, State: state, Limits: limits, Logger: log,
@@ -50,9 +53,12 @@ func (s *beginningSim) begin(state *capture.State) {
 	tables.Start(backlogReaders{s.newReaders(orderReader), s}, cp.Position.LSN)
 	marks, err := outbox.NewTracker(ctx, cp, outbox.TrackerOptions{Logger: log})
 	s.must(err)
+	late, err := undelivered.NewSender(cp, undelivered.SenderOptions{Options: options, Board: undelivered.NewBoard(nil)})
+	s.must(err)
 	s.loop = newLoop(loopParts{
 		source: s.stream, sink: beginningSink{simSink{s.sim}, s}, observer: noObserver{}, router: r, tables: tables,
 		marks: marks, anchor: func() checkpoint.Anchor { return checkpoint.Anchor{} }, inbox: newInbox(0), log: log,
+		topics: s.topics, late: late, retried: s.retriedEvent(),
 	}, loopConfig{
 		limits: limits, slotLSN: s.db.slot, resends: resendsSame, subscribed: subscription{"p"},
 		maxDelay: 2 * time.Millisecond, idleInterval: 8 * time.Millisecond, stopTimeout: 10 * time.Second,
@@ -65,6 +71,21 @@ func (s *beginningSim) begin(state *capture.State) {
 	s.settle(time.Millisecond)
 }
 
+// outboxOptions has dead-letter.events: wait.
+func (s *beginningSim) outboxOptions(book *mapping.Book) router.Options {
+	o := s.routerOptions()
+	if s.listed {
+		o.Outbox = []router.OutboxOptions{{
+			Schema: "s", Table: "a", Topic: topicOfAggregate("{aggregate_id}"),
+			Columns: map[string]string{"aggregate_id": "v", "payload": "n"},
+		}}
+	}
+	var skips waiting.Skips
+	o.Extras.OnFailedEvent = func(e extras.FailedEvent) error { return skips.Decide(context.Background(), &s.skips, e) }
+	o.Extras.Mapper = book.Mapper(outboxLayouts{s}, []string{"s.a"})
+	return o
+}
+
 func (s *beginningSim) outboxPlanner(state *capture.State) *capture.Planner {
 	selection := s.selection(state)
 	selection.Exclude = func(_, _ string) bool { return true }
@@ -73,7 +94,7 @@ func (s *beginningSim) outboxPlanner(state *capture.State) *capture.Planner {
 	}
 	p := &capture.Planner{
 		Selection: selection, State: state, Checkpoint: s.load(), Existing: true, Logger: s.logger(),
-		Scripted: beginningCatalog{simCatalog{s.db, selection}, s},
+		Scripted: beginningCatalog{simCatalog{s.db, selection}, s}, Mappings: mapping.NewBook(s.load().Bindings),
 		ScriptedBacklog: func(t snapshot.Table) capture.Backlog {
 			t.Identity = t.Key
 			return capture.Backlog{Table: t, Settled: s.r.IntN(2) == 0, Empty: len(s.events) == 0}
@@ -114,7 +135,7 @@ func (s *beginningSim) readEvents(o *snapshot.Order) *snapshot.Chunk {
 	c.Shape = snapshot.Shape{Relation: s.outbox(), Key: []int{0}, Estimate: -1}
 	c.Rows.Reset(len(s.outbox().Columns))
 	for _, e := range s.events {
-		switch id := e.values[0]; {
+		switch id := e.id; {
 		case o.Kind == snapshot.OrderPlan:
 			c.End = []string{id}
 		case o.After != nil && id <= o.After[0], o.To != nil && id > o.To[0]:
@@ -122,7 +143,11 @@ func (s *beginningSim) readEvents(o *snapshot.Order) *snapshot.Chunk {
 		case o.Kind == snapshot.OrderRange && c.Rows.Len() == o.Rows:
 			return c
 		default:
-			c.Rows.Add([][]byte{[]byte(id), []byte(e.values[1]), []byte(e.values[2])})
+			var row [][]byte
+			for _, value := range s.rowOf(e) {
+				row = append(row, []byte(value))
+			}
+			c.Rows.Add(row)
 			if o.Xmin {
 				c.Xmins = append(c.Xmins, e.xmin)
 			}

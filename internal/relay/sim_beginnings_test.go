@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,10 +12,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
 )
 
 // The ways in which an outbox begins.
@@ -25,33 +30,51 @@ const (
 	beginsTenant  = "new tenant"
 )
 
-// beginningSim is a world in which table a is an outbox. Its columns are the event's id, its aggregate and its number.
+// What the worlds of each way must have.
+const (
+	checkedLookAheads  = "sessions that look ahead"
+	checkedRowWaits    = "waits for an existing row"
+	checkedStreamWaits = "waits for a streamed event"
+	checkedSkips       = "skipped events"
+	checkedMigrations  = "migrations before an event is delivered"
+)
+
+const simAggregates = 3
+
+// beginningSim is a world in which table a is an outbox. Its columns are the event's id, aggregate and payload.
 type beginningSim struct {
 	*sim
 	kind              string
 	listed, published bool // the outbox has its entry; the stream has its inserts
 	creation          *checkpoint.SlotCreation
-	events            []pendingEvent // the rows, by id
-	written, received map[string]int // the last number of each aggregate
-	lookAheads        int
+	events            []*outboxEvent // the rows, by id
+	owed              []*outboxEvent // not in Kafka yet, by id
+
+	topics *eventTopics
+	skips  storedSkips
+	waits  *waiting.Board // of the process
 }
 
-type pendingEvent struct {
-	values []string
-	xmin   checkpoint.XID
+type outboxEvent struct {
+	id, aggregate string
+	commit        checkpoint.LSN
+	xmin          checkpoint.XID
+	skipped       bool // it may become a dead letter
 }
 
-// TestSimulationOfBeginnings requires that each aggregate's events arrive as 1, 2, 3 and so on, without any exception.
+func (e *outboxEvent) payload() string { return "payload-" + e.id }
+
+// TestSimulationOfBeginnings requires that each aggregate's events arrive once and in order, without any exception.
 func TestSimulationOfBeginnings(t *testing.T) {
 	runAlone(t)
 	first, worlds := max(*firstSeed, 1), max(*seedCount, 30)
 	for _, kind := range []string{beginsFirst, beginsAdopted, beginsLater, beginsTenant} {
-		lookAheads := 0
+		checked := map[string]int{}
 		for seed := first; seed < first+worlds; seed++ {
 			var s *beginningSim
 			synctest.Test(t, func(*testing.T) {
-				s = &beginningSim{sim: newSim(nil, true), kind: kind, written: map[string]int{}, received: map[string]int{}}
-				s.r = rand.New(rand.NewPCG(seed, 4))
+				s = &beginningSim{sim: newSim(nil, true), kind: kind}
+				s.r, s.checked, s.topics = rand.New(rand.NewPCG(seed, 4)), checked, &eventTopics{simKafka: s.kafka}
 				defer s.endSession()
 				defer func() { s.failOnPanic(recover()) }()
 				s.live()
@@ -59,10 +82,14 @@ func TestSimulationOfBeginnings(t *testing.T) {
 			if s.failure != nil {
 				t.Fatalf("%s, -model.seed=%d: %s", kind, seed, s.report())
 			}
-			lookAheads += s.lookAheads
 		}
-		if lookAheads < int(worlds/4) {
-			t.Errorf("%s: the worlds are too tame: only %d sessions have looked ahead", kind, lookAheads)
+		t.Logf("%s: %d worlds; checked: %v", kind, worlds, checked)
+		for _, what := range []string{
+			checkedLookAheads, checkedRowWaits, checkedStreamWaits, checkedSkips, checkedMigrations,
+		} {
+			if checked[what] < int(worlds/4) {
+				t.Errorf("%s: the worlds are too tame: they have only %d %s", kind, checked[what], what)
+			}
 		}
 	}
 }
@@ -90,23 +117,27 @@ func (s *beginningSim) live() {
 	if s.kind != beginsTenant {
 		s.restart()
 	}
-	s.disturb(40)
+	s.disturb(70)
+	s.logf("the faults end")
+	s.topics.missing = ""
 	for range 5000 {
 		if s.db.slot == s.db.end && s.load().Tables[s.outbox().OID].State == checkpoint.TableDone {
-			if fmt.Sprint(s.received) != fmt.Sprint(s.written) {
-				s.fail("the consumer has %v of %v", s.received, s.written)
+			if len(s.owed) > 0 {
+				s.fail("event %s is lost", s.owed[0].id)
 			}
-			return
+			if s.waits.Event() == nil {
+				return
+			}
 		}
 		s.advance()
 	}
-	s.fail("the connector does not catch up")
+	s.fail("the connector does not catch up; waiting event: %v", s.waits.Event())
 }
 
 // disturb lets n things happen to the connector.
 func (s *beginningSim) disturb(n int) {
 	for range n {
-		switch n := s.r.IntN(12); {
+		switch n := s.r.IntN(15); {
 		case n < 5:
 			s.writeEvents()
 		case n < 8 && len(s.events) > 0: // an operator corrects a row
@@ -115,6 +146,10 @@ func (s *beginningSim) disturb(n int) {
 		case n < 11:
 			row := textTuple("1", s.db.end.String(), "0")
 			s.db.commit([]replication.Change{{Op: replication.OpCreate, Relation: s.db.tables[1].rel, New: row}})
+		case n < 13:
+			s.operate()
+		case n < 14:
+			s.migrateOutbox()
 		default:
 			s.restart()
 		}
@@ -130,15 +165,18 @@ func (s *beginningSim) outbox() *replication.Relation { return s.db.tables[0].re
 func (s *beginningSim) writeEvents() {
 	var changes []replication.Change
 	for i := range 1 + s.r.IntN(3) {
-		aggregate := strconv.Itoa(s.r.IntN(3))
-		s.written[aggregate]++
-		values := []string{fmt.Sprintf("%06d.%d", s.db.xid(), i), aggregate, strconv.Itoa(s.written[aggregate])}
+		e := &outboxEvent{
+			id: fmt.Sprintf("%06d.%d", s.db.xid(), i), aggregate: strconv.Itoa(s.r.IntN(simAggregates)),
+			commit: s.db.end, xmin: s.db.xid(),
+		}
+		s.owed = append(s.owed, e)
+		values := s.rowOf(e)
 		if s.published {
 			changes = append(changes,
 				replication.Change{Op: replication.OpCreate, Relation: s.outbox(), New: textTuple(values...)})
 		}
 		if !s.published || s.r.IntN(4) > 0 {
-			s.events = append(s.events, pendingEvent{values, s.db.xid()})
+			s.events = append(s.events, e)
 		}
 		s.logf("event %v at %d, published: %t", values, s.db.end, s.published)
 	}
@@ -175,9 +213,14 @@ func (s *beginningSim) settle(d time.Duration) {
 		return
 	}
 	s.logf("the session ends: %v", s.err)
-	if errors.Is(s.err, errLookedAhead) {
-		s.lookAheads++
-	} else if !errors.Is(s.err, capture.ErrBacklogFirst) && !errors.Is(s.err, capture.ErrNewOutbox) {
+	switch event, waits := errors.AsType[*waiting.Error](s.err); {
+	case waits:
+		s.reportWait(event)
+	case errors.Is(s.err, errLookedAhead):
+		s.checked[checkedLookAheads]++
+	case errors.Is(s.err, capture.ErrBacklogFirst), errors.Is(s.err, capture.ErrNewOutbox):
+	case errors.Is(s.err, snapshot.ErrReadInterrupted): // the id was renamed
+	default:
 		s.must(s.err)
 	}
 	s.endSession()
@@ -195,6 +238,7 @@ func (k beginningSink) Deliver(ctx context.Context, b *router.Batch, cp *checkpo
 	s.later(orderDelivery, func() {
 		s.consumeEvents(b)
 		s.must(s.kafka.store(s.log, cp))
+		s.checkLedger()
 		s.later(orderDelivery, func() { close(answer) })
 	})
 	select {
@@ -205,15 +249,33 @@ func (k beginningSink) Deliver(ctx context.Context, b *router.Batch, cp *checkpo
 	}
 }
 
+// consumeEvents requires that each record is the next event of its aggregate, or that event's dead letter.
 func (s *beginningSim) consumeEvents(b *router.Batch) {
 	for _, r := range s.kafka.produce(b, s.kafka.producer) {
-		if r.Topic != "a" {
+		if r.Topic == s.topicOf("b") {
 			continue
 		}
-		s.logf("received %s of aggregate %s", r.Value, r.Key)
-		s.received[string(r.Key)]++
-		if want := s.received[string(r.Key)]; string(r.Value) != strconv.Itoa(want) {
-			s.fail("aggregate %s gets event %s, want %d", r.Key, r.Value, want)
+		s.logf("received in %s: %s %s", r.Topic, r.Key, r.Value)
+		at := slices.IndexFunc(s.owed, func(e *outboxEvent) bool { return bytes.Contains(r.Value, []byte(e.payload())) })
+		if at < 0 {
+			s.fail("topic %s gets %s, which is repeated or no event", r.Topic, r.Value)
+			return
 		}
+		e := s.owed[at]
+		isID := func(h kgo.RecordHeader) bool { return h.Key == "id" && string(h.Value) == e.id }
+		switch {
+		case slices.ContainsFunc(s.owed[:at], func(other *outboxEvent) bool { return other.aggregate == e.aggregate }):
+			s.fail("event %s overtakes another of aggregate %s", e.id, e.aggregate)
+		case r.Topic == deadTopic && e.skipped:
+			s.checked[checkedSkips]++
+		case r.Topic != topicOfAggregate(e.aggregate), string(r.Key) != e.aggregate, !slices.ContainsFunc(r.Headers, isID):
+			s.fail("event %s has the topic %s, the key %s and the headers %s", e.id, r.Topic, r.Key, r.Headers)
+		}
+		s.owed = slices.Delete(s.owed, at, at+1)
 	}
+}
+
+// owedIndex returns -1 if Kafka has the event.
+func (s *beginningSim) owedIndex(id string) int {
+	return slices.IndexFunc(s.owed, func(e *outboxEvent) bool { return e.id == id })
 }
