@@ -268,7 +268,8 @@ func (s *beginningSim) consumeEvents(b *router.Batch) {
 			s.fail("event %s overtakes another of aggregate %s", e.id, e.aggregate)
 		case r.Topic == deadTopic && e.skipped:
 			s.checked[checkedSkips]++
-		case r.Topic != topicOfAggregate(e.aggregate), string(r.Key) != e.aggregate, !slices.ContainsFunc(r.Headers, isID):
+		case r.Topic != topicOfAggregate(e.aggregate), string(r.Key) != e.aggregate,
+			!slices.ContainsFunc(r.Headers, isID):
 			s.fail("event %s has the topic %s, the key %s and the headers %s", e.id, r.Topic, r.Key, r.Headers)
 		}
 		s.owed = slices.Delete(s.owed, at, at+1)

@@ -12,7 +12,7 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// eventTopics has a topic for each aggregate, of which one may be missing. It implements router.Topics and topicCreator.
+// eventTopics has a topic for each aggregate, and one may be missing. It implements router.Topics and topicCreator.
 type eventTopics struct {
 	*simKafka
 	missing string
