@@ -3,6 +3,7 @@ package capture
 import (
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -18,6 +19,12 @@ type auditHost struct {
 
 // Tables implements audit.Host.
 func (g auditHost) Tables() []snapshot.Table { return g.schedule.Published }
+
+// OnlyCompletes implements audit.Host.
+func (g auditHost) OnlyCompletes(t snapshot.Table) bool {
+	p, _ := g.schedule.Progress(t.OID)
+	return !t.Outbox && g.State(t) == policy.Reading && policy.OnlyCompletes(g.Member(t.String()), p)
+}
 
 // keyReader has the Merger read single rows, for the audit and for repairs.
 type keyReader struct{ merger *snapshot.Merger }

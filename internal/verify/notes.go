@@ -33,8 +33,7 @@ func (c *tablePass) notes(r *TableReport) {
 			"have no xid: verify again under less write load", r.uncertain)
 	}
 	if r.changing > 0 {
-		note("%d keys were written during every pass; they match one of their intermediate states "+
-			"(format.envelope: false)", r.changing)
+		note("%d keys were written during every pass; they match one of their intermediate states", r.changing)
 	}
 	if r.defaulted > 0 {
 		note("%d rows have columns that were added later and are in no record; they count as equal, because the "+

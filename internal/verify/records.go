@@ -34,6 +34,7 @@ type records struct {
 	noColumns    bool          // the table has no columns; earlier releases wrote its rows as null
 	owner        *fold.Owner
 	neighbors    bool // other tables of this connector have records in the topic
+	completing   bool // see tablePass.expectsCompletedRows
 	threshold    uint64
 
 	out         *fold.Spill
@@ -111,7 +112,8 @@ func (s *records) add(r *kgo.Record) error {
 			return err
 		}
 	}
-	if newer && s.audit.search() == nil { // the connector itself discards a search if the whole table is read
+	// The connector itself discards a search if the whole table is read.
+	if newer && !s.completing && s.audit.search() == nil {
 		s.restarted = true
 	}
 	if newer && s.skips(r) {

@@ -56,7 +56,7 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	switch {
 	case policy.StateOf(old, p) == policy.Paused:
 		return false, nil
-	case policy.ReadsUnasked(cp, c.table.String(), c.table.OID), policy.InDoubt(old):
+	case policy.ReadsUnasked(cp, c.table.String(), c.table.OID) && !c.onlyCompletes(cp), policy.InDoubt(old):
 		return true, nil
 	case !known: // new, unless it is set aside or the connector has another configuration
 		return !scheduled && time.Since(c.began) < returnTimeout, nil

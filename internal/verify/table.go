@@ -109,7 +109,7 @@ func (c *tablePass) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.snapshotDone(cp); err != nil {
+	if cp, err = c.awaitListedRows(ctx, cp); err != nil {
 		return err
 	}
 	c.member = cp.Members[c.table.String()]
@@ -404,8 +404,10 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 	if err != nil || c.noTopic != nil {
 		return err
 	}
-	if err := c.snapshotDone(cp); err != nil {
+	if cp, err = c.awaitListedRows(ctx, cp); checkpoint.IsRefusal(err) {
 		return errRetry
+	} else if err != nil {
+		return err
 	}
 	if err := c.applyDecisions(cp); err != nil {
 		return err
@@ -429,7 +431,7 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: c.lsn, visibleBelow: c.visibleBelow, begin: c.ends,
 		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
 		threshold: k.threshold, out: c.records, truncated: map[int32]order{}, last: map[int32]*partitionState{},
-		report: &c.report, comparer: k, moved: c.moved, owner: c.owner,
+		report: &c.report, comparer: k, moved: c.moved, owner: c.owner, completing: c.expectsCompletedRows() && !c.keyless,
 	}
 	if s.neighbors, err = c.hasNeighbors(cp); err != nil {
 		return err

@@ -42,6 +42,8 @@ type Host interface {
 	// Tables returns the captured tables.
 	Tables() []snapshot.Table
 	State(t snapshot.Table) policy.State
+	// OnlyCompletes is policy.OnlyCompletes.
+	OnlyCompletes(t snapshot.Table) bool
 	// Wanted is the opposite of Task.Unread.
 	Wanted(t snapshot.Table) bool
 	// Member returns a table's member as of the next checkpoint. SetAudit changes it, and causes a checkpoint.
@@ -165,10 +167,19 @@ func (a *Auditor) Close() {
 // begin.
 func (a *Auditor) Watch() {
 	for _, t := range a.active {
-		if a.host.State(t.def).Busy() {
+		if a.isDisturbed(t) {
 			a.abandon(t)
 		}
 	}
+}
+
+// isDisturbed reports whether a table is too busy for its phase. With topics.compact-after, ordinary writes have rows
+// read at any rate. A comparison allows for that, but a repair needs the Merger for itself.
+func (a *Auditor) isDisturbed(t *table) bool {
+	if !a.host.State(t.def).Busy() {
+		return false
+	}
+	return t.phase >= deleting || !a.sweeps.Format.Router.Extras.WholeRows || !a.host.OnlyCompletes(t.def)
 }
 
 // Step starts the work that is due. polled means that the Host has the result of a new catalog poll.
@@ -287,7 +298,7 @@ func (t *table) lane() lane {
 // dueTables returns the tables for a lane's next job: one large table, or several small ones.
 func (a *Auditor) dueTables(l lane) (due []*table) {
 	for _, t := range a.tables {
-		if t.lane() == l && t.phase == idle && a.isDue(t) && !a.host.State(t.def).Busy() {
+		if t.lane() == l && t.phase == idle && a.isDue(t) && !a.isDisturbed(t) {
 			due = append(due, t)
 		}
 	}
@@ -410,7 +421,7 @@ func (a *Auditor) advance(t *table) {
 			a.storeAs(t, s)
 		}
 	case held:
-		if a.polls >= t.until {
+		if mergerTaken := t.task.Repair && a.host.State(t.def).Busy(); a.polls >= t.until && !mergerTaken {
 			a.report(t)
 		}
 	case reading:

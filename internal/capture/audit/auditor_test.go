@@ -32,6 +32,7 @@ type bed struct {
 	formerKeyTypes []string
 	unread, outbox bool
 	eventsSent     int
+	state          policy.State
 
 	period      time.Duration
 	limit, rows int64
@@ -68,7 +69,8 @@ func (b *bed) Tables() []snapshot.Table {
 func (b *bed) Marks(string) []checkpoint.StaleMark            { return b.marks }
 func (b *bed) HoldDeletes(sweep.Table, string, sweep.Outcome) {}
 func (b *bed) EventsSent(string)                              { b.eventsSent++ }
-func (*bed) State(snapshot.Table) policy.State                { return policy.Idle }
+func (b *bed) State(snapshot.Table) policy.State              { return b.state }
+func (b *bed) OnlyCompletes(snapshot.Table) bool              { return b.state == policy.Reading }
 func (b *bed) Wanted(snapshot.Table) bool                     { return !b.unread }
 func (b *bed) SetAudit(_, state string)                       { b.stored = state }
 func (b *bed) Member(string) checkpoint.Member {
@@ -292,5 +294,22 @@ func TestTablesThatCannotBeComparedForOneCauseShareALogLine(t *testing.T) {
 	}
 	if got := strings.Count(out.String(), "cannot compare"); got != 2 {
 		t.Errorf("got %d lines, want 2:\n%s", got, &out)
+	}
+}
+
+func TestAReadThatCompletesRowsHoldsUpOnlyTheRepair(t *testing.T) {
+	b := newBed(t)
+	b.sweeps.Format.Router.Extras.WholeRows, b.state, b.result = true, policy.Reading, missing(1)
+	b.step()
+	b.job(t.Context())()
+	for range 3 {
+		b.step()
+	}
+	if got := b.tables["s.t"].phase; got != held || len(b.read) > 0 {
+		t.Fatalf("the phase is %d, and %v are read", got, b.read)
+	}
+	b.state = policy.Idle
+	if b.step(); len(b.read) != 1 {
+		t.Errorf("%v are read, want the missing row", b.read)
 	}
 }

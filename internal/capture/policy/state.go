@@ -105,3 +105,8 @@ func ReadsOnlyKeys(p checkpoint.TableProgress) bool {
 func CompletesRows(p checkpoint.TableProgress) bool {
 	return ReadsOnlyKeys(p) && p.Key != nil && p.Request == nil
 }
+
+// OnlyCompletes reports whether such a read is running, and nothing else makes its table busy.
+func OnlyCompletes(m checkpoint.Member, p checkpoint.TableProgress) bool {
+	return CompletesRows(p) && !p.Paused && !StateOf(m, checkpoint.TableProgress{}).Busy()
+}
