@@ -39,7 +39,7 @@ func (s *beginningSim) begin(state *capture.State) {
 	s.simSession = &simSession{
 		state: state, stream: newSimStream(s.sim), log: checkpoint.NewLog(cp), stop: stop, stopJobs: func() {},
 	}
-	limits := router.Limits{Bytes: 1 << 20, Records: 2 + s.r.IntN(6)}
+	limits := router.Limits{Bytes: 1 << 14, Records: 2 + s.r.IntN(6)}
 	r, err := router.NewRouter(options, s.topics)
 	s.must(err)
 	tables, err := capture.NewCoordinator(ctx, cp, s.db.slot, capture.Options{
