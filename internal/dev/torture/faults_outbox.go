@@ -37,8 +37,12 @@ func (p *plan) outboxes() []*outbox {
 	return append([]*outbox{p.outbox}, p.later...)
 }
 
-// createOutbox creates a table with pending rows, to which the workload writes from now on. It returns the table's
-// entry, which the file lacks so far.
+// skipsPendingRows reports whether a new outbox begins with the stream, whatever its entry says. The application then
+// uses the outbox only once it has begun, so that each of its events is still owed.
+func (p *plan) skipsPendingRows() bool { return streams(p) && p.get("snapshot.mode", "") == "never" }
+
+// createOutbox creates a table. Unless skipsPendingRows, it has pending rows, and the workload writes to it from now
+// on. createOutbox returns the table's entry, which the file lacks so far.
 func (w *world) createOutbox(d dice) (*outbox, section) {
 	w.tags++
 	name := fmt.Sprint("events", w.unique())
@@ -57,6 +61,20 @@ func (w *world) createOutbox(d dice) (*outbox, section) {
 		w.createTopics(topic+".paid", topic+".sent", asTable)
 	}
 	sql := "CREATE SCHEMA IF NOT EXISTS later;" + strings.ReplaceAll(o.create, "app.outbox", o.table)
+	if w.skipsPendingRows() {
+		w.sql("SET LOCAL ROLE app;" + sql)
+	} else {
+		w.useOutbox(d, o, sql)
+	}
+	if w.publication == "TABLE" {
+		w.sql("ALTER PUBLICATION " + w.publicationName() + " ADD TABLE " + o.table)
+	}
+	w.catchUp() // a standby must have the table
+	return o, entry
+}
+
+// useOutbox commits sql with an outbox's first events, and adds the outbox to the workload.
+func (w *world) useOutbox(d dice, o *outbox, sql string) {
 	for range d.between(10, 60) {
 		sql += o.emit(d, d.IntN(writers), "")
 	}
@@ -64,11 +82,6 @@ func (w *world) createOutbox(d dice) (*outbox, section) {
 		w.sql("SET LOCAL ROLE app;" + sql)
 		w.later = append(w.later, o)
 	})
-	if w.publication == "TABLE" {
-		w.sql("ALTER PUBLICATION " + w.publicationName() + " ADD TABLE " + o.table)
-	}
-	w.catchUp() // a standby must have the table
-	return o, entry
 }
 
 func (w *world) listOutbox(entry section) {
@@ -77,14 +90,17 @@ func (w *world) listOutbox(entry section) {
 	w.grantPrintedACLs(w.configFile())
 }
 
-// startUnderLoad waits for a leader while the application writes, and may kill it at once.
-func (w *world) startUnderLoad(d dice) bool {
+// startUnderLoad waits for a leader with the new outbox o while the application writes, and may kill it at once.
+func (w *world) startUnderLoad(d dice, o *outbox) bool {
 	w.await("an instance to deliver", func() bool {
 		w.replenish()
 		w.write(2)
 		leader, _, _ := w.leader()
 		return leader != nil
 	})
+	if w.skipsPendingRows() && w.catchUp() {
+		w.useOutbox(d, o, "")
+	}
 	if w.linger(d, 500*time.Millisecond); d.chance(40) {
 		kill(w, d)
 	}
@@ -93,10 +109,10 @@ func (w *world) startUnderLoad(d dice) bool {
 
 // addOutbox restarts with a new outbox. Its pending rows must precede its newer events.
 func addOutbox(w *world, d dice) bool {
-	_, entry := w.createOutbox(d)
+	o, entry := w.createOutbox(d)
 	w.killAll()
 	w.listOutbox(entry)
-	return w.startUnderLoad(d)
+	return w.startUnderLoad(d, o)
 }
 
 // rollOutOutbox publishes a new outbox as the script for the new file does, while the old file is still in use. The
@@ -131,7 +147,7 @@ func rollOutOutbox(w *world, d dice) bool {
 	for _, in := range old {
 		w.kill(in)
 	}
-	return w.startUnderLoad(d)
+	return w.startUnderLoad(d, o)
 }
 
 func (w *world) publicationOf(o *outbox) string {
