@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -203,9 +204,31 @@ func replaceOutbox(w *world, d dice) bool {
 		}
 		o.insert, o.key = fresh.insert, fresh.key
 		w.apply(sql + o.emit(d, 0, ""))
+		w.declareRowsNew()
 		w.await("the new outbox", w.needsNoOutboxRow) // so that it has a mapping before its next migration
 	})
 	return true
+}
+
+// declareRowsNew requires the refusal of a replacement whose rows no mark tells from copies, and applies its remedy.
+func (w *world) declareRowsNew() {
+	entry := w.config["outbox"].([]section)[0]
+	if entry["after"] != "keep" || entry["snapshot"] != nil {
+		return
+	}
+	refused := false
+	w.mayExit = func(in *instance) bool {
+		asks := in.ExitCode() == 4 && bytes.Contains(in.lastWords(), []byte("snapshot: all if all of its rows are new"))
+		refused = refused || asks
+		return asks
+	}
+	w.await("the refusal of the new outbox", func() bool {
+		w.replenish()
+		return refused
+	})
+	w.killAll()
+	w.mayExit, entry["snapshot"] = nil, "all"
+	w.writeConfig()
 }
 
 // needsNoOutboxRow reports whether each row of the first outbox is delivered, or in the stream.
