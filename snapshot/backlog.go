@@ -84,6 +84,9 @@ func (s *sealedMerger) Overtakes(c *replication.Change) bool {
 	return c.Op == replication.OpCreate && t.hasBacklogLeft() && !s.m.delivered(c) && c.LSN >= t.early.unpublished
 }
 
+// HasBacklogLeft reports whether HoldStream would pause the stream.
+func (s *sealedMerger) HasBacklogLeft(oid uint32) bool { return s.m.tables[oid].hasBacklogLeft() }
+
 // HoldStream pauses the stream until a table's backlog is sent. Call it right after Add.
 func (s *sealedMerger) HoldStream(oid uint32) {
 	t := s.m.tables[oid]

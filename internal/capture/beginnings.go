@@ -86,6 +86,19 @@ func (b *beginnings) check(c *replication.Change) error {
 	return ErrBacklogFirst
 }
 
+// CheckCut returns ErrBacklogFirst if a large transaction must wait for a backlog. Call it before the transaction's
+// first cut: its rest may have events, and no row can be sent between its parts.
+func (g *Coordinator) CheckCut() (err error) {
+	b := &g.roster.beginnings
+	for oid, beside := range b.beside {
+		if beside && sealed.Open(b.merger).HasBacklogLeft(oid) && b.mayGoEarly(oid) {
+			b.o.Logger.Info().Str("table", b.merger.Label(oid)).Msg(logmsg.BacklogFirst)
+			b.o.State.backlogFirst[oid], err = true, ErrBacklogFirst
+		}
+	}
+	return err
+}
+
 // mayGoEarly reports whether a backlog may pause the stream before its table's first event. That of a replacement
 // follows the events of the old table, and a table that needs a new walsender gets none during a pause.
 func (b *beginnings) mayGoEarly(oid uint32) bool {

@@ -273,6 +273,13 @@ func (l *loop) enforceLimits() {
 	if l.stalled || !l.txn.cursor.MayCut() {
 		return
 	}
+	if l.pos.Cut.IsZero() {
+		if err := l.tables.CheckCut(); err != nil {
+			l.stop.cause = err
+			l.stopReading()
+			return
+		}
+	}
 	l.stalled, l.pos = true, l.txn.cursor.Cut(l.pos)
 	if l.notices != nil {
 		l.notices.Cut()

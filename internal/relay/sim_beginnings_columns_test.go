@@ -11,7 +11,7 @@ import (
 
 // migrateOutbox adds a column that a first start would use for events, or renames a column. The entry stays as it is.
 func (s *beginningSim) migrateOutbox() {
-	if stored := s.load().Bindings; stored == nil || len(stored.Outboxes) == 0 {
+	if !s.hasMapping() {
 		return // until then, the entry finds its columns by their names
 	}
 	names := s.columnNames()
@@ -29,6 +29,11 @@ func (s *beginningSim) migrateOutbox() {
 	if len(s.owed) > 0 {
 		s.checked[checkedMigrations]++
 	}
+}
+
+func (s *beginningSim) hasMapping() bool {
+	stored := s.load().Bindings
+	return stored != nil && len(stored.Outboxes) > 0
 }
 
 func (s *beginningSim) columnNames() (names []string) {

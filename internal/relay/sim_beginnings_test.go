@@ -144,8 +144,7 @@ func (s *beginningSim) disturb(n int) {
 			s.events[s.r.IntN(len(s.events))].xmin = s.db.xid()
 			s.db.commit(nil)
 		case n < 11:
-			row := textTuple("1", s.db.end.String(), "0")
-			s.db.commit([]replication.Change{{Op: replication.OpCreate, Relation: s.db.tables[1].rel, New: row}})
+			s.db.commit(s.plainChanges(1))
 		case n < 13:
 			s.operate()
 		case n < 14:
@@ -161,9 +160,19 @@ func (s *beginningSim) disturb(n int) {
 
 func (s *beginningSim) outbox() *replication.Relation { return s.db.tables[0].rel }
 
+func (s *beginningSim) plainChanges(n int) []replication.Change {
+	row := textTuple("1", s.db.end.String(), "0")
+	return slices.Repeat([]replication.Change{{Op: replication.OpCreate, Relation: s.db.tables[1].rel, New: row}}, n)
+}
+
 // writeEvents commits some events. Once the stream has them, their transaction may also delete their rows.
 func (s *beginningSim) writeEvents() {
 	var changes []replication.Change
+	// limits.md: a transaction that is cut before the connector knows a tenant's table precedes its pending rows.
+	known := s.kind != beginsTenant || s.hasMapping()
+	if known && s.r.IntN(3) == 0 {
+		changes = s.plainChanges(5) // often more than a batch
+	}
 	for i := range 1 + s.r.IntN(3) {
 		e := &outboxEvent{
 			id: fmt.Sprintf("%06d.%d", s.db.xid(), i), aggregate: strconv.Itoa(s.r.IntN(simAggregates)),
