@@ -5,6 +5,7 @@ package year
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -34,23 +35,28 @@ func (s *shop) age() {
 	harness.WaitFor(s.t, "retention to remove events", timeout, func() (bool, error) {
 		return s.expired(eventTopic("order")) > 0, nil
 	})
-	topic, removed := s.topic("documents"), 0
+	topic := s.topic("documents")
+	var removed []*kgo.Record
 	compacted := eventually(func() bool {
 		sent := s.consumer.changesOf(topic)
 		left := s.readAnew(topic)
-		removed = len(slices.DeleteFunc(sent, func(r *kgo.Record) bool {
+		removed = slices.DeleteFunc(sent, func(r *kgo.Record) bool {
 			return slices.ContainsFunc(left, func(l *kgo.Record) bool {
 				return l.Partition == r.Partition && l.Offset == r.Offset
 			})
-		}))
-		return removed > 0
+		})
+		return len(removed) > 0
 	})
+	if slices.ContainsFunc(removed, func(r *kgo.Record) bool { return time.Since(r.Timestamp) < *week }) {
+		s.t.Errorf("%s has lost a change that is younger than a week", topic)
+	}
 	if !compacted || s.expired(topic) > 0 {
-		s.t.Errorf("%s is not compacted: %d changes are gone, and %d offsets have expired", topic, removed, s.expired(topic))
+		s.t.Errorf("%s is not compacted: %d changes are gone, and %d offsets have expired",
+			topic, len(removed), s.expired(topic))
 		return
 	}
 	s.t.Logf("retention has removed %d offsets of events, and compaction %d changes of documents",
-		s.expired(eventTopic("order")), removed)
+		s.expired(eventTopic("order")), len(removed))
 }
 
 // expired returns how many offsets retention has removed. Compaction does not move the start of a partition.

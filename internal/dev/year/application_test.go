@@ -97,6 +97,8 @@ func (a *application) statement() string {
 			a.random.IntN(300), a.done+1, a.random.IntN(300))
 	case n < 15:
 		return fmt.Sprintf("INSERT INTO visits (day) VALUES (date '2027-01-01' + %d)", a.load.day)
+	case n < 16: // a nested transaction of Django or Rails
+		return fmt.Sprintf("SAVEPOINT s; UPDATE documents SET rev = rev + 1 WHERE id = %d; RELEASE s", 30+a.random.IntN(200))
 	case n < 25:
 		return fmt.Sprintf("UPDATE documents SET rev = rev + 1 WHERE id = %d", a.random.IntN(30))
 	case n < 45:

@@ -48,6 +48,7 @@ func setUpConnector(t *testing.T, w *harness.World, r *report) *connector {
 func shortenTimes(file section) {
 	under(file, "topics")["compact-after"] = week.String()
 	under(file, "audit")["interval"] = week.String() // a seventh of it would be shorter than one round
+	under(file, "audit")["budget"] = "50%"           // shortens its pauses
 }
 
 type section = map[string]any

@@ -3,6 +3,7 @@
 package year
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -29,7 +30,7 @@ type consumer struct {
 	mu       sync.Mutex
 	tables   copies
 	last     copies         // only the last record of each key, which is what compaction keeps
-	revs     map[string]int // of the last streamed change, by topic and key
+	revs     map[string]int // of the last record, by topic and key
 	events   map[aggregate]int
 	streamed map[string][]*kgo.Record // the changes of tables, by topic
 }
@@ -91,24 +92,40 @@ func (c *consumer) readChange(r *kgo.Record) {
 	}
 	c.tables.of(r.Topic).apply(r, ch)
 	previous := c.last.of(r.Topic)[keyOf(r, ch)]
-	c.last.of(r.Topic)[keyOf(r, ch)] = ch.After
-	if ch.Op == "r" {
+	c.last.of(r.Topic).replace(r, ch)
+	switch {
+	case ch.Op == "r":
 		if c.report.add(rowsRead, 1); ch.After.repeats(previous) {
 			c.report.add(rowsRepeated, 1)
 		}
-		return
+	case ch.Op == "t" && !strings.HasSuffix(r.Topic, ".imports"):
+		c.report.fault(wrongRows, 1, "%s has a truncate that the application did not run", r.Topic)
+	case !slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == "repair" }):
+		c.addStreamed(r)
 	}
-	if !slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == "repair" }) {
-		c.streamed[r.Topic] = append(c.streamed[r.Topic], r)
+	if ch.After["rev"] != nil {
+		c.followRevision(r.Topic+string(r.Key), ch)
 	}
-	if ch.After["rev"] == nil {
-		return
+}
+
+// addStreamed finds doubled changes. Their values have their positions, and so are distinct.
+func (c *consumer) addStreamed(r *kgo.Record) {
+	same := func(o *kgo.Record) bool { return o.Partition == r.Partition && bytes.Equal(o.Value, r.Value) }
+	if r.Value != nil && slices.ContainsFunc(c.streamed[r.Topic], same) {
+		c.report.fault(wrongRows, 1, "%s has this change twice: %s", r.Topic, r.Value)
 	}
-	key := r.Topic + string(r.Key)
-	last, seen := c.revs[key]
+	c.streamed[r.Topic] = append(c.streamed[r.Topic], r)
+}
+
+// followRevision finds lost changes. Only an update may raise the revision of a row that the consumer has.
+func (c *consumer) followRevision(key string, ch change) {
+	want, seen := c.revs[key]
+	if ch.Op == "u" {
+		want++
+	}
 	rev, err := strconv.Atoi(string(ch.After["rev"]))
-	if skips := seen && rev != last+1; skips || err != nil {
-		c.report.fault(wrongRows, 1, "%s: revision %s follows %d", key, ch.After["rev"], last)
+	if skips := seen && rev != want; skips || err != nil {
+		c.report.fault(wrongRows, 1, "%s: a record %q has revision %s, not %d", key, ch.Op, ch.After["rev"], want)
 	}
 	c.revs[key] = rev
 }

@@ -58,6 +58,12 @@ func (t tableCopy) apply(r *kgo.Record, c change) {
 	}
 }
 
+// replace is apply for a topic that is fully compacted: nothing is left of the key's earlier records.
+func (t tableCopy) replace(r *kgo.Record, c change) {
+	delete(t, keyOf(r, c))
+	t.apply(r, c)
+}
+
 // repeats reports whether an earlier record has all values of r. A column that it lacks counts as NULL.
 func (r row) repeats(earlier row) bool {
 	for column, value := range r {

@@ -70,7 +70,7 @@ func (s *shop) judgeNewConsumer(tables []string) {
 	for _, r := range s.readAnew(topics...) {
 		c, err := parseChange(r)
 		must(s.t, err)
-		rebuilt.of(r.Topic).apply(r, c)
+		rebuilt.of(r.Topic).replace(r, c)
 	}
 	for _, table := range tables {
 		s.reportRows("a new consumer", table, s.compare(table, rebuilt[s.topic(table)]))
@@ -111,7 +111,11 @@ func (s *shop) reportRows(who, table string, d difference) {
 func (s *shop) compareFollower(table string) difference {
 	s.consumer.mu.Lock()
 	defer s.consumer.mu.Unlock()
-	return s.compare(table, s.consumer.tables[s.topic(table)])
+	d := s.compare(table, s.consumer.tables[s.topic(table)])
+	if d.rows == 0 && table == "documents" { // after a savepoint, the large values follow in a record of their own
+		return s.compare(table, s.consumer.last[s.topic(table)])
+	}
+	return d
 }
 
 // compare lets PostgreSQL load the copy into the table's current columns, as a sink would.
