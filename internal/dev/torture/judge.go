@@ -67,6 +67,7 @@ func (w *world) verdict() (v oracle.Verdict) {
 		if len(v.Wrong) > 0 || len(v.Pending) == 0 {
 			return true
 		}
+		w.approveAllUndecided()
 		w.sleep(pause) // each reading costs as much as several faults
 		pause = min(2*pause, 5*time.Second)
 		return false

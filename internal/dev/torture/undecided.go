@@ -7,6 +7,23 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
 )
 
+// approveAllUndecided is for a verdict right after a fault, when closeAllowances has not answered yet.
+func (w *world) approveAllUndecided() {
+	if w.polling {
+		return
+	}
+	cp, err := w.checkpoint()
+	if err != nil { // the brokers may be in another world's fault, and the caller tries again
+		w.note("read the checkpoint: %v", err)
+		return
+	}
+	for _, t := range w.tables {
+		if _, done := t.stateIn(cp); done {
+			w.approveUndecided(t, cp)
+		}
+	}
+}
+
 // approveUndecided answers the question that walrelay asks if no comparison can tell, and reports whether the table has
 // work left. The question needs a cause in the world. Otherwise it stays, and excuses nothing.
 func (w *world) approveUndecided(t *table, cp checkpoint.Checkpoint) (busy bool) {
