@@ -76,8 +76,10 @@ func (s *Set) isCurrent(c *comparison) bool {
 	if !published || t.String() != name || t.Outbox != c.table.Outbox || s.o.Aside(t.OID) || s.isRead(t) {
 		return false
 	}
-	m := s.members.Member(name)
-	return m.OID == t.OID && policy.InDoubt(m) && s.o.Topic(t.Schema, t.Name).Name == c.topic.Name &&
+	m, topic := s.members.Member(name), s.o.Topic(t.Schema, t.Name)
+	// A session that has not used the topic yet creates it again with its next record, and does not end.
+	recreated := topic.ID != "" && c.topic.ID != "" && topic.ID != c.topic.ID
+	return m.OID == t.OID && policy.InDoubt(m) && topic.Name == c.topic.Name && !recreated &&
 		slices.Equal(topicMarks(m), topicMarks(c.member))
 }
 

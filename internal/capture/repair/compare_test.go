@@ -100,6 +100,23 @@ func TestAComparisonThatKeepsFailingAsksAndIsTriedAgain(t *testing.T) {
 	b.want("repair:rewrite")
 }
 
+func TestAComparisonDoesNotCountForARecreatedTopic(t *testing.T) {
+	b, known, actual := newBench(t), "", "old"
+	b.o.Topic = func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: table, ID: known} }
+	b.o.Sweep.TopicIDs = func(_ context.Context, topics []string) (map[string]string, error) {
+		return map[string]string{topics[0]: actual}, nil
+	}
+	b.mark(stale.InDoubt)
+	b.want("doubt")
+	finish := b.jobs[0](t.Context())
+	b.jobs, known, actual = nil, "new", "new"
+	finish()
+	b.want("doubt")
+	b.result = differs(10)
+	b.finishComparison()
+	b.want("repair:rewrite")
+}
+
 func TestTheWeightiestDoubtGivesARepairItsCause(t *testing.T) {
 	b := newBench(t)
 	for _, why := range []stale.Subject{stale.WhyCountedCut, stale.WhyKeyAltered, stale.WhyRewritten} {
