@@ -65,7 +65,7 @@ func (d *Draft) SecretRemarks() (lines []string) {
 
 func (d Draft) columnsYAML() string {
 	if len(d.hiding) == 0 {
-		return "  # Every column is sent unless it is named like a secret, or you hide it:\n" +
+		return "  # Every column is sent unless it is named like a password or a token, or you hide it:\n" +
 			"  # columns: {public.users: {exclude: [password_hash], mask: {email: sha256}}}\n"
 	}
 	if d.listed != nil {
