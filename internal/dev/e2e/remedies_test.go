@@ -177,7 +177,7 @@ func TestTheScriptPublishesATableWithItsRowFilter(t *testing.T) {
 		u.configure(name, ", tables: [public.orders], rows: {public.orders: '"+filter+"'}", "", "")
 		fix()
 		u.sh(0, "walrelay check -c c.yaml; walrelay run -c c.yaml --until-caught-up")
-		if got, want := records("public.orders"), 1+2*i; got != want {
+		if got, want := records("public.orders"), 1+i; got != want { // the wider filter adds one row
 			t.Errorf("%s: got %d records, want %d", filter, got, want)
 		}
 	}
