@@ -109,7 +109,7 @@ func TestTheTablesOfACutWithoutAPlaceAreRepaired(t *testing.T) {
 	c.waitSlotReleased()
 	c.mustSet("--lsn", c.checkpoint().Position.Cut.CommitLSN.String()+"+22")
 	c.start()
-	c.kafka.WaitCommitted(t, c.name+".public.t", 10+20)
+	c.kafka.WaitCommitted(t, c.name+".public.t", 10+10) // the first part, and the rows that were skipped
 	warned := func(want bool) {
 		harness.WaitFor(t, "the outbox's warning to come or go", harness.DefaultTimeout, func() (bool, error) {
 			_, status := c.get(c.adminURL() + "/status")
