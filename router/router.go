@@ -199,7 +199,7 @@ func NewRouter(o Options, topics Topics) (*Router, error) {
 	}
 	r.retired, r.o.Bound = o.Bound[""], maps.Clone(o.Bound)
 	delete(r.o.Bound, "")
-	sealed.Open(r).r = r
+	sealed.Open(&r.routerBox).r = r
 	r.followPatterns()
 	var err error
 	if r.shape, err = newShape(o); err != nil {

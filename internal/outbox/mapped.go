@@ -21,7 +21,9 @@ var ErrNoMark = errors.New("an outbox table has no usable mark")
 
 type noMarkError struct{ error }
 
-func (e noMarkError) Unwrap() error      { return e.error }
+func (e noMarkError) Unwrap() error { return e.error }
+
+// Is matches ErrNoMark.
 func (noMarkError) Is(target error) bool { return target == ErrNoMark }
 
 // NoMark makes a refusal match ErrNoMark.

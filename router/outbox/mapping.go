@@ -21,7 +21,7 @@ type sealedSource struct {
 	FailRows bool
 }
 
-func (s *Source) mapping() extras.Mapping { return sealed.Open(s).Mapping }
+func (s *Source) mapping() extras.Mapping { return sealed.Open(&s.sourceBox).Mapping }
 
 // byName returns the index of the table column that has a name in these rows, or -1.
 func (s *Source) byName(name string) int {

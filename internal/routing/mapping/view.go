@@ -19,8 +19,10 @@ type view struct {
 	notes       []string
 }
 
+// Established implements extras.Mapping.
 func (v *view) Established() bool { return v.established }
 
+// Numbers implements extras.Mapping.
 func (v *view) Numbers() (numbers []int16) {
 	for _, at := range v.at {
 		numbers = append(numbers, int16(at+1))
@@ -28,6 +30,7 @@ func (v *view) Numbers() (numbers []int16) {
 	return numbers
 }
 
+// Recognised implements extras.Mapping.
 func (v *view) Recognised(name string) (index int, known bool) {
 	for at, c := range v.columns {
 		if c.Late || len(c.Names) == 0 || c.Names[0] != name {
@@ -47,6 +50,7 @@ func (v *view) Recognised(name string) (index int, known bool) {
 	return -1, false
 }
 
+// Named implements extras.Mapping.
 func (v *view) Named(name string) (index int, known bool) {
 	at := slices.IndexFunc(v.columns, func(c column) bool { return slices.Contains(c.Bound, name) })
 	if at < 0 {
@@ -79,10 +83,12 @@ func (v *view) locate(at int, name string) int {
 	return -1
 }
 
+// Note implements extras.Mapping.
 func (v *view) Note(text string) {
 	v.notes = append(v.notes, fmt.Sprintf("outbox table %s: %s", v.rows.Table, text))
 }
 
+// Keep implements extras.Mapping.
 func (v *view) Keep() {
 	kept := slices.Clone(v.columns)
 	for i := range kept {
