@@ -34,7 +34,8 @@ const limitSQL = `SET LOCAL lock_timeout = '500ms'; SET LOCAL statement_timeout 
 SET LOCAL idle_in_transaction_session_timeout = %[1]d`
 
 // The inspection after the last statement does not count against Migration.Timeout. It still holds the locks, so it has
-// a limit of its own: a multiple of the time that the same queries took before the transaction.
+// a limit of its own: a multiple of the time that the same queries took before the transaction. Many rewritten tables
+// need longer, so it may also take as long as the statements have left of that timeout.
 const (
 	minInspection    = 3 * time.Second
 	inspectionFactor = 4
@@ -135,7 +136,7 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 	if err != nil {
 		return err
 	}
-	after, err := t.inspect(ctx, inspection)
+	after, err := t.inspect(ctx, max(inspection, left))
 	if err != nil {
 		return fmt.Errorf("the statements of the migration passed and were rolled back, but the tables could not be "+
 			"inspected: %w; try again, or check a copy of the database", err)
