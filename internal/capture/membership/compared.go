@@ -42,7 +42,7 @@ func (f finding) leavesRecords() bool {
 	if !isCertain(f.difference) || f.oftenHarmless {
 		return true
 	}
-	return isKeyed(f.member) && policy.Mends(string(policy.CauseOf(f.why())))
+	return isKeyed(f.member) && policy.SendsDifference(string(policy.CauseOf(f.why())))
 }
 
 // mergeColumns is replication.MergeColumns, but a name that has passed to another column leaves the history of the

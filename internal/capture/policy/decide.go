@@ -30,9 +30,9 @@ func Causes() []string {
 //	ALTER TABLE a ALTER email TYPE text USING lower(email) -- a consumer may compare keys without regard to case
 func ChangesKeys(cause string) bool { return cause == Key || cause == Rewrite }
 
-// Mends reports whether a repair with this cause can send only the rows that differ. After the others, no row has a
-// record under its present key.
-func Mends(cause string) bool {
+// SendsDifference reports whether a repair with this cause can send only the rows that differ. After the others, no row
+// has a record under its present key.
+func SendsDifference(cause string) bool {
 	return slices.Contains([]string{Gap, Replaced, Rewrite, Partition}, cause)
 }
 

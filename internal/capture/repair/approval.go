@@ -131,7 +131,7 @@ func waitingRead(m checkpoint.Member) (cause stale.Cause, found bool) {
 }
 
 func (s *Set) deletesByComparison(def snapshot.Table) bool {
-	return s.o.Compare != nil && s.schedule.Wanted(def) && s.mendable(def, s.Describe(def))
+	return s.o.Compare != nil && s.schedule.Wanted(def) && s.differenceFits(def, s.Describe(def))
 }
 
 func (s *Set) approveComparison(t snapshot.Table, what stale.Cause) {

@@ -124,7 +124,7 @@ func (s *Set) whyWhole(c *comparison) string {
 		return "most rows differ"
 	case r.Unfit, mayChangeKeys && hasFormerKeys:
 		return "its keys may have changed"
-	case !s.schedule.Wanted(def), !s.mendable(def, s.Describe(def)), unsent > 0 && len(r.Keys)+len(r.Gone) == 0:
+	case !s.schedule.Wanted(def), !s.differenceFits(def, s.Describe(def)), unsent > 0 && len(r.Keys)+len(r.Gone) == 0:
 		return "its rows cannot be sent one by one"
 	}
 	return ""

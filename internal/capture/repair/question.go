@@ -116,14 +116,14 @@ func (s *Set) closeQuestion(t snapshot.Table) {
 	s.o.OnChange()
 }
 
-// mendable reports whether single records can repair a topic now.
-func (s *Set) mendable(def snapshot.Table, t sweep.Table) bool {
-	return !s.isRead(def) && s.mendableAfterRead(def, t)
+// differenceFits reports whether single records can repair a topic now.
+func (s *Set) differenceFits(def snapshot.Table, t sweep.Table) bool {
+	return !s.isRead(def) && s.differenceFitsAfterRead(def, t)
 }
 
-// mendableAfterRead is mendable for the time after the table's read. A comparison sees the columns of keys, but neither
-// their other bytes nor the table that a record names.
-func (s *Set) mendableAfterRead(def snapshot.Table, t sweep.Table) bool {
+// differenceFitsAfterRead is differenceFits for the time after the table's read. A comparison sees the columns of keys,
+// but neither their other bytes nor the table that a record names.
+func (s *Set) differenceFitsAfterRead(def snapshot.Table, t sweep.Table) bool {
 	if t.Key == nil || def.Whole || len(t.FormerKeyTypes) > 0 || s.hasAnonymousNeighbors(t) {
 		return false
 	}
@@ -133,9 +133,9 @@ func (s *Set) mendableAfterRead(def snapshot.Table, t sweep.Table) bool {
 	return !slices.ContainsFunc(s.members.Marks(t.String()), s.needsWholeRead)
 }
 
-func (s *Set) mends(cause stale.Cause) bool {
+func (s *Set) sendsDifference(cause stale.Cause) bool {
 	mayHaveOtherKeySchema := cause == policy.Replaced && s.members.TypedKeys()
-	return policy.Mends(string(cause)) && !mayHaveOtherKeySchema
+	return policy.SendsDifference(string(cause)) && !mayHaveOtherKeySchema
 }
 
 // needsWholeRead reports whether a mark may stand for a read of the whole table that was put off or not finished.
@@ -146,9 +146,9 @@ func (s *Set) needsWholeRead(stored checkpoint.StaleMark) bool {
 	case stale.OldRecords: // a comparison sees only the columns that are sent
 		return m.Subject != stale.WhyColumnRules
 	case stale.DeletesWait:
-		return !s.mends(m.Cause) || policy.ChangesKeys(string(m.Cause))
+		return !s.sendsDifference(m.Cause) || policy.ChangesKeys(string(m.Cause))
 	case stale.Undecided:
-		return !s.mends(m.Cause) && s.members.TypedKeys()
+		return !s.sendsDifference(m.Cause) && s.members.TypedKeys()
 	case stale.Unswept, stale.Cancelled, stale.Missed, stale.OtherKeys, stale.Unknown:
 		return s.members.TypedKeys()
 	}

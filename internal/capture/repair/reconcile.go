@@ -65,10 +65,10 @@ func (s *Set) decide(def snapshot.Table, n membership.Need, others ...membership
 		origin, n.Cause = policy.Doubted, policy.CauseOf(n.Why)
 	}
 	facts := s.facts(def, t, origin)
-	facts.Partial = s.mendable(def, t) && !slices.ContainsFunc(needs, s.affectsAllRows)
+	facts.Partial = s.differenceFits(def, t) && !slices.ContainsFunc(needs, s.affectsAllRows)
 	// ALTER TABLE a ATTACH PARTITION a_new …; DROP TABLE a_old: the rows that a read has sent stay right.
 	if !slices.ContainsFunc(needs, func(n membership.Need) bool { return n.Cause != policy.Partition }) {
-		facts.Partial = s.mendableAfterRead(def, t)
+		facts.Partial = s.differenceFitsAfterRead(def, t)
 	}
 	if facts.ComparesFirst(origin) { // dueTables applies the limit
 		s.compareFirst(def, needs)
@@ -100,7 +100,7 @@ func (s *Set) affectsAllRows(n membership.Need) bool {
 	if n.Why == stale.WhySharedKey || n.Why == stale.WhyColumnWithheld || n.Why == stale.WhyColumnExcluded {
 		return true
 	}
-	return n.Certain() && !s.mends(n.Cause)
+	return n.Certain() && !s.sendsDifference(n.Cause)
 }
 
 func (s *Set) compareFirst(t snapshot.Table, needs []membership.Need) {

@@ -109,7 +109,7 @@ func (t *trial) workFor(f membership.Finding) work {
 		glob.Value(t.o.DroppedPartitions, f.Table) == partitions.Keep
 	w.unsettled = w.unsettled || differsUnwarned(t.facts.Checkpoint.Members[f.Table], keepsPartitions)
 	w.otherKeys = f.OtherKeys || len(t.facts.Checkpoint.Members[f.Table].FormerKeyTypes) > 0
-	affectsAllRows := !f.InDoubt && !policy.Mends(w.cause)
+	affectsAllRows := !f.InDoubt && !policy.SendsDifference(w.cause)
 	w.facts.Partial = w.facts.Partial && !w.otherKeys && !affectsAllRows
 	if d, known := t.forecast.diffs[f.OID]; known {
 		w.diff, w.rows = &d, d.rows
