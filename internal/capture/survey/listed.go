@@ -48,6 +48,11 @@ func (v *Result) lists(publication string, t replication.Table) bool {
 	return found
 }
 
+// listsOnly reports whether a table is in this publication of a plan, and not in the other.
+func (v *Result) listsOnly(publication string, p replication.Plan, t replication.Table) bool {
+	return v.lists(publication, t) && v.lists(p.Publication, t) != v.lists(p.InsertPublication, t)
+}
+
 // keepNarrowedOutboxes counts an outbox as published, with a warning, if somebody has given it a harmless column list
 // that the role cannot undo. Its events are whole, so it need not be set aside.
 func (s *Surveyor) keepNarrowedOutboxes(ctx context.Context, v *Result) error {

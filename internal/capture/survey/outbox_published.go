@@ -28,6 +28,8 @@ func (s *Surveyor) removable(v *Result, p replication.Plan) (listed map[uint32]b
 			continue
 		}
 		switch publication := s.otherListing(v, t, planned[t.OID]); {
+		case v.listsOnly(planned[t.OID], p, t):
+			listed[t.OID] = false // the script for a newer file may be adding it to the other publication
 		case publication == "":
 		case s.isOutbox(t):
 			listed[t.OID] = planned[t.OID] != ""
