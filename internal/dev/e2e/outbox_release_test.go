@@ -16,10 +16,10 @@ func (s *eventShop) withSecondOutbox() string {
 	return strings.Replace(s.config, "outbox: [", "outbox: [{table: public.second, topic: '{prefix}.good'}, ", 1)
 }
 
-// emitSecond writes an event to the table second, and deletes its row unless it is kept.
+// emitSecond writes an event to the table second, and deletes its row in the same transaction unless it is kept.
 func (s *eventShop) emitSecond(id int, kept bool) {
-	s.SQL(fmt.Sprintf("INSERT INTO second (id, payload) VALUES (%d, 'x'); DELETE FROM second WHERE id = %[1]d AND NOT %t",
-		id, kept))
+	s.SQL(fmt.Sprintf(`BEGIN; INSERT INTO second (id, payload) VALUES (%d, 'x');
+		DELETE FROM second WHERE id = %[1]d AND NOT %t; COMMIT`, id, kept))
 }
 
 func TestAnInstanceWithAnOlderFilePassesNoEvent(t *testing.T) {
