@@ -96,7 +96,7 @@ func (s *sim) logger() zerolog.Logger {
 	if *traceLog && s.traced {
 		return zerolog.New(s)
 	}
-	return zerolog.Nop()
+	return zerolog.New(s).Level(zerolog.WarnLevel)
 }
 
 // start starts a new process.

@@ -3,6 +3,7 @@ package relay
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,7 @@ type draftTopic struct {
 	mayRepair   bool // something has happened that the records alone do not show
 	mayTruncate bool // its table has been without a key for longer than a transaction
 	repaired    bool // the connector has begun a re-read, or has warned instead
+	unconfirmed bool // the log has warned that the stream may lack its changes
 	session     *simSession
 }
 
@@ -249,6 +251,15 @@ func (s *sim) followDraft(name string, m checkpoint.Member) {
 	}
 }
 
+var unconfirmedDraft = regexp.MustCompile(`"table":"s\.(n\d+)".*"cannot confirm that the stream has all changes`)
+
+// noteUnconfirmed notes a warning about a draft that is only in the log.
+func (s *sim) noteUnconfirmed(line []byte) {
+	if found := unconfirmedDraft.FindSubmatch(line); found != nil {
+		s.drafts[string(found[1])].unconfirmed = true
+	}
+}
+
 // judgeDrafts fails unless each draft equals its copy or has a warning, and each repair and warning has a cause.
 func (s *sim) judgeDrafts() {
 	for _, t := range s.db.drafts {
@@ -264,7 +275,9 @@ func (s *sim) judgeDrafts() {
 				s.fail("draft %s has a warning without a cause, or that the status lacks: %s", t, mark.Text)
 			}
 		}
-		if len(marks) > 0 {
+		// A limit: "Before a catalog poll has seen a new table, the table leaves the publication and returns"
+		tooLargeToTell := topic.unconfirmed && s.did["republish"] && s.with["reread-limit"]
+		if len(marks) > 0 || tooLargeToTell {
 			continue
 		}
 		s.checked["equal drafts"]++

@@ -197,7 +197,9 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	interrupted := kind == stale.UnsentTruncate && s.did["truncate "+t.id] && s.did["kill"]
 	// limits.md: "A table in doubt cannot be compared"
 	sharesOrLacksKey := !s.with["own-topics"] || t.key == nil
-	if s.with["bare"] && sharesOrLacksKey && s.did["rewrite"] {
+	// A truncate no longer explains a new file after a restart or a VACUUM FULL that precedes the next poll.
+	mayBeInDoubt := s.did["rewrite"] || s.did["truncate "+t.id]
+	if s.with["bare"] && sharesOrLacksKey && mayBeInDoubt {
 		caused = caused || kind == stale.Doubt || kind == stale.ReadWaits
 	}
 	if !caused && !unfinished && !noTruncate && !interrupted {

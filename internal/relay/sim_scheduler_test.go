@@ -182,9 +182,12 @@ func (s *sim) logf(format string, args ...any) {
 	}
 }
 
-// Write adds a line of the connector's log to the trace.
+// Write takes a line of the connector's log.
 func (s *sim) Write(line []byte) (int, error) {
-	s.logf("    %s", bytes.TrimSpace(line))
+	if *traceLog {
+		s.logf("    %s", bytes.TrimSpace(line))
+	}
+	s.noteUnconfirmed(line)
 	return len(line), nil
 }
 
