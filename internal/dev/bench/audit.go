@@ -27,7 +27,7 @@ const (
 
 // audit damages the topic of a large table that is being updated, turns the audit on, and waits for the repairs.
 func (b *bench) audit(ctx context.Context) error {
-	l := b.newBacklog(10*b.rows, false)
+	l := newBacklog(10 * b.rows)
 	if err := b.db.reset(ctx); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (b *bench) audit(ctx context.Context) error {
 	return b.withSnapshot(ctx, b.relay(), l.rows, func(j *job, _ usage, _ values) error {
 		j.settings["source.tables"] = []string{"public.orders", "public." + ticksTable}
 		// The application updates even ids, and the damage is in odd ones.
-		p := &probe{topic: j.name + ".public." + ticksTable, rate: max(b.rate/updatesPerTick, 1), insert: fmt.Sprintf(`
+		p := &probe{topic: j.name + ".public." + ticksTable, rate: max(b.rate/2, 1), insert: fmt.Sprintf(`
 WITH updated AS (UPDATE orders SET amount = amount + 1 WHERE id = ANY (ARRAY(
   SELECT 2 + 2 * (($1::int8 * %[1]d + i) * 7919 %% %[2]d) FROM generate_series(1, %[1]d) i)))
 INSERT INTO ticks VALUES ($1)`, updatesPerTick, l.rows/2)}
@@ -90,7 +90,7 @@ func (b *bench) measureAudit(ctx context.Context, j *job, p *probe, pid, rows in
 		if err := errors.Join(setAudit(on), connect.Sleep(ctx, b.window/5)); err != nil { // a reload starts a session
 			return err
 		}
-		if err := measure(variant, func() error { return connect.Sleep(ctx, 2*b.window) }); err != nil {
+		if err := measure(variant, func() error { return connect.Sleep(ctx, b.window) }); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -25,14 +28,14 @@ func TestMain(m *testing.M) {
 // runTiny runs workloads at their smallest size, and returns the directory of the results.
 func runTiny(t *testing.T, binary, only string) (string, error) {
 	dir := t.TempDir()
-	args := strings.Fields("-embedded -rows 1000 -runs 1 -window 200ms -rate 100 -tables 5 -only " + only)
+	args := strings.Fields("-embedded -rows 1000 -runs 2 -window 200ms -rate 100 -tables 15 -release= -only " + only)
 	return dir, run(t.Context(), append(args, "-binary", binary, "-out", dir), io.Discard, t.Output())
 }
 
 //test:slow
 func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 	harness.SkipInShort(t)
-	const only = "outbox,latency,snapshot,snapshot-uuid,long-checkpoint,many-tables,spread,spread-latency,spread-snapshot,small-tables"
+	const only = "mixed,row-bytes,latency,snapshot,long-checkpoint,partitions,start"
 	dir, err := runTiny(t, harness.Binary(t), only)
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +74,7 @@ func loadReport(t *testing.T, dir string) (r report) {
 
 func TestALaterRunKeepsTheOtherWorkloads(t *testing.T) {
 	dir, first := t.TempDir(), report{Flags: "first", Versions: []string{"Kafka", "Debezium"}}
-	first.add("table", "TCP", "walrelay", values{seconds: 1})
+	first.add("mixed", "TCP", "walrelay", values{seconds: 1})
 	first.add("bulk", "captured", "walrelay", values{seconds: 2})
 	if err := first.save(dir); err != nil {
 		t.Fatal(err)
@@ -80,7 +83,7 @@ func TestALaterRunKeepsTheOtherWorkloads(t *testing.T) {
 	if err := r.keep(dir, []string{"bulk"}); err != nil {
 		t.Fatal(err)
 	}
-	for text, want := range map[string]bool{"first`": true, "second`": true, "Debezium": true, "## table": true, "## bulk": false} {
+	for text, want := range map[string]bool{"first`": true, "second`": true, "Debezium": true, "## mixed": true, "## bulk": false} {
 		if strings.Contains(r.markdown(), text) != want {
 			t.Errorf("want %q: %t, in\n%s", text, want, r.markdown())
 		}
@@ -96,14 +99,34 @@ func TestAConnectorThatDeliversNothingFailsTheRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := runTiny(t, idle, "outbox"); err == nil || !strings.Contains(err.Error(), "0 records, want 1000") {
+	if _, err := runTiny(t, idle, "marks"); err == nil || !strings.Contains(err.Error(), "0 records, want 50") {
 		t.Errorf("error %v, want one with the counts", err)
+	}
+}
+
+func TestLostAndRepeatedChangesFailTheRun(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "a.t", "other.t", eventTopic))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	k, value := &broker{addr: cluster.ListenAddrs()[0]}, []byte("v")
+	if err := k.withClient(func(c *kgo.Client) error {
+		return c.ProduceSync(t.Context(), &kgo.Record{Topic: "a.t", Value: value}, &kgo.Record{Topic: "a.t"},
+			&kgo.Record{Topic: "other.t", Value: value}, &kgo.Record{Topic: eventTopic, Value: value}).FirstErr()
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for changes, right := range map[int]bool{1: false, 2: true, 3: false} {
+		if err := k.checkAdded(t.Context(), "a.", nil, tally{changes: changes}); (err == nil) != right {
+			t.Errorf("%d changes were written, and 2 delivered: error %v", changes, err)
+		}
 	}
 }
 
 func TestWrongFlagsAreExplained(t *testing.T) {
 	for args, want := range map[string]string{
-		"-only A": "choose from outbox", "outbox": "with -only", "-rows 1": "at least", "-embedded -debezium": "remove",
+		"-only A": "choose from mixed", "outbox": "with -only", "-rows 1": "at least", "-embedded -debezium": "remove",
 		"-sizes 5M": "want numbers",
 	} {
 		if _, err := parse(strings.Fields(args), io.Discard); err == nil || !strings.Contains(err.Error(), want) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
@@ -22,8 +21,6 @@ var schema string
 // backlogSlot stays at the start of a backlog. Each subject reads a copy of it, so all read the same WAL.
 const backlogSlot = "backlog"
 
-const sharedBuffers = "256MB"
-
 // database is the PostgreSQL server, with a connection to its database "bench".
 type database struct {
 	server *pgserver.Server
@@ -32,15 +29,12 @@ type database struct {
 }
 
 func startDatabase(ctx context.Context, dir string, o options) (*database, error) {
-	socket, shards := slices.Contains(o.only, "socket"), o.shards
+	shards := o.shards
 	// Checkpoints and autovacuum would disturb one subject and not the others.
 	settings := map[string]string{
-		"shared_buffers": sharedBuffers, "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off",
-		"ssl": "on", "max_replication_slots": strconv.Itoa(20 + 2*shards), "max_wal_senders": strconv.Itoa(20 + 2*shards),
+		"shared_buffers": "256MB", "max_wal_size": "8GB", "checkpoint_timeout": "1h", "autovacuum": "off",
+		"max_replication_slots": strconv.Itoa(20 + 2*shards), "max_wal_senders": strconv.Itoa(20 + 2*shards),
 		"max_connections": strconv.Itoa(100 + 8*shards), "jit": "off",
-	}
-	if socket {
-		settings["unix_socket_directories"] = pgsetup.SocketDir
 	}
 	server, err := pgsetup.Start(ctx, pgserver.Options{Major: o.postgres, Dir: dir, Settings: settings})
 	if err != nil {
@@ -86,30 +80,6 @@ func (db *database) connect(ctx context.Context, dsn string) error {
 	return err
 }
 
-// restart restarts the server with an empty cache of this size.
-func (db *database) restart(ctx context.Context, buffers string) error {
-	if err := db.server.Restart(ctx, map[string]string{"shared_buffers": buffers}); err != nil {
-		return fmt.Errorf("restart PostgreSQL: %w", err)
-	}
-	return db.reconnect(ctx)
-}
-
-// reconnect replaces the connection after a restart.
-func (db *database) reconnect(ctx context.Context) error {
-	_ = db.conn.Close(ctx) // the server has closed it
-	return db.connect(ctx, db.dsn)
-}
-
-// statistic returns the result of a query, once the other clients have exited and so reported their counts.
-func (db *database) statistic(ctx context.Context, sql string) (x float64, err error) {
-	if err := db.waitUntil(ctx, "the other clients to exit",
-		`SELECT count(*) = 1 FROM pg_stat_activity WHERE datname = current_database()`); err != nil {
-		return 0, err
-	}
-	err = db.conn.QueryRow(ctx, sql).Scan(&x)
-	return x, err
-}
-
 // reset recreates the database with its schema, and runs the statements in it.
 func (db *database) reset(ctx context.Context, statements ...string) error {
 	if err := errors.Join(db.dropSlots(ctx, "%"), db.connect(ctx, db.server.DSN())); err != nil {
@@ -137,8 +107,8 @@ func createSlot(name string) string {
 	return `SELECT pg_create_logical_replication_slot('` + name + `', 'pgoutput')`
 }
 
-func copyBacklogSlot(name string) string {
-	return `SELECT pg_copy_logical_replication_slot('` + backlogSlot + `', '` + name + `')`
+func copySlot(from, name string) string {
+	return `SELECT pg_copy_logical_replication_slot('` + from + `', '` + name + `')`
 }
 
 // waitUntil polls a query that returns a boolean.

@@ -18,21 +18,40 @@ const defaultPartitions = 6
 // settings are keys of walrelay's configuration, with at most one dot.
 type settings map[string]any
 
+// applyTo sets the keys in a parsed file. A value of nil removes a key without a dot.
+func (s settings) applyTo(file settings) {
+	for path, value := range s {
+		section, key, nested := strings.Cut(path, ".")
+		switch keys, exists := file[section].(settings); {
+		case value == nil:
+			delete(file, path)
+		case !nested:
+			file[path] = value
+		case exists:
+			keys[key] = value
+		default:
+			file[section] = settings{key: value}
+		}
+	}
+}
+
+// newName returns a name for a connector.
+func (b *bench) newName() string {
+	b.names++
+	return fmt.Sprint("bench", b.names)
+}
+
 // job is the task of one connector in one run.
 type job struct {
-	name       string // also that of its slot, and the prefix of its topics
-	table      string
-	pattern    string // a regular expression for the tables, if there are several
-	partitions int    // of all its topics, if it has a pattern
-	latency    bool   // a peer is tuned for latency instead of throughput
-	dir        string
-	settings   settings
+	name     string // also that of its slot, and the prefix of its topics
+	table    string
+	dir      string
+	settings settings
 }
 
 // withJob calls f with a new job, and then removes the job's slots and topics.
 func (b *bench) withJob(ctx context.Context, table string, f func(*job) error) error {
-	b.jobs++
-	j := &job{name: fmt.Sprint("bench", b.jobs), table: table, latency: table == ticksTable, dir: b.dir}
+	j := &job{name: b.newName(), table: table, dir: b.dir}
 	j.settings = settings{
 		"name": j.name, "source.dsn": b.db.dsn, "source.slot": j.name, "source.tables": []string{"public." + table},
 		"source.publication": "bench", "source.publication-mode": "existing", "snapshot.mode": "never",
@@ -47,30 +66,10 @@ func (b *bench) withJob(ctx context.Context, table string, f func(*job) error) e
 // topic returns the topic of the job's table.
 func (j *job) topic() string { return j.name + ".public." + j.table }
 
-func (j *job) setOutbox(after string) {
-	j.settings["outbox"] = []settings{{"table": "public.outbox", "topic": j.name + ".{event_type}", "after": after}}
-}
-
-// eventTopics returns the topics of the first n event types in schema.sql.
-func (j *job) eventTopics(n int) (topics []string) {
-	for i := range n {
-		topics = append(topics, fmt.Sprint(j.name, ".created", i))
-	}
-	return topics
-}
-
 // writeConfig returns the path of a configuration file with the job's settings.
 func (j *job) writeConfig() (string, error) {
 	nested := settings{}
-	for path, value := range j.settings {
-		if section, key, ok := strings.Cut(path, "."); !ok {
-			nested[path] = value
-		} else if keys, ok := nested[section].(settings); ok {
-			keys[key] = value
-		} else {
-			nested[section] = settings{key: value}
-		}
-	}
+	j.settings.applyTo(nested)
 	text, err := json.MarshalIndent(nested, "", " ") // JSON is YAML
 	if err != nil {
 		return "", err

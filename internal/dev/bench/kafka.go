@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"io"
 	"maps"
 	"os"
@@ -35,7 +34,7 @@ type broker struct {
 	pid                  int
 	embedded             bool
 	pause, resume, close func() error
-	proxied              atomic.Int64 // bytes of responses through withDistance
+	proxied              atomic.Int64 // bytes of responses through withProxy
 }
 
 func startBroker(ctx context.Context, embedded bool) (*broker, error) {
@@ -142,27 +141,19 @@ func (k *broker) createTopics(ctx context.Context, partitions int, topics ...str
 	})
 }
 
-// fillerKey is the key of the records of useTopics, which no subject has sent.
-const fillerKey = "filler"
-
-// useTopics makes new topics resemble those of a running connector. A broker maps a partition's index files at the
-// first write after its first 4 KiB, which can take a millisecond each.
-func (k *broker) useTopics(ctx context.Context, partitions int, topics ...string) error {
-	value := make([]byte, 5<<10)
-	return k.withClient(func(client *kgo.Client) error {
-		for range 2 {
-			var records []*kgo.Record
-			for _, topic := range topics {
-				for p := range int32(partitions) {
-					records = append(records, &kgo.Record{Topic: topic, Partition: p, Key: []byte(fillerKey), Value: value})
-				}
-			}
-			if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
-				return fmt.Errorf("write the first records: %w", err)
-			}
+// cloneTopics creates the topics of a connector's tables under another prefix, with the same partitions.
+func (k *broker) cloneTopics(ctx context.Context, from, to string) error {
+	ends, err := k.ends(ctx, tableTopics(from))
+	byCount := map[int][]string{}
+	for topic, partitions := range ends {
+		if rest, ok := strings.CutPrefix(topic, from); ok {
+			byCount[len(partitions)] = append(byCount[len(partitions)], to+rest)
 		}
-		return k.settle(ctx)
-	}, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	}
+	for partitions, topics := range byCount {
+		err = errors.Join(err, k.createTopics(ctx, partitions, topics...))
+	}
+	return err
 }
 
 func (k *broker) deleteTopics(ctx context.Context) error {
@@ -209,23 +200,6 @@ func (k *broker) waitForOffsets(ctx context.Context, n int, topics ...string) er
 	})
 }
 
-// waitForKeys consumes records until it has seen n different keys.
-func (k *broker) waitForKeys(ctx context.Context, n int, topics ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
-	defer cancel()
-	return k.withClient(func(client *kgo.Client) error {
-		seed, seen := maphash.MakeSeed(), make(map[uint64]bool, n)
-		for len(seen) < n {
-			fetches := client.PollFetches(ctx)
-			if err := fetches.Err(); err != nil {
-				return fmt.Errorf("wait for %d more keys in %s: %w", n-len(seen), topics[0], err)
-			}
-			fetches.EachRecord(func(r *kgo.Record) { seen[maphash.Bytes(seed, r.Key)] = true })
-		}
-		return nil
-	}, kgo.ConsumeTopics(topics...))
-}
-
 // checkCount consumes the topics, so that no subject can be fast by losing records.
 func (k *broker) checkCount(ctx context.Context, want int, topics ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
@@ -240,7 +214,7 @@ func (k *broker) checkCount(ctx context.Context, want int, topics ...string) err
 				id := fmt.Sprint(p.Topic, "/", p.Partition)
 				end := next[id]
 				for _, r := range p.Records {
-					if end = r.Offset + 1; !r.Attrs.IsControl() && string(r.Key) != fillerKey {
+					if end = r.Offset + 1; !r.Attrs.IsControl() {
 						got++
 					}
 				}

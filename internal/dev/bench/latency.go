@@ -4,151 +4,96 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-	"golang.org/x/sync/errgroup"
-
-	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
+// streamer is a subject that delivers what is written while observe runs.
+type streamer struct {
+	name, prefix string
+	run          func(observe observer) error
+}
+
+// latency measures the mixed workload at a steady rate.
 func (b *bench) latency(ctx context.Context) error {
-	if err := b.db.reset(ctx); err != nil {
-		return err
-	}
-	var subjects []peer
-	for _, r := range b.relays() {
-		subjects = append(subjects, r)
-	}
-	bare := &bareProducer{kafka: b.kafka}
-	eager := relay{"walrelay, max-delay 2ms", b.binary, settings{"batch.max-delay": "2ms"}}
-	subjects = append(append(subjects, eager, bare), b.peers...)
-	for range b.runs {
-		for i, subject := range subjects {
-			v, sample, err := b.latencyOf(ctx, subject, b.window)
-			if err != nil {
-				return fmt.Errorf("%s: %w", subject, err)
-			}
-			if i == 0 {
-				bare.like = sample
-			}
-			b.record("one-row transactions", subject.String(), v)
-		}
-	}
-	return nil
-}
-
-// withTicks calls f with a job that has its slot and topic, and a probe for it.
-func (b *bench) withTicks(ctx context.Context, f func(*job, *probe) error) error {
-	return b.withJob(ctx, ticksTable, func(j *job) error {
-		if err := errors.Join(b.db.exec(ctx, `TRUNCATE ticks`, createSlot(j.name)),
-			b.kafka.createTopics(ctx, defaultPartitions, j.topic())); err != nil {
-			return err
-		}
-		return f(j, &probe{insert: insertTick, topic: j.topic()})
-	})
-}
-
-// latencyOf measures one subject for d, and also returns one of its records.
-func (b *bench) latencyOf(ctx context.Context, subject peer, d time.Duration) (v values, r *kgo.Record, err error) {
-	err = b.withTicks(ctx, func(j *job, p *probe) error {
-		if bare, ok := subject.(*bareProducer); ok {
-			bare.rows = make(chan int, 1<<16)
-			p.onCommit = bare.rows
-		}
-		defer func() { r = p.sample }()
-		return subject.run(ctx, j, func(ctx context.Context, _ int) error {
-			return b.withProbe(ctx, p, func(ctx context.Context) (err error) {
-				addCores := watchCores()
-				if v, err = p.measure(ctx, d); err == nil {
-					addCores(v)
-				}
-				return err
-			})
-		})
-	})
-	return v, r, err
-}
-
-// warmUpBroker loads the broker with large and small transactions, until the JVM has compiled their code.
-func (b *bench) warmUpBroker(ctx context.Context) error {
-	if b.embedded || b.warmUp <= 0 {
-		return nil
-	}
-	b.logf("warming up Kafka for %s", b.warmUp)
-	l := b.newBacklog(b.rows/4, false)
-	if err := b.write(ctx, l); err != nil {
-		return err
-	}
-	for began := time.Now(); time.Since(began) < b.warmUp; {
-		if _, err := b.catchUp(ctx, l, b.relay()); err != nil {
-			return err
-		}
-		if _, _, err := b.latencyOf(ctx, b.relay(), b.warmUp/4); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// barePause separates two transactions of one transactional id. With less, the broker often delays the second.
-const barePause = 3 * time.Millisecond
-
-// bareProducer is the floor for latency. It gets its rows straight from the writer, and commits them with a checkpoint.
-type bareProducer struct {
-	kafka *broker
-	like  *kgo.Record // supplies the value and headers
-	rows  chan int
-}
-
-func (p *bareProducer) String() string { return "bare producer" }
-
-func (p *bareProducer) run(ctx context.Context, j *job, observe observer) error {
-	if err := p.kafka.createTopics(ctx, 1, j.name); err != nil {
-		return err
-	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(p.kafka.addr), kgo.TransactionalID(j.name),
-		kgo.ProducerLinger(time.Second), kgo.MetadataMinAge(50*time.Millisecond),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ConcurrentTransactionsBackoff(2*time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
+	subjects, err := b.prepareStreamers(ctx)
 	if err != nil {
 		return err
 	}
-	defer client.Close()
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error {
-		defer close(p.rows)
-		return observe(ctx, 0)
-	})
-	group.Go(func() error {
-		var ended time.Time
-		for id := range p.rows {
-			err := connect.Sleep(ctx, barePause-time.Since(ended))
-			if err = errors.Join(err, p.commit(ctx, client, j, id)); err != nil {
-				return err
-			}
-			ended = time.Now()
+	b.logf("warming up the JVMs")
+	for _, s := range subjects {
+		if _, err := b.latencyOf(ctx, s, b.window/2); err != nil {
+			return fmt.Errorf("%s: %w", s.name, err)
 		}
-		return nil
-	})
-	return group.Wait()
+	}
+	for run := range b.runs {
+		for _, s := range inTurn(run, subjects) {
+			v, err := b.latencyOf(ctx, s, b.window)
+			if err != nil {
+				return fmt.Errorf("%s: %w", s.name, err)
+			}
+			b.record("mixed", s.name, v)
+		}
+	}
+	return nil
 }
 
-// commit writes the row id and all that are waiting.
-func (p *bareProducer) commit(ctx context.Context, client *kgo.Client, j *job, id int) error {
-	if err := client.BeginTransaction(); err != nil {
-		return err
+func (b *bench) prepareStreamers(ctx context.Context) (subjects []streamer, err error) {
+	installed, err := b.install(ctx, b.mixedScenario(), b.relays())
+	if err != nil {
+		return nil, err
 	}
-	results := kgo.AbortingFirstErrPromise(client)
-	produce := func(topic string, id int) {
-		client.Produce(ctx, &kgo.Record{
-			Topic: topic, Key: fmt.Appendf(nil, `{"id":%d}`, id), Value: p.like.Value, Headers: p.like.Headers,
-		}, results.Promise())
+	for _, in := range installed {
+		subjects = append(subjects, streamer{in.name, in.prefix, func(observe observer) error {
+			if _, err := b.runUntilCaughtUp(ctx, in); err != nil { // with what was written for the other subjects
+				return err
+			}
+			return runDaemon(ctx, exec.Command(in.binary, "run", "-c", in.config), observe)
+		}})
 	}
-	produce(j.topic(), id)
-	for range len(p.rows) {
-		produce(j.topic(), <-p.rows)
+	if b.peer != nil {
+		task := peerTask{prefix: b.newName(), latency: true}
+		if err := b.kafka.cloneTopics(ctx, installed[0].prefix, task.prefix); err != nil {
+			return nil, err
+		}
+		subjects = append(subjects, streamer{peerName, task.prefix, func(observe observer) error {
+			return b.runPeer(ctx, task, observe)
+		}})
 	}
-	produce(j.name, 0) // the checkpoint
-	return errors.Join(client.Flush(ctx), results.Err(), client.EndTransaction(ctx, kgo.TryCommit))
+	// The first subject then creates the topic of the events.
+	return subjects, b.db.exec(ctx, `SELECT mixed(0, `+b.mixedArguments()+`)`)
+}
+
+// latencyOf times each transaction's event, which is its last change. Then it checks that all changes have arrived.
+func (b *bench) latencyOf(ctx context.Context, s streamer, d time.Duration) (v values, err error) {
+	err = s.run(func(ctx context.Context, pid int) error {
+		before, endsErr := b.kafka.ends(ctx, tableTopics(s.prefix))
+		earlier, countErr := b.mixedSoFar(ctx)
+		if err := errors.Join(endsErr, countErr, b.collectGarbage(ctx)); err != nil {
+			return err
+		}
+		p := &probe{insert: `SELECT mixed($1, ` + b.mixedArguments() + `)`, topic: eventTopic, from: before.KOffsets()}
+		if err := b.withProbe(ctx, p, func(ctx context.Context) (err error) {
+			cpu, addCores := cpuOf(pid), watchCores()
+			if v, err = p.measure(ctx, d); err == nil {
+				v[ownCores], v[peakMiB] = (cpuOf(pid)-cpu).Seconds()/d.Seconds(), mebibytes(peakOf(pid))
+				addCores(v)
+			}
+			return err
+		}); err != nil {
+			return err
+		}
+		all, err := b.mixedSoFar(ctx)
+		if err != nil {
+			return err
+		}
+		return b.kafka.awaitAdded(ctx, tableTopics(s.prefix), before, all.changes-earlier.changes)
+	})
+	return v, err
+}
+
+func (b *bench) mixedSoFar(ctx context.Context) (tally, error) {
+	var txns int
+	err := b.db.conn.QueryRow(ctx, `SELECT last_value FROM transactions`).Scan(&txns)
+	return mixedChanges(txns), err
 }

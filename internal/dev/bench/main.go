@@ -1,8 +1,7 @@
-// Command bench measures walrelay beside a baseline, the floor, and optionally beside other connectors.
+// Command bench measures walrelay beside a baseline, the floor, and optionally beside Debezium.
 //
 // It starts its own PostgreSQL and Kafka. The subjects of a case take turns, so a slowdown of the machine affects them
-// all. It prints the results and saves them as JSON and Markdown; plot.py draws the JSON. docs/performance.md describes
-// the workloads.
+// all. It prints the results and saves them as JSON and Markdown; plot.py draws the JSON. README.md describes the workloads.
 package main
 
 import (
@@ -22,6 +21,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 func main() {
@@ -39,28 +39,18 @@ type workload struct {
 	measure func(*bench, context.Context) error
 }
 
+// published are the workloads of docs/performance.md, which run by default.
+const published = "mixed,pgbench,row-bytes,latency,snapshot,marks,partitions,start"
+
 // workloads lists everything that can be measured. Those with many topics are last, because they leave the broker busy.
 func workloads() []workload {
 	return []workload{
-		{"outbox", (*bench).outbox}, {"table", (*bench).table}, {"socket", (*bench).socket}, {"tls", (*bench).tls},
-		{"latency", (*bench).latency}, {"snapshot", (*bench).snapshot}, {"memory", (*bench).memory},
-		{"snapshot-ways", (*bench).snapshotWays}, {"snapshot-uuid", (*bench).snapshotUUID},
-		{"snapshot-replica", (*bench).snapshotReplica}, {"snapshot-peers", (*bench).snapshotPeers},
-		{"snapshot-scale", (*bench).snapshotScale},
-		{"marks", (*bench).marks}, {"verify", (*bench).verify}, {"replay", (*bench).replay},
+		{"mixed", (*bench).mixed}, {"pgbench", (*bench).pgbench}, {"row-bytes", (*bench).rowBytes},
+		{"latency", (*bench).latency}, {"snapshot", (*bench).snapshot}, {"marks", (*bench).marks},
+		{"memory", (*bench).memory}, {"bulk", (*bench).bulk}, {"long-checkpoint", (*bench).longCheckpoint},
 		{"sweep", (*bench).reread}, {"audit", (*bench).audit}, {"repairs", (*bench).repairs},
-		{"polling", (*bench).polling}, {"long-checkpoint", (*bench).longCheckpoint},
-		{"bulk", (*bench).bulk}, {"catch-up", (*bench).readers}, {"shards", (*bench).shardFleet},
-		{"rows-per-transaction", sweep(func(l *backlog, n int) { l.perTxn = n }, 1, 10, 1000, 100_000)},
-		{"row-bytes", sweep((*backlog).setRowBytes, 200, 2000, 20_000)},
-		{"retained-wal-mib", sweep((*backlog).setRetainedWAL, 0, 16, 1024)},
-		{"tables", sweep(func(l *backlog, n int) { l.tables = n }, 1, 100, 1000, 10_000)},
-		{"partitions", sweep(func(l *backlog, n int) { l.partitions = n }, 1, 10, 100, 1000)},
-		{"topics", sweep((*backlog).setTopics, 1, 10, 100, 1000)}, {"used-topics", sweep((*backlog).setUsedTopics, 1000)},
-		{"spread", (*bench).spreadBacklog}, {"spread-latency", (*bench).spreadLatency},
-		{"spread-snapshot", (*bench).spreadSnapshot}, {"small-tables", (*bench).smallTables},
-		{"idle", (*bench).idle}, {"many-tables", (*bench).manyTables}, {"many-topics", (*bench).manyTopics},
-		{"setup", (*bench).setup},
+		{"shards", (*bench).shardFleet}, {"setup", (*bench).setup},
+		{"partitions", (*bench).partitions}, {"start", (*bench).start},
 	}
 }
 
@@ -68,11 +58,11 @@ func workloads() []workload {
 type options struct {
 	only                   []string
 	rows, runs, rate, seed int
-	window, warmUp         time.Duration
+	window                 time.Duration
 	binary, baseline, out  string
 	embedded, debezium     bool
 	keep                   bool
-	peer, budget, wrap     string
+	release, budget, wrap  string
 	postgres, tables       int
 	shards, shardRate      int
 	sizes                  []int
@@ -86,18 +76,17 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	only := flags.String("only", strings.Join(names, ","), "workloads to run")
+	only := flags.String("only", published, "workloads to run, out of "+strings.Join(names, ", "))
 	flags.IntVar(&o.rows, "rows", 1_000_000, "rows of a backlog; the other sizes are multiples of it")
 	flags.Func("sizes", "`rows,rows` of the table in the workload repairs (default 0.5 and 5 times -rows)", o.addSizes)
 	flags.IntVar(&o.runs, "runs", 5, "runs of each subject; at most 3 in the minor workloads")
-	flags.IntVar(&o.rate, "rate", 1000, "transactions per second while latency is measured")
+	flags.IntVar(&o.rate, "rate", 200, "transactions per second while latency is measured")
 	flags.IntVar(&o.seed, "seed", 1, "determines the content of the rows")
-	flags.DurationVar(&o.window, "window", 10*time.Second, "duration of one latency measurement")
-	flags.IntVar(&o.tables, "tables", 300, "tables of the workloads spread, spread-latency and spread-snapshot")
+	flags.DurationVar(&o.window, "window", time.Minute, "duration of one latency measurement")
+	flags.IntVar(&o.tables, "tables", 300, "tables of the workloads mixed, latency and partitions")
 	flags.IntVar(&o.shards, "shards", 32, "databases and connectors of the workload shards")
 	flags.IntVar(&o.shardRate, "shard-rate", 10, "transactions per second in each of them")
 	flags.DurationVar(&o.shardWindow, "shard-window", time.Minute, "duration of their load, without and with kills")
-	flags.DurationVar(&o.warmUp, "warm-up", 3*time.Minute, "how long each JVM is loaded first")
 	flags.StringVar(&o.budget, "budget", "5%", "audit.budget in the workload audit")
 	flags.IntVar(&o.postgres, "pg", pgserver.DefaultMajor, "major version of PostgreSQL")
 	flags.StringVar(&o.wrap, "wrap", "", "run the readers of a backlog under this command, such as a profiler")
@@ -106,8 +95,8 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.StringVar(&o.out, "out", "bin/bench", "directory for results.json and results.md")
 	flags.BoolVar(&o.keep, "keep", false, "keep today's results of the other workloads, to continue a run")
 	flags.BoolVar(&o.embedded, "embedded", false, "use the embedded Kafka, which needs neither Java nor Maven")
-	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads table, latency, snapshot-peers and spread*")
-	flags.StringVar(&o.peer, "peer", "", "likewise, add the connector that this script starts; see docs/performance.md")
+	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads mixed, pgbench and latency")
+	flags.StringVar(&o.release, "release", harness.Releases()[0], "`commit` to add to mixed and pgbench; may be empty")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -124,8 +113,8 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 		return o, errors.New("-rows must be at least 1000; -runs, -rate and -window must be positive")
 	case o.shards < 1 || o.shardRate < 1 || o.shardWindow <= 0:
 		return o, errors.New("-shards, -shard-rate and -shard-window must be positive")
-	case o.tables < 1 || o.tables > maxProbedTables:
-		return o, fmt.Errorf("-tables must be between 1 and %d", maxProbedTables)
+	case o.tables <= documentTables:
+		return o, fmt.Errorf("-tables must be above %d", documentTables)
 	case o.embedded && o.debezium:
 		return o, errors.New("-debezium needs real Kafka; remove -embedded")
 	}
@@ -152,13 +141,15 @@ type bench struct {
 	dir      string
 	db       *database
 	kafka    *broker
-	peers    []peer
-	perf     bool // perf can count instructions on this machine
+	peer     *debezium // nil without -debezium
+	released string    // the binary of -release
+	warm     bool      // the JVMs have delivered a backlog
+	perf     bool      // perf can count instructions on this machine
 	progress io.Writer
 
 	report   report
 	workload string // the current one
-	jobs     int    // created so far
+	names    int    // of connectors, given out so far
 	cleanups []func() error
 }
 
@@ -190,11 +181,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 			continue
 		}
 		b.workload = w.name
-		if err := w.measure(b, ctx); err != nil {
-			return fmt.Errorf("workload %s: %w", w.name, err)
+		if err := b.kafka.deleteTopics(ctx); err != nil {
+			return err
 		}
-		if err := b.report.save(o.out); err != nil { // each time, so that a later failure keeps the results
-			return fmt.Errorf("save the results: %w", err)
+		// Saved each time, so that a failure keeps the results before it.
+		if err := errors.Join(w.measure(b, ctx), b.report.save(o.out)); err != nil {
+			return fmt.Errorf("workload %s: %w", w.name, err)
 		}
 	}
 	_, err = io.WriteString(stdout, b.report.markdown())
@@ -211,6 +203,11 @@ func (b *bench) setUp(ctx context.Context) (err error) {
 	if err := errors.Join(os.Chmod(b.dir, 0o711), os.MkdirAll(b.out, 0o755), b.build(ctx)); err != nil {
 		return err
 	}
+	if b.release != "" {
+		if b.released, err = harness.BuildRelease(b.release); err != nil {
+			return fmt.Errorf("build release %s: %w; -release= runs without it", b.release, err)
+		}
+	}
 	b.perf = canCountInstructions(ctx)
 	if b.db, err = startDatabase(ctx, filepath.Join(b.dir, "pg"), b.options); err != nil {
 		return fmt.Errorf("start PostgreSQL: %w", err)
@@ -220,10 +217,13 @@ func (b *bench) setUp(ctx context.Context) (err error) {
 		return fmt.Errorf("start Kafka: %w", err)
 	}
 	b.cleanups = append(b.cleanups, b.kafka.close)
-	if err := b.startPeers(ctx); err != nil {
-		return err
+	b.warm = b.embedded
+	if b.debezium {
+		if b.peer, err = b.startDebezium(ctx); err != nil {
+			return fmt.Errorf("start Debezium: %w", err)
+		}
 	}
-	return b.warmUpBroker(ctx)
+	return nil
 }
 
 // build builds walrelay as it is released, unless -binary names one.

@@ -16,9 +16,9 @@ except ImportError:
 
 
 def color(subject):
-    if subject.startswith("walrelay"):
+    if subject.startswith(("walrelay", "last release")):
         return "#0072b2"
-    return "#999999" if subject.startswith(("pg_recvlogical", "bare")) else "#e69f00"
+    return "#999999" if subject.startswith("pg_recvlogical") else "#e69f00"
 
 
 def select(results, workload, case):
@@ -59,9 +59,9 @@ def main(source, directory):
         sys.exit(f"{source} does not exist; run make bench-peers first")
     results = json.loads(source.read_text(encoding="utf-8"))["results"]
     rcParams.update({"axes.spines.top": False, "axes.spines.right": False, "axes.titlesize": 10})
-    figure = bars(select(results, "spread", "even"), {
-        "rows/s": "rows per second (more is better)",
-        "CPU s per 1M rows": "CPU seconds per 1M rows",
+    figure = bars(select(results, "mixed", "300 tables"), {
+        "rows/s": "changes per second (more is better)",
+        "CPU s per 1M rows": "CPU seconds per 1M changes",
         "peak MiB": "peak memory, MiB",
     })
     directory.mkdir(parents=True, exist_ok=True)

@@ -19,28 +19,22 @@ import (
 )
 
 const (
-	ticksTable  = "ticks"
-	insertTick  = `INSERT INTO ticks VALUES ($1)`
-	insertEvent = `INSERT INTO outbox (aggregate_id, aggregate_seq, event_type, payload)
-		VALUES ($1::int8::text, 1, 'created0', '{"amount_cents": 12800}')`
+	ticksTable = "ticks"
+	insertTick = `INSERT INTO ticks VALUES ($1)`
 	// firstID is a row id with more digits than any other number in a record's key.
 	firstID = 7_770_000_000
-	// maxProbedTables keeps the first digits of firstID out of the names of key columns, which have their table's number.
-	maxProbedTables = 777
 )
 
-// probe commits one-row transactions at a fixed rate, and notes when a read_committed consumer receives each.
+// probe commits transactions at a fixed rate, and notes when a read_committed consumer receives each.
 type probe struct {
-	insert     string // takes an id, which must appear in the record's key
-	topic      string
-	moreTopics []string   // if the rows go to several
-	rate       int        // transactions per second; 0 means that of the flag
-	onCommit   chan<- int // may be nil
+	insert string // takes an id, which must appear in the record's key
+	topic  string
+	from   map[string]map[int32]kgo.Offset // where the consumer begins; nil for the start of the topic
+	rate   int                             // transactions per second; 0 means that of the flag
 
 	mu        sync.Mutex
 	committed []time.Time // by id - firstID
 	arrived   map[int]time.Time
-	sample    *kgo.Record
 }
 
 // withProbe runs p for as long as f takes. It calls f once the connector has caught up.
@@ -50,7 +44,10 @@ func (b *bench) withProbe(ctx context.Context, p *probe, f func(context.Context)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return p.write(ctx, b.db.dsn, cmp.Or(p.rate, b.rate)) })
 	group.Go(func() error {
-		topics := kgo.ConsumeTopics(append([]string{p.topic}, p.moreTopics...)...)
+		topics := kgo.ConsumeTopics(p.topic)
+		if p.from != nil {
+			topics = kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.topic: p.from[p.topic]})
+		}
 		return b.kafka.withClient(func(c *kgo.Client) error { return p.consume(ctx, c) }, topics)
 	})
 	group.Go(func() error {
@@ -58,7 +55,7 @@ func (b *bench) withProbe(ctx context.Context, p *probe, f func(context.Context)
 			return err
 		}
 		for range 2 { // the first round ends after the connector's start, the second after its backlog
-			if err := errors.Join(connect.Sleep(ctx, b.window/8), p.waitForArrival(ctx, p.count())); err != nil {
+			if err := errors.Join(connect.Sleep(ctx, b.window/40), p.waitForArrival(ctx, p.count())); err != nil {
 				return err
 			}
 		}
@@ -89,12 +86,6 @@ func (p *probe) write(ctx context.Context, dsn string, rate int) error {
 		p.mu.Lock()
 		p.committed = append(p.committed, now)
 		p.mu.Unlock()
-		if p.onCommit != nil {
-			select {
-			case p.onCommit <- firstID + n:
-			case <-ctx.Done():
-			}
-		}
 	}
 	return ctx.Err()
 }
@@ -108,9 +99,6 @@ func (p *probe) consume(ctx context.Context, client *kgo.Client) error {
 		}
 		now := time.Now()
 		for r := range fetches.RecordsAll() {
-			if string(r.Key) == fillerKey {
-				continue
-			}
 			at := max(0, bytes.Index(r.Key, digits[:3]))
 			id, err := strconv.Atoi(string(r.Key[at:min(at+len(digits), len(r.Key))]))
 			if err != nil {
@@ -118,7 +106,7 @@ func (p *probe) consume(ctx context.Context, client *kgo.Client) error {
 			}
 			p.mu.Lock()
 			if p.arrived[id-firstID].IsZero() { // a peer may repeat a record
-				p.arrived[id-firstID], p.sample = now, r
+				p.arrived[id-firstID] = now
 			}
 			p.mu.Unlock()
 		}

@@ -60,6 +60,29 @@ func (u usage) per(rows int) values {
 	return v
 }
 
+func (u usage) against(floor usage, rows int) values {
+	v := u.per(rows)
+	v[timesFloor] = floor.wall.Seconds() / u.wall.Seconds()
+	return v
+}
+
+// collectGarbage lets a measurement begin without the garbage of the last one in the JVMs.
+func (b *bench) collectGarbage(ctx context.Context) error {
+	if b.embedded {
+		return nil
+	}
+	pids := []int{b.kafka.pid}
+	if b.peer != nil {
+		pids = append(pids, b.peer.worker.PID())
+	}
+	for _, pid := range pids {
+		if out, err := exec.CommandContext(ctx, "jcmd", strconv.Itoa(pid), "GC.run").CombinedOutput(); err != nil {
+			return fmt.Errorf("run jcmd, which is part of the JDK: %w: %s", err, lastLines(out))
+		}
+	}
+	return nil
+}
+
 // runTimed runs a command to its end.
 func (b *bench) runTimed(ctx context.Context, args ...string) (usage, error) {
 	name := filepath.Base(args[0])
@@ -150,15 +173,8 @@ func runDaemon(ctx context.Context, cmd *exec.Cmd, observe observer) error {
 }
 
 // cpuOf returns the user and system time of a process, or 0 without /proc.
-func cpuOf(pid int) time.Duration { return statTimes(pid, statOwn) }
-
-// The positions of user and system time in /proc/PID/stat, counted from the field after the name.
-const (
-	statOwn      = 11
-	statChildren = 13 // those that have exited
-)
-
-func statTimes(pid, at int) time.Duration {
+func cpuOf(pid int) time.Duration {
+	const at = 11 // the position of the times in the file, counted from the field after the name
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
@@ -170,18 +186,6 @@ func statTimes(pid, at int) time.Duration {
 		return 0
 	}
 	return (user + system) * time.Second / 100
-}
-
-// runTimeOf is cpuOf for a process with one thread. It is exact to the nanosecond if the kernel keeps schedstat.
-func runTimeOf(pid int) (d time.Duration) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/schedstat", pid))
-	if err == nil {
-		_, err = fmt.Sscan(string(text), &d)
-	}
-	if err != nil {
-		return cpuOf(pid)
-	}
-	return d
 }
 
 // watchCores returns a function that adds to v how many cores were busy since this call, and how many the hypervisor

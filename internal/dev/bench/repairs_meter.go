@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -14,16 +13,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // catchUpMetered runs a connector until it has caught up, behind proxies that count what it fetches.
 func (b *bench) catchUpMetered(ctx context.Context, j *job, r relay) (v values, err error) {
 	fromKafka, server := b.kafka.proxied.Load(), b.db.server.Addr()
 	fromDatabase, err := withCountingProxy(server, func(proxy string) error {
-		return b.kafka.withDistance(0, func(kafka string) error {
+		return b.kafka.withProxy(func(kafka string) error {
 			j.settings["source.dsn"] = strings.Replace(b.db.dsn, server, proxy, 1)
 			j.settings["kafka.brokers"] = []string{kafka}
 			config, err := j.writeConfig()
@@ -122,48 +118,4 @@ func withCountingProxy(target string, f func(addr string) error) (int64, error) 
 	err = errors.Join(f(l.Addr().String()), l.Close())
 	conns.Wait()
 	return sent.Load(), err
-}
-
-// rowsSince counts the records after from in the topics with a prefix, without tombstones. It also returns their ends.
-func (k *broker) rowsSince(
-	ctx context.Context, prefix string, from kadm.ListedOffsets,
-) (rows int, ends kadm.ListedOffsets, err error) {
-	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
-	defer cancel()
-	err = k.withClient(func(client *kgo.Client) (err error) {
-		ends, err = kadm.NewClient(client).ListEndOffsets(ctx)
-		maps.DeleteFunc(ends, func(topic string, _ map[int32]kadm.ListedOffset) bool {
-			return !strings.HasPrefix(topic, prefix)
-		})
-		return errors.Join(err, ends.Error())
-	})
-	var starts kadm.Offsets
-	unread := 0 // partitions
-	ends.Each(func(end kadm.ListedOffset) {
-		if start := from[end.Topic][end.Partition].Offset; start < end.Offset {
-			starts.AddOffset(end.Topic, end.Partition, start, -1)
-			unread++
-		}
-	})
-	if err != nil || unread == 0 {
-		return 0, ends, err
-	}
-	err = k.withClient(func(client *kgo.Client) error {
-		for unread > 0 {
-			fetches := client.PollFetches(ctx)
-			if err := fetches.Err(); err != nil {
-				return fmt.Errorf("count the records of %s: %w", prefix, err)
-			}
-			for r := range fetches.RecordsAll() {
-				if !r.Attrs.IsControl() && r.Value != nil {
-					rows++
-				}
-				if r.Offset+1 == ends[r.Topic][r.Partition].Offset {
-					unread--
-				}
-			}
-		}
-		return nil
-	}, kgo.ConsumePartitions(starts.KOffsets()), kgo.KeepControlRecords())
-	return rows, ends, err
 }

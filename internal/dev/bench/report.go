@@ -33,7 +33,6 @@ const (
 	p99           metric = "p99 ms"
 	longest       metric = "longest ms"
 	txnsPerSecond metric = "transactions/s"
-	serverCPU     metric = "server CPU s"
 	brokerCPU     metric = "broker CPU s"
 	ownCores      metric = "own cores"
 	busyCores     metric = "busy cores"   // of the whole machine
@@ -42,7 +41,6 @@ const (
 	residentMiB        metric = "resident MiB"
 	cpuSeconds         metric = "CPU s"
 	cpuPerMinute       metric = "CPU s/min"
-	serverCPUPerMinute metric = "server CPU s/min"
 	brokerCPUPerMinute metric = "broker CPU s/min"
 	pgConnections      metric = "PostgreSQL connections"
 	kafkaConnections   metric = "Kafka connections"
@@ -52,8 +50,6 @@ const (
 	sourceTxns         metric = "source transactions"
 	recordCount        metric = "records"
 	killCount          metric = "kills"
-	readsPerPage       metric = "reads per page"
-	primaryRows        metric = "rows scanned on the primary"
 
 	rowsChanged  metric = "rows changed"
 	rowsSent     metric = "rows sent"
@@ -65,9 +61,9 @@ const (
 func metrics() []metric {
 	return []metric{
 		rowsPerSecond, timesFloor, seconds, cpuPerMillion, instructions, peakMiB, p50, p99, longest, txnsPerSecond,
-		serverCPU, brokerCPU, ownCores, busyCores, stolenCores, residentMiB, cpuSeconds, cpuPerMinute, serverCPUPerMinute,
+		brokerCPU, ownCores, busyCores, stolenCores, residentMiB, cpuSeconds, cpuPerMinute,
 		brokerCPUPerMinute, pgConnections, kafkaConnections, requestsPerSecond, sentKiB, receivedKiB, sourceTxns,
-		recordCount, killCount, readsPerPage, primaryRows, rowsChanged, rowsSent, databaseMiB, kafkaMiB, temporaryMiB,
+		recordCount, killCount, rowsChanged, rowsSent, databaseMiB, kafkaMiB, temporaryMiB,
 	}
 }
 
@@ -127,6 +123,9 @@ func (b *bench) newReport(ctx context.Context, args []string) (report, error) {
 		r.Versions = append(r.Versions, line)
 	}
 	r.Versions = append(r.Versions, "PostgreSQL "+b.db.conn.PgConn().ParameterStatus("server_version"), kafka)
+	if b.release != "" {
+		r.Versions = append(r.Versions, "last release: commit "+b.release)
+	}
 	if b.debezium {
 		r.Versions = append(r.Versions, "Debezium "+debeziumserver.Version)
 	}

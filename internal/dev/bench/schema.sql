@@ -10,11 +10,11 @@ CREATE TABLE ticks (id bigint PRIMARY KEY);
 CREATE PUBLICATION bench FOR ALL TABLES;
 
 -- A payload has about 180 bytes.
-CREATE PROCEDURE fill_outbox(total bigint, per_txn bigint, seed int, topics int) LANGUAGE plpgsql AS $$
+CREATE PROCEDURE fill_outbox(total bigint, per_txn bigint, seed int) LANGUAGE plpgsql AS $$
 BEGIN
   FOR done IN 0..total - 1 BY per_txn LOOP
     INSERT INTO outbox (event_id, aggregate_id, aggregate_seq, event_type, payload)
-    SELECT md5(seed || 'e' || n)::uuid, 'order-' || n % 10000, (n - 1) / 10000 + 1, 'created' || n % topics,
+    SELECT md5(seed || 'e' || n)::uuid, 'order-' || n % 10000, (n - 1) / 10000 + 1, 'created',
       jsonb_build_object('order_id', 'order-' || n, 'amount_cents', 12800, 'currency', 'CNY',
         'customer', md5(seed || 'c' || n), 'address', 'Unter den Linden 1, 10117 Berlin',
         'note', 'leave it with the neighbours')
@@ -46,44 +46,33 @@ CREATE PROCEDURE create_tables(tables int) LANGUAGE plpgsql AS $$
 BEGIN
   FOR i IN 1..tables LOOP
     EXECUTE format('CREATE TABLE orders%s (LIKE orders INCLUDING INDEXES)', i);
-    EXECUTE format('ALTER TABLE orders%1$s RENAME id TO id%1$s', i); -- tables in one topic need different keys
     COMMIT;
   END LOOP;
 END $$;
 
-CREATE PROCEDURE fill_tables(total bigint, seed int, tables int) LANGUAGE plpgsql AS $$
+CREATE PROCEDURE fill_each(seed int, tables int) LANGUAGE plpgsql AS $$
 BEGIN
-  FOR i IN 1..tables LOOP
-    EXECUTE format('INSERT INTO orders%s SELECT * FROM order_rows($1, $2, $3, $4, 0)', i) USING i, total, tables, seed;
-    IF i % greatest(1000 * tables / total, 1) = 0 THEN COMMIT; END IF; -- at least 1,000 rows per transaction
+  FOR i IN 0..tables - 1 LOOP
+    EXECUTE format('INSERT INTO orders%s SELECT * FROM order_rows(1, 1, 1, %s, 0)', nullif(i, 0), seed);
+    COMMIT;
   END LOOP;
 END $$;
 
--- table_of returns the number of a row's table, from 0. "skewed" follows Zipf's law: of 300 tables, the first gets an
--- eighth of the rows, and the first 16 get half.
-CREATE FUNCTION table_of(n bigint, tables int, spread text) RETURNS int LANGUAGE sql IMMUTABLE AS $$
-  SELECT CASE spread WHEN 'even' THEN (n % tables)::int
-    ELSE floor((tables + 1) ^ ((hashint8(n) & 1048575) / 1048576::float8))::int - 1 END
-$$;
-
--- insert_spread prepares each table's statement once per session. Planning it for each row would dominate the load.
-CREATE FUNCTION insert_spread(n bigint, seed int, tables int, spread text) RETURNS void LANGUAGE plpgsql AS $$
+-- prepare_inserts prepares a statement for each table. Planning it for each row would dominate the load.
+CREATE PROCEDURE prepare_inserts(seed int, tables int) LANGUAGE plpgsql AS $$
 BEGIN
-  IF current_setting('bench.prepared', true) IS NULL THEN
-    FOR i IN 0..tables - 1 LOOP
-      EXECUTE format('PREPARE insert%s (bigint) AS INSERT INTO orders%s SELECT * FROM order_rows($1, $1, 1, %s, 0)',
-        i, nullif(i, 0), seed);
-    END LOOP;
-    SET plan_cache_mode = force_generic_plan;
-    SET bench.prepared = true;
-  END IF;
-  EXECUTE format('EXECUTE insert%s (%s)', table_of(n, tables, spread), n);
+  FOR i IN 0..tables - 1 LOOP
+    EXECUTE format('PREPARE insert%s (bigint) AS INSERT INTO orders%s SELECT * FROM order_rows($1, $1, 1, %s, 0)',
+      i, nullif(i, 0), seed);
+  END LOOP;
+  SET plan_cache_mode = force_generic_plan;
 END $$;
 
-CREATE PROCEDURE fill_spread(total bigint, per_txn int, seed int, tables int, spread text) LANGUAGE plpgsql AS $$
+CREATE PROCEDURE fill_evenly(total bigint, per_txn int, seed int, tables int) LANGUAGE plpgsql AS $$
 BEGIN
+  CALL prepare_inserts(seed, tables);
   FOR n IN 1..total LOOP
-    PERFORM insert_spread(n, seed, tables, spread);
+    EXECUTE format('EXECUTE insert%s (%s)', n % tables, n);
     IF n % per_txn = 0 THEN COMMIT; END IF;
   END LOOP;
 END $$;

@@ -2,18 +2,17 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"time"
 )
 
-// snapshot reads a table while the stream is idle, and while it is busy.
+// snapshot times a first start that reads one table.
 func (b *bench) snapshot(ctx context.Context) error {
-	l := b.newBacklog(2*b.rows, false)
+	l := newBacklog(b.rows)
 	if err := b.fillTable(ctx, l); err != nil {
 		return err
 	}
-	for range b.runs {
+	for range b.minorRuns() {
 		floor, err := b.copyToDevNull(ctx)
 		if err != nil {
 			return err
@@ -25,9 +24,6 @@ func (b *bench) snapshot(ctx context.Context) error {
 				b.record("snapshot alone", r.name, v)
 				return nil
 			}); err != nil {
-				return err
-			}
-			if err := b.snapshotBesideStream(ctx, r, l.rows/3); err != nil {
 				return err
 			}
 		}
@@ -68,43 +64,9 @@ func (b *bench) withSnapshot(ctx context.Context, r relay, rows int, f func(*job
 	})
 }
 
-// snapshotBesideStream measures the stream's latency, first alone and then during a requested snapshot, until that
-// has delivered the given number of rows.
-func (b *bench) snapshotBesideStream(ctx context.Context, r relay, rows int) error {
-	return b.withTicks(ctx, func(j *job, p *probe) error {
-		j.settings["source.tables"] = []string{"public.ticks", "public.orders"}
-		topic := j.name + ".public.orders"
-		measure := func(ctx context.Context, pid int) error {
-			addCores := watchCores()
-			v, err := p.measure(ctx, b.window)
-			if err != nil {
-				return err
-			}
-			b.record("stream alone", r.name, addCores(v))
-			if _, err := b.command(ctx, j, r.binary, "snapshot", "--table", "public.orders"); err != nil {
-				return err
-			}
-			if err := b.kafka.waitForOffsets(ctx, 1, topic); err != nil {
-				return err
-			}
-			began := time.Now()
-			addCores = watchCores()
-			if v, err = p.during(ctx, func() error { return b.kafka.waitForOffsets(ctx, rows, topic) }); err != nil {
-				return err
-			}
-			maps.Copy(v, usage{wall: time.Since(began), peakBytes: peakOf(pid)}.per(rows))
-			b.record("both", r.name, addCores(v))
-			return nil
-		}
-		return r.run(ctx, j, func(ctx context.Context, pid int) error {
-			return b.withProbe(ctx, p, func(ctx context.Context) error { return measure(ctx, pid) })
-		})
-	})
-}
-
 // reread reads a table, and then again with a sweep, because the stream has missed the delete of one row in 100.
 func (b *bench) reread(ctx context.Context) error {
-	l := b.newBacklog(10*b.rows, false)
+	l := newBacklog(10 * b.rows)
 	if err := b.fillTable(ctx, l); err != nil {
 		return err
 	}
@@ -121,33 +83,5 @@ func (b *bench) reread(ctx context.Context) error {
 		}
 		b.record("read and sweep", "walrelay", u.per(l.rows))
 		return b.kafka.checkCount(ctx, 2*l.rows+l.rows/100, j.topic()) // each delete has a tombstone
-	})
-}
-
-// verify compares a table with its topic while the connector runs.
-func (b *bench) verify(ctx context.Context) error {
-	l := b.newBacklog(2*b.rows, false)
-	if err := b.fillTable(ctx, l); err != nil {
-		return err
-	}
-	return b.withSnapshot(ctx, b.relay(), l.rows, func(j *job, _ usage, _ values) error {
-		return b.relay().run(ctx, j, func(ctx context.Context, _ int) error {
-			const active = `SELECT active FROM pg_replication_slots WHERE slot_name = $1`
-			if err := b.db.waitUntil(ctx, "the connector", active, j.name); err != nil {
-				return err
-			}
-			for range b.minorRuns() {
-				floor, err := b.copyToDevNull(ctx)
-				if err != nil {
-					return err
-				}
-				u, err := b.command(ctx, j, b.binary, "verify")
-				if err != nil {
-					return err
-				}
-				b.record(fmt.Sprint(l.rows, " rows"), "walrelay", u.against(floor, l.rows))
-			}
-			return nil
-		})
 	})
 }

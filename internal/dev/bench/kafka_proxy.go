@@ -9,12 +9,10 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
-// withDistance calls f with the address of a proxy that delays each of the broker's responses. That adds to the round
-// trip, but limits neither the bandwidth nor TCP's window.
-func (k *broker) withDistance(delay time.Duration, f func(addr string) error) error {
+// withProxy calls f with the address of a proxy that counts the bytes of the broker's responses.
+func (k *broker) withProxy(f func(addr string) error) error {
 	broker, err := netip.ParseAddrPort(k.addr)
 	if err != nil {
 		return err
@@ -23,7 +21,7 @@ func (k *broker) withDistance(delay time.Duration, f func(addr string) error) er
 	if err != nil {
 		return err
 	}
-	p := distantBroker{addr: broker, proxy: l.Addr().(*net.TCPAddr).AddrPort(), delay: delay, sent: &k.proxied}
+	p := brokerProxy{addr: broker, proxy: l.Addr().(*net.TCPAddr).AddrPort(), sent: &k.proxied}
 	var conns sync.WaitGroup
 	defer conns.Wait()
 	conns.Go(func() {
@@ -34,47 +32,34 @@ func (k *broker) withDistance(delay time.Duration, f func(addr string) error) er
 	return errors.Join(f(l.Addr().String()), l.Close())
 }
 
-type distantBroker struct {
+type brokerProxy struct {
 	addr, proxy netip.AddrPort
-	delay       time.Duration
 	sent        *atomic.Int64
 }
 
 // serve ends when either side closes its connection. The client notices every error.
-func (p distantBroker) serve(client net.Conn) {
+func (p brokerProxy) serve(client net.Conn) {
 	defer client.Close()
 	server, err := net.Dial("tcp", p.addr.String())
 	if err != nil {
 		return
 	}
-	type response struct {
-		data []byte
-		due  time.Time
-	}
-	responses := make(chan response, 1024)
 	var copiers sync.WaitGroup
 	defer copiers.Wait()
 	copiers.Go(func() {
 		defer server.Close()
 		_, _ = io.Copy(server, client)
 	})
-	copiers.Go(func() {
-		defer close(responses)
-		for data, err := p.readResponse(server); err == nil; data, err = p.readResponse(server) {
-			p.sent.Add(int64(len(data)))
-			responses <- response{data, time.Now().Add(p.delay)}
-		}
-	})
-	for r := range responses {
-		time.Sleep(time.Until(r.due))
-		_, _ = client.Write(r.data) // after an error, the other direction ends too
+	for data, err := p.readResponse(server); err == nil; data, err = p.readResponse(server) {
+		p.sent.Add(int64(len(data)))
+		_, _ = client.Write(data) // after an error, the other direction ends too
 	}
 	_ = client.Close() // ends the copy of the requests
 }
 
 // readResponse replaces the broker's address with the proxy's, or the client would bypass it. In every response that
 // names a broker, the port follows the host.
-func (p distantBroker) readResponse(server io.Reader) ([]byte, error) {
+func (p brokerProxy) readResponse(server io.Reader) ([]byte, error) {
 	size := make([]byte, 4)
 	if _, err := io.ReadFull(server, size); err != nil {
 		return nil, err

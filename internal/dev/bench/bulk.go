@@ -58,12 +58,13 @@ BEGIN INSERT INTO orders VALUES (r.*); EXCEPTION WHEN unique_violation THEN NULL
 	return values{longest: v[longest]}, err
 }
 
-// readers measures a backlog of table rows with each number of copies of the slot.
-func (b *bench) readers(ctx context.Context) error {
-	relays := []relay{b.withReaders(0), b.withReaders(1), b.withReaders(2)}
-	return b.compare(ctx, "TCP", b.newBacklog(2*b.rows, false), b.runs, relays)
-}
-
-func (b *bench) withReaders(n int) relay {
-	return relay{fmt.Sprint("walrelay, readers ", n), b.binary, settings{"source.catch-up": settings{"readers": n}}}
+// withTicks calls f with a job that has its slot and topic, and a probe for it.
+func (b *bench) withTicks(ctx context.Context, f func(*job, *probe) error) error {
+	return b.withJob(ctx, ticksTable, func(j *job) error {
+		if err := errors.Join(b.db.exec(ctx, `TRUNCATE ticks`, createSlot(j.name)),
+			b.kafka.createTopics(ctx, defaultPartitions, j.topic())); err != nil {
+			return err
+		}
+		return f(j, &probe{insert: insertTick, topic: j.topic()})
+	})
 }

@@ -1,0 +1,152 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// relayRole is the README's role. It has only the rights that "check --fix" prints.
+const relayRole = "walrelay"
+
+const createRole = `DO $$ BEGIN CREATE ROLE ` + relayRole + ` LOGIN PASSWORD '` + relayRole + `';
+  EXCEPTION WHEN duplicate_object THEN NULL; END $$`
+
+func (b *bench) relayDSN() string { return b.db.dsnOf(relayRole) + "?sslmode=disable" }
+
+// installation is a connector that was set up as the README says, and has finished its first snapshot.
+type installation struct {
+	relay
+	prefix string // its name, and so the prefix of its topics
+	config string // the path of its file
+}
+
+func (in installation) slot() string { return "walrelay_" + in.prefix }
+
+// subjects returns the builds of walrelay that a scenario compares.
+func (b *bench) subjects(s scenario) []relay {
+	relays := b.relays()
+	if !s.allSubjects {
+		return relays
+	}
+	relays = append(relays, relay{"walrelay, defaults 1", b.binary, settings{"defaults": 1}})
+	if b.released != "" {
+		relays = append(relays, relay{"last release", b.released, settings{"defaults": nil}})
+	}
+	return relays
+}
+
+// install creates a scenario's database, and a connector for each relay.
+func (b *bench) install(ctx context.Context, s scenario, relays []relay) (all []installation, err error) {
+	b.logf("setting up %s, %s", b.workload, s.name)
+	if err := b.db.reset(ctx, createRole, `DROP TABLE outbox, ticks`); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(s.create(ctx), b.db.exec(ctx, `VACUUM ANALYZE`)); err != nil {
+		return nil, err
+	}
+	for _, r := range relays {
+		in := installation{relay: r, prefix: b.newName()}
+		in.config = filepath.Join(b.dir, in.prefix+".yaml")
+		if err := b.configure(ctx, in, s.settings); err != nil {
+			return nil, fmt.Errorf("set up %s: %w", r, err)
+		}
+		all = append(all, in)
+	}
+	for _, in := range all {
+		if _, err := b.runUntilCaughtUp(ctx, in); err != nil {
+			return nil, err
+		}
+	}
+	return all, b.db.exec(ctx, `ANALYZE pg_publication_rel`) // as autovacuum would
+}
+
+// configure writes the file, and runs the administrator's script. Every build gets the file of today's init, so that
+// their topics have the same partitions.
+func (b *bench) configure(ctx context.Context, in installation, changes settings) error {
+	if _, err := setupOutput(ctx, b.binary, "init", "--yes", "--name", in.prefix, "--dsn", b.relayDSN(),
+		"--brokers", b.kafka.addr, "-o", in.config); err != nil {
+		return err
+	}
+	all := settings{"admin.listen": ""}
+	maps.Copy(all, changes)
+	maps.Copy(all, in.settings)
+	if err := editConfig(in.config, all); err != nil {
+		return err
+	}
+	script, err := setupOutput(ctx, in.binary, "check", "--fix=sql", "--new-tables=function", "-c", in.config)
+	if err != nil {
+		return err
+	}
+	psql := exec.CommandContext(ctx, "psql", "--no-psqlrc", "--quiet", "-v", "ON_ERROR_STOP=1", b.db.dsn)
+	psql.Stdin = bytes.NewReader(script)
+	if out, err := psql.CombinedOutput(); err != nil {
+		return fmt.Errorf("run the script of check --fix: %w: %s", err, lastLines(out))
+	}
+	return nil
+}
+
+// setupOutput returns what a command prints. The command may report missing rights.
+func setupOutput(ctx context.Context, binary string, args ...string) ([]byte, error) {
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil && cmd.ProcessState.ExitCode() != exitProblems {
+		return nil, fmt.Errorf("%s: %w: %s", args[0], err, lastLines(stderr.Bytes()))
+	}
+	return out, nil
+}
+
+func editConfig(path string, changes settings) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	file := settings{}
+	if err := yaml.Unmarshal(text, &file); err != nil {
+		return fmt.Errorf("parse %s: %w", path, err)
+	}
+	changes.applyTo(file)
+	if text, err = yaml.Marshal(file); err != nil {
+		return err
+	}
+	return os.WriteFile(path, text, 0o600)
+}
+
+// runUntilCaughtUp times walrelay from its start to its exit.
+func (b *bench) runUntilCaughtUp(ctx context.Context, in installation) (usage, error) {
+	before := cpuOf(b.kafka.pid)
+	u, err := b.runTimed(ctx, in.binary, "run", "--until-caught-up", "-c", in.config)
+	u.brokerCPU = cpuOf(b.kafka.pid) - before
+	return u, err
+}
+
+// keepPosition returns a function that moves a connector back to where it is now.
+func (b *bench) keepPosition(ctx context.Context, in installation) (rewind func() error, err error) {
+	var lsn string
+	kept, anchor := "kept_"+in.prefix, in.slot()+"_anchor"
+	if err := b.db.conn.QueryRow(ctx, `SELECT lsn::text FROM pg_copy_logical_replication_slot($1, $2)`,
+		in.slot(), kept).Scan(&lsn); err != nil {
+		return nil, fmt.Errorf("copy slot %s: %w", in.slot(), err)
+	}
+	return func() error {
+		// The connector's own anchor slot may have moved on.
+		if err := errors.Join(b.db.dropSlots(ctx, anchor), b.db.exec(ctx, copySlot(kept, anchor))); err != nil {
+			return err
+		}
+		out, err := exec.CommandContext(ctx, in.binary, "checkpoint", "set", "--lsn", lsn, "--yes", "-c", in.config).
+			CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("move %s back to %s: %w: %s", in, lsn, err, lastLines(out))
+		}
+		return nil
+	}, nil
+}

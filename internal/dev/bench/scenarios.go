@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strconv"
+
+	"github.com/walrelay/walrelay/internal/dev/pgsetup"
+)
+
+//go:embed mixed.sql
+var mixedSQL string
+
+// scenario is a user's database, and the backlog that an application writes into it.
+type scenario struct {
+	name          string
+	create, write func(context.Context) error
+	want          tally    // of write
+	settings      settings // replace those of init
+	// allSubjects adds the first set of defaults, the last release and the peer.
+	allSubjects bool
+}
+
+// tally counts changes. Each delete is followed by a tombstone, which is no change.
+type tally struct{ changes, deletes int }
+
+// sql returns a step of a scenario.
+func (b *bench) sql(statements ...string) func(context.Context) error {
+	return func(ctx context.Context) error { return b.db.exec(ctx, statements...) }
+}
+
+// createOrders adds tables like orders, until there are that many.
+func createOrders(tables int) string { return fmt.Sprintf(`CALL create_tables(%d)`, tables-1) }
+
+const (
+	documentTables = 10 // in mixed.sql
+	eventTopic     = "outbox.event.order"
+)
+
+// mixedChanges counts what the first n calls of the SQL function mixed write.
+func mixedChanges(n int) tally { return tally{changes: 4*n + n/2 + n/5 + n/50, deletes: n / 2} }
+
+// mixedArguments are the last three of each function in mixed.sql.
+func (b *bench) mixedArguments() string {
+	return fmt.Sprintf("%d, %d, %d", b.seed, b.tables-documentTables, b.rows/100)
+}
+
+func (b *bench) mixedScenario() scenario {
+	txns := b.rows / 10
+	return scenario{
+		name: fmt.Sprint(b.tables, " tables"), allSubjects: true, want: mixedChanges(txns),
+		create: b.sql(createOrders(b.tables-documentTables), mixedSQL, `CALL seed_mixed(`+b.mixedArguments()+`)`),
+		write:  b.sql(fmt.Sprintf(`CALL fill_mixed(%d, %s)`, txns, b.mixedArguments())),
+	}
+}
+
+// pgbenchScenario has pgbench's default script: three updates and an insert in each transaction.
+func (b *bench) pgbenchScenario() scenario {
+	const clients = 2
+	each := b.rows / 10 / clients
+	pgbench := func(ctx context.Context, args ...string) error {
+		program, err := pgsetup.ClientTool("pgbench")
+		if err != nil {
+			return errors.New("pgbench is not installed; on Debian, run: apt-get install postgresql")
+		}
+		if out, err := exec.CommandContext(ctx, program, append(args, b.db.dsn)...).CombinedOutput(); err != nil {
+			return fmt.Errorf("pgbench: %w: %s", err, lastLines(out))
+		}
+		return nil
+	}
+	return scenario{
+		name: "tpcb-like", allSubjects: true, want: tally{changes: 4 * clients * each},
+		create: func(ctx context.Context) error {
+			return errors.Join(pgbench(ctx, "--initialize", "--scale", strconv.Itoa(max(b.rows/500_000, 1))),
+				b.db.exec(ctx, `DROP TABLE orders CASCADE`, `ALTER TABLE pgbench_history REPLICA IDENTITY FULL`))
+		},
+		write: func(ctx context.Context) error {
+			return pgbench(ctx, "--no-vacuum", "--protocol", "prepared", "--random-seed", strconv.Itoa(b.seed),
+				"--client", strconv.Itoa(clients), "--jobs", strconv.Itoa(clients), "--transactions", strconv.Itoa(each))
+		},
+	}
+}
+
+// partitionsScenario spreads small transactions evenly over many partitions, which is the worst case for the broker.
+func (b *bench) partitionsScenario() scenario {
+	return scenario{
+		name: fmt.Sprint(b.tables*defaultPartitions, " partitions"), want: tally{changes: b.rows},
+		settings: settings{"topics.partitions": defaultPartitions},
+		create:   b.sql(createOrders(b.tables)),
+		write:    b.sql(fmt.Sprintf(`CALL fill_evenly(%d, 10, %d, %d)`, b.rows, b.seed, b.tables)),
+	}
+}
+
+// rowBytesScenario has one table. Wide rows are fewer, so that the backlog has at most twice the usual bytes.
+func (b *bench) rowBytesScenario(size int) scenario {
+	const usual = 200
+	rows := min(b.rows, b.rows*2*usual/size)
+	return scenario{
+		name: fmt.Sprint(size, " bytes"), want: tally{changes: rows}, create: b.sql(),
+		write: b.sql(fmt.Sprintf(`CALL fill_orders(%d, %d, %d, %d)`, rows, 1000*usual/size, b.seed, size-usual)),
+	}
+}
+
+func (b *bench) mixed(ctx context.Context) error      { return b.compare(ctx, b.mixedScenario()) }
+func (b *bench) pgbench(ctx context.Context) error    { return b.compare(ctx, b.pgbenchScenario()) }
+func (b *bench) partitions(ctx context.Context) error { return b.compare(ctx, b.partitionsScenario()) }
+
+func (b *bench) rowBytes(ctx context.Context) error {
+	if err := b.compare(ctx, b.rowBytesScenario(2000)); err != nil {
+		return err
+	}
+	return b.compare(ctx, b.rowBytesScenario(20_000))
+}
