@@ -74,10 +74,11 @@ func (k *broker) rowsSince(
 				return fmt.Errorf("count the records of %s: %w", prefix, err)
 			}
 			for r := range fetches.RecordsAll() {
-				if !r.Attrs.IsControl() && r.Value != nil {
+				end := ends[r.Topic][r.Partition].Offset
+				if r.Offset < end && !r.Attrs.IsControl() && r.Value != nil {
 					rows++
 				}
-				if r.Offset+1 == ends[r.Topic][r.Partition].Offset {
+				if r.Offset+1 == end {
 					unread--
 				}
 			}
