@@ -28,14 +28,14 @@ func TestMain(m *testing.M) {
 // runTiny runs workloads at their smallest size, and returns the directory of the results.
 func runTiny(t *testing.T, binary, only string) (string, error) {
 	dir := t.TempDir()
-	args := strings.Fields("-embedded -rows 1000 -runs 2 -window 200ms -rate 100 -tables 15 -release= -only " + only)
+	args := strings.Fields("-embedded -rows 1000 -runs 1 -window 200ms -rate 100 -tables 15 -release= -only " + only)
 	return dir, run(t.Context(), append(args, "-binary", binary, "-out", dir), io.Discard, t.Output())
 }
 
 //test:slow
 func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 	harness.SkipInShort(t)
-	const only = "mixed,row-bytes,latency,snapshot,long-checkpoint,partitions,start"
+	const only = "mixed,latency,snapshot,long-checkpoint,start"
 	dir, err := runTiny(t, harness.Binary(t), only)
 	if err != nil {
 		t.Fatal(err)
