@@ -12,7 +12,8 @@ import (
 // message. It is bounded in bytes: push blocks while it is full, and this back-pressure reaches the walsender
 // (DESIGN, invariant 8). One goroutine pushes and one takes.
 type queue struct {
-	limit int64
+	limit    int64
+	consumed int64 // bytes of the slabs that were passed back; belongs to the goroutine that takes
 
 	mu    sync.Mutex
 	slabs []*slab
@@ -197,6 +198,7 @@ func (q *queue) take(done *slab) (*slab, error) {
 	defer q.mu.Unlock()
 	if done != nil {
 		q.bytes -= int64(len(done.buf))
+		q.consumed += int64(len(done.buf))
 		signal(q.space)
 		q.recycleLocked(done)
 	}
