@@ -1,6 +1,8 @@
 package router
 
 import (
+	"slices"
+
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -31,4 +33,17 @@ func (s *sealedRouter) LeavesRowIncomplete(c *replication.Change) bool {
 	}
 	topic, keyed := s.TableTopic(c)
 	return keyed && s.r.topics.Lookup(topic).Compacted
+}
+
+// CompletedRow reports whether FillToast has found all that the last change lacked, so that its row need not be read.
+func (s *sealedRouter) CompletedRow() bool { return s.r.toast.completed && s.r.o.Extras.WholeRows }
+
+// Remembers reports whether the values that a coming change lacks are in memory now. It is only a forecast.
+func (s *sealedRouter) Remembers(rel *replication.Relation, row replication.Tuple) bool {
+	p := s.r.plans[rel.OID]
+	if p == nil || p.toast == nil || len(p.rel.Columns) != len(row) {
+		return false
+	}
+	last := s.r.toast.cache.keep(p.toast.appendKey(nil, row))
+	return !slices.ContainsFunc(p.toast.columns, func(i int) bool { return unchanged(row[i]) && last.value(i) == nil })
 }

@@ -38,6 +38,7 @@ type toastState struct {
 	read, missing  []string // columns of the current change, for its headers
 	// mayBeLast means that values are missing, and that no later record of the row is certain.
 	mayBeLast bool
+	completed bool // the change lacked values, and none is missing
 }
 
 // FillToast replaces the unchanged TOAST values in c.New, if that is configured. Call it once before Route.
@@ -57,7 +58,7 @@ func (r *Router) FillToast(c *replication.Change) error {
 
 func (r *Router) fillToast(c *replication.Change) error {
 	s := &r.toast
-	s.read, s.missing, s.mayBeLast = s.read[:0], s.missing[:0], false
+	s.read, s.missing, s.mayBeLast, s.completed = s.read[:0], s.missing[:0], false, false
 	if c.Relation == nil || c.Read != nil {
 		return nil
 	}
@@ -178,6 +179,7 @@ func (r *Router) fillRow(p *tablePlan, c *replication.Change, last *toastRow, mo
 	// Under source.skip-unchanged, the later change may get no record.
 	superseded := stored != nil && len(stored) == 0 && len(p.ignored) == 0
 	r.toast.mayBeLast = len(r.toast.missing) > 0 && !superseded
+	r.toast.completed = len(r.toast.missing) == 0
 	return nil
 }
 

@@ -79,6 +79,16 @@ func (c *toastCache) remove(key []byte) toastRow {
 	return c.evict(e)
 }
 
+// keep returns a row, or the zero value, and makes it the last to be evicted.
+func (c *toastCache) keep(key []byte) toastRow {
+	e := c.rows[string(key)]
+	if e == nil {
+		return toastRow{}
+	}
+	c.order.MoveToBack(e)
+	return e.Value.(toastRow)
+}
+
 func (c *toastCache) evict(e *list.Element) toastRow {
 	row := c.order.Remove(e).(toastRow)
 	delete(c.rows, row.key)

@@ -26,3 +26,16 @@ func (s *sealedMerger) Reread(c *replication.Change) bool {
 	t.addReread(key, false)
 	return true
 }
+
+// Completed takes the key of the change that Merger.Change has just passed off the list, because a lookup has given its
+// record every value. During any other read of the table, the key may be listed for another reason, and stays.
+func (s *sealedMerger) Completed(c *replication.Change) {
+	t := s.m.tables[c.Relation.OID]
+	if t == nil || t.again.len() == 0 || len(t.ranges) > 0 || t.request != nil || t.onlyKeys != nil {
+		return
+	}
+	if index := t.keyIndex.of(c.Relation, t.identity()); index != nil {
+		_, key := t.changedKeys(c, index)
+		t.unlist(t.again.byKey[key])
+	}
+}

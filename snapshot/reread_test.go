@@ -153,6 +153,14 @@ func TestARereadHasTheLastValueOfEachColumn(t *testing.T) {
 	d.wantRows("1 c new", true)
 }
 
+func TestARecordThatALookupCompletesReplacesAReread(t *testing.T) {
+	d := newDocs(t, Options{}, []string{"1"}, []string{"2"})
+	c := d.read("1 a one", "2 a two")
+	sealed.Open(d).Completed(d.stream(replication.OpUpdate, "", "1 b ~"))
+	d.arrive(c)
+	d.wantRows("2 a two", true)
+}
+
 func TestARereadTakesNoValuesAcrossDDL(t *testing.T) {
 	d := newDocs(t, Options{}, []string{"1"})
 	c := d.read("1 a text")

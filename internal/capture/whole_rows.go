@@ -38,6 +38,9 @@ func (g *Coordinator) CompleteRow(ctx context.Context, c *replication.Change, no
 	return g.merger.Err()
 }
 
+// RowCompleted cancels the read of the current change's row, because a lookup has given its record every value.
+func (g *Coordinator) RowCompleted(c *replication.Change) { sealed.Open(g.merger).Completed(c) }
+
 func (g *Coordinator) markIncomplete(t snapshot.Table) {
 	g.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete}, fmt.Sprintf(
 		"updates of %s were sent without their large values, which compaction will remove; the rows are too many or "+

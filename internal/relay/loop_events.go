@@ -308,6 +308,9 @@ func (l *loop) RouteChange(ctx context.Context, c *replication.Change) (routed b
 			return true, err
 		}
 	}
+	if !noEvent && sealed.Open(l.router).CompletedRow() {
+		l.tables.RowCompleted(c)
+	}
 	return true, l.marks.Routed(c, noEvent, l.progress())
 }
 
