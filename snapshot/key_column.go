@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -65,8 +66,35 @@ const keyColumnsSQL = `
 // KeyCondition returns a function that gives the SQL condition for the row with one key. The condition can use the
 // table's unique index on these columns, whatever their types. The function takes their values in the same order.
 func KeyCondition(ctx context.Context, conn *pgx.Conn, oid uint32, names []string) (func([]string) string, error) {
+	columns, err := readKeyColumns(ctx, conn, oid, names)
+	if err != nil {
+		return nil, err
+	}
+	return func(key []string) string { return oneOf(columns, [][]string{key}) }, nil
+}
+
+// KeyParameters is KeyCondition for a prepared statement, whose first parameters are the values of the key. It leaves
+// its own query prepared on conn, because planning that takes longer than running it.
+func KeyParameters(ctx context.Context, conn *pgx.Conn, oid uint32, names []string) (string, error) {
+	if _, err := conn.Prepare(ctx, keyColumnsQuery, keyColumnsQuery); err != nil {
+		return "", fmt.Errorf("prepare the query for unique indexes: %w", err)
+	}
+	columns, err := readKeyColumns(ctx, conn, oid, names)
+	parts := make([]string, len(columns))
+	for i, c := range columns {
+		parts[i] = fmt.Sprintf("%s %s $%d", c.expr(), c.op(strategyEqual), i+1)
+		if c.Cast != nil {
+			parts[i] += "::" + pgx.Identifier(c.Cast).Sanitize()
+		}
+	}
+	return strings.Join(parts, " AND "), err
+}
+
+const keyColumnsQuery = "SELECT " + keyColumnsSQL + "::json"
+
+func readKeyColumns(ctx context.Context, conn *pgx.Conn, oid uint32, names []string) ([]keyColumn, error) {
 	var all []keyColumn
-	if err := conn.QueryRow(ctx, "SELECT "+keyColumnsSQL+"::json", oid).Scan(&all); err != nil {
+	if err := conn.QueryRow(ctx, keyColumnsQuery, oid).Scan(&all); err != nil {
 		return nil, fmt.Errorf("read the unique indexes of table %d: %w", oid, err)
 	}
 	indexed := map[uint32][]string{}
@@ -81,5 +109,5 @@ func KeyCondition(ctx context.Context, conn *pgx.Conn, oid uint32, names []strin
 			columns[i] = all[at]
 		}
 	}
-	return func(key []string) string { return oneOf(columns, [][]string{key}) }, nil
+	return columns, nil
 }

@@ -20,6 +20,7 @@ func TestKeyConditionUsesTheIndex(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		wantRowByParameters(t, conn, key.columns, key.values)
 		condition, err := KeyCondition(t.Context(), conn, mustOID(t, conn), key.columns)
 		if err := conn.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -32,6 +33,22 @@ func TestKeyConditionUsesTheIndex(t *testing.T) {
 		if !strings.Contains(plan, "Index Cond") || strings.Contains(plan, "Filter") || strings.Contains(plan, "rows=0") {
 			t.Errorf("%s:\n%s", name, plan)
 		}
+	}
+}
+
+func wantRowByParameters(t *testing.T, conn *replication.Conn, columns, key []string) {
+	t.Helper()
+	condition, err := KeyParameters(t.Context(), conn, mustOID(t, conn), columns)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var values [][]byte
+	for _, text := range key {
+		values = append(values, []byte(text))
+	}
+	result := conn.PgConn().ExecParams(t.Context(), "SELECT 1 FROM t WHERE "+condition, values, nil, nil, nil).Read()
+	if result.Err != nil || len(result.Rows) != 1 {
+		t.Errorf("%s: %d rows, %v", condition, len(result.Rows), result.Err)
 	}
 }
 

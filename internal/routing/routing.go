@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
@@ -62,13 +63,15 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 		o.Extras.Secrets = in.Lineage.Secrets()
 	}
 	guarded, slot := maps.Clone(o.Columns), ""
+	var toast *lookup.Toast
 	if stream == nil {
 		o.Types = newCurrentTypes(l).lookup
 	} else {
 		types := l.Types(stream.Source.TypeName)
 		types.WaitForAlter = len(o.Columns)+len(o.Bound) > 0
 		o.Types, o.TypesAt, o.CatalogXmin = types.Lookup, types.Current, types.CatalogXmin
-		o.Toast.Read = l.Toast(stream.Logger).Read
+		toast = l.Toast(stream.Source, stream.Logger)
+		o.Toast.Read = toast.Read
 		slot = stream.Slot
 		for _, table := range stream.SetAside {
 			delete(guarded, table)
@@ -88,6 +91,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	if err := l.Guard(ctx, r.Router, guarded, in.Lineage, cp.Trees); err != nil || stream == nil {
 		return r, err
 	}
+	toast.Remembers = sealed.Open(r.Router).Remembers
 	stream.Source.OnRelation(r.Router.Invalidate)
 	r.Outboxes, err = l.Outboxes(ctx, r.Router, o.Outbox, cp)
 	return r, err

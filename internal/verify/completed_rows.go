@@ -9,9 +9,9 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/policy"
 )
 
-// With topics.compact-after, the connector reads a row again if an update lacks a large value, as in a savepoint.
-// Ordinary writes can keep such a read going forever. So a pass waits only for the rows that are listed already, and
-// takes the records of later ones as uncertain.
+// With topics.compact-after, the connector reads a row again if an update lacks a large value. Ordinary writes can
+// keep such a read going forever, if that value has a composite type. So a pass waits only for the rows that are listed
+// already, and takes the records of later ones as uncertain.
 
 // expectsCompletedRows reports whether ordinary writes can make the connector read rows of the table.
 func (c *tablePass) expectsCompletedRows() bool {

@@ -36,6 +36,8 @@ func TestToastLookupUsesNoLaterOrForeignValue(t *testing.T) {
 		{"UPDATE t SET id = 40 WHERE id = 4", "40 44 read"},
 		{"UPDATE t SET id = 50 WHERE id = 5; DELETE FROM t WHERE id = 50; UPDATE t SET id = 50 WHERE id = 6",
 			"50  missing", "50  missing"},
+		// Without DDL, the stream could prove that the second row is the last with the key 50.
+		{"ALTER TABLE t SET (fillfactor = 90); INSERT INTO t VALUES (8, 0, 'w')", "8 w"},
 		{"UPDATE p SET n = 1", "1 ppp read"},
 		{`INSERT INTO q VALUES (2, 0, big('q')); ALTER TABLE q ALTER doc TYPE text USING repeat('r', 800000);
 			UPDATE q SET n = 1`, "2 qqq", "2 rrr read"},

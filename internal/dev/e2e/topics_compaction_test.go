@@ -47,9 +47,10 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 	r.compactsAfterAWeek(true, "public.orders")
 	r.compactsAfterAWeek(false, "public.links", "events", "dead-letter")
 
-	// No lookup finds the version of a savepoint, nor a late key change. The first update of 3 needs none.
+	// Before DDL, no lookup proves the version of a savepoint, or of a late key change. The first update of 3 needs none.
 	r.SQL(`BEGIN; SAVEPOINT s; UPDATE orders SET n = 1 WHERE id = 2; RELEASE s; UPDATE orders SET id = 5 WHERE id = 4;
-		UPDATE orders SET n = 1 WHERE id = 3; COMMIT; UPDATE orders SET n = 2 WHERE id = 3`)
+		UPDATE orders SET n = 1 WHERE id = 3; COMMIT;
+		ALTER TABLE orders SET (fillfactor = 90); UPDATE orders SET n = 2 WHERE id = 3`)
 	r.sh(0, "! "+killpoint.Env+"="+killpoint.Spec(killpoint.Committed, 2)+" "+catchUp)
 	r.sh(0, catchUp)
 	compacted := func() map[string]string {
