@@ -3,7 +3,7 @@ DECLARE
   tables text;
 BEGIN
   IF tg_tag = 'DROP TABLE' THEN RETURN; END IF;
-  -- This function is STABLE, so it sees pg_index as it was before the statement. 0 stands for a table that is not known.
+  -- This function is STABLE, so it sees pg_index as it was before the statement. 0 stands for an unknown table.
   tables := array_to_string(ARRAY(
     SELECT coalesce(i.indrelid, 0) FROM pg_event_trigger_dropped_objects() d
       LEFT JOIN LATERAL (SELECT indrelid, indisprimary OR indisreplident AS matters FROM pg_index

@@ -23,6 +23,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/wrap"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -83,7 +84,7 @@ func (g Guard) allTriggers() []trigger {
 		}
 		return g.Publication + suffix
 	}
-	fill := strings.NewReplacer(
+	replace := strings.NewReplacer(
 		"{publication}", quoting.SQLString(g.Publication),
 		"{dropped}", "'walrelay.dropped_"+id+"'", // each guard empties its own list
 		"{insert publication}", quoting.SQLString(g.Publication+replication.InsertSuffix),
@@ -100,6 +101,7 @@ func (g Guard) allTriggers() []trigger {
 		"{has schemas}", hasSchemas,
 		"{in schema}", inSchema,
 	).Replace
+	fill := func(template string) string { return wrap.SQL(replace(template)) }
 	return []trigger{
 		{g.Name(), "ddl_command_end", "VOLATILE", fill(guardTemplate)},
 		{name("_drops"), "sql_drop", "STABLE", fill(dropsTemplate)},
@@ -111,7 +113,7 @@ func (g Guard) allTriggers() []trigger {
 // CreateSQL returns the transaction that creates or replaces the guard. ENABLE ALWAYS is for the migrations that set
 // session_replication_role. Each query is planned once, and must use an index even if the catalog is still small.
 func (g Guard) CreateSQL() string {
-	sql := "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + schema + ";\n" + g.DropSQL() + ";\n"
+	sql := "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + schema + ";\n" + wrap.SQL(g.DropSQL()) + ";\n"
 	for _, t := range g.triggers() {
 		result, then := "trigger", "REVOKE ALL ON FUNCTION "+t.function()+" FROM PUBLIC;\n"
 		if t.event != "" {
@@ -119,10 +121,11 @@ func (g Guard) CreateSQL() string {
 ALTER EVENT TRIGGER %[1]s ENABLE ALWAYS;
 `, quoting.SQLName(t.name), t.event, t.function())
 		}
-		sql += fmt.Sprintf(`CREATE FUNCTION %[1]s RETURNS %[4]s LANGUAGE plpgsql %[2]s SECURITY DEFINER
-  SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms' SET jit = off
-  SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS %[3]s;
-`, t.function(), t.volatility, quoting.SQLBody(t.body), result) + then
+		sql += fmt.Sprintf(`
+CREATE FUNCTION %[1]s RETURNS %[4]s
+  LANGUAGE plpgsql %[2]s SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms'
+  SET jit = off SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS %[3]s;
+`, t.function(), t.volatility, quoting.SQLBody(t.body), result) + wrap.SQL(then)
 	}
 	return sql + "COMMIT"
 }
@@ -142,7 +145,7 @@ func (g Guard) Notes() string {
   pg_restore -l DUMP | grep -v ' EVENT TRIGGER ' > list
   pg_restore -L list --no-owner --no-acl -d DATABASE DUMP
 RDS and Azure refuse a major upgrade while event triggers exist. Remove the guard before it, and run the script of
-check --fix --guard again afterwards. To remove it: ` + g.DropSQL()
+check --fix --guard again afterwards. To remove it, run only the DROP FUNCTION statement of that script.`
 }
 
 // Installed reports whether a trigger exists, and whether all are enabled and as CreateSQL would create them.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/wrap"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -112,7 +113,7 @@ func CreateSQL(publication, role, accepts string) string {
 	text, pattern := quoting.SQLString, quoting.SQLString(accepts)
 	code := fmt.Sprintf(body, text(role), text(publication+replication.InsertSuffix), text(publication),
 		AcceptsSQL(pattern))
-	return fmt.Sprintf(`BEGIN;
+	return wrap.SQL(fmt.Sprintf(`BEGIN;
 CREATE SCHEMA IF NOT EXISTS %[1]s;
 GRANT USAGE ON SCHEMA %[1]s TO %[3]s;
 DROP FUNCTION IF EXISTS %[2]s;
@@ -122,5 +123,5 @@ COMMENT ON FUNCTION %[2]s IS %[5]s;
 REVOKE ALL ON FUNCTION %[2]s FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION %[2]s TO %[3]s;
 COMMIT`, schema, Name(publication)+"(relation oid, inserts_only boolean)", quoting.SQLName(role),
-		quoting.SQLBody(code), pattern)
+		quoting.SQLBody(code), pattern))
 }

@@ -28,7 +28,7 @@ pg_restore --no-owner --no-acl -d plain DUMP 2>&1 | grep 'permission denied to c
 			t.Errorf("%s accounts are restored, want 4", got)
 		}
 
-		m.sql(m.old, "shop", regexp.MustCompile(`To remove it: (.*)`).FindStringSubmatch(script)[1])
+		m.sql(m.old, "shop", regexp.MustCompile(`(?m)^DROP FUNCTION [^;]*`).FindString(script))
 		if got := m.sql(m.old, "shop", "SELECT count(*) FROM pg_event_trigger"); got != "0" {
 			t.Errorf("%s event triggers are left", got)
 		}
