@@ -109,11 +109,26 @@ func (a *app) reportCheck(report check.Report, summary *check.Summary, f checkFl
 	if err := a.printCheck(report, summary, f); err != nil || report.Count(check.Problem) == 0 {
 		return err
 	}
+	if f.fix.value != "" && !report.Steps().ByHand {
+		return &exitError{exitDifference, errors.New(afterScript(report.Steps(), f.fix.value))}
+	}
 	next := fmt.Sprintf("walrelay check -c %s --fix prints scripts that fix them", quoting.Shell(a.configFile))
 	if f.fix.value != "" || f.migration != "" || f.strimzi != "" || !report.Fixable() {
 		next = "fix them, then check again"
 	}
 	return &exitError{exitDifference, errors.New("the check found problems; " + next)}
+}
+
+// afterScript says what follows --fix if the scripts fix every problem.
+func afterScript(steps check.Steps, printed string) string {
+	const next = "nothing is changed yet; read the script, run it as an administrator, then check again"
+	switch {
+	case printed == "sql" && steps.Kafka:
+		return next + "; Kafka needs the script of --fix=kafka"
+	case printed == "kafka" && steps.SQL:
+		return next + "; PostgreSQL needs the script of --fix=sql"
+	}
+	return next
 }
 
 func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) error {

@@ -36,7 +36,7 @@ func newInitCommand(a *app) *cobra.Command {
 		Long: "Inspects a database, recognizes its outbox tables, writes a short configuration\n" +
 			"file and checks it. On a terminal it asks for the values that no flag gives.\n" +
 			"A password in the DSN goes to FILE.password. The exit code is 3 if the file is\n" +
-			"written but the check finds problems, such as the missing rights of a new role.",
+			"written but steps remain, such as granting rights to a new role; init lists them.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.initFile(cmd.Context(), f) },
 	}
@@ -44,7 +44,7 @@ func newInitCommand(a *app) *cobra.Command {
 	flags.StringVar(&f.dsn, "dsn", "", "the database, as `postgres://USER@HOST/DATABASE`; may contain ${VAR}")
 	flags.StringVar(&f.brokers, "brokers", "", "comma-separated `LIST` of Kafka brokers (default localhost:9092)")
 	flags.StringVar(&f.name, "name", "", "`NAME` of the connector (default: that of the database)")
-	flags.StringVar(&f.tables, "tables", "", "comma-separated `LIST` of table patterns (default public.*)")
+	flags.StringVar(&f.tables, "tables", "", "comma-separated `LIST` of table patterns, or none (default public.*)")
 	flags.StringVar(&f.outbox, "outbox", "", "comma-separated `LIST` of outbox tables, or none (default: recognized)")
 	f.newTables.choices = check.NewTableWays()
 	flags.Var(&f.newTables, "new-tables", "write the DBA's script to FILE.sql; "+newTablesUsage)
@@ -95,54 +95,11 @@ func (a *app) initFile(ctx context.Context, f initFlags) error {
 	for _, line := range append(d.SecretRemarks(), remarks...) {
 		_, _ = fmt.Fprintln(a.stderr, quoting.Terminal(line))
 	}
-	if err := a.checkDraft(ctx, f); err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(a.stderr, "next: walrelay run -c %s\n", quoting.Shell(f.file))
-	return err
+	return a.checkDraft(ctx, f, d.AdminURL, d.HasUnreadOutbox())
 }
 
 func (f initFlags) asks(ctx context.Context) bool {
 	return !f.yes && term.IsTerminal(int(os.Stdin.Fd())) && ctx.Err() == nil
-}
-
-// checkDraft checks the new file. If a way to capture new tables is chosen, it writes the script for that.
-func (a *app) checkDraft(ctx context.Context, f initFlags) error {
-	flags := checkFlags{verbose: f.verbose}
-	report, summary, err := a.runCheck(ctx, flags)
-	if err != nil {
-		return err
-	}
-	problems := a.reportCheck(report, summary, flags)
-	for f.newTables.value == "" && report.OffersNewTables() && f.asks(ctx) {
-		answer := a.prompt(ctx, "Way to capture new tables ("+strings.Join(f.newTables.choices, ", ")+") [decide later]: ")
-		if answer == "" {
-			break
-		}
-		if err := f.newTables.Set(answer); err != nil {
-			_, _ = fmt.Fprintln(a.stderr, err)
-		}
-	}
-	if f.newTables.value == "" {
-		if report.Count(check.Problem) > 0 && report.Fixable() {
-			_, _ = fmt.Fprintf(a.stderr, "%s is written. Missing rights and settings are normal before a first start.\n",
-				f.file)
-		}
-		return problems
-	}
-	flags.fix.value, flags.newTables = "sql", f.newTables
-	if report, _, err = a.runCheck(ctx, flags); err != nil {
-		return err
-	}
-	if err := os.WriteFile(f.file+".sql", []byte(report.SQLScript()), 0o644); err != nil {
-		return fmt.Errorf("write the script: %w; choose another file with -o", err)
-	}
-	_, _ = fmt.Fprintf(a.stderr, "wrote %s.sql\n%s", f.file, report.ChosenWay())
-	if report.Count(check.Problem) == 0 {
-		return nil
-	}
-	return &exitError{exitDifference, fmt.Errorf("the check found problems; review %s.sql, run it as a superuser, "+
-		"then run walrelay check -c %s", f.file, quoting.Shell(f.file))}
 }
 
 // draft collects the file's values from flags, answers and the database. It also returns the password in use.
@@ -190,6 +147,7 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 		return d, "", err
 	}
 	d.AskForProduction(func(question, suggestion string) string { return ask("", question, suggestion) })
+	d.AdminURL = scaffold.SuperuserURL(conn)
 	return d, conn.Config().Password, context.Cause(ctx)
 }
 

@@ -139,7 +139,9 @@ func (s *Surveyor) publishForeign(v *Result, t replication.Table) []Statement {
 	} else if filter != "" {
 		target += " WHERE (" + filter + ")"
 	}
-	return append(fix, addTable(publication, target))
+	add := addTable(publication, target)
+	add.Table = replication.SQLName(t.Schema, t.Name)
+	return append(fix, add)
 }
 
 // checkCovered finds tables that an existing publication does not publish.

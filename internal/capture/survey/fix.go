@@ -20,16 +20,37 @@ const (
 	AccessExclusive           // conflicts with everything, also while it is being waited for
 )
 
+// Effect is what a statement does, for the summary of a script.
+type Effect int
+
+// The effects of the statements in remedies.
+const (
+	ChangesPublication Effect = iota // in another way than Publishes
+	GrantsRead
+	Publishes
+	AltersTable
+	BypassesRowSecurity
+)
+
 // Statement is one SQL statement of a remedy.
 type Statement struct {
-	SQL  string
-	Lock Lock
+	SQL    string
+	Lock   Lock
+	Effect Effect
+	// Table, if not empty, is the table's quoted name in SQL. Other tables may need the same statement.
+	Table string
 	// Caution, if not empty, says how the application's writes can fail afterwards. It does not name the table.
 	Caution string
 	// ReplacesFilter means that a connector with the former row filter would undo the statement.
 	ReplacesFilter bool
+}
 
-	needsPublication bool // it fails unless the publication exists
+// IsRoutine reports whether even a faultless table needs s, if it belongs to another role.
+func (s Statement) IsRoutine() bool { return s.Effect == GrantsRead || s.Effect == Publishes }
+
+// isRoutine reports whether routine statements are all that a asks for.
+func (a SetAside) isRoutine() bool {
+	return a.fix != nil && !slices.ContainsFunc(a.fix, func(s Statement) bool { return !s.IsRoutine() })
 }
 
 // JoinSQL returns the statements as one line.
@@ -46,7 +67,7 @@ func sqlOf(statements []Statement) []string {
 // refuseFirstStart returns the refusal of a first start that cannot capture a table.
 func (s *Surveyor) refuseFirstStart(a SetAside) error {
 	steps := []string{a.Remedy}
-	switch publishes := slices.ContainsFunc(a.fix, func(s Statement) bool { return s.needsPublication }); {
+	switch publishes := slices.ContainsFunc(a.fix, func(s Statement) bool { return s.Effect == Publishes }); {
 	case publishes && !s.o.Existing:
 		// A refused start creates no publications. The script does, before it adds the table.
 		steps = []string{"walrelay check -c FILE --fix=sql prints the script for an administrator"}
@@ -67,17 +88,17 @@ func (a SetAside) fixedBy(statements ...Statement) SetAside {
 	return a
 }
 
-// unlocked returns a statement that locks no table.
+// unlocked returns a statement that changes a publication and locks no table.
 func unlocked(format string, names ...any) Statement {
 	return Statement{SQL: fmt.Sprintf(format, names...)}
 }
 
 // grantSelect returns the statements that let a role read a table.
 func grantSelect(t replication.Table, role string) []Statement {
-	to := replication.SQLName(role)
+	to, table := " TO "+replication.SQLName(role), replication.SQLName(t.Schema, t.Name)
 	return []Statement{
-		unlocked("GRANT USAGE ON SCHEMA %s TO %s", replication.SQLName(t.Schema), to),
-		unlocked("GRANT SELECT ON %s TO %s", replication.SQLName(t.Schema, t.Name), to),
+		{SQL: "GRANT USAGE ON SCHEMA " + replication.SQLName(t.Schema) + to, Effect: GrantsRead},
+		{SQL: "GRANT SELECT ON " + table + to, Effect: GrantsRead, Table: table},
 	}
 }
 
@@ -85,11 +106,14 @@ func grantSelect(t replication.Table, role string) []Statement {
 func addTable(publication, target string) Statement {
 	return Statement{
 		SQL:  fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s", replication.SQLName(publication), target),
-		Lock: ShareUpdateExclusive, needsPublication: true,
+		Lock: ShareUpdateExclusive, Effect: Publishes,
 	}
 }
 
 // alterTable returns an ALTER TABLE statement.
 func alterTable(schema, table, action string) Statement {
-	return Statement{SQL: "ALTER TABLE " + replication.SQLName(schema, table) + " " + action, Lock: AccessExclusive}
+	return Statement{
+		SQL:  "ALTER TABLE " + replication.SQLName(schema, table) + " " + action,
+		Lock: AccessExclusive, Effect: AltersTable,
+	}
 }

@@ -17,6 +17,8 @@ type Preview struct {
 	Tables   []replication.Table    // selected by the configuration, even if set aside
 	SetAside []SetAside             // one for each table, with all its reasons
 	SQL      map[string][]Statement // by table: its remedy, if that can safely run as it is
+	// Obstacles holds, by table, the reasons that go beyond a missing SELECT right or publication.
+	Obstacles map[string][]string
 	// NotSelected lists the other tables of the database.
 	NotSelected []replication.Table
 	Unreadable  []Unreadable
@@ -57,6 +59,7 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	p := Preview{
 		SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, all: v.all,
 		Filters: map[uint32]string{}, Started: s.started(v), Warnings: v.columnWarnings(),
+		Obstacles: map[string][]string{},
 	}
 	// REPLICA IDENTITY FULL does not work with a virtual generated column.
 	var virtual []uint32
@@ -77,6 +80,9 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 		}
 	}
 	for _, a := range v.SetAside {
+		if !a.isRoutine() {
+			p.Obstacles[a.Table] = append(p.Obstacles[a.Table], a.Reason)
+		}
 		if a.fix == nil {
 			safe[a.oid] = false
 		}

@@ -115,7 +115,7 @@ func (s *Surveyor) checkSelect(_ context.Context, v *Result) (found []SetAside, 
 }
 
 func bypassRowSecurity(role string) Statement {
-	return unlocked("ALTER ROLE %s BYPASSRLS", replication.SQLName(role))
+	return Statement{SQL: "ALTER ROLE " + replication.SQLName(role) + " BYPASSRLS", Effect: BypassesRowSecurity}
 }
 
 // Unreadable is a table whose changes arrive, but which no repair, audit or verify can read.

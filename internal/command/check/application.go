@@ -35,7 +35,7 @@ func (d *database) checkGuard(ctx context.Context) error {
 	case d.o.Guard:
 		f := d.add(Problem, "--guard is not set up yet: an event trigger sets REPLICA IDENTITY FULL on a published table "+
 			"that loses its replica identity, and publishes new outbox tables.\n%s", g.Notes())
-		f.Fix, f.kind, f.multiline = g.CreateSQL(), kindGuard, true
+		f.Fix, f.kind, f.purpose, f.multiline = g.CreateSQL(), kindGuard, purposeGuard, true
 	case exists:
 		d.add(Warning, "event trigger %s is disabled, or is from another release of walrelay or PostgreSQL, "+
 			"or for other outbox entries", g.Name()).

@@ -20,12 +20,16 @@ func manyTables() Report {
 			a.Reason += "; also, no primary key"
 			p.SQL[name] = []survey.Statement{{
 				SQL: "ALTER TABLE " + name + " REPLICA IDENTITY FULL", Lock: survey.AccessExclusive, Caution: "writes can fail",
+				Effect: survey.AltersTable,
 			}}
 		}
 		p.SQL[name] = append(p.SQL[name],
-			survey.Statement{SQL: "GRANT USAGE ON SCHEMA public TO r"},
-			survey.Statement{SQL: "GRANT SELECT ON " + name + " TO r"},
-			survey.Statement{SQL: "ALTER PUBLICATION p ADD TABLE " + name, Lock: survey.ShareUpdateExclusive})
+			survey.Statement{SQL: "GRANT USAGE ON SCHEMA public TO r", Effect: survey.GrantsRead},
+			survey.Statement{SQL: "GRANT SELECT ON " + name + " TO r", Effect: survey.GrantsRead, Table: name},
+			survey.Statement{
+				SQL: "ALTER PUBLICATION p ADD TABLE " + name, Lock: survey.ShareUpdateExclusive,
+				Effect: survey.Publishes, Table: name,
+			})
 		p.SetAside = append(p.SetAside, a)
 	}
 	s := section{area: areaTables}
@@ -73,8 +77,9 @@ func TestTheScriptWarnsFirstAndTakesStrongLocksLast(t *testing.T) {
 	script := manyTables().SQLScript()
 	rest := script
 	for _, text := range []string{
-		"writes can fail", "\nGRANT USAGE", "\nGRANT SELECT ON public.t999 ", "CAUTION", "SET lock_timeout = '2s'",
-		"\nCALL pg_temp.retry('ALTER PUBLICATION p ADD TABLE public.t999');\n", "ACCESS EXCLUSIVE", "'200ms'",
+		"SELECT on 1000 tables", "identity of 10 tables", "writes can fail", "CAUTION", "\nGRANT USAGE",
+		"\nGRANT SELECT ON public.t900 ", "SET lock_timeout = '2s'", "ADD TABLE ' || t, 'GRANT SELECT ON ' || t || ' TO r')",
+		"\nCALL pg_temp.publish('public.t999');\n", "ACCESS EXCLUSIVE", "'200ms'",
 		"\nCALL pg_temp.retry('ALTER TABLE public.t0 REPLICA IDENTITY FULL', 'ALTER PUBLICATION p ADD TABLE public.t0');",
 	} {
 		var found bool
@@ -84,6 +89,40 @@ func TestTheScriptWarnsFirstAndTakesStrongLocksLast(t *testing.T) {
 	}
 	if n := strings.Count(script, "GRANT USAGE"); n != 1 {
 		t.Errorf("GRANT USAGE appears %d times", n)
+	}
+}
+
+func TestTheScriptForLaterTablesCanRunLineByLine(t *testing.T) {
+	r := manyTables()
+	r[0].owners = "'app'"
+	script := r.SQLScript()
+	for _, s := range split(script) {
+		if strings.Contains(s.sql, "\n") {
+			t.Errorf("several lines: %s", s.sql)
+		}
+	}
+	if n := strings.Count(script, "\nCALL "); n != 1000 {
+		t.Errorf("%d transactions for 1000 tables", n)
+	}
+}
+
+func TestOnlyWhatTheNextScriptSetsUpIsExpected(t *testing.T) {
+	acl := Finding{Status: Problem, Area: areaKafka, Fix: new(cluster).grant("--topic t", "Write")}
+	slower := Finding{Status: Warning, Fix: "GRANT", purpose: purposeCatchUp, scripted: true}
+	restart := Finding{Status: Problem, Fix: "ALTER SYSTEM", Restart: true}
+	for i, c := range []struct {
+		report     Report
+		steps      Steps
+		unexpected int
+	}{
+		{Report{acl, {Status: OK}}, Steps{Kafka: true}, 0},
+		{Report{acl, slower}, Steps{Kafka: true}, 1},
+		{Report{restart, slower}, Steps{SQL: true, Restart: true}, 1},
+		{Report{{Status: Problem, Area: areaKafka}}, Steps{ByHand: true}, 1},
+	} {
+		if steps, found := c.report.Steps(), c.report.Unexpected(); steps != c.steps || len(found) != c.unexpected {
+			t.Errorf("report %d: got %+v and %v", i, steps, found)
+		}
 	}
 }
 

@@ -321,7 +321,7 @@ func (t *trial) compare(before, after schema) {
 		same := func(old Finding) bool {
 			return old.Status == Warning && f.Status == Warning && old.Message == f.Message
 		}
-		if !slices.Contains(before.found, f) && !slices.ContainsFunc(before.found, same) {
+		if !slices.ContainsFunc(before.found, f.same) && !slices.ContainsFunc(before.found, same) {
 			t.found = append(t.found, f)
 		}
 	}

@@ -28,8 +28,10 @@ const (
 	functionPrice = "a function lets the role publish and read every table that source.tables selects now, and " +
 		"nothing else; new outboxes and row filters still need the script"
 	ownerPrice = "the role gets all rights of the tables' owner, so it can also change and drop all that this role owns"
-	waysOffer  = "choose with check --fix --new-tables=WAY, or with init --new-tables=WAY:\n" +
-		"  " + ByFunction + ": " + functionPrice + "\n  " + ByOwner + ": " + ownerPrice + "\n" +
+	waysOffer  = "choose with check --fix --new-tables=WAY, or with init --new-tables=WAY:\n" + NewTablePrices
+
+	// NewTablePrices has a line for each of NewTableWays.
+	NewTablePrices = "  " + ByFunction + ": " + functionPrice + "\n  " + ByOwner + ": " + ownerPrice + "\n" +
 		"  " + ByScript + ": no more rights; a superuser runs the script of --fix after each such migration"
 
 	// The kinds of the findings that offer the ways, and that hold the SQL of one.
@@ -70,16 +72,16 @@ func (d *database) checkNewTables(ctx context.Context) error {
 			foreign = append(foreign, t.Owner)
 		}
 	}
-	choose := func(price, sql string) {
+	choose := func(price, purpose, sql string) {
 		f := d.add(Problem, "--new-tables=%s is not set up yet: %s", way, price)
-		f.Fix, f.kind = sql, kindChosenWay
+		f.Fix, f.kind, f.purpose = sql, kindChosenWay, purpose
 	}
 	pattern := publisher.Pattern(d.o.Tables, follow)
 	switch current := slices.Contains(installed, pattern); {
 	case current && way != ByOwner:
 		d.add(OK, "new tables are published through function %s", publisher.Name(publication))
 	case way == ByFunction:
-		choose(functionPrice, publisher.CreateSQL(publication, role.Name, pattern))
+		choose(functionPrice, purposeFunction, publisher.CreateSQL(publication, role.Name, pattern))
 	case len(foreign) == 0 && len(d.preview.Tables) > 0:
 		d.add(OK, "new tables are published automatically if they have the same owner as the selected ones")
 	case way == ByOwner:
@@ -89,7 +91,7 @@ func (d *database) checkNewTables(ctx context.Context) error {
 			f.Remedy, f.kind = "use --new-tables=function", kindChosenWay
 			break
 		}
-		choose(ownerPrice, sql)
+		choose(ownerPrice, purposeOwner, sql)
 	case len(installed) > 0:
 		d.add(Warning, "function %s was created for other source.tables, and accepts only those",
 			publisher.Name(publication)).Remedy = "run the script of check --fix --new-tables=function again"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -42,6 +43,10 @@ type Finding struct {
 	owners  string // the roles whose rights the fixes of tables need, as a list of SQL literals
 	missing *missingTopic
 	table   tableFix // Fix, if it is for a table that is set aside
+	// obstacles is survey.Preview.Obstacles for such a table.
+	obstacles []string
+	// purpose says what Fix does and why, if it is a part of the usual set-up.
+	purpose string
 	// change is what the remedy changes on the server, and preface is what the remedy says before that.
 	change  advise.ServerChange
 	preface string
@@ -52,6 +57,11 @@ type Finding struct {
 	multiline bool
 	// scripted is set for a warning whose Fix is harmless, so that the script runs it.
 	scripted bool
+}
+
+// same reports whether two findings say the same.
+func (f Finding) same(other Finding) bool {
+	return f.Message == other.Message && reflect.DeepEqual(f, other)
 }
 
 // runs reports whether a script runs f.Fix.
@@ -157,6 +167,7 @@ func (s *section) failed(err error) bool {
 			f := s.add(Problem, "%s", text)
 			f.Remedy, f.Fix, f.Restart = refusal.Remedy, refusal.SQL, refusal.Restart
 			f.multiline, f.change = refusal.Err != nil, advise.Change(refusal)
+			f.purpose = purposeOf(f.change, f.Fix)
 		}
 	default:
 		s.add(Problem, "%v", err)

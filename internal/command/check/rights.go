@@ -86,24 +86,25 @@ const membershipComment = `
 `
 
 // membershipSQL takes the list of roles. If a GRANT is denied, the statements that need it fail by themselves.
-const membershipSQL = `DECLARE r name; iam oid := pg_catalog.to_regrole('rds_iam'); ` +
-	`switch text := CASE WHEN pg_catalog.current_setting('server_version_num')::int < 160000 THEN 'MEMBER' ELSE 'SET' END; ` +
-	`BEGIN FOREACH r IN ARRAY ARRAY[%s] LOOP ` +
-	`CONTINUE WHEN pg_catalog.pg_has_role(r, 'USAGE') AND pg_catalog.pg_has_role(r, switch); ` +
-	`IF pg_catalog.pg_has_role(r, iam, 'USAGE') AND NOT pg_catalog.pg_has_role(iam, 'USAGE') THEN ` +
-	`RAISE 'as a member of %% you could log in only with IAM', r ` +
-	`USING HINT = 'Run this script as an administrator who has the role rds_iam.'; END IF; ` +
-	`BEGIN EXECUTE pg_catalog.format('GRANT %%I TO CURRENT_USER', r); ` +
-	`EXCEPTION WHEN insufficient_privilege OR invalid_grant_operation THEN ` +
-	`RAISE WARNING 'cannot become a member of %%: %%', r, SQLERRM; END; END LOOP; END`
+const membershipSQL = `DECLARE r name; iam oid := pg_catalog.to_regrole('rds_iam');
+  switch text := CASE WHEN pg_catalog.current_setting('server_version_num')::int < 160000 THEN 'MEMBER' ELSE 'SET' END;
+BEGIN FOREACH r IN ARRAY ARRAY[%s] LOOP
+  CONTINUE WHEN pg_catalog.pg_has_role(r, 'USAGE') AND pg_catalog.pg_has_role(r, switch);
+  IF pg_catalog.pg_has_role(r, iam, 'USAGE') AND NOT pg_catalog.pg_has_role(iam, 'USAGE') THEN
+    RAISE 'as a member of %% you could log in only with IAM; run this as an administrator who has the role rds_iam', r;
+  END IF;
+  BEGIN EXECUTE pg_catalog.format('GRANT %%I TO CURRENT_USER', r);
+  EXCEPTION WHEN insufficient_privilege OR invalid_grant_operation THEN
+    RAISE WARNING 'cannot become a member of %%: %%', r, SQLERRM; END;
+END LOOP; END`
 
 // membershipScript returns the start of the SQL script, which gives its user the rights for the rest.
-func (r Report) membershipScript() string {
+func (r Report) membershipScript(l layout) string {
 	i := slices.IndexFunc(r, func(f Finding) bool { return f.runs() && f.owners != "" })
 	if i < 0 {
 		return ""
 	}
-	return membershipComment + quoting.SQLDo(fmt.Sprintf(membershipSQL, r[i].owners)) + ";\n"
+	return membershipComment + l.statement(quoting.SQLDo(fmt.Sprintf(membershipSQL, r[i].owners)))
 }
 
 // checkCatchUp finds a role that may not read a backlog through copies of the slot.
@@ -122,7 +123,7 @@ func (d *database) checkCatchUp(ctx context.Context) error {
 		"if the service does not allow that, set source.catch-up.readers: 0"
 	if db.Version >= 150000 {
 		grant := "GRANT SET ON PARAMETER temp_file_limit TO " + role
-		f.Remedy, f.scripted = grant+", or "+f.Remedy, true
+		f.Remedy, f.scripted, f.purpose = grant+", or "+f.Remedy, true, purposeCatchUp
 		f.Fix = quoting.SQLDo("BEGIN " + grant + "; EXCEPTION WHEN insufficient_privilege THEN " +
 			"RAISE NOTICE 'skipped, and not required: %', SQLERRM; END")
 	}

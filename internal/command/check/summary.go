@@ -34,8 +34,9 @@ type Summary struct {
 	// Columns is set with Options.Columns.
 	Columns []TableColumns `json:"-"`
 
-	topics     []string
-	noEstimate error
+	topics                     []string
+	selected, selectedOutboxes int // ready or not
+	noEstimate                 error
 }
 
 // summarize counts the tables of the preview.
@@ -45,7 +46,7 @@ func (d *database) summarize(ctx context.Context) (*Summary, error) {
 		return nil, err
 	}
 	p, o := d.preview, d.o.Survey
-	s := &Summary{Blocked: len(p.SetAside), NotSelected: map[string]int{}}
+	s := &Summary{Blocked: len(p.SetAside), NotSelected: map[string]int{}, selected: len(p.Tables)}
 	blocked, topics := map[string]bool{}, map[string]bool{}
 	for _, a := range p.SetAside {
 		blocked[a.Table] = true
@@ -54,7 +55,9 @@ func (d *database) summarize(ctx context.Context) (*Summary, error) {
 	for _, t := range p.Tables {
 		name := t.String()
 		outbox := d.o.isOutbox(name)
-		if !outbox {
+		if outbox {
+			s.selectedOutboxes++
+		} else {
 			topics[p.TableTopic(t.Schema, t.Name)] = true
 		}
 		if d.o.Polling || outbox && o.Snapshot.ReadsOutbox(name) || !outbox && o.Snapshot.ReadsTable(t.Schema, t.Name) {
@@ -110,16 +113,31 @@ func (k *cluster) countPartitions(ctx context.Context, s *Summary) {
 
 // String formats the summary for a terminal.
 func (s *Summary) String() string {
-	var b strings.Builder
-	line := func(label, text string) { fmt.Fprintf(&b, "%-10s %s\n", label, text) }
 	ready := quantity(s.Keyed+s.Keyless+s.Outboxes, "table")
 	if s.Keyed+s.Keyless+s.Outboxes > 0 {
 		ready += fmt.Sprintf(": %d with a key, %d without a key, %d as an outbox", s.Keyed, s.Keyless, s.Outboxes)
 	}
-	line("ready:", ready)
+	text := summaryLine("ready:", ready)
 	if s.Blocked > 0 {
-		line("blocked:", quantity(s.Blocked, "table")+", until the problems above are fixed")
+		text += summaryLine("blocked:", quantity(s.Blocked, "table")+", until the problems above are fixed")
 	}
+	return text + s.details()
+}
+
+// Selection is like String, but counts the selected tables whether or not they are ready.
+func (s *Summary) Selection() string {
+	selected := quantity(s.selected, "table")
+	if s.selectedOutboxes > 0 {
+		selected += fmt.Sprintf(", %d as an outbox", s.selectedOutboxes)
+	}
+	return summaryLine("selected:", selected) + s.details()
+}
+
+func summaryLine(label, text string) string { return fmt.Sprintf("%-10s %s\n", label, text) }
+
+func (s *Summary) details() string {
+	var b strings.Builder
+	line := func(label, text string) { b.WriteString(summaryLine(label, text)) }
 	line("snapshot:", "includes the existing rows of "+quantity(s.Snapshots, "table"))
 	if s.noEstimate != nil {
 		line("", "its size is not known: "+s.noEstimate.Error())
@@ -134,7 +152,7 @@ func (s *Summary) String() string {
 	} else if s.Topics > 0 {
 		topics = append(topics, quantity(s.Topics, "topic"))
 	}
-	if s.Outboxes > 0 {
+	if s.selectedOutboxes > 0 {
 		topics = append(topics, "the topics that the events name")
 	}
 	line("topics:", cmp.Or(strings.Join(topics, ", and "), "none"))

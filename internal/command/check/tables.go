@@ -26,6 +26,7 @@ func (d *database) checkTables(ctx context.Context) {
 		found := d.add(Problem, "role %s does not own all tables, so it cannot publish them", f.Database.Role.Name)
 		found.Remedy = "run the script of --fix, which creates the publications before the fixes below add tables"
 		found.Fix = replication.PreparePublicationsSQL(f.Database, o.Publications)
+		found.purpose = purposePublications
 	} else if err == nil && f.PublicationFound {
 		d.add(OK, "publication %s exists", f.Publication)
 	} else if err == nil && f.Managed && !f.SlotFound {
@@ -66,7 +67,7 @@ func (s *section) addPreview(p survey.Preview) {
 	for _, a := range p.SetAside {
 		f := s.add(Problem, "table %s cannot be captured: %s", a.Table, a.Reason)
 		f.subject, f.kind, f.table = a.Table, a.Cause(), newTableFix(p.SQL[a.Table])
-		f.Remedy, f.Fix = a.Advice(), survey.JoinSQL(p.SQL[a.Table])
+		f.Remedy, f.Fix, f.obstacles = a.Advice(), survey.JoinSQL(p.SQL[a.Table]), p.Obstacles[a.Table]
 		if caution := f.table.caution; caution != "" {
 			s.add(Warning, "after the fix of %s, %s", a.Table, caution).subject = a.Table
 		}

@@ -23,6 +23,7 @@ import (
 type Draft struct {
 	Name, DSN               string
 	Tables, Outbox, Brokers []string
+	AdminURL                string // for the printed psql command; it is not in the file
 
 	entries map[string]*Entry // of the tables that resemble an outbox, or are in Outbox
 	tables  []*Table          // with names and types only, until they are read
@@ -119,6 +120,13 @@ func (d *Draft) Inspected(name string) *Table {
 		return e.table
 	}
 	return nil
+}
+
+// HasUnreadOutbox reports whether the entry of an outbox rests on names alone, because its rows could not be read.
+func (d *Draft) HasUnreadOutbox() bool {
+	return slices.ContainsFunc(d.tables, func(t *Table) bool {
+		return t.Unread != "" && slices.Contains(d.Outbox, t.String())
+	})
 }
 
 // AddSamples adds a sample record to each entry. o is what the draft's YAML configures.

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/dev/hosting"
 )
 
 //go:embed setup.sql
@@ -133,8 +134,8 @@ func (u *newcomer) runScript(ctx context.Context, script, busy string) error {
 	blocked := make(chan error, 1)
 	go func() { blocked <- errors.Join(outlastWaiter(readerCtx, reader, busy), reader.Close(ctx)) }()
 	began := time.Now()
-	for line := range strings.Lines(script) {
-		if err = u.db.exec(ctx, line); err != nil {
+	for _, statement := range hosting.Statements(script) {
+		if err = u.db.exec(ctx, statement); err != nil {
 			break
 		}
 	}

@@ -19,7 +19,7 @@ CREATE TABLE nothing (id int PRIMARY KEY); ALTER TABLE nothing REPLICA IDENTITY 
 CREATE TABLE tree (a int NOT NULL UNIQUE) PARTITION BY LIST (a); CREATE TABLE leaf PARTITION OF tree DEFAULT;
 CREATE SCHEMA other; CREATE TABLE other.t ()`)
 	u.sh(3, "walrelay init --yes --dsn '"+u.dsn+"' --brokers "+u.broker,
-		"it's.password looks like a secret", "blocked:   6 tables", "5 topics with 30 partitions", "1 in other")
+		"it's.password looks like a secret", "selected:  6 tables", "5 topics with 30 partitions", "1 in other")
 	u.configure("shop", ", tables: ['public.(.*)']", "", "")
 	u.sh(3, "walrelay check -c c.yaml", "no table is selected")
 	u.configure("shop", ", tables: [public.*], columns: {public.unfit: {exclude: [hidden]}}", "", "")

@@ -111,7 +111,7 @@ UPDATE outbox SET aggregate_type = '` + k.Unique() + "'")
 		"kafka:9092", k.Brokers()[0], "walrelay run", "walrelay run --until-caught-up").Replace
 	steps := u.blocks("README.md", "## Your own database in five minutes", "sh")
 
-	u.sh(3, local(steps[0]), "REPLICATION", "REPLICA IDENTITY FULL", "BYPASSRLS", "shop.yaml is written")
+	u.sh(3, local(steps[0]), "--fix=sql", "REPLICA IDENTITY FULL", "BYPASSRLS", "shop.yaml is written")
 	file := u.sh(0, "cat shop.yaml", `table: "public.outbox"`)
 	if strings.Count(file, "\n") >= 40 || strings.Contains(file, "secret") || strings.Contains(file, "jobs") {
 		t.Error("the file is too long, has the password, or mistakes a job queue for an outbox")

@@ -1,0 +1,85 @@
+package check
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/capture/survey"
+)
+
+// This file tells the rights and publications that every new connector lacks from the findings that need a decision.
+
+// purposeOf returns Finding.purpose for a refusal's remedy.
+func purposeOf(change advise.ServerChange, sql string) string {
+	switch {
+	case change.ReplicationRole != "":
+		return purposeReplication
+	case strings.HasPrefix(sql, "GRANT CREATE ON DATABASE "):
+		return purposeCreate
+	case strings.HasPrefix(sql, "GRANT SELECT, UPDATE ("), strings.HasPrefix(sql, "GRANT SELECT, DELETE ON "):
+		return purposeOutbox
+	}
+	return ""
+}
+
+// isSetUp reports whether f only asks for a right or a publication that a script provides.
+func (f Finding) isSetUp() bool {
+	switch {
+	case !f.runs():
+		return false
+	case f.Area == areaKafka:
+		return strings.HasPrefix(f.Fix, "kafka-acls.sh ")
+	case len(f.table.statements()) > 0:
+		return len(f.obstacles) == 0
+	}
+	return f.purpose != ""
+}
+
+// Steps says what remains to be done before the first start.
+type Steps struct {
+	SQL, Kafka bool // that script fixes a problem
+	Restart    bool // of PostgreSQL
+	ByHand     bool // no script fixes some problem
+}
+
+// Steps returns what the problems of r ask for.
+func (r Report) Steps() (s Steps) {
+	for _, f := range r {
+		switch {
+		case f.Status != Problem:
+			continue
+		case f.Fix == "":
+			s.ByHand = true
+		case f.Area == areaKafka:
+			s.Kafka = true
+		default:
+			s.SQL = true
+		}
+		s.Restart = s.Restart || f.Restart
+	}
+	return s
+}
+
+// Unexpected returns the warnings and problems, without the missing rights and publications that Steps provides.
+func (r Report) Unexpected() (found Report) {
+	steps := r.Steps()
+	for _, f := range r {
+		scriptFollows := steps.SQL
+		if f.Area == areaKafka {
+			scriptFollows = steps.Kafka
+		}
+		expected := f.isSetUp() || f.kind == kindWaysOffer
+		provided := expected && scriptFollows
+		if f.Status == OK || provided {
+			continue
+		}
+		if f.Fix != "" && len(f.obstacles) > 0 {
+			special := slices.DeleteFunc(f.table.statements(), survey.Statement.IsRoutine)
+			f.Message = "table " + f.subject + ": " + strings.Join(f.obstacles, "; also, ")
+			f.Remedy = strings.Replace(f.Remedy, f.Fix, "the script runs "+survey.JoinSQL(special), 1)
+		}
+		found = append(found, f)
+	}
+	return found
+}
