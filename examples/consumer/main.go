@@ -66,7 +66,7 @@ func run(ctx context.Context, dsn, brokers, topic, group string) error {
 			if err != nil {
 				return fmt.Errorf("partition %d, offset %d: %w", r.Partition, r.Offset, err)
 			}
-			if err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error { return apply(ctx, tx, e) }); err != nil {
+			if err := process(ctx, db, e); err != nil {
 				return fmt.Errorf("apply event %s: %w", e.id, err)
 			}
 		}
@@ -111,25 +111,41 @@ func parse(r *kgo.Record) (event, error) {
 	return e, nil
 }
 
+// process handles e in one database transaction, and prints the outcome after the commit.
+func process(ctx context.Context, db *pgx.Conn, e event) error {
+	outcome := "skipped"
+	if err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
+		applied, err := apply(ctx, tx, e)
+		if applied {
+			outcome = "applied"
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	fmt.Printf("%s event %d of %s\n", outcome, e.seq, e.aggregate)
+	return nil
+}
+
 // apply applies e in tx, unless it was applied before. Sequence numbers must increase. They may have gaps,
 // because the aggregate's other events may be in other topics.
-func apply(ctx context.Context, tx pgx.Tx, e event) error {
+func apply(ctx context.Context, tx pgx.Tx, e event) (applied bool, err error) {
 	// The row lock blocks a second consumer of the aggregate during a rebalance.
 	var last int64
 	if err := tx.QueryRow(ctx, `INSERT INTO aggregates VALUES ($1, 0, 0)
 ON CONFLICT (aggregate_id) DO UPDATE SET last_seq = aggregates.last_seq RETURNING last_seq`,
 		e.aggregate).Scan(&last); err != nil {
-		return err
+		return false, err
 	}
 	first, err := tx.Exec(ctx, `INSERT INTO processed_events (event_id) VALUES ($1) ON CONFLICT DO NOTHING`, e.id)
 	if err != nil || first.RowsAffected() == 0 {
-		return err // a repeat: already applied
+		return false, err // a repeat: already applied
 	}
 	if e.seq <= last {
-		return fmt.Errorf("aggregate %s is at sequence number %d, but a new event has number %d; "+
+		return false, fmt.Errorf("aggregate %s is at sequence number %d, but a new event has number %d; "+
 			"check how the producer assigns aggregate_seq", e.aggregate, last, e.seq)
 	}
 	_, err = tx.Exec(ctx, `UPDATE aggregates SET last_seq = $2, balance = balance + $3 WHERE aggregate_id = $1`,
 		e.aggregate, e.seq, e.amount)
-	return err
+	return err == nil, err
 }
