@@ -134,7 +134,8 @@ source:
   skip-unchanged: {}
 
   # What happens to the rows of a dropped, detached or truncated partition in the topic: warn, keep
-  # or delete. See docs/schema-changes.md. Example: {public.logs: keep, "audit.*": delete}
+  # or delete. See docs/reference/partitions.md.
+  # Example: {public.logs: keep, "audit.*": delete}
   dropped-partitions: {"*.*": keep}
 
   # A partition that is detached from a captured table. capture: a pattern in tables selects it, and
@@ -670,7 +671,7 @@ replay:
   retain-time: 6h
 
 # The leader compares topics with tables beside the stream, and shows the result in the status and
-# the metrics. It needs the ACL Read on the topics. See docs/repairs.md.
+# the metrics. It needs the ACL Read on the topics. See docs/reference/verify.md.
 audit:
   enabled: true
   # The share of the time in which it works, or waits for PostgreSQL. Waits for Kafka count a quarter.

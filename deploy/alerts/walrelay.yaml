@@ -1,5 +1,5 @@
 # Prometheus alerting rules for every connector: rule_files: [walrelay.yaml, walrelay-outbox.yaml].
-# docs/runbook.md has a section for each alert, and docs/operations.md the scrape configuration. The instances of one
+# docs/runbook.md has a section for each alert, and docs/guide/production.md the scrape job. The instances of one
 # connector must share a job. If a job has several connectors, give their targets the label "connector".
 groups:
   - name: walrelay

@@ -168,7 +168,7 @@ func (s *beginningSim) plainChanges(n int) []replication.Change {
 // writeEvents commits some events. Once the stream has them, their transaction may also delete their rows.
 func (s *beginningSim) writeEvents() {
 	var changes []replication.Change
-	// limits.md: a transaction that is cut before the connector knows a tenant's table precedes its pending rows.
+	// A limit: a transaction that is cut before walrelay knows a tenant's table precedes its pending rows.
 	known := s.kind != beginsTenant || s.hasMapping()
 	if known && s.r.IntN(3) == 0 {
 		changes = s.plainChanges(5) // often more than a batch

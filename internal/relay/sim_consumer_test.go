@@ -49,7 +49,7 @@ func (k keyID) String() string {
 // live reports whether compaction would keep a row for the key.
 func (k *simKey) live() bool { return len(k.partitions) > 0 }
 
-// inFormerPartition is for limits.md: "Partitions are added to a topic". A streamed delete goes only to the new one.
+// inFormerPartition is for limits.md: "A key needs one partition". A streamed delete goes only to the new one.
 func (k *simKey) inFormerPartition(did map[string]bool) bool {
 	return k.live() && k.removed && did["new-partition"]
 }
@@ -211,7 +211,7 @@ func (s *sim) differences(t *simTable) (list []difference) {
 		word := strconv.Itoa(digit)
 		at, exists := t.find(word)
 		if exists && s.db.versions[t.rows[at].version].poisoned {
-			continue // repairs.md: "A row that became a dead letter is kept"
+			continue // capture/DESIGN.md: a sweep keeps the key of a dead letter
 		}
 		current := s.currentKey(t, word)
 		if k := s.keys[current]; exists && (k == nil || !k.live() || k.removed || k.version != t.rows[at].version) {

@@ -158,7 +158,7 @@ func (s *sim) renameDraft(t *simTable) {
 
 // republish writes to a draft while it is out of the publication.
 func (s *sim) republish(t *simTable) {
-	if s.with["unread"] { // limits.md: "A new table gets no full snapshot"
+	if s.with["unread"] { // A limit: "A new table gets no full snapshot"
 		return
 	}
 	s.drafts[t.rel.Name].mayRepair = true
@@ -289,7 +289,7 @@ func (s *sim) judgeDrafts() {
 
 // mayWarnOfDraft reports whether a warning has a cause, such as a configuration that rules out a repair.
 func (s *sim) mayWarnOfDraft(topic *draftTopic, mark checkpoint.StaleMark) bool {
-	if stale.Partition.Is(mark) { // limits.md: "One partition is detached, dropped or truncated"
+	if stale.Partition.Is(mark) { // limits.md: "Only row changes are sent"
 		return s.did["drop-partition"]
 	}
 	if s.with["unread"] || s.with["reread-limit"] || s.with["delete-limit"] {

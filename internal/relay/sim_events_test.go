@@ -72,7 +72,7 @@ var simEvents = []simEvent{
 	}},
 	{"expire", 1, false, func(s *sim, t *simTable) { s.topic(t).expire(s.r.IntN(len(s.topic(t).records) + 1)) }},
 	{"new-partition", 1, true, func(s *sim, _ *simTable) {
-		if s.routerOptions().Debezium != nil { // limits.md: "Partitions are added to a topic"; a truncate is per partition
+		if s.routerOptions().Debezium != nil { // limits.md: "A key needs one partition"; a truncate is per partition
 			s.kafka.addPartition()
 		}
 	}},
@@ -124,7 +124,7 @@ func (s *sim) write(t *simTable, published bool) {
 		switch at, exists := t.find(word); {
 		case s.r.IntN(60) == 0:
 			s.happened("truncate", t)
-			// limits.md: "A failover or restore has lost delivered commits, so the server uses their LSNs again"
+			// A limit: "A failover or restore has lost delivered commits, so the server uses their LSNs again"
 			s.lost[t.id] = s.lost[t.id] || d.end <= s.lostEnd && s.routerOptions().Debezium != nil
 			c.Op, t.rows = replication.OpTruncate, nil
 			t.file, t.truncated, t.rewritten = d.newOID(), uint32(d.xid()), uint32(d.xid())
@@ -225,7 +225,7 @@ func (s *sim) restore(t *simTable) {
 	synctest.Wait()
 	shows := false
 	for range s.r.IntN(8) {
-		// limits.md: "A restored server changes no published table until its WAL has grown past the checkpoint"
+		// A limit: "A restored server changes no published table until its WAL has grown past the checkpoint"
 		shows = shows || d.end <= delivered.CommitLSN && !delivered.CommitTime.IsZero()
 		s.write(t, true)
 	}
@@ -291,7 +291,7 @@ func (s *sim) vandalize(t *simTable) {
 	if !s.audited() || s.harsh || k == nil || k.written.IsZero() || k.damaged || k.live() != exists || !s.idle() {
 		return
 	}
-	// limits.md: "Partitions are added to a topic". A tombstone without a position has no order across partitions.
+	// limits.md: "A key needs one partition". A tombstone without a position has no order across partitions.
 	if exists && (len(k.partitions) > 1 || !k.written.After(s.kafka.grown)) {
 		return
 	}

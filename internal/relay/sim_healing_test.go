@@ -33,7 +33,7 @@ func (s *sim) heal() {
 		s.catchUp()
 	}
 	for i := range s.db.tables {
-		if t := &s.db.tables[i]; s.lost[t.id] { // limits.md: "PostgreSQL loses delivered commits in a failover or restore"
+		if t := &s.db.tables[i]; s.lost[t.id] { // limits.md: "A server can lose what it has committed"
 			s.request(t.String(), true)
 			s.catchUp()
 		}
@@ -136,7 +136,7 @@ func (s *sim) checkVerify() {
 	}
 	for i, r := range s.verify(tables...).Tables {
 		s.logf("verify %s: %d differences %s%s", r.Table, r.Differences(), r.Refused, r.Incomplete)
-		// limits.md: "Record keys have a schema, as in Avro. The table is renamed"
+		// A limit: "Record keys have a schema, as in Avro. The table is renamed"
 		t := &s.db.tables[i]
 		respelled := s.currentKey(t, "").schema != "" && s.did["rename "+t.id] &&
 			(len(s.load().Members[r.Table].Marks) > 0 || s.did["dismiss "+t.id])
@@ -190,12 +190,12 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	kind := stale.Parse(mark).Kind
 	caused := slices.ContainsFunc(markCauses[kind], func(c string) bool { return s.did[c] || s.with[c] })
 	unfinished := s.did["cancel "+t.id] || s.with["reread-limit"] // older marks stay then
-	// limits.md: "A table without a key is truncated, with format.types: debezium"
-	// repairs.md: there is a warning if a truncate would remove rows "that --dismiss has kept"
+	// debezium.md, "Truncates": a table without a key gets no deletes
+	// capture/DESIGN.md: there is a warning if a truncate would remove rows "that --dismiss has kept"
 	noTruncate := t.key == nil && (s.routerOptions().Debezium != nil || s.did["dismiss "+t.id])
-	// limits.md: "During a snapshot --replace, the table is truncated"
+	// A limit: "During a snapshot --replace, the table is truncated"
 	interrupted := kind == stale.UnsentTruncate && s.did["truncate "+t.id] && s.did["kill"]
-	// limits.md: "A table in doubt cannot be compared"
+	// A limit: "A table in doubt cannot be compared"
 	sharesOrLacksKey := !s.with["own-topics"] || t.key == nil
 	// A truncate no longer explains a new file after a restart or a VACUUM FULL that precedes the next poll.
 	mayBeInDoubt := s.did["rewrite"] || s.did["truncate "+t.id]
@@ -221,7 +221,7 @@ func (s *sim) checkNothingLost() {
 				continue
 			}
 			t := tableOf(s.db.tables, c.Relation.Name)
-			// limits.md: "A table is set aside". A gap, a new name or a rewind may also have changed a row filter.
+			// limits.md: "A repair sends rows". A gap, a new name or a rewind may also have changed a row filter.
 			dropped := s.did["aside"] || s.with["filter"] && t.id == "a" && (s.did["gap a"] || s.did["rename a"] || s.did["restore"])
 			if at := (checkpoint.Cut{CommitLSN: txn.CommitLSN, Changes: uint64(seq)}); !s.streamed[at] && !dropped && t.key != nil {
 				s.fail("the change at %v is not sent", at)

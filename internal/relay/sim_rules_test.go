@@ -115,7 +115,7 @@ func (s *sim) checkRecord(r simRecord, position checkpoint.Position) {
 	}
 	switch {
 	case r.op == replication.OpTruncate:
-		// limits.md: "A repair concerns rows without a key"
+		// limits.md: "For a table without a key, a repair first empties the consumers' copies"
 		if r.read && r.table != "k" && !s.did["replace "+r.table] || s.routerOptions().Debezium != nil {
 			s.fail("a truncate of %s is sent", r.table)
 		}
@@ -150,7 +150,7 @@ func (s *sim) checkRestraint(r simRecord) {
 // checkOrder fails if a key goes back in time. written is where the row got the state that the record shows.
 func (s *sim) checkOrder(r simRecord, written checkpoint.Cut) {
 	k := s.key(r.keyID)
-	if r.read && s.did["swap "+r.table] { // limits.md: "A table is replaced while it is read"
+	if r.read && s.did["swap "+r.table] { // A limit: "A table is replaced while it is read"
 		return
 	}
 	if written.CommitLSN < k.newest.CommitLSN || written.CommitLSN == k.newest.CommitLSN && written.Changes < k.newest.Changes {

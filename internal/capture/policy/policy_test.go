@@ -50,8 +50,8 @@ func TestNoNeedCausesMoreThanItMay(t *testing.T) {
 	})
 }
 
-func TestTheManualHasTheDecision(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/repairs.md")
+func TestTheDesignNoteHasTheDecision(t *testing.T) {
+	page, err := os.ReadFile("../DESIGN.md")
 	if err != nil {
 		t.Fatal(err)
 	}

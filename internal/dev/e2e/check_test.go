@@ -101,7 +101,7 @@ func (u *newUser) blocks(page, heading, language string) (blocks []string) {
 	return blocks
 }
 
-func TestTheREADMELeadsFromARoleWithoutRightsToRecords(t *testing.T) {
+func TestTheGuideLeadsFromARoleWithoutRightsToRecords(t *testing.T) {
 	t.Parallel()
 	u, k := startNewUser(t), harness.Kafka(t)
 	u.pg.Exec("CREATE ROLE " + u.role + ` LOGIN PASSWORD 'secret'; CREATE TABLE keyless (a int);
@@ -109,7 +109,7 @@ CREATE TABLE jobs (id int PRIMARY KEY, type text, payload jsonb); ALTER TABLE or
 UPDATE outbox SET aggregate_type = '` + k.Unique() + "'")
 	local := strings.NewReplacer("postgres://walrelay:secret@db/shop", "'"+u.dsn+"' --name "+k.Unique(),
 		"kafka:9092", k.Brokers()[0], "walrelay run", "walrelay run --until-caught-up").Replace
-	steps := u.blocks("README.md", "## Your own database in five minutes", "sh")
+	steps := u.blocks("docs/guide/install.md", "## Connect your own database", "sh")
 
 	u.sh(3, local(steps[0]), "--fix=sql", "REPLICA IDENTITY FULL", "BYPASSRLS", "shop.yaml is written")
 	file := u.sh(0, "cat shop.yaml", `table: "public.outbox"`)
@@ -130,7 +130,7 @@ UPDATE outbox SET aggregate_type = '` + k.Unique() + "'")
 	u.sh(0, "walrelay check -c shop.yaml")
 }
 
-// applyWithPsql runs the README's command for fix.sql. The test servers come without psql, so outside CI a machine
+// applyWithPsql runs the guide's command for fix.sql. The test servers come without psql, so outside CI a machine
 // that lacks it sends the file through a connection.
 func (u *newUser) applyWithPsql(command string) {
 	_, err := exec.LookPath("psql")

@@ -17,6 +17,7 @@ func TestTheDemoLosesNothingWithTheRealConnector(t *testing.T) {
 	root, err := filepath.Abs("../../..")
 	u.must(err)
 	targets := u.blocks("README.md", "# walrelay", "sh")[0]
+	targets = strings.Replace(targets, "go install", "true", 1) // TestTheREADMEInstallsAStaticBinary runs that
 	u.sh(0, strings.ReplaceAll(targets, "make ", "make -n -C '"+root+"' "), "./bin/walrelay demo\n", ".ci/tests quick")
 	u.sh(0, "walrelay demo --rate 50 --events 50 --seed 1 --listen 127.0.0.1:0",
 		"each exactly once and in order", "all of them arrived")

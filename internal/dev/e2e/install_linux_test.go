@@ -16,7 +16,7 @@ func TestTheREADMEInstallsAStaticBinary(t *testing.T) {
 	u, bin := &newUser{t: t, dir: "../../.."}, t.TempDir()
 	readme, err := os.ReadFile(filepath.Join(u.dir, "README.md"))
 	u.must(err)
-	command := regexp.MustCompile("`([^`\n]*go install [^`\n]*)`").FindSubmatch(readme)
+	command := regexp.MustCompile(`(?m)^(.*go install .*)$`).FindSubmatch(readme)
 	if command == nil {
 		t.Fatal("the README names no go install")
 	}

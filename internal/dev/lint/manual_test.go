@@ -10,39 +10,73 @@ import (
 	"testing"
 )
 
-// The limits are in words as wc -w counts them, so with code and the bars of tables.
-const (
-	maxReadmeWords    = 900 // before its list of pages
-	maxChecklistWords = 600 // one page
+// maxGuideWords keeps the guide at about 7,000 words, including its code.
+const maxGuideWords = 7500
+
+// guide is the path from the README to production, in the order of reading.
+var guide = []string{
+	"README.md", "docs/guide/outbox.md", "docs/guide/tables.md", "docs/guide/how-it-works.md", "docs/guide/install.md",
+	"docs/guide/production.md", "docs/guide/migrations.md", "docs/runbook.md", limitsPage,
+}
+
+const limitsPage = "docs/reference/limits.md"
+
+var (
+	notShown = regexp.MustCompile("(?s)<!--.*?-->|```\\w*")
+	word     = regexp.MustCompile(`\S*[\pL\pN]\S*`)
 )
 
-func TestTheManualIsShortEnoughToFinish(t *testing.T) {
+// linksTo reports whether a page has a link to a file.
+func linksTo(pages map[string][]string, from, to string) bool {
+	links := markdownLink.FindAllStringSubmatch(strings.Join(pages[from], "\n"), -1)
+	return slices.ContainsFunc(links, func(link []string) bool {
+		file, _, _ := strings.Cut(link[1], "#")
+		return path.Join(path.Dir(from), file) == to
+	})
+}
+
+func TestTheGuideIsOnePathThatFitsAnAfternoon(t *testing.T) {
 	root := os.DirFS(mustRoot(t))
-	read := func(name string) string {
-		text, err := fs.ReadFile(root, name)
+	pages, total := mustReadMarkdown(t, root), 0
+	for i, name := range guide {
+		data, err := fs.ReadFile(root, name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return string(text)
-	}
-	limit := func(what, text string, most int) {
-		n := len(strings.Fields(text))
-		t.Logf("%s has %d of %d words", what, n, most)
-		if n > most {
-			t.Errorf("%s has %d words, limit is %d; shorten it, or move what is for look-up to docs/reference", what, n, most)
+		text, _, _ := strings.Cut(string(data), "\n# Other alerts and errors\n") // the rest of the runbook is reference
+		n := len(word.FindAllString(notShown.ReplaceAllString(text, ""), -1))
+		t.Logf("%s has %d words", name, n)
+		total += n
+		if i > 0 && !linksTo(pages, guide[i-1], name) {
+			t.Errorf("%s does not lead to the next page, %s", guide[i-1], name)
 		}
 	}
-	for name, lines := range mustReadMarkdown(t, root) {
-		if !strings.HasPrefix(name, "docs/") {
-			continue
-		}
-		if headingAnchors(lines)["edge-cases"] {
-			t.Errorf("%s has a list of edge cases; they are rows of docs/reference/limits.md", name)
+	t.Logf("the guide has %d words", total)
+	if total > maxGuideWords {
+		t.Errorf("the guide has %d words, limit is %d; move a topic to the reference", total, maxGuideWords)
+	}
+	for name := range pages {
+		if path.Dir(name) == "docs/guide" && !slices.Contains(guide, name) {
+			t.Errorf("%s is not on the guide's path", name)
 		}
 	}
-	start, _, _ := strings.Cut(read("README.md"), "\n## Documentation\n")
-	limit("README.md before its list of pages", start, maxReadmeWords)
-	limit("docs/production.md", read("docs/production.md"), maxChecklistWords)
+}
+
+func TestEveryListOfLimitsBelongsToAClass(t *testing.T) {
+	pages, lists := mustReadMarkdown(t, os.DirFS(mustRoot(t))), 0
+	for name, lines := range pages {
+		if slices.Contains(lines, "| case | effect | remedy |") {
+			if lists++; !linksTo(pages, limitsPage, name) {
+				t.Errorf("no class of %s links to the cases in %s", limitsPage, name)
+			}
+		}
+		if strings.HasPrefix(name, "docs/") && headingAnchors(lines)["edge-cases"] {
+			t.Errorf("%s has a list of edge cases; they are rows of its table of limits", name)
+		}
+	}
+	if lists == 0 {
+		t.Error("no list was found: does the table's header still match?")
+	}
 }
 
 // forwardingPages only lead to other pages. They exist because a release prints their addresses.
@@ -51,12 +85,11 @@ var forwardingPages = []string{"docs/frameworks.md", "docs/schema-registry.md", 
 func TestEveryPageIsListed(t *testing.T) {
 	pages := mustReadMarkdown(t, os.DirFS(mustRoot(t)))
 	for name := range pages {
-		index, link := "README.md", name
-		if below, ok := strings.CutPrefix(name, "docs/reference/"); ok && below != "README.md" {
-			index, link = "docs/reference/README.md", below
+		index := "docs/README.md"
+		if name == index || slices.Contains(guide, name) {
+			index = "README.md"
 		}
-		listed := strings.Contains(strings.Join(pages[index], "\n"), "]("+link+")")
-		if strings.HasPrefix(name, "docs/") && !listed && !slices.Contains(forwardingPages, name) {
+		if strings.HasPrefix(name, "docs/") && !linksTo(pages, index, name) && !slices.Contains(forwardingPages, name) {
 			t.Errorf("%s does not link to %s", index, name)
 		}
 	}
@@ -96,7 +129,7 @@ func TestAddressesInTheSourceWork(t *testing.T) {
 		text, err := fs.ReadFile(root, name)
 		for _, link := range manualAddress.FindAllString(string(text), -1) {
 			if found++; !linkResolves(root, pages, "README.md", link) {
-				t.Errorf("%s names %s, which does not exist; README.md lists the pages", name, link)
+				t.Errorf("%s names %s, which does not exist; docs/README.md lists the pages", name, link)
 			}
 		}
 		return err

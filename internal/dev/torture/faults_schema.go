@@ -267,7 +267,7 @@ func replaceTable(w *world, d dice) bool {
 	w.sometimesStopped(d)
 	t, interim := w.victim(d, replaceable), fmt.Sprint("copy", w.unique())
 	w.losesName(t)
-	if t.wasFull { // the old table's last changes then have no key: see docs/reference/limits.md
+	if t.wasFull { // the old table's last changes then have no key: see internal/capture/LIMITS.md
 		w.mayLackKeys(t)
 	}
 	w.quietly(func() {
@@ -326,7 +326,7 @@ func attachPartition(w *world, d dice) bool {
 		w.mayLackKeys(t)
 	}
 	refresh := ""
-	switch { // see docs/schema-changes.md#on-postgresql-14
+	switch { // see docs/reference/partitions.md#on-postgresql-14
 	case w.major > 14:
 	case d.chance(50):
 		refresh = "; CREATE PUBLICATION refresh; DROP PUBLICATION refresh"
