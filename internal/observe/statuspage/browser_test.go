@@ -182,7 +182,7 @@ func TestInBrowser(t *testing.T) {
 	for i := range 499 {
 		table := audit.TableStatus{Table: fmt.Sprintf("tenant_%03d.invoice_line_items", i)}
 		if i < 300 {
-			table.Equal = time.Now().Add(-time.Duration(i) * time.Minute)
+			table.Equal = time.Now().Add(-time.Duration(i%24) * time.Hour)
 		}
 		s.Captured[table.Table], s.Audit = int64(i*i-1), append(s.Audit, table)
 	}
@@ -206,7 +206,7 @@ func TestInBrowser(t *testing.T) {
 	u.wait("document.querySelectorAll('#tables tbody tr').length === 500 && document.querySelector('#loading').hidden")
 	u.look("light", 1100)
 	u.enter("#table-filter", "TENANT_01")
-	u.sees("10 of 500", "tenant_012.invoice_line_items\tcaptured\t~143\t12 min ago")
+	u.sees("10 of 500", "tenant_012.invoice_line_items\tcaptured\t~143\t12 h ago")
 
 	u.enter("#filter", "USERS")
 	u.wait("document.querySelectorAll('#topics tbody tr').length === 1")
