@@ -6,7 +6,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/stale"
 )
 
-// State is what happens to a table besides the stream. docs/repairs.md has the transitions.
+// State is what happens to a table besides the stream. ../DESIGN.md has the transitions.
 type State uint8
 
 // The states. In all but the first two, the topic is not expected to equal the table.
