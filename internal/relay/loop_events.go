@@ -22,6 +22,8 @@ const (
 	// During a snapshot, a round reads up to eventsPerTxn events to reach the end of a source transaction. Rows are
 	// emitted only there, and a stream that never pauses must not starve them.
 	eventsPerTxn = 16 * eventsPerRound
+	// After roundTime, a round ends at the next commit. Lookups can take so long that the next event has always arrived.
+	roundTime = 20 * time.Millisecond
 )
 
 // openTxn is the source transaction that the stream is sending.
@@ -36,6 +38,7 @@ type openTxn struct {
 // readEvents handles a limited number of events. drained means that no more can be read now. If that is because the
 // snapshot or the outbox marks pause the stream, pausedUntil is the time to check again.
 func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.Time, err error) {
+	began := time.Now()
 	for n := 0; n < eventsPerRound || l.txn.open && n < eventsPerTxn && l.tables.Active(); n++ {
 		if !l.accepting() {
 			break
@@ -74,6 +77,9 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 		}
 		if err := l.handleEvent(ctx, ev); err != nil {
 			return false, time.Time{}, err
+		}
+		if ev.Kind == replication.KindCommit && time.Since(began) >= roundTime {
+			break
 		}
 	}
 	return false, time.Time{}, nil
