@@ -43,6 +43,8 @@ type Toast struct {
 
 	paused     map[uint32]time.Time // until when, by table; 0 stands for all tables
 	walEnd     checkpoint.LSN       // at the last read
+	snapshot   string               // that belongs to walEnd
+	batchTime  time.Duration        // maxBatchTime, except in tests
 	wait       time.Duration        // briefWait, except in tests
 	waitFailed time.Time
 	stoodAt    checkpoint.LSN // window.reached at that time
@@ -53,7 +55,7 @@ func (l *Lookup) Toast(stream *replication.Stream, log zerolog.Logger) *Toast {
 	return &Toast{
 		l: l, log: log, catchingUp: stream.CatchingUp, window: newWindow(sealed.Open(stream)),
 		statements: newRowStatements(l.conn), versions: newLaterVersions(),
-		paused: map[uint32]time.Time{}, wait: briefWait,
+		paused: map[uint32]time.Time{}, wait: briefWait, batchTime: maxBatchTime,
 	}
 }
 
@@ -61,6 +63,7 @@ func (l *Lookup) Toast(stream *replication.Stream, log zerolog.Logger) *Toast {
 // values as missing.
 func (t *Toast) Read(c *replication.Change, columns []int, moved bool) (replication.Tuple, error) {
 	q, oid := t.window.current(c), c.Relation.OID
+	defer t.window.setAnswer(q, nil) // it has no size limit, and the next call may be days away
 	if q.superseded {
 		return replication.Tuple{}, nil
 	}

@@ -15,6 +15,8 @@ import (
 
 const (
 	maxBatchRows = 1024
+	// maxBatchTime is what a batch is planned to take. It is far below Timeout, which ends the session.
+	maxBatchTime = 2 * time.Second
 	// maxAnswerBytes limits the rows that are held for coming changes. A batch is planned for half of it.
 	maxAnswerBytes = 8 << 20
 	// assumedRowBytes stands for the size of a statement's rows until one was read.
@@ -60,20 +62,20 @@ type rowRead struct {
 type tableRead struct {
 	statement *rowStatement
 	reads     []rowRead
-	err       error // from the server, or errAltered
+	outcome   // its error may also be errAltered
 }
 
 // planBatch returns the reads for the current change, which comes first, and for the coming changes that need one.
 func (t *Toast) planBatch(s *rowStatement, current *question) []*tableRead {
 	batch := []*tableRead{{statement: s, reads: []rowRead{{q: current, current: true}}}}
 	byStatement := map[*rowStatement]*tableRead{s: batch[0]}
-	rows, size := 1, t.window.bytes
+	rows, size, took := 1, t.window.bytes, s.rowTime
 	for _, q := range t.window.questions[1:] {
 		if q.planned || q.superseded {
 			continue
 		}
 		s := t.statements.last(q)
-		if s == nil || s.failed {
+		if s == nil || s.failed || s.rowTime == 0 {
 			continue
 		}
 		if q.superseded = t.versions.supersede(s, q); q.superseded {
@@ -82,8 +84,8 @@ func (t *Toast) planBatch(s *rowStatement, current *question) []*tableRead {
 		if q.planned = t.Remembers != nil && t.Remembers(q.shape.rel, q.row); q.planned {
 			continue
 		}
-		rows, size = rows+1, size+cmp.Or(s.rowBytes, assumedRowBytes)
-		if rows > maxBatchRows || size > maxAnswerBytes/2 {
+		rows, size, took = rows+1, size+cmp.Or(s.rowBytes, assumedRowBytes), took+s.rowTime
+		if rows > maxBatchRows || size > maxAnswerBytes/2 || took > t.batchTime {
 			break
 		}
 		if byStatement[s] == nil {
@@ -102,9 +104,10 @@ func (t *Toast) readBatch(ctx context.Context, batch []*tableRead) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errBatch, err)
 	}
-	t.walEnd = state.walEnd
+	t.walEnd, t.snapshot = state.walEnd, state.snapshot
 	for _, table := range batch {
 		table.statement.failed = table.err != nil
+		table.statement.rowTime = max(1, table.took/time.Duration(len(table.reads)))
 		for _, r := range table.reads {
 			if table.err != nil || slices.Contains(state.running, r.q.xid) {
 				r.q.planned = false

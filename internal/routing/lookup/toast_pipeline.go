@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -91,7 +92,7 @@ func (t *Toast) exchange(ctx context.Context, batch []*tableRead) (before server
 			r.answer = &answer{statement: s}
 			p.query(s.prepared, func(fields [][]byte) error { return r.addRow(fields, &room) }, r.parameters(s, t.walEnd)...)
 		}
-		p.commit(&table.err)
+		p.commit(&table.outcome)
 	}
 	var after serverState
 	p.query(prepared[settingsSQL], nil, nil, nil, nil)
@@ -99,9 +100,12 @@ func (t *Toast) exchange(ctx context.Context, batch []*tableRead) (before server
 	p.query(prepared[columnsSQL], checkFingerprints(batch), oids)
 	p.commit(nil)
 	err = p.run()
-	// A read that prunes a page writes WAL that nobody flushes. The earlier position will do if nothing has committed.
-	if after.snapshot == "" || after.snapshot != before.snapshot {
-		before.walEnd = after.walEnd
+	// A read that prunes a page writes WAL that nobody flushes. An earlier position will do if nothing has committed.
+	switch {
+	case after.snapshot == "", after.snapshot != before.snapshot:
+		before.walEnd, before.snapshot = after.walEnd, after.snapshot
+	case after.snapshot == t.snapshot:
+		before.walEnd = t.walEnd
 	}
 	return before, err
 }
@@ -140,7 +144,13 @@ type pipeline struct {
 
 type pipelined struct {
 	handlers []rowHandler // by query; nil ignores the rows
-	failure  *error
+	outcome  *outcome
+}
+
+// outcome is how a transaction of a pipeline has ended.
+type outcome struct {
+	err  error // from the server
+	took time.Duration
 }
 
 func (p *pipeline) query(s *pgconn.StatementDescription, handler rowHandler, parameters ...[]byte) {
@@ -148,26 +158,30 @@ func (p *pipeline) query(s *pgconn.StatementDescription, handler rowHandler, par
 	p.open = append(p.open, handler)
 }
 
-// commit ends a transaction. If failure is not nil, it receives an error of the server, and run continues.
-func (p *pipeline) commit(failure *error) {
+// commit ends a transaction. If o is not nil, it receives an error of the server, and run continues.
+func (p *pipeline) commit(o *outcome) {
 	p.conn.SendPipelineSync()
-	p.transactions, p.open = append(p.transactions, pipelined{p.open, failure}), nil
+	p.transactions, p.open = append(p.transactions, pipelined{p.open, o}), nil
 }
 
 func (p *pipeline) run() (err error) {
 	defer func() { err = errors.Join(err, p.conn.Close()) }()
+	began := time.Now() // the server may already work during Flush
 	if err := p.conn.Flush(); err != nil {
 		return err
 	}
 	for _, t := range p.transactions {
 		err := p.receive(t.handlers)
-		if t.failure != nil && replication.IsServer(err) {
-			*t.failure = err
+		if t.outcome != nil && replication.IsServer(err) {
+			t.outcome.err = err
 		} else if err != nil {
 			return err
 		}
 		if _, err := p.conn.GetResults(); err != nil { // the end of the transaction
 			return err
+		}
+		if t.outcome != nil {
+			t.outcome.took, began = time.Since(began), time.Now()
 		}
 	}
 	return nil

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -32,8 +34,9 @@ type rowStatement struct {
 	attributes  []replication.Attribute
 	altered     checkpoint.XID // the last transaction that altered a large column, or one of the key
 
-	rowBytes int  // about the largest of its recent rows; 0 before the first
-	failed   bool // it is not used for coming changes until it has worked for a current one
+	rowBytes int           // about the largest of its recent rows; 0 before the first
+	rowTime  time.Duration // what a read took in its last batch; 0 before the first
+	failed   bool          // it is not used for coming changes until it has worked for a current one
 }
 
 type statementKey struct {
@@ -135,7 +138,7 @@ func (s *rowStatement) prepare(ctx context.Context, conn *replication.Conn) (err
 			s.altered = max(s.altered, a.Changed)
 		}
 	}
-	condition, err := snapshot.KeyParameters(ctx, conn, oid, s.names(s.shape.identity))
+	condition, err := sealed.Open(&snapshot.Order{}).KeyParameters(ctx, conn, oid, s.names(s.shape.identity))
 	if err != nil {
 		return err
 	}

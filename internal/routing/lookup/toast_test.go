@@ -29,8 +29,8 @@ type toastBed struct {
 	maxHeld int
 }
 
-func newToastBed(t *testing.T, tables, rows int, more string) *toastBed {
-	b := &toastBed{t: t, pg: harness.Postgres(t, harness.Setting("autovacuum", "off"))}
+func newToastBed(t *testing.T, tables, rows int, more string, options ...harness.PGOption) *toastBed {
+	b := &toastBed{t: t, pg: harness.Postgres(t, append(options, harness.Setting("autovacuum", "off"))...)}
 	b.pg.Exec(`CREATE FUNCTION big(text) RETURNS text RETURN rpad('', 2500, $1 || ' ')`)
 	for i := range tables {
 		b.pg.Exec(fmt.Sprintf(`CREATE TABLE t%d (id int PRIMARY KEY, n int, doc text);
@@ -49,6 +49,7 @@ func newToastBed(t *testing.T, tables, rows int, more string) *toastBed {
 	b.must(b.stream.Start(t.Context(), o))
 	b.Toast = New(t.Context(), conn).Toast(b.stream, zerolog.Nop())
 	b.wait, b.window.stream = harness.DefaultTimeout, flushing{sealed.Open(b.stream), b.pg}
+	b.batchTime = time.Hour
 	return b
 }
 
@@ -212,8 +213,31 @@ func TestABatchOfUnexpectedlyLargeRowsStaysBounded(t *testing.T) {
 	if len(got) != 119 || slices.Contains(got, "unknown") || slices.Contains(got, "superseded") {
 		t.Errorf("got %v", got)
 	}
-	if withCurrent := maxAnswerBytes + 501_000; b.maxHeld > withCurrent || b.maxHeld < maxAnswerBytes/2 {
-		t.Errorf("held %d bytes", b.maxHeld)
+	if b.maxHeld > maxAnswerBytes || b.maxHeld < maxAnswerBytes/2 || b.window.bytes > 0 {
+		t.Errorf("held %d bytes, and %d at the end", b.maxHeld, b.window.bytes)
+	}
+}
+
+func TestSlowReadsAreNotBatched(t *testing.T) {
+	b := newToastBed(t, 1, 4, "")
+	b.batchTime = time.Nanosecond
+	b.want("1 2 3 4", "UPDATE t0 SET n = 1", "ALTER TABLE t0 DROP CONSTRAINT t0_pkey")
+	if batches, _ := b.executed(); batches != 4 {
+		t.Errorf("%d batches, want one for each row", batches)
+	}
+}
+
+func TestWALWithoutACommitDoesNotMoveTheGoalOfAProof(t *testing.T) {
+	b := newToastBed(t, 2, 1, "", harness.Dedicated())
+	b.pg.Exec(touch(0, 1) + ";" + touch(1, 1))
+	b.lookUp(b.next())
+	goal := b.walEnd
+	b.pg.Exec("SELECT pg_logical_emit_message(false, 'like a pruned page', '')")
+	if b.lookUp(b.next()); b.walEnd != goal {
+		t.Errorf("the goal has moved from %s to %s", goal, b.walEnd)
+	}
+	if b.want("1", touch(0, 1)); b.walEnd <= goal {
+		t.Errorf("after a commit, the goal is still %s", b.walEnd)
 	}
 }
 
