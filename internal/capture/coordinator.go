@@ -192,7 +192,8 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		o.State.snapshot.Store(s)
 	}, o.Logger)
 	g.roster, g.former = roster{parts: g.parts, outboxes: newKnownOutboxes(g.parts)}, formerOutboxes{parts: g.parts}
-	g.roster.beginnings, g.old = beginnings{parts: g.parts}, oldRecords{parts: g.parts}
+	g.roster.beginnings = beginnings{parts: g.parts}
+	g.old = oldRecords{parts: g.parts, checked: map[uint32]*replication.Relation{}}
 	g.unclaimed = unclaimedOutboxes{o.Planner, map[uint32]bool{}}
 	g.Rows = &Emitter{
 		parts: g.parts, roster: &g.roster, audit: g.audit, received: &g.received,
@@ -253,6 +254,9 @@ func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now tim
 	}
 	if err := g.o.Hidden.check(ctx, c.Relation, c.Txn); err != nil {
 		return snapshot.Drop, g.SetAside(ctx, c.Relation, err)
+	}
+	if err := g.old.checkNames(ctx, c); err != nil {
+		return snapshot.Drop, err
 	}
 	g.members.LendKey(c)
 	g.members.Observe(c)

@@ -23,8 +23,9 @@ import (
 // enter the same checkpoint. content/DESIGN.md has the rule.
 type oldRecords struct {
 	parts
-	layouts map[uint32]content.Layout // of the last catalog poll that has read them
-	stored  map[string]storedLayout   // by this session, by schema.table
+	layouts map[uint32]content.Layout        // of the last catalog poll that has read them
+	stored  map[string]storedLayout          // by this session, by schema.table
+	checked map[uint32]*replication.Relation // by checkNames
 }
 
 type storedLayout struct {
@@ -36,6 +37,7 @@ type storedLayout struct {
 func (r *oldRecords) update(layouts map[uint32]content.Layout) {
 	if layouts != nil {
 		r.layouts = layouts
+		maps.DeleteFunc(r.checked, func(oid uint32, _ *replication.Relation) bool { return layouts[oid].Columns == nil })
 	}
 	before := r.stored
 	r.stored = make(map[string]storedLayout, len(before))
@@ -153,14 +155,19 @@ func (r *oldRecords) addedValues(ctx context.Context, rel *replication.Relation)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := queryContext(ctx)
-	defer cancel()
-	layouts, err := r.o.Planner.catalog(r.o.Planner.Conn).Layouts(ctx, []uint32{rel.OID})
+	layout, err := r.currentLayout(ctx, rel.OID)
 	values := stored.AddedValues(rel)
-	for _, column := range layouts[rel.OID].Columns {
+	for _, column := range layout.Columns {
 		if column.HasValue {
 			values[column.Name] = column.Value
 		}
 	}
 	return values, err
+}
+
+func (r *oldRecords) currentLayout(ctx context.Context, oid uint32) (content.Layout, error) {
+	ctx, cancel := queryContext(ctx)
+	defer cancel()
+	layouts, err := r.o.Planner.catalog(r.o.Planner.Conn).Layouts(ctx, []uint32{oid})
+	return layouts[oid], err
 }

@@ -84,6 +84,9 @@ func TestOldRecordsAreRepaired(t *testing.T) {
 	}
 	c.expectRecordsWith("public.t", `"unit":"EUR"`, 6)
 	c.stop()
+	c.pg.Exec("ALTER TABLE t RENAME unit TO coin; UPDATE t SET n = 1 WHERE id = 1; ALTER TABLE t RENAME coin TO unit")
+	c.catchUp()
+	c.expectRecordsWith("public.t", `"unit":"EUR"`, 7)
 
 	c.ruleForT(yamlMap{"include": []string{"*", "token"}})
 	c.catchUp()
