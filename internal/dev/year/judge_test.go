@@ -112,7 +112,8 @@ func (s *shop) compareFollower(table string) difference {
 	s.consumer.mu.Lock()
 	defer s.consumer.mu.Unlock()
 	d := s.compare(table, s.consumer.tables[s.topic(table)])
-	if d.rows == 0 && table == "documents" { // after a savepoint, the large values follow in a record of their own
+	// The follower keeps large values and former names that a new consumer gets only from a later record.
+	if d.rows == 0 && slices.Contains([]string{"documents", "reviews", "shipments"}, table) {
 		return s.compare(table, s.consumer.last[s.topic(table)])
 	}
 	return d

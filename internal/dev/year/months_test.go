@@ -92,8 +92,12 @@ func (s *shop) deployPrisma() {
 	s.writeTo("Session")
 }
 
+// rollBack undoes three migrations: before its commit, before a catalog poll, and after the topics are repaired.
 func (s *shop) rollBack() {
 	s.SQL(`BEGIN; ALTER TABLE orders DROP COLUMN amount; ROLLBACK;
+		ALTER TABLE reviews RENAME reviews_label TO headline;
+		UPDATE reviews SET rev = rev + 1 WHERE id = (SELECT min(id) FROM reviews);
+		ALTER TABLE reviews RENAME headline TO reviews_label;
 		BEGIN;
 		ALTER TABLE addresses ADD verified boolean NOT NULL DEFAULT false;
 		ALTER TABLE shipments RENAME shipments_label TO tracking;
@@ -101,6 +105,13 @@ func (s *shop) rollBack() {
 		INSERT INTO experiments (variant) VALUES ('a'), ('b');
 		COMMIT;`)
 	s.app.await(aWhile)
+	s.app.pause()
+	for _, table := range []string{"addresses", "shipments"} {
+		if !eventually(func() bool { return s.compareFollower(table).rows == 0 }) {
+			s.reportRows("the first consumer", table, s.compareFollower(table))
+		}
+	}
+	s.app.resume()
 	s.SQL(`BEGIN;
 		DROP TABLE experiments;
 		ALTER TABLE shipments RENAME tracking TO shipments_label;
