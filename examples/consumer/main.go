@@ -113,12 +113,9 @@ func parse(r *kgo.Record) (event, error) {
 
 // process handles e in one database transaction, and prints the outcome after the commit.
 func process(ctx context.Context, db *pgx.Conn, e event) error {
-	outcome := "skipped"
-	if err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
-		applied, err := apply(ctx, tx, e)
-		if applied {
-			outcome = "applied"
-		}
+	var outcome string
+	if err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
+		outcome, err = apply(ctx, tx, e)
 		return err
 	}); err != nil {
 		return err
@@ -127,25 +124,24 @@ func process(ctx context.Context, db *pgx.Conn, e event) error {
 	return nil
 }
 
-// apply applies e in tx, unless it was applied before. Sequence numbers must increase. They may have gaps,
-// because the aggregate's other events may be in other topics.
-func apply(ctx context.Context, tx pgx.Tx, e event) (applied bool, err error) {
+// apply applies e in tx, unless it was applied before. Only the id decides that. An event that an operator has repaired
+// follows higher sequence numbers, and discarding it would lose its amount.
+func apply(ctx context.Context, tx pgx.Tx, e event) (outcome string, err error) {
 	// The row lock blocks a second consumer of the aggregate during a rebalance.
 	var last int64
 	if err := tx.QueryRow(ctx, `INSERT INTO aggregates VALUES ($1, 0, 0)
 ON CONFLICT (aggregate_id) DO UPDATE SET last_seq = aggregates.last_seq RETURNING last_seq`,
 		e.aggregate).Scan(&last); err != nil {
-		return false, err
+		return "", err
 	}
 	first, err := tx.Exec(ctx, `INSERT INTO processed_events (event_id) VALUES ($1) ON CONFLICT DO NOTHING`, e.id)
 	if err != nil || first.RowsAffected() == 0 {
-		return false, err // a repeat: already applied
-	}
-	if e.seq <= last {
-		return false, fmt.Errorf("aggregate %s is at sequence number %d, but a new event has number %d; "+
-			"check how the producer assigns aggregate_seq", e.aggregate, last, e.seq)
+		return "skipped", err // a repeat: already applied
 	}
 	_, err = tx.Exec(ctx, `UPDATE aggregates SET last_seq = $2, balance = balance + $3 WHERE aggregate_id = $1`,
-		e.aggregate, e.seq, e.amount)
-	return err == nil, err
+		e.aggregate, max(last, e.seq), e.amount)
+	if e.seq <= last { // a sum is the same in any order; an effect that overwrites state must not be applied here
+		return "applied late", err
+	}
+	return "applied", err
 }

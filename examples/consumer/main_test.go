@@ -2,13 +2,11 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,7 +18,7 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 // TestEachEventTakesEffectOnce delivers every event twice, of aggregates whose other events
 // are elsewhere, and kills the consumer in the middle, three times, with SIGKILL. Two aggregates share
-// a key. At last a number comes again under another id.
+// a key. At last an event comes late, as after a repair.
 func TestEachEventTakesEffectOnce(t *testing.T) {
 	pg, kafka := harness.Postgres(t), harness.Kafka(t)
 	program := filepath.Join(t.TempDir(), "consumer")
@@ -62,7 +60,7 @@ func TestEachEventTakesEffectOnce(t *testing.T) {
 		said.Reset()
 		cmd := exec.Command(program)
 		cmd.Env = append(os.Environ(), "DSN="+pg.DSN(), "BROKERS="+kafka.Brokers()[0], "TOPIC="+topic, "GROUP="+topic)
-		cmd.Stderr = io.MultiWriter(os.Stderr, &said)
+		cmd.Stdout, cmd.Stderr = &said, os.Stderr
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -92,31 +90,29 @@ func TestEachEventTakesEffectOnce(t *testing.T) {
 		}
 	}
 	last := start()
-	want := fmt.Sprint(aggregates * (3*events*(events+1)/2 + 4*events))
+	want := aggregates * (3*events*(events+1)/2 + 4*events)
 	harness.WaitFor(t, "all effects", 3*harness.DefaultTimeout, func() (bool, error) { return count() == aggregates*events, nil })
 	sound := func() {
 		t.Helper()
-		if got := pg.Value(`SELECT sum(balance)::text FROM aggregates`); got != want {
-			t.Errorf("the balances add up to %s, want %s", got, want)
+		if got := pg.Value(`SELECT sum(balance)::text FROM aggregates`); got != fmt.Sprint(want) {
+			t.Errorf("the balances add up to %s, want %d", got, want)
 		}
 		if n := pg.Value(`SELECT count(*) FROM aggregates WHERE last_seq = $1`, 3*events+4); n != fmt.Sprint(aggregates) {
 			t.Errorf("%s aggregates have had their last event, want %d", n, aggregates)
 		}
 	}
 	sound()
-	send("another id", 0, 3*events+1)
-	ended := make(chan error, 1)
-	go func() { ended <- last.Wait() }()
-	select {
-	case err = <-ended:
-	case <-time.After(harness.DefaultTimeout):
-		t.Fatal("an old number under a new id does not end the consumer")
-	}
-	if err == nil || !strings.Contains(said.String(), "aggregate order-0 is at sequence number 184, but a new event has number 181") {
-		t.Errorf("an old number under a new id: %v: %s", err, said.String())
-	}
+	send("late", 0, 5)
+	send("late", 0, 5)
+	send("later", 0, 6)
+	want += 5 + 6
+	harness.WaitFor(t, "the late events", harness.DefaultTimeout, func() (bool, error) { return count() == aggregates*events+2, nil })
 	sound()
-	if n := count(); n != aggregates*events {
-		t.Errorf("%d events are processed, want %d", n, aggregates*events)
+	if err := last.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	_ = last.Wait() // its error is the signal
+	if !strings.Contains(said.String(), "applied late event 5 of order-0") {
+		t.Errorf("the late event is not reported: %s", said.String())
 	}
 }
