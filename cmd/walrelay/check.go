@@ -187,7 +187,7 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		Registry: registryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value, Guard: f.guard,
 	}
 	if c.Source.Mode == config.ModePolling {
-		o.Polling, o.Start = true, polling.DryRun{Poller: polling.New(pollingOptions(c, runFlags{}, r, zerolog.Nop()))}
+		o.Polling, o.Start = true, &polling.DryRun{Poller: polling.New(pollingOptions(c, runFlags{}, r, zerolog.Nop()))}
 	}
 	writer := replication.NewConnector(r.DSN, app, r.ConnOptions...) // a migration needs a session of its own
 	if r.Snapshot.PrimaryDSN != "" {

@@ -10,10 +10,13 @@ import (
 )
 
 // DryRun runs the checks of a start. It locks no rows.
-type DryRun struct{ Poller *Poller }
+type DryRun struct {
+	Poller *Poller
+	mapped *mapping.Book // by the last call of Tables outside a transaction
+}
 
 // Facts describes the database. Its checkpoint has only the stored mappings. store may be nil.
-func (DryRun) Facts(ctx context.Context, conn *replication.Conn, store *kafka.Store) (replication.Facts, error) {
+func (*DryRun) Facts(ctx context.Context, conn *replication.Conn, store *kafka.Store) (replication.Facts, error) {
 	db, err := replication.ReadDatabase(ctx, conn)
 	f := replication.Facts{Database: db}
 	if err == nil && store != nil {
@@ -23,9 +26,17 @@ func (DryRun) Facts(ctx context.Context, conn *replication.Conn, store *kafka.St
 }
 
 // Tables checks the outbox tables.
-func (d DryRun) Tables(ctx context.Context, conn *replication.Conn, f replication.Facts) (p survey.Preview, err error) {
+func (d *DryRun) Tables(
+	ctx context.Context, conn *replication.Conn, f replication.Facts,
+) (p survey.Preview, err error) {
 	s := &session{p: d.Poller, log: d.Poller.o.Logger, conn: conn, catalog: kafka.NewTopics(nil)}
 	s.mappings = mapping.NewBook(f.Checkpoint.Bindings)
+	// A connector that stores its mappings has made them before the migration, even if a database in CI has none.
+	if conn.PgConn().TxStatus() != 'T' {
+		d.mapped = s.mappings
+	} else if d.mapped != nil && d.Poller.o.EventsWait {
+		s.mappings = d.mapped.Copy()
+	}
 	err = s.inspect(ctx)
 	p.Warnings = survey.Warnings(s.warnings...)
 	for _, t := range s.tables {

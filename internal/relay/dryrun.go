@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -18,6 +19,7 @@ type DryRun struct {
 	Options Options
 	store   *kafka.Store          // from Facts, for Tables
 	started checkpoint.Checkpoint // from the last call of Tables outside a transaction
+	mapped  *mapping.Book         // likewise
 }
 
 func (d *DryRun) session(ctx context.Context, conn *replication.Conn) *session {
@@ -84,6 +86,13 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 	}
 	s := trial.session(ctx, conn)
 	s.facts, s.store = f, d.store
+	migrated := conn.PgConn().TxStatus() == 'T'
+	// A database in CI has no checkpoint. In production, the connector has mapped the outboxes before the migration.
+	if book := s.mappings(); !migrated {
+		d.mapped = book
+	} else if d.mapped != nil {
+		s.memory.mappings.book.Store(d.mapped.Copy())
+	}
 	if err := s.readSlot(ctx); err != nil {
 		return survey.Preview{}, err
 	}
@@ -93,7 +102,7 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 	}
 	in := s.surveyInput()
 	in.AllReasons, in.CheckTopics, in.Identified = true, nil, identified
-	in.Migrated, in.Before = conn.PgConn().TxStatus() == 'T', d.started
+	in.Migrated, in.Before, in.Mappings = migrated, d.started, s.mappings()
 	v, err := s.surveyor.Run(ctx, in)
 	if err != nil {
 		return survey.Preview{}, err

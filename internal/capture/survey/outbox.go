@@ -80,8 +80,9 @@ func (s *Surveyor) verifyOutboxes(
 // outboxRouter returns a router for testing the outbox entries with the stored mappings.
 func (s *Surveyor) outboxRouter(ctx context.Context, v *Result) (*router.Router, *mapping.Book, error) {
 	in := routing.Input{
-		Options: s.o.Router, Topics: v.in.Topics, Mappings: mapping.NewBook(v.in.Checkpoint.Bindings),
-		Lookup: lookup.New(context.WithoutCancel(ctx), v.in.Conn),
+		Options: s.o.Router, Topics: v.in.Topics,
+		Mappings: cmp.Or(v.in.Mappings, mapping.NewBook(v.in.Checkpoint.Bindings)),
+		Lookup:   lookup.New(context.WithoutCancel(ctx), v.in.Conn),
 	}
 	r, err := routing.NewStatic(in)
 	return r, in.Mappings, err

@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -59,6 +60,8 @@ type Input struct {
 	// Hidden is the binding of source.columns that is in effect. During a start, the checkpoint's takes precedence.
 	// While streaming, a survey returns lookup.ErrRebind if it is out of date.
 	Hidden lookup.Columns
+	// Mappings, if not nil, replaces the outbox mappings of Checkpoint, and receives those that the survey makes.
+	Mappings *mapping.Book
 	// Migrated means that Conn is in the transaction of check --migration. Before is Preview.Started from before that
 	// transaction. It stands in for a missing Checkpoint, so that new tables and columns count as new.
 	Migrated bool

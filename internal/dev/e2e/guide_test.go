@@ -196,12 +196,29 @@ func TestTheGuideChecksAMigrationInCI(t *testing.T) {
 	r := startGuideReader(t)
 	r.fakeKafka()
 	r.sql(r.local(r.blocks("docs/guide/tables.md", "#", "sql")[0]))
-	r.configure("shop", ", tables: [public.*]", "", "defaults: 2")
+	r.sql("CREATE TABLE outbox (id bigserial PRIMARY KEY, payload jsonb)")
+	r.configure("shop", ", tables: [public.*]", "",
+		"defaults: 2\noutbox: [{table: public.outbox, topic: events, columns: {payload: payload}, snapshot: none}]")
 	steps := r.blocks(page, "#", "sh")
 	r.sh(0, "mv c.yaml ci.yaml; "+steps[0])
 	r.applyWithPsql(r.local(steps[1]))
 	r.write("next.sql", "CREATE TABLE notes (id int PRIMARY KEY); ALTER TABLE customers DROP name")
 	r.sh(0, r.local(steps[2]), "column name of public.customers is dropped")
+	r.write("next.sql", "ALTER TABLE outbox RENAME payload TO contents")
+	r.sh(0, r.local(steps[2]))
+	r.write("next.sql", "ALTER TABLE outbox DROP payload")
+	r.sh(3, r.local(steps[2]), "does not match its configuration")
 	r.write("next.sql", "CREATE TABLE notes (body text)")
 	r.sees(r.blocks(page, "#", "text")[0], func() string { return r.sh(3, r.local(steps[2])) })
+}
+
+func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {
+	t.Parallel()
+	r := startGuideReader(t)
+	r.fakeKafka()
+	r.sql(r.local(r.blocks("docs/guide/outbox.md", "#", "sql")[0]) + "GRANT ALL ON outbox TO " + r.role)
+	r.configure("bank", ", mode: polling", "",
+		"defaults: 2\noutbox: [{table: public.outbox, after: mark, columns: {payload: payload}}]")
+	r.write("next.sql", "ALTER TABLE outbox RENAME payload TO contents")
+	r.sh(0, "mv c.yaml ci.yaml; "+r.local(r.blocks("docs/guide/migrations.md", "#", "sh")[2]))
 }
