@@ -59,9 +59,10 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 }
 
 func (c *outboxes) addFailedEvent(event *waiting.Error, due bool) {
-	status, remedy := Warning, "fix that; such an event becomes a dead letter, or stops the connector"
+	const fix = "apply the remedy at the end of this message, and check again; otherwise the event "
+	status, remedy := Warning, fix+"becomes a dead letter, or stops the connector"
 	if c.o.EventsWait {
-		remedy = "fix that; such an event waits, and so does what follows it"
+		remedy = fix + "waits, and so does what follows it"
 	}
 	if c.o.EventsWait && due {
 		status = Problem

@@ -46,14 +46,16 @@ func (s *Status) Problems() []problem.Problem {
 	}
 	command := "walrelay outbox skip -c FILE --event " + s.Token
 	fix := "fix the cause, and walrelay continues by itself; a changed outbox entry needs a restart"
+	skip := "or make the event a dead letter: "
 	if s.Position != "" {
-		fix += ", and a changed row does not help, because the event is in the WAL"
+		skip = "the WAL keeps the row as it was inserted, so a corrected row can only be sent after later events, with " +
+			"verify --repair; for that, or to give it up, first make the event a dead letter: "
 	}
 	return []problem.Problem{{
 		Code: problem.EventWaits, Text: s.Text + "; it waits, and so does what follows it" + s.outlook,
 		Advice: problem.Advice{
 			Command: command,
-			Remedy:  fix + "; or make the event a dead letter: " + command,
+			Remedy:  fix + "; " + skip + command,
 		},
 	}}
 }
