@@ -25,6 +25,8 @@ type Member struct {
 	// EventsFrom is set for a table that has become an outbox after the first start. Its earlier changes are no events.
 	// It may be ahead of the position, and then moves back to the first insert under a name with an outbox entry.
 	EventsFrom ChangeID
+	// Began is the earliest known poll that found the table captured as an outbox. Every later insert is an event.
+	Began CatalogPoll
 	// Topic is where its records were sent. It is zero for an outbox table, and if unknown.
 	Topic Topic
 	// KeyForm describes what topics.shared has added to the keys in Topic. It is empty for nothing.
@@ -171,6 +173,7 @@ func appendMember(dst []byte, m Member) []byte {
 	dst = optional(dst, "backlog", m.Backlog, strconv.AppendBool)
 	dst = optional(dst, "was_outbox", m.WasOutbox, strconv.AppendBool)
 	dst = optional(dst, "events", m.EventsFrom, appendChangeID)
+	dst = optional(dst, "began", m.Began, appendPoll)
 	dst = optional(dst, "topic", m.Topic.Name, appendString)
 	dst = optional(dst, "topic_id", m.Topic.ID, appendString)
 	dst = optional(dst, "key_form", m.KeyForm, appendString)
@@ -245,6 +248,7 @@ type memberRecord struct {
 	Backlog    bool          `json:"backlog"`
 	WasOutbox  bool          `json:"was_outbox"`
 	EventsFrom *string       `json:"events"`
+	Began      *pollRecord   `json:"began"`
 	Topic      string        `json:"topic"`
 	TopicID    string        `json:"topic_id"`
 	KeyForm    string        `json:"key_form"`
@@ -346,6 +350,9 @@ func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 		}
 		for _, e := range r.Entries {
 			m.Entries = append(m.Entries, Entry(e))
+		}
+		if r.Began != nil {
+			m.Began = r.Began.poll()
 		}
 		if r.Left != nil {
 			left := r.Left.poll()

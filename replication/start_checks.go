@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
@@ -54,6 +53,8 @@ type Facts struct {
 	AnchorFound bool
 	// AnchorLost means that the anchor slot exists, but PostgreSQL has invalidated it.
 	AnchorLost bool
+	// ResetKeepsEvents means that a first start sends exactly the pending rows of every outbox.
+	ResetKeepsEvents bool
 
 	// Claims are the owners of the database's publications.
 	Claims Claims
@@ -274,38 +275,10 @@ const startFromScratch = "walrelay reset -c FILE, then start, which reads the ta
 
 // replaceSlot is the remedy if the slot of a connector with a checkpoint is lost or missing.
 func replaceSlot(f Facts) []string {
-	if f.AnchorLost {
-		return acceptGap(f, "the anchor slot is lost too, so accept the gap: ")
-	}
-	recreate := fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s recreates the slot from the anchor slot, "+
-		"if that still retains this LSN", f.Checkpoint.Position.LSN)
-	return append([]string{recreate}, acceptGap(f, "otherwise accept the gap: ")...)
-}
-
-// acceptGap is the remedy if no slot has the WAL after the checkpoint. The way that keeps the checkpoint comes first,
-// because it disturbs consumers least.
-func acceptGap(f Facts, introduction string) []string {
-	for _, member := range f.Checkpoint.Members {
-		if member.Outbox && member.Left == nil {
-			// Once retention has removed events from a topic, verify cannot tell the gap's rows from theirs.
-			return []string{
-				introduction + startFromScratch,
-				"with snapshot.mode: never or outbox[].snapshot: none, that skips an outbox's undelivered rows, " +
-					"so first read docs/runbook.md#the-slot-is-missing-lost-or-ahead",
-			}
-		}
-	}
-	// A slot's name needs no escapes.
-	steps := []string{fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput')", f.SlotName)}
-	if f.SlotFound {
-		steps = slices.Insert(steps, 0, fmt.Sprintf("SELECT pg_drop_replication_slot('%s')", f.SlotName))
-	}
-	steps[0] = introduction + "run " + steps[0]
-	return append(steps,
-		"then walrelay checkpoint set -c FILE --accept-source",
-		"after the start, walrelay verify -c FILE --repair sends only the rows that differ, "+
-			"also of tables whose snapshots are off",
-		"or start from scratch: "+startFromScratch)
+	return advise.LostSlot{
+		Checkpoint: f.Checkpoint, Slot: f.SlotName, Found: f.SlotFound, AnchorLost: f.AnchorLost,
+		ResetKeepsEvents: f.ResetKeepsEvents,
+	}.Steps()
 }
 
 // verifySlotMissing allows a missing slot only on a first start.

@@ -244,17 +244,14 @@ func TestNoRemedyOffersALostAnchorSlot(t *testing.T) {
 	}
 }
 
-// verify --repair would leave out the gap's events if retention has removed older ones.
-func TestALostSlotIsReplacedInPlaceOnlyWithoutAnOutbox(t *testing.T) {
-	for _, outbox := range []bool{false, true} {
-		f := with(healthy(), func(f *Facts) { f.Slot.WALStatus = "lost" })
-		f.Checkpoint.Members = map[string]checkpoint.Member{"public.t": {OID: 1, Outbox: outbox}}
+func TestALostSlotLeadsToResetOnlyIfThatKeepsTheEvents(t *testing.T) {
+	for _, keeps := range []bool{false, true} {
+		f := with(healthy(), func(f *Facts) { f.Slot.WALStatus, f.ResetKeepsEvents = "lost", keeps })
+		f.Checkpoint.Members = map[string]checkpoint.Member{"public.t": {OID: 1, Outbox: true}}
 		r, ok := errors.AsType[*checkpoint.Refusal](VerifyResume(f))
-		if !ok || strings.Contains(r.Remedy, "--repair") == outbox || !strings.Contains(r.Remedy, "walrelay reset") {
-			t.Fatalf("outbox: %t: %v", outbox, r)
-		}
-		if outbox && !strings.Contains(r.Remedy, "skips an outbox's undelivered rows") {
-			t.Errorf("the remedy does not say when reset loses events: %v", r)
+		if !ok || strings.Contains(r.Remedy, "--repair --table public.t") == keeps ||
+			strings.Contains(r.Remedy, "walrelay reset") != keeps {
+			t.Errorf("reset keeps the events: %t: %v", keeps, r)
 		}
 	}
 }

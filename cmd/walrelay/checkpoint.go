@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
 )
@@ -152,10 +153,27 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 	if err != nil {
 		return err
 	}
-	if err := printJSON(a.stdout, r); err != nil || !f.acceptSource {
+	if err := printJSON(a.stdout, r); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.stderr, "The connector continues on this server at %s. Start it, and then compare the topics "+
-		"with the tables: walrelay verify -c FILE\n", r.To)
+	_, err = fmt.Fprint(a.stderr, afterSet(r, f.acceptSource))
 	return err
+}
+
+// afterSet explains the result of checkpoint set, and names the next commands.
+func afterSet(r replay.SetResult, acceptSource bool) (text string) {
+	if r.Transactions < 0 {
+		text = "A count of -1 means unknown: the skipped WAL cannot be read.\n"
+	}
+	if acceptSource {
+		next := "compare the topics with the tables: walrelay verify -c FILE"
+		if r.Direction == "forwards" {
+			next = "send the rows that differ: walrelay verify -c FILE --repair"
+		}
+		text += fmt.Sprintf("The connector continues on this server at %s. Start it, and then %s\n", r.To, next)
+	}
+	if len(r.Outboxes) > 0 {
+		text += "Once the connector runs, " + advise.SendEvents(r.Outboxes) + "\n"
+	}
+	return text
 }

@@ -49,15 +49,19 @@ func defaultSlot(name string) string {
 }
 
 // outboxWarning says what the start after a reset does with the rows that an outbox table has by then.
-func outboxWarning(table string, isRead bool) string {
+func outboxWarning(table string, isRead, onlyPending bool) string {
+	if onlyPending {
+		return fmt.Sprintf("The next start sends the pending rows of outbox table %s, so leave its entry as it is. "+
+			"An event that was delivered, but whose row was not marked or deleted yet, is sent twice.\n", table)
+	}
 	if isRead {
 		return fmt.Sprintf("Warning: the next start sends the rows of outbox table %s as on a first start. "+
 			"Delivered events whose rows were not marked or deleted are sent twice. "+
-			"To skip all existing rows, set outbox[].snapshot: none.\n", table)
+			"outbox[].snapshot: none would skip all existing rows, including the undelivered ones.\n", table)
 	}
 	return fmt.Sprintf("Warning: the next start skips all rows of outbox table %s, because of snapshot.mode: never "+
-		"or outbox[].snapshot: none. Events that have not been delivered yet are not sent. To keep them, see "+
-		"docs/reference/replay.md#keep-an-outboxs-undelivered-events\n", table)
+		"or outbox[].snapshot: none. Events that have not been delivered yet are not sent. To keep them, do not reset; "+
+		"after a lost slot, walrelay status -c FILE prints the steps.\n", table)
 }
 
 // remove implements slot drop, or reset if scope.Everything is true.
@@ -87,7 +91,7 @@ func (a *app) remove(ctx context.Context, yes bool, scope reset.Options, consequ
 			}
 			for _, table := range o.Publications.Outbox {
 				if f.Topic != "" {
-					text += outboxWarning(table, o.Snapshot.ReadsOutbox(table))
+					text += outboxWarning(table, o.Snapshot.ReadsOutbox(table), o.SendsOnlyPending(table))
 				}
 			}
 			if start != nil {

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/memberstate"
@@ -32,7 +34,7 @@ func Offline(ctx context.Context, o connector.Spec) Status {
 		list = problem.Warnings(problem.Setup,
 			fmt.Sprintf("checkpoint topic %s holds no checkpoint: the connector has not run yet", o.Checkpoint.Topic))
 	}
-	ofSlot, err := s.readSlots(ctx, o, cp.Position)
+	ofSlot, err := s.readSlots(ctx, o, cp)
 	if list = append(list, ofSlot...); err != nil {
 		list = append(list, connector.Describe(err))
 	}
@@ -67,7 +69,9 @@ func peekCheckpoint(ctx context.Context, o connector.Spec) (cp checkpoint.Checkp
 }
 
 // readSlots fills in the state of the slot and the anchor slot, and returns the problems of the former.
-func (s *Status) readSlots(ctx context.Context, o connector.Spec, p checkpoint.Position) ([]problem.Problem, error) {
+func (s *Status) readSlots(
+	ctx context.Context, o connector.Spec, cp checkpoint.Checkpoint,
+) ([]problem.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, offlineTimeout)
 	defer cancel()
 	conn, err := o.Connect(ctx)
@@ -79,10 +83,21 @@ func (s *Status) readSlots(ctx context.Context, o connector.Spec, p checkpoint.P
 	if err != nil {
 		return nil, err
 	}
+	trailing, anchored, err := replication.ReadSlot(ctx, conn, replication.AnchorName(o.Slot))
+	if err != nil {
+		return nil, err
+	}
 	slot, found, err := replication.ReadSlot(ctx, conn, o.Slot)
-	list := slotProblems(slot)
+	list, p := slotProblems(slot), cp.Position
+	var advice problem.Advice
+	if unusable := !found || slot.Invalidation != ""; unusable && p.LSN > 0 {
+		advice.Remedy = strings.Join(advise.LostSlot{
+			Checkpoint: cp, Slot: o.Slot, Found: found, AnchorLost: trailing.Invalidation != "",
+			ResetKeepsEvents: o.ResetKeepsEvents(),
+		}.Steps(), "; ")
+	}
 	add := func(format string, args ...any) {
-		list = append(list, problem.Problem{Code: problem.Slot, Text: fmt.Sprintf(format, args...)})
+		list = append(list, problem.Problem{Code: problem.Slot, Text: fmt.Sprintf(format, args...), Advice: advice})
 	}
 	switch {
 	case err != nil:
@@ -102,12 +117,11 @@ func (s *Status) readSlots(ctx context.Context, o connector.Spec, p checkpoint.P
 	if p.LSN > 0 && wal.WALEnd > p.LSN {
 		s.LagBytes = int64(wal.WALEnd - p.LSN)
 	}
-	trailing, found, err := replication.ReadSlot(ctx, conn, replication.AnchorName(o.Slot))
-	if err == nil && found && trailing.Invalidation == "" {
+	if anchored && trailing.Invalidation == "" {
 		s.Replay = &anchor.Status{
 			Slot: trailing.Name, OldestLSN: trailing.ConfirmedFlush.String(),
 			Retained: int64(wal.WALEnd - trailing.RestartLSN),
 		}
 	}
-	return list, err
+	return list, nil
 }

@@ -45,7 +45,10 @@ func (c *tablePass) readOutbox(ctx context.Context) error {
 	w.serial, w.loss = now.Serial != "", map[string]topicLoss{}
 	var floor audit.Mark
 	hasFloor := !e.Floor.At.IsZero() && now.XID-e.Floor.XID < maxXIDs && w.serial == (e.Floor.Serial != "")
-	if hasFloor && e.Floor.At.Before(e.Full) { // so the floor stays behind a difference, and all rows must wait
+	// An unasked audit may have excused the rows of a gap, and moved the floor past them.
+	gap := c.events.expiry.gap.From
+	hidesGap := !gap.IsZero() && e.Floor.At.After(gap)
+	if hasFloor && !hidesGap && e.Floor.At.Before(e.Full) { // so the floor stays behind a difference, and all rows wait
 		floor, w.since = e.Floor, e.Floor.At.Add(-clockMargin)
 	} else if c.digests && !hasFloor {
 		ended := func(s snapshot.MVCC) bool { return s.Xmin >= now.XID }

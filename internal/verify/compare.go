@@ -332,6 +332,7 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.leftOut += o.leftOut
 	t.unknown += o.unknown
 	t.perishable += o.perishable
+	t.history += o.history
 	t.unverified += o.unverified
 	t.expirable += o.expirable
 	t.deadLetters += o.deadLetters

@@ -74,9 +74,9 @@ func (c *tablePass) notes(r *TableReport) {
 	if doubt := c.events.doubt; doubt != nil {
 		note("%s, so every row must have an event; to resolve: %s", doubt, outbox.NameTheMark)
 	}
-	if r.unverified > 0 {
+	if n := r.unverified + r.history; n > 0 {
 		note("%d rows have no event: they may have been published before the connector's first start "+
-			"(outbox[].snapshot)", r.unverified)
+			"(outbox[].snapshot)", n)
 	}
 	if n := r.deadLetters; n > 0 && !c.table.Outbox {
 		note("%d rows cannot become records, and are dead letters (%s)", n, c.o.Router.DeadLetterTopic)

@@ -43,6 +43,7 @@ const (
 	rowRequired  byte = iota
 	rowOptional       // the row may predate the first start and never have been sent
 	rowExpirable      // retention may have removed its event
+	rowHistory        // like rowOptional, but no gap can have its event
 )
 
 // open initializes e from the table's columns.
@@ -100,9 +101,9 @@ func markTime(text string) (at time.Time, ok bool) {
 // row spills the event expected for a row. beforeGap is as for need.
 func (e *events) row(ctx context.Context, c *tablePass, tuple replication.Tuple, beforeGap bool) error {
 	event, err := c.form.Event(tuple)
-	if errors.As(err, new(*router.RouteError)) && e.mayBeOlder(tuple) {
+	if errors.As(err, new(*router.RouteError)) && c.origin(tuple, beforeGap) != rowRequired {
 		if c.first() {
-			c.report.unverified++
+			c.report.excuse(c.origin(tuple, beforeGap))
 		}
 		return nil
 	}
@@ -439,9 +440,12 @@ func (e *events) compareDigests(c *comparison, w *worker, key []byte, changes []
 
 // excuse counts a row that has no event, and may need none.
 func (t *TableReport) excuse(need byte) {
-	if need == rowExpirable {
+	switch need {
+	case rowExpirable:
 		t.expirable++
-	} else {
+	case rowHistory:
+		t.history++
+	default:
 		t.unverified++
 	}
 }

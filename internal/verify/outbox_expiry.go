@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -26,6 +27,7 @@ const maxZoneOffset = 14 * time.Hour
 type eventExpiry struct {
 	topics map[string]retained // nil if the pass does not use it
 	now    time.Time
+	began  checkpoint.CatalogPoll // Member.Began
 
 	gap       stale.Window // zero if none is known
 	allGaps   bool         // it covers every warning about missing events
@@ -51,7 +53,7 @@ func (c *tablePass) prepareExpiry() {
 		return
 	}
 	x := &c.events.expiry
-	x.topics, x.now = map[string]retained{}, time.Now()
+	x.topics, x.now, x.began = map[string]retained{}, time.Now(), c.member.Began
 	if x.gap, x.allGaps = stale.WindowOf(c.member); x.gap.Horizon != 0 {
 		c.firstRows = x.inGapSQL("xmin")
 	}
@@ -69,7 +71,10 @@ func (x *eventExpiry) open(ctx context.Context, c *tablePass) error {
 	if x.created >= 0 && c.rel.Columns[x.created].TypeOID != pgtype.TimestamptzOID {
 		x.zone = maxZoneOffset
 	}
-	if x.gap.Horizon == 0 || c.mvcc.Xmax > math.MaxUint32 { // after 2^32 transactions, an old xmin can look new
+	if x.gap.Horizon <= x.began.Horizon { // rows from long before the gap can be above such a horizon
+		return nil
+	}
+	if c.mvcc.Xmax > math.MaxUint32 { // after 2^32 transactions, an old xmin can look new
 		return nil
 	}
 	// UPDATE, ALTER TABLE, and a copy into a new table all give old rows a new xmin.
@@ -86,7 +91,11 @@ SELECT t.relkind = 'r' AND pg_catalog.pg_stat_get_tuples_inserted(t.oid) > 0
 
 // need returns the first byte of a row's value. beforeGap means that its xmin precedes a known gap.
 func (c *tablePass) need(ctx context.Context, topic string, tuple replication.Tuple, beforeGap bool) (byte, error) {
-	x, older := &c.events.expiry, c.events.mayBeOlder(tuple)
+	origin := c.origin(tuple, beforeGap)
+	if origin == rowHistory {
+		return origin, nil
+	}
+	x, older := &c.events.expiry, origin == rowOptional
 	optional, err := c.mayLackEvent(topic, tuple, older)
 	need := rowRequired
 	if optional {
@@ -99,13 +108,9 @@ func (c *tablePass) need(ctx context.Context, topic string, tuple replication.Tu
 	if err != nil || !r.cut || r.compacted {
 		return need, err
 	}
-	var created time.Time
-	if x.created >= 0 {
-		created, _ = markTime(string(tuple[x.created].Text)) // zero if it is NULL or infinite
-	}
-	inGap := x.gap.Horizon != 0 && !beforeGap
+	inGap := !x.gap.From.IsZero() && !beforeGap
 	switch {
-	case x.cannotHaveExpired(r, created, inGap):
+	case x.cannotHaveExpired(r, x.createdAt(tuple), inGap):
 		return rowRequired, nil
 	case c.audit != nil && !optional && c.isNew(tuple): // the audit's floor shows it
 		return rowRequired, nil

@@ -85,6 +85,7 @@ type TableReport struct {
 	trimmed     int64 // rows whose largest values are not in the topic
 	unsure      int64 // keys without a row whose last record has flagUnsure
 	gone        int64 // keyless: rows in the topic that are no longer in the table
+	history     int64 // outbox: like unverified, but known to be from no gap
 	unverified  int64 // outbox: missing rows that may be older than the connector
 	expirable   int64 // outbox: missing rows whose events may have expired
 	deadLetters int64 // outbox: events that are dead letters

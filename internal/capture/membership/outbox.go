@@ -122,8 +122,8 @@ func (m *Tracker) markEvents(t snapshot.Table, gap stale.Subject, details string
 	remedy := "list them with: " + plan.VerifyCommand(t) +
 		"; add --repair to send them; if none is missing, run: " + dismiss
 	if !m.schedule.Wanted(t) {
-		remedy = "with snapshot: none, verify cannot tell them from skipped rows; insert those that have no event " +
-			"again, then run: " + dismiss
+		remedy = "send them with: " + plan.VerifyCommand(t) + " --repair; if that cannot tell them from the rows that " +
+			"snapshot: none has skipped, insert those that have no event again, then run: " + dismiss
 	}
 	m.MarkStale(t.String(), t.OID, eventsMark(gap), fmt.Sprintf(
 		"events of outbox table %s may be missing%s; %s", t, details, remedy))

@@ -20,6 +20,10 @@ func ForgetHorizonsAfter(cp *checkpoint.Checkpoint, lsn checkpoint.LSN) {
 	}
 	cp.Members = maps.Clone(cp.Members)
 	for table, member := range cp.Members {
+		if member.Began.LSN > lsn {
+			member.Began.Horizon = 0
+			cp.Members[table] = member
+		}
 		leftInLostWAL := memberstate.HasLeft(member) && member.Left.LSN > lsn
 		if member.Outbox && leftInLostWAL {
 			member.Left = &checkpoint.CatalogPoll{LSN: member.Left.LSN, At: member.Left.At}

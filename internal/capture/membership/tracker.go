@@ -125,6 +125,9 @@ func (m *Tracker) resume(table string, member checkpoint.Member) {
 	if member.Backlog {
 		m.backlogs[member.OID] = true
 	}
+	if lacksBeginning(member) { // from an older release
+		m.dirty[table] = struct{}{}
+	}
 	if member.Outbox && !member.EventsFrom.IsZero() {
 		m.eventsFrom[member.OID] = member.EventsFrom
 	}
@@ -187,7 +190,9 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 		return member
 	}
 	member.Audit = old.Audit
-	if !member.Outbox {
+	if member.Outbox {
+		member.Began = old.Began
+	} else {
 		member.WasOutbox = old.Outbox || old.WasOutbox
 	}
 	return member
@@ -250,6 +255,10 @@ func (m *Tracker) Checkpoint(cp *checkpoint.Checkpoint) {
 		member, known := m.known[table]
 		if !known {
 			member.Topic = m.removed[table] // see checkpoint.Member
+		}
+		if lacksBeginning(member) {
+			member.Began = m.view.lastPoll
+			m.known[table] = member
 		}
 		cp.Members[table] = member
 	}

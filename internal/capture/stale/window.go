@@ -10,7 +10,7 @@ import (
 // Window is the time in which the stream may have missed the events of an outbox.
 type Window struct {
 	From, To time.Time
-	// Horizon is the lowest xid that can have inserted one of them.
+	// Horizon is the lowest xid that can have inserted one of them, or 0 if that is unknown.
 	Horizon checkpoint.XID
 }
 
@@ -18,7 +18,7 @@ const windowForm = "%s %d %d %d" // the LSN, the horizon, and both times in mill
 
 // GapAt returns the subject of Events for the gap that ends at lsn. It has w only if that is known.
 func GapAt(lsn checkpoint.LSN, w Window) Subject {
-	if w.Horizon == 0 || w.From.IsZero() {
+	if w.From.IsZero() {
 		return Subject(lsn.String())
 	}
 	return Subject(fmt.Sprintf(windowForm, lsn, uint64(w.Horizon), w.From.UnixMilli(), w.To.UnixMilli()))
@@ -35,9 +35,10 @@ func WindowOf(member checkpoint.Member) (w Window, all bool) {
 			all = false
 			continue
 		}
-		if w.Horizon == 0 { // the oldest is first
+		if w.From.IsZero() { // the oldest is first
 			w.From, w.Horizon = time.UnixMilli(from), checkpoint.XID(horizon)
 		}
+		w.Horizon = min(w.Horizon, checkpoint.XID(horizon))
 		w.To = time.UnixMilli(to)
 	}
 	return w, all

@@ -24,6 +24,8 @@ const (
 type evidence struct {
 	was checkpoint.Position // on the old server
 	to  checkpoint.LSN      // on the new one
+	// sameServer means that only the slot is new, so there is no old server to drain.
+	sameServer bool
 
 	unpublished []string // tables that the connector has captured
 	newer       []string // publications that may be newer than the slot
@@ -36,7 +38,7 @@ type evidence struct {
 func (s *session) gatherEvidence(
 	ctx context.Context, o SetOptions, m movement, stream *replication.Stream,
 ) (evidence, error) {
-	e := evidence{was: s.live.Position, to: m.to}
+	e := evidence{was: s.live.Position, to: m.to, sameServer: !m.foreign}
 	var err error
 	if e.unpublished, err = s.unpublished(ctx); err != nil {
 		return e, err
@@ -110,10 +112,12 @@ func (s *session) slotHasChanges(ctx context.Context, stream *replication.Stream
 func (e evidence) String() string {
 	var lines []string
 	if !e.was.CommitTime.IsZero() {
-		lines = append(lines, "The last transaction that the old server delivered was committed at "+
+		lines = append(lines, "The last delivered transaction was committed at "+
 			e.was.CommitTime.UTC().Format(time.RFC3339Nano)+".")
 	}
-	if !e.was.Cut.IsZero() {
+	if partly := !e.was.Cut.IsZero(); partly && e.sameServer {
+		lines = append(lines, "warning: a transaction is only partly delivered.")
+	} else if partly {
 		lines = append(lines, "warning: the old server was not drained: a transaction is only partly delivered.", drainRemedy)
 	}
 	if len(e.unpublished) > 0 {
@@ -138,13 +142,19 @@ func (e evidence) String() string {
 }
 
 const (
-	noGap       = "the old server was drained, and nothing was written before the new slot"
 	drainRemedy = "  If the old server still has its slot, answer no, point source.dsn to it, and run: " +
 		"walrelay run -c FILE --until-caught-up"
 	verifyLater = "  Once the connector runs, compare with: walrelay verify -c FILE"
 )
 
 func (e evidence) comparison() (lines []string) {
+	noGap := "the old server was drained, and nothing was written before the new slot"
+	if e.sameServer {
+		noGap = "nothing was written in the gap"
+	}
+	if e.written && e.sameServer {
+		return []string{"not verified: that " + noGap + ": the new slot already has changes, which will be delivered."}
+	}
 	if e.written {
 		return []string{
 			"not verified: that " + noGap + ": the new slot already has changes, so the tables are ahead of their topics.",
@@ -168,9 +178,14 @@ func (e evidence) comparison() (lines []string) {
 			differing = append(differing, t.Table)
 		case t.Kind == verify.KindOutbox && t.Rows == 0: // the application may delete each row at once
 			unknown = append(unknown, t.Table)
+		case t.Kind == verify.KindOutbox && !t.HasEveryEvent():
+			unknown = append(unknown, t.Table)
 		}
 	}
-	if len(differing) > 0 {
+	if len(differing) > 0 && e.sameServer {
+		lines = append(lines, "warning: these tables differ from their topics, and need that repair: "+
+			wording.List(differing, shownTables)+".")
+	} else if len(differing) > 0 {
 		lines = append(lines, "warning: these tables differ from their topics: "+wording.List(differing, shownTables)+
 			". Unless they differed before, the old server was not drained, or something was written before the new slot.",
 			drainRemedy, "  Otherwise start the connector, and run for each table: walrelay verify -c FILE --repair --table T")

@@ -50,6 +50,8 @@ type SetResult struct {
 	SystemID     string `json:"system_id"`
 	// Already means that Once was set and an earlier start did the rewind.
 	Already bool `json:"-"`
+	// Outboxes lists the outbox tables that have got a warning about missing events.
+	Outboxes []string `json:"-"`
 }
 
 // Set moves the live connector's checkpoint and slot. It first acquires the slot and fences the connector's
@@ -328,8 +330,11 @@ func (s *session) move(
 	text := s.consequences(m, r, begin)
 	newSlot := o.AcceptSource && o.LSN == 0 && r.Direction == "forwards"
 	if newSlot {
-		text = fmt.Sprintf("The connector goes from %s forwards to the slot at %s. Whatever was committed in between "+
-			"is never delivered.", at.LSN, to)
+		text = fmt.Sprintf("The connector goes from %s forwards to the slot at %s. The stream skips what was committed "+
+			"in between; verify --repair then sends it from the rows that still exist.", at.LSN, to)
+	}
+	if skips := r.Changes != 0 || begin > at.LSN; skips && r.Direction == "forwards" {
+		m.atRisk = advise.Outboxes(s.live)
 	}
 	if moved := m.foreign || newSlot; moved && !s.live.IsZero() {
 		r.Transactions, r.Changes = unknownCount, unknownCount // no slot of this server has the gap
@@ -338,7 +343,9 @@ func (s *session) move(
 			return r, err
 		}
 		text += "\n" + e.String()
+		m.atRisk = s.outboxesAtRisk(e, m.foreign)
 	}
+	r.Outboxes = m.atRisk
 	if err := o.Confirm(text); err != nil {
 		return r, err
 	}
@@ -359,6 +366,8 @@ type movement struct {
 	into *checkpoint.Position
 	// undone lists the tables that must be read again after a move backwards.
 	undone []string
+	// atRisk lists the outbox tables that may have events in the skipped WAL.
+	atRisk []string
 }
 
 // unmarked reports whether rows of an outbox may be delivered and not marked yet.
@@ -425,10 +434,12 @@ func (s *session) refuseNoSlot() error {
 		Risk: "changes committed before a new slot exists are not streamed",
 	},
 		"if the slot is lost, first run walrelay slot drop -c FILE, which prints the next steps",
-		"otherwise make sure that the publications exist, and create the slot: "+CreateSlotSQL(s.o.Slot),
+		"otherwise make sure that the publications exist, and create the slot in database "+s.db.Name+": "+
+			CreateSlotSQL(s.o.Slot),
 		"then walrelay checkpoint set -c FILE --accept-source continues at the slot's position",
 		"after the start, walrelay verify -c FILE --repair sends the rows that were missed",
-		"or discard the position: walrelay reset -c FILE, then start")
+		"or discard the position with walrelay reset -c FILE, if docs/runbook.md#the-slot-is-missing-lost-or-ahead "+
+			"advises that for your outboxes")
 }
 
 // CreateSlotSQL returns the statement with which an operator creates the slot. --accept-source enables its failover.

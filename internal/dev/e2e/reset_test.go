@@ -102,11 +102,11 @@ func TestAnOutboxKeepsItsUndeliveredEventsThroughALostSlot(t *testing.T) {
 	b.pg.Exec(gapEvent("undelivered"))
 	b.pg.CleanupSlots()
 
-	b.expectRefusal(b.start(), "walrelay reset", "skips an outbox's undelivered rows")
+	b.expectRefusal(b.start(), "--accept-source", "--repair --table public.ev")
 	b.expectExit(harness.Start(t, b.yaml, "reset"), 2, "skips all rows of outbox table public.ev")
 
 	outbox["snapshot"] = "pending"
-	b.expectExit(harness.Start(t, b.yaml, "reset", "--yes"), 0, "sends the rows of outbox table public.ev")
+	b.expectExit(harness.Start(t, b.yaml, "reset", "--yes"), 0, "sends the pending rows of outbox table public.ev")
 	p = b.stream()
 	b.streamEvent("later")
 	b.wantEvents(p, "delivered later undelivered")

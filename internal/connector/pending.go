@@ -1,0 +1,24 @@
+package connector
+
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// SendsOnlyPending reports whether a first start sends the undelivered rows of an outbox, and no others.
+func (s Spec) SendsOnlyPending(table string) bool {
+	if !s.Snapshot.ReadsOutbox(table) {
+		return false
+	}
+	after := s.After.Of(table)
+	skipsMarked := after == outbox.Mark && glob.Value(s.Snapshot.Outbox, table) == plan.BacklogPending
+	return skipsMarked || after == outbox.Delete
+}
+
+// ResetKeepsEvents reports whether SendsOnlyPending holds for every outbox entry.
+func (s Spec) ResetKeepsEvents() bool {
+	return !slices.ContainsFunc(s.Publications.Outbox, func(entry string) bool { return !s.SendsOnlyPending(entry) })
+}

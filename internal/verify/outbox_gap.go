@@ -1,0 +1,58 @@
+package verify
+
+import (
+	"time"
+
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// origin returns rowRequired for a row that the connector had to send, and otherwise the excuse for a missing event.
+// beforeGap is as for need. See DESIGN.md.
+func (c *tablePass) origin(tuple replication.Tuple, beforeGap bool) byte {
+	e, x := &c.events, &c.events.expiry
+	skipsAll := e.setting == plan.BacklogNone
+	switch {
+	case !e.mayBeOlder(tuple):
+		return rowRequired
+	case skipsAll && x.followsBeginning(x.createdAt(tuple), beforeGap):
+		return rowRequired
+	case beforeGap && x.allGaps:
+		return rowHistory
+	case !skipsAll && c.o.Assumed != nil: // a move leaves its undelivered rows without a mark
+		return rowHistory
+	}
+	return rowOptional
+}
+
+// createdAt returns the time of a row. It is zero if the table has none, or if it is NULL or infinite.
+func (x *eventExpiry) createdAt(tuple replication.Tuple) (created time.Time) {
+	if x.created >= 0 {
+		created, _ = markTime(string(tuple[x.created].Text))
+	}
+	return created
+}
+
+// followsBeginning reports whether a row may be from a gap, and is provably none that snapshot: none has skipped.
+func (x *eventExpiry) followsBeginning(created time.Time, beforeGap bool) bool {
+	began := x.gap.From
+	if !x.began.At.IsZero() && x.began.At.Before(began) {
+		began = x.began.At
+	}
+	earliest, latest := created.Add(-x.zone), created.Add(x.zone)
+	switch {
+	case began.IsZero(): // no gap is known
+		return false
+	case earliest.After(began) && earliest.Before(x.now.Add(clockMargin)):
+		// A poll does not read its LSN and its horizon at the same instant.
+		return !beforeGap || created.Sub(x.gap.From).Abs() < clockMargin
+	case created.IsZero(), latest.After(began):
+		return !beforeGap && x.untouched
+	}
+	return false
+}
+
+// HasEveryEvent reports whether no row of an outbox can lack its event because of a gap.
+func (t *TableReport) HasEveryEvent() bool {
+	return t.Refused == "" && t.Missing+t.unverified+t.expirable+t.deadLetters == 0
+}
