@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
 // DDLPending reports whether transaction xid may have altered a table and is not yet visible to queries.
@@ -14,12 +15,14 @@ import (
 // it waits for a synchronous standby. Until then the catalog shows the table as it was before. The transaction keeps
 // its ACCESS EXCLUSIVE lock for that time (PostgreSQL manual, "Synchronous Replication").
 func DDLPending(ctx context.Context, conn *Conn, table uint32, xid checkpoint.XID) (pending bool, err error) {
-	err = conn.QueryRow(ctx, `
+	const query = `
 SELECT CASE WHEN pg_catalog.pg_visible_in_snapshot($2::text::xid8, pg_catalog.pg_current_snapshot()) THEN false
        ELSE EXISTS (SELECT FROM pg_catalog.pg_locks WHERE granted GROUP BY virtualtransaction
                     HAVING bool_or(transactionid = $2::text::xid8::xid)
-                       AND bool_or(relation = $1 AND mode = 'AccessExclusiveLock')) END`,
-		table, strconv.FormatUint(uint64(xid), 10)).Scan(&pending)
+                       AND bool_or(relation = $1 AND mode = 'AccessExclusiveLock')) END`
+	if err = pgsession.Prepare(ctx, conn, query); err == nil { // it may run for each RELATION message
+		err = conn.QueryRow(ctx, query, table, strconv.FormatUint(uint64(xid), 10)).Scan(&pending)
+	}
 	if err != nil {
 		return false, fmt.Errorf("check whether transaction %d is visible: %w", xid, err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -89,10 +90,14 @@ func ReadWAL(ctx context.Context, conn *replication.Conn) (end, oldestSlot check
 
 // readTable returns the name and the parents of a table. The name is empty if it does not exist.
 func readTable(ctx context.Context, conn *replication.Conn, oid uint32) (t catalogTable, err error) {
-	err = conn.QueryRow(ctx, `SELECT `+parentSQL+`, `+inheritsSQL+`,
+	const query = `SELECT ` + parentSQL + `, ` + inheritsSQL + `,
        coalesce(n.nspname::text, ''), coalesce(c.relname::text, '')
   FROM (SELECT) one LEFT JOIN pg_catalog.pg_class c ON c.oid = $1
-  LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace`, oid).Scan(&t.parent, &t.inherits, &t.schema, &t.name)
+  LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace`
+	err = pgsession.Prepare(ctx, conn, query) // it may run for each RELATION message
+	if err == nil {
+		err = conn.QueryRow(ctx, query, oid).Scan(&t.parent, &t.inherits, &t.schema, &t.name)
+	}
 	if err != nil {
 		return t, fmt.Errorf("read the parent of table %d: %w", oid, err)
 	}
