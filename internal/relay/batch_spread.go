@@ -25,7 +25,8 @@ type spread struct {
 	bytes, records, partitions int
 }
 
-// observeSpread decides by which factor the next batches may exceed the default limits.
+// observeSpread decides by which factor the next batches may exceed the default limits. It grows with the
+// partitions, because a larger batch than they need only takes memory.
 func (s *batchSizer) observeSpread(batch spread, began, ended time.Time, err error) {
 	factor, took := max(s.spreadFactor.Load(), 1), ended.Sub(began)
 	backlog := batch.bytes >= s.configured.Bytes/8 || batch.records >= s.configured.Records/8
@@ -44,7 +45,7 @@ func (s *batchSizer) observeSpread(batch spread, began, ended time.Time, err err
 	case s.throttled(ended.Add(-s.timeout)), took > s.timeout/4: // the bandwidth is the limit, not the partitions
 		factor = 1
 	case wide && s.farFromTimeout(batch.bytes, took):
-		factor = kafka.MaxBatchFactor
+		factor = max(factor, min(1+int64(batch.partitions/kafka.ManyPartitions), kafka.MaxBatchFactor))
 	}
 	s.spreadFactor.Store(factor)
 }

@@ -27,6 +27,7 @@ func TestDefaultBatchesGrowForABacklogOverManyPartitions(t *testing.T) {
 		"at once":             {deliveries: []delivery{fast}, factor: 4, fill: time.Second},
 		"up to a limit":       {deliveries: []delivery{fast, fast, fast, fast}, factor: 4, fill: time.Second},
 		"configured limits":   {configured: true, deliveries: []delivery{fast}, factor: 1},
+		"fewer partitions":    {deliveries: []delivery{{batch: spread{8000, 800, 300}}}, factor: 2, fill: time.Second},
 		"few partitions":      {deliveries: []delivery{{batch: spread{8000, 800, 6}}}, factor: 1},
 		"the backlog pauses":  {deliveries: []delivery{fast, small}, factor: 4, fill: time.Second},
 		"the backlog is over": {deliveries: []delivery{fast, small, small}, factor: 1},
