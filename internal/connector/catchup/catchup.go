@@ -39,6 +39,9 @@ const (
 	// minBacklog is the WAL from which a pass saves more than a new session costs. Each table adds perTable.
 	minBacklog = 64 << 20
 	perTable   = 64 << 10
+	// A pass saves time per message, and minBacklog assumes usualSpacing bytes of WAL for each. It shrinks in proportion
+	// down to leastSpacing, as for small transactions of narrow rows.
+	usualSpacing, leastSpacing = 256, 64
 	// maxPass bounds the WAL that the slot retains needlessly: its restart_lsn stands still during a pass.
 	maxPass = 16 * maxRange
 
@@ -86,6 +89,7 @@ type Reader struct {
 
 	eager     bool           // see TestEnv
 	expansion float64        // bytes of temporary file per byte of WAL, as the stream suggests
+	spacing   checkpoint.LSN // bytes of WAL per message, likewise
 	notBefore checkpoint.LSN // the end of a pass that has failed
 	next      time.Time      // of the next question to the server
 	// readsFrom is where the WAL ended when a pass first delayed the waiting reads; 0 if none has.
@@ -99,7 +103,9 @@ type Reader struct {
 
 // New returns a Reader that uses up to this many copies of the slot.
 func New(readers int, log zerolog.Logger) *Reader {
-	r := &Reader{readers: readers, log: log, maxRange: maxRange, minBacklog: minBacklog, perTable: perTable}
+	r := &Reader{
+		readers: readers, log: log, maxRange: maxRange, minBacklog: minBacklog, perTable: perTable, spacing: usualSpacing,
+	}
 	if size, err := strconv.ParseUint(os.Getenv(TestEnv), 10, 32); err == nil && size > 0 {
 		r.maxRange, r.minBacklog, r.perTable, r.eager = checkpoint.LSN(size), checkpoint.LSN(2*size), 0, true
 	}
@@ -162,8 +168,15 @@ func (r *Reader) due(s Stream, at checkpoint.LSN, clock func() time.Time) bool {
 		return false
 	}
 	r.expansion = float64(bytes+fileOverhead*messages) / wal
+	r.spacing = checkpoint.LSN(wal / float64(max(messages, 1)))
 	r.next = now.Add(askEvery)
 	return true
+}
+
+// threshold returns the least WAL for which a pass is worthwhile.
+func (r *Reader) threshold(tables int) checkpoint.LSN {
+	spacing := min(max(r.spacing, leastSpacing), usualSpacing)
+	return r.minBacklog*spacing/usualSpacing + r.perTable*checkpoint.LSN(tables)
 }
 
 // rangeSize returns the WAL whose changes are expected to fill fileTarget.
@@ -181,12 +194,12 @@ func (r *Reader) pass(ctx context.Context, s Source, from checkpoint.LSN, send S
 	}
 	began, p := time.Now(), &pass{Source: s, from: from, send: send, anyReread: r.eager}
 	defer p.close()
-	err := p.plan(ctx, r.readers, r.minBacklog+r.perTable*checkpoint.LSN(s.Tables), r.rangeSize())
+	err := p.plan(ctx, r.readers, r.threshold(s.Tables), r.rangeSize())
 	if err == nil && p.to == 0 {
 		return nil
 	}
 	if err == nil {
-		r.log.Info().Stringer("from", from).Stringer("to", p.to).Int("readers", p.readers).
+		r.log.Info().Stringer("from", from).Stringer("to", p.to).Int("readers", len(p.conns)).
 			Msg("reading a backlog through temporary copies of the slot")
 		err = p.run(ctx)
 		endsSession := err == nil || p.sent

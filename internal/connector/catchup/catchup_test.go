@@ -45,3 +45,16 @@ func TestAPassIsOnlyDueIfItIsFasterThanTheStream(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallMessagesLowerTheThresholdOfAPass(t *testing.T) {
+	t.Setenv(TestEnv, "")
+	for wal, want := range map[uint64]checkpoint.LSN{500: minBacklog, 128: minBacklog / 2, 10: minBacklog / 4} {
+		r, s, now := New(1, zerolog.Nop()), &countedStream{behind: true}, time.Now()
+		r.due(s, 0, func() time.Time { return now })
+		s.messages, s.bytes = 1000, 1000*wal
+		r.due(s, checkpoint.LSN(1000*wal), func() time.Time { return now.Add(watchFor) })
+		if got := r.threshold(3); got != want+3*perTable {
+			t.Errorf("%d bytes of WAL per message: the threshold is %d, want %d", wal, got, want+3*perTable)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package catchup
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -14,10 +15,17 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
+const (
+	codeTooManyConnections = "53300"
+	// readBuffer replaces the driver's 8 KiB, which would cost a system call for every 30 rows.
+	readBuffer = 256 << 10
+)
+
 // connection is an ordinary connection with a walsender's settings, on which the text of values depends. The server
 // drops its copy of the slot when it ends.
 type connection struct {
 	*pgconn.PgConn
+	copied bool // it has a copy of the slot
 	tooNew bool // see replication.ErrPublicationTooNew
 }
 
@@ -33,7 +41,7 @@ func (s Source) connect(ctx context.Context) (*connection, error) {
 	cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { c.tooNew = c.tooNew || replication.NoticeTooNew(n) }
 	// The usual frontend would cut a huge message as if it were one value.
 	cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
-		f := pgproto3.NewFrontend(r, w)
+		f := pgproto3.NewFrontend(bufio.NewReaderSize(r, readBuffer), w)
 		f.SetMaxBodyLen(maxMessage)
 		return f
 	}
@@ -60,6 +68,21 @@ func (c *connection) limitFile(ctx context.Context) error {
 
 // slot returns the name of the connection's copy.
 func (c *connection) slot() string { return "walrelay_catch_up_" + strconv.Itoa(int(c.PID())) }
+
+// copySlot replaces the connection's copy with one of the slot source.
+func (c *connection) copySlot(ctx context.Context, source string) error {
+	if c.copied {
+		if _, err := c.row(ctx, `SELECT FROM pg_catalog.pg_drop_replication_slot($1)`, c.slot()); err != nil {
+			return fmt.Errorf("drop a copy of the slot: %w", err)
+		}
+	}
+	if _, err := c.row(ctx, `SELECT FROM pg_catalog.pg_copy_logical_replication_slot($1, $2, true)`,
+		source, c.slot()); err != nil {
+		return fmt.Errorf("copy slot %s: %w", source, err)
+	}
+	c.copied = true
+	return nil
+}
 
 // row returns the first row as text, or nil.
 func (c *connection) row(ctx context.Context, sql string, args ...string) (row []string, err error) {

@@ -29,6 +29,9 @@ const (
 	answerTimeout = time.Minute
 	// shortStart is how many times shorter than the longest range the first one is.
 	shortStart = 16
+	// inTandem is the number of readers of which one decodes while the other sends. Each takes over the other's
+	// position, so a range costs no more WAL than with one reader. More readers also decode at once.
+	inTandem = 2
 	// pageBoundary is a multiple of every WAL page size.
 	pageBoundary = 64 << 10
 )
@@ -47,13 +50,12 @@ type pass struct {
 	Source
 	send      Send
 	from, to  checkpoint.LSN
-	walEnd    checkpoint.LSN // when it was planned
-	readers   int
+	walEnd    checkpoint.LSN   // when it was planned
 	ends      []checkpoint.LSN // of the ranges
 	anyReread bool             // see TestEnv
 
-	first *connection // opened by plan
-	sent  bool        // belongs to the reader whose turn it is
+	conns []*connection // one for each reader; plan opens them
+	sent  bool          // belongs to the reader whose turn it is
 }
 
 // planSQL returns where a pass may end, the number of free slots, the slot's restart_lsn and the end of the WAL.
@@ -75,13 +77,15 @@ SELECT least(pg_catalog.pg_current_wal_flush_lsn(),
  WHERE s.slot_name = $1 AND s.confirmed_flush_lsn <= $2::pg_catalog.pg_lsn AND NOT pg_catalog.pg_is_in_recovery()`
 
 // plan asks the server, and leaves p.to at 0 if a pass is not worthwhile.
-func (p *pass) plan(ctx context.Context, readers int, minBacklog, maxRange checkpoint.LSN) (err error) {
+func (p *pass) plan(ctx context.Context, readers int, minBacklog, maxRange checkpoint.LSN) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	if p.first, err = p.connect(ctx); err != nil {
+	first, err := p.connect(ctx)
+	if err != nil {
 		return err
 	}
-	row, err := p.first.row(ctx, planSQL, p.Slot, p.from.String())
+	p.conns = []*connection{first}
+	row, err := first.row(ctx, planSQL, p.Slot, p.from.String())
 	if err != nil || row == nil {
 		return err
 	}
@@ -113,17 +117,53 @@ func (p *pass) plan(ctx context.Context, readers int, minBacklog, maxRange check
 		p.to = end
 		return errors.New("max_replication_slots leaves fewer than two slots free")
 	}
-	ends := split(p.from, end, readers, maxRange)
-	readers = min(readers, len(ends))
-	behind := p.from - min(restart, p.from)
-	if !p.anyReread && !worthwhile(behind, end-p.from, len(ends)+readers) {
+	ends := p.ranges(end, p.from-min(restart, p.from), readers, maxRange)
+	if ends == nil {
 		return nil
 	}
-	if readers == 1 { // several overlap by taking turns
-		ends = withShortStart(p.from, ends, behind, maxRange/shortStart)
+	p.to, p.ends = end, ends
+	return p.openReaders(ctx, min(readers, len(ends)))
+}
+
+// decoders returns how many of the readers decode at once.
+func decoders(readers int) int {
+	if readers == inTandem {
+		return 1
 	}
-	p.to, p.ends, p.readers = end, ends, readers
-	return p.first.limitFile(ctx)
+	return readers
+}
+
+// ranges returns the ends of the ranges, or nil if the slot's restart_lsn is too far behind.
+func (p *pass) ranges(end, behind checkpoint.LSN, readers int, maxRange checkpoint.LSN) []checkpoint.LSN {
+	n := decoders(readers)
+	ends := split(p.from, end, n, maxRange)
+	if !p.anyReread && !worthwhile(behind, end-p.from, len(ends)+min(n, len(ends))) {
+		return nil
+	}
+	if n > 1 { // they overlap by taking turns
+		return ends
+	}
+	if readers == inTandem && len(ends) == 1 { // the second reader would have little to decode meanwhile
+		ends = withShortStart(p.from, ends, behind, (end-p.from)/5*2)
+	}
+	return withShortStart(p.from, ends, behind, maxRange/shortStart)
+}
+
+// openReaders prepares up to n connections. At a limit on connections, the pass has fewer readers.
+func (p *pass) openReaders(ctx context.Context, n int) error {
+	for {
+		if err := p.conns[len(p.conns)-1].limitFile(ctx); err != nil || len(p.conns) == n {
+			return err
+		}
+		c, err := p.connect(ctx)
+		if replication.HasCode(err, codeTooManyConnections) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		p.conns = append(p.conns, c)
+	}
 }
 
 // worthwhile reports whether a pass reads at most twice as much old WAL as it gains. Each call, and the next session,
@@ -160,36 +200,43 @@ func withShortStart(from checkpoint.LSN, ends []checkpoint.LSN, behind, size che
 	return append([]checkpoint.LSN{end}, ends...)
 }
 
+// rangeProgress has a channel for each step of a range, which is closed once that step has succeeded.
+type rangeProgress struct{ decoded, sent chan struct{} }
+
+func await(ctx context.Context, step <-chan struct{}) error {
+	select {
+	case <-step:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// readerOf returns the connection for range i.
+func (p *pass) readerOf(i int) *connection { return p.conns[i%len(p.conns)] }
+
 // run has the readers take turns. The server decodes a whole range before it sends the first row, so each reader's
 // next range is decoded while the others send.
 func (p *pass) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	turns := make([]chan struct{}, len(p.ends)+1)
-	for i := range turns {
-		turns[i] = make(chan struct{})
+	progress := make([]rangeProgress, len(p.ends)+1) // the first stands for the stream
+	for i := range progress {
+		progress[i] = rangeProgress{decoded: make(chan struct{}), sent: make(chan struct{})}
 	}
-	close(turns[0])
+	close(progress[0].decoded)
+	close(progress[0].sent)
 	g, gctx := errgroup.WithContext(ctx)
-	for n := range p.readers {
-		g.Go(func() (err error) {
-			c := p.first
-			if n > 0 {
-				if c, err = p.connect(gctx); err != nil {
-					return err
-				}
-				defer c.close()
-				if err := c.limitFile(gctx); err != nil {
-					return err
-				}
-			}
+	for n, c := range p.conns {
+		g.Go(func() error {
 			// A reader that waits for the queue or for its turn does not use its connection.
 			defer context.AfterFunc(gctx, func() { _ = c.Conn().Close() })()
-			for i := n; i < len(p.ends); i += p.readers {
-				if err := p.read(gctx, c, i, turns[i], cancel); err != nil {
+			for i := n; i < len(p.ends); i += len(p.conns) {
+				if err := p.read(gctx, i, progress[i], progress[i+1], cancel); err != nil {
+					_ = await(gctx, progress[i].sent) // the earlier ranges are still worth sending, unless they fail too
 					return err
 				}
-				close(turns[i+1])
+				close(progress[i+1].sent)
 			}
 			return nil
 		})
@@ -201,9 +248,14 @@ func (p *pass) run(ctx context.Context) error {
 	return err
 }
 
-// read sends range i when its turn has come.
-func (p *pass) read(ctx context.Context, c *connection, i int, turn <-chan struct{}, cancel func(error)) error {
-	from, to := p.from, p.ends[i]
+// read sends range i after the one before it.
+func (p *pass) read(ctx context.Context, i int, before, own rangeProgress, cancel func(error)) error {
+	if len(p.conns) == inTandem {
+		if err := await(ctx, before.decoded); err != nil {
+			return err
+		}
+	}
+	c, from, to := p.readerOf(i), p.from, p.ends[i]
 	if i > 0 {
 		from = p.ends[i-1]
 	}
@@ -224,10 +276,14 @@ func (p *pass) read(ctx context.Context, c *connection, i int, turn <-chan struc
 		nil, nil, []int16{pgx.BinaryFormatCode})
 	more := rows.NextRow()
 	silence.Stop()
-	select {
-	case <-turn:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if !more {
+		if _, err := rows.Close(); err != nil {
+			return fmt.Errorf("decode the changes from %s to %s: %w", from, to, err)
+		}
+	}
+	close(own.decoded) // the function has returned, and so has moved its slot
+	if err := await(ctx, before.sent); err != nil {
+		return err
 	}
 	if c.tooNew { // the warning precedes the rows
 		return replication.ErrPublicationTooNew
@@ -259,18 +315,23 @@ func (p *pass) read(ctx context.Context, c *connection, i int, turn <-chan struc
 
 // seek prepares the connection's copy of the slot for range i, which begins at from.
 func (p *pass) seek(ctx context.Context, c *connection, i int, from checkpoint.LSN) error {
-	if i < p.readers {
-		if _, err := c.row(ctx, `SELECT FROM pg_catalog.pg_copy_logical_replication_slot($1, $2, true)`,
-			p.Slot, c.slot()); err != nil {
-			return fmt.Errorf("copy slot %s: %w", p.Slot, err)
-		}
-	} else if !p.anyReread {
-		limit := maxReread * checkpoint.LSN(p.readers) * (p.ends[i] - from)
-		if err := c.checkReread(ctx, p.ends[i-p.readers], limit); err != nil {
-			return err
-		}
+	readers := len(p.conns)
+	var err error
+	switch {
+	case i > 0 && readers == inTandem:
+		// The other reader has copied this one's slot already, and keeps its own until this range is decoded.
+		err = c.copySlot(ctx, p.readerOf(i-1).slot())
+	case i < readers:
+		err = c.copySlot(ctx, p.Slot)
 	}
-	if i > 0 && p.readers == 1 {
+	n := decoders(readers)
+	if err == nil && i >= n && !p.anyReread {
+		err = c.checkReread(ctx, p.ends[i-n], maxReread*checkpoint.LSN(n)*(p.ends[i]-from))
+	}
+	if err != nil {
+		return err
+	}
+	if i > 0 && n == 1 {
 		return nil // the last call has left it there
 	}
 	row, err := c.row(ctx, `SELECT end_lsn = $2, end_lsn FROM pg_catalog.pg_replication_slot_advance($1, $2)`,
@@ -285,7 +346,7 @@ func (p *pass) seek(ctx context.Context, c *connection, i int, from checkpoint.L
 }
 
 func (p *pass) close() {
-	if p.first != nil {
-		p.first.close()
+	for _, c := range p.conns {
+		c.close()
 	}
 }

@@ -29,7 +29,7 @@ func TestAPassEndsIfTheServerIsSilent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, began := &pass{first: &connection{PgConn: conn}, readers: 1, ends: []checkpoint.LSN{100}}, time.Now()
+		p, began := &pass{conns: []*connection{{PgConn: conn}}, ends: []checkpoint.LSN{100}}, time.Now()
 		if err := p.run(t.Context()); !errors.Is(err, errSilent) || time.Since(began) != answerTimeout {
 			t.Errorf("the pass ended after %s with %v", time.Since(began), err)
 		}
@@ -49,6 +49,23 @@ func TestAPassStartsWithAShortRangeIfThatCostsLittle(t *testing.T) {
 		"less than a page": {0, 512, []checkpoint.LSN{50 * size}, []checkpoint.LSN{50 * size}},
 	} {
 		if got := withShortStart(from, tt.ends, tt.behind, tt.size); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: the ranges end at %v, want %v", name, got, tt.want)
+		}
+	}
+}
+
+func TestTwoReadersSplitOnlyABacklogOfOneRangeFurther(t *testing.T) {
+	const mib = 1 << 20
+	for name, tt := range map[string]struct {
+		end, behind checkpoint.LSN
+		want        []checkpoint.LSN
+	}{
+		"one range":        {100 * mib, 0, []checkpoint.LSN{16 * mib, 40 * mib, 100 * mib}},
+		"two ranges":       {400 * mib, 0, []checkpoint.LSN{16 * mib, 200 * mib, 400 * mib}},
+		"much old WAL":     {100 * mib, 60 * mib, []checkpoint.LSN{100 * mib}},
+		"too much old WAL": {100 * mib, 70 * mib, nil},
+	} {
+		if got := new(pass).ranges(tt.end, tt.behind, inTandem, maxRange); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: the ranges end at %v, want %v", name, got, tt.want)
 		}
 	}

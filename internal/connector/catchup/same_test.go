@@ -178,7 +178,10 @@ CREATE PUBLICATION "The Tables" FOR TABLE shared, own0, own1, own2, parted WITH 
 			for name, way := range map[string]struct {
 				spool   int64
 				readers int
-			}{"streamed": {1 << 30, 0}, "full": {20_000, 0}, "one_reader": {0, 1}, "three_readers": {0, 3}} {
+			}{
+				"streamed": {1 << 30, 0}, "full": {20_000, 0},
+				"one_reader": {0, 1}, "two_readers": {0, 2}, "three_readers": {0, 3},
+			} {
 				var log strings.Builder
 				slot := pg.Name + "_" + name
 				got, restarts := read(t, pg, slot, way.spool, New(way.readers, zerolog.New(&log)))
