@@ -178,10 +178,11 @@ source:
   spool-limit: 2GiB
 
   # A large backlog is read through temporary copies of the slot, which is faster than the stream.
-  # Each takes one of max_replication_slots and a core of the server. 0: only the stream.
+  # Each takes a connection and one of max_replication_slots. With 2, one decodes while the other
+  # sends. With more, the server reads the WAL several times. 0: only the stream.
   # The role must be allowed to limit the server's temporary file; see docs/performance.md.
   catch-up:
-    readers: 1
+    readers: 2
 
   # wal:     logical replication, exactly once.
   # polling: for databases without logical replication. Outbox rows are polled, published, and then

@@ -40,6 +40,10 @@ func laterDefaults() []laterDefault {
 			effect: "all tables wait a day for a topic or registry, or until the slot is in danger",
 		},
 		{
+			since: 2, path: "source.catch-up.readers", value: 2,
+			effect: "a large backlog is read through two temporary slots, if the server has room for them",
+		},
+		{
 			since: 2, path: "source.toast", value: TOASTLookup,
 			effect: "large values that an update leaves unchanged are looked up",
 			// Under this key, the file has already chosen what becomes of those values.
