@@ -171,7 +171,7 @@ race: check-go ## run the unit tests and some real sessions with the race detect
 fuzz: check-go ## run every Fuzz function for FUZZTIME (100000x means 100000 runs)
 	.ci/fuzz $(FUZZTIME)
 
-bench: check-go ## measure speed and memory into bin/bench; BENCHFLAGS='-only outbox' for one workload (internal/dev/bench/README.md)
+bench: check-go ## measure speed and memory into bin/bench; BENCHFLAGS='-only mixed' for one workload (internal/dev/bench/README.md)
 	go run ./internal/dev/bench $(BENCHFLAGS)
 
 .PHONY: bench-peers plots
