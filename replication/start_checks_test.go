@@ -244,13 +244,17 @@ func TestNoRemedyOffersALostAnchorSlot(t *testing.T) {
 	}
 }
 
-func TestALostSlotLeadsToResetOnlyIfThatKeepsTheEvents(t *testing.T) {
+func TestALostSlotLeadsToARepairFirstAndToResetOnlyIfThatKeepsTheEvents(t *testing.T) {
 	for _, keeps := range []bool{false, true} {
 		f := with(healthy(), func(f *Facts) { f.Slot.WALStatus, f.ResetKeepsEvents = "lost", keeps })
 		f.Checkpoint.Members = map[string]checkpoint.Member{"public.t": {OID: 1, Outbox: true}}
 		r, ok := errors.AsType[*checkpoint.Refusal](VerifyResume(f))
-		if !ok || strings.Contains(r.Remedy, "--repair --table public.t") == keeps ||
-			strings.Contains(r.Remedy, "walrelay reset") != keeps {
+		if !ok {
+			t.Fatal("the start is not refused")
+		}
+		first, rest, resets := strings.Cut(r.Remedy, "walrelay reset")
+		if !strings.Contains(first, "--repair --table public.t") || resets != keeps ||
+			strings.Contains(rest, "repeats each delivered event") != keeps {
 			t.Errorf("reset keeps the events: %t: %v", keeps, r)
 		}
 	}

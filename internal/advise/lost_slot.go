@@ -26,11 +26,11 @@ func (l LostSlot) Steps() []string {
 	steps := l.Replace()
 	if len(Outboxes(l.Checkpoint)) == 0 {
 		steps = append(steps, "or send all tables again: walrelay reset -c FILE, then start")
-	} else if l.ResetKeepsEvents { // unlike a repair, that keeps the order of events
-		steps = []string{
-			"walrelay reset -c FILE, then start, which sends the pending events in order, and all tables again",
-			"before that, make sure that the file has the current names of hidden columns and excluded tables",
-		}
+	} else if l.ResetKeepsEvents {
+		// It comes second, because a pending row may be delivered: failing marks hold the slot back until it is lost.
+		steps = append(steps, "or, to keep the events in order: walrelay reset -c FILE, then start, which sends all "+
+			"tables again, and repeats each delivered event whose row is still pending",
+			"before a reset, make sure that the file has the current names of hidden columns and excluded tables")
 	}
 	if l.AnchorLost {
 		steps[0] = "the anchor slot is lost too, so accept the gap: " + steps[0]

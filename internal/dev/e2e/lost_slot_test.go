@@ -77,7 +77,7 @@ func TestAnOutboxWithMarksIsResetAfterALostSlot(t *testing.T) {
 		s.command(0, "run --until-caught-up")
 		s.emit(2, "good", "good")
 		s.PG.CleanupSlots()
-		s.command(4, "run", "accept the gap: walrelay reset")
+		s.command(4, "run", "--repair --table public.outbox", "in order: walrelay reset")
 		s.command(1, "status", "reset")
 		s.command(0, "reset --yes", "leave its entry as it is")
 		s.SetUp(s.config)
