@@ -235,7 +235,7 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 	}
 	s.wire, s.front, s.buf = hijacked.Conn, hijacked.Frontend, findLayer[*bufferedConn](hijacked.Conn)
 	s.queue = newQueue(o.Buffer)
-	sealed.Open(s).s = s
+	sealed.Open(&s.streamBox).s = s
 	s.decoder = NewDecoder(o.Near, o.Keys)
 	s.decoder.leaves = o.Leaves
 	if o.LeadingPrefix != "" {
