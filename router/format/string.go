@@ -13,7 +13,7 @@ import (
 // control characters below U+0020. If s is not UTF-8, it returns dst unchanged and ErrInvalidUTF8.
 func AppendString(dst, s []byte) ([]byte, error) {
 	// Fast path for the common case: ASCII with nothing to escape.
-	i := indexSpecial(s, highBits)
+	i := indexSpecial(s)
 	if i == len(s) {
 		dst = append(dst, '"')
 		dst = append(dst, s...)
@@ -136,20 +136,29 @@ func equal(x, y uint64) uint64 {
 	return ^(x&^highBits + ^uint64(highBits) | x) & highBits
 }
 
-// indexSpecial returns the index of the first byte of s that a JSON string must
-// escape, or len(s). With mask highBits it stops at bytes beyond ASCII, too.
-func indexSpecial(s []byte, mask uint64) int {
-	i := 0
+// special is like zero, for the bytes of s[:8] that a JSON string must escape and those beyond ASCII. Flipping bit 1
+// turns the quote into 0x20, so one subtraction finds it and the control characters.
+func special(s []byte) uint64 {
+	x := binary.LittleEndian.Uint64(s)
+	return (x | ((x ^ 0x02*lowBits) - 0x21*lowBits) | ((x ^ '\\'*lowBits) - lowBits)) & highBits
+}
+
+// indexSpecial returns the index of the first byte of s that a JSON string must escape or that is beyond ASCII, or
+// len(s).
+func indexSpecial(s []byte) int {
+	rest := s
+	for len(rest) > 32 && special(rest)|special(rest[8:])|special(rest[16:])|special(rest[24:]) == 0 {
+		rest = rest[32:]
+	}
+	i := len(s) - len(rest)
 	for ; i < len(s) && len(s) >= 8; i += 8 {
 		i = min(i, len(s)-8) // the last word overlaps the one before it, which is faster than single bytes
-		x := binary.LittleEndian.Uint64(s[i:])
-		m := less(x) | zero(x^'"'*lowBits) | zero(x^'\\'*lowBits) | x&mask
-		if m != 0 {
+		if m := special(s[i:]); m != 0 {
 			return i + bits.TrailingZeros64(m)/8
 		}
 	}
 	for ; i < len(s); i++ {
-		if c := s[i]; c < 0x20 || c == '"' || c == '\\' || c&byte(mask) != 0 {
+		if c := s[i]; c < 0x20 || c == '"' || c == '\\' || c >= utf8.RuneSelf {
 			return i
 		}
 	}
