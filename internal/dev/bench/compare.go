@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/walrelay/walrelay/internal/dev/pgsetup"
 )
@@ -25,12 +26,8 @@ func (b *bench) compare(ctx context.Context, s scenario) error {
 	if err != nil {
 		return err
 	}
-	if !b.warm {
-		b.logf("warming up the JVMs")
-		if _, err := b.readInTurn(ctx, 0, readers[1:]); err != nil {
-			return err
-		}
-		b.warm = true
+	if err := b.warmUp(ctx, readers[1:]); err != nil {
+		return err
 	}
 	for run := range b.runs {
 		used, err := b.readInTurn(ctx, run, readers)
@@ -41,6 +38,18 @@ func (b *bench) compare(ctx context.Context, s scenario) error {
 		b.record(s.name, readers[0].name, floor.per(s.want.changes))
 		for _, r := range readers[1:] {
 			b.record(s.name, r.name, used[r.name].against(floor, s.want.changes))
+		}
+	}
+	return nil
+}
+
+// warmUp has the connectors deliver the first backlog of a run for three minutes, or three times -window. Until then,
+// the compilers of the JVMs take much of a core.
+func (b *bench) warmUp(ctx context.Context, connectors []reader) error {
+	for began := time.Now(); !b.warm; b.warm = time.Since(began) >= 3*b.window {
+		b.logf("warming up the JVMs")
+		if _, err := b.readInTurn(ctx, 0, connectors); err != nil {
+			return err
 		}
 	}
 	return nil

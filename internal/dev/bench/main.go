@@ -80,7 +80,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.IntVar(&o.rows, "rows", 1_000_000, "rows of a backlog; the other sizes are multiples of it")
 	flags.Func("sizes", "`rows,rows` of the table in the workload repairs (default 0.5 and 5 times -rows)", o.addSizes)
 	flags.IntVar(&o.runs, "runs", 5, "runs of each subject; at most 3 in the minor workloads")
-	flags.IntVar(&o.rate, "rate", 200, "transactions per second while latency is measured")
+	flags.IntVar(&o.rate, "rate", 100, "transactions per second while latency is measured")
 	flags.IntVar(&o.seed, "seed", 1, "determines the content of the rows")
 	flags.DurationVar(&o.window, "window", time.Minute, "duration of one latency measurement")
 	flags.IntVar(&o.tables, "tables", 300, "tables of the workloads mixed, latency and partitions")
@@ -143,7 +143,7 @@ type bench struct {
 	kafka    *broker
 	peer     *debezium // nil without -debezium
 	released string    // the binary of -release
-	warm     bool      // the JVMs have delivered a backlog
+	warm     bool      // see warmUp
 	perf     bool      // perf can count instructions on this machine
 	progress io.Writer
 

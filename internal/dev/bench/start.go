@@ -18,7 +18,7 @@ func (b *bench) start(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for run := range b.runs {
+		for run := range b.minorRuns() {
 			for _, r := range inTurn(run, b.relays()) {
 				in := installed[0]
 				in.relay = r // the builds share the connector, because creating its topics takes long
