@@ -37,7 +37,7 @@ func (b *bench) audit(ctx context.Context) error {
 	return b.withSnapshot(ctx, b.relay(), l.rows, func(j *job, _ usage, _ values) error {
 		j.settings["source.tables"] = []string{"public.orders", "public." + ticksTable}
 		// The application updates even ids, and the damage is in odd ones.
-		p := &probe{topic: j.name + ".public." + ticksTable, rate: max(b.rate/2, 1), insert: fmt.Sprintf(`
+		p := &probe{topic: j.name + ".public." + ticksTable, insert: fmt.Sprintf(`
 WITH updated AS (UPDATE orders SET amount = amount + 1 WHERE id = ANY (ARRAY(
   SELECT 2 + 2 * (($1::int8 * %[1]d + i) * 7919 %% %[2]d) FROM generate_series(1, %[1]d) i)))
 INSERT INTO ticks VALUES ($1)`, updatesPerTick, l.rows/2)}
