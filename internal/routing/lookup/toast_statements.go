@@ -194,9 +194,11 @@ func (s *rowStatement) sameColumns(oldest checkpoint.XID) bool {
 func sameColumn(attributes []replication.Attribute, name string, index int, oldest checkpoint.XID) bool {
 	shifted := false // positions in the catalog may differ from those in the change
 	for _, a := range attributes {
-		shifted = shifted || a.Dropped && a.Changed >= oldest || !a.Dropped && a.Unsent
+		justDropped, unsent := a.Dropped && a.Changed >= oldest, !a.Dropped && a.Unsent
+		shifted = shifted || justDropped || unsent
 		if a.Name == name {
-			return a.Changed < oldest || index == 0 && !shifted
+			inPlace := index == 0 && !shifted
+			return a.Changed < oldest || inPlace
 		}
 		if !a.Dropped {
 			index--
