@@ -1,0 +1,103 @@
+package check
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// compare adds the findings that are new, and the changes that consumers would notice.
+func (t *trial) compare(before, after schema) {
+	for _, f := range after.found {
+		// Inside the trial, the remedy for a column also works before the migration.
+		same := func(old Finding) bool {
+			return old.Status == Warning && f.Status == Warning && old.Message == f.Message
+		}
+		if !slices.ContainsFunc(before.found, f.same) && !slices.ContainsFunc(before.found, same) {
+			t.found = append(t.found, f)
+		}
+	}
+	if after.relations == nil {
+		return
+	}
+	for _, table := range before.preview.Tables {
+		replaces := func(n replication.Table) bool { return n.String() == table.String() && n.OID != table.OID }
+		switch was, is := before.relations[table.OID], after.relations[table.OID]; {
+		case t.forecast != nil && glob.Any(t.o.Survey.Publications.Outbox, table.String()) &&
+			slices.ContainsFunc(after.preview.Tables, replaces):
+			t.reportReplacedOutbox(table.String())
+		case is == nil:
+			t.add(Warning, "table %s is dropped, replaced or no longer selected", table)
+		case was != nil:
+			t.compareTable(table.String(), was, is)
+			t.reportNewColumns(after.preview, was, is)
+		}
+	}
+	for _, table := range after.preview.Tables {
+		if before.relations[table.OID] == nil {
+			t.add(OK, "table %s is new, and the configuration selects it", table)
+		}
+	}
+}
+
+// reportReplacedOutbox goes by the entry alone. The connector judges the rows that the new table has when it is found,
+// and neither a trial nor a database in CI has those.
+func (t *trial) reportReplacedOutbox(name string) {
+	const steps = "docs/schema-changes.md#rename-or-replace-an-outbox-table"
+	if o := t.o.Survey; glob.Value(o.Snapshot.Outbox, name) != plan.BacklogPending || o.After.Of(name) != outbox.Keep {
+		t.add(Warning, "outbox table %s is replaced, which can skip or repeat events, or stop the connector", name).
+			Remedy = "follow " + steps
+		return
+	}
+	t.add(Problem, "outbox table %s is replaced, and with after: keep the connector stops if the new table gets a row "+
+		"before it is found", name).Remedy = "in its outbox entry set snapshot: all if no row is copied, or else " +
+		"snapshot: none; see " + steps
+}
+
+func (t *trial) compareTable(name string, was, is *replication.Relation) {
+	if now := is.Schema + "." + is.Name; now != name {
+		t.add(Warning, "table %s is renamed to %s, which may change its topic", name, now)
+	}
+	if old, now := keyNames(was), keyNames(is); !slices.Equal(old, now) {
+		t.add(Warning, "the key of %s changes from (%s) to (%s)", name, list(old), list(now))
+	}
+	for _, c := range was.Columns {
+		if i := slices.IndexFunc(is.Columns, func(n replication.Column) bool { return n.Name == c.Name }); i < 0 {
+			t.add(Warning, "column %s of %s is dropped or renamed; check its consumers", c.Name, name)
+		} else if is.Columns[i].TypeOID != c.TypeOID {
+			t.add(Warning, "column %s of %s changes its type; check its consumers", c.Name, name)
+		}
+	}
+}
+
+// reportNewColumns names the new columns of a table that no rule hides.
+func (t *trial) reportNewColumns(after survey.Preview, was, is *replication.Relation) {
+	table, old, names := is.Schema+"."+is.Name, columnNames(was), columnNames(is)
+	rules := after.Columns.Of(is.OID, table, names)
+	added := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return slices.Contains(old, name) || rules.Hides(name)
+	})
+	if len(added) > 0 && !t.o.isOutbox(table) {
+		t.add(OK, "table %s gets the columns (%s); if one is private, hide it in source.columns before you migrate",
+			table, strings.Join(added, ", "))
+	}
+}
+
+func columnNames(rel *replication.Relation) (names []string) {
+	for _, c := range rel.Columns {
+		names = append(names, c.Name)
+	}
+	return names
+}
+
+func keyNames(rel *replication.Relation) (names []string) {
+	for _, i := range rel.Key() {
+		names = append(names, rel.Columns[i].Name)
+	}
+	return names
+}
