@@ -156,7 +156,7 @@ func classifyConnect(err error) (advice string, kind error) {
 		}
 		switch loginCode(pgErr) {
 		case CodeInvalidPassword, CodeInvalidAuthorization:
-			return "check user and password in source.dsn, and the server's pg_hba.conf", ErrAuth
+			return "check user and password in source.dsn or the file that it names, and the server's pg_hba.conf", ErrAuth
 		case CodeInsufficientPrivilege:
 			return "GRANT CONNECT ON DATABASE to the role of source.dsn", ErrAuth
 		case CodeInvalidCatalogName:

@@ -193,8 +193,8 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 		},
 			"point source.dsn to the cluster that the checkpoint belongs to",
 			"after pg_upgrade or a restore of a dump run walrelay checkpoint set -c FILE --accept-source",
-			"for a different database, use another connector name",
-			"if the old one no longer exists (such as a recreated development database), "+
+			"for a different database, as in CI, use another connector name or other brokers",
+			"only if the old one no longer exists and no connector uses it (such as a recreated development database), "+
 				"run walrelay reset -c FILE, then start")
 	}
 	if cp.Database != db.Name {
@@ -365,9 +365,9 @@ func verifyRanBefore(f Facts) error {
 		Risk: "the delivered position is unknown, so changes would be repeated or missing",
 	},
 		"check kafka.brokers and kafka.checkpoint-topic, or restore the topic",
-		"or set the position by hand: walrelay checkpoint set -c FILE --lsn L (see "+
-			"docs/reference/replay.md#replace-a-lost-checkpoint, or docs/moves.md#replace-a-lost-kafka-cluster if "+
-			"the other topics are lost too)",
+		"or set the position by hand: walrelay checkpoint set -c FILE --lsn L (L is the slot's confirmed_flush_lsn, "+
+			"and records can repeat; first read docs/reference/replay.md#replace-a-lost-checkpoint, or "+
+			"docs/moves.md#replace-a-lost-kafka-cluster if the other topics are lost too)",
 		"or start from scratch: "+startFromScratch,
 		"the topic must have cleanup.policy=compact, as retention deletes the checkpoint")
 }

@@ -324,7 +324,11 @@ func (t *Tracker) failed(err error, now time.Time) {
 	if !t.outage.Fail(now, "") {
 		return
 	}
-	t.o.OnProblem("delivered outbox rows cannot be marked: " + replication.WithoutRowData(err))
+	text := "delivered outbox rows cannot be marked: " + replication.WithoutRowData(err)
+	if replication.HasCode(err, replication.CodeInsufficientPrivilege) {
+		text += "; walrelay check --fix=sql prints the missing grants"
+	}
+	t.o.OnProblem(text)
 	t.o.Logger.Error().Err(err).Int("attempts", t.outage.Attempts).Int("rows", len(t.rows)-t.done).
 		Msg(logmsg.MarkingFailed)
 }

@@ -31,8 +31,8 @@ func Offline(ctx context.Context, o connector.Spec) Status {
 	case found:
 		s.Position, list = cp.Position.String(), append(storedWarnings(cp), storedUndelivered(cp)...)
 	default:
-		list = problem.Warnings(problem.Setup,
-			fmt.Sprintf("checkpoint topic %s holds no checkpoint: the connector has not run yet", o.Checkpoint.Topic))
+		list = problem.Warnings(problem.Setup, fmt.Sprintf("checkpoint topic %s holds no checkpoint: "+
+			"the connector has not run yet, or its checkpoint was deleted", o.Checkpoint.Topic))
 	}
 	ofSlot, err := s.readSlots(ctx, o, cp)
 	if list = append(list, ofSlot...); err != nil {
@@ -108,8 +108,8 @@ func (s *Status) readSlots(
 	case slot.Invalidation != "":
 		add("slot %s is lost (%s), and the next start will refuse", o.Slot, slot.Invalidation)
 	case slot.Active:
-		add("server process %d holds slot %s: an instance is running with another admin address (admin.listen)",
-			slot.ActivePID, o.Slot)
+		add("this instance does not answer, but another one is running: server process %d holds slot %s; "+
+			"ask that instance, whose host is client_addr in pg_stat_activity", slot.ActivePID, o.Slot)
 	}
 	if found && slot.Invalidation == "" {
 		s.Confirmed, s.RetainedWAL = slot.ConfirmedFlush.String(), int64(wal.WALEnd-slot.RestartLSN)

@@ -25,6 +25,9 @@ func TestStatusOfARunningAndAStoppedConnector(t *testing.T) {
 	if code, _, stderr := c.command("status", "--addr", "127.0.0.1:1"); code != 1 || !strings.Contains(stderr, "no response from") {
 		t.Errorf("at a wrong address: exit code %d, %s", code, stderr)
 	}
+	if _, out, _ := c.command("status"); !strings.Contains(out, "another one is running") {
+		t.Errorf("beside another instance: %s", out)
+	}
 	harness.WaitFor(t, "status to show lag and replay", harness.DefaultTimeout, func() (bool, error) {
 		code, out, _ := c.command("status", "--addr", c.adminURL())
 		return code == 0 && strings.Contains(out, c.name+" ") && strings.Contains(out, "streaming for") && strings.Contains(out, "caught up: ") &&
