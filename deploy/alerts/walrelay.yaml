@@ -157,8 +157,8 @@ groups:
         for: 6h
         labels: {severity: ticket}
         annotations:
-          summary: "The audit of {{ $labels.instance }} is more than a day late for {{ $labels.table }}"
-          description: A difference would go unnoticed.
+          summary: "The audit of {{ $labels.instance }} has yet to compare {{ $labels.table }}"
+          description: The comparison is its first, or more than a day late. A difference would go unnoticed.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayauditbehind
 
       - alert: WalrelayReloadRejected

@@ -329,8 +329,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a, table: u}
             exp_annotations:
-              summary: The audit of a is more than a day late for u
-              description: A difference would go unnoticed.
+              summary: The audit of a has yet to compare u
+              description: The comparison is its first, or more than a day late. A difference would go unnoticed.
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayauditbehind
 
   - name: a stale topic and a rejected reload are repaired
