@@ -193,7 +193,8 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 		},
 			"point source.dsn to the cluster that the checkpoint belongs to",
 			"after pg_upgrade or a restore of a dump run walrelay checkpoint set -c FILE --accept-source",
-			"for a different database, as in CI, use another connector name or other brokers",
+			"for a different database, use another connector name",
+			"in CI, use other brokers",
 			"only if the old one no longer exists and no connector uses it (such as a recreated development database), "+
 				"run walrelay reset -c FILE, then start")
 	}
@@ -365,9 +366,9 @@ func verifyRanBefore(f Facts) error {
 		Risk: "the delivered position is unknown, so changes would be repeated or missing",
 	},
 		"check kafka.brokers and kafka.checkpoint-topic, or restore the topic",
-		"or set the position by hand: walrelay checkpoint set -c FILE --lsn L (L is the slot's confirmed_flush_lsn, "+
-			"and records can repeat; first read docs/reference/replay.md#replace-a-lost-checkpoint, or "+
-			"docs/moves.md#replace-a-lost-kafka-cluster if the other topics are lost too)",
+		"or set the position by hand: walrelay checkpoint set -c FILE --lsn L (if only the checkpoint is lost, L is the "+
+			"slot's confirmed_flush_lsn, and records can repeat: see docs/reference/replay.md#replace-a-lost-checkpoint; "+
+			"if the other topics are lost too, L must be older: see docs/moves.md#replace-a-lost-kafka-cluster)",
 		"or start from scratch: "+startFromScratch,
 		"the topic must have cleanup.policy=compact, as retention deletes the checkpoint")
 }

@@ -108,8 +108,8 @@ func (s *Status) readSlots(
 	case slot.Invalidation != "":
 		add("slot %s is lost (%s), and the next start will refuse", o.Slot, slot.Invalidation)
 	case slot.Active:
-		add("this instance does not answer, but another one is running: server process %d holds slot %s; "+
-			"ask that instance, whose host is client_addr in pg_stat_activity", slot.ActivePID, o.Slot)
+		add("server process %d holds slot %s, so an instance may be streaming that does not answer at admin.listen; "+
+			"its host is client_addr in pg_stat_activity", slot.ActivePID, o.Slot)
 	}
 	if found && slot.Invalidation == "" {
 		s.Confirmed, s.RetainedWAL = slot.ConfirmedFlush.String(), int64(wal.WALEnd-slot.RestartLSN)

@@ -83,8 +83,8 @@ func (t *trial) reportNewColumns(after survey.Preview, was, is *replication.Rela
 		return slices.Contains(old, name) || rules.Hides(name)
 	})
 	if len(added) > 0 && !t.o.isOutbox(table) {
-		t.add(OK, "table %s gets the columns (%s); if one is private, hide it in source.columns before you migrate",
-			table, strings.Join(added, ", "))
+		t.add(OK, "table %s gets the columns (%s); if one is private, list it under exclude and gone in "+
+			"source.columns, and reload before you migrate", table, strings.Join(added, ", "))
 	}
 }
 

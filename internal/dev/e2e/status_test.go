@@ -25,7 +25,7 @@ func TestStatusOfARunningAndAStoppedConnector(t *testing.T) {
 	if code, _, stderr := c.command("status", "--addr", "127.0.0.1:1"); code != 1 || !strings.Contains(stderr, "no response from") {
 		t.Errorf("at a wrong address: exit code %d, %s", code, stderr)
 	}
-	if _, out, _ := c.command("status"); !strings.Contains(out, "another one is running") {
+	if _, out, _ := c.command("status"); !strings.Contains(out, "an instance may be streaming") {
 		t.Errorf("beside another instance: %s", out)
 	}
 	harness.WaitFor(t, "status to show lag and replay", harness.DefaultTimeout, func() (bool, error) {
