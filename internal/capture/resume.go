@@ -47,7 +47,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	}
 	g.members.Update(members)
 	g.roster.awaitOutboxes()
-	g.roster.reportRenamed()
+	g.roster.reportBehind()
 	if slices.Contains(g.o.Skip, replication.OpTruncate) {
 		g.members.AcceptStale()
 	}

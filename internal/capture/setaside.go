@@ -61,16 +61,23 @@ func (r *roster) replaceAside(oids map[uint32]bool) {
 	r.aside = oids
 }
 
-// reportRenamed tells the status which tables were captured until they got the name under which they are set aside.
-// A former name that another table has taken does not count, because that table fills its topic.
-func (r *roster) reportRenamed() {
-	lacksChanges := func(name string) bool { return membership.Dropped(r.members.Member(name)) }
-	renamed := map[uint32]bool{}
+// reportBehind tells the status which of the tables that are set aside have a topic that lacks changes. A survey cannot
+// tell that after a rename.
+func (r *roster) reportBehind() {
+	behind := map[uint32]bool{}
 	for _, a := range r.o.State.SetAside.List() {
-		renamed[a.OID()] = slices.ContainsFunc(r.members.OtherNames(a.Table, a.OID()), lacksChanges)
+		behind[a.OID()] = slices.ContainsFunc(r.namesOf(a), r.lacksChanges)
 	}
-	r.o.State.SetAside.SetRenamed(renamed)
+	r.o.State.SetAside.SetBehind(behind)
 }
+
+// namesOf returns the present and former names of a table. A former name that another table has taken does not count,
+// because that table fills its topic.
+func (r *roster) namesOf(a survey.SetAside) []string {
+	return append(r.members.OtherNames(a.Table, a.OID()), a.Table)
+}
+
+func (r *roster) lacksChanges(name string) bool { return membership.Dropped(r.members.Member(name)) }
 
 // drops reports whether the changes of a relation are dropped. Unlike an outbox, a table is re-read when it returns.
 func (r *roster) drops(rel *replication.Relation) bool {
@@ -113,9 +120,9 @@ func (g *Coordinator) RefuseDropped() error {
 		names = append(names, t.String())
 	}
 	for _, a := range g.o.State.SetAside.List() {
-		names = append(append(names, a.Table), g.members.OtherNames(a.Table, a.OID())...)
+		names = append(names, g.roster.namesOf(a)...)
 	}
 	return membership.RefuseDropped(slices.DeleteFunc(names, func(name string) bool {
-		return !membership.Dropped(g.members.Member(name))
+		return !g.roster.lacksChanges(name)
 	})...)
 }

@@ -62,7 +62,7 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)
 		g.members.Update(u.members)
 		g.roster.awaitOutboxes()
-		g.roster.reportRenamed()
+		g.roster.reportBehind()
 		g.partitions.Polled(u.partitions, u.uncompared)
 	}
 	stored, newOutbox := g.members.StorePassed(g.received, g.o.Planner.marksShowDelivery)

@@ -106,7 +106,7 @@ type SetAsideList struct {
 	failures map[uint32]int // how often each table has failed
 	holds    holds
 	dropped  map[uint32]bool // surveyed tables that have lost changes
-	renamed  map[uint32]bool // see SetRenamed
+	behind   map[uint32]bool // see SetBehind
 }
 
 type failure struct {
@@ -224,11 +224,11 @@ func (r *SetAsideList) Dropped(oid uint32) (name string, ok bool) {
 	return a.Table, true
 }
 
-// SetRenamed records the tables whose topics fall behind under a former name.
-func (r *SetAsideList) SetRenamed(oids map[uint32]bool) {
+// SetBehind records the tables whose topics lack changes, under any of their names.
+func (r *SetAsideList) SetBehind(oids map[uint32]bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.renamed = oids
+	r.behind = oids
 }
 
 // OIDs returns the tables as a new set.
@@ -263,7 +263,7 @@ func (r *SetAsideList) List() []SetAside {
 func (r *SetAsideList) listLocked() []SetAside {
 	list := slices.AppendSeq(slices.Collect(maps.Values(r.surveyed)), maps.Values(r.missing))
 	for i, a := range list {
-		list[i].Captured = a.Captured || r.dropped[a.oid] || r.renamed[a.oid]
+		list[i].Captured = a.Captured || r.dropped[a.oid] || r.behind[a.oid]
 	}
 	for oid, f := range r.failed {
 		if _, listed := r.surveyed[oid]; !listed {

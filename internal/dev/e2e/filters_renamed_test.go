@@ -17,7 +17,9 @@ func TestARenamedTableThatLosesItsFilterCountsAsDroppingChanges(t *testing.T) {
 		"admin": yamlMap{"listen": "127.0.0.1:0"},
 	}).start()
 	c.waitRead()
+	release := c.holdPolls() // a poll that is under way would capture o2, and the refusal would have that name
 	c.pg.Exec("ALTER TABLE o RENAME TO o2")
+	release()
 	harness.WaitFor(t, "the connector to be unready", harness.DefaultTimeout, func() (bool, error) {
 		code, _ := c.get(c.adminURL() + "/readyz")
 		return code == http.StatusServiceUnavailable, nil
