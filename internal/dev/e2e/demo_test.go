@@ -22,3 +22,16 @@ func TestTheDemoLosesNothingWithTheRealConnector(t *testing.T) {
 	u.sh(0, "walrelay demo --rate 50 --events 50 --seed 1 --listen 127.0.0.1:0",
 		"each exactly once and in order", "all of them arrived")
 }
+
+func TestTheDemoLosesNothingThroughAKillOfTheRealConnector(t *testing.T) {
+	t.Parallel()
+	harness.SkipInShort(t)
+	demo := harness.Start(t, nil, "demo", "--rate", "50", "--kill-every", "2s", "--listen", "127.0.0.1:0")
+	harness.WaitFor(t, "a kill", longTimeout, func() (bool, error) {
+		return strings.Contains(demo.Stdout(), "kill -9"), nil
+	})
+	demo.Term()
+	if code := demo.Wait(longTimeout); code != 0 || !strings.Contains(demo.Stdout(), "; nothing was lost or duplicated") {
+		t.Errorf("the demo exits with %d after:\n%s", code, demo.Stdout())
+	}
+}
