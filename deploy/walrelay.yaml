@@ -500,7 +500,7 @@ format:
 
   # Records that Kafka Connect's converters can read: in JSON Schema, json columns are strings, and a
   # truncate that has no schema becomes deletes. See docs/reference/formats.md.
-  # auto:   for tables, unless the first start was with release 0.4.0 or older.
+  # auto:   for tables, unless the connector keeps an earlier form (docs/upgrade.md).
   # always: also then, and for outbox events.
   # never:  json columns are embedded, and truncates have subjects of their own.
   kafka-connect: auto

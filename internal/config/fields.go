@@ -454,7 +454,7 @@ func specs() []spec {
 		{
 			path: "format.kafka-connect", enum: []string{ConnectAuto, ConnectAlways, ConnectNever},
 			doc: "Whether json columns and truncates are written so that Kafka Connect's converters can read them. " +
-				"auto: for tables, unless the first start was with release 0.4.0 or older.",
+				"auto: for tables, unless the connector keeps an earlier form (docs/upgrade.md).",
 		},
 		{
 			path: "format.types", enum: []string{TypesPlain, TypesDebezium},
