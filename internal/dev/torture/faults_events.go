@@ -43,12 +43,14 @@ func (w *world) obstruct(d dice) obstacle {
 		o.remove = func() { w.createTopics(o.topic) }
 		return o
 	}
-	w.createTopics(o.topic)
 	if !w.fake.acls || !w.waits() || d.chance(20) {
-		w.limitSize(o.topic, "2000")
+		// A limit that is set afterwards may reach a broker later than the events do.
+		w.note("topic %s is created with a limit of 2000 bytes", o.topic)
+		w.createTopic(o.topic, map[string]*string{"max.message.bytes": new("2000")})
 		o.remove = func() { w.limitSize(o.topic, "200000") }
 		return o
 	}
+	w.createTopics(o.topic)
 	w.note("topic %s may not be written", o.topic)
 	acl := denyWrite(kadm.NewACLs().Topics(o.topic))
 	_, err := w.kafka.admin.CreateACLs(w.ctx, acl)
@@ -138,6 +140,11 @@ func (w *world) awaitDeadLetters(stamps []int64) bool {
 func oversizeEvent(w *world, d dice) bool {
 	if w.outbox.missesEvents() { // see unpublishOutbox
 		return false
+	}
+	if w.restricted != nil {
+		// Kafka never serves a batch above the quota of one window, here a second. The dead letter has 512 KiB.
+		w.restricted.quotas.ConsumedBytes = 1 << 20
+		w.setQuotas()
 	}
 	const filler = "(SELECT string_agg(md5(g::text), '') FROM generate_series(1, 35000) g)"
 	return w.awaitDeadLetters(w.emitEach(pick(d, "paid", "sent"), filler))

@@ -50,6 +50,7 @@ type table struct {
 	swapped    int64  // the stamp of that
 	listed     bool   // the configuration has an entry for it
 	expired    bool   // its topic has lost records to retention
+	partlyRead bool   // snapshot.rows leaves some of its rows out
 	repair     repairWatch
 	leaves     []string
 	attached   []int // the partition keys of the leaves that were added later
@@ -249,7 +250,7 @@ func (p *plan) drawTable(name string, s shape) *table {
 	}
 	if p.chance(10) && !t.Unread && !t.Whole && !p.byLeaf {
 		entry("id % 2 = 0", "snapshot", "rows")
-		t.Unread = true
+		t.Unread, t.partlyRead = true, true
 	}
 	if p.chance(20) && s != partitioned {
 		t.Topics = []string{fmt.Sprintf("%s-own%d", p.name, t.Tag)}

@@ -27,7 +27,7 @@ func (w *world) approveAllUndecided() {
 // approveUndecided answers the question that walrelay asks if no comparison can tell, and reports whether the table has
 // work left. The question needs a cause in the world. Otherwise it stays, and excuses nothing.
 func (w *world) approveUndecided(t *table, cp checkpoint.Checkpoint) (busy bool) {
-	hasCause := t.expired || t.Skipped != "" || w.get("snapshot.reread-limit", "") != ""
+	hasCause := t.expired || t.partlyRead || t.Skipped != "" || w.get("snapshot.reread-limit", "") != ""
 	for name, m := range cp.Members {
 		if !t.isNamed(name) || !policy.NeedsApproval(m) {
 			continue

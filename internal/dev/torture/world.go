@@ -246,11 +246,15 @@ func (w *world) ownTopics() string { return regexp.QuoteMeta(w.name) + `[.-].*` 
 
 func (w *world) createTopics(topics ...string) {
 	for _, topic := range topics {
-		w.await("the brokers to create "+topic, func() bool {
-			_, err := w.kafka.admin.CreateTopic(w.ctx, 2, -1, nil, topic)
-			return err == nil || errors.Is(err, kerr.TopicAlreadyExists)
-		})
+		w.createTopic(topic, nil)
 	}
+}
+
+func (w *world) createTopic(topic string, config map[string]*string) {
+	w.await("the brokers to create "+topic, func() bool {
+		_, err := w.kafka.admin.CreateTopic(w.ctx, 2, -1, config, topic)
+		return err == nil || errors.Is(err, kerr.TopicAlreadyExists)
+	})
 }
 
 // deleteTopics makes room on shared brokers. What it cannot delete goes with them.
