@@ -2,6 +2,7 @@ package demo
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -116,10 +117,16 @@ func (c *connector) stop(ch *instance) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if ch.Err() != nil && !ch.killed {
+	if ch.Err() != nil && !ch.killed && !diedOfSIGTERM(ch.Err()) {
 		return c.failure(ch)
 	}
 	return nil
+}
+
+// diedOfSIGTERM reports whether a process had no handler for that signal, like a connector that has only just started.
+func diedOfSIGTERM(err error) bool {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	return ok && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGTERM
 }
 
 func (c *connector) failure(ch *instance) error {
