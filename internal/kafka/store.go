@@ -118,7 +118,7 @@ func (s *Store) verifyTopic(ctx context.Context) error {
 	if err := s.verifyRecords(ctx); err != nil { // first, because the advice to compact would harm a data topic
 		return err
 	}
-	return s.checkCompacted(ctx)
+	return untilKnown(ctx, func() error { return s.checkCompacted(ctx) })
 }
 
 // maxMessageBytes is the limit for a new checkpoint topic. The state record for 20,000 tables is about 4 MB, and

@@ -179,7 +179,8 @@ func (c *Topics) Ensure(ctx context.Context, names []string, spec TopicSpec) err
 	if err != nil {
 		return err
 	}
-	if err := c.describe(ctx, c.reuseDescriptions(found)); err != nil {
+	undescribed := c.reuseDescriptions(found)
+	if err := untilKnown(ctx, func() error { return c.describe(ctx, undescribed) }); err != nil {
 		return err
 	}
 	return c.add(found, c.now())

@@ -100,6 +100,19 @@ func (c *Topics) findOrCreate(ctx context.Context, names []string, spec TopicSpe
 	}
 }
 
+// untilKnown repeats a request about topics that may have just been created, while the broker does not know them.
+func untilKnown(ctx context.Context, request func() error) error {
+	for began := time.Now(); ; {
+		err := request()
+		if !errors.Is(err, kerr.UnknownTopicOrPartition) || time.Since(began) > createRetryAfter {
+			return err
+		}
+		if err := connect.Sleep(ctx, topicPause); err != nil {
+			return err
+		}
+	}
+}
+
 // allHaveLeaders reports whether every partition has a leader.
 func allHaveLeaders(ps []kmsg.MetadataResponseTopicPartition) bool {
 	for i := range ps {

@@ -68,6 +68,27 @@ func requests(c *kfake.Cluster, key int16) *int {
 	return n
 }
 
+func TestEnsureWaitsForABrokerThatDoesNotKnowTheNewTopicYet(t *testing.T) {
+	cl, cluster := fakeKafka(t)
+	asked := map[string]int{}
+	cluster.ControlKey(kmsg.DescribeConfigs.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.KeepControl()
+		name := req.(*kmsg.DescribeConfigsRequest).Resources[0].ResourceName
+		resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+		resp.Resources = []kmsg.DescribeConfigsResponseResource{{ResourceName: name, ErrorCode: kerr.UnknownTopicOrPartition.Code}}
+		asked[name]++
+		return resp, nil, asked[name] == 1
+	})
+	if err := NewStore(cl, StoreOptions{Topic: "checkpoints"}).EnsureTopic(t.Context()); err != nil {
+		t.Error(err)
+	}
+	topics := NewTopics(cl)
+	spec := TopicSpec{Partitions: 1, ReplicationFactor: -1, Create: true, Config: map[string]string{"max.message.bytes": "5000"}}
+	if err := topics.Ensure(t.Context(), []string{"new"}, spec); err != nil || topics.Lookup("new").MaxMessageBytes != 5000 {
+		t.Fatalf("topic %+v; error %v", topics.Lookup("new"), err)
+	}
+}
+
 func TestEnsureCreatesWhatIsMissing(t *testing.T) {
 	catalogOnEach(t, func(t *testing.T, cl *kgo.Client, prefix string) {
 		adm := kadm.NewClient(cl)
