@@ -139,7 +139,7 @@ func readSince(
 	ctx context.Context, cl *kgo.Client, topics []string, since time.Time, fn func(r *kgo.Record, n int) (more bool),
 ) error {
 	all, first := listPartitions(ctx, cl, topics)
-	starts, err := listStable(ctx, cl, all, since.UnixMilli())
+	starts, err := listOffsets(ctx, cl, all, since.UnixMilli(), readCommitted)
 	first = cmp.Or(first, err)
 	var written []topicPartition
 	for tp, offset := range starts {
@@ -147,7 +147,7 @@ func readSince(
 			written = append(written, tp)
 		}
 	}
-	ends, err := listStable(ctx, cl, written, latest)
+	ends, err := listOffsets(ctx, cl, written, latest, readCommitted)
 	first = cmp.Or(first, err)
 	for tp, end := range ends {
 		if end-starts[tp] < 2 { // only a transaction marker, as after the last delivery
@@ -196,9 +196,9 @@ func listPartitions(ctx context.Context, cl *kgo.Client, topics []string) (all [
 	return all, first
 }
 
-// listStable returns the offsets for a timestamp, as a read_committed consumer sees them; -1 if there is none.
-func listStable(
-	ctx context.Context, cl *kgo.Client, partitions []topicPartition, timestamp int64,
+// listOffsets returns the offsets for a timestamp, as a consumer with this isolation sees them; -1 if there is none.
+func listOffsets(
+	ctx context.Context, cl *kgo.Client, partitions []topicPartition, timestamp int64, isolation int8,
 ) (offsets map[topicPartition]int64, first error) {
 	if len(partitions) == 0 {
 		return nil, nil
@@ -210,7 +210,7 @@ func listStable(
 		byTopic[tp.topic] = append(byTopic[tp.topic], p)
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.IsolationLevel = readCommitted
+	req.IsolationLevel = isolation
 	for topic, list := range byTopic {
 		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: topic, Partitions: list})
 	}

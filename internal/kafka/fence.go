@@ -34,12 +34,29 @@ func (p *Producer) Fence(ctx context.Context) error { return p.FenceWith(ctx, Fe
 
 // FenceWith initialises the transactional id. This aborts an older instance's open transaction and fences that
 // instance (KIP-98, KIP-360). It then ends what Kafka has left open of the last transaction, or returns
-// ErrOpenTransaction. It blocks while Kafka is unreachable. The checkpoint topic must exist.
+// ErrOpenTransaction, and completes that transaction if Kafka has split it. It blocks while Kafka is unreachable. The
+// checkpoint topic must exist.
 //
 // Invariant 3: only the holder of the slot calls it.
 func (p *Producer) FenceWith(ctx context.Context, o FenceOptions) error {
 	stopWatch := p.catalog.brokers.start(ctx)
 	defer stopWatch()
+	for {
+		if err := p.fenceOnce(ctx, o); err != nil {
+			return err
+		}
+		completed, err := p.completeSplit(ctx, o.AcceptLoss)
+		if p.leftovers.start = (startFacts{}); !completed {
+			return err
+		}
+		if err := p.useNewClient(forDelivery); err != nil {
+			return err
+		}
+	}
+}
+
+// fenceOnce ends the leftovers, and gives the producing client its epoch. That client must be unused.
+func (p *Producer) fenceOnce(ctx context.Context, o FenceOptions) error {
 	l := p.leftovers
 	err := l.fence(ctx, o.AcceptLoss)
 	describable := !errors.Is(err, errNotOffered)
@@ -125,13 +142,20 @@ func (p *Producer) endLeftovers(ctx context.Context, end func(context.Context) e
 
 // replaceClient continues with a new producing client, and so with a new epoch.
 func (p *Producer) replaceClient(ctx context.Context) error {
-	client, err := p.newClient(p.leftovers.deliveryPurpose())
+	if err := p.useNewClient(p.leftovers.deliveryPurpose()); err != nil {
+		return err
+	}
+	return p.takeDeliveryEpoch(ctx)
+}
+
+func (p *Producer) useNewClient(use purpose) error {
+	client, err := p.newClient(use)
 	if err != nil {
 		return err
 	}
 	p.client.Close()
 	p.client = client
-	return p.takeDeliveryEpoch(ctx)
+	return nil
 }
 
 // explainFence adds the remedy to an error of the first requests for the transactional id.

@@ -39,6 +39,14 @@ type leftovers struct {
 	foreign   map[topicPartition]*foreignTxn
 	postponed postponedTopics
 	rechecked time.Time
+	start     startFacts
+}
+
+// startFacts is what endAtStart has found.
+type startFacts struct {
+	last   outcome          // according to the coordinator
+	store  *Store           // has loaded the checkpoint
+	listed map[string]int32 // that checkpoint's topics
 }
 
 func newLeftovers(o ProducerOptions, catalog *Topics, m *Metrics) (*leftovers, error) {
@@ -115,6 +123,7 @@ func (l *leftovers) endAtStart(ctx context.Context, o FenceOptions) error {
 	if l.purpose != forDelivery {
 		last = lastOutcome("", l.purpose)
 	}
+	l.start.last = last
 	clear(l.checked)
 	s := l.newSearch(map[string]int32{l.o.CheckpointTopic: 1}, last)
 	s.fence, s.beforeWrite = o, true
@@ -131,6 +140,7 @@ func (l *leftovers) endAtStart(ctx context.Context, o FenceOptions) error {
 	if err != nil {
 		return err
 	}
+	l.start.store, l.start.listed = o.Store, cp.Partitions
 	if len(cp.Postponed) > 0 && !o.Store.loaded.Attrs.IsTransactional() {
 		cp.Postponed = nil // a mirror has copied them, and its topics have no transaction of the other cluster
 	}

@@ -24,9 +24,10 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/kafkaserver"
 )
 
-func TestADroppedMarkerLosesAndDoublesNothing(t *testing.T) {
+// startFilteredBroker makes a real broker with ACLs the test's Kafka.
+func startFilteredBroker(t *testing.T) *kafkaserver.MarkerFilter {
 	if harness.SkipInShort(t); !harness.KafkaIsReal() {
-		t.Skip("kfake cannot leave a transaction open; make real-kafka runs this test")
+		t.Skip("kfake cannot drop markers; make real-kafka runs this test")
 	}
 	broker, err := kafkaserver.Start(t.Context(), kafkaserver.Options{ACLs: true, FilterMarkers: true})
 	if err != nil {
@@ -38,13 +39,18 @@ func TestADroppedMarkerLosesAndDoublesNothing(t *testing.T) {
 		}
 	})
 	t.Setenv("WALRELAY_TEST_KAFKA", broker.Brokers()[0])
+	return broker.Markers
+}
+
+func TestADroppedMarkerLosesAndDoublesNothing(t *testing.T) {
+	markers := startFilteredBroker(t)
 	needNoRead, others := dropsThatNeedNoRead(), otherDrops()
 	maps.Copy(needNoRead, deniedDropsThatNeedNoRead())
 	maps.Copy(others, otherDeniedDrops())
 	for name, run := range needNoRead {
 		for suffix, read := range map[string]bool{"": true, ", without Read": false} {
 			t.Run(name+suffix, func(t *testing.T) {
-				s := newIdleDropShop(t, broker.Markers)
+				s := newIdleDropShop(t, markers)
 				s.setRead(read)
 				want := run(s)
 				s.setRead(true)
@@ -53,9 +59,9 @@ func TestADroppedMarkerLosesAndDoublesNothing(t *testing.T) {
 		}
 	}
 	for name, run := range others {
-		t.Run(name, func(t *testing.T) { run(newDropShop(t, broker.Markers)) })
+		t.Run(name, func(t *testing.T) { run(newDropShop(t, markers)) })
 	}
-	t.Run("former producer id", func(t *testing.T) { dropOfFormerID(newDropShop(t, broker.Markers)) })
+	t.Run("former producer id", func(t *testing.T) { dropOfFormerID(newDropShop(t, markers)) })
 }
 
 // dropsThatNeedNoRead return the rows that consumers must get.

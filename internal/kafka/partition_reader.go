@@ -37,6 +37,7 @@ type PartitionReader struct {
 	cl           *kgo.Client
 	bytes        int32
 	isolation    int8
+	control      bool // keep transaction markers
 	topic        string
 	id           [16]byte
 	partition    int32
@@ -109,6 +110,7 @@ func (f *PartitionReader) fetch(ctx context.Context, offset int64) (fp kgo.Fetch
 	}
 	one := partitionFetch{
 		topic: f.topic, partition: f.partition, offset: offset, bytes: f.bytes, wait: readWait, isolation: f.isolation,
+		control: f.control,
 	}
 	sent := time.Now()
 	resp, err := requestAtLeader(ctx, f.cl, f.leader, one.request(f.id, anyEpoch))

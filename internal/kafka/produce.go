@@ -103,15 +103,14 @@ const (
 )
 
 // produce passes the prefix's records to the client and returns their number.
-func (p *Producer) produce(ctx context.Context, b *router.Batch) int {
+func (p *Producer) produce(ctx context.Context, b *router.Batch, now time.Time) int {
 	p.layout.plan(b)
 	p.records = grow(p.records, p.layout.records)
 	p.headers = grow(p.headers, b.Headers())
 	for i := range p.headers {
 		p.headers[i].Key, p.headers[i].Value = b.Header(i)
 	}
-	// Once per batch, not per record: the method value allocates, and the client would read the clock each time.
-	promise, now := p.results.promise, time.Now()
+	promise := p.results.promise // the method value allocates
 	byPartition := p.layout.partitions >= ManyPartitions
 	for i, in := range p.layout.targets {
 		r := &b.Prefix()[i]

@@ -60,6 +60,7 @@ type Producer struct {
 
 	topics  map[*router.Topic]int // records per topic in the current batch; counted after the commit
 	names   []string
+	stamped int64         // the last transaction's timestamp, in milliseconds
 	ended   time.Time     // when the last transaction ended
 	endTxn  time.Duration // how long its EndTxn took
 	markers *markerWaiter
@@ -194,7 +195,8 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	p.results.reset()
 	p.dropped.n.Store(0)
 	deadline := time.Now().Add(p.o.TransactionTimeout)
-	n := p.produce(ctx, b)
+	now := p.nextTimestamp()
+	n := p.produce(ctx, b, now)
 	if killpoint.Armed(killpoint.RecordsAcked) {
 		// Flush only for the test that kills the process here. Normally records and checkpoint share requests.
 		if err := p.client.Flush(ctx); err != nil {
@@ -211,6 +213,9 @@ func (p *Producer) transact(ctx context.Context, b *router.Batch, cp *checkpoint
 	for i, r := range records {
 		n++
 		checkpoints[i] = kgo.Record{Topic: p.o.CheckpointTopic, Key: r.Key, Value: r.Value}
+		if string(r.Key) == checkpoint.KeyPosition {
+			checkpoints[i].Headers = stamp{producer: id, millis: now.UnixMilli(), records: len(p.records)}.headers()
+		}
 		p.client.Produce(ctx, &checkpoints[i], p.checkpointPromise(r.Key))
 	}
 	if err := p.dropped.flush(ctx, p.client, deadline); err != nil {

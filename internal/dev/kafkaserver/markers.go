@@ -17,8 +17,17 @@ type MarkerFilter struct {
 	listener net.Listener
 	wg       sync.WaitGroup
 
-	mu   sync.Mutex
-	drop map[string]int // by topic
+	mu        sync.Mutex
+	drop      map[string]int  // by topic
+	elections map[int64]int32 // by producer id
+}
+
+// ReplaceCoordinator raises the coordinator epoch in a producer's markers. It returns the epoch until now.
+func (f *MarkerFilter) ReplaceCoordinator(producerID int64) int32 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.elections[producerID]++
+	return f.elections[producerID] - 1
 }
 
 // Drop drops a topic's markers of the next n transactions that include it.
@@ -40,7 +49,7 @@ func startMarkerFilter(target string) (*MarkerFilter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for markers: %w", err)
 	}
-	f := &MarkerFilter{listener: listener, drop: map[string]int{}}
+	f := &MarkerFilter{listener: listener, drop: map[string]int{}, elections: map[int64]int32{}}
 	f.wg.Go(func() {
 		for {
 			client, err := listener.Accept()
@@ -107,13 +116,15 @@ func (f *MarkerFilter) answer(server net.Conn, frame []byte) ([]byte, error) {
 	return resp.AppendTo(slices.Clone(frame[:responseHeader])), nil
 }
 
-// remove takes the markers to drop out of a request, and returns their answers by producer id.
+// remove takes the markers to drop out of a request, and returns their answers by producer id. It also applies
+// ReplaceCoordinator.
 func (f *MarkerFilter) remove(req *kmsg.WriteTxnMarkersRequest) map[int64][]kmsg.WriteTxnMarkersResponseMarkerTopic {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	answers := map[int64][]kmsg.WriteTxnMarkersResponseMarkerTopic{}
 	var kept []kmsg.WriteTxnMarkersRequestMarker
 	for _, m := range req.Markers {
+		m.CoordinatorEpoch += f.elections[m.ProducerID]
 		m.Topics = slices.DeleteFunc(m.Topics, func(t kmsg.WriteTxnMarkersRequestMarkerTopic) bool {
 			if f.drop[t.Topic] == 0 {
 				return false

@@ -1,0 +1,142 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
+)
+
+// completeSplit commits the aborted part of a transaction that Kafka has committed only in some partitions. It reports
+// whether there was one. The caller has fenced, and must then do so again. See DESIGN.md, "Transactions that Kafka
+// splits".
+func (p *Producer) completeSplit(ctx context.Context, acceptLoss bool) (completed bool, err error) {
+	c, err := p.leftovers.findSplit(ctx)
+	if err != nil {
+		return false, fmt.Errorf("check that Kafka has ended the last transaction alike in all partitions: %w", err)
+	}
+	if c == nil {
+		return false, nil
+	}
+	// A process that was frozen has counted the running transactions of its successor.
+	if err := p.leftovers.verifyEpoch(ctx); err != nil && !errors.Is(err, errNotOffered) {
+		return false, err
+	}
+	if c.found() != c.records || !c.hasState {
+		if !acceptLoss {
+			return false, p.leftovers.refuseSplit(c)
+		}
+		p.o.Logger.Warn().Msg(`Kafka has committed only a part of a transaction, so records may be missing; ` +
+			`run "walrelay verify"`)
+		if !c.hasState {
+			return false, nil
+		}
+	}
+	if err := p.writeAborted(ctx, c); err != nil {
+		return false, fmt.Errorf("complete a transaction that Kafka has committed only in part: %w", err)
+	}
+	p.o.Logger.Warn().Int("committed", c.visible).Int("aborted", len(c.aborted)).Stringer("position", c.at).
+		Msg("Kafka had committed a transaction in only some of its partitions; its aborted records are now committed too")
+	return true, nil
+}
+
+// findSplit returns nil unless a split is proved.
+func (l *leftovers) findSplit(ctx context.Context) (*census, error) {
+	attempts, err := l.suspectAttempts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range attempts {
+		c, err := l.takeCensus(ctx, a)
+		if err != nil || c.isSplit() {
+			return c, err
+		}
+		if c.found() < c.records && len(c.unjudged) > 0 {
+			l.o.Logger.Warn().Str("topics", c.listUnjudged()).Stringer("position", c.at).
+				Msg(`a broker has failed or restarted, and these topics do not show how the last transaction has ended; ` +
+					`if all brokers have crashed, allow Read on them, and run "walrelay verify"`)
+		}
+	}
+	return nil, nil
+}
+
+func (c *census) listUnjudged() string { return listTopics(slices.Sorted(maps.Keys(c.unjudged))) }
+
+// refuseSplit reports a split that cannot be completed. A partition without a leader is waited for.
+func (l *leftovers) refuseSplit(c *census) error {
+	what := fmt.Sprintf("Kafka has committed the transaction of position %s in only some of its partitions, "+
+		"and walrelay can read %d of its %d records", c.at, c.found(), c.records)
+	if !c.hasState {
+		what += ", but not its checkpoint"
+	}
+	for tp := range l.leaders.known {
+		if c.unjudged[tp.topic] && !l.leaders.isLed(tp) {
+			return fmt.Errorf("%s; %s has no leader", what, tp)
+		}
+	}
+	lsn := c.at.LSN.String()
+	if !c.at.Cut.IsZero() {
+		lsn = fmt.Sprintf("%s+%d", c.at.Cut.CommitLSN, c.at.Cut.Changes)
+	}
+	var steps []string
+	if len(c.unjudged) > 0 {
+		steps = append(steps, fmt.Sprintf("if the ACL Read is missing on %s, allow it, and start again; "+
+			"walrelay then completes the transaction", c.listUnjudged()))
+	}
+	if c.replay {
+		steps = append(steps, "if the records cannot be read, start a new replay instead of resuming this one")
+	} else {
+		steps = append(steps,
+			fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s continues without the records that cannot be read", lsn),
+			"walrelay verify -c FILE then lists what the topics lack")
+	}
+	return advise.With(&checkpoint.Refusal{What: what, Risk: "continuing could lose or repeat records"}, steps...)
+}
+
+// writeAborted commits copies of the aborted records, and of their checkpoint. That is a transaction with a stamp of
+// its own, so the next start can tell what has become of it.
+func (p *Producer) writeAborted(ctx context.Context, c *census) error {
+	counts := map[string]int32{}
+	for _, r := range c.aborted {
+		counts[r.Topic] = c.topics[r.Topic]
+	}
+	if err := p.catalog.Ensure(ctx, keys(counts), TopicSpec{exists: true}); err != nil {
+		return err
+	}
+	// Like a loaded checkpoint, the census is void if another instance takes an epoch from here on.
+	p.Resume(checkpoint.Checkpoint{})
+	defer func() { p.log, p.ended = nil, time.Time{} }()
+	err := p.endLeftovers(ctx, func(ctx context.Context) error { return p.leftovers.endBeforeFirstWrite(ctx, counts) })
+	if err != nil {
+		return err
+	}
+	if err := p.client.BeginTransaction(); err != nil {
+		return classifyKafka(err)
+	}
+	p.results.reset()
+	epoch, now := p.leftovers.epoch, p.nextTimestamp()
+	records := slices.Concat(c.aborted, c.checkpoints)
+	for _, r := range records {
+		copied := &kgo.Record{
+			Topic: r.Topic, Partition: r.Partition, Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: now,
+		}
+		if r == c.position() {
+			copied.Headers = stamp{epoch.id, now.UnixMilli(), len(c.aborted), true}.headers()
+		}
+		p.client.Produce(ctx, copied, p.results.promise)
+	}
+	if err := p.dropped.flush(ctx, p.client, time.Now().Add(p.o.TransactionTimeout)); err != nil {
+		return p.abort(err)
+	}
+	if err := p.checkAcks(len(records)); err != nil {
+		return p.abort(err)
+	}
+	return p.commit(ctx, epoch.id, epoch.epoch)
+}
