@@ -110,8 +110,10 @@ func (w *world) holdEndTxn() *hold {
 	for range 3 {
 		h := w.kafka.gate.holdEndTxns()
 		w.write(3)
-		if w.poll(patience, h.struck.Load) && len(w.kafkaTransaction().Topics) > 1 {
-			return h
+		if w.poll(patience, h.struck.Load) {
+			if h.txn = w.kafkaTransaction(); len(h.txn.Topics) > 1 {
+				return h
+			}
 		}
 		w.write(3)
 		h.end(false)
@@ -207,7 +209,34 @@ func leaderlessAbort(w *world, d dice) bool {
 	})
 }
 
-// killCluster kills all nodes within milliseconds of an EndTxn.
+// killCluster kills all nodes within milliseconds of an EndTxn. That seldom splits the transaction, so this program
+// does it half of the time.
 func killCluster(w *world, d dice) bool {
-	return w.duringCrash(d, false, func(*hold) bool { return true })
+	return w.duringCrash(d, false, func(h *hold) bool {
+		if d.chance(50) {
+			w.killAll()
+			h.end(true)
+			w.commitPartly(d, h.txn)
+		}
+		return true
+	})
+}
+
+// commitPartly writes commit markers to some partitions, as a coordinator does whose decision is lost afterwards.
+func (w *world) commitPartly(d dice, txn kadm.DescribedTransaction) {
+	described, err := w.kafka.admin.DescribeProducers(w.ctx, txn.Topics)
+	if err != nil { // another world has failed the disks
+		w.note("describe the producers: %v", err)
+	}
+	for _, p := range described.SortedProducers() {
+		if p.ProducerID != txn.ProducerID || p.ProducerEpoch != txn.ProducerEpoch || d.chance(50) {
+			continue
+		}
+		m := kadm.TxnMarkers{
+			ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: true, CoordinatorEpoch: max(p.CoordinatorEpoch, 0),
+		}
+		m.Topics.Add(p.Topic, p.Partition)
+		_, err := w.kafka.admin.WriteTxnMarkers(w.ctx, m)
+		w.note("sent a commit marker to partition %d of %s; error: %v", p.Partition, p.Topic, err)
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
@@ -118,6 +119,7 @@ type hold struct {
 	end  func(lose bool)
 	over chan struct{}
 	lost bool
+	txn  kadm.DescribedTransaction // whose EndTxn it holds
 }
 
 func (g *gate) holdEndTxns() *hold {
