@@ -25,9 +25,12 @@ type FenceOptions struct {
 	Confirmed checkpoint.LSN
 	// KeepsRunning means that the caller heeds NeedsDelivery, so that a topic without a leader can be checked later.
 	KeepsRunning bool
-	// AcceptLoss continues although Kafka may have aborted committed records.
-	AcceptLoss bool
+	// ConfirmLoss replaces the refusal if Kafka may have aborted committed records.
+	ConfirmLoss ConfirmLoss
 }
+
+// ConfirmLoss asks the user before the evidence of a loss is erased. An error cancels that.
+type ConfirmLoss func(consequences string) error
 
 // Fence is FenceWith without options.
 func (p *Producer) Fence(ctx context.Context) error { return p.FenceWith(ctx, FenceOptions{}) }
@@ -45,7 +48,7 @@ func (p *Producer) FenceWith(ctx context.Context, o FenceOptions) error {
 		if err := p.fenceOnce(ctx, o); err != nil {
 			return err
 		}
-		completed, err := p.completeSplit(ctx, o.AcceptLoss)
+		completed, err := p.completeSplit(ctx, o.ConfirmLoss)
 		if p.leftovers.start = (startFacts{}); !completed {
 			return err
 		}
@@ -58,7 +61,7 @@ func (p *Producer) FenceWith(ctx context.Context, o FenceOptions) error {
 // fenceOnce ends the leftovers, and gives the producing client its epoch. That client must be unused.
 func (p *Producer) fenceOnce(ctx context.Context, o FenceOptions) error {
 	l := p.leftovers
-	err := l.fence(ctx, o.AcceptLoss)
+	err := l.fence(ctx, o.ConfirmLoss)
 	describable := !errors.Is(err, errNotOffered)
 	if !describable {
 		l.epoch, err = p.epoch(ctx)
@@ -187,18 +190,21 @@ func (p *Producer) explainFence(err error) error {
 }
 
 // fence shuts out every producer of records, and keeps the outcome of the last transaction as the epoch's purpose.
-func (l *leftovers) fence(ctx context.Context, acceptLoss bool) error {
-	for began := time.Now(); ; {
+func (l *leftovers) fence(ctx context.Context, confirm ConfirmLoss) error {
+	for began, accepted := time.Now(), false; ; {
 		s, err := l.coordinator.describe(ctx)
 		if err != nil {
 			return err
 		}
-		done, err := l.fenceFrom(ctx, s, acceptLoss)
+		if s.abortedCommit() && !accepted {
+			if err := l.acceptAbortedCommit(ctx, confirm); err != nil {
+				return err
+			}
+			began, accepted = time.Now(), true
+		}
+		done, err := l.fenceFrom(ctx, s)
 		if done {
 			return nil
-		}
-		if checkpoint.IsRefusal(err) {
-			return err
 		}
 		retry := transient(err) && time.Since(began) < retryTimeout
 		if err != nil && !retry {
@@ -211,15 +217,10 @@ func (l *leftovers) fence(ctx context.Context, acceptLoss bool) error {
 }
 
 // fenceFrom takes the step that follows state s. Unless it is done, the state must be read again.
-func (l *leftovers) fenceFrom(ctx context.Context, s txnState, acceptLoss bool) (done bool, err error) {
+func (l *leftovers) fenceFrom(ctx context.Context, s txnState) (done bool, err error) {
 	last := lastOutcome(s.state, s.purpose)
 	l.formerID = s.id
-	if s.purpose.repeats() == committed && s.state == stateCompleteAbort {
-		if !acceptLoss {
-			return false, l.refuseAbortedCommit(ctx)
-		}
-		l.o.Logger.Warn().Msg(`Kafka has aborted a repeated commit, so records may be missing; run "walrelay verify"`)
-	} else if s.purpose.repeats() != undecided {
+	if s.purpose.repeats() != undecided && !s.abortedCommit() {
 		// The last process was interrupted here. A new epoch would abort what it was about to commit.
 		if s.state == stateOngoing {
 			return false, l.coordinator.endTransaction(ctx, s.producerEpoch, s.purpose.repeats())
@@ -239,8 +240,16 @@ func (l *leftovers) fenceFrom(ctx context.Context, s txnState, acceptLoss bool) 
 	return err == nil, err
 }
 
-// refuseAbortedCommit reports that the transaction that was to repeat a commit has timed out.
-func (l *leftovers) refuseAbortedCommit(ctx context.Context) error {
+// abortedCommit reports that the transaction that was to repeat a commit has timed out.
+func (s txnState) abortedCommit() bool {
+	return s.purpose.repeats() == committed && s.state == stateCompleteAbort
+}
+
+// acceptAbortedCommit returns a refusal, unless the user can be asked.
+func (l *leftovers) acceptAbortedCommit(ctx context.Context, confirm ConfirmLoss) error {
+	if confirm != nil {
+		return confirm(`Kafka has aborted a repeated commit, so records may be missing. Run "walrelay verify" afterwards.`)
+	}
 	cp, _, err := l.newStore().Peek(ctx)
 	if err != nil {
 		return err

@@ -100,6 +100,21 @@ func (s *dropShop) eraseOutcome() {
 	s.must(err)
 }
 
+// confirmLoss requires a question with this text. It declines once, which must change nothing.
+func (s *dropShop) confirmLoss(text string) {
+	s.t.Helper()
+	for _, answer := range []error{errors.New("declined"), nil} {
+		var asked string
+		err := s.newProducer().FenceWith(s.context(), FenceOptions{ConfirmLoss: func(question string) error {
+			asked += question
+			return answer
+		}})
+		if !errors.Is(err, answer) || !strings.Contains(asked, text) {
+			s.t.Fatalf("asked %q; error %v, want %v", asked, err, answer)
+		}
+	}
+}
+
 // wantWait requires that a start ends nothing, and that its error has this text.
 func (s *dropShop) wantWait(p *Producer, text string) {
 	s.t.Helper()

@@ -200,7 +200,7 @@ func otherDrops() map[string]func(*dropShop) {
 					s.t.Fatalf("error %v, want a refusal", err)
 				}
 			}
-			s.must(s.newProducer().FenceWith(s.context(), FenceOptions{AcceptLoss: true}))
+			s.confirmLoss("aborted a repeated commit")
 			s.restart()
 		},
 		"a fenced instance appends after a dropped abort": func(s *dropShop) {

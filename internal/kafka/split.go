@@ -1,13 +1,14 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -17,7 +18,7 @@ import (
 // completeSplit commits the aborted part of a transaction that Kafka has committed only in some partitions. It reports
 // whether there was one. The caller has fenced, and must then do so again. See DESIGN.md, "Transactions that Kafka
 // splits".
-func (p *Producer) completeSplit(ctx context.Context, acceptLoss bool) (completed bool, err error) {
+func (p *Producer) completeSplit(ctx context.Context, confirm ConfirmLoss) (completed bool, err error) {
 	c, err := p.leftovers.findSplit(ctx)
 	if err != nil {
 		return false, fmt.Errorf("check that Kafka has ended the last transaction alike in all partitions: %w", err)
@@ -30,71 +31,70 @@ func (p *Producer) completeSplit(ctx context.Context, acceptLoss bool) (complete
 		return false, err
 	}
 	if c.found() != c.records || !c.hasState {
-		if !acceptLoss {
-			return false, p.leftovers.refuseSplit(c)
-		}
-		p.o.Logger.Warn().Msg(`Kafka has committed only a part of a transaction, so records may be missing; ` +
-			`run "walrelay verify"`)
-		if !c.hasState {
-			return false, nil
+		if err := c.acceptIncomplete(confirm); err != nil || !c.hasState {
+			return false, err
 		}
 	}
 	if err := p.writeAborted(ctx, c); err != nil {
 		return false, fmt.Errorf("complete a transaction that Kafka has committed only in part: %w", err)
 	}
-	p.o.Logger.Warn().Int("committed", c.visible).Int("aborted", len(c.aborted)).Stringer("position", c.at).
-		Msg("Kafka had committed a transaction in only some of its partitions; its aborted records are now committed too")
+	p.o.Logger.Warn().Int("committed", c.visible).Int("copied", len(c.aborted)).Int("not_found", c.records-c.found()).
+		Stringer("position", c.at).Msg("completed a transaction that Kafka had committed in only some of its partitions")
 	return true, nil
 }
 
+// electedTimeout limits the search for a split after an election. Otherwise lostTimeout does, because that is most
+// likely an ordinary start after a kill.
+const electedTimeout = 2 * time.Minute
+
 // findSplit returns nil unless a split is proved.
 func (l *leftovers) findSplit(ctx context.Context) (*census, error) {
-	attempts, err := l.suspectAttempts(ctx)
+	attempts, elected, err := l.suspectAttempts(ctx)
 	if err != nil {
 		return nil, err
 	}
+	limit, level := lostTimeout, zerolog.InfoLevel
+	if elected {
+		limit, level = electedTimeout, zerolog.WarnLevel
+	}
 	for _, a := range attempts {
-		c, err := l.takeCensus(ctx, a)
+		c, err := l.takeCensus(ctx, a, limit)
 		if err != nil || c.isSplit() {
 			return c, err
 		}
-		if c.found() < c.records && len(c.unjudged) > 0 {
-			l.o.Logger.Warn().Str("topics", c.listUnjudged()).Stringer("position", c.at).
-				Msg(`a broker has failed or restarted, and these topics do not show how the last transaction has ended; ` +
-					`if all brokers have crashed, allow Read on them, and run "walrelay verify"`)
+		if c.found() < c.records && len(c.obstacles) > 0 {
+			l.o.Logger.WithLevel(level).Str("cause", c.describeObstacles()).Stringer("position", c.at).
+				Msg(`cannot read how the last transaction has ended in each topic; ` +
+					`if all brokers have crashed, run "walrelay verify"`)
 		}
 	}
 	return nil, nil
 }
 
-func (c *census) listUnjudged() string { return listTopics(slices.Sorted(maps.Keys(c.unjudged))) }
-
-// refuseSplit reports a split that cannot be completed. A partition without a leader is waited for.
-func (l *leftovers) refuseSplit(c *census) error {
+// acceptIncomplete is for a split whose records were not all found. A partition without a leader is waited for.
+func (c *census) acceptIncomplete(confirm ConfirmLoss) error {
 	what := fmt.Sprintf("Kafka has committed the transaction of position %s in only some of its partitions, "+
 		"and walrelay can read %d of its %d records", c.at, c.found(), c.records)
 	if !c.hasState {
 		what += ", but not its checkpoint"
 	}
-	for tp := range l.leaders.known {
-		if c.unjudged[tp.topic] && !l.leaders.isLed(tp) {
-			return fmt.Errorf("%s; %s has no leader", what, tp)
-		}
+	what += ": " + cmp.Or(c.describeObstacles(), "compaction, retention or a topic's deletion has removed the rest")
+	if confirm != nil {
+		return confirm(what + ". Continuing gives up the rest, so the topics may lack records for good.")
 	}
-	lsn := c.at.LSN.String()
-	if !c.at.Cut.IsZero() {
-		lsn = fmt.Sprintf("%s+%d", c.at.Cut.CommitLSN, c.at.Cut.Changes)
+	if len(c.topicsWith(notLed)) > 0 {
+		return errors.New(what)
 	}
 	var steps []string
-	if len(c.unjudged) > 0 {
-		steps = append(steps, fmt.Sprintf("if the ACL Read is missing on %s, allow it, and start again; "+
-			"walrelay then completes the transaction", c.listUnjudged()))
+	if denied := c.topicsWith(notAllowed); len(denied) > 0 {
+		steps = append(steps, fmt.Sprintf("allow Read and Write on %s, and start again; "+
+			"walrelay then completes the transaction", listTopics(denied)))
 	}
 	if c.replay {
 		steps = append(steps, "if the records cannot be read, start a new replay instead of resuming this one")
 	} else {
 		steps = append(steps,
-			fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s continues without the records that cannot be read", lsn),
+			fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s gives up the records that cannot be read", c.at.LSN),
 			"walrelay verify -c FILE then lists what the topics lack")
 	}
 	return advise.With(&checkpoint.Refusal{What: what, Risk: "continuing could lose or repeat records"}, steps...)

@@ -31,7 +31,8 @@ type checkpointTail struct {
 	// ones whole.
 	attempts     []attempt
 	open         map[int64][]*kgo.Record // by producer id
-	coordinators map[int32]bool          // the coordinator epochs of the markers
+	hasAbort     bool
+	coordinators map[int32]bool // the coordinator epochs of the markers
 }
 
 func (t *checkpointTail) add(r *kgo.Record) {
@@ -48,6 +49,7 @@ func (t *checkpointTail) add(r *kgo.Record) {
 	}
 	a := attempt{checkpoints: t.open[r.ProducerID], committed: !isAbort(r.Key)}
 	delete(t.open, r.ProducerID)
+	t.hasAbort = t.hasAbort || !a.committed
 	if len(a.checkpoints) == 0 || string(a.position().Key) != checkpoint.KeyPosition {
 		return
 	}
@@ -65,13 +67,13 @@ func (t *checkpointTail) add(r *kgo.Record) {
 	}
 }
 
-// suspectAttempts returns the transactions that may be split, newest first. As a rule there is none, because a split
-// needs an abort and a failed broker.
-func (l *leftovers) suspectAttempts(ctx context.Context) ([]attempt, error) {
+// suspectAttempts returns the transactions that may be split, newest first. elected means that the coordinator or the
+// checkpoint's leader has changed since then.
+func (l *leftovers) suspectAttempts(ctx context.Context) (attempts []attempt, elected bool, err error) {
 	t := checkpointTail{loaded: l.start.store.loaded, open: map[int64][]*kgo.Record{}, coordinators: map[int32]bool{}}
 	sp, err := l.start.store.committedSpan(ctx)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	if t.loaded != nil {
 		sp.start = t.loaded.Offset
@@ -81,20 +83,20 @@ func (l *leftovers) suspectAttempts(ctx context.Context) ([]attempt, error) {
 		return true, nil
 	})
 	if err != nil || len(t.attempts) == 0 {
-		return nil, err
+		return nil, false, err
 	}
 	first, last := t.attempts[0], t.attempts[len(t.attempts)-1]
 	// A marker with a later epoch has only repeated the commit, in this partition.
 	if l.start.last == committed && last.committed && t.marker.ProducerEpoch-last.position().ProducerEpoch <= 1 {
-		return nil, nil
+		return nil, false, nil
 	}
-	// Kafka drops the new coordinator's marker if this partition has no leader.
-	sameLeader := l.leaders.known[topicPartition{l.o.CheckpointTopic, 0}].epoch <= first.position().LeaderEpoch
-	if len(t.coordinators) <= 1 && sameLeader {
-		return nil, nil
+	leader := l.leaders.known[topicPartition{l.o.CheckpointTopic, 0}]
+	elected = len(t.coordinators) > 1 || leader.epoch > first.position().LeaderEpoch
+	if !t.hasAbort && !elected { // Kafka drops a marker only while its partition has no leader
+		return nil, false, nil
 	}
 	slices.Reverse(t.attempts)
-	return t.attempts, nil
+	return t.attempts, elected, nil
 }
 
 // contents is what an attempt's checkpoint says.

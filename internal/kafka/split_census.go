@@ -1,11 +1,28 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// obstacle is why a topic may have records that a census has not counted.
+type obstacle string
+
+const (
+	notAllowed  obstacle = "an ACL is missing"
+	notLed      obstacle = "a partition has no leader"
+	brokersTime obstacle = "LogAppendTime hides which transaction a record belongs to"
+	cleaned     obstacle = "compaction or retention may have removed aborted records"
+	tooSlow     obstacle = "reading took too long"
 )
 
 // census is what has become of an attempt's records.
@@ -16,7 +33,7 @@ type census struct {
 	aborted []*kgo.Record // in each partition's order
 	// overtaken means that a later transaction has committed, so Kafka has lost checkpoints. See Producer.FindLost.
 	overtaken bool
-	unjudged  map[string]bool // the topics that may have more of its records
+	obstacles map[string]obstacle // by topic
 }
 
 // isSplit reports whether one partition has committed the attempt, and another has not.
@@ -29,104 +46,138 @@ func (c *census) isSplit() bool {
 
 func (c *census) found() int { return c.visible + len(c.aborted) }
 
-// takeCensus reads every partition that may have records of a.
-func (l *leftovers) takeCensus(ctx context.Context, a attempt) (*census, error) {
+// topicsWith returns the topics that have an obstacle, in order.
+func (c *census) topicsWith(o obstacle) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.obstacles)), func(topic string) bool { return c.obstacles[topic] != o })
+}
+
+func (c *census) describeObstacles() string {
+	var texts []string
+	for _, o := range slices.Compact(slices.Sorted(maps.Values(c.obstacles))) {
+		texts = append(texts, fmt.Sprintf("%s (%s)", o, listTopics(c.topicsWith(o))))
+	}
+	return strings.Join(texts, "; ")
+}
+
+// takeCensus reads the partitions that may have records of a. It gives up after limit, unless it has found a split.
+func (l *leftovers) takeCensus(ctx context.Context, a attempt, limit time.Duration) (*census, error) {
 	decoded, err := a.decode(l.start.listed)
 	if err != nil {
 		return nil, err
 	}
-	c := &census{attempt: a, contents: decoded, unjudged: map[string]bool{}}
-	partitions, err := l.reachablePartitions(ctx, c)
+	c := &census{attempt: a, contents: decoded, obstacles: map[string]obstacle{}}
+	spans, err := l.writtenSince(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	began := time.UnixMilli(a.millis)
-	starts, err := listOffsets(ctx, l.cl, partitions, began.Add(-clockSkew).UnixMilli(), readUncommitted)
-	if err != nil {
-		return nil, err
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	shortestFirst := func(a, b topicPartition) int { // other producers may have written much more
+		return cmp.Compare(spans[a].end-spans[a].start, spans[b].end-spans[b].start)
 	}
-	ends, err := listOffsets(ctx, l.cl, partitions, latest, readUncommitted)
-	if err != nil {
-		return nil, err
-	}
-	until := began.Add(l.o.TransactionTimeout + abortInterval + clockSkew)
-	for tp, start := range starts {
-		if start < 0 {
-			continue
+	for _, tp := range slices.SortedFunc(maps.Keys(spans), shortestFirst) {
+		reading := ctx
+		if !c.isSplit() {
+			if c.found() == c.records {
+				break
+			}
+			reading = limited
 		}
-		reader := NewPartitionReader(l.cl, tp.topic, tp.partition, fetchBytes)
-		reader.isolation, reader.control = readUncommitted, true
-		switch err := c.count(ctx, reader, span{start, ends[tp]}, until); {
+		switch err := l.countPartition(reading, c, tp, spans[tp]); {
+		case err == nil:
 		case TopicDenied(err):
-			c.unjudged[tp.topic] = true
-		case err != nil:
+			c.obstacles[tp.topic] = notAllowed
+		case reading.Err() != nil && ctx.Err() == nil:
+			c.obstacles[tp.topic] = tooSlow
+		default:
 			return nil, err
 		}
 	}
 	return c, nil
 }
 
-// reachablePartitions returns the partitions of the attempt's topics, except those that are postponed or denied.
-func (l *leftovers) reachablePartitions(ctx context.Context, c *census) (partitions []topicPartition, err error) {
+// writtenSince returns the offsets from the attempt's timestamp on, of each partition that has any.
+func (l *leftovers) writtenSince(ctx context.Context, c *census) (map[topicPartition]span, error) {
 	failed, err := l.leaders.refresh(ctx, keys(c.topics))
 	if err != nil {
 		return nil, err
 	}
+	var partitions []topicPartition
 	for topic := range c.topics {
-		if _, postponed := l.postponed.topics[topic]; postponed || failed[topic] != nil {
-			c.unjudged[topic] = true
-			continue
+		switch err := failed[topic]; {
+		case TopicDenied(err):
+			c.obstacles[topic] = notAllowed
+		case err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition):
+			c.obstacles[topic] = notLed
 		}
 		for tp := (topicPartition{topic, 0}); l.leaders.has(tp); tp.partition++ {
-			partitions = append(partitions, tp)
-		}
-	}
-	return partitions, nil
-}
-
-// count adds one partition. The producer's next marker decides its records. None of them was written after until.
-func (c *census) count(ctx context.Context, reader *PartitionReader, sp span, until time.Time) error {
-	var open []*kgo.Record
-	var later bool
-	err := reader.Read(ctx, sp.start, sp.end, func(records []*kgo.Record) error {
-		for _, r := range records {
-			switch {
-			case r.ProducerID != c.producer, !r.Attrs.IsTransactional():
-				if open == nil && !later && r.Timestamp.After(until) {
-					return errEnough
-				}
-			case r.Attrs.IsControl() && isAbort(r.Key):
-				c.aborted, open, later = append(c.aborted, open...), nil, false
-			case r.Attrs.IsControl():
-				c.visible, c.overtaken, open, later = c.visible+len(open), c.overtaken || later, nil, false
-			default:
-				switch order, known := c.compare(r); {
-				case !known:
-					c.unjudged[r.Topic] = true
-				case order == 0:
-					open = append(open, r)
-				case order > 0:
-					later = true
-				}
+			if _, postponed := l.postponed.topics[topic]; postponed {
+				c.obstacles[topic] = l.whyPostponed(tp, c.obstacles[topic])
+			} else {
+				partitions = append(partitions, tp)
 			}
 		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, errEnough) {
+	}
+	starts, err := listOffsets(ctx, l.cl, partitions, c.millis, readUncommitted)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(starts, func(_ topicPartition, start int64) bool { return start < 0 })
+	ends, err := listOffsets(ctx, l.cl, keys(starts), latest, readUncommitted)
+	spans := map[topicPartition]span{}
+	for tp, end := range ends {
+		spans[tp] = span{starts[tp], end}
+	}
+	return spans, err
+}
+
+// whyPostponed adds what one partition shows to the obstacle of its postponed topic.
+func (l *leftovers) whyPostponed(tp topicPartition, known obstacle) obstacle {
+	if !l.leaders.isLed(tp) {
+		return notLed
+	}
+	return cmp.Or(known, notAllowed)
+}
+
+// countPartition adds one partition to c. After an error it has added nothing.
+func (l *leftovers) countPartition(ctx context.Context, c *census, tp topicPartition, sp span) error {
+	t, err := l.tallyPartition(ctx, c, tp, sp)
+	if err == nil && t.brokersTime { // that clock may be behind
+		var starts map[topicPartition]int64
+		starts, err = listOffsets(ctx, l.cl, []topicPartition{tp}, c.millis-clockSkew.Milliseconds(), readUncommitted)
+		if err == nil && starts[tp] >= 0 && starts[tp] < sp.start {
+			t, err = l.tallyPartition(ctx, c, tp, span{starts[tp], sp.end})
+		}
+	}
+	if err != nil {
 		return err
 	}
 	// Only a partition that no committed checkpoint lists can still be open. Its first write aborts that.
-	c.aborted = append(c.aborted, open...)
+	c.aborted = append(append(c.aborted, t.aborted...), t.open...)
+	c.visible, c.overtaken = c.visible+t.visible, c.overtaken || t.overtaken
+	if t.obstacle != "" {
+		c.obstacles[tp.topic] = t.obstacle
+	}
 	return nil
 }
 
-// compare returns 0 if r, which has the same producer id, belongs to a, and a positive number if it is later.
-func (a attempt) compare(r *kgo.Record) (order int64, known bool) {
-	if epochs := r.ProducerEpoch - a.position().ProducerEpoch; epochs != 0 {
-		return int64(epochs), true
+// tallyPartition reads until only other producers' records follow.
+func (l *leftovers) tallyPartition(ctx context.Context, c *census, tp topicPartition, sp span) (*tally, error) {
+	t := &tally{attempt: c.attempt}
+	reader := NewPartitionReader(l.cl, tp.topic, tp.partition, fetchBytes)
+	reader.isolation, reader.control = readUncommitted, true
+	err := reader.Read(ctx, sp.start, sp.end, func(records []*kgo.Record) error {
+		for _, r := range records {
+			t.add(r)
+		}
+		decided := t.visible+len(t.aborted) > 0 || c.found() == c.records
+		if decided && t.open == nil && !t.later && t.foreign > lostRecords {
+			return errEnough
+		}
+		return nil
+	})
+	if errors.Is(err, errEnough) {
+		return t, nil
 	}
-	if r.Attrs.TimestampType() > 0 { // message.timestamp.type=LogAppendTime
-		return 0, a.ownEpoch
-	}
-	return r.Timestamp.UnixMilli() - a.millis, true
+	return t, err
 }

@@ -20,9 +20,10 @@ import (
 // splitShop has delivered row 1, and was killed before it committed rows 2 and 3, and row 4 of another topic.
 type splitShop struct {
 	*dropShop
-	other    string // no committed checkpoint lists it
-	before   checkpoint.LSN
-	version2 bool // of transactions
+	other           string // no committed checkpoint lists it
+	before          checkpoint.LSN
+	version2        bool // of transactions
+	sameCoordinator bool // as on a single node that has lost the end of its logs
 }
 
 func newSplitShop(t *testing.T, markers *kafkaserver.MarkerFilter, config map[string]string) *splitShop {
@@ -45,7 +46,9 @@ func (s *splitShop) commitOnly(topics ...string) {
 	s.must(err)
 	m := kmsg.NewWriteTxnMarkersRequestMarker()
 	m.ProducerID, m.ProducerEpoch, m.Committed = described[s.name].ProducerID, described[s.name].ProducerEpoch, true
-	m.CoordinatorEpoch = s.markers.ReplaceCoordinator(m.ProducerID)
+	if !s.sameCoordinator {
+		m.CoordinatorEpoch = s.markers.ReplaceCoordinator(m.ProducerID)
+	}
 	if s.version2 {
 		m.ProducerEpoch++
 	}
@@ -104,24 +107,29 @@ func TestASplitTransactionIsCompleted(t *testing.T) {
 		if s.version2 {
 			s.wantWhole()
 		} else {
-			s.wantRefusal("can read 2 of its 3 records")
+			s.wantRefusal("can read 2 of its 3 records: LogAppendTime")
 		}
 	})
 }
 
 func splitsThatAreCompleted() map[string]func(*splitShop) {
 	return map[string]func(*splitShop){
-		"one topic is committed":             func(s *splitShop) { s.commitOnly(s.rows) },
-		"a new topic is committed":           func(s *splitShop) { s.commitOnly(s.other) },
-		"the checkpoint is committed":        func(s *splitShop) { s.commitOnly(s.checkpointTopic()) },
-		"only the checkpoint is aborted":     func(s *splitShop) { s.commitOnly(s.rows, s.other) },
-		"only one topic is aborted":          func(s *splitShop) { s.commitOnly(s.checkpointTopic(), s.other) },
-		"only the coordinator has aborted":   func(s *splitShop) { s.commitOnly(s.checkpointTopic(), s.rows, s.other) },
-		"aborted before the start":           func(s *splitShop) { s.commitOnly(s.rows); s.eraseOutcome() },
-		"a new topic's abort is dropped":     func(s *splitShop) { s.commitOnly(s.rows); s.markers.Drop(s.other, 1) },
-		"a listed topic's abort is dropped":  func(s *splitShop) { s.commitOnly(s.other); s.markers.Drop(s.rows, 1) },
-		"killed while completing the rest":   func(s *splitShop) { s.commitOnly(s.rows); s.dieWhileCompleting() },
-		"killed while completing the topics": func(s *splitShop) { s.commitOnly(s.checkpointTopic()); s.dieWhileCompleting() },
+		"one topic is committed":                    func(s *splitShop) { s.commitOnly(s.rows) },
+		"a new topic is committed":                  func(s *splitShop) { s.commitOnly(s.other) },
+		"the checkpoint is committed":               func(s *splitShop) { s.commitOnly(s.checkpointTopic()) },
+		"only the checkpoint is aborted":            func(s *splitShop) { s.commitOnly(s.rows, s.other) },
+		"only one topic is aborted":                 func(s *splitShop) { s.commitOnly(s.checkpointTopic(), s.other) },
+		"only the coordinator has aborted":          func(s *splitShop) { s.commitOnly(s.checkpointTopic(), s.rows, s.other) },
+		"aborted before the start":                  func(s *splitShop) { s.commitOnly(s.rows); s.eraseOutcome() },
+		"a new topic's abort is dropped":            func(s *splitShop) { s.commitOnly(s.rows); s.markers.Drop(s.other, 1) },
+		"a listed topic's abort is dropped":         func(s *splitShop) { s.commitOnly(s.other); s.markers.Drop(s.rows, 1) },
+		"killed while completing the rest":          func(s *splitShop) { s.commitOnly(s.rows); s.dieWhileCompleting() },
+		"killed while completing the topics":        func(s *splitShop) { s.commitOnly(s.checkpointTopic()); s.dieWhileCompleting() },
+		"a topic is committed, without an election": func(s *splitShop) { s.sameCoordinator = true; s.commitOnly(s.rows) },
+		"the checkpoint is committed, without an election": func(s *splitShop) {
+			s.sameCoordinator = true
+			s.commitOnly(s.checkpointTopic())
+		},
 		"the completion is split too": func(s *splitShop) {
 			s.commitOnly(s.checkpointTopic())
 			s.dieWhileCompleting()
@@ -135,7 +143,7 @@ func splitsThatAreCompleted() map[string]func(*splitShop) {
 		"Read is allowed after the refusal": func(s *splitShop) {
 			s.setRead(false)
 			s.commitOnly(s.other)
-			s.wantRefusal("can read 1 of its 3 records", "Read is missing on "+s.rows)
+			s.wantRefusal("can read 1 of its 3 records", "allow Read and Write on "+s.rows)
 			s.setRead(true)
 		},
 	}
@@ -179,24 +187,47 @@ func otherSplits() map[string]func(*splitShop) {
 			s.setRead(false)
 			s.commitOnly()
 			s.restart()
-			if s.wantPosition(s.before); !strings.Contains(s.log.String(), `"topics":"`+s.rows) {
+			if s.wantPosition(s.before); !strings.Contains(s.log.String(), `"warn","cause":"an ACL is missing (`+s.rows) {
+				s.t.Errorf("log: %s", &s.log)
+			}
+		},
+		"another producer's timestamps hide nothing": func(s *splitShop) {
+			s.restart()
+			early := &kgo.Record{Topic: s.rows, Key: []byte("9"), Timestamp: time.Now().Add(30 * time.Minute)}
+			s.must(s.admin.ProduceSync(s.context(), early).FirstErr())
+			s.dieBeforeCommit(s.row("5"))
+			s.commitOnly(s.checkpointTopic())
+			s.restart()
+			s.want("1", "9", "5")
+		},
+		"all aborted records are gone": func(s *splitShop) {
+			s.commitOnly(s.checkpointTopic(), s.other)
+			s.deleteRowsBefore(4)
+			if s.restart(); !strings.Contains(s.log.String(), string(cleaned)) {
 				s.t.Errorf("log: %s", &s.log)
 			}
 		},
 		"records are gone": func(s *splitShop) {
 			s.commitOnly(s.other)
-			s.eraseOutcome()
-			var upToRow3 kadm.Offsets
-			upToRow3.AddOffset(s.rows, 0, 3, -1)
-			_, err := kadm.NewClient(s.admin).DeleteRecords(s.context(), upToRow3)
-			s.must(err)
+			s.deleteRowsBefore(3)
 			s.wantRefusal("can read 2 of its 3 records", "--lsn "+s.pos.LSN.String())
-			s.must(s.newProducer().FenceWith(s.context(), FenceOptions{AcceptLoss: true}))
+			s.confirmLoss("can read 2 of its 3 records")
 			s.restart()
 			s.wantPosition(s.pos.LSN)
 			s.want("3")
 		},
 	}
+}
+
+// deleteRowsBefore lets Kafka abort the rest first. Rows 2 and 3 have the offsets 2 and 3.
+func (s *splitShop) deleteRowsBefore(offset int64) {
+	s.t.Helper()
+	s.eraseOutcome()
+	var before kadm.Offsets
+	before.AddOffset(s.rows, 0, offset, -1)
+	deleted, err := kadm.NewClient(s.admin).DeleteRecords(s.context(), before)
+	s.must(err)
+	s.must(deleted.Error())
 }
 
 // wantCopied requires that the aborted row 2 and its copy have the same bytes.
@@ -221,13 +252,18 @@ func (s *splitShop) wantCopied(ctx context.Context, topic string) {
 func TestAStampCountsTheRecordsOfItsTransaction(t *testing.T) {
 	s := newShop(t, harness.Kafka(t))
 	p, _ := s.start()
-	p.stamped = time.Now().Add(time.Second).UnixMilli() // the clock was set back
+	p.stamped = time.Now().Add(time.Minute).UnixMilli() // the clock was set back
 	s.deliver(p, s.batch(ids(testTable(t), "1")...))
 	s.deliver(p, s.batch(ids(testTable(t), "2", "3")...))
 	p, cp := s.start()
 	p.leftovers.start.listed = cp.Partitions
 	found, ok := stampOf(s.store.loaded)
-	c, err := p.leftovers.takeCensus(s.context(), attempt{stamp: found, checkpoints: []*kgo.Record{s.store.loaded}, committed: true})
+	last := attempt{stamp: found, checkpoints: []*kgo.Record{s.store.loaded}, committed: true}
+	c, err := p.leftovers.takeCensus(s.context(), last, 0)
+	if err != nil || c.obstacles[s.topic("t")] != tooSlow {
+		t.Fatalf("without time: census %+v; error %v", c, err)
+	}
+	c, err = p.leftovers.takeCensus(s.context(), last, time.Minute)
 	if err != nil || !ok || c.records != 2 || c.visible != 2 || c.isSplit() {
 		t.Fatalf("census %+v; error %v", c, err)
 	}

@@ -128,11 +128,12 @@ const maxMessageBytes = 16 << 20
 // create creates the topic. It is not an error if another instance creates it first.
 func (s *Store) create(ctx context.Context, dryRun bool) error {
 	// Use small segments, because only closed ones are compacted. At hundreds of positions per second, one fills in
-	// a few minutes. The low ratio starts compaction once a tenth of the log is dirty.
+	// a few minutes. The low ratio starts compaction once a tenth of the log is dirty. But an outage should not close a
+	// segment: compaction would remove the aborted checkpoint of a split transaction.
 	configs := map[string]*string{
 		"cleanup.policy":            kadm.StringPtr("compact"),
 		"segment.bytes":             kadm.StringPtr(strconv.Itoa(64 << 20)),
-		"segment.ms":                kadm.StringPtr(strconv.Itoa(int(time.Hour / time.Millisecond))),
+		"segment.ms":                kadm.StringPtr(strconv.Itoa(int(7 * 24 * time.Hour / time.Millisecond))),
 		"min.cleanable.dirty.ratio": kadm.StringPtr("0.1"),
 		"max.message.bytes":         kadm.StringPtr(strconv.Itoa(maxMessageBytes)),
 		UncleanElections:            kadm.StringPtr("false"),

@@ -142,7 +142,10 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 		}
 		defer stream.Abort()
 	}
-	fence := kafka.FenceOptions{Confirmed: slot.ConfirmedFlush, AcceptLoss: !o.Once}
+	fence := kafka.FenceOptions{Confirmed: slot.ConfirmedFlush}
+	if !o.Once {
+		fence.ConfirmLoss = o.Confirm
+	}
 	if err := s.producer.FenceWith(ctx, fence); err != nil {
 		return SetResult{}, err
 	}

@@ -81,7 +81,7 @@ func (w *world) used() (names []string) {
 		"catch-up pass begun":      logged("reading a backlog through temporary copies of the slot"),
 		"catch-up pass finished":   logged(`"backlog read"`),
 		"open transaction ended":   logged("ended a transaction that Kafka had left open"),
-		"split commit completed":   logged("its aborted records are now committed too"),
+		"split commit completed":   logged("completed a transaction that Kafka had committed"),
 		"streamed transaction":     w.streamed,
 		"throttled producer":       w.producerThrottled(),
 		"throttled read or topic":  logged("a broker throttles this client, which"),
