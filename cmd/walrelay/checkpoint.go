@@ -142,13 +142,16 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 		return err
 	}
 	o.Comparison.Logger = zerolog.Nop() // the question has the result
-	o.Confirm = func(text string) error {
-		if f.yes {
-			_, err := fmt.Fprintln(a.stderr, text)
-			return err
+	ask := func(question string) func(string) error {
+		return func(text string) error {
+			if f.yes {
+				_, err := fmt.Fprintln(a.stderr, text)
+				return err
+			}
+			return a.confirm(ctx, text+"\n"+question)
 		}
-		return a.confirm(ctx, text+"\nMove the connector?")
 	}
+	o.Confirm, o.ConfirmLoss = ask("Move the connector?"), ask("Accept this loss now? It cannot be undone.")
 	r, err := replay.Set(ctx, o)
 	if err != nil {
 		return err

@@ -89,10 +89,14 @@ func explainFormer(tp topicPartition, sp *suspect, err error) error {
 // reportWait shows a wait in the metrics, and as the cause of a stall in the status and the log.
 func (l *leftovers) reportWait(s *search, cause *waitError) {
 	l.metrics.openPartitions.Set(float64(len(s.suspects)))
+	l.reportCause(cause.text)
+}
+
+func (l *leftovers) reportCause(text string) {
 	if t := l.o.Client.Trouble; t != nil {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.failure, t.failedAt = cause.text, time.Now()
+		t.failure, t.failedAt = text, time.Now()
 	}
 }
 

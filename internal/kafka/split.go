@@ -13,6 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
 // completeSplit commits the aborted part of a transaction that Kafka has committed only in some partitions. It reports
@@ -47,6 +48,9 @@ func (p *Producer) completeSplit(ctx context.Context, confirm ConfirmLoss) (comp
 // likely an ordinary start after a kill.
 const electedTimeout = 2 * time.Minute
 
+// censusPause separates two searches.
+const censusPause = 2 * time.Second
+
 // findSplit returns nil unless a split is proved.
 func (l *leftovers) findSplit(ctx context.Context) (*census, error) {
 	attempts, elected, err := l.suspectAttempts(ctx)
@@ -58,7 +62,7 @@ func (l *leftovers) findSplit(ctx context.Context) (*census, error) {
 		limit, level = electedTimeout, zerolog.WarnLevel
 	}
 	for _, a := range attempts {
-		c, err := l.takeCensus(ctx, a, limit)
+		c, err := l.awaitCensus(ctx, a, limit)
 		if err != nil || c.isSplit() {
 			return c, err
 		}
@@ -71,18 +75,36 @@ func (l *leftovers) findSplit(ctx context.Context) (*census, error) {
 	return nil, nil
 }
 
+// awaitCensus repeats a census within limit, because brokers return one by one after a crash.
+func (l *leftovers) awaitCensus(ctx context.Context, a attempt, limit time.Duration) (*census, error) {
+	for began := time.Now(); ; {
+		c, err := l.takeCensus(ctx, a, limit-time.Since(began))
+		if err != nil || c.isSplit() || !c.mayImprove() || limit-time.Since(began) < 2*censusPause {
+			return c, err
+		}
+		l.reportCause("cannot read yet how the last transaction has ended: " + c.describeObstacles())
+		if err := connect.Sleep(ctx, censusPause); err != nil {
+			return nil, err
+		}
+	}
+}
+
 // acceptIncomplete is for a split whose records were not all found. A partition without a leader is waited for.
 func (c *census) acceptIncomplete(confirm ConfirmLoss) error {
 	what := fmt.Sprintf("Kafka has committed the transaction of position %s in only some of its partitions, "+
 		"and walrelay can read %d of its %d records", c.at, c.found(), c.records)
-	if !c.hasState {
-		what += ", but not its checkpoint"
+	lost, lsn := "the records that cannot be read", c.at.LSN.String()
+	if !c.hasState { // nothing is copied, so the user moves the checkpoint past the transaction
+		what, lost = what+", but not its checkpoint", "its aborted records"
+		if !c.at.Cut.IsZero() {
+			lsn = fmt.Sprintf("%s+%d", c.at.Cut.CommitLSN, c.at.Cut.Changes)
+		}
 	}
 	what += ": " + cmp.Or(c.describeObstacles(), "compaction, retention or a topic's deletion has removed the rest")
 	if confirm != nil {
-		return confirm(what + ". Continuing gives up the rest, so the topics may lack records for good.")
+		return confirm(fmt.Sprintf("%s. Continuing gives up %s.", what, lost))
 	}
-	if len(c.topicsWith(notLed)) > 0 {
+	if c.mayImprove() || len(c.topicsWith(leftOpen)) > 0 {
 		return errors.New(what)
 	}
 	var steps []string
@@ -94,7 +116,7 @@ func (c *census) acceptIncomplete(confirm ConfirmLoss) error {
 		steps = append(steps, "if the records cannot be read, start a new replay instead of resuming this one")
 	} else {
 		steps = append(steps,
-			fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s gives up the records that cannot be read", c.at.LSN),
+			fmt.Sprintf("walrelay checkpoint set -c FILE --lsn %s gives up %s", lsn, lost),
 			"walrelay verify -c FILE then lists what the topics lack")
 	}
 	return advise.With(&checkpoint.Refusal{What: what, Risk: "continuing could lose or repeat records"}, steps...)

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -19,6 +20,7 @@ type attempt struct {
 	checkpoints []*kgo.Record
 	committed   bool
 	ownEpoch    bool // no other transaction has its epoch
+	unmoved     bool // its position record is the last committed one, or a copy of that
 }
 
 func (a attempt) position() *kgo.Record { return a.checkpoints[len(a.checkpoints)-1] }
@@ -58,6 +60,7 @@ func (t *checkpointTail) add(r *kgo.Record) {
 	} else { // nothing follows an abort in its epoch
 		a.ownEpoch = t.loaded == nil || epochOf(t.loaded) != epochOf(a.position())
 	}
+	a.unmoved = t.loaded != nil && bytes.Equal(t.loaded.Value, a.position().Value)
 	var stamped bool
 	if a.stamp, stamped = stampOf(a.position()); !stamped || !a.completes {
 		t.attempts = nil
@@ -115,7 +118,7 @@ func (a attempt) decode(listed map[string]int32) (contents, error) {
 	}
 	c := contents{
 		at: cp.Position, topics: map[string]int32{}, replay: cp.Replay != nil,
-		hasState: a.committed || stateAt != checkpoint.StateInSameTxn,
+		hasState: a.unmoved || stateAt != checkpoint.StateInSameTxn,
 	}
 	for _, r := range a.checkpoints {
 		if string(r.Key) != checkpoint.KeyState {

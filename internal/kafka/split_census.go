@@ -22,6 +22,8 @@ const (
 	notLed      obstacle = "a partition has no leader"
 	brokersTime obstacle = "LogAppendTime hides which transaction a record belongs to"
 	cleaned     obstacle = "compaction or retention may have removed aborted records"
+	unanswered  obstacle = "a request has failed"
+	leftOpen    obstacle = "the transaction is still open, for lack of a leader or an ACL"
 	tooSlow     obstacle = "reading took too long"
 )
 
@@ -34,6 +36,7 @@ type census struct {
 	// overtaken means that a later transaction has committed, so Kafka has lost checkpoints. See Producer.FindLost.
 	overtaken bool
 	obstacles map[string]obstacle // by topic
+	failure   error               // of the first request that is unanswered
 }
 
 // isSplit reports whether one partition has committed the attempt, and another has not.
@@ -46,6 +49,23 @@ func (c *census) isSplit() bool {
 
 func (c *census) found() int { return c.visible + len(c.aborted) }
 
+// fail records that a request about a topic has failed.
+func (c *census) fail(topic string, err error) {
+	switch {
+	case TopicDenied(err):
+		c.obstacles[topic] = notAllowed
+	case errors.Is(err, context.DeadlineExceeded):
+		c.obstacles[topic] = tooSlow
+	default:
+		c.obstacles[topic], c.failure = unanswered, cmp.Or(c.failure, err)
+	}
+}
+
+// mayImprove reports whether a later census may find more records, without anybody's help.
+func (c *census) mayImprove() bool {
+	return c.found() < c.records && (len(c.topicsWith(notLed))+len(c.topicsWith(tooSlow)) > 0 || transient(c.failure))
+}
+
 // topicsWith returns the topics that have an obstacle, in order.
 func (c *census) topicsWith(o obstacle) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.obstacles)), func(topic string) bool { return c.obstacles[topic] != o })
@@ -55,6 +75,9 @@ func (c *census) describeObstacles() string {
 	var texts []string
 	for _, o := range slices.Compact(slices.Sorted(maps.Values(c.obstacles))) {
 		texts = append(texts, fmt.Sprintf("%s (%s)", o, listTopics(c.topicsWith(o))))
+	}
+	if c.failure != nil {
+		texts = append(texts, c.failure.Error())
 	}
 	return strings.Join(texts, "; ")
 }
@@ -66,12 +89,13 @@ func (l *leftovers) takeCensus(ctx context.Context, a attempt, limit time.Durati
 		return nil, err
 	}
 	c := &census{attempt: a, contents: decoded, obstacles: map[string]obstacle{}}
-	spans, err := l.writtenSince(ctx, c)
+	partitions, err := l.ledPartitions(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	spans := l.writtenSince(limited, c, partitions)
 	shortestFirst := func(a, b topicPartition) int { // other producers may have written much more
 		return cmp.Compare(spans[a].end-spans[a].start, spans[b].end-spans[b].start)
 	}
@@ -83,60 +107,52 @@ func (l *leftovers) takeCensus(ctx context.Context, a attempt, limit time.Durati
 			}
 			reading = limited
 		}
-		switch err := l.countPartition(reading, c, tp, spans[tp]); {
-		case err == nil:
-		case TopicDenied(err):
-			c.obstacles[tp.topic] = notAllowed
-		case reading.Err() != nil && ctx.Err() == nil:
-			c.obstacles[tp.topic] = tooSlow
-		default:
-			return nil, err
+		if err := l.countPartition(reading, c, tp, spans[tp]); err != nil {
+			c.fail(tp.topic, err)
 		}
 	}
-	return c, nil
+	return c, ctx.Err()
 }
 
-// writtenSince returns the offsets from the attempt's timestamp on, of each partition that has any.
-func (l *leftovers) writtenSince(ctx context.Context, c *census) (map[topicPartition]span, error) {
+// ledPartitions returns those partitions of the attempt's topics that have a leader.
+func (l *leftovers) ledPartitions(ctx context.Context, c *census) (partitions []topicPartition, err error) {
 	failed, err := l.leaders.refresh(ctx, keys(c.topics))
 	if err != nil {
 		return nil, err
 	}
-	var partitions []topicPartition
 	for topic := range c.topics {
-		switch err := failed[topic]; {
-		case TopicDenied(err):
-			c.obstacles[topic] = notAllowed
-		case err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition):
-			c.obstacles[topic] = notLed
+		if err := failed[topic]; err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			c.fail(topic, err)
 		}
 		for tp := (topicPartition{topic, 0}); l.leaders.has(tp); tp.partition++ {
-			if _, postponed := l.postponed.topics[topic]; postponed {
-				c.obstacles[topic] = l.whyPostponed(tp, c.obstacles[topic])
-			} else {
+			if l.leaders.isLed(tp) {
 				partitions = append(partitions, tp)
+			} else {
+				c.obstacles[topic] = notLed
 			}
 		}
 	}
-	starts, err := listOffsets(ctx, l.cl, partitions, c.millis, readUncommitted)
-	if err != nil {
-		return nil, err
-	}
-	maps.DeleteFunc(starts, func(_ topicPartition, start int64) bool { return start < 0 })
-	ends, err := listOffsets(ctx, l.cl, keys(starts), latest, readUncommitted)
-	spans := map[topicPartition]span{}
-	for tp, end := range ends {
-		spans[tp] = span{starts[tp], end}
-	}
-	return spans, err
+	return partitions, nil
 }
 
-// whyPostponed adds what one partition shows to the obstacle of its postponed topic.
-func (l *leftovers) whyPostponed(tp topicPartition, known obstacle) obstacle {
-	if !l.leaders.isLed(tp) {
-		return notLed
+// writtenSince returns the offsets from the attempt's timestamp on, of each partition that has any.
+func (l *leftovers) writtenSince(ctx context.Context, c *census, partitions []topicPartition) map[topicPartition]span {
+	list := func(partitions []topicPartition, timestamp int64) map[topicPartition]int64 {
+		offsets, err := listOffsets(ctx, l.cl, partitions, timestamp, readUncommitted)
+		for _, tp := range partitions {
+			if _, listed := offsets[tp]; !listed {
+				c.fail(tp.topic, err)
+			}
+		}
+		return offsets
 	}
-	return cmp.Or(known, notAllowed)
+	starts := list(partitions, c.millis)
+	maps.DeleteFunc(starts, func(_ topicPartition, start int64) bool { return start < 0 })
+	spans := map[topicPartition]span{}
+	for tp, end := range list(keys(starts), latest) {
+		spans[tp] = span{starts[tp], end}
+	}
+	return spans
 }
 
 // countPartition adds one partition to c. After an error it has added nothing.
@@ -152,10 +168,13 @@ func (l *leftovers) countPartition(ctx context.Context, c *census, tp topicParti
 	if err != nil {
 		return err
 	}
-	// Only a partition that no committed checkpoint lists can still be open. Its first write aborts that.
+	if _, postponed := l.postponed.topics[tp.topic]; postponed && t.open != nil {
+		t.open, t.obstacle = nil, leftOpen
+	}
+	// Otherwise only a partition that no committed checkpoint lists can still be open. Its first write aborts that.
 	c.aborted = append(append(c.aborted, t.aborted...), t.open...)
 	c.visible, c.overtaken = c.visible+t.visible, c.overtaken || t.overtaken
-	if t.obstacle != "" {
+	if t.obstacle != "" && c.obstacles[tp.topic] == "" {
 		c.obstacles[tp.topic] = t.obstacle
 	}
 	return nil
@@ -170,13 +189,12 @@ func (l *leftovers) tallyPartition(ctx context.Context, c *census, tp topicParti
 		for _, r := range records {
 			t.add(r)
 		}
-		decided := t.visible+len(t.aborted) > 0 || c.found() == c.records
-		if decided && t.open == nil && !t.later && t.foreign > lostRecords {
+		if (t.decided() || c.found() == c.records) && t.open == nil && !t.later && t.foreign > lostRecords {
 			return errEnough
 		}
 		return nil
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errEnough) || ctx.Err() != nil && t.decided() {
 		return t, nil
 	}
 	return t, err

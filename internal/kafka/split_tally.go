@@ -16,6 +16,8 @@ type tally struct {
 	brokersTime bool // message.timestamp.type=LogAppendTime
 }
 
+func (t *tally) decided() bool { return t.visible+len(t.aborted) > 0 }
+
 func (t *tally) add(r *kgo.Record) {
 	appendTime := r.Attrs.TimestampType() > 0
 	t.brokersTime = t.brokersTime || appendTime

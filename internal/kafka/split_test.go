@@ -200,6 +200,15 @@ func otherSplits() map[string]func(*splitShop) {
 			s.restart()
 			s.want("1", "9", "5")
 		},
+		"a first delivery, with a state record, is split twice": func(s *splitShop) {
+			s.restart()
+			s.dieBeforeCommit(s.row("5"))
+			s.commitOnly(s.checkpointTopic())
+			s.dieWhileCompleting()
+			s.commitOnly(s.rows)
+			s.restart()
+			s.want("1", "5")
+		},
 		"all aborted records are gone": func(s *splitShop) {
 			s.commitOnly(s.checkpointTopic(), s.other)
 			s.deleteRowsBefore(4)
@@ -270,5 +279,39 @@ func TestAStampCountsTheRecordsOfItsTransaction(t *testing.T) {
 	s.store.loaded.ProducerID++
 	if _, ok := stampOf(s.store.loaded); ok {
 		t.Error("a mirror's copy counts as stamped")
+	}
+}
+
+func TestACensusWaitsOnlyForFailuresThatPass(t *testing.T) {
+	if harness.KafkaIsReal() {
+		t.Skip("real brokers cannot be made to answer so")
+	}
+	for failure, want := range map[*kerr.Error]int{kerr.OffsetNotAvailable: 1, kerr.UnsupportedForMessageFormat: 0} {
+		t.Run(failure.Message, func(t *testing.T) {
+			t.Parallel()
+			s := newShop(t, harness.Kafka(t))
+			p, _ := s.start()
+			s.deliver(p, s.batch(ids(testTable(t), "1")...))
+			p, cp := s.start()
+			p.leftovers.start.listed = cp.Partitions
+			trouble := &Trouble{}
+			p.leftovers.o.Client.Trouble = trouble
+			fake := s.kafka.Fake()
+			fake.ControlKey(kmsg.ListOffsets.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+				fake.KeepControl()
+				resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+				resp.Topics = []kmsg.ListOffsetsResponseTopic{{
+					Topic: s.topic("t"), Partitions: []kmsg.ListOffsetsResponseTopicPartition{{ErrorCode: failure.Code}},
+				}}
+				trouble.mu.Lock()
+				defer trouble.mu.Unlock()
+				return resp, nil, trouble.failure == "" // until the census reports its wait
+			})
+			found, _ := stampOf(s.store.loaded)
+			last := attempt{stamp: found, checkpoints: []*kgo.Record{s.store.loaded}, committed: true}
+			if c, err := p.leftovers.awaitCensus(s.context(), last, time.Minute); err != nil || c.visible != want {
+				t.Fatalf("census %+v; error %v", c, err)
+			}
+		})
 	}
 }

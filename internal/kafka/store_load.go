@@ -58,10 +58,9 @@ func (s *Store) loadOnce(
 		return c, false, err
 	}
 	r, err := s.lastBefore(ctx, sp.start, sp.end, checkpoint.KeyPosition)
-	if err != nil || r == nil {
+	if s.loaded = r; err != nil || r == nil {
 		return c, false, err
 	}
-	s.loaded = r
 	if peeked != nil && s.peeked != (recordIdentity{}) && s.peeked == identify(r) {
 		return *peeked, true, nil
 	}

@@ -35,6 +35,8 @@ type SetOptions struct {
 	Takeover bool
 	// Confirm is called before anything is changed. An error cancels the move.
 	Confirm func(consequences string) error
+	// ConfirmLoss is called first, if Kafka has lost a part of the last delivery. If it is nil, that is refused.
+	ConfirmLoss kafka.ConfirmLoss
 }
 
 // unknownCount stands in a SetResult for transactions and changes that cannot be counted.
@@ -142,10 +144,7 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 		}
 		defer stream.Abort()
 	}
-	fence := kafka.FenceOptions{Confirmed: slot.ConfirmedFlush}
-	if !o.Once {
-		fence.ConfirmLoss = o.Confirm
-	}
+	fence := kafka.FenceOptions{Confirmed: slot.ConfirmedFlush, ConfirmLoss: o.ConfirmLoss}
 	if err := s.producer.FenceWith(ctx, fence); err != nil {
 		return SetResult{}, err
 	}
