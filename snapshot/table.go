@@ -228,8 +228,10 @@ func (t *table) stored() checkpoint.TableProgress {
 		return p
 	}
 	if p.Again = nil; p.State == checkpoint.TableReading && !p.Whole {
-		p.State, p.Key, p.Ranges, p.Pages, p.Rows = checkpoint.TablePending, nil, nil, nil, 0
-		p.Newest = ""
+		if onlyCompletes := t.resumed && len(p.Ranges) == 0 && p.Request == nil; !onlyCompletes {
+			p.Key, p.Rows = nil, 0 // see policy.LostKeys
+		}
+		p.State, p.Ranges, p.Pages, p.Newest = checkpoint.TablePending, nil, nil, ""
 	}
 	return p
 }

@@ -161,6 +161,10 @@ func (r *roster) resumeTable(
 	if !stored {
 		r.markWithheld(t)
 	}
+	if policy.LostKeys(p) {
+		p = r.replaceLostKeys(t, p)
+		stored = p.State != checkpoint.TableDone
+	}
 	switch wanted := r.o.Planner.Selection.Wanted(t); {
 	case plan.MustFinish(p) && !wanted:
 		r.o.Logger.Warn().Str("table", t.String()).

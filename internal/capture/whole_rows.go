@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -40,6 +41,17 @@ func (g *Coordinator) CompleteRow(ctx context.Context, c *replication.Change, no
 
 // RowCompleted cancels the read of the current change's row, because a lookup has given its record every value.
 func (g *Coordinator) RowCompleted(c *replication.Change) { sealed.Open(g.merger).Completed(c) }
+
+// replaceLostKeys returns the progress of a table with policy.LostKeys. A comparison finds the rows whose last record
+// lacks a value. It may overlook one that has entered a row filter, so that takes the whole read.
+func (r *roster) replaceLostKeys(t snapshot.Table, p checkpoint.TableProgress) checkpoint.TableProgress {
+	if !r.o.Sweep.Format.Router.Extras.WholeRows || t.Where != "" || p.Paused {
+		p.Key, p.Rows = nil, 0
+		return p
+	}
+	r.members.MarkDue(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyKeysLost})
+	return checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: p.Rows}
+}
 
 func (g *Coordinator) markIncomplete(t snapshot.Table) {
 	g.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete}, fmt.Sprintf(

@@ -106,7 +106,13 @@ func CompletesRows(p checkpoint.TableProgress) bool {
 	return ReadsOnlyKeys(p) && p.Key != nil && p.Request == nil
 }
 
-// OnlyCompletes reports whether such a read is running, and nothing else makes its table busy.
+// LostKeys reports whether p is the stored form of such a read, whose keys are hidden. Unless something else finds those
+// rows, it resumes as a read of the whole table.
+func LostKeys(p checkpoint.TableProgress) bool {
+	return p.State == checkpoint.TablePending && p.Key != nil && p.Request == nil
+}
+
+// OnlyCompletes reports whether a read CompletesRows, and nothing else makes its table busy.
 func OnlyCompletes(m checkpoint.Member, p checkpoint.TableProgress) bool {
 	return CompletesRows(p) && !p.Paused && !StateOf(m, checkpoint.TableProgress{}).Busy()
 }

@@ -47,6 +47,7 @@ var released = []struct {
 	{"approved:deletes", Approved, ForDeletes, ""},
 	{"paused", Paused, "", ""},
 	{"doubt:value", Doubt, "", WhyValueLacking},
+	{"doubt:unlisted", Doubt, "", WhyKeysLost},
 	{"old:columns", OldRecords, "", WhyColumnRules},
 	{"old:excluded", OldRecords, "", WhyColumnExcluded},
 	{"old:format", OldRecords, "", WhyFormat},

@@ -87,6 +87,9 @@ const (
 	WhyEarlyWholeRead  Subject = "it cannot be read by key, and rows were sent before its first read"
 )
 
+// WhyKeysLost is a subject of Due or Doubt. See policy.LostKeys.
+const WhyKeysLost Subject = "unlisted"
+
 // The subjects for a change of what records contain. They belong to OldRecords, Due or Doubt.
 const (
 	WhyValueLacking   Subject = "value"

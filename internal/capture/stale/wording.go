@@ -53,6 +53,7 @@ var subjectTexts = map[Subject]string{
 	WhyEarlyWholeRead:  "it cannot be read by key, and rows were sent before its first read",
 
 	WhyValueLacking:   "earlier records lack the value of an added or renamed column",
+	WhyKeysLost:       "rows with a masked key were waiting for their large values at a restart",
 	WhyColumnRules:    "earlier records lack a column that is now sent, or have it with another mask",
 	WhyColumnExcluded: "earlier records have a column that is now excluded",
 	WhyFormat:         "earlier records have another format",

@@ -87,6 +87,23 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 	migrate("ALTER TABLE orders ADD serial_id serial PRIMARY KEY", "serial_id")
 }
 
+// The checkpoint may not hold the key of a row that waits for its large value. A composite is never looked up.
+func TestARestartSendsOnlyTheIncompleteRowsOfATableWithAMaskedKey(t *testing.T) {
+	t.Parallel()
+	b := newSnapshotFixture(t, `CREATE TYPE page AS (body text); CREATE TABLE users (email text PRIMARY KEY, n int, bio page);
+		INSERT INTO users SELECT g, 0, ROW(`+largeNote+`)::page FROM generate_series(1, 10) g`)
+	b.set("defaults", 2)
+	b.set("source.columns", map[string]any{"public.users": map[string]any{"mask": map[string]string{"email": "sha256"}}})
+	b.untilCaughtUp()
+	b.pg.Exec("UPDATE users SET n = 1 WHERE email = '1'")
+	b.killedAt(killpoint.Committed, 1)
+	b.untilCaughtUp()
+	records := b.kafka.Committed(t, b.topic("users"))
+	if last := string(records[len(records)-1].Value); len(records) != 12 || len(last) < 6400 || !strings.Contains(last, `"n":1`) {
+		t.Errorf("%d records, want 10 rows, the update and its whole row; the last is %.200s", len(records), last)
+	}
+}
+
 func TestAnAdministratorCreatesTopicsAsTheConnectorWould(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t)
