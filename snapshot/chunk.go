@@ -27,8 +27,8 @@ type Table struct {
 	Configured []string
 	// Estimate is the planner's row count; -1 if unknown.
 	Estimate int64
-	// HiddenKey means that the key includes hidden columns. The checkpoint then holds no keys, and a restart reads
-	// the table from the beginning.
+	// HiddenKey means that the key includes hidden columns. The checkpoint then holds no keys, so a read cannot
+	// resume after a restart.
 	HiddenKey bool
 	// Outbox means that the rows are events, which must not be emitted twice.
 	Outbox bool

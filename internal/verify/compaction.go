@@ -18,6 +18,7 @@ type compaction struct {
 	active bool
 	// promised means that the connector keeps last records whole, so one that is not is a difference.
 	promised bool
+	sought   bool // see audit.Search.Incomplete
 	// superseded has the keys with a record that the snapshot does not see.
 	superseded *keySet
 }
@@ -25,7 +26,9 @@ type compaction struct {
 // noteCompaction must precede the read of the topic.
 func (c *tablePass) noteCompaction(ctx context.Context) error {
 	promised := c.o.Router.Extras.WholeRows && c.needsAllValues()
-	needless := c.audit.search() != nil && !promised
+	search := c.audit.search()
+	sought := search != nil && search.Incomplete
+	needless := search != nil && !promised && !sought
 	if c.digests || c.keyless || needless {
 		return nil
 	}
@@ -34,7 +37,7 @@ func (c *tablePass) noteCompaction(ctx context.Context) error {
 		return nil
 	}
 	c.comparison.compaction = compaction{
-		active: strings.Contains(config["cleanup.policy"], "compact"), promised: promised,
+		active: strings.Contains(config["cleanup.policy"], "compact"), promised: promised, sought: sought,
 		superseded: newKeySet(c.maxDeferred()),
 	}
 	return err
@@ -51,7 +54,8 @@ func (c *comparison) supersede(key []byte) {
 // expanded in w.
 func (c *comparison) judgeLast(w *worker, r row, last change) (differs bool) {
 	k := &c.compaction
-	if !k.active || r.leftOut || last.flags&flagUncertain != 0 || k.superseded.has(c.hash(r.key)) {
+	excused := r.leftOut && !k.sought
+	if !k.active || excused || last.flags&flagUncertain != 0 || k.superseded.has(c.hash(r.key)) {
 		return false
 	}
 	c.fill(w, []change{last})
@@ -65,7 +69,7 @@ func (c *comparison) judgeLast(w *worker, r row, last change) (differs bool) {
 	}
 	switch {
 	case d.Columns == nil:
-	case k.promised && !k.superseded.overflow:
+	case k.sought, k.promised && !k.superseded.overflow:
 		c.addMismatch(w, d, false)
 		return true
 	default:

@@ -14,6 +14,8 @@ type Search struct {
 	// Lost means that rows may have left without a delete. Keys that may be kept, or another writer's, are then listed
 	// too, and the gate decides about them.
 	Lost bool
+	// Incomplete means that last records in a compacted topic may lack large values. Each such row is then listed.
+	Incomplete bool
 	// Limit is how many records the topic may have; 0 for any number.
 	Limit int64
 	// Memory limits Searched.Keys and Result.Gone, in bytes.

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/capture/membership"
 	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/capture/sweep"
@@ -161,6 +162,7 @@ func (s *Set) newJob(tables []snapshot.Table) {
 		c := &comparison{question: questionOf(m), table: t, topic: s.o.Topic(t.Schema, t.Name), member: m}
 		c.began, c.progress.Rate = max(s.o.Received(), s.members.LastPoll()), &s.background.rate
 		search := &audit.Search{Missed: c.missed, Lost: c.lost, Memory: maxPending / len(tables), Progress: &c.progress}
+		search.Incomplete = slices.ContainsFunc(c.needs, func(n membership.Need) bool { return n.Why == stale.WhyKeysLost })
 		if !c.approved {
 			search.Limit = s.o.Selection.RereadLimit
 		}

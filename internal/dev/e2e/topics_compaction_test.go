@@ -2,10 +2,12 @@ package e2e
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -90,17 +92,30 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 // The checkpoint may not hold the key of a row that waits for its large value. A composite is never looked up.
 func TestARestartSendsOnlyTheIncompleteRowsOfATableWithAMaskedKey(t *testing.T) {
 	t.Parallel()
-	b := newSnapshotFixture(t, `CREATE TYPE page AS (body text); CREATE TABLE users (email text PRIMARY KEY, n int, bio page);
-		INSERT INTO users SELECT g, 0, ROW(`+largeNote+`)::page FROM generate_series(1, 10) g`)
-	b.set("defaults", 2)
-	b.set("source.columns", map[string]any{"public.users": map[string]any{"mask": map[string]string{"email": "sha256"}}})
-	b.untilCaughtUp()
-	b.pg.Exec("UPDATE users SET n = 1 WHERE email = '1'")
-	b.killedAt(killpoint.Committed, 1)
-	b.untilCaughtUp()
-	records := b.kafka.Committed(t, b.topic("users"))
-	if last := string(records[len(records)-1].Value); len(records) != 12 || len(last) < 6400 || !strings.Contains(last, `"n":1`) {
-		t.Errorf("%d records, want 10 rows, the update and its whole row; the last is %.200s", len(records), last)
+	for key, c := range map[string]struct {
+		value any
+		rows  int
+	}{
+		"snapshot.old-records": {"report", 10},
+		"snapshot.rows":        {map[string]string{"public.users": "email <> '1'"}, 9},
+	} {
+		t.Run(key, func(t *testing.T) {
+			t.Parallel()
+			b := newSnapshotFixture(t, `CREATE TYPE page AS (body text); CREATE TABLE users (email text PRIMARY KEY, n int, bio page);
+				INSERT INTO users SELECT g, 0, ROW(`+largeNote+`)::page FROM generate_series(1, 10) g`)
+			b.set("defaults", 2)
+			b.set(key, c.value)
+			b.set("source.columns", map[string]any{"public.users": map[string]any{"mask": map[string]string{"email": "sha256"}}})
+			b.untilCaughtUp()
+			b.pg.Exec("UPDATE users SET n = 1 WHERE email = '1'")
+			b.killedAt(killpoint.Committed, 1)
+			b.untilCaughtUp()
+			records := b.kafka.Committed(t, b.topic("users"))
+			whole := slices.ContainsFunc(records, func(r *kgo.Record) bool { return len(r.Value) > 6400 && strings.Contains(string(r.Value), `"n":1`) })
+			if len(records) != c.rows+2 || !whole {
+				t.Errorf("%d records, want %d rows, the update and its whole row; that is there: %t", len(records), c.rows, whole)
+			}
+		})
 	}
 }
 
