@@ -47,7 +47,8 @@ func (g *Coordinator) RowCompleted(c *replication.Change) { sealed.Open(g.merger
 func (r *roster) replaceLostKeys(t snapshot.Table, p checkpoint.TableProgress) checkpoint.TableProgress {
 	findable := r.o.Sweep.Format.Router.Extras.WholeRows && r.o.Compare != nil && t.Where == "" && !t.Outbox
 	repair := r.members.Member(t.String()).Repair
-	if inRepair := repair != nil && repair.Reading; !findable || inRepair || p.Paused {
+	inRepair := repair != nil && repair.Reading
+	if !findable || inRepair || p.Paused {
 		p.Key, p.Rows = nil, 0
 		return p
 	}

@@ -49,7 +49,8 @@ func (p *Producer) FenceWith(ctx context.Context, o FenceOptions) error {
 			return err
 		}
 		completed, err := p.completeSplit(ctx, o.ConfirmLoss)
-		if p.leftovers.start = (startFacts{}); !completed {
+		p.leftovers.start = startFacts{} // frees the loaded checkpoint
+		if !completed {
 			return err
 		}
 		if err := p.useNewClient(forDelivery); err != nil {

@@ -46,7 +46,7 @@ func (t *checkpointTail) add(r *kgo.Record) {
 		return
 	}
 	var marker kmsg.EndTxnMarker
-	if marker.ReadFrom(r.Value) == nil { // other services leave the value empty
+	if marker.ReadFrom(r.Value) == nil { // without an epoch, only the leader shows an election
 		t.coordinators[marker.CoordinatorEpoch] = true
 	}
 	a := attempt{checkpoints: t.open[r.ProducerID], committed: !isAbort(r.Key)}

@@ -63,7 +63,8 @@ func (c *census) fail(topic string, err error) {
 
 // mayImprove reports whether a later census may find more records, without anybody's help.
 func (c *census) mayImprove() bool {
-	return c.found() < c.records && (len(c.topicsWith(notLed))+len(c.topicsWith(tooSlow)) > 0 || transient(c.failure))
+	mayPass := len(c.topicsWith(notLed))+len(c.topicsWith(tooSlow)) > 0 || transient(c.failure)
+	return c.found() < c.records && mayPass
 }
 
 // topicsWith returns the topics that have an obstacle, in order.
@@ -189,12 +190,14 @@ func (l *leftovers) tallyPartition(ctx context.Context, c *census, tp topicParti
 		for _, r := range records {
 			t.add(r)
 		}
-		if (t.decided() || c.found() == c.records) && t.open == nil && !t.later && t.foreign > lostRecords {
+		counted := t.decided() || c.found() == c.records
+		if counted && t.open == nil && !t.later && t.foreign > lostRecords {
 			return errEnough
 		}
 		return nil
 	})
-	if errors.Is(err, errEnough) || ctx.Err() != nil && t.decided() {
+	decidedInTime := ctx.Err() != nil && t.decided()
+	if errors.Is(err, errEnough) || decidedInTime {
 		return t, nil
 	}
 	return t, err
