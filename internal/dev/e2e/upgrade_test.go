@@ -30,6 +30,7 @@ var upgradeCases = []struct {
 	{"snapshot", []string{"bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd", "c560d6f"}, upgradeInSnapshot},
 	{"marks", []string{"bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeWithUnmarkedRows},
 	{"replay", []string{"bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeInReplay},
+	{"back-from-set-2", []string{"bf90e6de"}, upgradeAfterGoingBackFromSet2},
 	{"quiet-topic", []string{"028d2fd"}, upgradeKeepsEmptyTopic},
 	{"back-and-forth", []string{"028d2fd"}, upgradeAfterGoingBack},
 	{"keys", []string{"028d2fd"}, upgradeReportsKeys},
@@ -153,6 +154,38 @@ func upgradeWithUnmarkedRows(u *upgrade) {
 	}
 	if n := len(u.kafka.Committed(u.t, topic)); n != 300 {
 		u.t.Errorf("%d events, want 300", n)
+	}
+}
+
+// upgradeAfterGoingBackFromSet2 follows the steps for going back in checkpoint/FORMAT.md.
+func upgradeAfterGoingBackFromSet2(u *upgrade) {
+	topic := u.name + ".events"
+	u.pg.Exec(`CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_type text, aggregate_id text, payload jsonb)`)
+	u.set("outbox", []any{map[string]any{"table": "public.outbox", "topic": topic, "snapshot": "all"}})
+	runNew := func() {
+		u.set("defaults", 2)
+		u.untilCaughtUp()
+	}
+	goBack := func() {
+		delete(u.yaml, "defaults")
+		u.set("source.toast", "lookup")
+		u.runOld()
+	}
+	var want []string
+	for i, run := range []func(){runNew, runNew, goBack, runNew} {
+		id := i + 1
+		u.pg.Exec(fmt.Sprintf(`INSERT INTO t VALUES (%[1]d);
+			INSERT INTO outbox VALUES (%[1]d, 'order', 'a', '%[1]d')`, id))
+		want = append(want, fmt.Sprint(id))
+		run()
+		u.wantIDs("t", idRange(1, id))
+		var got []string
+		for _, r := range u.kafka.WaitCommitted(u.t, topic, id) {
+			got = append(got, string(r.Value))
+		}
+		if !slices.Equal(got, want) {
+			u.t.Fatalf("after run %d, the events are %v, want %v", id, got, want)
+		}
 	}
 }
 
