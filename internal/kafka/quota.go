@@ -46,6 +46,18 @@ func throttledSince(cl *kgo.Client, since time.Time) bool {
 // OnBrokerThrottle implements kgo.HookBrokerThrottle.
 func (l *throttleLog) OnBrokerThrottle(broker kgo.BrokerMetadata, pause time.Duration, after bool) {
 	l.seen.OnBrokerThrottle(broker, pause, after)
+	l.warn(pause)
+}
+
+// warnOfRefusedTopic logs that the quota has refused a topic. The hook can miss that: Kafka deducts the request's
+// duration from the pause, so a slow answer has none.
+func warnOfRefusedTopic(cl *kgo.Client) {
+	if l, ok := cl.Context().Value(throttleKey{}).(*throttleLog); ok {
+		l.warn(createRetryAfter)
+	}
+}
+
+func (l *throttleLog) warn(pause time.Duration) {
 	l.sometimes.Do(func() {
 		l.log.Warn().Dur("pause_seconds", pause).Msg("a broker throttles this client, which continues more slowly; " +
 			"check its quotas: controller_mutation_rate for new and deleted topics, consumer_byte_rate for reads")

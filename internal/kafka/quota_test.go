@@ -2,11 +2,13 @@ package kafka
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -61,6 +63,28 @@ func TestTheCheckpointTopicWaitsForTheQuota(t *testing.T) {
 	for _, err := range []error{store.CheckTopic(t.Context()), store.EnsureTopic(t.Context())} {
 		if err != nil || fault.Hits() != 2 {
 			t.Errorf("after %d refusals: %v", fault.Hits(), err)
+		}
+	}
+}
+
+func TestATopicThatTheQuotaRefusesWithoutAPauseIsLogged(t *testing.T) {
+	_, cluster := fakeKafka(t)
+	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.CreateTopics}, Err: kerr.ThrottlingQuotaExceeded, Count: -1})
+	var warned atomic.Bool
+	log := zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if strings.Contains(message, "controller_mutation_rate") {
+			warned.Store(true)
+		}
+	}))
+	cl, err := NewAdminClient(ClientOptions{Brokers: cluster.ListenAddrs(), Logger: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	spec := TopicSpec{Create: true, Partitions: 1, ReplicationFactor: -1}
+	for _, dryRun := range []bool{true, false} { // a dry run does not wait for the quota
+		if _, err := NewTopics(cl).create(t.Context(), []string{"t"}, spec, dryRun); err != nil || warned.Load() == dryRun {
+			t.Errorf("dry run: %t, warned: %t, error: %v", dryRun, warned.Load(), err)
 		}
 	}
 }

@@ -158,6 +158,9 @@ func (c *Topics) create(ctx context.Context, names []string, spec TopicSpec, dry
 			}
 		}
 	}
+	if result.throttled && !dryRun {
+		warnOfRefusedTopic(c.cl)
+	}
 	return result, nil
 }
 

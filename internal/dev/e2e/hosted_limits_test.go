@@ -75,13 +75,13 @@ func TestCheckFindsATopicThatIsNotAsTheFileAsks(t *testing.T) {
 	}
 }
 
-// The quota allows a burst of 55 partitions. The tables need 72.
+// The quota allows a burst of 55 partitions. The tables need 90, more than a slow controller adds to it meanwhile.
 //
 //test:real-kafka
 func TestQuotasOnlySlowTheConnectorDown(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t)
-	for i := range 10 {
+	for i := range 13 {
 		r.asApp(fmt.Sprintf("CREATE TABLE t%d (id int PRIMARY KEY)", i))
 	}
 	r.asApp(`INSERT INTO orders SELECT i, (SELECT string_agg(md5(i || ':' || j), '') FROM generate_series(1, 30) j)
