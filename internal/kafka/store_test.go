@@ -452,17 +452,19 @@ func TestNeverCommittedDetectsCommitMarkers(t *testing.T) {
 func TestLoadReadsLittleOfALongLog(t *testing.T) {
 	eachCluster(t, func(t *testing.T, c cluster) {
 		s := c.store(t)
-		w := c.writer(t, s, checkpoint.Checkpoint{}, kgo.ProducerBatchMaxBytes(1024), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(1<<18))
+		w := c.writer(t, s, checkpoint.Checkpoint{}, kgo.ProducerBatchMaxBytes(1024), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(1<<18),
+			kgo.TransactionTimeout(10*time.Minute)) // such small batches are slow on a busy machine
 		w.log.SetPartitions("a", 6)
 		w.deliver(t, kgo.TryCommit)
 		const n = 40_000 // several times fetchBytes
 		for range 4 {
 			w.begin(t)
+			var records []*kgo.Record
 			for range n / 4 {
 				p := w.next()
-				w.Produce(t.Context(), &kgo.Record{Topic: w.topic, Key: []byte("position"), Value: checkpoint.EncodePosition(nil, &p, 0, nil)}, nil)
+				records = append(records, &kgo.Record{Topic: w.topic, Key: []byte("position"), Value: checkpoint.EncodePosition(nil, &p, 0, nil)})
 			}
-			if err := w.Flush(t.Context()); err != nil {
+			if err := w.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 			w.end(t, kgo.TryCommit)
