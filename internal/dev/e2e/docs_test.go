@@ -243,7 +243,7 @@ func (r *docReader) commands(script string) {
 		r.stop()
 	}
 	r.sh(r.local(script))
-	// That command only stores a request. A later verify would refuse the table while it is being read.
+	// "snapshot" only stores a request. A later verify would refuse the table while it is being read.
 	if strings.Contains(script, "walrelay snapshot") {
 		r.stop()
 		r.sh("walrelay run -c shop.yaml")

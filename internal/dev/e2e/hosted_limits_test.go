@@ -75,7 +75,7 @@ func TestCheckFindsATopicThatIsNotAsTheFileAsks(t *testing.T) {
 	}
 }
 
-// The quota allows a burst of 55 partitions. The tables need 90, more than a slow controller adds to it meanwhile.
+// The quota allows a burst of 55 partitions. The tables need 90, which leaves a margin for the quota's refill.
 //
 //test:real-kafka
 func TestQuotasOnlySlowTheConnectorDown(t *testing.T) {

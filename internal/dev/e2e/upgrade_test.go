@@ -157,7 +157,7 @@ func upgradeWithUnmarkedRows(u *upgrade) {
 	}
 }
 
-// upgradeAfterGoingBackFromSet2 follows the steps for going back in checkpoint/FORMAT.md.
+// upgradeAfterGoingBackFromSet2 goes back with an outbox whose columns were never renamed, and upgrades again.
 func upgradeAfterGoingBackFromSet2(u *upgrade) {
 	topic := u.name + ".events"
 	u.pg.Exec(`CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_type text, aggregate_id text, payload jsonb)`)
