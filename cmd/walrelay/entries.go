@@ -7,8 +7,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/template"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // tableEntries lists the table names and patterns in the configuration, so that the connector can report those that

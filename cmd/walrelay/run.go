@@ -18,17 +18,17 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/pollhold"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	tablerepair "github.com/walrelay/walrelay/internal/capture/repair"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector/credentials"
+	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/admin"
 	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
+	tablerepair "github.com/walrelay/walrelay/internal/repair"
+	"github.com/walrelay/walrelay/internal/repair/audit"
 )
 
 // newRunCommand returns the run command, which runs the connector.

@@ -2,9 +2,9 @@ package capture
 
 import (
 	"github.com/walrelay/walrelay/internal/base/sealed"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/internal/capture/repair"
+	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/repair"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/detect/partitions"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/capture/content"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/internal/detect/content"
+	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/detect/partitions"
 	"github.com/walrelay/walrelay/snapshot"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"io"
 
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/audit"
 )
 
 // compareTables is the audit.Compare of a script.

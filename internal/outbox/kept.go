@@ -8,7 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 // Kept has, by OID, the tables that ran with after: keep before their rows were marked or deleted. Rows of transactions

@@ -7,7 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/killpoint"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/replication"

@@ -7,9 +7,9 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/capture/identity"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/observe/series"
+	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/survey/identity"
 	"github.com/walrelay/walrelay/replication"
 )
 

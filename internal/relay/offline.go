@@ -11,11 +11,11 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 

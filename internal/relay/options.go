@@ -7,13 +7,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/repair"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
+	"github.com/walrelay/walrelay/internal/repair"
+	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -9,13 +9,13 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // Relay is the connector. It runs one session after another.

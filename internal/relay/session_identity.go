@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/identity"
+	"github.com/walrelay/walrelay/internal/survey/identity"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/routing/registry"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/internal/capture/repair"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair"
+	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/verify"
 	"github.com/walrelay/walrelay/router"
 )

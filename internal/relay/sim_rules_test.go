@@ -8,8 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -258,7 +259,7 @@ func (s *sim) followDecisions(cp *checkpoint.Checkpoint) {
 		if !s.did["dismiss "+t.id] {
 			continue
 		}
-		state, err := audit.ParseState(member.Audit)
+		state, err := auditstate.ParseState(member.Audit)
 		s.must(err)
 		if state.Kept.After(s.keptSince[name]) {
 			s.keptSince[name] = state.Kept

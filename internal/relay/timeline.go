@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/walrelay/walrelay/internal/capture/membership"
+	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/replication"
 )
 

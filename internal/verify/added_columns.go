@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/replication"
 )
 

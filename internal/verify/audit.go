@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )

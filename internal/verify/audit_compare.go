@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 )
 
 // openAudit adapts the comparison once the table's shape is known.
@@ -15,7 +15,7 @@ func (c *tablePass) openAudit() {
 		return
 	}
 	p, k := c.audit, &c.comparison
-	p.keyless, p.partial = c.keyless, p.task.To-p.task.From < audit.Slots && c.first() && !c.keyless
+	p.keyless, p.partial = c.keyless, p.task.To-p.task.From < auditstate.Slots && c.first() && !c.keyless
 	k.budget = c.o.Memory / 2 // there is one worker, and nothing is read meanwhile
 	compare := k.compareKey
 	switch {

@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -208,6 +209,6 @@ func (p *auditPass) outside(key []byte) bool {
 	if p == nil || !p.partial {
 		return false
 	}
-	slot := int(crc32.Checksum(key, crc32.MakeTable(crc32.Castagnoli)) % audit.Slots)
+	slot := int(crc32.Checksum(key, crc32.MakeTable(crc32.Castagnoli)) % auditstate.Slots)
 	return slot < p.task.From || slot >= p.task.To
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // Compaction keeps only the last record of a key. A value that this record lacks is lost to new consumers, or will be.

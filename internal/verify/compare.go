@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // comparison compares a table with its topic, one hash range at a time. The fields above mu do not change during
@@ -37,7 +37,7 @@ type comparison struct {
 	compareKey keyComparer
 	// foldsReplays means that replayed records are applied by offset like any other.
 	foldsReplays bool
-	// accepted is for duplicates, and kept for keys without a row; see audit.State.
+	// accepted is for duplicates, and kept for keys without a row; see auditstate.State.
 	accepted, kept horizon
 	retention      retention
 	compaction     compaction

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 )
 
 // With topics.compact-after, the connector reads a row again if an update lacks a large value. Ordinary writes can

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // After ADD, DROP or RENAME COLUMN, no older record has the bytes of its row. So the connector's comparisons give a

@@ -5,7 +5,7 @@ import (
 	"hash/maphash"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/capture/audit"
+	"github.com/walrelay/walrelay/internal/repair/audit"
 )
 
 func TestTheFirstPassDecidesRecordsFromBeforeColumnsWereAddedOrDropped(t *testing.T) {

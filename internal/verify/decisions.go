@@ -9,8 +9,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -47,7 +47,7 @@ func (h *horizon) covers(topic string, o order) bool {
 // applyDecisions adapts the comparison to what the operator has accepted, and to what the publication omits.
 func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 	k, m := &c.comparison, cp.Members[c.table.String()]
-	state, err := audit.ParseState(m.Audit)
+	state, err := auditstate.ParseState(m.Audit)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // Every entry begins with its key: see fold.AppendBytes.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/snapshot"
 )
 

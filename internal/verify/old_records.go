@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/content"
+	"github.com/walrelay/walrelay/internal/detect/content"
 )
 
 // needsAllValues reports whether neither the default of an added column nor a former name stands in for a value.

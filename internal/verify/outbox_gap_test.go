@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 func TestOnlyEvidenceShowsThatARowIsNewerThanItsOutbox(t *testing.T) {

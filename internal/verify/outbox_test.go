@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )

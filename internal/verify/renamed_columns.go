@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -6,9 +6,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
 )
 

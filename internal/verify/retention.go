@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 )
 
 // Once retention has shortened a topic, it is not known whether a row without a record has had one. A row that was
@@ -38,7 +38,7 @@ func (c *tablePass) chooseFloor(ctx context.Context, start fold.Offsets) error {
 	if fold.Span(nil, start) == 0 || skipsUpdates || c.firstRows != "" || c.audit.search() != nil {
 		return nil
 	}
-	state, err := audit.ParseState(c.member.Audit)
+	state, err := auditstate.ParseState(c.member.Audit)
 	if err != nil || !state.Floor.Retained(start) || state.Floor.TopicID != c.member.Topic.ID {
 		return err
 	}
@@ -60,12 +60,12 @@ func (c *tablePass) rowTest() string {
 
 // nextFloor returns the floor of this pass. Its offsets were listed before its snapshot, so a transaction that had not
 // ended by then has its records after them.
-func (c *tablePass) nextFloor() audit.Floor {
+func (c *tablePass) nextFloor() auditstate.Floor {
 	keepsEveryKey := c.audit.loss.compacted && !c.audit.loss.expired
 	if c.o.Simulated != nil || keepsEveryKey { // simulated rows have no xmin in SQL
-		return audit.Floor{}
+		return auditstate.Floor{}
 	}
-	return audit.Floor{XID: c.mvcc.Xmax, Offsets: c.ends, File: c.member.File, TopicID: c.member.Topic.ID}
+	return auditstate.Floor{XID: c.mvcc.Xmax, Offsets: c.ends, File: c.member.File, TopicID: c.member.Topic.ID}
 }
 
 // noteRetention must follow the read of the topic, during which retention may have moved on.

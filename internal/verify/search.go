@@ -5,9 +5,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/internal/capture/sweep"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/repair/sweep"
 )
 
 // This file adapts the audit's passes to an automatic repair; see audit.Search. The first pass decides every key whose

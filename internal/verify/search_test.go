@@ -6,8 +6,9 @@ import (
 	"hash/maphash"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -23,7 +24,7 @@ func TestALargeValueThatHasExpiredIsNoDifferenceForASearch(t *testing.T) {
 		"an insert lacks it":     {"c", `{"id":1,"n":1}`, true, 1, 0},
 		"a young topic":          {"u", `{"id":1,"n":1}`, false, 1, 0},
 	} {
-		r, again := &round{task: audit.Task{To: audit.Slots, Strict: true, Search: &audit.Search{}}}, true
+		r, again := &round{task: audit.Task{To: auditstate.Slots, Strict: true, Search: &audit.Search{}}}, true
 		for next := (pass{seed: maphash.MakeSeed(), digests: true}); again; {
 			next.audit = &auditPass{round: r, ctx: t.Context(), expired: c.expired}
 			b := newBed(t, 1<<20, next)

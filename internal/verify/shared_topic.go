@@ -11,8 +11,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
+	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // This file decides which records of a topic concern the table, if other tables or connectors write there too.

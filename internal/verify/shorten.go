@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strconv"
 
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // The rows in the second pass of a search mostly have large values. Nobody sees those, so hashes take their place.

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/fold"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/format"
@@ -52,8 +52,8 @@ type tablePass struct {
 	firstRows  string // see firstRowsOf
 	deleted    bool   // the topic's oldest records are gone
 	expiry     fold.Expiry
-	floor      audit.Floor // see chooseFloor
-	recent     bool        // the current row is after it
+	floor      auditstate.Floor // see chooseFloor
+	recent     bool             // the current row is after it
 	// noTopic is the refusal for a topic that is not created yet. That is in order while the table has no row.
 	noTopic       error
 	sample        sample

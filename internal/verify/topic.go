@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // listOffsets returns the start and end offsets of a topic, including open transactions. It returns a

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/internal/capture/sqlcond"
+	"github.com/walrelay/walrelay/internal/base/sqlcond"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/capture/guard"
+	"github.com/walrelay/walrelay/internal/survey/guard"
 	"github.com/walrelay/walrelay/replication"
 )
 

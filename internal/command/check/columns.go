@@ -12,7 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 

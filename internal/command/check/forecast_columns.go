@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/capture/content"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/stale"
-	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/detect/content"
+	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
+	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 

@@ -6,11 +6,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/partitions"
-	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -120,7 +120,7 @@ func (t *trial) workFor(f membership.Finding) work {
 // differsUnwarned reports whether the audit has found differences, or a warning was dismissed. The next comparison
 // sends those rows too, whatever its cause. Kept partitions leave the same trace as a dismissal, and cause no record.
 func differsUnwarned(m checkpoint.Member, keepsPartitions bool) bool {
-	state, err := audit.ParseState(m.Audit)
+	state, err := auditstate.ParseState(m.Audit)
 	dismissed := !state.Kept.IsZero() && !keepsPartitions
 	return err != nil || dismissed || len(state.Differences) > 0
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 )
 
 func TestTheForecastIsOKOnlyIfNothingIsSentOrAsked(t *testing.T) {

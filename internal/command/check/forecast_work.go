@@ -3,7 +3,7 @@ package check
 import (
 	"fmt"
 
-	"github.com/walrelay/walrelay/internal/capture/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 )
 
 // work is all that decides what the repair of one table reads and sends.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // manyTables returns the report on 1,000 tables of another role. Every hundredth has no key.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/capture/publisher"
+	"github.com/walrelay/walrelay/internal/survey/publisher"
 	"github.com/walrelay/walrelay/replication"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/capture/guard"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/survey/guard"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/wording"
-	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/router"
 	wire "github.com/walrelay/walrelay/router/schema"
 )

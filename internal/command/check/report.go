@@ -12,7 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
-	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // Values of Finding.Status.

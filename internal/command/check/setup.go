@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // This file tells the rights and publications that every new connector lacks from the findings that need a decision.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/router"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // checkKeys finds the tables that have no key, although their compacted topic needs one.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/capture/survey"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // This file checks what a repair needs of a table's topic: the right to read it, and all of its keys.

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/stale"
+	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 

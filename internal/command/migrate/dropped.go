@@ -3,8 +3,8 @@ package migrate
 import (
 	"context"
 
-	"github.com/walrelay/walrelay/internal/capture/membership"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
+	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 

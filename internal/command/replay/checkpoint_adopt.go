@@ -8,11 +8,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -103,7 +103,7 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 			continue
 		}
 		here := checkpoint.Member{
-			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Reread: m.Reread, Audit: audit.Decisions(m.Audit),
+			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Reread: m.Reread, Audit: auditstate.Decisions(m.Audit),
 			Stale: m.Stale && (m.Repair == nil || len(m.Marks) > 0), KeyForm: m.KeyForm, Placement: m.Placement,
 			FormerKeyTypes: m.FormerKeyTypes, WasOutbox: m.WasOutbox,
 		}

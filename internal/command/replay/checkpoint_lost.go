@@ -10,7 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 // A restored server gives out the OIDs of the lost history again. A new table with such an OID would be taken for the

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/policy"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )

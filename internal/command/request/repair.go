@@ -8,11 +8,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -94,7 +94,7 @@ func repairDone(ctx context.Context, store *kafka.Store, r checkpoint.Request, o
 	}
 	for _, table := range r.Tables {
 		m := cp.Members[table]
-		if state, err := audit.ParseState(m.Audit); err != nil || state.Requested && memberstate.IsCaptured(m) {
+		if state, err := auditstate.ParseState(m.Audit); err != nil || state.Requested && memberstate.IsCaptured(m) {
 			return false, err
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // listTables fills in source.tables for init --exact, and returns the tables that it selects. It excludes the other

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 

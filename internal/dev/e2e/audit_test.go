@@ -12,9 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 )
 
 // waitAudit waits until the audit's status of a table meets a condition.
@@ -247,7 +248,7 @@ CREATE TABLE random (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), `+columns+`)
 		if err != nil {
 			return false, err
 		}
-		state, err := audit.ParseState(cp.Members["public.numbered"].Audit)
+		state, err := auditstate.ParseState(cp.Members["public.numbered"].Audit)
 		return !state.Events.Floor.At.IsZero(), err
 	})
 	b.pg.Exec("DELETE FROM numbered")

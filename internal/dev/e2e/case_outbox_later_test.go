@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
-	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 // newScenarioWithoutOutbox reads existing rows, and has no outbox entry yet.

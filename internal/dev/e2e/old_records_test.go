@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/audit"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/repair/audit"
 )
 
 const threeRows = `CREATE TABLE t (id int PRIMARY KEY, v text, token text);

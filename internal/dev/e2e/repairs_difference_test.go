@@ -6,9 +6,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 func TestARepairSendsOnlyWhatDiffers(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/sharing"
-	"github.com/walrelay/walrelay/internal/capture/fold"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/fold"
 )
 
 // newShards returns connectors with one prefix, whose names end in a, b and so on. Each has its own database.

@@ -79,7 +79,7 @@ func TestImportRulesBite(t *testing.T) {
 		{"internal/kafka", []string{kgo, "checkpoint", "router"}},
 		{"internal/outbox", []string{kgo, pgconn, "router", "replication"}},
 		{"internal/dev/harness", []string{kgo, pgconn, "internal/command/demo/pgserver"}},
-		{"internal/command/newthing", []string{"internal/relay/anchor", "internal/capture/survey"}},
+		{"internal/command/newthing", []string{"internal/relay/anchor", "internal/survey"}},
 	}
 	if got := checkImports(allowed); len(got) > 0 {
 		t.Errorf("allowed, yet complained about: %v", got)
@@ -114,7 +114,7 @@ func TestImportRulesBite(t *testing.T) {
 		{"internal/kafka", []string{"github.com/twmb/franz-go/pkg/kfake"}},
 		{"internal/command/verify", []string{"internal/connector/credentials"}},
 		{"internal/capture", []string{"internal/command/verify"}},
-		{"internal/capture/repair", []string{"internal/verify"}},
+		{"internal/repair", []string{"internal/verify"}},
 		{"internal/polling", []string{"internal/relay"}},
 		{"internal/command/demo", []string{"internal/dev/harness"}},
 		{"internal/newthing", []string{"fmt"}},

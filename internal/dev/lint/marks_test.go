@@ -11,7 +11,7 @@ import (
 
 // Every part of capture uses marks and member states, and so do verify, routing and the commands.
 func TestMarksAndMemberStatesStandBelowCapture(t *testing.T) {
-	highest := map[string]layer{"internal/capture/stale": source, "internal/capture/memberstate": stored}
+	highest := map[string]layer{"internal/tablestate/stale": source, "internal/tablestate/memberstate": stored}
 	for _, p := range mustList(t, mustRoot(t)) {
 		limit, limited := highest[p.path]
 		if !limited {
@@ -48,7 +48,7 @@ func TestOnlyPackageStaleHandlesTheReasonsOfMarks(t *testing.T) {
 		}
 	}
 	slices.Sort(folders)
-	if folders = slices.Compact(folders); !slices.Equal(folders, []string{"checkpoint", "internal/capture/stale"}) {
+	if folders = slices.Compact(folders); !slices.Equal(folders, []string{"checkpoint", "internal/tablestate/stale"}) {
 		t.Errorf("StaleMark.Reason is handled in %v; use stale.Mark and stale.Parse", folders)
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
-	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 // repairWatch counts the catalog polls after which walrelay must know of everything that has happened to a table.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 // operatorFaults are the commands with which an operator decides about a table, checks it, or delivers it again.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 // document is a value of 32 kB. Two of them fill the smallest chunk, and a record with both of a change's rows still

@@ -2,9 +2,9 @@ package main
 
 import (
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/capture/policy"
-	"github.com/walrelay/walrelay/internal/capture/stale"
 	"github.com/walrelay/walrelay/internal/dev/torture/oracle"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 // approveAllUndecided is for a verdict right after a fault, when closeAllowances has not answered yet.

@@ -24,8 +24,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/capture/audit"
-	"github.com/walrelay/walrelay/internal/capture/survey"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/dev/browser"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -33,6 +31,8 @@ import (
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
+	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )

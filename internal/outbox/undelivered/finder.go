@@ -13,7 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sharing"
-	"github.com/walrelay/walrelay/internal/capture/fold"
+	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/registry"
 	"github.com/walrelay/walrelay/replication"

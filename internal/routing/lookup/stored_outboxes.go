@@ -3,7 +3,7 @@ package lookup
 import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/capture/memberstate"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 )
 
 // StoredOutboxes returns, by OID, the tables that a checkpoint knows under a name with an outbox entry. They may have

@@ -1,0 +1,39 @@
+package membership
+
+import (
+	"context"
+	"testing"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// alteredBy is a catalog in which one transaction has altered every table.
+type alteredBy struct {
+	Catalog
+	xid uint32
+}
+
+func (c alteredBy) LastAltered(context.Context, uint32) (uint32, error) { return c.xid, nil }
+
+func TestARewriteBeforeTheFirstPollOutlastsARestartAndLaterProofs(t *testing.T) {
+	for writer, due := range map[checkpoint.XID][]string{699: {string(stale.InDoubt)}, 701: nil} {
+		rewritten := proofOf(1, 10, "id")
+		rewritten.File = "2"
+		b := newBench(t)
+		b.Catalog, b.tables["s.a"] = alteredBy{xid: 700}, rewritten
+		b.start(checkpoint.Checkpoint{LastPoll: checkpoint.CatalogPoll{LSN: 100, Horizon: 600}})
+		b.Update(b.poll())
+
+		b.start(b.stored())
+		snapshotsOff := func(snapshot.Table) bool { return false }
+		b.schedule = plan.NewSchedule(snapshot.NewMerger(snapshot.Options{Readers: 1}, 1), nil, snapshotsOff)
+		b.pollColumns([]string{"id", "v"})
+		txn := &replication.Transaction{XID: writer, CommitLSN: 105}
+		b.Sent(&replication.Change{Op: replication.OpCreate, Relation: relationOf("id"), Txn: txn}, 105)
+		b.wantDue(b.end, due...)
+	}
+}

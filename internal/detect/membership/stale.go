@@ -1,0 +1,147 @@
+package membership
+
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// That a table's topic may be stale is stored in one place, the marks of its member. The status only shows them.
+
+// StaleMarks returns why the topic of a table may be stale. Formats before 1.3 have two fields for that.
+func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
+	marks := stale.Warnings(m.Marks)
+	if m.Reread != "" {
+		marks = append(marks, stale.Mark{Kind: stale.Missed}.WithText(missedText(table, stale.Subject(m.Reread))))
+	}
+	isExplained := len(m.Marks) > 0 || m.Repair != nil
+	if m.Stale && !isExplained {
+		text := staleText(table, "a truncate was not sent or its keys changed")
+		marks = append(marks, stale.Mark{Kind: stale.UnsentTruncate}.WithText(text))
+	}
+	return marks
+}
+
+func missedText(table string, why stale.Subject) string {
+	return "the stream may have missed changes of " + table + ": " + why.String() +
+		"; repair with: " + repairCommand(table)
+}
+
+func staleText(table, why string) string {
+	return "the topic of " + table + " may have stale rows, because " + why + "; repair with: " + repairCommand(table)
+}
+
+func repairCommand(table string) string { return plan.RepairCommand(named(table)) }
+
+// Marks returns why the topic of a table may be stale, as of the next checkpoint.
+func (m *Tracker) Marks(table string) []checkpoint.StaleMark {
+	return StaleMarks(table, m.known[table])
+}
+
+// MarkStale records that the topic of a table may not match it. text is the line for the status. It replaces an earlier
+// one of the same mark. The mark stays until it is cleared, a truncate is sent, or a later repair is finished.
+func (m *Tracker) MarkStale(table string, oid uint32, mark stale.Mark, text string) {
+	m.Introduce(table, oid)
+	if stored := mark.WithText(text); !slices.Contains(m.Marks(table), stored) {
+		m.RemoveMarks(table, mark.Is)
+		m.setMarks(table, stale.WithoutSurplus(append(m.Marks(table), stored)))
+	}
+}
+
+// ClearStale removes the marks of these kinds, or all if there are none. It reports whether it removed any.
+func (m *Tracker) ClearStale(table string, kinds ...stale.Kind) bool {
+	return m.RemoveMarks(table, func(mark checkpoint.StaleMark) bool {
+		return len(kinds) == 0 || slices.Contains(kinds, stale.Parse(mark).Kind)
+	})
+}
+
+// RemoveMarks removes the marks for which remove is true, and reports whether there were any.
+func (m *Tracker) RemoveMarks(table string, remove func(checkpoint.StaleMark) bool) bool {
+	marks := m.Marks(table)
+	if !slices.ContainsFunc(marks, remove) {
+		return false
+	}
+	m.setMarks(table, slices.DeleteFunc(slices.Clone(marks), remove))
+	return true
+}
+
+// setMarks stores the warnings of a name, and what is due for it.
+func (m *Tracker) setMarks(table string, marks []checkpoint.StaleMark) {
+	marks = slices.Concat(marks, m.dueMarks(table))
+	if len(marks) == 0 {
+		marks = nil
+	}
+	m.edit(table, func(member *checkpoint.Member) {
+		member.Marks, member.Reread = marks, ""
+		member.Stale = marks != nil || member.Repair != nil // an older release then warns, too
+	})
+	m.doubts = m.doubts || marks != nil
+	m.show(table, true)
+}
+
+// shownMarks are the lines that the status has for one table.
+type shownMarks struct {
+	oid   uint32
+	marks []checkpoint.StaleMark
+}
+
+// ShowMarks puts the marks of the tables that are published or set aside into the status, and no others.
+func (m *Tracker) ShowMarks(aside map[uint32]bool) {
+	var published map[uint32]bool // most polls find no mark
+	for table, member := range m.known {
+		if len(StaleMarks(table, member)) == 0 {
+			continue
+		}
+		if published == nil {
+			published = map[uint32]bool{}
+			for _, t := range m.schedule.Published {
+				published[t.OID] = true
+			}
+		}
+		m.show(table, published[member.OID] || aside[member.OID])
+	}
+}
+
+func (m *Tracker) show(table string, visible bool) {
+	was, now := m.shown[table], shownMarks{m.known[table].OID, m.Marks(table)}
+	for _, mark := range slices.Concat(was.marks, now.marks) { // an earlier session may have shown the latter
+		stillApplies := was.oid == now.oid && slices.Contains(now.marks, mark)
+		if !visible || !stillApplies {
+			m.warnings.remove(mark.Text, was.oid, now.oid)
+		}
+	}
+	delete(m.shown, table)
+	if !visible {
+		return
+	}
+	for _, mark := range now.marks {
+		m.warnings.add(now.oid, ProblemOf(table, m.known[table], mark))
+	}
+	m.shown[table] = now
+}
+
+// ReadCancelled records that a table's topic may lack rows.
+func (m *Tracker) ReadCancelled(t snapshot.Table) {
+	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Cancelled},
+		"the topic may lack rows of "+t.String()+": its snapshot was cancelled; repair with: "+plan.RepairCommand(t))
+}
+
+// Missed records that a table needs a re-read, which the configuration does not allow.
+func (m *Tracker) Missed(t snapshot.Table, why stale.Subject) {
+	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Missed}, missedText(t.String(), why))
+}
+
+// InDoubt reports whether any table is still to be compared with its topic.
+func (m *Tracker) InDoubt() bool {
+	if m.doubts {
+		m.doubts = false
+		for _, member := range m.known {
+			m.doubts = m.doubts || policy.InDoubt(member)
+		}
+	}
+	return m.doubts
+}

@@ -1,0 +1,78 @@
+package partitions
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// newRequest returns the request that reads parts, and t without the size of all its partitions.
+func newRequest(t snapshot.Table, parts map[uint32]attachedPart, now time.Time) (snapshot.Table, checkpoint.Request) {
+	id := policy.ForPartitions.ID(checkpoint.NewRequestID(now))
+	r := checkpoint.Request{ID: id, Tables: []string{t.String()}, At: now}
+	r.Parts = slices.Sorted(maps.Keys(parts))
+	r.Where, t.Estimate = within(r.Parts, func(oid uint32) string { return parts[oid].condition }), -1
+	return t, r
+}
+
+// Restrict gives a stored request for attached partitions their bounds, which the checkpoint lacks. Any other read
+// stays unchanged.
+func Restrict(ctx context.Context, db Catalog, t *snapshot.Table, p *checkpoint.TableProgress) error {
+	parts := requestedParts(p.Request)
+	if parts == nil {
+		return nil
+	}
+	bounds, err := db.Bounds(ctx, parts)
+	if replication.IsLocked(err) {
+		err = nil // the bounds only speed up the read
+	}
+	r := *p.Request
+	r.Parts, r.Where = parts, within(parts, func(oid uint32) string { return bounds[oid].Condition })
+	p.Request, t.Estimate = &r, -1
+	return err
+}
+
+// requestedParts returns the partitions of a request made by newRequest, or nil for any other request.
+func requestedParts(r *checkpoint.Request) (oids []uint32) {
+	switch {
+	case policy.RequesterOf(r) != policy.ForPartitions:
+		return nil
+	case len(r.Parts) > 0:
+		return r.Parts
+	}
+	// Before format 1.3, the OIDs were stored only as the numbers in the condition.
+	for _, field := range strings.FieldsFunc(r.Where, func(c rune) bool { return c < '0' || c > '9' }) {
+		if oid, err := strconv.ParseUint(field, 10, 32); err == nil {
+			oids = append(oids, uint32(oid))
+		}
+	}
+	return oids
+}
+
+// These limit the number and the length of partition constraints in a query. Beyond them, it scans every partition.
+const (
+	maxBounds = 100
+	maxBound  = 2000 // the constraint of a default partition lists all others
+)
+
+// within returns the condition for the rows of partitions. If all their constraints are known, it repeats them, so that
+// the query planner skips all other partitions.
+func within(oids []uint32, constraint func(uint32) string) string {
+	var list []string
+	for _, oid := range oids {
+		c := constraint(oid)
+		if c == "" || len(c) > maxBound || len(oids) > maxBounds {
+			return replication.InParts(oids)
+		}
+		list = append(list, "("+c+")")
+	}
+	return replication.InParts(oids) + " AND (" + strings.Join(list, " OR ") + ")"
+}

@@ -1,0 +1,95 @@
+package audit
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+const day = 24 * time.Hour
+
+func newDailyBed(t *testing.T) *bed {
+	b := newBed(t)
+	b.period, b.limit = day, 10
+	b.restart()
+	return b
+}
+
+// end ends the running comparison with r, and lets the polls pass that hold a difference.
+func (b *bed) end(r Result) {
+	job := b.job
+	r.Began = b.now
+	b.result, b.job = r, nil
+	job(b.t.Context())()
+	b.step()
+	b.step()
+}
+
+func (b *bed) expectAfterRestart(d time.Duration, compares bool) {
+	b.t.Helper()
+	b.now, b.job = b.now.Add(d), nil
+	if b.restart(); (b.job != nil) != compares {
+		b.t.Fatalf("after %s, want a comparison: %t; the state is %s", d, compares, b.stored)
+	}
+}
+
+func TestRestartsNeitherRepeatNorStarveADailyAudit(t *testing.T) {
+	b := newDailyBed(t)
+	proved := b.now
+	b.end(Result{})
+	b.expectAfterRestart(day-time.Hour, false)
+	b.expectAfterRestart(time.Hour, true)
+	b.expectAfterRestart(time.Second, true) // it was interrupted
+	b.end(Result{Gap: fold.Expired})
+	b.expectAfterRestart(0, false)
+	if s := b.o.Board.Status(b.now)[0]; !s.proved.Equal(proved) || !s.due.Equal(b.now.Add(day)) {
+		t.Errorf("an incomplete comparison must move only the due time: %+v", s)
+	}
+	b.Request(b.Tables()[0])
+	b.expectAfterRestart(0, true)
+}
+
+func TestWhatIsAboveTheLimitIsLeftOutWithoutAWarning(t *testing.T) {
+	b := newDailyBed(t)
+	b.end(Result{Problem: "large", Searched: Searched{TooLarge: true}})
+	if found := Problems(b.o.Board.Status(b.now)); len(found) > 0 || b.tasks[0].Limit != 10 {
+		t.Errorf("%v after %+v", found, b.tasks)
+	}
+	b.expectAfterRestart(time.Hour, false)
+	b.expect("not compared: the table or its topic is above")
+	b.rows = 11
+	b.expectAfterRestart(day, false)
+	b.Request(b.Tables()[0])
+	b.expectAfterRestart(0, true)
+}
+
+func TestADailyAuditWarnsOnlyOfWhatLasts(t *testing.T) {
+	b := newDailyBed(t)
+	for range quietFailures + 1 {
+		b.expect("not compared yet")
+		b.end(Result{Problem: "locked"})
+	}
+	b.expect("not compared: locked")
+	b.now = b.now.Add(retryFailed)
+	b.step()
+	b.end(missing(3))
+	b.expectAfterRestart(time.Hour, false)
+	b.readAt++
+	b.step()
+	b.end(Result{})
+	b.expect("compared and equal")
+}
+
+func TestSmallTablesComeFirstUnlessOneStarves(t *testing.T) {
+	b := newDailyBed(t)
+	tried := func(rows int64, ago time.Duration) *table {
+		return &table{def: snapshot.Table{Estimate: rows}, state: auditstate.State{Tried: b.now.Add(-ago)}}
+	}
+	if !slices.IsSortedFunc([]*table{tried(900, 3*day), tried(1, day), tried(500, day+time.Hour)}, b.compareTurns) {
+		t.Error("want the starving table, the small one, and the large one")
+	}
+}

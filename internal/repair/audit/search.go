@@ -1,0 +1,68 @@
+package audit
+
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/internal/fold"
+)
+
+// Search makes a Task find all that an automatic repair must send, in one pass if it can. It may list a row that is
+// right, because that costs only a record.
+type Search struct {
+	// Missed means that the stream may lack changes. Otherwise a column that is in no record may have had any default.
+	Missed bool
+	// Lost means that rows may have left without a delete. Keys that may be kept, or another writer's, are then listed
+	// too, and the gate decides about them.
+	Lost bool
+	// Incomplete means that last records in a compacted topic may lack large values. Each such row is then listed.
+	Incomplete bool
+	// Limit is how many records the topic may have; 0 for any number.
+	Limit int64
+	// Memory limits Searched.Keys and Result.Gone, in bytes.
+	Memory   int
+	Progress *fold.Progress
+}
+
+// Searched is the part of a Result that only a Search has.
+type Searched struct {
+	// Forbidden and TooLarge explain Result.Problem: the topic may not be read, or is above a limit.
+	Forbidden, TooLarge bool
+
+	TableRows int64
+	Keys      Keys // in place of Result.Rows
+	More      bool // some differences did not fit in memory
+	// Unfit means that single records cannot repair the topic: it does not exist, or has rows with other key columns.
+	Unfit bool
+	// Expired means that retention has removed records.
+	Expired bool
+	// Unproven counts the keys without a row that are not listed, because they may be another writer's.
+	Unproven int64
+}
+
+// Keys is a compact list of the values of Result.Key. Each value is in the form of fold.AppendBytes.
+type Keys []byte
+
+// Take removes as many keys of a width as one read can have, and returns them.
+func (k *Keys) Take(columns int) (keys [][]string) {
+	const maxBytes = 1 << 20
+	for before := len(*k); len(*k) > 0 && len(keys) < rowsPerRead && before-len(*k) < maxBytes; {
+		key := make([]string, columns)
+		for i := range key {
+			var text []byte
+			text, *k = fold.CutBytes(*k)
+			key[i] = string(text)
+		}
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+// Batch returns the first of the due tables that can share a job: one large table, or several small ones.
+func Batch[T any](due []T, estimate func(T) int64) []T {
+	large := func(t T) bool { return estimate(t) >= smallTable }
+	if len(due) > 0 && large(due[0]) {
+		return due[:1]
+	}
+	due = slices.DeleteFunc(due, large)
+	return due[:min(len(due), batchTables)]
+}

@@ -1,0 +1,126 @@
+// Package auditstate is what the audit stores about a table.
+package auditstate
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/fold"
+)
+
+// State is the content of checkpoint.Member.Audit. It holds no decision to send a record.
+type State struct {
+	// Equal is the time up to which no difference was found; zero for never.
+	Equal time.Time `json:"equal,omitzero"`
+	// Differed is when the last differences were found. It is the same as Equal if that comparison was incomplete.
+	Differed time.Time `json:"differed,omitzero"`
+	// Tried is when the last comparison began. The table with the oldest is next.
+	Tried time.Time `json:"tried,omitzero"`
+	// Proved is Equal of the last comparison that was complete.
+	Proved time.Time `json:"proved,omitzero"`
+	// Ended is when Options.Period began; zero if the table is due at once.
+	Ended time.Time `json:"ended,omitzero"`
+	// TooLarge means that the last comparison has stopped at Options.Limit.
+	TooLarge bool `json:"too_large,omitempty"`
+	// Differences counts those that are not repaired, by kind.
+	Differences map[string]int64 `json:"differences,omitempty"`
+	// Requested means that an operator has asked for a repair, which is not done.
+	Requested bool `json:"requested,omitempty"`
+	// Accepted is the time up to which an operator has accepted duplicates.
+	Accepted time.Time `json:"accepted,omitzero"`
+	// Kept is when an operator dismissed that the topic is stale. Extra keys from before are no differences, and no
+	// key is deleted without a request. It is cleared once the topic has no extra key.
+	Kept time.Time `json:"kept,omitzero"`
+
+	Round  Round  `json:"round,omitzero"`
+	Events Events `json:"events,omitzero"`
+	Floor  Floor  `json:"floor,omitzero"`
+}
+
+// LastProof is Proved, which formats before 1.11 lack.
+func (s State) LastProof() time.Time {
+	if s.Equal.After(s.Differed) {
+		return s.Equal
+	}
+	return s.Proved
+}
+
+// Floor tells new rows from those whose records may have expired. A transaction with XID or a higher one has its
+// records at Offsets or later.
+type Floor struct {
+	XID     checkpoint.XID `json:"xid"`
+	Offsets fold.Offsets   `json:"offsets"`
+	// File and TopicID are those of the table's member at that time.
+	File    string `json:"file"`
+	TopicID string `json:"topic_id,omitempty"`
+}
+
+// Retained reports whether a topic that begins at start still has all records after the floor.
+func (f Floor) Retained(start fold.Offsets) bool {
+	for partition, offset := range start {
+		if offset > f.Offsets[partition] {
+			return false
+		}
+	}
+	return f.XID != 0
+}
+
+// Slots is the number of parts into which the keys of a table can be divided.
+const Slots = 16
+
+// Round is a comparison that restarts have split. Keys belong to Slots, by the low bits of their CRC-32C.
+type Round struct {
+	Began time.Time `json:"began,omitzero"`
+	Done  int       `json:"done,omitempty"`  // slots
+	Width int       `json:"width,omitempty"` // slots that are compared at once; 0 for all
+	// Differs means that the finished slots have differences.
+	Differs bool `json:"differs,omitempty"`
+}
+
+// Events is how far the events of an outbox table are compared.
+type Events struct {
+	// Rows before Floor are compared. Next replaces it once the transactions that were running then have ended.
+	Floor Mark `json:"floor,omitzero"`
+	Next  Mark `json:"next,omitzero"`
+	// All rows are compared again once Floor has passed Full.
+	Full time.Time `json:"full,omitzero"`
+}
+
+// Mark is a moment in the life of an outbox table. Later rows have XID or a higher one.
+type Mark struct {
+	At  time.Time      `json:"at"`
+	XID checkpoint.XID `json:"xid"`
+	// Serial is the last key, if keys come from a sequence and are not hidden.
+	Serial string `json:"serial,omitempty"`
+}
+
+// ParseState reads checkpoint.Member.Audit.
+func ParseState(text string) (s State, err error) {
+	if text != "" {
+		if err := json.Unmarshal([]byte(text), &s); err != nil {
+			return State{}, fmt.Errorf("read the audit's progress from the checkpoint: %w", err)
+		}
+	}
+	return s, nil
+}
+
+func (s State) Encode() (string, error) {
+	text, err := json.Marshal(s)
+	return string(text), err
+}
+
+// Decisions returns the part of checkpoint.Member.Audit that an operator has decided. It is about the topic, so it
+// also holds for another table with the same name.
+func Decisions(text string) string {
+	s, err := ParseState(text)
+	if err == nil && s.Kept.IsZero() && s.Accepted.IsZero() {
+		return ""
+	}
+	decided, encodeErr := State{Kept: s.Kept, Accepted: s.Accepted}.Encode()
+	if err != nil || encodeErr != nil {
+		return text // whoever reads it reports the error
+	}
+	return decided
+}

@@ -1,0 +1,34 @@
+package policy
+
+import (
+	"slices"
+
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
+)
+
+// CauseOf returns the cause of the repair that follows a difference, or a doubt that no comparison has ended.
+func CauseOf(why stale.Subject) stale.Cause {
+	switch why {
+	case stale.WhyReplaced:
+		return Replaced
+	case stale.WhyNewKey, stale.WhySharedKey, stale.WhyKeyAltered:
+		return Key
+	case stale.WhyRewritten, stale.WhyColumnReused, stale.WhyEnumRenamed, stale.WhyNewType, stale.WhyUnpolledColumn:
+		return Rewrite
+	case stale.WhyValueLacking, stale.WhyColumnRules, stale.WhyColumnExcluded:
+		return Rewrite
+	case stale.WhyNewName:
+		return Topic
+	}
+	return Gap
+}
+
+// Weight chooses among the causes of one table's needs. The heaviest becomes that of the repair.
+func Weight(cause stale.Cause) int {
+	const others = ""
+	order := []stale.Cause{stale.Unaccounted, stale.InDoubt, others, Gap, Rewrite, Topic, Key, Replaced}
+	if i := slices.Index(order, cause); i >= 0 {
+		return i
+	}
+	return slices.Index(order, others)
+}

@@ -1,0 +1,140 @@
+package policy
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/checkpoint"
+)
+
+// eachNeed calls f with every input of Decide.
+func eachNeed(f func(Origin, Facts)) {
+	for o := range Truncated + 1 {
+		for bits := range 1 << 8 {
+			is := func(i int) bool { return bits>>i&1 == 1 }
+			f(o, Facts{is(0), is(1), is(2), is(3), is(4), is(5), is(6), is(7)})
+		}
+	}
+}
+
+func rulesOutTruncate(f Facts) bool { return f.KeepsRows || !f.MayTruncate }
+
+func TestNoNeedCausesMoreThanItMay(t *testing.T) {
+	eachNeed(func(o Origin, f Facts) {
+		p, unasked := Decide(o, f), o == Detected || o == Doubted
+		forbidden := !f.Wanted || f.AboveLimit
+		unsweepable := f.KeepsRows || !f.Keyed
+		requested := o == Replace || o == Refill
+		partial := p == ReadPart || p == Sweep
+		putOff := p == AskApproval || p == Compare
+		for rule, broken := range map[string]bool{
+			"no read against the configuration": p.Reads() && unasked && forbidden,
+			"no truncate if a sweep will do":    p == TruncateThenRead && f.Keyed && o != Replace && o != Unswept,
+			"no truncate of others' or kept rows": p == TruncateThenRead && o != Replace && o != Refill &&
+				rulesOutTruncate(f),
+			"no sweep of kept rows, or without keys": p == ReadThenSweep && unsweepable,
+			"no read that leaves stale rows":         p == Read && !f.KeepsRows,
+			"a request is served":                    !p.Reads() && requested,
+			"a part is repaired only on its own":     partial != (o >= Attached && p != Mark && p != Nothing),
+			"nothing is left in silence":             p == Nothing && !f.KeepsRows,
+			"no sweep of rows that stay":             p == Sweep && f.KeepsRows,
+			"a doubt alone sends nothing":            o == Doubted && p.Reads(),
+			"no comparison above the limit":          p == Compare && forbidden,
+			"nobody is asked twice":                  !unasked && putOff,
+		} {
+			if broken {
+				t.Errorf("%s: origin %d with %+v causes %q", rule, o, f, p)
+			}
+		}
+	})
+}
+
+func TestTheDesignNoteHasTheDecision(t *testing.T) {
+	page, err := os.ReadFile("../../capture/DESIGN.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, table, _ := strings.Cut(string(page), "| need | if | walrelay does this |\n| --- | --- | --- |\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	eachNeed(func(o Origin, f Facts) {
+		holds := map[string]bool{
+			"found or in doubt": o == Detected || o == Doubted, "in doubt": o == Doubted, "`--replace`": o == Replace,
+			"any": true, "always": true, "an attached partition": o == Attached, "an unsent truncate": o == Truncated,
+			"an impossible sweep": o == Unswept,
+			"found":               o == Detected, "found or approved": o == Detected || o == Admitted,
+			"an attached partition or an entering row": o == Attached || o == Entered,
+
+			"snapshots of the table are off":                              !f.Wanted,
+			"those rows can be read on their own":                         f.Partial,
+			"no read of the whole table is running":                       f.Partial,
+			"a truncate is not ruled out, and becomes a record":           f.MayTruncate && !f.KeepsRows && f.Truncates,
+			"the work is within the limit, and the topic can be compared": f.Compares && !f.AboveLimit,
+			"the work is within the limit, and single records will do":    f.Compares && !f.AboveLimit && f.Keyed && f.Partial,
+			"rows have no key, and a truncate is ruled out":               !f.Keyed && rulesOutTruncate(f),
+			"the work is above the limit":                                 f.AboveLimit,
+			"rows have no key":                                            !f.Keyed,
+			"a truncate reaches every partition, and only this table":     f.MayTruncate && f.Truncates,
+			"`source.skip` has deletes or truncates":                      f.KeepsRows,
+		}
+		var documented string
+		for row := range strings.Lines(table) {
+			if cells := strings.Split(strings.Trim(row, "| \n"), " | "); holds[cells[0]] && holds[cells[1]] {
+				documented = cells[2]
+				break
+			}
+		}
+		if p := Decide(o, f); p.String() != documented {
+			t.Errorf("origin %d with %+v causes %q, but the manual says %q", o, f, p, documented)
+		}
+	})
+}
+
+func TestADeleteNeedsProofOrApproval(t *testing.T) {
+	for e := range Contested + 1 {
+		for bits := range 1 << 7 {
+			is := func(i int) bool { return bits>>i&1 == 1 }
+			twin, a := is(0), Authority{is(1), is(2), is(3), is(4), is(5), is(6)}
+			audited := e == Stray && a.Audit
+			ours := e == Proven || audited
+			unprotected := !a.Kept || twin || a.Empties || a.Asked
+			needsNoApproval := ours && unprotected && !a.Mixed
+			allowed := a.Approved || needsNoApproval
+			want := e != Contested && allowed
+			if v := Gate(e, twin, a); (v == Delete) != want || (v == Leave) != (e == Contested) {
+				t.Errorf("evidence %d, twin %t, %+v has verdict %d", e, twin, a, v)
+			}
+		}
+	}
+}
+
+func TestTheStateOfAStoredTable(t *testing.T) {
+	type member = checkpoint.Member
+	type progress = checkpoint.TableProgress
+	marked := func(reason string, repairing bool) member {
+		return member{Marks: []checkpoint.StaleMark{{Reason: reason, Repairing: repairing}}}
+	}
+	done, repair := progress{State: checkpoint.TableDone}, member{Repair: &checkpoint.Repair{}}
+	for i, c := range []struct {
+		m    member
+		p    progress
+		want State
+	}{
+		{member{}, progress{}, Idle},
+		{marked("expired", false), done, Idle},
+		{marked("waiting:gap", false), done, AwaitsApproval},
+		{marked("deletes:gap", false), done, AwaitsApproval},
+		{marked("deletes:gap", true), done, Idle},
+		{marked("doubt:rewritten", false), done, Comparing},
+		{marked("doubt:removed:dropped: s.p", false), done, Comparing},
+		{repair, progress{State: checkpoint.TableWaiting}, Waiting},
+		{repair, progress{State: checkpoint.TablePending}, Reading},
+		{repair, progress{State: checkpoint.TableReading, Paused: true}, Paused},
+		{repair, done, Sweeping},
+		{member{Left: &checkpoint.CatalogPoll{}}, done, Left},
+	} {
+		if got := StateOf(c.m, c.p); got != c.want {
+			t.Errorf("case %d has state %d, want %d", i, got, c.want)
+		}
+	}
+}
