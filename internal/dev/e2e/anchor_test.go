@@ -226,7 +226,7 @@ func TestAnchorTrailsByWALAndWaitsForAReplay(t *testing.T) {
 		var status struct {
 			Replay anchor.Status `json:"replay"`
 		}
-		_, body := c.get(c.adminURL() + "/status")
+		_, body := c.proc.Admin().Get("/status")
 		if err := json.Unmarshal([]byte(body), &status); err != nil {
 			t.Fatal(err)
 		}

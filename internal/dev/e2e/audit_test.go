@@ -23,7 +23,7 @@ func (b *snapshotFixture) waitAudit(p *harness.Proc, table, what string, ok func
 	b.t.Helper()
 	harness.WaitFor(b.t, "the audit of "+table+": "+what, snapshotTimeout, func() (bool, error) {
 		var status struct{ Audit []audit.TableStatus }
-		_, body := b.get(p, "/status")
+		_, body := p.Admin().Get("/status")
 		_ = json.Unmarshal([]byte(body), &status) // it may not be listening yet
 		i := slices.IndexFunc(status.Audit, func(s audit.TableStatus) bool { return s.Table == table })
 		if i >= 0 {
@@ -95,7 +95,7 @@ func TestTheAuditRepairsDamageAndNothingElse(t *testing.T) {
 			w.end()
 			b.waitEqual(p, append(slices.Clone(verifyTableNames), "public.calm")...)
 			b.expectRepairs(b.topic("calm"), `{"id":1}`, `{"id":2}`, `{"id":999999}`)
-			for series, n := range b.metrics(p) {
+			for series, n := range p.Admin().Metrics() {
 				calm := strings.Contains(series, "public.calm")
 				if strings.HasPrefix(series, "walrelay_audit_differences_total") && (n > 0) != calm {
 					t.Errorf("%s is %v", series, n)
@@ -170,7 +170,7 @@ CREATE PUBLICATION archive FOR TABLE t WITH (publish = 'insert, update')`)
 		t.Errorf("%+v, want one row that differs on purpose", s)
 	}
 	b.expectRepairs(b.topic("t"), `{"id":1}`)
-	if tables := b.checkpoint().Tables; len(tables) > 0 {
+	if tables := b.positionRecord().Tables; len(tables) > 0 {
 		t.Errorf("the repair has left %v, which would prevent a later first snapshot", tables)
 	}
 }

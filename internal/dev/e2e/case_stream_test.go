@@ -495,7 +495,7 @@ func TestOneHugeTransactionKeepsConnectionHealthAndMemory(t *testing.T) {
 	c.setDatabase("wal_sender_timeout", "10s")
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.start()
-	health := c.adminURL() + "/healthz"
+	admin := c.proc.Admin()
 	c.exec(c.session(), fmt.Sprintf("INSERT INTO t SELECT g, repeat('x', 300) FROM generate_series(1,%d) g", rows))
 	client := c.kafka.Client(t, kgo.ConsumeTopics(c.name+".public.t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -507,7 +507,7 @@ func TestOneHugeTransactionKeepsConnectionHealthAndMemory(t *testing.T) {
 		if ctx.Err() != nil {
 			t.Fatalf("%d of %d records were delivered", n, rows)
 		}
-		if code, body := c.get(health); code != 200 {
+		if code, body := admin.Get("/healthz"); code != 200 {
 			t.Fatalf("/healthz says %d %s", code, body)
 		}
 		for r := range fetches.RecordsAll() {

@@ -66,8 +66,9 @@ func (u *newUser) write(file, text string) {
 
 // configure writes c.yaml, with additions to its source and kafka sections and to its end.
 func (u *newUser) configure(name, source, kafka, more string) {
-	u.write("c.yaml", "name: "+name+"\nadmin: {listen: ''}\nsource: {dsn: '"+u.dsn+"'"+source+"}\n"+
-		"kafka: {brokers: ['"+u.broker+"']"+kafka+"}\n"+more)
+	file := "name: " + name + "\nadmin: {listen: ''}\nsource: {dsn: '" + u.dsn + "'" + source + "}\n" +
+		"kafka: {brokers: ['" + u.broker + "']" + kafka + "}\n" + more
+	u.write("c.yaml", harness.WithDefaults(u.t, file))
 }
 
 // sh runs a script, and requires its exit code and some texts in its output. It returns the standard output.

@@ -45,7 +45,7 @@ func TestProtectionUnderGeneratedDDL(t *testing.T) {
 			b := newMembersFixture(t, "CREATE SCHEMA tenant_1; CREATE SCHEMA moved")
 			var paused *harness.Proc
 			conn := b.session()
-			b.mustExec(conn, "SET lock_timeout = '200ms'")
+			b.exec(conn, "SET lock_timeout = '200ms'")
 			g := &ddlGenerator{rand: rand.New(rand.NewPCG(seed, uint64(i))), exec: func(sql string) {
 				t.Log(sql)
 				harness.WaitFor(t, "the locks of a statement", longTimeout, func() (bool, error) {

@@ -85,9 +85,9 @@ func TestResetJudgesAWaitingTableAsItIsNow(t *testing.T) {
 	b.waitCaughtUp(p)
 	b.stop(p)
 	b.pg.Exec("ALTER TABLE copy RENAME TO renamed")
-	b.expectRefusal(harness.Start(t, b.yaml, "reset", "--yes"), "public.renamed")
+	b.expectRefusal(harness.Start(t, b.config, "reset", "--yes"), "public.renamed")
 	b.pg.Exec("DROP TABLE renamed")
-	b.expectExit(harness.Start(t, b.yaml, "reset", "--yes"), 0)
+	b.expectExit(harness.Start(t, b.config, "reset", "--yes"), 0)
 }
 
 // The stream shows these tables before a catalog poll does: the first protected one, and the first partitioned one.

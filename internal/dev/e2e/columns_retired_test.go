@@ -58,7 +58,7 @@ func TestRemovedEntriesStillProtectEarlierChanges(t *testing.T) {
 	}
 	visible := []string{"visible-1", "visible-2", "visible-3", "visible-4"}
 	replay := func(prefix string) *harness.Proc {
-		p := harness.Start(t, b.yaml, "replay", "--from-lsn", begin, "--topic-prefix", b.name+prefix)
+		p := harness.Start(t, b.config, "replay", "--from-lsn", begin, "--topic-prefix", b.name+prefix)
 		b.expectExit(p, 0)
 		expectSent(prefix, 1, visible...)
 		return p

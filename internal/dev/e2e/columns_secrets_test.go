@@ -44,7 +44,7 @@ func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	warns(second, "hooks.api key looks like a secret, and is withheld")
 	b.waitTable(second, "public.hooks", allRows)
 	b.waitCaughtUp(second)
-	replay := harness.Start(t, b.yaml, "replay", "--from-lsn", begin, "--topic-prefix", b.name+".again")
+	replay := harness.Start(t, b.config, "replay", "--from-lsn", begin, "--topic-prefix", b.name+".again")
 	b.expectExit(replay, 0)
 	second.Kill()
 

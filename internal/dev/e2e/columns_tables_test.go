@@ -30,7 +30,7 @@ func TestARenamedTableStaysHidden(t *testing.T) {
 	b.wantOps(b.deliveredLog(procs[1]), "people", 3, 3, "c")
 	b.stop(procs[1])
 	b.pg.Exec(insert("people", 4))
-	columns := b.yaml["source"].(map[string]any)["columns"].(yamlMap)
+	columns := b.config["source"].(map[string]any)["columns"].(yamlMap)
 	columns["public.people"] = columns["public.users"]
 	delete(columns, "public.users")
 	q := b.stream()
@@ -47,7 +47,7 @@ func TestARenamedTableOfOldRowsIsHiddenByItsNewName(t *testing.T) {
 	b.stop(b.stream())
 	b.pg.Exec(fmt.Sprintf("INSERT INTO users VALUES (1, %s, 1)", userValues()))
 	b.pg.Exec("ALTER TABLE users RENAME TO people")
-	columns := b.yaml["source"].(map[string]any)["columns"].(yamlMap)
+	columns := b.config["source"].(map[string]any)["columns"].(yamlMap)
 	columns["public.people"] = columns["public.users"]
 	delete(columns, "public.users")
 	p := b.stream()

@@ -94,7 +94,7 @@ func (b *snapshotFixture) expectNoLeak(checkpoint bool, procs []*harness.Proc, t
 		places[fmt.Sprintf("output %d", i)] = p.Stdout() + p.Stderr()
 		if p.Running() {
 			for _, page := range []string{"/status", "/metrics", "/page/state"} {
-				_, places[page] = b.get(p, page)
+				_, places[page] = p.Admin().Get(page)
 			}
 		}
 	}
@@ -325,7 +325,7 @@ func TestAHiddenColumnThatIsRenamedStaysHidden(t *testing.T) {
 	b.stop(p)
 	// The configuration now lists only the new name.
 	b.pg.Exec(insert(5))
-	columns := b.yaml["source"].(map[string]any)["columns"].(yamlMap)["public.users"].(yamlMap)
+	columns := b.config["source"].(map[string]any)["columns"].(yamlMap)["public.users"].(yamlMap)
 	mask := columns["mask"].(yamlMap)
 	delete(mask, "email")
 	mask["mail"] = "sha256"

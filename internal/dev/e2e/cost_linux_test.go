@@ -46,11 +46,11 @@ func TestARowCostsNoAllocationAndNoSystemCall(t *testing.T) {
 				FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)`)
 
 			const mallocs = "go_memstats_mallocs_total"
-			allocations, syscalls := b.metrics(p)[mallocs], countSyscalls(t, p.PID())
+			allocations, syscalls := p.Admin().Metrics()[mallocs], countSyscalls(t, p.PID())
 			pg.Exec(fmt.Sprintf(`INSERT INTO %s SELECT generate_series(1, %d)`, table, costRows))
 			b.kafka.WaitCommitted(t, b.topic(table), costRows)
 			syscalls = (countSyscalls(t, p.PID()) - syscalls) * 1000 / costRows
-			allocations = (b.metrics(p)[mallocs] - allocations) / costRows
+			allocations = (p.Admin().Metrics()[mallocs] - allocations) / costRows
 
 			t.Logf("%.2f allocations per row, %d system calls per 1000 rows", allocations, syscalls)
 			if allocations <= 0 || allocations > maxAllocationsPerRow || syscalls <= 0 || syscalls > maxSyscallsPer1000Rows {

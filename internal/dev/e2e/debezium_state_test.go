@@ -110,7 +110,7 @@ func TestDebeziumGetsDeletesForATruncateThatIsNotSent(t *testing.T) {
 		t.Helper()
 		harness.WaitFor(t, fmt.Sprint(want, " stale topics"), harness.DefaultTimeout, func() (bool, error) {
 			var status struct{ Warnings []string }
-			_, body := c.get(c.adminURL() + "/status")
+			_, body := c.proc.Admin().Get("/status")
 			err := json.Unmarshal([]byte(body), &status)
 			all := strings.Join(status.Warnings, "\n")
 			return strings.Count(all, "may have stale rows") == want && strings.Count(all, "keyless may") == want, err

@@ -188,7 +188,7 @@ func (r *docReader) complete(fragment string) (text string, ours bool) {
 		maps.Copy(section, given)
 		file[key] = section
 	}
-	all := map[string]any{"name": "shop", "outbox": []any{map[string]any{"table": "public.outbox"}}}
+	all := yamlMap{"name": "shop", "defaults": harness.Defaults(r.t), "outbox": []any{yamlMap{"table": "public.outbox"}}}
 	maps.Copy(all, file)
 	data, err := yaml.Marshal(all)
 	r.must(err)
@@ -267,7 +267,7 @@ func (r *docReader) start() {
 		return
 	}
 	r.connector = harness.Start(r.t, nil, "run", "-c", filepath.Join(r.dir, "shop.yaml"))
-	r.admin = r.connector.WaitLog(longTimeout, exactMessage(logmsg.AdminListening)).Field("address")
+	r.admin = r.connector.Admin().Addr
 	waitStreaming(r.connector)
 	r.write("shop.yaml", r.local(r.yaml))
 	r.sh("walrelay status -c shop.yaml")

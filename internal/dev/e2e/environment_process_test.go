@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -40,7 +39,6 @@ func newProcessEnvironment(t *testing.T, snapshot string, options ...harness.PGO
 		pg: pg, dsn: pg.DSN(), brokers: kafka.Brokers(), binary: harness.Binary(t), slot: "walrelay_" + name,
 		toDatabase: proxy, toKafka: kafka.Proxies, holder: map[process]int32{},
 	}
-	s.config = filepath.Join(t.TempDir(), "walrelay.yaml")
 	yaml := fmt.Sprintf(`name: %s
 source:
   dsn: %q
@@ -53,9 +51,7 @@ kafka: {brokers: ["%s"]}
 admin: {listen: ""}
 %s
 `, name, pg.ProxyDSN(proxy.Addr()), strings.Join(s.brokers, `", "`), snapshot)
-	if err := os.WriteFile(s.config, []byte(yaml), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	s.config = harness.WriteConfig(t, harness.WithDefaults(t, yaml))
 	return s
 }
 

@@ -54,7 +54,7 @@ func TestNothingIsConfirmedBeforeItIsCommitted(t *testing.T) {
 	for until := time.Now().Add(4 * time.Second); samples < 10 || time.Now().Before(until); samples++ {
 		<-time.After(sampleInterval)
 		b.expectDurable(b.confirmed())
-		if m := b.metrics(p); m["walrelay_confirmed_position"] > m["walrelay_checkpoint_position"] {
+		if m := p.Admin().Metrics(); m["walrelay_confirmed_position"] > m["walrelay_checkpoint_position"] {
 			t.Fatalf("metrics: confirmed %f is past the checkpoint %f", m["walrelay_confirmed_position"], m["walrelay_checkpoint_position"])
 		}
 	}
@@ -108,10 +108,10 @@ func TestALostEndTxnReplyOrRequestDeliversOnce(t *testing.T) {
 			if w.count(faultKeyInitPID) <= fences {
 				t.Error("the transactional id was not initialised again")
 			}
-			if n := sumMetric(b.metrics(p), "walrelay_restarts_total", ""); n == 0 {
+			if n := sumMetric(p.Admin().Metrics(), "walrelay_restarts_total", ""); n == 0 {
 				t.Error("walrelay_restarts_total did not grow")
 			}
-			if n := sumMetric(b.metrics(p), "walrelay_kafka_connects_total", ""); n == 0 {
+			if n := sumMetric(p.Admin().Metrics(), "walrelay_kafka_connects_total", ""); n == 0 {
 				t.Error("there are no metrics of the Kafka clients")
 			}
 			b.pg.Exec(`INSERT INTO t VALUES (11)`)
@@ -172,11 +172,11 @@ func TestAStandbyDoesNotDisturbTheHolder(t *testing.T) {
 	other.WaitLog(longTimeout, harness.Message(logmsg.SlotStandby))
 	b.waitPhase(other, "standby")
 	for page, want := range map[string]int{"/readyz": 200, "/readyz?role=standby": 200, "/readyz?role=leader": 503, "/healthz": 200} {
-		if code, body := b.get(other, page); code != want {
+		if code, body := other.Admin().Get(page); code != want {
 			t.Errorf("a standby's %s: %d %s, want %d", page, code, body, want)
 		}
 	}
-	if code, body := b.get(a, "/readyz?role=leader"); code != 200 || !strings.Contains(body, `"role":"leader"`) {
+	if code, body := a.Admin().Get("/readyz?role=leader"); code != 200 || !strings.Contains(body, `"role":"leader"`) {
 		t.Errorf("the leader's /readyz: %d %s", code, body)
 	}
 	first := load.written()
@@ -187,7 +187,7 @@ func TestAStandbyDoesNotDisturbTheHolder(t *testing.T) {
 	if n := w.count(faultKeyInitPID); n != fences {
 		t.Errorf("%d InitProducerId beside a healthy holder", n-fences)
 	}
-	if n := sumMetric(b.metrics(a), "walrelay_restarts_total", ""); n != 0 {
+	if n := sumMetric(a.Admin().Metrics(), "walrelay_restarts_total", ""); n != 0 {
 		t.Errorf("the holder restarted %f times", n)
 	}
 	b.stop(a)
@@ -274,7 +274,7 @@ func TestNoTransactionStaysOpenWhilePostgresIsSilentInTheMiddleOfALargeOne(t *te
 	if last >= rows {
 		t.Fatal("all rows had arrived before the silence")
 	}
-	if sumMetric(b.metrics(p), "walrelay_restarts_total", "") != 0 {
+	if sumMetric(p.Admin().Metrics(), "walrelay_restarts_total", "") != 0 {
 		t.Errorf("a Kafka transaction stayed open until the session ended, after %d of %d rows", last, rows)
 	}
 	proxy.Release()
@@ -352,7 +352,7 @@ func TestTooFewInSyncReplicasAreWaitedOut(t *testing.T) {
 			last++
 			b.pg.Exec(`INSERT INTO t VALUES ($1)`, last)
 			b.wantIDs("t", idRange(1, last))
-			return b.metrics(p)["walrelay_isr_short_partitions"] > 0, nil
+			return p.Admin().Metrics()["walrelay_isr_short_partitions"] > 0, nil
 		})
 		k.Kill(1)
 	} else { // kfake has no in-sync replica sets, so inject the leader's error

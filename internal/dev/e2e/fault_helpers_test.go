@@ -1,27 +1,21 @@
 package e2e
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -47,25 +41,14 @@ func shortSenderTimeout() harness.PGOption {
 	return harness.Setting("wal_sender_timeout", senderTimeout.String())
 }
 
-// fixture is a new database, a Kafka cluster and one connector's configuration. Unlike with scenario, the test keeps
-// track of the processes.
-type fixture struct {
-	t     *testing.T
-	pg    *harness.PG
-	kafka *harness.Cluster
-	name  string
-	yaml  map[string]any
-}
+// fixture is a connector with an admin server. Unlike with scenario, the test keeps track of the processes.
+type fixture struct{ testConnector }
 
 // newFixtureOn creates a fixture. The connector's name is unique, and so are its topics.
 func newFixtureOn(t *testing.T, pg *harness.PG, k *harness.Cluster) *fixture {
 	t.Helper()
-	b := &fixture{t: t, pg: pg, kafka: k, name: k.Unique(), yaml: map[string]any{}}
-	b.set("name", b.name)
-	b.set("source.dsn", pg.DSN())
-	b.set("kafka.brokers", k.Brokers())
+	b := &fixture{newTestConnector(t, pg, k)}
 	b.set("topics.replication-factor", 1)
-	b.set("snapshot.mode", "never")
 	b.set("admin.listen", "127.0.0.1:0")
 	return b
 }
@@ -90,7 +73,7 @@ func newKafkaGateFixture(t *testing.T, sql string, options ...harness.PGOption) 
 
 // set sets a configuration key, given as a dotted path.
 func (b *fixture) set(path string, value any) {
-	at := b.yaml
+	at := b.config
 	keys := strings.Split(path, ".")
 	for _, key := range keys[:len(keys)-1] {
 		next, ok := at[key].(map[string]any)
@@ -106,7 +89,7 @@ func (b *fixture) set(path string, value any) {
 // start starts the connector with further arguments to run.
 func (b *fixture) start(args ...string) *harness.Proc {
 	b.t.Helper()
-	return harness.Start(b.t, b.yaml, append([]string{"run"}, args...)...)
+	return b.startInstance(nil, args...)
 }
 
 // stream starts the connector and waits until it streams.
@@ -122,64 +105,11 @@ func waitStreaming(p *harness.Proc) { p.WaitLog(longTimeout, exactMessage("strea
 // exactMessage matches a line whose message is exactly this.
 func exactMessage(text string) harness.Match { return harness.Field("message", text) }
 
-// stop ends a connector with SIGTERM and expects exit code 0.
-func (b *fixture) stop(p *harness.Proc) {
-	b.t.Helper()
-	p.Term()
-	if code := p.Wait(longTimeout); code != 0 {
-		b.t.Fatalf("exit code %d after SIGTERM, want 0", code)
-	}
-}
-
-// expectRefusal waits for exit code 4 and an error that contains all the texts.
-func (b *fixture) expectRefusal(p *harness.Proc, texts ...string) {
-	b.t.Helper()
-	b.expectExit(p, 4, texts...)
-}
-
-// expectExit waits for the exit code and an error that contains all the texts.
-func (b *fixture) expectExit(p *harness.Proc, want int, texts ...string) {
-	b.t.Helper()
-	if code := p.Wait(longTimeout); code != want {
-		b.t.Fatalf("exit code %d, want %d; it said: %s", code, want, p.Stderr())
-	}
-	var said []string
-	for _, line := range p.Lines() {
-		if line.Fields == nil {
-			said = append(said, line.Raw)
-		}
-	}
-	message := strings.Join(said, "\n")
-	for _, text := range texts {
-		if !strings.Contains(message, text) {
-			b.t.Errorf("the error does not say %q: %s", text, message)
-		}
-	}
-}
-
-func (b *fixture) slot() string            { return "walrelay_" + b.name }
-func (b *fixture) checkpointTopic() string { return "_walrelay." + b.name }
-
 // topic returns the topic of a table in schema public.
 func (b *fixture) topic(table string) string { return b.name + ".public." + table }
 
-// confirmed is the slot's confirmed position.
-func (b *fixture) confirmed() checkpoint.LSN {
-	b.t.Helper()
-	return b.lsn(`SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = $1`, b.slot())
-}
-
-func (b *fixture) lsn(sql string, args ...any) checkpoint.LSN {
-	b.t.Helper()
-	lsn, err := checkpoint.ParseLSN(b.pg.Value(sql, args...))
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return lsn
-}
-
-// checkpoint is the newest committed position record.
-func (b *fixture) checkpoint() checkpoint.Checkpoint {
+// positionRecord is the newest committed position record.
+func (b *fixture) positionRecord() checkpoint.Checkpoint {
 	b.t.Helper()
 	var newest checkpoint.Checkpoint
 	for _, r := range b.kafka.Committed(b.t, b.checkpointTopic()) {
@@ -201,7 +131,7 @@ func (b *fixture) checkpoint() checkpoint.Checkpoint {
 func (b *fixture) expectDurable(confirmed checkpoint.LSN) {
 	b.t.Helper()
 	harness.WaitFor(b.t, fmt.Sprintf("a committed checkpoint at or past %s, which is confirmed", confirmed), 15*time.Second,
-		func() (bool, error) { return b.checkpoint().Position.LSN >= confirmed, nil })
+		func() (bool, error) { return b.positionRecord().Position.LSN >= confirmed, nil })
 }
 
 // wantIDs waits for as many records as there are ids and expects exactly these, in any order across partitions.
@@ -272,46 +202,6 @@ func rowIDs(t *testing.T, records []*kgo.Record) []int {
 	return ids
 }
 
-// get sends a GET request to the admin server.
-func (b *fixture) get(p *harness.Proc, path string) (code int, body string) {
-	b.t.Helper()
-	address := p.WaitLog(longTimeout, exactMessage(logmsg.AdminListening)).Field("address")
-	ctx, cancel := context.WithTimeout(b.t.Context(), longTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return resp.StatusCode, string(text)
-}
-
-// metrics returns the values of /metrics by series, such as name{label="value"}.
-func (b *fixture) metrics(p *harness.Proc) map[string]float64 {
-	b.t.Helper()
-	_, body := b.get(p, "/metrics")
-	out := map[string]float64{}
-	for lines := bufio.NewScanner(strings.NewReader(body)); lines.Scan(); {
-		at := strings.LastIndexByte(lines.Text(), ' ')
-		if at < 0 || strings.HasPrefix(lines.Text(), "#") {
-			continue
-		}
-		if v, err := strconv.ParseFloat(lines.Text()[at+1:], 64); err == nil {
-			out[lines.Text()[:at]] = v
-		}
-	}
-	return out
-}
-
 // sumMetric sums the series of a metric that contain a string, such as a label.
 func sumMetric(metrics map[string]float64, name, holds string) float64 {
 	sum := 0.0
@@ -327,7 +217,7 @@ func sumMetric(metrics map[string]float64, name, holds string) float64 {
 func (b *fixture) waitPhase(p *harness.Proc, want string) {
 	b.t.Helper()
 	harness.WaitFor(b.t, "phase "+want, harness.DefaultTimeout, func() (bool, error) {
-		return b.metrics(p)[`walrelay_state{phase="`+want+`"}`] == 1, nil
+		return p.Admin().Metrics()[`walrelay_state{phase="`+want+`"}`] == 1, nil
 	})
 }
 
@@ -377,29 +267,6 @@ func (b *fixture) holdCommit(w *kafkaGate, first, last int) {
 		w.step()
 		return false, nil
 	})
-}
-
-// session opens a connection of its own, for a transaction that stays open.
-func (b *fixture) session() *pgx.Conn {
-	b.t.Helper()
-	return mustConnect(b.t, b.pg.DSN())
-}
-
-func mustConnect(t *testing.T, dsn string) *pgx.Conn {
-	t.Helper()
-	conn, err := pgx.Connect(t.Context(), dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close(context.Background()) }) // the test may have broken it
-	return conn
-}
-
-func (b *fixture) mustExec(conn *pgx.Conn, sql string) {
-	b.t.Helper()
-	if _, err := conn.Exec(b.t.Context(), sql); err != nil {
-		b.t.Fatalf("%s: %v", sql, err)
-	}
 }
 
 // insertLoad inserts ids 1, 2, … into t, one transaction each, until it is ended.

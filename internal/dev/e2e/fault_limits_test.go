@@ -45,7 +45,7 @@ func TestAnOversizeRowGoesToTheDeadLetters(t *testing.T) {
 		}
 	}
 	harness.WaitFor(t, "the count of dead letters", longTimeout, func() (bool, error) {
-		return sumMetric(b.metrics(p), "walrelay_records_total", `outcome="dead_lettered"`) == 1, nil
+		return sumMetric(p.Admin().Metrics(), "walrelay_records_total", `outcome="dead_lettered"`) == 1, nil
 	})
 	b.stop(p)
 }
@@ -90,10 +90,10 @@ func TestMemoryIsBoundedWhileKafkaIsPaused(t *testing.T) {
 	notReady, most, lag := false, 0.0, 0.0
 	for time.Since(paused) < 20*time.Second || lag < 12 && time.Since(paused) < longTimeout {
 		<-time.After(sampleInterval)
-		m := b.metrics(p)
+		m := p.Admin().Metrics()
 		lag = m["walrelay_lag_seconds"]
 		most = max(most, m["walrelay_buffer_bytes"])
-		if code, _ := b.get(p, "/readyz"); code == 503 {
+		if code, _ := p.Admin().Get("/readyz"); code == 503 {
 			notReady = true
 		}
 		if at := b.confirmed(); at > before {

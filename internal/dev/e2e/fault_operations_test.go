@@ -36,7 +36,7 @@ kafka:
 			if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			b := &fixture{t: t}
+			b := &testConnector{t: t}
 			p := harness.StartProgram(t, harness.Binary(t), nil, append(command, "-c", path)...)
 			b.expectExit(p, 2, "has 7 problems", "batch.max-dely", "max-delay", "batch.max-bytes", "-1", "topics.partitions", "0",
 				"format.value", "xml", "json", "source.dsn", "kafka.brokers", "kafka.sasl.password", "NOT_SET")
@@ -95,7 +95,7 @@ func TestNoSecretIsPrinted(t *testing.T) {
 		check(what, p.Stdout()+p.Stderr())
 	}
 	b.set("source.dsn", dsn(inPG, host, "sslmode=disable"))
-	p := harness.Start(t, b.yaml, "run")
+	p := harness.Start(t, b.config, "run")
 	p.WaitLog(longTimeout, exactMessage(logmsg.StartRetry))
 	p.Signal(syscall.SIGABRT)
 	p.Wait(longTimeout)
@@ -115,7 +115,7 @@ func TestNoSecretIsPrinted(t *testing.T) {
 	b.pg.Exec(`INSERT INTO t VALUES (1)`)
 	b.wantIDs("t", []int{1})
 	for _, path := range []string{"/", "/page/state", "/status", "/metrics", "/readyz", "/healthz"} {
-		_, body := b.get(p, path)
+		_, body := p.Admin().Get(path)
 		check(path, body)
 	}
 	p.Signal(syscall.SIGABRT)
@@ -134,9 +134,9 @@ func TestUntilCaughtUpEndsAlthoughWritesGoOn(t *testing.T) {
 	b.wantIDs("t", idRange(1, 500))
 	b.stop(p)
 	open := b.session()
-	b.mustExec(open, `BEGIN; INSERT INTO t VALUES (2000)`)
+	b.exec(open, `BEGIN; INSERT INTO t VALUES (2000)`)
 	b.pg.Exec(`INSERT INTO t SELECT generate_series(501, 1000)`)
-	writer := mustConnect(t, b.pg.DSN())
+	writer := openSession(t, b.pg.DSN())
 	stop, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
 		tick := time.NewTicker(5 * time.Millisecond)
@@ -164,7 +164,7 @@ func TestUntilCaughtUpEndsAlthoughWritesGoOn(t *testing.T) {
 	if active := b.pg.Value(`SELECT active FROM pg_replication_slots WHERE slot_name = $1`, b.slot()); active != "f" {
 		t.Error("the slot is still held")
 	}
-	b.mustExec(open, `COMMIT`)
+	b.exec(open, `COMMIT`)
 	close(stop)
 	if err := <-ended; err != nil {
 		t.Fatal(err)
@@ -266,14 +266,14 @@ func TestRecordCountersMatchTheTopics(t *testing.T) {
 		return sumMetric(m, "walrelay_records_total", `outcome="`+outcome+`"`)
 	}
 	harness.WaitFor(t, "the counts to arrive", longTimeout, func() (bool, error) {
-		m = b.metrics(p)
+		m = p.Admin().Metrics()
 		return counted("excluded") == 11 && counted("delivered") >= 102 && counted("dead_lettered") >= 1, nil
 	})
 	if counted("delivered") != 102 || counted("dead_lettered") != 1 {
 		t.Errorf("delivered %v, dead-lettered %v", counted("delivered"), counted("dead_lettered"))
 	}
 	harness.WaitFor(t, "103 records in the status", longTimeout, func() (bool, error) {
-		_, status := b.get(p, "/status")
+		_, status := p.Admin().Get("/status")
 		return strings.Contains(status, `"records": 103`), nil
 	})
 	p.Kill()
@@ -284,7 +284,7 @@ func TestRecordCountersMatchTheTopics(t *testing.T) {
 		t.Errorf("%d records of t after a kill, want 103", n)
 	}
 	harness.WaitFor(t, "the counters to begin at 0 again", longTimeout, func() (bool, error) {
-		m = b.metrics(p)
+		m = p.Admin().Metrics()
 		return counted("delivered") == 1, nil
 	})
 	b.stop(p)
@@ -306,7 +306,7 @@ func TestTheSignalToStopFinishesTheBatch(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 	b.wantIDs("t", idRange(1, 10))
-	if at, position := b.confirmed(), b.checkpoint().Position; at < position.LSN {
+	if at, position := b.confirmed(), b.positionRecord().Position; at < position.LSN {
 		t.Errorf("confirmed %s, the checkpoint is at %s", at, position)
 	}
 }
@@ -429,7 +429,7 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 	b.pg.Exec(`INSERT INTO t VALUES (2)`)
 	p.WaitLogAfter(from, longTimeout, exactMessage(logmsg.SessionRestart), harness.Field("level", "warn"))
 	harness.WaitFor(t, "several attempts", longTimeout, func() (bool, error) {
-		return sumMetric(b.metrics(p), "walrelay_restarts_total", "") >= 4, nil
+		return sumMetric(p.Admin().Metrics(), "walrelay_restarts_total", "") >= 4, nil
 	})
 	proxy.Accept()
 	line := p.WaitLogAfter(from, longTimeout, exactMessage("recovered"))
@@ -451,7 +451,7 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 	if waits.Message() == logmsg.DeliveryStalled {
 		back = logmsg.DeliveryResumed
 	}
-	if code, body := b.get(p, "/readyz"); code != 503 {
+	if code, body := p.Admin().Get("/readyz"); code != 503 {
 		t.Errorf("/readyz without Kafka: %d %s", code, body)
 	}
 	k.Restart(0)
@@ -475,7 +475,7 @@ func TestSlotCreationLogsItsBlockersAndCanBeStopped(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, faultTable)
 	open := b.session()
-	b.mustExec(open, `BEGIN; INSERT INTO t VALUES (1)`)
+	b.exec(open, `BEGIN; INSERT INTO t VALUES (1)`)
 	var xid string
 	if err := open.QueryRow(t.Context(), `SELECT pg_current_xact_id()::text`).Scan(&xid); err != nil {
 		t.Fatal(err)
@@ -492,7 +492,7 @@ func TestSlotCreationLogsItsBlockersAndCanBeStopped(t *testing.T) {
 	}
 	// The transaction is still open, so only a cancellation can remove the unfinished slot.
 	b.pg.WaitValue("0", `SELECT count(*) FROM pg_replication_slots WHERE slot_name = $1`, b.slot())
-	b.mustExec(open, `COMMIT`)
+	b.exec(open, `COMMIT`)
 	p = b.stream()
 	b.pg.Exec(`INSERT INTO t VALUES (2)`)
 	b.wantIDs("t", []int{2})

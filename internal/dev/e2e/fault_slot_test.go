@@ -67,14 +67,14 @@ func TestACleanStopLeavesNothingToRepeat(t *testing.T) {
 	b.pg.Exec(`INSERT INTO t SELECT generate_series(1, 100)`)
 	b.wantIDs("t", idRange(1, 100))
 	b.stop(p)
-	confirmed, position := b.confirmed(), b.checkpoint().Position
+	confirmed, position := b.confirmed(), b.positionRecord().Position
 	if confirmed < position.LSN || position.CommitLSN.IsZero() || confirmed <= position.CommitLSN {
 		t.Errorf("confirmed %s after the stop, the checkpoint is %s", confirmed, position)
 	}
 	p = b.stream()
 	writeOtherDatabase(neighbour, 1)
 	harness.WaitFor(t, "the slot to move on", longTimeout, func() (bool, error) { return b.confirmed() > confirmed, nil })
-	if n := sumMetric(b.metrics(p), "walrelay_records_total", `outcome="delivered"`); n != 0 {
+	if n := sumMetric(p.Admin().Metrics(), "walrelay_records_total", `outcome="delivered"`); n != 0 {
 		t.Errorf("%f records delivered again", n)
 	}
 	b.stop(p)
@@ -96,7 +96,7 @@ func TestTheSlotOfAnIdleDatabaseFollowsABusyNeighbour(t *testing.T) {
 		neighbour.Exec(`CHECKPOINT`) // otherwise the server offers a new restart_lsn only every 15 s
 		at := b.confirmed()
 		b.expectDurable(at)
-		return at+limit > end && b.metrics(p)["walrelay_slot_retained_wal_bytes"] < limit, nil
+		return at+limit > end && p.Admin().Metrics()["walrelay_slot_retained_wal_bytes"] < limit, nil
 	})
 	if got := b.pg.Value(`SELECT string_agg(relname, ' ') FROM pg_stat_user_tables`); got != "t" {
 		t.Errorf("tables in the source database: %s", got)
@@ -155,7 +155,7 @@ func TestARecreatedSlotIsRefused(t *testing.T) {
 	b.pg.Exec(`INSERT INTO t SELECT generate_series(1, 10)`)
 	b.wantIDs("t", idRange(1, 10))
 	b.stop(p)
-	position := b.checkpoint().Position.LSN
+	position := b.positionRecord().Position.LSN
 	b.pg.Exec(`SELECT pg_drop_replication_slot($1)`, b.slot())
 	b.pg.Exec(`INSERT INTO t SELECT generate_series(11, 20)`)
 	b.pg.Exec(`SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, b.slot())
@@ -166,7 +166,7 @@ func TestARecreatedSlotIsRefused(t *testing.T) {
 	if n := len(b.kafka.Committed(t, b.topic("t"))); n != 10 {
 		t.Errorf("%d records after the refusals", n)
 	}
-	if at := b.checkpoint().Position.LSN; at != position {
+	if at := b.positionRecord().Position.LSN; at != position {
 		t.Errorf("the checkpoint went from %s to %s", position, at)
 	}
 }
@@ -178,7 +178,7 @@ func TestASlotThatWasAdvancedByHandIsRefused(t *testing.T) {
 	b.pg.Exec(`INSERT INTO t SELECT generate_series(1, 10)`)
 	b.wantIDs("t", idRange(1, 10))
 	b.stop(p)
-	position := b.checkpoint().Position.LSN
+	position := b.positionRecord().Position.LSN
 	b.pg.Exec(`INSERT INTO t SELECT generate_series(11, 20)`)
 	b.pg.Exec(`SELECT pg_replication_slot_advance($1, pg_current_wal_lsn())`, b.slot())
 	confirmed := b.confirmed()
@@ -234,7 +234,7 @@ func TestAStaleWalsenderIsWaitedOut(t *testing.T) {
 	p = b.start()
 	p.WaitLog(longTimeout, harness.Message(logmsg.SlotStandby), harness.Text(sender))
 	b.waitPhase(p, "standby")
-	if code, body := b.get(p, "/readyz"); code != 200 || !strings.Contains(body, `"role":"standby"`) {
+	if code, body := p.Admin().Get("/readyz"); code != 200 || !strings.Contains(body, `"role":"standby"`) {
 		t.Errorf("/readyz: %d %s", code, body)
 	}
 	if n := w.count(faultKeyInitPID); n != fences {
@@ -284,7 +284,7 @@ func TestAnExistingPublicationIsLeftAloneAndTheRestIsExcluded(t *testing.T) {
 		t.Errorf("published: %s", got)
 	}
 	harness.WaitFor(t, "b's change to be counted as excluded", longTimeout, func() (bool, error) {
-		m := b.metrics(p)
+		m := p.Admin().Metrics()
 		return sumMetric(m, "walrelay_records_total", `outcome="excluded"`) == 1 && sumMetric(m, "walrelay_records_total", `outcome="delivered"`) == 1, nil
 	})
 	b.stop(p)
@@ -319,18 +319,18 @@ func TestATableThatLeftAnExistingPublicationIsSetAside(t *testing.T) {
 	b.wantIDs("e", []int{1})
 	b.pg.Exec(`DROP TABLE e; CREATE TABLE e (id int PRIMARY KEY); INSERT INTO e VALUES (2)`)
 	p.WaitLog(longTimeout, harness.Text("configured but not published"), harness.Field("table", "public.e"))
-	if code, body := b.get(p, "/readyz"); code != 503 || !strings.Contains(body, "public.e") {
+	if code, body := p.Admin().Get("/readyz"); code != 503 || !strings.Contains(body, "public.e") {
 		t.Errorf("/readyz: %d %s", code, body)
 	}
 	b.stop(p)
 	// The next start also tolerates it, and it recovers automatically.
 	p = b.stream()
-	if code, body := b.get(p, "/readyz"); code != 503 || !strings.Contains(body, "public.e") {
+	if code, body := p.Admin().Get("/readyz"); code != 503 || !strings.Contains(body, "public.e") {
 		t.Errorf("/readyz after a restart: %d %s", code, body)
 	}
 	b.pg.Exec(b.waitAside(p, "public.e", "not published").Remedy)
 	b.waitNoAside(p)
-	if code, body := b.get(p, "/readyz"); code != 200 {
+	if code, body := p.Admin().Get("/readyz"); code != 200 {
 		t.Errorf("/readyz afterwards: %d %s", code, body)
 	}
 	b.stop(p)
@@ -431,7 +431,7 @@ func TestASlotWithoutACheckpointIsAdopted(t *testing.T) {
 	b.pg.Exec(`SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, b.slot())
 	b.pg.Exec(`INSERT INTO t VALUES (1)`)
 	// Written before the second publication is made, committed after.
-	b.mustExec(late, `BEGIN; INSERT INTO t VALUES (2)`)
+	b.exec(late, `BEGIN; INSERT INTO t VALUES (2)`)
 	from := b.confirmed()
 	p := b.stream()
 	if line := p.WaitLog(longTimeout, harness.Message(logmsg.SlotAdopted)); line.Field("lsn") != from.String() {
@@ -449,7 +449,7 @@ func TestASlotWithoutACheckpointIsAdopted(t *testing.T) {
 	if got := named(p); got != "["+b.slot()+"]" {
 		t.Errorf("after a restart START_REPLICATION names %s", got)
 	}
-	b.mustExec(late, `COMMIT`)
+	b.exec(late, `COMMIT`)
 	b.wantIDs("t", []int{1, 2})
 	both := "[" + b.slot() + " " + b.slot() + "_insert]"
 	harness.WaitFor(t, "the second publication to be named", longTimeout, func() (bool, error) {
@@ -490,23 +490,24 @@ func TestACheckpointOfAnotherClusterIsRefused(t *testing.T) {
 	b.pg.Exec(`INSERT INTO t VALUES (1)`)
 	b.wantIDs("t", []int{1})
 	b.stop(p)
-	first := b.checkpoint()
+	first := b.positionRecord()
 
 	other := harness.Postgres(t, harness.Dedicated())
 	if other.Server == b.pg.Server {
 		t.Fatal("one cluster for both")
 	}
 	other.Exec(`CREATE DATABASE ` + b.pg.Name)
-	twin := &fixture{t: t, pg: other, kafka: b.kafka, name: b.name, yaml: b.yaml}
+	twin := &fixture{b.testConnector}
+	twin.pg = other
 	dsn := other.Server.Database(b.pg.Name)
-	conn := mustConnect(t, dsn)
-	twin.mustExec(conn, faultTable)
-	twin.mustExec(conn, `CREATE PUBLICATION `+b.slot()+` FOR TABLE t`)
-	twin.mustExec(conn, `SELECT pg_create_logical_replication_slot('`+b.slot()+`', 'pgoutput')`)
+	conn := openSession(t, dsn)
+	twin.exec(conn, faultTable)
+	twin.exec(conn, `CREATE PUBLICATION `+b.slot()+` FOR TABLE t`)
+	twin.exec(conn, `SELECT pg_create_logical_replication_slot('`+b.slot()+`', 'pgoutput')`)
 	twin.set("source.dsn", dsn)
 	id := other.Value(`SELECT system_identifier FROM pg_control_system()`)
 	b.expectRefusal(twin.start(), id, first.Source.SystemID, "another cluster", "--accept-source")
-	if now := b.checkpoint(); now.Source != first.Source || now.Position != first.Position {
+	if now := b.positionRecord(); now.Source != first.Source || now.Position != first.Position {
 		t.Errorf("the checkpoint went from %v to %v", first, now)
 	}
 }

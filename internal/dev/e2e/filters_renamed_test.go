@@ -21,7 +21,7 @@ func TestARenamedTableThatLosesItsFilterCountsAsDroppingChanges(t *testing.T) {
 	c.pg.Exec("ALTER TABLE o RENAME TO o2")
 	release()
 	harness.WaitFor(t, "the connector to be unready", harness.DefaultTimeout, func() (bool, error) {
-		code, _ := c.get(c.adminURL() + "/readyz")
+		code, _ := c.proc.Admin().Get("/readyz")
 		return code == http.StatusServiceUnavailable, nil
 	})
 	c.stop()

@@ -36,7 +36,7 @@ func TestAHangupAppliesOnlyWhatIsSafe(t *testing.T) {
 	reload := func(key string, value any, want string) harness.Line {
 		t.Helper()
 		b.set(key, value)
-		text, err := json.Marshal(b.yaml)
+		text, err := json.Marshal(b.config)
 		if err = errors.Join(err, os.WriteFile(p.ConfigFile, text, 0o600)); err != nil {
 			t.Fatal(err)
 		}

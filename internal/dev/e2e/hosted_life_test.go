@@ -95,7 +95,7 @@ func (l *life) setUp() {
 	l.start()
 	l.Kafka.WaitCommitted(l.t, l.orders, 20)
 	l.PG.WaitValue("1", "SELECT count(published_at) FROM outbox")
-	admin := l.running.WaitLog(harness.DefaultTimeout, harness.Message("admin server listening")).Field("address")
+	admin := l.running.Admin().Addr
 	l.do("status --addr http://"+admin, "streaming")
 	for _, command := range []string{
 		"config print", "config schema", "version", "completion bash", "slot show", "checkpoint show",

@@ -107,7 +107,7 @@ func TestAConnectorThatCapturesNothingIsNeitherReadyNorCaughtUp(t *testing.T) {
 	u.write("c.yaml", strings.Replace(u.sh(0, "cat c.yaml"), "listen: ''", "listen: '127.0.0.1:0'", 1))
 	p := harness.Start(t, nil, "run", "-c", u.dir+"/c.yaml")
 	waitStreaming(p)
-	status := "walrelay status --addr " + p.WaitLog(longTimeout, harness.Text(`"address"`)).Field("address")
+	status := "walrelay status --addr " + p.Admin().Addr
 	u.sh(1, status, "caught up: no")
 	u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql"))
 	harness.WaitFor(t, "the connector to be ready", longTimeout, func() (bool, error) {

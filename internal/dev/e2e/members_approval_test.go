@@ -17,7 +17,7 @@ func TestALargeRereadWaitsForApproval(t *testing.T) {
 	waiting := func(n float64) {
 		t.Helper()
 		harness.WaitFor(t, "the number of waiting re-reads", snapshotTimeout, func() (bool, error) {
-			return b.metrics(p)["walrelay_rereads_waiting"] == n && strings.Contains(b.warnings(p), "--approve") == (n > 0), nil
+			return p.Admin().Metrics()["walrelay_rereads_waiting"] == n && strings.Contains(b.warnings(p), "--approve") == (n > 0), nil
 		})
 	}
 	wantReads := func(want int) {

@@ -156,11 +156,11 @@ func TestVerifyWaitsForAnAttachedPartitionAndForANewTable(t *testing.T) {
 	for table, sql := range map[string]string{
 		"public.p": "ALTER TABLE p ATTACH PARTITION p1 DEFAULT", "public.late": "ALTER PUBLICATION own ADD TABLE late",
 	} {
-		b.mustExec(older, "BEGIN; SELECT pg_current_xact_id()") // holds back the read
+		b.exec(older, "BEGIN; SELECT pg_current_xact_id()") // holds back the read
 		b.pg.Exec(sql)
-		verify := harness.Start(t, b.yaml, "verify", "--table", table)
+		verify := harness.Start(t, b.config, "verify", "--table", table)
 		verify.WaitLog(longTimeout, exactMessage(logmsg.VerifyWaits))
-		b.mustExec(older, "COMMIT")
+		b.exec(older, "COMMIT")
 		b.expectExit(verify, 0)
 		b.wantIDs(strings.TrimPrefix(table, "public."), []int{1})
 	}

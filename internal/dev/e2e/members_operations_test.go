@@ -89,9 +89,9 @@ func TestEverydayOperations(t *testing.T) {
 
 			conn := running.session()
 			for _, o := range operations {
-				running.mustExec(conn, "SET search_path = "+o.schema)
+				running.exec(conn, "SET search_path = "+o.schema)
 				for _, sql := range o.transactions {
-					running.mustExec(conn, sql)
+					running.exec(conn, sql)
 				}
 			}
 			restarted := stopped.start("--until-caught-up")

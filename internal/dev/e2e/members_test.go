@@ -64,7 +64,7 @@ func (b *membersFixture) expectVerified(p *harness.Proc, args ...string) {
 func (b *membersFixture) warnings(p *harness.Proc) string {
 	b.t.Helper()
 	var s struct{ Warnings []string }
-	_, body := b.get(p, "/status")
+	_, body := p.Admin().Get("/status")
 	if err := json.Unmarshal([]byte(body), &s); err != nil {
 		b.t.Fatal(err)
 	}
@@ -152,15 +152,15 @@ func TestATableThatIsReplacedUnderItsNameLosesItsOldRows(t *testing.T) {
 	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t SELECT g, 'old' FROM generate_series(1, 4) g")
 	p := b.stream()
 	b.waitTable(p, "public.t", allRows)
-	b.mustExec(b.session(), fmt.Sprintf(replace, 1))
+	b.exec(b.session(), fmt.Sprintf(replace, 1))
 	b.waitReread(p, "public.t", 1)
 	b.stop(p)
-	b.mustExec(b.session(), fmt.Sprintf(replace, 2))
+	b.exec(b.session(), fmt.Sprintf(replace, 2))
 	p = b.stream()
 	b.waitReread(p, "public.t", 1)
 
 	// The tables are swapped, and one appears and disappears before any catalog poll.
-	b.mustExec(b.session(), "ALTER TABLE t RENAME TO old; CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (5, 'newer')")
+	b.exec(b.session(), "ALTER TABLE t RENAME TO old; CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (5, 'newer')")
 	b.waitReread(p, "public.t", 2)
 }
 
@@ -296,7 +296,7 @@ func TestMissingEventsOfAMarkedOutboxAreSent(t *testing.T) {
 	marked := func() { b.pg.WaitValue("0", "SELECT count(*) FROM ev WHERE published_at IS NULL") }
 	b.pg.Exec(insert)
 	marked()
-	b.mustExec(b.session(), insert+drop+insert+add+insert) // in one transaction
+	b.exec(b.session(), insert+drop+insert+add+insert) // in one transaction
 	for _, sql := range []string{insert, drop, insert, add, insert} {
 		b.pg.Exec(sql)
 	}
@@ -343,7 +343,7 @@ func TestATableThatLeftIsReadAgainThoughTheConnectorIsKilled(t *testing.T) {
 			b.expectVerified(p, "--table", "public.a")
 		},
 	} {
-		b.mustExec(b.session(), strings.Replace(change, "%d", fmt.Sprint(i), 1))
+		b.exec(b.session(), strings.Replace(change, "%d", fmt.Sprint(i), 1))
 		until()
 		p.Kill()
 		p = b.stream()

@@ -22,7 +22,7 @@ func TestMetricsForgetATableThatIsGone(t *testing.T) {
 	})
 	c.pg.Exec("DROP TABLE scratch")
 	harness.WaitFor(t, "the series to end", snapshotTimeout, func() (bool, error) {
-		_, page := c.get(c.adminURL() + "/metrics")
+		_, page := c.proc.Admin().Get("/metrics")
 		return !strings.Contains(page, "scratch"), nil
 	})
 	if c.metric("walrelay_records_total", "stays") != 1 || c.metric("walrelay_snapshot_rows_total", "stays") != 1 {

@@ -152,7 +152,7 @@ func TestAConnectorOfRelease070MovesToTheSecondSetWithoutNeedlessWork(t *testing
 	audits := func(text string) {
 		t.Helper()
 		harness.WaitFor(t, text, snapshotTimeout, func() (bool, error) {
-			_, status := c.get(c.adminURL() + "/status")
+			_, status := c.proc.Admin().Get("/status")
 			return strings.Contains(status, text), nil
 		})
 	}
@@ -176,7 +176,7 @@ func TestANewRowIsCheckedOnAnAgedTopic(t *testing.T) {
 	b.expire(b.topic("t"))
 	b.expire(b.topic("links"))
 	b.waitEqual(p, "public.t", "public.links")
-	_, status := b.get(p, "/status")
+	_, status := p.Admin().Get("/status")
 	if _, code, said := b.verify(p); code != 4 || strings.Contains(status, "public.links:") {
 		t.Fatalf("healthy topics: exit code %d, status %s: %s", code, status, said)
 	}
@@ -184,7 +184,7 @@ func TestANewRowIsCheckedOnAnAgedTopic(t *testing.T) {
 
 	b.pg.Exec("INSERT INTO t VALUES (4); INSERT INTO links VALUES (1)")
 	lost := b.pg.Value("SELECT pg_current_wal_lsn()")
-	b.expectExit(harness.Start(t, b.yaml, "checkpoint", "set", "--yes", "--lsn", lost), 0)
+	b.expectExit(harness.Start(t, b.config, "checkpoint", "set", "--yes", "--lsn", lost), 0)
 	p = b.stream()
 	for _, table := range []string{"public.t", "public.links"} {
 		b.waitAudit(p, table, "the lost row", func(s audit.TableStatus) bool { return s.Differences["missing"] == 1 })

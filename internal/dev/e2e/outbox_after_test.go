@@ -226,7 +226,7 @@ func TestARowThatCannotBeMarkedHoldsTheConfirmAndNotTheOthers(t *testing.T) {
 	if !strings.Contains(line.Field("error"), "not this one") {
 		t.Errorf("logged error: %s", line.Field("error"))
 	}
-	code, body := c.get(c.adminURL() + "/readyz")
+	code, body := c.proc.Admin().Get("/readyz")
 	if code == 200 || !strings.Contains(body, "SQLSTATE P0001") || strings.Contains(body, "not this one") {
 		t.Errorf("/readyz says %d %s", code, body)
 	}

@@ -72,8 +72,7 @@ func TestAFirstStartThatIsKilledKeepsTheOrderOfTheBacklog(t *testing.T) {
 			if step > 0 {
 				spec = killpoint.Spec(step, 1)
 			}
-			c := &scenario{t: t, config: b.yaml}
-			p := c.launch(killpoint.Env + "=" + spec)
+			p := b.startInstance([]string{killpoint.Env + "=" + spec})
 			harness.WaitFor(t, "the fence to be held", longTimeout, func() (bool, error) { return w.heldNow() > 0, nil })
 			b.pg.Exec(fmt.Sprintf(insert, old+1, all))
 			if step == 0 {

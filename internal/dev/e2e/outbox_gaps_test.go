@@ -58,7 +58,7 @@ func TestMissedEventsAreSentOnceDespiteKillsAndFurtherGaps(t *testing.T) {
 	// The read waits for a transaction, and is interrupted by a kill and a second gap.
 	b.pg.Exec(b.unpublished(gapEvent("b")))
 	long := b.session()
-	b.mustExec(long, "BEGIN; SELECT txid_current()")
+	b.exec(long, "BEGIN; SELECT txid_current()")
 	p = b.stream()
 	p.WaitLog(snapshotTimeout, harness.Message(logmsg.OutboxRecovery))
 	b.streamEvent("c")
@@ -66,7 +66,7 @@ func TestMissedEventsAreSentOnceDespiteKillsAndFurtherGaps(t *testing.T) {
 	p = b.stream()
 	b.pg.Exec(b.unpublished(gapEvent("d")))
 	b.streamEvent("e")
-	b.mustExec(long, "COMMIT")
+	b.exec(long, "COMMIT")
 	b.wantEvents(p, "a b c d e")
 
 	// Two delivered rows cannot be marked: f was streamed and g was read. The update puts them into the next gap.
@@ -91,7 +91,7 @@ func TestABacklogThatIsInterruptedByAGapIsSent(t *testing.T) {
 	b.set("source.tables", []string{"public.t"})
 	b.stop(b.stream())
 	long := b.session()
-	b.mustExec(long, "BEGIN; SELECT txid_current()")
+	b.exec(long, "BEGIN; SELECT txid_current()")
 	b.markEvents()
 	p := b.stream()
 	b.streamEvent("b")
@@ -102,7 +102,7 @@ func TestABacklogThatIsInterruptedByAGapIsSent(t *testing.T) {
 	b.waitCaughtUp(p)
 	b.stop(p)
 	b.pg.Exec(gapEvent("c"))
-	b.mustExec(long, "COMMIT")
+	b.exec(long, "COMMIT")
 	b.markEvents()
 	b.wantEvents(b.stream(), "a b c")
 }

@@ -50,7 +50,7 @@ func TestOutboxRowsThatMoveToAnotherPartition(t *testing.T) {
 	b.waitTable(p, "public.outbox", allRows)
 	b.pg.Exec(event("b"))
 	b.pg.Exec("UPDATE outbox SET relayed = true")
-	b.mustExec(b.session(), "BEGIN; "+event("c")+"UPDATE outbox SET relayed = true WHERE NOT relayed; "+event("d")+"COMMIT")
+	b.exec(b.session(), "BEGIN; "+event("c")+"UPDATE outbox SET relayed = true WHERE NOT relayed; "+event("d")+"COMMIT")
 	b.waitCaughtUp(p)
 	b.stop(p)
 	b.pg.Exec("UPDATE outbox SET relayed = NOT relayed")
@@ -72,7 +72,7 @@ func TestOutboxRowsThatLeaveTheDefaultPartition(t *testing.T) {
 	b.set("outbox", []yamlMap{{"table": "public.outbox", "topic": "{prefix}.events"}})
 	p := b.stream()
 	b.pg.Exec("INSERT INTO outbox (event_type, aggregate_id, payload) SELECT 't', g, '{}' FROM generate_series(1, 5) g")
-	b.mustExec(b.session(), `BEGIN; CREATE TEMP TABLE moving AS SELECT * FROM outbox; DELETE FROM outbox_default;
+	b.exec(b.session(), `BEGIN; CREATE TEMP TABLE moving AS SELECT * FROM outbox; DELETE FROM outbox_default;
 		CREATE TABLE outbox_march PARTITION OF outbox FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO outbox SELECT * FROM moving; COMMIT`)
 	if got := b.eventKeys(p, b.name+".events"); got != "1 2 3 4 5" {
 		t.Errorf("events %q, want each once", got)

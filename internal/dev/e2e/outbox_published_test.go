@@ -187,7 +187,7 @@ func TestACompactedEventTopicCausesAWarning(t *testing.T) {
 	c.start()
 	c.insertEvents(1, 1)
 	c.kafka.WaitCommitted(t, c.eventTopic(), 1)
-	if _, status := c.get(c.adminURL() + "/status"); !strings.Contains(status, "are compacted ("+c.eventTopic()) {
+	if _, status := c.proc.Admin().Get("/status"); !strings.Contains(status, "are compacted ("+c.eventTopic()) {
 		t.Errorf("the status does not warn: %s", status)
 	}
 }

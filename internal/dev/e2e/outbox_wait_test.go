@@ -3,8 +3,6 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -87,21 +85,13 @@ func (s *eventShop) emit(first int, topics ...string) {
 
 func (s *eventShop) start() {
 	s.running = harness.Start(s.t, s.config)
-	s.admin = s.running.WaitLog(longTimeout, harness.Message("admin server listening")).Field("address")
+	s.admin = s.running.Admin().Addr
 }
 
 func (s *eventShop) get(path string) string {
 	s.t.Helper()
-	resp, err := http.Get("http://" + s.admin + path)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return string(body)
+	_, body := s.running.Admin().Get(path)
+	return body
 }
 
 // waitsAt returns once the status names an event, or none for "".

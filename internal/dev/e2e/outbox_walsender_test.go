@@ -36,7 +36,7 @@ func TestAnOutboxIsReadOnServersThatNeedANewWalsender(t *testing.T) {
 			b.pg.Exec(fmt.Sprintf("ALTER PUBLICATION %[1]s DROP TABLE ev; %s ALTER PUBLICATION %[1]s ADD TABLE ev",
 				publication, gapEvent("b")))
 			long := b.session()
-			b.mustExec(long, "BEGIN; SELECT txid_current()")
+			b.exec(long, "BEGIN; SELECT txid_current()")
 			p = b.stream()
 			p.WaitLog(snapshotTimeout, harness.Message(logmsg.OutboxRecovery))
 			want := "a b d"
@@ -44,7 +44,7 @@ func TestAnOutboxIsReadOnServersThatNeedANewWalsender(t *testing.T) {
 				b.streamEvent("c")
 				want = "a b c d"
 			}
-			b.mustExec(long, "COMMIT")
+			b.exec(long, "COMMIT")
 			b.waitMarked("true")
 			b.streamEvent("d")
 			b.wantEvents(p, want)

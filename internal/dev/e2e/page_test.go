@@ -21,7 +21,7 @@ func TestTheStatusPageShowsOnlyTheConnectorsOwnRecords(t *testing.T) {
 	wait := func(path, token, want string) (text string) {
 		t.Helper()
 		harness.WaitFor(t, path+" to show "+want, harness.DefaultTimeout, func() (bool, error) {
-			req, err := http.NewRequest(http.MethodGet, c.adminURL()+path, nil)
+			req, err := http.NewRequest(http.MethodGet, c.proc.Admin().URL()+path, nil)
 			if err != nil {
 				return false, err
 			}

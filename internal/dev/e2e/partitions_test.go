@@ -112,7 +112,7 @@ func (b *partitionsFixture) wantRead(p *harness.Proc, want ...string) {
 func (b *partitionsFixture) warnings(p *harness.Proc) []string {
 	b.t.Helper()
 	var s struct{ Warnings []string }
-	_, body := b.get(p, "/status")
+	_, body := p.Admin().Get("/status")
 	if err := json.Unmarshal([]byte(body), &s); err != nil {
 		b.t.Fatal(err)
 	}
@@ -137,9 +137,9 @@ func TestTheRowsOfAnAttachedPartitionAreRead(t *testing.T) {
 	b := newPartitionsFixture(t, partsApril)
 	p := b.begin()
 	older := b.session()
-	b.mustExec(older, "BEGIN; SELECT pg_current_xact_id()") // delays the read until after the changes
+	execSQL(t, older, "BEGIN; SELECT pg_current_xact_id()") // delays the read until after the changes
 	b.exec(partsAttach, "INSERT INTO p VALUES (10, '2026-04-02', 'post'); UPDATE p SET v = 'changed' WHERE id = 8")
-	b.mustExec(older, "COMMIT")
+	execSQL(t, older, "COMMIT")
 	b.waitCatalogPoll(p)
 	log := b.expectTopicMatchesP(p)
 	if ops := b.ops(log, "p"); ops[1] != "r" || ops[2] != "r" || ops[9] != "r" || !strings.HasPrefix(ops[8], "u") || !strings.HasPrefix(ops[10], "c") {
@@ -166,7 +166,7 @@ func TestATableFilledAndAttachedInOneTransactionIsRead(t *testing.T) {
 	t.Parallel()
 	b := newPartitionsFixture(t, "")
 	p := b.begin()
-	b.mustExec(b.session(), `BEGIN; CREATE TABLE apr (LIKE p); INSERT INTO apr VALUES (9, '2026-04-01', 'pre');`+partsAttach+
+	execSQL(t, b.session(), `BEGIN; CREATE TABLE apr (LIKE p); INSERT INTO apr VALUES (9, '2026-04-01', 'pre');`+partsAttach+
 		`; INSERT INTO p VALUES (10, '2026-04-02', 'post'); COMMIT`)
 	b.waitCatalogPoll(p)
 	b.wantOps(b.expectTopicMatchesP(p), "p", 9, 9, "r")
@@ -184,7 +184,7 @@ func TestNewPartitionsAreNeitherReadNorLogged(t *testing.T) {
 		"CREATE TABLE p_may PARTITION OF p FOR VALUES FROM ('2026-05-01') TO ('2026-06-01') PARTITION BY LIST (id)",
 		"CREATE TABLE p_may_7 PARTITION OF p_may FOR VALUES IN (7); INSERT INTO p VALUES (7, '2026-05-01', 'x')",
 		"CREATE TABLE jun (LIKE p INCLUDING ALL); ALTER TABLE p ATTACH PARTITION jun FOR VALUES FROM ('2026-06-01') TO ('2026-07-01'); INSERT INTO p VALUES (8, '2026-06-01', 'x')")
-	b.mustExec(b.session(), `BEGIN; SAVEPOINT s; CREATE TABLE p_jul PARTITION OF p FOR VALUES FROM ('2026-07-01') TO ('2026-08-01');
+	execSQL(t, b.session(), `BEGIN; SAVEPOINT s; CREATE TABLE p_jul PARTITION OF p FOR VALUES FROM ('2026-07-01') TO ('2026-08-01');
 		RELEASE s; INSERT INTO p VALUES (9, '2026-07-01', 'x'); COMMIT`)
 	b.waitCatalogPoll(p)
 	log := b.expectTopicMatchesP(p)
@@ -237,7 +237,7 @@ func TestDetachedAndDroppedPartitionsAreReported(t *testing.T) {
 	b := newPartitionsFixture(t, "CREATE TABLE p_mar PARTITION OF p FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO p VALUES (3, '2026-03-01', 'c')")
 	p := b.begin()
 	b.exec("ALTER TABLE p DETACH PARTITION p_mar")
-	b.mustExec(b.session(), "ALTER TABLE p DETACH PARTITION p_feb CONCURRENTLY")
+	execSQL(t, b.session(), "ALTER TABLE p DETACH PARTITION p_feb CONCURRENTLY")
 	b.exec("DROP TABLE p_jan", "INSERT INTO p_mar VALUES (4, '2026-03-02', 'gone')")
 	b.waitCatalogPoll(p)
 	said := strings.Join(append(b.loggedPartitions(p, partsLost, "partitions"), b.loggedPartitions(p, partsLost, "what")...), " ")
@@ -259,7 +259,7 @@ func TestDetachedAndDroppedPartitionsAreReported(t *testing.T) {
 	if !strings.Contains(warnings, "public.p_mar") || !strings.Contains(warnings, "walrelay snapshot -c FILE --table public.p --replace") {
 		t.Errorf("warnings of /status: %s", warnings)
 	}
-	if code, _ := b.get(p, "/readyz"); code != 200 {
+	if code, _ := p.Admin().Get("/readyz"); code != 200 {
 		t.Errorf("/readyz gives %d", code)
 	}
 	b.repair(p, hints[0])
@@ -302,7 +302,7 @@ func TestTruncatedPartitionsAreReportedButRewrittenOnesAreNot(t *testing.T) {
 
 	b.exec("TRUNCATE p")
 	b.waitCatalogPoll(p)
-	b.mustExec(b.session(), "BEGIN; SAVEPOINT s; TRUNCATE p; RELEASE s; INSERT INTO p VALUES (5, '2026-01-06', 'new'); COMMIT")
+	execSQL(t, b.session(), "BEGIN; SAVEPOINT s; TRUNCATE p; RELEASE s; INSERT INTO p VALUES (5, '2026-01-06', 'new'); COMMIT")
 	b.waitCatalogPoll(p)
 	b.expectVerified(p, "--table", "public.p") // the catalog has the savepoint's xid, so the connector compares too
 	if len(b.warnings(p)) != 0 {
@@ -353,7 +353,7 @@ func TestTheReadOfAnAttachedPartitionOutlivesAKill(t *testing.T) {
 	b := newPartitionsFixture(t, partsApril)
 	p := b.begin()
 	open := b.session()
-	b.mustExec(open, "BEGIN; SELECT pg_current_xact_id()")
+	execSQL(t, open, "BEGIN; SELECT pg_current_xact_id()")
 	b.exec(partsAttach)
 	p.WaitLog(snapshotTimeout, harness.Field("message", logmsg.SnapshotWaits))
 	deferred := harness.DefaultMajor(t) == 14 // it schedules the read only after the wait, with a new walsender
@@ -366,7 +366,7 @@ func TestTheReadOfAnAttachedPartitionOutlivesAKill(t *testing.T) {
 	p.Kill()
 	b.exec("UPDATE p SET v = 'changed' WHERE id = 8")
 	p = b.stream()
-	b.mustExec(open, "COMMIT")
+	execSQL(t, open, "COMMIT")
 	p.WaitLog(snapshotTimeout, exactMessage("table read"))
 	b.waitTable(p, "public.p", allRows)
 	log := b.expectTopicMatchesP(p)

@@ -32,7 +32,7 @@ type pollingStatus struct {
 
 func (c *scenario) pollingStatus() (s pollingStatus) {
 	c.t.Helper()
-	_, body := c.get(c.adminURL() + "/status")
+	_, body := c.proc.Admin().Get("/status")
 	if err := json.Unmarshal([]byte(body), &s); err != nil {
 		c.t.Fatalf("/status: %v: %s", err, body)
 	}
@@ -158,7 +158,7 @@ func TestPollingReportsPendingRowsWhileKafkaIsDown(t *testing.T) {
 	c.launch()
 	c.pg.Exec(`INSERT INTO outbox (aggregate_id, aggregate_seq, created_at) SELECT 'a', g, now() - (ARRAY[600, 60, 0])[g] * interval '1 second' FROM generate_series(1, 3) g`)
 	wait(3, 600)
-	if code, body := c.get(c.adminURL() + "/readyz"); code != 503 {
+	if code, body := c.proc.Admin().Get("/readyz"); code != 503 {
 		t.Errorf("/readyz says %d: %s", code, body)
 	}
 	c.kafka.Restart(0)
@@ -172,7 +172,7 @@ func TestPollingReportsPendingRowsWhileKafkaIsDown(t *testing.T) {
 		s := c.pollingStatus()
 		return len(s.Problems) > 0 && strings.Contains(s.Problems[0], "Kafka") && s.Tables[0].Pending == 5, nil
 	})
-	if code, body := c.get(c.adminURL() + "/readyz"); code != 503 {
+	if code, body := c.proc.Admin().Get("/readyz"); code != 503 {
 		t.Errorf("/readyz says %d: %s", code, body)
 	}
 	c.pg.Exec(`INSERT INTO outbox (aggregate_id, aggregate_seq) VALUES ('c', 1)`)
@@ -181,7 +181,7 @@ func TestPollingReportsPendingRowsWhileKafkaIsDown(t *testing.T) {
 	c.pg.WaitValue("0", pollingPending)
 	wait(0, 0)
 	harness.WaitFor(t, "the instance to be ready", longTimeout, func() (bool, error) {
-		code, _ := c.get(c.adminURL() + "/readyz")
+		code, _ := c.proc.Admin().Get("/readyz")
 		s := c.pollingStatus()
 		return code == 200 && s.Mode == "polling" && s.Phase == "polling" && len(s.Problems) == 0 && s.Records == 9, nil
 	})
@@ -212,7 +212,7 @@ func TestPollingFinishesTheCurrentBatchWhenStopped(t *testing.T) {
 	c, w := pollingHeld(t, 30*time.Second)
 	// A broker that has accepted nothing for a while is reported as a problem.
 	harness.WaitFor(t, "the instance not to be ready", longTimeout, func() (bool, error) {
-		code, body := c.get(c.adminURL() + "/readyz")
+		code, body := c.proc.Admin().Get("/readyz")
 		return code == 503 && strings.Contains(body, "Kafka has not accepted a batch"), nil
 	})
 	c.proc.Term()
@@ -223,7 +223,7 @@ func TestPollingFinishesTheCurrentBatchWhenStopped(t *testing.T) {
 		t.Errorf("%s rows are pending before Kafka has them, want 9", left)
 	}
 	w.release()
-	c.expectExit(0)
+	c.expectExit(c.proc, 0)
 	if left := c.pg.Value(pollingPending); left != "0" {
 		t.Errorf("%s rows are pending after the end", left)
 	}
@@ -237,7 +237,7 @@ func TestPollingThatCannotFinishInTimeFails(t *testing.T) {
 	t.Parallel()
 	c, w := pollingHeld(t, time.Second)
 	c.proc.Term()
-	c.expectExit(1, "not published and marked within stop-timeout (1s)")
+	c.expectExit(c.proc, 1, "not published and marked within stop-timeout (1s)")
 	if left := c.pg.Value(pollingPending); left != "9" {
 		t.Errorf("%s rows are pending, want 9", left)
 	}
@@ -325,5 +325,5 @@ func TestPollingRefusesAStandby(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.launch()
-	c.expectRefusal("source.dsn leads to a standby", "set source.dsn to the primary")
+	c.expectRefusal(c.proc, "source.dsn leads to a standby", "set source.dsn to the primary")
 }

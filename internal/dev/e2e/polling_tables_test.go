@@ -28,24 +28,6 @@ func (c *scenario) setPolling(entry yamlMap) *scenario {
 	return c.set(yamlMap{"outbox": []yamlMap{whole}, "topics": yamlMap{"replication-factor": 1}})
 }
 
-// expectRefusal runs the connector and expects exit code 4 and texts of its error.
-func (c *scenario) expectRefusal(texts ...string) {
-	c.t.Helper()
-	c.expectExit(4, texts...)
-}
-
-func (c *scenario) expectExit(code int, texts ...string) {
-	c.t.Helper()
-	if got := c.proc.Wait(2 * longTimeout); got != code {
-		c.t.Fatalf("exit code %d, want %d: %s", got, code, c.proc.Stderr())
-	}
-	for _, text := range texts {
-		if !strings.Contains(c.proc.Stderr(), text) {
-			c.t.Errorf("it does not say %q: %s", text, c.proc.Stderr())
-		}
-	}
-}
-
 // Rows are marked with any kind of marker column. Rows that already have the column's marked value are not
 // published. All others are.
 func TestPollingSupportsEveryKindOfMarkerColumn(t *testing.T) {
@@ -139,7 +121,7 @@ func TestPollingDeadLettersWhatCannotBePublished(t *testing.T) {
 			if tt.left == "" {
 				// The whole row does not fit in the dead letter, and the row would be lost.
 				c.launch()
-				c.expectRefusal("does not fit into the dead-letter topic", "ADD COLUMN published_at")
+				c.expectRefusal(c.proc, "does not fit into the dead-letter topic", "ADD COLUMN published_at")
 				if got := c.pg.Value("SELECT count(*) FROM outbox"); got != "5" {
 					t.Errorf("%s rows are left, want all 5", got)
 				}
@@ -179,7 +161,7 @@ func TestPollingStopsAtWhatCannotBePublished(t *testing.T) {
 	c.set(yamlMap{"dead-letter": yamlMap{"on-error": "stop"}})
 	for range 2 {
 		c.launch()
-		c.expectExit(1, "bad type", "public.outbox")
+		c.expectExit(c.proc, 1, "bad type", "public.outbox")
 	}
 	if got := c.pg.Value("SELECT string_agg(id::text, ',' ORDER BY id) FROM outbox WHERE published_at IS NULL"); got != "3,4" {
 		t.Errorf("pending: %s, want 3,4", got)
@@ -262,7 +244,7 @@ func TestPollingRefuses(t *testing.T) {
 				c.pg.WaitValue("0", pollingPending)
 				c.pg.Exec(named(tt.later))
 			}
-			c.expectRefusal(tt.texts...)
+			c.expectRefusal(c.proc, tt.texts...)
 		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 var (
@@ -52,6 +53,10 @@ func drawSeed(t *testing.T) uint64 {
 //test:real-kafka
 func TestRandomWorkloadIsDeliveredExactlyOnceThroughEveryFault(t *testing.T) {
 	t.Parallel()
+	harness.EachDefaults(t, testRandomWorkload)
+}
+
+func testRandomWorkload(t *testing.T) {
 	seed := drawSeed(t)
 	r := startRun(t, newEnvironment(t), seed)
 	var done []cdctest.Done
@@ -85,6 +90,10 @@ func TestRandomWorkloadIsDeliveredExactlyOnceThroughEveryFault(t *testing.T) {
 //test:quick
 func TestKilledAtEachStepOfADelivery(t *testing.T) {
 	t.Parallel()
+	harness.EachDefaults(t, testKilledAtEachStep)
+}
+
+func testKilledAtEachStep(t *testing.T) {
 	for s := killpoint.Step(1); int(s) <= killpoint.Steps; s++ {
 		t.Run(strings.ReplaceAll(s.String(), " ", "-"), func(t *testing.T) {
 			t.Parallel()

@@ -78,7 +78,7 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	shows := func(text string) {
 		t.Helper()
 		harness.WaitFor(t, "the status to show "+text, snapshotTimeout, func() (bool, error) {
-			_, body := c.get(c.adminURL() + "/status")
+			_, body := c.proc.Admin().Get("/status")
 			return strings.Contains(strings.ReplaceAll(body, " ", ""), text), nil
 		})
 	}

@@ -29,6 +29,10 @@ const replayBatch = 250
 // replay is killed and resumed.
 func TestRandomRangesAreReplayedAsTheyWereLive(t *testing.T) {
 	t.Parallel()
+	harness.EachDefaults(t, testRandomReplays)
+}
+
+func testRandomReplays(t *testing.T) {
 	seed := drawSeed(t)
 	s := newProcessEnvironment(t, fmt.Sprintf("snapshot: {mode: never}\nbatch: {max-records: %d}", replayBatch))
 	r := startRun(t, s, seed)

@@ -94,7 +94,7 @@ func TestAnOutboxKeepsItsUndeliveredEventsThroughALostSlot(t *testing.T) {
 	b := newMembersFixture(t, gapOutbox)
 	b.ownRole()
 	b.markEvents()
-	outbox := b.yaml["outbox"].([]yamlMap)[0]
+	outbox := b.config["outbox"].([]yamlMap)[0]
 	outbox["snapshot"] = "none"
 	p := b.stream()
 	b.streamEvent("delivered")
@@ -103,10 +103,10 @@ func TestAnOutboxKeepsItsUndeliveredEventsThroughALostSlot(t *testing.T) {
 	b.pg.CleanupSlots()
 
 	b.expectRefusal(b.start(), "--accept-source", "--repair --table public.ev")
-	b.expectExit(harness.Start(t, b.yaml, "reset"), 2, "skips all rows of outbox table public.ev")
+	b.expectExit(harness.Start(t, b.config, "reset"), 2, "skips all rows of outbox table public.ev")
 
 	outbox["snapshot"] = "pending"
-	b.expectExit(harness.Start(t, b.yaml, "reset", "--yes"), 0, "sends the pending rows of outbox table public.ev")
+	b.expectExit(harness.Start(t, b.config, "reset", "--yes"), 0, "sends the pending rows of outbox table public.ev")
 	p = b.stream()
 	b.streamEvent("later")
 	b.wantEvents(p, "delivered later undelivered")

@@ -112,7 +112,7 @@ func TestTheTablesOfACutWithoutAPlaceAreRepaired(t *testing.T) {
 	c.kafka.WaitCommitted(t, c.name+".public.t", 10+10) // the first part, and the rows that were skipped
 	warned := func(want bool) {
 		harness.WaitFor(t, "the outbox's warning to come or go", harness.DefaultTimeout, func() (bool, error) {
-			_, status := c.get(c.adminURL() + "/status")
+			_, status := c.proc.Admin().Get("/status")
 			return strings.Contains(status, "--table public.outbox --repair") == want, nil
 		})
 	}

@@ -94,7 +94,7 @@ func TestRowValuesFromBeforeAndAfterTheirTableWasAltered(t *testing.T) {
 	p = b.stream()
 	b.waitCaughtUp(p)
 	// Alter the type and write a value in one transaction.
-	b.mustExec(b.session(), "BEGIN; ALTER TABLE users DROP COLUMN note, ADD COLUMN extra text; UPDATE users SET extra = 'x'; "+
+	b.exec(b.session(), "BEGIN; ALTER TABLE users DROP COLUMN note, ADD COLUMN extra text; UPDATE users SET extra = 'x'; "+
 		"INSERT INTO audit (id, old) SELECT 4, u FROM users u; COMMIT")
 	b.waitCaughtUp(p)
 	b.auditRow("5")

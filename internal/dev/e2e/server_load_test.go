@@ -26,7 +26,7 @@ END LOOP; END $$`)
 			c.exec(app, "CHECKPOINT") // lets the slots release catalog rows
 			c.exec(app, "VACUUM pg_attribute")
 			c.waitDelivered()
-			_, status := c.get(c.adminURL() + "/status")
+			_, status := c.proc.Admin().Get("/status")
 			return done(status), nil
 		})
 	}

@@ -131,7 +131,7 @@ func newOutboxFixture(t *testing.T, extra string) *snapshotFixture {
 }
 
 func (b *snapshotFixture) setOutbox(key string, value any) {
-	b.yaml["outbox"].([]map[string]any)[0][key] = value
+	b.config["outbox"].([]map[string]any)[0][key] = value
 }
 
 // events returns the sorted numbers in the payloads. It checks that they increase per key, because the backlog is

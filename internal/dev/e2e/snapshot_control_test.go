@@ -41,8 +41,8 @@ func TestAPauseAndACancelSurviveAKill(t *testing.T) {
 		t.Helper()
 		harness.WaitFor(t, stateT+" and "+stateU, longTimeout, func() (bool, error) {
 			tables := b.status(p).Snapshot.Tables
-			_, body := b.get(p, "/status")
-			_, metrics := b.get(p, "/metrics")
+			_, body := p.Admin().Get("/status")
+			_, metrics := p.Admin().Get("/metrics")
 			return tables["public.t"].State == stateT && tables["public.u"].State == stateU &&
 				strings.Contains(metrics, "walrelay_stale_tables 1") == warning &&
 				strings.Contains(body, "may lack rows of public.u") == warning, nil

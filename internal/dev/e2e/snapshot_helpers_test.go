@@ -83,7 +83,7 @@ func (s snapStatus) isSetAside(table string) bool {
 
 func (b *snapshotFixture) status(p *harness.Proc) (s snapStatus) {
 	b.t.Helper()
-	_, body := b.get(p, "/status")
+	_, body := p.Admin().Get("/status")
 	if err := json.Unmarshal([]byte(body), &s); err != nil {
 		b.t.Fatalf("status %s: %v", body, err)
 	}

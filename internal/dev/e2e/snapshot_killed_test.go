@@ -63,7 +63,7 @@ func TestATableWithoutKeyLosesNoRowWhenKilledAtAnyStep(t *testing.T) {
 // killedAt runs a connector that kills itself when it reaches a step of a delivery for the nth time.
 func (b *snapshotFixture) killedAt(step killpoint.Step, n int) {
 	b.t.Helper()
-	text, err := yaml.Marshal(b.yaml)
+	text, err := yaml.Marshal(b.config)
 	if err != nil {
 		b.t.Fatal(err)
 	}

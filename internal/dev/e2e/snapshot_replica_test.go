@@ -32,7 +32,7 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 
 	check := func(passes bool, text string) {
 		t.Helper()
-		p := harness.StartProgram(t, harness.Binary(t), b.yaml, "check")
+		p := harness.StartProgram(t, harness.Binary(t), b.config, "check")
 		if code := p.Wait(longTimeout); (code == 0) != passes || !strings.Contains(p.Stdout(), text) {
 			t.Errorf("check exits with %d, and should say %q:\n%s%s", code, text, p.Stdout(), p.Stderr())
 		}
@@ -55,7 +55,7 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 		t.Helper()
 		p.WaitLog(longTimeout, harness.Text(why))
 		harness.WaitFor(t, "the status to say: "+why, harness.DefaultTimeout, func() (bool, error) {
-			_, status := b.get(p, "/status")
+			_, status := p.Admin().Get("/status")
 			return strings.Contains(status, why), nil
 		})
 	}
@@ -89,13 +89,13 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 			t.Errorf("the hidden column was sent: %s", r.Value)
 		}
 	}
-	if _, status := b.get(p, "/status"); strings.Contains(status, "snapshot waits") {
+	if _, status := p.Admin().Get("/status"); strings.Contains(status, "snapshot waits") {
 		t.Errorf("the warning stays: %s", status)
 	}
 
-	promoted := mustConnect(t, replica.DSN())
-	b.mustExec(promoted, "SELECT pg_promote()")
-	b.mustExec(promoted, "INSERT INTO cards VALUES (2, 'only on the replica')")
+	promoted := openSession(t, replica.DSN())
+	b.exec(promoted, "SELECT pg_promote()")
+	b.exec(promoted, "INSERT INTO cards VALUES (2, 'only on the replica')")
 	b.mustRequestSnapshot(p, "--table", "public.cards")
 	waits("was promoted; set snapshot.dsn to a replica or remove it")
 	b.waitCaughtUp(p)

@@ -106,7 +106,7 @@ func TestARestartReadsWhatIsLeftAndNothingTwice(t *testing.T) {
 	}
 	b.waitTable(p, "public.b", allRows)
 	log := b.deliveredLog(p)
-	metrics := b.metrics(p)
+	metrics := p.Admin().Metrics()
 	if n := sumMetric(metrics, "walrelay_snapshot_rows_total", `table="public.a"`); n != 0 {
 		t.Errorf("%v rows of the table that was done were read again", n)
 	}
@@ -143,7 +143,7 @@ func TestAResumeNearTheEndIsShortAndNothingHoldsASnapshotOpen(t *testing.T) {
 	p, before := b.resumeSnapshot("t")
 	b.waitTable(p, "public.t", allRows)
 	log := b.deliveredLog(p)
-	if n := sumMetric(b.metrics(p), "walrelay_snapshot_rows_total", `table="public.t"`); int(n) > rows-before+2*readers*chunk {
+	if n := sumMetric(p.Admin().Metrics(), "walrelay_snapshot_rows_total", `table="public.t"`); int(n) > rows-before+2*readers*chunk {
 		t.Errorf("the resume read %v rows; %d were left", n, rows-before)
 	}
 	b.wantOps(log, "t", 1, rows, "r")

@@ -295,14 +295,14 @@ func TestTablesThatComeAndGoWhileTheConnectorIsThere(t *testing.T) {
 	// stream.
 	b.set("source.tables", []string{"public.*", "!public.a"})
 	open := b.session()
-	b.mustExec(open, "BEGIN")
-	b.mustExec(open, "INSERT INTO late VALUES (1001)")
+	b.exec(open, "BEGIN")
+	b.exec(open, "INSERT INTO late VALUES (1001)")
 	p = b.stream()
 	harness.WaitFor(t, "the added table to be seen", longTimeout, func() (bool, error) {
 		return b.status(p).Snapshot.Tables["public.late"].State != "", nil
 	})
-	b.mustExec(open, "INSERT INTO late VALUES (1002)")
-	b.mustExec(open, "COMMIT")
+	b.exec(open, "INSERT INTO late VALUES (1002)")
+	b.exec(open, "COMMIT")
 	b.waitTable(p, "public.late", allRows)
 	log := b.deliveredLog(p)
 	b.expectTopicMatches(log, "", snapTable("late", "n:int4:key"))

@@ -222,14 +222,14 @@ func TestAnUpdateLostInAServerCrashIsNotDelivered(t *testing.T) {
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 10000) g`,
 		harness.Dedicated(), harness.Setting("bgwriter_lru_maxpages", "0"), harness.Setting("autovacuum", "off"))
 	conn := b.session()
-	b.mustExec(conn, "SET synchronous_commit = off")
+	b.exec(conn, "SET synchronous_commit = off")
 	b.gate.on(gateOnce(gateHold, lockOf("t")))
 	p := b.start()
 	b.gate.waitHeld(t)
 	p.WaitLog(longTimeout, exactMessage(logmsg.AnchorCreated)) // creating a slot may flush the WAL
 	pauseWALWriter(t, b.pg)
 	b.gate.holdStream()
-	b.mustExec(conn, "UPDATE t SET n = 987654 WHERE id = 77")
+	b.exec(conn, "UPDATE t SET n = 987654 WHERE id = 77")
 	b.gate.release()
 	b.waitChunkRead("t")
 	if err := b.pg.Server.Kill(); err != nil {
@@ -266,24 +266,24 @@ func TestARewriteOfTheTableHidesNoRows(t *testing.T) {
 	b.set("snapshot.chunk-rows", 40)
 	conn := b.session()
 	// The PostgreSQL behaviour to guard against.
-	b.mustExec(conn, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
-	b.mustExec(conn, "SELECT pg_current_snapshot()")
+	b.exec(conn, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+	b.exec(conn, "SELECT pg_current_snapshot()")
 	b.pg.Exec("ALTER TABLE t ALTER v TYPE bigint")
 	var seen int
 	if err := conn.QueryRow(t.Context(), "SELECT count(*) FROM t").Scan(&seen); err != nil || seen != 0 {
 		t.Fatalf("a table that was rewritten shows %d rows to an older snapshot, %v; the rest of this test rests on none", seen, err)
 	}
-	b.mustExec(conn, "ROLLBACK")
+	b.exec(conn, "ROLLBACK")
 	// One rewrite commits while a reader has begun its transaction and waits for its lock.
 	b.gate.on(gateAfterChunks("t", 2, lockOf("t")))
 	p := b.start()
 	b.gate.waitHeld(t)
-	b.mustExec(conn, "BEGIN")
-	b.mustExec(conn, "ALTER TABLE t ALTER v TYPE int")
+	b.exec(conn, "BEGIN")
+	b.exec(conn, "ALTER TABLE t ALTER v TYPE int")
 	b.gate.release()
 	b.pg.WaitValue("t", `SELECT count(*) > 0 FROM pg_stat_activity
 		WHERE datname = current_database() AND wait_event = 'relation' AND query LIKE '%LOCK TABLE%'`)
-	b.mustExec(conn, "COMMIT")
+	b.exec(conn, "COMMIT")
 	alters := 1
 	for ; alters < 100 && b.status(p).Snapshot.Tables["public.t"].State != "done"; alters++ {
 		b.pg.Exec("ALTER TABLE t ALTER v TYPE " + []string{"int", "bigint"}[alters%2])

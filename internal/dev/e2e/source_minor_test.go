@@ -19,15 +19,15 @@ func TestATableThatJoinsWhileItIsWrittenOnAnOldMinor(t *testing.T) {
 	p := b.stream()
 	b.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY)`)
 	long := b.session()
-	b.mustExec(long, `BEGIN; INSERT INTO t VALUES (0)`)
+	b.exec(long, `BEGIN; INSERT INTO t VALUES (0)`)
 	p.WaitLog(longTimeout, exactMessage(logmsg.TableAdded), harness.Field("table", "public.t"))
-	b.mustExec(long, `INSERT INTO t VALUES (1); COMMIT`)
+	b.exec(long, `INSERT INTO t VALUES (1); COMMIT`)
 	last := 1
 	// Keep inserting during and after the read.
 	harness.WaitFor(t, "the table to be read", longTimeout, func() (bool, error) {
 		last++
 		b.pg.Exec(fmt.Sprintf(`INSERT INTO t VALUES (%d)`, last))
-		return sumMetric(b.metrics(p), "walrelay_snapshot_rows_total", `table="public.t"`) > 0, nil
+		return sumMetric(p.Admin().Metrics(), "walrelay_snapshot_rows_total", `table="public.t"`) > 0, nil
 	})
 	insertIDs(b.pg, last+1, last+30)
 	want := map[int]bool{}

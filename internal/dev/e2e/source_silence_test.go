@@ -31,13 +31,13 @@ func TestAStreamThatFallsSilentIsOpenedAgain(t *testing.T) {
 			}
 			b.pg.Exec(`INSERT INTO t VALUES (2)`)
 			harness.WaitFor(t, "the connector not to be ready", silenceLimit, func() (bool, error) {
-				code, _ := b.get(p, "/readyz")
+				code, _ := p.Admin().Get("/readyz")
 				return code == http.StatusServiceUnavailable, nil
 			})
 			p.WaitLogAfter(before, silenceLimit, exactMessage("streaming"))
 			b.wantIDs("t", []int{1, 2})
 			harness.WaitFor(t, "the connector to be ready", silenceLimit, func() (bool, error) {
-				code, _ := b.get(p, "/readyz")
+				code, _ := p.Admin().Get("/readyz")
 				return code == http.StatusOK, nil
 			})
 			b.stop(p)

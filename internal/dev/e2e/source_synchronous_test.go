@@ -15,16 +15,16 @@ func TestASynchronousStandbyThatIsWalrelayIsNamed(t *testing.T) {
 	b.pg.Exec(`ALTER SYSTEM SET synchronous_standby_names = '*'`)
 	b.pg.Exec(`SELECT pg_reload_conf()`)
 	p.WaitLog(longTimeout, harness.Message("synchronous_standby_names = '*' includes walrelay"))
-	if _, status := b.get(p, "/status"); !strings.Contains(status, "includes walrelay") {
+	if _, status := p.Admin().Get("/status"); !strings.Contains(status, "includes walrelay") {
 		t.Errorf("/status does not say so: %s", status)
 	}
-	if code, body := b.get(p, "/readyz"); code != 200 {
+	if code, body := p.Admin().Get("/readyz"); code != 200 {
 		t.Errorf("a warning made it unready: %s", body)
 	}
 	b.pg.Exec(`ALTER SYSTEM SET synchronous_standby_names = ''`)
 	b.pg.Exec(`SELECT pg_reload_conf()`)
 	harness.WaitFor(t, "the warning to end", longTimeout, func() (bool, error) {
-		_, status := b.get(p, "/status")
+		_, status := p.Admin().Get("/status")
 		return !strings.Contains(status, "includes walrelay"), nil
 	})
 	b.stop(p)

@@ -29,7 +29,7 @@ func TestStatusOfARunningAndAStoppedConnector(t *testing.T) {
 		t.Errorf("beside another instance: %s", out)
 	}
 	harness.WaitFor(t, "status to show lag and replay", harness.DefaultTimeout, func() (bool, error) {
-		code, out, _ := c.command("status", "--addr", c.adminURL())
+		code, out, _ := c.command("status", "--addr", c.proc.Admin().URL())
 		return code == 0 && strings.Contains(out, c.name+" ") && strings.Contains(out, "streaming for") && strings.Contains(out, "caught up: ") &&
 			strings.Contains(out, "replay ") && strings.Contains(out, "walrelay_"+c.name+"_anchor retains") && !strings.Contains(out, "snapshot "), nil
 	})
@@ -41,7 +41,7 @@ func TestStatusOfARunningAndAStoppedConnector(t *testing.T) {
 			LSN string `json:"oldest_lsn"`
 		} `json:"replay"`
 	}
-	code, out, _ = c.command("status", "--addr", c.adminURL(), "-o", "json")
+	code, out, _ = c.command("status", "--addr", c.proc.Admin().URL(), "-o", "json")
 	if err := json.Unmarshal([]byte(out), &s); err != nil || code != 0 || s.Phase != "streaming" || s.Lag == nil || s.Replay.LSN == "" {
 		t.Errorf("exit code %d, %v: %s", code, err, out)
 	}
@@ -70,14 +70,14 @@ func TestCatchUpTimeIsInfiniteWhileKafkaIsStalled(t *testing.T) {
 	k.Pause(0)
 	b.pg.Exec("INSERT INTO t SELECT generate_series(2, 3000)")
 	harness.WaitFor(t, "catch-up to be never", harness.DefaultTimeout, func() (bool, error) {
-		_, metrics := b.get(p, "/metrics")
-		_, status := b.get(p, "/status")
+		_, metrics := p.Admin().Get("/metrics")
+		_, status := p.Admin().Get("/status")
 		return strings.Contains(metrics, "walrelay_catch_up_seconds +Inf\n") && strings.Contains(status, `"catch_up_seconds": "never"`), nil
 	})
 	k.Resume(0)
 	b.wantIDs("t", idRange(1, 3000))
 	harness.WaitFor(t, "catch-up to be 0", harness.DefaultTimeout, func() (bool, error) {
-		m := b.metrics(p)
+		m := p.Admin().Metrics()
 		return m["walrelay_catch_up_seconds"] == 0 && m["walrelay_lag_seconds"] == 0, nil
 	})
 	b.stop(p)

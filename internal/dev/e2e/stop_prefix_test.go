@@ -21,7 +21,7 @@ func TestWhatPrecedesAChangeThatStopsIsDelivered(t *testing.T) {
 	for range 2 {
 		b.expectExit(b.start(), 1, "public.t", `{"id":15}`)
 		b.wantIDs("t", []int{11, 12, 13})
-		if at := b.checkpoint().Position.LSN; at <= lastRow {
+		if at := b.positionRecord().Position.LSN; at <= lastRow {
 			t.Errorf("the checkpoint is at %s, not past %s", at, lastRow)
 		}
 	}

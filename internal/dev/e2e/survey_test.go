@@ -19,7 +19,7 @@ type asideTable struct {
 // setAsideTables returns the tables that are set aside, by name.
 func (b *fixture) setAsideTables(p *harness.Proc) map[string]asideTable {
 	b.t.Helper()
-	_, body := b.get(p, "/status")
+	_, body := p.Admin().Get("/status")
 	var s struct {
 		Aside []asideTable `json:"set_aside"`
 	}
@@ -97,10 +97,10 @@ func TestTablesThatCannotBeCapturedAreSetAside(t *testing.T) {
 		b.waitAside(p, "public.keyless", "no primary key")
 		b.waitAside(p, "public.carts", "unlogged")
 		b.waitAside(p, "public.parts", "partition public.parts_1")
-		if code, body := b.get(p, "/readyz"); code != 200 {
+		if code, body := p.Admin().Get("/readyz"); code != 200 {
 			t.Errorf("/readyz is affected by tables that were never captured: %d %s", code, body)
 		}
-		if n := b.metrics(p)[`walrelay_tables{state="set_aside"}`]; n != 3 {
+		if n := p.Admin().Metrics()[`walrelay_tables{state="set_aside"}`]; n != 3 {
 			t.Errorf("%v tables are set aside in the metrics, want 3", n)
 		}
 		b.stop(p)
@@ -161,7 +161,7 @@ func TestATableOutsideAnExistingPublicationIsSetAside(t *testing.T) {
 	b.pg.Exec(`CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1)`)
 	for range 2 {
 		b.waitAside(p, "public.late", "not published by publication mine")
-		if code, body := b.get(p, "/readyz"); code != 200 {
+		if code, body := p.Admin().Get("/readyz"); code != 200 {
 			t.Errorf("/readyz: %d %s", code, body)
 		}
 		b.stop(p)
@@ -199,7 +199,7 @@ func TestNamesWithoutEffectAreNamed(t *testing.T) {
 	if line.Level() != "warn" {
 		t.Errorf("the consequence is said at level %s", line.Level())
 	}
-	if _, body := b.get(p, "/status"); !strings.Contains(body, "public.orders was captured") {
+	if _, body := p.Admin().Get("/status"); !strings.Contains(body, "public.orders was captured") {
 		t.Errorf("status: %s", body)
 	}
 	b.stop(p)
@@ -279,11 +279,11 @@ func TestACapturedTableIsReadAgainAfterBeingSetAside(t *testing.T) {
 	b.wantIDs("orders", []int{1})
 	b.pg.Exec(`INSERT INTO k VALUES (4, 4); INSERT INTO orders VALUES (2)`)
 	harness.WaitFor(t, "both dropped changes to be counted", longTimeout, func() (bool, error) {
-		return sumMetric(b.metrics(p), "walrelay_records_total", `outcome="set_aside"`) == 2, nil
+		return sumMetric(p.Admin().Metrics(), "walrelay_records_total", `outcome="set_aside"`) == 2, nil
 	})
 	for range 2 {
 		b.waitAside(p, "public.k", `"ext"`)
-		if code, body := b.get(p, "/readyz"); code != 503 || !strings.Contains(body, "public.k") {
+		if code, body := p.Admin().Get("/readyz"); code != 503 || !strings.Contains(body, "public.k") {
 			t.Errorf("/readyz: %d %s", code, body)
 		}
 		b.stop(p)
@@ -292,7 +292,7 @@ func TestACapturedTableIsReadAgainAfterBeingSetAside(t *testing.T) {
 	b.pg.Exec(`DELETE FROM k WHERE id = 1; ALTER TABLE k RENAME other TO ext`)
 	b.waitNoAside(p)
 	b.waitReread(p, "public.k", 1)
-	if code, body := b.get(p, "/readyz"); code != 200 {
+	if code, body := p.Admin().Get("/readyz"); code != 200 {
 		t.Errorf("/readyz afterwards: %d %s", code, body)
 	}
 	b.stop(p)

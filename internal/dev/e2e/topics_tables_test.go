@@ -109,8 +109,8 @@ func TestLockedTablesDoNotHoldUpOthers(t *testing.T) {
 			b.untilCaughtUp()
 			b.pg.Exec(`CREATE TABLE busy (id int PRIMARY KEY); INSERT INTO busy VALUES (1); INSERT INTO t VALUES (1)`)
 			migration, vacuum := b.session(), b.session()
-			b.mustExec(migration, `BEGIN; LOCK p, plain, outbox`)
-			b.mustExec(vacuum, `BEGIN; LOCK busy IN SHARE UPDATE EXCLUSIVE MODE`)
+			b.exec(migration, `BEGIN; LOCK p, plain, outbox`)
+			b.exec(vacuum, `BEGIN; LOCK busy IN SHARE UPDATE EXCLUSIVE MODE`)
 			p := b.stream()
 			b.wantIDs("t", []int{1})
 
@@ -119,9 +119,9 @@ func TestLockedTablesDoNotHoldUpOthers(t *testing.T) {
 				p.WaitLog(longTimeout, harness.Message(logmsg.TableAdded), harness.Field("table", "public.late"))
 				p.WaitLog(longTimeout, harness.Text("public.busy "+logmsg.TableLocked))
 			}
-			b.mustExec(migration, `COMMIT`) // it has an xid, so reads wait for it
+			b.exec(migration, `COMMIT`) // it has an xid, so reads wait for it
 			b.waitRead(p, "public.late")
-			b.mustExec(vacuum, `COMMIT`)
+			b.exec(vacuum, `COMMIT`)
 			b.waitRead(p, "public.busy")
 			b.expectVerified(p, "--table", "public.busy", "--table", "public.late")
 			b.stop(p)
@@ -135,10 +135,10 @@ func TestUntilCaughtUpWaitsForALockedTable(t *testing.T) {
 	b.untilCaughtUp()
 	b.pg.Exec("CREATE TABLE busy (id int PRIMARY KEY); INSERT INTO busy VALUES (1)")
 	vacuum := b.session()
-	b.mustExec(vacuum, "BEGIN; LOCK busy IN SHARE UPDATE EXCLUSIVE MODE")
+	b.exec(vacuum, "BEGIN; LOCK busy IN SHARE UPDATE EXCLUSIVE MODE")
 	p := b.start("--until-caught-up")
 	p.WaitLog(longTimeout, harness.Text(logmsg.TableLocked))
-	b.mustExec(vacuum, "COMMIT")
+	b.exec(vacuum, "COMMIT")
 	if code := p.Wait(longTimeout); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}

@@ -47,6 +47,7 @@ func TestThisBuildFinishesWhatAnEarlierReleaseBegan(t *testing.T) {
 				t.Parallel()
 				u := &upgrade{release: release, state: c.name, old: harness.ReleaseBinary(t, release)}
 				u.snapshotFixture = newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY)`)
+				delete(u.config, "defaults") // releases before 0.8.0 do not know the key
 				c.run(u)
 			})
 		}
@@ -62,14 +63,14 @@ type upgrade struct {
 // runOld runs the earlier release until it has caught up.
 func (u *upgrade) runOld() {
 	u.t.Helper()
-	u.expectExit(harness.StartProgram(u.t, u.old, u.yaml, "run", "--until-caught-up"), 0)
+	u.expectExit(harness.StartProgram(u.t, u.old, u.config, "run", "--until-caught-up"), 0)
 }
 
 // killOld runs a command of the earlier release until it reaches a step for the n-th time.
 func (u *upgrade) killOld(step killpoint.Step, n int, command string, args ...string) {
 	u.t.Helper()
 	config := filepath.Join(u.t.TempDir(), "walrelay.yaml")
-	text, err := json.Marshal(u.yaml)
+	text, err := json.Marshal(u.config)
 	if err == nil {
 		err = os.WriteFile(config, text, 0o600)
 	}
@@ -167,7 +168,7 @@ func upgradeAfterGoingBackFromSet2(u *upgrade) {
 		u.untilCaughtUp()
 	}
 	goBack := func() {
-		delete(u.yaml, "defaults")
+		delete(u.config, "defaults")
 		u.set("source.toast", "lookup")
 		u.runOld()
 	}
@@ -191,7 +192,7 @@ func upgradeAfterGoingBackFromSet2(u *upgrade) {
 
 func upgradeInReplay(u *upgrade) {
 	u.set("batch.max-records", 100)
-	p := harness.StartProgram(u.t, u.old, u.yaml)
+	p := harness.StartProgram(u.t, u.old, u.config)
 	u.pg.WaitValue("1", `SELECT count(*) FROM pg_replication_slots WHERE slot_name = $1 AND confirmed_flush_lsn IS NOT NULL`,
 		u.slot()+"_anchor")
 	u.waitTable(p, "public.t", allRows)
@@ -214,7 +215,7 @@ func upgradeInReplay(u *upgrade) {
 			args = append(args, "--resume", id)
 		}
 	}
-	u.expectExit(harness.Start(u.t, u.yaml, append([]string{"replay"}, args...)...), 0)
+	u.expectExit(harness.Start(u.t, u.config, append([]string{"replay"}, args...)...), 0)
 	contents := func(records []*kgo.Record) (all []string) {
 		for _, r := range records {
 			all = append(all, fmt.Sprintf("%d %s %s", r.Partition, r.Key, r.Value))

@@ -97,14 +97,14 @@ func TestVerifyOfReplayedRowsThatASnapshotHas(t *testing.T) {
 	b, p, _ := newKeylessFixture(t)
 	b.stop(p)
 	open := b.session()
-	b.mustExec(open, "BEGIN; INSERT INTO bag VALUES (5)") // keeps the table from being read
+	b.exec(open, "BEGIN; INSERT INTO bag VALUES (5)") // keeps the table from being read
 	b.pg.Exec("CREATE TABLE late (a int); ALTER TABLE late REPLICA IDENTITY FULL")
 	p = b.start()
 	b.pg.WaitValue("1", "SELECT count(*) FROM pg_publication_tables WHERE pubname = $1 AND tablename = 'late'", b.slot())
 	begin := b.pg.Value("SELECT pg_current_wal_insert_lsn()")
 	b.pg.Exec("INSERT INTO late VALUES (1), (1), (2)")
 	b.pg.Exec("UPDATE late SET a = 1 WHERE a = 2")
-	b.mustExec(open, "COMMIT")
+	b.exec(open, "COMMIT")
 	b.waitRead(p, "public.late")
 	b.pg.Exec("INSERT INTO late VALUES (1)")
 	b.waitCaughtUp(p)

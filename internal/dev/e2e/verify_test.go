@@ -94,7 +94,7 @@ func (b *snapshotFixture) expectVerified(p *harness.Proc, args ...string) verify
 	r, code, said := b.verify(p, args...)
 	want := 0
 	for _, table := range r.Tables {
-		if table.Incomplete == string(fold.CompactedValues) && b.yaml["defaults"] == nil {
+		if table.Incomplete == string(fold.CompactedValues) && b.config["defaults"] == 1 {
 			want = 4 // the test compacts by hand, without source.toast: lookup
 		} else if table.Incomplete != "" {
 			b.t.Fatalf("verify is incomplete: %s", said)

@@ -48,7 +48,7 @@ func StartProgram(t testing.TB, program string, config any, args ...string) *Pro
 	}
 	p := &Proc{t: t, name: strings.Join(args, " "), log: newLogBuffer(), stdout: &lockedBuffer{}}
 	if config != nil {
-		p.ConfigFile = writeConfig(t, config)
+		p.ConfigFile = WriteConfig(t, config)
 		args = slices.Insert(slices.Clone(args), 1, "-c", p.ConfigFile)
 	}
 	cmd := exec.Command(program, args...)
@@ -62,7 +62,8 @@ func StartProgram(t testing.TB, program string, config any, args ...string) *Pro
 	return p
 }
 
-func writeConfig(t testing.TB, config any) string {
+// WriteConfig writes a file of the test, and returns its path. config is the text, or a value to encode as YAML.
+func WriteConfig(t testing.TB, config any) string {
 	t.Helper()
 	text, ok := config.(string)
 	if !ok {

@@ -5,17 +5,14 @@ package migrations
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -42,10 +39,8 @@ func (a *application) status(p *harness.Proc) (s status) {
 	if !p.Running() {
 		a.t.Fatal("walrelay has ended")
 	}
-	address := p.WaitLog(timeout, harness.Field("message", logmsg.AdminListening)).Field("address")
-	response, err := http.Get("http://" + address + "/status")
-	must(a.t, err)
-	must(a.t, errors.Join(json.NewDecoder(response.Body).Decode(&s), response.Body.Close()))
+	_, body := p.Admin().Get("/status")
+	must(a.t, json.Unmarshal([]byte(body), &s))
 	return s
 }
 

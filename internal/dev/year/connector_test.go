@@ -108,7 +108,7 @@ func (c *connector) script(flags ...string) string {
 
 func (c *connector) start() {
 	c.process, c.judged = c.launch("run"), 0
-	c.watch(c.process.WaitLog(harness.DefaultTimeout, harness.Message("admin server listening")).Field("address"))
+	c.watch(c.process.Admin().Addr)
 	c.process.WaitLog(harness.DefaultTimeout, harness.Field("message", "streaming"))
 }
 
