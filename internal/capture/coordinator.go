@@ -228,67 +228,6 @@ func (g *Coordinator) Reached(lsn checkpoint.LSN) {
 	g.merger.Reached(lsn)
 }
 
-// Change decides whether a change is emitted, held or dropped. It must see every change, including those that were
-// delivered before a restart.
-func (g *Coordinator) Change(ctx context.Context, c *replication.Change, now time.Time) (snapshot.Verdict, error) {
-	if c.Relation == nil {
-		g.Rows.streamed(now)
-		return snapshot.Emit, nil
-	}
-	if g.signals.isSignal(c) { // even if its table is set aside
-		if err := g.signals.handleSignal(ctx, c, now); err != nil {
-			return snapshot.Drop, err
-		}
-	}
-	if err := g.roster.outboxes.checkChange(ctx, c.Relation, g.xid); err != nil {
-		return snapshot.Drop, err
-	}
-	if err := g.unclaimed.check(ctx, c); err != nil {
-		return snapshot.Drop, err
-	}
-	if err := g.followed.change(c); err != nil {
-		return snapshot.Drop, err
-	}
-	if g.roster.drops(c.Relation) {
-		return snapshot.Drop, nil
-	}
-	if err := g.o.Hidden.check(ctx, c.Relation, c.Txn); err != nil {
-		return snapshot.Drop, g.SetAside(ctx, c.Relation, err)
-	}
-	if err := g.old.checkNames(ctx, c); err != nil {
-		return snapshot.Drop, err
-	}
-	g.members.LendKey(c)
-	g.members.Observe(c)
-	g.repairs.Passing(c)
-	g.countedCut.check(c)
-	g.Rows.streamed(now)
-	if c.Op == replication.OpTruncate {
-		g.partitions.Truncated(c)
-	}
-	if g.roster.refiltered(c.Relation) {
-		return snapshot.Drop, nil
-	}
-	if err := g.entering.complete(ctx, c, now); err != nil {
-		return snapshot.Drop, err
-	}
-	if verdict, decided := g.roster.beforeEvents(c); decided {
-		return verdict, nil
-	}
-	if err := g.roster.beginnings.check(c); err != nil {
-		return snapshot.Drop, err
-	}
-	g.former.pass(c, func(insert *replication.Change) { g.merger.Change(insert) })
-	verdict := g.merger.Change(c)
-	if c.Leaf != nil {
-		g.leafStreamed(c)
-	}
-	if g.roster.discoverErr != nil {
-		return verdict, g.roster.discoverErr
-	}
-	return verdict, g.merger.Err()
-}
-
 // Sent records that a change or a snapshot row has become a record of its table.
 func (g *Coordinator) Sent(c *replication.Change) {
 	if c.Read != nil && c.Op == replication.OpDelete {
