@@ -73,7 +73,8 @@ unit: check-go ## run the tests that need no server (go test -short)
 
 core: check-go ## check a change in the relay quickly: unit tests, and delivery across kills
 	go test -short $(TESTFLAGS) ./cmd/walrelay ./checkpoint/... ./replication ./snapshot/... ./router/... ./internal/kafka ./internal/relay ./internal/outbox \
-		./internal/capture/... ./internal/verify/...
+		./internal/capture/... ./internal/survey/... ./internal/repair/... ./internal/detect/... ./internal/tablestate/... \
+		./internal/fold ./internal/verify/... ./internal/wiring
 	go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) ./internal/dev/e2e -run '$(core_tests)'
 
 e2e: check-go ## run all tests, with real PostgreSQL (downloaded once) and kfake; WALRELAY_TEST_PG=all for every version

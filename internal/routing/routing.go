@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/routing/placement"
+	"github.com/walrelay/walrelay/internal/routing/toast"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -63,15 +64,15 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 		o.Extras.Secrets = in.Lineage.Secrets()
 	}
 	guarded, slot := maps.Clone(o.Columns), ""
-	var toast *lookup.Toast
+	var values *toast.Reader
 	if stream == nil {
 		o.Types = newCurrentTypes(l).lookup
 	} else {
 		types := l.Types(stream.Source.TypeName)
 		types.WaitForAlter = len(o.Columns)+len(o.Bound) > 0
 		o.Types, o.TypesAt, o.CatalogXmin = types.Lookup, types.Current, types.CatalogXmin
-		toast = l.Toast(stream.Source, stream.Logger)
-		o.Toast.Read = toast.Read
+		values = toast.NewReader(l, stream.Source, stream.Logger)
+		o.Toast.Read = values.Read
 		slot = stream.Slot
 		for _, table := range stream.SetAside {
 			delete(guarded, table)
@@ -91,7 +92,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	if err := l.Guard(ctx, r.Router, guarded, in.Lineage, cp.Trees); err != nil || stream == nil {
 		return r, err
 	}
-	toast.Remembers = sealed.Open(r.Router).Remembers
+	values.Remembers = sealed.Open(r.Router).Remembers
 	stream.Source.OnRelation(r.Router.Invalidate)
 	r.Outboxes, err = l.Outboxes(ctx, r.Router, o.Outbox, cp)
 	return r, err

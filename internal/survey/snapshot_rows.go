@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/sqlcond"
+	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
 	"github.com/walrelay/walrelay/replication"
 )
 

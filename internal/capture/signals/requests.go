@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sqlcond"
+	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
 )

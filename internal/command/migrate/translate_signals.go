@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/sqlcond"
+	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
 )
 
 // This file translates the options that act on the database or add metadata: signals, snapshot statements, replica

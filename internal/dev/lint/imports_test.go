@@ -115,6 +115,14 @@ func TestImportRulesBite(t *testing.T) {
 		{"internal/command/verify", []string{"internal/connector/credentials"}},
 		{"internal/capture", []string{"internal/command/verify"}},
 		{"internal/repair", []string{"internal/verify"}},
+		{"internal/capture", []string{"internal/verify"}},
+		{"internal/outbox", []string{"internal/capture"}},
+		{"internal/routing", []string{"internal/detect/content"}},
+		{"internal/survey", []string{"internal/capture"}},
+		{"internal/detect/membership", []string{"internal/repair"}},
+		{"internal/tablestate/policy", []string{"internal/detect/membership"}},
+		{"internal/fold", []string{"internal/tablestate/stale"}},
+		{"internal/command/check", []string{"internal/wiring"}},
 		{"internal/polling", []string{"internal/relay"}},
 		{"internal/command/demo", []string{"internal/dev/harness"}},
 		{"internal/newthing", []string{"fmt"}},
@@ -126,52 +134,66 @@ func TestImportRulesBite(t *testing.T) {
 	}
 }
 
-// layer is a folder's place in the direction of imports:
-//
-//	base ← checkpoint ← replication ← {snapshot, router} ← kafka ← capture ← {relay, polling} ← command ← cmd
-//
-// A package imports from its own folder and from lower layers. Exceptions are listed in forbidden.
+// layer is a folder's place in the direction of imports. A package imports from its own folder and from lower layers,
+// so folders that share a layer do not import each other. forbidden has further rules.
 type layer int
 
 const (
-	unknown   layer = iota
-	leaf            // imports nothing of ours
-	stored          // checkpoint
-	support         // configuration and PostgreSQL's sessions; independent of the pipeline
-	source          // replication
-	transform       // snapshot and router
-	sink            // internal/kafka
-	component       // features that the running connector and the commands share
-	loop            // the running connector
-	job             // commands
-	testAid         // for tests, benchmarks and the demo; may import anything
+	unknown    layer = iota
+	leaf             // imports nothing of ours
+	stored           // checkpoint
+	support          // configuration and PostgreSQL's sessions; independent of the pipeline
+	source           // replication
+	transform        // snapshot and router
+	sink             // internal/kafka
+	observing        // what an operator sees
+	folding          // reads a topic by key
+	deciding         // remembers the state of a table, and decides what it needs
+	routing          // creates routers
+	detecting        // notices that a topic may differ from its table
+	repairing        // makes the topic equal again
+	marking          // the rows of outboxes
+	connecting       // what every command needs
+	surveying        // which tables are captured
+	capturing        // the Coordinator
+	verifying        // compares tables with topics
+	loop             // the running connector
+	job              // commands
+	wiring           // from the configuration to options
+	testAid          // for tests, benchmarks and the demo; may import anything
 	command
 )
 
 // layers has every folder at the top level and under internal.
 var layers = map[string]layer{
-	"internal/base":      leaf,
-	"checkpoint":         stored,
-	"internal/advise":    support,
-	"internal/config":    support,
-	"internal/pgsession": support,
-	"replication":        source,
-	"router":             transform,
-	"snapshot":           transform,
-	"internal/kafka":     sink,
-	"internal/capture":   component,
-	"internal/connector": component,
-	"internal/observe":   component,
-	"internal/outbox":    component,
-	"internal/routing":   component,
-	"internal/verify":    component,
-	"internal/polling":   loop,
-	"internal/relay":     loop,
-	"internal/command":   job,
-	"internal/dev":       testAid,
-	"cmd":                command,
-	"deploy":             command,
-	"examples":           command,
+	"internal/base":       leaf,
+	"checkpoint":          stored,
+	"internal/advise":     support,
+	"internal/config":     support,
+	"internal/pgsession":  support,
+	"replication":         source,
+	"router":              transform,
+	"snapshot":            transform,
+	"internal/kafka":      sink,
+	"internal/observe":    observing,
+	"internal/fold":       folding,
+	"internal/tablestate": deciding,
+	"internal/routing":    routing,
+	"internal/detect":     detecting,
+	"internal/repair":     repairing,
+	"internal/outbox":     marking,
+	"internal/connector":  connecting,
+	"internal/survey":     surveying,
+	"internal/capture":    capturing,
+	"internal/verify":     verifying,
+	"internal/polling":    loop,
+	"internal/relay":      loop,
+	"internal/command":    job,
+	"internal/wiring":     wiring,
+	"internal/dev":        testAid,
+	"cmd":                 command,
+	"deploy":              command,
+	"examples":            command,
 }
 
 const demo = "internal/command/demo"
@@ -207,11 +229,12 @@ func checkImports(pkgs []pkg) []string {
 // forbidden returns why p must not import another package, or "" if it may.
 func forbidden(p, imported string) string {
 	from, to := layerOf(p), layerOf(imported)
-	mayUseClients := from == component && treeOf(p) != "internal/observe" || from == job || treeOf(p) == "examples" ||
+	isComponent := folding <= from && from <= verifying // shared by the running connector and the commands
+	mayUseClients := isComponent || from == job || treeOf(p) == "examples" ||
 		p == "internal/polling" || p == "internal/relay/anchor"
 	switch {
-	case imported == "internal/connector/credentials" && p != "cmd/walrelay":
-		return "the cloud libraries are large; take callbacks from cmd/walrelay"
+	case imported == "internal/connector/credentials" && p != "cmd/walrelay" && from != wiring:
+		return "the cloud libraries are large; take callbacks from internal/wiring"
 	case from == testAid:
 	case to == testAid:
 		return "internal/dev is never in the binary"
@@ -236,11 +259,8 @@ func forbidden(p, imported string) string {
 	case from == leaf:
 		return "it imports nothing of ours"
 	case treeOf(p) == treeOf(imported):
-	case treeOf(p) == "internal/capture" && treeOf(imported) == "internal/verify":
-		return "verify builds on capture; take a callback"
 	case from == job && imported == "internal/relay":
 		return "commands run beside the relay, not on top of it"
-	case from == to && from == component:
 	case to >= from:
 		return "imports point to lower layers only (see layers)"
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Every part of capture uses marks and member states, and so do verify, routing and the commands.
-func TestMarksAndMemberStatesStandBelowCapture(t *testing.T) {
+func TestMarksAndMemberStatesStandBelowThePipeline(t *testing.T) {
 	highest := map[string]layer{"internal/tablestate/stale": source, "internal/tablestate/memberstate": stored}
 	for _, p := range mustList(t, mustRoot(t)) {
 		limit, limited := highest[p.path]

@@ -25,7 +25,9 @@ func (s stage) command() *exec.Cmd {
 func stages(pkg string) []stage {
 	return []stage{
 		{"unit", "-short " + pkg},
-		{"unit", "-short ./internal/relay ./internal/capture/... ./internal/routing/... ./internal/verify/... ./router"},
+		{"unit", "-short ./internal/relay ./internal/capture/... ./internal/survey/... ./internal/repair/... " +
+			"./internal/detect/... ./internal/tablestate/... ./internal/fold ./internal/routing/... " +
+			"./internal/verify/... ./router"},
 		{"simulation", "-run TestSimulation$ ./internal/relay"},
 		{"torture", "-run TestFixedWorlds ./internal/dev/torture"},
 	}

@@ -37,6 +37,9 @@ func New(base context.Context, conn *replication.Conn) *Lookup {
 	return &Lookup{base: base, conn: conn}
 }
 
+// Session returns the arguments of New, for other queries that the stream waits for.
+func (l *Lookup) Session() (base context.Context, conn *replication.Conn) { return l.base, l.conn }
+
 // ReadKeys caches all primary keys, in case a table is dropped before the stream has sent its changes.
 func (l *Lookup) ReadKeys(ctx context.Context) (err error) {
 	if l.keys, err = replication.PrimaryKeys(ctx, l.conn); err != nil {

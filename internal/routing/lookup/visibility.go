@@ -9,13 +9,14 @@ import (
 )
 
 const (
-	// ddlTimeout bounds the wait for one transaction. Its synchronous standby may be down, or may be walrelay itself.
-	ddlTimeout = 10 * time.Second
-	ddlPoll    = 10 * time.Millisecond
+	// DDLTimeout bounds the wait for one transaction. Its synchronous standby may be down, or may be walrelay itself.
+	DDLTimeout = 10 * time.Second
+	// DDLPoll is the pause between two queries of that wait.
+	DDLPoll = 10 * time.Millisecond
 )
 
 // WaitForDDL waits until the catalog shows what transaction xid, which the stream is sending, did to a table.
-// It returns false if the transaction is still not visible after ddlTimeout.
+// It returns false if the transaction is still not visible after DDLTimeout.
 func (l *Lookup) WaitForDDL(table uint32, xid checkpoint.XID) (visible bool, err error) {
 	ctx, cancel := context.WithTimeout(l.base, Timeout)
 	defer cancel()
@@ -27,9 +28,9 @@ func (l *Lookup) WaitForDDL(table uint32, xid checkpoint.XID) (visible bool, err
 		if l.pendingXID != xid {
 			l.pendingXID, l.pendingSince = xid, time.Now()
 		}
-		if time.Since(l.pendingSince) >= ddlTimeout {
+		if time.Since(l.pendingSince) >= DDLTimeout {
 			return false, nil
 		}
-		time.Sleep(ddlPoll)
+		time.Sleep(DDLPoll)
 	}
 }

@@ -20,9 +20,9 @@ type State struct {
 	Tried time.Time `json:"tried,omitzero"`
 	// Proved is Equal of the last comparison that was complete.
 	Proved time.Time `json:"proved,omitzero"`
-	// Ended is when Options.Period began; zero if the table is due at once.
+	// Ended is when audit.Options.Period began; zero if the table is due at once.
 	Ended time.Time `json:"ended,omitzero"`
-	// TooLarge means that the last comparison has stopped at Options.Limit.
+	// TooLarge means that the last comparison has stopped at audit.Options.Limit.
 	TooLarge bool `json:"too_large,omitempty"`
 	// Differences counts those that are not repaired, by kind.
 	Differences map[string]int64 `json:"differences,omitempty"`
@@ -106,6 +106,7 @@ func ParseState(text string) (s State, err error) {
 	return s, nil
 }
 
+// Encode returns the text for checkpoint.Member.Audit.
 func (s State) Encode() (string, error) {
 	text, err := json.Marshal(s)
 	return string(text), err

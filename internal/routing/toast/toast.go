@@ -1,4 +1,5 @@
-package lookup
+// Package toast reads the large values that an update leaves unchanged, and that the stream therefore lacks.
+package toast
 
 import (
 	"context"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sealed"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -29,12 +31,13 @@ const (
 
 var errNotVisible = errors.New("the transaction is not visible yet; it may be waiting for a synchronous standby")
 
-// Toast reads unchanged TOAST values from their tables. DESIGN.md has the argument.
-type Toast struct {
+// Reader reads unchanged TOAST values from their tables. DESIGN.md has the argument.
+type Reader struct {
 	// Remembers, if not nil, reports whether a coming change will probably need no read.
 	Remembers func(rel *replication.Relation, row replication.Tuple) bool
 
-	l          *Lookup
+	base       context.Context
+	conn       *replication.Conn
 	log        zerolog.Logger
 	catchingUp func() bool
 	window     window
@@ -50,18 +53,19 @@ type Toast struct {
 	stoodAt    checkpoint.LSN // window.reached at that time
 }
 
-// Toast returns a Toast for the changes of a stream. It uses l's connection.
-func (l *Lookup) Toast(stream *replication.Stream, log zerolog.Logger) *Toast {
-	return &Toast{
-		l: l, log: log, catchingUp: stream.CatchingUp, window: newWindow(sealed.Open(stream)),
-		statements: newRowStatements(l.conn), versions: newLaterVersions(),
+// NewReader returns a Reader for the changes of a stream. It uses l's connection.
+func NewReader(l *lookup.Lookup, stream *replication.Stream, log zerolog.Logger) *Reader {
+	base, conn := l.Session()
+	return &Reader{
+		base: base, conn: conn, log: log, catchingUp: stream.CatchingUp, window: newWindow(sealed.Open(stream)),
+		statements: newRowStatements(conn), versions: newLaterVersions(),
 		paused: map[uint32]time.Time{}, wait: briefWait, batchTime: maxBatchTime,
 	}
 }
 
 // Read implements router.ToastOptions.Read for the stream's current change. If the server refuses, the record names the
 // values as missing.
-func (t *Toast) Read(c *replication.Change, columns []int, moved bool) (replication.Tuple, error) {
+func (t *Reader) Read(c *replication.Change, columns []int, moved bool) (replication.Tuple, error) {
 	q, oid := t.window.current(c), c.Relation.OID
 	defer t.window.setAnswer(q, nil) // it has no size limit, and the next call may be days away
 	if q.superseded {
@@ -80,7 +84,7 @@ func (t *Toast) Read(c *replication.Change, columns []int, moved bool) (replicat
 		oid = 0
 	case errors.Is(err, errAltered):
 		return nil, nil
-	case !replication.IsServer(err), t.l.conn.IsClosed(), errors.Is(err, errBatch):
+	case !replication.IsServer(err), t.conn.IsClosed(), errors.Is(err, errBatch):
 		return nil, fmt.Errorf("read unchanged values of %s: %w", table, err)
 	case replication.DefinitionChanged(err):
 		return nil, nil // not logged: the message may quote a masked key
@@ -93,7 +97,7 @@ func (t *Toast) Read(c *replication.Change, columns []int, moved bool) (replicat
 }
 
 // answer sets q.answer or q.superseded, unless an earlier batch has done so.
-func (t *Toast) answer(q *question, columns []int) error {
+func (t *Reader) answer(q *question, columns []int) error {
 	s := t.statements.find(q, columns)
 	if s != nil && q.answer != nil && q.answer.statement == s {
 		return nil
@@ -102,7 +106,7 @@ func (t *Toast) answer(q *question, columns []int) error {
 	if q.superseded = q.superseded || t.versions.supersede(s, q); q.superseded {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(t.l.base, Timeout)
+	ctx, cancel := context.WithTimeout(t.base, lookup.Timeout)
 	defer cancel()
 	if s != nil {
 		if err := t.readVisible(ctx, s, q); !mayBeOutdated(err) {
@@ -118,22 +122,22 @@ func (t *Toast) answer(q *question, columns []int) error {
 
 // readVisible reads a batch that begins with q, once queries see its transaction. The stream sends that earlier; see
 // replication.DDLPending.
-func (t *Toast) readVisible(ctx context.Context, s *rowStatement, q *question) error {
+func (t *Reader) readVisible(ctx context.Context, s *rowStatement, q *question) error {
 	start := time.Now()
 	for t.catchingUp() && t.window.stream.Await(start.Add(gatherTime)) {
 		t.window.extend()
 	}
 	for {
 		err := t.readBatch(ctx, t.planBatch(s, q))
-		if !errors.Is(err, errNotVisible) || time.Since(start) > ddlTimeout {
+		if !errors.Is(err, errNotVisible) || time.Since(start) > lookup.DDLTimeout {
 			return err
 		}
-		time.Sleep(min(time.Since(start), ddlPoll))
+		time.Sleep(min(time.Since(start), lookup.DDLPoll))
 	}
 }
 
 // judge returns the result of Read.
-func (t *Toast) judge(q *question, moved bool) replication.Tuple {
+func (t *Reader) judge(q *question, moved bool) replication.Tuple {
 	a := q.answer
 	switch {
 	case q.superseded:
@@ -154,7 +158,7 @@ func (t *Toast) judge(q *question, moved bool) replication.Tuple {
 
 // isLastChange reports whether the stream proves that nothing wrote the row between q's change and the read. Its xmin
 // cannot: the stream lacks the ids of savepoints, and no query tells them from those of later transactions.
-func (t *Toast) isLastChange(q *question) bool {
+func (t *Reader) isLastChange(q *question) bool {
 	a, w := q.answer, &t.window
 	if a.xmin < q.xid || a.xmin <= a.statement.altered { // ALTER TABLE … USING writes rows that are not in the stream
 		return false

@@ -1,4 +1,4 @@
-package lookup
+package toast
 
 import (
 	"context"
@@ -71,15 +71,15 @@ func (s *serverState) scan(fields [][]byte) error {
 
 // exchange runs a batch in one round trip. Each table has a transaction of its own. So an error concerns one table, and
 // the batch cannot deadlock with a migration that locks several.
-func (t *Toast) exchange(ctx context.Context, batch []*tableRead) (before serverState, err error) {
+func (t *Reader) exchange(ctx context.Context, batch []*tableRead) (before serverState, err error) {
 	prepared := map[string]*pgconn.StatementDescription{}
 	for _, sql := range []string{settingsSQL, stateSQL, columnsSQL} {
-		if prepared[sql], err = t.l.conn.Prepare(ctx, sql, sql); err != nil { // only the first call asks the server
+		if prepared[sql], err = t.conn.Prepare(ctx, sql, sql); err != nil { // only the first call asks the server
 			return before, err
 		}
 	}
 	xids, oids := batchArrays(batch)
-	p := pipeline{conn: t.l.conn.PgConn().StartPipeline(ctx)}
+	p := pipeline{conn: t.conn.PgConn().StartPipeline(ctx)}
 	p.query(prepared[stateSQL], before.scan, xids)
 	room, timeouts := maxAnswerBytes-t.window.bytes, []string{lockTimeout, otherLockTimeout}
 	for n, table := range batch {

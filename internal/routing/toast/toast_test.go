@@ -1,4 +1,4 @@
-package lookup
+package toast
 
 import (
 	"cmp"
@@ -16,13 +16,14 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // toastBed looks up every value that a real stream lacks. Its tables t0, t1, … have the columns id, n and doc. A doc
 // repeats a word, at first the row's id.
 type toastBed struct {
-	*Toast
+	*Reader
 	t       *testing.T
 	pg      *harness.PG
 	stream  *replication.Stream
@@ -47,7 +48,7 @@ func newToastBed(t *testing.T, tables, rows int, more string, options ...harness
 	conn, o := b.connect(), replication.StreamOptions{Slot: b.pg.Name, Publications: []string{"p"}}
 	b.must(conn.QueryRow(t.Context(), "SELECT txid_current()").Scan(&o.Near))
 	b.must(b.stream.Start(t.Context(), o))
-	b.Toast = New(t.Context(), conn).Toast(b.stream, zerolog.Nop())
+	b.Reader = NewReader(lookup.New(t.Context(), conn), b.stream, zerolog.Nop())
 	b.wait, b.window.stream = harness.DefaultTimeout, flushing{sealed.Open(b.stream), b.pg}
 	b.batchTime = time.Hour
 	return b
@@ -151,7 +152,7 @@ func (b *toastBed) want(want string, transactions ...string) {
 
 // executed returns the server's count of batches and of row queries.
 func (b *toastBed) executed() (batches, rows int) {
-	b.must(b.l.conn.QueryRow(b.t.Context(), `SELECT (sum(n) FILTER (WHERE statement = $1) / 2)::int,
+	b.must(b.conn.QueryRow(b.t.Context(), `SELECT (sum(n) FILTER (WHERE statement = $1) / 2)::int,
 		(sum(n) FILTER (WHERE name LIKE 'toast%'))::int
 		FROM pg_prepared_statements, LATERAL (SELECT generic_plans + custom_plans AS n) n`, stateSQL).Scan(&batches, &rows))
 	return batches, rows
@@ -253,7 +254,7 @@ func TestAProblemOfOneTableSparesTheRestOfABatch(t *testing.T) {
 	b.must(err)
 	b.want("1 unknown 1")
 	var settings string
-	b.must(b.l.conn.QueryRow(t.Context(), `SELECT string_agg(setting, ' ' ORDER BY name) FROM pg_settings
+	b.must(b.conn.QueryRow(t.Context(), `SELECT string_agg(setting, ' ' ORDER BY name) FROM pg_settings
 		WHERE name IN ('enable_seqscan', 'lock_timeout', 'row_security', 'statement_timeout')`).Scan(&settings))
 	if settings != "on 0 on 0" {
 		t.Errorf("the connection has kept the settings %s", settings)

@@ -1,4 +1,4 @@
-package lookup
+package toast
 
 import (
 	"hash/maphash"
