@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
+	"github.com/walrelay/walrelay/internal/wiring"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -173,7 +174,7 @@ func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) e
 }
 
 func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
-	r, err := relayOptions(c, zerolog.Nop(), prometheus.NewRegistry())
+	r, err := wiring.Relay(c, zerolog.Nop(), prometheus.NewRegistry())
 	if err != nil {
 		return check.Options{}, err
 	}
@@ -184,10 +185,10 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		Spec: r.Spec, Start: &relay.DryRun{Options: r}, Source: own.Connect,
 		Audit: c.Audit.Enabled, Defaults: c.DescribeDefaults(),
 		Survey: r.Survey(), Anchor: r.Anchor, Messages: len(r.MessagePrefixes) > 0, KafkaUser: c.Kafka.SASL.Username,
-		Registry: registryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value, Guard: f.guard,
+		Registry: wiring.RegistryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value, Guard: f.guard,
 	}
 	if c.Source.Mode == config.ModePolling {
-		o.Polling, o.Start = true, &polling.DryRun{Poller: polling.New(pollingOptions(c, runFlags{}, r, zerolog.Nop()))}
+		o.Polling, o.Start = true, &polling.DryRun{Poller: polling.New(wiring.Polling(c, r, zerolog.Nop()))}
 	}
 	writer := replication.NewConnector(r.DSN, app, r.ConnOptions...) // a migration needs a session of its own
 	if r.Snapshot.PrimaryDSN != "" {

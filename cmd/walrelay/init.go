@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/command/scaffold"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 type initFlags struct {
@@ -75,7 +76,7 @@ func (a *app) initFile(ctx context.Context, f initFlags) error {
 	if err != nil {
 		return err
 	}
-	spec, err := newSpec(c, zerolog.Nop())
+	spec, err := wiring.Spec(c, zerolog.Nop())
 	if err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 	if err != nil {
 		return d, "", err
 	}
-	o, err := newSpec(c, zerolog.Nop())
+	o, err := wiring.Spec(c, zerolog.Nop())
 	if err != nil {
 		return d, "", err
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // newLogger builds the root logger, from which the component loggers are derived.
@@ -78,4 +80,14 @@ func (s *logSettings) Write(p []byte) (int, error) {
 		return 0, fmt.Errorf("write log: %w", err)
 	}
 	return len(p), nil
+}
+
+// loggedSpec is wiring.Spec for a command that logs to stderr.
+func (a *app) loggedSpec(c config.Config) (connector.Spec, zerolog.Logger, error) {
+	log, err := newLogger(c, a.stderr)
+	if err != nil {
+		return connector.Spec{}, log, err
+	}
+	spec, err := wiring.Spec(c, log)
+	return spec, log, err
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/migrate"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/relay"
+	"github.com/walrelay/walrelay/internal/wiring"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -154,7 +155,7 @@ func (m *migration) configure(t migrate.Translation) (err error) {
 	if err != nil {
 		return err
 	}
-	r, err := relayOptions(m.o.Config, zerolog.Nop(), prometheus.NewRegistry())
+	r, err := wiring.Relay(m.o.Config, zerolog.Nop(), prometheus.NewRegistry())
 	m.o.Relay = migrate.Relay{
 		Spec: r.Spec,
 		DryRun: func(ctx context.Context, conn *replication.Conn, store *kafka.Store) error {

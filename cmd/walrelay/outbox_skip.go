@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/polling"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 type skipFlags struct {
@@ -101,7 +102,7 @@ func findWaitingEvent(ctx context.Context, c config.Config, f skipFlags) (*waiti
 
 // applySkip returns the result for the operator.
 func applySkip(ctx context.Context, c config.Config, skip waiting.Skip) (string, error) {
-	o, err := relayOptions(c, zerolog.Nop(), nil)
+	o, err := wiring.Relay(c, zerolog.Nop(), nil)
 	if err != nil {
 		return "", err
 	}
@@ -111,7 +112,7 @@ func applySkip(ctx context.Context, c config.Config, skip waiting.Skip) (string,
 		return "skipped: the connector writes the dead letter at its next attempt, usually within 10 s",
 			request.SkipEvent(ctx, o.Spec, skip)
 	}
-	n, err := polling.New(pollingOptions(c, runFlags{}, o, zerolog.Nop())).Skip(ctx, skip)
+	n, err := polling.New(wiring.Polling(c, o, zerolog.Nop())).Skip(ctx, skip)
 	if err == nil && n == 0 {
 		err = errors.New("nothing was skipped: the event was delivered, or another one waits before it; " +
 			"see walrelay status -c FILE")

@@ -22,6 +22,7 @@ import (
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 func newOutboxDismissCommand(a *app) *cobra.Command {
@@ -70,7 +71,7 @@ func (d deadEvents) settle(
 	for _, name := range slices.Sorted(maps.Keys(listed)) {
 		order := undelivered.Order{Action: action, Until: listed[name].Until}
 		if d.polls() {
-			poller := polling.New(pollingOptions(d.config, runFlags{}, d.options, zerolog.Nop()))
+			poller := polling.New(wiring.Polling(d.config, d.options, zerolog.Nop()))
 			why[name], err = poller.Settle(ctx, name, order)
 		} else {
 			err = request.Settle(ctx, d.options.Spec, []string{name}, order, verify.DefaultTimeout)
@@ -88,7 +89,7 @@ func (d deadEvents) settle(
 }
 
 func listDeadEvents(ctx context.Context, c config.Config, names []string) (deadEvents, undelivered.Ledger, error) {
-	o, err := relayOptions(c, zerolog.Nop(), nil)
+	o, err := wiring.Relay(c, zerolog.Nop(), nil)
 	if err != nil {
 		return deadEvents{}, nil, err
 	}

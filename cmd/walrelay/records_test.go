@@ -20,6 +20,7 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/relay"
+	"github.com/walrelay/walrelay/internal/wiring"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/format"
@@ -82,7 +83,7 @@ func loadRecordCase(t *testing.T, path string) *recordCase {
 	env := func(name string) (string, bool) { return "postgres://unused/shop", name == "DSN" }
 	cfg, err := config.Parse([]byte(c.yaml), env, nil)
 	noError(t, err)
-	c.options, err = relayOptions(cfg, zerolog.Nop(), nil)
+	c.options, err = wiring.Relay(cfg, zerolog.Nop(), nil)
 	noError(t, err)
 	return c
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/polling"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 func TestAReloadThatFailsToStartIsUndone(t *testing.T) {
@@ -78,7 +79,7 @@ func TestAReloadAppliesTheSnapshotsPriority(t *testing.T) {
 		load:  func() (config.Config, error) { return file, nil },
 		check: func(context.Context, config.Config, config.Config) error { return nil },
 		build: func(c config.Config, _ *instance) (*instance, error) {
-			spec, err := newSpec(c, log)
+			spec, err := wiring.Spec(c, log)
 			run := func(ctx context.Context) error {
 				if prioritized = append(prioritized, spec.Snapshot.Prioritized); len(edits) > 0 {
 					file.Snapshot.Priority, edits = edits[0], edits[1:]

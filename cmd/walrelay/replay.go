@@ -16,7 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/wiring"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -271,14 +271,8 @@ func (a *app) replayOptions(c config.Config, f replayFlags) (replay.Options, err
 	if err := router.ValidTopicName(o.Prefix); err != nil {
 		return o, &exitError{exitUsage, fmt.Errorf("--topic-prefix: %w", err)}
 	}
-	fixed := func(t string) string { return strings.ReplaceAll(withPrefix(t), "{prefix}", o.Prefix) }
-	if o.Router.TableTopic, o.Topics, err = tableTopics(c, o.Prefix); err != nil {
-		return o, &exitError{exitUsage, err}
-	}
-	o.Router.TableTopic = connector.ByRoot(o.Families, o.Router.TableTopic)
-	o.Router.MessageTopic, o.Router.DeadLetterTopic = fixed(c.Topics.Message), fixed(c.DeadLetter.Topic)
-	o.Router.TopicPrefix = o.Prefix
-	return o, nil
+	err = wiring.MoveTopics(&o.Spec, c, o.Prefix)
+	return o, err
 }
 
 // reportText formats the report as text.

@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/reset"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/relay"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // newResetCommand returns the reset command, which restores the state before the first start.
@@ -41,13 +42,6 @@ func newResetCommand(a *app) *cobra.Command {
 	return cmd
 }
 
-// defaultSlot returns the default slot name of a connector.
-func defaultSlot(name string) string {
-	c := config.Config{Name: name}
-	c.FillNames()
-	return c.Source.Slot
-}
-
 // outboxWarning says what the start after a reset does with the rows that an outbox table has by then.
 func outboxWarning(table string, isRead, onlyPending bool) string {
 	if onlyPending {
@@ -70,7 +64,7 @@ func (a *app) remove(ctx context.Context, yes bool, scope reset.Options, consequ
 	if err != nil {
 		return err
 	}
-	o, err := relayOptions(c, zerolog.Nop(), nil)
+	o, err := wiring.Relay(c, zerolog.Nop(), nil)
 	if err != nil {
 		return err
 	}

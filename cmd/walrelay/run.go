@@ -21,14 +21,13 @@ import (
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector/credentials"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/admin"
 	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
 	tablerepair "github.com/walrelay/walrelay/internal/repair"
-	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // newRunCommand returns the run command, which runs the connector.
@@ -163,23 +162,12 @@ func (a *app) newInstance(
 	creds, registry := credentials.New(c, log), prometheus.NewRegistry()
 	registry.MustRegister(creds, buildInfo())
 	tables := series.New(registry)
-	o, err := relayOptionsWith(creds, c, log, tables)
+	o, err := wiring.RelayWith(creds, c, log, tables)
 	if err != nil {
 		return nil, err
 	}
-	comparison := comparisonOptions(o.Spec, zerolog.Nop()) // the connector logs the results
-	if membership.CanCompare(o.Router) {
-		o.Compare = comparison.Audit
-	}
+	wiring.AddComparisons(&o, c)
 	o.Background = repairs
-	o.Audit = audit.Options{
-		Enabled: c.Audit.Enabled, Budget: c.Audit.Budget.Fraction(), Repair: c.Audit.Repair,
-		RepairLimit: int64(c.Audit.RepairLimit), Compare: comparison.Audit, Period: c.Audit.Interval.Std(),
-	}
-	if c.Audit.Limited {
-		o.Audit.Limit = int64(c.Snapshot.RereadLimit)
-	}
-	o.SearchLetters = comparison.SearchLetters
 	speedup, _ := a.env(relay.SpeedupEnv)
 	if o.Intervals, err = relay.Speedup(speedup); err != nil {
 		return nil, err
@@ -189,6 +177,7 @@ func (a *app) newInstance(
 	watch.attach(&o)
 	o.Series, o.Kafka.Hooks = tables, kafka.ClientMetrics(tables)
 	o.Producer.Client.Hooks = o.Kafka.Hooks
+	o.UntilCaughtUp, o.Takeover = f.untilCaughtUp, f.takeover
 	if c.Source.Mode == config.ModePolling {
 		if f.takeover {
 			return nil,
@@ -199,7 +188,7 @@ func (a *app) newInstance(
 			return nil,
 				errors.New("--from-lsn does not apply to source.mode polling, which does not read the WAL; remove it")
 		}
-		p := polling.New(pollingOptions(c, f, o, log))
+		p := polling.New(wiring.Polling(c, o, log))
 		if previous != nil {
 			p.Follow(previous.poller)
 		}
@@ -208,7 +197,6 @@ func (a *app) newInstance(
 			started: p.Started, renew: creds.Renew, metrics: registry, tail: pageTail(c, creds), poller: p,
 		}, nil
 	}
-	o.UntilCaughtUp, o.Takeover = f.untilCaughtUp, f.takeover
 	if from > 0 {
 		set, err := a.setOptions(c)
 		if err != nil {

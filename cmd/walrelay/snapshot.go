@@ -17,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // snapshotFlags are the flags of the snapshot command.
@@ -151,7 +152,7 @@ func newRequestOutput(c config.Config, shares sharing.Func, r checkpoint.Request
 			"so rows that no longer exist get deletes after the read, if they have a key; " +
 			"see docs/scale-out.md#what-a-shared-topic-changes"
 	}
-	if out.Warning != "" && policy.KeepsRows(skippedOps(c.Source.Skip)) {
+	if out.Warning != "" && policy.KeepsRows(wiring.SkippedOps(c.Source.Skip)) {
 		out.Warning = "no truncate is sent, and source.skip rules out deletes in its place, so rows that no longer exist " +
 			"stay in the topic; see docs/tables.md#skip-operations"
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 type statusFlags struct {
@@ -147,7 +148,7 @@ func (a *app) offline(ctx context.Context, f statusFlags, cause error) error {
 	if err != nil {
 		return cause
 	}
-	o, err := newSpec(c, zerolog.Nop())
+	o, err := wiring.Spec(c, zerolog.Nop())
 	if err != nil {
 		return err
 	}

@@ -1,20 +1,17 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
-	"strings"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
-	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector/credentials"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // newTailCommand returns the tail command, which prints the last records.
@@ -56,12 +53,12 @@ func (a *app) tail(ctx context.Context, o tail.Options) error {
 
 // runTail serves the command and the status page.
 func runTail(ctx context.Context, c config.Config, creds *credentials.Provider, o tail.Options) error {
-	spec, err := newSpecWith(creds, c, zerolog.Nop())
+	spec, err := wiring.SpecWith(creds, c, zerolog.Nop())
 	if err != nil {
 		return err
 	}
-	o.Checkpoint, o.Router, o.Events = spec.Checkpoint, spec.Router, eventTopicGlobs(c)
-	o.Registry = registryOf(spec.Router)
+	o.Checkpoint, o.Router, o.Events = spec.Checkpoint, spec.Router, wiring.EventTopicGlobs(c)
+	o.Registry = wiring.RegistryOf(spec.Router)
 	k, err := spec.OpenKafka(ctx)
 	if err != nil {
 		return err
@@ -71,20 +68,4 @@ func runTail(ctx context.Context, c config.Config, creds *credentials.Provider, 
 		return &exitError{exitRefused, err}
 	}
 	return err
-}
-
-// eventTopicGlobs returns a glob for each outbox. It has * for the parts of the topic that depend on the event.
-func eventTopicGlobs(c config.Config) map[string]string {
-	variable := regexp.MustCompile(`\$?\{[^}]*\}|\$\d+`)
-	globs := map[string]string{}
-	for _, o := range c.Outbox {
-		topic := cmp.Or(strings.ReplaceAll(o.Topic, "{prefix}", c.Topics.Prefix), o.Route.Replacement, "outbox.event.*")
-		globs[cmp.Or(o.Table, o.Prefix)] = variable.ReplaceAllStringFunc(topic, func(field string) string {
-			if glob.IsPattern(o.Table) && (field == "{schema}" || field == "{table}") {
-				return field // tail fills it in
-			}
-			return "*"
-		})
-	}
-	return globs
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/walrelay/walrelay/internal/command/request"
 	"github.com/walrelay/walrelay/internal/config"
-	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // minMemory is the lowest memory limit that verify sets for the garbage collector. Kafka fetch responses use most
@@ -199,7 +199,7 @@ func verifyOptions(c config.Config, a *app) (verify.Options, error) {
 	if err != nil {
 		return verify.Options{}, err
 	}
-	v := comparisonOptions(o, log)
+	v := wiring.Comparison(o, log)
 	if o.EventsWait {
 		v.WaitingEvent = askWaitingEvent(c)
 	}
@@ -209,17 +209,4 @@ func verifyOptions(c config.Config, a *app) (verify.Options, error) {
 		}
 	}
 	return v, nil
-}
-
-// comparisonOptions is what verify and the running connector need to compare tables with their topics.
-func comparisonOptions(o connector.Spec, log zerolog.Logger) verify.Options {
-	return verify.Options{
-		Spec:     o,
-		Registry: registryOf(o.Router),
-		Format: verify.Format{
-			Bare: o.Router.Unwrapped, Schemas: o.Router.Debezium != nil && o.Router.Debezium.Schemas,
-			Added: o.Router.AddedNames(),
-		},
-		Logger: log.With().Str("component", "verify").Logger(),
-	}
 }

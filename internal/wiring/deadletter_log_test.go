@@ -1,4 +1,4 @@
-package main
+package wiring
 
 import (
 	"bytes"
@@ -52,10 +52,14 @@ func TestASkippedEventIsLoggedIfOtherFailuresStop(t *testing.T) {
 	const file = `{name: shop, source: {dsn: "postgres://unused/shop"}, kafka: {brokers: ["unused:9092"]},
   outbox: [{table: public.outbox}], dead-letter: {on-error: stop, events: wait}}`
 	c, err := config.Parse([]byte(file), func(string) (string, bool) { return "", false }, nil)
-	noError(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	var out bytes.Buffer
-	o, err := relayOptions(c, zerolog.New(&out), nil)
-	noError(t, err)
+	o, err := Relay(c, zerolog.New(&out), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 	if o.Router.OnDeadLetter == nil || o.Router.DeadLetterOn != nil {
 		t.Fatalf("want a log of dead letters, and no reason that allows one; got the reasons %q", o.Router.DeadLetterOn)
 	}

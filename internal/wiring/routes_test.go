@@ -1,4 +1,4 @@
-package main
+package wiring
 
 import (
 	"fmt"
@@ -37,7 +37,7 @@ topics:
 		if err != nil {
 			t.Fatal(err)
 		}
-		spec, err := newSpec(c, zerolog.Nop())
+		spec, err := Spec(c, zerolog.Nop())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,11 +1,15 @@
-package main
+package wiring
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/rs/zerolog"
+
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/connector"
 )
 
 func TestOverridesInAReplay(t *testing.T) {
@@ -30,6 +34,20 @@ func TestOverridesInAReplay(t *testing.T) {
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", overrides, got, want)
+		}
+	}
+}
+
+// The type of the error gives every command the exit code 2.
+func TestContradictingOverridesAreAUsageError(t *testing.T) {
+	c, err := parseTopics(`topics: {overrides: {s.a: {topic: x, partitions: 2}, s.b: {topic: x}}}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = Spec(c, zerolog.Nop())
+	for _, err := range []error{err, MoveTopics(&connector.Spec{}, c, "r")} {
+		if !errors.As(err, new(*connector.UsageError)) {
+			t.Errorf("got %v, want a usage error", err)
 		}
 	}
 }

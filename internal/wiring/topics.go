@@ -1,15 +1,18 @@
-package main
+package wiring
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/router"
 )
@@ -125,4 +128,32 @@ func withPrefix(template string) string {
 		return template
 	}
 	return "{prefix}." + template
+}
+
+// MoveTopics gives the topics of a replay their own prefix, away from the live ones.
+func MoveTopics(o *connector.Spec, c config.Config, prefix string) (err error) {
+	fixed := func(t string) string { return strings.ReplaceAll(withPrefix(t), "{prefix}", prefix) }
+	if o.Router.TableTopic, o.Topics, err = tableTopics(c, prefix); err != nil {
+		return &connector.UsageError{Err: err}
+	}
+	o.Router.TableTopic = connector.ByRoot(o.Families, o.Router.TableTopic)
+	o.Router.MessageTopic, o.Router.DeadLetterTopic = fixed(c.Topics.Message), fixed(c.DeadLetter.Topic)
+	o.Router.TopicPrefix = prefix
+	return nil
+}
+
+// EventTopicGlobs returns a glob for each outbox. It has * for the parts of the topic that depend on the event.
+func EventTopicGlobs(c config.Config) map[string]string {
+	variable := regexp.MustCompile(`\$?\{[^}]*\}|\$\d+`)
+	globs := map[string]string{}
+	for _, o := range c.Outbox {
+		topic := cmp.Or(strings.ReplaceAll(o.Topic, "{prefix}", c.Topics.Prefix), o.Route.Replacement, "outbox.event.*")
+		globs[cmp.Or(o.Table, o.Prefix)] = variable.ReplaceAllStringFunc(topic, func(field string) string {
+			if glob.IsPattern(o.Table) && (field == "{schema}" || field == "{table}") {
+				return field // tail fills it in
+			}
+			return "*"
+		})
+	}
+	return globs
 }
