@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/detect/content"
@@ -65,6 +66,7 @@ type Options struct {
 // parts is what the Coordinator and its components share.
 type parts struct {
 	o          Options
+	settings   extras.Options // the same value as the router has
 	merger     *snapshot.Merger
 	schedule   *plan.Schedule
 	members    *membership.Tracker
@@ -114,9 +116,9 @@ type Coordinator struct {
 func NewCoordinator(
 	ctx context.Context, cp checkpoint.Checkpoint, from checkpoint.LSN, o Options,
 ) (*Coordinator, error) {
-	selection := o.Planner.Selection
+	selection, records := o.Planner.Selection, o.Sweep.Format.Router
 	g := &Coordinator{
-		parts:        parts{o: o, held: map[uint32]*router.Batch{}},
+		parts:        parts{o: o, settings: records.Extras, held: map[uint32]*router.Batch{}},
 		slotSnapshot: cp.SlotSnapshot, received: from,
 		bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
 	}
@@ -124,7 +126,7 @@ func NewCoordinator(
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
 		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.roster.firstRows,
-		MaySkip: func(t snapshot.Table) bool { return glob.All(o.Sweep.Format.Router.SkipUnchanged, t.String()) != nil },
+		MaySkip: func(t snapshot.Table) bool { return glob.All(records.SkipUnchanged, t.String()) != nil },
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
 			t, found := g.roster.discover(ctx, rel, g.xid)
 			return t, checkpoint.TableProgress{State: checkpoint.TableWaiting}, found

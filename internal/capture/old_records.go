@@ -91,7 +91,7 @@ func (r *oldRecords) describe(t snapshot.Table, member checkpoint.Member) conten
 	var above []uint32
 	if l := r.o.Lineage; l != nil {
 		above = l.Ancestors(t.OID)
-		if r.o.Sweep.Format.Router.Extras.WithholdSecrets {
+		if r.settings.WithholdSecrets {
 			table.Secrets = l.Secrets()
 		}
 	}
@@ -102,7 +102,7 @@ func (r *oldRecords) describe(t snapshot.Table, member checkpoint.Member) conten
 func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string) {
 	const newTopic = "give the table another topic under topics.overrides"
 	again := "send the table again with: " + plan.RepairCommand(t)
-	switch repairs := r.o.Sweep.Format.Router.Extras.RepairOldRecords; {
+	switch repairs := r.settings.RepairOldRecords; {
 	case why == stale.WhyKeySettings: // the deletes of a repair would send the former keys once more, in clear
 		r.warn(t, why, columns, newTopic)
 	case why == stale.WhyFormat: // a new consumer would still meet the former one first
@@ -132,7 +132,7 @@ func (r *oldRecords) warn(t snapshot.Table, why stale.Subject, columns []string,
 // WithAddedValues completes describe for topics.added-values. The catalog has a value until the table is rewritten, and
 // the checkpoint has it from the first poll on.
 func (g *Coordinator) WithAddedValues(ctx context.Context, describe router.DescribeColumns) router.DescribeColumns {
-	if !g.o.Sweep.Format.Router.Extras.AddedValues {
+	if !g.settings.AddedValues {
 		return describe
 	}
 	return func(c *replication.Change) ([]replication.ColumnDescription, error) {

@@ -45,7 +45,7 @@ func (g *Coordinator) RowCompleted(c *replication.Change) { sealed.Open(g.merger
 // replaceLostKeys returns the progress of a table with policy.LostKeys. A comparison finds the rows whose last record
 // lacks a value. It may overlook one that has entered a row filter, so that takes the whole read.
 func (r *roster) replaceLostKeys(t snapshot.Table, p checkpoint.TableProgress) checkpoint.TableProgress {
-	findable := r.o.Sweep.Format.Router.Extras.WholeRows && r.o.Compare != nil && t.Where == "" && !t.Outbox
+	findable := r.settings.WholeRows && r.o.Compare != nil && t.Where == "" && !t.Outbox
 	repair := r.members.Member(t.String()).Repair
 	inRepair := repair != nil && repair.Reading
 	if !findable || inRepair || p.Paused {

@@ -106,7 +106,7 @@ func (s *Set) truncatesOwnRows(r checkpoint.Repair, why sweep.Obstacle) bool {
 	if why == sweep.Keyless {
 		return true
 	}
-	return why == sweep.Forbidden && r.Request != "" && !s.o.Sweep.Format.Router.Unwrapped
+	return why == sweep.Forbidden && r.Request != "" && !s.records.Unwrapped
 }
 
 // replaceInstead orders a read that begins with a truncate, if that can do what the sweep cannot.
@@ -163,7 +163,7 @@ func (s *Set) Reading(t sweep.Table) bool {
 // siblingResends reports whether another child of t's family is being read into their topic. It may have had t's name,
 // and until that read ends, its rows would look like rows that t has lost.
 func (s *Set) siblingResends(t sweep.Table) (found bool) {
-	if s.o.Sweep.Format.Router.Sharing.Of(t.Schema, t.Name).Root.OID == 0 {
+	if s.records.Sharing.Of(t.Schema, t.Name).Root.OID == 0 {
 		return false
 	}
 	s.sweeper.Each(func(other sweep.Table, r checkpoint.Repair) {

@@ -37,7 +37,7 @@ func (s *Set) followRename(t snapshot.Table, name string) {
 		s.o.OnKept(t, state.Kept)
 		s.members.SetAudit(name, "")
 	}
-	sharing := s.o.Sweep.Format.Router.Sharing.Of
+	sharing := s.records.Sharing.Of
 	if sameTopic && sharing(schema, table).KeyForm(false) != sharing(t.Schema, t.Name).KeyForm(false) {
 		return // no repair deletes the keys that have another source
 	}

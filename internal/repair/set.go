@@ -64,6 +64,7 @@ type Options struct {
 // Set holds the repairs of all tables. It belongs to the loop's goroutine.
 type Set struct {
 	o        Options
+	records  router.Options // the settings with which records are written
 	schedule *plan.Schedule
 	members  *membership.Tracker
 	sweeper  *sweep.Sweeper // after reads
@@ -92,6 +93,7 @@ type Set struct {
 // New returns a Set for a session that continues after committed. Call Step and Resume before anything is delivered.
 func New(o Options, committed checkpoint.Position) *Set {
 	s := &Set{o: o, schedule: o.Schedule, members: o.Members, truncated: map[string]*replication.Relation{}}
+	s.records = o.Sweep.Format.Router
 	s.ledgers = map[uint32]*ledger{}
 	s.background, s.waits = cmp.Or(o.Background, &Background{}), map[uint32]wait{}
 	o.Sweep.Rate = &s.background.rate
@@ -192,12 +194,12 @@ func (s *Set) mayEmpty(t sweep.Table) bool {
 
 // hasAnonymousNeighbors reports whether the records of other tables in the topic look like those of t.
 func (s *Set) hasAnonymousNeighbors(t sweep.Table) bool {
-	return s.o.Sweep.Format.Router.Unwrapped && len(t.Neighbors) > 0
+	return s.records.Unwrapped && len(t.Neighbors) > 0
 }
 
 // mayTruncate reports whether the router would let a truncate into the table's topic, which others may share.
 func (s *Set) mayTruncate(t sweep.Table) bool {
-	may, err := s.o.Sweep.Format.Router.MayTruncate(t.Topic, t.Schema, t.Name, t.Key != nil)
+	may, err := s.records.MayTruncate(t.Topic, t.Schema, t.Name, t.Key != nil)
 	if err != nil {
 		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot tell whether a topic is shared; assuming that it is")
 	}
@@ -206,7 +208,7 @@ func (s *Set) mayTruncate(t sweep.Table) bool {
 
 // truncates returns which truncates become records.
 func (s *Set) truncates() router.Truncates {
-	o := &s.o.Sweep.Format.Router
+	o := &s.records
 	if o.Debezium != nil && o.Debezium.Truncates != router.TruncatesPerPartition {
 		return o.Debezium.Truncates
 	}
@@ -236,7 +238,7 @@ func (s *Set) Describe(def snapshot.Table) sweep.Table {
 	t := sweep.Table{OID: def.OID, Schema: def.Schema, Name: def.Name, Key: s.recordKey(def.String(), def.Key)}
 	t.Topic, t.OtherNames = s.o.Topic(t.Schema, t.Name).Name, s.members.OtherNames(t.String(), t.OID)
 	t.FormerKeyTypes, t.Rows = s.members.Member(t.String()).FormerKeyTypes, def.Estimate
-	if o := &s.o.Sweep.Format.Router; !o.Unwrapped || o.Sharing.Of(t.Schema, t.Name).HasHeader() {
+	if !s.records.Unwrapped || s.records.Sharing.Of(t.Schema, t.Name).HasHeader() {
 		return t // its records name their table
 	}
 	for name, m := range s.members.All() {

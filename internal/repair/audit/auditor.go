@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -133,6 +134,7 @@ type Auditor struct {
 	o       Options
 	host    Host
 	sweeps  sweep.Options
+	records router.Options // the settings with which records are written
 	sweeper *sweep.Sweeper
 	pacer   *pacer
 
@@ -152,6 +154,7 @@ func New(o Options, sweeps sweep.Options, host Host, committed checkpoint.Positi
 		o: o, host: host, sweeps: sweeps, pacer: &pacer{budget: o.Budget, lagging: o.Lagging},
 		tables: map[string]*table{}, active: map[string]*table{}, logged: map[string]time.Time{},
 	}
+	a.records = sweeps.Format.Router
 	a.sweeper = sweep.New(sweeps, a, committed)
 	return a
 }
@@ -180,7 +183,7 @@ func (a *Auditor) isDisturbed(t *table) bool {
 	if !a.host.State(t.def).Busy() {
 		return false
 	}
-	return t.phase >= deleting || !a.sweeps.Format.Router.Extras.WholeRows || !a.host.OnlyCompletes(t.def)
+	return t.phase >= deleting || !a.records.Extras.WholeRows || !a.host.OnlyCompletes(t.def)
 }
 
 // Step starts the work that is due. polled means that the Host has the result of a new catalog poll.

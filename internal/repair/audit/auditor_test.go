@@ -299,7 +299,7 @@ func TestTablesThatCannotBeComparedForOneCauseShareALogLine(t *testing.T) {
 
 func TestAReadThatCompletesRowsHoldsUpOnlyTheRepair(t *testing.T) {
 	b := newBed(t)
-	b.sweeps.Format.Router.Extras.WholeRows, b.state, b.result = true, policy.Reading, missing(1)
+	b.records.Extras.WholeRows, b.state, b.result = true, policy.Reading, missing(1)
 	b.step()
 	b.job(t.Context())()
 	for range 3 {

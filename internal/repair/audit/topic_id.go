@@ -15,7 +15,7 @@ func (a *Auditor) topicsToBind(tasks []Task) map[int]string {
 	topics := map[int]string{}
 	for i, task := range tasks {
 		if task.Repair && !task.Table.Outbox {
-			topics[i] = a.sweeps.Format.Router.TableTopic(task.Table.Schema, task.Table.Name)
+			topics[i] = a.records.TableTopic(task.Table.Schema, task.Table.Name)
 		}
 	}
 	return topics
