@@ -32,20 +32,19 @@ func (v *validator) added(f Format) {
 		v.report("format.add-fields", "", "requires envelope: false; the envelope has these fields already",
 			"remove it, or write envelope: false")
 	}
-	check := func(key, prefix string, entries []string, taken ...string) {
+	check := func(key, prefix string, entries []string, taken map[string]bool) {
 		for i, entry := range entries {
 			path := fmt.Sprintf("%s[%d]", key, i)
 			member, name := AddedField(entry, prefix)
 			if !slices.Contains(f.AddableMembers(), member) {
 				v.report(path, quoteEmpty(entry), "is not a field of the envelope with types "+f.Types,
 					"write "+orList(f.AddableMembers()))
-			} else if name == prefix || slices.Contains(taken, name) {
+			} else if name == prefix || taken[name] {
 				v.report(path, entry, "has a name that is empty or already in use", "write "+member+":another_name")
 			}
-			taken = append(taken, name)
+			taken[name] = true
 		}
 	}
-	check("format.add-fields", f.AddFieldsPrefix, f.AddFields, "__deleted", "__truncated")
-	check("format.add-headers", f.AddHeadersPrefix, f.AddHeaders,
-		append(f.extraHeaders(), "position", "replay", "previous-key", "toast-read", "toast-missing")...)
+	check("format.add-fields", f.AddFieldsPrefix, f.AddFields, map[string]bool{"__deleted": true, "__truncated": true})
+	check("format.add-headers", f.AddHeadersPrefix, f.AddHeaders, f.tableHeaders())
 }

@@ -148,23 +148,20 @@ func maskSchema() map[string]any {
 	)
 }
 
-// columns validates source.columns.
-func (v *validator) columns(c Config) {
-	for _, table := range slices.Sorted(maps.Keys(c.Source.Columns)) {
-		path := join("source.columns", table)
-		v.tableEntry(path, table)
-		v.columnsOf(path, c.Source.Columns[table], c.Source.Keys[table])
-		schema, name, _ := strings.Cut(table, ".")
-		switch {
-		case glob.IsPattern(table): // it may match other tables too
-		case c.IsOutbox(table):
-			v.report(path, "", "is an outbox table; masks and exclusions do not apply to events",
-				"keep sensitive data out of the topic, key, headers and payload")
-		case !c.Source.Capture(schema, name) && !v.reportedWithin("source.tables"):
-			v.report(path, "", "is not captured; if the name is misspelled, the intended table is not protected",
-				"correct the name, also after a rename, or add the table to source.tables; "+
-					"without this entry, its columns can be sent")
-		}
+// columns validates an entry of source.columns.
+func (v *validator) columns(c Config, path, table string) {
+	v.tableEntry(path, table)
+	v.columnsOf(path, c.Source.Columns[table], c.Source.Keys[table])
+	schema, name, _ := strings.Cut(table, ".")
+	switch {
+	case glob.IsPattern(table): // it may match other tables too
+	case c.IsOutbox(table):
+		v.report(path, "", "is an outbox table; masks and exclusions do not apply to events",
+			"keep sensitive data out of the topic, key, headers and payload")
+	case !c.Source.Capture(schema, name) && !v.reportedWithin("source.tables"):
+		v.report(path, "", "is not captured; if the name is misspelled, the intended table is not protected",
+			"correct the name, also after a rename, or add the table to source.tables; "+
+				"without this entry, its columns can be sent")
 	}
 }
 

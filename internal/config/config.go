@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/walrelay/walrelay/internal/base/textfile"
 )
@@ -417,74 +417,12 @@ const (
 // Default returns the first set of defaults. It lacks the required values (name, source.dsn, kafka.brokers) and
 // those that FillNames derives from the name. The caller may modify its slices and maps.
 func Default() Config {
-	return Config{
-		Defaults: 1,
-		Source: Source{
-			PublicationMode: PublicationManaged,
-			Tables:          Globs{"*.*"},
-			Keyless:         KeylessRefuse,
-			Children:        ChildrenSeparate,
-			Secrets:         secretsSend,
-			Unlisted:        unlistedIgnore,
-			TOAST:           TOASTOmit,
-			TOASTMemory:     32 << 20,
-			Mode:            ModeWAL,
-			Hold:            Duration(5 * time.Minute),
-			SpoolLimit:      2 << 30,
-			CatchUp:         CatchUp{Readers: 1},
-			PollInterval:    Duration(500 * time.Millisecond),
-
-			DetachedPartitions: DetachedCapture,
-		},
-		Snapshot: Snapshot{
-			Mode: SnapshotInitial, ChunkRows: 20000, ChunkBytes: 16 << 20, Readers: 2, Priority: PriorityStream, Order: "auto",
-			OldRecords: oldRecordsReport,
-		},
-		Topics: Topics{
-			Table:             "{prefix}.{schema}.{table}",
-			Message:           "{prefix}.message",
-			HeartbeatInterval: Duration(10 * time.Second),
-			Partitions:        6,
-			ReplicationFactor: -1,
-			Create:            true,
-			MaxOutboxTopics:   10000,
-			Shared:            SharedRefuse,
-			SourceField:       "__source",
-			Source:            "{name}.{schema}.{table}",
-		},
-		Format: Format{
-			Key: "json", Registry: SchemaRegistry{Subject: "topic", OnIncompatible: OnErrorStop},
-			Value: "json", Types: TypesPlain, Envelope: true, Deletes: DeletesTombstone, Tombstones: true,
-			TOAST: TOASTOmit, TOASTMarker: "__walrelay_unchanged", AddFieldsPrefix: "__", AddHeadersPrefix: "__",
-			KafkaConnect: ConnectAuto, Oversize: oversizeDeadLetter,
-			Debezium: Debezium{
-				DecimalHandling: "precise", TimePrecision: "adaptive", IntervalHandling: "numeric",
-				BinaryHandling: "bytes", ContextHeaders: true, Truncates: TruncatesNone,
-				HstoreHandling: "json", Placeholder: "__debezium_unavailable_value",
-			},
-		},
-		Kafka:  Kafka{Compression: "lz4", ClientID: "kgo", TransactionTimeout: Duration(60 * time.Second)},
-		Batch:  Batch{MaxBytes: 8 << 20, MaxRecords: 20000, MaxDelay: Duration(5 * time.Millisecond)},
-		Replay: Replay{RetainWAL: 1 << 30, RetainTime: Duration(6 * time.Hour)},
-		Audit:  Audit{Budget: 5 * 100, RepairLimit: 10000},
-		DeadLetter: DeadLetter{
-			Topic:   "{prefix}.dead-letter",
-			On:      []string{"oversize", "route", "encode", "malformed"},
-			OnError: OnErrorDeadLetter,
-			Events:  EventsOnError,
-		},
-		OnFenced:    OnFencedStandby,
-		StopTimeout: Duration(10 * time.Second),
-		Admin:       Admin{Listen: "127.0.0.1:8642"},
-		Log:         Log{Level: "info", Format: LogAuto},
-	}
+	return newTable().defaultOf("", reflect.TypeFor[Config]()).Interface().(Config)
 }
 
 // DefaultOutbox returns an outbox entry with every default set and no table.
 func DefaultOutbox() Outbox {
-	return Outbox{
-		NullPayload: NullPayloadTombstone, Format: FormatPayload, CloudEvents: CloudEventsStructured, After: AfterKeep,
-	}
+	return newTable().defaultOf("outbox[]", reflect.TypeFor[Outbox]()).Interface().(Outbox)
 }
 
 // FillNames derives the slot, publication, transactional id, checkpoint topic and topic prefix from Name, unless

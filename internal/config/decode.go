@@ -91,7 +91,7 @@ func (d *decoder) decode(root *yaml.Node, c *Config) {
 		return
 	}
 	d.value(root, "", reflect.ValueOf(c).Elem())
-	c.applyDefaults(func(path string) bool { return d.at(path).line > 0 })
+	c.applyDefaults(d.table, func(path string) bool { return d.at(path).line > 0 })
 	for _, f := range fieldsOf(reflect.ValueOf(&c.Batch).Elem()) {
 		if _, set := d.seen[join("batch", f.key)]; set {
 			c.BatchSet = true
@@ -324,7 +324,7 @@ func (d *decoder) groups(n *yaml.Node, path string, v reflect.Value) {
 	}
 	list := reflect.MakeSlice(v.Type(), len(items), len(items))
 	for i, item := range items {
-		list.Index(i).Set(defaultElement(v.Type()))
+		list.Index(i).Set(d.table.defaultOf(path+"[]", v.Type().Elem()))
 		d.value(item, fmt.Sprintf("%s[%d]", path, i), list.Index(i))
 	}
 	v.Set(list)

@@ -9,6 +9,6 @@
 //	Default() → decode the file over it → Validate
 //
 // Decoding and validation append to one list of problems instead of returning at the first. The table in fields.go
-// holds each key's description, choices and bounds. Validate, Config.Print and Schema all use that table, so they
-// stay consistent.
+// declares each key: its description, defaults, choices, bounds, reload class and polling rule, and whether it names
+// tables. Default, Validate, Config.Reload, Config.Print and Schema all use that table, so they stay consistent.
 package config

@@ -33,7 +33,7 @@ func TestExampleFileDecodesToTheDefaults(t *testing.T) {
 	want.Kafka.Brokers = []string{"127.0.0.1:9092"}
 	want.FillNames()
 	want.Defaults = LatestDefaults
-	want.applyDefaults(func(string) bool { return false })
+	want.applyDefaults(newTable(), func(string) bool { return false })
 	if diff := cmp.Diff(want, got, cmpEmpty()); diff != "" {
 		t.Errorf("the example file is not the defaults (-want +got):\n%s", diff)
 	}

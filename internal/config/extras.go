@@ -3,6 +3,7 @@ package config
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/extras"
 )
@@ -76,7 +77,7 @@ func (v *validator) overrideColumns(c Config, path, table string, o Override) {
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
-		if at := join(path+".headers", name); name == "" || extras.Reserved(name) || added(name) {
+		if at := join(path+".headers", name); name == "" || c.Format.reservesHeader(name) || added(name) {
 			v.report(at, "", "is empty, or a header that walrelay writes itself", "write another name")
 		} else if o.Headers[name] == "" {
 			v.report(at, `""`, "is empty", "write the column's name")
@@ -84,15 +85,20 @@ func (v *validator) overrideColumns(c Config, path, table string, o Override) {
 	}
 }
 
-// extraHeaders returns the names of the headers that the options of f add.
-func (f Format) extraHeaders() (names []string) {
-	for name, on := range map[string]bool{
+// tableHeaders lists the headers that walrelay writes to the records of tables. topics.overrides may use none of them.
+// format.add-headers is refused only those that are true here, because a file that loads must keep loading.
+func (f Format) tableHeaders() map[string]bool {
+	return map[string]bool{
+		"position": true, "replay": true, "previous-key": true, "toast-read": true, "toast-missing": true,
+		"repair": false, "overflow": false, "source-table": false,
+
 		extras.HeaderVersion: f.Version, extras.HeaderChanged: f.ChangedColumns,
 		extras.HeaderTrimmed: f.Oversize == oversizeTrim,
-	} {
-		if on {
-			names = append(names, name)
-		}
 	}
-	return names
+}
+
+// reservesHeader reports whether a header of topics.overrides could collide with one that walrelay writes.
+func (f Format) reservesHeader(name string) bool {
+	_, listed := f.tableHeaders()[name]
+	return listed || strings.HasPrefix(name, extras.HeaderContext) || strings.HasPrefix(name, "__debezium.")
 }

@@ -1,8 +1,11 @@
 package config
 
-import "strconv"
+import (
+	"strconv"
+	"time"
+)
 
-// spec holds the metadata of one key. In paths, [] denotes any list element, as in outbox[].table.
+// spec declares one key. In paths, [] denotes any list element, as in outbox[].table.
 type spec struct {
 	path string
 	doc  string   // for the schema; a summary of deploy/walrelay.yaml
@@ -13,145 +16,221 @@ type spec struct {
 	min, max  string // bounds, in the syntax of the key's type
 	required  bool   // has no default
 	omitEmpty bool   // Print omits the key if it is empty
+	ifMissing string // the remedy for a required key
+
+	def    any            // the value in the first set of defaults, of the field's type; nil for the zero value
+	later  []laterDefault // its values in later sets
+	tables tableRule
+
+	// On a mapping, these two apply to all keys in it.
+	reload  reloadClass
+	walOnly string // why source.mode polling refuses the key; empty if polling accepts it
 }
 
 // specs lists all keys in file order. A test checks that it matches the struct tags exactly.
 func specs() []spec {
 	return []spec{
 		{
-			path: "name", required: true,
+			path: "name", required: true, ifMissing: "write for example name: shop",
 			doc: "Name of this connector. The default slot, publication, transactional id, checkpoint topic and " +
 				"topic prefix are derived from it.",
 		},
 		{
-			path: "defaults", min: "1", max: strconv.Itoa(LatestDefaults),
+			// In a reload, each key that the set changes has its own class.
+			path: "defaults", min: "1", max: strconv.Itoa(LatestDefaults), def: 1, reload: tuning,
 			doc: "The set of defaults for the keys that the file omits. Write 2 in a new file.",
 		},
 
 		{path: "source", doc: "The source database."},
 		{
-			path: "source.dsn", required: true,
+			path: "source.dsn", required: true, ifMissing: "write postgres://user:${PGPASSWORD}@host:5432/database",
+			reload: credential,
 			doc: "Connection string, postgres://user:password@host:5432/database or key=value pairs. Printed with " +
 				"the password masked.",
 		},
-		{path: "source.slot", doc: "Logical replication slot, created on the first start. Default walrelay_<name>."},
-		{path: "source.publication", doc: "Publication that is read. Default walrelay_<name>."},
+		{
+			path: "source.slot", walOnly: noSlot,
+			doc: "Logical replication slot, created on the first start. Default walrelay_<name>.",
+		},
+		{path: "source.publication", walOnly: noSlot, doc: "Publication that is read. Default walrelay_<name>."},
 		{
 			path: "source.publication-mode", enum: []string{PublicationManaged, PublicationExisting},
+			def: PublicationManaged, walOnly: noSlot,
 			doc: "managed: walrelay creates the publication and keeps it in sync with tables. Outbox and keyless " +
 				"tables go into a second, insert-only publication, <publication>_insert. existing: the publication " +
 				"is used unchanged.",
 		},
-		{path: "source.tables", doc: "Tables to capture: globs over schema.table with * and ?; a leading ! excludes."},
 		{
-			path: "source.columns",
+			path: "source.tables", def: Globs{"*.*"}, reload: selection, walOnly: outboxOnly,
+			doc:    "Tables to capture: globs over schema.table with * and ?; a leading ! excludes.",
+			tables: tableRule{syntax: TableGlobs, rank: 1},
+		},
+		{
+			path: "source.columns", reload: selection, walOnly: outboxOnly,
 			doc: "Columns, by schema.table, to send alone (include), omit (exclude) or mask (mask: sha256, null, " +
 				"{hmac-sha256: SALT}, {truncate: N} or {fixed: TEXT}) in all output. " +
 				"gone lists those that the table does not have.",
+			tables: tableRule{syntax: TableNames, rank: 3, check: (*validator).columns},
 		},
 		{
-			path: "source.secrets", enum: []string{secretsSend, secretsWithhold},
+			path: "source.secrets", enum: []string{secretsSend, secretsWithhold}, def: secretsSend,
+			reload: selection, walOnly: outboxOnly,
 			doc: "Columns that are named like a secret, and that source.columns does not name. send: send them. " +
 				"withhold: leave them out, unless the connector sends them already. Both warn.",
+			later: []laterDefault{{
+				since: 2, rank: 2, value: secretsWithhold,
+				effect: "a new column that is named like a secret is withheld, and one that is sent already stays",
+			}},
 		},
 		{
-			path: "source.unlisted", enum: []string{unlistedIgnore, unlistedWarn},
+			path: "source.unlisted", enum: []string{unlistedIgnore, unlistedWarn}, def: unlistedIgnore,
+			reload: selection, walOnly: outboxOnly,
 			doc: "warn: name each table and column that is not sent, unless the file excludes it. " +
 				"ignore: name only the columns that are newer than their include list.",
 		},
-		{path: "source.messages", doc: "Prefixes of logical messages to capture, as globs; a leading ! excludes."},
 		{
-			path: "source.keyless", enum: []string{KeylessRefuse, KeylessInserts},
+			path: "source.messages", reload: selection, walOnly: outboxOnly,
+			doc: "Prefixes of logical messages to capture, as globs; a leading ! excludes.",
+		},
+		{
+			path: "source.keyless", enum: []string{KeylessRefuse, KeylessInserts}, def: KeylessRefuse,
+			reload: selection, walOnly: outboxOnly,
 			doc: "Tables without a replica identity. refuse: set them aside; a first start is refused if source.tables " +
 				"names one without a pattern. inserts: publish only their inserts.",
 		},
 		{
-			path: "source.children", enum: []string{ChildrenSeparate, ChildrenFollow},
+			path: "source.children", enum: []string{ChildrenSeparate, ChildrenFollow}, def: ChildrenSeparate,
+			walOnly: outboxOnly,
 			doc: "Tables that inherit from a selected one, such as TimescaleDB's chunks. separate: each is selected by " +
 				"its own name, and has its own topic. follow: they are selected with their parent, and use its topic.",
 		},
 		{
-			path: "source.keys",
-			doc:  "Record key columns by schema.table, for tables that have no key or need a different one.",
+			path: "source.keys", reload: selection, walOnly: outboxOnly,
+			doc:    "Record key columns by schema.table, for tables that have no key or need a different one.",
+			tables: tableRule{syntax: TableNames, rank: 4},
 		},
 		{
-			path: "source.rows",
-			doc:  "Row filters by schema.table: SQL conditions for the stream and snapshots. Needs PostgreSQL 15.",
+			path: "source.rows", reload: selection, walOnly: outboxOnly,
+			doc: "Row filters by schema.table: SQL conditions for the stream and snapshots. Needs PostgreSQL 15.",
+			tables: tableRule{
+				syntax: TableNames, rank: 5, check: (*validator).rows,
+				ifOutbox: "remove the entry; every row of an outbox is an event",
+			},
 		},
 		{
-			path: "source.skip", enum: []string{"insert", "update", "delete", "truncate"},
+			path: "source.skip", enum: []string{"insert", "update", "delete", "truncate"}, walOnly: outboxOnly,
 			doc: "Operations that produce no record. Outbox events and snapshots are not affected.",
 		},
 		{
-			path: "source.skip-unchanged",
+			path: "source.skip-unchanged", reload: selection, walOnly: outboxOnly,
 			doc: "Tables, by schema.table, whose updates produce no record if they change nothing, or only excluded " +
 				"columns and those listed under ignore. Needs REPLICA IDENTITY FULL.",
+			tables: tableRule{
+				syntax: TableNames, unsurveyed: true, check: (*validator).skipUnchanged,
+				ifOutbox: "remove the entry; updates of an outbox produce no record",
+			},
 		},
 		{
-			path: "source.dropped-partitions",
+			path: "source.dropped-partitions", reload: selection, walOnly: outboxOnly,
 			doc: "By schema.table or pattern, what happens to the rows of a dropped, detached or truncated partition " +
 				"in the topic: warn (the default), keep or delete.",
+			tables: tableRule{
+				syntax: TableNames, rank: 7, check: (*validator).droppedPartitions,
+				ifOutbox: "remove the entry; the partitions of an outbox are dropped without a warning",
+			},
+			later: []laterDefault{{
+				since: 2, rank: 7, value: map[string]string{"*.*": "keep"},
+				effect: "the rows of a dropped partition stay in the topic without a warning",
+				fits:   func(c Config, _ keysInFile) bool { return !c.IsOutbox("*.*") },
+			}},
 		},
 		{
-			path: "source.detached-partitions", enum: []string{DetachedCapture, DetachedIgnore},
+			path: "source.detached-partitions", enum: []string{DetachedCapture, DetachedIgnore}, def: DetachedCapture,
+			reload: selection, walOnly: outboxOnly,
 			doc: "A partition that is detached from a captured table. capture: a pattern in source.tables selects it, " +
 				"and its rows are sent again to a new topic. ignore: only its exact name selects it.",
+			later: []laterDefault{{
+				since: 2, rank: 8, value: DetachedIgnore,
+				effect: "a detached partition is not sent again as a table of its own",
+			}},
 		},
 		{
-			path: "source.context-prefix",
-			doc:  "Prefix of a logical message whose JSON object becomes headers of its transaction's later records.",
+			path: "source.context-prefix", walOnly: "messages exist only in the WAL",
+			doc: "Prefix of a logical message whose JSON object becomes headers of its transaction's later records.",
 		},
 		{
-			path: "source.signal-table",
+			path: "source.signal-table", reload: selection, walOnly: noSnapshot,
 			doc: "Table with Debezium's columns id, type and data. Its new rows start, stop, pause and resume " +
 				"snapshots. It is always captured. Empty: none.",
+			tables: tableRule{syntax: TableNames, rank: 9, check: (*validator).signalTable},
 		},
 		{
-			path: "source.heartbeat-query",
-			doc:  "SQL that the active instance runs on the primary once per topics.heartbeat-interval. Empty: none.",
+			path: "source.heartbeat-query", reload: tuning, walOnly: noSlot,
+			doc: "SQL that the active instance runs on the primary once per topics.heartbeat-interval. Empty: none.",
 		},
 		{
-			path: "source.replica-identity",
+			path: "source.replica-identity", reload: selection, walOnly: noSlot,
 			doc: "Replica identities that walrelay sets on captured tables, by schema.table or pattern: full, default " +
 				"or index NAME.",
+			tables: tableRule{syntax: TableGlobs, rank: 8, check: (*validator).replicaIdentity},
 		},
 		{
-			path: "source.toast", enum: []string{TOASTOmit, TOASTMarker, TOASTLookup},
+			path: "source.toast", enum: []string{TOASTOmit, TOASTMarker, TOASTLookup}, def: TOASTOmit,
+			walOnly: outboxOnly,
 			doc: "Unchanged TOAST values. omit: as format.toast says. marker: write format.toast-marker. " +
 				"lookup: fill them in from memory or from the table.",
+			later: []laterDefault{{
+				since: 2, rank: 5, value: TOASTLookup,
+				effect: "large values that an update leaves unchanged are looked up",
+				// Under this key, the file has already chosen what becomes of those values.
+				fits: func(_ Config, has keysInFile) bool { return !has("format.toast") },
+			}},
 		},
-		{path: "source.toast-memory", min: "0", max: "1GiB", doc: "Memory for the values of toast: lookup."},
 		{
-			path: "source.max-retained-wal", min: "0", max: "1000TiB",
+			path: "source.toast-memory", min: "0", max: "1GiB", def: Size(32 << 20), walOnly: outboxOnly,
+			doc: "Memory for the values of toast: lookup.",
+		},
+		{
+			path: "source.max-retained-wal", min: "0", max: "1000TiB", reload: tuning, walOnly: noSlot,
 			doc: "If the slots retain more WAL than this, a warning is logged and the anchor slot releases its " +
 				"WAL. 0: no limit.",
 		},
 		{
-			path: "source.hold", min: "0s", max: "8760h",
+			path: "source.hold", min: "0s", max: "8760h", def: Duration(5 * time.Minute),
+			reload: tuning, walOnly: outboxOnly,
 			doc: "How long the stream waits if a captured table cannot use its topic or the schema registry. Then " +
 				"the table is set aside, its changes are dropped, and the other tables continue.",
+			later: []laterDefault{{
+				since: 2, rank: 3, value: Duration(24 * time.Hour),
+				effect: "all tables wait a day for a topic or registry, or until the slot is in danger",
+			}},
 		},
 		{
-			path: "source.spool-limit", min: "0", max: "1000TiB",
+			path: "source.spool-limit", min: "0", max: "1000TiB", def: Size(2 << 30), reload: tuning, walOnly: noSlot,
 			doc: "Temporary files for large transactions, which the server sends while they run. 0: it keeps them " +
 				"until their commit.",
 		},
-		{path: "source.catch-up", doc: "Reading a large backlog faster than the stream can."},
+		{path: "source.catch-up", walOnly: noSlot, doc: "Reading a large backlog faster than the stream can."},
 		{
-			path: "source.catch-up.readers", min: "0", max: "16",
+			path: "source.catch-up.readers", min: "0", max: "16", def: 1, reload: tuning,
 			doc: "Temporary copies of the slot that read a backlog. 0: only the stream.",
+			later: []laterDefault{{
+				since: 2, rank: 4, value: 2,
+				effect: "a large backlog is read through two temporary slots, if the server has room for them",
+			}},
 		},
 		{
-			path: "source.mode", enum: []string{ModeWAL, ModePolling},
+			path: "source.mode", enum: []string{ModeWAL, ModePolling}, def: ModeWAL,
 			doc: "wal: logical replication, exactly once. polling: poll the outbox tables, at least once; use it if " +
 				"logical replication is not available.",
 		},
 		{
-			path: "source.poll-interval", min: "10ms", max: "1h",
+			path: "source.poll-interval", min: "10ms", max: "1h", def: Duration(500 * time.Millisecond), reload: tuning,
 			doc: "In polling mode, the wait after a poll that found no rows.",
 		},
 		{
-			path: "source.primary-dsn",
+			path:   "source.primary-dsn",
+			reload: credential, walOnly: "rows are read and marked at source.dsn, which must be the primary",
 			doc: "Connection string of the primary, used for snapshots if dsn is a standby. Printed with the " +
 				"password masked.",
 		},
@@ -169,64 +248,85 @@ func specs() []spec {
 			doc:  "TLS mode, as in libpq. Default prefer.",
 		},
 		{
-			path: "source.password-command", omitEmpty: true,
+			path: "source.password-command", omitEmpty: true, reload: credential,
 			doc: "Program and arguments that print the password. Runs for every new connection.",
 		},
 		{
-			path: "source.iam", omitEmpty: true, enum: []string{IAMAWSRDS, IAMAzure, IAMGCP},
+			path: "source.iam", omitEmpty: true, enum: []string{IAMAWSRDS, IAMAzure, IAMGCP}, reload: credential,
 			doc: "Cloud provider whose tokens replace the password. Empty: none.",
 		},
 
-		{path: "snapshot", doc: "How existing rows are read while streaming."},
+		{path: "snapshot", walOnly: noSnapshot, doc: "How existing rows are read while streaming."},
 		{
-			path: "snapshot.dsn",
+			path: "snapshot.dsn", reload: credential,
 			doc: "Connection string of a physical replica on which tables are read. If it is away, reads wait. " +
 				"Printed with the password masked.",
 		},
 		{
-			path: "snapshot.mode", enum: []string{SnapshotInitial, SnapshotNever, SnapshotOnly},
+			path: "snapshot.mode", enum: []string{SnapshotInitial, SnapshotNever, SnapshotOnly}, def: SnapshotInitial,
 			doc: "initial: read every captured table once, while streaming. never: only stream, from the slot's " +
 				"position. only: like initial, then exit 0 when all tables are read.",
 		},
 		{
-			path: "snapshot.exclude",
-			doc:  "Tables that are streamed but not read at the start: globs as in source.tables.",
+			path: "snapshot.exclude", reload: selection,
+			doc:    "Tables that are streamed but not read at the start: globs as in source.tables.",
+			tables: tableRule{syntax: TableGlobs, rank: 2},
 		},
-		{path: "snapshot.chunk-rows", min: "1", max: "10000000", doc: "Maximum rows per chunk."},
 		{
-			path: "snapshot.chunk-bytes", min: "64KiB", max: "1GiB",
+			path: "snapshot.chunk-rows", min: "1", max: "10000000", def: 20000, reload: tuning,
+			doc: "Maximum rows per chunk.",
+		},
+		{
+			path: "snapshot.chunk-bytes", min: "64KiB", max: "1GiB", def: Size(16 << 20), reload: tuning,
 			doc: "Maximum bytes per chunk. Up to 2 × readers + 1 chunks are in memory.",
 		},
-		{path: "snapshot.readers", min: "1", max: "64", doc: "Number of connections that read concurrently."},
 		{
-			path: "snapshot.max-rate", min: "0", max: "100000000",
+			path: "snapshot.readers", min: "1", max: "64", def: 2, reload: tuning,
+			doc: "Number of connections that read concurrently.",
+		},
+		{
+			path: "snapshot.max-rate", min: "0", max: "100000000", reload: tuning,
 			doc: "Maximum snapshot rows per second, of all tables together. 0: no limit.",
 		},
 		{
-			path: "snapshot.priority", enum: []string{PriorityStream, PrioritySnapshot},
+			path: "snapshot.priority", enum: []string{PriorityStream, PrioritySnapshot}, def: PriorityStream,
+			reload: tuning,
 			doc: "Beside a busy stream. stream: the snapshot slows down to keep the latency low. snapshot: it " +
 				"keeps its rate, and changes wait for full batches.",
 		},
 		{
-			path: "snapshot.order", enum: []string{"auto", "key", "physical"},
+			path: "snapshot.order", enum: []string{"auto", "key", "physical"}, def: "auto", reload: tuning,
 			doc: "key: read by the key's index. physical: read page by page, where that is exact. auto: physical for " +
 				"a table above half of shared_buffers whose key does not follow its pages.",
 		},
 		{
-			path: "snapshot.reread-limit", min: "0", max: "2000000000",
+			path: "snapshot.reread-limit", min: "0", max: "2000000000", reload: tuning,
 			doc: "Estimated rows above which an automatic re-read waits for walrelay snapshot --approve. 0: never wait.",
+			later: []laterDefault{{
+				since: 2, rank: 10, value: 1_000_000,
+				effect: "an automatic re-read of over a million rows waits for approval",
+			}},
 		},
 		{
-			path: "snapshot.delete-limit", min: "0", max: "2000000000",
+			path: "snapshot.delete-limit", min: "0", max: "2000000000", reload: tuning,
 			doc: "Keys above which the deletes of an automatic repair wait for walrelay snapshot --approve. 0: never wait.",
 		},
 		{
-			path: "snapshot.old-records", enum: []string{oldRecordsReport, oldRecordsRepair},
-			doc: "Earlier records after a column is added with a default, renamed, included, masked or excluded.",
+			path: "snapshot.old-records", enum: []string{oldRecordsReport, oldRecordsRepair}, def: oldRecordsReport,
+			reload: tuning,
+			doc:    "Earlier records after a column is added with a default, renamed, included, masked or excluded.",
+			later: []laterDefault{{
+				since: 2, rank: 11, value: oldRecordsRepair,
+				effect: "old rows are sent again when a column is added with a default, renamed, included or hidden",
+			}},
 		},
 		{
-			path: "snapshot.rows",
-			doc:  "SQL conditions by schema.table that limit a table's first snapshot. The stream is not filtered.",
+			path: "snapshot.rows", reload: selection,
+			doc: "SQL conditions by schema.table that limit a table's first snapshot. The stream is not filtered.",
+			tables: tableRule{
+				syntax: TableNames, rank: 6, check: (*validator).snapshotRows,
+				ifOutbox: "remove the entry; outbox[].snapshot selects the rows that become events",
+			},
 		},
 
 		{path: "outbox", doc: "Outbox tables: their rows become events on topics of their own."},
@@ -256,16 +356,19 @@ func specs() []spec {
 		},
 		{
 			path: "outbox[].format", enum: []string{FormatPayload, FormatEnvelope, FormatCloudEvents},
+			def: FormatPayload,
 			doc: "payload: the payload bytes, unchanged. envelope: a JSON object with the event's fields. " +
 				"cloudevents: CloudEvents 1.0.",
 		},
 		{
 			path: "outbox[].cloudevents", enum: []string{CloudEventsStructured, CloudEventsBinary},
+			def: CloudEventsStructured,
 			doc: "With format cloudevents. structured: the whole event as JSON. binary: the payload as value and " +
 				"the attributes as headers.",
 		},
 		{
 			path: "outbox[].null-payload", enum: []string{NullPayloadTombstone, NullPayloadNull},
+			def: NullPayloadTombstone,
 			doc: "What a NULL payload becomes: a tombstone, or the JSON value null.",
 		},
 		{
@@ -302,6 +405,11 @@ func specs() []spec {
 			path: "outbox[].binary-key",
 			doc: "A key that is one bytea column has its bytes, instead of hexadecimal text. It does not apply to JSON " +
 				"keys, to event-router, or to keys that a schema registry's format encodes.",
+			later: []laterDefault{{
+				since: 2, rank: 9, value: true,
+				effect: "an event's bytea key has its bytes, and so another partition than with set 1",
+				fits:   func(c Config, _ keysInFile) bool { return !c.Format.EncodesEventKeys() },
+			}},
 		},
 		{
 			path: "outbox[].event-router",
@@ -330,7 +438,7 @@ func specs() []spec {
 		},
 		{path: "outbox[].published.also", doc: "Further values that count as published."},
 		{
-			path: "outbox[].after", enum: []string{AfterKeep, AfterMark, AfterDelete},
+			path: "outbox[].after", enum: []string{AfterKeep, AfterMark, AfterDelete}, def: AfterKeep,
 			doc: "What happens to a row once its event is in Kafka. keep: nothing. mark: set the column of " +
 				"published. delete: delete it. Polling needs mark or delete.",
 		},
@@ -344,39 +452,72 @@ func specs() []spec {
 		{path: "topics", doc: "Where records go, and how a missing topic is created."},
 		{path: "topics.prefix", doc: "Value of {prefix}. Default: the name."},
 		{
-			path: "topics.table",
+			path: "topics.table", def: "{prefix}.{schema}.{table}", walOnly: outboxOnly,
 			doc: "Template of a table's topic; {prefix}, {schema}, {table}. A name with characters that Kafka rejects " +
 				"is transliterated and gets a hash; with format.types debezium they become _.",
 		},
-		{path: "topics.message", doc: "Template of the logical messages' topic; {prefix}."},
-		{path: "topics.schema-changes", doc: "Topic for changes of the tables' columns; {prefix}. Empty: none."},
-		{path: "topics.transactions", doc: "Topic for one record per source transaction; {prefix}. Empty: none."},
-		{path: "topics.heartbeat", doc: "Topic for heartbeats; {prefix}. Empty: none."},
-		{path: "topics.added-values", doc: "A schema-change record has the value of an added column in older rows."},
-		{path: "topics.heartbeat-interval", min: "100ms", max: "24h", doc: "Time between heartbeats."},
-		{path: "topics.partitions", min: "1", max: "100000", doc: "Partitions of a topic that is created."},
 		{
-			path: "topics.replication-factor", min: "-1", max: "32767",
+			path: "topics.message", def: "{prefix}.message", walOnly: outboxOnly,
+			doc: "Template of the logical messages' topic; {prefix}.",
+		},
+		{
+			path: "topics.schema-changes", walOnly: outboxOnly,
+			doc: "Topic for changes of the tables' columns; {prefix}. Empty: none.",
+		},
+		{
+			path: "topics.transactions", walOnly: noSlot,
+			doc: "Topic for one record per source transaction; {prefix}. Empty: none.",
+		},
+		{path: "topics.heartbeat", walOnly: noTransaction, doc: "Topic for heartbeats; {prefix}. Empty: none."},
+		{
+			path: "topics.added-values", walOnly: outboxOnly,
+			doc: "A schema-change record has the value of an added column in older rows.",
+			later: []laterDefault{{
+				since: 2, rank: 12, value: true,
+				effect: "a schema-change record has the value of an added column",
+				// A registry may reject another property in the JSON Schema of an existing subject.
+				fits: func(c Config, _ keysInFile) bool { return c.Format.Value != "json-schema" },
+			}},
+		},
+		{
+			path: "topics.heartbeat-interval", min: "100ms", max: "24h", def: Duration(10 * time.Second),
+			walOnly: noTransaction,
+			doc:     "Time between heartbeats.",
+		},
+		{
+			path: "topics.partitions", min: "1", max: "100000", def: 6, reload: tuning,
+			doc: "Partitions of a topic that is created.",
+		},
+		{
+			path: "topics.replication-factor", min: "-1", max: "32767", def: -1, reload: tuning,
 			doc: "Replicas of a topic that is created; -1: the broker's default.",
 		},
 		{
-			path: "topics.config",
+			path: "topics.config", reload: tuning,
 			doc: "Settings of a topic that is created, such as {min.insync.replicas: \"2\"}. Compaction does not " +
 				"apply to events, messages and dead letters.",
 		},
 		{
-			path: "topics.compact-after", min: "0s", max: "87600h",
+			path: "topics.compact-after", min: "0s", max: "87600h", reload: tuning, walOnly: outboxOnly,
 			doc: "New topics of tables with a key are compacted, and keep every change for at least this long. " +
 				"Entries of topics.config take precedence. 0s: off.",
+			later: []laterDefault{{
+				since: 2, rank: 6, value: Duration(7 * 24 * time.Hour),
+				effect: "new topics of tables with a key are compacted, and keep every change for a week",
+				// Without lookups, compaction would remove the only record that has a large value.
+				fits: func(c Config, _ keysInFile) bool { return c.Source.TOAST == TOASTLookup },
+			}},
 		},
-		{path: "topics.create", doc: "Whether missing topics are created."},
+		{path: "topics.create", def: true, reload: tuning, doc: "Whether missing topics are created."},
 		{
-			path: "topics.max-outbox-topics", min: "1", max: "10000000",
+			path: "topics.max-outbox-topics", min: "1", max: "10000000", def: 10000, reload: tuning,
 			doc: "Topics that outbox templates and routes may create. An event for a further one is a dead letter.",
 		},
 		{
-			path: "topics.routes",
-			doc:  "Topics for the tables that match a pattern, also future ones. The first match replaces topics.table.",
+			path: "topics.routes", reload: selection, walOnly: outboxOnly,
+			doc: "Topics for the tables that match a pattern, also future ones. " +
+				"The first match replaces topics.table.",
+			tables: tableRule{syntax: TableRegexps, rank: 11},
 		},
 		{path: "topics.routes[].match", required: true, doc: "Regular expression (RE2) over the whole of schema.table."},
 		{path: "topics.routes[].topic", required: true, doc: "Template like topics.table; $1 is the first group of match."},
@@ -386,25 +527,34 @@ func specs() []spec {
 		},
 		{path: "topics.routes[].source", omitEmpty: true, doc: "Replaces topics.source for these tables; may use $1."},
 		{
-			path: "topics.shared", enum: []string{SharedRefuse, SharedSourceInKey, SharedUniqueKeys},
+			path: "topics.shared", enum: []string{SharedRefuse, SharedSourceInKey, SharedUniqueKeys}, def: SharedRefuse,
+			reload: selection,
 			doc: "If tables of this or other connectors have the same topic and key columns: refuse the later table, " +
 				"add the source to every key, or trust that no two tables ever have the same key.",
 		},
-		{path: "topics.source-field", doc: "Name of the field that source-in-key adds to keys."},
-		{path: "topics.source", doc: "Template of that field's value; {name}, {prefix}, {schema}, {table}."},
 		{
-			path: "topics.overrides",
+			path: "topics.source-field", def: "__source", reload: selection, walOnly: outboxOnly,
+			doc: "Name of the field that source-in-key adds to keys.",
+		},
+		{
+			path: "topics.source", def: "{name}.{schema}.{table}", reload: selection, walOnly: outboxOnly,
+			doc: "Template of that field's value; {name}, {prefix}, {schema}, {table}.",
+		},
+		{
+			path: "topics.overrides", reload: selection, walOnly: outboxOnly,
 			doc: "By schema.table: its own topic, partitions, replication-factor and config; partition-by (key " +
 				"columns), partition-hash (murmur2 or java) and headers (header: column).",
+			tables: tableRule{syntax: TableNames, rank: 10},
 		},
 
 		{path: "format", doc: "What a record's value looks like."},
 		{
 			path: "format.value", enum: []string{"json", "avro", "json-schema", "protobuf"},
-			planned: []string{"cloudevents"}, doc: "Encoding of values. All but json need schema-registry.",
+			planned: []string{"cloudevents"}, def: "json",
+			doc: "Encoding of values. All but json need schema-registry.",
 		},
 		{
-			path: "format.key", enum: []string{"json", "avro", "json-schema", "protobuf", "string"},
+			path: "format.key", enum: []string{"json", "avro", "json-schema", "protobuf", "string"}, def: "json",
 			doc: "Encoding of keys. string: the text of a single key column.",
 		},
 		{path: "format.schema-registry", doc: "The schema registry for avro, json-schema and protobuf."},
@@ -415,20 +565,44 @@ func specs() []spec {
 		{path: "format.schema-registry.region", omitEmpty: true, doc: "Glue: the AWS region, if not that of the login."},
 		{path: "format.schema-registry.registry", omitEmpty: true, doc: "Glue: its name, if not default-registry."},
 		{
-			path: "format.schema-registry.url", omitEmpty: true,
+			path: "format.schema-registry.url", omitEmpty: true, reload: address,
 			doc: "URL of its API. Separate several with commas. Optional for Glue.",
 		},
-		{path: "format.schema-registry.username", omitEmpty: true, doc: "User or API key for basic authentication."},
-		{path: "format.schema-registry.password", omitEmpty: true, doc: "Password or API secret."},
-		{path: "format.schema-registry.token", omitEmpty: true, doc: "Bearer token, instead of a password."},
-		{path: "format.schema-registry.token-url", omitEmpty: true, doc: "OAuth token endpoint, for client credentials."},
-		{path: "format.schema-registry.client-id", omitEmpty: true, doc: "Client id for token-url."},
-		{path: "format.schema-registry.client-secret", omitEmpty: true, doc: "Client secret for token-url."},
-		{path: "format.schema-registry.scope", omitEmpty: true, doc: "Scopes for token-url."},
-		{path: "format.schema-registry.audience", omitEmpty: true, doc: "Audience for token-url."},
-		{path: "format.schema-registry.logical-cluster", omitEmpty: true, doc: "Confluent Cloud: the registry's id."},
-		{path: "format.schema-registry.identity-pool", omitEmpty: true, doc: "Confluent Cloud: the identity pool's id."},
-		{path: "format.schema-registry.tls", omitEmpty: true, doc: "Certificates for an https URL."},
+		{
+			path: "format.schema-registry.username", omitEmpty: true, reload: credential,
+			doc: "User or API key for basic authentication.",
+		},
+		{path: "format.schema-registry.password", omitEmpty: true, reload: credential, doc: "Password or API secret."},
+		{
+			path: "format.schema-registry.token", omitEmpty: true, reload: credential,
+			doc: "Bearer token, instead of a password.",
+		},
+		{
+			path: "format.schema-registry.token-url", omitEmpty: true, reload: credential,
+			doc: "OAuth token endpoint, for client credentials.",
+		},
+		{
+			path: "format.schema-registry.client-id", omitEmpty: true, reload: credential,
+			doc: "Client id for token-url.",
+		},
+		{
+			path: "format.schema-registry.client-secret", omitEmpty: true, reload: credential,
+			doc: "Client secret for token-url.",
+		},
+		{path: "format.schema-registry.scope", omitEmpty: true, reload: credential, doc: "Scopes for token-url."},
+		{path: "format.schema-registry.audience", omitEmpty: true, reload: credential, doc: "Audience for token-url."},
+		{
+			path: "format.schema-registry.logical-cluster", omitEmpty: true, reload: credential,
+			doc: "Confluent Cloud: the registry's id.",
+		},
+		{
+			path: "format.schema-registry.identity-pool", omitEmpty: true, reload: credential,
+			doc: "Confluent Cloud: the identity pool's id.",
+		},
+		{
+			path: "format.schema-registry.tls", omitEmpty: true, reload: credential,
+			doc: "Certificates for an https URL.",
+		},
 		{path: "format.schema-registry.tls.ca", omitEmpty: true, doc: "PEM file of the authorities to trust."},
 		{path: "format.schema-registry.tls.cert", omitEmpty: true, doc: "PEM file of the client certificate."},
 		{path: "format.schema-registry.tls.key", omitEmpty: true, doc: "PEM file of the client certificate's key."},
@@ -438,7 +612,7 @@ func specs() []spec {
 				"ca: only the authority.",
 		},
 		{
-			path: "format.schema-registry.subject", enum: []string{"topic", "record", "topic-record"},
+			path: "format.schema-registry.subject", enum: []string{"topic", "record", "topic-record"}, def: "topic",
 			doc: "How subjects are named: TOPIC-key and TOPIC-value, the record's name, or TOPIC-RECORD.",
 		},
 		{
@@ -447,84 +621,113 @@ func specs() []spec {
 		},
 		{
 			path: "format.schema-registry.on-incompatible",
-			enum: []string{OnErrorStop, OnErrorDeadLetter, OnIncompatibleSetAside},
+			enum: []string{OnErrorStop, OnErrorDeadLetter, OnIncompatibleSetAside}, def: OnErrorStop,
 			doc: "If the registry rejects a schema: stop the connector, dead-letter the changes that need it, or " +
 				"set its table aside after source.hold.",
 		},
 		{
-			path: "format.kafka-connect", enum: []string{ConnectAuto, ConnectAlways, ConnectNever},
+			path: "format.kafka-connect", enum: []string{ConnectAuto, ConnectAlways, ConnectNever}, def: ConnectAuto,
 			doc: "Whether json columns and truncates are written so that Kafka Connect's converters can read them. " +
 				"auto: for tables, unless the connector keeps an earlier form (docs/upgrade.md).",
 		},
 		{
-			path: "format.types", enum: []string{TypesPlain, TypesDebezium},
+			path: "format.types", enum: []string{TypesPlain, TypesDebezium}, def: TypesPlain, walOnly: tableFormat,
 			doc: "How PostgreSQL's types appear in JSON. debezium: envelope, keys and values as Debezium's " +
 				"JsonConverter writes them.",
 		},
-		{path: "format.envelope", doc: "true: before, after, op and source around the row. false: the row itself."},
+		{
+			path: "format.envelope", def: true, walOnly: tableFormat,
+			doc: "true: before, after, op and source around the row. false: the row itself.",
+		},
 		{
 			path: "format.deletes", enum: []string{DeletesTombstone, DeletesField, DeletesRewrite},
+			def: DeletesTombstone, walOnly: tableFormat,
 			doc: "How a delete is written if envelope is false: as a tombstone, or as a last value with " +
 				"\"__deleted\":true followed by the tombstone. rewrite: like field, but every row has " +
 				"\"__deleted\", as the string \"true\" or \"false\".",
 		},
 		{
-			path: "format.tombstones",
-			doc:  "Whether a delete is followed by a tombstone, which lets compaction remove the key.",
+			path: "format.tombstones", def: true, walOnly: tableFormat,
+			doc: "Whether a delete is followed by a tombstone, which lets compaction remove the key.",
 		},
 		{
-			path: "format.toast", enum: []string{TOASTOmit, TOASTMarker},
+			path: "format.toast", enum: []string{TOASTOmit, TOASTMarker}, def: TOASTOmit, walOnly: tableFormat,
 			doc: "Unchanged TOAST values, which PostgreSQL does not send: leave the column out, or write toast-marker.",
 		},
-		{path: "format.toast-marker", doc: "Placeholder for an unchanged TOAST value."},
 		{
-			path: "format.add-fields",
+			path: "format.toast-marker", def: "__walrelay_unchanged", walOnly: tableFormat,
+			doc: "Placeholder for an unchanged TOAST value.",
+		},
+		{
+			path: "format.add-fields", walOnly: tableFormat,
 			doc: "Fields of the envelope to add to each row if envelope is false, such as op or source.ts_ms. " +
 				"Use field:name to rename one.",
 		},
-		{path: "format.add-fields-prefix", doc: "Prefix of the names of added fields."},
-		{path: "format.add-headers", doc: "Fields of the envelope to add as headers, written like add-fields."},
-		{path: "format.add-headers-prefix", doc: "Prefix of the names of added headers."},
-		{path: "format.version", doc: "Whether the records of tables have a version that grows with each record of a key."},
 		{
-			path: "format.changed-columns",
-			doc:  "Whether the header changed lists the columns that an update changed. Needs REPLICA IDENTITY FULL.",
+			path: "format.add-fields-prefix", def: "__", walOnly: tableFormat,
+			doc: "Prefix of the names of added fields.",
 		},
 		{
-			path: "format.oversize", enum: []string{oversizeDeadLetter, oversizeTrim},
-			doc: "A row that is too large for its topic: make it a dead letter, or send it without its largest values.",
+			path: "format.add-headers", walOnly: tableFormat,
+			doc: "Fields of the envelope to add as headers, written like add-fields.",
 		},
-		{path: "format.debezium", doc: "Options for types debezium. The defaults are Debezium's."},
 		{
-			path: "format.debezium.decimal-handling", enum: []string{"precise", "string", "double"},
+			path: "format.add-headers-prefix", def: "__", walOnly: tableFormat,
+			doc: "Prefix of the names of added headers.",
+		},
+		{
+			path: "format.version", walOnly: tableFormat,
+			doc: "Whether the records of tables have a version that grows with each record of a key.",
+		},
+		{
+			path: "format.changed-columns", walOnly: tableFormat,
+			doc: "Whether the header changed lists the columns that an update changed. Needs REPLICA IDENTITY FULL.",
+		},
+		{
+			path: "format.oversize", enum: []string{oversizeDeadLetter, oversizeTrim}, def: oversizeDeadLetter,
+			walOnly: tableFormat,
+			doc: "A row that is too large for its topic: make it a dead letter, " +
+				"or send it without its largest values.",
+		},
+		{
+			path: "format.debezium", walOnly: tableFormat,
+			doc: "Options for types debezium. The defaults are Debezium's.",
+		},
+		{
+			path: "format.debezium.decimal-handling", enum: []string{"precise", "string", "double"}, def: "precise",
 			doc: "numeric and money. precise: base64 of the unscaled value.",
 		},
 		{
 			path: "format.debezium.time-precision",
-			enum: []string{"adaptive", "adaptive_time_microseconds", "connect", "isostring"},
+			enum: []string{"adaptive", "adaptive_time_microseconds", "connect", "isostring"}, def: "adaptive",
 			doc: "Dates and times without zone. adaptive: milliseconds up to a precision of 3, else microseconds; " +
 				"connect: milliseconds.",
 		},
 		{
-			path: "format.debezium.interval-handling", enum: []string{"numeric", "string"},
+			path: "format.debezium.interval-handling", enum: []string{"numeric", "string"}, def: "numeric",
 			doc: "Intervals. numeric: microseconds, a month having 30.4375 days; string: ISO 8601.",
 		},
 		{
 			path: "format.debezium.binary-handling", enum: []string{"bytes", "base64", "base64-url-safe", "hex"},
+			def: "bytes",
 			doc: "bytea. bytes: base64, as in Kafka Connect's JSON.",
 		},
 		{
-			path: "format.debezium.hstore-handling", enum: []string{"json", "map"},
+			path: "format.debezium.hstore-handling", enum: []string{"json", "map"}, def: "json",
 			doc: "hstore. json: a string that holds a JSON object; map: the object.",
 		},
 		{
-			path: "format.debezium.unavailable-value-placeholder",
-			doc:  "Placeholder for an unchanged TOAST value.",
+			path: "format.debezium.unavailable-value-placeholder", def: "__debezium_unavailable_value",
+			doc: "Placeholder for an unchanged TOAST value.",
 		},
 		{path: "format.debezium.schemas-enable", doc: "Whether each key and value includes its Kafka Connect schema."},
-		{path: "format.debezium.context-headers", doc: "Whether records have the four __debezium.context headers."},
+		{
+			path: "format.debezium.context-headers", def: true,
+			doc: "Whether records have the four __debezium.context headers.",
+		},
 		{
 			path: "format.debezium.truncates", enum: []string{TruncatesNone, TruncatesOrdered, TruncatesPerPartition},
+			def: TruncatesNone,
 			doc: "Truncate records. none: deletes instead; ordered: in topics with one partition; " +
 				"per-partition: in every partition, for its rows only.",
 		},
@@ -542,9 +745,13 @@ func specs() []spec {
 		},
 
 		{path: "kafka", doc: "Kafka connection and producer identity."},
-		{path: "kafka.brokers", required: true, doc: "Bootstrap brokers, host:port."},
 		{
-			path: "kafka.tls", omitEmpty: true,
+			path: "kafka.brokers", required: true, ifMissing: "write at least one, such as [127.0.0.1:9092]",
+			reload: address,
+			doc:    "Bootstrap brokers, host:port.",
+		},
+		{
+			path: "kafka.tls", omitEmpty: true, reload: credential,
 			doc: "TLS for broker connections. To enable it, set one of the files, or enabled: true to use the " +
 				"system's root certificates.",
 		},
@@ -560,7 +767,7 @@ func specs() []spec {
 			doc: "What is checked in the broker's certificate. full, the default: authority and name. " +
 				"ca: only the authority.",
 		},
-		{path: "kafka.sasl", omitEmpty: true, doc: "SASL authentication with the brokers."},
+		{path: "kafka.sasl", omitEmpty: true, reload: credential, doc: "SASL authentication with the brokers."},
 		{
 			path: "kafka.sasl.mechanism", omitEmpty: true,
 			enum: []string{SASLPlain, SASLSCRAM256, SASLSCRAM512, SASLOAuthBearer, SASLAWSMSKIAM},
@@ -589,105 +796,148 @@ func specs() []spec {
 		},
 		{path: "kafka.sasl.extensions", omitEmpty: true, doc: "SASL extensions of oauthbearer."},
 		{
-			path: "kafka.compression", enum: []string{"none", "gzip", "snappy", "lz4", "zstd"},
-			doc: "Compression of record batches.",
+			path: "kafka.compression", enum: []string{"none", "gzip", "snappy", "lz4", "zstd"}, def: "lz4",
+			reload: tuning,
+			doc:    "Compression of record batches.",
 		},
 		{
-			path: "kafka.client-id",
-			doc:  "Client id of all connections to Kafka, by which a quota can name this connector.",
+			path: "kafka.client-id", def: "kgo", reload: tuning,
+			doc: "Client id of all connections to Kafka, by which a quota can name this connector.",
 		},
 		{
-			path: "kafka.transactional-id",
-			doc:  "Transactional id, the identity that fences an older instance. Default walrelay-<name>.",
+			path: "kafka.transactional-id", walOnly: noTransaction,
+			doc: "Transactional id, the identity that fences an older instance. Default walrelay-<name>.",
 		},
 		{
-			path: "kafka.transaction-timeout", min: "1s", max: "24d",
+			path: "kafka.transaction-timeout", min: "1s", max: "24d", def: Duration(60 * time.Second),
+			reload: tuning, walOnly: noTransaction,
 			doc: "Time after which the broker aborts a dead instance's open transaction. At most the broker's " +
 				"transaction.max.timeout.ms (15m by default).",
 		},
-		{path: "kafka.checkpoint-topic", doc: "Compacted topic of the stored position. Default _walrelay.<name>."},
+		{
+			path: "kafka.checkpoint-topic", walOnly: noTransaction,
+			doc: "Compacted topic of the stored position. Default _walrelay.<name>.",
+		},
 
 		{path: "batch", doc: "Bounds of one Kafka transaction."},
 		{
-			path: "batch.max-bytes", min: "1KiB", max: "1GiB",
+			path: "batch.max-bytes", min: "1KiB", max: "1GiB", def: Size(8 << 20), reload: tuning,
 			doc: "Bytes of records in a batch. Two batches are in memory at a time. If no key under batch is set, " +
 				"a backlog over 200 or more partitions gets batches of up to four times the size, which fill for up to 1s.",
 		},
-		{path: "batch.max-records", min: "1", max: "10000000", doc: "Records in a batch."},
+		{path: "batch.max-records", min: "1", max: "10000000", def: 20000, reload: tuning, doc: "Records in a batch."},
 		{
-			path: "batch.max-delay", min: "0s", max: "1m",
+			path: "batch.max-delay", min: "0s", max: "1m", def: Duration(5 * time.Millisecond),
+			reload: tuning, walOnly: "each poll forms one batch, and source.poll-interval sets the timing",
 			doc: "How long a batch fills on a busy stream; during a backlog, up to 20 times as long. On an idle " +
 				"stream it is sent immediately.",
 		},
 
 		{
-			path: "replay",
+			path: "replay", walOnly: noSlot,
 			doc: "How far back walrelay replay can go. A second slot, the anchor slot, trails the stream by " +
 				"whichever limit is reached first.",
 		},
 		{
-			path: "replay.retain-wal", min: "0", max: "1000TiB",
+			path: "replay.retain-wal", min: "0", max: "1000TiB", def: Size(1 << 30), reload: tuning,
 			doc: "Amount of WAL that the anchor slot retains, up to half of max_slot_wal_keep_size and half of " +
 				"source.max-retained-wal. 0: no anchor slot.",
 		},
 		{
-			path: "replay.retain-time", min: "0s", max: "3650d",
+			path: "replay.retain-time", min: "0s", max: "3650d", def: Duration(6 * time.Hour), reload: tuning,
 			doc: "How long the anchor slot retains WAL. 0: no anchor slot.",
 		},
 
-		{path: "audit", doc: "Comparison of topics with tables, beside the stream."},
-		{path: "audit.enabled", doc: "Compare all tables with their topics, again and again."},
 		{
-			path: "audit.budget", min: "0.1%", max: "100%",
+			path: "audit", walOnly: "it delivers at least once, so topics and tables cannot be compared exactly",
+			doc: "Comparison of topics with tables, beside the stream.",
+		},
+		{
+			path: "audit.enabled", reload: tuning,
+			doc: "Compare all tables with their topics, again and again.",
+			later: []laterDefault{{
+				since: 2, rank: 13, value: true, effect: "the audit compares tables with their topics",
+			}},
+		},
+		{
+			path: "audit.budget", min: "0.1%", max: "100%", def: Percent(5 * 100), reload: tuning,
 			doc: "Share of the time in which the audit works or waits for PostgreSQL. Waits for Kafka count a " +
 				"quarter. An outage counts as at most 12 seconds.",
 		},
-		{path: "audit.repair", doc: "Send the rows and deletes that the audit finds wrong. Never outbox events."},
 		{
-			path: "audit.repair-limit", min: "1", max: "2000000000",
+			path: "audit.repair", reload: tuning,
+			doc: "Send the rows and deletes that the audit finds wrong. Never outbox events.",
+		},
+		{
+			path: "audit.repair-limit", min: "1", max: "2000000000", def: 10000, reload: tuning,
 			doc: "A table with more differing rows is not repaired, by the audit or by walrelay verify --repair.",
 		},
 		{
-			path: "audit.interval", min: "0", max: "8760h",
+			path: "audit.interval", min: "0", max: "8760h", reload: tuning,
 			doc: "Time between two comparisons of a table, also across restarts. 0: round after round.",
+			later: []laterDefault{{
+				since: 2, rank: 14, value: Duration(24 * time.Hour), fits: leavesAuditOpen,
+				effect: "the audit compares each table once a day",
+			}},
 		},
-		{path: "audit.limited", doc: "Leave out the tables and topics above snapshot.reread-limit."},
+		{
+			path: "audit.limited", reload: tuning,
+			doc: "Leave out the tables and topics above snapshot.reread-limit.",
+			later: []laterDefault{{
+				since: 2, rank: 15, value: true, fits: leavesAuditOpen,
+				effect: "the audit leaves out tables and topics above the limit for re-reads",
+			}},
+		},
 
 		{path: "dead-letter", doc: "Handling of changes that cannot be converted to records."},
-		{path: "dead-letter.topic", doc: "Template of the dead-letter topic; {prefix}."},
+		{path: "dead-letter.topic", def: "{prefix}.dead-letter", doc: "Template of the dead-letter topic; {prefix}."},
 		{
 			path: "dead-letter.on", enum: []string{"oversize", "route", "encode", "malformed"},
+			def: []string{"oversize", "route", "encode", "malformed"},
 			doc: "Kinds of failure that may be dead-lettered; any other one stops the connector.",
 		},
 		{
-			path: "dead-letter.on-error", enum: []string{OnErrorDeadLetter, OnErrorStop},
+			path: "dead-letter.on-error", enum: []string{OnErrorDeadLetter, OnErrorStop}, def: OnErrorDeadLetter,
 			doc: "dead-letter: write the failed change to the topic and continue. stop: stop the connector.",
 		},
 		{
-			path: "dead-letter.events", enum: []string{EventsOnError, EventsWait},
+			path: "dead-letter.events", enum: []string{EventsOnError, EventsWait}, def: EventsOnError, reload: tuning,
 			doc: "An outbox event that cannot be delivered. on-error: it is treated like any change. wait: it waits " +
 				"with all that follows, until its cause is fixed or walrelay outbox skip makes it a dead letter.",
+			later: []laterDefault{{
+				since: 2, rank: 1, value: EventsWait,
+				effect: "an event that cannot be delivered waits, with all that follows it",
+			}},
 		},
 
 		{
-			path: "on-fenced", enum: []string{OnFencedStandby, OnFencedExit},
+			path: "on-fenced", enum: []string{OnFencedStandby, OnFencedExit}, def: OnFencedStandby,
+			reload: tuning, walOnly: "several instances share the work, and none is fenced",
 			doc: "When another instance took over: stand by and retry, or exit 1.",
 		},
 		{
-			path: "stop-timeout", min: "1ms", max: "7d",
+			path: "stop-timeout", min: "1ms", max: "7d", def: Duration(10 * time.Second), reload: tuning,
 			doc: "Time allowed after the first signal to finish, commit and confirm the current batch.",
 		},
 
 		{path: "admin", doc: "HTTP server with /metrics, /status, /healthz and /readyz."},
-		{path: "admin.listen", doc: "host:port to listen on; empty turns the server off."},
-		{path: "admin.token", doc: "Bearer token required by /metrics, /status and the status page's data."},
+		{
+			path: "admin.listen", def: "127.0.0.1:8642", reload: local,
+			doc: "host:port to listen on; empty turns the server off.",
+		},
+		{
+			path: "admin.token", reload: local,
+			doc: "Bearer token required by /metrics, /status and the status page's data.",
+		},
 
 		{path: "log", doc: "Logs, on stderr."},
 		{
-			path: "log.level", enum: []string{"trace", "debug", "info", "warn", "error"},
+			path: "log.level", enum: []string{"trace", "debug", "info", "warn", "error"}, def: "info", reload: tuning,
 			doc: "The least severe level that is logged.",
 		},
-		{path: "log.format", enum: []string{LogAuto, LogJSON, LogConsole},
-			doc: "json, or console for human-readable output. auto is console on a terminal, otherwise json."},
+		{
+			path: "log.format", enum: []string{LogAuto, LogJSON, LogConsole}, def: LogAuto, reload: local,
+			doc: "json, or console for human-readable output. auto is console on a terminal, otherwise json.",
+		},
 	}
 }

@@ -1,21 +1,27 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"regexp"
 	"strings"
 )
 
-// table indexes specs by path.
+// table indexes specs by path. Its keys have inherited the reload class and the polling rule of their mappings.
 type table struct {
 	byPath map[string]spec
 	order  []string
 }
 
 func newTable() table {
-	t := table{byPath: make(map[string]spec)}
-	for _, s := range specs() {
+	all := specs()
+	t := table{byPath: make(map[string]spec, len(all))}
+	for _, s := range all {
+		if dot := strings.LastIndex(s.path, "."); dot >= 0 {
+			outer := t.byPath[s.path[:dot]]
+			s.reload, s.walOnly = cmp.Or(s.reload, outer.reload), cmp.Or(s.walOnly, outer.walOnly)
+		}
 		t.byPath[s.path] = s
 		t.order = append(t.order, s.path)
 	}
@@ -78,12 +84,17 @@ func isGroup(t reflect.Type) bool {
 // isGroupList reports whether t is a list of such mappings.
 func isGroupList(t reflect.Type) bool { return t.Kind() == reflect.Slice && isGroup(t.Elem()) }
 
-// defaultElement returns an element with its defaults for such a list.
-func defaultElement(list reflect.Type) reflect.Value {
-	if list.Elem() == reflect.TypeFor[Outbox]() {
-		return reflect.ValueOf(DefaultOutbox())
+// defaultOf returns the value of the key at path in the first set of defaults. typ is the type of its field.
+func (t table) defaultOf(path string, typ reflect.Type) reflect.Value {
+	v := reflect.New(typ).Elem()
+	if isGroup(typ) {
+		for _, f := range fieldsOf(v) {
+			f.value.Set(t.defaultOf(join(path, f.key), f.value.Type()))
+		}
+	} else if def := t.byPath[path].def; def != nil {
+		v.Set(reflect.ValueOf(def))
 	}
-	return reflect.Zero(list.Elem())
+	return v
 }
 
 // holdsSecret reports whether a value of type t is or contains a secret. Values

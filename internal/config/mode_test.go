@@ -43,8 +43,10 @@ func TestPollingRefusesEveryKeyThatNobodyWouldObey(t *testing.T) {
 		"schema-changes: s, added-values: true, transactions: x, heartbeat: h, heartbeat-interval: 1s}\non-fenced: standby\naudit: {}\nreplay: {retain-wal: 0}\nformat: {value: json}\nbatch: {max-delay: 5ms}\n"
 	got := problemPaths(t, text)
 	var want []string
-	for _, k := range walOnly() {
-		want = append(want, k.path)
+	for _, k := range specs() {
+		if k.walOnly != "" && k.walOnly != tableFormat { // see TestPollingRefusesTheFormatOfTables
+			want = append(want, k.path)
+		}
 	}
 	slices.Sort(got)
 	slices.Sort(want)

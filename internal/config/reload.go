@@ -3,7 +3,6 @@ package config
 import (
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
@@ -27,45 +26,12 @@ const (
 	selection
 )
 
+// classOf returns the class of a key's change. A DSN that leads to another database is an address.
 func classOf(key string, from, to reflect.Value) reloadClass {
-	switch key {
-	case "log.level", "snapshot.chunk-rows", "snapshot.chunk-bytes", "snapshot.readers", "source.poll-interval",
-		"batch.max-bytes", "batch.max-records", "batch.max-delay", "kafka.compression", "kafka.transaction-timeout",
-		"topics.partitions", "topics.replication-factor", "topics.config", "topics.compact-after", "topics.create",
-		"topics.max-outbox-topics", "kafka.client-id",
-		"source.hold", "source.spool-limit", "source.catch-up.readers",
-		"source.max-retained-wal", "replay.retain-wal", "replay.retain-time", "on-fenced", "stop-timeout",
-		"audit.enabled", "audit.budget", "audit.repair", "audit.repair-limit", "audit.interval", "audit.limited",
-		"snapshot.old-records",
-		"snapshot.max-rate", "snapshot.priority", "snapshot.reread-limit", "snapshot.delete-limit",
-		"dead-letter.events", "snapshot.order", "source.heartbeat-query",
-		"defaults": // each key that it changes has its own class
-		return tuning
-	case "source.tables", "source.columns", "source.rows", "source.keys", "source.keyless", "source.messages",
-		"source.signal-table", "source.replica-identity", "snapshot.rows", "source.detached-partitions", "source.secrets", "source.unlisted",
-		"source.skip-unchanged", "source.dropped-partitions", "snapshot.exclude", "topics.overrides",
-		"topics.routes", "topics.shared", "topics.source-field", "topics.source":
-		return selection
-	case "source.dsn", "source.primary-dsn", "snapshot.dsn":
-		if !sameDatabase(from.Interface().(DSN), to.Interface().(DSN)) {
-			return address
-		}
-		return credential
-	case "source.password-command", "source.iam", registryPath + ".username", registryPath + ".password",
-		registryPath + ".token", registryPath + ".token-url", registryPath + ".client-id",
-		registryPath + ".client-secret", registryPath + ".scope", registryPath + ".logical-cluster",
-		registryPath + ".identity-pool", registryPath + ".audience",
-		registryPath + ".tls.ca", registryPath + ".tls.cert", registryPath + ".tls.key", registryPath + ".tls.verify":
-		return credential
-	case "kafka.brokers", registryPath + ".url":
+	if dsn, ok := from.Interface().(DSN); ok && !sameDatabase(dsn, to.Interface().(DSN)) {
 		return address
-	case "admin.listen", "admin.token", "log.format":
-		return local
 	}
-	if strings.HasPrefix(key, "kafka.sasl.") || strings.HasPrefix(key, "kafka.tls.") {
-		return credential
-	}
-	return needsRestart
+	return newTable().at(key).reload
 }
 
 func sameDatabase(a, b DSN) bool {

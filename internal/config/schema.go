@@ -74,7 +74,7 @@ func (t table) valueSchema(path string, v reflect.Value, s spec) map[string]any 
 		}
 		return listSchema(entry)
 	case isGroupList(v.Type()):
-		return listSchema(t.groupSchema(path+"[]", defaultElement(v.Type())))
+		return listSchema(t.groupSchema(path+"[]", t.defaultOf(path+"[]", v.Type().Elem())))
 	case v.Kind() == reflect.Map:
 		return dictionarySchema(t.entrySchema(v))
 	case v.Kind() == reflect.Slice:

@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,12 +26,7 @@ func (s Source) isSignalTable(schema, table string) bool {
 }
 
 // signalTable validates source.signal-table.
-func (v *validator) signalTable(c Config) {
-	const path = "source.signal-table"
-	table := c.Source.SignalTable
-	if table == "" {
-		return
-	}
+func (v *validator) signalTable(c Config, path, table string) {
 	if v.tableName(path, table); v.reported(path) {
 		return
 	}
@@ -44,33 +38,27 @@ func (v *validator) signalTable(c Config) {
 	}
 }
 
-// replicaIdentities validates source.replica-identity.
-func (v *validator) replicaIdentities(identities map[string]string) {
-	for _, entry := range slices.Sorted(maps.Keys(identities)) {
-		path, identity := join("source.replica-identity", entry), identities[entry]
-		if schema, table, _ := strings.Cut(entry, "."); schema == "" || table == "" ||
-			strings.Contains(entry, `"`) || entry[0] == '!' {
-			v.report(path, "", "is not a table or a pattern", "write schema.table with * and ?, without SQL quotes")
-		}
-		switch index, isIndex := strings.CutPrefix(identity, "index "); {
-		case identity == "full", identity == "default", isIndex && strings.TrimSpace(index) != "":
-		case identity == "nothing":
-			v.report(path, identity, "would make UPDATE and DELETE fail on a published table",
-				"remove the entry; to send only inserts, set source.skip")
-		default:
-			v.report(path, quoteEmpty(identity), "is not a replica identity", "write full, default or index NAME")
-		}
+// replicaIdentity validates an entry of source.replica-identity.
+func (v *validator) replicaIdentity(c Config, path, entry string) {
+	identity := c.Source.ReplicaIdentity[entry]
+	if schema, table, _ := strings.Cut(entry, "."); schema == "" || table == "" ||
+		strings.Contains(entry, `"`) || entry[0] == '!' {
+		v.report(path, "", "is not a table or a pattern", "write schema.table with * and ?, without SQL quotes")
+	}
+	switch index, isIndex := strings.CutPrefix(identity, "index "); {
+	case identity == "full", identity == "default", isIndex && strings.TrimSpace(index) != "":
+	case identity == "nothing":
+		v.report(path, identity, "would make UPDATE and DELETE fail on a published table",
+			"remove the entry; to send only inserts, set source.skip")
+	default:
+		v.report(path, quoteEmpty(identity), "is not a replica identity", "write full, default or index NAME")
 	}
 }
 
-// snapshotRows validates snapshot.rows. PostgreSQL checks the conditions themselves.
-func (v *validator) snapshotRows(c Config) {
-	for _, table := range slices.Sorted(maps.Keys(c.Snapshot.Rows)) {
-		path := join("snapshot.rows", table)
-		v.plainTable(c, path, table, "remove the entry; outbox[].snapshot selects the rows that become events")
-		if strings.TrimSpace(c.Snapshot.Rows[table]) == "" {
-			v.report(path, `""`, "is empty", `write a SQL condition, such as "placed >= '2026-01-01'"`)
-		}
+// snapshotRows validates an entry of snapshot.rows. PostgreSQL checks the conditions themselves.
+func (v *validator) snapshotRows(c Config, path, table string) {
+	if strings.TrimSpace(c.Snapshot.Rows[table]) == "" {
+		v.report(path, `""`, "is empty", `write a SQL condition, such as "placed >= '2026-01-01'"`)
 	}
 }
 

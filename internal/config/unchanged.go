@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 )
 
@@ -11,17 +10,14 @@ type Unchanged struct {
 	Ignore []string `yaml:"ignore"` // columns whose changes alone produce no record
 }
 
-// skipUnchanged validates source.skip-unchanged.
-func (v *validator) skipUnchanged(c Config) {
-	for _, table := range slices.Sorted(maps.Keys(c.Source.SkipUnchanged)) {
-		path, ignore := join("source.skip-unchanged", table), c.Source.SkipUnchanged[table].Ignore
-		v.plainTable(c, path, table, "remove the entry; updates of an outbox produce no record")
-		v.distinct(path+".ignore", ignore, "column")
-		for i, column := range ignore {
-			if slices.Contains(c.Source.Keys[table], column) {
-				v.report(fmt.Sprintf("%s.ignore[%d]", path, i), column,
-					"is a column of source.keys, whose changes are always sent", "remove it")
-			}
+// skipUnchanged validates an entry of source.skip-unchanged.
+func (v *validator) skipUnchanged(c Config, path, table string) {
+	ignore := c.Source.SkipUnchanged[table].Ignore
+	v.distinct(path+".ignore", ignore, "column")
+	for i, column := range ignore {
+		if slices.Contains(c.Source.Keys[table], column) {
+			v.report(fmt.Sprintf("%s.ignore[%d]", path, i), column,
+				"is a column of source.keys, whose changes are always sent", "remove it")
 		}
 	}
 }

@@ -90,7 +90,7 @@ func (v *validator) checkSpecs(path string, val reflect.Value) {
 	s := v.table.at(path)
 	switch {
 	case s.required && isEmpty(val):
-		v.report(path, "", "is missing", mandatoryRemedy(path))
+		v.report(path, "", "is missing", cmp.Or(s.ifMissing, "write a value"))
 	case len(s.enum) > 0 && val.Kind() == reflect.String:
 		v.choice(path, val.String(), s)
 	case len(s.enum) > 0 && val.Kind() == reflect.Slice:
@@ -109,18 +109,6 @@ func isEmpty(val reflect.Value) bool {
 	}
 	return val.Kind() == reflect.Slice && val.Len() == 0 ||
 		val.Kind() == reflect.String && strings.TrimSpace(val.String()) == ""
-}
-
-func mandatoryRemedy(path string) string {
-	switch path {
-	case "name":
-		return "write for example name: shop"
-	case "source.dsn":
-		return "write postgres://user:${PGPASSWORD}@host:5432/database"
-	case "kafka.brokers":
-		return "write at least one, such as [127.0.0.1:9092]"
-	}
-	return "write a value"
 }
 
 func (v *validator) choice(path, val string, s spec) {
@@ -214,28 +202,18 @@ func (v *validator) source(c Config) {
 	for _, t := range slices.Sorted(maps.Keys(s.Keys)) {
 		v.keyColumns(join("source.keys", t), t, s.Keys[t])
 	}
-	v.columns(c)
-	v.rows(c)
-	v.skipUnchanged(c)
-	v.droppedPartitions(c)
-	v.signalTable(c)
-	v.replicaIdentities(s.ReplicaIdentity)
-	v.snapshotRows(c)
+	v.tableRules(c)
 	v.distinct("source.skip", s.Skip, "operation")
 	v.toastMarker("source.toast", s.TOAST, c.Format)
 }
 
-// rows validates source.rows. PostgreSQL checks the conditions themselves.
-func (v *validator) rows(c Config) {
-	for _, table := range slices.Sorted(maps.Keys(c.Source.Rows)) {
-		path := join("source.rows", table)
-		v.plainTable(c, path, table, "remove the entry; every row of an outbox is an event")
-		if c.Source.PublicationMode == PublicationExisting {
-			v.report(path, "", "needs source.publication-mode: managed",
-				"remove it, and add the WHERE clause to your publication; walrelay follows that")
-		} else if strings.TrimSpace(c.Source.Rows[table]) == "" {
-			v.report(path, `""`, "is empty", `write a SQL condition, such as "status <> 'draft'"`)
-		}
+// rows validates an entry of source.rows. PostgreSQL checks the conditions themselves.
+func (v *validator) rows(c Config, path, table string) {
+	if c.Source.PublicationMode == PublicationExisting {
+		v.report(path, "", "needs source.publication-mode: managed",
+			"remove it, and add the WHERE clause to your publication; walrelay follows that")
+	} else if strings.TrimSpace(c.Source.Rows[table]) == "" {
+		v.report(path, `""`, "is empty", `write a SQL condition, such as "status <> 'draft'"`)
 	}
 }
 

@@ -81,13 +81,3 @@ func (t Table) Placement() string {
 	}
 	return text
 }
-
-// Reserved reports whether walrelay writes a header of this name to the records of tables.
-func Reserved(header string) bool {
-	switch header {
-	case HeaderVersion, HeaderChanged, HeaderTrimmed, "position", "replay", "repair", "previous-key", "toast-read",
-		"toast-missing", "overflow", "source-table":
-		return true
-	}
-	return strings.HasPrefix(header, HeaderContext) || strings.HasPrefix(header, "__debezium.")
-}
