@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
@@ -39,7 +40,11 @@ func TestTheStatusFitsOneScreen(t *testing.T) {
 			Snapshot: &plan.Status{Done: 1, Total: 3, Rows: 700, Estimate: 2000, Rate: 99.6, Left: &left, WaitingFor: "Kafka", Tables: map[string]plan.TableStatus{
 				"public.a": {State: "done", Rows: 100, Estimate: 100}, "public.b": {State: "reading", Rows: 600, Estimate: 1900}, "public.c": {State: "waiting"},
 			}},
-			WaitingFor: []string{"xid 771 of psql"}, Problems: []string{"Kafka has not accepted a batch for 7s"}, Warnings: []string{"table public.k has no key"},
+			WaitingFor: []string{"xid 771 of psql"},
+			Report: problem.Report{
+				Problems: []string{"Kafka has not accepted a batch for 7s"},
+				Warnings: []string{"table public.k has no key"},
+			},
 		}}, []string{
 			"shop         streaming for 3.0 h",
 			"lag          5 MiB, 7.2 s; caught up: never at these rates",
@@ -171,7 +176,7 @@ func TestTheStatusDoesNotGrowWithTheTables(t *testing.T) {
 }
 
 func TestATableNameCannotControlTheTerminal(t *testing.T) {
-	s := statusOutput{Status: relay.Status{Warnings: []string{"t\x1b[2J\nproblem"}}}
+	s := statusOutput{Status: relay.Status{Report: problem.Report{Warnings: []string{"t\x1b[2J\nproblem"}}}}
 	var out strings.Builder
 	if err := s.write(&out, time.Now()); err != nil || !strings.Contains(out.String(), `t\u001b[2J\u000aproblem`) {
 		t.Errorf("%q: %v", out.String(), err)

@@ -57,7 +57,7 @@ func (s *State) Stalls() []problem.Problem {
 	}
 	for _, name := range slices.Sorted(maps.Keys(status.Tables)) {
 		if text := status.Tables[name].Stall; text != "" {
-			list = append(list, problem.Problem{Code: problem.ReadWaits, Warning: true, Tables: []string{name}, Text: text})
+			list = append(list, problem.ReadWaits.About(name, text))
 		}
 	}
 	return list

@@ -3,6 +3,7 @@ package polling
 import (
 	"context"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/survey"
@@ -38,7 +39,7 @@ func (d *DryRun) Tables(
 		s.mappings = d.mapped.Copy()
 	}
 	err = s.inspect(ctx)
-	p.Warnings = survey.Warnings(s.warnings...)
+	p.Warnings = problem.Warnings(problem.Setup, s.warnings...)
 	for _, t := range s.tables {
 		rel := t.relation
 		p.Tables = append(p.Tables, replication.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name})

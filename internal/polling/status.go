@@ -23,12 +23,9 @@ type Status struct {
 	DeadLetters uint64        `json:"dead_letters,omitempty"`
 	Tables      []TableStatus `json:"tables,omitempty"`
 	WaitingFor  []string      `json:"waiting_for,omitempty"`
-	Problems    []string      `json:"problems,omitempty"`
-	Warnings    []string      `json:"warnings,omitempty"`
 	// WaitingEvent is the event that cannot be delivered, or nil.
 	WaitingEvent *waiting.Status `json:"waiting_event,omitempty"`
-	// Details has the problems and warnings as values. Equal ones are combined.
-	Details []problem.Problem `json:"details,omitempty"`
+	problem.Report
 }
 
 // TableStatus is the latest measurement of an outbox table.
@@ -54,8 +51,7 @@ func (p *Poller) Status(own ...problem.Problem) Status {
 		s.Tables = append(s.Tables, TableStatus{Table: w.Table, Pending: w.Rows, OldestSeconds: w.Oldest})
 		s.LagSeconds = max(s.LagSeconds, w.Oldest)
 	}
-	s.Problems, s.Warnings = problem.Texts(list)
-	s.Details = problem.Summarize(list)
+	s.Report = problem.NewReport(list)
 	return s
 }
 

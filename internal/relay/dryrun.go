@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
@@ -124,7 +125,7 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 		return p, refused // Facts has reported the publication
 	}
 	s.plan, p.Warnings, err = s.surveyor.PlanInDetail(ctx, v)
-	p.Warnings = append(p.Warnings, survey.Warnings(identityNotes...)...)
+	p.Warnings = append(p.Warnings, problem.Warnings(problem.Setup, identityNotes...)...)
 	if f.Managed && !f.Database.InRecovery {
 		s.plan.Known = f.Claims.Trust(f.Checkpoint, f.Database).Known
 		_, syncErr := replication.InSync(ctx, conn, f.Database, s.plan)

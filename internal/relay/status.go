@@ -54,16 +54,10 @@ type Status struct {
 	WaitingEvent *waiting.Status `json:"waiting_event,omitempty"`
 	// WaitingFor lists the transactions that slot creation, a horizon or a snapshot waits for.
 	WaitingFor []string `json:"waiting_for,omitempty"`
-	Problems   []string `json:"problems,omitempty"`
 	// SetAside lists the selected tables that are not captured for now. They make the connector unready only if
 	// they were captured before, or with NothingCaptured.
 	SetAside []survey.SetAside `json:"set_aside,omitempty"`
-	// Warnings describe, for example, what the configuration omits on purpose, such as updates of tables without a
-	// replica identity. They do not make the connector unready.
-	Warnings []string `json:"warnings,omitempty"`
-	// Details has the problems, the warnings, the tables that are set aside and the findings of the audit as values.
-	// Equal ones are combined.
-	Details []problem.Problem `json:"details,omitempty"`
+	problem.Report
 }
 
 // Status returns a copy of the state, with the caller's own problems. It is safe for concurrent use.
@@ -86,13 +80,16 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 
 // Describe sets the fields that follow from list, s.SetAside and s.Audit.
 func (s *Status) Describe(list []problem.Problem, now time.Time) {
-	s.Problems, s.Warnings = problem.Texts(list)
+	var aside []problem.Problem
+	var dropping []string
 	for _, a := range s.SetAside {
-		if list = append(list, a.Problem()); a.Captured {
-			s.Problems = append(s.Problems, a.String())
+		aside = append(aside, a.Problem())
+		if a.Captured {
+			dropping = append(dropping, a.String())
 		}
 	}
-	s.Details = problem.Summarize(append(list, audit.Problems(s.Audit)...))
+	s.Report = problem.NewReport(list, append(aside, audit.Problems(s.Audit)...)...)
+	s.Problems = append(s.Problems, dropping...)
 	s.AuditProgress = audit.Progress(s.Audit, now)
 }
 

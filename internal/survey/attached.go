@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -21,7 +22,7 @@ type attachments struct {
 	list     []replication.OtherRelation
 	roots    map[string]replication.Table // by name
 	ownName  map[uint32]bool              // the tables that are published under their own name
-	warnings []Warning
+	warnings []problem.Problem
 }
 
 // findAttached returns the partitions that were captured under a name which the configuration still selects. An outbox

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -190,7 +191,7 @@ func (s *Surveyor) refuseInheritedFilter(known *checkpoint.Bindings, t replicati
 }
 
 // inheritanceWarnings names the children whose rows are not where the configuration may suggest.
-func (s *Surveyor) inheritanceWarnings(v *Result) (warnings []Warning) {
+func (s *Surveyor) inheritanceWarnings(v *Result) (warnings []problem.Problem) {
 	withheld, noEvents := map[string][]string{}, map[string][]string{} // by parent
 	for _, t := range v.all {
 		outbox, intended := s.lineage.MissesOutbox(t.OID)
@@ -209,13 +210,13 @@ func (s *Surveyor) inheritanceWarnings(v *Result) (warnings []Warning) {
 			"to capture one, add its exact name to source.tables; to end this warning, exclude them too",
 			parent, listTables(withheld[parent]))
 		wasCaptured := func(child string) bool { return s.everCaptured(v.in.Checkpoint, child) }
-		w.standing = !slices.ContainsFunc(withheld[parent], wasCaptured)
+		w.Standing = !slices.ContainsFunc(withheld[parent], wasCaptured)
 		warnings = append(warnings, w)
 	}
 	for _, outbox := range slices.Sorted(maps.Keys(noEvents)) {
 		w := warnAbout(outbox, "outbox %s has inheritance children whose rows are not sent as events: %s; "+
 			"if they are events, repeat the outbox entry for them", outbox, listTables(noEvents[outbox]))
-		w.standing = true
+		w.Standing = true
 		warnings = append(warnings, w)
 	}
 	return warnings

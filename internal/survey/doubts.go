@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/replication"
@@ -41,7 +42,7 @@ func (s *Surveyor) checkDecided(_ context.Context, v *Result) (found []SetAside,
 }
 
 // doubtWarnings names the renamed tables that stay excluded, and the captured ones that look like copies.
-func (s *Surveyor) doubtWarnings(v *Result) (warnings []Warning) {
+func (s *Surveyor) doubtWarnings(v *Result) (warnings []problem.Problem) {
 	for _, t := range v.all {
 		if d := s.lineage.Doubt(t.OID); d.Why != "" && v.withheld[t.OID] {
 			warnings = append(warnings, warnAbout(t.String(), "%s is not captured, because it %s; %s",

@@ -4,16 +4,19 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
 // Due reports whether another survey may differ from v, the last one, although the catalog is unchanged. It does not
 // query the database.
 func (s *Surveyor) Due(ctx context.Context, v *Result) bool {
 	before := s.topicWarnings
-	s.topicWarnings = append(Warnings(s.sharedTopicWarnings(v)...), s.truncateWarnings(v)...)
+	s.topicWarnings = append(setupWarnings(s.sharedTopicWarnings(v)), s.truncateWarnings(v)...)
 	// A mistake may be a missing function, or a conflict with another connector.
 	retried := func(a SetAside) bool { return a.passing || a.mistake }
-	return !slices.Equal(before, s.topicWarnings) || slices.ContainsFunc(v.SetAside, retried) ||
+	sameText := func(a, b problem.Problem) bool { return a.Text == b.Text }
+	return !slices.EqualFunc(before, s.topicWarnings, sameText) || slices.ContainsFunc(v.SetAside, retried) ||
 		s.writers.isDue(time.Now()) || s.followed != s.lineage.Secrets().Followed() ||
 		len(s.checkInKafka(ctx, v, slices.DeleteFunc(slices.Clone(v.Selected), s.isOutbox))) > 0
 }

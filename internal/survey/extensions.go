@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -49,7 +50,7 @@ func (s *Surveyor) addExtensionTables(ctx context.Context, v *Result) error {
 }
 
 // compressionWarnings names the hypertables of TimescaleDB that have a captured chunk which is compressed.
-func (s *Surveyor) compressionWarnings(ctx context.Context, v *Result) (warnings []Warning, err error) {
+func (s *Surveyor) compressionWarnings(ctx context.Context, v *Result) (warnings []problem.Problem, err error) {
 	var children []string
 	for _, t := range v.Selected {
 		if len(s.lineage.InheritsFrom(t.OID)) > 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -50,7 +51,9 @@ func (s *Surveyor) verifyOutboxes(
 		}
 		recognised, err := trial.Check(rel, true)
 		for _, note := range mappings.Notes(t.OID) {
-			s.markWarnings = append(s.markWarnings, Warning{Text: note, Subject: t.String(), standing: true})
+			w := problem.Setup.About(t.String(), note)
+			w.Standing = true
+			s.markWarnings = append(s.markWarnings, w)
 		}
 		if refusal, ok := errors.AsType[*checkpoint.Refusal](err); ok && v.in.Conn.IsClosed() {
 			return nil, cmp.Or(refusal.Err, err) // Check reads the catalog
@@ -68,7 +71,7 @@ func (s *Surveyor) verifyOutboxes(
 				err = errors.Join(s.verifyMark(ctx, v, marked), s.verifyMoves(ctx, v, trial, rel, t, marked))
 			}
 			if marked.KeyWarning != "" {
-				s.markWarnings = append(s.markWarnings, Warning{Text: marked.KeyWarning, Subject: t.String()})
+				s.markWarnings = append(s.markWarnings, problem.Setup.About(t.String(), marked.KeyWarning))
 			}
 			problems = append(problems, aboutTable(t, err), aboutTable(t, s.verifyPublished(ctx, v, trial, rel)))
 		}
@@ -121,7 +124,7 @@ func (v *Result) refuseUnknownOutboxes() error {
 // The tables of a pattern come and go, so one of them only gets a warning if its marks show which rows are not sent.
 func (s *Surveyor) VerifyOutboxNames(v *Result, known map[uint32]string) error {
 	if s.configWarnings == nil {
-		s.configWarnings = map[uint32]Warning{}
+		s.configWarnings = map[uint32]problem.Problem{}
 	}
 	exists := map[string]bool{}
 	for _, t := range v.all {

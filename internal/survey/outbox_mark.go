@@ -5,6 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -28,7 +29,7 @@ func (s *Surveyor) verifyMark(ctx context.Context, v *Result, t outbox.Table) er
 	}
 	doubt, err := t.SampleGuess(ctx, v.in.Conn)
 	if doubt != nil {
-		s.markWarnings = append(s.markWarnings, Warning{Text: doubt.Warning(), Subject: name})
+		s.markWarnings = append(s.markWarnings, problem.Setup.About(name, doubt.Warning()))
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -14,7 +15,7 @@ import (
 
 // removable returns the tables that a plan may remove from the publications, for replication.Plan.Listed, and a warning
 // for each that stays although the file does not name it.
-func (s *Surveyor) removable(v *Result, p replication.Plan) (listed map[uint32]bool, warnings []Warning) {
+func (s *Surveyor) removable(v *Result, p replication.Plan) (listed map[uint32]bool, warnings []problem.Problem) {
 	listed, v.unpublishedOutboxes = maps.Clone(v.listed), map[uint32]bool{}
 	planned, unclaimed := map[uint32]string{}, map[uint32]bool{}
 	for publication, tables := range map[string][]replication.Table{p.Publication: p.All, p.InsertPublication: p.Insert} {

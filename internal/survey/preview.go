@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -30,7 +31,7 @@ type Preview struct {
 	Filters map[uint32]string // the row filters of Tables, by OID
 	Keyless map[uint32]bool   // the Tables that are captured, and whose records have no key; by OID
 
-	Warnings []Warning
+	Warnings []problem.Problem
 	Schemas  []error // why schemas could not be registered
 	// NotForConnect lists tables by the kind of their records that Kafka Connect's converters cannot read.
 	NotForConnect map[string][]string

@@ -83,11 +83,11 @@ type Result struct {
 	// hasColumnList has an element for each listing.
 	hasColumnList map[listing]bool
 	// narrowedOutboxes are the warnings of keepNarrowedOutboxes.
-	narrowedOutboxes []Warning
+	narrowedOutboxes []problem.Problem
 	// See HoldForOutbox and IsUnpublishedOutbox.
 	unreadOutboxes, unpublishedOutboxes map[uint32]bool
 	// undecided and secretKeys are what checkSecrets has found.
-	undecided  []Warning
+	undecided  []problem.Problem
 	secretKeys []SetAside
 	// withheld holds the tables that match source.tables, but keep or inherit an exclusion.
 	withheld map[uint32]bool
@@ -106,16 +106,16 @@ type Result struct {
 type Surveyor struct {
 	o Options
 
-	capturedAs     map[uint32]string  // the last name of each table in captured
-	captured       map[string]bool    // tables that this process has captured
-	suggestions    map[string]string  // cache for unmatched
-	configWarnings map[uint32]Warning // by OID
-	filtered       map[uint32]string  // see Filtered
-	selected       map[uint32]bool    // by the last survey
-	streamed       bool               // a survey has run beside the stream
+	capturedAs     map[uint32]string          // the last name of each table in captured
+	captured       map[string]bool            // tables that this process has captured
+	suggestions    map[string]string          // cache for unmatched
+	configWarnings map[uint32]problem.Problem // by OID
+	filtered       map[uint32]string          // see Filtered
+	selected       map[uint32]bool            // by the last survey
+	streamed       bool                       // a survey has run beside the stream
 	outboxesLogged bool
-	markWarnings   []Warning         // see verifyMark
-	topicWarnings  []Warning         // see Due
+	markWarnings   []problem.Problem // see verifyMark
+	topicWarnings  []problem.Problem // see Due
 	standing       []problem.Problem // see statusWarnings
 	followed       uint64            // lineage.Secrets.Followed when checkSecrets last began
 	topics         *tableTopics
@@ -309,8 +309,10 @@ func (s *Surveyor) Plan(ctx context.Context, v *Result) (replication.Plan, []pro
 	return p, s.statusWarnings(warnings), err
 }
 
-// PlanInDetail is Plan for a dry run. It returns every warning, with its subject.
-func (s *Surveyor) PlanInDetail(ctx context.Context, v *Result) (p replication.Plan, warnings []Warning, err error) {
+// PlanInDetail is Plan for a dry run. It returns the standing warnings too.
+func (s *Surveyor) PlanInDetail(
+	ctx context.Context, v *Result,
+) (p replication.Plan, warnings []problem.Problem, err error) {
 	tables, o, err := s.planned(ctx, v)
 	if err != nil {
 		return p, nil, err
@@ -324,28 +326,28 @@ func (s *Surveyor) PlanInDetail(ctx context.Context, v *Result) (p replication.P
 	if err != nil {
 		return p, nil, err
 	}
-	warnings = slices.Concat(Warnings(unmatchedEntries...), trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
-		coded(problem.HiddenRenamed, Warnings(v.Columns.Renamed...)), s.configChanges(v),
-		v.attached.warnings, v.narrowedOutboxes, s.doubtWarnings(v), Warnings(s.unmatchedColumns(v, true)...),
-		v.unloggedPartitions(), Warnings(v.filterWarnings()...), Warnings(s.sharedTopicWarnings(v)...),
-		Warnings(s.writerWarnings(v)...), s.truncateWarnings(v), Warnings(s.patternWarnings(v)...), s.markWarnings)
+	warnings = slices.Concat(setupWarnings(unmatchedEntries), trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
+		problem.Warnings(problem.HiddenRenamed, v.Columns.Renamed...), s.configChanges(v),
+		v.attached.warnings, v.narrowedOutboxes, s.doubtWarnings(v), setupWarnings(s.unmatchedColumns(v, true)),
+		v.unloggedPartitions(), setupWarnings(v.filterWarnings()), setupWarnings(s.sharedTopicWarnings(v)),
+		setupWarnings(s.writerWarnings(v)), s.truncateWarnings(v), setupWarnings(s.patternWarnings(v)), s.markWarnings)
 	if s.o.Existing {
 		cover, err := replication.Cover(ctx, v.in.Conn, tables, o)
 		if err != nil {
 			return p, nil, err
 		}
-		return p, append(warnings, Warnings(cover.Warnings()...)...), cover.Refusal()
+		return p, append(warnings, setupWarnings(cover.Warnings())...), cover.Refusal()
 	}
 	p, refused := replication.NewPlan(tables, o)
 	listed, kept := s.removable(v, p)
 	p.Listed, warnings = listed, append(warnings, kept...)
 	identities, err := identityWarnings(ctx, v, p.All)
-	return p, slices.Concat(warnings, identities, Warnings(p.Warnings...)), cmp.Or(err, refused)
+	return p, slices.Concat(warnings, identities, setupWarnings(p.Warnings)), cmp.Or(err, refused)
 }
 
 // unloggedPartitions warns about unlogged partitions of captured tables. The table is not set aside, because that would
 // also stop its other partitions, and lose their events if it is an outbox.
-func (v *Result) unloggedPartitions() (warnings []Warning) {
+func (v *Result) unloggedPartitions() (warnings []problem.Problem) {
 	for _, r := range v.others {
 		isRoot := func(t replication.Table) bool { return t.String() == r.Root }
 		if r.Unlogged && slices.ContainsFunc(v.Selected, isRoot) {
@@ -358,9 +360,9 @@ func (v *Result) unloggedPartitions() (warnings []Warning) {
 
 // configChanges warns about configuration changes that affect tables captured so far, in case they are mistakes.
 // A warning stays until the process exits.
-func (s *Surveyor) configChanges(v *Result) (warnings []Warning) {
+func (s *Surveyor) configChanges(v *Result) (warnings []problem.Problem) {
 	cp := v.in.Checkpoint
-	found := map[uint32]Warning{}
+	found := map[uint32]problem.Problem{}
 	for _, t := range v.all {
 		member := cp.Members[t.String()]
 		isMember := member.OID == t.OID && memberstate.IsCaptured(member)

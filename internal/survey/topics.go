@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -103,7 +104,7 @@ func (s *Surveyor) sharedTopicWarnings(v *Result) (warnings []string) {
 }
 
 // truncateWarnings names the existing topics that cannot get the ordered truncates that the configuration asks for.
-func (s *Surveyor) truncateWarnings(v *Result) (warnings []Warning) {
+func (s *Surveyor) truncateWarnings(v *Result) (warnings []problem.Problem) {
 	if d := s.o.Router.Debezium; d == nil || d.Truncates != router.TruncatesOrdered {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
@@ -57,7 +58,7 @@ type child struct {
 func (c child) String() string { return c.Schema + "." + c.Name }
 
 // treeWarnings names the rows that are not sent although their table is captured, and the reverse.
-func (s *Surveyor) treeWarnings(ctx context.Context, v *Result) (warnings []Warning, err error) {
+func (s *Surveyor) treeWarnings(ctx context.Context, v *Result) (warnings []problem.Problem, err error) {
 	all, err := relist.Collect(ctx, v.in.Conn, pgx.RowToStructByPos[child], `
 SELECT CASE WHEN c.relispartition THEN coalesce(pg_catalog.pg_partition_root(c.oid)::oid, 0) ELSE i.inhparent END,
        n.nspname::text, c.relname::text, c.relispartition, c.relkind = 'f'
@@ -85,10 +86,10 @@ SELECT CASE WHEN c.relispartition THEN coalesce(pg_catalog.pg_partition_root(c.o
 		}
 	}
 	compressed, err := s.compressionWarnings(ctx, v)
-	return slices.Concat(warnings, Warnings(s.withheldWarnings()...), s.inheritanceWarnings(v), compressed), err
+	return slices.Concat(warnings, setupWarnings(s.withheldWarnings()), s.inheritanceWarnings(v), compressed), err
 }
 
-func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf bool) (warnings []Warning) {
+func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf bool) (warnings []problem.Problem) {
 	var foreign, outside, excluded []string
 	for _, c := range children {
 		switch {

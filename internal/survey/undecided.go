@@ -182,7 +182,7 @@ func (s *Surveyor) leftOutOnPurpose(r columnReview, rules router.ColumnOptions, 
 	})
 }
 
-func columnWarning(t replication.Table, f fate, columns []Column, remedy string) Warning {
+func columnWarning(t replication.Table, f fate, columns []Column, remedy string) problem.Problem {
 	var others []string
 	for _, c := range columns[1:] {
 		others = append(others, c.Name)
@@ -191,16 +191,16 @@ func columnWarning(t replication.Table, f fate, columns []Column, remedy string)
 	if others != nil {
 		kind += "; the same holds for " + wording.List(others, 20)
 	}
-	return Warning{
-		Text: fmt.Sprintf("column %s.%s", t, kind), Subject: t.String(), Kind: kind, Code: problem.Undecided, Remedy: remedy,
-	}
+	w := problem.Undecided.About(t.String(), fmt.Sprintf("column %s.%s", t, kind))
+	w.Kind, w.Remedy = kind, remedy
+	return w
 }
 
 // columnWarnings returns v.undecided, as it reads once all checks have run.
-func (v *Result) columnWarnings() []Warning {
+func (v *Result) columnWarnings() []problem.Problem {
 	warnings := slices.Clone(v.undecided)
 	for i, w := range warnings {
-		if v.isSetAside(w.Subject) {
+		if v.isSetAside(w.Table()) {
 			warnings[i].Text += " (once its table is captured)"
 		}
 	}

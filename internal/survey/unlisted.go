@@ -23,7 +23,7 @@ func (s *Surveyor) listsEveryTable() bool {
 }
 
 // unlistedTables returns the warnings of source.unlisted: warn about tables.
-func (s *Surveyor) unlistedTables(ctx context.Context, v *Result) (warnings []Warning, err error) {
+func (s *Surveyor) unlistedTables(ctx context.Context, v *Result) (warnings []problem.Problem, err error) {
 	unlisted := s.o.Router.Extras.Unlisted
 	if unlisted == nil {
 		return nil, nil
@@ -71,7 +71,7 @@ func (v *Result) entryOf(oid uint32) string {
 }
 
 // awaitedColumns names the included columns that no table of their entry has had yet. They may be misspelled.
-func (s *Surveyor) awaitedColumns(v *Result) (warnings []Warning) {
+func (s *Surveyor) awaitedColumns(v *Result) (warnings []problem.Problem) {
 	for _, entry := range slices.Sorted(maps.Keys(v.Columns.Bound)) {
 		o := s.o.Router.Columns[entry]
 		for _, name := range o.Include {

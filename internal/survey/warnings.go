@@ -1,7 +1,6 @@
 package survey
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,40 +9,16 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// Warning describes something that works now, but may cause trouble.
-type Warning struct {
-	Text string
-	// Remedy is empty if Text has it.
-	Remedy string
-	// Subject is the table or topic that Text names. It is empty unless the same warning can concern many.
-	Subject string
-	// Kind is equal for warnings that differ only in details. If it is empty, they may differ only in their subject.
-	Kind string
-	// Code is problem.Setup if it is empty.
-	Code problem.Code
-
-	// standing is set if it describes a layout that is in use on purpose. It is logged once, and is not in the status.
-	standing bool
+// setupWarnings returns a warning for each text. They name no table, so they are never combined.
+func setupWarnings(texts []string) []problem.Problem {
+	return problem.Warnings(problem.Setup, texts...)
 }
 
-// Warnings returns a Warning without a subject for each text.
-func Warnings(texts ...string) []Warning {
-	list := make([]Warning, len(texts))
-	for i, text := range texts {
-		list[i].Text = text
-	}
-	return list
-}
-
-func coded(code problem.Code, list []Warning) []Warning {
-	for i := range list {
-		list[i].Code = code
-	}
-	return list
-}
-
-func warnAbout(subject, format string, args ...any) Warning {
-	return Warning{Text: fmt.Sprintf(format, args...), Subject: subject, Kind: format}
+// warnAbout returns a warning about the setup of a table or topic. Those with the same format are combined.
+func warnAbout(subject, format string, args ...any) problem.Problem {
+	w := problem.Setup.About(subject, fmt.Sprintf(format, args...))
+	w.Kind = format
+	return w
 }
 
 // TableError is an error that concerns one table. Its text is that of Err.
@@ -66,15 +41,10 @@ func aboutTable(t replication.Table, err error) error {
 }
 
 // statusWarnings returns the warnings that belong in the status, and logs the new ones among the others.
-func (s *Surveyor) statusWarnings(all []Warning) (shown []problem.Problem) {
+func (s *Surveyor) statusWarnings(all []problem.Problem) (shown []problem.Problem) {
 	var standing []problem.Problem
-	for _, w := range all {
-		p := problem.Problem{Code: cmp.Or(w.Code, problem.Setup), Warning: true, Text: w.Text, Kind: w.Kind}
-		p.Remedy = w.Remedy
-		if w.Subject != "" {
-			p.Tables = []string{w.Subject}
-		}
-		if w.standing {
+	for _, p := range all {
+		if p.Standing {
 			standing = append(standing, p)
 		} else {
 			shown = append(shown, p)
@@ -86,7 +56,9 @@ func (s *Surveyor) statusWarnings(all []Warning) (shown []problem.Problem) {
 }
 
 // identityWarnings names the published partitioned tables whose new partitions get no replica identity.
-func identityWarnings(ctx context.Context, v *Result, published []replication.Table) (warnings []Warning, err error) {
+func identityWarnings(
+	ctx context.Context, v *Result, published []replication.Table,
+) (warnings []problem.Problem, err error) {
 	roots := tablesWith(published, func(t replication.Table) bool {
 		return t.Partitioned && t.Identity != replication.IdentityDefault
 	})
@@ -101,7 +73,7 @@ func identityWarnings(ctx context.Context, v *Result, published []replication.Ta
 		if t := roots[oid]; !slices.ContainsFunc(indexes[oid], func(i uniqueIndex) bool { return i.Primary }) {
 			w := warnAbout(t.String(), "partitions do not inherit the replica identity of %s: UPDATE and DELETE on a "+
 				"new partition fail until it has its own; a primary key avoids this", t)
-			w.standing = true
+			w.Standing = true
 			warnings = append(warnings, w)
 		}
 	}

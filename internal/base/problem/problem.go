@@ -24,7 +24,17 @@ type Problem struct {
 	RowsDiffer bool `json:"rows_differ,omitempty"`
 	// Kind is equal for problems that differ only in details. If it is empty, they may differ only in their table.
 	Kind string `json:"-"`
+	// Standing is set for a layout that is in use on purpose. The survey logs it once, and keeps it out of the status.
+	Standing bool `json:"-"`
 }
+
+// About returns a warning about a table or topic, which text names.
+func (c Code) About(table, text string) Problem {
+	return Problem{Code: c, Warning: true, Tables: []string{table}, Text: text}
+}
+
+// Table returns the table or topic that Text speaks of, or "".
+func (p Problem) Table() string { return cmp.Or(p.Tables...) }
 
 // Warnings returns a warning for each text that is not empty.
 func Warnings(code Code, texts ...string) (list []Problem) {
@@ -42,6 +52,24 @@ func (p Problem) String() string {
 		return p.Text
 	}
 	return p.Text + "; to resolve: " + p.Remedy
+}
+
+// Report is the part of a status that says what needs attention: when streaming, when polling and offline.
+type Report struct {
+	// Problems make the connector unready.
+	Problems []string `json:"problems,omitempty"`
+	// Warnings describe, for example, what the configuration omits on purpose, such as updates of tables without a
+	// replica identity. They do not make the connector unready.
+	Warnings []string `json:"warnings,omitempty"`
+	// Details has the problems, the warnings, the tables that are set aside and the findings of the audit as values.
+	// Equal ones are combined.
+	Details []Problem `json:"details,omitempty"`
+}
+
+// NewReport returns the report of list. onlyDetails get no sentence, because the status has other fields for them.
+func NewReport(list []Problem, onlyDetails ...Problem) Report {
+	problems, warnings := Texts(list)
+	return Report{Problems: problems, Warnings: warnings, Details: Summarize(slices.Concat(list, onlyDetails))}
 }
 
 // Texts returns the sentences of the problems, and those of the warnings.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/survey"
 )
 
@@ -60,8 +61,8 @@ func TestFindingsAreGroupedByTheSubjectThatTheyCarry(t *testing.T) {
 	var refusals []error
 	for _, name := range []string{"s.a b", "s.line\nbreak", "s.c"} {
 		refusals = append(refusals, &survey.TableError{Table: name, Err: &checkpoint.Refusal{What: name + " has no id"}})
-		s.addPreview(survey.Preview{Warnings: []survey.Warning{
-			{Text: fmt.Sprint(name, " has ", len(name), " children"), Subject: name, Kind: "children"},
+		s.addPreview(survey.Preview{Warnings: []problem.Problem{
+			{Text: fmt.Sprint(name, " has ", len(name), " children"), Tables: []string{name}, Kind: "children"},
 		}})
 	}
 	s.failed(errors.Join(refusals...))

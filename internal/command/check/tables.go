@@ -85,7 +85,7 @@ func (s *section) addPreview(p survey.Preview) {
 	for _, w := range p.Warnings {
 		if !slices.ContainsFunc(s.found, func(f Finding) bool { return strings.HasPrefix(f.Message, w.Text) }) {
 			f := s.add(Warning, "%s", w.Text)
-			f.subject, f.kind, f.Remedy = w.Subject, w.Kind, w.Remedy
+			f.subject, f.kind, f.Remedy = w.Table(), w.Kind, w.Remedy
 		}
 	}
 }

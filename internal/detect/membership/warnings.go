@@ -41,7 +41,7 @@ func (w *Warnings) Problems() (list []problem.Problem) {
 
 // ProblemOf returns the warning for a mark of a table.
 func ProblemOf(table string, member checkpoint.Member, mark checkpoint.StaleMark) problem.Problem {
-	p := problem.Problem{Code: problem.Stale, Warning: true, Tables: []string{table}, Text: mark.Text}
+	p := problem.Stale.About(table, mark.Text)
 	switch stale.Parse(mark).Kind {
 	case stale.Partition, stale.Child, stale.Missed, stale.Unswept, stale.Expired, stale.Cancelled, stale.Dropped,
 		stale.UnsentTruncate, stale.OtherKeys, stale.Unfilled, stale.Incomplete:

@@ -54,14 +54,13 @@ func Progress(tables []TableStatus, now time.Time) string {
 // Problems returns a warning for each table that differs, or that could not be compared.
 func Problems(tables []TableStatus) (list []problem.Problem) {
 	for _, t := range tables {
-		p := problem.Problem{Code: problem.Differs, Warning: true, Tables: []string{t.Table}}
+		p := problem.Differs.About(t.Table, t.Table+": "+t.Summary)
 		if len(t.Differences) == 0 {
 			if t.Problem == "" {
 				continue
 			}
 			p.Code = problem.NotCompared
 		}
-		p.Text = t.Table + ": " + t.Summary
 		list = append(list, p)
 	}
 	return list
