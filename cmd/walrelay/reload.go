@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
 // reloadCheckTimeout limits the check of a new configuration. The stream continues meanwhile.
@@ -62,9 +63,29 @@ func newReloadMetrics(reg prometheus.Registerer) reloadMetrics {
 // Gather implements prometheus.Gatherer for the metrics of the current connector.
 func (r *reloader) Gather() ([]*dto.MetricFamily, error) { return r.current.Load().metrics.Gather() }
 
-// status returns that of the current connector, with warnings if the last SIGHUP did not apply the whole file.
-// Otherwise only the log would show that a column is not hidden yet.
+// status returns that of the current connector, with the reloader's warnings.
 func (r *reloader) status() any {
+	c := r.current.Load()
+	if c.poller != nil {
+		return c.poller.Status(r.warnings()...)
+	}
+	return c.relay.Status(r.warnings()...)
+}
+
+// problemsGauge returns the metric that counts the problems in status. Registering it needs a current connector.
+func (r *reloader) problemsGauge() prometheus.Collector {
+	return phase.ProblemsGauge(func() problem.Report {
+		c := r.current.Load()
+		if c.poller != nil {
+			return c.poller.Status(r.warnings()...).Report
+		}
+		return c.relay.Status(r.warnings()...).Report
+	})
+}
+
+// warnings reports that the last SIGHUP did not apply the whole file. Otherwise only the log would show that a column
+// is not hidden yet.
+func (r *reloader) warnings() []problem.Problem {
 	var warnings []string
 	if r.rejected.Load() {
 		warnings = append(warnings, "configuration not reloaded, the previous one stays in effect; "+
@@ -73,11 +94,7 @@ func (r *reloader) status() any {
 	if keys := r.pending.Load(); keys != nil && len(*keys) > 0 {
 		warnings = append(warnings, "changed keys are not in effect until you restart: "+strings.Join(*keys, ", "))
 	}
-	c, own := r.current.Load(), problem.Warnings(problem.Reload, warnings...)
-	if c.poller != nil {
-		return c.poller.Status(own...)
-	}
-	return c.relay.Status(own...)
+	return problem.Warnings(problem.Reload, warnings...)
 }
 
 // reload is a checked configuration with its connector, which has not started.

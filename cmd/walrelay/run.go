@@ -103,6 +103,7 @@ func (a *app) run(ctx context.Context, f runFlags) error {
 		return &exitError{exitUsage, err}
 	}
 	r.use(c, first)
+	registry.MustRegister(r.problemsGauge())
 	info, _ := debug.ReadBuildInfo()
 	log.Info().Str("version", versionLine(version, info)).Str("name", c.Name).Msg(logmsg.ProcessStarting)
 

@@ -169,3 +169,33 @@ groups:
           summary: "{{ $labels.instance }} rejected its new configuration"
           description: The previous one stays in effect. A restart with this file may fail.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayreloadrejected
+
+      - alert: WalrelayProblem
+        # Every problem in the status that no other alert reports. Only an instance that delivers counts: a standby's
+        # problems can be outdated, and WalrelayNotStreaming covers the other phases. A warning about the setup can
+        # describe a choice, and then never ends. "for" outlasts the warning about a repaired Kafka transaction.
+        expr: |
+          max by (namespace, job, connector, code) (
+            walrelay_problems > 0
+            and ignoring (code, severity, phase) walrelay_state{phase=~"streaming|polling"} == 1
+            unless walrelay_problems{code=~"credentials-rejected|disk-full|postgresql-unreachable|kafka-unreachable"}
+            unless walrelay_problems{code=~"other|slot|event-waits|set-aside|topic-stale|audit-differs|audit-failed"}
+            unless walrelay_problems{code="setup", severity="warning"}
+            unless (walrelay_problems{code=~"waiting|open-transaction", severity="problem"}
+              and ignoring (code, severity) walrelay_lag_seconds > 300)
+            unless (walrelay_problems{code="refused"}
+              and ignoring (code, severity, state) walrelay_tables{state="set_aside"} > 0)
+            unless (walrelay_problems{code="snapshot-waits"}
+              and ignoring (code, severity) walrelay_snapshot_stalls > 0)
+            unless (walrelay_problems{code="events-undelivered"}
+              and ignoring (code, severity, outbox) walrelay_undelivered_events > 0)
+            unless (walrelay_problems{code="outbox-marks", severity="problem"}
+              and ignoring (code, severity, table) walrelay_outbox_oldest_pending_seconds > 300)
+            unless (walrelay_problems{code="reload"}
+              and ignoring (code, severity) walrelay_config_last_reload_successful == 0))
+        for: 20m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}{{ with $labels.connector }}, connector {{ . }}{{ end }}: {{ $labels.code }}"
+          description: walrelay status names the cause and the remedy.
+          runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem

@@ -397,3 +397,118 @@ tests:
                 Or make the event a dead letter with walrelay outbox skip.
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayeventwaits
       - {eval_time: 7m, alertname: WalrelayEventWaits}
+
+  - name: a withheld column raises a ticket until the decision, whatever the standby remembers
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_state{job="shop", instance="a", phase="streaming"}', values: 1x60}
+      - {series: 'walrelay_state{job="shop", instance="b", phase="standby"}', values: 1x60}
+      - {series: 'walrelay_state{job="shop", instance="b", phase="streaming"}', values: 0x60}
+      - series: 'walrelay_problems{job="shop", instance="a", code="column-undecided", severity="warning"}'
+        values: 2x30 0x30
+      - series: 'walrelay_problems{job="shop", instance="b", code="column-undecided", severity="warning"}'
+        values: 2x60
+    alert_rule_test:
+      - {eval_time: 19m, alertname: WalrelayProblem}
+      - eval_time: 21m
+        alertname: WalrelayProblem
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: shop, code: column-undecided}
+            exp_annotations:
+              summary: "shop: column-undecided"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+      - {eval_time: 32m, alertname: WalrelayProblem}
+
+  - name: two pollers raise one ticket
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_state{job="shop", instance="a", phase="polling"}', values: 1x60}
+      - {series: 'walrelay_state{job="shop", instance="b", phase="polling"}', values: 1x60}
+      - {series: 'walrelay_problems{job="shop", instance="a", code="reload", severity="warning"}', values: 1x60}
+      - {series: 'walrelay_problems{job="shop", instance="b", code="reload", severity="warning"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 21m
+        alertname: WalrelayProblem
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: shop, code: reload}
+            exp_annotations:
+              summary: "shop: reload"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+
+  - name: no ticket for a choice, a repaired transaction, or a problem with an alert of its own
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_state{job="shop", instance="a", phase="streaming"}', values: 1x60}
+      - {series: 'walrelay_state{job="shop", instance="b", phase="retrying"}', values: 1x60}
+      - {series: 'walrelay_problems{job="shop", instance="a", code="setup", severity="warning"}', values: 1x60}
+      - series: 'walrelay_problems{job="shop", instance="a", code="open-transaction", severity="warning"}'
+        values: 1x15 0x45
+      - {series: 'walrelay_problems{job="shop", instance="a", code="topic-stale", severity="warning"}', values: 1x60}
+      - series: 'walrelay_problems{job="shop", instance="a", code="kafka-unreachable", severity="problem"}'
+        values: 1x60
+      - {series: 'walrelay_problems{job="shop", instance="b", code="right-missing", severity="problem"}', values: 1x60}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: WalrelayProblem}
+      - {eval_time: 30m, alertname: WalrelayProblem}
+
+  - name: a problem raises a ticket only while its own alert misses it
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_state{job="shop", instance="a", phase="streaming"}', values: 1x60}
+      - {series: 'walrelay_problems{job="shop", instance="a", code="waiting", severity="problem"}', values: 1x60}
+      - series: 'walrelay_problems{job="shop", instance="a", code="open-transaction", severity="problem"}'
+        values: 1x60
+      - {series: 'walrelay_problems{job="shop", instance="a", code="refused", severity="problem"}', values: 1x60}
+      - {series: 'walrelay_problems{job="shop", instance="a", code="snapshot-waits", severity="warning"}', values: 1x60}
+      - series: 'walrelay_problems{job="shop", instance="a", code="events-undelivered", severity="warning"}'
+        values: 1x60
+      - {series: 'walrelay_problems{job="shop", instance="a", code="outbox-marks", severity="problem"}', values: 1x60}
+      - {series: 'walrelay_problems{job="shop", instance="a", code="reload", severity="warning"}', values: 1x60}
+      - {series: 'walrelay_lag_seconds{job="shop", instance="a"}', values: 0x25 400x30}
+      - {series: 'walrelay_tables{job="shop", instance="a", state="set_aside"}', values: 0x25 1x30}
+      - {series: 'walrelay_snapshot_stalls{job="shop", instance="a"}', values: 0x25 1x30}
+      - {series: 'walrelay_undelivered_events{job="shop", instance="a", outbox="o"}', values: _x26 1x30}
+      - {series: 'walrelay_outbox_oldest_pending_seconds{job="shop", instance="a", table="o"}', values: 0x25 400x30}
+      - {series: 'walrelay_config_last_reload_successful{job="shop", instance="a"}', values: 1x25 0x30}
+    alert_rule_test:
+      - eval_time: 21m
+        alertname: WalrelayProblem
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: shop, code: waiting}
+            exp_annotations:
+              summary: "shop: waiting"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+          - exp_labels: {severity: ticket, job: shop, code: open-transaction}
+            exp_annotations:
+              summary: "shop: open-transaction"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+          - exp_labels: {severity: ticket, job: shop, code: refused}
+            exp_annotations:
+              summary: "shop: refused"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+          - exp_labels: {severity: ticket, job: shop, code: snapshot-waits}
+            exp_annotations:
+              summary: "shop: snapshot-waits"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+          - exp_labels: {severity: ticket, job: shop, code: events-undelivered}
+            exp_annotations:
+              summary: "shop: events-undelivered"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+          - exp_labels: {severity: ticket, job: shop, code: outbox-marks}
+            exp_annotations:
+              summary: "shop: outbox-marks"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+          - exp_labels: {severity: ticket, job: shop, code: reload}
+            exp_annotations:
+              summary: "shop: reload"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+      - {eval_time: 27m, alertname: WalrelayProblem}

@@ -1,9 +1,14 @@
 package problem
 
+import (
+	"maps"
+	"slices"
+)
+
 // Code is the kind of a problem. Scripts rely on its value.
 type Code string
 
-// The codes.
+// The codes. Each has an entry in declarations.
 const (
 	Credentials       Code = "credentials-rejected"
 	Denied            Code = "right-missing"
@@ -40,33 +45,77 @@ type Advice struct {
 const checkFix = "walrelay check -c FILE --fix"
 
 // Advice returns what holds for all problems with the code. The errors of servers and drivers name no remedy.
-func (c Code) Advice() Advice { return advice[c] }
+func (c Code) Advice() Advice {
+	d := declarations[c]
+	return Advice{Remedy: d.remedy, Command: d.command, Runbook: d.runbook}
+}
 
-var advice = map[Code]Advice{
-	Credentials: {Runbook: "the-credentials-are-rejected", Remedy: "Was the password rotated? Write the new one to " +
-		"its file; walrelay reads it at the next attempt. A password in a variable needs a restart."},
-	Denied: {Runbook: "a-right-is-missing", Command: checkFix,
-		Remedy: "Grant the missing right. This command prints the statement."},
-	DiskFull: {Runbook: "postgresql-is-unreachable",
-		Remedy: "Free or add space on the database's disk. Never delete files in pg_wal."},
-	SourceUnreachable: {Runbook: "postgresql-is-unreachable", Remedy: "Check that PostgreSQL runs, and read the end " +
-		"of its log: a full disk stops it. After a failover, source.dsn must lead to the new primary."},
-	KafkaUnreachable: {Runbook: "kafka-is-unreachable",
-		Remedy: "Check that all brokers run and are reachable. walrelay continues by itself."},
-	OpenTransaction: {Runbook: "a-transaction-stays-open"},
-	CatalogBloat:    {Runbook: "the-system-catalogs-are-bloated"},
-	HiddenRenamed: {Runbook: "a-hidden-column-was-renamed",
-		Remedy: "Write the new name under source.columns, then send SIGHUP or restart."},
-	Waiting:     {Runbook: "walrelaynotstreaming"},
-	Undecided:   {Runbook: "a-column-or-table-awaits-a-decision"},
-	ReadWaits:   {Runbook: "the-snapshot-waits"},
-	Slot:        {Runbook: "walrelayretainedwal"},
-	EventWaits:  {Runbook: "walrelayeventwaits"},
-	Undelivered: {Runbook: "walrelayeventsundelivered"},
-	OutboxMarks: {Runbook: "walrelayoutboxpending"},
-	SetAside:    {Runbook: "walrelaytablessetaside"},
-	Stale:       {Runbook: "walrelaytopicsstale"},
-	Differs:     {Runbook: "walrelayauditdifferences"},
-	NotCompared: {Runbook: "walrelayauditbehind"},
-	Reload:      {Runbook: "walrelayreloadrejected"},
+// Codes returns all codes, sorted.
+func Codes() []Code { return slices.Sorted(maps.Keys(declarations)) }
+
+// declaration is what all problems of a code have in common. Tests compare it with the runbook and the alert rules.
+type declaration struct {
+	what, why                string // what happened, and why it matters
+	remedy, command, runbook string // the steps; see Advice
+
+	// alert fires for the code, from another metric. If it is empty, WalrelayProblem fires.
+	alert string
+	// partly is set if alert misses some cases. WalrelayProblem fires for those.
+	partly bool
+}
+
+var declarations = map[Code]declaration{
+	Credentials: {what: "a server rejects the credentials", why: "nothing is delivered",
+		runbook: "the-credentials-are-rejected", alert: "WalrelayNotStreaming",
+		remedy: "Was the password rotated? Write the new one to its file; walrelay reads it at the next attempt. " +
+			"A password in a variable needs a restart."},
+	Denied: {what: "a grant or an ACL is missing", why: "delivery or a table waits",
+		runbook: "a-right-is-missing", alert: "WalrelayNotStreaming", partly: true,
+		remedy: "Grant the missing right. This command prints the statement.", command: checkFix},
+	DiskFull: {what: "the database's disk is full", why: "nothing is delivered",
+		runbook: "postgresql-is-unreachable", alert: "WalrelayNotStreaming",
+		remedy: "Free or add space on the database's disk. Never delete files in pg_wal."},
+	SourceUnreachable: {what: "PostgreSQL does not respond", why: "nothing is delivered",
+		runbook: "postgresql-is-unreachable", alert: "WalrelayNotStreaming",
+		remedy: "Check that PostgreSQL runs, and read the end of its log: a full disk stops it. " +
+			"After a failover, source.dsn must lead to the new primary."},
+	KafkaUnreachable: {what: "Kafka does not accept records", why: "nothing is delivered",
+		runbook: "kafka-is-unreachable", alert: "WalrelayLag",
+		remedy: "Check that all brokers run and are reachable. walrelay continues by itself."},
+	Refused: {what: "it is unsafe to start, or to capture a table", why: "changes do not arrive",
+		alert: "WalrelayNotStreaming", partly: true},
+	Waiting: {what: "a start, a poll or the stream takes too long", why: "records are late",
+		runbook: "walrelaynotstreaming", alert: "WalrelayLag", partly: true},
+	ReadWaits: {what: "a snapshot makes no progress", why: "existing rows are missing in Kafka",
+		runbook: "the-snapshot-waits", alert: "WalrelaySnapshotStalled", partly: true},
+	Slot: {what: "the slot is unusable, or about to lose its WAL", why: "changes can be lost",
+		runbook: "walrelayretainedwal", alert: "WalrelayRetainedWAL"},
+	CatalogBloat: {what: "the anchor slot keeps dead catalog rows", why: "connections and queries slow down",
+		runbook: "the-system-catalogs-are-bloated"},
+	EventWaits: {what: "an event cannot be delivered", why: "everything after it waits",
+		runbook: "walrelayeventwaits", alert: "WalrelayEventWaits"},
+	Undelivered: {what: "events are dead letters, or cannot be counted", why: "consumers may lack events",
+		runbook: "walrelayeventsundelivered", alert: "WalrelayEventsUndelivered", partly: true},
+	OutboxMarks: {what: "outbox rows are not marked or deleted", why: "they stay pending",
+		runbook: "walrelayoutboxpending", alert: "WalrelayOutboxPending", partly: true},
+	SetAside: {what: "a selected table is not captured", why: "its changes do not arrive",
+		runbook: "walrelaytablessetaside", alert: "WalrelayTablesSetAside"},
+	Stale: {what: "a topic may not match its table", why: "consumers may have wrong rows",
+		runbook: "walrelaytopicsstale", alert: "WalrelayTopicsStale"},
+	Differs: {what: "a topic differs from its table", why: "consumers have wrong rows",
+		runbook: "walrelayauditdifferences", alert: "WalrelayAuditDifferences"},
+	NotCompared: {what: "the audit cannot compare a table", why: "a difference would go unnoticed",
+		runbook: "walrelayauditbehind", alert: "WalrelayAuditBehind"},
+	HiddenRenamed: {what: "a hidden column has a new name", why: "the file does not hide it under that name",
+		runbook: "a-hidden-column-was-renamed",
+		remedy:  "Write the new name under source.columns, then send SIGHUP or restart."},
+	Undecided: {what: "a column or table awaits a decision", why: "it is withheld, or a secret is sent in clear",
+		runbook: "a-column-or-table-awaits-a-decision"},
+	OpenTransaction: {what: "a Kafka transaction stays open", why: "delivery or consumers wait",
+		runbook: "a-transaction-stays-open", alert: "WalrelayLag", partly: true},
+	Reload: {what: "a reload was rejected, or needs a restart", why: "the file is not in effect",
+		runbook: "walrelayreloadrejected", alert: "WalrelayReloadRejected", partly: true},
+	Setup: {what: "the file, a table or a topic has a drawback", why: "consumers may not get what they expect"},
+	Other: {what: "an error has no code of its own", why: "nothing is delivered",
+		alert: "WalrelayNotStreaming"},
 }

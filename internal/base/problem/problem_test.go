@@ -3,7 +3,6 @@ package problem
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -55,14 +54,12 @@ func TestTheLogHasOneLineForNewEqualProblems(t *testing.T) {
 	}
 }
 
-func TestAdviceLeadsToSectionsOfTheRunbook(t *testing.T) {
-	runbook, err := os.ReadFile("../../../docs/runbook.md")
-	if err != nil {
-		t.Fatal(err)
+func TestAReportHasNoSentenceForWhatIsOnlyADetail(t *testing.T) {
+	r := NewReport([]Problem{Stale.About("s.t", "stale"), {Code: Slot, Text: "lost"}}, unreadable(1)...)
+	if !slices.Equal(r.Problems, []string{"lost"}) || !slices.Equal(r.Warnings, []string{"stale"}) {
+		t.Errorf("problems %q, warnings %q", r.Problems, r.Warnings)
 	}
-	for code, a := range advice {
-		if !strings.Contains(strings.ToLower(string(runbook)), "## "+strings.ReplaceAll(a.Runbook, "-", " ")+"\n") {
-			t.Errorf("%s: no section %s", code, a.Runbook)
-		}
+	if len(r.Details) != 3 {
+		t.Errorf("details %q", r.Details)
 	}
 }
