@@ -45,7 +45,7 @@ func TestAPollersProblemsAreInTheMetric(t *testing.T) {
 	b.set("defaults", 2)
 	b.set("source.mode", "polling")
 	b.set("outbox", []yamlMap{{"table": "public.outbox", "after": "mark"}})
-	delete(b.yaml, "snapshot")
+	delete(b.config, "snapshot")
 	p := b.start()
 	b.waitPhase(p, "polling")
 	waitOnlyWarnings(b, p, problem.Reload, 0)
@@ -65,13 +65,13 @@ func waitOnlyWarnings(b *fixture, p *harness.Proc, code problem.Code, n int) {
 	b.t.Helper()
 	series := fmt.Sprintf(`walrelay_problems{code=%q,severity="warning"}`, code)
 	harness.WaitFor(b.t, fmt.Sprint("only ", series, " ", n), harness.DefaultTimeout, func() (bool, error) {
-		metrics := b.metrics(p)
+		metrics := p.Admin().Metrics()
 		got, exists := metrics[series]
 		if !exists {
 			b.t.Fatalf("there is no series %s", series)
 		}
 		var status problem.Report
-		_, body := b.get(p, "/status")
+		_, body := p.Admin().Get("/status")
 		err := json.Unmarshal([]byte(body), &status)
 		return got == float64(n) && sumMetric(metrics, "walrelay_problems", "") == got && len(status.Details) == n, err
 	})
@@ -80,7 +80,7 @@ func waitOnlyWarnings(b *fixture, p *harness.Proc, code problem.Code, n int) {
 // rewriteAndReload writes the fixture's configuration to the file of p, and waits until p has reloaded it.
 func rewriteAndReload(b *fixture, p *harness.Proc) {
 	b.t.Helper()
-	text, err := json.Marshal(b.yaml)
+	text, err := json.Marshal(b.config)
 	if err = errors.Join(err, os.WriteFile(p.ConfigFile, text, 0o600)); err != nil {
 		b.t.Fatal(err)
 	}
