@@ -7,5 +7,8 @@
 //   - snapshotFixture (snapshot_helpers_test.go): snapshots, with control over individual queries.
 //   - environment (environment_test.go): a seeded random workload with random faults.
 //
+// The first three build on testConnector (connector_helpers_test.go). Every file gets its set of defaults from
+// harness.Defaults, and a process's admin server is reached through harness.Proc.Admin.
+//
 // A test that only checks which records a change becomes belongs in cmd/walrelay/testdata/records.
 package e2e
