@@ -160,6 +160,10 @@ func (f *findings) once(items []item, truth *Truth, l Layout) []Violation {
 		if t.Outbox || t.Keyless() {
 			continue
 		}
+		passes := truth.Passes[t.ID()]
+		if !truth.NoSnapshot {
+			passes++
+		}
 		left := map[string]int{}
 		of := ofTopic(items, l.tableTopic(t))
 		for _, it := range of {
@@ -172,8 +176,8 @@ func (f *findings) once(items []item, truth *Truth, l Layout) []Violation {
 				continue
 			}
 			key := string(it.Key)
-			if left[key]--; left[key] < -1-truth.Passes[t.ID()] {
-				f.at(it.Record, "row %s is read again, %d times too often", key, -left[key]-1-truth.Passes[t.ID()])
+			if left[key]--; left[key] < -passes {
+				f.at(it.Record, "row %s is read again, %d times too often", key, -left[key]-passes)
 			}
 		}
 	}

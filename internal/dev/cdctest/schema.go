@@ -183,11 +183,13 @@ func (w *Workload) Setup(ctx context.Context) error {
 	if _, err := conn.Exec(ctx, lower); err != nil {
 		return fmt.Errorf("set logical_decoding_work_mem: %w", err)
 	}
+	if w.Fill > 0 || w.Rereads {
+		if w.ledger, err = OpenLedger(ctx, w.DSN); err != nil {
+			return err
+		}
+	}
 	if w.Fill == 0 {
 		return nil
-	}
-	if w.ledger, err = OpenLedger(ctx, w.DSN); err != nil {
-		return err
 	}
 	return w.fill(ctx)
 }

@@ -26,6 +26,8 @@ type Truth struct {
 	Started int64
 	// Passes counts the requested snapshots of each table, excluding the first snapshot.
 	Passes map[string]int
+	// NoSnapshot means that the connector has taken no first snapshot.
+	NoSnapshot bool
 }
 
 // Table is a table as the workload made it.

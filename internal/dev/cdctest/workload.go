@@ -40,6 +40,9 @@ type Workload struct {
 	// Crashes allows the server to crash, and requires Fill. Sessions reconnect, and the ledger decides which
 	// unanswered or acknowledged commits survived.
 	Crashes bool
+	// Rereads allows snapshot rows without Fill: one for each record that lacks a large value. A Ledger supplies the
+	// commit LSNs by which they are judged.
+	Rereads bool
 
 	ledger   *Ledger
 	started  atomic.Int64 // Truth.Started
@@ -130,6 +133,7 @@ func (w *Workload) prepare() {
 	if w.Fill > 0 {
 		w.truth.Tables = FilledTables()
 	}
+	w.truth.NoSnapshot = w.Fill == 0
 }
 
 // SlotSeen records that the connector's slot exists. Later commits must be in the stream.

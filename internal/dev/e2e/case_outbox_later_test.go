@@ -189,6 +189,7 @@ func TestATableIsRenamedToTheNameOfAnOutbox(t *testing.T) {
 // With after: keep, nothing shows which rows were sent while the table was an outbox before.
 func TestAFormerOutboxThatWasExcludedRepeatsNoEvent(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, outboxEndsWithItsEntry)
 	c := newScenarioWithoutOutbox(t).setAfter(yamlMap{"after": "keep"})
 	c.pg.Exec(outboxSchema)
 	c.insertEvents(1, 1)

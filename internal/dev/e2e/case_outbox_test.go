@@ -330,6 +330,7 @@ func (c *scenario) uncommitted() *cdctest.Log {
 // replacing characters would merge topics.
 func TestAnEventThatCannotBeRouted(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	insert := func(c *scenario) {
 		c.exec(c.session(), fmt.Sprintf(`BEGIN;
 			INSERT INTO outbox (event_id, aggregate_id, aggregate_seq, event_type, payload) VALUES

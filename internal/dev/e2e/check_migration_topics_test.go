@@ -9,6 +9,7 @@ import (
 //test:real-kafka
 func TestCheckingAMigrationFindsWhatKafkaWouldReject(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, "a compacted topic rejects rows without a key; set 2 gives them a stand-in key")
 	u, k := startNewUser(t), harness.Kafka(t)
 	u.dsn, u.broker = u.pg.DSN(), k.Brokers()[0]
 	u.pg.Exec("CREATE TABLE a_b (id int PRIMARY KEY)")

@@ -206,6 +206,7 @@ INSERT INTO parts SELECT n, md5(n::text) FROM generate_series(1, 2000) n; ANALYZ
 
 func TestCheckReportsEverythingAtOnceAndRestartsFirst(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, "polling ignores the checkpoint topic; with set 2 it stores its mappings there")
 	u := startNewUser(t, harness.Setting("wal_level", "minimal"), harness.Setting("max_wal_senders", "0"))
 	u.fakeKafka(kfake.SeedTopics(1, "_walrelay.shop"))
 	u.dsn = u.pg.DSN()

@@ -22,6 +22,7 @@ const newChildSQL = "CREATE TABLE #_3 (PRIMARY KEY (id)) INHERITS (#); INSERT IN
 // Each statement is a transaction, and no poll comes between them.
 func TestAParentIsMarkedExactlyIfItsTopicMayDiffer(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, lostRowsAreReported)
 	const stale, missed = "the topic still has them", "may lack changes"
 	cases := map[string]struct{ sql, mark string }{
 		"dropped":  {"DROP TABLE #_1", stale},

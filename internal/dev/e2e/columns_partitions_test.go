@@ -10,6 +10,7 @@ import (
 // A detached partition becomes an ordinary table, which a pattern may capture.
 func TestHiddenColumnsOfADetachedPartition(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, detachedAreCaptured)
 	b := newSnapshotFixture(t, `CREATE TABLE parts (id int PRIMARY KEY, email text, pw text) PARTITION BY RANGE (id);
 		CREATE TABLE parts_1 PARTITION OF parts FOR VALUES FROM (1) TO (100);
 		CREATE TABLE parts_2 PARTITION OF parts FOR VALUES FROM (100) TO (200)`)

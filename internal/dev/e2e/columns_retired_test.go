@@ -19,6 +19,7 @@ func TestRemovedEntriesStillProtectEarlierChanges(t *testing.T) {
 		CREATE TABLE part PARTITION OF parted DEFAULT;
 		CREATE TABLE pay (who int PRIMARY KEY, sum text);
 		CREATE PUBLICATION everything FOR ALL TABLES`)
+	b.set("source.secrets", "send") // only the removed entries may hide a column
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "everything")
 	b.set("source.tables", []string{"*.*", "!public.pay"})

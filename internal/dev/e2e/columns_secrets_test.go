@@ -14,6 +14,7 @@ import (
 // The publication has all tables, so each row reaches the router with the DDL of its own transaction.
 func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, "the connector must send a secret before it moves to set 2")
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, iban text, note text);
 		INSERT INTO users VALUES (1, 'DE1'); CREATE PUBLICATION everything FOR ALL TABLES`)
 	b.set("source.publication-mode", "existing")

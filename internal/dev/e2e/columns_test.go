@@ -125,6 +125,7 @@ func (b *snapshotFixture) rowTexts(log *cdctest.Log, table string) (out []string
 
 func TestHiddenColumnsFromSnapshotAndStream(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, largeValuesAreOmitted)
 	b := newSnapshotFixture(t, usersSQL)
 	salt := b.hideUsers()
 	b.set("log.level", "trace")

@@ -258,6 +258,7 @@ func TestRecordsAreThoseOfDebezium(t *testing.T) {
 }
 
 func (d debeziumCapture) runWalrelay(t *testing.T, workload debeziumWorkload) []rawRecord {
+	harness.PinDefaults(t, 1, recordsAreDebeziums)
 	c := newScenarioOn(t, harness.Postgres(t, harness.Major(d.major)), harness.Kafka(t, harness.OwnKafka()))
 	c.set(yamlMap{
 		"source": yamlMap{

@@ -92,7 +92,11 @@ func TestVerifyAcceptsTrimmedRows(t *testing.T) {
 	for _, r := range inTopic(c.log(), ".public.t") {
 		trimmed += r.Headers["trimmed"]
 	}
-	if code, out, stderr := c.command("verify"); trimmed != `["body"]["body"]` || code != 0 ||
+	want := `["body"]["body"]`
+	if !c.hasSet1() {
+		want += want // the last update looks both values up
+	}
+	if code, out, stderr := c.command("verify"); trimmed != want || code != 0 ||
 		!strings.Contains(out, "2 rows have trimmed values") {
 		t.Errorf("headers %s; verify ended with exit code %d:\n%s%s", trimmed, code, out, stderr)
 	}

@@ -32,6 +32,7 @@ type lossConnector struct {
 
 func startLossConnector(t *testing.T, k *harness.Cluster, binary, suffix string) *lossConnector {
 	c := &lossConnector{fixture: newFixtureOn(t, harness.Postgres(t), k)}
+	c.omitDefaults() // both binaries get the same file
 	c.name += suffix
 	c.set("name", c.name)
 	c.set("topics.partitions", lossNodes)
@@ -39,7 +40,7 @@ func startLossConnector(t *testing.T, k *harness.Cluster, binary, suffix string)
 	for table := range lossTables {
 		c.pg.Exec(fmt.Sprintf("CREATE TABLE t%d (id int PRIMARY KEY)", table))
 	}
-	c.proc = harness.StartProgram(t, binary, c.yaml, "run")
+	c.proc = harness.StartProgram(t, binary, c.config, "run")
 	waitStreaming(c.proc)
 	return c
 }

@@ -232,7 +232,7 @@ func TestATransactionThatACrashLeftOpenHoldsConsumersBackOnlyUntilTheNextStart(t
 	w.discard()
 	other := b.kafka.Client(t)
 	foreign := []byte(`{"op":"c","after":{"id":2}}`)
-	if err := other.ProduceSync(t.Context(), &kgo.Record{Topic: b.topic("t"), Value: foreign}).FirstErr(); err != nil {
+	if err := other.ProduceSync(t.Context(), &kgo.Record{Topic: b.topic("t"), Key: []byte(`{"id":2}`), Value: foreign}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
 	if n := len(b.kafka.Committed(t, b.topic("t"))); n != 0 || !b.openTransaction(b.topic("t")) {

@@ -73,6 +73,7 @@ func TestRowFiltersApplyEverywhereAndAChangeRereads(t *testing.T) {
 		INSERT INTO t VALUES (1, 'a'), (2, 'x'), (3, 'x'), (4, 'b');
 		CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;
 		INSERT INTO p VALUES (1), (2)`, harness.Major(max(15, harness.DefaultMajor(t))))
+	b.set("source.detached-partitions", "capture")
 	b.set("source.rows", map[string]string{"public.t": "t.s::text IN ('a', 'b') -- note", "public.p": "id % 2 = 0"})
 	p := b.stream()
 	b.waitTable(p, "public.t", allRows)

@@ -47,6 +47,7 @@ func (u *newUser) grantAdvised(command string) {
 
 func TestFromTailToACleanedReplayWithThePrintedRights(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, "a replay in place is refused for the compacted topics of set 2")
 	u := startOnCall(t)
 	u.pg.Exec("INSERT INTO outbox VALUES (2)")
 	u.sh(0, catchUpCommand)

@@ -59,6 +59,7 @@ ANALYZE h;`
 // predicted amounts also hold for a third connector, whose topics have lost records to retention.
 func TestEverydayOperations(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, "the manual's tables of operations have the results of set 1")
 	operations, setup := documentedOperations(t)
 	for _, mode := range []string{"managed", "existing"} {
 		t.Run(mode, func(t *testing.T) {

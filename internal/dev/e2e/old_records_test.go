@@ -98,6 +98,7 @@ func TestOldRecordsAreRepaired(t *testing.T) {
 
 func TestOldRecordsAreReportedUntilTheirRemedyIsApplied(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, oldRecordsStay)
 	c := newOldRecords(t, threeRows)
 	warns := func(want string) {
 		t.Helper()
@@ -135,6 +136,7 @@ func TestAConnectorOfRelease070MovesToTheSecondSetWithoutNeedlessWork(t *testing
 	t.Parallel()
 	c := newOldRecords(t, threeRows+"ALTER TABLE t ADD n int DEFAULT 7; CREATE TABLE u (id int PRIMARY KEY);"+
 		"INSERT INTO u VALUES (1)")
+	c.omitDefaults()
 	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256"}})
 	old := harness.StartProgram(t, harness.ReleaseBinary(t, "bf90e6de"), nil,
 		"run", "-c", c.configFile(), "--until-caught-up")

@@ -17,7 +17,7 @@ import (
 )
 
 // newMarkingScenario creates a scenario whose outbox rows are marked or deleted. Events of the type "bad type" cannot
-// be routed and become dead letters.
+// be routed, and become dead letters after allowDeadEvents.
 func newMarkingScenario(t *testing.T, schema string, outbox yamlMap) *scenario {
 	t.Helper()
 	c := newScenario(t)
@@ -68,6 +68,7 @@ func TestOutboxRowsAreMarkedInEachKindOfColumn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newMarkingScenario(t, "CREATE TYPE outbox_status AS ENUM ('pending', 'processed'); CREATE TABLE outbox ("+tt.table+")", yamlMap{"after": "mark"})
+			c.allowDeadEvents()
 			c.start()
 			c.pg.Exec(fmt.Sprintf("INSERT INTO outbox (event_type, payload) SELECT CASE WHEN g = 5 THEN 'bad type' ELSE '%s' END, '{}' FROM generate_series(1, 10) g", c.name))
 			c.waitNone("9 rows to be marked", "("+tt.unmarked+") AND NOT "+afterBad)
@@ -87,6 +88,7 @@ func TestOutboxRowsAreMarkedInEachKindOfColumn(t *testing.T) {
 func TestADeliveredOutboxRowIsDeleted(t *testing.T) {
 	t.Parallel()
 	c := newMarkingScenario(t, outboxSchema, yamlMap{"after": "delete"})
+	c.allowDeadEvents()
 	c.start()
 	c.pg.Exec(c.insertEvent("a", 1) + c.insertEvent("a", 2) + strings.Replace(c.insertEvent("a", 3), "'"+c.name+"'", "'bad type'", 1))
 	c.exec(c.session(), "BEGIN;"+c.insertEvent("a", 4)+"DELETE FROM outbox WHERE aggregate_seq = 4; COMMIT")
@@ -340,6 +342,7 @@ func TestRowsDeliveredBeforeTheyWereToBeMarkedAreLeftAlone(t *testing.T) {
 func TestDeadLettersAmongMarksAreRememberedWithinBounds(t *testing.T) {
 	t.Parallel()
 	c := newMarkingScenario(t, outboxSchema, yamlMap{"after": "mark"})
+	c.allowDeadEvents()
 	c.start()
 	c.stop()
 	c.pg.Exec(fmt.Sprintf(`INSERT INTO outbox (event_id, aggregate_id, aggregate_seq, event_type, payload)

@@ -102,6 +102,7 @@ func TestOutboxFormatsOfBacklogAndStream(t *testing.T) {
 // Rows that cannot become events are dead-lettered with their reasons. The rest of their transaction is delivered.
 func TestInvalidOutboxRowsAreDeadLettered(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	sql := "CREATE TABLE outbox " + fmt.Sprintf(formatsTable, ", part int, meta jsonb")
 	c := newFormatsScenario(t, sql, yamlMap{"table": "public.outbox", "topic": "{prefix}.ev", "partition": "part", "headers-from": "meta", "format": "cloudevents", "cloudevents": "binary"})
 	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}})

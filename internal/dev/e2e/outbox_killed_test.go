@@ -18,6 +18,7 @@ func TestKilledBetweenDeliveryAndMark(t *testing.T) {
 			t.Run(after+" "+backlog, func(t *testing.T) {
 				t.Parallel()
 				c := newMarkingScenario(t, outboxSchema, yamlMap{"after": after, "snapshot": backlog})
+				c.allowDeadEvents()
 				c.set(yamlMap{"snapshot": yamlMap{"mode": "initial", "chunk-rows": 500}, "batch": yamlMap{"max-records": 300}})
 				c.pg.Exec(fmt.Sprintf(afterBacklog, c.name))
 				all := c.outboxIDs()

@@ -39,6 +39,7 @@ func (c *scenario) waitMarked(want string) {
 func TestRowsThatWereSkippedAreNotMarked(t *testing.T) {
 	t.Parallel()
 	c := newMarkingScenario(t, outboxSchema, yamlMap{"after": "mark"})
+	c.allowDeadEvents()
 	c.refuseMarks("old.aggregate_seq = 1")
 	c.start()
 	c.waitAnchor()
@@ -75,6 +76,7 @@ func TestRowsThatWereSkippedAreNotMarked(t *testing.T) {
 func TestRowsDeliveredAgainAfterARewindAreMarked(t *testing.T) {
 	t.Parallel()
 	c := newMarkingScenario(t, outboxSchema, yamlMap{"after": "keep"})
+	c.allowDeadEvents()
 	c.start()
 	c.waitAnchor()
 	c.waitDelivered()
@@ -210,6 +212,7 @@ func TestOutboxTablesThatChangeUnderTheirMarks(t *testing.T) {
 func TestMarksOfAnInstanceThatIsTakenOver(t *testing.T) {
 	t.Parallel()
 	c := newMarkingScenario(t, outboxSchema, yamlMap{"after": "delete"})
+	c.allowDeadEvents()
 	c.refuseMarks("old.aggregate_seq IN (2, 3)")
 	old := c.start()
 	c.pg.Exec(c.insertEvent("a", 1) + c.insertEvent("a", 2) + c.badEvent("a", 3) + c.insertEvent("a", 4))
@@ -237,6 +240,7 @@ func TestMarksOfAnInstanceThatIsTakenOver(t *testing.T) {
 // If an invalid row stops the connector, that row and later rows are left untouched.
 func TestARowThatStopsTheConnectorIsNotMarked(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	c := newMarkingScenario(t, outboxSchema, yamlMap{"after": "mark"}).set(yamlMap{"dead-letter": yamlMap{"on-error": "stop"}})
 	c.start()
 	c.pg.Exec("BEGIN;" + c.insertEvent("a", 1) + "COMMIT")

@@ -14,6 +14,7 @@ import (
 //test:real-kafka
 func TestAMissingTopicDoesNotBlockOtherRows(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	c := newOutboxScenario(t, "public.outbox", outboxSchema).set(yamlMap{"topics": yamlMap{"create": false}})
 	absent := c.name + ".absent"
 	for _, topic := range []string{c.eventTopic(), c.name + ".dead-letter", c.name + ".message"} {

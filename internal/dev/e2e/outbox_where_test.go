@@ -48,6 +48,7 @@ func (c *scenario) expectShared(events, marked string) {
 func TestRowsThatWhereLeavesOutAreNoEvents(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.allowDeadEvents()
 	c.pg.Exec(sharedOutbox)
 	entry := c.sharedOutboxEntry("mark")
 	c.set(yamlMap{"outbox": []yamlMap{entry}, "snapshot": yamlMap{"mode": "initial"}, "topics": yamlMap{"partitions": 1}})

@@ -20,6 +20,7 @@ const newPartitionSQL = "CREATE TABLE #_4 PARTITION OF # FOR VALUES FROM (40) TO
 // Each statement is a transaction, and no poll comes between them.
 func TestATableIsMarkedExactlyIfItsPartitionsHaveLostRows(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, lostRowsAreReported)
 	cases := map[string]string{
 		"lost_unseen":     newPartitionSQL + "DROP TABLE #_4",
 		"lost_detached":   newPartitionSQL + "ALTER TABLE # DETACH PARTITION #_4",

@@ -202,6 +202,7 @@ func TestNewPartitionsAreNeitherReadNorLogged(t *testing.T) {
 // Partitions attached or detached while the connector is down are detected at restart.
 func TestPartitionsThatChangeWhileStopped(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, lostRowsAreReported)
 	b := newPartitionsFixture(t, partsApril)
 	p := b.begin()
 	b.waitCatalogPoll(p)
@@ -234,6 +235,7 @@ func TestPartitionsThatChangeWhileStopped(t *testing.T) {
 // command works.
 func TestDetachedAndDroppedPartitionsAreReported(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, lostRowsAreReported)
 	b := newPartitionsFixture(t, "CREATE TABLE p_mar PARTITION OF p FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO p VALUES (3, '2026-03-01', 'c')")
 	p := b.begin()
 	b.exec("ALTER TABLE p DETACH PARTITION p_mar")
@@ -283,6 +285,7 @@ func (b *partitionsFixture) repair(p *harness.Proc, command string) {
 // The stream contains TRUNCATE of the root but not of a leaf. Rewriting a leaf with its rows removes nothing.
 func TestTruncatedPartitionsAreReportedButRewrittenOnesAreNot(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, lostRowsAreReported)
 	b := newPartitionsFixture(t, "CREATE TABLE p_mar PARTITION OF p FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO p VALUES (3, '2026-03-01', 'c')",
 		harness.Dedicated()) // a transaction of another test would leave open what the ALTER TABLE below did
 	p := b.begin()
@@ -329,6 +332,7 @@ func TestTruncatedPartitionsAreReportedButRewrittenOnesAreNot(t *testing.T) {
 // Attaching or detaching a partition tree affects the rows of all its leaves.
 func TestTreesOfPartitionsAreAttachedAndDetached(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, lostRowsAreReported)
 	b := newPartitionsFixture(t, `CREATE TABLE q2 (id int, d date, v text, PRIMARY KEY (id, d)) PARTITION BY RANGE (d);
 		CREATE TABLE q2_apr PARTITION OF q2 FOR VALUES FROM ('2026-04-01') TO ('2026-05-01');
 		CREATE TABLE q2_may PARTITION OF q2 FOR VALUES FROM ('2026-05-01') TO ('2026-06-01');

@@ -107,6 +107,7 @@ func TestPollingKeepsTheOrderOfTablesWithoutANumber(t *testing.T) {
 // provided that a column can mark it.
 func TestPollingDeadLettersWhatCannotBePublished(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	const rows = `INSERT INTO outbox (event_type, payload) VALUES ('a', '{}'), ('bad type/ü', '{}'), ('b', '{}'), ('c', jsonb_build_object('v', repeat(md5('x'), 40000))), (NULL, '{}')`
 	for name, tt := range map[string]struct{ mark, after, left string }{
 		"mark":                 {"published_at timestamptz", "mark", "5 rows, 0 pending"},
@@ -156,6 +157,7 @@ func TestPollingDeadLettersWhatCannotBePublished(t *testing.T) {
 // marked.
 func TestPollingStopsAtWhatCannotBePublished(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	c := newPollingScenarioOn(t, `CREATE TABLE outbox (id bigserial PRIMARY KEY, event_type text, payload jsonb, published_at timestamptz);
 		INSERT INTO outbox (event_type, payload) VALUES ('a', '{}'), ('a', '{}'), ('bad type', '{}'), ('a', '{}')`, nil)
 	c.set(yamlMap{"dead-letter": yamlMap{"on-error": "stop"}})
@@ -334,6 +336,7 @@ func TestPollingUntilCaughtUp(t *testing.T) {
 func TestPollingOfADatabaseWithoutAnEncoding(t *testing.T) {
 	t.Parallel()
 	c := newPollingScenarioOn(t, "SELECT", yamlMap{"format": "envelope"})
+	c.allowDeadEvents()
 	c.pg.Exec("CREATE DATABASE " + c.name + " ENCODING 'SQL_ASCII' LOCALE 'C' TEMPLATE template0")
 	t.Cleanup(func() { c.pg.Exec("DROP DATABASE " + c.name + " WITH (FORCE)") })
 	dsn := strings.Replace(c.pg.DSN(), "/"+c.pg.Name+"?", "/"+c.name+"?", 1)

@@ -125,6 +125,7 @@ type run struct {
 func startRun(t *testing.T, s environment, seed uint64) *run {
 	t.Helper()
 	r := &run{t: t, env: s, workload: &cdctest.Workload{DSN: s.DSN(), Seed: seed, BigRows: 600, Burst: workloadBurst}}
+	r.workload.Rereads = harness.Defaults(t) > 1 // in a compacted topic, the last record of a row must be whole
 	if err := r.workload.Setup(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 // The role owns no table, so it cannot replace a row filter or a column list by itself.
 func TestNothingIsDroppedWhileAPublicationIsNarrowerThanTheFile(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, "a narrowed outbox stops the start; set 2 sets it aside, and sends what is published")
 	const run = "walrelay run -c c.yaml --until-caught-up"
 	u, name, records, fix := startWithScript(t)
 	configure := func(rows string) {

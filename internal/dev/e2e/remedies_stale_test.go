@@ -3,10 +3,13 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 func TestStatusOffersARepairBeforeReplaceAndThatRepairWorks(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, lostRowsAreReported)
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
 	c.pg.Exec(strings.ReplaceAll(partitionedSQL, "#", "t"))
 	c.catchUp()

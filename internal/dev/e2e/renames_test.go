@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 func TestNoRenameMovesAKeyOrBlocksAStart(t *testing.T) {
@@ -58,6 +59,7 @@ func TestVerifyReportsAKeyInTwoPartitionsUntilTheTopicIsReplaced(t *testing.T) {
 
 func TestVerifyNamesARenamedColumnAndFindsNoDifference(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, oldRecordsStay)
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
 	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE k (id int, a text); ALTER TABLE k REPLICA IDENTITY FULL;
 		INSERT INTO t VALUES (1, 'x'), (2, 'y'); INSERT INTO k TABLE t`)

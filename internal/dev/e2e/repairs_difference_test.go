@@ -13,6 +13,7 @@ import (
 
 func TestARepairSendsOnlyWhatDiffers(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, largeValuesAreOmitted)
 	b := newMembersFixture(t, `CREATE TYPE state AS ENUM ('new', 'rare');
 		CREATE TABLE t (id int PRIMARY KEY, n int, s state DEFAULT 'new', big text);
 		ALTER TABLE t ALTER big SET STORAGE EXTERNAL;

@@ -58,6 +58,7 @@ func TestDeletedFirstEventsOfANewTenantAreReported(t *testing.T) {
 
 func TestVacuumFullDoesNotTurnADefaultIntoADifference(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, oldRecordsStay)
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	c.catchUp()

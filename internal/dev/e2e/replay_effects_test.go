@@ -195,6 +195,7 @@ func TestReplayOfOneTableKeepsItsPositions(t *testing.T) {
 func TestReplayInPlaceIsSafeForConsumersThatOrderByPosition(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.allowReplayInPlace()
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.set(yamlMap{"source": yamlMap{"messages": []string{}}})
 	c.start()

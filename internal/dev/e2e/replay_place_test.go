@@ -100,6 +100,7 @@ func TestReplayTakesTimesAsItsBounds(t *testing.T) {
 func TestReplayInPlaceAsksAndGoesToTheLiveTopics(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.allowReplayInPlace()
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.start()
 	c.waitAnchor()

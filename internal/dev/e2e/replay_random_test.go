@@ -52,6 +52,10 @@ func testRandomReplays(t *testing.T) {
 		}
 		return nil
 	}))
+	// A replay has only the stream, and not the rows that were read for their large values.
+	log.Records = slices.DeleteFunc(log.Records, func(r cdctest.Record) bool {
+		return strings.HasSuffix(r.Headers["position"], "-snapshot")
+	})
 	commits := rangeBounds(t, log)
 	if len(commits) < 100 {
 		t.Fatalf("only %d source transactions to choose from", len(commits))
@@ -181,6 +185,9 @@ func sameRange(t *testing.T, want, got []cdctest.Record, report replay.Report) {
 			t.Fatalf("replay %s: %d records, want %d", report.ID, len(got), len(want))
 		}
 		w, g := want[i], got[i]
+		if harness.Defaults(t) > 1 {
+			w, g = withinReplayLimits(t, w, g)
+		}
 		headers := maps.Clone(g.Headers)
 		delete(headers, "replay")
 		if w.Topic != g.Topic || w.Partition != g.Partition || !same(w.Key, g.Key) || !same(w.Value, g.Value) || !maps.Equal(headers, w.Headers) || g.Headers["replay"] != report.ID {
@@ -188,4 +195,42 @@ func sameRange(t *testing.T, want, got []cdctest.Record, report replay.Report) {
 				g.Where(), g.Key, g.Value, g.Headers, w.Topic, w.Partition, w.Key, w.Value, w.Headers)
 		}
 	}
+}
+
+// withinReplayLimits removes the two differences that the limits of a replay allow under set 2. A truncate has a key
+// only in the live topic, which is compacted. And either record may lack an unchanged large value, if it says so.
+func withinReplayLimits(t *testing.T, live, replayed cdctest.Record) (cdctest.Record, cdctest.Record) {
+	t.Helper()
+	if string(live.Key) == "{}" && replayed.Key == nil {
+		live.Key = nil
+	}
+	both := []*cdctest.Record{&live, &replayed}
+	var missing []string
+	for _, r := range both {
+		var names []string
+		failOn(t, json.Unmarshal([]byte(cmp.Or(r.Headers["toast-missing"], "[]")), &names))
+		missing = append(missing, names...)
+		r.Headers = maps.Clone(r.Headers)
+		delete(r.Headers, "toast-missing")
+		delete(r.Headers, "toast-read")
+	}
+	if len(missing) > 0 {
+		live.Value, replayed.Value = withoutNewValues(t, live.Value, missing), withoutNewValues(t, replayed.Value, missing)
+	}
+	return live, replayed
+}
+
+// withoutNewValues removes columns from the new row of an envelope.
+func withoutNewValues(t *testing.T, value []byte, columns []string) []byte {
+	t.Helper()
+	var envelope map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(value))
+	decoder.UseNumber()
+	failOn(t, decoder.Decode(&envelope))
+	for _, name := range columns {
+		delete(envelope["after"].(map[string]any), name)
+	}
+	value, err := json.Marshal(envelope)
+	failOn(t, err)
+	return value
 }

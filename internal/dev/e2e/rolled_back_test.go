@@ -21,6 +21,7 @@ func (c *scenario) expectCommand(code int, pattern string, args ...string) {
 func TestRolledBackRowsOfAnEarlierReleaseAreFoundAndRemoved(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}, "outbox": []yamlMap{{"table": "public.outbox"}}})
+	c.omitDefaults()
 	c.setDatabase("logical_decoding_work_mem", "1MB")
 	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE outbox (id int PRIMARY KEY, event_type text, payload jsonb)`)
 	event := func(id int) string {

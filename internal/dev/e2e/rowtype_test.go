@@ -81,6 +81,7 @@ func TestRowsOfATableWithHiddenColumnsInOtherTables(t *testing.T) {
 func TestRowValuesFromBeforeAndAfterTheirTableWasAltered(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, rowTypesSQL)
+	b.allowDeadEvents()
 	b.hideRows()
 	email, pw := secret("mail"), secret("pw")
 	b.pg.Exec("INSERT INTO users VALUES (1, '" + email + "', '" + pw + "')")

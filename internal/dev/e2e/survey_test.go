@@ -208,6 +208,7 @@ func TestNamesWithoutEffectAreNamed(t *testing.T) {
 // An outbox table under a wrong name would be captured as an ordinary one.
 func TestAMisspeltOutboxIsNeverAnOrdinaryTable(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, outboxEndsWithItsEntry)
 	b := newSnapshotFixture(t, `CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), event_type text, payload jsonb, created_at timestamptz DEFAULT now(), status text DEFAULT 'pending')`)
 	b.set("outbox", []map[string]any{{"table": "public.outbox"}})
 	b.stop(b.stream())

@@ -134,6 +134,7 @@ func TestAnAdministratorCreatesTopicsAsTheConnectorWould(t *testing.T) {
 
 func TestOlderTopicsAreCompactedOnlyWhereThatDoesNoHarm(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, "the topics must be older than set 2")
 	r := startRenter(t)
 	r.asApp(keylessLinks + "; UPDATE orders SET note = " + largeNote)
 	const tables = "  tables: [public.orders, public.links]\n"

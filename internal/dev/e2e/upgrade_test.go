@@ -47,7 +47,7 @@ func TestThisBuildFinishesWhatAnEarlierReleaseBegan(t *testing.T) {
 				t.Parallel()
 				u := &upgrade{release: release, state: c.name, old: harness.ReleaseBinary(t, release)}
 				u.snapshotFixture = newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY)`)
-				delete(u.config, "defaults") // releases before 0.8.0 do not know the key
+				u.omitDefaults()
 				c.run(u)
 			})
 		}
@@ -168,7 +168,7 @@ func upgradeAfterGoingBackFromSet2(u *upgrade) {
 		u.untilCaughtUp()
 	}
 	goBack := func() {
-		delete(u.config, "defaults")
+		u.omitDefaults()
 		u.set("source.toast", "lookup")
 		u.runOld()
 	}

@@ -373,6 +373,7 @@ func (v *verifyProcess) wait() int {
 func TestVerifyFoldsReplayedRecordsByTheirPosition(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text, big text); ALTER TABLE t ALTER COLUMN big SET STORAGE EXTERNAL")
+	b.allowReplayInPlace()
 	p := b.start()
 	b.waitRead(p, "public.t")
 	p.WaitLog(longTimeout, exactMessage(logmsg.AnchorCreated))

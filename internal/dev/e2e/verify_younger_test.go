@@ -3,11 +3,14 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 // Keyless rows are compared whole, although their records lack added columns and contain dropped ones.
 func TestVerifyOfTablesWithoutAKeyWhoseColumnsChange(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, oldRecordsStay)
 	b := newSnapshotFixture(t, `CREATE TABLE k (a int, gone int); ALTER TABLE k REPLICA IDENTITY FULL; INSERT INTO k VALUES (1, 7), (2, 8), (2, 8), (3, 9);
 		CREATE TABLE bag (a int); INSERT INTO bag VALUES (1), (2)`)
 	b.set("source.keyless", "inserts")

@@ -69,6 +69,7 @@ func buildRelease(commit string) (string, error) {
 	} {
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Dir = source
+		cmd.Env = append(os.Environ(), "GOGC=400") // otherwise the compiler spends much of its time collecting garbage
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("%s: %w: %s (a shallow clone needs git fetch --unshallow)", args[0], err, out)
 		}
