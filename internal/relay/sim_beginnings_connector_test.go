@@ -87,18 +87,16 @@ func (s *beginningSim) outboxOptions(book *mapping.Book) router.Options {
 }
 
 func (s *beginningSim) outboxPlanner(state *capture.State) *capture.Planner {
-	selection := s.selection(state)
+	p := s.planner(state)
+	selection := p.Selection
 	selection.Exclude = func(_, _ string) bool { return true }
 	if s.listed {
 		selection.Outboxes = []string{"s.a"}
 	}
-	p := &capture.Planner{
-		Selection: selection, State: state, Checkpoint: s.load(), Existing: true, Logger: s.logger(),
-		Scripted: beginningCatalog{simCatalog{s.db, selection}, s}, Mappings: mapping.NewBook(s.load().Bindings),
-		ScriptedBacklog: func(t snapshot.Table) capture.Backlog {
-			t.Identity = t.Key
-			return capture.Backlog{Table: t, Settled: s.r.IntN(2) == 0, Empty: len(s.events) == 0}
-		},
+	p.Scripted, p.Mappings = beginningCatalog{simCatalog{s.db, selection}, s}, mapping.NewBook(s.load().Bindings)
+	p.ScriptedBacklog = func(t snapshot.Table) capture.Backlog {
+		t.Identity = t.Key
+		return capture.Backlog{Table: t, Settled: s.r.IntN(2) == 0, Empty: len(s.events) == 0}
 	}
 	if s.creation != nil && len(p.Checkpoint.Tables) == 0 {
 		p.Creation, p.Checkpoint.SlotSnapshot = s.creation, s.creation.Snapshot

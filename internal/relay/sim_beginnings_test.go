@@ -73,7 +73,7 @@ func TestSimulationOfBeginnings(t *testing.T) {
 		for seed := first; seed < first+worlds; seed++ {
 			var s *beginningSim
 			synctest.Test(t, func(*testing.T) {
-				s = &beginningSim{sim: newSim(nil, true), kind: kind}
+				s = &beginningSim{sim: newSim(map[string]bool{set2: drawsSet2(seed)}, true), kind: kind}
 				s.r, s.checked, s.topics = rand.New(rand.NewPCG(seed, 4)), checked, &eventTopics{simKafka: s.kafka}
 				defer s.endSession()
 				defer func() { s.failOnPanic(recover()) }()
@@ -161,7 +161,7 @@ func (s *beginningSim) disturb(n int) {
 func (s *beginningSim) outbox() *replication.Relation { return s.db.tables[0].rel }
 
 func (s *beginningSim) plainChanges(n int) []replication.Change {
-	row := textTuple("1", s.db.end.String(), "0")
+	row := s.db.tables[1].withExtraValues("1", s.db.end.String(), "0")
 	return slices.Repeat([]replication.Change{{Op: replication.OpCreate, Relation: s.db.tables[1].rel, New: row}}, n)
 }
 

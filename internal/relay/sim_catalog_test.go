@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/detect/content"
@@ -53,10 +54,14 @@ func (c simCatalog) Members(_ context.Context, oids []uint32) (replication.Membe
 	}
 	for _, oid := range oids {
 		if t := c.byOID(oid); t != nil {
-			m.List[oid] = checkpoint.Member{
+			member := checkpoint.Member{
 				OID: oid, Key: t.key, File: strconv.Itoa(int(t.file)), Entries: []checkpoint.Entry{{Row: t.entry, Sends: "iudt"}},
-				Types: "25,25," + strconv.Itoa(25+t.retyped),
+				Types: "25,25," + strconv.Itoa(25+t.retyped) + strings.Repeat(",25", len(t.extra)),
 			}
+			if c.hasLayouts {
+				member.Columns = t.layout().Names()
+			}
+			m.List[oid] = member
 		}
 	}
 	return m, nil
@@ -84,7 +89,8 @@ func (c simCatalog) Ping(context.Context) error                           { retu
 func (c simCatalog) MemberCatalog() membership.Catalog                    { return c }
 func (c simCatalog) PartitionCatalog() partitions.Catalog                 { return simPartitions{db: c.simDatabase} }
 
-// No transaction is ever running, every table may be read, and none has defaults or other keys.
+// No transaction is ever running, every table may be read, and none has other keys. Only set 1 asks for defaults,
+// and its tables have none.
 
 func (c simCatalog) Running(context.Context) (checkpoint.LSN, []uint32, error) {
 	return c.end, nil, nil
@@ -155,6 +161,12 @@ func (simPartitions) Bounds(context.Context, []uint32) (map[uint32]replication.P
 
 func (simCatalog) LastAltered(context.Context, uint32) (uint32, error) { return 0, nil }
 
-func (simCatalog) Layouts(context.Context, []uint32) (map[uint32]content.Layout, error) {
-	return map[uint32]content.Layout{}, nil
+func (c simCatalog) Layouts(_ context.Context, oids []uint32) (map[uint32]content.Layout, error) {
+	layouts := map[uint32]content.Layout{}
+	for _, oid := range oids {
+		if t := c.byOID(oid); t != nil && c.hasLayouts {
+			layouts[oid] = t.layout()
+		}
+	}
+	return layouts, nil
 }

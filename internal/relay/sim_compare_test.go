@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -19,7 +20,7 @@ import (
 
 func (s *sim) verifyOptions(ctx context.Context) verify.Options {
 	o := verify.Options{Logger: s.logger()}
-	o.Router = s.routerOptions()
+	o.Router, o.DroppedPartitions = s.routerOptions(), s.options.droppedPartitions
 	o.Format = verify.Format{Bare: o.Router.Unwrapped, Schemas: o.Router.Debezium != nil && o.Router.Debezium.Schemas}
 	r, err := router.NewRouter(o.Router, s.kafka)
 	s.must(err)
@@ -108,7 +109,8 @@ func (s *sim) kill() {
 
 func (s *sim) auditOptions(state *capture.State) audit.Options {
 	return audit.Options{
-		Enabled: s.with["audit"] && !s.auditOff, Repair: true, RepairLimit: 100, Budget: 1, Interval: time.Second,
+		Interval: time.Second, Period: s.options.audit.Period, Limit: s.options.audit.Limit,
+		Enabled: s.options.audit.Enabled && !s.auditOff, Repair: true, RepairLimit: 100, Budget: 1,
 		Compare: s.audit, Lagging: func() bool { return false }, Board: state.Audit, Logger: s.logger(),
 	}
 }
@@ -123,9 +125,27 @@ func (s *sim) audit(ctx context.Context, tasks []audit.Task, m *audit.Meter) ([]
 	}
 	for i, r := range results { // their order comes from a hash with a random seed
 		slices.SortFunc(r.Rows, slices.Compare)
+		if r.TooLarge {
+			s.checked["topics above the audit's limit"]++
+		}
 		s.logf("the audit of %s finds %v %s", tasks[i].Table, r.Differences, r.Problem)
 	}
 	return results, err
+}
+
+type peekFunc = func(context.Context) (checkpoint.Checkpoint, bool, error)
+
+// withoutContents keeps verify from asking in SQL whether the connector has yet to see a change of columns.
+func withoutContents(peek peekFunc) peekFunc {
+	return func(ctx context.Context) (checkpoint.Checkpoint, bool, error) {
+		cp, found, err := peek(ctx)
+		cp.Members = maps.Clone(cp.Members)
+		for name, m := range cp.Members {
+			m.Content = ""
+			cp.Members[name] = m
+		}
+		return cp, found, err
+	}
 }
 
 // verify runs walrelay verify to its end, while the connector works.
@@ -136,7 +156,7 @@ func (s *sim) verify(tables ...string) (report *verify.Report) {
 		defer func() { s.failOnPanic(recover()) }()
 		ctx := context.WithValue(s.ctx, orderKey{}, orderJobs)
 		o := s.verifyOptions(ctx)
-		o.Tables = tables
+		o.Tables, o.Simulated.Peek = tables, withoutContents(o.Simulated.Peek)
 		report, err = verify.Run(ctx, o)
 		done = true
 	})

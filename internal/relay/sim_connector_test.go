@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"sync"
 	"testing/synctest"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -30,6 +32,7 @@ type simSession struct {
 	watcher *capture.CatalogWatcher
 	stream  *simStream
 	log     *checkpoint.Log
+	server  net.Conn // see connect; may be nil
 
 	ctx            context.Context // of the jobs
 	stop, stopJobs context.CancelFunc
@@ -54,6 +57,7 @@ func (s *sim) routerOptions() router.Options {
 		Tables:          func(_, table string) bool { return table != signalRelation.Name },
 		TableTopic:      func(_, table string) string { return s.topicOf(table) },
 		DeadLetterTopic: deadTopic, DeadLetterOn: []string{router.ReasonEncode},
+		Extras: s.options.router.Extras, Toast: s.options.router.Toast, Notices: s.options.router.Notices,
 		OthersWrite: func(topic, _ string) (bool, error) { return s.with["others-visible"] && s.strangers[topic], nil },
 	}
 	if s.with["debezium"] || s.with["bare"] {
@@ -77,9 +81,7 @@ func (s *sim) selection(state *capture.State) *plan.Selection {
 		Options: plan.Options{Readers: 1, Rows: 3, Bytes: 1 << 20}, Match: s.routerOptions().Tables,
 		HidesKey: capture.HidesKey(lookup.Columns{}, false, nil, nil), SetAside: state.SetAside.OIDs,
 	}
-	if s.with["reread-limit"] {
-		selection.RereadLimit = 5
-	}
+	selection.RereadLimit = s.options.rereadLimit
 	if s.with["delete-limit"] {
 		selection.DeleteLimit = simDeleteLimit
 	}
@@ -107,13 +109,17 @@ func (s *sim) start() {
 
 func (s *sim) startSession(state *capture.State) {
 	s.kafka.decoded = nil
-	cp, log, options, selection := s.load(), s.logger(), s.routerOptions(), s.selection(state)
+	planner := s.planner(state)
+	cp, log, options := planner.Checkpoint, s.logger(), s.routerOptions()
 	s.kafka.decoded = nil // cp belongs to the session
 	s.logf("start at %d, slot at %d", cp.Position.LSN, s.db.slot)
 	ctx, stop := context.WithCancel(context.Background())
 	jobs, stopJobs := context.WithCancel(context.Background())
 	s.simSession = &simSession{
 		state: state, stream: newSimStream(s), log: checkpoint.NewLog(cp), ctx: jobs, stop: stop, stopJobs: stopJobs,
+	}
+	if s.options.compacts && s.with["own-topics"] {
+		planner.Conn = s.connect()
 	}
 	s.survey()
 	s.draftsPolled()
@@ -123,10 +129,7 @@ func (s *sim) startSession(state *capture.State) {
 	s.must(err)
 	s.must(r.Guard())
 	tables, err := capture.NewCoordinator(ctx, cp, s.db.slot, capture.Options{
-		Planner: &capture.Planner{
-			Selection: selection, State: state, Checkpoint: cp, Existing: true, Logger: log,
-			Scripted: simCatalog{s.db, selection},
-		},
+		Planner: planner, Settings: content.SettingsOf(options),
 		Hidden: &capture.HiddenColumns{}, State: state, Limits: limits, Logger: log, OnPartition: r.Partition,
 		SignalTable: "s." + signalRelation.Name, Rules: membership.NewRules(options),
 		Topic:       func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topicOf(table)} },
@@ -147,6 +150,7 @@ func (s *sim) startSession(state *capture.State) {
 	s.loop = newLoop(loopParts{
 		source: s.stream, sink: simSink{s}, observer: noObserver{}, router: r, tables: tables, marks: marks,
 		anchor: func() checkpoint.Anchor { return checkpoint.Anchor{} }, inbox: newInbox(0), log: log,
+		notices: router.NewNotices(r, cp, tables.WithAddedValues(ctx, describeColumns)),
 	}, loopConfig{
 		limits: limits, slotLSN: s.db.slot, resends: resendsSame, subscribed: subscription{"p"},
 		maxDelay: 2 * time.Millisecond, idleInterval: 8 * time.Millisecond, stopTimeout: 10 * time.Second,
@@ -178,6 +182,9 @@ func (s *sim) endSession() {
 	s.stop()
 	s.loop.tables.Close()
 	s.loop.marks.Close()
+	if s.server != nil {
+		_ = s.server.Close() // closing a pipe cannot fail
+	}
 	synctest.Wait()
 	s.steps = slices.DeleteFunc(s.steps, func(step *simStep) bool {
 		return max(step.order, -step.order) < orderComparisons

@@ -49,6 +49,11 @@ func (k keyID) String() string {
 // live reports whether compaction would keep a row for the key.
 func (k *simKey) live() bool { return len(k.partitions) > 0 }
 
+// has reports whether consumers have a version of a row of t, with all of its values.
+func (k *simKey) has(t *simTable, version int) bool {
+	return k.live() && !k.removed && k.version == version && t.isWhole(&k.lastRow)
+}
+
 // inFormerPartition is for limits.md: "A key needs one partition". A streamed delete goes only to the new one.
 func (k *simKey) inFormerPartition(did map[string]bool) bool {
 	return k.live() && k.removed && did["new-partition"]
@@ -214,7 +219,7 @@ func (s *sim) differences(t *simTable) (list []difference) {
 			continue // capture/DESIGN.md: a sweep keeps the key of a dead letter
 		}
 		current := s.currentKey(t, word)
-		if k := s.keys[current]; exists && (k == nil || !k.live() || k.removed || k.version != t.rows[at].version) {
+		if k := s.keys[current]; exists && (k == nil || !k.has(t, t.rows[at].version)) {
 			list = append(list, difference{current, t.rows[at].version})
 		}
 		for _, schema := range []string{"", t.id, t.id + "2"} {

@@ -22,14 +22,18 @@ type simDatabase struct {
 	slot    checkpoint.LSN // its confirmed position
 	// versions has every row that was ever written. It survives a restore, so that its indexes stay unique.
 	versions []rowVersion
+
+	hasLayouts  bool // the catalog shows the names and defaults of columns
+	columnNames int  // how many were made up; it survives a restore too
 }
 
 // simTable has the columns id and v, which both have a row's word, and n, which has the index of its version.
 type simTable struct {
-	id   string // a, b or k; unlike its name and OID, it never changes
-	rel  *replication.Relation
-	key  []string
-	rows []simRow // by word; an edit must copy them
+	id    string // a, b or k; unlike its name and OID, it never changes
+	rel   *replication.Relation
+	key   []string
+	rows  []simRow      // by word; an edit must copy them
+	extra []extraColumn // they follow n; an edit must copy them
 
 	entry     uint32 // its row in the publication
 	file      uint32
@@ -60,14 +64,17 @@ type simTxn struct {
 
 const simStart = 100
 
-func newSimDatabase(keyless bool) *simDatabase {
-	d := &simDatabase{end: simStart - 10, slot: simStart, lastOID: signalOID}
+func newSimDatabase(keyless, hasLayouts bool) *simDatabase {
+	d := &simDatabase{end: simStart - 10, slot: simStart, lastOID: signalOID, hasLayouts: hasLayouts}
 	d.tables = []simTable{{id: "a", key: []string{"id"}}, {id: "b", key: []string{"v"}}}
 	if keyless {
 		d.tables = append(d.tables, simTable{id: "k"})
 	}
 	for i := range d.tables {
 		t := &d.tables[i]
+		if hasLayouts && t.key != nil {
+			t.extra = []extraColumn{{name: "large"}}
+		}
 		t.define(d.newOID(), t.id)
 		t.entry, t.file = t.rel.OID, t.rel.OID
 		for word := range 6 {
@@ -80,7 +87,11 @@ func newSimDatabase(keyless bool) *simDatabase {
 
 // define gives the table a new Relation, as DDL does.
 func (t *simTable) define(oid uint32, name string) {
-	t.rel = textRelation(oid, name, "id", "v", "n")
+	columns := []string{"id", "v", "n"}
+	for _, c := range t.extra {
+		columns = append(columns, c.name)
+	}
+	t.rel = textRelation(oid, name, columns...)
 	if t.key == nil {
 		t.rel.Identity = replication.IdentityFull
 	}
@@ -126,11 +137,11 @@ func (d *simDatabase) update(old simRow, seq int, poisoned bool) simRow {
 	return r
 }
 
-func (d *simDatabase) tuple(r simRow) replication.Tuple {
+func (d *simDatabase) tuple(t *simTable, r simRow) replication.Tuple {
 	if d.versions[r.version].poisoned {
-		return textTuple(r.word, r.word, "\xff")
+		return t.withExtraValues(r.word, r.word, "\xff")
 	}
-	return textTuple(r.word, r.word, strconv.Itoa(r.version))
+	return t.withExtraValues(r.word, r.word, strconv.Itoa(r.version))
 }
 
 func (d *simDatabase) xid() checkpoint.XID { return checkpoint.XID(d.end / 10) }

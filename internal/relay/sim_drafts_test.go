@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -31,6 +33,7 @@ type draftTopic struct {
 	mayRepair   bool // something has happened that the records alone do not show
 	mayTruncate bool // its table has been without a key for longer than a transaction
 	repaired    bool // the connector has begun a re-read, or has warned instead
+	keepsRows   bool // a partition was dropped under source.dropped-partitions: keep
 	unconfirmed bool // the log has warned that the stream may lack its changes
 	session     *simSession
 }
@@ -52,7 +55,9 @@ func (s *sim) migrate(unusual func(*sim, *simTable)) {
 			d.drafts = d.drafts[1:]
 		}
 		d.drafts = append(d.drafts, &simTable{id: "n"})
-		s.createDraft(d.drafts[len(d.drafts)-1], s.newDraftName())
+		t, name := d.drafts[len(d.drafts)-1], s.newDraftName()
+		s.createDraft(t, name)
+		s.chooseCompaction(name, t)
 	}
 	t := d.drafts[len(d.drafts)-1]
 	for range 1 + s.r.IntN(4) {
@@ -148,9 +153,11 @@ func (s *sim) renameDraft(t *simTable) {
 	name := "n" + strconv.Itoa(1+s.r.IntN(len(s.drafts)))
 	if slices.ContainsFunc(s.db.drafts, func(other *simTable) bool { return other.rel.Name == name }) {
 		name = s.newDraftName()
+		s.chooseCompaction(name, t)
 	}
 	from, to := s.drafts[t.rel.Name], s.drafts[name]
 	from.mayRepair, to.mayRepair, to.mayTruncate = true, true, to.mayTruncate || from.mayTruncate
+	to.keepsRows = to.keepsRows || from.keepsRows
 	s.logf("%d: %s is renamed to %s", s.db.end, t, name)
 	t.define(t.rel.OID, name)
 	s.db.commit(nil)
@@ -180,7 +187,7 @@ func (s *sim) insertWithoutKey(t *simTable) {
 	t.rows = slices.Insert(slices.Clone(t.rows), at, s.db.newRow(word, 0))
 	s.logf("%d: c %s %s, without its key", s.db.end, t, word)
 	rel := textRelation(t.rel.OID, t.rel.Name, "id", "v", "n")
-	s.db.commit([]replication.Change{{Op: replication.OpCreate, Relation: rel, New: s.db.tuple(t.rows[at])}})
+	s.db.commit([]replication.Change{{Op: replication.OpCreate, Relation: rel, New: s.db.tuple(t, t.rows[at])}})
 }
 
 func (s *sim) createPartition(t *simTable) *replication.Relation {
@@ -203,9 +210,11 @@ func (s *sim) dropPartition(t *simTable) {
 	leaf := s.createPartition(t)
 	t.rows = slices.Insert(slices.Clone(before), at, s.db.newRow(word, 0))
 	s.logf("%d: c %s %s, in the new partition %s", s.db.end, t, word, leaf.Name)
-	s.db.commit([]replication.Change{{Op: replication.OpCreate, Relation: t.rel, Leaf: leaf, New: s.db.tuple(t.rows[at])}})
+	row := s.db.tuple(t, t.rows[at])
+	s.db.commit([]replication.Change{{Op: replication.OpCreate, Relation: t.rel, Leaf: leaf, New: row}})
 	s.overtake()
 	s.logf("%d: %s is dropped", s.db.end, leaf.Name)
+	s.drafts[t.rel.Name].keepsRows, s.keptVersions[t.rows[at].version] = s.with[set2], s.with[set2]
 	t.rows, t.parts = before, t.parts[:1]
 	s.db.commit(nil)
 }
@@ -219,6 +228,10 @@ func (s *sim) draftsPolled() {
 
 // consumeDraft checks a record of a draft, and applies it to the copy.
 func (s *sim) consumeDraft(record *kgo.Record) {
+	if fold.Header(record, extras.HeaderKeyless) != nil { // records.md: "Treat that key as null"
+		s.checked["stand-in keys"]++
+		record.Key = nil
+	}
 	r, topic := s.parse(record), s.drafts[record.Topic]
 	s.logf("    %s %s %s (version %d) at %v, read: %t %s", r.op, r.Topic, r.Key, r.after, r.at, r.read, r.repair)
 	if r.op == replication.OpTruncate {
@@ -271,7 +284,7 @@ func (s *sim) judgeDrafts() {
 		}
 		marks := s.load().Members[t.String()].Marks
 		for _, mark := range marks {
-			if !s.mayWarnOfDraft(topic, mark) || !slices.Contains(s.state.Warnings.List(), mark.Text) {
+			if !s.mayWarnOfDraft(t, topic, mark) || !slices.Contains(s.state.Warnings.List(), mark.Text) {
 				s.fail("draft %s has a warning without a cause, or that the status lacks: %s", t, mark.Text)
 			}
 		}
@@ -281,21 +294,42 @@ func (s *sim) judgeDrafts() {
 			continue
 		}
 		s.checked["equal drafts"]++
+		s.forgetKeptRows(t, topic)
 		if want, got := t.draftRows(), topic.draftRows(); !slices.Equal(want, got) {
 			s.fail("draft %s has no warning, but its rows are %q, and consumers have %q", t, want, got)
 		}
 	}
 }
 
+// forgetKeptRows removes the rows from a copy that source.dropped-partitions: keep leaves there.
+func (s *sim) forgetKeptRows(t *simTable, topic *draftTopic) {
+	for row := range topic.rows {
+		// partitions.md: "walrelay cannot tell the removed partition's rows from other rows that are in the topic
+		// but not in the table. It keeps them all."
+		exists := slices.ContainsFunc(t.rows, func(r simRow) bool { return r.version == row.version })
+		mistaken := topic.keepsRows && topic.mayRepair && !exists
+		if s.keptVersions[row.version] || mistaken {
+			s.checked["kept rows of partitions"]++
+			delete(topic.rows, row)
+		}
+	}
+}
+
 // mayWarnOfDraft reports whether a warning has a cause, such as a configuration that rules out a repair.
-func (s *sim) mayWarnOfDraft(topic *draftTopic, mark checkpoint.StaleMark) bool {
+func (s *sim) mayWarnOfDraft(t *simTable, topic *draftTopic, mark checkpoint.StaleMark) bool {
 	if stale.Partition.Is(mark) { // limits.md: "Only row changes are sent"
-		return s.did["drop-partition"]
+		return s.did["drop-partition"] && !s.with[set2]
+	}
+	keeps := s.with[set2] && t.parts != nil
+	if keeps && stale.DeletesWait.Is(mark) { // partitions.md: "A later repair's deletes wait for approval"
+		return true
 	}
 	if s.with["unread"] || s.with["reread-limit"] || s.with["delete-limit"] {
 		return true
 	}
-	return topic.mayTruncate && s.routerOptions().Debezium != nil
+	// capture/DESIGN.md: there is a warning if a truncate would remove rows that are kept
+	noTruncate := keeps || s.routerOptions().Debezium != nil
+	return topic.mayTruncate && noTruncate
 }
 
 func (t *simTable) draftRows() (rows []string) {

@@ -94,8 +94,10 @@ func controlEvent(a checkpoint.Action, weight int) simEvent {
 }
 
 func simEventOf(name string) *simEvent {
-	if i := slices.IndexFunc(simEvents, func(e simEvent) bool { return e.name == name }); i >= 0 {
-		return &simEvents[i]
+	for _, kinds := range [][]simEvent{simEvents, columnEvents} {
+		if i := slices.IndexFunc(kinds, func(e simEvent) bool { return e.name == name }); i >= 0 {
+			return &kinds[i]
+		}
 	}
 	return nil
 }
@@ -130,17 +132,19 @@ func (s *sim) write(t *simTable, published bool) {
 			t.file, t.truncated, t.rewritten = d.newOID(), uint32(d.xid()), uint32(d.xid())
 		case !exists || insertsOnly:
 			t.rows = slices.Insert(t.rows, at, d.newRow(word, seq))
-			c.Op, c.New = replication.OpCreate, d.tuple(t.rows[at])
+			c.Op, c.New = replication.OpCreate, d.tuple(t, t.rows[at])
 		case s.r.IntN(3) == 0:
 			if t.key == nil {
-				c.Old = d.tuple(t.rows[at])
+				c.Old = d.tuple(t, t.rows[at])
 			}
 			t.rows[at] = d.update(t.rows[at], seq, t.id == "a" && word < "2")
-			c.Op, c.New = replication.OpUpdate, d.tuple(t.rows[at])
+			c.Op, c.New = replication.OpUpdate, d.tuple(t, t.rows[at])
 		default:
-			c.Op, c.Old, c.OldIsKey = replication.OpDelete, d.tuple(t.rows[at]), t.key != nil
+			c.Op, c.Old, c.OldIsKey = replication.OpDelete, d.tuple(t, t.rows[at]), t.key != nil
 			if c.OldIsKey {
-				c.Old[2] = replication.Value{Kind: replication.ValueNull}
+				for i := 2; i < len(c.Old); i++ {
+					c.Old[i] = replication.Value{Kind: replication.ValueNull}
+				}
 			}
 			t.rows = slices.Delete(t.rows, at, at+1)
 		}
@@ -271,7 +275,7 @@ func (s *sim) writeAsStranger(t *simTable) {
 	b := router.NewBatch(router.Limits{Bytes: 1 << 10, Records: 10})
 	word := strangerPrefix + strconv.Itoa(s.r.IntN(4))
 	s.must(r.Route(&replication.Change{
-		Op: replication.OpCreate, Relation: t.rel, New: textTuple(word, word, "0"),
+		Op: replication.OpCreate, Relation: t.rel, New: t.withExtraValues(word, word, "0"),
 		Txn: &replication.Transaction{XID: 5, CommitLSN: 50, EndLSN: 60},
 	}, b))
 	b.Advance(checkpoint.Position{LSN: 60, CommitLSN: 50}, true)
@@ -280,7 +284,12 @@ func (s *sim) writeAsStranger(t *simTable) {
 }
 
 // audited reports whether the audit compares the tables. verify.md: those that share a topic need envelopes for that.
-func (s *sim) audited() bool { return s.with["audit"] && (s.with["own-topics"] || !s.with["bare"]) }
+func (s *sim) audited() bool {
+	if s.options.audit.Limit > 0 && s.with["reread-limit"] { // the tables are above it
+		return false
+	}
+	return s.options.audit.Enabled && (s.with["own-topics"] || !s.with["bare"])
+}
 
 // vandalize removes a row from the topic or brings a deleted one back, while the connector has nothing on its way.
 // Only the audit can notice that.

@@ -20,7 +20,7 @@ func (s *sim) heal() {
 	s.survey()
 	s.resumeAll()
 	s.sessionAtEnd = s.simSession
-	if s.with["audit"] {
+	if s.options.audit.Enabled {
 		s.awaitAudit()
 		s.kill()
 		s.auditOff = true // it would never be idle
@@ -198,7 +198,7 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	// A limit: "A table in doubt cannot be compared"
 	sharesOrLacksKey := !s.with["own-topics"] || t.key == nil
 	// A truncate no longer explains a new file after a restart or a VACUUM FULL that precedes the next poll.
-	mayBeInDoubt := s.did["rewrite"] || s.did["truncate "+t.id]
+	mayBeInDoubt := s.did["rewrite"] || s.did["truncate "+t.id] || s.did["alter "+t.id]
 	if s.with["bare"] && sharesOrLacksKey && mayBeInDoubt {
 		caused = caused || kind == stale.Doubt || kind == stale.ReadWaits
 	}

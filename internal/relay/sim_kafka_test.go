@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -40,7 +41,7 @@ const deadTopic = "dead"
 
 func newSimKafka() *simKafka {
 	k := &simKafka{topics: map[string]*simTopic{}, producer: 1, position: checkpoint.Beginning(simStart)}
-	for _, name := range []string{"t", "a", "a2", "b", "b2", "k", "k2", deadTopic} {
+	for _, name := range []string{"t", "a", "a2", "b", "b2", "k", "k2", deadTopic, schemaTopic} {
 		k.addTopic(name)
 	}
 	k.addPartition()
@@ -193,6 +194,9 @@ func (s simReader) Read(ctx context.Context, topic string, start, end fold.Offse
 		if r.Offset < start[r.Partition] || r.Offset >= end[r.Partition] {
 			continue
 		}
+		if fold.Header(&r, extras.HeaderKeyless) != nil { // as in fold.Reader
+			r.Key = nil
+		}
 		if err := handle(&r); err != nil {
 			return err
 		}
@@ -200,7 +204,13 @@ func (s simReader) Read(ctx context.Context, topic string, start, end fold.Offse
 	return nil
 }
 
-func (s simReader) config(context.Context, string) (map[string]string, error) {
-	policy := map[bool]string{true: "compact,"}[s.kafka.compacted] + "delete"
+func (s simReader) config(_ context.Context, topic string) (map[string]string, error) {
+	policy := "delete"
+	switch created := s.kafka.topics[topic].Compacted; {
+	case created && !s.did["expire"]: // for that, an operator has added retention
+		policy = "compact"
+	case created, s.kafka.compacted:
+		policy = "compact,delete"
+	}
 	return map[string]string{"cleanup.policy": policy, "retention.ms": "1000", "retention.bytes": "-1"}, nil
 }

@@ -42,6 +42,7 @@ func (w *simStream) send(n int) {
 		case w.event > 0:
 			c := txn.changes[w.event-1]
 			c.Txn, c.Seq, c.LSN = ev.Txn, uint64(w.event-1), txn.CommitLSN-10+checkpoint.LSN(w.event)
+			c.New = slices.Clone(c.New) // a lookup fills it in
 			ev.Kind, ev.Change = replication.KindChange, &c
 		}
 		w.event++
@@ -139,8 +140,11 @@ func (d *simDatabase) read(o *snapshot.Order) (chunks []*snapshot.Chunk) {
 		} else if full && o.Kind == snapshot.OrderWhole {
 			c = add()
 		}
-		row := d.tuple(r)
-		c.Rows.Add([][]byte{row[0].Text, row[1].Text, row[2].Text})
+		row := make([][]byte, len(t.rel.Columns))
+		for i, value := range d.tuple(t, r) {
+			row[i] = value.Text
+		}
+		c.Rows.Add(row)
 	}
 	c.Last = true
 	return chunks

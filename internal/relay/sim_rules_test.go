@@ -22,6 +22,7 @@ type simOracle struct {
 	bags map[string]map[int]int // by topic, how often it has each version of a row without a key
 
 	drafts       map[string]*draftTopic // by name
+	keptVersions map[int]bool           // rows of partitions that were dropped with set 2
 	sessionAtEnd *simSession            // when the faults have ended
 
 	did       map[string]bool // each kind of event so far; with a simTable.id, those that had an effect on that table
@@ -47,6 +48,8 @@ type simOracle struct {
 var mustBeChecked = []string{
 	"deletes of sweeps", "deletes of the audit", "rows of the audit", "signals", "refused restores", "equal tables",
 	"audits that end equal", "equal drafts", "rows of a difference",
+	"completed rows", "repaired old records", "added values", "stand-in keys", "kept rows of partitions",
+	"topics above the audit's limit",
 }
 
 func newSimOracle() simOracle {
@@ -55,6 +58,7 @@ func newSimOracle() simOracle {
 		streamed: map[checkpoint.Cut]bool{}, dismissed: map[difference]bool{}, keptSince: map[string]time.Time{},
 		repairOf: map[string]string{}, swept: map[string]int{}, lost: map[string]bool{}, checked: map[string]int{},
 		comparedSince: map[string]time.Time{}, repairSince: map[string]time.Time{}, drafts: map[string]*draftTopic{},
+		keptVersions: map[int]bool{},
 	}
 }
 
@@ -87,6 +91,13 @@ func (s *sim) checkCommit(records []kgo.Record, cp *checkpoint.Checkpoint) {
 			s.noteDeadLetter(&records[i])
 			continue
 		}
+		if records[i].Topic == schemaTopic {
+			s.checkSchemaChange(&records[i])
+			continue
+		}
+		if records[i].Key == nil && s.kafka.topics[records[i].Topic].Compacted {
+			s.fail("the compacted topic %s gets a record without a key", records[i].Topic)
+		}
 		if isDraft(records[i].Topic) {
 			s.consumeDraft(&records[i])
 			continue
@@ -100,6 +111,7 @@ func (s *sim) checkCommit(records []kgo.Record, cp *checkpoint.Checkpoint) {
 			s.checkRecord(r, cp.Position)
 			s.checkRestraint(r)
 		}
+		s.countCompletion(r)
 		s.consume(r)
 	}
 	s.checkSignals(cp)
@@ -143,7 +155,7 @@ func (s *sim) checkRestraint(r simRecord) {
 		return
 	}
 	s.checked["rows of a difference"]++
-	if k := s.key(r.keyID); k.live() && !k.removed && k.version == r.after && k.written.Before(s.comparedSince[t.id]) {
+	if k := s.key(r.keyID); k.has(t, r.after) && k.written.Before(s.comparedSince[t.id]) {
 		s.fail("a repair sends %s, which does not differ", k)
 	}
 }

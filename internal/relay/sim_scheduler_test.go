@@ -21,6 +21,7 @@ type sim struct {
 	with map[string]bool // the settings
 	r    *rand.Rand      // only the scheduler's goroutine may use it
 
+	options simOptions
 	db      *simDatabase
 	kafka   *simKafka
 	process *simProcess
@@ -57,9 +58,13 @@ type simFailure struct{ rule, text string }
 func newSim(with map[string]bool, traced bool) *sim {
 	s := &sim{
 		with: with, r: rand.New(rand.NewPCG(0, 0)), traced: traced, aside: map[string]bool{},
-		db: newSimDatabase(with["keyless"]), simOracle: newSimOracle(),
+		db: newSimDatabase(with["keyless"], with[set2]), simOracle: newSimOracle(),
 	}
-	s.kafka = newSimKafka()
+	s.kafka, s.options = newSimKafka(), s.newOptions()
+	for _, t := range s.db.all() {
+		s.chooseCompaction(t.id, t)
+		s.chooseCompaction(t.id+"2", t)
+	}
 	return s
 }
 

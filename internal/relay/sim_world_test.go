@@ -14,7 +14,7 @@ import (
 type world []scripted
 
 type scripted struct {
-	name string // of one of simEvents, or one of simSettings
+	name string // of an event or a setting
 	seed uint64
 }
 
@@ -30,9 +30,20 @@ var simSettings = []string{
 	"drafts", "unread", // migrations create further tables; their snapshots are off
 }
 
+// set2Settings lists the words that only worlds with set 2 draw.
+var set2Settings = []string{
+	"schema-changes", // they have a topic
+	"own-topics",     // a second chance, because only such topics are compacted
+}
+
 func drawWorld(seed uint64) (w world) {
 	r := rand.New(rand.NewPCG(seed, 1))
-	for _, word := range simSettings {
+	settings, kinds := simSettings, simEvents
+	if drawsSet2(seed) {
+		w = append(w, scripted{name: set2})
+		settings, kinds = slices.Concat(settings, set2Settings), slices.Concat(kinds, columnEvents)
+	}
+	for _, word := range settings {
 		if r.IntN(3) == 0 {
 			w = append(w, scripted{name: word})
 		}
@@ -40,12 +51,12 @@ func drawWorld(seed uint64) (w world) {
 	// Few kinds meet each other often, and many find what takes several. The audit's strictest rule needs mild worlds.
 	share, mild := 2+r.IntN(3), r.IntN(16) == 0
 	var urn []string
-	for i, kind := range simEvents {
+	for i, kind := range kinds {
 		if i < 3 || mild && kind.mild || !mild && r.IntN(6) < share {
 			urn = append(urn, slices.Repeat([]string{kind.name}, kind.weight)...)
 		}
 	}
-	if mild {
+	if periodic := drawsSet2(seed) && r.IntN(2) == 0; mild && !periodic {
 		w = append(w, scripted{name: "audit"})
 	}
 	for range 40 + r.IntN(120) {
@@ -76,7 +87,8 @@ func parseWorld(t *testing.T, text string) (w world) {
 		for _, word := range strings.Fields(line) {
 			name, digits, _ := strings.Cut(word, ":")
 			seed, err := strconv.ParseUint("0"+digits, 10, 64)
-			if err != nil || simEventOf(name) == nil && !slices.Contains(simSettings, name) {
+			isSetting := name == set2 || slices.Contains(simSettings, name) || slices.Contains(set2Settings, name)
+			if err != nil || simEventOf(name) == nil && !isSetting {
 				t.Fatalf("%q is no setting or event", word)
 			}
 			w = append(w, scripted{name, seed})

@@ -1,0 +1,88 @@
+package relay
+
+import (
+	"io/fs"
+	"sync"
+	"time"
+
+	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/router"
+)
+
+// This file takes options from a configuration, as cmd/walrelay does.
+
+// set2 is the setting for "defaults: 2".
+const set2 = "defaults-2"
+
+// simDay stands for a day in the audit's period, so that a world sees several rounds.
+const simDay = 3 * time.Second
+
+// drawsSet2 chooses half of the worlds.
+func drawsSet2(seed uint64) bool { return seed%2 == 0 }
+
+var parseSet2 = sync.OnceValues(func() (config.Config, error) {
+	const file = `
+defaults: 2
+name: c
+source: {dsn: "postgres://simulated.invalid/db", tables: [s.*]}
+kafka: {brokers: ["simulated.invalid:9092"]}
+`
+	noEnv := func(string) (string, bool) { return "", false }
+	return config.Parse([]byte(file), noEnv, func(string) ([]byte, error) { return nil, fs.ErrNotExist })
+})
+
+// simOptions has the options in which the sets of defaults differ. The zero value is set 1.
+type simOptions struct {
+	router            router.Options
+	audit             audit.Options
+	rereadLimit       int64
+	droppedPartitions map[string]string
+	eventsWait        bool
+	compacts          bool // new topics of tables with a key
+}
+
+func (s *sim) newOptions() (o simOptions) {
+	var c config.Config
+	if s.with[set2] {
+		var err error
+		c, err = parseSet2()
+		s.must(err)
+		o.router.Extras = c.Extras()
+	}
+	if s.with["reread-limit"] {
+		c.Snapshot.RereadLimit = 5
+	}
+	if s.with["audit"] { // a file that turns the audit on gets no period and no limit
+		c.Audit = config.Audit{Enabled: true}
+	}
+	if s.with["schema-changes"] {
+		o.router.Notices.SchemaChanges = schemaTopic
+	}
+	o.router.Toast = router.ToastOptions{
+		Lookup: c.Source.TOAST == config.TOASTLookup, Memory: int(c.Source.TOASTMemory), Read: s.db.lookUp,
+	}
+	o.rereadLimit, o.droppedPartitions = int64(c.Snapshot.RereadLimit), c.Source.DroppedPartitions
+	o.eventsWait, o.compacts = c.DeadLetter.Events == config.EventsWait, c.Topics.CompactAfter > 0
+	o.audit = audit.Options{Enabled: c.Audit.Enabled, Period: c.Audit.Interval.Std() / (24 * time.Hour / simDay)}
+	if c.Audit.Limited {
+		o.audit.Limit = o.rereadLimit
+	}
+	return o
+}
+
+// planner is session.planner.
+func (s *sim) planner(state *capture.State) *capture.Planner {
+	selection := s.selection(state)
+	return &capture.Planner{
+		Selection: selection, State: state, Checkpoint: s.load(), Existing: true, Logger: s.logger(),
+		Scripted:          simCatalog{s.db, selection},
+		DroppedPartitions: s.options.droppedPartitions, EventsWait: s.options.eventsWait,
+	}
+}
+
+// chooseCompaction applies topics.compact-after to a new topic that only t writes to.
+func (s *sim) chooseCompaction(topic string, t *simTable) {
+	s.kafka.topics[topic].Compacted = s.options.compacts && t.key != nil
+}
