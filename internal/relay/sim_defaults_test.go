@@ -11,7 +11,7 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// This file takes options from a configuration, as cmd/walrelay does.
+// This file takes options from a configuration, as internal/wiring does.
 
 // set2 is the setting for "defaults: 2".
 const set2 = "defaults-2"

@@ -37,7 +37,7 @@ func runAlone(t *testing.T) {
 // TestSimulation runs random worlds. One that fails is shrunk, and printed as a script for testdata/worlds.
 func TestSimulation(t *testing.T) {
 	runAlone(t)
-	first, worlds := max(*firstSeed, 1), uint64(880)
+	first, worlds := max(*firstSeed, 1), uint64(1000)
 	if *firstSeed != 0 || *seedCount != 0 {
 		worlds = max(*seedCount, 1)
 	} else if testing.Short() {
