@@ -37,6 +37,8 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 				CREATE TYPE pair AS (x int); CREATE TABLE audit (id int PRIMARY KEY, one pair, many pair[]);
 				CREATE TABLE events (id uuid DEFAULT gen_random_uuid(), event_type text, payload pair);
 				CREATE TABLE brief (id int PRIMARY KEY, note text)`)
+			b.allowDeadEvents()
+			b.set("source.detached-partitions", "capture")
 			columns := yamlMap{}
 			for _, table := range []string{"root", "col", "tab", "lent", "harmless", "swap"} {
 				b.pg.Exec("CREATE TABLE IF NOT EXISTS " + table + " (id int PRIMARY KEY, v text, pw text)")
