@@ -214,6 +214,7 @@ func (c *scenario) expectMissingEventsWarning(want bool) {
 // An existing publication sends the inserts of an outbox that the role may not read yet.
 func TestAnOutboxThatAwaitsItsGrantRepeatsNoEvent(t *testing.T) {
 	t.Parallel()
+	harness.PinDefaults(t, 1, unreadOutboxIsPassed)
 	for name, replaces := range map[string]bool{"a new one": false, "in place of another": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -116,7 +116,7 @@ func TestAWarningAboutMissingEventsOutlastsItsTable(t *testing.T) {
 
 func TestRowsThatAreCopiedToAnOutboxWithoutItsGrantAreNoEvents(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, "the stream passes an outbox that it may not read; with set 2 it waits for the grant")
+	harness.PinDefaults(t, 1, unreadOutboxIsPassed)
 	c := newScenarioWithoutOutbox(t)
 	c.useAllTables()
 	grant := "GRANT SELECT ON outbox TO " + c.useOwnRole()

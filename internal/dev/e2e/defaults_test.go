@@ -4,6 +4,7 @@ package e2e
 const (
 	eventsBecomeDeadLetters = "an event that cannot be delivered follows dead-letter.on-error; with set 2 it waits"
 	outboxEndsWithItsEntry  = "an outbox ends with its entry; set 2 refuses to start while its table is published"
+	unreadOutboxIsPassed    = "the stream passes an outbox that it may not read; with set 2 it waits for the grant"
 	oldRecordsStay          = "earlier records keep their columns; set 2 sends those rows again"
 	largeValuesAreOmitted   = "an update omits its unchanged large values; set 2 looks them up"
 	lostRowsAreReported     = "the rows of a removed partition cause a warning; set 2 keeps them without one"

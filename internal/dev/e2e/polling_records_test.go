@@ -92,6 +92,7 @@ func TestPollingMakesTheRecordsThatTheWALMakes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newScenario(t)
+			c.allowDeadEvents() // dead letters are compared too
 			c.setDatabase("TimeZone", "Asia/Kathmandu")
 			c.setDatabase("DateStyle", "German")
 			c.setDatabase("bytea_output", "escape")

@@ -230,6 +230,9 @@ func TestPollingRefuses(t *testing.T) {
 			if after == "" {
 				after = "mark"
 			}
+			if strings.Contains(tt.later, "DROP COLUMN") {
+				harness.PinDefaults(t, 1, "a dropped column ends the process; with set 2 the events wait")
+			}
 			c := newScenario(t)
 			named := func(sql string) string { return strings.ReplaceAll(sql, "NAME", c.name) }
 			if tt.role {
