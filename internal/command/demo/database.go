@@ -23,11 +23,17 @@ func (d postgres) Close() error {
 
 // StartPostgres starts the demo's PostgreSQL in dir. It is meant for Options.StartDatabase.
 func StartPostgres(ctx context.Context, dir string, notify func(string)) (Database, error) {
+	return StartPostgresWith(ctx, pgserver.Options{Dir: dir}, notify)
+}
+
+// StartPostgresWith starts a server of whichever major version is available.
+func StartPostgresWith(ctx context.Context, o pgserver.Options, notify func(string)) (Database, error) {
 	major, err := findMajor(ctx, noteWriter{notify})
 	if err != nil {
 		return nil, err
 	}
-	server, err := pgserver.Start(ctx, pgserver.Options{Major: major, Dir: dir})
+	o.Major = major
+	server, err := pgserver.Start(ctx, o)
 	if err != nil {
 		return nil, err
 	}

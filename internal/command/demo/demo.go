@@ -11,6 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/walrelay/walrelay/internal/kafka"
 )
 
 const (
@@ -20,6 +22,8 @@ const (
 	slotName = "walrelay_shop"
 	// topicPartitions is the default of topics.partitions.
 	topicPartitions = 6
+	// compactAfter is the default of topics.compact-after. The connector warns about a topic without its settings.
+	compactAfter = 7 * 24 * time.Hour
 
 	// DefaultDeliveryTimeout is long enough for a connector that was killed just before the end and must restart.
 	DefaultDeliveryTimeout = 15 * time.Second
@@ -139,16 +143,18 @@ func (d *demo) close() error {
 // start starts everything, in the order given in the package comment.
 func (d *demo) start(ctx context.Context) (err error) {
 	d.Screen.Footer(" starting PostgreSQL, Kafka and the connector …")
-	if d.dir, err = makeWorkDir(); err != nil {
+	dir, err := MakeTempDir("walrelay-demo-")
+	if err != nil {
 		return err
 	}
+	d.dir = workDir(dir)
 	d.onClose(d.dir.remove)
 	db, err := d.StartDatabase(ctx, d.dir.path("postgres"), d.Screen.Note)
 	if err != nil {
 		return fmt.Errorf("start PostgreSQL: %w", err)
 	}
 	d.onClose(db.Close)
-	dsn, version, err := createDatabase(ctx, db.DSN())
+	dsn, version, err := CreateDatabase(ctx, db.DSN(), shopName)
 	if err != nil {
 		return err
 	}
@@ -171,9 +177,8 @@ func (d *demo) start(ctx context.Context) (err error) {
 	return nil
 }
 
-// createDatabase creates the shop's database and returns its DSN and the server's
-// version.
-func createDatabase(ctx context.Context, admin string) (dsn, version string, err error) {
+// CreateDatabase creates a database and returns its DSN and the server's version. name must need no quotes.
+func CreateDatabase(ctx context.Context, admin, name string) (dsn, version string, err error) {
 	conn, err := pgx.Connect(ctx, admin)
 	if err != nil {
 		return "", "", fmt.Errorf("connect to PostgreSQL: %w", err)
@@ -183,37 +188,40 @@ func createDatabase(ctx context.Context, admin string) (dsn, version string, err
 		"SELECT split_part(current_setting('server_version'), ' ', 1)").Scan(&version); err != nil {
 		return "", "", fmt.Errorf("query the PostgreSQL version: %w", err)
 	}
-	if _, err := conn.Exec(ctx, "CREATE DATABASE "+shopName); err != nil {
-		return "", "", fmt.Errorf("create the shop's database: %w", err)
+	if _, err := conn.Exec(ctx, "CREATE DATABASE "+name); err != nil {
+		return "", "", fmt.Errorf("create database %s: %w", name, err)
 	}
 	u, err := url.Parse(admin)
 	if err != nil {
 		// The parser's error quotes the URL, and the URL holds the password.
 		return "", "", errors.New("read the database's DSN: want a URL")
 	}
-	u.Path = "/" + shopName
+	u.Path = "/" + name
 	return u.String(), version, nil
 }
 
 // startKafka starts the embedded Kafka, creates the expected topics and starts the consumer. The connector could
 // create the topics, but the first latencies would then include topic discovery.
 func (d *demo) startKafka(ctx context.Context) error {
-	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(d.KafkaPort))
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(d.KafkaPort))
 	if err != nil {
 		return fmt.Errorf("start the embedded Kafka: %w", err)
 	}
-	d.kafka = kafka
-	d.onClose(func() error { kafka.Close(); return nil })
-	topics := []string{"shop.public.customers", "shop.public.orders", "shop.public.order_items"}
-	for _, t := range eventTypes {
-		topics = append(topics, eventTopicPrefix+t)
+	d.kafka = cluster
+	d.onClose(func() error { cluster.Close(); return nil })
+	keyed := kafka.TopicSpec{CompactAfter: compactAfter}.WithFirstRow("", true).For("").Config
+	topics := map[string]map[string]string{
+		"shop.public.customers": keyed, "shop.public.orders": keyed, "shop.public.order_items": keyed,
 	}
-	for _, t := range topics {
-		if err := kafka.CreateTopic(t, topicPartitions, nil); err != nil {
+	for _, t := range eventTypes {
+		topics[eventTopicPrefix+t] = nil
+	}
+	for t, settings := range topics {
+		if err := cluster.CreateTopic(t, topicPartitions, settings); err != nil {
 			return fmt.Errorf("create topic %s: %w", t, err)
 		}
 	}
-	c, err := newConsumer(kafka.ListenAddrs(), shopName, d.ledger, d.Screen)
+	c, err := newConsumer(cluster.ListenAddrs(), shopName, d.ledger, d.Screen)
 	if err != nil {
 		return err
 	}

@@ -21,17 +21,17 @@ import (
 //	postgres/       the database
 type workDir string
 
-// makeWorkDir creates the directory. Other users may traverse but not list it, because PostgreSQL runs as another
-// user if we are root. Only the owner can read its files.
-func makeWorkDir() (workDir, error) {
-	dir, err := os.MkdirTemp("", "walrelay-demo-")
+// MakeTempDir creates a temporary directory. Other users may traverse but not list it, because PostgreSQL runs as
+// another user if we are root. Only the owner can read its files.
+func MakeTempDir(prefix string) (string, error) {
+	dir, err := os.MkdirTemp("", prefix)
 	if err != nil {
-		return "", fmt.Errorf("create the demo's directory: %w", err)
+		return "", fmt.Errorf("create a temporary directory: %w; check TMPDIR", err)
 	}
 	if err := os.Chmod(dir, 0o711); err != nil {
-		return "", fmt.Errorf("create the demo's directory: %w", err)
+		return "", fmt.Errorf("create a temporary directory: %w; check TMPDIR", err)
 	}
-	return workDir(dir), nil
+	return dir, nil
 }
 
 func (d workDir) path(name string) string { return filepath.Join(string(d), name) }

@@ -34,11 +34,12 @@ type Process struct {
 
 // Start starts cmd in a process group of its own, so that a ^C at the terminal reaches the parent alone, which then
 // stops its children in the right order. When the parent dies, the child gets onParentDeath (Linux only).
+// If cmd has a SysProcAttr, that decides about the process group instead.
 //
 // The caller sets everything else in cmd beforehand; cmd belongs to Process afterwards. A goroutine waits for the
 // process, so that it never stays a zombie; it ends with the process.
 func Start(cmd *exec.Cmd, as Identity, onParentDeath syscall.Signal) (*Process, error) {
-	attr := &syscall.SysProcAttr{Setpgid: true}
+	attr := cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{Setpgid: true})
 	if as.Set {
 		attr.Credential = &syscall.Credential{Uid: as.UID, Gid: as.GID}
 	}

@@ -45,6 +45,8 @@ type Options struct {
 	// temporary directory. Under root, every directory above it must be open to others (x), since the server runs as
 	// someone else.
 	Dir string
+	// Port is the port on 127.0.0.1. 0 means a free one.
+	Port int
 	// Settings go into postgresql.conf, over the defaults of this package (see DefaultSettings).
 	Settings map[string]string
 	// Password of the superuser. Empty means a random one: the server's port is open to every user of the machine.
@@ -247,7 +249,7 @@ func (s *Server) launchOnFreePort(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.port = ports[0]
+		s.port = cmp.Or(s.options.Port, ports[0])
 		err = s.launch(ctx)
 		taken := err != nil && strings.Contains(s.Log(), "could not create any TCP/IP sockets")
 		if !taken || attempt == 3 {
