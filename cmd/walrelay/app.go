@@ -140,6 +140,9 @@ func (a *app) exit(cmd *cobra.Command, err error) int {
 	if err == nil {
 		return 0
 	}
+	if code, ok := errors.AsType[commandExit](err); ok {
+		return int(code)
+	}
 	if problems, ok := errors.AsType[*config.Problems](err); ok {
 		list := problems.List()
 		noun := "problems"

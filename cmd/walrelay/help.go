@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const whereToStart = `To see it work without any set-up, run "walrelay demo". For your own database:
+const whereToStart = `To see it work without any set-up, run "walrelay demo". To try or test your
+application on temporary servers, run "walrelay dev". For your own database:
 
   1. "walrelay init" writes a configuration file.
   2. "walrelay check" lists what PostgreSQL and Kafka lack, with the fixes.

@@ -97,9 +97,10 @@ func newRootCommand(a *app) *cobra.Command {
 	root.SetErr(a.stderr)
 	root.CompletionOptions.DisableDefaultCmd = true // see completion.go
 	a.addLogFlags(root.PersistentFlags())
+	addVersionFlag(root)
 	root.Long = root.Short + ".\n\n" + whereToStart
-	addSection(root, "set up",
-		newDemoCommand(), newInitCommand(a), newCheckCommand(a), newMigrateCommand(a), newConfigCommand(a))
+	addSection(root, "set up", newDemoCommand(), newDevCommand(a),
+		newInitCommand(a), newCheckCommand(a), newMigrateCommand(a), newConfigCommand(a))
 	addSection(root, "operate", newRunCommand(a), newStatusCommand(a), newTailCommand(a), newOutboxCommand(a))
 	addSection(root, "repair", newVerifyCommand(a), newSnapshotCommand(a), newReplayCommand(a))
 	addSection(root, "state", newCheckpointCommand(a), newSlotCommand(a), newResetCommand(a))

@@ -27,6 +27,17 @@ func newVersionCommand() *cobra.Command {
 	}
 }
 
+// addVersionFlag makes --version print the same as the version command.
+func addVersionFlag(root *cobra.Command) {
+	asked, help := root.Flags().Bool("version", false, "print the release's number"), root.RunE
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if *asked {
+			return newVersionCommand().RunE(cmd, args)
+		}
+		return help(cmd, args)
+	}
+}
+
 // versionLine returns "walrelay VERSION (commit COMMIT, GO VERSION, OS/ARCH)". It omits parts that the build did
 // not record.
 func versionLine(version string, info *debug.BuildInfo) string {

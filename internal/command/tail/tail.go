@@ -43,6 +43,8 @@ type Options struct {
 	Notify func(message string) // for remarks that are not records
 
 	Registry *registry.Client // nil without registry formats
+	// TopicInterval, if not 0, replaces the default time between searches for new topics.
+	TopicInterval time.Duration
 }
 
 type partition struct {
@@ -80,6 +82,7 @@ func Run(ctx context.Context, cl *kgo.Client, o Options) error {
 		return err
 	}
 	f := follower{cl: cl, selection: o.Selection, topics: topics, foundAt: time.Now(), read: spans}
+	f.interval = cmp.Or(o.TopicInterval, topicInterval)
 	var outage connect.Outage
 	for ctx.Err() == nil {
 		records, err := f.next(ctx)
@@ -127,13 +130,14 @@ type follower struct {
 	selection Selection
 	topics    []string
 	foundAt   time.Time
+	interval  time.Duration      // between searches for new topics
 	read      map[partition]span // the last span read
 	behind    bool               // a partition has more than that
 }
 
 // next returns the new records. After an error, the next call reads the same offsets again.
 func (f *follower) next(ctx context.Context) ([]*kgo.Record, error) {
-	if time.Since(f.foundAt) > topicInterval {
+	if time.Since(f.foundAt) > f.interval {
 		topics, _, err := f.selection.topics(ctx, f.cl)
 		if err != nil {
 			return nil, err

@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"encoding/json"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -34,4 +36,28 @@ func TestTheDemoLosesNothingThroughAKillOfTheRealConnector(t *testing.T) {
 	if code := demo.Wait(longTimeout); code != 0 || !strings.Contains(demo.Stdout(), "; nothing was lost or duplicated") {
 		t.Errorf("the demo exits with %d after:\n%s", code, demo.Stdout())
 	}
+}
+
+func TestTheDemoHasNoWarning(t *testing.T) {
+	t.Parallel()
+	u := newDeveloper(t)
+	demo := harness.Start(t, nil, "demo", "--rate", "20", "--listen", "127.0.0.1:0")
+	var status struct {
+		Records            int
+		Warnings, Problems []string
+		Details            []any
+	}
+	harness.WaitFor(t, "records in the status", longTimeout, func() (bool, error) {
+		page := regexp.MustCompile(`http://127\.0\.0\.1:\d+`).FindString(demo.Stdout())
+		if page == "" {
+			return false, nil
+		}
+		err := json.Unmarshal([]byte(u.sh(0, "curl -sS "+page+"/status")), &status)
+		return status.Records >= 50, err
+	})
+	if len(status.Warnings)+len(status.Problems)+len(status.Details) > 0 {
+		t.Errorf("the demo needs attention: %+v", status)
+	}
+	demo.Term()
+	demo.Wait(longTimeout)
 }

@@ -196,7 +196,10 @@ var layers = map[string]layer{
 	"examples":            command,
 }
 
-const demo = "internal/command/demo"
+const (
+	demo    = "internal/command/demo"
+	sandbox = "internal/command/sandbox" // walrelay dev
+)
 
 // treeOf returns the folder that decides p's layer, such as router for router/outbox.
 func treeOf(p string) string {
@@ -238,11 +241,11 @@ func forbidden(p, imported string) string {
 	case from == testAid:
 	case to == testAid:
 		return "internal/dev is never in the binary"
-	case imported == demo && p != "cmd/walrelay":
-		return "only the demo command uses the demo"
+	case imported == demo && p != "cmd/walrelay" && p != sandbox, imported == sandbox && p != "cmd/walrelay":
+		return "only the commands demo and dev use the demo and the sandbox"
 	case inDemo(imported) && imported != demo || strings.HasSuffix(imported, "/kfake"):
-		if !inDemo(p) {
-			return "outside of tests, only the demo uses temporary servers"
+		if !inDemo(p) && p != sandbox {
+			return "outside of tests, only the demo and the sandbox use temporary servers"
 		}
 	case isKafkaClient(imported):
 		if !mayUseClients && from != sink {

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/textfile"
+	"github.com/walrelay/walrelay/internal/command/sandbox"
+	"github.com/walrelay/walrelay/internal/command/tail"
+	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/connector/credentials"
+)
+
+// commandExit is the exit code of the user's command, which is passed on without a message.
+type commandExit int
+
+func (e commandExit) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
+
+// newDevCommand returns the dev command, which runs an application on temporary servers.
+func newDevCommand(a *app) *cobra.Command {
+	var o sandbox.Options
+	cmd := &cobra.Command{
+		Use:   "dev [-c FILE] [--setup SHELL] [--dsn DSN] [--servers-only] [-- COMMAND ...]",
+		Short: "Run your application or its tests with temporary servers and a connector",
+		Long: `Starts a temporary PostgreSQL and a broker, runs --setup, and starts the connector.
+The broker is not Kafka: it speaks Kafka's protocol, and keeps nothing.
+
+Alone, dev has fixed ports, and prints the records until Ctrl-C. With a command, it
+has free ports, runs the command once the connector streams, and exits with its code.
+--setup and the command get DATABASE_URL, KAFKA_BROKERS and WALRELAY_CONFIG.
+
+From -c, dev takes tables, outboxes and formats, but no address, login or command.`,
+		Example: `  walrelay dev --setup 'psql "$DATABASE_URL" -f schema.sql'
+  walrelay dev -c production.yaml --setup 'alembic upgrade head' -- pytest`,
+		Args: validateDevArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			o.Command, o.DSN = args, config.NewDSN(o.DSN).Reveal()
+			return a.dev(cmd.Context(), o)
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVarP(&a.configFile, "config", "c", "", "production's `FILE` (default: what init would write)")
+	flags.StringVar(&o.Setup, "setup", "", "`SHELL` command that creates the tables, before the connector starts")
+	flags.StringVar(&o.DSN, "dsn", "", "`DSN` of your own development database, instead of a temporary one")
+	flags.BoolVar(&o.ServersOnly, "servers-only", false, "start no connector")
+	return cmd
+}
+
+// validateDevArgs also refuses what an unset shell variable leaves, because dev would then do something else.
+func validateDevArgs(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
+		return fmt.Errorf("unexpected argument %q; write the command after --, and --setup in quotes", args[0])
+	}
+	if len(args) == 0 && cmd.ArgsLenAtDash() == 0 {
+		return errors.New("no command follows --; name one, as in: walrelay dev -- pytest")
+	}
+	for _, name := range []string{"config", "dsn"} {
+		if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
+			return fmt.Errorf("--%s is empty; give a value, or leave the flag out", name)
+		}
+	}
+	return nil
+}
+
+func (a *app) dev(ctx context.Context, o sandbox.Options) (err error) {
+	if a.configFile != "" {
+		if o.File, err = textfile.ReadRaw(a.configFile, textfile.Large); err != nil {
+			return connector.Usagef("-c: %w; give the path of a readable YAML file", err)
+		}
+	}
+	if o.Executable, err = os.Executable(); err != nil {
+		return fmt.Errorf("find the walrelay executable to run the connector: %w", err)
+	}
+	o.LogFlags = []string{
+		"--log-level", cmp.Or(a.logLevel.value, "warn"), "--log-format", cmp.Or(a.logFormat.value, config.LogConsole),
+	}
+	o.Stdout, o.Stderr = unescaped(a.stdout), unescaped(a.stderr)
+	o.Notify, o.Draft, o.Tail = a.devNotify, a.devDraft, a.devTail
+	ctx, release := cancelOnSignals(ctx)
+	defer release()
+	code, err := sandbox.Run(ctx, o)
+	if code == 0 {
+		return err
+	}
+	if err != nil {
+		a.devNotify(errorLines(err))
+	}
+	return commandExit(code)
+}
+
+// cancelOnSignals keeps a second Ctrl-C, a closed terminal and a closed pipe from ending the process before it has
+// cleaned up.
+func cancelOnSignals(ctx context.Context) (context.Context, context.CancelFunc) {
+	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+	signal.Reset(signals...)
+	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+		signals = append(signals, syscall.SIGHUP)
+	}
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // the user's command would inherit signal.Ignore
+	return signal.NotifyContext(ctx, signals...)
+}
+
+func (a *app) devNotify(message string) { _, _ = fmt.Fprintln(a.stderr, "walrelay dev:", message) }
+
+func (a *app) devDraft(ctx context.Context, dsn, broker string) ([]byte, error) {
+	d, _, err := a.draft(ctx, initFlags{dsn: quoting.NoReferences(dsn), brokers: broker, yes: true})
+	if err != nil {
+		return nil, err
+	}
+	return d.YAML(), nil
+}
+
+func (a *app) devTail(ctx context.Context, c config.Config) error {
+	const existingRows = 100
+	noColor, _ := a.env("NO_COLOR")
+	return runTail(ctx, c, credentials.New(c, zerolog.Nop()), tail.Options{
+		Last: existingRows, Follow: true, TopicInterval: 300 * time.Millisecond, Notify: a.devNotify,
+		Print: tail.Printer(unescaped(a.stdout), "text", noColor == "" && isTerminal(a.stdout)),
+	})
+}

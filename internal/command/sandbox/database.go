@@ -1,0 +1,97 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// databaseTimeout limits the work on one connection.
+const databaseTimeout = 30 * time.Second
+
+// withDatabase calls f with a new connection. One that stays open would block the application's DROP DATABASE.
+func (s *servers) withDatabase(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, databaseTimeout)
+	defer cancel()
+	conn, err := replication.Connect(ctx, s.dsn, "walrelay dev")
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(ctx, conn), conn.Close(ctx))
+}
+
+// useDatabase uses the developer's database instead of a temporary one.
+func (s *servers) useDatabase(ctx context.Context, dsn string) error {
+	s.dsn = dsn
+	if err := s.withDatabase(ctx, refuseOtherConnectors); err != nil {
+		return fmt.Errorf("--dsn: %w", err)
+	}
+	s.closers = append(s.closers, func() error {
+		if err := s.withDatabase(context.WithoutCancel(ctx), s.dropSlotsAndPublications); err != nil {
+			return fmt.Errorf("clean up: %w; drop the slots and publications whose names begin with %s", err, s.slot)
+		}
+		return nil
+	})
+	return nil
+}
+
+// refuseOtherConnectors looks for the traces of any connector. One that polls has only sessions, and one that streams
+// from a standby only publications.
+func refuseOtherConnectors(ctx context.Context, conn *pgx.Conn) error {
+	var found []string
+	err := conn.QueryRow(ctx, `SELECT ARRAY(
+SELECT 'slot ' || slot_name FROM pg_catalog.pg_replication_slots WHERE database = current_database()
+ UNION SELECT 'session ' || application_name FROM pg_catalog.pg_stat_activity
+ WHERE datname = current_database() AND starts_with(application_name, 'walrelay_') ORDER BY 1)`).Scan(&found)
+	if err != nil {
+		return fmt.Errorf("look for other connectors: %w", err)
+	}
+	claims, err := replication.ReadClaims(ctx, conn, replication.Owner{})
+	if err != nil {
+		return err
+	}
+	for _, claim := range claims.List {
+		if !claim.Owner.IsZero() {
+			found = append(found, "publication "+claim.Publication)
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	return &checkpoint.Refusal{
+		What: "the database has another connector: " + strings.Join(found, ", "),
+		Risk: "that connector would send your test data, and walrelay dev could mark or delete its events",
+		Remedy: "use a database of your own; if that connector is gone for good, run " +
+			"SELECT pg_drop_replication_slot('NAME') for each slot, and DROP PUBLICATION NAME for each publication",
+	}
+}
+
+// dropSlotsAndPublications removes those of this run. Package reset would refuse in the states that tests cause, such
+// as a hidden column that waits for a decision.
+func (s *servers) dropSlotsAndPublications(ctx context.Context, conn *pgx.Conn) error {
+	if s.slot == "" {
+		return nil
+	}
+	for _, slot := range []string{replication.AnchorName(s.slot), s.slot} {
+		err := replication.DropSlot(ctx, conn, slot)
+		// A walsender outlives its connector, and for long if it waits for a transaction to create the slot.
+		for replication.HasCode(err, replication.CodeObjectInUse) {
+			if _, err := replication.TerminateHolder(ctx, conn, slot); err != nil {
+				return err
+			}
+			err = errors.Join(connect.Sleep(ctx, retryInterval), replication.DropSlot(ctx, conn, slot))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return replication.DropPublications(ctx, conn, s.slot, s.slot+replication.InsertSuffix)
+}

@@ -1,0 +1,131 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/command/demo/child"
+	"github.com/walrelay/walrelay/internal/config"
+)
+
+// schemaInterval is the time between two reads of the schema. Two equal ones count as the end of a migration.
+const schemaInterval = 400 * time.Millisecond
+
+// supervisor keeps a connector running through changes of the schema. One goroutine uses it at a time.
+type supervisor struct {
+	o       Options
+	servers *servers
+	process *child.Process // nil before the first start
+	config  config.Config
+
+	initial    schema // the file decides about the existing rows of these tables
+	configured schema // for which config was written
+	handled    schema // the last one that adapt has seen
+	reported   string // the last error
+}
+
+// setUp runs --setup. The file is written before it, which may call walrelay, and again for the tables that it creates.
+func (v *supervisor) setUp(ctx context.Context, env []string) (err error) {
+	if v.initial, err = v.servers.readSchema(ctx); err != nil {
+		return err
+	}
+	if err := v.configure(ctx, v.initial); err != nil || v.o.Setup == "" {
+		return err
+	}
+	// Standard output is for the records, or for the command.
+	code, err := runCommand(ctx, []string{"sh", "-c", v.o.Setup}, env, v.o.Stderr, v.o.Stderr)
+	if err != nil {
+		return err
+	}
+	if code != 0 {
+		return fmt.Errorf("--setup failed with exit code %d; see its output above, and make sure that it "+
+			"connects to $DATABASE_URL (use single quotes, so that your shell does not expand that)", code)
+	}
+	now, err := v.servers.readSchema(ctx)
+	if err != nil {
+		return err
+	}
+	if v.o.File != nil {
+		v.initial = now // snapshot: none is the user's choice for such rows, and not a guess of init
+	}
+	return v.configure(ctx, now)
+}
+
+// watch follows the schema until ctx ends. No error ends it, because the next migration may remove the cause.
+func (v *supervisor) watch(ctx context.Context) {
+	previous := v.handled
+	for connect.Sleep(ctx, schemaInterval) == nil {
+		now, err := v.servers.readSchema(ctx)
+		if err == nil && slices.Equal(now, previous) {
+			err = v.adapt(ctx, now)
+		}
+		if err != nil {
+			v.report(ctx, err)
+		}
+		previous = now
+	}
+}
+
+// report prints an error, unless it repeats the last one.
+func (v *supervisor) report(ctx context.Context, err error) {
+	if ctx.Err() == nil && err.Error() != v.reported {
+		v.reported = err.Error()
+		v.o.Notify(v.reported + "; waiting for a change of the schema")
+	}
+}
+
+// adapt restarts the connector if it cannot follow the schema by itself.
+func (v *supervisor) adapt(ctx context.Context, now schema) error {
+	running := v.process != nil && v.process.Running()
+	switch {
+	case !running && slices.Equal(now, v.configured):
+		return errExited
+	case running && slices.Equal(now, v.handled):
+		return nil
+	case !running, now.replaces(v.handled, v.config):
+		return v.startAfresh(ctx, now)
+	}
+	_, c, err := v.plan(ctx, now)
+	if err != nil {
+		return err
+	}
+	v.handled = now
+	if slices.Equal(outboxTables(c), outboxTables(v.config)) && reflect.DeepEqual(c.Source, v.config.Source) {
+		return nil
+	}
+	// With its checkpoint, the connector neither repeats nor skips an event of the other outboxes.
+	v.o.Notify("the outboxes or hidden columns have changed; restarting the connector")
+	if err := errors.Join(v.stop(), v.configure(ctx, now)); err != nil {
+		return err
+	}
+	if err := v.start(ctx); !errors.Is(err, errExited) {
+		return err
+	}
+	return v.startAfresh(ctx, now)
+}
+
+// startAfresh starts a connector without a checkpoint. Its topics stay, because consumers are reading them.
+func (v *supervisor) startAfresh(ctx context.Context, now schema) error {
+	v.o.Notify("the schema has changed; starting the connector afresh")
+	if err := v.stop(); err != nil {
+		return err
+	}
+	if err := v.servers.withDatabase(ctx, v.servers.dropSlotsAndPublications); err != nil {
+		return err
+	}
+	err := v.servers.kafka.DeleteTopic(v.config.Kafka.CheckpointTopic)
+	if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return fmt.Errorf("delete the checkpoint: %w", err)
+	}
+	if err := v.configure(ctx, now); err != nil {
+		return err
+	}
+	return v.start(ctx)
+}

@@ -1,0 +1,155 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+)
+
+const (
+	// withWalrelayInPath begins a script of newUser.sh whose child processes call walrelay.
+	withWalrelayInPath = `ln -sf "$0" walrelay; PATH=$PWD:$PATH; `
+	devOutbox          = " (id bigserial PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb);"
+)
+
+// devStarts keeps two runs from choosing the fixed ports at the same instant.
+var devStarts sync.Mutex
+
+// newDeveloper returns a user without servers.
+func newDeveloper(t *testing.T) *newUser {
+	harness.SkipInShort(t)
+	return &newUser{t: t, dir: t.TempDir()}
+}
+
+// productionFile returns a file whose servers and secrets do not exist.
+func productionFile(source, more string) string {
+	return `name: shop
+defaults: 2
+source: {dsn: "postgres://walrelay:${file:missing}@nowhere..invalid/shop"` + source + `}
+topics: {replication-factor: 3, config: {min.insync.replicas: "2"}, create: false}
+kafka: {brokers: ["nowhere..invalid:9093"], sasl: {mechanism: plain, username: u, password: "${NOT_SET}"}}
+` + more
+}
+
+func devEvent(table, key string) string {
+	return "INSERT INTO " + table + " VALUES (DEFAULT, 'order', '" + key + "', 'paid', '{}');"
+}
+
+// devRun is a running walrelay dev.
+type devRun struct {
+	*harness.Proc
+	t         *testing.T
+	exports   string
+	variables map[string]string
+}
+
+func startDev(t *testing.T, args ...string) *devRun {
+	devStarts.Lock()
+	defer devStarts.Unlock()
+	d := &devRun{Proc: harness.Start(t, nil, append([]string{"dev"}, args...)...), t: t, variables: map[string]string{}}
+	t.Cleanup(func() { d.Term(); d.Wait(longTimeout) }) // a kill would leave its directory
+	d.await("WALRELAY_CONFIG=")
+	for _, m := range regexp.MustCompile(`export (\w+)='?([^'\n]*)'?`).FindAllStringSubmatch(d.Stderr(), -1) {
+		d.exports += m[0] + "\n"
+		d.variables[m[1]] = m[2]
+	}
+	return d
+}
+
+func (d *devRun) await(text string) {
+	d.t.Helper()
+	harness.WaitFor(d.t, text, longTimeout, func() (bool, error) {
+		return strings.Contains(d.Stdout()+d.Stderr(), text), nil
+	})
+}
+
+func (d *devRun) sql(script string) string {
+	d.t.Helper()
+	cmd := exec.Command("psql", "-XAt", "-F", " | ", "-v", "ON_ERROR_STOP=1", d.variables["DATABASE_URL"])
+	cmd.Stdin = strings.NewReader(script)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		d.t.Fatalf("psql: %v: %s", err, out)
+	}
+	return string(out)
+}
+
+func requireDevRemoved(t *testing.T, configFile string) {
+	t.Helper()
+	if _, err := os.Stat(filepath.Dir(configFile)); !os.IsNotExist(err) {
+		t.Errorf("the directory of %q is left: %v", configFile, err)
+	}
+}
+
+func TestDevRunsACommandWithProductionsFile(t *testing.T) {
+	t.Parallel()
+	u := newDeveloper(t)
+	u.write("c.yaml", productionFile(`, columns: {public.users: {mask: {mail: {hmac-sha256: "${file:missing}"}}}}`,
+		`format: {value: avro, schema-registry: {url: "https://nowhere..invalid", token: "${NOT_SET}"}}`))
+	u.write("schema.sql", "CREATE TABLE users (id int PRIMARY KEY, mail text); INSERT INTO users VALUES (7, 'a@b')")
+	u.write("test.sh", `echo "$WALRELAY_CONFIG"; walrelay verify >&2; curl -sS "$SCHEMA_REGISTRY_URL/subjects" >&2; exit 2`)
+	out := u.sh(2, withWalrelayInPath+"export PGSERVICE=missing PGSSLMODE=verify-full PGOPTIONS=--wrong; "+
+		"walrelay dev -c c.yaml --setup 'psql -f schema.sql' -- sh -e test.sh",
+		"public.users: equal: 1 row", "shop.public.users-value", "is not Kafka")
+	if strings.Count(out, "\n") != 1 {
+		t.Errorf("standard output has more than the command's: %s", out)
+	}
+	requireDevRemoved(t, out)
+}
+
+func TestDevFollowsTheSchema(t *testing.T) {
+	t.Parallel()
+	harness.SkipInShort(t)
+	d := startDev(t, "--setup", `psql -c "CREATE TABLE outbox`+devOutbox+devEvent("outbox", "seeded")+`"`)
+	d.await("record seeded")
+	d.sql("CREATE TABLE order_outbox" + devOutbox + devEvent("order_outbox", "added") + devEvent("outbox", "beside"))
+	d.await("record added")
+	d.await("record beside")
+	d.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TABLE outbox" + devOutbox + devEvent("outbox", "anew"))
+	d.await("record anew")
+	if n := strings.Count(d.Stdout(), "> record"); n != 4 {
+		t.Errorf("%d records for 4 events:\n%s", n, d.Stdout())
+	}
+	d.Signal(syscall.SIGINT)
+	if code := d.Wait(longTimeout); code != 0 {
+		t.Errorf("exit code %d after Ctrl-C", code)
+	}
+	requireDevRemoved(t, d.variables["WALRELAY_CONFIG"])
+}
+
+func TestDevLeavesYourDatabaseAsItWas(t *testing.T) {
+	t.Parallel()
+	u := startNewUser(t)
+	const objects = `SELECT (SELECT count(*) FROM pg_publication) + count(*) > 0 FROM pg_replication_slots
+WHERE database = current_database()`
+	dev := "walrelay dev --dsn '" + u.pg.DSN() + "' "
+	none := u.pg.Value(objects)
+
+	u.sh(1, dev+`--setup 'echo "$WALRELAY_CONFIG" >path; exit 9' -- touch ran`, "--setup failed with exit code 9")
+	requireDevRemoved(t, u.sh(0, "test ! -e ran; cat path"))
+	u.sh(1, dev+"--servers-only -- ./missing", "name a program")
+	u.sh(0, dev+`--servers-only -- psql -Atc "SELECT 'publications: ' || count(*) FROM pg_publication"`, "publications: 0")
+	u.write("c.yaml", productionFile("", "outbox: [{table: public.missing}]"))
+	u.sh(1, dev+"-c c.yaml -- true", "public.missing", "create it with --setup")
+
+	// The inner shell stands for a worker of the test runner.
+	d := startDev(t, "--dsn", u.pg.DSN(), "--", "sh", "-c",
+		`sh -c 'trap "echo worker stopped; exit" TERM; echo working; tail -f /dev/null & wait' & trap 'wait; exit 5' TERM; wait`)
+	d.await("working")
+	u.sh(4, dev+"--setup 'touch ran' -- true", "another connector", "slot walrelay_dev_")
+	u.sh(0, "test ! -e ran")
+	d.Term()
+	if code := d.Wait(longTimeout); code != 5 || !strings.Contains(d.Stdout(), "worker stopped") {
+		t.Errorf("exit code %d after:\n%s", code, d.Stdout())
+	}
+	if u.pg.Value(objects) != none {
+		t.Error("a slot or a publication is left")
+	}
+}
