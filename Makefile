@@ -12,6 +12,7 @@ LDFLAGS := -s -w $(if $(VERSION),-X main.version=$(VERSION))
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ERRORLINT   := github.com/polyfloyd/go-errorlint@v1.8.0
 REVIVE      := github.com/mgechev/revive@v1.17.0
+PYTHON_LINTERS := ruff==0.17.8 mypy==2.5.0
 GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM   := bin/gotestsum-$(GOTESTSUM_VERSION)/gotestsum
 
@@ -66,7 +67,7 @@ test-rest: compile-tests ## run the Go tests that "make test" leaves out, also o
 	@$(has_java) || { $(no_java); exit 1; }
 	@$(tests) rest
 
-test-all: test test-rest alerts page migrations year-short chart ## run all tests (CONTRIBUTING.md lists what they need)
+test-all: test test-rest alerts page example migrations year-short chart ## run all tests (CONTRIBUTING.md lists what they need)
 
 unit: check-go ## run the tests that need no server (go test -short)
 	go test -short $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./...
@@ -140,6 +141,16 @@ MIGRATIONS ?= -wheel litellm-proxy-extras==0.4.110 -files '*/migrations/*/migrat
 .PHONY: migrations
 migrations: check-go ## run an application's migrations beside walrelay; MIGRATIONS='-files DIR' for yours (CONTRIBUTING.md)
 	go test -count 1 -v -tags migrations $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/migrations -args $(MIGRATIONS)
+
+.PHONY: example
+example: export PYTHONPATH := $(CURDIR)/bin/example-packages
+example: export PYTHONDONTWRITEBYTECODE := 1
+example: build ## lint examples/pytest, and run it under walrelay dev (needs pip and psql)
+	python3 -m pip install -q --upgrade --no-compile --target "$$PYTHONPATH" -r examples/pytest/requirements.txt $(PYTHON_LINTERS)
+	cd examples/pytest; python3 -m ruff check --no-cache; python3 -m ruff format --no-cache --check --line-length 120
+	python3 -m mypy --strict --cache-dir bin/mypy examples/pytest
+	cd examples/pytest; ../../bin/walrelay dev -c production.yaml --setup 'psql -v ON_ERROR_STOP=1 -f schema.sql' -- \
+		python3 -m pytest -p no:cacheprovider
 
 .PHONY: year year-short
 year: check-go ## run the file of init through an ordinary year on real Kafka; YEAR='-seed 2' (internal/dev/year/README.md)

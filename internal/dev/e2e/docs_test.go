@@ -30,6 +30,7 @@ var (
 	docFence = regexp.MustCompile(
 		"(?m)^(?: *<!-- (not run|run by|before): ([^>]+) -->\n)? *```(sh|bash|shell|sql|ya?ml)\n((?s).*?)^ *```")
 	docCommand     = regexp.MustCompile(`(?m)(?:^ *|\./|-- /|[|&;] )walrelay ([a-z][^#|&;<>\n]*)`)
+	docDevScripts  = regexp.MustCompile(`--setup '[^']*' -- `)
 	docDSN         = regexp.MustCompile(`postgres://[^@\s]+@db(:5432)?/shop`)
 	docCAFile      = regexp.MustCompile(`&sslrootcert=[\w/.-]+`)
 	docTime        = regexp.MustCompile(`(--(?:from|to)-time) \S+`)
@@ -153,7 +154,9 @@ func (r *docReader) inspect(b docBlock) {
 	default:
 		r.write("block.sh", b.text)
 		r.sh("bash -n block.sh")
-		for _, m := range docCommand.FindAllStringSubmatch(strings.ReplaceAll(b.text, "\\\n", ""), -1) {
+		// After the -- of walrelay dev, --help would belong to the user's command.
+		text := docDevScripts.ReplaceAllString(strings.ReplaceAll(b.text, "\\\n", ""), "--setup true\n")
+		for _, m := range docCommand.FindAllStringSubmatch(text, -1) {
 			// An unknown flag fails. An unknown command gets the help of its parent.
 			words, _, _ := strings.Cut(strings.TrimSpace(m[1]), " -")
 			help := r.sh(`"$0" ` + m[1] + " --help")

@@ -3,7 +3,6 @@ package e2e
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -22,18 +21,15 @@ import (
 )
 
 var (
-	// guideStep matches a block that a test runs, and the output that the page shows directly below it.
+	// guideStep matches a block that a test runs, and the output that the page shows below it. A line about
+	// dev between the two means that the output is in its terminal.
 	guideStep = regexp.MustCompile(
-		"(?s)<!-- run by: \\w+ -->\n```(sh|sql)\n(.*?)```\n(?:\n```text\n(.*?)```)?")
+		"(?s)<!-- run by: \\w+ -->\n```(sh|sql)\n(.*?)```\n(\n`dev` [^\n]*:\n)?(?:\n```text\n(.*?)```)?")
 	guideAdminDSN = regexp.MustCompile(`postgres://postgres(:secret)?@\w+/\w+`)
-	guideRoleDSN  = regexp.MustCompile(`postgres://walrelay:secret@localhost/(\w+)`)
 )
 
 // guideReader follows pages of docs/guide in an empty database.
-type guideReader struct {
-	*newUser
-	connector, consumer *harness.Proc
-}
+type guideReader struct{ *newUser }
 
 func startGuideReader(t *testing.T, options ...harness.PGOption) *guideReader {
 	r := &guideReader{newUser: startNewUser(t, options...)}
@@ -41,27 +37,18 @@ func startGuideReader(t *testing.T, options ...harness.PGOption) *guideReader {
 	return r
 }
 
-// local replaces the guide's addresses, paths and role. init would name the connector after the guide's database.
+// local replaces the guide's addresses, paths and role.
 func (r *guideReader) local(text string) string {
 	text = guideAdminDSN.ReplaceAllLiteralString(text, "'"+r.pg.DSN()+"'")
-	text = guideRoleDSN.ReplaceAllString(text, "'"+r.dsn+"' --name $1")
-	return strings.NewReplacer("localhost:9092", r.broker, "kafka:9093", r.broker, "ROLE walrelay", "ROLE "+r.role,
+	return strings.NewReplacer("kafka:9093", r.broker,
 		"/etc/walrelay", r.dir, "0.0.0.0:8642", "127.0.0.1:0").Replace(text)
 }
 
-// sql runs each statement by itself, as psql does, and returns the rows of the last one.
-func (r *guideReader) sql(script string) string {
-	var rows [][]string
+// sql runs each statement by itself, as psql does.
+func (r *guideReader) sql(script string) {
 	for _, statement := range hosting.Statements(script) {
-		var err error
-		rows, err = r.pg.TryQuery(statement)
-		r.must(err)
+		r.pg.Exec(statement)
 	}
-	var out strings.Builder
-	for _, row := range rows {
-		fmt.Fprintln(&out, strings.Join(row, " | "))
-	}
-	return out.String()
 }
 
 // terminal starts a command that runs until Ctrl-C.
@@ -70,10 +57,8 @@ func (r *guideReader) terminal(command string) *harness.Proc {
 }
 
 func (r *guideReader) interrupt(p *harness.Proc) {
-	if p != nil {
-		p.Term()
-		p.Wait(longTimeout)
-	}
+	p.Term()
+	p.Wait(longTimeout)
 }
 
 // sees waits until an output has each line that the page shows, in which … stands for any text.
@@ -90,52 +75,42 @@ func (r *guideReader) sees(shown string, output func() string) {
 	})
 }
 
-func (r *guideReader) follow(file, language, text, shown string) {
-	switch {
-	case language == "sql":
-		r.sees(shown, func() string { return r.sql(text) })
-	case strings.HasPrefix(text, "walrelay init"):
-		for command := range strings.Lines(strings.ReplaceAll(text, "\\\n", "")) {
-			r.sh(3, command)
-		}
-		r.sh(0, `echo "admin: {listen: ''}" >> `+file)
-	case strings.HasPrefix(text, "psql"):
-		r.applyWithPsql(text)
-	case strings.HasPrefix(text, "walrelay run"):
-		r.connector = r.terminal(strings.Replace(text, "walrelay", "'"+harness.Binary(r.t)+"'", 1))
-		r.connector.WaitLog(longTimeout, harness.Message("snapshot done"))
-	case strings.Contains(text, "go run"):
-		r.interrupt(r.consumer)
-		variables, pkg, _ := strings.Cut(strings.TrimSpace(text), "go run ")
-		r.consumer = r.terminal(variables + "'" + harness.Build(r.t, pkg) + "'")
-		r.sees(shown, r.consumer.Stdout)
-	default:
-		r.sees(shown, func() string { return r.sh(0, text) })
+func TestTheTutorialsShowWhatTheyPromise(t *testing.T) {
+	t.Parallel()
+	for _, page := range []string{"outbox.md", "tables.md"} {
+		t.Run(page, func(t *testing.T) {
+			t.Parallel()
+			r := &guideReader{newDeveloper(t)}
+			text, err := os.ReadFile("../../../docs/guide/" + page)
+			r.must(err)
+			steps := guideStep.FindAllStringSubmatch(string(text), -1)
+			if steps[0][2] != "walrelay dev\n" || steps[2][4] == "" || steps[len(steps)-1][4] == "" {
+				t.Fatal("the tutorial must start dev, show a record in its third step, and end in something visible")
+			}
+			r.followTutorial(startDev(t), steps[1:])
+		})
 	}
 }
 
-func TestTheTutorialsShowWhatTheyPromise(t *testing.T) {
-	t.Parallel()
-	for page, file := range map[string]string{"outbox.md": "bank.yaml", "tables.md": "shop.yaml"} {
-		t.Run(page, func(t *testing.T) {
-			t.Parallel()
-			r := startGuideReader(t)
-			r.fakeKafka()
-			text, err := os.ReadFile("../../../docs/guide/" + page)
-			r.must(err)
-			shown := ""
-			for _, step := range guideStep.FindAllStringSubmatch(string(text), -1) {
-				shown = step[3]
-				r.follow(file, step[1], r.local(step[2]), shown)
-			}
-			if shown == "" {
-				t.Error("the tutorial does not end in something that the reader sees")
-			}
-			r.interrupt(r.consumer)
-			r.interrupt(r.connector)
-			r.pg.WaitValue("0", "SELECT count(*) FROM pg_replication_slots WHERE active AND database = current_database()")
-			r.sh(0, "walrelay reset --yes -c "+file)
-		})
+func (r *guideReader) followTutorial(dev *devRun, steps [][]string) {
+	local := strings.NewReplacer("postgres://postgres:secret@127.0.0.1:15432/dev", dev.variables["DATABASE_URL"],
+		"127.0.0.1:19092", dev.variables["KAFKA_BROKERS"])
+	for _, step := range steps {
+		language, text, inDev, shown := step[1], local.Replace(step[2]), step[3] != "", step[4]
+		switch {
+		case inDev:
+			dev.sql(text)
+			r.sees(shown, dev.Stdout)
+		case language == "sql":
+			r.sees(shown, func() string { return dev.sql(text) })
+		case strings.Contains(text, "go run"):
+			variables, pkg, _ := strings.Cut(strings.TrimSpace(text), "go run ")
+			consumer := r.terminal(variables + "'" + harness.Build(r.t, pkg) + "'")
+			r.sees(shown, consumer.Stdout)
+			r.interrupt(consumer)
+		default:
+			r.sees(shown, func() string { return r.sh(0, dev.exports+text) })
+		}
 	}
 }
 
@@ -167,6 +142,7 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 			t.Parallel()
 			r := startGuideReader(t, harness.Setting("ssl", "on"))
 			admin := r.secureKafka()
+			r.pg.Exec("CREATE ROLE " + r.role + " LOGIN PASSWORD 'secret'")
 			r.sql(r.local(strings.Join(r.blocks("docs/guide/"+tutorial, "#", "sql")[:2], "")))
 			files, steps := r.blocks(page, "#", "yaml"), r.blocks(page, "#", "sh")
 			// The certificates of the test servers do not name 127.0.0.1.
@@ -190,35 +166,32 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 	}
 }
 
+// startCIJob writes the files of a job that checks migrations.
+func startCIJob(t *testing.T, source, outbox string) *guideReader {
+	r := &guideReader{newDeveloper(t)}
+	r.write("schema.sql", r.blocks("docs/guide/tables.md", "#", "sql")[0]+r.blocks("docs/guide/outbox.md", "#", "sql")[0])
+	r.write("shop.yaml", productionFile(source, "outbox: [{table: public.outbox, columns: {payload: payload}"+outbox+"}]"))
+	return r
+}
+
 func TestTheGuideChecksAMigrationInCI(t *testing.T) {
 	t.Parallel()
 	const page = "docs/guide/migrations.md"
-	r := startGuideReader(t)
-	r.fakeKafka()
-	r.sql(r.local(r.blocks("docs/guide/tables.md", "#", "sql")[0]))
-	r.sql("CREATE TABLE outbox (id bigserial PRIMARY KEY, payload jsonb)")
-	r.configure("shop", ", tables: [public.*]", "",
-		"defaults: 2\noutbox: [{table: public.outbox, topic: events, columns: {payload: payload}, snapshot: none}]")
-	steps := r.blocks(page, "#", "sh")
-	r.sh(0, "mv c.yaml ci.yaml; "+steps[0])
-	r.applyWithPsql(r.local(steps[1]))
-	r.write("next.sql", "CREATE TABLE notes (id int PRIMARY KEY); ALTER TABLE customers DROP name")
-	r.sh(0, r.local(steps[2]), "column name of public.customers is dropped")
-	r.write("next.sql", "ALTER TABLE outbox RENAME payload TO contents")
-	r.sh(0, r.local(steps[2]))
+	r := startCIJob(t, ", tables: [public.*]", "")
+	r.write("next.sql", "CREATE TABLE notes (body text); ALTER TABLE customers DROP name")
+	report := r.sh(3, withWalrelayInPath+r.blocks(page, "#", "sh")[0], "column name of public.customers is dropped")
+	r.sees(r.blocks(page, "#", "text")[0], func() string { return report })
+
 	r.write("next.sql", "ALTER TABLE outbox DROP payload")
-	r.sh(3, r.local(steps[2]), "does not match its configuration")
-	r.write("next.sql", "CREATE TABLE notes (body text)")
-	r.sees(r.blocks(page, "#", "text")[0], func() string { return r.sh(3, r.local(steps[2])) })
+	r.sh(3, withWalrelayInPath+r.blocks(page, "#", "sh")[0], "does not match its configuration")
+
+	r.write("next.sql", "CREATE TABLE notes (id int PRIMARY KEY); ALTER TABLE outbox RENAME payload TO contents")
+	r.sh(0, withWalrelayInPath+r.blocks("docs/schema-changes.md", "### In CI", "sh")[1], "_guard")
 }
 
 func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {
 	t.Parallel()
-	r := startGuideReader(t)
-	r.fakeKafka()
-	r.sql(r.local(r.blocks("docs/guide/outbox.md", "#", "sql")[0]) + "GRANT ALL ON outbox TO " + r.role)
-	r.configure("bank", ", mode: polling", "",
-		"defaults: 2\noutbox: [{table: public.outbox, after: mark, columns: {payload: payload}}]")
+	r := startCIJob(t, ", mode: polling", ", after: mark")
 	r.write("next.sql", "ALTER TABLE outbox RENAME payload TO contents")
-	r.sh(0, "mv c.yaml ci.yaml; "+r.local(r.blocks("docs/guide/migrations.md", "#", "sh")[2]))
+	r.sh(0, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0])
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -19,6 +20,9 @@ func TestTheREADMEInstallsAStaticBinary(t *testing.T) {
 	command := regexp.MustCompile(`(?m)^(.*go install .*)$`).FindSubmatch(readme)
 	if command == nil {
 		t.Fatal("the README names no go install")
+	}
+	if !strings.Contains(string(command[1]), " -trimpath ") {
+		t.Error("go install lacks the -trimpath of make, so it compiles every package again")
 	}
 	u.sh(0, "unset CGO_ENABLED; export GOBIN='"+bin+"'; "+string(command[1])+`; "$GOBIN/walrelay" version`, "walrelay v")
 	program, err := elf.Open(filepath.Join(bin, "walrelay"))
