@@ -125,7 +125,7 @@ func (a *app) devTail(ctx context.Context, c config.Config) error {
 	const existingRows = 100
 	noColor, _ := a.env("NO_COLOR")
 	return runTail(ctx, c, credentials.New(c, zerolog.Nop()), tail.Options{
-		Last: existingRows, Follow: true, TopicInterval: 300 * time.Millisecond, Notify: a.devNotify,
+		Last: existingRows, Follow: true, KeepOffsets: true, TopicInterval: 300 * time.Millisecond, Notify: a.devNotify,
 		Print: tail.Printer(unescaped(a.stdout), "text", noColor == "" && isTerminal(a.stdout)),
 	})
 }

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, KafkaError
 
 from bank import book
 
@@ -35,7 +35,7 @@ def first_event(key: str) -> object:
         "group.id": str(uuid.uuid4()),
         "auto.offset.reset": "earliest",
         "isolation.level": "read_committed",
-        "allow.auto.create.topics": "true",  # the first event may still be on its way
+        "topic.metadata.refresh.interval.ms": "500",  # the first event may have yet to create the topic
     }
     with Consumer(settings) as consumer:
         consumer.subscribe(["bookings"])
@@ -44,8 +44,9 @@ def first_event(key: str) -> object:
             record = consumer.poll(1)
             if record is None:
                 continue
-            assert record.error() is None
-            if record.key() == key.encode():
+            if error := record.error():
+                assert error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART, error
+            elif record.key() == key.encode():
                 return json.loads(record.value() or "null")
     raise TimeoutError(f"no event for {key}")
 

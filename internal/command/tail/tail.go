@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -45,6 +46,8 @@ type Options struct {
 	Registry *registry.Client // nil without registry formats
 	// TopicInterval, if not 0, replaces the default time between searches for new topics.
 	TopicInterval time.Duration
+	// KeepOffsets remembers a topic that leaves the checkpoint, so that a reset does not print its records again.
+	KeepOffsets bool
 }
 
 type partition struct {
@@ -82,7 +85,7 @@ func Run(ctx context.Context, cl *kgo.Client, o Options) error {
 		return err
 	}
 	f := follower{cl: cl, selection: o.Selection, topics: topics, foundAt: time.Now(), read: spans}
-	f.interval = cmp.Or(o.TopicInterval, topicInterval)
+	f.interval, f.keep = cmp.Or(o.TopicInterval, topicInterval), o.KeepOffsets
 	var outage connect.Outage
 	for ctx.Err() == nil {
 		records, err := f.next(ctx)
@@ -130,6 +133,7 @@ type follower struct {
 	selection Selection
 	topics    []string
 	foundAt   time.Time
+	keep      bool               // see Options.KeepOffsets
 	interval  time.Duration      // between searches for new topics
 	read      map[partition]span // the last span read
 	behind    bool               // a partition has more than that
@@ -160,7 +164,11 @@ func (f *follower) next(ctx context.Context) ([]*kgo.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.read = spans
+	if f.keep && f.read != nil {
+		maps.Copy(f.read, spans)
+	} else {
+		f.read = spans
+	}
 	return records, nil
 }
 
