@@ -52,7 +52,8 @@ func portableForTest(t *testing.T, file string) ([]byte, Config, error) {
 		}
 		return "null", name == "PREFIX"
 	}
-	return Portable([]byte(file), env, map[string]string{"source.dsn": "postgres://u@local/db", "kafka.brokers": "local:1"})
+	return Portable([]byte(file), env,
+		map[string]string{"source.dsn": "postgres://u@local/db", "kafka.brokers": "local:1"})
 }
 
 func TestAPortableFileHasNothingOfProduction(t *testing.T) {

@@ -16,7 +16,8 @@ import (
 const (
 	// withWalrelayInPath begins a script of newUser.sh whose child processes call walrelay.
 	withWalrelayInPath = `ln -sf "$0" walrelay; PATH=$PWD:$PATH; `
-	devOutbox          = " (id bigserial PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb);"
+
+	devOutbox = " (id bigserial PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb);"
 )
 
 // devStarts keeps two runs from choosing the fixed ports at the same instant.
@@ -94,7 +95,8 @@ func TestDevRunsACommandWithProductionsFile(t *testing.T) {
 	u.write("c.yaml", productionFile(`, columns: {public.users: {mask: {mail: {hmac-sha256: "${file:missing}"}}}}`,
 		`format: {value: avro, schema-registry: {url: "https://nowhere..invalid", token: "${NOT_SET}"}}`))
 	u.write("schema.sql", "CREATE TABLE users (id int PRIMARY KEY, mail text); INSERT INTO users VALUES (7, 'a@b')")
-	u.write("test.sh", `echo "$WALRELAY_CONFIG"; walrelay verify >&2; curl -sS "$SCHEMA_REGISTRY_URL/subjects" >&2; exit 2`)
+	u.write("test.sh",
+		`echo "$WALRELAY_CONFIG"; walrelay verify >&2; curl -sS "$SCHEMA_REGISTRY_URL/subjects" >&2; exit 2`)
 	out := u.sh(2, withWalrelayInPath+"export PGSERVICE=missing PGSSLMODE=verify-full PGOPTIONS=--wrong; "+
 		"walrelay dev -c c.yaml --setup 'psql -f schema.sql' -- sh -e test.sh",
 		"public.users: equal: 1 row", "shop.public.users-value", "is not Kafka")
@@ -141,7 +143,8 @@ WHERE database = current_database()`
 
 	// The inner shell stands for a worker of the test runner.
 	d := startDev(t, "--dsn", u.pg.DSN(), "--", "sh", "-c",
-		`sh -c 'trap "echo worker stopped; exit" TERM; echo working; tail -f /dev/null & wait' & trap 'wait; exit 5' TERM; wait`)
+		`sh -c 'trap "echo worker stopped; exit" TERM; echo working; tail -f /dev/null & wait' &
+trap 'wait; exit 5' TERM; wait`)
 	d.await("working")
 	u.sh(4, dev+"--setup 'touch ran' -- true", "another connector", "slot walrelay_dev_")
 	u.sh(0, "test ! -e ran")
