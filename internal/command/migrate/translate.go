@@ -79,6 +79,7 @@ func translateAll(in Input) *translator {
 	t.transforms()
 	t.hideColumns()
 	t.keys()
+	t.extractKeys()
 	t.translateRowTransforms()
 	t.verifyRows()
 	t.reportQuirks()
@@ -116,10 +117,11 @@ type translator struct {
 	captured []Table // without outbox tables, once the transformations are translated
 	outboxes []Table
 
-	rowTransforms []rowTransform
-	routers       []topicRouter
-	visible       func(column string) bool // by schema.table.column, as in masks
-	masks         mapping
+	rowTransforms  []rowTransform
+	keyExtractions []rowTransform
+	routers        []topicRouter
+	visible        func(column string) bool // by schema.table.column, as in masks
+	masks          mapping
 }
 
 func newTranslator(in Input) *translator {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// rowTransform is a transformation that reads the rows in an envelope. It is translated once keys and hidden columns
-// are known.
+// rowTransform is a transformation that reads keys, or the rows in an envelope. It is translated once keys and hidden
+// columns are known.
 type rowTransform struct {
 	option, class string
 	tables        []string // that it applies to
@@ -17,13 +17,17 @@ func (t *translator) addRowTransform(option, class string, applies func(string) 
 		t.ignore(option + ".")
 		return
 	}
+	t.rowTransforms = append(t.rowTransforms, t.newRowTransform(option, class, applies))
+}
+
+func (t *translator) newRowTransform(option, class string, applies func(string) bool) rowTransform {
 	x := rowTransform{option: option, class: class}
 	for _, table := range t.captured {
 		if applies(t.tableTopic(table)) {
 			x.tables = append(x.tables, table.String())
 		}
 	}
-	t.rowTransforms = append(t.rowTransforms, x)
+	return x
 }
 
 func (t *translator) translateRowTransforms() {

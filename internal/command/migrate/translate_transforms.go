@@ -23,14 +23,21 @@ func (t *translator) transforms() {
 			t.addRouter(option, class != "RegexRouter", applies)
 		case "PartitionRouting", "ExtractChangedRecordState":
 			t.addRowTransform(option, class, applies)
+		case "ExtractField$Key":
+			t.keyExtractions = append(t.keyExtractions, t.newRowTransform(option, class, applies))
 		default:
 			t.ignore(option + ".")
-			t.unsafe(option, class+" is NOT applied; to hide data, set source.columns or filter the publication")
+			effect := "to hide data, set source.columns or filter the publication"
+			if strings.HasSuffix(class, "Key") { // such as ValueToKey and Cast$Key
+				effect = keysChange + "; see source.keys and source.columns"
+			}
+			t.unsafe(option, class+" is NOT applied; "+effect)
 		}
 	}
 	t.ignore("predicates") // they have no effect without a transformation
 	for _, side := range []string{"key", "value"} {
-		if t.converter(side) == rawBytes && len(t.captured) > 0 {
+		extracted := side == "key" && t.keyExtractions != nil
+		if t.converter(side) == rawBytes && len(t.captured) > 0 && !extracted {
 			t.unsafe(side+".converter", "table rows are written as JSON; for keys, see format.key: string")
 		}
 	}
