@@ -7,7 +7,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
@@ -79,6 +78,14 @@ func (s *session) tryResume(ctx context.Context) error {
 	return replication.VerifyResume(*f)
 }
 
+// FirstTables is Tables for a first start, which knows no former names of tables and hidden columns. Outboxes keep
+// their mappings, because no entry can fit both the former and the new name of a column.
+func (d *DryRun) FirstTables(ctx context.Context, conn *replication.Conn, f replication.Facts) (survey.Preview, error) {
+	first := DryRun{Options: d.Options, mapped: d.mapped}
+	f.Checkpoint = checkpoint.Checkpoint{}
+	return first.Tables(ctx, conn, f)
+}
+
 // Tables checks the tables and publications. conn may be in a transaction that has altered them.
 func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replication.Facts) (survey.Preview, error) {
 	trial := *d
@@ -97,7 +104,7 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 	if err := s.readSlot(ctx); err != nil {
 		return survey.Preview{}, err
 	}
-	identityNotes, identified, err := s.previewIdentities(ctx)
+	identities, identified, err := s.previewIdentities(ctx)
 	if err != nil {
 		return survey.Preview{}, err
 	}
@@ -125,7 +132,7 @@ func (d *DryRun) Tables(ctx context.Context, conn *replication.Conn, f replicati
 		return p, refused // Facts has reported the publication
 	}
 	s.plan, p.Warnings, err = s.surveyor.PlanInDetail(ctx, v)
-	p.Warnings = append(p.Warnings, problem.Warnings(problem.Setup, identityNotes...)...)
+	p.Identities = identities
 	if f.Managed && !f.Database.InRecovery {
 		s.plan.Known = f.Claims.Trust(f.Checkpoint, f.Database).Known
 		_, syncErr := replication.InSync(ctx, conn, f.Database, s.plan)

@@ -35,17 +35,12 @@ func (s *session) setIdentities(ctx context.Context) error {
 }
 
 // previewIdentities returns what a start would do about source.replica-identity, and the tables that it would alter.
-func (s *session) previewIdentities(ctx context.Context) (notes []string, altered map[uint32]bool, err error) {
+func (s *session) previewIdentities(ctx context.Context) ([]identity.Change, map[uint32]bool, error) {
 	changes, err := s.o.identitySetter().Due(ctx, s.conn)
-	altered = map[uint32]bool{}
+	altered := map[uint32]bool{}
 	for _, c := range changes {
 		possible, seen := altered[c.Root]
 		altered[c.Root] = c.Obstacle == "" && (possible || !seen)
-		if c.Obstacle != "" {
-			notes = append(notes, c.Warning())
-		} else {
-			notes = append(notes, "walrelay run applies source.replica-identity with: "+c.SQL)
-		}
 	}
-	return notes, altered, err
+	return changes, altered, err
 }

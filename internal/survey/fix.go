@@ -30,6 +30,7 @@ const (
 	Publishes
 	AltersTable
 	BypassesRowSecurity
+	SetsConfiguredIdentity
 )
 
 // Statement is one SQL statement of a remedy.

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/survey/identity"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -23,6 +24,7 @@ type Preview struct {
 	// NotSelected lists the other tables of the database.
 	NotSelected []replication.Table
 	Unreadable  []Unreadable
+	Identities  []identity.Change // what source.replica-identity has yet to change
 
 	Columns lookup.Columns // source.columns, under the current names
 	// Started is what a first start would store about the protection of these tables.

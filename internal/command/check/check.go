@@ -80,7 +80,7 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 		}
 		k.checkEventCommands(ctx)
 	}
-	db := &database{section: section{area: areaPostgres}, o: o}
+	db := &database{section: section{area: areaPostgres}, o: o, kafka: k.client}
 	o.OnProgress("checking PostgreSQL and the tables", 0, 0)
 	db.check(ctx, store)
 	if k.client != nil {

@@ -50,8 +50,8 @@ func (t *trial) reportAttached(table snapshot.Table, names []string) {
 	switch {
 	case len(names) == 0:
 	case policy.Decide(policy.Attached, t.newWork(table).facts).Reads():
-		t.add(OK, "table %s gets partitions whose rows will be read, which sends about %d rows: %s",
-			table, sumRows(t.forecast.sizes, names), list(names))
+		t.add(OK, "table %s gets partitions whose rows will be read, which sends %s: %s",
+			table, aboutRows(sumRows(t.forecast.sizes, names)), list(names))
 	default:
 		t.add(Warning, "table %s gets partitions whose rows will not be sent: %s", table, list(names))
 	}
@@ -65,7 +65,10 @@ func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
 	case setting == partitions.Keep:
 		t.add(OK, "table %s loses rows that its topic is set to keep, those of %s", table, list(names))
 	case setting == partitions.Delete && w.facts.Keyed:
-		w.cause, w.diff = policy.Partition, &rowDiff{rows: w.rows, gone: max(sumRows(t.forecast.formerSizes, names), 1)}
+		w.cause = policy.Partition
+		if gone := sumRows(t.forecast.formerSizes, names); w.rows+gone > 0 {
+			w.diff = &rowDiff{rows: w.rows, gone: max(gone, 1)}
+		}
 		_, text := w.describe()
 		t.add(Warning, "table %s %s; the cause: it loses the rows of %s", table, text, list(names))
 	case len(suspects) > 0 && w.facts.Compares:

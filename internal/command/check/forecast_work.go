@@ -46,11 +46,22 @@ func (w work) describe() (status, text string) {
 }
 
 func (w work) isHarmless() bool {
-	return !w.unsettled && w.diff != nil && w.diff.changed+w.diff.gone == 0
+	return !w.unsettled && w.knowsDiff() && w.diff.changed+w.diff.gone == 0
+}
+
+// knowsDiff reports whether rows were compared. An empty table, as in CI, says nothing about the rows of production.
+func (w work) knowsDiff() bool { return w.diff != nil && w.diff.rows+w.diff.gone > 0 }
+
+// aboutRows words an estimate.
+func aboutRows(n int64) string {
+	if n == 0 {
+		return "all rows (no rows are counted here)"
+	}
+	return fmt.Sprintf("about %d rows", n)
 }
 
 func (w work) comparison() string {
-	return fmt.Sprintf("will be compared with its topic, which reads about %d rows and %s", w.rows, w.records())
+	return fmt.Sprintf("will be compared with its topic, which reads %s and %s", aboutRows(w.rows), w.records())
 }
 
 func (w work) records() string {
@@ -66,7 +77,7 @@ func (w work) result() string {
 	if w.isHarmless() {
 		return "no value changes, so nothing is sent"
 	}
-	if d == nil || w.unsettled {
+	if !w.knowsDiff() || w.unsettled {
 		return "how many rows will differ is not known, so at worst it " + w.wholeRead()
 	}
 	formerKeys := d.gone > 0 && policy.ChangesKeys(w.cause)
@@ -87,7 +98,7 @@ func (w work) result() string {
 }
 
 func (w work) wholeRead() string {
-	read := fmt.Sprintf("will be read again, which sends about %d rows", w.rows)
+	read := "will be read again, which sends " + aboutRows(w.rows)
 	switch decided := policy.Decide(policy.Admitted, w.facts); {
 	case decided == policy.Mark:
 		return "will have a stale topic, because it has no key and the configuration rules out a truncate"
@@ -99,7 +110,7 @@ func (w work) wholeRead() string {
 		return read + ", perhaps after a truncate"
 	}
 	read += ", and searches " + w.records() + " for keys to delete"
-	keepsKeys := w.diff != nil && w.diff.gone == 0
+	keepsKeys := w.knowsDiff() && w.diff.gone == 0
 	mayChangeKeys := policy.ChangesKeys(w.cause) && !keepsKeys
 	if w.otherKeys || mayChangeKeys {
 		read += "; if it deletes former keys, all rows are sent a second time"

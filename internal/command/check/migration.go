@@ -51,13 +51,15 @@ type trial struct {
 	forecast    *forecast       // nil with source.mode: polling
 	truncated   map[uint32]bool // by OID
 	migrated    survey.Preview  // the tables that are new, or have another name or no key any more
+	inexact     bool            // a statement could not run as it is written
 }
 
 // schema is the state that is compared before and after a migration.
 type schema struct {
 	section
-	preview   survey.Preview
-	relations map[uint32]*replication.Relation
+	preview    survey.Preview
+	relations  map[uint32]*replication.Relation
+	firstStart Report
 }
 
 // check tries the migration. k has checked the topics of today's tables, if it could reach Kafka.
@@ -79,7 +81,7 @@ func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k
 		if k.client != nil {
 			t.checkTopics(ctx, k)
 		}
-		if t.found.Count(Problem) == 0 {
+		if t.found.Count(Problem) == 0 && !t.inexact {
 			t.add(OK, "the migration does not stop the capture of any table; it was rolled back")
 		}
 	}
@@ -89,6 +91,7 @@ func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k
 // runnable returns the statements to run. What was not tried is a problem, because it may stop a capture.
 func (t *trial) runnable(script string) (run []statement) {
 	all := split(script)
+	noteEnumValues(all)
 	var skipped []string
 	for _, s := range all {
 		switch s.handling() {
@@ -138,6 +141,7 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 			"inspected: %w; try again, or check a copy of the database", err)
 	}
 	t.compare(before, after)
+	t.compareFirstStarts(before.firstStart, after.firstStart)
 	t.migrated = withOtherTopics(before.preview, after.preview)
 	if t.forecast == nil || after.relations == nil {
 		return nil
@@ -163,7 +167,7 @@ func (t *trial) migrate(ctx context.Context, timeout time.Duration, statements [
 	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	for _, s := range statements {
-		if err := t.exec(limited, s); err != nil {
+		if err := t.execWithEnumValues(limited, s); err != nil {
 			return 0, t.explain(ctx, fmt.Sprintf("line %d", s.line), err)
 		}
 	}
@@ -267,6 +271,8 @@ func (t *trial) explain(ctx context.Context, where string, err error) error {
 		next = "another session holds a lock; try again"
 	case replication.HasCode(err, replication.CodeQueryCanceled), errors.Is(err, context.DeadlineExceeded):
 		next = "check a copy of the database, or raise --migration-timeout if tables may be locked for longer"
+	case replication.HasCode(err, codeUnsafeEnumValue):
+		next = "if your migration commits the new value first, write COMMIT after its ALTER TYPE"
 	case pgErr == nil:
 	case forbiddenRemedy(pgErr) != "":
 		next = "the real migration fails too, because the table is published; " + forbiddenRemedy(pgErr)
@@ -306,6 +312,12 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 	}
 	if err == nil && t.forecast != nil {
 		err = t.pollColumns(ctx, p)
+	}
+	if err == nil && !t.o.Polling {
+		err = s.checkKeySchemas(ctx, t.conn, t.o, t.facts.Database.Role.Name, p)
+	}
+	if err == nil {
+		s.firstStart, err = t.readFirstStart(ctx)
 	}
 	return s, errors.Join(ctx.Err(), err)
 }

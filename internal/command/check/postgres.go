@@ -17,8 +17,9 @@ import (
 // database checks PostgreSQL.
 type database struct {
 	section
-	o    Options
-	conn *replication.Conn
+	o     Options
+	conn  *replication.Conn
+	kafka *kafka.Client // nil if Kafka is unreachable
 
 	facts    replication.Facts
 	preview  survey.Preview
@@ -67,6 +68,8 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	d.checkTables(ctx)
 	d.failed(d.checkNewTables(ctx))
 	if !d.o.Polling {
+		d.failed(d.checkKeySchemas(ctx, d.conn, d.o, db.Role.Name, d.preview))
+		d.failed(d.checkFormats(ctx))
 		d.failed(d.checkGuard(ctx))
 		d.failed(d.checkExtensions(ctx))
 	}

@@ -85,7 +85,8 @@ func (r Report) SQLScript() string {
 	for _, f := range last {
 		script += "\n-- " + strings.Repeat("=", wrap.Width-len("-- ")) + "\n" + sqlComment(f.Message) + f.Fix + ";\n"
 	}
-	return scriptSummary(slices.Concat(rights, tables, others, last)) + cmp.Or(script, "-- Nothing to fix.\n")
+	return r.restartNotice() + scriptSummary(slices.Concat(rights, tables, others, last)) +
+		cmp.Or(script, "-- Nothing to fix.\n")
 }
 
 func sqlComment(text string) string {

@@ -14,6 +14,7 @@ const (
 	purposeCreate       = "grants CREATE on the database, which the owner of a publication needs"
 	purposePublications = "creates two publications, which the role owns so that it can remove a table that loses its key"
 
+	purposeKeys     = "grants USAGE on the schemas of key types, such as citext, to read tables in the order of their keys"
 	purposeOutbox   = "grants SELECT, and UPDATE of one column or DELETE, on outboxes, to mark or delete delivered rows"
 	purposeFunction = "installs a SECURITY DEFINER function (at the end), so the role can publish and read new tables"
 	purposeOwner    = "gives the role all rights of the tables' owner (at the end), so that it can publish new tables"
@@ -31,13 +32,30 @@ func tablePurpose(effect survey.Effect, n int) string {
 		return "publishes " + tables + ", so that PostgreSQL sends the changes"
 	case survey.AltersTable:
 		return "sets the replica identity of " + tables + ", so that UPDATE and DELETE keep working; see STRONG LOCKS"
+	case survey.SetsConfiguredIdentity:
+		return "applies source.replica-identity to " + tables + "; see STRONG LOCKS"
 	case survey.BypassesRowSecurity:
 		return "grants BYPASSRLS, because row-level security would hide rows of " + tables
 	}
 	return "changes the publication of " + tables + " to fit the configuration"
 }
 
-// scriptSummary returns the first lines of the SQL script, which say what these fixes do and why.
+// restartNotice begins the SQL script, because a restart must be planned. That also holds for a managed service, where
+// the script cannot change the settings.
+func (r Report) restartNotice() string {
+	var settings []string
+	for _, f := range r {
+		if f.Status == Problem && f.Restart && !slices.Contains(settings, f.change.Setting) {
+			settings = append(settings, f.change.Setting)
+		}
+	}
+	if settings == nil {
+		return ""
+	}
+	return sqlComment("PostgreSQL needs a restart to change " + list(settings) + ". This script does not restart it.")
+}
+
+// scriptSummary returns the lines at the top of the SQL script that say what these fixes do and why.
 func scriptSummary(fixes Report) string {
 	if len(fixes) == 0 {
 		return "-- PostgreSQL: this script changes nothing.\n"
@@ -51,7 +69,7 @@ func scriptSummary(fixes Report) string {
 		for effect := range effects {
 			tables[effect]++
 		}
-		if len(effects) == 0 && f.purpose == "" {
+		if len(effects) == 0 && f.purpose == "" && f.change.Setting == "" {
 			unnamed++
 		}
 	}
@@ -62,6 +80,9 @@ func scriptSummary(fixes Report) string {
 		}
 	}
 	for _, f := range fixes {
+		if f.change.Setting != "" {
+			add("changes a setting of the whole server: " + alterSystem(f.change))
+		}
 		add(f.purpose)
 		for _, s := range f.table.statements() {
 			add(tablePurpose(s.Effect, tables[s.Effect]))

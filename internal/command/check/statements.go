@@ -11,6 +11,8 @@ type statement struct {
 	line int
 	verb string // the first token, in upper case
 	sql  string
+	// enumValues lists the enum values that the script has added and committed before.
+	enumValues []string
 }
 
 // token matches a line comment, a psql command, a string, a quoted name, the start of a dollar quote, a word, or one

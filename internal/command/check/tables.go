@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/survey/identity"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -87,6 +88,25 @@ func (s *section) addPreview(p survey.Preview) {
 			f := s.add(Warning, "%s", w.Text)
 			f.subject, f.kind, f.Remedy = w.Table(), w.Kind, w.Remedy
 		}
+	}
+	for _, c := range p.Identities {
+		s.addIdentity(c)
+	}
+}
+
+// addIdentity leaves a change to the script if the connector may not make it. The finding must follow those that
+// publish tables: only on a published table does the trial show whether the application's writes keep working.
+func (s *section) addIdentity(c identity.Change) {
+	if c.Obstacle == "" {
+		s.add(Warning, "walrelay run applies source.replica-identity with: %s", c.SQL)
+		return
+	}
+	f := s.add(Warning, "%s", c.Warning())
+	if c.ForOwner != "" {
+		f.subject, f.Fix, f.scripted = c.Table, c.SQL, true
+		f.table = newTableFix([]survey.Statement{
+			{SQL: c.ForOwner, Lock: survey.AccessExclusive, Effect: survey.SetsConfiguredIdentity},
+		})
 	}
 }
 

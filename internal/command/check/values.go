@@ -78,7 +78,7 @@ func (t *trial) comparableFindings(before, after schema) (found []membership.Fin
 		written := t.truncated[f.OID] || t.forecast.sizes[f.Table].written > 0
 		switch {
 		case before.relations[f.FormerOID] == nil, after.relations[f.OID] == nil:
-		case f.Gap, written && f.OID == f.FormerOID:
+		case t.inexact, f.Gap, written && f.OID == f.FormerOID:
 		case t.workFor(f).comparesFirst():
 			found = append(found, f)
 		}

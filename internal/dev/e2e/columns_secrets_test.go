@@ -142,7 +142,7 @@ func TestATrialWithoutACheckpointJudgesLikeARunningConnector(t *testing.T) {
 	}{
 		{"CREATE TABLE offers (n int PRIMARY KEY, day date, salary int)", "looks like a copy", 3},
 		{"CREATE TABLE sessions (token text PRIMARY KEY)", "{mask: {token: sha256}, gone: [token]}", 3},
-		{"ALTER TABLE people RENAME salary TO wage", "stays hidden", 0},
+		{"ALTER TABLE people RENAME salary TO wage", "stays hidden", 3},
 		{"ALTER TABLE people RENAME name TO secret", "people.secret looks like a secret, and is withheld", 0},
 	} {
 		u.write("m.sql", c.migration)

@@ -52,6 +52,8 @@ type Change struct {
 	SQL   string
 	// Obstacle, if not empty, is why SQL must not or cannot run.
 	Obstacle string
+	// ForOwner is SQL with its trial, if the only obstacle is that the role does not own the table.
+	ForOwner string
 
 	// trial follows SQL in its transaction. It fails if a publication's column list, row filter or generated columns do
 	// not allow updates or deletes under the new identity.
@@ -165,6 +167,7 @@ func (t table) change(wanted string) (c Change, due bool) {
 	}
 	if !t.owned {
 		c.Obstacle = "the role does not own it; as its owner, run " + c.SQL
+		c.ForOwner = c.SQL + "; " + c.trial
 	}
 	return c, true
 }
