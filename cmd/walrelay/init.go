@@ -24,7 +24,8 @@ import (
 
 type initFlags struct {
 	dsn, brokers, name, tables, outbox, file string
-	newTables                                choice
+	newTables, job                           choice
+	login                                    scaffold.Login
 	yes, force, verbose, exact               bool
 }
 
@@ -32,7 +33,7 @@ type initFlags struct {
 func newInitCommand(a *app) *cobra.Command {
 	var f initFlags
 	cmd := &cobra.Command{
-		Use:   "init [--dsn DSN] [--brokers HOST:PORT] [-o FILE]",
+		Use:   "init [--dsn DSN] [--brokers HOST:PORT] [--for JOB] [-o FILE]",
 		Short: "Write a configuration file for a database, and check it",
 		Long: "Inspects a database, recognizes its outbox tables, writes a short configuration\n" +
 			"file and checks it. On a terminal it asks for the values that no flag gives.\n" +
@@ -44,6 +45,16 @@ func newInitCommand(a *app) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.dsn, "dsn", "", "the database, as `postgres://USER@HOST/DATABASE`; may contain ${VAR}")
 	flags.StringVar(&f.brokers, "brokers", "", "comma-separated `LIST` of Kafka brokers (default localhost:9092)")
+	flags.BoolVar(&f.login.TLS.Enabled, "tls", false, "connect to Kafka with TLS; the other --tls flags imply it")
+	flags.StringVar(&f.login.TLS.CA, "tls-ca", "", "PEM `FILE` of Kafka's certificate authority (default: the system's)")
+	flags.StringVar(&f.login.TLS.Cert, "tls-cert", "", "PEM `FILE` of the client certificate for Kafka")
+	flags.StringVar(&f.login.TLS.Key, "tls-key", "", "PEM `FILE` of the client certificate's key")
+	flags.StringVar(&f.login.Mechanism, "sasl-mechanism", "", "`NAME`: plain, scram-sha-256, scram-sha-512 or aws-msk-iam")
+	flags.StringVar(&f.login.Username, "sasl-username", "", "`USER` of Kafka")
+	flags.StringVar(&f.login.Password, "sasl-password", "",
+		"${VAR}, or a `PASSWORD` for FILE.kafka-password (default ${KAFKA_PASSWORD})")
+	f.job.choices = scaffold.Jobs()
+	flags.Var(&f.job, "for", "write a file for one job (default: both events and tables)")
 	flags.StringVar(&f.name, "name", "", "`NAME` of the connector (default: that of the database)")
 	flags.StringVar(&f.tables, "tables", "", "comma-separated `LIST` of table patterns, or none (default public.*)")
 	flags.StringVar(&f.outbox, "outbox", "", "comma-separated `LIST` of outbox tables, or none (default: recognized)")
@@ -59,11 +70,15 @@ func newInitCommand(a *app) *cobra.Command {
 
 func (a *app) initFile(ctx context.Context, f initFlags) error {
 	a.configFile = f.file
-	passwordFile, err := filepath.Abs(f.file + ".password")
+	if f.job.value == scaffold.ForEvents && splitList(f.tables) != nil {
+		return &exitError{exitUsage, errors.New("--for events sends no tables; leave out --tables or --for")}
+	}
+	path, err := filepath.Abs(f.file)
 	if err != nil {
 		return err
 	}
-	for _, file := range []string{f.file, passwordFile, f.file + ".sql"} {
+	passwordFile, kafkaPasswordFile := path+".password", path+".kafka-password"
+	for _, file := range []string{f.file, passwordFile, kafkaPasswordFile, f.file + ".sql"} {
 		if _, err := os.Stat(file); err == nil && !f.force {
 			return &exitError{exitUsage, fmt.Errorf("%s exists; choose another file with -o, or use --force", file)}
 		}
@@ -81,22 +96,36 @@ func (a *app) initFile(ctx context.Context, f initFlags) error {
 		return err
 	}
 	d.AddSamples(spec.Router)
+	if err := d.TryTopics(ctx, spec); ctx.Err() != nil {
+		return context.Cause(ctx)
+	} else if err != nil { // the check below reports the cause, with its remedy
+		_, _ = fmt.Fprintln(a.stderr, "Kafka has not accepted the topic settings yet; walrelay check tries them again")
+	}
 	if d.DSN, err = a.movePassword(d.DSN, password, passwordFile); err != nil {
 		return err
+	}
+	if d.Login.HasLiteralPassword() {
+		if d.Login.Password, err = a.storePassword(d.Login.Password, kafkaPasswordFile, "kafka.sasl"); err != nil {
+			return err
+		}
 	}
 	if err := os.WriteFile(f.file, d.YAML(), 0o644); err != nil {
 		return fmt.Errorf("write the configuration: %w; choose another file with -o", err)
 	}
 	_, _ = fmt.Fprintf(a.stderr, "wrote %s\n", f.file)
+	a.printRemarks(d, f.verbose)
+	return a.checkDraft(ctx, f, d.AdminURL, d.HasUnreadOutbox())
+}
+
+func (a *app) printRemarks(d scaffold.Draft, verbose bool) {
 	const maxRemarks = 8
 	remarks := d.Remarks()
-	if more := len(remarks) - maxRemarks; more > 0 && !f.verbose {
+	if more := len(remarks) - maxRemarks; more > 0 && !verbose {
 		remarks = append(remarks[:maxRemarks], fmt.Sprintf("and %d more remarks; -v lists them all", more))
 	}
 	for _, line := range append(d.SecretRemarks(), remarks...) {
 		_, _ = fmt.Fprintln(a.stderr, quoting.Terminal(line))
 	}
-	return a.checkDraft(ctx, f, d.AdminURL, d.HasUnreadOutbox())
 }
 
 func (f initFlags) asks(ctx context.Context) bool {
@@ -118,7 +147,7 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 			errors.New("no database: give one with --dsn postgres://USER@HOST/DATABASE")}
 	}
 	brokers := splitList(ask(f.brokers, "Kafka brokers", "localhost:9092"))
-	d = scaffold.Draft{Name: "init", DSN: dsn, Brokers: brokers, Tables: []string{"*.*"}}
+	d = scaffold.Draft{Name: "init", DSN: dsn, Brokers: brokers, Login: f.login, Tables: []string{"*.*"}}
 	c, err := a.parseDraft(d)
 	if err != nil {
 		return d, "", err
@@ -135,8 +164,13 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 	if d, err = scaffold.Suggest(ctx, conn); err != nil {
 		return d, "", err
 	}
-	d.DSN, d.Brokers, d.Name = dsn, brokers, ask(f.name, "Name of the connector", d.Name)
-	d.Tables = splitList(ask(f.tables, "Tables", d.Tables...))
+	if f.job.value != "" {
+		d.SetJob(f.job.value)
+	}
+	d.DSN, d.Brokers, d.Login, d.Name = dsn, brokers, f.login, ask(f.name, "Name of the connector", d.Name)
+	if f.job.value != scaffold.ForEvents {
+		d.Tables = splitList(ask(f.tables, "Tables", d.Tables...))
+	}
 	if err := d.SetOutbox(ctx, conn, splitList(ask(f.outbox, "Outbox tables", d.Outbox...))); err != nil {
 		return d, "", err
 	}
@@ -177,13 +211,19 @@ func (a *app) movePassword(dsn, password, file string) (string, error) {
 		return "", &exitError{exitUsage, errors.New("--dsn contains secrets that cannot be kept out of the file; " +
 			"replace each with ${VAR}, in single quotes")}
 	}
+	reference, err := a.storePassword(password, file, "source.dsn")
+	return parts[0] + reference + parts[1], err
+}
+
+// storePassword writes a password to a private file, and returns the reference for a key of the configuration.
+func (a *app) storePassword(password, file, key string) (string, error) {
 	_ = os.Remove(file) // an existing file would keep its permissions
 	if err := os.WriteFile(file, []byte(password), 0o600); err != nil {
 		return "", fmt.Errorf("write the password: %w; choose another file with -o", err)
 	}
 	_, _ = fmt.Fprintf(a.stderr, "wrote the password to %s; keep it out of version control, and correct that path in "+
-		"source.dsn if you move it\n", file)
-	return parts[0] + "${file:" + file + "}" + parts[1], nil
+		"%s if you move it\n", file, key)
+	return "${file:" + file + "}", nil
 }
 
 // onlyReferences reports whether dsn has nothing but references between its public parts.

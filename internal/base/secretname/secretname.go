@@ -22,6 +22,20 @@ var (
 	secretNumberName = regexp.MustCompile(`(^|_)(` + secretNumber + `)$`)
 )
 
+// Only init uses these names, and it writes its result into the file. So a new one changes no running connector.
+var (
+	secretTable = regexp.MustCompile(`(token|secret|credential|password|` +
+		`(api|access|app|application|auth|client|license|private|secret|signing|encryption)_?key)s?(_store|_entity)?$`)
+	plainColumn = regexp.MustCompile(`^((hashed|encrypted|raw)_)?(key|value)(_(value|hash|digest|encrypted))?$`)
+)
+
+// MatchesInTable reports whether a column looks like a secret because of its table's name, as api_keys.value does.
+// category is as for MatchesType.
+func MatchesInTable(table, column, category string) bool {
+	return secretTable.MatchString(words(table)) && plainColumn.MatchString(words(column)) &&
+		MatchesType("token", category)
+}
+
 // Matches reports whether a column of some type would look like a secret under this name.
 func Matches(column string) bool { return secretName.MatchString(words(column)) }
 

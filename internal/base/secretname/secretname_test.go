@@ -24,3 +24,17 @@ func TestASecretIsKnownByItsNameAndType(t *testing.T) {
 		}
 	}
 }
+
+func TestAKeyOrValueIsASecretInATableOfTokens(t *testing.T) {
+	for names, want := range map[string]bool{
+		"api_keys.value api_keys.key oauth_tokens.value authtoken_token.key ApiKey.hashedKey secrets.value":    true,
+		"settings.key settings.value api_keys.name api_keys.key_prefix token_usage.value idempotency_keys.key": false,
+	} {
+		for name := range strings.FieldsSeq(names) {
+			table, column, _ := strings.Cut(name, ".")
+			if MatchesInTable(table, column, "S") != want || MatchesInTable(table, column, "N") {
+				t.Errorf("%s: want %t as text, and false as a number", name, want)
+			}
+		}
+	}
+}

@@ -15,6 +15,7 @@ type production struct {
 	droppedPartitions string
 	threeReplicas     bool
 	gzip              bool
+	uncompacted       bool // the answer of the brokers; see TryTopics
 }
 
 const droppedPartitionsMeaning = "With keep, the rows of a dropped partition stay in a compacted topic for good, " +

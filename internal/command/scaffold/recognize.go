@@ -245,9 +245,7 @@ func (r *recognition) judge() (resembles bool) {
 func (r *recognition) advise() {
 	note := func(format string, args ...any) { r.notes = append(r.notes, fmt.Sprintf(format, args...)) }
 	if r.table.Unread != "" {
-		r.doubt("its rows could not be read (%q), so its mark and topic rest on names alone; after the script of "+
-			"check --fix and before the first run, repeat init with another -o file, and copy this entry from there",
-			r.table.Unread)
+		r.doubt("its rows could not be read (%q), so its mark and topic rest on names alone", r.table.Unread)
 	}
 	if r.table.Key == nil || r.keys["published"] == "" && r.keys["snapshot"] == "" {
 		r.keys["snapshot"] = "none"

@@ -146,7 +146,7 @@ func TestWhatCanSkipOrRepeatEventsIsTheFirstRemark(t *testing.T) {
 	unread := tableOf("outbox", "id int, type text, payload json, processed int=0")
 	unread.Unread = "permission denied"
 	for want, table := range map[string]*Table{
-		"repeat init with another -o": unread,
+		"rest on names alone": unread,
 		`one of ["ARCHIVED"] count as pending`: tableOf("outbox",
 			"id int, type text, payload json, status text='NEW'::text NEW SENT ARCHIVED"),
 	} {

@@ -24,6 +24,7 @@ type Draft struct {
 	Name, DSN               string
 	Tables, Outbox, Brokers []string
 	AdminURL                string // for the printed psql command; it is not in the file
+	Login                   Login
 
 	entries map[string]*Entry // of the tables that resemble an outbox, or are in Outbox
 	tables  []*Table          // with names and types only, until they are read
@@ -34,6 +35,8 @@ type Draft struct {
 	inheritance     map[uint32][]uint32 // the tables above each INHERITS child
 	loads           []load              // of the chosen tables
 	production      production
+	job             string   // one of Jobs, or empty for both events and tables
+	notes           []string // remarks about excluded tables and topic settings
 }
 
 // Suggest returns a name, table patterns and outbox tables for a database.
@@ -101,7 +104,8 @@ func (d *Draft) read(ctx context.Context, conn *replication.Conn, t *Table) (*En
 	return d.entries[t.String()], nil
 }
 
-// SetOutbox replaces the suggested outbox tables with the user's choice.
+// SetOutbox replaces the suggested outbox tables with the user's choice. It also excludes the tables that the file
+// must not select, so set Tables first.
 func (d *Draft) SetOutbox(ctx context.Context, conn *replication.Conn, names []string) error {
 	d.Outbox = names
 	for _, t := range d.tables {
@@ -111,7 +115,8 @@ func (d *Draft) SetOutbox(ctx context.Context, conn *replication.Conn, names []s
 			}
 		}
 	}
-	return nil
+	d.excludeOutboxes()
+	return d.excludeUnlogged(ctx, conn)
 }
 
 // Inspected returns what is known about a table that has an entry, or nil.
@@ -143,7 +148,7 @@ func (d *Draft) AddSamples(o router.Options) {
 // or repeat events comes first, because only the first lines may be shown.
 func (d *Draft) Remarks() (lines []string) {
 	var rest []string
-	lines = append(findTenants(d.tables).remarks(), d.tenantRemarks()...)
+	lines = slices.Concat(d.notes, findTenants(d.tables).remarks(), d.tenantRemarks())
 	for _, name := range slices.Sorted(maps.Keys(d.entries)) {
 		switch e, chosen := d.entries[name], slices.Contains(d.Outbox, name); {
 		case chosen && e.skipsRows():
@@ -187,14 +192,10 @@ source:
 %s%s%ssnapshot:
   delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval
 topics:
-%s  # Topics of tables with a key are compacted: they keep every row, and every change for a week.
-  # compact-after: 0s  # turns that off, and Kafka's retention then removes old rows
-%skafka:
+%s%skafka:
   brokers: %s
   client-id: %q
-%s  # tls: {enabled: true}
-  # sasl: {mechanism: scram-sha-512, username: walrelay, password: "${KAFKA_PASSWORD}"}
-`
+%s%s`
 
 // YAML returns the commented file.
 func (d Draft) YAML() []byte {
@@ -210,9 +211,9 @@ func (d Draft) YAML() []byte {
 		}
 	}
 	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, d.tablesYAML(),
-		d.droppedPartitionsYAML()+d.childrenYAML()+d.columnsYAML(), entries,
-		d.partitionsYAML()+d.replicasYAML(), findTenants(d.tables).routes(),
-		sequence(d.Brokers), "walrelay-"+d.Name, d.compressionYAML())
+		d.droppedPartitionsYAML()+d.childrenYAML()+d.identitiesYAML()+d.columnsYAML(), entries,
+		d.partitionsYAML()+d.replicasYAML()+d.compactionYAML(), findTenants(d.tables).routes(),
+		sequence(d.Brokers), "walrelay-"+d.Name, d.compressionYAML()+d.Login.yaml(), d.jobYAML())
 }
 
 func sequence(values []string) string {

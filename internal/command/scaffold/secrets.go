@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/secretname"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -28,6 +29,10 @@ func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn, exact
 		return err
 	}
 	for _, t := range tables {
+		for i, c := range columns[t.oid] {
+			columns[t.oid][i].Secret = c.Secret || secretname.MatchesInTable(t.Name, c.Name, c.Category)
+		}
+		t.hasVirtualColumn = slices.ContainsFunc(columns[t.oid], func(c survey.Column) bool { return c.Virtual })
 		entry, caution := survey.FirstEntry(t.String(), columns[t.oid], exact), ""
 		for _, c := range columns[t.oid] {
 			if name := t.String() + "." + c.Name; c.Secret && c.Key {
@@ -60,6 +65,10 @@ func (d *Draft) SecretRemarks() (lines []string) {
 	if more := len(lines) - shown; more > 0 {
 		lines = append(lines[:shown], fmt.Sprintf("and it hides %d more columns", more))
 	}
+	if len(d.Tables) > 0 {
+		lines = append(lines, "the list of secrets is a guess from names; "+
+			"before the first run, review what is sent with walrelay check --columns")
+	}
 	return lines
 }
 
@@ -72,6 +81,6 @@ func (d Draft) columnsYAML() string {
 		return "  columns:  # only what is under include is sent; what is under exclude looks like a secret\n    " +
 			strings.Join(d.hiding, "\n    ") + "\n"
 	}
-	return "  columns:  # these look like secrets; all others are sent, as \"walrelay check --columns\" shows\n    " +
+	return "  columns:  # secrets, guessed by name; all others are sent, as \"walrelay check --columns\" shows\n    " +
 		strings.Join(d.hiding, "\n    ") + "\n"
 }

@@ -26,7 +26,8 @@ type Table struct {
 	Rows         [][]*string // a few rows; nil stands for NULL
 	Unread       string      // why its rows could not be read, if so
 
-	oid uint32
+	oid              uint32
+	hasVirtualColumn bool // set by ChooseColumns
 }
 
 // Column is a column of a Table.
