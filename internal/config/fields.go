@@ -21,6 +21,9 @@ type spec struct {
 	def    any            // the value in the first set of defaults, of the field's type; nil for the zero value
 	later  []laterDefault // its values in later sets
 	tables tableRule
+	// portable lets walrelay dev take the key from production's file. It is for keys that decide what is sent, and in
+	// which form: never for an address, a login, a command, a file, or a value that depends on the size of a cluster.
+	portable bool
 
 	// On a mapping, these two apply to all keys in it.
 	reload  reloadClass
@@ -31,17 +34,17 @@ type spec struct {
 func specs() []spec {
 	return []spec{
 		{
-			path: "name", required: true, ifMissing: "write for example name: shop",
+			path: "name", portable: true, required: true, ifMissing: "write for example name: shop",
 			doc: "Name of this connector. The default slot, publication, transactional id, checkpoint topic and " +
 				"topic prefix are derived from it.",
 		},
 		{
 			// In a reload, each key that the set changes has its own class.
-			path: "defaults", min: "1", max: strconv.Itoa(LatestDefaults), def: 1, reload: tuning,
+			path: "defaults", portable: true, min: "1", max: strconv.Itoa(LatestDefaults), def: 1, reload: tuning,
 			doc: "The set of defaults for the keys that the file omits. Write 2 in a new file.",
 		},
 
-		{path: "source", doc: "The source database."},
+		{path: "source", portable: true, doc: "The source database."},
 		{
 			path: "source.dsn", required: true, ifMissing: "write postgres://user:${PGPASSWORD}@host:5432/database",
 			reload: credential,
@@ -61,19 +64,19 @@ func specs() []spec {
 				"is used unchanged.",
 		},
 		{
-			path: "source.tables", def: Globs{"*.*"}, reload: selection, walOnly: outboxOnly,
+			path: "source.tables", portable: true, def: Globs{"*.*"}, reload: selection, walOnly: outboxOnly,
 			doc:    "Tables to capture: globs over schema.table with * and ?; a leading ! excludes.",
 			tables: tableRule{syntax: TableGlobs, rank: 1},
 		},
 		{
-			path: "source.columns", reload: selection, walOnly: outboxOnly,
+			path: "source.columns", portable: true, reload: selection, walOnly: outboxOnly,
 			doc: "Columns, by schema.table, to send alone (include), omit (exclude) or mask (mask: sha256, null, " +
 				"{hmac-sha256: SALT}, {truncate: N} or {fixed: TEXT}) in all output. " +
 				"gone lists those that the table does not have.",
 			tables: tableRule{syntax: TableNames, rank: 3, check: (*validator).columns},
 		},
 		{
-			path: "source.secrets", enum: []string{secretsSend, secretsWithhold}, def: secretsSend,
+			path: "source.secrets", portable: true, enum: []string{secretsSend, secretsWithhold}, def: secretsSend,
 			reload: selection, walOnly: outboxOnly,
 			doc: "Columns that are named like a secret, and that source.columns does not name. send: send them. " +
 				"withhold: leave them out, unless the connector sends them already. Both warn.",
@@ -83,34 +86,34 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "source.unlisted", enum: []string{unlistedIgnore, unlistedWarn}, def: unlistedIgnore,
+			path: "source.unlisted", portable: true, enum: []string{unlistedIgnore, unlistedWarn}, def: unlistedIgnore,
 			reload: selection, walOnly: outboxOnly,
 			doc: "warn: name each table and column that is not sent, unless the file excludes it. " +
 				"ignore: name only the columns that are newer than their include list.",
 		},
 		{
-			path: "source.messages", reload: selection, walOnly: outboxOnly,
+			path: "source.messages", portable: true, reload: selection, walOnly: outboxOnly,
 			doc: "Prefixes of logical messages to capture, as globs; a leading ! excludes.",
 		},
 		{
-			path: "source.keyless", enum: []string{KeylessRefuse, KeylessInserts}, def: KeylessRefuse,
+			path: "source.keyless", portable: true, enum: []string{KeylessRefuse, KeylessInserts}, def: KeylessRefuse,
 			reload: selection, walOnly: outboxOnly,
 			doc: "Tables without a replica identity. refuse: set them aside; a first start is refused if source.tables " +
 				"names one without a pattern. inserts: publish only their inserts.",
 		},
 		{
-			path: "source.children", enum: []string{ChildrenSeparate, ChildrenFollow}, def: ChildrenSeparate,
+			path: "source.children", portable: true, enum: []string{ChildrenSeparate, ChildrenFollow}, def: ChildrenSeparate,
 			walOnly: outboxOnly,
 			doc: "Tables that inherit from a selected one, such as TimescaleDB's chunks. separate: each is selected by " +
 				"its own name, and has its own topic. follow: they are selected with their parent, and use its topic.",
 		},
 		{
-			path: "source.keys", reload: selection, walOnly: outboxOnly,
+			path: "source.keys", portable: true, reload: selection, walOnly: outboxOnly,
 			doc:    "Record key columns by schema.table, for tables that have no key or need a different one.",
 			tables: tableRule{syntax: TableNames, rank: 4},
 		},
 		{
-			path: "source.rows", reload: selection, walOnly: outboxOnly,
+			path: "source.rows", portable: true, reload: selection, walOnly: outboxOnly,
 			doc: "Row filters by schema.table: SQL conditions for the stream and snapshots. Needs PostgreSQL 15.",
 			tables: tableRule{
 				syntax: TableNames, rank: 5, check: (*validator).rows,
@@ -118,11 +121,11 @@ func specs() []spec {
 			},
 		},
 		{
-			path: "source.skip", enum: []string{"insert", "update", "delete", "truncate"}, walOnly: outboxOnly,
+			path: "source.skip", portable: true, enum: []string{"insert", "update", "delete", "truncate"}, walOnly: outboxOnly,
 			doc: "Operations that produce no record. Outbox events and snapshots are not affected.",
 		},
 		{
-			path: "source.skip-unchanged", reload: selection, walOnly: outboxOnly,
+			path: "source.skip-unchanged", portable: true, reload: selection, walOnly: outboxOnly,
 			doc: "Tables, by schema.table, whose updates produce no record if they change nothing, or only excluded " +
 				"columns and those listed under ignore. Needs REPLICA IDENTITY FULL.",
 			tables: tableRule{
@@ -131,7 +134,7 @@ func specs() []spec {
 			},
 		},
 		{
-			path: "source.dropped-partitions", reload: selection, walOnly: outboxOnly,
+			path: "source.dropped-partitions", portable: true, reload: selection, walOnly: outboxOnly,
 			doc: "By schema.table or pattern, what happens to the rows of a dropped, detached or truncated partition " +
 				"in the topic: warn (the default), keep or delete.",
 			tables: tableRule{
@@ -145,7 +148,8 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "source.detached-partitions", enum: []string{DetachedCapture, DetachedIgnore}, def: DetachedCapture,
+			path: "source.detached-partitions", portable: true,
+			enum: []string{DetachedCapture, DetachedIgnore}, def: DetachedCapture,
 			reload: selection, walOnly: outboxOnly,
 			doc: "A partition that is detached from a captured table. capture: a pattern in source.tables selects it, " +
 				"and its rows are sent again to a new topic. ignore: only its exact name selects it.",
@@ -155,11 +159,11 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "source.context-prefix", walOnly: "messages exist only in the WAL",
+			path: "source.context-prefix", portable: true, walOnly: "messages exist only in the WAL",
 			doc: "Prefix of a logical message whose JSON object becomes headers of its transaction's later records.",
 		},
 		{
-			path: "source.signal-table", reload: selection, walOnly: noSnapshot,
+			path: "source.signal-table", portable: true, reload: selection, walOnly: noSnapshot,
 			doc: "Table with Debezium's columns id, type and data. Its new rows start, stop, pause and resume " +
 				"snapshots. It is always captured. Empty: none.",
 			tables: tableRule{syntax: TableNames, rank: 9, check: (*validator).signalTable},
@@ -169,13 +173,13 @@ func specs() []spec {
 			doc: "SQL that the active instance runs on the primary once per topics.heartbeat-interval. Empty: none.",
 		},
 		{
-			path: "source.replica-identity", reload: selection, walOnly: noSlot,
+			path: "source.replica-identity", portable: true, reload: selection, walOnly: noSlot,
 			doc: "Replica identities that walrelay sets on captured tables, by schema.table or pattern: full, default " +
 				"or index NAME.",
 			tables: tableRule{syntax: TableGlobs, rank: 8, check: (*validator).replicaIdentity},
 		},
 		{
-			path: "source.toast", enum: []string{TOASTOmit, TOASTMarker, TOASTLookup}, def: TOASTOmit,
+			path: "source.toast", portable: true, enum: []string{TOASTOmit, TOASTMarker, TOASTLookup}, def: TOASTOmit,
 			walOnly: outboxOnly,
 			doc: "Unchanged TOAST values. omit: as format.toast says. marker: write format.toast-marker. " +
 				"lookup: fill them in from memory or from the table.",
@@ -220,7 +224,7 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "source.mode", enum: []string{ModeWAL, ModePolling}, def: ModeWAL,
+			path: "source.mode", portable: true, enum: []string{ModeWAL, ModePolling}, def: ModeWAL,
 			doc: "wal: logical replication, exactly once. polling: poll the outbox tables, at least once; use it if " +
 				"logical replication is not available.",
 		},
@@ -256,19 +260,20 @@ func specs() []spec {
 			doc: "Cloud provider whose tokens replace the password. Empty: none.",
 		},
 
-		{path: "snapshot", walOnly: noSnapshot, doc: "How existing rows are read while streaming."},
+		{path: "snapshot", portable: true, walOnly: noSnapshot, doc: "How existing rows are read while streaming."},
 		{
 			path: "snapshot.dsn", reload: credential,
 			doc: "Connection string of a physical replica on which tables are read. If it is away, reads wait. " +
 				"Printed with the password masked.",
 		},
 		{
-			path: "snapshot.mode", enum: []string{SnapshotInitial, SnapshotNever, SnapshotOnly}, def: SnapshotInitial,
+			path: "snapshot.mode", portable: true,
+			enum: []string{SnapshotInitial, SnapshotNever, SnapshotOnly}, def: SnapshotInitial,
 			doc: "initial: read every captured table once, while streaming. never: only stream, from the slot's " +
 				"position. only: like initial, then exit 0 when all tables are read.",
 		},
 		{
-			path: "snapshot.exclude", reload: selection,
+			path: "snapshot.exclude", portable: true, reload: selection,
 			doc:    "Tables that are streamed but not read at the start: globs as in source.tables.",
 			tables: tableRule{syntax: TableGlobs, rank: 2},
 		},
@@ -300,7 +305,7 @@ func specs() []spec {
 				"a table above half of shared_buffers whose key does not follow its pages.",
 		},
 		{
-			path: "snapshot.reread-limit", min: "0", max: "2000000000", reload: tuning,
+			path: "snapshot.reread-limit", portable: true, min: "0", max: "2000000000", reload: tuning,
 			doc: "Estimated rows above which an automatic re-read waits for walrelay snapshot --approve. 0: never wait.",
 			later: []laterDefault{{
 				since: 2, rank: 10, value: 1_000_000,
@@ -308,11 +313,12 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "snapshot.delete-limit", min: "0", max: "2000000000", reload: tuning,
+			path: "snapshot.delete-limit", portable: true, min: "0", max: "2000000000", reload: tuning,
 			doc: "Keys above which the deletes of an automatic repair wait for walrelay snapshot --approve. 0: never wait.",
 		},
 		{
-			path: "snapshot.old-records", enum: []string{oldRecordsReport, oldRecordsRepair}, def: oldRecordsReport,
+			path: "snapshot.old-records", portable: true,
+			enum: []string{oldRecordsReport, oldRecordsRepair}, def: oldRecordsReport,
 			reload: tuning,
 			doc:    "Earlier records after a column is added with a default, renamed, included, masked or excluded.",
 			later: []laterDefault{{
@@ -321,7 +327,7 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "snapshot.rows", reload: selection,
+			path: "snapshot.rows", portable: true, reload: selection,
 			doc: "SQL conditions by schema.table that limit a table's first snapshot. The stream is not filtered.",
 			tables: tableRule{
 				syntax: TableNames, rank: 6, check: (*validator).snapshotRows,
@@ -329,80 +335,89 @@ func specs() []spec {
 			},
 		},
 
-		{path: "outbox", doc: "Outbox tables: their rows become events on topics of their own."},
+		{path: "outbox", portable: true, doc: "Outbox tables: their rows become events on topics of their own."},
 		{
-			path: "outbox[].table", omitEmpty: true,
+			path: "outbox[].table", portable: true, omitEmpty: true,
 			doc: "The outbox table as schema.table, spelled as in the catalog, or a pattern with * and ?. " +
 				"Set either this or message-prefix.",
 		},
 		{
-			path: "outbox[].message-prefix", omitEmpty: true,
+			path: "outbox[].message-prefix", portable: true, omitEmpty: true,
 			doc: "Instead of a table: the prefix of logical messages (pg_logical_emit_message) whose content is a " +
 				"JSON object with an event's fields.",
 		},
 		{
-			path: "outbox[].topic",
+			path: "outbox[].topic", portable: true,
 			doc: "Topic template over the row's fields, such as orders.{event_type|lower}; functions lower, " +
 				"replace:a:b and default:y. Empty: outbox.event.{aggregate_type}, or outbox.event.{event_type} if " +
 				"there is no aggregate type.",
 		},
 		{
-			path: "outbox[].key",
-			doc:  "Key template over the row's fields. Empty: partition_key, else aggregate_id, else the event id.",
+			path: "outbox[].key", portable: true,
+			doc: "Key template over the row's fields. Empty: partition_key, else aggregate_id, else the event id.",
 		},
 		{
-			path: "outbox[].partition",
-			doc:  "Column that holds the number of the event's partition. Empty, or NULL in a row: murmur2 of the key.",
+			path: "outbox[].partition", portable: true,
+			doc: "Column that holds the number of the event's partition. Empty, or NULL in a row: murmur2 of the key.",
 		},
 		{
-			path: "outbox[].format", enum: []string{FormatPayload, FormatEnvelope, FormatCloudEvents},
+			path: "outbox[].format", portable: true, enum: []string{FormatPayload, FormatEnvelope, FormatCloudEvents},
 			def: FormatPayload,
 			doc: "payload: the payload bytes, unchanged. envelope: a JSON object with the event's fields. " +
 				"cloudevents: CloudEvents 1.0.",
 		},
 		{
-			path: "outbox[].cloudevents", enum: []string{CloudEventsStructured, CloudEventsBinary},
+			path: "outbox[].cloudevents", portable: true, enum: []string{CloudEventsStructured, CloudEventsBinary},
 			def: CloudEventsStructured,
 			doc: "With format cloudevents. structured: the whole event as JSON. binary: the payload as value and " +
 				"the attributes as headers.",
 		},
 		{
-			path: "outbox[].null-payload", enum: []string{NullPayloadTombstone, NullPayloadNull},
+			path: "outbox[].null-payload", portable: true, enum: []string{NullPayloadTombstone, NullPayloadNull},
 			def: NullPayloadTombstone,
 			doc: "What a NULL payload becomes: a tombstone, or the JSON value null.",
 		},
 		{
-			path: "outbox[].columns",
+			path: "outbox[].columns", portable: true,
 			doc: "Columns by role, such as {id: event_id}. Needed only if the column names are not recognized. " +
 				"Wherever an entry names a column, column->member reads inside its JSON.",
 		},
-		{path: "outbox[].headers", doc: "Additional columns to send as headers. Use column:name to rename one."},
-		{path: "outbox[].headers-from", doc: "Column with a JSON object whose members become headers."},
-		{path: "outbox[].header-names", omitEmpty: true, doc: "Array column with the names of further headers."},
-		{path: "outbox[].header-values", omitEmpty: true, doc: "Array column with the values for header-names."},
 		{
-			path: "outbox[].decode", omitEmpty: true, enum: []string{"base64", "zlib", "gzip"},
+			path: "outbox[].headers", portable: true,
+			doc: "Additional columns to send as headers. Use column:name to rename one.",
+		},
+		{path: "outbox[].headers-from", portable: true, doc: "Column with a JSON object whose members become headers."},
+		{
+			path: "outbox[].header-names", portable: true,
+			omitEmpty: true, doc: "Array column with the names of further headers.",
+		},
+		{
+			path: "outbox[].header-values", portable: true,
+			omitEmpty: true, doc: "Array column with the values for header-names.",
+		},
+		{
+			path: "outbox[].decode", portable: true, omitEmpty: true, enum: []string{"base64", "zlib", "gzip"},
 			doc: "Steps that decode the payload, in order. A payload that decompresses to more than 16 MiB is a " +
 				"dead letter.",
 		},
 		{
-			path: "outbox[].where", omitEmpty: true,
+			path: "outbox[].where", portable: true, omitEmpty: true,
 			doc: "Patterns by column, such as {queue: \"orders.*\"}. A row is an event only if every listed column " +
 				"matches. Other rows are never sent, marked, deleted or counted.",
 		},
 		{
-			path: "outbox[].envelope",
+			path: "outbox[].envelope", portable: true,
 			doc: "Additional columns to include in the value. Use column:name to rename one. With format payload " +
 				"the value becomes {\"payload\":…, …}.",
 		},
 		{
-			path: "outbox[].json-strings",
+			path: "outbox[].json-strings", portable: true,
 			doc: "Encode keys and payloads as JSON values, with text, json and jsonb quoted, like Debezium's " +
 				"JsonConverter.",
 		},
-		{path: "outbox[].json-key", doc: "Like json-strings, but only for keys."},
+		{path: "outbox[].json-key", portable: true, doc: "Like json-strings, but only for keys."},
 		{
-			path: "outbox[].binary-key",
+			path: "outbox[].binary-key", portable: true,
 			doc: "A key that is one bytea column has its bytes, instead of hexadecimal text. It does not apply to JSON " +
 				"keys, to event-router, or to keys that a schema registry's format encodes.",
 			later: []laterDefault{{
@@ -412,65 +427,74 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "outbox[].event-router",
+			path: "outbox[].event-router", portable: true,
 			doc: "Write keys, headers and envelope fields exactly as Debezium's EventRouter does. json-strings then " +
 				"applies only to payloads.",
 		},
-		{path: "outbox[].raw", doc: "Send keys and values as they are, whatever format.key and format.value say."},
 		{
-			path: "outbox[].route", omitEmpty: true,
+			path: "outbox[].raw", portable: true,
+			doc: "Send keys and values as they are, whatever format.key and format.value say.",
+		},
+		{
+			path: "outbox[].route", portable: true, omitEmpty: true,
 			doc: "Choose the topic from a field's value, like Debezium's EventRouter. An alternative to topic.",
 		},
-		{path: "outbox[].route.by", doc: "Column or field to route by. Empty: aggregate_type."},
-		{path: "outbox[].route.regex", doc: "Pattern (RE2) that has to match the whole value. Empty: (.*)."},
+		{path: "outbox[].route.by", portable: true, doc: "Column or field to route by. Empty: aggregate_type."},
+		{path: "outbox[].route.regex", portable: true, doc: "Pattern (RE2) that has to match the whole value. Empty: (.*)."},
 		{
-			path: "outbox[].route.replacement",
-			doc:  "The topic, with $1 or ${name} for the pattern's groups. Empty: outbox.event.$1.",
+			path: "outbox[].route.replacement", portable: true,
+			doc: "The topic, with $1 or ${name} for the pattern's groups. Empty: outbox.event.$1.",
 		},
 		{
-			path: "outbox[].published", omitEmpty: true,
+			path: "outbox[].published", portable: true, omitEmpty: true,
 			doc: "How a row shows that its event was sent. Default: published_at, or status in a documented layout.",
 		},
-		{path: "outbox[].published.column", doc: "The mark: a timestamp, boolean, text, enum or integer column."},
 		{
-			path: "outbox[].published.value",
-			doc:  "The value of a published row, which after: mark writes. Empty: any timestamp, or true.",
+			path: "outbox[].published.column", portable: true,
+			doc: "The mark: a timestamp, boolean, text, enum or integer column.",
 		},
-		{path: "outbox[].published.also", doc: "Further values that count as published."},
 		{
-			path: "outbox[].after", enum: []string{AfterKeep, AfterMark, AfterDelete}, def: AfterKeep,
+			path: "outbox[].published.value", portable: true,
+			doc: "The value of a published row, which after: mark writes. Empty: any timestamp, or true.",
+		},
+		{path: "outbox[].published.also", portable: true, doc: "Further values that count as published."},
+		{
+			path: "outbox[].after", portable: true, enum: []string{AfterKeep, AfterMark, AfterDelete}, def: AfterKeep,
 			doc: "What happens to a row once its event is in Kafka. keep: nothing. mark: set the column of " +
 				"published. delete: delete it. Polling needs mark or delete.",
 		},
 		{
-			path: "outbox[].snapshot", omitEmpty: true, enum: []string{OutboxPending, OutboxAll, OutboxNone},
+			path: "outbox[].snapshot", portable: true, omitEmpty: true, enum: []string{OutboxPending, OutboxAll, OutboxNone},
 			doc: "Which existing rows become events at the first start. pending (default): those not marked as " +
 				"published. all: every row. none: no row. Required if the table has rows and no mark. " +
 				"With snapshot.mode: never, no existing row is sent.",
 		},
 
-		{path: "topics", doc: "Where records go, and how a missing topic is created."},
-		{path: "topics.prefix", doc: "Value of {prefix}. Default: the name."},
+		{path: "topics", portable: true, doc: "Where records go, and how a missing topic is created."},
+		{path: "topics.prefix", portable: true, doc: "Value of {prefix}. Default: the name."},
 		{
-			path: "topics.table", def: "{prefix}.{schema}.{table}", walOnly: outboxOnly,
+			path: "topics.table", portable: true, def: "{prefix}.{schema}.{table}", walOnly: outboxOnly,
 			doc: "Template of a table's topic; {prefix}, {schema}, {table}. A name with characters that Kafka rejects " +
 				"is transliterated and gets a hash; with format.types debezium they become _.",
 		},
 		{
-			path: "topics.message", def: "{prefix}.message", walOnly: outboxOnly,
+			path: "topics.message", portable: true, def: "{prefix}.message", walOnly: outboxOnly,
 			doc: "Template of the logical messages' topic; {prefix}.",
 		},
 		{
-			path: "topics.schema-changes", walOnly: outboxOnly,
+			path: "topics.schema-changes", portable: true, walOnly: outboxOnly,
 			doc: "Topic for changes of the tables' columns; {prefix}. Empty: none.",
 		},
 		{
-			path: "topics.transactions", walOnly: noSlot,
+			path: "topics.transactions", portable: true, walOnly: noSlot,
 			doc: "Topic for one record per source transaction; {prefix}. Empty: none.",
 		},
-		{path: "topics.heartbeat", walOnly: noTransaction, doc: "Topic for heartbeats; {prefix}. Empty: none."},
 		{
-			path: "topics.added-values", walOnly: outboxOnly,
+			path: "topics.heartbeat", portable: true,
+			walOnly: noTransaction, doc: "Topic for heartbeats; {prefix}. Empty: none.",
+		},
+		{
+			path: "topics.added-values", portable: true, walOnly: outboxOnly,
 			doc: "A schema-change record has the value of an added column in older rows.",
 			later: []laterDefault{{
 				since: 2, rank: 12, value: true,
@@ -480,12 +504,12 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "topics.heartbeat-interval", min: "100ms", max: "24h", def: Duration(10 * time.Second),
+			path: "topics.heartbeat-interval", portable: true, min: "100ms", max: "24h", def: Duration(10 * time.Second),
 			walOnly: noTransaction,
 			doc:     "Time between heartbeats.",
 		},
 		{
-			path: "topics.partitions", min: "1", max: "100000", def: 6, reload: tuning,
+			path: "topics.partitions", portable: true, min: "1", max: "100000", def: 6, reload: tuning,
 			doc: "Partitions of a topic that is created.",
 		},
 		{
@@ -493,12 +517,12 @@ func specs() []spec {
 			doc: "Replicas of a topic that is created; -1: the broker's default.",
 		},
 		{
-			path: "topics.config", reload: tuning,
+			path: "topics.config", portable: true, reload: tuning,
 			doc: "Settings of a topic that is created, such as {min.insync.replicas: \"2\"}. Compaction does not " +
 				"apply to events, messages and dead letters.",
 		},
 		{
-			path: "topics.compact-after", min: "0s", max: "87600h", reload: tuning, walOnly: outboxOnly,
+			path: "topics.compact-after", portable: true, min: "0s", max: "87600h", reload: tuning, walOnly: outboxOnly,
 			doc: "New topics of tables with a key are compacted, and keep every change for at least this long. " +
 				"Entries of topics.config take precedence. 0s: off.",
 			later: []laterDefault{{
@@ -510,56 +534,66 @@ func specs() []spec {
 		},
 		{path: "topics.create", def: true, reload: tuning, doc: "Whether missing topics are created."},
 		{
-			path: "topics.max-outbox-topics", min: "1", max: "10000000", def: 10000, reload: tuning,
+			path: "topics.max-outbox-topics", portable: true, min: "1", max: "10000000", def: 10000, reload: tuning,
 			doc: "Topics that outbox templates and routes may create. An event for a further one is a dead letter.",
 		},
 		{
-			path: "topics.routes", reload: selection, walOnly: outboxOnly,
+			path: "topics.routes", portable: true, reload: selection, walOnly: outboxOnly,
 			doc: "Topics for the tables that match a pattern, also future ones. " +
 				"The first match replaces topics.table.",
 			tables: tableRule{syntax: TableRegexps, rank: 11},
 		},
-		{path: "topics.routes[].match", required: true, doc: "Regular expression (RE2) over the whole of schema.table."},
-		{path: "topics.routes[].topic", required: true, doc: "Template like topics.table; $1 is the first group of match."},
 		{
-			path: "topics.routes[].shared", enum: []string{SharedRefuse, SharedSourceInKey, SharedUniqueKeys},
+			path: "topics.routes[].match", portable: true,
+			required: true, doc: "Regular expression (RE2) over the whole of schema.table.",
+		},
+		{
+			path: "topics.routes[].topic", portable: true,
+			required: true, doc: "Template like topics.table; $1 is the first group of match.",
+		},
+		{
+			path: "topics.routes[].shared", portable: true, enum: []string{SharedRefuse, SharedSourceInKey, SharedUniqueKeys},
 			omitEmpty: true, doc: "Replaces topics.shared for these tables.",
 		},
-		{path: "topics.routes[].source", omitEmpty: true, doc: "Replaces topics.source for these tables; may use $1."},
 		{
-			path: "topics.shared", enum: []string{SharedRefuse, SharedSourceInKey, SharedUniqueKeys}, def: SharedRefuse,
+			path: "topics.routes[].source", portable: true,
+			omitEmpty: true, doc: "Replaces topics.source for these tables; may use $1.",
+		},
+		{
+			path: "topics.shared", portable: true,
+			enum: []string{SharedRefuse, SharedSourceInKey, SharedUniqueKeys}, def: SharedRefuse,
 			reload: selection,
 			doc: "If tables of this or other connectors have the same topic and key columns: refuse the later table, " +
 				"add the source to every key, or trust that no two tables ever have the same key.",
 		},
 		{
-			path: "topics.source-field", def: "__source", reload: selection, walOnly: outboxOnly,
+			path: "topics.source-field", portable: true, def: "__source", reload: selection, walOnly: outboxOnly,
 			doc: "Name of the field that source-in-key adds to keys.",
 		},
 		{
-			path: "topics.source", def: "{name}.{schema}.{table}", reload: selection, walOnly: outboxOnly,
+			path: "topics.source", portable: true, def: "{name}.{schema}.{table}", reload: selection, walOnly: outboxOnly,
 			doc: "Template of that field's value; {name}, {prefix}, {schema}, {table}.",
 		},
 		{
-			path: "topics.overrides", reload: selection, walOnly: outboxOnly,
+			path: "topics.overrides", portable: true, reload: selection, walOnly: outboxOnly,
 			doc: "By schema.table: its own topic, partitions, replication-factor and config; partition-by (key " +
 				"columns), partition-hash (murmur2 or java) and headers (header: column).",
 			tables: tableRule{syntax: TableNames, rank: 10},
 		},
 
-		{path: "format", doc: "What a record's value looks like."},
+		{path: "format", portable: true, doc: "What a record's value looks like."},
 		{
-			path: "format.value", enum: []string{"json", "avro", "json-schema", "protobuf"},
+			path: "format.value", portable: true, enum: []string{"json", "avro", "json-schema", "protobuf"},
 			planned: []string{"cloudevents"}, def: "json",
 			doc: "Encoding of values. All but json need schema-registry.",
 		},
 		{
-			path: "format.key", enum: []string{"json", "avro", "json-schema", "protobuf", "string"}, def: "json",
+			path: "format.key", portable: true, enum: []string{"json", "avro", "json-schema", "protobuf", "string"}, def: "json",
 			doc: "Encoding of keys. string: the text of a single key column.",
 		},
-		{path: "format.schema-registry", doc: "The schema registry for avro, json-schema and protobuf."},
+		{path: "format.schema-registry", portable: true, doc: "The schema registry for avro, json-schema and protobuf."},
 		{
-			path: "format.schema-registry.kind", omitEmpty: true, enum: []string{"confluent", RegistryGlue},
+			path: "format.schema-registry.kind", portable: true, omitEmpty: true, enum: []string{"confluent", RegistryGlue},
 			doc: "Its API and wire format: Confluent's (the default), or those of AWS Glue, for avro only.",
 		},
 		{path: "format.schema-registry.region", omitEmpty: true, doc: "Glue: the AWS region, if not that of the login."},
@@ -612,139 +646,147 @@ func specs() []spec {
 				"ca: only the authority.",
 		},
 		{
-			path: "format.schema-registry.subject", enum: []string{"topic", "record", "topic-record"}, def: "topic",
+			path: "format.schema-registry.subject", portable: true,
+			enum: []string{"topic", "record", "topic-record"}, def: "topic",
 			doc: "How subjects are named: TOPIC-key and TOPIC-value, the record's name, or TOPIC-RECORD.",
 		},
 		{
-			path: "format.schema-registry.compatibility", omitEmpty: true,
+			path: "format.schema-registry.compatibility", portable: true, omitEmpty: true,
 			doc: "Level, such as BACKWARD, that is set on a subject before a version is added. Empty: unchanged.",
 		},
 		{
-			path: "format.schema-registry.on-incompatible",
+			path: "format.schema-registry.on-incompatible", portable: true,
 			enum: []string{OnErrorStop, OnErrorDeadLetter, OnIncompatibleSetAside}, def: OnErrorStop,
 			doc: "If the registry rejects a schema: stop the connector, dead-letter the changes that need it, or " +
 				"set its table aside after source.hold.",
 		},
 		{
-			path: "format.kafka-connect", enum: []string{ConnectAuto, ConnectAlways, ConnectNever}, def: ConnectAuto,
+			path: "format.kafka-connect", portable: true,
+			enum: []string{ConnectAuto, ConnectAlways, ConnectNever}, def: ConnectAuto,
 			doc: "Whether json columns and truncates are written so that Kafka Connect's converters can read them. " +
 				"auto: for tables, unless the connector keeps an earlier form (docs/upgrade.md).",
 		},
 		{
-			path: "format.types", enum: []string{TypesPlain, TypesDebezium}, def: TypesPlain, walOnly: tableFormat,
+			path: "format.types", portable: true,
+			enum: []string{TypesPlain, TypesDebezium}, def: TypesPlain, walOnly: tableFormat,
 			doc: "How PostgreSQL's types appear in JSON. debezium: envelope, keys and values as Debezium's " +
 				"JsonConverter writes them.",
 		},
 		{
-			path: "format.envelope", def: true, walOnly: tableFormat,
+			path: "format.envelope", portable: true, def: true, walOnly: tableFormat,
 			doc: "true: before, after, op and source around the row. false: the row itself.",
 		},
 		{
-			path: "format.deletes", enum: []string{DeletesTombstone, DeletesField, DeletesRewrite},
+			path: "format.deletes", portable: true, enum: []string{DeletesTombstone, DeletesField, DeletesRewrite},
 			def: DeletesTombstone, walOnly: tableFormat,
 			doc: "How a delete is written if envelope is false: as a tombstone, or as a last value with " +
 				"\"__deleted\":true followed by the tombstone. rewrite: like field, but every row has " +
 				"\"__deleted\", as the string \"true\" or \"false\".",
 		},
 		{
-			path: "format.tombstones", def: true, walOnly: tableFormat,
+			path: "format.tombstones", portable: true, def: true, walOnly: tableFormat,
 			doc: "Whether a delete is followed by a tombstone, which lets compaction remove the key.",
 		},
 		{
-			path: "format.toast", enum: []string{TOASTOmit, TOASTMarker}, def: TOASTOmit, walOnly: tableFormat,
+			path: "format.toast", portable: true, enum: []string{TOASTOmit, TOASTMarker}, def: TOASTOmit, walOnly: tableFormat,
 			doc: "Unchanged TOAST values, which PostgreSQL does not send: leave the column out, or write toast-marker.",
 		},
 		{
-			path: "format.toast-marker", def: "__walrelay_unchanged", walOnly: tableFormat,
+			path: "format.toast-marker", portable: true, def: "__walrelay_unchanged", walOnly: tableFormat,
 			doc: "Placeholder for an unchanged TOAST value.",
 		},
 		{
-			path: "format.add-fields", walOnly: tableFormat,
+			path: "format.add-fields", portable: true, walOnly: tableFormat,
 			doc: "Fields of the envelope to add to each row if envelope is false, such as op or source.ts_ms. " +
 				"Use field:name to rename one.",
 		},
 		{
-			path: "format.add-fields-prefix", def: "__", walOnly: tableFormat,
+			path: "format.add-fields-prefix", portable: true, def: "__", walOnly: tableFormat,
 			doc: "Prefix of the names of added fields.",
 		},
 		{
-			path: "format.add-headers", walOnly: tableFormat,
+			path: "format.add-headers", portable: true, walOnly: tableFormat,
 			doc: "Fields of the envelope to add as headers, written like add-fields.",
 		},
 		{
-			path: "format.add-headers-prefix", def: "__", walOnly: tableFormat,
+			path: "format.add-headers-prefix", portable: true, def: "__", walOnly: tableFormat,
 			doc: "Prefix of the names of added headers.",
 		},
 		{
-			path: "format.version", walOnly: tableFormat,
+			path: "format.version", portable: true, walOnly: tableFormat,
 			doc: "Whether the records of tables have a version that grows with each record of a key.",
 		},
 		{
-			path: "format.changed-columns", walOnly: tableFormat,
+			path: "format.changed-columns", portable: true, walOnly: tableFormat,
 			doc: "Whether the header changed lists the columns that an update changed. Needs REPLICA IDENTITY FULL.",
 		},
 		{
-			path: "format.oversize", enum: []string{oversizeDeadLetter, oversizeTrim}, def: oversizeDeadLetter,
+			path: "format.oversize", portable: true, enum: []string{oversizeDeadLetter, oversizeTrim}, def: oversizeDeadLetter,
 			walOnly: tableFormat,
 			doc: "A row that is too large for its topic: make it a dead letter, " +
 				"or send it without its largest values.",
 		},
 		{
-			path: "format.debezium", walOnly: tableFormat,
+			path: "format.debezium", portable: true, walOnly: tableFormat,
 			doc: "Options for types debezium. The defaults are Debezium's.",
 		},
 		{
-			path: "format.debezium.decimal-handling", enum: []string{"precise", "string", "double"}, def: "precise",
+			path: "format.debezium.decimal-handling", portable: true,
+			enum: []string{"precise", "string", "double"}, def: "precise",
 			doc: "numeric and money. precise: base64 of the unscaled value.",
 		},
 		{
-			path: "format.debezium.time-precision",
+			path: "format.debezium.time-precision", portable: true,
 			enum: []string{"adaptive", "adaptive_time_microseconds", "connect", "isostring"}, def: "adaptive",
 			doc: "Dates and times without zone. adaptive: milliseconds up to a precision of 3, else microseconds; " +
 				"connect: milliseconds.",
 		},
 		{
-			path: "format.debezium.interval-handling", enum: []string{"numeric", "string"}, def: "numeric",
+			path: "format.debezium.interval-handling", portable: true, enum: []string{"numeric", "string"}, def: "numeric",
 			doc: "Intervals. numeric: microseconds, a month having 30.4375 days; string: ISO 8601.",
 		},
 		{
-			path: "format.debezium.binary-handling", enum: []string{"bytes", "base64", "base64-url-safe", "hex"},
+			path: "format.debezium.binary-handling", portable: true, enum: []string{"bytes", "base64", "base64-url-safe", "hex"},
 			def: "bytes",
 			doc: "bytea. bytes: base64, as in Kafka Connect's JSON.",
 		},
 		{
-			path: "format.debezium.hstore-handling", enum: []string{"json", "map"}, def: "json",
+			path: "format.debezium.hstore-handling", portable: true, enum: []string{"json", "map"}, def: "json",
 			doc: "hstore. json: a string that holds a JSON object; map: the object.",
 		},
 		{
-			path: "format.debezium.unavailable-value-placeholder", def: "__debezium_unavailable_value",
+			path: "format.debezium.unavailable-value-placeholder", portable: true, def: "__debezium_unavailable_value",
 			doc: "Placeholder for an unchanged TOAST value.",
 		},
-		{path: "format.debezium.schemas-enable", doc: "Whether each key and value includes its Kafka Connect schema."},
 		{
-			path: "format.debezium.context-headers", def: true,
+			path: "format.debezium.schemas-enable", portable: true,
+			doc: "Whether each key and value includes its Kafka Connect schema.",
+		},
+		{
+			path: "format.debezium.context-headers", portable: true, def: true,
 			doc: "Whether records have the four __debezium.context headers.",
 		},
 		{
-			path: "format.debezium.truncates", enum: []string{TruncatesNone, TruncatesOrdered, TruncatesPerPartition},
-			def: TruncatesNone,
+			path: "format.debezium.truncates", portable: true,
+			enum: []string{TruncatesNone, TruncatesOrdered, TruncatesPerPartition},
+			def:  TruncatesNone,
 			doc: "Truncate records. none: deletes instead; ordered: in topics with one partition; " +
 				"per-partition: in every partition, for its rows only.",
 		},
 		{
-			path: "format.debezium.transaction-metadata",
-			doc:  "Send Debezium's BEGIN and END records to topics.transactions, and fill the transaction block of changes.",
+			path: "format.debezium.transaction-metadata", portable: true,
+			doc: "Send Debezium's BEGIN and END records to topics.transactions, and fill the transaction block of changes.",
 		},
 		{
-			path: "format.debezium.propagate-columns",
-			doc:  "Columns whose schemas get their type, length and scale: regular expressions over schema.table.column.",
+			path: "format.debezium.propagate-columns", portable: true,
+			doc: "Columns whose schemas get their type, length and scale: regular expressions over schema.table.column.",
 		},
 		{
-			path: "format.debezium.propagate-types",
-			doc:  "Like propagate-columns, but the expressions match schema.table.type.",
+			path: "format.debezium.propagate-types", portable: true,
+			doc: "Like propagate-columns, but the expressions match schema.table.type.",
 		},
 
-		{path: "kafka", doc: "Kafka connection and producer identity."},
+		{path: "kafka", portable: true, doc: "Kafka connection and producer identity."},
 		{
 			path: "kafka.brokers", required: true, ifMissing: "write at least one, such as [127.0.0.1:9092]",
 			reload: address,
@@ -796,7 +838,7 @@ func specs() []spec {
 		},
 		{path: "kafka.sasl.extensions", omitEmpty: true, doc: "SASL extensions of oauthbearer."},
 		{
-			path: "kafka.compression", enum: []string{"none", "gzip", "snappy", "lz4", "zstd"}, def: "lz4",
+			path: "kafka.compression", portable: true, enum: []string{"none", "gzip", "snappy", "lz4", "zstd"}, def: "lz4",
 			reload: tuning,
 			doc:    "Compression of record batches.",
 		},
@@ -849,11 +891,11 @@ func specs() []spec {
 		},
 
 		{
-			path: "audit", walOnly: "it delivers at least once, so topics and tables cannot be compared exactly",
+			path: "audit", portable: true, walOnly: "it delivers at least once, so topics and tables cannot be compared exactly",
 			doc: "Comparison of topics with tables, beside the stream.",
 		},
 		{
-			path: "audit.enabled", reload: tuning,
+			path: "audit.enabled", portable: true, reload: tuning,
 			doc: "Compare all tables with their topics, again and again.",
 			later: []laterDefault{{
 				since: 2, rank: 13, value: true, effect: "the audit compares tables with their topics",
@@ -865,15 +907,15 @@ func specs() []spec {
 				"quarter. An outage counts as at most 12 seconds.",
 		},
 		{
-			path: "audit.repair", reload: tuning,
+			path: "audit.repair", portable: true, reload: tuning,
 			doc: "Send the rows and deletes that the audit finds wrong. Never outbox events.",
 		},
 		{
-			path: "audit.repair-limit", min: "1", max: "2000000000", def: 10000, reload: tuning,
+			path: "audit.repair-limit", portable: true, min: "1", max: "2000000000", def: 10000, reload: tuning,
 			doc: "A table with more differing rows is not repaired, by the audit or by walrelay verify --repair.",
 		},
 		{
-			path: "audit.interval", min: "0", max: "8760h", reload: tuning,
+			path: "audit.interval", portable: true, min: "0", max: "8760h", reload: tuning,
 			doc: "Time between two comparisons of a table, also across restarts. 0: round after round.",
 			later: []laterDefault{{
 				since: 2, rank: 14, value: Duration(24 * time.Hour), fits: leavesAuditOpen,
@@ -881,7 +923,7 @@ func specs() []spec {
 			}},
 		},
 		{
-			path: "audit.limited", reload: tuning,
+			path: "audit.limited", portable: true, reload: tuning,
 			doc: "Leave out the tables and topics above snapshot.reread-limit.",
 			later: []laterDefault{{
 				since: 2, rank: 15, value: true, fits: leavesAuditOpen,
@@ -889,19 +931,23 @@ func specs() []spec {
 			}},
 		},
 
-		{path: "dead-letter", doc: "Handling of changes that cannot be converted to records."},
-		{path: "dead-letter.topic", def: "{prefix}.dead-letter", doc: "Template of the dead-letter topic; {prefix}."},
+		{path: "dead-letter", portable: true, doc: "Handling of changes that cannot be converted to records."},
 		{
-			path: "dead-letter.on", enum: []string{"oversize", "route", "encode", "malformed"},
+			path: "dead-letter.topic", portable: true,
+			def: "{prefix}.dead-letter", doc: "Template of the dead-letter topic; {prefix}.",
+		},
+		{
+			path: "dead-letter.on", portable: true, enum: []string{"oversize", "route", "encode", "malformed"},
 			def: []string{"oversize", "route", "encode", "malformed"},
 			doc: "Kinds of failure that may be dead-lettered; any other one stops the connector.",
 		},
 		{
-			path: "dead-letter.on-error", enum: []string{OnErrorDeadLetter, OnErrorStop}, def: OnErrorDeadLetter,
+			path: "dead-letter.on-error", portable: true, enum: []string{OnErrorDeadLetter, OnErrorStop}, def: OnErrorDeadLetter,
 			doc: "dead-letter: write the failed change to the topic and continue. stop: stop the connector.",
 		},
 		{
-			path: "dead-letter.events", enum: []string{EventsOnError, EventsWait}, def: EventsOnError, reload: tuning,
+			path: "dead-letter.events", portable: true,
+			enum: []string{EventsOnError, EventsWait}, def: EventsOnError, reload: tuning,
 			doc: "An outbox event that cannot be delivered. on-error: it is treated like any change. wait: it waits " +
 				"with all that follows, until its cause is fixed or walrelay outbox skip makes it a dead letter.",
 			later: []laterDefault{{

@@ -14,41 +14,22 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
+// TemporarySlotPrefix begins the slot names of walrelay dev, and no default name.
+const TemporarySlotPrefix = "walrelaydev_"
+
 // portableSalt replaces the secret of each hmac-sha256 mask.
 const portableSalt = "the public salt of walrelay dev"
 
-// portableKeys returns the keys of the mapping at path that decide what is sent, and in which form. None is an address,
-// a login, a command or a file, and none depends on the size of a cluster.
-func portableKeys(path string) []string {
-	return strings.Fields(map[string]string{
-		"": "name defaults source snapshot outbox topics format kafka audit dead-letter",
-		"source": `tables columns secrets unlisted messages keyless children keys rows skip toast mode skip-unchanged
-			dropped-partitions detached-partitions context-prefix signal-table replica-identity`,
-		"source.columns.*":        "include exclude mask gone",
-		"source.skip-unchanged.*": "ignore",
-		"snapshot":                "mode exclude rows old-records reread-limit delete-limit",
-		"outbox[]": `table message-prefix topic key partition format cloudevents null-payload columns headers
-			headers-from header-names header-values decode where envelope json-strings json-key binary-key
-			event-router raw route published after snapshot`,
-		"outbox[].route":     "by regex replacement",
-		"outbox[].published": "column value also",
-		"topics": `prefix table message schema-changes transactions heartbeat added-values heartbeat-interval
-			partitions config compact-after max-outbox-topics routes shared source-field source overrides`,
-		"topics.routes[]":    "match topic shared source",
-		"topics.overrides.*": "topic partitions config partition-by partition-hash headers",
-		"format": `value key schema-registry kafka-connect types envelope deletes tombstones toast toast-marker
-			add-fields add-fields-prefix add-headers add-headers-prefix version changed-columns oversize debezium`,
-		"format.schema-registry": "kind subject compatibility on-incompatible",
-		"format.debezium": `decimal-handling time-precision interval-handling binary-handling hstore-handling
-			unavailable-value-placeholder schemas-enable context-headers truncates transaction-metadata
-			propagate-columns propagate-types`,
-		"kafka":       "compression",
-		"audit":       "enabled repair repair-limit interval limited",
-		"dead-letter": "topic on on-error events",
-	}[path])
+// isPortable reports whether walrelay dev takes the key at path. The keys of an entry, as in topics.overrides.*.topic,
+// have no spec.
+func (t table) isPortable(path string) bool {
+	if outer, key, inEntry := strings.Cut(path, ".*."); inEntry {
+		return t.at(outer).portable && key != "replication-factor"
+	}
+	return t.at(path).portable
 }
 
-// Portable rewrites a file for the servers of walrelay dev. It keeps only portableKeys, and then adds the values in
+// Portable rewrites a file for the servers of walrelay dev. It keeps only portable keys, and then adds the values in
 // set, by paths such as source.dsn or outbox.0.snapshot. It returns the new file, which has no references, and its
 // configuration. It opens no file, and looks up only the variables of the keys that it keeps. Its errors are those of
 // Parse, with the lines of data.
@@ -137,7 +118,7 @@ func (d *decoder) portableEntry(key string, n *yaml.Node, path string, t, elemen
 	if i < 0 {
 		return n // decoding refuses the unknown key
 	}
-	if !slices.Contains(portableKeys(path), key) {
+	if !d.table.isPortable(join(path, key)) {
 		return nil
 	}
 	return d.portable(n, join(path, key), fields[i].value.Type())

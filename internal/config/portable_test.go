@@ -30,9 +30,9 @@ func TestEachKeyIsPortableOrNot(t *testing.T) {
 			walk(path+".*", typ.Elem())
 		case isGroup(typ):
 			for _, f := range fieldsOf(reflect.Zero(typ)) {
-				key, taken := join(path, f.key), slices.Contains(portableKeys(path), f.key)
+				key, taken := join(path, f.key), newTable().isPortable(join(path, f.key))
 				if taken == slices.Contains(strings.Fields(notPortable), key) {
-					t.Errorf("may walrelay dev take %s from production? List it in portableKeys or in notPortable", key)
+					t.Errorf("may walrelay dev take %s from production? Declare it portable, or add it to notPortable", key)
 				}
 				if taken {
 					walk(key, f.value.Type())
