@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -31,13 +32,13 @@ func (t *trial) readFirstStart(ctx context.Context) (Report, error) {
 }
 
 // compareFirstStarts reports what the migration outdates in the file, as by dropping a hidden column. A connector with
-// a checkpoint continues. But CI has none, so its check of the next migration would fail.
+// a checkpoint continues. But CI keeps none, so its check of the next migration would fail.
 func (t *trial) compareFirstStarts(before, after Report) {
 	if t.found.Count(Problem) > 0 {
 		return // a first start would repeat those problems in other words
 	}
 	status := Warning
-	if t.facts.Checkpoint.IsZero() {
+	if t.facts.Checkpoint.IsZero() || strings.HasPrefix(t.o.Slot, config.TemporarySlotPrefix) {
 		status = Problem
 	}
 	for _, f := range after {

@@ -54,7 +54,7 @@ func (s *servers) start(ctx context.Context, o Options, c config.Config) error {
 	s.closers = append(s.closers, s.reserved.Close, func() error { return os.RemoveAll(dir) })
 	s.configFile = filepath.Join(dir, "walrelay.yaml")
 	if c.Source.Mode != config.ModePolling {
-		s.slot = "walrelay_dev_" + strings.ToLower(rand.Text()[:8])
+		s.slot = config.TemporarySlotPrefix + strings.ToLower(rand.Text()[:8])
 	}
 	ports, err := s.choosePorts(o)
 	if err != nil {

@@ -146,7 +146,7 @@ WHERE database = current_database()`
 		`sh -c 'trap "echo worker stopped; exit" TERM; echo working; tail -f /dev/null & wait' &
 trap 'wait; exit 5' TERM; wait`)
 	d.await("working")
-	u.sh(4, dev+"--setup 'touch ran' -- true", "another connector", "slot walrelay_dev_")
+	u.sh(4, dev+"--setup 'touch ran' -- true", "another connector", "slot walrelaydev_")
 	u.sh(0, "test ! -e ran")
 	d.Term()
 	if code := d.Wait(longTimeout); code != 5 || !strings.Contains(d.Stdout(), "worker stopped") {

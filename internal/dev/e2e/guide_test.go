@@ -195,3 +195,11 @@ func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {
 	r.write("next.sql", "ALTER TABLE outbox RENAME payload TO contents")
 	r.sh(0, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0])
 }
+
+// The connector of dev has a checkpoint, but the next job has none, and would fail for a migration that is harmless.
+func TestTheGuidesJobFailsTheMigrationThatOutdatesTheFile(t *testing.T) {
+	t.Parallel()
+	r := startCIJob(t, ", columns: {public.customers: {exclude: [name]}}", "")
+	r.write("next.sql", "ALTER TABLE customers DROP name")
+	r.sh(3, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0], "fails without a checkpoint")
+}
