@@ -11,12 +11,12 @@ import (
 // The role owns no table, so it cannot replace a row filter or a column list by itself.
 func TestNothingIsDroppedWhileAPublicationIsNarrowerThanTheFile(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, "a narrowed outbox stops the start; set 2 sets it aside, and sends what is published")
 	const run = "walrelay run -c c.yaml --until-caught-up"
 	u, name, records, fix := startWithScript(t)
 	configure := func(rows string) {
+		// With events: wait, a narrowed outbox is only set aside, and the run exits with 0.
 		u.configure(name, ", tables: [public.orders], publication: p"+rows, "",
-			"outbox: [{table: public.outbox, topic: '{prefix}.e', snapshot: none}]")
+			"dead-letter: {events: on-error}\noutbox: [{table: public.outbox, topic: '{prefix}.e', snapshot: none}]")
 	}
 	configure(", rows: {public.orders: 'id > 1'}")
 	if harness.DefaultMajor(t) < 15 {
