@@ -38,6 +38,7 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 				CREATE TABLE events (id uuid DEFAULT gen_random_uuid(), event_type text, payload pair);
 				CREATE TABLE brief (id int PRIMARY KEY, note text)`)
 			b.allowDeadEvents()
+			b.set("source.secrets", "send") // only the entries may hide a column
 			b.set("source.detached-partitions", "capture")
 			columns := yamlMap{}
 			for _, table := range []string{"root", "col", "tab", "lent", "harmless", "swap"} {

@@ -221,7 +221,7 @@ func (f *failover) prove() {
 	// The leader is not ready while its walsender waits for a returning standby, so the phase must tell them apart.
 	harness.WaitFor(f.t, "an instance that stands by", harness.DefaultTimeout, func() (bool, error) {
 		slices.Reverse(f.instances)
-		return f.metrics(f.instances[1])[`walrelay_state{phase="standby"}`] == 1, nil
+		return f.instances[1].Admin().Metrics()[`walrelay_state{phase="standby"}`] == 1, nil
 	})
 	f.step("SIGKILL for the instance that streams")
 	f.instances[0].Kill()
