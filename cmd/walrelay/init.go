@@ -174,6 +174,9 @@ func (a *app) draft(ctx context.Context, f initFlags) (d scaffold.Draft, passwor
 	if err := d.SetOutbox(ctx, conn, splitList(ask(f.outbox, "Outbox tables", d.Outbox...))); err != nil {
 		return d, "", err
 	}
+	if f.job.value == scaffold.ForEvents && len(d.Outbox) == 0 {
+		return d, "", &exitError{exitUsage, errors.New("--for events has no outbox; name its table with --outbox")}
+	}
 	d.AskAfter(func(question, suggestion string) string { return ask("", question, suggestion) })
 	if err := d.ChooseColumns(ctx, conn, f.exact); err != nil {
 		return d, "", err

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/secretname"
 	"github.com/walrelay/walrelay/internal/config"
@@ -32,6 +35,11 @@ func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn, exact
 		for i, c := range columns[t.oid] {
 			columns[t.oid][i].Secret = c.Secret || secretname.MatchesInTable(t.Name, c.Name, c.Category)
 		}
+	}
+	if err := followForeignKeys(ctx, conn, columns); err != nil {
+		return err
+	}
+	for _, t := range tables {
 		t.hasVirtualColumn = slices.ContainsFunc(columns[t.oid], func(c survey.Column) bool { return c.Virtual })
 		entry, caution := survey.FirstEntry(t.String(), columns[t.oid], exact), ""
 		for _, c := range columns[t.oid] {
@@ -43,6 +51,44 @@ func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn, exact
 		}
 		if entry != "" {
 			d.hiding = append(d.hiding, entry+caution)
+		}
+	}
+	return nil
+}
+
+const foreignKeysSQL = `
+SELECT a.attrelid, a.attname, r.attrelid, r.attname
+  FROM pg_catalog.pg_constraint c, unnest(c.conkey, c.confkey) k (own, referenced),
+       pg_catalog.pg_attribute a, pg_catalog.pg_attribute r
+ WHERE c.contype = 'f' AND (a.attrelid, a.attnum, r.attrelid, r.attnum) = (c.conrelid, k.own, c.confrelid, k.referenced)`
+
+type foreignKeyColumn struct {
+	Table        uint32
+	Column       string
+	TargetTable  uint32
+	TargetColumn string
+}
+
+// followForeignKeys marks each column that references a secret, because it has the same values. One that references a
+// key is masked like that key, so the topics can still be joined.
+func followForeignKeys(ctx context.Context, conn *replication.Conn, columns map[uint32][]survey.Column) error {
+	links, err := pgx.CollectRows(catalogsql.Query(ctx, conn, foreignKeysSQL), pgx.RowToStructByPos[foreignKeyColumn])
+	if err != nil {
+		return fmt.Errorf("read foreign keys: %w", err)
+	}
+	find := func(table uint32, name string) *survey.Column {
+		if i := slices.IndexFunc(columns[table], func(c survey.Column) bool { return c.Name == name }); i >= 0 {
+			return &columns[table][i]
+		}
+		return nil
+	}
+	for changed := true; changed; {
+		changed = false
+		for _, link := range links {
+			own, target := find(link.Table, link.Column), find(link.TargetTable, link.TargetColumn)
+			if own != nil && target != nil && target.Secret && !own.Secret {
+				own.Secret, own.Key, changed = true, own.Key || target.Key, true
+			}
 		}
 	}
 	return nil

@@ -33,10 +33,13 @@ func TestTheFileOfInitWorksForAnApplicationsSchema(t *testing.T) {
 	u.pg.Exec(`CREATE UNLOGGED TABLE peers (name text PRIMARY KEY);
 CREATE TABLE api_keys (id int PRIMARY KEY, value text); INSERT INTO api_keys VALUES (1, 'hunter2');
 CREATE TABLE authtoken_token (key text PRIMARY KEY); INSERT INTO authtoken_token VALUES ('hunter2');
+CREATE TABLE devices (id int PRIMARY KEY, login text REFERENCES authtoken_token);
+INSERT INTO devices VALUES (1, 'hunter2');
 CREATE SCHEMA extensions; CREATE EXTENSION citext SCHEMA extensions;
 CREATE SCHEMA kinds; CREATE TYPE kinds.pair AS (a int, b int); CREATE DOMAIN place AS kinds.pair;
 CREATE TABLE handles (name extensions.citext, at place, PRIMARY KEY (name, at));
 INSERT INTO handles SELECT 'N' || g, ROW(g, g)::place FROM generate_series(1, 30) g; DELETE FROM outbox`)
+	u.sh(2, u.initCommand("--for events --outbox none"), "name its table with --outbox")
 	said := u.sh(3, u.initCommand("--name "+name+" 2>&1"), "is a guess", "excludes unlogged tables")
 	file := u.sh(0, "cat c.yaml")
 	if n := strings.Count(said+file, "repeat init"); n != 1 {
@@ -46,7 +49,7 @@ INSERT INTO handles SELECT 'N' || g, ROW(g, g)::place FROM generate_series(1, 30
 	fix()
 	u.catchUpWithoutAdmin()
 	u.sh(0, "walrelay check -c c.yaml; walrelay verify -c c.yaml", "public.handles: equal: 30 rows")
-	for _, table := range []string{"api_keys", "authtoken_token"} {
+	for _, table := range []string{"api_keys", "authtoken_token", "devices"} {
 		if strings.Contains(u.sh(0, "walrelay tail -c c.yaml -o json "+table, `"op":"r"`), "hunter2") {
 			t.Errorf("the secret of %s was sent", table)
 		}
