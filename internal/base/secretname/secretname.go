@@ -22,7 +22,7 @@ var (
 	secretNumberName = regexp.MustCompile(`(^|_)(` + secretNumber + `)$`)
 )
 
-// Only init uses these names, and it writes its result into the file. So a new one changes no running connector.
+// Only init and check use these names, so a new one changes no running connector.
 var (
 	secretTable = regexp.MustCompile(`(token|secret|credential|password|` +
 		`(api|access|app|application|auth|client|license|private|secret|signing|encryption)_?key)s?(_store|_entity)?$`)

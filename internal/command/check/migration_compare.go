@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/secretname"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -41,6 +42,7 @@ func (t *trial) compare(before, after schema) {
 	for _, table := range after.preview.Tables {
 		if before.relations[table.OID] == nil {
 			t.add(OK, "table %s is new, and the configuration selects it", table)
+			t.reportTokens(after.preview, after.relations[table.OID])
 		}
 	}
 }
@@ -68,7 +70,11 @@ func (t *trial) compareTable(name string, was, is *replication.Relation) {
 	}
 	for _, c := range was.Columns {
 		if i := slices.IndexFunc(is.Columns, func(n replication.Column) bool { return n.Name == c.Name }); i < 0 {
-			t.add(Warning, "column %s of %s is dropped or renamed; check its consumers", c.Name, name)
+			f := t.add(Warning, "column %s of %s is dropped or renamed; check its consumers", c.Name, name)
+			if t.o.isOutbox(name) {
+				f.Remedy = "if events use a renamed column, write its new name under outbox[].columns after the " +
+					"migration; the connector remembers the rename, but the next check in CI does not"
+			}
 		} else if is.Columns[i].TypeOID != c.TypeOID {
 			t.add(Warning, "column %s of %s changes its type; check its consumers", c.Name, name)
 		}
@@ -85,6 +91,22 @@ func (t *trial) reportNewColumns(after survey.Preview, was, is *replication.Rela
 	if len(added) > 0 && !t.o.isOutbox(table) {
 		t.add(OK, "table %s gets the columns (%s); if one is private, list it under exclude and gone in "+
 			"source.columns, and reload before you migrate", table, strings.Join(added, ", "))
+	}
+}
+
+// reportTokens warns about the columns of a new table that init would hide, and that no connector withholds.
+func (t *trial) reportTokens(after survey.Preview, rel *replication.Relation) {
+	if rel == nil {
+		return
+	}
+	const textCategory = "S" // a Relation has no categories, and a needless warning does no harm
+	table, names := rel.Schema+"."+rel.Name, columnNames(rel)
+	rules := after.Columns.Of(rel.OID, table, names)
+	for _, name := range names {
+		if secretname.MatchesInTable(rel.Name, name, textCategory) && !rules.Hides(name) {
+			t.add(Warning, "column %s of the new table %s looks like a secret, and will be sent in clear", name, table).
+				Remedy = "exclude or mask it in source.columns, list it under gone too, and reload before you migrate"
+		}
 	}
 }
 

@@ -98,7 +98,9 @@ func (s *section) addPreview(p survey.Preview) {
 // publish tables: only on a published table does the trial show whether the application's writes keep working.
 func (s *section) addIdentity(c identity.Change) {
 	if c.Obstacle == "" {
-		s.add(Warning, "walrelay run applies source.replica-identity with: %s", c.SQL)
+		f := s.add(Warning, "walrelay run applies source.replica-identity with: %s", c.SQL)
+		_, f.kind, _ = strings.Cut(c.SQL, " REPLICA ")
+		f.subject = c.Table
 		return
 	}
 	f := s.add(Warning, "%s", c.Warning())

@@ -199,7 +199,12 @@ func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {
 // The connector of dev has a checkpoint, but the next job has none, and would fail for a migration that is harmless.
 func TestTheGuidesJobFailsTheMigrationThatOutdatesTheFile(t *testing.T) {
 	t.Parallel()
-	r := startCIJob(t, ", columns: {public.customers: {exclude: [name]}}", "")
-	r.write("next.sql", "ALTER TABLE customers DROP name")
-	r.sh(3, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0], "fails without a checkpoint")
+	r := startCIJob(t, ", columns: {public.customers: {exclude: [name]}, public.api_keys: {exclude: [value], gone: [value]}}", "")
+	r.write("next.sql", `ALTER TABLE customers DROP name; ALTER TABLE outbox RENAME payload TO contents;
+CREATE TABLE api_tokens (n int PRIMARY KEY, key text); CREATE TABLE api_keys (id int PRIMARY KEY, value text)`)
+	report := r.sh(3, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0], "fails without a checkpoint",
+		"write its new name", "public.api_tokens looks like a secret")
+	if strings.Contains(report, "public.api_keys looks like") {
+		t.Error("the warning outlasts its remedy")
+	}
 }
