@@ -41,7 +41,7 @@ has free ports, runs the command once the connector streams, and exits with its 
 --setup and the command get DATABASE_URL, KAFKA_BROKERS and WALRELAY_CONFIG.
 
 From -c, dev takes tables, outboxes and formats, but no address, login or command.`,
-		Example: `  walrelay dev --setup 'psql "$DATABASE_URL" -f schema.sql'
+		Example: `  walrelay dev --setup 'psql -v ON_ERROR_STOP=1 -f schema.sql'
   walrelay dev -c production.yaml --setup 'alembic upgrade head' -- pytest`,
 		Args: validateDevArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {

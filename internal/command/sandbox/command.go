@@ -7,22 +7,28 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"syscall"
 
-	"golang.org/x/term"
+	"golang.org/x/sys/unix"
 
 	"github.com/walrelay/walrelay/internal/command/demo/child"
 )
 
 // runCommand runs a command of the user until it or ctx ends, and returns its exit code as a shell would.
 //
-// On a terminal, the command stays in our process group: a debugger can read from the terminal, and Ctrl-C reaches all
-// its processes. Otherwise the command gets a group of its own, which ends with it.
-func runCommand(ctx context.Context, args, env []string, stdout, stderr io.Writer) (int, error) {
-	interactive := term.IsTerminal(int(os.Stdin.Fd()))
+// The command gets a process group of its own, which ends with it. As in a shell, that group also gets the terminal,
+// so the command decides what Ctrl-C means.
+func runCommand(ctx context.Context, args, env []string, stdout, stderr io.Writer) (code int, err error) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = env, os.Stdin, stdout, stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !interactive}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if inForeground() {
+		// The command inherits this. After Ctrl-Z nobody would resume it, and SIGTTOU would stop takeTerminalBack.
+		signal.Ignore(syscall.SIGTSTP, syscall.SIGTTOU)
+		cmd.SysProcAttr.Foreground, cmd.SysProcAttr.Ctty = true, syscall.Stdin
+		defer func() { err = errors.Join(err, takeTerminalBack()) }()
+	}
 	p, err := child.Start(cmd, child.Identity{}, syscall.SIGKILL)
 	if err != nil {
 		return 0, fmt.Errorf("%w; name a program and its arguments after --, or write -- sh -c 'SCRIPT'", err)
@@ -35,7 +41,7 @@ func runCommand(ctx context.Context, args, env []string, stdout, stderr io.Write
 			err = errors.Join(err, p.End(syscall.SIGTERM, stopGrace))
 		}
 	}
-	code := p.ExitCode()
+	code = p.ExitCode()
 	if status := cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
 		code = 128 + int(status.Signal())
 	}
@@ -46,6 +52,19 @@ func runCommand(ctx context.Context, args, env []string, stdout, stderr io.Write
 func signalGroup(p *child.Process, sig syscall.Signal) error {
 	if err := syscall.Kill(-p.PID(), sig); err != nil && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("stop the command's processes: %w", err)
+	}
+	return nil
+}
+
+// inForeground reports whether standard input is a terminal that sends its keys to our process group.
+func inForeground() bool {
+	group, err := unix.IoctlGetInt(syscall.Stdin, unix.TIOCGPGRP)
+	return err == nil && group == syscall.Getpgrp()
+}
+
+func takeTerminalBack() error {
+	if err := unix.IoctlSetPointerInt(syscall.Stdin, unix.TIOCSPGRP, syscall.Getpgrp()); err != nil {
+		return fmt.Errorf("take the terminal back from the command: %w", err)
 	}
 	return nil
 }

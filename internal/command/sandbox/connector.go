@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -48,6 +49,10 @@ func (v *supervisor) start(ctx context.Context) (err error) {
 	}
 	if err != nil && !errors.Is(err, errReading) {
 		return fmt.Errorf("the connector does not stream after %s: %w; see its log above", startTimeout, err)
+	}
+	for _, o := range v.config.Outbox {
+		v.o.Notify(fmt.Sprintf("the events of %s go to %s", cmp.Or(o.Table, o.Prefix),
+			cmp.Or(o.Topic, o.Route.Replacement, "their default topics; walrelay tail shows them")))
 	}
 	v.o.Notify("the connector is streaming; its status page is " + page)
 	return nil

@@ -17,6 +17,8 @@ import (
 // databaseTimeout limits the work on one connection.
 const databaseTimeout = 30 * time.Second
 
+const codeInvalidPassword = "28P01"
+
 // withDatabase calls f with a new connection. One that stays open would block the application's DROP DATABASE.
 func (s *servers) withDatabase(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, databaseTimeout)
@@ -31,7 +33,10 @@ func (s *servers) withDatabase(ctx context.Context, f func(context.Context, *pgx
 // useDatabase uses the developer's database instead of a temporary one.
 func (s *servers) useDatabase(ctx context.Context, dsn string) error {
 	s.dsn = dsn
-	if err := s.withDatabase(ctx, refuseOtherConnectors); err != nil {
+	err := s.withDatabase(ctx, refuseOtherConnectors)
+	if replication.HasCode(err, codeInvalidPassword) {
+		return fmt.Errorf("--dsn: %w; dev reads no variables, so put the password into --dsn or ~/.pgpass", err)
+	} else if err != nil {
 		return fmt.Errorf("--dsn: %w", err)
 	}
 	s.closers = append(s.closers, func() error {

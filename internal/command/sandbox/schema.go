@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -55,6 +56,14 @@ func (s schema) replaces(old schema, c config.Config) bool {
 		return true
 	}
 	return len(old) > 0 && !slices.ContainsFunc(old, s.has)
+}
+
+// adds reports whether c selects a table that is not in old, or was created again since.
+func (s schema) adds(old schema, c config.Config) bool {
+	return slices.ContainsFunc(s, func(t table) bool {
+		namespace, name, _ := strings.Cut(t.Name, ".")
+		return c.Source.Capture(namespace, name) && !old.has(t)
+	})
 }
 
 // hasOnlyNewKeyedTables reports whether an outbox entry has tables, each with a primary key and none of them in old.

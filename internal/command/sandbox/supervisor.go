@@ -96,12 +96,14 @@ func (v *supervisor) adapt(ctx context.Context, now schema) error {
 	if err != nil {
 		return err
 	}
+	// A running connector finds a new table only with its next catalog polls, which is too late for a test.
+	hasNewTable := now.adds(v.handled, c)
 	v.handled = now
-	if slices.Equal(outboxTables(c), outboxTables(v.config)) && reflect.DeepEqual(c.Source, v.config.Source) {
+	if !hasNewTable && slices.Equal(outboxTables(c), outboxTables(v.config)) && reflect.DeepEqual(c.Source, v.config.Source) {
 		return nil
 	}
 	// With its checkpoint, the connector neither repeats nor skips an event of the other outboxes.
-	v.o.Notify("the outboxes or hidden columns have changed; restarting the connector")
+	v.o.Notify("the tables or hidden columns have changed; restarting the connector")
 	if err := errors.Join(v.stop(), v.configure(ctx, now)); err != nil {
 		return err
 	}

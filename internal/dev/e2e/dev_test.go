@@ -95,8 +95,10 @@ func TestDevRunsACommandWithProductionsFile(t *testing.T) {
 	u.write("c.yaml", productionFile(`, columns: {public.users: {mask: {mail: {hmac-sha256: "${file:missing}"}}}}`,
 		`format: {value: avro, schema-registry: {url: "https://nowhere..invalid", token: "${NOT_SET}"}}`))
 	u.write("schema.sql", "CREATE TABLE users (id int PRIMARY KEY, mail text); INSERT INTO users VALUES (7, 'a@b')")
-	u.write("test.sh",
-		`echo "$WALRELAY_CONFIG"; walrelay verify >&2; curl -sS "$SCHEMA_REGISTRY_URL/subjects" >&2; exit 2`)
+	// The status shows the end of a read before its commit, and verify refuses until then.
+	u.write("test.sh", `echo "$WALRELAY_CONFIG"
+for attempt in $(seq 30); do walrelay verify >&2 && break; test $? = 4; done
+curl -sS "$SCHEMA_REGISTRY_URL/subjects" >&2; exit 2`)
 	out := u.sh(2, withWalrelayInPath+"export PGSERVICE=missing PGSSLMODE=verify-full PGOPTIONS=--wrong; "+
 		"walrelay dev -c c.yaml --setup 'psql -f schema.sql' -- sh -e test.sh",
 		"public.users: equal: 1 row", "shop.public.users-value", "is not Kafka")
@@ -116,6 +118,12 @@ func TestDevFollowsTheSchema(t *testing.T) {
 	d.await("record beside")
 	d.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TABLE outbox" + devOutbox + devEvent("outbox", "anew"))
 	d.await("record anew")
+	restarts := strings.Count(d.Stderr(), "restarting")
+	d.sql("CREATE TABLE notes (body text PRIMARY KEY); INSERT INTO notes VALUES ('in-a-new-table')")
+	d.await("in-a-new-table")
+	harness.WaitFor(t, "a restart for the new table", longTimeout, func() (bool, error) {
+		return strings.Count(d.Stderr(), "restarting") > restarts, nil
+	})
 	if n := strings.Count(d.Stdout(), "> record"); n != 4 {
 		t.Errorf("%d records for 4 events:\n%s", n, d.Stdout())
 	}
@@ -136,6 +144,7 @@ WHERE database = current_database()`
 
 	u.sh(1, dev+`--setup 'echo "$WALRELAY_CONFIG" >path; exit 9' -- touch ran`, "--setup failed with exit code 9")
 	requireDevRemoved(t, u.sh(0, "test ! -e ran; cat path"))
+	u.sh(0, "! walrelay dev --dsn '"+u.dsn+"' -- true", "put the password into --dsn")
 	u.sh(1, dev+"--servers-only -- ./missing", "name a program")
 	u.sh(0, dev+`--servers-only -- psql -Atc "SELECT 'publications: ' || count(*) FROM pg_publication"`, "publications: 0")
 	u.write("c.yaml", productionFile("", "outbox: [{table: public.missing}]"))
