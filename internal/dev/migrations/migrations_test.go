@@ -89,7 +89,8 @@ func TestMigrationsNeedNobody(t *testing.T) {
 	for _, s := range steps[:earlier] {
 		a.migrate(s)
 	}
-	config := a.Config("topics: {partitions: 1}")
+	// Otherwise a table whose key is named like a secret would wait for a decision, as it should.
+	config := a.Config("  secrets: send\ntopics: {partitions: 1}")
 	a.setUp(config)
 	p := harness.Start(t, config)
 	p.WaitLog(timeout, harness.Field("message", "streaming"))
