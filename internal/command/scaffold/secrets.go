@@ -24,14 +24,14 @@ func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn, exact
 		tables = d.listTables(tables)
 	}
 	var oids []uint32
-	for _, t := range tables {
+	for _, t := range d.tables { // a chosen table can reference the secret of another
 		oids = append(oids, t.oid)
 	}
 	columns, err := survey.ReadColumns(ctx, conn, oids)
 	if err != nil {
 		return err
 	}
-	for _, t := range tables {
+	for _, t := range d.tables {
 		for i, c := range columns[t.oid] {
 			columns[t.oid][i].Secret = c.Secret || secretname.MatchesInTable(t.Name, c.Name, c.Category)
 		}
@@ -86,8 +86,11 @@ func followForeignKeys(ctx context.Context, conn *replication.Conn, columns map[
 		changed = false
 		for _, link := range links {
 			own, target := find(link.Table, link.Column), find(link.TargetTable, link.TargetColumn)
-			if own != nil && target != nil && target.Secret && !own.Secret {
-				own.Secret, own.Key, changed = true, own.Key || target.Key, true
+			if own == nil || target == nil || !target.Secret {
+				continue
+			}
+			if masked := own.Key || target.Key; !own.Secret || own.Key != masked {
+				own.Secret, own.Key, changed = true, masked, true
 			}
 		}
 	}

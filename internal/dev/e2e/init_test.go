@@ -40,6 +40,7 @@ CREATE SCHEMA kinds; CREATE TYPE kinds.pair AS (a int, b int); CREATE DOMAIN pla
 CREATE TABLE handles (name extensions.citext, at place, PRIMARY KEY (name, at));
 INSERT INTO handles SELECT 'N' || g, ROW(g, g)::place FROM generate_series(1, 30) g; DELETE FROM outbox`)
 	u.sh(2, u.initCommand("--for events --outbox none"), "name its table with --outbox")
+	u.sh(3, u.initCommand("--tables public.devices"), "public.devices.login looks like a secret")
 	said := u.sh(3, u.initCommand("--name "+name+" 2>&1"), "is a guess", "excludes unlogged tables")
 	file := u.sh(0, "cat c.yaml")
 	if n := strings.Count(said+file, "repeat init"); n != 1 {
