@@ -8,9 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"github.com/walrelay/walrelay/internal/command/demo/child"
 )
@@ -18,16 +20,17 @@ import (
 // runCommand runs a command of the user until it or ctx ends, and returns its exit code as a shell would.
 //
 // The command gets a process group of its own, which ends with it. As in a shell, that group also gets the terminal,
-// so the command decides what Ctrl-C means.
+// so the command decides what Ctrl-C means. If the terminal is not ours alone, as with "| less", the command stays in
+// our group instead, where it can still read from the terminal.
 func runCommand(ctx context.Context, args, env []string, stdout, stderr io.Writer) (code int, err error) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = env, os.Stdin, stdout, stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if inForeground() {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !term.IsTerminal(syscall.Stdin)}
+	if modes, stateErr := term.GetState(syscall.Stdin); stateErr == nil && ownsTerminal() {
 		// The command inherits this. After Ctrl-Z nobody would resume it, and SIGTTOU would stop takeTerminalBack.
 		signal.Ignore(syscall.SIGTSTP, syscall.SIGTTOU)
 		cmd.SysProcAttr.Foreground, cmd.SysProcAttr.Ctty = true, syscall.Stdin
-		defer func() { err = errors.Join(err, takeTerminalBack()) }()
+		defer func() { err = errors.Join(err, takeTerminalBack(modes)) }()
 	}
 	p, err := child.Start(cmd, child.Identity{}, syscall.SIGKILL)
 	if err != nil {
@@ -50,21 +53,24 @@ func runCommand(ctx context.Context, args, env []string, stdout, stderr io.Write
 
 // signalGroup signals the process group that p has begun, if there is one.
 func signalGroup(p *child.Process, sig syscall.Signal) error {
-	if err := syscall.Kill(-p.PID(), sig); err != nil && !errors.Is(err, syscall.ESRCH) {
+	err := syscall.Kill(-p.PID(), sig)
+	onlyZombies := runtime.GOOS == "darwin" && errors.Is(err, syscall.EPERM)
+	if err != nil && !errors.Is(err, syscall.ESRCH) && !onlyZombies {
 		return fmt.Errorf("stop the command's processes: %w", err)
 	}
 	return nil
 }
 
-// inForeground reports whether standard input is a terminal that sends its keys to our process group.
-func inForeground() bool {
+// ownsTerminal reports whether we run in the foreground of a terminal, and in no pipeline.
+func ownsTerminal() bool {
 	group, err := unix.IoctlGetInt(syscall.Stdin, unix.TIOCGPGRP)
-	return err == nil && group == syscall.Getpgrp()
+	return err == nil && group == syscall.Getpgrp() && term.IsTerminal(syscall.Stdout)
 }
 
-func takeTerminalBack() error {
+// takeTerminalBack also restores the modes, which a killed command leaves as they are.
+func takeTerminalBack(modes *term.State) error {
 	if err := unix.IoctlSetPointerInt(syscall.Stdin, unix.TIOCSPGRP, syscall.Getpgrp()); err != nil {
 		return fmt.Errorf("take the terminal back from the command: %w", err)
 	}
-	return nil
+	return term.Restore(syscall.Stdin, modes)
 }

@@ -35,7 +35,7 @@ func (s *servers) useDatabase(ctx context.Context, dsn string) error {
 	s.dsn = dsn
 	err := s.withDatabase(ctx, refuseOtherConnectors)
 	if replication.HasCode(err, codeInvalidPassword) {
-		return fmt.Errorf("--dsn: %w; dev reads no variables, so put the password into --dsn or ~/.pgpass", err)
+		return fmt.Errorf("--dsn: %w; dev ignores PGPASSWORD, so put the password into --dsn or ~/.pgpass", err)
 	} else if err != nil {
 		return fmt.Errorf("--dsn: %w", err)
 	}
@@ -74,8 +74,8 @@ SELECT 'slot ' || slot_name FROM pg_catalog.pg_replication_slots WHERE database 
 	return &checkpoint.Refusal{
 		What: "the database has another connector: " + strings.Join(found, ", "),
 		Risk: "that connector would send your test data, and walrelay dev could mark or delete its events",
-		Remedy: "use a database of your own; if that connector is gone for good, run " +
-			"SELECT pg_drop_replication_slot('NAME') for each slot, and DROP PUBLICATION NAME for each publication",
+		Remedy: "use a database of your own; if a walrelay dev was killed, see " +
+			"docs/reference/commands.md#use-your-own-database",
 	}
 }
 

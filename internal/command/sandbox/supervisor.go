@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -43,6 +44,9 @@ func (v *supervisor) setUp(ctx context.Context, env []string) (err error) {
 	code, err := runCommand(ctx, []string{"sh", "-c", v.o.Setup}, env, v.o.Stderr, v.o.Stderr)
 	if err != nil {
 		return err
+	}
+	if code == 128+int(syscall.SIGINT) {
+		return errors.New("--setup was interrupted")
 	}
 	if code != 0 {
 		return fmt.Errorf("--setup failed with exit code %d; see its output above, and make sure that it "+
@@ -97,7 +101,7 @@ func (v *supervisor) adapt(ctx context.Context, now schema) error {
 		return err
 	}
 	// A running connector finds a new table only with its next catalog polls, which is too late for a test.
-	hasNewTable := now.adds(v.handled, c)
+	hasNewTable := c.Source.Mode != config.ModePolling && now.adds(v.handled, c)
 	v.handled = now
 	if !hasNewTable && slices.Equal(outboxTables(c), outboxTables(v.config)) && reflect.DeepEqual(c.Source, v.config.Source) {
 		return nil

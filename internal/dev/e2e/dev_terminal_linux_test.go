@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,9 +21,12 @@ func TestDevGivesTheTerminalToTheCommandAndEndsItsProcesses(t *testing.T) {
 	keyboard, terminal := openTerminal(t)
 	// A background process of sh ignores Ctrl-C.
 	const script = `trap 'read code; exit $code' INT; tail -f /dev/null & echo $! >pid; wait`
-	cmd := exec.CommandContext(t.Context(), harness.Binary(t),
+	ctx, cancel := context.WithTimeout(t.Context(), 2*longTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, harness.Binary(t),
 		"dev", "--dsn", pg.DSN(), "--servers-only", "--setup", "true", "--", "sh", "-c", script)
-	cmd.Dir, cmd.Stdin = dir, terminal
+	var stderr strings.Builder
+	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = dir, terminal, terminal, &stderr, longTimeout
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	failOn(t, cmd.Start())
 	var pid string
@@ -37,7 +41,7 @@ func TestDevGivesTheTerminalToTheCommandAndEndsItsProcesses(t *testing.T) {
 	_, err := keyboard.WriteString("\x037\n")
 	failOn(t, err)
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 7 {
-		t.Errorf("%v, want the exit code that was typed after Ctrl-C", err)
+		t.Errorf("%v, want the exit code that was typed after Ctrl-C: %s", err, &stderr)
 	}
 	harness.WaitFor(t, "the background process to end", longTimeout, func() (bool, error) {
 		stat, err := os.ReadFile("/proc/" + pid + "/stat")

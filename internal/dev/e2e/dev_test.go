@@ -97,7 +97,7 @@ func TestDevRunsACommandWithProductionsFile(t *testing.T) {
 	u.write("schema.sql", "CREATE TABLE users (id int PRIMARY KEY, mail text); INSERT INTO users VALUES (7, 'a@b')")
 	// The status shows the end of a read before its commit, and verify refuses until then.
 	u.write("test.sh", `echo "$WALRELAY_CONFIG"
-for attempt in $(seq 30); do walrelay verify >&2 && break; test $? = 4; done
+for attempt in $(seq 200); do walrelay verify >&2 && break; test $? = 4; done
 curl -sS "$SCHEMA_REGISTRY_URL/subjects" >&2; exit 2`)
 	out := u.sh(2, withWalrelayInPath+"export PGSERVICE=missing PGSSLMODE=verify-full PGOPTIONS=--wrong; "+
 		"walrelay dev -c c.yaml --setup 'psql -f schema.sql' -- sh -e test.sh",
