@@ -79,10 +79,10 @@ func debeziumOptions(d config.Debezium) *router.DebeziumOptions {
 }
 
 func outboxOptions(o config.Outbox, f config.Format) router.OutboxOptions {
-	schema, table, _ := strings.Cut(o.Table, ".")
+	namespace, table, _ := strings.Cut(o.Table, ".")
 	keyIsText := f.EncodesEventKeys() && !o.Raw
 	return router.OutboxOptions{
-		Schema: schema, Table: table, Prefix: o.Prefix, Topic: o.Topic, Key: o.Key,
+		Schema: namespace, Table: table, Prefix: o.Prefix, Topic: o.Topic, Key: o.Key,
 		Columns: o.Columns, Headers: o.Headers, HeadersFrom: o.HeadersFrom, NullPayload: o.NullPayload,
 		Partition: o.Partition, Format: o.Format, CloudEvents: o.CloudEvents, Envelope: o.Envelope,
 		JSONStrings: o.JSONStrings, JSONKey: o.JSONKey, Raw: o.Raw, Route: router.RouteOptions(o.Route),
