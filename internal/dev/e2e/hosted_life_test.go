@@ -97,6 +97,8 @@ func (l *life) setUp() {
 	l.PG.WaitValue("1", "SELECT count(published_at) FROM outbox")
 	admin := l.running.Admin().Addr
 	l.do("status --addr http://"+admin, "streaming")
+	l.exit(4, "dev --dsn "+l.DSN()+" -- true", "another connector")
+	l.do("dev -c walrelay.yaml --servers-only -- true")
 	for _, command := range []string{
 		"config print", "config schema", "version", "completion bash", "slot show", "checkpoint show",
 	} {
