@@ -181,6 +181,7 @@ func TestHiddenColumnsFromSnapshotAndStream(t *testing.T) {
 func TestAHiddenColumnThatIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, usersSQL)
+	b.disableAudit()
 	salt := b.hideUsers()
 	b.pg.Exec("INSERT INTO users VALUES (1, " + userValues() + ", 1)")
 	b.gate.on(gateOnce(gateHoldReply, rowsOf("users")))

@@ -9,6 +9,7 @@ import (
 func TestASnapshotRowHasALowerLSNThanAnUpdateThatCommitsLater(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'old')")
+	b.disableAudit()
 	b.set("format.types", "debezium")
 	b.gate.on(gateOnce(gateHold, rowsOf("t")))
 	b.start()

@@ -29,6 +29,12 @@ func (c *testConnector) allowDeletesInPartitions() {
 	mergeYAML(c.config, yamlMap{"source": yamlMap{"dropped-partitions": yamlMap{}}})
 }
 
+// disableAudit is for a test that counts or holds the queries of a read. Those of the audit look the same, and come at
+// a moment that no test controls.
+func (c *testConnector) disableAudit() {
+	mergeYAML(c.config, yamlMap{"audit": yamlMap{"enabled": false}})
+}
+
 // omitDefaults removes the key "defaults", which releases before 0.8.0 refuse. The file then has set 1.
 func (c *testConnector) omitDefaults() { delete(c.config, "defaults") }
 

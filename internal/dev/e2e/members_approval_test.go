@@ -62,6 +62,7 @@ func TestALargeRereadWaitsForApproval(t *testing.T) {
 func TestAComparisonGivesWayToDDL(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1)", harness.Dedicated())
+	b.disableAudit()
 	p := b.stream()
 	b.waitTable(p, "public.t", allRows)
 	b.waitCatalogPoll(p, "first")

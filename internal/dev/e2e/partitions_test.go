@@ -135,6 +135,7 @@ const partsAttach = `ALTER TABLE p ATTACH PARTITION apr FOR VALUES FROM ('2026-0
 func TestTheRowsOfAnAttachedPartitionAreRead(t *testing.T) {
 	t.Parallel()
 	b := newPartitionsFixture(t, partsApril)
+	b.disableAudit()
 	p := b.begin()
 	older := b.session()
 	execSQL(t, older, "BEGIN; SELECT pg_current_xact_id()") // delays the read until after the changes

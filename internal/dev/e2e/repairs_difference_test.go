@@ -64,6 +64,7 @@ func TestRowsWhoseRecordsHaveExpiredAreSentOnlyWithApproval(t *testing.T) {
 func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial", "reread-limit": 100, "max-rate": 1}})
+	c.disableAudit()
 	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)")
 	c.start().WaitLog(snapshotTimeout, exactMessage(logmsg.TableRead))

@@ -53,6 +53,7 @@ END LOOP; END $$`)
 func TestPollsDoNotFetchTablesThatAreNotSelected(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.disableAudit()
 	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, secret text); CREATE TABLE root (id int) PARTITION BY LIST (id);
 DO $$ BEGIN FOR i IN 1..100 LOOP
   EXECUTE format('CREATE TABLE bystander%1$s (id int);

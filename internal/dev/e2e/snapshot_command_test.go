@@ -105,6 +105,7 @@ func TestARequestSurvivesAKill(t *testing.T) {
 	t.Parallel()
 	const rows = 5000
 	b := newSnapshotFixture(t, fmt.Sprintf(`CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, %d)`, rows))
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", 100)
 	p := b.stream()
 	b.waitTable(p, "public.t", allRows)
@@ -212,6 +213,7 @@ func TestEventsInsertedWhileTheBacklogIsReadGoOutOnce(t *testing.T) {
 		t.Run(fmt.Sprint("gate ", held), func(t *testing.T) {
 			t.Parallel()
 			b := newOutboxFixture(t, ", published_at timestamptz")
+			b.disableAudit()
 			b.set("snapshot.chunk-rows", 1000)
 			b.gate.on(gateOnce(held, rowsOf("outbox")))
 			p := b.start()

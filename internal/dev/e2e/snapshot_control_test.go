@@ -13,6 +13,7 @@ func TestAPauseAndACancelSurviveAKill(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 100);
 		CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u SELECT generate_series(1, 100)`)
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", 10)
 	b.gate.on(func(sql string, _ int) gateAction {
 		if rowsOf("t")(sql) || rowsOf("u")(sql) {

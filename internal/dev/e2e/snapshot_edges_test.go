@@ -33,6 +33,7 @@ func TestAnOutboxThatWasEmptyIsNotReadAfterARestart(t *testing.T) {
 func TestABacklogThatIsNotWantedAnyMoreEnds(t *testing.T) {
 	t.Parallel()
 	b := newOutboxFixture(t, ", published_at timestamptz")
+	b.disableAudit()
 	b.gate.on(gateAfterChunks("outbox", 3, rowsOf("outbox")))
 	p := b.start()
 	b.gate.waitHeld(t)
@@ -55,6 +56,7 @@ func TestATransactionOverATableThatIsReadWholeIsNotHeldWithoutBound(t *testing.T
 	const rows = 20_000
 	b := newSnapshotFixture(t, fmt.Sprintf(`CREATE TABLE t (id int, v text); ALTER TABLE t REPLICA IDENTITY FULL;
 		INSERT INTO t SELECT g, repeat('x', 100) FROM generate_series(1, %d) g`, rows))
+	b.disableAudit()
 	b.set("batch.max-bytes", "64KiB")
 	b.gate.on(func(sql string, _ int) gateAction { return gateOnce(gateHoldReply, rowsOf("t"))(sql, 0) })
 	p := b.start()

@@ -9,6 +9,7 @@ func TestAReadLeavesInsertsAheadOfItsCursorToTheStream(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, v text);
 		INSERT INTO t SELECT g / 50 * 100000 + g, 'old' FROM generate_series(1, 99) g`)
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", 10)
 	b.gate.on(gateAfterChunks("t", 1, rowsOf("t")))
 	p := b.start()

@@ -43,6 +43,7 @@ func TestChangesAreDeliveredDuringASnapshot(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1000);
 		CREATE TABLE ticks (id int PRIMARY KEY)`)
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", 100)
 	b.gate.on(gateAfterChunks("t", 1, rowsOf("t")))
 	p := b.stream()

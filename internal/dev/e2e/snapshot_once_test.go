@@ -20,6 +20,7 @@ func TestRowsInsertedDuringTheFirstSnapshotArriveOnce(t *testing.T) {
 	b := newSnapshotFixture(t, fmt.Sprintf(`CREATE TABLE t (id int PRIMARY KEY, n int, big text);
 		ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
 		INSERT INTO t SELECT g, 0, repeat(chr(97 + g %% 26), 3000) FROM generate_series(1, %d) g`, rows))
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", chunk)
 	b.set("snapshot.readers", 1)
 	b.set("snapshot.chunk-bytes", "16MiB")
@@ -82,6 +83,7 @@ func TestDisablingASnapshotLosesNoDroppedChanges(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (a int); ALTER TABLE t REPLICA IDENTITY FULL;
 		INSERT INTO t SELECT generate_series(1, 5)`)
+	b.disableAudit()
 	b.gate.on(func(sql string, _ int) gateAction {
 		if strings.HasPrefix(sql, "SELECT pg_catalog.pg_current_snapshot()::text, ") {
 			return gateHold // until the MVCC snapshot is known, the table's changes are dropped
@@ -114,6 +116,7 @@ func TestRowsInsertedThroughARootArriveOnce(t *testing.T) {
 		CREATE TABLE q (id int PRIMARY KEY) PARTITION BY RANGE (id);
 		CREATE TABLE q1 PARTITION OF q FOR VALUES FROM (0) TO (100);
 		INSERT INTO p SELECT generate_series(1, 120); INSERT INTO q SELECT generate_series(1, 50)`)
+	b.disableAudit()
 	b.gate.on(func(sql string, _ int) gateAction {
 		if lockOf("p")(sql) || lockOf("q")(sql) {
 			return gateHold

@@ -23,6 +23,7 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 		CREATE TABLE n (a int); ALTER TABLE n REPLICA IDENTITY FULL; INSERT INTO n SELECT generate_series(1, 100);
 		CREATE TABLE cards (id int PRIMARY KEY, former text); INSERT INTO cards VALUES (1, 'hidden-value')`,
 		harness.Dedicated())
+	b.disableAudit()
 	replica := b.pg.Standby(map[string]string{"recovery_min_apply_delay": "100ms", "hot_standby_feedback": "on"})
 	b.set("snapshot.order", "physical")
 	b.set("snapshot.chunk-rows", 50)

@@ -88,6 +88,7 @@ func TestARestartReadsWhatIsLeftAndNothingTwice(t *testing.T) {
 	t.Parallel()
 	const small, rows, chunk, readers = 1000, 40_000, 1000, 2
 	b := newSnapshotFixture(t, sparseTableSQL("a", small)+sparseTableSQL("b", rows))
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", chunk)
 	b.set("snapshot.readers", readers)
 	b.gate.on(gateAfterChunks("b", rows/chunk*3/4, rowsOf("b")))
@@ -131,6 +132,7 @@ func TestAResumeNearTheEndIsShortAndNothingHoldsASnapshotOpen(t *testing.T) {
 	t.Parallel()
 	const rows, chunk, readers = 30_000, 500, 2
 	b := newSnapshotFixture(t, sparseTableSQL("t", rows))
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", chunk)
 	b.set("snapshot.readers", readers)
 	b.gate.on(gateAfterChunks("t", rows/chunk*9/10, lockOf("t")))
@@ -153,6 +155,7 @@ func TestASnapshotResumesAfterItsConnectionsAreTerminated(t *testing.T) {
 	t.Parallel()
 	const rows = 30_000
 	b := newSnapshotFixture(t, sparseTableSQL("t", rows))
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", 500)
 	b.gate.on(gateAfterChunks("t", 40, rowsOf("t")))
 	p := b.start()

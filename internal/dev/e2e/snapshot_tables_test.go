@@ -19,6 +19,7 @@ func TestNegativeZeroAndSparseKeysAreReadInFewChunks(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id bigint PRIMARY KEY);
 		INSERT INTO t VALUES (-9223372036854775808), (-1), (0), (1), (2), (9223372036854775807)`)
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", 2)
 	b.untilCaughtUp()
 	log := b.log()
@@ -191,6 +192,7 @@ func TestATableWithoutKeyIsReadInOnePieceBesideItsChanges(t *testing.T) {
 	t.Run("beside writes", func(t *testing.T) {
 		t.Parallel()
 		b := newSnapshotFixture(t, sql)
+		b.disableAudit()
 		b.set("snapshot.chunk-rows", 100)
 		b.gate.on(gateOnce(gateHold, rowsOf("n")))
 		p := b.start()

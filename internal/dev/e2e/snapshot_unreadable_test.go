@@ -15,6 +15,7 @@ func TestATableThatBecomesUnreadableWaitsAlone(t *testing.T) {
 	pg := harness.Postgres(t)
 	b := newSnapshotFixtureOn(t, pg, harness.Kafka(t), `CREATE TABLE n (a int); ALTER TABLE n REPLICA IDENTITY FULL;
 		INSERT INTO n SELECT generate_series(1, 20); CREATE TABLE other (id int PRIMARY KEY)`)
+	b.disableAudit()
 	role := "reader_" + b.name
 	pg.Exec(fmt.Sprintf(`CREATE ROLE %[1]s LOGIN REPLICATION PASSWORD 'x'; GRANT SELECT ON n, other TO %[1]s;
 		CREATE PUBLICATION %[2]s FOR TABLE n, other`, role, b.slot()))

@@ -69,6 +69,7 @@ func TestNoRowIsLostOrMisplacedBetweenSlotAndSnapshot(t *testing.T) {
 	t.Run("idle", func(t *testing.T) {
 		t.Parallel()
 		b := newSnapshotFixture(t, table)
+		b.disableAudit()
 		p := b.stream()
 		b.waitTable(p, "public.t", allRows)
 		b.pg.Exec("INSERT INTO t VALUES (11)")
@@ -133,6 +134,7 @@ func TestAnUpdateDuringASnapshotKeepsAnUnchangedTOASTValue(t *testing.T) {
 	t.Run("chunk in memory", func(t *testing.T) {
 		t.Parallel()
 		b := newSnapshotFixture(t, table)
+		b.disableAudit()
 		p := b.holdChunk("t")
 		b.pg.Exec("UPDATE t SET n = 2")
 		b.gate.releaseStream()
@@ -172,6 +174,7 @@ func TestAKeyMovedOutOfWhatIsUnreadKeepsItsUnchangedColumn(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
 		INSERT INTO t SELECT g, repeat(chr(97 + g % 26), 9000) FROM generate_series(5100, 5600) g`)
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", 100)
 	b.set("snapshot.readers", 1)
 	chunks := 0
@@ -221,6 +224,7 @@ func TestAnUpdateLostInAServerCrashIsNotDelivered(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 10000) g`,
 		harness.Dedicated(), harness.Setting("bgwriter_lru_maxpages", "0"), harness.Setting("autovacuum", "off"))
+	b.disableAudit()
 	conn := b.session()
 	b.exec(conn, "SET synchronous_commit = off")
 	b.gate.on(gateOnce(gateHold, lockOf("t")))
@@ -263,6 +267,7 @@ func TestARewriteOfTheTableHidesNoRows(t *testing.T) {
 	t.Parallel()
 	const rows = 4000
 	b := newSnapshotFixture(t, fmt.Sprintf(`CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT g, g FROM generate_series(1, %d) g`, rows))
+	b.disableAudit()
 	b.set("snapshot.chunk-rows", 40)
 	conn := b.session()
 	// The PostgreSQL behaviour to guard against.
@@ -302,6 +307,7 @@ func TestATransactionThatIsPreparedWhenTheChunkIsReadSupersedesIt(t *testing.T) 
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 1000) g`,
 		harness.Setting("max_prepared_transactions", "20"))
+	b.disableAudit()
 	b.gate.on(gateOnce(gateHold, lockOf("t")))
 	p := b.start()
 	b.gate.waitHeld(t)

@@ -265,6 +265,7 @@ func (b *snapshotFixture) topicEnds(topic string) string {
 func TestVerifyFailsCleanly(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, verifyTables)
+	b.disableAudit()
 	p := b.start()
 	b.waitRead(p, verifyTableNames...)
 	b.waitCaughtUp(p)

@@ -351,6 +351,7 @@ func TestVerifyOfAConnectorThatDoesNotRun(t *testing.T) {
 func TestVerifyRefusesWhatCannotBeCompared(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, verifyTables)
+	b.disableAudit()
 	b.set("source.tables", []string{"public.*"})
 	b.gate.on(gateOnce(gateHold, rowsOf("t")))
 	p := b.start()
