@@ -492,6 +492,7 @@ func TestOneHugeTransactionKeepsConnectionHealthAndMemory(t *testing.T) {
 		"batch": yamlMap{"max-bytes": "1MiB"},
 		"admin": yamlMap{"listen": "127.0.0.1:0"},
 	})
+	c.disableAudit()
 	c.setDatabase("wal_sender_timeout", "10s")
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.start()

@@ -37,6 +37,7 @@ func TestARowCostsNoAllocationAndNoSystemCall(t *testing.T) {
 	} {
 		t.Run(network, func(t *testing.T) {
 			b, table := newFixtureOn(t, pg, harness.Kafka(t)), network
+			b.disableAudit()
 			pg.Exec(`CREATE TABLE ` + table + ` (id int PRIMARY KEY, at timestamptz DEFAULT now(),
 				amount numeric DEFAULT 12.5, payload jsonb DEFAULT '{"city": "Berlin", "items": [1, 2, 3]}')`)
 			b.set("source.dsn", dsn)

@@ -29,8 +29,8 @@ func (c *testConnector) allowDeletesInPartitions() {
 	mergeYAML(c.config, yamlMap{"source": yamlMap{"dropped-partitions": yamlMap{}}})
 }
 
-// disableAudit is for a test that counts or holds the queries of a read. Those of the audit look the same, and come at
-// a moment that no test controls.
+// disableAudit is for a test that counts or holds requests, or measures the stream's cost. The audit would add its
+// own, at a moment that no test controls.
 func (c *testConnector) disableAudit() {
 	mergeYAML(c.config, yamlMap{"audit": yamlMap{"enabled": false}})
 }

@@ -186,6 +186,7 @@ func TestManyTablesCostNoQueryEach(t *testing.T) {
 	const tables = 2000
 	b, w := newKafkaGateFixture(t, fmt.Sprintf(`DO $$ BEGIN FOR i IN 1..%d LOOP EXECUTE format('CREATE TABLE m%%s (id int PRIMARY KEY, v text)', i); END LOOP; END $$`, tables),
 		harness.Setting("log_statement", "all"), harness.Setting("log_line_prefix", "app=%a "), harness.Setting("max_locks_per_transaction", "256"), harness.Setting("log_parameter_max_length", "0"))
+	b.disableAudit()
 	b.set("topics.partitions", 1)
 	queries := func() int {
 		n := 0

@@ -323,6 +323,7 @@ func TestATenantThatTheStreamBringsFirstDoesNotShareKeys(t *testing.T) {
 func TestAHiddenColumnWithAnotherNameForAMomentDoesNotLeak(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, email text); CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO users VALUES (1, 'x')`)
+	b.set("snapshot.old-records", "report") // a repair would add records at any moment
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"mask": yamlMap{"email": "sha256"}}})
 	p := b.stream()
 	b.waitTable(p, "public.users", allRows)
@@ -342,6 +343,7 @@ func TestAHiddenColumnWithAnotherNameForAMomentDoesNotLeak(t *testing.T) {
 func TestAHiddenColumnWhoseNameAnotherOneTakesStaysHidden(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE users (id int PRIMARY KEY, email text); INSERT INTO users VALUES (1, 'x')`)
+	b.set("snapshot.old-records", "report") // a repair would add records at any moment
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"mask": yamlMap{"email": "sha256"}}})
 	p := b.stream()
 	b.waitTable(p, "public.users", allRows)

@@ -12,6 +12,7 @@ import (
 func TestVerifyReadsAgainIfRetentionOvertakesIt(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, threeRows)
+	b.disableAudit()
 	if b.kafka.IsReal() {
 		t.Skip("only kfake can fail one fetch; make year meets real retention")
 	}
