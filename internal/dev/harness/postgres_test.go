@@ -1,8 +1,10 @@
 package harness_test
 
 import (
-	"strings"
+	"errors"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -81,10 +83,17 @@ func TestAProxyStandsBetweenClientAndPostgres(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := conn.SyncConn(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	if n := proxy.Cut(); n != 1 {
 		t.Fatalf("cut %d connections", n)
 	}
-	if _, err := conn.Exec(t.Context(), `select 1`).ReadAll(); err == nil || !strings.Contains(err.Error(), "reset") {
+	// A socket reports a reset only once. During a slow write, pgconn's background reader would take that error.
+	if err := conn.Conn().SetReadDeadline(time.Now().Add(harness.DefaultTimeout)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := conn.Conn().Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("after the cut: %v", err)
 	}
 }
