@@ -42,6 +42,7 @@ type app struct {
 
 	configFile string   // value of -c, until findConfig
 	brokers    []string // of configFile, once it is read
+	label      string   // begins the errors and warnings of one of several files
 	logLevel   choice
 	logFormat  choice
 
@@ -60,7 +61,23 @@ func (a *app) addLogFlags(flags *pflag.FlagSet) {
 
 // addConfigFlag defines -c.
 func (a *app) addConfigFlag(flags *pflag.FlagSet) {
-	flags.StringVarP(&a.configFile, "config", "c", "", configUsage)
+	flags.VarP(configFlag{a}, "config", "c", configUsage)
+}
+
+// configFlag is the value of -c.
+type configFlag struct{ app *app }
+
+func (f configFlag) String() string { return f.app.configFile }
+func (f configFlag) Type() string   { return "string" }
+
+// Set implements pflag.Value. The last -c wins, because a script may override the one of its wrapper.
+func (f configFlag) Set(file string) error {
+	if earlier := f.app.configFile; earlier != "" && earlier != file {
+		_, _ = fmt.Fprintf(f.app.stderr, "walrelay: warning: -c is repeated, so %s is ignored; "+
+			"dev, check, verify and recover take several files as -c A B\n", earlier)
+	}
+	f.app.configFile = file
+	return nil
 }
 
 const configUsage = "configuration `FILE` (default $WALRELAY_CONFIG, then walrelay.yaml)"
@@ -86,7 +103,7 @@ func (a *app) findConfig() bool {
 func (a *app) loadConfig() (config.Config, error) {
 	c, err := a.readConfig()
 	for _, w := range c.Warnings {
-		_, _ = fmt.Fprintf(a.stderr, "walrelay: warning: %s\n", w)
+		_, _ = fmt.Fprintf(a.stderr, "walrelay: warning: %s%s\n", a.label, w)
 	}
 	return c, err
 }
@@ -96,6 +113,10 @@ func (a *app) readConfig() (config.Config, error) {
 	if !a.findConfig() {
 		return config.Config{}, &exitError{exitUsage, errors.New("no configuration file: give one with -c FILE or " +
 			"$WALRELAY_CONFIG, or write walrelay.yaml with walrelay init")}
+	}
+	if files := a.configFiles(); len(files) > 1 {
+		return config.Config{}, connector.Usagef("this command takes one file; choose it with -c %s",
+			strings.Join(files, " or -c "))
 	}
 	c, err := config.Load(a.configFile, a.env)
 	if _, done := a.stderr.(adviceWriter); !done { // a reload comes here again
@@ -158,7 +179,7 @@ func (a *app) exit(cmd *cobra.Command, err error) int {
 		}
 		return exitUsage
 	}
-	text, code := formatError(err, "walrelay: ", lineWidth(a.stderr)), exitCode(err)
+	text, code := formatError(err, "walrelay: "+a.label, lineWidth(a.stderr)), exitCode(err)
 	if code == exitRefused && cmd.Name() == "run" {
 		// The link comes first, because it is the same for every refusal, and a supervisor shows a process's last lines.
 		text = "For help with the following refusal, see " + problem.RunbookURL + "the-start-is-refused\n" + text
@@ -176,6 +197,10 @@ func (a *app) exit(cmd *cobra.Command, err error) int {
 func exitCode(err error) int {
 	var coded *exitError
 	switch {
+	case err == nil:
+		return 0
+	case errors.As(err, new(*config.Problems)):
+		return exitUsage
 	case errors.As(err, &coded):
 		return coded.code
 	case errors.As(err, new(*connector.UsageError)):

@@ -23,7 +23,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/credentials"
 )
 
-// commandExit is the exit code of the user's command, which is passed on without a message.
+// commandExit is an exit code that needs no further message, such as that of the user's command.
 type commandExit int
 
 func (e commandExit) Error() string { return fmt.Sprintf("exit code %d", int(e)) }

@@ -53,6 +53,9 @@ func newStatusCommand(a *app) *cobra.Command {
 				return &exitError{exitUsage, fmt.Errorf("unexpected argument %q: use -c or --addr", more[0])}
 			}
 			f.files = append(f.files, more...)
+			if len(f.files)+len(f.addrs) == 0 && a.findConfig() {
+				f.files = a.configFiles()
+			}
 			if len(f.files) <= 1 && len(f.addrs) <= 1 {
 				a.configFile = cmp.Or(f.files...)
 				return a.status(cmd.Context(), f, cmp.Or(f.addrs...))

@@ -39,7 +39,7 @@ type verifyFlags struct {
 func newVerifyCommand(a *app) *cobra.Command {
 	var f verifyFlags
 	cmd := &cobra.Command{
-		Use:   "verify [-c FILE] [--table T] [--sample N] [--repair] [--accept-duplicates]",
+		Use:   "verify [-c FILE...] [--table T] [--sample N] [--repair] [--accept-duplicates]",
 		Short: "Compare the topics with the tables, while the connector runs",
 		Long: "Compares each table, as of one moment, with the records committed up to that\n" +
 			"moment. Lists missing, extra and different keys, and duplicate records. Each\n" +
@@ -51,11 +51,11 @@ func newVerifyCommand(a *app) *cobra.Command {
 			"Duplicates stay in a topic. After --accept-duplicates, only later ones are differences.\n\n" +
 			"Exit code 0: no difference; 3: differences; 4: a table could not be compared,\n" +
 			"for example because its snapshot is not done; 1: failed.",
-		Example: "  walrelay verify -c walrelay.yaml\n" +
+		Example: "  walrelay verify -c shop-events.yaml shop.yaml\n" +
 			"  walrelay verify -c walrelay.yaml --table public.orders -o json\n" +
 			"  walrelay verify -c walrelay.yaml --sample 10000",
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.verify(cmd.Context(), f) },
+		Args: moreFiles,
+		RunE: func(cmd *cobra.Command, args []string) error { return a.verifyFiles(cmd, args, f) },
 	}
 	a.addConfigFlag(cmd.Flags())
 	flags := cmd.Flags()
@@ -77,7 +77,7 @@ func newVerifyCommand(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) verify(ctx context.Context, f verifyFlags) error {
+func (a *app) verifyFiles(cmd *cobra.Command, args []string, f verifyFlags) error {
 	memory, err := config.ParseSize(f.memory)
 	if err != nil {
 		err = fmt.Errorf("--memory: %w", err)
@@ -85,10 +85,16 @@ func (a *app) verify(ctx context.Context, f verifyFlags) error {
 	if err := errors.Join(err, f.validate()); err != nil {
 		return &exitError{exitUsage, err}
 	}
-	c, err := a.loadConfig()
-	if err != nil {
-		return err
+	ctx, set := cmd.Context(), a.loadFiles(args, f.output)
+	if len(set.files) > 1 && len(f.tables) > 0 {
+		return &exitError{exitUsage, errors.New("--table takes one file; give -c only the file that sends the table")}
 	}
+	set.eventsFirst()
+	set.report(ctx, func(r *fileRun) error { return r.verify(ctx, r.config, f, int64(memory)) })
+	return set.finish(cmd)
+}
+
+func (a *app) verify(ctx context.Context, c config.Config, f verifyFlags, memory int64) error {
 	if c.Source.Mode == config.ModePolling {
 		return a.repairPolled(ctx, c, f)
 	}
@@ -96,9 +102,9 @@ func (a *app) verify(ctx context.Context, f verifyFlags) error {
 	if err != nil {
 		return err
 	}
-	o.Tables, o.Sample, o.TempDir, o.Memory, o.Timeout = f.tables, f.sample, f.tempDir, int64(memory), f.timeout
+	o.Tables, o.Sample, o.TempDir, o.Memory, o.Timeout = f.tables, f.sample, f.tempDir, memory, f.timeout
 	// Collect garbage before the process exceeds --memory.
-	debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), max(int64(memory), minMemory)))
+	debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), max(memory, minMemory)))
 	o.Jobs, o.Repair = f.jobs, f.repair
 	progress, began := a.newProgressLine(), time.Now()
 	if (progress.terminal != nil || f.quiet) && c.Log.Level == zerolog.LevelInfoValue {
