@@ -13,8 +13,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/recovery"
 )
 
 // noCheckpoint explains why polling mode has no checkpoint.
@@ -113,10 +113,10 @@ func (a *app) checkpointShow(ctx context.Context) error {
 
 // setOptions builds the options for moving the position. They use the connector's own transactional id and
 // checkpoint topic.
-func (a *app) setOptions(c config.Config) (replay.SetOptions, error) {
-	o, err := a.replayOptions(c, replayFlags{inPlace: true})
-	o.Producer.CheckpointTopic, o.Producer.TransactionalID = c.Kafka.CheckpointTopic, c.Kafka.TransactionalID
-	return replay.SetOptions{Options: o}, err
+func (a *app) setOptions(c config.Config) (recovery.SetOptions, error) {
+	spec, log, err := a.loggedSpec(c)
+	spec.AppName += "_replay"
+	return recovery.SetOptions{Options: recovery.Options{Spec: spec, Logger: log}}, err
 }
 
 func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
@@ -153,7 +153,7 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 		}
 	}
 	o.Confirm, o.ConfirmLoss = ask("Move the connector?"), ask("Accept this loss now? It cannot be undone.")
-	r, err := replay.Set(ctx, o)
+	r, err := recovery.Set(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 }
 
 // afterSet explains the result of checkpoint set, and names the next commands.
-func afterSet(r replay.SetResult, acceptSource bool) (text string) {
+func afterSet(r recovery.SetResult, acceptSource bool) (text string) {
 	if r.Transactions < 0 {
 		text = "A count of -1 means unknown: the skipped WAL cannot be read.\n"
 	}

@@ -18,13 +18,13 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/pollhold"
-	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector/credentials"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/admin"
 	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/internal/polling"
+	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/internal/relay"
 	tablerepair "github.com/walrelay/walrelay/internal/repair"
 	"github.com/walrelay/walrelay/internal/wiring"
@@ -217,12 +217,12 @@ func (a *app) newInstance(
 }
 
 // rewind implements --from-lsn.
-func rewind(ctx context.Context, o replay.SetOptions, log zerolog.Logger) error {
+func rewind(ctx context.Context, o recovery.SetOptions, log zerolog.Logger) error {
 	o.Confirm = func(text string) error {
 		log.Warn().Stringer("lsn", o.LSN).Msg(text)
 		return nil
 	}
-	r, err := replay.Set(ctx, o)
+	r, err := recovery.Set(ctx, o)
 	if err != nil {
 		return fmt.Errorf("--from-lsn: %w", err)
 	}

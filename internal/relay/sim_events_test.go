@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/command/replay"
+	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -242,7 +242,7 @@ func (s *sim) restore(t *simTable) {
 		for _, t := range d.all() {
 			oids[t.String()] = t.rel.OID
 		}
-		cp = replay.ForgetLostOIDs(replay.Rewind(cp, fork), fork, oids)
+		cp = recovery.ForgetLostOIDs(recovery.Rewind(cp, fork), fork, oids)
 		s.must(s.kafka.store(checkpoint.NewLog(cp), &cp))
 	}
 	s.start()

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -17,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing"
@@ -73,28 +73,15 @@ func (p Progress) Part() float64 {
 	return min(1, float64(max(p.At, p.From)-p.From)/float64(p.To-p.From))
 }
 
-// maxCommitRecord exceeds the size of any commit record: 16 MiB hold four million subtransactions. The server skips
-// a record if streaming starts inside it. So streams start this much earlier, and transactions before the range are
-// dropped.
-const maxCommitRecord = 16 << 20
-
-// session is the state of one Run or Set.
+// session is the state of one Run.
 type session struct {
+	// The Reader's Source is the temporary slot of hold, which nobody else can move.
+	pastwal.Reader
 	o         Options
-	conn      *replication.Conn
-	lookup    *lookup.Lookup
 	catalog   *kafka.Topics
 	principal rights.Principal
-	live      checkpoint.Checkpoint
-	db        replication.Database
-	// source is the slot that is copied to read the WAL, and oldest is its position. A replay uses the temporary
-	// slot of hold, which nobody else can move.
-	source       string
-	oldest       checkpoint.LSN
-	hold         *replication.Stream
-	publications []string       // publications to stream
-	floor        checkpoint.LSN // their highest horizon; streams must not start before it
-	base         context.Context
+	hold      *replication.Stream
+	base      context.Context
 
 	from, to checkpoint.LSN
 	stored   bool // the replay has a checkpoint to resume from
@@ -112,6 +99,7 @@ type session struct {
 // invalid range and a *checkpoint.Refusal if the replay is impossible or unsafe.
 func Run(ctx context.Context, o Options) (Report, error) {
 	s := &session{o: o, base: context.WithoutCancel(ctx)}
+	s.Spec = &s.o.Spec
 	s.catchUp = catchup.New(o.CatchUpReaders, o.Logger)
 	defer s.close()
 	report, err := s.run(ctx)
@@ -130,7 +118,7 @@ func (s *session) run(ctx context.Context) (Report, error) {
 	defer k.Close()
 	s.catalog, s.principal = k.Topics, o.principal(k.Client)
 	found := false
-	if s.live, found, err = k.Store.Peek(ctx); err != nil {
+	if s.Live, found, err = k.Store.Peek(ctx); err != nil {
 		return Report{}, err
 	}
 	if !found {
@@ -155,7 +143,7 @@ func (s *session) run(ctx context.Context) (Report, error) {
 		return Report{}, err
 	}
 	if o.InPlace {
-		o.Router.OthersWrite = ownership.OthersWrite(s.base, k.Store, s.db)
+		o.Router.OthersWrite = ownership.OthersWrite(s.base, k.Store, s.DB)
 	}
 	cp, err := s.begin(ctx, begun)
 	if err != nil {
@@ -199,17 +187,17 @@ func (s *session) deliver(ctx context.Context, cp checkpoint.Checkpoint) error {
 		if err := l.run(ctx); err != nil || !l.interrupted {
 			return err
 		}
-		cfg, err := s.config()
+		cfg, err := s.Config()
 		if err != nil {
 			return err
 		}
-		source := replication.ReplaySlot(s.o.Slot, slotUnique())
-		hold, oldest, err := replication.OpenHold(ctx, cfg, s.source, source)
+		source := replication.ReplaySlot(s.o.Slot, pastwal.SlotUnique())
+		hold, oldest, err := replication.OpenHold(ctx, cfg, s.Source, source)
 		if err != nil {
 			return err
 		}
 		s.hold.Abort()
-		s.source, s.hold, s.oldest, cp.Position = source, hold, oldest, l.pos
+		s.Source, s.hold, s.Oldest, cp.Position = source, hold, oldest, l.pos
 		cp.RecordVersion = l.base.RecordVersion
 	}
 }
@@ -225,25 +213,25 @@ func (s *session) close() {
 	if s.producer != nil {
 		s.producer.Close()
 	}
-	if s.conn != nil {
-		_ = s.conn.Close(ctx) // only the catalog was read
+	if s.Conn != nil {
+		_ = s.Conn.Close(ctx) // only the catalog was read
 	}
 }
 
 // inspect verifies that the server has the WAL that the connector delivered. It then copies the anchor slot to
 // retain that WAL.
 func (s *session) inspect(ctx context.Context) error {
-	if err := s.connect(ctx); err != nil {
+	if err := s.Connect(ctx); err != nil {
 		return err
 	}
-	if err := replication.CheckSource(s.live.Source, s.db); err != nil {
+	if err := replication.CheckSource(s.Live.Source, s.DB); err != nil {
 		return err
 	}
 	if err := s.checkTimeline(ctx); err != nil {
 		return err
 	}
 	name := replication.AnchorName(s.o.Slot)
-	anchor, found, err := replication.ReadSlot(ctx, s.conn, name)
+	anchor, found, err := replication.ReadSlot(ctx, s.Conn, name)
 	if err != nil {
 		return err
 	}
@@ -255,82 +243,28 @@ func (s *session) inspect(ctx context.Context) error {
 				"current rows",
 		}
 	}
-	cfg, err := s.config()
+	cfg, err := s.Config()
 	if err != nil {
 		return err
 	}
-	s.source = replication.ReplaySlot(s.o.Slot, slotUnique())
-	if s.hold, s.oldest, err = replication.OpenHold(ctx, cfg, name, s.source); err != nil {
+	s.Source = replication.ReplaySlot(s.o.Slot, pastwal.SlotUnique())
+	if s.hold, s.Oldest, err = replication.OpenHold(ctx, cfg, name, s.Source); err != nil {
 		return err
 	}
-	return s.lookup.ReadKeys(ctx)
-}
-
-// connect opens the catalog connection and identifies the server.
-func (s *session) connect(ctx context.Context) (err error) {
-	if s.conn, err = s.o.Connect(ctx); err != nil {
-		return err
-	}
-	s.lookup = lookup.New(s.base, s.conn)
-	cfg, err := s.config()
-	if err != nil {
-		return err
-	}
-	s.db, err = replication.ReadSource(ctx, s.conn, cfg)
-	return err
-}
-
-// config configures a replication connection. It must reach the same server as s.conn, on which all checks are made.
-func (s *session) config() (*pgconn.Config, error) {
-	cfg, err := s.o.WalsenderConfig()
-	if err != nil {
-		return nil, err
-	}
-	replication.PinServer(cfg, s.conn)
-	return cfg, nil
+	return s.Lookup.ReadKeys(ctx)
 }
 
 // checkTimeline refuses a checkpoint that is not in the server's history, because their LSNs are not comparable.
 func (s *session) checkTimeline(ctx context.Context) error {
-	cfg, err := s.config()
+	cfg, err := s.Config()
 	if err != nil {
 		return err
 	}
-	history, err := replication.ReadHistory(ctx, cfg, s.live.Source, s.db.Timeline)
+	history, err := replication.ReadHistory(ctx, cfg, s.Live.Source, s.DB.Timeline)
 	if err != nil {
 		return err
 	}
-	return replication.CheckTimeline(s.live.Source, s.live.Position.LSN, s.db.Timeline, history)
-}
-
-// open starts an additional stream at or shortly before lsn.
-func (s *session) open(ctx context.Context, lsn checkpoint.LSN) (*replication.Stream, error) {
-	cfg, err := s.config()
-	if err != nil {
-		return nil, err
-	}
-	o := s.streamOptions(lsn)
-	o.Slot = replication.ReplaySlot(s.o.Slot, slotUnique())
-	stream, confirmed, err := replication.OpenCopy(ctx, cfg, s.source, o)
-	if err != nil {
-		return nil, err
-	}
-	// If the source is the anchor slot itself, the connector may have advanced it.
-	if confirmed > lsn {
-		stream.Abort()
-		s.oldest = confirmed
-		return nil, s.refuseOld(lsn, time.Time{})
-	}
-	return stream, nil
-}
-
-// streamOptions configures a stream that sends everything that ends after lsn.
-func (s *session) streamOptions(lsn checkpoint.LSN) replication.StreamOptions {
-	return replication.StreamOptions{
-		Publications: s.publications, From: max(s.oldest, s.floor, lsn-min(lsn, maxCommitRecord)),
-		Near: s.db.TransactionEnd, Keys: s.lookup.PrimaryKey, Leaves: s.lookup.LeafColumns, Buffer: s.o.Buffer,
-		LeadingPrefix: s.o.Router.Extras.ContextPrefix,
-	}
+	return replication.CheckTimeline(s.Live.Source, s.Live.Position.LSN, s.DB.Timeline, history)
 }
 
 // checkPrefix refuses the live topic prefix. ensureTopic checks the individual topics.
@@ -377,7 +311,7 @@ func (s *session) fence(
 			return cp, err
 		}
 	}
-	cp.Source = s.db.Source()
+	cp.Source = s.DB.Source()
 	s.producer.Resume(cp)
 	if s.o.Resume {
 		return cp, nil
@@ -393,10 +327,10 @@ func (s *session) fence(
 
 // prepare starts the stream and creates the router.
 func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
-	o := s.streamOptions(at)
-	o.Slot = s.source
+	o := s.StreamOptions(at)
+	o.Slot = s.Source
 	o.Backlog = s.catchUp.Backlog(catchup.Source{
-		Stream: s.hold, Config: s.o.WalsenderConfig, Server: s.conn,
+		Stream: s.hold, Config: s.o.WalsenderConfig, Server: s.Conn,
 		Slot: o.Slot, Publications: o.Publications, Until: s.to,
 	})
 	if err := s.hold.Start(ctx, o); err != nil {
@@ -404,25 +338,25 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	}
 	s.stream = s.hold
 	ro := s.o.Router
-	ro.Database, ro.Replay, ro.Encoding.DryRun = s.db.Name, s.o.ID, s.o.DryRun
+	ro.Database, ro.Replay, ro.Encoding.DryRun = s.DB.Name, s.o.ID, s.o.DryRun
 	ro.Extras.CommitVersions = s.o.InPlace
-	bindings := s.live.Bindings.Clone()
+	bindings := s.Live.Bindings.Clone()
 	if !s.o.InPlace {
 		bindings.Topics = nil // these are live topics
 	}
-	if _, err := lookup.Bind(ctx, s.conn, &ro, bindings, 0); err != nil {
+	if _, err := lookup.Bind(ctx, s.Conn, &ro, bindings, 0); err != nil {
 		return err
 	}
-	in := routing.Input{Options: ro, Topics: s.catalog, Lookup: s.lookup, Checkpoint: s.live}
-	in.Lineage = lineage.New(s.o.Lineage(), s.live)
+	in := routing.Input{Options: ro, Topics: s.catalog, Lookup: s.Lookup, Checkpoint: s.Live}
+	in.Lineage = lineage.New(s.o.Lineage(), s.Live)
 	r, err := routing.New(ctx, in, &routing.Stream{Source: s.stream, Logger: s.o.Logger})
 	if err != nil {
 		return err
 	}
 	s.router = r.Router
 	s.marked = &outbox.MarkedInserts{
-		Skip: ro.Extras.SkipsMarked, Router: s.router, Conn: s.conn, Lookup: s.lookup, Members: s.live.Members,
-		WALEnd: s.db.WALEnd, Logger: s.o.Logger,
+		Skip: ro.Extras.SkipsMarked, Router: s.router, Conn: s.Conn, Lookup: s.Lookup, Members: s.Live.Members,
+		WALEnd: s.DB.WALEnd, Logger: s.o.Logger,
 	}
 	s.router.OnTruncate = func(c *replication.Change, sent bool) {
 		if !sent {
@@ -434,7 +368,7 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 
 // ensureTopic looks up a target topic, or creates it with as many partitions as the corresponding live topic.
 func (s *session) ensureTopic(ctx context.Context, name string, c *replication.Change) error {
-	if _, live := s.live.Partitions[name]; live && !s.o.InPlace {
+	if _, live := s.Live.Partitions[name]; live && !s.o.InPlace {
 		return refuseLive("topic " + name)
 	}
 	spec, ofTable := s.o.Topics, false
@@ -452,7 +386,7 @@ func (s *session) ensureTopic(ctx context.Context, name string, c *replication.C
 			strings.Replace(name, s.o.Prefix, s.o.LivePrefix, 1), strings.TrimPrefix(name, s.o.Prefix+"."),
 		}
 		for _, twin := range twins {
-			if n := s.live.Partitions[twin]; n > 0 {
+			if n := s.Live.Partitions[twin]; n > 0 {
 				spec.Partitions, live = n, twin
 				break
 			}

@@ -70,29 +70,29 @@ func (s *session) begin(ctx context.Context, begun checkpoint.Checkpoint) (check
 	}
 	if begun.Replay != nil {
 		s.from, s.to = begun.Replay.From, begun.Replay.To
-		s.selectPublications(s.from)
+		s.SelectPublications(s.from)
 		return begun, s.checkRetained(begun)
 	}
 	if err := s.resolveRange(ctx); err != nil {
 		return begun, err
 	}
 	return checkpoint.Checkpoint{
-		Position: checkpoint.Beginning(s.from), Source: s.db.Source(),
+		Position: checkpoint.Beginning(s.from), Source: s.DB.Source(),
 		Replay: &checkpoint.Replay{From: s.from, To: s.to, Asked: s.o.flags()},
 	}, nil
 }
 
 // checkRetained refuses to resume if the anchor slot has passed the position. The server would skip the gap.
 func (s *session) checkRetained(cp checkpoint.Checkpoint) error {
-	if cp.Position.LSN >= s.oldest {
+	if cp.Position.LSN >= s.Oldest {
 		return nil
 	}
 	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("replay %s is at %s, but the anchor slot has since advanced to %s",
-			s.o.ID, cp.Position.LSN, s.oldest),
+			s.o.ID, cp.Position.LSN, s.Oldest),
 		Risk: "the changes in between are no longer in the WAL, and the server would skip them silently",
 	},
 		"delivered records are kept",
-		fmt.Sprintf("run a new replay with --from-lsn %s, which leaves that gap", s.oldest),
+		fmt.Sprintf("run a new replay with --from-lsn %s, which leaves that gap", s.Oldest),
 		"raise replay.retain-wal and replay.retain-time to have more time to resume")
 }

@@ -35,8 +35,8 @@ func TestAllConnectionsMustReachTheSameServer(t *testing.T) {
 	steps := map[string]func(ctx context.Context, s *session) error{
 		"replay": func(ctx context.Context, s *session) error { return s.inspect(ctx) },
 		"checkpoint set": func(ctx context.Context, s *session) (err error) {
-			if err = s.readAnchor(ctx); err == nil {
-				s.hold, err = s.acquireSlot(ctx, 0)
+			if err = s.Connect(ctx); err == nil {
+				s.hold, err = s.Acquire(ctx)
 			}
 			return err
 		},
@@ -47,7 +47,7 @@ func TestAllConnectionsMustReachTheSameServer(t *testing.T) {
 				DSN: old.DSN(), AppName: "walrelay_test", Slot: "s", Publications: replication.PlanOptions{Publication: "p"}, Buffer: 1 << 20,
 				ConnOptions: []replication.ConnOption{redirectAfterFirst(t, later)},
 			}}}
-			s.live.Source = db.Source()
+			s.Spec, s.Live.Source, s.Publications = &s.o.Spec, db.Source(), []string{"p"}
 			if err := step(t.Context(), s); !errors.Is(err, want) {
 				t.Errorf("%s: error %v, want %v", name, err, want)
 			}

@@ -9,10 +9,11 @@ import (
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
-	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot"
 )
+
+// shownTables is how many tables a message lists.
+const shownTables = 8
 
 // tableFilter selects the changes of some tables. An empty filter selects everything.
 type tableFilter struct {
@@ -67,12 +68,12 @@ func (s *session) selectTables(ctx context.Context) error {
 	if len(s.o.Tables) == 0 {
 		return nil
 	}
-	captured, err := s.published(ctx)
+	captured, err := s.Published(ctx)
 	if err != nil {
 		return err
 	}
-	trees := lineage.New(s.o.Lineage(), s.live)
-	if err := trees.Refresh(ctx, s.conn); err != nil {
+	trees := lineage.New(s.o.Lineage(), s.Live)
+	if err := trees.Refresh(ctx, s.Conn); err != nil {
 		return err
 	}
 	var names, unknown []string
@@ -98,7 +99,7 @@ func (s *session) selectTables(ctx context.Context) error {
 
 // withoutChanges returns the names that no change in the range has. The others were dropped or renamed since.
 func (s *session) withoutChanges(ctx context.Context, names []string) ([]string, error) {
-	stream, err := s.open(ctx, s.from)
+	stream, err := s.Open(ctx, s.from)
 	if err != nil {
 		return nil, err
 	}
@@ -118,25 +119,4 @@ func (s *session) withoutChanges(ctx context.Context, names []string) ([]string,
 		}
 	}
 	return nil, nil
-}
-
-// published returns the names of the tables in the connector's publications.
-func (s *session) published(ctx context.Context) (map[string]bool, error) {
-	tables, err := snapshot.Tables(ctx, s.conn, s.o.PublicationNames())
-	names := map[string]bool{}
-	for _, t := range tables {
-		names[t.String()] = true
-	}
-	return names, err
-}
-
-// unpublished returns the tables that the checkpoint lists as captured, but that are in no publication.
-func (s *session) unpublished(ctx context.Context) (names []string, err error) {
-	published, err := s.published(ctx)
-	for _, name := range slices.Sorted(maps.Keys(s.live.Members)) {
-		if memberstate.IsCaptured(s.live.Members[name]) && !published[name] {
-			names = append(names, name)
-		}
-	}
-	return names, err
 }

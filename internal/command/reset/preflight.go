@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -136,7 +137,7 @@ func (s *search) tryFirstStart(ctx context.Context) []error {
 
 // recreateSQL returns the statements that replace what slot drop removes. The next start fills the publications.
 func (s *search) recreateSQL(f Found) string {
-	slot := replay.CreateSlotSQL(s.o.Slot) + ";"
+	slot := recovery.CreateSlotSQL(s.o.Slot) + ";"
 	if len(f.Publications) == 0 {
 		return slot
 	}

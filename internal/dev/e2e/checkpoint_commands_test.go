@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/recovery"
 )
 
-func (c *scenario) mustSet(args ...string) (r replay.SetResult) {
+func (c *scenario) mustSet(args ...string) (r recovery.SetResult) {
 	c.t.Helper()
 	code, out, stderr := c.command(append([]string{"checkpoint", "set", "--yes"}, args...)...)
 	if code != 0 {

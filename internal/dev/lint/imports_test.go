@@ -157,6 +157,7 @@ const (
 	surveying        // which tables are captured
 	capturing        // the Coordinator
 	verifying        // compares tables with topics
+	recovering       // moves the checkpoint and the slot
 	loop             // the running connector
 	job              // commands
 	wiring           // from the configuration to options
@@ -186,6 +187,7 @@ var layers = map[string]layer{
 	"internal/survey":     surveying,
 	"internal/capture":    capturing,
 	"internal/verify":     verifying,
+	"internal/recovery":   recovering,
 	"internal/polling":    loop,
 	"internal/relay":      loop,
 	"internal/command":    job,
@@ -232,7 +234,7 @@ func checkImports(pkgs []pkg) []string {
 // forbidden returns why p must not import another package, or "" if it may.
 func forbidden(p, imported string) string {
 	from, to := layerOf(p), layerOf(imported)
-	isComponent := folding <= from && from <= verifying // shared by the running connector and the commands
+	isComponent := folding <= from && from <= recovering // shared by the running connector and the commands
 	mayUseClients := isComponent || from == job || treeOf(p) == "examples" ||
 		p == "internal/polling" || p == "internal/relay/anchor"
 	switch {

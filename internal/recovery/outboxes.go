@@ -1,4 +1,4 @@
-package replay
+package recovery
 
 import (
 	"context"
@@ -24,7 +24,7 @@ type beginning struct {
 
 // planBeginnings sets m.beginnings, takes them out of m.atRisk, and returns their lines for the confirmation prompt.
 func (s *session) planBeginnings(ctx context.Context, o SetOptions, m *movement) (text string, err error) {
-	tables := slices.DeleteFunc(advise.Outboxes(s.live), func(table string) bool { return !s.marksShowDelivery(table) })
+	tables := slices.DeleteFunc(advise.Outboxes(s.Live), func(table string) bool { return !s.marksShowDelivery(table) })
 	if len(tables) == 0 {
 		return "", nil
 	}
@@ -65,30 +65,30 @@ func (s *session) planBeginnings(ctx context.Context, o SetOptions, m *movement)
 
 // marksShowDelivery reports whether the connector had to send, and then mark or delete, each pending row of an outbox.
 func (s *session) marksShowDelivery(table string) bool {
-	if s.live.After == nil || s.o.After.Of(table) == outbox.Keep || s.o.Snapshot.Never {
+	if s.Live.After == nil || s.o.After.Of(table) == outbox.Keep || s.o.Snapshot.Never {
 		return false
 	}
-	oid := s.live.Members[table].OID
-	p := s.live.Tables[oid]
+	oid := s.Live.Members[table].OID
+	p := s.Live.Tables[oid]
 	inFirstBacklog := p.State != checkpoint.TableDone && p.Unpublished != outbox.BeginsAgain
 	if inFirstBacklog && glob.Value(s.o.Snapshot.Outbox, table) == plan.BacklogAll { // marked rows are unsent too
 		return false
 	}
-	marks, wasMarked := s.live.After.Tables[oid]
+	marks, wasMarked := s.Live.After.Tables[oid]
 	keptAreKnown := marks.KeptBelow == 0 || s.sameCluster() // the bound is a transaction id
 	return wasMarked && keptAreKnown
 }
 
 // allMarked reports whether the checkpoint proves that no delivered row of an outbox is pending.
 func (s *session) allMarked(table string) bool {
-	member := s.live.Members[table]
-	return !s.unmarked() && len(s.live.After.Tables[member.OID].Rows) == 0 && !member.Stale
+	member := s.Live.Members[table]
+	return !s.unmarked() && len(s.Live.After.Tables[member.OID].Rows) == 0 && !member.Stale
 }
 
 // findPending compares the pending rows of an outbox with its topics. It returns no rows if the outbox cannot begin again.
 func (s *session) findPending(ctx context.Context, f *undelivered.Finder, table string) (b beginning, err error) {
 	named, err := replication.Named(ctx, f.Conn, []string{table})
-	oid, former := named[table], s.live.Members[table].OID
+	oid, former := named[table], s.Live.Members[table].OID
 	replaced := s.sameCluster() && oid != former // its successor begins as a new outbox
 	if err != nil || replaced {
 		return b, err
@@ -101,7 +101,7 @@ func (s *session) findPending(ctx context.Context, f *undelivered.Finder, table 
 		return b, err
 	}
 	if !s.o.Snapshot.ReadsOutbox(table) { // the rows that snapshot: none has left out must stay unsent
-		if older, err := b.target.MayHaveOlder(ctx, f.Conn, s.live.Members[table].Began.At); err != nil || older {
+		if older, err := b.target.MayHaveOlder(ctx, f.Conn, s.Live.Members[table].Began.At); err != nil || older {
 			return b, err
 		}
 	}
@@ -109,7 +109,7 @@ func (s *session) findPending(ctx context.Context, f *undelivered.Finder, table 
 		return b, err
 	}
 	// Retention may have removed the events of rows from a time with after: keep.
-	if kept, err := b.target.HasKept(ctx, f.Conn, s.live.After.Tables[former].KeptBelow); err != nil || kept {
+	if kept, err := b.target.HasKept(ctx, f.Conn, s.Live.After.Tables[former].KeptBelow); err != nil || kept {
 		return b, err
 	}
 	b.Pending, err = f.FindPending(ctx, table, b.target.NotPublished(), b.target.Key)

@@ -1,4 +1,4 @@
-package replay
+package recovery
 
 import (
 	"context"
@@ -13,14 +13,14 @@ import (
 func (s *session) moveInto(
 	ctx context.Context, o SetOptions, slot replication.Slot, stream *replication.Stream, m movement,
 ) (SetResult, error) {
-	at := s.live.Position
-	r := SetResult{From: at.LSN.String(), SystemID: s.db.SystemID, Direction: "forwards"}
+	at := s.Live.Position
+	r := SetResult{From: at.LSN.String(), SystemID: s.DB.SystemID, Direction: "forwards"}
 	refusal := &checkpoint.Refusal{
 		What: fmt.Sprintf("change %d of a transaction with commit LSN %s is not ahead of the checkpoint at %s and "+
 			"the slot", o.Changes, o.LSN, at),
 		Remedy: "give --lsn as the error of walrelay run printed it, or without a number of changes",
 	}
-	if m.replace || m.foreign || o.LSN >= s.db.WALEnd || at.HasTransaction(o.LSN) || o.Changes < at.Skip(o.LSN) {
+	if m.replace || m.foreign || o.LSN >= s.DB.WALEnd || at.HasTransaction(o.LSN) || o.Changes < at.Skip(o.LSN) {
 		return r, refusal
 	}
 	var err error

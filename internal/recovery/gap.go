@@ -1,4 +1,4 @@
-package replay
+package recovery
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 // outboxesAtRisk lists the outbox tables that may have events in skipped WAL, in spite of the evidence.
 func (s *session) outboxesAtRisk(e evidence, foreign bool) []string {
-	return slices.DeleteFunc(advise.Outboxes(s.live), func(table string) bool {
+	return slices.DeleteFunc(advise.Outboxes(s.Live), func(table string) bool {
 		if foreign && slices.Contains(e.unpublished, table) { // it begins as a new outbox
 			return true
 		}
@@ -35,17 +35,17 @@ func (s *session) markGap(ctx context.Context, cp *checkpoint.Checkpoint, m move
 		return nil
 	}
 	var now time.Time
-	if err := s.conn.QueryRow(ctx, "SELECT pg_catalog.now()").Scan(&now); err != nil {
+	if err := s.Conn.QueryRow(ctx, "SELECT pg_catalog.now()").Scan(&now); err != nil {
 		return fmt.Errorf("read the server's time: %w", err)
 	}
-	tables, err := replication.NumberedColumns(ctx, s.conn, m.atRisk, nil)
+	tables, err := replication.NumberedColumns(ctx, s.Conn, m.atRisk, nil)
 	if err != nil {
 		return err
 	}
 	here := newAdoption(nil, tables).tables
 	cp.Members = maps.Clone(cp.Members)
 	for _, table := range m.atRisk {
-		member, window := s.live.Members[table], membership.SkippedWindow(s.live, table, now)
+		member, window := s.Live.Members[table], membership.SkippedWindow(s.Live, table, now)
 		if m.foreign { // only times mean the same on this server
 			member = checkpoint.Member{OID: here[table].OID, Outbox: true, Began: checkpoint.CatalogPoll{At: member.Began.At}}
 			window.Horizon = 0

@@ -1,4 +1,4 @@
-package replay
+package recovery
 
 import (
 	"context"
@@ -28,14 +28,14 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 			return err
 		}
 	}
-	cp := m.moved(s.live)
-	cp.Source = s.db.Source()
+	cp := m.moved(s.Live)
+	cp.Source = s.DB.Source()
 	cp.AcceptedRequests = nil
 	if o.Once {
 		cp.Rewound = o.LSN
 	}
 	if m.foreign {
-		if err := adopt(ctx, s.conn, &cp, s.sameCluster()); err != nil {
+		if err := adopt(ctx, s.Conn, &cp, s.sameCluster()); err != nil {
 			return err
 		}
 	}
@@ -45,7 +45,7 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 			return err
 		}
 	}
-	if !m.foreign && m.to < s.live.Position.LSN {
+	if !m.foreign && m.to < s.Live.Position.LSN {
 		if err := s.forgetLostHorizons(ctx, &cp); err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 		if err := s.awaitFree(ctx); err != nil {
 			return err
 		}
-		if err := replication.AdvanceSlot(ctx, s.conn, s.o.Slot, m.to); err != nil {
+		if err := replication.AdvanceSlot(ctx, s.Conn, s.o.Slot, m.to); err != nil {
 			return fmt.Errorf("the checkpoint was set to %s, but the slot only advances once the connector "+
 				"runs: %w", m.to, err)
 		}
@@ -88,12 +88,12 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 // the horizons still hold.
 func (s *session) forgetLostHorizons(ctx context.Context, cp *checkpoint.Checkpoint) error {
 	var started time.Time
-	if err := s.conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&started); err != nil {
+	if err := s.Conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&started); err != nil {
 		return fmt.Errorf("look up when the server started: %w", err)
 	}
 	restarted := started.After(cp.LastPoll.At)
-	promoted := s.db.Timeline != s.live.Source.Timeline
-	if restarted || promoted || s.db.WALEnd < cp.LastPoll.LSN {
+	promoted := s.DB.Timeline != s.Live.Source.Timeline
+	if restarted || promoted || s.DB.WALEnd < cp.LastPoll.LSN {
 		membership.ForgetHorizonsAfter(cp, cp.Position.LSN)
 	}
 	return nil
@@ -159,10 +159,10 @@ func (s *session) replace(ctx context.Context, slot replication.Slot) error {
 	if err := s.awaitFree(ctx); err != nil {
 		return err
 	}
-	if err := replication.DropSlot(ctx, s.conn, s.o.Slot); err != nil {
+	if err := replication.DropSlot(ctx, s.Conn, s.o.Slot); err != nil {
 		return err
 	}
-	if _, err := replication.CopySlot(ctx, s.conn, replication.AnchorName(s.o.Slot), s.o.Slot); err != nil {
+	if _, err := replication.CopySlot(ctx, s.Conn, replication.AnchorName(s.o.Slot), s.o.Slot); err != nil {
 		return fmt.Errorf("slot %s was dropped; run the same command again to recreate it: %w", s.o.Slot, err)
 	}
 	if !slot.Failover && slot.Name != "" {
@@ -173,13 +173,13 @@ func (s *session) replace(ctx context.Context, slot replication.Slot) error {
 
 // enableFailover lets standbys synchronize the slot, if the server can do that.
 func (s *session) enableFailover(ctx context.Context) error {
-	if s.db.Version < 170000 || s.db.InRecovery {
+	if s.DB.Version < 170000 || s.DB.InRecovery {
 		return nil
 	}
 	if err := s.awaitFree(ctx); err != nil {
 		return err
 	}
-	cfg, err := s.config()
+	cfg, err := s.Config()
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (s *session) awaitFree(ctx context.Context) error {
 		errors.New("timed out waiting for the server to release the slot"))
 	defer cancel()
 	for {
-		slot, found, err := replication.ReadSlot(ctx, s.conn, s.o.Slot)
+		slot, found, err := replication.ReadSlot(ctx, s.Conn, s.o.Slot)
 		if err != nil || !found || !slot.Active {
 			return err
 		}

@@ -1,4 +1,4 @@
-package replay
+package recovery
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
+	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/verify"
 	"github.com/walrelay/walrelay/replication"
@@ -60,8 +61,8 @@ type SetResult struct {
 // Set moves the live connector's checkpoint and slot. It first acquires the slot and fences the connector's
 // transactional id. It returns a *checkpoint.Refusal if an instance is running.
 func Set(ctx context.Context, o SetOptions) (SetResult, error) {
-	s := &session{o: o.Options, base: context.WithoutCancel(ctx)}
-	defer s.close()
+	s := newSession(o.Options)
+	defer s.close(ctx)
 	k, err := o.OpenKafka(ctx)
 	if err != nil {
 		return SetResult{}, err
@@ -70,7 +71,7 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 	s.catalog = k.Topics
 	store := k.Store
 	found := false
-	if s.live, found, err = store.Peek(ctx); err != nil {
+	if s.Live, found, err = store.Peek(ctx); err != nil {
 		return SetResult{}, err
 	}
 	switch {
@@ -80,7 +81,7 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 				o.Checkpoint.Topic, o.LSN),
 			Remedy: "start without --from-lsn",
 		}
-	case o.Once && s.live.Rewound == o.LSN:
+	case o.Once && s.Live.Rewound == o.LSN:
 		return s.alreadyRewound(), nil
 	case !found && !o.AcceptSource && o.LSN == 0:
 		return SetResult{}, &checkpoint.Refusal{
@@ -91,17 +92,17 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 	if err := s.readAnchor(ctx); err != nil {
 		return SetResult{}, err
 	}
-	claims, err := replication.ReadClaims(ctx, s.conn, o.Publications.Owner)
+	claims, err := replication.ReadClaims(ctx, s.Conn, o.Publications.Owner)
 	if err != nil {
 		return SetResult{}, err
 	}
 	if err := s.verifyCheckpoint(claims, o.AcceptSource); err != nil {
 		return SetResult{}, err
 	}
-	if err := ownership.VerifySlot(ctx, store, claims, s.db, s.live); err != nil {
+	if err := ownership.VerifySlot(ctx, store, claims, s.DB, s.Live); err != nil {
 		return SetResult{}, err
 	}
-	slot, exists, err := replication.ReadSlot(ctx, s.conn, o.Slot)
+	slot, exists, err := replication.ReadSlot(ctx, s.Conn, o.Slot)
 	if err != nil {
 		return SetResult{}, err
 	}
@@ -109,25 +110,25 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 		return SetResult{}, err
 	}
 	if exists && slot.Active && o.Takeover {
-		if _, err := replication.TerminateHolder(ctx, s.conn, o.Slot); err != nil {
+		if _, err := replication.TerminateHolder(ctx, s.Conn, o.Slot); err != nil {
 			return SetResult{}, err
 		}
 		if err := s.awaitFree(ctx); err != nil {
 			return SetResult{}, err
 		}
 		// The holder may have confirmed more before it ended.
-		if slot, exists, err = replication.ReadSlot(ctx, s.conn, o.Slot); err != nil {
+		if slot, exists, err = replication.ReadSlot(ctx, s.Conn, o.Slot); err != nil {
 			return SetResult{}, err
 		}
 	}
 	if exists && slot.Active {
 		return SetResult{}, s.refuseHeld(slot.ActivePID)
 	}
-	if o.LSN > s.db.WALEnd {
+	if o.LSN > s.DB.WALEnd {
 		return SetResult{}, fmt.Errorf("%s is beyond the end of the WAL, which is at %s on timeline %d",
-			o.LSN, s.db.WALEnd, s.db.Timeline)
+			o.LSN, s.DB.WALEnd, s.DB.Timeline)
 	}
-	if (!exists || slot.Invalidation != "") && (o.LSN == 0 || s.oldest == 0) {
+	if (!exists || slot.Invalidation != "") && (o.LSN == 0 || s.Oldest == 0) {
 		return SetResult{}, s.refuseNoSlot()
 	}
 	if err := store.EnsureTopic(ctx); err != nil { // after the checks, so that a refusal creates nothing
@@ -149,7 +150,7 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 	if err := s.producer.FenceWith(ctx, fence); err != nil {
 		return SetResult{}, err
 	}
-	if s.live, _, err = store.Load(ctx); err != nil {
+	if s.Live, _, err = store.Load(ctx); err != nil {
 		return SetResult{}, err
 	}
 	return s.move(ctx, o, slot, stream)
@@ -158,24 +159,24 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 // verifyCheckpoint refuses the checkpoint of another connector or source. With acceptSource, a stopped connector may
 // move to another source.
 func (s *session) verifyCheckpoint(claims replication.Claims, acceptSource bool) error {
-	owner := replication.OwnerOf(s.live)
+	owner := replication.OwnerOf(s.Live)
 	if acceptSource && owner.Connector == s.o.Publications.Owner.Connector && !claims.Slots[owner.Slot].Active {
 		return nil
 	}
-	if err := claims.VerifyCheckpoint(s.o.Checkpoint.Topic, owner, s.live.Source, s.db); err != nil || acceptSource {
+	if err := claims.VerifyCheckpoint(s.o.Checkpoint.Topic, owner, s.Live.Source, s.DB); err != nil || acceptSource {
 		return err
 	}
-	return replication.CheckSource(s.live.Source, s.db)
+	return replication.CheckSource(s.Live.Source, s.DB)
 }
 
 // verifyOwner refuses to move another owner's slot. known means that the connector has a checkpoint.
 func (s *session) verifyOwner(claims replication.Claims, slot replication.Slot, exists, known bool) error {
 	if exists {
-		if err := replication.VerifySlotKind(slot, s.db.Name); err != nil {
+		if err := replication.VerifySlotKind(slot, s.DB.Name); err != nil {
 			return err
 		}
 	}
-	claims = claims.Trust(s.live, s.db)
+	claims = claims.Trust(s.Live, s.DB)
 	if err := claims.VerifySlot(s.o.Slot); err != nil {
 		return err
 	}
@@ -193,8 +194,8 @@ func (s *session) verifyOwner(claims replication.Claims, slot replication.Slot, 
 
 // alreadyRewound is the result if an earlier start did the rewind.
 func (s *session) alreadyRewound() SetResult {
-	at := s.live.Position.LSN.String()
-	return SetResult{From: at, To: at, Direction: "none", SystemID: s.live.Source.SystemID, Already: true}
+	at := s.Live.Position.LSN.String()
+	return SetResult{From: at, To: at, Direction: "none", SystemID: s.Live.Source.SystemID, Already: true}
 }
 
 func (s *session) refuseHeld(pid int32) error {
@@ -208,62 +209,48 @@ func (s *session) refuseHeld(pid int32) error {
 
 // readAnchor connects and reads the anchor slot's position, if the slot exists.
 func (s *session) readAnchor(ctx context.Context) error {
-	if err := s.connect(ctx); err != nil {
+	if err := s.Connect(ctx); err != nil {
 		return err
 	}
-	s.source = replication.AnchorName(s.o.Slot)
-	anchor, found, err := replication.ReadSlot(ctx, s.conn, s.source)
+	s.Source = replication.AnchorName(s.o.Slot)
+	anchor, found, err := replication.ReadSlot(ctx, s.Conn, s.Source)
 	if found && anchor.Invalidation == "" {
-		s.oldest = anchor.ConfirmedFlush
+		s.Oldest = anchor.ConfirmedFlush
 	}
 	return err
 }
 
 // selectOrDefault is selectPublications for a checkpoint that may list no publications.
 func (s *session) selectOrDefault(lsn checkpoint.LSN) {
-	if s.selectPublications(lsn); len(s.publications) == 0 {
-		s.publications = []string{s.o.Publications.Publication}
+	if s.SelectPublications(lsn); len(s.Publications) == 0 {
+		s.Publications = []string{s.o.Publications.Publication}
 	}
 }
 
 // acquireSlot starts streaming from the live slot, which is the lease.
 func (s *session) acquireSlot(ctx context.Context, confirmed checkpoint.LSN) (*replication.Stream, error) {
-	cfg, err := s.config()
-	if err != nil {
-		return nil, err
-	}
-	stream, err := replication.Open(ctx, cfg)
-	if err != nil {
-		return nil, err
-	}
 	s.selectOrDefault(confirmed)
-	if !s.live.IsZero() && !s.sameCluster() { // the horizons are LSNs of the old server
-		s.publications = s.o.PublicationNames()
+	if !s.Live.IsZero() && !s.sameCluster() { // the horizons are LSNs of the old server
+		s.Publications = s.o.PublicationNames()
 	}
-	err = stream.Start(ctx, replication.StreamOptions{
-		Slot: s.o.Slot, Publications: s.publications, Near: s.db.TransactionEnd, Buffer: s.o.Buffer,
-	})
-	if err != nil {
-		stream.Abort()
-		if errors.Is(err, replication.ErrSlotActive) {
-			return nil, s.refuseHeld(0)
-		}
-		return nil, err
+	stream, err := s.Acquire(ctx)
+	if errors.Is(err, replication.ErrSlotActive) {
+		return nil, s.refuseHeld(0)
 	}
-	return stream, nil
+	return stream, err
 }
 
 // move plans the move, asks for confirmation and applies it. stream is nil if the slot is missing or lost.
 func (s *session) move(
 	ctx context.Context, o SetOptions, slot replication.Slot, stream *replication.Stream,
 ) (SetResult, error) {
-	at := s.live.Position
+	at := s.Live.Position
 	to := o.LSN
-	if o.Once && s.live.Rewound == to { // done by the slot's previous holder since the first check
+	if o.Once && s.Live.Rewound == to { // done by the slot's previous holder since the first check
 		return s.alreadyRewound(), nil
 	}
-	r := SetResult{From: at.LSN.String(), SystemID: s.db.SystemID, Direction: "none"}
-	foreign := o.AcceptSource && s.live.Source != s.db.Source()
+	r := SetResult{From: at.LSN.String(), SystemID: s.DB.SystemID, Direction: "none"}
+	foreign := o.AcceptSource && s.Live.Source != s.DB.Source()
 	switch {
 	case o.Once && to > at.LSN:
 		return r, advise.With(&checkpoint.Refusal{
@@ -281,9 +268,9 @@ func (s *session) move(
 	m := movement{replace: stream == nil || to < slot.ConfirmedFlush, foreign: foreign}
 	begin := slot.ConfirmedFlush
 	if m.replace {
-		begin = s.oldest
+		begin = s.Oldest
 	}
-	if m.replace && (s.oldest == 0 || to < s.oldest) {
+	if m.replace && (s.Oldest == 0 || to < s.Oldest) {
 		return r, s.refuseBack(ctx, to)
 	}
 	if o.Changes > 0 {
@@ -296,13 +283,13 @@ func (s *session) move(
 		// LSNs of different clusters are not comparable.
 	case to == at.LSN:
 		m.keep = true // including a cut transaction
-	case m.replace && !m.foreign && !s.live.IsZero() && to > at.LSN:
+	case m.replace && !m.foreign && !s.Live.IsZero() && to > at.LSN:
 		to, err = s.countFromAnchor(ctx, to, &r)
 	case m.replace:
 		s.selectOrDefault(to)
-		to, _, err = s.endBefore(ctx, max(s.oldest, to-min(to, maxCommitRecord)), to, time.Time{})
+		to, _, err = s.EndBefore(ctx, max(s.Oldest, to-min(to, pastwal.MaxCommitRecord)), to, time.Time{})
 	case to < at.LSN:
-		to, _, err = s.lastEnd(ctx, stream, slot.ConfirmedFlush, to, time.Time{})
+		to, _, err = s.LastEnd(ctx, stream, slot.ConfirmedFlush, to, time.Time{})
 	case o.LSN == 0: // the slot has nothing before its own position
 	default:
 		to, err = s.countSkipped(ctx, stream, max(at.LSN, slot.ConfirmedFlush), to, &r)
@@ -325,7 +312,7 @@ func (s *session) move(
 	case to <= at.LSN:
 		m.resend = true
 		if to < at.LSN {
-			r.Direction, m.undone = "backwards", undoneReads(s.live.Members, to)
+			r.Direction, m.undone = "backwards", undoneReads(s.Live.Members, to)
 		}
 	default:
 		r.Direction, m.resend = "forwards", s.unmarked() && !m.replace && r.Changes >= 0
@@ -337,9 +324,9 @@ func (s *session) move(
 			"in between; verify --repair then sends it from the rows that still exist.", at.LSN, to)
 	}
 	if skips := r.Changes != 0 || begin > at.LSN; skips && r.Direction == "forwards" {
-		m.atRisk = advise.Outboxes(s.live)
+		m.atRisk = advise.Outboxes(s.Live)
 	}
-	if moved := m.foreign || newSlot; moved && !s.live.IsZero() {
+	if moved := m.foreign || newSlot; moved && !s.Live.IsZero() {
 		r.Transactions, r.Changes = unknownCount, unknownCount // no slot of this server has the gap
 		e, err := s.gatherEvidence(ctx, o, m, stream)
 		if err != nil {
@@ -385,16 +372,16 @@ type movement struct {
 
 // unmarked reports whether rows of an outbox may be delivered and not marked yet.
 func (s *session) unmarked() bool {
-	a := s.live.After
-	return a != nil && a.Done.Before(s.live.Position.Next())
+	a := s.Live.After
+	return a != nil && a.Done.Before(s.Live.Position.Next())
 }
 
 // consequences describes the move for the confirmation prompt. The WAL can be decoded from begin on.
 func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) string {
-	at := s.live.Position.LSN
+	at := s.Live.Position.LSN
 	var text string
 	switch {
-	case s.live.IsZero():
+	case s.Live.IsZero():
 		text = fmt.Sprintf("There is no checkpoint, so the connector starts anew at %s. It delivers everything that was "+
 			"committed after that, and reads the tables as on a first start.", m.to)
 	case r.Direction == "backwards":
@@ -419,7 +406,7 @@ func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) st
 	default:
 		text = fmt.Sprintf("The connector continues at %s.", m.to)
 	}
-	if at := s.live.Position.Cut; m.keep && !at.IsZero() {
+	if at := s.Live.Position.Cut; m.keep && !at.IsZero() {
 		text += fmt.Sprintf(" It is in the middle of the transaction with commit LSN %s: "+
 			"its first %d changes are delivered and are not repeated. The rest follows; "+
 			"to skip it, pass an LSN after the transaction's end.", at.CommitLSN, at.Changes)
@@ -427,15 +414,15 @@ func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) st
 	if m.replace {
 		text += fmt.Sprintf(" Slot %s is replaced by a copy of the anchor slot.", s.o.Slot)
 	}
-	if m.foreign && !s.live.IsZero() {
+	if m.foreign && !s.Live.IsZero() {
 		text += fmt.Sprintf(" The checkpoint of cluster %s, database %q, timeline %d, is adopted for cluster %s, "+
 			"database %q, timeline %d.",
-			s.live.Source.SystemID, s.live.Source.Database, s.live.Source.Timeline, s.db.SystemID, s.db.Name,
-			s.db.Timeline)
-	} else if was := s.live.Source.Timeline; was != 0 && was != s.db.Timeline {
+			s.Live.Source.SystemID, s.Live.Source.Database, s.Live.Source.Timeline, s.DB.SystemID, s.DB.Name,
+			s.DB.Timeline)
+	} else if was := s.Live.Source.Timeline; was != 0 && was != s.DB.Timeline {
 		text += fmt.Sprintf(" The checkpoint moves from timeline %d to %d. Undelivered changes of the old timeline "+
 			"are lost, and delivered changes that the new timeline lacks stay in Kafka; "+
-			"walrelay verify -c FILE --repair then sends the rows that differ.", was, s.db.Timeline)
+			"walrelay verify -c FILE --repair then sends the rows that differ.", was, s.DB.Timeline)
 	}
 	return text
 }
@@ -447,7 +434,7 @@ func (s *session) refuseNoSlot() error {
 		Risk: "changes committed before a new slot exists are not streamed",
 	},
 		"if the slot is lost, first run "+problem.Run("walrelay slot drop -c FILE")+", which prints the next steps",
-		"otherwise make sure that the publications exist, and create the slot in database "+s.db.Name+": "+
+		"otherwise make sure that the publications exist, and create the slot in database "+s.DB.Name+": "+
 			problem.Run(CreateSlotSQL(s.o.Slot)),
 		"then continue at the slot's position: "+problem.Run("walrelay checkpoint set -c FILE --accept-source"),
 		"after the start, send the rows that were missed: "+problem.Run(advise.Repair),
@@ -461,16 +448,16 @@ func CreateSlotSQL(slot string) string {
 
 // refuseBack explains why the connector cannot go back to an LSN.
 func (s *session) refuseBack(ctx context.Context, to checkpoint.LSN) error {
-	if s.oldest == 0 {
+	if s.Oldest == 0 {
 		return &checkpoint.Refusal{
 			What:   fmt.Sprintf("there is no anchor slot, so no WAL is retained to go back to %s", to),
 			Remedy: "walrelay snapshot -c FILE --table T re-reads the current rows",
 		}
 	}
-	s.selectOrDefault(s.oldest)
-	reach, err := s.oldestTime(ctx)
+	s.selectOrDefault(s.Oldest)
+	reach, err := s.OldestTime(ctx)
 	if err != nil {
 		return err
 	}
-	return s.refuseOld(to, reach)
+	return s.RefuseOld(to, reach)
 }

@@ -1,4 +1,4 @@
-package replay
+package recovery
 
 import (
 	"context"
@@ -21,7 +21,7 @@ func skipped(r SetResult) string {
 func (s *session) countSkipped(
 	ctx context.Context, stream *replication.Stream, last, to checkpoint.LSN, r *SetResult,
 ) (checkpoint.LSN, error) {
-	at := s.live.Position
+	at := s.Live.Position
 	var changes int64
 	var cursor cut.Cursor
 	for {
@@ -59,9 +59,9 @@ func (s *session) countSkipped(
 
 // countFromAnchor is countSkipped for WAL that only the anchor slot still has.
 func (s *session) countFromAnchor(ctx context.Context, to checkpoint.LSN, r *SetResult) (checkpoint.LSN, error) {
-	from := max(s.oldest, s.live.Position.LSN)
+	from := max(s.Oldest, s.Live.Position.LSN)
 	s.selectOrDefault(from)
-	stream, err := s.open(ctx, from)
+	stream, err := s.Open(ctx, from)
 	if err != nil {
 		return 0, err
 	}

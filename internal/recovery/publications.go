@@ -1,11 +1,14 @@
-package replay
+package recovery
 
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -13,7 +16,7 @@ import (
 // newer than the slot has no horizon.
 func (s *session) horizons(ctx context.Context, confirmed checkpoint.LSN) (list []checkpoint.Publication, _ error) {
 	for _, name := range s.o.PublicationNames() {
-		older, err := replication.ProvablyOlder(ctx, s.conn, name, s.o.Slot)
+		older, err := replication.ProvablyOlder(ctx, s.Conn, name, s.o.Slot)
 		if err != nil {
 			return nil, err
 		}
@@ -30,15 +33,15 @@ func (s *session) horizons(ctx context.Context, confirmed checkpoint.LSN) (list 
 // The next start would be too late: until then, the server rejects updates of a table whose replica identity includes
 // a stored generated column.
 func (s *session) publishGenerated(ctx context.Context) error {
-	if s.o.Existing || s.db.Version < 180000 || s.db.InRecovery {
+	if s.o.Existing || s.DB.Version < 180000 || s.DB.InRecovery {
 		return nil
 	}
-	claims, err := replication.ReadClaims(ctx, s.conn, s.o.Publications.Owner)
+	claims, err := replication.ReadClaims(ctx, s.Conn, s.o.Publications.Owner)
 	if err != nil {
 		return err
 	}
 	for _, name := range s.o.ManagedNames() {
-		p, _, err := replication.ReadPublication(ctx, s.conn, name)
+		p, _, err := replication.ReadPublication(ctx, s.Conn, name)
 		if err != nil {
 			return err
 		}
@@ -46,9 +49,20 @@ func (s *session) publishGenerated(ctx context.Context) error {
 			continue
 		}
 		sql := "ALTER PUBLICATION " + quoting.SQLName(name) + " SET (publish_generated_columns = stored)"
-		if _, err := s.conn.Exec(ctx, sql); err != nil {
+		if _, err := s.Conn.Exec(ctx, sql); err != nil {
 			return fmt.Errorf("the source is accepted, but an administrator must run %s: %w", sql, err)
 		}
 	}
 	return nil
+}
+
+// unpublished returns the tables that the checkpoint lists as captured, but that are in no publication.
+func (s *session) unpublished(ctx context.Context) (names []string, err error) {
+	published, err := s.Published(ctx)
+	for _, name := range slices.Sorted(maps.Keys(s.Live.Members)) {
+		if memberstate.IsCaptured(s.Live.Members[name]) && !published[name] {
+			names = append(names, name)
+		}
+	}
+	return names, err
 }

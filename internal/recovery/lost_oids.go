@@ -1,4 +1,4 @@
-package replay
+package recovery
 
 import (
 	"context"
@@ -65,7 +65,7 @@ func mayBeNewer(m checkpoint.Member, lsn checkpoint.LSN) bool {
 
 // forgetLostOIDs is for a move backwards, which is how a restore is accepted.
 func (s *session) forgetLostOIDs(ctx context.Context, cp *checkpoint.Checkpoint) error {
-	rows := catalogsql.Query(ctx, s.conn, `
+	rows := catalogsql.Query(ctx, s.Conn, `
 SELECT n.nspname || '.' || c.relname, c.oid
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.relkind IN ('r', 'p')`)

@@ -1,4 +1,4 @@
-package replay
+package recovery
 
 import (
 	"context"
@@ -38,7 +38,7 @@ type evidence struct {
 func (s *session) gatherEvidence(
 	ctx context.Context, o SetOptions, m movement, stream *replication.Stream,
 ) (evidence, error) {
-	e := evidence{was: s.live.Position, to: m.to, sameServer: !m.foreign}
+	e := evidence{was: s.Live.Position, to: m.to, sameServer: !m.foreign}
 	var err error
 	if e.unpublished, err = s.unpublished(ctx); err != nil {
 		return e, err
@@ -73,20 +73,20 @@ func (s *session) gatherEvidence(
 
 // assumed returns the checkpoint under which this server is compared with the topics.
 func (s *session) assumed(ctx context.Context, m movement) (*checkpoint.Checkpoint, error) {
-	cp := m.moved(s.live)
-	cp.Source = s.db.Source()
-	return &cp, adopt(ctx, s.conn, &cp, s.sameCluster())
+	cp := m.moved(s.Live)
+	cp.Source = s.DB.Source()
+	return &cp, adopt(ctx, s.Conn, &cp, s.sameCluster())
 }
 
 // sameCluster reports whether only the timeline can differ between the checkpoint and the server.
 func (s *session) sameCluster() bool {
-	return s.live.Source.SystemID == s.db.SystemID && s.live.Source.Database == s.db.Name
+	return s.Live.Source.SystemID == s.DB.SystemID && s.Live.Source.Database == s.DB.Name
 }
 
 // slotHasChanges reports whether the stream has a change of a captured table before the flushed end of the WAL.
 func (s *session) slotHasChanges(ctx context.Context, stream *replication.Stream) (bool, error) {
 	var text string
-	err := s.conn.QueryRow(ctx, `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery()
+	err := s.Conn.QueryRow(ctx, `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery()
  THEN pg_catalog.pg_last_wal_replay_lsn() ELSE pg_catalog.pg_current_wal_flush_lsn() END)::text`).Scan(&text)
 	if err != nil {
 		return false, err
@@ -103,7 +103,7 @@ func (s *session) slotHasChanges(ctx context.Context, stream *replication.Stream
 		case err != nil:
 			return false, err
 		case ev.Kind == replication.KindChange && ev.Change.Relation != nil:
-			if _, captured := s.live.Members[ev.Change.Relation.Schema+"."+ev.Change.Relation.Name]; captured {
+			if _, captured := s.Live.Members[ev.Change.Relation.Schema+"."+ev.Change.Relation.Name]; captured {
 				return true, nil
 			}
 		case ev.Kind == replication.KindProgress && ev.LSN >= end:
