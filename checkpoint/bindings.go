@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 )
@@ -49,6 +50,8 @@ type Bindings struct {
 	EventTables []uint32 `json:"event_tables,omitempty"`
 	// Outboxes holds the mappings of the outbox tables. It is immutable.
 	Outboxes []OutboxMapping `json:"outboxes,omitempty"`
+	// Recovery is the JSON object for the recovery from a lost slot, or nil. FORMAT.md describes it. It is immutable.
+	Recovery json.RawMessage `json:"recovery,omitempty"`
 }
 
 // SecretColumn is a column of Bindings.Secrets.
@@ -163,12 +166,14 @@ type HiddenTable struct {
 
 // IsZero reports whether nothing is bound.
 func (b *Bindings) IsZero() bool {
-	if b != nil && b.WithholdsSecrets {
+	if b == nil {
+		return true
+	}
+	if b.WithholdsSecrets || b.Recovery != nil {
 		return false
 	}
-	return b == nil ||
-		len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic)+
-			len(b.Placements)+len(b.Leaves)+len(b.Children)+len(b.Forgotten)+len(b.Outboxes)+len(b.EventTables) == 0
+	return len(b.Connector)+len(b.Hidden)+len(b.Retired)+len(b.Filtered)+len(b.Tables)+len(b.Topics)+len(b.SchemaTopic)+
+		len(b.Placements)+len(b.Leaves)+len(b.Children)+len(b.Forgotten)+len(b.Outboxes)+len(b.EventTables) == 0
 }
 
 // Clone returns a copy of b, or empty Bindings if b is nil.
@@ -182,6 +187,6 @@ func (b *Bindings) Clone() *Bindings {
 		Tables: maps.Clone(b.Tables), Filters: maps.Clone(b.Filters), Retired: slices.Clone(b.Retired),
 		WithholdsSecrets: b.WithholdsSecrets, Secrets: b.Secrets,
 		Placements: b.Placements, Leaves: b.Leaves, Children: b.Children, Forgotten: b.Forgotten,
-		EventTables: b.EventTables, Outboxes: b.Outboxes,
+		EventTables: b.EventTables, Outboxes: b.Outboxes, Recovery: b.Recovery,
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -19,7 +20,7 @@ func appendTable(dst []byte, p *TableDelta) []byte {
 	}
 	dst = append(dst, '{')
 	dst = field(dst, "table", p.Table, appendText)
-	dst = field(dst, "state", string(p.State), appendString)
+	dst = field(dst, "state", storedState(&p.TableProgress), appendString)
 	dst = optionalKey(dst, "key", p.Key)
 	dst = optional(dst, "key_order", p.KeyOrder, appendText)
 	dst = optionalList(dst, "ranges", p.Ranges, appendRange)
@@ -42,6 +43,20 @@ func appendTable(dst []byte, p *TableDelta) []byte {
 		dst = append(appendRequest(dst, p.Request), '}')
 	}
 	return append(dst, '}')
+}
+
+// A read with the Unpublished onlySelected sends the outbox rows that Bindings.Recovery selects. A release before format
+// 1.13 would send all rows. So the stored state of that read has a prefix, which such a release refuses.
+const (
+	onlySelected   LSN = 2
+	selectedPrefix     = "needs-format-1.13:"
+)
+
+func storedState(p *TableProgress) string {
+	if p.Unpublished == onlySelected && p.State != TableDone {
+		return selectedPrefix + string(p.State)
+	}
+	return string(p.State)
 }
 
 func appendRange(dst []byte, r Range) []byte {
@@ -135,6 +150,7 @@ type rangeRecord struct {
 // table decodes the progress.
 func (r *tableRecord) table() (*TableDelta, error) {
 	var d TableDelta
+	r.State = TableState(strings.TrimPrefix(string(r.State), selectedPrefix))
 	switch r.State {
 	case TableWaiting, TablePending, TableReading, TableDone:
 	default:

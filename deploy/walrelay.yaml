@@ -172,6 +172,10 @@ source:
   # early if the slot retains three quarters of max_slot_wal_keep_size.
   hold: 1d
 
+  # After a failover has lost the slot, or PostgreSQL has invalidated it: stop (until somebody runs
+  # walrelay recover), or recover (if that loses no event and keeps their order; docs/failover.md).
+  on-lost-slot: stop
+
   # The server sends a large transaction while it runs, so a bulk job does not hold back the others.
   # Its published changes wait for the commit in $TMPDIR, up to this size. 0: the server keeps them.
   # If $TMPDIR is in memory, the limit is 32MiB.

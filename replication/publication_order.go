@@ -91,7 +91,7 @@ func RefuseNewPublication(publication, slot string, confirmed checkpoint.LSN, er
 	},
 		"if source.publication was changed, set it back",
 		"otherwise "+problem.Run("walrelay slot drop -c FILE")+", then start again, or, if that is refused because of the "+
-			"checkpoint, "+problem.Run("walrelay reset -c FILE"),
+			"checkpoint, "+advise.Recover(false),
 		"publications are created first, then the slot")
 }
 

@@ -195,7 +195,7 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 				"without notice",
 		},
 			"point source.dsn to the cluster that the checkpoint belongs to",
-			"after pg_upgrade or a restore of a dump run "+problem.Run("walrelay checkpoint set -c FILE --accept-source"),
+			"after pg_upgrade or a restore of a dump run "+advise.Recover(true),
 			"for a different database, use another connector name",
 			"in CI, use other brokers",
 			"only if the old one no longer exists and no connector uses it (such as a recreated development database), "+
@@ -207,7 +207,7 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 			Risk: "the changes of one database would continue the topics of another",
 		},
 			"correct source.dsn, or, if the database was renamed, run "+
-				problem.Run("walrelay checkpoint set -c FILE --accept-source"),
+				advise.Recover(true),
 			"for a different database, use another connector name",
 			fmt.Sprintf("if %q no longer exists, run %s, then start", cp.Database, problem.Run("walrelay reset -c FILE")))
 	}
@@ -257,7 +257,7 @@ func refuseLostSlot(f Facts) error {
 	from := max(s.ConfirmedFlush, f.Checkpoint.Position.LSN)
 	again := []string{problem.Run("walrelay slot drop -c FILE") + ", then start again"}
 	if !f.Checkpoint.IsZero() {
-		again = replaceSlot(f)
+		again = replaceSlot()
 	}
 	prevent := "raise max_slot_wal_keep_size (or idle_replication_slot_timeout)"
 	switch s.Invalidation {
@@ -281,11 +281,8 @@ func startFromScratch() string {
 }
 
 // replaceSlot is the remedy if the slot of a connector with a checkpoint is lost or missing.
-func replaceSlot(f Facts) []string {
-	return advise.LostSlot{
-		Checkpoint: f.Checkpoint, Slot: f.SlotName, Found: f.SlotFound, AnchorLost: f.AnchorLost,
-		ResetKeepsEvents: f.ResetKeepsEvents,
-	}.Steps()
+func replaceSlot() []string {
+	return []string{"restore or replace the slot, and send what is missing: " + advise.Recover(false), advise.OtherConnectors}
 }
 
 // verifySlotMissing allows a missing slot only on a first start.
@@ -299,7 +296,7 @@ func verifySlotMissing(f Facts) error {
 			"or lost in a failover; Patroni drops the slots that it does not know when PostgreSQL restarts",
 			f.SlotName, f.CheckpointTopic, p),
 		Risk: fmt.Sprintf("changes committed after %s may be missing: a new slot begins where it is created", p),
-	}, append(replaceSlot(f), "with Patroni, first add the slots to ignore_slots (docs/failover.md#patroni)")...)
+	}, append(replaceSlot(), "with Patroni, first add the slots to ignore_slots (docs/failover.md#patroni)")...)
 }
 
 // verifyPublication refuses a slot without its publication. Creating the publication now would make it newer than
@@ -327,9 +324,10 @@ func verifyPublication(f Facts) error {
 		if !f.Checkpoint.IsZero() {
 			what = fmt.Sprintf("publication %q was dropped while slot %q was in use, "+
 				"and a slot cannot be used with a publication created after it", f.Publication, f.SlotName)
-			remedy = startFromScratch()
+			risk = fmt.Sprintf("changes committed after %s cannot be streamed", f.Checkpoint.Position.LSN)
+			remedy = advise.Recover(false)
 			if !f.Managed {
-				remedy = f.create() + ", then " + startFromScratch()
+				remedy = f.create() + ", then " + remedy
 			}
 		}
 		return advise.With(&checkpoint.Refusal{What: what, Risk: risk}, remedy)
@@ -428,16 +426,11 @@ func verifyConfirmed(f Facts) error {
 	if !f.SlotFound || p == 0 || confirmed <= p {
 		return nil
 	}
-	remedy := []string{"accept the gap: " + advise.SetLSN(confirmed.String()), advise.ThenRepair()}
-	if !f.AnchorLost {
-		remedy = append(remedy, "or recreate the slot from the anchor slot, if that still retains this LSN, "+
-			"but changes that did reach Kafka are then sent twice: "+advise.SetLSN(p.String()))
-	}
 	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q is confirmed up to %s, %d bytes past the checkpoint at %s: "+
 			"it was recreated or advanced by another client, or Kafka has lost the newest checkpoints",
 			f.SlotName, confirmed, uint64(confirmed-p), p),
 		Risk: fmt.Sprintf("changes committed between %s and %s may be missing in Kafka, "+
 			"and this slot does not send them any more", p, confirmed),
-	}, remedy...)
+	}, replaceSlot()...)
 }

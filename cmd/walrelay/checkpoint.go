@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -15,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/recovery"
+	"github.com/walrelay/walrelay/internal/wiring"
 )
 
 // noCheckpoint explains why polling mode has no checkpoint.
@@ -116,7 +116,7 @@ func (a *app) checkpointShow(ctx context.Context) error {
 func (a *app) setOptions(c config.Config) (recovery.SetOptions, error) {
 	spec, log, err := a.loggedSpec(c)
 	spec.AppName += "_replay"
-	return recovery.SetOptions{Options: recovery.Options{Spec: spec, Logger: log}}, err
+	return recovery.SetOptions{Options: wiring.Recovery(c, spec, log)}, err
 }
 
 func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
@@ -139,20 +139,7 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 		return err
 	}
 	o.LSN, o.Changes, o.AcceptSource = lsn, changes, f.acceptSource
-	if o.Comparison, err = verifyOptions(c, a); err != nil {
-		return err
-	}
-	o.Comparison.Logger = zerolog.Nop() // the question has the result
-	ask := func(question string) func(string) error {
-		return func(text string) error {
-			if f.yes {
-				_, err := fmt.Fprintln(a.stderr, text)
-				return err
-			}
-			return a.confirm(ctx, text+"\n"+question)
-		}
-	}
-	o.Confirm, o.ConfirmLoss = ask("Move the connector?"), ask("Accept this loss now? It cannot be undone.")
+	o.Confirm, o.ConfirmLoss = a.asker(ctx, f.yes, "Move the connector?"), a.asker(ctx, f.yes, acceptLoss)
 	r, err := recovery.Set(ctx, o)
 	if err != nil {
 		return err
@@ -170,14 +157,23 @@ func afterSet(r recovery.SetResult, acceptSource bool) (text string) {
 		text = "A count of -1 means unknown: the skipped WAL cannot be read.\n"
 	}
 	if acceptSource {
-		next := "compare the topics with the tables: walrelay verify -c FILE"
-		if r.Direction == "forwards" {
-			next = "send the rows that differ: walrelay verify -c FILE --repair"
-		}
-		text += fmt.Sprintf("The connector continues on this server at %s. Start it, and then %s\n", r.To, next)
+		text += fmt.Sprintf("The connector continues on this server at %s. %s\n", r.To, afterRecovery)
 	}
 	if len(r.Outboxes) > 0 {
 		text += "Once the connector runs, " + problem.Sentence(advise.SendEvents(r.Outboxes)) + "\n"
 	}
 	return text
+}
+
+const acceptLoss = "Accept this loss now? It cannot be undone."
+
+// asker returns a function that shows a text, and asks the question unless yes is set.
+func (a *app) asker(ctx context.Context, yes bool, question string) func(text string) error {
+	return func(text string) error {
+		if yes {
+			_, err := fmt.Fprintln(a.stderr, text)
+			return err
+		}
+		return a.confirm(ctx, text+"\n"+question)
+	}
 }

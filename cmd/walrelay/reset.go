@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/command/reset"
@@ -129,11 +130,9 @@ func nextStart(f reset.Found) (text string) {
 		text = "These publications are kept, because this role could not create them again: " +
 			strings.Join(f.Kept, ", ") + ".\n"
 	}
-	if f.Recreate != "" {
-		return text + "If the connector has a checkpoint, its next start is refused. To continue with that checkpoint, " +
-			"run in psql:\n  " + strings.ReplaceAll(f.Recreate, "\n", "\n  ") + "\n" +
-			"Then accept the gap: walrelay checkpoint set -c FILE --accept-source\n" +
-			"Start the connector, and send the rows that it has missed: walrelay verify -c FILE --repair\n" +
+	if f.KeepsCheckpoint {
+		return text + "If the connector has a checkpoint, its next start is refused.\n" +
+			"To continue with that checkpoint, and send what is missing: " + advise.RecoverCommand + "\n" +
 			"Or discard the checkpoint, and start from scratch: walrelay reset -c FILE\n"
 	}
 	if len(f.Obstacles) == 0 {

@@ -305,6 +305,13 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 	if s.Spilled > 0 {
 		line("spill", "the server has written %s of large transactions to its disk", units.Bytes(s.Spilled))
 	}
+	for _, r := range s.Recoveries {
+		by := "an operator"
+		if r.Unattended {
+			by = "the connector"
+		}
+		line("recovered", "at %s by %s; cause: %s", r.At.UTC().Format(time.RFC3339), by, r.Cause)
+	}
 	if r := s.Replay; r != nil {
 		since := ""
 		if r.OldestTime != nil {

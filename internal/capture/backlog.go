@@ -3,10 +3,7 @@ package capture
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
@@ -114,20 +111,7 @@ func withoutDelivered(pending string, delivered checkpoint.AfterTable) string {
 	if len(delivered.Rows) == 0 {
 		return pending
 	}
-	var columns, rows []string
-	for _, name := range delivered.Key {
-		// Unlike a cast to text, concat always gives the text that was read.
-		columns = append(columns, "pg_catalog.concat("+pgx.Identifier{name}.Sanitize()+")")
-	}
-	for _, key := range delivered.Rows {
-		var values []string
-		for _, text := range key {
-			values = append(values, snapshot.Literal(text))
-		}
-		rows = append(rows, "("+strings.Join(values, ", ")+")")
-	}
-	return fmt.Sprintf("(%s) AND (%s) NOT IN (VALUES %s)",
-		pending, strings.Join(columns, ", "), strings.Join(rows, ", "))
+	return fmt.Sprintf("(%s) AND NOT %s", pending, outbox.AmongSQL(delivered.Key, delivered.Rows))
 }
 
 // holdForCopies returns survey.ErrHeld if events wait, and the migration that replaced an outbox has left pending rows
@@ -201,6 +185,10 @@ func (p *Planner) backlog(ctx context.Context, t snapshot.Table) (outbox.Table, 
 	begun := p.progress(t).Key
 	if b.Order.Allows(begun) {
 		b.Order.Columns = begun // another order would send delivered rows again
+	}
+	if progress := p.progress(t); outbox.Recovers(progress) && progress.Unpublished == outbox.BeginsSelected {
+		b.Pending, err = p.selectedRows(t)
+		return b, err
 	}
 	if p.progress(t).Unpublished == outbox.BeginsAgain && b.Order.Primary != nil {
 		if b.Mark != "" || b.After == outbox.Delete { // without a mark, each row that is left is pending

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture/signals"
 	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -20,12 +21,16 @@ type controls struct {
 	parts
 	audit  *audit.Auditor
 	report *plan.Reporter
+	gaps   *gaps
 }
 
 // apply pauses, resumes or cancels reads, comparisons and sweeps. The result enters the checkpoint that accepts r.
 func (c *controls) apply(r checkpoint.Request, now time.Time) (applied bool) {
 	if r.Action == checkpoint.ActionApprove || r.Action == checkpoint.ActionDismiss {
 		return c.decide(r, now)
+	}
+	if r.Action == gapstate.Dismiss {
+		return c.gaps.dismissLosses(r.At)
 	}
 	if r.Action == checkpoint.ActionRepair || r.Action == checkpoint.ActionAccept {
 		return c.requestAudit(r)
@@ -56,6 +61,7 @@ func (c *controls) decide(r checkpoint.Request, now time.Time) (applied bool) {
 	for _, name := range r.Tables {
 		i := slices.IndexFunc(c.schedule.Published, func(t snapshot.Table) bool { return t.String() == name })
 		if r.Action == checkpoint.ActionDismiss {
+			c.gaps.beforeDismissal(name, now)
 			dismissed, keeps := c.repairs.Dismiss(name)
 			if m := c.members.Member(name); keeps && !m.Outbox {
 				schema, table, _ := strings.Cut(name, ".")

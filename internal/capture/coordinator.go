@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -105,6 +106,7 @@ type Coordinator struct {
 	followed   followed
 	old        oldRecords
 	bindings   bindings
+	gaps       gaps
 	renewal    Renewal
 
 	slotSnapshot string              // for the checkpoint; empty once it is no longer needed
@@ -150,6 +152,12 @@ func NewCoordinator(
 		sealed.Open(g.merger).FindRenamed = book.Find
 	}
 	g.assemble(cp)
+	state, err := gapstate.Of(cp)
+	if err != nil {
+		return nil, err
+	}
+	g.gaps = gaps{parts: g.parts, state: state}
+	g.gaps.show()
 	g.PartialRows = newPartialRows(g.parts, g.audit.ValueLost)
 	return g, nil
 }
@@ -186,7 +194,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.partitions.Rows = removedRows{g.parts, g.audit}
 	g.followed.resume(g.parts, cp)
 	g.bindings.follow(g.parts)
-	g.bindings.binders = append(g.bindings.binders, g.followed.bind)
+	g.bindings.binders = append(g.bindings.binders, g.followed.bind, g.gaps.bind)
 	if o.Keys != nil {
 		o.Keys.Member, o.Keys.Store = g.members.Member, g.members.StoreLayouts
 		g.members.ChosenKey = o.Keys.Chosen
@@ -207,7 +215,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		parts: g.parts, roster: &g.roster, audit: g.audit, received: &g.received,
 		pace: pace{maxRate: selection.MaxRate, prioritized: selection.Prioritized},
 	}
-	g.controls = controls{g.parts, g.audit, g.report}
+	g.controls = controls{g.parts, g.audit, g.report, &g.gaps}
 	g.signals = signalTable{
 		name: o.SignalTable, planner: o.Planner, resumed: cp.Position, count: o.State.signals, log: o.Logger,
 	}
@@ -335,6 +343,7 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	g.members.Checkpoint(cp)
 	g.partitions.Checkpoint(cp) // it needs the members' LastPoll
 	g.proofs.Store(g.members.View())
+	g.gaps.advance(cp.Position.LSN)
 	g.bindings.checkpoint(cp)
 	g.Rows.endBatch()
 	g.sending = cp.Position

@@ -167,7 +167,7 @@ func (r *roster) resumeTable(
 		p = r.replaceLostKeys(t, p)
 		stored = p.State != checkpoint.TableDone
 	}
-	switch wanted := planner.Selection.Wanted(t) || p.Unpublished == outbox.BeginsAgain; {
+	switch wanted := planner.Selection.Wanted(t) || outbox.Recovers(p); {
 	case plan.MustFinish(p) && !wanted:
 		r.o.Logger.Warn().Str("table", t.String()).
 			Msg("table is now excluded from snapshots; finishing its snapshot, which contains changes not yet sent")

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -25,6 +26,7 @@ type State struct {
 
 	snapshot       atomic.Pointer[plan.Status]
 	captured       atomic.Pointer[[]snapshot.Table]
+	gaps           atomic.Pointer[gapstate.State]
 	snapshotRows   *prometheus.CounterVec
 	snapshotTables *prometheus.GaugeVec
 	tables         *prometheus.GaugeVec

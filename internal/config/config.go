@@ -82,7 +82,8 @@ type Source struct {
 	// ReplicaIdentity maps schema.table, or a pattern, to the identity that is set: full, default or index NAME.
 	ReplicaIdentity map[string]string `yaml:"replica-identity"`
 	// Hold is how long the stream waits for a captured table's passing problem before the table is set aside.
-	Hold Duration `yaml:"hold"`
+	Hold       Duration `yaml:"hold"`
+	OnLostSlot string   `yaml:"on-lost-slot"` // stop | recover
 	// SpoolLimit bounds the temporary files for transactions in progress; 0: the server does not stream them.
 	SpoolLimit Size    `yaml:"spool-limit"`
 	CatchUp    CatchUp `yaml:"catch-up"`
@@ -395,6 +396,9 @@ const (
 
 	OnFencedStandby = "standby"
 	OnFencedExit    = "exit"
+
+	OnLostSlotStop    = "stop"
+	OnLostSlotRecover = "recover"
 
 	EventsOnError = "on-error"
 	EventsWait    = "wait"

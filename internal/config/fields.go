@@ -209,6 +209,12 @@ func specs() []spec {
 			}},
 		},
 		{
+			path: "source.on-lost-slot", enum: []string{OnLostSlotStop, OnLostSlotRecover}, def: OnLostSlotStop,
+			reload: tuning, walOnly: "it has no slot",
+			doc: "After a failover has lost the slot, or PostgreSQL has invalidated it: stop, or recover if that loses " +
+				"no event.",
+		},
+		{
 			path: "source.spool-limit", min: "0", max: "1000TiB", def: Size(2 << 30), reload: tuning, walOnly: noSlot,
 			doc: "Temporary files for large transactions, which the server sends while they run. 0: it keeps them " +
 				"until their commit.",

@@ -12,6 +12,12 @@ import (
 // actionProbe has no effect. Every release accepts a request whose action it does not know, with a new checkpoint.
 const actionProbe checkpoint.Action = "probe"
 
+// ProbeTime returns how long a Probe must last to find a connector that waits between two attempts.
+func ProbeTime() time.Duration {
+	const attempt = 5 * time.Second
+	return connect.SessionBackoff().Max + attempt
+}
+
 // Probe reports whether a connector uses the topic within the given time, wherever it runs. It fences nobody. A
 // connector that streams answers a request, even if it is idle. One that waits takes a new epoch with each attempt.
 func (s *Store) Probe(ctx context.Context, transactionalID string, within time.Duration) (alive bool, err error) {

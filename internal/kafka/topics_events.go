@@ -52,6 +52,9 @@ const CompactionRisk = "Kafka keeps only the last record of each key and deletes
 // EventTopics adds the topics of events to a Topics. It limits how many of them rows can create, and warns about those
 // that are compacted. Only Warnings and Creating are safe for concurrent use.
 type EventTopics struct {
+	// OnUse, if not nil, is called with each topic that Ensure finds for an event.
+	OnUse func(name, id string)
+
 	catalog *Topics
 	spec    TopicSpec
 	prefix  string // {prefix}
@@ -135,6 +138,9 @@ func (e *EventTopics) Ensure(ctx context.Context, name string, entry *router.Out
 	}
 	if err != nil {
 		return err
+	}
+	if e.OnUse != nil {
+		e.OnUse(name, e.catalog.ID(name))
 	}
 	if counts {
 		e.add(name)

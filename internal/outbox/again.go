@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
@@ -15,31 +17,13 @@ import (
 // then the pending rows, even with snapshot: all, because the first backlog has sent the others.
 const BeginsAgain checkpoint.LSN = 1
 
-// HasKept reports whether the table has pending rows below a bound of Kept.
-func (t *Table) HasKept(ctx context.Context, conn *replication.Conn, below checkpoint.XID) (bool, error) {
-	condition, err := keptSQL(ctx, conn, below)
-	if err != nil {
-		return false, err
-	}
-	kept := *t
-	kept.Where = t.events(condition)
-	return kept.HasPending(ctx, conn)
-}
+// BeginsSelected is like BeginsAgain, if no mark shows which rows are unsent. gapstate.State.Selected then does.
+const BeginsSelected checkpoint.LSN = 2
 
-// MayHaveOlder reports whether a pending row may have been created before a time. Its xid would change with a backfill.
-func (t *Table) MayHaveOlder(ctx context.Context, conn *replication.Conn, than time.Time) (bool, error) {
-	if t.Created == "" || than.IsZero() {
-		return true, nil
-	}
-	if refused, err := snapshot.Access(ctx, conn, []uint32{t.OID}); err != nil || refused[t.OID] != nil {
-		return true, err
-	}
-	older := *t
-	// A time without a zone may be in any zone.
-	older.Where = t.events(fmt.Sprintf(`(%[1]s > '%[2]s'::timestamptz + CASE pg_catalog.pg_typeof(%[1]s)
-  WHEN 'timestamptz'::regtype THEN interval '0' ELSE interval '26 hours' END) IS NOT TRUE`,
-		replication.SQLName(t.Created), than.Format(time.RFC3339Nano)))
-	return older.HasPending(ctx, conn)
+// Recovers reports whether p is the unfinished read of an outbox whose slot was lost.
+func Recovers(p checkpoint.TableProgress) bool {
+	beginsAgain := p.Unpublished == BeginsAgain || p.Unpublished == BeginsSelected
+	return beginsAgain && p.State != checkpoint.TableDone
 }
 
 // Finish marks or deletes visible rows by their keys, and waits for that.
@@ -63,4 +47,40 @@ func joinKey(texts []string) (key []byte) {
 		key = AppendColumn(key, []byte(text))
 	}
 	return key
+}
+
+// AmongSQL returns the condition for the rows with one of these keys, of which there must be at least one.
+func AmongSQL(key []string, keys [][]string) string {
+	var columns, rows []string
+	for _, name := range key {
+		// Unlike a cast to text, concat always gives the text that was read.
+		columns = append(columns, "pg_catalog.concat("+pgx.Identifier{name}.Sanitize()+")")
+	}
+	for _, texts := range keys {
+		var values []string
+		for _, text := range texts {
+			values = append(values, snapshot.Literal(text))
+		}
+		rows = append(rows, "("+strings.Join(values, ", ")+")")
+	}
+	return fmt.Sprintf("(%s) IN (VALUES %s)", strings.Join(columns, ", "), strings.Join(rows, ", "))
+}
+
+// SinceSQL returns the condition that a column has this xid or a later one.
+func SinceSQL(column string, xid checkpoint.XID) string {
+	return fmt.Sprintf("pg_catalog.age(%s) <= pg_catalog.age('%d'::pg_catalog.xid)", column, uint32(xid))
+}
+
+// OnlyInsertedSince reports whether only an insert can have given a row this xmin or a later one. UPDATE, ALTER TABLE,
+// and a copy into a new table all give old rows a new xmin.
+func (t *Table) OnlyInsertedSince(ctx context.Context, conn *replication.Conn, xid checkpoint.XID) (only bool, _ error) {
+	err := conn.QueryRow(ctx, `
+SELECT t.relkind = 'r' AND pg_catalog.pg_stat_get_tuples_inserted(t.oid) > 0
+   AND pg_catalog.pg_stat_get_tuples_updated(t.oid) = 0 AND (t.relfilenode = t.oid OR NOT `+SinceSQL("t.xmin", xid)+`)
+   AND NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid = t.oid AND `+SinceSQL("a.xmin", xid)+`)
+  FROM pg_catalog.pg_class t WHERE t.oid = $1`, t.OID).Scan(&only)
+	if err != nil {
+		return false, fmt.Errorf("check whether rows of %s were rewritten: %w", t, err)
+	}
+	return only, nil
 }

@@ -57,8 +57,8 @@ func nextXID(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 	return checkpoint.XID(xid), nil
 }
 
-// keptSQL returns the condition for the rows below a bound of Kept.
-func keptSQL(ctx context.Context, conn *pgx.Conn, below checkpoint.XID) (string, error) {
+// KeptSQL returns the condition for the rows below a bound of Kept.
+func KeptSQL(ctx context.Context, conn *pgx.Conn, below checkpoint.XID) (string, error) {
 	if below == 0 {
 		return "false", nil
 	}

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -102,4 +103,22 @@ func (o Order) Allows(begun []string) bool {
 		}
 	}
 	return begun != nil && o.Primary != nil
+}
+
+// HasRowNumber reports whether Lead is a number that grows with each row.
+func (o Order) HasRowNumber() bool { return o.Sequence.rowNumber }
+
+// Explain says in which order rows are sent if the order of their commits is gone. certain reports whether that keeps
+// the events of an aggregate in order.
+func (o Order) Explain() (text string, certain bool) {
+	switch s := o.Sequence; {
+	case s.Certain && slices.Contains(o.notNull, s.Column):
+		return fmt.Sprintf("column %q keeps the events of each aggregate in order", s.Column), true
+	case s.rowNumber:
+		return fmt.Sprintf("column %q keeps the events of an aggregate in order, if the application locks the "+
+			"aggregate before its insert", o.Lead), true
+	case o.Lead != "":
+		return fmt.Sprintf("only column %q orders the events, and those of concurrent transactions can swap", o.Lead), false
+	}
+	return "no column shows the order of the events", false
 }

@@ -216,7 +216,7 @@ func (p *Pending) count(ctx context.Context, conn *pgx.Conn, t *Table) (Count, e
 	p.mu.Lock()
 	below := p.kept[t.OID]
 	p.mu.Unlock()
-	kept, err := keptSQL(ctx, conn, below)
+	kept, err := KeptSQL(ctx, conn, below)
 	if err != nil {
 		return Count{}, err
 	}

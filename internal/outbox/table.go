@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -140,4 +141,11 @@ func (t *Table) mustStay() string {
 // Set is the SQL assignment that marks a row. The table must have a mark.
 func (t *Table) Set() string {
 	return pgx.Identifier{t.Mark}.Sanitize() + " = " + t.Published
+}
+
+// ParseTime parses a timestamp from a session in UTC. One without a zone counts as UTC too. ok is false for infinity
+// and for years that do not have four digits.
+func ParseTime(text string) (at time.Time, ok bool) {
+	at, err := time.Parse("2006-01-02 15:04:05.999999", strings.TrimSuffix(text, "+00"))
+	return at, err == nil
 }

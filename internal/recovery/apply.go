@@ -16,9 +16,27 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// apply changes the slot and the checkpoint. A replacement comes first, because a slot behind the checkpoint is
+// movement is the plan for a move.
+type movement struct {
+	to      checkpoint.LSN
+	replace bool // replace the slot with a copy of the anchor slot
+	keep    bool // keep the checkpoint's position, including a cut transaction
+	resend  bool // the slot stays where it is
+	foreign bool // the checkpoint belongs to another cluster or database
+	newSlot bool // continue where a new slot begins
+	// into, if not nil, is the new position, inside a transaction.
+	into *checkpoint.Position
+	// undone lists the tables that must be read again after a move backwards.
+	undone []string
+	// skipped lists the outbox tables that may have events in WAL that is skipped on purpose.
+	skipped []string
+}
+
+// applySet changes the slot and the checkpoint. A replacement comes first, because a slot behind the checkpoint is
 // harmless. An advance comes after the checkpoint (invariant 1).
-func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot, m movement) error {
+func (s *session) applySet(ctx context.Context, o SetOptions, m movement) error {
+	slot := s.facts.Slot
+	s.releaseSlot()
 	if m.replace {
 		if err := s.replace(ctx, slot); err != nil {
 			return err
@@ -28,46 +46,11 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 			return err
 		}
 	}
-	cp := m.moved(s.Live)
-	cp.Source = s.DB.Source()
-	cp.AcceptedRequests = nil
 	if o.Once {
-		cp.Rewound = o.LSN
+		s.Live.Rewound = o.LSN
 	}
-	if m.foreign {
-		if err := adopt(ctx, s.Conn, &cp, s.sameCluster()); err != nil {
-			return err
-		}
-	}
-	if m.foreign && !m.replace {
-		var err error
-		if cp.Publications, err = s.horizons(ctx, slot.ConfirmedFlush); err != nil {
-			return err
-		}
-	}
-	if !m.foreign && m.to < s.Live.Position.LSN {
-		if err := s.forgetLostHorizons(ctx, &cp); err != nil {
-			return err
-		}
-		if err := s.forgetLostOIDs(ctx, &cp); err != nil {
-			return err
-		}
-	}
-	if err := s.markGap(ctx, &cp, m); err != nil {
+	if err := s.store(ctx, m); err != nil {
 		return err
-	}
-	if err := s.beginAgain(ctx, &cp, m.beginnings); err != nil {
-		return err
-	}
-	if cp.Bindings != nil {
-		cp.Bindings = cp.Bindings.Clone()
-		cp.Bindings.Connector, cp.Bindings.Slot = s.o.Publications.Owner.Connector, s.o.Slot
-	}
-	s.producer.Resume(cp)
-	b := router.NewBatch(s.o.Limits)
-	b.Advance(cp.Position, false)
-	if err := s.producer.Deliver(ctx, b, &cp); err != nil {
-		return fmt.Errorf("write the checkpoint: %w", err)
 	}
 	if !m.replace && !m.resend && m.to > slot.ConfirmedFlush {
 		if err := s.awaitFree(ctx); err != nil {
@@ -84,19 +67,74 @@ func (s *session) apply(ctx context.Context, o SetOptions, slot replication.Slot
 	return nil
 }
 
-// forgetLostHorizons is for a move back. On a server that has run since the last poll, that is a plain rewind, and
-// the horizons still hold.
-func (s *session) forgetLostHorizons(ctx context.Context, cp *checkpoint.Checkpoint) error {
-	var started time.Time
-	if err := s.Conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&started); err != nil {
-		return fmt.Errorf("look up when the server started: %w", err)
+// store writes the one checkpoint of a move.
+func (s *session) store(ctx context.Context, m movement) error {
+	cp, err := s.translate(ctx, m)
+	if err != nil {
+		return err
 	}
-	restarted := started.After(cp.LastPoll.At)
-	promoted := s.DB.Timeline != s.Live.Source.Timeline
-	if restarted || promoted || s.DB.WALEnd < cp.LastPoll.LSN {
-		membership.ForgetHorizonsAfter(cp, cp.Position.LSN)
+	state := &s.facts.State
+	state.ServerStart = s.facts.ServerStart
+	if m.newSlot || m.foreign {
+		cp.SlotSnapshot = ""
+		if !m.replace {
+			cp.Publications = s.horizons(s.facts.Slot.ConfirmedFlush)
+		}
+	}
+	if err := s.markSkipped(ctx, &cp, m, m.skipped); err != nil {
+		return err
+	}
+	if s.gap != nil {
+		if err := s.storeGap(ctx, &cp, m); err != nil {
+			return err
+		}
+	}
+	if !m.keep {
+		state.Moved = time.Now()
+	}
+	if cp.Bindings != nil || s.gap != nil {
+		cp.Bindings = state.Bind(cp.Bindings)
+		cp.Bindings.Connector, cp.Bindings.Slot = s.o.Publications.Owner.Connector, s.o.Slot
+	}
+	s.producer.Resume(cp)
+	b := router.NewBatch(s.o.Limits)
+	b.Advance(cp.Position, false)
+	if err := s.producer.Deliver(ctx, b, &cp); err != nil {
+		return fmt.Errorf("write the checkpoint: %w", err)
 	}
 	return nil
+}
+
+// translate returns the checkpoint at its new position, without what holds only in WAL that this server lacks.
+func (s *session) translate(ctx context.Context, m movement) (cp checkpoint.Checkpoint, err error) {
+	cp = s.Live
+	common := m.to
+	if fork := s.decision.Fork; fork != 0 && fork < m.to && !m.keep {
+		cp, common = Rewind(cp, fork), fork
+	}
+	cp = m.moved(cp)
+	cp.Source, cp.AcceptedRequests = s.DB.Source(), nil
+	if m.foreign {
+		err = adopt(ctx, s.Conn, &cp, s.sameCluster())
+		return cp, err
+	}
+	// On a server that has run since the last poll, a move back is a plain rewind, and the horizons still hold.
+	restarted, promoted := s.facts.ServerStart.After(cp.LastPoll.At), s.DB.Timeline != s.Live.Source.Timeline
+	goesBack, mayLackPoll := common < s.Live.Position.LSN, restarted || s.DB.WALEnd < cp.LastPoll.LSN
+	if lostPoll := goesBack && mayLackPoll; lostPoll || promoted {
+		membership.ForgetHorizonsAfter(&cp, min(common, s.Live.Position.LSN))
+	}
+	if goesBack {
+		err = s.forgetLostOIDs(ctx, &cp, common)
+	}
+	return cp, err
+}
+
+// assumed returns the checkpoint under which this server's tables are read before the move.
+func (s *session) assumed(ctx context.Context) (*checkpoint.Checkpoint, error) {
+	cp := s.Live
+	cp.Source = s.DB.Source()
+	return &cp, adopt(ctx, s.Conn, &cp, s.sameCluster())
 }
 
 // moved returns the checkpoint after the move.

@@ -2,57 +2,220 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/recovery/unsent"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/internal/verify"
-	"github.com/walrelay/walrelay/replication"
 )
 
-// outboxesAtRisk lists the outbox tables that may have events in skipped WAL, in spite of the evidence.
-func (s *session) outboxesAtRisk(e evidence, foreign bool) []string {
-	return slices.DeleteFunc(advise.Outboxes(s.Live), func(table string) bool {
-		if foreign && slices.Contains(e.unpublished, table) { // it begins as a new outbox
-			return true
-		}
-		return e.report != nil && slices.ContainsFunc(e.report.Tables, func(t verify.TableReport) bool {
-			// The application may delete each row at once.
-			showsGaps := t.Rows > 0 || s.o.After.Of(table) == outbox.Delete
-			return t.Table == table && showsGaps && t.HasEveryEvent()
-		})
-	})
+// gap is what separates the topics from the server: WAL that no slot has, or commits that the server has lost.
+type gap struct {
+	skipsWAL bool
+	why      stale.Subject // of the tables' comparisons
+	equal    []string      // tables that need none
+
+	tables      []string // to be compared
+	outboxes    []*outboxGap
+	general     []string // losses that belong to no outbox
+	undone      gapstate.Undone
+	closeFinder func()
 }
 
-// markGap stores a warning for each outbox in m.atRisk. verify finds the missing events by its window.
-func (s *session) markGap(ctx context.Context, cp *checkpoint.Checkpoint, m movement) error {
-	if len(m.atRisk) == 0 {
-		return nil
+// outboxGap is what a gap means for one outbox table.
+type outboxGap struct {
+	name      string
+	search    *unsent.Search // nil if the rows were not judged; selection then has the Obstacle
+	selection unsent.Selection
+	lost      []string // what no repair brings back
+}
+
+// inspectGap completes s.gap, and changes nothing. mustJudge reports whether a missing right for an outbox is refused.
+func (s *session) inspectGap(ctx context.Context, mustJudge func(table string) bool) error {
+	g, d := s.gap, s.decision
+	for _, table := range slices.Sorted(maps.Keys(s.Live.Members)) {
+		if m := s.Live.Members[table]; memberstate.IsCaptured(m) && !m.Outbox && !slices.Contains(g.equal, table) {
+			g.tables = append(g.tables, table)
+		}
 	}
-	var now time.Time
-	if err := s.Conn.QueryRow(ctx, "SELECT pg_catalog.now()").Scan(&now); err != nil {
-		return fmt.Errorf("read the server's time: %w", err)
+	if d.LostCommits && d.Fork != 0 {
+		g.undone = gapstate.Undone{From: d.Fork, To: s.Live.Position.CommitLSN, Since: s.facts.State.Moved, Until: time.Now()}
 	}
-	tables, err := replication.NumberedColumns(ctx, s.Conn, m.atRisk, nil)
-	if err != nil {
+	if g.skipsWAL && len(s.o.Messages) > 0 {
+		g.general = append(g.general, fmt.Sprintf("the logical messages (%s) that were emitted %s are lost, because only "+
+			"the WAL had them", wording.List(s.o.Messages, shownTables), s.period()))
+	}
+	if err := s.inspectOutboxes(ctx, mustJudge); err != nil {
 		return err
 	}
-	here := newAdoption(nil, tables).tables
-	cp.Members = maps.Clone(cp.Members)
-	for _, table := range m.atRisk {
-		member, window := s.Live.Members[table], membership.SkippedWindow(s.Live, table, now)
-		if m.foreign { // only times mean the same on this server
-			member = checkpoint.Member{OID: here[table].OID, Outbox: true, Began: checkpoint.CatalogPoll{At: member.Began.At}}
-			window.Horizon = 0
+	isNamed := slices.ContainsFunc(g.outboxes, func(o *outboxGap) bool { return o.search != nil && o.search.Undone() > 0 })
+	if d.LostCommits && !isNamed {
+		g.general = append(g.general, s.lostCommits())
+	}
+	return nil
+}
+
+func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table string) bool) (err error) {
+	g, d, names := s.gap, s.decision, advise.Outboxes(s.Live)
+	if len(names) == 0 {
+		return nil
+	}
+	o := unsent.Options{
+		Spec: s.o.Spec, TopicConfig: verify.ConfigOf(s.kafka.Client), Checkpoint: s.Live, State: s.facts.State,
+		Foreign: d.Foreign, SameServer: d.SameServer, Fork: d.Fork, Undone: g.undone, NextXID: s.DB.TransactionEnd,
+	}
+	promoted := !d.Foreign && s.DB.Timeline != s.Live.Source.Timeline // then the history shows all that is lost
+	o.MayBeRestored = !d.SameServer && !promoted
+	comparison := s.o.Comparison
+	if comparison.Assumed, err = s.assumed(ctx); err != nil {
+		return err
+	}
+	var noFinder error
+	o.Finder, g.closeFinder, noFinder = comparison.OpenFinder(ctx)
+	for _, name := range names {
+		found, err := &outboxGap{name: name}, noFinder
+		g.outboxes = append(g.outboxes, found)
+		if err == nil {
+			err = s.inspectOutbox(ctx, o, found)
 		}
-		if member.OID != 0 {
-			cp.Members[table] = membership.WithSkippedEvents(table, member, m.to, window)
+		if lacksRight := checkpoint.IsRefusal(err) || kafka.TopicDenied(err); lacksRight && !mustJudge(name) {
+			found.selection.Obstacle = err.Error()
+		} else if err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+func (s *session) inspectOutbox(ctx context.Context, o unsent.Options, found *outboxGap) (err error) {
+	s.o.Logger.Info().Str("table", found.name).Msg("comparing the outbox with its topics")
+	if found.search, err = unsent.Find(ctx, o, found.name); found.search == nil {
+		found.selection.Obstacle = "it no longer exists, or the file has no entry for it"
+		return err
+	}
+	if n := found.search.Undone(); n > 0 {
+		found.lost = append(found.lost, fmt.Sprintf("%s; the topics of outbox %s keep %d of their events",
+			s.lostCommits(), found.name, n))
+	}
+	ids, err := found.search.RepeatedIDs(ctx)
+	if ids != "" {
+		found.lost = append(found.lost, ids)
+	}
+	if err != nil || !s.gap.skipsWAL {
+		return err
+	}
+	sign, err := found.search.Purged()
+	if err != nil {
+		return err
+	}
+	if sign != "" {
+		found.lost = append(found.lost, fmt.Sprintf("events of outbox %s may be missing for good, because rows that were "+
+			"deleted %s cannot be sent: %s", found.name, s.period(), sign))
+	}
+	found.selection, err = found.search.Select()
+	return err
+}
+
+// addNewRows judges the outbox rows that were written up to the new slot.
+func (g *gap) addNewRows(ctx context.Context) (err error) {
+	for _, o := range g.outboxes {
+		if o.search == nil {
+			continue
+		}
+		if err := o.search.AddNewRows(ctx); err != nil {
+			return err
+		}
+		if o.selection, err = o.search.Select(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// inDoubt lists the outboxes that keep a warning about missing events.
+func (g *gap) inDoubt() (names []string) {
+	for _, o := range g.outboxes {
+		if g.skipsWAL && o.doubt() != "" {
+			names = append(names, o.name)
+		}
+	}
+	return names
+}
+
+// doubt describes the rows that are not sent, although they may lack their events. It is empty if there are none.
+func (o *outboxGap) doubt() string {
+	switch {
+	case o.selection.Obstacle != "":
+		return fmt.Sprintf("the rows of outbox %s are not sent, and newer events will overtake them: %s",
+			o.name, o.selection.Obstacle)
+	case o.search.Unjudged == 0:
+		return ""
+	}
+	text := fmt.Sprintf("%d rows of outbox %s are not sent, because nothing shows whether their events are missing, have "+
+		"expired or were skipped", o.search.Unjudged, o.name)
+	if len(o.search.Examples) > 0 {
+		text += "; their primary keys include " + strings.Join(o.search.Examples, ", ")
+	}
+	return text
+}
+
+// steps says what the next start does about the gap.
+func (g *gap) steps() (lines []string) {
+	for _, o := range g.outboxes {
+		if !g.skipsWAL || o.selection.Obstacle != "" {
+			continue
+		}
+		line := fmt.Sprintf("Outbox %s begins again: %d rows are sent before newer events", o.name, o.search.Send)
+		if n := len(o.search.Delivered); n > 0 {
+			line += fmt.Sprintf(", and %d pending rows are delivered already", n)
+		}
+		order, _ := o.search.Table.Order.Explain()
+		line += "; " + order + "."
+		if o.search.Table.After == outbox.Delete {
+			line += " A row that the application itself has deleted in the gap is not sent, and may leave no trace."
+		}
+		lines = append(lines, line)
+	}
+	if len(g.tables) > 0 {
+		lines = append(lines, "These tables are compared with their topics, and get the rows and deletes that differ, "+
+			"instead of each change: "+wording.List(g.tables, shownTables)+".")
+	}
+	return lines
+}
+
+// losses says what cannot be repaired.
+func (g *gap) losses() []string {
+	lines := slices.Clone(g.general)
+	for _, o := range g.outboxes {
+		lines = append(lines, o.lost...)
+		if g.skipsWAL && o.doubt() != "" {
+			lines = append(lines, o.doubt())
+		}
+	}
+	return lines
+}
+
+func (g *gap) close() (err error) {
+	if g == nil || g.closeFinder == nil {
+		return nil
+	}
+	g.closeFinder()
+	for _, o := range g.outboxes {
+		if o.search != nil {
+			err = errors.Join(err, o.search.Close())
+		}
+	}
+	return err
 }

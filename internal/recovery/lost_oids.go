@@ -64,7 +64,7 @@ func mayBeNewer(m checkpoint.Member, lsn checkpoint.LSN) bool {
 }
 
 // forgetLostOIDs is for a move backwards, which is how a restore is accepted.
-func (s *session) forgetLostOIDs(ctx context.Context, cp *checkpoint.Checkpoint) error {
+func (s *session) forgetLostOIDs(ctx context.Context, cp *checkpoint.Checkpoint, after checkpoint.LSN) error {
 	rows := catalogsql.Query(ctx, s.Conn, `
 SELECT n.nspname || '.' || c.relname, c.oid
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -79,6 +79,6 @@ SELECT n.nspname || '.' || c.relname, c.oid
 	if err != nil {
 		return fmt.Errorf("list the server's tables: %w", err)
 	}
-	*cp = ForgetLostOIDs(*cp, cp.Position.LSN, tables)
+	*cp = ForgetLostOIDs(*cp, after, tables)
 	return nil
 }

@@ -12,21 +12,17 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// horizons returns the publications for the checkpoint of a new server whose slot is at confirmed. One that may be
-// newer than the slot has no horizon.
-func (s *session) horizons(ctx context.Context, confirmed checkpoint.LSN) (list []checkpoint.Publication, _ error) {
+// horizons returns the publications for the checkpoint of a new slot at confirmed. One that is known to be newer than
+// the slot has no horizon. If another one is newer, the server reports that before anything is lost.
+func (s *session) horizons(confirmed checkpoint.LSN) (list []checkpoint.Publication) {
 	for _, name := range s.o.PublicationNames() {
-		older, err := replication.ProvablyOlder(ctx, s.Conn, name, s.o.Slot)
-		if err != nil {
-			return nil, err
-		}
 		p := checkpoint.Publication{Name: name}
-		if older {
+		if !slices.Contains(s.tooNew, name) {
 			p.Horizon = confirmed
 		}
 		list = append(list, p)
 	}
-	return list, nil
+	return list
 }
 
 // publishGenerated gives managed publications from an older server the option that they have from PostgreSQL 18 on.

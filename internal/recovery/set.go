@@ -2,18 +2,15 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
-	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -25,11 +22,6 @@ type SetOptions struct {
 	LSN checkpoint.LSN
 	// Changes, if not 0, means that LSN is a transaction's commit LSN, and skips that many of its changes too.
 	Changes uint64
-	// AcceptSource adopts the server as the checkpoint's source, whatever its system identifier, database and
-	// timeline.
-	AcceptSource bool
-	// Comparison compares the tables of such a server with their topics.
-	Comparison verify.Options
 	// Once is for run --from-lsn. It only moves backwards, and does nothing if the checkpoint records a rewind to
 	// LSN.
 	Once bool
@@ -37,8 +29,6 @@ type SetOptions struct {
 	Takeover bool
 	// Confirm is called before anything is changed. An error cancels the move.
 	Confirm func(consequences string) error
-	// ConfirmLoss is called first, if Kafka has lost a part of the last delivery. If it is nil, that is refused.
-	ConfirmLoss kafka.ConfirmLoss
 }
 
 // unknownCount stands in a SetResult for transactions and changes that cannot be counted.
@@ -61,20 +51,18 @@ type SetResult struct {
 // Set moves the live connector's checkpoint and slot. It first acquires the slot and fences the connector's
 // transactional id. It returns a *checkpoint.Refusal if an instance is running.
 func Set(ctx context.Context, o SetOptions) (SetResult, error) {
-	s := newSession(o.Options)
+	s := &session{o: o.Options}
 	defer s.close(ctx)
-	k, err := o.OpenKafka(ctx)
-	if err != nil {
+	if err := s.open(ctx); err != nil {
 		return SetResult{}, err
 	}
-	defer k.Close()
-	s.catalog = k.Topics
-	store := k.Store
-	found := false
-	if s.Live, found, err = store.Peek(ctx); err != nil {
+	if err := s.lock(ctx); err != nil {
 		return SetResult{}, err
 	}
-	switch {
+	if err := s.gather(ctx); err != nil {
+		return SetResult{}, err
+	}
+	switch found := !s.Live.IsZero(); {
 	case o.Once && !found:
 		return SetResult{}, &checkpoint.Refusal{
 			What: fmt.Sprintf("there is no checkpoint in topic %s, so the connector cannot go back to %s",
@@ -89,105 +77,41 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 			Remedy: "set the start position with --lsn",
 		}
 	}
-	if err := s.readAnchor(ctx); err != nil {
+	if err := s.verifySet(ctx, o); err != nil {
 		return SetResult{}, err
 	}
-	claims, err := replication.ReadClaims(ctx, s.Conn, o.Publications.Owner)
-	if err != nil {
+	if err := s.kafka.Store.EnsureTopic(ctx); err != nil { // after the checks, so that a refusal creates nothing
 		return SetResult{}, err
 	}
-	if err := s.verifyCheckpoint(claims, o.AcceptSource); err != nil {
+	if err := s.takeLease(ctx, 0); err != nil {
 		return SetResult{}, err
 	}
-	if err := ownership.VerifySlot(ctx, store, claims, s.DB, s.Live); err != nil {
-		return SetResult{}, err
-	}
-	slot, exists, err := replication.ReadSlot(ctx, s.Conn, o.Slot)
-	if err != nil {
-		return SetResult{}, err
-	}
-	if err := s.verifyOwner(claims, slot, exists, found); err != nil {
-		return SetResult{}, err
-	}
-	if exists && slot.Active && o.Takeover {
-		if _, err := replication.TerminateHolder(ctx, s.Conn, o.Slot); err != nil {
-			return SetResult{}, err
-		}
-		if err := s.awaitFree(ctx); err != nil {
-			return SetResult{}, err
-		}
-		// The holder may have confirmed more before it ended.
-		if slot, exists, err = replication.ReadSlot(ctx, s.Conn, o.Slot); err != nil {
-			return SetResult{}, err
-		}
-	}
-	if exists && slot.Active {
-		return SetResult{}, s.refuseHeld(slot.ActivePID)
-	}
-	if o.LSN > s.DB.WALEnd {
-		return SetResult{}, fmt.Errorf("%s is beyond the end of the WAL, which is at %s on timeline %d",
-			o.LSN, s.DB.WALEnd, s.DB.Timeline)
-	}
-	if (!exists || slot.Invalidation != "") && (o.LSN == 0 || s.Oldest == 0) {
-		return SetResult{}, s.refuseNoSlot()
-	}
-	if err := store.EnsureTopic(ctx); err != nil { // after the checks, so that a refusal creates nothing
-		return SetResult{}, err
-	}
-	// Invariant 3: fence, then read. An instance that acquires the slot in the meantime fences us, and our
-	// checkpoint is not committed.
-	if s.producer, err = kafka.NewProducer(o.Producer, s.catalog, kafka.NewMetrics(nil)); err != nil {
-		return SetResult{}, err
-	}
-	var stream *replication.Stream
-	if exists && slot.Invalidation == "" {
-		if stream, err = s.acquireSlot(ctx, slot.ConfirmedFlush); err != nil {
-			return SetResult{}, err
-		}
-		defer stream.Abort()
-	}
-	fence := kafka.FenceOptions{Confirmed: slot.ConfirmedFlush, ConfirmLoss: o.ConfirmLoss}
-	if err := s.producer.FenceWith(ctx, fence); err != nil {
-		return SetResult{}, err
-	}
-	if s.Live, _, err = store.Load(ctx); err != nil {
-		return SetResult{}, err
-	}
-	return s.move(ctx, o, slot, stream)
+	return s.move(ctx, o, s.facts.Slot, s.stream)
 }
 
-// verifyCheckpoint refuses the checkpoint of another connector or source. With acceptSource, a stopped connector may
-// move to another source.
-func (s *session) verifyCheckpoint(claims replication.Claims, acceptSource bool) error {
-	owner := replication.OwnerOf(s.Live)
-	if acceptSource && owner.Connector == s.o.Publications.Owner.Connector && !claims.Slots[owner.Slot].Active {
-		return nil
-	}
-	if err := claims.VerifyCheckpoint(s.o.Checkpoint.Topic, owner, s.Live.Source, s.DB); err != nil || acceptSource {
+// verifySet returns the refusals that need no lease.
+func (s *session) verifySet(ctx context.Context, o SetOptions) error {
+	if err := s.verifyOwners(ctx); err != nil {
 		return err
 	}
-	return replication.CheckSource(s.Live.Source, s.DB)
-}
-
-// verifyOwner refuses to move another owner's slot. known means that the connector has a checkpoint.
-func (s *session) verifyOwner(claims replication.Claims, slot replication.Slot, exists, known bool) error {
-	if exists {
-		if err := replication.VerifySlotKind(slot, s.DB.Name); err != nil {
+	if s.facts.Slot.Active && o.Takeover {
+		if err := s.endHolder(ctx); err != nil {
+			return err
+		}
+		if err := s.gather(ctx); err != nil { // the holder may have confirmed more before it ended
 			return err
 		}
 	}
-	claims = claims.Trust(s.Live, s.DB)
-	if err := claims.VerifySlot(s.o.Slot); err != nil {
-		return err
-	}
-	if exists && !known && !claims.OwnsSlot(s.o.Slot) && s.o.Slot != s.o.DefaultSlot &&
-		strings.HasPrefix(s.o.Slot, "walrelay_") {
-		return &checkpoint.Refusal{
-			What: fmt.Sprintf("slot %s is named like another connector's slot, and nothing shows that connector "+
-				"%s used it", s.o.Slot, s.o.Publications.Owner.Connector),
-			Risk:   "the other connector would lose its position",
-			Remedy: "correct source.slot in the configuration; by default the slot is named after the connector",
-		}
+	switch slot, needsSlot := s.facts.Slot, o.LSN == 0 || s.Oldest == 0; {
+	case slot.Active:
+		return s.refuseHeld(slot.ActivePID)
+	case o.LSN > s.DB.WALEnd:
+		return fmt.Errorf("%s is beyond the end of the WAL, which is at %s on timeline %d",
+			o.LSN, s.DB.WALEnd, s.DB.Timeline)
+	case !works(slot) && needsSlot:
+		return s.refuseNoSlot()
+	case s.decision.SlotIsNew, o.AcceptSource:
+		return s.gatherPublications(ctx)
 	}
 	return nil
 }
@@ -196,48 +120,6 @@ func (s *session) verifyOwner(claims replication.Claims, slot replication.Slot, 
 func (s *session) alreadyRewound() SetResult {
 	at := s.Live.Position.LSN.String()
 	return SetResult{From: at, To: at, Direction: "none", SystemID: s.Live.Source.SystemID, Already: true}
-}
-
-func (s *session) refuseHeld(pid int32) error {
-	return &checkpoint.Refusal{
-		What: fmt.Sprintf("slot %s is in use by process %d of the server: an instance of this connector is "+
-			"running", s.o.Slot, pid),
-		Risk:   "two processes would move the position concurrently",
-		Remedy: "stop the connector, then run this command again",
-	}
-}
-
-// readAnchor connects and reads the anchor slot's position, if the slot exists.
-func (s *session) readAnchor(ctx context.Context) error {
-	if err := s.Connect(ctx); err != nil {
-		return err
-	}
-	s.Source = replication.AnchorName(s.o.Slot)
-	anchor, found, err := replication.ReadSlot(ctx, s.Conn, s.Source)
-	if found && anchor.Invalidation == "" {
-		s.Oldest = anchor.ConfirmedFlush
-	}
-	return err
-}
-
-// selectOrDefault is selectPublications for a checkpoint that may list no publications.
-func (s *session) selectOrDefault(lsn checkpoint.LSN) {
-	if s.SelectPublications(lsn); len(s.Publications) == 0 {
-		s.Publications = []string{s.o.Publications.Publication}
-	}
-}
-
-// acquireSlot starts streaming from the live slot, which is the lease.
-func (s *session) acquireSlot(ctx context.Context, confirmed checkpoint.LSN) (*replication.Stream, error) {
-	s.selectOrDefault(confirmed)
-	if !s.Live.IsZero() && !s.sameCluster() { // the horizons are LSNs of the old server
-		s.Publications = s.o.PublicationNames()
-	}
-	stream, err := s.Acquire(ctx)
-	if errors.Is(err, replication.ErrSlotActive) {
-		return nil, s.refuseHeld(0)
-	}
-	return stream, err
 }
 
 // move plans the move, asks for confirmation and applies it. stream is nil if the slot is missing or lost.
@@ -250,7 +132,9 @@ func (s *session) move(
 		return s.alreadyRewound(), nil
 	}
 	r := SetResult{From: at.LSN.String(), SystemID: s.DB.SystemID, Direction: "none"}
-	foreign := o.AcceptSource && s.Live.Source != s.DB.Source()
+	d := s.decision
+	unrelated := d.Foreign || s.Live.IsZero()
+	foreign := o.AcceptSource && unrelated
 	switch {
 	case o.Once && to > at.LSN:
 		return r, advise.With(&checkpoint.Refusal{
@@ -259,10 +143,12 @@ func (s *session) move(
 		},
 			"start without --from-lsn",
 			"to skip them on purpose: "+advise.SetLSN(to.String()))
-	case to == 0 && foreign:
+	case to == 0 && foreign, to == 0 && d.SlotIsNew:
 		to = slot.ConfirmedFlush
+	case to == 0 && d.Fork != 0 && !d.Restored:
+		to = d.Fork
 	case to == 0: // the source was accepted earlier; only the slot may be behind
-		to = max(at.LSN, slot.ConfirmedFlush)
+		to = at.LSN
 	}
 	// A slot cannot move backwards. It is then replaced by a copy of the anchor slot, as a lost slot is.
 	m := movement{replace: stream == nil || to < slot.ConfirmedFlush, foreign: foreign}
@@ -278,9 +164,10 @@ func (s *session) move(
 	}
 	var err error
 	asked := to
+	m.newSlot = d.SlotIsNew && to == slot.ConfirmedFlush // nothing is skipped on purpose
 	switch {
-	case m.foreign && !m.replace:
-		// LSNs of different clusters are not comparable.
+	case m.foreign && !m.replace, m.newSlot:
+		// LSNs of different clusters are not comparable, and a slot has nothing before its own position.
 	case to == at.LSN:
 		m.keep = true // including a cut transaction
 	case m.replace && !m.foreign && !s.Live.IsZero() && to > at.LSN:
@@ -290,14 +177,13 @@ func (s *session) move(
 		to, _, err = s.EndBefore(ctx, max(s.Oldest, to-min(to, pastwal.MaxCommitRecord)), to, time.Time{})
 	case to < at.LSN:
 		to, _, err = s.LastEnd(ctx, stream, slot.ConfirmedFlush, to, time.Time{})
-	case o.LSN == 0: // the slot has nothing before its own position
 	default:
 		to, err = s.countSkipped(ctx, stream, max(at.LSN, slot.ConfirmedFlush), to, &r)
 	}
 	if err != nil {
 		return r, err
 	}
-	if !m.foreign && asked >= at.LSN {
+	if !m.foreign && !m.newSlot && asked >= at.LSN {
 		to = max(to, at.LSN)
 		// Nothing ends between the delivered part of a cut transaction and its commit.
 		if m.keep = to <= max(at.LSN, at.Cut.CommitLSN); m.keep {
@@ -317,57 +203,46 @@ func (s *session) move(
 	default:
 		r.Direction, m.resend = "forwards", s.unmarked() && !m.replace && r.Changes >= 0
 	}
-	text := s.consequences(m, r, begin)
-	newSlot := o.AcceptSource && o.LSN == 0 && r.Direction == "forwards"
-	if newSlot {
-		text = fmt.Sprintf("The connector goes from %s forwards to the slot at %s. The stream skips what was committed "+
-			"in between; verify --repair then sends it from the rows that still exist.", at.LSN, to)
+	text, err := s.assess(ctx, o, &m, &r, begin)
+	if err != nil {
+		return r, err
 	}
-	if skips := r.Changes != 0 || begin > at.LSN; skips && r.Direction == "forwards" {
-		m.atRisk = advise.Outboxes(s.Live)
-	}
-	if moved := m.foreign || newSlot; moved && !s.Live.IsZero() {
-		r.Transactions, r.Changes = unknownCount, unknownCount // no slot of this server has the gap
-		e, err := s.gatherEvidence(ctx, o, m, stream)
-		if err != nil {
-			return r, err
-		}
-		text += "\n" + e.String()
-		m.atRisk = s.outboxesAtRisk(e, m.foreign)
-	}
-	lostSlot := at.LSN < begin && asked <= begin // nothing is skipped on purpose
-	if m.foreign || lostSlot {
-		lines, err := s.planBeginnings(ctx, o, &m)
-		if err != nil {
-			return r, err
-		}
-		text += lines
-	}
-	r.Outboxes = m.atRisk
 	if err := o.Confirm(text); err != nil {
 		return r, err
 	}
-	if stream != nil {
-		stream.Abort()
-	}
-	return r, s.apply(ctx, o, slot, m)
+	return r, s.applySet(ctx, o, m)
 }
 
-// movement is the plan for a move.
-type movement struct {
-	to      checkpoint.LSN
-	replace bool // replace the slot with a copy of the anchor slot
-	keep    bool // keep the checkpoint's position, including a cut transaction
-	resend  bool // the slot stays where it is
-	foreign bool // the checkpoint belongs to another cluster or database
-	// into, if not nil, is the new position, inside a transaction.
-	into *checkpoint.Position
-	// undone lists the tables that must be read again after a move backwards.
-	undone []string
-	// atRisk lists the outbox tables that may have events in the skipped WAL.
-	atRisk []string
-	// beginnings lists the outboxes that send those events from their pending rows instead.
-	beginnings []beginning
+// assess finds out what a move loses, and returns the text for the confirmation prompt. The WAL can be decoded from
+// begin on.
+func (s *session) assess(
+	ctx context.Context, o SetOptions, m *movement, r *SetResult, begin checkpoint.LSN,
+) (text string, err error) {
+	text = s.consequences(*m, *r, begin)
+	skipsWAL := m.foreign || m.newSlot
+	if skips := r.Changes != 0 || begin > s.Live.Position.LSN; skips && r.Direction == "forwards" && !skipsWAL {
+		m.skipped = advise.Outboxes(s.Live)
+	}
+	r.Outboxes = m.skipped
+	if losesNothing := !skipsWAL && !s.decision.LostCommits; losesNothing || s.Live.IsZero() {
+		return text, nil
+	}
+	s.gap = &gap{skipsWAL: skipsWAL, why: stale.WhyRecovered}
+	if skipsWAL && o.AcceptSource {
+		r.Transactions, r.Changes = unknownCount, unknownCount // no slot of this server has the gap
+		e, err := s.gatherEvidence(ctx, o, *m, s.stream)
+		if err != nil {
+			return "", err
+		}
+		text, s.gap.equal = text+"\n"+e.String(), e.equalTables()
+	}
+	// As long as events do not wait, or no mark could keep their order, an outbox that cannot be judged gets a warning.
+	mustJudge := func(table string) bool { return skipsWAL && s.o.EventsWait && s.o.SendsOnlyPending(table) }
+	if err := s.inspectGap(ctx, mustJudge); err != nil {
+		return "", err
+	}
+	r.Outboxes = append(r.Outboxes, s.gap.inDoubt()...)
+	return strings.Join(slices.Concat([]string{text}, s.gap.steps(), prefixed("warning: ", s.gap.losses())), "\n"), nil
 }
 
 // unmarked reports whether rows of an outbox may be delivered and not marked yet.
@@ -384,6 +259,9 @@ func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) st
 	case s.Live.IsZero():
 		text = fmt.Sprintf("There is no checkpoint, so the connector starts anew at %s. It delivers everything that was "+
 			"committed after that, and reads the tables as on a first start.", m.to)
+	case m.newSlot && !m.foreign:
+		text = fmt.Sprintf("The connector goes from %s to the new slot at %s. The stream lacks what was committed "+
+			"before that slot, so it is sent from the rows that still exist.", at, m.to)
 	case r.Direction == "backwards":
 		text = fmt.Sprintf("The connector goes back from %s to %s. Everything committed after %s is delivered again "+
 			"to the live topics, in order and with its original positions. Consumers that do not deduplicate by "+
@@ -421,8 +299,7 @@ func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) st
 			s.DB.Timeline)
 	} else if was := s.Live.Source.Timeline; was != 0 && was != s.DB.Timeline {
 		text += fmt.Sprintf(" The checkpoint moves from timeline %d to %d. Undelivered changes of the old timeline "+
-			"are lost, and delivered changes that the new timeline lacks stay in Kafka; "+
-			"walrelay verify -c FILE --repair then sends the rows that differ.", was, s.DB.Timeline)
+			"are lost, and delivered changes that the new timeline lacks stay in Kafka.", was, s.DB.Timeline)
 	}
 	return text
 }
@@ -433,17 +310,7 @@ func (s *session) refuseNoSlot() error {
 			"recreate it from", s.o.Slot),
 		Risk: "changes committed before a new slot exists are not streamed",
 	},
-		"if the slot is lost, first run "+problem.Run("walrelay slot drop -c FILE")+", which prints the next steps",
-		"otherwise make sure that the publications exist, and create the slot in database "+s.DB.Name+": "+
-			problem.Run(CreateSlotSQL(s.o.Slot)),
-		"then continue at the slot's position: "+problem.Run("walrelay checkpoint set -c FILE --accept-source"),
-		"after the start, send the rows that were missed: "+problem.Run(advise.Repair),
-		"or, if the connector has no outbox, discard the position with "+problem.Run("walrelay reset -c FILE"))
-}
-
-// CreateSlotSQL returns the statement with which an operator creates the slot. --accept-source enables its failover.
-func CreateSlotSQL(slot string) string {
-	return fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput')", slot) // a slot's name needs no escapes
+		"replace the slot, and send what is missing: "+advise.Recover(s.decision.NeedsAcceptance()))
 }
 
 // refuseBack explains why the connector cannot go back to an LSN.

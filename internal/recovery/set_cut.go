@@ -45,6 +45,5 @@ func (s *session) moveInto(
 		" The first %d changes of the transaction with commit LSN %s are skipped too.", o.Changes, o.LSN)); err != nil {
 		return r, err
 	}
-	stream.Abort()
-	return r, s.apply(ctx, o, slot, m)
+	return r, s.applySet(ctx, o, m)
 }

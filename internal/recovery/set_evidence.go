@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/verify"
 	"github.com/walrelay/walrelay/replication"
@@ -25,10 +26,11 @@ type evidence struct {
 	was checkpoint.Position // on the old server
 	to  checkpoint.LSN      // on the new one
 	// sameServer means that only the slot is new, so there is no old server to drain.
-	sameServer bool
+	sameServer  bool
+	lostCommits bool
 
 	unpublished []string // tables that the connector has captured
-	newer       []string // publications that may be newer than the slot
+	newer       []string // publications that are missing, or newer than the slot
 	report      *verify.Report
 	written     bool  // the new slot has changes
 	err         error // why there is no report, or written is not known
@@ -38,7 +40,7 @@ type evidence struct {
 func (s *session) gatherEvidence(
 	ctx context.Context, o SetOptions, m movement, stream *replication.Stream,
 ) (evidence, error) {
-	e := evidence{was: s.Live.Position, to: m.to, sameServer: !m.foreign}
+	e := evidence{was: s.Live.Position, to: m.to, sameServer: !m.foreign, lostCommits: s.decision.LostCommits}
 	var err error
 	if e.unpublished, err = s.unpublished(ctx); err != nil {
 		return e, err
@@ -47,16 +49,12 @@ func (s *session) gatherEvidence(
 		e.err = errors.New("--lsn has chosen the position")
 		return e, nil
 	}
-	publications, err := s.horizons(ctx, m.to)
-	if err != nil {
-		return e, err
+	if s.decision.LostCommits {
+		e.err = errors.New("the server has lost commits")
+		return e, nil
 	}
-	for _, p := range publications {
-		if p.Horizon == 0 {
-			e.newer = append(e.newer, p.Name)
-		}
-	}
-	if o.Comparison.Assumed, err = s.assumed(ctx, m); err != nil {
+	e.newer = s.tooNew
+	if o.Comparison.Assumed, err = s.assumed(ctx); err != nil {
 		return e, err
 	}
 	limited, cancel := context.WithTimeout(ctx, evidenceTimeout)
@@ -65,51 +63,12 @@ func (s *session) gatherEvidence(
 		e.err = fmt.Errorf("comparing the tables with their topics takes more than %s", evidenceTimeout)
 	}
 	// This comes last, so that it also finds a write during the comparison.
-	if e.written, err = s.slotHasChanges(ctx, stream); err != nil {
+	first, err := s.firstChange(ctx, stream)
+	e.written = first != nil
+	if err != nil {
 		e.err = fmt.Errorf("read the new slot: %w", err)
 	}
 	return e, context.Cause(ctx)
-}
-
-// assumed returns the checkpoint under which this server is compared with the topics.
-func (s *session) assumed(ctx context.Context, m movement) (*checkpoint.Checkpoint, error) {
-	cp := m.moved(s.Live)
-	cp.Source = s.DB.Source()
-	return &cp, adopt(ctx, s.Conn, &cp, s.sameCluster())
-}
-
-// sameCluster reports whether only the timeline can differ between the checkpoint and the server.
-func (s *session) sameCluster() bool {
-	return s.Live.Source.SystemID == s.DB.SystemID && s.Live.Source.Database == s.DB.Name
-}
-
-// slotHasChanges reports whether the stream has a change of a captured table before the flushed end of the WAL.
-func (s *session) slotHasChanges(ctx context.Context, stream *replication.Stream) (bool, error) {
-	var text string
-	err := s.Conn.QueryRow(ctx, `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery()
- THEN pg_catalog.pg_last_wal_replay_lsn() ELSE pg_catalog.pg_current_wal_flush_lsn() END)::text`).Scan(&text)
-	if err != nil {
-		return false, err
-	}
-	end, err := checkpoint.ParseLSN(text)
-	if err != nil {
-		return false, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, evidenceTimeout)
-	defer cancel()
-	for {
-		ev, err := stream.Next(ctx)
-		switch {
-		case err != nil:
-			return false, err
-		case ev.Kind == replication.KindChange && ev.Change.Relation != nil:
-			if _, captured := s.Live.Members[ev.Change.Relation.Schema+"."+ev.Change.Relation.Name]; captured {
-				return true, nil
-			}
-		case ev.Kind == replication.KindProgress && ev.LSN >= end:
-			return false, nil
-		}
-	}
 }
 
 // String has one line for each finding. It begins with "verified", "not verified" or "warning".
@@ -127,16 +86,17 @@ func (e evidence) String() string {
 	if len(e.unpublished) > 0 {
 		lines = append(lines, "warning: these tables are not published on this server, so the slot lacks their changes: "+
 			wording.List(e.unpublished, shownTables)+".",
-			"  After a restore, answer no, drop the slot, restore the publications, and create the slot again.")
+			recoverInstead)
 	}
 	if len(e.newer) > 0 {
-		lines = append(lines, "warning: these publications are missing, or may be newer than the slot, so their first "+
+		lines = append(lines, "warning: these publications are missing, or newer than the slot, so their first "+
 			"changes can be lost: "+strings.Join(e.newer, ", ")+".",
-			"  If they existed before the slot, answer yes: an older slot or transaction can hide that.",
-			"  Otherwise, if the application has not written yet, answer no, and create the slot again once they exist.")
+			recoverInstead)
 	}
 	lines = append(lines, e.comparison()...)
-	if e.to >= e.was.LSN {
+	if e.to >= e.was.LSN && e.lostCommits {
+		lines = append(lines, fmt.Sprintf("Positions keep growing, from %s to %s.", e.was.LSN, e.to))
+	} else if e.to >= e.was.LSN {
 		lines = append(lines, fmt.Sprintf("verified: positions keep growing, from %s to %s.", e.was.LSN, e.to))
 	} else {
 		lines = append(lines, fmt.Sprintf("warning: positions go backwards, from %s to %s.", e.was.LSN, e.to),
@@ -148,7 +108,8 @@ func (e evidence) String() string {
 const (
 	drainRemedy = "  If the old server still has its slot, answer no, point source.dsn to it, and run: " +
 		"walrelay run -c FILE --until-caught-up"
-	verifyLater = "  Once the connector runs, compare with: walrelay verify -c FILE"
+	recoverInstead = "  Answer no, and run: " + advise.RecoverCommand + " --accept-source"
+	verifyLater    = "  Once the connector runs, compare with: walrelay verify -c FILE"
 )
 
 func (e evidence) comparison() (lines []string) {
@@ -192,7 +153,7 @@ func (e evidence) comparison() (lines []string) {
 	} else if len(differing) > 0 {
 		lines = append(lines, "warning: these tables differ from their topics: "+wording.List(differing, shownTables)+
 			". Unless they differed before, the old server was not drained, or something was written before the new slot.",
-			drainRemedy, "  Otherwise start the connector, and run for each table: walrelay verify -c FILE --repair --table T")
+			drainRemedy, "  Otherwise answer yes, and the next start sends what differs.")
 	} else if equal := len(e.report.Tables) - len(unknown); equal > 0 {
 		lines = append(lines, fmt.Sprintf("verified: %d of %d tables equal their topics. As far as their rows show, %s.",
 			equal, len(e.report.Tables), noGap))
@@ -205,4 +166,17 @@ func (e evidence) comparison() (lines []string) {
 		lines = append(lines, "not verified: "+note+".")
 	}
 	return lines
+}
+
+// equalTables lists the tables that need no comparison after the start.
+func (e evidence) equalTables() (equal []string) {
+	if e.report == nil || e.written || e.err != nil {
+		return nil
+	}
+	for _, t := range e.report.Tables {
+		if t.Refused == "" && t.Incomplete == "" && t.Extra+t.Differing+t.Missing+t.Kept == 0 {
+			equal = append(equal, t.Table)
+		}
+	}
+	return equal
 }

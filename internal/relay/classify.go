@@ -13,6 +13,8 @@ import (
 func signals() []connector.Signal {
 	return []connector.Signal{
 		{Err: errPublicationLost, Verdict: connector.Retry, Reason: "publication"},
+		{Err: errRecovered, Verdict: connector.Restart},
+		{Err: errRecovering, Verdict: connector.Retry, Reason: "source"},
 		{Err: errPublicationsReady, Verdict: connector.Restart, Reason: "publication"},
 		{Err: capture.ErrHiddenRenamed, Verdict: connector.Restart, Reason: "columns"},
 		{Err: errLimitRaised, Verdict: connector.Restart, Reason: "topic"},

@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -33,6 +34,11 @@ func Offline(ctx context.Context, o connector.Spec) Status {
 		list = problem.Warnings(problem.Setup, fmt.Sprintf("checkpoint topic %s holds no checkpoint: "+
 			"the connector has not run yet, or its checkpoint was deleted", o.Checkpoint.Topic))
 	}
+	gaps, err := gapstate.Of(cp)
+	if err != nil {
+		list = append(list, connector.Describe(err))
+	}
+	s.Recoveries, list = gaps.Recoveries, append(list, gaps.Problems()...)
 	ofSlot, err := s.readSlots(ctx, o, cp)
 	if list = append(list, ofSlot...); err != nil {
 		list = append(list, connector.Describe(err))
@@ -90,10 +96,7 @@ func (s *Status) readSlots(
 	list, p := SlotProblems(slot), cp.Position
 	about := problem.Problem{Code: problem.Slot}
 	if unusable := !found || slot.Invalidation != ""; unusable && p.LSN > 0 {
-		steps := advise.LostSlot{
-			Checkpoint: cp, Slot: o.Slot, Found: found, AnchorLost: trailing.Invalidation != "",
-			ResetKeepsEvents: o.ResetKeepsEvents(),
-		}.Steps()
+		steps := []string{advise.Recover(false)}
 		about.Remedy = problem.Sentence(steps...)
 		about.Message = problem.Message{Steps: problem.Steps(steps...), Runbook: "the-slot-is-missing-lost-or-ahead"}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/observe/series"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/repair"
 	"github.com/walrelay/walrelay/internal/repair/audit"
@@ -27,6 +28,10 @@ type Options struct {
 	Takeover    bool // terminate the walsender that holds the slot, once
 	// Rewind, if not nil, moves the checkpoint back. It runs once, before anything else.
 	Rewind func(ctx context.Context) error
+
+	// Recovery, if not nil, decides about a refused start. RecoversSlot is source.on-lost-slot: recover.
+	Recovery     *recovery.Options
+	RecoversSlot bool
 
 	// Compare, if not nil, finds the rows that a repair must send. Background, if not nil, lets that outlive a session.
 	Compare    audit.Compare

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture"
@@ -22,7 +24,8 @@ import (
 // Relay is the connector. It runs one session after another.
 type Relay struct {
 	services
-	o Options
+	o          Options
+	recoveries *prometheus.CounterVec
 }
 
 // services are the components that outlive a session.
@@ -51,6 +54,7 @@ type startMemory struct {
 	creation          *checkpoint.SlotCreation // of a slot that this process created
 	lingering         *replication.Conn        // see linger
 	streamingPause    streamingPause
+	slot              slotMemory
 	skips             waiting.Skips
 	acls              waiting.ACLs
 	mappings          outboxMappings
@@ -70,7 +74,7 @@ func New(o Options) *Relay {
 	tables := capture.NewState(o.Registerer, o.Logger)
 	tables.SetAside.Hold = o.Hold
 	registerHoldMetrics(o.Registerer, tables.SetAside)
-	return &Relay{o: o, services: services{
+	return &Relay{o: o, recoveries: newRecoveriesCounter(o.Registerer), services: services{
 		pending:      outbox.NewPending(o.Registerer),
 		surveyor:     surveyor,
 		tables:       tables,
@@ -117,7 +121,7 @@ func (r *Relay) Run(ctx context.Context) error {
 			err := s.run(ctx)
 			r.memory.restartMove.Wait() // the session may have failed before it has waited
 			r.memory.restartMove.Go(func() { r.catchUp.MoveRestart(ctx, err) })
-			return s.waitForMark(err)
+			return r.handleRefusal(ctx, s.facts, s.waitForMark(err))
 		},
 		Signals: signals(), Reached: &r.memory.reached, ExitOnFenced: r.o.ExitOnFenced,
 		StartMessage: logmsg.StartRetry, RestartMessage: logmsg.SessionRestart,

@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/replication"
@@ -195,6 +196,9 @@ func (s *session) resume(ctx context.Context) (cp checkpoint.Checkpoint, err err
 		}
 	}
 	cp.Source, cp.Publications, cp.Bindings = s.facts.Database.Source(), publications, s.bindings(cp.Bindings)
+	if cp.Bindings, err = recovery.NoteStart(cp, s.o.Router, s.serverStart); err != nil {
+		return cp, err
+	}
 	cp.Bindings.HandedBack = false
 	if e := s.o.Router.Encoding; !found {
 		cp.Bindings.Connect = e.Connect || e.ConnectAuto
@@ -215,6 +219,7 @@ func (s *session) resume(ctx context.Context) (cp checkpoint.Checkpoint, err err
 		}
 	}
 	s.memory.reached.Checkpoint = true
+	s.memory.slot.sawSlot(s.o.DSN, cp.Source)
 	return cp, nil
 }
 

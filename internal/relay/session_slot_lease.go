@@ -121,6 +121,9 @@ func (s *session) acquireSlot(ctx context.Context) error {
 			return err
 		}
 		s.status.setPhase(phase.Standby)
+		if f := &s.facts; f.Checkpoint.Source == f.Database.Source() && f.Slot.ConfirmedFlush <= f.Checkpoint.Position.LSN {
+			s.memory.slot.sawSlot(s.o.DSN, f.Checkpoint.Source)
+		}
 		if !waited {
 			s.status.recovered()
 			s.log.Info().Str("slot", s.o.Slot).AnErr("held", err).Msg(logmsg.SlotStandby)

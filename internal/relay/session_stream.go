@@ -167,7 +167,7 @@ func (s *session) newCapture(
 		return nil, nil, err
 	}
 	s.router.OnTruncate, s.router.OnIncomplete = tables.TruncateRouted, tables.Incomplete
-	s.router.OnRenamed = tables.Renamed
+	s.router.OnRenamed, s.events.OnUse = tables.Renamed, tables.EventTopicUsed
 	poller, err := tables.Resume(ctx, cp, withoutOrders(requestLoader(s.store, s.status), late))
 	if err != nil {
 		return nil, nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
@@ -49,6 +50,8 @@ type Status struct {
 	NothingCaptured bool `json:"nothing_captured,omitempty"`
 	// Replay is how far back a replay can start, or nil without an anchor slot.
 	Replay *anchor.Status `json:"replay,omitempty"`
+	// Recoveries are the last recoveries from a lost slot, oldest first.
+	Recoveries []gapstate.Recovery `json:"recoveries,omitempty"`
 	// Pending has the outbox tables whose rows are marked or deleted, under the same name as with polling.
 	Pending []outbox.Count `json:"tables,omitempty"`
 	// WaitingEvent is the event that cannot be delivered, or nil.
@@ -70,6 +73,8 @@ func (r *Relay) Status(own ...problem.Problem) Status {
 	s.Captured, s.SetAside, s.Audit = r.tables.Captured(), r.tables.SetAside.List(), r.tables.Audit.Status(now)
 	ended := problem.Warnings(problem.OpenTransaction, r.kafkaMetrics.Warnings(now)...)
 	s.Pending = r.pending.Counts()
+	gaps := r.tables.Gaps()
+	s.Recoveries, own = gaps.Recoveries, slices.Concat(own, gaps.Problems())
 	own = slices.Concat(s.WaitingEvent.Problems(), own, r.pending.Warnings(r.status.committedLSN()), s.Replay.Problems())
 	s.Describe(slices.Concat(own, ended, r.status.problems(), r.tables.Stalls(), r.tables.Stale()), now)
 	if refusal := r.refuseNothingCaptured(); refusal != nil && s.Phase == phase.Streaming {

@@ -176,7 +176,10 @@ func (s *Set) releaseWaiting() {
 // releaseIfDue repeats a comparison that has failed, or starts the work of a table that has come below the limit.
 func (s *Set) releaseIfDue(t snapshot.Table, cause stale.Cause) bool {
 	_, above := s.aboveLimit(t)
+	forSize := cause == stale.LargeTable || cause == stale.ManyRows || cause == stale.LargeTopic
 	switch a := s.background.attempts[t.String()]; {
+	case forSize && questionOf(s.members.Member(t.String())).approved: // by walrelay recover
+		s.releaseComparison(t)
 	case cause == stale.Failed && a.polls > 0:
 		a.polls--
 		s.background.attempts[t.String()] = a
@@ -185,7 +188,7 @@ func (s *Set) releaseIfDue(t snapshot.Table, cause stale.Cause) bool {
 		s.members.RemoveMarks(t.String(), holdsComparison)
 	case above, !s.schedule.Wanted(t), cause == stale.ManyRows && s.o.Selection.RereadLimit > 0:
 		return false
-	case cause == stale.LargeTable, cause == stale.ManyRows, cause == stale.LargeTopic:
+	case forSize:
 		s.releaseComparison(t)
 	default:
 		s.release(t, checkpoint.Repair{Reason: string(cause)})

@@ -29,11 +29,13 @@ func questionOf(m checkpoint.Member) (q question) {
 		q.needs = append(q.needs, membership.Need{Cause: mark.Cause, Why: mark.Subject})
 	}
 	q.found, q.missed = q.needs != nil, q.has(policy.Gap) || q.has(policy.Replaced)
+	recovered := stale.Mark{Kind: stale.Doubt, Subject: stale.WhyRecovered}.In(m)
+	q.missed = q.missed || recovered || stale.Mark{Kind: stale.Doubt, Subject: stale.WhySlotLost}.In(m)
 	q.lost = q.missed || q.has(policy.Partition)
 	for _, mark := range stale.Doubt.Pending(m) {
 		q.needs = append(q.needs, membership.Need{Cause: policy.CauseOf(mark.Subject), Why: mark.Subject})
 	}
-	q.removals, q.approved = stale.RemovalDoubt.Pending(m), stale.Approved.IsPending(m)
+	q.removals, q.approved = stale.RemovalDoubt.Pending(m), stale.Approved.IsPending(m) || recovered
 	q.deletesApproved = stale.Mark{Kind: stale.Approved, Cause: stale.ForDeletes}.In(m)
 	return q
 }

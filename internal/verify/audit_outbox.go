@@ -162,6 +162,11 @@ func (c *tablePass) mayLackEvent(topic string, tuple replication.Tuple, older bo
 		if l, err = c.paced.loss(c.audit.ctx, topic, c.audit.outbox.since); err != nil {
 			return false, err
 		}
+		began, err := recreatedAt(c.audit.ctx, c, topic)
+		if err != nil {
+			return false, err
+		}
+		l.cut, l.recent = l.cut || !began.IsZero(), l.recent || began.After(c.audit.outbox.since)
 		c.audit.outbox.loss[topic] = l
 	}
 	// With snapshot: none, only its key shows that a row is not an old one that was updated.

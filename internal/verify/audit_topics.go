@@ -139,7 +139,8 @@ func (t *pacedTopics) loss(ctx context.Context, topic string, since time.Time) (
 	return l, err
 }
 
-func configOf(client *kgo.Client) func(context.Context, string) (map[string]string, error) {
+// ConfigOf returns a function that reads the settings of a topic.
+func ConfigOf(client *kgo.Client) func(context.Context, string) (map[string]string, error) {
 	return func(ctx context.Context, topic string) (map[string]string, error) {
 		described, err := kadm.NewClient(client).DescribeTopicConfigs(ctx, topic)
 		config := map[string]string{}

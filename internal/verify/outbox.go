@@ -89,15 +89,8 @@ func (e *events) mayBeOlder(tuple replication.Tuple) bool {
 	if e.table.Values != nil {
 		return e.table.IsPublished(text)
 	}
-	at, ok := markTime(text)
+	at, ok := outbox.ParseTime(text)
 	return !ok || e.began.IsZero() || at.Before(e.began)
-}
-
-// markTime parses a timestamp from a session in UTC. One without a zone counts as UTC too. ok is false for infinity
-// and for years that do not have four digits.
-func markTime(text string) (at time.Time, ok bool) {
-	at, err := time.Parse("2006-01-02 15:04:05.999999", strings.TrimSuffix(text, "+00"))
-	return at, err == nil
 }
 
 // row spills the event expected for a row. beforeGap is as for need.

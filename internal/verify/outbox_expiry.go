@@ -3,7 +3,6 @@ package verify
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -55,16 +56,12 @@ func (c *tablePass) prepareExpiry() {
 	x := &c.events.expiry
 	x.topics, x.now, x.began = map[string]retained{}, time.Now(), c.member.Began
 	if x.gap, x.allGaps = stale.WindowOf(c.member); x.gap.Horizon != 0 {
-		c.firstRows = x.inGapSQL("xmin")
+		c.firstRows = outbox.SinceSQL("xmin", x.gap.Horizon)
 	}
 }
 
-func (x *eventExpiry) inGapSQL(xid string) string {
-	return fmt.Sprintf("pg_catalog.age(%s) <= pg_catalog.age('%d'::pg_catalog.xid)", xid, uint32(x.gap.Horizon))
-}
-
 // open finds what shows the age of a row.
-func (x *eventExpiry) open(ctx context.Context, c *tablePass) error {
+func (x *eventExpiry) open(ctx context.Context, c *tablePass) (err error) {
 	x.created = slices.IndexFunc(c.rel.Columns, func(k replication.Column) bool {
 		return k.Name == c.events.table.Created
 	})
@@ -77,16 +74,8 @@ func (x *eventExpiry) open(ctx context.Context, c *tablePass) error {
 	if c.mvcc.Xmax > math.MaxUint32 { // after 2^32 transactions, an old xmin can look new
 		return nil
 	}
-	// UPDATE, ALTER TABLE, and a copy into a new table all give old rows a new xmin.
-	err := c.conn.QueryRow(ctx, `
-SELECT t.relkind = 'r' AND pg_catalog.pg_stat_get_tuples_inserted(t.oid) > 0
-   AND pg_catalog.pg_stat_get_tuples_updated(t.oid) = 0 AND (t.relfilenode = t.oid OR NOT `+x.inGapSQL("t.xmin")+`)
-   AND NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid = t.oid AND `+x.inGapSQL("a.xmin")+`)
-  FROM pg_catalog.pg_class t WHERE t.oid = $1`, c.table.OID).Scan(&x.untouched)
-	if err != nil {
-		return fmt.Errorf("check whether rows of %s were rewritten: %w", c.table, err)
-	}
-	return nil
+	x.untouched, err = c.events.table.OnlyInsertedSince(ctx, c.conn, x.gap.Horizon)
+	return err
 }
 
 // need returns the first byte of a row's value. beforeGap means that its xmin precedes a known gap.
@@ -167,10 +156,43 @@ func (c *tablePass) retainedBy(ctx context.Context, topic string) (retained, err
 		if err != nil {
 			return r, err
 		}
-		r.compacted, r.keeps = strings.Contains(config["cleanup.policy"], "compact"), keptFor(config)
+		r.compacted, r.keeps = strings.Contains(config["cleanup.policy"], "compact"), KeptFor(config)
+	}
+	began, err := recreatedAt(ctx, c, topic)
+	if began.After(r.oldest) { // the earlier events are gone with the former topic
+		r.cut, r.oldest, r.keeps = true, began, 0
 	}
 	x.topics[topic] = r
-	return r, nil
+	return r, err
+}
+
+// recreatedAt returns the time from which an event topic has its records, if it was deleted since the first event.
+// Otherwise it returns the zero time.
+func recreatedAt(ctx context.Context, c *tablePass, topic string) (began time.Time, _ error) {
+	cp, err := c.checkpoint(ctx)
+	if err != nil {
+		return began, err
+	}
+	state, err := gapstate.Of(cp)
+	if err != nil || state.Topics[topic] == "" {
+		return began, err
+	}
+	ids, err := c.TopicIDs(ctx, []string{topic})
+	if err != nil || !state.Recreated(topic, ids[topic]) {
+		return began, err
+	}
+	starts, ends, err := c.Topics.List(ctx, topic)
+	began = time.Now()
+	for partition, end := range ends[topic] {
+		first, err := c.firstTime(ctx, topic, starts[topic], fold.Offsets{partition: end})
+		if err != nil {
+			return began, err
+		}
+		if first.Before(began) {
+			began = first
+		}
+	}
+	return began, err
 }
 
 var errFirstRecord = errors.New("the first record was read")
@@ -188,9 +210,9 @@ func (c *tablePass) firstTime(ctx context.Context, topic string, start, end fold
 	return first, err
 }
 
-// keptFor returns for how long a topic keeps every record. It is 0 if that is unknown, as for a shortened topic
+// KeptFor returns for how long a topic keeps every record. It is 0 if that is unknown, as for a shortened topic
 // without any retention, which has had other settings.
-func keptFor(config map[string]string) time.Duration {
+func KeptFor(config map[string]string) time.Duration {
 	millis, err := strconv.ParseInt(config["retention.ms"], 10, 64)
 	if err != nil || config["retention.bytes"] != "-1" {
 		return 0

@@ -3,6 +3,7 @@ package verify
 import (
 	"time"
 
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -35,7 +36,7 @@ func (c *tablePass) mayBeSkipped(tuple replication.Tuple) bool {
 		return false
 	}
 	text, created := string(tuple[e.mark].Text), e.expiry.createdAt(tuple)
-	marked, isTime := markTime(text)
+	marked, isTime := outbox.ParseTime(text)
 	if !isTime || created.IsZero() {
 		return e.table.IsPublished(text)
 	}
@@ -48,7 +49,7 @@ func (c *tablePass) mayBeSkipped(tuple replication.Tuple) bool {
 // createdAt returns the time of a row. It is zero if the table has none, or if it is NULL or infinite.
 func (x *eventExpiry) createdAt(tuple replication.Tuple) (created time.Time) {
 	if x.created >= 0 {
-		created, _ = markTime(string(tuple[x.created].Text))
+		created, _ = outbox.ParseTime(string(tuple[x.created].Text))
 	}
 	return created
 }

@@ -20,8 +20,10 @@ type Servers struct {
 	Peek        func(context.Context) (cp checkpoint.Checkpoint, found bool, err error)
 	Topics      sweep.Topics
 	TopicConfig func(ctx context.Context, topic string) (map[string]string, error)
-	Tables      []snapshot.Table // the captured ones
-	Router      *router.Router
+	// TopicIDs is kafka.Topics.CurrentIDs. Only outboxes need it.
+	TopicIDs func(ctx context.Context, topics []string) (map[string]string, error)
+	Tables   []snapshot.Table // the captured ones
+	Router   *router.Router
 }
 
 // Database answers the queries of a pass.

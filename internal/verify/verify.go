@@ -154,7 +154,7 @@ func (v *run) open(ctx context.Context) (db replication.Database, k *connector.K
 		k, err = v.o.OpenKafka(ctx)
 	}
 	if err == nil {
-		v.Peek, v.Topics, v.TopicConfig = k.Store.Peek, fold.NewReader(k.Client, v.o.Memory), configOf(k.Client)
+		v.Peek, v.Topics, v.TopicConfig = k.Store.Peek, fold.NewReader(k.Client, v.o.Memory), ConfigOf(k.Client)
 		err = v.prepare(ctx, db, k)
 	}
 	if err != nil {
@@ -206,7 +206,7 @@ func (v *run) prepare(ctx context.Context, db replication.Database, k *connector
 	if err != nil {
 		return err
 	}
-	v.names = v.o.PublicationNames()
+	v.names, v.TopicIDs = v.o.PublicationNames(), k.Topics.CurrentIDs
 	v.Router, v.Database, v.Members = r.Router, database{v.conn}, membership.NewCatalog(v.conn, v.o.Slot, v.names)
 	v.NewReaders = func(ctx context.Context) Readers {
 		return snapshot.NewReaders(ctx,

@@ -1,6 +1,8 @@
 package wiring
 
 import (
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/credentials"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/polling"
+	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/internal/relay"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/repair/audit"
@@ -71,6 +74,19 @@ func AddComparisons(o *relay.Options, c config.Config) {
 		o.Audit.Limit = int64(c.Snapshot.RereadLimit)
 	}
 	o.SearchLetters = comparison.SearchLetters
+	o.Recovery, o.RecoversSlot = new(Recovery(c, o.Spec, o.Logger)), c.Source.OnLostSlot == config.OnLostSlotRecover
+}
+
+// Recovery returns the options for moving a connector's checkpoint and slot.
+func Recovery(c config.Config, spec connector.Spec, log zerolog.Logger) recovery.Options {
+	o := recovery.Options{Spec: spec, Comparison: Comparison(spec, zerolog.Nop()), Logger: log}
+	for _, entry := range c.Outbox {
+		if entry.Prefix != "" {
+			o.Comparison.Messages = append(o.Comparison.Messages, entry.Prefix)
+		}
+	}
+	o.Messages = slices.Concat(o.Comparison.Messages, c.Source.Messages)
+	return o
 }
 
 // Comparison is what verify and the running connector need to compare tables with their topics.

@@ -40,19 +40,24 @@ const (
 	// Steps between a backlog and the next session.
 	BacklogClosed // the stream is closed, the slot's restart_lsn is before the backlog
 	RestartMoved  // restart_lsn has moved, the slot is free
+
+	// Steps of a recovery, before the delivery of its checkpoint.
+	SlotsDropped // the unusable slots are gone, the publications may be missing
+	SlotCreated  // the new slot exists
 )
 
 // The delivery steps are 1 to Steps. The marking steps follow, up to AllSteps.
 const (
 	Steps    = int(Confirmed)
 	AllSteps = int(Marked)
-	lastStep = int(RestartMoved)
+	lastStep = int(SlotCreated)
 )
 
 // String returns the step's name.
 func (s Step) String() string {
 	names := [...]string{"batch filled", "begun", "first record produced", "records acknowledged",
-		"checkpoint acknowledged", "committed", "confirmed", "marking", "marked", "backlog closed", "restart moved"}
+		"checkpoint acknowledged", "committed", "confirmed", "marking", "marked", "backlog closed", "restart moved",
+		"slots dropped", "slot created"}
 	if s < 1 || int(s) > len(names) {
 		return "step " + strconv.Itoa(int(s))
 	}

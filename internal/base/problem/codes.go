@@ -26,6 +26,7 @@ const (
 	OutboxMarks       Code = "outbox-marks"
 	SetAside          Code = "set-aside"
 	Stale             Code = "topic-stale"
+	Gap               Code = "gap"
 	Differs           Code = "audit-differs"
 	NotCompared       Code = "audit-failed"
 	HiddenRenamed     Code = "hidden-column-renamed"
@@ -109,6 +110,10 @@ var declarations = map[Code]declaration{
 		runbook: "walrelaytablessetaside", alert: "WalrelayTablesSetAside"},
 	Stale: {what: "a topic may not match its table", why: "consumers may have wrong rows",
 		runbook: "walrelaytopicsstale", alert: "WalrelayTopicsStale"},
+	Gap: {what: "a recovery has left a loss", why: "consumers lack records, or have some that the database has lost",
+		runbook: "the-slot-is-missing-lost-or-ahead",
+		remedy:  "find out what the loss means for the consumers, and then end this warning",
+		command: "walrelay recover -c FILE --dismiss"},
 	Differs: {what: "a topic differs from its table", why: "consumers have wrong rows",
 		runbook: "walrelayauditdifferences", alert: "WalrelayAuditDifferences"},
 	NotCompared: {what: "the audit cannot compare a table", why: "a difference would go unnoticed",

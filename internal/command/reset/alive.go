@@ -3,10 +3,9 @@ package reset
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/kafka"
 )
 
 // refuseAlive refuses to reset a connector that runs without holding a slot here: it waits, polls, or uses another
@@ -29,8 +28,7 @@ SELECT count(*) FROM pg_catalog.pg_stat_activity a
 	case s.o.Start == nil && sessions > 0: // it polls, and holds the locks of ownership.Sender
 		alive = true
 	case s.exists && mayBeAlive:
-		const attempt = 5 * time.Second
-		alive, err = s.store.Probe(ctx, s.o.Producer.TransactionalID, connect.SessionBackoff().Max+attempt)
+		alive, err = s.store.Probe(ctx, s.o.Producer.TransactionalID, kafka.ProbeTime())
 	}
 	if err != nil {
 		return fmt.Errorf("nothing was removed: find out whether the connector is running: %w", err)

@@ -30,13 +30,7 @@ func (s *search) refuseRepeatedHistory(ctx context.Context, f Found) error {
 	if err != nil || len(tables) == 0 {
 		return err
 	}
-	var steps []string
-	if published, err := replication.PublicationExists(ctx, s.conn, s.o.Publications.Publication); err != nil {
-		return err
-	} else if published {
-		steps = advise.LostSlot{Checkpoint: s.cp, Slot: name, Found: found}.Replace()
-		steps[0] = "to send only the missing events, keep the checkpoint: " + steps[0]
-	}
+	steps := []string{"to send only the missing events, keep the checkpoint: " + advise.Recover(false)}
 	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %s is missing or lost, and nothing in outbox %s shows a first start which rows were sent",
 			name, strings.Join(tables, ", ")),

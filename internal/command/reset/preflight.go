@@ -15,7 +15,6 @@ import (
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -133,13 +132,4 @@ func (s *search) tryFirstStart(ctx context.Context) []error {
 		})
 	}
 	return obstacles
-}
-
-// recreateSQL returns the statements that replace what slot drop removes. The next start fills the publications.
-func (s *search) recreateSQL(f Found) string {
-	slot := recovery.CreateSlotSQL(s.o.Slot) + ";"
-	if len(f.Publications) == 0 {
-		return slot
-	}
-	return replication.PreparePublicationsSQL(s.db, s.o.Publications) + ";\n" + slot
 }

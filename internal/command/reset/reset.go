@@ -48,8 +48,8 @@ type Found struct {
 
 	// Obstacles must be resolved before the start after a reset captures every table.
 	Obstacles []error
-	// Recreate is the SQL with which a connector can continue after slot drop.
-	Recreate string
+	// KeepsCheckpoint is set for slot drop.
+	KeepsCheckpoint bool
 }
 
 // IsZero reports whether there is nothing to remove.
@@ -103,7 +103,7 @@ func Run(ctx context.Context, o Options) (Found, error) {
 		}
 	}
 	if !o.Everything {
-		found.Recreate = s.recreateSQL(found)
+		found.KeepsCheckpoint = true
 	} else if o.Start != nil {
 		found.Obstacles = append(found.Obstacles, s.tryFirstStart(ctx)...)
 	}

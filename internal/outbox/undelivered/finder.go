@@ -159,17 +159,13 @@ func (f *Finder) lookInTopic(ctx context.Context, topic string, form *router.Row
 	for _, e := range events {
 		byID[e.id] = append(byID[e.id], e)
 	}
-	key, value := form.Registered()
-	client, _ := f.Options.Encoding.Registry.(*registry.Client)
 	handle := func(r *kgo.Record) error {
 		same := byID[eventID(r)]
 		if len(same) == 0 || isForeign(r, f.Options.Name) {
 			return nil
 		}
-		if key || value {
-			if err := client.Decode(ctx, r, key, value); err != nil {
-				return err
-			}
+		if err := f.decode(ctx, form, r); err != nil {
+			return err
 		}
 		for _, e := range same {
 			e.compare(r)
@@ -185,6 +181,16 @@ func (f *Finder) lookInTopic(ctx context.Context, topic string, form *router.Row
 			topic, err, kafka.AllowRead(topic))
 	}
 	return nil
+}
+
+// decode replaces the parts of a record that are in the format of a schema registry.
+func (f *Finder) decode(ctx context.Context, form *router.RowForm, r *kgo.Record) error {
+	key, value := form.Registered()
+	if !key && !value {
+		return nil
+	}
+	client, _ := f.Options.Encoding.Registry.(*registry.Client)
+	return client.Decode(ctx, r, key, value)
 }
 
 // compare handles a record with the event's id. If both key and value differ, it is from another outbox.

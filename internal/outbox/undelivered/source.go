@@ -189,11 +189,16 @@ func (s *source) findRow(ctx context.Context, e *Event, value []byte) error {
 }
 
 func tupleOf(values [][]byte) replication.Tuple {
-	row := make(replication.Tuple, len(values))
-	for i, text := range values {
-		if row[i] = (replication.Value{Kind: replication.ValueText, Text: text}); text == nil {
-			row[i].Kind = replication.ValueNull
+	return appendTuple(make(replication.Tuple, 0, len(values)), values)
+}
+
+func appendTuple(row replication.Tuple, values [][]byte) replication.Tuple {
+	for _, text := range values {
+		value := replication.Value{Kind: replication.ValueText, Text: text}
+		if text == nil {
+			value.Kind = replication.ValueNull
 		}
+		row = append(row, value)
 	}
 	return row
 }

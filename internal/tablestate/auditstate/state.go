@@ -123,7 +123,7 @@ func Decisions(text string) string {
 	if err == nil && s.Kept.IsZero() && s.Accepted.IsZero() {
 		return ""
 	}
-	decided, encodeErr := State{Kept: s.Kept, Accepted: s.Accepted}.Encode()
+	decided, encodeErr := State{Kept: s.Kept, Accepted: s.Accepted, Reloaded: s.Reloaded}.Encode()
 	if err != nil || encodeErr != nil {
 		return text // whoever reads it reports the error
 	}

@@ -37,6 +37,7 @@ const (
 	OtherKeys                  // new records may not replace the earlier ones
 	Unfilled                   // a new topic lacks the earlier rows
 	Incomplete                 // rows have entered the row filter without their large values
+	Lost                       // a gap has cost an outbox something that no repair brings back
 	Found                      // the topic is wrong, and a comparison is to find the rows that differ
 	Undecided                  // only a read of the whole table would make sure that the topic is right
 	Approved                   // an operator has allowed the comparison, and what follows it

@@ -33,6 +33,7 @@ var forms = [kindCount]form{
 	ReadWaits:      {prefix: "waiting:", layout: onlyCause},
 	DeletesWait:    {prefix: "deletes:", layout: onlyCause},
 	Events:         {prefix: "events ", layout: onlySubject},
+	Lost:           {prefix: "lost ", layout: onlySubject},
 	Partition:      {prefix: "partition ", layout: subjectThenCause, separator: " "},
 	Child:          {prefix: "child ", layout: subjectThenCause, separator: " "},
 	Missed:         {prefix: "missed"},

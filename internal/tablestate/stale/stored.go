@@ -88,6 +88,12 @@ const (
 	WhyEarlyWholeRead  Subject = "it cannot be read by key, and rows were sent before its first read"
 )
 
+// The subjects of Doubt after a lost slot. With WhyRecovered, an operator has approved the comparison.
+const (
+	WhySlotLost  Subject = "slot-lost"
+	WhyRecovered Subject = "recovered"
+)
+
 // WhyKeysLost is a subject of Due or Doubt. See policy.LostKeys.
 const WhyKeysLost Subject = "unlisted"
 

@@ -52,6 +52,8 @@ var subjectTexts = map[Subject]string{
 	WhyEarlyUnequal:    "it was not found equal to its topic after its first read",
 	WhyEarlyWholeRead:  "it cannot be read by key, and rows were sent before its first read",
 
+	WhySlotLost:       "the replication slot was lost",
+	WhyRecovered:      "the replication slot was lost, or the server was replaced",
 	WhyValueAdded:     "all earlier records lack the value of an added or renamed column",
 	WhyValueLacking:   "earlier records lack the value of an added or renamed column",
 	WhyKeysLost:       "rows with a masked key were waiting for their large values at a restart",

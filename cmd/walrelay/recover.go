@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/rs/zerolog"
+	"github.com/spf13/cobra"
+
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/command/request"
+	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/recovery"
+	"github.com/walrelay/walrelay/internal/relay"
+	"github.com/walrelay/walrelay/internal/wiring"
+)
+
+const afterRecovery = "Start it. It sends what is missing, and walrelay status warns until the gap is closed."
+
+type recoverFlags struct {
+	yes, acceptSource, dryRun, dismiss bool
+	output                             choice
+}
+
+// newRecoverCommand returns the recover command, which prepares connectors whose slots are lost.
+func newRecoverCommand(a *app) *cobra.Command {
+	var f recoverFlags
+	cmd := &cobra.Command{
+		Use:   "recover [-c FILE...] [--yes] [--accept-source] [--dry-run]",
+		Short: "Continue after a slot is lost, as in a failover, an upgrade or a restore",
+		Long: "Says what happened, what it will do and what cannot be repaired, and asks. It then\n" +
+			"restores or replaces the slot. The next start sends the missing events before newer\n" +
+			"ones, and the rows and deletes by which the tables differ from their topics.\n\n" +
+			"The application can keep writing, and instances that only restart need not be stopped.\n" +
+			"With a healthy slot, the command does nothing. If it is interrupted, repeat it.",
+		Example: "  walrelay recover -c shop-events.yaml shop.yaml",
+		Args:    moreFiles,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			set := a.loadFiles(args, f.output)
+			set.eventsFirst()
+			if f.dismiss {
+				set.report(cmd.Context(), func(r *fileRun) error { return dismissLosses(cmd.Context(), r, f.output) })
+			} else {
+				recoverFiles(cmd.Context(), set, f)
+			}
+			return set.finish(cmd)
+		},
+	}
+	flags := cmd.Flags()
+	a.addConfigFlag(flags)
+	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	flags.BoolVar(&f.acceptSource, "accept-source", false, "accept another cluster, or a server that lacks delivered commits")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "only say what would be done")
+	flags.BoolVar(&f.dismiss, "dismiss", false, "only end the warnings about lost commits and messages")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "dismiss")
+	addOutputFlag(flags, &f.output)
+	return cmd
+}
+
+// recoverFiles asks once for all files. If it need not ask, it finishes each file before the next, so that events do
+// not wait for the tables' checks.
+func recoverFiles(ctx context.Context, set *fileSet, f recoverFlags) {
+	plans := map[*fileRun]*recovery.Plan{}
+	if asks := !f.yes && !f.dryRun; asks {
+		needed := false
+		set.each(ctx, func(r *fileRun) (err error) {
+			if plans[r], err = prepareRecovery(ctx, r, f); err == nil && plans[r].Way != recovery.Nothing {
+				needed = true
+			}
+			return err
+		})
+		if needed {
+			answer := set.app.confirm(ctx, "Recover?")
+			set.each(ctx, func(*fileRun) error { return answer })
+		}
+	}
+	set.report(ctx, func(r *fileRun) (err error) {
+		plan := plans[r]
+		if plan == nil {
+			if plan, err = prepareRecovery(ctx, r, f); err != nil {
+				return err
+			}
+		}
+		delete(plans, r)
+		defer plan.Close(ctx)
+		return applyRecovery(ctx, r, plan, f)
+	})
+	for _, plan := range plans {
+		if plan != nil {
+			plan.Close(ctx)
+		}
+	}
+}
+
+// prepareRecovery also shows a plan that is about to be applied.
+func prepareRecovery(ctx context.Context, r *fileRun, f recoverFlags) (*recovery.Plan, error) {
+	if r.config.Source.Mode == config.ModePolling {
+		return nil, connector.Usagef("source.mode is polling, which has no slot and needs no recovery")
+	}
+	_, log, err := r.loggedSpec(r.config)
+	if err != nil {
+		return nil, err
+	}
+	start, err := wiring.Relay(r.config, log.Level(zerolog.ErrorLevel), nil) // the next start logs its findings
+	if err != nil {
+		return nil, err
+	}
+	start.AppName += "_recover"
+	o := wiring.Recovery(r.config, start.Spec, log)
+	o.AcceptSource, o.ConfirmLoss = f.acceptSource, r.asker(ctx, f.yes, acceptLoss)
+	plan, err := recovery.Prepare(ctx, recovery.RecoverOptions{
+		Options: o, Starter: relay.Starter{Options: start}, DryRun: f.dryRun,
+	})
+	if err == nil && plan.Way != recovery.Nothing && !f.dryRun {
+		_, err = fmt.Fprint(r.stderr, plan.Report)
+	}
+	return plan, err
+}
+
+func applyRecovery(ctx context.Context, r *fileRun, plan *recovery.Plan, f recoverFlags) error {
+	text, shown := plan.String(), plan.Losses
+	switch {
+	case plan.Way == recovery.Nothing:
+	case f.dryRun:
+		text += "Nothing was changed. A dry run does not check whether the connector runs on another server.\n"
+	default:
+		if err := plan.Apply(ctx); err != nil {
+			return fmt.Errorf("the recovery is not finished, and can be repeated: %w", err)
+		}
+		text = fmt.Sprintf("Connector %s continues at %s. %s\n", plan.Connector, plan.To, afterRecovery)
+	}
+	for _, loss := range plan.Losses {
+		if !slices.Contains(shown, loss) { // among the rows that were written since the question
+			text += "warning: " + quoting.Terminal(loss) + "\n"
+		}
+	}
+	r.warned = len(plan.Losses) > 0
+	return r.printResult(f.output, plan.Report, text)
+}
+
+func dismissLosses(ctx context.Context, r *fileRun, output choice) error {
+	spec, _, err := r.loggedSpec(r.config)
+	if err != nil {
+		return err
+	}
+	losses, err := request.DismissLosses(ctx, spec)
+	if err != nil {
+		return err
+	}
+	text := fmt.Sprintf("The running connector, or its next start, ends %d warnings. Those of an outbox or a table end "+
+		"with walrelay snapshot --dismiss.\n", len(losses))
+	return r.printResult(output, map[string][]string{"dismissed": append([]string{}, losses...)}, text)
+}

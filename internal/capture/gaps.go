@@ -1,0 +1,95 @@
+package capture
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// gaps keeps the checkpoint's gapstate.State up to date.
+type gaps struct {
+	parts
+	state   gapstate.State
+	changed bool // since the last bind
+	// caughtUpAt is the end of the WAL when this session began.
+	caughtUpAt checkpoint.LSN
+}
+
+// Gaps returns what the last session has known about recoveries. The caller must not use its maps.
+func (s *State) Gaps() gapstate.State {
+	if state := s.gaps.Load(); state != nil {
+		return *state
+	}
+	return gapstate.State{}
+}
+
+func (g *gaps) show() { g.o.State.gaps.Store(new(g.state)) }
+
+// EventTopicUsed records the ID of an event topic, with its first event.
+func (g *Coordinator) EventTopicUsed(name, id string) {
+	if _, known := g.gaps.state.Topics[name]; !known && id != "" {
+		g.gaps.state.Topics[name], g.gaps.changed = id, true
+	}
+}
+
+// advance ends what a recovery has begun, in the checkpoint that shows it as done.
+func (g *gaps) advance(position checkpoint.LSN) {
+	for oid := range g.state.Selected {
+		_, subscribed := g.schedule.Table(oid)
+		if subscribed && !g.schedule.Unfinished(oid) {
+			delete(g.state.Selected, oid)
+			g.changed = true
+		}
+	}
+	if !g.state.Behind {
+		return
+	}
+	g.caughtUpAt = cmp.Or(g.caughtUpAt, g.members.LastPoll())
+	hasBacklog := func(t snapshot.Table) bool { return t.Outbox && g.schedule.Unfinished(t.OID) }
+	if position >= g.caughtUpAt && !slices.ContainsFunc(g.schedule.Published, hasBacklog) {
+		g.state.Behind, g.changed = false, true
+	}
+}
+
+// dismissLosses reports whether there were any. A request does not cover a later recovery.
+func (g *gaps) dismissLosses(requested time.Time) bool {
+	if len(g.state.Losses) == 0 || requested.Before(g.state.Moved) {
+		return false
+	}
+	g.o.Logger.Warn().Strs("warnings", g.state.Losses).Msg(logmsg.StaleDismissed)
+	g.state.Losses, g.changed = nil, true
+	return true
+}
+
+// beforeDismissal records that an operator gives up missing events, so that no later recovery sends them.
+func (g *gaps) beforeDismissal(table string, now time.Time) {
+	mayLackEvents := func(mark checkpoint.StaleMark) bool { return !stale.Lost.Is(mark) }
+	if m := g.members.Member(table); m.Outbox && slices.ContainsFunc(m.Marks, mayLackEvents) {
+		g.state.Skipped, g.changed = now, true
+	}
+}
+
+func (g *gaps) bind(b *checkpoint.Bindings) *checkpoint.Bindings {
+	if !g.changed {
+		return b
+	}
+	g.changed = false
+	g.show()
+	return g.state.Bind(b)
+}
+
+// selectedRows returns the condition for the rows that a recovery has found unsent.
+func (p *Planner) selectedRows(t snapshot.Table) (string, error) {
+	state, err := gapstate.Of(p.Checkpoint)
+	if err == nil && state.Selected[t.OID] == "" {
+		err = fmt.Errorf("%w: the checkpoint does not say which rows of %s to send", checkpoint.ErrInvariant, t)
+	}
+	return state.Selected[t.OID], err
+}

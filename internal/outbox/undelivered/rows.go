@@ -1,0 +1,107 @@
+package undelivered
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+)
+
+// Rows reads the events of one outbox table: from its rows, its topics and its dead letters.
+type Rows struct {
+	Relation *replication.Relation
+
+	finder *Finder
+	from   *source
+}
+
+// OpenRows returns nil if the table does not exist, or has no outbox entry.
+func (f *Finder) OpenRows(ctx context.Context, outbox string) (*Rows, error) {
+	from, err := f.openSource(ctx, outbox)
+	if errors.Is(err, errNoEntry) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return &Rows{Relation: from.rel, finder: f, from: from}, nil
+}
+
+// Each passes the event of each row that meets an SQL condition, with the values of some SQL expressions. The event of
+// a row that cannot be routed has no topic. Both are valid during the call.
+func (r *Rows) Each(
+	ctx context.Context, condition string, expressions []string, visit func(router.Event, [][]byte) error,
+) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	rows := r.from.conn.PgConn().ExecParams(ctx, r.from.selectSQL(condition, expressions...), nil, nil, nil, nil)
+	var tuple replication.Tuple
+	for err == nil && rows.NextRow() {
+		values := rows.Values()
+		tuple = appendTuple(tuple[:0], values[len(expressions):])
+		var event router.Event
+		event, err = r.from.form.Event(tuple)
+		if err != nil && errors.As(err, new(*router.RouteError)) { // the connector reports it
+			event, err = router.Event{}, nil
+		}
+		if err == nil && !event.LeftOut {
+			err = visit(event, values[:len(expressions)])
+		}
+	}
+	if err != nil {
+		cancel() // Close would read the rest
+	}
+	_, closeErr := rows.Close()
+	if err = cmp.Or(err, closeErr); err != nil {
+		return fmt.Errorf("read the rows of %s.%s: %w", r.Relation.Schema, r.Relation.Name, err)
+	}
+	return nil
+}
+
+// Decode gives a record the key and the value that Each has for its row. It returns the event's id, or "" for a record
+// that is no event of this connector.
+func (r *Rows) Decode(ctx context.Context, record *kgo.Record) (string, error) {
+	id := eventID(record)
+	if id == "" || isForeign(record, r.finder.Options.Name) {
+		return "", nil
+	}
+	return id, r.finder.decode(ctx, r.from.form, record)
+}
+
+// DeadLetters returns the ids of the events that have become dead letters, and whether older letters have expired.
+func (r *Rows) DeadLetters(ctx context.Context) (ids map[string]bool, expired bool, err error) {
+	start, end, err := r.finder.offsets(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	for _, offset := range start {
+		expired = expired || offset > 0
+	}
+	ids, name := map[string]bool{}, r.Relation.Schema+"."+r.Relation.Name
+	err = r.finder.scan(ctx, start, end, func(outbox string, record *kgo.Record) {
+		if outbox == name {
+			inRow := fold.Member(fold.Member(record.Value, `"row"`), strconv.Quote(r.from.form.IDColumn()))
+			ids[cmp.Or(eventID(record), textOf(inRow))] = true
+		}
+	}, func(string, place) {})
+	return ids, expired, err
+}
+
+// selectSQL returns the query for some first expressions, followed by the columns of s.rel.
+func (s *source) selectSQL(condition string, first ...string) string {
+	columns := slices.Clone(first)
+	for _, c := range s.rel.Columns {
+		columns = append(columns, pgx.Identifier{c.Name}.Sanitize())
+	}
+	return fmt.Sprintf("SELECT %s FROM %s t WHERE %s", strings.Join(columns, ", "),
+		pgx.Identifier{s.rel.Schema, s.rel.Name}.Sanitize(), condition)
+}

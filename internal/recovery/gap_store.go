@@ -1,0 +1,130 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// storeGap gives cp the work and the warnings that follow from s.gap.
+func (s *session) storeGap(ctx context.Context, cp *checkpoint.Checkpoint, m movement) error {
+	g, state := s.gap, &s.facts.State
+	tables := map[uint32]checkpoint.TableProgress{}
+	maps.Copy(tables, cp.Tables)
+	cp.Members, cp.Tables = maps.Clone(cp.Members), tables
+	for _, table := range g.tables {
+		cp.Members[table] = withComparison(table, cp.Members[table], g.why)
+	}
+	for _, o := range g.outboxes {
+		if g.skipsWAL {
+			if err := s.beginAgain(ctx, cp, o); err != nil {
+				return err
+			}
+		}
+		for i, text := range o.lost {
+			mark := stale.Mark{Kind: stale.Lost, Subject: stale.Subject(fmt.Sprint(m.to, " ", i))}
+			text += "; once the consumers are dealt with, run: walrelay snapshot -c FILE --dismiss --table " +
+				quoting.Shell(o.name)
+			cp.Members[o.name] = withMark(o.name, cp.Members[o.name], mark.WithText(text))
+		}
+	}
+	state.Losses, state.Undone = append(state.Losses, g.general...), cmp.Or(g.undone, state.Undone)
+	return s.markSkipped(ctx, cp, m, g.inDoubt())
+}
+
+// withComparison returns a member whose table is to be compared with its topic. An earlier "equal" ends.
+func withComparison(table string, m checkpoint.Member, why stale.Subject) checkpoint.Member {
+	m.Audit = auditstate.Decisions(m.Audit)
+	text := fmt.Sprintf("%s is to be compared with its topic, and the rows that differ are then sent: %s", table, why)
+	return withMark(table, m, stale.Mark{Kind: stale.Doubt, Subject: why}.WithText(text))
+}
+
+func withMark(table string, m checkpoint.Member, mark checkpoint.StaleMark) checkpoint.Member {
+	if len(m.Marks) == 0 { // the new mark would hide a warning of a format before 1.3
+		m.Marks, m.Reread = membership.StaleMarks(table, m), ""
+	}
+	others := slices.DeleteFunc(slices.Clone(m.Marks), stale.Parse(mark).Is)
+	m.Marks, m.Stale = append(others, mark), true
+	return m
+}
+
+// beginAgain marks the delivered rows of an outbox, and then gives it the progress of a new one. Marking them is right
+// even if the checkpoint is never stored.
+func (s *session) beginAgain(ctx context.Context, cp *checkpoint.Checkpoint, o *outboxGap) error {
+	if o.search == nil {
+		return nil
+	}
+	if len(o.search.Delivered) > 0 {
+		marker := outbox.NewMarker(ctx, s.o.ConnectPrimary, s.o.Logger)
+		defer marker.Close()
+		if err := marker.Finish(o.search.Target, o.search.Delivered); err != nil {
+			return err
+		}
+	}
+	oid, former := o.search.Table.OID, s.Live.Members[o.name].OID
+	p := checkpoint.TableProgress{
+		Table: o.search.Table.String(), State: checkpoint.TableWaiting, Beside: true, Unpublished: outbox.BeginsAgain,
+		Began: s.Live.Tables[former].Began, // verify excuses the rows that were marked earlier
+	}
+	switch {
+	case o.selection.Condition != "":
+		p.Unpublished, s.facts.State.Selected[oid] = outbox.BeginsSelected, o.selection.Condition
+	case !o.selection.ByMark:
+		p.State, p.Beside, p.Unpublished = checkpoint.TableDone, false, 0
+	}
+	if !s.decision.Foreign {
+		delete(cp.Tables, former)
+	}
+	cp.Tables[oid], cp.Members[o.name] = p, s.outboxMember(o.name, oid)
+	return nil
+}
+
+// outboxMember returns the member of an outbox without its proof, which the next start would find broken by the gap.
+func (s *session) outboxMember(table string, oid uint32) checkpoint.Member {
+	was := s.Live.Members[table]
+	return checkpoint.Member{
+		OID: oid, Outbox: true, Began: checkpoint.CatalogPoll{At: was.Began.At}, Marks: was.Marks, Stale: was.Stale,
+		Audit: auditstate.Decisions(was.Audit),
+	}
+}
+
+// markSkipped warns that events of some outboxes may be missing. verify finds the missing events by its window.
+func (s *session) markSkipped(ctx context.Context, cp *checkpoint.Checkpoint, m movement, outboxes []string) error {
+	if len(outboxes) == 0 {
+		return nil
+	}
+	var now time.Time
+	if err := s.Conn.QueryRow(ctx, "SELECT pg_catalog.now()").Scan(&now); err != nil {
+		return fmt.Errorf("read the server's time: %w", err)
+	}
+	tables, err := replication.NumberedColumns(ctx, s.Conn, outboxes, nil)
+	if err != nil {
+		return err
+	}
+	here := newAdoption(nil, tables).tables
+	cp.Members, s.facts.State.Skipped = maps.Clone(cp.Members), time.Now()
+	for _, table := range outboxes {
+		member, window := cp.Members[table], membership.SkippedWindow(s.Live, table, now)
+		if m.foreign || s.decision.Fork != 0 { // only times mean the same on this server
+			window.Horizon = 0
+		}
+		if !member.Outbox { // adopt has removed it
+			member = s.outboxMember(table, here[table].OID)
+		}
+		if member.OID != 0 {
+			cp.Members[table] = membership.WithSkippedEvents(table, member, m.to, window)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,280 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// keptRecoveries is how many recoveries the checkpoint lists.
+const keptRecoveries = 5
+
+// Starter does the parts of the connector's start that a recovery needs. cp stands for the stored checkpoint.
+type Starter interface {
+	// Check returns the tables that a start would set aside, or its refusal. It changes nothing.
+	Check(ctx context.Context, cp checkpoint.Checkpoint) ([]survey.SetAside, error)
+	// Publish makes the managed publications match the configuration.
+	Publish(ctx context.Context, cp checkpoint.Checkpoint) error
+}
+
+// RecoverOptions configures Prepare.
+type RecoverOptions struct {
+	Options
+	Starter Starter
+	// DryRun takes no lease, so that the Plan cannot be applied.
+	DryRun bool
+	// Unattended is set if the connector recovers by itself.
+	Unattended *Unattended
+}
+
+// Plan is a recovery that has passed all its checks. It has the lease until it is closed.
+type Plan struct {
+	Report
+	s *session
+	o RecoverOptions
+}
+
+// Prepare gathers the evidence and decides. It changes neither the server nor the checkpoint.
+func Prepare(ctx context.Context, o RecoverOptions) (*Plan, error) {
+	s := &session{o: o.Options}
+	p := &Plan{s: s, o: o}
+	if err := p.prepare(ctx); err != nil {
+		p.Close(ctx)
+		return nil, err
+	}
+	p.Report = Report{
+		Connector: o.Router.Name, Cause: s.decision.Cause, Way: s.decision.Way, From: s.Live.Position.LSN.String(),
+		Happened: s.happened(), Steps: []string{}, Losses: []string{},
+	}
+	if p.Way != Nothing {
+		p.Steps = s.steps()
+	}
+	if s.gap != nil {
+		p.Steps, p.Losses = append(p.Steps, s.gap.steps()...), append(p.Losses, s.gap.losses()...)
+	}
+	return p, nil
+}
+
+// Close gives up the lease.
+func (p *Plan) Close(ctx context.Context) { p.s.close(ctx) }
+
+func (p *Plan) prepare(ctx context.Context) error {
+	s := p.s
+	for _, step := range []func(context.Context) error{
+		s.open, s.lock, s.gather, s.requireCheckpoint, s.verifyOwners, s.gatherPublications,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if s.decision.Way == Nothing {
+		return nil
+	}
+	for _, step := range []func(context.Context) error{
+		p.verifyDecision, p.verifyRights, p.takeLease, s.gatherFromSlot, p.verifyDecision,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if !s.decision.SkipsWAL() && !s.decision.LostCommits {
+		return nil
+	}
+	s.gap = &gap{skipsWAL: s.decision.SkipsWAL(), why: stale.WhyRecovered}
+	if err := s.inspectGap(ctx, func(string) bool { return s.gap.skipsWAL }); err != nil || p.o.Unattended == nil {
+		return err
+	}
+	s.gap.why = stale.WhySlotLost
+	return s.gap.refuseUnattended()
+}
+
+func (s *session) requireCheckpoint(context.Context) error {
+	if !s.Live.IsZero() {
+		return nil
+	}
+	return advise.With(&checkpoint.Refusal{
+		What: fmt.Sprintf("there is no checkpoint in topic %s, so nothing shows what was delivered", s.o.Checkpoint.Topic),
+	}, "check kafka.brokers", "for a new connector, or the steps after a lost checkpoint: "+problem.Run("walrelay run -c FILE"))
+}
+
+func (p *Plan) verifyDecision(context.Context) error {
+	s, d := p.s, p.s.decision
+	onlyAccepts := d.Way == KeepSlot && d.Fork == 0 && s.o.Existing
+	switch {
+	case s.DB.InRecovery && !onlyAccepts:
+		return advise.With(&checkpoint.Refusal{
+			What: "the server is a standby",
+			Risk: "a slot of this name would keep it from synchronizing the primary's",
+		}, "wait for its promotion, or point source.dsn to the primary",
+			"or, to stream from this standby, drop any lost slot, and repeat the command after "+
+				problem.Run("SELECT pg_create_logical_replication_slot("+replication.QuoteLiteral(s.o.Slot)+", 'pgoutput')"))
+	case p.o.Unattended != nil:
+		return p.o.Unattended.verify(s.facts, d, time.Now())
+	case d.Way == AskStart:
+		return advise.With(&checkpoint.Refusal{
+			What: "the server was restored together with its slot, which has changes that are delivered and some that are not",
+		}, "a start compares them with the topics, and prints the position: "+problem.Run("walrelay run -c FILE"))
+	case d.NeedsAcceptance() && !s.o.AcceptSource:
+		return s.refusal()
+	}
+	return nil
+}
+
+// verifyRights refuses what would stop the recovery halfway, or the start after it.
+func (p *Plan) verifyRights(ctx context.Context) error {
+	s, db := p.s, p.s.DB
+	if s.decision.Way == NewSlot && s.facts.Anchor.Name != "" {
+		db.Slots-- // it is dropped first
+	}
+	facts := replication.Facts{Database: db, Managed: !s.o.Existing, SlotName: s.o.Slot, SlotFound: s.facts.Slot.Name != ""}
+	if err := replication.VerifyServer(facts); err != nil || !s.decision.SkipsWAL() {
+		return err
+	}
+	cp, err := s.forStarter(ctx)
+	if err != nil {
+		return err
+	}
+	unpublished, err := s.unpublished(ctx)
+	if err != nil {
+		return err
+	}
+	aside, err := p.o.Starter.Check(ctx, cp)
+	for _, a := range aside {
+		if slices.Contains(unpublished, a.Table) || slices.Contains(advise.Outboxes(s.Live), a.Table) {
+			err = errors.Join(err, &checkpoint.Refusal{
+				What: fmt.Sprintf("table %s cannot be captured: %s", a.Table, a.Reason), Remedy: a.Remedy,
+			})
+		}
+	}
+	if !checkpoint.IsRefusal(err) {
+		return err
+	}
+	return errors.Join(err, advise.With(&checkpoint.Refusal{What: "nothing was changed"},
+		"have an administrator run the script of "+problem.Run("walrelay check -c FILE --fix=sql"), "then repeat the command"))
+}
+
+// forStarter returns the checkpoint with this server's OIDs.
+func (s *session) forStarter(ctx context.Context) (checkpoint.Checkpoint, error) {
+	return s.translate(ctx, movement{to: s.DB.WALEnd, foreign: s.decision.Foreign})
+}
+
+func (p *Plan) takeLease(ctx context.Context) error {
+	s := p.s
+	if p.o.DryRun && s.decision.Way == KeepSlot {
+		return s.acquireSlot(ctx, slotPatience) // for gatherFromSlot
+	} else if p.o.DryRun {
+		return nil
+	}
+	if err := s.takeLease(ctx, slotPatience); err != nil || s.decision.SkipsWAL() {
+		return err
+	}
+	// A slot is also ahead if Kafka has lost checkpoints. The anchor slot would then send records a second time.
+	last, err := s.producer.FindLost(ctx, s.kafka.Store, s.Live.Position, slices.Collect(maps.Keys(s.Live.Partitions)))
+	switch {
+	case last.Topic != "":
+		return advise.With(&checkpoint.Refusal{
+			What: fmt.Sprintf("Kafka has lost the newest checkpoints: topic %s has records up to commit LSN %s that were "+
+				"written after the checkpoint at %s", last.Topic, last.Commit, s.Live.Position),
+			Risk: "resuming at the checkpoint would send changes twice",
+		}, "see "+problem.RunbookURL+"kafka-has-lost-checkpoints")
+	case err != nil && s.decision.Cause == Ahead:
+		return advise.With(&checkpoint.Refusal{What: "cannot check whether Kafka has lost checkpoints", Err: err},
+			"grant the ACLs of "+problem.Run("walrelay check -c FILE --fix=kafka"), "then repeat the command")
+	case err != nil: // as at a start, the right to read the topics is optional
+		s.o.Logger.Warn().Err(err).Msg("cannot check whether Kafka has lost checkpoints")
+	}
+	return nil
+}
+
+// Apply sees to the publications and the slot, and stores one checkpoint. After an error or a kill, a new Plan
+// continues.
+func (p *Plan) Apply(ctx context.Context) error {
+	s, d := p.s, p.s.decision
+	if d.Way == Nothing {
+		return nil
+	}
+	if err := s.verifyUnmoved(ctx); err != nil { // the question may have been open for long
+		return err
+	}
+	m := movement{to: cmp.Or(d.Fork, s.Live.Position.LSN), keep: !d.LostCommits}
+	if d.SkipsWAL() {
+		for _, step := range []func(context.Context) error{p.provideSlot, s.renewLease, s.gap.addNewRows} {
+			if err := step(ctx); err != nil {
+				return err
+			}
+		}
+		m = movement{to: s.facts.Slot.ConfirmedFlush, foreign: d.Foreign, newSlot: true}
+		p.Losses = append([]string{}, s.gap.losses()...)
+	} else if d.LostCommits {
+		m.undone = undoneReads(s.Live.Members, m.to)
+	}
+	state := &s.facts.State
+	done := gapstate.Recovery{At: time.Now(), Cause: string(d.Cause), Unattended: p.o.Unattended != nil}
+	state.Recoveries, state.Behind = append(state.Recoveries[max(len(state.Recoveries)+1-keptRecoveries, 0):], done), true
+	if err := s.store(ctx, m); err != nil {
+		return err
+	}
+	p.Applied, p.To = true, m.to.String()
+	if d.Way != FromAnchor {
+		return nil
+	}
+	// This comes last, because an instance that restarts can stream from the copy at once.
+	s.releaseSlot()
+	if err := s.dropSlot(ctx, s.o.Slot); err != nil {
+		return err
+	}
+	return s.replace(ctx, replication.Slot{})
+}
+
+func (p *Plan) provideSlot(ctx context.Context) error {
+	s := p.s
+	s.releaseSlot()
+	if s.decision.Way == KeepSlot {
+		return errors.Join(s.publishGenerated(ctx), s.enableFailover(ctx))
+	}
+	// The slots go first. Beside a new publication, an old one would look healthy to the next attempt.
+	if err := s.dropSlot(ctx, s.o.Slot); err != nil {
+		return err
+	}
+	if err := s.dropSlot(ctx, replication.AnchorName(s.o.Slot)); err != nil {
+		return err
+	}
+	killpoint.At(killpoint.SlotsDropped)
+	if err := p.publish(ctx); err != nil {
+		return err
+	}
+	_, err := replication.CreateSlot(ctx, s.o.Connect, replication.SlotRequest{
+		Name: s.o.Slot, Failover: true,
+		Report: func(running []replication.RunningTransaction) {
+			s.o.Logger.Warn().Str("transactions", fmt.Sprint(running)).Msg(logmsg.SlotCreationWaits)
+		},
+	})
+	s.tooNew = nil
+	killpoint.At(killpoint.SlotCreated)
+	return err
+}
+
+func (p *Plan) publish(ctx context.Context) error {
+	if p.o.Existing || !p.s.facts.SlotLacksTables {
+		return p.s.publishGenerated(ctx)
+	}
+	cp, err := p.s.forStarter(ctx)
+	if err != nil {
+		return err
+	}
+	return p.o.Starter.Publish(ctx, cp)
+}

@@ -1,0 +1,226 @@
+// Package unsent finds the rows of an outbox whose events a lost slot has left unsent. An event that its topic lacks
+// may also have expired, or have been skipped on purpose. The DESIGN.md of package recovery has the rules.
+package unsent
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// clockMargin is how far the clocks of the application, the server and the connector may differ.
+	clockMargin = 3 * time.Second
+	// longestTransaction is how long before its commit a row may have got its time.
+	longestTransaction = time.Hour
+)
+
+// verdict is what becomes of a row.
+type verdict uint8
+
+const (
+	delivered verdict = iota // its topic has the event
+	settled                  // it precedes the gap, or has a dead letter
+	send
+	unjudged // it is not sent, and the outbox gets a warning
+)
+
+// match is what a topic has under the id of a row's event. A later one in this list counts for more.
+type match uint8
+
+const (
+	absent  match = iota
+	similar       // other content
+	equal
+)
+
+// rowFlags is what the server has found out about a row.
+type rowFlags uint8
+
+const (
+	unmarked rowFlags = 1 << iota
+	pending           // unmarked, although the connector marks or deletes it after its delivery
+	owed              // an unfinished read was to send it
+	oldXmin           // it was committed before the horizon
+	lettered          // it has a dead letter
+)
+
+// row is the evidence about one row.
+type row struct {
+	flags   rowFlags
+	created time.Time // zero if unknown
+	// follows means that its row number is above that of the last delivered event.
+	follows bool
+	match   match
+	written time.Time // of the record that is equal
+}
+
+func (r row) is(f rowFlags) bool { return r.flags&f != 0 }
+
+// topic is what a topic still has.
+type topic struct {
+	name string
+	// uncut means that it has lost no record, as far as it shows. whole means that it has also never been deleted.
+	uncut, whole bool
+	compacted    bool
+	first        time.Time     // of its oldest record; the present if it has none
+	complete     time.Time     // it has every record from then on, unless it is compacted
+	keeps        time.Duration // its settings remove no younger record
+	// hasUnmarked means that it reaches back to the first event whose row may lack its mark.
+	hasUnmarked bool
+}
+
+// history is the evidence about an outbox as a whole.
+type history struct {
+	now time.Time
+	// The stream has passed every commit before passed, and no row that was created after lastSent has been sent.
+	passed, lastSent time.Time
+	// horizonAt is the time of the horizon of oldXmin. exactHorizon means that the gap begins about then.
+	horizonAt    time.Time
+	exactHorizon bool
+	onlyInserted bool // since that horizon
+	// A row from before skippedUntil may have been left out on purpose. One from before entriesSince may have become
+	// another event. Each is zero for none.
+	skippedUntil, entriesSince time.Time
+	readBegan                  time.Time // of the read that owes rows; zero if it has sent none
+
+	skipsMarked    bool // a row with a mark may be no event, or another sender's
+	allMarked      bool // the server has the mark of each delivered row
+	lettersExpired bool
+	mayBeRestored  bool // the server may lack commits, and nothing shows which
+
+	// A time without a zone is ahead of UTC by offset, give or take slack.
+	offset, slack time.Duration
+}
+
+// judge decides about a row. It sends one only if its event is absent, and provably was not removed.
+func (h history) judge(r row, t topic) verdict {
+	switch {
+	case r.match == equal && h.mayBeRestored && h.createdAfter(r, latest(r.written, h.lastSent).Add(clockMargin)):
+		return unjudged // a new event with the id, key and payload of a lost one, or a clock that is ahead
+	case r.match == equal:
+		return delivered
+	case r.is(lettered):
+		return settled
+	case r.match == similar && !h.createdAfter(r, h.lastSent): // UPDATE outbox SET payload = …, or a new format
+		return h.withoutProof(r, t)
+	}
+	provable := h.isUnsent(r, t)
+	switch marked := h.skipsMarked && !r.is(unmarked|owed); {
+	case marked && provable:
+		return unjudged
+	case marked:
+		return settled
+	case provable:
+		return send
+	}
+	return h.withoutProof(r, t)
+}
+
+// isUnsent reports whether the connector has to send a row whose event is absent.
+func (h history) isUnsent(r row, t topic) bool {
+	switch {
+	case h.createdAfter(r, h.lastSent.Add(clockMargin)):
+		return true
+	case r.is(owed):
+		return h.readBegan.IsZero() || t.whole || h.withinRetention(t, h.readBegan)
+	case t.whole && r.is(unmarked) && h.hasSentAll():
+		return true
+	case r.is(pending) && h.markProves(r, t):
+		return true
+	case h.precedesHorizon(r), t.compacted:
+		return false
+	case r.created.IsZero():
+		return h.isUnsentWithoutTime(r, t)
+	case h.createdAfter(r, h.lastSent) && h.withinRetention(t, h.lastSent):
+		return true
+	}
+	// What is left was created before the last delivery, and may have been committed after it.
+	if !h.exactHorizon && !h.createdAfter(r, h.passed.Add(-longestTransaction)) {
+		return false
+	}
+	return h.createdAfter(r, latest(h.skippedUntil, h.entriesSince, h.safeFrom(t)))
+}
+
+func (h history) isUnsentWithoutTime(r row, t topic) bool {
+	if r.follows && t.uncut {
+		return true
+	}
+	return h.exactHorizon && h.onlyInserted && h.withinRetention(t, h.horizonAt)
+}
+
+// hasSentAll reports whether each unmarked row before the gap has become the event that it would become today.
+func (h history) hasSentAll() bool {
+	return h.skippedUntil.IsZero() && h.entriesSince.IsZero() && !h.lettersExpired
+}
+
+// markProves reports whether the lack of its mark shows that a row is unsent.
+func (h history) markProves(r row, t topic) bool {
+	switch {
+	case !h.skippedUntil.IsZero() && !h.createdAfter(r, h.skippedUntil):
+		return false
+	case t.uncut:
+		return true
+	case h.precedesHorizon(r): // an earlier failover may have lost its mark
+		return false
+	case h.mayBeRestored && h.createdBefore(r, h.passed.Add(-longestTransaction)): // so may an old backup
+		return false
+	}
+	return h.allMarked || t.hasUnmarked
+}
+
+// withoutProof decides about a row that is not sent. Only one that precedes the gap needs no warning.
+func (h history) withoutProof(r row, t topic) verdict {
+	switch {
+	case r.is(owed):
+		return unjudged
+	case r.is(oldXmin) && !h.createdAfter(r, h.passed):
+		return settled
+	case h.exactHorizon, !h.createdBefore(r, h.passed.Add(-clockMargin)):
+		return unjudged
+	case r.match == similar, t.compacted:
+		return settled
+	case h.createdBefore(r, latest(t.first, h.skippedUntil, h.entriesSince)):
+		return settled
+	case h.createdBefore(r, h.safeFrom(t)) && h.createdBefore(r, h.passed.Add(-longestTransaction)):
+		return settled // partitions expire at different times
+	}
+	return unjudged
+}
+
+// precedesHorizon reports whether the stream has passed a row's insert. A catalog poll reads its LSN a moment before
+// its horizon, so the time of a row counts too, if it has one.
+func (h history) precedesHorizon(r row) bool {
+	return r.is(oldXmin) && !h.createdAfter(r, h.passed.Add(-clockMargin))
+}
+
+// safeFrom returns the time from which a topic would still have the event of a new row.
+func (h history) safeFrom(t topic) time.Time {
+	switch {
+	case t.whole:
+		return time.Time{}
+	case t.uncut:
+		return t.first
+	}
+	return t.complete.Add(max(clockMargin, h.now.Sub(t.complete)/10))
+}
+
+// withinRetention reports whether a topic keeps all that was written since a time.
+func (h history) withinRetention(t topic, since time.Time) bool {
+	if t.compacted {
+		return false
+	}
+	return t.uncut || since.After(h.safeFrom(t)) || h.now.Sub(since) < t.keeps/2
+}
+
+// createdAfter reports whether a row is certainly newer than a time. A time in the future proves nothing.
+func (h history) createdAfter(r row, t time.Time) bool {
+	earliest := r.created.Add(-h.offset - h.slack)
+	return !r.created.IsZero() && earliest.After(t) && earliest.Before(h.now.Add(longestTransaction))
+}
+
+// createdBefore reports whether a row is certainly older than a time.
+func (h history) createdBefore(r row, t time.Time) bool {
+	return !r.created.IsZero() && r.created.Add(h.slack-h.offset).Before(t)
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -1,0 +1,129 @@
+package unsent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// maxAggregates limits the memory of the search for holes. A purge is unlikely to spare so many.
+const maxAggregates = 200_000
+
+// Undone returns how many events in the topics belong to commits that the server has lost.
+func (s *Search) Undone() int64 { return s.records.undone }
+
+// Purged returns the sign that rows of the gap may have been deleted, or "". Call it before AddNewRows.
+func (s *Search) Purged() (string, error) {
+	holes, err := s.countHoles()
+	if err != nil || holes > 0 {
+		return fmt.Sprintf("%d numbers of column %q have neither a row nor an event", holes, s.Table.Order.Sequence.Column), err
+	}
+	// A purge takes the oldest rows first. So it has not reached the gap if a row from before the gap is left.
+	hasRecords := s.records.last.id != 0
+	hadRecords := hasRecords || slices.ContainsFunc(s.records.topics, func(t topic) bool { return !t.uncut })
+	switch {
+	case !s.o.Foreign && s.Table.OID != s.o.Checkpoint.Members[s.Name].OID:
+		return "another table has taken its name", nil
+	case s.Table.After == outbox.Delete: // the connector itself has deleted those rows
+	case s.Rows == 0:
+		return "it has no rows, as when the application deletes each row at once", nil
+	case hasRecords && s.isAlone() && s.lastRow.id == 0:
+		return "the row of the last delivered event is gone, because it was deleted or the server has lost its commit", nil
+	case hadRecords && s.Rows == s.Send:
+		return "all rows from before the gap are deleted", nil
+	}
+	return "", nil
+}
+
+// span describes some sequence numbers of one aggregate.
+type span struct{ count, lowest, highest int64 }
+
+func (s *span) add(seq int64) {
+	if s.count == 0 {
+		s.lowest, s.highest = seq, seq
+	}
+	s.count, s.lowest, s.highest = s.count+1, min(s.lowest, seq), max(s.highest, seq)
+}
+
+func (s span) holes() int64 { return s.highest - s.lowest + 1 - s.count }
+
+// countHoles returns how many sequence numbers are missing between the aggregates' last events and their last rows. It
+// returns 0 unless the delivered events show that the application leaves no number out.
+func (s *Search) countHoles() (holes int64, err error) {
+	if seq := s.Table.Order.Sequence; !seq.Certain || seq.SharedKey || s.Unjudged > 0 {
+		return 0, nil
+	}
+	aggregates := map[uint64]*struct{ sent, unsent span }{}
+	err = eachEntry(s.open.Parts[:], func(e entry) error {
+		if aggregates[e.key] == nil && len(aggregates) < maxAggregates {
+			aggregates[e.key] = &struct{ sent, unsent span }{}
+		}
+		if a := aggregates[e.key]; a != nil && e.seq != none {
+			a.unsent.add(e.seq)
+		}
+		return nil
+	})
+	err = cmp.Or(err, eachEntry(s.records.spill.Parts[:], func(e entry) error {
+		if a := aggregates[e.key]; a != nil && e.own && e.seq != none {
+			a.sent.add(e.seq)
+		}
+		return nil
+	}))
+	for _, a := range aggregates {
+		switch {
+		case a.sent.count == 0, a.unsent.count == 0:
+		case a.sent.holes() != 0:
+			return 0, err
+		default:
+			a.unsent.add(a.sent.highest)
+			holes += max(a.unsent.holes(), 0)
+		}
+	}
+	return holes, err
+}
+
+// RepeatedIDs returns the warning that new events can have the ids of delivered ones, with the remedy, or "".
+func (s *Search) RepeatedIDs(ctx context.Context) (string, error) {
+	r, conn := &s.records, s.o.Finder.Conn
+	if s.o.SameServer || s.Table.EventID == "" || r.highestID == none {
+		return "", nil
+	}
+	var sequence string
+	var last *int64
+	err := conn.QueryRow(ctx, `
+SELECT coalesce(s, ''), CASE WHEN pg_catalog.has_sequence_privilege(s, 'SELECT, USAGE')
+       THEN coalesce(pg_catalog.pg_sequence_last_value(s::regclass), 0) END
+  FROM pg_catalog.pg_get_serial_sequence($1, $2) s`, s.Table.SQL(), s.Table.EventID).Scan(&sequence, &last)
+	if err != nil {
+		return "", fmt.Errorf("look up the sequence of %s: %w", s.Name, err)
+	}
+	// Without the right to read the sequence, the rows show how far it is. The connector deletes those of after: delete.
+	if last == nil && sequence != "" && s.Table.After != outbox.Delete {
+		query := "SELECT pg_catalog.max(" + columnSQL(s.Table.EventID) + ")::int8 FROM " + s.Table.SQL()
+		if err := conn.QueryRow(ctx, query).Scan(&last); err != nil {
+			return "", fmt.Errorf("find the highest id of %s: %w", s.Name, err)
+		}
+	}
+	lowest := r.reusedID
+	if last != nil && s.isAlone() {
+		lowest = min(lowest, *last+1)
+	}
+	ids := fmt.Sprintf("ids %d to %d", lowest, r.highestID)
+	switch {
+	case s.reusesIDs && r.undone == 0:
+		ids = fmt.Sprintf("ids up to %d", r.highestID)
+	case lowest > r.highestID, lowest == none:
+		return "", nil
+	}
+	text := fmt.Sprintf("new events of outbox %s can repeat the delivered %s, and consumers skip an id that they have seen",
+		s.Name, ids)
+	if sequence == "" {
+		return text + ": make the application continue above them", nil
+	}
+	return fmt.Sprintf("%s: move sequence %s past them with: SELECT setval(%s, %d) FROM %[2]s WHERE last_value <= %[4]d; "+
+		"events that already have such an id are sent with it", text, sequence, replication.QuoteLiteral(sequence), r.highestID), nil
+}

@@ -1,0 +1,296 @@
+package unsent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/connector"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// spillMemory is how much of each of the three Spills stays in memory.
+const spillMemory = 16 << 20
+
+// shownRows is how many rows a message names.
+const shownRows = 5
+
+// Options describes a gap.
+type Options struct {
+	connector.Spec
+	Finder      *undelivered.Finder
+	TopicConfig func(ctx context.Context, topic string) (map[string]string, error)
+
+	// Checkpoint is the last one before the gap, and State is its own.
+	Checkpoint checkpoint.Checkpoint
+	State      gapstate.State
+
+	Foreign       bool            // the checkpoint's LSNs and xids mean nothing on this server
+	SameServer    bool            // the server has run since the checkpoint
+	MayBeRestored bool            // it may lack commits besides Undone
+	Fork          checkpoint.LSN  // it lacks the checkpoint's WAL from here on; 0 if it has all
+	Undone        gapstate.Undone // the delivered commits in that WAL
+	NextXID       checkpoint.XID
+}
+
+// Search compares the rows of one outbox with its topics. It must be closed.
+type Search struct {
+	Name   string // of the outbox in the checkpoint
+	Table  outbox.Table
+	Target *outbox.Target // nil with after: keep
+	Tally
+
+	o       Options
+	rows    *undelivered.Rows
+	history history
+	records records
+	letters map[string]bool
+	open    *fold.Spill // the rows to send
+
+	tests    []string       // the SQL conditions of rowFlags
+	markedTo checkpoint.LSN // the rows of earlier commits have their marks
+	scanned  checkpoint.XID // the last scan has seen every transaction below it
+	seed     maphash.Seed
+	buffer   []byte
+}
+
+// Tally is what a Search has made of the rows.
+type Tally struct {
+	Rows, Send, Unjudged int64
+	// Examples has the keys of the first rows that are unjudged, unless those are hidden.
+	Examples []string
+	// Delivered has the keys, as in outbox.Target, of the pending rows whose events are in their topics.
+	Delivered [][]string
+
+	marksMislead bool  // the rows to send are not just the other unmarked ones
+	unordered    bool  // some row has no lead
+	reusesIDs    bool  // a row to send has the id of another event
+	lastRow      entry // that of records.last; zero if it is gone
+	// lowest is the least lead of the rows to send, and highest the greatest of the others.
+	lowest, highest int64
+}
+
+// Find reads an outbox and its topics. It returns nil if the table is gone, or has no entry any more.
+func Find(ctx context.Context, o Options, name string) (_ *Search, err error) {
+	s := &Search{Name: name, o: o, seed: maphash.MakeSeed(), open: newSpill()}
+	s.lowest, s.highest = math.MaxInt64, none
+	s.records = records{index: map[string]int{}, spill: newSpill(), highestID: none, reusedID: math.MaxInt64}
+	if s.rows, err = o.Finder.OpenRows(ctx, name); s.rows == nil || err != nil {
+		return nil, err
+	}
+	if err := s.describe(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.scan(ctx, "true"); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func newSpill() *fold.Spill { return fold.NewSpill(os.TempDir(), spillMemory, 0) }
+
+// Close releases the temporary files.
+func (s *Search) Close() error { return errors.Join(s.open.Close(), s.records.spill.Close()) }
+
+func (s *Search) describe(ctx context.Context) error {
+	f, rel := s.o.Finder, s.rows.Relation
+	refused, err := snapshot.Access(ctx, f.Conn, []uint32{rel.OID})
+	if err = cmp.Or(err, refused[rel.OID]); err != nil {
+		return err
+	}
+	if s.Table, err = outbox.ReadTable(ctx, f.Conn, f.Router, rel, s.o.After.Of(s.Name)); err != nil {
+		return err
+	}
+	if s.Table.After != outbox.Keep {
+		if s.Target, err = outbox.NewTarget(ctx, f.Conn, s.Table); err != nil {
+			return err
+		}
+	}
+	if s.letters, s.history.lettersExpired, err = s.rows.DeadLetters(ctx); err != nil {
+		return err
+	}
+	return s.readHistory(ctx)
+}
+
+// AddNewRows judges the rows that were committed since Find. Call it once the new slot exists.
+func (s *Search) AddNewRows(ctx context.Context) error {
+	// A commit that waits for a synchronous standby can precede the slot, and not be visible yet.
+	if _, err := s.Table.AwaitWriters(ctx, s.o.Finder.Conn, time.Now().Add(clockMargin)); err != nil {
+		return err
+	}
+	return s.scan(ctx, "pg_catalog.age(xmin) >= 0 AND "+outbox.SinceSQL("xmin", s.scanned))
+}
+
+// scan judges the rows that meet a condition.
+func (s *Search) scan(ctx context.Context, condition string) (err error) {
+	visible, err := snapshot.Current(ctx, s.o.Finder.Conn)
+	if err != nil {
+		return err
+	}
+	rows := newSpill()
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	if err := s.readRows(ctx, condition, rows); err != nil {
+		return err
+	}
+	if err := s.readTopics(ctx); err != nil {
+		return err
+	}
+	marksSuffice := s.history.allMarked && s.o.SameServer
+	if s.records.unread != nil && !marksSuffice {
+		return s.records.unread
+	}
+	s.scanned, s.history.now = visible.Xmin, time.Now()
+	if err := eachEntry(rows.Parts[:], s.noteLastRow); err != nil {
+		return err
+	}
+	return s.judgeRows(ctx, rows)
+}
+
+// keyColumns lists the primary key, followed by the key of the Target.
+func (s *Search) keyColumns() []string {
+	if s.Target == nil {
+		return s.Table.Order.Primary
+	}
+	return slices.Concat(s.Table.Order.Primary, s.Target.Key)
+}
+
+func (s *Search) readRows(ctx context.Context, condition string, into *fold.Spill) error {
+	var bits []string
+	for i, test := range s.tests {
+		bits = append(bits, fmt.Sprintf("((%s) IS TRUE)::int * %d", test, 1<<i))
+	}
+	order, expressions := s.Table.Order, []string{strings.Join(bits, " + ")}
+	for _, column := range slices.Concat([]string{s.Table.Created, order.Lead, order.Sequence.Column}, s.keyColumns()) {
+		expressions = append(expressions, columnSQL(column))
+	}
+	parseLead := number
+	if s.leadIsTime() {
+		parseLead = micros
+	}
+	var keys []byte
+	return s.rows.Each(ctx, condition, expressions, func(event router.Event, values [][]byte) error {
+		e := s.newEntry(s.records.topicIndex(event.Topic), event.ID, event.Key, event.Value)
+		e.flags, e.micros, e.lead, e.seq = rowFlags(number(values[0])), micros(values[1]), parseLead(values[2]),
+			number(values[3])
+		if s.letters[string(event.ID)] {
+			e.flags |= lettered
+		}
+		keys = keys[:0]
+		for _, text := range values[4:] {
+			keys = fold.AppendBytes(keys, text)
+		}
+		e.keys = keys
+		return s.put(into, e)
+	})
+}
+
+func columnSQL(name string) string {
+	if name == "" {
+		return "NULL"
+	}
+	return pgx.Identifier{name}.Sanitize()
+}
+
+func (s *Search) leadIsTime() bool {
+	oid := s.typeOf(s.Table.Order.Lead)
+	return oid == pgtype.TimestampOID || oid == pgtype.TimestamptzOID
+}
+
+func (s *Search) newEntry(topic int, id, key, value []byte) entry {
+	hash := func(b []byte) uint64 { return maphash.Bytes(s.seed, b) }
+	return entry{id: hash(id) + uint64(topic), key: hash(key) + uint64(topic), value: hash(value), topic: topic}
+}
+
+func (s *Search) put(into *fold.Spill, e entry) error {
+	s.buffer = e.append(s.buffer[:0])
+	return into.Add(e.id, s.buffer)
+}
+
+func (s *Search) noteLastRow(e entry) error {
+	if last := &s.records.last; e.id == last.id && e.key == last.key {
+		s.lastRow = e
+		s.history.learnZone(e.time(), last.time())
+	}
+	return nil
+}
+
+// isAlone reports whether all events of the connector come from this outbox.
+func (s *Search) isAlone() bool {
+	return len(s.o.Router.Outbox) == 1 && len(advise.Outboxes(s.o.Checkpoint)) == 1
+}
+
+// judgeRows joins rows and records, one part of their Spills at a time.
+func (s *Search) judgeRows(ctx context.Context, rows *fold.Spill) (err error) {
+	h, alone := s.history, s.isAlone()
+	numbered := s.lastRow.id != 0 && s.Table.Order.HasRowNumber() &&
+		s.records.last.time().After(latest(h.skippedUntil, h.entriesSince))
+	var sorted []entry
+	for part := range rows.Parts {
+		if rows.Parts[part].Entries == 0 {
+			continue
+		}
+		if sorted, err = s.records.byID(part, sorted); err != nil {
+			return err
+		}
+		err = eachEntry(rows.Parts[part:part+1], func(e entry) error {
+			r := row{flags: e.flags, created: e.time(), follows: numbered && e.lead > s.lastRow.lead}
+			r.match, r.written = find(sorted, e, alone)
+			return s.count(e, r, h.judge(r, s.records.topics[e.topic]))
+		})
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// count adds a row to the Tally.
+func (s *Search) count(e entry, r row, v verdict) error {
+	s.Rows++
+	s.unordered = s.unordered || e.lead == none
+	primary := len(s.Table.Order.Primary)
+	if v == send {
+		s.Send++
+		s.lowest, s.reusesIDs = min(s.lowest, e.lead), s.reusesIDs || r.match == similar
+		s.marksMislead = s.marksMislead || !r.is(unmarked)
+		return s.put(s.open, e)
+	}
+	s.highest = max(s.highest, e.lead)
+	if v == delivered && r.is(pending) {
+		s.Delivered = append(s.Delivered, e.keyTexts()[primary:])
+	} else if r.is(unmarked) {
+		s.marksMislead = true
+	}
+	if v != unjudged {
+		return nil
+	}
+	s.Unjudged++
+	if len(s.Examples) < shownRows && primary > 0 && !s.hidesKey() {
+		s.Examples = append(s.Examples, quoting.Terminal(strings.Join(e.keyTexts()[:primary], "/")))
+	}
+	return nil
+}
+
+// hidesKey reports whether source.columns hides a column by which the rows are read.
+func (s *Search) hidesKey() bool {
+	hides := s.o.Lineage().Hides
+	return slices.ContainsFunc(s.Table.Order.Columns, func(column string) bool { return hides(s.Name, column) })
+}

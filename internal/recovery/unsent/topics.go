@@ -1,0 +1,183 @@
+package unsent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/router"
+)
+
+// records is what the topics of an outbox have.
+type records struct {
+	topics []topic
+	index  map[string]int // into topics, by name
+	read   int            // topics so far
+	spill  *fold.Spill
+	unread error // why a topic could not be read
+
+	last      entry // the newest record that this connector has written; zero for none
+	undone    int64 // records of the commits that the server has just lost
+	highestID int64 // among this connector's records, if ids are numbers
+	// reusedID is the lowest id that the server has given out again, or may.
+	reusedID int64
+}
+
+// topicIndex returns the number of a topic, which readTopics then reads.
+func (r *records) topicIndex(name string) int {
+	i, known := r.index[name]
+	if !known {
+		name = strings.Clone(name)
+		i, r.index[name], r.topics = len(r.topics), len(r.topics), append(r.topics, topic{name: name})
+	}
+	return i
+}
+
+// readTopics spills the records of the topics that are not read yet. Nobody writes the connector's events meanwhile.
+func (s *Search) readTopics(ctx context.Context) error {
+	for r := &s.records; r.read < len(r.topics); r.read++ {
+		t := &r.topics[r.read]
+		t.first, t.complete = time.Now(), time.Now()
+		if t.name == "" || router.ValidTopicName(t.name) != nil { // no event can have reached it
+			continue
+		}
+		err := s.readTopic(ctx, r.read)
+		if kafka.TopicDenied(err) {
+			r.unread = advise.With(&checkpoint.Refusal{
+				What: fmt.Sprintf("a row of outbox %s may be delivered already, and topic %s cannot be read", s.Name, t.name),
+				Risk: "events would be sent twice, or after newer ones", Err: err,
+			}, "allow that, and repeat the command: "+problem.Run(kafka.AllowRead(t.name)))
+		} else if err != nil {
+			return fmt.Errorf("read topic %s: %w", t.name, err)
+		}
+	}
+	return nil
+}
+
+func (s *Search) readTopic(ctx context.Context, index int) error {
+	t, reader := &s.records.topics[index], s.o.Finder.Reader
+	starts, ends, err := reader.List(ctx, t.name)
+	if err != nil {
+		return err
+	}
+	start, isNew := starts[t.name], s.o.Checkpoint.Partitions[t.name] == 0
+	if len(start) == 0 { // it does not exist
+		t.uncut, t.whole = isNew, isNew && s.o.State.Entries != ""
+		return nil
+	}
+	firsts := map[int32]time.Time{}
+	err = reader.Read(ctx, t.name, start, ends[t.name], func(r *kgo.Record) error {
+		if _, known := firsts[r.Partition]; !known {
+			firsts[r.Partition] = r.Timestamp
+		}
+		return s.addRecord(ctx, index, r)
+	})
+	if err != nil {
+		return err
+	}
+	ids, err := s.o.Finder.Topics.CurrentIDs(ctx, []string{t.name})
+	if err != nil {
+		return err
+	}
+	config, err := s.o.TopicConfig(ctx, t.name)
+	if err != nil {
+		return err
+	}
+	t.describe(start, firsts, config, s.o.State.Recreated(t.name, ids[t.name]))
+	t.whole = t.uncut && s.o.State.Topics[t.name] != ""
+	return nil
+}
+
+// describe sets what follows from a topic's start offsets, the times of its partitions' first records, and its settings.
+func (t *topic) describe(start fold.Offsets, firsts map[int32]time.Time, config map[string]string, recreated bool) {
+	now := t.first
+	for _, first := range firsts {
+		if first.Before(t.first) {
+			t.first = first
+		}
+	}
+	t.compacted, t.complete = kafka.Compacts(config), t.first
+	t.uncut, t.hasUnmarked = !t.compacted && !recreated, t.hasUnmarked && !t.compacted
+	for partition, offset := range start {
+		if offset > 0 {
+			t.uncut, t.complete = false, latest(t.complete, cmp.Or(firsts[partition], now))
+		}
+	}
+	if !recreated {
+		t.keeps = verify.KeptFor(config)
+	}
+}
+
+func (s *Search) addRecord(ctx context.Context, index int, record *kgo.Record) error {
+	id, err := s.rows.Decode(ctx, record)
+	if id == "" || err != nil {
+		return err
+	}
+	r, e := &s.records, s.newEntry(index, []byte(id), record.Key, record.Value)
+	e.micros, e.seq = record.Timestamp.UnixMicro(), number(fold.Header(record, "aggregate_seq"))
+	commit, _, wasRead, err := checkpoint.ParseHeader(string(fold.Header(record, "position")))
+	e.own = err == nil && s.o.Finder.IsOwn(record)
+	if !e.own {
+		return s.put(r.spill, e)
+	}
+	n := number([]byte(id))
+	r.highestID = max(r.highestID, n)
+	// A new event can have the id, key and payload of one that the server has lost. The row of a read is older than
+	// the position of its record.
+	if !wasRead && s.o.Undone.Has(commit, record.Timestamp) {
+		r.undone++
+		r.reusedID = min(r.reusedID, n)
+		return nil
+	}
+	if !wasRead && s.o.State.Undone.Has(commit, record.Timestamp) {
+		return nil
+	}
+	if commit < s.markedTo {
+		r.topics[index].hasUnmarked = true
+	}
+	if e.micros >= r.last.micros {
+		r.last = e
+	}
+	return s.put(r.spill, e)
+}
+
+// byID returns the records of one part of the Spill, sorted by id. It reuses list.
+func (r *records) byID(part int, list []entry) ([]entry, error) {
+	list = list[:0]
+	err := eachEntry(r.spill.Parts[part:part+1], func(e entry) error {
+		e.keys = nil
+		list = append(list, e)
+		return nil
+	})
+	slices.SortFunc(list, func(a, b entry) int { return cmp.Compare(a.id, b.id) })
+	return list, err
+}
+
+// find looks for a row's event among sorted records. Another outbox of the connector may use the same ids, unless the
+// row's is alone.
+func find(sorted []entry, e entry, alone bool) (best match, written time.Time) {
+	i := sort.Search(len(sorted), func(i int) bool { return sorted[i].id >= e.id })
+	for ; i < len(sorted) && sorted[i].id == e.id; i++ {
+		sameKey, sameValue := sorted[i].key == e.key, sorted[i].value == e.value
+		switch {
+		case sameKey && sameValue:
+			best, written = equal, latest(written, sorted[i].time())
+		case !sorted[i].own: // a shard's
+		case alone, sameKey, sameValue:
+			best = max(best, similar)
+		}
+	}
+	return best, written
+}

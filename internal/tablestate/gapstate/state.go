@@ -1,0 +1,100 @@
+// Package gapstate is what a checkpoint stores for the recovery from a lost slot, and about it.
+package gapstate
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/router"
+)
+
+// Dismiss is the action of the control request that ends State.Losses.
+const Dismiss checkpoint.Action = "dismiss-losses"
+
+// State is the content of checkpoint.Bindings.Recovery.
+type State struct {
+	// ServerStart identifies the checkpoint's server. A copy has the same system identifier, but another start time.
+	ServerStart time.Time `json:"server_start,omitzero"`
+	// Topics has the first known ID of each event topic.
+	Topics map[string]string `json:"topics,omitempty"`
+	// Entries is a hash of the settings that turn rows into events. A row from before EntriesSince may have become
+	// another event, or none. That time is zero if they have been the same since the first start.
+	Entries      string    `json:"entries,omitempty"`
+	EntriesSince time.Time `json:"entries_since,omitzero"`
+	// Skipped is when an operator last left outbox rows unsent, and Moved is when the position last jumped.
+	Skipped time.Time `json:"skipped,omitzero"`
+	Moved   time.Time `json:"moved,omitzero"`
+
+	// Selected has, by table OID, the SQL condition for the outbox rows of a gap that are still to be read.
+	Selected map[uint32]string `json:"selected,omitempty"`
+	// Undone describes the records of the last commits that the server has lost.
+	Undone Undone `json:"undone,omitzero"`
+	// Losses are the warnings that belong to no table. They stay until they are dismissed.
+	Losses []string `json:"losses,omitempty"`
+	// Recoveries are the last ones, oldest first. Behind means that the connector has not caught up since.
+	Recoveries []Recovery `json:"recoveries,omitempty"`
+	Behind     bool       `json:"behind,omitempty"`
+}
+
+// Undone is a range of commits. The server gives out their LSNs again, so the times of the records count too.
+type Undone struct {
+	From  checkpoint.LSN `json:"from"`
+	To    checkpoint.LSN `json:"to"`
+	Since time.Time      `json:"since,omitzero"`
+	Until time.Time      `json:"until"`
+}
+
+// Has reports whether a record belongs to one of the commits.
+func (u Undone) Has(commit checkpoint.LSN, written time.Time) bool {
+	return commit >= u.From && commit <= u.To && written.After(u.Since) && written.Before(u.Until)
+}
+
+// Recovery is one recovery from a lost slot.
+type Recovery struct {
+	At         time.Time `json:"at"`
+	Cause      string    `json:"cause"`
+	Unattended bool      `json:"unattended,omitempty"`
+}
+
+// Of returns the State of a checkpoint. The caller may change it.
+func Of(cp checkpoint.Checkpoint) (State, error) {
+	s := State{Topics: map[string]string{}, Selected: map[uint32]string{}}
+	if cp.Bindings == nil || cp.Bindings.Recovery == nil {
+		return s, nil
+	}
+	if err := json.Unmarshal(cp.Bindings.Recovery, &s); err != nil {
+		return State{}, fmt.Errorf("read the state of recoveries from the checkpoint: %w", err)
+	}
+	return s, nil
+}
+
+// Bind returns a copy of b with s.
+func (s State) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
+	b = b.Clone()
+	b.Recovery, _ = json.Marshal(s) // strings, numbers and the times of clocks always encode
+	return b
+}
+
+// UseEntries records the current settings of the outboxes. isFirst means that no row was sent with any others.
+func (s *State) UseEntries(o router.Options, now time.Time, isFirst bool) {
+	settings := []any{o.Prefix, o.Outbox, o.Extras.SkipsMarked}
+	text, _ := json.Marshal(settings) // they are plain values from the file
+	hash := fmt.Sprintf("%.8x", sha256.Sum256(text))
+	if hash != s.Entries && !isFirst {
+		s.EntriesSince = now
+	}
+	s.Entries = hash
+}
+
+// Recreated reports whether an event topic with this ID is not the one that got the first events.
+func (s State) Recreated(topic, id string) bool {
+	first, known := s.Topics[topic]
+	return known && first != id
+}
+
+// Problems returns a warning for each of Losses.
+func (s State) Problems() []problem.Problem { return problem.Warnings(problem.Gap, s.Losses...) }
