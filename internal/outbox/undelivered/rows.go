@@ -19,7 +19,7 @@ import (
 
 // Rows reads the events of one outbox table: from its rows, its topics and its dead letters.
 type Rows struct {
-	Relation *replication.Relation
+	Relation *replication.Relation // with its primary key, and the columns that the stream lacks
 
 	finder *Finder
 	from   *source
@@ -33,7 +33,11 @@ func (f *Finder) OpenRows(ctx context.Context, outbox string) (*Rows, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	return &Rows{Relation: from.rel, finder: f, from: from}, nil
+	described, err := replication.Describe(ctx, f.Conn, []uint32{from.rel.OID})
+	if err != nil || described[from.rel.OID] == nil {
+		return nil, err
+	}
+	return &Rows{Relation: described[from.rel.OID], finder: f, from: from}, nil
 }
 
 // Each passes the event of each row that meets an SQL condition, with the values of some SQL expressions. The event of

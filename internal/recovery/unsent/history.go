@@ -97,6 +97,9 @@ func (s *Search) owedSQL(member checkpoint.Member) string {
 	}
 	if p.State == checkpoint.TableReading {
 		s.history.readBegan = p.Began
+		if p.Unpublished == outbox.BeginsAgain || p.Unpublished == outbox.BeginsSelected { // Began is of the first read
+			s.history.readBegan = latest(p.Began, s.o.State.Moved)
+		}
 	}
 	switch sendsAll := glob.Value(s.o.Snapshot.Outbox, s.Name) == plan.BacklogAll; {
 	case p.Unpublished == outbox.BeginsSelected:

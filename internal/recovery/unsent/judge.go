@@ -135,7 +135,7 @@ func (h history) isUnsent(r row, t topic) bool {
 		return true
 	}
 	// What is left was created before the last delivery, and may have been committed after it.
-	if !h.exactHorizon && !h.createdAfter(r, h.passed.Add(-longestTransaction)) {
+	if !h.exactHorizon && h.createdBefore(r, h.passed.Add(-longestTransaction)) {
 		return false
 	}
 	return h.createdAfter(r, latest(h.skippedUntil, h.entriesSince, h.safeFrom(t)))
