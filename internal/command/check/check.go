@@ -35,7 +35,8 @@ type Options struct {
 	Survey          survey.Options
 	Anchor          anchor.Retention
 
-	Audit bool // audit.enabled
+	Audit        bool // audit.enabled
+	RecoversSlot bool // source.on-lost-slot: recover
 
 	Messages  bool   // the message topic is used
 	KafkaUser string // empty if the principal is unknown
@@ -90,6 +91,7 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 		}
 	}
 	db.found = append(db.found, checkOutboxes(ctx, db, k.client)...)
+	db.found = append(db.found, checkMessages(o)...)
 	var restart, rest Report
 	for _, f := range slices.Concat(db.found, k.found, checkRegistry(ctx, o)) {
 		if f.Restart {

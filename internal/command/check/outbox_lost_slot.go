@@ -1,0 +1,88 @@
+package check
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// lostSlotRisk is what a lost slot would cost an outbox, and what prevents that.
+type lostSlotRisk struct{ effect, remedy string }
+
+// checkLostSlot says what a lost slot would mean for an outbox table.
+func (c *outboxes) checkLostSlot(ctx context.Context, t *outbox.Table) error {
+	if c.o.Polling {
+		return nil
+	}
+	var emptied bool
+	if t.After != outbox.Delete {
+		err := c.conn.QueryRow(ctx, `
+SELECT NOT EXISTS (SELECT FROM `+t.SQL()+`) AND EXISTS (
+  SELECT FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
+   WHERE pg_catalog.pg_stat_get_tuples_deleted(relid) > 0)`, t.OID).Scan(&emptied)
+		if err != nil {
+			return fmt.Errorf("find out whether its rows are deleted: %w", err)
+		}
+	}
+	risks := lostSlotRisks(t, emptied, c.o.SendsOnlyPending(t.String()))
+	for _, risk := range risks {
+		c.addLostSlotRisk(c.o, "outbox "+t.String(), risk)
+	}
+	if len(risks) == 0 {
+		order, _ := t.Order.Explain()
+		c.addAbout(t.String(), OK, "after a lost slot, outbox %s sends the missing events whose rows still exist; %s", t, order)
+	}
+	return nil
+}
+
+// lostSlotRisks judges a table. emptied means that all its rows were deleted, and marksProve that each pending row is
+// unsent.
+func lostSlotRisks(t *outbox.Table, emptied, marksProve bool) (risks []lostSlotRisk) {
+	if emptied {
+		risks = append(risks, lostSlotRisk{
+			"would lose events, because its rows seem to be deleted at once", "leave the deletes to walrelay, with after: delete",
+		})
+	}
+	if t.Order.Primary == nil {
+		risks = append(risks, lostSlotRisk{"could not send its rows", "add a primary key"})
+	}
+	if t.Created == "" && !marksProve {
+		risks = append(risks, lostSlotRisk{
+			"could not tell missing events from expired or skipped ones",
+			"add a column created_at timestamptz NOT NULL DEFAULT now()",
+		})
+	}
+	if order, certain := t.Order.Explain(); !certain {
+		risks = append(risks, lostSlotRisk{
+			"could lose its order: " + order, "add a NOT NULL column aggregate_seq that numbers each aggregate's events",
+		})
+	}
+	return risks
+}
+
+// checkMessages says that a lost slot would lose logical messages.
+func checkMessages(o Options) Report {
+	s := section{area: areaTables}
+	for _, entry := range o.Router.Outbox {
+		if entry.Prefix != "" {
+			s.addLostSlotRisk(o, fmt.Sprintf("message outbox %q", entry.Prefix),
+				lostSlotRisk{"would lose events, because only the WAL has them", "write them to an outbox table"})
+		}
+	}
+	if o.Messages {
+		s.addLostSlotRisk(o, "source.messages",
+			lostSlotRisk{"would lose messages, because only the WAL has them", "write them to a table"})
+	}
+	return s.found
+}
+
+// addLostSlotRisk warns only if the file relies on a recovery without a person, which the risk rules out.
+func (s *section) addLostSlotRisk(o Options, subject string, risk lostSlotRisk) {
+	if o.RecoversSlot {
+		s.add(Warning, "source.on-lost-slot may not recover, because %s %s", subject, risk.effect).Remedy = risk.remedy
+		return
+	}
+	s.add(OK, "after a lost slot, %s %s; to prevent that, %s", subject, risk.effect, risk.remedy)
+}
