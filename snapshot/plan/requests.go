@@ -73,6 +73,9 @@ func (q *Requests) paused(t snapshot.Table) bool {
 	return p.Paused
 }
 
+// actionProbe only asks for a sign of life, which is the checkpoint that accepts it.
+const actionProbe checkpoint.Action = "probe"
+
 // Dispatch queues b like Update, but passes each request with an action to apply, which reports whether it had an
 // effect. Such a request never waits. It also affects the earlier requests that it unblocks or whose table it
 // names, but no later ones.
@@ -87,7 +90,7 @@ func (q *Requests) Dispatch(b RequestBatch, apply func(checkpoint.Request) bool)
 		for q.startFor(r); apply(r); q.startFor(r) {
 			applied = true
 		}
-		if !applied {
+		if !applied && r.Action != actionProbe {
 			q.log.Warn().Str("request", r.ID).Str("action", string(r.Action)).Strs("tables", r.Tables).
 				Msg("request matches no snapshot and has no effect; see walrelay status")
 		}

@@ -111,7 +111,7 @@ var declarations = map[Code]declaration{
 	Stale: {what: "a topic may not match its table", why: "consumers may have wrong rows",
 		runbook: "walrelaytopicsstale", alert: "WalrelayTopicsStale"},
 	Gap: {what: "a recovery has left a loss", why: "consumers lack records, or have some that the database has lost",
-		runbook: "the-slot-is-missing-lost-or-ahead",
+		runbook: "a-recovery-has-left-a-loss",
 		remedy:  "find out what the loss means for the consumers, and then end this warning",
 		command: "walrelay recover -c FILE --dismiss"},
 	Differs: {what: "a topic differs from its table", why: "consumers have wrong rows",
