@@ -248,11 +248,12 @@ func TestAnOutboxWithAFormerNameIsNotReadAgainOnAnotherServer(t *testing.T) {
 	c.pg.Exec("ALTER TABLE next RENAME TO outbox;" + c.insertEvent("a", 1))
 	c.setAfter(yamlMap{"after": "keep"}).catchUp()
 
-	name := "walrelay_" + c.name
+	name, row := "walrelay_"+c.name, c.pg.Value("SELECT to_jsonb(o)::text FROM outbox o")
 	c.pg = harness.Postgres(t, harness.Dedicated())
 	c.set(yamlMap{"source": yamlMap{"dsn": c.pg.DSN()}})
-	c.pg.Exec(outboxSchema + ";" + c.insertEvent("a", 1) + "CREATE PUBLICATION " + name + ";" +
+	c.pg.Exec(outboxSchema + ";" + c.insertEvent("a", 1) + "DELETE FROM outbox; CREATE PUBLICATION " + name + ";" +
 		"CREATE PUBLICATION " + name + "_insert FOR TABLE outbox WITH (publish = 'insert')")
+	c.pg.Exec("INSERT INTO outbox OVERRIDING SYSTEM VALUE SELECT * FROM jsonb_populate_record(NULL::outbox, $1)", row)
 	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", name)
 	c.mustSet("--accept-source")
 	c.insertEvents(2, 2)

@@ -245,14 +245,12 @@ func TestCheckpointSetAcceptsTheClusterOfARestoredDump(t *testing.T) {
 			t.Errorf("%v: exit code %d, %s; want 4", command, code, stderr)
 		}
 	}
-	// There is no slot yet. The message explains how to create one.
 	code, _, stderr := c.command("checkpoint", "set", "--yes", "--accept-source")
-	create := regexp.MustCompile(`SELECT pg_create_logical_replication_slot\('[a-z0-9_]+', 'pgoutput'\)`).FindString(stderr)
-	if code != 4 || create == "" {
+	if code != 4 || !strings.Contains(stderr, "walrelay recover") {
 		t.Fatalf("without a slot: exit code %d, %s; want 4", code, stderr)
 	}
 	c.pg.Exec("CREATE PUBLICATION walrelay_" + c.name + " FOR TABLE t")
-	c.pg.Exec(create)
+	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
 	c.pg.Exec("INSERT INTO t VALUES (2)")
 	r := c.mustSet("--accept-source")
 	if r.Transactions != -1 || r.Changes != -1 {
@@ -395,7 +393,7 @@ func TestARestoredDumpIsNotSentASecondTime(t *testing.T) {
 	c.set(yamlMap{"snapshot": yamlMap{"mode": "initial"}, "outbox": []any{yamlMap{"table": "public.outbox", "topic": "restored." + c.name}}})
 	schema := "CREATE TABLE t (id int PRIMARY KEY); " + outboxSchema
 	event := func(n int) string {
-		return fmt.Sprintf("INSERT INTO outbox (event_id, aggregate_id, aggregate_seq, event_type, payload) VALUES (gen_random_uuid(), 'a', %d, 't', '{}'); INSERT INTO t VALUES (%d)", n, n)
+		return fmt.Sprintf("INSERT INTO outbox (event_id, aggregate_id, aggregate_seq, event_type, payload) VALUES (md5('%d')::uuid, 'a', %[1]d, 't', '{}'); INSERT INTO t VALUES (%[1]d)", n)
 	}
 	rows := event(1) + "; " + event(2)
 	c.pg.Exec(schema + "; " + event(1))
@@ -441,7 +439,7 @@ func TestCheckpointSetOfAConnectorThatNeverRanCreatesNothing(t *testing.T) {
 	}
 }
 
-func TestTheRefusalOfALostSlotHasStepsThatKeepTheCheckpoint(t *testing.T) {
+func TestALostSlotCanStillBeReplacedStepByStep(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated()).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
@@ -462,11 +460,11 @@ func TestTheRefusalOfALostSlotHasStepsThatKeepTheCheckpoint(t *testing.T) {
 	c.pg.Exec("SELECT pg_reload_conf()")
 
 	code, _, stderr := c.command("run", "--until-caught-up")
-	steps := regexp.MustCompile(`(?s)(SELECT .*?);\s+then .*--accept-source.*--repair.*reset`).FindStringSubmatch(stderr)
-	if code != 4 || steps == nil {
-		t.Fatalf("exit code %d, %s; want 4, and the steps before reset", code, stderr)
+	if code != 4 || !strings.Contains(stderr, "walrelay recover") {
+		t.Fatalf("exit code %d, %s; want 4, and the command", code, stderr)
 	}
-	c.pg.Exec(steps[1])
+	c.pg.Exec("SELECT pg_drop_replication_slot($1)", "walrelay_"+c.name)
+	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
 	if r := c.mustSet("--accept-source"); r.Transactions != -1 || r.Changes != -1 {
 		t.Errorf("%+v; want -1 for a loss that is unknown", r)
 	}

@@ -201,6 +201,10 @@ func (l *life) skipAnEvent() {
 }
 
 func (l *life) startOver() {
+	l.PG.CleanupSlots()
+	l.asApp("UPDATE orders SET note = 'in the gap' WHERE id = 1")
+	l.do("recover --yes")
+	l.sends(1, func() { l.do("run --until-caught-up") })
 	l.do("reset --yes")
 	l.do("check")
 	l.sends(21, func() { l.do("run --until-caught-up") })

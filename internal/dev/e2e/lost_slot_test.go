@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 
@@ -18,24 +17,19 @@ func (s *eventShop) skipHistory() {
 	s.command(0, "run --until-caught-up")
 }
 
-// replaceSlot loses the slots, and follows the printed remedy up to the repair, whose arguments it returns.
-func (s *eventShop) replaceSlot() string {
-	const repair = "--repair --table public.outbox"
+// replaceSlot loses the slots, and follows the printed remedy.
+func (s *eventShop) replaceSlot(texts ...string) {
 	s.PG.CleanupSlots()
 	s.Kafka.CreateTopic(s.t, s.Name+".late", 1)
 	run := harness.Start(s.t, s.config)
 	if code := run.Wait(longTimeout); code != 4 || strings.Contains(run.Stderr(), "walrelay reset") {
 		s.t.Fatalf("exit code %d, want a refusal without reset: %s", code, run.Stderr())
 	}
-	s.contains(run.Stderr(), repair, s.PG.Name)
-	s.command(1, "status", "--accept-source")
-	s.PG.Exec(regexp.MustCompile(`SELECT pg_create.*?\)`).FindString(run.Stderr()))
-	s.command(0, "checkpoint set --accept-source --yes", repair, "-1 means unknown")
+	s.contains(run.Stderr(), "walrelay recover")
+	s.command(1, "status", "walrelay recover")
+	s.command(0, "recover --yes", texts...)
 	s.start()
-	s.shows("may be missing", true)
 	waitStreaming(s.running)
-	s.command(3, "verify")
-	return "verify " + repair
 }
 
 // While an event waits, the catalog polls are ahead of the position.
@@ -48,7 +42,7 @@ func TestTheEventsBehindAWaitingOneSurviveALostSlot(t *testing.T) {
 		s.waitsAt("4")
 		s.has("good", "2 3")
 		s.running.Kill()
-		s.command(0, s.replaceSlot(), "repaired 2 of 2")
+		s.replaceSlot("2 rows are sent")
 		s.has("good", "2 3 5")
 		s.has("late", "4")
 		s.shows("may be missing", false)
@@ -62,7 +56,8 @@ func TestALostSlotIsRepairedWithoutHistoryOrExpiredEvents(t *testing.T) {
 		s.expire("good")
 		s.emit(3, "good", "late")
 		s.PG.Exec("UPDATE outbox SET payload = payload WHERE id = 1") // so nothing proves that it precedes the gap
-		s.command(4, s.replaceSlot(), "may or may not be older")
+		s.replaceSlot("2 rows are sent", "primary keys include")
+		s.shows("may be missing", true)
 		s.has("good", "3")
 		s.has("late", "4")
 		s.command(0, "snapshot --dismiss --table public.outbox")
@@ -77,7 +72,7 @@ func TestAnOutboxWithMarksIsResetAfterALostSlot(t *testing.T) {
 		s.command(0, "run --until-caught-up")
 		s.emit(2, "good", "good")
 		s.PG.CleanupSlots()
-		s.command(4, "run", "--accept-source")
+		s.command(4, "run", "walrelay recover")
 		s.command(0, "reset --yes", "leave its entry as it is")
 		s.SetUp(s.config)
 		s.command(0, "run --until-caught-up")
@@ -98,9 +93,7 @@ func TestTheEventsOfAGapAreSentFromAnotherServer(t *testing.T) {
 		"CREATE PUBLICATION " + name + "_insert FOR TABLE outbox WITH (publish = 'insert')")
 	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", name)
 	c.mustSet("--accept-source")
-	c.expectMissingEventsWarning(true)
-	c.start()
-	c.expectCommand(0, "repaired 1 of 1", "verify", "--repair", "--table", "public.outbox")
+	c.catchUp()
 	c.expectEachEventOnce(1)
 	c.expectMissingEventsWarning(false)
 }
@@ -141,7 +134,7 @@ func TestAnOutboxBeginsAgainAfterALostSlot(t *testing.T) {
 				s.emit(3, "good", "good")
 				s.newSlot()
 				s.emit(5, "good")
-				s.command(0, "checkpoint set --accept-source --yes", "3 pending rows are sent in order, and 1 are delivered")
+				s.command(0, "checkpoint set --accept-source --yes", "3 rows are sent before newer events, and 1 pending rows are delivered")
 				s.emit(6, "good")
 				s.command(0, "run --until-caught-up")
 				s.has("good", "1 2 3 4 5 6")
@@ -198,7 +191,7 @@ func TestALostSlotNeedsTheRightToReadEventsOnlyIfMarksAreInDoubt(t *testing.T) {
 		allow := acl + "NAME --operation Read --topic " + topic
 		s.command(4, "checkpoint set --accept-source --yes", "may be delivered already", allow)
 		s.KafkaScript(strings.Replace(allow, "NAME", s.Name, 1))
-		s.command(0, "checkpoint set --accept-source --yes", "1 are delivered")
+		s.command(0, "checkpoint set --accept-source --yes", "1 pending rows are delivered")
 		s.command(0, "run --until-caught-up")
 		if got := len(s.Kafka.Committed(s.t, topic)); got != 4 {
 			s.t.Errorf("%d events, want 4", got)

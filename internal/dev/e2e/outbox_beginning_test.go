@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -107,12 +106,12 @@ func TestALostSlotDoesNotRepeatTheHistoryOfAnOutbox(t *testing.T) {
 	if code != 4 {
 		t.Fatalf("reset: exit code %d, want a refusal: %s", code, refusal)
 	}
-	c.pg.Exec(regexp.MustCompile(`SELECT pg_create.*?\)`).FindString(refusal))
-	c.expectCommand(0, "", "checkpoint", "set", "--accept-source", "--yes")
-	c.start()
-	c.expectCommand(0, "repaired 10 of 10", "verify", "--repair", "--table", "public.outbox")
+	if !strings.Contains(refusal, "walrelay recover") {
+		t.Errorf("the refusal does not advise recover: %s", refusal)
+	}
+	c.expectCommand(0, "", "recover", "--yes")
+	c.catchUp()
 	c.expectInOrder()
-	c.stop()
 	c.pg.CleanupSlots()
 	c.expectCommand(0, "removed", "reset", "--yes", "--resend-events")
 }

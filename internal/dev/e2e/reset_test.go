@@ -102,7 +102,7 @@ func TestAnOutboxKeepsItsUndeliveredEventsThroughALostSlot(t *testing.T) {
 	b.pg.Exec(gapEvent("undelivered"))
 	b.pg.CleanupSlots()
 
-	b.expectRefusal(b.start(), "--accept-source", "--repair --table public.ev")
+	b.expectRefusal(b.start(), "walrelay recover")
 	b.expectExit(harness.Start(t, b.config, "reset"), 2, "skips all rows of outbox table public.ev")
 
 	outbox["snapshot"] = "pending"

@@ -23,6 +23,8 @@ var saveCheckpoints = flag.Bool("save-checkpoints", false, "rewrite checkpoint/t
 // release080 is the first release with sets of defaults.
 const release080 = "b36240be"
 
+const release090 = "8640c192"
+
 // upgradeCases are states that an earlier release leaves and this build finishes.
 var upgradeCases = []struct {
 	name     string
@@ -30,9 +32,9 @@ var upgradeCases = []struct {
 	run      func(u *upgrade)
 }{
 	{"cut", nil, upgradeInCutTransaction},
-	{"snapshot", []string{release080, "bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd", "c560d6f"}, upgradeInSnapshot},
-	{"marks", []string{release080, "bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeWithUnmarkedRows},
-	{"replay", []string{release080, "bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeInReplay},
+	{"snapshot", []string{release090, release080, "bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd", "c560d6f"}, upgradeInSnapshot},
+	{"marks", []string{release090, release080, "bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeWithUnmarkedRows},
+	{"replay", []string{release090, release080, "bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd"}, upgradeInReplay},
 	{"back-from-set-2", []string{"bf90e6de"}, upgradeAfterGoingBackFromSet2},
 	{"quiet-topic", []string{"028d2fd"}, upgradeKeepsEmptyTopic},
 	{"back-and-forth", []string{"028d2fd"}, upgradeAfterGoingBack},
@@ -50,7 +52,7 @@ func TestThisBuildFinishesWhatAnEarlierReleaseBegan(t *testing.T) {
 				t.Parallel()
 				u := &upgrade{release: release, state: c.name, old: harness.ReleaseBinary(t, release)}
 				u.snapshotFixture = newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY)`)
-				if release != release080 {
+				if release != release080 && release != release090 {
 					u.omitDefaults()
 				}
 				c.run(u)

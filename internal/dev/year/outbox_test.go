@@ -32,9 +32,8 @@ func (s *shop) loseSlot() {
 	})
 	s.PG.Exec("SELECT pg_drop_replication_slot(slot_name)" + slots)
 	s.app.await(aWhile / 2)
-	s.PG.Exec("SELECT pg_create_logical_replication_slot('" + slot + "', 'pgoutput')")
-	if code, output := s.events.command("checkpoint", "set", "--accept-source", "--yes"); code != 0 {
-		s.t.Fatalf("checkpoint set exits with %d: %s", code, output)
+	if code, output := s.events.command("recover", "--yes"); code != 0 {
+		s.t.Fatalf("recover exits with %d: %s", code, output)
 	}
 	s.app.await(aWhile / 2)
 	s.events.restart()

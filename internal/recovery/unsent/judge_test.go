@@ -1,0 +1,84 @@
+package unsent
+
+import (
+	"testing"
+	"time"
+)
+
+func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
+	const day = 24 * time.Hour
+	last := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC) // the last delivered commit
+	now := last.Add(10 * time.Minute)
+	at := func(d time.Duration, flags rowFlags) row { return row{created: last.Add(d), flags: flags | unmarked} }
+	with := func(r row, m match) row { r.match, r.written = m, last; return r }
+	whole := topic{uncut: true, whole: true, first: last.Add(-day), complete: last.Add(-day)}
+	unknownID := topic{uncut: true, first: whole.first, complete: whole.complete}
+	aged := topic{first: last.Add(-7 * day), complete: last.Add(-6 * day), keeps: 7 * day}
+	emptied, recreated := topic{first: now, complete: now, keeps: 7 * day}, topic{first: now, complete: now}
+	partly := topic{first: aged.first, complete: now, keeps: 7 * day}
+	exact, skips := history{exactHorizon: true}, history{skippedUntil: last.Add(-time.Minute)}
+	for name, tt := range map[string]struct {
+		history history
+		row     row
+		topic   topic
+		want    verdict
+	}{
+		"in the topic":                     {exact, with(at(time.Minute, 0), equal), aged, delivered},
+		"in the gap":                       {history{}, at(time.Minute, 0), recreated, send},
+		"right after the last delivery":    {history{}, at(time.Millisecond, 0), emptied, send},
+		"the same, but the topic is new":   {history{}, at(time.Millisecond, 0), recreated, unjudged},
+		"open at the last delivery":        {history{}, at(-time.Minute, 0), aged, send},
+		"the same, with an idle partition": {history{}, at(-time.Minute, 0), partly, unjudged},
+		"committed during the last poll":   {exact, at(0, oldXmin), aged, send},
+		"backdated":                        {history{}, at(-90*day, 0), whole, send},
+		"backdated or updated":             {exact, at(-90*day, 0), aged, unjudged},
+		"dated in the future":              {history{}, at(90*day, 0), aged, unjudged},
+		"expired":                          {history{}, at(-90*day, 0), aged, settled},
+		"expired in one partition":         {history{}, at(-13*day/2, 0), aged, settled},
+		"deleted by hand":                  {history{}, at(-time.Minute, 0), emptied, settled},
+		"in a deleted topic":               {history{}, at(-time.Minute, 0), recreated, settled},
+		"older than the first record":      {history{}, at(-2*day, 0), unknownID, settled},
+		"compacted":                        {exact, at(-time.Minute, 0), topic{compacted: true}, unjudged},
+		"sent to a former topic":           {history{entriesSince: whole.first}, at(-2*day, 0), whole, settled},
+		"skipped":                          {skips, at(-2*time.Minute, 0), whole, settled},
+		"skipped, and pending":             {skips, at(-2*time.Minute, pending), whole, settled},
+		"a dead letter":                    {history{}, at(time.Minute, lettered), whole, settled},
+		"scrubbed after its delivery":      {history{}, with(at(-time.Hour, 0), similar), whole, settled},
+		"with a lost event's id":           {history{}, with(at(time.Minute, 0), similar), aged, send},
+		"like a lost event":                {history{mayBeRestored: true}, with(at(time.Minute, 0), equal), aged, unjudged},
+		"marked by another sender":         {history{skipsMarked: true}, row{created: last.Add(time.Minute)}, whole, unjudged},
+		"in an unknown zone":               {history{slack: maxZoneOffset}, at(-8*time.Hour, 0), aged, send},
+		"the same, with an empty topic":    {history{slack: maxZoneOffset}, at(8*time.Hour, 0), emptied, unjudged},
+		"no time":                          {history{}, row{flags: unmarked}, whole, send},
+		"no time, and retention":           {exact, row{flags: unmarked}, aged, unjudged},
+		"no time, and an old xmin":         {exact, row{flags: unmarked | oldXmin}, aged, settled},
+		"no time, and no update":           {history{exactHorizon: true, onlyInserted: true}, row{flags: unmarked}, aged, send},
+		"no time, and a higher number":     {skips, row{flags: unmarked, follows: true}, whole, send},
+		"pending":                          {history{allMarked: true}, row{flags: unmarked | pending}, emptied, send},
+		"pending, but marks have failed":   {history{}, row{flags: unmarked | pending}, aged, unjudged},
+		"pending in an old backup":         {history{allMarked: true, mayBeRestored: true}, at(-9*day, pending), aged, settled},
+		"in an unread backlog":             {history{}, at(-90*day, owed|oldXmin), aged, send},
+		"in a backlog that began long ago": {history{readBegan: last.Add(-9 * day)}, at(-90*day, owed|oldXmin), aged, unjudged},
+	} {
+		h := tt.history
+		h.now, h.passed, h.lastSent, h.horizonAt = now, last, last, last
+		if got := h.judge(tt.row, tt.topic); got != tt.want {
+			names := []string{"delivered", "settled", "send", "unjudged"}
+			t.Errorf("%s: %s, want %s", name, names[got], names[tt.want])
+		}
+	}
+}
+
+func TestTheZoneOfATimeIsLearnedOnlyFromAPromptDelivery(t *testing.T) {
+	written := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
+	for ahead, want := range map[time.Duration]history{
+		5*time.Hour + 30*time.Minute - time.Second: {offset: 5*time.Hour + 30*time.Minute},
+		-7 * time.Minute: {slack: maxZoneOffset},
+		-48 * time.Hour:  {slack: maxZoneOffset},
+	} {
+		h := history{slack: maxZoneOffset}
+		if h.learnZone(written.Add(ahead), written); h != want {
+			t.Errorf("%s ahead: offset %s and slack %s", ahead, h.offset, h.slack)
+		}
+	}
+}
