@@ -38,18 +38,21 @@ const newTablesUsage = "how the script lets walrelay capture the tables that lat
 func newCheckCommand(a *app) *cobra.Command {
 	var f checkFlags
 	cmd := &cobra.Command{
-		Use:   "check [-c FILE] [--fix] [--columns] [-o json] [--migration FILE.sql]",
+		Use:   "check [-c FILE...] [--fix] [--columns] [-o json] [--migration FILE.sql]",
 		Short: "Check PostgreSQL, the tables and Kafka, and show how to fix each problem",
 		Long: "Checks everything that the connector needs. What needs a restart of PostgreSQL is\n" +
 			"listed first. It changes nothing, and is safe while the connector runs.\n" +
+			"With -c A B, it checks each file, and --fix prints one script for all of them.\n" +
 			"The exit code is 3 if there are problems; warnings do not count.",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 && f.fix.value != "" && slices.Contains(f.fix.choices, args[0]) {
-				return fmt.Errorf("write --fix=%s, with the equals sign", args[0])
+			for _, arg := range args {
+				if f.fix.value != "" && slices.Contains(f.fix.choices, arg) {
+					return fmt.Errorf("write --fix=%s, with the equals sign", arg)
+				}
 			}
-			return cobra.NoArgs(cmd, args)
+			return moreFiles(cmd, args)
 		},
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.check(cmd.Context(), f) },
+		RunE: func(cmd *cobra.Command, args []string) error { return a.checkFiles(cmd, args, f) },
 	}
 	flags := cmd.Flags()
 	a.addConfigFlag(flags)
@@ -78,19 +81,17 @@ func newCheckCommand(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) check(ctx context.Context, f checkFlags) error {
-	report, summary, err := a.runCheck(ctx, f)
-	if err != nil {
-		return err
-	}
-	return a.reportCheck(report, summary, f)
-}
+func (f checkFlags) printsSQL() bool { return f.fix.value == "all" || f.fix.value == "sql" }
 
 func (a *app) runCheck(ctx context.Context, f checkFlags) (check.Report, *check.Summary, error) {
 	c, err := a.loadConfig()
 	if err != nil {
 		return nil, nil, err
 	}
+	return a.checkConfig(ctx, c, f)
+}
+
+func (a *app) checkConfig(ctx context.Context, c config.Config, f checkFlags) (check.Report, *check.Summary, error) {
 	o, err := checkOptions(c, f)
 	if err != nil {
 		return nil, nil, &exitError{exitUsage, err}
@@ -106,10 +107,10 @@ func (a *app) runCheck(ctx context.Context, f checkFlags) (check.Report, *check.
 	return report, summary, context.Cause(ctx)
 }
 
-// reportCheck prints a report, and returns an error if it has problems.
-func (a *app) reportCheck(report check.Report, summary *check.Summary, f checkFlags) error {
-	if err := a.printCheck(report, summary, f); err != nil || report.Count(check.Problem) == 0 {
-		return err
+// checkVerdict returns an error if a report has problems.
+func (a *app) checkVerdict(report check.Report, f checkFlags) error {
+	if report.Count(check.Problem) == 0 {
+		return nil
 	}
 	if f.fix.value != "" && !report.Steps().ByHand {
 		return &exitError{exitDifference, errors.New(afterScript(report.Steps(), f.fix.value))}
@@ -150,7 +151,7 @@ func (a *app) printCheck(r check.Report, summary *check.Summary, f checkFlags) e
 	if summary != nil {
 		out.Columns = summary.Columns
 	}
-	if f.fix.value == "all" || f.fix.value == "sql" {
+	if f.printsSQL() {
 		out.SQL = r.SQLScript() + "\n"
 	}
 	if f.fix.value == "all" || f.fix.value == "kafka" {
@@ -206,13 +207,12 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		o.Primary = own.ConnectPrimary
 		writer = o.Primary
 	}
-	printsSQL := f.fix.value == "all" || f.fix.value == "sql"
 	switch {
-	case o.Guard && !printsSQL:
+	case o.Guard && !f.printsSQL():
 		return o, errors.New("--guard needs --fix or --fix=sql, which prints its SQL")
 	case o.Guard && o.Polling:
 		return o, errors.New("--guard protects published tables, and source.mode: polling publishes none; leave it out")
-	case o.NewTables != "" && !printsSQL:
+	case o.NewTables != "" && !f.printsSQL():
 		return o, errors.New("--new-tables needs --fix or --fix=sql, which prints its SQL")
 	case o.NewTables != "" && (o.Polling || r.Existing):
 		return o, errors.New("--new-tables needs publications that walrelay manages; with source.publication-mode: " +

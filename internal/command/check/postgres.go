@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -42,7 +43,9 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	if d.failed(err) && db.Name == "" {
 		return
 	}
-	d.add(OK, "PostgreSQL %d.%d, database %s, role %s", db.Version/10000, db.Version%10000, db.Name, db.Role.Name)
+	server := cmp.Or(db.SystemID, d.conn.PgConn().Conn().RemoteAddr().String()) // a service may hide the identifier
+	d.add(OK, "PostgreSQL %d.%d, database %s, role %s", db.Version/10000, db.Version%10000, db.Name, db.Role.Name).
+		database = server + "/" + db.Name
 	d.failed(d.checkConnections(ctx, d.conn, "source.dsn"))
 	d.failed(d.checkPrimary(ctx))
 	if !d.o.Polling {

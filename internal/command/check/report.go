@@ -44,6 +44,8 @@ type Finding struct {
 	owners  string // the roles whose rights the fixes of tables need, as a list of SQL literals
 	missing *missingTopic
 	table   tableFix // Fix, if it is for a table that is set aside
+	// database is set in one finding; see Report.Database.
+	database string
 	// obstacles is survey.Preview.Obstacles for such a table.
 	obstacles []string
 	// purpose says what Fix does and why, if it is a part of the usual set-up.

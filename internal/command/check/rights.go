@@ -104,11 +104,16 @@ END LOOP; END`
 
 // membershipScript returns the start of the SQL script, which gives its user the rights for the rest.
 func (r Report) membershipScript(l layout) string {
-	i := slices.IndexFunc(r, func(f Finding) bool { return f.runs() && f.owners != "" })
-	if i < 0 {
+	var owners []string // one list for each connector
+	for _, f := range r {
+		if f.runs() && f.owners != "" && !slices.Contains(owners, f.owners) {
+			owners = append(owners, f.owners)
+		}
+	}
+	if owners == nil {
 		return ""
 	}
-	return membershipComment + l.statement(quoting.SQLDo(fmt.Sprintf(membershipSQL, r[i].owners)))
+	return membershipComment + l.statement(quoting.SQLDo(fmt.Sprintf(membershipSQL, strings.Join(owners, ", "))))
 }
 
 // checkCatchUp finds a role that may not read a backlog through copies of the slot.
