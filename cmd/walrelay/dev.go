@@ -32,38 +32,49 @@ func (e commandExit) Error() string { return fmt.Sprintf("exit code %d", int(e))
 func newDevCommand(a *app) *cobra.Command {
 	var o sandbox.Options
 	cmd := &cobra.Command{
-		Use:   "dev [-c FILE] [--setup SHELL] [--dsn DSN] [--servers-only] [-- COMMAND ...]",
+		Use:   "dev [-c FILE...] [--setup SHELL] [--postgres MAJOR | --dsn DSN] [-- COMMAND ...]",
 		Short: "Run your application or its tests with temporary servers and a connector",
-		Long: `Starts a temporary PostgreSQL and a broker, runs --setup, and starts the connector.
-The broker is not Kafka: it speaks Kafka's protocol, and keeps nothing.
+		Long: `Starts a temporary PostgreSQL and a broker, runs --setup, and starts a connector for
+each file. The broker is not Kafka: it speaks Kafka's protocol, and keeps nothing.
 
 Alone, dev has fixed ports, and prints the records until Ctrl-C. With a command, it
 has free ports, runs the command once the connector streams, and exits with its code.
---setup and the command get DATABASE_URL, KAFKA_BROKERS and WALRELAY_CONFIG.
+--setup and the command get DATABASE_URL, JDBC_DATABASE_URL, KAFKA_BROKERS and
+WALRELAY_CONFIG.
 
 From -c, dev takes tables, outboxes and formats, but no address, login or command.`,
 		Example: `  walrelay dev --setup 'psql -v ON_ERROR_STOP=1 -f schema.sql'
-  walrelay dev -c production.yaml --setup 'alembic upgrade head' -- pytest`,
+  walrelay dev -c shop-events.yaml shop.yaml --setup 'alembic upgrade head' -- pytest`,
 		Args: validateDevArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.Command, o.DSN = args, config.NewDSN(o.DSN).Reveal()
-			return a.dev(cmd.Context(), o)
+			files, command := splitAtDash(cmd, args)
+			o.Command, o.DSN = command, config.NewDSN(o.DSN).Reveal()
+			return a.dev(cmd.Context(), o, a.configFiles(files...))
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&a.configFile, "config", "c", "", "production's `FILE` (default: what init would write)")
+	flags.VarP(configFlag{a}, "config", "c", "production's `FILE`, or several (default: what init would write)")
 	flags.StringVar(&o.Setup, "setup", "", "`SHELL` command that creates the tables, before the connector starts")
 	flags.StringVar(&o.DSN, "dsn", "", "`DSN` of your own development database, instead of a temporary one")
 	flags.BoolVar(&o.ServersOnly, "servers-only", false, "start no connector")
+	flags.IntVar(&o.Major, "postgres", 0, "`MAJOR` version of PostgreSQL, as in production (default: the latest)")
 	return cmd
+}
+
+func splitAtDash(cmd *cobra.Command, args []string) (files, command []string) {
+	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
+		return args[:dash], args[dash:]
+	}
+	return args, nil
 }
 
 // validateDevArgs also refuses what an unset shell variable leaves, because dev would then do something else.
 func validateDevArgs(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
+	files, command := splitAtDash(cmd, args)
+	if len(files) > 0 && !cmd.Flag("config").Changed {
 		return fmt.Errorf("unexpected argument %q; write the command after --, and --setup in quotes", args[0])
 	}
-	if len(args) == 0 && cmd.ArgsLenAtDash() == 0 {
+	if len(command) == 0 && cmd.ArgsLenAtDash() >= 0 {
 		return errors.New("no command follows --; name one, as in: walrelay dev -- pytest")
 	}
 	for _, name := range []string{"config", "dsn"} {
@@ -71,14 +82,21 @@ func validateDevArgs(cmd *cobra.Command, args []string) error {
 			return fmt.Errorf("--%s is empty; give a value, or leave the flag out", name)
 		}
 	}
-	return nil
+	return moreFiles(cmd, files)
 }
 
-func (a *app) dev(ctx context.Context, o sandbox.Options) (err error) {
-	if a.configFile != "" {
-		if o.File, err = textfile.ReadRaw(a.configFile, textfile.Large); err != nil {
-			return connector.Usagef("-c: %w; give the path of a readable YAML file", err)
+func (a *app) dev(ctx context.Context, o sandbox.Options, paths []string) (err error) {
+	for _, path := range paths {
+		a.configFile = path // for the list of its problems
+		text, err := textfile.ReadRaw(path, textfile.Large)
+		if err != nil {
+			return connector.Usagef("-c: %w; give the path of a readable YAML file, and write a command after --", err)
 		}
+		file, err := sandbox.ParseFile(text)
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		o.Files = append(o.Files, file)
 	}
 	if o.Executable, err = os.Executable(); err != nil {
 		return fmt.Errorf("find the walrelay executable to run the connector: %w", err)

@@ -7,13 +7,19 @@ import (
 )
 
 func TestDevRefusesWrongArguments(t *testing.T) {
+	inPair(t)
 	for args, want := range map[string]string{
 		"pytest":                  "write the command after --",
 		"--setup make db -- true": `unexpected argument "db"`,
 		"--":                      "no command follows",
-		"--dsn=":                  "--dsn is empty",
-		"--config=":               "--config is empty",
-		"-c missing.yaml":         "give the path of a readable YAML file",
+		"--postgres 9":            "use one of [14",
+		"--postgres 17 --dsn postgres://u@db.invalid/a": "leave one out",
+		"-c events.yaml pytest":                         "write a command after --",
+		"-c events.yaml bad.yaml tables.yaml":           "the configuration bad.yaml has",
+		"-c tables.yaml copy.yaml":                      "two files have the name shop",
+		"--dsn=":                                        "--dsn is empty",
+		"--config=":                                     "--config is empty",
+		"-c missing.yaml":                               "give the path of a readable YAML file",
 	} {
 		var stderr strings.Builder
 		code := run(t.Context(), strings.Fields("dev "+args), io.Discard, &stderr)

@@ -21,6 +21,7 @@ func inPair(t *testing.T) {
 		"tables.yaml": "name: shop\n" + servers + "tables: [public.a]}",
 		"events.yaml": "name: shop-events\n" + servers + "tables: []}\noutbox: [{table: public.outbox}]",
 		"a:b.yaml":    "name: colon\n" + servers + "tables: [public.a]}",
+		"copy.yaml":   "name: shop",
 		"bad.yaml":    "nmae: shop",
 	} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {

@@ -26,9 +26,9 @@ func StartPostgres(ctx context.Context, dir string, notify func(string)) (Databa
 	return StartPostgresWith(ctx, pgserver.Options{Dir: dir}, notify)
 }
 
-// StartPostgresWith starts a server of whichever major version is available.
+// StartPostgresWith starts a server of o.Major, or else of whichever major version is available.
 func StartPostgresWith(ctx context.Context, o pgserver.Options, notify func(string)) (Database, error) {
-	major, err := findMajor(ctx, noteWriter{notify})
+	major, err := findMajor(ctx, o.Major, noteWriter{notify})
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +42,11 @@ func StartPostgresWith(ctx context.Context, o pgserver.Options, notify func(stri
 
 // findMajor downloads the default PostgreSQL version, or falls back to an installed one. Unlike the tests, the demo
 // works with any version.
-func findMajor(ctx context.Context, log noteWriter) (int, error) {
+func findMajor(ctx context.Context, wanted int, log noteWriter) (int, error) {
+	if wanted != 0 { // no other version may stand for it
+		_, err := pgserver.Binaries(ctx, wanted, log)
+		return wanted, err
+	}
 	_, fetchErr := pgserver.Binaries(ctx, pgserver.DefaultMajor, log)
 	if fetchErr == nil {
 		return pgserver.DefaultMajor, nil

@@ -4,50 +4,76 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 
+	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
 )
 
-// validate finds the problems of the user's input before any server starts. Without a file it returns the defaults.
-func validate(file []byte, dsn string) (config.Config, error) {
-	if reason, remedy := config.NewDSN(dsn).Check(); dsn != "" && reason != "" {
-		return config.Config{}, connector.Usagef("--dsn: %s; %s", reason, remedy)
-	}
-	if file == nil {
-		return config.Default(), nil
+// File is one of production's files. Its text is nil if Options.Draft provides it.
+type File struct {
+	Text   []byte
+	config config.Config
+}
+
+// ParseFile finds the problems of a file before any server starts. Like Run, it removes libpq's variables.
+func ParseFile(text []byte) (File, error) {
+	if err := unsetLibpqVariables(); err != nil {
+		return File{}, err
 	}
 	unused := servers{dsn: "postgres://127.0.0.1:1/dev", broker: "127.0.0.1:1", registry: "http://127.0.0.1:1"}
-	_, c, err := config.Portable(file, os.LookupEnv, unused.keys())
+	_, c, err := config.Portable(text, os.LookupEnv, (&supervisor{servers: &unused}).keys())
 	if err != nil {
-		return c, err
+		return File{}, err
 	}
 	if c.Format.Registry.Kind == config.RegistryGlue {
-		return c, connector.Usagef("format.schema-registry.kind is glue, and walrelay dev has a stand-in only for " +
+		return File{}, connector.Usagef("format.schema-registry.kind is glue, and walrelay dev has a stand-in only for " +
 			"Confluent's registry; use a copy of the file without that key")
 	}
 	if c.Snapshot.Mode == config.SnapshotOnly {
-		return c, connector.Usagef("snapshot.mode is only, so the connector would not stream; " +
+		return File{}, connector.Usagef("snapshot.mode is only, so the connector would not stream; " +
 			"use a copy of the file without that key")
 	}
-	return c, nil
+	return File{text, c}, nil
 }
 
-// keys returns the values that direct a configuration to these servers.
-func (s *servers) keys() map[string]string {
-	keys := map[string]string{"source.dsn": s.dsn, "kafka.brokers": s.broker, "admin.listen": s.admin}
-	if s.registry != "" {
-		keys["format.schema-registry.url"] = s.registry
+// validate finds the other problems of the user's input.
+func (o Options) validate() error {
+	if reason, remedy := config.NewDSN(o.DSN).Check(); o.DSN != "" && reason != "" {
+		return connector.Usagef("--dsn: %s; %s", reason, remedy)
 	}
-	if s.slot != "" {
-		keys["source.slot"], keys["source.publication"] = s.slot, s.slot
+	if o.Major != 0 && o.DSN != "" {
+		return connector.Usagef("--postgres is for the temporary database, and --dsn names your own; leave one out")
+	}
+	if o.Major != 0 && !slices.Contains(pgserver.Majors(), o.Major) {
+		return connector.Usagef("--postgres %d is not supported; use one of %v", o.Major, pgserver.Majors())
+	}
+	named := map[string]bool{}
+	for _, f := range o.Files {
+		if named[f.config.Name] {
+			return connector.Usagef("two files have the name %s; give -c one file for each connector", f.config.Name)
+		}
+		named[f.config.Name] = true
+	}
+	return nil
+}
+
+// keys returns the values that direct a configuration to the servers.
+func (v *supervisor) keys() map[string]string {
+	keys := map[string]string{"source.dsn": v.servers.dsn, "kafka.brokers": v.servers.broker, "admin.listen": v.admin}
+	if v.servers.registry != "" {
+		keys["format.schema-registry.url"] = v.servers.registry
+	}
+	if v.slot != "" {
+		keys["source.slot"], keys["source.publication"] = v.slot, v.publication
 	}
 	return keys
 }
 
 // plan returns the connector's file for a schema, and its configuration.
 func (v *supervisor) plan(ctx context.Context, now schema) (text []byte, c config.Config, err error) {
-	file, keys := v.o.File, v.servers.keys()
+	file, keys := v.file.Text, v.keys()
 	if file == nil {
 		if file, err = v.o.Draft(ctx, v.servers.dsn, v.servers.broker); err != nil {
 			return nil, c, err
@@ -80,7 +106,7 @@ func (v *supervisor) configure(ctx context.Context, now schema) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(v.servers.configFile, text, 0o600); err != nil {
+	if err := os.WriteFile(v.configFile, text, 0o600); err != nil {
 		return fmt.Errorf("write the connector's configuration: %w", err)
 	}
 	v.config, v.configured, v.handled = c, now, now

@@ -32,13 +32,13 @@ var (
 // start starts the connector, and waits until it streams. It also waits for the existing rows, up to startTimeout, so
 // that a test's first insert is not sent as one of them.
 func (v *supervisor) start(ctx context.Context) (err error) {
-	cmd := exec.Command(v.o.Executable, append([]string{"run", "-c", v.servers.configFile}, v.o.LogFlags...)...)
+	cmd := exec.Command(v.o.Executable, append([]string{"run", "-c", v.configFile}, v.o.LogFlags...)...)
 	cmd.Env, cmd.Stderr = connectorEnvironment(), v.o.Stderr
 	v.reported = ""
 	if v.process, err = child.Start(cmd, child.Identity{}, syscall.SIGKILL); err != nil {
 		return err
 	}
-	page, deadline := "http://"+v.servers.admin+"/", time.Now().Add(startTimeout)
+	page, deadline := "http://"+v.admin+"/", time.Now().Add(startTimeout)
 	for err = ready(page); err != nil && time.Now().Before(deadline); err = ready(page) {
 		if !v.process.Running() {
 			return errExited
@@ -50,6 +50,7 @@ func (v *supervisor) start(ctx context.Context) (err error) {
 	if err != nil && !errors.Is(err, errReading) {
 		return fmt.Errorf("the connector does not stream after %s: %w; see its log above", startTimeout, err)
 	}
+	v.streamed = true
 	for _, o := range v.config.Outbox {
 		v.o.Notify(fmt.Sprintf("the events of %s go to %s", cmp.Or(o.Table, o.Prefix),
 			cmp.Or(o.Topic, o.Route.Replacement, "their default topics; walrelay tail shows them")))

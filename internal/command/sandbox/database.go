@@ -39,12 +39,6 @@ func (s *servers) useDatabase(ctx context.Context, dsn string) error {
 	} else if err != nil {
 		return fmt.Errorf("--dsn: %w", err)
 	}
-	s.closers = append(s.closers, func() error {
-		if err := s.withDatabase(context.WithoutCancel(ctx), s.dropSlotsAndPublications); err != nil {
-			return fmt.Errorf("clean up: %w; drop the slots and publications whose names begin with %s", err, s.slot)
-		}
-		return nil
-	})
 	return nil
 }
 
@@ -79,13 +73,27 @@ SELECT 'slot ' || slot_name FROM pg_catalog.pg_replication_slots WHERE database 
 	}
 }
 
+// close stops the connector, and removes its traces from the developer's database.
+func (v *supervisor) close(ctx context.Context) error {
+	stopErr := v.stop()
+	if v.o.DSN == "" {
+		return stopErr
+	}
+	err := v.servers.withDatabase(context.WithoutCancel(ctx), v.dropSlotsAndPublications)
+	if err != nil {
+		err = fmt.Errorf("clean up: %w; drop the slots whose names begin with %s, and the publications %s",
+			err, v.slot, strings.Join(publicationsOf(v.publication), " and "))
+	}
+	return errors.Join(stopErr, err)
+}
+
 // dropSlotsAndPublications removes those of this run. Package reset would refuse in the states that tests cause, such
 // as a hidden column that waits for a decision.
-func (s *servers) dropSlotsAndPublications(ctx context.Context, conn *pgx.Conn) error {
-	if s.slot == "" {
+func (v *supervisor) dropSlotsAndPublications(ctx context.Context, conn *pgx.Conn) error {
+	if v.slot == "" {
 		return nil
 	}
-	for _, slot := range []string{replication.AnchorName(s.slot), s.slot} {
+	for _, slot := range []string{replication.AnchorName(v.slot), v.slot} {
 		err := replication.DropSlot(ctx, conn, slot)
 		// A walsender outlives its connector, and for long if it waits for a transaction to create the slot.
 		for replication.HasCode(err, replication.CodeObjectInUse) {
@@ -98,5 +106,5 @@ func (s *servers) dropSlotsAndPublications(ctx context.Context, conn *pgx.Conn) 
 			return err
 		}
 	}
-	return replication.DropPublications(ctx, conn, s.slot, s.slot+replication.InsertSuffix)
+	return replication.DropPublications(ctx, conn, publicationsOf(v.publication)...)
 }

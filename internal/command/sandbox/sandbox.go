@@ -10,12 +10,17 @@ import (
 	"io"
 	"sync"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sync/errgroup"
+
 	"github.com/walrelay/walrelay/internal/config"
 )
 
 // Options configures Run.
 type Options struct {
-	File        []byte   // production's configuration; nil: that of Draft
+	Files       []File   // one for each connector; none: that of Draft
+	Major       int      // of the temporary PostgreSQL; 0: whichever is available
 	DSN         string   // the developer's database; empty: a temporary one
 	Setup       string   // a shell command, or empty
 	Command     []string // empty: run until the context ends
@@ -37,13 +42,16 @@ func Run(ctx context.Context, o Options) (code int, err error) {
 	if err := unsetLibpqVariables(); err != nil {
 		return 0, err
 	}
-	c, err := validate(o.File, o.DSN)
-	if err != nil {
+	if err := o.validate(); err != nil {
 		return 0, err
 	}
+	files := o.Files
+	if len(files) == 0 {
+		files = []File{{config: config.Default()}}
+	}
 	s := &servers{}
-	if err = s.start(ctx, o, c); err == nil {
-		code, err = runOn(ctx, o, s)
+	if err = s.start(ctx, o, files); err == nil {
+		code, err = runOn(ctx, o, s, files)
 	}
 	if ctx.Err() != nil && len(o.Command) == 0 {
 		err = nil // Ctrl-C is the normal end, whichever step it interrupts
@@ -53,33 +61,52 @@ func Run(ctx context.Context, o Options) (code int, err error) {
 	return code, errors.Join(err, s.close())
 }
 
-// runOn runs the set-up, and then the connector beside the command.
-func runOn(ctx context.Context, o Options, s *servers) (code int, err error) {
-	env, err := s.environment(o)
+// runOn runs the set-up, and then the connectors beside the command.
+func runOn(ctx context.Context, o Options, s *servers, files []File) (code int, err error) {
+	db, err := pgconn.ParseConfig(s.dsn)
+	if err != nil {
+		return 0, fmt.Errorf("read the database's address: %w", err)
+	}
+	env, all := s.environment(o, db), newSupervisors(o, s, files)
+	defer func() { err = errors.Join(err, all.each(ctx, (*supervisor).close)) }()
+	err = s.withDatabase(ctx, func(ctx context.Context, conn *pgx.Conn) error { return chooseNames(ctx, conn, o, all) })
 	if err != nil {
 		return 0, err
 	}
-	v := &supervisor{o: o, servers: s}
-	defer func() { err = errors.Join(err, v.stop()) }()
-	if err := v.setUp(ctx, env); err != nil {
+	if err := all.setUp(ctx, o, env); err != nil {
 		return 0, err
 	}
-	o.Notify(s.describe(o))
+	o.Notify(s.describe(o, db))
+	if o.ServersOnly {
+		return runBeside(ctx, o, env, all)
+	}
+	if err := all.each(ctx, (*supervisor).startFirst); err != nil {
+		return 0, err
+	}
+	if code, err = runBeside(ctx, o, env, all); err != nil || ctx.Err() != nil {
+		return code, err
+	}
+	return code, all.each(ctx, (*supervisor).verifyStreamed)
+}
+
+// runBeside runs the command, or prints the records, while the supervisors follow the schema.
+func runBeside(ctx context.Context, o Options, env []string, all supervisors) (code int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
+	tails, ctx := errgroup.WithContext(ctx)
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
 	defer cancel()
-	first := v.config // the supervisor replaces its own
-	if !o.ServersOnly {
-		if err := v.start(ctx); err != nil && len(o.Command) > 0 {
-			return 0, fmt.Errorf("%w; if a table is missing, create it with --setup", err)
-		} else if err != nil {
-			v.report(ctx, err)
+	for _, v := range all {
+		first := v.config // the supervisor replaces its own
+		if len(o.Command) == 0 {
+			tails.Go(func() error { return o.Tail(ctx, first) })
 		}
-		watcher.Go(func() { v.watch(ctx) })
+		if !o.ServersOnly {
+			watchers.Go(func() { v.watch(ctx) })
+		}
 	}
 	if len(o.Command) > 0 {
 		return runCommand(ctx, o.Command, env, o.Stdout, o.Stderr)
 	}
-	return 0, o.Tail(ctx, first)
+	return 0, tails.Wait()
 }

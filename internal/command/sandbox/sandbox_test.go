@@ -1,8 +1,12 @@
 package sandbox
 
 import (
+	"errors"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/config"
 )
@@ -14,7 +18,8 @@ func TestWrongInputIsRefusedBeforeAnyServerStarts(t *testing.T) {
 		{"name: a", "postgres://u@nowhere..invalid:port/db", "--dsn: "},
 		{"", "", "name"},
 	} {
-		if _, err := validate([]byte(c.file), c.dsn); err == nil || !strings.Contains(err.Error(), c.want) {
+		_, err := ParseFile([]byte(c.file))
+		if err = errors.Join(err, Options{DSN: c.dsn}.validate()); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -44,6 +49,38 @@ func TestOnlyALostOutboxOrSchemaNeedsAFreshStart(t *testing.T) {
 	} {
 		if got := c.now.replaces(c.old, file); got != c.want {
 			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+func TestDevTakesNoPublicationThatAnotherMayUse(t *testing.T) {
+	for name, c := range map[string]struct {
+		o           Options
+		existing    bool
+		taken, want string
+	}{
+		"managed":              {Options{DSN: "own"}, false, "", "p"},
+		"there before":         {Options{DSN: "own"}, false, "p", "temporary"},
+		"from the set-up":      {Options{Setup: "migrate"}, true, "", "p"},
+		"from the command":     {Options{}, true, "", "temporary"},
+		"in your own database": {Options{DSN: "own", Setup: "migrate"}, true, "", "temporary"},
+	} {
+		notified := false
+		c.o.Notify = func(string) { notified = true }
+		v := supervisor{o: c.o, file: File{Text: []byte("name: a")}, slot: "temporary"}
+		got := v.choosePublication(config.ProductionNames{Publication: "p", Existing: c.existing}, []string{c.taken})
+		if got != c.want || notified != (got == v.slot) {
+			t.Errorf("%s: %s, notified: %t", name, got, notified)
+		}
+	}
+}
+
+func TestTheJDBCURLEscapesOrHidesThePassword(t *testing.T) {
+	db, s := &pgconn.Config{Host: "::1", Port: 1, Database: "dev", User: "u", Password: "a&b"}, &servers{}
+	for hide, password := range map[bool]string{false: "a%26b", true: "***"} {
+		got := s.variables(db, hide)
+		if !slices.Contains(got, "JDBC_DATABASE_URL=jdbc:postgresql://[::1]:1/dev?user=u&password="+password) {
+			t.Errorf("got %q", got)
 		}
 	}
 }

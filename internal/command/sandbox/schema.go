@@ -3,6 +3,7 @@ package sandbox
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -70,6 +71,19 @@ func (s schema) adds(old schema, c config.Config) bool {
 func (s schema) hasOnlyNewKeyedTables(entry string, old schema) bool {
 	covered := slices.DeleteFunc(slices.Clone(s), func(t table) bool { return !glob.Covers(entry, t.Name) })
 	return len(covered) > 0 && !slices.ContainsFunc(covered, func(t table) bool { return !t.Keyed || old.has(t) })
+}
+
+// lacksTableOf reports whether s is empty, or lacks a table that c selects, hides or filters.
+func (s schema) lacksTableOf(c config.Config) bool {
+	entries := slices.Concat(outboxTables(c), c.Source.Tables,
+		slices.Collect(maps.Keys(c.Source.Columns)), slices.Collect(maps.Keys(c.Source.Rows)))
+	for _, entry := range entries {
+		needed := entry != "" && !strings.HasPrefix(entry, "!")
+		if needed && !slices.ContainsFunc(s, func(t table) bool { return glob.Covers(entry, t.Name) }) {
+			return true
+		}
+	}
+	return len(s) == 0
 }
 
 func outboxTables(c config.Config) (names []string) {

@@ -2,7 +2,6 @@ package sandbox
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -19,7 +18,6 @@ import (
 	"github.com/walrelay/walrelay/internal/command/demo"
 	"github.com/walrelay/walrelay/internal/command/demo/child"
 	"github.com/walrelay/walrelay/internal/command/demo/pgserver"
-	"github.com/walrelay/walrelay/internal/config"
 )
 
 // Without a command, the addresses are fixed, so that an application's settings can name them. The ports differ from
@@ -28,48 +26,49 @@ const (
 	postgresPort  = 15432
 	kafkaPort     = 19092
 	registryPort  = 18081
-	adminPort     = 18642
+	adminPort     = 18642 // of the first connector; the others follow
 	fixedPassword = "secret"
 )
 
 // servers are the servers of one run.
 type servers struct {
-	dsn, broker, admin string
-	registry           string // empty without a registry format
-	configFile         string
-	// slot also names the publications. It is unique, so whatever has this name may be dropped. Polling has none.
-	slot  string
-	kafka *kfake.Cluster
+	dsn, broker         string
+	registry            string   // empty without a registry format
+	admins, configFiles []string // one for each connector
+	kafka               *kfake.Cluster
 
 	reserved child.Ports
 	closers  []func() error
 }
 
-// start starts the servers that c needs. The caller must call close, also after an error.
-func (s *servers) start(ctx context.Context, o Options, c config.Config) error {
+// start starts the servers that the files need. The caller must call close, also after an error.
+func (s *servers) start(ctx context.Context, o Options, files []File) error {
 	dir, err := demo.MakeTempDir("walrelay-dev-")
 	if err != nil {
 		return err
 	}
 	s.closers = append(s.closers, s.reserved.Close, func() error { return os.RemoveAll(dir) })
-	s.configFile = filepath.Join(dir, "walrelay.yaml")
-	if c.Source.Mode != config.ModePolling {
-		s.slot = config.TemporarySlotPrefix + strings.ToLower(rand.Text()[:8])
-	}
-	ports, err := s.choosePorts(o)
+	ports, err := s.choosePorts(o, len(files))
 	if err != nil {
 		return err
 	}
-	s.admin = loopback(ports[adminPort])
+	for i, f := range files {
+		name := "walrelay"
+		if len(files) > 1 {
+			name = f.config.Name
+		}
+		s.configFiles = append(s.configFiles, filepath.Join(dir, name+".yaml"))
+		s.admins = append(s.admins, loopback(ports[adminPort+i]))
+	}
 	// Like Kafka by default, the broker creates a topic for an application that asks before the first record.
 	s.kafka, err = kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(ports[kafkaPort]),
-		kfake.AllowAutoTopicCreation(), kfake.DefaultNumPartitions(c.Topics.Partitions))
+		kfake.AllowAutoTopicCreation(), kfake.DefaultNumPartitions(files[0].config.Topics.Partitions))
 	if err != nil {
 		return fmt.Errorf("start the embedded Kafka: %w", err)
 	}
 	s.closers = append(s.closers, func() error { s.kafka.Close(); return nil })
 	s.broker = s.kafka.ListenAddrs()[0]
-	if c.Format.UsesRegistry() {
+	if slices.ContainsFunc(files, func(f File) bool { return f.config.Format.UsesRegistry() }) {
 		if err := s.startRegistry(loopback(ports[registryPort])); err != nil {
 			return err
 		}
@@ -82,8 +81,11 @@ func (s *servers) start(ctx context.Context, o Options, c config.Config) error {
 
 // choosePorts maps each fixed port to the one that is used. If one is taken, none is used: an application must not get
 // the database of one run and the broker of another.
-func (s *servers) choosePorts(o Options) (map[int]int, error) {
-	fixed := []int{kafkaPort, postgresPort, registryPort, adminPort}
+func (s *servers) choosePorts(o Options, connectors int) (map[int]int, error) {
+	fixed := []int{kafkaPort, postgresPort, registryPort}
+	for i := range connectors {
+		fixed = append(fixed, adminPort+i)
+	}
 	chosen, err := s.reserved.Reserve(len(fixed))
 	if err != nil {
 		return nil, err
@@ -130,6 +132,7 @@ func (s *servers) startRegistry(addr string) error {
 }
 
 func (s *servers) startPostgres(ctx context.Context, o Options, server pgserver.Options) error {
+	server.Major, server.English, server.Notify = o.Major, true, o.Notify
 	if len(o.Command) == 0 {
 		server.Password = fixedPassword
 	}

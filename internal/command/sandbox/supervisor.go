@@ -26,22 +26,51 @@ type supervisor struct {
 	process *child.Process // nil before the first start
 	config  config.Config
 
+	file              File
+	configFile, admin string
+	// Whatever has these names may be dropped; see chooseNames. Polling has neither.
+	slot, publication string
+	streamed          bool // at least once
+
 	initial    schema // the file decides about the existing rows of these tables
 	configured schema // for which config was written
 	handled    schema // the last one that adapt has seen
 	reported   string // the last error
 }
 
-// setUp runs --setup. The file is written before it, which may call walrelay, and again for the tables that it creates.
-func (v *supervisor) setUp(ctx context.Context, env []string) (err error) {
-	if v.initial, err = v.servers.readSchema(ctx); err != nil {
-		return err
+// supervisors has one supervisor for each file.
+type supervisors []*supervisor
+
+func newSupervisors(o Options, s *servers, files []File) (all supervisors) {
+	for i, f := range files {
+		v := &supervisor{o: o, servers: s, file: f, config: f.config, configFile: s.configFiles[i], admin: s.admins[i]}
+		if len(files) > 1 {
+			v.o.Notify = func(message string) { o.Notify(f.config.Name + ": " + message) }
+		}
+		all = append(all, v)
 	}
-	if err := v.configure(ctx, v.initial); err != nil || v.o.Setup == "" {
+	return all
+}
+
+// each runs a step for every connector, also after a failure.
+func (all supervisors) each(ctx context.Context, step func(*supervisor, context.Context) error) (failures error) {
+	for _, v := range all {
+		err := step(v, ctx)
+		if err != nil && len(all) > 1 {
+			err = fmt.Errorf("%s: %w", v.config.Name, err)
+		}
+		failures = errors.Join(failures, err)
+	}
+	return failures
+}
+
+// setUp runs --setup. The files are written before it, which may call walrelay, and again for its tables.
+func (all supervisors) setUp(ctx context.Context, o Options, env []string) error {
+	if err := all.each(ctx, (*supervisor).beforeSetUp); err != nil || o.Setup == "" {
 		return err
 	}
 	// Standard output is for the records, or for the command.
-	code, err := runCommand(ctx, []string{"sh", "-c", v.o.Setup}, env, v.o.Stderr, v.o.Stderr)
+	code, err := runCommand(ctx, []string{"sh", "-c", o.Setup}, env, o.Stderr, o.Stderr)
 	if err != nil {
 		return err
 	}
@@ -52,14 +81,60 @@ func (v *supervisor) setUp(ctx context.Context, env []string) (err error) {
 		return fmt.Errorf("--setup failed with exit code %d; see its output above, and make sure that it "+
 			"connects to $DATABASE_URL (use single quotes, so that your shell does not expand that)", code)
 	}
+	return all.each(ctx, (*supervisor).afterSetUp)
+}
+
+func (v *supervisor) beforeSetUp(ctx context.Context) (err error) {
+	if v.initial, err = v.servers.readSchema(ctx); err != nil {
+		return err
+	}
+	return v.configure(ctx, v.initial)
+}
+
+func (v *supervisor) afterSetUp(ctx context.Context) error {
+	if err := v.servers.withDatabase(ctx, v.dropUnusedPublications); err != nil {
+		return err
+	}
 	now, err := v.servers.readSchema(ctx)
 	if err != nil {
 		return err
 	}
-	if v.o.File != nil {
+	if v.file.Text != nil {
 		v.initial = now // snapshot: none is the user's choice for such rows, and not a guess of init
 	}
 	return v.configure(ctx, now)
+}
+
+// startFirst starts the connector. A failure keeps the command from running, unless its migrations may be the remedy.
+func (v *supervisor) startFirst(ctx context.Context) error {
+	err := v.start(ctx)
+	awaitsTables := errors.Is(err, errExited) && v.configured.lacksTableOf(v.config)
+	switch {
+	case err == nil:
+	case len(v.o.Command) == 0:
+		v.report(ctx, err)
+	case awaitsTables:
+		v.reported = err.Error()
+		v.o.Notify("the connector starts again when the command has created its tables")
+	default:
+		return err
+	}
+	return nil
+}
+
+// verifyStreamed keeps a command from passing with a file that does not fit its tables.
+func (v *supervisor) verifyStreamed(ctx context.Context) error {
+	if v.streamed {
+		return nil
+	}
+	now, err := v.servers.readSchema(ctx)
+	if err != nil {
+		return err
+	}
+	if err := v.startAfresh(ctx, now); err != nil { // the command may have ended right after its migrations
+		return fmt.Errorf("%w; it has never streamed; if a table is missing, create it with --setup", err)
+	}
+	return nil
 }
 
 // watch follows the schema until ctx ends. No error ends it, because the next migration may remove the cause.
@@ -119,11 +194,11 @@ func (v *supervisor) adapt(ctx context.Context, now schema) error {
 
 // startAfresh starts a connector without a checkpoint. Its topics stay, because consumers are reading them.
 func (v *supervisor) startAfresh(ctx context.Context, now schema) error {
-	v.o.Notify("the schema has changed; starting the connector afresh")
+	v.o.Notify("starting the connector afresh for the current schema")
 	if err := v.stop(); err != nil {
 		return err
 	}
-	if err := v.servers.withDatabase(ctx, v.servers.dropSlotsAndPublications); err != nil {
+	if err := v.servers.withDatabase(ctx, v.dropSlotsAndPublications); err != nil {
 		return err
 	}
 	err := v.servers.kafka.DeleteTopic(v.config.Kafka.CheckpointTopic)

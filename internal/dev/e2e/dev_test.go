@@ -165,3 +165,44 @@ trap 'wait; exit 5' TERM; wait`)
 		t.Error("a slot or a publication is left")
 	}
 }
+
+// writePair writes production's two files.
+func (u *newUser) writePair() {
+	events := productionFile(", tables: []", "outbox: [{table: public.outbox, snapshot: none}]")
+	u.write("shop-events.yaml", strings.Replace(events, "name: shop", "name: shop-events", 1))
+	u.write("shop.yaml", productionFile(`, tables: ["public.*", "!public.outbox*"]`, ""))
+}
+
+func TestDevRunsBothConnectorsForTestsThatMigrate(t *testing.T) {
+	t.Parallel()
+	u := newDeveloper(t)
+	u.writePair()
+	u.write("schema.sql", "CREATE TABLE outbox"+devOutbox+devEvent("outbox", "first")+`
+CREATE TABLE users (name text PRIMARY KEY); INSERT INTO users VALUES ('bob'), ('Carol'), ('alice');
+SELECT string_agg(name, ',' ORDER BY name), U&'\00FC' ILIKE U&'\00DC' FROM users`)
+	u.write("test.sh", `psql -XAt1 -f schema.sql
+for attempt in $(seq 500); do
+  walrelay verify >report 2>&1 && grep -q 'users: equal: 3' report && grep -q 'outbox: equal: 1' report && break
+done
+cat report; walrelay status`)
+	u.sh(0, withWalrelayInPath+"walrelay dev -c shop-events.yaml shop.yaml -- sh -e test.sh",
+		"alice,bob,Carol|t", "public.users: equal: 3 rows", "public.outbox: equal: 1 row")
+}
+
+// The set-up has an earlier migration with production's names, and a publication as in a dump.
+func TestAMigrationHasProductionsNamesUnderDev(t *testing.T) {
+	t.Parallel()
+	u := newDeveloper(t)
+	u.writePair()
+	u.write("schema.sql", "CREATE TABLE outbox"+devOutbox+`CREATE TABLE users (id int PRIMARY KEY);
+ALTER PUBLICATION walrelay_shop_events ADD TABLE outbox; GRANT SELECT ON users TO walrelay;
+CREATE PUBLICATION walrelay_shop FOR TABLE users`)
+	u.write("next.sql", "ALTER TABLE outbox RENAME TO outbox_old; CREATE TABLE outbox (LIKE outbox_old INCLUDING ALL);")
+	u.write("job.sh", `check() { walrelay check --migration next.sql --migration-timeout 2m; }
+check | grep -o 'ALTER PUBLICATION .*;' >advice; cat advice >>next.sql; cat advice >&2; check`)
+	report := u.sh(0, withWalrelayInPath+"walrelay dev -c shop-events.yaml shop.yaml "+
+		"--setup 'psql -v ON_ERROR_STOP=1 -f schema.sql' -- sh -e job.sh", "walrelay_shop_events")
+	if strings.Contains(report, "does not publish") || strings.Contains(u.sh(0, "cat advice"), "walrelaydev") {
+		t.Error("the advice has a temporary name, or does not end the warning")
+	}
+}

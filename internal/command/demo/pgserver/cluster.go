@@ -105,7 +105,7 @@ func (s *Server) makeDir() error {
 }
 
 // initdb makes the cluster and writes its two configuration files.
-func (s *Server) initdb(ctx context.Context) error {
+func (s *Server) initdb(ctx context.Context, localeFlags ...string) error {
 	// The password goes through a file that only the server's user can read: an argument would be in every `ps`.
 	pw, err := os.CreateTemp("", "walrelay-pw-")
 	if err != nil {
@@ -123,8 +123,9 @@ func (s *Server) initdb(ctx context.Context) error {
 	}
 	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "initdb"), "-D", s.DataDir(), "-U", Superuser, "--pwfile",
 		pw.Name(),
-		"-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "--no-sync")
-	cmd.Env = environment()
+		"-A", "scram-sha-256", "-E", "UTF8", "--no-sync")
+	cmd.Args = append(cmd.Args, localeFlags...)
+	cmd.Env = append(environment(), s.env...)
 	cmd.Dir = "/"
 	if s.as.Set {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: s.as.UID, Gid: s.as.GID}}

@@ -54,6 +54,9 @@ type Options struct {
 	// Fsync makes the server durable against a crash of the machine. Without it a killed server still loses nothing,
 	// because what it wrote is in the kernel's cache; but the machine must not go down.
 	Fsync bool
+	// English selects the locale en_US instead of C. It needs Notify, which gets a warning if a substitute is used.
+	English bool
+	Notify  func(message string)
 	// Fill, if not nil, puts an existing cluster with this Password into the data directory, instead of initdb.
 	Fill func(dataDir string) error
 }
@@ -66,7 +69,8 @@ type Server struct {
 	port     int
 	reserved child.Ports
 	as       child.Identity
-	made     bool // Start created Dir, so Close removes it
+	env      []string // added to the environment of its programs
+	made     bool     // Start created Dir, so Close removes it
 
 	mu      sync.Mutex // guards process
 	process *child.Process
@@ -108,8 +112,11 @@ func Start(ctx context.Context, options Options) (*Server, error) {
 }
 
 func (s *Server) fill(ctx context.Context) error {
+	if s.options.English {
+		return s.initdbEnglish(ctx)
+	}
 	if s.options.Fill == nil {
-		return s.initdb(ctx)
+		return s.initdb(ctx, "--locale=C")
 	}
 	if err := s.options.Fill(s.DataDir()); err != nil {
 		return err
@@ -270,7 +277,7 @@ func (s *Server) launch(ctx context.Context) error {
 	}
 	cmd := exec.Command(filepath.Join(s.bin, "postgres"), "-D", s.DataDir(), "-p", strconv.Itoa(s.port))
 	cmd.Dir = s.DataDir()
-	cmd.Env = environment()
+	cmd.Env = append(environment(), s.env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	// Should this process die, SIGQUIT makes the postmaster take its children with it.
 	p, err := child.Start(cmd, s.as, syscall.SIGQUIT)
