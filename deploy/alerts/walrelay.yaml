@@ -172,15 +172,16 @@ groups:
 
       - alert: WalrelayProblem
         # Every problem in the status that no other alert reports. Only an instance that delivers counts: a standby's
-        # problems can be outdated, and WalrelayNotStreaming covers the other phases. A warning about the setup can
-        # describe a choice, and then never ends. "for" outlasts the warning about a repaired Kafka transaction.
+        # problems can be outdated, and WalrelayNotStreaming covers the other phases. A warning about the setup counts
+        # only if it threatens data. "for" outlasts the warning about a repaired Kafka transaction.
         expr: |
           max by (namespace, job, connector, code) (
             walrelay_problems > 0
             and ignoring (code, severity, phase) walrelay_state{phase=~"streaming|polling"} == 1
             unless walrelay_problems{code=~"credentials-rejected|disk-full|postgresql-unreachable|kafka-unreachable"}
             unless walrelay_problems{code=~"other|slot|event-waits|set-aside|topic-stale|audit-differs|audit-failed"}
-            unless walrelay_problems{code="setup", severity="warning"}
+            unless (walrelay_problems{code="setup", severity="warning"}
+              unless ignoring (code, severity) walrelay_setup_risks > 0)
             unless (walrelay_problems{code=~"waiting|open-transaction", severity="problem"}
               and ignoring (code, severity) walrelay_lag_seconds > 300)
             unless (walrelay_problems{code="refused"}

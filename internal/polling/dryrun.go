@@ -3,7 +3,6 @@ package polling
 import (
 	"context"
 
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/survey"
@@ -39,7 +38,7 @@ func (d *DryRun) Tables(
 		s.mappings = d.mapped.Copy()
 	}
 	err = s.inspect(ctx)
-	p.Warnings = problem.Warnings(problem.Setup, s.warnings...)
+	p.Warnings = s.setupWarnings()
 	for _, t := range s.tables {
 		rel := t.relation
 		p.Tables = append(p.Tables, replication.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name})

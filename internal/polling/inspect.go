@@ -155,7 +155,7 @@ func (s *session) inspectTable(ctx context.Context, f *schema, o Outbox, rel *re
 	} else if err != nil {
 		return nil, err
 	}
-	s.warnings = append(s.warnings, s.mappings.Notes(rel.OID)...)
+	s.notes = append(s.notes, s.mappings.Notes(rel.OID)...)
 	facts, err := replication.ReadColumnFacts(ctx, s.conn, rel.OID)
 	if err != nil {
 		return nil, err

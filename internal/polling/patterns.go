@@ -46,7 +46,7 @@ func (s *session) warnUnmatched(tables []Outbox) {
 	for _, o := range s.p.o.Outbox {
 		covered := func(t Outbox) bool { return glob.Covers(o.name(), t.name()) }
 		if o.isPattern() && !slices.ContainsFunc(tables, covered) {
-			s.warnings = append(s.warnings, fmt.Sprintf("outbox pattern %s matches no table", o.name()))
+			s.notes = append(s.notes, fmt.Sprintf("outbox pattern %s matches no table", o.name()))
 		}
 	}
 }

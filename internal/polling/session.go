@@ -40,6 +40,7 @@ type session struct {
 	batch        *router.Batch
 	leftoverSlot bool      // the connector ran with source.mode: wal
 	warnings     []string  // about the tables
+	notes        []string  // the harmless warnings
 	listedAt     time.Time // when the tables of patterns were last listed
 
 	topicTime   time.Duration    // for which the current round has waited for topics
@@ -59,7 +60,7 @@ func (p *Poller) session(ctx context.Context) error {
 	if err := s.open(ctx); err != nil {
 		return err
 	}
-	p.setWarnings(s.warnings)
+	p.setWarnings(s.setupWarnings())
 	p.setBusy(false)
 	p.setProblem(problem.Problem{})
 	p.supervisor.Recovered()
@@ -170,7 +171,7 @@ func (s *session) poll(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.p.setWarnings(s.warnings, senders...)
+		s.p.setWarnings(append(s.setupWarnings(), senders...))
 		busy, all := false, true
 		for i, t := range s.tables {
 			s.p.setBusy(true)

@@ -100,11 +100,14 @@ func (p *Poller) setProblem(failure problem.Problem) {
 	}
 }
 
+func (s *session) setupWarnings() []problem.Problem {
+	return append(problem.Warnings(problem.Setup, s.warnings...), problem.Notes(s.notes...)...)
+}
+
 // setWarnings replaces the warnings, and logs those that are new.
-func (p *Poller) setWarnings(texts []string, senders ...problem.Problem) {
+func (p *Poller) setWarnings(list []problem.Problem) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	list := append(problem.Warnings(problem.Setup, texts...), senders...)
 	problem.LogNew(p.o.Logger, p.warnings, list)
 	p.warnings = list
 }

@@ -29,12 +29,17 @@ const (
 // names reports whether e selects the table by its name.
 func (e Entry) names(table string) bool { return !e.Excludes && e.Exact == table }
 
+// requiresTable reports whether e is an exact name that source.tables selects.
+func (e Entry) requiresTable() bool { return e.Path == EntryTables && !e.Excludes && e.Exact != "" }
+
 func (e Entry) String() string {
 	if e.Excludes {
 		return fmt.Sprintf("%q", "!"+e.Pattern)
 	}
 	return fmt.Sprintf("%q", e.Pattern)
 }
+
+const suggestionPrefix = "; did you mean "
 
 // unmatched returns the entries that match no table, and for each a warning with the nearest match. That search covers
 // all names, so cache, if not nil, keeps the warnings for the next call.
@@ -58,7 +63,7 @@ func unmatched(
 		}
 		plain := text
 		if near := nearest(e, names); near != "" {
-			text += fmt.Sprintf("; did you mean %s?", near)
+			text += suggestionPrefix + near + "?"
 		}
 		if cache != nil {
 			cache[plain] = text
@@ -112,7 +117,7 @@ func distance(pattern, name string, globs bool) int {
 // refuseUnmatched returns a refusal for each exact name under source.tables among the unmatched entries.
 func refuseUnmatched(entries []Entry, texts []string) (problems []error) {
 	for i, e := range entries {
-		if e.Path == EntryTables && !e.Excludes && e.Exact != "" {
+		if e.requiresTable() {
 			problems = append(problems, &checkpoint.Refusal{
 				What:   texts[i],
 				Risk:   "the intended table would not be captured",

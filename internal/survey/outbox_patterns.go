@@ -5,23 +5,25 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // patternWarnings warns about outbox patterns that match no table, and about those whose future tables would lose their
 // first events. Neither is refused: the first tenant may come later, and the application may wait before it writes.
-func (s *Surveyor) patternWarnings(v *Result) (warnings []string) {
+func (s *Surveyor) patternWarnings(v *Result) (warnings []problem.Problem) {
 	for _, entry := range s.o.Publications.Outbox {
 		if !glob.IsPattern(entry) {
 			continue
 		}
 		if !slices.ContainsFunc(v.all, func(t replication.Table) bool { return glob.Covers(entry, t.String()) }) {
-			warnings = append(warnings, fmt.Sprintf("outbox pattern %s matches no table", entry))
+			warnings = append(warnings, problem.Notes(fmt.Sprintf("outbox pattern %s matches no table", entry))...)
 		}
 		if !s.o.Existing && !s.o.Snapshot.ReadsOutbox(entry) {
-			warnings = append(warnings, fmt.Sprintf("outbox pattern %s reads no existing rows, so events that are "+
+			text := fmt.Sprintf("outbox pattern %s reads no existing rows, so events that are "+
 				"written to a new table before walrelay has published it are not sent; "+
-				"to resolve: use snapshot: pending, without snapshot.mode: never", entry))
+				"to resolve: use snapshot: pending, without snapshot.mode: never", entry)
+			warnings = append(warnings, problem.Warnings(problem.Setup, text)...)
 		}
 	}
 	return warnings

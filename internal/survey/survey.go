@@ -317,7 +317,7 @@ func (s *Surveyor) PlanInDetail(
 	if err != nil {
 		return p, nil, err
 	}
-	_, unmatchedEntries := unmatched(s.o.Entries, v.all, v.others, s.suggestions)
+	unmatchedEntries := entryWarnings(unmatched(s.o.Entries, v.all, v.others, s.suggestions))
 	trees, err := s.treeWarnings(ctx, v)
 	if err != nil {
 		return p, nil, err
@@ -326,23 +326,23 @@ func (s *Surveyor) PlanInDetail(
 	if err != nil {
 		return p, nil, err
 	}
-	warnings = slices.Concat(setupWarnings(unmatchedEntries), trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
+	warnings = slices.Concat(unmatchedEntries, trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
 		problem.Warnings(problem.HiddenRenamed, v.Columns.Renamed...), s.configChanges(v),
 		v.attached.warnings, v.narrowedOutboxes, s.doubtWarnings(v), setupWarnings(s.unmatchedColumns(v, true)),
 		v.unloggedPartitions(), setupWarnings(v.filterWarnings()), setupWarnings(s.sharedTopicWarnings(v)),
-		setupWarnings(s.writerWarnings(v)), s.truncateWarnings(v), setupWarnings(s.patternWarnings(v)), s.markWarnings)
+		setupWarnings(s.writerWarnings(v)), s.truncateWarnings(v), s.patternWarnings(v), s.markWarnings)
 	if s.o.Existing {
 		cover, err := replication.Cover(ctx, v.in.Conn, tables, o)
 		if err != nil {
 			return p, nil, err
 		}
-		return p, append(warnings, setupWarnings(cover.Warnings())...), cover.Refusal()
+		return p, append(warnings, coverageWarnings(cover)...), cover.Refusal()
 	}
 	p, refused := replication.NewPlan(tables, o)
 	listed, kept := s.removable(v, p)
 	p.Listed, warnings = listed, append(warnings, kept...)
 	identities, err := identityWarnings(ctx, v, p.All)
-	return p, slices.Concat(warnings, identities, setupWarnings(p.Warnings)), cmp.Or(err, refused)
+	return p, slices.Concat(warnings, identities, problem.Notes(p.Warnings...)), cmp.Or(err, refused)
 }
 
 // unloggedPartitions warns about unlogged partitions of captured tables. The table is not set aside, because that would
@@ -373,7 +373,7 @@ func (s *Surveyor) configChanges(v *Result) (warnings []problem.Problem) {
 		case known && !s.selects(t.Schema, t.Name) && s.lineage.IsOrWasOutbox(t.OID):
 			found[t.OID] = warnAbout(t.String(), "%s was an outbox, but has no entry now: new rows in it are not sent", t)
 		case known && !s.selects(t.Schema, t.Name):
-			found[t.OID] = warnAbout(t.String(), "%s was captured, but source.tables no longer selects it: "+
+			found[t.OID] = noteAbout(t.String(), "%s was captured, but source.tables no longer selects it: "+
 				"new changes are missing from its topic; it is re-read when it is selected again", t)
 		case v.withheld[t.OID]: // see doubtWarnings
 		case !v.in.Streaming && member.Outbox && !s.isOutbox(t) && s.selects(t.Schema, t.Name):

@@ -86,7 +86,7 @@ SELECT CASE WHEN c.relispartition THEN coalesce(pg_catalog.pg_partition_root(c.o
 		}
 	}
 	compressed, err := s.compressionWarnings(ctx, v)
-	return slices.Concat(warnings, setupWarnings(s.withheldWarnings()), s.inheritanceWarnings(v), compressed), err
+	return slices.Concat(warnings, problem.Notes(s.withheldWarnings()...), s.inheritanceWarnings(v), compressed), err
 }
 
 func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf bool) (warnings []problem.Problem) {
@@ -102,7 +102,7 @@ func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf b
 		}
 	}
 	if len(foreign) > 0 {
-		warnings = append(warnings, warnAbout(t.String(),
+		warnings = append(warnings, noteAbout(t.String(),
 			"%s has rows in foreign tables, whose changes are not captured: %s; "+
 				"capture them on their own server, or move their rows into local tables", t, listTables(foreign)))
 	}

@@ -80,7 +80,7 @@ func (s *Surveyor) awaitedColumns(v *Result) (warnings []problem.Problem) {
 				known = known || t.Included[name]
 			}
 			if !known {
-				warnings = append(warnings, warnAbout(entry, "source.columns includes column %q of %s, which does not "+
+				warnings = append(warnings, noteAbout(entry, "source.columns includes column %q of %s, which does not "+
 					"exist; run its migration, or correct the name", name, entry))
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
@@ -19,6 +20,33 @@ func warnAbout(subject, format string, args ...any) problem.Problem {
 	w := problem.Setup.About(subject, fmt.Sprintf(format, args...))
 	w.Kind = format
 	return w
+}
+
+// noteAbout is warnAbout for a warning that describes a choice, and so raises no ticket.
+func noteAbout(subject, format string, args ...any) problem.Problem {
+	w := warnAbout(subject, format, args...)
+	w.Harmless = true
+	return w
+}
+
+// entryWarnings takes the results of unmatched. An entry may wait for later tables, or outlive a dropped one. That is
+// harmless, unless it looks misspelled, or selects a table by its name.
+func entryWarnings(entries []Entry, texts []string) []problem.Problem {
+	warnings := setupWarnings(texts)
+	for i, e := range entries {
+		warnings[i].Harmless = !e.requiresTable() && !strings.Contains(texts[i], suggestionPrefix)
+	}
+	return warnings
+}
+
+// coverageWarnings tells the options that a publication's owner has chosen from the dangers.
+func coverageWarnings(c replication.Coverage) []problem.Problem {
+	chosen := replication.Coverage{Publication: c.Publication, ByLeaf: c.ByLeaf}.Warnings()
+	warnings := setupWarnings(c.Warnings())
+	for i, w := range warnings {
+		warnings[i].Harmless = slices.Contains(chosen, w.Text)
+	}
+	return warnings
 }
 
 // TableError is an error that concerns one table. Its text is that of Err.

@@ -421,6 +421,23 @@ tests:
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
       - {eval_time: 32m, alertname: WalrelayProblem}
 
+  - name: a warning about the setup raises a ticket while it threatens data
+    interval: 1m
+    input_series:
+      - {series: 'walrelay_state{job="shop", instance="a", phase="streaming"}', values: 1x60}
+      - {series: 'walrelay_problems{job="shop", instance="a", code="setup", severity="warning"}', values: 2x30 1x30}
+      - {series: 'walrelay_setup_risks{job="shop", instance="a"}', values: 1x30 0x30}
+    alert_rule_test:
+      - eval_time: 21m
+        alertname: WalrelayProblem
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: shop, code: setup}
+            exp_annotations:
+              summary: "shop: setup"
+              description: walrelay status names the cause and the remedy.
+              runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayproblem
+      - {eval_time: 32m, alertname: WalrelayProblem}
+
   - name: two pollers raise one ticket
     interval: 1m
     input_series:
@@ -444,6 +461,7 @@ tests:
       - {series: 'walrelay_state{job="shop", instance="a", phase="streaming"}', values: 1x60}
       - {series: 'walrelay_state{job="shop", instance="b", phase="retrying"}', values: 1x60}
       - {series: 'walrelay_problems{job="shop", instance="a", code="setup", severity="warning"}', values: 1x60}
+      - {series: 'walrelay_setup_risks{job="shop", instance="a"}', values: 0x60}
       - series: 'walrelay_problems{job="shop", instance="a", code="open-transaction", severity="warning"}'
         values: 1x15 0x45
       - {series: 'walrelay_problems{job="shop", instance="a", code="topic-stale", severity="warning"}', values: 1x60}

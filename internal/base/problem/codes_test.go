@@ -94,8 +94,9 @@ func TestTheGeneralAlertLeavesOutExactlyWhatOthersCover(t *testing.T) {
 		if d.partly && d.alert == "WalrelayNotStreaming" { // the rule's condition on the phase keeps the two apart
 			continue
 		}
-		if got := slices.Contains(sometimes, code); got != d.partly {
-			t.Errorf("%s leaves out %s under a condition: got %t, want %t", generalAlert, code, got, d.partly)
+		conditional := d.partly || code == Setup // whose harmless warnings are left out
+		if got := slices.Contains(sometimes, code); got != conditional {
+			t.Errorf("%s leaves out %s under a condition: got %t, want %t", generalAlert, code, got, conditional)
 		}
 	}
 	for _, code := range codesIn(rules, `code=~?"([^"]*)"`) {

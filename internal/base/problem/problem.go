@@ -16,6 +16,8 @@ type Problem struct {
 	Code Code `json:"code"`
 	// Warning is set if it does not make the connector unready.
 	Warning bool `json:"warning,omitempty"`
+	// Harmless is set for a warning of the code Setup that describes a choice. Any other one raises a ticket.
+	Harmless bool `json:"harmless,omitempty"`
 	// Tables are the tables or topics that it concerns. Text and Remedy speak of the first.
 	Tables []string `json:"tables,omitempty"`
 	Text   string   `json:"text"`
@@ -47,6 +49,18 @@ func Warnings(code Code, texts ...string) (list []Problem) {
 	}
 	return list
 }
+
+// Notes returns a harmless warning about the setup for each text that is not empty.
+func Notes(texts ...string) []Problem {
+	list := Warnings(Setup, texts...)
+	for i := range list {
+		list[i].Harmless = true
+	}
+	return list
+}
+
+// ThreatensData reports whether p is a warning about the setup that needs a ticket.
+func (p Problem) ThreatensData() bool { return p.Code == Setup && p.Warning && !p.Harmless }
 
 // String returns p as one sentence.
 func (p Problem) String() string {
@@ -93,7 +107,7 @@ func (p Problem) Key() string {
 	}
 	_, bare, _ := strings.Cut(p.Tables[0], ".") // PostgreSQL's errors leave out the schema
 	unnamed := strings.NewReplacer(p.Tables[0], "", `"`+bare+`"`, "")
-	return fmt.Sprintln(p.Code, p.Warning, p.Command == "", cmp.Or(p.Kind, unnamed.Replace(p.Text)))
+	return fmt.Sprintln(p.Code, p.Warning, p.Harmless, p.Command == "", cmp.Or(p.Kind, unnamed.Replace(p.Text)))
 }
 
 // Summarize combines equal problems, adds the advice for their codes, and puts the warnings last.

@@ -16,7 +16,7 @@ func TestTheGaugeCountsEachTableAndReturnsToZero(t *testing.T) {
 	expect := func(want map[string]float64) {
 		t.Helper()
 		families, err := registry.Gather()
-		if err != nil || len(families) != 1 || len(families[0].Metric) != 2*len(problem.Codes()) {
+		if err != nil || len(families) != 2 || len(families[0].Metric) != 2*len(problem.Codes()) {
 			t.Fatalf("not two series for each code: %v, %v", families, err)
 		}
 		got := map[string]float64{}
@@ -24,6 +24,9 @@ func TestTheGaugeCountsEachTableAndReturnsToZero(t *testing.T) {
 			if v := m.Gauge.GetValue(); v != 0 {
 				got[m.Label[0].GetValue()+" "+m.Label[1].GetValue()] = v
 			}
+		}
+		if v := families[1].Metric[0].Gauge.GetValue(); v != 0 {
+			got[families[1].GetName()] = v
 		}
 		if !maps.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
@@ -33,7 +36,8 @@ func TestTheGaugeCountsEachTableAndReturnsToZero(t *testing.T) {
 	for _, table := range []string{"s.a", "s.b", "s.c"} { // enough to be combined
 		list = append(list, problem.Undecided.About(table, table+" is withheld"))
 	}
-	expect(map[string]float64{"setup warning": 2, "setup problem": 1, "column-undecided warning": 3})
+	list = append(list, problem.Notes("a choice")...)
+	expect(map[string]float64{"setup warning": 3, "walrelay_setup_risks": 2, "setup problem": 1, "column-undecided warning": 3})
 	list = nil
 	expect(nil)
 }
