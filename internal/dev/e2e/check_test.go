@@ -108,26 +108,20 @@ func TestTheGuideLeadsFromARoleWithoutRightsToRecords(t *testing.T) {
 	u.pg.Exec("CREATE ROLE " + u.role + ` LOGIN PASSWORD 'secret'; CREATE TABLE keyless (a int);
 CREATE TABLE jobs (id int PRIMARY KEY, type text, payload jsonb); ALTER TABLE orders ENABLE ROW LEVEL SECURITY;
 UPDATE outbox SET aggregate_type = '` + k.Unique() + "'")
-	local := strings.NewReplacer("postgres://walrelay:secret@db/shop", "'"+u.dsn+"'",
-		"--name shop", "--name "+k.Unique(), "--for events", "--for events --name "+k.Unique()+"-events",
-		"kafka:9092", k.Brokers()[0], "walrelay run", "walrelay run --until-caught-up").Replace
-	steps := u.blocks("docs/guide/install.md", "## Connect your own database", "sh")
-
-	events, tables, _ := strings.Cut(local(steps[0]), "\n")
+	initFile := "walrelay init --dsn '" + u.dsn + "' --brokers " + k.Brokers()[0] + " --name " + k.Unique()
+	events, tables := initFile+"-events --for events -o shop-events.yaml", initFile+" --for tables -o shop.yaml"
 	u.sh(3, events)
 	u.sh(3, tables, "--fix=sql", "REPLICA IDENTITY FULL", "BYPASSRLS", "shop.yaml is written")
 	file := u.sh(0, "cat shop-events.yaml", `table: "public.outbox"`)
 	if strings.Count(file, "\n") >= 40 || strings.Contains(file, "secret") || strings.Contains(file, "jobs") {
 		t.Error("the file is too long, has the password, or mistakes a job queue for an outbox")
 	}
-	u.sh(2, local(steps[0]), "--force")
-	fix := strings.Split(steps[1], "\n")
-	u.sh(3, fix[0])
-	u.sh(3, fix[1])
+	u.sh(2, events, "--force")
+	u.sh(3, "walrelay check -c shop-events.yaml shop.yaml --fix=sql > fix.sql")
 	u.pg.WaitValue("0", "SELECT count(*) FROM pg_publication")
-	u.applyWithPsql(strings.Replace(fix[2], "postgres://postgres@db/shop", "'"+u.pg.DSN()+"'", 1))
+	u.applyWithPsql("psql -v ON_ERROR_STOP=1 '" + u.pg.DSN() + "' -f fix.sql")
 	u.sh(0, `sed -i.old 's/:864.$/:0/' shop.yaml shop-events.yaml`)
-	u.sh(0, local(steps[2]))
+	u.sh(0, "walrelay check -c shop*.yaml; for f in shop*.yaml; do walrelay run -c $f --until-caught-up; done")
 	k.WaitCommitted(t, k.Unique()+".public.orders", 1)
 	k.WaitCommitted(t, "outbox.event."+k.Unique(), 1)
 	u.sh(0, "walrelay verify -c shop.yaml", "public.orders: equal")

@@ -29,7 +29,7 @@ const docLSN = "0/1A2B3C8"
 var (
 	docFence = regexp.MustCompile(
 		"(?m)^(?: *<!-- (not run|run by|before): ([^>]+) -->\n)? *```(sh|bash|shell|sql|ya?ml)\n((?s).*?)^ *```")
-	docCommand     = regexp.MustCompile(`(?m)(?:^ *|\./|-- /|[|&;] )walrelay ([a-z][^#|&;<>\n]*)`)
+	docCommand     = regexp.MustCompile(`(?m)(?:^ *|sudo |\./|-- /|[|&;] )walrelay ([a-z](?:'[^'\n]*'|[^#|&;<>\n])*)`)
 	docDevScripts  = regexp.MustCompile(`--setup '[^']*' -- `)
 	docDSN         = regexp.MustCompile(`postgres://[^@\s]+@db(:5432)?/shop`)
 	docCAFile      = regexp.MustCompile(`&sslrootcert=[\w/.-]+`)
@@ -245,7 +245,8 @@ func (r *docReader) commands(script string) {
 	} else {
 		r.stop()
 	}
-	r.sh(r.local(script))
+	// The one connector of this reader also sends the outbox.
+	r.sh(strings.ReplaceAll(r.local(script), "-c shop-events.yaml", "-c shop.yaml"))
 	// "snapshot" only stores a request. A later verify would refuse the table while it is being read.
 	if strings.Contains(script, "walrelay snapshot") {
 		r.stop()

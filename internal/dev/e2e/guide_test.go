@@ -3,6 +3,8 @@ package e2e
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/dev/hosting"
@@ -40,7 +43,7 @@ func startGuideReader(t *testing.T, options ...harness.PGOption) *guideReader {
 // local replaces the guide's addresses, paths and role.
 func (r *guideReader) local(text string) string {
 	text = guideAdminDSN.ReplaceAllLiteralString(text, "'"+r.pg.DSN()+"'")
-	return strings.NewReplacer("kafka:9093", r.broker,
+	return strings.NewReplacer("kafka:9093", r.broker, "sudo ", "",
 		"/etc/walrelay", r.dir, "0.0.0.0:8642", "127.0.0.1:0").Replace(text)
 }
 
@@ -118,7 +121,7 @@ func (r *guideReader) followTutorial(dev *devRun, steps [][]string) {
 func (r *guideReader) secureKafka() *kadm.Client {
 	authority := testcert.New(r.t)
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(3), kfake.EnableSASL(), kfake.EnableACLs(),
-		kfake.TLS(&tls.Config{Certificates: []tls.Certificate{authority.Issue("kafka", time.Hour)}}),
+		kfake.TLS(&tls.Config{Certificates: []tls.Certificate{authority.Issue("127.0.0.1", time.Hour)}}),
 		kfake.Superuser("PLAIN", "admin", "a"), kfake.User("SCRAM-SHA-512", "walrelay", "kafka-secret"))
 	r.must(err)
 	r.t.Cleanup(cluster.Close)
@@ -127,7 +130,7 @@ func (r *guideReader) secureKafka() *kadm.Client {
 	roots := x509.NewCertPool()
 	roots.AddCert(authority.Leaf)
 	client, err := kgo.NewClient(kgo.SeedBrokers(r.broker),
-		kgo.DialTLSConfig(&tls.Config{RootCAs: roots, ServerName: "kafka"}),
+		kgo.DialTLSConfig(&tls.Config{RootCAs: roots}),
 		kgo.SASL(plain.Auth{User: "admin", Pass: "a"}.AsMechanism()))
 	r.must(err)
 	r.t.Cleanup(client.Close)
@@ -139,31 +142,37 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 	const page = "docs/guide/production.md"
 	r := startGuideReader(t, harness.Setting("ssl", "on"))
 	admin := r.secureKafka()
-	r.pg.Exec("CREATE ROLE " + r.role + " LOGIN PASSWORD 'secret'")
+	r.pg.Exec(strings.Replace(r.blocks("docs/guide/install.md", "#", "sql")[0], "walrelay", r.role, 1))
 	for _, tutorial := range []string{"outbox.md", "tables.md"} {
 		r.sql(r.local(strings.Join(r.blocks("docs/guide/"+tutorial, "#", "sql")[:2], "")))
 	}
-	files, steps := r.blocks(page, "#", "yaml"), r.blocks(page, "#", "sh")
-	// The certificates of the test servers do not name 127.0.0.1.
-	file := strings.NewReplacer("//walrelay:", "//"+r.role+":", "verify-full", "verify-ca", "{ca:", "{verify: ca, ca:",
-		"@db/shop", "@"+r.pg.Server.Addr()+"/"+r.pg.Name).Replace(r.local(files[0]))
-	events := regexp.MustCompile(`(?s)tables:.*?\ntopics:`).ReplaceAllString(file, "tables: []\ntopics:") + files[1]
-	r.write("shop-events.yaml", strings.Replace(events, "name: shop", "name: shop-events", 1))
-	r.write("shop.yaml", file)
-	r.sh(0, "cp '"+filepath.Join(r.pg.Server.DataDir(), "server.crt")+"' db-ca.pem; "+
-		"echo secret > db-password; echo a-long-random-text > admin-token")
-	for command := range strings.Lines(r.local(steps[0])) {
+	r.sh(0, "cp '"+filepath.Join(r.pg.Server.DataDir(), "server.crt")+"' db-ca.pem; echo secret > db-password")
+	// The certificate of the test database does not name 127.0.0.1.
+	database := strings.NewReplacer("//walrelay:", "//"+r.role+":", "verify-full", "verify-ca",
+		"@db/shop", "@"+r.pg.Server.Addr()+"/"+r.pg.Name)
+	for _, command := range commandsIn(r.blocks("docs/guide/install.md", "#", "sh")[1]) {
+		r.sh(3, database.Replace(r.local(command)), "is written")
+	}
+	keys, steps := r.blocks(page, "#", "yaml"), r.blocks(page, "#", "sh")
+	r.sh(0, r.local(steps[0]))
+	r.setKeys("shop.yaml", keys[0])
+	r.setKeys("shop-events.yaml", keys[0]+keys[1])
+	for _, command := range commandsIn(r.local(steps[1])) {
 		r.sh(3, command)
 	}
-	psql, _, _ := strings.Cut(r.local(steps[1]), "\n")
-	r.applyWithPsql(psql)
+	r.applyWithPsql(commandsIn(r.local(steps[2]))[0])
 	r.must(hosting.RunKafkaScript(t.Context(), admin, r.sh(0, "cat fix.sh")))
-	r.sh(0, r.local(steps[2]))
+	r.sh(0, r.local(steps[3]))
 	r.pg.WaitValue("0 0", installedCodeSQL)
-	r.sh(0, "for f in shop*.yaml; do walrelay run -c $f --until-caught-up; walrelay verify -c $f; done",
+	r.sh(0, "for f in shop*.yaml; do walrelay run -c $f --until-caught-up; done; walrelay verify -c shop*.yaml",
 		"public.customers: equal: 2 rows", "public.outbox: equal: 2 rows")
 
-	removal := r.installOptionalScripts(r.local(steps[3]))
+	r.sh(0, "sed 's,/"+r.pg.Name+"?,/postgres?,' shop.yaml > other.yaml")
+	if script := r.sh(2, "walrelay check -c shop.yaml other.yaml --fix", "name 2 databases"); script != "" {
+		t.Error("one script is printed for two databases")
+	}
+
+	removal := r.installOptionalScript(r.local(steps[5]))
 	r.pg.WaitValue("5 3", installedCodeSQL)
 	r.pg.Exec("CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)")
 	r.sh(0, "for f in shop*.yaml; do walrelay run -c $f --until-caught-up; walrelay check -v -c $f; done; "+
@@ -181,45 +190,62 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 // installedCodeSQL counts the SECURITY DEFINER functions and the event triggers.
 const installedCodeSQL = "SELECT count(*) || ' ' || (SELECT count(*) FROM pg_event_trigger) FROM pg_proc WHERE prosecdef"
 
-// scriptOpening matches the comment that begins an optional script. Its groups are what it does, and its removal.
-var scriptOpening = regexp.MustCompile(
-	`^(?:--.*\n){0,8}-- What the ((?:.*\n--)+) As whom it runs(?:.*\n--)+ How to remove it:\n([^;]+;)`)
+// describedCode matches what a script says about the code that it installs. Its groups are the effect and the removal.
+var describedCode = regexp.MustCompile(`-- What the ((?:.*\n--)+?) As whom it runs(?:.*\n--)+? How to remove it:\n([^;]+;)`)
 
-// installOptionalScripts prints and runs the script of each command. It returns the removals that they begin with.
-func (r *guideReader) installOptionalScripts(commands string) (removal string) {
-	var scripts string
-	for command := range strings.Lines(commands) {
-		r.sh(3, command)
-		_, file, _ := strings.Cut(strings.TrimSpace(command), " > ")
-		script := r.sh(0, "cat "+file)
-		opening := scriptOpening.FindStringSubmatch(script)
-		if opening == nil {
-			r.t.Fatalf("%s does not begin with what it does, as whom it runs, and how to remove it", file)
-		}
-		for effect, only := range map[string]string{"REPLICA IDENTITY": "guard-tables.sql", "outbox": "guard-events.sql"} {
-			if strings.Contains(opening[1], effect) != (file == only) {
-				r.t.Errorf("%s: exactly %s must mention %q", file, only, effect)
-			}
-		}
-		scripts += script
-		removal += strings.ReplaceAll(opening[2], "-- ", "")
+// installOptionalScript prints and runs the script of a command. It returns the removals that the script begins with.
+func (r *guideReader) installOptionalScript(command string) (removal string) {
+	r.sh(3, command)
+	script := r.sh(0, "cat optional.sql")
+	opening, _, _ := strings.Cut(script, "\n\n")
+	var effects []string
+	for _, part := range describedCode.FindAllStringSubmatch(opening, -1) {
+		effects = append(effects, fmt.Sprint(strings.Contains(part[1], "outbox"), strings.Contains(part[1], "REPLICA IDENTITY")))
+		removal += strings.ReplaceAll(part[2], "-- ", "")
 	}
-	r.pg.Exec(scripts)
+	if strings.Join(effects, ", ") != "true false, false false, false true" {
+		r.t.Fatalf("the script must begin with the guard of events, the function and the guard of tables: %q", effects)
+	}
+	r.pg.Exec(script)
 	return removal
 }
 
+// setKeys edits a file as a reader does: it adds the keys to their sections, and replaces a list.
+func (r *guideReader) setKeys(name, keys string) {
+	var file, added map[string]any
+	r.must(yaml.Unmarshal([]byte(r.sh(0, "cat "+name)), &file))
+	r.must(yaml.Unmarshal([]byte(r.local(keys)), &added))
+	for key, value := range added {
+		if section, exists := file[key].(map[string]any); exists {
+			maps.Copy(section, value.(map[string]any))
+		} else {
+			file[key] = value
+		}
+	}
+	text, err := yaml.Marshal(file)
+	r.must(err)
+	r.write(name, string(text))
+}
+
+// commandsIn returns the commands of a block, each on one line.
+func commandsIn(block string) []string {
+	return strings.Split(strings.TrimSpace(strings.ReplaceAll(block, "\\\n", "")), "\n")
+}
+
 // startCIJob writes the files of a job that checks migrations.
-func startCIJob(t *testing.T, source, outbox string) *guideReader {
+func startCIJob(t *testing.T, tables, events, outbox string) *guideReader {
 	r := &guideReader{newDeveloper(t)}
 	r.write("schema.sql", r.blocks("docs/guide/tables.md", "#", "sql")[0]+r.blocks("docs/guide/outbox.md", "#", "sql")[0])
-	r.write("shop.yaml", productionFile(source, "outbox: [{table: public.outbox, columns: {payload: payload}"+outbox+"}]"))
+	events = productionFile(events, "outbox: [{table: public.outbox, columns: {payload: payload}"+outbox+"}]")
+	r.write("shop-events.yaml", strings.Replace(events, "name: shop", "name: shop-events", 1))
+	r.write("shop.yaml", productionFile(`, tables: [public.*, "!public.outbox"]`+tables, ""))
 	return r
 }
 
 func TestTheGuideChecksAMigrationInCI(t *testing.T) {
 	t.Parallel()
 	const page = "docs/guide/migrations.md"
-	r := startCIJob(t, ", tables: [public.*]", "")
+	r := startCIJob(t, "", ", tables: []", "")
 	r.write("next.sql", "CREATE TABLE notes (body text); ALTER TABLE customers DROP name")
 	report := r.sh(3, withWalrelayInPath+r.blocks(page, "#", "sh")[0], "column name of public.customers is dropped")
 	r.sees(r.blocks(page, "#", "text")[0], func() string { return report })
@@ -233,7 +259,7 @@ func TestTheGuideChecksAMigrationInCI(t *testing.T) {
 
 func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {
 	t.Parallel()
-	r := startCIJob(t, ", mode: polling", ", after: mark")
+	r := startCIJob(t, "", ", mode: polling", ", after: mark")
 	r.write("next.sql", "ALTER TABLE outbox RENAME payload TO contents")
 	r.sh(0, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0])
 }
@@ -241,7 +267,7 @@ func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {
 // The connector of dev has a checkpoint, but the next job has none, and would fail for a migration that is harmless.
 func TestTheGuidesJobFailsTheMigrationThatOutdatesTheFile(t *testing.T) {
 	t.Parallel()
-	r := startCIJob(t, ", columns: {public.customers: {exclude: [name]}, public.api_keys: {exclude: [value], gone: [value]}}", "")
+	r := startCIJob(t, ", columns: {public.customers: {exclude: [name]}, public.api_keys: {exclude: [value], gone: [value]}}", ", tables: []", "")
 	r.write("next.sql", `ALTER TABLE customers DROP name; ALTER TABLE outbox RENAME payload TO contents;
 CREATE TABLE api_tokens (n int PRIMARY KEY, key text); CREATE TABLE api_keys (id int PRIMARY KEY, value text)`)
 	report := r.sh(3, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0], "fails without a checkpoint",

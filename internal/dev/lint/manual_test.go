@@ -141,3 +141,23 @@ func TestAddressesInTheSourceWork(t *testing.T) {
 		t.Errorf("only %d addresses were found: does the pattern still match?", found)
 	}
 }
+
+func TestTheGuideReachesProductionInFewCommands(t *testing.T) {
+	const maxCommands = 15
+	var text string
+	for _, name := range []string{"docs/guide/install.md", "docs/guide/production.md"} {
+		data, err := fs.ReadFile(os.DirFS(mustRoot(t)), name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text += string(data)
+	}
+	text, _, _ = strings.Cut(text, "\n## Optional")
+	commands := 0
+	for _, block := range regexp.MustCompile("(?s)```(?:sh|sql)\n(.*?)```").FindAllStringSubmatch(text, -1) {
+		commands += len(regexp.MustCompile(`[^\\]\n|&&|; | \| `).FindAllString(block[1], -1))
+	}
+	if commands == 0 || commands > maxCommands {
+		t.Errorf("the guide has %d commands, limit is %d", commands, maxCommands)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"math/big"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -34,7 +35,11 @@ func (a Authority) Intermediate() Authority {
 
 // Issue returns a server's certificate with its chain. It has expired if validFor is negative.
 func (a Authority) Issue(host string, validFor time.Duration) tls.Certificate {
-	return a.sign(&x509.Certificate{DNSNames: []string{host}, NotAfter: time.Now().Add(validFor)})
+	template := &x509.Certificate{DNSNames: []string{host}, NotAfter: time.Now().Add(validFor)}
+	if ip := net.ParseIP(host); ip != nil {
+		template.IPAddresses = []net.IP{ip}
+	}
+	return a.sign(template)
 }
 
 func (a Authority) sign(template *x509.Certificate) tls.Certificate {
