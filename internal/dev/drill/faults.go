@@ -19,7 +19,7 @@ type fault struct {
 func (s *site) faults() []fault {
 	edit := func(from, to string) func() error {
 		return func() error {
-			return cmp.Or(s.sh(`sed -i "s/$1/$2/" shop.yaml`, from, to)(), s.restart("walrelay"))
+			return cmp.Or(s.sh(`sed -i "s/$1/$2/" shop*.yaml`, from, to)(), s.restart(events), s.restart(tables))
 		}
 	}
 	return []fault{
@@ -34,6 +34,7 @@ func (s *site) faults() []fault {
 			return steps(s.rotatePassword,
 				s.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'walrelay'"))
 		}, s.sh("cp vault/db-password secrets")},
+		{"the slots were lost", s.dropSlots, s.sh("walrelay recover -c shop-events.yaml shop.yaml --yes")},
 		{"the primary moved", s.movePrimary, edit(s.db["db1"].Addr(), s.db["db2"].Addr())},
 	}
 }
@@ -51,11 +52,19 @@ func (s *site) fillDisk() error {
 	})
 }
 
+// dropSlots does what a cluster manager does to slots that it does not know. The sale ensures that the gap has changes.
+func (s *site) dropSlots() error {
+	const logical = " FROM pg_replication_slots WHERE slot_type = 'logical';"
+	s.slotsLost = true
+	return s.await(time.Minute, s.sql("SELECT pg_terminate_backend(active_pid, 5000)"+logical+
+		"SELECT pg_drop_replication_slot(slot_name)"+logical+sales))
+}
+
 // movePrimary is a planned switchover: the standby receives all WAL before it is promoted.
 func (s *site) movePrimary() error {
 	err := s.await(3*time.Minute, func() error {
 		return cmp.Or(s.holds("db1", "state = 'streaming' FROM pg_stat_replication WHERE usename = 'postgres'"),
-			s.holds("db2", "synced AND NOT temporary FROM pg_replication_slots WHERE slot_name = 'walrelay_shop'"))
+			s.holds("db2", "count(*) = 2 FROM pg_replication_slots WHERE synced AND NOT temporary"))
 	})
 	if err != nil {
 		return fmt.Errorf("wait for the standby: %w", err)

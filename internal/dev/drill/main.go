@@ -19,15 +19,15 @@ import (
 const usage = `Play with bin/drill COMMAND:
   next                      break the next thing and start the clock
   alerts                    list the firing alerts
-  page [FILE.png]           print the status page as text, or save a screenshot (needs chromium)
+  page NAME [FILE.png]      print a connector's status page as text, or save a screenshot (needs chromium)
   understood TEXT           note your diagnosis and the time
   wait                      wait up to a minute for the repair to be noticed
   solve                     give up: reveal and repair this fault
   finish                    print the times, verify every record and remove everything
-  ps                        list the services: db1, db2, kafka, walrelay
+  ps                        list the services: db1, db2, kafka, and the connectors shop-events and shop
   start|restart|log NAME    start or restart a service, or print the end of its log
   sql db1|db2 STATEMENT     run SQL as the superuser
-  sh COMMAND                run a shell command on the servers' host. Its directory has shop.yaml, secrets/,
+  sh COMMAND                run a shell command on the servers' host. Its directory has shop*.yaml, secrets/,
                             the company's vault/ and the disks db1-wal/ and db2-wal/; walrelay is in PATH
 `
 
@@ -90,7 +90,7 @@ func serve(dir string) (err error) {
 		stop()
 		err = errors.Join(err, s.close())
 	}()
-	fmt.Println("Starting PostgreSQL, a standby, Kafka, walrelay and Prometheus.")
+	fmt.Println("Starting PostgreSQL, a standby, Kafka, two connectors and Prometheus.")
 	if err := steps(func() error { return os.Mkdir(s.path("control"), 0o700) }, s.open); err != nil {
 		return err
 	}
@@ -100,9 +100,9 @@ func serve(dir string) (err error) {
 		return err
 	}
 	context.AfterFunc(ctx, func() { listener.Close() })
-	fmt.Printf("Ready.\nstatus page  http://%s (token %s)\nalerts       http://%s/alerts\n"+
-		"runbook      docs/runbook.md\n%s",
-		s.admin, token, s.prometheus, usage)
+	fmt.Printf("Ready.\nstatus pages http://%s (events), http://%s (tables); token %s\n"+
+		"alerts       http://%s/alerts\nrunbook      docs/runbook.md\n%s",
+		s.connectors[events].admin, s.connectors[tables].admin, token, s.prometheus, usage)
 	for !g.finished {
 		conn, err := listener.Accept()
 		if err != nil {

@@ -41,41 +41,64 @@ CREATE INDEX ON outbox (id) WHERE published_at IS NULL;
 CREATE ROLE walrelay LOGIN REPLICATION;
 GRANT SELECT ON orders TO walrelay;
 GRANT SELECT, UPDATE ON outbox TO walrelay;
-CREATE PUBLICATION walrelay_shop FOR TABLE orders, outbox WITH (publish_via_partition_root = true)`
+CREATE PUBLICATION walrelay_shop FOR TABLE orders WITH (publish_via_partition_root = true);
+CREATE PUBLICATION walrelay_shop_events FOR TABLE outbox WITH (publish_via_partition_root = true)`
 	sales = `
 WITH o AS (INSERT INTO orders SELECT nextval('orders_id_seq'), 'ada@example.org'
   FROM generate_series(1, 20) RETURNING id)
 INSERT INTO outbox (aggregate_id, event_type, payload) SELECT id, 'placed', '{}' FROM o`
-	configuration = `name: shop
-source:
-  dsn: postgres://walrelay:${file:%s}@%s/postgres?sslmode=disable
-  publication-mode: existing
-  columns:
-    public.orders: {mask: {email: sha256}}
-outbox:
-  - {table: public.outbox, topic: shop.events, after: mark}
+	configuration = `name: %s
+defaults: 2
 replay: {retain-wal: 0}
 kafka: {brokers: [%q]}
 admin: {listen: %q, token: %s}
+source:
+  dsn: postgres://walrelay:${file:%s}@%s/postgres?sslmode=disable
+  publication-mode: existing
+`
+	eventsJob = `  tables: []
+outbox:
+  - {table: public.outbox, topic: shop.events, after: mark}
+`
+	tablesJob = `  tables: [public.orders]
+  columns:
+    public.orders: {mask: {email: sha256}}
 `
 	scraping = `global: {scrape_interval: 3s, evaluation_interval: 3s}
 rule_files: ["walrelay*.yaml"]
-scrape_configs: [{job_name: shop, authorization: {credentials: %s}, static_configs: [{targets: [%q]}]}]
+scrape_configs:
+  - job_name: walrelay
+    authorization: {credentials: %s}
+    static_configs:
+      - {targets: [%q], labels: {connector: shop-events}}
+      - {targets: [%q], labels: {connector: shop}}
 `
 )
 
+// The names of the connectors, and of their files and services.
+const (
+	events = "shop-events"
+	tables = "shop"
+)
+
+type connector struct {
+	admin   string // address
+	process *atomic.Pointer[child.Process]
+}
+
 // site is the production system of the drill.
 type site struct {
-	ctx               context.Context
-	dir               string
-	admin, prometheus string // addresses
-	db                map[string]*pgserver.Server
-	kafka             *kafkaserver.Cluster
-	connector         *atomic.Pointer[child.Process]
-	moved             atomic.Bool // db2 is the primary
-	stopSales         func()
-	background        sync.WaitGroup
-	cleanup           []func() error
+	ctx        context.Context
+	dir        string
+	prometheus string // address
+	db         map[string]*pgserver.Server
+	kafka      *kafkaserver.Cluster
+	connectors map[string]*connector
+	slotsLost  bool
+	moved      atomic.Bool // db2 is the primary
+	stopSales  func()
+	background sync.WaitGroup
+	cleanup    []func() error
 }
 
 func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
@@ -95,7 +118,7 @@ func (s *site) open() (err error) {
 		return err
 	}
 	s.cleanup = append(s.cleanup, s.kafka.Close)
-	return steps(s.startDatabases, s.startConnector, s.startPrometheus, s.startSales)
+	return steps(s.startDatabases, s.startConnectors, s.startPrometheus, s.startSales)
 }
 
 // close removes everything. s.ctx must have ended.
@@ -139,16 +162,21 @@ func (s *site) mountWAL(name string) error {
 		func() error { return db.Restart(s.ctx, nil) })
 }
 
-func (s *site) startConnector() (err error) {
-	if s.admin, err = freeAddress(); err != nil {
+func (s *site) startConnectors() error {
+	if err := steps(s.rotatePassword, s.sh("cp -r vault secrets")); err != nil {
 		return err
 	}
-	text := fmt.Sprintf(configuration,
-		s.path("secrets/db-password"), s.db["db1"].Addr(), s.kafka.Brokers()[0], s.admin, token)
-	if err := steps(s.write("shop.yaml", text), s.rotatePassword, s.sh("cp -r vault secrets")); err != nil {
-		return err
+	s.connectors = map[string]*connector{}
+	for name, job := range map[string]string{events: eventsJob, tables: tablesJob} {
+		admin, err := freeAddress()
+		text := fmt.Sprintf(configuration,
+			name, s.kafka.Brokers()[0], admin, token, s.path("secrets/db-password"), s.db["db1"].Addr())
+		if err := cmp.Or(err, s.write(name+".yaml", text+job)()); err != nil {
+			return err
+		}
+		command := fmt.Sprintf("walrelay run -c %s.yaml --log-format console >>%[1]s.log 2>&1", name)
+		s.connectors[name] = &connector{admin, s.supervise(command)}
 	}
-	s.connector = s.supervise("walrelay run -c shop.yaml --log-format console >>walrelay.log 2>&1")
 	return s.await(3*time.Minute, s.healthy)
 }
 
@@ -167,7 +195,8 @@ func (s *site) startPrometheus() (err error) {
 		}
 	}
 	s.prometheus, err = freeAddress()
-	if err := cmp.Or(err, s.write("prometheus/config.yaml", fmt.Sprintf(scraping, token, s.admin))()); err != nil {
+	text := fmt.Sprintf(scraping, token, s.connectors[events].admin, s.connectors[tables].admin)
+	if err := cmp.Or(err, s.write("prometheus/config.yaml", text)()); err != nil {
 		return err
 	}
 	s.supervise("prometheus --config.file prometheus/config.yaml --storage.tsdb.path prometheus/data " +
@@ -264,18 +293,23 @@ func (s *site) holds(db, condition string) error {
 	return nil
 }
 
-// healthy returns an error unless the connector reports no trouble and events arrive.
+// healthy returns an error unless both connectors report no trouble and events arrive.
 func (s *site) healthy() error {
+	return cmp.Or(s.streams(events), s.streams(tables),
+		s.holds(s.primary(), "count(*) <= 60 FROM outbox WHERE published_at IS NULL"))
+}
+
+func (s *site) streams(name string) error {
 	var status struct {
 		Phase              string
 		Problems, Warnings []string
 		SetAside           []any `json:"set_aside"`
 	}
-	err := get(s.admin+"/status", &status)
+	err := get(s.connectors[name].admin+"/status", &status)
 	if status.Phase != "streaming" || len(status.Problems)+len(status.Warnings)+len(status.SetAside) > 0 {
-		return cmp.Or(err, fmt.Errorf("the connector reports %+v", status))
+		return cmp.Or(err, fmt.Errorf("%s reports %+v", name, status))
 	}
-	return s.holds(s.primary(), "count(*) <= 60 FROM outbox WHERE published_at IS NULL")
+	return nil
 }
 
 // await retries check, and returns its last error.

@@ -14,6 +14,7 @@ import (
 )
 
 // verify stops the load and checks that each order has exactly one change and one event, and no clear address.
+// After a lost slot, a row that was read may stand for its change.
 func (s *site) verify() (report string, err error) {
 	s.stopSales()
 	if err := s.await(time.Minute, func() error {
@@ -25,13 +26,17 @@ func (s *site) verify() (report string, err error) {
 	if err != nil {
 		return "", err
 	}
-	counts, leaked, err := s.consume()
+	read := map[string]bool{}
+	counts, leaked, err := s.consume(read)
 	if err != nil {
 		return "", err
 	}
 	ids, lost, doubled := strings.Fields(rows), 0, 0
 	for _, id := range ids {
 		for _, key := range []string{`shop.public.orders {"id":` + id + "}", "shop.events " + id} {
+			if s.slotsLost && read[key] {
+				counts[key] = max(counts[key], 1)
+			}
 			lost, doubled = lost+max(1-counts[key], 0), doubled+max(counts[key]-1, 0)
 			delete(counts, key)
 		}
@@ -45,8 +50,8 @@ func (s *site) verify() (report string, err error) {
 }
 
 // consume counts committed records by topic and key, until none arrives for a while. Snapshot rows repeat changes on
-// purpose, so they do not count.
-func (s *site) consume() (counts map[string]int, leaked int, err error) {
+// purpose, so it only adds them to read.
+func (s *site) consume(read map[string]bool) (counts map[string]int, leaked int, err error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.kafka.Brokers()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeTopics("shop.public.orders", "shop.events"))
 	if err != nil {
@@ -60,6 +65,8 @@ func (s *site) consume() (counts map[string]int, leaked int, err error) {
 		for r := range fetches.RecordsAll() {
 			if leaked += bytes.Count(r.Value, []byte("@example.org")); !bytes.Contains(r.Value, []byte(`"op":"r"`)) {
 				counts[r.Topic+" "+string(r.Key)]++
+			} else {
+				read[r.Topic+" "+string(r.Key)] = true
 			}
 		}
 		if err = fetches.Err(); errors.Is(err, context.DeadlineExceeded) {
