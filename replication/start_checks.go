@@ -54,7 +54,7 @@ type Facts struct {
 	AnchorFound bool
 	// AnchorLost means that the anchor slot exists, but PostgreSQL has invalidated it.
 	AnchorLost bool
-	// ResetKeepsEvents means that a first start sends exactly the pending rows of every outbox.
+	// ResetKeepsEvents means that a first start sends exactly the pending rows of every outbox. No check uses it.
 	ResetKeepsEvents bool
 
 	// Claims are the owners of the database's publications.

@@ -78,16 +78,16 @@ func TestVerifyStart(t *testing.T) {
 		{"two_phase", with(healthy(), func(f *Facts) { f.Slot.TwoPhase = true }), "two_phase"},
 		{"temporary", with(healthy(), func(f *Facts) { f.Slot.Temporary = true }), "temporary"},
 		{"lost WAL", with(healthy(), func(f *Facts) { f.Slot.WALStatus, f.Slot.Invalidation = "lost", "wal_removed" }),
-			"is lost|wal_removed|committed after 0/4000|retains this LSN: walrelay checkpoint set -c FILE --lsn 0/4000|walrelay reset -c FILE|max_slot_wal_keep_size"},
+			"is lost|wal_removed|committed after 0/4000|walrelay recover -c FILE|max_slot_wal_keep_size"},
 		{"lost WAL of a slot without a checkpoint", with(adopted(), func(f *Facts) { f.Slot.WALStatus = "lost" }), "is lost|slot drop -c FILE, then start again"},
-		{"the slot is gone", with(healthy(), func(f *Facts) { f.SlotFound = false }), "walrelay_shop|does not exist|0/4000|_walrelay.shop|checkpoint set -c FILE --lsn 0/4000"},
+		{"the slot is gone", with(healthy(), func(f *Facts) { f.SlotFound = false }), "walrelay_shop|does not exist|0/4000|_walrelay.shop|walrelay recover -c FILE"},
 		{"another cluster", with(healthy(), func(f *Facts) { f.Database.SystemID = "7002" }), "7001|7002|--accept-source"},
 		{"an unknown cluster", with(healthy(), func(f *Facts) { f.Database.SystemID = "" }), "7001|unknown"},
 		{"another database", with(healthy(), func(f *Facts) { f.Database.Name, f.Slot.Database = "x", "x" }), `"shop"|"x"|--accept-source`},
 		{"a slot without publication", with(adopted(), func(f *Facts) { f.PublicationFound = false }),
 			"cannot be used with a publication created after it|walrelay slot drop -c FILE|publications are created first"},
 		{"the same, existing", with(adopted(), func(f *Facts) { f.PublicationFound, f.Managed = false, false }), "cannot be used with a publication created after it|CREATE PUBLICATION"},
-		{"the publication was dropped", with(healthy(), func(f *Facts) { f.PublicationFound = false }), "was dropped|walrelay reset -c FILE"},
+		{"the publication was dropped", with(healthy(), func(f *Facts) { f.PublicationFound = false }), "was dropped|walrelay recover -c FILE"},
 		{"no slot and no publication, existing", with(first(), func(f *Facts) { f.Managed = false }), "does not exist|CREATE PUBLICATION"},
 		{"a publication made after the slot", with(adopted(), func(f *Facts) { f.Order = OrderSlotFirst }), "is older than publication|0/3000|slot drop"},
 		{"with a checkpoint the horizon counts", with(healthy(), func(f *Facts) { f.Order = OrderSlotFirst }), ""},
@@ -112,7 +112,7 @@ func TestVerifyResume(t *testing.T) {
 		{"the server's WAL ends at the checkpoint", with(healthy(), func(f *Facts) { f.Database.WALEnd = 0x4000 }), ""},
 		{"an adopted slot has nothing to be past of", adopted(), ""},
 		{"the slot is past the checkpoint", with(healthy(), func(f *Facts) { f.Slot.ConfirmedFlush = 0x4010 }),
-			"walrelay_shop|0/4010|16 bytes past|0/4000|Kafka has lost|may be missing|walrelay checkpoint set -c FILE --lsn 0/4010|sent twice"},
+			"walrelay_shop|0/4010|16 bytes past|0/4000|Kafka has lost|may be missing|walrelay recover -c FILE"},
 		{"the server lost commits", with(healthy(), func(f *Facts) { f.Database.WALEnd = 0x3FF0 }),
 			"server's WAL is behind the checkpoint|0/3FF0|0/4000|timeline 1|16 bytes|checkpoint set -c FILE --lsn 0/3000"},
 		{"a standby that is replaying", with(healthy(), func(f *Facts) { f.Database.WALEnd, f.Database.InRecovery = 0x3FF0, true }),
@@ -227,33 +227,16 @@ func TestForkedBefore(t *testing.T) {
 	}
 }
 
-func TestNoRemedyOffersALostAnchorSlot(t *testing.T) {
+// reset would send kept events again, and only recover finds out whether the anchor slot has the WAL.
+func TestALostSlotHasOneRemedy(t *testing.T) {
 	for name, damage := range map[string]func(*Facts){
 		"lost":     func(f *Facts) { f.Slot.WALStatus = "lost" },
 		"dropped":  func(f *Facts) { f.SlotFound = false },
 		"advanced": func(f *Facts) { f.Slot.ConfirmedFlush = 0x4010 },
 	} {
-		for _, lost := range []bool{false, true} {
-			f := with(healthy(), damage)
-			f.AnchorLost = lost
-			r, ok := errors.AsType[*checkpoint.Refusal](VerifyResume(f))
-			if !ok || strings.Contains(r.Remedy, "from the anchor slot") == lost || !strings.Contains(r.Remedy, "the gap") {
-				t.Errorf("slot %s, anchor slot lost: %t: %v", name, lost, r)
-			}
-		}
-	}
-}
-
-func TestALostSlotLeadsToARepairOfTheOutboxesThatCannotBeginAgain(t *testing.T) {
-	for _, keeps := range []bool{false, true} {
-		f := with(healthy(), func(f *Facts) { f.Slot.WALStatus, f.ResetKeepsEvents = "lost", keeps })
-		f.Checkpoint.Members = map[string]checkpoint.Member{"public.t": {OID: 1, Outbox: true}}
-		r, ok := errors.AsType[*checkpoint.Refusal](VerifyResume(f))
-		if !ok {
-			t.Fatal("the start is not refused")
-		}
-		if strings.Contains(r.Remedy, "--repair --table public.t") == keeps || strings.Contains(r.Remedy, "walrelay reset") {
-			t.Errorf("reset keeps the events: %t: %v", keeps, r)
+		r, ok := errors.AsType[*checkpoint.Refusal](VerifyResume(with(healthy(), damage)))
+		if !ok || !strings.Contains(r.Remedy, "walrelay recover") || strings.Count(r.Remedy, "walrelay ") != 1 {
+			t.Errorf("slot %s: %v", name, r)
 		}
 	}
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -110,6 +111,7 @@ func builtProblems() []problem.Problem {
 		},
 		relay.SlotProblems(replication.Slot{Name: "walrelay_shop", WALStatus: "unreserved"}),
 		stalled.Problems(), waitingPayment("pay-1042"), reloads.warnings(), anchor.Bloat{Held: 48000}.Problems(),
+		gapstate.State{Losses: []string{"the server has lost commits that are in Kafka, from LSN 0/1A2B3C8 to 0/1A2C000"}}.Problems(),
 		undelivered.Ledger{"public.outbox": {Count: 2}}.Problems(),
 		audit.Problems([]audit.TableStatus{
 			{Table: "public.orders", Differences: map[string]int64{"missing": 2}, Advice: repair, Summary: "differs: missing 2; " + repair},

@@ -95,7 +95,7 @@ func TestEverythingSet(t *testing.T) {
 			Skip:              []string{"truncate"},
 			SkipUnchanged:     map[string]Unchanged{"public.users": {Ignore: []string{"last_seen_at"}}},
 			DroppedPartitions: map[string]string{"public.users": "keep"}, DetachedPartitions: DetachedIgnore,
-			MaxRetainedWAL: 50 << 30, Hold: Duration(time.Hour), SpoolLimit: 1 << 30, CatchUp: CatchUp{Readers: 4},
+			MaxRetainedWAL: 50 << 30, Hold: Duration(time.Hour), OnLostSlot: OnLostSlotRecover, SpoolLimit: 1 << 30, CatchUp: CatchUp{Readers: 4},
 			Mode: ModeWAL, PollInterval: Duration(250 * time.Millisecond), PrimaryDSN: NewDSN("postgres://u:s3cr3t-primary@primary/shop"),
 		},
 		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8, OldRecords: oldRecordsRepair},

@@ -11,6 +11,7 @@ import (
 const notPortable = `source.dsn source.primary-dsn source.host source.port source.user source.password source.database
 source.sslmode source.password-command source.iam source.heartbeat-query source.slot source.publication
 source.publication-mode source.toast-memory source.max-retained-wal source.hold source.spool-limit source.catch-up
+source.on-lost-slot
 source.poll-interval snapshot.dsn snapshot.chunk-rows snapshot.chunk-bytes snapshot.readers snapshot.max-rate
 snapshot.priority snapshot.order topics.replication-factor topics.create topics.overrides.*.replication-factor
 format.schema-registry.url format.schema-registry.region format.schema-registry.registry format.schema-registry.username

@@ -1,8 +1,6 @@
 package connector
 
 import (
-	"slices"
-
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -16,9 +14,4 @@ func (s Spec) SendsOnlyPending(table string) bool {
 	after := s.After.Of(table)
 	skipsMarked := after == outbox.Mark && glob.Value(s.Snapshot.Outbox, table) == plan.BacklogPending
 	return skipsMarked || after == outbox.Delete
-}
-
-// ResetKeepsEvents reports whether SendsOnlyPending holds for every outbox entry.
-func (s Spec) ResetKeepsEvents() bool {
-	return !slices.ContainsFunc(s.Publications.Outbox, func(entry string) bool { return !s.SendsOnlyPending(entry) })
 }

@@ -110,7 +110,7 @@ func (s *session) readFacts(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	f.AnchorFound, f.ResetKeepsEvents = found, s.o.ResetKeepsEvents()
+	f.AnchorFound = found
 	f.AnchorLost = anchor.Invalidation != "" || anchor.WALStatus == "lost"
 	if s.store == nil {
 		return nil // a DryRun without Kafka

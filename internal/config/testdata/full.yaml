@@ -20,6 +20,7 @@ source:
   detached-partitions: ignore
   max-retained-wal: 50GiB
   hold: 1h
+  on-lost-slot: recover
   spool-limit: 1GiB
   catch-up: {readers: 4}
   mode: wal
