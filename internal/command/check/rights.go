@@ -39,9 +39,11 @@ SELECT json_object_agg(pubname, pg_catalog.pg_get_userbyid(pubowner)) FROM pg_ca
 	return nil
 }
 
-// lacksPublications reports whether a first start would have to create a managed publication.
+// lacksPublications reports whether a first start, or a recovery, would have to create a managed publication.
 func (d *database) lacksPublications() bool {
-	if !d.facts.Managed || d.facts.SlotFound {
+	needsRecovery := !d.facts.PublicationFound && !d.facts.Checkpoint.IsZero()
+	keepsSlot := d.facts.SlotFound && !needsRecovery
+	if !d.facts.Managed || keepsSlot {
 		return false
 	}
 	return slices.ContainsFunc(d.o.ManagedNames(), func(name string) bool {

@@ -47,7 +47,16 @@ func (c *scenario) runRemedy(refusal string, n int) {
 	c.mustSet("--lsn", lsns[n][1])
 }
 
-// The slot was advanced externally. Both remedies in the error work.
+// mustRecover follows a refusal that advises recover.
+func (c *scenario) mustRecover(refusal string) {
+	c.t.Helper()
+	code, out, stderr := c.command("recover", "--yes")
+	if code != 0 || !strings.Contains(refusal, "walrelay recover -c") {
+		c.t.Fatalf("recover: exit code %d, %s%s\nafter the refusal: %s", code, out, stderr, refusal)
+	}
+}
+
+// The slot was advanced externally. The checkpoint can be set to the slot, or the slot to the checkpoint.
 func TestCheckpointSetRepairsAnExternallyAdvancedSlot(t *testing.T) {
 	t.Parallel()
 	for i, tt := range []struct {
@@ -65,7 +74,8 @@ func TestCheckpointSetRepairsAnExternallyAdvancedSlot(t *testing.T) {
 			c.stop()
 			c.pg.Exec("INSERT INTO t VALUES (2)")
 			c.pg.Exec("SELECT pg_replication_slot_advance($1, pg_current_wal_lsn())", "walrelay_"+c.name)
-			c.runRemedy(c.startRefused("past the checkpoint"), i)
+			positions := regexp.MustCompile(`up to (\S+), .* past the checkpoint at (\S+):`)
+			c.mustSet("--lsn", positions.FindStringSubmatch(c.startRefused("past the checkpoint"))[1+i])
 			c.pg.Exec("INSERT INTO t VALUES (3)")
 			c.start()
 			c.wantKeys(tt.want...)
@@ -94,7 +104,7 @@ func TestCheckpointSetRecreatesADroppedSlot(t *testing.T) {
 		t.Fatal("the checkpoint is not in the middle of a transaction")
 	}
 	failover := harness.DefaultMajor(t) >= 17
-	c.runRemedy(c.startRefused("does not exist"), 0)
+	c.mustRecover(c.startRefused("does not exist"))
 	if failover {
 		c.pg.WaitValue("t", "SELECT failover FROM pg_replication_slots WHERE slot_name = $1", "walrelay_"+c.name)
 	}
@@ -154,7 +164,8 @@ func TestCheckpointSetKeepsThePlaceInATransaction(t *testing.T) {
 	stays(at.Cut.CommitLSN)
 	// Accept a gap that contains no commit.
 	c.pg.Exec("SELECT pg_replication_slot_advance($1, $2)", slot, within.String())
-	c.runRemedy(c.startRefused("past the checkpoint"), 0)
+	c.startRefused("past the checkpoint")
+	c.mustSet("--lsn", c.pg.Value("SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = $1", slot))
 	c.start()
 	var ids []int
 	for id := range 50 {

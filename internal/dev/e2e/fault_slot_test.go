@@ -159,7 +159,7 @@ func TestARecreatedSlotIsRefused(t *testing.T) {
 	b.pg.Exec(`SELECT pg_drop_replication_slot($1)`, b.slot())
 	b.pg.Exec(`INSERT INTO t SELECT generate_series(11, 20)`)
 	b.pg.Exec(`SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, b.slot())
-	texts := []string{b.slot(), b.confirmed().String(), position.String(), "may be missing", "walrelay checkpoint set"}
+	texts := []string{b.slot(), b.confirmed().String(), position.String(), "may be missing", "walrelay recover"}
 	b.expectRefusal(b.start(), texts...)
 	b.pg.Exec(`INSERT INTO t VALUES (21)`)
 	b.expectRefusal(b.start(), texts...)

@@ -126,13 +126,8 @@ func TestTheStepsThatSlotDropPrintsContinueTheConnector(t *testing.T) {
 			u.pg.Exec("ALTER ROLE " + u.role + " " + attribute)
 			out := u.sh(0, "walrelay slot drop -c c.yaml --yes 2>&1")
 			u.pg.Exec("INSERT INTO orders VALUES (2)")
-			for _, statement := range regexp.MustCompile(`(?m)^  [A-Z].*;$`).FindAllString(out, -1) {
-				u.pg.Exec(statement)
-			}
-			commands := regexp.MustCompile(`walrelay (checkpoint|verify) .*`).FindAllString(out, -1)
-			u.sh(0, commands[0]+" --yes")
-			waitStreaming(harness.Start(t, nil, "run", "-c", u.dir+"/c.yaml"))
-			u.sh(0, commands[1], "public.orders: ")
+			u.sh(0, regexp.MustCompile(`walrelay recover .*`).FindString(out)+" --yes")
+			u.sh(0, catchUpCommand)
 			u.sh(0, "walrelay tail -c c.yaml orders", `{"id":2}`)
 		})
 	}

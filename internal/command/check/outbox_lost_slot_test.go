@@ -1,0 +1,43 @@
+package check
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/outbox"
+)
+
+func TestEachRiskOfALostSlotHasItsRemedy(t *testing.T) {
+	for _, tt := range []struct {
+		name                string
+		table               outbox.Table
+		emptied, marksProve bool
+		want, unwanted      string
+	}{
+		{name: "rows are deleted at once", emptied: true, marksProve: true, want: "after: delete", unwanted: "created_at"},
+		{name: "no time and no marks", want: "created_at", unwanted: "after: delete"},
+		{name: "no key", table: outbox.Table{Created: "created_at"}, want: "primary key", unwanted: "created_at"},
+		{
+			name: "random ids", table: outbox.Table{Order: outbox.Order{Primary: []string{"id"}, Columns: []string{"id"}}},
+			want: "aggregate_seq", unwanted: "primary key",
+		},
+	} {
+		var remedies string
+		for _, risk := range lostSlotRisks(&tt.table, tt.emptied, tt.marksProve) {
+			remedies += risk.remedy + "\n"
+		}
+		if !strings.Contains(remedies, tt.want) || strings.Contains(remedies, tt.unwanted) {
+			t.Errorf("%s: want %q without %q in:\n%s", tt.name, tt.want, tt.unwanted, remedies)
+		}
+	}
+}
+
+func TestARiskOfALostSlotIsAWarningOnlyWithTheKey(t *testing.T) {
+	for recovers, status := range map[bool]string{false: OK, true: Warning} {
+		var o Options
+		o.Messages, o.RecoversSlot = true, recovers
+		if report := checkMessages(o); len(report) != 1 || report.Count(status) != 1 {
+			t.Errorf("with the key: %t: %+v, want one finding that is %s", recovers, report, status)
+		}
+	}
+}
