@@ -42,6 +42,8 @@ func FindKept(
 			kept[t.OID] = stored.KeptBelow
 		} else if streamed && allRead {
 			kept[t.OID] = next
+		} else if cp.Tables[t.OID].Unpublished == BeginsSelected { // the bound was one of another cluster
+			kept[t.OID] = next
 		}
 	}
 	return kept, nil

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -24,6 +25,7 @@ type Order struct {
 	// Nullable lists the columns that would improve the order if they were NOT NULL.
 	Nullable []string
 	Sequence Sequence
+	Serial   bool // the server draws Lead for one row after another; see ReadSerial
 
 	notNull []string
 }
@@ -105,16 +107,31 @@ func (o Order) Allows(begun []string) bool {
 	return begun != nil && o.Primary != nil
 }
 
-// HasRowNumber reports whether Lead is a number that grows with each row.
-func (o Order) HasRowNumber() bool { return o.Sequence.rowNumber }
+// ReadSerial sets Order.Serial. A session with a cache, or an application, may draw its numbers in blocks.
+func (t *Table) ReadSerial(ctx context.Context, conn *replication.Conn) error {
+	if !t.Order.Sequence.rowNumber {
+		return nil
+	}
+	err := conn.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM pg_catalog.pg_sequence WHERE seqincrement = 1 AND seqcache = 1 AND seqrelid IN (
+  SELECT objid FROM pg_catalog.pg_depend WHERE refobjid = a.attrelid AND refobjsubid = a.attnum AND deptype = 'i'
+   UNION
+  SELECT refobjid FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_attrdef f ON (f.tableoid, f.oid) = (d.classid, d.objid)
+   WHERE adrelid = a.attrelid AND adnum = a.attnum))
+  FROM pg_catalog.pg_attribute a WHERE attrelid = $1 AND attname = $2`, t.OID, t.Order.Lead).Scan(&t.Order.Serial)
+	if err != nil {
+		return fmt.Errorf("look up the sequence of %s: %w", t, err)
+	}
+	return nil
+}
 
 // Explain says in which order rows are sent if the order of their commits is gone. certain reports whether that keeps
-// the events of an aggregate in order.
+// the events of an aggregate in order. Call ReadSerial first.
 func (o Order) Explain() (text string, certain bool) {
 	switch s := o.Sequence; {
 	case s.Certain && slices.Contains(o.notNull, s.Column):
 		return fmt.Sprintf("column %q keeps the events of each aggregate in order", s.Column), true
-	case s.rowNumber:
+	case o.Serial:
 		return fmt.Sprintf("column %q keeps the events of an aggregate in order, if the application locks the "+
 			"aggregate before its insert", o.Lead), true
 	case o.Lead != "":

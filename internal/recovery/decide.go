@@ -74,6 +74,8 @@ type Decision struct {
 	LostCommits bool
 	// SlotIsNew means that the slot works, but begins after the WAL that the server and the topics have in common.
 	SlotIsNew bool
+	// BeforeCut means that such a slot would send a partly delivered transaction again, because somebody has advanced it.
+	BeforeCut bool
 	// SameServer means that the server has run since the checkpoint. Any other one may be a copy.
 	SameServer bool
 }
@@ -93,6 +95,7 @@ func Decide(f Facts) Decision {
 	mayBeNew := d.Restored && d.Fork != f.Replayed && f.Anchor.Name == ""
 	intact := reaches(f.Slot) && !mayBeNew
 	d.SlotIsNew = works(f.Slot) && !intact
+	d.BeforeCut = d.SlotIsNew && !d.Foreign && !d.LostCommits && f.Slot.ConfirmedFlush <= f.Checkpoint.Position.Cut.CommitLSN
 	d.Cause = causeOf(f, d)
 
 	switch walIsShort := f.Database.WALEnd < f.Checkpoint.Position.LSN; {
@@ -106,7 +109,7 @@ func Decide(f Facts) Decision {
 		d.Way = Nothing
 	case reaches(f.Anchor) && !d.Restored:
 		d.Way = FromAnchor
-	case d.SlotIsNew && !f.SlotLacksTables && !f.SlotMayRepeat:
+	case d.SlotIsNew && !d.BeforeCut && !f.SlotLacksTables && !f.SlotMayRepeat:
 		d.Way = KeepSlot
 	default:
 		d.Way = NewSlot

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -19,6 +20,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/internal/verify"
+	"github.com/walrelay/walrelay/replication"
 )
 
 // gap is what separates the topics from the server: WAL that no slot has, or commits that the server has lost.
@@ -67,8 +69,31 @@ func (s *session) inspectGap(ctx context.Context, mustJudge func(table string) b
 	return nil
 }
 
+// outboxes lists the outbox tables that may have events in the gap.
+func (s *session) outboxes() []string { return append(advise.Outboxes(s.Live), s.newOutboxes...) }
+
+// findNewOutboxes finds the tables that have joined a pattern in the gap, and whose rows a start would skip.
+func (s *session) findNewOutboxes(selected []replication.Table) {
+	entries := map[string]string{}
+	for _, pattern := range s.o.Snapshot.Outboxes {
+		entries[pattern] = pattern
+	}
+	begun, known := map[string]bool{}, map[uint32]bool{}
+	for _, name := range advise.Outboxes(s.Live) {
+		entry, hasEntry := glob.Lookup(entries, name)
+		begun[entry], known[s.Live.Members[name].OID] = hasEntry, !s.decision.Foreign
+	}
+	for _, t := range selected {
+		name := t.String()
+		_, isMember := s.Live.Members[name]
+		if !isMember && !known[t.OID] && begun[glob.Value(entries, name)] && !s.o.Snapshot.ReadsOutbox(name) {
+			s.newOutboxes = append(s.newOutboxes, name)
+		}
+	}
+}
+
 func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table string) bool) (err error) {
-	g, d, names := s.gap, s.decision, advise.Outboxes(s.Live)
+	g, d, names := s.gap, s.decision, s.outboxes()
 	if len(names) == 0 {
 		return nil
 	}
@@ -116,7 +141,7 @@ func (s *session) inspectOutbox(ctx context.Context, o unsent.Options, found *ou
 	if err != nil || !s.gap.skipsWAL {
 		return err
 	}
-	sign, err := found.search.Purged()
+	sign, err := found.search.Purged(ctx)
 	if err != nil {
 		return err
 	}

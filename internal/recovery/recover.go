@@ -25,8 +25,8 @@ const keptRecoveries = 5
 
 // Starter does the parts of the connector's start that a recovery needs. cp stands for the stored checkpoint.
 type Starter interface {
-	// Check returns the tables that a start would set aside, or its refusal. It changes nothing.
-	Check(ctx context.Context, cp checkpoint.Checkpoint) ([]survey.SetAside, error)
+	// Check returns the tables that a start would capture or set aside, or its refusal. It changes nothing.
+	Check(ctx context.Context, cp checkpoint.Checkpoint) (survey.Preview, error)
 	// Publish makes the managed publications match the configuration.
 	Publish(ctx context.Context, cp checkpoint.Checkpoint) error
 }
@@ -152,9 +152,13 @@ func (p *Plan) verifyRights(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	aside, err := p.o.Starter.Check(ctx, cp)
-	for _, a := range aside {
-		if slices.Contains(unpublished, a.Table) || slices.Contains(advise.Outboxes(s.Live), a.Table) {
+	preview, err := p.o.Starter.Check(ctx, cp)
+	if s.findNewOutboxes(preview.Tables); len(s.newOutboxes) > 0 { // they must be published before the slot begins
+		s.facts.SlotLacksTables = true
+		s.decision = Decide(s.facts)
+	}
+	for _, a := range preview.SetAside {
+		if slices.Contains(unpublished, a.Table) || slices.Contains(s.outboxes(), a.Table) {
 			err = errors.Join(err, &checkpoint.Refusal{
 				What: fmt.Sprintf("table %s cannot be captured: %s", a.Table, a.Reason), Remedy: a.Remedy,
 			})

@@ -40,10 +40,11 @@ type session struct {
 	stream   *replication.Stream // holds the slot; may be nil
 	producer *kafka.Producer
 
-	facts    Facts
-	decision Decision // zero without a checkpoint
-	tooNew   []string // the publications that are missing, or newer than the slot
-	gap      *gap     // nil unless WAL is skipped by necessity, or commits are lost
+	facts       Facts
+	decision    Decision // zero without a checkpoint
+	tooNew      []string // the publications that are missing, or newer than the slot
+	newOutboxes []string // see findNewOutboxes
+	gap         *gap     // nil unless WAL is skipped by necessity, or commits are lost
 }
 
 // open connects to both sides. The caller closes the session, also after an error.

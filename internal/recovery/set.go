@@ -164,7 +164,7 @@ func (s *session) move(
 	}
 	var err error
 	asked := to
-	m.newSlot = d.SlotIsNew && to == slot.ConfirmedFlush // nothing is skipped on purpose
+	m.newSlot = d.SlotIsNew && !d.BeforeCut && to == slot.ConfirmedFlush // nothing is skipped on purpose
 	switch {
 	case m.foreign && !m.replace, m.newSlot:
 		// LSNs of different clusters are not comparable, and a slot has nothing before its own position.

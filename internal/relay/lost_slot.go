@@ -106,11 +106,10 @@ func (r *Relay) recoverSlot(ctx context.Context, o recovery.Options, here checkp
 type Starter struct{ Options Options }
 
 // Check implements recovery.Starter.
-func (st Starter) Check(ctx context.Context, cp checkpoint.Checkpoint) (aside []survey.SetAside, err error) {
-	err = st.withSession(ctx, cp, func(s *session) error {
+func (st Starter) Check(ctx context.Context, cp checkpoint.Checkpoint) (preview survey.Preview, err error) {
+	err = st.withSession(ctx, cp, func(s *session) (err error) {
 		trial := DryRun{Options: st.Options, store: s.store}
-		preview, err := trial.Tables(ctx, s.conn, s.facts)
-		aside = preview.SetAside
+		preview, err = trial.Tables(ctx, s.conn, s.facts)
 		if s.o.Existing && !s.facts.PublicationFound {
 			return errors.Join(err, advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("publication %q does not exist", s.facts.Publication),
@@ -118,7 +117,7 @@ func (st Starter) Check(ctx context.Context, cp checkpoint.Checkpoint) (aside []
 		}
 		return err
 	})
-	return aside, err
+	return preview, err
 }
 
 // Publish implements recovery.Starter.

@@ -16,6 +16,9 @@ func (c *outboxes) checkLostSlot(ctx context.Context, t *outbox.Table) error {
 	if c.o.Polling {
 		return nil
 	}
+	if err := t.ReadSerial(ctx, c.conn); err != nil {
+		return err
+	}
 	var emptied bool
 	if t.After != outbox.Delete {
 		err := c.conn.QueryRow(ctx, `

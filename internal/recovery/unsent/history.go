@@ -36,8 +36,10 @@ func (s *Search) readHistory(ctx context.Context) (err error) {
 		h.lastSent = time.Now()
 	}
 	h.skippedUntil, h.entriesSince = state.Skipped, entriesSince(state, s.o.Router, h.lastSent)
-	if !s.o.Snapshot.ReadsOutbox(s.Name) {
-		h.skippedUntil = latest(h.skippedUntil, cmp.Or(member.Began.At, h.lastSent))
+	if began := cmp.Or(member.Began.At, h.lastSent); !s.o.Snapshot.ReadsOutbox(s.Name) {
+		h.skippedUntil = latest(h.skippedUntil, began)
+	} else if glob.Value(s.o.Snapshot.Outbox, s.Name) != plan.BacklogAll {
+		h.began = began
 	}
 	h.skipsMarked = s.Table.After != outbox.Keep || glob.Value(s.o.Router.Extras.SkipsMarked, s.Name)
 	h.mayBeRestored = s.o.MayBeRestored
@@ -80,7 +82,7 @@ func (s *Search) pendingSQL(ctx context.Context, member checkpoint.Member) (stri
 	if err != nil || doubt != nil || !wasMarked || keptAreUnknown {
 		return "false", err
 	}
-	s.markedTo = cp.After.Done.CommitLSN
+	s.markedTo, s.history.hasKept = cp.After.Done.CommitLSN, marks.KeptBelow != 0
 	s.history.allMarked = !cp.After.Done.Before(cp.Position.Next()) && len(marks.Rows) == 0
 	if s.o.Fork != 0 {
 		s.markedTo, s.history.allMarked = min(s.markedTo, s.o.Fork), false

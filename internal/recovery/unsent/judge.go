@@ -48,10 +48,10 @@ const (
 type row struct {
 	flags   rowFlags
 	created time.Time // zero if unknown
-	// follows means that its row number is above that of the last delivered event.
-	follows bool
-	match   match
-	written time.Time // of the record that is equal
+	// follows means that its row number is above that of the last delivered event, and precedes that it is below.
+	follows, precedes bool
+	match             match
+	written           time.Time // of the record that is equal
 }
 
 func (r row) is(f rowFlags) bool { return r.flags&f != 0 }
@@ -81,10 +81,12 @@ type history struct {
 	// A row from before skippedUntil may have been left out on purpose. One from before entriesSince may have become
 	// another event. Each is zero for none.
 	skippedUntil, entriesSince time.Time
+	began                      time.Time // the first read has left out the rows that were marked by then; zero if it has sent all
 	readBegan                  time.Time // of the read that owes rows; zero if it has sent none
 
 	skipsMarked    bool // a row with a mark may be no event, or another sender's
 	allMarked      bool // the server has the mark of each delivered row
+	hasKept        bool // rows from a time with after: keep look pending once their xmin is renewed
 	lettersExpired bool
 	mayBeRestored  bool // the server may lack commits, and nothing shows which
 
@@ -94,6 +96,9 @@ type history struct {
 
 // judge decides about a row. It sends one only if its event is absent, and provably was not removed.
 func (h history) judge(r row, t topic) verdict {
+	if !r.is(unmarked) {
+		h.skippedUntil = latest(h.skippedUntil, h.began)
+	}
 	switch {
 	case r.match == equal && h.mayBeRestored && h.createdAfter(r, latest(r.written, h.lastSent).Add(clockMargin)):
 		return unjudged // a new event with the id, key and payload of a lost one, or a clock that is ahead
@@ -135,10 +140,23 @@ func (h history) isUnsent(r row, t topic) bool {
 		return true
 	}
 	// What is left was created before the last delivery, and may have been committed after it.
-	if !h.exactHorizon && h.createdBefore(r, h.passed.Add(-longestTransaction)) {
+	if !h.exactHorizon && h.isOld(r) {
 		return false
 	}
-	return h.createdAfter(r, latest(h.skippedUntil, h.entriesSince, h.safeFrom(t)))
+	safeFrom, oldestOpen := h.safeFrom(t), h.passed.Add(-longestTransaction)
+	// An idle partition loses all its records. Older ones in the other partitions show that nobody has purged the topic.
+	if safeFrom.After(oldestOpen) && t.first.Before(oldestOpen) && h.withinRetention(t, oldestOpen) {
+		safeFrom = oldestOpen
+	}
+	return h.createdAfter(r, latest(h.skippedUntil, h.entriesSince, safeFrom))
+}
+
+// isOld reports whether the time of a row is long before the gap. The application may have backdated it.
+func (h history) isOld(r row) bool { return h.createdBefore(r, h.passed.Add(-longestTransaction)) }
+
+// mayBeSkipped reports whether a row may have been left out on purpose.
+func (h history) mayBeSkipped(r row) bool {
+	return !h.skippedUntil.IsZero() && !h.createdAfter(r, h.skippedUntil) && !r.follows
 }
 
 func (h history) isUnsentWithoutTime(r row, t topic) bool {
@@ -156,13 +174,16 @@ func (h history) hasSentAll() bool {
 // markProves reports whether the lack of its mark shows that a row is unsent.
 func (h history) markProves(r row, t topic) bool {
 	switch {
-	case !h.skippedUntil.IsZero() && !h.createdAfter(r, h.skippedUntil):
+	case h.mayBeSkipped(r):
 		return false
 	case t.uncut:
 		return true
 	case h.precedesHorizon(r): // an earlier failover may have lost its mark
 		return false
-	case h.mayBeRestored && h.createdBefore(r, h.passed.Add(-longestTransaction)): // so may an old backup
+	case r.follows:
+	case h.mayBeRestored && h.isOld(r): // so may an old backup
+		return false
+	case h.hasKept: // then its time must show it
 		return false
 	}
 	return h.allMarked || t.hasUnmarked
@@ -175,13 +196,19 @@ func (h history) withoutProof(r row, t topic) verdict {
 		return unjudged
 	case r.is(oldXmin) && !h.createdAfter(r, h.passed):
 		return settled
+	case r.precedes && h.isOld(r):
+		return settled
 	case h.exactHorizon, !h.createdBefore(r, h.passed.Add(-clockMargin)):
 		return unjudged
-	case r.match == similar, t.compacted:
+	case r.match == similar:
+		return settled
+	case r.follows, r.is(pending) && !h.mayBeSkipped(r): // its time may be that of the event, and not of the row
+		return unjudged
+	case t.compacted:
 		return settled
 	case h.createdBefore(r, latest(t.first, h.skippedUntil, h.entriesSince)):
 		return settled
-	case h.createdBefore(r, h.safeFrom(t)) && h.createdBefore(r, h.passed.Add(-longestTransaction)):
+	case h.createdBefore(r, h.safeFrom(t)) && h.isOld(r):
 		return settled // partitions expire at different times
 	}
 	return unjudged

@@ -16,6 +16,8 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 	aged := topic{first: last.Add(-7 * day), complete: last.Add(-6 * day), keeps: 7 * day}
 	emptied, recreated := topic{first: now, complete: now, keeps: 7 * day}, topic{first: now, complete: now}
 	partly := topic{first: aged.first, complete: now, keeps: 7 * day}
+	purged := topic{first: last.Add(-5 * time.Minute), complete: now, keeps: 7 * day}
+	follows := func(r row) row { r.follows = true; return r }
 	exact, skips := history{exactHorizon: true}, history{skippedUntil: last.Add(-time.Minute)}
 	for name, tt := range map[string]struct {
 		history history
@@ -28,7 +30,13 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 		"right after the last delivery":    {history{}, at(time.Millisecond, 0), emptied, send},
 		"the same, but the topic is new":   {history{}, at(time.Millisecond, 0), recreated, unjudged},
 		"open at the last delivery":        {history{}, at(-time.Minute, 0), aged, send},
-		"the same, with an idle partition": {history{}, at(-time.Minute, 0), partly, unjudged},
+		"the same, with an idle partition": {history{}, at(-time.Minute, 0), partly, send},
+		"the same, in a purged topic":      {history{}, at(-time.Minute, 0), purged, unjudged},
+		"marked before the first start":    {history{began: last.Add(-time.Minute)}, row{created: last.Add(-2 * time.Minute)}, whole, settled},
+		"the same, and rewritten":          {history{began: whole.first, exactHorizon: true}, row{created: last.Add(-2 * day), precedes: true}, whole, settled},
+		"backdated, with a higher number":  {history{}, follows(at(-90*day, 0)), aged, unjudged},
+		"the same, and pending":            {history{allMarked: true, mayBeRestored: true}, follows(at(-90*day, pending)), aged, send},
+		"kept, and rewritten":              {history{allMarked: true, hasKept: true}, at(-90*day, pending), aged, unjudged},
 		"committed during the last poll":   {exact, at(0, oldXmin), aged, send},
 		"backdated":                        {history{}, at(-90*day, 0), whole, send},
 		"backdated or updated":             {exact, at(-90*day, 0), aged, unjudged},
@@ -56,7 +64,7 @@ func TestARowIsSentOnlyIfItsEventCannotHaveBeenRemoved(t *testing.T) {
 		"no time, and a higher number":     {skips, row{flags: unmarked, follows: true}, whole, send},
 		"pending":                          {history{allMarked: true}, row{flags: unmarked | pending}, emptied, send},
 		"pending, but marks have failed":   {history{}, row{flags: unmarked | pending}, aged, unjudged},
-		"pending in an old backup":         {history{allMarked: true, mayBeRestored: true}, at(-9*day, pending), aged, settled},
+		"pending in an old backup":         {history{allMarked: true, mayBeRestored: true}, at(-9*day, pending), aged, unjudged},
 		"in an unread backlog":             {history{}, at(-90*day, owed|oldXmin), aged, send},
 		"in a backlog that began long ago": {history{readBegan: last.Add(-9 * day)}, at(-90*day, owed|oldXmin), aged, unjudged},
 	} {

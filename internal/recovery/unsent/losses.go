@@ -17,7 +17,7 @@ const maxAggregates = 200_000
 func (s *Search) Undone() int64 { return s.records.undone }
 
 // Purged returns the sign that rows of the gap may have been deleted, or "". Call it before AddNewRows.
-func (s *Search) Purged() (string, error) {
+func (s *Search) Purged(ctx context.Context) (string, error) {
 	holes, err := s.countHoles()
 	if err != nil || holes > 0 {
 		return fmt.Sprintf("%d numbers of column %q have neither a row nor an event", holes, s.Table.Order.Sequence.Column), err
@@ -25,18 +25,37 @@ func (s *Search) Purged() (string, error) {
 	// A purge takes the oldest rows first. So it has not reached the gap if a row from before the gap is left.
 	hasRecords := s.records.last.id != 0
 	hadRecords := hasRecords || slices.ContainsFunc(s.records.topics, func(t topic) bool { return !t.uncut })
+	member, wasKnown := s.o.Checkpoint.Members[s.Name]
 	switch {
-	case !s.o.Foreign && s.Table.OID != s.o.Checkpoint.Members[s.Name].OID:
+	case wasKnown && !s.o.Foreign && s.Table.OID != member.OID:
 		return "another table has taken its name", nil
 	case s.Table.After == outbox.Delete: // the connector itself has deleted those rows
 	case s.Rows == 0:
+		if unused, err := s.isUnused(ctx); unused || err != nil {
+			return "", err
+		}
 		return "it has no rows, as when the application deletes each row at once", nil
+	case !wasKnown: // it is newer than the checkpoint
+	case s.isAlone() && s.Table.EventID == s.Table.Order.Lead && s.lowest == s.records.highestID+1: // the gap's first row
 	case hasRecords && s.isAlone() && s.lastRow.id == 0:
 		return "the row of the last delivered event is gone, because it was deleted or the server has lost its commit", nil
 	case hadRecords && s.Rows == s.Send:
 		return "all rows from before the gap are deleted", nil
 	}
 	return "", nil
+}
+
+// isUnused reports whether the outbox has never had a row. Only a vacuum or a rewrite can shorten its file. The
+// statistics show a vacuum of deleted rows, but a failover resets them.
+func (s *Search) isUnused(ctx context.Context) (unused bool, _ error) {
+	err := s.o.Finder.Conn.QueryRow(ctx, `
+SELECT relfilenode = oid AND pg_catalog.pg_relation_size(oid) = 0
+   AND (reltuples < 0 OR $2 AND pg_catalog.pg_stat_get_tuples_inserted(oid) = 0)
+  FROM pg_catalog.pg_class WHERE oid = $1`, s.Table.OID, s.o.SameServer).Scan(&unused)
+	if err != nil {
+		return false, fmt.Errorf("find out whether %s has had rows: %w", s.Name, err)
+	}
+	return unused && !s.o.Foreign, nil
 }
 
 // span describes some sequence numbers of one aggregate.

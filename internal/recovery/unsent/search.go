@@ -119,6 +119,9 @@ func (s *Search) describe(ctx context.Context) error {
 	if s.Table, err = outbox.ReadTable(ctx, f.Conn, f.Router, rel, s.o.After.Of(s.Name)); err != nil {
 		return err
 	}
+	if err := s.Table.ReadSerial(ctx, f.Conn); err != nil {
+		return err
+	}
 	if s.Table.After != outbox.Keep {
 		if s.Target, err = outbox.NewTarget(ctx, f.Conn, s.Table); err != nil {
 			return err
@@ -240,7 +243,7 @@ func (s *Search) isAlone() bool {
 // judgeRows joins rows and records, one part of their Spills at a time.
 func (s *Search) judgeRows(ctx context.Context, rows *fold.Spill) (err error) {
 	h, alone := s.history, s.isAlone()
-	numbered := s.lastRow.id != 0 && s.Table.Order.HasRowNumber() &&
+	numbered := s.lastRow.id != 0 && s.Table.Order.Serial && !s.records.lastWasRead &&
 		s.records.last.time().After(latest(h.skippedUntil, h.entriesSince))
 	var sorted []entry
 	for part := range rows.Parts {
@@ -251,7 +254,10 @@ func (s *Search) judgeRows(ctx context.Context, rows *fold.Spill) (err error) {
 			return err
 		}
 		err = eachEntry(rows.Parts[part:part+1], func(e entry) error {
-			r := row{flags: e.flags, created: e.time(), follows: numbered && e.lead > s.lastRow.lead}
+			r := row{flags: e.flags, created: e.time()}
+			if numbered {
+				r.follows, r.precedes = e.lead > s.lastRow.lead, e.lead < s.lastRow.lead
+			}
 			r.match, r.written = find(sorted, e, alone)
 			return s.count(e, r, h.judge(r, s.records.topics[e.topic]))
 		})

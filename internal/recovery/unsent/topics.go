@@ -28,9 +28,10 @@ type records struct {
 	spill  *fold.Spill
 	unread error // why a topic could not be read
 
-	last      entry // the newest record that this connector has written; zero for none
-	undone    int64 // records of the commits that the server has just lost
-	highestID int64 // among this connector's records, if ids are numbers
+	last        entry // the newest record that this connector has written; zero for none
+	lastWasRead bool  // it is not from the stream, so its row can have any age
+	undone      int64 // records of the commits that the server has just lost
+	highestID   int64 // among this connector's records, if ids are numbers
 	// reusedID is the lowest id that the server has given out again, or may.
 	reusedID int64
 }
@@ -148,7 +149,7 @@ func (s *Search) addRecord(ctx context.Context, index int, record *kgo.Record) e
 		r.topics[index].hasUnmarked = true
 	}
 	if e.micros >= r.last.micros {
-		r.last = e
+		r.last, r.lastWasRead = e, wasRead
 	}
 	return s.put(r.spill, e)
 }
