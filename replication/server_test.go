@@ -36,11 +36,14 @@ type server struct {
 
 func onServers(t *testing.T, test func(t *testing.T, s server)) {
 	t.Helper()
-	harness.EachMajor(t, func(t *testing.T, major int) {
-		pg := harness.Postgres(t, append(testSettings(), harness.Major(major))...)
-		dsn, _, _ := strings.Cut(pg.DSN(), "?") // tests append their own parameters
-		test(t, server{dsn: dsn, db: pg.Name})
-	})
+	harness.EachMajor(t, func(t *testing.T, major int) { test(t, newServer(t, harness.Major(major))) })
+}
+
+func newServer(t *testing.T, options ...harness.PGOption) server {
+	t.Helper()
+	pg := harness.Postgres(t, append(testSettings(), options...)...)
+	dsn, _, _ := strings.Cut(pg.DSN(), "?") // tests append their own parameters
+	return server{dsn: dsn, db: pg.Name}
 }
 
 // mustDatabase makes a database for one test and drops it, its slots first.

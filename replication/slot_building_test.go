@@ -78,14 +78,13 @@ func (p *phases) finish() NewSlot {
 }
 
 func TestARolledBackTransactionDoesNotCrashTheServerThatCreatesASlot(t *testing.T) {
-	onServers(t, func(t *testing.T, s server) {
-		conn := mustConnect(t, s.dsn)
-		mustExec(t, conn, "CREATE TABLE big (v text)")
-		p := creating(t, s, func() {}, func(tables []string) { t.Errorf("%v were altered", tables) })
-		const write = "INSERT INTO big SELECT repeat('x', 1000) FROM generate_series(1, 1000)"
-		mustExec(t, conn, "BEGIN", "SAVEPOINT s", "INSERT INTO big VALUES ('x')", "RELEASE s", write, "ROLLBACK")
-		p.finish()
-	})
+	s := newServer(t, harness.Release("18.3.0")) // see creationMemory
+	conn := mustConnect(t, s.dsn)
+	mustExec(t, conn, "CREATE TABLE big (v text)")
+	p := creating(t, s, func() {}, func(tables []string) { t.Errorf("%v were altered", tables) })
+	const write = "INSERT INTO big SELECT repeat('x', 1000) FROM generate_series(1, 1000)"
+	mustExec(t, conn, "BEGIN", "SAVEPOINT s", "INSERT INTO big VALUES ('x')", "RELEASE s", write, "ROLLBACK")
+	p.finish()
 }
 
 func TestASlotIsCreatedAgainWhereATableWasAlteredMeanwhile(t *testing.T) {

@@ -18,14 +18,14 @@ import (
 // DefaultMajor is the major version that is started when none is asked for.
 const DefaultMajor = 18
 
-// releases names the build that is fetched for a major version: the one that the embedded-postgres library was released
-// with. Pinned by the library's version in go.mod, so that two machines test against the same server.
+// releases names the build that is fetched for a major version. It is pinned, so that two machines test against the same
+// server. Keep it at the current minor release, which users run. A test of an older release's bug names that release.
 var releases = map[int]embeddedpostgres.PostgresVersion{
-	14: embeddedpostgres.V14,
-	15: embeddedpostgres.V15,
-	16: embeddedpostgres.V16,
-	17: embeddedpostgres.V17,
-	18: embeddedpostgres.V18,
+	14: "14.25.0",
+	15: "15.20.0",
+	16: "16.16.0",
+	17: "17.12.0",
+	18: "18.7.0",
 	19: prerelease,
 }
 
