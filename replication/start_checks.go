@@ -196,7 +196,7 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 		},
 			"point source.dsn to the cluster that the checkpoint belongs to",
 			"after pg_upgrade or a restore of a dump run "+advise.Recover(true),
-			"for a different database, use another connector name",
+			"for a different database, use another connector name, and for a copy also other topics",
 			"in CI, use other brokers",
 			"only if the old one no longer exists and no connector uses it (such as a recreated development database), "+
 				"run "+problem.Run("walrelay reset -c FILE")+", then start")
@@ -208,7 +208,7 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 		},
 			"correct source.dsn, or, if the database was renamed, run "+
 				advise.Recover(true),
-			"for a different database, use another connector name",
+			"for a different database, use another connector name, and for a copy also other topics",
 			fmt.Sprintf("if %q no longer exists, run %s, then start", cp.Database, problem.Run("walrelay reset -c FILE")))
 	}
 	return nil

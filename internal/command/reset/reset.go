@@ -123,6 +123,11 @@ func Run(ctx context.Context, o Options) (Found, error) {
 			return found, fmt.Errorf("slots and publications are removed, the checkpoint is not: %w", err)
 		}
 	}
+	if o.Everything {
+		if err := ownership.Retire(ctx, conn, o.Spec); err != nil {
+			return found, fmt.Errorf("the connector is reset, but its publication still names its outboxes: %w", err)
+		}
+	}
 	for _, topic := range found.Replays {
 		if err := kafka.NewStore(k.Client, kafka.StoreOptions{Topic: topic}).Delete(ctx); err != nil {
 			return found, fmt.Errorf("the connector is reset, but a topic of a replay is left: %w", err)

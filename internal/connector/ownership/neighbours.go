@@ -2,31 +2,27 @@ package ownership
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/routenote"
 	"github.com/walrelay/walrelay/replication"
 )
-
-// routesLine begins the line with a connector's routes, in the comment of its insert-only publication.
-const routesLine = "\nwalrelay sends "
-
-var recordedRoutes = regexp.MustCompile(routesLine + `(\[.*\])`)
 
 // Neighbour is what PostgreSQL shows every role about a connector of the database.
 type Neighbour struct {
 	slot     string   // empty without managed publications
-	hasSlot  bool     // false before its first start, and after a reset
+	hasSlot  bool     // false before its first start, after a reset, and in a copy of its database
 	outboxes []string // the tables that it publishes as it would an outbox, and its recorded messages
 	routes   []route  // nil if none are recorded
 	kept     []route  // the present and former ones with after: keep
 	locks    [][2]uint32
+
+	publications []string // the managed ones
 }
 
 // HasOutbox reports whether the connector sends a table's rows as events, or is set up for that. Without recorded
@@ -89,10 +85,10 @@ func Neighbours(ctx context.Context, conn *replication.Conn) (map[string]Neighbo
 
 func (n Neighbour) withPublication(claim replication.Claim, outboxes []string) Neighbour {
 	n.slot, n.hasSlot, n.outboxes = claim.Owner.Slot, claim.SlotFound, append(n.outboxes, outboxes...)
-	var routes []recordedRoute
-	line := recordedRoutes.FindStringSubmatch(claim.Comment)
-	if line == nil || json.Unmarshal([]byte(line[1]), &routes) != nil {
-		return n // a damaged line counts as none, and its connector writes it again
+	n.publications = append(n.publications, claim.Publication)
+	routes, found := routenote.Parse[recordedRoute](claim.Comment)
+	if !found {
+		return n
 	}
 	n.routes = []route{}
 	for _, r := range routes {
@@ -125,8 +121,7 @@ func (s *Sender) Record(ctx context.Context, conn *replication.Conn) error {
 	if err != nil {
 		return err
 	}
-	line, err := json.Marshal(s.toRecord(all))
-	comment := recordedRoutes.ReplaceAllString(*old, "") + routesLine + string(line)
+	comment, err := routenote.Replace(*old, s.toRecord(all))
 	if err != nil || comment == *old {
 		return err
 	}

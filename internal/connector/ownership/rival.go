@@ -18,6 +18,7 @@ type evidence string
 const (
 	none          evidence = ""
 	onlySetUp     evidence = "has no slot, but is set up to send"
+	slotElsewhere evidence = "has no slot here, but has sent"
 	topicsUnknown evidence = "may also send"
 	certain       evidence = "also sends"
 )
@@ -25,11 +26,15 @@ const (
 // rival is another connector that doubles the events of one of this connector's routes.
 type rival struct {
 	route
-	connector string
-	evidence  evidence
+	connector    string
+	evidence     evidence
+	publications []string
 }
 
 func (r rival) refusal() *checkpoint.Refusal {
+	if r.evidence == slotElsewhere {
+		return r.copyRefusal()
+	}
 	steps := []string{
 		"remove the outbox entry from the newer file, and exclude its table in that file's source.tables",
 		"or give the entry other topics, such as topic: \"{prefix}.events\"",

@@ -147,8 +147,12 @@ func (s *Sender) rivals(ctx context.Context, conn *replication.Conn) (list []riv
 			continue
 		}
 		for _, own := range s.routes {
-			if e := s.judge(own, all[name], s.checkpoints[name]); e != none {
-				list = append(list, rival{own, name, e})
+			e := s.judge(own, all[name], s.checkpoints[name])
+			if e == slotElsewhere && slices.Contains(all[s.spec.Router.Name].routes, own) {
+				e = onlySetUp // this connector had taken over before the database moved
+			}
+			if e != none {
+				list = append(list, rival{own, name, e, all[name].publications})
 			}
 		}
 	}
@@ -172,10 +176,13 @@ func (s *Sender) judge(own route, n Neighbour, cp checkpoint.Checkpoint) evidenc
 			found = certain
 		}
 	}
-	if found != none && !n.hasSlot {
-		return onlySetUp
+	switch {
+	case found == none, n.hasSlot:
+		return found
+	case n.routes != nil:
+		return slotElsewhere
 	}
-	return found
+	return onlySetUp
 }
 
 // judgeUnrecorded is for a connector without recorded routes, such as one of release 0.8.0. If its checkpoint does not
