@@ -50,6 +50,10 @@ func (s *Surveyor) doubtWarnings(v *Result) (warnings []problem.Problem) {
 		} else if d := s.lineage.Alike(t.OID); d.Why != "" {
 			warnings = append(warnings, warnAbout(t.String(), "%s is sent unprotected, although it %s; %s",
 				t, describeDoubt(d), decisions(t.String(), d)))
+		} else if sender := s.lineage.OtherSender(t.OID); sender != "" {
+			d := checkpoint.Doubt{Why: lineage.OthersOutbox, Of: sender}
+			warnings = append(warnings, warnAbout(t.String(), "%s is sent as a table, although it %s; %s",
+				t, describeDoubt(d), decisions(t.String(), d)))
 		}
 	}
 	return warnings
@@ -64,6 +68,8 @@ func describeDoubt(d checkpoint.Doubt) string {
 		return "was the outbox " + d.Of
 	case lineage.LikeOutbox:
 		return "looks like a copy of the outbox " + d.Of
+	case lineage.OthersOutbox:
+		return "is an outbox of connector " + d.Of
 	case lineage.LostEntry:
 		return "was protected as " + d.Of + ", and that entry is gone or hides less"
 	case lineage.LikeExcluded:
@@ -87,6 +93,8 @@ func decisions(table string, d checkpoint.Doubt) string {
 		}
 		return fmt.Sprintf("%s; to hide the columns, add %s: {exclude: [%s]} to source.columns",
 			text, quoting.YAMLKey(table), strings.Join(columns, ", "))
+	case d.Why == lineage.OthersOutbox:
+		return text
 	case d.Why == lineage.WasOutbox, d.Why == lineage.LikeOutbox:
 		return text + "; to send its rows as events, give it an outbox entry"
 	case d.Why != lineage.WasExcluded && d.Why != lineage.LikeExcluded:

@@ -13,7 +13,7 @@
 //  4. A table that looks like a copy of a protected one is not selected until the configuration decides. A table that
 //     is captured already stays so.
 //  5. Likeness only withholds rows. It never selects a table.
-//  6. Only its own name selects a former outbox, or a new copy of an outbox (outboxes.go).
+//  6. Only its own name selects a former outbox, a new copy of an outbox, or another connector's (outboxes.go).
 //
 // Each catalog poll calls Refresh. It merges the catalog into what is known (refresh.go), collects the protected tables
 // (originals.go), and judges the others against them (doubt.go, judge.go, resemble.go). Inspect does the same for a

@@ -19,6 +19,7 @@ const (
 	SharesTopic  = "topic"    // it has the topic of a table with hidden columns or a row filter
 	WasOutbox    = "retired"  // it was an outbox, and has lost that name or its entry
 	LikeOutbox   = "outbox"   // it looks like an outbox
+	OthersOutbox = "foreign"  // it is an outbox of the connector that Of names
 )
 
 // review decides which tables wait for a decision, and which are captured. tables is nil if none is protected.

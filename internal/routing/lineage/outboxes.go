@@ -49,10 +49,14 @@ func (t *Tracker) followOutbox(f forest, oid uint32, b *checkpoint.BoundTable) {
 	}
 }
 
-// doubtAsOutbox returns the doubt of a table that is not captured yet, and may take the place of one of the outboxes.
+// doubtAsOutbox returns the doubt of a table that is not captured yet, if it is another connector's outbox, or may take
+// the place of one of the outboxes.
 func (t *Tracker) doubtAsOutbox(f forest, s shape, outboxes []shape, start resumed) checkpoint.Doubt {
 	if !t.rules.leavesOpen(s.table) || f.succeedsTable(s) {
 		return s.table.Doubt
+	}
+	if sender := f.senders[s.oid]; sender != "" && !start.unknown {
+		return checkpoint.Doubt{Why: OthersOutbox, Of: sender}
 	}
 	for _, o := range outboxes {
 		d := checkpoint.Doubt{Why: LikeOutbox, Of: f.outboxes[o.oid]}
@@ -97,10 +101,12 @@ func (t *Tracker) HoldsEvents(oid uint32) bool {
 // IsOrWasOutbox reports whether a table has had an outbox entry, under any name.
 func (t *Tracker) IsOrWasOutbox(oid uint32) bool { return t.load().outboxes[oid] != "" }
 
-func isAboutOutbox(d checkpoint.Doubt) bool { return d.Why == WasOutbox || d.Why == LikeOutbox }
+func isAboutOutbox(d checkpoint.Doubt) bool {
+	return d.Why == WasOutbox || d.Why == LikeOutbox || d.Why == OthersOutbox
+}
 
-// looksLikeOutbox guesses whether an excluded table is the outbox of another connector. Its copies are withheld either
-// way, so the guess only chooses between a warning and an alert.
+// looksLikeOutbox guesses whether a table is the outbox of another connector. The copies of an excluded table are
+// withheld either way, so for them the guess only chooses between a warning and an alert.
 func (s shape) looksLikeOutbox() bool {
 	if strings.Contains(outboxname.Fold(s.table.String()), "outbox") {
 		return true

@@ -20,6 +20,9 @@ func (t *Tracker) Refresh(ctx context.Context, conn *replication.Conn) error {
 		return err
 	}
 	f := t.merge(t.load(), c)
+	if f.senders, err = t.readSenders(ctx, conn, f); err != nil {
+		return err
+	}
 	var tables []replication.NumberedTable
 	if t.protectsAny(f) {
 		var oids []uint32

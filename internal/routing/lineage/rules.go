@@ -7,6 +7,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/replication"
 )
 
 // Rules is the part of the configuration that passes from a table to its partitions, later names and copies.
@@ -33,6 +34,8 @@ type Rules struct {
 	Families *Families
 	// IgnoresDetached stands for source.detached-partitions: ignore.
 	IgnoresDetached bool
+	// Self tells this connector's publications from those of others.
+	Self replication.Owner
 }
 
 func (r Rules) explicit(schema, table string) bool {

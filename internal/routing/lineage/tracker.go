@@ -27,6 +27,7 @@ type forest struct {
 	partitioned map[uint32]bool
 	roots       map[uint32]uint32 // by child; see Families
 	outboxes    map[uint32]string // the tables that are or were outboxes, with their names then
+	senders     map[uint32]string // the outboxes of other connectors, with the name of the connector
 
 	bound, hidden map[uint32]*hiddenTable // as set by Tracker.Hide, and with what the catalog shows since
 	// captured holds the names under which each table is or was captured, and owners the reverse.
