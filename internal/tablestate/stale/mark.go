@@ -44,6 +44,7 @@ const (
 	Paused                     // an operator has paused the comparison or the sweep
 	OldRecords                 // earlier records were written with other settings
 	PartialRows                // single rows are dead letters, or lack a value; the subject lists them
+	MarkedInserts              // outbox rows were no events because of marked-inserts: skip
 	kindCount
 )
 
@@ -98,8 +99,11 @@ func IsLeftToOperator(stored checkpoint.StaleMark) bool {
 }
 
 // IsAboutTable reports whether a mark concerns a table as a whole. PartialRows comes and goes with ordinary writes, and
-// may stay for good. So it neither holds up a repair, nor ends with one that sends only a difference.
-func IsAboutTable(stored checkpoint.StaleMark) bool { return !PartialRows.Is(stored) }
+// may stay for good. So it neither holds up a repair, nor ends with one that sends only a difference. The same holds
+// for MarkedInserts.
+func IsAboutTable(stored checkpoint.StaleMark) bool {
+	return !PartialRows.Is(stored) && !MarkedInserts.Is(stored)
+}
 
 // AsksComparison reports whether a mark stays until its table is compared with its topic.
 func AsksComparison(stored checkpoint.StaleMark) bool {
@@ -109,7 +113,7 @@ func AsksComparison(stored checkpoint.StaleMark) bool {
 // MayMeanExtraRows reports whether the topic of a table with this mark may have rows that the table has lost.
 func MayMeanExtraRows(stored checkpoint.StaleMark) bool {
 	switch m := Parse(stored); m.Kind {
-	case Expired, Unfilled, Incomplete, PartialRows, Events, Approved, Paused:
+	case Expired, Unfilled, Incomplete, PartialRows, Events, MarkedInserts, Approved, Paused:
 		return false
 	case OldRecords:
 		return m.Subject == WhyKeySettings

@@ -51,6 +51,7 @@ var forms = [kindCount]form{
 	Paused:         {prefix: "paused"},
 	OldRecords:     {prefix: "old:", layout: onlySubject},
 	PartialRows:    {prefix: "rows:", layout: onlySubject},
+	MarkedInserts:  {prefix: "marked"},
 }
 
 // WithText returns m as the checkpoint stores it. text is the line for the status.

@@ -45,6 +45,7 @@ var released = []struct {
 	{"undecided:rewrite", Undecided, "rewrite", ""},
 	{"approved:work", Approved, ForWork, ""},
 	{"approved:deletes", Approved, ForDeletes, ""},
+	{"marked", MarkedInserts, "", ""},
 	{"paused", Paused, "", ""},
 	{"doubt:added", Doubt, "", WhyValueAdded},
 	{"waiting:many-rows", ReadWaits, ManyRows, ""},
