@@ -366,7 +366,7 @@ snapshot:
 
     # A row that is inserted already marked as published, such as a copy in a migration:
     # send: it is an event, and the log warns.
-    # skip: it is no event. Skips are counted and logged.
+    # skip: it is no event. The status warns until that is dismissed. Set it only during a copy.
     #marked-inserts: send
 
     # Which existing rows become events at the first start:

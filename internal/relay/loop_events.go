@@ -344,6 +344,7 @@ func (l *loop) route(ctx context.Context, c *replication.Change, b *router.Batch
 	if skip, err := l.marked.Skips(ctx, c); err != nil {
 		return err
 	} else if skip {
+		l.tables.PartialRows.SkippedInsert(c)
 		l.router.Exclude(c, b)
 		return nil
 	}

@@ -82,9 +82,11 @@ func (m *Tracker) setMarks(table string, marks []checkpoint.StaleMark) {
 	if len(marks) == 0 {
 		marks = nil
 	}
+	// Rows that the file skips leave no doubt about what was delivered, which Stale means after a lost slot.
+	inDoubt := slices.ContainsFunc(marks, func(mark checkpoint.StaleMark) bool { return !stale.MarkedInserts.Is(mark) })
 	m.edit(table, func(member *checkpoint.Member) {
 		member.Marks, member.Reread = marks, ""
-		member.Stale = marks != nil || member.Repair != nil // an older release then warns, too
+		member.Stale = inDoubt || member.Repair != nil // an older release then warns, too
 	})
 	m.doubts = m.doubts || marks != nil
 	m.show(table, true)

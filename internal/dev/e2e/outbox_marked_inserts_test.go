@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 // emitMarked inserts an event with an SQL value in its mark column.
@@ -58,4 +60,27 @@ func TestAMarkedInsertIsSkippedUnlessADefaultMayHaveMarkedIt(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestASkippedInsertIsAWarningUntilItIsDismissed(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "stream", func(s *eventShop) {
+		waitWarning := func(want bool) {
+			harness.WaitFor(t, "the warning to come or go", longTimeout, func() (bool, error) {
+				return strings.Contains(s.get("/status"), "skip has left out rows") == want, nil
+			})
+		}
+		s.config = strings.Replace(s.config, "after: mark", "after: mark, marked-inserts: skip", 1)
+		s.emitMarked(1, "'0001-01-01 00:00:00+00'") // Go's zero time
+		s.command(0, "run --until-caught-up")
+		s.config = strings.Replace(s.config, ", marked-inserts: skip", "", 1)
+		s.start()
+		s.PG.Exec("DELETE FROM outbox WHERE id = 1")
+		s.emitMarked(1, "'0001-01-01 00:00:00+00'")
+		s.has("good", "1")
+		s.command(0, "verify --repair --table public.outbox")
+		waitWarning(true)
+		s.command(0, "snapshot --dismiss --table public.outbox")
+		waitWarning(false)
+	})
 }
