@@ -37,6 +37,7 @@ type Target struct {
 	NoUniqueKey bool
 	sql         string // with one text array per column of Key
 	indexed     bool   // an index begins with the first column of Key
+	idFirst     bool   // that column is the event id or a serial number
 	// columns holds the attribute numbers of Key, which survive a rename.
 	columns []int16
 	byEvent *Target
