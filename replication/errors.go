@@ -220,9 +220,29 @@ func refuseReplicationRight(role string, err error) error {
 	}, advise.ServerChange{ReplicationRole: role})
 }
 
+// pluginSetting lists the output plugins that slots may use, since PostgreSQL 18.6 and 17.11.
+const pluginSetting = "output_plugin_libraries"
+
+// refusePlugin returns a refusal if err means that the server does not allow pgoutput, and otherwise nil. A missing
+// right has the same code. The hint is translated, except for the setting's name.
+func refusePlugin(err error) error {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || !strings.Contains(pgErr.Hint, pluginSetting) {
+		return nil
+	}
+	return &checkpoint.Refusal{
+		What:   "the server's setting " + pluginSetting + " does not allow the plugin " + Plugin,
+		Remedy: "as an administrator, add " + Plugin + " to that list, and reload the server's configuration",
+		Err:    err,
+	}
+}
+
 // SlotPrivilegeError returns a *checkpoint.Refusal if err means that the role may not use replication slots.
 // Otherwise it returns err.
 func SlotPrivilegeError(role string, err error) error {
+	if refusal := refusePlugin(err); refusal != nil {
+		return refusal
+	}
 	if HasCode(err, CodeInsufficientPrivilege) {
 		return refuseReplicationRight(role, err)
 	}

@@ -370,7 +370,7 @@ func createFailure(name, role string, err error) error {
 			Err: err,
 		}
 	case HasCode(err, CodeInsufficientPrivilege):
-		return refuseReplicationRight(role, err)
+		return SlotPrivilegeError(role, err)
 	case HasCode(err, CodeObjectNotReady):
 		return &checkpoint.Refusal{
 			What:   fmt.Sprintf("the server cannot create the logical slot %q", name),

@@ -221,6 +221,9 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 		if IsSlotActive(err) {
 			return fmt.Errorf("%w: %w", ErrSlotActive, err)
 		}
+		if refusal := refusePlugin(err); refusal != nil {
+			return refusal
+		}
 		return fmt.Errorf("start replication from slot %s: %w", o.Slot, err)
 	}
 	hijacked, err := s.conn.Hijack()
