@@ -109,6 +109,9 @@ SELECT pg_catalog.has_table_privilege(oid, 'SELECT') AND pg_catalog.has_schema_p
 	if err := c.checkLostSlot(ctx, &t); err != nil {
 		return err
 	}
+	if err := c.checkConstraints(ctx, &t); err != nil {
+		return err
+	}
 	backlog := c.dueBacklog(&t)
 	if backlog == plan.BacklogAll {
 		t.Pending = ""

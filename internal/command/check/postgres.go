@@ -113,6 +113,9 @@ func (d *database) checkRelease() {
 	}
 }
 
+// replayNeeds is how many slots, and how many walsenders, a replay uses while it finds its range.
+const replayNeeds = 2
+
 // checkCapacity counts free slots and walsenders. The start itself refuses if no slot is free.
 func (d *database) checkCapacity(ctx context.Context) error {
 	f, db := d.facts, d.facts.Database
@@ -132,11 +135,17 @@ func (d *database) checkCapacity(ctx context.Context) error {
 	if !f.SlotFound {
 		spare--
 	}
+	forReplay := spare
+	if !f.AnchorFound {
+		forReplay--
+	}
 	switch {
 	case db.MaxSlots == 0:
 		raise(Problem, "max_replication_slots", db.Slots, db.MaxSlots, "the connector needs a slot")
 	case spare == 0 && d.o.Anchor.Enabled() && !f.AnchorFound:
 		raise(Warning, "max_replication_slots", db.Slots, db.MaxSlots, "none is left for the anchor slot and replay")
+	case spare >= 0 && d.o.Anchor.Enabled() && forReplay < replayNeeds:
+		raise(Warning, "max_replication_slots", db.Slots, db.MaxSlots, "a replay needs two beside the connector's two")
 	case spare >= 0:
 		d.add(OK, "%d of max_replication_slots = %d are in use", db.Slots, db.MaxSlots)
 	}
@@ -146,6 +155,9 @@ func (d *database) checkCapacity(ctx context.Context) error {
 	case free == 1:
 		raise(Warning, "max_wal_senders", senders, db.MaxWALSenders,
 			"none is left for a standby instance or replay"+standbysFirst)
+	case free <= replayNeeds && d.o.Anchor.Enabled():
+		raise(Warning, "max_wal_senders", senders, db.MaxWALSenders,
+			"a replay needs two beside the connector's own"+standbysFirst)
 	default:
 		d.add(OK, "%d of max_wal_senders = %d are in use by others", senders, db.MaxWALSenders)
 	}
