@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -119,6 +120,9 @@ func (r *Relay) Run(ctx context.Context) error {
 		Session: func(ctx context.Context) error {
 			s := &session{services: r.services, o: r.o, log: r.o.Logger}
 			err := s.run(ctx)
+			if errors.Is(err, catchup.ErrEnded) && ctx.Err() == nil {
+				r.status.backlogRead(time.Now())
+			}
 			r.memory.restartMove.Wait() // the session may have failed before it has waited
 			r.memory.restartMove.Go(func() { r.catchUp.MoveRestart(ctx, err) })
 			return r.handleRefusal(ctx, s.facts, s.waitForMark(err))

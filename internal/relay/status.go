@@ -103,8 +103,8 @@ func (s *Status) Describe(list []problem.Problem, now time.Time) {
 
 // Ready returns the instance's role, and an error if it is not fulfilling that role.
 func (r *Relay) Ready() (role string, err error) {
-	s := r.Status()
-	return phase.Role(s.Phase), phase.Ready(s.Phase, s.Problems)
+	p := r.status.readinessPhase(time.Now())
+	return phase.Role(p), phase.Ready(p, r.Status().Problems)
 }
 
 // Healthy returns an error if the process cannot recover without a restart.

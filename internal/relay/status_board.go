@@ -58,6 +58,7 @@ type statusBoard struct {
 
 	// For currentWait and waitLog.
 	startingSince time.Time
+	resumeBy      time.Time // see backlogRead
 	serverWarning serverWarning
 	deliveries    uint64
 }
@@ -143,6 +144,9 @@ func (b *statusBoard) setPhase(p phase.Phase) {
 	if p == phase.Standby || b.status.Phase == phase.Standby { // the lag belongs to the other instance
 		b.metrics.lagBytes.Set(0)
 		b.status.LagBytes, b.status.LagSeconds, b.sampledAt = 0, 0, time.Now()
+	}
+	if !starting(p) || p == phase.Retrying {
+		b.resumeBy = time.Time{}
 	}
 	if starting(p) && !starting(b.status.Phase) {
 		b.startingSince = time.Now()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 )
 
@@ -27,6 +28,10 @@ type serverWarning struct {
 func (b *statusBoard) addServerWarning(text string, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	// A standby logs in for each attempt to take the slot. A warning then, as about an expiring password, is no stall.
+	if b.stream.Load() == nil {
+		return
+	}
 	w := &b.serverWarning
 	if now.Sub(w.last) > warningGap {
 		w.first = now
@@ -37,6 +42,24 @@ func (b *statusBoard) addServerWarning(text string, now time.Time) {
 // starting reports whether p is a step towards streaming. Slot creation is left out: it reports what it waits for.
 func starting(p phase.Phase) bool {
 	return p == phase.Connecting || p == phase.Fencing || p == phase.Loading || p == phase.Retrying
+}
+
+// backlogRead records that a session has ended as planned after a backlog. The instance keeps its role while it moves
+// the slot's restart_lsn and starts the next session, unless that fails or takes too long.
+func (b *statusBoard) backlogRead(now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.resumeBy = now.Add(catchup.MoveTimeout + phase.WaitRepeat)
+}
+
+// readinessPhase returns the phase that decides about the instance's role.
+func (b *statusBoard) readinessPhase(now time.Time) phase.Phase {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if now.Before(b.resumeBy) {
+		return phase.Streaming
+	}
+	return b.status.Phase
 }
 
 // currentWait is the one place that decides whether the connector is stalled, and why. b.mu must be held.
@@ -54,7 +77,7 @@ func (b *statusBoard) currentWait(now time.Time) phase.Wait {
 		return e.Wait()
 	}
 	p, took := b.status.Phase, now.Sub(b.startingSince)
-	if !starting(p) || took < phase.WaitRepeat {
+	if !starting(p) || took < phase.WaitRepeat || now.Before(b.resumeBy) {
 		return phase.Wait{}
 	}
 	w := phase.Wait{Code: problem.Waiting, Message: logmsg.StartWaits, Since: b.startingSince}

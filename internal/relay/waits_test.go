@@ -23,6 +23,10 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 	}{
 		{"streaming", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(phase.Streaming) }},
 		{"standing by", "", 0, func(b *statusBoard, _ time.Time) { b.setPhase(phase.Standby) }},
+		{"a warning at each login", "", 0, func(b *statusBoard, _ time.Time) {
+			b.setPhase(phase.Standby)
+			b.addServerWarning("role password will expire soon", time.Now())
+		}},
 		{"fencing", "previous transaction", 3, func(b *statusBoard, _ time.Time) { b.setPhase(phase.Fencing) }},
 		{"sessions that fail", "connection refused", 3, func(b *statusBoard, _ time.Time) {
 			b.setPhase(phase.Connecting)
@@ -34,6 +38,7 @@ func TestEveryWaitRepeatsItsCause(t *testing.T) {
 			b.kafka.OnBrokerThrottle(kgo.BrokerMetadata{}, time.Minute, true)
 		}},
 		{"the walsender waits", "synchronized_standby_slots", 3, func(b *statusBoard, _ time.Time) {
+			b.stream.Store(new(replication.Stream))
 			b.addServerWarning("slot db2 in synchronized_standby_slots is inactive", time.Now())
 		}},
 	} {
@@ -67,6 +72,27 @@ func TestAConnectorWithAnUnreservedSlotIsNotReady(t *testing.T) {
 		s.Describe(b.problems(), time.Now())
 		if err := phase.Ready(s.Phase, s.Problems); (err != nil) != (status == "unreserved") {
 			t.Errorf("wal_status %s: got %v", status, err)
+		}
+	}
+}
+
+func TestAnInstanceStaysReadyWhileItResumesAfterABacklog(t *testing.T) {
+	for _, c := range []struct {
+		next  phase.Phase
+		after time.Duration
+		ready bool
+	}{
+		{phase.Connecting, 29 * time.Second, true}, {phase.Fencing, time.Second, true},
+		{phase.Connecting, time.Minute, false}, {phase.Retrying, time.Second, false}, {phase.Stopped, 0, false},
+	} {
+		b := newStatusBoard(nil, zerolog.Nop())
+		b.setPhase(phase.Streaming)
+		b.backlogRead(time.Now())
+		b.setPhase(c.next)
+		now := time.Now().Add(c.after)
+		ready := phase.Ready(b.readinessPhase(now), nil) == nil && len(b.currentWait(now).Problems()) == 0
+		if ready != c.ready {
+			t.Errorf("%s after %s: ready is %t", c.next, c.after, ready)
 		}
 	}
 }

@@ -18,9 +18,9 @@ const (
 	// restartPointWait is how long a pass waits for the running transactions. Most end within milliseconds, but
 	// the record after them may take wal_writer_delay (200 ms) to be flushed.
 	restartPointWait = 300 * time.Millisecond
-	// moveTimeout bounds how long the server holds the slot for a host that has died. It is enough for maxPass, and
+	// MoveTimeout bounds how long the server holds the slot for a host that has died. It is enough for maxPass, and
 	// the server keeps the progress of a call that it cancels.
-	moveTimeout = 30 * time.Second
+	MoveTimeout = 30 * time.Second
 )
 
 // logRestartPoint has the server write a record of running transactions. restart_lsn can only move to such a record,
@@ -70,7 +70,7 @@ func (s Source) moveRestart(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
-	if _, err := c.row(ctx, fmt.Sprintf("SET statement_timeout = %d", moveTimeout.Milliseconds())); err != nil {
+	if _, err := c.row(ctx, fmt.Sprintf("SET statement_timeout = %d", MoveTimeout.Milliseconds())); err != nil {
 		return fmt.Errorf("set statement_timeout: %w", err)
 	}
 	// This frees the slot if the process ends. A server on Windows rejects the setting.

@@ -262,7 +262,7 @@ func TestAKillDuringTheMoveFreesTheSlot(t *testing.T) {
 	proxy.Cut()
 	killed := time.Now()
 	h.pg.WaitValue("f", active)
-	if got, took := h.lsn("confirmed_flush_lsn"), time.Since(killed); got != confirmed || took > moveTimeout/2 {
+	if got, took := h.lsn("confirmed_flush_lsn"), time.Since(killed); got != confirmed || took > MoveTimeout/2 {
 		t.Errorf("the slot is free after %s, and confirmed up to %s; want %s", took, got, confirmed)
 	}
 }
