@@ -27,13 +27,17 @@ var (
 	secretTable = regexp.MustCompile(`(token|secret|credential|password|` +
 		`(api|access|app|application|auth|client|license|private|secret|signing|encryption)_?key)s?(_store|_entity)?$`)
 	plainColumn = regexp.MustCompile(`^((hashed|encrypted|raw)_)?(key|value)(_(value|hash|digest|encrypted))?$`)
+	webToken    = regexp.MustCompile(`(^|_)jwts?(_(value|hash|digest|encrypted))?$`)
 )
 
-// MatchesInTable reports whether a column looks like a secret because of its table's name, as api_keys.value does.
-// category is as for MatchesType.
+// MatchesInTable reports whether a column looks like a secret that Matches does not know, such as api_keys.value or
+// sessions.jwt. category is as for MatchesType.
 func MatchesInTable(table, column, category string) bool {
-	return secretTable.MatchString(words(table)) && plainColumn.MatchString(words(column)) &&
-		MatchesType("token", category)
+	if !MatchesType("token", category) {
+		return false
+	}
+	namedByTable := secretTable.MatchString(words(table)) && plainColumn.MatchString(words(column))
+	return namedByTable || webToken.MatchString(words(column))
 }
 
 // Matches reports whether a column of some type would look like a secret under this name.

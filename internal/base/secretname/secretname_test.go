@@ -27,7 +27,9 @@ func TestASecretIsKnownByItsNameAndType(t *testing.T) {
 
 func TestAKeyOrValueIsASecretInATableOfTokens(t *testing.T) {
 	for names, want := range map[string]bool{
-		"api_keys.value api_keys.key oauth_tokens.value authtoken_token.key ApiKey.hashedKey secrets.value":    true,
+		"api_keys.value api_keys.key oauth_tokens.value authtoken_token.key ApiKey.hashedKey secrets.value": true,
+		"sessions.jwt users.refreshJwt": true,
+		"sessions.jwt_issuer":           false,
 		"settings.key settings.value api_keys.name api_keys.key_prefix token_usage.value idempotency_keys.key": false,
 	} {
 		for name := range strings.FieldsSeq(names) {
