@@ -19,15 +19,7 @@ func (r *recognition) chooseAfter() {
 	if !slices.Contains(r.afterChoices(), after) {
 		after = config.AfterKeep
 	}
-	r.setAfter(after)
-}
-
-// setAfter also has marked inserts skipped if walrelay sets the marks, because such rows are then copies.
-func (e *Entry) setAfter(after string) {
-	e.keys["after"], e.keys["marked-inserts"] = after, ""
-	if after == config.AfterMark {
-		e.keys["marked-inserts"] = "skip"
-	}
+	r.keys["after"] = after
 }
 
 // marksPublishing reports whether the mark's name or value speaks of publishing. Any worker may set sent_at or
@@ -73,6 +65,6 @@ func (d *Draft) AskAfter(ask func(question, suggestion string) string) {
 			question := fmt.Sprintf("Delivered rows of outboxes like %q (%s)", name, strings.Join(choices, ", "))
 			answers[kind] = ask(question, e.keys["after"])
 		}
-		e.setAfter(answers[kind])
+		e.keys["after"] = answers[kind]
 	}
 }

@@ -41,7 +41,8 @@ func TestAnAnswerChoosesAmongWhatTheTableAllows(t *testing.T) {
 
 func TestTheEntryNamesItsTopicAndKey(t *testing.T) {
 	for columns, want := range map[string][2]string{
-		"n int":                                {`"outbox.event.{type}"`, `"{id}"`},
+		"n int":                                {anyTopic, `"{id}"`},
+		"aggregateId text":                     {anyTopic, `"{aggregateId}"`},
 		"aggregateType text, aggregateId text": {`"outbox.event.{aggregateType}"`, `"{aggregateId}"`},
 		"topic text, message_key bytea":        {`"{topic}"`, `"{message_key}"`},
 	} {

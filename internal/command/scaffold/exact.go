@@ -57,6 +57,9 @@ func (d *Draft) listTables(chosen []*Table) (listed []*Table) {
 
 // tablesYAML returns the lines for source.tables.
 func (d Draft) tablesYAML() string {
+	if d.listed == nil && len(d.Tables) == 0 {
+		return "  tables: []  # only events are sent\n"
+	}
 	if d.listed == nil {
 		return "  tables: " + sequence(d.Tables) + "  # \"!public.audit_*\" excludes tables\n"
 	}

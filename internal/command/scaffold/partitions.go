@@ -99,7 +99,7 @@ func (d Draft) partitionsYAML() string {
 	var overrides strings.Builder
 	override := func(table string, count int, why string) {
 		if count > base {
-			fmt.Fprintf(&overrides, "    %s: {partitions: %d}  # %s\n", quoting.YAML(table), count, why)
+			fmt.Fprintf(&overrides, "    %s: {partitions: %d}  # %s\n", quoting.YAMLKey(table), count, why)
 		}
 	}
 	for _, l := range d.loads {

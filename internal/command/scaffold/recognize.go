@@ -151,19 +151,20 @@ func (r *recognition) namesTopics(c *Column) bool {
 	return !slices.ContainsFunc(r.table.samples(c), func(v string) bool { return router.ValidTopicName(v) != nil })
 }
 
-// findTopic prefers a topic column, then the default topic, then one topic for all events.
+// findTopic prefers a topic column, then a topic for each aggregate type, then one topic for all events. Kafka orders
+// only within a topic, so the event type never chooses it.
 func (r *recognition) findTopic() {
 	r.topic = r.first(outboxname.Topic, (*Column).isText)
-	byDefault := r.table.column(cmp.Or(r.roles["aggregate_type"], r.roles["type"]))
+	aggregate := r.table.column(r.roles["aggregate_type"])
 	switch {
 	case r.topic != nil && r.namesTopics(r.topic):
 		r.keys["topic"] = scalar("{" + r.topic.Name + "}")
 	case r.topic != nil:
 		r.keys["route"] = lastSegment(r.topic.Name)
-	case byDefault == nil || !r.namesTopics(byDefault):
+	case aggregate == nil || !r.namesTopics(aggregate):
 		r.keys["topic"] = anyTopic
 	default:
-		r.keys["topic"] = scalar("outbox.event.{" + byDefault.Name + "}")
+		r.keys["topic"] = scalar("outbox.event.{" + aggregate.Name + "}")
 	}
 }
 
@@ -253,6 +254,10 @@ func (r *recognition) advise() {
 	if r.roles["aggregate_id"] == "" && r.roles["partition_key"] == "" {
 		note("The key is the event id, so related events are not in order. For order, set key to another " +
 			"column, or to a field such as {COLUMN->orderId}.")
+	}
+	if c := r.table.column(r.roles["type"]); c != nil && r.keys["topic"] == anyTopic && r.namesTopics(c) {
+		note("topic: %s  # a topic for each type, but one aggregate's events then lose their order",
+			scalar("outbox.event.{"+c.Name+"}"))
 	}
 	if c := r.first(outboxname.Delay, (*Column).isTime); c != nil && !strings.Contains(r.keys["where"], c.Name) {
 		note("Events are sent at once, whatever %s says.", c.Name)

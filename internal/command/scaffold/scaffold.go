@@ -155,7 +155,7 @@ func (d *Draft) AddSamples(o router.Options) {
 // or repeat events comes first, because only the first lines may be shown.
 func (d *Draft) Remarks() (lines []string) {
 	var rest []string
-	lines = slices.Concat(d.notes, findTenants(d.tables).remarks(), d.tenantRemarks())
+	lines = slices.Concat(d.notes, d.tenants().remarks(), d.tenantRemarks())
 	for _, name := range slices.Sorted(maps.Keys(d.entries)) {
 		switch e, chosen := d.entries[name], slices.Contains(d.Outbox, name); {
 		case chosen && e.skipsRows():
@@ -196,9 +196,7 @@ name: %q  # names the slot, the publication and the topics; keep it after the fi
 defaults: %d  # the set of defaults for the keys that this file omits
 source:
   dsn: %q
-%s%s%ssnapshot:
-  delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval
-topics:
+%s%s%s%stopics:
 %s%skafka:
   brokers: %s
   client-id: %q
@@ -218,12 +216,31 @@ func (d Draft) YAML() []byte {
 		}
 	}
 	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, d.tablesYAML(),
-		d.droppedPartitionsYAML()+d.childrenYAML()+d.identitiesYAML()+d.columnsYAML(), entries,
-		d.partitionsYAML()+d.replicasYAML()+d.compactionYAML(), findTenants(d.tables).routes(),
-		sequence(d.Brokers), "walrelay-"+d.Name, d.compressionYAML()+d.Login.yaml(), d.jobYAML())
+		d.droppedPartitionsYAML()+d.childrenYAML()+d.identitiesYAML()+d.columnsYAML(), entries, d.snapshotYAML(),
+		d.partitionsYAML()+d.replicasYAML()+d.compactionYAML(), d.tenants().routes(),
+		sequenceWithReferences(d.Brokers), "walrelay-"+d.Name, d.compressionYAML()+d.Login.yaml(), d.jobYAML())
 }
 
-func sequence(values []string) string {
+func (d Draft) snapshotYAML() string {
+	if len(d.Tables) == 0 {
+		return ""
+	}
+	return "snapshot:\n" +
+		"  delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval\n"
+}
+
+// tenants returns none for a file without tables, because routes do not apply to events.
+func (d Draft) tenants() tenants {
+	if len(d.Tables) == 0 {
+		return tenants{}
+	}
+	return findTenants(d.tables)
+}
+
+// sequence returns names or values from the database as a YAML list. A ${ in them stays text.
+func sequence(values []string) string { return quoting.NoReferences(sequenceWithReferences(values)) }
+
+func sequenceWithReferences(values []string) string {
 	var quoted []string
 	for _, v := range values {
 		quoted = append(quoted, strconv.Quote(v))

@@ -122,6 +122,9 @@ func (d *Draft) SecretRemarks() (lines []string) {
 }
 
 func (d Draft) columnsYAML() string {
+	if len(d.Tables) == 0 {
+		return ""
+	}
 	if len(d.hiding) == 0 {
 		return "  # Every column is sent unless it is named like a password or a token, or you hide it:\n" +
 			"  # columns: {public.users: {exclude: [password_hash], mask: {email: sha256}}}\n"

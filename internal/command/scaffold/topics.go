@@ -40,6 +40,9 @@ func (d *Draft) TryTopics(ctx context.Context, spec connector.Spec) error {
 }
 
 func (d Draft) compactionYAML() string {
+	if len(d.Tables) == 0 {
+		return ""
+	}
 	if d.production.uncompacted {
 		return "  compact-after: 0s  # these brokers reject its settings, so Kafka's retention removes old rows\n"
 	}

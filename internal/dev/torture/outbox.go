@@ -61,7 +61,7 @@ func (p *plan) drawOutbox() {
 	o.layOut(layout, entry)
 	if o.table != "" {
 		p.drawAfter(o, entry)
-		if entry["after"] == "mark" { // as init writes it
+		if entry["after"] == "mark" { // the workload sets no marks, so nothing may be skipped
 			entry["marked-inserts"] = "skip"
 		}
 		if p.chance(20) {

@@ -35,7 +35,7 @@ func initConnector(t *testing.T, w *harness.World, r *report, job, name string) 
 		shortenTimes(file)
 		if entries, found := file["outbox"].([]any); found { // as if the user had answered "mark" on a terminal
 			entry := entries[0].(section)
-			entry["after"], entry["marked-inserts"] = "mark", "skip"
+			entry["after"] = "mark"
 		}
 	})
 	return c
