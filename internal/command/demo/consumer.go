@@ -20,6 +20,9 @@ import (
 // their transaction.
 const commitTimes = 1024
 
+// rememberedRows limits the rows that the consumer keeps to show what an update has changed.
+const rememberedRows = 10_000
+
 // consumer reads the demo's topics with read_committed, and checks and prints each record. It runs in one
 // goroutine; others may read stats.
 type consumer struct {
@@ -31,7 +34,8 @@ type consumer struct {
 	screen  *Screen
 	now     func() time.Time
 	times   map[checkpoint.LSN]time.Time
-	order   []checkpoint.LSN // the keys of times, oldest first
+	order   []checkpoint.LSN      // the keys of times, oldest first
+	rows    map[[2]string][]Field // the last version of recent rows, by topic and key
 	// arrived is signaled after each batch.
 	arrived chan struct{}
 
@@ -65,7 +69,7 @@ func newConsumer(brokers []string, prefix string, ledger *Ledger, screen *Screen
 	return &consumer{
 		client: client, prefix: prefix + ".", checker: NewChecker(), ledger: ledger, stats: &Stats{}, screen: screen,
 		now: time.Now, times: map[checkpoint.LSN]time.Time{}, arrived: make(chan struct{}, 1),
-		nextOffset: map[partition]int64{}, damaged: map[string]bool{},
+		nextOffset: map[partition]int64{}, damaged: map[string]bool{}, rows: map[[2]string][]Field{},
 	}, nil
 }
 
@@ -124,12 +128,29 @@ func (c *consumer) process(records []*kgo.Record) {
 	}
 	slices.SortStableFunc(batch, func(a, b *Event) int { return strings.Compare(a.Position, b.Position) })
 	for _, e := range batch {
+		c.recallBefore(e)
 		c.screen.Event(e, verdicts[e])
 	}
 	c.advance(records)
 	select {
 	case c.arrived <- struct{}{}:
 	default: // one signal is enough
+	}
+}
+
+// recallBefore gives a change the row that it replaces. PostgreSQL sends that only with REPLICA IDENTITY FULL, which
+// would keep old values in a compacted topic for good.
+func (c *consumer) recallBefore(e *Event) {
+	at := [2]string{e.Topic, e.Key}
+	if last, known := c.rows[at]; known {
+		e.Before = last
+	}
+	delete(c.rows, at)
+	if len(c.rows) >= rememberedRows {
+		clear(c.rows)
+	}
+	if e.After != nil && e.Key != "" {
+		c.rows[at] = e.After
 	}
 }
 

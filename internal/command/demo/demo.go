@@ -212,9 +212,7 @@ func (d *demo) startKafka(ctx context.Context) error {
 	keyed := kafka.TopicSpec{CompactAfter: compactAfter}.WithFirstRow("", true).For("").Config
 	topics := map[string]map[string]string{
 		"shop.public.customers": keyed, "shop.public.orders": keyed, "shop.public.order_items": keyed,
-	}
-	for _, t := range eventTypes {
-		topics[eventTopicPrefix+t] = nil
+		eventTopicPrefix + "order": nil,
 	}
 	for t, settings := range topics {
 		if err := cluster.CreateTopic(t, topicPartitions, settings); err != nil {

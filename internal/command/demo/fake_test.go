@@ -246,7 +246,7 @@ func (d *decoder) records(op string, rel *pglogrepl.RelationMessage, before, aft
 	if rel.RelationName == "outbox" {
 		headers = append(headers, kgo.RecordHeader{Key: "id", Value: []byte(get("event_id"))},
 			kgo.RecordHeader{Key: "type", Value: []byte(get("event_type"))})
-		out = append(out, &kgo.Record{Topic: eventTopicPrefix + get("event_type"), Key: []byte(get("aggregate_id")),
+		out = append(out, &kgo.Record{Topic: eventTopicPrefix + get("aggregate_type"), Key: []byte(get("aggregate_id")),
 			Value: []byte(get("payload")), Headers: headers})
 	} else {
 		topic, key := "shop.public."+rel.RelationName, []byte(`{"id":`+get("id")+`}`)

@@ -129,7 +129,7 @@ const (
 	opWidth      = 16 // the longest event type of the shop
 	keyWidth     = 10
 	latencyWidth = 9
-	topicWidth   = 29 // outbox.event.payment.charged and a space
+	topicWidth   = 24 // shop.public.order_items and a space
 	minTopic     = 11 // order_items
 	minDetail    = 24
 )

@@ -27,7 +27,7 @@ func sample() []*kgo.Record {
 	value := func(op, before, after string) string {
 		return fmt.Sprintf(`{"before":%s,"after":%s,"op":%q,"ts_ms":1764550000119,"source":{"schema":"public","table":"orders","tx_id":771}}`, before, after, op)
 	}
-	event := table("outbox.event.payment.charged", "order-17", `{"order_id": "order-17", "currency": "EUR", "amount_cents": 12800}`)
+	event := table("outbox.event.order", "order-17", `{"order_id": "order-17", "currency": "EUR", "amount_cents": 12800}`)
 	event.Headers = append(event.Headers, kgo.RecordHeader{Key: "id", Value: []byte("e-1")}, kgo.RecordHeader{Key: "type", Value: []byte("payment.charged")})
 	o := "shop.public.orders"
 	return []*kgo.Record{

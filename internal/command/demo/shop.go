@@ -35,9 +35,6 @@ var errDeclined = errors.New("card declined")
 // errGone means that an order was deleted manually.
 var errGone = errors.New("the order is gone")
 
-// eventTypes are the outbox events that the shop writes.
-var eventTypes = [...]string{"order.created", "payment.charged", "order.shipped", "order.delivered", "order.cancelled"}
-
 // Shop simulates an online shop. It writes orders with their items and an event in one transaction, updates their
 // status, and sometimes deletes a canceled order or rolls back. It has one connection and is not safe for
 // concurrent use.

@@ -1,13 +1,10 @@
--- The shop. Orders and customers send their whole old row with an update
--- (REPLICA IDENTITY FULL), so that a consumer can show what changed without
--- keeping state; order_items show the default, the key alone.
+-- The shop.
 CREATE TABLE customers (
   id    bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
   name  text NOT NULL,
   city  text NOT NULL,
   since timestamptz NOT NULL DEFAULT now()
 );
-ALTER TABLE customers REPLICA IDENTITY FULL;
 
 CREATE TABLE orders (
   id          bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -15,7 +12,6 @@ CREATE TABLE orders (
   status      text NOT NULL DEFAULT 'new',
   total       numeric(10,2) NOT NULL
 );
-ALTER TABLE orders REPLICA IDENTITY FULL;
 
 CREATE TABLE order_items (
   id       bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -27,14 +23,15 @@ CREATE TABLE order_items (
 
 -- The outbox: an event is a row, written in the same transaction as its change.
 CREATE TABLE outbox (
-  id            bigserial PRIMARY KEY,
-  event_id      uuid NOT NULL UNIQUE,
-  aggregate_id  text NOT NULL,
-  aggregate_seq bigint NOT NULL,
-  event_type    text NOT NULL,
-  payload       jsonb NOT NULL,
-  created_at    timestamptz NOT NULL DEFAULT now(),
-  published_at  timestamptz,
+  id             bigserial PRIMARY KEY,
+  event_id       uuid NOT NULL UNIQUE,
+  aggregate_type text NOT NULL DEFAULT 'order', -- names the topic, so that an order's events stay in order
+  aggregate_id   text NOT NULL,
+  aggregate_seq  bigint NOT NULL,
+  event_type     text NOT NULL,
+  payload        jsonb NOT NULL,
+  created_at     timestamptz NOT NULL DEFAULT now(),
+  published_at   timestamptz,
   UNIQUE (aggregate_id, aggregate_seq)
 );
 

@@ -127,3 +127,6 @@ func TestTheShopGivesUpWhenNothingWorks(t *testing.T) {
 		t.Error("no error")
 	}
 }
+
+// eventTypes are the outbox events that the shop writes.
+var eventTypes = [...]string{"order.created", "payment.charged", "order.shipped", "order.delivered", "order.cancelled"}

@@ -58,6 +58,10 @@ func TestTheDemoHasNoWarning(t *testing.T) {
 	if len(status.Warnings)+len(status.Problems)+len(status.Details) > 0 {
 		t.Errorf("the demo needs attention: %+v", status)
 	}
+	file := regexp.MustCompile(`/\S+/walrelay\.yaml`).FindString(demo.Stdout())
+	if report := u.sh(0, "walrelay check -c "+file); regexp.MustCompile(`(?m)^warning +kafka`).MatchString(report) {
+		t.Error("check warns about the demo's topics")
+	}
 	demo.Term()
 	demo.Wait(longTimeout)
 }
