@@ -80,11 +80,20 @@ func (p *payer) run(ctx context.Context, dsn, brokers, topic, group string) (err
 
 // pay charges for an event once, even if it is called repeatedly.
 func (p *payer) pay(ctx context.Context, r *kgo.Record) error {
-	id := ""
+	var id, eventType string
 	for _, h := range r.Headers {
-		if h.Key == "id" {
+		switch h.Key {
+		case "id":
 			id = string(h.Value)
+		case "type":
+			eventType = string(h.Value)
 		}
+	}
+	if eventType == "" {
+		return errors.New("header type is needed: only payment.requested is charged")
+	}
+	if eventType != "payment.requested" { // the topic has all events of an order
+		return nil
 	}
 	var payload struct {
 		Amount int64 `json:"amount_cents"`

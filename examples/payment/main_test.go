@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -74,8 +75,11 @@ func TestAKillBetweenChargeAndCommitChargesOnce(t *testing.T) {
 	for range 2 { // each is delivered twice
 		for i := range events {
 			id := fmt.Sprintf("e-%d", i)
-			r := &kgo.Record{Topic: topic, Key: []byte(id), Value: []byte(`{"amount_cents": 12800}`), Headers: []kgo.RecordHeader{{Key: "id", Value: []byte(id)}}}
-			if err := client.ProduceSync(t.Context(), r).FirstErr(); err != nil {
+			event := func(kind string) *kgo.Record {
+				headers := []kgo.RecordHeader{{Key: "id", Value: []byte(id + kind)}, {Key: "type", Value: []byte(kind)}}
+				return &kgo.Record{Topic: topic, Key: []byte(id), Value: []byte(`{"amount_cents": 12800}`), Headers: headers}
+			}
+			if err := client.ProduceSync(t.Context(), event("order.created"), event("payment.requested")).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -106,7 +110,7 @@ func TestAKillBetweenChargeAndCommitChargesOnce(t *testing.T) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for key, n := range p.charges {
-		if n != 1 {
+		if n != 1 || !strings.HasSuffix(key, "payment.requested") {
 			t.Errorf("%s was charged %d times", key, n)
 		}
 	}
