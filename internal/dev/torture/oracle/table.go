@@ -28,6 +28,7 @@ func (j *judge) table(t *Table, all []item) {
 	}
 	j.complete(t, items)
 	j.readOnce(t, items)
+	j.deletedOnce(t, items)
 	if t.Total != 0 {
 		j.balanced(t, items)
 	}
