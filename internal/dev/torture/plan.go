@@ -167,7 +167,9 @@ func (p *plan) drawDefaults(d dice) {
 		return
 	}
 	p.set("source.dropped-partitions", section{"*.*": "warn"}) // the oracle expects the warning
-	p.set("snapshot.old-records", "report")                    // and no repair after a column is added
+	if d.chance(25) {                                          // the others have this set's default, repair
+		p.set("snapshot.old-records", "report")
+	}
 	if p.get("format.key", "") == p.format.Value {
 		p.set("topics.compact-after", "0s") // a table that loses its key would wait for an operator
 	}
