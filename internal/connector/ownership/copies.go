@@ -28,7 +28,7 @@ func (r rival) copyRefusal() *checkpoint.Refusal {
 		Risk: "the consumers of the original would get the copy's events",
 	},
 		`for a copy, such as staging, use other brokers, or give the entry other topics, such as topic: "{prefix}.events"`,
-		"if the database has moved or has lost its slot, keep the name "+r.connector+", and follow docs/moves.md",
+		"if the database has moved or has lost its slot, keep the name "+r.connector+", and use walrelay recover",
 		"for a new shard, or if "+r.connector+" is retired, first delete the outbox rows that it sends or has sent, "+
 			"and then run in this database only: "+problem.Run("DROP PUBLICATION "+strings.Join(names, ", ")))
 }
