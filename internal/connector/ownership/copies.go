@@ -17,11 +17,11 @@ import (
 
 // copyRefusal is for a rival whose slot is elsewhere, or lost.
 func (r rival) copyRefusal() *checkpoint.Refusal {
-	var names []string
+	var disown []string // harmless in the original, whose connector writes its comments again
 	for _, name := range r.publications {
-		names = append(names, replication.SQLName(name))
+		disown = append(disown, "COMMENT ON PUBLICATION "+replication.SQLName(name)+" IS NULL")
 	}
-	// The statement is not in Refusal.SQL, because the script of check --fix must not make this decision.
+	// The statements are not in Refusal.SQL, because the script of check --fix must not make this decision.
 	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("this database may be a copy: connector %s %s outbox %s to %s",
 			r.connector, r.evidence, r.Outbox, r.Topics),
@@ -30,7 +30,7 @@ func (r rival) copyRefusal() *checkpoint.Refusal {
 		`for a copy, such as staging, use other brokers, or give the entry other topics, such as topic: "{prefix}.events"`,
 		"if the database has moved or has lost its slot, keep the name "+r.connector+", and use walrelay recover",
 		"for a new shard, or if "+r.connector+" is retired, first delete the outbox rows that it sends or has sent, "+
-			"and then run in this database only: "+problem.Run("DROP PUBLICATION "+strings.Join(names, ", ")))
+			"and then run in this database only: "+problem.Run(strings.Join(disown, "; ")))
 }
 
 // Retire ends the recorded routes of a connector whose publications outlast its reset. Otherwise its database would look

@@ -10,7 +10,7 @@ func TestARenamedCopyIsRefusedUntilARemedyIsApplied(t *testing.T) {
 	for name, remedy := range map[string]func(u senders, refusal string){
 		"staging": func(u senders, _ string) { u.setUp("two", onlyEvents, `, topic: "{prefix}.events"`) },
 		"shard": func(u senders, refusal string) {
-			u.pg.Exec("DELETE FROM outbox; " + regexp.MustCompile(`DROP PUBLICATION .*`).FindString(refusal))
+			u.pg.Exec("DELETE FROM outbox; " + regexp.MustCompile(`(?s)COMMENT ON .* IS NULL`).FindString(refusal))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
