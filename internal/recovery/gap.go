@@ -75,7 +75,7 @@ func (s *session) outboxes() []string { return append(advise.Outboxes(s.Live), s
 // findNewOutboxes finds the tables that have joined a pattern in the gap, and whose rows a start would skip.
 func (s *session) findNewOutboxes(selected []replication.Table) {
 	entries := map[string]string{}
-	for _, pattern := range s.o.Snapshot.Outboxes {
+	for _, pattern := range s.o.Publications.Outbox {
 		entries[pattern] = pattern
 	}
 	begun, known := map[string]bool{}, map[uint32]bool{}
