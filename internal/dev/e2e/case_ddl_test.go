@@ -12,6 +12,7 @@ import (
 func TestRowsKeepTheColumnsTheyWereWrittenWith(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TABLE d1 (id int PRIMARY KEY, a int, b text)")
 	c.start()
 	c.waitDelivered()
@@ -49,6 +50,7 @@ func TestAColumnListChangedWhileStreaming(t *testing.T) {
 		major = 15 // the first with column lists
 	}
 	c := newScenario(t, harness.Major(major))
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TABLE cl (id int PRIMARY KEY, a int, b int, secret text); CREATE PUBLICATION walrelay_case FOR TABLE cl (id, a)")
 	c.set(yamlMap{"source": yamlMap{"publication-mode": "existing", "publication": "walrelay_case"}})
 	c.start()
@@ -82,6 +84,7 @@ func TestATableRenamedAndMovedToAnotherSchema(t *testing.T) {
 		"source": yamlMap{"tables": []string{"public.*"}},
 		"admin":  yamlMap{"listen": "127.0.0.1:0"},
 	})
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE SCHEMA arch; CREATE TABLE d (id int PRIMARY KEY)")
 	c.start()
 	for _, sql := range []string{

@@ -76,6 +76,7 @@ func (c *scenario) waitStreaming() {
 	// A busy broker may write the transaction marker of a killed instance late, up to the transaction timeout of a
 	// minute.
 	c.proc.WaitLog(3*harness.DefaultTimeout, harness.Field("message", "streaming"))
+	c.waitFirstRead(c.proc)
 }
 
 // launch starts an instance. env are variables in the form NAME=value.

@@ -287,6 +287,7 @@ func TestAnOutboxWhoseSchemaGetsAMatchingNameLosesNoEventInSilence(t *testing.T)
 		t.Run(fmt.Sprint(major), func(t *testing.T) {
 			t.Parallel()
 			c := newScenario(t, harness.Major(major))
+			c.streamOnly(rowsStayUnsent)
 			c.useAllTables()
 			c.pg.Exec("CREATE SCHEMA app; CREATE TABLE app.other (id int PRIMARY KEY)")
 			c.setAfter(yamlMap{"after": "keep", "table": "pub*.outbox"}).catchUp()

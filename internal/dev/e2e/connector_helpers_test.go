@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/pollhold"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -30,7 +31,7 @@ type testConnector struct {
 	pollHold pollhold.File
 }
 
-// newTestConnector returns a connector with a unique name and the test's set of defaults. It reads no existing rows.
+// newTestConnector returns a connector with a unique name and the test's set of defaults.
 func newTestConnector(t *testing.T, pg *harness.PG, cluster *harness.Cluster) testConnector {
 	t.Helper()
 	c := testConnector{t: t, pg: pg, kafka: cluster, name: cluster.Unique()}
@@ -39,10 +40,49 @@ func newTestConnector(t *testing.T, pg *harness.PG, cluster *harness.Cluster) te
 		"name":     c.name,
 		"defaults": harness.Defaults(t),
 		"source":   yamlMap{"dsn": pg.DSN()},
-		"snapshot": yamlMap{"mode": "never"},
 		"kafka":    yamlMap{"brokers": cluster.Brokers()},
 	}
 	return c
+}
+
+// The reasons for streamOnly.
+const (
+	repairAddsRecords = "the test is about the stream's records, to which a repair would add its own"
+	rowsStayUnsent    = "the test is about existing rows that are not sent"
+	readAddsRecords   = "the test writes during the first start, and counts the stream's records"
+)
+
+// streamOnly turns all reads of tables off, which no file of init does.
+func (c *testConnector) streamOnly(why string) {
+	c.t.Helper()
+	c.t.Logf("snapshot.mode: never, because %s", why)
+	mergeYAML(c.config, yamlMap{"snapshot": yamlMap{"mode": "never"}})
+}
+
+// waitFirstRead waits until a first start that streams has read its tables. A row that is written earlier may get a
+// snapshot record too. A test that sets snapshot.mode decides for itself when to wait.
+func (c *testConnector) waitFirstRead(p *harness.Proc) {
+	c.t.Helper()
+	section, _ := c.config["snapshot"].(yamlMap)
+	if section["mode"] != nil {
+		return
+	}
+	isFirstStart := func(l harness.Line) bool {
+		return strings.HasPrefix(l.Message(), "first start") || l.Message() == logmsg.SlotAdopted
+	}
+	if !slices.ContainsFunc(p.Lines(), isFirstStart) {
+		return
+	}
+	store := c.store()
+	harness.WaitFor(c.t, "the first snapshot", longTimeout, func() (bool, error) {
+		cp, found, err := store.Peek(c.t.Context())
+		planned := len(cp.Tables) > 0 || cp.SlotSnapshot == "" // the first checkpoint lists no tables yet
+		done := found && planned
+		for _, table := range cp.Tables {
+			done = done && table.State == checkpoint.TableDone
+		}
+		return done || !p.Running(), err
+	})
 }
 
 func (c *testConnector) slot() string            { return "walrelay_" + c.name }

@@ -41,6 +41,7 @@ func TestDebeziumHasTheSameTransactionsTypesAndSignals(t *testing.T) {
 	pg, theirKafka := harness.Postgres(t), harness.Kafka(t, harness.FakeOption(debeziumserver.FakeOption()))
 	harness.PinDefaults(t, 1, recordsAreDebeziums)
 	c := newScenarioOn(t, pg, harness.Kafka(t, harness.OwnKafka()))
+	c.streamOnly(repairAddsRecords)
 	pg.Exec(optionTables)
 	const columns, types = `public\.(typed|zones)\..*`, `.+\.VARCHAR`
 	w := debeziumserver.Start(t, debeziumserver.Options{Brokers: theirKafka.Brokers(), Settings: map[string]string{

@@ -15,6 +15,7 @@ func TestDebeziumSinkFoldsToTheTable(t *testing.T) {
 	t.Parallel()
 	harness.PinDefaults(t, 1, recordsAreDebeziums)
 	c := newScenarioOn(t, harness.Postgres(t), harness.Kafka(t, harness.FakeOption(debeziumserver.FakeOption())))
+	c.streamOnly(repairAddsRecords)
 	c.set(yamlMap{
 		"source": yamlMap{"tables": []string{"public.t"}}, "topics": yamlMap{"partitions": 1},
 		"format": yamlMap{"types": "debezium", "debezium": yamlMap{"schemas-enable": true, "truncates": "ordered"}},

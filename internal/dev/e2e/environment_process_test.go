@@ -22,7 +22,7 @@ import (
 )
 
 // newEnvironment creates a database and a dedicated Kafka cluster. The binary reaches both through proxies, so that
-// connections can be cut.
+// connections can be cut. It reads no tables; random_snapshot_test.go has the same workload with reads.
 func newEnvironment(t *testing.T) environment {
 	t.Helper()
 	return newProcessEnvironment(t, "snapshot: {mode: never}")

@@ -18,6 +18,7 @@ func TestFailoverDrillOfARestart(t *testing.T) {
 		u, k := startNewUser(t, harness.Dedicated()), harness.Kafka(t)
 		u.broker = k.Brokers()[0]
 		f := &failover{fixture: newFixtureOn(t, u.pg, k), page: drillBlocks(t, "patroni")}
+		f.streamOnly(repairAddsRecords)
 		etcd := f.freeAddress()
 		f.daemon(u.pg, "etcd", "--listen-client-urls=http://"+etcd, "--advertise-client-urls=http://"+etcd,
 			"--listen-peer-urls=http://"+f.freeAddress())

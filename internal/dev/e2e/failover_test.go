@@ -43,6 +43,7 @@ func TestFailoverDrill(t *testing.T) {
 			db1.Exec(`CREATE TABLE t (id serial PRIMARY KEY);
 				CREATE TABLE outbox (id int PRIMARY KEY, aggregate_id text, payload jsonb, published_at timestamptz)`)
 			f := &failover{fixture: newFixtureOn(t, db1, harness.Kafka(t)), db1: db1, db2: db1.Standby(nil)}
+			f.streamOnly(repairAddsRecords)
 			f.page = drillBlocks(t, way)
 			defer func() {
 				if t.Failed() {

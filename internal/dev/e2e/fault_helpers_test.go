@@ -97,6 +97,7 @@ func (b *fixture) stream() *harness.Proc {
 	b.t.Helper()
 	p := b.start()
 	waitStreaming(p)
+	b.waitFirstRead(p)
 	return p
 }
 

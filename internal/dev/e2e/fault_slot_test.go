@@ -293,6 +293,7 @@ func TestAnExistingPublicationIsLeftAloneAndTheRestIsExcluded(t *testing.T) {
 func TestARecreatedTableIsPublishedAgain(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, `CREATE TABLE e (id int PRIMARY KEY)`)
+	b.streamOnly(rowsStayUnsent)
 	p := b.stream()
 	b.pg.Exec(`INSERT INTO e VALUES (1)`)
 	b.wantIDs("e", []int{1})
@@ -312,6 +313,7 @@ func TestARecreatedTableIsPublishedAgain(t *testing.T) {
 func TestATableThatLeftAnExistingPublicationIsSetAside(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, `CREATE TABLE e (id int PRIMARY KEY); CREATE PUBLICATION mine FOR TABLE e`)
+	b.streamOnly(repairAddsRecords)
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "mine")
 	p := b.stream()
@@ -339,6 +341,7 @@ func TestATableThatLeftAnExistingPublicationIsSetAside(t *testing.T) {
 func TestATableWithoutIdentityIsRefusedBeforeAnythingIsMade(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, `CREATE TABLE npk (a int, b text); INSERT INTO npk VALUES (1, 'x')`)
+	b.streamOnly(rowsStayUnsent)
 	b.set("source.tables", []string{"public.npk"})
 	b.expectRefusal(b.start(), "public.npk", "source.tables", "REPLICA IDENTITY FULL", "keyless: inserts")
 	if n := b.pg.Value(`SELECT (SELECT count(*) FROM pg_publication) + (SELECT count(*) FROM pg_replication_slots WHERE database = current_database())`); n != "0" {
@@ -382,6 +385,7 @@ func TestInvalidTableSettingsAreRefusedBeforeAnythingIsCreated(t *testing.T) {
 func TestAStandbyTakesOverWithTheCurrentPublications(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, faultTable)
+	b.streamOnly(repairAddsRecords)
 	holder := b.stream()
 	standby := b.start()
 	standby.WaitLog(longTimeout, harness.Text(logmsg.SlotStandby))

@@ -86,6 +86,7 @@ func (c *scenario) waitMember(table string) {
 func TestASchemaThatGetsAMatchingNameWhileTheConnectorRunsCausesAWarning(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Major(15))
+	c.streamOnly(rowsStayUnsent)
 	c.useAllTables()
 	c.pg.Exec("DROP SCHEMA public; CREATE SCHEMA staging;" + inTable("staging.outbox", outboxSchema))
 	c.setAfter(yamlMap{"after": "keep", "table": "pub*.outbox"}).start()

@@ -21,6 +21,7 @@ func (c *scenario) secondConnector() *scenario {
 func TestAManagedPublicationHasOneConnector(t *testing.T) {
 	t.Parallel()
 	one := newScenario(t).set(yamlMap{"source": yamlMap{"publication": "cdc", "tables": []string{"public.a"}}})
+	one.streamOnly(repairAddsRecords)
 	two := one.secondConnector().set(yamlMap{"source": yamlMap{"publication": "cdc", "tables": []string{"public.b"}}})
 	one.pg.Exec("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
 	one.start()

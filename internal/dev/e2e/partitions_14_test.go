@@ -45,6 +45,7 @@ func TestADetachedPartitionIsNotSentAsItsRootAfterTheWarning(t *testing.T) {
 	t.Parallel()
 	harness.PinDefaults(t, 1, lostRowsAreReported)
 	c := newScenario(t, harness.Major(14)).set(yamlMap{"source": yamlMap{"tables": []string{"public.p"}}})
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec(`CREATE TABLE p (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
 		CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (10)`)
 	c.catchUp()

@@ -106,7 +106,6 @@ func TestPollingMakesTheRecordsThatTheWALMakes(t *testing.T) {
 			c.stop()
 			streamed := c.recordsByTopic(true)
 
-			delete(c.config, "snapshot")
 			c.config["source"] = yamlMap{"dsn": c.pg.DSN(), "mode": "polling"}
 			entry["after"] = "mark"
 			c.catchUp()

@@ -24,7 +24,6 @@ const pollingPending = `SELECT count(*) FROM outbox WHERE published_at IS NULL`
 func newPollingScenario(t *testing.T, batch int, options ...harness.PGOption) *scenario {
 	t.Helper()
 	c := newScenario(t, options...)
-	delete(c.config, "snapshot")
 	c.config["source"] = yamlMap{"dsn": c.pg.DSN(), "mode": "polling", "poll-interval": "20ms"}
 	c.set(yamlMap{
 		"outbox": []yamlMap{{"table": "public.outbox", "after": "mark", "topic": c.eventTopic()}},
@@ -187,7 +186,6 @@ func TestPollingWaitsForKafkaAndForTheDatabase(t *testing.T) {
 	t.Parallel()
 	kafka := harness.Kafka(t, harness.WithProxy())
 	c := newScenarioOn(t, harness.Postgres(t), kafka)
-	delete(c.config, "snapshot")
 	proxy := harness.StartProxy(t, c.pg.Server.Addr())
 	c.config["source"] = yamlMap{"dsn": c.pg.ProxyDSN(proxy.Addr()), "mode": "polling", "poll-interval": "20ms"}
 	c.set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "after": "mark", "topic": c.eventTopic()}}, "topics": yamlMap{"replication-factor": 1}})

@@ -17,7 +17,7 @@ func TestAWithheldColumnIsInTheMetricUntilTheFileDecides(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, "CREATE TABLE users (id int PRIMARY KEY)")
 	b.set("defaults", 2)
-	b.set("snapshot", yamlMap{}) // the default, which lets walrelay repair the topic after the decision
+	b.set("snapshot.mode", "initial") // the default, which lets walrelay repair the topic after the decision
 	p := b.stream()
 	b.pg.Exec("INSERT INTO users VALUES (1)")
 	b.kafka.WaitCommitted(t, b.topic("users"), 1)
@@ -45,7 +45,6 @@ func TestAPollersProblemsAreInTheMetric(t *testing.T) {
 	b.set("defaults", 2)
 	b.set("source.mode", "polling")
 	b.set("outbox", []yamlMap{{"table": "public.outbox", "after": "mark"}})
-	delete(b.config, "snapshot")
 	p := b.start()
 	b.waitPhase(p, "polling")
 	waitOnlyWarnings(b, p, problem.Reload, 0)

@@ -66,6 +66,7 @@ func TestADroppedInsertPublicationIsReplaced(t *testing.T) {
 func TestAPublicationOfAnotherRoleStopsNothing(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.streamOnly(repairAddsRecords)
 	role, publication := "role_"+c.name, "walrelay_"+c.name
 	c.pg.Exec("CREATE ROLE " + role + " LOGIN REPLICATION PASSWORD 'secret';" +
 		"GRANT CREATE ON DATABASE " + c.pg.Value("SELECT quote_ident(current_database())") + " TO " + role)

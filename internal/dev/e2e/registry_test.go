@@ -101,7 +101,6 @@ func TestARegistryOutageLosesNothing(t *testing.T) {
 				"outbox": []yamlMap{{"table": "public.ev", "topic": "{prefix}.{event_type}", "after": "mark"}},
 			})
 			c.config["source"] = yamlMap{"dsn": c.pg.DSN(), "mode": mode}
-			delete(c.config, "snapshot")
 			var failures atomic.Int32
 			fake.Intercept(func(w http.ResponseWriter, _ *http.Request) bool {
 				n := failures.Add(-1)
@@ -149,6 +148,7 @@ func TestAnIncompatibleSchemaStopsMakesDeadLettersOrSetsAside(t *testing.T) {
 
 func testIncompatibleSchema(t *testing.T, url string, beforeChange func()) *scenario {
 	c := newScenario(t).setRegistry(yamlMap{"url": url, "compatibility": "backward"})
+	c.streamOnly(repairAddsRecords)
 	c.set(yamlMap{"format": yamlMap{"value": "avro"}}).pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.catchUp()
 	c.pg.Exec("INSERT INTO t VALUES (1, 'a')")

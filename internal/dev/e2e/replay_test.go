@@ -171,6 +171,7 @@ func TestReplayTakesItsBoundsAndItsRecordsFromTheLiveStream(t *testing.T) {
 func TestReplayedRecordsAreTheLiveOnesByteForByte(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"old-records": "report"}}) // no warning for the added column
+	c.streamOnly(repairAddsRecords)
 	c.set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "topic": c.name + ".ev.{event_type}"}}})
 	c.pg.Exec("CREATE TABLE w (id int PRIMARY KEY, n numeric, j json)")
 	c.pg.Exec("CREATE TABLE u (id int PRIMARY KEY)")

@@ -41,6 +41,7 @@ func (c *scenario) steps(statements ...string) {
 func TestReplayOfAPublicationThatWasAltered(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.streamOnly(repairAddsRecords)
 	pub := "pub_" + c.name
 	c.set(yamlMap{"source": yamlMap{"publication": pub, "publication-mode": "existing", "tables": []string{"public.a", "public.b", "public.p"}, "keyless": "inserts"}})
 	c.pg.Exec("CREATE TABLE a (id int PRIMARY KEY, v text, w text)")
@@ -90,6 +91,7 @@ func TestReplayOfAPublicationThatWasAltered(t *testing.T) {
 func TestReplayOfTablesWithoutAKey(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.streamOnly(repairAddsRecords)
 	c.set(yamlMap{"source": yamlMap{"keyless": "inserts", "keys": yamlMap{"public.n": []string{"b"}}}})
 	c.pg.Exec("CREATE TABLE k (a int, b text)")
 	c.pg.Exec("CREATE TABLE n (a int, b text NOT NULL)")
@@ -114,6 +116,7 @@ func TestReplayOfTablesWithoutAKey(t *testing.T) {
 func TestReplayOfRowsFromBeforeDDL(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TYPE mood AS ENUM ('sad', 'ok')")
 	c.pg.Exec("CREATE TYPE gone AS ENUM ('was')")
 	c.pg.Exec("CREATE TYPE pair AS (x int, y text)")
@@ -150,6 +153,7 @@ func TestReplayOfRowsFromBeforeDDL(t *testing.T) {
 func TestReplayDoesNotGuessOldTypes(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TYPE pair AS (x int, y text)")
 	c.pg.Exec("CREATE TYPE gone AS ENUM ('was')")
 	c.pg.Exec("CREATE TABLE a (id int PRIMARY KEY, p pair, w gone[])")

@@ -19,6 +19,7 @@ import (
 func TestARestoredDatabaseIsRefusedAlthoughItsWALHasGrown(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated())
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
@@ -154,6 +155,7 @@ func TestCommitsAfterARestoreAreNotSkippedWhereTheStreamWasIdle(t *testing.T) {
 func TestTheRemedyForAShortWALResumesAtTheFirstNewCommit(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated())
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
 	c.waitDelivered()

@@ -13,6 +13,7 @@ import (
 
 func newSignalScenario(t *testing.T) *scenario {
 	c := newScenario(t).set(yamlMap{"source": yamlMap{"tables": []string{"public.t*"}, "signal-table": "public.signal"}})
+	c.streamOnly(rowsStayUnsent)
 	c.pg.Exec(`CREATE TABLE signal (id serial PRIMARY KEY, type text, data jsonb);
 		CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 5)`)
 	return c

@@ -25,6 +25,7 @@ func TestAStandbyThatIsPromotedWhileItIsTheSource(t *testing.T) {
 	primary.Exec(`CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION cdc FOR TABLE t`)
 	standby := primary.Standby(nil)
 	b := newFixtureOn(t, standby, harness.Kafka(t))
+	b.streamOnly("tables cannot be read on a standby alone")
 	b.set("source.publication", "cdc")
 	b.set("source.publication-mode", "existing")
 	p := b.start()

@@ -16,6 +16,7 @@ func TestToastLookupUsesNoLaterOrForeignValue(t *testing.T) {
 		"topics": yamlMap{"partitions": 1},
 		"format": yamlMap{"envelope": false},
 	})
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec(`CREATE FUNCTION big(text) RETURNS text RETURN repeat($1, 9000);
 		CREATE TABLE t (id int PRIMARY KEY, n int, doc text, e text DEFAULT '') WITH (autovacuum_enabled = off);
 		CREATE TABLE p (id int PRIMARY KEY, n int, doc text) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;

@@ -13,6 +13,7 @@ import (
 func TestACompositeValueNeverGetsWrongFieldNames(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TYPE pair AS (a int, b text); CREATE TABLE v (id int PRIMARY KEY, p pair, ps pair[])")
 	c.start()
 	for _, sql := range []string{ // each in a transaction of its own
@@ -88,6 +89,7 @@ func TestASnapshotUsesCurrentFieldNames(t *testing.T) {
 func TestRecreatedTablesAndChangedKeys(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"source": yamlMap{"publication-mode": "existing", "publication": "walrelay_case"}, "topics": yamlMap{"partitions": 1}})
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec(`CREATE TABLE k (a int PRIMARY KEY, b int NOT NULL); CREATE TABLE m (id int PRIMARY KEY, v text);
 		CREATE TYPE mood AS ENUM ('sad'); CREATE TABLE e (id int PRIMARY KEY, m mood, ms mood[]);
 		CREATE SCHEMA old; CREATE TABLE old.s (id int PRIMARY KEY);
