@@ -61,6 +61,7 @@ func TestTheDecisionAboutASlot(t *testing.T) {
 		"invalidated":               {healthy(invalidated), "invalidated new-slot 0 same"},
 		"advanced":                  {healthy(slotAt(1001)), "ahead from-anchor 0 same"},
 		"recreated":                 {healthy(slotAt(1001), noAnchor), "ahead keep-slot 0 same"},
+		"advanced into a cut":       {healthy(slotAt(1001), noAnchor, func(f *Facts) { f.Checkpoint.Position.Cut.CommitLSN = 1100 }), "ahead new-slot 0 same"},
 		"recreated too early":       {healthy(slotAt(1001), noAnchor, func(f *Facts) { f.SlotLacksTables = true }), "ahead new-slot 0 same"},
 		"the anchor is ahead":       {healthy(noSlot, func(f *Facts) { f.Anchor.ConfirmedFlush = 1001 }), "missing new-slot 0 same"},
 		"publication dropped":       {healthy(func(f *Facts) { f.PublicationGone = true }), "publication new-slot 0 same"},

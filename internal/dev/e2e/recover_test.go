@@ -364,3 +364,34 @@ func TestAnEarlierReleaseRefusesAnUnfinishedRecovery(t *testing.T) {
 		s.has("good", "1 2 3 4")
 	})
 }
+
+func TestATenantThatIsCreatedInTheGapLosesNoEvent(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t)
+	c.set(yamlMap{"outbox": []any{yamlMap{"table": "public.outbox_*", "topic": c.name + ".events", "snapshot": "none"}}})
+	create := func(tenant string) {
+		c.pg.Exec("CREATE TABLE outbox_" + tenant + ` (id serial PRIMARY KEY, aggregate_id text, payload jsonb,
+  created_at timestamptz DEFAULT now())`)
+	}
+	insert := func(tenant string) {
+		c.pg.Exec("INSERT INTO outbox_"+tenant+" (aggregate_id, payload) VALUES ($1::text, to_jsonb($1::text))", tenant)
+	}
+	create("old")
+	create("unused")
+	c.start()
+	insert("old")
+	c.waitDelivered()
+	c.stop()
+	c.pg.CleanupSlots()
+	create("new")
+	insert("new")
+	if code, out, stderr := c.command("recover", "--yes", "-o", "json"); code != 0 || strings.Contains(out, "of outbox") {
+		t.Fatalf("recover: exit code %d, %s%s; want no loss of an outbox", code, out, stderr)
+	}
+	insert("new")
+	c.start()
+	c.waitDelivered()
+	if n := len(c.kafka.WaitCommitted(t, c.name+".events", 3)); n != 3 {
+		t.Errorf("%d events, want 3", n)
+	}
+}
