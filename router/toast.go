@@ -108,8 +108,13 @@ func unchanged(v replication.Value) bool { return v.Kind == replication.ValueUnc
 
 func newToastPlan(p *tablePlan, generation uint64) *toastPlan {
 	t := &toastPlan{generation: generation}
+	// CREATE TABLE … PARTITION OF does not pass FULL on, so the new partition has its primary key as its identity.
+	partitioned := p.rel.Identifying != nil
 	for i, c := range p.rel.Columns {
-		identity := c.Identity && p.rel.Identity != replication.IdentityFull
+		identity := c.Identity
+		if p.rel.Identity == replication.IdentityFull {
+			identity = partitioned && slices.Contains(p.rel.PrimaryKey, i)
+		}
 		if identity {
 			t.identity = append(t.identity, i)
 		}

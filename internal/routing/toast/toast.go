@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -68,6 +69,9 @@ func NewReader(l *lookup.Lookup, stream *replication.Stream, log zerolog.Logger)
 func (t *Reader) Read(c *replication.Change, columns []int, moved bool) (replication.Tuple, error) {
 	q, oid := t.window.current(c), c.Relation.OID
 	defer t.window.setAnswer(q, nil) // it has no size limit, and the next call may be days away
+	if c.Relation.Identity == replication.IdentityFull && !slices.Equal(q.shape.identity, c.Relation.PrimaryKey) {
+		return nil, nil // under FULL, a new primary key makes no new shape
+	}
 	if q.superseded {
 		return replication.Tuple{}, nil
 	}

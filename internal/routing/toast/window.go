@@ -117,11 +117,17 @@ func (w *window) describesAgain(q *question) bool { return w.described[q.shape.r
 // add handles a previewed change, and reports whether there is room for more.
 func (w *window) add(c *replication.Change, offset int64) bool {
 	w.offset = offset
-	if s := w.findShape(c.Relation); s != nil && len(s.latest) > 0 {
+	s := w.findShape(c.Relation)
+	if s != nil && len(s.latest) > 0 {
 		w.follow(s, c, c.Old)
 		w.follow(s, c, c.New)
 	}
-	if c.Relation.Identity != replication.IdentityFull && slices.ContainsFunc(c.New, isUnchanged) {
+	mayAsk := true
+	if c.Relation.Identity == replication.IdentityFull {
+		// Only a partition with another identity lacks the old row. The key is known from the table's first lookup.
+		mayAsk = s != nil && len(c.Old) == 0
+	}
+	if mayAsk && slices.ContainsFunc(c.New, isUnchanged) {
 		w.ask(c)
 	}
 	return !w.full()
