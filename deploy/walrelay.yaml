@@ -540,7 +540,8 @@ format:
   toast-marker: __walrelay_unchanged
 
   # Fields of the envelope to add to each row, with envelope: false. [op, source.ts_ms, "table:from"]
-  # adds __op, __source_ts_ms and __from. See docs/reference/records.md.
+  # adds __op, __source_ts_ms and __from. context.NAME adds that entry of the transaction's context
+  # (source.context-prefix). See docs/reference/records.md.
   add-fields: []
   add-fields-prefix: __
 

@@ -9,16 +9,21 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
 
-// AddedField copies a member of the envelope or its source into an unwrapped row or a header.
+// AddedField copies a member of the envelope or its source into an unwrapped row or a header. A row can also have
+// the member context.NAME.
 type AddedField struct {
 	Member string // such as op or table; a name that is in both has the same value in both
 	Name   string
 }
+
+// fromContext reports whether the member is context.NAME, an entry of the transaction's context.
+func (f AddedField) fromContext() bool { return strings.HasPrefix(f.Member, extras.HeaderContext) }
 
 // AddedNames returns the members that follow the columns in every unwrapped row.
 func (o Options) AddedNames() (names []string) {
@@ -68,6 +73,7 @@ func (p *tablePlan) checkAddedNames(names []string) error {
 // extractor reads added fields from an envelope without rows, so that they always equal the envelope's members.
 type extractor struct {
 	envelope shape
+	context  *txnContext
 	fields   []extractedField
 	table    tablePlan // has only source
 	record   rowRecord // has only op
@@ -80,12 +86,12 @@ type extractedField struct {
 }
 
 // newExtractor returns nil if there are no fields.
-func newExtractor(o Options, fields []AddedField) (*extractor, error) {
+func newExtractor(o Options, fields []AddedField, context *txnContext) (*extractor, error) {
 	if len(fields) == 0 {
 		return nil, nil
 	}
-	envelope, err := newShape(Options{Name: o.Name, Database: o.Database, Prefix: o.Prefix, Debezium: o.Debezium})
-	x := &extractor{envelope: envelope}
+	envelope, err := newShape(Options{Name: o.Name, Database: o.Database, Prefix: o.Prefix, Debezium: o.Debezium}, context)
+	x := &extractor{envelope: envelope, context: context}
 	for _, f := range fields {
 		x.fields = append(x.fields, extractedField{f, format.QuoteName(f.Member), format.QuoteName(f.Name)})
 	}
@@ -123,7 +129,13 @@ func (x *extractor) value(f extractedField) []byte {
 func (x *extractor) appendFields(dst []byte, p *tablePlan, c *replication.Change, op replication.Op) []byte {
 	x.load(p, c, op)
 	for _, f := range x.fields {
-		dst = append(append(append(reopen(dst), f.name...), x.value(f)...), '}')
+		dst = append(reopen(dst), f.name...)
+		if f.fromContext() {
+			dst = x.context.appendEntry(dst, c, f.Member)
+		} else {
+			dst = append(dst, x.value(f)...)
+		}
+		dst = append(dst, '}')
 	}
 	return dst
 }

@@ -48,3 +48,32 @@ func TestAddedFieldsAndHeaders(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAddedFieldHasTheContextOfItsOwnTransaction(t *testing.T) {
+	for _, debezium := range []*DebeziumOptions{nil, {Schemas: true}} {
+		o := testOptions()
+		o.Debezium, o.Unwrapped, o.Extras.ContextPrefix = debezium, true, "ctx"
+		o.AddFields = []AddedField{{"context.op", "__context_op"}}
+		r, rel := mustRouter(t, o, newFixedTopics()), relationOf(t, "t", "id int")
+		for _, step := range []struct {
+			commit        checkpoint.LSN
+			context, want string
+		}{
+			{100, "", "null"}, {100, `{"op":"a\"}\n"}`, `"a\"}\n"`}, {100, `{"other":"x"}`, "null"},
+			{100, `{"op":""}`, `""`}, {200, "", "null"},
+		} {
+			c, b := insertOf(rel, "1"), NewBatch(Limits{})
+			c.Txn = &replication.Transaction{CommitLSN: step.commit}
+			if step.context != "" {
+				message := replication.Message{Prefix: "ctx", Transactional: true, Content: []byte(step.context)}
+				r.Observe(&replication.Change{Op: replication.OpMessage, Txn: c.Txn, Message: message})
+			}
+			if err := r.Route(c, b); err != nil {
+				t.Fatal(err)
+			}
+			if got := describeRecord(b, 0); !strings.Contains(got, `{"id":1,"__context_op":`+step.want+"}") {
+				t.Errorf("%+v: got %s", step, got)
+			}
+		}
+	}
+}

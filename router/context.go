@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/format"
 )
 
 // maxContextBytes limits a context message, because every record of its transaction repeats it.
@@ -21,6 +22,25 @@ type txnContext struct {
 	commit  checkpoint.LSN
 	seq     uint64
 	headers []constantHeader
+}
+
+// of returns the entries that apply to c.
+func (x *txnContext) of(c *replication.Change) []constantHeader {
+	if x.headers == nil || c.Txn == nil || c.Txn.CommitLSN != x.commit || c.Seq < x.seq {
+		return nil
+	}
+	return x.headers
+}
+
+// appendEntry appends the JSON of the entry context.NAME for c, or null.
+func (x *txnContext) appendEntry(dst []byte, c *replication.Change, name string) []byte {
+	for _, h := range x.of(c) {
+		if h.name == name {
+			dst, _ = format.AppendString(dst, h.value) // parseContext accepts only UTF-8
+			return dst
+		}
+	}
+	return append(dst, "null"...)
 }
 
 // Observe must be called for every change of a transaction, in order, before it is routed. That includes the changes
@@ -69,11 +89,7 @@ func parseContext(c *replication.Change) (headers []constantHeader, _ error) {
 
 // putContext appends the context of c, except for the names in own. It returns the number of new headers.
 func (r *Router) putContext(c *replication.Change, b *Batch, own []header) (n int) {
-	x := &r.txnContext
-	if x.headers == nil || c.Txn == nil || c.Txn.CommitLSN != x.commit || c.Seq < x.seq {
-		return 0
-	}
-	for _, h := range x.headers {
+	for _, h := range r.txnContext.of(c) {
 		if !slices.ContainsFunc(own, func(o header) bool { return o.name == h.name }) {
 			b.headers, n = append(b.headers, header{name: h.name, value: b.put(h.value)}), n+1
 		}

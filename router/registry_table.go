@@ -164,6 +164,9 @@ func (r *Router) plainAdded(p *tablePlan) (fields []*schema.Type) {
 	}
 	meta := r.tableMeta()
 	for _, added := range r.o.AddFields {
+		if added.fromContext() {
+			fields = append(fields, schema.Fields("entry:string?")[0].As(added.Name, true))
+		}
 		for _, f := range slices.Concat(meta, meta[len(meta)-1].Fields) {
 			if f.Field == added.Member {
 				fields = append(fields, f.As(added.Name, true))

@@ -204,10 +204,10 @@ func NewRouter(o Options, topics Topics) (*Router, error) {
 	sealed.Open(&r.routerBox).r = r
 	r.followPatterns()
 	var err error
-	if r.shape, err = newShape(o); err != nil {
+	if r.shape, err = newShape(o, &r.txnContext); err != nil {
 		return nil, err
 	}
-	if r.added, err = newExtractor(o, o.AddHeaders); err != nil {
+	if r.added, err = newExtractor(o, o.AddHeaders, &r.txnContext); err != nil {
 		return nil, err
 	}
 	return r, r.planMessages()

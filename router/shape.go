@@ -26,7 +26,7 @@ type shape interface {
 	appendMessage(dst []byte, c *replication.Change) ([]byte, error)
 }
 
-func newShape(o Options) (shape, error) {
+func newShape(o Options, context *txnContext) (shape, error) {
 	var s shape
 	var err error
 	if o.Debezium != nil {
@@ -37,7 +37,7 @@ func newShape(o Options) (shape, error) {
 	if err != nil || !o.Unwrapped {
 		return s, err
 	}
-	added, err := newExtractor(o, o.AddFields)
+	added, err := newExtractor(o, o.AddFields, context)
 	return &unwrappedShape{shape: s, rewrite: o.RewriteDeletes, added: added}, err
 }
 

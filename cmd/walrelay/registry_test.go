@@ -24,7 +24,9 @@ func TestRegistryFormatsHaveTheContentOfJSON(t *testing.T) {
 		"debezium": func(o *router.Options) { o.Debezium = &router.DebeziumOptions{Schemas: true} },
 		"unwrapped": func(o *router.Options) {
 			o.Unwrapped, o.DeletedField = true, true
-			o.AddFields = []router.AddedField{{Member: "op", Name: "__op"}, {Member: "tx_id", Name: "__tx"}}
+			o.AddFields = []router.AddedField{
+				{Member: "op", Name: "__op"}, {Member: "tx_id", Name: "__tx"}, {Member: "context.user", Name: "__user"},
+			}
 		},
 	}
 	eachRecordCase(t, func(t *testing.T, recorded *recordCase) {

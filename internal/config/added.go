@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/walrelay/walrelay/internal/base/extras"
 )
 
 // AddedField parses an entry of format.add-fields or add-headers, [source.]member[:name], as Debezium does.
@@ -27,7 +29,7 @@ func (f Format) AddableMembers() []string {
 	return strings.Fields(common + "tx_id commit_lsn seq")
 }
 
-func (v *validator) added(f Format) {
+func (v *validator) added(f Format, contextPrefix string) {
 	if f.Envelope && len(f.AddFields) > 0 {
 		v.report("format.add-fields", "", "requires envelope: false; the envelope has these fields already",
 			"remove it, or write envelope: false")
@@ -36,10 +38,18 @@ func (v *validator) added(f Format) {
 		for i, entry := range entries {
 			path := fmt.Sprintf("%s[%d]", key, i)
 			member, name := AddedField(entry, prefix)
-			if !slices.Contains(f.AddableMembers(), member) {
+			switch isContext := strings.HasPrefix(entry, extras.HeaderContext); {
+			case isContext && key == "format.add-headers":
+				v.report(path, entry, "is a header already, if source.context-prefix is set", "remove it")
+			case member == extras.HeaderContext:
+				v.report(path, entry, "names no entry of the context", "write context.NAME, such as context.archived")
+			case isContext && contextPrefix == "":
+				v.report(path, entry, "would always be null without source.context-prefix",
+					"write context-prefix: walrelay.context under source")
+			case !isContext && !slices.Contains(f.AddableMembers(), member):
 				v.report(path, quoteEmpty(entry), "is not a field of the envelope with types "+f.Types,
 					"write "+orList(f.AddableMembers()))
-			} else if name == prefix || taken[name] {
+			case name == prefix || taken[name]:
 				v.report(path, entry, "has a name that is empty or already in use", "write "+member+":another_name")
 			}
 			taken[name] = true

@@ -18,6 +18,9 @@ func TestMistakesInExtrasAreReportedAndTheirRemediesWork(t *testing.T) {
 		{"format: {value: %, schema-registry: {kind: glue}}", "protobuf", "avro", "not supported with Glue"},
 		{"format: {value: avro, schema-registry: {region: eu-west-1, %}}", `url: "http://r"`, "kind: glue", "only Glue"},
 		{"format: {value: avro, schema-registry: {kind: glue, region: %}}", "a.b/c", "eu-west-1", "AWS region"},
+		{"format: {envelope: false, add-fields: [%]}", "context.", "context.archived", "names no entry"},
+		{"format: {envelope: false, add-fields: [context.a_b, %]}", "context.a.b", `"context.a.b:c"`, "already in use"},
+		{"format: {add-headers: [%]}", "context.user", "", "a header already"},
 		{"outbox: [{message-prefix: %}]", "ctx", "events", "also the message-prefix"},
 	} {
 		parse := func(part string) error {
@@ -31,5 +34,12 @@ func TestMistakesInExtrasAreReportedAndTheirRemediesWork(t *testing.T) {
 		if err := parse(tt.right); err != nil {
 			t.Errorf("%s: %v", tt.right, err)
 		}
+	}
+}
+
+func TestAFieldFromTheContextNeedsItsPrefix(t *testing.T) {
+	_, err := Parse([]byte(minimal("format: {envelope: false, add-fields: [context.archived]}\n")), nil, nil)
+	if err == nil || !strings.Contains(err.Error(), "without source.context-prefix") {
+		t.Errorf("got %v, want a problem that names the missing key", err)
 	}
 }

@@ -704,7 +704,7 @@ func specs() []spec {
 		{
 			path: "format.add-fields", portable: true, walOnly: tableFormat,
 			doc: "Fields of the envelope to add to each row if envelope is false, such as op or source.ts_ms. " +
-				"Use field:name to rename one.",
+				"context.NAME adds that entry of the transaction's context. Use field:name to rename one.",
 		},
 		{
 			path: "format.add-fields-prefix", portable: true, def: "__", walOnly: tableFormat,

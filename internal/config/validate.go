@@ -281,7 +281,6 @@ func (v *validator) format(f Format) {
 		v.report("format.tombstones", "false", "would drop deletes, because envelope is false and deletes is tombstone",
 			"write tombstones: true, or deletes: field")
 	}
-	v.added(f)
 	if f.Envelope && f.Deletes != DeletesTombstone {
 		v.report("format.deletes", f.Deletes,
 			"requires envelope: false; with an envelope, the op field identifies deletes",

@@ -42,6 +42,7 @@ func (v *validator) topics(c Config) {
 			"write for example __walrelay_unchanged")
 	}
 	v.format(c.Format)
+	v.added(c.Format, c.Source.ContextPrefix)
 	v.truncates(c)
 	v.registry(c)
 }
