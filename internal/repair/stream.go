@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -45,9 +46,16 @@ func (s *Set) TruncateRouted(c *replication.Change, sent bool) {
 	case !sent && c.Read == nil: // TRUNCATE a, in a format that has no record for it
 		// A whole read may send older rows after the truncate.
 		facts := policy.Facts{KeepsRows: s.keepsRows(), Partial: !p.Whole || !s.schedule.Unfinished(rel.OID)}
-		if decided := policy.Decide(policy.Truncated, facts); decided == policy.Sweep {
+		facts.SkipsTruncates = slices.Contains(s.o.Skip, replication.OpTruncate)
+		switch decided := policy.Decide(policy.Truncated, facts); {
+		case decided == policy.Sweep:
 			s.sweepTruncate(c)
-		} else {
+		case decided == policy.Mark && facts.KeepsRows:
+			s.members.TruncateRouted(c, false, true) // its own mark would advise a repair, which deletes nothing
+			s.members.MarkStale(table, rel.OID, stale.Mark{Kind: stale.UnsentTruncate}, "the topic of "+table+
+				" has the rows from before a truncate, because source.skip has deletes; "+
+				"remove those rows from the consumers' copies, and then run: "+advise.Resend(table)+" --dismiss")
+		default:
 			s.members.TruncateRouted(c, false, decided == policy.Nothing)
 		}
 	default:

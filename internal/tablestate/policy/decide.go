@@ -83,6 +83,8 @@ type Facts struct {
 	MayTruncate, Truncates bool
 	// Partial means that some of its rows can be read, or swept, without the others.
 	Partial bool
+	// SkipsTruncates means that source.skip has truncates. It matters only for Truncated.
+	SkipsTruncates bool
 }
 
 // ComparesFirst reports whether the work for a need begins with a comparison, at once or after an approval.
@@ -126,8 +128,10 @@ func Decide(o Origin, f Facts) Plan {
 	switch unasked := o == Detected || o == Doubted; {
 	case unasked && !f.Wanted, o == Attached && !f.Wanted:
 		return Mark
-	case o == Truncated && f.KeepsRows:
+	case o == Truncated && f.SkipsTruncates:
 		return Nothing
+	case o == Truncated && f.KeepsRows: // a sweep would also delete the keys whose deletes were skipped
+		return Mark
 	case o >= Attached && !f.Partial:
 		return Mark
 	case o == Truncated:

@@ -11,9 +11,9 @@ import (
 // eachNeed calls f with every input of Decide.
 func eachNeed(f func(Origin, Facts)) {
 	for o := range Truncated + 1 {
-		for bits := range 1 << 8 {
+		for bits := range 1 << 9 {
 			is := func(i int) bool { return bits>>i&1 == 1 }
-			f(o, Facts{is(0), is(1), is(2), is(3), is(4), is(5), is(6), is(7)})
+			f(o, Facts{is(0), is(1), is(2), is(3), is(4), is(5), is(6), is(7), is(8)})
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestNoNeedCausesMoreThanItMay(t *testing.T) {
 			"no read that leaves stale rows":         p == Read && !f.KeepsRows,
 			"a request is served":                    !p.Reads() && requested,
 			"a part is repaired only on its own":     partial != (o >= Attached && p != Mark && p != Nothing),
-			"nothing is left in silence":             p == Nothing && !f.KeepsRows,
+			"nothing is left in silence":             p == Nothing && !f.SkipsTruncates,
 			"no sweep of rows that stay":             p == Sweep && f.KeepsRows,
 			"a doubt alone sends nothing":            o == Doubted && p.Reads(),
 			"no comparison above the limit":          p == Compare && forbidden,
@@ -75,6 +75,7 @@ func TestTheDesignNoteHasTheDecision(t *testing.T) {
 			"the work is above the limit":                                 f.AboveLimit,
 			"rows have no key":                                            !f.Keyed,
 			"a truncate reaches every partition, and only this table":     f.MayTruncate && f.Truncates,
+			"`source.skip` has truncates":                                 f.SkipsTruncates,
 			"`source.skip` has deletes or truncates":                      f.KeepsRows,
 		}
 		var documented string
