@@ -18,3 +18,13 @@ func KeyIndex(table string) string {
 	return `CASE WHEN ` + table + `.relreplident IN ('f', 'n') THEN i.indisprimary ELSE i.indimmediate AND ` +
 		IdentityIndex(table) + ` END`
 }
+
+// NeedsIdentity is true if the row p of pg_publication publishes updates or deletes of one of the tables, an expression
+// of type oid[]. The entries of a publication FOR ALL TABLES are its exceptions. It needs PostgreSQL 15.
+func NeedsIdentity(tables string) string {
+	return `(p.pubupdate OR p.pubdelete) AND (
+            p.puballtables <> EXISTS (
+              SELECT FROM pg_catalog.pg_publication_rel WHERE prpubid = p.oid AND prrelid = ANY (` + tables + `))
+            OR EXISTS (SELECT FROM pg_catalog.pg_publication_namespace s, pg_catalog.pg_class m
+                        WHERE s.pnpubid = p.oid AND s.pnnspid = m.relnamespace AND m.oid = ANY (` + tables + `)))`
+}

@@ -3,7 +3,8 @@ package guard
 const (
 	aboutIdentities = `
   - If a migration takes the key from a published table, PostgreSQL rejects every UPDATE and DELETE on that table.
-    Two event triggers prevent that: they set REPLICA IDENTITY FULL on the table, inside the migration.`
+    Two event triggers prevent that: they set REPLICA IDENTITY FULL on the table, inside the migration.
+    From PostgreSQL 18 on, they reject a new generated column that would make those statements fail under FULL.`
 
 	aboutOutboxes = `
   - If a migration creates or replaces an outbox, an event trigger publishes the table, so that no event is missed.

@@ -6,9 +6,9 @@
 // Invariants:
 //
 //  1. It only protects. The connector does not know of it, and finds every change in the catalog.
-//  2. It fails only a migration that would lose or repeat events. Its other errors become warnings, and it alters only
-//     tables that the migration has locked. It does not choose a unique index, because a later DROP NOT NULL on a
-//     column of that index would fail.
+//  2. It fails only a migration that would lose or repeat events, or whose generated column would make writes fail. Its
+//     other errors become warnings, and it alters only tables that the migration has locked. It does not choose a unique
+//     index, because a later DROP NOT NULL on a column of that index would fail.
 //  3. It runs as a superuser, so it reads only the catalog, and plans no statement on the application's tables.
 //  4. It does not look again at the tables that earlier statements have touched. So it begins with the
 //     tables that the statement names. PostgreSQL does not name the table of a dropped index; a second trigger finds it.
@@ -35,6 +35,8 @@ var (
 	guardTemplate string
 	//go:embed drops.sql
 	dropsTemplate string
+	//go:embed generated.sql
+	generatedTemplate string
 )
 
 // lockedSQL lists the relations that a migration may have left without an identity. Only DROP INDEX CONCURRENTLY does
@@ -86,6 +88,11 @@ func (g Guard) allTriggers() []trigger {
 		inSchema = "EXISTS (\n          SELECT FROM pg_publication_namespace WHERE pnpubid = pub\n" +
 			"             AND pnnspid = ANY (ARRAY(SELECT relnamespace FROM pg_class WHERE oid = ANY (tree))))"
 	}
+	var generated, rejection string
+	if g.Major >= 18 {
+		generated = strings.ReplaceAll(generatedTemplate, "{needs identity}", catalogsql.NeedsIdentity("tree"))
+		rejection = "WHEN invalid_column_reference THEN RAISE;\n  "
+	}
 	id := fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(g.Publication)))
 	const maxIdentifier = 63
 	name := func(suffix string) string {
@@ -110,6 +117,8 @@ func (g Guard) allTriggers() []trigger {
 		"{has filter}", hasFilter,
 		"{has schemas}", hasSchemas,
 		"{in schema}", inSchema,
+		"{generated columns}", generated,
+		"{rejection}", rejection,
 	).Replace
 	fill := func(template string) string { return wrap.SQL(replace(template)) }
 	return []trigger{

@@ -78,7 +78,7 @@ BEGIN
               FROM pg_class c WHERE c.oid = inhrelid));
       END IF;
       CONTINUE WHEN NOT published;
-
+{generated columns}
       message := extract(epoch FROM statement_timestamp());
       IF t.relreplident = 'f' THEN
         CONTINUE WHEN strpos(switched, '<' || t.oid || '>') = 0;
@@ -146,7 +146,7 @@ BEGIN
         RAISE WARNING 'walrelay guard: cannot set the replica identity of %: %', t.oid::regclass, SQLERRM;
       END;
     END LOOP;
-  EXCEPTION WHEN OTHERS THEN
+  EXCEPTION {rejection}WHEN OTHERS THEN
     RAISE WARNING 'walrelay guard: cannot check replica identities: %', SQLERRM;
   END;
 END

@@ -150,3 +150,38 @@ func TestTheGuardOfAnEarlierReleaseWorksUntilItIsReplaced(t *testing.T) {
 	}
 	s.exec(useIndex, "DROP INDEX t_u", "DELETE FROM t", g.DropSQL(), other.DropSQL(), "DROP SCHEMA walrelay_admin")
 }
+
+func TestANewGeneratedColumnIsRejectedOnlyIfWritesWouldFail(t *testing.T) {
+	pg := harness.Postgres(t)
+	if pg.Server.Version() < 18 {
+		t.Skip("before PostgreSQL 18, generated columns work with every identity")
+	}
+	const (
+		full    = "ALTER TABLE t REPLICA IDENTITY FULL;"
+		virtual = " ADD g int GENERATED ALWAYS AS (v * 2)"
+		theirs  = "CREATE PUBLICATION theirs FOR ALL TABLES;"
+	)
+	s := connect(t, pg)
+	s.exec(tables, "ALTER TABLE tree ADD PRIMARY KEY (id)", "CREATE TABLE leaf PARTITION OF tree DEFAULT",
+		"CREATE PUBLICATION p FOR TABLE t, tree WITH (publish_generated_columns = stored)",
+		Guard{Publication: "p", Major: pg.Server.Version()}.CreateSQL())
+	const keyedRoot = "ALTER TABLE tree REPLICA IDENTITY DEFAULT;"
+	for _, c := range []struct {
+		migration string
+		rejected  bool
+	}{
+		{full + "ALTER TABLE t" + virtual, true},
+		{full + theirs + "ALTER TABLE t" + virtual + " STORED", true},
+		{keyedRoot + "ALTER TABLE leaf REPLICA IDENTITY FULL; ALTER TABLE tree" + virtual, true},
+		{keyedRoot + "ALTER TABLE tree" + virtual, false},
+		{full + "ALTER TABLE t" + virtual + " STORED", false},
+		{theirs + "ALTER TABLE t" + virtual + ";" + dropKey + addKey, false},
+	} {
+		_, err := s.conn.Exec(t.Context(), "BEGIN;"+c.migration+"; UPDATE t SET v = 1; DELETE FROM tree")
+		byGuard := err != nil && strings.Contains(err.Error(), "walrelay guard: generated column g")
+		if (err != nil) != c.rejected || byGuard != c.rejected {
+			t.Errorf("%+v: %v", c, err)
+		}
+		s.exec("ROLLBACK")
+	}
+}
