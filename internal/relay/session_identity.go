@@ -13,8 +13,12 @@ import (
 const identityBudget = 2 * time.Second
 
 func (o Options) identitySetter() *identity.Setter {
+	var existing string
+	if o.Existing {
+		existing = o.Publications.Publication
+	}
 	return &identity.Setter{
-		Identities: o.Identities, Primary: o.ConnectPrimary, Logger: o.Logger,
+		Identities: o.Identities, Primary: o.ConnectPrimary, Logger: o.Logger, Existing: existing,
 		Captured: func(schema, table string) bool {
 			return o.Publications.Match(schema, table) || glob.Any(o.Publications.Outbox, schema+"."+table)
 		},

@@ -162,7 +162,8 @@ func (s *Surveyor) checkCovered(ctx context.Context, v *Result) (found []SetAsid
 		}.fixedBy(addTable(o.Publication, replication.SQLName(t.Schema, t.Name)))
 		needsIdentity := cover.Publication.Update || cover.Publication.Delete
 		if !t.Updatable && needsIdentity {
-			a.Reason += "; give it a replica identity first, or UPDATE and DELETE on it fail once it is published"
+			a = a.withoutSQL("UPDATE and DELETE on it would fail once it is published",
+				"give it a replica identity first, and then add it to the publication")
 		}
 		if cover.Publication.AllTables && replication.ServerMajor(v.in.Conn.PgConn()) >= 19 {
 			a.Remedy = "remove it from the publication's EXCEPT clause, or " + exclusion(a.Table)
@@ -263,6 +264,15 @@ func (s *Surveyor) checkLeaves(ctx context.Context, v *Result) (found []SetAside
 		return nil, err
 	}
 	refused := replication.CheckPartitionIdentities(leaves, keys)
+	trial, err := s.readTrial(ctx, v, slices.Collect(maps.Keys(refused)))
+	if err != nil {
+		return nil, err
+	}
+	for i, l := range leaves { // a remedy may choose only an index that passes
+		breaksWrites := func(x replication.LeafIndex) bool { return trial.Obstacle(l.Root, x.Columns) != "" }
+		leaves[i].Indexes = slices.DeleteFunc(l.Indexes, breaksWrites)
+	}
+	refused = replication.CheckPartitionIdentities(leaves, keys)
 	for _, t := range v.Selected {
 		if a, ok := FromRefusal(t.OID, t.String(), refused[t.OID]); ok {
 			a.cause = "a partition's replica identity lacks a key column"

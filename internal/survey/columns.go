@@ -22,7 +22,6 @@ type Column struct {
 	Name, Type string
 	Category   string // pg_type.typcategory
 	Secret     bool   // by its name and type
-	Virtual    bool   // a generated column that is not stored
 	// Key means that it is part of the primary key or the replica identity, so it cannot be excluded.
 	Key bool
 
@@ -37,7 +36,7 @@ SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypm
        EXISTS (SELECT FROM pg_catalog.pg_index i
                 WHERE i.indrelid = a.attrelid AND (i.indisprimary OR i.indisreplident)
                   AND array_position(i.indkey, a.attnum) < i.indnkeyatts),
-       a.attnum, a.attgenerated <> '' AS generated, a.attinhcount > 0 AS inherited, a.attgenerated = 'v' AS is_virtual
+       a.attnum, a.attgenerated <> '' AS generated, a.attinhcount > 0 AS inherited
   FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
  WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped`
 	var (
@@ -45,7 +44,7 @@ SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypm
 		c   Column
 	)
 	columns := map[uint32][]Column{}
-	fields := []any{&oid, &c.Name, &c.Type, &c.Category, &c.Key, &c.number, &c.generated, &c.inherited, &c.Virtual}
+	fields := []any{&oid, &c.Name, &c.Type, &c.Category, &c.Key, &c.number, &c.generated, &c.inherited}
 	err := relist.ForEach(ctx, conn, fields, func() {
 		c.Secret = secretname.MatchesType(c.Name, c.Category)
 		columns[oid] = append(columns[oid], c)

@@ -41,6 +41,16 @@ func (s *Surveyor) checkIdentity(ctx context.Context, v *Result) (found []SetAsi
 	if err != nil {
 		return nil, err
 	}
+	trial, err := s.readTrial(ctx, v, oids)
+	if err != nil {
+		return nil, err
+	}
+	var keyless []uint32
+	if FeedsWarehouse(s.o.Router) {
+		if keyless, err = WithoutKey(ctx, v.in.Conn, oids); err != nil {
+			return nil, err
+		}
+	}
 	for _, oid := range oids {
 		t := tables[oid]
 		addKey := "" // not in the remedy, which is SQL that runs as it stands
@@ -56,7 +66,12 @@ func (s *Surveyor) checkIdentity(ctx context.Context, v *Result) (found []SetAsi
 		if t.Partitioned { // the obstacle may name a partition
 			a.cause = "a partitioned table without a replica identity"
 		}
-		fix := setIdentity(t, s.chooseIndex(v, t, indexes[oid]), leaves[oid])
+		if slices.Contains(keyless, oid) && len(glob.Value(s.o.Router.Keys, t.String())) == 0 {
+			found = append(found, a.withoutSQL(WarehouseNeedsKey, WarehouseKeyRemedy))
+			continue
+		}
+		passed := slices.DeleteFunc(indexes[oid], func(i uniqueIndex) bool { return trial.Obstacle(oid, i.Columns) != "" })
+		fix := setIdentity(t, s.chooseIndex(v, t, passed), leaves[oid])
 		if !t.Owned && !v.in.AllReasons && !slices.Contains(t.Publications, s.publicationOf(t)) {
 			fix = append(fix, s.publishForeign(v, t)...) // checkOwner does not see the table
 		}

@@ -2,7 +2,6 @@ package survey
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -25,6 +24,9 @@ type Preview struct {
 	NotSelected []replication.Table
 	Unreadable  []Unreadable
 	Identities  []identity.Change // what source.replica-identity has yet to change
+	// FullEverywhere means that source.replica-identity has "*.*": full.
+	FullEverywhere bool
+	Trial          identity.Trial // for the Tables that are not outboxes
 
 	Columns lookup.Columns // source.columns, under the current names
 	// Started is what a first start would store about the protection of these tables.
@@ -64,20 +66,12 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 		Filters: map[uint32]string{}, Started: s.started(v), Warnings: v.columnWarnings(),
 		Obstacles: map[string][]string{},
 	}
-	// REPLICA IDENTITY FULL does not work with a virtual generated column.
-	var virtual []uint32
-	err := v.in.Conn.QueryRow(ctx, `SELECT array_agg(DISTINCT attrelid) FROM pg_catalog.pg_attribute
- WHERE attgenerated = 'v' AND NOT attisdropped`).Scan(&virtual)
-	if err != nil {
-		return p, fmt.Errorf("find virtual columns: %w", err)
-	}
 	safe := map[uint32]bool{}
 	for _, t := range v.all {
 		if s.selects(t.Schema, t.Name) && !v.withheld[t.OID] {
 			p.Tables = append(p.Tables, t)
 			p.Filters[t.OID] = s.filterOf(t)
-			managedSafely := !s.o.Existing && !slices.Contains(virtual, t.OID)
-			safe[t.OID] = t.Updatable || managedSafely
+			safe[t.OID] = t.Updatable || !s.o.Existing
 		} else {
 			p.NotSelected = append(p.NotSelected, t)
 		}
@@ -93,8 +87,11 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 			p.SetAside = append(p.SetAside, a)
 		} else if last := &p.SetAside[n-1]; !strings.Contains(last.Remedy, a.Remedy) {
 			last.cause = last.Cause() + "; " + a.Cause()
-			last.Reason, last.Remedy = last.Reason+"; also, "+a.Reason, last.Remedy+"; "+a.Remedy
-			last.fix = slices.Concat(last.fix, a.fix)
+			last.Reason += "; also, " + a.Reason
+			if last.obstructed {
+				continue // the other remedies may publish it
+			}
+			last.Remedy, last.fix = last.Remedy+"; "+a.Remedy, slices.Concat(last.fix, a.fix)
 			last.noExclusion = last.noExclusion || a.noExclusion
 		}
 	}
@@ -104,13 +101,18 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 		}
 	}
 	p.Unreadable = s.unreadable(v)
+	isCopy := func(t replication.Table) bool { return !s.isOutbox(t) }
+	var err error
+	if p.Trial, err = s.readTrial(ctx, v, oidsOf(tablesWith(p.Tables, isCopy))); err != nil {
+		return p, err
+	}
 	if p.Keyless, err = s.keyless(ctx, v); err != nil {
 		return p, err
 	}
 	if contents := s.topics.contents.Load(); contents != nil {
 		p.TopicContent = func(topic string) kafka.Content { return (*contents)[topic] }
 	}
-	if p.OmitsLargeValues, err = omitsLargeValues(ctx, v.in.Conn); err != nil {
+	if p.OmitsLargeValues, err = OmitsLargeValues(ctx, v.in.Conn); err != nil {
 		return p, err
 	}
 	err = s.checkSchemas(ctx, v, &p)

@@ -36,6 +36,8 @@ type SetAside struct {
 	fix     []Statement         // Remedy, if check --fix may put it into its script; see fixedBy
 	// noExclusion is set if Remedy already offers to exclude the table, or if source.tables cannot exclude it.
 	noExclusion bool
+	// obstructed is set if the table must not be published as it is, and no statement would safely change that.
+	obstructed bool
 
 	passing  bool // the problem can pass by itself, so the stream waits for an intact table; see ErrHeld
 	intact   bool // the table was captured until now, and none of its changes were dropped

@@ -185,6 +185,9 @@ func (s *Surveyor) checkTables(ctx context.Context, in Input, partitions []uint3
 		if err != nil {
 			return nil, err
 		}
+		if err := s.tryRemedies(ctx, v, found); err != nil {
+			return nil, err
+		}
 		v.SetAside = append(v.SetAside, found...)
 		if !in.AllReasons {
 			v.Selected = without(v.Selected, found)

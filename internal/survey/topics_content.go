@@ -64,8 +64,8 @@ func (s *Surveyor) contentsOf(tables []replication.Table, hasKey func(oid uint32
 	return contents
 }
 
-// omitsLargeValues returns the tables that can have large values, and whose updates then omit the unchanged ones.
-func omitsLargeValues(ctx context.Context, conn *replication.Conn) (map[uint32]bool, error) {
+// OmitsLargeValues returns the tables that can have large values, and whose updates then omit the unchanged ones.
+func OmitsLargeValues(ctx context.Context, conn *replication.Conn) (map[uint32]bool, error) {
 	var oids []uint32
 	err := conn.QueryRow(ctx, `
 SELECT array_agg(a.oid) FROM pg_catalog.pg_class c,

@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/secretname"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/survey/identity"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -26,6 +27,7 @@ func (t *trial) compare(before, after schema) {
 	if after.relations == nil {
 		return
 	}
+	t.compareIdentities(before.preview.Identities, after.preview.Identities)
 	for _, table := range before.preview.Tables {
 		replaces := func(n replication.Table) bool { return n.String() == table.String() && n.OID != table.OID }
 		switch was, is := before.relations[table.OID], after.relations[table.OID]; {
@@ -43,6 +45,17 @@ func (t *trial) compare(before, after schema) {
 		if before.relations[table.OID] == nil {
 			t.add(OK, "table %s is new, and the configuration selects it", table)
 			t.reportTokens(after.preview, after.relations[table.OID])
+		}
+	}
+}
+
+// compareIdentities is for a database in CI, whose tables lack the identities that the connector has set in production.
+func (t *trial) compareIdentities(before, after []identity.Change) {
+	for _, c := range after {
+		wasPossible := func(old identity.Change) bool { return old.Table == c.Table && old.SQL != "" }
+		if c.BreaksWrites && slices.ContainsFunc(before, wasPossible) {
+			t.addAbout(c.Table, Problem, "the migration makes UPDATE and DELETE on %s fail once source.replica-identity "+
+				"is applied", c.Table).Remedy = "first give the table another identity under source.replica-identity"
 		}
 	}
 }

@@ -30,6 +30,9 @@ DECLARE s text; BEGIN
   EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     IF attempt = 1 THEN RAISE NOTICE 'waiting for a lock: %', s; END IF;
     PERFORM pg_catalog.pg_sleep(1);
+  WHEN invalid_column_reference THEN
+    RAISE WARNING 'undone, because writes would fail (%); run walrelay check again', SQLERRM;
+    RETURN;
   END; END LOOP;
   RAISE lock_not_available USING MESSAGE = 'the table stayed locked: ' || s,
     HINT = 'Look for a long transaction or a VACUUM in pg_stat_activity.';

@@ -63,6 +63,7 @@ func (d *database) checkTables(ctx context.Context) {
 		d.failed(d.sampleRows(ctx))
 	}
 	d.checkLookups()
+	d.checkWarehouse()
 }
 
 func (s *section) addPreview(p survey.Preview) {
@@ -92,6 +93,22 @@ func (s *section) addPreview(p survey.Preview) {
 	}
 	for _, c := range p.Identities {
 		s.addIdentity(c)
+	}
+	s.addFailingWrites(p)
+}
+
+// addFailingWrites reports the tables whose identity FULL a publication does not allow. Their capture continues, so
+// that is a problem only for the migration that causes it.
+func (s *section) addFailingWrites(p survey.Preview) {
+	status := Warning
+	if s.area == areaMigration {
+		status = Problem
+	}
+	for _, t := range p.Tables {
+		if why := p.Trial.NotFull(t.OID); why != "" && t.Identity == replication.IdentityFull && t.Updatable {
+			s.addAbout(t.String(), status, "table %s: %s", t, why).
+				Remedy = "change that publication, or write default for the table under source.replica-identity"
+		}
 	}
 }
 

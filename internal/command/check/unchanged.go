@@ -39,6 +39,11 @@ func (d *database) checkSkipUnchanged(ctx context.Context) error {
 		if !t.Updatable && d.preview.SQL[name] != nil {
 			continue // the fix of the table sets FULL
 		}
+		if why := d.preview.Trial.NotFull(t.OID); why != "" {
+			d.addAbout(name, Warning, "source.skip-unchanged cannot get the old rows of %s: %s", name, why).
+				Remedy = "remove that obstacle, or the table from source.skip-unchanged"
+			continue
+		}
 		var leaves []replication.LeafIdentity
 		if t.Partitioned {
 			if leaves, err = replication.LeafIdentities(ctx, d.conn, []uint32{t.OID}); err != nil {

@@ -3,8 +3,6 @@ package scaffold
 import (
 	"fmt"
 	"slices"
-
-	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
 // The values of init --for.
@@ -29,16 +27,6 @@ func (d *Draft) SetJob(job string) {
 	}
 }
 
-const warehouseFormat = `format:  # flat rows with __lsn and __deleted; see docs/consumers.md#keep-a-copy-in-a-warehouse
-  version: true
-  types: debezium
-  debezium: {decimal-handling: string}  # for ClickHouse; for Iceberg, write {schemas-enable: true} instead
-  envelope: false
-  deletes: rewrite
-  tombstones: false
-  add-fields: [lsn]
-`
-
 const trimFormat = `format:
   oversize: trim  # a row that is too large for Kafka arrives without its largest values; events are never trimmed
 `
@@ -46,7 +34,7 @@ const trimFormat = `format:
 // jobYAML returns the sections that depend on the job.
 func (d Draft) jobYAML() string {
 	var text string
-	if d.job == ForWarehouse { // it would store the placeholder of a trimmed value
+	if d.job == ForWarehouse {
 		text = warehouseFormat
 	} else if len(d.Tables) > 0 {
 		text = trimFormat
@@ -55,19 +43,4 @@ func (d Draft) jobYAML() string {
 		return text
 	}
 	return text + fmt.Sprintf("admin:\n  listen: 127.0.0.1:%d\n", firstJobPort+slices.Index(Jobs(), d.job))
-}
-
-// identitiesYAML returns the lines for source.replica-identity.
-func (d Draft) identitiesYAML() string {
-	if d.job != ForWarehouse {
-		return ""
-	}
-	text := "  replica-identity:  # a warehouse needs whole rows; full writes each old row to the WAL\n" +
-		"    \"*.*\": full\n"
-	for _, t := range d.tables {
-		if t.hasVirtualColumn {
-			text += "    " + quoting.YAMLKey(t.String()) + ": default  # with full, its virtual column breaks UPDATE\n"
-		}
-	}
-	return text
 }

@@ -38,6 +38,7 @@ type Draft struct {
 	neighbours      map[string]ownership.Neighbour
 	eventTables     []string // the recognized outboxes and their templates, whoever sends them
 	production      production
+	warehouse       warehouse
 	job             string   // one of Jobs, or empty for both events and tables
 	notes           []string // remarks about excluded tables and topic settings
 }
@@ -123,6 +124,9 @@ func (d *Draft) SetOutbox(ctx context.Context, conn *replication.Conn, names []s
 		}
 	}
 	d.excludeOutboxes()
+	if err := d.inspectForWarehouse(ctx, conn); err != nil {
+		return err
+	}
 	return d.excludeUnlogged(ctx, conn)
 }
 
@@ -218,7 +222,7 @@ func (d Draft) YAML() []byte {
 		}
 	}
 	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, d.tablesYAML(),
-		d.droppedPartitionsYAML()+d.childrenYAML()+d.identitiesYAML()+d.columnsYAML(), entries,
+		d.droppedPartitionsYAML()+d.childrenYAML()+d.warehouseYAML()+d.columnsYAML(), entries,
 		d.partitionsYAML()+d.replicasYAML()+d.compactionYAML(), findTenants(d.tables).routes(),
 		sequence(d.Brokers), "walrelay-"+d.Name, d.compressionYAML()+d.Login.yaml(), d.jobYAML())
 }

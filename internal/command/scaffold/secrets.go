@@ -40,7 +40,6 @@ func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn, exact
 		return err
 	}
 	for _, t := range tables {
-		t.hasVirtualColumn = slices.ContainsFunc(columns[t.oid], func(c survey.Column) bool { return c.Virtual })
 		entry, caution := survey.FirstEntry(t.String(), columns[t.oid], exact), ""
 		for _, c := range columns[t.oid] {
 			if name := t.String() + "." + c.Name; c.Secret && c.Key {

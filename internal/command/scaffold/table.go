@@ -26,8 +26,8 @@ type Table struct {
 	Rows         [][]*string // a few rows; nil stands for NULL
 	Unread       string      // why its rows could not be read, if so
 
-	oid              uint32
-	hasVirtualColumn bool // set by ChooseColumns
+	oid      uint32
+	identity replication.ReplicaIdentity
 }
 
 // Column is a column of a Table.
@@ -49,7 +49,7 @@ const (
 
 // newTable returns the names and types of a table's columns.
 func newTable(rel *replication.Relation, typeOf outbox.TypeFunc) (*Table, error) {
-	t := &Table{Schema: rel.Schema, Name: rel.Name, oid: rel.OID}
+	t := &Table{Schema: rel.Schema, Name: rel.Name, oid: rel.OID, identity: rel.Identity}
 	for _, c := range rel.Columns {
 		column := Column{Name: c.Name, Type: c.TypeOID}
 		typ, err := typeOf(c.TypeOID)

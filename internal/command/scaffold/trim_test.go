@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestOversizedRowsAreTrimmedUnlessAWarehouseWouldStoreThePlaceholder(t *testing.T) {
-	for job, want := range map[string]bool{"": true, ForTables: true, ForEvents: false, ForWarehouse: false} {
+func TestOversizedRowsAreTrimmedInEveryFileWithTables(t *testing.T) {
+	for job, want := range map[string]bool{"": true, ForTables: true, ForEvents: false, ForWarehouse: true} {
 		d := Draft{Tables: []string{"public.*"}}
 		d.SetJob(job)
 		if file := string(d.YAML()); strings.Contains(file, "oversize: trim") != want {

@@ -70,19 +70,28 @@ func TestInitWritesAFileForEachJob(t *testing.T) {
 	u.sh(3, u.initCommand("--for tables --exact"))
 	u.sh(0, "cat c.yaml; ! grep ^outbox: c.yaml", `-tables"`, `"!public.outbox"`, ":8644")
 
-	u.sh(3, u.initCommand("--for warehouse --name "+name))
+	u.pg.Exec("CREATE TABLE steps (n int UNIQUE); CREATE TABLE tags (n int NOT NULL UNIQUE)")
+	u.sh(3, u.initCommand("--for warehouse --name "+name), "needs a key to apply updates and deletes: public.steps\n")
 	var file, recipe struct{ Format, Outbox any }
 	u.must(yaml.Unmarshal([]byte(u.sh(0, "cat c.yaml", `"!public.outbox"`, ":8645")), &file))
-	u.must(yaml.Unmarshal([]byte(u.blocks("docs/consumers.md", "### ClickHouse", "yaml")[0]), &recipe))
+	u.must(yaml.Unmarshal([]byte(u.blocks("docs/consumers.md", "## Keep a copy in a warehouse", "yaml")[0]), &recipe))
 	if diff := cmp.Diff(recipe, file); diff != "" {
 		t.Errorf("the file differs from the tested recipe:\n%s", diff)
 	}
 	fix()
-	u.pg.WaitValue("orders sums",
-		"SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relreplident = 'f'")
+	u.pg.WaitValue("tags:i",
+		"SELECT string_agg(relname || ':' || relreplident::text, ' ') FROM pg_class WHERE relreplident IN ('f', 'i')")
 	u.catchUpWithoutAdmin()
 	u.pg.Exec("UPDATE sums SET n = 1")
 	u.sh(0, "walrelay check -c c.yaml; walrelay tail -c c.yaml -o json orders", "__lsn", "__deleted")
+
+	u.pg.Exec("CREATE TABLE later (n int)")
+	u.sh(0, "! walrelay check -c c.yaml --fix=sql | grep 'ALTER '")
+	u.pg.Exec("ALTER TABLE later REPLICA IDENTITY FULL")
+	fix()
+	u.sh(3, "walrelay check -c c.yaml", "public.later has no key")
+	u.pg.Exec("ALTER TABLE later ADD PRIMARY KEY (n)")
+	u.sh(0, "walrelay check -c c.yaml")
 }
 
 // rejectTopicSetting imitates a policy for new topics.

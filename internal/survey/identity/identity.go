@@ -36,6 +36,8 @@ type Setter struct {
 	Captured   func(schema, table string) bool
 	Primary    replication.Connector
 	Logger     zerolog.Logger
+	// Existing is the connector's publication, if somebody else manages it.
+	Existing string
 
 	failed map[string]failure // by statement
 }
@@ -54,9 +56,11 @@ type Change struct {
 	Obstacle string
 	// ForOwner is SQL with its trial, if the only obstacle is that the role does not own the table.
 	ForOwner string
+	// BreaksWrites means that the identity has failed its Trial. SQL is empty then.
+	BreaksWrites bool
 
-	// trial follows SQL in its transaction. It fails if a publication's column list, row filter or generated columns do
-	// not allow updates or deletes under the new identity.
+	columns []string // of the new identity; nil for FULL
+	// trial follows SQL in its transaction. It lets PostgreSQL repeat the Trial, because the catalog may have changed.
 	trial string
 }
 
@@ -72,7 +76,9 @@ SELECT n.nspname::text, c.relname::text, r.oid, rn.nspname::text, r.relname::tex
        coalesce((SELECT min(a.attname::text) FROM pg_catalog.pg_attribute a
                   WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped), ''),
        (SELECT json_agg(json_build_object('name', x.relname, 'root', xr.relname, 'identity', i.indisreplident,
-                                          'primary', i.indisprimary AND i.indimmediate))
+                                          'primary', i.indisprimary AND i.indimmediate, 'columns', ARRAY(
+                 SELECT a.attname FROM pg_catalog.pg_attribute a
+                  WHERE a.attrelid = c.oid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]))))
           FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
           JOIN pg_catalog.pg_class xr ON xr.oid = coalesce(pg_catalog.pg_partition_root(x.oid), x.oid)
          WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid)
@@ -96,6 +102,7 @@ type table struct {
 type index struct {
 	Name, Root        string
 	Identity, Primary bool
+	Columns           []string
 }
 
 // Due returns the changes that Apply would try.
@@ -123,22 +130,42 @@ func (s *Setter) Due(ctx context.Context, conn *replication.Conn) (changes []Cha
 			changes = append(changes, c)
 		}
 	}
-	return append(changes, ofRoots...), nil
+	return s.try(ctx, conn, append(changes, ofRoots...))
+}
+
+// try takes the SQL from the changes that would make writes fail.
+func (s *Setter) try(ctx context.Context, conn *replication.Conn, changes []Change) ([]Change, error) {
+	var roots []uint32
+	for _, c := range changes {
+		roots = append(roots, c.Root)
+	}
+	trial, err := ReadTrial(ctx, conn, roots, s.Existing)
+	if err != nil {
+		return nil, err
+	}
+	for i, c := range changes {
+		if why := trial.Obstacle(c.Root, c.columns); why != "" && c.SQL != "" {
+			changes[i] = Change{Table: c.Table, Root: c.Root, BreaksWrites: true, Obstacle: "UPDATE and DELETE would " +
+				"fail, because " + why + "; give the table an entry with the identity that it has"}
+		}
+	}
+	return changes, nil
 }
 
 // wanted returns the configured identity of a table, or "". For a partition, the entry of its root comes first.
-func (s *Setter) wanted(t table) string {
+func (s *Setter) wanted(t table) (identity string, byName bool) {
 	if !s.Captured(t.rootSchema, t.rootName) && !s.Captured(t.schema, t.name) {
-		return ""
+		return "", false
 	}
-	identity, ok := glob.Lookup(s.Identities, t.rootSchema+"."+t.rootName)
-	if !ok {
-		identity, _ = glob.Lookup(s.Identities, t.schema+"."+t.name)
+	for _, name := range []string{t.rootSchema + "." + t.rootName, t.schema + "." + t.name} {
+		if identity, ok := glob.Lookup(s.Identities, name); ok {
+			return identity, s.Identities[name] != ""
+		}
 	}
-	return identity
+	return "", false
 }
 
-func (t table) change(wanted string) (c Change, due bool) {
+func (t table) change(wanted string, byName bool) (c Change, due bool) {
 	c = Change{Table: t.schema + "." + t.name, Root: t.root}
 	clause := strings.ToUpper(wanted)
 	switch name, isIndex := strings.CutPrefix(wanted, "index "); {
@@ -154,9 +181,19 @@ func (t table) change(wanted string) (c Change, due bool) {
 		if t.indexes[i].Identity {
 			return c, false
 		}
-		clause = "USING INDEX " + quoting.SQLName(t.indexes[i].Name)
-	case wanted == "default" && !slices.ContainsFunc(t.indexes, func(x index) bool { return x.Primary }):
-		c.Obstacle = "it has no usable primary key, so UPDATE and DELETE would fail; add one, or write full"
+		clause, c.columns = "USING INDEX "+quoting.SQLName(t.indexes[i].Name), t.indexes[i].Columns
+	case wanted == "default":
+		i := slices.IndexFunc(t.indexes, func(x index) bool { return x.Primary })
+		if i < 0 {
+			c.Obstacle = "it has no usable primary key, so UPDATE and DELETE would fail; add one, or write full"
+			return c, true
+		}
+		c.columns = t.indexes[i].Columns
+	}
+	if i := slices.IndexFunc(t.indexes, func(x index) bool { return x.Identity }); i >= 0 && !byName {
+		c.Obstacle = fmt.Sprintf("a pattern does not replace an identity index, which is the key of every connector's "+
+			"records; to keep the index, add the entry %s: %s",
+			quoting.YAMLKey(t.rootSchema+"."+t.rootName), quoting.YAML("index "+t.indexes[i].Root))
 		return c, true
 	}
 	name := quoting.SQLName(t.schema, t.name)
