@@ -1,6 +1,8 @@
 package router
 
 import (
+	"slices"
+
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
@@ -57,6 +59,9 @@ func (s *unwrappedShape) appendRow(dst []byte, p *tablePlan, c *replication.Chan
 	row, onlyKey := w.after, false
 	if w.op == replication.OpDelete {
 		row, onlyKey = w.before, w.beforeIsKey
+		if p.wholeBefore && p.rel.Identifying != nil {
+			row = unknownAsNull(row)
+		}
 	}
 	dst, err := p.appendRow(dst, row, w.fill, onlyKey)
 	if err != nil {
@@ -77,6 +82,18 @@ func (s *unwrappedShape) appendRow(dst []byte, p *tablePlan, c *replication.Chan
 		dst = append(dst, '}')
 	}
 	return dst, nil
+}
+
+// unknownAsNull is for a delete from a partition that lacks its table's identity FULL. A sink reads that delete as a
+// row, and cannot parse a placeholder as a number.
+func unknownAsNull(row replication.Tuple) replication.Tuple {
+	row = slices.Clone(row)
+	for i := range row {
+		if unchanged(row[i]) {
+			row[i].Kind = replication.ValueNull
+		}
+	}
+	return row
 }
 
 // appendTruncate writes a marker, because a truncate has no row.
