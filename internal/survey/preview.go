@@ -89,9 +89,10 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 			last.cause = last.Cause() + "; " + a.Cause()
 			last.Reason += "; also, " + a.Reason
 			if last.obstructed {
-				continue // the other remedies may publish it
+				continue // the remedies of later checks may publish it
 			}
 			last.Remedy, last.fix = last.Remedy+"; "+a.Remedy, slices.Concat(last.fix, a.fix)
+			last.obstructed = a.obstructed
 			last.noExclusion = last.noExclusion || a.noExclusion
 		}
 	}

@@ -70,7 +70,7 @@ func TestInitWritesAFileForEachJob(t *testing.T) {
 	u.sh(3, u.initCommand("--for tables --exact"))
 	u.sh(0, "cat c.yaml; ! grep ^outbox: c.yaml", `-tables"`, `"!public.outbox"`, ":8644")
 
-	u.pg.Exec("CREATE TABLE steps (n int UNIQUE); CREATE TABLE tags (n int NOT NULL UNIQUE)")
+	u.pg.Exec("CREATE TABLE steps (n int UNIQUE); CREATE TABLE tags (tag int NOT NULL UNIQUE)")
 	u.sh(3, u.initCommand("--for warehouse --name "+name), "needs a key to apply updates and deletes: public.steps\n")
 	var file, recipe struct{ Format, Outbox any }
 	u.must(yaml.Unmarshal([]byte(u.sh(0, "cat c.yaml", `"!public.outbox"`, ":8645")), &file))
@@ -85,12 +85,12 @@ func TestInitWritesAFileForEachJob(t *testing.T) {
 	u.pg.Exec("UPDATE sums SET n = 1")
 	u.sh(0, "walrelay check -c c.yaml; walrelay tail -c c.yaml -o json orders", "__lsn", "__deleted")
 
-	u.pg.Exec("CREATE TABLE later (n int)")
-	u.sh(0, "! walrelay check -c c.yaml --fix=sql | grep 'ALTER '")
-	u.pg.Exec("ALTER TABLE later REPLICA IDENTITY FULL")
+	u.pg.Exec("CREATE TABLE later (id int); CREATE TABLE lookalike (LIKE steps)")
+	u.sh(0, "! walrelay check -c c.yaml --fix=sql | grep -E '(ALTER|ADD) TABLE'")
+	u.pg.Exec("DROP TABLE lookalike; ALTER TABLE later REPLICA IDENTITY FULL")
 	fix()
 	u.sh(3, "walrelay check -c c.yaml", "public.later has no key")
-	u.pg.Exec("ALTER TABLE later ADD PRIMARY KEY (n)")
+	u.pg.Exec("ALTER TABLE later ADD PRIMARY KEY (id)")
 	u.sh(0, "walrelay check -c c.yaml")
 }
 
