@@ -665,13 +665,14 @@ kafka:
   #checkpoint-topic: _walrelay.shop
 
 # The limits of one Kafka transaction. A larger source transaction is split. Two batches are in
-# memory, because the next one fills while one commits. While none of the three keys is set, batches
+# memory, because the next one fills while one commits. While neither size is set, batches
 # grow up to four times as large for a backlog over many partitions.
 batch:
   #max-bytes: 8MiB
   #max-records: 20000
   # How long a batch may keep filling while changes arrive. On an idle stream it is sent at once.
-  # During a backlog it fills up to 20 times as long. At most half of kafka.transaction-timeout.
+  # During a backlog it fills up to 20 times as long, within a second. While tables are read, it
+  # counts as 10ms or less. At most half of kafka.transaction-timeout.
   #max-delay: 5ms
 
 # How far back a replay or rewind can reach. The anchor slot, <slot>_anchor, trails the stream by

@@ -43,7 +43,7 @@ type Config struct {
 	Files []string `yaml:"-" json:"-"`
 	// Warnings lists the values that are valid, but probably not what the user meant.
 	Warnings []Problem `yaml:"-" json:"-"`
-	// BatchSet reports whether the file has a key under batch, even with its default value. The limits are then fixed.
+	// BatchSet reports whether the file limits the size of a batch, even to its default. The limits are then fixed.
 	BatchSet bool `yaml:"-" json:"-"`
 }
 

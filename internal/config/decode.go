@@ -93,7 +93,7 @@ func (d *decoder) decode(root *yaml.Node, c *Config) {
 	d.value(root, "", reflect.ValueOf(c).Elem())
 	c.applyDefaults(d.table, func(path string) bool { return d.at(path).line > 0 })
 	for _, f := range fieldsOf(reflect.ValueOf(&c.Batch).Elem()) {
-		if _, set := d.seen[join("batch", f.key)]; set {
+		if _, set := d.seen[join("batch", f.key)]; set && f.key != "max-delay" {
 			c.BatchSet = true
 		}
 	}

@@ -870,15 +870,15 @@ func specs() []spec {
 		{path: "batch", doc: "Bounds of one Kafka transaction."},
 		{
 			path: "batch.max-bytes", min: "1KiB", max: "1GiB", def: Size(8 << 20), reload: tuning,
-			doc: "Bytes of records in a batch. Two batches are in memory at a time. If no key under batch is set, " +
+			doc: "Bytes of records in a batch. Two batches are in memory at a time. Without this key and max-records, " +
 				"a backlog over 200 or more partitions gets batches of up to four times the size, which fill for up to 1s.",
 		},
 		{path: "batch.max-records", min: "1", max: "10000000", def: 20000, reload: tuning, doc: "Records in a batch."},
 		{
 			path: "batch.max-delay", min: "0s", max: "1m", def: Duration(5 * time.Millisecond),
 			reload: tuning, walOnly: "each poll forms one batch, and source.poll-interval sets the timing",
-			doc: "How long a batch fills on a busy stream; during a backlog, up to 20 times as long. On an idle " +
-				"stream it is sent immediately.",
+			doc: "How long a batch fills on a busy stream; during a backlog, up to 20 times as long, but not beyond " +
+				"1s unless it is longer itself. At most 10ms while tables are read. On an idle stream it is sent immediately.",
 		},
 
 		{

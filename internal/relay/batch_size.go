@@ -22,7 +22,7 @@ const distantBroker, distantFactor = 15 * time.Millisecond, 3
 // brokers are distant, and for a backlog over many partitions (batch_spread.go). It outlives the sessions.
 type batchSizer struct {
 	configured router.Limits
-	mayGrow    bool          // the file sets no key under batch
+	mayGrow    bool          // the file sets no size under batch
 	timeout    time.Duration // of a Kafka transaction
 	throttled  func(since time.Time) bool
 	log        zerolog.Logger

@@ -56,7 +56,8 @@ func TestDefaultBatchesGrowForABacklogOverManyPartitions(t *testing.T) {
 
 func TestAnEnlargedBatchDoesNotWaitThroughAPauseOfTheServer(t *testing.T) {
 	began := time.Now()
-	l := &loop{loopConfig: loopConfig{sizer: &batchSizer{}, maxDelay: 5 * time.Millisecond}}
+	l := steppedLoop(t)
+	l.sizer, l.maxDelay = &batchSizer{}, 5*time.Millisecond
 	l.sizer.spreadFactor.Store(4)
 	l.firstRecordAt, l.deliveredAt = began, began
 	const ms = time.Millisecond

@@ -13,6 +13,10 @@ import (
 const (
 	// behindFactor times max-delay is how long a batch fills while events keep arriving.
 	behindFactor = 20
+	// maxBehindDelay limits that product. With one Kafka transaction per second, its fixed costs no longer matter.
+	maxBehindDelay = time.Second
+	// hurriedDelay replaces a longer max-delay while other work waits for deliveries.
+	hurriedDelay = 10 * time.Millisecond
 	// catchUpDelay replaces a shorter max-delay while the stream is a second or more behind. Fewer Kafka transactions
 	// leave more CPU time for the rows.
 	catchUpDelay = 50 * time.Millisecond
@@ -122,16 +126,32 @@ func (l *loop) due(drained bool) bool {
 	if drained {
 		return l.fillTime(now) <= 0
 	}
-	limit := max(behindFactor*l.maxDelay, l.tables.Rows.FillTime(l.current.Bytes()), l.sizer.backlogFillTime())
+	limit := max(l.behindDelay(), l.tables.Rows.FillTime(l.current.Bytes()), l.sizer.backlogFillTime())
 	return now.Sub(l.firstRecordAt) >= limit
 }
 
+// busyDelay returns max-delay, unless it would slow down the reads of tables, or the end of --until-caught-up.
+func (l *loop) busyDelay() time.Duration {
+	if l.tables.Active() || l.atTarget() {
+		return min(l.maxDelay, hurriedDelay)
+	}
+	return l.maxDelay
+}
+
+// behindDelay returns how long a batch fills while events keep arriving.
+func (l *loop) behindDelay() time.Duration {
+	delay := l.busyDelay()
+	return max(delay, min(behindFactor*delay, maxBehindDelay))
+}
+
+func (l *loop) atTarget() bool { return l.target > 0 && l.pos.LSN >= l.target }
+
 // awaited reports whether the server or the end of the run waits for the current position.
-func (l *loop) awaited() bool { return l.urgent || l.target > 0 && l.pos.LSN >= l.target }
+func (l *loop) awaited() bool { return l.urgent || l.atTarget() }
 
 // fillTime returns how much longer a batch with records stays open, once all events are read.
 func (l *loop) fillTime(now time.Time) time.Duration {
-	delay := l.maxDelay
+	delay := l.busyDelay()
 	if l.catchingUp && !l.awaited() {
 		delay = l.backlogDelay(now)
 	}
@@ -153,7 +173,7 @@ func (l *loop) batchAge(now time.Time) time.Duration {
 func (l *loop) backlogDelay(now time.Time) time.Duration {
 	ageAtLastEvent := l.batchAge(now) - now.Sub(l.lastEventAt)
 	enlarged := min(l.sizer.backlogFillTime(), ageAtLastEvent+catchUpDelay)
-	return max(l.maxDelay, min(catchUpDelay, behindFactor*l.maxDelay), enlarged)
+	return max(l.busyDelay(), min(catchUpDelay, l.behindDelay()), enlarged)
 }
 
 // nextWake returns the delay after which the loop has work even if nothing arrives, or 0 for never.

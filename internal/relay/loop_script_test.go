@@ -32,6 +32,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 // Before start (the slot and the checkpoint are at 100, max-delay is 10ms, stop-timeout 10s):
 //
 //	limit N           records per batch
+//	max-delay D
 //	resume C [N]      the checkpoint is after transaction C, or after N of its changes
 //	place LSN         the last of those changes has this LSN
 //	unmarked C        the outbox rows from transaction C on are not marked
@@ -153,6 +154,10 @@ func (s *script) setup(name string, args []string) bool {
 	switch name {
 	case "limit":
 		s.config.limits.Records = int(s.lsn(args[0]))
+	case "max-delay":
+		d, err := time.ParseDuration(args[0])
+		s.check(err)
+		s.config.maxDelay = d
 	case "resume":
 		txn, p := scriptTxn(s.lsn(args[0])), &s.cp.Position
 		p.CommitLSN, p.CommitTime = txn.CommitLSN, txn.CommitTime

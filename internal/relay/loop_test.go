@@ -56,6 +56,24 @@ func TestABatchFillsWhileKafkaCompletesTheLastTransaction(t *testing.T) {
 	}
 }
 
+func TestALongMaxDelayHoldsUpNeitherABacklogNorTheEndOfARun(t *testing.T) {
+	const ms = time.Millisecond
+	l, now := steppedLoop(t), time.Now()
+	for delay, want := range map[time.Duration]time.Duration{5 * ms: 100 * ms, 250 * ms: 1000 * ms, 3000 * ms: 3000 * ms} {
+		l.maxDelay = delay
+		if got := l.behindDelay(); got != want {
+			t.Errorf("with max-delay %s, a backlog's batch fills for %s, want %s", delay, got, want)
+		}
+	}
+	l.maxDelay, l.firstRecordAt, l.deliveredAt = time.Second, now, now
+	for target, want := range map[checkpoint.LSN]time.Duration{l.pos.LSN + 1: time.Second, l.pos.LSN: hurriedDelay} {
+		l.target = target
+		if got := l.fillTime(now); got != want {
+			t.Errorf("with the target %s, the batch fills for %s, want %s", target, got, want)
+		}
+	}
+}
+
 // steppedLoop returns a loop that marks the rows of public.outbox. The test calls its methods directly.
 func steppedLoop(t *testing.T) *loop {
 	b := newBench(t)

@@ -55,7 +55,7 @@ type Options struct {
 	// SetAsideIncompatible makes a schema that the registry rejects such a problem, instead of an error.
 	SetAsideIncompatible bool
 
-	// DefaultLimits means that the file sets neither Limits nor MaxDelay. batchSizer may then exceed them.
+	// DefaultLimits means that the file does not set Limits. batchSizer may then exceed them.
 	DefaultLimits bool
 
 	MaxDelay    time.Duration
