@@ -31,6 +31,13 @@ const trimFormat = `format:
   oversize: trim  # a row that is too large for Kafka arrives without its largest values; events are never trimmed
 `
 
+// maxDelays has the jobs that trade latency for cost. Events keep the default.
+var maxDelays = map[string]string{ForTables: "250ms", ForWarehouse: "1s"}
+
+const batchLayout = `batch:
+  max-delay: %s  # changes wait up to this long; a shorter time costs more CPU and more requests to Kafka
+`
+
 // jobYAML returns the sections that depend on the job.
 func (d Draft) jobYAML() string {
 	var text string
@@ -38,6 +45,9 @@ func (d Draft) jobYAML() string {
 		text = warehouseFormat
 	} else if len(d.Tables) > 0 {
 		text = trimFormat
+	}
+	if delay := maxDelays[d.job]; delay != "" {
+		text += fmt.Sprintf(batchLayout, delay)
 	}
 	if d.job == "" {
 		return text
