@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -29,8 +30,10 @@ func (d *database) checkLookups() {
 	if len(costly) > 0 {
 		f := d.add(Warning, "lookups multiply the bytes, because even a small update sends the row's large values: %s",
 			list(costly))
-		f.Remedy = "if such rows change often, exclude the large columns under source.columns; " +
-			"or, for topics that are not compacted, write source.toast: omit and topics.compact-after: 0s"
+		f.Remedy = "if such rows change often, exclude the large columns under source.columns"
+		if !survey.FeedsWarehouse(o) { // it would store the placeholders
+			f.Remedy += "; or, for topics that are not compacted, write source.toast: omit and topics.compact-after: 0s"
+		}
 	}
 	if len(all) > 0 && o.Extras.WholeRows && slices.Contains(o.Skip, replication.OpDelete) {
 		d.add(Warning, "source.skip keeps deleted rows, but a row that is updated and soon deleted can lose its large "+
