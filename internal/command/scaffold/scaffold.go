@@ -200,6 +200,7 @@ name: %q  # names the slot, the publication and the topics; keep it after the fi
 defaults: %d  # the set of defaults for the keys that this file omits
 source:
   dsn: %q
+  # on-lost-slot: recover  # continues by itself after a lost slot, if that loses no event; see docs/failover.md
 %s%s%ssnapshot:
   delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval
 topics:
