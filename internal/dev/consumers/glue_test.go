@@ -42,5 +42,5 @@ func TestAnotherLibraryDecodesTheRecordsOfGlue(t *testing.T) {
 		"kind": "glue", "region": "eu-west-1", "registry": "shop", "url": url, "compatibility": "BACKWARD_TRANSITIVE",
 	}}}, url)
 	s.expectTables(t, s.runConsumer(t, python, "python3", testdata(t, "client.py"), "glue"), "glue")
-	run(t, harness.Binary(t), "verify", "-c", s.configFile(t, "glue"))
+	run(t, harness.Binary(t), "verify", "-c", s.files["glue"])
 }

@@ -37,13 +37,17 @@ type source struct {
 	pg       *harness.PG
 	kafka    *harness.Cluster
 	registry string
-	formats  map[string]yamlMap
+	files    map[string]string // of the connectors, by format
 }
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 func newSource(t *testing.T, formats map[string]yamlMap, registry string) source {
-	s := source{harness.Postgres(t, harness.Setting("max_replication_slots", "30")), harness.Kafka(t), registry, formats}
+	pg := harness.Postgres(t, harness.Setting("max_replication_slots", "30"))
+	s := source{pg, harness.Kafka(t), registry, map[string]string{}}
+	for format, settings := range formats {
+		s.files[format] = s.configFile(t, format, maps.Clone(settings))
+	}
 	s.pg.Exec(read(t, "schema.sql"))
 	s.deliver(t, killpoint.Spec(killpoint.FirstProduced, 2)) // in the snapshot
 	s.deliver(t, "")
@@ -73,9 +77,9 @@ func (s source) deliver(t *testing.T, killAt string) {
 	if killAt != "" {
 		want = -1
 	}
-	for format := range s.formats {
+	for format, file := range s.files {
 		running[format] = harness.StartProgram(t, "env", nil, killpoint.Env+"="+killAt, harness.Binary(t),
-			"run", "--until-caught-up", "-c", s.configFile(t, format))
+			"run", "--until-caught-up", "-c", file)
 	}
 	for format, p := range running {
 		if code := p.Wait(timeout); code != want {
@@ -84,8 +88,8 @@ func (s source) deliver(t *testing.T, killAt string) {
 	}
 }
 
-func (s source) configFile(t *testing.T, format string) string {
-	settings, topics := maps.Clone(s.formats[format]), yamlMap{"partitions": 3}
+func (s source) configFile(t *testing.T, format string, settings yamlMap) string {
+	topics := yamlMap{"partitions": 3}
 	if settings["value"] != nil && settings["schema-registry"] == nil {
 		settings["schema-registry"] = yamlMap{"url": s.registry}
 	}

@@ -11,7 +11,7 @@ def wait(count):
     while (n := count()) < records and time.monotonic() < deadline:
         time.sleep(0.5)
     if n != records:
-        sys.exit(f"the sink has {n} records, and the topic {records}")
+        sys.exit(f"the sink has {n} records, want {records}")
 
 
 if sink == "clickhouse":
