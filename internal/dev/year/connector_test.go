@@ -34,8 +34,7 @@ func initConnector(t *testing.T, w *harness.World, r *report, job, name string) 
 		under(file, "admin")["listen"] = "127.0.0.1:0"
 		shortenTimes(file)
 		if entries, found := file["outbox"].([]any); found { // as if the user had answered "mark" on a terminal
-			entry := entries[0].(section)
-			entry["after"], entry["marked-inserts"] = "mark", "skip"
+			entries[0].(section)["after"] = "mark"
 		}
 	})
 	return c

@@ -27,18 +27,19 @@ type consumer struct {
 	report *report
 	name   string // of the connector
 
-	mu       sync.Mutex
-	tables   copies
-	last     copies         // only the last record of each key, which is what compaction keeps
-	revs     map[string]int // of the last record, by topic and key
-	events   map[aggregate]int
-	streamed map[string][]*kgo.Record // the changes of tables, by topic
+	mu        sync.Mutex
+	tables    copies
+	warehouse warehouse
+	last      copies         // only the last record of each key, which is what compaction keeps
+	revs      map[string]int // of the last record, by topic and key
+	events    map[aggregate]int
+	streamed  map[string][]*kgo.Record // the changes of tables, by topic
 }
 
 func follow(t *testing.T, w *harness.World, r *report) *consumer {
 	c := &consumer{
 		report: r, name: w.Name, tables: copies{}, revs: map[string]int{}, events: map[aggregate]int{},
-		last: copies{}, streamed: map[string][]*kgo.Record{},
+		last: copies{}, streamed: map[string][]*kgo.Record{}, warehouse: warehouse{},
 	}
 	client := w.Kafka.Client(t, kgo.ConsumeRegex(), kgo.ConsumeTopics(".*"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(2*time.Second),
@@ -65,13 +66,17 @@ func (c *consumer) read(r *kgo.Record) {
 	switch {
 	case strings.HasPrefix(r.Topic, eventTopic("")):
 		c.readEvent(r)
-	case strings.HasPrefix(r.Topic, c.name+".public.visits_"):
+	case strings.Contains(r.Topic, ".public.visits_"):
 		c.report.add(rowsRead, 1)
 		c.report.fault(rowsRepeated, 1, "a partition is sent to the topic %s", r.Topic)
 	case strings.Contains(r.Topic, ".public.outbox"):
 		c.report.fault(wrongEvents, 1, "an outbox is copied to the topic %s", r.Topic)
 	case strings.HasPrefix(r.Topic, c.name+".public."):
 		c.readChange(r)
+	case strings.HasPrefix(r.Topic, c.name+warehouseSuffix+".public."):
+		if err := c.warehouse.insert(r); err != nil {
+			c.report.fault(wrongRows, 1, "%s: %v", r.Topic, err)
+		}
 	case strings.HasSuffix(r.Topic, ".dead-letter"):
 		c.report.fault(wrongEvents, 1, "a dead letter: %s %s", r.Headers, r.Value)
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -25,6 +26,7 @@ func (s *shop) judge() {
 	open := append(slices.Clone(keyed), "products_tags")
 	eventually(func() bool {
 		s.relay.keepRunning()
+		s.warehouse.keepRunning()
 		s.events.keepRunning()
 		if len(s.eventsBehind()) > 0 {
 			return false
@@ -38,10 +40,12 @@ func (s *shop) judge() {
 	for _, table := range open {
 		s.reportRows("the first consumer", table, s.compareFollower(table))
 	}
+	s.judgeWarehouse(keyed)
 	s.judgeNewConsumer(keyed)
 	s.judgeVerify(keyed)
 	s.relay.judgeMonth()
 	s.events.judgeMonth()
+	s.warehouse.judgeMonth()
 	// A whole table may be read if most of its rows differ.
 	if repeated, all := s.report.count(rowsRepeated), s.report.count(rowsRead); 2*repeated > all {
 		s.t.Errorf("reads have sent %d rows, of which the topics had %d already", all, repeated)
@@ -68,15 +72,23 @@ func (s *shop) judgeNewConsumer(tables []string) {
 		if existing.Has(s.topic(table)) { // otherwise all its rows count as wrong
 			topics = append(topics, s.topic(table))
 		}
+		if existing.Has(s.warehouseTopic(table)) {
+			topics = append(topics, s.warehouseTopic(table))
+		}
 	}
-	rebuilt := copies{}
+	rebuilt, loaded := copies{}, warehouse{}
 	for _, r := range s.readAnew(topics...) {
+		if strings.HasPrefix(r.Topic, s.warehouseTopic("")) {
+			must(s.t, loaded.insert(r))
+			continue
+		}
 		c, err := parseChange(r)
 		must(s.t, err)
 		rebuilt.of(r.Topic).replace(r, c)
 	}
 	for _, table := range tables {
 		s.reportRows("a new consumer", table, s.compare(table, rebuilt[s.topic(table)]))
+		s.reportRows("a new warehouse", table, s.compare(table, loaded.rows(s.warehouseTopic(table))))
 	}
 }
 
@@ -146,10 +158,10 @@ func (s *shop) compare(table string, c tableCopy) difference {
 }
 
 // proveAudit requires that the audit finds every table with a key equal at the end of the year.
-func (s *shop) proveAudit() {
-	since, unproved := time.Now(), append(s.plainTables(), "visits")
+func (s *shop) proveAudit(c *connector, since time.Time) {
+	unproved := append(s.plainTables(), "visits")
 	eventually(func() bool {
-		for _, a := range s.relay.lastStatus().Audit {
+		for _, a := range c.lastStatus().Audit {
 			if a.Equal.After(since) {
 				unproved = slices.DeleteFunc(unproved, func(table string) bool { return "public."+table == a.Table })
 			}
@@ -157,7 +169,7 @@ func (s *shop) proveAudit() {
 		return len(unproved) == 0
 	})
 	if len(unproved) > 0 {
-		s.t.Errorf("the audit has not proved %v: %+v", unproved, s.relay.lastStatus().Audit)
+		s.t.Errorf("the audit has not proved %v: %+v", unproved, c.lastStatus().Audit)
 	}
-	s.relay.judgeMonth()
+	c.judgeMonth()
 }

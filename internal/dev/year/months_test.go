@@ -29,7 +29,7 @@ func months() []month {
 		{"a deploy is rolled back", steps{(*shop).rollBack}},
 		{"a backfill", steps{(*shop).backfill}},
 		{"VACUUM FULL, a busy queue", steps{(*shop).vacuum, (*shop).workQueue}},
-		{"retention, a new outbox", steps{(*shop).expirePartitions, (*shop).rotateOutbox}},
+		{"retention, a new outbox", steps{(*shop).expirePartitions, (*shop).archive, (*shop).rotateOutbox}},
 		{"a new secret", steps{(*shop).addSecret}},
 		{"a new topic, a large row", steps{(*shop).addEventType, (*shop).oversizeRow}},
 		{"an ACL and a slot are lost", steps{(*shop).loseACL, (*shop).loseSlot}},
@@ -145,11 +145,14 @@ func (s *shop) expirePartitions() {
 
 func (s *shop) addSecret() {
 	s.relay.expect("totp_secret")
+	s.warehouse.expect("totp_secret")
 	s.SQL(`BEGIN; ALTER TABLE users ADD totp_secret text;
 		UPDATE users SET totp_secret = '` + secretMark + `-' || id, rev = rev + 1 WHERE id % 10 = 0; COMMIT;`)
 	s.relay.awaitCall()
+	s.warehouse.awaitCall()
 	s.app.await(aWhile)
 	s.relay.hide("public.users", "totp_secret")
+	s.warehouse.hide("public.users", "totp_secret")
 }
 
 // deny forbids walrelay an operation on a topic, until allow is called.
@@ -196,6 +199,7 @@ func (s *shop) killAndReplay() {
 	for range 3 {
 		s.app.await(aWhile / 2)
 		s.relay.kill()
+		s.warehouse.kill()
 		s.events.kill()
 	}
 	s.app.pause()

@@ -11,6 +11,7 @@ import (
 // rotateOutbox replaces the outbox with an empty one, and later drops the old one. Neither may become a copied table.
 func (s *shop) rotateOutbox() {
 	s.relay.tolerate("public.outbox_next", "public.outbox_old")
+	s.warehouse.tolerate("public.outbox_next", "public.outbox_old")
 	s.events.tolerate("outbox table was replaced", "public.outbox_old was an outbox")
 	s.SQL("CREATE TABLE outbox_next (LIKE outbox INCLUDING ALL);")
 	s.app.await(aWhile / 2)

@@ -23,7 +23,8 @@ func (s *shop) eraseCustomer() {
 }
 
 func (s *shop) keepsAddress() bool {
-	return slices.ContainsFunc(s.readAnew(s.topic("subscriptions")), func(r *kgo.Record) bool {
+	records := s.readAnew(s.topic("subscriptions"), s.warehouseTopic("subscriptions"))
+	return slices.ContainsFunc(records, func(r *kgo.Record) bool {
 		return bytes.Contains(r.Value, []byte(erasedAddress))
 	})
 }
@@ -39,9 +40,11 @@ func (s *shop) judgeErasure() {
 // oversizeRow writes a value that no record can hold. The row's other changes must arrive all the same.
 func (s *shop) oversizeRow() {
 	s.relay.expect("public.documents")
+	s.warehouse.expect("public.documents")
 	s.SQL(`INSERT INTO documents (id, body) SELECT -1, string_agg(md5(random()::text), '') FROM generate_series(1, 41000);
 		UPDATE documents SET rev = rev + 1 WHERE id = -1; UPDATE documents SET rev = rev + 1, note = 'oversized' WHERE id = -1;`)
 	s.relay.awaitCall()
+	s.warehouse.awaitCall()
 	arrived := func(r *kgo.Record) bool { return bytes.Contains(r.Value, []byte("oversized")) }
 	if !eventually(func() bool { return slices.ContainsFunc(s.consumer.changesOf(s.topic("documents")), arrived) }) {
 		s.report.fault(wrongRows, 1, "the update of an oversized row does not arrive")
@@ -65,6 +68,7 @@ func (s *shop) workQueue() {
 // backfillAndDrop moves a column's values. The column is gone before walrelay can look up the rows' large values.
 func (s *shop) backfillAndDrop() {
 	s.relay.tolerate("documents_label does not exist") // the log names the cause
+	s.warehouse.tolerate("documents_label does not exist")
 	s.SQL(`BEGIN; ALTER TABLE documents ADD caption text;
 		UPDATE documents SET caption = documents_label, rev = rev + 1;
 		ALTER TABLE documents DROP documents_label; COMMIT;`)

@@ -52,16 +52,17 @@ func eventually(condition func() bool) bool {
 // shop is a team's database, Kafka, application and connectors.
 type shop struct {
 	*harness.World
-	t        *testing.T
-	kafka    *kadm.Client
-	report   *report
-	app      *application
-	relay    *connector // for tables
-	events   *connector
-	erased   time.Time // when the customer was deleted
-	consumer *consumer // reads all year
-	newest   int       // partition of visits
-	keptFrom int       // its oldest partition
+	t         *testing.T
+	kafka     *kadm.Client
+	report    *report
+	app       *application
+	relay     *connector // for tables
+	events    *connector
+	warehouse *connector
+	erased    time.Time // when the customer was deleted
+	consumer  *consumer // reads all year
+	newest    int       // partition of visits
+	keptFrom  int       // its oldest partition
 }
 
 func TestTheFileOfInitIsRightForAYear(t *testing.T) {
@@ -87,7 +88,9 @@ func TestTheFileOfInitIsRightForAYear(t *testing.T) {
 		s.app.pause()
 		s.judge()
 	}
-	s.proveAudit()
+	end := time.Now()
+	s.proveAudit(s.relay, end)
+	s.proveAudit(s.warehouse, end)
 	if s.keepsAddress() {
 		t.Error("Kafka has the erased address at the end of the year")
 	}
@@ -95,6 +98,7 @@ func TestTheFileOfInitIsRightForAYear(t *testing.T) {
 
 func openShop(t *testing.T) *shop {
 	s := &shop{t: t, newest: 2, World: harness.RestrictedWith(t, harness.Postgres(t), agingBroker()...)}
+	s.PG.Exec("ALTER ROLE " + s.Role + " CONNECTION LIMIT 24") // eight for each connector
 	s.SetQuotas(hosting.Quotas{})
 	s.kafka = kadm.NewClient(s.Kafka.Client(t))
 	s.SQL(schema)
@@ -102,11 +106,12 @@ func openShop(t *testing.T) *shop {
 	s.consumer = follow(t, s.World, s.report)
 	s.relay = initConnector(t, s.World, s.report, "tables", s.Name)
 	s.events = initConnector(t, s.World, s.report, "events", s.Name+"-events")
-	both := []*connector{s.relay, s.events}
+	s.warehouse = initConnector(t, s.World, s.report, "warehouse", s.Name+warehouseSuffix)
+	all := []*connector{s.relay, s.events, s.warehouse}
 	if *seed%2 == 0 {
-		slices.Reverse(both)
+		slices.Reverse(all)
 	}
-	setUp(s.World, both)
+	setUp(s.World, all)
 	s.app = startApplication(t, s.AdminDSN(), s.plainTables())
 	return s
 }
