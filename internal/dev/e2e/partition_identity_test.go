@@ -54,7 +54,7 @@ func TestPartitionsWithOtherReplicaIdentitiesThanTheirRoot(t *testing.T) {
 	}
 	want := []string{
 		`d {"id":1} {"id":1} null`,
-		`c {"id":3} null {"id":3,"ext":"a"}`,
+		`c {"id":3} null {"id":3,"ext":"a","big":"` + strings.Repeat("x", 9000) + `"}`, // by lookup
 		`d {"id":2} {"id":2} null`,
 		`d {"id":101} {"id":101} null`,
 		`u {"id":102} null {"id":102,"ext":"e","big":"s"}`,
