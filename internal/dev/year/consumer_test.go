@@ -50,7 +50,9 @@ func follow(t *testing.T, w *harness.World, r *report) *consumer {
 			if err := fetches.Err(); err != nil {
 				t.Errorf("consume: %v", err)
 			}
+			c.mu.Lock() // once for all, or comparisons that follow each other would let only one record pass between them
 			fetches.EachRecord(c.read)
+			c.mu.Unlock()
 		}
 	})
 	t.Cleanup(running.Wait)
@@ -58,8 +60,6 @@ func follow(t *testing.T, w *harness.World, r *report) *consumer {
 }
 
 func (c *consumer) read(r *kgo.Record) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	if text := fmt.Sprintf("%s %s %s", r.Key, r.Value, r.Headers); strings.Contains(text, secretMark) {
 		c.report.fault(leaks, 1, "%s: %s", r.Topic, text)
 	}
