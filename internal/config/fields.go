@@ -704,7 +704,7 @@ func specs() []spec {
 		{
 			path: "format.add-fields", portable: true, walOnly: tableFormat,
 			doc: "Fields of the envelope to add to each row if envelope is false, such as op or source.ts_ms. " +
-				"Use field:name to rename one.",
+				"context.NAME adds that entry of the transaction's context. Use field:name to rename one.",
 		},
 		{
 			path: "format.add-fields-prefix", portable: true, def: "__", walOnly: tableFormat,
@@ -870,15 +870,15 @@ func specs() []spec {
 		{path: "batch", doc: "Bounds of one Kafka transaction."},
 		{
 			path: "batch.max-bytes", min: "1KiB", max: "1GiB", def: Size(8 << 20), reload: tuning,
-			doc: "Bytes of records in a batch. Two batches are in memory at a time. If no key under batch is set, " +
+			doc: "Bytes of records in a batch. Two batches are in memory at a time. Without this key and max-records, " +
 				"a backlog over 200 or more partitions gets batches of up to four times the size, which fill for up to 1s.",
 		},
 		{path: "batch.max-records", min: "1", max: "10000000", def: 20000, reload: tuning, doc: "Records in a batch."},
 		{
 			path: "batch.max-delay", min: "0s", max: "1m", def: Duration(5 * time.Millisecond),
 			reload: tuning, walOnly: "each poll forms one batch, and source.poll-interval sets the timing",
-			doc: "How long a batch fills on a busy stream; during a backlog, up to 20 times as long. On an idle " +
-				"stream it is sent immediately.",
+			doc: "How long a batch fills on a busy stream; during a backlog, up to 20 times as long, but not beyond " +
+				"1s unless it is longer itself. At most 10ms while tables are read. On an idle stream it is sent immediately.",
 		},
 
 		{

@@ -3,8 +3,6 @@ package scaffold
 import (
 	"fmt"
 	"slices"
-
-	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
 // The values of init --for.
@@ -29,45 +27,30 @@ func (d *Draft) SetJob(job string) {
 	}
 }
 
-const warehouseFormat = `format:  # flat rows with __lsn and __deleted; see docs/consumers.md#keep-a-copy-in-a-warehouse
-  version: true
-  types: debezium
-  debezium: {decimal-handling: string}  # for ClickHouse; for Iceberg, write {schemas-enable: true} instead
-  envelope: false
-  deletes: rewrite
-  tombstones: false
-  add-fields: [lsn]
-`
-
 const trimFormat = `format:
   oversize: trim  # a row that is too large for Kafka arrives without its largest values; events are never trimmed
+`
+
+// maxDelays has the jobs that trade latency for cost. Events keep the default.
+var maxDelays = map[string]string{ForTables: "250ms", ForWarehouse: "1s"}
+
+const batchLayout = `batch:
+  max-delay: %s  # changes wait up to this long; a shorter time costs more CPU and more requests to Kafka
 `
 
 // jobYAML returns the sections that depend on the job.
 func (d Draft) jobYAML() string {
 	var text string
-	if d.job == ForWarehouse { // it would store the placeholder of a trimmed value
+	if d.job == ForWarehouse {
 		text = warehouseFormat
 	} else if len(d.Tables) > 0 {
 		text = trimFormat
+	}
+	if delay := maxDelays[d.job]; delay != "" {
+		text += fmt.Sprintf(batchLayout, delay)
 	}
 	if d.job == "" {
 		return text
 	}
 	return text + fmt.Sprintf("admin:\n  listen: 127.0.0.1:%d\n", firstJobPort+slices.Index(Jobs(), d.job))
-}
-
-// identitiesYAML returns the lines for source.replica-identity.
-func (d Draft) identitiesYAML() string {
-	if d.job != ForWarehouse {
-		return ""
-	}
-	text := "  replica-identity:  # a warehouse needs whole rows; full writes each old row to the WAL\n" +
-		"    \"*.*\": full\n"
-	for _, t := range d.tables {
-		if t.hasVirtualColumn {
-			text += "    " + quoting.YAMLKey(t.String()) + ": default  # with full, its virtual column breaks UPDATE\n"
-		}
-	}
-	return text
 }
