@@ -87,8 +87,12 @@ func (p *Planner) FindEmptyOutboxes(ctx context.Context, conn *replication.Conn,
 	if err != nil {
 		return err
 	}
+	unreadable, err := snapshot.Access(ctx, p.Conn, c.Before) // snapshot: none needs no right to read
+	if err != nil {
+		return err
+	}
 	for _, t := range tables {
-		if !t.Outbox || !c.WasPublished(t.OID) || !p.Selection.Wanted(t) {
+		if !t.Outbox || !c.WasPublished(t.OID) || unreadable[t.OID] != nil {
 			continue
 		}
 		rows, err := replication.HasRows(ctx, conn, t.Schema, t.Name)

@@ -15,11 +15,17 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
-// NoteStart returns the Bindings of a connector that starts to stream, with what a later recovery must know.
-func NoteStart(cp checkpoint.Checkpoint, o router.Options, serverStart time.Time) (*checkpoint.Bindings, error) {
+// NoteStart returns the Bindings of a connector that starts to stream, with what a later recovery must know. first is
+// nil except at a first start.
+func NoteStart(
+	cp checkpoint.Checkpoint, first *checkpoint.SlotCreation, o router.Options, serverStart time.Time,
+) (*checkpoint.Bindings, error) {
 	state, err := gapstate.Of(cp)
 	if err != nil {
 		return nil, err
+	}
+	if first != nil {
+		state.BeganEmpty = first.Empty
 	}
 	state.ServerStart = serverStart
 	state.UseEntries(o, time.Now(), len(cp.Partitions) == 0)

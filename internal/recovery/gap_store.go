@@ -26,7 +26,12 @@ func (s *session) storeGap(ctx context.Context, cp *checkpoint.Checkpoint, m mov
 	for _, table := range g.tables {
 		cp.Members[table] = withComparison(table, cp.Members[table], g.why)
 	}
+	beganEmpty := state.BeganEmpty
+	state.BeganEmpty = nil // another cluster has other OIDs
 	for _, o := range g.outboxes {
+		if o.search != nil && slices.Contains(beganEmpty, s.Live.Members[o.name].OID) {
+			state.BeganEmpty = append(state.BeganEmpty, o.search.Table.OID)
+		}
 		if g.skipsWAL {
 			if err := s.beginAgain(ctx, cp, o); err != nil {
 				return err

@@ -196,7 +196,7 @@ func (s *session) resume(ctx context.Context) (cp checkpoint.Checkpoint, err err
 		}
 	}
 	cp.Source, cp.Publications, cp.Bindings = s.facts.Database.Source(), publications, s.bindings(cp.Bindings)
-	if cp.Bindings, err = recovery.NoteStart(cp, s.o.Router, s.serverStart); err != nil {
+	if cp.Bindings, err = recovery.NoteStart(cp, s.creation, s.o.Router, s.serverStart); err != nil {
 		return cp, err
 	}
 	cp.Bindings.HandedBack = false

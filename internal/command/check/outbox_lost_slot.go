@@ -54,7 +54,7 @@ func lostSlotRisks(t *outbox.Table, emptied, marksProve bool) (risks []lostSlotR
 	if t.Created == "" && !marksProve {
 		risks = append(risks, lostSlotRisk{
 			"could not tell missing events from expired or skipped ones",
-			"add a column created_at timestamptz NOT NULL DEFAULT now()",
+			"add a column created_at timestamptz, and only then set its default now(), so that old rows have no time",
 		})
 	}
 	if order, certain := t.Order.Explain(); !certain {

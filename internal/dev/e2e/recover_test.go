@@ -395,3 +395,26 @@ func TestATenantThatIsCreatedInTheGapLosesNoEvent(t *testing.T) {
 		t.Errorf("%d events, want 3", n)
 	}
 }
+
+// Neither table shows when its rows were written: one has no time, and a migration gives the other's old rows a new one.
+func TestSkippedRowsStaySkippedAndAnOutboxThatBeganEmptyHasNone(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t)
+	c.set(yamlMap{"outbox": []any{yamlMap{"table": "public.outbox_*", "topic": c.name + ".events", "snapshot": "none"}}})
+	c.pg.Exec(`CREATE TABLE outbox_empty (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), payload jsonb DEFAULT '{}');
+CREATE TABLE outbox_skipped (LIKE outbox_empty INCLUDING ALL); INSERT INTO outbox_skipped SELECT FROM generate_series(1, 9)`)
+	c.start()
+	c.pg.Exec("INSERT INTO outbox_empty DEFAULT VALUES")
+	c.waitDelivered()
+	c.stop()
+	c.pg.CleanupSlots()
+	c.pg.Exec(`INSERT INTO outbox_empty DEFAULT VALUES; UPDATE outbox_empty SET payload = payload;
+ALTER TABLE outbox_skipped ADD created_at timestamptz NOT NULL DEFAULT now() + '1 min'; UPDATE outbox_skipped SET id = id`)
+	c.mustRecover(c.startRefused("does not exist"))
+	c.pg.Exec("INSERT INTO outbox_empty DEFAULT VALUES; INSERT INTO outbox_skipped DEFAULT VALUES")
+	c.start()
+	c.waitDelivered()
+	if n := len(c.kafka.WaitCommitted(t, c.name+".events", 4)); n != 4 {
+		t.Errorf("%d events, want 4", n)
+	}
+}

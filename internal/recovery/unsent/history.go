@@ -3,7 +3,9 @@ package unsent
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -13,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -36,15 +39,20 @@ func (s *Search) readHistory(ctx context.Context) (err error) {
 		h.lastSent = time.Now()
 	}
 	h.skippedUntil, h.entriesSince = state.Skipped, entriesSince(state, s.o.Router, h.lastSent)
-	if began := cmp.Or(member.Began.At, h.lastSent); !s.o.Snapshot.ReadsOutbox(s.Name) {
+	switch began := cmp.Or(member.Began.At, h.lastSent); {
+	case slices.Contains(state.BeganEmpty, member.OID):
+	case !s.o.Snapshot.ReadsOutbox(s.Name):
 		h.skippedUntil = latest(h.skippedUntil, began)
-	} else if glob.Value(s.o.Snapshot.Outbox, s.Name) != plan.BacklogAll {
+	case glob.Value(s.o.Snapshot.Outbox, s.Name) != plan.BacklogAll:
 		h.began = began
 	}
 	h.skipsMarked = s.Table.After != outbox.Keep || glob.Value(s.o.Router.Extras.SkipsMarked, s.Name)
 	h.mayBeRestored = s.o.MayBeRestored
 	if s.typeOf(s.Table.Created) != pgtype.TimestamptzOID {
 		h.slack = maxZoneOffset
+	}
+	if err := s.readFilledTimes(ctx); err != nil {
+		return err
 	}
 	isPending, err := s.pendingSQL(ctx, member)
 	if err != nil {
@@ -53,6 +61,19 @@ func (s *Search) readHistory(ctx context.Context) (err error) {
 	isOld, err := s.oldSQL(ctx)
 	s.tests = []string{cmp.Or(s.Table.Pending, "true"), isPending, s.owedSQL(member), isOld} // as in rowFlags
 	return err
+}
+
+// readFilledTimes finds the time that ADD COLUMN created_at … DEFAULT now() has given to all older rows.
+func (s *Search) readFilledTimes(ctx context.Context) error {
+	err := s.o.Finder.Conn.QueryRow(ctx, `
+SELECT ARRAY(SELECT (attmissingval::text::timestamptz[])[1] FROM pg_catalog.pg_attribute
+  WHERE attname = $2 AND atthasmissing AND attmissingval::text !~ 'infinity'
+    AND attrelid IN (SELECT $1::oid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t))`,
+		s.Table.OID, s.Table.Created).Scan(&s.filledTimes)
+	if err != nil {
+		return fmt.Errorf("look up the time column of %s: %w", s.Name, err)
+	}
+	return nil
 }
 
 // entriesSince returns history.entriesSince. The file may have changed since the last delivery, at lastSent.

@@ -87,6 +87,7 @@ type history struct {
 	skipsMarked    bool // a row with a mark may be no event, or another sender's
 	allMarked      bool // the server has the mark of each delivered row
 	hasKept        bool // rows from a time with after: keep look pending once their xmin is renewed
+	hasLastSent    bool // the topics have an event of the last delivered transaction
 	lettersExpired bool
 	mayBeRestored  bool // the server may lack commits, and nothing shows which
 
@@ -96,6 +97,9 @@ type history struct {
 
 // judge decides about a row. It sends one only if its event is absent, and provably was not removed.
 func (h history) judge(r row, t topic) verdict {
+	if r.is(oldXmin) && h.createdAfter(r, latest(h.horizonAt, h.lastSent).Add(clockMargin)) { // so its time is false
+		r.created = time.Time{}
+	}
 	if !r.is(unmarked) {
 		h.skippedUntil = latest(h.skippedUntil, h.began)
 	}
@@ -134,6 +138,8 @@ func (h history) isUnsent(r row, t topic) bool {
 		return true
 	case h.precedesHorizon(r), t.compacted:
 		return false
+	case r.follows && h.hasLastSent && h.withinRetention(t, h.lastSent):
+		return true
 	case r.created.IsZero():
 		return h.isUnsentWithoutTime(r, t)
 	case h.createdAfter(r, h.lastSent) && h.withinRetention(t, h.lastSent):

@@ -65,11 +65,12 @@ type Search struct {
 	letters map[string]bool
 	open    *fold.Spill // the rows to send
 
-	tests    []string       // the SQL conditions of rowFlags
-	markedTo checkpoint.LSN // the rows of earlier commits have their marks
-	scanned  checkpoint.XID // the last scan has seen every transaction below it
-	seed     maphash.Seed
-	buffer   []byte
+	tests       []string       // the SQL conditions of rowFlags
+	filledTimes []time.Time    // a migration has given them to old rows, so they prove nothing
+	markedTo    checkpoint.LSN // the rows of earlier commits have their marks
+	scanned     checkpoint.XID // the last scan has seen every transaction below it
+	seed        maphash.Seed
+	buffer      []byte
 }
 
 // Tally is what a Search has made of the rows.
@@ -231,6 +232,9 @@ func (s *Search) noteLastRow(e entry) error {
 	if last := &s.records.last; e.id == last.id && e.key == last.key {
 		s.lastRow = e
 		s.history.learnZone(e.time(), last.time())
+		if s.history.createdAfter(row{created: e.time()}, last.time().Add(clockMargin)) { // a dump hides the migration
+			s.filledTimes = append(s.filledTimes, e.time())
+		}
 	}
 	return nil
 }
@@ -259,6 +263,9 @@ func (s *Search) judgeRows(ctx context.Context, rows *fold.Spill) (err error) {
 				r.follows, r.precedes = e.lead > s.lastRow.lead, e.lead < s.lastRow.lead
 			}
 			r.match, r.written = find(sorted, e, alone)
+			if r.match != equal && slices.ContainsFunc(s.filledTimes, r.created.Equal) {
+				r.created = time.Time{}
+			}
 			return s.count(e, r, h.judge(r, s.records.topics[e.topic]))
 		})
 		if err = cmp.Or(err, ctx.Err()); err != nil {

@@ -149,7 +149,7 @@ func (s *Search) addRecord(ctx context.Context, index int, record *kgo.Record) e
 		r.topics[index].hasUnmarked = true
 	}
 	if e.micros >= r.last.micros {
-		r.last, r.lastWasRead = e, wasRead
+		r.last, r.lastWasRead, s.history.hasLastSent = e, wasRead, commit == s.o.Checkpoint.Position.CommitLSN
 	}
 	return s.put(r.spill, e)
 }

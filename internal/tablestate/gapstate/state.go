@@ -25,6 +25,8 @@ type State struct {
 	// another event, or none. That time is zero if they have been the same since the first start.
 	Entries      string    `json:"entries,omitempty"`
 	EntriesSince time.Time `json:"entries_since,omitzero"`
+	// BeganEmpty has the OIDs of the outboxes that had no rows at the first start, so that none was skipped.
+	BeganEmpty []uint32 `json:"began_empty,omitempty"`
 	// Skipped is when an operator last left outbox rows unsent, and Moved is when the position last jumped.
 	Skipped time.Time `json:"skipped,omitzero"`
 	Moved   time.Time `json:"moved,omitzero"`
