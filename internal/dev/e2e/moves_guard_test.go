@@ -12,15 +12,15 @@ import (
 func TestMoveDrillWithTheGuard(t *testing.T) {
 	t.Parallel()
 	t.Run("guard", func(t *testing.T) {
-		m := startMove(t)
-		m.pause()
+		m := startMove(t, moveWay{after: "mark", drained: true})
+		m.leave()
 		const install = "walrelay check -c shop.yaml --fix=sql --guard"
 		script := m.sh(3, install)
 		m.sql(m.old, "shop", script)
 
 		m.sql(m.old, "postgres", "CREATE DATABASE plain OWNER walrelay; CREATE DATABASE \"DATABASE\" OWNER walrelay")
 		restore := regexp.MustCompile(`(pg_restore -l .*\n)--(.*)`).FindStringSubmatch(script)
-		m.asOwner(fmt.Sprintf(`PATH="$OLD_BIN:$PATH"; pg_dump -Fc -f DUMP "$OLD"
+		m.asOwner(m.variables() + fmt.Sprintf(`PATH="$OLD_BIN:$PATH"; pg_dump -Fc -f DUMP "$OLD"
 export PGUSER=walrelay PGHOST=127.0.0.1 PGPORT=%d
 pg_restore --no-owner --no-acl -d plain DUMP 2>&1 | grep 'permission denied to create event trigger'
 %s`, m.old.port, restore[1]+restore[2]))
@@ -34,7 +34,7 @@ pg_restore --no-owner --no-acl -d plain DUMP 2>&1 | grep 'permission denied to c
 		}
 		m.step(stepDrain)
 		m.runUpgrade()
-		m.accept("verified: 3 of 3")
+		m.step(stepRecover)
 		m.sql(m.next, "shop", m.sh(3, install))
 		m.sql(m.next, "shop", "ALTER TABLE accounts DROP CONSTRAINT accounts_pkey; UPDATE accounts SET n = n")
 	})
