@@ -85,9 +85,11 @@ recordings: check-go ## record the cases in cmd/walrelay/testdata/records from r
 	go test -count 1 ./cmd/walrelay -run 'TestRecordsLive//$(CASE)' -record
 	go test -count 1 ./cmd/walrelay -run 'TestFrameworksLive/$(CASE)' -record
 
+PG16_BIN ?= /usr/lib/postgresql/16/bin
+
 .PHONY: failover
-failover: check-go ## drill failovers under load, see internal/dev/e2e/FAILOVER.md; WAY=standby, patroni, cloudnativepg or rds for one
-	WALRELAY_TEST_SPEEDUP=1 go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestFailoverDrill/$(WAY)'
+failover: check-go ## drill failovers under load (needs Patroni, see internal/dev/e2e/FAILOVER.md); WAY=standby, slotless, … for one
+	PG16_BIN='$(PG16_BIN)' WALRELAY_TEST_SPEEDUP=1 go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestFailoverDrill/$(WAY)'
 
 .PHONY: lost-broker
 lost-broker: check-go ## freeze, move and restart three real brokers, and print the delays beside 0.6.0's (needs Java 17 and Maven)
@@ -98,8 +100,8 @@ OLD_BIN ?= /usr/lib/postgresql/15/bin
 NEW_BIN ?= /usr/lib/postgresql/18/bin
 
 .PHONY: moves
-moves: check-go ## drill docs/moves.md under load; OLD_BIN and NEW_BIN are full PostgreSQL installations; WAY=pg_upgrade, subscription, mirror, … for one
-	OLD_BIN='$(OLD_BIN)' NEW_BIN='$(NEW_BIN)' go test -count 1 $(TESTFLAGS) -tags moves -parallel 2 -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestMoveDrill/$(WAY)'
+moves: check-go ## drill docs/moves.md under load; OLD_BIN and NEW_BIN are full PostgreSQL installations; WAY=pg_upgrade, drained, mirror, … for some
+	OLD_BIN='$(OLD_BIN)' NEW_BIN='$(NEW_BIN)' go test -count 1 $(TESTFLAGS) -tags moves -parallel 3 -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestMoveDrill/$(WAY)'
 
 .PHONY: upstream
 upstream: check-go ## check that PostgreSQL and Kafka still have their known faults (needs psql, pg_recvlogical and Java)

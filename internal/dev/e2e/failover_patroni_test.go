@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/walrelay/walrelay/internal/command/demo/child"
@@ -20,11 +21,7 @@ import (
 
 // patroni hands both servers to the real Patroni, switches over, and then crashes the new primary.
 func (f *failover) patroni() {
-	for _, program := range []string{"patroni", "patronictl", "etcd", "pg_rewind"} {
-		if _, err := exec.LookPath(program); err != nil {
-			f.t.Fatalf("%v; internal/dev/e2e/FAILOVER.md lists what this drill needs", err)
-		}
-	}
+	requirePatroni(f.t, "pg_rewind")
 	etcd := f.freeAddress()
 	f.daemon(f.db1, "etcd", "--listen-client-urls=http://"+etcd, "--advertise-client-urls=http://"+etcd,
 		"--listen-peer-urls=http://"+f.freeAddress())
@@ -80,25 +77,45 @@ bootstrap:
 	return file
 }
 
-// daemon runs a program in a server's directory and as its user, until the test ends.
+// requirePatroni fails, and does not skip, if Patroni, etcd or one of the other programs is missing.
+func requirePatroni(t *testing.T, others ...string) {
+	for _, program := range append(others, "patroni", "patronictl", "etcd") {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Fatalf("%v; internal/dev/e2e/FAILOVER.md lists what this drill needs", err)
+		}
+	}
+}
+
+// daemon runs a program in a server's directory.
 func (f *failover) daemon(pg *harness.PG, program string, args ...string) *child.Process {
-	info, err := os.Stat(dataDirOf(pg))
-	f.must(err)
+	return startDaemon(f.t, pg.Server.Dir(), program, args...)
+}
+
+// startDaemon runs a program in a directory and as its owner, until the test ends.
+func startDaemon(t *testing.T, dir, program string, args ...string) *child.Process {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	info, err := os.Stat(dir)
+	must(err)
 	owner := info.Sys().(*syscall.Stat_t)
-	log, err := os.Create(filepath.Join(f.t.TempDir(), "log"))
-	f.must(err)
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	must(err)
 	defer log.Close()
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = pg.Server.Dir(), log, log
-	cmd.Env = append(os.Environ(), "HOME="+cmd.Dir)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
+	cmd.Env = append(os.Environ(), "HOME="+dir)
 	p, err := child.Start(cmd, child.Identity{UID: owner.Uid, GID: owner.Gid, Set: os.Getuid() == 0}, syscall.SIGTERM)
-	f.must(err)
-	f.t.Cleanup(func() {
-		f.must(p.End(syscall.SIGTERM, time.Minute))
-		if f.t.Failed() {
+	must(err)
+	t.Cleanup(func() {
+		must(p.End(syscall.SIGTERM, time.Minute))
+		if t.Failed() {
 			text, err := os.ReadFile(log.Name())
-			f.must(err)
-			f.t.Logf("%s:\n%s", cmd, text)
+			must(err)
+			t.Logf("%s:\n%s", cmd, text)
 		}
 	})
 	return p

@@ -15,6 +15,7 @@ import (
 func TestFailoverDrillOfARestart(t *testing.T) {
 	t.Parallel()
 	t.Run("patroni", func(t *testing.T) {
+		requirePatroni(t, "psql")
 		u, k := startNewUser(t, harness.Dedicated()), harness.Kafka(t)
 		u.broker = k.Brokers()[0]
 		f := &failover{fixture: newFixtureOn(t, u.pg, k), page: drillBlocks(t, "patroni")}
