@@ -55,6 +55,7 @@ type drillShop struct {
 	connectors  []*harness.Proc // the instances that should be running
 	stopWriters func()
 	failures    atomic.Int64 // of the application
+	purges      bool         // the application deletes each outbox row in the transaction that inserts it
 	noteEdits   int
 }
 
@@ -210,7 +211,7 @@ func (s *drillShop) awaitDelivery() {
 	})
 }
 
-// startWriters commits up to 100 payments a second. A writer connects again after an error.
+// startWriters commits up to 50 payments a second. A writer connects again after an error.
 func (s *drillShop) startWriters(dsn string) {
 	running, cancel := context.WithCancel(s.t.Context())
 	var writers sync.WaitGroup
@@ -223,13 +224,17 @@ func (s *drillShop) startWriters(dsn string) {
 
 func (s *drillShop) keepPaying(running context.Context, dsn string, account int) {
 	ctx := context.WithoutCancel(running) // the last commit must have ended before a pause
+	payment := fmt.Sprintf(shopPayment, account)
+	if s.purges {
+		payment += fmt.Sprintf("; DELETE FROM outbox WHERE aggregate_id = '%d'", account)
+	}
 	var conn *pgx.Conn
-	for tick := time.Tick(40 * time.Millisecond); running.Err() == nil; <-tick {
+	for tick := time.Tick(80 * time.Millisecond); running.Err() == nil; <-tick {
 		var err error
 		if conn == nil || conn.IsClosed() {
 			conn, err = pgx.Connect(ctx, dsn)
 		} else {
-			_, err = conn.Exec(ctx, fmt.Sprintf(shopPayment, account))
+			_, err = conn.Exec(ctx, payment)
 		}
 		if err != nil {
 			s.failures.Add(1)
@@ -246,17 +251,17 @@ func (s *drillShop) editNotes() {
 	s.query(fmt.Sprintf(`DELETE FROM notes WHERE id = %d; UPDATE notes SET note = 'new' WHERE id = 100 + %[1]d`, s.noteEdits))
 }
 
-// proveEventsOnce requires that the topic has the event of each outbox row once, in the order of its account.
+// proveEventsOnce requires that the topic has the event of each payment once, in the order of its account.
 func (s *drillShop) proveEventsOnce() {
 	want, got := map[string][]string{}, map[string][]string{}
-	for line := range strings.Lines(s.query("SELECT aggregate_id, id FROM outbox ORDER BY aggregate_seq")) {
-		account, id, _ := strings.Cut(strings.TrimSpace(line), "|")
-		want[account] = append(want[account], id)
+	for line := range strings.Lines(s.query("SELECT id, generate_series(1, n) FROM accounts")) {
+		account, seq, _ := strings.Cut(strings.TrimSpace(line), "|")
+		want[account] = append(want[account], seq)
 	}
 	records := s.kafka.WaitCommitted(s.t, shopEventsTopic, 1)
 	for _, r := range records {
 		for _, h := range r.Headers {
-			if h.Key == "id" {
+			if h.Key == "aggregate_seq" {
 				got[string(r.Key)] = append(got[string(r.Key)], string(h.Value))
 			}
 		}
@@ -264,9 +269,9 @@ func (s *drillShop) proveEventsOnce() {
 	if n := s.count("payments"); len(records) != n || len(got) != shopAccounts {
 		s.t.Errorf("%d events of %d accounts, want %d of %d", len(records), len(got), n, shopAccounts)
 	}
-	for account, ids := range want {
-		if !slices.Equal(got[account], ids) {
-			s.t.Errorf("the %d events of account %s are not its %d rows in order", len(got[account]), account, len(ids))
+	for account, numbers := range want {
+		if !slices.Equal(got[account], numbers) {
+			s.t.Errorf("account %s has the events %v, want 1 to %d", account, got[account], len(numbers))
 		}
 	}
 	s.t.Logf("%d events", len(records))

@@ -51,6 +51,7 @@ func TestMoveDrill(t *testing.T) {
 		run(name+"-recover-mark", mark, drill)
 		run(name+"-drained", drained, drill)
 	}
+	run("purged-drained", moveWay{after: "keep", drained: true}, (*move).upgradeWithPurgedOutbox)
 	run("subscription", mark, (*move).subscribe)
 	run("generated", mark, (*move).upgradeWithGeneratedColumn)
 	run("same-server", keep, (*move).abandonUpgrade)
@@ -117,6 +118,22 @@ ALTER TABLE prices REPLICA IDENTITY FULL; INSERT INTO prices VALUES (1, 1), (2, 
 	m.query("UPDATE prices SET net = 3 WHERE id = 1")
 	m.prove()
 	m.wantRecords("prices", 5)
+}
+
+// upgradeWithPurgedOutbox has events that only the WAL shows. recover cannot know that the drain has sent them all.
+func (m *move) upgradeWithPurgedOutbox() {
+	m.stopApplication()
+	m.purges = true
+	m.startApplication()
+	m.awaitDelivery()
+	m.leave()
+	m.runUpgrade()
+	if !strings.Contains(m.step(stepRecover), "may be missing for good") {
+		m.t.Error("recover does not warn about the deleted rows")
+	}
+	m.sh(0, "walrelay snapshot -c shop-events.yaml --dismiss --table public.outbox")
+	m.resume()
+	m.prove()
 }
 
 func (m *move) abandonUpgrade() {
