@@ -120,6 +120,8 @@ ALTER TABLE prices REPLICA IDENTITY FULL; INSERT INTO prices VALUES (1, 1), (2, 
 	m.wantRecords("prices", 5)
 }
 
+const purgeWarning = "events of outbox public.outbox may be missing for good"
+
 // upgradeWithPurgedOutbox has events that only the WAL shows. recover cannot know that the drain has sent them all.
 func (m *move) upgradeWithPurgedOutbox() {
 	m.stopApplication()
@@ -128,7 +130,7 @@ func (m *move) upgradeWithPurgedOutbox() {
 	m.awaitDelivery()
 	m.leave()
 	m.runUpgrade()
-	if !strings.Contains(m.step(stepRecover), "may be missing for good") {
+	if !strings.Contains(m.step(stepRecover), purgeWarning) {
 		m.t.Error("recover does not warn about the deleted rows")
 	}
 	m.sh(0, "walrelay snapshot -c shop-events.yaml --dismiss --table public.outbox")
@@ -172,7 +174,11 @@ func (m *move) loseKafka(mirrored bool) {
 	if mirrored {
 		client := m.kafka.Client(m.t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		for i, topic := range []string{"shop.public.notes", "shop.public.accounts", "shop.public.payments", shopEventsTopic} {
-			m.kafka.CreateTopic(m.t, topic, 6)
+			policy := "compact"
+			if topic == shopEventsTopic {
+				policy = "delete"
+			}
+			m.kafka.CreateTopic(m.t, topic, 6, "cleanup.policy", policy)
 			records := lost.Committed(m.t, topic)
 			for _, r := range records[:len(records)-5*i] {
 				r.Context = nil
@@ -370,6 +376,9 @@ func (m *move) prove() {
 	m.step(stepVerify)
 	for _, line := range m.finish() {
 		if line.Message() == "duplicates accepted" { // the operator has asked for that
+			continue
+		}
+		if m.purges && strings.Contains(line.Raw, purgeWarning) { // the start logs it before it reads the dismissal
 			continue
 		}
 		if line.Level() == "warn" || line.Level() == "error" {
