@@ -152,8 +152,9 @@ func (s *Stream) accept(w *slabWriter, msg []byte) error {
 			return s.offerBacklog(w, checkpoint.LSN(binary.BigEndian.Uint64(data[commitEnd:])))
 		}
 	case len(msg) == keepaliveSize && msg[0] == pglogrepl.PrimaryKeepaliveMessageByteID:
-		urgent := msg[17] != 0
-		w.cur.addProgress(checkpoint.LSN(binary.BigEndian.Uint64(msg[1:])), urgent)
+		lsn, urgent := binary.BigEndian.Uint64(msg[1:]), msg[17] != 0
+		s.progress.Store(lsn)
+		w.cur.addProgress(checkpoint.LSN(lsn), urgent)
 		if urgent {
 			signal(s.kick)
 		}

@@ -92,6 +92,7 @@ type Stream struct {
 	kick      chan struct{} // requests a status update now
 	received  atomic.Uint64 // bytes of WAL messages received
 	messages  atomic.Uint64
+	progress  atomic.Uint64 // LSN of the last keepalive
 
 	catchingUp atomic.Bool
 
@@ -402,8 +403,10 @@ func (s *Stream) report(interval time.Duration) {
 	defer tick.Stop()
 	var buf []byte
 	for {
+		wantsReply := false
 		select {
 		case <-tick.C:
+			wantsReply = s.mayReread()
 		case <-s.kick:
 		case <-s.draining.Done():
 			return
@@ -411,17 +414,27 @@ func (s *Stream) report(interval time.Duration) {
 		if !s.mayReport(10*time.Second + interval) {
 			return
 		}
-		silence := time.Duration(0)
 		if w := watched(s.wire); w != nil {
-			silence, _ = w.silence()
+			silence, _ := w.silence()
+			wantsReply = wantsReply || silence >= askAfter
 		}
-		buf = appendStatus(buf[:0], checkpoint.LSN(s.confirmed.Load()), time.Now(), silence >= askAfter)
+		buf = appendStatus(buf[:0], checkpoint.LSN(s.confirmed.Load()), time.Now(), wantsReply)
 		if _, err := s.wire.Write(buf); err != nil {
 			// The receiver also sees the connection end, and reports it.
 			s.wire.Close()
 			return
 		}
 	}
+}
+
+// mayReread reports whether the walsender may still be reading the WAL before the slot's confirmed LSN. It sends nothing
+// meanwhile, but each reply has its progress. Other roles than superusers cannot see that in pg_stat_replication.
+func (s *Stream) mayReread() bool {
+	if s.messages.Load() > 0 {
+		return false
+	}
+	confirmed := s.confirmed.Load()
+	return confirmed == 0 || s.progress.Load() < confirmed
 }
 
 // mayReport sets the write deadline for the next status update. It returns false while the stream is closing,

@@ -416,3 +416,26 @@ func TestAPublicationMadeAfterTheChange(t *testing.T) {
 		}
 	})
 }
+
+// A walsender that reads old WAL again reports its progress only when it is asked.
+func TestAStreamAsksForProgressUntilTheServerHasReachedTheConfirmedLSN(t *testing.T) {
+	t.Parallel()
+	pg := mustSource(t, "", harness.Dedicated())
+	s := mustStart(t, pg, StreamOptions{StatusInterval: quick})
+	idleAt := nextOf(t, s, KindProgress).LSN
+	for repeated := 0; repeated < 3; { // unasked, an idle server repeats no keepalive for half a minute
+		ctx, cancel := context.WithTimeout(t.Context(), askAfter/2)
+		ev, err := s.Next(ctx)
+		cancel()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ev.LSN == idleAt {
+			repeated++
+		}
+		idleAt = ev.LSN
+	}
+	if s.Confirm(idleAt); s.mayReread() {
+		t.Error("the stream still asks, although the server has reached the confirmed LSN")
+	}
+}

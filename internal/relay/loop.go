@@ -57,6 +57,7 @@ type observer interface {
 	setDelivering(since time.Time) // zero if no batch is in flight
 	addDelivered(*router.Batch)
 	setConfirmed(checkpoint.LSN)
+	setRereadAt(checkpoint.LSN) // 0 once the walsender has passed the position
 }
 
 // loopParts are the components that the loop drives. Tests replace the interfaces and use the real state machines.

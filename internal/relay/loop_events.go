@@ -118,6 +118,7 @@ func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 
 func (l *loop) handleBegin(txn *replication.Transaction) error {
 	l.repliesRequested.reset()
+	l.observer.setRereadAt(0)
 	if l.history != nil {
 		if err := l.historyChecked(l.history.begins(txn)); err != nil {
 			return err
@@ -179,6 +180,11 @@ func (l *loop) handleProgress(ctx context.Context, ev *replication.Event) error 
 		return l.closeForShutdown(ctx, nil)
 	}
 	l.reached(ev.LSN)
+	if ev.LSN < l.pos.LSN {
+		l.observer.setRereadAt(ev.LSN)
+	} else {
+		l.observer.setRereadAt(0)
+	}
 	if err := l.endPassedCut(ev.LSN); err != nil {
 		return err
 	}

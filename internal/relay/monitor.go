@@ -33,6 +33,7 @@ type monitor struct {
 	intervals     Intervals
 	conns         monitorConns
 	horizons      horizonFinder
+	reread        rereadWatch
 	tables        tableSync
 	gate          quiet.Gate
 	poller        *capture.CatalogWatcher
@@ -105,6 +106,9 @@ func (m *monitor) round(sessionCtx context.Context, catalog bool) error {
 	m.status.setSlot(slot)
 	m.status.setRetained(wal)
 	m.status.setLag(m.status.measureLag(wal.End, wal.Now), m.isrShort())
+	if err := m.watchReread(ctx, conn, wal); err != nil {
+		return err
+	}
 	if err := m.findHorizons(ctx, conn); err != nil {
 		return err
 	}

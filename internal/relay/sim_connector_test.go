@@ -305,3 +305,4 @@ func (noObserver) setBuffered(int64)           {}
 func (noObserver) setDelivering(time.Time)     {}
 func (noObserver) addDelivered(*router.Batch)  {}
 func (noObserver) setConfirmed(checkpoint.LSN) {}
+func (noObserver) setRereadAt(checkpoint.LSN)  {}

@@ -56,7 +56,7 @@ type Status struct {
 	Pending []outbox.Count `json:"tables,omitempty"`
 	// WaitingEvent is the event that cannot be delivered, or nil.
 	WaitingEvent *waiting.Status `json:"waiting_event,omitempty"`
-	// WaitingFor lists the transactions that slot creation, a horizon or a snapshot waits for.
+	// WaitingFor lists the transactions that slot creation, a horizon or a snapshot waits for, and other long steps.
 	WaitingFor []string `json:"waiting_for,omitempty"`
 	// SetAside lists the selected tables that are not captured for now. They make the connector unready only if
 	// they were captured before, or with NothingCaptured.

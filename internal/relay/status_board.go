@@ -36,6 +36,7 @@ type statusBoard struct {
 	deadEvents *undelivered.Board
 	events     atomic.Pointer[kafka.EventTopics]  // of the latest session, or nil
 	stream     atomic.Pointer[replication.Stream] // the one that holds the slot, or nil
+	rereadAt   atomic.Uint64                      // see rereadWatch
 	lag        lagMeter                           // only for the monitor
 
 	mu        sync.Mutex
@@ -53,6 +54,7 @@ type statusBoard struct {
 	senders      []problem.Problem // other connectors double the events
 	slot         []problem.Problem // see SlotProblems
 	readWait     []problem.Problem // why a table cannot be read at the moment
+	rereading    []string          // see rereadWatch
 	markProblem  string            // why delivered outbox rows cannot be marked
 	marksBlocked bool              // the stream waits for marks
 
@@ -83,6 +85,9 @@ func (b *statusBoard) current() Status {
 	defer b.mu.Unlock()
 	s := b.status
 	s.WaitingFor = slices.Clone(s.WaitingFor)
+	if b.sampled {
+		s.WaitingFor = append(s.WaitingFor, b.rereading...)
+	}
 	if events := b.events.Load(); events != nil {
 		s.WaitingFor = append(s.WaitingFor, events.Creating()...)
 	}

@@ -1,0 +1,55 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// rereadWatch is the state of watchReread. A new walsender reads from the slot's restart_lsn, which an open transaction
+// holds back, and sends nothing until it has reached the position.
+type rereadWatch struct {
+	from  checkpoint.LSN // the slot's restart_lsn at first, because it can advance meanwhile
+	bound checkpoint.XID // later transactions are not the cause; 0 until the walsender is found behind
+}
+
+// watchReread puts the walsender's progress, and the transaction that has probably caused its work, into the status.
+func (m *monitor) watchReread(ctx context.Context, conn *replication.Conn, wal replication.WAL) (err error) {
+	w, at, until := &m.reread, checkpoint.LSN(m.status.rereadAt.Load()), m.status.committedLSN()
+	if at == 0 || at >= until {
+		m.status.setRereading()
+		return nil
+	}
+	isFirst := w.bound == 0
+	if isFirst {
+		w.from = min(wal.End-checkpoint.LSN(wal.Retained), at)
+		if w.bound, err = replication.RunningBound(ctx, conn); err != nil {
+			return err
+		}
+	}
+	_, _, open, err := replication.HorizonReached(ctx, conn, w.bound)
+	if err != nil {
+		return err
+	}
+	text := fmt.Sprintf("PostgreSQL to read its WAL again: %s of %s are done",
+		units.Bytes(int64(at-w.from)), units.Bytes(int64(until-w.from)))
+	if len(open) > 0 {
+		text += "; the oldest open transaction is " + open[0].String()
+	}
+	if isFirst {
+		m.log.Info().Str("waiting_for", text).Msg("new changes wait until the walsender has reached the position")
+	}
+	m.status.setRereading(text)
+	return nil
+}
+
+func (b *statusBoard) setRereadAt(lsn checkpoint.LSN) { b.rereadAt.Store(uint64(lsn)) }
+
+func (b *statusBoard) setRereading(text ...string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.rereading = text
+}
