@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
@@ -110,7 +111,7 @@ func TestAnExpiredEventIsNotMissingOnceRetentionIsTurnedOff(t *testing.T) {
 	}
 	for start, want := range []bool{false, true} {
 		c := &tablePass{run: &run{paced: &pacedTopics{Topics: startsAt{offset: int64(start)}, config: forever}}}
-		c.audit = &auditPass{round: &round{}, ctx: t.Context()}
+		c.audit, c.known = &auditPass{round: &round{}, ctx: t.Context()}, &checkpoint.Checkpoint{}
 		c.audit.outbox.loss = map[string]topicLoss{}
 		if got, err := c.mayLackEvent("events", nil, false); got != want || err != nil {
 			t.Errorf("from offset %d: a row may lack its event: %t, %v", start, got, err)

@@ -112,9 +112,9 @@ func TestTheShopGoesOnWhenSomebodyDeletesItsOrders(t *testing.T) {
 }
 
 func TestTheShopGivesUpWhenNothingWorks(t *testing.T) {
+	dsn := mustDatabase(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	dsn := mustDatabase(t)
 	shop, err := OpenShop(ctx, dsn, 3, NewLedger(), func(string) {})
 	if err != nil {
 		t.Fatal(err)
