@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -37,6 +38,24 @@ func (p *Planner) progress(t snapshot.Table) checkpoint.TableProgress {
 // were sent. The table may have sent them itself, or be a copy of the outbox whose name it takes.
 func (p *Planner) mayRepeatEvents(t snapshot.Table) bool {
 	return p.past(t) == membership.PastBoth && !p.marksShowDelivery(t) || p.recreated(t.OID, t.String())
+}
+
+// backlogHasStreamed reports whether an outbox without progress has begun with snapshot: none, and has lost that key.
+// Its backlog would have the rows that it has streamed since, unless it has always marked or deleted them.
+func (p *Planner) backlogHasStreamed(t snapshot.Table) bool {
+	member := p.Checkpoint.Members[t.String()]
+	hasBegun := member.Outbox && member.OID == t.OID && memberstate.IsCaptured(member)
+	if !hasBegun || !p.Selection.Wanted(t) {
+		return false
+	}
+	if p.Checkpoint.After == nil {
+		return true
+	}
+	if marks, wasMarked := p.Checkpoint.After.Tables[t.OID]; !wasMarked || marks.KeptBelow != 0 {
+		return true
+	}
+	entry := p.Selection.Entry(t.OID, t.String())
+	return !p.onlyPending(entry) && p.After.Of(entry) != outbox.Delete
 }
 
 // beginOutbox records where the events of a table begin, if this session is its first as an outbox. It reports whether

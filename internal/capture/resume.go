@@ -163,6 +163,10 @@ func (r *roster) resumeTable(
 	if !stored {
 		r.markWithheld(t)
 	}
+	if t.Outbox && !stored && planner.backlogHasStreamed(t) {
+		p = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}
+		r.members.ReportRowsUnread(t)
+	}
 	if policy.LostKeys(p) {
 		p = r.replaceLostKeys(t, p)
 		stored = p.State != checkpoint.TableDone

@@ -74,6 +74,23 @@ func TestARenamedOutboxWithoutASnapshotNeedsItsNewName(t *testing.T) {
 	}
 }
 
+func TestAnOutboxThatLeavesSnapshotNoneSendsNoEventTwice(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t)
+	c.pg.Exec(outboxSchema + ";" + c.insertEvent("a", 1))
+	c.setAfter(yamlMap{"after": "keep", "snapshot": "none"}).catchUp()
+	c.pg.Exec(c.insertEvent("b", 2))
+	c.catchUp()
+	c.setAfter(yamlMap{"after": "keep", "snapshot": "all"}).start()
+	c.pg.Exec(c.insertEvent("c", 3))
+	c.kafka.WaitCommitted(t, c.eventTopic(), 2)
+	c.expectMissingEventsWarning(true)
+	if _, out, log := c.command("verify", "--repair", "--table", "public.outbox"); len(c.kafka.WaitCommitted(t, c.eventTopic(), 3)) != 3 {
+		t.Errorf("verify --repair has not sent only the first row:\n%s%s", out, log)
+	}
+	c.expectEachEventOnce(3)
+}
+
 // waitMember waits until the checkpoint has a proof for a name.
 func (c *scenario) waitMember(table string) {
 	c.t.Helper()
