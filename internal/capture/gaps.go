@@ -39,6 +39,19 @@ func (g *Coordinator) EventTopicUsed(name, id string) {
 	}
 }
 
+// OutboxRowsDone records whether the application deletes the rows of an outbox before the connector can.
+func (g *Coordinator) OutboxRowsDone(table string, wereGone bool) {
+	state := &g.gaps.state
+	if slices.Contains(state.Transient, table) == wereGone {
+		return
+	}
+	tables := slices.DeleteFunc(slices.Clone(state.Transient), func(name string) bool { return name == table })
+	if wereGone {
+		tables = append(tables, table)
+	}
+	state.Transient, g.gaps.changed = tables, true
+}
+
 // advance ends what a recovery has begun, in the checkpoint that shows it as done.
 func (g *gaps) advance(position checkpoint.LSN) {
 	for oid := range g.state.Selected {
@@ -48,12 +61,18 @@ func (g *gaps) advance(position checkpoint.LSN) {
 			g.changed = true
 		}
 	}
-	if !g.state.Behind {
+	if !g.state.Behind && g.state.Unsent == nil {
 		return
 	}
 	g.caughtUpAt = cmp.Or(g.caughtUpAt, g.members.LastPoll())
 	hasBacklog := func(t snapshot.Table) bool { return t.Outbox && g.schedule.Unfinished(t.OID) }
-	if position >= g.caughtUpAt && !slices.ContainsFunc(g.schedule.Published, hasBacklog) {
+	if slices.ContainsFunc(g.schedule.Published, hasBacklog) {
+		return
+	}
+	if g.state.Unsent != nil {
+		g.state.Unsent, g.changed = nil, true
+	}
+	if position >= g.caughtUpAt {
 		g.state.Behind, g.changed = false, true
 	}
 }

@@ -18,6 +18,15 @@ func TopicDenied(err error) bool { return errors.Is(err, kerr.TopicAuthorization
 // Unwritable returns a refusal for each existing topic that the principal may not write to. A broker that does not
 // list the authorized operations refuses none.
 func (c *Topics) Unwritable(ctx context.Context, names []string) (map[string]error, error) {
+	return c.denied(ctx, names, kmsg.ACLOperationWrite, "write to")
+}
+
+// Unreadable is like Unwritable, for the topics that the principal may not read.
+func (c *Topics) Unreadable(ctx context.Context, names []string) (map[string]error, error) {
+	return c.denied(ctx, names, kmsg.ACLOperationRead, "read")
+}
+
+func (c *Topics) denied(ctx context.Context, names []string, op kmsg.ACLOperation, verb string) (map[string]error, error) {
 	refusals := map[string]error{}
 	for chunk := range slices.Chunk(names, topicsPerRequest) {
 		req := metadataRequest(chunk...)
@@ -30,9 +39,9 @@ func (c *Topics) Unwritable(ctx context.Context, names []string) (map[string]err
 			// Describe is implied by an answer without an error, so an empty set means that the field is not supported.
 			listed := t.ErrorCode == 0 && t.AuthorizedOperations != math.MinInt32 && t.AuthorizedOperations != 0
 			denied := t.ErrorCode == kerr.TopicAuthorizationFailed.Code ||
-				listed && t.AuthorizedOperations&(1<<kmsg.ACLOperationWrite) == 0
+				listed && t.AuthorizedOperations&(1<<op) == 0
 			if denied && t.Topic != nil {
-				refusals[*t.Topic] = topicError("write to", *t.Topic, kerr.TopicAuthorizationFailed, "")
+				refusals[*t.Topic] = topicError(verb, *t.Topic, kerr.TopicAuthorizationFailed, "")
 			}
 		}
 	}

@@ -19,6 +19,8 @@ type Job struct {
 	// Err is why the job failed. A job is atomic.
 	Err error
 
+	foundNone bool // somebody else had deleted all rows
+
 	rows   []jobRow
 	keys   []byte
 	arrays [][]byte // parameters of the statement, one per column

@@ -222,7 +222,7 @@ SELECT array_agg(pg_catalog.format_type(a.atttypid, a.atttypmod) ORDER BY c.ord)
 }
 
 // statement builds the SQL that marks or deletes rows by key. It ignores rows that are deleted or already marked.
-// Its result is whether the name still refers to this table.
+// Its result is whether the name still refers to this table, and whether a delete has found no row.
 func (t *Target) statement(types []string) string {
 	var arrays, names, match []string
 	for i, column := range t.Key {
@@ -243,10 +243,12 @@ func (t *Target) statement(types []string) string {
 	same := fmt.Sprintf("pg_catalog.to_regclass(%s)::pg_catalog.oid = %d", replication.QuoteLiteral(t.SQL()), t.OID)
 	work := fmt.Sprintf("UPDATE %s AS t SET %s FROM %s WHERE %s AND %s AND %s",
 		t.SQL(), t.Set(), keys, same, where, Opaque(t.Pending))
+	foundNone := "false"
 	if t.After == Delete {
-		work = fmt.Sprintf("DELETE FROM %s AS t USING %s WHERE %s AND %s", t.SQL(), keys, same, where)
+		work = fmt.Sprintf("DELETE FROM %s AS t USING %s WHERE %s AND %s RETURNING 1", t.SQL(), keys, same, where)
+		foundNone = "NOT EXISTS (SELECT FROM work)"
 	}
-	return fmt.Sprintf("WITH work AS (%s) SELECT %s", work, same)
+	return fmt.Sprintf("WITH work AS (%s) SELECT %s, %s", work, same, foundNone)
 }
 
 // checkResult returns an error if the statement failed or the name refers to another table.
@@ -254,7 +256,7 @@ func (t *Target) checkResult(result *pgconn.Result) error {
 	if result.Err != nil {
 		return result.Err
 	}
-	if len(result.Rows) != 1 || len(result.Rows[0]) != 1 || string(result.Rows[0][0]) != "t" {
+	if len(result.Rows) != 1 || len(result.Rows[0]) != 2 || string(result.Rows[0][0]) != "t" {
 		return &pgconn.PgError{
 			Severity: "ERROR", Code: replication.CodeUndefinedTable,
 			Message: t.String() + " now refers to another table",

@@ -144,6 +144,7 @@ func (m *Marker) do(ctx context.Context, j *Job) error {
 	if err := j.Target.checkResult(result); err != nil {
 		return fmt.Errorf("%s rows of %s: %w", j.Target.After, j.Target.String(), err)
 	}
+	j.foundNone = string(result.Rows[0][1]) == "t"
 	killpoint.At(killpoint.Marked)
 	return nil
 }

@@ -174,13 +174,14 @@ func (t *Tracker) Done() <-chan *Job { return t.marker.Done() }
 // that Drained waits.
 func (t *Tracker) Complete(now time.Time, stopping bool) {
 	t.busy = false
-	done, awaited := 0, false
+	done, awaited, hasNewRow := 0, false, false
 	for n, i := range t.picked {
 		row := &t.rows[i]
 		row.state = rowWaits
 		switch {
 		case t.job.IsDone(n):
 			awaited = awaited || row.id.before(t.drainUpTo)
+			hasNewRow = hasNewRow || !row.id.before(nextID(t.start)) // an earlier session may have deleted the others
 			t.finish(row)
 			done++
 		case t.job.Err == nil:
@@ -191,6 +192,9 @@ func (t *Tracker) Complete(now time.Time, stopping bool) {
 	switch err := t.job.Err; {
 	case err == nil:
 		t.succeeded(ln, done)
+		if hasNewRow && t.OnDone != nil {
+			t.OnDone(ln.target.String(), t.job.foundNone)
+		}
 		if !t.drainBy.IsZero() && !stopping && awaited {
 			t.drainBy = now.Add(drainTimeout) // --until-caught-up waits as long as marking makes progress
 		}

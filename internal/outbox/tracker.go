@@ -50,6 +50,9 @@ type Progress struct {
 //     after a restart. Snapshot rows are never resent, so the checkpoint lists their keys.
 //  3. checkpoint.After records which resent rows were dead-lettered or otherwise not delivered as events.
 type Tracker struct {
+	// OnDone, if not nil, is called after a job with new events. wereGone means that it found no row to delete.
+	OnDone func(table string, wereGone bool)
+
 	o      TrackerOptions
 	base   context.Context // for catalog queries; not cancelled by the stop signal
 	marker worker

@@ -69,6 +69,9 @@ func (s *session) applySet(ctx context.Context, o SetOptions, m movement) error 
 
 // store writes the one checkpoint of a move.
 func (s *session) store(ctx context.Context, m movement) error {
+	if err := s.followRenames(ctx); err != nil {
+		return err
+	}
 	cp, err := s.translate(ctx, m)
 	if err != nil {
 		return err

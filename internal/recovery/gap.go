@@ -46,6 +46,9 @@ type outboxGap struct {
 
 // inspectGap completes s.gap, and changes nothing. mustJudge reports whether a missing right for an outbox is refused.
 func (s *session) inspectGap(ctx context.Context, mustJudge func(table string) bool) error {
+	if err := s.followRenames(ctx); err != nil {
+		return err
+	}
 	g, d := s.gap, s.decision
 	for _, table := range slices.Sorted(maps.Keys(s.Live.Members)) {
 		if m := s.Live.Members[table]; memberstate.IsCaptured(m) && !m.Outbox && !slices.Contains(g.equal, table) {
@@ -71,6 +74,37 @@ func (s *session) inspectGap(ctx context.Context, mustJudge func(table string) b
 
 // outboxes lists the outbox tables that may have events in the gap.
 func (s *session) outboxes() []string { return append(advise.Outboxes(s.Live), s.newOutboxes...) }
+
+// followRenames gives the outboxes that were renamed in the gap their present names, if the file has those. It must be
+// repeated after the checkpoint is loaded again.
+func (s *session) followRenames(ctx context.Context) error {
+	if s.decision.Foreign || s.gap == nil || !s.gap.skipsWAL {
+		return nil
+	}
+	present, err := replication.Named(ctx, s.Conn, advise.Outboxes(s.Live))
+	if err != nil {
+		return err
+	}
+	formerNames := map[uint32]string{}
+	for _, name := range advise.Outboxes(s.Live) {
+		if _, exists := present[name]; !exists {
+			formerNames[s.Live.Members[name].OID] = name
+		}
+	}
+	tables, err := replication.Describe(ctx, s.Conn, slices.Collect(maps.Keys(formerNames)))
+	if err != nil {
+		return err
+	}
+	s.Live.Members = maps.Clone(s.Live.Members)
+	for oid, t := range tables {
+		former, name := formerNames[oid], t.Schema+"."+t.Name
+		if _, isMember := s.Live.Members[name]; !isMember && glob.Any(s.o.Publications.Outbox, name) {
+			s.Live.Members[name] = s.Live.Members[former]
+			delete(s.Live.Members, former)
+		}
+	}
+	return nil
+}
 
 // findNewOutboxes finds the tables that have joined a pattern in the gap, and whose rows a start would skip.
 func (s *session) findNewOutboxes(selected []replication.Table) {
@@ -102,7 +136,8 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 		Foreign: d.Foreign, SameServer: d.SameServer, Fork: d.Fork, Undone: g.undone, NextXID: s.DB.TransactionEnd,
 	}
 	promoted := !d.Foreign && s.DB.Timeline != s.Live.Source.Timeline // then the history shows all that is lost
-	o.MayBeRestored = !d.SameServer && !promoted
+	keptSlot := d.Cause == Invalidated && !d.Restored                 // a backup has no slots
+	o.MayBeRestored = !d.SameServer && !promoted && !keptSlot
 	comparison := s.o.Comparison
 	if comparison.Assumed, err = s.assumed(ctx); err != nil {
 		return err
@@ -111,10 +146,17 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 	o.Finder, g.closeFinder, noFinder = comparison.OpenFinder(ctx)
 	for _, name := range names {
 		found, err := &outboxGap{name: name}, noFinder
-		g.outboxes = append(g.outboxes, found)
 		if err == nil {
 			err = s.inspectOutbox(ctx, o, found)
 		}
+		if err == nil && found.search == nil { // a mark would end with its member
+			if g.skipsWAL {
+				g.general = append(g.general, fmt.Sprintf("the events that outbox %s got %s are not sent, because it "+
+					"no longer exists, or the file has no entry for it", name, s.period()))
+			}
+			continue
+		}
+		g.outboxes = append(g.outboxes, found)
 		if lacksRight := checkpoint.IsRefusal(err) || kafka.TopicDenied(err); lacksRight && !mustJudge(name) {
 			found.selection.Obstacle = err.Error()
 		} else if err != nil {
@@ -127,7 +169,6 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 func (s *session) inspectOutbox(ctx context.Context, o unsent.Options, found *outboxGap) (err error) {
 	s.o.Logger.Info().Str("table", found.name).Msg("comparing the outbox with its topics")
 	if found.search, err = unsent.Find(ctx, o, found.name); found.search == nil {
-		found.selection.Obstacle = "it no longer exists, or the file has no entry for it"
 		return err
 	}
 	if n := found.search.Undone(); n > 0 {

@@ -88,6 +88,9 @@ func (s *session) beginAgain(ctx context.Context, cp *checkpoint.Checkpoint, o *
 	case !o.selection.ByMark:
 		p.State, p.Beside, p.Unpublished = checkpoint.TableDone, false, 0
 	}
+	if state := &s.facts.State; p.Beside && o.search.Send > 0 && !slices.Contains(state.Unsent, o.name) {
+		state.Unsent = append(state.Unsent, o.name)
+	}
 	if !s.decision.Foreign {
 		delete(cp.Tables, former)
 	}

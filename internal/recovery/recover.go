@@ -134,43 +134,6 @@ func (p *Plan) verifyDecision(context.Context) error {
 	return nil
 }
 
-// verifyRights refuses what would stop the recovery halfway, or the start after it.
-func (p *Plan) verifyRights(ctx context.Context) error {
-	s, db := p.s, p.s.DB
-	if s.decision.Way == NewSlot && s.facts.Anchor.Name != "" {
-		db.Slots-- // it is dropped first
-	}
-	facts := replication.Facts{Database: db, Managed: !s.o.Existing, SlotName: s.o.Slot, SlotFound: s.facts.Slot.Name != ""}
-	if err := replication.VerifyServer(facts); err != nil || !s.decision.SkipsWAL() {
-		return err
-	}
-	cp, err := s.forStarter(ctx)
-	if err != nil {
-		return err
-	}
-	unpublished, err := s.unpublished(ctx)
-	if err != nil {
-		return err
-	}
-	preview, err := p.o.Starter.Check(ctx, cp)
-	if s.findNewOutboxes(preview.Tables); len(s.newOutboxes) > 0 { // they must be published before the slot begins
-		s.facts.SlotLacksTables = true
-		s.decision = Decide(s.facts)
-	}
-	for _, a := range preview.SetAside {
-		if slices.Contains(unpublished, a.Table) || slices.Contains(s.outboxes(), a.Table) {
-			err = errors.Join(err, &checkpoint.Refusal{
-				What: fmt.Sprintf("table %s cannot be captured: %s", a.Table, a.Reason), Remedy: a.Remedy,
-			})
-		}
-	}
-	if !checkpoint.IsRefusal(err) {
-		return err
-	}
-	return errors.Join(err, advise.With(&checkpoint.Refusal{What: "nothing was changed"},
-		"have an administrator run the script of "+problem.Run("walrelay check -c FILE --fix=sql"), "then repeat the command"))
-}
-
 // forStarter returns the checkpoint with this server's OIDs.
 func (s *session) forStarter(ctx context.Context) (checkpoint.Checkpoint, error) {
 	return s.translate(ctx, movement{to: s.DB.WALEnd, foreign: s.decision.Foreign})

@@ -46,6 +46,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	}
 	defer tables.Close()
 	defer sweepers.Close()
+	marks.OnDone = tables.OutboxRowsDone
 
 	conns := monitorConns{open: sameServer(s.o.Connect, s.stream, in.lost)}
 	connectReader := conns.open
@@ -85,6 +86,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	s.log.Info().Stringer("lsn", cp.Position.LSN).Stringer("position", cp.Position).Msg("streaming")
 
 	ctx, cancel := context.WithCancel(ctx)
+	s.status.setRereadAt(0)
 	m := s.newMonitor(conns, poller, in, cp.Publications)
 	load := requestLoader(kafka.NewStore(s.admin, s.o.Checkpoint), s.status) // a Store belongs to one goroutine
 	nextRequest := tables.NextRequest()

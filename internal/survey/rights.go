@@ -121,8 +121,9 @@ func bypassRowSecurity(role string) Statement {
 // Unreadable is a table whose changes arrive, but which no repair, audit or verify can read.
 type Unreadable struct {
 	Table, Reason, SQL string
-	// Unintended is set if the configuration wants the table read, and nobody has taken that right from the role.
-	Unintended bool
+	// Wanted is set if the configuration wants the table read. Unintended means that, in addition, nobody has taken that
+	// right from the role.
+	Wanted, Unintended bool
 }
 
 // unreadable returns the captured tables that checkSelect passes only because no snapshot is due.
@@ -133,11 +134,12 @@ func (s *Surveyor) unreadable(v *Result) (found []Unreadable) {
 		case r.secured:
 			found = append(found, Unreadable{
 				Table: t.String(), Reason: "row-level security hides rows from role " + v.in.Role,
-				SQL: bypassRowSecurity(v.in.Role).SQL, Unintended: s.wantsRows(t),
+				SQL: bypassRowSecurity(v.in.Role).SQL, Wanted: s.wantsRows(t), Unintended: s.wantsRows(t),
 			})
 		case !r.readable && s.wantsRows(t):
 			found = append(found, Unreadable{
 				Table: t.String(), Reason: "role " + v.in.Role + " lacks SELECT", SQL: JoinSQL(grantSelect(t, v.in.Role)),
+				Wanted: true,
 			})
 		}
 	}

@@ -3,8 +3,10 @@ package check
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -19,15 +21,9 @@ func (c *outboxes) checkLostSlot(ctx context.Context, t *outbox.Table) error {
 	if err := t.ReadSerial(ctx, c.conn); err != nil {
 		return err
 	}
-	var emptied bool
-	if t.After != outbox.Delete {
-		err := c.conn.QueryRow(ctx, `
-SELECT NOT EXISTS (SELECT FROM `+t.SQL()+`) AND EXISTS (
-  SELECT FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
-   WHERE pg_catalog.pg_stat_get_tuples_deleted(relid) > 0)`, t.OID).Scan(&emptied)
-		if err != nil {
-			return fmt.Errorf("find out whether its rows are deleted: %w", err)
-		}
+	emptied, err := c.losesRowsEarly(ctx, t)
+	if err != nil {
+		return fmt.Errorf("find out whether its rows are deleted: %w", err)
 	}
 	risks := lostSlotRisks(t, emptied, c.o.SendsOnlyPending(t.String()))
 	for _, risk := range risks {
@@ -40,12 +36,32 @@ SELECT NOT EXISTS (SELECT FROM `+t.SQL()+`) AND EXISTS (
 	return nil
 }
 
-// lostSlotRisks judges a table. emptied means that all its rows were deleted, and marksProve that each pending row is
+// losesRowsEarly reports whether the application deletes rows so soon that a gap may have none from before it. Only
+// such a row shows a recovery that the deletes have spared the gap.
+func (c *outboxes) losesRowsEarly(ctx context.Context, t *outbox.Table) (early bool, _ error) {
+	if t.After == outbox.Delete {
+		state, err := gapstate.Of(c.stored)
+		return slices.Contains(state.Transient, t.String()), err
+	}
+	isOld := "true"
+	if t.Created != "" {
+		isOld = replication.SQLName(t.Created) + " < pg_catalog.now() - interval '1 hour'"
+	}
+	err := c.conn.QueryRow(ctx, `
+SELECT EXISTS (
+  SELECT FROM (SELECT $1::oid AS relid UNION SELECT relid::oid FROM `+replication.PartitionTreeSQL("$1::oid")+` t) r
+   WHERE pg_catalog.pg_stat_get_tuples_deleted(relid) > 0)
+   AND NOT EXISTS (SELECT FROM `+t.SQL()+` WHERE `+isOld+`)`, t.OID).Scan(&early)
+	return early, err
+}
+
+// lostSlotRisks judges a table. emptied means that its rows are deleted early, and marksProve that each pending row is
 // unsent.
 func lostSlotRisks(t *outbox.Table, emptied, marksProve bool) (risks []lostSlotRisk) {
 	if emptied {
 		risks = append(risks, lostSlotRisk{
-			"would lose events, because its rows seem to be deleted at once", "leave the deletes to walrelay, with after: delete",
+			"could lose events, because the application seems to delete its rows at once, or within an hour",
+			"delete only rows that are older than your longest outage; or remove that DELETE, and set after: delete",
 		})
 	}
 	if t.Order.Primary == nil {

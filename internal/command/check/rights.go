@@ -39,10 +39,21 @@ SELECT json_object_agg(pubname, pg_catalog.pg_get_userbyid(pubowner)) FROM pg_ca
 	return nil
 }
 
+// needsRecovery reports whether the connector has run, and its slot cannot continue.
+func (d *database) needsRecovery() bool {
+	f := d.facts
+	if f.Checkpoint.IsZero() {
+		return false
+	}
+	isForeign := replication.CheckSource(f.Checkpoint.Source, f.Database) != nil
+	isAhead := !f.Slot.Active && f.Slot.ConfirmedFlush > f.Checkpoint.Position.LSN
+	return isForeign || isAhead || !f.SlotFound || f.Slot.Invalidation != "" || !f.PublicationFound
+}
+
 // lacksPublications reports whether a first start, or a recovery, would have to create a managed publication.
 func (d *database) lacksPublications() bool {
-	needsRecovery := !d.facts.PublicationFound && !d.facts.Checkpoint.IsZero()
-	keepsSlot := d.facts.SlotFound && !needsRecovery
+	lostPublication := !d.facts.PublicationFound && !d.facts.Checkpoint.IsZero()
+	keepsSlot := d.facts.SlotFound && !lostPublication
 	if !d.facts.Managed || keepsSlot {
 		return false
 	}

@@ -33,6 +33,11 @@ func (d *database) checkTables(ctx context.Context) {
 	} else if err == nil && f.Managed && !f.SlotFound {
 		d.add(OK, "publication %s and slot %s are created at the first start", f.Publication, f.SlotName)
 	}
+	for i, u := range p.Unreadable { // a recovery compares each table, so the script must grant that
+		if u.Wanted && d.needsRecovery() {
+			p.Unreadable[i].Unintended = true
+		}
+	}
 	d.addPreview(p)
 	for _, e := range o.Entries {
 		if names := p.Matches(e); len(names) > 0 {

@@ -144,8 +144,12 @@ func TestTheRunbookRecoversBothConnectorsWithOneCommand(t *testing.T) {
 	b.sh(0, "walrelay recover --dry-run"+bothFiles, "5 rows are sent before newer events", "public.accounts")
 	b.sh(2, "echo no | walrelay recover"+bothFiles, "not confirmed")
 	b.PG.WaitValue("0", "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()")
+	b.asApp("REVOKE SELECT ON accounts FROM " + b.Role)
+	b.sh(4, "walrelay recover --yes -c shop.yaml", "cannot read all rows of public.accounts", "nothing was changed")
+	b.SQL(b.sh(3, "walrelay check -c shop.yaml --fix=sql"))
 	b.sh(0, command)
 	b.warns("shop.yaml", "is to be compared")
+	b.warns("shop-events.yaml", "has yet to send the events")
 	b.sh(0, "walrelay run -c shop.yaml --until-caught-up")
 	if sent := len(b.Kafka.Committed(t, accounts)) - before; sent != bankAccounts+2 {
 		t.Errorf("%d records repair the table, want the changed rows, a delete and its tombstone", sent)
@@ -211,6 +215,23 @@ func TestARecoveryUsesTheAnchorSlotOrReplacesThePublications(t *testing.T) {
 	b.warns("shop-events.yaml", "")
 }
 
+func TestARecoveryNeedsTheRightToReadTheTopicsOfTables(t *testing.T) {
+	t.Parallel()
+	b := startBank(t, nil)
+	admin := kadm.NewClient(b.Kafka.Client(t))
+	deny := kadm.NewACLs().Deny("User:" + b.Name).DenyHosts("*").Operations(kadm.OpRead).
+		ResourcePatternType(kadm.ACLPatternLiteral).Topics(b.Name + "-tables.public.accounts")
+	_, err := admin.CreateACLs(t.Context(), deny)
+	b.must(err)
+	b.PG.CleanupSlots()
+	b.sh(4, "walrelay recover --yes -c shop.yaml", "not authorized to read", "walrelay check -c shop.yaml")
+	b.PG.WaitValue("0", "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()")
+	b.sh(3, "walrelay check -c shop.yaml", "--operation Read")
+	_, err = admin.DeleteACLs(t.Context(), deny)
+	b.must(err)
+	b.sh(0, "walrelay recover --yes -c shop.yaml")
+}
+
 func TestPurgedEventsAreReportedUntilTheyAreDismissed(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, nil)
@@ -227,6 +248,45 @@ func TestPurgedEventsAreReportedUntilTheyAreDismissed(t *testing.T) {
 	b.sh(0, strings.Replace(dismiss, "FILE", "shop-events.yaml", 1))
 	b.catchUp()
 	b.warns("shop-events.yaml", "")
+}
+
+func TestRowsThatTheApplicationDeletesFirstAreNamedBeforehandAndAfterwards(t *testing.T) {
+	t.Parallel()
+	b := startBank(t, []string{"after: keep", "after: delete"})
+	const check, risk = "walrelay check -c shop-events.yaml", "seems to delete its rows at once"
+	if said := b.sh(0, check); strings.Contains(said, risk) {
+		t.Errorf("check takes the connector's deletes for the application's:\n%s", said)
+	}
+	b.PG.Exec(b.payment("id = 1") + "; DELETE FROM outbox")
+	b.catchUp()
+	b.sh(0, check, risk)
+	b.PG.CleanupSlots()
+	b.sh(0, "walrelay recover --dry-run -c shop-events.yaml", "cannot be repaired", "before the connector does")
+}
+
+func TestAnOutboxThatIsRenamedInTheGapLosesNoEventAndOneThatIsDroppedIsNamed(t *testing.T) {
+	t.Parallel()
+	b := startBank(t, nil)
+	rename := func(from, to string) {
+		b.asApp("ALTER TABLE " + from + " RENAME TO " + to)
+		b.write("shop-events.yaml", strings.ReplaceAll(b.read("shop-events.yaml"), "public."+from, "public."+to))
+	}
+	const command, catchUp = "walrelay recover --yes -c shop-events.yaml 2>&1", "walrelay run -c shop-events.yaml --until-caught-up"
+	b.PG.CleanupSlots()
+	b.pay(1)
+	rename("outbox", "events")
+	b.sh(0, command, "public.events begins again: 4 rows")
+	b.sh(0, catchUp)
+	b.wantEvents("1 2 3")
+	b.warns("shop-events.yaml", "")
+
+	b.PG.CleanupSlots()
+	b.asApp("CREATE TABLE next (LIKE events INCLUDING ALL); DROP TABLE events CASCADE")
+	b.write("shop-events.yaml", strings.ReplaceAll(b.read("shop-events.yaml"), "public.events", "public.next"))
+	b.SQL(b.sh(3, "walrelay check -c shop-events.yaml --fix=sql"))
+	b.sh(0, command)
+	b.sh(0, catchUp)
+	b.warns("shop-events.yaml", "outbox public.events got")
 }
 
 func TestTheEventsOfADeletedTopicAreNotSentAgain(t *testing.T) {
@@ -275,6 +335,16 @@ func TestACopyIsRefusedWhileProductionRunsAndLostCommitsAreNamed(t *testing.T) {
 	b.sh(0, "walrelay recover --dismiss -c shop.yaml")
 	b.catchUp()
 	b.warns("shop.yaml", "")
+}
+
+func TestRepeatedIDsAreNamedForAnOutboxWithoutRows(t *testing.T) {
+	t.Parallel()
+	b := startBank(t, []string{"after: keep", "after: delete"}, harness.Dedicated())
+	backup := b.copyServer()
+	b.pay(2)
+	b.catchUp()
+	b.moveTo(backup)
+	b.sh(0, "walrelay recover --yes --accept-source -c shop-events.yaml 2>&1", "keep 8 of their events", "ids 9 to 16")
 }
 
 func TestTwoInstancesRecoverOnceWithoutAPerson(t *testing.T) {

@@ -143,7 +143,8 @@ func (s *Search) oldSQL(ctx context.Context) (_ string, err error) {
 		membership.ForgetHorizonsAfter(&cp, s.o.Fork)
 	}
 	window := membership.SkippedWindow(cp, s.Name, time.Now())
-	if s.o.Foreign || window.Horizon == 0 || window.Horizon > s.o.NextXID {
+	reusesXIDs := s.o.Foreign || s.o.MayBeRestored // a restart hides where a backup has ended
+	if reusesXIDs || window.Horizon == 0 || window.Horizon > s.o.NextXID {
 		return "false", nil
 	}
 	h.horizonAt = window.From

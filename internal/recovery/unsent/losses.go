@@ -29,6 +29,8 @@ func (s *Search) Purged(ctx context.Context) (string, error) {
 	switch {
 	case wasKnown && !s.o.Foreign && s.Table.OID != member.OID:
 		return "another table has taken its name", nil
+	case s.Table.After == outbox.Delete && slices.Contains(s.o.State.Transient, s.Name):
+		return "the application deletes its rows before the connector does", nil
 	case s.Table.After == outbox.Delete: // the connector itself has deleted those rows
 	case s.Rows == 0:
 		if unused, err := s.isUnused(ctx); unused || err != nil {

@@ -100,6 +100,12 @@ func Find(ctx context.Context, o Options, name string) (_ *Search, err error) {
 	if err := s.describe(ctx); err != nil {
 		return nil, err
 	}
+	// With after: delete, no row leads to the topics that show lost commits, and the ids that can repeat.
+	if mayLackCommits := o.Foreign || o.Fork != 0 || o.MayBeRestored; mayLackCommits && s.isAlone() {
+		for topic := range o.State.Topics {
+			s.records.topicIndex(topic)
+		}
+	}
 	if err := s.scan(ctx, "true"); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}

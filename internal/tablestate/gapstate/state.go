@@ -27,12 +27,16 @@ type State struct {
 	EntriesSince time.Time `json:"entries_since,omitzero"`
 	// BeganEmpty has the OIDs of the outboxes that had no rows at the first start, so that none was skipped.
 	BeganEmpty []uint32 `json:"began_empty,omitempty"`
+	// Transient lists the outboxes with after: delete whose last rows were gone before the connector could delete them.
+	Transient []string `json:"transient,omitempty"`
 	// Skipped is when an operator last left outbox rows unsent, and Moved is when the position last jumped.
 	Skipped time.Time `json:"skipped,omitzero"`
 	Moved   time.Time `json:"moved,omitzero"`
 
 	// Selected has, by table OID, the SQL condition for the outbox rows of a gap that are still to be read.
 	Selected map[uint32]string `json:"selected,omitempty"`
+	// Unsent lists the outboxes whose gap has rows, until all of them are read.
+	Unsent []string `json:"unsent,omitempty"`
 	// Undone describes the records of the last commits that the server has lost.
 	Undone Undone `json:"undone,omitzero"`
 	// Losses are the warnings that belong to no table. They stay until they are dismissed.
@@ -98,5 +102,12 @@ func (s State) Recreated(topic, id string) bool {
 	return known && first != id
 }
 
-// Problems returns a warning for each of Losses.
-func (s State) Problems() []problem.Problem { return problem.Warnings(problem.Gap, s.Losses...) }
+// Problems returns a warning for each of Losses and Unsent.
+func (s State) Problems() []problem.Problem {
+	list := problem.Warnings(problem.Gap, s.Losses...)
+	for _, outbox := range s.Unsent {
+		list = append(list, problem.Stale.About(outbox, "the replication slot was lost, and outbox "+outbox+
+			" has yet to send the events of that gap; a running connector does that before it sends newer ones"))
+	}
+	return list
+}
