@@ -203,9 +203,9 @@ func CreateDatabase(ctx context.Context, admin, name string) (dsn, version strin
 // startKafka starts the embedded Kafka, creates the expected topics and starts the consumer. The connector could
 // create the topics, but the first latencies would then include topic discovery.
 func (d *demo) startKafka(ctx context.Context) error {
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(d.KafkaPort))
+	cluster, err := StartKafka(ctx, kfake.Ports(d.KafkaPort))
 	if err != nil {
-		return fmt.Errorf("start the embedded Kafka: %w", err)
+		return err
 	}
 	d.kafka = cluster
 	d.onClose(func() error { cluster.Close(); return nil })

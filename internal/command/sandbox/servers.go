@@ -61,10 +61,10 @@ func (s *servers) start(ctx context.Context, o Options, files []File) error {
 		s.admins = append(s.admins, loopback(ports[adminPort+i]))
 	}
 	// Like Kafka by default, the broker creates a topic for an application that asks before the first record.
-	s.kafka, err = kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(ports[kafkaPort]),
+	s.kafka, err = demo.StartKafka(ctx, kfake.Ports(ports[kafkaPort]),
 		kfake.AllowAutoTopicCreation(), kfake.DefaultNumPartitions(files[0].config.Topics.Partitions))
 	if err != nil {
-		return fmt.Errorf("start the embedded Kafka: %w", err)
+		return err
 	}
 	s.closers = append(s.closers, func() error { s.kafka.Close(); return nil })
 	s.broker = s.kafka.ListenAddrs()[0]
