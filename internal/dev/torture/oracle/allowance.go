@@ -25,6 +25,8 @@ const (
 	TruncateRuledOut Limit = "truncate ruled out"
 	RemovedPartition Limit = "removed partition"
 	ExpiredRecords   Limit = "expired records"
+	LostSlot         Limit = "lost slot"
+	UnrepairedGap    Limit = "unrepaired gap"
 	UnorderedRead    Limit = "unordered read"
 )
 
@@ -38,6 +40,7 @@ const (
 	empties                       // a record may remove a row that the source has
 	holds                         // a change may follow later ones
 	staysStale                    // the topic may differ from the table, if the status says so
+	lags                          // a row may be older than the others, so the accounts need not add up
 )
 
 func (l Limit) effects() effect {
@@ -48,8 +51,10 @@ func (l Limit) effects() effect {
 		return readsOnce | empties
 	case AutomaticRead:
 		return readsOften
-	case Gap, DeletedTopic:
+	case Gap, DeletedTopic, LostSlot:
 		return omits
+	case UnrepairedGap:
+		return lags
 	case RowsWithoutKey:
 		return empties
 	case Restore:

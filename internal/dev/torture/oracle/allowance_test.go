@@ -162,6 +162,29 @@ func TestAGapEndsWithItsRepair(t *testing.T) {
 	})
 }
 
+func TestALostSlotExcusesOnlyTheChangesOfItsGap(t *testing.T) {
+	// The stream continues after the gap, and the repair comes later.
+	recovery := func(beforeRepair, repair func(*story)) func(*story) {
+		return func(s *story) {
+			s.under(UnrepairedGap, func() {
+				s.under(LostSlot, func() { s.miss(func() { s.write(3, 1) }) })
+				s.write(1, 2)
+				beforeRepair(s)
+				s.under(AutomaticRead, func() { repair(s) })
+			})
+		}
+	}
+	nothing := func(*story) {}
+	repaired := recovery(nothing, (*story).read)
+	judgeTales(t, accounts, []tale{
+		{"a repaired gap", "[]", repaired},
+		{"no repair", "[fold]", recovery(nothing, nothing)},
+		{"a loss before the gap", "[lost transfer]", func(s *story) { halveTransfer(s); repaired(s) }},
+		{"a loss between the gap and its repair", "[lost]", recovery(halveTransfer, (*story).read)},
+		{"a loss after the repair", "[lost transfer]", func(s *story) { repaired(s); halveTransfer(s) }},
+	})
+}
+
 func TestALostDeleteIsFoundAlthoughTheTopicFolds(t *testing.T) {
 	lose := func(s *story) { s.miss(func() { s.remove('d', 3) }) }
 	replace := func(s *story) { s.under(Replace, s.replace) }

@@ -317,7 +317,7 @@ func (j *judge) balanced(t *Table, items []item) {
 		}
 		// The last transaction may be cut, with its rest still to come.
 		if i+1 == len(items) || items[i+1].position.Commit == it.position.Commit || len(accounts) != len(t.Rows) ||
-			t.allows(omits|staysStale, it.sent) {
+			t.allows(omits|staysStale|lags, it.sent) {
 			continue
 		}
 		var sum int64
