@@ -30,14 +30,14 @@ func streams(p *plan) bool { return !p.polling }
 // A long run has few worlds on real brokers, and fewer on three nodes. So each of their faults strikes about once in a
 // world, and one that needs three nodes twice.
 const (
-	clusterWeight   = 14
+	clusterWeight   = 15
 	threeNodeWeight = 26
 )
 
 // faults returns the kinds that are possible on the rig's brokers.
 func (r *rig) faults() []fault {
 	all := slices.Concat(processFaults(), networkFaults(), requestFaults(), postgresFaults(), failoverFaults(), migrations(),
-		operatorFaults(), topicFaults(), eventFaults(), outboxFaults())
+		operatorFaults(), topicFaults(), eventFaults(), outboxFaults(), slotFaults())
 	all = append(all, fault{name: upgradeFault, do: upgrade, fits: upgradable})
 	if r.cluster == nil {
 		return append(all, fakeBrokerFaults()...)
@@ -52,7 +52,7 @@ func (r *rig) faults() []fault {
 
 // balanced raises the weights of the faults that fit few worlds, so that every kind strikes in a long run.
 func balanced(faults []fault) []fault {
-	const worlds = 200
+	const worlds = 1000
 	plans := make([]*plan, worlds)
 	for seed := range plans {
 		plans[seed] = drawPlan(spec{Seed: uint64(seed), Postgres: 14 + seed%5, Kafka: fakeKafka}, "w")

@@ -156,15 +156,21 @@ func promote(w *world, d dice) bool {
 	if w.polling { // it refuses a standby
 		w.mayExit = refused
 	}
+	w.crashAndPromote(d, func() {})
+	return w.catchUp() && connected
+}
+
+// crashAndPromote runs whileDown between the two.
+func (w *world) crashAndPromote(d dice, whileDown func()) {
 	// Until the first checkpoint after a promotion, a standby would take itself for consistent too early, and may panic.
 	if w.value("SELECT min_recovery_end_lsn > '0/0' FROM pg_control_recovery()") == "t" {
 		w.sql("CHECKPOINT")
 	}
 	w.db.outage(func(s *pgserver.Server) {
 		w.must(s.Quit())
+		whileDown()
 		w.startPromoted(d, s)
 	})
-	return w.catchUp() && connected
 }
 
 var remedyLSN = regexp.MustCompile(`checkpoint set[^"]*? --lsn ([0-9A-F]+/[0-9A-F]+)`)

@@ -24,7 +24,7 @@ func migrations() []fault {
 		{name: "maintenance", weight: 3, do: maintain},
 		{name: "table-truncated", weight: 2, do: truncate},
 		{name: "table-created", weight: 2, do: createTable},
-		{name: "table-renamed", weight: 1, do: renameTable, fits: some(replaceable)},
+		{name: "table-renamed", weight: 45, do: renameTable, fits: some(replaceable)},
 		{name: "table-renamed-and-back", weight: 1, do: renameAndBack, fits: some(replaceable)},
 		{name: "identity-changed", weight: 1, do: changeIdentity, fits: some(replaceable)},
 		{name: "outbox-unpublished", weight: 2, do: unpublishOutbox, fits: func(p *plan) bool {

@@ -31,7 +31,7 @@ type options struct {
 	worlds, parallel, faults, nodes, shrink, restricted int
 	majors                                              []int
 	bound, duration                                     time.Duration
-	quick, keepGoing, sum, outboxes                     bool
+	quick, keepGoing, sum, outboxes, lostSlots          bool
 }
 
 func parseFlags(args []string) (o options, rest []string, err error) {
@@ -59,6 +59,7 @@ func parseFlags(args []string) (o options, rest []string, err error) {
 	f.StringVar(&o.only, "only", "", "draw only these kinds of fault, separated by commas")
 	f.StringVar(&o.without, "without", "", "leave out these kinds of fault")
 	f.BoolVar(&o.outboxes, "outboxes", false, "pass over the seeds whose worlds have no outbox")
+	f.BoolVar(&o.lostSlots, "lost-slots", false, "add two lost slots to each world; pass over the seeds that they do not fit")
 	f.BoolVar(&o.quick, "quick", false, "leave out the faults that take a minute to detect, and the checks of the audit")
 	f.DurationVar(&o.bound, "bound", 150*time.Second, "time for any recovery; stretched on an overloaded machine")
 	f.IntVar(&o.shrink, "shrink", 20, "runs to spend on shortening a failed world's faults")
@@ -157,17 +158,28 @@ func (c *campaign) draw(seed uint64, faults []fault) spec {
 	}
 	s := spec{Seed: seed, Postgres: pick(newDice(seed, 0), c.majors...), Kafka: c.kafka, Nodes: c.nodes}
 	s.Restricted = newDice(seed, 20).chance(c.restricted)
-	s.Actions = drawActions(drawPlan(s, "w"), seed, faults, c.faults)
+	p := drawPlan(s, "w")
+	s.Actions = drawActions(p, seed, faults, c.faults)
+	if c.lostSlots {
+		s.Actions = withLostSlots(p, newDice(seed, 24), s.Actions)
+	}
 	return s
 }
 
-// drawFrom returns the first world from a seed on that -outboxes allows.
+// drawFrom returns the first world from a seed on that -outboxes and -lost-slots allow.
 func (c *campaign) drawFrom(seed uint64, faults []fault) spec {
 	for ; ; seed++ {
-		if s := c.draw(seed, faults); !c.outboxes || c.replayed != nil || drawPlan(s, "w").outbox != nil {
+		if s := c.draw(seed, faults); c.replayed != nil || c.wants(drawPlan(s, "w")) {
 			return s
 		}
 	}
+}
+
+func (c *campaign) wants(p *plan) bool {
+	if c.outboxes && p.outbox == nil {
+		return false
+	}
+	return !c.lostSlots || recoverable(p)
 }
 
 func (c *campaign) run(ctx context.Context) error {

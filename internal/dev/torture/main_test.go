@@ -21,6 +21,11 @@ func TestFixedWorldsSurviveTheirFaults(t *testing.T) {
 }
 
 //test:slow
+func TestFixedWorldsRecoverFromLostSlots(t *testing.T) {
+	survive(t, "-seed", "200", "-worlds", "3", "-faults", "2", "-restricted", "0", "-lost-slots", "-outboxes")
+}
+
+//test:slow
 func TestRestrictedWorldsSurviveTheirFaults(t *testing.T) {
 	survive(t, "-seed", "100", "-worlds", "2", "-faults", "8", "-restricted", "100")
 }

@@ -147,6 +147,9 @@ func drawPlan(s spec, name string) *plan {
 		if p.format.Versions = newDice(s.Seed, 9).chance(60); p.format.Versions {
 			p.set("format.version", true)
 		}
+		if newDice(s.Seed, 23).chance(60) {
+			p.set("source.on-lost-slot", "recover")
+		}
 	}
 	p.drawDefaults(newDice(s.Seed, 22))
 	if s.Restricted {

@@ -77,18 +77,21 @@ func (r *rig) run(ctx context.Context, s spec) (o outcome, ok bool) {
 func (w *world) used() (names []string) {
 	logged := func(message string) bool { return bytes.Contains(w.output.bytes(), []byte(message)) }
 	for name, ran := range map[string]bool{
-		"audit of every table":     w.checksAudit(),
-		"catch-up pass begun":      logged("reading a backlog through temporary copies of the slot"),
-		"catch-up pass finished":   logged(`"backlog read"`),
-		"open transaction ended":   logged("ended a transaction that Kafka had left open"),
-		"split commit completed":   logged("completed a transaction that Kafka had committed"),
-		"streamed transaction":     w.streamed,
-		"throttled producer":       w.producerThrottled(),
-		"throttled read or topic":  logged("a broker throttles this client, which"),
-		"restrictions":             w.restricted != nil,
-		"quota on reads or topics": logged("continues more slowly"),
-		"sweep":                    logged(logmsg.TableSwept),
-		"repair by difference":     logged(logmsg.DifferenceSent),
+		"audit of every table":      w.checksAudit(),
+		"catch-up pass begun":       logged("reading a backlog through temporary copies of the slot"),
+		"catch-up pass finished":    logged(`"backlog read"`),
+		"open transaction ended":    logged("ended a transaction that Kafka had left open"),
+		"split commit completed":    logged("completed a transaction that Kafka had committed"),
+		"streamed transaction":      w.streamed,
+		"throttled producer":        w.producerThrottled(),
+		"throttled read or topic":   logged("a broker throttles this client, which"),
+		"restrictions":              w.restricted != nil,
+		"quota on reads or topics":  logged("continues more slowly"),
+		"recovery by the command":   logged(" continues at "),
+		"recovery by the connector": logged("recovering from a lost slot"),
+		"recovery killed":           w.killedRecovery,
+		"sweep":                     logged(logmsg.TableSwept),
+		"repair by difference":      logged(logmsg.DifferenceSent),
 	} {
 		if ran {
 			names = append(names, name)

@@ -13,7 +13,7 @@ const upgradeFault = "upgrade"
 // laterKeys returns the keys that the file gets with the upgrade. A drawn key that the last release does not know must
 // be among them. Half of the worlds also get their defaults then, and a read that has begun ends under other settings.
 func laterKeys(seed uint64) []string {
-	unknown := []string{"outbox.marked-inserts"}
+	unknown := []string{"outbox.marked-inserts", "source.on-lost-slot"}
 	if seed%2 == 0 {
 		return unknown
 	}

@@ -71,6 +71,8 @@ type history struct {
 	lost      [][2]int64
 	repairDue bool // because of the current fault
 	streamed  bool // PostgreSQL has sent a transaction before its end
+	// killedRecovery means that a process has died at a step of a recovery.
+	killedRecovery bool
 	// interimTopics are not judged. See losesName.
 	interimTopics []string
 }
