@@ -20,9 +20,12 @@ func TestFixedWorldsSurviveTheirFaults(t *testing.T) {
 	survive(t, "-seed", "1", "-worlds", "6", "-faults", "20", "-restricted", "0")
 }
 
+// These seeds have kept rows with a late commit, delivered rows without marks, and both ways to recover.
+//
 //test:slow
 func TestFixedWorldsRecoverFromLostSlots(t *testing.T) {
-	survive(t, "-seed", "200", "-worlds", "3", "-faults", "2", "-restricted", "0", "-lost-slots", "-outboxes")
+	survive(t, "-seed", "230", "-worlds", "3", "-faults", "0", "-restricted", "0", "-lost-slots", "-outboxes",
+		"-without", upgradeFault)
 }
 
 //test:slow

@@ -146,3 +146,16 @@ func TestWorldsWithOutboxesHaveBothSetsOfDefaults(t *testing.T) {
 		t.Errorf("worlds by whether they have defaults: 2: %v", sets)
 	}
 }
+
+func TestEachWorldOfLostSlotsLosesTwoAfterItsUpgrade(t *testing.T) {
+	c := &campaign{options: options{lostSlots: true, faults: 3, majors: []int{18}, kafka: fakeKafka}}
+	others := append(processFaults(), fault{name: upgradeFault, fits: upgradable})
+	isLoss := func(a action) bool { return strings.HasPrefix(a.Fault, "slot-") }
+	for seed := range uint64(60) {
+		actions := c.drawFrom(seed, others).Actions
+		actions = actions[1+slices.IndexFunc(actions, func(a action) bool { return a.Fault == upgradeFault }):]
+		if losses := slices.DeleteFunc(actions, func(a action) bool { return !isLoss(a) }); len(losses) != 2 {
+			t.Errorf("the world from seed %d on loses its slot by %v", seed, losses)
+		}
+	}
+}
