@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -23,6 +24,12 @@ func (s stage) command() *exec.Cmd {
 
 // stages returns the runs for a bug in a package, the cheapest first.
 func stages(pkg string) []stage {
+	if strings.HasPrefix(pkg, "./internal/recovery") { // the simulation loses no slot
+		return []stage{
+			{"unit", "-short ./internal/recovery/..."},
+			{"torture", "-run TestFixedWorldsRecover ./internal/dev/torture"},
+		}
+	}
 	return []stage{
 		{"unit", "-short " + pkg},
 		{"unit", "-short ./internal/relay ./internal/capture/... ./internal/survey/... ./internal/repair/... " +
@@ -32,6 +39,9 @@ func stages(pkg string) []stage {
 		{"torture", "-run TestFixedWorlds ./internal/dev/torture"},
 	}
 }
+
+// rank orders the names of stages. It is -1 for any other name.
+func rank(name string) int { return slices.Index([]string{"unit", "simulation", "torture"}, name) }
 
 var failedTest = regexp.MustCompile(`(?m)^--- FAIL: \S+|^panic: .*`)
 
@@ -49,6 +59,9 @@ func run(only, last string) error {
 	wanted, err := regexp.Compile(only)
 	if err != nil {
 		return fmt.Errorf("parse -only: %w", err)
+	}
+	if rank(last) < 0 {
+		return fmt.Errorf("-until %s is no stage; use unit, simulation or torture", last)
 	}
 	bugs, err := parseBugs(bugList)
 	if err != nil {
@@ -93,8 +106,10 @@ func try(b bug, last string) (by string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("read GOFLAGS: %w", err)
 	}
-	all := stages("./" + filepath.Dir(b.file))
-	for i, s := range all {
+	for _, s := range stages("./" + filepath.Dir(b.file)) {
+		if rank(s.name) > rank(last) {
+			break
+		}
 		cmd := s.command()
 		// In the environment, it also reaches the binary that a test builds.
 		cmd.Env = append(os.Environ(), "GOFLAGS="+strings.TrimSpace(string(flags))+" -overlay="+overlay)
@@ -107,11 +122,9 @@ func try(b bug, last string) (by string, err error) {
 				return "", fmt.Errorf("bug %s: the tests fail without it too: %w\n%s", b.name, err, out)
 			}
 			return s.name + ": " + strings.TrimPrefix(string(failed), "--- FAIL: "), nil
-		case s.name == last && (i+1 == len(all) || all[i+1].name != last):
-			return "", nil
 		}
 	}
-	return "", fmt.Errorf("-until %s is no stage; use unit, simulation or torture", last)
+	return "", nil
 }
 
 // writeOverlay writes the changed file into dir, and returns the file that makes the go command use it.
