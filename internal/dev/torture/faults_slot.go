@@ -26,12 +26,13 @@ type slotLoss struct {
 
 // slotFaults lose the slot, and recover as docs/recovery.md says.
 func slotFaults() []fault {
+	dropped, promoted := slotLoss{lose: dropSlot, onPurpose: true}, slotLoss{lose: promoteWithoutSlots, needsWitness: true}
 	return []fault{
-		{name: "slot-dropped", do: slotLoss{lose: dropSlot, onPurpose: true}.inject, fits: recoverable},
+		{name: "slot-dropped", do: dropped.inject, fits: recoverable},
 		{name: "slot-invalidated", do: slotLoss{lose: invalidateSlots}.inject, fits: func(p *plan) bool {
 			return recoverable(p) && !p.onReplica // whose slot would go too
 		}},
-		{name: "slot-lost-in-promotion", do: slotLoss{lose: promoteWithoutSlots, needsWitness: true}.inject, fits: recoverable},
+		{name: "slot-lost-in-promotion", do: promoted.inject, fits: recoverable},
 	}
 }
 
@@ -296,7 +297,8 @@ func (w *world) runRecover(restarts bool, env ...string) int {
 	})
 	w.must(p.End(syscall.SIGKILL, time.Minute))
 	text := log.bytes()
-	if p.ExitCode() == 4 || bytes.Contains(text, []byte("What cannot be repaired")) || bytes.Contains(text, []byte("\nwarning: ")) {
+	namesLoss := bytes.Contains(text, []byte("What cannot be repaired")) || bytes.Contains(text, []byte("\nwarning: "))
+	if p.ExitCode() == 4 || namesLoss {
 		w.fail("recover", "%s", text)
 	}
 	return p.ExitCode()

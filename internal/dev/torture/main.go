@@ -59,7 +59,7 @@ func parseFlags(args []string) (o options, rest []string, err error) {
 	f.StringVar(&o.only, "only", "", "draw only these kinds of fault, separated by commas")
 	f.StringVar(&o.without, "without", "", "leave out these kinds of fault")
 	f.BoolVar(&o.outboxes, "outboxes", false, "pass over the seeds whose worlds have no outbox")
-	f.BoolVar(&o.lostSlots, "lost-slots", false, "add two lost slots to each world; pass over the seeds that they do not fit")
+	f.BoolVar(&o.lostSlots, "lost-slots", false, "lose the slot twice in each world; pass over the seeds that cannot")
 	f.BoolVar(&o.quick, "quick", false, "leave out the faults that take a minute to detect, and the checks of the audit")
 	f.DurationVar(&o.bound, "bound", 150*time.Second, "time for any recovery; stretched on an overloaded machine")
 	f.IntVar(&o.shrink, "shrink", 20, "runs to spend on shortening a failed world's faults")
