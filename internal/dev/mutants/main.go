@@ -113,6 +113,9 @@ func try(b bug, last string) (by string, err error) {
 		cmd := s.command()
 		// In the environment, it also reaches the binary that a test builds.
 		cmd.Env = append(os.Environ(), "GOFLAGS="+strings.TrimSpace(string(flags))+" -overlay="+overlay)
+		if s.name == "torture" { // the go command does not see that binary, and would repeat a success without the bug
+			cmd.Args = append(cmd.Args, "-count=1")
+		}
 		out, err := cmd.CombinedOutput()
 		switch failed := failedTest.Find(out); {
 		case err != nil && failed == nil:
