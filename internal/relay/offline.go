@@ -96,7 +96,7 @@ func (s *Status) readSlots(
 	list, p := SlotProblems(slot), cp.Position
 	about := problem.Problem{Code: problem.Slot}
 	if unusable := !found || slot.Invalidation != ""; unusable && p.LSN > 0 {
-		steps := []string{advise.Recover(false)}
+		steps := []string{advise.Recover(false), advise.OtherConnectors}
 		about.Remedy = problem.Sentence(steps...)
 		about.Message = problem.Message{Steps: problem.Steps(steps...), Runbook: "the-slot-is-missing-lost-or-ahead"}
 	}
