@@ -156,7 +156,7 @@ func NewCoordinator(
 	if err != nil {
 		return nil, err
 	}
-	g.gaps = gaps{parts: g.parts, state: state}
+	g.gaps = gaps{parts: g.parts, state: state, intact: map[string]int{}}
 	g.gaps.show()
 	g.PartialRows = newPartialRows(g.parts, g.audit.ValueLost)
 	return g, nil

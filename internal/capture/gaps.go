@@ -17,7 +17,8 @@ import (
 type gaps struct {
 	parts
 	state   gapstate.State
-	changed bool // since the last bind
+	changed bool           // since the last bind
+	intact  map[string]int // by outbox; see OutboxRowsDone
 	// caughtUpAt is the end of the WAL when this session began.
 	caughtUpAt checkpoint.LSN
 }
@@ -39,17 +40,24 @@ func (g *Coordinator) EventTopicUsed(name, id string) {
 	}
 }
 
-// OutboxRowsDone records whether the application deletes the rows of an outbox before the connector can.
+// OutboxRowsDone records whether the application deletes the rows of an outbox before the connector can. It may delete
+// only some, so that ends only after intactJobs in a row have found theirs.
 func (g *Coordinator) OutboxRowsDone(table string, wereGone bool) {
-	state := &g.gaps.state
-	if slices.Contains(state.Transient, table) == wereGone {
-		return
+	const intactJobs = 100
+	state, known := &g.gaps.state, slices.Contains(g.gaps.state.Transient, table)
+	switch {
+	case wereGone && !known:
+		state.Transient, g.gaps.changed = append(slices.Clone(state.Transient), table), true
+	case wereGone:
+		delete(g.gaps.intact, table)
+	case known:
+		if g.gaps.intact[table]++; g.gaps.intact[table] < intactJobs {
+			return
+		}
+		delete(g.gaps.intact, table)
+		state.Transient = slices.DeleteFunc(slices.Clone(state.Transient), func(name string) bool { return name == table })
+		g.gaps.changed = true
 	}
-	tables := slices.DeleteFunc(slices.Clone(state.Transient), func(name string) bool { return name == table })
-	if wereGone {
-		tables = append(tables, table)
-	}
-	state.Transient, g.gaps.changed = tables, true
 }
 
 // advance ends what a recovery has begun, in the checkpoint that shows it as done.

@@ -26,6 +26,8 @@ func (p *Planner) past(t snapshot.Table) membership.Past {
 // progress returns a table's stored progress, or that with which it begins as an outbox.
 func (p *Planner) progress(t snapshot.Table) checkpoint.TableProgress {
 	switch {
+	case p.skipsBacklog(t):
+		return checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}
 	case !t.Outbox || !p.past(t).IsOrdinary():
 		return p.Checkpoint.Tables[t.OID]
 	case !p.Selection.Wanted(t), p.mayRepeatEvents(t):
@@ -40,22 +42,27 @@ func (p *Planner) mayRepeatEvents(t snapshot.Table) bool {
 	return p.past(t) == membership.PastBoth && !p.marksShowDelivery(t) || p.recreated(t.OID, t.String())
 }
 
-// backlogHasStreamed reports whether an outbox without progress has begun with snapshot: none, and has lost that key.
-// Its backlog would have the rows that it has streamed since, unless it has always marked or deleted them.
-func (p *Planner) backlogHasStreamed(t snapshot.Table) bool {
-	member := p.Checkpoint.Members[t.String()]
-	hasBegun := member.Outbox && member.OID == t.OID && memberstate.IsCaptured(member)
-	if !hasBegun || !p.Selection.Wanted(t) {
+// BacklogHasStreamed reports whether an outbox has begun with snapshot: none, so that a backlog would now have the rows
+// that it has streamed since. A backlog of only the pending rows does not, if they were always marked or deleted.
+func BacklogHasStreamed(cp checkpoint.Checkpoint, table string, oid uint32, onlyPending bool) bool {
+	member := cp.Members[table]
+	hasBegun := member.Outbox && member.OID == oid && memberstate.IsCaptured(member)
+	if !hasBegun || cp.Tables[oid].State != "" {
 		return false
 	}
-	if p.Checkpoint.After == nil {
+	if cp.After == nil || !onlyPending {
 		return true
 	}
-	if marks, wasMarked := p.Checkpoint.After.Tables[t.OID]; !wasMarked || marks.KeptBelow != 0 {
-		return true
+	marks, wasMarked := cp.After.Tables[oid]
+	return !wasMarked || marks.KeptBelow != 0
+}
+
+// skipsBacklog reports whether the file asks for a backlog that would repeat events.
+func (p *Planner) skipsBacklog(t snapshot.Table) bool {
+	if !t.Outbox || !p.Selection.Wanted(t) {
+		return false
 	}
-	entry := p.Selection.Entry(t.OID, t.String())
-	return !p.onlyPending(entry) && p.After.Of(entry) != outbox.Delete
+	return BacklogHasStreamed(p.Checkpoint, t.String(), t.OID, p.onlyPending(p.Selection.Entry(t.OID, t.String())))
 }
 
 // beginOutbox records where the events of a table begin, if this session is its first as an outbox. It reports whether

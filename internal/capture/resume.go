@@ -163,9 +163,11 @@ func (r *roster) resumeTable(
 	if !stored {
 		r.markWithheld(t)
 	}
-	if t.Outbox && !stored && planner.backlogHasStreamed(t) {
-		p = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}
-		r.members.ReportRowsUnread(t)
+	if planner.skipsBacklog(t) {
+		p = planner.progress(t)
+		if !slices.Contains(r.o.State.Gaps().BeganEmpty, t.OID) {
+			r.members.ReportRowsUnread(t)
+		}
 	}
 	if policy.LostKeys(p) {
 		p = r.replaceLostKeys(t, p)

@@ -245,8 +245,9 @@ func (t *Target) statement(types []string) string {
 		t.SQL(), t.Set(), keys, same, where, Opaque(t.Pending))
 	foundNone := "false"
 	if t.After == Delete {
-		work = fmt.Sprintf("DELETE FROM %s AS t USING %s WHERE %s AND %s RETURNING 1", t.SQL(), keys, same, where)
-		foundNone = "NOT EXISTS (SELECT FROM work)"
+		work = fmt.Sprintf("DELETE FROM %s AS t USING %s WHERE %s AND %s", t.SQL(), keys, same, where)
+		// This sees the rows from before the delete. RETURNING would fail beside a rule such as DO INSTEAD UPDATE.
+		foundNone = fmt.Sprintf("NOT EXISTS (SELECT FROM %s AS t, %s WHERE %s)", t.SQL(), keys, where)
 	}
 	return fmt.Sprintf("WITH work AS (%s) SELECT %s, %s", work, same, foundNone)
 }

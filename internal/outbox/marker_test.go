@@ -227,6 +227,20 @@ func TestRowsThatTheApplicationHasChangedAreLeftAlone(t *testing.T) {
 	}
 }
 
+func TestADeleteReportsThatItsRowsWereGoneAndWorksBesideARule(t *testing.T) {
+	s := newStand(t, `CREATE TABLE outbox (event_id int PRIMARY KEY, published_at timestamptz); INSERT INTO outbox VALUES (1), (2);
+CREATE RULE soft AS ON DELETE TO outbox DO INSTEAD UPDATE outbox SET published_at = now() WHERE event_id = OLD.event_id`)
+	target := s.target(byPublishedAt(s, Delete))
+	for id, wereGone := range map[string]bool{"1": false, "3": true} {
+		j := &Job{}
+		j.Reset(target)
+		j.Add(0, AppendColumn(nil, []byte(id)))
+		if s.must(j); j.foundNone != wereGone {
+			t.Errorf("row %s was gone: %t", id, j.foundNone)
+		}
+	}
+}
+
 func TestAnEventThatIsThereTwiceIsLeftAloneWithoutAKey(t *testing.T) {
 	s := newStand(t, `CREATE TABLE outbox (event_id int, published_at timestamptz); INSERT INTO outbox VALUES (1), (2), (2), (3)`)
 	for after, want := range map[string]string{Mark: "2", Delete: "2"} {

@@ -101,6 +101,9 @@ func (s *session) followRenames(ctx context.Context) error {
 		if _, isMember := s.Live.Members[name]; !isMember && glob.Any(s.o.Publications.Outbox, name) {
 			s.Live.Members[name] = s.Live.Members[former]
 			delete(s.Live.Members, former)
+			if i := slices.Index(s.facts.State.Transient, former); i >= 0 {
+				s.facts.State.Transient[i] = name
+			}
 		}
 	}
 	return nil
@@ -136,7 +139,8 @@ func (s *session) inspectOutboxes(ctx context.Context, mustJudge func(table stri
 		Foreign: d.Foreign, SameServer: d.SameServer, Fork: d.Fork, Undone: g.undone, NextXID: s.DB.TransactionEnd,
 	}
 	promoted := !d.Foreign && s.DB.Timeline != s.Live.Source.Timeline // then the history shows all that is lost
-	keptSlot := d.Cause == Invalidated && !d.Restored                 // a backup has no slots
+	// A backup has no slots, and those in a snapshot of the disk are behind the checkpoint.
+	keptSlot := d.Cause == Invalidated && !d.Restored && s.facts.Slot.ConfirmedFlush >= s.Live.Position.LSN
 	o.MayBeRestored = !d.SameServer && !promoted && !keptSlot
 	comparison := s.o.Comparison
 	if comparison.Assumed, err = s.assumed(ctx); err != nil {
@@ -251,6 +255,9 @@ func (g *gap) steps() (lines []string) {
 		line += "; " + order + "."
 		if o.search.Table.After == outbox.Delete {
 			line += " A row that the application itself has deleted in the gap is not sent, and may leave no trace."
+		}
+		if setval := o.search.Setval; setval != "" {
+			line += " If this server is from an older backup, new events can repeat delivered ids; to prevent that, run: " + setval
 		}
 		lines = append(lines, line)
 	}

@@ -12,25 +12,23 @@ import (
 // rereadWatch is the state of watchReread. A new walsender reads from the slot's restart_lsn, which an open transaction
 // holds back, and sends nothing until it has reached the position.
 type rereadWatch struct {
-	from  checkpoint.LSN // the slot's restart_lsn at first, because it can advance meanwhile
-	bound checkpoint.XID // later transactions are not the cause; 0 until the walsender is found behind
+	onStandby bool           // which does not show the primary's transactions
+	from      checkpoint.LSN // the slot's restart_lsn at first, because it can advance meanwhile
+	bound     checkpoint.XID // later transactions are not the cause
 }
 
 // watchReread puts the walsender's progress, and the transaction that has probably caused its work, into the status.
-func (m *monitor) watchReread(ctx context.Context, conn *replication.Conn, wal replication.WAL) (err error) {
+func (m *monitor) watchReread(ctx context.Context, conn *replication.Conn, wal replication.WAL) error {
 	w, at, until := &m.reread, checkpoint.LSN(m.status.rereadAt.Load()), m.status.committedLSN()
 	if at == 0 || at >= until {
 		m.status.setRereading()
 		return nil
 	}
-	isFirst := w.bound == 0
+	isFirst := w.from == 0
 	if isFirst {
 		w.from = min(wal.End-checkpoint.LSN(wal.Retained), at)
-		if w.bound, err = replication.RunningBound(ctx, conn); err != nil {
-			return err
-		}
 	}
-	_, _, open, err := replication.HorizonReached(ctx, conn, w.bound)
+	open, err := w.openTransactions(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -44,6 +42,22 @@ func (m *monitor) watchReread(ctx context.Context, conn *replication.Conn, wal r
 	}
 	m.status.setRereading(text)
 	return nil
+}
+
+// openTransactions lists those of this database that have been open since the first call, oldest first.
+func (w *rereadWatch) openTransactions(
+	ctx context.Context, conn *replication.Conn,
+) (open []replication.RunningTransaction, err error) {
+	if w.onStandby {
+		return nil, nil
+	}
+	if w.bound == 0 {
+		if w.bound, err = replication.RunningBound(ctx, conn); err != nil {
+			return nil, err
+		}
+	}
+	_, _, open, err = replication.HorizonReached(ctx, conn, w.bound)
+	return open, err
 }
 
 func (b *statusBoard) setRereadAt(lsn checkpoint.LSN) { b.rereadAt.Store(uint64(lsn)) }

@@ -184,7 +184,7 @@ func (s *session) newMonitor(
 	return &monitor{
 		slot: s.o.Slot, appName: s.o.AppName, intervals: s.o.Intervals, conns: conns, poller: poller,
 		horizons: newHorizonFinder(publications), isrShort: s.catalog.ISRShort, status: s.status, inbox: in, log: s.log,
-		gate: quiet.Gate{Logger: s.log}, sender: s.sender,
+		gate: quiet.Gate{Logger: s.log}, sender: s.sender, reread: rereadWatch{onStandby: s.facts.Database.InRecovery},
 		tables: tableSync{
 			surveyor: s.surveyor, input: s.surveyInput(), state: s.tables, outboxes: s.outboxes, series: s.o.Series,
 			subscribed: s.subscribed, managed: !s.o.Existing, startPlan: s.plan, identities: s.o.identitySetter(),

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
@@ -132,5 +133,8 @@ func (c *outboxes) dueBacklog(t *outbox.Table) string {
 		return plan.BacklogNone
 	}
 	backlog, _ := glob.Lookup(c.o.Snapshot.Outbox, t.String())
+	if capture.BacklogHasStreamed(c.stored, t.String(), t.OID, backlog == plan.BacklogPending) {
+		return plan.BacklogNone
+	}
 	return backlog
 }

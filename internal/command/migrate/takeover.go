@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -90,7 +91,9 @@ func TakeOver(ctx context.Context, o Options) (Result, error) {
 	cp.CutCounts, cp.Bindings = nil, cp.Bindings.Clone()
 	cp.Bindings.Connector, cp.Bindings.Slot = o.Config.Name, o.Relay.Slot
 	if s.stored.Unfinished() {
-		cp.Tables = nil
+		cp.Tables, cp.Members = nil, maps.Clone(cp.Members)
+		// An outbox with a member and no progress would not be read.
+		maps.DeleteFunc(cp.Members, func(_ string, m checkpoint.Member) bool { return m.Outbox })
 	}
 	// Hidden columns are tracked from now on, even if they are renamed before the first start.
 	columns, err := lookup.BindColumns(ctx, s.conn, o.Relay.Router.Columns, cp.Bindings)

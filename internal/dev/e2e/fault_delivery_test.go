@@ -286,6 +286,7 @@ func TestNoTransactionStaysOpenWhilePostgresIsSilentInTheMiddleOfALargeOne(t *te
 func TestRetriesDoNotReorder(t *testing.T) {
 	t.Parallel()
 	b, w := newKafkaGateFixture(t, `CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)`)
+	b.streamOnly(rowsStayUnsent)
 	b.set("topics.partitions", 1)
 	p := b.stream()
 	w.on(faultKeyProduce, func(n int) kafkaAction {

@@ -127,6 +127,7 @@ func TestAStartReadsOnlyTheEndOfALongCheckpointTopic(t *testing.T) {
 	t.Parallel()
 	k := harness.Kafka(t, harness.WithProxy())
 	b := newFixtureOn(t, harness.Postgres(t), k)
+	b.streamOnly("the test appends checkpoints without the progress of tables")
 	b.pg.Exec(faultTable)
 	p := b.stream()
 	b.pg.Exec(`INSERT INTO t VALUES (1)`)

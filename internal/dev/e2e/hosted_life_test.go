@@ -87,6 +87,7 @@ func (l *life) setUp() {
 		"\nsnapshot:\n", "\nsnapshot:\n  reread-limit: 10\n",
 		"  # tls:", "  sasl: "+l.SASL()+"\n  # tls:",
 		"after: keep", "after: mark",
+		`"{prefix}.events"`, `"{prefix}.events.{event_type}"`, // so that an event can name an invalid topic
 	).Replace(l.sh(0, "cat walrelay.yaml", `client-id: "walrelay-`+l.Name)) +
 		"admin: {listen: '127.0.0.1:0'}\n")
 	l.SQL(l.exit(3, "check --fix=sql"))

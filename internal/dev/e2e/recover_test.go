@@ -289,6 +289,21 @@ func TestAnOutboxThatIsRenamedInTheGapLosesNoEventAndOneThatIsDroppedIsNamed(t *
 	b.warns("shop-events.yaml", "outbox public.events got")
 }
 
+func TestEventsAreNotSentAgainToTheTopicOfARenamedTenant(t *testing.T) {
+	t.Parallel()
+	c := newScenarioWithoutOutbox(t)
+	c.pg.Exec(strings.ReplaceAll(outboxSchema, "outbox", "outbox_a"))
+	c.set(yamlMap{"outbox": []any{yamlMap{"table": "public.outbox_*", "topic": c.name + ".{table}", "after": "keep"}}})
+	c.catchUp()
+	c.pg.Exec(inTable("outbox_a", c.insertEvent("a", 1)))
+	c.catchUp()
+	c.pg.CleanupSlots()
+	c.pg.Exec("ALTER TABLE outbox_a RENAME TO outbox_b;" + inTable("outbox_b", c.insertEvent("a", 2)))
+	if code, out, log := c.command("recover", "--dry-run"); code != 0 || !strings.Contains(out, ": 1 rows are sent") {
+		t.Errorf("exit code %d, want a plan with only the new row:\n%s%s", code, out, log)
+	}
+}
+
 func TestTheEventsOfADeletedTopicAreNotSentAgain(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, nil)

@@ -129,6 +129,11 @@ SELECT coalesce(s, ''), CASE WHEN pg_catalog.has_sequence_privilege(s, 'SELECT, 
 			return "", fmt.Errorf("find the highest id of %s: %w", s.Name, err)
 		}
 	}
+	setval := fmt.Sprintf("SELECT setval(%s, %d) FROM %s WHERE last_value <= %[2]d",
+		replication.QuoteLiteral(sequence), r.highestID, sequence)
+	if mayBeOlder := s.o.Foreign || s.o.MayBeRestored; mayBeOlder && last == nil && sequence != "" {
+		s.Setval = setval
+	}
 	lowest := r.reusedID
 	if last != nil && s.isAlone() {
 		lowest = min(lowest, *last+1)
@@ -145,6 +150,6 @@ SELECT coalesce(s, ''), CASE WHEN pg_catalog.has_sequence_privilege(s, 'SELECT, 
 	if sequence == "" {
 		return text + ": make the application continue above them", nil
 	}
-	return fmt.Sprintf("%s: move sequence %s past them with: SELECT setval(%s, %d) FROM %[2]s WHERE last_value <= %[4]d; "+
-		"events that already have such an id are sent with it", text, sequence, replication.QuoteLiteral(sequence), r.highestID), nil
+	return fmt.Sprintf("%s: move sequence %s past them with: %s; events that already have such an id are sent with it",
+		text, sequence, setval), nil
 }

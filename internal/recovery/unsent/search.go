@@ -57,6 +57,8 @@ type Search struct {
 	Table  outbox.Table
 	Target *outbox.Target // nil with after: keep
 	Tally
+	// Setval is the statement against repeated ids, if RepeatedIDs cannot see how far the sequence is.
+	Setval string
 
 	o       Options
 	rows    *undelivered.Rows

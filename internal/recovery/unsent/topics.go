@@ -55,6 +55,7 @@ func (s *Search) readTopics(ctx context.Context) error {
 			continue
 		}
 		err := s.readTopic(ctx, r.read)
+		t.whole = t.whole && !s.mayHaveOtherTopics()
 		if kafka.TopicDenied(err) {
 			r.unread = advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("a row of outbox %s may be delivered already, and topic %s cannot be read", s.Name, t.name),
@@ -65,6 +66,13 @@ func (s *Search) readTopics(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// mayHaveOtherTopics reports whether old rows may have gone to the topics of a former name of their table or schema.
+func (s *Search) mayHaveOtherTopics() bool {
+	template := s.o.Finder.Router.OutboxEntry(s.rows.Relation).Topic
+	_, hasSent := s.o.Checkpoint.Members[s.Name]
+	return hasSent && (strings.Contains(template, "{schema") || strings.Contains(template, "{table"))
 }
 
 func (s *Search) readTopic(ctx context.Context, index int) error {
