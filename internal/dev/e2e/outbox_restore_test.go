@@ -14,6 +14,9 @@ func TestARestoreToWhenAnOutboxWasUnpublishedIsReported(t *testing.T) {
 	c := newScenario(t, harness.Dedicated())
 	c.set(markedEvents())
 	c.pg.Exec(gapOutbox)
+	c.start()
+	c.waitAnchor() // it shows that the slot is from the disk, and not a new one
+	c.stop()
 	c.catchUp()
 	c.pg.Exec("ALTER PUBLICATION walrelay_" + c.name + "_insert DROP TABLE ev;" + gapEvent("a"))
 	c.whileServerIsDown(copyData)

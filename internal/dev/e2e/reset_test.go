@@ -41,7 +41,7 @@ func TestAfterAResetTheNameIsNew(t *testing.T) {
 	if code, _, stderr := c.command("slot", "drop", "--yes"); code != 0 {
 		t.Fatalf("slot drop: exit code %d, %s", code, stderr)
 	}
-	c.runAdvice(c.startRefused("although the checkpoint"), "reset")
+	c.resetInsteadOfRecovering("although the checkpoint")
 	if c.slots() != "" || c.pg.Value("SELECT count(*) FROM pg_publication") != "0" {
 		t.Errorf("slots %q are left, and %s publications", c.slots(), c.pg.Value("SELECT count(*) FROM pg_publication"))
 	}
@@ -52,6 +52,17 @@ func TestAfterAResetTheNameIsNew(t *testing.T) {
 	c.pg.Exec("INSERT INTO t VALUES (2)")
 	c.kafka.WaitCommitted(t, c.name+".public.t", 3)
 	c.stop()
+}
+
+// resetInsteadOfRecovering starts from scratch after a refusal, which advises only the recovery.
+func (c *scenario) resetInsteadOfRecovering(refusal string) {
+	c.t.Helper()
+	if said := c.startRefused(refusal); !strings.Contains(said, "walrelay recover -c /") {
+		c.t.Fatalf("the refusal does not advise walrelay recover: %s", said)
+	}
+	if code, out, stderr := c.command("reset", "--yes"); code != 0 {
+		c.t.Fatalf("reset: exit code %d, %s%s", code, out, stderr)
+	}
 }
 
 // A development database that is dropped and created again, under its name or another one.
@@ -78,7 +89,7 @@ func TestTheNameIsUsableWithARecreatedDatabase(t *testing.T) {
 
 	c.pg.CleanupSlots()
 	c.pg.Exec("DROP PUBLICATION walrelay_" + c.name + ", walrelay_" + c.name + "_insert")
-	c.runAdvice(c.startRefused("does not exist, although the checkpoint"), "reset")
+	c.resetInsteadOfRecovering("does not exist, although the checkpoint")
 	c.start()
 	c.pg.Exec("INSERT INTO t VALUES (3)")
 	c.wantKeys(1, 2, 3)

@@ -24,6 +24,7 @@ func TestARestoredDatabaseIsRefusedAlthoughItsWALHasGrown(t *testing.T) {
 	c.start()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.waitDelivered()
+	c.waitAnchor() // it shows that the slot is from the disk, and not a new one
 	c.stop()
 	c.pg.Exec("INSERT INTO t VALUES (0)") // the copy has it, and its slot is before it
 	c.whileServerIsDown(copyData)
@@ -159,6 +160,7 @@ func TestTheRemedyForAShortWALResumesAtTheFirstNewCommit(t *testing.T) {
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
 	c.waitDelivered()
+	c.waitAnchor() // it shows that the slot is from the disk, and not a new one
 	c.stop()
 	c.pg.Exec("INSERT INTO t VALUES (1)") // the copy has it, and its slot is before it
 	c.whileServerIsDown(copyData)
