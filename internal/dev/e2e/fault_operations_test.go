@@ -475,6 +475,7 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 func TestSlotCreationLogsItsBlockersAndCanBeStopped(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, faultTable)
+	b.streamOnly(rowsStayUnsent)
 	open := b.session()
 	b.exec(open, `BEGIN; INSERT INTO t VALUES (1)`)
 	var xid string
