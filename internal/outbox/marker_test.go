@@ -235,7 +235,7 @@ CREATE RULE soft AS ON DELETE TO outbox DO INSTEAD UPDATE outbox SET published_a
 		j := &Job{}
 		j.Reset(target)
 		j.Add(0, AppendColumn(nil, []byte(id)))
-		if s.must(j); j.foundNone != wereGone {
+		if s.must(s.do(j)); j.foundNone != wereGone {
 			t.Errorf("row %s was gone: %t", id, j.foundNone)
 		}
 	}

@@ -69,6 +69,7 @@ func (c *scenario) resetInsteadOfRecovering(refusal string) {
 func TestTheNameIsUsableWithARecreatedDatabase(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
+	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
