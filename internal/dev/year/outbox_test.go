@@ -27,6 +27,7 @@ func (s *shop) rotateOutbox() {
 func (s *shop) loseSlot() {
 	slot := "walrelay_" + strings.ReplaceAll(s.Name, "-", "_") + "_events"
 	slots := " FROM pg_replication_slots WHERE starts_with(slot_name, '" + slot + "')"
+	s.events.tolerate("has yet to send the events of that gap")
 	s.events.process.Kill()
 	harness.WaitFor(s.t, "the release of the slots", harness.DefaultTimeout, func() (bool, error) {
 		return s.PG.Value("SELECT count(*)"+slots+" AND active") == "0", nil
