@@ -428,7 +428,7 @@ func (s *Stream) report(interval time.Duration) {
 }
 
 // mayReread reports whether the walsender may still be reading the WAL before the slot's confirmed LSN. It sends nothing
-// meanwhile, but each reply has its progress. Other roles than superusers cannot see that in pg_stat_replication.
+// meanwhile, but each reply has its progress. pg_stat_replication shows that only with pg_read_all_stats.
 func (s *Stream) mayReread() bool {
 	if s.messages.Load() > 0 {
 		return false

@@ -37,7 +37,7 @@ func (c *outboxes) checkLostSlot(ctx context.Context, t *outbox.Table) error {
 }
 
 // losesRowsEarly reports whether the application deletes rows so soon that a gap may have none from before it. Only
-// such a row shows a recovery that the deletes have spared the gap.
+// such an older row shows that no row of the gap was deleted.
 func (c *outboxes) losesRowsEarly(ctx context.Context, t *outbox.Table) (early bool, _ error) {
 	if t.After == outbox.Delete {
 		state, err := gapstate.Of(c.stored)

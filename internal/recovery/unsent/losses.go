@@ -131,7 +131,8 @@ SELECT coalesce(s, ''), CASE WHEN pg_catalog.has_sequence_privilege(s, 'SELECT, 
 	}
 	setval := fmt.Sprintf("SELECT setval(%s, %d) FROM %s WHERE last_value <= %[2]d",
 		replication.QuoteLiteral(sequence), r.highestID, sequence)
-	if mayBeOlder := s.o.Foreign || s.o.MayBeRestored; mayBeOlder && last == nil && sequence != "" {
+	mayBeOlder := s.o.Foreign || s.o.MayBeRestored
+	if mayBeOlder && last == nil && sequence != "" {
 		s.Setval = setval
 	}
 	lowest := r.reusedID

@@ -103,7 +103,8 @@ func Find(ctx context.Context, o Options, name string) (_ *Search, err error) {
 		return nil, err
 	}
 	// With after: delete, no row leads to the topics that show lost commits, and the ids that can repeat.
-	if mayLackCommits := o.Foreign || o.Fork != 0 || o.MayBeRestored; mayLackCommits && s.isAlone() {
+	mayLackCommits := o.Foreign || o.Fork != 0 || o.MayBeRestored
+	if mayLackCommits && s.isAlone() {
 		for topic := range o.State.Topics {
 			s.records.topicIndex(topic)
 		}

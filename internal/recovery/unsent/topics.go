@@ -72,7 +72,8 @@ func (s *Search) readTopics(ctx context.Context) error {
 func (s *Search) mayHaveOtherTopics() bool {
 	template := s.o.Finder.Router.OutboxEntry(s.rows.Relation).Topic
 	_, hasSent := s.o.Checkpoint.Members[s.Name]
-	return hasSent && (strings.Contains(template, "{schema") || strings.Contains(template, "{table"))
+	dependsOnName := strings.Contains(template, "{schema") || strings.Contains(template, "{table")
+	return hasSent && dependsOnName
 }
 
 func (s *Search) readTopic(ctx context.Context, index int) error {
