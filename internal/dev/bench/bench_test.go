@@ -37,7 +37,7 @@ func runTiny(t *testing.T, binary, only string) (string, error) {
 //test:slow
 func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 	harness.SkipInShort(t)
-	const only = "mixed,latency,snapshot,long-checkpoint,start"
+	const only = "mixed,latency,lookups,snapshot,long-checkpoint,start"
 	dir, err := runTiny(t, harness.Binary(t), only)
 	if err != nil {
 		t.Fatal(err)
@@ -48,12 +48,12 @@ func TestTheResultsAreSavedAsJSONAndMarkdown(t *testing.T) {
 	}
 	for name := range strings.SplitSeq(only, ",") {
 		if !slices.ContainsFunc(r.Results, func(x result) bool {
-			return x.Workload == name && x.Subject == "walrelay" && len(x.Runs) > 0
+			return x.Workload == name && strings.HasPrefix(x.Subject, "walrelay") && len(x.Runs) > 0
 		}) {
 			t.Errorf("no result for %s", name)
 		}
 	}
-	for _, m := range []metric{untilLive, untilLastRecord, timesFloor, kafkaTxns, requestsPerSecond, checkpointKiB} {
+	for _, m := range []metric{untilLive, untilLastRecord, timesFloor, timesPlain, tablesP50, kafkaTxns, requestsPerSecond, checkpointKiB} {
 		if !slices.ContainsFunc(r.Results, func(x result) bool { return len(x.Runs[m]) > 0 && x.Runs[m][0] > 0 }) {
 			t.Errorf("no result has %q", m)
 		}
@@ -166,13 +166,13 @@ func TestATimelyRowBeforeAPauseDoesNotEndABacklog(t *testing.T) {
 	for n := range 10 { // the last five are timely
 		p.noteArrival(n, at(1000))
 	}
-	if live := p.liveSince(0); !live.IsZero() {
+	if live := p.liveSince(0, liveLimit); !live.IsZero() {
 		t.Errorf("live after %s, although no later row has arrived", live.Sub(began))
 	}
 	for n := 10; n < 60; n++ {
 		p.noteArrival(n, at(max(4000, 100*n+10)))
 	}
-	if live := p.liveSince(0); !live.Equal(at(4000)) {
+	if live := p.liveSince(0, liveLimit); !live.Equal(at(4000)) {
 		t.Errorf("live after %s, want 4s", live.Sub(began))
 	}
 }

@@ -55,7 +55,13 @@ func (b *bench) compare(ctx context.Context, s scenario) error {
 func (c *comparison) prepare(ctx context.Context) ([]*subject, error) {
 	relays, runs := c.relays(), c.sideRuns
 	if c.scenario.main {
-		relays, runs = c.withRelease(), c.runs
+		relays = c.withRelease()
+	}
+	if c.scenario.main || c.scenario.allRuns {
+		runs = c.runs
+	}
+	if c.scenario.alsoWarehouse {
+		relays = append(relays, relay{name: "walrelay, for a warehouse", binary: c.binary, job: forWarehouse})
 	}
 	installed, err := c.install(ctx, c.scenario, relays)
 	if err != nil {
@@ -114,7 +120,7 @@ func (c *comparison) readFloor(ctx context.Context) (values, error) {
 	}
 	var r recovery
 	u, err := c.runObserved(ctx, func(ctx context.Context, _ int) (err error) {
-		r, err = c.ticks.untilLive(ctx, c.db.dsn, func(ctx context.Context) error {
+		r, err = c.ticks.untilLive(ctx, c.db.dsn, liveLimit, func(ctx context.Context) error {
 			return c.ticks.watchWalsender(ctx, c.db.dsn, slot)
 		})
 		return err
@@ -126,14 +132,19 @@ func (c *comparison) readFloor(ctx context.Context) (values, error) {
 
 // readRelay times walrelay from the start of its process.
 func (c *comparison) readRelay(ctx context.Context, in installation) (values, error) {
-	return c.readIntoKafka(ctx, in.prefix, true, func(observe observer) (usage, error) {
+	to := destination{prefix: in.prefix, exactlyOnce: true, changes: c.changes}
+	if in.job == forWarehouse {
+		to.maxDelay, to.changes = warehouseDelay, func() int { return c.changes() - c.scenario.events }
+	}
+	return c.readIntoKafka(ctx, to, func(observe observer) (usage, error) {
 		return c.runObserved(ctx, observe, in.binary, "run", "-c", in.config)
 	})
 }
 
 // readPeer times Debezium from the start of its stream. Unlike walrelay, it is not charged for what precedes that.
 func (c *comparison) readPeer(ctx context.Context, d *debezium, task peerTask) (values, error) {
-	return c.readIntoKafka(ctx, task.prefix, d.exactlyOnce, func(observe observer) (u usage, err error) {
+	to := destination{prefix: task.prefix, exactlyOnce: d.exactlyOnce, changes: c.changes}
+	return c.readIntoKafka(ctx, to, func(observe observer) (u usage, err error) {
 		err = c.runPeer(ctx, d, task, func(ctx context.Context, pid int) error {
 			used := watchCPU(pid)
 			err := observe(ctx, pid)
@@ -144,20 +155,32 @@ func (c *comparison) readPeer(ctx context.Context, d *debezium, task peerTask) (
 	})
 }
 
+// destination describes what a connector writes.
+type destination struct {
+	prefix      string // of its topics
+	exactlyOnce bool
+	maxDelay    time.Duration // for which its file lets a change wait, if that matters
+	changes     func() int    // that it must have delivered by now
+}
+
+// warehouseDelay is the batch.max-delay of init --for warehouse.
+const warehouseDelay = time.Second
+
 // readIntoKafka runs a connector until it is live, and checks what it has added to its topics.
-func (c *comparison) readIntoKafka(
-	ctx context.Context, prefix string, exactlyOnce bool, run func(observer) (usage, error),
-) (values, error) {
-	before, err := c.kafka.ends(ctx, tableTopics(prefix))
+func (c *comparison) readIntoKafka(ctx context.Context, to destination, run func(observer) (usage, error)) (values, error) {
+	topics := tableTopics(to.prefix)
+	before, err := c.kafka.ends(ctx, topics)
 	if err = errors.Join(err, c.kafka.settle(ctx)); err != nil {
 		return nil, err
 	}
-	c.ticks.topic, c.ticks.from, c.ticks.exactlyOnce = tableTopics(prefix)+ticksTable, before.KOffsets(), exactlyOnce
+	c.ticks.topic, c.ticks.from, c.ticks.exactlyOnce = topics+ticksTable, before.KOffsets(), to.exactlyOnce
 	var r recovery
 	var brokerUsed time.Duration
 	u, err := run(func(ctx context.Context, _ int) (err error) {
 		used := watchCPU(c.kafka.pid)
-		r, err = c.ticks.untilLive(ctx, c.db.dsn, func(ctx context.Context) error { return c.ticks.watchTopic(ctx, c.kafka) })
+		r, err = c.ticks.untilLive(ctx, c.db.dsn, liveLimit+to.maxDelay, func(ctx context.Context) error {
+			return c.ticks.watchTopic(ctx, c.kafka)
+		})
 		brokerUsed = used()
 		return err
 	})
@@ -165,5 +188,5 @@ func (c *comparison) readIntoKafka(
 		return nil, err
 	}
 	u.brokerCPU = brokerUsed
-	return r.values(u, c.changes()), c.kafka.checkAdded(ctx, tableTopics(prefix), before, c.changes())
+	return r.values(u, to.changes()), c.kafka.checkAdded(ctx, topics, before, to.changes())
 }

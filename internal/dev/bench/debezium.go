@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -82,11 +83,15 @@ func (d *debezium) awaitHealth(ctx context.Context) error {
 	})
 }
 
+const shortPoll = 10 * time.Millisecond
+
 // peerTask is what Debezium does in one run.
 type peerTask struct {
 	prefix  string // of its topics
 	latency bool   // it streams from now on; otherwise it reads the backlog
 	broker  string // its producer's; empty for that of the worker
+	// poll is how long changes may wait for their batch; 0 stands for shortPoll.
+	poll time.Duration
 }
 
 func (d *debezium) config(name string, t peerTask) map[string]string {
@@ -101,7 +106,8 @@ func (d *debezium) config(name string, t peerTask) map[string]string {
 
 		"transforms.outbox.route.topic.replacement": eventTopic(t.prefix, "${routedByValue}"),
 
-		"poll.interval.ms": "10", "max.batch.size": "8192", "max.queue.size": "32768",
+		"poll.interval.ms": fmt.Sprint(cmp.Or(t.poll, shortPoll).Milliseconds()),
+		"max.batch.size":   "8192", "max.queue.size": "32768",
 		"producer.override.compression.type": "lz4", "producer.override.linger.ms": "100",
 		// The producer reserves a whole batch for each partition.
 		"producer.override.batch.size": "131072", "producer.override.buffer.memory": "268435456",

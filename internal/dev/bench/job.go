@@ -92,7 +92,7 @@ type relay struct {
 	job          string // for init --for; empty for both events and tables
 }
 
-const forEvents, forTables = "events", "tables"
+const forEvents, forTables, forWarehouse = "events", "tables", "warehouse"
 
 func (b *bench) relay() relay { return relay{name: "walrelay", binary: b.binary} }
 

@@ -11,50 +11,66 @@ import (
 // roundTrip is what the case of a distant broker adds to each request.
 const roundTrip = 2 * time.Millisecond
 
-// latency measures the mixed workload at a steady rate.
+// tablesDelay is the batch.max-delay of init --for tables.
+const tablesDelay = 250 * time.Millisecond
+
+// latency measures the mixed workload at a steady rate. Each build runs the two connectors that init advises.
 func (b *bench) latency(ctx context.Context) error {
-	// The release is last. 0.8.0 does not record its topics, so a later connector would refuse to share its outbox.
-	installed, err := b.install(ctx, b.mixedScenario(), append([]relay{
-		{name: "walrelay, only events", binary: b.binary, job: forEvents},
-		{name: "walrelay, only tables", binary: b.binary, job: forTables},
-	}, b.withRelease()...))
+	relays := []relay{b.relay()} // one connector for both jobs
+	for _, build := range b.withRelease() {
+		for _, build.job = range []string{forEvents, forTables} {
+			relays = append(relays, build)
+		}
+	}
+	installed, err := b.install(ctx, b.mixedScenario(), relays)
 	if err != nil {
 		return err
 	}
-	pair, builds := installed[:2], installed[2:]
-	contenders, err := b.contenders(ctx, builds)
+	single, onlyEvents := installed[0], installed[1]
+	var contenders []streamer
+	for pair := range slices.Chunk(installed[1:], 2) {
+		contenders = append(contenders, b.relayStreamer(pair[0].name, nil, pair...))
+	}
+	peers, batching, err := b.peerStreamers(ctx, single.prefix)
 	if err != nil {
 		return err
 	}
 	var near, distant []*subject
-	for _, s := range contenders {
+	for _, s := range append(contenders, peers...) {
 		near = append(near, b.steady(s, b.runs))
-		distant = append(distant, b.steady(b.delayed(s), b.sideRuns))
+		if s.name != releaseName {
+			distant = append(distant, b.steady(b.delayed(s), b.sideRuns))
+		}
 	}
 	b.warmUp(ctx, near, b.warmUpTime/3)
-	if err := b.takeTurns(ctx, "mixed", append(slices.Clip(near),
-		b.steady(b.relayStreamer(pair[0].name, nil, pair[0]), b.runs),
-		b.steady(b.relayStreamer("walrelay, two connectors", nil, pair...), b.sideRuns),
-		b.steady(b.relayStreamer("walrelay, max-delay 50ms", settings{"batch.max-delay": "50ms"}, builds[0]), b.sideRuns),
-	)); err != nil {
+	delayed := settings{"batch.max-delay": tablesDelay.String()}
+	for _, s := range append(batching,
+		b.relayStreamer("walrelay, only events", nil, onlyEvents),
+		b.relayStreamer("walrelay, one connector", nil, single),
+		b.relayStreamer(fmt.Sprint("walrelay, one connector, ", tablesDelay), delayed, single),
+	) {
+		near = append(near, b.steady(s, b.sideRuns))
+	}
+	if err := b.takeTurns(ctx, "mixed", near); err != nil {
 		return err
 	}
 	return b.takeTurns(ctx, fmt.Sprint(roundTrip, " to the broker"), distant)
 }
 
-// contenders returns a streamer for each build of walrelay, and for each peer.
-func (b *bench) contenders(ctx context.Context, builds []installation) (all []streamer, err error) {
-	for _, in := range builds {
-		all = append(all, b.relayStreamer(in.name, nil, in))
-	}
+// peerStreamers returns a streamer for each peer, with topics like those of a connector. In batching, the peers that
+// deliver exactly once may delay changes as long as the tables' connector does.
+func (b *bench) peerStreamers(ctx context.Context, like string) (peers, batching []streamer, err error) {
 	if len(b.peers) == 0 {
-		return all, nil
+		return nil, nil, nil
 	}
 	prefix := b.newName()
 	for _, d := range b.peers {
-		all = append(all, b.peerStreamer(d, prefix))
+		peers = append(peers, b.peerStreamer(d.name, d, prefix, shortPoll))
+		if d.exactlyOnce {
+			batching = append(batching, b.peerStreamer(fmt.Sprint(d.name, ", ", tablesDelay), d, prefix, tablesDelay))
+		}
 	}
-	return all, b.kafka.cloneTopics(ctx, builds[0].prefix, prefix)
+	return peers, batching, b.kafka.cloneTopics(ctx, like, prefix)
 }
 
 // steady makes a subject of a streamer.
@@ -68,8 +84,8 @@ func (b *bench) steady(s streamer, runs int) *subject {
 	}}
 }
 
-// latencyOf times each transaction's event, which is its last change, and which the first connector delivers. Then it
-// checks that all changes have arrived.
+// latencyOf times each transaction's event, which the first connector delivers, and one of its rows, which the last
+// delivers. Then it checks that all changes have arrived.
 func (b *bench) latencyOf(ctx context.Context, connectors []running) (v values, err error) {
 	before, endsErr := b.kafka.ends(ctx, "")
 	earlier, countErr := b.mixedSoFar(ctx)
@@ -86,8 +102,11 @@ func (b *bench) latencyOf(ctx context.Context, connectors []running) (v values, 
 		}
 	}
 	p := &probe{
-		insert: `SELECT mixed($1, ` + b.mixedArguments() + `)`, exactlyOnce: connectors[0].exactlyOnce,
+		insert: `SELECT mixed_with_tick($1, ` + b.mixedArguments() + `)`, exactlyOnce: connectors[0].exactlyOnce,
 		topic: eventTopic(connectors[0].prefix, mixedAggregate), from: before.KOffsets(),
+	}
+	if last := connectors[len(connectors)-1]; last.job != forEvents {
+		p.also = &probe{topic: tableTopics(last.prefix) + ticksTable, from: p.from, exactlyOnce: last.exactlyOnce}
 	}
 	if err := b.withProbe(ctx, p, func(ctx context.Context) (err error) {
 		v, err = b.withCost(ctx, connectors, func() (values, error) { return p.measure(ctx, b.latencyWindow) })
@@ -96,7 +115,7 @@ func (b *bench) latencyOf(ctx context.Context, connectors []running) (v values, 
 		return nil, err
 	}
 	events := p.count()
-	all := touched + mixedChanges(earlier+events) - mixedChanges(earlier)
+	all := touched + events + mixedChanges(earlier+events) - mixedChanges(earlier) // each event has a tick
 	byJob := map[string]int{"": all, forEvents: events, forTables: all - events}
 	for _, c := range connectors {
 		if err := b.kafka.awaitAdded(ctx, tableTopics(c.prefix), before, byJob[c.job]); err != nil {

@@ -29,14 +29,16 @@ func (r recovery) values(u usage, changes int) values {
 
 // untilLive writes rows until a subject that has just started is live, and waits for them all. The probe's first row
 // must be the last of the backlog. watch notes the arrivals until its context ends.
-func (p *probe) untilLive(ctx context.Context, dsn string, watch func(context.Context) error) (recovery, error) {
+func (p *probe) untilLive(
+	ctx context.Context, dsn string, limit time.Duration, watch func(context.Context) error,
+) (recovery, error) {
 	p.arrived = map[int]time.Time{}
 	began, first := time.Now(), p.count()
 	var live time.Time
 	write := func(ctx context.Context) error { return p.write(ctx, dsn, p.rate) }
 	awaitLive := func(ctx context.Context) error {
 		return waitFor(ctx, "the end of the backlog", func() (bool, error) {
-			live = p.liveSince(first)
+			live = p.liveSince(first, limit)
 			return !live.IsZero(), nil
 		})
 	}
@@ -49,12 +51,13 @@ func (p *probe) untilLive(ctx context.Context, dsn string, watch func(context.Co
 	return recovery{lastRecord: p.arrived[0].Sub(began), live: live.Sub(began)}, err
 }
 
-// liveSince returns when the first of liveRows timely rows arrived, or the zero time. It ignores the rows before first.
-func (p *probe) liveSince(first int) time.Time {
+// liveSince returns when the first of liveRows rows arrived that each took at most limit, or the zero time. It ignores
+// the rows before first.
+func (p *probe) liveSince(first int, limit time.Duration) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for n := first; n < len(p.committed) && !p.arrived[n].IsZero(); n++ {
-		if p.arrived[n].Sub(p.committed[n]) > liveLimit {
+		if p.arrived[n].Sub(p.committed[n]) > limit {
 			first = n + 1
 		}
 		if n+1-first == liveRows {

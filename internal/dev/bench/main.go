@@ -40,13 +40,13 @@ type workload struct {
 }
 
 // published are the workloads of docs/performance.md, which run by default.
-const published = "mixed,pgbench,one-table,latency,row-bytes,snapshot,marks,partitions,start"
+const published = "mixed,pgbench,one-table,latency,row-bytes,lookups,snapshot,marks,recover,partitions,start"
 
 // workloads lists everything that can be measured. Those with many topics are last, because they leave the broker busy.
 func workloads() []workload {
 	return []workload{
 		{"mixed", (*bench).mixed}, {"pgbench", (*bench).pgbench}, {"one-table", (*bench).oneTable},
-		{"latency", (*bench).latency}, {"row-bytes", (*bench).rowBytes},
+		{"latency", (*bench).latency}, {"row-bytes", (*bench).rowBytes}, {"lookups", (*bench).lookups},
 		{"snapshot", (*bench).snapshot}, {"marks", (*bench).marks},
 		{"memory", (*bench).memory}, {"bulk", (*bench).bulk}, {"long-checkpoint", (*bench).longCheckpoint},
 		{"sweep", (*bench).reread}, {"audit", (*bench).audit}, {"repairs", (*bench).repairs},
@@ -82,7 +82,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.SetOutput(stderr)
 	only := flags.String("only", published, "workloads to run, out of "+strings.Join(names, ", "))
 	flags.IntVar(&o.rows, "rows", 1_000_000, "rows of a backlog; the other sizes are multiples of it")
-	flags.Func("sizes", "`rows,rows` of the table in the workload repairs (default 0.5 and 5 times -rows)", o.addSizes)
+	flags.Func("sizes", "`rows,rows` of the table in the workloads repairs and recover", o.addSizes)
 	flags.IntVar(&o.runs, "runs", 5, "runs of each subject; at most 3 in the minor workloads")
 	flags.IntVar(&o.sideRuns, "side-runs", 1, "runs of the subjects and cases that only add context; at most -runs")
 	flags.IntVar(&o.rate, "rate", 100, "transactions per second while latency is measured")

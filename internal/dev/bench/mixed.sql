@@ -10,12 +10,6 @@ DO $$ BEGIN
 END $$;
 CREATE SEQUENCE transactions;
 
--- A document has 4 kB that do not compress well, so PostgreSQL stores it out of line.
-CREATE FUNCTION document(n bigint, seed int) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
-  SELECT jsonb_object_agg('section' || i, encode(sha512(int8send(n) || int4send(i) || int4send(seed)), 'base64'))
-  FROM generate_series(1, 40) i
-$$;
-
 CREATE PROCEDURE prepare_mixed(seed int, tables int) LANGUAGE plpgsql AS $$
 BEGIN
   CALL prepare_inserts(seed, tables);
@@ -24,8 +18,8 @@ BEGIN
     EXECUTE format('PREPARE delete%s (bigint) AS DELETE FROM orders%s WHERE id = $1', i, nullif(i, 0));
   END LOOP;
   FOR i IN 0..9 LOOP
-    EXECUTE format($f$PREPARE write%s (bigint) AS INSERT INTO documents%1$s VALUES ($1, 'Offer ' || $1, 0, document($1, %s))$f$,
-      i, seed);
+    EXECUTE format($f$PREPARE write%s (bigint) AS INSERT INTO documents%1$s VALUES ($1, 'Offer ' || $1, 0,
+      document($1, %s, 40))$f$, i, seed);
     EXECUTE format('PREPARE view%s (bigint) AS UPDATE documents%1$s SET views = views + 1 WHERE id = $1', i);
   END LOOP;
   SET bench.prepared = true;
@@ -62,6 +56,13 @@ BEGIN
   INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload)
   VALUES ('order', event_key, 'order.created', jsonb_build_object('order_id', n, 'amount_cents', 12800,
     'currency', 'EUR', 'customer', md5(seed || 'c' || n), 'address', 'Unter den Linden 1, 10117 Berlin'));
+END $$;
+
+-- mixed_with_tick adds a row that has the event's key, so that its arrival can be timed too.
+CREATE FUNCTION mixed_with_tick(event_key bigint, seed int, tables int, stock int) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  INSERT INTO ticks VALUES (event_key) ON CONFLICT (id) DO UPDATE SET id = excluded.id;
+  PERFORM mixed(event_key, seed, tables, stock);
 END $$;
 
 CREATE PROCEDURE fill_mixed(total bigint, seed int, tables int, stock int) LANGUAGE plpgsql AS $$

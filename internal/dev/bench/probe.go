@@ -32,6 +32,8 @@ type probe struct {
 	rate   int                             // transactions per second; 0 means that of the flag
 	// exactlyOnce makes it an error if a record was not written in a Kafka transaction.
 	exactlyOnce bool
+	// also, if not nil, notes when another topic has its record of the same transactions.
+	also *probe
 
 	mu        sync.Mutex
 	committed []time.Time // by id - firstID
@@ -43,6 +45,11 @@ func (b *bench) withProbe(ctx context.Context, p *probe, f func(context.Context)
 	p.arrived = map[int]time.Time{}
 	write := func(ctx context.Context) error { return p.write(ctx, b.db.dsn, cmp.Or(p.rate, b.rate)) }
 	watch := func(ctx context.Context) error { return p.watchTopic(ctx, b.kafka) }
+	if p.also != nil {
+		p.also.arrived = map[int]time.Time{}
+		watchFirst, watchOther := watch, func(ctx context.Context) error { return p.also.watchTopic(ctx, b.kafka) }
+		watch = func(ctx context.Context) error { return beside(ctx, watchOther, watchFirst) }
+	}
 	measure := func(ctx context.Context) error {
 		if err := waitFor(ctx, "the first commit", func() (bool, error) { return p.count() > 0, nil }); err != nil {
 			return err
@@ -79,10 +86,17 @@ func (p *probe) commit(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	now := time.Now()
+	if p.also != nil {
+		p.also.noteCommit(now)
+	}
+	p.noteCommit(now)
+	return nil
+}
+
+func (p *probe) noteCommit(at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.committed = append(p.committed, now)
-	return nil
+	p.committed = append(p.committed, at)
 }
 
 // watchTopic notes the arrivals until ctx ends.
@@ -153,20 +167,36 @@ func (p *probe) during(ctx context.Context, f func() error) (values, error) {
 		return nil, err
 	}
 	to, elapsed := max(p.count(), from+1), time.Since(began)
+	ms, err := p.latencies(ctx, from, to)
+	if err != nil {
+		return nil, err
+	}
+	v := values{
+		p50: ms[len(ms)/2], p99: ms[len(ms)*99/100], longest: ms[len(ms)-1],
+		txnsPerSecond: float64(len(ms)) / elapsed.Seconds(),
+	}
+	if p.also == nil {
+		return v, nil
+	}
+	if ms, err = p.also.latencies(ctx, from, to); err != nil {
+		return nil, err
+	}
+	v[tablesP50], v[tablesP99] = ms[len(ms)/2], ms[len(ms)*99/100]
+	return v, nil
+}
+
+// latencies waits for some rows, and returns how many milliseconds each has taken, sorted.
+func (p *probe) latencies(ctx context.Context, from, to int) (ms []float64, err error) {
 	if err := p.waitForArrival(ctx, to+1); err != nil { // one more: a row may arrive before its commit is noted
 		return nil, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var ms []float64
 	for n := from; n < to; n++ {
 		ms = append(ms, max(0, p.arrived[n].Sub(p.committed[n]).Seconds()*1000))
 	}
 	slices.Sort(ms)
-	return values{
-		p50: ms[len(ms)/2], p99: ms[len(ms)*99/100], longest: ms[len(ms)-1],
-		txnsPerSecond: float64(len(ms)) / elapsed.Seconds(),
-	}, nil
+	return ms, nil
 }
 
 // measure returns the latency during the next d.

@@ -101,7 +101,6 @@ func (b *bench) measureRecovery(ctx context.Context, j *job, c gapCase, rows, ch
 		return err
 	}
 	recovered[rowsChanged], recovered[rowsSent] = float64(changes), float64(sent)
-	b.record(name, "recover, and run until caught up", recovered)
 	// verify waits for the connector, and fails unless the recovery was complete.
 	connector, err := startDaemon(exec.Command(b.binary, "run", "-c", config))
 	if err != nil {
@@ -109,6 +108,8 @@ func (b *bench) measureRecovery(ctx context.Context, j *job, c gapCase, rows, ch
 	}
 	verified, err := run("verify")
 	if err == nil {
+		recovered[timesVerify] = recovered[seconds] / verified[seconds]
+		b.record(name, "recover, and run until caught up", recovered)
 		b.record(name, "verify", verified)
 	}
 	return errors.Join(err, connector.stop())

@@ -42,6 +42,10 @@ const (
 	untilLastRecord metric = "s until last record"
 	brokerCores     metric = "broker cores"
 	bothCores       metric = "own + broker cores"
+	tablesP50       metric = "tables' p50 ms"
+	tablesP99       metric = "tables' p99 ms"
+	timesPlain      metric = "× time without savepoints"
+	timesVerify     metric = "× time of verify"
 	timesReleaseCPU metric = "× cores of last release" // bothCores relative to those of the same run
 	kafkaTxns       metric = "Kafka transactions/s"
 	checkpointKiB   metric = "checkpoint KiB/s"
@@ -69,8 +73,9 @@ const (
 
 func metrics() []metric {
 	return []metric{
-		untilLive, untilLastRecord, rowsPerSecond, timesFloor, seconds, cpuPerMillion, instructions, peakMiB, p50, p99,
-		longest, txnsPerSecond, brokerCPU, ownCores, brokerCores, bothCores, timesReleaseCPU, busyCores, stolenCores,
+		untilLive, untilLastRecord, rowsPerSecond, timesFloor, seconds, timesPlain, timesVerify, cpuPerMillion,
+		instructions, peakMiB, p50, p99, longest, tablesP50, tablesP99,
+		txnsPerSecond, brokerCPU, ownCores, brokerCores, bothCores, timesReleaseCPU, busyCores, stolenCores,
 		residentMiB, cpuSeconds, cpuPerMinute, brokerCPUPerMinute, pgConnections, kafkaConnections, kafkaTxns,
 		requestsPerSecond, checkpointKiB, sentKiB, receivedKiB, sourceTxns,
 		recordCount, killCount, rowsChanged, rowsSent, readsPerRow, databaseMiB, kafkaMiB, temporaryMiB,

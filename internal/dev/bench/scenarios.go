@@ -19,9 +19,12 @@ type scenario struct {
 	name          string
 	create, write func(context.Context) error
 	changes       int      // of write; the tombstone after a delete is none
+	events        int      // among those changes
 	settings      settings // replace those of init
-	// main gives it all runs, the last release and the peers.
-	main bool
+	// allRuns gives it as many runs as a main one. main also gives it the last release and the peers.
+	allRuns, main bool
+	// alsoWarehouse adds a subject with the file of init --for warehouse.
+	alsoWarehouse bool
 	// alsoAtOnce adds a run of walrelay that begins as soon as the backlog is written.
 	alsoAtOnce bool
 }
@@ -50,7 +53,7 @@ func (b *bench) mixedArguments() string {
 func (b *bench) mixedScenario() scenario {
 	txns := b.rows / 10
 	return scenario{
-		name: fmt.Sprint(b.tables, " tables"), main: true, changes: mixedChanges(txns),
+		name: fmt.Sprint(b.tables, " tables"), main: true, alsoWarehouse: true, changes: mixedChanges(txns), events: txns,
 		create: b.sql(createOrders(b.tables-documentTables), mixedSQL, `CALL seed_mixed(`+b.mixedArguments()+`)`),
 		write:  b.sql(fmt.Sprintf(`CALL fill_mixed(%d, %s)`, txns, b.mixedArguments())),
 	}
@@ -105,6 +108,16 @@ func (b *bench) rowBytesScenario(size int) scenario {
 	}
 }
 
+// documentsScenario inserts jsonb documents of nearly 2 kB, which PostgreSQL still stores in their rows.
+func (b *bench) documentsScenario() scenario {
+	rows := b.rows / 5
+	return scenario{
+		name: "documents of 2 kB", allRuns: true, changes: rows,
+		create: b.sql(`CREATE TABLE documents (id bigint PRIMARY KEY, body jsonb NOT NULL)`),
+		write:  b.sql(fmt.Sprintf(`CALL fill_documents(%d, 100, %d, 16)`, rows, b.seed)),
+	}
+}
+
 func (b *bench) mixed(ctx context.Context) error      { return b.compare(ctx, b.mixedScenario()) }
 func (b *bench) pgbench(ctx context.Context) error    { return b.compare(ctx, b.pgbenchScenario()) }
 func (b *bench) partitions(ctx context.Context) error { return b.compare(ctx, b.partitionsScenario()) }
@@ -116,8 +129,10 @@ func (b *bench) oneTable(ctx context.Context) error {
 }
 
 func (b *bench) rowBytes(ctx context.Context) error {
-	if err := b.compare(ctx, b.rowBytesScenario(2000)); err != nil {
-		return err
+	for _, s := range []scenario{b.documentsScenario(), b.rowBytesScenario(2000), b.rowBytesScenario(20_000)} {
+		if err := b.compare(ctx, s); err != nil {
+			return err
+		}
 	}
-	return b.compare(ctx, b.rowBytesScenario(20_000))
+	return nil
 }

@@ -42,6 +42,21 @@ BEGIN
   END LOOP;
 END $$;
 
+-- A section of a document has about 100 bytes that do not compress well. From 20 on, PostgreSQL stores it out of line.
+CREATE FUNCTION document(n bigint, seed int, sections int) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
+  SELECT jsonb_object_agg('section' || i, encode(sha512(int8send(n) || int4send(i) || int4send(seed)), 'base64'))
+  FROM generate_series(1, sections) i
+$$;
+
+CREATE PROCEDURE fill_documents(total bigint, per_txn bigint, seed int, sections int) LANGUAGE plpgsql AS $$
+BEGIN
+  FOR done IN 0..total - 1 BY per_txn LOOP
+    INSERT INTO documents (id, body)
+    SELECT n, document(n, seed, sections) FROM generate_series(done + 1, least(done + per_txn, total)) n;
+    COMMIT;
+  END LOOP;
+END $$;
+
 CREATE PROCEDURE create_tables(tables int) LANGUAGE plpgsql AS $$
 BEGIN
   FOR i IN 1..tables LOOP

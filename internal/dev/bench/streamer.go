@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"os/exec"
+	"time"
 )
 
 // streamer delivers what is written while observe runs, to the broker at an address.
@@ -64,9 +65,10 @@ func (b *bench) stream(
 	})
 }
 
-func (b *bench) peerStreamer(d *debezium, prefix string) streamer {
-	return streamer{d.name, func(ctx context.Context, broker string, observe streamObserver) error {
-		task := peerTask{prefix: prefix, latency: true, broker: broker}
+// peerStreamer runs Debezium with a peerTask.poll.
+func (b *bench) peerStreamer(name string, d *debezium, prefix string, poll time.Duration) streamer {
+	return streamer{name, func(ctx context.Context, broker string, observe streamObserver) error {
+		task := peerTask{prefix: prefix, latency: true, broker: broker, poll: poll}
 		return b.runPeer(ctx, d, task, func(ctx context.Context, pid int) error {
 			return observe(ctx, []running{{pid: pid, prefix: prefix, exactlyOnce: d.exactlyOnce}})
 		})

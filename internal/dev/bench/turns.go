@@ -73,15 +73,18 @@ func (b *bench) try(ctx context.Context, s *subject) values {
 	return v
 }
 
-// addRatios compares the results of one run with the floor, and with the last release.
+// addRatios compares the results of one run with the floor, with the last release, and with plain lookups.
 func addRatios(results map[string]values) {
-	floor, release := results[floorName], results[releaseName]
+	floor, release, plain := results[floorName], results[releaseName], results[plainLookups]
 	for name, v := range results {
 		if v == nil {
 			continue
 		}
 		if floor != nil && name != floorName {
 			v[timesFloor] = floor[untilLive] / v[untilLive]
+		}
+		if plain != nil && name != plainLookups {
+			v[timesPlain] = v[seconds] / plain[seconds]
 		}
 		if release[bothCores] > 0 && name != releaseName {
 			v[timesReleaseCPU] = v[bothCores] / release[bothCores]
