@@ -74,7 +74,13 @@ func (u *newUser) configure(name, source, kafka, more string) {
 // sh runs a script, and requires its exit code and some texts in its output. It returns the standard output.
 func (u *newUser) sh(code int, script string, texts ...string) string {
 	u.t.Helper()
-	cmd := exec.Command("sh", "-ec", `walrelay() { "$0" "$@"; }; `+script, harness.Binary(u.t))
+	return u.shWith(harness.Binary(u.t), code, script, texts...)
+}
+
+// shWith is sh with another binary as walrelay, such as an earlier release.
+func (u *newUser) shWith(binary string, code int, script string, texts ...string) string {
+	u.t.Helper()
+	cmd := exec.Command("sh", "-ec", `walrelay() { "$0" "$@"; }; `+script, binary)
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = u.dir, &stderr
 	out, err := cmd.Output()

@@ -15,15 +15,15 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// rollout is connector "one" as 0.8.0 sets it up: the file of its init, its script with the guard, and its ACLs.
+// rollout is connector "one" as a release sets it up: the file of its init, its script with the guard, and its ACLs.
 type rollout struct {
 	senders
 	old     string
 	written int // the orders, and the events
 }
 
-func startRollout(t *testing.T) *rollout {
-	r := &rollout{senders: startSenders(t), old: harness.ReleaseBinary(t, release080), written: 1}
+func startRollout(t *testing.T, release string) *rollout {
+	r := &rollout{senders: startSenders(t), old: harness.ReleaseBinary(t, release), written: 1}
 	r.shOld(3, r.initCommand("--name one"))
 	file := strings.NewReplacer("after: keep", "after: mark",
 		"\nkafka:\n", "\nkafka:\n  sasl: {mechanism: plain, username: one, password: w}\n",
@@ -38,7 +38,7 @@ func startRollout(t *testing.T) *rollout {
 // shOld is sh with the release's binary.
 func (r *rollout) shOld(code int, script string, texts ...string) string {
 	r.t.Helper()
-	return r.sh(code, `walrelay() { '`+r.old+`' "$@"; }; `+script, texts...)
+	return r.shWith(r.old, code, script, texts...)
 }
 
 func (r *rollout) start(binary, name string) *harness.Proc {
@@ -115,7 +115,15 @@ func (r *rollout) waitReadiness(p *harness.Proc, code int, text string) {
 
 func TestARollingUpgradeAndTheWayBackRepeatNothing(t *testing.T) {
 	t.Parallel()
-	r := startRollout(t)
+	for _, release := range []string{release090, release080} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			rollForthAndBack(t, startRollout(t, release))
+		})
+	}
+}
+
+func rollForthAndBack(t *testing.T, r *rollout) {
 	leader := r.start(r.old, "one")
 	r.order()
 	r.waitMarked()
@@ -147,23 +155,31 @@ func TestARollingUpgradeAndTheWayBackRepeatNothing(t *testing.T) {
 
 func TestASecondSenderIsRefusedBesideARunningRelease(t *testing.T) {
 	t.Parallel()
-	r := startRollout(t)
-	waitStreaming(r.start(r.old, "one"))
-	r.setUp("two", onlyEvents, "")
-	r.order()
-	r.run(4, "two", "connector one may also send")
-	r.pg.WaitValue("0", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'walrelay_two'")
-	r.sh(4, "walrelay reset --yes -c one.yaml")
-	r.setUp("two", onlyEvents, `, topic: "{prefix}.events"`)
-	r.run(0, "two")
-	r.order()
-	r.waitMarked()
-	r.wantEachOnce()
+	for release, refusal := range map[string]string{
+		release090: "connector one also sends",
+		release080: "connector one may also send", // it records no topics
+	} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			r := startRollout(t, release)
+			waitStreaming(r.start(r.old, "one"))
+			r.setUp("two", onlyEvents, "")
+			r.order()
+			r.run(4, "two", refusal)
+			r.pg.WaitValue("0", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'walrelay_two'")
+			r.sh(4, "walrelay reset --yes -c one.yaml")
+			r.setUp("two", onlyEvents, `, topic: "{prefix}.events"`)
+			r.run(0, "two")
+			r.order()
+			r.waitMarked()
+			r.wantEachOnce()
+		})
+	}
 }
 
 func TestAPairOfSendersOfTheReleaseContinuesAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	r := startRollout(t)
+	r := startRollout(t, release080)
 	r.setUpWith("two", onlyEvents, "outbox: [{table: public.outbox}]")
 	neighbour := r.start(r.old, "two")
 	waitStreaming(neighbour)
