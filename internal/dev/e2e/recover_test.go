@@ -26,29 +26,47 @@ type bank struct {
 
 const bothFiles = " -c shop-events.yaml shop.yaml"
 
+// bankFiles maps the values of init --for to their files.
+var bankFiles = map[string]string{"events": "shop-events.yaml", "tables": "shop.yaml"}
+
 // startBank delivers two events for each account. edits are pairs of old and new text in the files.
 func startBank(t *testing.T, edits []string, options ...harness.PGOption) *bank {
+	b := newBank(t, options...)
+	for _, job := range []string{"events", "tables"} {
+		b.SetUp(b.initFile(harness.Binary(t), job, bankFiles[job], edits))
+	}
+	b.catchUp()
+	b.pay(2)
+	b.catchUp()
+	return b
+}
+
+// newBank has the tables, and no connector.
+func newBank(t *testing.T, options ...harness.PGOption) *bank {
 	b := &bank{startRenter(t, options...), t}
 	b.asApp(`DROP TABLE outbox, orders; CREATE TABLE accounts (id int PRIMARY KEY, n int);
 INSERT INTO accounts SELECT generate_series(1, 100), 0; ANALYZE accounts;
 CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_type text NOT NULL, aggregate_id text NOT NULL,
   aggregate_seq bigint NOT NULL, event_type text NOT NULL, payload jsonb NOT NULL,
   created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz)`)
-	for _, job := range [][2]string{{"events", "shop-events.yaml"}, {"tables", "shop.yaml"}} {
-		file := job[1]
-		b.sh(3, fmt.Sprintf("walrelay init --yes --for %s --name %s-%[1]s --dsn %[3]s --brokers %s -o %s",
-			job[0], b.Name, b.DSN(), b.Kafka.Brokers()[0], file))
-		text := regexp.MustCompile(`(?m)^(admin:|  listen:).*\n`).ReplaceAllString(b.read(file), "")
-		edit := strings.NewReplacer(append(slices.Clone(edits), "  # tls:", "  sasl: "+b.SASL()+"\n  # tls:",
-			"partitions: 6", "partitions: 2")...)
-		text = edit.Replace(text) + "admin: {listen: '127.0.0.1:0'}\n"
-		b.write(file, text)
-		b.SetUp(text)
-	}
-	b.catchUp()
-	b.pay(2)
-	b.catchUp()
 	return b
+}
+
+// initFile writes a file with the init of a binary, and returns its edited text. An empty job leaves out --for.
+func (b *bank) initFile(binary, job, file string, edits []string) string {
+	b.t.Helper()
+	flags := "--name " + b.Name
+	if job != "" {
+		flags += "-" + job + " --for " + job
+	}
+	b.shWith(binary, 3, fmt.Sprintf("walrelay init --yes %s --dsn %s --brokers %s -o %s",
+		flags, b.DSN(), b.Kafka.Brokers()[0], file))
+	text := regexp.MustCompile(`(?m)^(admin:|  listen:).*\n`).ReplaceAllString(b.read(file), "")
+	edit := strings.NewReplacer(append(slices.Clone(edits), "  # tls:", "  sasl: "+b.SASL()+"\n  # tls:",
+		"partitions: 6", "partitions: 2")...)
+	text = edit.Replace(text) + "admin: {listen: '127.0.0.1:0'}\n"
+	b.write(file, text)
+	return text
 }
 
 func (b *bank) read(file string) string {
