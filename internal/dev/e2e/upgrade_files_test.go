@@ -52,9 +52,10 @@ func wantPromisedLeaves(t *testing.T, promised, current []string) {
 	}
 }
 
-func TestEachKeyOfTheLastReleaseKeepsItsTypeChoicesAndDefault(t *testing.T) {
+// The schema shows the defaults of the latest set, so those are no promise. The files of init guard the defaults.
+func TestEachKeyOfTheLastReleaseKeepsItsTypeAndChoices(t *testing.T) {
 	t.Parallel()
-	index, promise := regexp.MustCompile(`\[\d+\]`), regexp.MustCompile(`^\S*/(type|enum|default) = `)
+	index, promise := regexp.MustCompile(`\[\d+\]`), regexp.MustCompile(`^\S*/(type|enum) = `)
 	keys := func(binary string) (leaves []string) {
 		schema, err := exec.Command(binary, "config", "schema").Output()
 		if err != nil {
