@@ -402,11 +402,12 @@ func (s *Stream) report(interval time.Duration) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	var buf []byte
+	hasAsked := false // the server's own first keepalive can have the confirmed LSN, however far back it reads
 	for {
 		wantsReply := false
 		select {
 		case <-tick.C:
-			wantsReply = s.mayReread()
+			wantsReply, hasAsked = !hasAsked || s.mayReread(), true
 		case <-s.kick:
 		case <-s.draining.Done():
 			return

@@ -439,3 +439,16 @@ func TestAStreamAsksForProgressUntilTheServerHasReachedTheConfirmedLSN(t *testin
 		t.Error("the stream still asks, although the server has reached the confirmed LSN")
 	}
 }
+
+// The first keepalive can have the confirmed LSN, although the walsender then reads old WAL for minutes.
+func TestAStreamAsksForProgressOnceInAnyCase(t *testing.T) {
+	t.Parallel()
+	s := mustStart(t, mustSource(t, "", harness.Dedicated()), StreamOptions{})
+	idleAt := nextOf(t, s, KindProgress).LSN
+	s.Confirm(idleAt)
+	ctx, cancel := context.WithTimeout(t.Context(), askAfter/2)
+	defer cancel()
+	if ev, err := s.Next(ctx); err != nil || ev.Kind != KindProgress {
+		t.Errorf("got %+v and the error %v, want a reply", ev, err)
+	}
+}
