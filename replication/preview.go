@@ -91,11 +91,20 @@ func (p *preview) decode(e entry) (*Event, error) {
 	return p.decoder.Decode(e.lsn, e.msg)
 }
 
+// ReadAhead lets the queue exceed its limit by some bytes, until the next call.
+func (p *preview) ReadAhead(bytes int64) {
+	q := p.s.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.extra = bytes
+	signal(q.space)
+}
+
 // Await waits until more may have arrived. It returns false at the deadline, or if the queue is closed or nearly full.
 func (p *preview) Await(deadline time.Time) bool {
 	q := p.s.queue
 	q.mu.Lock()
-	open := q.err == nil && q.bytes < q.limit/4*3
+	open := q.err == nil && q.bytes < q.limit/4*3+q.extra
 	q.mu.Unlock()
 	if !open || !time.Now().Before(deadline) {
 		return false

@@ -22,6 +22,7 @@ type queue struct {
 	free  []*slab
 	// starved admits one slab beyond the limit, because peek has found nothing in the others.
 	starved bool
+	extra   int64 // bytes beyond the limit; see preview.ReadAhead
 
 	ready chan struct{} // capacity 1: something was pushed, or err was set
 	space chan struct{} // capacity 1: something was taken
@@ -145,7 +146,7 @@ func (q *queue) push(ctx context.Context, s *slab) error {
 	n := int64(len(s.buf))
 	for {
 		q.mu.Lock()
-		if q.bytes == 0 || q.bytes+n <= q.limit || q.starved {
+		if q.bytes == 0 || q.bytes+n <= q.limit+q.extra || q.starved {
 			q.starved = false
 			q.pushLocked(s)
 			q.mu.Unlock()

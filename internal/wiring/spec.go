@@ -131,7 +131,7 @@ func defaultSlot(name string) string {
 }
 
 // readAhead returns the part of batch.max-bytes reserved for the stream's queue. The queue, the current batch and
-// the batch in flight then stay within twice max-bytes.
+// the batch in flight then stay within twice max-bytes, except while a lookup waits for its proof.
 func readAhead(b config.Batch) int64 {
 	return min(int64(b.MaxBytes)/8, replication.DefaultBuffer)
 }

@@ -28,6 +28,10 @@ const (
 	// again without end. An asynchronous commit is flushed within three times wal_writer_delay, by default 600 ms.
 	longWait       = 700 * time.Millisecond
 	longWaitPeriod = 10 * time.Second
+	// While the stream still brings commits from before the read, a wait lasts until they pause for backlogPause, or for
+	// backlogWait in all. The stream's queue may grow by proofBuffer meanwhile.
+	backlogPause, backlogWait = 100 * time.Millisecond, 2 * time.Second
+	proofBuffer               = 8 << 20
 )
 
 var errNotVisible = errors.New("the transaction is not visible yet; it may be waiting for a synchronous standby")
@@ -195,20 +199,31 @@ func (t *Reader) isLastChange(q *question) bool {
 		return false
 	}
 	w.extend()
+	if w.reached < a.walEnd {
+		t.awaitStream(q)
+	}
+	return w.reached >= a.walEnd && !q.followed && !w.describesAgain(q)
+}
+
+// awaitStream extends the window to the WAL position of q's read, unless that takes too long, or can prove nothing.
+func (t *Reader) awaitStream(q *question) {
+	a, w := q.answer, &t.window
 	deadline := a.at.Add(t.wait)
 	if w.reached > t.stoodAt && t.waitFailed.Before(a.at) && a.at.Sub(t.waitFailed) < longWaitPeriod {
 		deadline = a.at.Add(max(t.wait, longWait))
 	}
-	for more := true; ; more = !w.full() && w.stream.Await(deadline) {
-		w.extend()
-		switch {
-		case q.followed, w.describesAgain(q):
-			return false
-		case w.reached >= a.walEnd:
-			return true
-		case !more:
+	w.stream.ReadAhead(proofBuffer)
+	defer w.stream.ReadAhead(0)
+	for more := true; w.reached < a.walEnd && !q.followed && !w.describesAgain(q); {
+		if !more {
 			t.waitFailed, t.stoodAt = time.Now(), w.reached
-			return false
+			return
+		}
+		before := w.reached
+		more = !w.full() && w.stream.Await(deadline)
+		w.extend()
+		if sinceRead := time.Since(a.at); w.reached > before {
+			deadline = a.at.Add(max(deadline.Sub(a.at), min(sinceRead+backlogPause, backlogWait)))
 		}
 	}
 }

@@ -177,6 +177,57 @@ func TestTheStreamProvesTheVersionOfASavepoint(t *testing.T) {
 	b.want("unknown", inSavepoint(touch(0, 9)), "ALTER TABLE t0 ALTER doc TYPE text USING big('rewritten')")
 }
 
+func TestASavepointIsProvedBeyondTheUsualLengthOfTheQueue(t *testing.T) {
+	b := newToastBed(t, 1, 2, "CREATE TABLE filler (text text)")
+	fill := func(bytes int) string {
+		return fmt.Sprintf("INSERT INTO filler SELECT repeat('x', 1 << 16) FROM generate_series(1, %d)", bytes>>16)
+	}
+	for id, c := range []struct {
+		backlog int
+		want    string
+	}{{3 * replication.DefaultBuffer, "1"}, {2 * proofBuffer, "unknown"}} {
+		b.pg.Exec(inSavepoint(touch(0, id+1)))
+		b.pg.Exec(fill(c.backlog))
+		b.pg.Exec(endMessage)
+		if got := b.lookUp(b.next()); got != c.want {
+			t.Errorf("%d bytes behind: got %q, want %q", c.backlog, got, c.want)
+		}
+		if held := b.stream.Buffered(); held > replication.DefaultBuffer+proofBuffer {
+			t.Errorf("the queue has %d bytes", held)
+		}
+		for b.next() != nil {
+		}
+	}
+}
+
+// advancing is a stream that brings one more commit with each wait.
+type advancing struct {
+	previewer
+	reached   checkpoint.LSN
+	deadlines []time.Time
+}
+
+func (s *advancing) Preview(func(*replication.Change, int64) bool, func(uint32)) checkpoint.LSN {
+	return s.reached
+}
+func (s *advancing) ReadAhead(int64) {}
+func (s *advancing) Await(deadline time.Time) bool {
+	s.reached, s.deadlines = s.reached+1, append(s.deadlines, deadline)
+	return true
+}
+
+func TestAProofWaitsLongerWhileTheStreamAdvancesButNotWithoutEnd(t *testing.T) {
+	for _, age := range []time.Duration{briefWait, time.Minute} {
+		stream, read := &advancing{}, time.Now().Add(-age)
+		r := &Reader{window: newWindow(stream), wait: briefWait}
+		r.awaitStream(&question{shape: &shape{rel: &replication.Relation{}}, offset: 1, answer: &answer{at: read, walEnd: 2}})
+		first, second := stream.deadlines[0].Sub(read), stream.deadlines[1].Sub(read)
+		if first != briefWait || second < min(age+backlogPause, backlogWait) || second > backlogWait {
+			t.Errorf("a read from %s ago waits until %s after it, and then until %s", age, first, second)
+		}
+	}
+}
+
 func TestFarBehindARowIsReadTwiceAndASavepointIsNotProved(t *testing.T) {
 	b := newToastBed(t, 1, 2, "")
 	b.window.stream = blind{b.window.stream}
