@@ -48,9 +48,12 @@ func NewSpill(dir string, limit int64, level int) *Spill {
 	return &Spill{dir: dir, share: limit / Fan, level: level}
 }
 
+// PartOf returns the index of the part that has the entries with a hash.
+func (s *Spill) PartOf(hash uint64) int { return int(hash >> (64 - fanBits*(s.level+1)) & (Fan - 1)) }
+
 // Add appends an entry, which begins with its key; see AppendBytes. Its bytes are copied.
 func (s *Spill) Add(hash uint64, entry []byte) error {
-	p := &s.Parts[hash>>(64-fanBits*(s.level+1))&(Fan-1)]
+	p := &s.Parts[s.PartOf(hash)]
 	need := len(entry) + binary.MaxVarintLen32
 	if len(p.mem) > 0 && int64(len(p.mem)+need) > s.share {
 		if err := s.write(p); err != nil {

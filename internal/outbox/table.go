@@ -146,6 +146,7 @@ func (t *Table) Set() string {
 // ParseTime parses a timestamp from a session in UTC. One without a zone counts as UTC too. ok is false for infinity
 // and for years that do not have four digits.
 func ParseTime(text string) (at time.Time, ok bool) {
-	at, err := time.Parse("2006-01-02 15:04:05.999999", strings.TrimSuffix(text, "+00"))
+	date, clock, _ := strings.Cut(strings.TrimSuffix(text, "+00"), " ")
+	at, err := time.Parse(time.RFC3339, date+"T"+clock+"Z") // several times as fast as any other layout
 	return at, err == nil
 }

@@ -47,18 +47,23 @@ func (r *Rows) Each(
 ) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	rows := r.from.conn.PgConn().ExecParams(ctx, r.from.selectSQL(condition, expressions...), nil, nil, nil, nil)
+	sql, fields := r.from.selectSQL(condition, expressions...)
+	rows := r.from.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil)
 	var tuple replication.Tuple
+	results := make([][]byte, len(fields))
 	for err == nil && rows.NextRow() {
 		values := rows.Values()
-		tuple = appendTuple(tuple[:0], values[len(expressions):])
+		tuple = appendTuple(tuple[:0], values[:len(r.from.rel.Columns)])
+		for i, field := range fields {
+			results[i] = values[field]
+		}
 		var event router.Event
 		event, err = r.from.form.Event(tuple)
 		if err != nil && errors.As(err, new(*router.RouteError)) { // the connector reports it
 			event, err = router.Event{}, nil
 		}
 		if err == nil && !event.LeftOut {
-			err = visit(event, values[:len(expressions)])
+			err = visit(event, results)
 		}
 	}
 	if err != nil {
@@ -72,7 +77,7 @@ func (r *Rows) Each(
 }
 
 // Decode gives a record the key and the value that Each has for its row. It returns the event's id, or "" for a record
-// that is no event of this connector.
+// that is no event of this connector. Another goroutine may call it during Each.
 func (r *Rows) Decode(ctx context.Context, record *kgo.Record) (string, error) {
 	id := eventID(record)
 	if id == "" || isForeign(record, r.finder.Options.Name) {
@@ -100,12 +105,19 @@ func (r *Rows) DeadLetters(ctx context.Context) (ids map[string]bool, expired bo
 	return ids, expired, err
 }
 
-// selectSQL returns the query for some first expressions, followed by the columns of s.rel.
-func (s *source) selectSQL(condition string, first ...string) string {
-	columns := slices.Clone(first)
+// selectSQL returns the query for the columns of s.rel, followed by some more expressions, and the field that has each
+// of those. No value is selected twice.
+func (s *source) selectSQL(condition string, more ...string) (sql string, fields []int) {
+	var list []string
 	for _, c := range s.rel.Columns {
-		columns = append(columns, pgx.Identifier{c.Name}.Sanitize())
+		list = append(list, pgx.Identifier{c.Name}.Sanitize())
 	}
-	return fmt.Sprintf("SELECT %s FROM %s t WHERE %s", strings.Join(columns, ", "),
-		pgx.Identifier{s.rel.Schema, s.rel.Name}.Sanitize(), condition)
+	for _, expression := range more {
+		if !slices.Contains(list, expression) {
+			list = append(list, expression)
+		}
+		fields = append(fields, slices.Index(list, expression))
+	}
+	return fmt.Sprintf("SELECT %s FROM %s t WHERE %s", strings.Join(list, ", "),
+		pgx.Identifier{s.rel.Schema, s.rel.Name}.Sanitize(), condition), fields
 }

@@ -219,7 +219,8 @@ func (s *source) readRow(ctx context.Context, l *letter) ([][]byte, error) {
 	if !hasKey && l.Row[s.form.IDColumn()] == nil {
 		return nil, nil
 	}
-	sql := s.selectSQL(strings.Join(conditions, " AND ")) + " LIMIT 2"
+	sql, _ := s.selectSQL(strings.Join(conditions, " AND "))
+	sql += " LIMIT 2"
 	rows, err := pgsession.Get(ctx, s.conn, func() ([][][]byte, error) {
 		result := s.conn.PgConn().ExecParams(ctx, sql, arguments, nil, nil, nil).Read()
 		return result.Rows, result.Err

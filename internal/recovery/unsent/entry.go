@@ -44,6 +44,12 @@ func (e *entry) append(dst []byte) []byte {
 	return append(dst, e.keys...)
 }
 
+// put adds e to a Spill. It reuses buffer.
+func (e *entry) put(into *fold.Spill, buffer *[]byte) error {
+	*buffer = e.append((*buffer)[:0])
+	return into.Add(e.id, *buffer)
+}
+
 func parseEntry(b []byte) entry {
 	word := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
 	return entry{

@@ -24,7 +24,7 @@ func (s *Search) Purged(ctx context.Context) (string, error) {
 	}
 	// A purge takes the oldest rows first. So it has not reached the gap if a row from before the gap is left.
 	hasRecords := s.records.last.id != 0
-	hadRecords := hasRecords || slices.ContainsFunc(s.records.topics, func(t topic) bool { return !t.uncut })
+	hadRecords := hasRecords || slices.ContainsFunc(s.records.topics, func(t *topic) bool { return !t.uncut })
 	member, wasKnown := s.o.Checkpoint.Members[s.Name]
 	switch {
 	case wasKnown && !s.o.Foreign && s.Table.OID != member.OID:

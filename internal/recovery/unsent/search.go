@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
@@ -28,7 +29,10 @@ import (
 )
 
 // spillMemory is how much of each of the three Spills stays in memory.
-const spillMemory = 16 << 20
+const spillMemory = 32 << 20
+
+// firstRows is after how many rows the read of their topics begins.
+const firstRows = 1000
 
 // shownRows is how many rows a message names.
 const shownRows = 5
@@ -71,8 +75,10 @@ type Search struct {
 	filledTimes []time.Time    // a migration has given them to old rows, so they prove nothing
 	markedTo    checkpoint.LSN // the rows of earlier commits have their marks
 	scanned     checkpoint.XID // the last scan has seen every transaction below it
-	seed        maphash.Seed
-	buffer      []byte
+	// hadOtherTopics is the result of mayHaveOtherTopics.
+	hadOtherTopics bool
+	seed           maphash.Seed
+	buffer         []byte
 }
 
 // Tally is what a Search has made of the rows.
@@ -140,6 +146,7 @@ func (s *Search) describe(ctx context.Context) error {
 	if s.letters, s.history.lettersExpired, err = s.rows.DeadLetters(ctx); err != nil {
 		return err
 	}
+	s.hadOtherTopics = s.mayHaveOtherTopics()
 	return s.readHistory(ctx)
 }
 
@@ -160,10 +167,7 @@ func (s *Search) scan(ctx context.Context, condition string) (err error) {
 	}
 	rows := newSpill()
 	defer func() { err = errors.Join(err, rows.Close()) }()
-	if err := s.readRows(ctx, condition, rows); err != nil {
-		return err
-	}
-	if err := s.readTopics(ctx); err != nil {
+	if err := s.readBoth(ctx, condition, rows); err != nil {
 		return err
 	}
 	marksSuffice := s.history.allMarked && s.o.SameServer
@@ -171,10 +175,31 @@ func (s *Search) scan(ctx context.Context, condition string) (err error) {
 		return s.records.unread
 	}
 	s.scanned, s.history.now = visible.Xmin, time.Now()
-	if err := eachEntry(rows.Parts[:], s.noteLastRow); err != nil {
+	last := rows.PartOf(s.records.last.id)
+	if err := eachEntry(rows.Parts[last:last+1], s.noteLastRow); err != nil {
 		return err
 	}
 	return s.judgeRows(ctx, rows)
+}
+
+// readBoth spills the rows that meet a condition, and the records of their topics. The first rows show most topics, so
+// those are read beside the other rows.
+func (s *Search) readBoth(ctx context.Context, condition string, rows *fold.Spill) error {
+	g, groupCtx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		read := 0
+		return s.readRows(groupCtx, condition, func(e entry) error {
+			if read++; read == firstRows {
+				known := s.records.topics
+				g.Go(func() error { return s.readTopics(groupCtx, known) })
+			}
+			return e.put(rows, &s.buffer)
+		})
+	})
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return s.readTopics(ctx, s.records.topics)
 }
 
 // keyColumns lists the primary key, followed by the key of the Target.
@@ -185,7 +210,7 @@ func (s *Search) keyColumns() []string {
 	return slices.Concat(s.Table.Order.Primary, s.Target.Key)
 }
 
-func (s *Search) readRows(ctx context.Context, condition string, into *fold.Spill) error {
+func (s *Search) readRows(ctx context.Context, condition string, visit func(entry) error) error {
 	var bits []string
 	for i, test := range s.tests {
 		bits = append(bits, fmt.Sprintf("((%s) IS TRUE)::int * %d", test, 1<<i))
@@ -211,7 +236,7 @@ func (s *Search) readRows(ctx context.Context, condition string, into *fold.Spil
 			keys = fold.AppendBytes(keys, text)
 		}
 		e.keys = keys
-		return s.put(into, e)
+		return visit(e)
 	})
 }
 
@@ -230,11 +255,6 @@ func (s *Search) leadIsTime() bool {
 func (s *Search) newEntry(topic int, id, key, value []byte) entry {
 	hash := func(b []byte) uint64 { return maphash.Bytes(s.seed, b) }
 	return entry{id: hash(id) + uint64(topic), key: hash(key) + uint64(topic), value: hash(value), topic: topic}
-}
-
-func (s *Search) put(into *fold.Spill, e entry) error {
-	s.buffer = e.append(s.buffer[:0])
-	return into.Add(e.id, s.buffer)
 }
 
 func (s *Search) noteLastRow(e entry) error {
@@ -258,12 +278,12 @@ func (s *Search) judgeRows(ctx context.Context, rows *fold.Spill) (err error) {
 	h, alone := s.history, s.isAlone()
 	numbered := s.lastRow.id != 0 && s.Table.Order.Serial && !s.records.lastWasRead &&
 		s.records.last.time().After(latest(h.skippedUntil, h.entriesSince))
-	var sorted []entry
+	byID := recordIndex{last: map[uint64]int{}}
 	for part := range rows.Parts {
 		if rows.Parts[part].Entries == 0 {
 			continue
 		}
-		if sorted, err = s.records.byID(part, sorted); err != nil {
+		if err := byID.load(s.records.spill, part); err != nil {
 			return err
 		}
 		err = eachEntry(rows.Parts[part:part+1], func(e entry) error {
@@ -271,11 +291,11 @@ func (s *Search) judgeRows(ctx context.Context, rows *fold.Spill) (err error) {
 			if numbered {
 				r.follows, r.precedes = e.lead > s.lastRow.lead, e.lead < s.lastRow.lead
 			}
-			r.match, r.written = find(sorted, e, alone)
+			r.match, r.written = byID.find(e, alone)
 			if r.match != equal && slices.ContainsFunc(s.filledTimes, r.created.Equal) {
 				r.created = time.Time{}
 			}
-			return s.count(e, r, h.judge(r, s.records.topics[e.topic]))
+			return s.count(e, r, h.judge(r, *s.records.topics[e.topic]))
 		})
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
@@ -293,7 +313,7 @@ func (s *Search) count(e entry, r row, v verdict) error {
 		s.Send++
 		s.lowest, s.reusesIDs = min(s.lowest, e.lead), s.reusesIDs || r.match == similar
 		s.marksMislead = s.marksMislead || !r.is(unmarked)
-		return s.put(s.open, e)
+		return e.put(s.open, &s.buffer)
 	}
 	s.highest = max(s.highest, e.lead)
 	if v == delivered && r.is(pending) {

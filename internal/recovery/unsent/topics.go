@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"sort"
 	"strings"
 	"time"
 
@@ -22,10 +20,13 @@ import (
 
 // records is what the topics of an outbox have.
 type records struct {
-	topics []topic
+	topics []*topic
 	index  map[string]int // into topics, by name
-	read   int            // topics so far
+
+	// The fields from here on belong to readTopics, which may run beside readRows.
+	read   int // topics so far
 	spill  *fold.Spill
+	buffer []byte
 	unread error // why a topic could not be read
 
 	last        entry // the newest record that this connector has written; zero for none
@@ -41,21 +42,22 @@ func (r *records) topicIndex(name string) int {
 	i, known := r.index[name]
 	if !known {
 		name = strings.Clone(name)
-		i, r.index[name], r.topics = len(r.topics), len(r.topics), append(r.topics, topic{name: name})
+		i, r.index[name], r.topics = len(r.topics), len(r.topics), append(r.topics, &topic{name: name})
 	}
 	return i
 }
 
-// readTopics spills the records of the topics that are not read yet. Nobody writes the connector's events meanwhile.
-func (s *Search) readTopics(ctx context.Context) error {
-	for r := &s.records; r.read < len(r.topics); r.read++ {
-		t := &r.topics[r.read]
+// readTopics spills the records of those known topics that are not read yet. Nobody writes the connector's events
+// meanwhile.
+func (s *Search) readTopics(ctx context.Context, known []*topic) error {
+	for r := &s.records; r.read < len(known); r.read++ {
+		t := known[r.read]
 		t.first, t.complete = time.Now(), time.Now()
 		if t.name == "" || router.ValidTopicName(t.name) != nil { // no event can have reached it
 			continue
 		}
-		err := s.readTopic(ctx, r.read)
-		t.whole = t.whole && !s.mayHaveOtherTopics()
+		err := s.readTopic(ctx, t, r.read)
+		t.whole = t.whole && !s.hadOtherTopics
 		if kafka.TopicDenied(err) {
 			r.unread = advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("a row of outbox %s may be delivered already, and topic %s cannot be read", s.Name, t.name),
@@ -76,8 +78,8 @@ func (s *Search) mayHaveOtherTopics() bool {
 	return hasSent && dependsOnName
 }
 
-func (s *Search) readTopic(ctx context.Context, index int) error {
-	t, reader := &s.records.topics[index], s.o.Finder.Reader
+func (s *Search) readTopic(ctx context.Context, t *topic, index int) error {
+	reader := s.o.Finder.Reader
 	starts, ends, err := reader.List(ctx, t.name)
 	if err != nil {
 		return err
@@ -92,7 +94,7 @@ func (s *Search) readTopic(ctx context.Context, index int) error {
 		if _, known := firsts[r.Partition]; !known {
 			firsts[r.Partition] = r.Timestamp
 		}
-		return s.addRecord(ctx, index, r)
+		return s.addRecord(ctx, t, index, r)
 	})
 	if err != nil {
 		return err
@@ -130,7 +132,7 @@ func (t *topic) describe(start fold.Offsets, firsts map[int32]time.Time, config 
 	}
 }
 
-func (s *Search) addRecord(ctx context.Context, index int, record *kgo.Record) error {
+func (s *Search) addRecord(ctx context.Context, t *topic, index int, record *kgo.Record) error {
 	id, err := s.rows.Decode(ctx, record)
 	if id == "" || err != nil {
 		return err
@@ -140,7 +142,7 @@ func (s *Search) addRecord(ctx context.Context, index int, record *kgo.Record) e
 	commit, _, wasRead, err := checkpoint.ParseHeader(string(fold.Header(record, "position")))
 	e.own = err == nil && s.o.Finder.IsOwn(record)
 	if !e.own {
-		return s.put(r.spill, e)
+		return e.put(r.spill, &r.buffer)
 	}
 	n := number([]byte(id))
 	r.highestID = max(r.highestID, n)
@@ -155,36 +157,42 @@ func (s *Search) addRecord(ctx context.Context, index int, record *kgo.Record) e
 		return nil
 	}
 	if commit < s.markedTo {
-		r.topics[index].hasUnmarked = true
+		t.hasUnmarked = true
 	}
 	if e.micros >= r.last.micros {
 		r.last, r.lastWasRead, s.history.hasLastSent = e, wasRead, commit == s.o.Checkpoint.Position.CommitLSN
 	}
-	return s.put(r.spill, e)
+	return e.put(r.spill, &r.buffer)
 }
 
-// byID returns the records of one part of the Spill, sorted by id. It reuses list.
-func (r *records) byID(part int, list []entry) ([]entry, error) {
-	list = list[:0]
-	err := eachEntry(r.spill.Parts[part:part+1], func(e entry) error {
+// recordIndex has the records of one part of a Spill, by id.
+type recordIndex struct {
+	records  []entry
+	last     map[uint64]int // by id, the number of its last record, counted from 1
+	previous []int          // for each record, the number of the one before it with the same id, or 0
+}
+
+// load replaces the records.
+func (x *recordIndex) load(from *fold.Spill, part int) error {
+	x.records, x.previous = x.records[:0], x.previous[:0]
+	clear(x.last)
+	return eachEntry(from.Parts[part:part+1], func(e entry) error {
 		e.keys = nil
-		list = append(list, e)
+		x.records, x.previous = append(x.records, e), append(x.previous, x.last[e.id])
+		x.last[e.id] = len(x.records)
 		return nil
 	})
-	slices.SortFunc(list, func(a, b entry) int { return cmp.Compare(a.id, b.id) })
-	return list, err
 }
 
-// find looks for a row's event among sorted records. Another outbox of the connector may use the same ids, unless the
-// row's is alone.
-func find(sorted []entry, e entry, alone bool) (best match, written time.Time) {
-	i := sort.Search(len(sorted), func(i int) bool { return sorted[i].id >= e.id })
-	for ; i < len(sorted) && sorted[i].id == e.id; i++ {
-		sameKey, sameValue := sorted[i].key == e.key, sorted[i].value == e.value
+// find looks for a row's event. Another outbox of the connector may use the same ids, unless the row's is alone.
+func (x *recordIndex) find(e entry, alone bool) (best match, written time.Time) {
+	for n := x.last[e.id]; n > 0; n = x.previous[n-1] {
+		record := &x.records[n-1]
+		sameKey, sameValue := record.key == e.key, record.value == e.value
 		switch {
 		case sameKey && sameValue:
-			best, written = equal, latest(written, sorted[i].time())
-		case !sorted[i].own: // a shard's
+			best, written = equal, latest(written, record.time())
+		case !record.own: // a shard's
 		case alone, sameKey, sameValue:
 			best = max(best, similar)
 		}
