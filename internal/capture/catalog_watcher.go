@@ -23,6 +23,8 @@ import (
 type CatalogWatcher struct {
 	// OnWaiting must be set. It is called with the transactions that tables wait for, and with nil when the wait ends.
 	OnWaiting func(transactions []string)
+	// Awaited has a value if a repair waits for the next catalog poll, which should then come early.
+	Awaited <-chan struct{}
 
 	open       func(*replication.Conn) Catalog
 	selection  *plan.Selection
@@ -39,6 +41,7 @@ type CatalogWatcher struct {
 	listed     []snapshot.Table                 // by the last catalog poll
 	listedOIDs []uint32                         // the same, sorted
 	settled    bool
+	newWait    bool
 	waitLogged bool
 }
 
@@ -121,6 +124,9 @@ func (u *Update) refreshLayouts(ctx context.Context, db Catalog) error {
 // Settled reports whether the last catalog poll has compared all tables, and found them as before.
 func (cw *CatalogWatcher) Settled() bool { return cw.settled }
 
+// HasNewWait reports whether the last Poll has begun a wait for running transactions. Most end within milliseconds.
+func (cw *CatalogWatcher) HasNewWait() bool { return cw.newWait }
+
 // Listed returns the sorted OIDs of the tables that the last catalog poll found captured.
 func (cw *CatalogWatcher) Listed() []uint32 { return cw.listedOIDs }
 
@@ -139,6 +145,7 @@ func (cw *CatalogWatcher) Repeat(u *Update, poll checkpoint.CatalogPoll) {
 func (cw *CatalogWatcher) checkWaits(
 	ctx context.Context, db Catalog, waits *sharedWaits, visible snapshot.MVCC,
 ) (released, awaitRenewal []snapshot.Wait, err error) {
+	cw.newWait = false
 	ended, err := cw.endedBelow(ctx, db, visible)
 	if err != nil {
 		return nil, nil, err
@@ -153,7 +160,7 @@ func (cw *CatalogWatcher) checkWaits(
 			if bound, err = db.RunningBound(ctx); err != nil {
 				return nil, nil, err
 			}
-			cw.bounds[w] = bound
+			cw.bounds[w], cw.newWait = bound, true
 			if !waits.keysOnly[w.OID] {
 				cw.renewer.tableWaits(w.OID, cw.partitions.IsRoot(w.OID), bound)
 			}

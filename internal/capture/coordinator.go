@@ -94,6 +94,7 @@ type Coordinator struct {
 	report   *plan.Reporter
 	waits    atomic.Pointer[sharedWaits]     // the CatalogWatcher reads them
 	proofs   atomic.Pointer[membership.View] // the same
+	awaited  chan struct{}                   // see CatalogWatcher.Awaited
 	audit    *audit.Auditor
 
 	roster     roster
@@ -125,7 +126,7 @@ func NewCoordinator(
 	selection, records := o.Planner.Selection, o.Sweep.Format.Router
 	g := &Coordinator{
 		parts:        parts{o: o, settings: records.Extras, held: map[uint32]*router.Batch{}},
-		slotSnapshot: cp.SlotSnapshot, received: from,
+		slotSnapshot: cp.SlotSnapshot, received: from, awaited: make(chan struct{}, 1),
 		bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
 	}
 	mo := snapshot.Options{

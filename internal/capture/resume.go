@@ -106,7 +106,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 	return &CatalogWatcher{
 		selection: p.Selection, subscribed: p.Subscribed, partitions: partitionWatcher, proofs: &g.proofs,
 		open: p.catalog, waits: &g.waits, bounds: map[snapshot.Wait]checkpoint.XID{}, log: g.o.Logger,
-		renewer: renewal, blocker: &g.o.State.blocker,
+		renewer: renewal, blocker: &g.o.State.blocker, Awaited: g.awaited,
 	}, nil
 }
 

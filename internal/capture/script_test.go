@@ -77,6 +77,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	given         start and run, without a trace
 //	request T [replace], pause T, resume T, cancel T, approve T, dismiss T    walrelay snapshot
 //	compared equal|different|failed|expired|row-1    the result of the comparison that has begun
+//	awaited       whether the Coordinator has asked for an early catalog poll
 //	refuse T      a change of T cannot be routed
 //	aside [T...]  a survey sets exactly these tables aside
 //	finished      whether --until-caught-up may end, and its error
@@ -282,6 +283,13 @@ func (s *script) connector(name string, args []string) bool {
 		finish := s.comparison(s.t.Context())
 		s.result, s.comparison = "", nil
 		s.check(s.tables.Apply(Update{Swept: finish}, time.Now()))
+	case "awaited":
+		select {
+		case <-s.watcher.Awaited:
+			s.tracef("a poll is awaited")
+		default:
+			s.tracef("no poll is awaited")
+		}
 	case "refuse":
 		s.check(s.tables.SetAside(s.t.Context(), s.table(args[0]).relation(), &checkpoint.Refusal{What: "refused"}))
 	case "renew":

@@ -98,6 +98,12 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	if g.merger.Active() {
 		g.shareWaits() // with that of the audit
 	}
+	if g.repairs.AwaitsPoll() {
+		select {
+		case g.awaited <- struct{}{}:
+		default:
+		}
+	}
 	if newOutbox {
 		return ErrNewOutbox
 	}

@@ -76,6 +76,15 @@ func skipValue(b []byte, i int) int {
 	return i
 }
 
+// CutValue returns the value with which b begins, or nil, and what follows it.
+func CutValue(b []byte) (value, rest []byte) {
+	end := skipValue(b, 0)
+	if end < 0 {
+		return nil, b
+	}
+	return b[:end], b[end:]
+}
+
 // Members iterates over the members of a JSON object.
 type Members struct {
 	b   []byte

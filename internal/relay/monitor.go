@@ -26,6 +26,9 @@ import (
 // monitorTimeout limits one round of the monitor.
 const monitorTimeout = 20 * time.Second
 
+// earlyRounds is how many rounds would fit into Intervals.Sample if each came as early as it can.
+const earlyRounds = 20
+
 // monitor polls the database on its own connection. It measures the lag, finds the horizons of publications, surveys
 // the tables, and keeps the publications up to date. The stream never waits for it.
 type monitor struct {
@@ -51,8 +54,8 @@ func (m *monitor) run(ctx context.Context) {
 	defer tick.Stop()
 	defer m.conns.close(ctx, m.log)
 	var polledAt time.Time
-	for {
-		catalog, err := m.nextRound(ctx, time.Since(polledAt) >= m.intervals.Catalog)
+	for cause := onTime; ; {
+		catalog, err := m.nextRound(ctx, cause == forRepair || time.Since(polledAt) >= m.intervals.Catalog)
 		if catalog {
 			polledAt = time.Now()
 		}
@@ -61,12 +64,35 @@ func (m *monitor) run(ctx context.Context) {
 		} else if err != nil && ctx.Err() == nil {
 			m.handleError(ctx, err)
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		// A stream of new waits may only double the rounds.
+		hasNewWait := cause != forWait && err == nil && m.poller.HasNewWait()
+		if cause = m.awaitRound(ctx, tick.C, hasNewWait); ctx.Err() != nil {
 			return
 		}
 	}
+}
+
+// roundCause is why a round begins when it does.
+type roundCause int
+
+const (
+	onTime    roundCause = iota
+	forWait              // a read waits for the running transactions
+	forRepair            // a repair waits for a catalog poll
+)
+
+// awaitRound returns when the next round is due, or ctx has ended.
+func (m *monitor) awaitRound(ctx context.Context, tick <-chan time.Time, hasNewWait bool) roundCause {
+	if connect.Sleep(ctx, m.intervals.Sample/earlyRounds) != nil || hasNewWait {
+		return forWait
+	}
+	select {
+	case <-m.poller.Awaited:
+		return forRepair
+	case <-tick:
+	case <-ctx.Done():
+	}
+	return onTime
 }
 
 // nextRound does one round, and reports whether it has included a catalog poll.

@@ -268,4 +268,7 @@ func (s *Set) hold(c *comparison) {
 	if r := &c.result; r.Differences[extra] > 0 || r.Problem != "" {
 		c.until += 2
 	}
+	if c.result.Problem == "" { // otherwise the polls are also the pause before the next attempt
+		s.awaitPolls(c.until - s.polls)
+	}
 }

@@ -35,7 +35,7 @@ func (s *Set) sendDifference(c *comparison) {
 	}
 	c.phase = deleting
 	s.deleter.Delete(s.Describe(c.table), sweep.Found{
-		Records: c.result.Gone, Read: c.result.Read, TopicID: c.topic.ID,
+		Records: c.result.Gone, Read: c.result.Read, AllOwn: c.result.AllOwn, TopicID: c.topic.ID,
 		Reason: string(c.need().Cause), Approved: c.deletesApproved,
 	})
 }
@@ -48,6 +48,7 @@ func (s *Set) sendRows(c *comparison) {
 	case len(r.Keys) > 0:
 		def, _ := s.schedule.Table(c.table.OID)
 		s.o.Keys.ReadKeys(def, r.Key, r.Keys.Take(len(r.Key)))
+		s.awaitPolls(1) // the read waits for the running transactions, which a poll looks up
 	case r.More:
 		s.compareRest(c)
 	default:

@@ -72,12 +72,13 @@ type Set struct {
 	sweeper  *sweep.Sweeper // after reads
 	deleter  *sweep.Sweeper // after comparisons
 
-	background *Background
-	waits      map[uint32]wait // by OID
-	waitCount  uint64
-	polls      int
-	sweepFrom  map[uint32]int // by OID; see awaitsPartitions
-	showsWork  bool           // the status has had a comparison or a sweep at the last poll
+	background  *Background
+	waits       map[uint32]wait // by OID
+	waitCount   uint64
+	polls       int
+	awaitedPoll int            // see awaitPolls
+	sweepFrom   map[uint32]int // by OID; see awaitsPartitions
+	showsWork   bool           // the status has had a comparison or a sweep at the last poll
 
 	now        time.Time // of the last Step
 	reads      int       // that Reconcile has ordered

@@ -24,6 +24,7 @@ func (s *Set) hasWaited(t snapshot.Table) bool {
 	if _, begun := s.waits[t.OID]; !begun {
 		s.waitCount++
 		s.waits[t.OID] = wait{Wait: snapshot.Wait{OID: t.OID, Number: firstWait + s.waitCount}}
+		s.awaitPolls(1)
 	}
 	return s.waits[t.OID].over
 }
@@ -57,3 +58,9 @@ func (s *Set) Release(released []snapshot.Wait) (others []snapshot.Wait) {
 	}
 	return others
 }
+
+// awaitPolls asks for the next n catalog polls to come early.
+func (s *Set) awaitPolls(n int) { s.awaitedPoll = max(s.awaitedPoll, s.polls+n) }
+
+// AwaitsPoll reports whether a catalog poll would move a comparison on.
+func (s *Set) AwaitsPoll() bool { return s.polls < s.awaitedPoll }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -42,6 +43,8 @@ type round struct {
 	found  findings
 	// guessed has the forgotten defaults that the first pass has inferred, by quoted name.
 	guessed map[string][]byte
+	// hasOverlapped is for mayOverlap.
+	hasOverlapped bool
 }
 
 // auditPass is the part of a tablePass that only an audit has. The methods that verify's code calls accept nil.
@@ -54,8 +57,9 @@ type auditPass struct {
 	partial    bool // it covers only some slots, and so lacks the previous keys of rows
 	noSnapshot bool
 
-	found findings
-	ticks int
+	matching sync.Mutex // guards the rest while keys are compared
+	found    findings
+	ticks    int
 
 	key       []int    // columns of the table's key
 	lastKey   []string // of the last chunk; nil if it was the last of its order

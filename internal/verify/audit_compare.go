@@ -16,7 +16,7 @@ func (c *tablePass) openAudit() {
 	}
 	p, k := c.audit, &c.comparison
 	p.keyless, p.partial = c.keyless, p.task.To-p.task.From < auditstate.Slots && c.first() && !c.keyless
-	k.budget = c.o.Memory / 2 // there is one worker, and nothing is read meanwhile
+	k.budget = c.o.Memory / 2 // nothing is read meanwhile
 	compare := k.compareKey
 	switch {
 	case c.table.Outbox:

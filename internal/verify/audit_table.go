@@ -138,6 +138,7 @@ func (c *tablePass) readRanges(ctx context.Context, after []string) error {
 		case err != nil, c.audit.lastKey == nil:
 			return err
 		}
+		c.beginOverlap()
 		after, c.audit.lastKey = c.audit.lastKey, nil
 		rows, failures = min(rows+rows/4, maxRangeRows), 0
 	}

@@ -23,7 +23,7 @@ import (
 // paceEvery is after how many records or keys the budget is checked.
 const paceEvery = 256
 
-// pacedTopics reads topics within a budget, one partition at a time.
+// pacedTopics reads topics within a budget, one partition at a time. A repair has no budget, and reads several.
 type pacedTopics struct {
 	sweep.Topics
 	config func(ctx context.Context, topic string) (map[string]string, error)
@@ -45,48 +45,77 @@ func (t *pacedTopics) Read(
 		return err
 	}
 	t.end = end
-	for _, partition := range slices.Sorted(maps.Keys(end)) {
-		from := max(start[partition], recent[partition])
-		if err := t.readPartition(ctx, topic, partition, from, end[partition], handle); err != nil {
+	from := fold.Offsets{}
+	for partition := range end {
+		from[partition] = max(start[partition], recent[partition])
+	}
+	if t.client != nil && t.meter == nil {
+		return t.readPartitions(ctx, topic, from, end, handle)
+	}
+	for _, p := range slices.Sorted(maps.Keys(end)) {
+		if err := t.readPartitions(ctx, topic, fold.Offsets{p: from[p]}, fold.Offsets{p: end[p]}, handle); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *pacedTopics) readPartition(
-	ctx context.Context, topic string, partition int32, from, to int64, handle func(*kgo.Record) error,
+// readPartitions reads some partitions together. It modifies from.
+func (t *pacedTopics) readPartitions(
+	ctx context.Context, topic string, from, to fold.Offsets, handle func(*kgo.Record) error,
 ) error {
-	for n := 0; ; {
-		err := t.Topics.Read(ctx, topic, fold.Offsets{partition: from}, fold.Offsets{partition: to},
-			func(r *kgo.Record) error {
-				n++
-				t.records++
-				if t.limit > 0 && t.records > t.limit {
-					return errTooLarge
-				}
-				if n%paceEvery == 0 {
-					if err := t.meter.Pace(ctx); err != nil {
-						return err
-					}
-				}
-				if t.search != nil {
-					if err := t.search.Progress.Add(ctx, 1); err != nil {
-						return err
-					}
-				}
-				return handle(r)
-			})
+	for next := (fold.Offsets{}); ; { // of the partitions that have had a record
+		err := t.Topics.Read(ctx, topic, from, to, func(r *kgo.Record) error {
+			next[r.Partition] = r.Offset + 1
+			if err := t.count(ctx); err != nil {
+				return err
+			}
+			return handle(r)
+		})
 		if !errors.Is(err, kerr.OffsetOutOfRange) {
 			return err
 		}
-		// The start has moved while other partitions were read. That is harmless unless it leaves a hole.
+		// A start has moved while other partitions were read. That is harmless unless it leaves a hole.
 		starts, _, err := t.List(ctx, topic)
-		if err != nil || n > 0 || starts[topic][partition] <= from {
-			return cmp.Or(err, errRetry)
+		if err != nil {
+			return err
 		}
-		from = starts[topic][partition]
+		if !skipExpired(from, to, next, starts[topic]) {
+			return errRetry
+		}
 	}
+}
+
+// skipExpired sets from to where a read continues, and reports whether it may. next is how far it has come.
+func skipExpired(from, to, next, starts fold.Offsets) (moved bool) {
+	maps.Copy(from, next)
+	for partition := range to {
+		if from[partition] >= to[partition] || starts[partition] <= from[partition] {
+			continue
+		}
+		if _, begun := next[partition]; begun {
+			return false
+		}
+		from[partition], moved = starts[partition], true
+	}
+	return moved
+}
+
+// count counts a record, and pauses as the limits require.
+func (t *pacedTopics) count(ctx context.Context) error {
+	t.records++
+	if t.limit > 0 && t.records > t.limit {
+		return errTooLarge
+	}
+	if t.records%paceEvery == 0 {
+		if err := t.meter.Pace(ctx); err != nil {
+			return err
+		}
+	}
+	if t.search == nil {
+		return nil
+	}
+	return t.search.Progress.Add(ctx, 1)
 }
 
 // offsetsSince returns the first offsets from a time on, or none for the zero time.
@@ -166,7 +195,7 @@ func (p *auditPass) countRecent(r *kgo.Record) {
 
 // auditTopics spills the records of the table's topics.
 func (c *tablePass) auditTopics(ctx context.Context) (err error) {
-	c.audit.ctx, c.paced.end, c.paced.search = ctx, nil, c.audit.search()
+	c.paced.end, c.paced.search = nil, c.audit.search()
 	c.chooseFills()
 	if c.digests { // an event that is not among the recent ones is looked for everywhere
 		c.paced.since = c.audit.outbox.since

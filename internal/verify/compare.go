@@ -82,7 +82,9 @@ func (c *comparison) keyHash(key []byte) uint64 {
 // of its previous key.
 func (c *comparison) run(topic, table *fold.Spill) error {
 	workers := make(chan *worker, runtime.GOMAXPROCS(0))
-	if c.audit != nil {
+	if c.audit.search() != nil { // one sorts while the other matches
+		workers = make(chan *worker, 2)
+	} else if c.audit != nil {
 		workers = make(chan *worker, 1)
 	}
 	for range cap(workers) {
@@ -161,6 +163,10 @@ func (c *comparison) part(w *worker, s sides, level int, budget int64) error {
 			w.buffers[i] = all
 		}
 		w.refs[i] = c.index(w.refs[i], all, p.Entries)
+	}
+	if c.audit != nil { // its findings are not the worker's
+		c.audit.matching.Lock()
+		defer c.audit.matching.Unlock()
 	}
 	c.match(w, w.refs[sideTopic], w.refs[sideTable], w.refs[sideCarry], s[sideTable] == nil)
 	return c.merge(w)

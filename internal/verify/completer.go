@@ -115,6 +115,9 @@ func (s *records) rowDigest(c *change) []byte {
 		return s.digest(&s.hashed[1], c.row)
 	}
 	y := &s.audit.columns
+	if y.isComplete(c.row) {
+		return s.digest(&s.hashed[1], c.row)
+	}
 	lacked := y.complete(c.row, s.comparer.former)
 	if lacked != 0 && c.flags&flagMoved != 0 { // the values may be under its previous key
 		lacked = lacksUnknown
@@ -126,6 +129,29 @@ func (s *records) rowDigest(c *change) []byte {
 	return y.entry
 }
 
+// isComplete reports whether complete would give a row its own bytes, as it does for nearly all.
+func (y *completer) isComplete(row []byte) bool {
+	before := byte('{')
+	for i := range y.columns {
+		column := &y.columns[i]
+		at := 1 + len(column.name) // of the colon
+		if len(row) <= at || row[0] != before || row[at] != ':' || !bytes.Equal(row[1:at], column.name) {
+			return false
+		}
+		var value []byte
+		if value, row = fold.CutValue(row[at+1:]); column.isStandIn(value) {
+			return false
+		}
+		before = ','
+	}
+	return string(row) == "}"
+}
+
+// isStandIn reports whether a record's value is none of the row.
+func (k *sampledColumn) isStandIn(value []byte) bool {
+	return value == nil || string(value) == trimmedValue || bytes.Equal(value, k.placeholder)
+}
+
 // complete sets y.whole. It returns a bit for each column that row lacks, counted from the last.
 func (y *completer) complete(row []byte, former *formerNames) (lacked uint64) {
 	y.split(row, former)
@@ -135,7 +161,7 @@ func (y *completer) complete(row []byte, former *formerNames) (lacked uint64) {
 		switch {
 		case value == nil && fromEnd < 64:
 			value, lacked = column.fill, lacked|1<<fromEnd
-		case value == nil, string(value) == trimmedValue, bytes.Equal(value, column.placeholder):
+		case column.isStandIn(value):
 			lacked = lacksUnknown
 		}
 		y.whole = appendMember(y.whole, column.name, value)

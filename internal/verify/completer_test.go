@@ -3,6 +3,8 @@ package verify
 import (
 	"bytes"
 	"hash/maphash"
+	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/repair/audit"
@@ -34,5 +36,32 @@ func TestTheFirstPassDecidesRecordsFromBeforeColumnsWereAddedOrDropped(t *testin
 		if got := hasDigest(live, len(live), []row{{value: p.digest(&p.hashed, []byte(current))}}); got != c.want {
 			t.Errorf("%s: equal is %t", name, got)
 		}
+	}
+}
+
+func TestARowIsTakenAsItIsOnlyIfCompletingItChangesNothing(t *testing.T) {
+	y := &completer{}
+	y.sample([]byte(`{"id":1,"doc":{"a":"}"},"n":"x"}`), nil)
+	y.columns[2].placeholder = []byte(`"unchanged"`)
+	members := []string{
+		`"id":1`, `"id": 1`, `"doc":{"a":"}"}`, `"doc":` + trimmedValue, `"n":"x"`, `"n":"unchanged"`, `"n":`, `"no":2`,
+	}
+	random, taken := rand.New(rand.NewPCG(1, 1)), 0
+	for range 20_000 {
+		var list []string
+		for range random.IntN(5) {
+			list = append(list, members[random.IntN(len(members))])
+		}
+		row := []byte("{" + strings.Join(list, ",") + []string{"}", "}", " }", ""}[random.IntN(4)])
+		want := y.complete(row, nil) == 0 && bytes.Equal(y.whole, row)
+		if y.isComplete(row) != want {
+			t.Fatalf("%s: want %t", row, want)
+		}
+		if want {
+			taken++
+		}
+	}
+	if taken == 0 {
+		t.Error("no row was complete")
 	}
 }

@@ -68,6 +68,7 @@ func (c *tablePass) noteExpiry(ctx context.Context) error {
 	}
 	if c.first() {
 		c.audit.result.Read = c.paced.end
+		c.audit.result.AllOwn = c.report.Records == c.paced.records && len(c.comparison.truncated) == 0
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"hash/maphash"
+	"maps"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/fold"
@@ -60,6 +61,21 @@ func TestASearchOfRecordsWithoutAnXIDFirstWaitsForRunningTransactions(t *testing
 		c.audit = &auditPass{round: &round{task: audit.Task{Search: &audit.Search{Progress: &fold.Progress{}}}}}
 		if err := c.beginSearch(t.Context()); !errors.Is(err, want) {
 			t.Errorf("bare is %t: %v", bare, err)
+		}
+	}
+}
+
+func TestAReadSkipsExpiredRecordsOnlyInPartitionsThatItHasNotBegun(t *testing.T) {
+	for name, c := range map[string]struct{ next, starts, want fold.Offsets }{
+		"not begun":          {fold.Offsets{0: 7}, fold.Offsets{0: 7, 1: 5}, fold.Offsets{0: 7, 1: 5}},
+		"a hole":             {fold.Offsets{0: 7}, fold.Offsets{0: 8, 1: 5}, nil},
+		"finished":           {fold.Offsets{0: 10}, fold.Offsets{0: 12, 1: 5}, fold.Offsets{0: 10, 1: 5}},
+		"no start has moved": {fold.Offsets{0: 7}, fold.Offsets{0: 0, 1: 0}, nil},
+	} {
+		from := fold.Offsets{0: 0, 1: 0}
+		continues := skipExpired(from, fold.Offsets{0: 10, 1: 10}, c.next, c.starts)
+		if continues != (c.want != nil) || continues && !maps.Equal(from, c.want) {
+			t.Errorf("%s: continues is %t, from %v", name, continues, from)
 		}
 	}
 }

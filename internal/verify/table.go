@@ -65,6 +65,7 @@ type tablePass struct {
 	value         []byte
 	hashed        [digestSize]byte
 
+	overlap    *overlap // nil unless a search may read its topic beside the table
 	comparison comparison
 	events     events
 }
@@ -145,6 +146,9 @@ func (c *tablePass) prepare(ctx context.Context) error {
 // readBoth reads the table and its topics concurrently, unless the rows determine which records are needed.
 func (c *tablePass) readBoth(ctx context.Context) error {
 	c.known = nil
+	if c.mayOverlap() {
+		return c.readOverlapping(ctx)
+	}
 	if c.table.Outbox || c.sample.n > 0 || c.audit != nil {
 		if err := c.readTable(ctx, func() {}); err != nil {
 			return err
@@ -227,7 +231,9 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 	o.Table, o.Test, o.Bytes = c.table, c.rowTest(), min(chunkBytes, c.o.Memory/32)
 	c.omitExcluded(o)
 	readers.Do(o)
-	var tuple replication.Tuple
+	if err := c.spillPostponed(ctx); err != nil {
+		return err
+	}
 	tick := time.NewTicker(pingInterval)
 	defer tick.Stop()
 	for {
@@ -261,17 +267,28 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 		if err := c.auditChunk(chunk); err != nil {
 			return err
 		}
-		for i := range chunk.Rows.Len() {
-			tuple, c.recent = chunk.Rows.Tuple(i, tuple), c.floor.XID != 0 && chunk.Passed[i]
-			if err := c.row(ctx, tuple, c.firstRows != "" && !chunk.Passed[i]); err != nil {
-				return err
-			}
-		}
-		readers.Recycle(chunk)
-		if chunk.Last || o.Kind != snapshot.OrderWhole {
+		if c.overlap != nil && c.audit.lastKey != nil {
+			c.overlap.postponed = chunk
 			return nil
 		}
+		isLast := chunk.Last || o.Kind != snapshot.OrderWhole
+		if err := c.spillChunk(ctx, chunk); err != nil || isLast {
+			return err
+		}
 	}
+}
+
+// spillChunk spills the rows of a chunk, and recycles it.
+func (c *tablePass) spillChunk(ctx context.Context, chunk *snapshot.Chunk) error {
+	var tuple replication.Tuple
+	for i := range chunk.Rows.Len() {
+		tuple, c.recent = chunk.Rows.Tuple(i, tuple), c.floor.XID != 0 && chunk.Passed[i]
+		if err := c.row(ctx, tuple, c.firstRows != "" && !chunk.Passed[i]); err != nil {
+			return err
+		}
+	}
+	c.readers.Recycle(chunk)
+	return nil
 }
 
 // open initializes the pass from the first chunk.
@@ -400,14 +417,22 @@ func (c *tablePass) readTopics(ctx context.Context) error {
 	return c.readRecords(ctx)
 }
 
-func (c *tablePass) readRecords(ctx context.Context) error {
-	cp, err := c.waitCaughtUp(ctx, c.lsn)
+// awaitRecords returns a checkpoint by which the topics have all that a snapshot at lsn sees.
+func (c *tablePass) awaitRecords(ctx context.Context, lsn checkpoint.LSN) (checkpoint.Checkpoint, error) {
+	cp, err := c.waitCaughtUp(ctx, lsn)
 	if err != nil || c.noTopic != nil {
-		return err
+		return cp, err
 	}
 	if cp, err = c.awaitListedRows(ctx, cp); checkpoint.IsRefusal(err) {
-		return errRetry
-	} else if err != nil {
+		return cp, errRetry
+	}
+	return cp, err
+}
+
+func (c *tablePass) readRecords(ctx context.Context) error {
+	lsn := c.lsnSoFar()
+	cp, err := c.awaitRecords(ctx, lsn)
+	if err != nil || c.noTopic != nil {
 		return err
 	}
 	if err := c.applyDecisions(cp); err != nil {
@@ -429,7 +454,7 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 	c.expiry.Continue(nil, content.CleanupOf(c.member).Replaced(), start)
 	c.deleted = len(c.expiry) > 0
 	s := &records{
-		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: c.lsn, visibleBelow: c.visibleBelow, begin: c.ends,
+		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: lsn, visibleBelow: c.visibleBelow, begin: c.ends,
 		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
 		threshold: k.threshold, out: c.records, truncated: map[int32]order{}, last: map[int32]*partitionState{},
 		report: &c.report, comparer: k, moved: c.moved, owner: c.owner, completing: c.expectsCompletedRows() && !c.keyless,
@@ -441,6 +466,9 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 		return err
 	}
 	if err := c.Topics.Read(ctx, k.topic, start, end, c.splitByOwner(ctx, s)); err != nil {
+		return err
+	}
+	if err := c.readNewerRecords(ctx, s, end); err != nil {
 		return err
 	}
 	if err := s.spillHeld(); err != nil {

@@ -203,6 +203,30 @@ func TestARecoveryIsRepeatedAfterAKillAtAnyStep(t *testing.T) {
 	}
 }
 
+// The topics of the first rows are read beside the other rows, and any others afterwards.
+func TestATopicThatOnlyLateRowsHaveIsComparedToo(t *testing.T) {
+	t.Parallel()
+	b := startBank(t, nil)
+	insert := func(suffix string, first, last int) {
+		b.PG.Exec(fmt.Sprintf(`INSERT INTO outbox (aggregate_type, aggregate_id, aggregate_seq, event_type, payload)
+SELECT '%s', 'x', g, 'paid', to_jsonb(g) FROM generate_series(%d, %d) g`, b.Name+suffix, first, last))
+	}
+	insert("-early", 1, 3000)
+	insert("-late", 1, 3)
+	b.catchUp()
+	b.PG.CleanupSlots()
+	insert("-early", 3001, 3002)
+	insert("-late", 4, 5)
+	b.sh(0, "walrelay recover --yes -c shop-events.yaml", " 4 rows are sent")
+	b.sh(0, "walrelay run -c shop-events.yaml --until-caught-up")
+	for suffix, want := range map[string]int{"-early": 3002, "-late": 5} {
+		if got := len(b.Kafka.Committed(t, b.topic()+suffix)); got != want {
+			t.Errorf("%s has %d events, want %d", b.topic()+suffix, got, want)
+		}
+	}
+	b.warns("shop-events.yaml", "")
+}
+
 func TestARecoveryUsesTheAnchorSlotOrReplacesThePublications(t *testing.T) {
 	t.Parallel()
 	b := startBank(t, nil)

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -103,4 +104,29 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	control("--cancel", policy.Scans)
 	c.pg.WaitValue("0", "SELECT count(min) FROM ("+backends+") b")
 	control("--dismiss", stale.Undecided.IsPending)
+}
+
+// The topic is read beside the table. So the first read of the topic lacks the changes that the later ranges see.
+func TestChangesDuringTheComparisonOfALargeTableAreNoDifference(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t,
+		"CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, g FROM generate_series(1, 30000) g")
+	b.set("snapshot.max-rate", 30000)
+	p := b.stream()
+	b.waitCaughtUp(p)
+	publication := "ALTER PUBLICATION " + b.slot()
+	b.pg.Exec(publication + " DROP TABLE t; DELETE FROM t WHERE id % 4000 = 0; UPDATE t SET n = 0 WHERE id % 4000 = 1;" +
+		publication + " ADD TABLE t")
+	changes := 0
+	harness.WaitFor(t, "the repair", snapshotTimeout, func() (bool, error) {
+		changes++
+		b.pg.Exec(fmt.Sprintf(`UPDATE t SET n = -n WHERE id = 29000 + %[1]d; DELETE FROM t WHERE id = 25000 + %[1]d;
+			INSERT INTO t VALUES (30000 + %[1]d, 0)`, changes))
+		return len(b.loggedValues(p, logmsg.DifferenceSent, "public.t", "rows")) > 0, nil
+	})
+	line := p.WaitLog(snapshotTimeout, exactMessage(logmsg.DifferenceSent))
+	if line.Field("rows") != "8" || line.Field("deletes") != "7" {
+		t.Errorf("the repair has sent %s rows and %s deletes", line.Field("rows"), line.Field("deletes"))
+	}
+	b.expectVerified(p)
 }

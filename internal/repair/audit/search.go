@@ -33,6 +33,8 @@ type Searched struct {
 	More      bool // some differences did not fit in memory
 	// Unfit means that single records cannot repair the topic: it does not exist, or has rows with other key columns.
 	Unfit bool
+	// AllOwn means that the topic has no truncate, and that each of its records was taken for the table's.
+	AllOwn bool
 	// Expired means that retention has removed records.
 	Expired bool
 	// Unproven counts the keys without a row that are not listed, because they may be another writer's.

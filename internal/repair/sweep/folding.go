@@ -55,7 +55,8 @@ func (s *Sweeper) startFold() {
 	if next != nil {
 		keys := s.keysFor(next)
 		keys.gate = gate{
-			authority: s.authority(next), only: next.only, limit: s.o.Limits.Deletes, deleted: next.deleted,
+			authority: s.authority(next), only: next.only, allOwn: next.allOwn,
+			limit: s.o.Limits.Deletes, deleted: next.deleted,
 		}
 		s.folding = &folding{
 			repair: next, keys: keys, behind: true, touched: map[uint64]struct{}{}, covers: next.besideStream,

@@ -1,6 +1,8 @@
 package sweep
 
 import (
+	"maps"
+
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -12,6 +14,8 @@ type Found struct {
 	// Records has the last record of each key in each partition. The topic was read up to Read.
 	Records fold.Places
 	Read    fold.Offsets
+	// AllOwn means that no other record below Read can speak against a delete, so that none needs to be read.
+	AllOwn  bool
 	TopicID string // from before the comparison
 	Reason  string
 	// These are for policy.Authority.
@@ -21,7 +25,7 @@ type Found struct {
 // Delete begins a repair of only some keys, in place of an earlier one. They are folded and pass the gate like any
 // others.
 func (s *Sweeper) Delete(t Table, f Found) {
-	r := &repair{table: t, only: f.Records, audit: f.Audit, asked: f.Asked}
+	r := &repair{table: t, only: f.Records, allOwn: f.AllOwn, audit: f.Audit, asked: f.Asked}
 	r.Reason, r.Offsets, r.Approved = f.Reason, byPartition(f.Read), f.Approved
 	r.Topic = checkpoint.Topic{Name: t.Topic, ID: f.TopicID}
 	s.Forget(t.String())
@@ -46,4 +50,29 @@ func (k *keys) spares(r *kgo.Record, key []byte) bool {
 		*word |= bit
 	}
 	return *word&bit == 0
+}
+
+// span is a range of offsets in some partitions.
+type span struct{ start, end fold.Offsets }
+
+// leastSkip is the least number of records between two listed ones that is worth another fetch.
+const leastSkip = 4096
+
+// spans returns what a fold must read of a topic, in this order.
+func (k *keys) spans(start, end fold.Offsets) (list []span) {
+	if !k.allOwn {
+		return []span{{start, end}}
+	}
+	fresh := span{maps.Clone(start), end}
+	for partition, oldEnd := range k.repair.Offsets {
+		p := int32(partition)
+		for i, run := range k.only.Runs(p, start[p], oldEnd, leastSkip) {
+			if i == len(list) {
+				list = append(list, span{fold.Offsets{}, fold.Offsets{}})
+			}
+			list[i].start[p], list[i].end[p] = run.From, run.To
+		}
+		fresh.start[p] = max(start[p], oldEnd)
+	}
+	return append(list, fresh)
 }

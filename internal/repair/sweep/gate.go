@@ -28,6 +28,7 @@ func (o Outcome) DeletedAll() bool {
 type gate struct {
 	authority policy.Authority
 	only      fold.Places // the records whose keys may be deleted; nil for all
+	allOwn    bool        // see Found
 
 	limit      int64 // 0 for none, and once the keys are counted
 	deleted    int64 // by the repair's earlier folds in this session

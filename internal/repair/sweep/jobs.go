@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -206,15 +207,10 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 			return err
 		}
 	}
-	err = from.Read(ctx, topic, start, end, func(r *kgo.Record) error {
-		if err := k.add(ctx, r, lsn); err != nil {
+	for _, part := range k.spans(start, end) {
+		if err := k.addSpan(ctx, from, part, lsn); err != nil {
 			return err
 		}
-		k.read[r.Partition] = r.Offset + 1
-		return k.progress.Add(ctx, 1)
-	})
-	if err != nil {
-		return err
 	}
 	if k.blind || k.lost.mayHideRows() { // a fresh record is gone, and its key may have an old one in another partition
 		for partition := range end {
@@ -226,6 +222,20 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		return err
 	}
 	return k.applyLimit(ctx)
+}
+
+// addSpan folds in the records of a span. No record before it is needed any more.
+func (k *keys) addSpan(ctx context.Context, from Topics, part span, until checkpoint.LSN) error {
+	if k.allOwn {
+		maps.Copy(k.read, part.start)
+	}
+	return from.Read(ctx, k.source.table.Topic, part.start, part.end, func(r *kgo.Record) error {
+		if err := k.add(ctx, r, until); err != nil {
+			return err
+		}
+		k.read[r.Partition] = r.Offset + 1
+		return k.progress.Add(ctx, 1)
+	})
 }
 
 // findCopies finds the records of an audit's keys that another producer has copied from the connector's. Such a record

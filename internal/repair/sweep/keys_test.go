@@ -261,6 +261,39 @@ func TestAnAuditDeletesOnlyTheKeysThatItHasFound(t *testing.T) {
 	}
 }
 
+// spanTopic is a topic that obeys the offsets of a read, and lists the records that it has passed.
+type spanTopic struct {
+	topic
+	read []int64
+}
+
+func (p *spanTopic) Read(ctx context.Context, _ string, start, end fold.Offsets, handle func(*kgo.Record) error) error {
+	return p.topic[start[0]:end[0]].Read(ctx, "", nil, nil, func(r *kgo.Record) error {
+		p.read = append(p.read, r.Offset)
+		return handle(r)
+	})
+}
+
+func TestOldRecordsAreSkippedOnlyIfAllAreTheTables(t *testing.T) {
+	for allOwn, want := range map[bool][]int64{true: {1, 2, 4}, false: {0, 1, 2, 3, 4}} {
+		k := newKeys(newSource(testFormat(), testTable(), false), checkpoint.Repair{Offsets: []int64{4}}, t.TempDir(), 1<<20)
+		k.only, k.allOwn = fold.Places{}.Add(0, 1).Add(0, 2), allOwn
+		records := &spanTopic{}
+		for i, key := range []string{"a", "gone", "back", "b", "back"} {
+			records.topic = append(records.topic, record(int64(i), key, envelope("c", ours)))
+		}
+		for range 2 { // the second finds nothing new
+			if err := k.catchUp(t.Context(), records, func() checkpoint.LSN { return 0 }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got := ""
+		if drain(t, k, func(gone goneKey) { got += string(gone.key) }); got != "gone" || !slices.Equal(records.read, want) {
+			t.Errorf("allOwn is %t: read %v, and deleted %q", allOwn, records.read, got)
+		}
+	}
+}
+
 func TestAConnectorThatJoinsTheTopicDuringASweepIsNoticed(t *testing.T) {
 	f, joined := testFormat(), false
 	f.Router.OthersWrite = func(string, string) (bool, error) { return joined, nil }

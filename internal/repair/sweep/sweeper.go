@@ -123,6 +123,7 @@ type repair struct {
 	besideStream int
 	deleted      int64
 	only         fold.Places // see Delete
+	allOwn       bool
 	audit, asked bool
 }
 
