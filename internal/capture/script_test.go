@@ -68,7 +68,8 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	start         a new process, from the stored checkpoint; what the last one has not delivered is lost
 //	reconnect     a new session of the same process
 //	renew         a new session, if the Coordinator asks for a new walsender
-//	poll          a catalog poll; "poll fails" is one whose last query fails, and "poll waits" only checks the waits
+//	poll          a catalog poll; "poll fails" is one whose last query fails, "poll waits" only checks the waits,
+//	              and "poll early" comes before its time
 //	stream        receive the WAL up to its end; "stream open" stops before the next commit
 //	read          execute the read orders and the jobs of sweeps, and emit their rows and deletes; "read one" stops
 //	              after one record
@@ -395,6 +396,9 @@ func (s *script) poll(kind string) {
 		return
 	}
 	s.check(err)
+	if kind == "early" {
+		u.MarkEarly()
+	}
 	s.check(s.tables.Apply(u, time.Now()))
 }
 

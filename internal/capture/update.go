@@ -37,6 +37,9 @@ type Update struct {
 	layouts    map[uint32]content.Layout // nil if the poll is a repeated one
 }
 
+// MarkEarly records that the catalog poll of u has come before its time; see CatalogWatcher.Awaited.
+func (u *Update) MarkEarly() { u.members.Early = true }
+
 // Apply applies an update and retries deferred work. The only error that it returns is ErrNewOutbox.
 func (g *Coordinator) Apply(u Update, now time.Time) error {
 	g.audit.Watch()
@@ -72,6 +75,9 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 	}
 	if u.polled {
 		g.followed.polled(g.received)
+	}
+	if u.polled && u.members.Early {
+		g.repairs.ExtendPauses()
 	}
 	g.repairs.Reconcile(u.polled)
 	if u.polled {

@@ -46,7 +46,8 @@ type monitor struct {
 	inbox         inbox
 	log           zerolog.Logger
 
-	problem string // the last error logged; empty if healthy
+	problem     string // the last error logged; empty if healthy
+	pollIsEarly bool   // that of the current round
 }
 
 func (m *monitor) run(ctx context.Context) {
@@ -55,8 +56,10 @@ func (m *monitor) run(ctx context.Context) {
 	defer m.conns.close(ctx, m.log)
 	var polledAt time.Time
 	for cause := onTime; ; {
-		catalog, err := m.nextRound(ctx, cause == forRepair || time.Since(polledAt) >= m.intervals.Catalog)
-		if catalog {
+		isDue := time.Since(polledAt) >= m.intervals.Catalog
+		m.pollIsEarly = cause == forRepair && !isDue
+		catalog, err := m.nextRound(ctx, isDue || m.pollIsEarly)
+		if catalog && isDue { // early polls leave the regular ones alone, because others count those as time
 			polledAt = time.Now()
 		}
 		if err == nil && catalog { // other rounds check too little to clear a problem
@@ -155,6 +158,9 @@ func (m *monitor) round(sessionCtx context.Context, catalog bool) error {
 	if catalog && poll.surveyed == nil {
 		m.poller.Repeat(&u, poll.repeated)
 	}
+	if catalog && m.pollIsEarly {
+		u.MarkEarly()
+	}
 	found := update{tables: u}
 	if wal.Retained > 0 {
 		found.restartLSN = wal.End - checkpoint.LSN(wal.Retained)
@@ -162,11 +168,11 @@ func (m *monitor) round(sessionCtx context.Context, catalog bool) error {
 	if err := m.sendFindings(sessionCtx, conn, found); err != nil {
 		return err
 	}
-	if catalog {
-		m.tables.endSeries(poll.surveyed, wal.End, m.status.committedLSN())
-		return m.finishCatalogPoll(ctx, conn, poll.surveyed)
+	if !catalog {
+		return nil
 	}
-	return nil
+	m.tables.endSeries(poll.surveyed, m.pollIsEarly, wal.End, m.status.committedLSN())
+	return m.finishCatalogPoll(ctx, conn, poll.surveyed)
 }
 
 // sendFindings waits for the loop without a timeout, because findings are not repeated. It measures the lag meanwhile.

@@ -15,7 +15,8 @@ func (s *session) countedTopic(schema, table string) string {
 }
 
 // endSeries ends the metrics of the tables that are gone. surveyed is nil if the poll repeats the previous one.
-func (t *tableSync) endSeries(surveyed *survey.Result, walEnd, delivered checkpoint.LSN) {
+// An early poll does not count, so that their last values stay long enough to be scraped.
+func (t *tableSync) endSeries(surveyed *survey.Result, isEarly bool, walEnd, delivered checkpoint.LSN) {
 	if surveyed != nil {
 		t.existing = surveyed.Names()
 		for _, table := range surveyed.Selected {
@@ -30,5 +31,7 @@ func (t *tableSync) endSeries(surveyed *survey.Result, walEnd, delivered checkpo
 			t.series.Add(aside.Table, t.surveyor.TableTopic(schema, table))
 		}
 	}
-	t.series.Polled(t.existing, walEnd, delivered)
+	if !isEarly {
+		t.series.Polled(t.existing, walEnd, delivered)
+	}
 }

@@ -64,3 +64,19 @@ func (s *Set) awaitPolls(n int) { s.awaitedPoll = max(s.awaitedPoll, s.polls+n) 
 
 // AwaitsPoll reports whether a catalog poll would move a comparison on.
 func (s *Set) AwaitsPoll() bool { return s.polls < s.awaitedPoll }
+
+// ExtendPauses must precede the Reconcile of an early poll. The pauses after failed comparisons are counted in polls,
+// and must keep their length.
+func (s *Set) ExtendPauses() {
+	for _, c := range s.background.comparisons {
+		if c.phase == held && c.result.Problem != "" {
+			c.until++
+		}
+	}
+	for table, a := range s.background.attempts {
+		if a.polls > 0 {
+			a.polls++
+			s.background.attempts[table] = a
+		}
+	}
+}

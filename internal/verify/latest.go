@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"encoding/binary"
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/fold"
@@ -19,6 +20,8 @@ const (
 type latestRecords struct {
 	byHash map[uint64][]heldRecord
 	bytes  int
+	// recentReads has the hashes of some keys; see isFirstRead.
+	recentReads [1 << 10]uint64
 }
 
 type heldRecord struct {
@@ -51,6 +54,19 @@ func (s *records) hold(hash uint64) error {
 		return nil
 	}
 	return s.spillHeld()
+}
+
+// isFirstRead reports whether a record is from a read, and the first that this pass has for its key in a while. Most
+// keys have no other, so holding it would only cost time. A row that is read again and again is held from then on.
+func (s *records) isFirstRead(c *change) bool {
+	if c.order.seq != snapshotSeq || !s.digests {
+		return false
+	}
+	l, hash := &s.latest, binary.LittleEndian.Uint64(c.key)
+	slot := &l.recentReads[hash%uint64(len(l.recentReads))]
+	isFirst := *slot != hash
+	*slot = hash
+	return isFirst
 }
 
 // replaces reports whether a key folds to the same row without an earlier record.

@@ -46,6 +46,20 @@ func TestAnAuditKeepsFewRecordsOfABusyRow(t *testing.T) {
 	}
 }
 
+func TestAnAuditKeepsFewRecordsOfARowThatIsReadAgainAndAgain(t *testing.T) {
+	const key = `{"id":1}`
+	found, _ := audited(t, audit.Task{To: auditstate.Slots}, topicLoss{}, func(b *bed) {
+		for n := range 1000 {
+			b.record("10-snapshot", key, value("r", fmt.Sprintf(`{"n":%d}`, n), 50))
+		}
+		b.row(key, `{"n":998}`)
+		b.wantAtMostEntries(2)
+	})
+	if !slices.Equal(found, []string{"differing n"}) {
+		t.Errorf("found %q", found)
+	}
+}
+
 func TestAnAuditKeepsOneRecordOfADeletedKey(t *testing.T) {
 	const jobs = maxHeld / heldSize
 	found, _ := audited(t, audit.Task{To: auditstate.Slots}, topicLoss{}, func(b *bed) {

@@ -347,8 +347,7 @@ func (s *records) put() error {
 		c.flags, c.previous = c.flags&^flagMoved, nil
 	}
 	s.entry = c.append(s.entry[:0])
-	wasRead := c.order.seq == snapshotSeq && c.flags&flagNoPosition == 0 // few records of a key are
-	if s.audit != nil && !s.keyless && c.flags&flagUncertain == 0 && !wasRead {
+	if s.audit != nil && !s.keyless && c.flags&flagUncertain == 0 && !s.isFirstRead(c) {
 		return s.hold(hash)
 	}
 	return s.out.Add(hash, s.entry)

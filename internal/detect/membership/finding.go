@@ -13,6 +13,9 @@ import (
 
 // Report is the result of a poll.
 type Report struct {
+	// Early means that the poll has come before its time, so that it shortens no period that is counted in polls.
+	Early bool
+
 	view       *View // with which the catalog was compared
 	poll       checkpoint.CatalogPoll
 	findings   []finding

@@ -16,7 +16,8 @@ import (
 // Only a truncate could remove a record without a key, and that would empty the consumers' copies. So such a change
 // borrows the key of the records before it. Nothing has kept that key unique, so the table is in doubt afterwards.
 
-// keylessPolls is how many further polls must find a table without its key, before it counts as one that has none.
+// keylessPolls is how many further polls must find a table without its key, before it counts as one that has none. That
+// is the migration's time, so early polls do not count.
 const keylessPolls = 4
 
 // keylessRelation is the last definition without a key that the stream has sent for a table.

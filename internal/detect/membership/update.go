@@ -51,7 +51,7 @@ func (m *Tracker) Update(r *Report) {
 		case f.difference == replication.DifferenceNone && !f.columnCameAndWent:
 			harmless = append(harmless, f)
 		default:
-			m.await(f, earlier[f.table])
+			m.await(f, earlier[f.table], r.Early)
 		}
 	}
 	for _, f := range harmless {
@@ -156,10 +156,12 @@ func (m *Tracker) skipsRows(old, now checkpoint.Member) bool {
 }
 
 // await keeps a finding out of the checkpoint until the stream has passed its poll.
-func (m *Tracker) await(f, earlier finding) {
+func (m *Tracker) await(f, earlier finding, isEarly bool) {
 	if earlier.difference == f.difference && sameProof(earlier.member, f.member) {
 		f = earlier // or a stream that lags would never pass it
-		f.repeated++
+		if !isEarly {
+			f.repeated++
+		}
 	}
 	m.waiting[f.table] = f
 	// The mark outlasts the finding, which ends if the DDL is undone.
