@@ -2,7 +2,11 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/units"
@@ -28,14 +32,14 @@ func (m *monitor) watchReread(ctx context.Context, conn *replication.Conn, wal r
 	if isFirst {
 		w.from = min(wal.End-checkpoint.LSN(wal.Retained), at)
 	}
-	open, err := w.openTransactions(ctx, conn)
+	oldest, err := w.oldestTransaction(ctx, conn)
 	if err != nil {
 		return err
 	}
 	text := fmt.Sprintf("PostgreSQL to read its WAL again: %s of %s are done",
 		units.Bytes(int64(at-w.from)), units.Bytes(int64(until-w.from)))
-	if len(open) > 0 {
-		text += "; the oldest open transaction is " + open[0].String()
+	if oldest != nil {
+		text += "; the oldest open transaction is " + oldest.String()
 	}
 	if isFirst {
 		m.log.Info().Str("waiting_for", text).Msg("new changes wait until the walsender has reached the position")
@@ -44,10 +48,22 @@ func (m *monitor) watchReread(ctx context.Context, conn *replication.Conn, wal r
 	return nil
 }
 
-// openTransactions lists those of this database that have been open since the first call, oldest first.
-func (w *rereadWatch) openTransactions(
+// oldestSQL selects the oldest transaction below an xid. One in any database holds a slot's restart_lsn back.
+const oldestSQL = `
+SELECT pid, gid, below, since, state, usename, datname
+  FROM (SELECT pid, '' AS gid, backend_xid AS xid, xact_start AS since, coalesce(state, '') AS state,
+               coalesce(usename::text, '') AS usename, coalesce(datname::text, '') AS datname
+          FROM pg_catalog.pg_stat_activity
+        UNION ALL
+        SELECT 0, gid, transaction, prepared, 'prepared', owner::text, database::text
+          FROM pg_catalog.pg_prepared_xacts) t,
+       LATERAL (SELECT pg_catalog.age(xid) - pg_catalog.age($1::text::pg_catalog.xid) AS below) b
+ WHERE below > 0 ORDER BY below DESC LIMIT 1`
+
+// oldestTransaction returns the oldest one that has been open since the first call, or nil if it can see none.
+func (w *rereadWatch) oldestTransaction(
 	ctx context.Context, conn *replication.Conn,
-) (open []replication.RunningTransaction, err error) {
+) (_ *replication.RunningTransaction, err error) {
 	if w.onStandby {
 		return nil, nil
 	}
@@ -56,8 +72,19 @@ func (w *rereadWatch) openTransactions(
 			return nil, err
 		}
 	}
-	_, _, open, err = replication.HorizonReached(ctx, conn, w.bound)
-	return open, err
+	var t replication.RunningTransaction
+	var below uint32
+	var since pgtype.Timestamptz
+	err = conn.QueryRow(ctx, oldestSQL, fmt.Sprint(uint32(w.bound))).
+		Scan(&t.PID, &t.GID, &below, &since, &t.State, &t.User, &t.Database)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows), replication.HasCode(err, replication.CodeInsufficientPrivilege):
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("find the oldest open transaction: %w", err)
+	}
+	t.XID, t.Since = w.bound-checkpoint.XID(below), since.Time
+	return &t, nil
 }
 
 func (b *statusBoard) setRereadAt(lsn checkpoint.LSN) { b.rereadAt.Store(uint64(lsn)) }

@@ -13,19 +13,23 @@ import (
 )
 
 func TestTheStatusSaysThatTheServerReadsItsWALAgain(t *testing.T) {
-	pg := harness.Postgres(t)
-	connect := func() *replication.Conn {
-		conn, err := replication.Connect(t.Context(), pg.DSN(), "test")
+	pg := harness.Postgres(t, harness.Dedicated())
+	connect := func(dsn string) *replication.Conn {
+		conn, err := replication.Connect(t.Context(), dsn, "test")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return conn
 	}
-	conn, job := connect(), connect()
+	conn, job := connect(pg.DSN()), connect(pg.Server.Database("postgres"))
 	defer conn.Close(t.Context())
 	defer job.Close(t.Context())
-	if _, err := job.Exec(t.Context(), "BEGIN; SELECT pg_current_xact_id()"); err != nil {
-		t.Fatal(err)
+	later := connect(pg.DSN())
+	defer later.Close(t.Context())
+	for _, c := range []*replication.Conn{job, later} { // the job is in another database
+		if _, err := c.Exec(t.Context(), "BEGIN; SELECT pg_current_xact_id()"); err != nil {
+			t.Fatal(err)
+		}
 	}
 
 	const mib = 1 << 20
@@ -45,7 +49,8 @@ func TestTheStatusSaysThatTheServerReadsItsWALAgain(t *testing.T) {
 	progress := func(lsn checkpoint.LSN) replication.Event {
 		return replication.Event{Kind: replication.KindProgress, LSN: lsn}
 	}
-	want := fmt.Sprintf("200 MiB of 800 MiB are done; the oldest open transaction is pid %d ", job.PgConn().PID())
+	want := fmt.Sprintf("200 MiB of 800 MiB are done; the oldest open transaction is pid %d (xid %s, ", job.PgConn().PID(),
+		pg.Value("SELECT backend_xid::text FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND datname = 'postgres'"))
 	if got := after(progress(300*mib), 900*mib); !strings.Contains(got, want) {
 		t.Errorf("the status waits for %q, want %q", got, want)
 	}
