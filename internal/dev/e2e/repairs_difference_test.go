@@ -113,6 +113,7 @@ func TestChangesDuringTheComparisonOfALargeTableAreNoDifference(t *testing.T) {
 		"CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, g FROM generate_series(1, 30000) g")
 	b.set("snapshot.max-rate", 30000)
 	p := b.stream()
+	b.waitTable(p, "public.t", allRows)
 	b.waitCaughtUp(p)
 	publication := "ALTER PUBLICATION " + b.slot()
 	b.pg.Exec(publication + " DROP TABLE t; DELETE FROM t WHERE id % 4000 = 0; UPDATE t SET n = 0 WHERE id % 4000 = 1;" +
