@@ -195,7 +195,8 @@ func TestASavepointIsProvedBeyondTheUsualLengthOfTheQueue(t *testing.T) {
 		if held := b.stream.Buffered(); held > replication.DefaultBuffer+proofBuffer {
 			t.Errorf("the queue has %d bytes", held)
 		}
-		for b.next() != nil {
+		for rest := b.next(); rest != nil; {
+			rest = b.next()
 		}
 	}
 }

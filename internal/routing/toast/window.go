@@ -18,7 +18,7 @@ type previewer interface {
 	Restart()
 	Preview(onRow func(*replication.Change, int64) bool, onRelation func(oid uint32)) checkpoint.LSN
 	Await(deadline time.Time) bool
-	ReadAhead(bytes int64)
+	ReadAhead(extra int64)
 }
 
 // shape is one definition of a table. Keys can be compared only within a shape.
