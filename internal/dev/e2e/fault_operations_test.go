@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -185,18 +186,10 @@ func TestManyTablesCostNoQueryEach(t *testing.T) {
 	t.Parallel()
 	const tables = 2000
 	b, w := newKafkaGateFixture(t, fmt.Sprintf(`DO $$ BEGIN FOR i IN 1..%d LOOP EXECUTE format('CREATE TABLE m%%s (id int PRIMARY KEY, v text)', i); END LOOP; END $$`, tables),
-		harness.Setting("log_statement", "all"), harness.Setting("log_line_prefix", "app=%a "), harness.Setting("max_locks_per_transaction", "256"), harness.Setting("log_parameter_max_length", "0"))
+		harness.Setting("log_statement", "all"), harness.Setting("log_line_prefix", "app=%a; "), harness.Setting("max_locks_per_transaction", "256"), harness.Setting("log_parameter_max_length", "0"))
 	b.disableAudit()
 	b.set("topics.partitions", 1)
-	queries := func() int {
-		n := 0
-		for line := range strings.Lines(b.pg.Server.Log()) {
-			if strings.HasPrefix(line, "app=walrelay_"+b.name+" ") && (strings.Contains(line, "execute") || strings.Contains(line, "statement: ")) {
-				n++
-			}
-		}
-		return n
-	}
+	queries := func() int { return len(loggedQueries(b)) }
 	began := time.Now()
 	p := b.start()
 	p.WaitLog(snapshotTimeout, exactMessage("streaming")) // a busy real broker needs a minute for the topics
@@ -233,9 +226,28 @@ func TestManyTablesCostNoQueryEach(t *testing.T) {
 		t.Errorf("seqs %s in %d transactions", summarizeIDs(seqs), len(commits))
 	}
 	b.stop(p)
-	if n := queries() - before; n >= tables*3/4 { // polls add queries for as long as the test takes
-		t.Errorf("%d queries since the restart: one per table or topic", n)
+	// Polls repeat their queries for as long as the test takes, so the total says little. Each kind is counted alone.
+	kinds, numbers := map[string]int{}, regexp.MustCompile(`\d+`)
+	for _, query := range loggedQueries(b)[before:] {
+		kinds[numbers.ReplaceAllString(query, "0")]++
 	}
+	for query, n := range kinds {
+		if n >= tables*3/4 {
+			t.Errorf("%d queries since the restart, one per table or topic: %s", n, query)
+		}
+	}
+}
+
+// loggedQueries returns the connector's queries, except those of its snapshot, which must read every table. The server
+// needs log_statement=all and the prefix "app=%a; ".
+func loggedQueries(b *fixture) (queries []string) {
+	ours := regexp.MustCompile(`(?m)^app=walrelay_` + b.name + `([^;]*); .*?(?:statement|execute [^:]*): (.*(?:\n\t.*)*)`)
+	for _, match := range ours.FindAllStringSubmatch(b.pg.Server.Log(), -1) {
+		if match[1] != " snapshot" {
+			queries = append(queries, match[2])
+		}
+	}
+	return queries
 }
 
 func TestRecordCountersMatchTheTopics(t *testing.T) {
