@@ -111,6 +111,7 @@ func TestEverydayOperations(t *testing.T) {
 			}
 			restarted := stopped.start("--until-caught-up")
 			running.waitCatalogPoll(p, "polled")
+			waitDifferencesSent(p, operations)
 			running.stop(p)
 			expectResults(t, "running", operations, running.observe(operations, p, running.untilCaughtUp()))
 			if code := restarted.Wait(snapshotTimeout); code != 0 {
@@ -137,6 +138,18 @@ func newOperationsFixture(t *testing.T, pg *harness.PG, mode string) *membersFix
 		b.set("source.publication", "every")
 	}
 	return b
+}
+
+// waitDifferencesSent must precede a stop. A difference is logged after its rows are committed, and after a stop between
+// the two, the next run finds the table unchanged.
+func waitDifferencesSent(p *harness.Proc, operations []operation) {
+	for _, o := range operations {
+		if o.result == "difference sent" {
+			p.WaitLog(snapshotTimeout, exactMessage(logmsg.DifferenceSent), func(line harness.Line) bool {
+				return strings.HasPrefix(line.Field("table"), o.schema+".")
+			})
+		}
+	}
 }
 
 func expectResults(t *testing.T, who string, operations []operation, got map[string]string) {
