@@ -63,6 +63,7 @@ type auditPass struct {
 
 	key       []int    // columns of the table's key
 	lastKey   []string // of the last chunk; nil if it was the last of its order
+	id        []byte   // of the current row
 	sampleKey []byte   // a record key of the table
 	loss      topicLoss
 	current   order // of the last record of the key that is compared

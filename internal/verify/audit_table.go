@@ -19,6 +19,9 @@ import (
 const (
 	// A range takes a few milliseconds. After a timeout it shrinks, because a row filter may make it scan much more.
 	maxRangeRows, minRangeRows = 4000, 16
+	// The ranges of a search grow up to searchRangeFactor times as large while each takes less than quickRange. Beside
+	// the read of the topic, every round trip to the server waits for a core.
+	searchRangeFactor, quickRange = 4, 500 * time.Millisecond
 	// rangeTimeout is how long a reader may retry one range, and rangeAttempts how often that may happen in a row.
 	rangeTimeout, rangeAttempts = audit.LongestStep, 6
 	// runningTimeout is how long a recheck of records without an xid waits for the transactions that are running.
@@ -128,6 +131,7 @@ func (c *tablePass) readWhole(ctx context.Context, where string) error {
 // readRanges reads the rows after a key, or all of them.
 func (c *tablePass) readRanges(ctx context.Context, after []string) error {
 	for rows, failures := maxRangeRows, 0; ; {
+		began := time.Now()
 		err := c.auditOrder(ctx, &snapshot.Order{Kind: snapshot.OrderRange, Key: c.table.Key, After: after, Rows: rows})
 		switch {
 		case timedOut(ctx, err) && c.audit.lastKey == nil && failures < rangeAttempts:
@@ -140,8 +144,17 @@ func (c *tablePass) readRanges(ctx context.Context, after []string) error {
 		}
 		c.beginOverlap()
 		after, c.audit.lastKey = c.audit.lastKey, nil
-		rows, failures = min(rows+rows/4, maxRangeRows), 0
+		rows, failures = c.audit.nextRangeRows(rows, time.Since(began)), 0
 	}
+}
+
+// nextRangeRows returns the size of the range after one that has succeeded.
+func (p *auditPass) nextRangeRows(rows int, took time.Duration) int {
+	limit := maxRangeRows
+	if p.search() != nil && took < quickRange {
+		limit *= searchRangeFactor
+	}
+	return min(rows+rows/4, limit)
 }
 
 // auditChunk checks that a chunk has the shape of the first, and notes where the next begins. The pass must be open.
@@ -184,7 +197,7 @@ func (p *auditPass) appendID(dst []byte, row replication.Tuple) []byte {
 	return dst
 }
 
-// rowID returns the row.id with which a repair can read the row again, or nil.
+// rowID returns the row.id with which a repair can read the row again, or nil. It is valid until the next call.
 func (c *tablePass) rowID(row replication.Tuple) []byte {
 	if c.audit == nil || !c.audit.task.Repair || c.table.Whole {
 		return nil
@@ -192,7 +205,8 @@ func (c *tablePass) rowID(row replication.Tuple) []byte {
 	if c.digests && c.audit.search() == nil {
 		return nil
 	}
-	return c.audit.appendID(nil, row)
+	c.audit.id = c.audit.appendID(c.audit.id[:0], row)
+	return c.audit.id
 }
 
 func splitID(id []byte) (key []string) {

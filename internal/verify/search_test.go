@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"maps"
 	"testing"
+	"time"
 
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/audit"
@@ -76,6 +77,25 @@ func TestAReadSkipsExpiredRecordsOnlyInPartitionsThatItHasNotBegun(t *testing.T)
 		continues := skipExpired(from, fold.Offsets{0: 10, 1: 10}, c.next, c.starts)
 		if continues != (c.want != nil) || continues && !maps.Equal(from, c.want) {
 			t.Errorf("%s: continues is %t, from %v", name, continues, from)
+		}
+	}
+}
+
+func TestOnlyTheQuickRangesOfASearchGrowLarge(t *testing.T) {
+	for name, c := range map[string]struct {
+		search     *audit.Search
+		took       time.Duration
+		rows, want int
+	}{
+		"an audit":            {nil, time.Millisecond, 4000, 4000},
+		"a quick search":      {&audit.Search{}, time.Millisecond, 4000, 5000},
+		"the largest range":   {&audit.Search{}, time.Millisecond, 15_000, 16_000},
+		"a search slows down": {&audit.Search{}, time.Second, 16_000, 4000},
+		"a slow one recovers": {&audit.Search{}, time.Second, 500, 625},
+	} {
+		p := &auditPass{round: &round{task: audit.Task{Search: c.search}}}
+		if got := p.nextRangeRows(c.rows, c.took); got != c.want {
+			t.Errorf("%s: %d rows after %d, want %d", name, got, c.rows, c.want)
 		}
 	}
 }

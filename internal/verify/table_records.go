@@ -1,0 +1,87 @@
+package verify
+
+import (
+	"context"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/detect/content"
+	"github.com/walrelay/walrelay/internal/fold"
+)
+
+// This file reads the topics' side of a pass.
+
+// readTopics waits for the connector to catch up and spills the records of the topics.
+func (c *tablePass) readTopics(ctx context.Context) error {
+	if c.audit != nil {
+		return c.auditTopics(ctx)
+	}
+	return c.readRecords(ctx)
+}
+
+// awaitRecords returns a checkpoint by which the topics have all that a snapshot at lsn sees.
+func (c *tablePass) awaitRecords(ctx context.Context, lsn checkpoint.LSN) (checkpoint.Checkpoint, error) {
+	cp, err := c.waitCaughtUp(ctx, lsn)
+	if err != nil || c.noTopic != nil {
+		return cp, err
+	}
+	if cp, err = c.awaitListedRows(ctx, cp); checkpoint.IsRefusal(err) {
+		return cp, errRetry
+	}
+	return cp, err
+}
+
+func (c *tablePass) readRecords(ctx context.Context) error {
+	lsn := c.lsnSoFar()
+	cp, err := c.awaitRecords(ctx, lsn)
+	if err != nil || c.noTopic != nil {
+		return err
+	}
+	if err := c.applyDecisions(cp); err != nil {
+		return err
+	}
+	c.owner = c.newOwner(cp)
+	k := &c.comparison
+	if threshold, sampled := c.sample.threshold(); sampled {
+		k.threshold, k.sampled, c.report.Sampled = threshold, true, true
+	}
+	if c.table.Outbox {
+		return c.events.readTopics(ctx, c, c.records)
+	}
+	start, end, err := c.listOffsets(ctx, k.topic)
+	if err != nil {
+		return err
+	}
+	c.expiry = fold.Expiry{}
+	c.expiry.Continue(nil, content.CleanupOf(c.member).Replaced(), start)
+	c.deleted = len(c.expiry) > 0
+	s := &records{
+		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: lsn, visibleBelow: c.visibleBelow, begin: c.ends,
+		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
+		threshold: k.threshold, out: c.records, truncated: map[int32]order{}, last: map[int32]*partitionState{},
+		report: &c.report, comparer: k, moved: c.moved, owner: c.owner, completing: c.expectsCompletedRows() && !c.keyless,
+	}
+	if s.neighbors, err = c.hasNeighbors(cp); err != nil {
+		return err
+	}
+	if err := c.noteCompaction(ctx); err != nil {
+		return err
+	}
+	if err := c.Topics.Read(ctx, k.topic, start, end, c.splitByOwner(ctx, s)); err != nil {
+		return err
+	}
+	if err := c.readNewerRecords(ctx, s, end); err != nil {
+		return err
+	}
+	if err := s.spillHeld(); err != nil {
+		return err
+	}
+	s.count()
+	for partition := range s.truncated {
+		c.expiry.Truncate(partition)
+	}
+	k.truncated, k.snapshotLSN = s.truncated, s.snapshotLSN
+	if s.restarted {
+		return errRetry
+	}
+	return c.noteRetention(ctx)
+}

@@ -1,0 +1,171 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+)
+
+// This file reads the table's side of a pass.
+
+// chunkBytes is the size of the chunks in which the table is read, if memory allows. At most two are in use at a
+// time.
+const chunkBytes = 2 << 20
+
+// pingInterval is how often the connection is checked while the table is read.
+const pingInterval = 10 * time.Second
+
+func (v *run) closeReaders() {
+	if v.readers != nil {
+		v.readers.Close()
+		v.readers = nil
+	}
+}
+
+// readTable reads the table under one snapshot and spills its rows. It calls opened once the snapshot is known.
+func (c *tablePass) readTable(ctx context.Context, opened func()) error {
+	if c.audit != nil {
+		return c.auditTable(ctx)
+	}
+	return c.readOrder(ctx, &snapshot.Order{Kind: snapshot.OrderWhole}, opened)
+}
+
+// readOrder completes an order for the table, executes it, and spills its rows.
+func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened func()) (err error) {
+	if c.readers == nil { // the connection outlives this pass
+		c.readers = c.NewReaders(context.WithoutCancel(ctx))
+	}
+	readers := c.readers
+	defer func() {
+		if err != nil { // the reader may be in the middle of the table
+			c.closeReaders()
+		}
+	}()
+	o.Table, o.Test, o.Bytes = c.table, c.rowTest(), min(chunkBytes, c.o.Memory/32)
+	if c.audit.search() != nil && o.Kind == snapshot.OrderRange {
+		o.Bytes *= searchRangeFactor
+	}
+	c.omitExcluded(o)
+	readers.Do(o)
+	if err := c.spillPostponed(ctx); err != nil {
+		return err
+	}
+	tick := time.NewTicker(pingInterval)
+	defer tick.Stop()
+	for {
+		var chunk *snapshot.Chunk
+		select {
+		case chunk = <-readers.Chunks():
+		case <-tick.C:
+			// The reader retries forever, so detect an unreachable server on our own connection.
+			if err := c.Database.Ping(ctx); err != nil {
+				return fmt.Errorf("ping PostgreSQL: %w", err)
+			}
+			continue
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		switch {
+		case chunk.Err != nil:
+			return chunk.Err
+		case chunk.Broken && c.audit != nil:
+			return c.tooSlow()
+		case chunk.Gone, chunk.Broken:
+			return errRetry
+		}
+		if c.form == nil {
+			if err := c.open(ctx, chunk); err != nil {
+				return err
+			}
+			c.openAudit()
+			opened()
+		}
+		if err := c.auditChunk(chunk); err != nil {
+			return err
+		}
+		if c.overlap != nil && c.audit.lastKey != nil {
+			c.overlap.postponed = chunk
+			return nil
+		}
+		isLast := chunk.Last || o.Kind != snapshot.OrderWhole
+		if err := c.spillChunk(ctx, chunk); err != nil || isLast {
+			return err
+		}
+	}
+}
+
+// spillChunk spills the rows of a chunk, and recycles it.
+func (c *tablePass) spillChunk(ctx context.Context, chunk *snapshot.Chunk) error {
+	var tuple replication.Tuple
+	for i := range chunk.Rows.Len() {
+		tuple, c.recent = chunk.Rows.Tuple(i, tuple), c.floor.XID != 0 && chunk.Passed[i]
+		if err := c.row(ctx, tuple, c.firstRows != "" && !chunk.Passed[i]); err != nil {
+			return err
+		}
+	}
+	c.readers.Recycle(chunk)
+	return nil
+}
+
+// row spills one row.
+func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bool) (err error) {
+	if c.noTopic != nil && c.audit.search() == nil {
+		return c.noTopic
+	}
+	c.report.Rows++
+	if c.table.Outbox {
+		return c.events.row(ctx, c, tuple, leftOut)
+	}
+	if c.keyless {
+		if c.value, err = c.form.AppendRow(c.value[:0], tuple); err != nil {
+			return c.unencodable(err)
+		}
+		hash := c.hash(c.value)
+		if !c.sample.offer(hash) || !c.only.has(hash) {
+			return nil
+		}
+		return c.put(hash, row{key: c.value, recent: c.recent})
+	}
+	if c.value, err = c.form.AppendKey(c.value[:0], tuple); err != nil {
+		return c.unencodable(err)
+	}
+	n := len(c.value)
+	hash := c.hash(c.value)
+	if !c.sample.offer(hash) || !c.only.has(hash) || c.audit.outside(c.value) {
+		return nil
+	}
+	r := row{key: c.value, id: c.rowID(tuple), leftOut: leftOut, recent: c.recent}
+	if c.value, err = c.form.AppendRow(c.value, tuple); err == nil {
+		r.value = c.digest(&c.hashed, c.auditRow(c.value[n:]))
+	} else if err := c.unencodable(err); err != nil || c.audit == nil { // an audit must not take its key for extra
+		return err
+	}
+	return c.put(hash, r)
+}
+
+// put spills a row. In the first pass, hash replaces the key.
+func (c *tablePass) put(hash uint64, r row) error {
+	if c.digests {
+		c.entry = appendRow(c.entry[:0], hash, r)
+	} else {
+		c.entry = r.append(c.entry[:0])
+	}
+	return c.rows.Add(hash, c.entry)
+}
+
+// unencodable counts a row that cannot be encoded and is therefore a dead letter.
+func (c *tablePass) unencodable(err error) error {
+	var fault *router.RouteError
+	if !errors.As(err, &fault) {
+		return err
+	}
+	if c.first() {
+		c.report.deadLetters++
+	}
+	return nil
+}
