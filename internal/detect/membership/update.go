@@ -162,6 +162,8 @@ func (m *Tracker) await(f, earlier finding, isEarly bool) {
 		if !isEarly {
 			f.repeated++
 		}
+	} else if isEarly {
+		f.repeated = -1 // the next regular poll counts as the first
 	}
 	m.waiting[f.table] = f
 	// The mark outlasts the finding, which ends if the DDL is undone.
