@@ -57,7 +57,8 @@ func (s *records) hold(hash uint64) error {
 }
 
 // isFirstRead reports whether a record is from a read, and the first that this pass has for its key in a while. Most
-// keys have no other, so holding it would only cost time. A row that is read again and again is held from then on.
+// keys have no other, so holding it would only cost time. A row that is read again and again is held from then on,
+// unless another such row shares its slot.
 func (s *records) isFirstRead(c *change) bool {
 	if c.order.seq != snapshotSeq || !s.digests {
 		return false

@@ -14,7 +14,7 @@ import (
 // This file reads the table's side of a pass.
 
 // chunkBytes is the size of the chunks in which the table is read, if memory allows. At most two are in use at a
-// time.
+// time. Those of a search grow with its ranges.
 const chunkBytes = 2 << 20
 
 // pingInterval is how often the connection is checked while the table is read.
@@ -47,9 +47,7 @@ func (c *tablePass) readOrder(ctx context.Context, o *snapshot.Order, opened fun
 		}
 	}()
 	o.Table, o.Test, o.Bytes = c.table, c.rowTest(), min(chunkBytes, c.o.Memory/32)
-	if c.audit.search() != nil && o.Kind == snapshot.OrderRange {
-		o.Bytes *= searchRangeFactor
-	}
+	o.Bytes = o.Bytes * int64(max(o.Rows, maxRangeRows)) / maxRangeRows
 	c.omitExcluded(o)
 	readers.Do(o)
 	if err := c.spillPostponed(ctx); err != nil {
