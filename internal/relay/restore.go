@@ -160,14 +160,14 @@ func (s *session) explainRestore(ctx context.Context, err error) error {
 		return err
 	}
 	lsn, cause := s.lastCommon(ctx, restored.last)
-	return refuseRestored(restored.refusal(lsn), cause)
+	return s.memory.comparisons.refuseRestored(restored.refusal(lsn), cause)
 }
 
 // refuseRestored returns the refusal of a restored server. cause is the error of lastCommon.
-func refuseRestored(refusal, cause error) error {
+func (n *failedComparisons) refuseRestored(refusal, cause error) error {
 	// A standby instance took the slot in between. Whoever holds it next can name the exact LSN.
 	if errors.Is(cause, replication.ErrSlotActive) {
 		return fmt.Errorf("compare the restored server with the topics: %w", cause)
 	}
-	return withDoubt(refusal, cause)
+	return n.withDoubt(refusal, cause)
 }

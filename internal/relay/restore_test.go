@@ -130,11 +130,21 @@ func TestAPromotionDuringAStartEndsTheSession(t *testing.T) {
 	}
 }
 
-func TestNoRemedyForARestoreIsGuessedWhileAnotherInstanceHoldsTheSlot(t *testing.T) {
-	for cause, refuses := range map[error]bool{nil: true, errors.New("denied"): true, replication.ErrSlotActive: false} {
-		err := refuseRestored(new(restoredError).refusal(0x100), cause)
-		if _, refused := errors.AsType[*checkpoint.Refusal](err); refused != refuses || err == nil {
-			t.Errorf("after %v: %v", cause, err)
+func TestARemedyForARestoreIsGuessedOnlyAfterThreeAttempts(t *testing.T) {
+	const never = 10
+	for cause, want := range map[error]int{nil: 1, errors.New("denied"): 3, replication.ErrSlotActive: never} {
+		var failed failedComparisons
+		attempt := 1
+		for ; attempt < never; attempt++ {
+			err := failed.refuseRestored(new(restoredError).refusal(0x100), cause)
+			if checkpoint.IsRefusal(err) {
+				break
+			} else if err == nil || !errors.Is(err, cause) {
+				t.Errorf("after %v: %v", cause, err)
+			}
+		}
+		if attempt != want {
+			t.Errorf("after %v: attempt %d refuses, want %d", cause, attempt, want)
 		}
 	}
 }

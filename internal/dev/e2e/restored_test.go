@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
+	"sync/atomic"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/killpoint"
@@ -62,6 +65,53 @@ func TestARestoreOfAQuietDatabaseIsRefused(t *testing.T) {
 	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.runRemedy(c.startRefused("has no transaction at that LSN"), 0)
 	c.start()
+	c.wantEachKeyOnce(2)
+}
+
+// Without the topics, the remedy would be the slot's LSN, which repeats the row 0.
+func TestARestoreIsComparedAgainIfKafkaFailsMeanwhile(t *testing.T) {
+	t.Parallel()
+	if harness.KafkaIsReal() {
+		t.Skip("only kfake can fail single lookups")
+	}
+	c := newScenario(t, harness.Dedicated())
+	c.streamOnly(repairAddsRecords)
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
+	c.start()
+	c.waitAnchor()
+	c.stop()
+	c.pg.Exec("INSERT INTO t VALUES (0)")
+	c.whileServerIsDown(copyData)
+	c.pg.Exec("SELECT pg_logical_emit_message(false, 'filler', repeat('x', 50000))")
+	c.pg.Exec("INSERT INTO t VALUES (-1)")
+	c.catchUp()
+	c.whileServerIsDown(restoreData)
+
+	// A comparison looks up a time twice: in the checkpoint topic, and in the others.
+	var lookups atomic.Int32
+	c.kafka.Fake().ControlKey(kmsg.ListOffsets.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.kafka.Fake().KeepControl()
+		request := r.(*kmsg.ListOffsetsRequest)
+		if request.Topics[0].Partitions[0].Timestamp < 0 || lookups.Add(1) > 2 {
+			return nil, nil, false
+		}
+		response := request.ResponseKind().(*kmsg.ListOffsetsResponse)
+		for _, topic := range request.Topics {
+			failed := kmsg.ListOffsetsResponseTopic{Topic: topic.Topic}
+			for _, p := range topic.Partitions {
+				failed.Partitions = append(failed.Partitions,
+					kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: kerr.UnknownServerError.Code})
+			}
+			response.Topics = append(response.Topics, failed)
+		}
+		return response, nil, true
+	})
+	c.runRemedy(c.startRefused("behind the checkpoint"), 0)
+	if n := lookups.Load(); n < 2 {
+		t.Fatalf("only %d lookups have failed", n)
+	}
+	c.start()
+	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.wantEachKeyOnce(2)
 }
 
