@@ -46,10 +46,9 @@ type services struct {
 // startMemory is what the start sequence remembers from earlier sessions. Only Run's goroutine uses it.
 type startMemory struct {
 	reached           connector.Reached
-	tookOver, rewound bool      // --takeover and --from-lsn act only once
-	wasPrimary        bool      // source.dsn has led to a primary
-	standbySince      time.Time // when it first led to a standby that cannot be used
-	comparisons       failedComparisons
+	tookOver, rewound bool                     // --takeover and --from-lsn act only once
+	wasPrimary        bool                     // source.dsn has led to a primary
+	standbySince      time.Time                // when it first led to a standby that cannot be used
 	targetsLogged     bool                     // loadTargets has logged its warnings
 	target            checkpoint.LSN           // of --until-caught-up; set by the first session
 	publicationLostAt checkpoint.LSN           // see handleLostPublication

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -19,6 +21,8 @@ const (
 	maxResent = 1 << 20
 	// clockSkew is how far the connector's clock may be behind the server's before the topics are read from too late.
 	clockSkew = time.Minute
+	// comparisonPatience is how long a failed comparison is repeated. A broker restarts within it.
+	comparisonPatience = 2 * time.Minute
 )
 
 // commonHistory finds where a restored server's WAL and the topics part. They agree up to the restore. After it, each
@@ -104,6 +108,32 @@ func (s *session) lastCommon(ctx context.Context, last checkpoint.Position) (che
 	return h.end(), cmp.Or(streamErr, err, storeErr)
 }
 
+// untilAllRead calls compare, which is lastCommon, until it has read all evidence. If it never does, the first result
+// and its error stand, so later attempts cannot change the refusal for the worse.
+//
+// The session that has noticed the restore must do this itself. The server's WAL grows past the checkpoint, so a later
+// session may not notice it.
+func untilAllRead(
+	ctx context.Context, log zerolog.Logger, last checkpoint.Position,
+	compare func(context.Context, checkpoint.Position) (checkpoint.LSN, error),
+) (checkpoint.LSN, error) {
+	early, cause := compare(ctx, last)
+	if cause == nil || kafka.TopicDenied(cause) || errors.Is(cause, replication.ErrSlotActive) {
+		return early, cause
+	}
+	ctx, cancel := context.WithTimeout(ctx, comparisonPatience)
+	defer cancel()
+	backoff := connect.SessionBackoff()
+	for err := cause; backoff.Wait(ctx) == nil; {
+		log.Warn().Err(err).Msg("the server was restored, but its comparison with the topics has failed; trying again")
+		var exact checkpoint.LSN
+		if exact, err = compare(ctx, last); err == nil {
+			return exact, nil
+		}
+	}
+	return early, cause
+}
+
 // restartPlainStream replaces the session's stream, which may be consumed, or end early at a large transaction.
 // It tries more than once, because a busy walsender keeps the slot for a while after its connection is closed.
 func (s *session) restartPlainStream(ctx context.Context) error {
@@ -159,15 +189,15 @@ func (s *session) explainRestore(ctx context.Context, err error) error {
 	if !ok {
 		return err
 	}
-	lsn, cause := s.lastCommon(ctx, restored.last)
-	return s.memory.comparisons.refuseRestored(restored.refusal(lsn), cause)
+	lsn, cause := untilAllRead(ctx, s.log, restored.last, s.lastCommon)
+	return refuseRestored(restored.refusal(lsn), cause)
 }
 
 // refuseRestored returns the refusal of a restored server. cause is the error of lastCommon.
-func (n *failedComparisons) refuseRestored(refusal, cause error) error {
+func refuseRestored(refusal, cause error) error {
 	// A standby instance took the slot in between. Whoever holds it next can name the exact LSN.
 	if errors.Is(cause, replication.ErrSlotActive) {
 		return fmt.Errorf("compare the restored server with the topics: %w", cause)
 	}
-	return n.withDoubt(refusal, cause)
+	return withDoubt(refusal, cause)
 }

@@ -1,10 +1,14 @@
 package relay
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
@@ -130,21 +134,56 @@ func TestAPromotionDuringAStartEndsTheSession(t *testing.T) {
 	}
 }
 
-func TestARemedyForARestoreIsGuessedOnlyAfterThreeAttempts(t *testing.T) {
-	const never = 10
-	for cause, want := range map[error]int{nil: 1, errors.New("denied"): 3, replication.ErrSlotActive: never} {
-		var failed failedComparisons
-		attempt := 1
-		for ; attempt < never; attempt++ {
-			err := failed.refuseRestored(new(restoredError).refusal(0x100), cause)
-			if checkpoint.IsRefusal(err) {
-				break
-			} else if err == nil || !errors.Is(err, cause) {
-				t.Errorf("after %v: %v", cause, err)
-			}
+func TestNoRemedyForARestoreIsGuessedWhileAnotherInstanceHoldsTheSlot(t *testing.T) {
+	for cause, refuses := range map[error]bool{nil: true, errors.New("denied"): true, replication.ErrSlotActive: false} {
+		err := refuseRestored(new(restoredError).refusal(0x100), cause)
+		if _, refused := errors.AsType[*checkpoint.Refusal](err); refused != refuses || err == nil {
+			t.Errorf("after %v: %v", cause, err)
 		}
-		if attempt != want {
-			t.Errorf("after %v: attempt %d refuses, want %d", cause, attempt, want)
-		}
+	}
+}
+
+func TestTheComparisonAfterARestoreOutlastsAnOutage(t *testing.T) {
+	const slot, early, exact checkpoint.LSN = 0x100, 0x200, 0x300
+	const long = time.Hour
+	down := errors.New("connection refused")
+	for _, tt := range []struct {
+		name         string
+		first, later error
+		outage, stop time.Duration
+		want         checkpoint.LSN
+		took         time.Duration // or one back-off more
+	}{
+		{"no outage", down, down, 0, long, exact, 0},
+		{"a broker restarts", down, down, 90 * time.Second, long, exact, 90 * time.Second},
+		{"Kafka stays away", down, down, long, long, early, comparisonPatience},
+		{"walrelay is stopped", down, down, long, time.Second, early, time.Second},
+		{"its own walsender keeps the slot", down, replication.ErrSlotActive, long, long, early, comparisonPatience},
+		{"another instance has the slot", replication.ErrSlotActive, down, long, long, early, 0},
+		{"no right to read", kerr.TopicAuthorizationFailed, down, long, long, early, 0},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), tt.stop)
+				defer cancel()
+				began := time.Now()
+				compare := func(context.Context, checkpoint.Position) (checkpoint.LSN, error) {
+					switch since := time.Since(began); {
+					case since >= tt.outage:
+						return exact, nil
+					case since == 0:
+						return early, tt.first
+					}
+					return slot, tt.later
+				}
+				lsn, err := untilAllRead(ctx, zerolog.Nop(), checkpoint.Position{}, compare)
+				if lsn != tt.want || lsn == exact && err != nil || lsn != exact && !errors.Is(err, tt.first) {
+					t.Errorf("got %s with the error %v, want %s", lsn, err, tt.want)
+				}
+				if took := time.Since(began); took < tt.took || took > tt.took+10*time.Second {
+					t.Errorf("took %s, want %s", took, tt.took)
+				}
+			})
+		})
 	}
 }

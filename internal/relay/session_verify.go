@@ -61,9 +61,9 @@ func (s *session) verifyResume(ctx context.Context) error {
 		return refusal
 	}
 	if p := f.Checkpoint.Position; p.LSN > f.Database.WALEnd {
-		lsn, doubt := s.lastCommon(ctx, p)
+		lsn, doubt := untilAllRead(ctx, s.log, p, s.lastCommon)
 		f.Slot.ConfirmedFlush = lsn
-		return s.memory.comparisons.refuseRestored(replication.VerifyResume(f), doubt)
+		return refuseRestored(replication.VerifyResume(f), doubt)
 	}
 	if lost := s.verifyLastCheckpoint(ctx); lost != nil {
 		refusal = lost
@@ -102,7 +102,7 @@ func (s *session) verifyLastCheckpoint(ctx context.Context) error {
 		}
 		return nil
 	}
-	return s.memory.comparisons.withDoubt(advise.With(&checkpoint.Refusal{
+	return withDoubt(advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("Kafka has lost the newest checkpoints, as in an unclean leader election: topic %s has "+
 			"records up to commit LSN %s that were written after the checkpoint at %s",
 			last.Topic, last.Commit, f.Checkpoint.Position),
@@ -138,26 +138,12 @@ func (s *session) after(ctx context.Context, d kafka.Delivered) string {
 	}
 }
 
-// errNotAllRead ends a session that would have to print a remedy from partial evidence.
-var errNotAllRead = errors.New("compare the server with the topics")
-
-// comparisonAttempts is how many sessions search for an exact remedy. Those that reach no server do not count.
-const comparisonAttempts = 3
-
-// failedComparisons counts the sessions that could not read all evidence for a remedy.
-type failedComparisons int
-
-// withDoubt returns a refusal whose evidence was read with the error cause, which may be nil. Its remedy may then repeat
-// changes. So the next sessions try again, and only the last refuses, and says so.
-func (n *failedComparisons) withDoubt(refusal, cause error) error {
+// withDoubt adds to a refusal that its remedy may repeat changes, because of cause. cause may be nil.
+func withDoubt(refusal, cause error) error {
 	r, ok := errors.AsType[*checkpoint.Refusal](refusal)
-	if !ok || cause == nil {
-		return refusal
+	if ok && cause != nil {
+		doubt := fmt.Sprintf("that LSN may repeat changes, because not all was read: %v", cause)
+		advise.With(r, append(advise.Steps(r), doubt)...)
 	}
-	if *n++; *n < comparisonAttempts {
-		return fmt.Errorf("%w: %w", errNotAllRead, cause)
-	}
-	doubt := fmt.Sprintf("that LSN may repeat changes, because not all was read: %v", cause)
-	advise.With(r, append(advise.Steps(r), doubt)...)
 	return refusal
 }
