@@ -1,0 +1,33 @@
+package unsent
+
+import (
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/outbox/undelivered"
+	"github.com/walrelay/walrelay/replication"
+)
+
+// The event 7 is delivered. The row 5 has drawn its id earlier, but was committed in the gap, as 8 was.
+func TestALateCommitBelowADeliveredIDIsSelected(t *testing.T) {
+	s := &Search{open: newSpill(), Tally: Tally{Send: 2, lowest: 5, highest: 7}}
+	s.rows = &undelivered.Rows{Relation: &replication.Relation{}}
+	s.Table.Order = outbox.Order{Columns: []string{"id"}, Primary: []string{"id"}, Lead: "id"}
+	t.Cleanup(func() {
+		if err := s.open.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	for _, id := range []string{"5", "8"} {
+		e := entry{lead: number([]byte(id)), keys: fold.AppendBytes(nil, []byte(id))}
+		if err := e.put(s.open, &s.buffer); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := s.Select()
+	want := Selection{Condition: `("id" >= 5 AND ("id" > 7 OR (pg_catalog.concat("id")) IN (VALUES (E'5'))))`}
+	if err != nil || got != want {
+		t.Errorf("got %+v with the error %v, want %+v", got, err, want)
+	}
+}
