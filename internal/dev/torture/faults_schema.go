@@ -149,6 +149,14 @@ func maintain(w *world, d dice) bool {
 	sql := t.expand(pick(d, "VACUUM FULL @", "VACUUM (FREEZE, ANALYZE) @", "REINDEX TABLE @", "GRANT SELECT ON @ TO PUBLIC",
 		"CREATE INDEX ON @ (amount)", "VACUUM FULL pg_class", "ANALYZE @"))
 	w.allow(t, oracle.AutomaticRead) // as for a migration
+	// From PostgreSQL 18 on, VACUUM FULL rewrites a parent's heir too.
+	if w.major >= 18 && t.shape == parent && sql == t.expand("VACUUM FULL @") {
+		for _, child := range w.tables {
+			if child.shape == heir && child.name == t.name+"_young" {
+				w.allow(child, oracle.AutomaticRead)
+			}
+		}
+	}
 	w.note("%s", sql)
 	w.sql(sql)
 	return true
