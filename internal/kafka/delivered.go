@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/connect"
 )
 
 // Delivered is a committed record that has a position header.
@@ -73,7 +74,8 @@ func (s *Store) ReadPositions(ctx context.Context, since time.Time, fn func(chec
 }
 
 const (
-	// lostTimeout limits the search for a first record past the checkpoint, because it delays every start.
+	// lostTimeout limits the search for a first record past the checkpoint, because it delays every start. After an
+	// election, electedTimeout does.
 	lostTimeout = 10 * time.Second
 	// lostRecords is how many records of a partition are searched for it. Only other producers write so many.
 	lostRecords = 1000
@@ -85,6 +87,8 @@ const (
 //
 // Producer id and epoch tell such a record from another connector's, and from one before a rewind. Timestamps only
 // narrow the search.
+//
+// A search that fails is repeated within its time limit, because brokers return one by one after a crash.
 func (p *Producer) FindLost(ctx context.Context, s *Store, at checkpoint.Position, topics []string) (Delivered, error) {
 	current, _, err := p.client.ProducerID(ctx)
 	if err != nil {
@@ -92,10 +96,11 @@ func (p *Producer) FindLost(ctx context.Context, s *Store, at checkpoint.Positio
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	limit := time.AfterFunc(lostTimeout, cancel)
+	patience := s.lostPatience()
+	limit, deadline := time.AfterFunc(patience, cancel), time.Now().Add(patience)
 	defer limit.Stop()
 	var last Delivered
-	err = readSince(ctx, s.cl, topics, s.loaded.Timestamp.Add(time.Millisecond), func(r *kgo.Record, n int) bool {
+	examine := func(r *kgo.Record, n int) bool {
 		if d, ok := parseDelivered(r); ok && follows(r, d, s.loaded, current, at) {
 			limit.Stop() // the remedy needs the very last one
 			if last.Topic == "" || last.before(d) {
@@ -103,8 +108,26 @@ func (p *Producer) FindLost(ctx context.Context, s *Store, at checkpoint.Positio
 			}
 		}
 		return last.Topic != "" || n < lostRecords
-	})
-	return last, err
+	}
+	for {
+		err = readSince(ctx, s.cl, topics, s.loaded.Timestamp.Add(time.Millisecond), examine)
+		if !transient(err) || time.Until(deadline) < 2*censusPause {
+			return last, err
+		}
+		p.leftovers.reportCause("cannot check yet whether Kafka has lost checkpoints: " + err.Error())
+		if connect.Sleep(ctx, censusPause) != nil {
+			return last, err
+		}
+	}
+}
+
+// lostPatience returns the time limit of FindLost. Checkpoints are lost in an election, as a rule. Without one, a topic
+// that has no leader should not hold up the others.
+func (s *Store) lostPatience() time.Duration {
+	if s.epoch > s.loaded.LeaderEpoch {
+		return electedTimeout
+	}
+	return lostTimeout
 }
 
 // follows reports whether r was committed after the checkpoint in the record cp. current is the producer id that the

@@ -62,3 +62,20 @@ func TestRecordsPastACheckpointShowThatLaterOnesAreLost(t *testing.T) {
 	p, at := load()
 	want("a rewind, and another producer", p, at, Delivered{})
 }
+
+func TestTheSearchForLostCheckpointsIsPatientOnlyAfterAnElection(t *testing.T) {
+	s := newLossShop(t)
+	want := func(what string, want time.Duration) {
+		t.Helper()
+		s.restart()
+		if got := s.store.lostPatience(); got != want {
+			t.Errorf("%s: the limit is %s, want %s", what, got, want)
+		}
+	}
+	s.moveLeaders(0)
+	want("other topics have new leaders", lostTimeout)
+	s.must(s.fake.MoveTopicPartition(s.checkpointTopic(), 0, 0))
+	want("the checkpoint topic has a new leader", electedTimeout)
+	s.deliverToAll("2")
+	want("that leader has written a checkpoint", lostTimeout)
+}

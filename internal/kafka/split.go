@@ -44,8 +44,8 @@ func (p *Producer) completeSplit(ctx context.Context, confirm ConfirmLoss) (comp
 	return true, nil
 }
 
-// electedTimeout limits the search for a split after an election. Otherwise lostTimeout does, because that is most
-// likely an ordinary start after a kill.
+// electedTimeout limits the search for a split, or for lost checkpoints, after an election. Otherwise lostTimeout does,
+// because that is most likely an ordinary start after a kill.
 const electedTimeout = 2 * time.Minute
 
 // censusPause separates two searches.

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -88,24 +89,7 @@ func TestARestoreIsComparedAgainIfKafkaFailsMeanwhile(t *testing.T) {
 	c.whileServerIsDown(restoreData)
 
 	// A comparison looks up a time twice: in the checkpoint topic, and in the others.
-	var lookups atomic.Int32
-	c.kafka.Fake().ControlKey(kmsg.ListOffsets.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
-		c.kafka.Fake().KeepControl()
-		request := r.(*kmsg.ListOffsetsRequest)
-		if request.Topics[0].Partitions[0].Timestamp < 0 || lookups.Add(1) > 2 {
-			return nil, nil, false
-		}
-		response := request.ResponseKind().(*kmsg.ListOffsetsResponse)
-		for _, topic := range request.Topics {
-			failed := kmsg.ListOffsetsResponseTopic{Topic: topic.Topic}
-			for _, p := range topic.Partitions {
-				failed.Partitions = append(failed.Partitions,
-					kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: kerr.UnknownServerError.Code})
-			}
-			response.Topics = append(response.Topics, failed)
-		}
-		return response, nil, true
-	})
+	lookups := c.failLookups(2, kerr.UnknownServerError, func(timestamp int64) bool { return timestamp >= 0 })
 	c.runRemedy(c.startRefused("behind the checkpoint"), 0)
 	if n := lookups.Load(); n < 2 {
 		t.Fatalf("only %d lookups have failed", n)
@@ -113,6 +97,29 @@ func TestARestoreIsComparedAgainIfKafkaFailsMeanwhile(t *testing.T) {
 	c.start()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.wantEachKeyOnce(2)
+}
+
+// failLookups makes kfake fail the first n lookups of offsets whose timestamp matches. It counts all that match.
+func (c *scenario) failLookups(n int32, with *kerr.Error, matches func(timestamp int64) bool) *atomic.Int32 {
+	var lookups atomic.Int32
+	c.kafka.Fake().ControlKey(kmsg.ListOffsets.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.kafka.Fake().KeepControl()
+		request := r.(*kmsg.ListOffsetsRequest)
+		if !matches(request.Topics[0].Partitions[0].Timestamp) || lookups.Add(1) > n {
+			return nil, nil, false
+		}
+		response := request.ResponseKind().(*kmsg.ListOffsetsResponse)
+		for _, topic := range request.Topics {
+			failed := kmsg.ListOffsetsResponseTopic{Topic: topic.Topic}
+			for _, p := range topic.Partitions {
+				failed.Partitions = append(failed.Partitions,
+					kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: with.Code})
+			}
+			response.Topics = append(response.Topics, failed)
+		}
+		return response, nil, true
+	})
+	return &lookups
 }
 
 // wantEachKeyOnce expects one record of t for each id from 0 to n-1.
@@ -139,32 +146,60 @@ func TestLostCheckpointsAreRefusedAndTheRemedyRepeatsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newScenario(t)
-			c.set(yamlMap{"batch": yamlMap{"max-records": 100}})
-			c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
-			c.catchUp()
-			c.pg.Exec(fmt.Sprintf("INSERT INTO t SELECT generate_series(0, %d)", rows-1))
-			var survivor *kgo.Record
-			for at := c.checkpoint().Position; c.checkpoint().Position.CommitLSN == at.CommitLSN; {
-				for _, r := range c.kafka.Committed(t, "_walrelay."+c.name) {
-					if string(r.Key) == checkpoint.KeyPosition {
-						survivor = &kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Timestamp: r.Timestamp}
-					}
-				}
-				c.waitSlotReleased()
-				c.commandWith([]string{killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, 1)}, "run")
-			}
-			c.kafka.WaitCommitted(t, c.name+".public.t", min(rows, 100))
-			// Kafka cannot be made to lose records, but the copy hides the checkpoint after it.
-			if err := c.kafka.Client(t).ProduceSync(t.Context(), survivor).FirstErr(); err != nil {
-				t.Fatal(err)
-			}
-			said := c.startRefused("Kafka has lost the newest checkpoints")
-			c.waitSlotReleased()
-			c.mustSet("--lsn", regexp.MustCompile(`--lsn (\S+)`).FindStringSubmatch(said)[1])
-			c.start()
-			c.wantEachKeyOnce(rows)
+			c.loseCheckpoint(rows)
+			c.wantLossRefused(rows)
 		})
 	}
+}
+
+// Checkpoints are lost when brokers fail, so that is also when a topic's leader cannot answer yet.
+func TestLostCheckpointsAreFoundAlthoughTheFirstSearchFails(t *testing.T) {
+	t.Parallel()
+	if harness.KafkaIsReal() {
+		t.Skip("only kfake can fail single lookups")
+	}
+	c := newScenario(t)
+	since := c.loseCheckpoint(5).UnixMilli() + 1
+	lookups := c.failLookups(1, kerr.OffsetNotAvailable, func(timestamp int64) bool { return timestamp == since })
+	c.wantLossRefused(5)
+	if n := lookups.Load(); n < 2 {
+		t.Errorf("%d searches, want one that fails and another", n)
+	}
+}
+
+// loseCheckpoint delivers rows of a new table t, and hides their checkpoint. It returns the time of the one before.
+func (c *scenario) loseCheckpoint(rows int) time.Time {
+	c.t.Helper()
+	c.set(yamlMap{"batch": yamlMap{"max-records": 100}})
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
+	c.catchUp()
+	c.pg.Exec(fmt.Sprintf("INSERT INTO t SELECT generate_series(0, %d)", rows-1))
+	var survivor *kgo.Record
+	for at := c.checkpoint().Position; c.checkpoint().Position.CommitLSN == at.CommitLSN; {
+		for _, r := range c.kafka.Committed(c.t, "_walrelay."+c.name) {
+			if string(r.Key) == checkpoint.KeyPosition {
+				survivor = &kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Timestamp: r.Timestamp}
+			}
+		}
+		c.waitSlotReleased()
+		c.commandWith([]string{killpoint.Env + "=" + killpoint.Spec(killpoint.Committed, 1)}, "run")
+	}
+	c.kafka.WaitCommitted(c.t, c.name+".public.t", min(rows, 100))
+	// Kafka cannot be made to lose records, but the copy hides the checkpoint after it.
+	if err := c.kafka.Client(c.t).ProduceSync(c.t.Context(), survivor).FirstErr(); err != nil {
+		c.t.Fatal(err)
+	}
+	return survivor.Timestamp
+}
+
+// wantLossRefused expects the refusal after loseCheckpoint, and that its remedy repeats no row.
+func (c *scenario) wantLossRefused(rows int) {
+	c.t.Helper()
+	said := c.startRefused("Kafka has lost the newest checkpoints")
+	c.waitSlotReleased()
+	c.mustSet("--lsn", regexp.MustCompile(`--lsn (\S+)`).FindStringSubmatch(said)[1])
+	c.start()
+	c.wantEachKeyOnce(rows)
 }
 
 // The captured tables are quiet while others write, so no delivered transaction shows the restore.
