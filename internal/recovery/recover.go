@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -159,8 +160,12 @@ func (p *Plan) takeLease(ctx context.Context) error {
 			Risk: "resuming at the checkpoint would send changes twice",
 		}, "see "+problem.RunbookURL+"kafka-has-lost-checkpoints")
 	case err != nil && s.decision.Cause == Ahead:
+		step := "see that every partition of the connector's topics has a leader"
+		if kafka.TopicDenied(err) {
+			step = "grant the ACLs of " + problem.Run("walrelay check -c FILE --fix=kafka")
+		}
 		return advise.With(&checkpoint.Refusal{What: "cannot check whether Kafka has lost checkpoints", Err: err},
-			"grant the ACLs of "+problem.Run("walrelay check -c FILE --fix=kafka"), "then repeat the command")
+			step, "then repeat the command")
 	case err != nil: // as at a start, the right to read the topics is optional
 		s.o.Logger.Warn().Err(err).Msg("cannot check whether Kafka has lost checkpoints")
 	}
