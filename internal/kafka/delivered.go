@@ -109,12 +109,16 @@ func (p *Producer) FindLost(ctx context.Context, s *Store, at checkpoint.Positio
 		}
 		return last.Topic != "" || n < lostRecords
 	}
-	for {
+	const waiting = "cannot check yet whether Kafka has lost checkpoints"
+	for repeated := false; ; repeated = true {
 		err = readSince(ctx, s.cl, topics, s.loaded.Timestamp.Add(time.Millisecond), examine)
-		if !transient(err) || time.Until(deadline) < 2*censusPause {
+		if err == nil || TopicDenied(err) || ctx.Err() != nil || time.Until(deadline) < 2*censusPause {
 			return last, err
 		}
-		p.leftovers.reportCause("cannot check yet whether Kafka has lost checkpoints: " + err.Error())
+		if !repeated {
+			p.o.Logger.Warn().Err(err).Stringer("limit", patience).Msg(waiting + "; trying again")
+		}
+		p.leftovers.reportCause(waiting + ": " + err.Error())
 		if connect.Sleep(ctx, censusPause) != nil {
 			return last, err
 		}
@@ -156,14 +160,22 @@ func (s *Store) Moved(ctx context.Context) (bool, error) {
 
 var errEnough = errors.New("enough records are read")
 
+// graver returns the first of two errors, either of which may be nil. A denial gives way, because callers excuse it.
+func graver(first, next error) error {
+	if next != nil && (first == nil || TopicDenied(first) && !TopicDenied(next)) {
+		return next
+	}
+	return first
+}
+
 // readSince passes each partition's committed records to fn, from the first that was written at since or later, until
-// fn returns false. n counts a partition's records. Missing topics are skipped. It returns the first error, at the end.
+// fn returns false. n counts a partition's records. Missing topics are skipped. It returns an error only at the end.
 func readSince(
 	ctx context.Context, cl *kgo.Client, topics []string, since time.Time, fn func(r *kgo.Record, n int) (more bool),
 ) error {
 	all, first := listPartitions(ctx, cl, topics)
 	starts, err := listOffsets(ctx, cl, all, since.UnixMilli(), readCommitted)
-	first = cmp.Or(first, err)
+	first = graver(first, err)
 	var written []topicPartition
 	for tp, offset := range starts {
 		if offset >= 0 {
@@ -171,7 +183,7 @@ func readSince(
 		}
 	}
 	ends, err := listOffsets(ctx, cl, written, latest, readCommitted)
-	first = cmp.Or(first, err)
+	first = graver(first, err)
 	for tp, end := range ends {
 		if end-starts[tp] < 2 { // only a transaction marker, as after the last delivery
 			continue
@@ -187,7 +199,7 @@ func readSince(
 				return nil
 			})
 		if !errors.Is(err, errEnough) {
-			first = cmp.Or(first, err)
+			first = graver(first, err)
 		}
 	}
 	return first
@@ -210,7 +222,7 @@ func listPartitions(ctx context.Context, cl *kgo.Client, topics []string) (all [
 	for _, t := range resp.Topics {
 		err := kerr.ErrorForCode(t.ErrorCode)
 		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.InvalidTopicException) {
-			first = cmp.Or(first, fmt.Errorf("describe topic %s: %w", *t.Topic, err))
+			first = graver(first, fmt.Errorf("describe topic %s: %w", *t.Topic, err))
 		}
 		for _, p := range t.Partitions {
 			all = append(all, topicPartition{*t.Topic, p.Partition})
@@ -240,13 +252,13 @@ func listOffsets(
 	offsets = map[topicPartition]int64{}
 	for _, shard := range cl.RequestSharded(ctx, req) {
 		if shard.Err != nil {
-			first = cmp.Or(first, fmt.Errorf("list offsets: %w", shard.Err))
+			first = graver(first, fmt.Errorf("list offsets: %w", shard.Err))
 			continue
 		}
 		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-					first = cmp.Or(first, fmt.Errorf("list offsets of topic %s: %w", t.Topic, err))
+					first = graver(first, fmt.Errorf("list offsets of topic %s: %w", t.Topic, err))
 					continue
 				}
 				offsets[topicPartition{t.Topic, p.Partition}] = p.Offset

@@ -1,11 +1,15 @@
 package kafka
 
 import (
+	"errors"
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -78,4 +82,24 @@ func TestTheSearchForLostCheckpointsIsPatientOnlyAfterAnElection(t *testing.T) {
 	want("the checkpoint topic has a new leader", electedTimeout)
 	s.deliverToAll("2")
 	want("that leader has written a checkpoint", lostTimeout)
+}
+
+// Callers excuse a denial, so it must not stand for the failure of another topic.
+func TestADeniedTopicDoesNotHideAnotherFailure(t *testing.T) {
+	s := newLossShop(t)
+	codes := map[string]int16{s.topic("a"): kerr.TopicAuthorizationFailed.Code, s.topic("b"): kerr.UnknownServerError.Code}
+	s.fake.ControlKey(kmsg.ListOffsets.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		s.fake.KeepControl()
+		response := r.ResponseKind().(*kmsg.ListOffsetsResponse)
+		for _, topic := range slices.Sorted(maps.Keys(codes)) {
+			response.Topics = append(response.Topics, kmsg.ListOffsetsResponseTopic{
+				Topic: topic, Partitions: []kmsg.ListOffsetsResponseTopicPartition{{ErrorCode: codes[topic]}},
+			})
+		}
+		return response, nil, true
+	})
+	err := ReadCommits(s.context(), s.admin, keys(codes), time.Unix(1, 0), s.pos.LSN, func(checkpoint.LSN) {})
+	if !errors.Is(err, kerr.UnknownServerError) {
+		t.Errorf("got %v, want the failure of the second topic", err)
+	}
 }

@@ -89,7 +89,7 @@ func TestARestoreIsComparedAgainIfKafkaFailsMeanwhile(t *testing.T) {
 	c.whileServerIsDown(restoreData)
 
 	// A comparison looks up a time twice: in the checkpoint topic, and in the others.
-	lookups := c.failLookups(2, kerr.UnknownServerError, func(timestamp int64) bool { return timestamp >= 0 })
+	lookups := c.failLookups(2, func(timestamp int64) bool { return timestamp >= 0 })
 	c.runRemedy(c.startRefused("behind the checkpoint"), 0)
 	if n := lookups.Load(); n < 2 {
 		t.Fatalf("only %d lookups have failed", n)
@@ -100,7 +100,7 @@ func TestARestoreIsComparedAgainIfKafkaFailsMeanwhile(t *testing.T) {
 }
 
 // failLookups makes kfake fail the first n lookups of offsets whose timestamp matches. It counts all that match.
-func (c *scenario) failLookups(n int32, with *kerr.Error, matches func(timestamp int64) bool) *atomic.Int32 {
+func (c *scenario) failLookups(n int32, matches func(timestamp int64) bool) *atomic.Int32 {
 	var lookups atomic.Int32
 	c.kafka.Fake().ControlKey(kmsg.ListOffsets.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		c.kafka.Fake().KeepControl()
@@ -113,7 +113,7 @@ func (c *scenario) failLookups(n int32, with *kerr.Error, matches func(timestamp
 			failed := kmsg.ListOffsetsResponseTopic{Topic: topic.Topic}
 			for _, p := range topic.Partitions {
 				failed.Partitions = append(failed.Partitions,
-					kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: with.Code})
+					kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: kerr.UnknownServerError.Code})
 			}
 			response.Topics = append(response.Topics, failed)
 		}
@@ -160,7 +160,7 @@ func TestLostCheckpointsAreFoundAlthoughTheFirstSearchFails(t *testing.T) {
 	}
 	c := newScenario(t)
 	since := c.loseCheckpoint(5).UnixMilli() + 1
-	lookups := c.failLookups(1, kerr.OffsetNotAvailable, func(timestamp int64) bool { return timestamp == since })
+	lookups := c.failLookups(1, func(timestamp int64) bool { return timestamp == since })
 	c.wantLossRefused(5)
 	if n := lookups.Load(); n < 2 {
 		t.Errorf("%d searches, want one that fails and another", n)
