@@ -162,7 +162,7 @@ func (c *tablePass) mayLackEvent(topic string, tuple replication.Tuple, older bo
 		if l, err = c.paced.loss(c.audit.ctx, topic, c.audit.outbox.since); err != nil {
 			return false, err
 		}
-		began, err := recreatedAt(c.audit.ctx, c, topic)
+		began, err := completeFrom(c.audit.ctx, c, topic)
 		if err != nil {
 			return false, err
 		}

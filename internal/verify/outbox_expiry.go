@@ -16,7 +16,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -158,41 +157,12 @@ func (c *tablePass) retainedBy(ctx context.Context, topic string) (retained, err
 		}
 		r.compacted, r.keeps = strings.Contains(config["cleanup.policy"], "compact"), KeptFor(config)
 	}
-	began, err := recreatedAt(ctx, c, topic)
-	if began.After(r.oldest) { // the earlier events are gone with the former topic
+	began, err := completeFrom(ctx, c, topic)
+	if began.After(r.oldest) { // the earlier events went to a former topic
 		r.cut, r.oldest, r.keeps = true, began, 0
 	}
 	x.topics[topic] = r
 	return r, err
-}
-
-// recreatedAt returns the time from which an event topic has its records, if it was deleted since the first event.
-// Otherwise it returns the zero time.
-func recreatedAt(ctx context.Context, c *tablePass, topic string) (began time.Time, _ error) {
-	cp, err := c.checkpoint(ctx)
-	if err != nil {
-		return began, err
-	}
-	state, err := gapstate.Of(cp)
-	if err != nil || state.Topics[topic] == "" {
-		return began, err
-	}
-	ids, err := c.TopicIDs(ctx, []string{topic})
-	if err != nil || !state.Recreated(topic, ids[topic]) {
-		return began, err
-	}
-	starts, ends, err := c.Topics.List(ctx, topic)
-	began = time.Now()
-	for partition, end := range ends[topic] {
-		first, err := c.firstTime(ctx, topic, starts[topic], fold.Offsets{partition: end})
-		if err != nil {
-			return began, err
-		}
-		if first.Before(began) {
-			began = first
-		}
-	}
-	return began, err
 }
 
 var errFirstRecord = errors.New("the first record was read")
@@ -233,7 +203,7 @@ func (x *eventExpiry) hasJudged() bool {
 // explainExpirable records that an outbox without differences was compared only in part.
 func (t *TableReport) explainExpirable() {
 	if t.expirable > 0 && t.Differences() == 0 {
-		t.Incomplete = "retention may have removed the events of some rows"
+		t.Incomplete = "retention may have removed the events of some rows, or a former topic may have them"
 		t.Remedy = "delete rows before their events expire, with after: delete or walrelay outbox clean"
 	}
 }

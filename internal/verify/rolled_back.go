@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -78,8 +79,11 @@ func (e *events) readRollbacks(ctx context.Context, c *tablePass) error {
 // eventTopics returns the topics that the connector has used for neither a table nor records of its own.
 func eventTopics(cp checkpoint.Checkpoint, o router.Options) []string {
 	topics := maps.Clone(cp.Partitions)
-	for _, m := range cp.Members {
+	for table, m := range cp.Members {
 		delete(topics, m.Topic.Name)
+		if schema, name, _ := strings.Cut(table, "."); m.Topic.Name == "" && !m.Outbox { // it is not captured any more
+			delete(topics, o.TableTopic(schema, name))
+		}
 	}
 	for _, topic := range append(o.Notices.Topics(), o.DeadLetterTopic, o.MessageTopic) {
 		delete(topics, topic)
