@@ -28,6 +28,7 @@ func NoteStart(
 		state.BeganEmpty = first.Empty
 	}
 	state.ServerStart = serverStart
+	state.UseRoutes(cp, o, time.Now())
 	state.UseEntries(o, time.Now(), len(cp.Partitions) == 0)
 	return state.Bind(cp.Bindings), nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -163,6 +164,38 @@ func (c *tablePass) retainedBy(ctx context.Context, topic string) (retained, err
 	}
 	x.topics[topic] = r
 	return r, err
+}
+
+// completeFrom returns the time before which the event of a row may have gone to a former topic: one that earlier
+// settings chose, or one of this name that was deleted. It is zero if there is no such topic.
+func completeFrom(ctx context.Context, c *tablePass, topic string) (began time.Time, _ error) {
+	cp, err := c.checkpoint(ctx)
+	if err != nil {
+		return began, err
+	}
+	state, err := gapstate.Of(cp)
+	if err != nil || state.Topics[topic] == "" {
+		return state.Rerouted, err
+	}
+	ids, err := c.TopicIDs(ctx, []string{topic})
+	if err != nil || !state.Recreated(topic, ids[topic]) {
+		return state.Rerouted, err
+	}
+	starts, ends, err := c.Topics.List(ctx, topic)
+	began = time.Now()
+	for partition, end := range ends[topic] {
+		first, err := c.firstTime(ctx, topic, starts[topic], fold.Offsets{partition: end})
+		if err != nil {
+			return began, err
+		}
+		if first.Before(began) {
+			began = first
+		}
+	}
+	if state.Rerouted.After(began) {
+		began = state.Rerouted
+	}
+	return began, err
 }
 
 var errFirstRecord = errors.New("the first record was read")

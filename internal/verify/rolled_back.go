@@ -4,16 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 )
 
 // rollbacks is the evidence that an event without a row was rolled back, and not deleted. The zero value has none.
@@ -69,26 +67,11 @@ func (e *events) readRollbacks(ctx context.Context, c *tablePass) error {
 		return fmt.Errorf("read the table's statistics: %w", err)
 	}
 	if r.inserts > 0 { // no row may be left that leads to the topic of such an event
-		for _, topic := range eventTopics(cp, c.o.Router) {
+		for _, topic := range gapstate.EventTopics(cp, c.o.Router) {
 			c.eventTopics[topic] = true
 		}
 	}
 	return nil
-}
-
-// eventTopics returns the topics that the connector has used for neither a table nor records of its own.
-func eventTopics(cp checkpoint.Checkpoint, o router.Options) []string {
-	topics := maps.Clone(cp.Partitions)
-	for table, m := range cp.Members {
-		delete(topics, m.Topic.Name)
-		if schema, name, _ := strings.Cut(table, "."); m.Topic.Name == "" && !m.Outbox { // it is not captured any more
-			delete(topics, o.TableTopic(schema, name))
-		}
-	}
-	for _, topic := range append(o.Notices.Topics(), o.DeadLetterTopic, o.MessageTopic) {
-		delete(topics, topic)
-	}
-	return slices.Collect(maps.Keys(topics))
 }
 
 // observe must see each event before suspects is called.

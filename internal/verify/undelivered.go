@@ -132,8 +132,8 @@ func (t *TableReport) addUndelivered(open, settled int64, stored undelivered.Ent
 		note("%d rows have no event, but their dead letters were sent or dismissed", t.deadLetters)
 	}
 	if t.expirable > 0 {
-		note("%d rows have no event, but may be older than the topic's oldest record; --repair does not send them, "+
-			"because consumers may have had them", t.expirable)
+		note("%d rows have no event, but may be older than the topic's oldest record, or in a former topic; "+
+			"--repair does not send them, because consumers may have had them", t.expirable)
 	}
 	t.explainExpirable()
 }

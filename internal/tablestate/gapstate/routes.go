@@ -1,0 +1,74 @@
+package gapstate
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/router"
+)
+
+// UseRoutes records how the outboxes choose their topics. Call it before UseEntries.
+func (s *State) UseRoutes(cp checkpoint.Checkpoint, o router.Options, now time.Time) {
+	routes := map[string]int{}
+	for _, entry := range o.Outbox {
+		routes[hashRoute(entry, o.Prefix)]++
+	}
+	isOlder := s.Entries == "" // an older release has recorded no routes
+	rerouted := isOlder && !fitsTopics(o, EventTopics(cp, o))
+	for route, entries := range s.Routes {
+		rerouted = rerouted || routes[route] < entries
+	}
+	if s.Routes = routes; rerouted {
+		s.Rerouted = now
+	}
+}
+
+// hashRoute returns a hash of the settings that an entry's topics depend on.
+func hashRoute(entry router.OutboxOptions, prefix string) string {
+	start, whole := entry.TopicStart(prefix)
+	settings := []any{start}
+	if !whole {
+		settings = append(settings, strings.ReplaceAll(entry.Topic, "{prefix}", prefix), entry.Route, entry.Columns)
+	}
+	if strings.Contains(entry.Topic, "{schema") || strings.Contains(entry.Topic, "{table") {
+		settings = append(settings, entry.Schema, entry.Table)
+	}
+	text, _ := json.Marshal(settings) // they are plain values from the file
+	return fmt.Sprintf("%.8x", sha256.Sum256(text))
+}
+
+// fitsTopics reports whether the event topics look as if these outboxes had chosen them: each topic fits an entry, and
+// each entry a topic.
+func fitsTopics(o router.Options, topics []string) bool {
+	unexplained := slices.Clone(topics)
+	for _, entry := range o.Outbox {
+		start, whole := entry.TopicStart(o.Prefix)
+		fits := func(topic string) bool { return topic == start || !whole && strings.HasPrefix(topic, start) }
+		if len(topics) > 0 && !slices.ContainsFunc(topics, fits) {
+			return false
+		}
+		unexplained = slices.DeleteFunc(unexplained, fits)
+	}
+	return len(unexplained) == 0
+}
+
+// EventTopics returns the topics that the connector has used for neither a table nor records of its own.
+func EventTopics(cp checkpoint.Checkpoint, o router.Options) []string {
+	topics := maps.Clone(cp.Partitions)
+	for table, m := range cp.Members {
+		delete(topics, m.Topic.Name)
+		if schema, name, _ := strings.Cut(table, "."); m.Topic.Name == "" && !m.Outbox { // it is not captured any more
+			delete(topics, o.TableTopic(schema, name))
+		}
+	}
+	for _, topic := range append(o.Notices.Topics(), o.DeadLetterTopic, o.MessageTopic) {
+		delete(topics, topic)
+	}
+	return slices.Collect(maps.Keys(topics))
+}

@@ -1,0 +1,66 @@
+package gapstate
+
+import (
+	"testing"
+	"time"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/router"
+)
+
+func withTopics(templates ...string) router.Options {
+	o := router.Options{Prefix: "shop", DeadLetterTopic: "shop.dlq"}
+	o.TableTopic = func(schema, table string) string { return "shop." + schema + "." + table }
+	for _, template := range templates {
+		o.Outbox = append(o.Outbox, router.OutboxOptions{Schema: "public", Table: "outbox", Topic: template})
+	}
+	return o
+}
+
+func TestOnlyAChangeOfTopicsCountsAsRerouting(t *testing.T) {
+	const byType, byAggregate = "outbox.event.{event_type}", "outbox.event.{aggregate_type}"
+	otherPrefix, otherKey := withTopics("{prefix}.events"), withTopics(byType)
+	otherPrefix.Prefix, otherKey.Outbox[0].Key = "store", "{id}"
+	for name, c := range map[string]struct {
+		before, after router.Options
+		want          bool
+	}{
+		"another key":       {withTopics(byType), otherKey, false},
+		"an added outbox":   {withTopics(byType), withTopics("{prefix}.events", byType), false},
+		"the same name":     {withTopics("{prefix}.events"), withTopics("shop.events"), false},
+		"another template":  {withTopics(byType), withTopics(byAggregate), true},
+		"another prefix":    {withTopics("{prefix}.events"), otherPrefix, true},
+		"one of two alike":  {withTopics(byType, byType), withTopics(byType, "{prefix}.events"), true},
+		"to an older topic": {withTopics("a", "b"), withTopics("a", "a"), true},
+	} {
+		var s State
+		for i, o := range []router.Options{c.before, c.after, c.after} {
+			s.UseRoutes(checkpoint.Checkpoint{}, o, time.Unix(int64(i), 0))
+			s.UseEntries(o, time.Unix(int64(i), 0), i == 0)
+		}
+		if s.Rerouted.IsZero() == c.want || c.want && s.Rerouted.Unix() != 1 {
+			t.Errorf("%s: rerouted at %s, want %t", name, s.Rerouted, c.want)
+		}
+	}
+}
+
+func TestTheTopicsShowWhetherAnOlderReleaseHadOtherRoutes(t *testing.T) {
+	cp := checkpoint.Checkpoint{
+		Partitions: map[string]int32{"outbox.event.paid": 1, "shop.dlq": 1, "shop.public.dropped": 1},
+		Members:    map[string]checkpoint.Member{"public.dropped": {}, "public.outbox": {Outbox: true}},
+	}
+	for _, c := range []struct {
+		templates []string
+		want      bool
+	}{
+		{[]string{"outbox.event.{event_type}"}, false},
+		{[]string{""}, false},
+		{[]string{"{prefix}.events"}, true},
+		{[]string{"{prefix}.events", "outbox.event.{aggregate_type}"}, true},
+	} {
+		var s State
+		if s.UseRoutes(cp, withTopics(c.templates...), time.Now()); s.Rerouted.IsZero() == c.want {
+			t.Errorf("%q: rerouted at %s, want %t", c.templates, s.Rerouted, c.want)
+		}
+	}
+}
