@@ -15,29 +15,30 @@ import (
 
 // UseRoutes records how the outboxes choose their topics. Call it before UseEntries.
 func (s *State) UseRoutes(cp checkpoint.Checkpoint, o router.Options, now time.Time) {
-	routes := map[string]int{}
+	var routes []string
 	for _, entry := range o.Outbox {
-		routes[hashRoute(entry, o.Prefix)]++
+		routes = append(routes, hashRoute(entry, o.Prefix))
 	}
 	isOlder := s.Entries == "" // an older release has recorded no routes
-	rerouted := isOlder && !fitsTopics(o, EventTopics(cp, o))
-	for route, entries := range s.Routes {
-		rerouted = rerouted || routes[route] < entries
-	}
-	if s.Routes = routes; rerouted {
+	isGone := func(route string) bool { return !slices.Contains(routes, route) }
+	if slices.ContainsFunc(s.Routes, isGone) || isOlder && len(routes) > 0 && !fitsTopics(o, EventTopics(cp, o)) {
 		s.Rerouted = now
 	}
+	s.Routes = routes
 }
 
-// hashRoute returns a hash of the settings that an entry's topics depend on.
+// hashRoute returns a hash of an entry's name, and of the settings that its topics depend on.
 func hashRoute(entry router.OutboxOptions, prefix string) string {
 	start, whole := entry.TopicStart(prefix)
-	settings := []any{start}
+	settings := []any{entry.Schema, entry.Table, entry.Prefix, start}
 	if !whole {
-		settings = append(settings, strings.ReplaceAll(entry.Topic, "{prefix}", prefix), entry.Route, entry.Columns)
-	}
-	if strings.Contains(entry.Topic, "{schema") || strings.Contains(entry.Topic, "{table") {
-		settings = append(settings, entry.Schema, entry.Table)
+		settings = append(settings, strings.ReplaceAll(entry.Topic, "{prefix}", prefix), entry.Route)
+		for _, field := range slices.Sorted(maps.Keys(entry.Columns)) {
+			// The default topic has the aggregate's type or the event's.
+			if strings.HasSuffix(field, "type") || strings.Contains(entry.Topic+entry.Route.By, field) {
+				settings = append(settings, field, entry.Columns[field])
+			}
+		}
 	}
 	text, _ := json.Marshal(settings) // they are plain values from the file
 	return fmt.Sprintf("%.8x", sha256.Sum256(text))

@@ -1,6 +1,7 @@
 package gapstate
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -11,8 +12,8 @@ import (
 func withTopics(templates ...string) router.Options {
 	o := router.Options{Prefix: "shop", DeadLetterTopic: "shop.dlq"}
 	o.TableTopic = func(schema, table string) string { return "shop." + schema + "." + table }
-	for _, template := range templates {
-		o.Outbox = append(o.Outbox, router.OutboxOptions{Schema: "public", Table: "outbox", Topic: template})
+	for i, template := range templates {
+		o.Outbox = append(o.Outbox, router.OutboxOptions{Schema: "public", Table: fmt.Sprint("outbox", i), Topic: template})
 	}
 	return o
 }
@@ -21,17 +22,25 @@ func TestOnlyAChangeOfTopicsCountsAsRerouting(t *testing.T) {
 	const byType, byAggregate = "outbox.event.{event_type}", "outbox.event.{aggregate_type}"
 	otherPrefix, otherKey := withTopics("{prefix}.events"), withTopics(byType)
 	otherPrefix.Prefix, otherKey.Outbox[0].Key = "store", "{id}"
+	withColumn := func(field string) router.Options {
+		o := withTopics(byType)
+		o.Outbox[0].Columns = map[string]string{field: "other"}
+		return o
+	}
 	for name, c := range map[string]struct {
 		before, after router.Options
 		want          bool
 	}{
-		"another key":       {withTopics(byType), otherKey, false},
-		"an added outbox":   {withTopics(byType), withTopics("{prefix}.events", byType), false},
-		"the same name":     {withTopics("{prefix}.events"), withTopics("shop.events"), false},
-		"another template":  {withTopics(byType), withTopics(byAggregate), true},
-		"another prefix":    {withTopics("{prefix}.events"), otherPrefix, true},
-		"one of two alike":  {withTopics(byType, byType), withTopics(byType, "{prefix}.events"), true},
-		"to an older topic": {withTopics("a", "b"), withTopics("a", "a"), true},
+		"another key":        {withTopics(byType), otherKey, false},
+		"an added outbox":    {withTopics(byType), withTopics(byType, "{prefix}.events"), false},
+		"a route taken over": {withTopics(byType), withTopics("{prefix}.events", byType), true},
+		"another payload":    {withTopics(byType), withColumn("payload"), false},
+		"another type":       {withTopics(byType), withColumn("type"), true},
+		"the same name":      {withTopics("{prefix}.events"), withTopics("shop.events"), false},
+		"another template":   {withTopics(byType), withTopics(byAggregate), true},
+		"another prefix":     {withTopics("{prefix}.events"), otherPrefix, true},
+		"one of two alike":   {withTopics(byType, byType), withTopics(byType, "{prefix}.events"), true},
+		"to an older topic":  {withTopics("a", "b"), withTopics("a", "a"), true},
 	} {
 		var s State
 		for i, o := range []router.Options{c.before, c.after, c.after} {
@@ -55,6 +64,7 @@ func TestTheTopicsShowWhetherAnOlderReleaseHadOtherRoutes(t *testing.T) {
 	}{
 		{[]string{"outbox.event.{event_type}"}, false},
 		{[]string{""}, false},
+		{nil, false},
 		{[]string{"{prefix}.events"}, true},
 		{[]string{"{prefix}.events", "outbox.event.{aggregate_type}"}, true},
 	} {

@@ -25,10 +25,10 @@ type State struct {
 	// another event, or none. That time is zero if they have been the same since the first start.
 	Entries      string    `json:"entries,omitempty"`
 	EntriesSince time.Time `json:"entries_since,omitzero"`
-	// Routes counts the outbox entries by a hash of how they choose topics. The event of a row from before Rerouted may
-	// be in another topic than the current settings choose.
-	Routes   map[string]int `json:"routes,omitempty"`
-	Rerouted time.Time      `json:"rerouted,omitzero"`
+	// Routes has a hash of each outbox entry's name and way of choosing topics. The event of a row from before Rerouted
+	// may be in another topic than the current settings choose.
+	Routes   []string  `json:"routes,omitempty"`
+	Rerouted time.Time `json:"rerouted,omitzero"`
 	// BeganEmpty has the OIDs of the outboxes that had no rows at the first start, so that none was skipped.
 	BeganEmpty []uint32 `json:"began_empty,omitempty"`
 	// Transient lists the outboxes with after: delete whose last rows were gone before the connector could delete them.
