@@ -64,13 +64,14 @@ func TestRowsWhoseRecordsHaveExpiredAreSentOnlyWithApproval(t *testing.T) {
 
 func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.T) {
 	t.Parallel()
-	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial", "reread-limit": 100, "max-rate": 1}})
+	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial", "reread-limit": 1, "max-rate": 1}})
 	c.disableAudit()
 	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}})
-	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, n int) WITH (autovacuum_enabled = off); INSERT INTO t VALUES (1, 0)")
+	// The table is above the limit from the start, because a poll may pair the rewrite with the estimate before it.
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)")
 	c.start().WaitLog(snapshotTimeout, exactMessage(logmsg.TableRead))
-	c.pg.Exec("DO $$ BEGIN FOR i IN 1..600 LOOP UPDATE t SET n = i; END LOOP; END $$")
-	c.pg.Exec("ALTER TABLE t ALTER n TYPE bigint; UPDATE pg_class SET reltuples = 101 WHERE oid = 't'::regclass")
+	c.pg.Exec("DO $$ BEGIN FOR i IN 1..600 LOOP UPDATE t SET n = i WHERE id = 1; END LOOP; END $$")
+	c.pg.Exec("ALTER TABLE t ALTER n TYPE bigint")
 	control := func(flag string, once func(checkpoint.Member) bool) {
 		t.Helper()
 		harness.WaitFor(t, "the state for "+flag, snapshotTimeout, func() (bool, error) {
