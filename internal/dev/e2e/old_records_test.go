@@ -62,7 +62,8 @@ func TestOldRecordsAreRepaired(t *testing.T) {
 	t.Parallel()
 	c := newOldRecords(t, threeRows+`CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
 		CREATE TABLE p1 PARTITION OF p DEFAULT; INSERT INTO p VALUES (1);`+keylessLinks)
-	c.pg.Exec("ANALYZE t") // or the forecast counts by the statistics, which a session may report 10 s late
+	// Without ANALYZE, the forecast counts rows by the statistics, which a session may report 10 s late.
+	c.pg.Exec("ANALYZE t")
 	c.set(yamlMap{"defaults": 2, "topics": yamlMap{"schema-changes": "{prefix}.ddl"}})
 	c.catchUp()
 	c.pg.Exec("ALTER TABLE t ADD n int, DROP v")
