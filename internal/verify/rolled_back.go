@@ -2,15 +2,13 @@ package verify
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 )
 
@@ -30,11 +28,12 @@ type rollbacks struct {
 }
 
 // rollbacksSQL returns no row for a partitioned table, which can lose rows with a partition.
-// A crash resets the statistics of the background writer too. A standby counts nothing until it is promoted.
+// A crash resets the statistics of the background writer too. A standby counts nothing until it is promoted, so
+// $3 is the last commit that the server has replayed.
 const rollbacksSQL = `
 SELECT s.n_tup_ins - s.n_live_tup,
        greatest(pg_catalog.pg_stat_get_db_stat_reset_time(d.oid), pg_catalog.pg_stat_get_bgwriter_stat_reset_time(),
-         pg_catalog.pg_last_xact_replay_timestamp(), CASE WHEN $2 THEN pg_catalog.pg_postmaster_start_time() END, 'epoch')
+         $3::timestamptz, CASE WHEN $2 THEN pg_catalog.pg_postmaster_start_time() END, 'epoch')
   FROM pg_catalog.pg_stat_all_tables s JOIN pg_catalog.pg_class c ON c.oid = s.relid, pg_catalog.pg_database d
  WHERE c.oid = $1 AND c.relkind = 'r' AND c.relfilenode = c.oid AND s.n_tup_del = 0
    AND d.datname = pg_catalog.current_database()`
@@ -61,9 +60,16 @@ func (e *events) readRollbacks(ctx context.Context, c *tablePass) error {
 		}
 	}
 	r, promoted := &e.rollbacks, cp.Source.Timeline > 1
+	replay, err := pgsession.ReadReplay(ctx, c.conn)
+	if err != nil {
+		return err
+	}
+	if promoted && !replay.Known {
+		return nil // nothing shows when the statistics began
+	}
 	r.below = c.before.lsn
-	err = c.conn.QueryRow(ctx, rollbacksSQL, c.table.OID, promoted).Scan(&r.inserts, &r.since)
-	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+	args := []any{c.table.OID, promoted || !replay.Known, replay.Commit}
+	if _, err := pgsession.Optional(ctx, c.conn, rollbacksSQL, args, &r.inserts, &r.since); err != nil {
 		return fmt.Errorf("read the table's statistics: %w", err)
 	}
 	if r.inserts > 0 { // no row may be left that leads to the topic of such an event

@@ -1,5 +1,8 @@
 package catalogsql
 
+// IsAurora is a condition that holds on Amazon Aurora.
+const IsAurora = `(pg_catalog.to_regproc('aurora_version') IS NOT NULL)`
+
 // WALEnd is an expression for the end of a primary's WAL, which is after every commit that a query sees.
 //
 // That is the insert position, because an asynchronous commit is visible before it is written. But Aurora is reported to
