@@ -72,7 +72,6 @@ func (c *scenario) startWithAnchor() checkpoint.LSN {
 	c.t.Helper()
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	lsn := c.anchorLSN()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.waitDelivered()
@@ -252,7 +251,6 @@ func TestReplayReachesTheAnchorCreationTime(t *testing.T) {
 	c := newScenario(t)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	made := c.clock()
 	store := c.store()
 	harness.WaitFor(t, "a checkpoint with the anchor's time", longTimeout, func() (bool, error) {
@@ -297,7 +295,6 @@ func TestResumeRequiresTheOriginalArguments(t *testing.T) {
 	c.set(yamlMap{"batch": yamlMap{"max-records": 10}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	from := c.walEnd().String()
 	for i := range 10 {
 		c.pg.Exec("INSERT INTO t SELECT g FROM generate_series($1::int, $1::int + 9) g", 10*i)
@@ -347,7 +344,6 @@ func TestResumeIsRefusedWhenTheAnchorHasPassed(t *testing.T) {
 	c.set(yamlMap{"batch": yamlMap{"max-records": 10}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	from := c.walEnd().String()
 	c.pg.Exec("INSERT INTO t SELECT generate_series(1, 100)")
 	c.waitDelivered()

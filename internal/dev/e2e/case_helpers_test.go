@@ -63,7 +63,7 @@ func mergeYAML(into, overlay yamlMap) {
 	}
 }
 
-// start runs an instance and waits until it streams.
+// start runs an instance and waits until it is settled.
 func (c *scenario) start() *harness.Proc {
 	c.t.Helper()
 	c.launch()
@@ -71,15 +71,21 @@ func (c *scenario) start() *harness.Proc {
 	return c.proc
 }
 
-func (c *scenario) waitStreaming() {
+// startUnsettled is start for a test of the first moments. It waits only until the instance streams.
+func (c *scenario) startUnsettled(why string) *harness.Proc {
 	c.t.Helper()
-	// A busy broker may write the transaction marker of a killed instance late, up to the transaction timeout of a
-	// minute.
-	c.proc.WaitLog(3*harness.DefaultTimeout, harness.Field("message", "streaming"))
-	c.waitFirstRead(c.proc)
+	c.t.Logf("the connector is not settled, because %s", why)
+	c.waitBegun(c.launch())
+	return c.proc
 }
 
-// launch starts an instance. env are variables in the form NAME=value.
+// waitStreaming waits until the last instance streams and is settled.
+func (c *scenario) waitStreaming() {
+	c.t.Helper()
+	c.waitSettled(c.proc)
+}
+
+// launch starts an instance and waits for nothing. env are variables in the form NAME=value.
 func (c *scenario) launch(env ...string) *harness.Proc {
 	c.t.Helper()
 	c.proc = c.startInstance(env)

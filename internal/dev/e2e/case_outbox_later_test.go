@@ -77,7 +77,7 @@ func TestATableGetsItsOutboxEntryLater(t *testing.T) {
 	t.Parallel()
 	beforeAnyPoll := func(c *scenario, ddl string) {
 		c.start()
-		c.waitDelivered() // the poll of the start has ended
+		c.waitDelivered()
 		releasePolls := c.holdPolls()
 		defer releasePolls()
 		release := c.holdReads()
@@ -138,7 +138,7 @@ func TestATableGetsItsOutboxEntryLater(t *testing.T) {
 			// The first session ends before its read, so the second needs the checkpoint to tell rows from events.
 			c.setAfter(yamlMap{"after": "keep"})
 			release := c.holdReads()
-			c.start()
+			c.startUnsettled(readWaitsForTxn)
 			c.insertEvents(3, 3)
 			c.waitDelivered()
 			c.proc.Kill()

@@ -30,8 +30,7 @@ func (c *scenario) captureNext() {
 	c.stop()
 	c.pg.Exec(createNext)
 	c.set(yamlMap{"source": yamlMap{"tables": []string{"public.*", "public.next"}}}).start()
-	c.proc.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.TableRead), harness.Field("table", "public.next"))
-	c.waitRead()
+	c.waitTableRead("public.next")
 }
 
 // finishAfter lets the running instance send this many events, and another one whatever is left.

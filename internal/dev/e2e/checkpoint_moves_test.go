@@ -68,7 +68,6 @@ func TestCheckpointSetRepairsAnExternallyAdvancedSlot(t *testing.T) {
 			c := newScenario(t)
 			c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 			c.start()
-			c.waitAnchor()
 			c.pg.Exec("INSERT INTO t VALUES (1)")
 			c.waitDelivered()
 			c.stop()
@@ -90,7 +89,6 @@ func TestCheckpointSetRecreatesADroppedSlot(t *testing.T) {
 	c.set(yamlMap{"batch": yamlMap{"max-records": 10}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	c.stop()
 	// Kill it in the middle of a transaction. The delivered part must not be repeated.
 	c.startWithKillAt(3)
@@ -132,7 +130,6 @@ func TestCheckpointSetKeepsThePlaceInATransaction(t *testing.T) {
 	c.set(yamlMap{"batch": yamlMap{"max-records": 10}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	c.stop()
 	c.startWithKillAt(3)
 	c.pg.Exec("INSERT INTO t SELECT generate_series(1, 50)")
@@ -272,11 +269,6 @@ func TestCheckpointSetAcceptsTheClusterOfARestoredDump(t *testing.T) {
 	}
 	c.pg.Exec("SELECT pg_copy_logical_replication_slot('walrelay_" + c.name + "', 'early')")
 	c.start()
-	// The new publication ends the first session, perhaps between creating the anchor slot and logging that.
-	harness.WaitFor(t, "the anchor slot", harness.DefaultTimeout, func() (bool, error) {
-		const exists = "SELECT count(confirmed_flush_lsn) FROM pg_replication_slots WHERE slot_name = $1"
-		return c.pg.Value(exists, "walrelay_"+c.name+"_anchor") == "1", nil
-	})
 	c.pg.Exec("INSERT INTO t VALUES (3)")
 	c.waitDelivered()
 	keys := map[string]int{}
@@ -313,7 +305,6 @@ func TestCheckpointSetGoesPastAChangeThatCannotBeDecoded(t *testing.T) {
 	c := newScenario(t, harness.Dedicated())
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, b varbit)")
 	c.start()
-	c.waitAnchor()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.waitDelivered()
 	c.pg.Exec("INSERT INTO t SELECT 2, y||y||y||y FROM (SELECT x||x||x||x y FROM (SELECT 0::bit(67200000) x OFFSET 0) s OFFSET 0) s")
@@ -350,7 +341,6 @@ func TestRunFromLSNTakesOverFromAStaleHolder(t *testing.T) {
 	c := newScenario(t)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	stale := c.start()
-	c.waitAnchor()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.waitDelivered()
 	back := c.walEnd().String()
@@ -377,7 +367,6 @@ func TestGoingBackDoesNotStallMarks(t *testing.T) {
 	c.set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "topic": c.name + ".ev", "after": "mark"}}})
 	c.pg.Exec("CREATE TABLE outbox (event_id bigint PRIMARY KEY, event_type text, aggregate_id text, payload jsonb, published_at timestamptz)")
 	c.start()
-	c.waitAnchor()
 	back := c.walEnd()
 	insert := "INSERT INTO outbox SELECT g, 'made', '7', '{}' FROM generate_series($1::int, $1::int + 9) g"
 	c.pg.Exec(insert, 1)
@@ -455,7 +444,6 @@ func TestALostSlotCanStillBeReplacedStepByStep(t *testing.T) {
 	c := newScenario(t, harness.Dedicated()).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	c.start()
-	c.waitAnchor()
 	c.kafka.WaitCommitted(t, c.name+".public.t", 1)
 	c.waitRead()
 	c.stop()

@@ -21,7 +21,6 @@ func TestHiddenColumnsOfADetachedPartition(t *testing.T) {
 	insert("parts", "1")
 	insert("parts", "101")
 	procs := []*harness.Proc{b.stream()}
-	b.waitTable(procs[0], "public.parts", allRows)
 	b.pg.Exec("ALTER TABLE parts DETACH PARTITION parts_1")
 	b.waitTable(procs[0], "public.parts_1", allRows)
 	insert("parts_1", "2")
@@ -62,7 +61,6 @@ func TestWorkingCopiesOfTablesAreNotCaptured(t *testing.T) {
 		CREATE TABLE repack.table_16560 AS SELECT * FROM users`)
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"exclude": []string{"pw"}}})
 	p := b.stream()
-	b.waitTable(p, "public.users", allRows)
 	b.pg.Exec("INSERT INTO users VALUES (1, '" + secretText + "')")
 	b.pg.Exec("INSERT INTO repack.log_16560 (pk, row) SELECT ROW(1)::repack.pk_16560, u FROM users u; INSERT INTO repack.table_16560 SELECT * FROM users")
 	log := b.deliveredLog(p)

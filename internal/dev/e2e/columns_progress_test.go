@@ -16,7 +16,7 @@ func TestAMaskInAnotherTableDoesNotRestartASnapshot(t *testing.T) {
 		CREATE PUBLICATION own FOR TABLE users, items`)
 	c.pg.Exec("INSERT INTO items SELECT generate_series(1, $1::int)", rows)
 	topic := c.name + ".public.items"
-	c.start()
+	c.startUnsettled(readIsInterrupted)
 	c.kafka.WaitCommitted(t, topic, 1)
 	c.stop()
 	if n := len(c.kafka.Committed(t, topic)); n == rows {

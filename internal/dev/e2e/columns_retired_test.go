@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -28,7 +27,6 @@ func TestRemovedEntriesStillProtectEarlierChanges(t *testing.T) {
 		"public.listed": yamlMap{"include": []string{"no", "label"}}, "public.parted": yamlMap{"exclude": []string{"pin"}},
 	})
 	first := b.stream()
-	first.WaitLog(longTimeout, exactMessage(logmsg.AnchorCreated))
 	b.waitCatalogPoll(first, "polled")
 	b.waitCaughtUp(first)
 	b.stop(first)
@@ -86,7 +84,6 @@ func TestARemovedEntryStillProtectsABackupAndATenantThatIsNotMigrated(t *testing
 		INSERT INTO t1.users VALUES (1, 'Bo', '`+secretText+`')`)
 	b.set("source.columns", yamlMap{"t*.users": yamlMap{"exclude": []string{"ssn"}}})
 	first := b.stream()
-	b.waitTable(first, "t1.users", allRows)
 	b.waitCaughtUp(first)
 	b.stop(first)
 	b.pg.Exec(`CREATE TABLE backup (LIKE t1.users INCLUDING ALL); INSERT INTO backup TABLE t1.users;

@@ -7,7 +7,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -27,7 +26,6 @@ func TestLaterSecretsStayInUntilTheFileDecides(t *testing.T) {
 	exec := func(sql string) { b.pg.Exec(strings.ReplaceAll(sql, "?", secretText)) }
 	first := b.stream()
 	warns(first, "users.iban looks like a secret, and is sent in clear")
-	first.WaitLog(longTimeout, exactMessage(logmsg.AnchorCreated))
 	b.waitCatalogPoll(first, "polled")
 	b.waitCaughtUp(first)
 	b.stop(first)

@@ -132,7 +132,6 @@ func TestHiddenColumnsFromSnapshotAndStream(t *testing.T) {
 	b.set("topics.partitions", 1)
 	b.pg.Exec("INSERT INTO users VALUES (1, " + userValues() + ", 1)")
 	p := b.stream()
-	b.waitTable(p, "public.users", allRows)
 	for _, sql := range []string{
 		"INSERT INTO users VALUES (2, " + userValues() + ", 1)",
 		"INSERT INTO users VALUES (3)",
@@ -218,7 +217,6 @@ func TestMaskedKeysStayDistinct(t *testing.T) {
 	b.set("source.columns", yamlMap{"public.people": yamlMap{"mask": yamlMap{"email": yamlMap{"hmac-sha256": "s3cr3t-salt"}}}})
 	b.set("snapshot.chunk-rows", 7) // so that the progress, with a key in it, is in the checkpoint
 	p := b.stream()
-	b.waitTable(p, "public.people", allRows)
 	for _, sql := range []string{
 		"UPDATE people SET n = 1 WHERE email LIKE '%1'",
 		"DELETE FROM people WHERE email LIKE '%2'",
@@ -269,7 +267,6 @@ func TestDeadLettersHideColumns(t *testing.T) {
 	b.set("kafka.compression", "none")
 	b.set("topics.config", map[string]string{"max.message.bytes": "4000"})
 	p := b.stream()
-	b.waitTable(p, "public.people", allRows)
 	for _, note := range []string{"'abcd " + secretText + "'", "repeat('ab', 3000) || '" + secretText + "'"} {
 		b.pg.Exec(fmt.Sprintf("INSERT INTO people VALUES ('%s' || md5(random()::text), repeat('%s', 500), %s, repeat('p', 6000))", secretText, secretText, note))
 	}
@@ -435,7 +432,6 @@ func TestHiddenColumnsOfATableWithoutAKey(t *testing.T) {
 			row := "INSERT INTO log VALUES ('" + secretText + "', 'ab" + secretText + "')"
 			b.pg.Exec(row)
 			p := b.stream()
-			b.waitTable(p, "public.log", allRows)
 			b.pg.Exec(row)
 			b.waitCaughtUp(p)
 			records := b.kafka.WaitCommitted(t, b.topic("log"), 2)

@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"maps"
-	"slices"
 	"strings"
 	"testing"
 
@@ -45,16 +43,11 @@ func TestHiddenColumnsThroughChangesThatNoPollSees(t *testing.T) {
 				b.pg.Exec("CREATE TABLE IF NOT EXISTS " + table + " (id int PRIMARY KEY, v text, pw text)")
 				columns["public."+table] = yamlMap{"exclude": []string{"pw"}}
 			}
-			tables := append(slices.Collect(maps.Keys(columns)), "public.brief", "public.audit")
 			columns["public.b*"] = yamlMap{"exclude": []string{"*password*"}}
 			b.set("source.columns", columns)
 			b.set("outbox", []yamlMap{{"table": "public.events"}})
 			p := b.stream()
 			procs := []*harness.Proc{p}
-			for _, table := range tables {
-				b.waitTable(p, table, allRows)
-			}
-			b.pg.WaitValue("1", "SELECT count(confirmed_flush_lsn) FROM pg_replication_slots WHERE slot_name = $1", b.slot()+"_anchor")
 			begin := b.pg.Value("SELECT pg_current_wal_insert_lsn()::text")
 			if mode == "running" {
 				b.pg.Exec(steps) // one transaction
@@ -121,7 +114,6 @@ func TestARenameBesideAnEventWithTheRowTypeCausesNoStop(t *testing.T) {
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"exclude": []string{"pw"}}})
 	b.set("outbox", []yamlMap{{"table": "public.events", "topic": b.topic("events")}})
 	p := b.stream()
-	b.waitTable(p, "public.users", allRows)
 	b.pg.Exec(`ALTER TABLE users RENAME TO people; ALTER TABLE people RENAME pw TO hash;
 		INSERT INTO events (event_type, payload) VALUES ('e', ROW(1, '` + secretText + `', 'Bo'))`)
 	b.waitCaughtUp(p)
@@ -143,7 +135,6 @@ func TestAHiddenColumnThatIsRenamedDuringAStartCausesNoStop(t *testing.T) {
 	b := newMembersFixture(t, "CREATE TABLE users (id int PRIMARY KEY, pw text)")
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"exclude": []string{"pw"}}})
 	p := b.stream()
-	b.waitTable(p, "public.users", allRows)
 	b.stop(p)
 	b.pg.Exec(`CREATE TABLE added (id int PRIMARY KEY);
 		CREATE FUNCTION rename_pw() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER AS $$

@@ -2,16 +2,18 @@ package e2e
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/pollhold"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -29,12 +31,29 @@ type testConnector struct {
 	name     string // of the connector, and the prefix of its topics
 	config   yamlMap
 	pollHold pollhold.File
+	polls    *pollWatch
+}
+
+// pollWatch is what a testConnector knows about the users of its pollHold.
+type pollWatch struct {
+	holds atomic.Int32 // calls of holdPolls that are not released
+
+	mu        sync.Mutex
+	instances []*harness.Proc
+	watched   *harness.Proc // the last instance that began without the file, so that the file shows its first poll
+}
+
+// canSee reports whether the file of holdPolls shows the first poll of an instance.
+func (w *pollWatch) canSee(p *harness.Proc) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return p == w.watched && w.holds.Load() == 0
 }
 
 // newTestConnector returns a connector with a unique name and the test's set of defaults.
 func newTestConnector(t *testing.T, pg *harness.PG, cluster *harness.Cluster) testConnector {
 	t.Helper()
-	c := testConnector{t: t, pg: pg, kafka: cluster, name: cluster.Unique()}
+	c := testConnector{t: t, pg: pg, kafka: cluster, name: cluster.Unique(), polls: &pollWatch{}}
 	c.pollHold = pollhold.File(filepath.Join(t.TempDir(), "poll-hold"))
 	c.config = yamlMap{
 		"name":     c.name,
@@ -59,32 +78,6 @@ func (c *testConnector) streamOnly(why string) {
 	mergeYAML(c.config, yamlMap{"snapshot": yamlMap{"mode": "never"}})
 }
 
-// waitFirstRead waits until a first start that streams has read its tables. A row that is written earlier may get a
-// snapshot record too. A test that sets snapshot.mode decides for itself when to wait.
-func (c *testConnector) waitFirstRead(p *harness.Proc) {
-	c.t.Helper()
-	section, _ := c.config["snapshot"].(yamlMap)
-	if section["mode"] != nil {
-		return
-	}
-	isFirstStart := func(l harness.Line) bool {
-		return strings.HasPrefix(l.Message(), "first start") || l.Message() == logmsg.SlotAdopted
-	}
-	if !slices.ContainsFunc(p.Lines(), isFirstStart) {
-		return
-	}
-	store := c.store()
-	harness.WaitFor(c.t, "the first snapshot", longTimeout, func() (bool, error) {
-		cp, found, err := store.Peek(c.t.Context())
-		planned := len(cp.Tables) > 0 || cp.SlotSnapshot == "" // the first checkpoint lists no tables yet
-		done := found && planned
-		for _, table := range cp.Tables {
-			done = done && table.State == checkpoint.TableDone
-		}
-		return done || !p.Running(), err
-	})
-}
-
 func (c *testConnector) slot() string            { return "walrelay_" + c.name }
 func (c *testConnector) checkpointTopic() string { return "_walrelay." + c.name }
 
@@ -94,13 +87,26 @@ func (c *testConnector) configFile() string {
 	return harness.WriteConfig(c.t, c.config)
 }
 
-// startInstance starts "walrelay run" with further arguments. env are variables in the form NAME=value.
+// startInstance starts "walrelay run" with further arguments, and waits for nothing. env are variables in the form
+// NAME=value.
 func (c *testConnector) startInstance(env []string, args ...string) *harness.Proc {
 	c.t.Helper()
 	file := c.configFile()
 	run := []string{pollhold.Env + "=" + string(c.pollHold), harness.Binary(c.t), "run", "-c", file}
+	c.polls.mu.Lock()
+	defer c.polls.mu.Unlock()
+	isUnused := c.polls.holds.Load() == 0 && !slices.ContainsFunc(c.polls.instances, (*harness.Proc).Running)
+	if isUnused {
+		if err := os.RemoveAll(string(c.pollHold)); err != nil {
+			c.t.Fatal(err)
+		}
+	}
 	p := harness.StartProgram(c.t, "env", nil, slices.Concat(env, run, args)...)
 	p.ConfigFile = file
+	c.polls.instances = append(c.polls.instances, p)
+	if isUnused {
+		c.polls.watched = p
+	}
 	return p
 }
 
@@ -143,10 +149,15 @@ func (c *testConnector) expectExit(p *harness.Proc, want int, texts ...string) {
 // is called.
 func (c *testConnector) holdPolls() (release func()) {
 	c.t.Helper()
-	release, err := c.pollHold.Hold()
+	unlock, err := c.pollHold.Hold()
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	c.polls.holds.Add(1)
+	release = sync.OnceFunc(func() {
+		unlock()
+		c.polls.holds.Add(-1)
+	})
 	c.t.Cleanup(release)
 	return release
 }

@@ -28,10 +28,6 @@ func (c *scenario) catchUpWithAnchor() {
 	c.t.Helper()
 	c.catchUp()
 	c.start()
-	harness.WaitFor(c.t, "the anchor slot", harness.DefaultTimeout, func() (bool, error) {
-		const sql = "SELECT count(confirmed_flush_lsn) FROM pg_replication_slots WHERE slot_name = $1 AND NOT active"
-		return c.pg.Value(sql, c.anchorName()) == "1", nil
-	})
 	c.stop()
 }
 

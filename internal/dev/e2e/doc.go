@@ -10,5 +10,9 @@
 // The first three build on testConnector (connector_helpers_test.go). Every file gets its set of defaults from
 // harness.Defaults, and a process's admin server is reached through harness.Proc.Admin.
 //
+// scenario.start and fixture.stream return when the connector is settled (settle_helpers_test.go): its first reads are
+// done, its anchor slot exists, a catalog poll has finished, and a checkpoint is committed. A test of those moments
+// uses startUnsettled or streamUnsettled, with its reason. scenario.launch and fixture.start wait for nothing.
+//
 // A test that only checks which records a change becomes belongs in cmd/walrelay/testdata/records.
 package e2e

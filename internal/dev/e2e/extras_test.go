@@ -14,7 +14,6 @@ func TestVersionsAndContextSurviveKillsInACutTransactionAndAReplay(t *testing.T)
 	})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	c.stop()
 	from := c.walEnd()
 	c.pg.Exec(`BEGIN; SELECT pg_logical_emit_message(true, 'ctx', '{"user":"u-1"}');
@@ -56,7 +55,6 @@ func TestARowBesideASavepointHasItsOwnContext(t *testing.T) {
 	c := newScenario(t).set(yamlMap{"source": yamlMap{"context-prefix": "ctx"}, "topics": yamlMap{"partitions": 1}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	c.stop()
 	from := c.walEnd()
 	c.pg.Exec(`BEGIN; SELECT pg_logical_emit_message(true, 'ctx', '{"user":"a"}');
@@ -109,8 +107,7 @@ func TestTheAuditDoesNotRepairTrimmedRows(t *testing.T) {
 	b.set("format", map[string]any{"types": "debezium", "oversize": "trim", "version": true})
 	b.set("topics.overrides", map[string]any{"public.t": map[string]any{"partition-by": []string{"tenant"}}})
 	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
-	p := b.start()
-	b.waitRead(p, "public.t")
+	p := b.stream()
 	b.pg.Exec("UPDATE t SET body = repeat('y', 2000000) WHERE id = 2; UPDATE t SET v = 1")
 	if s := b.waitEqual(p, "public.t"); !strings.Contains(s.Incomplete, "without a value") {
 		t.Errorf("the audit says: %s", s.Summary)

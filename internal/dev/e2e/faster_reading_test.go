@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -25,7 +24,7 @@ func TestStreamedTransactionsAndBacklogsGiveThePlainStreamsRecords(t *testing.T)
 	}
 	configure(", catch-up: {readers: 2}")
 	first := harness.Start(t, nil, "run", "-c", filepath.Join(u.dir, "c.yaml"))
-	first.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.AnchorCreated))
+	waitAnchorSlot(t, u.pg, "walrelay_"+name)
 	first.Term()
 	first.Wait(harness.DefaultTimeout)
 	from := u.pg.Value(`SELECT pg_current_wal_lsn()`)

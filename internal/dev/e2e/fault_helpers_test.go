@@ -86,18 +86,27 @@ func (b *fixture) set(path string, value any) {
 	at[keys[len(keys)-1]] = value
 }
 
-// start starts the connector with further arguments to run.
+// start starts the connector with further arguments to run, and waits for nothing. It is for refusals, standbys and
+// runs that end by themselves; other tests use stream.
 func (b *fixture) start(args ...string) *harness.Proc {
 	b.t.Helper()
 	return b.startInstance(nil, args...)
 }
 
-// stream starts the connector and waits until it streams.
+// stream starts the connector and waits until it is settled.
 func (b *fixture) stream() *harness.Proc {
 	b.t.Helper()
 	p := b.start()
-	waitStreaming(p)
-	b.waitFirstRead(p)
+	b.waitSettled(p)
+	return p
+}
+
+// streamUnsettled is stream for a test of the first moments. It waits only until the connector streams.
+func (b *fixture) streamUnsettled(why string) *harness.Proc {
+	b.t.Helper()
+	b.t.Logf("the connector is not settled, because %s", why)
+	p := b.start()
+	b.waitBegun(p)
 	return p
 }
 

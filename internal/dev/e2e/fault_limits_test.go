@@ -192,7 +192,7 @@ func (b *fixture) bytesOfAStart(transactions, id int) int64 {
 	write(kgo.TryAbort, 100, aborted)
 	writer.Close()
 	before := k.Proxies[0].Bytes(harness.ToClient)
-	p := b.stream()
+	p := b.streamUnsettled(startIsMeasured)
 	read := k.Proxies[0].Bytes(harness.ToClient) - before
 	if at := p.WaitLog(longTimeout, exactMessage("streaming")).Field("lsn"); at != newest.Position.LSN.String() {
 		t.Errorf("goes on at %s, the last committed checkpoint is at %s", at, newest.Position.LSN)

@@ -204,7 +204,7 @@ func TestManyTablesCostNoQueryEach(t *testing.T) {
 		t.Fatal("no query of ours is in the server's log")
 	}
 	began = time.Now()
-	p = b.stream()
+	p = b.streamUnsettled(startIsMeasured)
 	took, n := time.Since(began), queries()-before
 	t.Logf("restart: %s, %d queries, %d Metadata", took, n, w.count(faultKeyMetadata)-topics)
 	if n > 100 {

@@ -16,7 +16,6 @@ func TestARenamedTableThatLosesItsFilterCountsAsDroppingChanges(t *testing.T) {
 		"source": yamlMap{"rows": yamlMap{"public.o": "id > 0"}}, "snapshot": yamlMap{"mode": "initial"},
 		"admin": yamlMap{"listen": "127.0.0.1:0"},
 	}).start()
-	c.waitRead()
 	release := c.holdPolls() // a poll that is under way would capture o2, and the refusal would have that name
 	c.pg.Exec("ALTER TABLE o RENAME TO o2")
 	release()

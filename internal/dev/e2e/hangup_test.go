@@ -31,7 +31,6 @@ func TestAHangupAppliesOnlyWhatIsSafe(t *testing.T) {
 		CREATE TABLE u (id int PRIMARY KEY, secret text); INSERT INTO u VALUES (1, 'hidden')`)
 	b.set("source.tables", []string{"public.t"})
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows) // or later rows could be both read and streamed
 	b.wantIDs("t", idRange(1, 1))
 	reload := func(key string, value any, want string) harness.Line {
 		t.Helper()

@@ -13,7 +13,6 @@ func TestALargeRereadWaitsForApproval(t *testing.T) {
 	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, g FROM generate_series(1, 20) g")
 	b.set("snapshot.reread-limit", 10)
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	waiting := func(n float64) {
 		t.Helper()
 		harness.WaitFor(t, "the number of waiting re-reads", snapshotTimeout, func() (bool, error) {
@@ -64,7 +63,6 @@ func TestAComparisonGivesWayToDDL(t *testing.T) {
 	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1)", harness.Dedicated())
 	b.disableAudit()
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	b.waitCatalogPoll(p, "first")
 	b.gate.on(gateOnce(gateHoldReply, lockOf("t")))
 	b.pg.Exec("ALTER TABLE t ALTER n TYPE bigint")

@@ -18,9 +18,6 @@ func TestRowsThatShareADeferrableKeyAreNotLost(t *testing.T) {
 	}
 	b.set("source.keys", yamlMap{"public.keyed": []string{"b"}, "public.rekeyed": []string{"b"}})
 	p := b.stream()
-	for _, table := range tables {
-		b.waitTable(p, "public."+table, allRows)
-	}
 	b.pg.Exec(`UPDATE harmless SET id = id + 10; UPDATE harmless SET b = 0; UPDATE rekeyed SET id = id + 1;
 		UPDATE shifted SET id = id + 1`)
 	b.waitReread(p, "public.shifted", 1)
@@ -42,7 +39,6 @@ func TestAGeneratedKeyThatIsNotSentSetsItsTableAside(t *testing.T) {
 		CREATE TABLE plain (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);
 		INSERT INTO g (a, v) VALUES (1, 0), (2, 0); INSERT INTO half (a, v) VALUES (1, 0), (2, 0)`)
 	p := b.stream()
-	b.waitTable(p, "public.plain", allRows)
 	for _, table := range []string{"public.g", "public.half"} {
 		if b.pg.Value("SELECT (current_setting('server_version_num')::int < 180000)::text") == "true" {
 			b.pg.Exec(b.waitAside(p, table, `generated key column "id"`).Remedy)

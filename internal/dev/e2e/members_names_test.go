@@ -15,7 +15,6 @@ func TestATableThatIsRenamedAndRenamedBackIsReadAgain(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a SELECT generate_series(1, 5)")
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	b.pg.Exec("ALTER TABLE a RENAME TO tmp; DELETE FROM tmp WHERE id = 1; ALTER TABLE tmp RENAME TO a")
 	b.waitReread(p, "public.a", 1)
 	b.pg.Exec("ALTER TABLE a RENAME TO tmp; DELETE FROM tmp WHERE id = 2; ALTER TABLE tmp RENAME TO a")
@@ -34,7 +33,6 @@ func TestANewTableThatIsRenamedBeforeAnyPollIsReadOnce(t *testing.T) {
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "own")
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	b.pg.Exec(`CREATE TABLE draft (id int PRIMARY KEY); INSERT INTO draft VALUES (2);
 		ALTER TABLE draft RENAME TO b; INSERT INTO b VALUES (3)`)
 	b.expectVerified(p, "--table", "public.b")
@@ -52,7 +50,6 @@ func TestACopyThatTakesANameWhichNoPollHasSeenFillsOnlyThatTopic(t *testing.T) {
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "own")
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	b.pg.Exec(`ALTER TABLE a RENAME TO b; INSERT INTO b VALUES (1), (2);
 		CREATE TABLE draft (LIKE b INCLUDING ALL); INSERT INTO draft VALUES (2), (3);
 		DROP TABLE b; ALTER TABLE draft RENAME TO b`)
@@ -66,7 +63,6 @@ func TestACopyThatIsRenamedAndRenamedBackAfterItsSwapIsReadAgain(t *testing.T) {
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "own")
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	b.pg.Exec(`CREATE TABLE draft (LIKE a INCLUDING ALL); INSERT INTO draft VALUES (1), (2);
 		ALTER TABLE a RENAME TO old; ALTER TABLE draft RENAME TO a`)
 	b.waitReread(p, "public.a", 1)
@@ -79,7 +75,6 @@ func TestATableThatIsWrittenToUnderAnUnselectedNameIsReadAgain(t *testing.T) {
 	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2)")
 	b.set("source.tables", []string{"public.a"})
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	b.pg.Exec("ALTER TABLE a RENAME TO tmp; DELETE FROM tmp WHERE id = 1; ALTER TABLE tmp RENAME TO a")
 	b.waitReread(p, "public.a", 1)
 }
@@ -93,7 +88,6 @@ func TestATableIsStreamedAfterItsSchemaHasGotASelectedName(t *testing.T) {
 	b.set("source.publication", "own")
 	b.set("source.tables", []string{"public.a", "live.*"})
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	b.pg.Exec("INSERT INTO staging.t DEFAULT VALUES")
 	b.pg.Exec("ALTER SCHEMA staging RENAME TO live")
 	harness.WaitFor(t, "a new walsender", snapshotTimeout, func() (bool, error) {
@@ -113,7 +107,6 @@ func TestAPartitionUnderItsOwnNameThatIsAttachedAgainIsReadAgain(t *testing.T) {
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "leaves")
 	p := b.stream()
-	b.waitTable(p, "public.p1", allRows)
 	b.pg.Exec("ALTER TABLE p DETACH PARTITION p1; DELETE FROM p1 WHERE id = 1; ALTER TABLE p ATTACH PARTITION p1 DEFAULT")
 	b.waitReread(p, "public.p1", 1) // verify waits until the new attachment is in the checkpoint
 	if said := p.Stderr(); strings.Contains(said, partsAttached) || strings.Contains(said, partsLost) {
@@ -129,7 +122,6 @@ func TestAPartitionThatWasEmptiedBeforeItWasAttachedIsStreamed(t *testing.T) {
 		CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (10) TO (20); INSERT INTO p VALUES (10)`, harness.Major(14))
 	b.set("source.tables", []string{"public.p"})
 	p := b.stream()
-	b.waitTable(p, "public.p", allRows)
 	b.pg.Exec("CREATE TABLE spare (id int PRIMARY KEY); TRUNCATE spare")
 	b.pg.Exec("ALTER TABLE p ATTACH PARTITION spare FOR VALUES FROM (0) TO (10)")
 	harness.WaitFor(t, "a poll to find the empty partition", longTimeout, func() (bool, error) {
@@ -180,7 +172,6 @@ func TestDDLThatIsStreamedBeforeItIsVisible(t *testing.T) {
 				harness.Setting("synchronous_standby_names", "absent"), harness.Setting("synchronous_commit", "local"))
 			b.set("source.columns", map[string]any{"public.f": map[string]any{"exclude": []string{"pw"}}})
 			p := b.stream()
-			b.waitTable(p, "public.f", allRows)
 
 			conn, err := pgx.Connect(t.Context(), b.pg.DSN())
 			if err != nil {
@@ -215,7 +206,6 @@ func TestAPartitionAttachedWhileCatalogPollsFailIsRead(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id)")
 	p := b.stream()
-	b.waitTable(p, "public.p", allRows)
 	// This breaks the query for members, which follows the one for partitions.
 	b.pg.Exec(`ALTER FUNCTION pg_catalog.pg_snapshot_xmin(pg_snapshot) RENAME TO unavailable;
 		CREATE SCHEMA invalidates_prepared_statements;

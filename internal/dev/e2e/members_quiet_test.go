@@ -13,7 +13,6 @@ func TestCatalogPollsAreSkippedUntilADefinitionChanges(t *testing.T) {
 		CREATE TABLE keyless (id int); CREATE TABLE root (id int PRIMARY KEY) PARTITION BY LIST (id)`,
 		harness.Dedicated(), harness.Setting("log_statement", "all"))
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	harness.WaitFor(t, "three polls in a row that list no tables", snapshotTimeout, func() (bool, error) {
 		b.pg.Exec(`INSERT INTO a SELECT max(id) + 1 FROM a; CREATE TEMP TABLE scratch (v text) ON COMMIT DROP`)
 		log := b.pg.Server.Log()

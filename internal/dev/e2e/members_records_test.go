@@ -11,7 +11,6 @@ func TestANewTableSendsEachRowOnceAndKeepsItsKeyThroughAMigration(t *testing.T) 
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "own")
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	b.pg.Exec(`CREATE TABLE b (id int PRIMARY KEY, at timestamptz DEFAULT now(), f float8 DEFAULT random(),
 		n numeric(6,2) DEFAULT 1, raw bytea DEFAULT 'x', span interval DEFAULT '1 day', note varchar(9));
 		INSERT INTO b SELECT generate_series(1, 20)`)

@@ -84,7 +84,6 @@ func TestATableThatLeavesThePublicationIsReadAgain(t *testing.T) {
 	b := newMembersFixture(t, `CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a SELECT g, 'x' FROM generate_series(1, 5) g;
 		CREATE TABLE calm (id int PRIMARY KEY); INSERT INTO calm VALUES (1)`)
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	drop, add := "ALTER PUBLICATION "+b.slot()+" DROP TABLE a;", "ALTER PUBLICATION "+b.slot()+" ADD TABLE a;"
 
 	// Removed and added back in one transaction.
@@ -132,7 +131,6 @@ func TestATableWhosePrimaryKeyIsReplacedLosesNoRow(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE u (id int PRIMARY KEY, v text)")
 	p := b.stream()
-	b.waitTable(p, "public.u", allRows)
 	w := b.write(1, 20*time.Millisecond, func(ctx context.Context, conn *pgx.Conn, _, i int) error {
 		_, err := conn.Exec(ctx, "INSERT INTO u VALUES ($1, 'v')", i)
 		return err
@@ -151,7 +149,6 @@ func TestATableThatIsReplacedUnderItsNameLosesItsOldRows(t *testing.T) {
 		BEGIN; DROP TABLE t; ALTER TABLE stage RENAME TO t; COMMIT`
 	b := newMembersFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t SELECT g, 'old' FROM generate_series(1, 4) g")
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	b.exec(b.session(), fmt.Sprintf(replace, 1))
 	b.waitReread(p, "public.t", 1)
 	b.stop(p)
@@ -173,8 +170,6 @@ func TestATableThatWasUnloggedIsReadAgain(t *testing.T) {
 	b.set("source.publication", "every")
 	b.set("source.publication-mode", "existing")
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
-	b.waitTable(p, "public.c", allRows)
 	b.waitCatalogPoll(p, "first")
 	b.pg.Exec("TRUNCATE c; INSERT INTO c VALUES (3)")
 	b.pg.Exec("ALTER TABLE a SET UNLOGGED; DELETE FROM a WHERE id = 1; ALTER TABLE a SET LOGGED")
@@ -191,7 +186,6 @@ func TestAKeyThatIsAlteredBeforeATablesFirstChange(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, "CREATE TABLE f (id int PRIMARY KEY, region text NOT NULL); ALTER TABLE f REPLICA IDENTITY FULL")
 	p := b.stream()
-	b.waitTable(p, "public.f", allRows)
 	b.pg.Exec("ALTER TABLE f DROP CONSTRAINT f_pkey, ADD PRIMARY KEY (id, region); INSERT INTO f VALUES (1, 'a'), (1, 'b')")
 	b.waitReread(p, "public.f", 1)
 	var keys []string
@@ -216,7 +210,6 @@ func TestATableThatComesBackIntoTheConfigurationIsReadAgain(t *testing.T) {
 		}
 		b.set("source.tables", []string{"public.a", "public.b"})
 		p := b.stream()
-		b.waitTable(p, "public.b", allRows)
 		b.stop(p)
 		b.set("source.tables", []string{"public.a"})
 		p = b.stream()
@@ -322,7 +315,6 @@ func TestATableThatLeftIsReadAgainThoughTheConnectorIsKilled(t *testing.T) {
 	b := newMembersFixture(t, "CREATE TABLE a (id int PRIMARY KEY, v int); INSERT INTO a SELECT g, 0 FROM generate_series(1, 2000) g")
 	b.set("snapshot.chunk-rows", 500)
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	w := b.write(2, 20*time.Millisecond, func(ctx context.Context, conn *pgx.Conn, session, i int) error {
 		id := 1 + (i*7+session)%2000
 		for _, sql := range []string{

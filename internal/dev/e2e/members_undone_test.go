@@ -23,10 +23,6 @@ func TestIdentitiesAndValuesThatChangeBetweenPollsAreReadAgain(t *testing.T) {
 			ALTER TABLE %[1]s REPLICA IDENTITY DEFAULT;`, table, identity)
 	}
 	p := b.stream()
-	b.waitTable(p, "public.harmless", allRows)
-	for _, table := range tables {
-		b.waitTable(p, table, allRows)
-	}
 	for i, stopped := range []bool{false, true} {
 		if stopped {
 			b.stop(p)
@@ -55,9 +51,6 @@ func TestRowsOfUnloggedPartitionsAreSentOnceLogged(t *testing.T) {
 		CREATE TABLE ev1 PARTITION OF ev DEFAULT; CREATE UNLOGGED TABLE ev2 PARTITION OF ev FOR VALUES IN (2)`)
 	b.set("outbox", []map[string]any{{"table": "public.ev", "after": "mark"}})
 	p := b.stream()
-	for _, table := range []string{"public.p", "public.short", "public.long", "public.ev"} {
-		b.waitTable(p, table, allRows)
-	}
 	const unsent = "SELECT count(*) FROM ev WHERE published_at IS NULL"
 	b.pg.Exec("UPDATE p SET id = 2; INSERT INTO ev VALUES (1), (2)")
 	b.pg.WaitValue("1", unsent)

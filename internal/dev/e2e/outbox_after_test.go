@@ -170,6 +170,22 @@ func (c *scenario) waitRead() {
 	})
 }
 
+// waitTableRead waits until the checkpoint has a table as read. start does not wait for a table that is new to a
+// connector, if no checkpoint lists it yet.
+func (c *scenario) waitTableRead(table string) {
+	c.t.Helper()
+	store := c.store()
+	harness.WaitFor(c.t, table+" to be read", harness.DefaultTimeout, func() (bool, error) {
+		cp, _, err := store.Peek(c.t.Context())
+		for _, p := range cp.Tables {
+			if p.Table == table && p.State == checkpoint.TableDone {
+				return true, err
+			}
+		}
+		return false, err
+	})
+}
+
 // outboxIDs returns the ids of the events that are in the table now.
 func (c *scenario) outboxIDs() map[string]bool {
 	ids := map[string]bool{}

@@ -71,7 +71,7 @@ func TestOnlyATenantWithPendingRowsPausesTheStream(t *testing.T) {
 	c.exec(writer, "BEGIN;"+numberedEvents(2, 10))
 	older := c.session()
 	c.exec(older, "BEGIN; SELECT pg_current_xact_id()") // both reads wait for it
-	c.start()
+	c.startUnsettled(readWaitsForTxn)
 	c.pg.Exec(strings.Replace(numberedEvents(1, 1), "outbox", "b.outbox", 1))
 	c.kafka.WaitCommitted(t, c.name+".events", 10)
 	if strings.Contains(c.proc.Stderr(), logmsg.BacklogFirst) {

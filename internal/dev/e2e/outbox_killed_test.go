@@ -41,12 +41,12 @@ func TestKilledBetweenDeliveryAndMark(t *testing.T) {
 					c.waitKilled()
 				}
 				for range 3 {
-					c.start()
+					c.startUnsettled(readIsInterrupted)
 					before := c.pg.Value("SELECT count(*) FROM outbox")
 					c.pg.WaitValue("t", "SELECT count(*) <> $1::int8 FROM outbox", before)
 					c.proc.Kill()
 				}
-				c.start()
+				c.startUnsettled(readIsInterrupted)
 				c.kafka.WaitCommitted(t, c.eventTopic(), 100)
 				end()
 				for range 2 {

@@ -33,7 +33,7 @@ func TestEventsOfALateSubscribedPublicationAreDelivered(t *testing.T) {
 	if _, err := running.Exec(t.Context(), "BEGIN; SELECT pg_current_xact_id()"); err != nil {
 		t.Fatal(err)
 	}
-	p := c.start()
+	p := c.startUnsettled(readWaitsForTxn)
 	c.pg.Exec(c.insertEvent("a", 1))
 	c.kafka.WaitCommitted(t, c.eventTopic(), 1)
 	if _, err := running.Exec(t.Context(), "COMMIT"); err != nil {

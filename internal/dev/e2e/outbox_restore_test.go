@@ -15,7 +15,6 @@ func TestARestoreToWhenAnOutboxWasUnpublishedIsReported(t *testing.T) {
 	c.set(markedEvents())
 	c.pg.Exec(gapOutbox)
 	c.start()
-	c.waitAnchor() // it shows that the slot is from the disk, and not a new one
 	c.stop()
 	c.catchUp()
 	c.pg.Exec("ALTER PUBLICATION walrelay_" + c.name + "_insert DROP TABLE ev;" + gapEvent("a"))
@@ -49,7 +48,6 @@ func TestAPlainRewindLeavesTheRecoveryOfAnOutboxOn(t *testing.T) {
 	c.set(markedEvents())
 	c.pg.Exec(gapOutbox)
 	c.start()
-	c.waitAnchor()
 	c.stop()
 	back := c.walEnd()
 	c.pg.Exec("SELECT pg_logical_emit_message(true, 'filler', 'x')")

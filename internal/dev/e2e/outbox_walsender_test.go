@@ -37,7 +37,7 @@ func TestAnOutboxIsReadOnServersThatNeedANewWalsender(t *testing.T) {
 				publication, gapEvent("b")))
 			long := b.session()
 			b.exec(long, "BEGIN; SELECT txid_current()")
-			p = b.stream()
+			p = b.streamUnsettled(readWaitsForTxn)
 			p.WaitLog(snapshotTimeout, harness.Message(logmsg.OutboxRecovery))
 			want := "a b d"
 			if c.busy {

@@ -109,7 +109,6 @@ func TestNoAdviceHarmsTheOwnerOfASlot(t *testing.T) {
 	shop := newScenario(t)
 	shop.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	shop.start()
-	shop.waitAnchor()
 	shop.pg.Exec("INSERT INTO t VALUES (1)")
 	shop.waitDelivered()
 	shop.stop()

@@ -40,7 +40,6 @@ func newPartitionsFixture(t *testing.T, sql string, options ...harness.PGOption)
 func (b *partitionsFixture) begin() *harness.Proc {
 	b.t.Helper()
 	p := b.stream()
-	b.waitRead(p, "public.p", "public.looks")
 	return p
 }
 
@@ -370,7 +369,7 @@ func TestTheReadOfAnAttachedPartitionOutlivesAKill(t *testing.T) {
 	}
 	p.Kill()
 	b.exec("UPDATE p SET v = 'changed' WHERE id = 8")
-	p = b.stream()
+	p = b.streamUnsettled(readWaitsForTxn)
 	execSQL(t, open, "COMMIT")
 	p.WaitLog(snapshotTimeout, exactMessage("table read"))
 	b.waitTable(p, "public.p", allRows)
@@ -389,7 +388,6 @@ func TestPartitionsPublishedUnderTheirOwnNames(t *testing.T) {
 	b.set("source.publication", "leaves")
 	b.set("source.publication-mode", "existing")
 	p := b.stream()
-	b.waitTable(p, "public.p_jan", allRows)
 	b.exec("CREATE TABLE p_mar PARTITION OF p FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO p VALUES (3, '2026-03-01', 'c')", partsApril, partsAttach)
 	b.waitTable(p, "public.apr", allRows)
 	b.waitTable(p, "public.p_mar", allRows)
@@ -435,7 +433,6 @@ func attachRowsThatAreNotRead(t *testing.T, major int) {
 	b.set("source.keyless", "inserts")
 	b.set("outbox", []map[string]any{{"table": "public.ev", "topic": b.name + ".ev", "snapshot": "all"}})
 	p := b.begin()
-	b.waitRead(p, "public.k", "public.ev")
 	b.exec("ALTER TABLE k ATTACH PARTITION k_2 FOR VALUES FROM (10) TO (20); ALTER TABLE ev ATTACH PARTITION ev_2 FOR VALUES FROM ('2026-02-01') TO ('2026-03-01')",
 		"CREATE TABLE ev_3 PARTITION OF ev FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO ev VALUES (gen_random_uuid(), '2026-03-02', 'made', 'b', '{}'); DROP TABLE ev_1")
 	p.WaitLog(snapshotTimeout, harness.Message("attached to an outbox table; its rows are not sent"))
@@ -489,7 +486,6 @@ func TestAPartitionThatWasAttachedEmptyToAnOutboxLeavesNoWarning(t *testing.T) {
 		harness.Major(max(15, harness.DefaultMajor(t)))) // 14 may skip events after a comparison, so it warns
 	b.set("outbox", []map[string]any{{"table": "public.ev", "topic": b.name + ".ev", "after": "mark"}})
 	p := b.begin()
-	b.waitRead(p, "public.ev")
 	b.stop(p)
 	b.exec("CREATE TABLE ev_2 (LIKE ev INCLUDING ALL); ALTER TABLE ev ATTACH PARTITION ev_2 FOR VALUES IN (2)",
 		"INSERT INTO ev (day, payload) VALUES (2, 'b')")

@@ -190,9 +190,7 @@ func TestPollingWaitsForKafkaAndForTheDatabase(t *testing.T) {
 	c.config["source"] = yamlMap{"dsn": c.pg.ProxyDSN(proxy.Addr()), "mode": "polling", "poll-interval": "20ms"}
 	c.set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "after": "mark", "topic": c.eventTopic()}}, "topics": yamlMap{"replication-factor": 1}})
 	c.pg.Exec(pollingTable)
-	c.launch()
-	p := c.proc
-	p.WaitLog(longTimeout, exactMessage(logmsg.PollingStarted))
+	p := c.start()
 
 	proxy.Refuse()
 	if proxy.Cut() == 0 {

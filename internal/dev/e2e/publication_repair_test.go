@@ -21,7 +21,6 @@ func TestAManagedPublicationIsRepaired(t *testing.T) {
 			FROM pg_publication_rel WHERE prqual IS NOT NULL OR prattrs IS NOT NULL`)
 	}
 	p := b.stream()
-	b.waitRead(p, "public.calm", "public.a")
 	b.pg.Exec(alter + " SET TABLE calm, a WHERE (id < 2);" + alter + " ADD TABLES IN SCHEMA public")
 	b.pg.Exec("INSERT INTO a VALUES (3, 'y')")
 	repaired()
@@ -54,7 +53,6 @@ func TestADroppedInsertPublicationIsReplaced(t *testing.T) {
 		}
 	}
 	p := b.stream()
-	b.waitRead(p, "public.calm", "public.ev")
 	drop()
 	complete(p)
 	b.stop(p)

@@ -17,7 +17,7 @@ func TestNoRenameMovesAKeyOrBlocksAStart(t *testing.T) {
 	}
 	c.pg.Exec(`CREATE TABLE a (tenant int, id int, v int, PRIMARY KEY (id, tenant)); INSERT INTO a SELECT 7, generate_series(1, 20)`)
 	configure("public.a", "tenant")
-	c.start().WaitLog(snapshotTimeout, exactMessage("table read"))
+	c.start()
 	c.pg.Exec("ALTER TABLE a RENAME tenant TO org; UPDATE a SET v = 1")
 	c.proc.WaitLog(snapshotTimeout, exactMessage(logmsg.TableSwept))
 	c.stop()

@@ -37,8 +37,7 @@ func TestATopicWithTheFormerRowsOfAReloadedPartitionIsNotEqual(t *testing.T) {
 	b := newSnapshotFixture(t, twoYears)
 	b.set("source.dropped-partitions", yamlMap{"*.*": "keep"})
 	b.set("audit", yamlMap{"enabled": true, "budget": "100%"})
-	p := b.start()
-	b.waitRead(p, "public.t")
+	p := b.stream()
 	b.pg.Exec("TRUNCATE t1; INSERT INTO t VALUES (1, 1)")
 	b.waitAudit(p, "public.t", "the former row", func(s audit.TableStatus) bool {
 		return strings.Contains(s.Incomplete, "reloaded partition")

@@ -21,7 +21,6 @@ func TestARepairSendsOnlyWhatDiffers(t *testing.T) {
 		INSERT INTO t SELECT g, g FROM generate_series(1, 5000) g;
 		UPDATE t SET s = 'rare', big = repeat('x', 3000) WHERE id <= 3`)
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	b.pg.Exec("UPDATE t SET n = 0 WHERE id <= 3") // these records omit the large value
 	sends := func(sql, rows, deletes string) {
 		t.Helper()
@@ -50,7 +49,6 @@ func TestRowsWhoseRecordsHaveExpiredAreSentOnlyWithApproval(t *testing.T) {
 	b := newMembersFixture(t,
 		"CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, g FROM generate_series(1, 20) g")
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	b.waitCaughtUp(p)
 	b.expire(b.topic("t"))
 	b.pg.Exec("ALTER TABLE t ALTER n TYPE bigint")
@@ -69,7 +67,7 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}})
 	// The table is above the limit from the start, because a poll may pair the rewrite with the estimate before it.
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)")
-	c.start().WaitLog(snapshotTimeout, exactMessage(logmsg.TableRead))
+	c.start()
 	c.pg.Exec("DO $$ BEGIN FOR i IN 1..600 LOOP UPDATE t SET n = i WHERE id = 1; END LOOP; END $$")
 	c.pg.Exec("ALTER TABLE t ALTER n TYPE bigint")
 	control := func(flag string, once func(checkpoint.Member) bool) {
@@ -114,7 +112,6 @@ func TestChangesDuringTheComparisonOfALargeTableAreNoDifference(t *testing.T) {
 		"CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, g FROM generate_series(1, 30000) g")
 	b.set("snapshot.max-rate", 30000)
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	b.waitCaughtUp(p)
 	publication := "ALTER PUBLICATION " + b.slot()
 	b.pg.Exec(publication + " DROP TABLE t; DELETE FROM t WHERE id % 4000 = 0; UPDATE t SET n = 0 WHERE id % 4000 = 1;" +

@@ -56,7 +56,6 @@ func TestADryRunPredictsTheReplayAndChangesNothing(t *testing.T) {
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.pg.Exec("CREATE TABLE outbox (event_id bigint PRIMARY KEY, event_type text, aggregate_id text, payload jsonb)")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.pg.Exec("INSERT INTO t SELECT g, 'x' FROM generate_series(1, 10) g")
 	c.pg.Exec("DELETE FROM t WHERE id = 10")                    // two records
@@ -128,7 +127,6 @@ func TestReplayInPlaceSparesCompactedTopics(t *testing.T) {
 	c.set(yamlMap{"topics": yamlMap{"config": yamlMap{"cleanup.policy": "compact,delete"}}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.pg.Exec("INSERT INTO t VALUES (1, 'old')")
 	c.pg.Exec("UPDATE t SET v = 'new' WHERE id = 1")
@@ -154,7 +152,6 @@ func TestReplayInPlaceSparesACompactedMessageTopic(t *testing.T) {
 	c := newScenario(t)
 	c.kafka.CreateTopic(t, c.name+".message", 1, "cleanup.policy", "compact")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.waitDelivered()
 	if code, _, stderr := c.command("replay", "--from-lsn", begin, "--in-place", "--yes"); code != 4 || !strings.Contains(stderr, "topic "+c.name+".message is compacted") {
@@ -170,7 +167,6 @@ func TestReplayOfOneTableKeepsItsPositions(t *testing.T) {
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.pg.Exec("CREATE TABLE u (id int PRIMARY KEY, v text)")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.exec(c.session(), "BEGIN; INSERT INTO u VALUES (1, 'a'); SELECT pg_logical_emit_message(true, 'x', 'y'); INSERT INTO t VALUES (6, 'b'); COMMIT")
 	c.waitDelivered()
@@ -199,7 +195,6 @@ func TestReplayInPlaceIsSafeForConsumersThatOrderByPosition(t *testing.T) {
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.set(yamlMap{"source": yamlMap{"messages": []string{}}})
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.pg.Exec("INSERT INTO t VALUES (1, 'old'), (2, 'gone')")
 	end := c.walEnd().String()
@@ -231,7 +226,6 @@ func TestAKilledReplayBlocksNothing(t *testing.T) {
 	c.set(yamlMap{"batch": yamlMap{"max-records": 50}})
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	args := []string{"--from-lsn", c.walEnd().String(), "--table", "public.t"}
 	c.pg.Exec("INSERT INTO t SELECT generate_series(1, 500)")
 	c.waitDelivered()

@@ -23,7 +23,6 @@ func TestReplayTakesTimesAsItsBounds(t *testing.T) {
 	c := newScenario(t)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	var times, ends [6]string // taken between the commits of rows i and i+1
 	for i := 1; i <= 5; i++ {
 		c.pg.Exec("INSERT INTO t VALUES ($1)", i)
@@ -103,7 +102,6 @@ func TestReplayInPlaceAsksAndGoesToTheLiveTopics(t *testing.T) {
 	c.allowReplayInPlace()
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.start()
-	c.waitAnchor()
 	c.pg.Exec("INSERT INTO t VALUES (0, 'before')")
 	c.waitDelivered()
 	begin := c.walEnd().String()

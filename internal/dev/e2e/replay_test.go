@@ -12,7 +12,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -52,10 +51,10 @@ func (c *scenario) mustReplay(args ...string) (r replay.Report) {
 	return r
 }
 
-// waitAnchor waits until the connector has its anchor.
+// waitAnchor waits until the connector has its anchor slot. A settled one has it.
 func (c *scenario) waitAnchor() {
 	c.t.Helper()
-	c.proc.WaitLog(harness.DefaultTimeout, harness.Field("message", logmsg.AnchorCreated))
+	waitAnchorSlot(c.t, c.pg, c.slot())
 }
 
 func replayHeader(r *kgo.Record, name string) string {
@@ -108,7 +107,6 @@ func TestReplayTakesItsBoundsAndItsRecordsFromTheLiveStream(t *testing.T) {
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
 	c.pg.Exec("CREATE TABLE u (id int PRIMARY KEY, v text)")
 	c.start()
-	c.waitAnchor()
 	ends := make([]checkpoint.LSN, 6)
 	for i := 1; i <= 5; i++ {
 		c.pg.Exec("INSERT INTO t VALUES ($1, 'x')", i)
@@ -177,7 +175,6 @@ func TestReplayedRecordsAreTheLiveOnesByteForByte(t *testing.T) {
 	c.pg.Exec("CREATE TABLE u (id int PRIMARY KEY)")
 	c.pg.Exec("CREATE TABLE outbox (event_id uuid PRIMARY KEY DEFAULT gen_random_uuid(), event_type text, aggregate_id text, payload jsonb)")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd()
 	c.pg.Exec("INSERT INTO w SELECT g, g * 1.50, '{ \"a\":1 }' FROM generate_series(1, 200) g")
 	conn := c.session()
@@ -205,7 +202,6 @@ func TestAReplayOfATableCountsOnlyItsTransactions(t *testing.T) {
 	c := newScenario(t)
 	c.pg.Exec("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	from := c.walEnd().String()
 	c.pg.Exec("INSERT INTO b VALUES (1)")
 	c.pg.Exec("INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (2)")

@@ -51,7 +51,6 @@ func TestReplayOfAPublicationThatWasAltered(t *testing.T) {
 	c.pg.Exec("CREATE TABLE p2 (id int NOT NULL, d int NOT NULL, v text, PRIMARY KEY (id, d))")
 	c.pg.Exec("CREATE PUBLICATION " + pub + " FOR TABLE a, b, p WITH (publish_via_partition_root = true)")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.steps(
 		"INSERT INTO a VALUES (1, 'x', 'y'); INSERT INTO b VALUES (1, 'x'); INSERT INTO p VALUES (1, 1, 'x')",
@@ -99,7 +98,6 @@ func TestReplayOfTablesWithoutAKey(t *testing.T) {
 	c.pg.Exec("ALTER TABLE f REPLICA IDENTITY FULL")
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.steps(
 		"BEGIN; INSERT INTO k VALUES (1, 'x'); INSERT INTO t VALUES (1); INSERT INTO n VALUES (1, 'x'); COMMIT",
@@ -125,7 +123,6 @@ func TestReplayOfRowsFromBeforeDDL(t *testing.T) {
 	c.pg.Exec("CREATE TABLE b (id int PRIMARY KEY, v text)")
 	c.pg.Exec("CREATE TABLE g (id int PRIMARY KEY, v text)")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.steps(
 		"INSERT INTO a VALUES (1, 'sad', '(1,one)', 7, 5, 'x', '{ok,sad}'); INSERT INTO b VALUES (1, 'x'); INSERT INTO g VALUES (1, 'x')",
@@ -158,7 +155,6 @@ func TestReplayDoesNotGuessOldTypes(t *testing.T) {
 	c.pg.Exec("CREATE TYPE gone AS ENUM ('was')")
 	c.pg.Exec("CREATE TABLE a (id int PRIMARY KEY, p pair, w gone[])")
 	c.start()
-	c.waitAnchor()
 	begin := c.walEnd().String()
 	c.steps(
 		"INSERT INTO a VALUES (1, '(1,one)', '{was}')",

@@ -28,7 +28,6 @@ func TestAfterAResetTheNameIsNew(t *testing.T) {
 		t.Errorf("before the first start: exit code %d, %s%s", code, out, stderr)
 	}
 	c.start()
-	c.waitAnchor()
 	c.kafka.WaitCommitted(t, c.name+".public.t", 1)
 	if code, _, stderr := c.command("reset", "--yes"); code != 4 || !strings.Contains(stderr, "stop the connector") {
 		t.Errorf("beside a running connector: exit code %d, %s", code, stderr)

@@ -28,7 +28,6 @@ func TestARestoredDatabaseIsRefusedAlthoughItsWALHasGrown(t *testing.T) {
 	c.start()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.waitDelivered()
-	c.waitAnchor() // it shows that the slot is from the disk, and not a new one
 	c.stop()
 	c.pg.Exec("INSERT INTO t VALUES (0)") // the copy has it, and its slot is before it
 	c.whileServerIsDown(copyData)
@@ -79,7 +78,6 @@ func TestARestoreIsComparedAgainIfKafkaFailsMeanwhile(t *testing.T) {
 	c.streamOnly(repairAddsRecords)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	c.stop()
 	c.pg.Exec("INSERT INTO t VALUES (0)")
 	c.whileServerIsDown(copyData)
@@ -245,7 +243,6 @@ func TestTheRemedyForAShortWALResumesAtTheFirstNewCommit(t *testing.T) {
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
 	c.waitDelivered()
-	c.waitAnchor() // it shows that the slot is from the disk, and not a new one
 	c.stop()
 	c.pg.Exec("INSERT INTO t VALUES (1)") // the copy has it, and its slot is before it
 	c.whileServerIsDown(copyData)

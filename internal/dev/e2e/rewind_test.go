@@ -26,7 +26,6 @@ func TestRunFromLSNDeliversAgainOnceHoweverOftenItIsStarted(t *testing.T) {
 	c := newScenario(t)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.waitAnchor()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
 	c.waitDelivered()
 	back := c.walEnd().String()
@@ -98,7 +97,6 @@ func TestRunFromLSNOnlyGoesBack(t *testing.T) {
 		t.Errorf("a refused start made %s slots", n)
 	}
 	c.start()
-	c.waitAnchor()
 	c.waitDelivered()
 	c.stop()
 	c.pg.Exec("INSERT INTO t VALUES (1)")
@@ -145,7 +143,6 @@ func TestGoingBackLeavesNoDeliveredRowUnmarked(t *testing.T) {
 			c := newMarkingScenario(t, outboxSchema, yamlMap{"after": "mark"})
 			c.refuseMarks("true")
 			c.start()
-			c.waitAnchor()
 			c.pg.Exec(c.insertEvent("a", 1))
 			c.pg.Exec(c.insertEvent("a", 2))
 			c.waitDelivered()

@@ -30,7 +30,7 @@ func TestRolledBackRowsOfAnEarlierReleaseAreFoundAndRemoved(t *testing.T) {
 	c.pg.Exec(`CREATE TABLE wide (id int PRIMARY KEY, v text); ALTER TABLE wide ALTER v SET STORAGE EXTERNAL`)
 	c.set(yamlMap{"source": yamlMap{"tables": []string{"public.t"}}})
 	c.proc = harness.StartProgram(t, harness.ReleaseBinary(t, "37ab1bd"), nil, "run", "-c", c.configFile())
-	c.proc.WaitLog(harness.DefaultTimeout, harness.Message("snapshot done"))
+	c.waitRead()
 	c.pg.Exec(`INSERT INTO t VALUES (1, 'a'), (2, 'b');` + event(1))
 	job := c.session()
 	c.exec(job, `BEGIN; SAVEPOINT s; INSERT INTO t VALUES (3, 'no'); UPDATE t SET v = 'no' WHERE id = 1; DELETE FROM t WHERE id = 2;`+
@@ -133,7 +133,7 @@ INSERT INTO outbox VALUES (0, 'old', '{}')`)
 	job, older := c.session(), c.session()
 	c.exec(job, `BEGIN; INSERT INTO outbox SELECT i, '`+c.name+`', '{}' FROM generate_series(1, 5) i`)
 	c.exec(older, `BEGIN; SELECT pg_current_xact_id()`) // the read waits for it
-	c.set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "snapshot": "all"}}}).start()
+	c.set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "snapshot": "all"}}}).startUnsettled(readWaitsForTxn)
 	c.pg.Exec(`DELETE FROM outbox WHERE id = 0`)
 	c.waitDelivered()
 	c.waitConfirmed(c.lsn(`SELECT pg_current_wal_flush_lsn()`))

@@ -44,7 +44,6 @@ func TestRowsOfATableWithHiddenColumnsInOtherTables(t *testing.T) {
 			b.pg.Exec("INSERT INTO users VALUES (1, '" + email + "', '" + pw + "')")
 			b.auditRow("1")
 			p := b.stream()
-			b.waitTable(p, "public.audit", allRows)
 			b.auditRow("2")
 			b.pg.Exec("ALTER TABLE audit REPLICA IDENTITY FULL")
 			b.pg.Exec("UPDATE audit SET id = 3 WHERE id = 2")

@@ -20,7 +20,6 @@ func TestATableIsReadAgainBesideTheStreamWhenAsked(t *testing.T) {
 	b := newSnapshotFixture(t, countersSQL(rows))
 	b.set("snapshot.chunk-rows", 500)
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	w := b.countUp(rows, 10*time.Millisecond)
 	first := b.reads(b.deliveredLog(p), "t")
 
@@ -75,7 +74,6 @@ func TestARequestWithReplaceRemovesStaleRows(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1000)`)
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	p = b.restartWithoutSnapshots(p)
 	b.pg.Exec("BEGIN") // or the connector could repair the publication in between
 	b.pg.Exec(fmt.Sprintf("ALTER PUBLICATION %s SET (publish = 'insert')", b.slot()))
@@ -108,7 +106,6 @@ func TestARequestSurvivesAKill(t *testing.T) {
 	b.disableAudit()
 	b.set("snapshot.chunk-rows", 100)
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	b.gate.on(gateAfterChunks("t", 25, rowsOf("t")))
 	b.mustRequestSnapshot(p, "--table", "public.t")
 	b.kafka.WaitCommitted(t, b.topic("t"), rows+1)

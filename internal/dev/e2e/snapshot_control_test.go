@@ -21,7 +21,7 @@ func TestAPauseAndACancelSurviveAKill(t *testing.T) {
 		}
 		return gatePass
 	})
-	p := b.stream()
+	p := b.streamUnsettled(readIsHeld)
 	harness.WaitFor(t, "both reads in the checkpoint", longTimeout, func() (bool, error) {
 		return b.progress("public.t") != "" && b.progress("public.u") != "", nil
 	})

@@ -39,8 +39,6 @@ func TestNoReadFetchesAColumnThatAParentExcludes(t *testing.T) {
 	rule := yamlMap{"exclude": []string{"body"}}
 	b.set("source.columns", yamlMap{"public.root": rule, "public.parent": rule})
 	p := b.stream()
-	b.waitTable(p, "public.leaf", allRows)
-	b.waitTable(p, "public.child", allRows)
 	b.waitCaughtUp(p)
 	b.expectVerified(p)
 	for _, table := range []string{"leaf", "child"} {

@@ -15,8 +15,7 @@ func TestRowsOfAMegabyteAreReadInBoundedMemory(t *testing.T) {
 		b.pg.Exec(`INSERT INTO t VALUES ($1::int, repeat(repeat(chr(97 + $1::int % 26), 1000), 999))`, id)
 	}
 	b.set("snapshot.chunk-bytes", "4MiB")
-	p := b.start()
-	b.waitTable(p, "public.t", allRows)
+	p := b.stream()
 	peak := peakMemory(t, p.PID())
 	t.Logf("peak memory %d MiB for %d MB of rows", peak>>20, rows)
 	if most := 300 << 20; peak > most {
@@ -46,7 +45,7 @@ func TestChangesAreDeliveredDuringASnapshot(t *testing.T) {
 	b.disableAudit()
 	b.set("snapshot.chunk-rows", 100)
 	b.gate.on(gateAfterChunks("t", 1, rowsOf("t")))
-	p := b.stream()
+	p := b.streamUnsettled(readIsHeld)
 	b.gate.waitHeld(t)
 	b.pg.Exec("INSERT INTO ticks VALUES (1); INSERT INTO t VALUES (1001)")
 	b.wantIDs("ticks", []int{1})

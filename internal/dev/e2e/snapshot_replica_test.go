@@ -51,7 +51,7 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 	b.set("snapshot.readers", 64)
 	check(true, "each of the 64 readers needs one")
 	b.set("snapshot.readers", 2)
-	p := b.stream()
+	p := b.streamUnsettled("the read waits for the replica")
 	waits := func(why string) {
 		t.Helper()
 		p.WaitLog(longTimeout, harness.Text(why))
@@ -72,7 +72,7 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Kill()
-	p = b.stream()
+	p = b.streamUnsettled("the read waits for the replica")
 	waits("snapshot.dsn: ")
 	if err := replica.Server.Restart(t.Context(), nil); err != nil {
 		t.Fatal(err)

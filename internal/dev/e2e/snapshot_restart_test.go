@@ -79,7 +79,7 @@ func (b *snapshotFixture) resumeSnapshot(table string) (*harness.Proc, int) {
 	b.t.Helper()
 	b.gate.releaseTo(gateAfterChunks(table, 0, rowsOf(table)))
 	defer b.gate.release()
-	p := b.stream()
+	p := b.streamUnsettled(readIsHeld)
 	return p, b.reads(b.log(), table)
 }
 

@@ -82,7 +82,6 @@ func TestTheWindowClosesOnAQuietDatabase(t *testing.T) {
 	b.set("snapshot.chunk-rows", 1000)
 	started := time.Now()
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows)
 	t.Logf("the first snapshot took %s", time.Since(started))
 	before := b.pg.Value("SELECT pg_current_snapshot()")
 	started = time.Now()
@@ -101,8 +100,6 @@ func TestGeneratedColumnsAndAwkwardNamesAreReadAsTheyAreStreamed(t *testing.T) {
 		CREATE SCHEMA "My Schema"; CREATE TABLE "My Schema"."Order*Items" ("Id" int PRIMARY KEY, "a b" text, "select" int);
 		INSERT INTO "My Schema"."Order*Items" VALUES (1, 'x', 2)`)
 	p := b.stream()
-	b.waitTable(p, "public.g", allRows)
-	b.waitTable(p, "My Schema.Order*Items", allRows)
 	b.pg.Exec(`INSERT INTO g VALUES (2, 21); INSERT INTO "My Schema"."Order*Items" VALUES (2, 'x', 2)`)
 	log := b.deliveredLog(p)
 	var rows []string
@@ -286,7 +283,6 @@ func TestTablesThatComeAndGoWhileTheConnectorIsThere(t *testing.T) {
 		CREATE TABLE late (n int PRIMARY KEY); INSERT INTO late SELECT generate_series(1, %[1]d)`, rows))
 	b.set("source.tables", []string{"public.*", "!public.late"})
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
 	// A table created while the connector runs. With the columns of the excluded one it would wait, as a copy.
 	b.pg.Exec(fmt.Sprintf("CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh SELECT generate_series(1, %d)", rows))
 	b.waitTable(p, "public.fresh", allRows)
@@ -299,7 +295,7 @@ func TestTablesThatComeAndGoWhileTheConnectorIsThere(t *testing.T) {
 	open := b.session()
 	b.exec(open, "BEGIN")
 	b.exec(open, "INSERT INTO late VALUES (1001)")
-	p = b.stream()
+	p = b.streamUnsettled(readWaitsForTxn)
 	harness.WaitFor(t, "the added table to be seen", longTimeout, func() (bool, error) {
 		return b.status(p).Snapshot.Tables["public.late"].State != "", nil
 	})
@@ -351,7 +347,6 @@ func TestTheSnapshotsModes(t *testing.T) {
 		b := newSnapshotFixture(t, table)
 		b.set("snapshot.exclude", []string{"public.skipped"})
 		p := b.stream()
-		b.waitTable(p, "public.t", allRows)
 		b.pg.Exec("INSERT INTO skipped VALUES (101)")
 		log := b.deliveredLog(p)
 		b.wantOps(log, "t", 1, 100, "r")

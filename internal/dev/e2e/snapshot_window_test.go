@@ -13,7 +13,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -71,7 +70,6 @@ func TestNoRowIsLostOrMisplacedBetweenSlotAndSnapshot(t *testing.T) {
 		b := newSnapshotFixture(t, table)
 		b.disableAudit()
 		p := b.stream()
-		b.waitTable(p, "public.t", allRows)
 		b.pg.Exec("INSERT INTO t VALUES (11)")
 		log := b.deliveredLog(p)
 		b.wantOps(log, "t", 1, 10, "r")
@@ -213,7 +211,6 @@ func TestASnapshotEndsThoughTheStreamIsAlwaysAhead(t *testing.T) {
 		return err
 	})
 	p := b.stream()
-	b.waitTable(p, "public.t", allRows) // while the load goes on
 	t.Logf("%d transactions", w.end())
 	b.expectTopicMatches(b.deliveredLog(p), "n", snapTable("t", "id:int4:key big:text:big n:int4"))
 }
@@ -230,7 +227,7 @@ func TestAnUpdateLostInAServerCrashIsNotDelivered(t *testing.T) {
 	b.gate.on(gateOnce(gateHold, lockOf("t")))
 	p := b.start()
 	b.gate.waitHeld(t)
-	p.WaitLog(longTimeout, exactMessage(logmsg.AnchorCreated)) // creating a slot may flush the WAL
+	waitAnchorSlot(t, b.pg, b.slot()) // creating a slot may flush the WAL
 	pauseWALWriter(t, b.pg)
 	b.gate.holdStream()
 	b.exec(conn, "UPDATE t SET n = 987654 WHERE id = 77")

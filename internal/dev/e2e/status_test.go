@@ -21,7 +21,6 @@ func TestStatusOfARunningAndAStoppedConnector(t *testing.T) {
 		t.Errorf("before the first start: exit code %d, %q, %q", code, out, stderr)
 	}
 	c.start()
-	c.waitAnchor()
 	if code, _, stderr := c.command("status", "--addr", "127.0.0.1:1"); code != 1 || !strings.Contains(stderr, "no response from") {
 		t.Errorf("at a wrong address: exit code %d, %s", code, stderr)
 	}

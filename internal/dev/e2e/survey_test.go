@@ -84,7 +84,6 @@ func TestTablesThatCannotBeCapturedAreSetAside(t *testing.T) {
 	b := newSnapshotFixture(t, `CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)`)
 	b.set("source.tables", []string{"public.*"})
 	p := b.stream()
-	b.waitTable(p, "public.orders", allRows)
 
 	b.pg.Exec(`CREATE TABLE keyless AS SELECT 1 AS id`)
 	b.pg.Exec(`CREATE UNLOGGED TABLE carts (id int PRIMARY KEY); INSERT INTO carts VALUES (1)`)
@@ -157,7 +156,6 @@ func TestATableOutsideAnExistingPublicationIsSetAside(t *testing.T) {
 	b.set("source.publication-mode", "existing")
 	b.set("source.publication", "mine")
 	p := b.stream()
-	b.waitTable(p, "public.orders", allRows)
 	b.pg.Exec(`CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1)`)
 	for range 2 {
 		b.waitAside(p, "public.late", "not published by publication mine")
@@ -279,7 +277,6 @@ func TestACapturedTableIsReadAgainAfterBeingSetAside(t *testing.T) {
 		ALTER TABLE k REPLICA IDENTITY FULL; INSERT INTO k VALUES (1, 1), (2, 2)`)
 	b.set("source.keys", map[string][]string{"public.k": {"ext"}})
 	p := b.stream()
-	b.waitTable(p, "public.k", allRows)
 	b.pg.Exec(`ALTER TABLE k RENAME ext TO other; INSERT INTO k VALUES (3, 3); INSERT INTO orders VALUES (1)`)
 	b.wantIDs("orders", []int{1})
 	b.pg.Exec(`INSERT INTO k VALUES (4, 4); INSERT INTO orders VALUES (2)`)
@@ -330,7 +327,6 @@ func TestAHiddenColumnWithAnotherNameForAMomentDoesNotLeak(t *testing.T) {
 	b.set("snapshot.old-records", "report") // a repair would add records at any moment
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"mask": yamlMap{"email": "sha256"}}})
 	p := b.stream()
-	b.waitTable(p, "public.users", allRows)
 	b.pg.Exec(`BEGIN; ALTER TABLE users RENAME email TO mail; INSERT INTO users VALUES (2, '` + secretText + `'); ALTER TABLE users RENAME mail TO email; COMMIT`)
 	b.pg.Exec(`INSERT INTO orders VALUES (1)`)
 	b.wantIDs("orders", []int{1})
@@ -350,7 +346,6 @@ func TestAHiddenColumnWhoseNameAnotherOneTakesStaysHidden(t *testing.T) {
 	b.set("snapshot.old-records", "report") // a repair would add records at any moment
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"mask": yamlMap{"email": "sha256"}}})
 	p := b.stream()
-	b.waitTable(p, "public.users", allRows)
 	b.waitCaughtUp(p) // the checkpoint has the end of the read, so the restart after the rename does not resume it
 	b.pg.Exec(`INSERT INTO users VALUES (2, '` + secretText + `')`)
 	b.pg.Exec(`BEGIN; ALTER TABLE users RENAME email TO email_old; ALTER TABLE users ADD email text; COMMIT`)

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -36,7 +35,7 @@ func TestSteadyUpdatesInSavepointsGetTheirValuesAndLetAReadEnd(t *testing.T) {
 			}
 		}
 	})
-	c.start().WaitLog(snapshotTimeout, exactMessage(logmsg.TableRead))
+	c.start()
 	harness.WaitFor(t, "100 values from the table", longTimeout, func() (bool, error) {
 		return c.metric("walrelay_toast_values_total", `outcome="table"`) >= 100, nil
 	})

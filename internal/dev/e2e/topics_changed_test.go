@@ -118,12 +118,12 @@ func TestARepairDeletesNoRowOfATopicThatWasDeletedBeforeItsRead(t *testing.T) {
 			c.pg.Exec("ALTER TABLE a ALTER id TYPE text") // other keys, so no comparison comes first
 			open := c.session()
 			c.exec(open, "BEGIN; INSERT INTO b VALUES (1)") // the read waits for it
-			c.start()
+			c.startUnsettled(readWaitsForTxn)
 			await("the offsets", func(m checkpoint.Member) bool { return m.Repair != nil && m.Repair.Offsets != nil })
 			c.deleteTopic(c.name + ".public.a")
 			if restart {
 				c.stop()
-				c.start()
+				c.startUnsettled(readWaitsForTxn)
 			}
 			c.exec(open, "COMMIT")
 			await("the repair's end", func(m checkpoint.Member) bool { return m.Repair == nil })

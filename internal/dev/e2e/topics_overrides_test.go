@@ -13,8 +13,6 @@ func TestAnOverrideNamesAndSizesOneTopic(t *testing.T) {
 	b.set("topics.partitions", 2)
 	b.set("topics.overrides", map[string]any{"public.a": map[string]any{"topic": "{prefix}.x", "partitions": 5}})
 	p := b.stream()
-	b.waitTable(p, "public.a", allRows)
-	b.waitTable(p, "public.b", allRows)
 	b.expectVerified(p)
 	topics, err := kadm.NewClient(b.kafka.Client(t)).ListTopics(t.Context())
 	for topic, want := range map[string]int{".x": 5, ".public.a": 0, ".public.b": 2} {

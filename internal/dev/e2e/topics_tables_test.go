@@ -111,7 +111,7 @@ func TestLockedTablesDoNotHoldUpOthers(t *testing.T) {
 			migration, vacuum := b.session(), b.session()
 			b.exec(migration, `BEGIN; LOCK p, plain, outbox`)
 			b.exec(vacuum, `BEGIN; LOCK busy IN SHARE UPDATE EXCLUSIVE MODE`)
-			p := b.stream()
+			p := b.streamUnsettled("the test locks tables that are still to be read")
 			b.wantIDs("t", []int{1})
 
 			b.pg.Exec(`CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1)`)

@@ -28,7 +28,6 @@ func TestSettingsOfARootReachItsPartitions(t *testing.T) {
 	}
 	partitions("parts", "1")
 	first := b.stream()
-	b.waitTable(first, "parts.orders_1", allRows)
 	partitions("parts", "2")
 	b.waitTable(first, "parts.orders_2", allRows)
 	if report := b.snapshotFixture.expectVerified(first, "--table", "public.orders"); len(report.Tables) != 2 {

@@ -18,7 +18,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -114,11 +113,8 @@ func TestVerifyOfEveryForm(t *testing.T) {
 			for path, value := range settings {
 				b.set(path, value)
 			}
-			p := b.start()
+			p := b.stream()
 			tables := []string{"types", "whole", "indexed", "other_key", "computed", "empty_rows", "bag", "nothing", `Odd "Name.x`, "tree"}
-			for _, table := range tables {
-				b.waitRead(p, "public."+table)
-			}
 			w := b.write(2, 150*time.Millisecond, formStep)
 			b.expectVerified(p)
 			b.expectVerified(p, "--memory", "32KiB")
@@ -170,8 +166,7 @@ func TestVerifyOfTablesThatNoSnapshotHasRead(t *testing.T) {
 	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1), (2);
 		CREATE TABLE left_out (id int PRIMARY KEY, v text); INSERT INTO left_out VALUES (1)`)
 	b.set("snapshot.exclude", []string{"public.left_out"})
-	p := b.start()
-	b.waitRead(p, "public.t")
+	p := b.stream()
 	b.pg.Exec("INSERT INTO left_out VALUES (2, 'x')")
 	if r := b.expectDifferences(p, "public.left_out", `missing {"id":1}`); !strings.Contains(strings.Join(r.Tables[0].Notes, " "), "no snapshot has read") {
 		t.Errorf("notes %q", r.Tables[0].Notes)
@@ -180,7 +175,7 @@ func TestVerifyOfTablesThatNoSnapshotHasRead(t *testing.T) {
 	// A table that joins later is read by the next start.
 	b.pg.Exec("CREATE TABLE later (id int PRIMARY KEY, v text); INSERT INTO later SELECT g FROM generate_series(1, 10) g")
 	b.stop(p)
-	p = b.start()
+	p = b.stream()
 	b.waitRead(p, "public.later")
 	b.expectVerified(p, "--table", "public.later", "--table", "public.t")
 }
@@ -189,8 +184,7 @@ func TestVerifyOfTablesThatNoSnapshotHasRead(t *testing.T) {
 func TestVerifySeesWhatIsWrongAndOnlyThat(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t SELECT g, 'v' || g FROM generate_series(1, 1000) g")
-	p := b.start()
-	b.waitRead(p, "public.t")
+	p := b.stream()
 	w := b.write(2, 5*time.Millisecond, func(ctx context.Context, conn *pgx.Conn, session, i int) error {
 		_, err := conn.Exec(ctx, "INSERT INTO t VALUES ($1, 'w') ON CONFLICT (id) DO UPDATE SET v = excluded.v || $2::int", 10+(session*450+i)%900, i)
 		return err
@@ -266,8 +260,7 @@ func TestVerifyFailsCleanly(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, verifyTables)
 	b.disableAudit()
-	p := b.start()
-	b.waitRead(p, verifyTableNames...)
+	p := b.stream()
 	b.waitCaughtUp(p)
 	dir := t.TempDir()
 	want := func(code int, text string) func(verifyReport, int, string) {
@@ -375,9 +368,7 @@ func TestVerifyFoldsReplayedRecordsByTheirPosition(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text, big text); ALTER TABLE t ALTER COLUMN big SET STORAGE EXTERNAL")
 	b.allowReplayInPlace()
-	p := b.start()
-	b.waitRead(p, "public.t")
-	p.WaitLog(longTimeout, exactMessage(logmsg.AnchorCreated))
+	p := b.stream()
 	begin := b.pg.Value("SELECT pg_current_wal_insert_lsn()")
 	b.pg.Exec("INSERT INTO t SELECT g, 'old', repeat('x', 3000) FROM generate_series(1, 50) g")
 	b.pg.Exec("DELETE FROM t WHERE id > 40; TRUNCATE t; INSERT INTO t SELECT g, 'old', repeat('y', 3000) FROM generate_series(1, 50) g")
@@ -416,8 +407,7 @@ func TestVerifyOfHotKeysWithoutAnEnvelope(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text, n int); INSERT INTO t SELECT g, 'v' || g, 0 FROM generate_series(1, 100) g")
 	b.set("format.envelope", false)
-	p := b.start()
-	b.waitRead(p, "public.t")
+	p := b.stream()
 	log := b.log()
 	w := b.write(3, 3*time.Millisecond, func(ctx context.Context, conn *pgx.Conn, session, i int) error {
 		id := 1 + (session*3+i)%8
@@ -447,8 +437,7 @@ func TestVerifyOfATopicThatRetentionHasCut(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t SELECT g, 'v' FROM generate_series(1, 12) g")
 	b.set("topics.partitions", 1)
-	p := b.start()
-	b.waitRead(p, "public.t")
+	p := b.stream()
 	b.pg.Exec("UPDATE t SET v = 'newer' WHERE id > 2")
 	b.waitCaughtUp(p)
 	adm := kadm.NewClient(b.kafka.Client(t))
@@ -486,9 +475,7 @@ func TestVerifyOfLeavesThatArePublishedByThemselves(t *testing.T) {
 		INSERT INTO tree SELECT g, g % 2, 'v' FROM generate_series(1, 40) g; CREATE PUBLICATION by_leaf FOR TABLE tree`)
 	b.set("source.publication", "by_leaf")
 	b.set("source.publication-mode", "existing")
-	p := b.start()
-	b.waitRead(p, "public.leaf_0")
-	b.waitRead(p, "public.leaf_1")
+	p := b.stream()
 	// Each session has its own rows, because moving a row concurrently fails.
 	w := b.write(2, 10*time.Millisecond, func(ctx context.Context, conn *pgx.Conn, session, i int) error {
 		_, err := conn.Exec(ctx, "UPDATE tree SET k = 1 - k, v = v || '.' WHERE id = $1 AND length(v) < 50", 1+session*20+i%20)

@@ -65,8 +65,7 @@ func TestVerifyOfEveryKindOfOutbox(t *testing.T) {
 				entry["route"] = map[string]any{"by": route["by"], "regex": route["regex"], "replacement": b.name + ".events"}
 			}
 			b.set("outbox", []map[string]any{entry})
-			p := b.start()
-			b.waitRead(p, "public.outbox")
+			p := b.stream()
 			w := b.write(2, 25*time.Millisecond, func(ctx context.Context, conn *pgx.Conn, session, i int) error {
 				_, err := conn.Exec(ctx, eventSQL, fmt.Sprintf("a%d", session), i)
 				return err
@@ -147,8 +146,7 @@ func TestVerifyOfAnOutboxOfMessages(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	b.set("outbox", []map[string]any{{"message-prefix": "shop-events"}})
-	p := b.start()
-	b.waitRead(p, "public.t")
+	p := b.stream()
 	if r := b.expectVerified(p); len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "shop-events") {
 		t.Errorf("notes %q, want that messages are in no table", r.Notes)
 	}
@@ -159,8 +157,7 @@ func TestVerifyCountsAnInvalidEventUntilItIsDismissed(t *testing.T) {
 	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	b := newSnapshotFixture(t, fmt.Sprintf(eventsTable, "", ""))
 	b.set("outbox", []map[string]any{{"table": "public.outbox", "topic": "{prefix}.{event_type}"}})
-	p := b.start()
-	b.waitRead(p, "public.outbox")
+	p := b.stream()
 	b.pg.Exec(eventSQL, "good", 1)
 	b.pg.Exec(`INSERT INTO outbox (event_id, event_type, aggregate_id, payload) VALUES ('bad', 'no topic''s name', 'x', '{}')`)
 	b.waitCaughtUp(p)

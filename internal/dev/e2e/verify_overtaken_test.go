@@ -16,8 +16,7 @@ func TestVerifyReadsAgainIfRetentionOvertakesIt(t *testing.T) {
 	if b.kafka.IsReal() {
 		t.Skip("only kfake can fail one fetch; make year meets real retention")
 	}
-	p := b.start()
-	b.waitRead(p, "public.t")
+	p := b.stream()
 	expired := kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: b.topic("t"), Err: kerr.OffsetOutOfRange}
 	once := b.kafka.Fake().Fault(expired)
 	if _, code, said := b.verify(p); code != 0 || once.Hits() != 1 {

@@ -176,9 +176,7 @@ func TestVerifyFindsExactlyTheRandomDamage(t *testing.T) {
 			for path, value := range s.values {
 				b.set(path, value)
 			}
-			p := b.start()
-			b.waitRead(p, "public.t")
-			b.waitRead(p, "public.behind")
+			p := b.stream()
 			w := b.write(3, 40*time.Millisecond, damagedStep)
 			b.expectVerified(p)
 			d := newDamage(b, b.log(), rnd, s.name == "bare")

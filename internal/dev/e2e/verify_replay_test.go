@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -38,10 +37,7 @@ const bags = `CREATE TABLE full_bag (a int); ALTER TABLE full_bag REPLICA IDENTI
 func newKeylessFixture(t *testing.T) (b *snapshotFixture, p *harness.Proc, begin string) {
 	b = newSnapshotFixture(t, bags)
 	b.set("source.keyless", "inserts")
-	p = b.start()
-	b.waitRead(p, "public.bag")
-	b.waitRead(p, "public.full_bag")
-	p.WaitLog(harness.DefaultTimeout, harness.Field("message", logmsg.AnchorCreated))
+	p = b.stream()
 	return b, p, b.pg.Value("SELECT pg_current_wal_insert_lsn()")
 }
 

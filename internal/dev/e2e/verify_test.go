@@ -241,8 +241,7 @@ func TestVerifyFindsNothingUnderLiveWrites(t *testing.T) {
 			for path, value := range settings {
 				b.set(path, value)
 			}
-			p := b.start()
-			b.waitRead(p, verifyTableNames...)
+			p := b.stream()
 			pause := 10 * time.Millisecond
 			if name == "bare" {
 				pause = 30 * time.Millisecond // bare records have no xid, so verify cannot decide hot keys
@@ -278,8 +277,7 @@ func TestVerifyFindsNothingUnderLiveWrites(t *testing.T) {
 func TestVerifyFindsInjectedDifferences(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, verifyTables)
-	p := b.start()
-	b.waitRead(p, verifyTableNames...)
+	p := b.stream()
 	p = b.restartWithoutSnapshots(p)
 	b.pg.Exec("UPDATE t SET v = 'twice' WHERE id = 40; DELETE FROM t WHERE id = 41")
 	log := b.deliveredLog(p)
@@ -328,8 +326,7 @@ func TestVerifyFindsInjectedDifferences(t *testing.T) {
 func TestVerifyOfAConnectorThatDoesNotRun(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, verifyTables)
-	p := b.start()
-	b.waitRead(p, verifyTableNames...)
+	p := b.stream()
 	b.pg.Exec("UPDATE t SET v = 'before' WHERE id <= 50")
 	b.waitCaughtUp(p)
 	p.Kill()
@@ -382,9 +379,7 @@ func TestVerifyOfTablesWithoutAKey(t *testing.T) {
 	b := newSnapshotFixture(t, `CREATE TABLE bag (a int, b text); INSERT INTO bag SELECT i % 5, 'x' FROM generate_series(1, 50) i;
 		CREATE TABLE full_bag (a int, b text); ALTER TABLE full_bag REPLICA IDENTITY FULL; INSERT INTO full_bag SELECT i % 5, 'x' FROM generate_series(1, 50) i`)
 	b.set("source.keyless", "inserts")
-	p := b.start()
-	b.waitRead(p, "public.bag")
-	b.waitRead(p, "public.full_bag")
+	p := b.stream()
 	b.pg.Exec("INSERT INTO bag VALUES (1, 'x'), (9, 'y'); INSERT INTO full_bag VALUES (1, 'x'), (9, 'y'); UPDATE full_bag SET b = 'z' WHERE a = 2; DELETE FROM full_bag WHERE a = 3")
 	b.expectVerified(p)
 	b.pg.Exec("DELETE FROM bag WHERE a = 4")
@@ -410,8 +405,7 @@ func TestVerifyOfAnOutbox(t *testing.T) {
 		aggregate_seq bigint NOT NULL, event_type text NOT NULL, payload jsonb, created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
 		INSERT INTO outbox (aggregate_id, aggregate_seq, event_type, payload, published_at) SELECT 'old', i, 'done', '{}', now() FROM generate_series(1, 5) i`)
 	b.set("outbox", []map[string]any{{"table": "public.outbox", "topic": "{prefix}.events"}})
-	p := b.start()
-	b.waitRead(p, "public.outbox")
+	p := b.stream()
 	w := b.write(2, 3*time.Millisecond, func(ctx context.Context, conn *pgx.Conn, session, i int) error {
 		_, err := conn.Exec(ctx, "INSERT INTO outbox (aggregate_id, aggregate_seq, event_type, payload) VALUES ($1, $2, 'live', $3)", fmt.Sprintf("a%d", session), i, fmt.Sprintf(`{"n":%d}`, i))
 		return err

@@ -41,8 +41,7 @@ func TestVerifyOfATruncateInACompactedTopic(t *testing.T) {
 			for path, value := range settings {
 				b.set(path, value)
 			}
-			p := b.start()
-			b.waitRead(p, "public.t")
+			p := b.stream()
 			b.pg.Exec("TRUNCATE t; INSERT INTO t SELECT g, 'v' FROM generate_series(11, 20) g")
 			b.waitCaughtUp(p)
 			b.expectVerified(p)
@@ -81,8 +80,7 @@ func TestVerifyOfMarksWithoutATimeZone(t *testing.T) {
 	b := newSnapshotFixture(t, `CREATE TABLE outbox (id bigserial PRIMARY KEY, event_id text NOT NULL, aggregate_id text, event_type text NOT NULL, payload jsonb, published_at timestamp);
 		INSERT INTO outbox (event_id, event_type, published_at) SELECT 'old' || g, 'done', now() AT TIME ZONE 'UTC' FROM generate_series(1, 5) g`)
 	b.set("outbox", []map[string]any{{"table": "public.outbox", "topic": "{prefix}.events"}})
-	p := b.start()
-	b.waitRead(p, "public.outbox")
+	p := b.stream()
 	b.pg.Exec("INSERT INTO outbox (event_id, event_type) VALUES ('sent', 'done')")
 	b.waitCaughtUp(p)
 	b.pg.Exec("BEGIN") // the connector must never see the lost event as pending

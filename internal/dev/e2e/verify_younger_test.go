@@ -14,9 +14,7 @@ func TestVerifyOfTablesWithoutAKeyWhoseColumnsChange(t *testing.T) {
 	b := newSnapshotFixture(t, `CREATE TABLE k (a int, gone int); ALTER TABLE k REPLICA IDENTITY FULL; INSERT INTO k VALUES (1, 7), (2, 8), (2, 8), (3, 9);
 		CREATE TABLE bag (a int); INSERT INTO bag VALUES (1), (2)`)
 	b.set("source.keyless", "inserts")
-	p := b.start()
-	b.waitRead(p, "public.k")
-	b.waitRead(p, "public.bag")
+	p := b.stream()
 	b.pg.Exec("ALTER TABLE k ADD b text DEFAULT 'd'; ALTER TABLE bag ADD b text DEFAULT 'd', ADD c int")
 	for table, want := range map[string]string{"public.k": "4 rows have columns", "public.bag": "2 rows have columns"} {
 		if r := b.expectVerified(p, "--table", table); !strings.Contains(strings.Join(r.Tables[0].Notes, ""), want) {
