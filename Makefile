@@ -69,6 +69,20 @@ test-rest: compile-tests ## run the Go tests that "make test" leaves out, also o
 
 test-all: test test-rest alerts page example migrations year-short chart ## run all tests (CONTRIBUTING.md lists what they need)
 
+.PHONY: steady repeat-failed releases
+# These reach the command through the environment, so that the shell does not interpret a pattern.
+steady: export STEADY_TESTS := $(value TESTS)
+steady: export STEADY_BASE := $(value BASE)
+steady: check-go ## run each new or changed test 20 times, idle and under load; BASE=commit, TESTS=regexp, COUNT=n
+	go run ./internal/dev/steady -base "$$STEADY_BASE" -run "$$STEADY_TESTS" -count $(or $(COUNT),20) -parallel $(PARALLEL)
+
+RESULTS ?= bin/tests/*.json
+repeat-failed: check-go ## repeat each test that failed in test or test-rest alone, and say "flaky" or "always"
+	@go run ./internal/dev/steady -limit $(or $(LIMIT),10m) $(RESULTS)
+
+releases: check-go ## build the earlier releases that tests upgrade from; otherwise the tests build them
+	go run ./internal/dev/releases
+
 unit: check-go ## run the tests that need no server (go test -short)
 	go test -short $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./...
 
