@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
 // AnchorSuffix is appended to a slot's name to form the name of its anchor slot.
@@ -105,7 +106,7 @@ func ReadWALRetention(ctx context.Context, conn *pgx.Conn) (r WALRetention, err 
 	var idle float64
 	err = queryPrepared(ctx, conn, `
 SELECT clock_timestamp(),
-       (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text,
+       (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE `+catalogsql.WALFlushed+` END)::text,
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('max_slot_wal_keep_size')),
        coalesce(extract(epoch FROM current_setting('idle_replication_slot_timeout', true)::interval), 0)::float8`).
 		Scan(&r.Now, scanLSN(&r.WALEnd), &r.MaxKeep, &idle)

@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
+	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/pgsession/relist"
 )
 
@@ -56,14 +57,14 @@ type Role struct {
 
 // Database describes the server and the source database.
 type Database struct {
-	// SystemID identifies the cluster. It is empty if the role may not read it; see ReadSource.
+	// SystemID identifies the cluster. It is empty, and Timeline is 0, if the role may not read them; see ReadSource.
 	SystemID   string
 	Name       string
 	Timeline   int32
 	Version    int // server_version_num, for example 150008
 	WALLevel   string
 	InRecovery bool
-	// WALEnd is the end of the last record written (on a standby: replayed).
+	// WALEnd is the end of the last record written (on a standby: replayed). It is 0 on Aurora without logical decoding.
 	WALEnd         checkpoint.LSN
 	MaxSlots       int
 	Slots          int // slots in use, of the whole cluster
@@ -83,8 +84,6 @@ SELECT d.datname::text,
        current_setting('server_version_num')::int,
        current_setting('wal_level'),
        pg_is_in_recovery(),
-       CASE WHEN pg_is_in_recovery() THEN (SELECT timeline_id FROM pg_control_checkpoint())
-            ELSE ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int END,
        (CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0')
          ELSE ` + catalogsql.WALEnd + ` END)::text,
        current_setting('wal_block_size')::int,
@@ -101,21 +100,30 @@ SELECT d.datname::text,
   FROM pg_catalog.pg_database d, pg_catalog.pg_roles r
  WHERE d.datname = current_database() AND r.rolname = current_user`
 
+// timelineSQL reads the timeline from the control file. From a promotion until the next checkpoint, only the end of
+// the recovery has the new one. Aurora is not asked, because it is not known to keep that file up to date.
+const timelineSQL = `
+SELECT greatest(c.timeline_id, r.min_recovery_end_timeline)
+  FROM pg_catalog.pg_control_checkpoint() c, pg_catalog.pg_control_recovery() r WHERE NOT ` + catalogsql.IsAurora
+
 // ReadDatabase reads what the checks before a start need. It changes nothing.
 func ReadDatabase(ctx context.Context, conn *pgx.Conn) (Database, error) {
 	var d Database
 	var block, segment uint64
-	err := conn.QueryRow(ctx, databaseSQL).Scan(&d.Name, &d.Version, &d.WALLevel, &d.InRecovery, &d.Timeline,
+	err := conn.QueryRow(ctx, databaseSQL).Scan(&d.Name, &d.Version, &d.WALLevel, &d.InRecovery,
 		scanLSN(&d.WALEnd), &block, &segment, &d.MaxSlots, &d.Slots, &d.MaxWALSenders, &d.MaxSlotKeep,
 		&d.Role.Name, &d.Role.Superuser, &d.Role.Replication, &d.Role.Create, scanXID(&d.TransactionEnd))
 	if err != nil {
 		return Database{}, fmt.Errorf("read database: %w", err)
 	}
 	d.WALEnd = RecordEnd(d.WALEnd, block, segment)
-	// A separate statement, because some managed services revoke this privilege.
-	err = conn.QueryRow(ctx, `SELECT system_identifier::text FROM pg_catalog.pg_control_system()`).Scan(&d.SystemID)
-	if err != nil && !HasCode(err, CodeInsufficientPrivilege) {
+	// Separate statements, because a managed service may refuse either.
+	const systemSQL = `SELECT system_identifier::text FROM pg_catalog.pg_control_system()`
+	if _, err := pgsession.Optional(ctx, conn, systemSQL, nil, &d.SystemID); err != nil {
 		return Database{}, fmt.Errorf("read system identifier: %w", err)
+	}
+	if _, err := pgsession.Optional(ctx, conn, timelineSQL, nil, &d.Timeline); err != nil {
+		return Database{}, fmt.Errorf("read timeline: %w", err)
 	}
 	return d, nil
 }
@@ -337,7 +345,7 @@ SELECT pg_catalog.clock_timestamp(), w.lsn::text,
        pg_catalog.pg_size_bytes(pg_catalog.current_setting('max_slot_wal_keep_size')),
        coalesce((SELECT s.spill_bytes FROM pg_catalog.pg_stat_replication_slots s WHERE s.slot_name = $1), 0)
   FROM (SELECT CASE WHEN pg_is_in_recovery() THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
-    ELSE pg_current_wal_flush_lsn() END AS lsn) w`, slot).
+    ELSE `+catalogsql.WALFlushed+` END AS lsn) w`, slot).
 		Scan(&w.Now, scanLSN(&w.End), &w.Retained, &w.Limit, &w.Spilled)
 	if err != nil {
 		return WAL{}, fmt.Errorf("read WAL end: %w", err)

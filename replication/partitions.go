@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
 // PartitionTree is a published table that ATTACH and DETACH affect. It is either a root with all its partitions, or
@@ -50,9 +51,17 @@ func PartitionTrees(
 	if len(tables) == 0 {
 		return nil, "", nil
 	}
+	var mayBeReplayed bool
+	if digest == "" {
+		replay, err := pgsession.ReadReplay(ctx, conn)
+		if err != nil {
+			return nil, "", err
+		}
+		mayBeReplayed = !replay.Known || replay.LSN != 0
+	}
 	var trees []PartitionTree
 	var now string
-	err := conn.QueryRow(ctx, partitionTreesSQL(ServerMajor(conn.PgConn())), tables, publications, digest).
+	err := conn.QueryRow(ctx, partitionTreesSQL(ServerMajor(conn.PgConn())), tables, publications, digest, mayBeReplayed).
 		Scan(&trees, &now)
 	if err == nil {
 		err = markEmpty(ctx, conn, trees)
@@ -63,14 +72,15 @@ func PartitionTrees(
 	return trees, now, nil
 }
 
-// partitionTreesSQL has the parameters tables, publications and digest. A partition with a pending DETACH
-// CONCURRENTLY counts as detached, because queries on the root no longer see its rows.
+// partitionTreesSQL has the parameters tables, publications, digest and mayBeReplayed. A partition with a pending
+// DETACH CONCURRENTLY counts as detached, because queries on the root no longer see its rows.
 //
 // A table was created as a partition if its inherited columns were written by the same command as its system
 // columns. ATTACH and DETACH change attinhcount, which writes a new version of every column's row. The same
 // transaction is not enough, because it may have filled the table before attaching it. If xmax is set, an update of
 // the row was attempted and its cmin is meaningless. The WAL has no cmin, so 0 proves nothing in a row that may have
-// been replayed: on a standby, and in the first poll of a server that has recovered from a crash or was promoted.
+// been replayed: on a standby, and in the first poll of a server that has recovered from a crash, was promoted, or does
+// not tell.
 //
 // A table with a new file was not created unlogged if its TOAST table is older than that file. If a later transaction
 // replaced the TOAST table, wasSetLogged decides.
@@ -101,8 +111,7 @@ WITH RECURSIVE link AS (
            'link', p.xmin::text::int8, 'file', CASE WHEN p.relkind = 'p' THEN c.relfilenode::int8 ELSE 0 END,
            'space', CASE WHEN p.relkind = 'p' AND c.relkind = 'r' THEN c.reltablespace::int8 ELSE 0 END,
            'leaf', c.relkind = 'r',
-           'born', a.xmin = p.xmin AND a.xmax = '0' AND NOT (a.cmin = '0' AND (pg_catalog.pg_is_in_recovery()
-               OR $3 = '' AND pg_catalog.pg_last_wal_replay_lsn() IS NOT NULL))
+           'born', a.xmin = p.xmin AND a.xmax = '0' AND NOT (a.cmin = '0' AND (pg_catalog.pg_is_in_recovery() OR $4))
              AND EXISTS (
               SELECT FROM pg_catalog.pg_attribute i
                WHERE i.attrelid = p.oid AND i.attnum > 0 AND i.attinhcount > 0 AND i.xmin = a.xmin AND i.cmin = a.cmin

@@ -46,6 +46,7 @@ type reader struct {
 	role string
 	// primary and walsender are open beside conn if that leads to a replica.
 	primary, walsender *pgx.Conn
+	primaryTimeline    string // empty until it is known
 	// headSent means that the first chunk of an OrderWhole has been sent.
 	headSent bool
 	// stalled means that an OrderWhole was given up; see stalledError.

@@ -12,14 +12,13 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/replication"
 )
 
 const (
 	// replayedSQL is the end of the last record that is replayed. The next one may have taken effect already. It is
-	// null on a server that has never been a replica.
-	replayedSQL = "coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')"
-	// timelineSQL is the timeline of a primary.
-	timelineSQL = "('x' || left(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 8))::bit(32)::int8"
+	// 0/0 on a server that is no replica.
+	replayedSQL = "coalesce(CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() END, '0/0')"
 	// settingsSQL has the settings that shape a value's text and are not the same in every session: lc_monetary, and
 	// search_path with "$user" resolved, because the replica may be read by another role.
 	settingsSQL = "pg_catalog.current_setting('lc_monetary'), pg_catalog.array_to_string(ARRAY(" +
@@ -119,13 +118,10 @@ func (w *reader) positions() (p walPositions, err error) {
 	if string(replica[0]) != "t" {
 		return p, errPromoted
 	}
-	if w.primary == nil {
-		if w.primary, err = w.r.o.Connect(w.ctx, nameReader); err != nil {
-			return p, err
-		}
+	if err := w.connectPrimary(); err != nil {
+		return p, err
 	}
-	primary, err := w.row(w.primary, "SELECT "+nowSQL(false)+", pg_catalog.pg_current_wal_flush_lsn(), "+timelineSQL+
-		", "+settingsSQL)
+	primary, err := w.row(w.primary, "SELECT "+nowSQL(false)+", pg_catalog.pg_current_wal_flush_lsn(), "+settingsSQL)
 	if err != nil {
 		return p, fmt.Errorf("read the WAL position of the primary: %w", err)
 	}
@@ -135,10 +131,10 @@ func (w *reader) positions() (p walPositions, err error) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return p, fmt.Errorf("read WAL positions: %w", err)
 	}
-	if string(system[1]) != string(primary[6]) || replayed > flushed { // the latter after a restore of the primary
+	if string(system[1]) != w.primaryTimeline || replayed > flushed { // the latter after a restore of the primary
 		return p, errDiverged
 	}
-	if locale, path := string(primary[7]), string(primary[8]); locale != string(replica[2]) || path != string(replica[3]) {
+	if locale, path := string(primary[6]), string(primary[7]); locale != string(replica[2]) || path != string(replica[3]) {
 		if _, err := w.simple("SET lc_monetary = " + Literal(locale) +
 			"; SELECT pg_catalog.set_config('search_path', " + Literal(path) + ", false)"); err != nil {
 			return p, fmt.Errorf("the server of snapshot.dsn needs the locale of the primary's lc_monetary, %q; "+
@@ -146,6 +142,30 @@ func (w *reader) positions() (p walPositions, err error) {
 		}
 	}
 	return walPositions{replayed: replayed, flushed: flushed, end: now.lsn}, nil
+}
+
+// connectPrimary opens w.primary, unless it is open, and reads its timeline. That of a primary cannot change during a
+// connection.
+func (w *reader) connectPrimary() (err error) {
+	if w.primary == nil {
+		w.primaryTimeline = ""
+		if w.primary, err = w.r.o.Connect(w.ctx, nameReader); err != nil {
+			return err
+		}
+	}
+	if w.primaryTimeline != "" {
+		return nil
+	}
+	cfg := w.primary.Config().Config
+	cfg.RuntimeParams["replication"] = "database"
+	db, err := replication.ReadSource(w.ctx, w.primary, &cfg)
+	if err != nil {
+		return fmt.Errorf("read the timeline of the primary: %w", err)
+	}
+	if !db.InRecovery {
+		w.primaryTimeline = fmt.Sprint(db.Timeline)
+	}
+	return nil
 }
 
 // row runs a statement that returns one row.

@@ -18,7 +18,8 @@ type Facts struct {
 	Database    replication.Database
 	History     []replication.TimelineSwitch
 	ServerStart time.Time
-	// Replayed is where the server's last recovery from a crash or a backup has ended; 0 after a clean start.
+	// Replayed is where the server's last recovery from a crash or a backup has ended; 0 after a clean start,
+	// and if the server does not tell.
 	Replayed checkpoint.LSN
 
 	// Slot and Anchor are zero if they do not exist.

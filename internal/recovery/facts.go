@@ -9,7 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -75,12 +75,14 @@ func (s *session) readServer(ctx context.Context) error {
 	}
 	f := &s.facts
 	f.Database = s.DB
-	err = s.Conn.QueryRow(ctx, `
-SELECT pg_catalog.pg_postmaster_start_time(), coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')::text`).
-		Scan(&f.ServerStart, catalogsql.Parsed(&f.Replayed, checkpoint.ParseLSN))
-	if err != nil {
-		return fmt.Errorf("look up how the server has started: %w", err)
+	if err := s.Conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()").Scan(&f.ServerStart); err != nil {
+		return fmt.Errorf("read the server's start time: %w", err)
 	}
+	replay, err := pgsession.ReadReplay(ctx, s.Conn)
+	if err != nil {
+		return err
+	}
+	f.Replayed = replay.LSN
 	if s.sameCluster() {
 		f.History, err = replication.ReadHistory(ctx, cfg, s.Live.Source, s.DB.Timeline)
 	}

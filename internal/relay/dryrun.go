@@ -62,9 +62,10 @@ func (s *session) tryResume(ctx context.Context) error {
 		return err
 	}
 	defer stream.Abort()
+	s.stream = stream
 	f := &s.facts
 	// Positions are compared only at rest. A running connector moves them, and has passed these checks.
-	if _, err := stream.Identify(ctx); err != nil || f.Checkpoint.IsZero() || f.Slot.Active {
+	if s.system, err = stream.Identify(ctx); err != nil || f.Checkpoint.IsZero() || f.Slot.Active {
 		return err
 	}
 	if err := s.readDatabase(ctx); err != nil {

@@ -150,8 +150,18 @@ func (s *session) inspect(ctx context.Context) error {
 	return errors.Join(s.planner().VerifyReadable(ctx, s.capturedPlan(), f.PublicationFound), s.loadTargets(ctx))
 }
 
+// readDatabase needs no second walsender if the stream was opened on a primary, whose timeline cannot have changed.
 func (s *session) readDatabase(ctx context.Context) (err error) {
-	s.facts.Database, err = s.o.ReadSource(ctx, s.conn)
+	db := &s.facts.Database
+	if s.stream == nil || db.InRecovery {
+		*db, err = s.o.ReadSource(ctx, s.conn)
+		if db.SystemID != "" && !db.Role.Superuser && !db.Role.Replication {
+			return nil // VerifyStart refuses the role, and names all other problems too
+		}
+		return err
+	}
+	*db, err = replication.ReadDatabase(ctx, s.conn)
+	db.SystemID, db.Timeline = s.system.SystemID, s.system.Timeline
 	return err
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 )
 
@@ -42,7 +43,8 @@ SELECT coalesce(sum(n), 0)::int8, coalesce(sum(bytes), 0)::int8, coalesce(sum(by
  WHERE c.relkind = 'r' AND c.oid IN (
        SELECT unnest($1::oid[]) UNION SELECT p.relid FROM unnest($1::oid[]) t, pg_catalog.pg_partition_tree(t) p)`
 
-// walRateSQL returns the server's average in bytes per second. A standby does not count the WAL that it receives.
+// walRateSQL returns the server's average in bytes per second. A standby does not count the WAL that it receives,
+// and Aurora refuses the view.
 const walRateSQL = `
 SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery()
             THEN wal_bytes / nullif(extract(epoch FROM now() - stats_reset), 0) END::float8 FROM pg_catalog.pg_stat_wal`
@@ -57,7 +59,7 @@ func (d *database) estimate(ctx context.Context, tables, outboxes []uint32) (*Es
 		e.setDuration(int64(d.o.Survey.Snapshot.MaxRate))
 	}
 	var walRate *float64
-	if err := d.conn.QueryRow(ctx, walRateSQL).Scan(&walRate); err != nil || all.Read == 0 {
+	if _, err := pgsession.Optional(ctx, d.conn, walRateSQL, nil, &walRate); err != nil || all.Read == 0 {
 		return nil, err
 	}
 	if walRate != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/internal/base/units"
+	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -18,7 +19,7 @@ func (d *database) checkReplay(ctx context.Context, wal replication.WALRetention
 	var rate *float64
 	if recent, known := anchor.RateSince(position, wal); known {
 		rate = &recent
-	} else if err := d.conn.QueryRow(ctx, walRateSQL).Scan(&rate); err != nil {
+	} else if _, err := pgsession.Optional(ctx, d.conn, walRateSQL, nil, &rate); err != nil {
 		return fmt.Errorf("read the rate of WAL: %w", err)
 	}
 	if rate != nil {

@@ -153,7 +153,8 @@ type search struct {
 }
 
 func (s *search) run(ctx context.Context) (f Found, err error) {
-	if s.db, err = s.o.ReadSource(ctx, s.conn); err != nil {
+	// The timeline does not matter here, and a connector that polls may have no right to ask for it.
+	if s.db, err = s.o.ReadSource(ctx, s.conn); err != nil && s.db.SystemID == "" {
 		return f, err
 	}
 	if s.claims, err = replication.ReadClaims(ctx, s.conn, s.o.Publications.Owner); err != nil {

@@ -1,0 +1,98 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/dev/hosting"
+)
+
+func TestPartitionsArriveOnAurora(t *testing.T) {
+	t.Parallel()
+	// The connector must not need a second walsender to learn the timeline.
+	c := newScenario(t, harness.Setting("max_wal_senders", "1")).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
+	c.pg.LikeAurora().Exec(`CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id);
+CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (0) TO (10); INSERT INTO t VALUES (1)`)
+	if _, err := c.pg.TryQuery("SELECT pg_last_wal_replay_lsn()"); !strings.Contains(fmt.Sprint(err), hosting.Refused) {
+		t.Fatalf("the server does not refuse: %v", err)
+	}
+	c.catchUp()
+	c.pg.Exec(`INSERT INTO t VALUES (2); CREATE TABLE t2 (id int PRIMARY KEY); INSERT INTO t2 VALUES (11);
+ALTER TABLE t ATTACH PARTITION t2 FOR VALUES FROM (10) TO (20)`)
+	c.catchUp()
+	c.expectCommand(0, `"rows": ?3|equal: 3 rows`, "verify")
+	c.expectNoWarnings()
+}
+
+func TestALostSlotIsRecoveredOnAurora(t *testing.T) {
+	t.Parallel()
+	b := newBank(t)
+	b.PG.LikeAurora()
+	b.SetUp(b.initFile(harness.Binary(t), "events", "walrelay.yaml", nil))
+	const catchUp = "walrelay run --until-caught-up"
+	b.sh(0, catchUp)
+	b.pay(1)
+	b.sh(0, catchUp)
+	b.sh(0, "walrelay verify", "public.outbox: equal: 4 rows")
+
+	b.PG.CleanupSlots()
+	b.pay(1)
+	b.sh(0, "walrelay recover --yes", "4 rows are sent")
+	b.sh(0, catchUp)
+	b.sh(0, "walrelay checkpoint set --yes --lsn "+b.PG.Value("SELECT pg_current_wal_lsn()"))
+	b.sh(0, catchUp)
+	b.wantEvents("1 2")
+}
+
+func TestAPromotedServerThatRefusesLikeAuroraIsRecoveredWithoutAPerson(t *testing.T) {
+	t.Parallel()
+	b := newBank(t, harness.Dedicated())
+	b.PG.LikeAurora()
+	edits := []string{"\nsource:\n", "\nsource:\n  on-lost-slot: recover\n"}
+	b.SetUp(b.initFile(harness.Binary(t), "events", "walrelay.yaml", edits))
+	standby := b.PG.Standby(nil)
+	address := harness.StartProxy(t, b.PG.Server.Addr())
+	waitStreaming(harness.Start(t, strings.Replace(b.read("walrelay.yaml"), b.PG.Server.Addr(), address.Addr(), 1)))
+	b.pay(1)
+	b.wantEvents("1")
+
+	address.Refuse()
+	address.Cut()
+	b.pay(1)
+	standby.WaitValue("t", "SELECT pg_last_wal_replay_lsn() >= $1", b.PG.Value("SELECT pg_current_wal_lsn()"))
+	standby.Exec("SELECT pg_promote()")
+	standby.CleanupSlots()
+	address.SetTarget(standby.Server.Addr())
+	address.Accept()
+	b.wantEvents("1 2")
+}
+
+func TestInitAndCheckNameTheMissingSettingOnAurora(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t, harness.Setting("wal_level", "replica"))
+	r.PG.LikeAurora()
+	r.asApp("CREATE TYPE mood AS ENUM ('ok'); ALTER TABLE orders ADD mood mood; ALTER TABLE outbox ADD mood mood")
+	b := &bank{r, t}
+	for job, file := range bankFiles {
+		b.initFile(harness.Binary(t), job, file, nil)
+		if said := r.sh(3, "walrelay check 2>&1 -c "+file, "wal_level is replica"); strings.Contains(said, hosting.Refused) {
+			t.Errorf("check of %s reports a refused function:\n%s", job, said)
+		}
+	}
+}
+
+// The role has no right to a replication connection, and the server shows no WAL position.
+func TestPollingWorksOnAuroraWithoutLogicalDecoding(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t, harness.Setting("wal_level", "replica"))
+	r.PG.LikeAurora()
+	r.asApp("CREATE TYPE mood AS ENUM ('ok'); ALTER TABLE outbox ADD mood mood DEFAULT 'ok'")
+	config := r.use(r.Config("  mode: polling\n" + markedOutbox))
+	r.SetUp(config)
+	r.PG.Exec("ALTER ROLE " + r.Role + " NOREPLICATION")
+	harness.Start(t, config)
+	r.Kafka.WaitCommitted(t, r.Name+".events", 1)
+	r.PG.WaitValue("1", "SELECT count(published_at) FROM outbox")
+}
