@@ -34,8 +34,8 @@ func releasedFiles(t *testing.T) map[string]bool {
 func TestInstalledFilesAreReleased(t *testing.T) {
 	released := releasedFiles(t)
 	for path, pattern := range map[string]string{
-		"../docs/deploy.md":       `dist/(walrelay[\w.]+)`,
-		"homebrew/walrelay.rb.in": `/releases/download/v@VERSION@/([^"]+)`,
+		"../docs/how-to/deploy.md": `dist/(walrelay[\w.]+)`,
+		"homebrew/walrelay.rb.in":  `/releases/download/v@VERSION@/([^"]+)`,
 	} {
 		files := regexp.MustCompile(pattern).FindAllStringSubmatch(mustRead(t, path), -1)
 		if len(files) == 0 {
@@ -99,7 +99,7 @@ func TestFormulaHasChecksums(t *testing.T) {
 
 // The workflow publishes what deploy/release makes, and the image that the documentation names.
 func TestWorkflowReleases(t *testing.T) {
-	workflow, install := mustRead(t, "../.github/workflows/release.yml"), mustRead(t, "../docs/deploy.md")
+	workflow, install := mustRead(t, "../.github/workflows/release.yml"), mustRead(t, "../docs/how-to/deploy.md")
 	for _, line := range []string{
 		`run: deploy/release "$GITHUB_REF_NAME"`,
 		`gh release create "$GITHUB_REF_NAME" dist/*`,
@@ -113,7 +113,7 @@ func TestWorkflowReleases(t *testing.T) {
 	}
 	for _, address := range []string{"`ghcr.io/walrelay/walrelay`", "`walrelay/tap/walrelay`"} {
 		if !strings.Contains(install, address) {
-			t.Errorf("docs/deploy.md has no %s", address)
+			t.Errorf("docs/how-to/deploy.md has no %s", address)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 # A tag v1.2.3 becomes a release: archives, packages, checksums, an image, a Helm chart, and the
 # Homebrew formula in the tap.
-# Nothing is published before all of it is built. docs/deploy.md tells how each is installed.
+# Nothing is published before all of it is built. docs/how-to/deploy.md tells how each is installed.
 name: release
 on:
   push: {tags: ["v*"]}

@@ -170,7 +170,7 @@ func reloadReference() string {
 
 A mapping stands for all its keys. A key that is not listed here needs a restart.
 
-| a [reload](../operations.md#reload-the-configuration) applies them | keys |
+| a [reload](running.md#reloads) applies them | keys |
 | --- | --- |
 | always | %s |
 | unless an address changes too | %s |

@@ -34,7 +34,7 @@ func TestTheExampleFileCanBePastedIntoTheValues(t *testing.T) {
 }
 
 func TestTheManualsValuesGiveEventsAConnectorOfTheirOwn(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/deploy.md")
+	page, err := os.ReadFile("../../../docs/how-to/deploy.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -159,7 +159,7 @@ func TestSlotDropDropsTheAnchorToo(t *testing.T) {
 //test:real-kafka
 func TestStartingOverAsDocumented(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../docs/operations.md")
+	manual, err := os.ReadFile("../../../docs/special-cases/connectors.md")
 	if err != nil {
 		t.Fatal(err)
 	}

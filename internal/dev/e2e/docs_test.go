@@ -8,8 +8,10 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -37,7 +39,7 @@ var (
 	docNeedsStream = regexp.MustCompile(`walrelay (status|snapshot|verify)|:8642`)
 )
 
-// docBlock is a block of commands in a page. CONTRIBUTING.md explains the marks.
+// docBlock is a block of commands in a page. README.md in this folder explains the marks.
 type docBlock struct{ at, mark, note, language, text string }
 
 func TestDocumentedCommandsWork(t *testing.T) {
@@ -51,6 +53,9 @@ func TestDocumentedCommandsWork(t *testing.T) {
 		}
 		for _, page := range pages {
 			blocks := docBlocks(t, page)
+			if path.Dir(page) == tasksFolder { // TestTheTasksShowWhatTheyPromise runs the blocks without a mark
+				blocks = slices.DeleteFunc(blocks, func(b docBlock) bool { return b.mark == "" })
+			}
 			for _, b := range blocks {
 				counts[b.language+" "+cmp.Or(strings.TrimPrefix(b.mark, "before"), "run")]++
 			}
@@ -106,7 +111,7 @@ type docReader struct {
 func (r *docReader) must(err error) {
 	r.t.Helper()
 	if err != nil {
-		r.t.Fatalf("%v\nfix the block, or see \"Test the documentation\" in CONTRIBUTING.md", err)
+		r.t.Fatalf("%v\nfix the block, or see \"Test the documentation\" in internal/dev/e2e/README.md", err)
 	}
 }
 

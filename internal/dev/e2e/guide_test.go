@@ -44,7 +44,7 @@ func startGuideReader(t *testing.T, options ...harness.PGOption) *guideReader {
 func (r *guideReader) local(text string) string {
 	text = guideAdminDSN.ReplaceAllLiteralString(text, "'"+r.pg.DSN()+"'")
 	return strings.NewReplacer("kafka:9093", r.broker, "sudo ", "",
-		"/etc/walrelay", r.dir, "0.0.0.0:8642", "127.0.0.1:0").Replace(text)
+		"/etc/walrelay", r.dir, "0.0.0.0:8644", "127.0.0.1:0").Replace(text)
 }
 
 // sql runs each statement by itself, as psql does.
@@ -64,18 +64,20 @@ func (r *guideReader) interrupt(p *harness.Proc) {
 	p.Wait(longTimeout)
 }
 
-// sees waits until an output has each line that the page shows, in which … stands for any text.
+// hasLines reports whether an output has each line that a page shows, in which … stands for any text.
+func hasLines(output, shown string) bool {
+	for line := range strings.Lines(shown) {
+		if !regexp.MustCompile("(?m)^" + strings.ReplaceAll(regexp.QuoteMeta(line), "…", ".*")).MatchString(output) {
+			return false
+		}
+	}
+	return true
+}
+
+// sees waits until an output has each line that the page shows.
 func (r *guideReader) sees(shown string, output func() string) {
 	r.t.Helper()
-	harness.WaitFor(r.t, "the output\n"+shown, longTimeout, func() (bool, error) {
-		got := output()
-		for line := range strings.Lines(shown) {
-			if !regexp.MustCompile("(?m)^" + strings.ReplaceAll(regexp.QuoteMeta(line), "…", ".*")).MatchString(got) {
-				return false, nil
-			}
-		}
-		return true, nil
-	})
+	harness.WaitFor(r.t, "the output\n"+shown, longTimeout, func() (bool, error) { return hasLines(output(), shown), nil })
 }
 
 func TestTheTutorialsShowWhatTheyPromise(t *testing.T) {
@@ -137,11 +139,10 @@ func (r *guideReader) secureKafka() *kadm.Client {
 	return kadm.NewClient(client)
 }
 
-func TestTheGuideLeadsToProduction(t *testing.T) {
-	t.Parallel()
-	const page = "docs/guide/production.md"
-	r := startGuideReader(t, harness.Setting("ssl", "on"))
-	admin := r.secureKafka()
+const productionPage = "docs/guide/production.md"
+
+// install follows the guide until both files pass their check: the tutorials' tables, init, and the printed rights.
+func (r *guideReader) install(admin *kadm.Client) {
 	r.pg.Exec(strings.Replace(r.blocks("docs/guide/install.md", "#", "sql")[0], "walrelay", r.role, 1))
 	for _, tutorial := range []string{"outbox.md", "tables.md"} {
 		r.sql(r.local(strings.Join(r.blocks("docs/guide/"+tutorial, "#", "sql")[:2], "")))
@@ -153,7 +154,7 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 	for _, command := range commandsIn(r.blocks("docs/guide/install.md", "#", "sh")[1]) {
 		r.sh(3, database.Replace(r.local(command)), "is written")
 	}
-	keys, steps := r.blocks(page, "#", "yaml"), r.blocks(page, "#", "sh")
+	keys, steps := r.blocks(productionPage, "#", "yaml"), r.blocks(productionPage, "#", "sh")
 	r.sh(0, r.local(steps[0]))
 	r.setKeys("shop.yaml", keys[0])
 	r.setKeys("shop-events.yaml", keys[0]+keys[1])
@@ -161,8 +162,14 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 		r.sh(3, command)
 	}
 	r.applyWithPsql(commandsIn(r.local(steps[2]))[0])
-	r.must(hosting.RunKafkaScript(t.Context(), admin, r.sh(0, "cat fix.sh")))
+	r.must(hosting.RunKafkaScript(r.t.Context(), admin, r.sh(0, "cat fix.sh")))
 	r.sh(0, r.local(steps[3]))
+}
+
+func TestTheGuideLeadsToProduction(t *testing.T) {
+	t.Parallel()
+	r := startGuideReader(t, harness.Setting("ssl", "on"))
+	r.install(r.secureKafka())
 	r.pg.WaitValue("0 0", installedCodeSQL)
 	r.sh(0, "for f in shop*.yaml; do walrelay run -c $f --until-caught-up; done; walrelay verify -c shop*.yaml",
 		"public.customers: equal: 2 rows", "public.outbox: equal: 2 rows")
@@ -172,7 +179,7 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 		t.Error("one script is printed for two databases")
 	}
 
-	removal := r.installOptionalScript(r.local(steps[5]))
+	removal := r.installOptionalScript(r.local(r.blocks(productionPage, "## Optional", "sh")[0]))
 	r.pg.WaitValue("5 3", installedCodeSQL)
 	r.pg.Exec("CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)")
 	r.sh(0, "for f in shop*.yaml; do walrelay run -c $f --until-caught-up; walrelay check -v -c $f; done; "+
@@ -232,6 +239,8 @@ func commandsIn(block string) []string {
 	return strings.Split(strings.TrimSpace(strings.ReplaceAll(block, "\\\n", "")), "\n")
 }
 
+const migrationsPage = "docs/how-to/migrations.md"
+
 // startCIJob writes the files of a job that checks migrations.
 func startCIJob(t *testing.T, tables, events, outbox string) *guideReader {
 	r := &guideReader{newDeveloper(t)}
@@ -244,24 +253,23 @@ func startCIJob(t *testing.T, tables, events, outbox string) *guideReader {
 
 func TestTheGuideChecksAMigrationInCI(t *testing.T) {
 	t.Parallel()
-	const page = "docs/guide/migrations.md"
 	r := startCIJob(t, "", ", tables: []", "")
 	r.write("next.sql", "CREATE TABLE notes (body text); ALTER TABLE customers DROP name")
-	report := r.sh(3, withWalrelayInPath+r.blocks(page, "#", "sh")[0], "column name of public.customers is dropped")
-	r.sees(r.blocks(page, "#", "text")[0], func() string { return report })
+	report := r.sh(3, withWalrelayInPath+r.blocks(migrationsPage, "## Check each migration in CI", "sh")[0], "column name of public.customers is dropped")
+	r.sees(r.blocks(migrationsPage, "## Check each migration in CI", "text")[0], func() string { return report })
 
 	r.write("next.sql", "ALTER TABLE outbox DROP payload")
-	r.sh(3, withWalrelayInPath+r.blocks(page, "#", "sh")[0], "does not match its configuration")
+	r.sh(3, withWalrelayInPath+r.blocks(migrationsPage, "## Check each migration in CI", "sh")[0], "does not match its configuration")
 
 	r.write("next.sql", "CREATE TABLE notes (id int PRIMARY KEY); ALTER TABLE outbox RENAME payload TO contents")
-	r.sh(0, withWalrelayInPath+r.blocks("docs/schema-changes.md", "### In CI", "sh")[1], "_guard")
+	r.sh(0, withWalrelayInPath+r.blocks("docs/reference/migrations.md", "### In CI", "sh")[1], "_guard")
 }
 
 func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {
 	t.Parallel()
 	r := startCIJob(t, "", ", mode: polling", ", after: mark")
 	r.write("next.sql", "ALTER TABLE outbox RENAME payload TO contents")
-	r.sh(0, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0])
+	r.sh(0, withWalrelayInPath+r.blocks(migrationsPage, "## Check each migration in CI", "sh")[0])
 }
 
 // The connector of dev has a checkpoint, but the next job has none, and would fail for a migration that is harmless.
@@ -270,7 +278,7 @@ func TestTheGuidesJobFailsTheMigrationThatOutdatesTheFile(t *testing.T) {
 	r := startCIJob(t, ", columns: {public.customers: {exclude: [name]}, public.api_keys: {exclude: [value], gone: [value]}}", ", tables: []", "")
 	r.write("next.sql", `ALTER TABLE customers DROP name; ALTER TABLE outbox RENAME payload TO contents;
 CREATE TABLE api_tokens (n int PRIMARY KEY, key text); CREATE TABLE api_keys (id int PRIMARY KEY, value text)`)
-	report := r.sh(3, withWalrelayInPath+r.blocks("docs/guide/migrations.md", "#", "sh")[0], "fails without a checkpoint",
+	report := r.sh(3, withWalrelayInPath+r.blocks(migrationsPage, "## Check each migration in CI", "sh")[0], "fails without a checkpoint",
 		"write its new name", "public.api_tokens looks like a secret")
 	if strings.Contains(report, "public.api_keys looks like") {
 		t.Error("the warning outlasts its remedy")

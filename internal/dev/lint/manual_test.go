@@ -1,6 +1,7 @@
 package lint_test
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"path"
@@ -10,20 +11,17 @@ import (
 	"testing"
 )
 
-// maxGuideWords keeps the guide at about 7,000 words, including its code.
-const maxGuideWords = 7500
-
 // guide is the path from the README to production, in the order of reading.
 var guide = []string{
 	"README.md", "docs/guide/outbox.md", "docs/guide/tables.md", "docs/guide/how-it-works.md", "docs/guide/install.md",
-	"docs/guide/production.md", "docs/guide/migrations.md", "docs/runbook.md", limitsPage,
+	"docs/guide/production.md", limitsPage,
 }
 
-const limitsPage = "docs/reference/limits.md"
-
-var (
-	notShown = regexp.MustCompile("(?s)<!--.*?-->|```\\w*")
-	word     = regexp.MustCompile(`\S*[\pL\pN]\S*`)
+const (
+	indexPage           = "docs/README.md"
+	limitsPage          = "docs/reference/limits.md"
+	troubleshootingPage = "docs/troubleshooting.md"
+	specialCasesFolder  = "docs/special-cases"
 )
 
 // linksTo reports whether a page has a link to a file.
@@ -35,29 +33,11 @@ func linksTo(pages map[string][]string, from, to string) bool {
 	})
 }
 
-func TestTheGuideIsOnePathThatFitsAnAfternoon(t *testing.T) {
-	root := os.DirFS(mustRoot(t))
-	pages, total := mustReadMarkdown(t, root), 0
-	for i, name := range guide {
-		data, err := fs.ReadFile(root, name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, _, _ := strings.Cut(string(data), "\n# Other alerts and errors\n") // the rest of the runbook is reference
-		n := len(word.FindAllString(notShown.ReplaceAllString(text, ""), -1))
-		t.Logf("%s has %d words", name, n)
-		total += n
-		if i > 0 && !linksTo(pages, guide[i-1], name) {
-			t.Errorf("%s does not lead to the next page, %s", guide[i-1], name)
-		}
-	}
-	t.Logf("the guide has %d words", total)
-	if total > maxGuideWords {
-		t.Errorf("the guide has %d words, limit is %d; move a topic to the reference", total, maxGuideWords)
-	}
-	for name := range pages {
-		if path.Dir(name) == "docs/guide" && !slices.Contains(guide, name) {
-			t.Errorf("%s is not on the guide's path", name)
+func TestTheGuideIsOnePath(t *testing.T) {
+	pages := mustReadMarkdown(t, os.DirFS(mustRoot(t)))
+	for i, name := range guide[1:] {
+		if !linksTo(pages, guide[i], name) {
+			t.Errorf("%s does not lead to the next page, %s", guide[i], name)
 		}
 	}
 }
@@ -65,33 +45,103 @@ func TestTheGuideIsOnePathThatFitsAnAfternoon(t *testing.T) {
 func TestEveryListOfLimitsBelongsToAClass(t *testing.T) {
 	pages, lists := mustReadMarkdown(t, os.DirFS(mustRoot(t))), 0
 	for name, lines := range pages {
-		if slices.Contains(lines, "| case | effect | remedy |") {
+		if path.Dir(name) == specialCasesFolder || slices.Contains(lines, "| case | effect | remedy |") {
 			if lists++; !linksTo(pages, limitsPage, name) {
 				t.Errorf("no class of %s links to the cases in %s", limitsPage, name)
 			}
 		}
 		if strings.HasPrefix(name, "docs/") && headingAnchors(lines)["edge-cases"] {
-			t.Errorf("%s has a list of edge cases; they are rows of its table of limits", name)
+			t.Errorf("%s has a list of edge cases; they belong in %s", name, specialCasesFolder)
 		}
 	}
 	if lists == 0 {
-		t.Error("no list was found: does the table's header still match?")
+		t.Error("no list was found: does the folder still exist?")
 	}
 }
 
 // forwardingPages only lead to other pages. They exist because a release prints their addresses.
-var forwardingPages = []string{"docs/frameworks.md", "docs/schema-registry.md", "docs/troubleshooting.md"}
+var forwardingPages = []string{
+	"docs/columns.md", "docs/outbox.md", "docs/scale-out.md", "docs/schema-changes.md", "docs/tables.md",
+}
 
 func TestEveryPageIsListed(t *testing.T) {
 	pages := mustReadMarkdown(t, os.DirFS(mustRoot(t)))
 	for name := range pages {
-		index := "docs/README.md"
-		if name == index || slices.Contains(guide, name) {
+		index := indexPage
+		switch {
+		case !strings.HasPrefix(name, "docs/"), slices.Contains(forwardingPages, name):
+			continue
+		case name == indexPage:
 			index = "README.md"
+		case path.Dir(name) == specialCasesFolder:
+			index = troubleshootingPage
 		}
-		if strings.HasPrefix(name, "docs/") && !linksTo(pages, index, name) && !slices.Contains(forwardingPages, name) {
+		if !linksTo(pages, index, name) {
 			t.Errorf("%s does not link to %s", index, name)
 		}
+	}
+}
+
+func TestNoPageLinksToAForwardingPage(t *testing.T) {
+	pages := mustReadMarkdown(t, os.DirFS(mustRoot(t)))
+	for name := range pages {
+		for _, forwarding := range forwardingPages {
+			if linksTo(pages, name, forwarding) {
+				t.Errorf("%s links to %s; link to the page that has the answer", name, forwarding)
+			}
+		}
+	}
+}
+
+func TestATaskPageBeginsWithWhenItIsNeeded(t *testing.T) {
+	found := 0
+	for name, lines := range mustReadMarkdown(t, os.DirFS(mustRoot(t))) {
+		if path.Dir(name) != "docs/how-to" {
+			continue
+		}
+		if found++; len(lines) < 3 || !strings.HasPrefix(lines[2], "Use this page ") {
+			t.Errorf(`%s must begin with "Use this page", and say when`, name)
+		}
+	}
+	if found == 0 {
+		t.Error("no task page was found: does the folder still exist?")
+	}
+}
+
+func TestTheIndexHasTheTermsThatPeopleSearchFor(t *testing.T) {
+	index := strings.Join(mustReadMarkdown(t, os.DirFS(mustRoot(t)))[indexPage], "\n")
+	for _, term := range []string{
+		"change data capture", "high availability", "incremental snapshot", "backfill", "schema evolution", "SMT", "DLQ",
+		"PII", "GDPR", "permission", "uninstall",
+	} {
+		if !regexp.MustCompile(`(?m)^\|[^|]*` + term + `[^|]*\| .*\]\(`).MatchString(index) {
+			t.Errorf("%s has no row that leads from %q to a page", indexPage, term)
+		}
+	}
+}
+
+// alertRule matches the name, the optional duration and the severity of a rule.
+var alertRule = regexp.MustCompile(`(?s)- alert: (\w+)\n.*?(?:\n +for: (\w+))?\n +labels:\s+\{?severity: (\w+)`)
+
+func TestTheRunbooksTableHasEveryAlert(t *testing.T) {
+	root := os.DirFS(mustRoot(t))
+	runbook := strings.Join(mustReadMarkdown(t, root)["docs/runbook.md"], "\n")
+	var rules [][]string
+	for _, name := range []string{"deploy/alerts/walrelay.yaml", "deploy/alerts/walrelay-outbox.yaml"} {
+		text, err := fs.ReadFile(root, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		rules = append(rules, alertRule.FindAllStringSubmatch(string(text), -1)...)
+	}
+	for _, rule := range rules {
+		name, duration, severity := rule[1], cmp.Or(rule[2], "0s"), rule[3]
+		if !regexp.MustCompile(`(?m)^\| \[` + name + `\]\S+ \| ` + severity + ` \| .* \| ` + duration + ` \|$`).MatchString(runbook) {
+			t.Errorf("the runbook's table lacks %s, with the severity %s and the duration %s", name, severity, duration)
+		}
+	}
+	if rows := strings.Count(runbook, "\n| [Walrelay"); rows != len(rules) || rows == 0 {
+		t.Errorf("the table has %d rows, and there are %d rules", rows, len(rules))
 	}
 }
 

@@ -24,7 +24,7 @@ type slotLoss struct {
 	onPurpose, needsWitness bool
 }
 
-// slotFaults lose the slot, and recover as docs/recovery.md says.
+// slotFaults lose the slot, and recover as docs/how-to/lost-slot.md says.
 func slotFaults() []fault {
 	dropped, promoted := slotLoss{lose: dropSlot, onPurpose: true}, slotLoss{lose: promoteWithoutSlots, needsWitness: true}
 	return []fault{
@@ -257,7 +257,7 @@ func lastRecovery(s gapstate.State) (last gapstate.Recovery) {
 	return last
 }
 
-// needsNoPerson reports whether the conditions of docs/failover.md#recover-without-a-person hold.
+// needsNoPerson reports whether the conditions of docs/how-to/lost-slot.md#recover-without-a-person hold.
 func (w *world) needsNoPerson(s gapstate.State) bool {
 	unattended := slices.DeleteFunc(slices.Clone(s.Recoveries), func(r gapstate.Recovery) bool { return !r.Unattended })
 	unordered := w.outbox != nil && w.outbox.markless // its ids look random

@@ -1,7 +1,7 @@
 // Command torture draws whole worlds from seeds, breaks them, and has an oracle judge the result.
 //
 // A world is a schema, a configuration, servers and a workload (plan.go). Its faults are in faults*.go, and the rules
-// in package oracle. A world that fails leaves a case, which -case runs again. See CONTRIBUTING.md.
+// in package oracle. A world that fails leaves a case, which -case runs again. See README.md.
 package main
 
 import (
