@@ -36,7 +36,9 @@ func (s Spec) LazyKafka() (*Kafka, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Kafka{cl, kafka.NewTopics(cl), kafka.NewStore(cl, s.Checkpoint), s.Checkpoint.Topic}, nil
+	topics := kafka.NewTopics(cl)
+	topics.Proven = s.Checkpoint.Topic
+	return &Kafka{cl, topics, kafka.NewStore(cl, s.Checkpoint), s.Checkpoint.Topic}, nil
 }
 
 // Close closes the client.

@@ -132,7 +132,7 @@ func (l *leftovers) postponeLeaderless(ctx context.Context, s *search) error {
 	if len(leaderless) == 0 || !l.coordinator.offered.HasKey(kmsg.DescribeProducers.Int16()) {
 		return nil
 	}
-	rights, err := ReadAuthorized(ctx, l.cl, keys(byTopic(leaderless))...)
+	rights, err := ReadAuthorized(ctx, l.cl, "", keys(byTopic(leaderless))...)
 	if err != nil {
 		return fmt.Errorf("look up the ACLs of topics: %w", err)
 	}

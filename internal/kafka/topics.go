@@ -108,6 +108,9 @@ type Growth struct {
 // The routing goroutine calls Deleted and Ensure. The delivering goroutine calls Refresh and reads Topic.Partitions,
 // which only Refresh changes. Any goroutine may call Lookup and ISRShort.
 type Topics struct {
+	// Proven is the argument for ReadAuthorized. Set it before the first use.
+	Proven string
+
 	cl       *kgo.Client
 	brokers  *brokerWatch
 	now      func() time.Time

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,7 +15,7 @@ import (
 func TopicDenied(err error) bool { return errors.Is(err, kerr.TopicAuthorizationFailed) }
 
 // Unwritable returns a refusal for each existing topic that the principal may not write to. A broker that does not
-// list the authorized operations refuses none.
+// list the authorized operations, or lists wrong ones, refuses only the topics that it hides.
 func (c *Topics) Unwritable(ctx context.Context, names []string) (map[string]error, error) {
 	return c.denied(ctx, names, kmsg.ACLOperationWrite, "write to")
 }
@@ -29,19 +28,13 @@ func (c *Topics) Unreadable(ctx context.Context, names []string) (map[string]err
 func (c *Topics) denied(ctx context.Context, names []string, op kmsg.ACLOperation, verb string) (map[string]error, error) {
 	refusals := map[string]error{}
 	for chunk := range slices.Chunk(names, topicsPerRequest) {
-		req := metadataRequest(chunk...)
-		req.IncludeTopicAuthorizedOperations = true
-		resp, err := c.cl.Request(ctx, uncachedRequest{req})
+		rights, err := ReadAuthorized(ctx, c.cl, c.Proven, chunk...)
 		if err != nil {
 			return nil, fmt.Errorf("look up the ACLs of topics %s: %w", listTopics(chunk), err)
 		}
-		for _, t := range resp.(*kmsg.MetadataResponse).Topics {
-			// Describe is implied by an answer without an error, so an empty set means that the field is not supported.
-			listed := t.ErrorCode == 0 && t.AuthorizedOperations != math.MinInt32 && t.AuthorizedOperations != 0
-			denied := t.ErrorCode == kerr.TopicAuthorizationFailed.Code ||
-				listed && t.AuthorizedOperations&(1<<op) == 0
-			if denied && t.Topic != nil {
-				refusals[*t.Topic] = topicError(verb, *t.Topic, kerr.TopicAuthorizationFailed, "")
+		for _, name := range chunk {
+			if a := rights[name]; a.Hidden || a.exists && a.Denies(op) {
+				refusals[name] = topicError(verb, name, kerr.TopicAuthorizationFailed, "")
 			}
 		}
 	}

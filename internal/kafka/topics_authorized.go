@@ -10,7 +10,8 @@ import (
 
 // Authorized is what the brokers say about the principal's ACLs on a topic, which need not exist.
 type Authorized struct {
-	Hidden bool  // not even Describe is allowed
+	Hidden bool // not even Describe is allowed
+	exists bool
 	listed int32 // one bit for each kmsg.ACLOperation; not positive if the broker does not list them
 }
 
@@ -21,7 +22,13 @@ func (a Authorized) Denies(op kmsg.ACLOperation) bool { return a.listed > 0 && a
 func (a Authorized) Allows(op kmsg.ACLOperation) bool { return a.listed > 0 && !a.Denies(op) }
 
 // ReadAuthorized returns the principal's rights by topic.
-func ReadAuthorized(ctx context.Context, cl *Client, names ...string) (map[string]Authorized, error) {
+//
+// Some services that are compatible with Kafka list wrong operations. proven, if not empty, is a topic that the principal
+// is known to read and write, such as a connector's checkpoint topic. If its list lacks one of those, no list counts.
+func ReadAuthorized(ctx context.Context, cl *Client, proven string, names ...string) (map[string]Authorized, error) {
+	if proven != "" {
+		names = append(slices.Clip(names), proven)
+	}
 	req := metadataRequest(slices.Compact(slices.Sorted(slices.Values(names)))...)
 	req.IncludeTopicAuthorizedOperations = true
 	resp, err := cl.Request(ctx, uncachedRequest{req})
@@ -31,7 +38,15 @@ func ReadAuthorized(ctx context.Context, cl *Client, names ...string) (map[strin
 	topics := map[string]Authorized{}
 	for _, t := range resp.(*kmsg.MetadataResponse).Topics {
 		if t.Topic != nil {
-			topics[*t.Topic] = Authorized{t.ErrorCode == kerr.TopicAuthorizationFailed.Code, t.AuthorizedOperations}
+			topics[*t.Topic] = Authorized{
+				Hidden: t.ErrorCode == kerr.TopicAuthorizationFailed.Code,
+				exists: t.ErrorCode == 0, listed: t.AuthorizedOperations,
+			}
+		}
+	}
+	if own := topics[proven]; own.Denies(kmsg.ACLOperationRead) || own.Denies(kmsg.ACLOperationWrite) {
+		for name, a := range topics {
+			topics[name] = Authorized{Hidden: a.Hidden, exists: a.exists}
 		}
 	}
 	return topics, nil

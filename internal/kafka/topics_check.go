@@ -182,7 +182,7 @@ func (c *Topics) Deleted(ctx context.Context, written map[string]string) ([]stri
 		case md[i].ErrorCode != 0: // Ensure reports it
 		case id == "" || written[name] == "":
 			withoutID = append(withoutID, name)
-		case id != written[name]:
+		case Recreated(written[name], id):
 			recreated = append(recreated, name)
 		default:
 			c.intact[name] = id
@@ -240,9 +240,13 @@ func (c *Topics) FindRecreated(ctx context.Context) (string, error) {
 	c.mu.RUnlock()
 	md, err := fetchMetadata(ctx, c.cl, names)
 	for i := range md {
-		if id := topicID(md[i].TopicID); id != "" && id != c.ID(*md[i].Topic) {
+		if Recreated(c.ID(*md[i].Topic), topicID(md[i].TopicID)) {
 			return *md[i].Topic, nil
 		}
 	}
 	return "", err
 }
+
+// Recreated reports whether two IDs show that a topic was deleted and created again. An unknown ID is empty, and shows
+// nothing.
+func Recreated(was, now string) bool { return was != "" && now != "" && was != now }

@@ -122,17 +122,13 @@ func (p Principal) Missing(ctx context.Context, needs ...Need) (missing []Need, 
 func (p Principal) missingOnTopic(ctx context.Context, n Need) (missing []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, connect.KafkaTimeout)
 	defer cancel()
-	topics, err := kafka.ReadAuthorized(ctx, p.Client, n.Name, p.CheckpointTopic)
+	topics, err := kafka.ReadAuthorized(ctx, p.Client, p.CheckpointTopic, n.Name)
 	if err != nil {
 		return nil, err
 	}
-	topic, own := topics[n.Name], topics[p.CheckpointTopic]
+	topic := topics[n.Name]
 	if topic.Hidden {
 		return n.Operations, nil
-	}
-	// Some services that are compatible with Kafka list the wrong operations. Every connector has these two.
-	if own.Denies(kmsg.ACLOperationRead) || own.Denies(kmsg.ACLOperationWrite) {
-		return nil, nil
 	}
 	for _, name := range n.Operations {
 		op, err := kmsg.ParseACLOperation(name)
