@@ -49,8 +49,8 @@ nothing was lost or duplicated (exit code 1 otherwise).`,
 	flags := cmd.Flags()
 	flags.Float64Var(&f.rate, "rate", 2, "shop transactions per second")
 	flags.IntVar(&f.events, "events", 0, "stop after `N` records; 0: run until Ctrl-C")
-	flags.DurationVar(&f.duration, "duration", 0, "stop after this time; 0: run until Ctrl-C")
-	flags.DurationVar(&f.killEvery, "kill-every", 0, "kill the connector with SIGKILL this often; 0: never")
+	addDurationFlag(flags, &f.duration, "duration", 0, "stop after this time; 0: run until Ctrl-C")
+	addDurationFlag(flags, &f.killEvery, "kill-every", 0, "kill the connector with SIGKILL this often; 0: never")
 	flags.Uint64Var(&f.seed, "seed", 0, "random seed, to repeat a run of the shop; 0: a new one each time")
 	flags.IntVar(&f.kafkaPort, "kafka-port", 0, "port of the embedded Kafka; 0: a free one")
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:8642",

@@ -240,7 +240,10 @@ func (m *migration) checkStart(ctx context.Context) error {
 	findings, _ := check.Run(ctx, o) // the summary repeats them
 	for _, f := range findings {
 		if f.Status == check.Problem {
-			text := strings.TrimSuffix(f.Message+"; "+cmp.Or(f.Remedy, f.Fix), "; ")
+			text := f.Message
+			if remedy := cmp.Or(f.Remedy, f.Fix); remedy != "" {
+				text += "; " + remedy
+			}
 			problems = append(problems, migrate.Difference{Option: acceptCheck, Effect: redactor.Replace(text), Unsafe: true})
 		}
 	}

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -55,9 +53,9 @@ func newOutboxCleanCommand(a *app) *cobra.Command {
 }
 
 func (a *app) cleanOutbox(ctx context.Context, f cleanFlags) error {
-	age, err := parseAge(f.olderThan)
-	if err != nil {
-		return &exitError{exitUsage, fmt.Errorf("--older-than %s: %w", f.olderThan, err)}
+	age, err := config.ParseDurationFlag(f.olderThan)
+	if err != nil || age < 0 {
+		return &exitError{exitUsage, fmt.Errorf("--older-than %s: want a duration such as 7d, 36h or 0s", f.olderThan)}
 	}
 	if f.batch < 1 {
 		return &exitError{exitUsage, fmt.Errorf("--batch %d: must be 1 or more", f.batch)}
@@ -78,26 +76,6 @@ func (a *app) cleanOutbox(ctx context.Context, f cleanFlags) error {
 	list, err := outbox.CleanAll(ctx, o.ConnectPrimary, tables,
 		outbox.CleanOptions{OlderThan: age, Batch: f.batch, DropPartitions: f.dropPartitions})
 	return errors.Join(err, a.printResult(f.output, list, cleanedText(list)))
-}
-
-// parseAge parses a duration with optional leading days.
-func parseAge(s string) (time.Duration, error) {
-	bad := errors.New("want a duration such as 7d, 36h or 0s")
-	var days time.Duration
-	if n, rest, ok := strings.Cut(s, "d"); ok {
-		d, err := strconv.ParseUint(n, 10, 16)
-		if err != nil {
-			return 0, bad
-		}
-		if days, s = time.Duration(d)*24*time.Hour, rest; s == "" {
-			return days, nil
-		}
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 {
-		return 0, bad
-	}
-	return days + d, nil
 }
 
 func cleanedText(list []outbox.Cleaned) string {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/request"
 	"github.com/walrelay/walrelay/internal/config"
@@ -57,7 +58,7 @@ func (d deadEvents) polls() bool { return d.config.Source.Mode == config.ModePol
 func (d deadEvents) list(ctx context.Context) (undelivered.Ledger, error) {
 	all, err := request.Undelivered(ctx, d.options.Spec, !d.polls())
 	maps.DeleteFunc(all, func(outbox string, _ undelivered.Entry) bool {
-		is := func(name string) bool { return name == outbox || "public."+name == outbox }
+		is := func(name string) bool { return name == outbox || glob.Qualify(name) == outbox }
 		return len(d.names) > 0 && !slices.ContainsFunc(d.names, is)
 	})
 	return all, err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
@@ -129,13 +130,10 @@ func (f replayFlags) parseRange() (r replay.Range, err error) {
 	return r, nil
 }
 
-// qualifiedTables returns the values of --table. As in every command, a name without a schema is in public.
+// qualifiedTables returns the values of --table as schema.table.
 func (f replayFlags) qualifiedTables() (names []string) {
 	for _, name := range f.tables {
-		if !strings.Contains(name, ".") {
-			name = "public." + name
-		}
-		names = append(names, name)
+		names = append(names, glob.Qualify(name))
 	}
 	return names
 }

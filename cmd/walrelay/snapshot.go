@@ -159,8 +159,8 @@ func newRequestOutput(c config.Config, shares sharing.Func, r checkpoint.Request
 	if r.Where != "" {
 		out.Where = &r.Where
 	}
-	if c.Admin.Listen != "" {
-		url := "http://" + c.Admin.Listen + "/status"
+	if base, err := adminURL("", c.Admin.Listen); err == nil { // otherwise there is no admin server
+		url := base + "/status"
 		out.Status = &url
 	}
 	return out

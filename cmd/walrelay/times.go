@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/config"
 )
@@ -41,3 +43,33 @@ func parseTime(flag, s string) (time.Time, error) {
 	return time.Time{}, &exitError{exitUsage,
 		fmt.Errorf("%s %q %s; write for example 2026-12-01T08:00:00Z, or 1h for an hour ago", flag, s, reason)}
 }
+
+// durationValue is a flag that takes every duration that the file takes.
+type durationValue time.Duration
+
+// addDurationFlag replaces flags.DurationVar, which knows neither days nor weeks.
+func addDurationFlag(flags *pflag.FlagSet, d *time.Duration, name string, value time.Duration, usage string) {
+	*d = value
+	flags.Var((*durationValue)(d), name, usage)
+}
+
+// Set implements pflag.Value.
+func (d *durationValue) Set(s string) error {
+	parsed, err := config.ParseDurationFlag(s)
+	if err != nil {
+		return fmt.Errorf("it %w; write for example 30s, 5min or 2w", err)
+	}
+	*d = durationValue(parsed)
+	return nil
+}
+
+// String implements pflag.Value. The help shows no default of "0".
+func (d *durationValue) String() string {
+	if *d == 0 {
+		return "0"
+	}
+	return time.Duration(*d).String()
+}
+
+// Type implements pflag.Value.
+func (*durationValue) Type() string { return "duration" }

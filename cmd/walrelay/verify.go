@@ -67,7 +67,7 @@ func newVerifyCommand(a *app) *cobra.Command {
 		"`DIR` for rows that do not fit in memory (default the system's temporary directory)")
 	flags.StringVar(&f.memory, "memory", "256MiB", "`SIZE` of the rows held in memory")
 	flags.IntVar(&f.jobs, "jobs", 4, "read at most `N` tables at the same time; each needs 64MiB of --memory")
-	flags.DurationVar(&f.timeout, "timeout", verify.DefaultTimeout, "how long to wait for the connector to catch up")
+	addDurationFlag(flags, &f.timeout, "timeout", verify.DefaultTimeout, "how long to wait for the connector to catch up")
 	flags.BoolVar(&f.repair, "repair", false, "have the running connector send what differs, and nothing else")
 	flags.BoolVar(&f.accept, "accept-duplicates", false,
 		"no longer count the doubled and disordered records that this run finds; a note still shows them")

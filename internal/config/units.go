@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -79,36 +80,47 @@ type Duration time.Duration
 // also takes weeks (2w), and units as PostgreSQL writes them (5min, 10 s).
 // Every value except 0 needs a unit, because a bare number could mean seconds or milliseconds.
 func ParseDuration(s string) (Duration, error) {
-	s = strings.TrimSpace(s)
-	if s == "0" {
-		return 0, nil
+	days, rest, err := splitDuration(s)
+	if days > 0 && (rest < 0 || rest >= day) {
+		return 0, errors.New("is not a duration: the part after the days must be below 24h")
 	}
-	if regexp.MustCompile(`^[-+]?[0-9.]+$`).MatchString(s) {
-		return 0, errors.New("is a duration without a unit")
+	return Duration(days + rest), err
+}
+
+// ParseDurationFlag is ParseDuration for a command line. There the part after the days has no limit (1d36h), and zero may
+// have a sign.
+func ParseDurationFlag(s string) (time.Duration, error) {
+	if d, err := time.ParseDuration(s); err == nil {
+		return d, nil
+	}
+	days, rest, err := splitDuration(s)
+	if days > 0 && days+rest < days { // negative, or an overflow
+		return 0, errors.New("is not a duration")
+	}
+	return days + rest, err
+}
+
+// splitDuration returns the leading days or weeks of a duration, and the rest.
+func splitDuration(s string) (days, rest time.Duration, err error) {
+	s = strings.TrimSpace(s)
+	if s != "0" && regexp.MustCompile(`^[-+]?[0-9.]+$`).MatchString(s) {
+		return 0, 0, errors.New("is a duration without a unit")
 	}
 	s = regexp.MustCompile(`([0-9]) ?(?:(m)in|([a-zµ]))`).ReplaceAllString(s, "$1$2$3")
 	if weeks, err := strconv.ParseUint(strings.TrimSuffix(s, "w"), 10, 32); err == nil {
 		s = fmt.Sprintf("%dd", 7*weeks)
 	}
-	rest, days := s, int64(0)
 	if m := regexp.MustCompile(`^([0-9]+)d(.*)$`).FindStringSubmatch(s); m != nil {
 		n, err := strconv.ParseInt(m[1], 10, 64)
 		if err != nil || n > math.MaxInt64/int64(day)-1 {
-			return 0, errors.New("is too long")
+			return 0, 0, errors.New("is too long")
 		}
-		days, rest = n, m[2]
-		if rest == "" {
-			return Duration(n * int64(day)), nil
-		}
+		days, s = time.Duration(n)*day, cmp.Or(m[2], "0")
 	}
-	d, err := time.ParseDuration(rest)
-	if err != nil {
-		return 0, errors.New("is not a duration")
+	if rest, err = time.ParseDuration(s); err != nil {
+		return 0, 0, errors.New("is not a duration")
 	}
-	if days > 0 && (d < 0 || d >= day) {
-		return 0, errors.New("is not a duration: the part after the days must be below 24h")
-	}
-	return Duration(days*int64(day) + int64(d)), nil
+	return days, rest, nil
 }
 
 const day = 24 * time.Hour

@@ -278,11 +278,8 @@ func (v *run) choose() ([]snapshot.Table, error) {
 	var chosen []snapshot.Table
 	var usage, refused []error
 	for _, name := range v.o.Tables {
-		schema, table, ok := strings.Cut(name, ".")
-		if !ok {
-			schema, table = "public", name
-		}
-		full := schema + "." + table
+		full := glob.Qualify(name)
+		schema, table, _ := strings.Cut(full, ".")
 		at := slices.IndexFunc(v.Tables, func(t snapshot.Table) bool { return t.String() == full })
 		switch leaves := v.lineage.Leaves(full); {
 		case at >= 0, len(leaves) > 0:

@@ -101,3 +101,11 @@ func ColumnEntry(column string) string {
 	}
 	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`).Replace(column)
 }
+
+// Qualify returns a table's name from a command line as schema.table. A name without a schema is in public.
+func Qualify(name string) string {
+	if strings.Contains(name, ".") {
+		return name
+	}
+	return "public." + name
+}

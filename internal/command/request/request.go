@@ -44,15 +44,13 @@ func New(tables []string, where string, replace bool, now time.Time) (checkpoint
 // qualify returns the distinct tables as schema.table.
 func qualify(tables []string) (names []string, problems []error) {
 	for _, name := range tables {
-		schema, table, ok := strings.Cut(name, ".")
-		if !ok {
-			schema, table = "public", name
-		}
+		full := glob.Qualify(name)
+		schema, table, _ := strings.Cut(full, ".")
 		if schema == "" || table == "" {
 			problems = append(problems, fmt.Errorf("--table %q: write schema.table, such as public.orders", name))
 			continue
 		}
-		if full := schema + "." + table; !slices.Contains(names, full) {
+		if !slices.Contains(names, full) {
 			names = append(names, full)
 		}
 	}

@@ -75,10 +75,7 @@ func (s *Selection) topics(ctx context.Context, cl *kgo.Client) (topics, unknown
 
 // resolve returns the topics of one name. A table takes precedence over a topic of the same name.
 func (s Selection) resolve(name string, own []string, listed kafka.Listed) []string {
-	schema, table, ok := strings.Cut(name, ".")
-	if !ok {
-		schema, table = "public", name
-	}
+	schema, table, _ := strings.Cut(glob.Qualify(name), ".")
 	if events, ok := s.Events[name]; ok {
 		return matching(own, events, "*", "*")
 	}
@@ -108,7 +105,7 @@ func (s Selection) omits(r *kgo.Record) bool {
 		return source != nil && !ours
 	}
 	return !slices.ContainsFunc(s.Names, func(name string) bool {
-		asked := func(table string) bool { return glob.Any([]string{name, "public." + name}, table) }
+		asked := func(table string) bool { return glob.Covers(glob.Qualify(name), table) }
 		return name == r.Topic || asked(table) || slices.ContainsFunc(s.parents[table], asked)
 	})
 }
