@@ -298,16 +298,7 @@ func (s *Surveyor) recordKeys(
 	}
 	keys := map[uint32][]string{}
 	for oid, rel := range described {
-		if configured := glob.Value(s.o.Router.Keys, tables[oid].String()); len(configured) > 0 {
-			keys[oid] = configured
-			continue
-		}
-		if rel.Key() == nil {
-			keys[oid] = implied[oid]
-		}
-		for _, i := range rel.Key() {
-			keys[oid] = append(keys[oid], rel.Columns[i].Name)
-		}
+		keys[oid] = lookup.RecordKey(glob.Value(s.o.Router.Keys, tables[oid].String()), implied[oid], lookup.KeyNames(rel))
 	}
 	return keys, nil
 }

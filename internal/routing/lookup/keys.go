@@ -160,13 +160,10 @@ func (k *Keys) choose(rel *replication.Relation, now replication.KeyDefinition) 
 func keyNames(
 	rel *replication.Relation, now replication.KeyDefinition, member checkpoint.Member, hidden router.ColumnOptions,
 ) (names []string) {
-	for _, i := range rel.Key() {
-		names = append(names, rel.Columns[i].Name)
-	}
-	// Another key needs all its columns in the old rows, if there are any.
+	names = KeyNames(rel)
+	ownIsPrimary := names != nil && rel.Identity != replication.IdentityIndex // Debezium takes that too
 	usable := func(key []string) bool {
-		return key != nil && hasColumns(rel, key) && !slices.ContainsFunc(key, hidden.Hides) &&
-			(names == nil || rel.Identity == replication.IdentityIndex && subset(key, names))
+		return !ownIsPrimary && replaces(key, names) && hasColumns(rel, key) && !slices.ContainsFunc(key, hidden.Hides)
 	}
 	implied := now.Implied
 	if member.OID == rel.OID && member.Entries != nil && hasColumns(rel, member.Implied) {
