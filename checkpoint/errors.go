@@ -28,7 +28,7 @@ type Refusal struct {
 // remedyBox holds the parts of Remedy for package advise. The pointer keeps Refusal comparable.
 type remedyBox = sealed.Box[struct {
 	Steps  *[]string
-	Change struct{ Setting, Value, ReplicationRole string }
+	Change struct{ Setting, Value, ReplicationRole, Effect string }
 }]
 
 // Error returns "what: cause; at risk: risk; to resolve: remedy".

@@ -174,6 +174,7 @@ func CheckPartitionIdentities(leaves []LeafIdentity, keys map[uint32][]string) m
 	refused := map[uint32]error{}
 	fixes := map[uint32][]string{}
 	found := map[uint32][]string{}
+	changes := map[uint32]advise.ServerChange{}
 	for _, l := range leaves {
 		key := keys[l.Root]
 		if l.Identity == IdentityFull || len(l.Columns) == 0 || containsAll(l.Columns, key) {
@@ -181,34 +182,37 @@ func CheckPartitionIdentities(leaves []LeafIdentity, keys map[uint32][]string) m
 		}
 		found[l.Root] = append(found[l.Root], fmt.Sprintf("partition %s.%s is identified by %s",
 			l.Schema, l.Name, strings.Join(l.Columns, ", ")))
-		fixes[l.Root] = append(fixes[l.Root], l.fix(key))
+		identity := l.identityWith(key)
+		if identity == "" {
+			identity, changes[l.Root] = "FULL", advise.ServerChange{Effect: advise.SetsFull}
+		}
+		fixes[l.Root] = append(fixes[l.Root], "ALTER TABLE "+quoting.SQLName(l.Schema, l.Name)+" REPLICA IDENTITY "+identity)
 	}
 	for root, partitions := range found {
 		what := strings.Join(partitions[:min(len(partitions), shownNames)], "; ")
 		if more := len(partitions) - shownNames; more > 0 {
 			what += fmt.Sprintf("; and %d more", more)
 		}
-		refused[root] = advise.With(&checkpoint.Refusal{
+		refused[root] = advise.With(advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("%s, and its records have the key %s", what, strings.Join(keys[root], ", ")),
 			Risk: "deletes and key changes in that partition would lack the record key",
-		}, fixes[root]...)
+		}, changes[root]), fixes[root]...)
 	}
 	return refused
 }
 
-// fix returns the statement that makes old rows of l include the key columns.
-func (l LeafIdentity) fix(key []string) string {
-	alter := "ALTER TABLE " + quoting.SQLName(l.Schema, l.Name) + " REPLICA IDENTITY "
+// identityWith returns the replica identity with which old rows of l include the key columns, or "" if no index does.
+func (l LeafIdentity) identityWith(key []string) string {
 	for _, index := range l.Indexes {
 		switch {
 		case !containsAll(index.Columns, key):
 		case index.Primary:
-			return alter + "DEFAULT"
+			return "DEFAULT"
 		default:
-			return alter + "USING INDEX " + quote(index.Name)
+			return "USING INDEX " + quote(index.Name)
 		}
 	}
-	return alter + "FULL"
+	return ""
 }
 
 func containsAll[T comparable](list, part []T) bool {

@@ -103,9 +103,7 @@ type Access struct {
 // ReadAccess returns the Access for each table, by OID.
 func ReadAccess(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]Access, error) {
 	rows := catalogsql.Query(ctx, conn, `
-SELECT c.oid, pg_catalog.has_schema_privilege(c.relnamespace, 'USAGE')
-       AND pg_catalog.has_table_privilege(c.oid, 'SELECT'),
-       pg_catalog.row_security_active(c.oid)
+SELECT c.oid, `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE c.oid = ANY ($1)`, oids)
 	access := make(map[uint32]Access, len(oids))
 	var (

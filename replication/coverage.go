@@ -197,10 +197,10 @@ func (c Coverage) Warnings() []string {
 }
 
 func refuseNoPublication(name, create string) error {
-	sql := create
-	if strings.Contains(create, "…") { // the operator has to list the tables
-		sql = ""
+	r := &checkpoint.Refusal{What: fmt.Sprintf("publication %q does not exist", name)}
+	if !strings.Contains(create, "…") { // otherwise the operator has to list the tables
+		r.SQL, create = create, problem.Run(create)
 	}
-	return advise.With(&checkpoint.Refusal{SQL: sql, What: fmt.Sprintf("publication %q does not exist", name)},
+	return advise.With(advise.WithChange(r, advise.ServerChange{Effect: advise.CreatesPublication}),
 		create, "run that before the slot is created", "or set source.publication-mode: managed")
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/pgsession"
 )
 
@@ -211,13 +212,12 @@ func noReplicationRight(err error) bool {
 }
 
 func refuseReplicationRight(role string, err error) error {
-	return advise.WithChange(&checkpoint.Refusal{
+	r := advise.WithChange(&checkpoint.Refusal{
 		What: fmt.Sprintf("role %q may not use replication slots", role),
-		Remedy: "as a superuser: ALTER ROLE " + quote(role) +
-			" REPLICATION; on a managed service grant its replication role, such as rds_replication",
-		SQL: "ALTER ROLE " + quote(role) + " REPLICATION",
-		Err: err,
+		SQL:  "ALTER ROLE " + quote(role) + " REPLICATION", Err: err,
 	}, advise.ServerChange{ReplicationRole: role})
+	return advise.With(r, "as a superuser: "+problem.Run(r.SQL)+
+		"; on a managed service grant its replication role, such as rds_replication")
 }
 
 // pluginSetting lists the output plugins that slots may use, since PostgreSQL 18.6 and 17.11.

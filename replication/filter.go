@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 )
 
@@ -190,12 +191,13 @@ func checkFilterColumns(ctx context.Context, conn *pgx.Conn, t Table, filter str
 	if !HasCode(err, CodeUndefinedColumn) && !HasCode(err, codeAmbiguousColumn) {
 		return err
 	}
-	remedy := fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY FULL", SQLName(t.Schema, t.Name))
-	if t.Partitioned {
-		remedy = "filter only on primary key columns, because new partitions inherit no other replica identity"
-	}
-	return &checkpoint.Refusal{Remedy: remedy, What: fmt.Sprintf("the row filter of %s uses a column outside its "+
+	r := &checkpoint.Refusal{What: fmt.Sprintf("the row filter of %s uses a column outside its "+
 		"replica identity (%s), so UPDATE and DELETE on it would fail once it is published", t, columns)}
+	if t.Partitioned {
+		return advise.With(r, "filter only on primary key columns, because new partitions inherit no other replica identity")
+	}
+	r.Remedy = fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY FULL", SQLName(t.Schema, t.Name))
+	return advise.WithChange(r, advise.ServerChange{Effect: advise.SetsFull})
 }
 
 func rollBack(ctx context.Context, conn *pgx.Conn, statement string) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 )
 
@@ -166,11 +167,11 @@ func verifySync(db Database, plan Plan, targets []target, todo []move) error {
 		problems = append(problems, verifyManaged(t, touched, db.Role.Name)...)
 	}
 	if create && !db.Role.Create {
-		problems = append(problems, advise.With(&checkpoint.Refusal{
+		r := advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("role %q may not create publications in database %q", db.Role.Name, db.Name),
 			SQL:  fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", quote(db.Name), quote(db.Role.Name)),
-		},
-			fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", quote(db.Name), quote(db.Role.Name)),
+		}, advise.ServerChange{Effect: advise.GrantsCreate})
+		problems = append(problems, advise.With(r, problem.Run(r.SQL),
 			"or let the tables' owner create the publication and set source.publication-mode: existing"))
 	}
 	if foreign := notOwned(plan, todo); len(foreign) > 0 {

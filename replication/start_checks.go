@@ -131,12 +131,12 @@ func VerifyServer(f Facts) error {
 	}
 	// From PostgreSQL 19 on, wal_level = replica switches to logical when the first logical slot is created.
 	if db.WALLevel != "logical" && (db.WALLevel != "replica" || db.Version < 190000) {
-		problems = append(problems, advise.WithChange(&checkpoint.Refusal{
+		r := advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("wal_level is %s, but logical replication requires wal_level = logical", db.WALLevel),
-			Remedy: "ALTER SYSTEM SET wal_level = logical, then restart PostgreSQL (on a managed service, " +
-				"set rds.logical_replication or its equivalent; under Patroni, use patronictl edit-config)",
-			SQL: "ALTER SYSTEM SET wal_level = logical", Restart: true,
-		}, advise.ServerChange{Setting: "wal_level", Value: "logical"}))
+			SQL:  "ALTER SYSTEM SET wal_level = logical", Restart: true,
+		}, advise.ServerChange{Setting: "wal_level", Value: "logical"})
+		problems = append(problems, advise.With(r, problem.Run(r.SQL)+", then restart PostgreSQL (on a managed service, "+
+			"set rds.logical_replication or its equivalent; under Patroni, use patronictl edit-config)"))
 	}
 	if !db.Role.Superuser && !db.Role.Replication {
 		problems = append(problems, refuseReplicationRight(db.Role.Name, nil))

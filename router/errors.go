@@ -29,6 +29,8 @@ type RouteError struct {
 
 	topic string // topic of an oversize record
 	size  int    // size of an oversize record, otherwise 0
+
+	rejected *rejection // of the event's topic, if that is the fault
 }
 
 // Error returns the reason and the detail.

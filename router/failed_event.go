@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -48,16 +49,17 @@ func (r *Router) failedEvent(c *replication.Change, fault *RouteError, table, po
 	if e.Identity = e.Position + " " + string(r.event.ID); c.Read != nil && e.ID == "" {
 		e.Identity = digestOf(c.New)
 	}
-	switch rejected := r.rejected[e.Topic]; {
-	case rejected.create != "" && strings.HasSuffix(e.Detail, rejected.why):
-		e.Why, e.Command = rejected.cause, rejected.create
+	switch rejected := fault.rejected; {
+	case rejected != nil && rejected.create != "":
+		e.Why, e.Remedy, e.Command = rejected.cause, rejected.remedy, rejected.create
 	case fault.Reason == ReasonIncompatible:
 		e.Detail += "; prepare the consumers, then relax the subject's compatibility level"
 	case fault.size > 0 && fault.size <= maxRecordBytes:
 		e.Why, e.Command = e.Detail, fmt.Sprintf("kafka-configs.sh --bootstrap-server HOST:PORT --alter "+
 			"--entity-type topics --entity-name %s --add-config max.message.bytes=%d",
 			fault.topic, fault.size+fault.size/4)
-		e.Detail += "; to raise the limit, run: " + e.Command
+		e.Remedy = "to raise the limit, run: " + problem.Run(e.Command)
+		e.Detail += "; " + problem.Sentence(e.Remedy)
 	}
 	return e
 }

@@ -174,8 +174,8 @@ func (r *Router) appendOutbox(
 	}
 	topic := r.topics.Lookup(ev.Topic)
 	if topic == nil {
-		if why, ok := r.rejection(ev.Topic); ok {
-			return &RouteError{Reason: ReasonRoute, Detail: why}
+		if rejected, ok := r.rejection(ev.Topic); ok {
+			return &RouteError{Reason: ReasonRoute, Detail: rejected.why, rejected: &rejected}
 		}
 		return &MissingTopicError{Topic: ev.Topic}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -13,8 +14,8 @@ import (
 type rejection struct {
 	why   string
 	until time.Time // when to check again; zero for never
-	// cause and create are the parts of why, if the topic only has to be created.
-	cause, create string
+	// cause and remedy are the parts of why, if the topic only has to be created. remedy ends with the command create.
+	cause, remedy, create string
 }
 
 // maxRejected limits how many rejected topics are remembered.
@@ -51,7 +52,8 @@ func (r *Router) RejectTopic(c *replication.Change, topic string, err error) boo
 		entry.until = time.Now().Add(absentTopicTTL)
 	case errors.As(err, &absent) && p.FixedTopic() == "":
 		entry.cause, entry.create = "topic "+topic+" does not exist and topics.create is false", absent.Create
-		entry.why = entry.cause + "; correct the row's column, or set topics.create: true, or run: " + entry.create
+		entry.remedy = "correct the row's column, or set topics.create: true, or run: " + problem.Run(entry.create)
+		entry.why = problem.Sentence(entry.cause, entry.remedy)
 		entry.until = time.Now().Add(absentTopicTTL)
 	case r.o.Extras.OnFailedEvent != nil && errors.As(err, &refusal): // the event waits for a topic or an ACL
 		entry.why = refusal.What
@@ -71,7 +73,7 @@ func (r *Router) RejectTopic(c *replication.Change, topic string, err error) boo
 }
 
 // rejection returns why a topic is rejected. ok is false if it is not, or if the rejection has expired.
-func (r *Router) rejection(topic string) (why string, ok bool) {
+func (r *Router) rejection(topic string) (_ rejection, ok bool) {
 	entry, ok := r.rejected[topic]
-	return entry.why, ok && (entry.until.IsZero() || time.Now().Before(entry.until))
+	return entry, ok && (entry.until.IsZero() || time.Now().Before(entry.until))
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -51,12 +54,11 @@ func isRowSecurity(err *pgconn.PgError) bool {
 		(err.Routine == "check_enable_rls" || strings.Contains(err.Message, "row-level security"))
 }
 
-// Access returns a refusal for each table that the role cannot read completely. LOCK TABLE needs SELECT on the
-// whole table; column privileges are not enough.
+// Access returns a refusal for each table that the role cannot read completely.
 func Access(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]error, error) {
 	rows, err := conn.Query(ctx, `
 SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', current_user::text,
-       has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'), row_security_active(c.oid)
+       `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.oid = ANY($1)`, oids)
 	if err != nil {
@@ -87,13 +89,12 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', current_user::t
 
 func refuseRowSecurity(table tableRef, role string, err error) error {
 	exempt := "ALTER ROLE " + quoting.SQLName(role) + " BYPASSRLS"
-	return &checkpoint.Refusal{
+	// The remedy is not snapshot.exclude, which helps neither an outbox, nor polling, nor a read that was requested.
+	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("query would be affected by row-level security policy for table %q: "+
 			"it hides rows of %s from role %s", table.name, table, quoting.SQLName(role)),
-		Risk: "the hidden rows would be missing in Kafka",
-		// Not snapshot.exclude: it helps neither an outbox, nor polling, nor a read that was requested.
-		Remedy: "as a superuser: " + exempt, SQL: exempt, Err: err,
-	}
+		Risk: "the hidden rows would be missing in Kafka", SQL: exempt, Err: err,
+	}, "as a superuser: "+problem.Run(exempt))
 }
 
 func refuseSelect(table tableRef, role string, err error) error {

@@ -22,11 +22,19 @@ func With(r *checkpoint.Refusal, steps ...string) *checkpoint.Refusal {
 	return r
 }
 
-// ServerChange is a remedy that takes another form on a managed server. It sets Setting to Value, or lets
-// ReplicationRole use slots.
-type ServerChange struct{ Setting, Value, ReplicationRole string }
+// ServerChange is what a remedy changes on the server. It sets Setting to Value, or lets ReplicationRole use slots;
+// those two take another form on a managed server. Any other change that code must recognize has an Effect.
+type ServerChange struct{ Setting, Value, ReplicationRole, Effect string }
 
-// WithChange records what the SQL of r changes, and returns r.
+// Values of ServerChange.Effect.
+const (
+	SetsFull           = "replica identity full" // for a table or one of its partitions
+	GrantsCreate       = "grant create"          // on the database
+	GrantsOutbox       = "grant outbox"          // the rights to mark or delete delivered rows
+	CreatesPublication = "create publication"
+)
+
+// WithChange records what the remedy of r changes, and returns r.
 func WithChange(r *checkpoint.Refusal, c ServerChange) *checkpoint.Refusal {
 	sealed.Open(r).Change = c
 	return r
@@ -69,8 +77,7 @@ func Message(err error) problem.Message {
 		return e.message
 	case *checkpoint.Refusal:
 		bare := checkpoint.Refusal{What: quoting.Terminal(e.What), Err: e.Err}
-		steps := problem.Steps(problem.Mark(e.SQL, Steps(e)...)...)
-		return problem.Message{Text: bare.Error(), Impact: quoting.Terminal(e.Risk), Steps: steps}
+		return problem.Message{Text: bare.Error(), Impact: quoting.Terminal(e.Risk), Steps: problem.Steps(Steps(e)...)}
 	}
 	// A wrapper has no other way to show its own words than around those of its cause.
 	if cause := errors.Unwrap(err); cause != nil && strings.HasSuffix(err.Error(), cause.Error()) {

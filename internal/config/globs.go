@@ -42,7 +42,9 @@ func selects(patterns []string, matches func(pattern string) bool) (matched bool
 func (g Globs) Validate() error {
 	var errs []error
 	for _, p := range g {
-		errs = append(errs, checkGlob(p, true))
+		if fault := checkGlob(p, true); fault != nil {
+			errs = append(errs, errors.New(fault.reason+"; "+fault.remedy))
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -55,22 +57,24 @@ func (g PrefixGlobs) Match(prefix string) bool {
 	return selects(g, func(pattern string) bool { return glob.Match(pattern, prefix) })
 }
 
-// checkGlob validates one pattern. The error text has the form "reason; remedy".
-func checkGlob(p string, table bool) error {
+// globFault is what is wrong with a pattern.
+type globFault struct{ reason, remedy string }
+
+// checkGlob returns nil if a pattern is valid.
+func checkGlob(p string, table bool) *globFault {
 	body := strings.TrimPrefix(p, "!")
 	if body == "" {
-		return errors.New("the pattern is empty; write schema.table with * and ?, or leave it out")
+		return &globFault{"the pattern is empty", "write schema.table with * and ?, or leave it out"}
 	}
 	if strings.Contains(body, `"`) {
-		return errors.New("the pattern has SQL quotes; write names as they are, without quotes, such as " +
-			"public.Order Items")
+		return &globFault{"the pattern has SQL quotes", "write names as they are, without quotes, such as public.Order Items"}
 	}
 	for i := 0; i < len(body); i++ {
 		if body[i] != '\\' {
 			continue
 		}
 		if i++; i == len(body) || !strings.ContainsRune(`*?\!`, rune(body[i])) {
-			return errors.New(`the pattern has a \ that escapes nothing; write \*, \?, \! or \\ for a literal`)
+			return &globFault{`the pattern has a \ that escapes nothing`, `write \*, \?, \! or \\ for a literal`}
 		}
 	}
 	if !table {
@@ -78,8 +82,8 @@ func checkGlob(p string, table bool) error {
 	}
 	schema, name, ok := strings.Cut(body, ".")
 	if !ok || schema == "" || name == "" {
-		return errors.New("the pattern is not of the form schema.table; write for example public." +
-			strings.Trim(body, ".") + " or *." + strings.Trim(body, "."))
+		return &globFault{"the pattern is not of the form schema.table", "write for example public." +
+			strings.Trim(body, ".") + " or *." + strings.Trim(body, ".")}
 	}
 	return nil
 }

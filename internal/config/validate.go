@@ -65,11 +65,10 @@ func (v *validator) report(path, value, reason, remedy string) {
 	v.add(Problem{Path: path, Line: at.line, Value: value, Reason: reason, Remedy: remedy})
 }
 
-// reportGlob reports err, if it is not nil. It is the result of checkGlob.
-func (v *validator) reportGlob(path, value string, err error) {
-	if err != nil {
-		reason, remedy, _ := strings.Cut(err.Error(), "; ")
-		v.report(path, value, reason, remedy)
+// reportGlob reports the result of checkGlob, if it is not nil.
+func (v *validator) reportGlob(path, value string, fault *globFault) {
+	if fault != nil {
+		v.report(path, value, fault.reason, fault.remedy)
 	}
 }
 

@@ -188,11 +188,12 @@ SELECT quote_ident(current_user), has_schema_privilege(c.relnamespace, 'USAGE'),
 		if !schema {
 			grants = append(grants, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s", quoting.SQLName(t.Schema), role))
 		}
-		return advise.With(&checkpoint.Refusal{
+		r := advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("role %s may not %s delivered rows of outbox table %s", role, t.After, t.String()),
 			Risk: "delivered rows would stay pending, and the slot would retain WAL",
 			SQL:  strings.Join(grants, "; "),
-		}, append(grants, "or set after: keep under its outbox entry")...)
+		}, advise.ServerChange{Effect: advise.GrantsOutbox})
+		return advise.With(r, problem.Run(r.SQL), "or set after: keep under its outbox entry")
 	case rowsFiltered:
 		return advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("a row-level security policy hides rows of outbox table %s from role %s",

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/pgsession"
@@ -248,11 +249,10 @@ func (s *session) checkPrivileges(ctx context.Context) error {
 		}
 		if !may {
 			grant := fmt.Sprintf("GRANT %s ON %s TO %s", rights, t.mark.PrintableSQL(), role)
-			problems = append(problems, &checkpoint.Refusal{
-				What: fmt.Sprintf("role %s may not lock and mark the rows of %s",
-					role, t.name()), Risk: "its events would not be published",
-				Remedy: grant, SQL: grant,
-			})
+			problems = append(problems, advise.With(&checkpoint.Refusal{
+				What: fmt.Sprintf("role %s may not lock and mark the rows of %s", role, t.name()),
+				Risk: "its events would not be published", SQL: grant,
+			}, problem.Run(grant)))
 		}
 	}
 	return errors.Join(problems...)

@@ -70,11 +70,10 @@ func (s *Surveyor) refuseMisspelled(v *Result) error {
 	if at < 0 {
 		return nil
 	}
-	entries, texts := unmatched(s.o.Entries, v.all, v.others, s.suggestions)
-	for i, e := range entries {
+	for _, e := range unmatched(s.o.Entries, v.all, v.others, s.suggestions) {
 		if e.Path == EntryTables && !e.Excludes && !s.everCaptured(v.in.Checkpoint, e.Exact) {
 			return &checkpoint.Refusal{
-				What: fmt.Sprintf("%s is captured, but no longer selected, and %s", v.all[at], texts[i]),
+				What: fmt.Sprintf("%s is captured, but no longer selected, and %s", v.all[at], e.text()),
 				Risk: "its changes would be dropped",
 				Remedy: fmt.Sprintf("correct the entry; or, to end its capture, add %s to source.tables",
 					quoting.Exclusion(v.all[at].String())),

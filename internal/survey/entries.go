@@ -39,13 +39,26 @@ func (e Entry) String() string {
 	return fmt.Sprintf("%q", e.Pattern)
 }
 
-const suggestionPrefix = "; did you mean "
+// miss is an entry that matches no table.
+type miss struct {
+	Entry
+	near string // the name or pattern that it may be a misspelling of, or ""
+}
 
-// unmatched returns the entries that match no table, and for each a warning with the nearest match. That search covers
-// all names, so cache, if not nil, keeps the warnings for the next call.
+// text describes m for a warning or a refusal.
+func (m miss) text() string {
+	text := fmt.Sprintf("no table matches %s of %s", m.Entry, m.Path)
+	if m.near != "" {
+		text += "; did you mean " + m.near + "?"
+	}
+	return text
+}
+
+// unmatched returns the entries that match no table. The search for the nearest match covers all names, so cache, if
+// not nil, keeps its results for the next call.
 func unmatched(
 	entries []Entry, tables []replication.Table, others []replication.OtherRelation, cache map[string]string,
-) (found []Entry, texts []string) {
+) (found []miss) {
 	isView := func(r replication.OtherRelation) bool { return r.Kind == replication.KindView }
 	withViews, withoutViews := namesOf(tables, others), namesOf(tables, slices.DeleteFunc(slices.Clone(others), isView))
 	for _, e := range entries {
@@ -56,21 +69,17 @@ func unmatched(
 		if slices.ContainsFunc(names, func(n [2]string) bool { return e.Match(n[0], n[1]) }) {
 			continue
 		}
-		text := fmt.Sprintf("no table matches %s of %s", e, e.Path)
-		if known, ok := cache[text]; ok {
-			found, texts = append(found, e), append(texts, known)
-			continue
-		}
-		plain := text
-		if near := nearest(e, names); near != "" {
-			text += suggestionPrefix + near + "?"
+		key := e.Path + " " + e.Pattern
+		near, known := cache[key]
+		if !known {
+			near = nearest(e, names)
 		}
 		if cache != nil {
-			cache[plain] = text
+			cache[key] = near
 		}
-		found, texts = append(found, e), append(texts, text)
+		found = append(found, miss{e, near})
 	}
-	return found, texts
+	return found
 }
 
 func namesOf(tables []replication.Table, others []replication.OtherRelation) [][2]string {
@@ -115,11 +124,11 @@ func distance(pattern, name string, globs bool) int {
 }
 
 // refuseUnmatched returns a refusal for each exact name under source.tables among the unmatched entries.
-func refuseUnmatched(entries []Entry, texts []string) (problems []error) {
-	for i, e := range entries {
+func refuseUnmatched(entries []miss) (problems []error) {
+	for _, e := range entries {
 		if e.requiresTable() {
 			problems = append(problems, &checkpoint.Refusal{
-				What:   texts[i],
+				What:   e.text(),
 				Risk:   "the intended table would not be captured",
 				Remedy: "correct the name, or create the table first",
 			})

@@ -43,7 +43,10 @@ func TestEntriesWithoutEffectAreNamedWithTheNearestMatch(t *testing.T) {
 		"audit.*":         `no table matches "audit.*" of source.tables`,
 		"public.invoices": `no table matches "public.invoices" of source.tables`,
 	} {
-		_, texts := unmatched([]Entry{entryOfText(entry)}, tables, others, nil)
+		var texts []string
+		for _, m := range unmatched([]Entry{entryOfText(entry)}, tables, others, nil) {
+			texts = append(texts, m.text())
+		}
 		if got := strings.Join(texts, "\n"); got != want {
 			t.Errorf("%s: %q, want %q", entry, got, want)
 		}
@@ -57,11 +60,11 @@ func TestOnlyExactNamesOfTablesAreRefused(t *testing.T) {
 	}
 	keys := entryOfText("public.d")
 	keys.Path = "source.keys"
-	missing, texts := unmatched(append(entries, keys), nil, nil, nil)
+	missing := unmatched(append(entries, keys), nil, nil, nil)
 	if len(missing) != 4 {
-		t.Fatalf("without effect: %v", texts)
+		t.Fatalf("without effect: %v", missing)
 	}
-	problems := refuseUnmatched(missing, texts)
+	problems := refuseUnmatched(missing)
 	if len(problems) != 1 || !strings.Contains(problems[0].Error(), `"public.a"`) {
 		t.Errorf("refused: %v", problems)
 	}

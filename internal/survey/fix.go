@@ -45,6 +45,7 @@ type Statement struct {
 	Caution string
 	// ReplacesFilter means that a connector with the former row filter would undo the statement.
 	ReplacesFilter bool
+	SetsFull       bool // it sets REPLICA IDENTITY FULL
 }
 
 // IsRoutine reports whether even a faultless table needs s, if it belongs to another role.
@@ -66,16 +67,13 @@ func JoinSQL(statements []Statement) string {
 
 // refuseFirstStart returns the refusal of a first start that cannot capture a table.
 func (s *Surveyor) refuseFirstStart(a SetAside) error {
-	steps := []string{a.markedRemedy()}
+	steps := a.Steps()
 	switch publishes := slices.ContainsFunc(a.fix, func(s Statement) bool { return s.Effect == Publishes }); {
 	case publishes && !s.o.Existing:
 		// A refused start creates no publications. The script does, before it adds the table.
-		steps = []string{"print the script for an administrator: " + problem.Run("walrelay check -c FILE --fix=sql")}
+		steps[0] = "print the script for an administrator: " + problem.Run("walrelay check -c FILE --fix=sql")
 	case a.refusal != nil:
 		return a.refusal
-	}
-	if !a.noExclusion {
-		steps = append(steps, "or "+exclusion(a.Table))
 	}
 	return advise.With(&checkpoint.Refusal{What: "table " + a.Table + " cannot be captured: " + a.Reason}, steps...)
 }

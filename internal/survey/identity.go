@@ -13,8 +13,6 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-const identityFull = "REPLICA IDENTITY FULL"
-
 // Values of Statement.Caution.
 const (
 	cautionPartitions = "a new partition does not inherit the replica identity: set it in the transaction that creates " +
@@ -149,7 +147,10 @@ func setIdentity(t replication.Table, index *uniqueIndex, leaves []pgx.Identifie
 		caution = cautionIndex
 	}
 	for _, name := range append([]pgx.Identifier{{t.Schema, t.Name}}, leaves...) {
-		statements = append(statements, alterTable(name[0], name[1], cmp.Or(index.action(name), identityFull)))
+		action := index.action(name)
+		s := alterTable(name[0], name[1], cmp.Or(action, "REPLICA IDENTITY FULL"))
+		s.SetsFull = action == ""
+		statements = append(statements, s)
 	}
 	statements[0].Caution = caution
 	return statements

@@ -3,7 +3,6 @@ package survey
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
@@ -83,19 +82,8 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 		if a.fix == nil {
 			safe[a.oid] = false
 		}
-		if n := len(p.SetAside); n == 0 || p.SetAside[n-1].Table != a.Table {
-			p.SetAside = append(p.SetAside, a)
-		} else if last := &p.SetAside[n-1]; !strings.Contains(last.Remedy, a.Remedy) {
-			last.cause = last.Cause() + "; " + a.Cause()
-			last.Reason += "; also, " + a.Reason
-			if last.obstructed {
-				continue // the remedies of later checks may publish it
-			}
-			last.Remedy, last.fix = last.Remedy+"; "+a.Remedy, slices.Concat(last.fix, a.fix)
-			last.obstructed = a.obstructed
-			last.noExclusion = last.noExclusion || a.noExclusion
-		}
 	}
+	p.SetAside = combine(v.SetAside)
 	for _, a := range p.SetAside {
 		if safe[a.oid] {
 			p.SQL[a.Table] = a.fix
@@ -118,6 +106,27 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	}
 	err = s.checkSchemas(ctx, v, &p)
 	return p, err
+}
+
+// combine joins the adjacent entries for one table. It leaves out an entry whose steps the earlier ones have.
+func combine(found []SetAside) (combined []SetAside) {
+	var steps []string // of the last combined entry
+	isNew := func(step string) bool { return !slices.Contains(steps, step) }
+	for _, a := range found {
+		if n := len(combined); n == 0 || combined[n-1].Table != a.Table {
+			combined, steps = append(combined, a), a.remedyParts()
+		} else if last := &combined[n-1]; slices.ContainsFunc(a.remedyParts(), isNew) {
+			last.cause = last.Cause() + "; " + a.Cause()
+			last.Reason += "; also, " + a.Reason
+			if last.obstructed {
+				continue // the remedies of later checks may publish it
+			}
+			last.Remedy, last.fix = last.Remedy+"; "+a.Remedy, slices.Concat(last.fix, a.fix)
+			last.obstructed, steps = a.obstructed, append(steps, a.remedyParts()...)
+			last.noExclusion = last.noExclusion || a.noExclusion
+		}
+	}
+	return combined
 }
 
 // started returns Preview.Started.

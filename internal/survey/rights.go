@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/survey/publisher"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -24,8 +25,7 @@ func rightsSQL() string {
 WITH r AS (SELECT * FROM pg_catalog.pg_roles WHERE rolname = coalesce(nullif($2, ''), current_user)),
      f AS MATERIALIZED (` + publisher.InstalledSQL("$3", "(SELECT oid FROM r)") + `)
 SELECT c.oid, pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE'),
-       pg_catalog.has_schema_privilege(r.oid, n.oid, 'USAGE')
-         AND pg_catalog.has_table_privilege(r.oid, c.oid, 'SELECT') IS NOT FALSE,
+       ` + catalogsql.MaySelect("r.oid") + `,
        c.relrowsecurity AND NOT (r.rolsuper OR r.rolbypassrls)
          AND (c.relforcerowsecurity OR NOT pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE')),
        EXISTS (SELECT FROM f WHERE pg_catalog.pg_has_role(f.owner, c.relowner, 'USAGE')

@@ -71,10 +71,30 @@ func (a SetAside) Problem() problem.Problem {
 
 // markedRemedy returns Remedy for problem.Steps.
 func (a SetAside) markedRemedy() string {
-	if a.refusal != nil && a.refusal.Remedy == a.Remedy {
+	switch {
+	case a.fix != nil && JoinSQL(a.fix) == a.Remedy: // a Preview may have combined it with others
+		return problem.Run(a.Remedy)
+	case a.refusal != nil && a.refusal.Remedy == a.Remedy:
 		return strings.Join(advise.Steps(a.refusal), "; ")
 	}
-	return problem.Mark(JoinSQL(a.fix), a.Remedy)[0]
+	return a.Remedy
+}
+
+// remedyParts returns the statements or steps of Remedy, without marks.
+func (a SetAside) remedyParts() (steps []string) {
+	switch {
+	case a.fix != nil:
+		for _, s := range a.fix {
+			steps = append(steps, s.SQL)
+		}
+	case a.refusal != nil:
+		for _, step := range advise.Steps(a.refusal) {
+			steps = append(steps, problem.Sentence(step))
+		}
+	case a.Remedy != "":
+		steps = []string{a.Remedy}
+	}
+	return steps
 }
 
 // RefuseNarrowed returns a refusal if a is an outbox whose publication leaves out events, or parts of them.
@@ -88,12 +108,15 @@ func (a SetAside) RefuseNarrowed() error {
 // Cause is Reason without the names of partitions and columns, so it is equal for tables that have the same problem.
 func (a SetAside) Cause() string { return cmp.Or(a.cause, a.Reason) }
 
-// Advice returns Remedy, and the alternative of not capturing the table.
-func (a SetAside) Advice() string {
+// Advice returns Steps as one sentence.
+func (a SetAside) Advice() string { return problem.Sentence(a.Steps()...) }
+
+// Steps returns Remedy, in which problem.Run marks the commands, and the alternative of not capturing the table.
+func (a SetAside) Steps() []string {
 	if a.noExclusion {
-		return a.Remedy
+		return []string{a.markedRemedy()}
 	}
-	return a.Remedy + "; or " + exclusion(a.Table)
+	return []string{a.markedRemedy(), "or " + exclusion(a.Table)}
 }
 
 func exclusion(table string) string {

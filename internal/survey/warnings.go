@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
@@ -31,10 +30,11 @@ func noteAbout(subject, format string, args ...any) problem.Problem {
 
 // entryWarnings takes the results of unmatched. An entry may wait for later tables, or outlive a dropped one. That is
 // harmless, unless it looks misspelled, or selects a table by its name.
-func entryWarnings(entries []Entry, texts []string) []problem.Problem {
-	warnings := setupWarnings(texts)
-	for i, e := range entries {
-		warnings[i].Harmless = !e.requiresTable() && !strings.Contains(texts[i], suggestionPrefix)
+func entryWarnings(entries []miss) (warnings []problem.Problem) {
+	for _, e := range entries {
+		warnings = append(warnings, problem.Problem{
+			Code: problem.Setup, Warning: true, Text: e.text(), Harmless: !e.requiresTable() && e.near == "",
+		})
 	}
 	return warnings
 }

@@ -3,8 +3,8 @@ package survey
 import (
 	"context"
 	"slices"
-	"strings"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/survey/identity"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -26,8 +26,15 @@ func (a SetAside) withoutSQL(reason, remedy string) SetAside {
 	return a
 }
 
-// tryRemedies replaces the remedies that would leave a table published with FULL, if that fails its trial. Some come
-// from refusals of packages that know no publications, so they are only text.
+// setsFull reports whether the remedy gives the table, or one of its partitions, REPLICA IDENTITY FULL.
+func (a SetAside) setsFull() bool {
+	if a.fix == nil && a.refusal != nil {
+		return advise.Change(a.refusal).Effect == advise.SetsFull
+	}
+	return slices.ContainsFunc(a.fix, func(s Statement) bool { return s.SetsFull })
+}
+
+// tryRemedies replaces the remedies that would leave a table published with FULL, if that fails its trial.
 func (s *Surveyor) tryRemedies(ctx context.Context, v *Result, found []SetAside) error {
 	if len(found) == 0 {
 		return nil
@@ -37,7 +44,7 @@ func (s *Surveyor) tryRemedies(ctx context.Context, v *Result, found []SetAside)
 		_, isFull := full[a.oid]
 		publishes := isFull && slices.ContainsFunc(a.fix, func(s Statement) bool { return s.Effect == Publishes })
 		joinsExisting := s.o.Existing && publishes
-		return joinsExisting || strings.Contains(a.Remedy, identityFull)
+		return joinsExisting || a.setsFull()
 	}
 	var tables []uint32
 	for _, a := range found {

@@ -14,6 +14,6 @@ type FailedEvent struct {
 	Topic  string // empty unless the event has a valid one
 	Reason string // as in a dead letter
 	Detail string // the cause, and the remedy
-	// Why and Command are Detail in parts, if one command removes the cause.
-	Why, Command string
+	// Why and Remedy are Detail in parts, if Command removes the cause. Remedy has it, marked by problem.Run.
+	Why, Remedy, Command string
 }

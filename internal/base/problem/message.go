@@ -74,19 +74,24 @@ func Steps(sentences ...string) (steps []Step) {
 	return steps
 }
 
-// Explain returns p.Message, and fills in what it lacks from the other fields and the code.
+// Explain returns p.Message, and fills in what it lacks from the other fields and the code. The command follows the
+// remedy, so a problem whose remedy has the command within a sentence must set Message.Steps.
 func (p Problem) Explain() Message {
 	m, d := p.Message, declarations[p.Code]
 	m.Text, m.Runbook = cmp.Or(m.Text, p.Text), cmp.Or(m.Runbook, d.runbook)
 	if !d.varies {
 		m.Impact = cmp.Or(m.Impact, d.why)
 	}
-	remedy, command := cmp.Or(p.Remedy, d.remedy), cmp.Or(p.Command, d.command)
-	if !strings.Contains(remedy, command) {
-		remedy += " " + command
+	if m.Steps != nil {
+		return m
 	}
-	if m.Steps == nil {
-		m.Steps = Steps(Mark(command, remedy)...)
+	switch remedy, command := cmp.Or(p.Remedy, d.remedy), cmp.Or(p.Command, d.command); command {
+	case "":
+		m.Steps = Steps(remedy)
+	case remedy:
+		m.Steps = Steps(Run(command))
+	default:
+		m.Steps = Steps(remedy + Run(command))
 	}
 	return m
 }

@@ -49,9 +49,10 @@ type failure struct {
 
 // Change is a table that does not have its configured identity.
 type Change struct {
-	Table string
-	Root  uint32 // the table itself, unless it is a partition
-	SQL   string
+	Table  string
+	Root   uint32 // the table itself, unless it is a partition
+	SQL    string
+	Clause string // the new identity in SQL, such as FULL
 	// Obstacle, if not empty, is why SQL must not or cannot run.
 	Obstacle string
 	// ForOwner is SQL with its trial, if the only obstacle is that the role does not own the table.
@@ -197,7 +198,7 @@ func (t table) change(wanted string, byName bool) (c Change, due bool) {
 		return c, true
 	}
 	name := quoting.SQLName(t.schema, t.name)
-	c.SQL = "ALTER TABLE " + name + " REPLICA IDENTITY " + clause
+	c.SQL, c.Clause = "ALTER TABLE "+name+" REPLICA IDENTITY "+clause, clause
 	c.trial = "EXPLAIN DELETE FROM ONLY " + name
 	if t.column != "" {
 		c.trial += "; EXPLAIN UPDATE ONLY " + name + " SET " + quoting.SQLName(t.column) + " = DEFAULT"
