@@ -146,14 +146,16 @@ func (s *Surveyor) reportAttached(v *Result) {
 		switch {
 		case selected[r.Root], v.isSetAside(r.String()):
 		case selected[r.String()]:
-			v.attached.warnings = append(v.attached.warnings, warnAbout(r.String(), "%s has become a partition of %s, "+
-				"which is not captured; it is sent under its own name until then, and other partitions are not", r, r.Root))
+			v.attached.warnings = append(v.attached.warnings, warnAbout("partition-of-uncaptured-table",
+				r.String(), "%s has become a partition of %s, "+
+					"which is not captured; it is sent under its own name until then, and other partitions are not", r, r.Root))
 		case s.o.Existing && v.attached.ownName[r.OID] && s.lineage.Selects(r.OID, r.Schema, r.Name):
 		case at >= 0:
 			v.SetAside[at].Captured = true
 		case s.excludes(child{Schema: root.Schema, Name: root.Name}, false) || v.withheld[root.OID]:
-			v.attached.warnings = append(v.attached.warnings, warnAbout(r.String(), "%s was captured, and has become a "+
-				"partition of %s, which is excluded; to end this warning, %s", r, r.Root, exclusion(r.String())))
+			v.attached.warnings = append(v.attached.warnings, warnAbout("partition-of-excluded-table",
+				r.String(), "%s was captured, and has become a "+
+					"partition of %s, which is excluded; to end this warning, %s", r, r.Root, exclusion(r.String())))
 		case root.OID != 0:
 			v.SetAside = append(v.SetAside, SetAside{
 				oid: r.OID, Table: r.String(), Reason: "it has become a partition of " + r.Root + ", which is not selected",

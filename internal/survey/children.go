@@ -206,16 +206,18 @@ func (s *Surveyor) inheritanceWarnings(v *Result) (warnings []problem.Problem) {
 		}
 	}
 	for _, parent := range slices.Sorted(maps.Keys(withheld)) {
-		w := warnAbout(parent, "the rows of %s are not sent, and so neither are those of its inheritance children: %s; "+
-			"to capture one, add its exact name to source.tables; to end this warning, exclude them too",
+		w := warnAbout("children-of-unsent-table",
+			parent, "the rows of %s are not sent, and so neither are those of its inheritance children: %s; "+
+				"to capture one, add its exact name to source.tables; to end this warning, exclude them too",
 			parent, listTables(withheld[parent]))
 		wasCaptured := func(child string) bool { return s.everCaptured(v.in.Checkpoint, child) }
 		w.Standing = !slices.ContainsFunc(withheld[parent], wasCaptured)
 		warnings = append(warnings, w)
 	}
 	for _, outbox := range slices.Sorted(maps.Keys(noEvents)) {
-		w := warnAbout(outbox, "outbox %s has inheritance children whose rows are not sent as events: %s; "+
-			"if they are events, repeat the outbox entry for them", outbox, listTables(noEvents[outbox]))
+		w := warnAbout("outbox-children-not-sent",
+			outbox, "outbox %s has inheritance children whose rows are not sent as events: %s; "+
+				"if they are events, repeat the outbox entry for them", outbox, listTables(noEvents[outbox]))
 		w.Standing = true
 		warnings = append(warnings, w)
 	}

@@ -45,14 +45,17 @@ func (s *Surveyor) checkDecided(_ context.Context, v *Result) (found []SetAside,
 func (s *Surveyor) doubtWarnings(v *Result) (warnings []problem.Problem) {
 	for _, t := range v.all {
 		if d := s.lineage.Doubt(t.OID); d.Why != "" && v.withheld[t.OID] {
-			warnings = append(warnings, warnAbout(t.String(), "%s is not captured, because it %s; %s",
+			warnings = append(warnings, warnAbout("doubtful-table-withheld",
+				t.String(), "%s is not captured, because it %s; %s",
 				t, describeDoubt(d), decisions(t.String(), d)))
 		} else if d := s.lineage.Alike(t.OID); d.Why != "" {
-			warnings = append(warnings, warnAbout(t.String(), "%s is sent unprotected, although it %s; %s",
+			warnings = append(warnings, warnAbout("doubtful-table-unprotected",
+				t.String(), "%s is sent unprotected, although it %s; %s",
 				t, describeDoubt(d), decisions(t.String(), d)))
 		} else if sender := s.lineage.OtherSender(t.OID); sender != "" {
 			d := checkpoint.Doubt{Why: lineage.OthersOutbox, Of: sender}
-			warnings = append(warnings, warnAbout(t.String(), "%s is sent as a table, although it %s; %s",
+			warnings = append(warnings, warnAbout("doubtful-outbox-sent-as-table",
+				t.String(), "%s is sent as a table, although it %s; %s",
 				t, describeDoubt(d), decisions(t.String(), d)))
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // query the database.
 func (s *Surveyor) Due(ctx context.Context, v *Result) bool {
 	before := s.topicWarnings
-	s.topicWarnings = append(setupWarnings(s.sharedTopicWarnings(v)), s.truncateWarnings(v)...)
+	s.topicWarnings = append(setupWarnings("shared-topic-truncates", s.sharedTopicWarnings(v)), s.truncateWarnings(v)...)
 	// A mistake may be a missing function, or a conflict with another connector.
 	retried := func(a SetAside) bool { return a.passing || a.mistake }
 	sameText := func(a, b problem.Problem) bool { return a.Text == b.Text }

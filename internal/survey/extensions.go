@@ -74,9 +74,10 @@ func (s *Surveyor) compressionWarnings(ctx context.Context, v *Result) (warnings
 		return nil, fmt.Errorf("list compressed chunks: %w", err)
 	}
 	for _, name := range hypertables {
-		warnings = append(warnings, noteAbout(name, "%s has compressed chunks, and TimescaleDB does not put their "+
-			"changes into the stream faithfully; after a write to one, run walrelay verify --repair; "+
-			"see docs/reference/inheritance.md#timescaledb", name))
+		warnings = append(warnings, noteAbout("compressed-chunks",
+			name, "%s has compressed chunks, and TimescaleDB does not put their "+
+				"changes into the stream faithfully; after a write to one, run walrelay verify --repair; "+
+				"see docs/reference/inheritance.md#timescaledb", name))
 	}
 	return warnings, nil
 }

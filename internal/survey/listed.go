@@ -74,7 +74,7 @@ func (s *Surveyor) keepNarrowedOutboxes(ctx context.Context, v *Result) error {
 		}
 		target := "ONLY " + replication.SQLName(t.Schema, t.Name)
 		fix := []Statement{dropTable(publication, target), addTable(publication, target)}
-		v.narrowedOutboxes = append(v.narrowedOutboxes, warnAbout(t.String(),
+		v.narrowedOutboxes = append(v.narrowedOutboxes, warnAbout("outbox-column-list", t.String(),
 			"outbox table %s is published with a column list, and is set aside once its events use another column; "+
 				"to resolve, as a superuser: BEGIN; %s; COMMIT", t, JoinSQL(fix)))
 	}

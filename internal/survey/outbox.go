@@ -58,7 +58,7 @@ func (s *Surveyor) verifyOutboxes(
 		if refusal, ok := errors.AsType[*checkpoint.Refusal](err); ok && v.in.Conn.IsClosed() {
 			return nil, cmp.Or(refusal.Err, err) // Check reads the catalog
 		} else if ok && s.waitsForFile(v, t) {
-			s.markWarnings = append(s.markWarnings, warnAbout(t.String(), "%s", err))
+			s.markWarnings = append(s.markWarnings, warnAbout("outbox-entry-outdated", t.String(), "%s", err))
 		} else if err != nil {
 			problems = append(problems, aboutTable(t, err))
 		} else if len(recognised) > 0 {
@@ -71,7 +71,9 @@ func (s *Surveyor) verifyOutboxes(
 				err = errors.Join(s.verifyMark(ctx, v, marked), s.verifyMoves(ctx, v, trial, rel, t, marked))
 			}
 			if marked.KeyWarning != "" {
-				s.markWarnings = append(s.markWarnings, problem.Setup.About(t.String(), marked.KeyWarning))
+				w := problem.Setup.About(t.String(), marked.KeyWarning)
+				w.ID = "outbox-partition-key-may-change"
+				s.markWarnings = append(s.markWarnings, w)
 			}
 			problems = append(problems, aboutTable(t, err), aboutTable(t, s.verifyPublished(ctx, v, trial, rel)))
 		}
@@ -143,8 +145,9 @@ func (s *Surveyor) VerifyOutboxNames(v *Result, known map[uint32]string) error {
 		if !slices.Contains(s.o.Publications.Outbox, was) {
 			remedy = "add an outbox entry with table: %s and restart; nothing is lost or sent twice"
 			if s.o.After.Of(was) != outbox.Keep {
-				s.configWarnings[t.OID] = warnAbout(t.String(), "outbox table %s was renamed to %s, which no entry "+
-					"matches: its new rows are not sent as events; if this is a mistake, rename it back", was, t)
+				s.configWarnings[t.OID] = warnAbout("outbox-renamed",
+					t.String(), "outbox table %s was renamed to %s, which no entry "+
+						"matches: its new rows are not sent as events; if this is a mistake, rename it back", was, t)
 				continue
 			}
 		}

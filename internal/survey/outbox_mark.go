@@ -29,7 +29,9 @@ func (s *Surveyor) verifyMark(ctx context.Context, v *Result, t outbox.Table) er
 	}
 	doubt, err := t.SampleGuess(ctx, v.in.Conn)
 	if doubt != nil {
-		s.markWarnings = append(s.markWarnings, problem.Setup.About(name, doubt.Warning()))
+		w := problem.Setup.About(name, doubt.Warning())
+		w.ID = "outbox-mark-doubtful"
+		s.markWarnings = append(s.markWarnings, w)
 	}
 	return err
 }

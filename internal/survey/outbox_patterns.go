@@ -23,7 +23,7 @@ func (s *Surveyor) patternWarnings(v *Result) (warnings []problem.Problem) {
 			text := fmt.Sprintf("outbox pattern %s reads no existing rows, so events that are "+
 				"written to a new table before walrelay has published it are not sent; "+
 				"to resolve: use snapshot: pending, without snapshot.mode: never", entry)
-			warnings = append(warnings, problem.Warnings(problem.Setup, text)...)
+			warnings = append(warnings, setupWarnings("outbox-pattern-skips-rows", []string{text})...)
 		}
 	}
 	return warnings

@@ -37,9 +37,10 @@ func (s *Surveyor) removable(v *Result, p replication.Plan) (listed map[uint32]b
 			listed[t.OID] = planned[t.OID] != ""
 		case s.mayBecomeOutbox(v, t, publication, planned[t.OID] != ""):
 			listed[t.OID], unclaimed[t.OID] = false, true
-			warnings = append(warnings, warnAbout(t.String(), "%s is published like an outbox, but has no outbox entry, "+
-				"so its rows are not sent as events; restart with the file that has the entry, "+
-				"or, only if nobody needs its events, run: %s",
+			warnings = append(warnings, warnAbout("outbox-published-without-entry",
+				t.String(), "%s is published like an outbox, but has no outbox entry, "+
+					"so its rows are not sent as events; restart with the file that has the entry, "+
+					"or, only if nobody needs its events, run: %s",
 				t, dropTable(publication, "ONLY "+replication.SQLName(t.Schema, t.Name)).SQL))
 		}
 	}

@@ -331,9 +331,12 @@ func (s *Surveyor) PlanInDetail(
 	}
 	warnings = slices.Concat(unmatchedEntries, trees, v.columnWarnings(), unlisted, s.awaitedColumns(v),
 		problem.Warnings(problem.HiddenRenamed, v.Columns.Renamed...), s.configChanges(v),
-		v.attached.warnings, v.narrowedOutboxes, s.doubtWarnings(v), setupWarnings(s.unmatchedColumns(v, true)),
-		v.unloggedPartitions(), setupWarnings(v.filterWarnings()), setupWarnings(s.sharedTopicWarnings(v)),
-		setupWarnings(s.writerWarnings(v)), s.truncateWarnings(v), s.patternWarnings(v), s.markWarnings)
+		v.attached.warnings, v.narrowedOutboxes, s.doubtWarnings(v),
+		setupWarnings("column-entry-matches-nothing", s.unmatchedColumns(v, true)),
+		v.unloggedPartitions(), setupWarnings("row-filter-outdated", v.filterWarnings()),
+		setupWarnings("shared-topic-truncates", s.sharedTopicWarnings(v)),
+		setupWarnings("topic-has-other-writer", s.writerWarnings(v)),
+		s.truncateWarnings(v), s.patternWarnings(v), s.markWarnings)
 	if s.o.Existing {
 		cover, err := replication.Cover(ctx, v.in.Conn, tables, o)
 		if err != nil {
@@ -354,8 +357,9 @@ func (v *Result) unloggedPartitions() (warnings []problem.Problem) {
 	for _, r := range v.others {
 		isRoot := func(t replication.Table) bool { return t.String() == r.Root }
 		if r.Unlogged && slices.ContainsFunc(v.Selected, isRoot) {
-			warnings = append(warnings, warnAbout(r.String(), "partition %s of %s is unlogged, so its changes are not "+
-				"captured; to resolve: ALTER TABLE %s SET LOGGED", r, r.Root, replication.SQLName(r.Schema, r.Name)))
+			warnings = append(warnings, warnAbout("partition-unlogged",
+				r.String(), "partition %s of %s is unlogged, so its changes are not "+
+					"captured; to resolve: ALTER TABLE %s SET LOGGED", r, r.Root, replication.SQLName(r.Schema, r.Name)))
 		}
 	}
 	return warnings
@@ -374,14 +378,17 @@ func (s *Surveyor) configChanges(v *Result) (warnings []problem.Problem) {
 		case s.configWarnings[t.OID].Text != "":
 			found[t.OID] = s.configWarnings[t.OID]
 		case known && !s.selects(t.Schema, t.Name) && s.lineage.IsOrWasOutbox(t.OID):
-			found[t.OID] = warnAbout(t.String(), "%s was an outbox, but has no entry now: new rows in it are not sent", t)
+			found[t.OID] = warnAbout("former-outbox-not-sent",
+				t.String(), "%s was an outbox, but has no entry now: new rows in it are not sent", t)
 		case known && !s.selects(t.Schema, t.Name):
-			found[t.OID] = noteAbout(t.String(), "%s was captured, but source.tables no longer selects it: "+
-				"new changes are missing from its topic; it is re-read when it is selected again", t)
+			found[t.OID] = noteAbout("table-deselected",
+				t.String(), "%s was captured, but source.tables no longer selects it: "+
+					"new changes are missing from its topic; it is re-read when it is selected again", t)
 		case v.withheld[t.OID]: // see doubtWarnings
 		case !v.in.Streaming && member.Outbox && !s.isOutbox(t) && s.selects(t.Schema, t.Name):
-			found[t.OID] = warnAbout(t.String(), "%s was an outbox table, but no longer has an entry under outbox: "+
-				"its rows are sent as ordinary records, not as events; if this is a mistake, restore the entry", t)
+			found[t.OID] = warnAbout("former-outbox-sent-as-table",
+				t.String(), "%s was an outbox table, but no longer has an entry under outbox: "+
+					"its rows are sent as ordinary records, not as events; if this is a mistake, restore the entry", t)
 		}
 	}
 	s.configWarnings = found

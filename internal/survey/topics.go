@@ -110,8 +110,9 @@ func (s *Surveyor) truncateWarnings(v *Result) (warnings []problem.Problem) {
 	}
 	for _, t := range v.Selected {
 		if topic := v.in.Topics.Lookup(s.TableTopic(t.Schema, t.Name)); topic != nil && !topic.Ordered() {
-			warnings = append(warnings, noteAbout(topic.Name, "topic %s gets no truncates, because it has several "+
-				"partitions; format.debezium.truncates: ordered needs a topic with one", topic.Name))
+			warnings = append(warnings, noteAbout("truncates-not-ordered",
+				topic.Name, "topic %s gets no truncates, because it has several "+
+					"partitions; format.debezium.truncates: ordered needs a topic with one", topic.Name))
 		}
 	}
 	return warnings

@@ -80,7 +80,7 @@ SELECT CASE WHEN c.relispartition THEN coalesce(pg_catalog.pg_partition_root(c.o
 		selected, byLeaf := leaves[t.OID]
 		warnings = append(warnings, s.childWarnings(t, children[t.OID], byLeaf)...)
 		if byLeaf && selected == 0 {
-			warnings = append(warnings, warnAbout(t.String(),
+			warnings = append(warnings, warnAbout("table-published-as-partitions", t.String(),
 				"%s sends nothing: its rows are published under the names of its "+
 					"partitions, and source.tables excludes them all; remove the exclusion, or exclude the table too", t))
 		}
@@ -102,18 +102,18 @@ func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf b
 		}
 	}
 	if len(foreign) > 0 {
-		warnings = append(warnings, noteAbout(t.String(),
+		warnings = append(warnings, noteAbout("foreign-partitions", t.String(),
 			"%s has rows in foreign tables, whose changes are not captured: %s; "+
 				"capture them on their own server, or move their rows into local tables", t, listTables(foreign)))
 	}
 	if len(outside) > 0 {
-		warnings = append(warnings, warnAbout(t.String(),
+		warnings = append(warnings, warnAbout("children-not-selected", t.String(),
 			"%s has inheritance children that source.tables does not select, so "+
 				"their rows are not captured: %s; set source.children: follow, or select or exclude them by name",
 			t, listTables(outside)))
 	}
 	if len(excluded) > 0 {
-		warnings = append(warnings, warnAbout(t.String(),
+		warnings = append(warnings, warnAbout("partition-exclusion-ignored", t.String(),
 			"%s is captured with all its partitions, although source.tables "+
 				"excludes %s; to leave out their rows, use a row filter", t, listTables(excluded)))
 	}

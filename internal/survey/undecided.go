@@ -192,7 +192,7 @@ func columnWarning(t replication.Table, f fate, columns []Column, remedy string)
 		kind += "; the same holds for " + wording.List(others, 20)
 	}
 	w := problem.Undecided.About(t.String(), fmt.Sprintf("column %s.%s", t, kind))
-	w.Kind, w.Remedy = kind, remedy
+	w.ID, w.Kind, w.Remedy = "column-undecided", kind, remedy
 	return w
 }
 

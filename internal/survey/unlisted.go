@@ -41,7 +41,7 @@ func (s *Surveyor) unlistedTables(ctx context.Context, v *Result) (warnings []pr
 	}
 	for _, oid := range slices.Sorted(maps.Keys(columns)) { // a table without columns has nothing to withhold
 		name := tables[oid].String()
-		w := warnAbout(name, "table %s is withheld, because source.tables does not list it", name)
+		w := warnAbout("table-withheld", name, "table %s is withheld, because source.tables does not list it", name)
 		w.Code, w.Kind = problem.Undecided, w.Kind+tables[oid].Name // only tenants share a line
 		entry := FirstEntry(name, columns[oid], true)
 		if former := v.entryOf(oid); former != "" { // a new entry would release what that one hides
@@ -80,8 +80,9 @@ func (s *Surveyor) awaitedColumns(v *Result) (warnings []problem.Problem) {
 				known = known || t.Included[name]
 			}
 			if !known {
-				warnings = append(warnings, noteAbout(entry, "source.columns includes column %q of %s, which does not "+
-					"exist; run its migration, or correct the name", name, entry))
+				warnings = append(warnings, noteAbout("included-column-missing",
+					entry, "source.columns includes column %q of %s, which does not "+
+						"exist; run its migration, or correct the name", name, entry))
 			}
 		}
 	}

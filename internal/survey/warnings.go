@@ -10,20 +10,24 @@ import (
 )
 
 // setupWarnings returns a warning for each text. They name no table, so they are never combined.
-func setupWarnings(texts []string) []problem.Problem {
-	return problem.Warnings(problem.Setup, texts...)
+func setupWarnings(id problem.ID, texts []string) []problem.Problem {
+	warnings := problem.Warnings(problem.Setup, texts...)
+	for i := range warnings {
+		warnings[i].ID = id
+	}
+	return warnings
 }
 
 // warnAbout returns a warning about the setup of a table or topic. Those with the same format are combined.
-func warnAbout(subject, format string, args ...any) problem.Problem {
+func warnAbout(id problem.ID, subject, format string, args ...any) problem.Problem {
 	w := problem.Setup.About(subject, fmt.Sprintf(format, args...))
-	w.Kind = format
+	w.ID, w.Kind = id, format
 	return w
 }
 
 // noteAbout is warnAbout for a warning that describes a choice, and so raises no ticket.
-func noteAbout(subject, format string, args ...any) problem.Problem {
-	w := warnAbout(subject, format, args...)
+func noteAbout(id problem.ID, subject, format string, args ...any) problem.Problem {
+	w := warnAbout(id, subject, format, args...)
 	w.Harmless = true
 	return w
 }
@@ -33,7 +37,8 @@ func noteAbout(subject, format string, args ...any) problem.Problem {
 func entryWarnings(entries []miss) (warnings []problem.Problem) {
 	for _, e := range entries {
 		warnings = append(warnings, problem.Problem{
-			Code: problem.Setup, Warning: true, Text: e.text(), Harmless: !e.requiresTable() && e.near == "",
+			ID: "entry-matches-nothing", Code: problem.Setup, Warning: true, Text: e.text(),
+			Harmless: !e.requiresTable() && e.near == "",
 		})
 	}
 	return warnings
@@ -42,7 +47,7 @@ func entryWarnings(entries []miss) (warnings []problem.Problem) {
 // coverageWarnings tells the options that a publication's owner has chosen from the dangers.
 func coverageWarnings(c replication.Coverage) []problem.Problem {
 	chosen := replication.Coverage{Publication: c.Publication, ByLeaf: c.ByLeaf}.Warnings()
-	warnings := setupWarnings(c.Warnings())
+	warnings := setupWarnings("setup-warning", c.Warnings())
 	for i, w := range warnings {
 		warnings[i].Harmless = slices.Contains(chosen, w.Text)
 	}
@@ -99,8 +104,9 @@ func identityWarnings(
 	}
 	for _, oid := range oidsOf(roots) {
 		if t := roots[oid]; !slices.ContainsFunc(indexes[oid], func(i uniqueIndex) bool { return i.Primary }) {
-			w := warnAbout(t.String(), "partitions do not inherit the replica identity of %s: UPDATE and DELETE on a "+
-				"new partition fail until it has its own; a primary key avoids this", t)
+			w := warnAbout("new-partitions-lack-identity",
+				t.String(), "partitions do not inherit the replica identity of %s: UPDATE and DELETE on a "+
+					"new partition fail until it has its own; a primary key avoids this", t)
 			w.Standing = true
 			warnings = append(warnings, w)
 		}

@@ -26,6 +26,8 @@ type Problem struct {
 	Message Message `json:"message,omitzero"`
 	// RowsDiffer is set if the remedy of a stale topic is to send the table's rows again.
 	RowsDiffer bool `json:"rows_differ,omitempty"`
+	// ID names the condition for walrelay check. It may be empty.
+	ID ID `json:"-"`
 	// Kind is equal for problems that differ only in details. If it is empty, they may differ only in their table.
 	Kind string `json:"-"`
 	// Standing is set for a layout that is in use on purpose. The survey logs it once, and keeps it out of the status.
