@@ -21,7 +21,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
@@ -30,6 +29,7 @@ import (
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -58,14 +58,14 @@ func waitingPayment(id string) []problem.Problem {
 
 func staleTopic(table string) problem.Problem {
 	member := checkpoint.Member{Stale: true}
-	return membership.ProblemOf(table, member, membership.StaleMarks(table, member)[0])
+	return tablestate.ProblemOf(table, member, tablestate.StaleMarks(table, member)[0])
 }
 
 func skippedEvents(table string) problem.Problem {
 	from := time.Date(2026, 12, 1, 9, 0, 0, 0, time.UTC)
-	member := membership.WithSkippedEvents(table, checkpoint.Member{Outbox: true}, 0x1A2B3C8,
+	member := tablestate.WithSkippedEvents(table, checkpoint.Member{Outbox: true}, 0x1A2B3C8,
 		stale.Window{From: from, To: from.Add(time.Hour)})
-	return membership.ProblemOf(table, member, member.Marks[0])
+	return tablestate.ProblemOf(table, member, member.Marks[0])
 }
 
 func unpreparedServer() error {
@@ -131,7 +131,7 @@ func copiedProblems() []problem.Problem {
 	keyless.Command = keyless.Remedy
 	return []problem.Problem{
 		keyless,
-		membership.ProblemOf("public.items", checkpoint.Member{}, stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable}.WithText(
+		tablestate.ProblemOf("public.items", checkpoint.Member{}, stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable}.WithText(
 			"a re-read of public.items (about 9000000 rows) waits for approval, and its topic may be stale: "+
 				stale.WhyRewritten.String()+"; start it with: walrelay snapshot -c FILE --table public.items --approve; "+
 				"or accept the topic as it is with --dismiss")),

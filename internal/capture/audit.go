@@ -4,9 +4,8 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/sealed"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -17,7 +16,7 @@ type auditHost struct {
 	keyReader
 	schedule  *plan.Schedule
 	isBlocked func(snapshot.Table) bool
-	*membership.Tracker
+	*tablestate.Store
 	*repair.Set
 }
 
@@ -29,7 +28,7 @@ func (g auditHost) Tables() []snapshot.Table {
 // OnlyCompletes implements audit.Host.
 func (g auditHost) OnlyCompletes(t snapshot.Table) bool {
 	p, _ := g.schedule.Progress(t.OID)
-	return !t.Outbox && g.State(t) == policy.Reading && policy.OnlyCompletes(g.Member(t.String()), p)
+	return !t.Outbox && g.Phase(t) == tablestate.Reading && tablestate.OnlyCompletes(g.Member(t.String()), p)
 }
 
 // RowsWhole implements audit.Host.

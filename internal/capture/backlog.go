@@ -10,9 +10,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -287,7 +287,7 @@ func (p *Planner) recreated(oid uint32, name string) bool {
 	switch m := p.Checkpoint.Members[name]; {
 	case m.Outbox && m.OID != oid:
 		return true
-	case !m.Outbox && !m.WasOutbox && membership.WasStreamed(m): // the name was that of an ordinary table
+	case !m.Outbox && !m.WasOutbox && tablestate.WasStreamed(m): // the name was that of an ordinary table
 		return false
 	}
 	for known, progress := range p.Checkpoint.Tables {

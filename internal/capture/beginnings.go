@@ -54,7 +54,7 @@ func (b *beginnings) add(backlog Backlog, p checkpoint.TableProgress) {
 		merger.ReadBySequence(oid)
 	}
 	if p.State == checkpoint.TableReading {
-		merger.FinishAfter(oid, b.members.LastPoll())
+		merger.FinishAfter(oid, b.members.LastPoll().LSN)
 	}
 	if holds {
 		merger.HoldStream(oid)

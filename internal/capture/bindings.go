@@ -18,7 +18,7 @@ type bindings struct {
 
 // follow adds the parts of the Coordinator that store something in the Bindings.
 func (b *bindings) follow(p parts) {
-	b.binders = append(b.binders, p.partitions.Bind, p.members.Bind)
+	b.binders = append(b.binders, p.partitions.Bind, p.members.History.Bind)
 	if book := p.o.Planner.Mappings; book != nil {
 		b.binders = append(b.binders, book.Bind)
 	}

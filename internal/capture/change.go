@@ -61,8 +61,8 @@ func (g *Coordinator) observeChange(ctx context.Context, c *replication.Change, 
 	if err := g.old.checkNames(ctx, c); err != nil {
 		return err
 	}
-	g.members.LendKey(c)
-	g.members.Observe(c)
+	g.detector.LendKey(c)
+	g.detector.Observe(c)
 	g.repairs.Passing(c)
 	g.countedCut.check(c)
 	g.Rows.streamed(now)

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -74,7 +74,7 @@ func (r *oldRecords) nextCleanup(t snapshot.Table, was content.Cleanup) content.
 	case fold.Span(nil, start) == 0 && !r.leavesSet1():
 		return content.Cleanup{State: state}
 	}
-	need := membership.Need{Cause: policy.Compacted, Why: stale.WhyCompacted}
+	need := tablestate.Need{Cause: policy.Compacted, Why: stale.WhyCompacted}
 	if r.members.Member(t.String()).Repair != nil { // the new repair replaces one that may be about missed deletes
 		need.Cause = policy.Topic
 	}

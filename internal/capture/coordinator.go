@@ -19,6 +19,7 @@ import (
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -72,7 +73,8 @@ type parts struct {
 	settings   extras.Options // the same value as the router has
 	merger     *snapshot.Merger
 	schedule   *plan.Schedule
-	members    *membership.Tracker
+	members    *tablestate.Store
+	detector   *membership.Tracker
 	partitions *partitions.Tracker
 	repairs    *repair.Set
 	// held has the changes of tables that are read whole. They are delivered after the table's rows.
@@ -168,18 +170,23 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	o, selection := g.o, g.o.Planner.Selection
 	g.schedule = plan.NewSchedule(g.merger, nil, selection.Wanted)
 	g.requests = plan.NewRequests(g.schedule, o.Logger)
-	g.members = membership.NewTracker(cp, o.Rules, g.schedule, o.State.Warnings, o.Logger)
-	g.members.IsOutbox, g.members.OnKeyChange = selection.IsOutbox, o.OnKeyChange
+	aside := func(oid uint32) bool { return g.roster.aside[oid] }
+	g.members = tablestate.New(cp, tablestate.Options{
+		Schedule: g.schedule, Warnings: o.State.Warnings, OnKeyChange: o.OnKeyChange, Logger: o.Logger,
+		Aside: aside, Changing: func(oid uint32) bool { return g.partitions.Changing(oid) },
+	})
+	g.detector = membership.NewTracker(g.members, o.Rules, g.schedule, o.Logger)
+	g.detector.IsOutbox, g.detector.OnKeyChange = selection.IsOutbox, o.OnKeyChange
 	g.partitions = partitions.NewTracker(cp, g.schedule, g.members.MarkStale, o.Logger)
 	g.partitions.SkipsAttached = o.Planner.SkipsAttached
 	o.Sweep.Limits.Deletes, o.Sweep.Adopted, o.Sweep.Mixed = selection.DeleteLimit, g.followed.adopted, g.followed.mixed
 	keeps := func(t snapshot.Table) bool { return g.partitions.Keeps(t) || g.followed.keeps(t) }
 	g.repairs = repair.New(repair.Options{
-		NeedsCheckpoint: g.NeedsCheckpoint,
-		Schedule:        g.schedule, Members: g.members, Selection: selection, Sweep: o.Sweep, Skip: o.Skip,
+		NeedsCheckpoint: g.NeedsCheckpoint, Sweep: o.Sweep, Skip: o.Skip,
+		Schedule: g.schedule, Members: g.members, Detector: g.detector, Selection: selection,
 		Keys: keyReader{g.merger}, Background: o.Background, OnUndecided: g.partitions.Undecided,
 		Compare: o.Compare, Topic: o.Topic, Describe: o.Planner.describe, Logger: o.Logger,
-		Aside:     func(oid uint32) bool { return g.roster.aside[oid] },
+		Aside:     aside,
 		Received:  func() checkpoint.LSN { return g.received },
 		Changing:  g.partitions.Changing,
 		OnUnsent:  g.partitions.ReportUnsent,
@@ -198,7 +205,7 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 	g.bindings.binders = append(g.bindings.binders, g.followed.bind, g.gaps.bind)
 	if o.Keys != nil {
 		o.Keys.Member, o.Keys.Store = g.members.Member, g.members.StoreLayouts
-		g.members.ChosenKey = o.Keys.Chosen
+		g.detector.ChosenKey = o.Keys.Chosen
 	}
 	g.report = plan.NewReporter(g.merger, o.State.snapshotTables, func(s *plan.Status) {
 		longest := g.Rows.bottleneck.longest()
@@ -250,7 +257,7 @@ func (g *Coordinator) Sent(c *replication.Change) {
 	if c.Read != nil && c.Op == replication.OpDelete {
 		return // the delete of a repair has the key of an old record
 	}
-	g.members.Sent(c, g.received)
+	g.detector.Sent(c, g.received)
 	g.repairs.Sent(c)
 	g.followed.sent(c.Relation)
 }
@@ -258,7 +265,7 @@ func (g *Coordinator) Sent(c *replication.Change) {
 // NotSent records that a change produced no record in its table's topic.
 func (g *Coordinator) NotSent(c *replication.Change) {
 	g.merger.NotSent(c)
-	g.members.NotSent(c)
+	g.detector.NotSent(c)
 }
 
 // Active reports whether any table is being read or waits to be read.
@@ -341,9 +348,10 @@ func (g *Coordinator) Checkpoint(cp *checkpoint.Checkpoint) {
 	cp.SlotSnapshot = g.slotSnapshot
 	g.requests.Checkpoint(cp)
 	g.signals.Checkpoint(cp)
+	g.detector.FinishOutboxReads()
 	g.members.Checkpoint(cp)
 	g.partitions.Checkpoint(cp) // it needs the members' LastPoll
-	g.proofs.Store(g.members.View())
+	g.proofs.Store(g.detector.View())
 	g.gaps.advance(cp.Position.LSN)
 	g.bindings.checkpoint(cp)
 	g.Rows.endBatch()
@@ -370,5 +378,5 @@ func (g *Coordinator) Confirmable() checkpoint.LSN { return g.confirmable }
 // Finished reports whether every table is read and swept, and a checkpoint records that.
 func (g *Coordinator) Finished() bool {
 	return !g.merger.Active() && g.repairs.Idle() && !g.NeedsCheckpoint() &&
-		g.requests.Empty() && g.signals.Empty() && g.partitions.Finished() && g.members.Finished() && g.followed.finished()
+		g.requests.Empty() && g.signals.Empty() && g.partitions.Finished() && g.detector.Finished() && g.followed.finished()
 }

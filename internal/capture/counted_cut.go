@@ -5,7 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -33,6 +33,6 @@ func (k *countedCut) check(c *replication.Change) {
 				"walrelay verify -c FILE --table %s --repair; with after: delete, the skipped rows stay until you delete them",
 			t, stale.WhyCountedCut, quoting.Shell(t.String())))
 	default:
-		k.members.MarkDue(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyCountedCut})
+		k.members.MarkDue(t, tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyCountedCut})
 	}
 }

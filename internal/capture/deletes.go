@@ -22,7 +22,7 @@ func (g *Coordinator) Close() {
 // TruncateRouted is for router.Router.OnTruncate.
 func (g *Coordinator) TruncateRouted(c *replication.Change, sent bool) {
 	g.audit.Abandon(c.Relation.Schema + "." + c.Relation.Name)
-	g.members.Sent(c, g.received)
+	g.detector.Sent(c, g.received)
 	g.repairs.TruncateRouted(c, sent)
 }
 

@@ -20,8 +20,8 @@ func (r *roster) beforeEvents(c *replication.Change) (verdict snapshot.Verdict, 
 	}
 	p, rel := r.o.Planner, c.Relation
 	id := checkpoint.ChangeID{CommitLSN: c.Txn.CommitLSN, Seq: c.Seq}
-	awaited := r.aside[rel.OID] && !r.members.HasBegunAsOutbox(rel.OID)
-	if !awaited && !r.members.PrecedesEvents(rel.OID, id) || !p.Selection.IsOutbox(rel) {
+	awaited := r.aside[rel.OID] && !r.members.Outboxes.HasBegunAsOutbox(rel.OID)
+	if !awaited && !r.members.Outboxes.PrecedesEvents(rel.OID, id) || !p.Selection.IsOutbox(rel) {
 		return snapshot.Emit, false
 	}
 	t := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name, Outbox: true}
@@ -35,11 +35,11 @@ func (r *roster) beforeEvents(c *replication.Change) (verdict snapshot.Verdict, 
 	case resent: // it is not sent again, and the outbox's marks know where they begin
 		return snapshot.Emit, true
 	case !awaited:
-		r.members.BeginEvents(rel.OID, id)
+		r.members.Outboxes.BeginEvents(rel.OID, id)
 	case p.Selection.Wanted(t):
 		// An existing publication sends the table although it is set aside. The application may delete the row before
 		// any read, so the event is sent now, and the backlog must not repeat it.
-		r.members.NoteEvents(t.OID)
+		r.members.History.NoteEvents(t.OID)
 	}
 	return snapshot.Emit, false
 }
@@ -57,8 +57,8 @@ func (r *roster) warnIfUnread(rel *replication.Relation) {
 	switch {
 	case !captured:
 	case p.KeepsSchemaName && rel.Name == t.Name:
-		r.members.ReportFormerSchema(t)
+		r.members.Outboxes.ReportFormerSchema(t)
 	case p.Selection.Wanted(t) && !r.schedule.Unfinished(t.OID):
-		r.members.ReportRowsUnread(t)
+		r.members.Outboxes.ReportRowsUnread(t)
 	}
 }

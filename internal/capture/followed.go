@@ -11,9 +11,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/detect/children"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/detect/partitions"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -137,7 +137,7 @@ func (f *followed) polled(received checkpoint.LSN) {
 			f.writes(t.String(), t.OID, t.Key != nil)
 		}
 	}
-	f.tracker.Polled(f.members.LastPoll(), received)
+	f.tracker.Polled(f.members.LastPoll().LSN, received)
 	f.lookAgain()
 }
 
@@ -214,7 +214,7 @@ func (f *followed) reaches(root, oid uint32, table string) bool {
 func (f *followed) Resend(oid uint32) {
 	t := snapshot.Table{OID: oid}
 	t.Schema, t.Name, _ = strings.Cut(f.o.Lineage.Name(oid), ".")
-	f.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: stale.WhyNameTaken})
+	f.members.MarkDue(t, tablestate.Need{Cause: policy.Topic, Why: stale.WhyNameTaken})
 }
 
 // Unsettled implements children.Roots.

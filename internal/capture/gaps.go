@@ -72,7 +72,7 @@ func (g *gaps) advance(position checkpoint.LSN) {
 	if !g.state.Behind && g.state.Unsent == nil {
 		return
 	}
-	g.caughtUpAt = cmp.Or(g.caughtUpAt, g.members.LastPoll())
+	g.caughtUpAt = cmp.Or(g.caughtUpAt, g.members.LastPoll().LSN)
 	hasBacklog := func(t snapshot.Table) bool { return t.Outbox && g.schedule.Unfinished(t.OID) }
 	if slices.ContainsFunc(g.schedule.Published, hasBacklog) {
 		return

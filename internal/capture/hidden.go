@@ -99,7 +99,7 @@ func (h *HiddenColumns) CheckNames(ctx context.Context) error {
 }
 
 // Incomplete is for router.Router.OnIncomplete. It has the table read again.
-func (g *Coordinator) Incomplete(c *replication.Change) { g.members.Incomplete(c) }
+func (g *Coordinator) Incomplete(c *replication.Change) { g.detector.Incomplete(c) }
 
 // Renamed is for router.Router.OnRenamed. It binds the column in the checkpoint that covers the row.
 func (g *Coordinator) Renamed(

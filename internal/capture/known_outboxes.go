@@ -78,7 +78,7 @@ func (k *knownOutboxes) checkChange(ctx context.Context, rel *replication.Relati
 		return k.endSession(current.Schema + "." + current.Name)
 	}
 	// The table is gone, or has lost that name again. The next session would only come to the same change.
-	k.members.NoteEvents(rel.OID)
+	k.members.History.NoteEvents(rel.OID)
 	k.pass(rel)
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -19,8 +19,8 @@ import (
 // The progress of an ordinary read is discarded. The new member and the new progress are stored in the same checkpoint.
 
 // past returns what an outbox table was before this session.
-func (p *Planner) past(t snapshot.Table) membership.Past {
-	return membership.PastOf(p.Checkpoint, t.String(), t.OID)
+func (p *Planner) past(t snapshot.Table) tablestate.Past {
+	return tablestate.PastOf(p.Checkpoint, t.String(), t.OID)
 }
 
 // progress returns a table's stored progress, or that with which it begins as an outbox.
@@ -39,7 +39,7 @@ func (p *Planner) progress(t snapshot.Table) checkpoint.TableProgress {
 // mayRepeatEvents reports whether the backlog of an ordinary table that becomes an outbox may have rows whose events
 // were sent. The table may have sent them itself, or be a copy of the outbox whose name it takes.
 func (p *Planner) mayRepeatEvents(t snapshot.Table) bool {
-	return p.past(t) == membership.PastBoth && !p.marksShowDelivery(t) || p.recreated(t.OID, t.String())
+	return p.past(t) == tablestate.PastBoth && !p.marksShowDelivery(t) || p.recreated(t.OID, t.String())
 }
 
 // BacklogHasStreamed reports whether an outbox has begun with snapshot: none, so that a backlog would now have the rows
@@ -70,28 +70,28 @@ func (p *Planner) skipsBacklog(t snapshot.Table) bool {
 func (r *roster) beginOutbox(t snapshot.Table) (wasOrdinary bool) {
 	p := r.o.Planner
 	past := p.past(t)
-	if past == membership.PastOutbox {
+	if past == tablestate.PastOutbox {
 		return false
 	}
 	// This poll has found the table under its name. The stream may show that it had the name earlier; see beforeEvents.
-	from := checkpoint.ChangeID{CommitLSN: r.members.LastPoll()}
+	from := checkpoint.ChangeID{CommitLSN: r.members.LastPoll().LSN}
 	if next := p.Checkpoint.Position.Next(); from.Before(next) {
 		from = next
 	}
-	r.members.BeginEvents(t.OID, from)
+	r.members.Outboxes.BeginEvents(t.OID, from)
 	if !past.IsOrdinary() {
 		return false
 	}
-	r.members.EndRows(t)
+	r.members.Outboxes.EndRows(t)
 	inOtherSchema := func(name string) bool { return strings.HasSuffix(name, "."+t.Name) }
 	wroteInOtherSchema := r.members.HasWritten(t.OID) &&
 		slices.ContainsFunc(r.members.OtherNames(t.String(), t.OID), inOtherSchema)
 	if p.KeepsSchemaName && wroteInOtherSchema {
-		r.members.ReportFormerSchema(t)
+		r.members.Outboxes.ReportFormerSchema(t)
 	}
 	hasUnreadRows := p.Selection.Wanted(t) && !r.wasEmpty(t.OID)
-	if p.mayRepeatEvents(t) && (hasUnreadRows || past == membership.PastBoth) {
-		r.members.ReportRowsUnread(t)
+	if p.mayRepeatEvents(t) && (hasUnreadRows || past == tablestate.PastBoth) {
+		r.members.Outboxes.ReportRowsUnread(t)
 	}
 	return true
 }
@@ -141,7 +141,7 @@ SELECT coalesce(bool_or(`+condition+`), false)
 func (r *roster) awaitOutboxes() {
 	for _, a := range r.o.State.SetAside.List() {
 		if s := r.o.Planner.Selection; r.aside[a.OID()] && glob.Any(s.Outboxes, s.Entry(a.OID(), a.Table)) {
-			r.members.AwaitOutbox(a.Table, a.OID())
+			r.members.Outboxes.AwaitOutbox(a.Table, a.OID())
 			r.outboxes.add(a.OID())
 		}
 	}
@@ -156,7 +156,7 @@ func (r *roster) endAside(ctx context.Context, t snapshot.Table) error {
 	}
 	lost, err := r.o.Planner.anyPartition(ctx, t, condition)
 	if err == nil {
-		r.members.EndAside(t, lost)
+		r.members.Outboxes.EndAside(t, lost)
 	}
 	return err
 }
@@ -168,7 +168,7 @@ func (r *roster) noteOutboxPartitions(root uint32, tree checkpoint.Tree) {
 	}
 	for oid := range tree {
 		if oid != root {
-			r.members.NoteEvents(oid)
+			r.members.History.NoteEvents(oid)
 		}
 	}
 }

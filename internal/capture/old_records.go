@@ -13,8 +13,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -76,7 +76,7 @@ func (r *oldRecords) store(t snapshot.Table, member checkpoint.Member, sameSessi
 		was.Cleanup, changes = content.Cleanup{}, nil
 	}
 	if !sameSession && r.compactedInSet1(t, was.Cleanup) {
-		r.members.MarkDue(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyLookupsMissed})
+		r.members.MarkDue(t, tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyLookupsMissed})
 	}
 	next.Cleanup = r.nextCleanup(t, was.Cleanup)
 	r.members.SetContent(t.String(), next.String())
@@ -135,9 +135,9 @@ func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string)
 	case !repairs, !r.schedule.Wanted(t):
 		r.warn(t, why, columns, "send the table again with: "+advise.Resend(t.String())+advise.ThenDismiss)
 	case why == stale.WhyColumnExcluded:
-		r.members.MarkDue(t, membership.Need{Cause: policy.Rewrite, Why: why})
+		r.members.MarkDue(t, tablestate.Need{Cause: policy.Rewrite, Why: why})
 	default:
-		r.members.MarkDue(t, membership.Need{Cause: stale.InDoubt, Why: why})
+		r.members.MarkDue(t, tablestate.Need{Cause: stale.InDoubt, Why: why})
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -45,7 +45,7 @@ func (r *oldRecords) checkNames(ctx context.Context, c *replication.Change) erro
 		return err
 	}
 	if r.schedule.Wanted(t) {
-		need := membership.Need{Cause: stale.InDoubt, Why: stale.WhyValueLacking}
+		need := tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyValueLacking}
 		r.members.MarkDueAfterPoll(t, need, c.Txn.CommitLSN+1)
 	} else {
 		r.mark(t, stale.WhyValueLacking, nil)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -46,14 +46,14 @@ func newPartialRows(p parts, onAdd func(table string)) *PartialRows {
 // Add lists the row of c. Events have a ledger of their own.
 func (r *PartialRows) Add(c *replication.Change, keyOf recordKey) {
 	rel := c.Relation
-	if r.members.IsOutbox(rel) {
+	if r.detector.IsOutbox(rel) {
 		return
 	}
 	table, id := rel.Schema+"."+rel.Name, rowID(*c, keyOf)
 	r.onAdd(table)
 	if !r.marked[table] {
 		r.marked[table] = true
-		r.o.Logger.Warn().Str("table", table).Str("hint", membership.PartialRowsRemedy(table)).
+		r.o.Logger.Warn().Str("table", table).Str("hint", tablestate.PartialRowsRemedy(table)).
 			Msg("the topic lacks a row's last change or a large value; the status warns until the row is whole")
 	}
 	list := r.listed(table)
@@ -118,7 +118,7 @@ func (r *PartialRows) store(table string, oid uint32, list string) {
 	}
 	if list != "" {
 		r.members.MarkStale(table, oid, mark, "rows of "+table+" are dead letters, or lack a large value in the topic; "+
-			membership.PartialRowsRemedy(table)+then)
+			tablestate.PartialRowsRemedy(table)+then)
 	}
 	r.members.RemoveMarks(table, func(m checkpoint.StaleMark) bool {
 		return stale.PartialRows.Is(m) && !m.Repairing && !mark.Is(m)

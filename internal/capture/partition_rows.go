@@ -5,8 +5,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -47,7 +47,7 @@ func (r removedRows) Delete(t snapshot.Table, why string) bool {
 	if r.repairs.Describe(t).Key == nil {
 		return false
 	}
-	r.members.MarkDue(t, membership.Need{Cause: policy.Partition, Why: stale.Subject(why)})
+	r.members.MarkDue(t, tablestate.Need{Cause: policy.Partition, Why: stale.Subject(why)})
 	return true
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -128,16 +129,16 @@ func (r *roster) recordTopics() {
 		}
 		was, now := r.members.Member(t.String()).Topic, r.o.Topic(t.Schema, t.Name)
 		if former := seen[t.String()]; former != "" && former != now.Name {
-			r.members.Moved(t)
+			r.detector.Moved(t)
 		}
-		r.members.CompareTopic(t)
+		r.detector.CompareTopic(t)
 		r.o.State.topics[t.String()] = now.Name
 		usedBefore := was.Name != now.Name && r.o.Planner.Checkpoint.Partitions[now.Name] > 0
 		if was.ID != "" && now.ID != "" && was.ID != now.ID && !usedBefore {
 			r.members.TopicReplaced(t)
 		}
 		if text, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {
-			r.members.MarkDue(t, membership.Need{Cause: policy.Topic, Why: stale.Subject(text)})
+			r.members.MarkDue(t, tablestate.Need{Cause: policy.Topic, Why: stale.Subject(text)})
 		} else if ok {
 			r.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Unfilled}, text)
 		}

@@ -26,12 +26,12 @@ type Renewal struct {
 
 // AwaitsRenewal reports whether a new walsender is requested.
 func (g *Coordinator) AwaitsRenewal() bool {
-	return g.renewal.At > 0 || g.members.SchemaOutdatedAt() > 0
+	return g.renewal.At > 0 || g.detector.SchemaOutdatedAt() > 0
 }
 
 // CheckRenewal returns ErrRenewWalsender if a renewal is due at the confirmed LSN. The session must then end.
 func (g *Coordinator) CheckRenewal(confirmed checkpoint.LSN) error {
-	if at := g.members.SchemaOutdatedAt(); at > 0 && confirmed >= at {
+	if at := g.detector.SchemaOutdatedAt(); at > 0 && confirmed >= at {
 		return fmt.Errorf("%w, or keep the former name of a schema", ErrRenewWalsender)
 	}
 	if g.renewal.At == 0 || confirmed < g.renewal.At {
@@ -62,7 +62,7 @@ func (r *roster) releaseBeforeRenewal(waits []snapshot.Wait, received checkpoint
 			continue
 		}
 		if r.o.Planner.StaleWalsender && !r.o.State.renewed.contains(w.OID) {
-			r.members.ReportStaleWalsender(t, received)
+			r.members.Outboxes.ReportStaleWalsender(t, received)
 		}
 		r.o.State.renewed.Delete(w.OID)
 		released = append(released, w)

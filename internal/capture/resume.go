@@ -42,11 +42,11 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 		}
 	}
 	g.o.State.captured.Store(new(slices.Clone(tables))) // a short run ends before the first catalog poll
-	members, err := g.members.View().Poll(ctx, db.MemberCatalog(), tables)
+	members, err := g.detector.View().Poll(ctx, db.MemberCatalog(), tables)
 	if err != nil {
 		return nil, err
 	}
-	g.members.Update(members)
+	g.detector.Update(members)
 	g.roster.awaitOutboxes()
 	g.roster.reportBehind()
 	if slices.Contains(g.o.Skip, replication.OpTruncate) {
@@ -64,7 +64,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 			return nil, err
 		}
 	}
-	g.members.EndRecovery()
+	g.detector.EndRecovery()
 	layouts, err := db.Layouts(ctx, plan.OIDs(tables))
 	if err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func (g *Coordinator) Resume(ctx context.Context, cp checkpoint.Checkpoint, load
 			g.former.parents = append(g.former.parents, t.OID)
 		}
 	}
-	g.proofs.Store(g.members.View())
+	g.proofs.Store(g.detector.View())
 	return &CatalogWatcher{
 		selection: p.Selection, subscribed: p.Subscribed, partitions: partitionWatcher, proofs: &g.proofs,
 		open: p.catalog, waits: &g.waits, bounds: map[snapshot.Wait]checkpoint.XID{}, log: g.o.Logger,
@@ -151,13 +151,13 @@ func (r *roster) resumeTable(
 			return err
 		}
 	}
-	wasAside := r.members.WasAside(t)
+	wasAside := r.members.Outboxes.WasAside(t)
 	if wasAside {
 		if err := r.endAside(ctx, t); err != nil {
 			return err
 		}
 	}
-	if inBacklog := stored && p.State != checkpoint.TableDone && p.Request == nil; r.members.HasGap(t) && !inBacklog {
+	if inBacklog := stored && p.State != checkpoint.TableDone && p.Request == nil; r.detector.HasGap(t) && !inBacklog {
 		return r.recoverEvents(ctx, t)
 	}
 	if !stored {
@@ -166,7 +166,7 @@ func (r *roster) resumeTable(
 	if planner.skipsBacklog(t) {
 		p = planner.progress(t)
 		if !slices.Contains(r.o.State.Gaps().BeganEmpty, t.OID) {
-			r.members.ReportRowsUnread(t)
+			r.members.Outboxes.ReportRowsUnread(t)
 		}
 	}
 	if policy.LostKeys(p) {
@@ -206,10 +206,10 @@ func (r *roster) resumeTable(
 		if t = backlog.Table; t.Key == nil { // no backlog: all events come from the stream
 			p, stored = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}, false
 		} else if p.Request == nil {
-			r.members.BeginBacklog(t.OID)
+			r.members.Outboxes.BeginBacklog(t.OID)
 		}
 		if backlog.DeletedEarly && !wasAside {
-			r.members.ReportDeletedEarly(t)
+			r.members.Outboxes.ReportDeletedEarly(t)
 		}
 	}
 	if p.State != checkpoint.TableDone {
@@ -269,7 +269,7 @@ func (r *roster) recoverEvents(ctx context.Context, t snapshot.Table) error {
 	if err != nil {
 		return err
 	}
-	p.Request = r.members.Recover(t, time.Now())
+	p.Request = r.detector.Recover(t, time.Now())
 	r.schedule.Set(backlog.Table, p)
 	if backlog.BySequence {
 		sealed.Open(r.merger).ReadBySequence(t.OID)

@@ -28,8 +28,8 @@ type roster struct {
 // addNewTables schedules the tables that are newly published. It reports whether one of them is an outbox.
 func (r *roster) addNewTables() (newOutbox bool) {
 	for _, t := range r.schedule.Published {
-		newOutbox = newOutbox || r.members.WasAside(t) // only the start of a session can call endAside
-		if _, known := r.merger.Known(t.OID); known || r.members.AwaitsReread(t.OID) || !r.members.Judged(t.String()) {
+		newOutbox = newOutbox || r.members.Outboxes.WasAside(t) // only the start of a session can call endAside
+		if _, known := r.merger.Known(t.OID); known || r.members.AwaitsReread(t.OID) || !r.detector.Judged(t.String()) {
 			continue
 		}
 		r.markWithheld(t)

@@ -201,7 +201,7 @@ func (e *Emitter) emitRow(ctx context.Context, out Output, row *snapshot.Row, at
 		return false, err
 	}
 	e.repairs.CheckName(row.Relation)
-	if !row.Outbox && e.members.Replaced(row.Relation, *e.received) {
+	if !row.Outbox && e.detector.Replaced(row.Relation, *e.received) {
 		e.merger.Remove(row.Table) // it is read from the beginning if it is still captured
 		delete(e.held, row.Table)
 		return false, nil

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -26,7 +26,7 @@ func (r *roster) setAside(ctx context.Context, rel *replication.Relation, cause 
 	name := rel.Schema + "." + rel.Name
 	a, ok := survey.Failure{
 		OID: rel.OID, Table: name, Err: cause, Incompatible: r.o.SetAsideIncompatible,
-		Captured: r.members.Captured(rel.OID), Dropped: membership.Dropped(r.members.Member(name)),
+		Captured: r.members.Captured(rel.OID), Dropped: tablestate.Dropped(r.members.Member(name)),
 	}.SetAside()
 	if !ok {
 		return cause
@@ -54,7 +54,7 @@ func (r *roster) replaceAside(oids map[uint32]bool) {
 			continue
 		}
 		delete(r.held, oid)
-		r.members.Leave(oid)
+		r.detector.Leave(oid)
 		r.merger.Remove(oid)
 		r.partitions.Remove(oid)
 	}
@@ -77,7 +77,7 @@ func (r *roster) namesOf(a survey.SetAside) []string {
 	return append(r.members.OtherNames(a.Table, a.OID()), a.Table)
 }
 
-func (r *roster) lacksChanges(name string) bool { return membership.Dropped(r.members.Member(name)) }
+func (r *roster) lacksChanges(name string) bool { return tablestate.Dropped(r.members.Member(name)) }
 
 // drops reports whether the changes of a relation are dropped. Unlike an outbox, a table is re-read when it returns.
 func (r *roster) drops(rel *replication.Relation) bool {
@@ -91,7 +91,7 @@ func (r *roster) refiltered(rel *replication.Relation) bool {
 		return false
 	}
 	name := rel.Schema + "." + rel.Name
-	return r.members.Refiltered(name) && glob.Condition(r.o.Planner.Selection.Filters, name) != ""
+	return r.detector.Refiltered(name) && glob.Condition(r.o.Planner.Selection.Filters, name) != ""
 }
 
 // RecordIfDropped must follow each change that was not delivered before a restart. If it was dropped, it is counted in
@@ -104,9 +104,9 @@ func (g *Coordinator) RecordIfDropped(c *replication.Change, b *router.Batch) {
 		if !listed {
 			name = rel.Schema + "." + rel.Name
 		}
-		g.members.Drop(name, rel.OID)
+		g.detector.Drop(name, rel.OID)
 	case g.roster.refiltered(rel):
-		g.members.Withheld(c)
+		g.detector.Withheld(c)
 	default:
 		return
 	}
@@ -125,7 +125,7 @@ func (g *Coordinator) RefuseDropped() error {
 		}
 		names = append(names, g.roster.namesOf(a)...)
 	}
-	return membership.RefuseDropped(slices.DeleteFunc(names, func(name string) bool {
+	return tablestate.RefuseDropped(slices.DeleteFunc(names, func(name string) bool {
 		return !g.roster.lacksChanges(name)
 	})...)
 }

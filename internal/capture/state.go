@@ -9,9 +9,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
@@ -21,7 +21,7 @@ import (
 // State is what the process keeps about tables across sessions. Its exported members are safe for concurrent use.
 type State struct {
 	SetAside *survey.SetAsideList
-	Warnings *membership.Warnings
+	Warnings *tablestate.Warnings
 	Audit    *audit.Board
 
 	snapshot       atomic.Pointer[plan.Status]
@@ -48,7 +48,7 @@ type State struct {
 // NewState returns an empty State. It registers its metrics with reg, if not nil.
 func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 	s := &State{
-		Warnings:    &membership.Warnings{},
+		Warnings:    &tablestate.Warnings{},
 		Audit:       audit.NewBoard(reg),
 		rowsFirst:   map[uint32]bool{},
 		orderLogged: map[uint32]bool{},

@@ -63,12 +63,12 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		isAside := func(t snapshot.Table) bool { return u.aside[t.OID] }
 		g.roster.replaceAside(u.aside)
 		g.schedule.Published = slices.DeleteFunc(slices.Clone(u.tables), isAside)
-		g.members.Update(u.members)
+		g.detector.Update(u.members)
 		g.roster.awaitOutboxes()
 		g.roster.reportBehind()
 		g.partitions.Polled(u.partitions, u.uncompared)
 	}
-	stored, newOutbox := g.members.StorePassed(g.received, g.o.Planner.marksShowDelivery)
+	stored, newOutbox := g.detector.StorePassed(g.received, g.o.Planner.marksShowDelivery)
 	if u.polled || stored {
 		g.old.update(u.layouts)
 		g.roster.recordTopics()
@@ -86,10 +86,10 @@ func (g *Coordinator) Apply(u Update, now time.Time) error {
 		newOutbox = g.roster.addNewTables() || newOutbox
 		g.roster.removeUnpublished()
 		g.roster.countTables()
-		g.members.ForgetGone(g.received, g.o.Planner.existing)
+		g.detector.ForgetGone(g.received, g.o.Planner.existing)
 		g.members.ShowMarks(g.roster.aside)
 	}
-	g.proofs.Store(g.members.View())
+	g.proofs.Store(g.detector.View())
 	for _, w := range slices.Concat(u.Released, g.roster.releaseBeforeRenewal(u.awaitRenewal, g.received)) {
 		if g.repairs.Holds(w.OID) { // its repair has begun again since the wait was shared, as after a TRUNCATE
 			continue

@@ -8,7 +8,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/sealed"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -60,15 +60,15 @@ func (r *roster) replaceLostKeys(t snapshot.Table, p checkpoint.TableProgress) c
 		p.Key, p.Rows = nil, 0
 		return p
 	}
-	r.members.MarkDue(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyKeysLost})
+	r.members.MarkDue(t, tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyKeysLost})
 	return checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: p.Rows}
 }
 
 // markIncomplete is for a row that is not read by its key. One repair finds all such rows, once the stream has caught up.
 func (g *Coordinator) markIncomplete(t snapshot.Table, c *replication.Change) {
 	if g.schedule.Wanted(t) && !t.Whole {
-		need := membership.Need{Cause: stale.InDoubt, Why: stale.WhyLookupsMissed}
-		g.members.MarkDueAfterPoll(t, need, max(c.Txn.CommitLSN, g.members.LastPoll()))
+		need := tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyLookupsMissed}
+		g.members.MarkDueAfterPoll(t, need, max(c.Txn.CommitLSN, g.members.LastPoll().LSN))
 		return
 	}
 	g.audit.ValueLost(t.String())

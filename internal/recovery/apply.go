@@ -10,7 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -125,7 +125,7 @@ func (s *session) translate(ctx context.Context, m movement) (cp checkpoint.Chec
 	restarted, promoted := s.facts.ServerStart.After(cp.LastPoll.At), s.DB.Timeline != s.Live.Source.Timeline
 	goesBack, mayLackPoll := common < s.Live.Position.LSN, restarted || s.DB.WALEnd < cp.LastPoll.LSN
 	if lostPoll := goesBack && mayLackPoll; lostPoll || promoted {
-		membership.ForgetHorizonsAfter(&cp, min(common, s.Live.Position.LSN))
+		tablestate.ForgetHorizonsAfter(&cp, min(common, s.Live.Position.LSN))
 	}
 	if goesBack {
 		err = s.forgetLostOIDs(ctx, &cp, common)

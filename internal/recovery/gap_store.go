@@ -10,8 +10,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -57,7 +57,7 @@ func withComparison(table string, m checkpoint.Member, why stale.Subject) checkp
 
 func withMark(table string, m checkpoint.Member, mark checkpoint.StaleMark) checkpoint.Member {
 	if len(m.Marks) == 0 { // the new mark would hide a warning of a format before 1.3
-		m.Marks, m.Reread = membership.StaleMarks(table, m), ""
+		m.Marks, m.Reread = tablestate.StaleMarks(table, m), ""
 	}
 	others := slices.DeleteFunc(slices.Clone(m.Marks), stale.Parse(mark).Is)
 	m.Marks, m.Stale = append(others, mark), true
@@ -123,7 +123,7 @@ func (s *session) markSkipped(ctx context.Context, cp *checkpoint.Checkpoint, m 
 	here := newAdoption(nil, tables).tables
 	cp.Members, s.facts.State.Skipped = maps.Clone(cp.Members), time.Now()
 	for _, table := range outboxes {
-		member, window := cp.Members[table], membership.SkippedWindow(s.Live, table, now)
+		member, window := cp.Members[table], tablestate.SkippedWindow(s.Live, table, now)
 		if m.foreign || s.decision.Fork != 0 { // only times mean the same on this server
 			window.Horizon = 0
 		}
@@ -131,7 +131,7 @@ func (s *session) markSkipped(ctx context.Context, cp *checkpoint.Checkpoint, m 
 			member = s.outboxMember(table, here[table].OID)
 		}
 		if member.OID != 0 {
-			cp.Members[table] = membership.WithSkippedEvents(table, member, m.to, window)
+			cp.Members[table] = tablestate.WithSkippedEvents(table, member, m.to, window)
 		}
 	}
 	return nil

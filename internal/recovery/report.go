@@ -10,7 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 )
 
 // Report describes a recovery, before or after it is applied.
@@ -85,7 +85,7 @@ func (s *session) lostCommits() string {
 // period describes the time of the gap.
 func (s *session) period() string {
 	return fmt.Sprintf("between %s and the recovery of %s",
-		formatTime(membership.SkippedWindow(s.Live, "", time.Now()).From), formatTime(time.Now()))
+		formatTime(tablestate.SkippedWindow(s.Live, "", time.Now()).From), formatTime(time.Now()))
 }
 
 func formatTime(t time.Time) string {

@@ -11,9 +11,9 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
@@ -50,9 +50,9 @@ func Offline(ctx context.Context, o connector.Spec) Status {
 // storedWarnings returns why the topics of captured tables may be stale.
 func storedWarnings(cp checkpoint.Checkpoint) (list []problem.Problem) {
 	for _, table := range slices.Sorted(maps.Keys(cp.Members)) {
-		for _, mark := range membership.StaleMarks(table, cp.Members[table]) {
+		for _, mark := range tablestate.StaleMarks(table, cp.Members[table]) {
 			if memberstate.IsCaptured(cp.Members[table]) {
-				list = append(list, membership.ProblemOf(table, cp.Members[table], mark))
+				list = append(list, tablestate.ProblemOf(table, cp.Members[table], mark))
 			}
 		}
 	}

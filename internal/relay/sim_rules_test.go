@@ -9,8 +9,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -151,7 +151,7 @@ func (s *sim) checkRestraint(r simRecord) {
 		return
 	}
 	t, stored := tableOf(s.db.tables, r.table), s.load()
-	if policy.StateOf(stored.Members[t.String()], stored.Tables[t.rel.OID]) != policy.Comparing {
+	if tablestate.PhaseOf(stored.Members[t.String()], stored.Tables[t.rel.OID]) != tablestate.Comparing {
 		return
 	}
 	s.checked["rows of a difference"]++

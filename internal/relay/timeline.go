@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -54,7 +54,7 @@ func (s *session) adoptTimeline() error {
 	}
 	for _, change := range f.History {
 		if change.Timeline == f.Checkpoint.Source.Timeline { // a poll can be ahead of the position
-			membership.ForgetHorizonsAfter(&f.Checkpoint, change.At)
+			tablestate.ForgetHorizonsAfter(&f.Checkpoint, change.At)
 		}
 	}
 	return nil

@@ -8,8 +8,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -21,7 +21,7 @@ import (
 func command(table, flag string) string { return advise.Resend(table) + " " + flag }
 
 // askApproval puts off a read above snapshot.reread-limit.
-func (s *Set) askApproval(t snapshot.Table, n membership.Need) {
+func (s *Set) askApproval(t snapshot.Table, n tablestate.Need) {
 	rows, _ := s.aboveLimit(t)
 	s.replaceFirstRead(t)
 	s.markWaiting(t, n, fmt.Sprintf("about %d rows", rows))
@@ -34,11 +34,11 @@ func (s *Set) askToCompare(t snapshot.Table, q question, cause stale.Cause, size
 		return
 	}
 	s.discard(t.String())
-	s.markWaiting(t, membership.Need{Cause: cause, Why: q.need().Why}, size)
+	s.markWaiting(t, tablestate.Need{Cause: cause, Why: q.need().Why}, size)
 	s.o.OnChange()
 }
 
-func (s *Set) markWaiting(t snapshot.Table, n membership.Need, size string) {
+func (s *Set) markWaiting(t snapshot.Table, n tablestate.Need, size string) {
 	rows, _ := s.aboveLimit(t)
 	hint := "start it with: " + command(t.String(), "--approve") + "; or accept the topic as it is with --dismiss"
 	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause}, fmt.Sprintf(
@@ -95,7 +95,7 @@ func (s *Set) Approve(def snapshot.Table) bool {
 		s.release(def, checkpoint.Repair{Reason: string(deletesMark.Cause), Approved: true})
 	case deletes:
 		s.members.RemoveMarks(def.String(), stale.DeletesWait.Is)
-		s.askAbout(def, membership.Need{Cause: deletesMark.Cause, Why: "deletes have waited for approval"})
+		s.askAbout(def, tablestate.Need{Cause: deletesMark.Cause, Why: "deletes have waited for approval"})
 		s.approveComparison(def, stale.ForDeletes)
 	default:
 		return false

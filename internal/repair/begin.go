@@ -35,7 +35,7 @@ func (s *Set) begin(t sweep.Table, r checkpoint.Repair, inspect bool) {
 	s.discard(t.String())
 	s.members.RemoveMarks(t.String(), controlsWork)
 	s.members.BeginRepair(t.String())
-	s.members.CoverRecords(t.String(), s.o.Received())
+	s.o.Detector.CoverRecords(t.String(), s.o.Received())
 	s.run(t, r, inspect)
 }
 

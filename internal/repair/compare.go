@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -168,12 +168,12 @@ func (s *Set) newJob(tables []snapshot.Table) {
 	for _, t := range tables {
 		m := s.members.Member(t.String())
 		c := &comparison{question: questionOf(m), table: t, topic: s.o.Topic(t.Schema, t.Name), member: m}
-		c.began, c.progress.Rate = max(s.o.Received(), s.members.LastPoll()), &s.background.rate
+		c.began, c.progress.Rate = max(s.o.Received(), s.members.LastPoll().LSN), &s.background.rate
 		search := &audit.Search{Missed: c.missed, Lost: c.lost, Memory: maxPending / len(tables), Progress: &c.progress}
-		search.Incomplete = slices.ContainsFunc(c.needs, func(n membership.Need) bool {
+		search.Incomplete = slices.ContainsFunc(c.needs, func(n tablestate.Need) bool {
 			return n.Why == stale.WhyKeysLost || n.Why == stale.WhyLookupsMissed
 		})
-		search.Renamed = slices.ContainsFunc(c.needs, func(n membership.Need) bool { return n.Why.LacksValue() })
+		search.Renamed = slices.ContainsFunc(c.needs, func(n tablestate.Need) bool { return n.Why.LacksValue() })
 		task := audit.Task{Table: t, To: auditstate.Slots, Strict: !t.Outbox, Repair: !t.Outbox, Search: search}
 		if !c.approved && !t.Outbox {
 			task.Limit = s.o.Selection.RereadLimit

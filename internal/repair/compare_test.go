@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -120,7 +120,7 @@ func TestAComparisonDoesNotCountForARecreatedTopic(t *testing.T) {
 func TestTheWeightiestDoubtGivesARepairItsCause(t *testing.T) {
 	b := newBench(t)
 	for _, why := range []stale.Subject{stale.WhyCountedCut, stale.WhyKeyAltered, stale.WhyRewritten} {
-		b.members.MarkDue(b.table, membership.Need{Cause: stale.InDoubt, Why: why})
+		b.members.MarkDue(b.table, tablestate.Need{Cause: stale.InDoubt, Why: why})
 	}
 	b.want("doubt doubt doubt")
 	b.result = differs(10)

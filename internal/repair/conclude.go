@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -63,7 +63,7 @@ func (s *Set) concludeTable(c *comparison) {
 	case !c.found && c.onlyAbout(stale.WhyEarlyRecords, stale.WhyEarlyRowsGone):
 		// DROP TABLE a_2025 explains the difference too, and has a rule of its own.
 		s.closeQuestion(t)
-		s.members.MarkDueAfterPoll(t, membership.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}, s.o.Received())
+		s.members.MarkDueAfterPoll(t, tablestate.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}, s.o.Received())
 	default:
 		if why := s.whyWhole(c); why != "" {
 			s.readInstead(c, why)
@@ -206,7 +206,7 @@ func wholeReadHint(t snapshot.Table) string {
 }
 
 // markUndecided leaves it to the operator whether a table is sent whole.
-func (s *Set) markUndecided(t snapshot.Table, n membership.Need, why string) {
+func (s *Set) markUndecided(t snapshot.Table, n tablestate.Need, why string) {
 	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Undecided, Cause: n.Cause},
 		fmt.Sprintf("the topic of %s may be stale (%s), and %s; %s", t, n.Why, why, wholeReadHint(t)))
 	s.o.Logger.Warn().Stringer("table", t).Str("why", why).Str("hint", wholeReadHint(t)).Msg(logmsg.RepairUndecided)

@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -42,7 +42,7 @@ func (s *Set) cancel(t snapshot.Table, m checkpoint.Member) {
 	if m.Repair != nil && !m.Repair.Reading {
 		s.members.RepairCancelled(t.String())
 		s.end(t.String(), t.OID)
-		s.markUndecided(t, membership.Need{Cause: stale.Cause(m.Repair.Reason), Why: "it may have rows that are gone"},
+		s.markUndecided(t, tablestate.Need{Cause: stale.Cause(m.Repair.Reason), Why: "it may have rows that are gone"},
 			"its sweep was cancelled")
 		return
 	}

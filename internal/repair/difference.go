@@ -6,9 +6,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -159,7 +159,7 @@ type deleteHost struct{ *Set }
 // StoreRepair implements sweep.Host. Only the read that must follow the delete of a former key is stored, as a mark.
 func (h deleteHost) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
 	if r.Again {
-		h.members.MarkDue(h.background.comparisons[t.String()].table, membership.Need{
+		h.members.MarkDue(h.background.comparisons[t.String()].table, tablestate.Need{
 			Cause: policy.Key, Why: stale.WhyKeyBytes,
 		})
 	}

@@ -7,9 +7,9 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -140,7 +140,7 @@ func (s *Set) readAgain(def snapshot.Table, t sweep.Table, r checkpoint.Repair, 
 	if def.String() != t.String() {
 		s.LostName(t.String(), t.OID)
 		if s.usesTopic(def.String(), t.Topic) {
-			s.members.MarkDue(def, membership.Need{Cause: stale.Cause(r.Reason), Why: stale.WhyRenamedInRepair})
+			s.members.MarkDue(def, tablestate.Need{Cause: stale.Cause(r.Reason), Why: stale.WhyRenamedInRepair})
 		}
 		return
 	}

@@ -3,7 +3,7 @@ package repair
 import (
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -31,7 +31,7 @@ func (s *Set) ReplacesFirstRead(t snapshot.Table) bool {
 	if !s.members.HasWritten(t.OID) {
 		return false
 	}
-	s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: stale.WhyEarlyWholeRead})
+	s.members.MarkDue(t, tablestate.Need{Cause: policy.Gap, Why: stale.WhyEarlyWholeRead})
 	return true
 }
 
@@ -71,7 +71,7 @@ func (s *Set) Sent(c *replication.Change) {
 	if l == nil || c.Txn == nil || len(c.New) == 0 {
 		return
 	}
-	before, early := len(l.rows), s.members.MarkIfEarly(c)
+	before, early := len(l.rows), s.o.Detector.MarkIfEarly(c)
 	l.sent(c, early, s.ledgerRows >= maxLedgerRows)
 	s.ledgerRows += len(l.rows) - before
 }
@@ -89,7 +89,7 @@ func (s *Set) Repeats(c *replication.Change) bool {
 }
 
 // accountForFirstRead decides about the early records of a table whose first read has ended.
-func (s *Set) accountForFirstRead(t snapshot.Table, n membership.Need) {
+func (s *Set) accountForFirstRead(t snapshot.Table, n tablestate.Need) {
 	switch l := s.ledgers[t.OID]; {
 	case !s.schedule.Wanted(t), s.o.Selection.FirstRows(t) != "":
 		s.warnOfEarlyRisk(t) // the topic is not meant to equal the table, so no comparison can tell
@@ -99,12 +99,12 @@ func (s *Set) accountForFirstRead(t snapshot.Table, n membership.Need) {
 		s.members.MarkDue(t, n)
 	case slices.ContainsFunc(s.members.Marks(t.String()), stale.IsLeftToOperator):
 	case n.Why == stale.WhyEarlyUnequal:
-		s.decide(t, membership.Need{Cause: policy.Gap, Why: stale.WhyEarlyUnequal})
+		s.decide(t, tablestate.Need{Cause: policy.Gap, Why: stale.WhyEarlyUnequal})
 	case l != nil && l.hasUnreadRows():
-		s.decide(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyEarlyRowsGone})
+		s.decide(t, tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyEarlyRowsGone})
 	case l != nil && !l.partial:
 	case s.o.Compare != nil:
-		s.decide(t, membership.Need{Cause: stale.InDoubt, Why: stale.WhyEarlyRecords})
+		s.decide(t, tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyEarlyRecords})
 	default:
 		s.warnOfEarlyRisk(t)
 	}
@@ -113,7 +113,7 @@ func (s *Set) accountForFirstRead(t snapshot.Table, n membership.Need) {
 // warnOfEarlyRisk is for early records that neither a read nor a comparison accounts for. It sets no stale mark,
 // because a busy table that is published for the first time looks the same.
 func (s *Set) warnOfEarlyRisk(t snapshot.Table) {
-	if why := s.members.EarlyRisk(t.OID); why != "" {
+	if why := s.o.Detector.EarlyRisk(t.OID); why != "" {
 		s.o.Logger.Warn().Stringer("table", t).Str("why", why).Str("hint", plan.VerifyCommand(t)).
 			Msg("cannot confirm that the stream has all changes of this new table")
 	}

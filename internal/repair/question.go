@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -17,7 +17,7 @@ import (
 
 // question is what the marks of a table ask of its comparison.
 type question struct {
-	needs    []membership.Need // with the causes that their repairs would have
+	needs    []tablestate.Need // with the causes that their repairs would have
 	removals []stale.Mark
 	// found means that the topic is taken to be wrong. See audit.Search for missed and lost.
 	found, missed, lost       bool
@@ -26,14 +26,14 @@ type question struct {
 
 func questionOf(m checkpoint.Member) (q question) {
 	for _, mark := range stale.Found.Pending(m) {
-		q.needs = append(q.needs, membership.Need{Cause: mark.Cause, Why: mark.Subject})
+		q.needs = append(q.needs, tablestate.Need{Cause: mark.Cause, Why: mark.Subject})
 	}
 	q.found, q.missed = q.needs != nil, q.has(policy.Gap) || q.has(policy.Replaced)
 	recovered := stale.Mark{Kind: stale.Doubt, Subject: stale.WhyRecovered}.In(m)
 	q.missed = q.missed || recovered || stale.Mark{Kind: stale.Doubt, Subject: stale.WhySlotLost}.In(m)
 	q.lost = q.missed || q.has(policy.Partition)
 	for _, mark := range stale.Doubt.Pending(m) {
-		q.needs = append(q.needs, membership.Need{Cause: policy.CauseOf(mark.Subject), Why: mark.Subject})
+		q.needs = append(q.needs, tablestate.Need{Cause: policy.CauseOf(mark.Subject), Why: mark.Subject})
 	}
 	q.removals, q.approved = stale.RemovalDoubt.Pending(m), stale.Approved.IsPending(m) || recovered
 	q.deletesApproved = stale.Mark{Kind: stale.Approved, Cause: stale.ForDeletes}.In(m)
@@ -41,22 +41,22 @@ func questionOf(m checkpoint.Member) (q question) {
 }
 
 func (q question) has(cause stale.Cause) bool {
-	return slices.ContainsFunc(q.needs, func(n membership.Need) bool { return n.Cause == cause })
+	return slices.ContainsFunc(q.needs, func(n tablestate.Need) bool { return n.Cause == cause })
 }
 
 // need returns the need that gives the repair its cause.
-func (q question) need() membership.Need {
+func (q question) need() tablestate.Need {
 	if len(q.needs) == 0 {
-		return membership.Need{Cause: policy.Partition, Why: "partitions may have lost rows"}
+		return tablestate.Need{Cause: policy.Partition, Why: "partitions may have lost rows"}
 	}
-	return slices.MaxFunc(q.needs, func(a, b membership.Need) int {
+	return slices.MaxFunc(q.needs, func(a, b tablestate.Need) int {
 		return policy.Weight(a.Cause) - policy.Weight(b.Cause)
 	})
 }
 
 // onlyAbout reports whether each need has one of these subjects.
 func (q question) onlyAbout(subjects ...stale.Subject) bool {
-	return !slices.ContainsFunc(q.needs, func(n membership.Need) bool { return !slices.Contains(subjects, n.Why) })
+	return !slices.ContainsFunc(q.needs, func(n tablestate.Need) bool { return !slices.Contains(subjects, n.Why) })
 }
 
 // isPrecaution reports whether nothing suggests a difference: a new table has only lost its ledger.
@@ -74,7 +74,7 @@ func (s *Set) ask(t snapshot.Table, mark stale.Mark, text string) {
 }
 
 // askAbout has a table compared because of a need.
-func (s *Set) askAbout(t snapshot.Table, n membership.Need) {
+func (s *Set) askAbout(t snapshot.Table, n tablestate.Need) {
 	mark := stale.Mark{Kind: stale.Doubt, Subject: n.Why}
 	if n.Certain() {
 		mark.Kind, mark.Cause = stale.Found, n.Cause
@@ -136,7 +136,7 @@ func (s *Set) differenceFitsAfterRead(def snapshot.Table, t sweep.Table) bool {
 }
 
 func (s *Set) sendsDifference(cause stale.Cause) bool {
-	mayHaveOtherKeySchema := cause == policy.Replaced && s.members.TypedKeys()
+	mayHaveOtherKeySchema := cause == policy.Replaced && s.o.Detector.TypedKeys()
 	return policy.SendsDifference(string(cause)) && !mayHaveOtherKeySchema
 }
 
@@ -150,9 +150,9 @@ func (s *Set) needsWholeRead(stored checkpoint.StaleMark) bool {
 	case stale.DeletesWait:
 		return !s.sendsDifference(m.Cause) || policy.ChangesKeys(string(m.Cause))
 	case stale.Undecided:
-		return !s.sendsDifference(m.Cause) && s.members.TypedKeys()
+		return !s.sendsDifference(m.Cause) && s.o.Detector.TypedKeys()
 	case stale.Unswept, stale.Cancelled, stale.Missed, stale.OtherKeys, stale.Unknown:
-		return s.members.TypedKeys()
+		return s.o.Detector.TypedKeys()
 	}
 	return false
 }
@@ -169,9 +169,9 @@ func (s *Set) isRead(t snapshot.Table) bool {
 
 // compares reports whether nothing holds up the comparison of a table.
 func (s *Set) compares(t snapshot.Table) bool {
-	state := s.State(t)
-	if state == policy.Reading && !s.isRead(t) {
-		state = policy.StateOf(s.members.Member(t.String()), checkpoint.TableProgress{})
+	state := s.members.Phase(t)
+	if state == tablestate.Reading && !s.isRead(t) {
+		state = tablestate.PhaseOf(s.members.Member(t.String()), checkpoint.TableProgress{})
 	}
-	return state == policy.Comparing
+	return state == tablestate.Comparing
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -22,7 +22,7 @@ const maxLogged = 20
 // polled means that a catalog poll has been applied since the last call.
 func (s *Set) Reconcile(polled bool) {
 	if polled {
-		s.members.ProbeKeys(s.o.Received(), func(oid uint32) (*replication.Relation, error) {
+		s.o.Detector.ProbeKeys(s.o.Received(), func(oid uint32) (*replication.Relation, error) {
 			return s.o.Describe(context.Background(), oid) // it has a timeout, and ignores the stop signal
 		})
 		s.followRenames()
@@ -59,7 +59,7 @@ func (s *Set) polled() {
 }
 
 // decide does what policy.Decide says about the weightiest need of a table. others has the rest, and may repeat it.
-func (s *Set) decide(def snapshot.Table, n membership.Need, others ...membership.Need) {
+func (s *Set) decide(def snapshot.Table, n tablestate.Need, others ...tablestate.Need) {
 	t, origin, needs := s.Describe(def), policy.Detected, append(slices.Clip(others), n)
 	if !n.Certain() {
 		origin, n.Cause = policy.Doubted, policy.CauseOf(n.Why)
@@ -67,7 +67,7 @@ func (s *Set) decide(def snapshot.Table, n membership.Need, others ...membership
 	facts := s.facts(def, t, origin)
 	facts.Partial = s.differenceFits(def, t) && !slices.ContainsFunc(needs, s.affectsAllRows)
 	// ALTER TABLE a ATTACH PARTITION a_new …; DROP TABLE a_old: the rows that a read has sent stay right.
-	if !slices.ContainsFunc(needs, func(n membership.Need) bool { return n.Cause != policy.Partition }) {
+	if !slices.ContainsFunc(needs, func(n tablestate.Need) bool { return n.Cause != policy.Partition }) {
 		facts.Partial = s.differenceFitsAfterRead(def, t)
 	}
 	if facts.ComparesFirst(origin) { // dueTables applies the limit
@@ -87,7 +87,7 @@ func (s *Set) decide(def snapshot.Table, n membership.Need, others ...membership
 	case n.Cause == policy.Compacted && !facts.Wanted: // the copies are right, so --replace would be too much
 		s.markUndecided(def, n, "its snapshots are off")
 	case asks:
-		s.members.CoverRecords(t.String(), s.o.Received())
+		s.o.Detector.CoverRecords(t.String(), s.o.Received())
 		s.askApproval(def, n)
 	case s.needsNoComparison(def, question{needs: needs}) && !s.isRead(def):
 		s.resend(def)
@@ -99,21 +99,21 @@ func (s *Set) decide(def snapshot.Table, n membership.Need, others ...membership
 
 // affectsAllRows reports whether a need takes a read of the whole table. Ordinary writes can share a deferrable key at
 // any rate, and would keep a comparison from ever ending.
-func (s *Set) affectsAllRows(n membership.Need) bool {
+func (s *Set) affectsAllRows(n tablestate.Need) bool {
 	if n.Why == stale.WhySharedKey || n.Why == stale.WhyColumnWithheld || n.Why == stale.WhyColumnExcluded {
 		return true
 	}
 	return n.Certain() && !s.sendsDifference(n.Cause)
 }
 
-func (s *Set) compareFirst(t snapshot.Table, needs []membership.Need) {
+func (s *Set) compareFirst(t snapshot.Table, needs []tablestate.Need) {
 	for _, n := range needs {
 		s.askAbout(t, n)
 		if n.Certain() {
 			s.replaceFirstRead(t)
 		}
 		if n.Cause == policy.Replaced {
-			s.members.AdoptRecords(t)
+			s.o.Detector.AdoptRecords(t)
 		}
 	}
 }
@@ -128,9 +128,9 @@ func (s *Set) replaceFirstRead(t snapshot.Table) {
 
 // readWhole orders a read that has passed the limit, and reports whether the configuration allows it. Otherwise it
 // marks the table.
-func (s *Set) readWhole(def snapshot.Table, n membership.Need, deletesApproved bool) bool {
+func (s *Set) readWhole(def snapshot.Table, n tablestate.Need, deletesApproved bool) bool {
 	t := s.Describe(def)
-	s.members.CoverRecords(t.String(), s.o.Received())
+	s.o.Detector.CoverRecords(t.String(), s.o.Received())
 	if !s.schedule.Wanted(def) {
 		s.members.Missed(def, n.Why)
 		s.o.Logger.Error().Stringer("table", t).Stringer("why", n.Why).Str("hint", plan.RepairCommand(def)).
@@ -147,7 +147,7 @@ func (s *Set) readWhole(def snapshot.Table, n membership.Need, deletesApproved b
 }
 
 // announce logs and counts an automatic repair.
-func (s *Set) announce(t snapshot.Table, n membership.Need) {
+func (s *Set) announce(t snapshot.Table, n tablestate.Need) {
 	s.o.Count(string(n.Cause))
 	s.reads++
 	if s.reads > maxLogged {

@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -40,10 +41,14 @@ func newBench(t *testing.T) *bench {
 	cp := checkpoint.Checkpoint{LastPoll: checkpoint.CatalogPoll{LSN: 200}, Members: map[string]checkpoint.Member{
 		"s.a": {OID: 1, Since: 100, Entries: []checkpoint.Entry{{Sends: "iudt"}}},
 	}}
+	never := func(uint32) bool { return false }
+	members := tablestate.New(cp, tablestate.Options{
+		Schedule: schedule, Warnings: &tablestate.Warnings{}, Aside: never, Changing: never, Logger: log,
+	})
 	b.Set = New(Options{
 		Schedule: schedule, Selection: selection, Logger: log,
-		Members: membership.NewTracker(cp, membership.Rules{}, schedule, &membership.Warnings{}, log),
-		Sweep:   sweep.Options{Run: func(job sweep.Job) { b.jobs = append(b.jobs, job) }},
+		Members: members, Detector: membership.NewTracker(members, membership.Rules{}, schedule, log),
+		Sweep: sweep.Options{Run: func(job sweep.Job) { b.jobs = append(b.jobs, job) }},
 		Compare: func(_ context.Context, tasks []audit.Task, _ *audit.Meter) ([]audit.Result, error) {
 			b.tasks = tasks
 			r := b.result
@@ -52,7 +57,7 @@ func newBench(t *testing.T) *bench {
 		},
 		Topic:    func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: table} },
 		Received: func() checkpoint.LSN { return 200 },
-		Aside:    func(uint32) bool { return false }, Changing: func(uint32) bool { return false },
+		Aside:    never, Changing: never,
 		OnRead: func(uint32) {}, Count: func(string) {}, OnChange: func() {},
 	}, checkpoint.Position{})
 	b.setProgress(checkpoint.TableDone)
@@ -65,7 +70,7 @@ func (b *bench) setProgress(state checkpoint.TableState) {
 
 func (b *bench) mark(causes ...stale.Cause) {
 	for _, cause := range causes {
-		b.members.MarkDue(b.table, membership.Need{Cause: cause, Why: stale.WhyRewritten})
+		b.members.MarkDue(b.table, tablestate.Need{Cause: cause, Why: stale.WhyRewritten})
 	}
 }
 

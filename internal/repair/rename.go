@@ -3,7 +3,7 @@ package repair
 import (
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -45,7 +45,7 @@ func (s *Set) followRename(t snapshot.Table, name string) {
 		return // it may leave a warning
 	}
 	if warned := s.members.ClearStale(name); warned && sameTopic {
-		s.members.MarkDue(t, membership.Need{Cause: policy.Gap, Why: stale.Subject("it had a warning as " + name)})
+		s.members.MarkDue(t, tablestate.Need{Cause: policy.Gap, Why: stale.Subject("it had a warning as " + name)})
 	}
 }
 

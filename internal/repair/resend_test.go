@@ -4,16 +4,16 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
 func (b *bench) addDefault() {
-	b.members.MarkDue(b.table, membership.Need{Cause: stale.InDoubt, Why: stale.WhyValueAdded})
+	b.members.MarkDue(b.table, tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyValueAdded})
 }
 
 func TestAResendNeverReadsTheTopicAndLeavesWaitingDeletes(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -26,7 +26,8 @@ import (
 // Options configures a Set.
 type Options struct {
 	Schedule   *plan.Schedule
-	Members    *membership.Tracker
+	Members    *tablestate.Store
+	Detector   Detector
 	Selection  *plan.Selection
 	Sweep      sweep.Options
 	Skip       []replication.Op // source.skip
@@ -68,7 +69,7 @@ type Set struct {
 	o        Options
 	records  router.Options // the settings with which records are written
 	schedule *plan.Schedule
-	members  *membership.Tracker
+	members  *tablestate.Store
 	sweeper  *sweep.Sweeper // after reads
 	deleter  *sweep.Sweeper // after comparisons
 
@@ -108,21 +109,6 @@ func New(o Options, committed checkpoint.Position) *Set {
 	s.sweeper, s.deleter = sweep.New(afterReads, s, committed), sweep.New(afterComparisons, deleteHost{s}, committed)
 	s.adopt(committed)
 	return s
-}
-
-// State returns the state of a published table, as of the next checkpoint.
-func (s *Set) State(t snapshot.Table) policy.State {
-	m := s.members.Member(t.String())
-	p, known := s.schedule.Progress(t.OID)
-	switch {
-	case s.members.AwaitsReread(t.OID), s.o.Changing(t.OID):
-		return policy.AwaitsStream
-	case s.o.Aside(t.OID) || m.OID != t.OID:
-		return policy.Left
-	case !known && s.schedule.Wanted(t): // the next poll schedules its first snapshot
-		return policy.Waiting
-	}
-	return policy.StateOf(m, p)
 }
 
 // Reads reports whether the read of a table is part of a repair.

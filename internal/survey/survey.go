@@ -12,12 +12,12 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/routing/placement"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -156,8 +156,8 @@ func (s *Surveyor) Run(ctx context.Context, in Input) (*Result, error) {
 		isOutbox := glob.Any(s.o.Publications.Outbox, a.Table) // no read can make up for its events
 		v.SetAside[i].noExclusion = a.noExclusion || isOutbox
 		v.SetAside[i].Captured = a.Captured || isOutbox || s.captured[a.Table] ||
-			in.Checkpoint.Tables[a.oid].State != "" || membership.WasStreamed(in.Checkpoint.Members[a.Table])
-		v.SetAside[i].intact = s.isCurrent(v, a.oid, a.Table) && !membership.Dropped(in.Checkpoint.Members[a.Table])
+			in.Checkpoint.Tables[a.oid].State != "" || tablestate.WasStreamed(in.Checkpoint.Members[a.Table])
+		v.SetAside[i].intact = s.isCurrent(v, a.oid, a.Table) && !tablestate.Dropped(in.Checkpoint.Members[a.Table])
 	}
 	s.selected = make(map[uint32]bool, len(v.Selected))
 	for _, t := range v.Selected {
@@ -294,7 +294,7 @@ func (s *Surveyor) findMissingOutboxes(v *Result) {
 
 // everCaptured reports whether the connector has captured a table of this name.
 func (s *Surveyor) everCaptured(cp checkpoint.Checkpoint, name string) bool {
-	if s.captured[name] || membership.WasStreamed(cp.Members[name]) {
+	if s.captured[name] || tablestate.WasStreamed(cp.Members[name]) {
 		return true
 	}
 	for _, p := range cp.Tables {

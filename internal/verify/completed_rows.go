@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate"
 )
 
 // With topics.compact-after, the connector reads a row again if an update lacks a large value. Ordinary writes can
@@ -19,7 +19,7 @@ func (c *tablePass) expectsCompletedRows() bool {
 }
 
 func (c *tablePass) onlyCompletes(cp checkpoint.Checkpoint) bool {
-	return c.expectsCompletedRows() && policy.OnlyCompletes(cp.Members[c.table.String()], cp.Tables[c.table.OID])
+	return c.expectsCompletedRows() && tablestate.OnlyCompletes(cp.Members[c.table.String()], cp.Tables[c.table.OID])
 }
 
 // awaitListedRows returns a checkpoint by which each row that cp lists for completion was sent. It returns a refusal

@@ -8,8 +8,8 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/detect/content"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -22,10 +22,10 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 		return err
 	}
 	table := c.table.String()
-	if membership.Dropped(cp.Members[table]) { // consumers have not seen those changes, whatever the rows are now
-		return membership.RefuseDropped(table)
+	if tablestate.Dropped(cp.Members[table]) { // consumers have not seen those changes, whatever the rows are now
+		return tablestate.RefuseDropped(table)
 	}
-	marks := membership.StaleMarks(table, cp.Members[table])
+	marks := tablestate.StaleMarks(table, cp.Members[table])
 	// No comparison sees what the last record of a deleted row lacks.
 	total.keepsPartial = total.skipped > 0 && slices.ContainsFunc(marks, stale.PartialRows.Is)
 	why, mark := c.blindSpot(total, slices.DeleteFunc(slices.Clone(marks), stale.PartialRows.Is))
@@ -88,7 +88,7 @@ func (c *tablePass) explainGap(total *TableReport) {
 	case fold.UnprovenKeys:
 		total.Remedy = "give the table a topic of its own (topics.table), or check those keys in the consumers"
 	case fold.PartialRows:
-		total.Remedy = membership.PartialRowsRemedy(c.table.String())
+		total.Remedy = tablestate.PartialRowsRemedy(c.table.String())
 	case fold.CompactedValues:
 		total.Remedy = "set source.toast: lookup, restart, and then run: " + advise.Resend(c.table.String())
 	case fold.Expired:

@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -22,7 +23,7 @@ func (c *tablePass) waitForRead(ctx context.Context) error {
 	if c.o.Assumed != nil {
 		return nil
 	}
-	if c.overdue != nil && policy.ReadsUnasked(*c.overdue, c.table.String(), c.table.OID) {
+	if c.overdue != nil && tablestate.ReadsUnasked(*c.overdue, c.table.String(), c.table.OID) {
 		return nil // this read has outlasted the wait for another table
 	}
 	for deadline, logged := time.Now().Add(c.o.Timeout), false; ; logged = true {
@@ -54,9 +55,9 @@ func (c *tablePass) readPending(ctx context.Context, cp checkpoint.Checkpoint) (
 	p, scheduled := cp.Tables[c.table.OID]
 	old, known := cp.Members[c.table.String()]
 	switch {
-	case policy.StateOf(old, p) == policy.Paused:
+	case tablestate.PhaseOf(old, p) == tablestate.Paused:
 		return false, nil
-	case policy.ReadsUnasked(cp, c.table.String(), c.table.OID) && !c.onlyCompletes(cp), policy.InDoubt(old):
+	case tablestate.ReadsUnasked(cp, c.table.String(), c.table.OID) && !c.onlyCompletes(cp), policy.InDoubt(old):
 		return true, nil
 	case !known: // new, unless it is set aside or the connector has another configuration
 		return !scheduled && time.Since(c.began) < returnTimeout, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -23,13 +23,13 @@ const returnTimeout = 15 * time.Second
 func (v *run) refuseSetAside(ctx context.Context, table string) error {
 	for deadline := v.began.Add(min(returnTimeout, v.o.Timeout)); ; {
 		cp, err := v.checkpoint(ctx)
-		if m := cp.Members[table]; err != nil || memberstate.IsCaptured(m) || !membership.Dropped(m) {
+		if m := cp.Members[table]; err != nil || memberstate.IsCaptured(m) || !tablestate.Dropped(m) {
 			return err
 		}
 		if stopped, err := v.slot.stopped(ctx, v); err != nil {
 			return err
 		} else if stopped || time.Now().After(deadline) {
-			return membership.RefuseDropped(table)
+			return tablestate.RefuseDropped(table)
 		}
 		if err := v.pause(ctx); err != nil {
 			return err
@@ -40,7 +40,7 @@ func (v *run) refuseSetAside(ctx context.Context, table string) error {
 // noteMarks adds to a table's report why the connector considers its topic stale, and what repairs it.
 func (v *run) noteMarks(ctx context.Context, r *TableReport) error {
 	cp, err := v.checkpoint(ctx)
-	for _, mark := range membership.StaleMarks(r.Table, cp.Members[r.Table]) {
+	for _, mark := range tablestate.StaleMarks(r.Table, cp.Members[r.Table]) {
 		r.Notes = append(r.Notes, mark.Text)
 	}
 	return err
@@ -61,8 +61,8 @@ func (v *run) refuseUnpublished(ctx context.Context) (reports []TableReport, err
 			Remedy: "run walrelay check for the reason, or exclude it under source.tables; for a new table, verify again",
 		}
 		switch m, known := cp.Members[name]; {
-		case membership.Dropped(m):
-			refusal = membership.RefuseDropped(name)
+		case tablestate.Dropped(m):
+			refusal = tablestate.RefuseDropped(name)
 		case known && memberstate.IsCaptured(m):
 			refusal = &checkpoint.Refusal{
 				What:   name + " was captured, but is no longer published",
@@ -98,7 +98,7 @@ func (v *run) unpublished(ctx context.Context, cp checkpoint.Checkpoint) (names 
 	compared, missed, incomplete := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	members, dropped := map[uint32]bool{}, map[uint32]string{}
 	for name, m := range cp.Members {
-		missed[name], members[m.OID] = membership.Dropped(m), true
+		missed[name], members[m.OID] = tablestate.Dropped(m), true
 		if schema, table, _ := strings.Cut(name, "."); missed[name] && v.lineage.Selects(m.OID, schema, table) {
 			dropped[m.OID] = name
 		}

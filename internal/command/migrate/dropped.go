@@ -3,7 +3,7 @@ package migrate
 import (
 	"context"
 
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -24,15 +24,15 @@ func (s *session) refuseDropped(ctx context.Context) error {
 	}
 	lostChanges, captured := map[uint32]bool{}, map[uint32]bool{} // under any name
 	for _, m := range s.cp.Members {
-		lostChanges[m.OID] = lostChanges[m.OID] || membership.Dropped(m)
+		lostChanges[m.OID] = lostChanges[m.OID] || tablestate.Dropped(m)
 		captured[m.OID] = captured[m.OID] || memberstate.IsCaptured(m)
 	}
 	var dropped []string
 	for _, t := range tables {
-		lacks := membership.Dropped(s.cp.Members[t.String()]) || lostChanges[t.OID] && !captured[t.OID]
+		lacks := tablestate.Dropped(s.cp.Members[t.String()]) || lostChanges[t.OID] && !captured[t.OID]
 		if lacks && s.Relay.Router.Tables(t.Schema, t.Name) {
 			dropped = append(dropped, t.String())
 		}
 	}
-	return membership.RefuseDropped(dropped...)
+	return tablestate.RefuseDropped(dropped...)
 }

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
@@ -21,7 +21,7 @@ func predictDecision(r checkpoint.Request, members map[string]checkpoint.Member)
 		refused = append(refused, &checkpoint.Refusal{What: what, Risk: "the request would have no effect", Remedy: remedy})
 	}
 	for _, name := range r.Tables {
-		marks := membership.StaleMarks(name, members[name])
+		marks := tablestate.StaleMarks(name, members[name])
 		switch {
 		case r.Action == checkpoint.ActionApprove && policy.NeedsApproval(members[name]):
 			effect := "the table is read again"

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -30,11 +31,11 @@ func oftenHarmless(d replication.Difference, old, now checkpoint.Member) bool {
 
 // need returns the mark for a finding. A table without a key is compared only if it is in doubt, and otherwise its
 // topic is truncated.
-func (f finding) need() Need {
+func (f finding) need() tablestate.Need {
 	if f.oftenHarmless && !isKeyed(f.member) {
-		return Need{stale.InDoubt, f.why()}
+		return tablestate.Need{Cause: stale.InDoubt, Why: f.why()}
 	}
-	return needFor(f.why())
+	return tablestate.NeedFor(f.why())
 }
 
 // leavesRecords reports whether older records may outlast the repair of a finding, with their column names.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -15,12 +16,14 @@ import (
 //	CREATE TABLE a …; INSERT INTO a …;
 //	ALTER PUBLICATION p DROP TABLE a; DELETE FROM a; ALTER PUBLICATION p ADD TABLE a
 
+var earlyRecords = tablestate.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyRecords}
+
 func (m *Tracker) isEarly(c *replication.Change) bool {
-	table := m.nameOf(c.Relation.OID)
+	table := m.state.NameOf(c.Relation.OID)
 	if table == "" {
 		return false // it is read again under whichever name a poll finds it
 	}
-	proof := m.view.proofs[table]
+	proof := m.state.Proof(table)
 	return proof.Entries == nil || c.Txn.CommitLSN < proof.Since
 }
 
@@ -28,14 +31,9 @@ func (m *Tracker) isEarly(c *replication.Change) bool {
 func (m *Tracker) MarkIfEarly(c *replication.Change) bool {
 	early := m.isEarly(c)
 	if oid := c.Relation.OID; early {
-		m.markDue(m.nameOf(oid), oid, Need{stale.Unaccounted, stale.WhyEarlyRecords}, 0)
+		m.state.MarkDueAt(m.state.NameOf(oid), oid, earlyRecords, 0)
 	}
 	return early
-}
-
-// IsUnaccounted reports whether a table has the mark of MarkIfEarly.
-func (m *Tracker) IsUnaccounted(oid uint32) bool {
-	return slices.ContainsFunc(m.needs(m.nameOf(oid)), func(n Need) bool { return n.Cause == stale.Unaccounted })
 }
 
 // noteEarly remembers who wrote a table's first early record.
@@ -44,10 +42,10 @@ func (m *Tracker) noteEarly(c *replication.Change, t snapshot.Table) {
 	if c.Txn == nil || sent.earlyWriter != 0 || !m.isEarly(c) {
 		return
 	}
-	if m.IsUnaccounted(t.OID) {
+	if m.state.IsUnaccounted(t.OID) {
 		return // an earlier session has sent the first one
 	}
-	sent.earlyWriter, sent.beforePoll = uint32(c.Txn.XID), m.known[m.nameOf(t.OID)].Entries == nil
+	sent.earlyWriter, sent.beforePoll = uint32(c.Txn.XID), m.state.Member(m.state.NameOf(t.OID)).Entries == nil
 	if !sent.beforePoll {
 		m.markIfUnread(t.OID)
 	}
@@ -67,10 +65,10 @@ func (m *Tracker) markIfUnread(oid uint32) {
 	if !published || t.Outbox || m.schedule.Wanted(t) {
 		return
 	}
-	if m.sent[oid].rewrittenAfterRecords(m.known[m.nameOf(oid)].Rewriter) {
-		m.markDue(m.nameOf(oid), oid, needFor(stale.WhyRewritten), 0)
+	if m.sent[oid].rewrittenAfterRecords(m.state.Member(m.state.NameOf(oid)).Rewriter) {
+		m.state.MarkDueAt(m.state.NameOf(oid), oid, tablestate.NeedFor(stale.WhyRewritten), 0)
 	} else if m.EarlyRisk(oid) != "" {
-		m.markDue(m.nameOf(oid), oid, Need{stale.Unaccounted, stale.WhyEarlyRecords}, 0)
+		m.state.MarkDueAt(m.state.NameOf(oid), oid, earlyRecords, 0)
 	}
 }
 
@@ -84,7 +82,7 @@ func (m *Tracker) EarlyRisk(oid uint32) string {
 		isLater := func(xid uint32) bool { return xid != 0 && int32(xid-sent.earlyWriter) > 0 }
 		return !isLater(e.Options) && !isLater(e.Added) && !isLater(e.Moved)
 	}
-	if !slices.ContainsFunc(m.known[m.nameOf(oid)].Entries, precedesWriter) {
+	if !slices.ContainsFunc(m.state.Member(m.state.NameOf(oid)).Entries, precedesWriter) {
 		// A transaction that was running during the table's first ADD TABLE looks the same.
 		return "it may have been published again after its first changes"
 	}

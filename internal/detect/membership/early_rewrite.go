@@ -31,11 +31,11 @@ func (v *View) findRewriter(
 	if hasFirstFile {
 		return 0, nil
 	}
-	if v.lastPoll.Horizon == 0 { // there is no earlier poll to date the rewrite by
+	if v.proofs.LastPoll.Horizon == 0 { // there is no earlier poll to date the rewrite by
 		return 0, nil
 	}
 	xid, err := db.LastAltered(ctx, now.OID)
-	if err != nil || int32(xid-uint32(v.lastPoll.Horizon)) < 0 {
+	if err != nil || int32(xid-uint32(v.proofs.LastPoll.Horizon)) < 0 {
 		return 0, err
 	}
 	return xid, nil

@@ -8,7 +8,6 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // alteredBy is a catalog in which one transaction has altered every table.
@@ -29,8 +28,7 @@ func TestARewriteBeforeTheFirstPollOutlastsARestartAndLaterProofs(t *testing.T) 
 		b.Update(b.poll())
 
 		b.start(b.stored())
-		snapshotsOff := func(snapshot.Table) bool { return false }
-		b.schedule = plan.NewSchedule(snapshot.NewMerger(snapshot.Options{Readers: 1}, 1), nil, snapshotsOff)
+		b.schedule.Wanted = func(snapshot.Table) bool { return false }
 		b.pollColumns([]string{"id", "v"})
 		txn := &replication.Transaction{XID: writer, CommitLSN: 105}
 		b.Sent(&replication.Change{Op: replication.OpCreate, Relation: relationOf("id"), Txn: txn}, 105)

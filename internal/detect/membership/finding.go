@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -48,6 +49,25 @@ type finding struct {
 	recovering bool
 }
 
+// waitingFindings holds the findings whose poll the stream has not passed yet, by schema.table.
+type waitingFindings map[string]finding
+
+// Proof implements tablestate.Findings.
+func (w waitingFindings) Proof(table string) (checkpoint.Member, bool) {
+	f, waits := w[table]
+	return f.member, waits
+}
+
+// Differs implements tablestate.Findings.
+func (w waitingFindings) Differs(oid uint32) bool {
+	for _, f := range w {
+		if f.member.OID == oid && f.difference != replication.DifferenceNone {
+			return true
+		}
+	}
+	return false
+}
+
 // why returns the difference as the subject of a mark or of a message.
 func (f finding) why() stale.Subject { return stale.Subject(f.difference) }
 
@@ -76,7 +96,7 @@ func (r *Report) Findings() (found []Finding) {
 		if f.difference == replication.DifferenceNone {
 			continue
 		}
-		rules, old := r.view.rules, *r.view.proofs[f.base]
+		rules, old := r.view.rules, *r.view.proofs.ByName[f.base]
 		replaced := old.OID != f.member.OID
 		otherKeySchema := replaced && rules.typedKeys
 		found = append(found, Finding{
@@ -115,7 +135,7 @@ func (r *Report) Settled() bool {
 }
 
 // Outdated reports whether a later View has other proofs than the poll has compared.
-func (r *Report) Outdated(v *View) bool { return r.view.stores != v.stores }
+func (r *Report) Outdated(v *View) bool { return r.view.proofs.Stores != v.proofs.Stores }
 
 // At returns an Unchanged report as that of a later poll. The catalog must not have changed in between.
 func (r *Report) At(poll checkpoint.CatalogPoll) *Report {
@@ -124,9 +144,9 @@ func (r *Report) At(poll checkpoint.CatalogPoll) *Report {
 
 // Stored returns the View of a connector that has stored all findings. It is for commands that poll more than once.
 func (r *Report) Stored() *View {
-	v := &View{rules: r.view.rules, proofs: maps.Clone(r.view.proofs), lastPoll: r.poll}
+	v := &View{r.view.rules, tablestate.Proofs{ByName: maps.Clone(r.view.proofs.ByName), LastPoll: r.poll}}
 	for _, f := range r.findings {
-		v.proofs[f.table] = &f.member
+		v.proofs.ByName[f.table] = &f.member
 	}
 	return v
 }

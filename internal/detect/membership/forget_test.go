@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -21,7 +22,7 @@ func TestTablesThatComeAndGoDoNotGrowTheCheckpoint(t *testing.T) {
 		b.Update(b.poll())
 		b.ForgetGone(b.end, func([]uint32) (map[uint32]bool, error) { return map[uint32]bool{1: true}, nil })
 		b.wantDue(b.end)
-		bindings = b.Bind(bindings)
+		bindings = b.History.Bind(bindings)
 		cp := checkpoint.Checkpoint{
 			Position: checkpoint.Beginning(b.end), Bindings: bindings, Source: checkpoint.Source{SystemID: "1", Database: "db"},
 		}
@@ -53,4 +54,19 @@ func TestTablesThatComeAndGoDoNotGrowTheCheckpoint(t *testing.T) {
 	b.tables["s.t0"], b.tables["s.new"] = proofOf(1000, 1), proofOf(1001, 1)
 	b.Update(b.poll())
 	b.wantDue(b.end, string(stale.InDoubt)) // the topic of s.t0 still has the rows of the first table
+}
+
+func TestAReplacedOutboxIsRememberedWhileItExists(t *testing.T) {
+	b := newBench(t)
+	for oid := range uint32(keptGone + 1) {
+		b.store("s.outbox", checkpoint.Member{OID: 100 + oid, Outbox: true})
+	}
+	bindings := b.History.Bind(nil)
+	if len(bindings.EventTables) != keptGone {
+		t.Fatalf("%d tables are remembered, want %d", len(bindings.EventTables), keptGone)
+	}
+	b.ForgetGone(0, func([]uint32) (map[uint32]bool, error) { return map[uint32]bool{101: true}, nil })
+	if got := b.History.Bind(bindings).EventTables; !slices.Equal(got, []uint32{101}) {
+		t.Errorf("after the others were dropped: %v, want 101", got)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/sharing"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -21,12 +22,8 @@ const (
 	differenceName       = replication.Difference(stale.WhyNewName)
 )
 
-// inDoubt reports whether every record may still be right. The catalog does not show whether ALTER TABLE had a USING
-// clause, or what happened while a key was missing. So the table is compared with its topic before it is read again.
-func inDoubt(d replication.Difference) bool {
-	why := stale.Subject(d)
-	return why == stale.WhyRewritten || why == stale.WhyKeyAltered || why == stale.WhyUnpolledColumn
-}
+// inDoubt reports whether every record may still be right. The table is compared before it is read again.
+func inDoubt(d replication.Difference) bool { return !tablestate.NeedFor(stale.Subject(d)).Certain() }
 
 // isCertain reports whether a difference causes a repair without a comparison.
 func isCertain(d replication.Difference) bool { return d != replication.DifferenceNone && !inDoubt(d) }
@@ -179,19 +176,19 @@ func (r Rules) topicOf(table string) string {
 	if r.topic == nil {
 		return table
 	}
-	t := named(table)
+	t := tablestate.Named(table)
 	return r.topic(t.Schema, t.Name)
 }
 
 // isAnonymous reports whether the records of schema.table do not name it.
 func (r Rules) isAnonymous(table string) bool {
-	t := named(table)
+	t := tablestate.Named(table)
 	return r.unwrapped && !r.sharing.Of(t.Schema, t.Name).HasHeader()
 }
 
 // sameTopic reports whether two tables, as schema.table, have one topic in which their records look alike.
 func (r Rules) sameTopic(a, b string) bool {
-	s, t := named(a), named(b)
+	s, t := tablestate.Named(a), tablestate.Named(b)
 	if r.sharing.Of(s.Schema, s.Name).HasHeader() || r.sharing.Of(t.Schema, t.Name).HasHeader() {
 		return false
 	}

@@ -69,28 +69,16 @@ func (m *Tracker) keyTypesUnder(former string, f finding) []string {
 	if memberstate.HasLeft(f.member) || m.rules.topicOf(former) != m.rules.topicOf(f.table) {
 		return nil
 	}
-	return m.rules.formerKeyTypes(m.known[former], f.member)
+	return m.rules.formerKeyTypes(m.state.Member(former), f.member)
 }
 
 func (m *Tracker) addFormerKeyTypes(table string, types []string) {
 	if len(types) == 0 {
 		return
 	}
-	m.edit(table, func(member *checkpoint.Member) {
+	m.state.Edit(table, func(member *checkpoint.Member) {
 		all := slices.Concat(member.FormerKeyTypes, types)
 		slices.Sort(all)
 		member.FormerKeyTypes = slices.Compact(all)
-	})
-}
-
-// FormerKeysGone records that a name's topic has no key left that was written with these types.
-func (m *Tracker) FormerKeysGone(table string, types []string) {
-	if len(types) == 0 {
-		return
-	}
-	m.edit(table, func(member *checkpoint.Member) {
-		member.FormerKeyTypes = slices.DeleteFunc(slices.Clone(member.FormerKeyTypes), func(former string) bool {
-			return slices.Contains(types, former)
-		})
 	})
 }

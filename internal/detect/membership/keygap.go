@@ -69,7 +69,7 @@ func keyIsLookedUp(rel *replication.Relation) bool {
 func (m *Tracker) keyToLend(rel *replication.Relation, commit checkpoint.LSN) []string {
 	t := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name}
 	table := t.String()
-	member := m.known[table]
+	member := m.state.Member(table)
 	proven := member.OID == rel.OID && member.Entries != nil
 	last := member.Wrote
 	wroteLastRecord := last != nil && last.OID == rel.OID

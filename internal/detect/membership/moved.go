@@ -1,7 +1,7 @@
 package membership
 
 import (
-	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -14,7 +14,7 @@ import (
 
 // Moved marks a table whose earlier rows are in another topic.
 func (m *Tracker) Moved(t snapshot.Table) {
-	m.MarkDue(t, Need{Cause: policy.Topic, Why: stale.WhyNewTopic})
+	m.state.MarkDue(t, tablestate.Need{Cause: policy.Topic, Why: stale.WhyNewTopic})
 }
 
 // CompareTopic calls Moved if a table's last record went to another topic than the next one will. No poll may have seen
@@ -30,6 +30,3 @@ func (m *Tracker) CompareTopic(t snapshot.Table) {
 	}
 	sent.table, sent.topic = t.String(), topic
 }
-
-// LastPoll returns the LSN of the last catalog poll.
-func (m *Tracker) LastPoll() checkpoint.LSN { return m.view.lastPoll.LSN }

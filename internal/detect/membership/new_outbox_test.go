@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate"
 )
 
 func TestAnOutboxStaysAwaitedWhenItIsRecreatedOrRenamed(t *testing.T) {
@@ -13,10 +14,10 @@ func TestAnOutboxStaysAwaitedWhenItIsRecreatedOrRenamed(t *testing.T) {
 		table string
 		oid   uint32
 	}{{"s.events", 50}, {"s.events", 51}, {"s.renamed", 51}} {
-		b.view.lastPoll.At = first.Add(time.Duration(i) * time.Minute)
-		b.AwaitOutbox(step.table, step.oid)
+		b.Polled(checkpoint.CatalogPoll{LSN: 100, At: first.Add(time.Duration(i) * time.Minute)}, nil)
+		b.Outboxes.AwaitOutbox(step.table, step.oid)
 		m := b.Member(step.table)
-		if !isAwaited(m, checkpoint.Member{OID: step.oid, Outbox: true}) || !m.Left.At.Equal(first) || WasStreamed(m) {
+		if !tablestate.IsAwaited(m, checkpoint.Member{OID: step.oid, Outbox: true}) || !m.Left.At.Equal(first) || tablestate.WasStreamed(m) {
 			t.Errorf("%v: OID %d, left %+v", step, m.OID, m.Left)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -16,28 +17,12 @@ import (
 // View is the stored proofs at one moment. It is immutable, so any goroutine may poll with it.
 type View struct {
 	rules  Rules
-	proofs map[string]*checkpoint.Member // by schema.table; each store makes a new pointer
-	stores int                           // so far
-	// lastPoll has found all proofs true, except those in trueAt, which has the last poll that did.
-	lastPoll checkpoint.CatalogPoll
-	trueAt   map[string]checkpoint.CatalogPoll
+	proofs tablestate.Proofs
 }
 
 // NewView returns the View of a connector that starts from cp.
 func NewView(cp checkpoint.Checkpoint, rules Rules) *View {
-	v := &View{rules: rules, proofs: map[string]*checkpoint.Member{}, lastPoll: cp.LastPoll}
-	for table, member := range cp.Members {
-		v.proofs[table] = &member
-	}
-	return v
-}
-
-// lastTrue returns the last poll that found a table as its proof describes it.
-func (v *View) lastTrue(table string) checkpoint.CatalogPoll {
-	if poll, older := v.trueAt[table]; older {
-		return poll
-	}
-	return v.lastPoll
+	return &View{rules, tablestate.ProofsOf(cp)}
 }
 
 // Poll compares the catalog with the proofs. It remembers nothing, so it repeats a finding until that is stored.
@@ -52,7 +37,7 @@ func (v *View) Poll(ctx context.Context, db Catalog, tables []snapshot.Table) (*
 		return nil, err
 	}
 	r := &Report{view: v, poll: poll, deferrable: deferrableKeys(current, indexes)}
-	names, inUse := v.latestNames(), make(map[string]bool, len(current))
+	names, inUse := v.proofs.LatestNames(), make(map[string]bool, len(current))
 	for _, table := range slices.Sorted(maps.Keys(current)) {
 		base := v.baseOf(table, current[table], names)
 		inUse[table], inUse[base] = true, true // a former name leaves when the new one is stored
@@ -103,41 +88,15 @@ func (v *View) readProofs(
 	return proofs, members.Poll, nil
 }
 
-// latestNames returns, by OID, the name under which each table is captured, or was captured last.
-func (v *View) latestNames() map[uint32]string {
-	names := make(map[uint32]string, len(v.proofs))
-	for table, proof := range v.proofs {
-		if proof.Outbox && memberstate.HasLeft(*proof) {
-			continue // under another name it is a new outbox
-		}
-		if other, taken := names[proof.OID]; !taken || v.isLater(table, other) {
-			names[proof.OID] = table
-		}
-	}
-	return names
-}
-
-// isLater orders two names of one table.
-func (v *View) isLater(table, other string) bool {
-	a, b := *v.proofs[table], *v.proofs[other]
-	switch {
-	case memberstate.IsCaptured(a) != memberstate.IsCaptured(b):
-		return memberstate.IsCaptured(a)
-	case a.Since != b.Since:
-		return a.Since > b.Since
-	}
-	return table > other
-}
-
 // baseOf returns the name of the proof that a table is compared with, or "" for a new table.
 func (v *View) baseOf(table string, now checkpoint.Member, latestNames map[uint32]string) string {
-	own, latest := v.proofs[table], latestNames[now.OID]
+	own, latest := v.proofs.ByName[table], latestNames[now.OID]
 	switch {
 	case own == nil:
 		return latest
 	case own.OID != now.OID, memberstate.IsCaptured(*own), now.Outbox, latest == "":
 		return table
-	case memberstate.IsCaptured(*v.proofs[latest]):
+	case memberstate.IsCaptured(*v.proofs.ByName[latest]):
 		// ALTER TABLE a RENAME TO b; INSERT INTO b …: the stream has stored b before this poll, but a has the proof.
 		return latest
 	}
@@ -148,12 +107,12 @@ func (v *View) baseOf(table string, now checkpoint.Member, latestNames map[uint3
 func (v *View) compare(
 	ctx context.Context, db Catalog, table, base string, now checkpoint.Member,
 ) (f finding, changed bool, err error) {
-	f = finding{table: table, base: base, member: now, since: v.lastTrue(base)}
-	old := v.proofs[base]
+	f = finding{table: table, base: base, member: now, since: v.proofs.LastTrue(base)}
+	old := v.proofs.ByName[base]
 	if f.member.Rewriter, err = v.findRewriter(ctx, db, old, now); err != nil {
 		return f, false, err
 	}
-	if old == nil || isAwaited(*old, now) {
+	if old == nil || tablestate.IsAwaited(*old, now) {
 		return f, true, nil
 	}
 	if f.difference, f.rewrite, err = v.rules.judge(ctx, db, *old, now, f.since); err != nil {
@@ -182,12 +141,12 @@ func (v *View) compare(
 
 // departures returns a finding for each captured name that is not in use.
 func (v *View) departures(inUse map[string]bool) (found []finding) {
-	for table, proof := range v.proofs {
+	for table, proof := range v.proofs.ByName {
 		if memberstate.HasLeft(*proof) || inUse[table] {
 			continue
 		}
 		f := finding{table: table, base: table, member: *proof}
-		f.member.Left = new(v.lastTrue(table))
+		f.member.Left = new(v.proofs.LastTrue(table))
 		found = append(found, f)
 	}
 	return found

@@ -56,7 +56,7 @@ func (m *Tracker) Sent(c *replication.Change, received checkpoint.LSN) {
 		return
 	}
 	table := rel.Schema + "." + rel.Name
-	m.Introduce(table, rel.OID)
+	m.state.Introduce(table, rel.OID)
 	t := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name}
 	m.CompareTopic(t)
 	m.noteEarly(c, t)
@@ -67,7 +67,7 @@ func (m *Tracker) Sent(c *replication.Change, received checkpoint.LSN) {
 	m.compareWritten(table, m.writtenBy(table, c), at)
 	m.noteUnpolledColumns(c, at)
 	if m.hasBorrowedKey(rel) {
-		m.markStreamed(table, rel.OID, stale.WhyKeyAltered, at)
+		m.state.MarkStreamed(table, rel.OID, stale.WhyKeyAltered, at)
 	} else if ownName {
 		*sent.matched(c) = rel
 	}
@@ -84,34 +84,26 @@ func (m *Tracker) Withheld(c *replication.Change) {
 //	ALTER TABLE a RENAME TO unselected; DELETE FROM unselected; ALTER TABLE unselected RENAME TO a
 func (m *Tracker) NotSent(c *replication.Change) {
 	rel := c.Relation
-	captured := m.nameOf(rel.OID)
+	captured := m.state.NameOf(rel.OID)
 	if captured == "" || captured == rel.Schema+"."+rel.Name {
 		return
 	}
-	switch member := m.known[captured]; {
+	switch member := m.state.Member(captured); {
 	case member.Outbox:
 	case c.Txn.CommitLSN < member.Since && !m.mayHaveRecords(captured, rel.OID):
 		// It was filled before it got the name, and is read under that.
 	default:
-		m.markStreamed(captured, rel.OID, stale.WhyWrittenRenamed, c.Txn.CommitLSN+1)
+		m.state.MarkStreamed(captured, rel.OID, stale.WhyWrittenRenamed, c.Txn.CommitLSN+1)
 		m.compareSchema(captured, c)
 	}
 }
 
-// HasWritten reports whether a table has written the last record under any of its names.
-func (m *Tracker) HasWritten(oid uint32) bool {
-	return slices.ContainsFunc(m.everNamed[oid], func(name string) bool {
-		last := m.known[name].Wrote
-		return last != nil && last.OID == oid
-	})
-}
-
 // mayHaveRecords reports whether a table has written to the topic of a name, or has had it under another one.
 func (m *Tracker) mayHaveRecords(table string, oid uint32) bool {
-	if last := m.known[table].Wrote; last != nil && last.OID == oid {
+	if last := m.state.Member(table).Wrote; last != nil && last.OID == oid {
 		return true
 	}
-	return slices.ContainsFunc(m.everNamed[oid], func(name string) bool {
+	return slices.ContainsFunc(m.state.AllNames(oid), func(name string) bool {
 		return name != table && m.rules.sameTopic(name, table)
 	})
 }
@@ -120,14 +112,14 @@ func (m *Tracker) mayHaveRecords(table string, oid uint32) bool {
 // that are affected.
 func (m *Tracker) checkName(table string, c *replication.Change, at checkpoint.LSN) bool {
 	oid := c.Relation.OID
-	owner, captured := m.known[table].OID, m.nameOf(oid)
+	owner, captured := m.state.Member(table).OID, m.state.NameOf(oid)
 	if owner != oid {
 		// DROP TABLE a; CREATE TABLE a …: the topic has rows of two tables, whichever of them a poll has seen.
-		m.markStreamed(table, owner, stale.WhyReplaced, at)
+		m.state.MarkStreamed(table, owner, stale.WhyReplaced, at)
 	}
 	if captured == "" && owner != oid {
 		// The same, followed by ALTER TABLE a RENAME TO b: no other name shows that b lacks this record.
-		m.noteGuest(table, oid)
+		m.forgetRecords(m.state.NoteGuest(table, oid))
 	}
 	if captured == "" || captured == table {
 		return owner == oid
@@ -135,14 +127,14 @@ func (m *Tracker) checkName(table string, c *replication.Change, at checkpoint.L
 	// ALTER TABLE a RENAME TO b; INSERT INTO b …; ALTER TABLE b RENAME TO a: the topic of a lacks the row.
 	switch {
 	case c.Txn == nil:
-		m.markStreamed(captured, oid, stale.WhyReadRenamed, at)
-	case c.Txn.CommitLSN < m.known[captured].Since && m.rules.recordsAlike(table, captured):
+		m.state.MarkStreamed(captured, oid, stale.WhyReadRenamed, at)
+	case c.Txn.CommitLSN < m.state.Member(captured).Since && m.rules.recordsAlike(table, captured):
 		// The stream has yet to reach a rename that changes neither the topic nor the keys.
 	case m.rules.sameTopic(table, captured):
-		m.markStreamed(captured, oid, stale.WhyAlias, at)
+		m.state.MarkStreamed(captured, oid, stale.WhyAlias, at)
 		m.compareSchema(captured, c)
 	default:
-		m.markStreamed(captured, oid, stale.WhyWrittenRenamed, at)
+		m.state.MarkStreamed(captured, oid, stale.WhyWrittenRenamed, at)
 		m.compareSchema(captured, c)
 	}
 	return false
@@ -175,12 +167,12 @@ func (m *Tracker) keyOf(table string, rel *replication.Relation) []string {
 
 // compareWritten compares a record with the last one under its name.
 func (m *Tracker) compareWritten(table string, now checkpoint.Written, at checkpoint.LSN) {
-	switch last := m.known[table].Wrote; {
+	switch last := m.state.Member(table).Wrote; {
 	case last == nil:
 	case last.OID != now.OID:
-		m.markStreamed(table, now.OID, stale.WhyReplaced, at)
+		m.state.MarkStreamed(table, now.OID, stale.WhyReplaced, at)
 	case !slices.Equal(last.Key, now.Key):
-		m.markStreamed(table, now.OID, stale.WhyNewKey, at)
+		m.state.MarkStreamed(table, now.OID, stale.WhyNewKey, at)
 	case last.Implied == now.Implied:
 		return
 	}
@@ -189,12 +181,12 @@ func (m *Tracker) compareWritten(table string, now checkpoint.Written, at checkp
 
 func (m *Tracker) setWritten(table string, w *checkpoint.Written) {
 	m.compareAgain(table)
-	m.edit(table, func(member *checkpoint.Member) { member.Wrote = w })
+	m.state.Edit(table, func(member *checkpoint.Member) { member.Wrote = w })
 }
 
 // compareAgain must precede each change to a member that a record is compared with.
 func (m *Tracker) compareAgain(table string) {
-	member := m.known[table]
+	member := m.state.Member(table)
 	m.unmatch(member.OID)
 	if member.Wrote != nil {
 		m.unmatch(member.Wrote.OID)
@@ -212,7 +204,7 @@ func (m *Tracker) unmatch(oid uint32) {
 // CoverRecords records that a repair or a warning answers for all records that a name has so far. The next one is
 // compared with none. The stream has sent everything up to received.
 func (m *Tracker) CoverRecords(table string, received checkpoint.LSN) {
-	last := m.known[table].Wrote
+	last := m.state.Member(table).Wrote
 	if last == nil {
 		return
 	}
@@ -231,12 +223,12 @@ func (m *Tracker) CoverRecords(table string, received checkpoint.LSN) {
 // repair, because it may differ from that of the records for good, as with a column list.
 func (m *Tracker) ProbeKeys(received checkpoint.LSN, describe func(oid uint32) (*replication.Relation, error)) {
 	for table := range m.unprobed {
-		member := m.known[table]
+		member := m.state.Member(table)
 		if !needsProbe(member) {
 			delete(m.unprobed, table)
 			continue
 		}
-		if !m.IsCurrent(table, received) {
+		if !m.state.IsCurrent(table, received) {
 			continue
 		}
 		rel, err := describe(member.OID)
@@ -253,7 +245,7 @@ func (m *Tracker) ProbeKeys(received checkpoint.LSN, describe func(oid uint32) (
 			delete(m.unprobed, table)
 		}
 		if differs {
-			m.markStreamed(table, member.OID, stale.WhyNewKey, received)
+			m.state.MarkStreamed(table, member.OID, stale.WhyNewKey, received)
 		}
 	}
 }
@@ -273,3 +265,16 @@ func needsProbe(member checkpoint.Member) bool {
 	}
 	return !member.Wrote.Implied && !slices.Equal(member.Wrote.Key, slices.Sorted(slices.Values(member.Key)))
 }
+
+// AdoptRecords makes the records under a table's name its own. A repair by difference leaves most of them in place, so
+// later records must still have their key.
+func (m *Tracker) AdoptRecords(t snapshot.Table) {
+	if last := m.state.Member(t.String()).Wrote; last != nil {
+		adopted := *last
+		adopted.OID = t.OID
+		m.setWritten(t.String(), &adopted)
+	}
+}
+
+// TypedKeys reports whether a key's bytes include its schema or the schema's id, which no comparison looks at.
+func (m *Tracker) TypedKeys() bool { return m.rules.typedKeys }

@@ -27,8 +27,8 @@ func (m *Tracker) compareSchema(captured string, c *replication.Change) {
 	if other.name != rel.Schema {
 		*other = otherSchema{name: rel.Schema, first: commit}
 	}
-	poll := m.view.lastPoll.LSN
-	confirmedSince := poll > other.first && m.IsCurrent(captured, commit)
+	poll := m.state.LastPoll().LSN
+	confirmedSince := poll > other.first && m.state.IsCurrent(captured, commit)
 	if other.refuted == 0 && confirmedSince {
 		other.refuted = poll
 	}

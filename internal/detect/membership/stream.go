@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -21,9 +22,7 @@ type truncate struct {
 // Observe must see every change, even one that was delivered before a restart.
 func (m *Tracker) Observe(c *replication.Change) {
 	oid := c.Relation.OID
-	if m.emptyTopic[oid] && c.Relation.Key() == nil {
-		delete(m.emptyTopic, oid) // the re-read repeats this row
-	}
+	m.state.NoteRow(c.Relation)
 	if c.Txn == nil {
 		return
 	}
@@ -38,16 +37,17 @@ func (m *Tracker) Observe(c *replication.Change) {
 
 // checkOldKey marks a table whose updates and deletes may remove the wrong key, or none.
 func (m *Tracker) checkOldKey(c *replication.Change, shared bool) {
-	table, commit := m.nameOf(c.Relation.OID), c.Txn.CommitLSN
-	switch member := m.known[table]; {
+	table, commit := m.state.NameOf(c.Relation.OID), c.Txn.CommitLSN
+	switch member := m.state.Member(table); {
 	case table == "", member.Outbox:
 	case commit < member.ReadAt: // a restart has the change again, but the table was read since
 	case leafLacksKey(c, member):
-		m.markStreamed(table, member.OID, stale.WhyNewKey, commit+1)
+		m.state.MarkStreamed(table, member.OID, stale.WhyNewKey, commit+1)
 	case !shared:
 	case commit < member.Since && m.schedule.Unfinished(member.OID): // the first read sends the row
-	case !slices.ContainsFunc(m.needs(table), Need.isSharedKey): // a later one must not put the re-read off
-		m.markStreamed(table, member.OID, stale.WhySharedKey, commit+1)
+	case !slices.ContainsFunc(m.state.Needs(table), tablestate.Need.IsSharedKey):
+		// A later one must not put the re-read off.
+		m.state.MarkStreamed(table, member.OID, stale.WhySharedKey, commit+1)
 	}
 }
 
@@ -69,7 +69,7 @@ func leafLacksKey(c *replication.Change, member checkpoint.Member) bool {
 // Incomplete marks a table because the record of a change lacks a column.
 func (m *Tracker) Incomplete(c *replication.Change) {
 	rel := c.Relation
-	m.markStreamed(rel.Schema+"."+rel.Name, rel.OID, stale.WhyColumnWithheld, c.Txn.CommitLSN+1)
+	m.state.MarkStreamed(rel.Schema+"."+rel.Name, rel.OID, stale.WhyColumnWithheld, c.Txn.CommitLSN+1)
 }
 
 // Replaced reports whether a row was read from a table whose name another table has taken since. That table's sweep
@@ -78,13 +78,13 @@ func (m *Tracker) Replaced(rel *replication.Relation, received checkpoint.LSN) b
 	if sent := m.sent[rel.OID]; sent != nil && sent.read == rel {
 		return false
 	}
-	owner, known := m.known[rel.Schema+"."+rel.Name]
+	owner, known := m.state.Lookup(rel.Schema + "." + rel.Name)
 	nameIsFree := !known || memberstate.HasLeft(owner)
 	if nameIsFree || owner.OID == rel.OID {
 		return false
 	}
-	if captured := m.nameOf(rel.OID); captured != "" {
-		m.markStreamed(captured, rel.OID, stale.WhyReadRenamed, received)
+	if captured := m.state.NameOf(rel.OID); captured != "" {
+		m.state.MarkStreamed(captured, rel.OID, stale.WhyReadRenamed, received)
 	}
 	return true
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -21,12 +22,14 @@ import (
 // bench is a Tracker with a catalog in a map. Each poll is 10 later in the WAL than the one before.
 type bench struct {
 	*Tracker
+	*tablestate.Store
 	Catalog // nil; these tests need only the methods below
 
-	t      *testing.T
-	tables map[string]checkpoint.Member
-	locked uint32
-	end    checkpoint.LSN
+	t        *testing.T
+	warnings *tablestate.Warnings
+	tables   map[string]checkpoint.Member
+	locked   uint32
+	end      checkpoint.LSN
 }
 
 func proofOf(oid, entry uint32, key ...string) checkpoint.Member {
@@ -43,7 +46,9 @@ func newBench(t *testing.T) *bench {
 func (b *bench) start(cp checkpoint.Checkpoint) {
 	merger := snapshot.NewMerger(snapshot.Options{Readers: 1}, 1)
 	schedule := plan.NewSchedule(merger, nil, func(snapshot.Table) bool { return true })
-	b.Tracker = NewTracker(cp, Rules{}, schedule, &Warnings{}, zerolog.Nop())
+	b.warnings = &tablestate.Warnings{}
+	b.Store = tablestate.New(cp, tablestate.Options{Schedule: schedule, Warnings: b.warnings})
+	b.Tracker = NewTracker(b.Store, Rules{}, schedule, zerolog.Nop())
 	b.IsOutbox = func(*replication.Relation) bool { return false }
 }
 
@@ -73,7 +78,7 @@ func (b *bench) Judge(
 func (b *bench) poll() *Report {
 	b.end, b.schedule.Published = b.end+10, nil
 	for name, proof := range b.tables {
-		t := named(name)
+		t := tablestate.Named(name)
 		t.OID, t.Key = proof.OID, proof.Key
 		b.schedule.Published = append(b.schedule.Published, t)
 	}
@@ -117,10 +122,13 @@ func (b *bench) wantDue(received checkpoint.LSN, want ...string) {
 
 // stored returns the checkpoint as a restart would read it.
 func (b *bench) stored() (cp checkpoint.Checkpoint) {
-	if err := checkpoint.DecodeState(checkpoint.EncodeState(nil, &checkpoint.Checkpoint{Members: b.known}), &cp); err != nil {
+	var next checkpoint.Checkpoint
+	b.Checkpoint(&next)
+	all := checkpoint.Checkpoint{Members: maps.Collect(b.All())}
+	if err := checkpoint.DecodeState(checkpoint.EncodeState(nil, &all), &cp); err != nil {
 		b.t.Fatal(err)
 	}
-	cp.LastPoll = b.oldestPoll()
+	cp.LastPoll = next.LastPoll
 	return cp
 }
 
@@ -159,7 +167,7 @@ func TestALockedTableHoldsBackOnlyItsOwnPoll(t *testing.T) {
 	b.tables["s.b"], b.locked = proofOf(2, 20), 1
 	b.Update(b.poll())
 	b.Update(b.poll())
-	if v := b.View(); v.lastTrue("s.a").LSN != 100 || v.lastTrue("s.b").LSN != 120 || b.stored().LastPoll.LSN != 100 {
+	if v := b.View(); v.proofs.LastTrue("s.a").LSN != 100 || v.proofs.LastTrue("s.b").LSN != 120 || b.stored().LastPoll.LSN != 100 {
 		t.Errorf("the next poll compares with %+v", v)
 	}
 }
@@ -236,12 +244,12 @@ func TestASharedKeyDoesNotInterruptARead(t *testing.T) {
 	b := newBench(t)
 	b.Update(b.poll())
 	table, start := b.schedule.Published[0], time.Now()
-	b.MarkDue(table, needFor(stale.WhySharedKey))
+	b.MarkDue(table, tablestate.NeedFor(stale.WhySharedKey))
 	for _, step := range []struct {
 		state checkpoint.TableState
 		after time.Duration
 		reads int
-	}{{checkpoint.TablePending, 0, 0}, {checkpoint.TableDone, time.Second, 0}, {checkpoint.TableDone, sharedKeyPause, 1}} {
+	}{{checkpoint.TablePending, 0, 0}, {checkpoint.TableDone, time.Second, 0}, {checkpoint.TableDone, time.Minute, 1}} {
 		b.schedule.Set(table, checkpoint.TableProgress{State: step.state})
 		if reads := b.TakeDue(b.end, start.Add(step.after)); len(reads) != step.reads {
 			t.Fatalf("%+v: %d re-reads", step, len(reads))

@@ -26,13 +26,13 @@ func hashColumn(name string) string { return catalogsql.HashColumn(name) }
 
 // noteUnpolledColumns stores the column names of a record that its table's proof lacks.
 func (m *Tracker) noteUnpolledColumns(c *replication.Change, at checkpoint.LSN) {
-	table := m.nameOf(c.Relation.OID)
-	member := m.known[table]
+	table := m.state.NameOf(c.Relation.OID)
+	member := m.state.Member(table)
 	if member.Columns == "" {
 		return
 	}
 	if c.Txn == nil { // a read can be ahead of the stream
-		at = max(at, m.view.lastPoll.LSN+1)
+		at = max(at, m.state.LastPoll().LSN+1)
 	}
 	unpolled, displaced := map[string]checkpoint.LSN{}, false
 	for _, column := range c.Relation.Columns {
@@ -47,7 +47,7 @@ func (m *Tracker) noteUnpolledColumns(c *replication.Change, at checkpoint.LSN) 
 		unpolled[displacedName] = max(at, unpolled[displacedName])
 	}
 	if !maps.Equal(unpolled, member.UnpolledColumns) {
-		m.edit(table, func(member *checkpoint.Member) { member.UnpolledColumns = unpolled })
+		m.state.Edit(table, func(member *checkpoint.Member) { member.UnpolledColumns = unpolled })
 	}
 }
 

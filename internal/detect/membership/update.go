@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -15,25 +16,19 @@ import (
 // This file takes the findings of polls into the checkpoint.
 
 // View returns what the next poll must compare the catalog with.
-func (m *Tracker) View() *View {
-	m.viewShared = true
-	return new(m.view)
-}
-
-// ownView must precede each change to the maps of m.view.
-func (m *Tracker) ownView() {
-	if m.viewShared {
-		m.view.proofs, m.view.trueAt, m.viewShared = maps.Clone(m.view.proofs), maps.Clone(m.view.trueAt), false
-	}
-}
+func (m *Tracker) View() *View { return &View{m.rules, m.state.Proofs()} }
 
 // Update applies the result of a catalog poll. Call StorePassed afterwards.
 func (m *Tracker) Update(r *Report) {
-	earlier, missed, streaming := m.waiting, m.missed, m.firstPoll != 0
+	earlier, missed, streaming := maps.Clone(m.waiting), m.missed, m.state.FirstPoll() != 0
 	findings, unjudged := m.validFindings(r)
-	m.advanceView(r.poll, findings, unjudged)
-	m.waiting, m.missed = map[string]finding{}, map[string]bool{}
-	m.firstPoll, m.shared.columns = cmp.Or(m.firstPoll, r.poll.LSN), r.deferrable
+	questioned := slices.Collect(maps.Keys(unjudged))
+	for _, f := range findings {
+		questioned = append(questioned, f.base)
+	}
+	m.state.Polled(r.poll, questioned)
+	clear(m.waiting)
+	m.unjudged, m.missed, m.shared.columns = unjudged, map[string]bool{}, r.deferrable
 	for table, f := range earlier {
 		if unjudged[table] {
 			m.waiting[table] = f
@@ -55,7 +50,7 @@ func (m *Tracker) Update(r *Report) {
 		}
 	}
 	for _, f := range harmless {
-		f.member.Since = cmp.Or(m.known[f.table].Since, f.walEnd)
+		f.member.Since = cmp.Or(m.state.Member(f.table).Since, f.walEnd)
 		m.storeFinding(f)
 	}
 	m.endDueOfUnusedNames()
@@ -70,8 +65,8 @@ func (m *Tracker) validFindings(r *Report) (valid []finding, unjudged map[string
 	for _, f := range r.locked {
 		unjudged[f.table], unjudged[f.base] = true, true
 	}
-	for table, proof := range m.view.proofs {
-		if r.view.proofs[table] != proof {
+	for table := range m.state.All() {
+		if r.view.proofs.ByName[table] != m.state.Proof(table) {
 			unjudged[table] = true
 		}
 	}
@@ -80,7 +75,7 @@ func (m *Tracker) validFindings(r *Report) (valid []finding, unjudged map[string
 			// The stream has introduced the same table during the poll. Its read must not begin without this proof.
 			delete(unjudged, f.table)
 		}
-		captured := m.nameOf(f.member.OID)
+		captured := m.state.NameOf(f.member.OID)
 		hasUnjudgedName := unjudged[f.table] || unjudged[f.base] || unjudged[captured]
 		if !hasUnjudgedName {
 			valid = append(valid, f)
@@ -96,42 +91,14 @@ func (m *Tracker) validFindings(r *Report) (valid []finding, unjudged map[string
 
 // isOnlyNamed reports whether a table is captured under a name, and has no proof yet.
 func (m *Tracker) isOnlyNamed(table string, oid uint32) bool {
-	return m.nameOf(oid) == table && m.known[table].Entries == nil
-}
-
-// advanceView records that a poll has found all proofs true, except these.
-func (m *Tracker) advanceView(poll checkpoint.CatalogPoll, findings []finding, unjudged map[string]bool) {
-	trueAt := map[string]checkpoint.CatalogPoll{}
-	keep := func(table string) {
-		if proof := m.view.proofs[table]; proof != nil && memberstate.Of(*proof) == memberstate.Proven {
-			trueAt[table] = m.view.lastTrue(table)
-		}
-	}
-	for _, f := range findings {
-		keep(f.base)
-	}
-	for table := range unjudged {
-		keep(table)
-	}
-	m.view.lastPoll, m.view.trueAt, m.unjudged = poll, trueAt, unjudged
-}
-
-// oldestPoll returns the last poll that found every proof true. A restart compares with that one.
-func (m *Tracker) oldestPoll() checkpoint.CatalogPoll {
-	oldest := m.view.lastPoll
-	for _, poll := range m.view.trueAt {
-		if cmp.Or(cmp.Compare(poll.Horizon, oldest.Horizon), cmp.Compare(poll.LSN, oldest.LSN)) < 0 {
-			oldest = poll
-		}
-	}
-	return oldest
+	return m.state.NameOf(oid) == table && m.state.Member(table).Entries == nil
 }
 
 // unseenDifference returns a difference that the two proofs of a finding do not show.
 func (m *Tracker) unseenDifference(f, earlier finding) replication.Difference {
 	switch {
 	case memberstate.HasLeft(f.member):
-	case f.member.Outbox && m.skipsRows(m.known[f.table], f.member):
+	case f.member.Outbox && m.skipsRows(m.state.Member(f.table), f.member):
 		return replication.DifferenceTable
 	case f.member.Outbox:
 		// DROP TABLE outbox; CREATE TABLE outbox …: the events that the first table has missed are still missing.
@@ -169,7 +136,7 @@ func (m *Tracker) await(f, earlier finding, isEarly bool) {
 	// The mark outlasts the finding, which ends if the DDL is undone.
 	needsRepair := isCertain(f.difference) && !f.losesKey() // DROP CONSTRAINT a_pkey: the next key may be the same
 	if needsRepair && !f.member.Outbox {
-		m.markDue(f.table, f.member.OID, f.need(), f.walEnd)
+		m.state.MarkDueAt(f.table, f.member.OID, f.need(), f.walEnd)
 	}
 }
 
@@ -178,7 +145,7 @@ func (m *Tracker) await(f, earlier finding, isEarly bool) {
 //
 // If restart is true, the caller must start a new session, which sends the missing events of an outbox table.
 func (m *Tracker) StorePassed(received checkpoint.LSN, recoverable func(snapshot.Table) bool) (stored, restart bool) {
-	m.finishOutboxReads()
+	m.FinishOutboxReads()
 	for _, table := range slices.Sorted(maps.Keys(m.waiting)) {
 		f := m.waiting[table]
 		if received < f.walEnd || m.unjudged[table] {
@@ -199,7 +166,7 @@ func (m *Tracker) StorePassed(received checkpoint.LSN, recoverable func(snapshot
 		case t.Outbox:
 			m.reportMissingEvents(t, f)
 		default:
-			m.markDue(table, t.OID, f.need(), f.walEnd)
+			m.state.MarkDueAt(table, t.OID, f.need(), f.walEnd)
 		}
 		f.member.Since, stored = f.walEnd, true
 		m.storeFinding(f)
@@ -220,23 +187,32 @@ func (m *Tracker) isStreamedTruncate(f finding) bool {
 // storeFinding stores a new proof. A table is captured under one name, so its former name leaves.
 func (m *Tracker) storeFinding(f finding) {
 	delete(m.waiting, f.table)
-	former := m.nameOf(f.member.OID)
+	former := m.state.NameOf(f.member.OID)
 	keyTypes := m.keyTypesUnder(cmp.Or(former, f.base), f)
 	hasOtherName := former != "" && former != f.table
 	if hasOtherName && memberstate.IsCaptured(f.member) { // ALTER TABLE a RENAME TO b
 		m.endFormerName(former, f.table)
 	}
-	early := isFirstProofAfterRecords(m.known[f.table], f.member)
-	old := m.known[f.base]
+	early := isFirstProofAfterRecords(m.state.Member(f.table), f.member)
+	old := m.state.Member(f.base)
 	var nameReused bool
 	f.member.UnpolledColumns, nameReused = matchUnpolledColumns(old, f)
 	m.store(f.table, f.member)
 	m.addFormerKeyTypes(f.table, keyTypes)
-	m.markIfAwaited(f.table, old, f.member)
+	m.state.Outboxes.MarkIfAwaited(f.table, old, f.member)
 	if nameReused {
-		m.markDue(f.table, f.member.OID, needFor(stale.WhyUnpolledColumn), f.walEnd)
+		m.state.MarkDueAt(f.table, f.member.OID, tablestate.NeedFor(stale.WhyUnpolledColumn), f.walEnd)
 	}
 	if early {
 		m.markIfUnread(f.member.OID)
 	}
+}
+
+// Refiltered reports whether a table is Superseded, and may have been published with another row filter until then.
+func (m *Tracker) Refiltered(table string) bool {
+	f, waits := m.waiting[table]
+	if !waits || !m.state.Superseded(table) {
+		return false
+	}
+	return !slices.Equal(m.state.Member(table).Entries, f.member.Entries)
 }

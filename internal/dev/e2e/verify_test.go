@@ -20,7 +20,7 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate"
 )
 
 // verifyReport has the fields of "verify -o json" that the tests use.
@@ -79,7 +79,7 @@ func (b *snapshotFixture) waitAskedReads(p *harness.Proc, args ...string) {
 		cp, done, err := store.Peek(b.t.Context())
 		for oid, t := range cp.Tables {
 			compared := !slices.Contains(args, "--table") || slices.Contains(args, t.Table)
-			if compared && t.State != checkpoint.TableDone && !t.Paused && !policy.ReadsUnasked(cp, t.Table, oid) {
+			if compared && t.State != checkpoint.TableDone && !t.Paused && !tablestate.ReadsUnasked(cp, t.Table, oid) {
 				done = false
 			}
 		}

@@ -120,6 +120,8 @@ func TestImportRulesBite(t *testing.T) {
 		{"internal/routing", []string{"internal/detect/content"}},
 		{"internal/survey", []string{"internal/capture"}},
 		{"internal/detect/membership", []string{"internal/repair"}},
+		{"internal/repair", []string{"internal/detect/membership"}},
+		{"internal/tablestate", []string{"internal/detect/membership"}},
 		{"internal/tablestate/policy", []string{"internal/detect/membership"}},
 		{"internal/fold", []string{"internal/tablestate/stale"}},
 		{"internal/command/check", []string{"internal/wiring"}},
@@ -260,6 +262,8 @@ func forbidden(p, imported string) string {
 		}
 	case treeOf(p) == "router" && slices.Contains([]string{"net", "net/http", "os", "internal/base/connect"}, imported):
 		return "the router does no I/O"
+	case from == repairing && imported == "internal/detect/membership":
+		return "repair learns what was noticed from internal/tablestate"
 	case to == unknown: // not ours
 	case from == leaf:
 		return "it imports nothing of ours"

@@ -27,7 +27,6 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/tail"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/dev/browser"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/observe/phase"
@@ -37,6 +36,7 @@ import (
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -247,7 +247,7 @@ func TestInBrowser(t *testing.T) {
 		{Code: problem.KafkaUnreachable, Text: "connect to Kafka at kafka:9092: connection refused"},
 		{Code: problem.Denied, Text: "permission denied for table outbox"},
 		s.WaitingEvent.Problems()[0],
-		membership.ProblemOf("public.orders", checkpoint.Member{}, membership.StaleMarks("public.orders", checkpoint.Member{Stale: true})[0]),
+		tablestate.ProblemOf("public.orders", checkpoint.Member{}, tablestate.StaleMarks("public.orders", checkpoint.Member{Stale: true})[0]),
 		{Code: problem.Stale, Warning: true, Text: "it is unlogged", Advice: problem.Advice{Command: "ALTER TABLE u SET LOGGED"}},
 	}, time.Now())
 	trouble := shop(t, true, s, 18, 0)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -140,9 +140,9 @@ func (s *Search) owedSQL(member checkpoint.Member) string {
 func (s *Search) oldSQL(ctx context.Context) (_ string, err error) {
 	cp, h := s.o.Checkpoint, &s.history
 	if s.o.Fork != 0 {
-		membership.ForgetHorizonsAfter(&cp, s.o.Fork)
+		tablestate.ForgetHorizonsAfter(&cp, s.o.Fork)
 	}
-	window := membership.SkippedWindow(cp, s.Name, time.Now())
+	window := tablestate.SkippedWindow(cp, s.Name, time.Now())
 	reusesXIDs := s.o.Foreign || s.o.MayBeRestored // a restart hides where a backup has ended
 	if reusesXIDs || window.Horizon == 0 || window.Horizon > s.o.NextXID {
 		return "false", nil

@@ -13,8 +13,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -44,8 +44,8 @@ type Options struct {
 type Host interface {
 	// Tables returns the captured tables.
 	Tables() []snapshot.Table
-	State(t snapshot.Table) policy.State
-	// OnlyCompletes is policy.OnlyCompletes.
+	Phase(t snapshot.Table) tablestate.Phase
+	// OnlyCompletes is tablestate.OnlyCompletes.
 	OnlyCompletes(t snapshot.Table) bool
 	// Wanted is the opposite of Task.Unread.
 	Wanted(t snapshot.Table) bool
@@ -185,7 +185,7 @@ func (a *Auditor) Watch() {
 // isDisturbed reports whether a table is too busy for its phase. With topics.compact-after, ordinary writes have rows
 // read at any rate. A comparison allows for that, but a repair needs the Merger for itself.
 func (a *Auditor) isDisturbed(t *table) bool {
-	if !a.host.State(t.def).Busy() {
+	if !a.host.Phase(t.def).Busy() {
 		return false
 	}
 	return t.phase >= deleting || !a.records.Extras.WholeRows || !a.host.OnlyCompletes(t.def)
@@ -430,7 +430,7 @@ func (a *Auditor) advance(t *table) {
 			a.storeAs(t, s)
 		}
 	case held:
-		if mergerTaken := t.task.Repair && a.host.State(t.def).Busy(); a.polls >= t.until && !mergerTaken {
+		if mergerTaken := t.task.Repair && a.host.Phase(t.def).Busy(); a.polls >= t.until && !mergerTaken {
 			a.report(t)
 		}
 	case reading:

@@ -13,7 +13,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
-	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -33,7 +33,7 @@ type bed struct {
 	unread, outbox bool
 	rowsWhole      int
 	eventsSent     int
-	state          policy.State
+	state          tablestate.Phase
 
 	period      time.Duration
 	limit, rows int64
@@ -71,8 +71,8 @@ func (b *bed) Marks(string) []checkpoint.StaleMark            { return b.marks }
 func (b *bed) HoldDeletes(sweep.Table, string, sweep.Outcome) {}
 func (b *bed) RowsWhole(string)                               { b.rowsWhole++ }
 func (b *bed) EventsSent(string)                              { b.eventsSent++ }
-func (b *bed) State(snapshot.Table) policy.State              { return b.state }
-func (b *bed) OnlyCompletes(snapshot.Table) bool              { return b.state == policy.Reading }
+func (b *bed) Phase(snapshot.Table) tablestate.Phase          { return b.state }
+func (b *bed) OnlyCompletes(snapshot.Table) bool              { return b.state == tablestate.Reading }
 func (b *bed) Wanted(snapshot.Table) bool                     { return !b.unread }
 func (b *bed) SetAudit(_, state string)                       { b.stored = state }
 func (b *bed) Member(string) checkpoint.Member {
@@ -301,7 +301,7 @@ func TestTablesThatCannotBeComparedForOneCauseShareALogLine(t *testing.T) {
 
 func TestAReadThatCompletesRowsHoldsUpOnlyTheRepair(t *testing.T) {
 	b := newBed(t)
-	b.records.Extras.WholeRows, b.state, b.result = true, policy.Reading, missing(1)
+	b.records.Extras.WholeRows, b.state, b.result = true, tablestate.Reading, missing(1)
 	b.step()
 	b.job(t.Context())()
 	for range 3 {
@@ -310,7 +310,7 @@ func TestAReadThatCompletesRowsHoldsUpOnlyTheRepair(t *testing.T) {
 	if got := b.tables["s.t"].phase; got != held || len(b.read) > 0 {
 		t.Fatalf("the phase is %d, and %v are read", got, b.read)
 	}
-	b.state = policy.Idle
+	b.state = tablestate.Idle
 	if b.step(); len(b.read) != 1 {
 		t.Errorf("%v are read, want the missing row", b.read)
 	}

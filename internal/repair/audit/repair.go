@@ -237,7 +237,7 @@ func (a *Auditor) Delivered() {
 func (*Auditor) StoreRepair(sweep.Table, *checkpoint.Repair) {}
 
 // Reading implements sweep.Host.
-func (a *Auditor) Reading(t sweep.Table) bool { return a.host.State(a.tables[t.String()].def).Busy() }
+func (a *Auditor) Reading(t sweep.Table) bool { return a.host.Phase(a.tables[t.String()].def).Busy() }
 
 // Keeps implements sweep.Host.
 func (a *Auditor) Keeps(t sweep.Table) bool { return !a.tables[t.String()].state.Kept.IsZero() }

@@ -4,8 +4,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-
-	"github.com/walrelay/walrelay/checkpoint"
 )
 
 // eachNeed calls f with every input of Decide.
@@ -105,37 +103,6 @@ func TestADeleteNeedsProofOrApproval(t *testing.T) {
 			if v := Gate(e, twin, a); (v == Delete) != want || (v == Leave) != (e == Contested) {
 				t.Errorf("evidence %d, twin %t, %+v has verdict %d", e, twin, a, v)
 			}
-		}
-	}
-}
-
-func TestTheStateOfAStoredTable(t *testing.T) {
-	type member = checkpoint.Member
-	type progress = checkpoint.TableProgress
-	marked := func(reason string, repairing bool) member {
-		return member{Marks: []checkpoint.StaleMark{{Reason: reason, Repairing: repairing}}}
-	}
-	done, repair := progress{State: checkpoint.TableDone}, member{Repair: &checkpoint.Repair{}}
-	for i, c := range []struct {
-		m    member
-		p    progress
-		want State
-	}{
-		{member{}, progress{}, Idle},
-		{marked("expired", false), done, Idle},
-		{marked("waiting:gap", false), done, AwaitsApproval},
-		{marked("deletes:gap", false), done, AwaitsApproval},
-		{marked("deletes:gap", true), done, Idle},
-		{marked("doubt:rewritten", false), done, Comparing},
-		{marked("doubt:removed:dropped: s.p", false), done, Comparing},
-		{repair, progress{State: checkpoint.TableWaiting}, Waiting},
-		{repair, progress{State: checkpoint.TablePending}, Reading},
-		{repair, progress{State: checkpoint.TableReading, Paused: true}, Paused},
-		{repair, done, Sweeping},
-		{member{Left: &checkpoint.CatalogPoll{}}, done, Left},
-	} {
-		if got := StateOf(c.m, c.p); got != c.want {
-			t.Errorf("case %d has state %d, want %d", i, got, c.want)
 		}
 	}
 }

@@ -1,9 +1,11 @@
-package membership
+package tablestate
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -12,6 +14,18 @@ import (
 )
 
 // That a table's topic may be stale is stored in one place, the marks of its member. The status only shows them.
+
+// WarningMarks holds the marks that the status shows. Each stays until something ends it; see DESIGN.md.
+type WarningMarks struct {
+	members  *Members
+	names    *Names
+	due      dueNames // only read, because a member stores both in one list
+	schedule *plan.Schedule
+
+	status *Warnings
+	shown  map[string]shownMarks // by schema.table
+	doubts bool                  // false if no table awaits a comparison
+}
 
 // StaleMarks returns why the topic of a table may be stale. Formats before 1.3 have two fields for that.
 func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
@@ -42,17 +56,17 @@ func PartialRowsRemedy(table string) string {
 		"walrelay snapshot -c FILE --table " + quoting.Shell(table)
 }
 
-func repairCommand(table string) string { return plan.RepairCommand(named(table)) }
+func repairCommand(table string) string { return plan.RepairCommand(Named(table)) }
 
 // Marks returns why the topic of a table may be stale, as of the next checkpoint.
-func (m *Tracker) Marks(table string) []checkpoint.StaleMark {
-	return StaleMarks(table, m.known[table])
+func (m *WarningMarks) Marks(table string) []checkpoint.StaleMark {
+	return StaleMarks(table, m.members.Member(table))
 }
 
 // MarkStale records that the topic of a table may not match it. text is the line for the status. It replaces an earlier
 // one of the same mark. The mark stays until it is cleared, a truncate is sent, or a later repair is finished.
-func (m *Tracker) MarkStale(table string, oid uint32, mark stale.Mark, text string) {
-	m.Introduce(table, oid)
+func (m *WarningMarks) MarkStale(table string, oid uint32, mark stale.Mark, text string) {
+	m.names.Introduce(table, oid)
 	if stored := mark.WithText(text); !slices.Contains(m.Marks(table), stored) {
 		m.RemoveMarks(table, mark.Is)
 		m.setMarks(table, stale.WithoutSurplus(append(m.Marks(table), stored)))
@@ -60,14 +74,14 @@ func (m *Tracker) MarkStale(table string, oid uint32, mark stale.Mark, text stri
 }
 
 // ClearStale removes the marks of these kinds, or all if there are none. It reports whether it removed any.
-func (m *Tracker) ClearStale(table string, kinds ...stale.Kind) bool {
+func (m *WarningMarks) ClearStale(table string, kinds ...stale.Kind) bool {
 	return m.RemoveMarks(table, func(mark checkpoint.StaleMark) bool {
 		return len(kinds) == 0 || slices.Contains(kinds, stale.Parse(mark).Kind)
 	})
 }
 
 // RemoveMarks removes the marks for which remove is true, and reports whether there were any.
-func (m *Tracker) RemoveMarks(table string, remove func(checkpoint.StaleMark) bool) bool {
+func (m *WarningMarks) RemoveMarks(table string, remove func(checkpoint.StaleMark) bool) bool {
 	marks := m.Marks(table)
 	if !slices.ContainsFunc(marks, remove) {
 		return false
@@ -77,14 +91,14 @@ func (m *Tracker) RemoveMarks(table string, remove func(checkpoint.StaleMark) bo
 }
 
 // setMarks stores the warnings of a name, and what is due for it.
-func (m *Tracker) setMarks(table string, marks []checkpoint.StaleMark) {
-	marks = slices.Concat(marks, m.dueMarks(table))
+func (m *WarningMarks) setMarks(table string, marks []checkpoint.StaleMark) {
+	marks = slices.Concat(marks, m.due.stored(table))
 	if len(marks) == 0 {
 		marks = nil
 	}
 	// Rows that the file skips leave no doubt about what was delivered, which Stale means after a lost slot.
 	inDoubt := slices.ContainsFunc(marks, func(mark checkpoint.StaleMark) bool { return !stale.MarkedInserts.Is(mark) })
-	m.edit(table, func(member *checkpoint.Member) {
+	m.members.Edit(table, func(member *checkpoint.Member) {
 		member.Marks, member.Reread = marks, ""
 		member.Stale = inDoubt || member.Repair != nil // an older release then warns, too
 	})
@@ -99,9 +113,9 @@ type shownMarks struct {
 }
 
 // ShowMarks puts the marks of the tables that are published or set aside into the status, and no others.
-func (m *Tracker) ShowMarks(aside map[uint32]bool) {
+func (m *WarningMarks) ShowMarks(aside map[uint32]bool) {
 	var published map[uint32]bool // most polls find no mark
-	for table, member := range m.known {
+	for table, member := range m.members.All() {
 		if len(StaleMarks(table, member)) == 0 {
 			continue
 		}
@@ -115,12 +129,15 @@ func (m *Tracker) ShowMarks(aside map[uint32]bool) {
 	}
 }
 
-func (m *Tracker) show(table string, visible bool) {
-	was, now := m.shown[table], shownMarks{m.known[table].OID, m.Marks(table)}
+// HideMarks removes the marks of a name from the status.
+func (m *WarningMarks) HideMarks(table string) { m.show(table, false) }
+
+func (m *WarningMarks) show(table string, visible bool) {
+	was, now := m.shown[table], shownMarks{m.members.Member(table).OID, m.Marks(table)}
 	for _, mark := range slices.Concat(was.marks, now.marks) { // an earlier session may have shown the latter
 		stillApplies := was.oid == now.oid && slices.Contains(now.marks, mark)
 		if !visible || !stillApplies {
-			m.warnings.remove(mark.Text, was.oid, now.oid)
+			m.status.remove(mark.Text, was.oid, now.oid)
 		}
 	}
 	delete(m.shown, table)
@@ -128,29 +145,69 @@ func (m *Tracker) show(table string, visible bool) {
 		return
 	}
 	for _, mark := range now.marks {
-		m.warnings.add(now.oid, ProblemOf(table, m.known[table], mark))
+		m.status.add(now.oid, ProblemOf(table, m.members.Member(table), mark))
 	}
 	m.shown[table] = now
 }
 
 // ReadCancelled records that a table's topic may lack rows.
-func (m *Tracker) ReadCancelled(t snapshot.Table) {
+func (m *WarningMarks) ReadCancelled(t snapshot.Table) {
 	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Cancelled},
 		"the topic may lack rows of "+t.String()+": its snapshot was cancelled; repair with: "+plan.RepairCommand(t))
 }
 
 // Missed records that a table needs a re-read, which the configuration does not allow.
-func (m *Tracker) Missed(t snapshot.Table, why stale.Subject) {
+func (m *WarningMarks) Missed(t snapshot.Table, why stale.Subject) {
 	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Missed}, missedText(t.String(), why))
 }
 
 // InDoubt reports whether any table is still to be compared with its topic.
-func (m *Tracker) InDoubt() bool {
+func (m *WarningMarks) InDoubt() bool {
 	if m.doubts {
 		m.doubts = false
-		for _, member := range m.known {
+		for _, member := range m.members.All() {
 			m.doubts = m.doubts || policy.InDoubt(member)
 		}
 	}
 	return m.doubts
+}
+
+// Unswept records that rows which are gone cannot be removed from a table's topic.
+func (m *WarningMarks) Unswept(table string, oid uint32, why, remedy string) {
+	m.MarkStale(table, oid, stale.Mark{Kind: stale.Unswept},
+		"the topic of "+table+" may have stale rows, because "+why+"; "+remedy)
+}
+
+// MarkDropped records that changes of a table were dropped while it was set aside.
+func (m *WarningMarks) MarkDropped(table string, oid uint32) {
+	m.MarkStale(table, oid, stale.Mark{Kind: stale.Dropped},
+		"changes of "+table+" were dropped while it was set aside, so its topic is incomplete; "+
+			"if it is not read again when it returns, repair with: "+repairCommand(table))
+}
+
+// Named returns a table whose String is table.
+func Named(table string) snapshot.Table {
+	schema, name, _ := strings.Cut(table, ".")
+	return snapshot.Table{Schema: schema, Name: name}
+}
+
+// Dropped reports whether changes of a table were dropped, and its topic is neither repaired nor accepted since.
+func Dropped(member checkpoint.Member) bool {
+	return slices.ContainsFunc(member.Marks, stale.Dropped.Is)
+}
+
+// RefuseDropped returns the error of a command that must not succeed while these tables are Dropped, or nil.
+func RefuseDropped(tables ...string) error {
+	if len(tables) == 0 {
+		return nil
+	}
+	return advise.With(&checkpoint.Refusal{
+		What: "changes of " + strings.Join(slices.Compact(slices.Sorted(slices.Values(tables))), ", ") +
+			" were dropped while set aside",
+		Risk: "they are not in Kafka",
+	},
+		"fix what walrelay check reports, and let walrelay run read the table again (without automatic "+
+			"snapshots: walrelay snapshot --table TABLE --replace)",
+		"or accept the topic with walrelay snapshot --dismiss --table TABLE",
+		"or exclude the table under source.tables")
 }

@@ -1,7 +1,6 @@
-package membership
+package tablestate
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -68,20 +67,5 @@ func TestThePastOfAnOutbox(t *testing.T) {
 		if got := PastOf(cp, "s.a", oid); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
-	}
-}
-
-func TestAReplacedOutboxIsRememberedWhileItExists(t *testing.T) {
-	b := newBench(t)
-	for oid := range uint32(keptGone + 1) {
-		b.store("s.outbox", checkpoint.Member{OID: 100 + oid, Outbox: true})
-	}
-	bindings := b.Bind(nil)
-	if len(bindings.EventTables) != keptGone {
-		t.Fatalf("%d tables are remembered, want %d", len(bindings.EventTables), keptGone)
-	}
-	b.ForgetGone(0, func([]uint32) (map[uint32]bool, error) { return map[uint32]bool{101: true}, nil })
-	if got := b.Bind(bindings).EventTables; !slices.Equal(got, []uint32{101}) {
-		t.Errorf("after the others were dropped: %v, want 101", got)
 	}
 }

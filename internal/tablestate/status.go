@@ -1,4 +1,4 @@
-package membership
+package tablestate
 
 import (
 	"regexp"
@@ -64,7 +64,7 @@ func ProblemOf(table string, member checkpoint.Member, mark checkpoint.StaleMark
 
 // eventsMessage is messageOf for the events of an outbox table. The remedy begins with the clause of the first command.
 func eventsMessage(table, text string) problem.Message {
-	verify, flag := plan.VerifyCommand(named(table)), " --table "+quoting.Shell(table)
+	verify, flag := plan.VerifyCommand(Named(table)), " --table "+quoting.Shell(table)
 	dismiss := "walrelay snapshot -c FILE --dismiss" + flag
 	for _, command := range []string{verify, verify + " --repair", advise.Repair + flag, dismiss} {
 		text = problem.Mark(command, text)[0]
@@ -97,7 +97,7 @@ func messageOf(table, text string) problem.Message {
 	if condition, repairs := strings.CutSuffix(lead, "repair with"); repairs && flag == " --replace" {
 		steps = []string{
 			condition + "try first to send only the rows that differ:" +
-				problem.Run(plan.VerifyCommand(named(table))+" --repair"),
+				problem.Run(plan.VerifyCommand(Named(table))+" --repair"),
 			"once verify finds the table equal, end this warning:" + dismiss,
 			"or, if verify cannot repair the table, empty and refill the consumers' copies:" + command,
 		}

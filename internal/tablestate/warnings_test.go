@@ -1,11 +1,9 @@
-package membership
+package tablestate
 
 import (
 	"fmt"
 	"slices"
 	"testing"
-
-	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -14,7 +12,7 @@ import (
 func TestMarksOfOneKindAreLimitedAndOnlyOlderOnesEndWithARepair(t *testing.T) {
 	var status Warnings
 	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"s.a": {OID: 1, Reread: "from format 1.2"}}}
-	m := NewTracker(cp, Rules{}, nil, &status, zerolog.Nop())
+	m := New(cp, Options{Warnings: &status})
 	for i := range stale.MaxAlike + 2 {
 		m.MarkStale("s.a", 1, stale.Mark{Kind: stale.Partition, Cause: stale.PartDropped, Subject: stale.Subject(fmt.Sprint(i))}, fmt.Sprint(i))
 	}
