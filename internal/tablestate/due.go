@@ -56,6 +56,8 @@ func (d *dueName) awaitPoll(lsn checkpoint.LSN) { d.pollAt = max(d.pollAt, lsn) 
 type dueNames map[string]*dueName
 
 // DueMarks holds the marks that no repair has decided about yet, and hands them out when they wait for nothing.
+// A mark is taken only after the stream has passed it. An earlier change in the stream may have been undone by a
+// change that the stream missed.
 type DueMarks struct {
 	members  *Members
 	polls    *Polls

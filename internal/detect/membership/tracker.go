@@ -21,8 +21,6 @@ import (
 //  1. A new proof enters the checkpoint only with its mark, or if it needs none. A restart therefore finds either the
 //     mark or the same difference again. That of an outbox table enters only once its missed events are read.
 //  2. A record enters the topic only with the checkpoint that has its Member.Wrote, and the mark that it has caused.
-//  3. A mark is taken only after the stream has passed it. An earlier change in the stream may have been undone by a
-//     change that the stream missed.
 type Tracker struct {
 	// IsOutbox must be set. It reports whether the rows of a relation are events.
 	IsOutbox func(*replication.Relation) bool
