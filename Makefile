@@ -176,6 +176,18 @@ year: check-go ## run the file of init through an ordinary year on real Kafka; Y
 year-short: ## the same twelve months with less load
 	$(MAKE) year YEAR='-transactions 40 -week 20s $(YEAR)'
 
+# argument is a variable's text as typed on make's command line. A variable of the environment is no argument.
+argument = $(if $(filter command line,$(origin $(1))),$(value $(1)))
+# The shell gets the arguments as variables, so that it interprets nothing in them, and make prints no password.
+.PHONY: acceptance
+acceptance: export TRIAL_DSN := $(call argument,DSN)
+acceptance: export TRIAL_BROKERS := $(call argument,BROKERS)
+acceptance: export TRIAL_LOGIN := $(call argument,LOGIN)
+acceptance: export TRIAL_CLEAN := $(call argument,CLEAN)
+acceptance: build ## try walrelay on your own servers: DSN=… BROKERS=… (internal/dev/acceptance/README.md)
+	go build -o bin/ ./internal/dev/acceptance
+	@exec bin/acceptance -dsn "$$TRIAL_DSN" -brokers "$$TRIAL_BROKERS" -login "$$TRIAL_LOGIN" -clean "$$TRIAL_CLEAN"
+
 .PHONY: frameworks
 frameworks: check-go ## send the events of real outbox libraries, configured by init (needs pip and npm)
 	go test -count 1 -v -tags frameworks $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/frameworks
