@@ -64,6 +64,11 @@ defaults:
   jobs:
     # walrelay check --fix. Its log has the scripts that fix the problems; it changes nothing.
     check: false
+    # walrelay recover, after a lost slot. There are two templates. Start RELEASE-CONNECTOR-recover-plan first: it
+    # changes nothing, and its log has the plan and the losses. RELEASE-CONNECTOR-recover then recovers without asking.
+    recover: false
+    # Adds --accept-source to both. Set it only if the plan asks for that flag, and unset it after the recovery.
+    recoverAcceptSource: false
     # walrelay reset --yes, which drops the slots, the publications and the checkpoint. It needs replicas: 0.
     reset: false
 

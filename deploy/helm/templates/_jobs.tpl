@@ -1,15 +1,17 @@
 {{/* The name of a connector's Job template. A CronJob's name has at most 52 characters. Takes scope and job. */}}
 {{- define "walrelay.jobname" -}}
 {{- $name := include "walrelay.fullname" .scope }}
-{{- if gt (len $name) 46 }}
-{{- $name = printf "%s-%s" (trunc 37 $name) (sha256sum $name | trunc 8) }}
+{{- $room := sub 51 (len .job) | int }}
+{{- if gt (len $name) $room }}
+{{- $name = printf "%s-%s" (trunc (sub $room 9 | int) $name) (sha256sum $name | trunc 8) }}
 {{- end }}
 {{- printf "%s-%s" $name .job }}
 {{- end }}
 
 {{/*
 A Job that the operator starts with kubectl create job --from. It is stored as a CronJob that never runs, because a Job
-in the chart would run again after a rollback, or whenever a GitOps tool finds it missing. Takes scope, job and command.
+in the chart would run again after a rollback, or whenever a GitOps tool finds it missing. Takes scope, job and command,
+and optionally seconds, its time limit.
 */}}
 {{- define "walrelay.job" }}
 {{- $c := .scope.c }}
@@ -26,7 +28,7 @@ spec:
     spec:
       # Neither a retry nor a pod that was pending may run long after the operator has asked for it.
       backoffLimit: 0
-      activeDeadlineSeconds: 600
+      activeDeadlineSeconds: {{ .seconds | default 600 }}
       template:
         metadata:
           labels:

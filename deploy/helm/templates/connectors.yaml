@@ -83,6 +83,12 @@ spec:
 {{- if ($c.jobs).check }}
 {{- include "walrelay.job" (dict "scope" $scope "job" "check" "command" (list "check" "--fix")) }}
 {{- end }}
+{{- if ($c.jobs).recover }}
+{{- /* A recovery reads each outbox with its topics, and waits for open transactions, so it gets an hour. */}}
+{{- $recover := ternary (list "recover" "--accept-source") (list "recover") (not (empty $c.jobs.recoverAcceptSource)) }}
+{{- include "walrelay.job" (dict "scope" $scope "job" "recover-plan" "command" (append $recover "--dry-run") "seconds" 3600) }}
+{{- include "walrelay.job" (dict "scope" $scope "job" "recover" "command" (append $recover "--yes") "seconds" 3600) }}
+{{- end }}
 {{- if ($c.jobs).reset }}
 {{- if ne (toString $c.replicas) "0" }}
 {{- fail (printf "connector %s has jobs.reset, which discards its position: set its replicas to 0, or remove jobs.reset" $key) }}
