@@ -53,12 +53,12 @@ func (b *Background) clearShelves() error {
 }
 
 // adopt takes over the work of the last session. After a rewind or another instance, none of it can be trusted.
-func (s *Set) adopt(at checkpoint.Position) {
-	b := s.background
+func (cs *comparisons) adopt(at checkpoint.Position) {
+	b := cs.background
 	isAt := func(p checkpoint.Position) bool { return p.LSN == at.LSN && p.Cut == at.Cut }
 	continues := isAt(b.committed) || isAt(b.sent)
 	b.committed, b.sent = at, at
-	b.rate.Set(s.o.Selection.MaxRate)
+	b.rate.Set(cs.tables.selection.MaxRate)
 	if b.comparisons == nil {
 		b.comparisons, b.attempts = map[string]*comparison{}, map[string]attempts{}
 	}
@@ -68,21 +68,21 @@ func (s *Set) adopt(at checkpoint.Position) {
 	for name, c := range b.comparisons {
 		switch lostJob := c.phase == comparing && b.job == nil; {
 		case !continues, lostJob, c.phase == sending: // only the topic shows which of its rows were committed
-			s.discard(name)
+			cs.discard(name)
 		case c.phase != comparing:
-			s.hold(c)
+			cs.hold(c)
 		}
 	}
 	if b.job != nil {
 		b.job.awaited = false
 	}
 	if !continues {
-		s.clearShelves()
+		cs.clearShelves()
 	}
 }
 
-func (s *Set) clearShelves() {
-	if err := s.background.clearShelves(); err != nil {
-		s.o.Logger.Warn().Err(err).Msg("cannot release the temporary files of a sweep")
+func (cs *comparisons) clearShelves() {
+	if err := cs.background.clearShelves(); err != nil {
+		cs.log.Warn().Err(err).Msg("cannot release the temporary files of a sweep")
 	}
 }

@@ -1,103 +1,114 @@
 package repair
 
 import (
-	"slices"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// Step must begin each round of updates. It tells the Sweeper which reads have ended.
-func (s *Set) Step(now time.Time) {
-	s.now = now
-	s.Follow()
+// wholeReads takes each repair that sends a whole table from the order of its read to the last delete of its sweep. It
+// also has the sweeps that stand for a truncate.
+type wholeReads struct {
+	tables   *tables
+	report   *reporter
+	schedule *plan.Schedule
+	members  *tablestate.Store
+	detector Detector
+	sweeper  *sweep.Sweeper
+	sweeps   sweep.Options
+	log      zerolog.Logger
+
+	// A read ends its table's comparison, and its ledger.
+	discard     func(table string)
+	closeLedger func(oid uint32)
+	// See Options.
+	received func() checkpoint.LSN
+	onRead   func(oid uint32)
+	onChange func()
+
+	now       time.Time // of the last Step
+	polls     int
+	sweepFrom map[uint32]int        // by OID; see awaitsPartitions
+	lastRead  *replication.Relation // of the last snapshot row
 }
 
 // read orders the read of a repair, and returns the ID of its request. It replaces any other read of the table.
-func (s *Set) read(def snapshot.Table, t sweep.Table, r checkpoint.Repair, p policy.Plan, replace bool) string {
-	r.Request = policy.ForRepair.ID(checkpoint.NewRequestID(s.now))
-	s.schedule.Read(def, checkpoint.Request{ID: r.Request, Replace: replace, At: s.now})
-	s.o.OnRead(def.OID)
-	s.begin(t, r, s.inspects(t, p, replace))
+func (w *wholeReads) read(def snapshot.Table, t sweep.Table, r checkpoint.Repair, p policy.Plan, replace bool) string {
+	r.Request = policy.ForRepair.ID(checkpoint.NewRequestID(w.now))
+	w.schedule.Read(def, checkpoint.Request{ID: r.Request, Replace: replace, At: w.now})
+	w.onRead(def.OID)
+	w.begin(t, r, w.inspects(t, p, replace))
 	return r.Request
 }
 
 // begin starts the repair for a read that is scheduled. It covers the marks that the table has now.
-func (s *Set) begin(t sweep.Table, r checkpoint.Repair, inspect bool) {
-	r.Reading, r.Topic = true, s.o.Topic(t.Schema, t.Name)
+func (w *wholeReads) begin(t sweep.Table, r checkpoint.Repair, inspect bool) {
+	r.Reading, r.Topic = true, w.tables.topic(t.Schema, t.Name)
 	// The records before an unsent truncate may be in a transaction that is still open, and so after the end offsets.
-	if earlier, _ := s.sweeper.Repair(t.String()); sweep.Streamed(earlier.Truncate) {
+	if earlier, _ := w.sweeper.Repair(t.String()); sweep.Streamed(earlier.Truncate) {
 		r.Truncate = earlier.Truncate
 	}
-	s.discard(t.String())
-	s.members.RemoveMarks(t.String(), controlsWork)
-	s.members.BeginRepair(t.String())
-	s.o.Detector.CoverRecords(t.String(), s.o.Received())
-	s.run(t, r, inspect)
+	w.discard(t.String())
+	w.members.RemoveMarks(t.String(), controlsWork)
+	w.members.BeginRepair(t.String())
+	w.detector.CoverRecords(t.String(), w.received())
+	w.run(t, r, inspect)
 }
 
 // run passes a new or a stored repair to the Sweeper, in place of an earlier one. If inspect is true, its read waits
 // for a look at the topic.
-func (s *Set) run(t sweep.Table, r checkpoint.Repair, inspect bool) {
+func (w *wholeReads) run(t sweep.Table, r checkpoint.Repair, inspect bool) {
 	if r.Reading {
-		s.closeLedger(t.OID) // the sweep deletes each key that the read does not send
+		w.closeLedger(t.OID) // the sweep deletes each key that the read does not send
 	}
-	s.sweeper.Begin(t, r, inspect)
+	w.sweeper.Begin(t, r, inspect)
 }
 
 // inspects reports whether a read must wait for a look at its topic. A sweep needs the end offsets. A truncate that is
 // not asked for and does not name the connector needs proof that the topic has no rows of others.
-func (s *Set) inspects(t sweep.Table, p policy.Plan, asked bool) bool {
+func (w *wholeReads) inspects(t sweep.Table, p policy.Plan, asked bool) bool {
 	if p == policy.ReadThenSweep {
 		return true
 	}
 	truncatesUnasked := t.Key == nil && !asked
-	return truncatesUnasked && !s.o.Sweep.Format.NamesConnector()
+	return truncatesUnasked && !w.sweeps.Format.NamesConnector()
 }
 
 const noTruncate = "it has no key and was not read: that takes a truncate, " +
 	"which source.dropped-partitions, source.skip, a shared topic or --dismiss rules out"
 
 // refuseRead ends the read and the repair of a table without a key, which may not be truncated.
-func (s *Set) refuseRead(def snapshot.Table, t sweep.Table, why string) {
-	s.members.RepairCancelled(t.String())
-	s.sweeper.Forget(t.String())
-	s.members.SetRepair(t.String(), t.OID, nil)
-	s.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableDone})
-	s.markUnswept(t, why)
+func (w *wholeReads) refuseRead(def snapshot.Table, t sweep.Table, why string) {
+	w.members.RepairCancelled(t.String())
+	w.sweeper.Forget(t.String())
+	w.members.SetRepair(t.String(), t.OID, nil)
+	w.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableDone})
+	w.report.markUnswept(t, why)
 }
 
-// Admit gives a repair to each waiting read that is meant to repair its table, and has none yet. Its request has come
-// through the checkpoint topic. Admit returns the waits that may end.
-func (s *Set) Admit(waits []snapshot.Wait) []snapshot.Wait {
-	return slices.DeleteFunc(waits, func(w snapshot.Wait) bool {
-		p, _ := s.schedule.Progress(w.OID)
-		if p.Request != nil && !s.readsFor(p.Table, p.Request.ID) {
-			s.closeLedger(w.OID) // a request sends every row
-			s.admit(w.OID, p)
-		}
-		return s.Holds(w.OID)
-	})
-}
-
-// Holds reports whether a table's read must not be released yet, because its repair lacks the topic's end offsets.
-func (s *Set) Holds(oid uint32) bool {
-	p, _ := s.schedule.Progress(oid)
-	return s.sweeper.Holds(p.Table)
+func (w *wholeReads) holds(oid uint32) bool {
+	p, _ := w.schedule.Progress(oid)
+	return w.sweeper.Holds(p.Table)
 }
 
 // readsFor reports whether a table's repair has the read of a request.
-func (s *Set) readsFor(table, request string) bool {
-	r, _ := s.sweeper.Repair(table)
+func (w *wholeReads) readsFor(table, request string) bool {
+	r, _ := w.sweeper.Repair(table)
 	return r.Reading && r.Request == request
 }
 
-func (s *Set) admit(oid uint32, p checkpoint.TableProgress) {
+func (w *wholeReads) admit(oid uint32, p checkpoint.TableProgress) {
 	request := p.Request
-	def, published := s.schedule.Table(oid)
+	def, published := w.schedule.Table(oid)
 	if !published || def.Outbox {
 		return
 	}
@@ -107,16 +118,50 @@ func (s *Set) admit(oid uint32, p checkpoint.TableProgress) {
 	}
 	// ALTER TABLE a RENAME TO b while the read waits: a read finds its repair by name, and that begins under b.
 	if p.Table != def.String() {
-		s.schedule.Read(def, *request)
+		w.schedule.Read(def, *request)
 	}
-	t, r := s.Describe(def), checkpoint.Repair{Reason: policy.Request, Request: request.ID}
+	t, r := w.tables.Describe(def), checkpoint.Repair{Reason: policy.Request, Request: request.ID}
 	if origin == policy.Refill {
 		r.Reason = policy.Topic
-		s.o.Count(r.Reason)
+		w.report.count(r.Reason)
 	}
-	if decided := policy.Decide(origin, s.facts(def, t, origin)); decided.Reads() {
-		s.begin(t, r, s.inspects(t, decided, origin != policy.Admitted))
+	if decided := policy.Decide(origin, w.tables.facts(def, t, origin)); decided.Reads() {
+		w.begin(t, r, w.inspects(t, decided, origin != policy.Admitted))
 	} else {
-		s.refuseRead(def, t, noTruncate)
+		w.refuseRead(def, t, noTruncate)
 	}
+}
+
+func (w *wholeReads) isRepairRead(table string, oid uint32) bool {
+	return w.sweeper.ReadOf(table, oid).Reading
+}
+
+// isRead reports whether a table has an unfinished read or sweep. A read that only completes rows of the stream does
+// not count, because ordinary writes can cause one at any rate.
+func (w *wholeReads) isRead(t snapshot.Table) bool {
+	if _, repairing := w.sweeper.Repair(t.String()); repairing {
+		return true
+	}
+	p, _ := w.schedule.Progress(t.OID)
+	return w.schedule.Unfinished(t.OID) && !policy.CompletesRows(p)
+}
+
+// readWhole orders a read that has passed the limit, and reports whether the configuration allows it. Otherwise it
+// marks the table.
+func (w *wholeReads) readWhole(def snapshot.Table, n tablestate.Need, deletesApproved bool) bool {
+	t := w.tables.Describe(def)
+	w.detector.CoverRecords(t.String(), w.received())
+	if !w.schedule.Wanted(def) {
+		w.members.Missed(def, n.Why)
+		w.log.Error().Stringer("table", t).Stringer("why", n.Why).Str("hint", plan.RepairCommand(def)).
+			Msg(logmsg.TableRereadDisabled)
+		return false
+	}
+	decided := policy.Decide(policy.Admitted, w.tables.facts(def, t, policy.Admitted))
+	if !decided.Reads() {
+		w.refuseRead(def, t, noTruncate)
+		return false
+	}
+	w.read(def, t, checkpoint.Repair{Reason: string(n.Cause), Approved: deletesApproved}, decided, false)
+	return true
 }

@@ -13,8 +13,9 @@ import (
 
 // onlyFills reports whether nothing but its topic's compaction has led to a repair. The stream has then missed no
 // delete, so each key whose records have expired still has its row, or has had its delete.
-func (s *Set) onlyFills(t sweep.Table, r checkpoint.Repair) bool {
-	return r.Reason == policy.Compacted && !slices.ContainsFunc(s.members.Marks(t.String()), func(m checkpoint.StaleMark) bool {
+func (ts *tables) onlyFills(t sweep.Table, r checkpoint.Repair) bool {
+	marks := ts.members.Marks(t.String())
+	return r.Reason == policy.Compacted && !slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool {
 		aboutDeletes := stale.Expired.Is(m) || stale.MayMeanExtraRows(m)
 		return m.Repairing && aboutDeletes
 	})
@@ -22,8 +23,8 @@ func (s *Set) onlyFills(t sweep.Table, r checkpoint.Repair) bool {
 
 // fillKeeps reports whether a repair is about compaction, which is no reason to delete the rows that the publication
 // keeps or that an operator has yet to decide on.
-func (s *Set) fillKeeps(t sweep.Table) bool {
-	m := s.members.Member(t.String())
+func (ts *tables) fillKeeps(t sweep.Table) bool {
+	m := ts.members.Member(t.String())
 	if m.Repair == nil || m.Repair.Reason != policy.Compacted {
 		return false
 	}
@@ -31,8 +32,8 @@ func (s *Set) fillKeeps(t sweep.Table) bool {
 }
 
 // noteFilled records that a finished repair has sent every row into a topic that has become compacted.
-func (s *Set) noteFilled(t sweep.Table, r checkpoint.Repair) {
-	c, err := content.Parse(s.members.Member(t.String()).Content)
+func (w *wholeReads) noteFilled(t sweep.Table, r checkpoint.Repair) {
+	c, err := content.Parse(w.members.Member(t.String()).Content)
 	if err != nil || c.Cleanup.State != content.Filling || r.Request == "" { // capture reports the error
 		return
 	}
@@ -43,5 +44,5 @@ func (s *Set) noteFilled(t sweep.Table, r checkpoint.Repair) {
 			c.Cleanup.From[int32(partition)] = offset
 		}
 	}
-	s.members.SetContent(t.String(), c.String())
+	w.members.SetContent(t.String(), c.String())
 }

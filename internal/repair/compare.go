@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/rs/zerolog"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/audit"
@@ -15,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // maxPending limits the memory of the differences that one job finds, and of those that wait to be sent.
@@ -63,22 +66,59 @@ type job struct {
 	err      error
 }
 
-// Watch discards the comparisons whose results no longer count. Call it before a read or a sweep can end.
-func (s *Set) Watch() {
-	for name, c := range s.background.comparisons {
-		if !s.isCurrent(c) {
-			s.discard(name)
+// wholeReader is the repairs that send whole tables, as comparisons see them.
+type wholeReader interface {
+	readWhole(def snapshot.Table, n tablestate.Need, deletesApproved bool) bool
+	resend(def snapshot.Table)
+	isRead(t snapshot.Table) bool
+	siblingResends(t sweep.Table) bool
+	applyPauses()
+}
+
+// comparisons takes each table that is in doubt from its question to the last record of its difference.
+type comparisons struct {
+	tables     *tables
+	report     *reporter
+	whole      wholeReader
+	schedule   *plan.Schedule
+	members    *tablestate.Store
+	detector   Detector
+	background *Background
+	deleter    *sweep.Sweeper
+	sweeps     sweep.Options
+	log        zerolog.Logger
+
+	// See Options.
+	keys            KeyReader
+	compare         audit.Compare
+	received        func() checkpoint.LSN
+	needsCheckpoint func() bool
+	onChange        func()
+
+	waits       map[uint32]wait // by OID
+	waitCount   uint64
+	polls       int
+	awaitedPoll int  // see awaitPolls
+	inFlight    bool // a batch is being delivered
+	unsent      bool // the current batch has records of a read or a repair
+}
+
+// watch discards the comparisons whose results no longer count. Call it before a read or a sweep can end.
+func (cs *comparisons) watch() {
+	for name, c := range cs.background.comparisons {
+		if !cs.isCurrent(c) {
+			cs.discard(name)
 		}
 	}
 }
 
-func (s *Set) isCurrent(c *comparison) bool {
+func (cs *comparisons) isCurrent(c *comparison) bool {
 	name := c.table.String()
-	t, published := s.schedule.Table(c.table.OID)
-	if !published || t.String() != name || t.Outbox != c.table.Outbox || s.o.Aside(t.OID) || s.isRead(t) {
+	t, published := cs.schedule.Table(c.table.OID)
+	if !published || t.String() != name || t.Outbox != c.table.Outbox || cs.tables.aside(t.OID) || cs.whole.isRead(t) {
 		return false
 	}
-	m, topic := s.members.Member(name), s.o.Topic(t.Schema, t.Name)
+	m, topic := cs.members.Member(name), cs.tables.topic(t.Schema, t.Name)
 	// A session that has not used the topic yet creates it again with its next record, and does not end.
 	recreated := topic.ID != "" && c.topic.ID != "" && topic.ID != c.topic.ID
 	return m.OID == t.OID && policy.InDoubt(m) && topic.Name == c.topic.Name && !recreated &&
@@ -92,83 +132,85 @@ func topicMarks(m checkpoint.Member) []checkpoint.StaleMark {
 }
 
 // discard forgets a table's comparison. The table is compared again if its marks stay.
-func (s *Set) discard(name string) {
-	b := s.background
+func (cs *comparisons) discard(name string) {
+	b := cs.background
 	c := b.comparisons[name]
 	if c == nil {
 		return
 	}
 	delete(b.comparisons, name)
-	s.deleter.Forget(name)
+	cs.deleter.Forget(name)
 	c.progress.Paused.Store(false)
-	if c.phase == sending && s.o.Keys.ReadsKeys(c.table) {
-		s.o.Keys.ReadKeys(c.table, nil, nil)
+	if c.phase == sending && cs.keys.ReadsKeys(c.table) {
+		cs.keys.ReadKeys(c.table, nil, nil)
 	}
-	if b.job != nil && !slices.ContainsFunc(b.job.list, s.counts) {
+	if b.job != nil && !slices.ContainsFunc(b.job.list, cs.counts) {
 		b.job.cancel()
 	}
 }
 
-func (s *Set) counts(c *comparison) bool { return s.background.comparisons[c.table.String()] == c }
+func (cs *comparisons) counts(c *comparison) bool {
+	return cs.background.comparisons[c.table.String()] == c
+}
 
 // advance moves each comparison on to its next phase, and begins those that are due.
-func (s *Set) advance() {
-	s.Watch()
+func (cs *comparisons) advance() {
+	cs.watch()
 	pending := 0
-	for _, name := range slices.Sorted(maps.Keys(s.background.comparisons)) {
-		c := s.background.comparisons[name]
+	for _, name := range slices.Sorted(maps.Keys(cs.background.comparisons)) {
+		c := cs.background.comparisons[name]
 		pending += cap(c.result.Keys) + c.result.Gone.Bytes()
 		switch {
-		case !s.compares(c.table):
-		case c.phase == held && s.polls >= c.until:
-			s.conclude(c)
+		case !cs.compares(c.table):
+		case c.phase == held && cs.polls >= c.until:
+			cs.conclude(c)
 		case c.phase == sending:
-			s.sendRows(c)
+			cs.sendRows(c)
 		}
 	}
-	due := s.dueTables()
-	s.applyPauses(len(due) > 0)
-	if len(due) > 0 && s.background.job == nil && pending < maxPending {
-		s.newJob(audit.Batch(due, func(t snapshot.Table) int64 { return t.Estimate }))
+	due := cs.dueTables()
+	cs.applyPauses(len(due) > 0)
+	if len(due) > 0 && cs.background.job == nil && pending < maxPending {
+		cs.newJob(audit.Batch(due, func(t snapshot.Table) int64 { return t.Estimate }))
 	}
-	s.awaitJob()
+	cs.awaitJob()
 }
 
 // dueTables returns the tables whose comparison may begin. It asks for the approval of those above the limit, and
 // resends those that need none.
-func (s *Set) dueTables() (due []snapshot.Table) {
-	if !s.members.InDoubt() {
+func (cs *comparisons) dueTables() (due []snapshot.Table) {
+	if !cs.members.InDoubt() {
 		return nil
 	}
-	for _, t := range s.schedule.Published {
-		m := s.members.Member(t.String())
-		if !policy.InDoubt(m) || s.background.comparisons[t.String()] != nil || !s.compares(t) {
+	for _, t := range cs.schedule.Published {
+		m := cs.members.Member(t.String())
+		if !policy.InDoubt(m) || cs.background.comparisons[t.String()] != nil || !cs.compares(t) {
 			continue
 		}
 		q := questionOf(m)
-		switch rows, above := s.aboveLimit(t); {
-		case s.o.Compare == nil:
-			s.giveUp(t, q, notComparable)
+		switch rows, above := cs.tables.aboveLimit(t); {
+		case cs.compare == nil:
+			cs.giveUp(t, q, notComparable)
 		case above && !q.approved:
-			s.askToCompare(t, q, stale.LargeTable, fmt.Sprintf("about %d rows", rows))
-		case s.needsNoComparison(t, q):
-			s.closeQuestion(t)
-			s.resend(t)
-			s.announce(t, q.need())
-		case !q.missed || s.hasWaited(t):
+			cs.askToCompare(t, q, stale.LargeTable, fmt.Sprintf("about %d rows", rows))
+		case cs.needsNoComparison(t, q):
+			cs.closeQuestion(t)
+			cs.whole.resend(t)
+			cs.report.announce(t, q.need())
+		case !q.missed || cs.hasWaited(t):
 			due = append(due, t)
 		}
 	}
 	return due
 }
 
-func (s *Set) newJob(tables []snapshot.Table) {
-	j, compare := &job{awaits: s.unstoredCheckpoints(), done: make(chan struct{})}, s.o.Compare
+func (cs *comparisons) newJob(tables []snapshot.Table) {
+	j, compare := &job{awaits: cs.unstoredCheckpoints(), done: make(chan struct{})}, cs.compare
 	var tasks []audit.Task
 	for _, t := range tables {
-		m := s.members.Member(t.String())
-		c := &comparison{question: questionOf(m), table: t, topic: s.o.Topic(t.Schema, t.Name), member: m}
-		c.began, c.progress.Rate = max(s.o.Received(), s.members.LastPoll().LSN), &s.background.rate
+		m := cs.members.Member(t.String())
+		c := &comparison{question: questionOf(m), table: t, topic: cs.tables.topic(t.Schema, t.Name), member: m}
+		c.began, c.progress.Rate = max(cs.received(), cs.members.LastPoll().LSN), &cs.background.rate
 		search := &audit.Search{Missed: c.missed, Lost: c.lost, Memory: maxPending / len(tables), Progress: &c.progress}
 		search.Incomplete = slices.ContainsFunc(c.needs, func(n tablestate.Need) bool {
 			return n.Why == stale.WhyKeysLost || n.Why == stale.WhyLookupsMissed
@@ -176,34 +218,47 @@ func (s *Set) newJob(tables []snapshot.Table) {
 		search.Renamed = slices.ContainsFunc(c.needs, func(n tablestate.Need) bool { return n.Why.LacksValue() })
 		task := audit.Task{Table: t, To: auditstate.Slots, Strict: !t.Outbox, Repair: !t.Outbox, Search: search}
 		if !c.approved && !t.Outbox {
-			task.Limit = s.o.Selection.RereadLimit
+			task.Limit = cs.tables.selection.RereadLimit
 		}
 		tasks = append(tasks, task)
-		j.list, s.background.comparisons[t.String()] = append(j.list, c), c
+		j.list, cs.background.comparisons[t.String()] = append(j.list, c), c
 	}
 	j.work, j.cancel = sweep.Cancellable(func(ctx context.Context) func() {
 		j.results, j.err = compare(ctx, tasks, nil)
 		return nil
 	})
-	s.background.job = j
+	cs.background.job = j
 }
 
 // unstoredCheckpoints returns how many deliveries it takes until Kafka has the present state of the tables.
-func (s *Set) unstoredCheckpoints() (n int) {
-	if s.inFlight {
+func (cs *comparisons) unstoredCheckpoints() (n int) {
+	if cs.inFlight {
 		n++
 	}
-	changed := s.o.NeedsCheckpoint != nil && s.o.NeedsCheckpoint()
-	if changed || s.unsent {
+	changed := cs.needsCheckpoint != nil && cs.needsCheckpoint()
+	if changed || cs.unsent {
 		n++
 	}
 	return n
 }
 
+func (cs *comparisons) sending(at checkpoint.Position) {
+	cs.inFlight, cs.unsent, cs.background.sent = true, false, at
+}
+
+// delivered begins the job that has waited for the last batch.
+func (cs *comparisons) delivered() {
+	cs.inFlight, cs.background.committed = false, cs.background.sent
+	if j := cs.background.job; j != nil && j.awaits > 0 {
+		j.awaits--
+		cs.awaitJob()
+	}
+}
+
 // awaitJob has the session begin the job, or wait for the one that an earlier session has begun. A job reads the
 // checkpoint and the topic from Kafka, so all before it must be committed.
-func (s *Set) awaitJob() {
-	j, sweeps, detach := s.background.job, s.o.Sweep, s.background.Go
+func (cs *comparisons) awaitJob() {
+	j, sweeps, detach := cs.background.job, cs.sweeps, cs.background.Go
 	if j == nil || j.awaited || j.awaits > 0 {
 		return
 	}
@@ -219,7 +274,7 @@ func (s *Set) awaitJob() {
 				return func() {}
 			}
 		}
-		return func() { s.compared(j) }
+		return func() { cs.compared(j) }
 	})
 }
 
@@ -248,8 +303,8 @@ func (j *job) begin(ctx context.Context, sweeps sweep.Options, detach func(func(
 }
 
 // compared takes the results of a job.
-func (s *Set) compared(j *job) {
-	s.background.job = nil
+func (cs *comparisons) compared(j *job) {
+	cs.background.job = nil
 	for i, c := range j.list {
 		if j.err != nil {
 			c.result.Problem = j.err.Error()
@@ -257,18 +312,60 @@ func (s *Set) compared(j *job) {
 			c.result = j.results[i]
 		}
 		c.topic.ID = j.topicIDs[c.topic.Name]
-		s.hold(c)
+		cs.hold(c)
 	}
 }
 
 // hold lets a result wait if DDL that no poll has seen yet may explain it, such as a dropped partition. The next poll
 // may have begun before the comparison ended. A row that is read again needs no such care.
-func (s *Set) hold(c *comparison) {
-	c.phase, c.until = held, s.polls
+func (cs *comparisons) hold(c *comparison) {
+	c.phase, c.until = held, cs.polls
 	if r := &c.result; r.Differences[extra] > 0 || r.Problem != "" {
 		c.until += 2
 	}
 	if c.result.Problem == "" { // otherwise the polls are also the pause before the next attempt
-		s.awaitPolls(c.until - s.polls)
+		cs.awaitPolls(c.until - cs.polls)
+	}
+}
+
+// applyPauses stops the work of the tables that are paused. It keeps its progress, unless other tables wait behind it.
+func (cs *comparisons) applyPauses(othersDue bool) {
+	b := cs.background
+	for name, c := range b.comparisons {
+		paused := cs.tables.isPaused(name)
+		c.progress.Paused.Store(paused)
+		blocksOthers := othersDue || len(b.comparisons) > 1
+		switch {
+		case !paused:
+		case c.phase == comparing && blocksOthers:
+			for _, other := range b.job.list {
+				if cs.counts(other) {
+					cs.discard(other.table.String())
+				}
+			}
+		case c.phase == sending, blocksOthers:
+			cs.discard(name)
+		}
+	}
+	cs.whole.applyPauses()
+	cs.deleter.Pause(cs.tables.isPaused)
+}
+
+// activity returns what the status shows of a table that is in doubt.
+func (cs *comparisons) activity(name string, m checkpoint.Member) (state string, _ *fold.Progress) {
+	switch c := cs.background.comparisons[name]; {
+	case cs.isWaiting(m.OID):
+		return string(checkpoint.TableWaiting), nil
+	case c == nil:
+		return "comparing", nil
+	case c.phase == deleting:
+		return "sweeping", cs.deleter.Progress(name)
+	case c.phase == sending:
+		var sent fold.Progress
+		sent.Done.Store(c.rows)
+		sent.Total.Store(c.differences() - c.result.Differences[extra])
+		return "repairing", &sent
+	default:
+		return "comparing", &c.progress
 	}
 }

@@ -62,6 +62,7 @@ func TestWhatFollowsAComparison(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b, sent := newBench(t), &sentKeys{}
 			b.o.Keys, b.o.Selection.RereadLimit, b.result = sent, 10, differs(int64(c.rows))
+			b.restart()
 			if c.edit != nil {
 				c.edit(&b.result)
 			}
@@ -106,6 +107,7 @@ func TestAComparisonDoesNotCountForARecreatedTopic(t *testing.T) {
 	b.o.Sweep.TopicIDs = func(_ context.Context, topics []string) (map[string]string, error) {
 		return map[string]string{topics[0]: actual}, nil
 	}
+	b.restart()
 	b.mark(stale.InDoubt)
 	b.want("doubt")
 	finish := b.jobs[0](t.Context())
@@ -157,7 +159,7 @@ func TestAComparisonOutlivesItsSessionUnlessThePositionWasMoved(t *testing.T) {
 			calls++
 			work(t.Context())
 		}}
-		b.Set = New(b.o, checkpoint.Position{})
+		b.restart()
 		b.mark(stale.InDoubt)
 		b.want("doubt")
 		b.jobs[0](t.Context()) // the session ends before it has the result
@@ -198,6 +200,7 @@ func TestDroppedPartitionsDoNotEvictTheWarningOfAnAttachedOne(t *testing.T) {
 func TestADifferenceOutlastsAReadThatCompletesRowsOfTheStream(t *testing.T) {
 	b, sent := newBench(t), &sentKeys{}
 	b.o.Keys, b.result = sent, differs(2)
+	b.restart()
 	b.mark(stale.InDoubt)
 	b.want("doubt")
 	b.jobs[0](t.Context())()

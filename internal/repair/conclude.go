@@ -35,64 +35,64 @@ func (c *comparison) differences() int64 {
 	return found[missing] + found[extra] + found[differing]
 }
 
-func (s *Set) conclude(c *comparison) {
+func (cs *comparisons) conclude(c *comparison) {
 	t, r := c.table, &c.result
 	switch {
 	case r.TooLarge:
-		s.askToCompare(t, c.question, stale.ManyRows, r.Problem)
+		cs.askToCompare(t, c.question, stale.ManyRows, r.Problem)
 	case r.Problem != "":
-		s.failed(c, r.Problem)
+		cs.failed(c, r.Problem)
 	case t.Outbox && c.differences()+r.Unchecked > 0:
-		s.giveUp(t, c.question, "rows have no event")
+		cs.giveUp(t, c.question, "rows have no event")
 	case t.Outbox:
-		s.finish(c)
+		cs.finish(c)
 	default:
-		s.concludeTable(c)
+		cs.concludeTable(c)
 	}
 }
 
-func (s *Set) concludeTable(c *comparison) {
+func (cs *comparisons) concludeTable(c *comparison) {
 	t, r := c.table, &c.result
-	reported := s.concludeRemovals(c)
-	s.leaveUnrelated(c)
+	reported := cs.concludeRemovals(c)
+	cs.leaveUnrelated(c)
 	switch {
 	case reported && len(c.needs) == 0:
-		s.closeQuestion(t)
+		cs.closeQuestion(t)
 	case c.differences() == 0 && !r.Unfit:
-		s.finish(c)
+		cs.finish(c)
 	case !c.found && c.onlyAbout(stale.WhyEarlyRecords, stale.WhyEarlyRowsGone):
 		// DROP TABLE a_2025 explains the difference too, and has a rule of its own.
-		s.closeQuestion(t)
-		s.members.MarkDueAfterPoll(t, tablestate.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}, s.o.Received())
+		cs.closeQuestion(t)
+		cs.members.MarkDueAfterPoll(t, tablestate.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}, cs.received())
 	default:
-		if why := s.whyWhole(c); why != "" {
-			s.readInstead(c, why)
+		if why := cs.whyWhole(c); why != "" {
+			cs.readInstead(c, why)
 		} else {
-			s.sendDifference(c)
+			cs.sendDifference(c)
 		}
 	}
 }
 
 // concludeRemovals ends the doubts about partitions, and reports whether they were founded, or may be. Only an extra
 // key proves that.
-func (s *Set) concludeRemovals(c *comparison) (reported bool) {
+func (cs *comparisons) concludeRemovals(c *comparison) (reported bool) {
 	r, name := &c.result, c.table.String()
-	s.members.RemoveMarks(name, stale.RemovalDoubt.Is)
+	cs.members.RemoveMarks(name, stale.RemovalDoubt.Is)
 	for _, removal := range c.removals {
 		if r.Differences[extra] > 0 {
-			s.o.OnRemoved(c.table, removal)
+			cs.report.onRemoved(c.table, removal)
 			reported = true
 		} else if r.Expired || r.Unproven+r.Kept > 0 {
-			s.o.OnUndecided(c.table, removal)
+			cs.report.onUndecided(c.table, removal)
 			reported = true
 		}
 	}
-	c.removals, c.member.Marks = nil, s.members.Member(name).Marks
+	c.removals, c.member.Marks = nil, cs.members.Member(name).Marks
 	return reported
 }
 
 // leaveUnrelated removes the differences from a result that its needs cannot have caused.
-func (s *Set) leaveUnrelated(c *comparison) {
+func (cs *comparisons) leaveUnrelated(c *comparison) {
 	r := &c.result
 	if c.need().Cause == policy.Partition {
 		delete(r.Differences, missing)
@@ -112,7 +112,7 @@ func (s *Set) leaveUnrelated(c *comparison) {
 }
 
 // whyWhole returns why a table that differs from its topic is sent whole, or "".
-func (s *Set) whyWhole(c *comparison) string {
+func (cs *comparisons) whyWhole(c *comparison) string {
 	r := &c.result
 	rows, unsent := r.TableRows, r.Differences[missing]+r.Differences[differing]
 	if c.has(policy.Rewrite) { // DDL treats the rows without a record like the others
@@ -122,92 +122,103 @@ func (s *Set) whyWhole(c *comparison) string {
 	hidesFormerKeys := r.Differences[missing] > 0 && r.Kept+r.Unproven > 0
 	hasFormerKeys := r.Differences[extra] > 0 || hidesFormerKeys
 	mayChangeKeys := c.has(policy.Rewrite) || c.has(policy.Key)
-	def, _ := s.schedule.Table(c.table.OID)
+	def, _ := cs.schedule.Table(c.table.OID)
 	switch {
 	case policy.MostDiffer(unsent, rows):
 		return "most rows differ"
 	case r.Unfit, mayChangeKeys && hasFormerKeys:
 		return "its keys may have changed"
-	case !s.schedule.Wanted(def), !s.differenceFits(def, s.Describe(def)), unsent > 0 && len(r.Keys)+len(r.Gone) == 0:
+	case !cs.schedule.Wanted(def), !cs.differenceFits(def, cs.tables.Describe(def)), unsent > 0 && len(r.Keys)+len(r.Gone) == 0:
 		return "its rows cannot be sent one by one"
 	}
 	return ""
 }
 
 // readInstead replaces a comparison, which has passed the limit, by a read of the whole table.
-func (s *Set) readInstead(c *comparison, why string) {
-	def, _ := s.schedule.Table(c.table.OID)
-	s.closeQuestion(def)
-	if s.onlyValuesDiffer(def, c) {
-		s.resend(def)
-	} else if !s.readWhole(def, c.need(), c.deletesApproved) {
+func (cs *comparisons) readInstead(c *comparison, why string) {
+	def, _ := cs.schedule.Table(c.table.OID)
+	cs.closeQuestion(def)
+	if cs.onlyValuesDiffer(def, c) {
+		cs.whole.resend(def)
+	} else if !cs.whole.readWhole(def, c.need(), c.deletesApproved) {
 		return
 	}
-	s.announceOnce(c)
-	s.o.Logger.Info().Stringer("table", def).Str("why", why).Msg(logmsg.TableReadWhole)
+	cs.announceOnce(c)
+	cs.log.Info().Stringer("table", def).Str("why", why).Msg(logmsg.TableReadWhole)
 }
 
 // announceOnce logs and counts the repair that a doubt has turned into.
-func (s *Set) announceOnce(c *comparison) {
+func (cs *comparisons) announceOnce(c *comparison) {
 	if !c.found && !c.announced {
-		s.announce(c.table, c.need())
+		cs.report.announce(c.table, c.need())
 	}
 	c.announced = true
 }
 
 // failed ends an attempt that has brought no answer. The table is never sent because of that, unless its topic may not
 // be read at all.
-func (s *Set) failed(c *comparison, problem string) {
+func (cs *comparisons) failed(c *comparison, problem string) {
 	t, name := c.table, c.table.String()
-	s.o.Logger.Warn().Str("error", problem).Stringer("table", t).Msg(logmsg.ComparisonFailed)
-	s.discard(name)
-	a := s.background.attempts[name]
+	cs.log.Warn().Str("error", problem).Stringer("table", t).Msg(logmsg.ComparisonFailed)
+	cs.discard(name)
+	a := cs.background.attempts[name]
 	a.failed++
 	a.polls = retryPolls << min(max(a.failed-quickAttempts, 0), maxDoublings)
-	s.background.attempts[name] = a
+	cs.background.attempts[name] = a
 	switch {
 	case a.failed < quickAttempts && !c.result.Forbidden:
 	case t.Outbox, len(c.needs) == 0, c.isPrecaution():
-		s.giveUp(t, c.question, problem)
+		cs.giveUp(t, c.question, problem)
 	case c.result.Forbidden && c.need().Cause == policy.Partition: // no read can remove the rows
-		s.closeQuestion(t)
-		s.markUnswept(s.Describe(t), string(sweep.Forbidden))
+		cs.closeQuestion(t)
+		cs.report.markUnswept(cs.tables.Describe(t), string(sweep.Forbidden))
 	case c.result.Forbidden:
-		s.readInstead(c, string(sweep.Forbidden))
+		cs.readInstead(c, string(sweep.Forbidden))
 	default:
-		s.members.MarkStale(name, t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}, fmt.Sprintf(
+		cs.members.MarkStale(name, t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}, fmt.Sprintf(
 			"%s cannot be compared with its topic: %s; walrelay tries again later; or %s", t, problem, wholeReadHint(t)))
-		s.o.OnChange()
+		cs.onChange()
 	}
 }
 
+// retryIfDue counts a poll of the pause after a failed comparison, and reports whether that pause is over.
+func (cs *comparisons) retryIfDue(table string) bool {
+	if a := cs.background.attempts[table]; a.polls > 0 {
+		a.polls--
+		cs.background.attempts[table] = a
+		return false
+	}
+	cs.members.RemoveMarks(table, holdsComparison)
+	return true
+}
+
 // giveUp ends a question without an answer.
-func (s *Set) giveUp(t snapshot.Table, q question, why string) {
-	s.closeQuestion(t)
+func (cs *comparisons) giveUp(t snapshot.Table, q question, why string) {
+	cs.closeQuestion(t)
 	for _, removal := range q.removals {
-		s.o.OnUndecided(t, removal)
+		cs.report.onUndecided(t, removal)
 	}
 	q.removals = nil
 	switch {
 	case len(q.needs) == 0:
 	case t.Outbox:
 		for _, partitions := range q.needs {
-			s.o.OnUnsent(t, string(partitions.Why))
+			cs.report.onUnsent(t, string(partitions.Why))
 		}
 	case q.isPrecaution():
-		s.warnOfEarlyRisk(t)
+		cs.report.warnOfEarlyRisk(t)
 	default:
-		s.markUndecided(t, q.need(), why)
+		cs.report.markUndecided(t, q.need(), why)
 	}
 }
 
-func wholeReadHint(t snapshot.Table) string {
-	return "send the whole table with: " + command(t.String(), "--approve") + "; or accept the topic with --dismiss"
-}
-
-// markUndecided leaves it to the operator whether a table is sent whole.
-func (s *Set) markUndecided(t snapshot.Table, n tablestate.Need, why string) {
-	s.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Undecided, Cause: n.Cause},
-		fmt.Sprintf("the topic of %s may be stale (%s), and %s; %s", t, n.Why, why, wholeReadHint(t)))
-	s.o.Logger.Warn().Stringer("table", t).Str("why", why).Str("hint", wholeReadHint(t)).Msg(logmsg.RepairUndecided)
+// askToCompare puts off a comparison above snapshot.reread-limit.
+func (cs *comparisons) askToCompare(t snapshot.Table, q question, cause stale.Cause, size string) {
+	if q.isPrecaution() {
+		cs.giveUp(t, q, size)
+		return
+	}
+	cs.discard(t.String())
+	cs.report.markWaiting(t, tablestate.Need{Cause: cause, Why: q.need().Why}, size)
+	cs.onChange()
 }

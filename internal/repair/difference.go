@@ -26,95 +26,95 @@ type KeyReader interface {
 	KeysLeft(t snapshot.Table) [][]string
 }
 
-func (s *Set) sendDifference(c *comparison) {
-	s.announceOnce(c)
-	s.members.RepairedAsOf(c.table.String(), c.began)
+func (cs *comparisons) sendDifference(c *comparison) {
+	cs.announceOnce(c)
+	cs.members.RepairedAsOf(c.table.String(), c.began)
 	if len(c.result.Gone) == 0 {
-		s.sendRows(c)
+		cs.sendRows(c)
 		return
 	}
 	c.phase = deleting
-	s.deleter.Delete(s.Describe(c.table), sweep.Found{
+	cs.deleter.Delete(cs.tables.Describe(c.table), sweep.Found{
 		Records: c.result.Gone, Read: c.result.Read, AllOwn: c.result.AllOwn, TopicID: c.topic.ID,
 		Reason: string(c.need().Cause), Approved: c.deletesApproved,
 	})
 }
 
 // sendRows passes the next keys to the Merger once it is done with the last, and ends the repair after them.
-func (s *Set) sendRows(c *comparison) {
+func (cs *comparisons) sendRows(c *comparison) {
 	c.phase = sending
 	switch r := &c.result; {
-	case s.o.Keys.ReadsKeys(c.table), s.schedule.Unfinished(c.table.OID):
+	case cs.keys.ReadsKeys(c.table), cs.schedule.Unfinished(c.table.OID):
 	case len(r.Keys) > 0:
-		def, _ := s.schedule.Table(c.table.OID)
-		s.o.Keys.ReadKeys(def, r.Key, r.Keys.Take(len(r.Key)))
-		s.awaitPolls(1) // the read waits for the running transactions, which a poll looks up
+		def, _ := cs.schedule.Table(c.table.OID)
+		cs.keys.ReadKeys(def, r.Key, r.Keys.Take(len(r.Key)))
+		cs.awaitPolls(1) // the read waits for the running transactions, which a poll looks up
 	case r.More:
-		s.compareRest(c)
+		cs.compareRest(c)
 	default:
-		s.finish(c)
+		cs.finish(c)
 	}
 }
 
 // continueRows keeps the Merger supplied with keys.
-func (s *Set) continueRows() {
-	for _, c := range s.background.comparisons {
+func (cs *comparisons) continueRows() {
+	for _, c := range cs.background.comparisons {
 		if r := &c.result; c.phase == sending && len(r.Keys) > 0 {
-			s.o.Keys.AddKeys(c.table, r.Key, func() [][]string { return r.Keys.Take(len(r.Key)) })
+			cs.keys.AddKeys(c.table, r.Key, func() [][]string { return r.Keys.Take(len(r.Key)) })
 		}
 	}
 }
 
 // compareRest has the differences found that did not fit in memory, as long as they become fewer.
-func (s *Set) compareRest(c *comparison) {
+func (cs *comparisons) compareRest(c *comparison) {
 	name := c.table.String()
-	if before := s.background.attempts[name].differences; before > 0 && c.differences() >= before {
-		s.giveUp(c.table, c.question, "single records have not repaired it")
+	if before := cs.background.attempts[name].differences; before > 0 && c.differences() >= before {
+		cs.giveUp(c.table, c.question, "single records have not repaired it")
 		return
 	}
-	s.background.attempts[name] = attempts{differences: c.differences()}
-	s.discard(name)
+	cs.background.attempts[name] = attempts{differences: c.differences()}
+	cs.discard(name)
 }
 
 // finish ends a comparison whose difference is sent. Whatever is not known becomes a new mark.
-func (s *Set) finish(c *comparison) {
-	r, t := &c.result, s.Describe(c.table)
-	s.closeQuestion(c.table)
+func (cs *comparisons) finish(c *comparison) {
+	r, t := &c.result, cs.tables.Describe(c.table)
+	cs.closeQuestion(c.table)
 	if c.missed { // it has looked for every kind of difference, so it answers for the older warnings too
-		s.members.RemoveMarks(t.String(), stale.IsAboutTable)
-		s.members.RepairDone(t.String())
+		cs.members.RemoveMarks(t.String(), stale.IsAboutTable)
+		cs.members.RepairDone(t.String())
 	}
 	switch {
 	case c.differences() > 0:
-		s.o.Logger.Info().Stringer("table", t).Str("reason", string(c.need().Cause)).Int64("rows", c.rows).
+		cs.log.Info().Stringer("table", t).Str("reason", string(c.need().Cause)).Int64("rows", c.rows).
 			Int64("deletes", c.swept.Deleted).Msg(logmsg.DifferenceSent)
 	case r.Unchecked == 0:
-		s.members.FormerKeysGone(t.String(), c.member.FormerKeyTypes)
-		s.o.Logger.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
+		cs.members.FormerKeysGone(t.String(), c.member.FormerKeyTypes)
+		cs.log.Info().Stringer("table", t).Msg(logmsg.TableUnchanged)
 	}
 	if r.Unchecked > 0 {
-		s.giveUp(c.table, c.question, fmt.Sprintf(
+		cs.giveUp(c.table, c.question, fmt.Sprintf(
 			"%d rows have no record to compare with, because of retention or snapshot.rows", r.Unchecked))
 	}
-	s.HoldDeletes(t, string(c.need().Cause), c.swept)
+	cs.report.holdDeletes(t, string(c.need().Cause), c.swept)
 	if c.swept.Obstacle != sweep.NoObstacle {
-		s.markUnswept(t, string(c.swept.Obstacle))
+		cs.report.markUnswept(t, string(c.swept.Obstacle))
 	}
 	hasLostRows, expired := c.lost || len(r.Gone) > 0, r.Expired || len(c.swept.Expiry) > 0
-	if !hasLostRows || s.keepsRows() {
+	if !hasLostRows || cs.tables.keepsRows() {
 		return
 	}
 	if expired {
-		s.markExpired(t)
+		cs.report.markExpired(t)
 	}
 	if c.lost && c.swept.DeletedAll() {
-		s.endDismissal(t)
+		cs.report.endDismissal(t)
 	}
 }
 
 // sendingOf returns the comparison whose rows the Merger reads, or nil.
-func (s *Set) sendingOf(oid uint32) *comparison {
-	for _, c := range s.background.comparisons {
+func (cs *comparisons) sendingOf(oid uint32) *comparison {
+	for _, c := range cs.background.comparisons {
 		if c.table.OID == oid && c.phase == sending {
 			return c
 		}
@@ -122,44 +122,42 @@ func (s *Set) sendingOf(oid uint32) *comparison {
 	return nil
 }
 
-// ClaimsRow reports whether a row that was read belongs to a difference, and counts it if so. That includes the rows of
+// claimsRow reports whether a row that was read belongs to a difference, and counts it if so. That includes the rows of
 // a read that completes the stream's, because that read takes over the keys.
-func (s *Set) ClaimsRow(oid uint32) bool {
-	c := s.sendingOf(oid)
+func (cs *comparisons) claimsRow(oid uint32) bool {
+	c := cs.sendingOf(oid)
 	if c != nil {
 		c.rows++
 	}
 	return c != nil
 }
 
-// Yield must precede a read that completes rows of the stream. That read replaces the one of a difference, whose keys
-// are therefore taken back.
-func (s *Set) Yield(t snapshot.Table) {
-	s.Follow()
-	if c := s.sendingOf(t.OID); c != nil {
-		for _, text := range slices.Concat(s.o.Keys.KeysLeft(t)...) {
+// yield takes back the keys of a difference from the Merger.
+func (cs *comparisons) yield(t snapshot.Table) {
+	if c := cs.sendingOf(t.OID); c != nil {
+		for _, text := range slices.Concat(cs.keys.KeysLeft(t)...) {
 			c.result.Keys = fold.AppendBytes(c.result.Keys, []byte(text))
 		}
 	}
 }
 
-// Interrupt ends a table's comparison, or the sending of its difference, as a failed attempt. It reports whether there
+// interrupt ends a table's comparison, or the sending of its difference, as a failed attempt. It reports whether there
 // was one.
-func (s *Set) Interrupt(t snapshot.Table, why string) bool {
-	c := s.background.comparisons[t.String()]
+func (cs *comparisons) interrupt(t snapshot.Table, why string) bool {
+	c := cs.background.comparisons[t.String()]
 	if c != nil {
-		s.failed(c, why)
+		cs.failed(c, why)
 	}
 	return c != nil
 }
 
 // deleteHost is the sweep.Host for the extra keys of comparisons.
-type deleteHost struct{ *Set }
+type deleteHost struct{ cs *comparisons }
 
 // StoreRepair implements sweep.Host. Only the read that must follow the delete of a former key is stored, as a mark.
 func (h deleteHost) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
 	if r.Again {
-		h.members.MarkDue(h.background.comparisons[t.String()].table, tablestate.Need{
+		h.cs.members.MarkDue(h.cs.background.comparisons[t.String()].table, tablestate.Need{
 			Cause: policy.Key, Why: stale.WhyKeyBytes,
 		})
 	}
@@ -167,11 +165,19 @@ func (h deleteHost) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
 
 // Reading implements sweep.Host.
 func (h deleteHost) Reading(t sweep.Table) bool {
-	return !h.compares(h.background.comparisons[t.String()].table) || h.siblingResends(t)
+	return !h.cs.compares(h.cs.background.comparisons[t.String()].table) || h.cs.whole.siblingResends(t)
 }
 
 // Swept implements sweep.Host.
 func (h deleteHost) Swept(t sweep.Table, _ checkpoint.Repair, o sweep.Outcome) {
-	c := h.background.comparisons[t.String()]
+	c := h.cs.background.comparisons[t.String()]
 	c.swept, c.phase = o, sending
+}
+
+// Keeps implements sweep.Host.
+func (h deleteHost) Keeps(t sweep.Table) bool { return h.cs.tables.Keeps(t) }
+
+// Obstructed implements sweep.Host.
+func (h deleteHost) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
+	h.Swept(t, r, sweep.Outcome{Obstacle: why})
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -12,17 +13,17 @@ import (
 
 // With source.dropped-partitions: keep, a repair deletes only if the catalog polls prove that no partition has left.
 
-func (s *Set) keepsPartitions(t sweep.Table) bool {
-	return s.o.KeepsPartitions != nil && s.o.KeepsPartitions(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name})
+func (ts *tables) keepsPartitions(t sweep.Table) bool {
+	return ts.setToKeep != nil && ts.setToKeep(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name})
 }
 
 // mayKeepUnrecorded reports whether a topic may keep rows of partitions, although auditstate.State.Kept is not set.
-func (s *Set) mayKeepUnrecorded(t sweep.Table) bool {
-	m := s.members.Member(t.String())
+func (ts *tables) mayKeepUnrecorded(t sweep.Table) bool {
+	m := ts.members.Member(t.String())
 	switch {
-	case !s.keepsPartitions(t):
+	case !ts.keepsPartitions(t):
 		return false
-	case !s.o.TracksPartitions(t.OID), memberstate.Omits(m, 'd'), memberstate.Omits(m, 't'): // no loss is reported then
+	case !ts.tracksPartitions(t.OID), memberstate.Omits(m, 'd'), memberstate.Omits(m, 't'): // no loss is reported then
 		return true
 	}
 	return slices.ContainsFunc(m.Marks, func(mark checkpoint.StaleMark) bool { // from before the setting or an upgrade
@@ -30,10 +31,21 @@ func (s *Set) mayKeepUnrecorded(t sweep.Table) bool {
 	})
 }
 
-// awaitsPartitions reports whether a sweep must wait for the poll that finds a partition dropped during its read.
-func (s *Set) awaitsPartitions(t sweep.Table) bool {
-	if !s.keepsPartitions(t) || !s.o.TracksPartitions(t.OID) {
-		return false
+// Keeps reports whether a topic may have rows that consumers are meant to keep. The decision may be stored under any
+// name of the table, also one that it has got since the repair began.
+func (ts *tables) Keeps(t sweep.Table) bool {
+	if ts.mayKeepUnrecorded(t) || ts.fillKeeps(t) {
+		return true
 	}
-	return s.polls < s.sweepFrom[t.OID] || s.o.Changing(t.OID)
+	names := slices.Concat([]string{t.String()}, t.OtherNames, ts.members.OtherNames(t.String(), t.OID))
+	return slices.ContainsFunc(names, func(name string) bool {
+		if name != t.String() && !ts.usesTopic(name, t.Topic) {
+			return false
+		}
+		state, err := auditstate.ParseState(ts.members.Member(name).Audit)
+		if err != nil {
+			ts.log.Warn().Err(err).Stringer("table", t).Msg("cannot tell whether rows are kept on purpose; assuming so")
+		}
+		return err != nil || !state.Kept.IsZero()
+	})
 }

@@ -65,35 +65,22 @@ func (q question) isPrecaution() bool {
 }
 
 // ask adds a mark to a table's question. An approval was for the earlier marks only.
-func (s *Set) ask(t snapshot.Table, mark stale.Mark, text string) {
-	s.discard(t.String())
-	delete(s.waits, t.OID)
-	s.members.RemoveMarks(t.String(), stale.Approved.Is)
-	s.members.MarkStale(t.String(), t.OID, mark, text)
-	s.o.OnChange()
+func (cs *comparisons) ask(t snapshot.Table, mark stale.Mark, text string) {
+	cs.discard(t.String())
+	delete(cs.waits, t.OID)
+	cs.members.RemoveMarks(t.String(), stale.Approved.Is)
+	cs.members.MarkStale(t.String(), t.OID, mark, text)
+	cs.onChange()
 }
 
 // askAbout has a table compared because of a need.
-func (s *Set) askAbout(t snapshot.Table, n tablestate.Need) {
+func (cs *comparisons) askAbout(t snapshot.Table, n tablestate.Need) {
 	mark := stale.Mark{Kind: stale.Doubt, Subject: n.Why}
 	if n.Certain() {
 		mark.Kind, mark.Cause = stale.Found, n.Cause
 	}
-	s.ask(t, mark,
+	cs.ask(t, mark,
 		fmt.Sprintf("%s is to be compared with its topic, and the rows that differ are then sent: %s", t, n.Why))
-}
-
-// CompareOutbox finds out whether partitions that were attached to an outbox have rows without an event.
-func (s *Set) CompareOutbox(t snapshot.Table, partitions string) {
-	s.ask(t, stale.Mark{Kind: stale.Doubt, Subject: stale.Subject(partitions)},
-		fmt.Sprintf("%s is being compared with its events, because %s was attached", t, partitions))
-	s.o.Logger.Info().Stringer("table", t).Str("partitions", partitions).
-		Msg("partition was attached to an outbox table; checking that each row has its event")
-}
-
-// CompareRemoved finds out whether a topic has rows that partitions may have lost. A difference causes no repair.
-func (s *Set) CompareRemoved(t snapshot.Table, removal stale.Mark, text string) {
-	s.ask(t, removal, text)
 }
 
 // holdsComparison reports whether a mark makes a comparison wait.
@@ -109,69 +96,59 @@ func controlsWork(m checkpoint.StaleMark) bool {
 }
 
 // closeQuestion ends a table's comparison, with its marks.
-func (s *Set) closeQuestion(t snapshot.Table) {
-	s.discard(t.String())
-	delete(s.waits, t.OID)
-	delete(s.background.attempts, t.String())
-	s.members.RemoveMarks(t.String(), stale.AsksComparison)
-	s.members.RemoveMarks(t.String(), controlsWork)
-	s.o.OnChange()
+func (cs *comparisons) closeQuestion(t snapshot.Table) {
+	cs.discard(t.String())
+	delete(cs.waits, t.OID)
+	delete(cs.background.attempts, t.String())
+	cs.members.RemoveMarks(t.String(), stale.AsksComparison)
+	cs.members.RemoveMarks(t.String(), controlsWork)
+	cs.onChange()
 }
 
 // differenceFits reports whether single records can repair a topic now.
-func (s *Set) differenceFits(def snapshot.Table, t sweep.Table) bool {
-	return !s.isRead(def) && s.differenceFitsAfterRead(def, t)
+func (cs *comparisons) differenceFits(def snapshot.Table, t sweep.Table) bool {
+	return !cs.whole.isRead(def) && cs.differenceFitsAfterRead(def, t)
 }
 
 // differenceFitsAfterRead is differenceFits for the time after the table's read. A comparison sees the columns of keys,
 // but neither their other bytes nor the table that a record names.
-func (s *Set) differenceFitsAfterRead(def snapshot.Table, t sweep.Table) bool {
-	if t.Key == nil || def.Whole || len(t.FormerKeyTypes) > 0 || s.hasAnonymousNeighbors(t) {
+func (cs *comparisons) differenceFitsAfterRead(def snapshot.Table, t sweep.Table) bool {
+	if t.Key == nil || def.Whole || len(t.FormerKeyTypes) > 0 || cs.tables.hasAnonymousNeighbors(t) {
 		return false
 	}
-	if slices.ContainsFunc(t.OtherNames, func(name string) bool { return s.usesTopic(name, t.Topic) }) {
+	if slices.ContainsFunc(t.OtherNames, func(name string) bool { return cs.tables.usesTopic(name, t.Topic) }) {
 		return false
 	}
-	return !slices.ContainsFunc(s.members.Marks(t.String()), s.needsWholeRead)
+	return !slices.ContainsFunc(cs.members.Marks(t.String()), cs.needsWholeRead)
 }
 
-func (s *Set) sendsDifference(cause stale.Cause) bool {
-	mayHaveOtherKeySchema := cause == policy.Replaced && s.o.Detector.TypedKeys()
+func (cs *comparisons) sendsDifference(cause stale.Cause) bool {
+	mayHaveOtherKeySchema := cause == policy.Replaced && cs.detector.TypedKeys()
 	return policy.SendsDifference(string(cause)) && !mayHaveOtherKeySchema
 }
 
 // needsWholeRead reports whether a mark may stand for a read of the whole table that was put off or not finished.
-func (s *Set) needsWholeRead(stored checkpoint.StaleMark) bool {
+func (cs *comparisons) needsWholeRead(stored checkpoint.StaleMark) bool {
 	switch m := stale.Parse(stored); m.Kind {
 	case stale.ReadWaits:
 		return !holdsComparison(stored)
 	case stale.OldRecords: // a comparison sees only the columns that are sent
 		return m.Subject != stale.WhyColumnRules
 	case stale.DeletesWait:
-		return !s.sendsDifference(m.Cause) || policy.ChangesKeys(string(m.Cause))
+		return !cs.sendsDifference(m.Cause) || policy.ChangesKeys(string(m.Cause))
 	case stale.Undecided:
-		return !s.sendsDifference(m.Cause) && s.o.Detector.TypedKeys()
+		return !cs.sendsDifference(m.Cause) && cs.detector.TypedKeys()
 	case stale.Unswept, stale.Cancelled, stale.Missed, stale.OtherKeys, stale.Unknown:
-		return s.o.Detector.TypedKeys()
+		return cs.detector.TypedKeys()
 	}
 	return false
 }
 
-// isRead reports whether a table has an unfinished read or sweep. A read that only completes rows of the stream does
-// not count, because ordinary writes can cause one at any rate.
-func (s *Set) isRead(t snapshot.Table) bool {
-	if _, repairing := s.sweeper.Repair(t.String()); repairing {
-		return true
-	}
-	p, _ := s.schedule.Progress(t.OID)
-	return s.schedule.Unfinished(t.OID) && !policy.CompletesRows(p)
-}
-
 // compares reports whether nothing holds up the comparison of a table.
-func (s *Set) compares(t snapshot.Table) bool {
-	state := s.members.Phase(t)
-	if state == tablestate.Reading && !s.isRead(t) {
-		state = tablestate.PhaseOf(s.members.Member(t.String()), checkpoint.TableProgress{})
+func (cs *comparisons) compares(t snapshot.Table) bool {
+	state := cs.members.Phase(t)
+	if state == tablestate.Reading && !cs.whole.isRead(t) {
+		state = tablestate.PhaseOf(cs.members.Member(t.String()), checkpoint.TableProgress{})
 	}
 	return state == tablestate.Comparing
 }

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -11,7 +12,6 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // maxLogged limits how many re-read tables are logged at once. One ALTER PUBLICATION can affect all tables.
@@ -27,30 +27,31 @@ func (s *Set) Reconcile(polled bool) {
 		})
 		s.followRenames()
 	}
-	s.reads = 0
+	s.report.announced = 0
 	for _, due := range s.members.TakeDue(s.o.Received(), s.now) {
-		if due.Cause == stale.Unaccounted {
-			s.accountForFirstRead(due.Table, due.Need)
-		} else {
+		if due.Cause != stale.Unaccounted {
 			s.decide(due.Table, due.Need, due.All...)
+		} else if n, remains := s.first.account(due.Table, due.Need); remains {
+			s.decide(due.Table, n)
 		}
 	}
 	if polled {
 		s.polled()
 	}
-	s.advance()
-	if s.reads > maxLogged {
-		s.o.Logger.Info().Int("more", s.reads-maxLogged).Msg(logmsg.TableReread)
+	s.comparisons.advance()
+	if s.report.announced > maxLogged {
+		s.o.Logger.Info().Int("more", s.report.announced-maxLogged).Msg(logmsg.TableReread)
 	}
-	s.closeLedgers()
+	s.first.closeLedgers()
 }
 
 func (s *Set) polled() {
-	s.polls++
-	s.endOrphanedPauses()
+	s.whole.polls++
+	s.comparisons.polls++
+	s.whole.endOrphanedPauses()
 	s.releaseWaiting()
 	if s.Idle() {
-		s.clearShelves()
+		s.comparisons.clearShelves()
 	}
 	if !s.Idle() || s.showsWork {
 		s.o.OnChange()
@@ -60,55 +61,55 @@ func (s *Set) polled() {
 
 // decide does what policy.Decide says about the weightiest need of a table. others has the rest, and may repeat it.
 func (s *Set) decide(def snapshot.Table, n tablestate.Need, others ...tablestate.Need) {
-	t, origin, needs := s.Describe(def), policy.Detected, append(slices.Clip(others), n)
+	t, origin, needs := s.tables.Describe(def), policy.Detected, append(slices.Clip(others), n)
 	if !n.Certain() {
 		origin, n.Cause = policy.Doubted, policy.CauseOf(n.Why)
 	}
-	facts := s.facts(def, t, origin)
-	facts.Partial = s.differenceFits(def, t) && !slices.ContainsFunc(needs, s.affectsAllRows)
+	facts := s.tables.facts(def, t, origin)
+	facts.Partial = s.comparisons.differenceFits(def, t) && !slices.ContainsFunc(needs, s.comparisons.affectsAllRows)
 	// ALTER TABLE a ATTACH PARTITION a_new …; DROP TABLE a_old: the rows that a read has sent stay right.
 	if !slices.ContainsFunc(needs, func(n tablestate.Need) bool { return n.Cause != policy.Partition }) {
-		facts.Partial = s.differenceFitsAfterRead(def, t)
+		facts.Partial = s.comparisons.differenceFitsAfterRead(def, t)
 	}
 	if facts.ComparesFirst(origin) { // dueTables applies the limit
 		s.compareFirst(def, needs)
 		switch {
-		case s.needsNoComparison(def, question{needs: needs}): // dueTables announces the read
+		case s.comparisons.needsNoComparison(def, question{needs: needs}): // dueTables announces the read
 		case origin == policy.Doubted:
 			s.o.Logger.Info().Stringer("table", t).Stringer("why", n.Why).Msg(logmsg.TableInDoubt)
 		case !facts.AboveLimit:
-			s.announce(def, n)
+			s.report.announce(def, n)
 		}
 		return
 	}
 	switch asks := policy.Decide(origin, facts) == policy.AskApproval; {
 	case asks && origin == policy.Doubted:
-		s.markUndecided(def, n, notComparable)
+		s.report.markUndecided(def, n, notComparable)
 	case n.Cause == policy.Compacted && !facts.Wanted: // the copies are right, so --replace would be too much
-		s.markUndecided(def, n, "its snapshots are off")
+		s.report.markUndecided(def, n, "its snapshots are off")
 	case asks:
 		s.o.Detector.CoverRecords(t.String(), s.o.Received())
 		s.askApproval(def, n)
-	case s.needsNoComparison(def, question{needs: needs}) && !s.isRead(def):
-		s.resend(def)
-		s.announce(def, n)
-	case s.readWhole(def, n, false):
-		s.announce(def, n)
+	case s.comparisons.needsNoComparison(def, question{needs: needs}) && !s.whole.isRead(def):
+		s.whole.resend(def)
+		s.report.announce(def, n)
+	case s.whole.readWhole(def, n, false):
+		s.report.announce(def, n)
 	}
 }
 
 // affectsAllRows reports whether a need takes a read of the whole table. Ordinary writes can share a deferrable key at
 // any rate, and would keep a comparison from ever ending.
-func (s *Set) affectsAllRows(n tablestate.Need) bool {
+func (cs *comparisons) affectsAllRows(n tablestate.Need) bool {
 	if n.Why == stale.WhySharedKey || n.Why == stale.WhyColumnWithheld || n.Why == stale.WhyColumnExcluded {
 		return true
 	}
-	return n.Certain() && !s.sendsDifference(n.Cause)
+	return n.Certain() && !cs.sendsDifference(n.Cause)
 }
 
 func (s *Set) compareFirst(t snapshot.Table, needs []tablestate.Need) {
 	for _, n := range needs {
-		s.askAbout(t, n)
+		s.comparisons.askAbout(t, n)
 		if n.Certain() {
 			s.replaceFirstRead(t)
 		}
@@ -121,45 +122,20 @@ func (s *Set) compareFirst(t snapshot.Table, needs []tablestate.Need) {
 // replaceFirstRead keeps a table that returns, or has taken a name, from being read as a new one.
 func (s *Set) replaceFirstRead(t snapshot.Table) {
 	if _, known := s.schedule.Progress(t.OID); !known {
-		rows, _ := s.aboveLimit(t)
+		rows, _ := s.tables.aboveLimit(t)
 		s.schedule.Set(t, checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone, Rows: rows, Began: s.now})
 	}
 }
 
-// readWhole orders a read that has passed the limit, and reports whether the configuration allows it. Otherwise it
-// marks the table.
-func (s *Set) readWhole(def snapshot.Table, n tablestate.Need, deletesApproved bool) bool {
-	t := s.Describe(def)
-	s.o.Detector.CoverRecords(t.String(), s.o.Received())
-	if !s.schedule.Wanted(def) {
-		s.members.Missed(def, n.Why)
-		s.o.Logger.Error().Stringer("table", t).Stringer("why", n.Why).Str("hint", plan.RepairCommand(def)).
-			Msg(logmsg.TableRereadDisabled)
-		return false
-	}
-	decided := policy.Decide(policy.Admitted, s.facts(def, t, policy.Admitted))
-	if !decided.Reads() {
-		s.refuseRead(def, t, noTruncate)
-		return false
-	}
-	s.read(def, t, checkpoint.Repair{Reason: string(n.Cause), Approved: deletesApproved}, decided, false)
-	return true
+// CompareOutbox finds out whether partitions that were attached to an outbox have rows without an event.
+func (s *Set) CompareOutbox(t snapshot.Table, partitions string) {
+	s.comparisons.ask(t, stale.Mark{Kind: stale.Doubt, Subject: stale.Subject(partitions)},
+		fmt.Sprintf("%s is being compared with its events, because %s was attached", t, partitions))
+	s.o.Logger.Info().Stringer("table", t).Str("partitions", partitions).
+		Msg("partition was attached to an outbox table; checking that each row has its event")
 }
 
-// announce logs and counts an automatic repair.
-func (s *Set) announce(t snapshot.Table, n tablestate.Need) {
-	s.o.Count(string(n.Cause))
-	s.reads++
-	if s.reads > maxLogged {
-		return
-	}
-	level := s.o.Logger.Info
-	if s.recordKey(t.String(), t.Key) == nil { // consumers notice its truncate
-		level = s.o.Logger.Warn
-	}
-	line := level().Stringer("table", t).Stringer("why", n.Why)
-	if r, reads := s.sweeper.Repair(t.String()); reads {
-		line = line.Str("request", r.Request)
-	}
-	line.Msg(logmsg.TableReread)
+// CompareRemoved finds out whether a topic has rows that partitions may have lost. A difference causes no repair.
+func (s *Set) CompareRemoved(t snapshot.Table, removal stale.Mark, text string) {
+	s.comparisons.ask(t, removal, text)
 }

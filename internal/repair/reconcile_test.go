@@ -64,6 +64,9 @@ func newBench(t *testing.T) *bench {
 	return b
 }
 
+// restart begins a new session, with the changes to b.o.
+func (b *bench) restart() { b.Set = New(b.o, checkpoint.Position{}) }
+
 func (b *bench) setProgress(state checkpoint.TableState) {
 	b.schedule.Set(b.table, checkpoint.TableProgress{State: state})
 }
@@ -128,6 +131,7 @@ func TestWhatAMarkCausesAndHowThatIsLogged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			c.given(b)
+			b.restart()
 			b.mark(c.cause)
 			b.want(c.want)
 			b.want(c.want)
@@ -159,7 +163,7 @@ func TestSeveralMarksCauseOneRepairAndALaterOneAnother(t *testing.T) {
 	first := b.members.Member("s.a").Repair.Request
 	b.mark(policy.Replaced)
 	b.want("repair:replaced")
-	if p, _ := b.schedule.Progress(1); p.Request.ID == first || !b.sweeper.Holds("s.a") {
+	if p, _ := b.schedule.Progress(1); p.Request.ID == first || !b.whole.sweeper.Holds("s.a") {
 		t.Errorf("the read has not begun again with new offsets: %+v", p)
 	}
 }
@@ -171,7 +175,8 @@ func TestOnlyASweepThatLeavesFormerKeysCanCauseAThirdRead(t *testing.T) {
 		"repair:rewrite": {Deleted: 1, AboveLimit: 1},
 	} {
 		b := newBench(t)
-		b.Swept(b.Describe(b.table), checkpoint.Repair{Reason: policy.Rewrite, Offsets: []int64{1}, Again: true}, outcome)
+		r := checkpoint.Repair{Reason: policy.Rewrite, Offsets: []int64{1}, Again: true}
+		b.whole.Swept(b.Describe(b.table), r, outcome)
 		b.want(want)
 	}
 }
@@ -229,7 +234,7 @@ func TestAFirstReadAccountsForTheRecordsBeforeTheFirstProof(t *testing.T) {
 			b.setProgress(checkpoint.TableWaiting)
 			b.FirstRead(b.table)
 			if c.full {
-				b.ledgerRows = maxLedgerRows
+				b.first.ledgerRows = maxLedgerRows
 			}
 			row := replication.Change{Relation: testRelation("a"), New: rowOf("1", "x")}
 			insert := row

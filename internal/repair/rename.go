@@ -32,12 +32,12 @@ func (s *Set) followRenames() {
 // and keeps the rows that an operator has decided to keep.
 func (s *Set) followRename(t snapshot.Table, name string) {
 	schema, table, _ := strings.Cut(name, ".")
-	former, sameTopic := s.members.Member(name), s.usesTopic(name, s.o.Topic(t.Schema, t.Name).Name)
+	former, sameTopic := s.members.Member(name), s.tables.usesTopic(name, s.o.Topic(t.Schema, t.Name).Name)
 	if state, err := auditstate.ParseState(former.Audit); sameTopic && err == nil && !state.Kept.IsZero() {
 		s.o.OnKept(t, state.Kept)
 		s.members.SetAudit(name, "")
 	}
-	sharing := s.records.Sharing.Of
+	sharing := s.tables.records.Sharing.Of
 	if sameTopic && sharing(schema, table).KeyForm(false) != sharing(t.Schema, t.Name).KeyForm(false) {
 		return // no repair deletes the keys that have another source
 	}
@@ -47,10 +47,4 @@ func (s *Set) followRename(t snapshot.Table, name string) {
 	if warned := s.members.ClearStale(name); warned && sameTopic {
 		s.members.MarkDue(t, tablestate.Need{Cause: policy.Gap, Why: stale.Subject("it had a warning as " + name)})
 	}
-}
-
-// usesTopic reports whether the records of schema.table go to a topic.
-func (s *Set) usesTopic(name, topic string) bool {
-	schema, table, _ := strings.Cut(name, ".")
-	return s.o.Topic(schema, table).Name == topic
 }

@@ -24,7 +24,7 @@ func TestAResendNeverReadsTheTopicAndLeavesWaitingDeletes(t *testing.T) {
 	b.want("deletes doubt waiting")
 	b.Approve(b.table)
 	b.want("deletes repair:rewrite")
-	b.Set = New(b.o, checkpoint.Position{})
+	b.restart()
 	b.Resume(t.Context(), checkpoint.Checkpoint{})
 	if b.Holds(1) || len(b.jobs) > 0 {
 		t.Fatal("the topic is read")
@@ -63,7 +63,7 @@ func TestAnApprovalToReadApprovesNoDelete(t *testing.T) {
 		b.Reconcile(true)
 		b.Approve(b.table)
 		m := b.members.Member("s.a")
-		if r, _ := b.sweeper.Repair("s.a"); r.Approved || questionOf(m).deletesApproved || stale.ReadWaits.IsPending(m) {
+		if r, _ := b.whole.sweeper.Repair("s.a"); r.Approved || questionOf(m).deletesApproved || stale.ReadWaits.IsPending(m) {
 			t.Errorf("%s: the repair is %+v, with the marks %v", cause, r, m.Marks)
 		}
 	}
@@ -82,6 +82,7 @@ func TestAFirstReadThatMayNotTruncateIsNotCalledCancelled(t *testing.T) {
 	b.schedule.Published[0].Key = nil
 	b.o.KeepsPartitions = func(snapshot.Table) bool { return true }
 	b.o.TracksPartitions = func(uint32) bool { return true }
+	b.restart()
 	b.setProgress(checkpoint.TableWaiting)
 	b.mark(policy.Gap)
 	b.want("unswept")

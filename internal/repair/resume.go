@@ -13,15 +13,15 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// Resume continues the stored repairs, and begins those of first snapshots. Call it once the Merger has its tables.
-func (s *Set) Resume(ctx context.Context, cp checkpoint.Checkpoint) {
-	members := maps.Collect(s.members.All())
+// resumeAll continues the stored repairs, and begins those of first snapshots. Call it once the Merger has its tables.
+func (w *wholeReads) resumeAll(ctx context.Context, cp checkpoint.Checkpoint) {
+	members := maps.Collect(w.members.All())
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		if members[name].Repair != nil {
-			s.resume(name, members[name], cp.Position)
+			w.resume(name, members[name], cp.Position)
 		}
 	}
-	s.repairUsedTopics(ctx, cp)
+	w.repairUsedTopics(ctx, cp)
 }
 
 // undelivered reports whether a stored truncate of the application comes after the position. A restore may have lost
@@ -34,89 +34,89 @@ func undelivered(truncate checkpoint.Cut, at checkpoint.Position) bool {
 	return !at.HasTransaction(truncate.CommitLSN) && !partlyDelivered
 }
 
-func (s *Set) resume(name string, member checkpoint.Member, at checkpoint.Position) {
+func (w *wholeReads) resume(name string, member checkpoint.Member, at checkpoint.Position) {
 	r := *member.Repair
-	def, published := s.schedule.Table(member.OID)
+	def, published := w.schedule.Table(member.OID)
 	// A table that has left is read again anyway. That is also how a rewind and a restore end a repair.
 	left := !published || memberstate.HasLeft(member) || def.Outbox
 	if !left && def.String() != name {
-		s.LostName(name, member.OID)
+		w.lostName(name, member.OID)
 		return
 	}
-	readIsGone := r.Reading && !s.schedule.Unfinished(def.OID)
+	readIsGone := r.Reading && !w.schedule.Unfinished(def.OID)
 	if left || readIsGone || undelivered(r.Truncate, at) {
-		s.Abandon(name, member.OID)
+		w.abandon(name, member.OID)
 		return
 	}
-	now := s.o.Topic(def.Schema, def.Name)
+	now := w.tables.topic(def.Schema, def.Name)
 	// The session may not have looked the topic up yet. The sweep then compares the IDs.
 	bothIDsKnown := r.Topic.ID != "" && now.ID != ""
 	recreated := bothIDsKnown && r.Topic.ID != now.ID
 	otherTopic := recreated || r.Topic.Name != now.Name
-	if otherTopic || s.keepsRows() {
+	if otherTopic || w.tables.keepsRows() {
 		// The offsets are those of another topic, which is filled anyway; or nothing may be removed any more.
 		r.Topic, r.Offsets, r.Truncate = now, nil, checkpoint.Cut{}
 	}
-	t := s.Describe(def)
+	t := w.tables.Describe(def)
 	readsWithoutOffsets := r.Reading && r.Offsets == nil
-	s.run(t, r, readsWithoutOffsets && s.needsOffsets(def, t))
+	w.run(t, r, readsWithoutOffsets && w.needsOffsets(def, t))
 	if !r.Reading {
-		s.sweeper.ReadDone(name)
+		w.sweeper.ReadDone(name)
 	}
 }
 
 // needsOffsets reports whether the end offsets of a table's topic must be listed before a stored read is released.
-func (s *Set) needsOffsets(def snapshot.Table, t sweep.Table) bool {
-	p, _ := s.schedule.Progress(def.OID)
+func (w *wholeReads) needsOffsets(def snapshot.Table, t sweep.Table) bool {
+	p, _ := w.schedule.Progress(def.OID)
 	if p.State != checkpoint.TableWaiting || policy.IsResend(p.Request) {
 		return false
 	}
 	if p.Request == nil { // a first snapshot without keys must find out whether it needs a truncate
-		return t.Key == nil || !s.keepsRows()
+		return t.Key == nil || !w.tables.keepsRows()
 	}
 	origin, _ := policy.OriginOf(p.Request, false)
-	return s.inspects(t, policy.Decide(origin, s.facts(def, t, origin)), origin != policy.Admitted)
+	return w.inspects(t, policy.Decide(origin, w.tables.facts(def, t, origin)), origin != policy.Admitted)
 }
 
 // repairUsedTopics adds a repair to each first snapshot into a topic that has records although the checkpoint knows of
 // none, as after a reset.
-func (s *Set) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
+func (w *wholeReads) repairUsedTopics(ctx context.Context, cp checkpoint.Checkpoint) {
 	var defs []snapshot.Table
 	var topics []string
-	for _, t := range s.schedule.Published {
+	for _, t := range w.schedule.Published {
 		_, stored := cp.Tables[t.OID]
-		beginsFirstSnapshot := !stored && s.schedule.Unfinished(t.OID)
+		beginsFirstSnapshot := !stored && w.schedule.Unfinished(t.OID)
 		if !beginsFirstSnapshot || t.Outbox {
 			continue
 		}
-		if s.Reads(t.String(), t.OID) { // it has a repair already
+		if w.isRepairRead(t.String(), t.OID) { // it has a repair already
 			continue
 		}
-		if topic := s.o.Topic(t.Schema, t.Name).Name; cp.Partitions[topic] == 0 {
+		if topic := w.tables.topic(t.Schema, t.Name).Name; cp.Partitions[topic] == 0 {
 			defs, topics = append(defs, t), append(topics, topic)
 		}
 	}
 	if len(topics) == 0 {
 		return
 	}
-	ends, ids, err := s.o.Sweep.EndOffsets(ctx, topics)
+	ends, ids, err := w.sweeps.EndOffsets(ctx, topics)
 	if err != nil {
-		s.o.Logger.Warn().Err(err).Msg("cannot tell whether the topics have records; their snapshots wait for that")
+		w.log.Warn().Err(err).Msg("cannot tell whether the topics have records; their snapshots wait for that")
 	}
 	for i, def := range defs {
 		if err == nil && ends[topics[i]] == nil {
 			continue
 		}
-		t, r := s.Describe(def), checkpoint.Repair{Reason: policy.Topic, Reading: true}
-		r.Topic = s.o.Topic(def.Schema, def.Name)
+		t, r := w.tables.Describe(def), checkpoint.Repair{Reason: policy.Topic, Reading: true}
+		r.Topic = w.tables.topic(def.Schema, def.Name)
 		switch {
-		case t.Key != nil && s.keepsRows():
+		case t.Key != nil && w.tables.keepsRows():
 		case t.Key != nil && err == nil:
 			r.Offsets, r.Topic.ID = ends[topics[i]], cmp.Or(ids[topics[i]], r.Topic.ID)
-			s.run(t, r, false)
+			w.run(t, r, false)
 		default:
-			s.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableWaiting})
-			s.run(t, r, true)
+			w.schedule.Set(def, checkpoint.TableProgress{State: checkpoint.TableWaiting})
+			w.run(t, r, true)
 		}
 	}
 }

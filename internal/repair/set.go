@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/detect/content"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate"
@@ -64,187 +62,151 @@ type Options struct {
 	Logger   zerolog.Logger
 }
 
-// Set holds the repairs of all tables. It belongs to the loop's goroutine.
+// Set holds the repairs of all tables. It turns marks and an operator's commands into work for its parts, and passes on
+// the events of the loop, to whose goroutine it belongs.
 type Set struct {
 	o        Options
-	records  router.Options // the settings with which records are written
 	schedule *plan.Schedule
 	members  *tablestate.Store
-	sweeper  *sweep.Sweeper // after reads
-	deleter  *sweep.Sweeper // after comparisons
 
-	background  *Background
-	waits       map[uint32]wait // by OID
-	waitCount   uint64
-	polls       int
-	awaitedPoll int            // see awaitPolls
-	sweepFrom   map[uint32]int // by OID; see awaitsPartitions
-	showsWork   bool           // the status has had a comparison or a sweep at the last poll
+	tables      *tables
+	report      *reporter
+	first       *firstReads
+	whole       *wholeReads
+	comparisons *comparisons
 
 	now        time.Time // of the last Step
-	reads      int       // that Reconcile has ordered
 	unapproved int
-	inFlight   bool // a batch is being delivered
-	unsent     bool // the current batch has records of a read or a repair
-	// truncated holds the definitions of truncated tables, which may be dropped before they are swept.
-	truncated map[string]*replication.Relation
-	described *replication.Relation // of the table that is swept
-	lastRead  *replication.Relation // of the last snapshot row
-
-	ledgers    map[uint32]*ledger // of the first reads, by OID
-	ledgerRows int                // in all of them
+	showsWork  bool // the status has had a comparison or a sweep at the last poll
 }
 
 // New returns a Set for a session that continues after committed. Call Step and Resume before anything is delivered.
 func New(o Options, committed checkpoint.Position) *Set {
-	s := &Set{o: o, schedule: o.Schedule, members: o.Members, truncated: map[string]*replication.Relation{}}
-	s.records = o.Sweep.Format.Router
-	s.ledgers, s.sweepFrom = map[uint32]*ledger{}, map[uint32]int{}
-	s.background, s.waits = cmp.Or(o.Background, &Background{}), map[uint32]wait{}
-	o.Sweep.Rate = &s.background.rate
+	ts := &tables{
+		schedule: o.Schedule, members: o.Members, selection: o.Selection, records: o.Sweep.Format.Router,
+		compares: o.Compare != nil, log: o.Logger, skip: o.Skip, topic: o.Topic, aside: o.Aside, changing: o.Changing,
+		tracksPartitions: o.TracksPartitions, setToKeep: o.KeepsPartitions, lookUp: o.Describe,
+		truncated: map[string]*replication.Relation{},
+	}
+	report := &reporter{
+		tables: ts, members: o.Members, detector: o.Detector, deleteLimit: o.Sweep.Limits.Deletes, log: o.Logger,
+		count: o.Count, onKept: o.OnKept, onUnsent: o.OnUnsent, onRemoved: o.OnRemoved, onUndecided: o.OnUndecided,
+	}
+	first := &firstReads{
+		tables: ts, report: report, schedule: o.Schedule, members: o.Members, detector: o.Detector,
+		ledgers: map[uint32]*ledger{},
+	}
+	cs := &comparisons{
+		tables: ts, report: report, schedule: o.Schedule, members: o.Members, detector: o.Detector, sweeps: o.Sweep,
+		keys: o.Keys, compare: o.Compare, received: o.Received, needsCheckpoint: o.NeedsCheckpoint, onChange: o.OnChange,
+		background: cmp.Or(o.Background, &Background{}), waits: map[uint32]wait{}, log: o.Logger,
+	}
+	whole := &wholeReads{
+		tables: ts, report: report, schedule: o.Schedule, members: o.Members, detector: o.Detector, sweeps: o.Sweep,
+		discard: cs.discard, closeLedger: first.closeLedger, received: o.Received, onRead: o.OnRead, onChange: o.OnChange,
+		sweepFrom: map[uint32]int{}, log: o.Logger,
+	}
+	o.Sweep.Rate = &cs.background.rate
 	afterReads, afterComparisons := o.Sweep, o.Sweep
 	if b := o.Background; b != nil {
 		afterReads.Shelf, afterComparisons.Shelf = &b.shelves[0], &b.shelves[1]
 	}
-	s.sweeper, s.deleter = sweep.New(afterReads, s, committed), sweep.New(afterComparisons, deleteHost{s}, committed)
-	s.adopt(committed)
-	return s
+	whole.sweeper = sweep.New(afterReads, whole, committed)
+	cs.whole, cs.deleter = whole, sweep.New(afterComparisons, deleteHost{cs}, committed)
+	cs.adopt(committed)
+	return &Set{
+		o: o, schedule: o.Schedule, members: o.Members,
+		tables: ts, report: report, first: first, whole: whole, comparisons: cs,
+	}
 }
 
-// Reads reports whether the read of a table is part of a repair.
-func (s *Set) Reads(table string, oid uint32) bool { return s.sweeper.ReadOf(table, oid).Reading }
-
 // Idle reports whether no repair and no comparison is left.
-func (s *Set) Idle() bool { return s.sweeper.Idle() && !s.members.InDoubt() }
+func (s *Set) Idle() bool { return s.whole.sweeper.Idle() && !s.members.InDoubt() }
 
 // Dispatch starts the jobs that are due.
 func (s *Set) Dispatch() {
-	s.sweeper.Dispatch()
-	s.deleter.Dispatch()
-	s.continueRows()
+	s.whole.sweeper.Dispatch()
+	s.comparisons.deleter.Dispatch()
+	s.comparisons.continueRows()
 }
 
 // Sending must be called with each batch before it is delivered, once its checkpoint is taken.
 func (s *Set) Sending(b *router.Batch, at checkpoint.Position) {
-	s.inFlight, s.unsent, s.background.sent = true, false, at
-	s.deleter.Sending(b, at)
-	s.sweeper.Sending(b, at)
+	s.comparisons.sending(at)
+	s.comparisons.deleter.Sending(b, at)
+	s.whole.sweeper.Sending(b, at)
 }
 
 // Delivered records that the batch is committed.
 func (s *Set) Delivered() {
-	s.inFlight, s.background.committed = false, s.background.sent
-	s.deleter.Delivered()
-	s.sweeper.Delivered()
-	if j := s.background.job; j != nil && j.awaits > 0 {
-		j.awaits--
-		s.awaitJob()
-	}
+	s.comparisons.deleter.Delivered()
+	s.whole.sweeper.Delivered()
+	s.comparisons.delivered()
 }
 
 // Close releases the temporary files of a sweep. None of its jobs may be running.
 func (s *Set) Close() {
-	s.sweeper.Close()
-	s.deleter.Close()
+	s.whole.sweeper.Close()
+	s.comparisons.deleter.Close()
 }
 
-// sweeps reports whether a repair knows which records are old, and so ends with a sweep.
-func sweeps(r checkpoint.Repair) bool { return r.Offsets != nil || !r.Truncate.IsZero() }
-
-// facts returns what policy.Decide needs. Whether a truncate may be sent can take a request to Kafka, so that is only
-// looked up if it can matter.
-func (s *Set) facts(def snapshot.Table, t sweep.Table, o policy.Origin) policy.Facts {
-	f := policy.Facts{
-		Wanted: s.schedule.Wanted(def), Compares: s.o.Compare != nil, Keyed: t.Key != nil, KeepsRows: s.keepsRows(),
-	}
-	_, f.AboveLimit = s.aboveLimit(def)
-	switch {
-	case o == policy.Replace: // of the two ways, the one that is sure to reach every partition
-		f.Truncates = s.truncates() == router.TruncatesPerPartition
-		f.MayTruncate = f.Truncates && s.mayTruncate(t)
-	case o == policy.Unswept || !f.Keyed:
-		keeps := s.Keeps(t) || s.keepsPartitions(t) // a partition may leave before the read
-		f.Truncates, f.MayTruncate = s.truncates() != router.TruncatesNone, s.mayEmpty(t) && !keeps
-	}
-	return f
+// Step must begin each round of updates. It tells the Sweeper which reads have ended.
+func (s *Set) Step(now time.Time) {
+	s.now, s.whole.now = now, now
+	s.whole.follow()
 }
 
-func (s *Set) aboveLimit(t snapshot.Table) (rows int64, above bool) {
-	p, _ := s.schedule.Progress(t.OID)
-	return policy.AboveLimit(t.Estimate, p, s.o.Selection.RereadLimit)
-}
-
-// keepsRows reports whether consumers are meant to keep rows that the table no longer has.
-func (s *Set) keepsRows() bool { return policy.KeepsRows(s.o.Skip) }
-
-// mayEmpty reports whether the connector may send a truncate that nobody has asked for. Without an envelope it would
-// not name its table, and so empty all that share the topic.
-func (s *Set) mayEmpty(t sweep.Table) bool {
-	return !s.keepsRows() && !s.hasAnonymousNeighbors(t) && s.mayTruncate(t)
-}
-
-// hasAnonymousNeighbors reports whether the records of other tables in the topic look like those of t.
-func (s *Set) hasAnonymousNeighbors(t sweep.Table) bool {
-	return s.records.Unwrapped && len(t.Neighbors) > 0
-}
-
-// mayTruncate reports whether the router would let a truncate into the table's topic, which others may share.
-func (s *Set) mayTruncate(t sweep.Table) bool {
-	may, err := s.records.MayTruncate(t.Topic, t.Schema, t.Name, t.Key != nil)
-	if err != nil {
-		s.o.Logger.Warn().Err(err).Stringer("table", t).Msg("cannot tell whether a topic is shared; assuming that it is")
-	}
-	return may
-}
-
-// truncates returns which truncates become records.
-func (s *Set) truncates() router.Truncates {
-	o := &s.records
-	if o.Debezium != nil && o.Debezium.Truncates != router.TruncatesPerPartition {
-		return o.Debezium.Truncates
-	}
-	e := o.Encoding
-	if !e.Connect && !e.ConnectAuto {
-		return router.TruncatesPerPartition
-	}
-	rowIsRegistered := o.Unwrapped && e.Value.Registered()
-	if e.Key.Registered() || rowIsRegistered {
-		return router.TruncatesOrdered // as there, the table and its topic decide
-	}
-	return router.TruncatesPerPartition
-}
-
-// recordKey returns the columns of a table's record keys, or nil.
-func (s *Set) recordKey(table string, key []string) []string {
-	candidates := [][]string{glob.Value(s.o.Selection.Keys, table), s.members.Member(table).Implied, key}
-	if i := slices.IndexFunc(candidates, func(columns []string) bool { return len(columns) > 0 }); i >= 0 {
-		return candidates[i]
-	}
-	return nil
-}
-
-// Describe returns a table as a sweep needs it.
-func (s *Set) Describe(def snapshot.Table) sweep.Table {
-	s.described = nil // it may be from before DDL
-	t := sweep.Table{OID: def.OID, Schema: def.Schema, Name: def.Name, Key: s.recordKey(def.String(), def.Key)}
-	t.Topic, t.OtherNames = s.o.Topic(t.Schema, t.Name).Name, s.members.OtherNames(t.String(), t.OID)
-	t.FormerKeyTypes, t.Rows = s.members.Member(t.String()).FormerKeyTypes, def.Estimate
-	cleanup := content.CleanupOf(s.members.Member(t.String()))
-	t.LosesTruncates, t.Replaced = cleanup.Late(), cleanup.Replaced()
-	if !s.records.Unwrapped || s.records.Sharing.Of(t.Schema, t.Name).HasHeader() {
-		return t // its records name their table
-	}
-	for name, m := range s.members.All() {
-		topic := m.Topic.Name
-		if topic == "" {
-			schema, table, _ := strings.Cut(name, ".")
-			topic = s.o.Topic(schema, table).Name
+// Admit gives a repair to each waiting read that is meant to repair its table, and has none yet. Its request has come
+// through the checkpoint topic. Admit returns the waits that may end.
+func (s *Set) Admit(waits []snapshot.Wait) []snapshot.Wait {
+	return slices.DeleteFunc(waits, func(w snapshot.Wait) bool {
+		p, _ := s.schedule.Progress(w.OID)
+		if p.Request != nil && !s.whole.readsFor(p.Table, p.Request.ID) {
+			s.first.closeLedger(w.OID) // a request sends every row
+			s.whole.admit(w.OID, p)
 		}
-		isItself := name == t.String() || m.OID == t.OID
-		writesRowsThere := topic == t.Topic && !m.Outbox
-		if writesRowsThere && !isItself {
-			t.Neighbors = append(t.Neighbors, s.recordKey(name, m.Key))
-		}
+		return s.whole.holds(w.OID)
+	})
+}
+
+// Next is sweep.Sweeper.Next.
+func (s *Set) Next(b *router.Batch, route func(sweep.Table, *replication.Repair) error) (bool, error) {
+	if found, err := s.whole.sweeper.Next(b, route); found || err != nil {
+		return found, err
 	}
-	return t
+	before := b.Records()
+	found, err := s.comparisons.deleter.Next(b, route)
+	s.comparisons.unsent = s.comparisons.unsent || b.Records() > before
+	return found, err
+}
+
+// Rejected is for a table whose row has become a dead letter because the registry rejects its schema. So would all
+// others. If the read is an automatic one, Rejected marks the table and returns true. The caller must then cancel it.
+func (s *Set) Rejected(oid uint32) bool {
+	def, published := s.schedule.Table(oid)
+	if !published || def.Outbox {
+		return false
+	}
+	if s.comparisons.sendingOf(oid) != nil {
+		s.comparisons.closeQuestion(def)
+	} else if p, _ := s.schedule.Progress(oid); !policy.Automatic(p.Request) {
+		return false
+	}
+	const why = "the schema registry rejects its schema, so a re-read would only make dead letters"
+	hint := router.IncompatibleRemedy + "; then repair with: " + plan.RepairCommand(def)
+	s.members.Unswept(def.String(), oid, why, hint)
+	s.o.Logger.Error().Stringer("table", def).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+	return true
+}
+
+// Sent must follow Passing if the change has become a record of its table.
+func (s *Set) Sent(c *replication.Change) {
+	s.comparisons.unsent = s.comparisons.unsent || c.Read != nil
+	s.first.sent(c)
+}
+
+// Yield must precede a read that completes rows of the stream. That read replaces the one of a difference.
+func (s *Set) Yield(t snapshot.Table) {
+	s.whole.follow()
+	s.comparisons.yield(t)
 }

@@ -1,0 +1,160 @@
+package repair
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/tablestate"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/snapshot"
+	"github.com/walrelay/walrelay/snapshot/plan"
+)
+
+// reporter announces repairs, and sets the warnings for whatever a repair leaves to the operator.
+type reporter struct {
+	tables      *tables
+	members     *tablestate.Store
+	detector    Detector
+	deleteLimit int64
+	log         zerolog.Logger
+
+	// See Options.
+	count                  func(cause string)
+	onKept                 func(snapshot.Table, time.Time)
+	onUnsent               func(t snapshot.Table, partitions string)
+	onRemoved, onUndecided func(t snapshot.Table, doubt stale.Mark)
+
+	announced int // by the current Reconcile
+}
+
+// announce logs and counts an automatic repair.
+func (rp *reporter) announce(t snapshot.Table, n tablestate.Need) {
+	rp.count(string(n.Cause))
+	rp.announced++
+	if rp.announced > maxLogged {
+		return
+	}
+	level := rp.log.Info
+	if rp.tables.recordKey(t.String(), t.Key) == nil { // consumers notice its truncate
+		level = rp.log.Warn
+	}
+	line := level().Stringer("table", t).Stringer("why", n.Why)
+	if r := rp.members.Member(t.String()).Repair; r != nil {
+		line = line.Str("request", r.Request)
+	}
+	line.Msg(logmsg.TableReread)
+}
+
+func command(table, flag string) string { return advise.Resend(table) + " " + flag }
+
+func (rp *reporter) markWaiting(t snapshot.Table, n tablestate.Need, size string) {
+	rows, _ := rp.tables.aboveLimit(t)
+	hint := "start it with: " + command(t.String(), "--approve") + "; or accept the topic as it is with --dismiss"
+	rp.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause}, fmt.Sprintf(
+		"a re-read of %s (%s) waits for approval, and its topic may be stale: %s; %s", t, size, n.Why, hint))
+	rp.log.Warn().Stringer("table", t).Stringer("why", n.Why).Int64("rows", rows).
+		Int64("limit", rp.tables.selection.RereadLimit).Str("hint", hint).Msg(logmsg.RereadWaits)
+}
+
+// holdDeletes marks a table if deletes of its repair wait for approval.
+func (rp *reporter) holdDeletes(t sweep.Table, cause string, o sweep.Outcome) {
+	var reasons []string
+	add := func(n int64, why string) {
+		if n > 0 {
+			reasons = append(reasons, fmt.Sprintf("%d %s", n, why))
+		}
+	}
+	aboveLimit := fmt.Sprintf("are more than snapshot.delete-limit (%d)", rp.deleteLimit)
+	if o.Deleted > 0 {
+		aboveLimit += fmt.Sprintf(" together with the %d that were sent", o.Deleted)
+	}
+	add(o.AboveLimit, aboveLimit)
+	switch {
+	case rp.tables.keepsPartitions(t):
+		add(o.Kept, "may be rows that source.dropped-partitions keeps")
+	case cause == policy.Compacted:
+		add(o.Kept, "may be rows that you want to keep, such as those of a former partition")
+	default:
+		add(o.Kept, "may be rows that --dismiss has kept")
+	}
+	add(o.Unproven, "may belong to another writer of topic "+t.Topic)
+	if len(reasons) == 0 {
+		return
+	}
+	keys, why := o.AboveLimit+o.Kept+o.Unproven, strings.Join(reasons, ", and ")
+	hint := "delete them with: " + command(t.String(), "--approve") + "; or keep them with --dismiss"
+	rp.members.RemoveMarks(t.String(), stale.DeletesWait.Is)
+	rp.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.DeletesWait, Cause: stale.Cause(cause)}, fmt.Sprintf(
+		"the topic of %s may have stale rows, because the deletes of %d keys wait for approval: %s; %s", t, keys, why, hint))
+	rp.log.Warn().Stringer("table", t).Int64("keys", keys).Str("why", why).Str("hint", hint).Msg(logmsg.DeletesWait)
+}
+
+func wholeReadHint(t snapshot.Table) string {
+	return "send the whole table with: " + command(t.String(), "--approve") + "; or accept the topic with --dismiss"
+}
+
+// markUndecided leaves it to the operator whether a table is sent whole.
+func (rp *reporter) markUndecided(t snapshot.Table, n tablestate.Need, why string) {
+	rp.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Undecided, Cause: n.Cause},
+		fmt.Sprintf("the topic of %s may be stale (%s), and %s; %s", t, n.Why, why, wholeReadHint(t)))
+	rp.log.Warn().Stringer("table", t).Str("why", why).Str("hint", wholeReadHint(t)).Msg(logmsg.RepairUndecided)
+}
+
+// replaceHint returns how an operator removes all rows of a table from its consumers, or why that is not possible.
+func (rp *reporter) replaceHint(t sweep.Table, needsTruncate bool) string {
+	hint := "repair with: " + plan.RepairCommand(snapshot.Table{Schema: t.Schema, Name: t.Name})
+	switch {
+	case rp.tables.hasAnonymousNeighbors(t):
+		return "give the table a topic of its own, or set format.envelope: true" // --replace would empty the others
+	case !rp.tables.mayTruncate(t):
+		return "the topic is shared, so it cannot be truncated; see docs/scale-out.md"
+	case needsTruncate && rp.tables.truncates() == router.TruncatesNone:
+		return "set format.debezium.truncates (docs/debezium.md#truncates), and " + hint
+	case needsTruncate && rp.tables.truncates() == router.TruncatesOrdered:
+		return "if its topic gets no truncates (docs/debezium.md#truncates), give the table a new one; otherwise " + hint
+	}
+	return hint
+}
+
+func (rp *reporter) markUnswept(t sweep.Table, why string) {
+	hint := rp.replaceHint(t, why == string(sweep.Keyless))
+	rp.members.Unswept(t.String(), t.OID, why, hint)
+	rp.log.Error().Stringer("table", t).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+}
+
+// markExpired records that consumers may have keys which no sweep can find. Only a truncate removes those.
+func (rp *reporter) markExpired(t sweep.Table) {
+	const why = "retention has removed records, so a repair cannot find all keys to delete"
+	hint := "rebuild the consumers' copies from the topic, and run: " + command(t.String(), "--dismiss")
+	if rp.tables.truncates() == router.TruncatesPerPartition && rp.tables.mayEmpty(t) {
+		hint = rp.replaceHint(t, true) + "; or accept that with --dismiss"
+	}
+	rp.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Expired},
+		fmt.Sprintf("consumers of %s may have stale rows, because %s; %s", t, why, hint))
+	rp.log.Error().Stringer("table", t).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+}
+
+// endDismissal is for a topic that has none of the rows left which an operator has kept. A partition may
+// have left since the read, so only the audit can tell that of its rows.
+func (rp *reporter) endDismissal(t sweep.Table) {
+	if rp.tables.Keeps(t) && !rp.tables.keepsPartitions(t) {
+		rp.onKept(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}, time.Time{})
+	}
+}
+
+// warnOfEarlyRisk is for early records that neither a read nor a comparison accounts for. It sets no stale mark,
+// because a busy table that is published for the first time looks the same.
+func (rp *reporter) warnOfEarlyRisk(t snapshot.Table) {
+	if why := rp.detector.EarlyRisk(t.OID); why != "" {
+		rp.log.Warn().Stringer("table", t).Str("why", why).Str("hint", plan.VerifyCommand(t)).
+			Msg("cannot confirm that the stream has all changes of this new table")
+	}
+}
