@@ -33,7 +33,7 @@ func (s *Set) Approve(def snapshot.Table) bool {
 		s.release(def, checkpoint.Repair{Reason: string(cause)})
 	case stale.ReadWaits.IsPending(m):
 		s.approveComparison(def, stale.ForWork)
-	case deletes && !s.deletesByComparison(def):
+	case deletes && s.comparisons.extentOf(def, question{}, nil).extent != theDifference:
 		s.release(def, checkpoint.Repair{Reason: string(deletesMark.Cause), Approved: true})
 	case deletes:
 		s.members.RemoveMarks(def.String(), stale.DeletesWait.Is)
@@ -59,10 +59,6 @@ func waitingRead(m checkpoint.Member) (cause stale.Cause, found bool) {
 		}
 	}
 	return cause, found
-}
-
-func (s *Set) deletesByComparison(def snapshot.Table) bool {
-	return s.o.Compare != nil && s.schedule.Wanted(def) && s.comparisons.differenceFits(def, s.tables.Describe(def))
 }
 
 func (s *Set) approveComparison(t snapshot.Table, what stale.Cause) {

@@ -165,3 +165,14 @@ func (w *wholeReads) readWhole(def snapshot.Table, n tablestate.Need, deletesApp
 	w.read(def, t, checkpoint.Repair{Reason: string(n.Cause), Approved: deletesApproved}, decided, false)
 	return true
 }
+
+// resend orders a read without a sweep, which needs nothing of the topic. The table must have no other repair, whose
+// sweep this one would replace.
+func (w *wholeReads) resend(def snapshot.Table) {
+	t, id := w.tables.Describe(def), policy.ResendID(checkpoint.NewRequestID(w.now))
+	w.schedule.Read(def, checkpoint.Request{ID: id, At: w.now})
+	w.onRead(def.OID)
+	w.members.BeginResend(t.String())
+	topic := w.tables.topic(t.Schema, t.Name)
+	w.run(t, checkpoint.Repair{Reason: policy.Rewrite, Reading: true, Request: id, Topic: topic}, false)
+}

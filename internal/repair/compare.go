@@ -193,7 +193,7 @@ func (cs *comparisons) dueTables() (due []snapshot.Table) {
 			cs.giveUp(t, q, notComparable)
 		case above && !q.approved:
 			cs.askToCompare(t, q, stale.LargeTable, fmt.Sprintf("about %d rows", rows))
-		case cs.needsNoComparison(t, q):
+		case q.allRowsDiffer() && cs.extentOf(t, q, nil).extent == resend: // the first test spares most rounds the facts
 			cs.closeQuestion(t)
 			cs.whole.resend(t)
 			cs.report.announce(t, q.need())

@@ -65,11 +65,7 @@ func (cs *comparisons) concludeTable(c *comparison) {
 		cs.closeQuestion(t)
 		cs.members.MarkDueAfterPoll(t, tablestate.Need{Cause: stale.Unaccounted, Why: stale.WhyEarlyUnequal}, cs.received())
 	default:
-		if why := cs.whyWhole(c); why != "" {
-			cs.readInstead(c, why)
-		} else {
-			cs.sendDifference(c)
-		}
+		cs.repair(c)
 	}
 }
 
@@ -111,40 +107,22 @@ func (cs *comparisons) leaveUnrelated(c *comparison) {
 	}
 }
 
-// whyWhole returns why a table that differs from its topic is sent whole, or "".
-func (cs *comparisons) whyWhole(c *comparison) string {
-	r := &c.result
-	rows, unsent := r.TableRows, r.Differences[missing]+r.Differences[differing]
-	if c.has(policy.Rewrite) { // DDL treats the rows without a record like the others
-		rows -= r.Unchecked
-	}
-	// See policy.ChangesKeys. The former key of a missing row may also be among those that were not listed.
-	hidesFormerKeys := r.Differences[missing] > 0 && r.Kept+r.Unproven > 0
-	hasFormerKeys := r.Differences[extra] > 0 || hidesFormerKeys
-	mayChangeKeys := c.has(policy.Rewrite) || c.has(policy.Key)
+// repair sends the difference, or replaces a comparison, which has passed the limit, by a read of the whole table.
+func (cs *comparisons) repair(c *comparison) {
 	def, _ := cs.schedule.Table(c.table.OID)
-	switch {
-	case policy.MostDiffer(unsent, rows):
-		return "most rows differ"
-	case r.Unfit, mayChangeKeys && hasFormerKeys:
-		return "its keys may have changed"
-	case !cs.schedule.Wanted(def), !cs.differenceFits(def, cs.tables.Describe(def)), unsent > 0 && len(r.Keys)+len(r.Gone) == 0:
-		return "its rows cannot be sent one by one"
+	v := cs.extentOf(def, c.question, &c.result)
+	if v.extent == theDifference {
+		cs.sendDifference(c)
+		return
 	}
-	return ""
-}
-
-// readInstead replaces a comparison, which has passed the limit, by a read of the whole table.
-func (cs *comparisons) readInstead(c *comparison, why string) {
-	def, _ := cs.schedule.Table(c.table.OID)
 	cs.closeQuestion(def)
-	if cs.onlyValuesDiffer(def, c) {
+	if v.extent == resend {
 		cs.whole.resend(def)
 	} else if !cs.whole.readWhole(def, c.need(), c.deletesApproved) {
 		return
 	}
 	cs.announceOnce(c)
-	cs.log.Info().Stringer("table", def).Str("why", why).Msg(logmsg.TableReadWhole)
+	cs.log.Info().Stringer("table", def).Str("why", v.why).Msg(logmsg.TableReadWhole)
 }
 
 // announceOnce logs and counts the repair that a doubt has turned into.
@@ -173,7 +151,7 @@ func (cs *comparisons) failed(c *comparison, problem string) {
 		cs.closeQuestion(t)
 		cs.report.markUnswept(cs.tables.Describe(t), string(sweep.Forbidden))
 	case c.result.Forbidden:
-		cs.readInstead(c, string(sweep.Forbidden))
+		cs.repair(c)
 	default:
 		cs.members.MarkStale(name, t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}, fmt.Sprintf(
 			"%s cannot be compared with its topic: %s; walrelay tries again later; or %s", t, problem, wholeReadHint(t)))

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -64,6 +64,11 @@ func (q question) isPrecaution() bool {
 	return !q.found && len(q.removals) == 0 && q.onlyAbout(stale.WhyEarlyRecords)
 }
 
+// lacksOnlyLargeValues reports whether a question is only about missed lookups, which are no reason for a delete.
+func (q question) lacksOnlyLargeValues() bool {
+	return len(q.needs) > 0 && q.onlyAbout(stale.WhyLookupsMissed) && !q.deletesApproved
+}
+
 // ask adds a mark to a table's question. An approval was for the earlier marks only.
 func (cs *comparisons) ask(t snapshot.Table, mark stale.Mark, text string) {
 	cs.discard(t.String())
@@ -105,45 +110,6 @@ func (cs *comparisons) closeQuestion(t snapshot.Table) {
 	cs.onChange()
 }
 
-// differenceFits reports whether single records can repair a topic now.
-func (cs *comparisons) differenceFits(def snapshot.Table, t sweep.Table) bool {
-	return !cs.whole.isRead(def) && cs.differenceFitsAfterRead(def, t)
-}
-
-// differenceFitsAfterRead is differenceFits for the time after the table's read. A comparison sees the columns of keys,
-// but neither their other bytes nor the table that a record names.
-func (cs *comparisons) differenceFitsAfterRead(def snapshot.Table, t sweep.Table) bool {
-	if t.Key == nil || def.Whole || len(t.FormerKeyTypes) > 0 || cs.tables.hasAnonymousNeighbors(t) {
-		return false
-	}
-	if slices.ContainsFunc(t.OtherNames, func(name string) bool { return cs.tables.usesTopic(name, t.Topic) }) {
-		return false
-	}
-	return !slices.ContainsFunc(cs.members.Marks(t.String()), cs.needsWholeRead)
-}
-
-func (cs *comparisons) sendsDifference(cause stale.Cause) bool {
-	mayHaveOtherKeySchema := cause == policy.Replaced && cs.detector.TypedKeys()
-	return policy.SendsDifference(string(cause)) && !mayHaveOtherKeySchema
-}
-
-// needsWholeRead reports whether a mark may stand for a read of the whole table that was put off or not finished.
-func (cs *comparisons) needsWholeRead(stored checkpoint.StaleMark) bool {
-	switch m := stale.Parse(stored); m.Kind {
-	case stale.ReadWaits:
-		return !holdsComparison(stored)
-	case stale.OldRecords: // a comparison sees only the columns that are sent
-		return m.Subject != stale.WhyColumnRules
-	case stale.DeletesWait:
-		return !cs.sendsDifference(m.Cause) || policy.ChangesKeys(string(m.Cause))
-	case stale.Undecided:
-		return !cs.sendsDifference(m.Cause) && cs.detector.TypedKeys()
-	case stale.Unswept, stale.Cancelled, stale.Missed, stale.OtherKeys, stale.Unknown:
-		return cs.detector.TypedKeys()
-	}
-	return false
-}
-
 // compares reports whether nothing holds up the comparison of a table.
 func (cs *comparisons) compares(t snapshot.Table) bool {
 	state := cs.members.Phase(t)
@@ -151,4 +117,16 @@ func (cs *comparisons) compares(t snapshot.Table) bool {
 		state = tablestate.PhaseOf(cs.members.Member(t.String()), checkpoint.TableProgress{})
 	}
 	return state == tablestate.Comparing
+}
+
+// extentOf collects the facts about a published table, and asks decideExtent. result is nil before the comparison.
+func (cs *comparisons) extentOf(def snapshot.Table, q question, result *audit.Result) verdict {
+	t := cs.tables.Describe(def)
+	return decideExtent(extentFacts{
+		question: q, result: result, marks: cs.members.Marks(t.String()),
+		wanted: cs.schedule.Wanted(def), compares: cs.tables.compares, keyed: t.Key != nil, readsByKey: !def.Whole,
+		beingRead: cs.whole.isRead(def), typedKeys: cs.detector.TypedKeys(), formerKeyTypes: len(t.FormerKeyTypes) > 0,
+		formerName: slices.ContainsFunc(t.OtherNames, func(name string) bool { return cs.tables.usesTopic(name, t.Topic) }),
+		lookAlikes: cs.tables.hasAnonymousNeighbors(t),
+	})
 }

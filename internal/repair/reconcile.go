@@ -66,15 +66,12 @@ func (s *Set) decide(def snapshot.Table, n tablestate.Need, others ...tablestate
 		origin, n.Cause = policy.Doubted, policy.CauseOf(n.Why)
 	}
 	facts := s.tables.facts(def, t, origin)
-	facts.Partial = s.comparisons.differenceFits(def, t) && !slices.ContainsFunc(needs, s.comparisons.affectsAllRows)
-	// ALTER TABLE a ATTACH PARTITION a_new …; DROP TABLE a_old: the rows that a read has sent stay right.
-	if !slices.ContainsFunc(needs, func(n tablestate.Need) bool { return n.Cause != policy.Partition }) {
-		facts.Partial = s.comparisons.differenceFitsAfterRead(def, t)
-	}
+	sends := s.comparisons.extentOf(def, question{needs: needs}, nil).extent
+	facts.Partial = sends == theDifference
 	if facts.ComparesFirst(origin) { // dueTables applies the limit
 		s.compareFirst(def, needs)
 		switch {
-		case s.comparisons.needsNoComparison(def, question{needs: needs}): // dueTables announces the read
+		case sends == resend: // dueTables announces the read
 		case origin == policy.Doubted:
 			s.o.Logger.Info().Stringer("table", t).Stringer("why", n.Why).Msg(logmsg.TableInDoubt)
 		case !facts.AboveLimit:
@@ -90,21 +87,12 @@ func (s *Set) decide(def snapshot.Table, n tablestate.Need, others ...tablestate
 	case asks:
 		s.o.Detector.CoverRecords(t.String(), s.o.Received())
 		s.askApproval(def, n)
-	case s.comparisons.needsNoComparison(def, question{needs: needs}) && !s.whole.isRead(def):
+	case sends == resend:
 		s.whole.resend(def)
 		s.report.announce(def, n)
 	case s.whole.readWhole(def, n, false):
 		s.report.announce(def, n)
 	}
-}
-
-// affectsAllRows reports whether a need takes a read of the whole table. Ordinary writes can share a deferrable key at
-// any rate, and would keep a comparison from ever ending.
-func (cs *comparisons) affectsAllRows(n tablestate.Need) bool {
-	if n.Why == stale.WhySharedKey || n.Why == stale.WhyColumnWithheld || n.Why == stale.WhyColumnExcluded {
-		return true
-	}
-	return n.Certain() && !cs.sendsDifference(n.Cause)
 }
 
 func (s *Set) compareFirst(t snapshot.Table, needs []tablestate.Need) {
