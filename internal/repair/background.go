@@ -66,10 +66,10 @@ func (cs *comparisons) adopt(at checkpoint.Position) {
 		b.job = nil
 	}
 	for name, c := range b.comparisons {
-		switch lostJob := c.phase == comparing && b.job == nil; {
-		case !continues, lostJob, c.phase == sending: // only the topic shows which of its rows were committed
+		switch lostJob := c.step == comparing && b.job == nil; {
+		case !continues, lostJob, c.difference.SendsRows(): // only the topic shows which of its rows were committed
 			cs.discard(name)
-		case c.phase != comparing:
+		case c.step != comparing:
 			cs.hold(c)
 		}
 	}

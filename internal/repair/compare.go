@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
@@ -23,14 +24,13 @@ import (
 // maxPending limits the memory of the differences that one job finds, and of those that wait to be sent.
 const maxPending = 24 << 20
 
-// phase is what happens to a table that is compared. The phases follow each other in this order.
-type phase uint8
+// step is how far a comparison has come. The steps follow each other in this order.
+type step uint8
 
 const (
-	comparing phase = iota
-	held            // the result waits for the catalog polls that could explain it
-	deleting        // the Sweeper has the extra keys
-	sending         // the Merger has keys of rows
+	comparing step = iota
+	held           // the result waits for the catalog polls that could explain it
+	sending        // the Sender has the difference
 )
 
 // comparison is the work for one table's question.
@@ -41,14 +41,15 @@ type comparison struct {
 	member checkpoint.Member // before it began
 	began  checkpoint.LSN
 
-	phase    phase
+	step     step
 	progress fold.Progress
 	result   audit.Result
 	until    int // the poll that ends held
 
-	announced bool
-	swept     sweep.Outcome
-	rows      int64 // sent
+	difference *difference.Difference // nil before the step sending
+	announced  bool
+	swept      sweep.Outcome
+	rows       int64 // sent
 }
 
 // job is one call of Options.Compare. One runs at a time.
@@ -84,12 +85,11 @@ type comparisons struct {
 	members    *tablestate.Store
 	detector   Detector
 	background *Background
-	deleter    *sweep.Sweeper
+	sender     *difference.Sender
 	sweeps     sweep.Options
 	log        zerolog.Logger
 
 	// See Options.
-	keys            KeyReader
 	compare         audit.Compare
 	received        func() checkpoint.LSN
 	needsCheckpoint func() bool
@@ -139,10 +139,9 @@ func (cs *comparisons) discard(name string) {
 		return
 	}
 	delete(b.comparisons, name)
-	cs.deleter.Forget(name)
 	c.progress.Paused.Store(false)
-	if c.phase == sending && cs.keys.ReadsKeys(c.table) {
-		cs.keys.ReadKeys(c.table, nil, nil)
+	if c.step == sending {
+		cs.sender.Stop(c.difference)
 	}
 	if b.job != nil && !slices.ContainsFunc(b.job.list, cs.counts) {
 		b.job.cancel()
@@ -153,7 +152,7 @@ func (cs *comparisons) counts(c *comparison) bool {
 	return cs.background.comparisons[c.table.String()] == c
 }
 
-// advance moves each comparison on to its next phase, and begins those that are due.
+// advance moves each comparison on to its next step, and begins those that are due.
 func (cs *comparisons) advance() {
 	cs.watch()
 	pending := 0
@@ -162,9 +161,9 @@ func (cs *comparisons) advance() {
 		pending += cap(c.result.Keys) + c.result.Gone.Bytes()
 		switch {
 		case !cs.compares(c.table):
-		case c.phase == held && cs.polls >= c.until:
+		case c.step == held && cs.polls >= c.until:
 			cs.conclude(c)
-		case c.phase == sending:
+		case c.step == sending:
 			cs.sendRows(c)
 		}
 	}
@@ -319,7 +318,7 @@ func (cs *comparisons) compared(j *job) {
 // hold lets a result wait if DDL that no poll has seen yet may explain it, such as a dropped partition. The next poll
 // may have begun before the comparison ended. A row that is read again needs no such care.
 func (cs *comparisons) hold(c *comparison) {
-	c.phase, c.until = held, cs.polls
+	c.step, c.until, c.difference = held, cs.polls, nil
 	if r := &c.result; r.Differences[extra] > 0 || r.Problem != "" {
 		c.until += 2
 	}
@@ -337,18 +336,18 @@ func (cs *comparisons) applyPauses(othersDue bool) {
 		blocksOthers := othersDue || len(b.comparisons) > 1
 		switch {
 		case !paused:
-		case c.phase == comparing && blocksOthers:
+		case c.step == comparing && blocksOthers:
 			for _, other := range b.job.list {
 				if cs.counts(other) {
 					cs.discard(other.table.String())
 				}
 			}
-		case c.phase == sending, blocksOthers:
+		case c.difference.SendsRows(), blocksOthers:
 			cs.discard(name)
 		}
 	}
 	cs.whole.applyPauses()
-	cs.deleter.Pause(cs.tables.isPaused)
+	cs.sender.Deletes.Pause(cs.tables.isPaused)
 }
 
 // activity returns what the status shows of a table that is in doubt.
@@ -358,13 +357,13 @@ func (cs *comparisons) activity(name string, m checkpoint.Member) (state string,
 		return string(checkpoint.TableWaiting), nil
 	case c == nil:
 		return "comparing", nil
-	case c.phase == deleting:
-		return "sweeping", cs.deleter.Progress(name)
-	case c.phase == sending:
+	case c.difference.SendsRows():
 		var sent fold.Progress
 		sent.Done.Store(c.rows)
 		sent.Total.Store(c.differences() - c.result.Differences[extra])
 		return "repairing", &sent
+	case c.step == sending:
+		return "sweeping", cs.sender.Deletes.Progress(name)
 	default:
 		return "comparing", &c.progress
 	}

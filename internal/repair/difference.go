@@ -2,11 +2,9 @@ package repair
 
 import (
 	"fmt"
-	"slices"
 
-	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -14,44 +12,38 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// This file sends what a comparison has found, as the audit does: first the deletes, and then the rows.
-
-// KeyReader has single rows sent. See audit.Host.
-type KeyReader interface {
-	ReadKeys(t snapshot.Table, columns []string, keys [][]string)
-	ReadsKeys(t snapshot.Table) bool
-	// AddKeys adds the result of next to that read if it runs low. A new read would wait for the running transactions.
-	AddKeys(t snapshot.Table, columns []string, next func() [][]string)
-	// KeysLeft returns the keys of ReadKeys that are not sent yet.
-	KeysLeft(t snapshot.Table) [][]string
-}
+// This file passes what a comparison has found to the Sender, and ends the marks once that is sent.
 
 func (cs *comparisons) sendDifference(c *comparison) {
 	cs.announceOnce(c)
 	cs.members.RepairedAsOf(c.table.String(), c.began)
-	if len(c.result.Gone) == 0 {
-		cs.sendRows(c)
-		return
+	r := &c.result
+	c.step, c.difference = sending, &difference.Difference{
+		Table: c.table, Key: r.Key, Rows: &r.Keys,
+		Extra: sweep.Found{
+			Records: r.Gone, Read: r.Read, AllOwn: r.AllOwn, TopicID: c.topic.ID,
+			Reason: string(c.need().Cause), Approved: c.deletesApproved,
+		},
+		Waits:       func(t sweep.Table) bool { return !cs.compares(c.table) || cs.whole.siblingResends(t) },
+		OnFormerKey: func() { cs.members.MarkDue(c.table, tablestate.Need{Cause: policy.Key, Why: stale.WhyKeyBytes}) },
+		OnDeleted:   func(_ sweep.Table, o sweep.Outcome) { c.swept = o },
 	}
-	c.phase = deleting
-	cs.deleter.Delete(cs.tables.Describe(c.table), sweep.Found{
-		Records: c.result.Gone, Read: c.result.Read, AllOwn: c.result.AllOwn, TopicID: c.topic.ID,
-		Reason: string(c.need().Cause), Approved: c.deletesApproved,
-	})
+	cs.sender.Start(c.difference)
+	cs.sendRows(c)
 }
 
-// sendRows passes the next keys to the Merger once it is done with the last, and ends the repair after them.
+// sendRows continues a difference, and ends the comparison after its last row.
 func (cs *comparisons) sendRows(c *comparison) {
-	c.phase = sending
-	switch r := &c.result; {
-	case cs.keys.ReadsKeys(c.table), cs.schedule.Unfinished(c.table.OID):
-	case len(r.Keys) > 0:
-		def, _ := cs.schedule.Table(c.table.OID)
-		cs.keys.ReadKeys(def, r.Key, r.Keys.Take(len(r.Key)))
+	if cs.schedule.Unfinished(c.table.OID) { // a read that completes rows of the stream has the Merger
+		return
+	}
+	def, _ := cs.schedule.Table(c.table.OID)
+	switch ordered, done := cs.sender.Continue(c.difference, def); {
+	case ordered:
 		cs.awaitPolls(1) // the read waits for the running transactions, which a poll looks up
-	case r.More:
+	case done && c.result.More:
 		cs.compareRest(c)
-	default:
+	case done:
 		cs.finish(c)
 	}
 }
@@ -59,9 +51,7 @@ func (cs *comparisons) sendRows(c *comparison) {
 // continueRows keeps the Merger supplied with keys.
 func (cs *comparisons) continueRows() {
 	for _, c := range cs.background.comparisons {
-		if r := &c.result; c.phase == sending && len(r.Keys) > 0 {
-			cs.keys.AddKeys(c.table, r.Key, func() [][]string { return r.Keys.Take(len(r.Key)) })
-		}
+		cs.sender.Supply(c.difference)
 	}
 }
 
@@ -115,7 +105,7 @@ func (cs *comparisons) finish(c *comparison) {
 // sendingOf returns the comparison whose rows the Merger reads, or nil.
 func (cs *comparisons) sendingOf(oid uint32) *comparison {
 	for _, c := range cs.background.comparisons {
-		if c.table.OID == oid && c.phase == sending {
+		if c.table.OID == oid && c.difference.SendsRows() {
 			return c
 		}
 	}
@@ -135,9 +125,7 @@ func (cs *comparisons) claimsRow(oid uint32) bool {
 // yield takes back the keys of a difference from the Merger.
 func (cs *comparisons) yield(t snapshot.Table) {
 	if c := cs.sendingOf(t.OID); c != nil {
-		for _, text := range slices.Concat(cs.keys.KeysLeft(t)...) {
-			c.result.Keys = fold.AppendBytes(c.result.Keys, []byte(text))
-		}
+		cs.sender.TakeBack(c.difference)
 	}
 }
 
@@ -149,35 +137,4 @@ func (cs *comparisons) interrupt(t snapshot.Table, why string) bool {
 		cs.failed(c, why)
 	}
 	return c != nil
-}
-
-// deleteHost is the sweep.Host for the extra keys of comparisons.
-type deleteHost struct{ cs *comparisons }
-
-// StoreRepair implements sweep.Host. Only the read that must follow the delete of a former key is stored, as a mark.
-func (h deleteHost) StoreRepair(t sweep.Table, r *checkpoint.Repair) {
-	if r.Again {
-		h.cs.members.MarkDue(h.cs.background.comparisons[t.String()].table, tablestate.Need{
-			Cause: policy.Key, Why: stale.WhyKeyBytes,
-		})
-	}
-}
-
-// Reading implements sweep.Host.
-func (h deleteHost) Reading(t sweep.Table) bool {
-	return !h.cs.compares(h.cs.background.comparisons[t.String()].table) || h.cs.whole.siblingResends(t)
-}
-
-// Swept implements sweep.Host.
-func (h deleteHost) Swept(t sweep.Table, _ checkpoint.Repair, o sweep.Outcome) {
-	c := h.cs.background.comparisons[t.String()]
-	c.swept, c.phase = o, sending
-}
-
-// Keeps implements sweep.Host.
-func (h deleteHost) Keeps(t sweep.Table) bool { return h.cs.tables.Keeps(t) }
-
-// Obstructed implements sweep.Host.
-func (h deleteHost) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
-	h.Swept(t, r, sweep.Outcome{Obstacle: why})
 }

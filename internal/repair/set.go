@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/repair/audit"
+	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -29,7 +30,7 @@ type Options struct {
 	Selection  *plan.Selection
 	Sweep      sweep.Options
 	Skip       []replication.Op // source.skip
-	Keys       KeyReader
+	Keys       difference.KeyReader
 	Background *Background   // may be nil
 	Compare    audit.Compare // nil if tables cannot be compared with their topics
 	// Topic identifies a table's topic.
@@ -98,7 +99,7 @@ func New(o Options, committed checkpoint.Position) *Set {
 	}
 	cs := &comparisons{
 		tables: ts, report: report, schedule: o.Schedule, members: o.Members, detector: o.Detector, sweeps: o.Sweep,
-		keys: o.Keys, compare: o.Compare, received: o.Received, needsCheckpoint: o.NeedsCheckpoint, onChange: o.OnChange,
+		compare: o.Compare, received: o.Received, needsCheckpoint: o.NeedsCheckpoint, onChange: o.OnChange,
 		background: cmp.Or(o.Background, &Background{}), waits: map[uint32]wait{}, log: o.Logger,
 	}
 	whole := &wholeReads{
@@ -112,7 +113,8 @@ func New(o Options, committed checkpoint.Position) *Set {
 		afterReads.Shelf, afterComparisons.Shelf = &b.shelves[0], &b.shelves[1]
 	}
 	whole.sweeper = sweep.New(afterReads, whole, committed)
-	cs.whole, cs.deleter = whole, sweep.New(afterComparisons, deleteHost{cs}, committed)
+	cs.whole = whole
+	cs.sender = difference.NewSender(difference.Options{Sweep: afterComparisons, Tables: ts, Reader: o.Keys}, committed)
 	cs.adopt(committed)
 	return &Set{
 		o: o, schedule: o.Schedule, members: o.Members,
@@ -126,20 +128,20 @@ func (s *Set) Idle() bool { return s.whole.sweeper.Idle() && !s.members.InDoubt(
 // Dispatch starts the jobs that are due.
 func (s *Set) Dispatch() {
 	s.whole.sweeper.Dispatch()
-	s.comparisons.deleter.Dispatch()
+	s.comparisons.sender.Deletes.Dispatch()
 	s.comparisons.continueRows()
 }
 
 // Sending must be called with each batch before it is delivered, once its checkpoint is taken.
 func (s *Set) Sending(b *router.Batch, at checkpoint.Position) {
 	s.comparisons.sending(at)
-	s.comparisons.deleter.Sending(b, at)
+	s.comparisons.sender.Deletes.Sending(b, at)
 	s.whole.sweeper.Sending(b, at)
 }
 
 // Delivered records that the batch is committed.
 func (s *Set) Delivered() {
-	s.comparisons.deleter.Delivered()
+	s.comparisons.sender.Deletes.Delivered()
 	s.whole.sweeper.Delivered()
 	s.comparisons.delivered()
 }
@@ -147,7 +149,7 @@ func (s *Set) Delivered() {
 // Close releases the temporary files of a sweep. None of its jobs may be running.
 func (s *Set) Close() {
 	s.whole.sweeper.Close()
-	s.comparisons.deleter.Close()
+	s.comparisons.sender.Deletes.Close()
 }
 
 // Step must begin each round of updates. It tells the Sweeper which reads have ended.
@@ -175,7 +177,7 @@ func (s *Set) Next(b *router.Batch, route func(sweep.Table, *replication.Repair)
 		return found, err
 	}
 	before := b.Records()
-	found, err := s.comparisons.deleter.Next(b, route)
+	found, err := s.comparisons.sender.Deletes.Next(b, route)
 	s.comparisons.unsent = s.comparisons.unsent || b.Records() > before
 	return found, err
 }

@@ -66,7 +66,7 @@ func (cs *comparisons) awaitPolls(n int) { cs.awaitedPoll = max(cs.awaitedPoll, 
 // and must keep their length.
 func (cs *comparisons) extendPauses() {
 	for _, c := range cs.background.comparisons {
-		if c.phase == held && c.result.Problem != "" {
+		if c.step == held && c.result.Problem != "" {
 			c.until++
 		}
 	}

@@ -21,12 +21,10 @@ import (
 // Reason is the value of the header repair in the audit's records.
 const Reason = "audit"
 
-const (
-	// rowsPerRead is well below the number of keys at which the Merger reads a whole table instead.
-	rowsPerRead = 2000
-	// maxAttempts is how often the same keys are repaired in a row. A change can make one attempt miss.
-	maxAttempts = 3
-)
+// maxAttempts is how often the same keys are repaired in a row. A change can make one attempt miss.
+const maxAttempts = 3
+
+const rowsPerRead = 2000
 
 // repairLog keeps repairs that have no effect from being repeated forever.
 type repairLog struct {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/difference"
 )
 
 // Search makes a Task find all that an automatic repair must send, in one pass if it can. It may list a row that is
@@ -29,8 +30,8 @@ type Searched struct {
 	Forbidden, TooLarge bool
 
 	TableRows int64
-	Keys      Keys // in place of Result.Rows
-	More      bool // some differences did not fit in memory
+	Keys      difference.Keys // in place of Result.Rows
+	More      bool            // some differences did not fit in memory
 	// Unfit means that single records cannot repair the topic: it does not exist, or has rows with other key columns.
 	Unfit bool
 	// AllOwn means that the topic has no truncate, and that each of its records was taken for the table's.
@@ -39,24 +40,6 @@ type Searched struct {
 	Expired bool
 	// Unproven counts the keys without a row that are not listed, because they may be another writer's.
 	Unproven int64
-}
-
-// Keys is a compact list of the values of Result.Key. Each value is in the form of fold.AppendBytes.
-type Keys []byte
-
-// Take removes as many keys of a width as one read can have, and returns them.
-func (k *Keys) Take(columns int) (keys [][]string) {
-	const maxBytes = 1 << 20
-	for before := len(*k); len(*k) > 0 && len(keys) < rowsPerRead && before-len(*k) < maxBytes; {
-		key := make([]string, columns)
-		for i := range key {
-			var text []byte
-			text, *k = fold.CutBytes(*k)
-			key[i] = string(text)
-		}
-		keys = append(keys, key)
-	}
-	return keys
 }
 
 // Batch returns the first of the due tables that can share a job: one large table, or several small ones.
