@@ -245,10 +245,13 @@ func (k *keys) findCopies(ctx context.Context, from Topics, start, end fold.Offs
 	each := func(whose fold.Whose, visit func(r *kgo.Record, position []byte)) error {
 		return from.Read(ctx, s.table.Topic, start, end, func(r *kgo.Record) error {
 			writer, err := s.byProducer(ctx, r)
-			if err == nil && writer == whose {
+			if err != nil {
+				return err
+			}
+			if writer == whose {
 				visit(r, fold.Header(r, "position"))
 			}
-			return err
+			return k.progress.Add(ctx, 1)
 		})
 	}
 	err := each(fold.Unproven, func(r *kgo.Record, position []byte) {
