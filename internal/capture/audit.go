@@ -13,7 +13,6 @@ import (
 
 // auditHost is the tables as the audit sees them. The embedded fields have the other methods of audit.Host.
 type auditHost struct {
-	keyReader
 	schedule  *plan.Schedule
 	isBlocked func(snapshot.Table) bool
 	*tablestate.Store
@@ -37,8 +36,8 @@ func (g auditHost) RowsWhole(table string) { g.ClearStale(table, stale.PartialRo
 // keyReader has the Merger read single rows, for the audit and for repairs.
 type keyReader struct{ merger *snapshot.Merger }
 
-// ReadKeys implements audit.Host. The stream has passed the insert of a missing event, so an outbox needs none of the
-// Merger's care for a backlog.
+// ReadKeys implements difference.KeyReader. The stream has passed the insert of a missing event, so an outbox needs
+// none of the Merger's care for a backlog.
 func (g keyReader) ReadKeys(t snapshot.Table, columns []string, keys [][]string) {
 	t.Key, t.Identity, t.Whole = columns, nil, false
 	if t.Outbox {
@@ -47,15 +46,15 @@ func (g keyReader) ReadKeys(t snapshot.Table, columns []string, keys [][]string)
 	g.merger.ReadKeys(t, keys)
 }
 
-// ReadsKeys implements audit.Host.
+// ReadsKeys implements difference.KeyReader.
 func (g keyReader) ReadsKeys(t snapshot.Table) bool { return g.merger.ReadsKeys(t.OID) }
 
-// AddKeys implements repair.KeyReader.
+// AddKeys implements difference.KeyReader.
 func (g keyReader) AddKeys(t snapshot.Table, columns []string, next func() [][]string) {
 	sealed.Open(g.merger).AddKeys(t.OID, columns, next)
 }
 
-// KeysLeft implements repair.KeyReader.
+// KeysLeft implements difference.KeyReader.
 func (g keyReader) KeysLeft(t snapshot.Table) [][]string {
 	return sealed.Open(g.merger).KeysLeft(t.OID)
 }

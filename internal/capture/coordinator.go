@@ -197,8 +197,8 @@ func (g *Coordinator) assemble(cp checkpoint.Checkpoint) {
 		OnChange: func() { g.report.Changed() },
 	}, cp.Position)
 	g.partitions.CompareOutbox = g.repairs.CompareOutbox
-	host := auditHost{keyReader{g.merger}, g.schedule, g.isBlocked, g.members, g.repairs}
-	g.audit = audit.New(o.Audit, o.Sweep, host, cp.Position)
+	host := auditHost{g.schedule, g.isBlocked, g.members, g.repairs}
+	g.audit = audit.New(o.Audit, g.repairs.SenderOptions(), host, cp.Position)
 	g.partitions.Rows = removedRows{g.parts, g.audit}
 	g.followed.resume(g.parts, cp)
 	g.bindings.follow(g.parts)

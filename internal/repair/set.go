@@ -76,6 +76,8 @@ type Set struct {
 	whole       *wholeReads
 	comparisons *comparisons
 
+	sends difference.Options
+
 	now        time.Time // of the last Step
 	unapproved int
 	showsWork  bool // the status has had a comparison or a sweep at the last poll
@@ -108,19 +110,23 @@ func New(o Options, committed checkpoint.Position) *Set {
 		sweepFrom: map[uint32]int{}, log: o.Logger,
 	}
 	o.Sweep.Rate = &cs.background.rate
-	afterReads, afterComparisons := o.Sweep, o.Sweep
+	sends := difference.Options{Sweep: o.Sweep, Tables: ts, Reader: o.Keys}
+	afterReads, afterComparisons := o.Sweep, sends
 	if b := o.Background; b != nil {
-		afterReads.Shelf, afterComparisons.Shelf = &b.shelves[0], &b.shelves[1]
+		afterReads.Shelf, afterComparisons.Sweep.Shelf = &b.shelves[0], &b.shelves[1]
 	}
 	whole.sweeper = sweep.New(afterReads, whole, committed)
-	cs.whole = whole
-	cs.sender = difference.NewSender(difference.Options{Sweep: afterComparisons, Tables: ts, Reader: o.Keys}, committed)
+	cs.whole, cs.sender = whole, difference.NewSender(afterComparisons, committed)
 	cs.adopt(committed)
 	return &Set{
-		o: o, schedule: o.Schedule, members: o.Members,
+		o: o, schedule: o.Schedule, members: o.Members, sends: sends,
 		tables: ts, report: report, first: first, whole: whole, comparisons: cs,
 	}
 }
+
+// SenderOptions returns the options with which repairs send a difference. With them, the audit shares the rate of the
+// repairs, and keeps the same rows.
+func (s *Set) SenderOptions() difference.Options { return s.sends }
 
 // Idle reports whether no repair and no comparison is left.
 func (s *Set) Idle() bool { return s.whole.sweeper.Idle() && !s.members.InDoubt() }

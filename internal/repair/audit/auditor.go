@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
@@ -58,14 +59,8 @@ type Host interface {
 	RowsWhole(table string)
 	// EventsSent is called once every missing event of an outbox table is in a batch.
 	EventsSent(table string)
-	// Describe returns a table as a sweep needs it.
-	Describe(t snapshot.Table) sweep.Table
 	// HoldDeletes is called with the outcome of each sweep.
 	HoldDeletes(t sweep.Table, cause string, o sweep.Outcome)
-	// ReadKeys has the Merger send the current rows of keys, or stop if there are none. ReadsKeys reports whether
-	// that is unfinished.
-	ReadKeys(t snapshot.Table, columns []string, keys [][]string)
-	ReadsKeys(t snapshot.Table) bool
 }
 
 const (
@@ -89,15 +84,14 @@ const (
 	lanes
 )
 
-// phase is what happens to a table. The phases follow each other in this order.
-type phase uint8
+// step is what happens to a table. The steps follow each other in this order.
+type step uint8
 
 const (
-	idle      phase = iota
-	comparing       // a job runs, or is about to
-	held            // differences wait for the catalog polls that could explain them
-	deleting        // the Sweeper has the extra keys
-	reading         // the Merger has keys of rows
+	idle      step = iota
+	comparing      // a job runs, or is about to
+	held           // differences wait for the catalog polls that could explain them
+	sending        // the Sender has the difference
 )
 
 type table struct {
@@ -110,10 +104,11 @@ type table struct {
 	failures int            // in a row
 	readAt   checkpoint.LSN // see followRepairs
 
-	phase  phase
-	job    *job // nil if the result is of no use any more
-	task   Task
-	result Result
+	step       step
+	job        *job // nil if the result is of no use any more
+	task       Task
+	result     Result
+	difference *difference.Difference // while it is sent
 	// answers means that the current work began after the last request.
 	answers bool
 	until   int // the poll that ends held
@@ -140,7 +135,8 @@ type Auditor struct {
 	host    Host
 	sweeps  sweep.Options
 	records router.Options // the settings with which records are written
-	sweeper *sweep.Sweeper
+	sender  *difference.Sender
+	keeps   func(snapshot.Table) bool // see sweep.Host
 	pacer   *pacer
 
 	tables map[string]*table    // by schema.table
@@ -154,19 +150,19 @@ type Auditor struct {
 }
 
 // New returns an Auditor for a session that continues after committed. Its jobs run like those of sweeps.
-func New(o Options, sweeps sweep.Options, host Host, committed checkpoint.Position) *Auditor {
+func New(o Options, sends difference.Options, host Host, committed checkpoint.Position) *Auditor {
 	a := &Auditor{
-		o: o, host: host, sweeps: sweeps, pacer: &pacer{budget: o.Budget, lagging: o.Lagging},
+		o: o, host: host, sweeps: sends.Sweep, pacer: &pacer{budget: o.Budget, lagging: o.Lagging},
 		tables: map[string]*table{}, active: map[string]*table{}, logged: map[string]time.Time{},
 	}
-	a.records = sweeps.Format.Router
-	a.sweeper = sweep.New(sweeps, a, committed)
+	a.records, a.sender = sends.Sweep.Format.Router, difference.NewSender(sends, committed)
+	a.keeps = func(t snapshot.Table) bool { return sends.Tables.Keeps(sends.Tables.Describe(t)) }
 	return a
 }
 
 // Close releases temporary files, and withdraws the status. No job may be running.
 func (a *Auditor) Close() {
-	a.sweeper.Close()
+	a.sender.Deletes.Close()
 	for name := range a.tables {
 		a.o.Board.remove(name)
 	}
@@ -182,13 +178,13 @@ func (a *Auditor) Watch() {
 	}
 }
 
-// isDisturbed reports whether a table is too busy for its phase. With topics.compact-after, ordinary writes have rows
+// isDisturbed reports whether a table is too busy for its step. With topics.compact-after, ordinary writes have rows
 // read at any rate. A comparison allows for that, but a repair needs the Merger for itself.
 func (a *Auditor) isDisturbed(t *table) bool {
 	if !a.host.Phase(t.def).Busy() {
 		return false
 	}
-	return t.phase >= deleting || !a.records.Extras.WholeRows || !a.host.OnlyCompletes(t.def)
+	return t.step == sending || !a.records.Extras.WholeRows || !a.host.OnlyCompletes(t.def)
 }
 
 // Step starts the work that is due. polled means that the Host has the result of a new catalog poll.
@@ -211,7 +207,7 @@ func (a *Auditor) Step(now time.Time, polled bool) {
 			a.startJob(l)
 		}
 	}
-	a.sweeper.Dispatch()
+	a.sender.Deletes.Dispatch()
 }
 
 // table returns the entry of a table, which it adds if necessary.
@@ -254,10 +250,10 @@ func (a *Auditor) followTables() {
 	}
 }
 
-func (a *Auditor) setPhase(t *table, p phase) {
-	t.phase = p
-	if p == idle {
-		t.result, a.wake = Result{}, true
+func (a *Auditor) setStep(t *table, s step) {
+	t.step = s
+	if s == idle {
+		t.result, t.difference, a.wake = Result{}, nil, true
 		delete(a.active, t.def.String())
 	} else {
 		a.active[t.def.String()] = t
@@ -268,11 +264,8 @@ func (a *Auditor) setPhase(t *table, p phase) {
 // abandon discards the result of a table. It is compared again.
 func (a *Auditor) abandon(t *table) {
 	t.answers = false
-	if t.phase >= deleting {
-		a.sweeper.Forget(t.def.String())
-		if a.host.ReadsKeys(t.def) {
-			a.host.ReadKeys(t.def, nil, nil)
-		}
+	if t.step == sending {
+		a.sender.Stop(t.difference)
 		a.endRepair(t)
 		return
 	}
@@ -280,7 +273,7 @@ func (a *Auditor) abandon(t *table) {
 		t.job.cancel()
 	}
 	t.job = nil
-	a.setPhase(t, idle)
+	a.setStep(t, idle)
 }
 
 func (a *Auditor) store(t *table) { a.storeAs(t, t.state) }
@@ -307,7 +300,7 @@ func (t *table) lane() lane {
 // dueTables returns the tables for a lane's next job: one large table, or several small ones.
 func (a *Auditor) dueTables(l lane) (due []*table) {
 	for _, t := range a.tables {
-		if t.lane() == l && t.phase == idle && a.isDue(t) && !a.isDisturbed(t) {
+		if t.lane() == l && t.step == idle && a.isDue(t) && !a.isDisturbed(t) {
 			due = append(due, t)
 		}
 	}
@@ -336,7 +329,7 @@ func (a *Auditor) startJob(l lane) {
 		t.job, t.answers, t.state.Tried = j, l == laneRequests, a.now.UTC().Truncate(time.Second)
 		t.task, t.lostValue = a.taskOf(t), false
 		tasks[i] = t.task
-		a.setPhase(t, comparing)
+		a.setStep(t, comparing)
 	}
 	// The last records of a read or a repair may not be in Kafka yet. Their keys would be repaired a second time.
 	a.jobs[l], j.after = j, a.checkpoints+1
@@ -406,7 +399,7 @@ func (a *Auditor) compared(t *table, r Result) {
 	}
 	if len(r.Differences) > 0 {
 		t.until = a.polls + 2 // the next poll may have begun before the comparison ended
-		a.setPhase(t, held)
+		a.setStep(t, held)
 		return
 	}
 	cause := problem.Problem{Tables: []string{t.def.String()}, Text: r.Problem}.Key()
@@ -419,9 +412,9 @@ func (a *Auditor) compared(t *table, r Result) {
 	a.finish(t)
 }
 
-// advance moves an active table on to its next phase, if the current one is over.
+// advance moves an active table on to its next step, if the current one is over.
 func (a *Auditor) advance(t *table) {
-	switch t.phase {
+	switch t.step {
 	case comparing:
 		if j := t.job; !j.split && len(j.tables) == 1 && a.now.Sub(j.began) >= splitAfter && !t.answers {
 			j.split = true
@@ -433,8 +426,8 @@ func (a *Auditor) advance(t *table) {
 		if mergerTaken := t.task.Repair && a.host.Phase(t.def).Busy(); a.polls >= t.until && !mergerTaken {
 			a.report(t)
 		}
-	case reading:
-		a.readRows(t)
+	case sending:
+		a.continueRepair(t)
 	}
 }
 
@@ -457,7 +450,7 @@ func (a *Auditor) finish(t *table) {
 		a.now.Sub(t.saved) >= storeInterval || s.Equal.Compare(s.Differed) != before.Equal.Compare(before.Differed) {
 		a.store(t)
 	}
-	a.setPhase(t, idle)
+	a.setStep(t, idle)
 }
 
 // endPart adds the result to the round, and ends that after its last slot.
@@ -501,7 +494,7 @@ func (t *table) endPart() {
 func (a *Auditor) show(t *table) {
 	s := &t.shown
 	s.Table, s.Equal, s.Differences = t.def.String(), t.state.Equal, t.state.Differences
-	s.Repairing, s.differed = t.phase >= deleting, t.state.Differed
+	s.Repairing, s.differed = t.step == sending, t.state.Differed
 	s.AboveLimit, s.proved, s.due = a.leavesOut(t), t.state.LastProof(), time.Time{}
 	if !s.Equal.IsZero() {
 		s.due = s.Equal.Add(max(a.o.Period, t.state.NotBefore.Sub(t.state.Tried)))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/snapshot"
@@ -54,7 +55,9 @@ func (b *bed) restart() {
 			b.tasks = append(b.tasks, tasks[0])
 			return []Result{b.result}, nil
 		},
-	}, sweep.Options{Run: func(j sweep.Job) { b.job = j }}, b, checkpoint.Position{})
+	}, difference.Options{
+		Sweep: sweep.Options{Run: func(j sweep.Job) { b.job = j }}, Tables: b, Reader: b,
+	}, b, checkpoint.Position{})
 	b.step()
 }
 
@@ -78,15 +81,17 @@ func (b *bed) SetAudit(_, state string)                       { b.stored = state
 func (b *bed) Member(string) checkpoint.Member {
 	return checkpoint.Member{Audit: b.stored, FormerKeyTypes: b.formerKeyTypes, ReadAt: b.readAt}
 }
-func (b *bed) Describe(snapshot.Table) sweep.Table {
-	b.t.Fatal("keys are deleted")
-	return sweep.Table{}
+func (*bed) Describe(snapshot.Table) sweep.Table {
+	return sweep.Table{OID: 1, Schema: "s", Name: "t", Topic: "t", Key: []string{"id"}}
 }
+func (b *bed) Keeps(sweep.Table) bool { return strings.Contains(b.stored, "kept") }
 func (b *bed) ReadKeys(_ snapshot.Table, _ []string, k [][]string) {
 	b.read = append(b.read, k...)
 	b.Sent("s.t") // one row, however many keys
 }
-func (*bed) ReadsKeys(snapshot.Table) bool { return false }
+func (*bed) ReadsKeys(snapshot.Table) bool                       { return false }
+func (*bed) KeysLeft(snapshot.Table) [][]string                  { return nil }
+func (*bed) AddKeys(snapshot.Table, []string, func() [][]string) {}
 
 // answer ends the running comparison with r, and lets everything follow up to the next one.
 func (b *bed) answer(r Result) {
@@ -97,6 +102,9 @@ func (b *bed) answer(r Result) {
 	for b.job == nil {
 		b.now = b.now.Add(time.Second)
 		b.step()
+		if !b.sender.Deletes.Idle() {
+			b.t.Fatal("keys are deleted")
+		}
 	}
 }
 
@@ -109,6 +117,7 @@ func (b *bed) expect(summary string) {
 
 func missing(n int) Result {
 	r := Result{Differences: map[string]int64{"missing": int64(n)}, Examples: []Example{{Key: "0"}}}
+	r.Key = []string{"id"}
 	for i := range n {
 		r.Rows = append(r.Rows, []string{fmt.Sprint(i)})
 	}
@@ -289,7 +298,7 @@ func TestWorkStaysWithinTheBudget(t *testing.T) {
 
 func TestTablesThatCannotBeComparedForOneCauseShareALogLine(t *testing.T) {
 	var out strings.Builder
-	a := New(Options{Logger: zerolog.New(&out)}, sweep.Options{}, newBed(t), checkpoint.Position{})
+	a := New(Options{Logger: zerolog.New(&out)}, difference.Options{}, newBed(t), checkpoint.Position{})
 	a.now = time.Now()
 	for name, why := range map[string]string{"a": "public.a is locked", "b": "public.b is locked", "c": "no topic"} {
 		a.compared(&table{task: Task{Cost: &Cost{}}, def: snapshot.Table{Schema: "public", Name: name}, job: &job{}}, Result{Problem: why})
@@ -307,8 +316,8 @@ func TestAReadThatCompletesRowsHoldsUpOnlyTheRepair(t *testing.T) {
 	for range 3 {
 		b.step()
 	}
-	if got := b.tables["s.t"].phase; got != held || len(b.read) > 0 {
-		t.Fatalf("the phase is %d, and %v are read", got, b.read)
+	if got := b.tables["s.t"].step; got != held || len(b.read) > 0 {
+		t.Fatalf("the step is %d, and %v are read", got, b.read)
 	}
 	b.state = tablestate.Idle
 	if b.step(); len(b.read) != 1 {

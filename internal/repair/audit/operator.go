@@ -37,7 +37,7 @@ func (a *Auditor) AcceptDuplicates(def snapshot.Table, until time.Time) bool {
 func (a *Auditor) KeepRows(def snapshot.Table, now time.Time) {
 	t := a.table(def)
 	t.state.Kept = now.UTC().Truncate(time.Millisecond)
-	a.sweeper.Refold(def.String())
+	a.sender.Deletes.Refold(def.String())
 	a.compareAgain(t)
 }
 
@@ -58,7 +58,7 @@ func (a *Auditor) ProtectRows(def snapshot.Table) {
 
 // compareAgain stores an operator's decision, and discards a result from before it.
 func (a *Auditor) compareAgain(t *table) {
-	if t.phase == comparing || t.phase == held {
+	if t.step == comparing || t.step == held {
 		a.abandon(t)
 	}
 	if len(t.state.Differences) > 0 { // their warning must end with them
@@ -75,7 +75,7 @@ func (a *Auditor) whyKeep(t *table) string {
 	case t.answers:
 	case slices.ContainsFunc(a.host.Marks(t.def.String()), stale.IsAboutTable):
 		return "the table has a warning, which snapshot --dismiss accepts"
-	case !t.state.Kept.IsZero():
+	case a.keeps(t.def):
 		return "--dismiss or source.dropped-partitions has kept rows"
 	case t.task.Unread:
 		return "snapshots of the table are off"

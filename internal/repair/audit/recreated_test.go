@@ -9,10 +9,10 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
-	"github.com/walrelay/walrelay/snapshot"
 )
 
 const extraKey = `{"id":1}`
@@ -38,23 +38,20 @@ func newTopicBed(t *testing.T) *topicBed {
 			Read: fold.Offsets{0: 1},
 		}}, nil
 	}
-	b.Auditor = New(o, sweep.Options{
+	sweeps := sweep.Options{
 		Format: sweep.Format{Router: router.Options{Name: "shop", TableTopic: func(_, name string) string { return name }}},
 		Topics: b, Limits: sweep.DefaultLimits(), TempDir: t.TempDir(),
 		Run: func(j sweep.Job) { b.pending = append(b.pending, j) },
 		TopicIDs: func(_ context.Context, topics []string) (map[string]string, error) {
 			return map[string]string{topics[0]: b.id}, b.idErr
 		},
-	}, b, checkpoint.Position{LSN: 1})
+	}
+	b.Auditor = New(o, difference.Options{Sweep: sweeps, Tables: b, Reader: b}, b, checkpoint.Position{LSN: 1})
 	t.Cleanup(b.Close)
 	b.Step(b.now, true)
 	b.Sending(nil, checkpoint.Position{LSN: 1})
 	b.Delivered()
 	return b
-}
-
-func (*topicBed) Describe(snapshot.Table) sweep.Table {
-	return sweep.Table{OID: 1, Schema: "s", Name: "t", Topic: "t", Key: []string{"id"}}
 }
 
 func (*topicBed) List(context.Context, ...string) (start, end map[string]fold.Offsets, _ error) {
@@ -67,8 +64,8 @@ func (*topicBed) Read(_ context.Context, _ string, _, _ fold.Offsets, handle fun
 	)})
 }
 
-// runUntil runs jobs, deletes and polls until the table is in a phase. It takes no further checkpoint.
-func (b *topicBed) runUntil(want phase) {
+// runUntil runs jobs, deletes and polls until the table is in a step. It takes no further checkpoint.
+func (b *topicBed) runUntil(want step) {
 	b.t.Helper()
 	for range 20 {
 		if len(b.pending) > 0 {
@@ -80,12 +77,12 @@ func (b *topicBed) runUntil(want phase) {
 		if err != nil {
 			b.t.Fatal(err)
 		}
-		if b.tables["s.t"].phase == want {
+		if b.tables["s.t"].step == want {
 			return
 		}
 		b.Step(b.now, true)
 	}
-	b.t.Fatalf("the table is in phase %d, want %d", b.tables["s.t"].phase, want)
+	b.t.Fatalf("the table is in step %d, want %d", b.tables["s.t"].step, want)
 }
 
 func TestNoKeyIsDeletedFromATopicThatWasCreatedAgain(t *testing.T) {
@@ -102,7 +99,8 @@ func TestNoKeyIsDeletedFromATopicThatWasCreatedAgain(t *testing.T) {
 			b.onCompare = func() { b.id = tc.during }
 			b.runUntil(held)
 			b.id = tc.after
-			if b.runUntil(reading); b.deleted != tc.deleted {
+			b.runUntil(sending)
+			if b.runUntil(comparing); b.deleted != tc.deleted {
 				t.Errorf("%d keys are deleted, want %d", b.deleted, tc.deleted)
 			}
 		})

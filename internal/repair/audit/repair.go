@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -23,8 +24,6 @@ const Reason = "audit"
 
 // maxAttempts is how often the same keys are repaired in a row. A change can make one attempt miss.
 const maxAttempts = 3
-
-const rowsPerRead = 2000
 
 // repairLog keeps repairs that have no effect from being repeated forever.
 type repairLog struct {
@@ -61,14 +60,28 @@ func (a *Auditor) report(t *table) {
 	if t.repairs.keeps {
 		r.Gone = nil
 	}
-	if len(r.Gone) == 0 {
-		a.readRows(t)
-		return
+	t.difference = &difference.Difference{
+		Table: t.def, Key: r.Key, Rows: &difference.Keys{},
+		Extra: sweep.Found{
+			Records: r.Gone, Read: r.Read, TopicID: r.topicID, Reason: Reason, Audit: true, Asked: t.answers,
+		},
+		Waits:     func(sweep.Table) bool { return a.host.Phase(t.def).Busy() },
+		OnDeleted: func(swept sweep.Table, o sweep.Outcome) { a.deleted(t, swept, o) },
 	}
-	a.setPhase(t, deleting)
-	a.sweeper.Delete(a.host.Describe(t.def), sweep.Found{
-		Records: r.Gone, Read: r.Read, TopicID: r.topicID, Reason: Reason, Audit: true, Asked: t.answers,
-	})
+	t.difference.Rows.Add(r.Rows)
+	a.setStep(t, sending)
+	a.sender.Start(t.difference)
+	a.continueRepair(t)
+}
+
+// deleted takes the outcome of a repair's deletes.
+func (a *Auditor) deleted(t *table, swept sweep.Table, o sweep.Outcome) {
+	if why := o.Obstacle; why != sweep.NoObstacle {
+		a.o.Logger.Warn().Stringer("table", swept).Str("why", string(why)).Msg("the audit cannot delete all extra keys")
+	}
+	a.host.HoldDeletes(swept, policy.Request, o)
+	t.repairs.sent += o.Deleted
+	t.repairs.keeps = !o.DeletedAll()
 }
 
 // whyNoRepair returns advice for the operator, or "" if the differences are repaired now.
@@ -138,28 +151,20 @@ func (l *repairLog) allows(r *Result) bool {
 	return l.attempts <= maxAttempts
 }
 
-// readRows passes the next keys to the Merger once it is done with the last, and ends the repair after them.
-func (a *Auditor) readRows(t *table) {
-	if t.phase != reading {
-		a.setPhase(t, reading)
+// continueRepair ends a repair once its difference is sent.
+func (a *Auditor) continueRepair(t *table) {
+	if _, done := a.sender.Continue(t.difference, t.def); !done {
+		return
 	}
-	switch r := &t.result; {
-	case a.host.ReadsKeys(t.def):
-	case len(r.Rows) > 0:
-		n := min(len(r.Rows), rowsPerRead)
-		a.host.ReadKeys(t.def, r.Key, r.Rows[:n])
-		r.Rows = r.Rows[n:]
-	default:
-		a.o.Logger.Info().Stringer("table", t.def).Int64("sent", t.repairs.sent).Msg(logmsg.AuditRepaired)
-		if t.repairs.sent > 0 {
-			t.repaired(a.now)
-		}
-		if t.def.Outbox && r.Unchecked == 0 && t.repairs.sent >= r.Differences["missing"] {
-			a.host.EventsSent(t.def.String())
-		}
-		t.state.Requested = t.state.Requested && !t.answers
-		a.endRepair(t)
+	a.o.Logger.Info().Stringer("table", t.def).Int64("sent", t.repairs.sent).Msg(logmsg.AuditRepaired)
+	if t.repairs.sent > 0 {
+		t.repaired(a.now)
 	}
+	if r := &t.result; t.def.Outbox && r.Unchecked == 0 && t.repairs.sent >= r.Differences["missing"] {
+		a.host.EventsSent(t.def.String())
+	}
+	t.state.Requested = t.state.Requested && !t.answers
+	a.endRepair(t)
 }
 
 // repaired moves the differences that a repair has covered out of the open ones.
@@ -192,7 +197,7 @@ func (t *table) repaired(now time.Time) {
 func (a *Auditor) endRepair(t *table) {
 	t.state.Tried, t.state.Ended, t.due = time.Time{}, time.Time{}, time.Time{}
 	a.store(t)
-	a.setPhase(t, idle)
+	a.setStep(t, idle)
 }
 
 // Sent records that a row of a repair is in the current batch.
@@ -204,7 +209,7 @@ func (a *Auditor) Sent(table string) {
 
 // Next is sweep.Sweeper.Next for the deletes of repairs.
 func (a *Auditor) Next(b *router.Batch, route func(sweep.Table, *replication.Repair) error) (bool, error) {
-	return a.sweeper.Next(b, route)
+	return a.sender.Deletes.Next(b, route)
 }
 
 // Abandon discards what is found about a table, because it is truncated or its records cannot be routed.
@@ -217,7 +222,7 @@ func (a *Auditor) Abandon(table string) {
 // Sending must be called with each batch before it is delivered, once its checkpoint is taken.
 func (a *Auditor) Sending(b *router.Batch, at checkpoint.Position) {
 	a.checkpoints++
-	a.sweeper.Sending(b, at)
+	a.sender.Deletes.Sending(b, at)
 }
 
 // Delivered records that the batch is committed, and runs the jobs that have waited for that.
@@ -228,31 +233,5 @@ func (a *Auditor) Delivered() {
 			j.work = nil
 		}
 	}
-	a.sweeper.Delivered()
-}
-
-// StoreRepair implements sweep.Host. Nothing is stored: the next session compares again.
-func (*Auditor) StoreRepair(sweep.Table, *checkpoint.Repair) {}
-
-// Reading implements sweep.Host.
-func (a *Auditor) Reading(t sweep.Table) bool { return a.host.Phase(a.tables[t.String()].def).Busy() }
-
-// Keeps implements sweep.Host.
-func (a *Auditor) Keeps(t sweep.Table) bool { return !a.tables[t.String()].state.Kept.IsZero() }
-
-// Obstructed implements sweep.Host.
-func (a *Auditor) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
-	a.Swept(t, r, sweep.Outcome{Obstacle: why})
-}
-
-// Swept implements sweep.Host.
-func (a *Auditor) Swept(swept sweep.Table, _ checkpoint.Repair, o sweep.Outcome) {
-	t := a.tables[swept.String()]
-	if why := o.Obstacle; why != sweep.NoObstacle {
-		a.o.Logger.Warn().Stringer("table", swept).Str("why", string(why)).Msg("the audit cannot delete all extra keys")
-	}
-	a.host.HoldDeletes(swept, policy.Request, o)
-	t.repairs.sent += o.Deleted
-	t.repairs.keeps = !o.DeletedAll()
-	a.setPhase(t, reading)
+	a.sender.Deletes.Delivered()
 }

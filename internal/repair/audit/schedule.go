@@ -70,7 +70,7 @@ func (a *Auditor) retriesQuietly(t *table, problem string) bool {
 	}
 	a.o.Logger.Info().Stringer("table", t.def).Str("why", problem).Msg("the audit tries a table again")
 	t.due = a.now.Add(a.o.Interval)
-	a.setPhase(t, idle)
+	a.setStep(t, idle)
 	return true
 }
 
