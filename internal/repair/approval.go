@@ -102,7 +102,7 @@ func (s *Set) releaseWaiting() {
 			continue
 		}
 		if !policy.Scans(m) { // nothing is left to resume
-			s.members.RemoveMarks(t.String(), stale.Paused.Is)
+			s.members.Unpause(t.String())
 		}
 		released := func(mark stale.Mark) bool { return s.releaseIfDue(t, mark.Cause) }
 		if policy.NeedsApproval(m) && !slices.ContainsFunc(stale.ReadWaits.Pending(m), released) {

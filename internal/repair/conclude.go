@@ -153,7 +153,7 @@ func (cs *comparisons) failed(c *comparison, problem string) {
 	case c.result.Forbidden:
 		cs.repair(c)
 	default:
-		cs.members.MarkStale(name, t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}, fmt.Sprintf(
+		cs.members.AwaitApproval(t, stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}, fmt.Sprintf(
 			"%s cannot be compared with its topic: %s; walrelay tries again later; or %s", t, problem, wholeReadHint(t)))
 		cs.onChange()
 	}

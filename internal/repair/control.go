@@ -21,11 +21,10 @@ func (s *Set) Control(a checkpoint.Action, t snapshot.Table) bool {
 	}
 	switch paused := stale.Paused.IsPending(m); {
 	case a == checkpoint.ActionPause && !paused:
-		s.members.MarkStale(name, t.OID, stale.Mark{Kind: stale.Paused},
-			fmt.Sprintf("the repair of %s is paused; continue it with: %s", t, command(name, "--resume")))
+		s.members.Pause(t, fmt.Sprintf("the repair of %s is paused; continue it with: %s", t, command(name, "--resume")))
 		s.o.Logger.Warn().Stringer("table", t).Msg("repair paused")
 	case a == checkpoint.ActionResume && paused:
-		s.members.RemoveMarks(name, stale.Paused.Is)
+		s.members.Unpause(name)
 		s.o.Logger.Info().Stringer("table", t).Msg("repair resumed")
 	case a == checkpoint.ActionCancel:
 		s.cancel(t, m)

@@ -215,7 +215,7 @@ func (w *wholeReads) endOrphanedPauses() {
 		}
 		now, published := w.schedule.Table(t.OID)
 		if !published || now.String() != t.String() || w.members.Member(t.String()).OID != t.OID {
-			w.members.RemoveMarks(t.String(), stale.Paused.Is)
+			w.members.Unpause(t.String())
 		}
 	})
 }

@@ -69,12 +69,11 @@ func (q question) lacksOnlyLargeValues() bool {
 	return len(q.needs) > 0 && q.onlyAbout(stale.WhyLookupsMissed) && !q.deletesApproved
 }
 
-// ask adds a mark to a table's question. An approval was for the earlier marks only.
+// ask adds a mark to a table's question.
 func (cs *comparisons) ask(t snapshot.Table, mark stale.Mark, text string) {
 	cs.discard(t.String())
 	delete(cs.waits, t.OID)
-	cs.members.RemoveMarks(t.String(), stale.Approved.Is)
-	cs.members.MarkStale(t.String(), t.OID, mark, text)
+	cs.members.BeginComparing(t, mark, text)
 	cs.onChange()
 }
 
@@ -105,7 +104,7 @@ func (cs *comparisons) closeQuestion(t snapshot.Table) {
 	cs.discard(t.String())
 	delete(cs.waits, t.OID)
 	delete(cs.background.attempts, t.String())
-	cs.members.RemoveMarks(t.String(), stale.AsksComparison)
+	cs.members.EndComparing(t.String())
 	cs.members.RemoveMarks(t.String(), controlsWork)
 	cs.onChange()
 }

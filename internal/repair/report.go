@@ -58,7 +58,7 @@ func command(table, flag string) string { return advise.Resend(table) + " " + fl
 func (rp *reporter) markWaiting(t snapshot.Table, n tablestate.Need, size string) {
 	rows, _ := rp.tables.aboveLimit(t)
 	hint := "start it with: " + command(t.String(), "--approve") + "; or accept the topic as it is with --dismiss"
-	rp.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause}, fmt.Sprintf(
+	rp.members.AwaitApproval(t, stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause}, fmt.Sprintf(
 		"a re-read of %s (%s) waits for approval, and its topic may be stale: %s; %s", t, size, n.Why, hint))
 	rp.log.Warn().Stringer("table", t).Stringer("why", n.Why).Int64("rows", rows).
 		Int64("limit", rp.tables.selection.RereadLimit).Str("hint", hint).Msg(logmsg.RereadWaits)
@@ -91,8 +91,8 @@ func (rp *reporter) holdDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 	}
 	keys, why := o.AboveLimit+o.Kept+o.Unproven, strings.Join(reasons, ", and ")
 	hint := "delete them with: " + command(t.String(), "--approve") + "; or keep them with --dismiss"
-	rp.members.RemoveMarks(t.String(), stale.DeletesWait.Is)
-	rp.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.DeletesWait, Cause: stale.Cause(cause)}, fmt.Sprintf(
+	def := snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}
+	rp.members.AwaitApproval(def, stale.Mark{Kind: stale.DeletesWait, Cause: stale.Cause(cause)}, fmt.Sprintf(
 		"the topic of %s may have stale rows, because the deletes of %d keys wait for approval: %s; %s", t, keys, why, hint))
 	rp.log.Warn().Stringer("table", t).Int64("keys", keys).Str("why", why).Str("hint", hint).Msg(logmsg.DeletesWait)
 }
@@ -103,7 +103,7 @@ func wholeReadHint(t snapshot.Table) string {
 
 // markUndecided leaves it to the operator whether a table is sent whole.
 func (rp *reporter) markUndecided(t snapshot.Table, n tablestate.Need, why string) {
-	rp.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Undecided, Cause: n.Cause},
+	rp.members.AwaitApproval(t, stale.Mark{Kind: stale.Undecided, Cause: n.Cause},
 		fmt.Sprintf("the topic of %s may be stale (%s), and %s; %s", t, n.Why, why, wholeReadHint(t)))
 	rp.log.Warn().Stringer("table", t).Str("why", why).Str("hint", wholeReadHint(t)).Msg(logmsg.RepairUndecided)
 }
