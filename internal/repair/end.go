@@ -144,7 +144,7 @@ func (w *wholeReads) Keeps(t sweep.Table) bool { return w.tables.Keeps(t) }
 func (w *wholeReads) Obstructed(t sweep.Table, r checkpoint.Repair, why sweep.Obstacle) {
 	def, published := w.schedule.Table(t.OID)
 	switch p, _ := w.schedule.Progress(t.OID); {
-	case p.Request != nil && p.Request.Replace: // TruncateRouted sets a mark if it must
+	case p.Request != nil && p.Request.Replace: // truncateRouted sets a mark if it must
 	case p.Request != nil && t.Key == nil: // its read begins with a truncate
 		if published && !w.truncatesOwnRows(r, why) {
 			w.refuseRead(def, t, string(why))

@@ -38,6 +38,10 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		expired   = func(f *extentFacts) { f.result.Expired = true }
 		unchecked = func(f *extentFacts) { f.result.Unchecked = 6 }
 		keptKeys  = func(f *extentFacts) { f.result.Kept = 1 }
+		removal   = func(f *extentFacts) { f.removals = []stale.Mark{{Kind: stale.RemovalDoubt}} }
+		unfit     = func(f *extentFacts) { f.result.Unfit = true }
+		unlisted  = func(f *extentFacts) { f.result.Keys = nil }
+		oldFormat = mark(stale.Mark{Kind: stale.OldRecords, Subject: stale.WhyFormat})
 		most      = finds(differing, 6)
 
 		single      = verdict{extent: theDifference}
@@ -76,7 +80,7 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		"an added default during a read":         {[]edit{added, beingRead}, allResent},
 		"an added default and a gap":             {[]edit{added, gap}, single},
 		"an added default and a former name":     {[]edit{added, renamed}, allResent},
-		"an added default and a doubted removal": {[]edit{added, func(f *extentFacts) { f.removals = []stale.Mark{{}} }}, single},
+		"an added default and a doubted removal": {[]edit{added, removal}, single},
 		"an exclusion":                           {[]edit{excluded}, allResent},
 		"an exclusion during a read":             {[]edit{excluded, beingRead}, byRead},
 		"an exclusion and a former key type":     {[]edit{excluded, retyped}, byNeed},
@@ -85,7 +89,7 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		"a comparison waits":          {[]edit{gap, mark(stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable})}, single},
 		"deletes of a gap wait":       {[]edit{mark(stale.Mark{Kind: stale.DeletesWait, Cause: policy.Gap})}, single},
 		"deletes of former keys wait": {[]edit{mark(stale.Mark{Kind: stale.DeletesWait, Cause: policy.Rewrite})}, notOneByOne},
-		"another format":              {[]edit{gap, mark(stale.Mark{Kind: stale.OldRecords, Subject: stale.WhyFormat})}, notOneByOne},
+		"another format":              {[]edit{gap, oldFormat}, notOneByOne},
 		"an unfinished repair":        {[]edit{gap, unswept}, single},
 		"the same with typed keys":    {[]edit{gap, unswept, typedKeys}, notOneByOne},
 
@@ -106,8 +110,8 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		"an extra key after a rewrite":  {[]edit{rewrite, finds(extra, 1)}, otherKeys},
 		"a missing row after a rewrite": {[]edit{rewrite, finds(missing, 1)}, single},
 		"the same beside kept keys":     {[]edit{rewrite, finds(missing, 1), keptKeys}, otherKeys},
-		"other key columns":             {[]edit{gap, finds(missing, 1), func(f *extentFacts) { f.result.Unfit = true }}, otherKeys},
-		"no key is listed":              {[]edit{gap, finds(missing, 1), func(f *extentFacts) { f.result.Keys = nil }}, notOneByOne},
+		"other key columns":             {[]edit{gap, finds(missing, 1), unfit}, otherKeys},
+		"no key is listed":              {[]edit{gap, finds(missing, 1), unlisted}, notOneByOne},
 		"one row and a former name":     {[]edit{gap, finds(missing, 1), renamed}, notOneByOne},
 		"no ACL": {
 			[]edit{rewrite, finds(missing, 0), func(f *extentFacts) { f.result.Forbidden = true }},
