@@ -99,6 +99,7 @@ func TestTheDifferenceOrTheWholeTable(t *testing.T) {
 		"few rows with records":         {[]edit{gap, finds(differing, 3), unchecked}, single},
 		"the same after a rewrite":      {[]edit{rewrite, finds(differing, 3), unchecked}, mostResent},
 		"most values":                   {[]edit{rewrite, most}, mostResent},
+		"most values after a gap":       {[]edit{rewrite, gap, most}, mostSwept},
 		"most values and a former name": {[]edit{rewrite, most, renamed}, mostSwept},
 		"most values and retention":     {[]edit{rewrite, most, expired}, mostSwept},
 		"the same without a USING":      {[]edit{need(policy.Rewrite, stale.WhyValueLacking), most, expired}, mostResent},
