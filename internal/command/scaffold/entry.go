@@ -63,7 +63,7 @@ func (e *Entry) yaml() string {
 		if line == "snapshot: none" {
 			line += `  # existing rows may have been published already; "all" sends them`
 		}
-		if strings.HasPrefix(line, "after: ") {
+		if line == "after: "+e.keys["after"] {
 			line += e.afterComment()
 		}
 		fmt.Fprintf(&b, "    %s\n", line)

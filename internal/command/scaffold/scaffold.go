@@ -13,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
+	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -37,6 +38,7 @@ type Draft struct {
 	loads           []load              // of the chosen tables
 	neighbours      map[string]ownership.Neighbour
 	eventTables     []string // the recognized outboxes and their templates, whoever sends them
+	failoverSlots   anchor.FailoverSlots
 	production      production
 	warehouse       warehouse
 	job             string   // one of Jobs, or empty for both events and tables
@@ -72,6 +74,9 @@ func Suggest(ctx context.Context, conn *replication.Conn) (d Draft, err error) {
 		return d, err
 	}
 	if d.neighbours, _, err = ownership.Neighbours(ctx, conn); err != nil {
+		return d, err
+	}
+	if d.failoverSlots, err = anchor.ReadFailoverSlots(ctx, conn); err != nil {
 		return d, err
 	}
 	d.entries = map[string]*Entry{}
@@ -159,7 +164,7 @@ func (d *Draft) AddSamples(o router.Options) {
 // or repeat events comes first, because only the first lines may be shown.
 func (d *Draft) Remarks() (lines []string) {
 	var rest []string
-	lines = slices.Concat(d.notes, d.tenants().remarks(), d.tenantRemarks())
+	lines = slices.Concat(d.replayRemarks(), d.notes, d.tenants().remarks(), d.tenantRemarks())
 	for _, name := range slices.Sorted(maps.Keys(d.entries)) {
 		switch e, chosen := d.entries[name], slices.Contains(d.Outbox, name); {
 		case chosen && e.skipsRows():
@@ -223,7 +228,8 @@ func (d Draft) YAML() []byte {
 	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, d.tablesYAML(),
 		d.droppedPartitionsYAML()+d.childrenYAML()+d.warehouseYAML()+d.columnsYAML(), entries, d.snapshotYAML(),
 		d.partitionsYAML()+d.replicasYAML()+d.compactionYAML(), d.tenants().routes(),
-		sequenceWithReferences(d.Brokers), "walrelay-"+d.Name, d.compressionYAML()+d.Login.yaml(), d.jobYAML())
+		sequenceWithReferences(d.Brokers), "walrelay-"+d.Name, d.compressionYAML()+d.Login.yaml(),
+		d.replayYAML()+d.jobYAML())
 }
 
 func (d Draft) snapshotYAML() string {
