@@ -28,6 +28,7 @@ type checkFlags struct {
 	strimzi                 string
 	migrationTimeout        time.Duration
 	verbose, columns, guard bool
+	tally                   check.Tally // of all files
 }
 
 const verboseUsage = "list every finding, instead of grouping equal ones"
@@ -69,7 +70,7 @@ func newCheckCommand(a *app) *cobra.Command {
 	flags.StringVar(&f.migration, "migration", "",
 		"run this SQL `FILE` in a transaction that is rolled back, and report what it would break")
 	flags.StringVar(&f.migrationDSN, "migration-dsn", "", "`DSN` with a role that may run the migration")
-	flags.DurationVar(&f.migrationTimeout, "migration-timeout", 3*time.Second, "longest time for its statements")
+	addDurationFlag(flags, &f.migrationTimeout, "migration-timeout", 3*time.Second, "longest time for its statements")
 	flags.StringVar(&f.strimzi, "strimzi", "",
 		"with topics.create: false, print the missing topics as KafkaTopic objects of this Strimzi `CLUSTER`")
 	for _, other := range []string{"fix", "output", "migration"} {
@@ -97,13 +98,10 @@ func (a *app) checkConfig(ctx context.Context, c config.Config, f checkFlags) (c
 		return nil, nil, &exitError{exitUsage, err}
 	}
 	progress := a.newProgressLine()
-	o.Columns, o.OnProgress = f.columns, progress.steps()
+	o.Columns, o.Tally, o.OnProgress = f.columns, f.tally, progress.steps()
 	report, summary := check.Run(ctx, o)
 	progress.clear()
-	redactor := c.Redactor()
-	for i := range report {
-		report[i].Message = redactor.Replace(report[i].Message)
-	}
+	report.Redact(c.Redactor().Replace)
 	return report, summary, context.Cause(ctx)
 }
 

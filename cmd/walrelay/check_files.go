@@ -17,6 +17,7 @@ import (
 // checkFiles prints a report for each file, or one script for all of them.
 func (a *app) checkFiles(cmd *cobra.Command, args []string, f checkFlags) error {
 	ctx, set := cmd.Context(), a.loadFiles(args, f.output)
+	f.tally = check.Tally{}
 	printsScript := f.fix.value != "" || f.strimzi != ""
 	if printsScript && !set.asJSON {
 		if err := a.printOneScript(ctx, set, f); err != nil {

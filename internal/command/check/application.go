@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/survey/guard"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -15,7 +16,7 @@ import (
 // This file checks what publishing a table does to the application's own statements.
 
 const (
-	kindGuard = "guard" // of the finding that holds its SQL
+	idGuard problem.ID = "guard-not-set-up" // of the finding that holds its SQL
 
 	forbiddenPage = "docs/schema-changes.md#statements-that-fail-on-a-published-table"
 
@@ -40,19 +41,23 @@ func (d *database) checkGuard(ctx context.Context) error {
 	case err != nil:
 		return err
 	case current && len(missing) == 0 && g.OnlyOutboxes:
-		d.add(OK, "event trigger %s guards the first events of new outbox tables", g.Name())
+		d.add("guard-protects-outboxes", OK, "event trigger %s guards the first events of new outbox tables", g.Name())
 	case current && len(missing) == 0:
-		d.add(OK, "event trigger %s guards the replica identities of published tables", g.Name())
+		d.add("guard-protects-identities", OK,
+			"event trigger %s guards the replica identities of published tables", g.Name())
 	case d.o.Guard:
-		f := d.add(Problem, "--guard is not set up yet: its event triggers protect writes and events during migrations")
-		f.Fix, f.kind, f.purpose, f.installs = g.CreateSQL(), kindGuard, purposeGuard, g.Describe()
+		f := d.add(idGuard, Problem,
+			"--guard is not set up yet: its event triggers protect writes and events during migrations")
+		f.Fix, f.purpose, f.installs = g.CreateSQL(), purposeGuard, g.Describe()
 	case current:
-		d.add(Warning, "event trigger %s cannot protect writes and new outboxes: its owner lacks the rights of role %s",
+		d.add("guard-lacks-rights", Warning,
+			"event trigger %s cannot protect writes and new outboxes: its owner lacks the rights of role %s",
 			g.Name(), list(missing)).
 			Remedy = "run the script of check --fix --guard again, as an administrator who stays a member of that role"
 	case exists:
-		d.add(Warning, "event trigger %s is disabled, or is from another release of walrelay or PostgreSQL, "+
-			"or for other outbox entries or tables", g.Name()).
+		d.add("guard-outdated", Warning,
+			"event trigger %s is disabled, or is from another release of walrelay or PostgreSQL, "+
+				"or for other outbox entries or tables", g.Name()).
 			Remedy = "run the script of check --fix --guard again"
 	}
 	return nil
@@ -66,7 +71,8 @@ func (d *database) checkExtensions(ctx context.Context) error {
 		return fmt.Errorf("list extensions: %w", err)
 	}
 	if timescale {
-		d.add(Warning, "TimescaleDB does not turn a published table into a hypertable, so such a migration fails").
+		d.add("hypertables-cannot-be-made", Warning,
+			"TimescaleDB does not turn a published table into a hypertable, so such a migration fails").
 			Remedy = hypertableRemedy
 	}
 	return nil

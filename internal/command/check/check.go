@@ -49,6 +49,9 @@ type Options struct {
 	NewTables string
 	Guard     bool // the SQL that installs the event trigger of package guard becomes a fix
 
+	// Tally, if not nil, is shared by the runs for several files. Each run adds its needs to those of the earlier ones.
+	Tally Tally
+
 	Columns bool // fill in Summary.Columns
 	// OnProgress, if not nil, is called as each step begins and proceeds. total is 0 if the step is not counted.
 	OnProgress func(step string, done, total int)
@@ -90,7 +93,7 @@ func Run(ctx context.Context, o Options) (Report, *Summary) {
 			k.countPartitions(ctx, db.summary)
 		}
 	}
-	db.found = append(db.found, checkOutboxes(ctx, db, k.client)...)
+	db.found = append(db.found, checkOutboxes(ctx, db, k)...)
 	db.found = append(db.found, checkMessages(o)...)
 	var restart, rest Report
 	for _, f := range slices.Concat(db.found, k.found, checkRegistry(ctx, o)) {

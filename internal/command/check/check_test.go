@@ -60,7 +60,7 @@ func TestAScriptRunsOnlyFixesThatTheServiceAllows(t *testing.T) {
 	}
 	d.facts.Database.InRecovery = true
 	d.checkFeedback(nil)
-	d.add(Warning, "unlimited").suggestSetting("such as ", "max_slot_wal_keep_size", "'50GB'")
+	d.add("wal-retention-unlimited", Warning, "unlimited").suggestSetting("such as ", "max_slot_wal_keep_size", "'50GB'")
 	d.adapt(services[0])
 	script := d.found.SQLScript()
 	for text, want := range map[string]bool{

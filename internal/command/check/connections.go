@@ -72,7 +72,8 @@ SELECT l.* FROM pg_catalog.pg_roles r, pg_catalog.pg_database d, LATERAL (VALUES
 func (d *database) checkConnections(ctx context.Context, conn *replication.Conn, key string) error {
 	least, withoutTurns, ample := d.o.connections(d.facts.Database.Version)
 	if pgsession.Pooled(conn) {
-		d.add(OK, "%s leads through a pooler; its pool must have %d connections for each instance", key, least)
+		d.add("pooler-in-use", OK,
+			"%s leads through a pooler; its pool must have %d connections for each instance", key, least)
 		return nil
 	}
 	var kind, name string
@@ -94,8 +95,9 @@ func (d *database) checkConnections(ctx context.Context, conn *replication.Conn,
 		if free < needed && !d.o.skipRows { // the load of other programs must not decide about a reload
 			status = Problem
 		}
-		f := d.add(status, "%s leaves %d of %d connections at %s; the connector needs %d, and with fewer than %d its "+
-			"parts may wait and a command beside it may be refused", limit, free, most, key, needed, ample)
+		f := d.add("connections-too-few", status,
+			"%s leaves %d of %d connections at %s; the connector needs %d, and with fewer than %d its "+
+				"parts may wait and a command beside it may be refused", limit, free, most, key, needed, ample)
 		if kind == "" {
 			f.Remedy = fmt.Sprintf("close other connections, or raise max_connections to %d", used+ample)
 		} else {
@@ -110,7 +112,7 @@ func (d *database) checkConnections(ctx context.Context, conn *replication.Conn,
 		return fmt.Errorf("count the free connections at %s: %w", key, err)
 	}
 	if len(d.found) == before {
-		d.add(OK, "%s allows the %d connections that the connector and a command may use", key, ample)
+		d.add("connections-enough", OK, "%s allows the %d connections that the connector and a command may use", key, ample)
 	}
 	return nil
 }

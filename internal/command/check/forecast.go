@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
@@ -81,7 +82,7 @@ func (f *forecast) poll(
 		} else if captured[t.String()] && !f.spec.Existing {
 			table := snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name, Estimate: -1}
 			if rel := relations[t.OID]; rel != nil {
-				table.Key = keyNames(rel)
+				table.Key = lookup.KeyNames(rel)
 			}
 			f.tables = append(f.tables, table)
 		}

@@ -52,7 +52,8 @@ func (t *trial) reportColumns() {
 			continue
 		}
 		if !f.spec.Router.Extras.RepairOldRecords {
-			t.add(Warning, "earlier records of %s will lack the values of %s, until their rows are sent again",
+			t.add("migration-records-lack-values", Warning,
+				"earlier records of %s will lack the values of %s, until their rows are sent again",
 				table, list(columns)).Remedy = "if consumers need them, first set snapshot.old-records: repair"
 			continue
 		}

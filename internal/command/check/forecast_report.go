@@ -20,13 +20,13 @@ func (t *trial) reportForecast(ctx context.Context, k *cluster) {
 	f := t.forecast
 	var err error
 	if f.topics, err = t.measureTopics(ctx, k); err != nil {
-		t.add(Warning, "cannot measure the topics of the migrated tables: %v", err)
+		t.add("migration-topics-not-measured", Warning, "cannot measure the topics of the migrated tables: %v", err)
 	}
 	for _, found := range f.findings {
 		f.added = slices.DeleteFunc(f.added, func(name string) bool { return name == found.Table })
 		if !found.MayBeTruncate || !t.truncated[found.OID] {
 			status, text := t.workFor(found).describe()
-			t.add(status, "table %s %s; the cause: %s", found.Table, text, found.Why)
+			t.add("migration-causes-repair", status, "table %s %s; the cause: %s", found.Table, text, found.Why)
 		}
 	}
 	for _, c := range f.changes {
@@ -36,12 +36,13 @@ func (t *trial) reportForecast(ctx context.Context, k *cluster) {
 	}
 	for _, name := range f.added {
 		if rows := f.sizes[name].rows; rows > 0 {
-			t.add(OK, "table %s will be read for the first time, which sends about %d rows", name, rows)
+			t.add("migration-causes-first-read", OK,
+				"table %s will be read for the first time, which sends about %d rows", name, rows)
 		}
 	}
 	for _, table := range f.tables {
 		if n := f.sizes[table.String()].written; n > 0 && !slices.Contains(f.added, table.String()) {
-			t.add(OK, "the migration writes to %s, so up to %d changes are streamed", table, n)
+			t.add("migration-writes-rows", OK, "the migration writes to %s, so up to %d changes are streamed", table, n)
 		}
 	}
 }
@@ -50,10 +51,11 @@ func (t *trial) reportAttached(table snapshot.Table, names []string) {
 	switch {
 	case len(names) == 0:
 	case policy.Decide(policy.Attached, t.newWork(table).facts).Reads():
-		t.add(OK, "table %s gets partitions whose rows will be read, which sends %s: %s",
+		t.add("migration-partitions-read", OK, "table %s gets partitions whose rows will be read, which sends %s: %s",
 			table, aboutRows(sumRows(t.forecast.sizes, names)), list(names))
 	default:
-		t.add(Warning, "table %s gets partitions whose rows will not be sent: %s", table, list(names))
+		t.add("migration-partitions-not-sent", Warning,
+			"table %s gets partitions whose rows will not be sent: %s", table, list(names))
 	}
 }
 
@@ -63,19 +65,22 @@ func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
 	switch setting := glob.Value(t.o.DroppedPartitions, table.String()); {
 	case len(names) == 0:
 	case setting == partitions.Keep:
-		t.add(OK, "table %s loses rows that its topic is set to keep, those of %s", table, list(names))
+		t.add("migration-partitions-kept", OK,
+			"table %s loses rows that its topic is set to keep, those of %s", table, list(names))
 	case setting == partitions.Delete && w.facts.Keyed:
 		w.cause = policy.Partition
 		if gone := sumRows(t.forecast.formerSizes, names); w.rows+gone > 0 {
 			w.diff = &rowDiff{rows: w.rows, gone: max(gone, 1)}
 		}
 		_, text := w.describe()
-		t.add(Warning, "table %s %s; the cause: it loses the rows of %s", table, text, list(names))
+		t.add("migration-partitions-deleted", Warning,
+			"table %s %s; the cause: it loses the rows of %s", table, text, list(names))
 	case len(suspects) > 0 && w.facts.Compares:
-		t.add(Warning, "table %s loses rows that will stay in its topic, those of %s; it %s%s",
+		t.add("migration-partitions-stay", Warning, "table %s loses rows that will stay in its topic, those of %s; it %s%s",
 			table, list(names), w.comparison(), w.approval())
 	default:
-		t.add(Warning, "table %s loses rows that will stay in its topic, those of %s", table, list(names))
+		t.add("migration-partitions-stay", Warning,
+			"table %s loses rows that will stay in its topic, those of %s", table, list(names))
 	}
 }
 

@@ -57,7 +57,7 @@ func (d *database) checkFormats(ctx context.Context) error {
 func (d *database) reportFormat(topic string, changes content.Changes) {
 	for _, why := range []stale.Subject{stale.WhyFormat, stale.WhyKeySettings} {
 		if _, changed := changes[why]; changed {
-			f := d.add(Warning, "this file would mix formats in topic %s: %s", topic, why)
+			f := d.add("formats-would-mix", Warning, "this file would mix formats in topic %s: %s", topic, why)
 			f.subject = topic
 			f.Remedy = "before the next start, undo the change, or choose new topics with topics.table or topics.overrides"
 		}

@@ -21,7 +21,7 @@ func (r Report) groups() []Report {
 			return ""
 		}
 		kind := cmp.Or(f.kind, strings.ReplaceAll(f.Message, f.subject, ""))
-		return fmt.Sprintln(f.Status, f.Area, kind, f.Fix == "", f.table.caution)
+		return fmt.Sprintln(f.ID, f.Status, f.Area, kind, f.Fix == "", f.table.caution)
 	})
 }
 

@@ -108,7 +108,7 @@ func TestTheScriptForLaterTablesCanRunLineByLine(t *testing.T) {
 }
 
 func TestOnlyWhatTheNextScriptSetsUpIsExpected(t *testing.T) {
-	acl := Finding{Status: Problem, Area: areaKafka, Fix: new(cluster).grant("--topic t", "Write")}
+	acl := Finding{Status: Problem, Area: areaKafka, Fix: "kafka-acls.sh", acl: "Write on topic t"}
 	slower := Finding{Status: Warning, Fix: "GRANT", purpose: purposeCatchUp, scripted: true}
 	restart := Finding{Status: Problem, Fix: "ALTER SYSTEM", Restart: true}
 	for i, c := range []struct {

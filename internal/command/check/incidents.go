@@ -2,49 +2,110 @@ package check
 
 import (
 	"context"
+	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/command/rights"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/router"
 )
 
 // checkIncidentCommands tries the ACLs that only commands need. The connector runs without them, so they are warnings.
 // The script grants them all the same, because an incident leaves no time to ask for ACLs.
 func (k *cluster) checkIncidentCommands(ctx context.Context) {
-	k.checkCommand(ctx, "reset", rights.Need{Name: k.o.Checkpoint.Topic, Operations: []string{rights.Delete}})
-	if k.o.Anchor.WAL > 0 && k.o.Anchor.Time > 0 {
-		k.checkCommand(ctx, "replay", replay.DefaultNeeds(k.o.Spec)...)
+	k.checkCommand(ctx, "reset-denied", "reset",
+		rights.Need{Name: k.o.Checkpoint.Topic, Operations: []string{rights.Delete}})
+	if k.o.Anchor.Enabled() {
+		k.checkCommand(ctx, "replay-denied", "replay", replay.DefaultNeeds(k.o.Spec)...)
 	}
 }
 
 // checkEventCommands is checkIncidentCommands for the topics of events and their dead letters.
 func (k *cluster) checkEventCommands(ctx context.Context) {
 	if topic := k.o.Router.DeadLetterTopic; topic != "" && len(k.o.Router.Outbox) > 0 {
-		k.checkCommand(ctx, "verify --repair", rights.Need{Name: topic, Operations: []string{rights.Read}})
+		k.checkCommand(ctx, "dead-letters-unreadable", "verify --repair",
+			rights.Need{Name: topic, Operations: []string{rights.Read}})
 	}
+	k.unreadable = map[string][]string{}
 	for _, outbox := range k.o.Router.Outbox {
 		name := eventDestination(outbox, k.o.Router.Prefix)
-		if router.ValidTopicName(name) != nil {
-			continue // checkTopics reports it
+		_, done := k.unreadable[name]
+		if invalid := name != "" && router.ValidTopicName(name) != nil; done || invalid { // checkTopics reports that
+			continue
 		}
-		need := rights.Need{Name: name, Operations: []string{rights.Read}}
-		if prefix, probe := strings.CutSuffix(name, probeSuffix); probe {
-			need.Prefix = prefix
+		var err error
+		if k.unreadable[name], err = k.checkReadable(ctx, name); err != nil {
+			k.add("command-acls-not-checked", Warning, "the ACLs of walrelay %s could not be tried: %v", eventReaders, err)
 		}
-		k.checkCommand(ctx, "verify or tail", need)
 	}
 }
 
-func (k *cluster) checkCommand(ctx context.Context, command string, needs ...rights.Need) {
+const eventReaders = "verify, tail or recover"
+
+// checkReadable warns about the topics of an eventDestination that may not be read. It returns those that would stop a
+// recovery. A topic's own ACLs can differ from those of its prefix, so each existing topic is tried too.
+func (k *cluster) checkReadable(ctx context.Context, destination string) (unreadable []string, _ error) {
+	var names []string
+	prefix, varies := strings.CutSuffix(destination, probeSuffix)
+	if varies || destination == "" {
+		listed, err := kafka.ListAll(ctx, k.client)
+		if err != nil {
+			return nil, err
+		}
+		names = slices.DeleteFunc(listed.Names(), func(name string) bool { return !strings.HasPrefix(name, prefix) })
+	}
+	if destination != "" {
+		names = append(names, destination)
+	}
+	topics, err := k.authorized(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	// The connector has sent no event to a topic that it may not write.
+	written := slices.DeleteFunc(names, func(name string) bool { return denies(topics[name], kmsg.ACLOperationWrite) })
+	if len(written) == 0 && destination != "" {
+		written = []string{destination} // it has no ACLs yet
+	}
+	coveredByPrefix := denies(topics[destination], kmsg.ACLOperationRead)
+	if coveredByPrefix {
+		need := rights.Need{Name: destination, Operations: []string{rights.Read}}
+		if varies {
+			need.Prefix = prefix
+		}
+		k.addNeed("event-topics-unreadable", eventReaders, need)
+	}
+	for _, name := range written {
+		if !denies(topics[name], kmsg.ACLOperationRead) {
+			continue
+		}
+		unreadable = append(unreadable, displayName(name))
+		if !coveredByPrefix {
+			need := rights.Need{Name: name, Operations: []string{rights.Read}}
+			k.addNeed("event-topics-unreadable", eventReaders, need).subject = name
+		}
+	}
+	return unreadable, nil
+}
+
+func (k *cluster) checkCommand(ctx context.Context, id problem.ID, command string, needs ...rights.Need) {
 	missing, err := k.principal().Missing(ctx, needs...)
 	if err != nil {
-		k.add(Warning, "the ACLs of walrelay %s could not be tried: %v", command, err)
+		k.add("command-acls-not-checked", Warning, "the ACLs of walrelay %s could not be tried: %v", command, err)
 	}
 	for _, n := range missing {
-		f := k.add(Warning, "walrelay %s needs %s", command, n)
-		f.Fix, f.scripted = k.grant(n.Resource(), n.Operations...), true
+		k.addNeed(id, command, n)
 	}
+}
+
+func (k *cluster) addNeed(id problem.ID, command string, n rights.Need) *Finding {
+	f := k.add(id, Warning, "walrelay %s needs %s", command, n)
+	k.allow(f, n)
+	f.scripted = true
+	return f
 }
 
 func (k *cluster) principal() rights.Principal {

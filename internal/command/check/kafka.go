@@ -12,8 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
@@ -23,12 +26,16 @@ type cluster struct {
 	o       Options
 	client  *kafka.Client // nil if Kafka is unreachable
 	brokers []int32
+	proven  string // for kafka.ReadAuthorized
+	// unreadable has the topics of events that may not be read, by eventDestination.
+	unreadable map[string][]string
 }
 
 func (k *cluster) connect(ctx context.Context) bool {
-	k.failed(kafka.VerifyCompression(k.o.Kafka.Brokers, k.o.Producer.Compression))
+	err := kafka.VerifyCompression(k.o.Kafka.Brokers, k.o.Producer.Compression)
+	k.failed(problem.WithID("compression-unsupported", err))
 	opened, err := k.o.OpenKafka(ctx)
-	if k.failed(err) {
+	if k.failed(problem.WithID("kafka-unreachable", err)) {
 		return false
 	}
 	k.client = opened.Client
@@ -38,12 +45,12 @@ func (k *cluster) connect(ctx context.Context) bool {
 	k.failed(err)
 	for _, v := range versions.Sorted() {
 		if v.Err != nil {
-			k.add(Problem, "broker %d does not answer at its advertised address: %v", v.NodeID, v.Err).
+			k.add("broker-unreachable", Problem, "broker %d does not answer at its advertised address: %v", v.NodeID, v.Err).
 				Remedy = "check that it runs, its advertised.listeners, and firewalls"
 			continue
 		}
 		k.brokers = append(k.brokers, v.NodeID)
-		k.add(OK, "broker %d answers; Kafka protocol: %s", v.NodeID, guessVersion(v.Raw()))
+		k.add("broker-reachable", OK, "broker %d answers; Kafka protocol: %s", v.NodeID, guessVersion(v.Raw()))
 	}
 	return true
 }
@@ -61,24 +68,31 @@ func guessVersion(resp *kmsg.ApiVersionsResponse) string {
 }
 
 func (k *cluster) checkTransactions(ctx context.Context) {
-	if k.failed(kafka.VerifyTransactions(ctx, k.client)) {
+	const unsupported problem.ID = "service-unsupported"
+	err := kafka.VerifyTransactions(ctx, k.client)
+	if checkpoint.IsRefusal(err) {
+		err = problem.WithID(unsupported, err)
+	}
+	if k.failed(err) {
 		return
 	}
 	k.checkTransactionLimits(ctx)
 	id := k.o.Producer.TransactionalID
 	switch err := k.principal().TryTransactionalID(ctx, id); {
 	case kafka.TransactionalIDRefused(err):
-		k.add(Problem, "not authorized to use transactional id %s", id).
-			Fix = k.grant("--transactional-id "+quoting.Shell(id), "Write", "Describe")
-	case k.failed(kafka.RefuseUnsupported(err)):
+		f := k.add("transactional-id-denied", Problem, "not authorized to use transactional id %s", id)
+		k.allow(f, rights.Need{Name: id, TransactionalID: true, Operations: []string{rights.Write, rights.Describe}})
+	case k.failed(problem.WithID(unsupported, kafka.RefuseUnsupported(err))):
 	case errors.Is(err, kerr.CoordinatorNotAvailable):
-		k.add(Problem, "Kafka has no transaction coordinator, so the connector cannot start: %v", err).
+		k.add("no-transaction-coordinator", Problem,
+			"Kafka has no transaction coordinator, so the connector cannot start: %v", err).
 			Remedy = kafka.NoCoordinatorRemedy
 	case err != nil:
-		k.add(Warning, "transactional id %s could not be tried: %v", id, err).Remedy = "check that the service " +
+		k.add("transactions-not-checked", Warning,
+			"transactional id %s could not be tried: %v", id, err).Remedy = "check that the service " +
 			"supports transactions, and that transaction.state.log.replication.factor fits the number of brokers"
 	default:
-		k.add(OK, "transactions are supported, and transactional id %s is authorized", id)
+		k.add("transactions-work", OK, "transactions are supported, and transactional id %s is authorized", id)
 	}
 }
 
@@ -96,12 +110,15 @@ func (k *cluster) checkTransactionLimits(ctx context.Context) {
 	const defaultLimit, lower = 900000, "lower kafka.transaction-timeout"
 	switch timeout, limit := k.o.Producer.TransactionTimeout, settings["transaction.max.timeout.ms"]; {
 	case limit > 0 && timeout.Milliseconds() > limit:
-		k.add(Problem, "kafka.transaction-timeout %s exceeds transaction.max.timeout.ms = %d", timeout, limit).
+		k.add("transaction-timeout-too-long", Problem,
+			"kafka.transaction-timeout %s exceeds transaction.max.timeout.ms = %d", timeout, limit).
 			Remedy = lower
 	case limit > 0:
-		k.add(OK, "kafka.transaction-timeout %s is within transaction.max.timeout.ms = %d", timeout, limit)
+		k.add("transaction-timeout-fits", OK,
+			"kafka.transaction-timeout %s is within transaction.max.timeout.ms = %d", timeout, limit)
 	case timeout.Milliseconds() > defaultLimit:
-		k.add(Warning, "kafka.transaction-timeout %s exceeds the default of transaction.max.timeout.ms", timeout).
+		k.add("transaction-timeout-above-default", Warning,
+			"kafka.transaction-timeout %s exceeds the default of transaction.max.timeout.ms", timeout).
 			Remedy = lower
 	}
 }
@@ -113,25 +130,39 @@ func (k *cluster) checkCheckpoint(ctx context.Context) *kafka.Store {
 	if k.failed(err) {
 		return nil
 	}
-	t := described[name]
+	t, store := described[name], kafka.NewStore(k.client, k.o.Checkpoint)
+	if t.rights.Denies(kmsg.ACLOperationRead) && canRead(ctx, store) {
+		k.proven, t.rights = name, kafka.Authorized{}
+		k.add("acls-listed-wrongly", Warning, "the ACLs of topics were not checked: this service says that topic %s "+
+			"may not be read, although it can be", name)
+	}
 	if need := t.needs(true, kmsg.ACLOperationRead); need != nil {
-		k.add(Problem, "not authorized for checkpoint topic %s: it needs %s", name, list(need)).
-			Fix = k.grant("--topic "+quoting.Shell(name), need...)
+		f := k.add("checkpoint-topic-denied", Problem,
+			"not authorized for checkpoint topic %s: it needs %s", name, list(need))
+		k.allow(f, rights.Need{Name: name, Operations: need})
 		return nil
 	}
-	store := kafka.NewStore(k.client, k.o.Checkpoint)
 	switch {
-	case k.failed(store.CheckTopic(ctx)):
+	case k.failed(problem.WithID("checkpoint-topic-unusable", store.CheckTopic(ctx))):
 		if t.exists && t.partitions == 1 && t.config["cleanup.policy"] != "compact" {
-			k.found[len(k.found)-1].Fix = k.alter(name, "cleanup.policy=compact")
+			f := &k.found[len(k.found)-1]
+			f.Fix, f.setsPolicy = k.alter(name, "cleanup.policy=compact"), true
 		}
 	case t.exists:
-		k.add(OK, "checkpoint topic %s is compacted and has one partition", name)
+		k.add("checkpoint-topic-usable", OK, "checkpoint topic %s is compacted and has one partition", name)
 		k.checkReplicas([]string{name}, t)
 	default:
-		k.add(OK, "checkpoint topic %s can be created with compaction", name)
+		k.add("checkpoint-topic-creatable", OK, "checkpoint topic %s can be created with compaction", name)
 	}
 	return store
+}
+
+// canRead reports whether a checkpoint could be read. Without that evidence, a list that lacks Read is believed.
+func canRead(ctx context.Context, store *kafka.Store) bool {
+	ctx, cancel := context.WithTimeout(ctx, connect.KafkaTimeout)
+	defer cancel()
+	_, found, err := store.Peek(ctx)
+	return found && err == nil
 }
 
 // command returns a command line for one of Kafka's tools.
@@ -140,8 +171,14 @@ func (k *cluster) command(tool, args string) string {
 	return fmt.Sprintf("kafka-%s.sh --bootstrap-server %s %s", tool, quoting.Shell(brokers), args)
 }
 
-func (k *cluster) grant(resource string, operations ...string) string {
-	return k.principal().Grant(resource, operations...)
+// allow gives f the remedy for a missing ACL. No script can change a policy of IAM.
+func (k *cluster) allow(f *Finding, n rights.Need) {
+	f.acl = n.String()
+	if p := k.principal(); p.UsesIAM() {
+		f.SetRemedy(rights.AddToPolicy + ": " + problem.Run(n.Statement()))
+	} else {
+		f.Fix = p.Grant(n)
+	}
 }
 
 func (k *cluster) alter(topic, setting string) string {

@@ -54,8 +54,9 @@ func (s *section) checkKeySchemas(
 		return fmt.Errorf("read privileges on the schemas of key types: %w", err)
 	}
 	for _, schema := range schemas {
-		f := s.add(Problem, "role %s lacks USAGE on schema %s, so it cannot read a table whose key has a type or "+
-			"collation from there", role, schema)
+		f := s.add("key-schema-denied", Problem,
+			"role %s lacks USAGE on schema %s, so it cannot read a table whose key has a type or "+
+				"collation from there", role, schema)
 		f.Fix = "GRANT USAGE ON SCHEMA " + replication.SQLName(schema) + " TO " + replication.SQLName(role)
 		f.purpose = purposeKeys
 	}

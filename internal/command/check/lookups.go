@@ -28,7 +28,8 @@ func (d *database) checkLookups() {
 		}
 	}
 	if len(costly) > 0 {
-		f := d.add(Warning, "lookups multiply the bytes, because even a small update sends the row's large values: %s",
+		f := d.add("lookups-costly", Warning,
+			"lookups multiply the bytes, because even a small update sends the row's large values: %s",
 			list(costly))
 		f.Remedy = "if such rows change often, exclude the large columns under source.columns"
 		if !survey.FeedsWarehouse(o) { // it would store the placeholders
@@ -36,7 +37,8 @@ func (d *database) checkLookups() {
 		}
 	}
 	if len(all) > 0 && o.Extras.WholeRows && slices.Contains(o.Skip, replication.OpDelete) {
-		d.add(Warning, "source.skip keeps deleted rows, but a row that is updated and soon deleted can lose its large "+
-			"values to compaction: %s", list(all)).Remedy = "give the tables REPLICA IDENTITY FULL"
+		d.add("lookups-miss-deleted-rows", Warning,
+			"source.skip keeps deleted rows, but a row that is updated and soon deleted can lose its large "+
+				"values to compaction: %s", list(all)).Remedy = "give the tables REPLICA IDENTITY FULL"
 	}
 }

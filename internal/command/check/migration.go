@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -72,9 +73,10 @@ func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k
 	statements := t.runnable(m.SQL)
 	switch {
 	case f.Database.Name == "":
-		t.add(Problem, "the migration was not tried, because the source database cannot be read")
+		t.add("migration-without-database", Problem,
+			"the migration was not tried, because the source database cannot be read")
 	case len(statements) == 0:
-	case !t.failed(t.run(ctx, m, statements)):
+	case !t.failed(problem.WithID("migration-fails", t.run(ctx, m, statements))):
 		if t.forecast != nil && t.forecast.inspected {
 			t.reportForecast(ctx, k)
 		}
@@ -82,7 +84,7 @@ func (m *Migration) check(ctx context.Context, o Options, f replication.Facts, k
 			t.checkTopics(ctx, k)
 		}
 		if t.found.Count(Problem) == 0 && !t.inexact {
-			t.add(OK, "the migration does not stop the capture of any table; it was rolled back")
+			t.add("migration-passes", OK, "the migration does not stop the capture of any table; it was rolled back")
 		}
 	}
 	return t.found
@@ -104,12 +106,14 @@ func (t *trial) runnable(script string) (run []statement) {
 	}
 	switch {
 	case len(skipped) > 0:
-		t.add(Problem, "the migration was not tried completely, because these statements are unknown or not safe in a "+
-			"trial: %s", list(skipped)).Remedy = "correct them, or review them and leave them out for the check"
+		t.add("migration-statements-untried", Problem,
+			"the migration was not tried completely, because these statements are unknown or not safe in a "+
+				"trial: %s", list(skipped)).Remedy = "correct them, or review them and leave them out for the check"
 	case len(all) == 0:
-		t.add(Problem, "the migration was not tried, because the file has no statement to apply")
+		t.add("migration-empty", Problem, "the migration was not tried, because the file has no statement to apply")
 	case len(run) == 0:
-		t.add(Warning, "no statement of the migration was run; none of them changes the schema")
+		t.add("migration-changes-no-schema", Warning,
+			"no statement of the migration was run; none of them changes the schema")
 	}
 	return run
 }
@@ -153,7 +157,7 @@ func (t *trial) run(ctx context.Context, m *Migration, statements []statement) (
 	defer cancel()
 	t.forecast.inspected = true
 	if t.forecast.diffs, err = t.compareRows(limited, m, before, after); err != nil {
-		t.add(Warning, "cannot tell whether the migration changes values: %v", err)
+		t.add("migration-values-not-compared", Warning, "cannot tell whether the migration changes values: %v", err)
 	}
 	return nil
 }
@@ -209,7 +213,8 @@ func (t *trial) prepare(ctx context.Context) error {
 	if _, err := t.conn.Exec(ctx, t.asConnector); err != nil {
 		t.asConnector = "RESET ROLE"
 		if t.marks {
-			t.add(Warning, "whether role %s may still mark or delete outbox rows is not checked: %v", role, err)
+			t.add("migration-marks-not-checked", Warning,
+				"whether role %s may still mark or delete outbox rows is not checked: %v", role, err)
 		}
 	}
 	_, err = t.conn.Exec(ctx, "SET lock_timeout = '5s'")

@@ -7,6 +7,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/secretname"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/survey/identity"
 	"github.com/walrelay/walrelay/replication"
@@ -35,7 +36,7 @@ func (t *trial) compare(before, after schema) {
 			slices.ContainsFunc(after.preview.Tables, replaces):
 			t.reportReplacedOutbox(table.String())
 		case is == nil:
-			t.add(Warning, "table %s is dropped, replaced or no longer selected", table)
+			t.add("migration-removes-table", Warning, "table %s is dropped, replaced or no longer selected", table)
 		case was != nil:
 			t.compareTable(table.String(), was, is)
 			t.reportNewColumns(after.preview, was, is)
@@ -43,7 +44,7 @@ func (t *trial) compare(before, after schema) {
 	}
 	for _, table := range after.preview.Tables {
 		if before.relations[table.OID] == nil {
-			t.add(OK, "table %s is new, and the configuration selects it", table)
+			t.add("migration-adds-table", OK, "table %s is new, and the configuration selects it", table)
 			t.reportTokens(after.preview, after.relations[table.OID])
 		}
 	}
@@ -54,8 +55,9 @@ func (t *trial) compareIdentities(before, after []identity.Change) {
 	for _, c := range after {
 		wasPossible := func(old identity.Change) bool { return old.Table == c.Table && old.SQL != "" }
 		if c.BreaksWrites && slices.ContainsFunc(before, wasPossible) {
-			t.addAbout(c.Table, Problem, "the migration makes UPDATE and DELETE on %s fail once source.replica-identity "+
-				"is applied", c.Table).Remedy = "first give the table another identity under source.replica-identity"
+			t.addAbout("migration-fails-writes", c.Table, Problem,
+				"the migration makes UPDATE and DELETE on %s fail once source.replica-identity "+
+					"is applied", c.Table).Remedy = "first give the table another identity under source.replica-identity"
 		}
 	}
 }
@@ -65,31 +67,34 @@ func (t *trial) compareIdentities(before, after []identity.Change) {
 func (t *trial) reportReplacedOutbox(name string) {
 	const steps = "docs/schema-changes.md#rename-or-replace-an-outbox-table"
 	if o := t.o.Survey; glob.Value(o.Snapshot.Outbox, name) != plan.BacklogPending || o.After.Of(name) != outbox.Keep {
-		t.add(Warning, "outbox table %s is replaced, which can skip or repeat events, or stop the connector", name).
+		t.add("migration-replaces-outbox", Warning,
+			"outbox table %s is replaced, which can skip or repeat events, or stop the connector", name).
 			Remedy = "follow " + steps
 		return
 	}
-	t.add(Problem, "outbox table %s is replaced, and with after: keep the connector stops if the new table gets a row "+
-		"before it is found", name).Remedy = "in its outbox entry set snapshot: all if no row is copied, or else " +
+	t.add("migration-replaces-kept-outbox", Problem,
+		"outbox table %s is replaced, and with after: keep the connector stops if the new table gets a row "+
+			"before it is found", name).Remedy = "in its outbox entry set snapshot: all if no row is copied, or else " +
 		"snapshot: none; see " + steps
 }
 
 func (t *trial) compareTable(name string, was, is *replication.Relation) {
 	if now := is.Schema + "." + is.Name; now != name {
-		t.add(Warning, "table %s is renamed to %s, which may change its topic", name, now)
+		t.add("migration-renames-table", Warning, "table %s is renamed to %s, which may change its topic", name, now)
 	}
-	if old, now := keyNames(was), keyNames(is); !slices.Equal(old, now) {
-		t.add(Warning, "the key of %s changes from (%s) to (%s)", name, list(old), list(now))
+	if old, now := lookup.KeyNames(was), lookup.KeyNames(is); !slices.Equal(old, now) {
+		t.add("migration-changes-key", Warning, "the key of %s changes from (%s) to (%s)", name, list(old), list(now))
 	}
 	for _, c := range was.Columns {
 		if i := slices.IndexFunc(is.Columns, func(n replication.Column) bool { return n.Name == c.Name }); i < 0 {
-			f := t.add(Warning, "column %s of %s is dropped or renamed; check its consumers", c.Name, name)
+			f := t.add("migration-removes-column", Warning,
+				"column %s of %s is dropped or renamed; check its consumers", c.Name, name)
 			if t.o.isOutbox(name) {
 				f.Remedy = "if events use a renamed column, write its new name under outbox[].columns after the " +
 					"migration; the connector remembers the rename, but the next check in CI does not"
 			}
 		} else if is.Columns[i].TypeOID != c.TypeOID {
-			t.add(Warning, "column %s of %s changes its type; check its consumers", c.Name, name)
+			t.add("migration-changes-type", Warning, "column %s of %s changes its type; check its consumers", c.Name, name)
 		}
 	}
 }
@@ -102,8 +107,9 @@ func (t *trial) reportNewColumns(after survey.Preview, was, is *replication.Rela
 		return slices.Contains(old, name) || rules.Hides(name)
 	})
 	if len(added) > 0 && !t.o.isOutbox(table) {
-		t.add(OK, "table %s gets the columns (%s); if one is private, list it under exclude and gone in "+
-			"source.columns, and reload before you migrate", table, strings.Join(added, ", "))
+		t.add("migration-adds-columns", OK,
+			"table %s gets the columns (%s); if one is private, list it under exclude and gone in "+
+				"source.columns, and reload before you migrate", table, strings.Join(added, ", "))
 	}
 }
 
@@ -117,7 +123,8 @@ func (t *trial) reportTokens(after survey.Preview, rel *replication.Relation) {
 	rules := after.Columns.Of(rel.OID, table, names)
 	for _, name := range names {
 		if secretname.MatchesInTable(rel.Name, name, textCategory) && !rules.Hides(name) {
-			t.add(Warning, "column %s of the new table %s looks like a secret, and will be sent in clear", name, table).
+			t.add("migration-adds-secret", Warning,
+				"column %s of the new table %s looks like a secret, and will be sent in clear", name, table).
 				Remedy = "exclude or mask it in source.columns, list it under gone too, and reload before you migrate"
 		}
 	}
@@ -126,13 +133,6 @@ func (t *trial) reportTokens(after survey.Preview, rel *replication.Relation) {
 func columnNames(rel *replication.Relation) (names []string) {
 	for _, c := range rel.Columns {
 		names = append(names, c.Name)
-	}
-	return names
-}
-
-func keyNames(rel *replication.Relation) (names []string) {
-	for _, i := range rel.Key() {
-		names = append(names, rel.Columns[i].Name)
 	}
 	return names
 }

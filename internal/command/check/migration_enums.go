@@ -51,7 +51,8 @@ func (t *trial) execWithEnumValues(ctx context.Context, s statement) error {
 		s.sql = strings.ReplaceAll(s.sql, "'"+value+"'", "NULL")
 	}
 	t.inexact = true
-	f := t.add(Warning, "line %d uses a new enum value, which a trial cannot commit; NULL was tried instead", s.line)
+	f := t.add("migration-enum-value-untried", Warning,
+		"line %d uses a new enum value, which a trial cannot commit; NULL was tried instead", s.line)
 	f.Remedy = "for an exact check, add the value in an earlier migration"
 	if err = t.exec(ctx, s); err != nil {
 		f.Message += ", and failed, so the statement is not checked: " + err.Error()

@@ -45,11 +45,13 @@ func (t *trial) compareFirstStarts(before, after Report) {
 		if f.Status != Problem || slices.ContainsFunc(before, func(old Finding) bool { return old.Message == f.Message }) {
 			continue
 		}
-		if strings.Contains(f.Message, "source.columns") { // its own remedy may fit only after the migration
-			f.Remedy = "in source.columns, keep the old name and add any new one; list the columns under gone too " +
-				"(for a table, all in its entry), so that the file fits before and after the migration"
+		if len(t.o.Router.Columns) > 0 { // the remedy for such an entry may fit only after the migration
+			f.Remedy = "for an entry of source.columns, keep the old name and add any new one; list the columns under " +
+				"gone too (for a table, all in its entry), so that the file fits before and after the migration; " +
+				"for any other cause: " + f.Remedy
 		}
-		t.add(status, "after the migration, this file fails without a checkpoint, as in CI: %s", f.Message).
+		t.add("migration-outdates-file", status,
+			"after the migration, this file fails without a checkpoint, as in CI: %s", f.Message).
 			Remedy = f.Remedy
 	}
 }

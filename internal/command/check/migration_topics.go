@@ -35,7 +35,7 @@ func (t *trial) checkTopics(ctx context.Context, today *cluster) {
 		isKnown := slices.ContainsFunc(today.found, func(known Finding) bool { return known.Message == f.Message })
 		if f.Status == Problem && !isKnown {
 			// Its fix is a shell command, which must not get into a script of SQL.
-			t.add(Problem, "%s", f.Message).Remedy = cmp.Or(f.Remedy, f.Fix)
+			t.add(f.ID, Problem, "%s", f.Message).Remedy = cmp.Or(f.Remedy, f.Fix)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/survey/publisher"
 	"github.com/walrelay/walrelay/replication"
@@ -34,18 +35,20 @@ const (
 	NewTablePrices = "  " + ByFunction + ": " + functionPrice + "\n  " + ByOwner + ": " + ownerPrice + "\n" +
 		"  " + ByScript + ": no more rights; a superuser runs the script of --fix after each such migration"
 
-	// The kinds of the findings that offer the ways, and that hold the SQL of one.
-	kindWaysOffer, kindChosenWay = "new tables", "chosen way"
+	// These findings offer the ways, hold the SQL of the chosen one, and reject it.
+	idWaysOffer     problem.ID = "new-tables-set-aside"
+	idChosenWay     problem.ID = "new-tables-way-not-set-up"
+	idImpossibleWay problem.ID = "new-tables-way-impossible"
 )
 
 // OffersNewTables reports whether r asks for a value of Options.NewTables.
 func (r Report) OffersNewTables() bool {
-	return slices.ContainsFunc(r, func(f Finding) bool { return f.kind == kindWaysOffer })
+	return slices.ContainsFunc(r, func(f Finding) bool { return f.ID == idWaysOffer })
 }
 
 // ChosenWay returns a line with the price of Options.NewTables, or with the reason why it cannot be used.
 func (r Report) ChosenWay() string {
-	if i := slices.IndexFunc(r, func(f Finding) bool { return f.kind == kindChosenWay }); i >= 0 {
+	if i := slices.IndexFunc(r, func(f Finding) bool { return f.ID == idChosenWay || f.ID == idImpossibleWay }); i >= 0 {
 		return quoting.Terminal(r[i].Message) + "\n"
 	}
 	return ""
@@ -73,34 +76,35 @@ func (d *database) checkNewTables(ctx context.Context) error {
 		}
 	}
 	choose := func(price, purpose, sql string) *Finding {
-		f := d.add(Problem, "--new-tables=%s is not set up yet: %s", way, price)
-		f.Fix, f.kind, f.purpose = sql, kindChosenWay, purpose
+		f := d.add(idChosenWay, Problem, "--new-tables=%s is not set up yet: %s", way, price)
+		f.Fix, f.purpose = sql, purpose
 		return f
 	}
 	pattern := publisher.Pattern(d.o.Tables, follow)
 	switch current := slices.Contains(installed, pattern); {
 	case current && way != ByOwner:
-		d.add(OK, "new tables are published through function %s", publisher.Name(publication))
+		d.add("new-tables-by-function", OK, "new tables are published through function %s", publisher.Name(publication))
 	case way == ByFunction:
 		f := choose(functionPrice, purposeFunction, publisher.CreateSQL(publication, role.Name, pattern))
 		f.installs = publisher.Describe(publication)
 	case len(foreign) == 0 && len(d.preview.Tables) > 0:
-		d.add(OK, "new tables are published automatically if they have the same owner as the selected ones")
+		d.add("new-tables-by-owner", OK,
+			"new tables are published automatically if they have the same owner as the selected ones")
 	case way == ByOwner:
 		sql, err := d.grantOwners(ctx, foreign)
 		if err != nil {
-			f := d.add(Problem, "--new-tables=owner cannot be used: %v", err)
-			f.Remedy, f.kind = "use --new-tables=function", kindChosenWay
+			d.add(idImpossibleWay, Problem, "--new-tables=owner cannot be used: %v", err).Remedy = "use --new-tables=function"
 			break
 		}
 		choose(ownerPrice, purposeOwner, sql)
 	case len(installed) > 0:
-		d.add(Warning, "function %s was created for other source.tables, and accepts only those",
+		d.add("new-tables-function-outdated", Warning,
+			"function %s was created for other source.tables, and accepts only those",
 			publisher.Name(publication)).Remedy = "run the script of check --fix --new-tables=function again"
 	case way == "":
-		f := d.add(Warning, "a table that a later migration creates is set aside, because role %s may not publish it",
-			role.Name)
-		f.Remedy, f.kind = waysOffer, kindWaysOffer
+		d.add(idWaysOffer, Warning,
+			"a table that a later migration creates is set aside, because role %s may not publish it",
+			role.Name).Remedy = waysOffer
 	}
 	return nil
 }

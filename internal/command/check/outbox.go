@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/capture"
@@ -29,26 +30,29 @@ type outboxes struct {
 	conn   *replication.Conn
 	topics *kafka.Topics
 	router *router.Router
+	// unreadable is cluster.unreadable.
+	unreadable map[string][]string
 }
 
-// checkOutboxes needs the results of db.check. client may be nil.
-func checkOutboxes(ctx context.Context, db *database, client *kafka.Client) Report {
+// checkOutboxes needs the results of db.check and k.checkEventCommands.
+func checkOutboxes(ctx context.Context, db *database, k *cluster) Report {
 	var oids []uint32
 	for _, t := range db.preview.Tables {
 		if db.o.isOutbox(t.String()) {
 			oids = append(oids, t.OID)
 		}
 	}
-	if len(db.o.Publications.Outbox) == 0 || client == nil || db.o.skipRows {
+	if len(db.o.Publications.Outbox) == 0 || k.client == nil || db.o.skipRows {
 		return nil
 	}
 	if len(oids) == 0 && db.facts.Checkpoint.IsZero() { // otherwise an outbox may be set aside
 		return nil
 	}
 	c := &outboxes{section: section{area: areaTables}, o: db.o, stored: db.facts.Checkpoint}
-	c.topics = kafka.NewTopics(client)
+	c.topics, c.unreadable = kafka.NewTopics(k.client), k.unreadable
+	c.topics.Proven = k.proven
 	if err := c.check(ctx, oids); err != nil {
-		c.add(Warning, "the pending rows of outboxes were not checked: %v", err)
+		c.add("outboxes-not-checked", Warning, "the pending rows of outboxes were not checked: %v", err)
 	}
 	return c.found
 }
@@ -83,7 +87,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 		name := rel.Schema + "." + rel.Name
 		// The dry run of the start has reported each refusal.
 		if err := c.checkTable(ctx, rel, name); err != nil && !checkpoint.IsRefusal(err) {
-			c.addAbout(name, Warning, "the pending rows of outbox %s were not checked: %v", name, err)
+			c.addAbout("outbox-not-checked", name, Warning, "the pending rows of outbox %s were not checked: %v", name, err)
 		}
 	}
 	return nil
@@ -92,8 +96,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 func (c *outboxes) checkTable(ctx context.Context, rel *replication.Relation, name string) error {
 	var readable bool // the dry run of the start has reported a missing privilege, if the connector needs it
 	err := c.conn.QueryRow(ctx, `
-SELECT pg_catalog.has_table_privilege(oid, 'SELECT') AND pg_catalog.has_schema_privilege(relnamespace, 'USAGE')
-  FROM pg_catalog.pg_class WHERE oid = $1`, rel.OID).Scan(&readable)
+SELECT `+catalogsql.MaySelect("current_user")+` FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&readable)
 	if err != nil {
 		return fmt.Errorf("read its privileges: %w", err)
 	}
@@ -107,7 +110,7 @@ SELECT pg_catalog.has_table_privilege(oid, 'SELECT') AND pg_catalog.has_schema_p
 	if err != nil {
 		return err
 	}
-	if err := c.checkLostSlot(ctx, &t); err != nil {
+	if err := c.checkLostSlot(ctx, rel, &t); err != nil {
 		return err
 	}
 	if err := c.checkConstraints(ctx, &t); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
@@ -20,7 +21,7 @@ func (c *outboxes) checkBacklogs(ctx context.Context) error {
 		return err
 	}
 	for _, t := range tables {
-		text, remedy := c.backlogObstacle(t.String(), t.OID)
+		id, text, remedy := c.backlogObstacle(t.String(), t.OID)
 		if text == "" {
 			continue
 		}
@@ -29,26 +30,28 @@ func (c *outboxes) checkBacklogs(ctx context.Context) error {
 			return err
 		}
 		if hasRows {
-			c.addAbout(t.String(), Warning, "outbox %s %s", t.String(), text).Remedy = remedy
+			c.addAbout(id, t.String(), Warning, "outbox %s %s", t.String(), text).Remedy = remedy
 		}
 	}
 	return nil
 }
 
 // backlogObstacle says what would keep a table's rows from being sent, or returns empty strings.
-func (c *outboxes) backlogObstacle(name string, oid uint32) (text, remedy string) {
+func (c *outboxes) backlogObstacle(name string, oid uint32) (id problem.ID, text, remedy string) {
 	backlog, listed := glob.Lookup(c.o.Snapshot.Outbox, name)
 	member := c.stored.Members[name]
 	switch {
 	case !listed, backlog == plan.BacklogNone, member.Outbox && member.OID == oid:
 	case c.o.Snapshot.Never:
-		return "does not send its existing rows, because snapshot.mode: never overrides its entry",
+		return "outbox-rows-overridden",
+			"does not send its existing rows, because snapshot.mode: never overrides its entry",
 			"to send them, replace that mode with snapshot.exclude for the other tables; " +
 				"otherwise set snapshot: none in its outbox entry"
 	case member.Outbox && backlog == plan.BacklogPending && c.o.After.Of(name) == outbox.Keep:
-		return "was recreated, and nothing shows whether its rows are copies of sent ones; the connector does not " +
+		return "outbox-recreated",
+			"was recreated, and nothing shows whether its rows are copies of sent ones; the connector does not " +
 				"send them, and may stop once the table is published",
 			"first set snapshot: all in its outbox entry if all of its rows are new, or else snapshot: none, and restart"
 	}
-	return "", ""
+	return "", "", ""
 }

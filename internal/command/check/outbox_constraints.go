@@ -19,9 +19,10 @@ func (c *outboxes) checkConstraints(ctx context.Context, t *outbox.Table) error 
 		if o.Certain {
 			status, verb = Problem, "rejects"
 		}
-		f := c.addAbout(t.String(), status, "constraint %s of outbox %s %s a row in which only %s is set, so delivered "+
-			"rows would stay pending, and the slot would retain WAL", o.Constraint, t, verb, t.Mark)
-		f.setRemedy("set after: delete in its outbox entry, or run: " +
+		f := c.addAbout("outbox-constraint-rejects-mark", t.String(), status,
+			"constraint %s of outbox %s %s a row in which only %s is set, so delivered "+
+				"rows would stay pending, and the slot would retain WAL", o.Constraint, t, verb, t.Mark)
+		f.SetRemedy("set after: delete in its outbox entry, or run: " +
 			problem.Run("ALTER TABLE "+t.PrintableSQL()+" DROP CONSTRAINT "+quoting.SQLName(o.Constraint)))
 	}
 	return err

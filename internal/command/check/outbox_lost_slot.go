@@ -5,16 +5,20 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // lostSlotRisk is what a lost slot would cost an outbox, and what prevents that.
-type lostSlotRisk struct{ effect, remedy string }
+type lostSlotRisk struct {
+	id             problem.ID
+	effect, remedy string
+}
 
 // checkLostSlot says what a lost slot would mean for an outbox table.
-func (c *outboxes) checkLostSlot(ctx context.Context, t *outbox.Table) error {
+func (c *outboxes) checkLostSlot(ctx context.Context, rel *replication.Relation, t *outbox.Table) error {
 	if c.o.Polling {
 		return nil
 	}
@@ -26,12 +30,19 @@ func (c *outboxes) checkLostSlot(ctx context.Context, t *outbox.Table) error {
 		return fmt.Errorf("find out whether its rows are deleted: %w", err)
 	}
 	risks := lostSlotRisks(t, emptied, c.o.SendsOnlyPending(t.String()))
+	if topics := c.unreadable[eventDestination(*c.router.OutboxEntry(rel), c.o.Router.Prefix)]; topics != nil {
+		risks = append(risks, lostSlotRisk{
+			"lost-slot-topics-unreadable", "could not find the events that it has sent, without Read on " + list(topics),
+			"grant what walrelay check --fix=kafka prints",
+		})
+	}
 	for _, risk := range risks {
 		c.addLostSlotRisk(c.o, "outbox "+t.String(), risk)
 	}
 	if len(risks) == 0 {
 		order, _ := t.Order.Explain()
-		c.addAbout(t.String(), OK, "after a lost slot, outbox %s sends the missing events whose rows still exist; %s", t, order)
+		c.addAbout("lost-slot-recoverable", t.String(), OK,
+			"after a lost slot, outbox %s sends the missing events whose rows still exist; %s", t, order)
 	}
 	return nil
 }
@@ -60,22 +71,24 @@ SELECT EXISTS (
 func lostSlotRisks(t *outbox.Table, emptied, marksProve bool) (risks []lostSlotRisk) {
 	if emptied {
 		risks = append(risks, lostSlotRisk{
+			"lost-slot-rows-deleted",
 			"could lose events, because the application seems to delete its rows at once, or within an hour",
 			"delete only rows that are older than your longest outage; or remove that DELETE, and set after: delete",
 		})
 	}
 	if t.Order.Primary == nil {
-		risks = append(risks, lostSlotRisk{"could not send its rows", "add a primary key"})
+		risks = append(risks, lostSlotRisk{"lost-slot-no-key", "could not send its rows", "add a primary key"})
 	}
 	if t.Created == "" && !marksProve {
 		risks = append(risks, lostSlotRisk{
-			"could not tell missing events from expired or skipped ones",
+			"lost-slot-no-time", "could not tell missing events from expired or skipped ones",
 			"add a column created_at timestamptz, and only then set its default now(), so that old rows have no time",
 		})
 	}
 	if order, certain := t.Order.Explain(); !certain {
 		risks = append(risks, lostSlotRisk{
-			"could lose its order: " + order, "add a NOT NULL column aggregate_seq that numbers each aggregate's events",
+			"lost-slot-no-order", "could lose its order: " + order,
+			"add a NOT NULL column aggregate_seq that numbers each aggregate's events",
 		})
 	}
 	return risks
@@ -86,13 +99,14 @@ func checkMessages(o Options) Report {
 	s := section{area: areaTables}
 	for _, entry := range o.Router.Outbox {
 		if entry.Prefix != "" {
-			s.addLostSlotRisk(o, fmt.Sprintf("message outbox %q", entry.Prefix),
-				lostSlotRisk{"would lose events, because only the WAL has them", "write them to an outbox table"})
+			s.addLostSlotRisk(o, fmt.Sprintf("message outbox %q", entry.Prefix), lostSlotRisk{
+				"lost-slot-message-outbox", "would lose events, because only the WAL has them", "write them to an outbox table",
+			})
 		}
 	}
 	if o.Messages {
 		s.addLostSlotRisk(o, "source.messages",
-			lostSlotRisk{"would lose messages, because only the WAL has them", "write them to a table"})
+			lostSlotRisk{"lost-slot-messages", "would lose messages, because only the WAL has them", "write them to a table"})
 	}
 	return s.found
 }
@@ -100,8 +114,9 @@ func checkMessages(o Options) Report {
 // addLostSlotRisk warns only if the file relies on a recovery without a person, which the risk rules out.
 func (s *section) addLostSlotRisk(o Options, subject string, risk lostSlotRisk) {
 	if o.RecoversSlot {
-		s.add(Warning, "source.on-lost-slot may not recover, because %s %s", subject, risk.effect).Remedy = risk.remedy
+		s.add(risk.id, Warning, "source.on-lost-slot may not recover, because %s %s", subject, risk.effect).
+			Remedy = risk.remedy
 		return
 	}
-	s.add(OK, "after a lost slot, %s %s; to prevent that, %s", subject, risk.effect, risk.remedy)
+	s.add(risk.id, OK, "after a lost slot, %s %s; to prevent that, %s", subject, risk.effect, risk.remedy)
 }

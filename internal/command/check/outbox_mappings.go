@@ -13,7 +13,8 @@ func (k *cluster) checkMappingStore(ctx context.Context) *kafka.Store {
 	store := k.checkCheckpoint(ctx)
 	for i := range k.found[first:] {
 		if f := &k.found[first+i]; f.Status == Problem && f.Fix == "" {
-			f.Status, f.Message = Warning, "the outbox mappings cannot be stored: "+f.Message
+			const preface = "the outbox mappings cannot be stored: "
+			f.Status, f.Message, f.what = Warning, preface+f.Message, preface+f.statement()
 		}
 	}
 	return store

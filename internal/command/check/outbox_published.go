@@ -52,8 +52,9 @@ func (t *trial) checkNewOutboxes(ctx context.Context, before, after survey.Previ
 		if !t.o.Existing && !table.DeletesPublished() {
 			publication += replication.InsertSuffix
 		}
-		t.add(Warning, "the migration does not publish the new outbox table %s, so an event is lost if its row is "+
-			"deleted before that is done", table).Remedy = fmt.Sprintf("end the migration's transaction with this line, "+
+		t.add("migration-outbox-unpublished", Warning,
+			"the migration does not publish the new outbox table %s, so an event is lost if its row is "+
+				"deleted before that is done", table).Remedy = fmt.Sprintf("end the migration's transaction with this line, "+
 			"as a role that owns the publication and the table: ALTER PUBLICATION %s ADD TABLE ONLY %s;",
 			replication.SQLName(publication), replication.SQLName(table.Schema, table.Name))
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/replication"
@@ -54,7 +53,8 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 		}
 	}
 	if len(rows) > 0 && len(causes) == 0 {
-		c.addAbout(t.String(), OK, "%d pending rows of outbox %s were tried, and fit their topics", len(rows), t)
+		c.addAbout("outbox-rows-fit", t.String(), OK,
+			"%d pending rows of outbox %s were tried, and fit their topics", len(rows), t)
 	}
 	return nil
 }
@@ -62,8 +62,7 @@ func (c *outboxes) routeRows(ctx context.Context, rel *replication.Relation, t *
 func (c *outboxes) addFailedEvent(event *waiting.Error, due bool) {
 	fix := "apply the remedy at the end of this message"
 	if event.Command != "" {
-		_, remedies, _ := strings.Cut(event.Detail, event.Why+"; ")
-		fix = problem.Mark(event.Command, remedies)[0]
+		fix = event.Remedy
 	}
 	fix += "; then check again; otherwise the event "
 	status, remedy := Warning, fix+"becomes a dead letter, or stops the connector"
@@ -73,7 +72,7 @@ func (c *outboxes) addFailedEvent(event *waiting.Error, due bool) {
 	if c.o.EventsWait && due {
 		status = Problem
 	}
-	c.add(status, "a row is pending: %s", event.Brief()).setRemedy(remedy)
+	c.add("outbox-row-undeliverable", status, "a row is pending: %s", event.Brief()).SetRemedy(remedy)
 }
 
 func (c *outboxes) route(ctx context.Context, row *replication.Change, batch *router.Batch) error {

@@ -18,8 +18,9 @@ func (d *database) checkPatroni(ctx context.Context) error {
 	}
 	if managed {
 		d.adaptToPatroni()
-		f := d.add(Warning, "Patroni manages this server, and drops the slots that it does not know when PostgreSQL "+
-			"or Patroni restarts")
+		f := d.add("patroni-drops-slots", Warning,
+			"Patroni manages this server, and drops the slots that it does not know when PostgreSQL "+
+				"or Patroni restarts")
 		// The anchor slot is named even if replay is off, because a reload can turn it on.
 		f.Remedy = fmt.Sprintf("unless patronictl show-config lists both slots, add them with patronictl edit-config "+
 			"(docs/failover.md#patroni):\nignore_slots:\n  - {name: %q}\n  - {name: %q}",

@@ -18,11 +18,11 @@ func checkRegistry(ctx context.Context, o Options) []Finding {
 	}
 	s := section{area: "registry"}
 	if err := o.Registry.Ping(ctx); err != nil {
-		s.add(Problem, "%v", err)
+		s.add("registry-unreachable", Problem, "%v", err)
 	} else {
-		s.add(OK, "the schema registry answers")
+		s.add("registry-reachable", OK, "the schema registry answers")
 		if err := o.Registry.CheckReading(ctx); err != nil {
-			s.add(Warning, "repairs, verify and tail cannot decode records: %v", err)
+			s.add("registry-unreadable", Warning, "repairs, verify and tail cannot decode records: %v", err)
 		}
 	}
 	return s.found
@@ -30,12 +30,12 @@ func checkRegistry(ctx context.Context, o Options) []Finding {
 
 func (s *section) addSchemas(errs []error) {
 	for _, err := range errs {
-		f := s.add(Problem, "%v", err)
+		f := s.add("schema-not-registrable", Problem, "%v", err)
 		if about, ok := errors.AsType[*survey.TableError](err); ok {
 			f.subject = about.Table
 		}
 		if errors.Is(err, wire.ErrIncompatible) {
-			f.Remedy = router.IncompatibleRemedy
+			f.ID, f.Remedy = "schema-incompatible", router.IncompatibleRemedy
 		}
 	}
 }
@@ -43,7 +43,7 @@ func (s *section) addSchemas(errs []error) {
 func (s *section) addNotForConnect(tables map[string][]string) {
 	for _, kind := range slices.Sorted(maps.Keys(tables)) {
 		names := wording.List(tables[kind], 1)
-		s.add(Warning, "Kafka Connect's converters cannot read the %s of %s", kind, names).Remedy =
+		s.add("connect-cannot-read", Warning, "Kafka Connect's converters cannot read the %s of %s", kind, names).Remedy =
 			"set format.kafka-connect: always if they read these topics, or else never; " +
 				"see docs/reference/formats.md#kafka-connect-sinks"
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 )
 
@@ -15,6 +16,7 @@ func TestTheRemedyInAnErrorBecomesTheFix(t *testing.T) {
 	c.failed(connect.Hint(errors.New("no answer"), "check the port"))
 	c.addFailedEvent(&waiting.Error{FailedEvent: extras.FailedEvent{
 		Detail: "too large; shorten it, or run: raise it", Why: "too large", Command: "raise it",
+		Remedy: "shorten it, or run: " + problem.Run("raise it"),
 	}}, true)
 	for _, want := range []string{" no answer\n", " fix: check the port\n", " too large\n", "fix: shorten it", "  raise it\n"} {
 		if !strings.Contains(c.found.String(), want) {

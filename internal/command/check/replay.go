@@ -23,15 +23,16 @@ func (d *database) checkReplay(ctx context.Context, wal replication.WALRetention
 		return fmt.Errorf("read the rate of WAL: %w", err)
 	}
 	if rate != nil {
-		d.add(OK, "replay reaches back %s", retention.Reach(wal, *rate))
+		d.add("replay-reach", OK, "replay reaches back %s", retention.Reach(wal, *rate))
 	} else {
 		n, limitedBy := retention.Bytes(wal)
-		d.add(OK, "replay reaches back at most %s (replay.retain-time) and %s of WAL (%s); the rate of WAL is not known yet",
+		d.add("replay-reach", OK,
+			"replay reaches back at most %s (replay.retain-time) and %s of WAL (%s); the rate of WAL is not known yet",
 			units.Duration(retention.Time), units.Bytes(n), limitedBy)
 	}
 	bloat, err := anchor.ReadBloat(ctx, d.conn, d.o.Slot, position.At)
 	for _, p := range bloat.Problems() {
-		d.add(Warning, "%s", p.Text).Remedy = p.Remedy
+		d.add("anchor-bloats-catalogs", Warning, "%s", p.Text).Remedy = p.Remedy
 	}
 	return err
 }

@@ -32,18 +32,20 @@ func (d *database) checkReplica(ctx context.Context) error {
 	if err := conn.QueryRow(ctx, sql).Scan(&feedback, &paused, &senders); err != nil {
 		return fmt.Errorf("read the settings at snapshot.dsn: %w", err)
 	}
-	d.add(OK, "snapshot.dsn leads to a replica of this database")
+	d.add("replica-usable", OK, "snapshot.dsn leads to a replica of this database")
 	if readers := spec.Snapshot.Readers; readers > senders {
-		d.add(Warning, "%d walsenders are free at snapshot.dsn, and each of the %d readers needs one: reads will be "+
-			"very slow", senders, readers).Remedy = "lower snapshot.readers, or raise max_wal_senders on the replica"
+		d.add("replica-walsenders-too-few", Warning,
+			"%d walsenders are free at snapshot.dsn, and each of the %d readers needs one: reads will be "+
+				"very slow", senders, readers).Remedy = "lower snapshot.readers, or raise max_wal_senders on the replica"
 	}
 	if paused {
-		d.add(Warning, "replay is paused at snapshot.dsn, so reads will wait").
+		d.add("replica-paused", Warning, "replay is paused at snapshot.dsn, so reads will wait").
 			Remedy = "on the replica: SELECT pg_wal_replay_resume()"
 	}
 	if !feedback {
-		d.add(Warning, "hot_standby_feedback is off at snapshot.dsn: vacuum can cancel a long read, and a table without "+
-			"a key then starts over").suggestSetting("on the replica: ", "hot_standby_feedback", "on")
+		d.add("replica-feedback-off", Warning,
+			"hot_standby_feedback is off at snapshot.dsn: vacuum can cancel a long read, and a table without "+
+				"a key then starts over").suggestSetting("on the replica: ", "hot_standby_feedback", "on")
 	}
 	return nil
 }

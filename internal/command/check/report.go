@@ -33,17 +33,20 @@ const (
 
 // Finding is one line of a Report.
 type Finding struct {
-	Status  string `json:"status"`
-	Area    string `json:"area"`
-	Message string `json:"message"`
-	Remedy  string `json:"remedy,omitempty"`
+	ID      problem.ID `json:"id"`
+	Status  string     `json:"status"`
+	Area    string     `json:"area"`
+	Message string     `json:"message"`
+	Remedy  string     `json:"remedy,omitempty"`
 	// Fix is runnable: a shell command in the area kafka, and otherwise SQL. It is empty if a person has to decide.
 	Fix     string `json:"fix,omitempty"`
 	Restart bool   `json:"restart,omitempty"` // the remedy needs a restart of PostgreSQL
 
-	owners  string // the roles whose rights the fixes of tables need, as a list of SQL literals
-	missing *missingTopic
-	table   tableFix // Fix, if it is for a table that is set aside
+	owners     string // the roles whose rights the fixes of tables need, as a list of SQL literals
+	missing    *missingTopic
+	acl        string   // the ACL that the remedy grants
+	setsPolicy bool     // Fix changes the cleanup.policy of a topic
+	table      tableFix // Fix, if it is for a table that is set aside
 	// database is set in one finding; see Report.Database.
 	database string
 	// obstacles is survey.Preview.Obstacles for such a table.
@@ -55,20 +58,20 @@ type Finding struct {
 	// change is what the remedy changes on the server, and preface is what the remedy says before that.
 	change  advise.ServerChange
 	preface string
-	// subject is the table, topic or column, if the same finding can concern many. kind is equal for such findings. If it
-	// is empty, their messages may differ only in the subject.
+	// subject is the table, topic or column, if the same finding can concern many. kind is equal for those that are shown
+	// together. If it is empty, their messages may differ only in the subject.
 	subject, kind string
-	// risk or hint is the end of Message, and steps are the parts of Remedy, if they are known.
-	risk, hint string
-	steps      []string
+	// what and risk are the parts of a refusal's Message, hint is the end of an error's, and steps are those of Remedy.
+	what, risk, hint string
+	steps            []string
 	// multiline is set if Message quotes an error or commands. Otherwise a line break is part of a name.
 	multiline bool
 	// scripted is set for a warning whose Fix is harmless, so that the script runs it.
 	scripted bool
 }
 
-// setRemedy sets Remedy to steps, in which problem.Run marks the commands.
-func (f *Finding) setRemedy(steps ...string) { f.Remedy, f.steps = problem.Sentence(steps...), steps }
+// SetRemedy sets Remedy to steps, in which problem.Run marks the commands.
+func (f *Finding) SetRemedy(steps ...string) { f.Remedy, f.steps = problem.Sentence(steps...), steps }
 
 // same reports whether two findings say the same.
 func (f Finding) same(other Finding) bool {
@@ -116,21 +119,31 @@ func (r Report) Format(width int) string {
 	return b.String()
 }
 
-func (f Finding) explain() problem.Message {
-	m := problem.Message{Text: f.Message}
-	if text, found := strings.CutSuffix(f.Message, "; at risk: "+f.risk); found {
-		m.Text, m.Impact = text, quoting.Terminal(f.risk)
+// statement returns Message without the risk.
+func (f Finding) statement() string { return cmp.Or(f.what, f.Message) }
+
+// Redact applies replace to the messages.
+func (r Report) Redact(replace func(string) string) {
+	for i, f := range r {
+		r[i].Message, r[i].what, r[i].risk = replace(f.Message), replace(f.what), replace(f.risk)
 	}
+}
+
+func (f Finding) explain() problem.Message {
+	m := problem.Message{Text: f.statement(), Impact: quoting.Terminal(f.risk)}
 	if !f.multiline {
 		m.Text = quoting.Terminal(m.Text)
 	}
 	if f.Restart {
 		m.Text += " (needs a restart of PostgreSQL)"
 	}
-	if remedy := cmp.Or(f.Remedy, f.Fix); remedy != problem.Sentence(f.steps...) { // a managed service has its own
-		f.steps = []string{remedy}
+	switch {
+	case f.Remedy == "" && f.Fix != "":
+		f.steps = []string{problem.Run(f.Fix)}
+	case f.Remedy != problem.Sentence(f.steps...): // a managed service has its own
+		f.steps = problem.Mark(f.Fix, f.Remedy)
 	}
-	m.Steps = problem.Steps(problem.Mark(f.Fix, f.steps...)...)
+	m.Steps = problem.Steps(f.steps...)
 	return m.WithHint(f.hint)
 }
 
@@ -146,18 +159,18 @@ type section struct {
 }
 
 // add adds a finding. The caller may fill in its other fields until the next call.
-func (s *section) add(status, format string, args ...any) *Finding {
+func (s *section) add(id problem.ID, status, format string, args ...any) *Finding {
 	s.found = append(s.found, Finding{
-		Status: status, Area: s.area, Message: fmt.Sprintf(format, args...),
+		ID: id, Status: status, Area: s.area, Message: fmt.Sprintf(format, args...),
 		multiline: slices.ContainsFunc(args, func(arg any) bool { _, isError := arg.(error); return isError }),
 	})
 	return &s.found[len(s.found)-1]
 }
 
-// addAbout is add for a finding that can concern many subjects. Those with the same format are of one kind.
-func (s *section) addAbout(subject, status, format string, args ...any) *Finding {
-	f := s.add(status, format, args...)
-	f.subject, f.kind = subject, format
+// addAbout is add for a finding that can concern many subjects. Those with the same id are of one kind.
+func (s *section) addAbout(id problem.ID, subject, status, format string, args ...any) *Finding {
+	f := s.add(id, status, format, args...)
+	f.subject, f.kind = subject, string(id)
 	return f
 }
 
@@ -171,7 +184,8 @@ func (s *section) failedFor(subject string, err error) bool {
 	return failed
 }
 
-// failed adds a problem for each refusal in err, or for err itself. It reports whether err is not nil.
+// failed adds a problem for each refusal in err, or for err itself. It reports whether err is not nil. To name
+// the condition, use problem.WithID.
 func (s *section) failed(err error) bool {
 	refusal, refused := errors.AsType[*checkpoint.Refusal](err)
 	about, hasTable := errors.AsType[*survey.TableError](err)
@@ -187,14 +201,15 @@ func (s *section) failed(err error) bool {
 	case refused:
 		text := advise.WithoutRemedy(refusal)
 		if !slices.ContainsFunc(s.found, func(f Finding) bool { return f.Message == text }) {
-			f := s.add(Problem, "%s", text)
+			f := s.add(cmp.Or(problem.IDOf(err), refusalID(advise.Change(refusal))), Problem, "%s", text)
 			f.Remedy, f.Fix, f.Restart = refusal.Remedy, refusal.SQL, refusal.Restart
+			f.what = advise.WithoutRemedy(&checkpoint.Refusal{What: refusal.What, Err: refusal.Err})
 			f.risk, f.steps = refusal.Risk, advise.Steps(refusal)
 			f.multiline, f.change = refusal.Err != nil, advise.Change(refusal)
-			f.purpose = purposeOf(f.change, f.Fix)
+			f.purpose = purposeOf(f.change)
 		}
 	default:
-		s.add(Problem, "%v", err).hint = connect.HintOf(err)
+		s.add(cmp.Or(problem.IDOf(err), "check-failed"), Problem, "%v", err).hint = connect.HintOf(err)
 	}
 	return err != nil
 }

@@ -6,9 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -29,8 +31,9 @@ SELECT json_object_agg(pubname, pg_catalog.pg_get_userbyid(pubowner)) FROM pg_ca
 		if owners[name] == "" || !ours { // the start refuses a publication of somebody else
 			continue
 		}
-		f := d.add(Problem, "publication %s belongs to role %s, so walrelay cannot remove a table that loses its key, "+
-			"and the application's UPDATE of that table would keep failing", name, owners[name])
+		f := d.add("publication-of-other-role", Problem,
+			"publication %s belongs to role %s, so walrelay cannot remove a table that loses its key, "+
+				"and the application's UPDATE of that table would keep failing", name, owners[name])
 		if !db.Role.Create { // without it, only a superuser can make the role an owner
 			f.Fix = "GRANT CREATE ON DATABASE " + replication.SQLName(db.Name) + " TO " + role + ";\n"
 		}
@@ -39,15 +42,19 @@ SELECT json_object_agg(pubname, pg_catalog.pg_get_userbyid(pubowner)) FROM pg_ca
 	return nil
 }
 
-// needsRecovery reports whether the connector has run, and its slot cannot continue.
-func (d *database) needsRecovery() bool {
-	f := d.facts
-	if f.Checkpoint.IsZero() {
+// needsRecovery reports whether walrelay recover would compare the tables with their topics.
+func (d *database) needsRecovery(ctx context.Context) bool {
+	if d.facts.Checkpoint.IsZero() {
 		return false
 	}
-	isForeign := replication.CheckSource(f.Checkpoint.Source, f.Database) != nil
-	isAhead := !f.Slot.Active && f.Slot.ConfirmedFlush > f.Checkpoint.Position.LSN
-	return isForeign || isAhead || !f.SlotFound || f.Slot.Invalidation != "" || !f.PublicationFound
+	spec := d.o.Spec
+	spec.AppName += "_check"
+	decision, err := recovery.Foresee(ctx, spec)
+	if err != nil {
+		d.add("recovery-not-checked", Warning, "cannot tell whether a recovery must read the tables: %v", err)
+		return d.refused // the script then grants what it may need
+	}
+	return decision.SkipsWAL()
 }
 
 // lacksPublications reports whether a first start, or a recovery, would have to create a managed publication.
@@ -90,7 +97,7 @@ SELECT ARRAY(SELECT DISTINCT r.rolname::text
 	slices.Sort(owners)
 	literals := strings.Join(slices.Compact(owners), ", ")
 	for i, f := range d.found {
-		if f.Area == areaTables || strings.HasPrefix(f.Fix, "CREATE PUBLICATION") {
+		if f.Area == areaTables || f.change.Effect == advise.CreatesPublication {
 			d.found[i].owners = literals
 		}
 	}
@@ -139,7 +146,8 @@ func (d *database) checkCatchUp(ctx context.Context) error {
 		return err
 	}
 	role := replication.SQLName(db.Role.Name)
-	f := d.add(Warning, "a backlog is read more slowly, because role %s may not set temp_file_limit", db.Role.Name)
+	f := d.add("catch-up-slow", Warning,
+		"a backlog is read more slowly, because role %s may not set temp_file_limit", db.Role.Name)
 	// The script leaves this to the reader, because it also limits an application that shares the role.
 	remedy := problem.Run("ALTER ROLE " + role + " SET temp_file_limit = '" + catchup.FileLimit() + "'")
 	if db.Version >= 150000 {
@@ -148,6 +156,6 @@ func (d *database) checkCatchUp(ctx context.Context) error {
 		f.Fix = quoting.SQLDo("BEGIN " + grant + "; EXCEPTION WHEN insufficient_privilege THEN " +
 			"RAISE NOTICE 'skipped, and not required: %', SQLERRM; END")
 	}
-	f.setRemedy(remedy, "if the service does not allow that, set source.catch-up.readers: 0")
+	f.SetRemedy(remedy, "if the service does not allow that, set source.catch-up.readers: 0")
 	return nil
 }

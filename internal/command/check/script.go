@@ -51,7 +51,7 @@ func (r Report) SQLScript() string {
 			tables = append(tables, f)
 		case !f.runs():
 			notes = append(notes, f)
-		case f.kind == kindChosenWay, f.kind == kindGuard:
+		case f.ID == idChosenWay, f.ID == idGuard:
 			// With the chosen way, a running connector would race the script for the tables. A service may refuse the guard.
 			last = append(last, f)
 		case f.purpose != "":

@@ -25,7 +25,7 @@ func (d *database) checkSenders(ctx context.Context) error {
 		if p.Warning {
 			status = Warning
 		}
-		d.add(status, "%s", p.Text).Remedy = p.Remedy
+		d.add("outbox-has-other-sender", status, "%s", p.Text).Remedy = p.Remedy
 	}
 	return err
 }

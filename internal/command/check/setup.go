@@ -11,14 +11,33 @@ import (
 
 // This file tells the rights and publications that every new connector lacks from the findings that need a decision.
 
+// refusalID names a refusal that has no id by what its remedy changes.
+func refusalID(c advise.ServerChange) problem.ID {
+	switch {
+	case c.Setting == "wal_level":
+		return "wal-level-too-low"
+	case c.Setting == "max_replication_slots":
+		return "slots-exhausted"
+	case c.ReplicationRole != "":
+		return "role-lacks-replication"
+	case c.Effect == advise.GrantsCreate:
+		return "role-lacks-create"
+	case c.Effect == advise.GrantsOutbox:
+		return "role-lacks-outbox-rights"
+	case c.Effect == advise.CreatesPublication:
+		return "publication-missing"
+	}
+	return "start-refused"
+}
+
 // purposeOf returns Finding.purpose for a refusal's remedy.
-func purposeOf(change advise.ServerChange, sql string) string {
+func purposeOf(change advise.ServerChange) string {
 	switch {
 	case change.ReplicationRole != "":
 		return purposeReplication
-	case strings.HasPrefix(sql, "GRANT CREATE ON DATABASE "):
+	case change.Effect == advise.GrantsCreate:
 		return purposeCreate
-	case strings.HasPrefix(sql, "GRANT SELECT, UPDATE ("), strings.HasPrefix(sql, "GRANT SELECT, DELETE ON "):
+	case change.Effect == advise.GrantsOutbox:
 		return purposeOutbox
 	}
 	return ""
@@ -30,7 +49,7 @@ func (f Finding) isSetUp() bool {
 	case !f.runs():
 		return false
 	case f.Area == areaKafka:
-		return strings.HasPrefix(f.Fix, "kafka-acls.sh ")
+		return f.acl != ""
 	case len(f.table.statements()) > 0:
 		return len(f.obstacles) == 0
 	}
@@ -70,7 +89,7 @@ func (r Report) Unexpected() (found Report) {
 		if f.Area == areaKafka {
 			scriptFollows = steps.Kafka
 		}
-		expected := f.isSetUp() || f.kind == kindWaysOffer
+		expected := f.isSetUp() || f.ID == idWaysOffer
 		provided := expected && scriptFollows
 		if f.Status == OK || provided {
 			continue
@@ -78,7 +97,8 @@ func (r Report) Unexpected() (found Report) {
 		if f.Fix != "" && len(f.obstacles) > 0 {
 			special := slices.DeleteFunc(f.table.statements(), survey.Statement.IsRoutine)
 			f.Message = "table " + f.subject + ": " + strings.Join(f.obstacles, "; also, ")
-			f.setRemedy(strings.Replace(f.Remedy, f.Fix, "the script runs "+problem.Run(survey.JoinSQL(special)), 1))
+			alternatives := f.steps[1:] // the first step is the whole fix
+			f.SetRemedy(append([]string{"the script runs " + problem.Run(survey.JoinSQL(special))}, alternatives...)...)
 		}
 		found = append(found, f)
 	}

@@ -106,7 +106,7 @@ func (k *cluster) countPartitions(ctx context.Context, s *Summary) {
 		s.Partitions += n
 	}
 	if each := replicas / max(len(k.brokers), 1); each > maxReplicasPerBroker {
-		k.add(Warning, "the new topics put at least %d partitions on each broker", each).
+		k.add("partitions-too-many", Warning, "the new topics put at least %d partitions on each broker", each).
 			Remedy = "lower topics.partitions, and raise it for busy tables under topics.overrides; or select fewer tables"
 	}
 }

@@ -1,12 +1,14 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/survey/identity"
@@ -24,24 +26,27 @@ func (d *database) checkTables(ctx context.Context) {
 	if d.lacksPublications() &&
 		slices.ContainsFunc(p.Tables, func(t replication.Table) bool { return !t.Owned }) {
 		// The fixes of those tables add them to the publications.
-		found := d.add(Problem, "role %s does not own all tables, so it cannot publish them", f.Database.Role.Name)
+		found := d.add("publications-need-owner", Problem,
+			"role %s does not own all tables, so it cannot publish them", f.Database.Role.Name)
 		found.Remedy = "run the script of --fix, which creates the publications before the fixes below add tables"
 		found.Fix = replication.PreparePublicationsSQL(f.Database, o.Publications)
 		found.purpose = purposePublications
 	} else if err == nil && f.PublicationFound {
-		d.add(OK, "publication %s exists", f.Publication)
+		d.add("publication-exists", OK, "publication %s exists", f.Publication)
 	} else if err == nil && f.Managed && !f.SlotFound {
-		d.add(OK, "publication %s and slot %s are created at the first start", f.Publication, f.SlotName)
+		d.add("publication-will-be-created", OK,
+			"publication %s and slot %s are created at the first start", f.Publication, f.SlotName)
 	}
-	for i, u := range p.Unreadable { // a recovery compares each table, so the script must grant that
-		if u.Wanted && d.needsRecovery() {
-			p.Unreadable[i].Unintended = true
+	onlyRecoveryNeeds := func(u survey.Unreadable) bool { return u.Wanted && !u.Unintended }
+	if slices.ContainsFunc(p.Unreadable, onlyRecoveryNeeds) && d.needsRecovery(ctx) { // the script must grant that
+		for i, u := range p.Unreadable {
+			p.Unreadable[i].Unintended = u.Unintended || u.Wanted
 		}
 	}
 	d.addPreview(p)
 	for _, e := range o.Entries {
 		if names := p.Matches(e); len(names) > 0 {
-			d.add(OK, "%s of %s matches %s", e, e.Path, list(names))
+			d.add("entry-matches", OK, "%s of %s matches %s", e, e.Path, list(names))
 		}
 	}
 	var ready []string
@@ -52,13 +57,14 @@ func (d *database) checkTables(ctx context.Context) {
 		}
 	}
 	if err == nil && len(ready) > 0 {
-		d.add(OK, "keys and privileges allow the capture of %s", list(ready))
+		d.add("tables-ready", OK, "keys and privileges allow the capture of %s", list(ready))
 	} else if surveyed := err == nil || len(p.NotSelected) > 0; surveyed && len(p.Tables) == 0 && !d.sendsMessages() {
 		status := Problem
 		if d.o.Migration != nil || d.o.skipRows {
 			status = Warning // a migration may create the first table, and a reload may pause the capture
 		}
-		d.add(status, "no table is selected, so nothing would be captured").Remedy = "check the database in " +
+		d.add("no-table-selected", status,
+			"no table is selected, so nothing would be captured").Remedy = "check the database in " +
 			"source.dsn, and source.tables: its entries are patterns such as public.*, not regular expressions"
 	}
 	if err == nil {
@@ -73,11 +79,12 @@ func (d *database) checkTables(ctx context.Context) {
 
 func (s *section) addPreview(p survey.Preview) {
 	for _, a := range p.SetAside {
-		f := s.add(Problem, "table %s cannot be captured: %s", a.Table, a.Reason)
+		f := s.add("table-set-aside", Problem, "table %s cannot be captured: %s", a.Table, a.Reason)
 		f.subject, f.kind, f.table = a.Table, a.Cause(), newTableFix(p.SQL[a.Table])
-		f.Remedy, f.Fix, f.obstacles = a.Advice(), survey.JoinSQL(p.SQL[a.Table]), p.Obstacles[a.Table]
+		f.Fix, f.obstacles = survey.JoinSQL(p.SQL[a.Table]), p.Obstacles[a.Table]
+		f.SetRemedy(a.Steps()...)
 		if caution := f.table.caution; caution != "" {
-			s.add(Warning, "after the fix of %s, %s", a.Table, caution).subject = a.Table
+			s.add("table-fix-has-risk", Warning, "after the fix of %s, %s", a.Table, caution).subject = a.Table
 		}
 	}
 	for _, u := range p.Unreadable {
@@ -85,14 +92,16 @@ func (s *section) addPreview(p survey.Preview) {
 		if u.Unintended {
 			status = Problem
 		}
-		f := s.add(status, "changes of table %s arrive, but repairs and verify cannot read it: %s", u.Table, u.Reason)
-		f.subject, f.kind, f.Fix, f.Remedy = u.Table, u.Reason, u.SQL, "as a superuser: "+u.SQL
+		f := s.add("table-unreadable", status,
+			"changes of table %s arrive, but repairs and verify cannot read it: %s", u.Table, u.Reason)
+		f.subject, f.kind, f.Fix = u.Table, u.Reason, u.SQL
+		f.SetRemedy("as a superuser: " + problem.Run(u.SQL))
 	}
 	s.addSchemas(p.Schemas)
 	s.addNotForConnect(p.NotForConnect)
 	for _, w := range p.Warnings {
-		if !slices.ContainsFunc(s.found, func(f Finding) bool { return strings.HasPrefix(f.Message, w.Text) }) {
-			f := s.add(Warning, "%s", w.Text)
+		if !slices.ContainsFunc(s.found, func(f Finding) bool { return f.statement() == w.Text }) {
+			f := s.add(cmp.Or(w.ID, "setup-warning"), Warning, "%s", w.Text)
 			f.subject, f.kind, f.Remedy = w.Table(), w.Kind, w.Remedy
 		}
 	}
@@ -111,7 +120,7 @@ func (s *section) addFailingWrites(p survey.Preview) {
 	}
 	for _, t := range p.Tables {
 		if why := p.Trial.NotFull(t.OID); why != "" && t.Identity == replication.IdentityFull && t.Updatable {
-			s.addAbout(t.String(), status, "table %s: %s", t, why).
+			s.addAbout("identity-fails-writes", t.String(), status, "table %s: %s", t, why).
 				Remedy = "change that publication, or write default for the table under source.replica-identity"
 		}
 	}
@@ -121,12 +130,11 @@ func (s *section) addFailingWrites(p survey.Preview) {
 // publish tables: only on a published table does the trial show whether the application's writes keep working.
 func (s *section) addIdentity(c identity.Change) {
 	if c.Obstacle == "" {
-		f := s.add(Warning, "walrelay run applies source.replica-identity with: %s", c.SQL)
-		_, f.kind, _ = strings.Cut(c.SQL, " REPLICA ")
-		f.subject = c.Table
+		f := s.add("identity-will-change", Warning, "walrelay run applies source.replica-identity with: %s", c.SQL)
+		f.subject, f.kind = c.Table, c.Clause
 		return
 	}
-	f := s.add(Warning, "%s", c.Warning())
+	f := s.add("identity-cannot-change", Warning, "%s", c.Warning())
 	if c.ForOwner != "" {
 		f.subject, f.Fix, f.scripted = c.Table, c.SQL, true
 		f.table = newTableFix([]survey.Statement{
@@ -156,7 +164,7 @@ func (d *database) sampleRows(ctx context.Context) error {
 		}
 	}
 	if len(skipped) > 0 {
-		d.add(Warning, "row sizes could not be sampled in time: %s", list(skipped))
+		d.add("rows-not-sampled", Warning, "row sizes could not be sampled in time: %s", list(skipped))
 	}
 	return nil
 }

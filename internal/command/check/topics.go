@@ -15,7 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/router"
@@ -24,9 +26,8 @@ import (
 // topic is a topic as it is, or as it would be created. Numbers that are not positive are unknown.
 type topic struct {
 	exists               bool
-	hidden               bool  // not even Describe is allowed
-	allowed              int32 // one bit for each kmsg.ACLOperation
-	creatable            bool  // an ACL on the topic or on the cluster allows Create
+	rights               kafka.Authorized
+	creatable            bool // an ACL on the topic or on the cluster allows Create
 	partitions, replicas int
 	config               map[string]string
 }
@@ -45,7 +46,7 @@ var operationNames = map[kmsg.ACLOperation]string{
 func (t topic) needs(create bool, more ...kmsg.ACLOperation) (names []string) {
 	for _, op := range append(more, kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe,
 		kmsg.ACLOperationDescribeConfigs) {
-		if t.hidden || t.allowed > 0 && t.allowed&(1<<op) == 0 {
+		if denies(t.rights, op) {
 			names = append(names, operationNames[op])
 		}
 	}
@@ -55,10 +56,22 @@ func (t topic) needs(create bool, more ...kmsg.ACLOperation) (names []string) {
 	return names
 }
 
+func denies(a kafka.Authorized, op kmsg.ACLOperation) bool { return a.Hidden || a.Denies(op) }
+
+func (k *cluster) authorized(ctx context.Context, names []string) (map[string]kafka.Authorized, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	return kafka.ReadAuthorized(ctx, k.client, k.proven, names...)
+}
+
 // describe asks the brokers what the principal may do with topics, and for the settings of those that exist.
 func (k *cluster) describe(ctx context.Context, names []string) (map[string]topic, error) {
+	authorized, err := k.authorized(ctx, names)
+	if err != nil {
+		return nil, fmt.Errorf("look up the ACLs of topics: %w", err)
+	}
 	req := kmsg.NewPtrMetadataRequest() // kadm would fail at the first topic that is not authorized
-	req.IncludeTopicAuthorizedOperations = true
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
@@ -74,8 +87,8 @@ func (k *cluster) describe(ctx context.Context, names []string) (map[string]topi
 			continue
 		}
 		t := topic{
-			exists: len(m.Partitions) > 0, hidden: m.ErrorCode == kerr.TopicAuthorizationFailed.Code,
-			allowed: m.AuthorizedOperations, partitions: len(m.Partitions), config: map[string]string{},
+			exists: len(m.Partitions) > 0, rights: authorized[*m.Topic],
+			partitions: len(m.Partitions), config: map[string]string{},
 		}
 		if !t.exists {
 			missing = append(missing, *m.Topic)
@@ -129,7 +142,8 @@ func (k *cluster) destinations(p survey.Preview, rowSizes map[uint32]int) map[st
 	for _, outbox := range o.Outbox {
 		name := eventDestination(outbox, o.Prefix)
 		if name == "" {
-			k.add(Warning, "the topics of outbox %s have no common prefix, so their ACLs were not tried",
+			k.add("event-acls-not-checked", Warning,
+				"the topics of outbox %s have no common prefix, so their ACLs were not tried",
 				cmp.Or(outbox.Table, outbox.Prefix))
 		}
 		sizes[name], events[outbox.Schema+"."+outbox.Table] = 0, name
@@ -153,6 +167,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 	unreadable, expiring := []string{}, map[string][]string{}
 	alike, example := map[string][]string{}, map[string]topic{} // by description
 	done, all, catalog := 0, map[string]topic{}, kafka.NewTopics(k.client)
+	catalog.Proven = k.proven
 	for chunk := range slices.Chunk(names, 250) {
 		k.o.OnProgress("checking the topics", done, len(names))
 		done += len(chunk)
@@ -191,7 +206,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 		}
 	}
 	for _, description := range slices.Sorted(maps.Keys(alike)) {
-		k.add(OK, "%s: %s", description, list(alike[description]))
+		k.add("topics-usable", OK, "%s: %s", description, list(alike[description]))
 		k.checkReplicas(alike[description], example[description])
 	}
 	k.checkKeys(p, all)
@@ -224,15 +239,15 @@ func (t topic) String() string {
 	return text + ")"
 }
 
-// aclResource returns the names that an ACL for a topic should cover, and the arguments that select them.
-func (k *cluster) aclResource(name string) (subject, resource string) {
-	prefix, probe := strings.CutSuffix(name, probeSuffix)
-	if own := k.o.Survey.Router.Prefix + "."; !probe && strings.HasPrefix(name, own) {
-		prefix = own // this covers future tables too
-	} else if !probe {
-		return name, "--topic " + quoting.Shell(name)
+// aclFor returns the ACL that should cover a topic.
+func (k *cluster) aclFor(name string, operations ...string) rights.Need {
+	n := rights.Need{Name: name, Operations: operations}
+	if prefix, probe := strings.CutSuffix(name, probeSuffix); probe {
+		n.Prefix = prefix
+	} else if own := k.o.Survey.Router.Prefix + "."; strings.HasPrefix(name, own) {
+		n.Prefix = own // this covers future tables too
 	}
-	return prefix + "*", "--resource-pattern-type prefixed --topic " + quoting.Shell(prefix)
+	return n
 }
 
 // checkAccess reports whether a topic can be used or created. tables has the topics that repairs must read.
@@ -242,26 +257,30 @@ func (k *cluster) checkAccess(ctx context.Context, name string, t topic, rejecte
 	need := t.needs(spec.Create)
 	if need != nil {
 		status, scripted := Problem, true
-		subject, resource := k.aclResource(name)
+		subject := k.aclFor(name).Pattern()
 		if tables[name] || tables[subject] {
 			need = t.needs(spec.Create, kmsg.ACLOperationRead)
 		}
 		if probe && !spec.Create {
 			status, scripted = k.checkOwnACLs(ctx, prefix)
 		}
-		fix := k.grant(resource, need...)
-		if !slices.ContainsFunc(k.found, func(f Finding) bool { return f.Fix == fix }) {
-			f := k.add(status, "not authorized for topic %s: %s needs %s", displayName(name), subject, list(need))
-			f.subject, f.Fix, f.scripted = name, fix, scripted
+		acl := k.aclFor(name, need...)
+		if !slices.ContainsFunc(k.found, func(f Finding) bool { return f.acl == acl.String() }) {
+			f := k.add("topic-denied", status,
+				"not authorized for topic %s: %s needs %s", displayName(name), subject, list(need))
+			f.subject, f.scripted = name, scripted
+			k.allow(f, acl)
 		}
 	}
 	switch {
 	case t.exists || spec.Create:
-		return need == nil && !k.failedFor(name, rejected)
+		return need == nil && !k.failedFor(name, problem.WithID("topic-rejected", rejected))
 	case probe:
-		k.add(Warning, "topics.create is false: create each topic %s* before its first event", prefix)
+		k.add("event-topics-not-created", Warning,
+			"topics.create is false: create each topic %s* before its first event", prefix)
 	default:
-		f := k.addAbout(name, Problem, "topic %s is missing or not visible, and topics.create is false", name)
+		f := k.addAbout("topic-missing", name, Problem,
+			"topic %s is missing or not visible, and topics.create is false", name)
 		f.missing = &missingTopic{name, spec}
 		f.Fix = k.command("topics", "--create --if-not-exists --topic "+quoting.Shell(name)+spec.Flags())
 	}
@@ -271,7 +290,8 @@ func (k *cluster) checkAccess(ctx context.Context, name string, t topic, rejecte
 func (k *cluster) checkSize(name string, t topic, row int) {
 	// Encoding adds to a row's size, so warn a little early.
 	if limit := cmp.Or(t.number("max.message.bytes"), kafka.DefaultMaxMessage); row > limit/10*9 {
-		f := k.addAbout(name, Warning, "a row of %d bytes may not fit into topic %s with max.message.bytes = %d",
+		f := k.addAbout("row-may-not-fit", name, Warning,
+			"a row of %d bytes may not fit into topic %s with max.message.bytes = %d",
 			row, displayName(name), limit)
 		if t.exists {
 			f.Fix = k.alter(name, fmt.Sprintf("max.message.bytes=%d", 2*row))
@@ -284,19 +304,22 @@ func (k *cluster) checkSize(name string, t topic, row int) {
 func (k *cluster) checkReplicas(names []string, t topic) {
 	const remedy = "use 3 replicas and min.insync.replicas=2 (for new topics: topics.replication-factor, topics.config)"
 	if t.config[kafka.UncleanElections] == "true" {
-		k.add(Warning, "with %s = true, a broker failure can lose committed records and checkpoints: %s",
+		k.add("unclean-elections", Warning,
+			"with %s = true, a broker failure can lose committed records and checkpoints: %s",
 			kafka.UncleanElections, list(names)).Remedy = "set it to false on these topics"
 	}
 	switch least := t.number("min.insync.replicas"); {
 	case t.replicas > 0 && least > t.replicas:
-		k.add(Warning, "min.insync.replicas = %d exceeds the replication factor %d, "+
+		k.add("insync-replicas-above-replicas", Warning, "min.insync.replicas = %d exceeds the replication factor %d, "+
 			"so older brokers reject every write: %s", least, t.replicas, list(names)).
 			Remedy = "lower min.insync.replicas, or add replicas"
 	case len(k.brokers) > 1 && (least == 1 || t.replicas == 1):
-		k.add(Warning, "with min.insync.replicas = 1, the loss of one broker can lose records: %s", list(names)).
+		k.add("insync-replicas-one", Warning,
+			"with min.insync.replicas = 1, the loss of one broker can lose records: %s", list(names)).
 			Remedy = remedy
 	case least > 1 && least == t.replicas:
-		k.add(Warning, "min.insync.replicas equals the replication factor, so a broker restart pauses delivery: %s",
+		k.add("insync-replicas-equal-replicas", Warning,
+			"min.insync.replicas equals the replication factor, so a broker restart pauses delivery: %s",
 			list(names)).Remedy = remedy
 	}
 }

@@ -39,8 +39,9 @@ func (k *cluster) reportPartialRows(partial map[string]bool, topics map[string]t
 		return !kafka.Compacts(topics[name].config) && !kafka.Compacts(k.o.Topics.For(name).Config)
 	})
 	if len(names) > 0 {
-		k.add(Warning, "compaction erases large values, because it keeps only a key's last record, and an update omits "+
-			"the unchanged ones (TOAST): %s", list(names)).Remedy = wholeRowsRemedy + "; then run walrelay snapshot"
+		k.add("compaction-erases-values", Warning,
+			"compaction erases large values, because it keeps only a key's last record, and an update omits "+
+				"the unchanged ones (TOAST): %s", list(names)).Remedy = wholeRowsRemedy + "; then run walrelay snapshot"
 	}
 }
 
@@ -73,15 +74,17 @@ func (k *cluster) checkTableCompaction(name string, t topic, erases bool) {
 		return
 	}
 	key := keys[at]
-	f := k.add(Warning, "topic %s has %s=%s, but the configuration asks for %s",
+	f := k.add("topic-compaction-differs", Warning, "topic %s has %s=%s, but the configuration asks for %s",
 		name, key, t.config[key], want.config[key])
 	f.subject, f.Fix = name, k.alter(name, quoting.Shell(strings.Join(changes, ",")))
+	f.setsPolicy = slices.Contains(keys, cleanupPolicy)
 	switch {
 	case key == kafka.MaxCompactionLag:
 		f.Message += "; deleted rows can stay readable for longer"
 	case kafka.Compacts(t.config):
 	case erases:
-		f.Fix, f.Remedy = "", "do not compact it yet, because that would erase large values; first "+wholeRowsRemedy
+		f.Fix, f.setsPolicy = "", false
+		f.Remedy = "do not compact it yet, because that would erase large values; first " + wholeRowsRemedy
 	default:
 		f.Message += "; retention removes its rows; after the change, walrelay sends its tables again " +
 			"(docs/upgrade.md#move-to-set-2)"

@@ -54,7 +54,7 @@ func (k *cluster) checkOwnACLs(ctx context.Context, prefix string) (status strin
 		return Problem, true
 	}
 	if len(denied) > 0 { // they may be another application's
-		k.add(Warning, "not authorized to send events to these topics: %s", list(denied)).
+		k.add("some-event-topics-denied", Warning, "not authorized to send events to these topics: %s", list(denied)).
 			Remedy = "allow Write, Describe and DescribeConfigs on those that this connector's events go to"
 	}
 	return Warning, false
@@ -65,12 +65,13 @@ func (k *cluster) checkCompaction(name string, t topic) {
 		return
 	}
 	if !t.exists { // the broker's default
-		k.add(Warning, "topic %s would be compacted: %s", displayName(name), kafka.CompactionRisk).
+		k.add("complete-topic-would-be-compacted", Warning,
+			"topic %s would be compacted: %s", displayName(name), kafka.CompactionRisk).
 			Remedy = "set cleanup.policy: delete under topics.config"
 		return
 	}
-	k.addAbout(name, Warning, "topic %s is compacted: %s", name, kafka.CompactionRisk).
-		Fix = k.alter(name, "cleanup.policy=delete")
+	f := k.addAbout("complete-topic-compacted", name, Warning, "topic %s is compacted: %s", name, kafka.CompactionRisk)
+	f.Fix, f.setsPolicy = k.alter(name, "cleanup.policy=delete"), true
 }
 
 // checkTemplatedTopics warns about the compacted topics that an outbox's template may choose, except the destinations.

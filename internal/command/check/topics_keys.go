@@ -24,10 +24,12 @@ func (k *cluster) checkKeys(p survey.Preview, topics map[string]topic) {
 		}
 		var f *Finding
 		if standIns {
-			f = k.add(Warning, "table %s has no key, and its topic %s is compacted, so its records get stand-in keys "+
-				"and are never removed", t, name)
+			f = k.add("keyless-table-gets-stand-ins", Warning,
+				"table %s has no key, and its topic %s is compacted, so its records get stand-in keys "+
+					"and are never removed", t, name)
 		} else {
-			f = k.add(Problem, "table %s cannot be captured: it has no key, and its topic %s is compacted", t, name)
+			f = k.add("keyless-table-compacted", Problem,
+				"table %s cannot be captured: it has no key, and its topic %s is compacted", t, name)
 		}
 		f.Remedy = fmt.Sprintf("give it a primary key or an entry under source.keys; or set cleanup.policy=delete "+
 			"for its topic; or exclude it with %s under source.tables", quoting.Exclusion(t.String()))

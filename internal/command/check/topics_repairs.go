@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/survey"
 )
 
@@ -22,8 +23,7 @@ func (k *cluster) tableTopics(p survey.Preview) (topics, shared map[string]bool)
 			continue
 		}
 		name := p.TableTopic(t.Schema, t.Name)
-		subject, _ := k.aclResource(name)
-		topics[name], topics[subject] = true, true
+		topics[name], topics[k.aclFor(name).Pattern()] = true, true
 		if s := k.o.Survey.Router.Sharing.Of(t.Schema, t.Name); s.Shared && !shared[name] {
 			keys := "name their source"
 			if s.Field == "" {
@@ -33,7 +33,8 @@ func (k *cluster) tableTopics(p survey.Preview) (topics, shared map[string]bool)
 		}
 	}
 	for _, keys := range slices.Sorted(maps.Keys(byKeys)) {
-		k.add(OK, "shared topics whose keys %s: %s", keys, list(slices.Sorted(slices.Values(byKeys[keys]))))
+		k.add("topics-shared", OK,
+			"shared topics whose keys %s: %s", keys, list(slices.Sorted(slices.Values(byKeys[keys]))))
 	}
 	return topics, shared
 }
@@ -42,7 +43,7 @@ func (k *cluster) tableTopics(p survey.Preview) (topics, shared map[string]bool)
 func (k *cluster) reportUnreadable(names []string, shared map[string]bool) {
 	byResource := map[string][]string{}
 	for _, name := range names {
-		_, resource := k.aclResource(name)
+		resource := k.aclFor(name).Pattern()
 		byResource[resource] = append(byResource[resource], name)
 	}
 	for _, resource := range slices.Sorted(maps.Keys(byResource)) {
@@ -50,8 +51,10 @@ func (k *cluster) reportUnreadable(names []string, shared map[string]bool) {
 		if slices.ContainsFunc(byResource[resource], func(name string) bool { return shared[name] }) {
 			effect = "a TRUNCATE or a re-read leaves stale rows in a shared topic"
 		}
-		k.add(Warning, "without the ACL Read, %s; these topics may not be read: %s", effect, list(byResource[resource])).
-			Fix = k.grant(resource, "Read")
+		f := k.add("table-topics-unreadable", Warning,
+			"without the ACL Read, %s, and recover refuses to work; these topics may not be read: %s",
+			effect, list(byResource[resource]))
+		k.allow(f, k.aclFor(byResource[resource][0], rights.Read))
 	}
 }
 
@@ -74,8 +77,9 @@ func (t topic) retention() string {
 // reportRetention says what retention means for the topics of tables. It is Kafka's default, and often intended.
 func (k *cluster) reportRetention(byLimit map[string][]string) {
 	for _, limit := range slices.Sorted(maps.Keys(byLimit)) {
-		k.add(OK, "retention removes records %s; a new consumer then lacks the rows that have not changed since, and a "+
-			"repair cannot delete their keys; topics.compact-after with source.toast: lookup avoids both: %s",
+		k.add("retention-removes-rows", OK,
+			"retention removes records %s; a new consumer then lacks the rows that have not changed since, and a "+
+				"repair cannot delete their keys; topics.compact-after with source.toast: lookup avoids both: %s",
 			limit, list(byLimit[limit]))
 	}
 }

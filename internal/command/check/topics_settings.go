@@ -32,16 +32,19 @@ func (k *cluster) checkAsConfigured(name string, t topic, ofTable bool) {
 		if ofTable && kafka.Compacts(spec.Config) && slices.Contains(kafka.CompactionSettings(), key) {
 			continue // see checkTableCompaction
 		}
-		f := k.add(Warning, "topic %s has %s=%s, but the configuration asks for %s", name, key, have, want)
-		f.subject, f.Fix = name, k.alter(name, quoting.Shell(assignment(key, want)))
+		f := k.add("topic-setting-differs", Warning,
+			"topic %s has %s=%s, but the configuration asks for %s", name, key, have, want)
+		f.subject, f.Fix, f.setsPolicy = name, k.alter(name, quoting.Shell(assignment(key, want))), key == cleanupPolicy
 	}
 	// The default is nothing that the file has asked for.
 	if want := int(spec.Partitions); want > 0 && want != t.partitions && want != config.Default().Topics.Partitions {
-		f := k.add(Warning, "topic %s has %d partitions, but the configuration asks for %d", name, t.partitions, want)
+		f := k.add("topic-partitions-differ", Warning,
+			"topic %s has %d partitions, but the configuration asks for %d", name, t.partitions, want)
 		f.subject, f.Remedy = name, "adding partitions moves keys; to keep them, write the number under topics.overrides"
 	}
 	if want := int(spec.ReplicationFactor); want > t.replicas {
-		f := k.add(Warning, "topic %s has %d replicas, but the configuration asks for %d", name, t.replicas, want)
+		f := k.add("topic-replicas-too-few", Warning,
+			"topic %s has %d replicas, but the configuration asks for %d", name, t.replicas, want)
 		f.subject, f.Remedy = name, "add replicas with kafka-reassign-partitions.sh"
 	}
 }
@@ -81,7 +84,7 @@ func (k *cluster) adaptToServerless(topics map[string]topic) {
 		return
 	}
 	for i, f := range k.found {
-		if strings.Contains(f.Fix, cleanupPolicy+"=") && strings.Contains(f.Fix, " --alter ") {
+		if f.setsPolicy {
 			k.found[i].Fix = ""
 			k.found[i].Remedy = "MSK Serverless sets cleanup.policy only when it creates a topic; " +
 				"see docs/reference/services.md#amazon-msk"
@@ -100,12 +103,14 @@ func (k *cluster) adaptToServerless(topics map[string]topic) {
 		}
 	}
 	if compacted > serverlessCompacted && created > 0 {
-		k.add(Warning, "the topics need %d compacted partitions, and MSK Serverless allows %d in a cluster",
+		k.add("serverless-compacted-partitions", Warning,
+			"the topics need %d compacted partitions, and MSK Serverless allows %d in a cluster",
 			compacted, serverlessCompacted).Remedy = "lower topics.partitions, or compact fewer topics " +
 			"(topics.compact-after, topics.overrides)"
 	}
 	if created > serverlessCreated {
-		k.add(Warning, "the start waits for %d new partitions, and MSK Serverless creates %d in five minutes",
+		k.add("serverless-creates-slowly", Warning,
+			"the start waits for %d new partitions, and MSK Serverless creates %d in five minutes",
 			created, serverlessCreated).Remedy = "wait, or lower topics.partitions"
 	}
 }

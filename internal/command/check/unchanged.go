@@ -19,7 +19,8 @@ func (d *database) checkSkipUnchanged(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(o.SkipUnchanged)) {
 		if !glob.IsPattern(name) &&
 			!slices.ContainsFunc(d.preview.Tables, func(t replication.Table) bool { return t.String() == name }) {
-			d.addAbout(name, Warning, "source.skip-unchanged names %s, which is not a captured table", name)
+			d.addAbout("skip-unchanged-table-unknown", name, Warning,
+				"source.skip-unchanged names %s, which is not a captured table", name)
 		}
 	}
 	for _, t := range d.preview.Tables {
@@ -40,7 +41,8 @@ func (d *database) checkSkipUnchanged(ctx context.Context) error {
 			continue // the fix of the table sets FULL
 		}
 		if why := d.preview.Trial.NotFull(t.OID); why != "" {
-			d.addAbout(name, Warning, "source.skip-unchanged cannot get the old rows of %s: %s", name, why).
+			d.addAbout("skip-unchanged-obstructed", name, Warning,
+				"source.skip-unchanged cannot get the old rows of %s: %s", name, why).
 				Remedy = "remove that obstacle, or the table from source.skip-unchanged"
 			continue
 		}
@@ -72,18 +74,21 @@ func (s *section) checkOldRows(name string, rel *replication.Relation, leaves []
 	}
 	switch remedy := strings.Join(statements, "; "); {
 	case rel.Identity != replication.IdentityFull:
-		s.addAbout(name, Warning, "source.skip-unchanged skips no update of %s, because its old rows are not sent",
+		s.addAbout("skip-unchanged-table-not-full", name, Warning,
+			"source.skip-unchanged skips no update of %s, because its old rows are not sent",
 			name).Remedy = remedy
 	case len(partitions) > 0:
-		s.addAbout(name, Warning, "source.skip-unchanged skips no update in these partitions of %s, because their "+
-			"old rows are not sent: %s", name, list(partitions)).Remedy = remedy
+		s.addAbout("skip-unchanged-partitions-not-full", name, Warning,
+			"source.skip-unchanged skips no update in these partitions of %s, because their "+
+				"old rows are not sent: %s", name, list(partitions)).Remedy = remedy
 	}
 }
 
 func (s *section) checkIgnored(name string, rel *replication.Relation, ignore []string) {
 	for _, column := range ignore {
 		if !slices.ContainsFunc(rel.Columns, func(c replication.Column) bool { return c.Name == column }) {
-			s.addAbout(name, Warning, "source.skip-unchanged ignores column %s, which %s does not have", column, name)
+			s.addAbout("skip-unchanged-column-unknown", name, Warning,
+				"source.skip-unchanged ignores column %s, which %s does not have", column, name)
 		}
 	}
 }

@@ -18,7 +18,8 @@ func (d *database) checkWarehouse() {
 			if _, captured := d.facts.Checkpoint.Members[t.String()]; captured {
 				status = Warning
 			}
-			d.addAbout(t.String(), status, "table %s has no key, and %s", t, survey.WarehouseNeedsKey).
+			d.addAbout("warehouse-table-keyless", t.String(), status,
+				"table %s has no key, and %s", t, survey.WarehouseNeedsKey).
 				Remedy = survey.WarehouseKeyRemedy + "; or exclude it under source.tables"
 		}
 		mayBeFull := t.Identity == replication.IdentityDefault && t.Updatable && p.Trial.NotFull(t.OID) == ""
@@ -27,11 +28,13 @@ func (d *database) checkWarehouse() {
 		}
 	}
 	if p.FullEverywhere {
-		d.add(Warning, `source.replica-identity has "*.*": full, so deleted rows stay in Kafka, and a new generated `+
-			"column can make updates fail").Remedy = `write "*.*": default instead, restart, run the script of ` +
+		d.add("identity-full-everywhere", Warning,
+			`source.replica-identity has "*.*": full, so deleted rows stay in Kafka, and a new generated `+
+				"column can make updates fail").Remedy = `write "*.*": default instead, restart, run the script of ` +
 			"check --fix=sql, and remove the entry; first see docs/upgrade.md#leave-replica-identity-full"
 	} else if len(partial) > 0 && !o.Extras.WholeRows {
-		d.add(Warning, "without topics.compact-after, a failed lookup leaves a placeholder for a large value in the "+
-			"warehouse: %s", list(partial)).Remedy = "set it, or write full for these tables under source.replica-identity"
+		d.add("warehouse-gets-placeholders", Warning,
+			"without topics.compact-after, a failed lookup leaves a placeholder for a large value in the "+
+				"warehouse: %s", list(partial)).Remedy = "set it, or write full for these tables under source.replica-identity"
 	}
 }

@@ -43,18 +43,23 @@ type Need struct {
 
 // String describes the need, such as "Read, Write on topic replay.*".
 func (n Need) String() string {
-	kind, name := "topic", n.Name
+	kind := "topic"
 	if n.TransactionalID {
 		kind = "transactional id"
 	}
-	if n.Prefix != "" {
-		name = n.Prefix + "*"
-	}
-	return fmt.Sprintf("%s on %s %s", strings.Join(n.Operations, ", "), kind, name)
+	return fmt.Sprintf("%s on %s %s", strings.Join(n.Operations, ", "), kind, n.Pattern())
 }
 
-// Resource returns the arguments of kafka-acls.sh that select the topic or id.
-func (n Need) Resource() string {
+// Pattern returns the names that the ACL covers, such as "replay.*".
+func (n Need) Pattern() string {
+	if n.Prefix != "" {
+		return n.Prefix + "*"
+	}
+	return n.Name
+}
+
+// resource returns the arguments of kafka-acls.sh that select the topic or id.
+func (n Need) resource() string {
 	flag := "--topic "
 	if n.TransactionalID {
 		flag = "--transactional-id "
@@ -73,22 +78,26 @@ type Principal struct {
 	CheckpointTopic string // the connector's
 }
 
-// Grant returns the command line that allows operations on a resource.
-func (p Principal) Grant(resource string, operations ...string) string {
+// Grant returns the command line that meets a need, unless p.UsesIAM.
+func (p Principal) Grant(n Need) string {
 	user := `"User:${KAFKA_USER:?}"`
 	if p.User != "" {
 		user = quoting.Shell("User:" + p.User)
 	}
 	return fmt.Sprintf("kafka-acls.sh --bootstrap-server %s --add --allow-principal %s --operation %s %s",
-		quoting.Shell(strings.Join(p.Brokers, ",")), user, strings.Join(operations, " --operation "), resource)
+		quoting.Shell(strings.Join(p.Brokers, ",")), user, strings.Join(n.Operations, " --operation "), n.resource())
 }
 
 // Refuse returns the refusal of a command that lacks ACLs, or nil if it lacks none.
 func (p Principal) Refuse(command string, missing []Need) error {
 	var names, grants []string
+	intro, grant := "have an administrator of Kafka run the following", p.Grant
+	if p.UsesIAM() {
+		intro, grant = AddToPolicy, Need.Statement
+	}
 	for _, n := range missing {
 		if !slices.Contains(names, n.String()) {
-			names, grants = append(names, n.String()), append(grants, p.Grant(n.Resource(), n.Operations...))
+			names, grants = append(names, n.String()), append(grants, grant(n))
 		}
 	}
 	if names == nil {
@@ -96,7 +105,7 @@ func (p Principal) Refuse(command string, missing []Need) error {
 	}
 	return advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("%s is not authorized: it needs %s", command, strings.Join(names, ", and ")),
-	}, slices.Insert(grants, 0, "have an administrator of Kafka run the following, then repeat the command")...)
+	}, slices.Insert(grants, 0, intro+", then repeat the command")...)
 }
 
 // Missing returns the needs that are not met, each with only the operations that it lacks.
