@@ -169,6 +169,7 @@ func (r *guideReader) install(admin *kadm.Client) {
 func TestTheGuideLeadsToProduction(t *testing.T) {
 	t.Parallel()
 	r := startGuideReader(t, harness.Setting("ssl", "on"))
+	r.pg.LikeAurora()
 	r.install(r.secureKafka())
 	r.pg.WaitValue("0 0", installedCodeSQL)
 	r.sh(0, "for f in shop*.yaml; do walrelay run -c $f --until-caught-up; done; walrelay verify -c shop*.yaml",

@@ -163,7 +163,7 @@ func promote(w *world, d dice) bool {
 // crashAndPromote runs whileDown between the two.
 func (w *world) crashAndPromote(d dice, whileDown func()) {
 	// Until the first checkpoint after a promotion, a standby would take itself for consistent too early, and may panic.
-	if w.value("SELECT min_recovery_end_lsn > '0/0' FROM pg_control_recovery()") == "t" {
+	if w.spec.Aurora || w.value("SELECT min_recovery_end_lsn > '0/0' FROM pg_control_recovery()") == "t" {
 		w.sql("CHECKPOINT")
 	}
 	w.db.outage(func(s *pgserver.Server) {

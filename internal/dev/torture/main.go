@@ -29,6 +29,7 @@ type options struct {
 	binary, kafka, only, without, tally, cases, replay  string
 	seed                                                uint64
 	worlds, parallel, faults, nodes, shrink, restricted int
+	aurora                                              bool
 	majors                                              []int
 	bound, duration                                     time.Duration
 	quick, keepGoing, sum, outboxes, lostSlots          bool
@@ -44,6 +45,7 @@ func parseFlags(args []string) (o options, rest []string, err error) {
 	f.IntVar(&o.faults, "faults", 40, "faults drawn per world")
 	f.StringVar(&o.kafka, "kafka", fakeKafka, "a version of Kafka, such as 3.9.1, or fake for kfake")
 	f.IntVar(&o.nodes, "nodes", 1, "real brokers: 1 or 3")
+	f.BoolVar(&o.aurora, "aurora", false, "let the servers refuse the functions that Aurora refuses")
 	f.IntVar(&o.restricted, "restricted", 25, "percentage of worlds with the limits of rented servers")
 	o.majors = pgserver.Majors()
 	f.Func("pg", "major versions of PostgreSQL to draw from, such as 14,18 (default all)", func(list string) error {
@@ -158,6 +160,7 @@ func (c *campaign) draw(seed uint64, faults []fault) spec {
 	}
 	s := spec{Seed: seed, Postgres: pick(newDice(seed, 0), c.majors...), Kafka: c.kafka, Nodes: c.nodes}
 	s.Restricted = newDice(seed, 20).chance(c.restricted)
+	s.Aurora = c.aurora
 	p := drawPlan(s, "w")
 	s.Actions = drawActions(p, seed, faults, c.faults)
 	if c.lostSlots {

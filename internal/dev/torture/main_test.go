@@ -33,6 +33,12 @@ func TestRestrictedWorldsSurviveTheirFaults(t *testing.T) {
 	survive(t, "-seed", "100", "-worlds", "2", "-faults", "8", "-restricted", "100")
 }
 
+//test:slow
+func TestWorldsThatRefuseLikeAuroraSurviveTheirFaults(t *testing.T) {
+	survive(t, "-seed", "230", "-worlds", "2", "-faults", "8", "-restricted", "0", "-aurora", "-lost-slots", "-outboxes",
+		"-without", "postgres-restore,"+upgradeFault)
+}
+
 func survive(t *testing.T, flags ...string) {
 	harness.EachMajor(t, func(t *testing.T, major int) {
 		var out strings.Builder

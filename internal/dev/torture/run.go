@@ -28,6 +28,7 @@ type spec struct {
 	Actions  []action `json:"actions"`
 
 	Restricted bool `json:"restricted,omitempty"` // see restrictions
+	Aurora     bool `json:"aurora,omitempty"`     // see hosting.Aurora
 }
 
 // rig is what the worlds of one invocation share.
@@ -85,6 +86,7 @@ func (w *world) used() (names []string) {
 		"streamed transaction":      w.streamed,
 		"throttled producer":        w.producerThrottled(),
 		"throttled read or topic":   logged("a broker throttles this client, which"),
+		"aurora":                    w.spec.Aurora,
 		"restrictions":              w.restricted != nil,
 		"quota on reads or topics":  logged("continues more slowly"),
 		"recovery by the command":   logged(" continues at "),

@@ -158,6 +158,9 @@ func (w *world) build() {
 			return
 		}
 	}
+	if w.spec.Aurora {
+		w.sql(hosting.Aurora(true))
+	}
 	schema := w.schema()
 	w.note("%s", schema)
 	w.sql("SET LOCAL ROLE app;" + schema)
