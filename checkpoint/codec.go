@@ -28,7 +28,7 @@ const StateInSameTxn int64 = -1
 // field that an older release can safely ignore and drop. Any other change increases the major version. A release
 // refuses unknown major versions. See FORMAT.md.
 const (
-	formatVersion = "1.13"
+	formatVersion = "1.14"
 	formatMajor   = 1
 )
 

@@ -238,7 +238,7 @@ func TestNewerMajorIsRefused(t *testing.T) {
 		errState := DecodeState(data, new(Checkpoint))
 		for _, err := range []error{err, errState} {
 			var ve *VersionError
-			if !errors.As(err, &ve) || ve.Version != v || !strings.Contains(err.Error(), `"`+v+`"`) || !strings.Contains(err.Error(), `"1.13"`) {
+			if !errors.As(err, &ve) || ve.Version != v || !strings.Contains(err.Error(), `"`+v+`"`) || !strings.Contains(err.Error(), `"1.14"`) {
 				t.Errorf("version %s: %v", v, err)
 			}
 		}

@@ -15,7 +15,7 @@ func fullBirth() *SlotCreation {
 }
 
 func TestBirthComesBack(t *testing.T) {
-	const text = `{"version":"1.13","slot":"walrelay_shop","lsn":"16/B374D848","source":{"system_id":"7431870498234981234","database":"the \"shop\"","timeline":3},"snapshot":"812:815:813","before":[16384,4294967295],"empty":[16384]}`
+	const text = `{"version":"1.14","slot":"walrelay_shop","lsn":"16/B374D848","source":{"system_id":"7431870498234981234","database":"the \"shop\"","timeline":3},"snapshot":"812:815:813","before":[16384,4294967295],"empty":[16384]}`
 	for _, b := range []*SlotCreation{fullBirth(), {Slot: "s", LSN: 1, Before: []uint32{}, Empty: []uint32{}}} {
 		data := EncodeSlotCreation(nil, b)
 		if b.LSN > 1 && string(data) != text {

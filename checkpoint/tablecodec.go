@@ -46,15 +46,17 @@ func appendTable(dst []byte, p *TableDelta) []byte {
 }
 
 // A read with the Unpublished onlySelected sends the outbox rows that Bindings.Recovery selects. A release before format
-// 1.13 would send all rows. So the stored state of that read has a prefix, which such a release refuses.
+// 1.13 would send all rows, and one before 1.14 would drop the selection. So the stored state of that read has a prefix
+// for each of these formats. A release strips those that it knows, and refuses what is left.
 const (
-	onlySelected   LSN = 2
-	selectedPrefix     = "needs-format-1.13:"
+	onlySelected LSN = 2
+	needs113         = "needs-format-1.13:"
+	needs114         = "needs-format-1.14:"
 )
 
 func storedState(p *TableProgress) string {
 	if p.Unpublished == onlySelected && p.State != TableDone {
-		return selectedPrefix + string(p.State)
+		return needs113 + needs114 + string(p.State)
 	}
 	return string(p.State)
 }
@@ -150,7 +152,7 @@ type rangeRecord struct {
 // table decodes the progress.
 func (r *tableRecord) table() (*TableDelta, error) {
 	var d TableDelta
-	r.State = TableState(strings.TrimPrefix(string(r.State), selectedPrefix))
+	r.State = TableState(strings.TrimPrefix(strings.TrimPrefix(string(r.State), needs113), needs114))
 	switch r.State {
 	case TableWaiting, TablePending, TableReading, TableDone:
 	default:

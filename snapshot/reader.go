@@ -198,6 +198,9 @@ func (w *reader) execute(o *Order) error {
 		w.send(c)
 		return nil
 	}
+	if err := w.checkCondition(o, at); err != nil {
+		return err
+	}
 	w.r.cacheShape(d)
 	if omits := sealed.Open(o).Omits; omits != nil {
 		d.omitted = slices.DeleteFunc(slices.Clone(omits(d.shape.Relation)),

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/replication"
@@ -111,7 +112,7 @@ func withoutDelivered(pending string, delivered checkpoint.AfterTable) string {
 	if len(delivered.Rows) == 0 {
 		return pending
 	}
-	return fmt.Sprintf("(%s) AND NOT %s", pending, outbox.AmongSQL(delivered.Key, delivered.Rows))
+	return fmt.Sprintf("(%s) AND NOT %s", pending, sqlcond.Among(delivered.Key, delivered.Rows))
 }
 
 // holdForCopies returns survey.ErrHeld if events wait, and the migration that replaced an outbox has left pending rows

@@ -115,8 +115,9 @@ func (g *gaps) bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 // selectedRows returns the condition for the rows that a recovery has found unsent.
 func (p *Planner) selectedRows(t snapshot.Table) (string, error) {
 	state, err := gapstate.Of(p.Checkpoint)
-	if err == nil && state.Selected[t.OID] == "" {
+	rows, found := state.Selected[t.OID]
+	if err == nil && !found {
 		err = fmt.Errorf("%w: the checkpoint does not say which rows of %s to send", checkpoint.ErrInvariant, t)
 	}
-	return state.Selected[t.OID], err
+	return rows.SQL(), err
 }

@@ -4,13 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/snapshot"
 )
 
 // BeginsAgain is the TableProgress.Unpublished of an outbox whose slot was lost. No insert is below it. The backlog is
@@ -47,23 +43,6 @@ func joinKey(texts []string) (key []byte) {
 		key = AppendColumn(key, []byte(text))
 	}
 	return key
-}
-
-// AmongSQL returns the condition for the rows with one of these keys, of which there must be at least one.
-func AmongSQL(key []string, keys [][]string) string {
-	var columns, rows []string
-	for _, name := range key {
-		// Unlike a cast to text, concat always gives the text that was read.
-		columns = append(columns, "pg_catalog.concat("+pgx.Identifier{name}.Sanitize()+")")
-	}
-	for _, texts := range keys {
-		var values []string
-		for _, text := range texts {
-			values = append(values, snapshot.Literal(text))
-		}
-		rows = append(rows, "("+strings.Join(values, ", ")+")")
-	}
-	return fmt.Sprintf("(%s) IN (VALUES %s)", strings.Join(columns, ", "), strings.Join(rows, ", "))
 }
 
 // SinceSQL returns the condition that a column has this xid or a later one.

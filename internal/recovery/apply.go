@@ -69,12 +69,31 @@ func (s *session) applySet(ctx context.Context, o SetOptions, m movement) error 
 
 // store writes the one checkpoint of a move.
 func (s *session) store(ctx context.Context, m movement) error {
-	if err := s.followRenames(ctx); err != nil {
-		return err
-	}
-	cp, err := s.translate(ctx, m)
+	cp, err := s.afterMove(ctx, m)
 	if err != nil {
 		return err
+	}
+	if s.gap != nil && s.gap.skipsWAL {
+		if err := s.markDelivered(ctx); err != nil {
+			return err
+		}
+	}
+	s.producer.Resume(cp)
+	b := router.NewBatch(s.o.Limits)
+	b.Advance(cp.Position, false)
+	if err := s.producer.Deliver(ctx, b, &cp); err != nil {
+		return fmt.Errorf("write the checkpoint: %w", err)
+	}
+	return nil
+}
+
+// afterMove returns the checkpoint of a move. It changes s.facts.State, but nothing in PostgreSQL or Kafka.
+func (s *session) afterMove(ctx context.Context, m movement) (cp checkpoint.Checkpoint, err error) {
+	if err := s.followRenames(ctx); err != nil {
+		return cp, err
+	}
+	if cp, err = s.translate(ctx, m); err != nil {
+		return cp, err
 	}
 	state := &s.facts.State
 	state.ServerStart = s.facts.ServerStart
@@ -85,11 +104,11 @@ func (s *session) store(ctx context.Context, m movement) error {
 		}
 	}
 	if err := s.markSkipped(ctx, &cp, m, m.skipped); err != nil {
-		return err
+		return cp, err
 	}
 	if s.gap != nil {
 		if err := s.storeGap(ctx, &cp, m); err != nil {
-			return err
+			return cp, err
 		}
 	}
 	if !m.keep {
@@ -99,13 +118,7 @@ func (s *session) store(ctx context.Context, m movement) error {
 		cp.Bindings = state.Bind(cp.Bindings)
 		cp.Bindings.Connector, cp.Bindings.Slot = s.o.Publications.Owner.Connector, s.o.Slot
 	}
-	s.producer.Resume(cp)
-	b := router.NewBatch(s.o.Limits)
-	b.Advance(cp.Position, false)
-	if err := s.producer.Deliver(ctx, b, &cp); err != nil {
-		return fmt.Errorf("write the checkpoint: %w", err)
-	}
-	return nil
+	return cp, nil
 }
 
 // translate returns the checkpoint at its new position, without what holds only in WAL that this server lacks.

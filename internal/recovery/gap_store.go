@@ -32,10 +32,8 @@ func (s *session) storeGap(ctx context.Context, cp *checkpoint.Checkpoint, m mov
 		if o.search != nil && slices.Contains(beganEmpty, s.Live.Members[o.name].OID) {
 			state.BeganEmpty = append(state.BeganEmpty, o.search.Table.OID)
 		}
-		if g.skipsWAL {
-			if err := s.beginAgain(ctx, cp, o); err != nil {
-				return err
-			}
+		if g.skipsWAL && o.search != nil {
+			s.beginAgain(cp, o)
 		}
 		for i, text := range o.lost {
 			mark := stale.Mark{Kind: stale.Lost, Subject: stale.Subject(fmt.Sprint(m.to, " ", i))}
@@ -64,27 +62,34 @@ func withMark(table string, m checkpoint.Member, mark checkpoint.StaleMark) chec
 	return m
 }
 
-// beginAgain marks the delivered rows of an outbox, and then gives it the progress of a new one. Marking them is right
-// even if the checkpoint is never stored.
-func (s *session) beginAgain(ctx context.Context, cp *checkpoint.Checkpoint, o *outboxGap) error {
-	if o.search == nil {
-		return nil
-	}
-	if len(o.search.Delivered) > 0 {
-		marker := outbox.NewMarker(ctx, s.o.ConnectPrimary, s.o.Logger)
-		defer marker.Close()
-		if err := marker.Finish(o.search.Target, o.search.Delivered); err != nil {
-			return err
+// markDelivered marks the pending outbox rows whose events are delivered. That is right even if the checkpoint is never
+// stored.
+func (s *session) markDelivered(ctx context.Context) error {
+	marker := outbox.NewMarker(ctx, s.o.ConnectPrimary, s.o.Logger)
+	defer marker.Close()
+	for _, o := range s.gap.outboxes {
+		if o.search == nil {
+			continue
+		}
+		if len(o.search.Delivered) > 0 {
+			if err := marker.Finish(o.search.Target, o.search.Delivered); err != nil {
+				return err
+			}
 		}
 	}
+	return nil
+}
+
+// beginAgain gives an outbox the progress of a new one. markDelivered must precede the checkpoint that has it.
+func (s *session) beginAgain(cp *checkpoint.Checkpoint, o *outboxGap) {
 	oid, former := o.search.Table.OID, s.Live.Members[o.name].OID
 	p := checkpoint.TableProgress{
 		Table: o.search.Table.String(), State: checkpoint.TableWaiting, Beside: true, Unpublished: outbox.BeginsAgain,
 		Began: s.Live.Tables[former].Began, // verify excuses the rows that were marked earlier
 	}
 	switch {
-	case o.selection.Condition != "":
-		p.Unpublished, s.facts.State.Selected[oid] = outbox.BeginsSelected, o.selection.Condition
+	case o.selection.Rows != nil:
+		p.Unpublished, s.facts.State.Selected[oid] = outbox.BeginsSelected, *o.selection.Rows
 	case !o.selection.ByMark:
 		p.State, p.Beside, p.Unpublished = checkpoint.TableDone, false, 0
 	}
@@ -95,7 +100,6 @@ func (s *session) beginAgain(ctx context.Context, cp *checkpoint.Checkpoint, o *
 		delete(cp.Tables, former)
 	}
 	cp.Tables[oid], cp.Members[o.name] = p, s.outboxMember(o.name, oid)
-	return nil
 }
 
 // outboxMember returns the member of an outbox without its proof, which the next start would find broken by the gap.

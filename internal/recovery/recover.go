@@ -96,7 +96,10 @@ func (p *Plan) prepare(ctx context.Context) error {
 		return nil
 	}
 	s.gap = &gap{skipsWAL: s.decision.SkipsWAL(), why: stale.WhyRecovered}
-	if err := s.inspectGap(ctx, func(string) bool { return s.gap.skipsWAL }); err != nil || p.o.Unattended == nil {
+	if err := s.inspectGap(ctx, func(string) bool { return s.gap.skipsWAL }); err != nil {
+		return err
+	}
+	if err := s.verifySize(ctx); err != nil || p.o.Unattended == nil {
 		return err
 	}
 	s.gap.why = stale.WhySlotLost

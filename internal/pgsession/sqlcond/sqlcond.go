@@ -1,4 +1,5 @@
-// Package sqlcond checks the SQL conditions of users before they become part of a snapshot's query.
+// Package sqlcond checks the SQL conditions of users before they become part of a snapshot's query, and builds
+// conditions from keys.
 package sqlcond
 
 import (

@@ -126,7 +126,7 @@ func (s *Search) owedSQL(member checkpoint.Member) string {
 	}
 	switch sendsAll := glob.Value(s.o.Snapshot.Outbox, s.Name) == plan.BacklogAll; {
 	case p.Unpublished == outbox.BeginsSelected:
-		return cmp.Or(s.o.State.Selected[member.OID], "false")
+		return s.o.State.Selected[member.OID].SQL()
 	case p.Request != nil: // the rows of a time without a publication, which their marks show
 		return "false"
 	case sendsAll && p.Unpublished != outbox.BeginsAgain:

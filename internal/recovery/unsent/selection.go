@@ -1,12 +1,9 @@
 package unsent
 
 import (
-	"fmt"
-	"strconv"
-	"time"
 	"unicode/utf8"
 
-	"github.com/walrelay/walrelay/internal/outbox"
+	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 )
 
 // maxListed limits the bytes of the keys that a Selection lists, because the checkpoint stores them.
@@ -15,9 +12,9 @@ const maxListed = 4 << 20
 // Selection tells the connector which rows to send before the outbox's new events. It may also match rows that the new
 // slot has, which the connector leaves to the stream.
 type Selection struct {
-	// ByMark means the pending rows, once Tally.Delivered are marked. Otherwise Condition is SQL, or empty for no row.
-	ByMark    bool
-	Condition string
+	// ByMark means the pending rows, once Tally.Delivered are marked. Otherwise they are Rows, or none if it is nil.
+	ByMark bool
+	Rows   *gapstate.Rows
 	// Obstacle, if not empty, is why the rows cannot be selected.
 	Obstacle string
 }
@@ -40,31 +37,23 @@ func (s *Search) Select() (Selection, error) {
 	size := 0
 	err := eachEntry(s.open.Parts[:], func(e entry) error {
 		if followsOthers := ordered && e.lead > s.highest; !followsOthers && size <= maxListed {
-			listed, size = append(listed, e.keyTexts()[:len(order.Primary)]), size+len(e.keys)+len("(E''), ")
+			listed, size = append(listed, e.keyTexts()[:len(order.Primary)]), size+len(e.keys)+len(`[""],`)
 		}
 		return nil
 	})
 	if err != nil || size > maxListed {
 		return Selection{Obstacle: "no row number or time separates so many rows from the delivered ones"}, err
 	}
-	condition := "false"
+	rows := &gapstate.Rows{}
 	if len(listed) > 0 {
-		condition = outbox.AmongSQL(order.Primary, listed)
+		rows.Key, rows.Keys = order.Primary, listed
 	}
-	if ordered { // the first bound is for the index
-		condition = fmt.Sprintf("%[1]s >= %[2]s AND (%[1]s > %[3]s OR %[4]s)", columnSQL(order.Lead),
-			s.leadSQL(s.lowest), s.leadSQL(max(s.highest, s.lowest-1)), condition)
+	if ordered {
+		rows.Lead, rows.Time = order.Lead, s.leadIsTime()
+		rows.From, rows.After = s.lowest, max(s.highest, s.lowest-1)
 	}
-	if !utf8.ValidString(condition) { // the checkpoint could not store it
+	if !utf8.ValidString(rows.SQL()) { // the checkpoint could not store it
 		return Selection{Obstacle: "its keys are not UTF-8"}, nil
 	}
-	return Selection{Condition: "(" + condition + ")"}, nil
-}
-
-// leadSQL returns a value of entry.lead as a literal. Sessions are in UTC.
-func (s *Search) leadSQL(lead int64) string {
-	if s.leadIsTime() {
-		return time.UnixMicro(lead).UTC().Format("'2006-01-02 15:04:05.000000'")
-	}
-	return strconv.FormatInt(lead, 10)
+	return Selection{Rows: rows}, nil
 }

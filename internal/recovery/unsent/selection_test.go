@@ -26,8 +26,8 @@ func TestALateCommitBelowADeliveredIDIsSelected(t *testing.T) {
 		}
 	}
 	got, err := s.Select()
-	want := Selection{Condition: `("id" >= 5 AND ("id" > 7 OR (pg_catalog.concat("id")) IN (VALUES (E'5'))))`}
-	if err != nil || got != want {
-		t.Errorf("got %+v with the error %v, want %+v", got, err, want)
+	const want = `("id" >= 5 AND ("id" > 7 OR (pg_catalog.concat("id")) IN (VALUES (E'5'))))`
+	if err != nil || got.Rows == nil || got.Rows.SQL() != want {
+		t.Errorf("got %+v with the error %v, want %s", got.Rows, err, want)
 	}
 }

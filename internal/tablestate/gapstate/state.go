@@ -37,8 +37,8 @@ type State struct {
 	Skipped time.Time `json:"skipped,omitzero"`
 	Moved   time.Time `json:"moved,omitzero"`
 
-	// Selected has, by table OID, the SQL condition for the outbox rows of a gap that are still to be read.
-	Selected map[uint32]string `json:"selected,omitempty"`
+	// Selected has, by table OID, the outbox rows of a gap that are still to be read.
+	Selected map[uint32]Rows `json:"selected_rows,omitempty"`
 	// Unsent lists the outboxes whose gap has rows, until all of them are read.
 	Unsent []string `json:"unsent,omitempty"`
 	// Undone describes the records of the last commits that the server has lost.
@@ -72,12 +72,22 @@ type Recovery struct {
 
 // Of returns the State of a checkpoint. The caller may change it.
 func Of(cp checkpoint.Checkpoint) (State, error) {
-	s := State{Topics: map[string]string{}, Selected: map[uint32]string{}}
+	s := State{Topics: map[string]string{}, Selected: map[uint32]Rows{}}
 	if cp.Bindings == nil || cp.Bindings.Recovery == nil {
 		return s, nil
 	}
-	if err := json.Unmarshal(cp.Bindings.Recovery, &s); err != nil {
+	stored := struct {
+		*State
+		Conditions map[uint32]string `json:"selected"` // of format 1.13
+	}{State: &s}
+	if err := json.Unmarshal(cp.Bindings.Recovery, &stored); err != nil {
 		return State{}, fmt.Errorf("read the state of recoveries from the checkpoint: %w", err)
+	}
+	if s.Selected == nil { // stored as null
+		s.Selected = map[uint32]Rows{}
+	}
+	if err := s.upgrade(stored.Conditions); err != nil {
+		return State{}, err
 	}
 	return s, nil
 }
