@@ -188,7 +188,7 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 		return nil
 	}
 	if cp.SystemID != db.SystemID {
-		return advise.With(&checkpoint.Refusal{
+		return problem.WithID("checkpoint-of-other-cluster", advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("the checkpoint belongs to another cluster: its system identifier is %s, "+
 				"the server's is %s", cp.SystemID, cmp.Or(db.SystemID, "unknown")),
 			Risk: "positions of two clusters cannot be compared, so changes would be skipped or repeated " +
@@ -199,17 +199,17 @@ func CheckSource(cp checkpoint.Source, db Database) error {
 			"for a different database, use another connector name, and for a copy also other topics",
 			"in CI, use other brokers",
 			"only if the old one no longer exists and no connector uses it (such as a recreated development database), "+
-				"run "+problem.Run("walrelay reset -c FILE")+", then start")
+				"run "+problem.Run("walrelay reset -c FILE")+", then start"))
 	}
 	if cp.Database != db.Name {
-		return advise.With(&checkpoint.Refusal{
+		return problem.WithID("checkpoint-of-other-database", advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("the checkpoint belongs to database %q, source.dsn names %q", cp.Database, db.Name),
 			Risk: "the changes of one database would continue the topics of another",
 		},
 			"correct source.dsn, or, if the database was renamed, run "+
 				advise.Recover(true),
 			"for a different database, use another connector name, and for a copy also other topics",
-			fmt.Sprintf("if %q no longer exists, run %s, then start", cp.Database, problem.Run("walrelay reset -c FILE")))
+			fmt.Sprintf("if %q no longer exists, run %s, then start", cp.Database, problem.Run("walrelay reset -c FILE"))))
 	}
 	return nil
 }
@@ -236,16 +236,16 @@ func verifySlot(f Facts) error {
 	case !f.SlotFound:
 		return verifySlotMissing(f)
 	case s.TwoPhase:
-		return &checkpoint.Refusal{
+		return problem.WithID("slot-two-phase", &checkpoint.Refusal{
 			What: fmt.Sprintf("slot %q was created with two_phase, which sends prepared transactions before "+
 				"they commit", s.Name),
 			Remedy: "set source.slot to another name; walrelay creates that slot with the right options",
-		}
+		})
 	case s.Temporary:
-		return &checkpoint.Refusal{
+		return problem.WithID("slot-temporary", &checkpoint.Refusal{
 			What:   fmt.Sprintf("slot %q is temporary and ends with the session that created it", s.Name),
 			Remedy: "set source.slot to another name",
-		}
+		})
 	case s.Invalidation != "" || s.WALStatus == "lost":
 		return refuseLostSlot(f)
 	}
@@ -266,12 +266,12 @@ func refuseLostSlot(f Facts) error {
 	case "wal_level_insufficient":
 		prevent = "keep wal_level = logical on the primary"
 	}
-	return advise.With(&checkpoint.Refusal{
+	return problem.WithID("slot-invalidated", advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q is lost (wal_status %s, reason %s): PostgreSQL has invalidated it",
 			s.Name, cmp.Or(s.WALStatus, "unknown"), cmp.Or(s.Invalidation, "unknown")),
 		Risk: fmt.Sprintf("changes that were committed after %s and are not in Kafka cannot be read from the "+
 			"WAL any more", from),
-	}, append(again, prevent+" so that it does not happen again")...)
+	}, append(again, prevent+" so that it does not happen again")...))
 }
 
 // startFromScratch is the remedy if the position has to be abandoned.
@@ -291,12 +291,12 @@ func verifySlotMissing(f Facts) error {
 		return nil // verifyRanBefore handles an emptied topic
 	}
 	p := f.Checkpoint.Position.LSN
-	return advise.With(&checkpoint.Refusal{
+	return problem.WithID("slot-missing", advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q does not exist, although the checkpoint in topic %q is at %s: it was dropped, "+
 			"or lost in a failover; Patroni drops the slots that it does not know when PostgreSQL restarts",
 			f.SlotName, f.CheckpointTopic, p),
 		Risk: fmt.Sprintf("changes committed after %s may be missing: a new slot begins where it is created", p),
-	}, append(replaceSlot(), "with Patroni, first add the slots to ignore_slots (docs/failover.md#patroni)")...)
+	}, append(replaceSlot(), "with Patroni, first add the slots to ignore_slots (docs/failover.md#patroni)")...))
 }
 
 // verifyPublication refuses a slot without its publication. Creating the publication now would make it newer than
@@ -330,7 +330,7 @@ func verifyPublication(f Facts) error {
 				remedy = f.create() + ", then " + remedy
 			}
 		}
-		return advise.With(&checkpoint.Refusal{What: what, Risk: risk}, remedy)
+		return problem.WithID("slot-without-publication", advise.With(&checkpoint.Refusal{What: what, Risk: risk}, remedy))
 	}
 	// If there is a checkpoint, its horizons have been respected, regardless of the probe.
 	if f.Order == OrderSlotFirst && f.Checkpoint.IsZero() {
@@ -348,11 +348,11 @@ func verifyPublicationName(f Facts) error {
 	if _, found := f.Claims.Find(used[0].Name); !found {
 		return nil
 	}
-	return &checkpoint.Refusal{
+	return problem.WithID("publication-name-changed", &checkpoint.Refusal{
 		What: fmt.Sprintf("source.publication was changed from %q to %q, which does not exist, "+
 			"and a slot cannot be used with a publication created after it", used[0].Name, f.Publication),
 		Remedy: fmt.Sprintf("set source.publication back to %q", used[0].Name),
-	}
+	})
 }
 
 // verifyRanBefore refuses a start without a checkpoint if there is evidence that this connector ran before.
@@ -364,7 +364,7 @@ func verifyRanBefore(f Facts) error {
 	if !f.CheckpointTopicUsed {
 		sign = "its anchor slot exists"
 	}
-	return advise.With(&checkpoint.Refusal{
+	return problem.WithID("checkpoint-lost", advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("there is no checkpoint in topic %q, although this connector ran before: %s",
 			f.CheckpointTopic, sign),
 		Risk: "the delivered position is unknown, so changes would be repeated or missing",
@@ -374,7 +374,7 @@ func verifyRanBefore(f Facts) error {
 			"slot's confirmed_flush_lsn, and records can repeat: see docs/reference/replay.md#replace-a-lost-checkpoint; "+
 			"if the other topics are lost too, L must be older: see docs/moves.md#replace-a-lost-kafka-cluster)",
 		"or start from scratch: "+startFromScratch(),
-		"the topic must have cleanup.policy=compact, as retention deletes the checkpoint")
+		"the topic must have cleanup.policy=compact, as retention deletes the checkpoint"))
 }
 
 // ErrStandbyBehind is the cause of a refusal that passes by itself. After a crash, a standby accepts connections before
@@ -387,12 +387,12 @@ func verifyReplayed(f Facts) error {
 	if !db.InRecovery || p <= db.WALEnd || timeline < db.Timeline && verifyTimeline(f) != nil {
 		return nil
 	}
-	return &checkpoint.Refusal{
+	return problem.WithID("standby-behind-checkpoint", &checkpoint.Refusal{
 		What: fmt.Sprintf("the checkpoint is at %s on timeline %d, and the server has reached %s on timeline %d",
 			p, timeline, db.WALEnd, db.Timeline),
 		Err:    ErrStandbyBehind,
 		Remedy: "wait; if it does not advance, check its connection to the primary and pg_is_wal_replay_paused()",
-	}
+	})
 }
 
 // verifyWALEnd refuses a server whose WAL ends before the checkpoint. It has lost commits that are in Kafka.
@@ -407,7 +407,7 @@ func verifyWALEnd(f Facts) error {
 	if f.SlotFound {
 		resume = min(end, f.Slot.ConfirmedFlush)
 	}
-	return advise.With(&checkpoint.Refusal{
+	return problem.WithID("wal-behind-checkpoint", advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("the server's WAL is behind the checkpoint: it ends at %s on timeline %d, "+
 			"the checkpoint is at %s on timeline %d, %d bytes ahead",
 			end, f.Database.Timeline, p, f.Checkpoint.Source.Timeline, uint64(p-end)),
@@ -415,7 +415,7 @@ func verifyWALEnd(f Facts) error {
 			"and new ones would be mistaken for old ones and skipped",
 	},
 		"point source.dsn to the server that has the commits",
-		"or accept the loss, which skips no new commit: "+advise.SetLSN(resume.String()), advise.ThenRepair())
+		"or accept the loss, which skips no new commit: "+advise.SetLSN(resume.String()), advise.ThenRepair()))
 }
 
 // verifyConfirmed refuses a slot that is ahead of the checkpoint. The connector never confirms that far (DESIGN,
@@ -426,11 +426,11 @@ func verifyConfirmed(f Facts) error {
 	if !f.SlotFound || p == 0 || confirmed <= p {
 		return nil
 	}
-	return advise.With(&checkpoint.Refusal{
+	return problem.WithID("slot-ahead-of-checkpoint", advise.With(&checkpoint.Refusal{
 		What: fmt.Sprintf("slot %q is confirmed up to %s, %d bytes past the checkpoint at %s: "+
 			"it was recreated or advanced by another client, or Kafka has lost the newest checkpoints",
 			f.SlotName, confirmed, uint64(confirmed-p), p),
 		Risk: fmt.Sprintf("changes committed between %s and %s may be missing in Kafka, "+
 			"and this slot does not send them any more", p, confirmed),
-	}, replaceSlot()...)
+	}, replaceSlot()...))
 }

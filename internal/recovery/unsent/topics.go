@@ -62,7 +62,8 @@ func (s *Search) readTopics(ctx context.Context, known []*topic) error {
 			r.unread = advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("a row of outbox %s may be delivered already, and topic %s cannot be read", s.Name, t.name),
 				Risk: "events would be sent twice, or after newer ones", Err: err,
-			}, "allow that, and repeat the command: "+problem.Run(kafka.AllowRead(t.name)))
+			}, "allow that, and repeat the command: "+problem.Run(kafka.AllowRead(t.name)),
+				"with an IAM login, allow kafka-cluster:ReadData in its policy instead")
 		} else if err != nil {
 			return fmt.Errorf("read topic %s: %w", t.name, err)
 		}
