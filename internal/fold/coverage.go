@@ -26,6 +26,8 @@ type Coverage struct {
 	// These count the keys without a row that stay: they may be another writer's, an operator keeps them, or they are
 	// excused although they may come from a history that the server has lost.
 	Unproven, Kept, Lost int64
+	// Truncatable counts the keys without a row that a skipped truncate may have left.
+	Truncatable int64
 	// Unrecorded counts the rows that need no record, and so were not compared.
 	Unrecorded int64
 	// Perishable counts the rows whose last record, in a compacted topic, lacks a value.
@@ -45,6 +47,7 @@ const (
 	LostHistory     Gap = "rows may come from a history that the server has lost"
 	CompactedValues Gap = "the last records of some rows lack values, which compaction removes"
 	PartialRows     Gap = "some rows are dead letters, or were sent without a value"
+	SkippedTruncate Gap = "keys without a row may be from a skipped truncate, or may have lost their deletes"
 	ReloadedRows    Gap = "source.dropped-partitions keeps the former rows of a truncated or reloaded partition"
 	KeptKeys        Gap = "keys without a row are kept on purpose"
 	UnrecordedRows  Gap = "rows have no record to compare with"
@@ -63,6 +66,8 @@ func (c Coverage) Gap() Gap {
 		return CompactedValues
 	case c.Partial:
 		return PartialRows
+	case c.Truncatable > 0:
+		return SkippedTruncate
 	case c.Kept > 0:
 		return KeptKeys
 	case c.Unrecorded > 0:

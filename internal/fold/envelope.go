@@ -88,6 +88,8 @@ func ParseBare(value []byte, schemas bool) (e Envelope, ok bool) {
 		value = Member(value, `"payload"`)
 	}
 	switch {
+	case string(value) == "null": // Debezium's unwrapped delete, to which JsonConverter gives a value
+		e.Op = 'd'
 	case !isObject(value):
 		return e, false
 	case string(value) == truncated:

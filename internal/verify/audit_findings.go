@@ -149,7 +149,7 @@ func (c *tablePass) confirm(ctx context.Context, total *TableReport) error {
 			return err
 		}
 	}
-	r.Problem, r.Differences, r.Kept, r.Skipped = "", f.counts, total.Kept, total.skipped
+	r.Problem, r.Differences, r.Kept, r.Skipped = "", f.counts, total.Kept, total.skipped+total.truncatable
 	r.Unchecked = f.unchecked + total.unverified + total.leftOut + total.unknown
 	if c.table.Outbox {
 		events, err := c.uncheckedEvents(ctx, total)

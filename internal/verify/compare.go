@@ -47,8 +47,9 @@ type comparison struct {
 	carries  *fold.Spill // lookups of columns under previous keys
 	deferred *keySet     // keys for the next pass
 
-	expected []string // kinds of differences that source.skip explains
-	ignored  []string // quoted names of the columns that source.skip-unchanged lets go out of date
+	expected  []string // kinds of differences that source.skip explains
+	truncates *skippedTruncates
+	ignored   []string // quoted names of the columns that source.skip-unchanged lets go out of date
 }
 
 // keyComparer compares the records and rows of one key. changes is sorted and still includes those removed by a
@@ -335,6 +336,7 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.unsure += o.unsure
 	t.gone += o.gone
 	t.skipped += o.skipped
+	t.truncatable += o.truncatable
 	t.leftOut += o.leftOut
 	t.unknown += o.unknown
 	t.perishable += o.perishable
@@ -423,7 +425,7 @@ func compareKeyless(exact bool) keyComparer {
 			return
 		}
 		for range n - want {
-			if !c.keeps(w, changes) {
+			if !c.keeps(w, changes) && !c.mayBeTruncated(w, changes) {
 				c.addMismatch(w, Difference{Kind: kindExtra, Key: key, Topic: key}, doubt)
 			}
 		}

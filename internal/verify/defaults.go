@@ -39,6 +39,7 @@ func (c *tablePass) defaults(ctx context.Context) (map[string][]byte, error) {
 			defaults[string(name)] = v
 		}
 	}
+	c.spelling.values(defaults)
 	return defaults, nil
 }
 

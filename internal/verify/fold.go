@@ -98,7 +98,7 @@ func (c *comparison) isExtra(w *worker, changes []change) bool {
 	if isAlive(changes) && !isOurs(changes) {
 		w.report.unsure++
 	}
-	return isOurs(changes) && !c.keeps(w, changes)
+	return isOurs(changes) && !c.keeps(w, changes) && !c.mayBeTruncated(w, changes[len(changes)-1:])
 }
 
 // equal reports whether the records fold to the row, or to no row if rows is empty.

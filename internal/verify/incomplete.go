@@ -27,7 +27,7 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 	}
 	marks := tablestate.StaleMarks(table, cp.Members[table])
 	// No comparison sees what the last record of a deleted row lacks.
-	total.keepsPartial = total.skipped > 0 && slices.ContainsFunc(marks, stale.PartialRows.Is)
+	total.keepsPartial = total.skipped+total.truncatable > 0 && slices.ContainsFunc(marks, stale.PartialRows.Is)
 	why, mark := c.blindSpot(total, slices.DeleteFunc(slices.Clone(marks), stale.PartialRows.Is))
 	if why == "" {
 		c.explainGap(total)
@@ -66,7 +66,7 @@ func (c *tablePass) blindSpot(total *TableReport, marks []checkpoint.StaleMark) 
 func (c *tablePass) coverage(total *TableReport) fold.Coverage {
 	// The lack of a warning is no proof that all deletes were sent: a dismissal or checkpoint set leaves no trace.
 	v := fold.Coverage{Expiry: c.expiry, Doubted: true, Unproven: total.unsure, Kept: total.Kept}
-	v.Perishable = total.perishable
+	v.Perishable, v.Truncatable = total.perishable, total.truncatable
 	if !c.table.Outbox {
 		v.Partial = total.trimmed+total.deadLetters > 0 || total.keepsPartial
 	}
@@ -74,7 +74,7 @@ func (c *tablePass) coverage(total *TableReport) fold.Coverage {
 		v.Kept = 0
 	}
 	if total.lostHistory {
-		v.Lost = total.gone + total.skipped
+		v.Lost = total.gone + total.skipped + total.truncatable
 	}
 	return v
 }
@@ -91,6 +91,13 @@ func (c *tablePass) explainGap(total *TableReport) {
 		total.Remedy = tablestate.PartialRowsRemedy(c.table.String())
 	case fold.CompactedValues:
 		total.Remedy = "set source.toast: lookup, restart, and then run: " + advise.Resend(c.table.String())
+	case fold.SkippedTruncate:
+		command := plan.VerifyCommand(c.table) + " --repair"
+		if c.keyless {
+			command = plan.RepairCommand(c.table)
+		}
+		total.Remedy = "unless consumers should keep those rows, remove truncate from source.skip, restart, and " +
+			"run: " + command
 	case fold.Expired:
 		total.Remedy = c.expiryRemedy()
 	default:

@@ -61,6 +61,10 @@ func (c *tablePass) notes(r *TableReport) {
 	if r.skipped > 0 {
 		note("%d rows differ in a way that source.skip can explain; they are not counted as differences", r.skipped)
 	}
+	if r.truncatable > 0 {
+		note("%d rows are in the topic but not in the table; a truncate that source.skip leaves out may have removed "+
+			"them, or their deletes are lost; --repair keeps them", r.truncatable)
+	}
 	if r.leftOut > 0 {
 		note("%d rows are outside of snapshot.rows and have no record; they are not counted as differences", r.leftOut)
 	}

@@ -35,6 +35,7 @@ type events struct {
 	doubt   *outbox.Doubt // why the table's column status is not used as its mark
 
 	skipsMarked bool // marked-inserts: skip
+	respells    bool // see appendSpelled
 	rollbacks   rollbacks
 	expiry      eventExpiry
 }
@@ -58,6 +59,10 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 	}
 	e.setting, _ = glob.Lookup(c.o.Snapshot.Outbox, c.table.String())
 	e.skipsMarked = glob.Value(c.o.Router.Extras.SkipsMarked, c.table.String())
+	if entry := c.Router.OutboxEntry(c.rel); entry != nil {
+		_, decoded := c.form.Registered()
+		e.respells = entry.EventRouter && entry.JSONStrings && !decoded
+	}
 	if e.table, err = outbox.ReadTable(ctx, c.conn, c.Router, c.rel, outbox.Keep); err != nil {
 		return fmt.Errorf("find the column that marks published rows: %w", err)
 	}
@@ -119,7 +124,7 @@ func (e *events) row(ctx context.Context, c *tablePass, tuple replication.Tuple,
 	if err != nil {
 		return err
 	}
-	c.value = appendEvent(append(c.value, flag), event.Key, event.Value)
+	c.value = e.appendSpelled(append(c.value, flag), event.Key, event.Value)
 	if c.digests {
 		c.value = append(c.value[:n+1], c.digest(&c.hashed, c.value[n+1:])...)
 	}
@@ -260,7 +265,7 @@ func (s *eventRecords) add(r *kgo.Record) error {
 	s.key = appendEventKey(s.key[:0], s.topic, id)
 	if hash, wanted := s.wants(); wanted {
 		n := len(s.key)
-		s.key = appendEvent(s.key, r.Key, r.Value)
+		s.key = s.c.events.appendSpelled(s.key, r.Key, r.Value)
 		x.key, x.row = s.key[:n], s.c.digest(&s.hashed[1], s.key[n:])
 		if err := s.put(hash, &x); err != nil {
 			return err

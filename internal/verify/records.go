@@ -24,6 +24,7 @@ type Format struct {
 type records struct {
 	pass
 	format       Format
+	spelling     *spelling
 	snapshot     snapshot.MVCC
 	lsn          checkpoint.LSN  // every transaction that the snapshot sees ends at or before it
 	visibleBelow checkpoint.LSN  // transactions that committed before it are known to be visible
@@ -46,6 +47,7 @@ type records struct {
 	comparer    *comparison
 	moved       *keySet // previous keys of rows whose key changed
 	entry       []byte
+	spelled     [2][]byte
 	change      change
 	hashed      [2][digestSize]byte
 	restarted   bool // a snapshot started concurrently, or the visibility of a truncate is uncertain
@@ -120,6 +122,9 @@ func (s *records) add(r *kgo.Record) error {
 	if newer && s.skips(r) {
 		return nil
 	}
+	if s.noColumns && s.format.Bare && e.Op == 'd' && e.Before == nil { // the text null is a row here
+		e.Op, ok = 0, false
+	}
 	if !ok && s.noColumns && (s.format.Bare || e.Op != 0) {
 		e.After, ok = []byte("{}"), true
 		if e.Op == 0 {
@@ -154,7 +159,12 @@ func (s *records) add(r *kgo.Record) error {
 		s.truncate(last)
 		return nil
 	}
+	if t := s.comparer.truncates; t != nil && e.After != nil && !uncertain {
+		t.observe(c, &e, r.Timestamp, s.owner.OtherTable(&e) || s.fromLostHistory(r, &e))
+	}
+	e.After = s.spelling.row(&s.spelled[0], e.After)
 	if s.keyless {
+		e.Before = s.spelling.row(&s.spelled[1], e.Before)
 		return s.rows(r, &e)
 	}
 	return s.keyed(r, &e)

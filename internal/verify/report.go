@@ -94,6 +94,7 @@ type TableReport struct {
 	expirable   int64 // outbox: missing rows whose events may have expired
 	deadLetters int64 // outbox: events that are dead letters
 	skipped     int64 // differences that source.skip explains
+	truncatable int64 // rows in the topic that a skipped truncate may have left
 	leftOut     int64 // rows without a record that snapshot.rows explains
 	unknown     int64 // rows that lack a record or a value, which Kafka may have removed
 	perishable  int64 // see fold.Coverage

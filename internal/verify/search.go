@@ -154,7 +154,7 @@ func (p *auditPass) listRow(d Difference) {
 
 // listExtra lists the last record of a key without a row, in each partition in which that record is a row.
 func (p *auditPass) listExtra(c *comparison, w *worker, live []change) {
-	if slices.Contains(c.expected, kindExtra) {
+	if slices.Contains(c.expected, kindExtra) || c.truncates != nil {
 		return
 	}
 	if !p.search().Lost && !c.isExtra(w, live) {

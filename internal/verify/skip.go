@@ -6,7 +6,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// causedBySkip returns the kinds of differences that skipping ops can cause.
+// causedBySkip returns the kinds of differences that skipping ops can cause. For truncates, see skippedTruncates.
 func causedBySkip(ops []replication.Op) (kinds []string) {
 	for _, op := range ops {
 		switch op {
@@ -14,7 +14,7 @@ func causedBySkip(ops []replication.Op) (kinds []string) {
 			kinds = append(kinds, kindMissing, kindDiffering)
 		case replication.OpUpdate: // it may change the key
 			kinds = append(kinds, kindMissing, kindDiffering, kindExtra)
-		default:
+		case replication.OpDelete:
 			kinds = append(kinds, kindExtra)
 		}
 	}

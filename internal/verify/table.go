@@ -29,6 +29,7 @@ type tablePass struct {
 	report TableReport
 
 	form         *router.RowForm
+	spelling     *spelling
 	rel          *replication.Relation
 	owner        *fold.Owner
 	mvcc         snapshot.MVCC
@@ -53,6 +54,7 @@ type tablePass struct {
 	moved         *keySet
 	entry         []byte
 	value         []byte
+	spelled       []byte
 	hashed        [digestSize]byte
 
 	overlap    *overlap // nil unless a search may read its topic beside the table
@@ -225,6 +227,12 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 	if err := c.followRenames(ctx); err != nil {
 		return err
 	}
+	if err := c.chooseSpelling(ctx); err != nil {
+		return err
+	}
+	if err := c.readTruncates(ctx); err != nil {
+		return err
+	}
 	c.report.Topic, k.topic = c.form.Topic(), c.form.Topic()
 	if c.keyless {
 		// A table without a replica identity publishes only inserts.
@@ -245,6 +253,7 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 	if k.placeholders, err = c.form.Unavailable(); err != nil {
 		return err
 	}
+	c.spelling.values(k.placeholders)
 	k.ignored = c.form.Ignored()
 	k.defaults, err = c.defaults(ctx)
 	return err

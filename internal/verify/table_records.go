@@ -12,10 +12,15 @@ import (
 
 // readTopics waits for the connector to catch up and spills the records of the topics.
 func (c *tablePass) readTopics(ctx context.Context) error {
-	if c.audit != nil {
-		return c.auditTopics(ctx)
+	if c.audit == nil {
+		return c.readRecords(ctx)
 	}
-	return c.readRecords(ctx)
+	if c.audit.search() == nil {
+		if err := c.readTruncates(ctx); err != nil { // again, because a truncate may have come between two ranges
+			return err
+		}
+	}
+	return c.auditTopics(ctx)
 }
 
 // awaitRecords returns a checkpoint by which the topics have all that a snapshot at lsn sees.
@@ -58,7 +63,8 @@ func (c *tablePass) readRecords(ctx context.Context) error {
 		pass: c.pass, format: c.format(), snapshot: c.mvcc, lsn: lsn, visibleBelow: c.visibleBelow, begin: c.ends,
 		before: c.before, keyless: c.keyless, filler: c.filler, noColumns: len(c.rel.Columns) == 0,
 		threshold: k.threshold, out: c.records, truncated: map[int32]order{}, last: map[int32]*partitionState{},
-		report: &c.report, comparer: k, moved: c.moved, owner: c.owner, completing: c.expectsCompletedRows() && !c.keyless,
+		spelling: c.spelling,
+		report:   &c.report, comparer: k, moved: c.moved, owner: c.owner, completing: c.expectsCompletedRows() && !c.keyless,
 	}
 	if s.neighbors, err = c.hasNeighbors(cp); err != nil {
 		return err

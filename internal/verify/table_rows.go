@@ -123,11 +123,12 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 		if c.value, err = c.form.AppendRow(c.value[:0], tuple); err != nil {
 			return c.unencodable(err)
 		}
-		hash := c.hash(c.value)
+		whole := c.spelling.row(&c.spelled, c.value)
+		hash := c.hash(whole)
 		if !c.sample.offer(hash) || !c.only.has(hash) {
 			return nil
 		}
-		return c.put(hash, row{key: c.value, recent: c.recent})
+		return c.put(hash, row{key: whole, recent: c.recent})
 	}
 	if c.value, err = c.form.AppendKey(c.value[:0], tuple); err != nil {
 		return c.unencodable(err)
@@ -139,7 +140,7 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 	}
 	r := row{key: c.value, id: c.rowID(tuple), leftOut: leftOut, recent: c.recent}
 	if c.value, err = c.form.AppendRow(c.value, tuple); err == nil {
-		r.value = c.digest(&c.hashed, c.auditRow(c.value[n:]))
+		r.value = c.digest(&c.hashed, c.auditRow(c.spelling.row(&c.spelled, c.value[n:])))
 	} else if err := c.unencodable(err); err != nil || c.audit == nil { // an audit must not take its key for extra
 		return err
 	}
