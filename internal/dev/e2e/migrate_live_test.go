@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -136,7 +137,7 @@ func TestDebeziumIsTakenOverAsDocumented(t *testing.T) {
 	t.Parallel()
 	h := newLiveHandover(t, true)
 	h.expect(harness.Start(t, nil, h.args()...), 4, "is in use")
-	blocks := docBlocks(t, "docs/debezium.md")
+	blocks := slices.DeleteFunc(docBlocks(t, "docs/debezium.md"), func(b docBlock) bool { return b.note != t.Name() })
 	local := strings.NewReplacer("http://connect:8083", h.worker.URL(), "connectors/shop", "connectors/"+h.name)
 	follow := func(step int) string {
 		cmd := exec.CommandContext(t.Context(), "bash", "-ec",
