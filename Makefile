@@ -122,12 +122,12 @@ upstream: check-go ## check that PostgreSQL and Kafka still have their known fau
 	go test -count 1 $(TESTFLAGS) -tags upstream -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run TestUpstream
 
 .PHONY: torture
-torture: build ## break random worlds and judge them; TORTURE='-h' lists the flags (CONTRIBUTING.md)
+torture: build ## break random worlds and judge them; TORTURE='-h' lists the flags (internal/dev/torture/README.md)
 	go build -o bin/ ./internal/dev/torture
 	bin/torture $(TORTURE)
 
 .PHONY: mutants
-mutants: check-go ## seed bugs, and report which test catches each; MUTANTS='-h' lists the flags (CONTRIBUTING.md)
+mutants: check-go ## seed bugs, and report which test catches each; MUTANTS='-h' lists the flags (internal/dev/mutants/README.md)
 	go run ./internal/dev/mutants $(MUTANTS)
 
 .PHONY: reference
@@ -155,7 +155,7 @@ consumers: check-go ## rebuild tables in ClickHouse, Iceberg, Flink, Spark, a JD
 # The default is the history of the LiteLLM proxy, whose Python package has its Prisma migrations.
 MIGRATIONS ?= -wheel litellm-proxy-extras==0.4.110 -files '*/migrations/*/migration.sql' -deploy 110
 .PHONY: migrations
-migrations: check-go ## run an application's migrations beside walrelay; MIGRATIONS='-files DIR' for yours (CONTRIBUTING.md)
+migrations: check-go ## run an application's migrations beside walrelay; MIGRATIONS='-files DIR' for yours (internal/dev/migrations/README.md)
 	go test -count 1 -v -tags migrations $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/migrations -args $(MIGRATIONS)
 
 .PHONY: example
