@@ -128,17 +128,19 @@ func cutLastCause(text, separator string) (subject, cause string) {
 	return text, ""
 }
 
-// MaxAlike limits the marks of one kind and cause whose subjects are only shown. A retention job loses a
-// partition every day.
+// MaxAlike limits the marks of one kind and cause whose subjects are only shown, and the gaps that have a Window.
+// A retention job loses a partition every day.
 const MaxAlike = 5
 
 // WithoutSurplus removes the oldest mark that is like the last one, if there are too many. It is still in the log.
+// A gap with a Window is never removed, but joined with another.
 func WithoutSurplus(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
 	last, n := Parse(marks[len(marks)-1]), 0
+	if _, hasWindow := last.gap(); hasWindow {
+		return joinOldestGaps(marks)
+	}
 	for i, mark := range slices.Backward(marks) {
-		m := Parse(mark)
-		_, decides := subjectTexts[m.Subject]
-		if m.Kind == last.Kind && m.Cause == last.Cause && !decides {
+		if m := Parse(mark); m.Kind == last.Kind && m.Cause == last.Cause && !m.subjectDecides() {
 			n++
 		}
 		if n > MaxAlike {
@@ -146,4 +148,11 @@ func WithoutSurplus(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
 		}
 	}
 	return marks
+}
+
+// subjectDecides reports whether a decision depends on the subject of m, so that no other mark can stand for it.
+func (m Mark) subjectDecides() bool {
+	_, isConstant := subjectTexts[m.Subject]
+	_, hasWindow := m.gap()
+	return isConstant || hasWindow || m.Kind == Events && slices.Contains(namedGaps, m.Subject)
 }

@@ -47,8 +47,8 @@ const (
 	ChildDeparted Cause = "departed" // the topic still has its rows
 )
 
-// Subject is what a mark is about. Decisions depend only on the constants below. Any other subject is merely shown,
-// such as the names of partitions.
+// Subject is what a mark is about. Decisions depend only on the constants below, and on the Window of a gap. Any other
+// subject is merely shown, such as the names of partitions.
 type Subject string
 
 // The subjects of Due and Doubt that package replication defines.
@@ -114,7 +114,7 @@ const (
 // LacksValue reports whether s is about an added or renamed column.
 func (s Subject) LacksValue() bool { return s == WhyValueLacking || s == WhyValueAdded }
 
-// The subjects of Events. Any other gap is identified by its LSN.
+// The subjects of Events. Any other gap is identified by its LSN; see GapAt.
 const (
 	GapAside  Subject = "aside"   // the outbox was set aside until it was first published
 	GapFirst  Subject = "first"   // its first events may be in neither the stream nor the backlog
@@ -122,3 +122,5 @@ const (
 	GapSchema Subject = "schema"  // its schema had another name
 	GapCut    Subject = "cut"     // see WhyCountedCut
 )
+
+var namedGaps = []Subject{GapAside, GapFirst, GapRows, GapSchema, GapCut}

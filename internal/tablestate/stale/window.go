@@ -2,6 +2,8 @@ package stale
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -21,25 +23,77 @@ func GapAt(lsn checkpoint.LSN, w Window) Subject {
 	if w.From.IsZero() {
 		return Subject(lsn.String())
 	}
-	return Subject(fmt.Sprintf(windowForm, lsn, uint64(w.Horizon), w.From.UnixMilli(), w.To.UnixMilli()))
+	return gap{w, lsn.String()}.subject()
 }
 
 // WindowOf returns the Window that covers a member's gaps, or zero. all is false if one of them has none.
 func WindowOf(member checkpoint.Member) (w Window, all bool) {
 	all = true
 	for _, m := range Events.Pending(member) {
-		var lsn string
-		var horizon uint64
-		var from, to int64
-		if _, err := fmt.Sscanf(string(m.Subject), windowForm, &lsn, &horizon, &from, &to); err != nil {
+		if g, hasWindow := m.gap(); hasWindow {
+			w = w.through(g.Window) // the oldest is first
+		} else {
 			all = false
-			continue
 		}
-		if w.From.IsZero() { // the oldest is first
-			w.From, w.Horizon = time.UnixMilli(from), checkpoint.XID(horizon)
-		}
-		w.Horizon = min(w.Horizon, checkpoint.XID(horizon))
-		w.To = time.UnixMilli(to)
 	}
 	return w, all
+}
+
+// through returns the Window that covers w, which may be zero, and a later one.
+func (w Window) through(later Window) Window {
+	if w.From.IsZero() {
+		return later
+	}
+	return Window{From: w.From, To: later.To, Horizon: min(w.Horizon, later.Horizon)}
+}
+
+// gap is a subject of Events that has a Window.
+type gap struct {
+	Window
+	lsn string
+}
+
+func (g gap) subject() Subject {
+	return Subject(fmt.Sprintf(windowForm, g.lsn, uint64(g.Horizon), g.From.UnixMilli(), g.To.UnixMilli()))
+}
+
+// gap parses the subject of m.
+func (m Mark) gap() (g gap, hasWindow bool) {
+	if m.Kind != Events {
+		return gap{}, false
+	}
+	var horizon uint64
+	var from, to int64
+	if _, err := fmt.Sscanf(string(m.Subject), windowForm, &g.lsn, &horizon, &from, &to); err != nil {
+		return gap{}, false
+	}
+	g.Window = Window{From: time.UnixMilli(from), To: time.UnixMilli(to), Horizon: checkpoint.XID(horizon)}
+	return g, true
+}
+
+// joinOldestGaps makes one mark of the two oldest gaps with a Window, if there are more than MaxAlike. WindowOf must
+// stay the same: a repair may excuse a row from before the Window that has no event, and then ends all these warnings.
+func joinOldestGaps(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
+	var gaps []gap
+	var at []int
+	for i, mark := range marks {
+		if g, hasWindow := Parse(mark).gap(); hasWindow && !mark.Repairing {
+			gaps, at = append(gaps, g), append(at, i)
+		}
+	}
+	if len(gaps) <= MaxAlike {
+		return marks
+	}
+	joined := gap{gaps[0].through(gaps[1].Window), gaps[1].lsn}
+	marks[at[0]] = Mark{Kind: Events, Subject: joined.subject()}.WithText(joinedText(marks[at[0]].Text, joined.To))
+	return slices.Delete(marks, at[1], at[1]+1)
+}
+
+// joinedText returns the text of a gap that also stands for later ones. The remedy must stay at the end of the text.
+func joinedText(first string, until time.Time) string {
+	const beforeTime, afterTime = "there were several gaps until ", ", and this is the first: "
+	if strings.HasPrefix(first, beforeTime) { // it was joined before
+		_, first, _ = strings.Cut(first, afterTime)
+	}
+	return beforeTime + until.UTC().Format("2006-01-02 15:04:05Z") + afterTime + first
 }
