@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -60,10 +58,7 @@ func (c *testConnector) waitSettled(p *harness.Proc) {
 // awaitSettled returns an error that names the missing conditions if the timeout passes.
 func (c *testConnector) awaitSettled(p *harness.Proc, timeout time.Duration) error {
 	c.t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.kafka.Brokers()...))
-	if err != nil {
-		return fmt.Errorf("create a Kafka client: %w", err)
-	}
+	client := c.kafka.Client(c.t)
 	defer client.Close() // or its requests would reach the gates of the test
 	store := kafka.NewStore(client, kafka.StoreOptions{
 		Topic: cmp.Or(c.setting("kafka", "checkpoint-topic"), c.checkpointTopic()),
