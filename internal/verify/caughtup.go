@@ -29,7 +29,14 @@ const (
 	peekTimeout = "30s"
 )
 
-const notRunning = "the connector is not running"
+// stoppedError is the refusal for a connector that does not hold its slot, and has not delivered everything.
+type stoppedError struct {
+	refusal *checkpoint.Refusal
+	backlog string // what is not delivered
+}
+
+func (e *stoppedError) Error() string { return e.refusal.Error() }
+func (e *stoppedError) Unwrap() error { return e.refusal }
 
 // slotWatch is what the workers of a run know about a connector that may be stopped. They use the slot one at a time,
 // because a peek holds it: another worker's peek would fail, and the slot would look like a running connector's.
@@ -90,12 +97,13 @@ func (w *slotWatch) stoppedAndDelivered(
 	case err != nil:
 		return false, err
 	case pending != 0:
-		return false, &checkpoint.Refusal{
-			What: fmt.Sprintf(notRunning+", and the transaction that committed at %s is not in "+
-				"Kafka: its checkpoint is at %s, the database at %s", pending, at, lsn),
+		backlog := fmt.Sprintf("the transaction that committed at %s is not in Kafka: its checkpoint is at %s, "+
+			"the database at %s", pending, at, lsn)
+		return false, &stoppedError{backlog: backlog, refusal: &checkpoint.Refusal{
+			What:   "the connector is not running, and " + backlog,
 			Risk:   "undelivered changes would be reported as differences",
 			Remedy: "start walrelay run and verify while it runs, or run walrelay run --until-caught-up first",
-		}
+		}}
 	}
 	w.delivered = lsn
 	return true, nil

@@ -44,9 +44,14 @@ func (r *Report) Repairable(limit int64, named bool) (tables []string) {
 			tables = append(tables, t.Table)
 			continue
 		}
-		t.Notes = append(t.Notes, "not repaired: "+why)
+		t.noteRepair("not repaired: " + why)
 	}
 	return tables
+}
+
+// noteRepair adds notes about a repair, which stay when the table is compared again; see Report.Sent.
+func (t *TableReport) noteRepair(notes ...string) {
+	t.Notes, t.repairNotes = append(t.Notes, notes...), append(t.repairNotes, notes...)
 }
 
 // WithDuplicates returns the tables that have doubled or disordered records, or rolled-back events.
@@ -91,11 +96,10 @@ func (r *Report) Repaired(again *Report) {
 		now := &again.Tables[i]
 		if t := r.table(now.Table); now.Refused == "" && t.repairable() > 0 {
 			now.Repaired = max(t.repairable()-now.repairable(), 0)
-			now.Notes = append(now.Notes, fmt.Sprintf("repaired %d of %d rows, such as %s", now.Repaired, t.repairable(),
-				t.foundKeys()))
+			now.noteRepair(fmt.Sprintf("repaired %d of %d rows, such as %s", now.Repaired, t.repairable(), t.foundKeys()))
 		}
 		if now.Repaired > 0 && now.Kind == KindOutbox {
-			now.Notes = append(now.Notes, "repaired events come late, after newer events of their aggregates")
+			now.noteRepair("repaired events come late, after newer events of their aggregates")
 		}
 		if now.repairable() > 0 && now.Kind == KindOutbox {
 			now.Notes = append(now.Notes, "events that retention or compaction may have removed are never sent again; "+

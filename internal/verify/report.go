@@ -102,6 +102,7 @@ type TableReport struct {
 	split       int64 // keys that are in two partitions
 
 	renames         []string // see formerNames.renames
+	repairNotes     []string // those of Notes that noteRepair has added
 	firstAccepted   string
 	onlyLetters     bool // an outbox of which only the dead letters were read
 	lostHistory     bool // the topic has records that this server has never committed

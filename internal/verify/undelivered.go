@@ -160,11 +160,7 @@ func (r *Report) Sent(again *Report) {
 	for i := range again.Tables {
 		now := &again.Tables[i]
 		before := r.table(now.Table)
-		for _, note := range before.Notes {
-			if strings.HasPrefix(strings.TrimPrefix(note, "not "), "repaired") {
-				now.Notes = append(now.Notes, note)
-			}
-		}
+		now.noteRepair(before.repairNotes...)
 		sent := max(before.Undelivered-now.Undelivered, 0)
 		if now.Repaired = before.Repaired + sent; sent > 0 {
 			now.Notes = append(now.Notes, undelivered.Late(sent))
@@ -203,8 +199,8 @@ func (v *run) explainWait(ctx context.Context, err error) error {
 	}
 	if event := v.o.WaitingEvent(ctx); event != nil {
 		refusal.What, refusal.Remedy = "the connector waits, because "+event.Text, event.Problems()[0].Remedy
-	} else if rest, stopped := strings.CutPrefix(refusal.What, notRunning); stopped {
-		refusal.What = "the connector waits for an event or is stopped" + rest
+	} else if stopped, ok := errors.AsType[*stoppedError](err); ok {
+		refusal.What = "the connector waits for an event or is stopped, and " + stopped.backlog
 		refusal.Remedy = "walrelay status --addr URL names a waiting event; otherwise " + refusal.Remedy
 	}
 	return refusal
