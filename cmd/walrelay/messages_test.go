@@ -97,7 +97,8 @@ func builtProblems() []problem.Problem {
 	stalled.Problem = "Kafka has not accepted a batch for 1m0s:" + rest
 	var reloads reloader
 	reloads.rejected.Store(true)
-	const repair = "repair with: walrelay verify --repair -c FILE --table public.orders"
+	marked := "repair with: " + problem.Run("walrelay verify --repair -c FILE --table public.orders")
+	repair := problem.Sentence(marked)
 	return slices.Concat(
 		[]problem.Problem{
 			connector.Describe(problem.Credentials.Wrap(errors.New(`password authentication failed for user "walrelay"`))),
@@ -114,7 +115,8 @@ func builtProblems() []problem.Problem {
 		gapstate.State{Losses: []string{"the server has lost commits that are in Kafka, from LSN 0/1A2B3C8 to 0/1A2C000"}}.Problems(),
 		undelivered.Ledger{"public.outbox": {Count: 2}}.Problems(),
 		audit.Problems([]audit.TableStatus{
-			{Table: "public.orders", Differences: map[string]int64{"missing": 2}, Advice: repair, Summary: "differs: missing 2; " + repair},
+			{Table: "public.orders", Differences: map[string]int64{"missing": 2}, Advice: repair, MarkedAdvice: marked,
+				Summary: "differs: missing 2; " + repair},
 			{Table: "public.users", Problem: "denied", Summary: "not compared: permission denied for table users"},
 		}))
 }

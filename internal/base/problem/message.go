@@ -38,7 +38,7 @@ func Sentence(sentences ...string) string {
 }
 
 // Mark applies Run to a command that the caller has built, in the sentences that have it at the end of a clause.
-// Elsewhere it may be the beginning of a longer one.
+// Elsewhere it may be the beginning of a longer one. It is for stored texts, which have no marks.
 func Mark(command string, sentences ...string) (marked []string) {
 	for _, sentence := range sentences {
 		before, after, found := strings.Cut(sentence, command)

@@ -35,6 +35,8 @@ type TableStatus struct {
 	Repaired    *Repaired        `json:"repaired,omitempty"`
 	// Problem is why the last comparison failed.
 	Problem string `json:"problem,omitempty"`
+	// MarkedAdvice is Advice with the marks of problem.Run, if Advice is not empty.
+	MarkedAdvice string `json:"-"`
 	// AboveLimit means that audit.limited leaves the table out.
 	AboveLimit bool `json:"above_limit,omitempty"`
 
@@ -78,12 +80,14 @@ func clock(t, now time.Time) string {
 	return t.Format(time.DateTime) + " UTC"
 }
 
+func (s *TableStatus) finding() string { return "differs: " + describe(s.Differences, s.Examples) }
+
 func (s *TableStatus) summarize(now time.Time) string {
 	var parts []string
 	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
 	switch {
 	case len(s.Differences) > 0:
-		add("differs: %s", describe(s.Differences, s.Examples))
+		add("%s", s.finding())
 		if s.Repairing {
 			add("repairing")
 		} else if s.Advice != "" {

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/base/wording"
@@ -72,9 +71,8 @@ func Problems(tables []TableStatus) (list []problem.Problem) {
 			}
 			p.Code = problem.NotCompared
 		}
-		if text, advised := strings.CutSuffix(p.Text, "; "+t.Advice); advised {
-			advice := problem.Mark(repairCommand(t.Table), problem.Mark(advise.Resend(t.Table), t.Advice)...)
-			p.Message = problem.Message{Text: text, Steps: problem.Steps(advice...)}
+		if endsWithAdvice := t.Advice != "" && !t.Repairing && t.Problem == ""; endsWithAdvice {
+			p.Message = problem.Message{Text: t.Table + ": " + t.finding(), Steps: problem.Steps(t.MarkedAdvice)}
 		}
 		list = append(list, p)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
@@ -42,7 +43,8 @@ func (a *Auditor) report(t *table) {
 			found[kind] += n
 		}
 	}
-	t.shown.Problem, t.shown.Examples, t.shown.Advice = "", r.Examples, a.whyNoRepair(t)
+	t.shown.Problem, t.shown.Examples, t.shown.MarkedAdvice = "", r.Examples, a.whyNoRepair(t)
+	t.shown.Advice = problem.Sentence(t.shown.MarkedAdvice)
 	if a.o.Enabled {
 		a.o.Board.count(t.def.String(), s.Differences, found)
 	}
@@ -84,12 +86,12 @@ func (a *Auditor) deleted(t *table, swept sweep.Table, o sweep.Outcome) {
 	t.repairs.keeps = !o.DeletedAll()
 }
 
-// whyNoRepair returns advice for the operator, or "" if the differences are repaired now.
+// whyNoRepair returns TableStatus.MarkedAdvice, or "" if the differences are repaired now.
 func (a *Auditor) whyNoRepair(t *table) string {
-	r, command := &t.result, repairCommand(t.def.String())
+	r, command := &t.result, problem.Run(repairCommand(t.def.String()))
 	lastResort := "read the whole table again with: " + plan.RepairCommand(t.def)
 	if onlyRows := r.Differences["missing"] + r.Differences["differing"]; onlyRows == sum(r.Differences) {
-		lastResort = "read the whole table again with: " + advise.Resend(t.def.String())
+		lastResort = "read the whole table again with: " + problem.Run(advise.Resend(t.def.String()))
 	}
 	if t.def.Outbox {
 		lastResort = "list them with: " + plan.VerifyCommand(t.def)
