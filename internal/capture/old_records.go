@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -100,10 +101,7 @@ func (r *oldRecords) takeFormerContent(t snapshot.Table) {
 }
 
 func isOtherTopic(was, now checkpoint.Topic) bool {
-	if was.ID != "" && now.ID != "" {
-		return was != now
-	}
-	return was.Name != "" && was.Name != now.Name
+	return was.Name != "" && kafka.IsOther(was, now)
 }
 
 func (r *oldRecords) describe(t snapshot.Table, member checkpoint.Member) content.Table {

@@ -7,6 +7,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/placement"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
@@ -49,13 +50,10 @@ func (p *Planner) recordKey(ctx context.Context, t snapshot.Table) (key []string
 	if err != nil || rel == nil {
 		return nil, err
 	}
-	named := glob.Value(p.Selection.Keys, t.String())
-	if len(named) == 0 {
-		named = p.Checkpoint.Members[t.String()].Implied
-	}
-	for i, c := range rel.Columns {
-		own := len(named) == 0 && slices.Contains(rel.Key(), i)
-		if own || slices.Contains(named, c.Name) {
+	implied := p.Checkpoint.Members[t.String()].Implied
+	names := lookup.RecordKey(glob.Value(p.Selection.Keys, t.String()), implied, lookup.KeyNames(rel))
+	for _, c := range rel.Columns {
+		if slices.Contains(names, c.Name) {
 			key = append(key, c.Name)
 		}
 	}

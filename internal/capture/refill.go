@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -134,7 +135,7 @@ func (r *roster) recordTopics() {
 		r.detector.CompareTopic(t)
 		r.o.State.topics[t.String()] = now.Name
 		usedBefore := was.Name != now.Name && r.o.Planner.Checkpoint.Partitions[now.Name] > 0
-		if was.ID != "" && now.ID != "" && was.ID != now.ID && !usedBefore {
+		if kafka.Recreated(was.ID, now.ID) && !usedBefore {
 			r.members.TopicReplaced(t)
 		}
 		if text, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {

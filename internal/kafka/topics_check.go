@@ -250,3 +250,8 @@ func (c *Topics) FindRecreated(ctx context.Context) (string, error) {
 // Recreated reports whether two IDs show that a topic was deleted and created again. An unknown ID is empty, and shows
 // nothing.
 func Recreated(was, now string) bool { return was != "" && now != "" && was != now }
+
+// IsOther reports whether now is known to be another topic than was: it has another name, or it was created again.
+func IsOther(was, now checkpoint.Topic) bool {
+	return was.Name != now.Name || Recreated(was.ID, now.ID)
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
@@ -120,8 +121,7 @@ func (cs *comparisons) isCurrent(c *comparison) bool {
 	}
 	m, topic := cs.members.Member(name), cs.tables.topic(t.Schema, t.Name)
 	// A session that has not used the topic yet creates it again with its next record, and does not end.
-	recreated := topic.ID != "" && c.topic.ID != "" && topic.ID != c.topic.ID
-	return m.OID == t.OID && policy.InDoubt(m) && topic.Name == c.topic.Name && !recreated &&
+	return m.OID == t.OID && policy.InDoubt(m) && !kafka.IsOther(c.topic, topic) &&
 		slices.Equal(topicMarks(m), topicMarks(c.member))
 }
 

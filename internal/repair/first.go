@@ -3,6 +3,7 @@ package repair
 import (
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -54,17 +55,10 @@ func (f *firstReads) open(t snapshot.Table) {
 	}
 	f.closeLedger(t.OID)
 	l := newLedger(func(rel *replication.Relation) []string {
-		return f.tables.recordKey(rel.Schema+"."+rel.Name, keyColumns(rel))
+		return f.tables.recordKey(rel.Schema+"."+rel.Name, lookup.KeyNames(rel))
 	})
 	l.partial = f.members.IsUnaccounted(t.OID)
 	f.ledgers[t.OID] = l
-}
-
-func keyColumns(rel *replication.Relation) (names []string) {
-	for _, i := range rel.Key() {
-		names = append(names, rel.Columns[i].Name)
-	}
-	return names
 }
 
 func (f *firstReads) passing(c *replication.Change) {

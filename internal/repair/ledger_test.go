@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -30,7 +31,7 @@ func rowOf(id, v string) replication.Tuple {
 func TestAReadSkipsExactlyTheRowsThatAreLastRecords(t *testing.T) {
 	values, skipped := []string{"", "x", "null", "omitted"}, 0
 	for seed := range uint64(500) {
-		r, l, rel := rand.New(rand.NewPCG(seed, 0)), newLedger(keyColumns), testRelation("a")
+		r, l, rel := rand.New(rand.NewPCG(seed, 0)), newLedger(lookup.KeyNames), testRelation("a")
 		topic := map[string]string{}
 		for range 12 {
 			id, old, v := strconv.Itoa(r.IntN(4)), strconv.Itoa(r.IntN(4)), values[r.IntN(4)]

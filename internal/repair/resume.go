@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -50,10 +51,7 @@ func (w *wholeReads) resume(name string, member checkpoint.Member, at checkpoint
 	}
 	now := w.tables.topic(def.Schema, def.Name)
 	// The session may not have looked the topic up yet. The sweep then compares the IDs.
-	bothIDsKnown := r.Topic.ID != "" && now.ID != ""
-	recreated := bothIDsKnown && r.Topic.ID != now.ID
-	otherTopic := recreated || r.Topic.Name != now.Name
-	if otherTopic || w.tables.keepsRows() {
+	if kafka.IsOther(r.Topic, now) || w.tables.keepsRows() {
 		// The offsets are those of another topic, which is filled anyway; or nothing may be removed any more.
 		r.Topic, r.Offsets, r.Truncate = now, nil, checkpoint.Cut{}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -77,7 +78,7 @@ func (w *wholeReads) endFormerRepairs(rel *replication.Relation) {
 // sweepTruncate deletes the keys from before a streamed truncate that is not sent.
 func (w *wholeReads) sweepTruncate(c *replication.Change) {
 	rel := c.Relation
-	def := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name, Key: keyColumns(rel)}
+	def := snapshot.Table{OID: rel.OID, Schema: rel.Schema, Name: rel.Name, Key: lookup.KeyNames(rel)}
 	if _, repairing := w.sweeper.Repair(def.String()); !repairing {
 		r := checkpoint.Repair{Reason: policy.Truncate, Topic: w.tables.topic(rel.Schema, rel.Name)}
 		// Deletes of former keys that wait are now sent, and a consumer may apply them to rows from after the truncate.

@@ -2,7 +2,6 @@ package repair
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/rs/zerolog"
@@ -11,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -106,11 +106,7 @@ func (ts *tables) truncates() router.Truncates {
 
 // recordKey returns the columns of a table's record keys, or nil.
 func (ts *tables) recordKey(table string, key []string) []string {
-	candidates := [][]string{glob.Value(ts.selection.Keys, table), ts.members.Member(table).Implied, key}
-	if i := slices.IndexFunc(candidates, func(columns []string) bool { return len(columns) > 0 }); i >= 0 {
-		return candidates[i]
-	}
-	return nil
+	return lookup.RecordKey(glob.Value(ts.selection.Keys, table), ts.members.Member(table).Implied, key)
 }
 
 func (ts *tables) hasKey(rel *replication.Relation) bool {

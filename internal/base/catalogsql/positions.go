@@ -31,8 +31,4 @@ const WALEndQuery = `SELECT (CASE WHEN pg_catalog.pg_is_in_recovery()
 const DatabaseXmin = `(SELECT coalesce(min(x::text::int8),
            pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())::text::int8)
     FROM pg_catalog.pg_snapshot_xip(pg_catalog.pg_current_snapshot()) AS x
-   WHERE x::pg_catalog.xid <> ALL (ARRAY(
-           SELECT backend_xid FROM pg_catalog.pg_stat_activity
-            WHERE backend_xid IS NOT NULL AND datname <> pg_catalog.current_database()
-           UNION ALL
-           SELECT transaction FROM pg_catalog.pg_prepared_xacts WHERE database <> pg_catalog.current_database())))`
+   WHERE x::pg_catalog.xid <> ALL (` + OtherDatabasesXIDs + `))`

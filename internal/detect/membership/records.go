@@ -5,6 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -154,15 +155,7 @@ func (m *Tracker) writtenBy(table string, c *replication.Change) checkpoint.Writ
 
 // keyOf returns the sorted key columns that a table's definition and source.keys give its records.
 func (m *Tracker) keyOf(table string, rel *replication.Relation) []string {
-	key := slices.Clone(glob.Value(m.rules.keys, table))
-	if len(key) == 0 {
-		key = nil
-		for _, i := range rel.Key() {
-			key = append(key, rel.Columns[i].Name)
-		}
-	}
-	slices.Sort(key)
-	return key
+	return slices.Sorted(slices.Values(lookup.RecordKey(glob.Value(m.rules.keys, table), nil, lookup.KeyNames(rel))))
 }
 
 // compareWritten compares a record with the last one under its name.

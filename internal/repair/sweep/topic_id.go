@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/kafka"
 )
 
 // This file keeps invariant 6 of the Sweeper. A topic may be deleted after a repair has listed its offsets. The read
@@ -30,7 +31,7 @@ func (o Options) checkTopicID(ctx context.Context, listed checkpoint.Topic) erro
 		return nil
 	}
 	ids, err := o.ReadTopicIDs(ctx, []string{listed.Name})
-	if now := ids[listed.Name]; now != "" && now != listed.ID {
+	if now := ids[listed.Name]; kafka.Recreated(listed.ID, now) {
 		return recreatedError{now}
 	}
 	return err
