@@ -184,9 +184,9 @@ func TestEveryProblemCodeHasAnExample(t *testing.T) {
 	report := check.Report{
 		{Status: check.OK, Area: "postgres", Message: "wal_level is logical"},
 		{Status: check.OK, Area: "kafka", Message: "3 brokers"},
-		{Status: check.Problem, Area: "tables", Message: "table public.orders: role walrelay may not read it", Fix: grant,
-			Remedy: survey.SetAside{Table: "public.orders", Remedy: grant}.Advice()},
+		{Status: check.Problem, Area: "tables", Message: "table public.orders: role walrelay may not read it", Fix: grant},
 	}
+	report[2].SetRemedy(survey.SetAside{Table: "public.orders", Remedy: problem.Run(grant)}.Steps()...)
 	fmt.Fprintf(&got, "# check on a terminal\n%s\n# check in a pipe\n%s", report.Brief(terminalWidth), report.Brief(0))
 
 	const golden = "testdata/messages.golden"

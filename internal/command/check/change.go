@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 )
 
 // Change returns the problems that replacing a running configuration with next would add. If next cannot reach both
@@ -24,7 +23,11 @@ func Change(ctx context.Context, running *Options, next Options) error {
 	for _, f := range report {
 		same := func(k Finding) bool { return k.Status == f.Status && k.Message == f.Message && k.Remedy == f.Remedy }
 		if f.Status == Problem && !slices.ContainsFunc(known, same) {
-			added = append(added, errors.New(strings.TrimSuffix(f.Message+"; "+f.Remedy, "; ")))
+			text := f.Message
+			if f.Remedy != "" {
+				text += "; " + f.Remedy
+			}
+			added = append(added, errors.New(text))
 		}
 	}
 	return errors.Join(added...)

@@ -141,7 +141,7 @@ func (f Finding) explain() problem.Message {
 	case f.Remedy == "" && f.Fix != "":
 		f.steps = []string{problem.Run(f.Fix)}
 	case f.Remedy != problem.Sentence(f.steps...): // a managed service has its own
-		f.steps = problem.Mark(f.Fix, f.Remedy)
+		f.steps = []string{f.Remedy}
 	}
 	m.Steps = problem.Steps(f.steps...)
 	return m.WithHint(f.hint)
