@@ -68,7 +68,8 @@ source:
   #   pg_partman  partman.template_…
   tables: ["*.*"]
 
-  # Columns to include, exclude or mask, by table. See docs/columns.md. Tables and columns may be
+  # Columns to include, exclude or mask, by table.
+  # See docs/reference/hidden-columns.md. Tables and columns may be
   # patterns; all matching entries apply. The other mappings by table take patterns too.
   #   include: send only these columns, also after the table is altered.
   #   exclude: leave the column out of every record.
@@ -122,11 +123,12 @@ source:
   keys: {}
 
   # Row filters by table, for the stream and snapshots. They need PostgreSQL 15, and their columns
-  # must be in the replica identity. See docs/tables.md. Example: {public.orders: "tenant_id = 7"}.
+  # must be in the replica identity.
+  # See docs/reference/filters.md. Example: {public.orders: "tenant_id = 7"}.
   rows: {}
 
   # Operations that produce no record: insert, update, delete, truncate. Outbox events and snapshots
-  # are not affected. See docs/tables.md.
+  # are not affected. See docs/reference/filters.md.
   skip: []
 
   # Tables whose updates produce no record if they change nothing, or only excluded columns and those
@@ -203,7 +205,8 @@ source:
   # Example: postgres://walrelay:${PGPASSWORD}@primary:5432/shop.
   primary-dsn: ""
 
-# Existing rows are read in chunks and merged into the running stream. See docs/tables.md.
+# Existing rows are read in chunks and merged into the running stream.
+# See docs/reference/snapshots.md.
 snapshot:
   # A physical replica on which tables are read, with the database of source.dsn and a role that has
   # REPLICATION. If it is away, reads wait. verify and the audit still read the primary.
@@ -257,7 +260,7 @@ snapshot:
   rows: {}
 
 # Outbox tables. Each inserted row becomes an event, and the table is not captured as a plain table.
-# Default: none. See docs/outbox.md.
+# Default: none. See docs/reference/outbox.md.
 #outbox:
   # schema.table, as the catalog spells it, or a pattern such as "tenant_*.outbox". Templates can
   # use {schema} and {table}.
@@ -349,14 +352,14 @@ snapshot:
     # column: a timestamp, boolean, text, enum or integer.
     # value:  what marking writes. Leave it out for a timestamp, or a boolean that is true.
     # also:   further values that count as published.
-    # Default: published_at, or status in a documented layout. See docs/outbox.md.
+    # Default: published_at, or status in a documented layout. See docs/reference/outbox.md.
     #published:
       #column: ""
       #value: ""
       #also: []
 
     # What happens to a row once its event is in Kafka. This runs in batches, alongside the stream.
-    # See docs/outbox.md.
+    # See docs/reference/outbox.md.
     # keep:   nothing.
     # mark:   set the column of published. The role needs SELECT, and UPDATE on that column.
     # delete: delete the row. The role needs SELECT and DELETE.

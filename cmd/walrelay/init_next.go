@@ -58,10 +58,10 @@ func (a *app) printDraftCheck(report check.Report, summary *check.Summary, verbo
 }
 
 func (a *app) askForNewTables(ctx context.Context, way *choice) {
-	_, _ = fmt.Fprintln(a.stderr, "The role may not publish the tables that later migrations create. The ways are:\n"+
+	_, _ = fmt.Fprintln(a.stderr, "The role may not publish the tables that later migrations create. You can choose:\n"+
 		check.NewTablePrices)
 	for way.value == "" {
-		answer := a.prompt(ctx, "Way to capture new tables ("+strings.Join(way.choices, ", ")+") [decide later]: ")
+		answer := a.prompt(ctx, "How to capture new tables ("+strings.Join(way.choices, ", ")+") [decide later]: ")
 		if answer == "" {
 			return
 		}

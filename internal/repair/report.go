@@ -115,7 +115,7 @@ func (rp *reporter) replaceHint(t sweep.Table, needsTruncate bool) string {
 	case rp.tables.hasAnonymousNeighbors(t):
 		return "give the table a topic of its own, or set format.envelope: true" // --replace would empty the others
 	case !rp.tables.mayTruncate(t):
-		return "the topic is shared, so it cannot be truncated; see docs/scale-out.md"
+		return "the topic is shared, so it cannot be truncated; see docs/reference/shared-topics.md"
 	case needsTruncate && rp.tables.truncates() == router.TruncatesNone:
 		return "set format.debezium.truncates (docs/debezium.md#truncates), and " + hint
 	case needsTruncate && rp.tables.truncates() == router.TruncatesOrdered:

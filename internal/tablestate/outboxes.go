@@ -82,7 +82,7 @@ func (o *Outboxes) reportOnce(t snapshot.Table, gap stale.Subject, why string) {
 // ReportDeletedEarly warns that rows of a new outbox table may have been deleted before it was published.
 func (o *Outboxes) ReportDeletedEarly(t snapshot.Table) {
 	const why = "rows were deleted from it, perhaps before it was published"
-	const hint = "to avoid that for new tables, see docs/outbox.md#use-an-outbox-per-tenant"
+	const hint = "to avoid that for new tables, see docs/reference/outbox.md#use-an-outbox-per-tenant"
 	o.warnings.MarkStale(t.String(), t.OID, eventsMark(stale.GapFirst), "the first events of outbox table "+t.String()+
 		" may be missing, because "+why+"; have the application send them again, and end this with --dismiss; "+hint)
 	o.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)

@@ -18,7 +18,7 @@ import (
 const (
 	idGuard problem.ID = "guard-not-set-up" // of the finding that holds its SQL
 
-	forbiddenPage = "docs/schema-changes.md#statements-that-fail-on-a-published-table"
+	forbiddenPage = "docs/special-cases/migrations.md#statements-that-fail-on-a-published-table"
 
 	hypertableRemedy = "call create_hypertable in the transaction that creates the table, and use no publication " +
 		"FOR ALL TABLES; see " + forbiddenPage

@@ -194,7 +194,7 @@ func (d *Draft) tenantRemarks() (lines []string) {
 		if n := schemas[table]; n > 1 {
 			lines = append(lines, fmt.Sprintf("%d schemas have an outbox %s, and that of a new schema would be sent as "+
 				"a plain table; write one entry with a pattern such as %s, and {schema} in its topic if ids repeat "+
-				"(docs/outbox.md#use-an-outbox-per-tenant)", n, table, quoting.YAML("*."+quoting.Glob(table))))
+				"(docs/reference/outbox.md#use-an-outbox-per-tenant)", n, table, quoting.YAML("*."+quoting.Glob(table))))
 		}
 	}
 	return lines

@@ -89,6 +89,6 @@ func (t tenants) remarks() []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("%d schemas such as %s have the same tables; if source.tables selects %s, the commented "+
-		"topics.routes in the file sends them to %d topics instead of %d (docs/scale-out.md)", len(t.schemas),
+		"topics.routes in the file sends them to %d topics instead of %d (docs/how-to/tenants-and-shards.md)", len(t.schemas),
 		t.schemas[0], quoting.YAML(quoting.Glob(t.prefix())+"*.*"), t.tables, t.tables*len(t.schemas))}
 }
