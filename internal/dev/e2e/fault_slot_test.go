@@ -437,7 +437,7 @@ func TestASlotWithoutACheckpointIsAdopted(t *testing.T) {
 	// Written before the second publication is made, committed after.
 	b.exec(late, `BEGIN; INSERT INTO t VALUES (2)`)
 	from := b.confirmed()
-	p := b.stream()
+	p := b.streamUnsettled(readWaitsForTxn)
 	if line := p.WaitLog(longTimeout, harness.Message(logmsg.SlotAdopted)); line.Field("lsn") != from.String() {
 		t.Errorf("adopted from %s: %s", from, line.Raw)
 	}
@@ -449,7 +449,7 @@ func TestASlotWithoutACheckpointIsAdopted(t *testing.T) {
 		t.Errorf("START_REPLICATION names %s", got)
 	}
 	b.stop(p)
-	p = b.stream()
+	p = b.streamUnsettled(readWaitsForTxn)
 	if got := named(p); got != "["+b.slot()+"]" {
 		t.Errorf("after a restart START_REPLICATION names %s", got)
 	}
