@@ -94,13 +94,16 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 }
 
 func (c *outboxes) checkTable(ctx context.Context, rel *replication.Relation, name string) error {
-	var readable bool // the dry run of the start has reported a missing privilege, if the connector needs it
+	var role string
+	var readable, secured bool
 	err := c.conn.QueryRow(ctx, `
-SELECT `+catalogsql.MaySelect("current_user")+` FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&readable)
+SELECT current_user::text, `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
+  FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&role, &readable, &secured)
 	if err != nil {
 		return fmt.Errorf("read its privileges: %w", err)
 	}
-	if !readable {
+	if !readable { // the dry run of the start has reported that, if the connector needs the rows now
+		c.addUnreadable(rel, role, false)
 		return nil
 	}
 	if _, err := c.router.Check(rel, true); err != nil {
@@ -110,7 +113,9 @@ SELECT `+catalogsql.MaySelect("current_user")+` FROM pg_catalog.pg_class c WHERE
 	if err != nil {
 		return err
 	}
-	if err := c.checkLostSlot(ctx, rel, &t); err != nil {
+	if secured {
+		c.addUnreadable(rel, role, true)
+	} else if err := c.checkLostSlot(ctx, rel, &t); err != nil {
 		return err
 	}
 	if err := c.checkConstraints(ctx, &t); err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
@@ -45,6 +46,22 @@ func (c *outboxes) checkLostSlot(ctx context.Context, rel *replication.Relation,
 			"after a lost slot, outbox %s sends the missing events whose rows still exist; %s", t, order)
 	}
 	return nil
+}
+
+// addUnreadable says that a recovery would be refused. If the role may select, row-level security is the reason.
+func (c *outboxes) addUnreadable(rel *replication.Relation, role string, maySelect bool) {
+	if c.o.Polling {
+		return
+	}
+	remedy := fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s",
+		quoting.SQLName(rel.Schema), quoting.SQLName(role), quoting.SQLName(rel.Schema, rel.Name))
+	if maySelect {
+		remedy = "ALTER ROLE " + quoting.SQLName(role) + " BYPASSRLS"
+	}
+	c.addLostSlotRisk(c.o, "outbox "+rel.Schema+"."+rel.Name, lostSlotRisk{
+		"lost-slot-outbox-unreadable", "could not be recovered, because role " + role + " cannot read all its rows",
+		"run " + remedy,
+	})
 }
 
 // losesRowsEarly reports whether the application deletes rows so soon that a gap may have none from before it. Only
