@@ -139,6 +139,14 @@ func (t *trial) replay(ctx context.Context) (string, error) {
 	if c.Replay.RetainWAL == 0 || c.Replay.RetainTime == 0 {
 		return "", notPossible("init has turned replay off on this server")
 	}
+	enough, err := t.app.query(ctx, `SELECT (current_setting('max_replication_slots')::int - count(*) >= 2)::text
+  FROM pg_replication_slots`)
+	if err != nil {
+		return "", fmt.Errorf("count the free slots: %w", err)
+	}
+	if enough[0] != "true" {
+		return "", notPossible("a replay needs two free slots beside those of the connectors")
+	}
 	var counts []string
 	for _, job := range []string{events, tables} {
 		n, err := t.replayJob(ctx, job)

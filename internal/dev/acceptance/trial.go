@@ -72,7 +72,7 @@ func (t *trial) question() string {
 		return servers + "This removes:\n" + objects + "Remove them?"
 	}
 	return servers + "The trial creates, and removes at its end:\n" + objects + fmt.Sprintf(
-		"It uses five slots, and writes up to %d transactions a second for a little over %s.\n"+
+		"It uses six slots, and writes up to %d transactions a second for a little over %s.\n"+
 			"It changes no other slot, table or setting. But a program that captures every schema\n"+
 			"of this database will capture the trial's tables too.\n"+
 			"If the trial is killed, its slots retain WAL until you repeat the command with CLEAN=%s.\n\nBegin?",
