@@ -104,7 +104,10 @@ func (d *database) reportSlots(c capacity, r reserve, files int) {
 	switch {
 	case c.limit == 0:
 		d.raise("slots-exhausted", Problem, setting, c, "the connector needs a slot")
-	case c.used >= c.limit && !d.facts.SlotFound: // the start has refused
+	case c.used >= c.limit && !d.facts.SlotFound: // the start has refused, and its fix counts only this connector
+		if c.needed() > replication.SpareSlots {
+			d.raise("slots-exhausted", Problem, setting, c, effect)
+		}
 	case c.tooFew():
 		d.raise("slots-too-few", Warning, setting, c, effect)
 	case c.used+c.needed() > c.limit:
