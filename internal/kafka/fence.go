@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
 // NoCoordinatorRemedy is the next step if Kafka cannot create its transaction log.
@@ -179,10 +179,8 @@ func (p *Producer) explainFence(err error) error {
 		return RefuseUnsupported(err)
 	case TransactionalIDRefused(err):
 		return fmt.Errorf("the Kafka principal is not authorized to use transactional id %s: %w; "+
-			"it needs an ACL that allows WRITE and DESCRIBE on it: "+
-			"kafka-acls.sh --bootstrap-server HOST:PORT --add --allow-principal User:NAME --operation Write "+
-			"--operation Describe --transactional-id %s",
-			p.o.TransactionalID, err, quoting.Shell(p.o.TransactionalID))
+			"it needs an ACL that allows WRITE and DESCRIBE on it: %s", p.o.TransactionalID, err,
+			problem.Sentence(allow(p.client, ResourceTransactionalID, p.o.TransactionalID, "Write", "Describe")))
 	case errors.Is(err, kerr.CoordinatorNotAvailable):
 		return fmt.Errorf("initialise transactional id %s: %w; if this persists, %s", p.o.TransactionalID, err,
 			NoCoordinatorRemedy)

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
 // waitError is why a search is not complete yet. It matches ErrOpenTransaction.
@@ -56,13 +56,6 @@ func (sp *suspect) describe(tp topicPartition) string {
 	return fmt.Sprintf("%s; last known outcome: %s)", text, e.last)
 }
 
-const allowCommand = "kafka-acls.sh --bootstrap-server HOST:PORT --add --allow-principal User:NAME"
-
-// AllowRead returns the command that lets the connector read a topic.
-func AllowRead(topic string) string {
-	return allowCommand + " --operation Read --topic " + quoting.Shell(topic)
-}
-
 // explainUndecided names what would decide the outcome.
 func (l *leftovers) explainUndecided(tp topicPartition, sp *suspect, describable bool) error {
 	const byHand = `see "A transaction stays open" in the runbook; do not just abort it, because it may be committed ` +
@@ -74,7 +67,8 @@ func (l *leftovers) explainUndecided(tp topicPartition, sp *suspect, describable
 	case e.mayBeRunning:
 		remedy = "it may still be running, and is ended after kafka.transaction-timeout"
 	case e.owner == ownerUnknown:
-		remedy = "let walrelay read the topic, so that it can tell whose it is: " + AllowRead(tp.topic)
+		remedy = "let walrelay read the topic, so that it can tell whose it is: " +
+			problem.Sentence(allow(l.cl, ResourceTopic, tp.topic, "Read"))
 	case e.inCheckpoint && e.visible == notKnown:
 		remedy = "allow Read on all topics of this connector; if that does not help, " + byHand
 	}

@@ -174,8 +174,8 @@ func (k *cluster) command(tool, args string) string {
 // allow gives f the remedy for a missing ACL. No script can change a policy of IAM.
 func (k *cluster) allow(f *Finding, n rights.Need) {
 	f.acl = n.String()
-	if p := k.principal(); p.UsesIAM() {
-		f.SetRemedy(rights.AddToPolicy + ": " + problem.Run(n.Statement()))
+	if p := k.principal(); kafka.UsesIAM(p.Client) {
+		f.SetRemedy(kafka.AddToPolicy + ": " + problem.Run(n.Statement()))
 	} else {
 		f.Fix = p.Grant(n)
 	}

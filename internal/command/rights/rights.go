@@ -78,7 +78,15 @@ type Principal struct {
 	CheckpointTopic string // the connector's
 }
 
-// Grant returns the command line that meets a need, unless p.UsesIAM.
+// Statement returns the statement of an IAM policy that meets n.
+func (n Need) Statement() string {
+	if n.TransactionalID {
+		return kafka.PolicyStatement(kafka.ResourceTransactionalID, n.Pattern(), n.Operations...)
+	}
+	return kafka.PolicyStatement(kafka.ResourceTopic, n.Pattern(), n.Operations...)
+}
+
+// Grant returns the command line that meets a need. With kafka.UsesIAM, Need.Statement takes its place.
 func (p Principal) Grant(n Need) string {
 	user := `"User:${KAFKA_USER:?}"`
 	if p.User != "" {
@@ -92,8 +100,8 @@ func (p Principal) Grant(n Need) string {
 func (p Principal) Refuse(command string, missing []Need) error {
 	var names, grants []string
 	intro, grant := "have an administrator of Kafka run the following", p.Grant
-	if p.UsesIAM() {
-		intro, grant = AddToPolicy, Need.Statement
+	if kafka.UsesIAM(p.Client) {
+		intro, grant = kafka.AddToPolicy, Need.Statement
 	}
 	for _, n := range missing {
 		if !slices.Contains(names, n.String()) {

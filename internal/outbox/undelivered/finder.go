@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -178,7 +179,7 @@ func (f *Finder) lookInTopic(ctx context.Context, topic string, form *router.Row
 	}
 	if err != nil {
 		return fmt.Errorf("check whether topic %s has it already: %w; that needs the ACL Read: %s",
-			topic, err, kafka.AllowRead(topic))
+			topic, err, problem.Sentence(f.Topics.AllowRead(topic)))
 	}
 	return nil
 }

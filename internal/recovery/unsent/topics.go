@@ -11,7 +11,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/verify"
@@ -62,8 +61,7 @@ func (s *Search) readTopics(ctx context.Context, known []*topic) error {
 			r.unread = advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("a row of outbox %s may be delivered already, and topic %s cannot be read", s.Name, t.name),
 				Risk: "events would be sent twice, or after newer ones", Err: err,
-			}, "allow that, and repeat the command: "+problem.Run(kafka.AllowRead(t.name)),
-				"with an IAM login, allow kafka-cluster:ReadData in its policy instead")
+			}, "allow that, and repeat the command: "+s.o.Finder.Topics.AllowRead(t.name))
 		} else if err != nil {
 			return fmt.Errorf("read topic %s: %w", t.name, err)
 		}
