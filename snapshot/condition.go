@@ -1,8 +1,9 @@
 package snapshot
 
 import (
-	"fmt"
 	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/pgsession/sqlcond"
 )
@@ -16,8 +17,10 @@ func (w *reader) checkCondition(o *Order, at tableRef) error {
 	if o.Where == "" {
 		return nil
 	}
-	if strings.ContainsRune(o.Where, 0) {
-		return &fatalError{fmt.Errorf("read %s: the condition of its snapshot request has a NUL character", at)}
+	if strings.ContainsRune(o.Where, 0) { // the protocol cannot carry it, so this is the server's error for such a text
+		return w.classify(&pgconn.PgError{
+			Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: "22021", Message: "the condition has a NUL character",
+		}, o, at, true)
 	}
 	for _, form := range sqlcond.Forms() {
 		sql := "SELECT 1 FROM " + at.from() + form[0] + o.Where + form[1]

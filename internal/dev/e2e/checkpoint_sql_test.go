@@ -19,6 +19,7 @@ func TestARequestWhoseConditionIsMoreThanAConditionIsNotRun(t *testing.T) {
 	for name, condition := range map[string]string{
 		"statements":  "true); COMMIT; INSERT INTO written VALUES (1); SELECT * FROM t WHERE (true",
 		"parenthesis": "false) OR (true",
+		"NUL":         "true\x00",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
