@@ -15,7 +15,7 @@ import (
 )
 
 const usage = `usage: make acceptance DSN=postgres://USER@HOST/DATABASE BROKERS=HOST:PORT [LOGIN=FILE]
-See internal/dev/acceptance/README.md.`
+see internal/dev/acceptance/README.md`
 
 // Exit codes, as those of walrelay.
 const (
