@@ -148,6 +148,9 @@ func Explain(ctx context.Context, o Options, refused error) error {
 		o.Logger.Debug().Err(err).Msg("cannot decide about the slot")
 		return refused
 	}
+	if s.DB.WALLevel != "logical" { // the start has named the setting, and Aurora then hides the end of its WAL
+		return refused
+	}
 	d := s.decision
 	lacksWAL, lostSlot := d.LostCommits || d.Restored, d.SkipsWAL() || d.Way == FromAnchor
 	if lacksWAL && lostSlot && !s.DB.InRecovery {

@@ -83,6 +83,25 @@ func TestInitAndCheckNameTheMissingSettingOnAurora(t *testing.T) {
 	}
 }
 
+// The server then shows no end of its WAL, which must not pass for a restore.
+func TestAStartNamesLogicalDecodingThatWasTurnedOffOnAurora(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Dedicated())
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
+	c.start()
+	c.stop()
+	c.pg.CleanupSlots()
+	if err := c.pg.Server.Restart(t.Context(), map[string]string{"wal_level": "replica"}); err != nil {
+		t.Fatal(err)
+	}
+	c.pg.WaitValue("replica", "SHOW wal_level") // this also replaces the connection that the restart has ended
+	c.pg.LikeAurora()
+	p := c.launch()
+	if code := p.Wait(harness.DefaultTimeout); code != 4 || !strings.Contains(p.Stderr(), "wal_level is replica") {
+		t.Errorf("the start exits with %d, and does not name wal_level", code)
+	}
+}
+
 // The role has no right to a replication connection, and the server shows no WAL position.
 func TestPollingWorksOnAuroraWithoutLogicalDecoding(t *testing.T) {
 	t.Parallel()
