@@ -86,6 +86,11 @@ func (s *Sweeper) run(f *folding, work func(context.Context) error, done func())
 }
 
 func (s *Sweeper) catchUp(f *folding) {
+	// Only the stream's new records are left, unless the last read has failed. They are read without the rate, because a
+	// stream that is faster would keep the fold behind forever.
+	if outrun := len(f.touched) > s.o.Limits.Touched; outrun && f.delay == 0 {
+		f.keys.progress.Rate = nil
+	}
 	clear(f.touched)
 	delay := f.delay
 	f.behind, f.scanned, f.page, f.delay = false, 0, nil, 0
