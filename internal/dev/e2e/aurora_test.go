@@ -94,7 +94,10 @@ func TestAStartNamesLogicalDecodingThatWasTurnedOffOnAurora(t *testing.T) {
 	if err := c.pg.Server.Restart(t.Context(), map[string]string{"wal_level": "replica"}); err != nil {
 		t.Fatal(err)
 	}
-	c.pg.WaitValue("replica", "SHOW wal_level") // this also replaces the connection that the restart has ended
+	harness.WaitFor(t, "the server to answer again", harness.DefaultTimeout, func() (bool, error) {
+		_, err := c.pg.TryQuery("SELECT 1") // the old connection is gone
+		return err == nil, nil
+	})
 	c.pg.LikeAurora()
 	p := c.launch()
 	if code := p.Wait(harness.DefaultTimeout); code != 4 || !strings.Contains(p.Stderr(), "wal_level is replica") {
