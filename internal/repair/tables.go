@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"iter"
 	"strings"
 
 	"github.com/rs/zerolog"
@@ -131,22 +132,35 @@ func (ts *tables) Describe(def snapshot.Table) sweep.Table {
 	t.FormerKeyTypes, t.Rows = ts.members.Member(t.String()).FormerKeyTypes, def.Estimate
 	cleanup := content.CleanupOf(ts.members.Member(t.String()))
 	t.LosesTruncates, t.Replaced = cleanup.Late(), cleanup.Replaced()
-	if !ts.records.Unwrapped || ts.records.Sharing.Of(t.Schema, t.Name).HasHeader() {
-		return t // its records name their table
+	topicOf := func(schema, table string) string { return ts.topic(schema, table).Name }
+	for _, name := range anonymousNeighbors(def, &ts.records, ts.members.All(), topicOf) {
+		t.Neighbors = append(t.Neighbors, ts.recordKey(name, ts.members.Member(name).Key))
 	}
-	for name, m := range ts.members.All() {
+	return t
+}
+
+// anonymousNeighbors returns the other tables that have used the topic of t, unless the records of t name their table.
+func anonymousNeighbors(
+	t snapshot.Table, records *router.Options, members iter.Seq2[string, checkpoint.Member],
+	topicOf func(schema, table string) string,
+) (names []string) {
+	if !records.Unwrapped || records.Sharing.Of(t.Schema, t.Name).HasHeader() {
+		return nil
+	}
+	own := topicOf(t.Schema, t.Name)
+	for name, m := range members {
 		topic := m.Topic.Name
 		if topic == "" {
 			schema, table, _ := strings.Cut(name, ".")
-			topic = ts.topic(schema, table).Name
+			topic = topicOf(schema, table)
 		}
 		isItself := name == t.String() || m.OID == t.OID
-		writesRowsThere := topic == t.Topic && !m.Outbox
+		writesRowsThere := topic == own && !m.Outbox
 		if writesRowsThere && !isItself {
-			t.Neighbors = append(t.Neighbors, ts.recordKey(name, m.Key))
+			names = append(names, name)
 		}
 	}
-	return t
+	return names
 }
 
 // relation returns the definition for a table's deletes. It is nil if the table is set aside, or if there is none under

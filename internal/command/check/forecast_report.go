@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/repair"
 	"github.com/walrelay/walrelay/internal/tablestate/auditstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -88,7 +89,12 @@ func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
 // declared as shared.
 func (t *trial) newWork(table snapshot.Table) work {
 	spec, name := t.forecast.spec, table.String()
-	w := work{rows: t.forecast.sizes[name].rows}
+	member := t.facts.Checkpoint.Members[name]
+	w := work{rows: t.forecast.sizes[name].rows, repair: repair.Forecast{
+		Table: table, Marks: member.Marks, Members: t.forecast.members.Members, Records: spec.Router,
+		Topic: t.migrated.TableTopic, TypedKeys: t.forecast.members.TypedKeys(),
+		FormerKeyTypes: len(member.FormerKeyTypes) > 0,
+	}}
 	w.facts = policy.Facts{
 		Wanted: spec.Snapshot.ReadsTable(table.Schema, table.Name), Compares: membership.CanCompare(spec.Router),
 		Keyed: table.Key != nil, KeepsRows: policy.KeepsRows(spec.Router.Skip), Partial: !table.Whole,
@@ -99,7 +105,7 @@ func (t *trial) newWork(table snapshot.Table) work {
 	_, w.facts.AboveLimit = policy.AboveLimit(max(table.Estimate, w.rows), last, spec.Snapshot.RereadLimit)
 	unread := last.Table != "" && last.State != checkpoint.TableDone
 	pending := slices.ContainsFunc(t.forecast.pending, func(f membership.Finding) bool { return f.Table == name })
-	w.unsettled = unread || pending || len(stale.Warnings(t.facts.Checkpoint.Members[name].Marks)) > 0
+	w.unsettled = unread || pending || len(stale.Warnings(member.Marks)) > 0
 	if measured, known := t.forecast.topics[name]; known {
 		w.topic = &measured
 	}
@@ -109,17 +115,17 @@ func (t *trial) newWork(table snapshot.Table) work {
 // workFor is newWork for a change in the catalog.
 func (t *trial) workFor(f membership.Finding) work {
 	w := t.newWork(t.forecast.table(f.OID))
-	w.cause = string(policy.CauseOf(f.Why))
+	w.cause, w.why = string(policy.CauseOf(f.Why)), f.Why
 	if f.InDoubt {
 		w.origin = policy.Doubted
 	}
 	keepsPartitions := t.facts.Checkpoint.Trees[f.OID] != nil &&
 		glob.Value(t.o.DroppedPartitions, f.Table) == partitions.Keep
 	w.unsettled = w.unsettled || differsUnwarned(t.facts.Checkpoint.Members[f.Table], keepsPartitions)
-	w.otherKeys = f.OtherKeys || len(t.facts.Checkpoint.Members[f.Table].FormerKeyTypes) > 0
-	affectsAllRows := !f.InDoubt && !policy.SendsDifference(w.cause)
-	w.facts.Partial = w.facts.Partial && !w.otherKeys && !affectsAllRows
-	w.resends = t.forecast.columns.onlyAdded[f.OID] && w.facts.Keyed && w.facts.Partial
+	w.repair.FormerKeyTypes = w.repair.FormerKeyTypes || f.OtherKeys
+	if t.forecast.columns.onlyAdded[f.OID] {
+		w.why = stale.WhyValueAdded
+	}
 	if d, known := t.forecast.diffs[f.OID]; known {
 		w.diff, w.rows = &d, d.rows
 	}

@@ -1,10 +1,12 @@
 package check
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/repair"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 )
 
@@ -28,7 +30,8 @@ func TestTheForecastIsOKOnlyIfNothingIsSentOrAsked(t *testing.T) {
 	} {
 		w := work{
 			origin: policy.Doubted, cause: policy.Rewrite, rows: 100, topic: &topicSize{records: 120}, diff: &rowDiff{rows: 100},
-			facts: policy.Facts{Wanted: true, Compares: true, Keyed: true, Partial: true, MayTruncate: true},
+			facts:  policy.Facts{Wanted: true, Compares: true, Keyed: true, MayTruncate: true},
+			repair: repair.Forecast{Members: maps.All(map[string]checkpoint.Member{})},
 		}
 		change(&w)
 		if status, text := w.describe(); !strings.Contains(text, want) || (status == OK) != (want == harmless) {

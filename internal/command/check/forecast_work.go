@@ -3,37 +3,52 @@ package check
 import (
 	"fmt"
 
+	"github.com/walrelay/walrelay/internal/repair"
+	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 // work is all that decides what the repair of one table reads and sends.
 type work struct {
 	origin policy.Origin
 	cause  string
+	why    stale.Subject
 	facts  policy.Facts
+	repair repair.Forecast
 	rows   int64
 	// unsettled means that the topic may differ from the table even without the migration.
 	unsettled bool
-	resends   bool // every row gets a value, and nothing else changes
-	otherKeys bool // see membership.Finding
 
 	topic *topicSize // nil if unknown
 	diff  *rowDiff   // nil if unknown
 }
 
-func (w work) comparesFirst() bool { return w.facts.ComparesFirst(w.origin) }
+// need returns what the connector's detectors would note.
+func (w work) need() tablestate.Need {
+	if w.origin == policy.Doubted {
+		return tablestate.Need{Cause: stale.InDoubt, Why: w.why}
+	}
+	return tablestate.Need{Cause: stale.Cause(w.cause), Why: w.why}
+}
+
+func (w work) comparesFirst() bool {
+	w.facts.Partial, _ = w.repair.Before(w.facts, w.need())
+	return w.facts.ComparesFirst(w.origin)
+}
 
 // describe returns the forecast, to follow the table's name. Only a comparison that is sure to send nothing, and to
 // need no operator, is OK.
 func (w work) describe() (status, text string) {
-	switch {
+	_, resends := w.repair.Before(w.facts, w.need())
+	switch comparesFirst := w.comparesFirst(); {
 	case !w.facts.Wanted:
 		return Warning, "will be marked as stale, because its snapshots are off"
-	case !w.comparesFirst() && w.origin == policy.Doubted:
+	case !comparesFirst && w.origin == policy.Doubted:
 		return Warning, "cannot be compared with its topic because of source.skip; after an approval it " + w.wholeRead()
-	case w.resends:
+	case resends:
 		return Warning, "will be read again, which sends " + aboutRows(w.rows) + w.approval()
-	case !w.comparesFirst():
+	case !comparesFirst:
 		return Warning, w.wholeRead() + w.approval()
 	case w.topic != nil && w.topic.forbidden && w.cause == policy.Partition:
 		return Warning, "will be marked as stale, because its topic may not be read"
@@ -82,8 +97,7 @@ func (w work) result() string {
 	if !w.knowsDiff() || w.unsettled {
 		return "how many rows will differ is not known, so at worst it " + w.wholeRead()
 	}
-	formerKeys := d.gone > 0 && policy.ChangesKeys(w.cause)
-	whole := !w.facts.Keyed || !w.facts.Partial || formerKeys || policy.MostDiffer(d.changed, d.rows)
+	whole := w.repair.SendsWhole(w.facts, stale.Cause(w.cause), d.rows, d.changed, d.gone)
 	amount := "about"
 	if d.atMost || shortened {
 		amount = "at most"
@@ -114,7 +128,7 @@ func (w work) wholeRead() string {
 	read += ", and may search " + w.records() + " for keys to delete"
 	keepsKeys := w.knowsDiff() && w.diff.gone == 0
 	mayChangeKeys := policy.ChangesKeys(w.cause) && !keepsKeys
-	if w.otherKeys || mayChangeKeys {
+	if w.repair.FormerKeyTypes || mayChangeKeys {
 		read += "; if it deletes former keys, all rows are sent a second time"
 	}
 	return read

@@ -142,6 +142,18 @@ func (r *Report) At(poll checkpoint.CatalogPoll) *Report {
 	return &Report{view: r.view, poll: poll, deferrable: r.deferrable}
 }
 
+// Members yields the proofs, by schema.table. A former name of a table has one, unless another table has taken it.
+func (v *View) Members(yield func(string, checkpoint.Member) bool) {
+	for table, proof := range v.proofs.ByName {
+		if !yield(table, *proof) {
+			return
+		}
+	}
+}
+
+// TypedKeys reports whether a key's bytes include its schema or the schema's id.
+func (v *View) TypedKeys() bool { return v.rules.typedKeys }
+
 // Stored returns the View of a connector that has stored all findings. It is for commands that poll more than once.
 func (r *Report) Stored() *View {
 	v := &View{r.view.rules, tablestate.Proofs{ByName: maps.Clone(r.view.proofs.ByName), LastPoll: r.poll}}
