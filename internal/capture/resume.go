@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/detect/partitions"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/replication"
@@ -126,13 +127,15 @@ func (r *roster) storeKeyLayouts(
 	}
 	for _, t := range r.schedule.Published {
 		was, now := cp.Members[t.String()].Topic, r.o.Topic(t.Schema, t.Name)
-		sameTopic := was.ID == "" || was == now
-		if differs[t.OID] && cp.Partitions[now.Name] > 0 && sameTopic {
+		if differs[t.OID] && cp.Partitions[now.Name] > 0 && mayBeSameTopic(was, now) {
 			rekeyed = append(rekeyed, t)
 		}
 	}
 	return rekeyed, nil
 }
+
+// mayBeSameTopic reports whether now may have the records that were written to was. Without a stored ID, it may.
+func mayBeSameTopic(was, now checkpoint.Topic) bool { return was.ID == "" || !kafka.IsOther(was, now) }
 
 // NextRequest returns the offset up to which requests were loaded.
 func (g *Coordinator) NextRequest() int64 { return g.requests.Next() }

@@ -16,7 +16,7 @@ const keyMappings = "outboxes"
 func (s *Store) WriteMappings(ctx context.Context, b *checkpoint.Bindings) error {
 	value, err := json.Marshal(b.Outboxes)
 	if err == nil {
-		err = s.produce(ctx, &kgo.Record{Topic: s.o.Topic, Key: []byte(keyMappings), Value: value})
+		err = Produce(ctx, s.cl, &kgo.Record{Topic: s.o.Topic, Key: []byte(keyMappings), Value: value})
 	}
 	if err != nil {
 		return fmt.Errorf("write the outbox mappings to checkpoint topic %s: %w", s.o.Topic, err)
@@ -24,10 +24,10 @@ func (s *Store) WriteMappings(ctx context.Context, b *checkpoint.Bindings) error
 	return nil
 }
 
-// produce writes a record, unless ctx ends first. ProduceSync would keep waiting once the request is sent.
-func (s *Store) produce(ctx context.Context, r *kgo.Record) error {
+// Produce writes a record, unless ctx ends first. ProduceSync would keep waiting once the request is sent.
+func Produce(ctx context.Context, cl *kgo.Client, r *kgo.Record) error {
 	done := make(chan error, 1)
-	s.cl.Produce(ctx, r, func(_ *kgo.Record, err error) { done <- err })
+	cl.Produce(ctx, r, func(_ *kgo.Record, err error) { done <- err })
 	select {
 	case err := <-done:
 		return err

@@ -31,7 +31,7 @@ func (s *Store) Request(ctx context.Context, r checkpoint.Request) (offset int64
 	rec := &kgo.Record{
 		Topic: s.o.Topic, Key: []byte(checkpoint.RequestKey(r.ID)), Value: checkpoint.EncodeRequest(nil, &r),
 	}
-	if err := s.produce(ctx, rec); err != nil {
+	if err := Produce(ctx, s.cl, rec); err != nil {
 		return 0, fmt.Errorf("write request to checkpoint topic %s: "+
 			"%w (the user needs the ACL Write on it, and before Kafka 2.8 IdempotentWrite on the cluster)",
 			s.o.Topic, err)

@@ -13,7 +13,7 @@ const keySkips = "skips"
 // transactional.
 func (s *Store) WriteSkips(ctx context.Context, value []byte) error {
 	rec := &kgo.Record{Topic: s.o.Topic, Key: []byte(keySkips), Value: value}
-	if err := s.produce(ctx, rec); err != nil {
+	if err := Produce(ctx, s.cl, rec); err != nil {
 		return fmt.Errorf("write the skipped events to checkpoint topic %s: %w", s.o.Topic, err)
 	}
 	return nil

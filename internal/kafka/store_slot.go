@@ -13,7 +13,7 @@ import (
 // and does not imply a delivery.
 func (s *Store) WriteSlotCreation(ctx context.Context, b *checkpoint.SlotCreation) error {
 	rec := &kgo.Record{Topic: s.o.Topic, Key: []byte(checkpoint.KeySlot), Value: checkpoint.EncodeSlotCreation(nil, b)}
-	if err := s.produce(ctx, rec); err != nil {
+	if err := Produce(ctx, s.cl, rec); err != nil {
 		return fmt.Errorf("write slot creation record to checkpoint topic %s: %w", s.o.Topic, err)
 	}
 	return nil

@@ -251,6 +251,10 @@ func (c *Topics) FindRecreated(ctx context.Context) (string, error) {
 // nothing.
 func Recreated(was, now string) bool { return was != "" && now != "" && was != now }
 
+// MayBeGone reports whether the topic that had the ID was cannot be shown to exist still. Unlike Recreated, it counts an
+// unknown present ID, which a missing topic has. It is for callers that must not rely on the former topic's records.
+func MayBeGone(was, now string) bool { return was != "" && was != now }
+
 // IsOther reports whether now is known to be another topic than was: it has another name, or it was created again.
 func IsOther(was, now checkpoint.Topic) bool {
 	return was.Name != now.Name || Recreated(was.ID, now.ID)

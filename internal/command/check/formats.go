@@ -47,7 +47,7 @@ func (d *database) checkFormats(ctx context.Context) error {
 			OID: t.OID, Layout: layouts[t.OID], Key: slices.Concat(m.Key, m.Implied), Settings: settings,
 			Hidden: d.preview.Columns.WithInherited(t.OID, t.String(), tracker.Ancestors(t.OID)),
 		}, false)
-		if deleted := m.Topic.ID != "" && m.Topic.ID != ids[m.Topic.Name]; !deleted {
+		if !kafka.MayBeGone(m.Topic.ID, ids[m.Topic.Name]) { // a deleted topic has no records to mix with
 			d.reportFormat(m.Topic.Name, changes)
 		}
 	}

@@ -126,7 +126,9 @@ func (s Offsets) produce(ctx context.Context, r *kgo.Record) error {
 		return err
 	}
 	defer client.Close()
-	return client.ProduceSync(ctx, r).FirstErr()
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute) // the client's limit does not end a request that it has sent
+	defer cancel()
+	return kafka.Produce(ctx, client, r)
 }
 
 // restOffsets is the body of GET and PATCH /connectors/NAME/offsets.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -110,11 +111,9 @@ func (s *State) UseEntries(o router.Options, now time.Time, isFirst bool) {
 	s.Entries = hash
 }
 
-// Recreated reports whether an event topic with this ID is not the one that got the first events.
-func (s State) Recreated(topic, id string) bool {
-	first, known := s.Topics[topic]
-	return known && first != id
-}
+// Recreated reports whether an event topic with this ID may not be the one that got the first events. If so, an
+// event's absence from the topic does not show that it was never sent.
+func (s State) Recreated(topic, id string) bool { return kafka.MayBeGone(s.Topics[topic], id) }
 
 // Problems returns a warning for each of Losses and Unsent.
 func (s State) Problems() []problem.Problem {
