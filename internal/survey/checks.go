@@ -134,17 +134,17 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 // publishForeign returns the statements with which a superuser lets the role capture a table of another owner.
 func (s *Surveyor) publishForeign(v *Result, t replication.Table) []Statement {
 	fix, publication, filter := grantSelect(t, v.in.Role), s.publicationOf(t), s.filterOf(t)
-	target := "ONLY " + replication.SQLName(t.Schema, t.Name)
+	table := replication.SQLName(t.Schema, t.Name)
 	if v.lists(publication, t) { // with another row filter, or a column list
-		fix = append(fix, dropTable(publication, target))
+		fix = append(fix, dropTable(publication, "ONLY "+table))
 	}
+	add := addTable(publication, "ONLY "+table)
+	add.Table, add.TableAt = table, len(add.SQL)-len(table)
 	if strings.Contains(filter, "--") { // a newline ends the comment
-		target += " WHERE (" + filter + "\n)"
+		add.SQL += " WHERE (" + filter + "\n)"
 	} else if filter != "" {
-		target += " WHERE (" + filter + ")"
+		add.SQL += " WHERE (" + filter + ")"
 	}
-	add := addTable(publication, target)
-	add.Table = replication.SQLName(t.Schema, t.Name)
 	return append(fix, add)
 }
 

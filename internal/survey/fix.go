@@ -40,7 +40,8 @@ type Statement struct {
 	Lock   Lock
 	Effect Effect
 	// Table, if not empty, is the table's quoted name in SQL. Other tables may need the same statement.
-	Table string
+	Table   string
+	TableAt int // where Table begins in SQL
 	// Caution, if not empty, says how the application's writes can fail afterwards. It does not name the table.
 	Caution string
 	// ReplacesFilter means that a connector with the former row filter would undo the statement.
@@ -92,9 +93,10 @@ func unlocked(format string, names ...any) Statement {
 // grantSelect returns the statements that let a role read a table.
 func grantSelect(t replication.Table, role string) []Statement {
 	to, table := " TO "+replication.SQLName(role), replication.SQLName(t.Schema, t.Name)
+	const grant = "GRANT SELECT ON "
 	return []Statement{
 		{SQL: "GRANT USAGE ON SCHEMA " + replication.SQLName(t.Schema) + to, Effect: GrantsRead},
-		{SQL: "GRANT SELECT ON " + table + to, Effect: GrantsRead, Table: table},
+		{SQL: grant + table + to, Effect: GrantsRead, Table: table, TableAt: len(grant)},
 	}
 }
 

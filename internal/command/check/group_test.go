@@ -26,10 +26,12 @@ func manyTables() Report {
 		}
 		p.SQL[name] = append(p.SQL[name],
 			survey.Statement{SQL: "GRANT USAGE ON SCHEMA public TO r", Effect: survey.GrantsRead},
-			survey.Statement{SQL: "GRANT SELECT ON " + name + " TO r", Effect: survey.GrantsRead, Table: name},
+			survey.Statement{
+				SQL: "GRANT SELECT ON " + name + " TO r", Effect: survey.GrantsRead, Table: name, TableAt: len("GRANT SELECT ON "),
+			},
 			survey.Statement{
 				SQL: "ALTER PUBLICATION p ADD TABLE " + name, Lock: survey.ShareUpdateExclusive,
-				Effect: survey.Publishes, Table: name,
+				Effect: survey.Publishes, Table: name, TableAt: len("ALTER PUBLICATION p ADD TABLE "),
 			})
 		p.SetAside = append(p.SetAside, a)
 	}

@@ -112,7 +112,7 @@ func (f tableFix) procedure() string {
 		if s.Table == "" {
 			continue
 		}
-		before, after, _ := strings.Cut(s.SQL, s.Table)
+		before, after := s.SQL[:s.TableAt], s.SQL[s.TableAt+len(s.Table):]
 		argument := sqlLiteral(before) + " || t"
 		if after != "" {
 			argument += " || " + sqlLiteral(after)

@@ -18,23 +18,29 @@ const (
 	foreignText = "the text is a server's or a library's, which has no value for it"
 	wrapperText = "fmt.Errorf keeps a wrapper's own words only around the text of its cause"
 	storedText  = "the checkpoints of all releases store the text and its remedy as one"
-	otherDSN    = "the errors of a connection name source.dsn, and some of them are exported values"
+	otherDSN    = "replication.Connect is exported and takes no key, and its exported errors name source.dsn"
+	placeholder = "stored texts have the placeholder, because they are also printed on other hosts"
+	notText     = "it looks for a marker in SQL or in a column's name, which no message has"
 )
 
 // maySearch has the reasons by package and function.
 var maySearch = map[string]string{
-	"check.execWithEnumValues":    foreignText,
-	"config.syntaxProblem":        foreignText,
-	"connect.PingKafka":           foreignText,
-	"credentials.fetchError":      foreignText,
-	"outbox.whyNoJSON":            foreignText,
-	"registry.glueError":          foreignText,
-	"relay.handleLostPublication": foreignText,
-	"replication.WithoutRowData":  foreignText,
-	"replication.classifyConnect": foreignText,
-	"replication.loginCode":       foreignText,
-	"request.readError":           foreignText,
-	"snapshot.isRowSecurity":      foreignText,
+	"check.execWithEnumValues":       foreignText,
+	"config.syntaxProblem":           foreignText,
+	"connect.PingKafka":              foreignText,
+	"credentials.fetchError":         foreignText,
+	"outbox.whyNoJSON":               foreignText,
+	"registry.glueError":             foreignText,
+	"relay.handleLostPublication":    foreignText,
+	"replication.WithoutRowData":     foreignText,
+	"replication.classifyConnect":    foreignText,
+	"replication.loginCode":          foreignText,
+	"request.readError":              foreignText,
+	"pgserver.initdb":                foreignText,
+	"pgserver.launchOnFreePort":      foreignText,
+	"replication.isTLSFailure":       foreignText,
+	"replication.withoutTLSFallback": foreignText,
+	"snapshot.isRowSecurity":         foreignText,
 
 	"advise.Message":     wrapperText,
 	"connector.Describe": wrapperText,
@@ -42,27 +48,61 @@ var maySearch = map[string]string{
 	"problem.WithHint":   wrapperText,
 
 	"problem.Mark":             storedText,
-	"stale.Is":                 storedText,
 	"tablestate.eventsMessage": storedText,
+	"tablestate.messageOf":     storedText,
+
+	"main.Write": placeholder,
+
+	"guard.allTriggers": notText,
+	"outbox.names":      notText,
 
 	"connector.Error":                 otherDSN,
 	"replication.NewPrimaryConnector": otherDSN,
 
-	"check.groups":       "it compares two texts without their subjects, whatever their words are",
-	"check.procedure":    "it replaces the table in a statement by a parameter",
+	"check.groups":       "refusals and errors have no kind, so it compares two texts without their subjects, whatever their words are",
 	"problem.Steps":      "it cuts at the marks of problem.Run, which no word can contain",
-	"router.failedEvent": "the text is a part of dead letters, and comes in an exported type",
+	"router.failedEvent": "the text is a part of dead letters, and comes in the exported outbox.RowError",
+	"stale.Is":           "it reads the stored reason, which is a format and is not printed as a sentence",
+	"stale.joinedText":   "only the stored text shows that a mark was joined before",
 }
 
 var (
 	stringSearch = regexp.MustCompile(`^(Contains|Cut|(Cut|Has|Trim)(Prefix|Suffix)|(Last)?Index|Replace(All)?|SplitN?)$`)
 	regexpSearch = regexp.MustCompile(`^(MatchString|Find(All)?String\w*|ReplaceAllString)$`)
+	phrase       = regexp.MustCompile(`[A-Za-z] [A-Za-z]`)
 	sentenceName = regexp.MustCompile(`^(Advice|Detail|Error|Fix|Impact|Message|Reason|Remedy|Risk|SQL|Summary|Text|` +
 		`What|Why|advice|note|remedy|sentence)$`)
 )
 
-// searchesSentence reports whether a call searches a message, a remedy or an error. It knows those only by their names.
-func searchesSentence(call *ast.CallExpr) (found bool) {
+// hasWords reports whether an expression has a literal with a phrase, or names one of the constants that do.
+func hasWords(e ast.Expr, phrases map[string]bool) bool {
+	for n := range ast.Preorder(e) {
+		if literal, ok := n.(*ast.BasicLit); ok && phrase.MatchString(literal.Value) {
+			return true
+		}
+		if name, ok := n.(*ast.Ident); ok && phrases[name.Name] {
+			return true
+		}
+	}
+	return false
+}
+
+// phrasesOf returns the names that a file declares for phrases.
+func phrasesOf(file *ast.File) map[string]bool {
+	phrases := map[string]bool{}
+	for n := range ast.Preorder(file) {
+		if spec, ok := n.(*ast.ValueSpec); ok {
+			for i, value := range spec.Values {
+				phrases[spec.Names[i].Name] = hasWords(value, phrases)
+			}
+		}
+	}
+	return phrases
+}
+
+// searchesSentence reports whether a call searches for a phrase, or searches a message, a remedy or an error. It knows
+// those only by their names.
+func searchesSentence(call *ast.CallExpr, phrases map[string]bool) (found bool) {
 	function, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok || len(call.Args) == 0 {
 		return false
@@ -71,6 +111,9 @@ func searchesSentence(call *ast.CallExpr) (found bool) {
 	case from == "problem" && name == "Mark":
 		return true
 	case from == "strings" && stringSearch.MatchString(name):
+		if hasWords(call.Args[1], phrases) {
+			return true
+		}
 		if types.ExprString(call.Args[1]) == `"\n"` { // that concerns the layout, and not the words
 			return false
 		}
@@ -92,13 +135,14 @@ func searchers(t *testing.T, source []byte) (names []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	phrases := phrasesOf(file)
 	for _, declaration := range file.Decls {
 		function, ok := declaration.(*ast.FuncDecl)
 		if !ok {
 			continue
 		}
 		for n := range ast.Preorder(function) {
-			if call, ok := n.(*ast.CallExpr); ok && searchesSentence(call) {
+			if call, ok := n.(*ast.CallExpr); ok && searchesSentence(call, phrases) {
 				names = append(names, file.Name.Name+"."+function.Name.Name)
 				break
 			}
@@ -111,7 +155,7 @@ func searchers(t *testing.T, source []byte) (names []string) {
 func TestNoCodeSearchesOurOwnSentences(t *testing.T) {
 	root, unused := mustRoot(t), maps.Clone(maySearch)
 	for _, file := range mustFiles(t, root) {
-		if !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "internal/dev/") {
+		if !isProductCode(file) {
 			continue
 		}
 		source, err := os.ReadFile(filepath.Join(root, file))
@@ -129,17 +173,52 @@ func TestNoCodeSearchesOurOwnSentences(t *testing.T) {
 	}
 }
 
+// The functions of maySearch find these words in the texts of other packages. In another wording they would not.
+func TestTheWordsThatCodeSearchesForAreWrittenAlike(t *testing.T) {
+	// tablestate.messageOf advises verify --repair before --replace only for the marks that have these words.
+	const repairWith, marksThatRepair = "repair with: ", 13
+	placeholders := regexp.MustCompile(`( -c|--bootstrap-server) [A-Z][A-Z:_]+`)
+	root, marks := mustRoot(t), 0
+	for _, file := range mustFiles(t, root) {
+		if !isProductCode(file) {
+			continue
+		}
+		source, err := os.ReadFile(filepath.Join(root, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.HasPrefix(file, "internal/") {
+			marks += strings.Count(string(source), repairWith)
+		}
+		for _, found := range placeholders.FindAllString(string(source), -1) {
+			if found != " -c FILE" && found != "--bootstrap-server HOST:PORT" {
+				t.Errorf("%s: main.Write does not fill in %q; write -c FILE or --bootstrap-server HOST:PORT", file, found)
+			}
+		}
+	}
+	if marks != marksThatRepair {
+		t.Errorf("%d texts have %q, want %d; correct the number if you have added or removed one, but do not reword it",
+			marks, repairWith, marksThatRepair)
+	}
+}
+
+func isProductCode(file string) bool {
+	return strings.HasSuffix(file, ".go") && !strings.HasSuffix(file, "_test.go") && !strings.HasPrefix(file, "internal/dev/")
+}
+
 func TestASearchOfASentenceIsRecognized(t *testing.T) {
 	for call, want := range map[string]bool{
-		`strings.Contains(a.Remedy, full)`:          true,
-		`strings.HasPrefix(err.Error(), "no")`:      true,
-		`strings.TrimSuffix(f.Message+"; ", "; ")`:  true,
-		`pattern.FindStringSubmatch(refusal.What)`:  true,
-		`problem.Mark(command, words)`:              true,
-		`strings.Split(m.Text, "\n")`:               false,
-		`strings.Cut(table, ".")`:                   false,
-		`slices.Contains(r.Notes, note)`:            false,
-		`strings.Join([]string{a.Remedy, b}, "; ")`: false,
+		`strings.Contains(a.Remedy, full)`:                     true,
+		`strings.HasPrefix(err.Error(), "no")`:                 true,
+		`strings.TrimSuffix(f.Message+"; ", "; ")`:             true,
+		`pattern.FindStringSubmatch(refusal.What)`:             true,
+		`problem.Mark(command, words)`:                         true,
+		`strings.CutSuffix(lead, "repair with")`:               true,
+		`const w = "gaps until "; strings.HasPrefix(first, w)`: true,
+		`strings.Split(m.Text, "\n")`:                          false,
+		`strings.Cut(table, ".")`:                              false,
+		`slices.Contains(r.Notes, note)`:                       false,
+		`strings.Join([]string{a.Remedy, b}, "; ")`:            false,
 	} {
 		if got := searchers(t, []byte("package p\nfunc f() { "+call+" }")) != nil; got != want {
 			t.Errorf("%s: got %v, want %v", call, got, want)
