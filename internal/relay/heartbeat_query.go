@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -37,7 +38,7 @@ func (h *heartbeatQuery) run(ctx context.Context) {
 		if err := h.execute(ctx); err != nil {
 			h.close(ctx)
 			if ctx.Err() == nil && outage.Fail(time.Now(), replication.CodeOf(err)) {
-				h.log.Warn().Err(err).Msg("source.heartbeat-query failed; retrying at each interval")
+				h.log.Warn().Err(err).Msg(logmsg.HeartbeatQueryFailed)
 			}
 		} else if _, ended := outage.End(); ended {
 			h.log.Info().Msg("source.heartbeat-query works again")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/detect/membership"
@@ -83,7 +84,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	s.status.setPosition(cp.Position)
 	s.status.recovered()
 	s.status.setPhase(phase.Streaming)
-	s.log.Info().Stringer("lsn", cp.Position.LSN).Stringer("position", cp.Position).Msg("streaming")
+	s.log.Info().Stringer("lsn", cp.Position.LSN).Stringer("position", cp.Position).Msg(logmsg.Streaming)
 
 	ctx, cancel := context.WithCancel(ctx)
 	s.status.setRereadAt(0)

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/routing/registry"
 	"github.com/walrelay/walrelay/replication"
@@ -104,7 +105,7 @@ func (r *SetAsideList) ProtectSlot(wal replication.WAL) {
 		return
 	}
 	r.log.Error().Int64("retained_bytes", wal.Retained).Int64("limit_bytes", wal.Limit).
-		Msg("source.hold ends early, because the slot nears max_slot_wal_keep_size")
+		Msg(logmsg.HoldEndsEarly)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for oid, w := range r.holds {

@@ -6,6 +6,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -153,7 +154,7 @@ func (q *Requests) start(r checkpoint.Request, tables []snapshot.Table, unknown 
 		}
 		q.schedule.Read(t, r)
 		q.log.Info().Str("request", r.ID).Str("table", t.String()).Str("where", r.Where).Bool("replace", r.Replace).
-			Msg("snapshot requested; it starts when the running transactions have ended")
+			Msg(logmsg.SnapshotRequested)
 	}
 }
 

@@ -13,3 +13,6 @@ const (
 	AdminAddressInUse     = "admin address in use, trying again"
 	AdminStatusNotEncoded = "cannot encode status as JSON"
 )
+
+// DevRestart is printed by walrelay dev.
+const DevRestart = "the tables or hidden columns have changed; restarting the connector"

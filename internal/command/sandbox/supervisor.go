@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/command/demo/child"
 	"github.com/walrelay/walrelay/internal/config"
 )
@@ -182,7 +183,7 @@ func (v *supervisor) adapt(ctx context.Context, now schema) error {
 		return nil
 	}
 	// With its checkpoint, the connector neither repeats nor skips an event of the other outboxes.
-	v.o.Notify("the tables or hidden columns have changed; restarting the connector")
+	v.o.Notify(logmsg.DevRestart)
 	if err := errors.Join(v.stop(), v.configure(ctx, now)); err != nil {
 		return err
 	}

@@ -285,8 +285,7 @@ func (p *Tracker) ReportUnsent(t snapshot.Table, names string) {
 	p.warnf(t, stale.PartAttached, names,
 		"was attached to outbox table %s: its existing rows are not sent as events; %s", t, remedy)
 	p.log.Error().Stringer("table", t).Str("partitions", names).Str("hint", remedy).
-		Msg("partition with rows was attached to an outbox table; " +
-			"its rows are not sent because they may have been published before")
+		Msg(logmsg.OutboxPartitionNotSent)
 }
 
 func readsAllRows(p checkpoint.TableProgress) bool { return p.Request == nil || p.Request.Where == "" }

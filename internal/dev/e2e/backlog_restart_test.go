@@ -39,10 +39,10 @@ func TestTheRunAfterABacklogDoesNotDecodeItAgain(t *testing.T) {
 	t.Parallel()
 	c, end := stoppedBeforePass(t)
 	p := c.startInstance([]string{eagerPasses}, "--until-caught-up")
-	p.WaitLog(longTimeout, harness.Message("backlog read"))
-	if code := p.Wait(longTimeout); code != 0 {
+	if code := p.Wait(2 * longTimeout); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
+	wantLogged(t, p, harness.Message("backlog read"))
 	restart := c.lsn(`SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'walrelay_` + c.name + `'`)
 	if restart < end {
 		t.Errorf("restart_lsn is %s; the backlog ends at %s", restart, end)

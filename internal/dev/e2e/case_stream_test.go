@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -477,7 +478,7 @@ func TestASlotThatGoesBackInAServerCrashRepeatsNothing(t *testing.T) {
 		wentBack = c.confirmed() < before
 		seen := len(c.proc.Lines())
 		c.proc.Resume()
-		c.proc.WaitLogAfter(seen, harness.DefaultTimeout, harness.Field("message", "streaming"))
+		c.proc.WaitLogAfter(seen, harness.DefaultTimeout, harness.Field("message", logmsg.Streaming))
 	}
 	c.pg.Exec("INSERT INTO t VALUES ($1)", id+1)
 	c.expectIDs(c.changes(), idRange(1, id+1)...)

@@ -279,7 +279,7 @@ func TestCheckpointSetAcceptsTheClusterOfARestoredDump(t *testing.T) {
 		t.Errorf("delivered %v; want each of 1, 2 and 3 once", keys)
 	}
 	// Replay works on the new cluster, from the point at which both publications are streamed.
-	c.proc.WaitLog(harness.DefaultTimeout, harness.Field("message", "recovered"))
+	waitRecovered(t, c.proc, 0)
 	begin := c.walEnd().String()
 	c.pg.Exec("INSERT INTO t VALUES (4)")
 	c.waitDelivered()

@@ -93,7 +93,7 @@ func TestARecoveryOf0100IsFinishedAndAnUnfinishedOneIsRefusedThere(t *testing.T)
 	b.sendPart(b.current, file, b.topic())
 
 	old := harness.StartProgram(t, b.old, b.read(file), "run", "--until-caught-up")
-	old.WaitLog(longTimeout, harness.Text("needs-format-1.14"))
+	old.WaitLog(longTimeout, mentions("needs-format-1.14"))
 	old.Kill()
 	b.catchUpWith(b.current, file)
 	b.pay(1)

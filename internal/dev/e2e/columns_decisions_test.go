@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -41,13 +42,15 @@ func TestACopyWaitsForADecision(t *testing.T) {
 			columns["public.users"] = yamlMap{"exclude": []string{"ssn"}}
 			b.set("source.columns", columns)
 			p := b.stream()
-			p.WaitLog(longTimeout, harness.Text("public.twin is sent unprotected"))
+			wantLine(t, p.WaitLog(longTimeout, hasCode(problem.Setup), mentions("public.twin")),
+				harness.Text("public.twin is sent unprotected"))
 			for table, value := range map[string]string{"sent": "plain", "hidden": secretText, "omitted": secretText} {
 				b.pg.Exec(strings.NewReplacer("@", table, "?", value).Replace(
 					"CREATE TABLE @ (LIKE users INCLUDING ALL); INSERT INTO @ VALUES (1, 'Ann', '?')"))
 			}
 			b.pg.Exec("ALTER TABLE pay RENAME TO wages; INSERT INTO wages VALUES (1, 'plain'); INSERT INTO twin VALUES (1)")
-			p.WaitLog(longTimeout, harness.Text("public.wages is not captured, because it was excluded as public.pay"))
+			wantLine(t, p.WaitLog(longTimeout, hasCode(problem.Setup), mentions("public.wages")),
+				harness.Text("public.wages is not captured, because it was excluded as public.pay"))
 			offered := func(table, pattern string, into any) {
 				line := regexp.MustCompile(pattern).FindStringSubmatch(b.waitAside(p, table, "public.users").Remedy)
 				if line == nil || yaml.Unmarshal([]byte(line[1]), into) != nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -26,7 +27,8 @@ func TestARenamedTableStaysHidden(t *testing.T) {
 	b.stop(p)
 	b.pg.Exec(insert("people", 3))
 	procs := []*harness.Proc{p, b.stream()}
-	procs[1].WaitLog(longTimeout, harness.Text("the table is public.people now"))
+	wantLine(t, procs[1].WaitLog(longTimeout, hasCode(problem.HiddenRenamed), mentions("public.people")),
+		harness.Text("the table is public.people now"))
 	b.wantOps(b.deliveredLog(procs[1]), "people", 3, 3, "c")
 	b.stop(procs[1])
 	b.pg.Exec(insert("people", 4))

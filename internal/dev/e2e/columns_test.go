@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
@@ -318,7 +319,8 @@ func TestAHiddenColumnThatIsRenamedStaysHidden(t *testing.T) {
 	procs := []*harness.Proc{p}
 	p = b.stream()
 	procs = append(procs, p)
-	p.WaitLog(longTimeout, harness.Text(`column \"email\" is \"mail\" now`))
+	wantLine(t, p.WaitLog(longTimeout, hasCode(problem.HiddenRenamed), mentions("email")),
+		harness.Text(`column \"email\" is \"mail\" now`))
 	b.pg.Exec(insert(4))
 	b.waitCaughtUp(p)
 	b.stop(p)

@@ -141,7 +141,7 @@ func TestAReplacedCAIsUsedWithoutARestart(t *testing.T) {
 	logged := len(p.Lines())
 	broker.roll(third)
 	insert()
-	p.WaitLogAfter(logged, harness.DefaultTimeout, harness.Text("unknown authority"))
+	p.WaitLogAfter(logged, harness.DefaultTimeout, harness.Text(x509.UnknownAuthorityError{}.Error()))
 	store("ca.crt", third.pem)
 	delivered("with the replaced file")
 }

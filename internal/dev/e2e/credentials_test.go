@@ -35,12 +35,13 @@ func TestARotatedPasswordIsReloaded(t *testing.T) {
 	kafka.WaitCommitted(t, name+".public.t", 1)
 
 	pg.Exec(`ALTER ROLE ` + name + ` PASSWORD 's3cr3t-2'`)
-	for i, fault := range []struct{ stored, logged string }{
-		{"s3cr3t-1", "password authentication failed"}, {"", "source.password-command"},
+	for i, fault := range []struct{ stored, cause, logged string }{
+		{"s3cr3t-1", "28P01", "password authentication failed"},
+		{"", "source.password-command", "source.password-command"},
 	} {
 		store(fault.stored)
 		pg.Exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1`, name)
-		p.WaitLog(time.Minute, harness.Text(fault.logged))
+		wantLine(t, p.WaitLog(time.Minute, mentions(fault.cause)), harness.Text(fault.logged))
 		pg.Exec(`INSERT INTO t VALUES ($1)`, i+2)
 		store("s3cr3t-2")
 		kafka.WaitCommitted(t, name+".public.t", i+2)

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -118,11 +119,11 @@ func TestDevFollowsTheSchema(t *testing.T) {
 	d.await("record beside")
 	d.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TABLE outbox" + devOutbox + devEvent("outbox", "anew"))
 	d.await("record anew")
-	restarts := strings.Count(d.Stderr(), "restarting")
+	restarts := strings.Count(d.Stderr(), logmsg.DevRestart)
 	d.sql("CREATE TABLE notes (body text PRIMARY KEY); INSERT INTO notes VALUES ('in-a-new-table')")
 	d.await("in-a-new-table")
 	harness.WaitFor(t, "a restart for the new table", longTimeout, func() (bool, error) {
-		return strings.Count(d.Stderr(), "restarting") > restarts, nil
+		return strings.Count(d.Stderr(), logmsg.DevRestart) > restarts, nil
 	})
 	if n := strings.Count(d.Stdout(), "> record"); n != 4 {
 		t.Errorf("%d records for 4 events:\n%s", n, d.Stdout())

@@ -79,7 +79,7 @@ func startPatroniShop(t *testing.T, after string) *patroniShop {
 	c.edit(shopEventsFile, "after: keep", "after: "+after)
 	c.grant()
 	c.catchUp() // the snapshot
-	c.startInstances("streaming")
+	c.startInstances(logmsg.Streaming)
 	c.startInstances(logmsg.SlotStandby)
 	c.awaitReplica(db2)
 	c.startWriters(fmt.Sprintf("postgres://postgres:%s@%s,%s/shop?target_session_attrs=read-write",

@@ -103,7 +103,7 @@ func TestALostEndTxnReplyOrRequestDeliversOnce(t *testing.T) {
 			line := p.WaitLog(2*longTimeout, exactMessage(logmsg.SessionRestart))
 			t.Logf("gave up after %d tries: %s", w.ruleCalls(faultKeyEndTxn), line.Raw)
 			w.off(faultKeyEndTxn)
-			p.WaitLog(longTimeout, exactMessage("recovered"))
+			waitRecovered(t, p, 0)
 			b.wantIDs("t", idRange(1, 10))
 			if w.count(faultKeyInitPID) <= fences {
 				t.Error("the transactional id was not initialised again")
@@ -191,7 +191,7 @@ func TestAStandbyDoesNotDisturbTheHolder(t *testing.T) {
 		t.Errorf("the holder restarted %f times", n)
 	}
 	b.stop(a)
-	other.WaitLog(30*time.Second, exactMessage("streaming")) // sooner than the walsender would time out
+	other.WaitLog(30*time.Second, exactMessage(logmsg.Streaming)) // sooner than the walsender would time out
 	last, err := load.end()
 	if err != nil {
 		t.Fatal(err)

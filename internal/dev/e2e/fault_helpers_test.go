@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -110,7 +111,7 @@ func (b *fixture) streamUnsettled(why string) *harness.Proc {
 	return p
 }
 
-func waitStreaming(p *harness.Proc) { p.WaitLog(longTimeout, exactMessage("streaming")) }
+func waitStreaming(p *harness.Proc) { p.WaitLog(longTimeout, exactMessage(logmsg.Streaming)) }
 
 // exactMessage matches a line whose message is exactly this.
 func exactMessage(text string) harness.Match { return harness.Field("message", text) }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -194,7 +195,7 @@ func (b *fixture) bytesOfAStart(transactions, id int) int64 {
 	before := k.Proxies[0].Bytes(harness.ToClient)
 	p := b.streamUnsettled(startIsMeasured)
 	read := k.Proxies[0].Bytes(harness.ToClient) - before
-	if at := p.WaitLog(longTimeout, exactMessage("streaming")).Field("lsn"); at != newest.Position.LSN.String() {
+	if at := p.WaitLog(longTimeout, exactMessage(logmsg.Streaming)).Field("lsn"); at != newest.Position.LSN.String() {
 		t.Errorf("goes on at %s, the last committed checkpoint is at %s", at, newest.Position.LSN)
 	}
 	b.pg.Exec(fmt.Sprintf(`INSERT INTO t VALUES (%d)`, id))

@@ -192,7 +192,7 @@ func TestManyTablesCostNoQueryEach(t *testing.T) {
 	queries := func() int { return len(loggedQueries(b)) }
 	began := time.Now()
 	p := b.start()
-	p.WaitLog(snapshotTimeout, exactMessage("streaming")) // a busy real broker needs a minute for the topics
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.Streaming)) // a busy real broker needs a minute for the topics
 	t.Logf("first start: %s, %d queries, %d CreateTopics, %d Metadata", time.Since(began), queries(), w.count(faultKeyTopics), w.count(faultKeyMetadata))
 	retries := int(time.Since(began) / (5 * time.Second)) // topics that a slow broker does not show yet are created again
 	if n := w.count(faultKeyTopics); n > 20+retries {
@@ -445,7 +445,7 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 		return sumMetric(p.Admin().Metrics(), "walrelay_restarts_total", "") >= 4, nil
 	})
 	proxy.Accept()
-	line := p.WaitLogAfter(from, longTimeout, exactMessage("recovered"))
+	line := waitRecovered(t, p, from)
 	if line.Field("attempts") == "1" {
 		t.Errorf("recovered: %s", line.Raw)
 	}
@@ -460,10 +460,6 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 	waits := p.WaitLogAfter(from, longTimeout, func(l harness.Line) bool {
 		return l.Message() == logmsg.DeliveryStalled || l.Message() == logmsg.SessionRestart
 	})
-	back := "recovered"
-	if waits.Message() == logmsg.DeliveryStalled {
-		back = logmsg.DeliveryResumed
-	}
 	if code, body := p.Admin().Get("/readyz"); code != 503 {
 		t.Errorf("/readyz without Kafka: %d %s", code, body)
 	}
@@ -471,7 +467,11 @@ func TestLostConnectionsAreRetriedForAsLongAsItTakes(t *testing.T) {
 	b.wantIDs("t", []int{1, 2, 3})
 	b.pg.Exec(`INSERT INTO t VALUES (4)`)
 	b.wantIDs("t", []int{1, 2, 3, 4})
-	p.WaitLogAfter(from, longTimeout, exactMessage(back))
+	if waits.Message() == logmsg.DeliveryStalled {
+		p.WaitLogAfter(from, longTimeout, exactMessage(logmsg.DeliveryResumed))
+	} else {
+		waitRecovered(t, p, from)
+	}
 	said := 0
 	for _, line := range p.Lines()[from:] {
 		if line.Message() == waits.Message() && line.Field("reason") == waits.Field("reason") {
@@ -495,7 +495,8 @@ func TestSlotCreationLogsItsBlockersAndCanBeStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := b.start()
-	line := p.WaitLog(longTimeout, harness.Message(logmsg.SlotCreationWaits), harness.Text("xid "+xid))
+	line := p.WaitLog(longTimeout, harness.Message(logmsg.SlotCreationWaits), mentions(xid))
+	wantLine(t, line, harness.Text("xid "+xid))
 	if !strings.Contains(line.Raw, fmt.Sprintf("pid %d", open.PgConn().PID())) || !strings.Contains(line.Raw, "since ") {
 		t.Errorf("whom it waits for: %s", line.Raw)
 	}

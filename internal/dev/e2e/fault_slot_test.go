@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -320,7 +321,8 @@ func TestATableThatLeftAnExistingPublicationIsSetAside(t *testing.T) {
 	b.pg.Exec(`INSERT INTO e VALUES (1)`)
 	b.wantIDs("e", []int{1})
 	b.pg.Exec(`DROP TABLE e; CREATE TABLE e (id int PRIMARY KEY); INSERT INTO e VALUES (2)`)
-	p.WaitLog(longTimeout, harness.Text("configured but not published"), harness.Field("table", "public.e"))
+	wantLine(t, p.WaitLog(longTimeout, hasCode(problem.SetAside), harness.Field("table", "public.e")),
+		harness.Text("configured but not published"))
 	if code, body := p.Admin().Get("/readyz"); code != 503 || !strings.Contains(body, "public.e") {
 		t.Errorf("/readyz: %d %s", code, body)
 	}
@@ -359,8 +361,8 @@ func TestATableWithoutIdentityIsRefusedBeforeAnythingIsMade(t *testing.T) {
 	if n := len(b.kafka.WaitCommitted(t, b.topic("npk"), 1)); n != 1 {
 		t.Errorf("%d records, want the insert's alone", n)
 	}
-	p.WaitLog(longTimeout, harness.Text("public.npk"), harness.Text("updates"), harness.Text("not captured"))
 	b.stop(p)
+	wantLogged(t, p, harness.Text("public.npk"), harness.Text("updates"), harness.Text("not captured"))
 }
 
 func TestInvalidTableSettingsAreRefusedBeforeAnythingIsCreated(t *testing.T) {
@@ -378,7 +380,7 @@ func TestInvalidTableSettingsAreRefusedBeforeAnythingIsCreated(t *testing.T) {
 	nothing()
 	b.pg.Exec(`ALTER TABLE outbox ADD aggregatetype text, ADD aggregateid text, ADD type text, ADD payload json; ALTER TABLE k REPLICA IDENTITY FULL`)
 	p := b.stream()
-	p.WaitLog(longTimeout, exactMessage(logmsg.OutboxTableRecognised), harness.Text("aggregate_id=aggregateid"))
+	p.WaitLog(longTimeout, exactMessage(logmsg.OutboxTableRecognised), mentions("aggregate_id=aggregateid"))
 	b.stop(p)
 }
 
@@ -410,7 +412,7 @@ func TestAStandbyTakesOverWithTheCurrentPublications(t *testing.T) {
 			}
 		}
 	}()
-	standby.WaitLog(longTimeout, exactMessage("streaming"))
+	standby.WaitLog(longTimeout, exactMessage(logmsg.Streaming))
 	b.kafka.WaitCommitted(t, b.topic("late"), 20)
 	close(stop)
 	n := <-done

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -27,7 +28,7 @@ func TestAHoldPagesAndEndsBeforeTheSlotIsLost(t *testing.T) {
 	metric("walrelay_dropping_tables 0")
 
 	r.PG.Exec("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 1 << 20)) FROM generate_series(1, 49)")
-	s.running.WaitLog(longTimeout, harness.Text("source.hold ends early"))
+	s.running.WaitLog(longTimeout, exactMessage(logmsg.HoldEndsEarly))
 	r.Kafka.WaitCommitted(t, r.Name+".public.outbox", 2)
 	metric("walrelay_dropping_tables 1")
 	metric("walrelay_held_tables 0")

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // Without Describe the survey finds the problem. Without Write only a delivery does.
@@ -46,7 +47,8 @@ func TestAMissingACLIsWaitedForUntilTheHoldEnds(t *testing.T) {
 			config, err := os.ReadFile(filepath.Join(u.dir, "c.yaml"))
 			u.must(err)
 			p := harness.Start(t, string(config), "run", "--until-caught-up")
-			p.WaitLog(longTimeout, harness.Text("the stream waits for a table: public.orders"))
+			wantLine(t, p.WaitLog(longTimeout, harness.Text(survey.ErrHeld.Error()), mentions("public.orders")),
+				harness.Text("the stream waits for a table: public.orders"))
 			allow()
 			if code := p.Wait(longTimeout); code != 0 {
 				t.Fatalf("exit code %d after the ACL is back", code)

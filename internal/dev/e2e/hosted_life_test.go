@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -53,7 +54,7 @@ func (l *life) exit(code int, command string, texts ...string) string {
 
 func (l *life) start() {
 	l.running = harness.Start(l.t, l.sh(0, "cat walrelay.yaml"))
-	l.running.WaitLog(harness.DefaultTimeout, harness.Field("message", "streaming"))
+	l.running.WaitLog(harness.DefaultTimeout, harness.Field("message", logmsg.Streaming))
 }
 
 func (l *life) stop() {
@@ -121,11 +122,14 @@ func (l *life) snapshots() {
 	l.sends(20, func() { l.do(snapshot) })
 	l.sends(2, func() { l.do(snapshot + " --where 'id < 3'") })
 	l.interruptASnapshot()
-	for _, step := range [][2]string{{" --dismiss", "dismissed"}, {" --approve", "table read"}} {
-		decision, done := step[0], step[1]
+	for _, decision := range []string{" --dismiss", " --approve"} {
+		done := logmsg.StaleDismissed
+		if decision == " --approve" {
+			done = logmsg.TableRead
+		}
 		from := len(l.running.Lines())
 		l.asApp("ALTER TABLE orders ALTER note TYPE text USING '" + decision + "'; ANALYZE orders")
-		l.running.WaitLogAfter(from, harness.DefaultTimeout, harness.Text("--approve"))
+		l.running.WaitLogAfter(from, harness.DefaultTimeout, mentions("--approve"))
 		l.eventually(snapshot + decision)
 		l.running.WaitLogAfter(from, harness.DefaultTimeout, harness.Message(done))
 	}

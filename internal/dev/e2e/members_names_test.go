@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -92,8 +93,9 @@ func TestATableIsStreamedAfterItsSchemaHasGotASelectedName(t *testing.T) {
 	b.pg.Exec("ALTER SCHEMA staging RENAME TO live")
 	harness.WaitFor(t, "a new walsender", snapshotTimeout, func() (bool, error) {
 		b.pg.Exec("INSERT INTO live.t DEFAULT VALUES")
-		return strings.Contains(p.Stderr(), "the former name of a schema"), nil
+		return strings.Contains(p.Stderr(), capture.ErrRenewWalsender.Error()), nil
 	})
+	wantLogged(t, p, harness.Text("the former name of a schema"))
 	b.expectVerified(p, "--table", "live.t")
 	repairs := len(b.loggedValues(p, membersRead, "live.t", "why"))
 	b.pg.Exec("INSERT INTO live.t DEFAULT VALUES")
@@ -210,9 +212,7 @@ func TestAPartitionAttachedWhileCatalogPollsFailIsRead(t *testing.T) {
 	b.pg.Exec(`ALTER FUNCTION pg_catalog.pg_snapshot_xmin(pg_snapshot) RENAME TO unavailable;
 		CREATE SCHEMA invalidates_prepared_statements;
 		CREATE TABLE p1 (id int PRIMARY KEY); INSERT INTO p1 VALUES (1); ALTER TABLE p ATTACH PARTITION p1 DEFAULT`)
-	harness.WaitFor(t, "a poll to fail", snapshotTimeout, func() (bool, error) {
-		return strings.Contains(p.Stderr(), "pg_snapshot_xmin"), nil
-	})
+	p.WaitLog(snapshotTimeout, mentions("pg_snapshot_xmin")) // a poll has failed
 	b.pg.Exec(`ALTER FUNCTION pg_catalog.unavailable(pg_snapshot) RENAME TO pg_snapshot_xmin`)
 	harness.WaitFor(t, "the attached row", snapshotTimeout, func() (bool, error) {
 		return len(b.records(b.log(), "p")) == 1, nil

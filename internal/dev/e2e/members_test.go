@@ -13,6 +13,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 const (
@@ -138,7 +139,8 @@ func TestATableWhosePrimaryKeyIsReplacedLosesNoRow(t *testing.T) {
 	b.pg.Exec("ALTER TABLE u DROP CONSTRAINT u_pkey")
 	p.WaitLog(snapshotTimeout, harness.Field("message", logmsg.TableRemoved), harness.Field("table", "public.u"))
 	b.pg.Exec("ALTER TABLE u ADD PRIMARY KEY (id)")
-	p.WaitLog(snapshotTimeout, harness.Field("message", membersRead), harness.Field("why", "it was not captured for a while"))
+	wantLine(t, p.WaitLog(snapshotTimeout, exactMessage(membersRead), harness.Field("why", stale.WhyLeft)),
+		harness.Field("why", "it was not captured for a while"))
 	w.end()
 	b.expectVerified(p)
 }

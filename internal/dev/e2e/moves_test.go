@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -192,7 +193,7 @@ func (m *move) loseKafka(mirrored bool) {
 	}
 	m.step(stepSetOldest)
 	m.catchUp() // waits for the snapshot
-	m.startInstances("streaming")
+	m.startInstances(logmsg.Streaming)
 	m.awaitDelivery()
 	m.step(stepVerifyKafka)
 	m.finish()
@@ -230,7 +231,7 @@ func startMove(t *testing.T, way moveWay) *move {
 	}
 	m.grant()
 	m.catchUp() // the snapshot
-	m.startInstances("streaming")
+	m.startInstances(logmsg.Streaming)
 	m.until(m.old, "shop", "SELECT count(*) = 4 FROM pg_replication_slots WHERE NOT temporary AND database = 'shop'")
 	m.startApplication()
 	m.awaitDelivery()
@@ -353,7 +354,7 @@ func (m *move) recover(backwards bool) {
 // resume lets the application write before the connectors run.
 func (m *move) resume() {
 	m.startApplication()
-	m.startInstances("streaming")
+	m.startInstances(logmsg.Streaming)
 	m.awaitDelivery()
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -118,7 +119,7 @@ func TestAnOutboxStaysPublished(t *testing.T) {
 		shows("/readyz", "public.second misses events")
 		s.running.Kill()
 		s.start()
-		s.running.WaitLog(longTimeout, harness.Message("streaming"))
+		s.running.WaitLog(longTimeout, harness.Message(logmsg.Streaming))
 		emit("2")
 		s.has("good", "1 2")
 	})

@@ -94,5 +94,5 @@ func TestOutboxRowsThatLeaveTheDefaultPartition(t *testing.T) {
 	if r, _, said := b.verify(p, "--table", "public.outbox"); len(r.Tables) != 1 || r.Tables[0].Doubled != 1 {
 		t.Errorf("verify, which the warning advises, does not list the duplicate: %s", said)
 	}
-	p.WaitLog(snapshotTimeout, harness.Text(logmsg.OutboxReattached), harness.Text("sent twice"))
+	wantLine(t, p.WaitLog(snapshotTimeout, harness.Text(logmsg.OutboxReattached)), harness.Text("sent twice"))
 }

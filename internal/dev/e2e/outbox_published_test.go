@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -106,7 +107,8 @@ func TestAPatternFollowsItsTenants(t *testing.T) {
 			c.pg.Exec("ALTER SCHEMA tenant_d RENAME TO retired;" + tenant("tenant_e"))
 			expect("tenant_e")
 			if mode == "wal" {
-				c.proc.WaitLog(harness.DefaultTimeout, harness.Text("tenant_d.outbox was renamed to retired.outbox"))
+				wantLine(t, c.proc.WaitLog(harness.DefaultTimeout, hasCode(problem.Setup), mentions("retired.outbox")),
+					harness.Text("tenant_d.outbox was renamed to retired.outbox"))
 			}
 			c.stop()
 			if mode == "wal" {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/survey"
 )
 
 // withSecondOutbox creates the table second, and returns the file with its entry.
@@ -30,7 +31,7 @@ func TestAnInstanceWithAnOlderFilePassesNoEvent(t *testing.T) {
 			older, newer := s.config, s.withSecondOutbox()
 			s.SetUp(older)
 			s.start()
-			s.running.WaitLog(longTimeout, harness.Message("streaming"))
+			s.running.WaitLog(longTimeout, harness.Message(logmsg.Streaming))
 			s.SetUp(newer)
 			if tables != "[]" { // only a catalog poll shows that a plain table is in the other publication too
 				s.shows("published like an outbox", true)
@@ -165,7 +166,8 @@ func TestPendingRowsThatAMigrationCopiesAreNotSentTwice(t *testing.T) {
 			ALTER PUBLICATION walrelay_` + s.Name + `_insert ADD TABLE outbox;
 			INSERT INTO outbox VALUES (3, 'good', 'made', 'x'); COMMIT`)
 		s.start()
-		wait := s.running.WaitLog(longTimeout, harness.Text("copies would be sent twice"))
+		wait := s.running.WaitLog(longTimeout, harness.Text(survey.ErrHeld.Error()))
+		wantLine(s.t, wait, harness.Text("copies would be sent twice"))
 		_, query, _ := strings.Cut(wait.Field("error"), "lists them: ")
 		s.PG.WaitValue("1 2", "SELECT string_agg(id::text, ' ' ORDER BY id) FROM ("+query+") listed")
 		s.SQL("DELETE FROM outbox WHERE id = 1; UPDATE outbox SET payload = payload WHERE id = 2")

@@ -101,7 +101,8 @@ func TestAnOutboxThatIsRenamedWhileItIsReadLosesNoEvent(t *testing.T) {
 		}
 		insert(4)
 		c.wantSequence(after, "events", 4)
-		c.proc.WaitLog(harness.DefaultTimeout, harness.Text("outbox table public.outbox was renamed to public.events"))
+		wantLine(t, c.proc.WaitLog(harness.DefaultTimeout, harness.Field("level", "error"), mentions("public.events")),
+			harness.Text("outbox table public.outbox was renamed to public.events"))
 		insert(5)
 		c.wantSequence(after, "events", 5)
 		c.stop()

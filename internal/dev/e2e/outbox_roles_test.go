@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -82,9 +83,11 @@ func TestRotatingTheOutboxOfAnotherConnectorSetsNothingAside(t *testing.T) {
 	c.pg.Exec(outboxSchema + ";" + c.insertEvent("a", 1))
 	c.set(yamlMap{"source": yamlMap{"tables": []string{"public.*", "!public.outbox"}}}).start()
 	c.pg.Exec(createNext + copyToNext)
-	c.proc.WaitLog(harness.DefaultTimeout, harness.Text("public.next is not captured, because"))
+	wantLine(t, c.proc.WaitLog(harness.DefaultTimeout, hasCode(problem.Setup), mentions("public.next")),
+		harness.Text("public.next is not captured, because"))
 	c.pg.Exec(swapInNext)
-	c.proc.WaitLog(harness.DefaultTimeout, harness.Text("public.retired is not captured, because"))
+	wantLine(t, c.proc.WaitLog(harness.DefaultTimeout, hasCode(problem.Setup), mentions("public.retired")),
+		harness.Text("public.retired is not captured, because"))
 	if c.logged(logmsg.TableSetAside) {
 		t.Error("a table was set aside")
 	}

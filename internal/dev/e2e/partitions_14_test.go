@@ -74,7 +74,7 @@ func TestAPartitionThatLeavesAnOutboxBeforeTheNewWalsenderIsReported(t *testing.
 	c.pg.Exec("ALTER TABLE outbox ATTACH PARTITION o2 FOR VALUES FROM (10) TO (20);" + c.insertEvent("a", 11))
 	c.proc.WaitLog(longTimeout, exactMessage(logmsg.SnapshotWaits))
 	c.pg.Exec("DROP TABLE o2")
-	c.proc.WaitLog(longTimeout, harness.Message("attached to an outbox table; its rows are not sent"))
+	c.proc.WaitLog(longTimeout, exactMessage(logmsg.OutboxPartitionNotSent))
 }
 
 // The slot goes back as in a restart of PostgreSQL, so a walsender decodes the partition's first row again. An event
@@ -97,7 +97,7 @@ func TestAnAttachedPartitionIsStreamedAfterTheSlotHasGoneBack(t *testing.T) {
 	c.catchUp()
 	c.expectCommand(0, "requested", "snapshot", "--table", "public.slow")
 	c.start()
-	c.proc.WaitLog(longTimeout, exactMessage("snapshot requested; it starts when the running transactions have ended"))
+	c.proc.WaitLog(longTimeout, exactMessage(logmsg.SnapshotRequested))
 	c.waitDelivered()
 	c.stop()
 	c.pg.Exec("SELECT pg_drop_replication_slot('goes_back')")

@@ -371,7 +371,7 @@ func TestTheReadOfAnAttachedPartitionOutlivesAKill(t *testing.T) {
 	b.exec("UPDATE p SET v = 'changed' WHERE id = 8")
 	p = b.streamUnsettled(readWaitsForTxn)
 	execSQL(t, open, "COMMIT")
-	p.WaitLog(snapshotTimeout, exactMessage("table read"))
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.TableRead))
 	b.waitTable(p, "public.p", allRows)
 	log := b.expectTopicMatchesP(p)
 	b.wantOps(log, "p", 9, 9, "r")
@@ -435,7 +435,7 @@ func attachRowsThatAreNotRead(t *testing.T, major int) {
 	p := b.begin()
 	b.exec("ALTER TABLE k ATTACH PARTITION k_2 FOR VALUES FROM (10) TO (20); ALTER TABLE ev ATTACH PARTITION ev_2 FOR VALUES FROM ('2026-02-01') TO ('2026-03-01')",
 		"CREATE TABLE ev_3 PARTITION OF ev FOR VALUES FROM ('2026-03-01') TO ('2026-04-01'); INSERT INTO ev VALUES (gen_random_uuid(), '2026-03-02', 'made', 'b', '{}'); DROP TABLE ev_1")
-	p.WaitLog(snapshotTimeout, harness.Message("attached to an outbox table; its rows are not sent"))
+	p.WaitLog(snapshotTimeout, exactMessage(logmsg.OutboxPartitionNotSent))
 	b.waitCatalogPoll(p)
 	warnings := b.warnings(p)
 	for _, want := range []string{
@@ -490,8 +490,8 @@ func TestAPartitionThatWasAttachedEmptyToAnOutboxLeavesNoWarning(t *testing.T) {
 	b.exec("CREATE TABLE ev_2 (LIKE ev INCLUDING ALL); ALTER TABLE ev ATTACH PARTITION ev_2 FOR VALUES IN (2)",
 		"INSERT INTO ev (day, payload) VALUES (2, 'b')")
 	p = b.start()
-	p.WaitLog(snapshotTimeout, harness.Message("checking that each row has its event"))
 	p.WaitLog(snapshotTimeout, exactMessage(logmsg.TableUnchanged))
+	wantLogged(t, p, harness.Message("checking that each row has its event"))
 	b.waitCatalogPoll(p)
 	if warnings := b.warnings(p); len(warnings) > 0 {
 		t.Errorf("warnings: %q", warnings)

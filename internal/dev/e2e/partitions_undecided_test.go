@@ -19,7 +19,7 @@ func TestALossThatAnAgedTopicCannotShowIsReportedAsUnknown(t *testing.T) {
 	b.expire(b.topic("p"))
 	b.pg.Exec("TRUNCATE p_1; ANALYZE p_1")
 	undecided := exactMessage("cannot tell whether a partition was truncated or only compacted")
-	hint := b.untilCaughtUp().WaitLog(snapshotTimeout, undecided).Field("hint")
+	hint := wantLogged(t, b.untilCaughtUp(), undecided).Field("hint")
 	p := b.stream()
 	dismiss := strings.Replace(regexp.MustCompile(`snapshot [^;]*`).FindString(hint), "FILE", p.ConfigFile, 1)
 	if code := harness.Start(t, nil, strings.Fields(dismiss)...).Wait(snapshotTimeout); code != 0 {

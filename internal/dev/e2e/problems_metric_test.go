@@ -29,7 +29,7 @@ func TestAWithheldColumnIsInTheMetricUntilTheFileDecides(t *testing.T) {
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"exclude": []string{"password"}}})
 	from := len(p.Lines())
 	rewriteAndReload(b, p)
-	p.WaitLogAfter(from, longTimeout, exactMessage("streaming")) // until then, it may not have seen the column
+	p.WaitLogAfter(from, longTimeout, exactMessage(logmsg.Streaming)) // until then, it may not have seen the column
 	waitOnlyWarnings(b, p, problem.Undecided, 0)
 
 	b.set("topics.prefix", "other") // needs a restart

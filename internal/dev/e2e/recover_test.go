@@ -483,7 +483,7 @@ func TestAnEarlierReleaseRefusesAnUnfinishedRecovery(t *testing.T) {
 		s.command(0, "recover --yes")
 		s.emit(3, "good")
 		old := harness.StartProgram(s.t, harness.ReleaseBinary(s.t, release090), s.config, "run")
-		old.WaitLog(longTimeout, harness.Text("needs-format-1.13"))
+		old.WaitLog(longTimeout, mentions("needs-format-1.13"))
 		old.Kill()
 		s.command(0, "run --until-caught-up")
 		s.emit(4, "good")

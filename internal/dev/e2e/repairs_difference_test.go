@@ -95,7 +95,7 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	c.waitDelivered()
 	from := len(c.proc.Lines())
 	c.pg.Exec("SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE database = current_database()")
-	c.proc.WaitLogAfter(from, snapshotTimeout, exactMessage("streaming"))
+	c.proc.WaitLogAfter(from, snapshotTimeout, exactMessage(logmsg.Streaming))
 	control("--resume", stale.Paused.IsPending)
 	shows(`"state":"comparing"`)
 	c.pg.WaitValue("1", "SELECT count(*) FROM aside.before WHERE min = ("+backends+")")

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -31,17 +31,16 @@ const (
 	startIsMeasured   = "the test measures the requests of a start"
 )
 
-// waitBegun waits until an instance streams or polls. Not every instance has an admin server, so this uses the log
-// line that consists of the phase's name.
+// waitBegun waits until an instance streams or polls. Not every instance has an admin server, so this uses the log.
 func (c *testConnector) waitBegun(p *harness.Proc) {
 	c.t.Helper()
-	want := phase.Streaming
+	want := logmsg.Streaming
 	if c.isPolling() {
-		want = phase.Polling
+		want = logmsg.PollingStarted
 	}
 	// A busy broker may write the transaction marker of a killed instance late, up to the transaction timeout of a
 	// minute.
-	p.WaitLog(3*harness.DefaultTimeout, exactMessage(string(want)))
+	p.WaitLog(3*harness.DefaultTimeout, exactMessage(want))
 }
 
 // waitSettled waits until an instance has done what follows every start, so that the test does not race with it.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/killpoint"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -148,7 +149,7 @@ func TestReplicaIdentitiesAreSetAndTheHeartbeatQueryRuns(t *testing.T) {
 	if got := c.pg.Value(identities); got != want {
 		t.Errorf("identities %s, want %s", got, want)
 	}
-	c.proc.WaitLog(harness.DefaultTimeout, harness.Field("message", "source.heartbeat-query failed; retrying at each interval"))
+	c.proc.WaitLog(harness.DefaultTimeout, harness.Field("message", logmsg.HeartbeatQueryFailed))
 	c.pg.Exec("CREATE TABLE beat AS SELECT 0 AS n; ALTER TABLE beat ADD id int DEFAULT 1 PRIMARY KEY")
 	c.pg.WaitValue(fmt.Sprint("beat:f ", want), identities)
 	c.pg.WaitValue("t", "SELECT n > 1 FROM beat")

@@ -52,20 +52,24 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 	check(true, "each of the 64 readers needs one")
 	b.set("snapshot.readers", 2)
 	p := b.streamUnsettled("the read waits for the replica")
-	waits := func(why string) {
+	waits := func(from int, why string) {
 		t.Helper()
-		p.WaitLog(longTimeout, harness.Text(why))
-		harness.WaitFor(t, "the status to say: "+why, harness.DefaultTimeout, func() (bool, error) {
-			_, status := p.Admin().Get("/status")
-			return strings.Contains(status, why), nil
+		wantLine(t, p.WaitLogAfter(from, longTimeout, mentions("snapshot.dsn")), harness.Text(why))
+		var status string
+		harness.WaitFor(t, "the status to name snapshot.dsn", harness.DefaultTimeout, func() (bool, error) {
+			_, status = p.Admin().Get("/status")
+			return strings.Contains(status, "snapshot.dsn"), nil
 		})
+		if !strings.Contains(status, why) {
+			t.Fatalf("the status does not say %q: %s", why, status)
+		}
 	}
 	w := b.write(2, 20*time.Millisecond, func(ctx context.Context, conn *pgx.Conn, session, i int) error {
 		_, err := conn.Exec(ctx, fmt.Sprintf("UPDATE t SET v = v + 1 WHERE id = %d; INSERT INTO n VALUES (%d)",
 			(i*74+session)%1000, i))
 		return err
 	})
-	waits("has not replayed the WAL")
+	waits(0, "has not replayed the WAL")
 	replica.Exec("SELECT pg_wal_replay_resume()")
 	b.waitTable(p, "public.t", 100)
 	if err := replica.Server.Quit(); err != nil {
@@ -73,7 +77,7 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 	}
 	p.Kill()
 	p = b.streamUnsettled("the read waits for the replica")
-	waits("snapshot.dsn: ")
+	waits(0, "snapshot.dsn: ")
 	if err := replica.Server.Restart(t.Context(), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -94,11 +98,12 @@ func TestTablesAreReadOnAReplica(t *testing.T) {
 		t.Errorf("the warning stays: %s", status)
 	}
 
+	from := len(p.Lines())
 	promoted := openSession(t, replica.DSN())
 	b.exec(promoted, "SELECT pg_promote()")
 	b.exec(promoted, "INSERT INTO cards VALUES (2, 'only on the replica')")
 	b.mustRequestSnapshot(p, "--table", "public.cards")
-	waits("was promoted; set snapshot.dsn to a replica or remove it")
+	waits(from, "was promoted; set snapshot.dsn to a replica or remove it")
 	b.waitCaughtUp(p)
 	if locks := b.gate.seen(func(sql string) bool { return lockOf("t")(sql) || lockOf("cards")(sql) }); len(locks) > 0 {
 		t.Errorf("the primary was read: %s", locks[0])

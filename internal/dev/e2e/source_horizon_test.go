@@ -60,7 +60,7 @@ func TestACrashMovesTheSlotBackBeforeAPublication(t *testing.T) {
 	for range 10 {
 		event()
 	}
-	p.WaitLog(longTimeout, exactMessage("recovered"))
+	waitRecovered(t, p, 0)
 	for range 10 {
 		event()
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -34,7 +35,7 @@ func TestAStreamThatFallsSilentIsOpenedAgain(t *testing.T) {
 				code, _ := p.Admin().Get("/readyz")
 				return code == http.StatusServiceUnavailable, nil
 			})
-			p.WaitLogAfter(before, silenceLimit, exactMessage("streaming"))
+			p.WaitLogAfter(before, silenceLimit, exactMessage(logmsg.Streaming))
 			b.wantIDs("t", []int{1, 2})
 			harness.WaitFor(t, "the connector to be ready", silenceLimit, func() (bool, error) {
 				code, _ := p.Admin().Get("/readyz")

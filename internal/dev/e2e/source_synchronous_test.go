@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -14,7 +15,8 @@ func TestASynchronousStandbyThatIsWalrelayIsNamed(t *testing.T) {
 	p := b.stream()
 	b.pg.Exec(`ALTER SYSTEM SET synchronous_standby_names = '*'`)
 	b.pg.Exec(`SELECT pg_reload_conf()`)
-	p.WaitLog(longTimeout, harness.Message("synchronous_standby_names = '*' includes walrelay"))
+	wantLine(t, p.WaitLog(longTimeout, hasCode(problem.Setup), mentions("synchronous_standby_names")),
+		harness.Message("synchronous_standby_names = '*' includes walrelay"))
 	if _, status := p.Admin().Get("/status"); !strings.Contains(status, "includes walrelay") {
 		t.Errorf("/status does not say so: %s", status)
 	}

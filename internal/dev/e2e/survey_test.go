@@ -183,17 +183,17 @@ func TestNamesWithoutEffectAreNamed(t *testing.T) {
 	b.set("source.tables", []string{"public.orders", "publik.*"})
 	b.set("snapshot.exclude", []string{"public.log"})
 	p := b.stream()
-	p.WaitLog(longTimeout, harness.Text("publik.*"), harness.Text("did you mean public.*?"))
-	p.WaitLog(longTimeout, harness.Text("public.log"), harness.Text("snapshot.exclude"))
 	b.waitTable(p, "public.orders", allRows)
 	b.stop(p)
+	wantLogged(t, p, harness.Text("publik.*"), harness.Text("did you mean public.*?"))
+	wantLogged(t, p, harness.Text("public.log"), harness.Text("snapshot.exclude"))
 
 	b.set("source.tables", []string{"public.ordres"})
 	b.expectRefusal(b.start(), "public.orders is captured, but no longer selected", "did you mean public.orders?")
 	b.set("source.tables", []string{"public.ordres", "!public.orders"})
 	p = b.stream()
-	p.WaitLog(longTimeout, harness.Text("did you mean public.orders?"))
-	line := p.WaitLog(longTimeout, harness.Text("public.orders was captured"))
+	wantLogged(t, p, harness.Text("did you mean public.orders?"))
+	line := wantLogged(t, p, harness.Text("public.orders was captured"))
 	if line.Level() != "warn" {
 		t.Errorf("the consequence is said at level %s", line.Level())
 	}
@@ -214,12 +214,12 @@ func TestAMisspeltOutboxIsNeverAnOrdinaryTable(t *testing.T) {
 	b.set("outbox", []map[string]any{})
 	b.pg.Exec("ALTER PUBLICATION " + b.pg.Value("SELECT pubname FROM pg_publication_tables") + " DROP TABLE outbox")
 	p := b.stream()
-	p.WaitLog(longTimeout, harness.Text("public.outbox is not captured, because it was the outbox"))
 	b.stop(p)
+	wantLogged(t, p, harness.Text("public.outbox is not captured, because it was the outbox"))
 	b.set("source.tables", []string{"public.outbox"})
 	p = b.stream()
-	p.WaitLog(longTimeout, harness.Text("public.outbox was an outbox table"))
 	b.stop(p)
+	wantLogged(t, p, harness.Text("public.outbox was an outbox table"))
 }
 
 // Table names that are invalid in Kafka still map to distinct topics.

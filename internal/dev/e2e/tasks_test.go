@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/dev/hosting"
 )
@@ -212,7 +213,7 @@ func (r *taskReader) service(host, action, name string) {
 	case "reload":
 		first := len(instance.Lines())
 		instance.Signal(syscall.SIGHUP)
-		instance.WaitLogAfter(first, longTimeout, exactMessage("configuration reloaded"))
+		instance.WaitLogAfter(first, longTimeout, exactMessage(logmsg.Reloaded))
 	case "stop":
 		r.interrupt(instance)
 		if r.instances["relay-2:"+taskPorts[name]] == nil { // the server ends the sessions a moment later

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/fold"
+	"github.com/walrelay/walrelay/internal/repair/sweep"
 )
 
 // newShards returns connectors with one prefix, whose names end in a, b and so on. Each has its own database.
@@ -127,6 +128,6 @@ func TestConnectorsWithOnePrefixLeaveEachOthersRowsAlone(t *testing.T) {
 	a.expectOutput("check", 0, "connector "+shards[1].name+" also writes to topic")
 	a.pg.Exec("TRUNCATE t1.orders")
 	a.catchUp()
-	a.proc.WaitLog(harness.DefaultTimeout, harness.Field("why", "its earlier records may belong to another table or connector"))
+	a.proc.WaitLog(harness.DefaultTimeout, harness.Field("why", sweep.Anonymous))
 	a.wantLiveKeys(prefix, "t1.orders", "=6")
 }

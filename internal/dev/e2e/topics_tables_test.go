@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -117,7 +118,8 @@ func TestLockedTablesDoNotHoldUpOthers(t *testing.T) {
 			b.pg.Exec(`CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1)`)
 			if mode == "managed" {
 				p.WaitLog(longTimeout, harness.Message(logmsg.TableAdded), harness.Field("table", "public.late"))
-				p.WaitLog(longTimeout, harness.Text("public.busy "+logmsg.TableLocked))
+				wantLine(t, p.WaitLog(longTimeout, hasCode(problem.Setup), mentions("public.busy")),
+					harness.Text("public.busy "+logmsg.TableLocked))
 			}
 			b.exec(migration, `COMMIT`) // it has an xid, so reads wait for it
 			b.waitRead(p, "public.late")

@@ -117,13 +117,13 @@ func TestBothConnectorsOfAReleaseAreUpgradedOneAtATime(t *testing.T) {
 	leaders := map[string]*harness.Proc{}
 	for _, file := range files {
 		leaders[file] = harness.StartProgram(t, b.old, b.read(file))
-		b.payUntil(leaders[file], "streaming")
+		b.payUntil(leaders[file], logmsg.Streaming)
 	}
 	for _, file := range files {
 		next := harness.Start(t, b.read(file))
 		b.payUntil(next, logmsg.SlotStandby)
 		leaders[file].Term()
-		b.payUntil(next, "streaming")
+		b.payUntil(next, logmsg.Streaming)
 		if code := leaders[file].Wait(longTimeout); code != 0 {
 			t.Errorf("0.9.0 exits with %d", code)
 		}

@@ -98,7 +98,7 @@ func TestGoingBackInARecoveryLosesAndRepeatsNoEvent(t *testing.T) {
 					return
 				}
 				old := harness.StartProgram(t, b.old, b.read(file), "run", "--until-caught-up")
-				old.WaitLog(longTimeout, harness.Text("needs-format-1.13"))
+				old.WaitLog(longTimeout, mentions("needs-format-1.13"))
 				old.Kill()
 			}
 			finish := func() {

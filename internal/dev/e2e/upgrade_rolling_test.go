@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -187,7 +188,8 @@ func TestAPairOfSendersOfTheReleaseContinuesAfterAnUpgrade(t *testing.T) {
 	r.order()
 	r.waitMarked()
 	// The release records no topics, and its checkpoint may not be read. A suspicion is only a warning.
-	upgraded.WaitLog(longTimeout, harness.Message("connector two may also send"))
+	wantLine(t, upgraded.WaitLog(longTimeout, hasCode(problem.SecondSender)),
+		harness.Message("connector two may also send"))
 	r.waitReadiness(upgraded, http.StatusOK, "")
 
 	neighbour.Term()

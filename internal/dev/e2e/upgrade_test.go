@@ -264,5 +264,5 @@ func upgradeReportsKeys(u *upgrade) {
 	u.pg.Exec(`CREATE TABLE reactions (id text PRIMARY KEY); INSERT INTO reactions VALUES (U&'\+01F600')`)
 	u.runOld()
 	u.pg.Exec(`DELETE FROM reactions`)
-	u.untilCaughtUp().WaitLog(longTimeout, harness.Message("keys"), harness.Field("table", "public.reactions"))
+	wantLogged(u.t, u.untilCaughtUp(), harness.Message("keys"), harness.Field("table", "public.reactions"))
 }
