@@ -69,6 +69,46 @@ func TestAPromotedServerThatRefusesLikeAuroraIsRecoveredWithoutAPerson(t *testin
 	b.wantEvents("1 2")
 }
 
+// Without an anchor slot or the end of a recovery, nothing shows that the slot was restored with the disk. It has events
+// that are delivered already, so recover must not continue there.
+func TestARestoredSlotRepeatsNoEventOnAurora(t *testing.T) {
+	t.Parallel()
+	b := newBank(t, harness.Dedicated())
+	b.PG.LikeAurora()
+	b.SetUp(b.initFile(harness.Binary(t), "events", "walrelay.yaml", []string{"\nsource:\n", "\nreplay: {retain-wal: 0}\nsource:\n"}))
+	const catchUp = "walrelay run --until-caught-up"
+	server := b.PG.Server
+	whileDown := func(script string) {
+		b.PG.Exec("CHECKPOINT")
+		b.must(server.Quit())
+		b.sh(0, "cd "+server.Dir()+" && "+script)
+		b.must(server.Restart(t.Context(), nil))
+		waitReconnected(t, b.PG)
+	}
+	b.sh(0, catchUp)
+	b.pay(1)
+	whileDown("cp -a data backup")
+	b.PG.Exec("CREATE TABLE padding AS SELECT generate_series(1, 50000)") // so that the restored WAL ends earlier
+	b.sh(0, catchUp)
+	b.wantEvents("1")
+
+	whileDown("rm -r data && mv backup data")
+	b.pay(1)
+	b.sh(4, catchUp+" 2>&1", "the server was restored", "walrelay recover")
+	b.sh(0, "walrelay recover --yes")
+	b.sh(0, catchUp)
+	b.wantEvents("1 2")
+}
+
+// waitReconnected replaces the test's connection after a restart of the server.
+func waitReconnected(t *testing.T, pg *harness.PG) {
+	t.Helper()
+	harness.WaitFor(t, "the server to answer again", harness.DefaultTimeout, func() (bool, error) {
+		_, err := pg.TryQuery("SELECT 1")
+		return err == nil, nil
+	})
+}
+
 func TestInitAndCheckNameTheMissingSettingOnAurora(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t, harness.Setting("wal_level", "replica"))
@@ -94,10 +134,7 @@ func TestAStartNamesLogicalDecodingThatWasTurnedOffOnAurora(t *testing.T) {
 	if err := c.pg.Server.Restart(t.Context(), map[string]string{"wal_level": "replica"}); err != nil {
 		t.Fatal(err)
 	}
-	harness.WaitFor(t, "the server to answer again", harness.DefaultTimeout, func() (bool, error) {
-		_, err := c.pg.TryQuery("SELECT 1") // the old connection is gone
-		return err == nil, nil
-	})
+	waitReconnected(t, c.pg)
 	c.pg.LikeAurora()
 	p := c.launch()
 	if code := p.Wait(harness.DefaultTimeout); code != 4 || !strings.Contains(p.Stderr(), "wal_level is replica") {
