@@ -149,6 +149,9 @@ func (c *campaign) chosenFaults() ([]fault, error) {
 			return nil, fmt.Errorf("there is no fault %q on these brokers; the names are in faults*.go", name)
 		}
 	}
+	if c.aurora { // the earlier releases cannot start on such a server
+		without = append(without, upgradeFault)
+	}
 	return slices.DeleteFunc(balanced(all), func(f fault) bool {
 		return c.only != "" && !slices.Contains(only, f.name) || slices.Contains(without, f.name) || c.quick && f.slow
 	}), nil
