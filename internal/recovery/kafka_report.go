@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/recovery/resend"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -96,7 +97,11 @@ func (s *session) tableSteps() (lines []string) {
 			"lacks an earlier change, which no read would replace.", p.Repeated, p.Lagging))
 	}
 	if len(t.tables) > 0 {
-		lines = append(lines, "The next start sends the current rows of these tables, and deletes for those that are gone: "+
+		deletes := ", and deletes for those that are gone"
+		if policy.KeepsRows(s.o.Router.Skip) {
+			deletes = ", but no deletes, because source.skip has delete or truncate"
+		}
+		lines = append(lines, "The next start sends the current rows of these tables"+deletes+": "+
 			listOf(t.tables)+". One without a key may be compared first, and gets only a warning if it cannot be truncated.")
 	}
 	if t.cause != gapstate.CheckpointMissing {
