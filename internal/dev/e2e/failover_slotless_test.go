@@ -76,6 +76,9 @@ func startPatroniShop(t *testing.T, after string) *patroniShop {
 	c.startPatroni(db2)
 	c.create(db1.network.Addr() + "," + db2.network.Addr())
 	c.editBoth("# on-lost-slot: recover", "on-lost-slot: recover")
+	for _, file := range []string{shopEventsFile, shopTablesFile} { // the cluster has the page's ignore_slots
+		c.write(file, c.read(file)+"accept: [patroni-drops-slots]\n")
+	}
 	c.edit(shopEventsFile, "after: keep", "after: "+after)
 	c.grant()
 	c.catchUp() // the snapshot
