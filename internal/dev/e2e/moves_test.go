@@ -182,9 +182,17 @@ func (m *move) loseKafka() {
 	for _, file := range []string{shopEventsFile, shopTablesFile} {
 		m.sh(4, "walrelay run -c "+file, "--accept-kafka")
 	}
-	m.step(stepAcceptKafka)
+	plan := m.step(stepAcceptKafka)
 	m.catchUp() // waits for the snapshot
 	m.startInstances(logmsg.Streaming)
+	if !m.mirrored { // without the checkpoint, nothing shows that the WAL has every event
+		const replay = "walrelay outbox replay -c shop-events.yaml --table public.outbox --all --in-place"
+		if !strings.Contains(plan, replay) {
+			m.t.Error("recover does not warn about the events from before the WAL")
+		}
+		m.sh(0, replay+" --yes")
+		m.sh(0, "walrelay dismiss -c shop-events.yaml kafka-not-restored --table public.outbox --yes")
+	}
 	m.awaitDelivery()
 	m.finish()
 	m.proveTablesEqual()
