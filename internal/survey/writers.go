@@ -2,6 +2,7 @@ package survey
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -54,8 +55,8 @@ func (s *Surveyor) checkWriters(ctx context.Context, v *Result, tables []replica
 		if err != nil || unknown {
 			w.due = now.Add(writersInterval)
 		}
-		w.byTopic = byTopic
-		if err != nil { // what was found still counts
+		w.byTopic = byTopic // after an error too
+		if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 			s.o.Logger.Warn().Err(err).Msg("cannot tell whether other connectors write to the same topics; retrying later")
 		}
 	}
