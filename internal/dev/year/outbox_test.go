@@ -20,6 +20,10 @@ func (s *shop) rotateOutbox() {
 	if !eventually(func() bool { return s.PG.Value("SELECT count(*) FROM outbox_old WHERE published_at IS NULL") == "0" }) {
 		s.report.fault(wrongEvents, 1, "the old outbox keeps pending rows")
 	}
+	// Without the old table, a connector that has yet to begin with the new one must take its first rows for copies.
+	if !eventually(func() bool { return s.PG.Value("SELECT count(published_at) FROM outbox") != "0" }) {
+		s.report.fault(wrongEvents, 1, "no row of the new outbox is marked")
+	}
 	s.SQL("DROP TABLE outbox_old;")
 }
 
