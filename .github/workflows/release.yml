@@ -12,6 +12,14 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
+      - name: Check the tag and the token
+        run: |
+          number=${GITHUB_REF_NAME%%-*} # without the suffix of a pre-release
+          grep -qxF "var version = \"$number\"" cmd/walrelay/version.go ||
+            { echo "cmd/walrelay/version.go does not have the tag's number, $number"; exit 1; }
+          [ "$number" != "$GITHUB_REF_NAME" ] || [ -n "$TAP_TOKEN" ] ||
+            { echo "the secret TAP_TOKEN is missing: it writes to walrelay/homebrew-tap"; exit 1; }
+        env: {TAP_TOKEN: "${{ secrets.TAP_TOKEN }}"}
       - uses: actions/setup-go@v5
         with: {go-version: "1.26.x", check-latest: true}
       - uses: actions/setup-java@v4
@@ -53,7 +61,6 @@ jobs:
       - name: Publish the Homebrew formula
         if: ${{ !contains(github.ref_name, '-') }}
         run: |
-          [ -n "$TAP_TOKEN" ] || { echo "the secret TAP_TOKEN is missing: it writes to walrelay/homebrew-tap"; exit 1; }
           git clone --depth 1 "https://x-access-token:$TAP_TOKEN@github.com/walrelay/homebrew-tap" tap
           mkdir -p tap/Formula
           cp dist/walrelay.rb tap/Formula/
