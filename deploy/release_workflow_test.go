@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// What is published cannot be taken back, so the workflow's first command refuses a release that must go wrong.
+// What is published cannot be taken back, so the workflow refuses a wrong tag or a missing token first.
 func TestTheWorkflowFirstChecksTheTagAndTheToken(t *testing.T) {
 	var workflow struct {
 		Jobs map[string]struct{ Steps []struct{ Name, Run string } }
