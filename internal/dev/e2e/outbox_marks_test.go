@@ -22,6 +22,12 @@ func (c *scenario) refuseMarks(when string) {
 		CREATE TRIGGER refuse BEFORE UPDATE OR DELETE ON outbox FOR EACH ROW WHEN (` + when + `) EXECUTE FUNCTION refuse()`)
 }
 
+// allowMarks ends the effect of refuseMarks, without a lock on the table.
+func (c *scenario) allowMarks() {
+	c.t.Helper()
+	c.pg.Exec(`CREATE OR REPLACE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN coalesce(new, old); END $$`)
+}
+
 // markedSeqs are the aggregate_seqs of the rows that are marked.
 func (c *scenario) markedSeqs() string {
 	c.t.Helper()
@@ -218,7 +224,7 @@ func TestMarksOfAnInstanceThatIsTakenOver(t *testing.T) {
 	old.Pause()
 	c.proc = harness.StartProgram(t, harness.Binary(t), nil, "run", "-c", c.configFile(), "--takeover")
 	c.waitStreaming()
-	c.pg.Exec("DROP TRIGGER refuse ON outbox")
+	c.allowMarks() // DROP TRIGGER would wait if the old instance was paused during a read, such as the audit's
 	c.pg.Exec(c.insertEvent("a", 5) + c.badEvent("a", 6))
 	c.waitNone("what was delivered to be gone", "aggregate_seq NOT IN (3, 6)")
 	old.Resume()
