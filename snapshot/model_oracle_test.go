@@ -23,6 +23,7 @@ type record struct {
 	old      string   // the key before, where it is another
 	values   []string // by column
 	before   []string // of keyless tables and under identity FULL: the old row
+	lookedUp bool     // the change lacked a value when the Merger saw it
 }
 
 func (r record) String() string {
@@ -65,6 +66,8 @@ type topic struct {
 	readsOf, lacking map[string]int
 	// twice holds the keys whose row came as a read after the stream had brought the same.
 	twice map[string]bool
+	// lookedUp holds the keys with a record that a lookup has completed.
+	lookedUp map[string]bool
 	// torn is set if a restart found a keyless table partly delivered. Until the truncate, changes to missing rows
 	// may pass.
 	torn bool
@@ -75,7 +78,7 @@ func newOracle(w *world) *oracle { return &oracle{world: w, topic: map[*modelTab
 func (o *oracle) of(t *modelTable) *topic {
 	if o.topic[t] == nil {
 		o.topic[t] = &topic{rows: map[string][]string{}, bag: map[string]int{}, last: map[string]int{}, events: map[string]string{},
-			readsOf: map[string]int{}, lacking: map[string]int{}, twice: map[string]bool{}}
+			readsOf: map[string]int{}, lacking: map[string]int{}, twice: map[string]bool{}, lookedUp: map[string]bool{}}
 	}
 	return o.topic[t]
 }
@@ -90,6 +93,12 @@ func (o *oracle) add(r record) error {
 		p.streams = append(p.streams, r.stamp)
 		if r.before == nil && slices.Contains(r.values, absent) {
 			p.lacking[r.key]++
+		}
+		if r.lookedUp {
+			p.lookedUp[r.key] = true
+			if r.old != "" { // a move lists its key before the lookup
+				p.lacking[r.key]++
+			}
 		}
 	}
 	switch {
@@ -236,7 +245,7 @@ func (o *oracle) final(since int, asked map[*modelTable]int) error {
 			continue
 		}
 		for key := range p.twice {
-			if p.lacking[key] == 0 {
+			if p.lacking[key] == 0 && !p.lookedUp[key] {
 				return fmt.Errorf("table %s: key %s is read after the stream has brought the same row", t.name, key)
 			}
 		}

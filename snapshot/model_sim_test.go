@@ -275,7 +275,12 @@ func (s *sim) change(x *modelTxn, seq int) error {
 	if verdict != snapshot.Emit && !c.table.whole {
 		return fmt.Errorf("verdict %d for a change of %s, whose rows have a key", verdict, c.table.name)
 	}
+	lookedUp := false
+	if m, looksUp := s.m.(withLookups); looksUp && verdict == snapshot.Emit && !skip && !x.unsent {
+		lookedUp = m.lookUp(c, wire)
+	}
 	r := c.record(wire)
+	r.lookedUp = lookedUp
 	if x.unsent && verdict == snapshot.Emit {
 		s.m.NotSent(wire)
 	}

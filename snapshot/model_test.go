@@ -73,15 +73,19 @@ func runSeed(create mergerMaker, seed uint64, steps int) (f *failure) {
 	return nil
 }
 
-func TestMergerAgainstModel(t *testing.T) {
+func TestMergerAgainstModel(t *testing.T) { runSeeds(t, newMerger) }
+
+// runSeeds runs the seeds that the flags select, and reports the first failure at its smallest.
+func runSeeds(t *testing.T, create mergerMaker) {
+	t.Helper()
 	first, n := uint64(1), uint64(*modelSeeds)
 	if *modelSeed != 0 {
 		first, n = *modelSeed, 1
 	}
 	for seed := first; seed < first+n; seed++ {
-		if f := runSeed(newMerger, seed, *modelSteps); f != nil {
-			small := shrink(newMerger, f)
-			s := newSim(newMerger)
+		if f := runSeed(create, seed, *modelSteps); f != nil {
+			small := shrink(create, f)
+			s := newSim(create)
 			for _, line := range small.lines {
 				if s.run(line) != nil {
 					break

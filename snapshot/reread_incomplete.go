@@ -27,15 +27,23 @@ func (s *sealedMerger) Reread(c *replication.Change) bool {
 	return true
 }
 
-// Completed takes the key of the change that Merger.Change has just passed off the list, because a lookup has given its
-// record every value. During any other read of the table, the key may be listed for another reason, and stays.
+// Completed records that a lookup has given every value to the record of the change that Merger.Change has just passed.
+// So its row counts as sent in full, and its key leaves the list. During any other read of the table, the key may be
+// listed for another reason, and stays.
 func (s *sealedMerger) Completed(c *replication.Change) {
 	t := s.m.tables[c.Relation.OID]
-	if t == nil || t.again.len() == 0 || len(t.ranges) > 0 || t.request != nil || t.onlyKeys != nil {
+	if t == nil || t.again.len()+len(t.sent.partly) == 0 {
 		return
 	}
-	if index := t.keyIndex.of(c.Relation, t.identity()); index != nil {
-		_, key := t.changedKeys(c, index)
+	index := t.keyIndex.of(c.Relation, t.identity())
+	if index == nil {
+		return
+	}
+	_, key := t.changedKeys(c, index)
+	if t.sent.forget(splitKey(key, len(index))) {
+		t.markDirty()
+	}
+	if len(t.ranges) == 0 && t.request == nil && t.onlyKeys == nil {
 		t.unlist(t.again.byKey[key])
 	}
 }

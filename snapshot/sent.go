@@ -83,18 +83,19 @@ func (t *table) sentPartly(key string, columns int) {
 	t.sent.partly = append(t.sent.partly, splitKey(key, columns))
 }
 
-// forget removes a key whose row is being read.
-func (s *sent) forget(key []string) {
+// forget removes a key whose row is being read, or has been sent in full. It reports whether the key was there.
+func (s *sent) forget(key []string) bool {
 	if len(s.keys) == 0 {
-		return
+		return false
 	}
 	joined := joinKey(key)
 	if _, known := s.keys[joined]; !known {
-		return
+		return false
 	}
 	delete(s.keys, joined)
 	s.bytes -= keySize(joined)
 	s.partly = slices.DeleteFunc(s.partly, func(k []string) bool { return slices.Equal(k, key) })
+	return true
 }
 
 // NotSent records that a change produced no record, so the snapshot must not skip its row.

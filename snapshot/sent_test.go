@@ -1,10 +1,12 @@
 package snapshot
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -77,5 +79,23 @@ func TestATableThatLostItsKeyBeginsWithATruncateAfterARestart(t *testing.T) {
 	}
 	if row, ok := m.Next(); !ok || !row.Truncate {
 		t.Fatalf("row %+v, want a truncate", row)
+	}
+}
+
+// A restart reads the keys in the checkpoint, even if their rows have been read before.
+func TestAFirstSnapshotStoresNoKeyWhoseLastRecordALookupHasCompleted(t *testing.T) {
+	table, shape := keyed(0)
+	d := &docs{Merger: firstSnapshot(t, shape, table), t: t, rel: shape.Relation, xid: 200}
+	update := func(id string) *replication.Change { return d.stream(replication.OpUpdate, "", id+" ~") }
+	sealed.Open(d).Completed(update("1"))
+	sealed.Open(d).Completed(update("2"))
+	update("2")
+	update("3")
+	if got := fmt.Sprint(d.Progress()[1].Again); got != "[[2] [3]]" {
+		t.Errorf("the keys to read are %s, want those whose last record lacks its value: 2 and 3", got)
+	}
+	sealed.Open(d).Completed(update("3"))
+	if got := fmt.Sprint(d.Progress()[1].Again); got != "[[2]]" {
+		t.Errorf("after a complete record of 3, the keys to read are %s, want 2", got)
 	}
 }
