@@ -25,5 +25,7 @@ func (m withLookups) lookUp(c *modelChange, wire *replication.Change) bool {
 }
 
 func TestMergerAgainstModelWithLookups(t *testing.T) {
-	runSeeds(t, func(o snapshot.Options, since checkpoint.LSN) merger { return withLookups{snapshot.NewMerger(o, since)} })
+	runSeeds(t, func(o snapshot.Options, since checkpoint.LSN) merger {
+		return withLookups{snapshot.NewMerger(o, since)}
+	})
 }
