@@ -39,8 +39,11 @@ func (s *sealedRouter) LeavesRowIncomplete(c *replication.Change) bool {
 // bring: the record has no room for it, or the row is gone and source.skip keeps its last record.
 func (s *sealedRouter) LostValue() bool { return s.r.lostValue }
 
-// CompletedRow reports whether FillToast has found all that the last change lacked, so that its row need not be read.
-func (s *sealedRouter) CompletedRow() bool { return s.r.toast.completed && s.r.o.Extras.WholeRows }
+// CompletedRow reports whether FillToast has found all that the last change lacked, and its record had room for it. Its
+// row then need not be read.
+func (s *sealedRouter) CompletedRow() bool {
+	return s.r.toast.completed && !s.r.lostValue && s.r.o.Extras.WholeRows
+}
 
 // Remembers reports whether the values that a coming change lacks are in memory now. It is only a forecast.
 func (s *sealedRouter) Remembers(rel *replication.Relation, row replication.Tuple) bool {

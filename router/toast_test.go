@@ -86,3 +86,25 @@ func TestNeitherALookupNorAnOldRowMakesADeadLetter(t *testing.T) {
 		})
 	}
 }
+
+// A first snapshot leaves out a completed row, and its r may fit where the update's record did not.
+func TestARecordThatLosesItsLookedUpValueCompletesNoRow(t *testing.T) {
+	for _, trim := range []bool{false, true} {
+		for size, want := range map[int]bool{10: true, 2 << 20: false} {
+			o := testOptions()
+			o.Toast = ToastOptions{Lookup: true, Read: func(*replication.Change, []int, bool) (replication.Tuple, error) {
+				return rowOf("1", strings.Repeat("x", size)), nil
+			}}
+			o.Extras.WholeRows, o.Extras.Trim = true, trim
+			r, b := mustRouter(t, o, newFixedTopics()), NewBatch(Limits{})
+			c := insertOf(relationOf(t, "t", "id int", "doc text"), "1", "")
+			c.Op, c.New[1] = replication.OpUpdate, replication.Value{Kind: replication.ValueUnchanged}
+			if err := errors.Join(r.FillToast(c), r.Route(c, b)); err != nil || b.LastIsDeadLetter() {
+				t.Fatalf("trim %t, %d bytes: a dead letter, or the error %v", trim, size, err)
+			}
+			if got := (&sealedRouter{r}).CompletedRow(); got != want {
+				t.Errorf("trim %t, %d bytes: completed %t, want %t", trim, size, got, want)
+			}
+		}
+	}
+}
