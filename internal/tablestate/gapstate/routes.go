@@ -1,9 +1,6 @@
 package gapstate
 
 import (
-	"crypto/sha256"
-	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -32,7 +29,7 @@ func hashRoute(entry router.OutboxOptions, prefix string) string {
 	start, whole := entry.TopicStart(prefix)
 	settings := []any{entry.Schema, entry.Table, entry.Prefix, start}
 	if !whole {
-		settings = append(settings, strings.ReplaceAll(entry.Topic, "{prefix}", prefix), entry.Route)
+		settings = append(settings, strings.ReplaceAll(entry.Topic, "{prefix}", prefix), hashedEntryOf(entry).Route)
 		for _, field := range slices.Sorted(maps.Keys(entry.Columns)) {
 			// The default topic has the aggregate's type or the event's.
 			if strings.HasSuffix(field, "type") || strings.Contains(entry.Topic+entry.Route.By, field) {
@@ -40,8 +37,7 @@ func hashRoute(entry router.OutboxOptions, prefix string) string {
 			}
 		}
 	}
-	text, _ := json.Marshal(settings) // they are plain values from the file
-	return fmt.Sprintf("%.8x", sha256.Sum256(text))
+	return hashSettings(settings...)
 }
 
 // fitsTopics reports whether the event topics look as if these outboxes had chosen them: each topic fits an entry, and

@@ -10,7 +10,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/router"
 )
 
 // Dismiss is the action of the control request that ends State.Losses.
@@ -127,17 +126,6 @@ func (s State) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
 	b = b.Clone()
 	b.Recovery, _ = json.Marshal(form) // strings, numbers and the times of clocks always encode
 	return b
-}
-
-// UseEntries records the current settings of the outboxes. isFirst means that no row was sent with any others.
-func (s *State) UseEntries(o router.Options, now time.Time, isFirst bool) {
-	settings := []any{o.Prefix, o.Outbox, o.Extras.SkipsMarked}
-	text, _ := json.Marshal(settings) // they are plain values from the file
-	hash := fmt.Sprintf("%.8x", sha256.Sum256(text))
-	if hash != s.Entries && !isFirst {
-		s.EntriesSince = now
-	}
-	s.Entries = hash
 }
 
 // HashFilters identifies the content of source.rows. It is empty if there is none.
