@@ -231,13 +231,6 @@ lint: check-go ## gofmt, go vet, staticcheck, errorlint, revive
 	go run $(ERRORLINT) ./...
 	go run $(REVIVE) -config revive.toml -set_exit_status ./...
 
-.PHONY: api api-names
-api: check-go ## check that programs which import a release still compile, and that .ci/api.txt is current
-	.ci/api
-
-api-names: check-go ## regenerate .ci/api.txt, the list of exported names
-	names=$$(go run ./internal/dev/apinames); echo "$$names" >.ci/api.txt
-
 alerts: ## check and test the Prometheus rules (needs promtool)
 	@if command -v promtool >/dev/null; then \
 		promtool check rules deploy/alerts/*.yaml; promtool test rules deploy/alerts/test/*.yaml; \

@@ -3,8 +3,6 @@ package checkpoint
 import (
 	"errors"
 	"strings"
-
-	"github.com/walrelay/walrelay/internal/base/sealed"
 )
 
 // Refusal means that the state of the database or of Kafka makes it unsafe to continue, and that nothing was
@@ -21,15 +19,14 @@ type Refusal struct {
 
 	FromRows bool // Err comes from reading rows, so it may quote one
 
-	//lint:ignore U1000 package advise opens it
-	remedyBox
+	// Steps and Change are the parts of Remedy, if package advise has set it.
+	Steps  []string
+	Change ServerChange
 }
 
-// remedyBox holds the parts of Remedy for package advise. The pointer keeps Refusal comparable.
-type remedyBox = sealed.Box[struct {
-	Steps  *[]string
-	Change struct{ Setting, Value, ReplicationRole, Effect string }
-}]
+// ServerChange is what a remedy changes on the server. It sets Setting to Value, or lets ReplicationRole use slots;
+// those two take another form on a managed server. Any other change that code must recognize has an Effect.
+type ServerChange struct{ Setting, Value, ReplicationRole, Effect string }
 
 // Error returns "what: cause; at risk: risk; to resolve: remedy".
 func (r *Refusal) Error() string {

@@ -131,9 +131,6 @@ func (l *Log) SetProducer(id int64) {
 	}
 }
 
-// Partitions returns the recorded count for topic, or 0.
-func (l *Log) Partitions(topic string) int32 { return l.counts[topic] }
-
 // Records returns the records that the transaction with checkpoint c must write to partition 0 of the checkpoint
 // topic. Their order is: tombstones of accepted requests, the state record if due, the position record.
 // c.Partitions is ignored in favour of the Log's counts. The records are valid until the next call.

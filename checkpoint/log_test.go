@@ -305,9 +305,6 @@ func TestLogWritesStateRarely(t *testing.T) {
 	if len(mustRecords(t, l, 5000)) != 2 {
 		t.Error("the delta is too large")
 	}
-	if l.Partitions("a") != 1 || l.Partitions("one more") != 1 || l.Partitions("none") != 0 {
-		t.Error("Partitions is wrong")
-	}
 }
 
 func TestLogRefusesPositionsThatGoBack(t *testing.T) {

@@ -381,10 +381,6 @@ func TextResults(ctx context.Context, conn *pgx.Conn, queries ...string) ([][][]
 	return rows, nil
 }
 
-// WALEndQuery selects the insert position of the WAL or, on a standby, the replay position.
-const WALEndQuery = `SELECT (CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0')
-       ELSE pg_current_wal_insert_lsn() END)::text`
-
 // ColumnFacts holds column properties that RELATION does not include.
 type ColumnFacts struct {
 	NotNull []string // declared NOT NULL

@@ -58,19 +58,6 @@ func NumberedColumns(ctx context.Context, conn *pgx.Conn, names []string, oids [
 	return numberedTables(ctx, conn, `c.oid = ANY ($2) OR n.nspname || '.' || c.relname = ANY ($1)`, names, oids)
 }
 
-// DetachedTables returns the tables that may be former partitions and, if there are any, all partitioned tables.
-// If oid is not 0, only that table or its root is considered.
-//
-// Deprecated: PostgreSQL does not record a DETACH, so every table that is no partition is returned.
-func DetachedTables(ctx context.Context, conn *pgx.Conn, oid uint32) (detached, roots []NumberedTable, err error) {
-	detached, err = numberedTables(ctx, conn, `NOT c.relispartition AND c.oid >= 16384 AND
-  ($1::oid = 0 OR c.oid = coalesce(pg_catalog.pg_partition_root($1::oid)::oid, $1::oid))`, oid)
-	if len(detached) > 0 {
-		roots, err = numberedTables(ctx, conn, `c.relkind = 'p' AND NOT c.relispartition`)
-	}
-	return detached, roots, err
-}
-
 func numberedTables(ctx context.Context, conn *pgx.Conn, condition string, args ...any) ([]NumberedTable, error) {
 	query := `
 SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',

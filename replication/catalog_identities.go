@@ -174,7 +174,7 @@ func CheckPartitionIdentities(leaves []LeafIdentity, keys map[uint32][]string) m
 	refused := map[uint32]error{}
 	fixes := map[uint32][]string{}
 	found := map[uint32][]string{}
-	changes := map[uint32]advise.ServerChange{}
+	changes := map[uint32]checkpoint.ServerChange{}
 	for _, l := range leaves {
 		key := keys[l.Root]
 		if l.Identity == IdentityFull || len(l.Columns) == 0 || containsAll(l.Columns, key) {
@@ -184,7 +184,7 @@ func CheckPartitionIdentities(leaves []LeafIdentity, keys map[uint32][]string) m
 			l.Schema, l.Name, strings.Join(l.Columns, ", ")))
 		identity := l.identityWith(key)
 		if identity == "" {
-			identity, changes[l.Root] = "FULL", advise.ServerChange{Effect: advise.SetsFull}
+			identity, changes[l.Root] = "FULL", checkpoint.ServerChange{Effect: advise.SetsFull}
 		}
 		fixes[l.Root] = append(fixes[l.Root], "ALTER TABLE "+quoting.SQLName(l.Schema, l.Name)+" REPLICA IDENTITY "+identity)
 	}

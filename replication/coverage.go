@@ -201,6 +201,6 @@ func refuseNoPublication(name, create string) error {
 	if !strings.Contains(create, "…") { // otherwise the operator has to list the tables
 		r.SQL, create = create, problem.Run(create)
 	}
-	return advise.With(advise.WithChange(r, advise.ServerChange{Effect: advise.CreatesPublication}),
+	return advise.With(advise.WithChange(r, checkpoint.ServerChange{Effect: advise.CreatesPublication}),
 		create, "run that before the slot is created", "or set source.publication-mode: managed")
 }

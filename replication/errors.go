@@ -215,7 +215,7 @@ func refuseReplicationRight(role string, err error) error {
 	r := advise.WithChange(&checkpoint.Refusal{
 		What: fmt.Sprintf("role %q may not use replication slots", role),
 		SQL:  "ALTER ROLE " + quote(role) + " REPLICATION", Err: err,
-	}, advise.ServerChange{ReplicationRole: role})
+	}, checkpoint.ServerChange{ReplicationRole: role})
 	return advise.With(r, "as a superuser: "+problem.Run(r.SQL)+
 		"; on a managed service grant its replication role, such as rds_replication")
 }

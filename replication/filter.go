@@ -197,7 +197,7 @@ func checkFilterColumns(ctx context.Context, conn *pgx.Conn, t Table, filter str
 		return advise.With(r, "filter only on primary key columns, because new partitions inherit no other replica identity")
 	}
 	r.Remedy = fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY FULL", SQLName(t.Schema, t.Name))
-	return advise.WithChange(r, advise.ServerChange{Effect: advise.SetsFull})
+	return advise.WithChange(r, checkpoint.ServerChange{Effect: advise.SetsFull})
 }
 
 func rollBack(ctx context.Context, conn *pgx.Conn, statement string) {

@@ -5,27 +5,27 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 )
 
-type streamBox = sealed.Box[preview]
-
-// preview decodes the messages in a Stream's queue without consuming them. It is what sealed.Open returns for a Stream.
-// Only the goroutine that calls Next may use it, while it handles a change.
+// Previewer decodes the messages in a Stream's queue without consuming them. Only the goroutine that calls Next may use
+// it, while it handles a change.
 //
 // An offset identifies a message: it is the number of bytes that have passed through the queue, up to its end.
-type preview struct {
+type Previewer struct {
 	s       *Stream
 	decoder Decoder // has no callbacks, so it has no effect on the stream
 	offset  int64   // of the last message that was previewed
 	reached checkpoint.LSN
 }
 
+// Previewer returns a new Previewer of the stream.
+func (s *Stream) Previewer() *Previewer { return &Previewer{s: s} }
+
 // Offset returns the offset of the current change.
-func (p *preview) Offset() int64 { return p.s.queue.consumed + int64(p.s.current.read) }
+func (p *Previewer) Offset() int64 { return p.s.queue.consumed + int64(p.s.current.read) }
 
 // Restart makes the next Preview begin after the current change.
-func (p *preview) Restart() {
+func (p *Previewer) Restart() {
 	d := p.s.decoder
 	p.decoder = Decoder{relations: map[uint32]*Relation{}, near: d.near, open: d.open, txn: d.txn}
 	p.offset, p.reached = p.Offset(), 0
@@ -35,7 +35,7 @@ func (p *preview) Restart() {
 // commit has been previewed. onRelation is called for each RELATION message. Neither function may use the Stream.
 //
 // A change is valid during the call, and its texts until the stream has passed it. It has no Seq and no primary key.
-func (p *preview) Preview(onRow func(c *Change, offset int64) bool, onRelation func(oid uint32)) checkpoint.LSN {
+func (p *Previewer) Preview(onRow func(c *Change, offset int64) bool, onRelation func(oid uint32)) checkpoint.LSN {
 	p.decoder.onRelation = onRelation
 	q := p.s.queue
 	q.mu.Lock()
@@ -51,7 +51,7 @@ func (p *preview) Preview(onRow func(c *Change, offset int64) bool, onRelation f
 }
 
 // scan previews the rest of the slab that begins at the offset start, and reports whether to continue.
-func (p *preview) scan(s slab, start int64, onRow func(*Change, int64) bool) bool {
+func (p *Previewer) scan(s slab, start int64, onRow func(*Change, int64) bool) bool {
 	s.read = int(min(max(p.offset-start, 0), int64(len(s.buf))))
 	for e, ok := s.next(); ok; e, ok = s.next() {
 		if e.keepalive { // the next keepalive may overwrite it, so p.offset stays before it
@@ -76,7 +76,7 @@ func (p *preview) scan(s slab, start int64, onRow func(*Change, int64) bool) boo
 	return true
 }
 
-func (p *preview) decode(e entry) (*Event, error) {
+func (p *Previewer) decode(e entry) (*Event, error) {
 	const head = 5 // the type, and the OID of a table
 	if len(e.msg) >= head {
 		switch e.msg[0] {
@@ -92,7 +92,7 @@ func (p *preview) decode(e entry) (*Event, error) {
 }
 
 // ReadAhead lets the queue exceed its limit by some bytes, until the next call.
-func (p *preview) ReadAhead(bytes int64) {
+func (p *Previewer) ReadAhead(bytes int64) {
 	q := p.s.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -101,7 +101,7 @@ func (p *preview) ReadAhead(bytes int64) {
 }
 
 // Await waits until more may have arrived. It returns false at the deadline, or if the queue is closed or nearly full.
-func (p *preview) Await(deadline time.Time) bool {
+func (p *Previewer) Await(deadline time.Time) bool {
 	q := p.s.queue
 	q.mu.Lock()
 	open := q.err == nil && q.bytes < q.limit/4*3+q.extra

@@ -17,7 +17,7 @@ func TestAPreviewShowsEachComingRowOnceWithItsOffset(t *testing.T) {
 		id     []byte // in the queue
 	}
 	s := &Stream{queue: newQueue(1 << 30), decoder: NewDecoder(7, nil)}
-	p, random := &preview{s: s}, rand.New(rand.NewPCG(1, 2))
+	p, random := s.Previewer(), rand.New(rand.NewPCG(1, 2))
 	var coming []previewed
 	for current, sent := 1, 0; current <= rows; current++ {
 		for goal := current + random.IntN(30); sent < goal; sent++ {

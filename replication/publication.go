@@ -242,16 +242,6 @@ func ReadPublication(ctx context.Context, conn *pgx.Conn, name string) (p Public
 	return p, true, nil
 }
 
-// ForeignPublications lists the publications that our role may not alter.
-func ForeignPublications(ctx context.Context, conn *pgx.Conn) (names []string, err error) {
-	err = conn.QueryRow(ctx, `SELECT ARRAY(SELECT pubname::text FROM pg_catalog.pg_publication
- WHERE NOT pg_catalog.pg_has_role(pubowner, 'USAGE'))`).Scan(&names)
-	if err != nil {
-		return nil, fmt.Errorf("read the roles that own publications: %w", err)
-	}
-	return names, nil
-}
-
 // target is the desired and the actual state of a managed publication.
 type target struct {
 	name       string

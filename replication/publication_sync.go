@@ -170,7 +170,7 @@ func verifySync(db Database, plan Plan, targets []target, todo []move) error {
 		r := advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("role %q may not create publications in database %q", db.Role.Name, db.Name),
 			SQL:  fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", quote(db.Name), quote(db.Role.Name)),
-		}, advise.ServerChange{Effect: advise.GrantsCreate})
+		}, checkpoint.ServerChange{Effect: advise.GrantsCreate})
 		problems = append(problems, advise.With(r, problem.Run(r.SQL),
 			"or let the tables' owner create the publication and set source.publication-mode: existing"))
 	}

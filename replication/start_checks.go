@@ -54,8 +54,6 @@ type Facts struct {
 	AnchorFound bool
 	// AnchorLost means that the anchor slot exists, but PostgreSQL has invalidated it.
 	AnchorLost bool
-	// ResetKeepsEvents means that a first start sends exactly the pending rows of every outbox. No check uses it.
-	ResetKeepsEvents bool
 
 	// Claims are the owners of the database's publications.
 	Claims Claims
@@ -113,9 +111,6 @@ func (f Facts) create() string {
 	return f.Create
 }
 
-// Adopts reports whether the start takes over an existing slot at its confirmed position. Callers log this.
-func (f Facts) Adopts() bool { return f.SlotFound && f.Checkpoint.Position.IsZero() }
-
 // SpareSlots is the advised number of free slots and walsenders. It allows for the anchor slot and replays.
 const SpareSlots = 4
 
@@ -134,7 +129,7 @@ func VerifyServer(f Facts) error {
 		r := advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("wal_level is %s, but logical replication requires wal_level = logical", db.WALLevel),
 			SQL:  "ALTER SYSTEM SET wal_level = logical", Restart: true,
-		}, advise.ServerChange{Setting: "wal_level", Value: "logical"})
+		}, checkpoint.ServerChange{Setting: "wal_level", Value: "logical"})
 		problems = append(problems, advise.With(r, problem.Run(r.SQL)+", then restart PostgreSQL (on a managed service, "+
 			"set rds.logical_replication or its equivalent; under Patroni, use patronictl edit-config)"))
 	}
@@ -149,7 +144,7 @@ func VerifyServer(f Facts) error {
 		})
 	}
 	if !f.SlotFound && db.MaxSlots > 0 && db.Slots >= db.MaxSlots {
-		change := advise.ServerChange{Setting: "max_replication_slots", Value: fmt.Sprint(db.Slots + SpareSlots)}
+		change := checkpoint.ServerChange{Setting: "max_replication_slots", Value: fmt.Sprint(db.Slots + SpareSlots)}
 		full := advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("no replication slot is free for %q: %d of max_replication_slots = %d are in use",
 				f.SlotName, db.Slots, db.MaxSlots),

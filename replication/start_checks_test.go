@@ -133,17 +133,6 @@ func TestVerifyResume(t *testing.T) {
 	}
 }
 
-func TestAdopts(t *testing.T) {
-	for name, tt := range map[string]struct {
-		facts Facts
-		want  bool
-	}{"healthy": {healthy(), false}, "first": {first(), false}, "adopted": {adopted(), true}} {
-		if got := tt.facts.Adopts(); got != tt.want {
-			t.Errorf("%s: adopts %v", name, got)
-		}
-	}
-}
-
 func TestCheckTimeline(t *testing.T) {
 	history := []TimelineSwitch{{1, 0x1000}, {3, 0x3000}} // the server: 1, then 3, now 5
 	for _, tt := range []struct {

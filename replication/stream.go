@@ -18,7 +18,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/bigrow"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/base/spool"
 )
 
@@ -73,8 +72,6 @@ type System struct {
 // It owns two goroutines: the receiver and the sender of status updates. They keep running while no events are
 // consumed, so the walsender stays connected while Kafka is stalled (DESIGN, invariant 8).
 type Stream struct {
-	streamBox
-
 	conn *pgconn.PgConn // until Start
 	cfg  *pgconn.Config
 
@@ -239,7 +236,6 @@ func (s *Stream) Start(ctx context.Context, o StreamOptions) error {
 	}
 	s.wire, s.front, s.buf = hijacked.Conn, hijacked.Frontend, findLayer[*bufferedConn](hijacked.Conn)
 	s.queue = newQueue(o.Buffer)
-	sealed.Open(&s.streamBox).s = s
 	s.decoder = NewDecoder(o.Near, o.Keys)
 	s.decoder.leaves = o.Leaves
 	if o.LeadingPrefix != "" {

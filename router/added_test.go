@@ -52,7 +52,7 @@ func TestAddedFieldsAndHeaders(t *testing.T) {
 func TestAnAddedFieldHasTheContextOfItsOwnTransaction(t *testing.T) {
 	for _, debezium := range []*DebeziumOptions{nil, {Schemas: true}} {
 		o := testOptions()
-		o.Debezium, o.Unwrapped, o.Extras.ContextPrefix = debezium, true, "ctx"
+		o.Debezium, o.Unwrapped, o.ContextPrefix = debezium, true, "ctx"
 		o.AddFields = []AddedField{{"context.op", "__context_op"}}
 		r, rel := mustRouter(t, o, newFixedTopics()), relationOf(t, "t", "id int")
 		for _, step := range []struct {

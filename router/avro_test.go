@@ -101,7 +101,7 @@ func newAvroTable(t *testing.T, seed uint64) *avroTable {
 		Interval: anyOf(random, "", "string"), Binary: anyOf(random, "", "base64", "hex", "base64-url-safe"),
 		Hstore: anyOf(random, "", "map"), Unavailable: anyOf(random, "", `"gone"`),
 	}
-	a.options.Debezium.ContextHeaders, a.options.Extras.Version = anyOf(random, true, false), anyOf(random, true, false)
+	a.options.Debezium.ContextHeaders, a.options.Version = anyOf(random, true, false), anyOf(random, true, false)
 	a.options.Types = func(oid uint32) (*format.Type, error) { return avroUserTypes()[oid], nil }
 	hidden, definitions := ColumnOptions{Masks: map[string]format.Mask{}}, []checkpoint.KeyColumn{{Name: "id", Type: 23}}
 	for n := range random.IntN(6) {

@@ -34,10 +34,10 @@ type columnHeader struct {
 
 // planExtras needs the table's columns and key.
 func (r *Router) planExtras(p *tablePlan, first *replication.Change, types []*format.Type) error {
-	if r.o.Extras.Table == nil {
+	if r.o.Overrides == nil {
 		return nil
 	}
-	o := r.o.Extras.Table(p.rel.Schema, p.rel.Name)
+	o := r.o.Overrides(p.rel.Schema, p.rel.Name)
 	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
 		p.headers = append(p.headers, columnHeader{name, o.Headers[name], p.sentColumn(o.Headers[name])})
 	}

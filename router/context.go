@@ -54,7 +54,7 @@ func (r *Router) Observe(c *replication.Change) {
 }
 
 func (r *Router) isContext(c *replication.Change) bool {
-	return c.Op == replication.OpMessage && r.o.Extras.ContextPrefix != "" && c.Message.Prefix == r.o.Extras.ContextPrefix
+	return c.Op == replication.OpMessage && r.o.ContextPrefix != "" && c.Message.Prefix == r.o.ContextPrefix
 }
 
 // contextMessage counts a context message, or rejects it.

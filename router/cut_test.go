@@ -7,6 +7,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestAValueFarAboveItsTopicsLimitIsNotEncoded(t *testing.T) {
@@ -25,7 +26,7 @@ func TestACutValueIsNeverSent(t *testing.T) {
 	row := func(table string) *replication.Change {
 		return insertOf(relationOf(t, table, "id int", "v text"), "1", cut)
 	}
-	event, outbox := eventRow(t)
+	event, entry := eventRow(t)
 	event.New[len(event.New)-1] = replication.Value{Kind: replication.ValueText, Text: []byte(cut)}
 	const described = `"size":900000000,"sha256":"ab00`
 	for _, tt := range []struct {
@@ -41,7 +42,7 @@ func TestACutValueIsNeverSent(t *testing.T) {
 		{"an excluded column", row("excluded"), false, false},
 	} {
 		o := testOptions()
-		o.Outbox = []OutboxOptions{outbox}
+		o.Outbox = []outbox.Options{entry}
 		o.Columns = map[string]ColumnOptions{
 			"public.hashed":   {Masks: map[string]format.Mask{"v": {Kind: format.MaskSHA256}}},
 			"public.excluded": {Exclude: []string{"v"}},

@@ -326,7 +326,7 @@ func (r *Router) putRow(p *tablePlan, c *replication.Change, b *Batch, w *rowRec
 	if r.added != nil {
 		rec.headers.n += r.added.appendHeaders(b, p, c, w.op, false)
 	}
-	if r.o.Extras.ChangedColumns && w.op == replication.OpUpdate {
+	if r.o.ChangedColumns && w.op == replication.OpUpdate {
 		rec.headers.n += r.putChanged(p, c, b)
 	}
 	if len(w.trimmed) > 0 {

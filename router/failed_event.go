@@ -14,7 +14,7 @@ import (
 
 // allowDeadLetter returns nil if c may become a dead letter.
 func (r *Router) allowDeadLetter(c *replication.Change, fault *RouteError, table, position string) error {
-	switch decide := r.o.Extras.OnFailedEvent; {
+	switch decide := r.o.OnFailedEvent; {
 	case r.isContext(c): // no data is lost with a context, and nobody can correct a message in the WAL
 		return nil
 	case isRepair(c) && r.outboxOf(c) != nil: // it stays undelivered, without another dead letter or a wait

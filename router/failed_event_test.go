@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/extras"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestAFailedEventNamesItsInvalidTopicOnce(t *testing.T) {
 	events, entry := testEvents(t)
 	o, detail := testOptions(), ""
-	o.Outbox = []OutboxOptions{entry}
-	o.Extras.OnFailedEvent = func(e extras.FailedEvent) error {
+	o.Outbox = []outbox.Options{entry}
+	o.OnFailedEvent = func(e extras.FailedEvent) error {
 		detail = e.Detail
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // The types of these tests, beside those of newRowTypes.
@@ -125,7 +126,7 @@ func TestARowValueAsAnEventsPayload(t *testing.T) {
 	rel := relationOf(t, "outbox", "id text", "event_type text", "payload text")
 	rel.Columns[2].TypeOID = oidUsers
 	r := newRowTypeRouter(t, func(o *Options) {
-		o.Outbox = []OutboxOptions{{Schema: "public", Table: "outbox", Headers: []string{"payload"}}}
+		o.Outbox = []outbox.Options{{Schema: "public", Table: "outbox", Headers: []string{"payload"}}}
 	})
 	for text, want := range map[string]string{
 		`(1,mail-secret,pw-secret)`: `{"id":1,"email":"*"}`,

@@ -17,7 +17,7 @@ import (
 // undecidedSecrets returns the indexes of the columns that source.secrets withholds from a change. It goes by the names
 // in the change itself, so it does not depend on a catalog poll. hidden is the result of Router.hidden.
 func (r *Router) undecidedSecrets(c *replication.Change, hidden *ColumnOptions) (withheld []int, err error) {
-	secrets, rel := r.o.Extras.Secrets, c.Relation
+	secrets, rel := r.o.Secrets, c.Relation
 	if secrets == nil {
 		return nil, nil
 	}
@@ -51,7 +51,7 @@ func (r *Router) listsByName(oid uint32, column string) bool {
 
 // followSecrets stores the numbers of the withheld columns. It returns those of the others that have a stored number.
 func (r *Router) followSecrets(c *replication.Change, withheld, others []int) (renamed []int, err error) {
-	secrets, rel := r.o.Extras.Secrets, c.Relation
+	secrets, rel := r.o.Secrets, c.Relation
 	if c.Txn == nil && c.Read == nil { // a definition from the catalog is as current as a row that was just read
 		c = &replication.Change{Relation: rel, Read: &replication.ReadPoint{}}
 	}
@@ -83,7 +83,7 @@ func (r *Router) followSecrets(c *replication.Change, withheld, others []int) (r
 
 // followsSecrets reports whether a table has withheld columns that are known by their numbers.
 func (r *Router) followsSecrets(oid uint32) bool {
-	return r.o.Extras.Secrets != nil && len(r.o.Extras.Secrets.Withheld(oid)) > 0
+	return r.o.Secrets != nil && len(r.o.Secrets.Withheld(oid)) > 0
 }
 
 func (r *Router) looksSecret(table string, c replication.Column) (bool, error) {

@@ -12,20 +12,7 @@ import (
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
-// This file connects package outbox to the Router. The aliases spare callers a second import named outbox next to
-// internal/outbox.
-type (
-	// OutboxOptions configures one outbox.
-	OutboxOptions = outbox.Options
-	// RouteOptions selects an event's topic with a regular expression.
-	RouteOptions = outbox.RouteOptions
-	// OutboxColumns names the columns that readers of an outbox table need.
-	OutboxColumns = outbox.Columns
-	// Backlog describes how to read the unpublished rows of an outbox table.
-	Backlog = outbox.Backlog
-	// SequenceFault is a gap or a step backward in an aggregate's sequence numbers.
-	SequenceFault = outbox.SequenceFault
-)
+// This file connects package outbox to the Router.
 
 // Outboxes maps the OIDs of outbox tables to their configured "schema.table" names. Their rows are then events even
 // if the WAL has the table under another name. Call it before the first change.
@@ -33,12 +20,12 @@ func (r *Router) Outboxes(entries map[uint32]string) { r.outboxes = entries }
 
 // OutboxEntry returns the options of an outbox table, or nil for other tables. They name the table even if its entry
 // is a pattern. The caller must not modify them.
-func (r *Router) OutboxEntry(rel *replication.Relation) *OutboxOptions {
+func (r *Router) OutboxEntry(rel *replication.Relation) *outbox.Options {
 	name, ok := r.outboxes[rel.OID]
 	if !ok {
 		name = rel.Schema + "." + rel.Name
 	}
-	var best *OutboxOptions
+	var best *outbox.Options
 	bestEntry := ""
 	for i := range r.o.Outbox {
 		o := &r.o.Outbox[i]
@@ -56,14 +43,14 @@ func (r *Router) OutboxEntry(rel *replication.Relation) *OutboxOptions {
 }
 
 // OutboxColumns recognises the columns of the outbox table rel.
-func (r *Router) OutboxColumns(rel *replication.Relation) (OutboxColumns, error) {
+func (r *Router) OutboxColumns(rel *replication.Relation) (outbox.Columns, error) {
 	// As for a row: while an event waits for a corrected entry, the rows before it must be read and marked.
 	p, err := r.newPlan(&replication.Change{Op: replication.OpRead, Relation: rel})
 	if err != nil {
-		return OutboxColumns{}, err
+		return outbox.Columns{}, err
 	}
 	if p.outbox == nil {
-		return OutboxColumns{}, errors.New(p.label + " is not an outbox table")
+		return outbox.Columns{}, errors.New(p.label + " is not an outbox table")
 	}
 	return p.outbox.Columns(), nil
 }
@@ -78,7 +65,7 @@ func (r *Router) OutboxUses(rel *replication.Relation) (map[string][]string, err
 }
 
 // Backlog calls outbox.NewBacklog with the Router's types.
-func (r *Router) Backlog(rel *replication.Relation, seq string, facts replication.ColumnFacts) (Backlog, error) {
+func (r *Router) Backlog(rel *replication.Relation, seq string, facts replication.ColumnFacts) (outbox.Backlog, error) {
 	return outbox.NewBacklog(rel, seq, facts, r.typeOf)
 }
 

@@ -2,17 +2,14 @@ package router
 
 import (
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // Mapping returns the mapping of an outbox table, or nil if its columns are found by their names.
-func (s *sealedRouter) Mapping(c *replication.Change) (extras.Mapping, error) { return s.r.mapping(c) }
-
-func (r *Router) mapping(c *replication.Change) (extras.Mapping, error) {
+func (r *Router) Mapping(c *replication.Change) (extras.Mapping, error) {
 	o := r.OutboxEntry(c.Relation)
-	if o == nil || r.o.Extras.Mapper == nil {
+	if o == nil || r.o.Mapper == nil {
 		return nil, nil
 	}
 	rows := extras.OutboxRows{OID: c.Relation.OID, Table: o.Schema + "." + o.Table}
@@ -22,17 +19,16 @@ func (r *Router) mapping(c *replication.Change) (extras.Mapping, error) {
 	for _, column := range c.Relation.Columns {
 		rows.Columns = append(rows.Columns, column.Name)
 	}
-	return r.o.Extras.Mapper(rows)
+	return r.o.Mapper(rows)
 }
 
 // compileOutbox plans the events of a table. If events can wait, those that do not fit their entry do so. A check of
 // the table, whose change has no operation, fails instead.
-func (r *Router) compileOutbox(s outbox.Source, o *OutboxOptions, first *replication.Change) (*outbox.Plan, error) {
-	m, err := r.mapping(first)
+func (r *Router) compileOutbox(s outbox.Source, o *outbox.Options, first *replication.Change) (*outbox.Plan, error) {
+	m, err := r.Mapping(first)
 	if err != nil {
 		return nil, err
 	}
-	box := sealed.Open(&s)
-	box.Mapping, box.FailRows = m, r.o.Extras.OnFailedEvent != nil && first.Op != 0
+	s.Mapping, s.FailRows = m, r.o.OnFailedEvent != nil && first.Op != 0
 	return outbox.Compile(s, o, r.outboxEnv())
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestAnOutboxRowThatMovesToAnotherPartition(t *testing.T) {
@@ -13,8 +14,8 @@ func TestAnOutboxRowThatMovesToAnotherPartition(t *testing.T) {
 	byNumber := relationOf(t, "numbered", "n int", "event_id text", "event_type text", "payload text", "day text")
 	byNumber.OID, byNumber.Columns[4].Identity = 16385, true // (n, day)
 	o := testOptions()
-	o.Outbox = []OutboxOptions{{Schema: "public", Table: "outbox"}, {Schema: "public", Table: "numbered"}}
-	o.Outbox = append(o.Outbox, OutboxOptions{Schema: "public", Table: "latest"})
+	o.Outbox = []outbox.Options{{Schema: "public", Table: "outbox"}, {Schema: "public", Table: "numbered"}}
+	o.Outbox = append(o.Outbox, outbox.Options{Schema: "public", Table: "latest"})
 	latest := relationOf(t, "latest", "aggregate_id text", "event_id text", "event_type text", "payload text") // a row per aggregate
 	latest.OID = 16386
 	r := mustRouter(t, o, newFixedTopics())

@@ -25,7 +25,7 @@ type partitionPlan struct {
 
 // placement returns the partition-by for a table's records. first is as in newPlan.
 func (r *Router) placement(p *tablePlan, first *replication.Change, configured extras.Table) extras.Table {
-	placer := r.o.Extras.Placer
+	placer := r.o.Placer
 	if placer == nil {
 		return configured
 	}

@@ -10,7 +10,7 @@ import (
 
 func withTable(table extras.Table) Options {
 	o := testOptions()
-	o.Extras.Table = func(string, string) extras.Table { return table }
+	o.Overrides = func(string, string) extras.Table { return table }
 	return o
 }
 

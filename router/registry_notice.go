@@ -31,7 +31,7 @@ func (r *Router) putNotice(b *Batch, rec *Record, key, value []byte) (err error)
 	switch topic {
 	case r.o.Notices.SchemaChanges:
 		t = schemasType
-		if r.o.Extras.AddedValues {
+		if r.o.AddedValues {
 			t = schemasWithValuesType
 		}
 	case r.o.Notices.Transactions:

@@ -149,7 +149,7 @@ func (r *Router) plainTypes(p *tablePlan, types []*format.Type) (key, value *sch
 
 // tableMeta returns the fields that follow the rows in a plain envelope. The last is source.
 func (r *Router) tableMeta() []*schema.Type {
-	if !r.o.Extras.Version {
+	if !r.o.Version {
 		return plainMeta
 	}
 	source := plainSource.As("source", false)

@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
+	"github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/router/schema"
 )
 
@@ -77,7 +78,7 @@ func routeAlone(t testing.TB, o Options, c *replication.Change) (*Batch, error) 
 func TestRegistryFormatsDoNotAllocate(t *testing.T) {
 	eachRegistryFormat(t, func(t *testing.T, o Options, _ *fakeRegistry) {
 		event, entry := eventRow(t)
-		o.Outbox = []OutboxOptions{entry}
+		o.Outbox = []outbox.Options{entry}
 		numbers := insertOf(relationOf(t, "numbers", "id int", "a int", "b int", "c int"), "1", "1.5", "1.50", "{1,2}")
 		columns := numbers.Relation.Columns
 		columns[1].TypeOID, columns[2].TypeOID, columns[2].TypeMod, columns[3].TypeOID = 701, 1700, 9<<16+6, 1007
@@ -122,7 +123,7 @@ func TestOnlyARejectedSchemaMakesADeadLetter(t *testing.T) {
 	}
 	registry.err = schema.ErrUnavailable
 	event, entry := eventRow(t)
-	o.Outbox = []OutboxOptions{entry}
+	o.Outbox = []outbox.Options{entry}
 	for _, c := range []*replication.Change{wideRow(t), event, messageOf("hello")} {
 		if b, err := routeAlone(t, o, c); !errors.Is(err, schema.ErrUnavailable) || b.Tail() {
 			t.Errorf("outage: %v", err)
@@ -255,7 +256,7 @@ func TestOnlyTheUsersChoiceOfConnectChangesEvents(t *testing.T) {
 	}{{false, false, embedded, embedded}, {true, true, text, embedded}, {true, false, text, text}} {
 		o, _ := registryOptions(schema.JSONSchema, false)
 		o.Encoding.Connect, o.Encoding.ConnectAuto = test.connect, test.auto
-		o.Outbox = []OutboxOptions{{Schema: "public", Table: "outbox"}}
+		o.Outbox = []outbox.Options{{Schema: "public", Table: "outbox"}}
 		for table, want := range map[string]string{"t": test.row, "outbox": test.event} {
 			rel := relationOf(t, table, "id int", "event_type text", "payload text")
 			rel.Columns[2].TypeOID = 3802
@@ -328,19 +329,19 @@ func TestAStringKeyNeedsOneColumn(t *testing.T) {
 
 func TestEventsInRegistryFormats(t *testing.T) {
 	for _, test := range []struct {
-		outbox        OutboxOptions
+		outbox        outbox.Options
 		payload, want string
 	}{
-		{OutboxOptions{}, "text", `"\\x41"`},
-		{OutboxOptions{}, "bytea", "raw A"},
-		{OutboxOptions{Raw: true}, "text", `raw \x41`},
-		{OutboxOptions{Envelope: []string{"id:n"}}, "bytea", `{"payload":"QQ==","n":7}`},
-		{OutboxOptions{Format: "envelope"}, "text", `{"event_id":7,"type":"e","version":null`},
-		{OutboxOptions{Format: "cloudevents"}, "bytea", `"data":null,"data_base64":"QQ=="}`},
+		{outbox.Options{}, "text", `"\\x41"`},
+		{outbox.Options{}, "bytea", "raw A"},
+		{outbox.Options{Raw: true}, "text", `raw \x41`},
+		{outbox.Options{Envelope: []string{"id:n"}}, "bytea", `{"payload":"QQ==","n":7}`},
+		{outbox.Options{Format: "envelope"}, "text", `{"event_id":7,"type":"e","version":null`},
+		{outbox.Options{Format: "cloudevents"}, "bytea", `"data":null,"data_base64":"QQ=="}`},
 	} {
 		eachRegistryFormat(t, func(t *testing.T, o Options, registry *fakeRegistry) {
 			test.outbox.Schema, test.outbox.Table = "public", "outbox"
-			o.Outbox = []OutboxOptions{test.outbox}
+			o.Outbox = []outbox.Options{test.outbox}
 			rel := relationOf(t, "outbox", "id int", "event_type text", "payload "+test.payload)
 			b, err := routeAlone(t, o, insertOf(rel, "7", "e", `\x41`))
 			if err != nil || b.LastIsDeadLetter() {

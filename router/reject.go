@@ -55,7 +55,7 @@ func (r *Router) RejectTopic(c *replication.Change, topic string, err error) boo
 		entry.remedy = "correct the row's column, or set topics.create: true, or run: " + problem.Run(entry.create)
 		entry.why = problem.Sentence(entry.cause, entry.remedy)
 		entry.until = time.Now().Add(absentTopicTTL)
-	case r.o.Extras.OnFailedEvent != nil && errors.As(err, &refusal): // the event waits for a topic or an ACL
+	case r.o.OnFailedEvent != nil && errors.As(err, &refusal): // the event waits for a topic or an ACL
 		entry.why = refusal.What
 		if refusal.Err != nil {
 			entry.why += ": " + refusal.Err.Error()

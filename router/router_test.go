@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func mustRouter(t testing.TB, o Options, topics Topics) *Router {
@@ -42,9 +43,9 @@ func messageOf(content string) *replication.Change {
 }
 
 // testEvents is a relation of outbox rows: id, key, topic, payload.
-func testEvents(t testing.TB) (*replication.Relation, OutboxOptions) {
+func testEvents(t testing.TB) (*replication.Relation, outbox.Options) {
 	return relationOf(t, "outbox", "id text", "aggregate_id text", "event_type text", "payload text"),
-		OutboxOptions{Schema: "public", Table: "outbox", Topic: "{event_type}"}
+		outbox.Options{Schema: "public", Table: "outbox", Topic: "{event_type}"}
 }
 
 // contents is everything that a batch holds, for comparisons.
@@ -79,7 +80,7 @@ func TestMissingTopicLeavesTheBatchUnchanged(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			o, topics := testOptions(), newFixedTopics()
-			o.Outbox = []OutboxOptions{entry}
+			o.Outbox = []outbox.Options{entry}
 			r := mustRouter(t, o, topics)
 			b := NewBatch(Limits{Bytes: 1 << 20, Records: 100})
 			if err := r.Route(messageOf("before"), b); err != nil {
@@ -136,7 +137,7 @@ func TestOversizeBeginsBehindTheLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o, topics := testOptions(), newFixedTopics()
-			o.Outbox = []OutboxOptions{entry}
+			o.Outbox = []outbox.Options{entry}
 			r := mustRouter(t, o, topics)
 			b := NewBatch(Limits{Bytes: 1 << 20, Records: 100})
 			if err := r.Route(c, b); err != nil {
@@ -179,7 +180,7 @@ func TestOversizeBeginsAtARequestsLimitToo(t *testing.T) {
 func TestDeadLetterOfAHugeKeyFits(t *testing.T) {
 	events, entry := testEvents(t)
 	o, topics := testOptions(), newFixedTopics()
-	o.Outbox = []OutboxOptions{entry}
+	o.Outbox = []outbox.Options{entry}
 	topics.get("shop.dead-letter").MaxMessageBytes = 4000
 	topics.get("orders").MaxMessageBytes = 4000
 	r := mustRouter(t, o, topics)
@@ -207,7 +208,7 @@ func TestRejectedTopicOfAnEventMakesDeadLetters(t *testing.T) {
 	rel := relationOf(t, "t", "id int", "v text")
 	rel.OID++
 	o, topics := testOptions(), newFixedTopics()
-	o.Outbox = []OutboxOptions{entry}
+	o.Outbox = []outbox.Options{entry}
 	topics.absent["orders"], topics.absent["shop.public.t"] = true, true
 	r := mustRouter(t, o, topics)
 	b := NewBatch(Limits{Bytes: 1 << 20, Records: 100})
@@ -261,7 +262,7 @@ func TestRejectedTopicOfAnEventMakesDeadLetters(t *testing.T) {
 	}
 	// The configuration's own topic is for the configuration to change.
 	entry.Topic = "orders"
-	o.Outbox = []OutboxOptions{entry}
+	o.Outbox = []outbox.Options{entry}
 	r = mustRouter(t, o, topics)
 	c = insertOf(events, "e5", "k", "orders", "p")
 	if err := r.Route(c, b); err == nil || r.RejectTopic(c, "orders", onlyMissing(t, "orders")) {
@@ -297,10 +298,10 @@ func wideRow(t testing.TB) *replication.Change {
 		"2026-12-01 05:54:20.5", `{"items": [{"sku": "a-1", "n": 2}], "total": "12.50"}`, "3fa85f64-5717-4562-b3fc-2c963f66afa6", null, "AB-12")
 }
 
-func eventRow(t testing.TB) (*replication.Change, OutboxOptions) {
+func eventRow(t testing.TB) (*replication.Change, outbox.Options) {
 	rel := relationOf(t, "outbox", "id uuid", "aggregate_type text", "aggregate_id text", "event_type text", "payload jsonb", "created_at timestamptz")
 	return insertOf(rel, "3fa85f64-5717-4562-b3fc-2c963f66afa6", "order", "order-8891", "OrderPaid",
-		`{"order": 8891, "items": [{"sku": "a-1", "n": 2}], "total": "12.50"}`, "2026-12-01 05:54:20.512345+00"), OutboxOptions{Schema: "public", Table: "outbox"}
+		`{"order": 8891, "items": [{"sku": "a-1", "n": 2}], "total": "12.50"}`, "2026-12-01 05:54:20.512345+00"), outbox.Options{Schema: "public", Table: "outbox"}
 }
 
 func TestRouteDoesNotAllocate(t *testing.T) {
@@ -319,7 +320,7 @@ func TestRouteDoesNotAllocate(t *testing.T) {
 		"unwrapped key change": &moved, "masked row": row, "masked key change": &moved,
 	} {
 		o := testOptions()
-		o.Outbox = []OutboxOptions{entry}
+		o.Outbox = []outbox.Options{entry}
 		if strings.HasPrefix(name, "debezium") {
 			o.Debezium = &DebeziumOptions{Schemas: true}
 		}
@@ -431,6 +432,6 @@ func BenchmarkRouteRead(b *testing.B) { benchmarkRoute(b, readOf(wideRow(b)), te
 func BenchmarkRouteEvent(b *testing.B) {
 	c, entry := eventRow(b)
 	o := testOptions()
-	o.Outbox = []OutboxOptions{entry}
+	o.Outbox = []outbox.Options{entry}
 	benchmarkRoute(b, c, o)
 }

@@ -56,7 +56,7 @@ func (f *RowForm) AppendKey(dst []byte, row replication.Tuple) ([]byte, error) {
 
 // AppendRow appends a row as it appears in its records.
 func (f *RowForm) AppendRow(dst []byte, row replication.Tuple) ([]byte, error) {
-	if f.r.o.Extras.Trim && f.Keyed() {
+	if f.r.o.Trim && f.Keyed() {
 		for i := range row {
 			if bigrow.IsCut(row[i].Text) { // no record has it
 				row = without(row, []int{i})
@@ -133,7 +133,7 @@ type Event struct {
 	ID    []byte
 	Key   []byte
 	Value []byte // nil for a tombstone
-	// LeftOut is true if the row is no event, because of OutboxOptions.Where.
+	// LeftOut is true if the row is no event, because of outbox.Options.Where.
 	LeftOut bool
 }
 

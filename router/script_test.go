@@ -20,6 +20,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what the router does into testdata, to be reviewed as a diff")
@@ -145,7 +146,7 @@ type routeScript struct {
 func runRouteScript(t *testing.T, input string) string {
 	t.Helper()
 	s := &routeScript{t: t, o: testOptions(), topics: newFixedTopics(), relations: map[string]*replication.Relation{}, chunks: map[string]*replication.Relation{}, lsn: 0x1A2B300}
-	s.o.Extras.Table = func(string, string) extras.Table { return s.table }
+	s.o.Overrides = func(string, string) extras.Table { return s.table }
 	for n, line := range strings.Split(input, "\n") {
 		words := scriptWords(t, line)
 		if len(words) == 0 || words[0].text == "#" {
@@ -250,13 +251,13 @@ func (s *routeScript) option(name string, w []word) error {
 	text := func(i int) string { return w[i].text }
 	switch name {
 	case "version":
-		s.o.Extras.Version = true
+		s.o.Version = true
 	case "context-prefix":
-		s.o.Extras.ContextPrefix = text(0)
+		s.o.ContextPrefix = text(0)
 	case "changed-columns":
-		s.o.Extras.ChangedColumns = true
+		s.o.ChangedColumns = true
 	case "trim":
-		s.o.Extras.Trim = true
+		s.o.Trim = true
 	case "headers": // each is named like its column
 		s.table.Headers = map[string]string{}
 		for _, column := range w {
@@ -302,7 +303,7 @@ func (s *routeScript) option(name string, w []word) error {
 	case "compacted":
 		s.topics.get(text(0)).Compacted = true
 	case "outbox":
-		o := OutboxOptions{}
+		o := outbox.Options{}
 		o.Schema, o.Table, _ = strings.Cut(text(0), ".")
 		for _, v := range w[1:] {
 			switch key, value, _ := strings.Cut(v.text, "="); key {

@@ -13,6 +13,8 @@ type Selection interface {
 	Inspect(rel *replication.Relation, xid checkpoint.XID) error
 	// Selects reports whether a table is captured under this name.
 	Selects(oid uint32, schema, table string) bool
+	// InheritsFrom returns the tables whose hidden columns an INHERITS child has too.
+	InheritsFrom(oid uint32) []uint32
 	// Version changes whenever Selects may give other results. It is called for each change.
 	Version() uint64
 }
@@ -24,12 +26,11 @@ func (r *Router) selects(rel *replication.Relation) bool {
 	return r.o.Selection.Selects(rel.OID, rel.Schema, rel.Name)
 }
 
-// inheritsFrom returns the tables whose hidden columns an INHERITS child has too, if Options.Selection knows them.
 func (r *Router) inheritsFrom(oid uint32) []uint32 {
-	if s, ok := r.o.Selection.(interface{ InheritsFrom(oid uint32) []uint32 }); ok {
-		return s.InheritsFrom(oid)
+	if r.o.Selection == nil {
+		return nil
 	}
-	return nil
+	return r.o.Selection.InheritsFrom(oid)
 }
 
 // reselected reports whether a table has entered or left Options.Selection or a family since its plan was made.

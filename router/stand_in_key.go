@@ -21,7 +21,7 @@ var standInKeyType = schema.Struct("walrelay.StandInKey", schema.Fields(standInF
 // checkStandInKeys returns a refusal unless a table without a key can write to its compacted topic.
 func (r *Router) checkStandInKeys(p *tablePlan) error {
 	var cause error
-	if r.o.Extras.WholeRows {
+	if r.o.WholeRows {
 		if !r.wire.Connect || !r.wire.Key.Registered() {
 			return nil
 		}

@@ -10,7 +10,7 @@ import (
 
 func TestEqualRowsGetDistinctStandInKeysUnlessConnectMustReadThem(t *testing.T) {
 	eachRegistryFormat(t, func(t *testing.T, o Options, _ *fakeRegistry) {
-		o.Extras.WholeRows = true
+		o.WholeRows = true
 		rel := relationOf(t, "t", "id int", "v text")
 		rel.Columns[0].Identity = false
 		c := insertOf(rel, "1", "a")

@@ -142,7 +142,7 @@ func (p *tablePlan) checkReplicaIdentity() error {
 		What: fmt.Sprintf("source.keys names columns of %s that are not in its replica identity, "+
 			"so updates and deletes do not include the old key", p.label),
 		Risk: "rows whose key changes would stay in the topic forever",
-	}, advise.ServerChange{Effect: advise.SetsFull}),
+	}, checkpoint.ServerChange{Effect: advise.SetsFull}),
 		fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY FULL", quoting.SQLName(p.rel.Schema, p.rel.Name)),
 		"or use columns of its replica identity")
 }

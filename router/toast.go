@@ -200,7 +200,7 @@ func (r *Router) fillRow(p *tablePlan, c *replication.Change, last *toastRow, mo
 // putToastHeaders appends the headers that name read and missing values, and returns their number.
 func (r *Router) putToastHeaders(p *tablePlan, b *Batch, w *rowRecord) (n int) {
 	read, missing := r.toast.read, slices.Clip(r.toast.missing)
-	if !r.o.Extras.Trim { // its consumers may not know the header trimmed
+	if !r.o.Trim { // its consumers may not know the header trimmed
 		for _, i := range w.trimmed {
 			name := p.rel.Columns[i].Name
 			read = slices.DeleteFunc(slices.Clone(read), func(other string) bool { return other == name })

@@ -95,14 +95,14 @@ func TestARecordThatLosesItsLookedUpValueCompletesNoRow(t *testing.T) {
 			o.Toast = ToastOptions{Lookup: true, Read: func(*replication.Change, []int, bool) (replication.Tuple, error) {
 				return rowOf("1", strings.Repeat("x", size)), nil
 			}}
-			o.Extras.WholeRows, o.Extras.Trim = true, trim
+			o.WholeRows, o.Trim = true, trim
 			r, b := mustRouter(t, o, newFixedTopics()), NewBatch(Limits{})
 			c := insertOf(relationOf(t, "t", "id int", "doc text"), "1", "")
 			c.Op, c.New[1] = replication.OpUpdate, replication.Value{Kind: replication.ValueUnchanged}
 			if err := errors.Join(r.FillToast(c), r.Route(c, b)); err != nil || b.LastIsDeadLetter() {
 				t.Fatalf("trim %t, %d bytes: a dead letter, or the error %v", trim, size, err)
 			}
-			if got := (&sealedRouter{r}).CompletedRow(); got != want {
+			if got := r.CompletedRow(); got != want {
 				t.Errorf("trim %t, %d bytes: completed %t, want %t", trim, size, got, want)
 			}
 		}

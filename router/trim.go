@@ -33,7 +33,7 @@ func (r *Router) mayTrim(p *tablePlan, op replication.Op) bool {
 	if p.key == nil {
 		return false
 	}
-	return r.o.Extras.Trim || op == replication.OpDelete || len(r.toast.filled) > 0
+	return r.o.Trim || op == replication.OpDelete || len(r.toast.filled) > 0
 }
 
 // bareRow appends a delete with only its key, or another record without any looked-up value. It returns cause if w has
@@ -81,7 +81,7 @@ func (r *Router) trimRow(p *tablePlan, c *replication.Change, b *Batch, w rowRec
 	}
 	w.fill = nil // it would replace a trimmed value with the old one
 	inBefore, inAfter := p.trimmable(w.before), p.trimmable(w.after)
-	if !r.o.Extras.Trim && w.op != replication.OpDelete { // the change keeps all that the WAL has
+	if !r.o.Trim && w.op != replication.OpDelete { // the change keeps all that the WAL has
 		inBefore = nil
 		inAfter = slices.DeleteFunc(inAfter, func(i int) bool { return !slices.Contains(r.toast.filled, i) })
 	}

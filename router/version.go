@@ -30,7 +30,7 @@ const (
 // Hold announces that c is routed into the side batch next, and delivered after its table's snapshot rows.
 func (r *Router) Hold(c *replication.Change, side *Batch) {
 	v, oid := &r.versions, c.Relation.OID
-	if !r.o.Extras.Version || v.held[oid] != nil && v.held[oid].side == side {
+	if !r.o.Version || v.held[oid] != nil && v.held[oid].side == side {
 		return
 	}
 	v.last = max(v.last, lowestVersion(c))
@@ -41,9 +41,9 @@ func (r *Router) Hold(c *replication.Change, side *Batch) {
 // stamp sets p.version for the next record of c, which goes to b.
 func (r *Router) stamp(p *tablePlan, c *replication.Change, b *Batch) {
 	switch {
-	case !r.o.Extras.Version:
+	case !r.o.Version:
 		return
-	case r.o.Extras.CommitVersions:
+	case r.o.CommitVersions:
 		p.version = lowestVersion(c)
 	default:
 		p.version = r.versions.next(c, b)

@@ -54,7 +54,7 @@ func repairOf(rel *replication.Relation) *replication.Change {
 func TestVersionsGrowWhateverClocksAndLSNsDoAndAReplayStaysBelow(t *testing.T) {
 	rng, rel := rand.New(rand.NewPCG(1, 2)), relationOf(t, "t", "id int", "v text")
 	o := testOptions()
-	o.Extras.Version = true
+	o.Version = true
 	live, replay := mustRouter(t, o, newFixedTopics()), mustRouter(t, o, newFixedTopics())
 	var sent []int64
 	for range 2000 {
@@ -80,7 +80,7 @@ func TestVersionsGrowWhateverClocksAndLSNsDoAndAReplayStaysBelow(t *testing.T) {
 			}
 		}
 		if b.Advance(checkpoint.Position{}, true); rng.IntN(20) == 0 {
-			o.Extras.LastVersion = b.Version()
+			o.LastVersion = b.Version()
 			live = mustRouter(t, o, newFixedTopics())
 		}
 	}
@@ -89,7 +89,7 @@ func TestVersionsGrowWhateverClocksAndLSNsDoAndAReplayStaysBelow(t *testing.T) {
 
 func TestHeldChangesHaveHigherVersionsThanTheRowsThatAreSentBeforeThem(t *testing.T) {
 	o, rel := testOptions(), relationOf(t, "t", "id int", "v text")
-	o.Extras.Version = true
+	o.Version = true
 	r, b, side := mustRouter(t, o, newFixedTopics()), NewBatch(Limits{Bytes: 1 << 20, Records: 100}), new(Batch)
 	c := insertOf(rel, "1", "a")
 	for range 2 { // the second read must not use the range of the first
@@ -106,7 +106,7 @@ func TestHeldChangesHaveHigherVersionsThanTheRowsThatAreSentBeforeThem(t *testin
 
 func TestTheValueHasTheVersionOfTheHeader(t *testing.T) {
 	eachRegistryFormat(t, func(t *testing.T, o Options, registry *fakeRegistry) {
-		o.Extras.Version, o.Tombstones = true, false
+		o.Version, o.Tombstones = true, false
 		rel, member, b := relationOf(t, "t", "id int", "v text"), "version", new(Batch)
 		if o.Debezium != nil {
 			member = "lsn"
@@ -128,7 +128,7 @@ func TestTheValueHasTheVersionOfTheHeader(t *testing.T) {
 // A replay that resumes from a higher version could overtake the connector's.
 func TestABatchHasTheVersionOfItsPrefix(t *testing.T) {
 	o, rel := testOptions(), relationOf(t, "t", "id int", "v text")
-	o.Extras.Version = true
+	o.Version = true
 	r, b, next := mustRouter(t, o, newFixedTopics()), new(Batch), new(Batch)
 	mustRoute(t, r, insertOf(rel, "1", "a"), b)
 	want := versionsOf(t, b)[0]
@@ -144,11 +144,11 @@ func TestABatchHasTheVersionOfItsPrefix(t *testing.T) {
 // Dead letters take no version, so a replay that delivers and counts them would pass the next transaction.
 func TestAReplayInPlaceStaysBelowANewerRow(t *testing.T) {
 	o, rel := testOptions(), relationOf(t, "t", "id int", "v text")
-	o.Extras.Version = true
+	o.Version = true
 	newer, live, replayed := insertOf(rel, "1", "new"), new(Batch), new(Batch)
 	newer.Txn.CommitTime = newer.Txn.CommitTime.Add(time.Microsecond)
 	mustRoute(t, mustRouter(t, o, newFixedTopics()), newer, live)
-	o.Extras.CommitVersions = true
+	o.CommitVersions = true
 	replay := mustRouter(t, o, newFixedTopics())
 	for range 5 {
 		mustRoute(t, replay, insertOf(rel, "1", "old"), replayed)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -41,7 +40,7 @@ func (t *table) endBacklog() {
 // looksAhead reports whether the caller looks ahead for this table. That ends the session, so the read must be one that
 // the next session can resume.
 func (t *table) looksAhead() bool {
-	return sealed.Open(t.m).LooksAhead && t.request == nil && t.onlyKeys == nil && !t.def.HiddenKey
+	return t.m.o.LooksAhead && t.request == nil && t.onlyKeys == nil && !t.def.HiddenKey
 }
 
 // hasBacklogLeft reports whether the table has unsent rows that the stream could wait for.
@@ -79,49 +78,49 @@ func (t *table) deferRow(ch *chunk, i int) bool {
 }
 
 // Overtakes reports whether a change would be a new event, while rows of its table's backlog are unsent.
-func (s *sealedMerger) Overtakes(c *replication.Change) bool {
-	t := s.m.tables[c.Relation.OID]
-	return c.Op == replication.OpCreate && t.hasBacklogLeft() && !s.m.delivered(c) && c.LSN >= t.early.unpublished
+func (m *Merger) Overtakes(c *replication.Change) bool {
+	t := m.tables[c.Relation.OID]
+	return c.Op == replication.OpCreate && t.hasBacklogLeft() && !m.delivered(c) && c.LSN >= t.early.unpublished
 }
 
 // HasBacklogLeft reports whether HoldStream would pause the stream.
-func (s *sealedMerger) HasBacklogLeft(oid uint32) bool { return s.m.tables[oid].hasBacklogLeft() }
+func (m *Merger) HasBacklogLeft(oid uint32) bool { return m.tables[oid].hasBacklogLeft() }
 
 // HoldStream pauses the stream until a table's backlog is sent. Call it right after Add.
-func (s *sealedMerger) HoldStream(oid uint32) {
-	t := s.m.tables[oid]
+func (m *Merger) HoldStream(oid uint32) {
+	t := m.tables[oid]
 	t.beginning.holds = t.hasBacklogLeft()
 }
 
 // HoldsStream reports whether a backlog pauses the stream, or will once the delivered changes are resent.
-func (s *sealedMerger) HoldsStream() bool { return s.m.backlog() }
+func (m *Merger) HoldsStream() bool { return m.backlog() }
 
 // ReadBySequence records that only the second column of a table's key grows with new rows. Call it right after Add.
-func (s *sealedMerger) ReadBySequence(oid uint32) { s.m.tables[oid].beginning.bySequence = true }
+func (m *Merger) ReadBySequence(oid uint32) { m.tables[oid].beginning.bySequence = true }
 
 // FinishAfter keeps a table unfinished until the stream has reached lsn. An earlier session may have looked ahead that
 // far, and the inserts that it has seen must meet the same rules again. Call it right after Add.
-func (s *sealedMerger) FinishAfter(oid uint32, lsn checkpoint.LSN) {
-	s.m.tables[oid].beginning.until = lsn
+func (m *Merger) FinishAfter(oid uint32, lsn checkpoint.LSN) {
+	m.tables[oid].beginning.until = lsn
 }
 
 // NeedsLookAhead reports whether a row waits for ReachedAhead.
-func (s *sealedMerger) NeedsLookAhead() bool {
-	return slices.ContainsFunc(s.m.active, func(t *table) bool {
+func (m *Merger) NeedsLookAhead() bool {
+	return slices.ContainsFunc(m.active, func(t *table) bool {
 		return len(t.chunks) > 0 && t.waitsForLookAhead(t.chunks[0])
 	})
 }
 
 // Awaits reports whether the stream is paused for a table.
-func (s *sealedMerger) Awaits(oid uint32) bool {
-	t := s.m.tables[oid]
+func (m *Merger) Awaits(oid uint32) bool {
+	t := m.tables[oid]
 	return t != nil && t.inBacklog()
 }
 
 // InsertAhead leaves a row to the stream, which will deliver its insert c.
-func (s *sealedMerger) InsertAhead(c *replication.Change) {
-	t := s.m.tables[c.Relation.OID]
-	if !s.Awaits(c.Relation.OID) || c.LSN < t.early.unpublished {
+func (m *Merger) InsertAhead(c *replication.Change) {
+	t := m.tables[c.Relation.OID]
+	if !m.Awaits(c.Relation.OID) || c.LSN < t.early.unpublished {
 		return
 	}
 	index := t.identityIn(c.Relation)
@@ -139,7 +138,7 @@ func (s *sealedMerger) InsertAhead(c *replication.Change) {
 }
 
 // ReachedAhead records that InsertAhead has had the inserts of all transactions that end at or before lsn.
-func (s *sealedMerger) ReachedAhead(lsn checkpoint.LSN) { s.m.ahead = max(s.m.ahead, lsn) }
+func (m *Merger) ReachedAhead(lsn checkpoint.LSN) { m.ahead = max(m.ahead, lsn) }
 
 // awaitsStream reports whether the stream has yet to deliver what a look-ahead has seen.
 func (t *table) awaitsStream() bool {

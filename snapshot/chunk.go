@@ -62,11 +62,13 @@ const (
 // Order is a read order from the Merger to a reader. It runs in one REPEATABLE READ READ ONLY transaction, which
 // locks the table before it takes its snapshot.
 type Order struct {
-	orderBox
 	ID    uint64
 	Kind  OrderKind
 	Table Table
 	Where string // of a request or a first snapshot; empty: none
+	// Omits, if not nil, returns the indexes of the columns that no record has. They are not fetched. The readers call
+	// it from their own goroutines.
+	Omits func(*replication.Relation) []int
 
 	Key   []string // for OrderRange and OrderKeys: the columns of After, To and Keys
 	After []string // nil: from the beginning

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -107,7 +106,7 @@ func TestAHiddenKeyThatAReadFindsIsNotStored(t *testing.T) {
 	rel := &replication.Relation{OID: 1, Columns: []replication.Column{{Name: "id"}, {Name: "email", Identity: true}}}
 	for _, added := range [][]string{nil, {"id"}} {
 		m, now := NewMerger(Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 1}, 100), time.Unix(1000, 0)
-		sealed.Open(m).HidesKey = func(_ string, key []string) bool { return slices.Contains(key, "email") }
+		m.o.HidesKey = func(_ string, key []string) bool { return slices.Contains(key, "email") }
 		m.Add(Table{OID: 1, Key: added}, checkpoint.TableProgress{State: checkpoint.TablePending})
 		plan := &Chunk{Order: m.Order(now), Shape: Shape{Relation: rel, Key: []int{1}}, Splits: [][]string{{"a@b"}}}
 		if err := m.Arrived(plan, now); err != nil {

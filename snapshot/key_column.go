@@ -74,8 +74,8 @@ func KeyCondition(ctx context.Context, conn *pgx.Conn, oid uint32, names []strin
 }
 
 // KeyParameters is KeyCondition for a prepared statement, whose first parameters are the values of the key. It leaves
-// its own query prepared on conn, because planning that takes longer than running it. It needs nothing of the Order.
-func (*sealedOrder) KeyParameters(ctx context.Context, conn *pgx.Conn, oid uint32, names []string) (string, error) {
+// its own query prepared on conn, because planning that takes longer than running it.
+func KeyParameters(ctx context.Context, conn *pgx.Conn, oid uint32, names []string) (string, error) {
 	if _, err := conn.Prepare(ctx, keyColumnsQuery, keyColumnsQuery); err != nil {
 		return "", fmt.Errorf("prepare the query for unique indexes: %w", err)
 	}

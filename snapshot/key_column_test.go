@@ -38,7 +38,7 @@ func TestKeyConditionUsesTheIndex(t *testing.T) {
 
 func wantRowByParameters(t *testing.T, conn *replication.Conn, columns, key []string) {
 	t.Helper()
-	condition, err := new(sealedOrder).KeyParameters(t.Context(), conn, mustOID(t, conn), columns)
+	condition, err := KeyParameters(t.Context(), conn, mustOID(t, conn), columns)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -46,16 +46,16 @@ func (t *table) plannedKeys(c *Chunk) {
 }
 
 // KeysLeft returns the keys that a read of ReadKeys has not sent yet.
-func (s *sealedMerger) KeysLeft(oid uint32) [][]string {
-	if !s.m.ReadsKeys(oid) {
+func (m *Merger) KeysLeft(oid uint32) [][]string {
+	if !m.ReadsKeys(oid) {
 		return nil
 	}
-	return s.m.tables[oid].again.keys()
+	return m.tables[oid].again.keys()
 }
 
 // AddKeys adds the result of next to a read that has only a few keys of these columns left.
-func (s *sealedMerger) AddKeys(oid uint32, columns []string, next func() [][]string) {
-	t := s.m.tables[oid]
+func (m *Merger) AddKeys(oid uint32, columns []string, next func() [][]string) {
+	t := m.tables[oid]
 	if t == nil || t.state != checkpoint.TableReading || len(t.ranges) > 0 || !slices.Equal(t.identity(), columns) {
 		return
 	}

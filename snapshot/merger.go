@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -49,6 +48,15 @@ type Options struct {
 	MaySkip func(Table) bool
 	// FirstRows, if not nil, returns the SQL condition that limits a snapshot without a request, or "".
 	FirstRows func(Table) string
+	// LooksAhead means that the caller answers NeedsLookAhead.
+	LooksAhead bool
+	// Omits is passed on to the orders. A change without these columns is complete.
+	Omits func(*replication.Relation) []int
+	// HidesKey, if not nil, is Table.HiddenKey for a key that a read has found or stored.
+	HidesKey func(table string, key []string) bool
+	// FindRenamed, if not nil, returns the indexes of an outbox table's columns in rows that have other names for them,
+	// or nil.
+	FindRenamed func(rel *replication.Relation, names []string) []int
 	// Discover, if not nil, is called once for each table that appears in the stream without having been added. It
 	// returns false if the table should not be read. It is called again if such a table gets a key before its read.
 	Discover func(rel *replication.Relation) (Table, checkpoint.TableProgress, bool)
@@ -108,7 +116,6 @@ var ErrReadInterrupted = errors.New("the connection was lost while reading a tab
 //     is re-read before the table is done.
 //  4. A skipped change supersedes nothing. If it changes the key, the new key is re-read.
 type Merger struct {
-	mergerBox
 	o           Options
 	tables      map[uint32]*table
 	queue       []*table // not done, in the order in which they are read; outbox tables first
@@ -128,7 +135,7 @@ type Merger struct {
 	windows  []window       // snapshots newer than past
 	start    checkpoint.LSN // of the stream
 	reached  checkpoint.LSN // everything up to here has been sent
-	ahead    checkpoint.LSN // see sealedMerger.ReachedAhead
+	ahead    checkpoint.LSN // see ReachedAhead
 	xid      checkpoint.XID // of the open source transaction
 	txn      checkpoint.XID // the same, as a chunk's Snapshot knows it: xid, or with a replica the commit LSN
 	before   checkpoint.LSN // where it began
@@ -180,10 +187,8 @@ func NewMerger(o Options, since checkpoint.LSN) *Merger {
 	o.MaxPassed = cmp.Or(o.MaxPassed, DefaultMaxPassed)
 	o.MaxAgain = cmp.Or(o.MaxAgain, DefaultMaxAgain)
 	o.MaxInserted = cmp.Or(o.MaxInserted, DefaultMaxInserted)
-	m := &Merger{o: o, tables: map[uint32]*table{}, ignored: map[uint32]bool{}, outstanding: map[uint64]*Order{},
+	return &Merger{o: o, tables: map[uint32]*table{}, ignored: map[uint32]bool{}, outstanding: map[uint64]*Order{},
 		tracking: map[*table]bool{}, start: since, reached: since}
-	sealed.Open(&m.mergerBox).m = m
-	return m
 }
 
 // Add adds a table with its progress. A new table is pending if it is safe to read, or waiting if it needs Release

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -301,7 +300,7 @@ func (s *sim) upcoming() error {
 	}
 	for _, x := range s.w.wal[s.sent:] {
 		if x.end <= s.w.flushed && len(x.changes) > 0 {
-			sealed.Open(m).Upcoming(&replication.Transaction{XID: x.xid, CommitLSN: x.commit})
+			m.Upcoming(&replication.Transaction{XID: x.xid, CommitLSN: x.commit})
 			return nil
 		}
 	}

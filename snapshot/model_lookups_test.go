@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -20,7 +19,7 @@ func (m withLookups) lookUp(c *modelChange, wire *replication.Change) bool {
 		return false
 	}
 	wire.New[at] = replication.Value{Kind: replication.ValueText, Text: []byte(c.made.column("big"))}
-	sealed.Open(m).Completed(wire)
+	m.Completed(wire)
 	return true
 }
 

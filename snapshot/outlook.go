@@ -68,12 +68,12 @@ func (t *table) startsOver(cause string) {
 
 // Outlook estimates the rows that remain of a table's read. stall is empty unless they have not become fewer for a
 // while. It then has the cause and what to change. Call it about once a second.
-func (s *sealedMerger) Outlook(oid uint32, now time.Time) (remaining int64, stall string) {
-	t := s.m.tables[oid]
+func (m *Merger) Outlook(oid uint32, now time.Time) (remaining int64, stall string) {
+	t := m.tables[oid]
 	if t == nil || t.state == checkpoint.TableDone {
 		return 0, ""
 	}
-	s.m.clock = now
+	m.clock = now
 	h, keys := &t.headway, t.again.len()
 	if len(t.ranges) == 0 && keys > 0 {
 		if h.fewestKeys == 0 || keys < h.fewestKeys {

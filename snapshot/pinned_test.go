@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -102,7 +101,7 @@ func TestAReadThatIsOutgrownAndCannotBePinnedSaysSo(t *testing.T) {
 		d.arrive(c)
 		d.wantRows(row, false)
 		d.now = d.now.Add(time.Second)
-		_, stall = sealed.Open(d).Outlook(1, d.now)
+		_, stall = d.Outlook(1, d.now)
 	}
 	if !strings.Contains(stall, "cannot be listed (no room)") || attempts != 4 {
 		t.Errorf("%d attempts; stall %q", attempts, stall)

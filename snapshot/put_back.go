@@ -2,8 +2,8 @@ package snapshot
 
 // PutBack undoes the last call of Next, which must have returned a row, so that the progress ends before that row. It
 // reports whether it could: the row must be from a range of an outbox table's keys.
-func (s *sealedMerger) PutBack() bool {
-	ch, t := s.m.lastChunk, s.m.tables[s.m.row.Table]
+func (m *Merger) PutBack() bool {
+	ch, t := m.lastChunk, m.tables[m.row.Table]
 	if t == nil || !t.def.Outbox {
 		return false
 	}

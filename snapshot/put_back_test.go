@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -32,7 +31,7 @@ func TestTheProgressEndsBeforeARowThatIsPutBack(t *testing.T) {
 		for _, id := range ids {
 			m.Next()
 			m.Known(1) // moves the range to the cursor
-			if !sealed.Open(m).PutBack() {
+			if !m.PutBack() {
 				t.Fatalf("row %s cannot be put back", id)
 			}
 			if p := m.Progress()[1]; !slices.Equal(p.Ranges[0].After, after) || p.Rows != sent {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/bigrow"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -202,7 +201,7 @@ func (w *reader) execute(o *Order) error {
 		return err
 	}
 	w.r.cacheShape(d)
-	if omits := sealed.Open(o).Omits; omits != nil {
+	if omits := o.Omits; omits != nil {
 		d.omitted = slices.DeleteFunc(slices.Clone(omits(d.shape.Relation)),
 			func(i int) bool { return slices.Contains(d.shape.Key, i) })
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -27,7 +26,7 @@ func TestAChunkHasNoMoreThanItNeeds(t *testing.T) {
 	}
 
 	o := &Order{Kind: OrderRange, Table: table, Key: table.Key, Rows: 1, End: true}
-	sealed.Open(o).Omits = func(*replication.Relation) []int { return []int{0, 1} }
+	o.Omits = func(*replication.Relation) []int { return []int{0, 1} }
 	c = s.mustDo(o)
 	if row := c.Rows.Tuple(0, nil); string(row[0].Text) != "1" || row[1].Kind != replication.ValueNull {
 		t.Errorf("%d bytes are fetched, want only the key", c.Rows.Bytes())

@@ -80,8 +80,8 @@ func (t *table) listFull() bool {
 }
 
 // ListFull is table.listFull.
-func (s *sealedMerger) ListFull(oid uint32) bool {
-	t := s.m.tables[oid]
+func (m *Merger) ListFull(oid uint32) bool {
+	t := m.tables[oid]
 	return t != nil && t.listFull()
 }
 

@@ -7,8 +7,8 @@ import (
 
 // Reread lists the key of the change that Merger.Change has just passed, because its record lacks a value. It returns
 // false if the row will not be read. A full list does not become a read of all keys, which nobody has asked for.
-func (s *sealedMerger) Reread(c *replication.Change) bool {
-	t := s.m.tables[c.Relation.OID]
+func (m *Merger) Reread(c *replication.Change) bool {
+	t := m.tables[c.Relation.OID]
 	if t == nil || t.whole {
 		return false
 	}
@@ -30,8 +30,8 @@ func (s *sealedMerger) Reread(c *replication.Change) bool {
 // Completed records that a lookup has given every value to the record of the change that Merger.Change has just passed.
 // So its row counts as sent in full, and its key leaves the list. During any other read of the table, the key may be
 // listed for another reason, and stays.
-func (s *sealedMerger) Completed(c *replication.Change) {
-	t := s.m.tables[c.Relation.OID]
+func (m *Merger) Completed(c *replication.Change) {
+	t := m.tables[c.Relation.OID]
 	if t == nil || t.again.len()+len(t.sent.partly) == 0 {
 		return
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -136,7 +135,7 @@ func TestAChunkCompletesNoChangeAfterASkippedOne(t *testing.T) {
 
 func TestAnOmittedColumnCausesNoReread(t *testing.T) {
 	d := newDocs(t, Options{})
-	sealed.Open(d).Omits = func(*replication.Relation) []int { return []int{2} }
+	d.o.Omits = func(*replication.Relation) []int { return []int{2} }
 	c := d.read("1 a -")
 	d.stream(replication.OpUpdate, "", "1 b ~")
 	d.arrive(c)
@@ -156,7 +155,7 @@ func TestARereadHasTheLastValueOfEachColumn(t *testing.T) {
 func TestARecordThatALookupCompletesReplacesAReread(t *testing.T) {
 	d := newDocs(t, Options{}, []string{"1"}, []string{"2"})
 	c := d.read("1 a one", "2 a two")
-	sealed.Open(d).Completed(d.stream(replication.OpUpdate, "", "1 b ~"))
+	d.Completed(d.stream(replication.OpUpdate, "", "1 b ~"))
 	d.arrive(c)
 	d.wantRows("2 a two", true)
 }
@@ -289,7 +288,7 @@ func TestAReadWithoutProgressNamesItsCause(t *testing.T) {
 		var stall string
 		for i := range 50 {
 			second(d, i == 0)
-			if _, stall = sealed.Open(d).Outlook(1, d.now); stall != "" && i < 30 {
+			if _, stall = d.Outlook(1, d.now); stall != "" && i < 30 {
 				t.Fatalf("after %d s: %s", i, stall)
 			}
 			d.now = d.now.Add(time.Second)
@@ -305,8 +304,8 @@ func TestAReadThatAdvancesSlowlyIsNoStall(t *testing.T) {
 	d.add(2) // waits for its turn
 	d.arrive(d.read("1 a b", "2 a b"))
 	for want := int64(2); want >= 0; want-- {
-		remaining, stall := sealed.Open(d).Outlook(1, d.now)
-		if _, other := sealed.Open(d).Outlook(2, d.now); remaining != want || stall+other != "" {
+		remaining, stall := d.Outlook(1, d.now)
+		if _, other := d.Outlook(2, d.now); remaining != want || stall+other != "" {
 			t.Errorf("%d rows remain, want %d: %s", remaining, want, stall+other)
 		}
 		d.Next()

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 )
 
 // chunksInFlight returns the number of chunks in memory or being read.
@@ -125,7 +124,7 @@ func (m *Merger) issue(t *table, o *Order) *Order {
 		o.Where = t.condition()
 	}
 	if !t.def.Outbox {
-		sealed.Open(&o.orderBox).Omits = sealed.Open(m).Omits
+		o.Omits = m.o.Omits
 	}
 	o.asksXmin, o.databaseXmin = t.needsXmin(), t.databaseXmin
 	o.seen, o.onReplica = m.seenChanges(), m.o.Replica

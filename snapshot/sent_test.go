@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -87,14 +86,14 @@ func TestAFirstSnapshotStoresNoKeyWhoseLastRecordALookupHasCompleted(t *testing.
 	table, shape := keyed(0)
 	d := &docs{Merger: firstSnapshot(t, shape, table), t: t, rel: shape.Relation, xid: 200}
 	update := func(id string) *replication.Change { return d.stream(replication.OpUpdate, "", id+" ~") }
-	sealed.Open(d).Completed(update("1"))
-	sealed.Open(d).Completed(update("2"))
+	d.Completed(update("1"))
+	d.Completed(update("2"))
 	update("2")
 	update("3")
 	if got := fmt.Sprint(d.Progress()[1].Again); got != "[[2] [3]]" {
 		t.Errorf("the keys to read are %s, want those whose last record lacks its value: 2 and 3", got)
 	}
-	sealed.Open(d).Completed(update("3"))
+	d.Completed(update("3"))
 	if got := fmt.Sprint(d.Progress()[1].Again); got != "[[2]]" {
 		t.Errorf("after a complete record of 3, the keys to read are %s, want 2", got)
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -244,7 +243,7 @@ func (t *table) hasHiddenKey() bool {
 	if t.def.HiddenKey {
 		return true
 	}
-	hides := sealed.Open(t.m).HidesKey
+	hides := t.m.o.HidesKey
 	if hides == nil || t.def.Outbox { // an outbox is read in an order of its own
 		return false
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -43,7 +42,7 @@ func (t *table) change(c *replication.Change) {
 // identityIn returns the indexes of the columns that match a change to its row, or nil. An outbox insert must find its
 // row even after ALTER TABLE … RENAME id, because the read would repeat its event.
 func (t *table) identityIn(rel *replication.Relation) []int {
-	findRenamed := sealed.Open(t.m).FindRenamed
+	findRenamed := t.m.o.FindRenamed
 	if t.keyIndex.of(rel, t.identity()) == nil && t.def.Outbox && findRenamed != nil {
 		t.keyIndex.index = findRenamed(rel, t.identity())
 	}
@@ -213,7 +212,7 @@ func (t *table) incomplete(c *replication.Change) bool {
 // lacks reports whether the stream has no value for column i of the new row, and the record needs one.
 func (t *table) lacks(c *replication.Change, i int) bool {
 	return streamedValue(c, i).Kind == replication.ValueUnchanged &&
-		!t.omitted.has(sealed.Open(t.m).Omits, c.Relation, i)
+		!t.omitted.has(t.m.o.Omits, c.Relation, i)
 }
 
 // streamedValue returns column i of the new row. An unchanged value is taken from the old row or key, if it is there.
@@ -226,7 +225,7 @@ func streamedValue(c *replication.Change, i int) replication.Value {
 	return c.New[i]
 }
 
-// omittedColumns caches the result of sealedMerger.Omits for one relation.
+// omittedColumns caches the result of Options.Omits for one relation.
 type omittedColumns struct {
 	relation *replication.Relation
 	columns  []int

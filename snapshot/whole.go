@@ -118,12 +118,12 @@ func (t *table) mayTruncate() bool { return len(t.chunks) > 0 && (t.whole || t.m
 
 // Upcoming announces the stream's next transaction, before Begin. If a whole read sees neither it nor a later one, its
 // rows may go first. The stream might otherwise reach the LSN of their snapshot only with that transaction's end.
-func (s *sealedMerger) Upcoming(txn *replication.Transaction) {
-	for _, t := range s.m.active {
-		unreplayed := s.m.o.Replica && txn.XID >= t.own.Xmax
+func (m *Merger) Upcoming(txn *replication.Transaction) {
+	for _, t := range m.active {
+		unreplayed := m.o.Replica && txn.XID >= t.own.Xmax
 		follows := txn.CommitLSN >= t.upTo || unreplayed
 		if t.opened && follows {
-			t.upTo = min(t.upTo, s.m.reached)
+			t.upTo = min(t.upTo, m.reached)
 		}
 	}
 }

@@ -11,22 +11,17 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/base/wrap"
 )
 
 // With sets the remedy of r, and returns r. A step that is an alternative begins with "or". problem.Run marks
 // the commands in it.
 func With(r *checkpoint.Refusal, steps ...string) *checkpoint.Refusal {
-	r.Remedy, sealed.Open(r).Steps = problem.Sentence(steps...), &steps
+	r.Remedy, r.Steps = problem.Sentence(steps...), steps
 	return r
 }
 
-// ServerChange is what a remedy changes on the server. It sets Setting to Value, or lets ReplicationRole use slots;
-// those two take another form on a managed server. Any other change that code must recognize has an Effect.
-type ServerChange struct{ Setting, Value, ReplicationRole, Effect string }
-
-// Values of ServerChange.Effect.
+// Values of checkpoint.ServerChange.Effect.
 const (
 	SetsFull           = "replica identity full" // for a table or one of its partitions
 	GrantsCreate       = "grant create"          // on the database
@@ -35,13 +30,10 @@ const (
 )
 
 // WithChange records what the remedy of r changes, and returns r.
-func WithChange(r *checkpoint.Refusal, c ServerChange) *checkpoint.Refusal {
-	sealed.Open(r).Change = c
+func WithChange(r *checkpoint.Refusal, c checkpoint.ServerChange) *checkpoint.Refusal {
+	r.Change = c
 	return r
 }
-
-// Change returns what WithChange has recorded, or the zero value.
-func Change(r *checkpoint.Refusal) ServerChange { return sealed.Open(r).Change }
 
 // Wrap adds a remedy to an error that is no refusal.
 func Wrap(err error, steps ...string) error {
@@ -129,8 +121,8 @@ func Steps(r *checkpoint.Refusal) []string {
 	if r.Remedy == "" {
 		return nil
 	}
-	if steps := sealed.Open(r).Steps; steps != nil && problem.Sentence(*steps...) == r.Remedy {
-		return *steps
+	if problem.Sentence(r.Steps...) == r.Remedy {
+		return r.Steps
 	}
 	return []string{r.Remedy}
 }

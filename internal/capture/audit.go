@@ -3,7 +3,6 @@ package capture
 import (
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/repair"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -51,12 +50,12 @@ func (g keyReader) ReadsKeys(t snapshot.Table) bool { return g.merger.ReadsKeys(
 
 // AddKeys implements difference.KeyReader.
 func (g keyReader) AddKeys(t snapshot.Table, columns []string, next func() [][]string) {
-	sealed.Open(g.merger).AddKeys(t.OID, columns, next)
+	g.merger.AddKeys(t.OID, columns, next)
 }
 
 // KeysLeft implements difference.KeyReader.
 func (g keyReader) KeysLeft(t snapshot.Table) [][]string {
-	return sealed.Open(g.merger).KeysLeft(t.OID)
+	return g.merger.KeysLeft(t.OID)
 }
 
 // Wanted implements audit.Host.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -39,7 +38,7 @@ func (b *beginnings) plan(ctx context.Context, t snapshot.Table, p checkpoint.Ta
 
 // add gives a table with a backlog to the Merger.
 func (b *beginnings) add(backlog Backlog, p checkpoint.TableProgress) {
-	oid, planner, merger := backlog.Table.OID, b.o.Planner, sealed.Open(b.merger)
+	oid, planner, merger := backlog.Table.OID, b.o.Planner, b.merger
 	rangesAreRead := p.State == checkpoint.TableReading && len(p.Ranges) == 0
 	if backlog.Empty || rangesAreRead {
 		delete(b.o.State.backlogFirst, oid)
@@ -66,7 +65,7 @@ func (b *beginnings) add(backlog Backlog, p checkpoint.TableProgress) {
 
 // check returns ErrBacklogFirst if c must wait for the backlog of its table.
 func (b *beginnings) check(c *replication.Change) error {
-	if !b.merger.Active() || !sealed.Open(b.merger).Overtakes(c) {
+	if !b.merger.Active() || !b.merger.Overtakes(c) {
 		return nil
 	}
 	if beside, known := b.beside[c.Relation.OID]; !beside {
@@ -93,7 +92,7 @@ func (b *beginnings) check(c *replication.Change) error {
 func (g *Coordinator) CheckCut() (err error) {
 	b := &g.roster.beginnings
 	for oid, beside := range b.beside {
-		if beside && sealed.Open(b.merger).HasBacklogLeft(oid) && b.mayGoEarly(oid) {
+		if beside && b.merger.HasBacklogLeft(oid) && b.mayGoEarly(oid) {
 			b.o.Logger.Info().Str("table", b.merger.Label(oid)).Msg(logmsg.BacklogFirst)
 			b.o.State.backlogFirst[oid], err = true, ErrBacklogFirst
 		}
@@ -108,17 +107,17 @@ func (b *beginnings) mayGoEarly(oid uint32) bool {
 }
 
 // HoldsStream reports whether the backlog of an outbox precedes every transaction that is not delivered yet.
-func (g *Coordinator) HoldsStream() bool { return sealed.Open(g.merger).HoldsStream() }
+func (g *Coordinator) HoldsStream() bool { return g.merger.HoldsStream() }
 
 // NeedsLookAhead reports whether such a backlog waits for ChangeAhead and ReachedAhead.
-func (g *Coordinator) NeedsLookAhead() bool { return sealed.Open(g.merger).NeedsLookAhead() }
+func (g *Coordinator) NeedsLookAhead() bool { return g.merger.NeedsLookAhead() }
 
 // ChangeAhead takes a change that only a later session will deliver. It must find the same events as Change.
 func (g *Coordinator) ChangeAhead(c *replication.Change) error {
 	if c.Relation == nil || c.Op != replication.OpCreate {
 		return nil
 	}
-	merger := sealed.Open(g.merger)
+	merger := g.merger
 	if merger.Awaits(c.Relation.OID) {
 		if _, isNoEvent := g.roster.beforeEvents(c); !isNoEvent {
 			merger.InsertAhead(c)
@@ -129,7 +128,7 @@ func (g *Coordinator) ChangeAhead(c *replication.Change) error {
 }
 
 // ReachedAhead records that ChangeAhead has had everything that ends at or before lsn.
-func (g *Coordinator) ReachedAhead(lsn checkpoint.LSN) { sealed.Open(g.merger).ReachedAhead(lsn) }
+func (g *Coordinator) ReachedAhead(lsn checkpoint.LSN) { g.merger.ReachedAhead(lsn) }
 
 // HasUnstoredProgress reports whether a read has come further than the last checkpoint says.
 func (g *Coordinator) HasUnstoredProgress() bool { return g.merger.Dirty() }

@@ -9,9 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/detect/partitions"
@@ -70,7 +68,7 @@ type Options struct {
 // parts is what the Coordinator and its components share.
 type parts struct {
 	o          Options
-	settings   extras.Options // the same value as the router has
+	settings   router.Options // the same value as the router has
 	merger     *snapshot.Merger
 	schedule   *plan.Schedule
 	members    *tablestate.Store
@@ -127,7 +125,7 @@ func NewCoordinator(
 ) (*Coordinator, error) {
 	selection, records := o.Planner.Selection, o.Sweep.Format.Router
 	g := &Coordinator{
-		parts:        parts{o: o, settings: records.Extras, held: map[uint32]*router.Batch{}},
+		parts:        parts{o: o, settings: records, held: map[uint32]*router.Batch{}},
 		slotSnapshot: cp.SlotSnapshot, received: from, awaited: make(chan struct{}, 1),
 		bindings: bindings{lineage: o.Lineage, stored: cp.Bindings, next: cp.Bindings},
 	}
@@ -135,6 +133,7 @@ func NewCoordinator(
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
 		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.roster.firstRows,
+		Omits: o.omitted, HidesKey: selection.HidesKey, LooksAhead: true,
 		MaySkip: func(t snapshot.Table) bool { return glob.All(records.SkipUnchanged, t.String()) != nil },
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
 			t, found := g.roster.discover(ctx, rel, g.xid)
@@ -147,13 +146,10 @@ func NewCoordinator(
 			return nil, fmt.Errorf("read the slot's snapshot from the checkpoint: %w", err)
 		}
 	}
-	g.merger = snapshot.NewMerger(mo, from)
-	sealed.Open(g.merger).Omits = o.omitted
-	sealed.Open(g.merger).HidesKey = selection.HidesKey
-	sealed.Open(g.merger).LooksAhead = true
 	if book := o.Planner.Mappings; book != nil {
-		sealed.Open(g.merger).FindRenamed = book.Find
+		mo.FindRenamed = book.Find
 	}
+	g.merger = snapshot.NewMerger(mo, from)
 	g.assemble(cp)
 	state, err := gapstate.Of(cp)
 	if err != nil {

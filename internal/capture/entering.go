@@ -8,7 +8,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -47,7 +46,7 @@ func (e *enteringRows) complete(ctx context.Context, c *replication.Change, now 
 	p, known := e.schedule.Progress(oid)
 	if known && p.State != checkpoint.TableDone {
 		// With one more key, the Merger reads the table again instead, but under the same condition.
-		if sealed.Open(e.merger).ListFull(oid) && e.hasCondition(t, p.Request) {
+		if e.merger.ListFull(oid) && e.hasCondition(t, p.Request) {
 			e.markEntered(t, "too many of them waited for a read")
 		}
 		return nil

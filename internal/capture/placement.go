@@ -15,11 +15,11 @@ import (
 
 // checkPlacement refuses a partition-by that would move the keys in a table's topic.
 func (p *Planner) checkPlacement(ctx context.Context, topics Topics, o router.Options, t snapshot.Table) error {
-	if t.Outbox || o.Extras.Table == nil {
+	if t.Outbox || o.Overrides == nil {
 		return nil
 	}
 	target := extras.Target{Topic: o.TableTopic(t.Schema, t.Name), Table: t.String(), OID: t.OID}
-	configured := o.Extras.Table(t.Schema, t.Name)
+	configured := o.Overrides(t.Schema, t.Name)
 	stored, found := p.Placements.Find(target)
 	if !found || placement.Setting(stored).Placement() == configured.Placement() {
 		return nil

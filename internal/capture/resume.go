@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/detect/partitions"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -275,7 +274,7 @@ func (r *roster) recoverEvents(ctx context.Context, t snapshot.Table) error {
 	p.Request = r.detector.Recover(t, time.Now())
 	r.schedule.Set(backlog.Table, p)
 	if backlog.BySequence {
-		sealed.Open(r.merger).ReadBySequence(t.OID)
+		r.merger.ReadBySequence(t.OID)
 	}
 	return nil
 }

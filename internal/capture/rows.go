@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/replication"
@@ -112,7 +111,7 @@ func (e *Emitter) Precedes(txn *replication.Transaction) bool {
 	if len(e.o.State.rowsFirst) == 0 {
 		return false
 	}
-	sealed.Open(e.merger).Upcoming(txn)
+	e.merger.Upcoming(txn)
 	return e.rowsGoFirst()
 }
 

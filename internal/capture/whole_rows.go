@@ -7,7 +7,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -41,14 +40,14 @@ func (g *Coordinator) CompleteRow(ctx context.Context, c *replication.Change, no
 		g.entering.reopen(t, p, now)
 		g.merger.Change(c) // it has ignored the change, because the table was done
 	}
-	if !sealed.Open(g.merger).Reread(c) {
+	if !g.merger.Reread(c) {
 		g.markIncomplete(t, c)
 	}
 	return g.merger.Err()
 }
 
 // RowCompleted cancels the read of the current change's row, because a lookup has given its record every value.
-func (g *Coordinator) RowCompleted(c *replication.Change) { sealed.Open(g.merger).Completed(c) }
+func (g *Coordinator) RowCompleted(c *replication.Change) { g.merger.Completed(c) }
 
 // replaceLostKeys returns the progress of a table with policy.LostKeys. A comparison finds the rows whose last record
 // lacks a value. It may overlook one that has entered a row filter, so that takes the whole read.

@@ -98,7 +98,7 @@ func TestEverythingSet(t *testing.T) {
 			MaxRetainedWAL: 50 << 30, Hold: Duration(time.Hour), OnLostSlot: OnLostSlotRecover, SpoolLimit: 1 << 30, CatchUp: CatchUp{Readers: 4},
 			Mode: ModeWAL, PollInterval: Duration(250 * time.Millisecond), PrimaryDSN: NewDSN("postgres://u:s3cr3t-primary@primary/shop"),
 		},
-		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8, OldRecords: oldRecordsRepair},
+		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8, OldRecords: OldRecordsRepair},
 		Outbox: []Outbox{{
 			Table: "public.outbox", Partition: "part", Key: `{a}/{b|replace:\::-|default:x}`, CloudEvents: CloudEventsStructured,
 			HeadersFrom: "meta", Envelope: []string{"ver"}, JSONStrings: true, JSONKey: true, BinaryKey: true, EventRouter: true, Route: OutboxRoute{By: "kind", Regex: "(a)(?P<b>.*)", Replacement: "x.$1.${b}"},

@@ -8,37 +8,30 @@ import (
 	"github.com/walrelay/walrelay/internal/base/extras"
 )
 
+// Values of format.oversize, source.secrets and snapshot.old-records.
 const (
-	oversizeDeadLetter, oversizeTrim = "dead-letter", "trim"
-	hashMurmur2, hashJava            = "murmur2", "java"
-
-	secretsSend, secretsWithhold = "send", "withhold"
-	unlistedIgnore, unlistedWarn = "ignore", "warn"
-
-	oldRecordsReport, oldRecordsRepair = "report", "repair"
-	markedSend, markedSkip             = "send", "skip"
+	OversizeDeadLetter, OversizeTrim   = "dead-letter", "trim"
+	SecretsSend, SecretsWithhold       = "send", "withhold"
+	OldRecordsReport, OldRecordsRepair = "report", "repair"
 )
 
-// Extras returns the options that add a version, headers or another partition to records.
-func (c Config) Extras() extras.Options {
-	return extras.Options{
-		Version: c.Format.Version, ContextPrefix: c.Source.ContextPrefix, ChangedColumns: c.Format.ChangedColumns,
-		WithholdSecrets: c.Source.Secrets == secretsWithhold, Unlisted: c.Source.unlistedTables(),
-		Trim: c.Format.Oversize == oversizeTrim, WholeRows: c.Topics.CompactAfter > 0,
-		RepairOldRecords: c.Snapshot.OldRecords == oldRecordsRepair, AddedValues: c.Topics.AddedValues,
-		SkipsMarked: c.skipsMarked(),
-		Table: func(schema, table string) extras.Table {
-			o := c.Topics.Override(schema + "." + table)
-			t := extras.Table{Headers: o.Headers, PartitionBy: o.PartitionBy}
-			if o.PartitionHash == hashJava {
-				t.JavaPartitions = int32(o.Partitions)
-			}
-			return t
-		},
+const (
+	hashMurmur2, hashJava        = "murmur2", "java"
+	unlistedIgnore, unlistedWarn = "ignore", "warn"
+	markedSend, markedSkip       = "send", "skip"
+)
+
+// Extras returns the headers and the partition-by of an override.
+func (o Override) Extras() extras.Table {
+	t := extras.Table{Headers: o.Headers, PartitionBy: o.PartitionBy}
+	if o.PartitionHash == hashJava {
+		t.JavaPartitions = int32(o.Partitions)
 	}
+	return t
 }
 
-func (c Config) skipsMarked() map[string]bool {
+// SkipsMarked returns each entry of an outbox table, and whether it has marked-inserts: skip.
+func (c Config) SkipsMarked() map[string]bool {
 	skips := map[string]bool{}
 	for _, o := range c.Outbox {
 		if o.Table != "" {
@@ -48,8 +41,9 @@ func (c Config) skipsMarked() map[string]bool {
 	return skips
 }
 
-// unlistedTables returns extras.Options.Unlisted.
-func (s Source) unlistedTables() func(schema, table string) bool {
+// UnlistedTables returns the test for a table that deserves a warning if it is not selected. It is nil with
+// source.unlisted: ignore.
+func (s Source) UnlistedTables() func(schema, table string) bool {
 	if s.Unlisted != unlistedWarn {
 		return nil
 	}
@@ -105,7 +99,7 @@ func (f Format) tableHeaders() map[string]bool {
 		"repair": false, "overflow": false, "source-table": false,
 
 		extras.HeaderVersion: f.Version, extras.HeaderChanged: f.ChangedColumns,
-		extras.HeaderTrimmed: f.Oversize == oversizeTrim,
+		extras.HeaderTrimmed: f.Oversize == OversizeTrim,
 	}
 }
 

@@ -75,12 +75,12 @@ func specs() []spec {
 			tables: tableRule{syntax: TableNames, rank: 3, check: (*validator).columns},
 		},
 		{
-			path: "source.secrets", portable: true, enum: []string{secretsSend, secretsWithhold}, def: secretsSend,
+			path: "source.secrets", portable: true, enum: []string{SecretsSend, SecretsWithhold}, def: SecretsSend,
 			reload: selection, walOnly: outboxOnly,
 			doc: "Columns that are named like a secret, and that source.columns does not name. send: send them. " +
 				"withhold: leave them out, unless the connector sends them already. Both warn.",
 			later: []laterDefault{{
-				since: 2, rank: 2, value: secretsWithhold,
+				since: 2, rank: 2, value: SecretsWithhold,
 				effect: "a new column that is named like a secret is withheld, and one that is sent already stays",
 			}},
 		},
@@ -321,11 +321,11 @@ func specs() []spec {
 		},
 		{
 			path: "snapshot.old-records", portable: true,
-			enum: []string{oldRecordsReport, oldRecordsRepair}, def: oldRecordsReport,
+			enum: []string{OldRecordsReport, OldRecordsRepair}, def: OldRecordsReport,
 			reload: tuning,
 			doc:    "Whether old rows are sent again after a column is added with a default, renamed, included or hidden.",
 			later: []laterDefault{{
-				since: 2, rank: 11, value: oldRecordsRepair,
+				since: 2, rank: 11, value: OldRecordsRepair,
 				effect: "old rows are sent again when a column is added with a default, renamed, included or hidden",
 			}},
 		},
@@ -727,8 +727,8 @@ func specs() []spec {
 			doc: "Whether the header changed lists the columns that an update changed. Needs REPLICA IDENTITY FULL.",
 		},
 		{
-			path: "format.oversize", portable: true, enum: []string{oversizeDeadLetter, oversizeTrim}, def: oversizeDeadLetter,
-			walOnly: tableFormat,
+			path: "format.oversize", portable: true, enum: []string{OversizeDeadLetter, OversizeTrim},
+			def: OversizeDeadLetter, walOnly: tableFormat,
 			doc: "A row that is too large for its topic: make it a dead letter, " +
 				"or send it without its largest values.",
 		},

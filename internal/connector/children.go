@@ -16,7 +16,7 @@ func (s *Spec) FollowChildren() {
 	s.Router.Tables = ByRoot(families, o.Tables)
 	s.Publications.Match = s.Router.Tables
 	s.Router.TableTopic = ByRoot(families, o.TableTopic)
-	s.Router.Extras.Table = ByRoot(families, o.Extras.Table)
+	s.Router.Overrides = ByRoot(families, o.Overrides)
 	s.Router.Sharing = func(schema, table string) sharing.Table {
 		root, ok := families.Root(schema, table)
 		if !ok {

@@ -163,7 +163,7 @@ func (s Spec) Lineage() lineage.Rules {
 		Match: s.Router.Tables, Explicit: s.Explicit, IgnoresDetached: s.IgnoresDetached,
 		Hidden: slices.Collect(maps.Keys(s.Router.Columns)), Filtered: slices.Sorted(maps.Keys(s.Publications.Rows)),
 		Outboxes: s.Publications.Outbox, Topic: s.Router.TableTopic, Families: s.Families,
-		WithholdSecrets: s.Router.Extras.WithholdSecrets, Self: s.Publications.Owner,
+		WithholdSecrets: s.Router.WithholdSecrets, Self: s.Publications.Owner,
 	}
 	columns := s.Router.Columns
 	r.Wants = func(entry string) []string {

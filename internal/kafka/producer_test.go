@@ -26,6 +26,7 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // shop is a connector's Kafka side: router, catalog and producers on one cluster.
@@ -58,10 +59,10 @@ func newShop(t testing.TB, kafka *harness.Cluster) *shop {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, outbox := testEvents(t)
-	outbox.Topic = "{prefix}.{event_type}"
+	_, entry := testEvents(t)
+	entry.Topic = "{prefix}.{event_type}"
 	o := testOptions()
-	o.TableTopic, o.Prefix, o.Outbox = tables, s.name, []router.OutboxOptions{outbox}
+	o.TableTopic, o.Prefix, o.Outbox = tables, s.name, []outbox.Options{entry}
 	o.MessageTopic, o.DeadLetterTopic = s.name+".message", s.name+".dead-letter"
 	s.options, s.router = o, mustRouter(t, o, s.catalog)
 	s.store = NewStore(s.admin, StoreOptions{Topic: s.checkpointTopic()})

@@ -8,15 +8,16 @@ import (
 
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // null stands for NULL in rowOf.
 const null = "\x00NULL"
 
 // testEvents is a relation of outbox rows: id, key, topic, payload.
-func testEvents(t testing.TB) (*replication.Relation, router.OutboxOptions) {
+func testEvents(t testing.TB) (*replication.Relation, outbox.Options) {
 	return relationOf(t, "outbox", "id text", "aggregate_id text", "event_type text", "payload text"),
-		router.OutboxOptions{Schema: "public", Table: "outbox", Topic: "{event_type}"}
+		outbox.Options{Schema: "public", Table: "outbox", Topic: "{event_type}"}
 }
 
 // testOptions are the defaults of the configuration, as far as the router sees them.

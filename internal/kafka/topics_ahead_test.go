@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestAFailedLookAheadHidesNoDeletedTopic(t *testing.T) {
@@ -31,7 +32,7 @@ func TestAFailedLookAheadHidesNoDeletedTopic(t *testing.T) {
 			if _, err := kadm.NewClient(cl).CreateTopics(t.Context(), 1, 1, nil, names...); err != nil {
 				t.Fatal(err)
 			}
-			o := router.Options{Outbox: []router.OutboxOptions{{Topic: "x.{type}"}}}
+			o := router.Options{Outbox: []outbox.Options{{Topic: "x.{type}"}}}
 			e := NewEventTopics(NewTopics(cl), TopicSpec{}, o, names, zerolog.Nop())
 
 			fault.Count, fault.Err = -1, kerr.TopicAuthorizationFailed
@@ -78,7 +79,7 @@ func TestTheTopicsOfATemplateAreLookedUpTogether(t *testing.T) {
 			})
 			catalog, now := NewTopics(cl), time.Now()
 			catalog.now = func() time.Time { return now }
-			o := router.Options{Outbox: []router.OutboxOptions{{Topic: template}}}
+			o := router.Options{Outbox: []outbox.Options{{Topic: template}}}
 			e := NewEventTopics(catalog, TopicSpec{}, o, names, zerolog.Nop())
 
 			for _, name := range names[:len(names)-1] {

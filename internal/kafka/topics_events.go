@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 const cleanupPolicy = "cleanup.policy"
@@ -37,7 +38,7 @@ func (s TopicSpec) Uncompacted() TopicSpec {
 
 // ForEvents returns the settings for the topics of an outbox. They include compaction only if the settings of its
 // table ask for it.
-func (s TopicSpec) ForEvents(entry *router.OutboxOptions) TopicSpec {
+func (s TopicSpec) ForEvents(entry *outbox.Options) TopicSpec {
 	o, ok := glob.Lookup(s.Outboxes, entry.Schema+"."+entry.Table)
 	if !ok || entry.Table == "" {
 		return s.Uncompacted()
@@ -120,7 +121,7 @@ func beginsWithAny(name string, starts []string) bool {
 
 // Ensure is like Topics.Ensure for a topic that the router misses. entry is the outbox whose event needs it, or nil for
 // any other record. At the limit, Ensure creates no topic for a template and returns a *router.AbsentTopicError.
-func (e *EventTopics) Ensure(ctx context.Context, name string, entry *router.OutboxOptions) error {
+func (e *EventTopics) Ensure(ctx context.Context, name string, entry *outbox.Options) error {
 	if entry == nil {
 		return e.catalog.Ensure(ctx, []string{name}, e.spec)
 	}

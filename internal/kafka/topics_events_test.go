@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestEventTopicsAreCompactedOnlyOnRequest(t *testing.T) {
@@ -24,14 +25,14 @@ func TestEventTopicsAreCompactedOnlyOnRequest(t *testing.T) {
 	catalog := NewTopics(cl)
 	e := NewEventTopics(catalog, spec, router.Options{}, nil, zerolog.Nop())
 	for topic, tt := range map[string]struct {
-		entry     *router.OutboxOptions
+		entry     *outbox.Options
 		compacted bool
 	}{
 		"table":    {nil, true},
-		"events":   {&router.OutboxOptions{Schema: "public", Table: "outbox"}, false},
-		"messages": {&router.OutboxOptions{Prefix: "state_1.outbox"}, false},
-		"asked":    {&router.OutboxOptions{Schema: "state_1", Table: "outbox"}, true},
-		"old":      {&router.OutboxOptions{Schema: "public", Table: "outbox"}, true},
+		"events":   {&outbox.Options{Schema: "public", Table: "outbox"}, false},
+		"messages": {&outbox.Options{Prefix: "state_1.outbox"}, false},
+		"asked":    {&outbox.Options{Schema: "state_1", Table: "outbox"}, true},
+		"old":      {&outbox.Options{Schema: "public", Table: "outbox"}, true},
 	} {
 		if err := e.Ensure(t.Context(), topic, tt.entry); err != nil {
 			t.Fatal(err)
@@ -50,7 +51,7 @@ func TestTemplatesCreateNoTopicsBeyondTheLimit(t *testing.T) {
 	if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, "x.by-hand"); err != nil {
 		t.Fatal(err)
 	}
-	o := router.Options{DeadLetterTopic: "x.dead", Outbox: []router.OutboxOptions{{Topic: "x.{type}"}, {Topic: "x.fixed"}}}
+	o := router.Options{DeadLetterTopic: "x.dead", Outbox: []outbox.Options{{Topic: "x.{type}"}, {Topic: "x.fixed"}}}
 	spec := TopicSpec{Create: true, Partitions: 1, ReplicationFactor: 1, MaxOutboxTopics: 2}
 	e := NewEventTopics(NewTopics(cl), spec, o, []string{"x.earlier", "x.dead", "x.fixed", "other"}, zerolog.Nop())
 	seen := make(chan []string, 10)

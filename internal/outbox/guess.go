@@ -8,7 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // Without published in its entry, a table's column status is its mark: 1 or 'processed' means published. Frameworks
@@ -16,7 +16,7 @@ import (
 // status first calls CheckGuess, which compares the table with the documented layouts.
 
 // guessMark sets the mark that the names of the columns suggest.
-func (t *Table) guessMark(m mapped, b router.Backlog) {
+func (t *Table) guessMark(m mapped, b outbox.Backlog) {
 	t.Mark, t.Pending, t.Published = b.Mark, b.Pending, b.Published
 	if t.Mark == "" || t.Published == markTime {
 		return

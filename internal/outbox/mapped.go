@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // This file applies the stored mapping to the mark, the order and the key of a table's rows.
@@ -36,12 +36,12 @@ type mapped struct {
 }
 
 func mappedBy(r *router.Router, rel *replication.Relation) (mapped, error) {
-	m, err := sealed.Open(r).Mapping(&replication.Change{Relation: rel})
+	m, err := r.Mapping(&replication.Change{Relation: rel})
 	return mapped{rel, m}, err
 }
 
 // entry returns o with the current names under columns and published.
-func (m mapped) entry(o *router.OutboxOptions) *router.OutboxOptions {
+func (m mapped) entry(o *outbox.Options) *outbox.Options {
 	if m.mapping == nil {
 		return o
 	}
@@ -86,7 +86,7 @@ func (m mapped) usualNames() map[string]string {
 }
 
 // backlog is Router.Backlog for a table whose columns may have been renamed. The result has their current names.
-func (m mapped) backlog(r *router.Router, facts replication.ColumnFacts) (router.Backlog, error) {
+func (m mapped) backlog(r *router.Router, facts replication.ColumnFacts) (outbox.Backlog, error) {
 	usual, current, rel := m.usualNames(), map[string]string{}, *m.rel
 	rel.Columns = slices.Clone(rel.Columns)
 	for i, c := range m.rel.Columns {

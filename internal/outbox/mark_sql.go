@@ -201,7 +201,7 @@ SELECT quote_ident(current_user), has_schema_privilege(c.relnamespace, 'USAGE'),
 			What: fmt.Sprintf("role %s may not %s delivered rows of outbox table %s", role, t.After, t.String()),
 			Risk: "delivered rows would stay pending, and the slot would retain WAL",
 			SQL:  strings.Join(grants, "; "),
-		}, advise.ServerChange{Effect: advise.GrantsOutbox})
+		}, checkpoint.ServerChange{Effect: advise.GrantsOutbox})
 		return advise.With(r, problem.Run(r.SQL), "or set after: keep under its outbox entry")
 	case rowsFiltered:
 		return advise.With(&checkpoint.Refusal{

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // Order is the best approximation of the order in which the rows of an outbox table were written.
@@ -34,8 +34,8 @@ type Order struct {
 // orderFacts is what the order of a table's rows is chosen from.
 type orderFacts struct {
 	replication.ColumnFacts
-	recognised router.Backlog // what the names of the columns suggest without seq
-	columns    router.OutboxColumns
+	recognised outbox.Backlog // what the names of the columns suggest without seq
+	columns    outbox.Columns
 	mapped     map[string]string // the entry's columns
 }
 

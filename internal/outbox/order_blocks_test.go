@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestTheTimeLeadsOnlyIfIDsInBlocksWouldSwapEvents(t *testing.T) {
@@ -45,7 +45,7 @@ func TestTheTimeLeadsOnlyIfIDsInBlocksWouldSwapEvents(t *testing.T) {
 		},
 	} {
 		s.Exec("DROP SEQUENCE IF EXISTS outbox_seq, outboxevent_seq, orders_seq; " + tt.before)
-		table, err := s.read(t, conn, tt.columns+", aggregate_id text, payload text", router.OutboxOptions{})
+		table, err := s.read(t, conn, tt.columns+", aggregate_id text, payload text", outbox.Options{})
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -111,7 +111,7 @@ func (c *markColumn) parse(value string) (string, error) {
 }
 
 // readPublished sets the table's mark as its entry describes it under published.
-func (t *Table) readPublished(ctx context.Context, conn *replication.Conn, o *router.OutboxOptions) error {
+func (t *Table) readPublished(ctx context.Context, conn *replication.Conn, o *outbox.Options) error {
 	p := o.Published
 	c, found, err := readMarkColumn(ctx, conn, t.OID, p.Column)
 	switch {

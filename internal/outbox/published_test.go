@@ -17,7 +17,7 @@ const markTypes = `CREATE TYPE state AS ENUM ('NEW', 'SENT', 'SKIPPED'); CREATE 
 	CREATE TYPE usual AS ENUM ('pending', 'processed', 'failed')`
 
 // read creates the table outbox anew and describes it.
-func (s *stand) read(t *testing.T, conn *replication.Conn, columns string, o router.OutboxOptions) (Table, error) {
+func (s *stand) read(t *testing.T, conn *replication.Conn, columns string, o events.Options) (Table, error) {
 	t.Helper()
 	s.Exec("DROP TABLE IF EXISTS outbox; CREATE TABLE outbox (" + columns + ")")
 	oid := s.oid("outbox")
@@ -27,7 +27,7 @@ func (s *stand) read(t *testing.T, conn *replication.Conn, columns string, o rou
 	}
 	o.Schema, o.Table, o.Topic = "public", "outbox", "events"
 	r, err := routing.NewStatic(routing.Input{
-		Options: router.Options{Outbox: []router.OutboxOptions{o}}, Lookup: lookup.New(t.Context(), conn),
+		Options: router.Options{Outbox: []events.Options{o}}, Lookup: lookup.New(t.Context(), conn),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func TestSelectingMarkingAndVerifyingAgreeOnWhatIsPublished(t *testing.T) {
 	} {
 		values := strings.Split(tt.values, ",")
 		table, err := s.read(t, conn, `id serial PRIMARY KEY, payload text, published_at timestamptz, "the Mark" `+tt.column,
-			router.OutboxOptions{Published: events.Published{Column: "the Mark", Value: values[0], Also: values[1:]}})
+			events.Options{Published: events.Published{Column: "the Mark", Value: values[0], Also: values[1:]}})
 		if tt.refused != "" || err != nil {
 			if tt.refused == "" || !checkpoint.IsRefusal(err) || !strings.Contains(err.Error(), tt.refused) {
 				t.Errorf("%s: error %v, want a refusal with %q", tt.column, err, tt.refused)
@@ -115,7 +115,7 @@ func TestStatusIsTrustedOnlyInADocumentedLayout(t *testing.T) {
 		{documented + "state", "(NULL)", `without the label processed, only with "NEW"`},
 		{"id serial PRIMARY KEY, payload text, status int DEFAULT 0", "(0)", "not part of a documented layout"},
 	} {
-		table, err := s.read(t, conn, tt.columns, router.OutboxOptions{})
+		table, err := s.read(t, conn, tt.columns, events.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func TestStatusIsTrustedOnlyInADocumentedLayout(t *testing.T) {
 func TestASampleDoesNotWaitForALockedTable(t *testing.T) {
 	s := newStand(t, markTypes)
 	conn := s.connect()
-	table, err := s.read(t, conn, "id int, event_type text, payload text, status int DEFAULT 1", router.OutboxOptions{})
+	table, err := s.read(t, conn, "id int, event_type text, payload text, status int DEFAULT 1", events.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func TestMappedColumnsOrderTheBacklog(t *testing.T) {
 				mapped[role] = column
 			}
 		}
-		table, err := s.read(t, conn, tt.columns, router.OutboxOptions{Columns: mapped})
+		table, err := s.read(t, conn, tt.columns, events.Options{Columns: mapped})
 		if got := fmt.Sprint(table.Order.Columns); err != nil || got != tt.want {
 			t.Errorf("%s with %v: %s, %v; want %s", tt.columns, mapped, got, err, tt.want)
 		}

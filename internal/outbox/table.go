@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // Table is an outbox table as the configuration and its columns describe it.
@@ -86,7 +87,7 @@ func ReadTable(
 }
 
 // keyWarning only warns: using the column would move the keys of a running connector.
-func keyWarning(rel *replication.Relation, c router.OutboxColumns, entry *router.OutboxOptions) string {
+func keyWarning(rel *replication.Relation, c outbox.Columns, entry *outbox.Options) string {
 	if entry.EventRouter || len(c.Key) != 1 { // the event router's only key is the aggregate id
 		return ""
 	}

@@ -5,25 +5,25 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestAnIgnoredColumnThatLooksLikeTheKeyCausesAWarning(t *testing.T) {
 	rel := &replication.Relation{Columns: []replication.Column{{Name: "id"}, {Name: "aggregateId"}}}
-	got := keyWarning(rel, router.OutboxColumns{EventID: "id", Key: []string{"id"}}, &router.OutboxOptions{})
+	got := keyWarning(rel, outbox.Columns{EventID: "id", Key: []string{"id"}}, &outbox.Options{})
 	if !strings.Contains(got, `columns: {partition_key: "aggregateId"}, or key: "{id}"`) {
 		t.Errorf("got %q", got)
 	}
-	routed := router.OutboxColumns{EventID: "id", Key: []string{"aggregateId"}}
-	if got := keyWarning(rel, routed, &router.OutboxOptions{EventRouter: true}); got != "" {
+	routed := outbox.Columns{EventID: "id", Key: []string{"aggregateId"}}
+	if got := keyWarning(rel, routed, &outbox.Options{EventRouter: true}); got != "" {
 		t.Errorf("with event-router: got %q", got)
 	}
-	for _, c := range []router.OutboxColumns{
+	for _, c := range []outbox.Columns{
 		{EventID: "id", Key: []string{"aggregateId", "id"}},
 		{EventID: "id"}, // a template
 		{EventID: "aggregateId", Key: []string{"aggregateId"}},
 	} {
-		if got := keyWarning(rel, c, &router.OutboxOptions{}); got != "" {
+		if got := keyWarning(rel, c, &outbox.Options{}); got != "" {
 			t.Errorf("%v: got %q", c, got)
 		}
 	}

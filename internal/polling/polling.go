@@ -78,7 +78,7 @@ func New(o Options) *Poller {
 	}
 	p.wait.board = waiting.NewBoard(o.Registerer, o.Logger)
 	if o.EventsWait {
-		p.o.Router.Extras.OnFailedEvent = p.wait.decide
+		p.o.Router.OnFailedEvent = p.wait.decide
 	}
 	p.metrics = newMetrics(o.Registerer, func() float64 { return p.Status().LagSeconds })
 	p.connected.Register(o.Registerer, &p.stall)

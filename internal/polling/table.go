@@ -9,7 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	events "github.com/walrelay/walrelay/router/outbox"
 )
 
 // shards is the number of hash buckets for a table's keys. Advisory locks depend on it, so all instances and
@@ -45,7 +45,7 @@ type table struct {
 }
 
 // newTable builds the statements. limit is the maximum number of rows per round.
-func newTable(o Outbox, mark outbox.Table, rel *replication.Relation, c router.OutboxColumns, limit int) *table {
+func newTable(o Outbox, mark outbox.Table, rel *replication.Relation, c events.Columns, limit int) *table {
 	t := &table{Outbox: o, relation: rel, lock: "walrelay polling " + o.name(), mark: mark, ratio: initialRatio}
 	name, pending, hash := mark.SQL()+" AS t", mark.NotPublished(), hashSQL(c.Key)
 	shard := "(" + hash + " & " + strconv.Itoa(shards-1) + ")"
@@ -102,7 +102,7 @@ func hashSQL(key []string) string {
 // orderSQL returns the ORDER BY expressions. The table's own columns come first. System columns break ties, and
 // replace a key such as a uuid that has no write order. cmin increases within a transaction, and ctid within a
 // command.
-func orderSQL(o outbox.Order, c router.OutboxColumns) []string {
+func orderSQL(o outbox.Order, c events.Columns) []string {
 	traces := []string{"t.cmin::text::int8", "t.ctid"}
 	switch {
 	case o.Lead == "":

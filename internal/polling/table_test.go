@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/outbox"
-	"github.com/walrelay/walrelay/router"
+	events "github.com/walrelay/walrelay/router/outbox"
 )
 
 // Only a primary key is unique per row. Any other ordering leaves ties and needs a tiebreaker.
@@ -23,7 +23,7 @@ func TestRowsAreNeverLeftEqual(t *testing.T) {
 		"a key that says none":  {outbox.Order{Columns: []string{"id"}, Primary: []string{"id"}}, "version", "pg_catalog.age(t.xmin) DESC, " + traces},
 		"nothing":               {outbox.Order{}, "", "pg_catalog.age(t.xmin) DESC, " + traces},
 	} {
-		if got := strings.Join(orderSQL(tt.order, router.OutboxColumns{Seq: tt.seq}), ", "); got != tt.want {
+		if got := strings.Join(orderSQL(tt.order, events.Columns{Seq: tt.seq}), ", "); got != tt.want {
 			t.Errorf("%s: %s, want %s", name, got, tt.want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector/topicwatch"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 const (
@@ -68,7 +68,7 @@ func (s *session) topicRoles() topicwatch.Roles {
 	return topicwatch.Roles{
 		Router: o.Router, Spec: o.Topics, Checkpoint: o.Checkpoint.Topic,
 		Captured: func() map[string]int64 { return nil },
-		Resend:   func(entries []router.OutboxOptions) (string, string) { return resendAdvice(tablesOf(entries, tables)) },
+		Resend:   func(entries []outbox.Options) (string, string) { return resendAdvice(tablesOf(entries, tables)) },
 	}
 }
 
@@ -193,7 +193,7 @@ func (w *topicWatch) show() {
 	w.p.incidents = list
 }
 
-func tablesOf(entries []router.OutboxOptions, all []*table) []*table {
+func tablesOf(entries []outbox.Options, all []*table) []*table {
 	var names []string
 	for _, entry := range entries {
 		names = append(names, entry.Schema+"."+entry.Table)

@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // topicBudget is how long a round may wait for topics while it holds locks. Under a quota, new topics take minutes. A
@@ -18,7 +19,7 @@ const topicBudget = time.Second
 // slowTopic ends a round before the row that needs a topic.
 type slowTopic struct {
 	name  string
-	entry *router.OutboxOptions
+	entry *outbox.Options
 }
 
 func (t *slowTopic) Error() string { return "topic " + t.name + " is not ready" }
@@ -67,7 +68,7 @@ func (s *session) awaitTopic(ctx context.Context, t *slowTopic) {
 	}
 }
 
-func (s *session) ensureWritable(ctx context.Context, topic string, entry *router.OutboxOptions) error {
+func (s *session) ensureWritable(ctx context.Context, topic string, entry *outbox.Options) error {
 	if err := s.p.wait.acls.Check(ctx, s.catalog, topic); err != nil {
 		return err
 	}

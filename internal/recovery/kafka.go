@@ -22,7 +22,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -160,7 +160,7 @@ func (s *session) findSuspects(ctx context.Context) error {
 
 // compactsEvents reports whether an outbox with compaction can choose one of the topics.
 func (s *session) compactsEvents(topics []string) bool {
-	return slices.ContainsFunc(s.o.Router.Outbox, func(entry router.OutboxOptions) bool {
+	return slices.ContainsFunc(s.o.Router.Outbox, func(entry outbox.Options) bool {
 		start, _ := entry.TopicStart(s.o.Router.Prefix)
 		mayChoose := slices.ContainsFunc(topics, func(topic string) bool { return strings.HasPrefix(topic, start) })
 		return mayChoose && kafka.Compacts(s.o.Topics.ForEvents(&entry).Config)

@@ -5,7 +5,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // This file words the incidents that a session notices. See gapstate.Incident.
@@ -26,7 +26,7 @@ func (s *session) storeGrowth(g kafka.Growth, cp *checkpoint.Checkpoint) error {
 	return nil
 }
 
-func sequenceIncident(f *router.SequenceFault) gapstate.Incident {
+func sequenceIncident(f *outbox.SequenceFault) gapstate.Incident {
 	return gapstate.Incident{
 		ID: "events-out-of-sequence", Table: f.Table,
 		Text:   "events of outbox " + f.Table + " were sent with an aggregate_seq that is out of sequence",

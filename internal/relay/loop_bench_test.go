@@ -23,6 +23,7 @@ import (
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	events "github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -87,8 +88,8 @@ func (b *bench) newLoop() *loop {
 	r, err := router.NewRouter(router.Options{
 		Tables: all, TableTopic: func(_, table string) string { return table },
 		Messages: func(string) bool { return true }, MessageTopic: "t",
-		Outbox: []router.OutboxOptions{{Schema: "public", Table: "events", Topic: "t"}},
-		Extras: extras.Options{OnFailedEvent: func(e extras.FailedEvent) error { return waiting.Decide(e) }},
+		Outbox:        []events.Options{{Schema: "public", Table: "events", Topic: "t"}},
+		OnFailedEvent: func(e extras.FailedEvent) error { return waiting.Decide(e) },
 	}, b)
 	b.check(err)
 	selection := &plan.Selection{

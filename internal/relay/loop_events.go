@@ -8,7 +8,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/connector/cut"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -315,7 +314,7 @@ func (l *loop) RouteChange(ctx context.Context, c *replication.Change) (routed b
 	// The checkpoint lists an outbox row that where leaves out, like a dead letter. So a restart does not mark it,
 	// even if where has changed by then.
 	noEvent := l.current.Records() == records || l.current.LastIsDeadLetter()
-	outcome := sealed.Open(l.router)
+	outcome := l.router
 	if !noEvent {
 		l.tables.PartialRows.Sent(c, outcome.LostValue(), l.router.RecordKey)
 	} else if outcome.LostValue() {

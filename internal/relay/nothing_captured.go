@@ -7,13 +7,13 @@ import (
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/wording"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // refuseNothingCaptured returns a refusal if the file selects only tables, and all of them are set aside. The position
 // of such a connector advances, so it would look caught up.
 func (r *Relay) refuseNothingCaptured() *checkpoint.Refusal {
-	isMessages := func(o router.OutboxOptions) bool { return o.Prefix != "" }
+	isMessages := func(o outbox.Options) bool { return o.Prefix != "" }
 	if len(r.o.MessagePrefixes) > 0 || slices.ContainsFunc(r.o.Router.Outbox, isMessages) {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/walrelay/walrelay/internal/routing"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // prepareRouting makes the publications and topics match the configuration, and creates the router.
@@ -124,11 +124,11 @@ func (s *session) createRouter(ctx context.Context) error {
 	in := s.routingInput()
 	o := &in.Options
 	o.TableTopic = s.countedTopic
-	o.Bound, o.Extras.LastVersion = s.columns.BoundFrom(in.Checkpoint.Position.LSN), in.Checkpoint.RecordVersion
+	o.Bound, o.LastVersion = s.columns.BoundFrom(in.Checkpoint.Position.LSN), in.Checkpoint.RecordVersion
 	o.Toast.OnValue = func(table, outcome string) { s.kafkaMetrics.Toast.WithLabelValues(table, outcome).Inc() }
 	o.OnSequenceFault = s.reportSequenceFault
 	o.OnOversize, o.OthersWrite = s.topics().recheckLimit(ctx), s.othersWrite()
-	o.Extras.OnFailedEvent = s.decideFailedEvent(ctx)
+	o.OnFailedEvent = s.decideFailedEvent(ctx)
 	stream := &routing.Stream{Source: s.stream, Slot: s.o.Slot, Logger: s.log}
 	for _, a := range s.tables.SetAside.List() {
 		stream.SetAside = append(stream.SetAside, a.Table)
@@ -164,7 +164,7 @@ func (s *session) claimTopics() (names []string, err error) {
 }
 
 // reportSequenceFault counts an out-of-sequence event, and logs the first of each aggregate.
-func (s *session) reportSequenceFault(f *router.SequenceFault) {
+func (s *session) reportSequenceFault(f *outbox.SequenceFault) {
 	s.kafkaMetrics.Sequences.WithLabelValues(f.Table, f.Kind()).Inc()
 	if !f.First {
 		return

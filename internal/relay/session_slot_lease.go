@@ -154,7 +154,7 @@ func (s *session) startStream(ctx context.Context) (err error) {
 	o := replication.StreamOptions{
 		Slot: s.o.Slot, Publications: s.subscribed, From: s.from, Near: s.facts.Database.TransactionEnd,
 		Keys: s.lookup.PrimaryKey, Leaves: s.lookup.LeafColumns, Buffer: s.o.Buffer,
-		LeadingPrefix: s.o.Router.Extras.ContextPrefix,
+		LeadingPrefix: s.o.Router.ContextPrefix,
 	}
 	s.chooseReading(&o)
 	if err := s.stream.Start(ctx, o); err != nil {

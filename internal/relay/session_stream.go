@@ -82,7 +82,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 		retried:  newRetriedEvent(s.status.event, cp),
 		rewrites: &outbox.Rewrites{Router: s.router, Conn: s.conn, Pending: s.pending, Logger: s.log},
 		marked: &outbox.MarkedInserts{
-			Skip: s.o.Router.Extras.SkipsMarked, Router: s.router, Conn: s.conn, Lookup: s.lookup, Members: cp.Members,
+			Skip: s.o.Router.SkipsMarked, Router: s.router, Conn: s.conn, Lookup: s.lookup, Members: cp.Members,
 			WALEnd: s.facts.Database.WALEnd, Skipped: s.pending.SkippedInserts, Logger: s.log,
 			Incidents: &s.tables.Incidents,
 		},

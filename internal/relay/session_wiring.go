@@ -2,6 +2,10 @@ package relay
 
 import (
 	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/capture"
@@ -13,10 +17,8 @@ import (
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	events "github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot/plan"
-	"maps"
-	"slices"
-	"strings"
 )
 
 // The functions in this file copy what the session knows so far into values for other components. Later steps of the
@@ -67,7 +69,7 @@ func (s *session) topics() kafkaTopics {
 		catalog: s.catalog, store: s.store, spec: s.o.Topics, written: s.facts.Checkpoint.Partitions, log: s.log,
 		events: s.events, acls: &s.memory.acls, router: s.router, blocked: s.blocked, incidents: &s.tables.Incidents,
 		roles:   s.topicRoles(s.facts.Checkpoint.Members),
-		entryOf: func(c *replication.Change) *router.OutboxOptions { return routing.OutboxOf(s.router, s.o.Router, c) },
+		entryOf: func(c *replication.Change) *events.Options { return routing.OutboxOf(s.router, s.o.Router, c) },
 	}
 }
 
@@ -115,7 +117,7 @@ func (s *session) routingInput() routing.Input {
 func (s *session) trialRouters() func() (*router.Router, error) {
 	in, outboxes := s.routingInput(), s.outboxes
 	if s.o.EventsWait {
-		in.Options.Extras.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
+		in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
 	}
 	return func() (*router.Router, error) {
 		r, err := routing.NewStatic(in)

@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/router"
+	events "github.com/walrelay/walrelay/router/outbox"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -75,14 +76,14 @@ func (s *beginningSim) begin(state *capture.State) {
 func (s *beginningSim) outboxOptions(book *mapping.Book) router.Options {
 	o := s.routerOptions()
 	if s.listed {
-		o.Outbox = []router.OutboxOptions{{
+		o.Outbox = []events.Options{{
 			Schema: "s", Table: "a", Topic: topicOfAggregate("{aggregate_id}"),
 			Columns: map[string]string{"aggregate_id": "v", "payload": "n"},
 		}}
 	}
 	var skips waiting.Skips
-	o.Extras.OnFailedEvent = func(e extras.FailedEvent) error { return skips.Decide(context.Background(), &s.skips, e) }
-	o.Extras.Mapper = book.Mapper(outboxLayouts{s}, []string{"s.a"})
+	o.OnFailedEvent = func(e extras.FailedEvent) error { return skips.Decide(context.Background(), &s.skips, e) }
+	o.Mapper = book.Mapper(outboxLayouts{s}, []string{"s.a"})
 	return o
 }
 

@@ -52,14 +52,13 @@ const simDeleteLimit = 2
 var errConnectionLost = errors.New("the connection is lost")
 
 func (s *sim) routerOptions() router.Options {
-	o := router.Options{
-		Name: "c", Prefix: "c", Database: "db", Tombstones: !s.with["no-tombstones"], Unwrapped: s.with["bare"],
-		Tables:          func(_, table string) bool { return table != signalRelation.Name },
-		TableTopic:      func(_, table string) string { return s.topicOf(table) },
-		DeadLetterTopic: deadTopic, DeadLetterOn: []string{router.ReasonEncode},
-		Extras: s.options.router.Extras, Toast: s.options.router.Toast, Notices: s.options.router.Notices,
-		OthersWrite: func(topic, _ string) (bool, error) { return s.with["others-visible"] && s.strangers[topic], nil },
-	}
+	o := s.options.router
+	o.Name, o.Prefix, o.Database = "c", "c", "db"
+	o.Tombstones, o.Unwrapped = !s.with["no-tombstones"], s.with["bare"]
+	o.Tables = func(_, table string) bool { return table != signalRelation.Name }
+	o.TableTopic = func(_, table string) string { return s.topicOf(table) }
+	o.DeadLetterTopic, o.DeadLetterOn = deadTopic, []string{router.ReasonEncode}
+	o.OthersWrite = func(topic, _ string) (bool, error) { return s.with["others-visible"] && s.strangers[topic], nil }
 	if s.with["debezium"] || s.with["bare"] {
 		o.Debezium = &router.DebeziumOptions{Truncates: router.TruncatesNone, Schemas: s.with["schemas"] && !s.with["bare"]}
 	}

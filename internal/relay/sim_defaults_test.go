@@ -49,7 +49,12 @@ func (s *sim) newOptions() (o simOptions) {
 		var err error
 		c, err = parseSet2()
 		s.must(err)
-		o.router.Extras = c.Extras()
+		o.router = router.Options{
+			Version: c.Format.Version, Trim: c.Format.Oversize == config.OversizeTrim,
+			WithholdSecrets: c.Source.Secrets == config.SecretsWithhold, Unlisted: c.Source.UnlistedTables(),
+			WholeRows: c.Topics.CompactAfter > 0, RepairOldRecords: c.Snapshot.OldRecords == config.OldRecordsRepair,
+			AddedValues: c.Topics.AddedValues,
+		}
 	}
 	if s.with["reread-limit"] {
 		c.Snapshot.RereadLimit = 5

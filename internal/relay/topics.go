@@ -10,7 +10,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/connector/topicwatch"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
@@ -18,6 +17,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // writeTimeout limits a single write to the checkpoint topic. The client itself would retry forever.
@@ -27,7 +27,7 @@ const writeTimeout = 10 * time.Second
 type kafkaTopics struct {
 	catalog *kafka.Topics
 	events  *kafka.EventTopics
-	entryOf func(*replication.Change) *router.OutboxOptions
+	entryOf func(*replication.Change) *outbox.Options
 	router  *router.Router // nil early in a start
 	acls    *waiting.ACLs
 	store   *kafka.Store
@@ -117,7 +117,7 @@ func (k kafkaTopics) EnsureTopic(ctx context.Context, topic string, c *replicati
 	if deleted {
 		k.log.Warn().Str("topic", topic).Msg(logmsg.TopicDeleted + " without its earlier events")
 	}
-	if own, keyed := sealed.Open(k.router).TableTopic(c); own == topic {
+	if own, keyed := k.router.TableTopic(c); own == topic {
 		return explainTopicError(k.catalog.Ensure(ctx, []string{topic}, k.spec.WithFirstRow(topic, keyed)))
 	}
 	err := k.events.Ensure(ctx, topic, entry)

@@ -5,10 +5,11 @@ import (
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // OutboxOf returns the outbox that a row or a logical message belongs to, or nil. o holds the options of r.
-func OutboxOf(r *router.Router, o router.Options, c *replication.Change) *router.OutboxOptions {
+func OutboxOf(r *router.Router, o router.Options, c *replication.Change) *outbox.Options {
 	if c.Relation != nil {
 		return r.OutboxEntry(c.Relation)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
@@ -59,9 +58,9 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	o, l, cp := in.Options, in.Lookup, in.Checkpoint
 	resolveConnect(&o, cp)
 	r.Placements = placement.NewBook(cp)
-	o.Extras.Placer, o.Extras.Mapper = r.Placements, in.mapper()
-	if o.Extras.WithholdSecrets {
-		o.Extras.Secrets = in.Lineage.Secrets()
+	o.Placer, o.Mapper = r.Placements, in.mapper()
+	if o.WithholdSecrets {
+		o.Secrets = in.Lineage.Secrets()
 	}
 	guarded, slot := maps.Clone(o.Columns), ""
 	var values *toast.Reader
@@ -92,7 +91,7 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 	if err := l.Guard(ctx, r.Router, guarded, in.Lineage, cp.Trees); err != nil || stream == nil {
 		return r, err
 	}
-	values.Remembers = sealed.Open(r.Router).Remembers
+	values.Remembers = r.Router.Remembers
 	stream.Source.OnRelation(r.Router.Invalidate)
 	r.Outboxes, err = l.Outboxes(ctx, r.Router, o.Outbox, cp, in.Lineage)
 	return r, err
@@ -106,9 +105,9 @@ func New(ctx context.Context, in Input, stream *Stream) (r Routing, err error) {
 func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, error) {
 	o := in.Options
 	resolveConnect(&o, in.Checkpoint)
-	o.Extras.Placer = cmp.Or(in.Placements, placement.NewBook(in.Checkpoint))
-	if o.Extras.WithholdSecrets && in.Lineage != nil {
-		o.Extras.Secrets = in.Lineage.Secrets()
+	o.Placer = cmp.Or(in.Placements, placement.NewBook(in.Checkpoint))
+	if o.WithholdSecrets && in.Lineage != nil {
+		o.Secrets = in.Lineage.Secrets()
 	}
 	if in.Lookup != nil {
 		types := newCurrentTypes(in.Lookup)
@@ -118,7 +117,7 @@ func NewStatic(in Input, preload ...*replication.Relation) (*router.Router, erro
 		if err := in.Lookup.ReadMoneyScale(&o); err != nil {
 			return nil, err
 		}
-		o.Types, o.Extras.Mapper = types.lookup, in.mapper()
+		o.Types, o.Mapper = types.lookup, in.mapper()
 		if o.Encoding.Registry != nil { // it must be asked about the real key schema
 			in.Lookup.FollowKeys(&o, in.Checkpoint.Members)
 		}

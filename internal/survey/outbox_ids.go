@@ -13,7 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/template"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // numberedOutbox is an outbox whose event id is an integer.
@@ -24,7 +24,7 @@ type numberedOutbox struct {
 
 // appendIfNumbered adds an outbox to list if its column id is an integer.
 func appendIfNumbered(
-	list []numberedOutbox, rel *replication.Relation, id string, o *router.OutboxOptions,
+	list []numberedOutbox, rel *replication.Relation, id string, o *outbox.Options,
 ) []numberedOutbox {
 	integers := []uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID}
 	isNumericID := func(c replication.Column) bool { return c.Name == id && slices.Contains(integers, c.TypeOID) }

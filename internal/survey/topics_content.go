@@ -18,7 +18,7 @@ func (s *Surveyor) TopicContent(topic string) kafka.Content {
 
 // findContents updates TopicContent, if anything depends on it. tables has no outboxes.
 func (s *Surveyor) findContents(ctx context.Context, v *Result, tables []replication.Table) (err error) {
-	if !s.o.Router.Extras.WholeRows && !v.in.AllReasons {
+	if !s.o.Router.WholeRows && !v.in.AllReasons {
 		return nil
 	}
 	unsure := tablesWith(tables, func(t replication.Table) bool {

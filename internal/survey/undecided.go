@@ -145,7 +145,7 @@ func (s *Surveyor) undecidedColumns(ctx context.Context, v *Result, r columnRevi
 
 // fateOf also updates lineage.Secrets. rules are those that are in effect for the table.
 func (s *Surveyor) fateOf(r columnReview, rules router.ColumnOptions, c Column) fate {
-	secrets, withhold := s.lineage.Secrets(), s.o.Router.Extras.WithholdSecrets
+	secrets, withhold := s.lineage.Secrets(), s.o.Router.WithholdSecrets
 	switch {
 	case lacks(rules, c) && !s.leftOutOnPurpose(r, rules, c):
 		return notIncluded
@@ -174,7 +174,7 @@ func lacks(o router.ColumnOptions, c Column) bool {
 
 // leftOutOnPurpose applies source.unlisted. Unlike the file, rules also exclude what existed when a list was written.
 func (s *Surveyor) leftOutOnPurpose(r columnReview, rules router.ColumnOptions, c Column) bool {
-	if s.o.Router.Extras.Unlisted == nil {
+	if s.o.Router.Unlisted == nil {
 		return glob.AnyColumn(rules.Exclude, c.Name)
 	}
 	return slices.ContainsFunc(r.entries, func(entry string) bool {

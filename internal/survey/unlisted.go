@@ -19,12 +19,12 @@ import (
 func (s *Surveyor) listsEveryTable() bool {
 	isPattern := func(e Entry) bool { return e.Path == EntryTables && !e.Excludes && e.Exact == "" }
 	matchesAll := s.o.Publications.Match("*", "*") // Entries lacks "*.*"
-	return s.o.Router.Extras.Unlisted != nil && !matchesAll && !slices.ContainsFunc(s.o.Entries, isPattern)
+	return s.o.Router.Unlisted != nil && !matchesAll && !slices.ContainsFunc(s.o.Entries, isPattern)
 }
 
 // unlistedTables returns the warnings of source.unlisted: warn about tables.
 func (s *Surveyor) unlistedTables(ctx context.Context, v *Result) (warnings []problem.Problem, err error) {
-	unlisted := s.o.Router.Extras.Unlisted
+	unlisted := s.o.Router.Unlisted
 	if unlisted == nil {
 		return nil, nil
 	}

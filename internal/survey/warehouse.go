@@ -17,7 +17,7 @@ const (
 // FeedsWarehouse reports whether records have the form of init --for warehouse. A sink then shows the newest record of
 // each key as the row.
 func FeedsWarehouse(o router.Options) bool {
-	return o.Debezium != nil && o.Extras.Version && o.Unwrapped && o.RewriteDeletes && !o.Tombstones
+	return o.Debezium != nil && o.Version && o.Unwrapped && o.RewriteDeletes && !o.Tombstones
 }
 
 // WithoutKey returns those tables whose records in a warehouse have no key, even after the script of check --fix.

@@ -29,7 +29,7 @@ func (a SetAside) withoutSQL(reason, remedy string) SetAside {
 // setsFull reports whether the remedy gives the table, or one of its partitions, REPLICA IDENTITY FULL.
 func (a SetAside) setsFull() bool {
 	if a.fix == nil && a.refusal != nil {
-		return advise.Change(a.refusal).Effect == advise.SetsFull
+		return a.refusal.Change.Effect == advise.SetsFull
 	}
 	return slices.ContainsFunc(a.fix, func(s Statement) bool { return s.SetsFull })
 }

@@ -25,7 +25,7 @@ type compaction struct {
 
 // noteCompaction must precede the read of the topic.
 func (c *tablePass) noteCompaction(ctx context.Context) error {
-	promised := c.o.Router.Extras.WholeRows && c.needsAllValues()
+	promised := c.o.Router.WholeRows && c.needsAllValues()
 	search := c.audit.search()
 	if search != nil && search.Renamed {
 		c.comparison.compaction = compaction{active: true, sought: true, superseded: newKeySet(c.maxDeferred())}

@@ -15,7 +15,7 @@ import (
 
 // expectsCompletedRows reports whether ordinary writes can make the connector read rows of the table.
 func (c *tablePass) expectsCompletedRows() bool {
-	return c.o.Router.Extras.WholeRows && !c.table.Outbox && !c.table.Whole
+	return c.o.Router.WholeRows && !c.table.Outbox && !c.table.Whole
 }
 
 func (c *tablePass) onlyCompletes(cp checkpoint.Checkpoint) bool {

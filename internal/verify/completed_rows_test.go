@@ -16,7 +16,7 @@ func TestAPassWaitsOnlyForTheRowsThatAreListedAlready(t *testing.T) {
 	}
 	later := []checkpoint.Checkpoint{listing("2", "3"), listing("3", "1"), listing("4", "5")}
 	c := &tablePass{run: &run{slot: &slotWatch{}}}
-	c.o.Router.Extras.WholeRows, c.o.forConnector, c.o.Timeout = true, true, time.Hour
+	c.o.Router.WholeRows, c.o.forConnector, c.o.Timeout = true, true, time.Hour
 	c.Peek = func(context.Context) (cp checkpoint.Checkpoint, _ bool, _ error) {
 		cp, later = later[0], later[1:]
 		return cp, true, nil

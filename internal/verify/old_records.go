@@ -9,7 +9,7 @@ import (
 )
 
 // needsAllValues reports whether neither the default of an added column nor a former name stands in for a value.
-func (v *run) needsAllValues() bool { return v.o.Router.Extras.RepairOldRecords }
+func (v *run) needsAllValues() bool { return v.o.Router.RepairOldRecords }
 
 // addedTexts returns the values that records may lack, as PostgreSQL's text by column name.
 func (c *tablePass) addedTexts(ctx context.Context) (map[string]string, error) {

@@ -1,7 +1,6 @@
 package verify
 
 import (
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -11,7 +10,7 @@ func (v *run) omitExcluded(o *snapshot.Order) {
 	if o.Table.Outbox || len(v.columns.Options) == 0 {
 		return
 	}
-	sealed.Open(o).Omits = func(rel *replication.Relation) []int {
+	o.Omits = func(rel *replication.Relation) []int {
 		return v.columns.Omitted(rel, v.lineage.Ancestors(rel.OID))
 	}
 }

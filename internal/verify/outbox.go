@@ -60,7 +60,7 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 		}
 	}
 	e.setting, _ = glob.Lookup(c.o.Snapshot.Outbox, c.table.String())
-	e.skipsMarked = glob.Value(c.o.Router.Extras.SkipsMarked, c.table.String())
+	e.skipsMarked = glob.Value(c.o.Router.SkipsMarked, c.table.String())
 	if entry := c.Router.OutboxEntry(c.rel); entry != nil {
 		_, decoded := c.form.Registered()
 		e.respells = entry.EventRouter && entry.JSONStrings && !decoded

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector/credentials"
 	"github.com/walrelay/walrelay/internal/routing/registry"
@@ -24,7 +25,6 @@ func routerOptions(c config.Config, tableTopic topicFunc, log zerolog.Logger) ro
 		Name:            c.Name,
 		Tables:          c.Source.Capture,
 		Messages:        c.Source.Messages.Match,
-		Extras:          c.Extras(),
 		Keys:            c.Source.Keys,
 		Skip:            SkippedOps(c.Source.Skip),
 		SkipUnchanged:   ignoredColumns(c.Source.SkipUnchanged),
@@ -40,6 +40,19 @@ func routerOptions(c config.Config, tableTopic topicFunc, log zerolog.Logger) ro
 		AddHeaders:      addedFields(c.Format.AddHeaders, c.Format.AddHeadersPrefix),
 		DeadLetterTopic: prefix(c.DeadLetter.Topic),
 		CheckpointTopic: c.Kafka.CheckpointTopic,
+
+		Version:          c.Format.Version,
+		ContextPrefix:    c.Source.ContextPrefix,
+		ChangedColumns:   c.Format.ChangedColumns,
+		Trim:             c.Format.Oversize == config.OversizeTrim,
+		WithholdSecrets:  c.Source.Secrets == config.SecretsWithhold,
+		Unlisted:         c.Source.UnlistedTables(),
+		WholeRows:        c.Topics.CompactAfter > 0,
+		RepairOldRecords: c.Snapshot.OldRecords == config.OldRecordsRepair,
+		AddedValues:      c.Topics.AddedValues,
+		SkipsMarked:      c.SkipsMarked(),
+
+		Overrides: func(schema, table string) extras.Table { return c.Topics.Override(schema + "." + table).Extras() },
 		Notices: router.NoticeOptions{
 			SchemaChanges: prefix(c.Topics.SchemaChanges), Transactions: prefix(c.Topics.Transactions),
 			Heartbeat: prefix(c.Topics.Heartbeat), HeartbeatInterval: c.Topics.HeartbeatInterval.Std(),
@@ -78,14 +91,14 @@ func debeziumOptions(d config.Debezium) *router.DebeziumOptions {
 	}
 }
 
-func outboxOptions(o config.Outbox, f config.Format) router.OutboxOptions {
+func outboxOptions(o config.Outbox, f config.Format) outbox.Options {
 	namespace, table, _ := strings.Cut(o.Table, ".")
 	keyIsText := f.EncodesEventKeys() && !o.Raw
-	return router.OutboxOptions{
+	return outbox.Options{
 		Schema: namespace, Table: table, Prefix: o.Prefix, Topic: o.Topic, Key: o.Key,
 		Columns: o.Columns, Headers: o.Headers, HeadersFrom: o.HeadersFrom, NullPayload: o.NullPayload,
 		Partition: o.Partition, Format: o.Format, CloudEvents: o.CloudEvents, Envelope: o.Envelope,
-		JSONStrings: o.JSONStrings, JSONKey: o.JSONKey, Raw: o.Raw, Route: router.RouteOptions(o.Route),
+		JSONStrings: o.JSONStrings, JSONKey: o.JSONKey, Raw: o.Raw, Route: outbox.RouteOptions(o.Route),
 		Published: outbox.Published(o.Published), Decode: o.Decode, Where: o.Where,
 		HeaderNames: o.HeaderNames, HeaderValues: o.HeaderValues, EventRouter: o.EventRouter,
 		BinaryKey: o.BinaryKey && !keyIsText,

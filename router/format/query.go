@@ -16,17 +16,6 @@ import (
 // An OID without a result row is a type that no longer exists.
 const TypesQuery = typesHead + `SELECT unnest($1::pg_catalog.oid[])` + typesTail
 
-// AllTypesQuery reads the non-built-in types of all columns of ordinary and partitioned tables, and their component
-// types. It has no parameters. ParseTypeRow parses its rows.
-//
-// It starts from the columns, because pg_type also has two types per table, which columns rarely use.
-const AllTypesQuery = typesHead + `
-  SELECT a.atttypid
-    FROM pg_catalog.pg_attribute a
-    JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
-   WHERE c.relkind IN ('r', 'p') AND c.oid >= 16384
-     AND a.attnum > 0 AND NOT a.attisdropped AND a.atttypid >= 10000` + typesTail
-
 // Names are schema-qualified, because we do not control the search_path. Unqualified functions still resolve to
 // pg_catalog, which is searched first by default; walrelay's sessions do not change that.
 //
@@ -142,13 +131,13 @@ func (r TypeRow) equal(o TypeRow) bool {
 		r.Row.equal(o.Row)
 }
 
-// ParseTypeRow reads a row of TypesQuery or AllTypesQuery, whose values are in
+// ParseTypeRow reads a row of TypesQuery, whose values are in
 // PostgreSQL's text form, nil for NULL.
 func ParseTypeRow(values [][]byte) (TypeRow, error) {
 	const columns = 12
 	if len(values) != columns {
 		return TypeRow{},
-			fmt.Errorf("read type: the row has %d columns, not %d; run TypesQuery or AllTypesQuery unmodified",
+			fmt.Errorf("read type: the row has %d columns, not %d; run TypesQuery unmodified",
 				len(values), columns)
 	}
 	row := TypeRow{Schema: string(values[1]), Name: string(values[2])}

@@ -299,20 +299,6 @@ func TestTypesOfADatabaseComeByOneQuery(t *testing.T) {
 		t.Errorf("types by OID:\n got %s\nwant %s", got, want)
 	}
 
-	var all Resolver
-	s.addTypes(&all, s.exec(AllTypesQuery))
-	for i := range types {
-		types[i] = all.Type(types[i].OID)
-	}
-	if got := encode(t, &e, names, types, row); got != want {
-		t.Errorf("all types:\n got %s\nwant %s", got, want)
-	}
-	for _, row := range all.rows {
-		if row.Name == "unrelated" || row.Name == "_unrelated" {
-			t.Error("the row type of a table that no column uses was read, too")
-		}
-	}
-
 	// The parameter form finds the same.
 	missing := fmt.Sprintf("{%d}", types[0].OID)
 	var byParam Resolver

@@ -8,23 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // This file applies the stored mapping of a table; see package internal/routing/mapping.
-
-type sourceBox = sealed.Box[sealedSource]
-
-type sealedSource struct {
-	// Mapping is nil if columns are found by their names.
-	Mapping extras.Mapping
-	// FailRows makes Compile accept an entry that does not fit. Each row then fails with the reason.
-	FailRows bool
-}
-
-func (s *Source) mapping() extras.Mapping { return sealed.Open(&s.sourceBox).Mapping }
 
 // byName returns the index of the table column that has a name in these rows, or -1.
 func (s *Source) byName(name string) int {
@@ -33,19 +20,19 @@ func (s *Source) byName(name string) int {
 
 // recognised is extras.Mapping.Recognised.
 func (s *Source) recognised(name string) (index int, known bool) {
-	if s.mapping() == nil {
+	if s.Mapping == nil {
 		index = s.byName(name)
 		return index, index >= 0
 	}
-	return s.mapping().Recognised(name)
+	return s.Mapping.Recognised(name)
 }
 
 // named returns the index of the table column that a name in the entry means, or -1.
 func (s *Source) named(name string) int {
-	if s.mapping() == nil {
+	if s.Mapping == nil {
 		return s.byName(name)
 	}
-	index, _ := s.mapping().Named(name)
+	index, _ := s.Mapping.Named(name)
 	s.watchNamesake(name, index)
 	return index
 }
@@ -53,7 +40,7 @@ func (s *Source) named(name string) int {
 // omits reports whether the rows lack the column of a header or of a member, which events can do without. While the
 // mapping is new, such a name counts as a mistake.
 func (s *Source) omits(name string) bool {
-	if s.mapping() == nil || !s.mapping().Established() {
+	if s.Mapping == nil || !s.Mapping.Established() {
 		return false
 	}
 	if s.isPath(name) {
@@ -62,7 +49,7 @@ func (s *Source) omits(name string) bool {
 	if s.named(name) >= 0 {
 		return false
 	}
-	s.mapping().Note(fmt.Sprintf("its entry names column %q, which does not exist, so events are sent without it; "+
+	s.Mapping.Note(fmt.Sprintf("its entry names column %q, which does not exist, so events are sent without it; "+
 		"add the column, or correct the entry", name))
 	return true
 }
@@ -76,8 +63,8 @@ func (s *Source) watchNamesake(name string, used int) {
 	n := namesake{used, s.byName(name)}
 	if n.used >= 0 && n.other >= 0 && n.other != n.used && !slices.Contains(s.namesakes, n) {
 		s.namesakes = append(s.namesakes, n)
-		s.mapping().Note(s.describeNamesake(n))
-		s.mapping().NoteNamesake(s.columns[n.used].name, s.columns[n.other].name)
+		s.Mapping.Note(s.describeNamesake(n))
+		s.Mapping.NoteNamesake(s.columns[n.used].name, s.columns[n.other].name)
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
@@ -95,13 +94,13 @@ func Compile(s Source, o *Options, env Env) (*Plan, error) {
 	}
 	p.source.columns = slices.Clone(s.columns)
 	switch err := p.compile(o); {
-	case err != nil && !sealed.Open(&s).FailRows:
+	case err != nil && !s.FailRows:
 		return nil, err
 	case err != nil:
 		p.misfit = "the row does not fit its outbox entry: " + strings.Join(strings.Fields(err.Error()), " ")
-	case s.mapping() != nil:
-		s.mapping().Named(o.Published.Column) // this binds it
-		s.mapping().Keep()
+	case s.Mapping != nil:
+		s.Mapping.Named(o.Published.Column) // this binds it
+		s.Mapping.Keep()
 	}
 	p.doubted = p.misfit != "" || len(p.source.namesakes) > 0
 	return p, nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 )
@@ -21,7 +22,11 @@ type Source struct {
 	// mentions. A message may lack any of them, so presence is checked per row.
 	table *replication.Relation
 
-	sourceBox
+	// Mapping is nil if columns are found by their names.
+	Mapping extras.Mapping
+	// FailRows makes Compile accept an entry that does not fit. Each row then fails with the reason.
+	FailRows bool
+
 	namesakes []namesake
 }
 

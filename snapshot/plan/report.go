@@ -9,7 +9,6 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -203,7 +202,7 @@ func (r *Reporter) table(now time.Time, t snapshot.Table, p checkpoint.TableProg
 		s.Request = p.Request.ID
 	}
 	before, seen := r.last[t.OID]
-	remaining, stall := sealed.Open(r.merger).Outlook(t.OID, now)
+	remaining, stall := r.merger.Outlook(t.OID, now)
 	r.remaining, s.Stall = r.remaining+remaining, stall
 	r.last[t.OID] = reported{p.State, p.Rows, p.Began, stall}
 	if stall != "" && before.stall == "" {

@@ -45,13 +45,6 @@ func (w *Warnings) Remove(table uint32, text string) {
 	}
 }
 
-// Clear removes a table's warnings, for example because consumers were sent a truncate.
-func (w *Warnings) Clear(table uint32) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.tables, table)
-}
-
 // List returns all warnings, ordered by table OID.
 func (w *Warnings) List() (list []string) {
 	w.mu.Lock()

@@ -1,5 +1,5 @@
-// Package extras holds the options that add a version, headers or another partition to records. The router applies
-// them, and the zero value adds nothing.
+// Package extras holds what the router shares with the packages that configure it: the names of optional headers, the
+// overrides of a table, and the types of its callbacks.
 package extras
 
 import (
@@ -24,49 +24,8 @@ const RepairStandIn = "stand-in"
 // and its name in the header.
 const MinTrimmed = 128
 
-// ErrNoStandInKey is the cause if rows without a key cannot go to a compacted topic in spite of Options.WholeRows.
+// ErrNoStandInKey is the cause if rows without a key cannot go to a compacted topic in spite of topics.compact-after.
 var ErrNoStandInKey = errors.New("the converters of Kafka Connect could not read a stand-in key")
-
-// Options selects the extras.
-type Options struct {
-	Version bool // format.version
-	// LastVersion is the highest version that was delivered before this router was created.
-	LastVersion int64
-	// CommitVersions gives all records of a source transaction the lowest version that one of them can have. It is for a
-	// replay into the live topics: counting its records could pass the version of a newer row.
-	CommitVersions bool
-
-	ContextPrefix  string // source.context-prefix
-	ChangedColumns bool   // format.changed-columns
-	Trim           bool   // format.oversize: trim
-
-	WithholdSecrets bool // source.secrets: withhold
-	// Secrets, if not nil, applies that setting.
-	Secrets Secrets
-	// Unlisted reports whether a table that is not selected deserves a warning. It is nil with source.unlisted: ignore.
-	Unlisted func(schema, table string) bool
-
-	// WholeRows is set with topics.compact-after. In a compacted topic, a row without a key then gets a stand-in key, and
-	// a row whose last record lacks a large value is read again.
-	WholeRows bool
-	// RepairOldRecords is snapshot.old-records: repair. Each value of a row must then be in a record, under its name.
-	RepairOldRecords bool
-	AddedValues      bool // topics.added-values
-
-	// Table, if not nil, returns the options of one table.
-	Table func(schema, table string) Table
-	// Placer, if not nil, has the last word on their partition-by.
-	Placer Placer
-	// Mapper, if not nil, returns the mapping of an outbox table. Otherwise its columns are found by their names.
-	Mapper func(OutboxRows) (Mapping, error)
-
-	// SkipsMarked has each entry of an outbox table, and whether it has marked-inserts: skip.
-	SkipsMarked map[string]bool
-
-	// OnFailedEvent, if not nil, decides instead of the settings for dead letters. If it returns nil, the event becomes
-	// a dead letter. Otherwise the router returns its error.
-	OnFailedEvent func(FailedEvent) error
-}
 
 // Table holds the options that name a table's columns.
 type Table struct {

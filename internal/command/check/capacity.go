@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -150,6 +150,6 @@ func (c capacity) describe(r reserve, files int) string {
 func (d *database) raise(id problem.ID, status, setting string, c capacity, effect string) {
 	f := d.add(id, status, "%d of %s = %d are in use: %s", c.used, setting, c.limit, effect)
 	more := max(replication.SpareSlots, c.needed()-c.replay+replayNeeds)
-	f.change = advise.ServerChange{Setting: setting, Value: fmt.Sprint(c.used + more)}
+	f.change = checkpoint.ServerChange{Setting: setting, Value: fmt.Sprint(c.used + more)}
 	f.Fix, f.Restart = alterSystem(f.change), true
 }

@@ -33,7 +33,7 @@ func (t *trial) pollColumns(ctx context.Context, preview survey.Preview) error {
 		oid := table.OID
 		now := content.Table{OID: oid, Layout: layouts[oid]}
 		now.Hidden = preview.Columns.WithInherited(oid, table.String(), tracker.Ancestors(oid))
-		if f.spec.Router.Extras.WithholdSecrets {
+		if f.spec.Router.WithholdSecrets {
 			now.Secrets = tracker.Secrets()
 		}
 		f.columns.contents[oid], f.columns.changes[oid] = before[oid].Next(now, true)
@@ -51,7 +51,7 @@ func (t *trial) reportColumns() {
 		if len(columns) == 0 {
 			continue
 		}
-		if !f.spec.Router.Extras.RepairOldRecords {
+		if !f.spec.Router.RepairOldRecords {
 			t.add("migration-records-lack-values", Warning,
 				"earlier records of %s will lack the values of %s, until their rows are sent again",
 				table, list(columns)).Remedy = "if consumers need them, first set snapshot.old-records: repair"

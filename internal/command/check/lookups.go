@@ -36,7 +36,7 @@ func (d *database) checkLookups() {
 			f.Remedy += "; or, for topics that are not compacted, write source.toast: omit and topics.compact-after: 0s"
 		}
 	}
-	if len(all) > 0 && o.Extras.WholeRows && slices.Contains(o.Skip, replication.OpDelete) {
+	if len(all) > 0 && o.WholeRows && slices.Contains(o.Skip, replication.OpDelete) {
 		d.add("lookups-miss-deleted-rows", Warning,
 			"source.skip keeps deleted rows, but a row that is updated and soon deleted can lose its large "+
 				"values to compaction: %s", list(all)).Remedy = "give the tables REPLICA IDENTITY FULL"

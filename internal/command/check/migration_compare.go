@@ -115,7 +115,7 @@ func (t *trial) reportNewColumns(after survey.Preview, was, is *replication.Rela
 
 // reportTokens warns about the columns of a new table that init would hide, unless source.secrets withholds them.
 func (t *trial) reportTokens(after survey.Preview, rel *replication.Relation) {
-	if rel == nil || t.o.Router.Extras.WithholdSecrets {
+	if rel == nil || t.o.Router.WithholdSecrets {
 		return
 	}
 	const textCategory = "S" // a Relation has no categories, and a needless warning does no harm

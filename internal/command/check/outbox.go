@@ -85,7 +85,7 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 		in.Topics = c.topics
 	}
 	in.Options.Polled, in.Options.Encoding = c.o.Polling, router.Encoding{} // no schema may be registered
-	in.Options.Extras.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
+	in.Options.OnFailedEvent = func(e extras.FailedEvent) error { return waiting.Decide(e) }
 	if c.router, err = routing.NewStatic(in, slices.Collect(maps.Values(relations))...); err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/pgsession"
@@ -170,14 +170,14 @@ func (d *database) checkSynchronous(ctx context.Context) error {
 	return err
 }
 
-func alterSystem(c advise.ServerChange) string {
+func alterSystem(c checkpoint.ServerChange) string {
 	return "ALTER SYSTEM SET " + c.Setting + " = " + c.Value
 }
 
 // suggestSetting keeps two statements apart. Sent as one command, as by psql -c, they form a transaction, which
 // ALTER SYSTEM refuses.
 func (f *Finding) suggestSetting(preface, setting, value string) {
-	f.preface, f.change = preface, advise.ServerChange{Setting: setting, Value: value}
+	f.preface, f.change = preface, checkpoint.ServerChange{Setting: setting, Value: value}
 	f.SetRemedy(preface + problem.Run(alterSystem(f.change)) + ", then run " + problem.Run("SELECT pg_reload_conf()"))
 }
 

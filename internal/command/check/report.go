@@ -56,7 +56,7 @@ type Finding struct {
 	// installs describes the code that Fix leaves in the database.
 	installs string
 	// change is what the remedy changes on the server, and preface is what the remedy says before that.
-	change  advise.ServerChange
+	change  checkpoint.ServerChange
 	preface string
 	// subject is the table, topic or column, if the same finding can concern many. kind is equal for those that are shown
 	// together. If it is empty, their messages may differ only in the subject.
@@ -203,11 +203,11 @@ func (s *section) failed(err error) bool {
 	case refused:
 		text := advise.WithoutRemedy(refusal)
 		if !slices.ContainsFunc(s.found, func(f Finding) bool { return f.Message == text }) {
-			f := s.add(cmp.Or(problem.IDOf(err), refusalID(advise.Change(refusal))), Problem, "%s", text)
+			f := s.add(cmp.Or(problem.IDOf(err), refusalID(refusal.Change)), Problem, "%s", text)
 			f.Remedy, f.Fix, f.Restart = refusal.Remedy, refusal.SQL, refusal.Restart
 			f.what = advise.WithoutRemedy(&checkpoint.Refusal{What: refusal.What, Err: refusal.Err})
 			f.risk, f.steps = refusal.Risk, advise.Steps(refusal)
-			f.multiline, f.change = refusal.Err != nil, advise.Change(refusal)
+			f.multiline, f.change = refusal.Err != nil, refusal.Change
 			f.purpose = purposeOf(f.change)
 		}
 	default:

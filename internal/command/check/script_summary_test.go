@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/checkpoint"
 )
 
 func TestTheScriptNamesARestartFirst(t *testing.T) {
-	change := advise.ServerChange{Setting: "wal_level", Value: "logical"}
+	change := checkpoint.ServerChange{Setting: "wal_level", Value: "logical"}
 	for _, fix := range []string{alterSystem(change), ""} { // a managed service has no statement
 		script := Report{
 			{Status: Problem, Fix: "ALTER ROLE r REPLICATION", purpose: purposeReplication},

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/survey"
@@ -12,7 +13,7 @@ import (
 // This file tells the rights and publications that every new connector lacks from the findings that need a decision.
 
 // refusalID names a refusal that has no id by what its remedy changes.
-func refusalID(c advise.ServerChange) problem.ID {
+func refusalID(c checkpoint.ServerChange) problem.ID {
 	switch {
 	case c.Setting == "wal_level":
 		return "wal-level-too-low"
@@ -31,7 +32,7 @@ func refusalID(c advise.ServerChange) problem.ID {
 }
 
 // purposeOf returns Finding.purpose for a refusal's remedy.
-func purposeOf(change advise.ServerChange) string {
+func purposeOf(change checkpoint.ServerChange) string {
 	switch {
 	case change.ReplicationRole != "":
 		return purposeReplication

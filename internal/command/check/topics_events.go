@@ -7,12 +7,12 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/kafka"
-	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // eventDestination returns the topic of an outbox, or a name like those of its topics. It is empty if they have no
 // common prefix.
-func eventDestination(outbox router.OutboxOptions, prefix string) string {
+func eventDestination(outbox outbox.Options, prefix string) string {
 	name, whole := outbox.TopicStart(prefix)
 	if name == "" || whole {
 		return name
@@ -77,7 +77,7 @@ func (k *cluster) checkCompaction(name string, t topic) {
 // checkTemplatedTopics warns about the compacted topics that an outbox's template may choose, except the destinations.
 func (k *cluster) checkTemplatedTopics(ctx context.Context, destinations map[string]int) {
 	o := k.o.Survey.Router
-	o.Outbox = slices.DeleteFunc(slices.Clone(o.Outbox), func(outbox router.OutboxOptions) bool {
+	o.Outbox = slices.DeleteFunc(slices.Clone(o.Outbox), func(outbox outbox.Options) bool {
 		return kafka.Compacts(k.o.Topics.ForEvents(&outbox).Config)
 	})
 	names, err := kafka.NewTopics(k.client).WithOutboxPrefix(ctx, o)

@@ -13,7 +13,7 @@ func (k *cluster) checkKeys(p survey.Preview, topics map[string]topic) {
 	o := k.o.Survey.Router
 	forConnect := o.Encoding.Connect || o.Encoding.ConnectAuto
 	unreadable := forConnect && o.Encoding.Key.Registered()
-	standIns := o.Extras.WholeRows && !unreadable
+	standIns := o.WholeRows && !unreadable
 	for _, t := range p.Tables {
 		if !p.Keyless[t.OID] {
 			continue

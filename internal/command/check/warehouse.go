@@ -32,7 +32,7 @@ func (d *database) checkWarehouse() {
 			`source.replica-identity has "*.*": full, so deleted rows stay in Kafka, and a new generated `+
 				"column can make updates fail").Remedy = `write "*.*": default instead, restart, run the script of ` +
 			"check --fix=sql, and remove the entry; first see docs/upgrade.md#leave-replica-identity-full"
-	} else if len(partial) > 0 && !o.Extras.WholeRows {
+	} else if len(partial) > 0 && !o.WholeRows {
 		d.add("warehouse-gets-placeholders", Warning,
 			"without topics.compact-after, a failed lookup leaves a placeholder for a large value in the "+
 				"warehouse: %s", list(partial)).Remedy = "set it, or write full for these tables under source.replica-identity"

@@ -13,7 +13,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/base/sharing"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/connector"
@@ -85,7 +84,7 @@ func (t *eventTarget) readRow(ctx context.Context, test string) (_ snapshot.MVCC
 	if t.form, err = t.router.RowForm(t.rel); err != nil {
 		return snapshot.MVCC{}, err
 	}
-	t.redacts = sealed.Open(t.router).Redacts(t.form)
+	t.redacts = t.form.Redacts()
 	q, err := t.query(ctx)
 	if err != nil {
 		return snapshot.MVCC{}, err

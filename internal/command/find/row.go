@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/command/tail"
 	"github.com/walrelay/walrelay/internal/verify"
 	"github.com/walrelay/walrelay/replication"
@@ -72,7 +71,7 @@ func (f *finder) newRowTarget(ctx context.Context, table snapshot.Table) (_ *row
 	}
 	t.convertKey = t.form.KeyConverter()
 	var keyColumns []int
-	keyColumns, t.unhidden = sealed.Open(f.router).Columns(t.form)
+	keyColumns, t.unhidden = t.form.Columns()
 	q := rowQuery{rel: t.rel, omitted: f.probe.Omitted(t.rel), limit: maxRows}
 	if q.condition, err = t.readKey(ctx, keyColumns); err != nil {
 		return nil, err

@@ -91,7 +91,7 @@ type outboxSession struct {
 // error. See DESIGN.md.
 func RunOutbox(ctx context.Context, o OutboxOptions) (_ OutboxReport, err error) {
 	o.Router.Replay, o.Router.Encoding.DryRun = o.ID, o.DryRun
-	o.Router.Extras.OnFailedEvent = func(e extras.FailedEvent) error { return &invalidRow{e} }
+	o.Router.OnFailedEvent = func(e extras.FailedEvent) error { return &invalidRow{e} }
 	s := &outboxSession{
 		session: &session{o: o.Options, base: context.WithoutCancel(ctx)}, options: &o, spool: newRowSpool(),
 		result: OutboxReport{

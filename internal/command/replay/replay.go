@@ -181,7 +181,7 @@ func (s *session) run(ctx context.Context) (Report, error) {
 // deliver sends the range from the position of cp on. A backlog that was read only in part needs a new stream.
 func (s *session) deliver(ctx context.Context, cp checkpoint.Checkpoint) error {
 	for {
-		s.o.Router.Extras.LastVersion = cp.RecordVersion // the replay's own
+		s.o.Router.LastVersion = cp.RecordVersion // the replay's own
 		if err := s.prepare(ctx, cp.Position.LSN); err != nil {
 			return err
 		}
@@ -341,7 +341,7 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	s.stream = s.hold
 	ro := s.o.Router
 	ro.Database, ro.Replay, ro.Encoding.DryRun = s.DB.Name, s.o.ID, s.o.DryRun
-	ro.Extras.CommitVersions = s.o.InPlace
+	ro.CommitVersions = s.o.InPlace
 	bindings := s.Live.Bindings.Clone()
 	if !s.o.InPlace {
 		bindings.Topics = nil // these are live topics
@@ -357,7 +357,7 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	}
 	s.router = r.Router
 	s.marked = &outbox.MarkedInserts{
-		Skip: ro.Extras.SkipsMarked, Router: s.router, Conn: s.Conn, Lookup: s.Lookup, Members: s.Live.Members,
+		Skip: ro.SkipsMarked, Router: s.router, Conn: s.Conn, Lookup: s.Lookup, Members: s.Live.Members,
 		WALEnd: s.DB.WALEnd, Logger: s.o.Logger,
 	}
 	s.router.OnTruncate = func(c *replication.Change, sent bool) {
@@ -421,7 +421,7 @@ func (s *session) copyKeyRules(ctx context.Context, live string, target *router.
 	e := s.o.Router.Encoding
 	forConnect := e.Connect || e.ConnectAuto
 	unreadable := forConnect && e.Key.Registered()
-	if unreadable || !s.o.Router.Extras.WholeRows { // the router would leave such records out, or refuse them
+	if unreadable || !s.o.Router.WholeRows { // the router would leave such records out, or refuse them
 		return
 	}
 	compacted, err := s.catalog.IsCompacted(ctx, live)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // tableOf makes a table whose first column is the key. A column is "name type", optionally followed by =default and by
@@ -127,7 +128,7 @@ func TestTheFileHasASampleButNoPayload(t *testing.T) {
 		Name: "shop", DSN: "postgres://db/shop", Brokers: []string{"k:9092"}, Tables: []string{"*.*"},
 		Outbox: []string{name}, entries: map[string]*Entry{name: Recognize(table, true)},
 	}
-	d.AddSamples(router.Options{Outbox: []router.OutboxOptions{{Columns: map[string]string{"aggregate_id": "aggregateId"}}}})
+	d.AddSamples(router.Options{Outbox: []outbox.Options{{Columns: map[string]string{"aggregate_id": "aggregateId"}}}})
 	text := string(d.YAML())
 	if !strings.Contains(text, `topic "outbox.event.paid", key "o-1"`) || !strings.Contains(text, "card") || strings.Contains(text, "4242") {
 		t.Errorf("the sample is wrong:\n%s", text)

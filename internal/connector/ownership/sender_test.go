@@ -5,10 +5,11 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestOnlyTheSameEventsInTheSameTopicsAreDoubled(t *testing.T) {
-	type entry = router.OutboxOptions
+	type entry = outbox.Options
 	routes := func(e entry, prefix, cluster string) []route {
 		e.Schema, e.Table = "*", "outbox"
 		return routesOf(router.Options{Prefix: prefix, Outbox: []entry{e}}, cluster)

@@ -91,7 +91,7 @@ func (s *Reader) StreamOptions(lsn checkpoint.LSN) replication.StreamOptions {
 	return replication.StreamOptions{
 		Publications: s.Publications, From: max(s.Oldest, s.floor, lsn-min(lsn, MaxCommitRecord)),
 		Near: s.DB.TransactionEnd, Keys: s.Lookup.PrimaryKey, Leaves: s.Lookup.LeafColumns, Buffer: s.Spec.Buffer,
-		LeadingPrefix: s.Spec.Router.Extras.ContextPrefix,
+		LeadingPrefix: s.Spec.Router.ContextPrefix,
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // Roles finds out what a connector writes to a topic.
@@ -21,7 +22,7 @@ type Roles struct {
 	Captured   func() map[string]int64
 	Members    map[string]checkpoint.Member // those with a key may be left out, once Captured has them
 	// Resend, if not nil, replaces the remedy for a deleted event topic, which needs the WAL.
-	Resend func(entries []router.OutboxOptions) (remedy, command string)
+	Resend func(entries []outbox.Options) (remedy, command string)
 }
 
 // withCheckpoint returns names after the checkpoint topic, if there is one.
@@ -57,8 +58,8 @@ func (r Roles) isKeyless(table, topic string) bool {
 }
 
 // entries returns the outboxes that can choose a topic. A template that begins with a field can choose any.
-func (r Roles) entries(topic string) []router.OutboxOptions {
-	return slices.DeleteFunc(slices.Clone(r.Router.Outbox), func(entry router.OutboxOptions) bool {
+func (r Roles) entries(topic string) []outbox.Options {
+	return slices.DeleteFunc(slices.Clone(r.Router.Outbox), func(entry outbox.Options) bool {
 		start, whole := entry.TopicStart(r.Router.Prefix)
 		if whole {
 			return topic != start
@@ -70,7 +71,7 @@ func (r Roles) entries(topic string) []router.OutboxOptions {
 // hasEvents reports whether a topic in the checkpoint belongs to one of today's outboxes. recorded means that it is
 // known to have had events. Older releases, and brokers without topic IDs, have left no such record.
 func (r Roles) hasEvents(topic string, recorded bool) bool {
-	return slices.ContainsFunc(r.entries(topic), func(entry router.OutboxOptions) bool {
+	return slices.ContainsFunc(r.entries(topic), func(entry outbox.Options) bool {
 		start, _ := entry.TopicStart(r.Router.Prefix)
 		return recorded || start != ""
 	})
@@ -80,10 +81,10 @@ func (r Roles) hasEvents(topic string, recorded bool) bool {
 // if events name their partitions, or with partition-hash: java.
 func (r Roles) mayMoveKeys(topic string) bool {
 	if schema, name, isTable := strings.Cut(r.table(topic), "."); isTable {
-		return r.Router.Extras.Table == nil || r.Router.Extras.Table(schema, name).JavaPartitions == 0
+		return r.Router.Overrides == nil || r.Router.Overrides(schema, name).JavaPartitions == 0
 	}
 	isOwn := topic == r.Checkpoint || slices.Contains(r.common(), topic)
-	return isOwn || slices.ContainsFunc(r.entries(topic), func(e router.OutboxOptions) bool { return e.Partition == "" })
+	return isOwn || slices.ContainsFunc(r.entries(topic), func(e outbox.Options) bool { return e.Partition == "" })
 }
 
 // needsCompaction reports whether a topic must have cleanup.policy=compact. It is false if the survey knows the topic's
@@ -99,6 +100,6 @@ func (r Roles) needsCompaction(topic string) bool {
 	if len(entries) == 0 {
 		return kafka.PolicyOf(r.Spec.For(topic).Config).KeepsKeys()
 	}
-	expires := func(e router.OutboxOptions) bool { return !kafka.PolicyOf(r.Spec.ForEvents(&e).Config).KeepsKeys() }
+	expires := func(e outbox.Options) bool { return !kafka.PolicyOf(r.Spec.ForEvents(&e).Config).KeepsKeys() }
 	return !slices.ContainsFunc(entries, expires)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func TestOnlyADeletionSinceTheFirstWatchIsReported(t *testing.T) {
@@ -41,7 +42,7 @@ func TestOnlyADeletionSinceTheFirstWatchIsReported(t *testing.T) {
 	session := func(want ...string) {
 		t.Helper()
 		k := Options{Catalog: kafka.NewTopics(client), Incidents: &gapstate.Inbox{}, Logger: zerolog.Nop(), Roles: Roles{
-			Checkpoint: "own", Router: router.Options{Outbox: []router.OutboxOptions{{Topic: "ev.{type}"}}},
+			Checkpoint: "own", Router: router.Options{Outbox: []outbox.Options{{Topic: "ev.{type}"}}},
 			Captured: func() map[string]int64 { return nil },
 		}}
 		cp.Bindings = state.Bind(&checkpoint.Bindings{})
@@ -95,7 +96,7 @@ func TestATopicThatWasAcceptedWhileMissingIsWatchedOnceItExists(t *testing.T) {
 	var state gapstate.State
 	state.Accept(gapstate.Acceptance{Topics: map[string]string{"ev.paid": ""}})
 	k := Options{Catalog: kafka.NewTopics(client), Incidents: &gapstate.Inbox{}, Logger: zerolog.Nop(), Roles: Roles{
-		Checkpoint: "own", Router: router.Options{Outbox: []router.OutboxOptions{{Topic: "ev.{type}"}}},
+		Checkpoint: "own", Router: router.Options{Outbox: []outbox.Options{{Topic: "ev.{type}"}}},
 		Captured: func() map[string]int64 { return nil },
 	}}
 	w, err := Start(t.Context(), k, checkpoint.Checkpoint{Bindings: state.Bind(&checkpoint.Bindings{})})

@@ -40,7 +40,7 @@ func SettingsOf(o router.Options) Settings {
 			value, key = append(value, "schemas"), append(key, "schemas")
 		}
 	}
-	if o.Extras.WithholdSecrets {
+	if o.WithholdSecrets {
 		columns = append(columns, "secrets")
 	}
 	for _, entry := range slices.Sorted(maps.Keys(o.Columns)) {

@@ -40,7 +40,8 @@ type Rules struct {
 	keys    map[string][]string // source.keys
 	topic   func(schema, table string) string
 	sharing sharing.Func
-	extras  extras.Options
+	// overrides is nil if no table has a partition-by.
+	overrides func(schema, table string) extras.Table
 	// debezium means that Member.Implied counts, and that a type's modifier decides how its values are written.
 	debezium bool
 	// typedKeys means that a key's bytes include its schema or the schema's id.
@@ -52,7 +53,7 @@ type Rules struct {
 func NewRules(o router.Options) Rules {
 	embedsSchemas := o.Debezium != nil && o.Debezium.Schemas
 	return Rules{
-		keys: o.Keys, topic: o.TableTopic, sharing: o.Sharing, extras: o.Extras, debezium: o.Debezium != nil,
+		keys: o.Keys, topic: o.TableTopic, sharing: o.Sharing, overrides: o.Overrides, debezium: o.Debezium != nil,
 		typedKeys: embedsSchemas || o.Encoding.Key.Registered(), unwrapped: o.Unwrapped,
 	}
 }
@@ -197,10 +198,10 @@ func (r Rules) sameTopic(a, b string) bool {
 
 // Placement returns checkpoint.Member.Placement for a table.
 func (r Rules) Placement(schema, table string) string {
-	if r.extras.Table == nil {
+	if r.overrides == nil {
 		return ""
 	}
-	return r.extras.Table(schema, table).Placement()
+	return r.overrides(schema, table).Placement()
 }
 
 // KeyForm returns checkpoint.Member.KeyForm for a table.

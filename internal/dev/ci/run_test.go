@@ -87,7 +87,7 @@ func allTargets(t *testing.T) string {
 	}
 	_, tests, _ := strings.Cut(string(makefile), "\ntest-all: ")
 	tests, _, _ = strings.Cut(tests, " ##")
-	return "lint build releases " + tests + " api"
+	return "lint build releases " + tests
 }
 
 //test:slow
@@ -95,7 +95,7 @@ func TestCIRunsTheStepsThatItIsGiven(t *testing.T) {
 	runScript(t, "").expect(t, 0, allTargets(t), "ok      tools")
 	runScript(t, "", "main").expect(t, 0, allTargets(t), "ok      tools")
 	runScript(t, "", "extended").expect(t, 0, "build race fuzz vuln", "ok      tools")
-	runScript(t, "", "api", "lint", "api").expect(t, 0, "lint api")
+	runScript(t, "", "chart", "lint", "chart").expect(t, 0, "lint chart")
 	for _, unknown := range []string{"lnit", "", "lint build", "*"} {
 		runScript(t, "", "lint", unknown).expect(t, 2, "", "no step", "releases", "vuln")
 	}

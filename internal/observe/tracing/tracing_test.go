@@ -21,6 +21,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-0" // and 1 if sampled
@@ -52,7 +53,7 @@ func (anyTopic) Lookup(name string) *router.Topic {
 func events(t testing.TB, format, mode string) *router.Batch {
 	r, err := router.NewRouter(router.Options{
 		Name: "shop", Tables: func(string, string) bool { return false },
-		Outbox: []router.OutboxOptions{{Schema: "public", Table: "outbox", Topic: "paid", Format: format, CloudEvents: mode}},
+		Outbox: []outbox.Options{{Schema: "public", Table: "outbox", Topic: "paid", Format: format, CloudEvents: mode}},
 	}, anyTopic{})
 	if err != nil || r.Guard() != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/topicname"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // variable matches a part of a topic's template, or of a route's replacement, that depends on the row.
@@ -20,7 +21,7 @@ var variable = regexp.MustCompile(`\$?\{[^}]*\}|\$\d+`)
 // PossibleTopics returns the used topics that the rows of the outbox schema.table can choose, or nil if they have no
 // choice. An UPDATE of the column that chooses leaves a row's event in another of them.
 func PossibleTopics(
-	cp checkpoint.Checkpoint, o router.Options, entry *router.OutboxOptions, schema, table string,
+	cp checkpoint.Checkpoint, o router.Options, entry *outbox.Options, schema, table string,
 ) []string {
 	start, _ := entry.TopicStart(o.Prefix)
 	schema, table = topicname.Segment(schema), topicname.Segment(table)

@@ -16,6 +16,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // Reader reads topics. *fold.Reader implements it.
@@ -200,7 +201,7 @@ func (l Letters) outboxOf(value []byte) string {
 	if op := textOf(fold.Member(value, `"op"`)); op != "c" && op != "r" {
 		return ""
 	}
-	covers := func(o router.OutboxOptions) bool { return o.Prefix == "" && glob.Covers(o.Schema+"."+o.Table, table) }
+	covers := func(o outbox.Options) bool { return o.Prefix == "" && glob.Covers(o.Schema+"."+o.Table, table) }
 	if _, known := l.Ledger[table]; known || slices.ContainsFunc(l.Options.Outbox, covers) {
 		return table
 	}

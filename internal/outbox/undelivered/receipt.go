@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/router"
 )
 
@@ -59,5 +58,5 @@ func (e *Event) AppendReceipt(r *router.Router, b *router.Batch) error {
 		return fmt.Errorf("encode a receipt: %w", err)
 	}
 	key := fmt.Appendf(nil, "receipt/%d", e.letter.offset) // compaction must not remove it
-	return sealed.Open(r).AppendReceipt(b, e.letter.partition, key, value, headerReceipt, e.outcome)
+	return r.AppendReceipt(b, e.letter.partition, key, value, headerReceipt, e.outcome)
 }

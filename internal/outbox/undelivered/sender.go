@@ -11,7 +11,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -181,7 +180,7 @@ func (s *Sender) search(ctx context.Context, j *job, onLoop func(func())) {
 	}
 	onLoop(func() {
 		s.job = nil
-		sealed.Open(s.o.Router).ForgetRejected() // or a failed attempt would make newer events dead letters
+		s.o.Router.ForgetRejected() // or a failed attempt would make newer events dead letters
 		s.endOrder(j.outbox, cmp.Or(failure, j.Why))
 	})
 }
@@ -195,7 +194,7 @@ func (s *Sender) addPage(p Page, drained chan struct{}) {
 			}
 			e.Count = max(e.Count, p.Open)
 		})
-		sealed.Open(s.o.Router).ForgetRejected() // the operator may have created a topic a moment ago
+		s.o.Router.ForgetRejected() // the operator may have created a topic a moment ago
 	}
 	if j.events, j.drained = p.Events, drained; len(j.events) == 0 {
 		close(drained)

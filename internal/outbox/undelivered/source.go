@@ -15,7 +15,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -64,7 +63,7 @@ var errNoEntry = errors.New("the outbox no longer exists, or the file has no ent
 func (f *Finder) openSource(ctx context.Context, outbox string) (s *source, err error) {
 	s = &source{router: f.Router, conn: f.Conn}
 	if s.prefix, err = strconv.Unquote(strings.TrimPrefix(outbox, messageName)); err == nil {
-		if s.form = sealed.Open(f.Router).MessageForm(s.prefix); s.form == nil {
+		if s.form = f.Router.MessageForm(s.prefix); s.form == nil {
 			return nil, errNoEntry
 		}
 		return s, nil
@@ -77,7 +76,7 @@ func (f *Finder) openSource(ctx context.Context, outbox string) (s *source, err 
 	if s.form, err = f.Router.RowForm(s.rel); err != nil {
 		return nil, err
 	}
-	if s.mapping, err = sealed.Open(f.Router).Mapping(&replication.Change{Relation: s.rel}); err != nil {
+	if s.mapping, err = f.Router.Mapping(&replication.Change{Relation: s.rel}); err != nil {
 		return nil, err
 	}
 	s.uses, err = f.Router.OutboxUses(s.rel)
@@ -140,7 +139,7 @@ func (s *source) restore(ctx context.Context, e *Event, value []byte) error {
 		e.change = &replication.Change{Op: replication.OpRead, Relation: s.rel, New: row}
 	} else if err = l.checkWhole(); err == nil {
 		message := replication.Message{Prefix: s.prefix, Content: []byte(l.Message.Text)}
-		row, err = sealed.Open(s.router).MessageRow(s.form, message.Content)
+		row, err = s.form.MessageRow(message.Content)
 		e.change = &replication.Change{Op: replication.OpMessage, Message: message}
 	}
 	if err != nil {
@@ -166,7 +165,7 @@ func (s *source) row(ctx context.Context, l *letter) (replication.Tuple, error) 
 	l.followRenames(s.rel, s.mapping)
 	values, err := s.readRow(ctx, l)
 	if err == nil && values == nil {
-		if sealed.Open(s.router).Redacts(s.form) {
+		if s.form.Redacts() {
 			return nil, errors.New("it has no row, and source.columns hides a part of its dead letter")
 		}
 		values, err = l.values(s.rel, s.uses)

@@ -137,11 +137,11 @@ func (w *walk) openRouter(ctx context.Context, stream *replication.Stream) error
 	wal := w.o.WAL
 	o := wal.Spec.Router
 	o.Database, o.Replay, o.Encoding.DryRun = wal.DB.Name, w.o.Replay, w.dryRun
-	o.Extras.CommitVersions = true
+	o.CommitVersions = true
 	if w.dryRun {
 		o.OnDeadLetter = nil
 	}
-	o.Extras.OnFailedEvent = func(extras.FailedEvent) error { // the connector has passed it, so it cannot wait
+	o.OnFailedEvent = func(extras.FailedEvent) error { // the connector has passed it, so it cannot wait
 		if o.DeadLetterTopic == "" {
 			return errNoDeadLetters
 		}
@@ -158,7 +158,7 @@ func (w *walk) openRouter(ctx context.Context, stream *replication.Stream) error
 	}
 	w.router = r.Router
 	w.marked = &outbox.MarkedInserts{
-		Skip: o.Extras.SkipsMarked, Router: w.router, Conn: wal.Conn, Lookup: wal.Lookup, Members: wal.Live.Members,
+		Skip: o.SkipsMarked, Router: w.router, Conn: wal.Conn, Lookup: wal.Lookup, Members: wal.Live.Members,
 		WALEnd: wal.DB.WALEnd, Logger: zerolog.Nop(), // the connector has reported them
 	}
 	return nil

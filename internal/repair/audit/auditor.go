@@ -184,7 +184,7 @@ func (a *Auditor) isDisturbed(t *table) bool {
 	if !a.host.Phase(t.def).Busy() {
 		return false
 	}
-	return t.step == sending || !a.records.Extras.WholeRows || !a.host.OnlyCompletes(t.def)
+	return t.step == sending || !a.records.WholeRows || !a.host.OnlyCompletes(t.def)
 }
 
 // Step starts the work that is due. polled means that the Host has the result of a new catalog poll.

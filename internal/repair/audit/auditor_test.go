@@ -310,7 +310,7 @@ func TestTablesThatCannotBeComparedForOneCauseShareALogLine(t *testing.T) {
 
 func TestAReadThatCompletesRowsHoldsUpOnlyTheRepair(t *testing.T) {
 	b := newBed(t)
-	b.records.Extras.WholeRows, b.state, b.result = true, tablestate.Reading, missing(1)
+	b.records.WholeRows, b.state, b.result = true, tablestate.Reading, missing(1)
 	b.step()
 	b.job(t.Context())()
 	for range 3 {

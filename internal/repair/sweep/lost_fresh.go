@@ -22,7 +22,7 @@ type lostFresh struct {
 
 func newLostFresh(s *source) lostFresh {
 	l := lostFresh{partitions: map[int32]bool{}}
-	if placementOf := s.Router.Extras.Table; placementOf != nil {
+	if placementOf := s.Router.Overrides; placementOf != nil {
 		l.placement = placementOf(s.table.Schema, s.table.Name)
 	}
 	return l

@@ -21,7 +21,7 @@ func TestAnExpiredPartitionStopsATruncatesDeletesOnlyIfKeysHaveMoved(t *testing.
 	} {
 		for _, count := range []int32{6, 7} {
 			format := testFormat()
-			format.Router.Extras.Table = func(_, _ string) extras.Table { return tc.placement }
+			format.Router.Overrides = func(_, _ string) extras.Table { return tc.placement }
 			lost := newLostFresh(newSource(format, testTable(), false))
 			lost.count, lost.partitions[0] = count, true
 			for i := range 30 {

@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/router/format"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // Timeout bounds a catalog query that the stream waits for.
@@ -92,7 +93,7 @@ func (l *Lookup) Types(name func(oid uint32) (replication.TypeName, bool)) *form
 // that have a configured name now, and those that had one in the checkpoint. It returns the configured names by
 // OID.
 func (l *Lookup) Outboxes(
-	ctx context.Context, r *router.Router, entries []router.OutboxOptions, cp checkpoint.Checkpoint,
+	ctx context.Context, r *router.Router, entries []outbox.Options, cp checkpoint.Checkpoint,
 	trees *lineage.Tracker,
 ) (map[uint32]string, error) {
 	if len(entries) == 0 {

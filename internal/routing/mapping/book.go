@@ -42,7 +42,7 @@ type Book struct {
 // Namesake is a pair of columns: events use the renamed one, and the other has taken its former name.
 type Namesake struct{ Used, Other string }
 
-// Mapper returns a function for extras.Options.Mapper. entries lists the names and patterns of the outbox entries.
+// Mapper returns a function for router.Options.Mapper. entries lists the names and patterns of the outbox entries.
 func (b *Book) Mapper(c Catalog, entries []string) func(extras.OutboxRows) (extras.Mapping, error) {
 	entryOf := map[string]string{}
 	for _, entry := range entries {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
@@ -54,7 +53,7 @@ func (w *world) event(oid uint32, table, columns string, o outbox.Options) strin
 	builtin := func(oid uint32) (*format.Type, error) { return format.Builtin(oid), nil }
 	source, err := outbox.TableSource(rel, &format.Encoder{}, builtin)
 	w.must(err)
-	book, box := mapping.NewBook(w.stored), sealed.Open(&source)
+	book, box := mapping.NewBook(w.stored), source
 	box.FailRows = true
 	box.Mapping, err = book.Mapper(w, []string{"*.outbox", "c.outbox"})(rows)
 	w.must(err)

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -138,7 +137,7 @@ func (s *rowStatement) prepare(ctx context.Context, conn *replication.Conn) (err
 			s.altered = max(s.altered, a.Changed)
 		}
 	}
-	condition, err := sealed.Open(&snapshot.Order{}).KeyParameters(ctx, conn, oid, s.names(s.shape.identity))
+	condition, err := snapshot.KeyParameters(ctx, conn, oid, s.names(s.shape.identity))
 	if err != nil {
 		return err
 	}

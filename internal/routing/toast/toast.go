@@ -11,7 +11,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -62,7 +61,7 @@ type Reader struct {
 func NewReader(l *lookup.Lookup, stream *replication.Stream, log zerolog.Logger) *Reader {
 	base, conn := l.Session()
 	return &Reader{
-		base: base, conn: conn, log: log, catchingUp: stream.CatchingUp, window: newWindow(sealed.Open(stream)),
+		base: base, conn: conn, log: log, catchingUp: stream.CatchingUp, window: newWindow(stream.Previewer()),
 		statements: newRowStatements(conn), versions: newLaterVersions(),
 		paused: map[uint32]time.Time{}, wait: briefWait, batchTime: maxBatchTime,
 	}

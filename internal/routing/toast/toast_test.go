@@ -14,7 +14,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/sealed"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -49,7 +48,7 @@ func newToastBed(t *testing.T, tables, rows int, more string, options ...harness
 	b.must(conn.QueryRow(t.Context(), "SELECT txid_current()").Scan(&o.Near))
 	b.must(b.stream.Start(t.Context(), o))
 	b.Reader = NewReader(lookup.New(t.Context(), conn), b.stream, zerolog.Nop())
-	b.wait, b.window.stream = harness.DefaultTimeout, flushing{sealed.Open(b.stream), b.pg}
+	b.wait, b.window.stream = harness.DefaultTimeout, flushing{b.stream.Previewer(), b.pg}
 	b.batchTime = time.Hour
 	return b
 }
@@ -130,7 +129,7 @@ func (b *toastBed) run(transactions ...string) (results []string) {
 	end, err := checkpoint.ParseLSN(b.pg.Value("SELECT pg_current_wal_insert_lsn()::text"))
 	b.must(err)
 	b.pg.Exec(endMessage)
-	c, preview := b.next(), sealed.Open(b.stream)
+	c, preview := b.next(), b.stream.Previewer()
 	preview.Restart()
 	harness.WaitFor(b.t, "the transactions", harness.DefaultTimeout, func() (bool, error) {
 		return preview.Preview(func(*replication.Change, int64) bool { return true }, nil) >= end, nil

@@ -55,7 +55,7 @@ func (s *State) UseEntries(o router.Options, now time.Time, isFirst bool) {
 	for _, entry := range o.Outbox {
 		entries = append(entries, hashedEntryOf(entry))
 	}
-	hash := hashSettings(o.Prefix, entries, o.Extras.SkipsMarked)
+	hash := hashSettings(o.Prefix, entries, o.SkipsMarked)
 	if hash != s.Entries && !isFirst {
 		s.EntriesSince = now
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 // UseRoutes records how the outboxes choose their topics. Call it before UseEntries.
@@ -25,7 +26,7 @@ func (s *State) UseRoutes(cp checkpoint.Checkpoint, o router.Options, now time.T
 }
 
 // hashRoute returns a hash of an entry's name, and of the settings that its topics depend on.
-func hashRoute(entry router.OutboxOptions, prefix string) string {
+func hashRoute(entry outbox.Options, prefix string) string {
 	start, whole := entry.TopicStart(prefix)
 	settings := []any{entry.Schema, entry.Table, entry.Prefix, start}
 	if !whole {

@@ -7,13 +7,14 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/outbox"
 )
 
 func withTopics(templates ...string) router.Options {
 	o := router.Options{Prefix: "shop", DeadLetterTopic: "shop.dlq"}
 	o.TableTopic = func(schema, table string) string { return "shop." + schema + "." + table }
 	for i, template := range templates {
-		o.Outbox = append(o.Outbox, router.OutboxOptions{Schema: "public", Table: fmt.Sprint("outbox", i), Topic: template})
+		o.Outbox = append(o.Outbox, outbox.Options{Schema: "public", Table: fmt.Sprint("outbox", i), Topic: template})
 	}
 	return o
 }
