@@ -24,12 +24,14 @@ const (
 // transaction. A producer does not know a record's offset until the broker has appended it.
 const StateInSameTxn int64 = -1
 
-// formatVersion is the version that this release writes, as major.minor. The minor version increases for a new
-// field that an older release can safely ignore and drop. Any other change increases the major version. A release
-// refuses unknown major versions. See FORMAT.md.
+// Versions are major.minor. A release refuses a record whose major version is above formatMajor. See FORMAT.md.
 const (
-	formatVersion = "1.14"
-	formatMajor   = 1
+	// formatVersion is that of the position and state records.
+	formatVersion = "2.0"
+	formatMajor   = 2
+	// requestVersion is that of the request and slot records. A running connector of an earlier release would stop at
+	// a request that it cannot decode, and a newer command may write one.
+	requestVersion = "1.14"
 )
 
 // EncodePosition appends the position record of c to dst. It does not allocate if dst has enough capacity, and its
@@ -45,7 +47,7 @@ func EncodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 // encodePosition also returns the size of the delta.
 func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) (_ []byte, deltaBytes int) {
 	p := &c.Position
-	dst = beginRecord(dst)
+	dst = beginRecord(dst, formatVersion)
 	dst = field(dst, "lsn", p.LSN, appendLSN)
 	dst = field(dst, "commit_lsn", p.CommitLSN, appendLSN)
 	dst = optionalTime(dst, "commit_time_us", p.CommitTime)
@@ -92,7 +94,9 @@ func encodePosition(dst []byte, c *Checkpoint, stateOffset int64, delta *Delta) 
 }
 
 // beginRecord opens the object of a record. The version comes first; see checkVersion.
-func beginRecord(dst []byte) []byte { return append(dst, `{"version":"`+formatVersion+`"`...) }
+func beginRecord(dst []byte, version string) []byte {
+	return field(append(dst, '{'), "version", version, appendString)
+}
 
 func appendPublication(dst []byte, p Publication) []byte {
 	dst = append(dst, '{')
@@ -131,7 +135,7 @@ func encodeState(
 	dst []byte, partitions map[string]int32, tables map[uint32]*TableDelta, trees map[uint32]Tree,
 	members map[string]Member, schemas Schemas, bindings *Bindings, producers []int64, postponed []Postponed,
 ) []byte {
-	dst = beginRecord(dst)
+	dst = beginRecord(dst, formatVersion)
 	dst = appendMap(appendName(dst, "partitions"), partitions, appendString, appendNumber)
 	dst = optionalMap(dst, "tables", tables, appendOID, appendTable)
 	dst = optionalMap(dst, "trees", trees, appendOID, appendTree)
@@ -378,7 +382,7 @@ func checkVersion(kind string, data []byte) error {
 	if _, errN := strconv.ParseUint(minor, 10, 31); !ok || errM != nil || errN != nil {
 		return damaged(kind, fmt.Errorf("version %s is not major.minor", quote(*head.Version)))
 	}
-	if m != formatMajor {
+	if m < 1 || m > formatMajor {
 		return &VersionError{Kind: kind, Version: *head.Version}
 	}
 	return nil

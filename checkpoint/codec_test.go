@@ -198,7 +198,7 @@ func TestRequestRecordGolden(t *testing.T) {
 		}
 	}
 	var ve *VersionError
-	if _, err := DecodeRequest("x", []byte(`{"version":"2.0","tables":7}`)); !errors.As(err, &ve) {
+	if _, err := DecodeRequest("x", []byte(`{"version":"3.0","tables":7}`)); !errors.As(err, &ve) {
 		t.Error(err)
 	}
 }
@@ -231,14 +231,14 @@ func TestNewerMinorIsRead(t *testing.T) {
 }
 
 func TestNewerMajorIsRefused(t *testing.T) {
-	for _, v := range []string{"2.0", "0.9", "10.0"} {
+	for _, v := range []string{"3.0", "0.9", "10.0"} {
 		// Unexpected types after the version must not hide the reason.
 		data := []byte(fmt.Sprintf(`{"version":%q,"lsn":17,"state":"x","partitions":[]}`, v))
 		_, _, _, err := DecodePosition(data)
 		errState := DecodeState(data, new(Checkpoint))
 		for _, err := range []error{err, errState} {
 			var ve *VersionError
-			if !errors.As(err, &ve) || ve.Version != v || !strings.Contains(err.Error(), `"`+v+`"`) || !strings.Contains(err.Error(), `"1.14"`) {
+			if !errors.As(err, &ve) || ve.Version != v || !strings.Contains(err.Error(), `"`+v+`"`) || !strings.Contains(err.Error(), `"2.0"`) {
 				t.Errorf("version %s: %v", v, err)
 			}
 		}
@@ -343,7 +343,7 @@ func FuzzDecodePosition(f *testing.F) {
 	c, at, delta := full()
 	f.Add(EncodePosition(nil, &c, at, delta))
 	f.Add(EncodePosition(nil, &Checkpoint{}, StateInSameTxn, nil))
-	f.Add([]byte(`{"version":"2.0"}`))
+	f.Add([]byte(`{"version":"3.0"}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, at, delta, err := DecodePosition(data)
 		if err != nil {

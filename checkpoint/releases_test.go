@@ -38,22 +38,6 @@ func TestRecordsOfEachReleaseOpenWhole(t *testing.T) {
 	}
 }
 
-// An earlier release refuses a state that it does not know, instead of sending all rows of the outbox again.
-func TestAReadOfSelectedRowsHasAStateThatEarlierReleasesLack(t *testing.T) {
-	for _, state := range []TableState{TableWaiting, TableDone} {
-		stored := EncodeState(nil, &Checkpoint{
-			Tables: map[uint32]TableProgress{1: {Table: "public.outbox", State: state, Unpublished: onlySelected}},
-		})
-		var read Checkpoint
-		if err := DecodeState(stored, &read); err != nil || read.Tables[1].State != state {
-			t.Errorf("%s opens as %+v, error %v", stored, read.Tables, err)
-		}
-		if strings.Contains(string(stored), `"state":"`+string(state)) != (state == TableDone) {
-			t.Errorf("%s is stored as %s", state, stored)
-		}
-	}
-}
-
 // reencode decodes a record and encodes it again.
 func reencode(t *testing.T, file string, stored []byte) []byte {
 	t.Helper()

@@ -33,7 +33,7 @@ func NewRequestID(now time.Time) string {
 
 // EncodeRequest appends the value of the request's record to dst; its ID is in the key.
 func EncodeRequest(dst []byte, r *Request) []byte {
-	return append(appendRequest(beginRecord(dst), r), '}')
+	return append(appendRequest(beginRecord(dst, requestVersion), r), '}')
 }
 
 // appendRequest appends the fields of r, except its ID, to an open object.

@@ -23,7 +23,7 @@ type SlotCreation struct {
 
 // EncodeSlotCreation appends the value of the record to dst.
 func EncodeSlotCreation(dst []byte, b *SlotCreation) []byte {
-	dst = beginRecord(dst)
+	dst = beginRecord(dst, requestVersion)
 	dst = field(dst, "slot", b.Slot, appendString)
 	dst = field(dst, "lsn", b.LSN, appendLSN)
 	dst = field(dst, "source", b.Source, appendSource)

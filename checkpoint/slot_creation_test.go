@@ -32,7 +32,7 @@ func TestBirthComesBack(t *testing.T) {
 		}
 	}
 	var newer *VersionError
-	if _, err := DecodeSlotCreation([]byte(`{"version":"2.0"}`)); !errors.As(err, &newer) {
+	if _, err := DecodeSlotCreation([]byte(`{"version":"3.0"}`)); !errors.As(err, &newer) {
 		t.Errorf("a newer version: %v", err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -20,7 +19,7 @@ func appendTable(dst []byte, p *TableDelta) []byte {
 	}
 	dst = append(dst, '{')
 	dst = field(dst, "table", p.Table, appendText)
-	dst = field(dst, "state", storedState(&p.TableProgress), appendString)
+	dst = field(dst, "state", string(p.State), appendString)
 	dst = optionalKey(dst, "key", p.Key)
 	dst = optional(dst, "key_order", p.KeyOrder, appendText)
 	dst = optionalList(dst, "ranges", p.Ranges, appendRange)
@@ -43,22 +42,6 @@ func appendTable(dst []byte, p *TableDelta) []byte {
 		dst = append(appendRequest(dst, p.Request), '}')
 	}
 	return append(dst, '}')
-}
-
-// A read with the Unpublished onlySelected sends the outbox rows that Bindings.Recovery selects. A release before format
-// 1.13 would send all rows, and one before 1.14 would drop the selection. So the stored state of that read has a prefix
-// for each of these formats. A release strips those that it knows, and refuses what is left.
-const (
-	onlySelected LSN = 2
-	needs113         = "needs-format-1.13:"
-	needs114         = "needs-format-1.14:"
-)
-
-func storedState(p *TableProgress) string {
-	if p.Unpublished == onlySelected && p.State != TableDone {
-		return needs113 + needs114 + string(p.State)
-	}
-	return string(p.State)
 }
 
 func appendRange(dst []byte, r Range) []byte {
@@ -152,7 +135,7 @@ type rangeRecord struct {
 // table decodes the progress.
 func (r *tableRecord) table() (*TableDelta, error) {
 	var d TableDelta
-	r.State = TableState(strings.TrimPrefix(strings.TrimPrefix(string(r.State), needs113), needs114))
+	r.State = upgradeState(r.State)
 	switch r.State {
 	case TableWaiting, TablePending, TableReading, TableDone:
 	default:

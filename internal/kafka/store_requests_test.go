@@ -134,7 +134,7 @@ func TestVirginWithRequests(t *testing.T) {
 func TestRequestsThatCannotBeRead(t *testing.T) {
 	c := fake(t)
 	s := c.store(t)
-	for _, value := range []string{`{"version":"2.0"}`, `{}`, ""} {
+	for _, value := range []string{`{"version":"3.0"}`, `{}`, ""} {
 		key := []byte(checkpoint.RequestKey("x"))
 		if err := s.cl.ProduceSync(t.Context(), &kgo.Record{Topic: s.o.Topic, Key: key, Value: []byte(value)}).FirstErr(); err != nil {
 			t.Fatal(err)

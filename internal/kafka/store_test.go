@@ -395,7 +395,7 @@ func TestLoadRefusesWithoutState(t *testing.T) {
 	w := c.writer(t, s, checkpoint.Checkpoint{})
 	w.deliver(t, kgo.TryCommit)
 	w.begin(t)
-	w.produce(t, checkpoint.Record{Key: []byte("position"), Value: []byte(`{"version":"2.0"}`)})
+	w.produce(t, checkpoint.Record{Key: []byte("position"), Value: []byte(`{"version":"3.0"}`)})
 	w.end(t, kgo.TryCommit)
 	var ve *checkpoint.VersionError
 	if _, found, err := s.Load(t.Context()); !errors.As(err, &ve) || found {

@@ -86,17 +86,6 @@ type Recovery struct {
 	Unattended bool      `json:"unattended,omitempty"`
 }
 
-// stored is the JSON form of a State.
-type stored struct {
-	*State
-	// Conditions has the selections of format 1.13, by OID. Otherwise it has only needs114.
-	Conditions map[string]string `json:"selected,omitempty"`
-}
-
-// needs114 is the key in stored.Conditions of a State with Resending. Release 0.10.0 cannot decode it, because it expects
-// an OID. It would start otherwise, and the remaining events would never be sent.
-const needs114 = "needs-format-1.14"
-
 // Of returns the State of a checkpoint. The caller may change it.
 func Of(cp checkpoint.Checkpoint) (State, error) {
 	s := State{Topics: map[string]string{}, Selected: map[uint32]Rows{}}
@@ -110,7 +99,6 @@ func Of(cp checkpoint.Checkpoint) (State, error) {
 	if s.Selected == nil { // stored as null
 		s.Selected = map[uint32]Rows{}
 	}
-	delete(form.Conditions, needs114)
 	if err := s.upgrade(form.Conditions); err != nil {
 		return State{}, err
 	}
@@ -119,12 +107,8 @@ func Of(cp checkpoint.Checkpoint) (State, error) {
 
 // Bind returns a copy of b with s.
 func (s State) Bind(b *checkpoint.Bindings) *checkpoint.Bindings {
-	form := stored{State: &s}
-	if s.Resending != "" {
-		form.Conditions = map[string]string{needs114: ""}
-	}
 	b = b.Clone()
-	b.Recovery, _ = json.Marshal(form) // strings, numbers and the times of clocks always encode
+	b.Recovery, _ = json.Marshal(s) // strings, numbers and the times of clocks always encode
 	return b
 }
 

@@ -13,11 +13,22 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
+// stored is a State as any format has stored it.
+type stored struct {
+	*State
+	// Conditions has the selections of format 1.13, by OID. Format 1.14 has only the key refusesEarlier there.
+	Conditions map[string]string `json:"selected"`
+}
+
+// refusesEarlier keeps release 0.10.0 from starting, which expects an OID. It selects nothing.
+const refusesEarlier = "needs-format-1.14"
+
 // operand matches a name, a key's value, a time or a number in a condition of format 1.13.
 var operand = regexp.MustCompile(`(?s)"(?:[^"]|"")*"|E'(?:[^'\\]|\\.)*'|'[^']*'|-?\d+`)
 
 // upgrade adds the selections that format 1.13 has stored as SQL conditions.
 func (s *State) upgrade(conditions map[string]string) error {
+	delete(conditions, refusesEarlier)
 	for key, condition := range conditions {
 		oid, err := strconv.ParseUint(key, 10, 32)
 		if err != nil {
