@@ -103,7 +103,7 @@ func parse(args []string, stderr io.Writer) (o options, err error) {
 	flags.BoolVar(&o.keep, "keep", false, "keep today's results of the other workloads, to continue a run")
 	flags.BoolVar(&o.embedded, "embedded", false, "use the embedded Kafka, which needs neither Java nor Maven")
 	flags.BoolVar(&o.debezium, "debezium", false, "add Debezium to the workloads mixed, pgbench, one-table and latency")
-	flags.StringVar(&o.release, "release", harness.Releases()[0], "`commit` to add to the main workloads; may be empty")
+	flags.StringVar(&o.release, "release", harness.LastRelease, "`commit` to add to the main workloads; may be empty")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}

@@ -95,7 +95,7 @@ func (c *scenario) launch(env ...string) *harness.Proc {
 // catchUp runs an instance until it has delivered everything, the snapshot included.
 func (c *scenario) catchUp() {
 	c.t.Helper()
-	c.proc = harness.StartProgram(c.t, harness.Binary(c.t), nil, "run", "-c", c.configFile(), "--until-caught-up")
+	c.proc = harness.StartProgram(c.t, binaryOf(c.t, c.release), nil, "run", "-c", c.configFile(), "--until-caught-up")
 	if code := c.proc.Wait(3 * harness.DefaultTimeout); code != 0 {
 		c.t.Fatalf("the instance ended with exit code %d", code)
 	}

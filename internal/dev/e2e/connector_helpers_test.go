@@ -32,6 +32,16 @@ type testConnector struct {
 	config   yamlMap
 	pollHold pollhold.File
 	polls    *pollWatch
+	release  string // the commit that runs the instances and commands, or "" for this build
+}
+
+// binaryOf returns the program of a release, or this build for "".
+func binaryOf(t *testing.T, release string) string {
+	t.Helper()
+	if release == "" {
+		return harness.Binary(t)
+	}
+	return harness.ReleaseBinary(t, release)
 }
 
 // pollWatch is what a testConnector knows about the users of its pollHold.
@@ -92,7 +102,7 @@ func (c *testConnector) configFile() string {
 func (c *testConnector) startInstance(env []string, args ...string) *harness.Proc {
 	c.t.Helper()
 	file := c.configFile()
-	run := []string{pollhold.Env + "=" + string(c.pollHold), harness.Binary(c.t), "run", "-c", file}
+	run := []string{pollhold.Env + "=" + string(c.pollHold), binaryOf(c.t, c.release), "run", "-c", file}
 	c.polls.mu.Lock()
 	defer c.polls.mu.Unlock()
 	isUnused := c.polls.holds.Load() == 0 && !slices.ContainsFunc(c.polls.instances, (*harness.Proc).Running)

@@ -106,7 +106,9 @@ func TestLostBrokerDrill(t *testing.T) {
 	t.Parallel()
 	k := harness.Kafka(t, harness.Nodes(lossNodes), harness.BrokerSetting("leader.imbalance.check.interval.seconds", "2"))
 	current := startLossConnector(t, k, harness.Binary(t), "new")
-	baseline := startLossConnector(t, k, harness.ReleaseBinary(t, lossBaseline), "old")
+	old, err := harness.BuildRelease(lossBaseline)
+	failOn(t, err)
+	baseline := startLossConnector(t, k, old, "old")
 	drill := func(name string, fault func()) {
 		waitBalanced(t, k)
 		end, endBaseline := current.measure(), baseline.measure()

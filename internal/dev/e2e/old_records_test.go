@@ -136,15 +136,15 @@ func TestOldRecordsAreReportedUntilTheirRemedyIsApplied(t *testing.T) {
 
 func TestAConnectorOfRelease070MovesToTheSecondSetWithoutNeedlessWork(t *testing.T) {
 	t.Parallel()
+	eachRelease(t, []string{release070}, moveToSecondSet)
+}
+
+func moveToSecondSet(t *testing.T, release string) {
 	c := newOldRecords(t, threeRows+"ALTER TABLE t ADD n int DEFAULT 7; CREATE TABLE u (id int PRIMARY KEY);"+
 		"INSERT INTO u VALUES (1)")
 	c.omitDefaults()
 	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256"}})
-	old := harness.StartProgram(t, harness.ReleaseBinary(t, "bf90e6de"), nil,
-		"run", "-c", c.configFile(), "--until-caught-up")
-	if code := old.Wait(snapshotTimeout); code != 0 {
-		t.Fatalf("0.7.0 exits with %d", code)
-	}
+	catchUpWith(release)(c)
 	c.pg.Exec("ALTER TABLE u ADD n int DEFAULT 7")
 	c.expectOutput("check -v", 0, `"defaults: 2" selects`)
 	c.catchUpWithoutWork()

@@ -21,13 +21,19 @@ type eventShop struct {
 	config  string
 	running *harness.Proc
 	admin   string
+	release string // the commit that runs the instances and commands, or "" for this build
 }
 
 func eachEventSource(t *testing.T, sources string, test func(*eventShop)) {
+	eachEventSourceOf(t, "", sources, test)
+}
+
+// eachEventSourceOf is eachEventSource for a connector that a release runs.
+func eachEventSourceOf(t *testing.T, release, sources string, test func(*eventShop)) {
 	for source := range strings.FieldsSeq(sources) {
 		t.Run(source, func(t *testing.T) {
 			t.Parallel()
-			s := &eventShop{World: harness.Restricted(t), t: t, source: source}
+			s := &eventShop{World: harness.Restricted(t), t: t, source: source, release: release}
 			s.SQL(`CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text, event_type text DEFAULT 'made',
 				payload text, published_at timestamptz)`)
 			mode, entry := "tables: []", "table: public.outbox, after: mark"
@@ -51,7 +57,7 @@ func eachEventSource(t *testing.T, sources string, test func(*eventShop)) {
 
 func (s *eventShop) command(code int, line string, texts ...string) {
 	s.t.Helper()
-	p := harness.Start(s.t, s.config, strings.Fields(line)...)
+	p := harness.StartProgram(s.t, binaryOf(s.t, s.release), s.config, strings.Fields(line)...)
 	if got := p.Wait(longTimeout); got != code {
 		s.t.Fatalf("%s: exit code %d, want %d\n%s%s", line, got, code, p.Stdout(), p.Stderr())
 	}
@@ -84,7 +90,7 @@ func (s *eventShop) emit(first int, topics ...string) {
 }
 
 func (s *eventShop) start() {
-	s.running = harness.Start(s.t, s.config)
+	s.running = harness.StartProgram(s.t, binaryOf(s.t, s.release), s.config)
 	s.admin = s.running.Admin().Addr
 }
 

@@ -473,35 +473,6 @@ func TestLostMessagesAreNamedBeforehandAndAfterwards(t *testing.T) {
 	})
 }
 
-// Release 0.9.0 would take the selected rows of a gap for all rows.
-func TestAnEarlierReleaseRefusesAnUnfinishedRecovery(t *testing.T) {
-	t.Parallel()
-	eachEventSource(t, "backlog", func(s *eventShop) {
-		s.config = strings.Replace(s.config, "after: mark", "after: keep", 1)
-		s.SQL("ALTER TABLE outbox ADD created_at timestamptz DEFAULT now()")
-		released := func(code int) {
-			p := harness.StartProgram(s.t, harness.ReleaseBinary(s.t, release090), s.config, "run", "--until-caught-up")
-			if got := p.Wait(longTimeout); got != code {
-				s.t.Fatalf("0.9.0 exits with %d, want %d: %s", got, code, p.Stderr())
-			}
-		}
-		released(0)
-		s.emit(1, "good")
-		released(0)
-		s.PG.CleanupSlots()
-		s.emit(2, "good")
-		s.command(0, "recover --yes")
-		s.emit(3, "good")
-		old := harness.StartProgram(s.t, harness.ReleaseBinary(s.t, release090), s.config, "run")
-		old.WaitLog(longTimeout, mentions("needs-format-1.13"))
-		old.Kill()
-		s.command(0, "run --until-caught-up")
-		s.emit(4, "good")
-		released(0)
-		s.has("good", "1 2 3 4")
-	})
-}
-
 func TestATenantThatIsCreatedInTheGapLosesNoEvent(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
-	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 // registryFormats has each format, and each layout of records, at least once.
@@ -32,7 +31,7 @@ func (c *scenario) setRegistry(settings yamlMap) *scenario {
 // expectOutput runs a command with the scenario's configuration.
 func (c *scenario) expectOutput(command string, code int, wants ...string) {
 	c.t.Helper()
-	cmd := exec.CommandContext(c.t.Context(), harness.Binary(c.t), strings.Fields(command+" -c "+c.configFile())...)
+	cmd := exec.CommandContext(c.t.Context(), binaryOf(c.t, c.release), strings.Fields(command+" -c "+c.configFile())...)
 	out, err := cmd.CombinedOutput()
 	c.t.Logf("%s: %v\n%.4000s", command, err, out)
 	for _, want := range append(wants, "") {

@@ -33,7 +33,7 @@ func (c *scenario) commandWith(env []string, args ...string) (code int, stdout, 
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		c.t.Fatal(err)
 	}
-	p := harness.StartProgram(c.t, "env", nil, slices.Concat(env, []string{harness.Binary(c.t)}, args, []string{"-c", file})...)
+	p := harness.StartProgram(c.t, "env", nil, slices.Concat(env, []string{binaryOf(c.t, c.release)}, args, []string{"-c", file})...)
 	code = p.Wait(2 * harness.DefaultTimeout)
 	return code, p.Stdout(), p.Stderr()
 }

@@ -35,12 +35,13 @@ func (c *scenario) expireAll(topic string) {
 	failOn(c.t, deleted.Error())
 }
 
-func (c *scenario) catchUpWith080() {
-	c.t.Helper()
-	old := harness.StartProgram(c.t, harness.ReleaseBinary(c.t, "b36240be"), nil,
-		"run", "-c", c.configFile(), "--until-caught-up")
-	if code := old.Wait(snapshotTimeout); code != 0 {
-		c.t.Fatalf("0.8.0 exits with %d", code)
+// catchUpWith returns scenario.catchUp for a release.
+func catchUpWith(release string) func(*scenario) {
+	return func(c *scenario) {
+		c.t.Helper()
+		c.release = release
+		c.catchUp()
+		c.upgrade()
 	}
 }
 
@@ -77,9 +78,9 @@ func TestATopicThatBecomesCompactedEndsEqual(t *testing.T) {
 		c.waitKilled()
 		c.start()
 	}
-	for name, way := range map[string]struct{ before, move func(*scenario) }{
-		"stopped":  {(*scenario).catchUp, stopped},
-		"upgraded": {(*scenario).catchUpWith080, stopped},
+	type way struct{ before, move func(*scenario) }
+	ways := map[string]way{
+		"stopped": {(*scenario).catchUp, stopped},
 		"running": {(*scenario).catchUp, func(c *scenario) {
 			c.start()
 			c.expectOutput("verify --table aged", 4, "compact the topic, and walrelay sends")
@@ -94,7 +95,11 @@ func TestATopicThatBecomesCompactedEndsEqual(t *testing.T) {
 			})
 			c.expectOutput("snapshot --table aged --table emptied --approve", 0)
 		}},
-	} {
+	}
+	for _, release := range tested(release080, harness.LastRelease) {
+		ways["upgraded from "+release] = way{catchUpWith(release), stopped}
+	}
+	for name, way := range ways {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newAgedTopics(t, way.before)
@@ -140,12 +145,14 @@ func TestCompactingATopicKeepsTheWarningAboutHiddenDeletes(t *testing.T) {
 
 func TestAnUpgradeRepairsOnlyTheCompactedTopicsThatRetentionHasShortened(t *testing.T) {
 	t.Parallel()
-	c := newAgedTopics(t, (*scenario).catchUpWith080)
-	c.pg.Exec(threeRows)
-	c.compactAgedTopics()
-	c.catchUpWith080()
-	c.catchUp()
-	c.expectRecordsWith("public.t", `"op":"r"`, 3)
-	c.expectRecordsWith("public.aged", `"op":"r"`, 3)
-	c.expectOutput("verify", 0)
+	eachRelease(t, []string{release080}, func(t *testing.T, release string) {
+		c := newAgedTopics(t, catchUpWith(release))
+		c.pg.Exec(threeRows)
+		c.compactAgedTopics()
+		catchUpWith(release)(c)
+		c.catchUp()
+		c.expectRecordsWith("public.t", `"op":"r"`, 3)
+		c.expectRecordsWith("public.aged", `"op":"r"`, 3)
+		c.expectOutput("verify", 0)
+	})
 }

@@ -23,16 +23,6 @@ func newReleasedBank(t *testing.T, release string) *releasedBank {
 	return &releasedBank{newBank(t), harness.ReleaseBinary(t, release), harness.Binary(t)}
 }
 
-// eachRelease runs a test in parallel for each release whose init writes two files.
-func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
-	for _, release := range releasesSince(release090) {
-		t.Run(release, func(t *testing.T) {
-			t.Parallel()
-			test(t, release)
-		})
-	}
-}
-
 // startReleasedBank lets a release deliver two payments for each account, with one connector for each job.
 func startReleasedBank(t *testing.T, release string, edits []string, jobs ...string) *releasedBank {
 	b := newReleasedBank(t, release)
@@ -127,7 +117,7 @@ func (b *releasedBank) payUntil(p *harness.Proc, message string) {
 
 func TestBothConnectorsOfAReleaseAreUpgradedOneAtATime(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, upgradeBothConnectors)
+	eachRelease(t, releasesSince(release090), upgradeBothConnectors)
 }
 
 func upgradeBothConnectors(t *testing.T, release string) {

@@ -68,7 +68,7 @@ func TestEachKeyOfTheLastReleaseKeepsItsTypeAndChoices(t *testing.T) {
 		}
 		return leaves
 	}
-	wantPromisedLeaves(t, keys(harness.ReleaseBinary(t, harness.Releases()[0])), keys(harness.Binary(t)))
+	wantPromisedLeaves(t, keys(harness.ReleaseBinary(t, harness.LastRelease)), keys(harness.Binary(t)))
 }
 
 // whenAndWhere matches the fields and headers that differ between two transactions with the same statements.
@@ -91,7 +91,7 @@ func (b *releasedBank) recordsOf(topics []string) (records []string) {
 
 func TestEachFileOfAReleasesInitGivesTheSameSettingsAndRecords(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, compareFilesOfInit)
+	eachRelease(t, releasesSince(release090), compareFilesOfInit)
 }
 
 func compareFilesOfInit(t *testing.T, release string) {

@@ -15,7 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// releasedApp is an application whose connector 0.10.0 has set up, with the rights that its check prints.
+// releasedApp is an application whose connector a release has set up, with the rights that its check prints.
 type releasedApp struct {
 	*releasedBank
 	layout  appLayout
@@ -29,7 +29,7 @@ type appLayout struct {
 	each   int      // events in a round, if more than 1
 	job    string   // for init --for
 	edits  []string // of the file
-	// history is what happens under 0.10.0, between two rounds.
+	// history is what happens under the release, between two rounds.
 	history func(a *releasedApp)
 	// tickets are the risks that the changelog announces for this layout, as riskIDs prints them.
 	tickets []string
@@ -90,8 +90,8 @@ func healthyLayouts() map[string]appLayout {
 	}
 }
 
-func newReleasedApp(t *testing.T, layout appLayout) *releasedApp {
-	a := &releasedApp{releasedBank: newReleasedBank(t, release0100), layout: layout}
+func newReleasedApp(t *testing.T, release string, layout appLayout) *releasedApp {
+	a := &releasedApp{releasedBank: newReleasedBank(t, release), layout: layout}
 	if layout.schema != "" {
 		a.PG.Exec(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", a.PG.Name, a.app))
 		a.asApp("DROP TABLE outbox; " + layout.schema)
@@ -108,7 +108,7 @@ func (a *releasedApp) emit(rounds int) {
 }
 
 // changeTopics adds partitions to the topics of events and of the table. It deletes two other topics of events, and
-// 0.10.0 creates one of them again.
+// the release creates one of them again.
 func (a *releasedApp) changeTopics() {
 	deliver := func(suffix string, n int) {
 		a.PG.Exec(strings.NewReplacer("$TYPE", a.Name+suffix, "$N", fmt.Sprint(n)).Replace(serialInsert))
@@ -177,12 +177,16 @@ func (a *releasedApp) wantNoOtherTicket() {
 	}
 }
 
-func TestAHealthyConnectorOf0100IsNeitherRefusedNorAlarmedByTheUpgrade(t *testing.T) {
+func TestAHealthyConnectorOfAReleaseIsNeitherRefusedNorAlarmedByTheUpgrade(t *testing.T) {
 	t.Parallel()
+	eachRelease(t, releasesSince(release0100), upgradeHealthyConnectors)
+}
+
+func upgradeHealthyConnectors(t *testing.T, release string) {
 	for name, layout := range healthyLayouts() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a := newReleasedApp(t, layout)
+			a := newReleasedApp(t, release, layout)
 			a.setUp(layout.job, appFile, layout.edits)
 			a.emit(2)
 			a.catchUpWith(a.old, appFile)
@@ -211,61 +215,59 @@ func TestAHealthyConnectorOf0100IsNeitherRefusedNorAlarmedByTheUpgrade(t *testin
 			p.Wait(longTimeout)
 
 			a.emit(1)
-			a.catchUpWith(a.old, appFile)
+			a.catchUpWith(a.current, appFile)
 			a.waitEvents()
 		})
 	}
 }
 
-// The order of a read is part of its progress, so neither release may change the order that the other has chosen.
-func TestAReadOfPooledIDsKeepsItsOrderOnTheWayForthAndBack(t *testing.T) {
+// The order of a read is part of its progress, so this build may not change the order that a release has chosen.
+func TestAReadOfPooledIDsKeepsItsOrderThroughAnUpgrade(t *testing.T) {
 	t.Parallel()
-	for _, begins := range []string{"0.10.0", "this build"} {
-		t.Run(begins, func(t *testing.T) {
-			t.Parallel()
-			a := newReleasedApp(t, hibernateLayout())
-			first, second := a.old, a.current
-			if begins != "0.10.0" {
-				first, second = second, first
-			}
-			a.emit(120)
-			a.prepare("events", appFile, smallEventBatches(release0100))
-			a.sendPart(first, appFile, a.topic())
-			a.sendPart(second, appFile, a.topic())
-			a.catchUpWith(first, appFile)
+	eachRelease(t, releasesSince(release0100), func(t *testing.T, release string) {
+		a := newReleasedApp(t, release, hibernateLayout())
+		a.emit(120)
+		a.prepare("events", appFile, smallEventBatches())
+		a.sendPart(a.old, appFile, a.topic())
+		a.sendPart(a.current, appFile, a.topic())
+		a.catchUpWith(a.current, appFile)
 
-			var byTime, even, odd []string
-			for n := 1; n <= a.written; n += 2 {
-				byTime = append(byTime, fmt.Sprint(n), fmt.Sprint(n+1))
-				odd, even = append(odd, fmt.Sprint(n)), append(even, fmt.Sprint(n+1))
-			}
-			want := map[string][]string{a.old: slices.Concat(even, odd), a.current: byTime}[first]
-			if got := a.waitEvents(); !slices.Equal(got, want) {
-				t.Errorf("the events are %v, want %v", got, want)
-			}
-		})
-	}
+		var want, even, odd []string
+		for n := 1; n <= a.written; n += 2 {
+			want = append(want, fmt.Sprint(n), fmt.Sprint(n+1))
+			odd, even = append(odd, fmt.Sprint(n)), append(even, fmt.Sprint(n+1))
+		}
+		if release == release0100 { // it reads by id, not by time
+			want = slices.Concat(even, odd)
+		}
+		if got := a.waitEvents(); !slices.Equal(got, want) {
+			t.Errorf("the events are %v, want %v", got, want)
+		}
+	})
 }
 
-// The ids of Debezium's table have no order, so 0.10.0 stores a list of them.
-func TestARecoveryOf0100IsFinishedForRowsWithoutAnOrder(t *testing.T) {
+// The ids of Debezium's table have no order, so a release stores a list of them.
+func TestARecoveryOfAReleaseIsFinishedForRowsWithoutAnOrder(t *testing.T) {
 	t.Parallel()
-	layout := debeziumLayout()
-	layout.schema += "; ALTER TABLE outbox ADD created_at timestamptz NOT NULL DEFAULT now()"
-	a := newReleasedApp(t, layout)
-	a.setUp("events", appFile, smallEventBatches(release0100))
-	a.emit(2)
-	a.catchUpWith(a.old, appFile)
-	a.PG.CleanupSlots()
-	a.emit(100)
-	a.shWith(a.old, 0, "walrelay recover --yes", "100 rows are sent")
-	a.sendPart(a.old, appFile, a.topic())
-	a.emit(1)
-	a.catchUpWith(a.current, appFile)
-	for i, payload := range a.waitEvents() {
-		if payload != fmt.Sprint(i+1) {
-			t.Fatalf("event %d has the payload %s", i+1, payload)
+	eachRelease(t, releasesSince(release0100), func(t *testing.T, release string) {
+		layout := debeziumLayout()
+		layout.schema += "; ALTER TABLE outbox ADD created_at timestamptz NOT NULL DEFAULT now()"
+		a := newReleasedApp(t, release, layout)
+		a.setUp("events", appFile, smallEventBatches())
+		a.emit(2)
+		a.catchUpWith(a.old, appFile)
+		a.PG.CleanupSlots()
+		a.emit(100)
+		a.shWith(a.old, 0, "walrelay recover --yes", "100 rows are sent")
+		a.sendPart(a.old, appFile, a.topic())
+		saveSample(t, a.Kafka, "_walrelay."+a.Name+"-events", release, "recovery-by-keys")
+		a.emit(1)
+		a.catchUpWith(a.current, appFile)
+		for i, payload := range a.waitEvents() {
+			if payload != fmt.Sprint(i+1) {
+				t.Fatalf("event %d has the payload %s", i+1, payload)
+			}
 		}
-	}
-	a.warns(appFile, "")
+		a.warns(appFile, "")
+	})
 }

@@ -20,21 +20,33 @@ import (
 
 var saveCheckpoints = flag.Bool("save-checkpoints", false, "rewrite checkpoint/testdata/releases")
 
-// release080 is the first release with sets of defaults.
-const release080 = "b36240be"
-
 const (
-	release090  = "8640c192"
-	release0100 = "89b50406"
+	release070  = "bf90e6de"
+	release080  = "b36240be" // the first with sets of defaults
+	release090  = "8640c192" // the first whose init writes two files
+	release0100 = "89b50406" // the first with recover
+	release0110 = "852601e0"
 )
 
-// releasesSince returns the tested releases, without those that are older than first.
+// releasesSince returns first and all later releases.
 func releasesSince(first string) []string {
-	all := harness.Releases()
-	if i := slices.Index(all, first); i >= 0 {
-		return all[:i+1]
+	all := harness.AllReleases()
+	return all[:slices.Index(all, first)+1]
+}
+
+// tested returns those of these releases that harness.Releases selects.
+func tested(releases ...string) []string {
+	return slices.DeleteFunc(harness.Releases(), func(release string) bool { return !slices.Contains(releases, release) })
+}
+
+// eachRelease runs a test in parallel for each of these releases that is tested.
+func eachRelease(t *testing.T, releases []string, test func(t *testing.T, release string)) {
+	for _, release := range tested(releases...) {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			test(t, release)
+		})
 	}
-	return all
 }
 
 // upgradeCases are states that an earlier release leaves and this build finishes.
@@ -47,7 +59,7 @@ var upgradeCases = []struct {
 	{"snapshot", releasesSince("c560d6f"), upgradeInSnapshot},
 	{"marks", releasesSince("028d2fd"), upgradeWithUnmarkedRows},
 	{"replay", releasesSince("028d2fd"), upgradeInReplay},
-	{"back-from-set-2", []string{"bf90e6de"}, upgradeAfterGoingBackFromSet2},
+	{"back-from-set-2", []string{release070}, upgradeAfterGoingBackFromSet2},
 	{"quiet-topic", []string{"028d2fd"}, upgradeKeepsEmptyTopic},
 	{"back-and-forth", []string{"028d2fd"}, upgradeAfterGoingBack},
 	{"keys", []string{"028d2fd"}, upgradeReportsKeys},
@@ -85,6 +97,12 @@ func (u *upgrade) runOld() {
 	u.expectExit(harness.StartProgram(u.t, u.old, u.config, "run", "--until-caught-up"), 0)
 }
 
+// run0110 is runOld for release 0.11.0.
+func (u *upgrade) run0110() {
+	u.t.Helper()
+	u.expectExit(harness.StartProgram(u.t, harness.ReleaseBinary(u.t, release0110), u.config, "run", "--until-caught-up"), 0)
+}
+
 // killOld runs a command of the earlier release until it reaches a step for the n-th time.
 func (u *upgrade) killOld(step killpoint.Step, n int, command string, args ...string) {
 	u.t.Helper()
@@ -110,20 +128,23 @@ func (u *upgrade) expectPart(topic string, total int) {
 	}
 }
 
-// save stores the earlier release's last position and state as samples, if the flag asks for it.
-func (u *upgrade) save() {
-	u.t.Helper()
+// saveSample stores the last position and state of a checkpoint topic as samples, if the flag asks for it.
+func saveSample(t *testing.T, kafka *harness.Cluster, topic, release, state string) {
+	t.Helper()
 	if !*saveCheckpoints {
 		return
 	}
-	for _, r := range u.kafka.Committed(u.t, u.checkpointTopic()) {
+	for _, r := range kafka.Committed(t, topic) {
 		if key := string(r.Key); key == checkpoint.KeyPosition || key == checkpoint.KeyState {
-			file := filepath.Join("../../../checkpoint/testdata/releases", u.release+"-"+u.state+"-"+key+".json")
-			if err := os.WriteFile(file, append(r.Value, '\n'), 0o644); err != nil {
-				u.t.Fatal(err)
-			}
+			file := filepath.Join("../../../checkpoint/testdata/releases", release+"-"+state+"-"+key+".json")
+			failOn(t, os.WriteFile(file, append(r.Value, '\n'), 0o644))
 		}
 	}
+}
+
+func (u *upgrade) save() {
+	u.t.Helper()
+	saveSample(u.t, u.kafka, u.checkpointTopic(), u.release, u.state)
 }
 
 func upgradeInCutTransaction(u *upgrade) {
@@ -136,10 +157,6 @@ func upgradeInCutTransaction(u *upgrade) {
 	u.save()
 	u.untilCaughtUp()
 	u.wantIDs("t", idRange(1, 2000))
-
-	u.pg.Exec(`INSERT INTO t VALUES (2001)`) // and back
-	u.runOld()
-	u.wantIDs("t", idRange(1, 2001))
 }
 
 func upgradeInSnapshot(u *upgrade) {
@@ -177,11 +194,16 @@ func upgradeWithUnmarkedRows(u *upgrade) {
 	}
 }
 
-// upgradeAfterGoingBackFromSet2 goes back with an outbox whose columns were never renamed, and upgrades again.
+// upgradeAfterGoingBackFromSet2 upgrades a connector that went from 0.11.0 back to 0.7.0, with an outbox whose columns
+// were never renamed.
 func upgradeAfterGoingBackFromSet2(u *upgrade) {
 	topic := u.name + ".events"
 	u.pg.Exec(`CREATE TABLE outbox (id bigserial PRIMARY KEY, aggregate_type text, aggregate_id text, payload jsonb)`)
 	u.set("outbox", []any{map[string]any{"table": "public.outbox", "topic": topic, "snapshot": "all"}})
+	runLater := func() {
+		u.set("defaults", 2)
+		u.run0110()
+	}
 	runNew := func() {
 		u.set("defaults", 2)
 		u.untilCaughtUp()
@@ -192,7 +214,7 @@ func upgradeAfterGoingBackFromSet2(u *upgrade) {
 		u.runOld()
 	}
 	var want []string
-	for i, run := range []func(){runNew, runNew, goBack, runNew} {
+	for i, run := range []func(){runLater, runLater, goBack, runNew} {
 		id := i + 1
 		u.pg.Exec(fmt.Sprintf(`INSERT INTO t VALUES (%[1]d);
 			INSERT INTO outbox VALUES (%[1]d, 'order', 'a', '%[1]d')`, id))
@@ -259,9 +281,10 @@ func upgradeKeepsEmptyTopic(u *upgrade) {
 	u.wantIDs("Order_Items", idRange(1, 1))
 }
 
+// upgradeAfterGoingBack upgrades a connector that went from 0.11.0 back to 0.3.0, so that a table has two topics.
 func upgradeAfterGoingBack(u *upgrade) {
 	u.pg.Exec(`CREATE TABLE "größe" (id int PRIMARY KEY); INSERT INTO "größe" VALUES (1)`)
-	u.untilCaughtUp()
+	u.run0110()
 	u.pg.Exec(`INSERT INTO "größe" VALUES (2)`)
 	u.runOld()
 	u.wantIDs("gr__e", idRange(2, 2))

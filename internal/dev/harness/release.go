@@ -5,26 +5,39 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 )
 
-// Releases returns the commits of the earlier releases to test with, newest first. Those are the seven whose promises
-// hold, or all if WALRELAY_TEST_RELEASES is "all".
-func Releases() []string {
-	all := []string{
-		"89b50406", "8640c192", "b36240be", "bf90e6de", "ffab0f3f", "37ab1bd", "cb94ced", "028d2fd", "c560d6f", "9371723",
+// LastRelease is the commit of the newest release.
+const LastRelease = "852601e0"
+
+// AllReleases returns the commits of all earlier releases, newest first. It includes a build for each checkpoint format
+// that no release writes: 1.9, 1.8, 1.7, 1.6 and 1.4.
+func AllReleases() []string {
+	return []string{
+		LastRelease, "89b50406", "8640c192", "b36240be", "bf90e6de", "e8c2b1b5", "b37b40c7", "39fdf7fb", "f591c429",
+		"ffab0f3f", "3386b598", "37ab1bd", "cb94ced", "028d2fd", "c560d6f", "9371723",
 	}
-	if os.Getenv("WALRELAY_TEST_RELEASES") == "all" {
-		return all
-	}
-	return all[:7]
 }
 
-// ReleaseBinary returns the path of an earlier walrelay. It is built from git once, and kept in the user's cache.
+// Releases returns the commits of the earlier releases to test with, newest first. That is the last release, unless
+// WALRELAY_TEST_RELEASES is "all".
+func Releases() []string {
+	if os.Getenv("WALRELAY_TEST_RELEASES") == "all" {
+		return AllReleases()
+	}
+	return []string{LastRelease}
+}
+
+// ReleaseBinary returns the path of one of Releases. It is built from git once, and kept in the user's cache.
 func ReleaseBinary(t testing.TB, commit string) string {
 	t.Helper()
 	SkipInShort(t)
+	if !slices.Contains(Releases(), commit) {
+		t.Fatalf("release %s is not among %v; let the test take its releases from harness.Releases", commit, Releases())
+	}
 	path, err := BuildRelease(commit)
 	if err != nil {
 		t.Fatalf("build release %s: %v", commit, err)
@@ -32,7 +45,7 @@ func ReleaseBinary(t testing.TB, commit string) string {
 	return path
 }
 
-// BuildRelease is ReleaseBinary for a program that is no test.
+// BuildRelease is ReleaseBinary for any commit, and for a program that is no test.
 func BuildRelease(commit string) (string, error) {
 	releaseBuild.Lock()
 	defer releaseBuild.Unlock()

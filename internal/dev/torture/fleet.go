@@ -117,7 +117,7 @@ func (w *world) replaceConfig(text []byte) {
 
 func (w *world) binary() string {
 	if w.released {
-		path, err := harness.BuildRelease(harness.Releases()[0])
+		path, err := harness.BuildRelease(harness.LastRelease)
 		if w.must(err); err == nil {
 			return path
 		}
