@@ -23,7 +23,7 @@ import (
 // dismissFlags are the argument and the flags of the dismiss command.
 type dismissFlags struct {
 	id     problem.ID
-	table  string
+	table  *string // nil for all; "" for the warnings that belong to no table
 	yes    bool
 	output choice
 }
@@ -32,7 +32,7 @@ func (f dismissFlags) leavesOut(w tablestate.Stored) bool {
 	if f.id != "" && w.ID != f.id {
 		return true
 	}
-	return f.table != "" && w.Table != f.table && w.Table != glob.Qualify(f.table)
+	return f.table != nil && w.Table != *f.table && w.Table != glob.Qualify(*f.table)
 }
 
 // dismissOutput is the output of dismiss -o json. Pending means that the connector has yet to apply the dismissal.
@@ -44,6 +44,7 @@ type dismissOutput struct {
 
 func newDismissCommand(a *app) *cobra.Command {
 	var f dismissFlags
+	var table string
 	cmd := &cobra.Command{
 		Use:   "dismiss [-c FILE] [ID [--table T] [--yes]]",
 		Short: "List the stored warnings, or end one without a repair",
@@ -58,11 +59,15 @@ func newDismissCommand(a *app) *cobra.Command {
 			if len(args) > 0 {
 				f.id = problem.ID(args[0])
 			}
+			if cmd.Flags().Changed("table") {
+				f.table = &table
+			}
 			return a.dismiss(cmd.Context(), f)
 		},
 	}
 	a.addConfigFlag(cmd.Flags())
-	cmd.Flags().StringVar(&f.table, "table", "", "only the warnings of table or outbox `T` (default all)")
+	cmd.Flags().StringVar(&table, "table", "",
+		"only the warnings of table or outbox `T`, or with '' those of no table (default all)")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	addOutputFlag(cmd.Flags(), &f.output)
 	return cmd
@@ -144,8 +149,8 @@ func storedWarnings(
 
 func noSuchWarning(f dismissFlags) error {
 	what := fmt.Sprintf("no stored warning has the id %q", f.id)
-	if f.table != "" {
-		what += fmt.Sprintf(" and the table %q", f.table)
+	if f.table != nil {
+		what += fmt.Sprintf(" and the table %q", *f.table)
 	}
 	return errors.New(what + ", so nothing was done; a warning about the setup ends with its cause, or with accept in " +
 		"the file; list the stored warnings with: walrelay dismiss -c FILE")

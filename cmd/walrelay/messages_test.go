@@ -250,7 +250,7 @@ func TestTheTextOfAUserIsNeverShownAsACommand(t *testing.T) {
 
 func TestACommandInASentenceIsNotWrapped(t *testing.T) {
 	for _, command := range []string{
-		`walrelay snapshot -c FILE --table 'public.a; b and a rather long name' --dismiss`,
+		`walrelay snapshot -c FILE --table 'public.a; b and a rather long name' --approve`,
 		`BEGIN; DELETE FROM "public"."a; b" WHERE published_at IS NOT NULL AND id < 100; COMMIT`,
 	} {
 		text := formatError(advise.Wrap(errors.New("it broke"), "if you want that, run "+command+"; or wait"), "", 40)

@@ -15,8 +15,8 @@ import (
 
 // newOutboxCommand returns the outbox command, for the maintenance of outbox tables.
 func newOutboxCommand(a *app) *cobra.Command {
-	return newGroup("outbox", "Clean outbox tables, or replay, skip and dismiss events", newOutboxCleanCommand(a),
-		newOutboxReplayCommand(a), newOutboxSkipCommand(a), newOutboxDismissCommand(a))
+	return newGroup("outbox", "Clean outbox tables, or replay and skip events", newOutboxCleanCommand(a),
+		newOutboxReplayCommand(a), newOutboxSkipCommand(a))
 }
 
 type cleanFlags struct {

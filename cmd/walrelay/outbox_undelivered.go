@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
-	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/glob"
@@ -25,26 +24,6 @@ import (
 	"github.com/walrelay/walrelay/internal/verify"
 	"github.com/walrelay/walrelay/internal/wiring"
 )
-
-func newOutboxDismissCommand(a *app) *cobra.Command {
-	var names []string
-	var yes bool
-	cmd := &cobra.Command{
-		Use:   "dismiss [-c FILE] [--outbox NAME] [--yes]",
-		Short: "Give up the events that are dead letters",
-		Long: "An event that became a dead letter stays in the status and in verify until\n" +
-			"verify --repair sends it. This command counts those events, and gives them up.\n" +
-			"Consumers never get them. Unless it polls, the connector must be running.",
-		Example: "  walrelay outbox dismiss -c walrelay.yaml --outbox public.outbox",
-		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.dismissEvents(cmd.Context(), names, yes) },
-	}
-	a.addConfigFlag(cmd.Flags())
-	cmd.Flags().StringArrayVar(&names, "outbox", nil,
-		"only the outbox with this `NAME` in the status; may be repeated (default all)")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	return cmd
-}
 
 // deadEvents finds and settles the undelivered events of some outboxes, or of all.
 type deadEvents struct {
@@ -106,46 +85,6 @@ func newDeadEvents(c config.Config, names []string) (deadEvents, error) {
 	return deadEvents{c, o, names}, err
 }
 
-func listDeadEvents(ctx context.Context, c config.Config, names []string) (deadEvents, undelivered.Ledger, error) {
-	d, err := newDeadEvents(c, names)
-	if err != nil {
-		return deadEvents{}, nil, err
-	}
-	listed, err := d.list(ctx)
-	return d, listed, err
-}
-
-func (a *app) dismissEvents(ctx context.Context, names []string, yes bool) error {
-	c, err := a.loadConfig()
-	if err != nil {
-		return err
-	}
-	d, listed, err := listDeadEvents(ctx, c, names)
-	if err != nil {
-		return err
-	}
-	if len(listed) == 0 {
-		return errors.New("no undelivered event was found, so nothing was done; walrelay status names their outboxes")
-	}
-	for _, name := range slices.Sorted(maps.Keys(listed)) {
-		_, err := fmt.Fprintf(a.stdout, "%s: %d undelivered events\n", quoting.Terminal(name), listed[name].Count)
-		if err != nil {
-			return err
-		}
-	}
-	if !yes {
-		const question = "Their rows are marked or deleted like delivered ones. Give them up, so that consumers never get them?"
-		if err := a.confirm(ctx, question); err != nil {
-			return err
-		}
-	}
-	if err := d.dismiss(ctx, listed); err != nil {
-		return err
-	}
-	_, err = fmt.Fprintln(a.stdout, "dismissed")
-	return err
-}
-
 // repairPolled is verify --repair for polling, where only the dead letters show what is missing.
 func (a *app) repairPolled(ctx context.Context, c config.Config, f verifyFlags) error {
 	if !f.repair {
@@ -153,7 +92,11 @@ func (a *app) repairPolled(ctx context.Context, c config.Config, f verifyFlags) 
 			"position, so topics and tables cannot be compared exactly: the marks in the outbox table record what is " +
 			"published; walrelay status counts the undelivered events, and --repair sends them")}
 	}
-	d, listed, err := listDeadEvents(ctx, c, f.tables)
+	d, err := newDeadEvents(c, f.tables)
+	if err != nil {
+		return err
+	}
+	listed, err := d.list(ctx)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/replay"
-	"github.com/walrelay/walrelay/internal/command/request"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/recovery"
@@ -21,8 +20,8 @@ import (
 const afterRecovery = "Start it. It sends what is missing, and walrelay status warns until the gap is closed."
 
 type recoverFlags struct {
-	yes, acceptSource, acceptKafka, dryRun, dismiss bool
-	output                                          choice
+	yes, acceptSource, acceptKafka, dryRun bool
+	output                                 choice
 }
 
 // newRecoverCommand returns the recover command, which prepares connectors whose slots or topics are lost.
@@ -43,11 +42,7 @@ func newRecoverCommand(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			set := a.loadFiles(args, f.output)
 			set.eventsFirst()
-			if f.dismiss {
-				set.report(cmd.Context(), func(r *fileRun) error { return dismissLosses(cmd.Context(), r, f.output) })
-			} else {
-				recoverFiles(cmd.Context(), set, f)
-			}
+			recoverFiles(cmd.Context(), set, f)
 			return set.finish(cmd)
 		},
 	}
@@ -57,8 +52,6 @@ func newRecoverCommand(a *app) *cobra.Command {
 	flags.BoolVar(&f.acceptSource, "accept-source", false, "accept another cluster, or a server that lacks delivered commits")
 	flags.BoolVar(&f.acceptKafka, "accept-kafka", false, "accept other topics than the checkpoint knows, or no checkpoint")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only say what would be done")
-	flags.BoolVar(&f.dismiss, "dismiss", false, "only end the warnings about lost commits and messages")
-	cmd.MarkFlagsMutuallyExclusive("dry-run", "dismiss")
 	addOutputFlag(flags, &f.output)
 	return cmd
 }
@@ -161,18 +154,4 @@ func recoveredText(r recovery.Report) string {
 		return fmt.Sprintf("Connector %s continues at %s, and %s. Start it.\n", r.Connector, r.To, complete)
 	}
 	return fmt.Sprintf("Connector %s continues at %s. %s\n", r.Connector, r.To, afterRecovery)
-}
-
-func dismissLosses(ctx context.Context, r *fileRun, output choice) error {
-	spec, _, err := r.loggedSpec(r.config)
-	if err != nil {
-		return err
-	}
-	losses, err := request.DismissLosses(ctx, spec)
-	if err != nil {
-		return err
-	}
-	text := fmt.Sprintf("The running connector, or its next start, ends %d warnings. Those of an outbox or a table end "+
-		"with walrelay dismiss.\n", len(losses))
-	return r.printResult(output, map[string][]string{"dismissed": append([]string{}, losses...)}, text)
 }

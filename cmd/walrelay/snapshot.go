@@ -27,7 +27,7 @@ type snapshotFlags struct {
 	replace bool
 	output  choice
 
-	pause, resume, cancel, approve, dismiss bool
+	pause, resume, cancel, approve bool
 }
 
 // request builds the request that the flags describe.
@@ -35,7 +35,7 @@ func (f snapshotFlags) request() (checkpoint.Request, error) {
 	var actions []checkpoint.Action
 	for action, set := range map[checkpoint.Action]bool{
 		checkpoint.ActionPause: f.pause, checkpoint.ActionResume: f.resume, checkpoint.ActionCancel: f.cancel,
-		checkpoint.ActionApprove: f.approve, checkpoint.ActionDismiss: f.dismiss,
+		checkpoint.ActionApprove: f.approve,
 	} {
 		if set {
 			actions = append(actions, action)
@@ -46,8 +46,7 @@ func (f snapshotFlags) request() (checkpoint.Request, error) {
 		return request.New(f.tables, f.where, f.replace, time.Now())
 	case len(actions) > 1 || f.where != "" || f.replace:
 		return checkpoint.Request{}, &connector.UsageError{
-			Err: errors.New("use only one of --pause, --resume, --cancel, --approve and --dismiss, " +
-				"and without --where or --replace"),
+			Err: errors.New("use only one of --pause, --resume, --cancel and --approve, and without --where or --replace"),
 		}
 	}
 	return request.NewControl(actions[0], f.tables, time.Now())
@@ -57,8 +56,7 @@ func (f snapshotFlags) request() (checkpoint.Request, error) {
 func newSnapshotCommand(a *app) *cobra.Command {
 	var f snapshotFlags
 	cmd := &cobra.Command{
-		Use: "snapshot [-c FILE] [--table T] [--where SQL | --replace | --pause | --resume | --cancel | " +
-			"--approve | --dismiss]",
+		Use:   "snapshot [-c FILE] [--table T] [--where SQL | --replace | --pause | --resume | --cancel | --approve]",
 		Short: "Read tables again while streaming, or pause, resume or cancel a read",
 		Long: "Asks the running connector, or the next run, to read these tables again. Their\n" +
 			"rows go to their topics as op r, merged into the stream so that no key reverts to\n" +
@@ -70,8 +68,7 @@ func newSnapshotCommand(a *app) *cobra.Command {
 			"of all tables. The stream continues. A cancel can leave a topic incomplete; the\n" +
 			"command and walrelay status then show the repair.\n\n" +
 			"--approve starts an automatic re-read that waits because of snapshot.reread-limit.\n" +
-			"It also allows deletes that wait, for example because of snapshot.delete-limit.\n" +
-			"--dismiss accepts a table's topic as it is, and clears its warnings.",
+			"It also allows deletes that wait, for example because of snapshot.delete-limit.",
 		Example: "  walrelay snapshot -c walrelay.yaml --table public.orders\n" +
 			"  walrelay snapshot -c walrelay.yaml --table public.orders --where \"id <= 1000\"\n" +
 			"  walrelay snapshot -c walrelay.yaml --table public.orders --table public.items --replace\n" +
@@ -89,7 +86,6 @@ func newSnapshotCommand(a *app) *cobra.Command {
 	flags.BoolVar(&f.resume, "resume", false, "continue paused reads")
 	flags.BoolVar(&f.cancel, "cancel", false, "end reads without sending their remaining rows")
 	flags.BoolVar(&f.approve, "approve", false, "allow the re-read or the deletes that wait for approval")
-	flags.BoolVar(&f.dismiss, "dismiss", false, "accept the topic as it is, and clear the warning that it may be stale")
 	addOutputFlag(flags, &f.output)
 	return cmd
 }
@@ -180,7 +176,7 @@ func (out requestOutput) text() string {
 	switch out.Action {
 	case "":
 		fmt.Fprintf(&b, "requested a snapshot of %s", quoting.Terminal(strings.Join(out.Tables, ", ")))
-	case checkpoint.ActionApprove, checkpoint.ActionDismiss:
+	case checkpoint.ActionApprove:
 		fmt.Fprintf(&b, "requested to %s; the stream continues", out.Action)
 	default:
 		fmt.Fprintf(&b, "requested to %s snapshots; the stream continues", out.Action)

@@ -63,7 +63,8 @@ func (c *controls) apply(r checkpoint.Request, now time.Time) (applied bool) {
 	return applied
 }
 
-// decide approves what waits, or dismisses warnings. A table that is set aside may have those too.
+// decide approves what waits, or dismisses all warnings of tables. A table that is set aside may have those too. Only
+// releases up to 0.11.0 write such a dismissal, which may wait in the checkpoint topic through an upgrade.
 func (c *controls) decide(r checkpoint.Request, now time.Time) (applied bool) {
 	for _, name := range r.Tables {
 		i := slices.IndexFunc(c.schedule.Published, func(t snapshot.Table) bool { return t.String() == name })

@@ -135,7 +135,8 @@ func (g *gaps) acceptTopics(r checkpoint.Request) bool {
 	return isNews
 }
 
-// dismissLosses reports whether there were any. A request does not cover a later recovery.
+// dismissLosses applies a request that release 0.10.0 or 0.11.0 has left in the checkpoint topic, and reports whether
+// there were any losses. The request does not cover a later recovery.
 func (g *gaps) dismissLosses(requested time.Time) bool {
 	return !requested.Before(g.state.Moved) && g.endLosses()
 }

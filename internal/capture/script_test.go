@@ -78,7 +78,9 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //	deliver       commit the records and the checkpoint
 //	run           all four, until nothing is left to do
 //	given         start and run, without a trace
-//	request T [replace], pause T, resume T, cancel T, approve T, dismiss T    walrelay snapshot
+//	request T [replace], pause T, resume T, cancel T, approve T    walrelay snapshot
+//	dismiss T     walrelay dismiss, for each warning of T
+//	left ACTION T    a request that a command of an earlier release has left in the checkpoint topic
 //	list T, end ID    walrelay dismiss: the operator sees the warnings of T, and later ends those with the id
 //	compared equal|different|failed|expired|row-1    the result of the comparison that has begun
 //	awaited       whether the Coordinator has asked for an early catalog poll
@@ -279,8 +281,13 @@ func (s *script) connector(name string, args []string) bool {
 		s.request(checkpoint.Request{
 			ID: checkpoint.NewRequestID(time.Now()), Tables: []string{"s." + args[0]}, Replace: len(args) > 1,
 		})
-	case "pause", "resume", "cancel", "approve", "dismiss":
+	case "pause", "resume", "cancel", "approve":
 		s.request(checkpoint.NewControl(checkpoint.Action(name), []string{"s." + args[0]}, time.Now()))
+	case "dismiss":
+		table := "s." + args[0]
+		s.request(tablestate.NewDismissal(tablestate.StoredWarnings(table, s.tables.members.Marks(table)), time.Now()))
+	case "left":
+		s.request(checkpoint.NewControl(checkpoint.Action(args[0]), []string{"s." + args[1]}, time.Now()))
 	case "list":
 		table := "s." + args[0]
 		s.listed = tablestate.StoredWarnings(table, s.tables.members.Marks(table))

@@ -328,7 +328,8 @@ func (s *sim) request(table string, replace bool) {
 		checkpoint.Request{ID: checkpoint.NewRequestID(now), Tables: []string{table}, Replace: replace, At: now})
 }
 
-// control does what walrelay snapshot does, which refuses a decision about a table without a warning.
+// control does what the commands do, which refuse a decision about a table without a warning. The dismissal names no
+// warnings, so it has an effect in every state in which a named one could, and the rules know that it had one.
 func (s *sim) control(a checkpoint.Action, table string) {
 	decides := a == checkpoint.ActionApprove || a == checkpoint.ActionDismiss
 	if decides && len(s.load().Members[table].Marks) == 0 {

@@ -202,7 +202,7 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	caused := slices.ContainsFunc(markCauses[kind], func(c string) bool { return s.did[c] || s.with[c] })
 	unfinished := s.did["cancel "+t.id] || s.with["reread-limit"] // older marks stay then
 	// debezium.md, "Truncates": a table without a key gets no deletes
-	// capture/DESIGN.md: there is a warning if a truncate would remove rows "that --dismiss has kept"
+	// capture/DESIGN.md: there is a warning if a truncate would remove rows that a dismissal has kept
 	noTruncate := t.key == nil && (s.routerOptions().Debezium != nil || s.did["dismiss "+t.id])
 	// A limit: "During a snapshot --replace, the table is truncated"
 	interrupted := kind == stale.UnsentTruncate && s.did["truncate "+t.id] && s.did["kill"]

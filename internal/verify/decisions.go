@@ -73,7 +73,7 @@ func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 	return nil
 }
 
-// keeps reports whether the records of a key without a row were accepted with snapshot --dismiss, and counts the key.
+// keeps reports whether the records of a key without a row were accepted with walrelay dismiss, and counts the key.
 func (c *comparison) keeps(w *worker, changes []change) bool {
 	if len(changes) == 0 || !c.kept.covers(c.topic, changes[len(changes)-1].order) {
 		return false

@@ -61,7 +61,7 @@ type TableReport struct {
 	Undelivered int64 `json:"undelivered,omitempty"`
 
 	// These are no differences. Accepted counts the doubled and disordered records that were accepted, or that a repair
-	// follows. Kept counts the keys without a row that were accepted with snapshot --dismiss.
+	// follows. Kept counts the keys without a row that were accepted with walrelay dismiss.
 	Accepted int64 `json:"accepted,omitempty"`
 	Kept     int64 `json:"kept,omitempty"`
 

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -24,10 +25,10 @@ type Effect struct {
 }
 
 // NewControl builds a request to pause, resume or cancel the snapshots of tables, or all if there are none.
-// Approving and dismissing need tables.
+// An approval needs tables.
 func NewControl(a checkpoint.Action, tables []string, now time.Time) (checkpoint.Request, error) {
 	names, problems := qualify(tables)
-	if len(tables) == 0 && decides(a) {
+	if len(tables) == 0 && a == checkpoint.ActionApprove {
 		problems = append(problems, fmt.Errorf("--%s needs --table SCHEMA.TABLE; walrelay status lists the tables", a))
 	}
 	if len(problems) > 0 {
@@ -57,8 +58,8 @@ func Control(
 	if err != nil {
 		return 0, nil, fmt.Errorf("read the checkpoint: %w", err)
 	}
-	if decides(r.Action) {
-		effects, err = predictDecision(r, cp.Members)
+	if r.Action == checkpoint.ActionApprove {
+		effects, err = predictApproval(r, cp.Members)
 	} else {
 		effects, err = predict(r, unfinished(cp, queued))
 	}
@@ -138,6 +139,31 @@ func predict(r checkpoint.Request, reads map[string]read) (effects []Effect, err
 		err = errors.Join(refused...)
 	}
 	return effects, err
+}
+
+// predictApproval is predict for an approval, which is about a topic that may be stale rather than a running read.
+func predictApproval(r checkpoint.Request, members map[string]checkpoint.Member) (effects []Effect, err error) {
+	var refused []error
+	for _, name := range r.Tables {
+		m := members[name]
+		if !policy.NeedsApproval(m) {
+			refused = append(refused, &checkpoint.Refusal{
+				What: "no re-read of " + name + " waits for approval", Risk: "the request would have no effect",
+				Remedy: "walrelay status lists those that do; to read the table anyway, leave out --approve",
+			})
+			continue
+		}
+		effect := "the table is read again"
+		if stale.Undecided.IsPending(m) {
+			effect += " and sent whole"
+		}
+		readWaits := stale.Undecided.IsPending(m) || stale.ReadWaits.IsPending(m)
+		if stale.DeletesWait.IsPending(m) && !readWaits {
+			effect += ", and the keys without a row are deleted"
+		}
+		effects = append(effects, Effect{Table: name, Effect: effect})
+	}
+	return effects, errors.Join(refused...)
 }
 
 func (t read) effect(a checkpoint.Action, name string) Effect {

@@ -97,7 +97,7 @@ func TestADroppedChildIsTreatedLikeADroppedPartition(t *testing.T) {
 	expectMarked("public.keyless", "public.warned")
 
 	expect(0, "snapshot --table public.warned --replace", "")
-	expect(0, "snapshot --table public.keyless --dismiss", "")
+	expect(0, "dismiss child-rows-differ --table public.keyless --yes", "")
 	expect(0, run, "")
 	expect(0, "verify", "")
 	expectMarked()

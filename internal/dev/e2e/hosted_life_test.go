@@ -125,7 +125,7 @@ func (l *life) snapshots() {
 	l.sends(20, func() { l.do(snapshot) })
 	l.sends(2, func() { l.do(snapshot + " --where 'id < 3'") })
 	l.interruptASnapshot()
-	for _, decision := range []string{"dismiss repair-pending --yes", snapshot + " --dismiss", snapshot + " --approve"} {
+	for _, decision := range []string{"dismiss repair-pending --yes", snapshot + " --approve"} {
 		done := logmsg.StaleDismissed
 		if strings.HasSuffix(decision, "--approve") {
 			done = logmsg.TableRead
@@ -233,7 +233,7 @@ func (l *life) skipAnEvent() {
 	cause := l.running.WaitLog(harness.DefaultTimeout, harness.Field("code", "event-waits")).Field("cause")
 	l.do("outbox skip --yes " + regexp.MustCompile(`--event \S+`).FindString(cause))
 	l.Kafka.WaitCommitted(l.t, l.Name+".dead-letter", 1)
-	l.eventually("outbox dismiss --yes")
+	l.eventually("dismiss events-undelivered --yes")
 	l.stop()
 	l.asApp("DELETE FROM outbox")
 }

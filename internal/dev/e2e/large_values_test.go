@@ -85,7 +85,7 @@ func TestAKeptRowThatLacksItsLargeValueIsReported(t *testing.T) {
 	expectSays(c, "status", partialRowsWarning, true)
 	c.expectVerifyCode(4, "public.t")
 
-	c.expectCommand(0, "", "snapshot", "--table", "public.t", "--dismiss")
+	c.expectCommand(0, "", "dismiss", "rows-not-whole", "--table", "public.t", "--yes")
 	c.pg.Exec("ALTER TABLE t REPLICA IDENTITY FULL; UPDATE t SET v = 4; DELETE FROM t")
 	c.catchUp()
 	expectSays(c, "status", partialRowsWarning, false)

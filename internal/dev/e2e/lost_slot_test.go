@@ -60,7 +60,7 @@ func TestALostSlotIsRepairedWithoutHistoryOrExpiredEvents(t *testing.T) {
 		s.shows("may be missing", true)
 		s.has("good", "3")
 		s.has("late", "4")
-		s.command(0, "snapshot --dismiss --table public.outbox")
+		s.command(0, "dismiss recovery-loss --table public.outbox --yes")
 		s.shows("may be missing", false)
 	})
 }

@@ -25,14 +25,18 @@ func TestALargeRereadWaitsForApproval(t *testing.T) {
 			t.Fatalf("%d rows were read, want %d", n, want)
 		}
 	}
-	for _, flag := range []string{"--approve", "--dismiss"} {
-		if code, out := b.requestSnapshot(p, flag, "--table", "t"); code != 4 {
-			t.Errorf("%s while nothing waits: exit code %d: %s", flag, code, out)
-		}
-		if code, out := b.requestSnapshot(p, flag); code != 2 {
-			t.Errorf("%s without a table: exit code %d: %s", flag, code, out)
-		}
+	dismiss := func(code int, args ...string) {
+		t.Helper()
+		b.expectExit(harness.Start(t, b.config, append([]string{"dismiss", "--table", "t", "--yes"}, args...)...), code)
 	}
+	if code, out := b.requestSnapshot(p, "--approve", "--table", "t"); code != 4 {
+		t.Errorf("--approve while nothing waits: exit code %d: %s", code, out)
+	}
+	if code, out := b.requestSnapshot(p, "--approve"); code != 2 {
+		t.Errorf("--approve without a table: exit code %d: %s", code, out)
+	}
+	dismiss(1, "repair-pending") // nothing waits
+	dismiss(2)
 
 	b.pg.Exec("ALTER TABLE t ALTER n TYPE bigint USING n * 2")
 	waiting(1)
@@ -49,7 +53,7 @@ func TestALargeRereadWaitsForApproval(t *testing.T) {
 	b.set("topics.table", "{prefix}.moved.{table}")
 	p = b.stream()
 	waiting(1)
-	b.mustRequestSnapshot(p, "--dismiss", "--table", "t")
+	dismiss(0, "repair-pending")
 	waiting(0)
 	b.waitCatalogPoll(p, "later")
 	if moved := b.topicRecords(b.log(), b.name+".moved.t"); len(moved) > 0 {

@@ -137,7 +137,7 @@ func (m *move) upgradeWithPurgedOutbox() {
 	if !strings.Contains(m.step(stepRecover), purgeWarning) {
 		m.t.Error("recover does not warn about the deleted rows")
 	}
-	m.sh(0, "walrelay snapshot -c shop-events.yaml --dismiss --table public.outbox")
+	m.sh(0, "walrelay dismiss -c shop-events.yaml recovery-loss --table public.outbox --yes")
 	m.resume()
 	m.prove()
 }

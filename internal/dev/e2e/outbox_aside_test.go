@@ -74,7 +74,7 @@ func TestEventsOfAnOutboxThatWasSetAsideFromTheStartAreReported(t *testing.T) {
 			c.expectOutput("verify --table public.deleted", 4, "the first events of outbox table public.deleted")
 
 			c.pg.Exec("INSERT INTO unread DEFAULT VALUES")
-			c.expectOutput("snapshot --dismiss --table public.unread --table public.deleted", 0)
+			c.expectOutput("dismiss events-missed --yes", 0, "public.unread", "public.deleted")
 			c.catchUp()
 			c.expectOutput("verify --table public.unread --table public.deleted", 0)
 			if n := len(c.kafka.Committed(t, c.name+".unread")); n != 1 {

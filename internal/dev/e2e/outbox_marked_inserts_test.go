@@ -81,7 +81,7 @@ func TestASkippedInsertIsAWarningUntilItIsDismissed(t *testing.T) {
 		s.has("good", "1")
 		s.command(0, "verify --repair --table public.outbox")
 		waitWarning(true)
-		s.command(0, "snapshot --dismiss --table public.outbox")
+		s.command(0, "dismiss marked-inserts-skipped --table public.outbox --yes")
 		waitWarning(false)
 	})
 }

@@ -118,7 +118,7 @@ func TestAReplayInPlaceLeavesTheConnectorItsEvents(t *testing.T) {
 
 		s.start()
 		s.command(4, replayInPlace, "not sent: 2 rows have a dead letter", "--repair")
-		s.command(0, "outbox dismiss --yes")
+		s.command(0, "dismiss events-undelivered --yes")
 		s.command(4, replayInPlace, "not sent: 2 rows have a dead letter")
 		s.has("late", "")
 		s.expire("dead-letter")

@@ -72,13 +72,13 @@ func TestAnUndeliveredEventStaysVisibleUntilItIsSentOnceOrDismissed(t *testing.T
 		s.has("late", "")
 		s.shows("dead letters: 1", true)
 		s.contains(s.get("/metrics"), "walrelay_undelivered_events{")
-		s.command(2, "outbox dismiss", "1 undelivered events", "not confirmed")
+		s.command(2, "dismiss events-undelivered", "1 events are dead letters", "not confirmed")
 		s.command(0, "dismiss", "to end it: walrelay dismiss -c")
 		s.command(0, "dismiss events-undelivered --yes", "1 events are dead letters")
 		s.shows("undelivered", false)
 		s.PG.WaitValue("0", "SELECT count(*) FROM outbox WHERE published_at IS NULL")
 		s.command(0, "verify --repair")
-		s.command(1, "outbox dismiss --yes", "no undelivered event")
+		s.command(1, "dismiss events-undelivered --yes", "no stored warning has the id")
 	})
 }
 
@@ -94,7 +94,7 @@ func TestASkippedEventOutlivesItsDeadLetter(t *testing.T) {
 		s.shows("dead letters: 1", true)
 		s.expire("dead-letter")
 		s.command(3, "verify --repair", "have expired")
-		s.command(0, "outbox dismiss --yes")
+		s.command(0, "dismiss events-undelivered --yes")
 		s.command(0, "verify")
 	})
 }

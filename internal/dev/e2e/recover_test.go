@@ -286,7 +286,7 @@ func TestPurgedEventsAreReportedUntilTheyAreDismissed(t *testing.T) {
 	b.sh(0, "walrelay verify -c shop-events.yaml --repair --table public.outbox")
 	running.Kill()
 	b.warns("shop-events.yaml", "recovery-loss")
-	b.sh(0, "walrelay snapshot -c shop-events.yaml --dismiss --table public.outbox")
+	b.sh(0, "walrelay dismiss -c shop-events.yaml recovery-loss --table public.outbox --yes")
 	b.catchUp()
 	b.warns("shop-events.yaml", "")
 }
@@ -388,7 +388,7 @@ func TestACopyIsRefusedWhileProductionRunsAndLostCommitsAreNamed(t *testing.T) {
 	b.wantEvents("1 2 3 4 5 3 4")
 	b.warns("shop-events.yaml", "has lost commits")
 	b.warns("shop.yaml", "has lost commits")
-	b.sh(0, "walrelay recover --dismiss -c shop.yaml")
+	b.sh(0, "walrelay dismiss recovery-loss --yes -c shop.yaml")
 	b.catchUp()
 	b.warns("shop.yaml", "")
 
@@ -468,7 +468,7 @@ func TestLostMessagesAreNamedBeforehandAndAfterwards(t *testing.T) {
 		s.command(0, "recover --yes", "logical messages (outbox)")
 		s.start()
 		s.shows("logical messages (outbox)", true)
-		s.command(0, "recover --dismiss")
+		s.command(0, "dismiss recovery-loss --yes")
 		s.shows("logical messages (outbox)", false)
 	})
 }

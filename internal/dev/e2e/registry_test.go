@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/sr/srfake"
-
 )
 
 // registryFormats has each format, and each layout of records, at least once.

@@ -20,7 +20,7 @@ func TestStatusOffersARepairBeforeReplaceAndThatRepairWorks(t *testing.T) {
 	c.start()
 	c.expectCommand(0, "", "verify", "--repair", "--table", "t")
 	c.expectCommand(0, "equal", "verify")
-	c.expectCommand(0, "", "snapshot", "--dismiss", "--table", "t")
+	c.expectCommand(0, "", "dismiss", "partition-rows-differ", "--table", "t", "--yes")
 	for _, r := range c.kafka.Committed(t, c.name+".public.t") {
 		if strings.Contains(string(r.Value), `"op":"t"`) {
 			t.Errorf("a truncate was sent: %s", r.Value)

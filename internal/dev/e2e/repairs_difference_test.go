@@ -70,12 +70,12 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	c.start()
 	c.pg.Exec("DO $$ BEGIN FOR i IN 1..600 LOOP UPDATE t SET n = i WHERE id = 1; END LOOP; END $$")
 	c.pg.Exec("ALTER TABLE t ALTER n TYPE bigint")
-	control := func(flag string, once func(checkpoint.Member) bool) {
+	control := func(command string, once func(checkpoint.Member) bool) {
 		t.Helper()
-		harness.WaitFor(t, "the state for "+flag, snapshotTimeout, func() (bool, error) {
+		harness.WaitFor(t, "the state for "+command, snapshotTimeout, func() (bool, error) {
 			return once(c.checkpoint().Members["public.t"]), nil
 		})
-		c.expectOutput("snapshot --table t "+flag, 0)
+		c.expectOutput(command+" --table t", 0)
 	}
 	shows := func(text string) {
 		t.Helper()
@@ -84,9 +84,9 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 			return strings.Contains(strings.ReplaceAll(body, " ", ""), text), nil
 		})
 	}
-	control("--approve", stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable}.In)
+	control("snapshot --approve", stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable}.In)
 	shows(`"scanned":256`) // the rate holds it there
-	control("--pause", policy.Scans)
+	control("snapshot --pause", policy.Scans)
 	shows(`"state":"paused"`)
 
 	const backends = "SELECT min(pid) FROM pg_stat_activity " +
@@ -96,13 +96,13 @@ func TestAComparisonObeysTheLimitAndTheOperatorAndOutlivesAReconnect(t *testing.
 	from := len(c.proc.Lines())
 	c.pg.Exec("SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE database = current_database()")
 	c.proc.WaitLogAfter(from, snapshotTimeout, exactMessage(logmsg.Streaming))
-	control("--resume", stale.Paused.IsPending)
+	control("snapshot --resume", stale.Paused.IsPending)
 	shows(`"state":"comparing"`)
 	c.pg.WaitValue("1", "SELECT count(*) FROM aside.before WHERE min = ("+backends+")")
 
-	control("--cancel", policy.Scans)
+	control("snapshot --cancel", policy.Scans)
 	c.pg.WaitValue("0", "SELECT count(min) FROM ("+backends+") b")
-	control("--dismiss", stale.Undecided.IsPending)
+	control("dismiss repair-pending --yes", stale.Undecided.IsPending)
 }
 
 // The topic is read beside the table. So the first read of the topic lacks the changes that the later ranges see.

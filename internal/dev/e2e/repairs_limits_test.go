@@ -28,7 +28,7 @@ func TestARereadEndsAtItsFirstIncompatibleRow(t *testing.T) {
 	if n := len(c.kafka.Committed(t, c.name+".dead-letter")); n != 1 {
 		t.Errorf("%d dead letters, want 1", n)
 	}
-	c.expectOutput("snapshot --dismiss --table public.t", 0, "a re-read would only make dead letters")
+	c.expectOutput("dismiss snapshot-cancelled --table public.t --yes", 0, "a re-read would only make dead letters")
 }
 
 func TestDeletedFirstEventsOfANewTenantAreReported(t *testing.T) {
@@ -51,7 +51,7 @@ func TestDeletedFirstEventsOfANewTenantAreReported(t *testing.T) {
 	c.proc.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.OutboxEventsMissed))
 	c.expectOutput("verify --table tenant_a.outbox", 0) // the member ce_id is not the event's id
 	c.expectOutput("verify --table tenant_b.outbox", 4, "the first events of outbox table tenant_b.outbox")
-	c.expectOutput("snapshot --dismiss --table tenant_b.outbox", 0)
+	c.expectOutput("dismiss events-missed --table tenant_b.outbox --yes", 0)
 	c.catchUp()
 	c.expectOutput("verify --table tenant_b.outbox", 0)
 }

@@ -86,7 +86,7 @@ func TestATopicThatWasDeletedIsFilledAgain(t *testing.T) {
 	if keys := replayKeys(c.kafka.WaitCommitted(t, c.name+".public.b", 1)); !slices.Equal(keys, []string{`{"id":1}`}) {
 		t.Errorf("the advice has sent the keys %q, want row 1 and no truncate", keys)
 	}
-	c.expectOutput("snapshot --table public.b --dismiss", 0)
+	c.expectOutput("dismiss topic-not-filled --table public.b --yes", 0)
 	c.expectVerifyCode(0, "public.b")
 	c.stop()
 }

@@ -137,7 +137,7 @@ func TestCompactingATopicKeepsTheWarningAboutHiddenDeletes(t *testing.T) {
 	c.start()
 	c.waitFilled("public.aged")
 	c.expectOutput("verify --table aged", 4, "cannot find all keys to delete")
-	c.expectOutput("snapshot --table aged --dismiss", 0)
+	c.expectOutput("dismiss keys-expired --table aged --yes", 0)
 	c.stop()
 	c.catchUp()
 	c.expectOutput("verify --table aged", 0)

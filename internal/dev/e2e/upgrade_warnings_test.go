@@ -76,10 +76,21 @@ func (c *scenario) leaveWarnings() []string {
 	return left
 }
 
+func TestADismissalCanEndOnlyTheLossesThatBelongToNoTable(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t)
+	all := c.leaveWarnings()
+	c.start()
+	c.expectCommand(0, "logical messages", "dismiss", "recovery-loss", "--table", "", "--yes")
+	c.stop()
+	c.catchUp()
+	c.wantStored(slices.DeleteFunc(all, func(w string) bool { return w == "recovery-loss" })...)
+}
+
 // A stopped connector applies a request at its next start, which may come after the upgrade.
 func TestTheWarningsOfAReleaseStayAndItsDismissalsAreApplied(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, releasesSince(release0110), dismissAcrossUpgrade)
+	eachRelease(t, []string{release0110}, dismissAcrossUpgrade)
 }
 
 func dismissAcrossUpgrade(t *testing.T, release string) {

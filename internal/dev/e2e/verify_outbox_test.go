@@ -164,8 +164,8 @@ func TestVerifyCountsAnInvalidEventUntilItIsDismissed(t *testing.T) {
 	if _, code, said := b.verify(p); code != 3 || !strings.Contains(said, "1 events became dead letters") {
 		t.Errorf("exit code %d, want 3 and the event: %s", code, said)
 	}
-	if out, err := exec.Command(harness.Binary(t), "outbox", "dismiss", "--yes", "-c", p.ConfigFile).CombinedOutput(); err != nil {
-		t.Fatalf("outbox dismiss: %v: %s", err, out)
+	if out, err := exec.Command(harness.Binary(t), "dismiss", "events-undelivered", "--yes", "-c", p.ConfigFile).CombinedOutput(); err != nil {
+		t.Fatalf("dismiss: %v: %s", err, out)
 	}
 	if r := b.expectVerified(p); r.Tables[0].Equal != 1 || !strings.Contains(strings.Join(r.Tables[0].Notes, " "), "sent or dismissed") {
 		t.Errorf("%+v", r.Tables[0])

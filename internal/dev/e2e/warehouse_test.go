@@ -52,7 +52,7 @@ func TestATruncateThatSkippedDeletesHideIsReported(t *testing.T) {
 	c.catchUp()
 	c.expectRecordsWith("public.t", `"__deleted":"true"`, 0)
 	expectSays(c, "status", "before a truncate", true)
-	c.expectCommand(0, "", "snapshot", "--table", "public.t", "--dismiss")
+	c.expectCommand(0, "", "dismiss", "truncate-not-sent", "--table", "public.t", "--yes")
 	c.catchUp()
 	expectSays(c, "status", "before a truncate", false)
 }

@@ -69,7 +69,7 @@ func (w *world) vouchFor(t *table) {
 }
 
 // decide rewrites a table that is above snapshot.reread-limit, and answers the question that this causes.
-func (w *world) decide(d dice, answer string) (t *table, answered bool) {
+func (w *world) decide(d dice, answer ...string) (t *table, answered bool) {
 	t = w.victim(d, rereadable)
 	w.needsRead(t)
 	w.migrate(t, "%s ALTER TABLE @ ALTER note TYPE text USING note || 'z'; ANALYZE @", t.insert(d, 0, 30))
@@ -81,18 +81,18 @@ func (w *world) decide(d dice, answer string) (t *table, answered bool) {
 	}
 	w.sometimesStopped(d)
 	w.allow(t, oracle.AutomaticRead)
-	code, _ := w.command("snapshot", answer, "--table", t.Name)
+	code, _ := w.command(append(answer, "--table", t.Name)...)
 	return t, code == 0
 }
 
 func approve(w *world, d dice) bool {
-	_, approved := w.decide(d, "--approve")
+	_, approved := w.decide(d, "snapshot", "--approve")
 	return approved
 }
 
 // dismiss accepts a stale topic for a while. The oracle accepts none without a warning, so the table is replaced then.
 func dismiss(w *world, d dice) bool {
-	t, dismissed := w.decide(d, "--dismiss")
+	t, dismissed := w.decide(d, "dismiss", string(stale.ReadWaits.ID()), "--yes")
 	w.catchUp()
 	w.replace(t)
 	return dismissed
