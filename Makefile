@@ -23,7 +23,9 @@ TEST_TIMEOUT ?= 50m
 TESTFLAGS    ?= -vet=off
 
 # Every target, and every program that a test builds, gets the same flags. So each package is compiled once.
-export GOFLAGS := $(filter-out -trimpath,$(shell go env GOFLAGS 2>/dev/null)) -trimpath
+# grpcnotrace leaves out gRPC's debug pages. Their templates keep the linker from dropping unused methods.
+BUILDFLAGS := -trimpath -tags=grpcnotrace
+export GOFLAGS := $(filter-out $(BUILDFLAGS),$(shell go env GOFLAGS 2>/dev/null)) $(BUILDFLAGS)
 export CGO_ENABLED := 0
 
 # Tests often wait for servers, so a few more run at once than there are cores. Many more would be slower, because
@@ -226,7 +228,7 @@ plots: ## publish the results in bin/bench, and draw them (needs Python and matp
 lint: check-go ## gofmt, go vet, staticcheck, errorlint, revive
 	@bad=$$(git ls-files -z --cached --others --exclude-standard '*.go' | xargs -0r gofmt -l); \
 		[ -z "$$bad" ] || { echo "not formatted, run gofmt -w:"; echo "$$bad"; exit 1; }
-	go vet -tags browser,consumers,debezium,failover,frameworks,migrations,moves,upstream,year ./...
+	go vet -tags browser,consumers,debezium,failover,frameworks,grpcnotrace,migrations,moves,upstream,year ./...
 	go run $(STATICCHECK) ./...
 	go run $(ERRORLINT) ./...
 	go run $(REVIVE) -config revive.toml -set_exit_status ./...

@@ -8,7 +8,8 @@ COPY . .
 ARG VERSION
 ARG TARGETOS TARGETARCH
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
-    go build -trimpath -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" -o /walrelay ./cmd/walrelay
+    go build -trimpath -tags grpcnotrace -ldflags "-s -w ${VERSION:+-X main.version=$VERSION}" \
+    -o /walrelay ./cmd/walrelay
 # COPY keeps the mode of a directory only if it is inside the one that is copied.
 RUN mkdir -p /rootfs/tmp && chmod 1777 /rootfs/tmp
 

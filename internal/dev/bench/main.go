@@ -254,7 +254,7 @@ func (b *bench) build(ctx context.Context) error {
 	}
 	b.binary = filepath.Join(b.dir, "walrelay")
 	b.logf("building walrelay")
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", b.binary,
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-tags=grpcnotrace", "-o", b.binary,
 		"github.com/walrelay/walrelay/cmd/walrelay")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -21,8 +21,8 @@ func TestTheREADMEInstallsAStaticBinary(t *testing.T) {
 	if command == nil {
 		t.Fatal("the README names no go install")
 	}
-	if !strings.Contains(string(command[1]), " -trimpath ") {
-		t.Error("go install lacks the -trimpath of make, so it compiles every package again")
+	if !strings.Contains(string(command[1]), " -trimpath -tags grpcnotrace ") {
+		t.Error("go install lacks the flags of make, so it compiles packages again")
 	}
 	u.sh(0, "unset CGO_ENABLED; export GOBIN='"+bin+"'; "+string(command[1])+`; "$GOBIN/walrelay" version`, "walrelay v")
 	program, err := elf.Open(filepath.Join(bin, "walrelay"))

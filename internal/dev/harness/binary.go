@@ -80,7 +80,7 @@ func goBuild(pkg, path string) error {
 	if err != nil {
 		return err
 	}
-	args := []string{"build", "-ldflags=-w", "-o", path} // links faster without debug information
+	args := []string{"build", "-tags=grpcnotrace", "-ldflags=-w", "-o", path} // links faster without debug information
 	env := os.Environ()
 	if os.Getenv("WALRELAY_TEST_RACE") == "1" {
 		args, env = append(args, "-race"), append(env, "CGO_ENABLED=1")

@@ -33,8 +33,11 @@ type runner func(job) (report, error)
 
 func goTest(j job) (report, error) {
 	args := []string{
-		"test", "-json", "-vet=off", "-tags", j.tags, "-run", "^(" + strings.Join(j.tests, "|") + ")$",
+		"test", "-json", "-vet=off", "-run", "^(" + strings.Join(j.tests, "|") + ")$",
 		"-count", strconv.Itoa(j.count), "-parallel", strconv.Itoa(j.parallel), "-timeout", j.timeout.String(),
+	}
+	if j.tags != "" { // an empty list would replace the tags in GOFLAGS
+		args = append(args, "-tags", j.tags)
 	}
 	if _, err := os.Stat(filepath.Join(j.dir, "go.mod")); err == nil && j.pkg == "." {
 		args = append(args, "-mod=mod") // as in "make chart", for a module of tests that follows the main go.mod

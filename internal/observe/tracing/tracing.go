@@ -7,14 +7,12 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
@@ -31,9 +29,8 @@ const (
 
 // Tracer turns deliveries into spans.
 type Tracer struct {
-	provider    *sdktrace.TracerProvider
-	tracer      trace.Tracer
-	stopRetries func()
+	provider *sdktrace.TracerProvider
+	tracer   trace.Tracer
 }
 
 // New returns nil unless the environment turns tracing on. It does not connect.
@@ -45,16 +42,13 @@ func New(ctx context.Context, connector, version string, log zerolog.Logger) (*T
 	case exporters != "" && !slices.Contains(strings.Split(exporters, ","), "otlp"):
 		return nil, fmt.Errorf("OTEL_TRACES_EXPORTER is %q: use otlp or none", exporters)
 	}
-	if protocol, ignored := protocolSetting(); ignored {
+	protocol, ignored := protocolSetting()
+	if ignored {
 		log.Warn().Str("using", protocol).Msg("OTEL_EXPORTER_OTLP_PROTOCOL is ignored; write http/protobuf or grpc")
 	}
-	c, err := newClient(version)
+	collector, err := endpoint(protocol == "grpc")
 	if err != nil {
 		return nil, err
-	}
-	exporter, err := otlptrace.New(ctx, c)
-	if err != nil {
-		return nil, fmt.Errorf("start the trace exporter: %w", err)
 	}
 	service, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(), resource.WithAttributes(
 		attribute.String("service.name", "walrelay"), attribute.String("service.version", version),
@@ -62,21 +56,25 @@ func New(ctx context.Context, connector, version string, log zerolog.Logger) (*T
 	if err != nil {
 		return nil, fmt.Errorf("read OTEL_RESOURCE_ATTRIBUTES: %w", err)
 	}
+	exporter, err := newExporter(ctx, protocol == "grpc", collector)
+	if err != nil {
+		return nil, err
+	}
 	limit := zerolog.BurstSampler{Burst: 1, Period: time.Minute} // safe for concurrent use
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		if limit.Sample(zerolog.WarnLevel) {
-			log.Warn().Err(err).Str("hint", "check the collector and the OTEL_* variables").
+			// The URL's path may contain a key, and the error may quote a whole page.
+			text := fmt.Sprintf("%.500s", strings.ReplaceAll(err.Error(), collector.String(), collector.Host))
+			log.Warn().Str("error", text).Str("hint", "check the collector and the OTEL_* variables").
 				Msg("cannot export traces; delivery is not affected")
 		}
 	}))
 	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(service))
-	stopRetries := sync.OnceFunc(func() { close(c.closing) })
-	return &Tracer{provider, provider.Tracer("github.com/walrelay/walrelay"), stopRetries}, nil
+	return &Tracer{provider, provider.Tracer("github.com/walrelay/walrelay")}, nil
 }
 
 // Close exports the remaining spans, for at most flushTimeout.
 func (t *Tracer) Close() {
-	t.stopRetries()
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	if err := t.provider.Shutdown(ctx); err != nil {
