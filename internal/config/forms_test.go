@@ -76,6 +76,13 @@ func TestMistakesAreNamed(t *testing.T) {
 	}
 }
 
+func TestAReferencedFileInAnotherEncodingIsNamed(t *testing.T) {
+	c, err := parseForm("admin: {token: '${file:wide}'}", map[string]string{"wide": "p\x00w\x00"})
+	if got := fmt.Sprint(err, c.Warnings); !strings.Contains(got, "wide is not UTF-8 text; save it as UTF-8") {
+		t.Error(got)
+	}
+}
+
 func TestASaltKeepsItsBytes(t *testing.T) {
 	for salt, warnings := range map[string]int{"\uFEFFsalt": 1, "\xff\xfes\x00": 1, "\x80\x00 ": 0} {
 		c, err := parseForm("source: {dsn: host=db, columns: {public.t: {mask: {c: {hmac-sha256: '${file:s}'}}}}}",

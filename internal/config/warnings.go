@@ -26,10 +26,13 @@ func (d *decoder) fileReader(path string, t reflect.Type) func(string) ([]byte, 
 			d.warn(path, file+" is empty", "write the value into it")
 		}
 		if !salt {
+			if textfile.InvalidLine(text) > 0 {
+				d.warn(path, file+" is not UTF-8 text", "save it as UTF-8")
+			}
 			return text, err
 		}
 		if !bytes.Equal(text, data) && textfile.InvalidLine(text) == 0 {
-			d.warn(path, file+" has a byte order mark (BOM) or is UTF-16, and those bytes are part of the salt",
+			d.warn(path, file+" has a byte order mark (BOM), and those bytes are part of the salt",
 				"to match hashes that are made elsewhere, save it as plain UTF-8, which changes every hash")
 		}
 		return data, err

@@ -68,6 +68,6 @@ func KeyPair(certPath, keyPath string) (tls.Certificate, error) {
 // readPEM also removes the byte order marks inside a bundle. The parser would silently skip the block after one. It
 // also needs line feeds.
 func readPEM(path string) ([]byte, error) {
-	text, err := Read(path, Large)
-	return []byte(strings.NewReplacer("\uFEFF", "", "\r\n", "\n", "\r", "\n").Replace(string(text))), err
+	data, err := ReadRaw(path, Large) // the text between the blocks may have any encoding
+	return []byte(strings.NewReplacer("\uFEFF", "", "\r\n", "\n", "\r", "\n").Replace(string(Decode(data)))), err
 }

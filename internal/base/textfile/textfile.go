@@ -4,13 +4,15 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // Limits for Read and ReadRaw, in bytes.
@@ -19,10 +21,21 @@ const (
 	Large = 64 << 20 // a configuration, a migration or certificates
 )
 
-// Read returns the text of a file, as Decode does.
+// ErrNotUTF8 is Read's error for a file in another encoding. Such a file would be misread: a changed name hides no
+// column, and UTF-16 without a byte order mark has no recognizable word.
+var ErrNotUTF8 = errors.New("is not UTF-8 text; save the file as UTF-8")
+
+// Read returns the text of a file, as Decode does. It refuses what is not UTF-8 afterwards.
 func Read(path string, limit int64) ([]byte, error) {
 	data, err := ReadRaw(path, limit)
-	return Decode(data), err
+	if err != nil {
+		return nil, err
+	}
+	text := Decode(data)
+	if line := InvalidLine(text); line > 0 {
+		return nil, fmt.Errorf("line %d of %s %w", line, path, ErrNotUTF8)
+	}
+	return text, nil
 }
 
 // ReadRaw returns the bytes of a file. It stops reading at limit. The error is a *fs.PathError.
@@ -39,30 +52,11 @@ func ReadRaw(path string, limit int64) ([]byte, error) {
 	return data, err
 }
 
-// Decode converts UTF-16 to UTF-8 and removes a leading byte order mark. It keeps all other bytes.
+// Decode removes a leading byte order mark, and converts the text to UTF-8 if the mark is that of UTF-16. It keeps all
+// other bytes.
 func Decode(data []byte) []byte {
-	if order := utf16Order(data); order != nil {
-		units := make([]uint16, len(data)/2)
-		for i := range units {
-			units[i] = order.Uint16(data[2*i:])
-		}
-		data = []byte(string(utf16.Decode(units)))
-	}
-	return bytes.TrimPrefix(data, []byte("\uFEFF"))
-}
-
-// utf16Order returns nil if data is not UTF-16. Without a byte order mark, the first character must be ASCII: no other
-// text has a zero byte.
-func utf16Order(data []byte) binary.ByteOrder {
-	if len(data) < 2 || len(data)%2 != 0 {
-		return nil
-	}
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if first := order.Uint16(data); first == 0xFEFF || first > 0 && first < utf8.RuneSelf {
-			return order
-		}
-	}
-	return nil
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), data) // cannot fail: bad UTF-16 becomes U+FFFD
+	return text
 }
 
 // InvalidLine returns the number of the first line that is not UTF-8 text, or 0.

@@ -9,16 +9,33 @@ import (
 	"testing"
 )
 
-func TestDecode(t *testing.T) {
-	for _, data := range []string{
-		"aö", "\uFEFFaö", "\xff\xfea\x00\xf6\x00", "\xfe\xff\x00a\x00\xf6", "a\x00\xf6\x00", "\x00a\x00\xf6",
+func TestReadAcceptsUTF8AndMarkedUTF16(t *testing.T) {
+	const refused = " of FILE is not UTF-8 text; save the file as UTF-8"
+	path := filepath.Join(t.TempDir(), "file")
+	for data, want := range map[string]string{
+		"":                              "",
+		"a":                             "a",
+		"aö":                            "aö",
+		"\uFEFFaö":                      "aö",
+		"\xff\xfea\x00\xf6\x00":         "aö",
+		"\xfe\xff\x00a\x00\xf6":         "aö",
+		"a\nb\xf6":                      "line 2" + refused, // Latin-1
+		"\uFEFFa\nb\xf6":                "line 2" + refused,
+		"a\x00b\x00":                    "line 1" + refused, // UTF-16 without the mark
+		"\x00a\x00b":                    "line 1" + refused,
+		"\xff\xfe\x00\x00a\x00\x00\x00": "line 1" + refused, // UTF-32
 	} {
-		if got := string(Decode([]byte(data))); got != "aö" {
-			t.Errorf("%q: got %q", data, got)
+		if err := os.WriteFile(path, []byte(data), 0o600); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if latin1 := Decode([]byte("a\nb\xf6")); InvalidLine(latin1) != 2 {
-		t.Errorf("got %q, invalid in line %d", latin1, InvalidLine(latin1))
+		text, err := Read(path, Small)
+		got := string(text)
+		if err != nil {
+			got = strings.ReplaceAll(err.Error(), path, "FILE")
+		}
+		if got != want {
+			t.Errorf("%q: got %q, want %q", data, got, want)
+		}
 	}
 }
 
@@ -34,6 +51,7 @@ func TestPEM(t *testing.T) {
 	write := func(kind string, der []byte) string {
 		path := filepath.Join(t.TempDir(), "file.pem")
 		text := append([]byte("\uFEFF"), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})...)
+		text = append(text, "# Z\xfcrich\n"...)
 		if err := os.WriteFile(path, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
