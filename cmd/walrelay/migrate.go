@@ -137,10 +137,12 @@ func (m *migration) readFiles() error {
 	if err == nil {
 		m.in.Connector, err = migrate.ParseConnector(string(text), string(worker))
 	}
+	if err == nil {
+		err = m.in.Connector.Resolve(m.env)
+	}
 	if err != nil {
 		return fmt.Errorf("--connector: %w", err)
 	}
-	m.in.Connector.Resolve(m.env)
 	m.in.File, err = filepath.Abs(m.configFile)
 	return err
 }

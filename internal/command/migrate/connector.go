@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strconv"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/magiconair/properties"
 
 	"github.com/walrelay/walrelay/internal/base/textfile"
 )
@@ -32,14 +32,15 @@ func ParseConnector(text, worker string) (Connector, error) {
 			"pass its properties file (values without quotes), its KafkaConnector, or the response to " +
 			"GET /connectors/NAME")
 	}
-	c.inherit(parseProperties(worker))
+	inherited, err := parseProperties(worker)
+	if err != nil {
+		return nil, fmt.Errorf("the worker's properties: %w", err)
+	}
+	c.inherit(inherited)
 	return c, nil
 }
 
 func parseJSON(text string) (Connector, error) {
-	if line := textfile.InvalidLine([]byte(text)); line > 0 { // a changed name would no longer hide its column
-		return nil, fmt.Errorf("line %d is not UTF-8 text; save the file as UTF-8", line)
-	}
 	var object map[string]any
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
@@ -115,8 +116,8 @@ func (c Connector) inheritProducer(worker map[string]string) {
 }
 
 // Resolve replaces references to Kafka Connect's env, file and directory providers. It leaves those that cannot be
-// resolved on this machine.
-func (c Connector) Resolve(env func(string) (string, bool)) {
+// resolved on this machine. It returns an error for a file that is there, but malformed.
+func (c Connector) Resolve(env func(string) (string, bool)) (failed error) {
 	reference := regexp.MustCompile(`\$\{(\w+):(?:([^}:]*):)?([^}]*)\}`)
 	for name, value := range c {
 		c[name] = reference.ReplaceAllStringFunc(value, func(ref string) string {
@@ -124,49 +125,47 @@ func (c Connector) Resolve(env func(string) (string, bool)) {
 			if v, ok := env(m[3]); ok && m[1] == "env" {
 				return v
 			}
-			if text, err := textfile.Read(m[2], textfile.Large); err == nil {
-				return cmp.Or(parseProperties(string(text))[m[3]], ref)
+			v, err := readReference(m[1], m[2], m[3])
+			if err != nil {
+				failed = fmt.Errorf("resolve %s: %w", displayName(name), err)
 			}
-			text, err := textfile.Read(m[2]+"/"+m[3], textfile.Small)
-			if err == nil && strings.HasPrefix(m[1], "dir") {
-				return string(text)
-			}
-			return ref
+			return cmp.Or(v, ref)
 		})
 	}
+	return failed
 }
 
-// parseProperties reads the format of java.util.Properties. Text that is not UTF-8 is in that format's own Latin-1.
-func parseProperties(text string) map[string]string {
-	if !utf8.ValidString(text) {
-		var runes []rune
-		for _, c := range []byte(text) {
-			runes = append(runes, rune(c))
+// readReference returns the value of a key in a properties file or in a directory, or "" if this machine lacks it.
+func readReference(provider, path, key string) (string, error) {
+	text, err := textfile.Read(path, textfile.Large)
+	if err == nil {
+		all, err := parseProperties(string(text))
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", path, err)
 		}
-		text = string(runes)
+		return all[key], nil
 	}
-	text = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\uFEFF", "").Replace(text)
-	entry := regexp.MustCompile(`^((?:\\.|[^\\=:\s])*)\s*[=:]?\s*(.*)$`)
-	escape := regexp.MustCompile(`\\(u[[:xdigit:]]{4}|.)`)
-	unescape := func(s string) string {
-		if r, _, _, err := strconv.UnquoteChar(s, 0); err == nil && strings.Contains("utnrf", s[1:2]) {
-			return string(r)
-		}
-		return s[1:]
+	if strings.HasPrefix(provider, "dir") {
+		text, err = textfile.Read(path+"/"+key, textfile.Small)
 	}
-	all, continued := map[string]string{}, ""
-	for line := range strings.Lines(text + "\n\n") {
-		line, continued = continued+strings.TrimLeft(strings.TrimRight(line, "\r\n"), " \t\f"), ""
-		switch {
-		case line == "" || line[0] == '#' || line[0] == '!':
-		case (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1:
-			continued = line[:len(line)-1]
-		default:
-			m := entry.FindStringSubmatch(line)
-			all[escape.ReplaceAllStringFunc(m[1], unescape)] = escape.ReplaceAllStringFunc(m[2], unescape)
-		}
+	if errors.Is(err, textfile.ErrNotUTF8) {
+		return "", err
 	}
-	return all
+	return string(text), nil
+}
+
+// parseProperties reads the format of java.util.Properties.
+func parseProperties(text string) (map[string]string, error) {
+	// The library ends a continued value at CRLF, which would cut a list of hidden columns short. Files that were
+	// concatenated have several byte order marks.
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\uFEFF", "").Replace(text) + "\n"
+	loader := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}
+	all, err := loader.LoadBytes([]byte(text))
+	if err != nil { // it may quote a secret, so only its line is shown
+		line := regexp.MustCompile(`\d+`).FindString(err.Error())
+		return nil, fmt.Errorf(`line %s is not a valid property; write NAME=VALUE, and \\ for a backslash`, line)
+	}
+	return all.Map(), nil
 }
 
 // displayName removes the salt, which is part of the name of a hash mask's option.

@@ -23,7 +23,10 @@ func parseAnyForm(text string) (Connector, error) {
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
 		return parseJSON(text)
 	}
-	properties := parseProperties(text)
+	properties, err := parseProperties(text)
+	if err != nil {
+		return nil, err
+	}
 	if _, ok := properties["debezium.source.connector.class"]; ok {
 		return parseServer(properties)
 	}

@@ -39,7 +39,10 @@ func ruleFor(option string) (r rule, found bool) {
 
 // defaults returns Debezium's options with their default values. The map must not be modified.
 var defaults = sync.OnceValue(func() map[string]string {
-	all := parseProperties(defaultsText)
+	all, err := parseProperties(defaultsText)
+	if err != nil {
+		panic(err) // the text is embedded
+	}
 	for name, value := range all {
 		all[name] = strings.Trim(strings.TrimPrefix(value, "class "), "[]")
 	}

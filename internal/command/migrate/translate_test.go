@@ -40,7 +40,7 @@ func translate(t *testing.T, connector, worker string, more ...string) (Translat
 	t.Helper()
 	c, err := ParseConnector(connector, worker)
 	must(t, err)
-	c.Resolve(testEnv)
+	must(t, c.Resolve(testEnv))
 	in := Input{Connector: c, File: "/shop.yaml", Cluster: Cluster{Partitions: brokerPartitions}}
 	for _, line := range append([]string{
 		"audit log id", "public Mixed id", "public orders id region note",
