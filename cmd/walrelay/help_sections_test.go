@@ -7,16 +7,18 @@ import (
 	"testing"
 )
 
-func TestAScriptFindsEveryCommandInOneBlockOfTheHelp(t *testing.T) {
+func TestTheHelpListsEveryCommandUnderAHeading(t *testing.T) {
 	var out strings.Builder
 	if code := run(t.Context(), []string{"--help"}, &out, io.Discard); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
-	_, block, _ := strings.Cut(out.String(), "Available Commands:\n")
-	block, _, _ = strings.Cut(block, "\n\n")
 	var got []string
-	for line := range strings.Lines(block) {
-		got = append(got, strings.Fields(line)[0])
+	for _, heading := range []string{"Set up", "Operate", "Repair", "State", "Other"} {
+		_, block, _ := strings.Cut(out.String(), "\n"+heading+":\n")
+		block, _, _ = strings.Cut(block, "\n\n")
+		for line := range strings.Lines(block) {
+			got = append(got, strings.Fields(line)[0])
+		}
 	}
 	want := []string{"help"}
 	for _, cmd := range newRootCommand(&app{}).Commands() {

@@ -107,16 +107,15 @@ func newRootCommand(a *app) *cobra.Command {
 	a.addLogFlags(root.PersistentFlags())
 	addVersionFlag(root)
 	root.Long = root.Short + ".\n\n" + whereToStart
-	addSection(root, "set up", newDemoCommand(), newDevCommand(a),
+	addSection(root, "Set up", newDemoCommand(), newDevCommand(a),
 		newInitCommand(a), newCheckCommand(a), newMigrateCommand(a), newConfigCommand(a))
-	addSection(root, "operate", newRunCommand(a), newStatusCommand(a), newTailCommand(a), newFindCommand(a),
+	addSection(root, "Operate", newRunCommand(a), newStatusCommand(a), newTailCommand(a), newFindCommand(a),
 		newOutboxCommand(a))
-	addSection(root, "repair", newVerifyCommand(a), newRecoverCommand(a), newSnapshotCommand(a), newReplayCommand(a),
+	addSection(root, "Repair", newVerifyCommand(a), newRecoverCommand(a), newSnapshotCommand(a), newReplayCommand(a),
 		newDismissCommand(a))
-	addSection(root, "state", newCheckpointCommand(a), newSlotCommand(a), newResetCommand(a))
-	addSection(root, "other", newVersionCommand(), newCompletionCommand())
-	root.SetHelpCommandGroupID("other")
-	listBySection(root)
+	addSection(root, "State", newCheckpointCommand(a), newSlotCommand(a), newResetCommand(a))
+	addSection(root, "Other", newVersionCommand(), newCompletionCommand())
+	root.SetHelpCommandGroupID("Other")
 	a.watchStart(root)
 	return root
 }
