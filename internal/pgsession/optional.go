@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -43,21 +42,19 @@ func isRefusal(err error) bool {
 }
 
 // Replay is the end of the WAL that a server has replayed since its start: after a crash, from a backup, or as a
-// standby. LSN and Commit are zero if it has replayed nothing.
+// standby. LSN is zero if it has replayed nothing.
 type Replay struct {
 	// Known is false if the server does not tell. It may have replayed WAL all the same.
-	Known  bool
-	LSN    checkpoint.LSN
-	Commit time.Time // of the last transaction
+	Known bool
+	LSN   checkpoint.LSN
 }
 
 // ReadReplay is the only way to call a standby's functions on a primary, where nothing else shows a past recovery.
 // Aurora refuses them, so it is not asked.
 func ReadReplay(ctx context.Context, conn *pgx.Conn) (r Replay, err error) {
 	r.Known, err = Optional(ctx, conn, `
-SELECT coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')::text,
-       coalesce(pg_catalog.pg_last_xact_replay_timestamp(), '0001-01-01 00:00Z')
- WHERE NOT `+catalogsql.IsAurora, nil, catalogsql.Parsed(&r.LSN, checkpoint.ParseLSN), &r.Commit)
+SELECT coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')::text
+ WHERE NOT `+catalogsql.IsAurora, nil, catalogsql.Parsed(&r.LSN, checkpoint.ParseLSN))
 	if err != nil {
 		return r, fmt.Errorf("find the end of the server's last recovery: %w", err)
 	}

@@ -74,7 +74,8 @@ func (c *tablePass) notes(r *TableReport) {
 			"been deleted or updated", r.gone)
 	}
 	if c.table.Outbox {
-		c.events.rollbacks.judge(r, note)
+		note("events whose rows are gone from the table are only checked for duplicates; " +
+			"if rows choose their topic, only in the topics of the remaining rows")
 	}
 	if doubt := c.events.doubt; doubt != nil {
 		note("%s, so every row must have an event; to resolve: %s", doubt, outbox.NameTheMark)

@@ -37,7 +37,6 @@ type events struct {
 
 	skipsMarked bool // marked-inserts: skip
 	respells    bool // see appendSpelled
-	rollbacks   rollbacks
 	expiry      eventExpiry
 	moved       movedRows
 }
@@ -80,10 +79,7 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 	if err := e.expiry.open(ctx, c); err != nil {
 		return err
 	}
-	if err := e.moved.open(ctx, c); err != nil {
-		return err
-	}
-	return e.readRollbacks(ctx, c)
+	return e.moved.open(ctx, c)
 }
 
 // mayBeOlder reports whether a row may predate the connector's first start and have been skipped then. This is the
@@ -283,7 +279,6 @@ func (s *eventRecords) add(r *kgo.Record) error {
 		return err
 	}
 	s.c.report.Records++
-	s.c.events.rollbacks.observe(x.order.commit, r.Timestamp)
 	s.c.comparison.accepted.add(s.topic, r)
 	s.key = appendEventKey(s.key[:0], s.topic, id)
 	if hash, wanted := s.wants(); wanted {
@@ -393,18 +388,12 @@ func (e *events) compare(c *comparison, w *worker, key []byte, changes []change,
 	}
 	slices.SortFunc(changes, func(a, b change) int { return a.order.compare(b.order) })
 	x := delivered(changes)
-	addLasting := func(kind string, y *change) {
-		_, value := cutEvent(y.row)
-		w.addLasting(Difference{Kind: kind, Key: shown(), Topic: value, Where: y.order.in(topic)},
-			c.accepted.covers(topic, x.order) && c.accepted.covers(topic, y.order))
-	}
 	for i := range changes {
 		if y := &changes[i]; y != x && y.flags&flagReplayed == 0 {
-			addLasting(kindDoubled, y)
+			_, value := cutEvent(y.row)
+			w.addLasting(Difference{Kind: kindDoubled, Key: shown(), Topic: value, Where: y.order.in(topic)},
+				c.accepted.covers(topic, x.order) && c.accepted.covers(topic, y.order))
 		}
-	}
-	if len(rows) == 0 && e.rollbacks.suspects(x) {
-		addLasting(kindExtra, x)
 	}
 	for _, r := range rows {
 		w.report.Compared++
@@ -452,7 +441,7 @@ func (e *events) compareDigests(c *comparison, w *worker, key []byte, changes []
 	}
 	x := delivered(changes)
 	switch {
-	case originals <= 1 && len(rows) == 0 && !e.rollbacks.suspects(x):
+	case originals <= 1 && len(rows) == 0:
 	case originals <= 1 && x != nil && len(rows) == 1 && bytes.Equal(x.row, rows[0].event()):
 		w.report.Compared++
 		w.report.Equal++

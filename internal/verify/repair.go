@@ -54,10 +54,10 @@ func (t *TableReport) noteRepair(notes ...string) {
 	t.Notes, t.repairNotes = append(t.Notes, notes...), append(t.repairNotes, notes...)
 }
 
-// WithDuplicates returns the tables that have doubled or disordered records, or rolled-back events.
+// WithDuplicates returns the tables that have doubled or disordered records.
 func (r *Report) WithDuplicates() (tables []string) {
 	for i := range r.Tables {
-		if t := &r.Tables[i]; t.Doubled+t.Disordered > 0 || t.Kind == KindOutbox && t.Extra > 0 {
+		if t := &r.Tables[i]; t.Doubled+t.Disordered > 0 {
 			tables = append(tables, t.Table)
 		}
 	}

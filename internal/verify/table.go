@@ -133,7 +133,7 @@ func (c *tablePass) prepareRead(ctx context.Context, cp checkpoint.Checkpoint) (
 	if c.first() {
 		c.sample = sample{n: c.o.Sample}
 	}
-	if !c.table.Outbox || c.seeksRollbacks() {
+	if !c.table.Outbox {
 		c.before.lsn, c.before.running, err = c.Database.Running(ctx)
 		return err
 	}

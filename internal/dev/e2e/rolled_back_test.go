@@ -17,60 +17,25 @@ func (c *scenario) expectCommand(code int, pattern string, args ...string) {
 	}
 }
 
-// The release 37ab1bd sends a savepoint that the server spilled before it streamed it. This is the changelog's remedy.
-func TestRolledBackRowsOfAnEarlierReleaseAreFoundAndRemoved(t *testing.T) {
+// The table's statistics show a rolled-back insert and no delete, as if the event of the deleted row were that insert.
+func TestAnEventWithoutARowIsNoDifference(t *testing.T) {
 	t.Parallel()
-	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}, "outbox": []yamlMap{{"table": "public.outbox"}}})
-	c.omitDefaults()
-	c.setDatabase("logical_decoding_work_mem", "1MB")
-	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, v text); CREATE TABLE outbox (id int PRIMARY KEY, event_type text, payload jsonb)`)
+	c := newScenario(t).set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox"}}})
+	c.pg.Exec(`CREATE TABLE outbox (id int PRIMARY KEY, event_type text, payload jsonb)`)
 	event := func(id int) string {
-		return fmt.Sprintf(`INSERT INTO outbox VALUES (%d, '%s.%[1]d', '{}');`, id, c.name)
+		return fmt.Sprintf(`INSERT INTO outbox VALUES (%d, '%s', '{}');`, id, c.name)
 	}
-	c.pg.Exec(`CREATE TABLE wide (id int PRIMARY KEY, v text); ALTER TABLE wide ALTER v SET STORAGE EXTERNAL`)
-	c.set(yamlMap{"source": yamlMap{"tables": []string{"public.t"}}})
-	c.proc = harness.StartProgram(t, harness.ReleaseBinary(t, "37ab1bd"), nil, "run", "-c", c.configFile())
-	c.waitRead()
-	c.pg.Exec(`INSERT INTO t VALUES (1, 'a'), (2, 'b');` + event(1))
-	job := c.session()
-	c.exec(job, `BEGIN; SAVEPOINT s; INSERT INTO t VALUES (3, 'no'); UPDATE t SET v = 'no' WHERE id = 1; DELETE FROM t WHERE id = 2;`+
-		event(2)+event(3)+`INSERT INTO wide VALUES (1, repeat('x', 10000000))`)
-	c.waitDelivered()
-	c.exec(job, `ROLLBACK TO s; COMMIT`)
-	if err := job.Close(t.Context()); err != nil { // which publishes its statistics
+	c.start()
+	app := c.session()
+	c.exec(app, event(1)+event(2))
+	c.exec(app, `BEGIN;`+event(3)+`ROLLBACK`)
+	if err := app.Close(t.Context()); err != nil { // which publishes its statistics
 		t.Fatal(err)
 	}
-	c.waitDelivered()
-	c.stop()
-	c.pg.WaitValue("3", `SELECT n_tup_ins FROM pg_stat_user_tables WHERE relname = 'outbox'`)
-
-	c.start()
-	c.expectCommand(3, `missing 1, extra 1, differing 1`, "verify", "--table", "public.t")
-	c.expectCommand(0, `repaired 3 of 3`, "verify", "--table", "public.t", "--repair")
-	c.expectCommand(3, `2 events have no row.*rolled back.*--accept-duplicates`, "verify")
-
-	t.Run("no evidence after a delete", func(t *testing.T) {
-		other := newScenario(t).set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox"}}})
-		other.pg.Exec(`CREATE TABLE outbox (id int PRIMARY KEY, event_type text, payload jsonb)`)
-		other.start()
-		other.pg.Exec(strings.ReplaceAll(event(1)+event(2), c.name, other.name))
-		rollBack := func(counted string) {
-			app := other.session()
-			other.exec(app, `BEGIN;`+event(3)+event(4)+`ROLLBACK; DELETE FROM outbox WHERE id = 1`)
-			if err := app.Close(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			other.pg.WaitValue("t", `SELECT `+counted+` FROM pg_stat_user_tables WHERE relname = 'outbox'`)
-		}
-		rollBack("n_tup_del = 1")
-		other.waitDelivered()
-		other.expectCommand(0, `only checked for duplicates`, "verify")
-		other.pg.Exec(`SELECT pg_stat_reset()`)
-		rollBack("n_tup_ins >= 2 AND n_tup_del = 0")
-		other.expectCommand(0, `only checked for duplicates`, "verify")
-	})
-	c.expectCommand(0, `accepted`, "verify", "--accept-duplicates")
-	c.expectCommand(0, `no difference`, "verify")
+	c.exec(c.session(), `SET track_counts = off; DELETE FROM outbox WHERE id = 1`)
+	c.pg.WaitValue("t", `SELECT n_tup_ins = 3 AND n_tup_del = 0 FROM pg_stat_user_tables WHERE relname = 'outbox'`)
+	c.kafka.WaitCommitted(t, "outbox.event."+c.name, 2)
+	c.expectCommand(0, `only checked for duplicates`, "verify")
 }
 
 // An operator's count, like that of a checkpoint before format 1.4, may not fit the transaction.
