@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -29,29 +30,26 @@ func newCheckpointCommand(a *app) *cobra.Command {
 	a.addConfigFlag(show.Flags())
 	var f setFlags
 	set := &cobra.Command{
-		Use:   "set [-c FILE] [--lsn L] [--accept-source] [--yes]",
+		Use:   "set [-c FILE] --lsn L [--yes]",
 		Short: "Move the connector to another position",
 		Long: "Moves the position of a stopped connector. Moving forward skips the changes in\n" +
 			"between and reports their number. Moving backward works to any LSN that the anchor\n" +
-			"slot still retains, by replacing the slot with a copy of it. --accept-source accepts\n" +
-			"another cluster, as after a major upgrade. It first compares the tables with their\n" +
-			"topics for up to 20 seconds, and says what it could verify. A count of -1 in the\n" +
+			"slot still retains, by replacing the slot with a copy of it. A count of -1 in the\n" +
 			"result means that the number is unknown.\n\n" +
-			"The command is refused while an instance is running.",
+			"The command is refused while an instance is running. After a lost slot, or on another\n" +
+			"server, use walrelay recover.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.checkpointSet(cmd.Context(), f) },
 	}
 	a.addConfigFlag(set.Flags())
 	set.Flags().StringVar(&f.lsn, "lsn", "", "resume after this LSN, `X/Y` or a record's position")
-	set.Flags().BoolVar(&f.acceptSource, "accept-source", false, "accept the current server as the checkpoint's source")
 	set.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
-	set.MarkFlagsOneRequired("lsn", "accept-source")
 	return newGroup("checkpoint", "Show or move the stored position", show, set)
 }
 
 type setFlags struct {
-	lsn               string
-	acceptSource, yes bool
+	lsn string
+	yes bool
 }
 
 // checkpointOutput is the output of checkpoint show.
@@ -120,6 +118,9 @@ func (a *app) setOptions(c config.Config) (recovery.SetOptions, error) {
 }
 
 func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
+	if f.lsn == "" {
+		return &exitError{exitUsage, errors.New("give the new position with --lsn")}
+	}
 	text, count, partly := strings.Cut(f.lsn, "+")
 	lsn, err := parseLSN("--lsn", text)
 	if err != nil {
@@ -138,7 +139,7 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 	if err != nil {
 		return err
 	}
-	o.LSN, o.Changes, o.AcceptSource = lsn, changes, f.acceptSource
+	o.LSN, o.Changes = lsn, changes
 	o.Confirm, o.ConfirmLoss = a.asker(ctx, f.yes, "Move the connector?"), a.asker(ctx, f.yes, acceptLoss)
 	r, err := recovery.Set(ctx, o)
 	if err != nil {
@@ -147,17 +148,14 @@ func (a *app) checkpointSet(ctx context.Context, f setFlags) error {
 	if err := printJSON(a.stdout, r); err != nil {
 		return err
 	}
-	_, err = fmt.Fprint(a.stderr, afterSet(r, f.acceptSource))
+	_, err = fmt.Fprint(a.stderr, afterSet(r))
 	return err
 }
 
 // afterSet explains the result of checkpoint set, and names the next commands.
-func afterSet(r recovery.SetResult, acceptSource bool) (text string) {
+func afterSet(r recovery.SetResult) (text string) {
 	if r.Transactions < 0 {
 		text = "A count of -1 means unknown: the skipped WAL cannot be read.\n"
-	}
-	if acceptSource {
-		text += fmt.Sprintf("The connector continues on this server at %s. %s\n", r.To, afterRecovery)
 	}
 	if len(r.Outboxes) > 0 {
 		text += "Once the connector runs, " + problem.Sentence(advise.SendEvents(r.Outboxes)) + "\n"

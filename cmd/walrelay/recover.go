@@ -17,8 +17,6 @@ import (
 	"github.com/walrelay/walrelay/internal/wiring"
 )
 
-const afterRecovery = "Start it. It sends what is missing, and walrelay status warns until the gap is closed."
-
 type recoverFlags struct {
 	yes, acceptSource, acceptKafka, dryRun bool
 	output                                 choice
@@ -106,8 +104,10 @@ func prepareRecovery(ctx context.Context, r *fileRun, f recoverFlags) (*recovery
 	}
 	start.AppName += "_recover"
 	o := wiring.Recovery(r.config, start.Spec, log)
-	o.AcceptSource, o.ConfirmLoss = f.acceptSource, r.asker(ctx, f.yes, acceptLoss)
-	options := recovery.RecoverOptions{Options: o, Starter: relay.Starter{Options: start}, DryRun: f.dryRun}
+	o.ConfirmLoss = r.asker(ctx, f.yes, acceptLoss)
+	options := recovery.RecoverOptions{
+		Options: o, Starter: relay.Starter{Options: start}, AcceptSource: f.acceptSource, DryRun: f.dryRun,
+	}
 	if f.acceptKafka {
 		inPlace, err := r.replayOptions(r.config, replayFlags{inPlace: true, ownID: replay.InPlaceID})
 		if err != nil {
@@ -153,5 +153,6 @@ func recoveredText(r recovery.Report) string {
 	case r.Way == recovery.AcceptKafka:
 		return fmt.Sprintf("Connector %s continues at %s, and %s. Start it.\n", r.Connector, r.To, complete)
 	}
-	return fmt.Sprintf("Connector %s continues at %s. %s\n", r.Connector, r.To, afterRecovery)
+	return fmt.Sprintf("Connector %s continues at %s. Start it. It sends what is missing, and walrelay status warns "+
+		"until the gap is closed.\n", r.Connector, r.To)
 }

@@ -44,10 +44,6 @@ func (s *session) applySet(ctx context.Context, o SetOptions, m movement) error 
 		if err := s.replace(ctx, slot); err != nil {
 			return err
 		}
-	} else if o.AcceptSource && !slot.Failover { // the operator has created the slot
-		if err := s.enableFailover(ctx); err != nil {
-			return err
-		}
 	}
 	if o.Once {
 		s.Live.Rewound = o.LSN
@@ -64,9 +60,6 @@ func (s *session) applySet(ctx context.Context, o SetOptions, m movement) error 
 			return fmt.Errorf("the checkpoint was set to %s, but the slot only advances once the connector "+
 				"runs: %w", m.to, err)
 		}
-	}
-	if o.AcceptSource {
-		return s.publishGenerated(ctx)
 	}
 	return nil
 }
@@ -97,10 +90,7 @@ func (s *session) afterMove(ctx context.Context, m movement) (cp checkpoint.Chec
 	state := &s.facts.State
 	state.ServerStart = s.facts.ServerStart
 	if m.newSlot || m.foreign {
-		cp.SlotSnapshot = ""
-		if !m.replace {
-			cp.Publications = s.horizons(s.facts.Slot.ConfirmedFlush)
-		}
+		cp.SlotSnapshot, cp.Publications = "", s.horizons(s.facts.Slot.ConfirmedFlush)
 	}
 	if err := s.markSkipped(ctx, &cp, m, m.skipped); err != nil {
 		return cp, err
@@ -174,7 +164,7 @@ func (m movement) moved(live checkpoint.Checkpoint) checkpoint.Checkpoint {
 		}
 		cp.After = cp.After.Moved(live.Position, cp.Position)
 	}
-	if !m.keep || m.foreign {
+	if !m.keep {
 		cp.Tables = readAll(cp.Tables)
 	}
 	if len(m.undone) > 0 {

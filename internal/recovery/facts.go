@@ -15,6 +15,9 @@ import (
 	"github.com/walrelay/walrelay/router"
 )
 
+// evidenceTimeout limits the search for the first change of a new slot.
+const evidenceTimeout = 20 * time.Second
+
 // NoteStart returns the Bindings of a connector that starts to stream, with what a later recovery must know. first is
 // nil except at a first start. topicID is that of the checkpoint topic.
 func NoteStart(

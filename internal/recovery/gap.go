@@ -29,8 +29,7 @@ type gap struct {
 	skipsWAL   bool
 	why        stale.Subject // of the tables' comparisons
 	unattended bool
-	equal      []string // tables that need none
-	keepsRows  bool     // source.skip forbids the comparisons to delete keys
+	keepsRows  bool // source.skip forbids the comparisons to delete keys
 
 	tables       []string // to be compared
 	outboxes     []*outboxGap
@@ -57,7 +56,7 @@ func (s *session) inspectGap(ctx context.Context, mustJudge func(table string) b
 	g, d := s.gap, s.decision
 	g.keepsRows = policy.KeepsRows(s.o.Router.Skip)
 	for _, table := range slices.Sorted(maps.Keys(s.Live.Members)) {
-		if m := s.Live.Members[table]; memberstate.IsCaptured(m) && !m.Outbox && !slices.Contains(g.equal, table) {
+		if m := s.Live.Members[table]; memberstate.IsCaptured(m) && !m.Outbox {
 			g.tables = append(g.tables, table)
 		}
 	}

@@ -46,7 +46,7 @@ func (s *session) publishGenerated(ctx context.Context) error {
 		}
 		sql := "ALTER PUBLICATION " + quoting.SQLName(name) + " SET (publish_generated_columns = stored)"
 		if _, err := s.Conn.Exec(ctx, sql); err != nil {
-			return fmt.Errorf("the source is accepted, but an administrator must run %s: %w", sql, err)
+			return fmt.Errorf("an administrator must run %s: %w", sql, err)
 		}
 	}
 	return nil

@@ -36,6 +36,9 @@ type Starter interface {
 type RecoverOptions struct {
 	Options
 	Starter Starter
+	// AcceptSource adopts the server as the checkpoint's source, whatever its system identifier, database and
+	// timeline.
+	AcceptSource bool
 	// DryRun takes no lease, so that the Plan cannot be applied.
 	DryRun bool
 	// Unattended is set if the connector recovers by itself.
@@ -89,7 +92,7 @@ func (p *Plan) Close(ctx context.Context) { p.s.close(ctx) }
 func (p *Plan) prepare(ctx context.Context) error {
 	s := p.s
 	for _, step := range []func(context.Context) error{
-		s.open, s.lock, s.gather, p.verifyCheckpointTopic, s.verifyOwners, s.gatherPublications,
+		s.open, s.lock, s.gather, p.verifyCheckpointTopic, p.verifyOwners, s.gatherPublications,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -149,6 +152,10 @@ func (p *Plan) verifyCheckpointTopic(context.Context) error {
 	}, "check kafka.brokers", step)
 }
 
+func (p *Plan) verifyOwners(ctx context.Context) error {
+	return p.s.verifyOwners(ctx, p.o.AcceptSource)
+}
+
 func (p *Plan) verifyDecision(context.Context) error {
 	s, d := p.s, p.s.decision
 	onlyAccepts := d.Way == KeepSlot && d.Fork == 0 && s.o.Existing
@@ -166,7 +173,7 @@ func (p *Plan) verifyDecision(context.Context) error {
 		return advise.With(&checkpoint.Refusal{
 			What: "the server was restored together with its slot, which has changes that are delivered and some that are not",
 		}, "a start compares them with the topics, and prints the position: "+problem.Run("walrelay run -c FILE"))
-	case d.NeedsAcceptance() && !s.o.AcceptSource:
+	case d.NeedsAcceptance() && !p.o.AcceptSource:
 		return s.refusal()
 	}
 	return nil

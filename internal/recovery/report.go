@@ -14,6 +14,9 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate"
 )
 
+// shownTables is how many names a message lists.
+const shownTables = 8
+
 // Report describes a recovery, before or after it is applied.
 type Report struct {
 	Connector string `json:"connector"`
@@ -160,7 +163,7 @@ func Explain(ctx context.Context, o Options, refused error) error {
 		err = s.gather(ctx)
 	}
 	if err == nil {
-		err = s.verifyOwners(ctx)
+		err = s.verifyOwners(ctx, false)
 	}
 	if err != nil {
 		o.Logger.Debug().Err(err).Msg("cannot decide about the slot")

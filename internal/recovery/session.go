@@ -21,9 +21,6 @@ import (
 // Options describes the connector whose position is moved.
 type Options struct {
 	connector.Spec
-	// AcceptSource adopts the server as the checkpoint's source, whatever its system identifier, database and
-	// timeline.
-	AcceptSource bool
 	// Comparison reads the tables and their topics.
 	Comparison verify.Options
 	// Messages lists the prefixes of the logical messages that the connector sends, as events or as they are.
@@ -84,13 +81,13 @@ func (s *session) close(ctx context.Context) {
 	}
 }
 
-// verifyOwners refuses the checkpoint or the slot of somebody else.
-func (s *session) verifyOwners(ctx context.Context) error {
+// verifyOwners refuses the checkpoint or the slot of somebody else. acceptSource is as for verifyCheckpoint.
+func (s *session) verifyOwners(ctx context.Context, acceptSource bool) error {
 	claims, err := replication.ReadClaims(ctx, s.Conn, s.o.Publications.Owner)
 	if err != nil {
 		return err
 	}
-	if err := s.verifyCheckpoint(claims, s.o.AcceptSource); err != nil {
+	if err := s.verifyCheckpoint(claims, acceptSource); err != nil {
 		return err
 	}
 	if err := ownership.VerifySlot(ctx, s.kafka.Store, claims, s.DB, s.Live); err != nil {

@@ -19,8 +19,7 @@ import (
 // SetOptions configures Set.
 type SetOptions struct {
 	Options
-	// LSN is the new position. With AcceptSource, 0 means the slot's position, or the checkpoint's if that is later
-	// and the source is unchanged.
+	// LSN is the new position. It is not 0.
 	LSN checkpoint.LSN
 	// Changes, if not 0, means that LSN is a transaction's commit LSN, and skips that many of its changes too.
 	Changes uint64
@@ -51,7 +50,8 @@ type SetResult struct {
 }
 
 // Set moves the live connector's checkpoint and slot. It first acquires the slot and fences the connector's
-// transactional id. It returns a *checkpoint.Refusal if an instance is running.
+// transactional id. It returns a *checkpoint.Refusal if an instance is running, or if the checkpoint belongs to another
+// cluster or database.
 func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 	s := &session{o: o.Options}
 	defer s.close(ctx)
@@ -64,8 +64,8 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 	if err := s.gather(ctx); err != nil {
 		return SetResult{}, err
 	}
-	switch found := !s.Live.IsZero(); {
-	case o.Once && !found:
+	switch {
+	case o.Once && s.Live.IsZero():
 		return SetResult{}, &checkpoint.Refusal{
 			What: fmt.Sprintf("there is no checkpoint in topic %s, so the connector cannot go back to %s",
 				o.Checkpoint.Topic, o.LSN),
@@ -73,11 +73,6 @@ func Set(ctx context.Context, o SetOptions) (SetResult, error) {
 		}
 	case o.Once && s.Live.Rewound == o.LSN:
 		return s.alreadyRewound(), nil
-	case !found && !o.AcceptSource && o.LSN == 0:
-		return SetResult{}, &checkpoint.Refusal{
-			What:   fmt.Sprintf("there is no checkpoint in topic %s", o.Checkpoint.Topic),
-			Remedy: "set the start position with --lsn",
-		}
 	}
 	if err := s.verifyTopics(ctx); err != nil {
 		return SetResult{}, err
@@ -105,7 +100,7 @@ func (s *session) verifyTopics(ctx context.Context) error {
 
 // verifySet returns the refusals that need no lease.
 func (s *session) verifySet(ctx context.Context, o SetOptions) error {
-	if err := s.verifyOwners(ctx); err != nil {
+	if err := s.verifyOwners(ctx, false); err != nil {
 		return err
 	}
 	if s.facts.Slot.Active && o.Takeover {
@@ -116,15 +111,15 @@ func (s *session) verifySet(ctx context.Context, o SetOptions) error {
 			return err
 		}
 	}
-	switch slot, needsSlot := s.facts.Slot, o.LSN == 0 || s.Oldest == 0; {
+	switch slot := s.facts.Slot; {
 	case slot.Active:
 		return s.refuseHeld(slot.ActivePID)
 	case o.LSN > s.DB.WALEnd:
 		return fmt.Errorf("%s is beyond the end of the WAL, which is at %s on timeline %d",
 			o.LSN, s.DB.WALEnd, s.DB.Timeline)
-	case !works(slot) && needsSlot:
+	case !works(slot) && s.Oldest == 0:
 		return s.refuseNoSlot()
-	case s.decision.SlotIsNew, o.AcceptSource:
+	case s.decision.SlotIsNew:
 		return s.gatherPublications(ctx)
 	}
 	return nil
@@ -146,26 +141,16 @@ func (s *session) move(
 		return s.alreadyRewound(), nil
 	}
 	r := SetResult{From: at.LSN.String(), SystemID: s.DB.SystemID, Direction: "none"}
-	d := s.decision
-	unrelated := d.Foreign || s.Live.IsZero()
-	foreign := o.AcceptSource && unrelated
-	switch {
-	case o.Once && to > at.LSN:
+	if o.Once && to > at.LSN {
 		return r, advise.With(&checkpoint.Refusal{
 			What: fmt.Sprintf("--from-lsn %s is ahead of the checkpoint, which is at %s", to, at.LSN),
 			Risk: "the changes in between would never be delivered",
 		},
 			"start without --from-lsn",
 			"to skip them on purpose: "+advise.SetLSN(to.String()))
-	case to == 0 && foreign, to == 0 && d.SlotIsNew:
-		to = slot.ConfirmedFlush
-	case to == 0 && d.Fork != 0 && !d.Restored:
-		to = d.Fork
-	case to == 0: // the source was accepted earlier; only the slot may be behind
-		to = at.LSN
 	}
 	// A slot cannot move backwards. It is then replaced by a copy of the anchor slot, as a lost slot is.
-	m := movement{replace: stream == nil || to < slot.ConfirmedFlush, foreign: foreign}
+	m := movement{replace: stream == nil || to < slot.ConfirmedFlush}
 	begin := slot.ConfirmedFlush
 	if m.replace {
 		begin = s.Oldest
@@ -177,14 +162,13 @@ func (s *session) move(
 		return s.moveInto(ctx, o, slot, stream, m)
 	}
 	var err error
-	asked := to
+	d := s.decision
 	m.newSlot = d.SlotIsNew && !d.BeforeCut && to == slot.ConfirmedFlush // nothing is skipped on purpose
 	switch {
-	case m.foreign && !m.replace, m.newSlot:
-		// LSNs of different clusters are not comparable, and a slot has nothing before its own position.
+	case m.newSlot: // a slot has nothing before its own position
 	case to == at.LSN:
 		m.keep = true // including a cut transaction
-	case m.replace && !m.foreign && !s.Live.IsZero() && to > at.LSN:
+	case m.replace && !s.Live.IsZero() && to > at.LSN:
 		to, err = s.countFromAnchor(ctx, to, &r)
 	case m.replace:
 		s.selectOrDefault(to)
@@ -197,7 +181,7 @@ func (s *session) move(
 	if err != nil {
 		return r, err
 	}
-	if !m.foreign && !m.newSlot && asked >= at.LSN {
+	if !m.newSlot && o.LSN >= at.LSN {
 		to = max(to, at.LSN)
 		// Nothing ends between the delivered part of a cut transaction and its commit.
 		if m.keep = to <= max(at.LSN, at.Cut.CommitLSN); m.keep {
@@ -207,17 +191,15 @@ func (s *session) move(
 	m.to, r.To = to, to.String()
 	// Unmarked outbox rows and the changes that a snapshot needs are known only when the stream resends them. So
 	// the slot stays behind, unless the server cannot decode the skipped WAL.
-	switch {
-	case m.foreign:
-	case to <= at.LSN:
+	if to <= at.LSN {
 		m.resend = true
 		if to < at.LSN {
 			r.Direction, m.undone = "backwards", undoneReads(s.Live.Members, to)
 		}
-	default:
+	} else {
 		r.Direction, m.resend = "forwards", s.unmarked() && !m.replace && r.Changes >= 0
 	}
-	text, err := s.assess(ctx, o, &m, &r, begin)
+	text, err := s.assess(ctx, &m, &r, begin)
 	if err != nil {
 		return r, err
 	}
@@ -230,10 +212,10 @@ func (s *session) move(
 // assess finds out what a move loses, and returns the text for the confirmation prompt. The WAL can be decoded from
 // begin on.
 func (s *session) assess(
-	ctx context.Context, o SetOptions, m *movement, r *SetResult, begin checkpoint.LSN,
+	ctx context.Context, m *movement, r *SetResult, begin checkpoint.LSN,
 ) (text string, err error) {
 	text = s.consequences(*m, *r, begin)
-	skipsWAL := m.foreign || m.newSlot
+	skipsWAL := m.newSlot
 	if skips := r.Changes != 0 || begin > s.Live.Position.LSN; skips && r.Direction == "forwards" && !skipsWAL {
 		m.skipped = advise.Outboxes(s.Live)
 	}
@@ -246,14 +228,6 @@ func (s *session) assess(
 		return text, nil
 	}
 	s.gap = &gap{skipsWAL: skipsWAL, why: stale.WhyRecovered}
-	if skipsWAL && o.AcceptSource {
-		r.Transactions, r.Changes = unknownCount, unknownCount // no slot of this server has the gap
-		e, err := s.gatherEvidence(ctx, o, *m, s.stream)
-		if err != nil {
-			return "", err
-		}
-		text, s.gap.equal = text+"\n"+e.String(), e.equalTables()
-	}
 	// As long as events do not wait, or no mark could keep their order, an outbox that cannot be judged gets a warning.
 	mustJudge := func(table string) bool { return skipsWAL && s.o.EventsWait && s.o.SendsOnlyPending(table) }
 	if err := s.inspectGap(ctx, mustJudge); err != nil {
@@ -305,7 +279,7 @@ func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) st
 	case s.Live.IsZero():
 		text = fmt.Sprintf("There is no checkpoint, so the connector starts anew at %s. It delivers everything that was "+
 			"committed after that, and reads the tables as on a first start.", m.to)
-	case m.newSlot && !m.foreign:
+	case m.newSlot:
 		text = fmt.Sprintf("The connector goes from %s to the new slot at %s. The stream lacks what was committed "+
 			"before that slot, so it is sent from the rows that still exist.", at, m.to)
 	case r.Direction == "backwards":
@@ -338,12 +312,7 @@ func (s *session) consequences(m movement, r SetResult, begin checkpoint.LSN) st
 	if m.replace {
 		text += fmt.Sprintf(" Slot %s is replaced by a copy of the anchor slot.", s.o.Slot)
 	}
-	if m.foreign && !s.Live.IsZero() {
-		text += fmt.Sprintf(" The checkpoint of cluster %s, database %q, timeline %d, is adopted for cluster %s, "+
-			"database %q, timeline %d.",
-			s.Live.Source.SystemID, s.Live.Source.Database, s.Live.Source.Timeline, s.DB.SystemID, s.DB.Name,
-			s.DB.Timeline)
-	} else if was := s.Live.Source.Timeline; was != 0 && was != s.DB.Timeline {
+	if was := s.Live.Source.Timeline; was != 0 && was != s.DB.Timeline {
 		text += fmt.Sprintf(" The checkpoint moves from timeline %d to %d. Undelivered changes of the old timeline "+
 			"are lost, and delivered changes that the new timeline lacks stay in Kafka.", was, s.DB.Timeline)
 	}

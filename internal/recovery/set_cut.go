@@ -20,7 +20,7 @@ func (s *session) moveInto(
 			"the slot", o.Changes, o.LSN, at),
 		Remedy: "give --lsn as the error of walrelay run printed it, or without a number of changes",
 	}
-	if m.replace || m.foreign || o.LSN >= s.DB.WALEnd || at.HasTransaction(o.LSN) || o.Changes < at.Skip(o.LSN) {
+	if m.replace || o.LSN >= s.DB.WALEnd || at.HasTransaction(o.LSN) || o.Changes < at.Skip(o.LSN) {
 		return r, refusal
 	}
 	var err error

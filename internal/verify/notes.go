@@ -13,7 +13,6 @@ import (
 // notes adds explanations to the report.
 func (c *tablePass) notes(r *TableReport) {
 	note := func(text string, args ...any) { r.Notes = append(r.Notes, fmt.Sprintf(text, args...)) }
-	r.MayLackRecords = c.deleted || c.noSnapshot
 	if c.noSnapshot && !c.table.Outbox && r.Missing+r.Differing > 0 {
 		note("no snapshot has read this table (snapshot.mode, snapshot.exclude): rows from before the connector's " +
 			"first start are not in the topic; walrelay snapshot reads them")

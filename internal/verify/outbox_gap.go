@@ -22,8 +22,6 @@ func (c *tablePass) origin(tuple replication.Tuple, beforeGap bool) byte {
 		return rowRequired
 	case beforeGap && x.allGaps:
 		return rowHistory
-	case !skipsAll && c.o.Assumed != nil: // a move leaves its undelivered rows without a mark
-		return rowHistory
 	}
 	return rowOptional
 }
@@ -71,9 +69,4 @@ func (x *eventExpiry) followsBeginning(created time.Time, beforeGap bool) bool {
 		return !beforeGap && x.untouched
 	}
 	return false
-}
-
-// HasEveryEvent reports whether no row of an outbox can lack its event because of a gap.
-func (t *TableReport) HasEveryEvent() bool {
-	return t.Refused == "" && t.Missing+t.unverified+t.expirable+t.deadLetters == 0
 }

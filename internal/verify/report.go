@@ -77,8 +77,6 @@ type TableReport struct {
 	// Incomplete is why the table is not known to equal its topic, although no difference was found. Remedy ends that.
 	Incomplete string `json:"incomplete,omitempty"`
 	Remedy     string `json:"remedy,omitempty"`
-	// MayLackRecords means that retention, or the lack of a snapshot, can explain missing rows.
-	MayLackRecords bool `json:"-"`
 	// Found lists the first differences. The counts above cover all of them.
 	Found []Difference `json:"found,omitempty"`
 

@@ -20,9 +20,6 @@ func (c *tablePass) waitForRead(ctx context.Context) error {
 	if c.audit != nil {
 		return nil // it discards the result of a table that turns out to be busy
 	}
-	if c.o.Assumed != nil {
-		return nil
-	}
 	if c.overdue != nil && tablestate.ReadsUnasked(*c.overdue, c.table.String(), c.table.OID) {
 		return nil // this read has outlasted the wait for another table
 	}

@@ -45,7 +45,7 @@ func (v *run) letters(ctx context.Context) (undelivered.Letters, error) {
 
 // forOperator reports whether the run is the command verify.
 func (v *run) forOperator() bool {
-	return !v.o.forConnector && v.o.Assumed == nil && v.o.Simulated == nil
+	return !v.o.forConnector && v.o.Simulated == nil
 }
 
 // addUndelivered adds the events that are dead letters to the report. An outbox that was not compared, such as one of

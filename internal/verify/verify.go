@@ -52,8 +52,7 @@ type Options struct {
 	OnProgress func(Progress)
 	// Simulated, if not nil, replaces the servers. Its connector always runs.
 	Simulated *Servers
-	// Assumed, if not nil, replaces the stored checkpoint. The caller holds the slot, so nothing is waited for, and a
-	// change that is not delivered is a difference.
+	// Assumed, if not nil, replaces the stored checkpoint for OpenFinder, which a recovery calls before it stores one.
 	Assumed *checkpoint.Checkpoint
 
 	forConnector bool // see Audit

@@ -9,6 +9,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/recovery"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
@@ -255,7 +256,7 @@ func TestAnOutboxWithAFormerNameIsNotReadAgainOnAnotherServer(t *testing.T) {
 		"CREATE PUBLICATION " + name + "_insert FOR TABLE outbox WITH (publish = 'insert')")
 	c.pg.Exec("INSERT INTO outbox OVERRIDING SYSTEM VALUE SELECT * FROM jsonb_populate_record(NULL::outbox, $1)", row)
 	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", name)
-	c.mustSet("--accept-source")
+	c.acceptSource(recovery.KeepSlot)
 	c.insertEvents(2, 2)
 	c.catchUp()
 	c.expectEachEventOnce(2)

@@ -22,9 +22,6 @@ func (c *scenario) mustSet(args ...string) (r recovery.SetResult) {
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
 		c.t.Fatalf("checkpoint set printed %q: %v", out, err)
 	}
-	if args[0] == "--accept-source" && !strings.Contains(stderr, "continues on this server at "+r.To) {
-		c.t.Errorf("--accept-source does not say what comes next: %s", stderr)
-	}
 	return r
 }
 

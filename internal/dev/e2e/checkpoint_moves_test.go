@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/recovery"
 )
 
 // startRefused expects the start to be refused and returns the error output.
@@ -54,6 +56,22 @@ func (c *scenario) mustRecover(refusal string) {
 	if code != 0 || !strings.Contains(refusal, "walrelay recover -c") {
 		c.t.Fatalf("recover: exit code %d, %s%s\nafter the refusal: %s", code, out, stderr, refusal)
 	}
+}
+
+// acceptSource runs recover --accept-source, and expects it to take a certain way.
+func (c *scenario) acceptSource(way recovery.Way) (r recovery.Report) {
+	c.t.Helper()
+	code, out, stderr := c.command("recover", "--accept-source", "--yes", "-o", "json")
+	if code != 0 {
+		c.t.Fatalf("recover --accept-source: exit code %d: %s%s", code, out, stderr)
+	}
+	if err := json.Unmarshal([]byte(out), &r); err != nil {
+		c.t.Fatalf("recover printed %q: %v", out, err)
+	}
+	if r.Way != way || r.Applied != (way != recovery.Nothing) {
+		c.t.Fatalf("recover --accept-source: %s; want the action %s", out, way)
+	}
+	return r
 }
 
 // The slot was advanced externally. The checkpoint can be set to the slot, or the slot to the checkpoint.
@@ -220,7 +238,7 @@ func TestCheckpointSetGoesBackWithoutAnAnchorWhereTheSlotStillReaches(t *testing
 	}
 	// Accepting the current source changes nothing, so a script can be run twice.
 	at := c.checkpoint().Position
-	if r := c.mustSet("--accept-source"); r.Direction != "none" || c.checkpoint().Position.String() != at.String() {
+	if r := c.acceptSource(recovery.Nothing); c.checkpoint().Position.String() != at.String() {
 		t.Errorf("--accept-source of the same source: %+v, the checkpoint is at %s, was at %s", r, c.checkpoint().Position, at)
 	}
 	c.waitSlotReleased()
@@ -232,7 +250,7 @@ func TestCheckpointSetGoesBackWithoutAnAnchorWhereTheSlotStillReaches(t *testing
 	c.stop()
 }
 
-func TestCheckpointSetAcceptsTheClusterOfARestoredDump(t *testing.T) {
+func TestOnlyRecoverAcceptsTheClusterOfARestoredDump(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, harness.Dedicated())
 	const table = "CREATE TABLE t (id int PRIMARY KEY)"
@@ -253,19 +271,20 @@ func TestCheckpointSetAcceptsTheClusterOfARestoredDump(t *testing.T) {
 			t.Errorf("%v: exit code %d, %s; want 4", command, code, stderr)
 		}
 	}
-	code, _, stderr := c.command("checkpoint", "set", "--yes", "--accept-source")
-	if code != 4 || !strings.Contains(stderr, "walrelay recover") {
-		t.Fatalf("without a slot: exit code %d, %s; want 4", code, stderr)
-	}
+	c.expectOutput("recover --accept-source --dry-run", 0, "A new slot is created")
 	c.pg.Exec("CREATE PUBLICATION walrelay_" + c.name + " FOR TABLE t")
-	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
+	begins := c.pg.Value("SELECT lsn::text FROM pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
 	c.pg.Exec("INSERT INTO t VALUES (2)")
-	r := c.mustSet("--accept-source")
-	if r.Transactions != -1 || r.Changes != -1 {
-		t.Errorf("%+v; want -1, because the old server is not asked", r)
+	c.expectOutput("checkpoint set --yes --lsn "+begins, 4, "belongs to another cluster", "walrelay recover -c", "--accept-source")
+	if now := c.checkpoint().Source; now != old {
+		t.Fatalf("checkpoint set has changed the source from %+v to %+v", old, now)
 	}
-	if r.SystemID == old.SystemID || r.SystemID != c.pg.Value("SELECT system_identifier FROM pg_control_system()") {
-		t.Errorf("%+v; want another system identifier than %s", r, old.SystemID)
+	if r := c.acceptSource(recovery.KeepSlot); r.Cause != recovery.OtherCluster || r.To != begins {
+		t.Errorf("%+v; want to continue on another cluster at %s", r, begins)
+	}
+	id := c.checkpoint().Source.SystemID
+	if id == old.SystemID || id != c.pg.Value("SELECT system_identifier FROM pg_control_system()") {
+		t.Errorf("the system identifier is %s, and was %s; want that of the new server", id, old.SystemID)
 	}
 	c.pg.Exec("SELECT pg_copy_logical_replication_slot('walrelay_" + c.name + "', 'early')")
 	c.start()
@@ -411,7 +430,7 @@ func TestARestoredDumpIsNotSentASecondTime(t *testing.T) {
 	c.pg.Exec("CREATE TABLE first (id int PRIMARY KEY); " + schema + "; " + rows) // shifts the OIDs
 	c.pg.Exec("CREATE PUBLICATION walrelay_" + c.name + " FOR TABLE t; CREATE PUBLICATION walrelay_" + c.name + "_insert FOR TABLE outbox WITH (publish = 'insert')")
 	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
-	c.mustSet("--accept-source")
+	c.acceptSource(recovery.KeepSlot)
 	c.start()
 	c.pg.Exec(event(3))
 	c.kafka.WaitCommitted(t, "restored."+c.name, 3)
@@ -422,12 +441,12 @@ func TestARestoredDumpIsNotSentASecondTime(t *testing.T) {
 	}
 }
 
-func TestCheckpointSetOfAConnectorThatNeverRanCreatesNothing(t *testing.T) {
+func TestMovingAConnectorThatNeverRanCreatesNothing(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
 	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
-	for _, args := range [][]string{{"--accept-source"}, {"--lsn", c.walEnd().String()}} {
-		if code, _, stderr := c.command(append([]string{"checkpoint", "set", "--yes"}, args...)...); code != 4 {
+	for _, args := range [][]string{{"recover", "--accept-source"}, {"checkpoint", "set", "--lsn", c.walEnd().String()}} {
+		if code, _, stderr := c.command(append(args, "--yes")...); code != 4 {
 			t.Errorf("%v: exit code %d, %s; want 4", args, code, stderr)
 		}
 	}
@@ -464,8 +483,8 @@ func TestALostSlotCanStillBeReplacedStepByStep(t *testing.T) {
 	}
 	c.pg.Exec("SELECT pg_drop_replication_slot($1)", "walrelay_"+c.name)
 	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
-	if r := c.mustSet("--accept-source"); r.Transactions != -1 || r.Changes != -1 {
-		t.Errorf("%+v; want -1 for a loss that is unknown", r)
+	if r := c.acceptSource(recovery.KeepSlot); r.Cause != recovery.Ahead || r.To != c.confirmed().String() {
+		t.Errorf("%+v; want to continue where the new slot begins", r)
 	}
 	c.start()
 	if code, out, stderr := c.command("verify", "--repair"); code != 0 {

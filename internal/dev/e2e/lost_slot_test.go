@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/recovery"
 )
 
 // skipHistory starts an outbox as init writes it for a table without a mark. Row 1 is older than the connector.
@@ -92,7 +93,7 @@ func TestTheEventsOfAGapAreSentFromAnotherServer(t *testing.T) {
 	c.pg.Exec(outboxSchema + ";" + c.insertEvent("a", 1) + "CREATE PUBLICATION " + name + ";" +
 		"CREATE PUBLICATION " + name + "_insert FOR TABLE outbox WITH (publish = 'insert')")
 	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", name)
-	c.mustSet("--accept-source")
+	c.acceptSource(recovery.KeepSlot)
 	c.catchUp()
 	c.expectEachEventOnce(1)
 	c.expectMissingEventsWarning(false)
@@ -134,7 +135,7 @@ func TestAnOutboxBeginsAgainAfterALostSlot(t *testing.T) {
 				s.emit(3, "good", "good")
 				s.newSlot()
 				s.emit(5, "good")
-				s.command(0, "checkpoint set --accept-source --yes", "3 rows are sent before newer events, and 1 pending rows are delivered")
+				s.command(0, "recover --accept-source --yes", "3 rows are sent before newer events, and 1 pending rows are delivered")
 				s.emit(6, "good")
 				s.command(0, "run --until-caught-up")
 				s.has("good", "1 2 3 4 5 6")
@@ -154,7 +155,7 @@ func TestAnOutboxWithoutABacklogBeginsAgainUnlessItHasOlderRows(t *testing.T) {
 	newSlot := func() {
 		c.pg.CleanupSlots()
 		c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
-		c.mustSet("--accept-source")
+		c.acceptSource(recovery.KeepSlot)
 	}
 	c.pg.Exec("UPDATE outbox SET payload = payload")
 	newSlot()
@@ -187,11 +188,12 @@ func TestALostSlotNeedsTheRightToReadEventsOnlyIfMarksAreInDoubt(t *testing.T) {
 
 		s.deliverUnmarked(3, topic)
 		s.emit(4, "good")
-		s.newSlot()
+		begins := s.newSlot()
 		allow := acl + "NAME --operation Read --topic " + topic
-		s.command(4, "checkpoint set --accept-source --yes", "may be delivered already", allow)
+		s.command(4, "checkpoint set --yes --lsn "+begins, "may be delivered already", allow)
+		s.command(4, "recover --accept-source --yes", "may be delivered already", allow)
 		s.KafkaScript(strings.Replace(allow, "NAME", s.Name, 1))
-		s.command(0, "checkpoint set --accept-source --yes", "1 pending rows are delivered")
+		s.command(0, "recover --accept-source --yes", "1 pending rows are delivered")
 		s.command(0, "run --until-caught-up")
 		if got := len(s.Kafka.Committed(s.t, topic)); got != 4 {
 			s.t.Errorf("%d events, want 4", got)
@@ -215,7 +217,7 @@ func TestAnOutboxBeginsAgainOnAServerThatLacksItsLastMarks(t *testing.T) {
 	c.pg.Exec("INSERT INTO outbox OVERRIDING SYSTEM VALUE SELECT * FROM jsonb_populate_record(NULL::outbox, $1)", row)
 	c.insertEvents(2, 3)
 	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", name)
-	c.mustSet("--accept-source")
+	c.acceptSource(recovery.KeepSlot)
 	c.insertEvents(4, 4)
 	c.catchUp()
 	c.expectEachEventOnce(4)

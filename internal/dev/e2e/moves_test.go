@@ -59,7 +59,7 @@ func TestMoveDrill(t *testing.T) {
 	run("subscription", mark, (*move).subscribe)
 	run("generated", mark, (*move).upgradeWithGeneratedColumn)
 	run("same-server", keep, (*move).abandonUpgrade)
-	run("checkpoint-set", drained, (*move).upgradeWithCheckpointSet)
+	run("own-slots", drained, (*move).upgradeWithOwnSlots)
 	run("empty-kafka", mark, (*move).loseKafka)
 	run("mirror", moveWay{after: "mark", mirrored: true}, (*move).loseKafka)
 }
@@ -151,18 +151,15 @@ func (m *move) abandonUpgrade() {
 	m.prove()
 }
 
-// upgradeWithCheckpointSet is the drained way of scripts that were written for 0.9.0.
-func (m *move) upgradeWithCheckpointSet() {
+// upgradeWithOwnSlots has an operator who creates the new slots before recover runs.
+func (m *move) upgradeWithOwnSlots() {
 	m.leave()
 	m.runUpgrade()
 	for file, slot := range map[string]string{shopEventsFile: "walrelay_shop_events", shopTablesFile: "walrelay_shop"} {
 		m.query("SELECT pg_create_logical_replication_slot('" + slot + "', 'pgoutput')")
-		out := m.sh(0, "walrelay checkpoint set --yes --accept-source 2>&1 -c "+file, "tables equal their topics")
-		if strings.Contains(out, "warning") || strings.Contains(out, "not verified") {
-			m.t.Error("--accept-source doubts a correct move")
-		}
+		m.sh(0, "walrelay recover --accept-source --dry-run -c "+file, "continues where that slot begins")
 	}
-	m.resume()
+	m.recover(positionsGrow)
 	m.prove()
 }
 

@@ -139,7 +139,7 @@ func TestNoAdviceHarmsTheOwnerOfASlot(t *testing.T) {
 			}
 		}
 		for _, command := range [][]string{{"slot", "drop", "--yes"}, {"reset", "--yes"},
-			{"checkpoint", "set", "--yes", "--accept-source"}, {"checkpoint", "set", "--yes", "--lsn", shop.walEnd().String()}} {
+			{"recover", "--yes", "--accept-source"}, {"checkpoint", "set", "--yes", "--lsn", shop.walEnd().String()}} {
 			if code, _, stderr := second.command(command...); code != 4 || !strings.Contains(stderr, "source.slot") {
 				t.Errorf("%s: %v: exit code %d, %s", what, command, code, stderr)
 			}

@@ -372,8 +372,10 @@ func TestACopyIsRefusedWhileProductionRunsAndLostCommitsAreNamed(t *testing.T) {
 	b.moveTo(backup)
 	b.pay(1) // with the ids, keys and payloads of delivered events
 	b.sh(4, "walrelay recover --yes --accept-source -c shop-events.yaml", "running on another server")
-	b.PG.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+strings.ReplaceAll(b.Name, "-", "_")+"_events")
-	b.sh(4, "walrelay checkpoint set --yes --accept-source -c shop-events.yaml", "running on another server")
+	slot := "walrelay_" + strings.ReplaceAll(b.Name, "-", "_") + "_events"
+	begins := b.PG.Value("SELECT lsn::text FROM pg_create_logical_replication_slot($1, 'pgoutput')", slot)
+	b.sh(4, "walrelay recover --yes --accept-source -c shop-events.yaml", "running on another server")
+	b.sh(4, "walrelay checkpoint set --yes -c shop-events.yaml --lsn "+begins, "running on another server")
 	original.Exec(b.payment("id <= 4"))
 	b.wantEvents("1 2 3 4 5")
 	production.Kill()
