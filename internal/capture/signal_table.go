@@ -79,7 +79,7 @@ func (st *signalTable) handleSignal(ctx context.Context, c *replication.Change, 
 		st.planner.State.Incidents.Report(gapstate.Incident{
 			ID: "signal-rejected", Table: st.name,
 			Text:   fmt.Sprintf("signal %.100q was rejected in whole or in part: %.500s", s.ID, problem.Error()),
-			Remedy: "correct it, and insert a new row; the log has any later rejections",
+			Remedy: "correct it, and insert a new row",
 		})
 	}
 	st.count.WithLabelValues(outcome).Inc()

@@ -77,7 +77,7 @@ func (m *MarkedInserts) report(t *markedTable, txn *replication.Transaction) {
 				Msg("sending outbox rows that were inserted already marked; if they are copies, their events repeat")
 			m.Incidents.Report(gapstate.Incident{
 				ID: "marked-inserts-sent", Table: t.Entry,
-				Text: fmt.Sprintf("rows that were inserted into outbox %s already marked were sent, first at %s, because %s",
+				Text: fmt.Sprintf("rows that were inserted into outbox %s already marked were sent, from %s on, because %s",
 					t.Entry, txn.CommitLSN, t.whySent),
 				Remedy: "if they are copies, check that the consumers discard events whose id they know",
 			})

@@ -101,10 +101,15 @@ func (m *topicMemory) applyItem(key string, value []byte) error {
 func (m *topicMemory) collect(catalog *kafka.Topics) {
 	pending := m.inbox.Pending()
 	for _, i := range pending {
-		before := len(m.state.Incidents)
-		if m.state.Add(i) {
-			m.queueFact(i.Fact.Key) // each incident about a topic has one
-			m.queueIncidents(m.state.Incidents[before:])
+		before := m.state.Incidents
+		if !m.state.Add(i) {
+			continue
+		}
+		m.queueFact(i.Fact.Key) // each incident about a topic has one
+		for n, now := range m.state.Incidents {
+			if n >= len(before) || len(now.Later) > len(before[n].Later) {
+				m.queueIncidents(now)
+			}
 		}
 	}
 	m.inbox.Stored(len(pending))
@@ -129,7 +134,7 @@ func (m *topicMemory) queueTopic(name string) {
 	m.unsent[topicItem+name], m.changed = value, true
 }
 
-func (m *topicMemory) queueIncidents(list []gapstate.Incident) {
+func (m *topicMemory) queueIncidents(list ...gapstate.Incident) {
 	for _, i := range list {
 		m.unsent[incidentKey(i.ID, i.Table)], _ = json.Marshal(i) // strings always encode
 	}
@@ -137,7 +142,7 @@ func (m *topicMemory) queueIncidents(list []gapstate.Incident) {
 
 // queueAll has everything written again, for a new checkpoint topic.
 func (m *topicMemory) queueAll() {
-	m.queueIncidents(m.state.Incidents)
+	m.queueIncidents(m.state.Incidents...)
 	for key := range m.state.Facts {
 		m.queueFact(key)
 	}

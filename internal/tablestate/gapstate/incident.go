@@ -2,6 +2,7 @@ package gapstate
 
 import (
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/walrelay/walrelay/internal/advise"
@@ -16,6 +17,8 @@ type Incident struct {
 	Text    string     `json:"text"`
 	Remedy  string     `json:"remedy,omitempty"`
 	Command string     `json:"command,omitempty"` // follows Remedy
+	// Later holds the other texts with which the same id has been reported for Table since.
+	Later []string `json:"later,omitempty"`
 	// TopicID, if not empty, ends the incident once Table has a topic with another ID.
 	TopicID string `json:"topic_id,omitempty"`
 	// Fact, if it has a key, is stored too. If it is stored already, the incident is ignored. An incident without an ID
@@ -27,9 +30,12 @@ func (i Incident) repeats(earlier Incident) bool {
 	return i.ID == earlier.ID && i.Table == earlier.Table
 }
 
+// Texts returns Text and Later.
+func (i Incident) Texts() []string { return append([]string{i.Text}, i.Later...) }
+
 // Problem returns the warning for the status.
 func (i Incident) Problem() problem.Problem {
-	p := problem.Problem{ID: i.ID, Code: problem.Incident, Warning: true, Text: i.Text}
+	p := problem.Problem{ID: i.ID, Code: problem.Incident, Warning: true, Text: strings.Join(i.Texts(), "; later: ")}
 	if i.Table != "" {
 		p.Tables, p.Kind = []string{i.Table}, i.Table // each has its own commands
 	}
@@ -42,11 +48,16 @@ func (i Incident) Problem() problem.Problem {
 	return p
 }
 
-// maxAlike limits the checkpoint of a connector with thousands of outboxes or topics.
-const maxAlike = 20
+const (
+	// maxAlike limits the checkpoint of a connector with thousands of outboxes or topics.
+	maxAlike = 20
+	// maxLater limits an incident that repeats with every signal or transaction.
+	maxLater = 4
+)
 
-// withIncident returns list with i, unless list has the same id for the same table. It does not change list.
-func withIncident(list []Incident, i Incident) []Incident {
+// withIncident returns list with i, and whether that differs. An incident with the same id for the same table gets the
+// text of i. withIncident does not change list.
+func withIncident(list []Incident, i Incident) (_ []Incident, changed bool) {
 	alike := 0
 	for _, earlier := range list {
 		if earlier.ID == i.ID {
@@ -56,26 +67,35 @@ func withIncident(list []Incident, i Incident) []Incident {
 	if alike >= maxAlike && !slices.ContainsFunc(list, i.repeats) {
 		i = Incident{ID: i.ID, Text: "more tables or topics have the warning " + string(i.ID), Remedy: "find them in the log"}
 	}
-	if slices.ContainsFunc(list, i.repeats) {
-		return list
+	at := slices.IndexFunc(list, i.repeats)
+	if at < 0 {
+		return append(slices.Clip(list), i), true
 	}
-	return append(slices.Clip(list), i)
+	texts := list[at].Texts()
+	if slices.Contains(texts, i.Text) || len(list[at].Later) > maxLater {
+		return list, false
+	}
+	if len(list[at].Later) == maxLater {
+		i.Text = "it has happened again; see the log"
+	}
+	list = slices.Clone(list)
+	list[at].Later = append(texts[1:], i.Text)
+	return list, true
 }
 
 // Add adds incidents and their facts, and reports whether s has changed.
 func (s *State) Add(incidents ...Incident) (changed bool) {
-	before := len(s.Incidents)
 	for _, i := range incidents {
-		stored, isNews := false, true
+		stored, added, isNews := false, false, true
 		if i.Fact.Key != "" {
 			stored, isNews = s.addFact(i.Fact)
 		}
 		if isNews && i.ID != "" {
-			s.Incidents = withIncident(s.Incidents, i)
+			s.Incidents, added = withIncident(s.Incidents, i)
 		}
-		changed = changed || stored
+		changed = changed || stored || added
 	}
-	return changed || len(s.Incidents) > before
+	return changed
 }
 
 // Inbox holds incidents until a checkpoint with them is committed, so that the end of a session loses none. The zero
@@ -96,7 +116,15 @@ func (b *Inbox) Report(i Incident) {
 		b.pending = append(b.pending, i)
 		return
 	}
-	b.pending = withIncident(b.pending, i)
+	var known []Incident
+	for _, earlier := range b.pending {
+		if earlier.ID == i.ID {
+			known, _ = withIncident(known, earlier)
+		}
+	}
+	if _, isNews := withIncident(known, i); isNews {
+		b.pending = append(b.pending, i) // the earlier ones may be on their way to Kafka, so they must not change
+	}
 }
 
 // Pending returns the incidents that may not be stored yet. The caller must not change them.
