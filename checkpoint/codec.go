@@ -154,6 +154,7 @@ func encodeState(
 // positionRecord is the JSON form of the position record. Pointers distinguish absent fields from zero values. lsn
 // and state determine where a restart resumes, so a record without them is damaged.
 type positionRecord struct {
+	Version       string                   `json:"version"`
 	LSN           *jsonLSN                 `json:"lsn"`
 	CommitLSN     jsonLSN                  `json:"commit_lsn"`
 	CommitTimeUS  *int64                   `json:"commit_time_us"`
@@ -215,6 +216,7 @@ type replayRecord struct {
 }
 
 type stateRecord struct {
+	Version    string                   `json:"version"`
 	Partitions map[string]*int32        `json:"partitions"`
 	Tables     map[string]*tableRecord  `json:"tables"`
 	Trees      treeRecords              `json:"trees"`
@@ -291,7 +293,7 @@ func (r *positionRecord) checkpoint() (c Checkpoint, delta Delta, err error) {
 	if r.Looked != nil {
 		c.LastPoll = r.Looked.poll()
 	}
-	if delta.Members, err = membersOf(r.Members); err != nil {
+	if delta.Members, err = membersOf(r.Members, r.Version); err != nil {
 		return c, delta, err
 	}
 	if len(r.Schemas) > 0 {
@@ -323,7 +325,7 @@ func DecodeState(data []byte, c *Checkpoint) error {
 	if err != nil {
 		return damaged(KeyState, err)
 	}
-	members, err := membersOf(r.Members)
+	members, err := membersOf(r.Members, r.Version)
 	if err != nil {
 		return damaged(KeyState, err)
 	}

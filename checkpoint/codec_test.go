@@ -79,14 +79,16 @@ func fullMembers() map[string]Member {
 		},
 		`My Schema."é`: {
 			OID: 4294967295, Outbox: true, WasOutbox: true, EventsFrom: ChangeID{CommitLSN: 0x10, Seq: 2}, Key: []string{"\xff"},
-			Left:  &CatalogPoll{LSN: 0x16B374D000, At: time.UnixMicro(1764550000100000).UTC(), Horizon: 812},
-			Marks: []StaleMark{{Reason: "gap", Text: "rows are missing", Repairing: true}},
+			Left: &CatalogPoll{LSN: 0x16B374D000, At: time.UnixMicro(1764550000100000).UTC(), Horizon: 812},
+			Marks: []StaleMark{
+				{Reason: "gap", Text: "rows are missing", Remedy: "send", Command: "walrelay", Joined: true, Repairing: true},
+				{Reason: "due"},
+			},
 			Audit: `{"requested":true}`,
 			Repair: &Repair{
 				Reason: "gap", Reading: true, Request: "reread-1", Topic: Topic{Name: "t", ID: "x"}, Offsets: []int64{0, 7},
 				Truncate: Cut{CommitLSN: 0x10, Changes: 2}, Kept: []uint64{1<<64 - 1}, Again: true,
 			},
-			Reread: "its rows were rewritten by ALTER TABLE",
 		},
 		"public.known": {OID: 1, Left: &CatalogPoll{}},
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -80,10 +81,6 @@ type Member struct {
 	Audit string
 	// Content is the JSON object that describes what the records contain, or empty. FORMAT.md describes it.
 	Content string
-	// Reread and Stale stand for Marks in formats before 1.3. Reread is why a re-read is due that the configuration
-	// does not allow. Stale means that the topic may have outdated rows; it is also set with Marks or a Repair.
-	Reread string
-	Stale  bool
 
 	// The remaining fields are only used with `types: debezium`.
 
@@ -196,7 +193,6 @@ func appendMember(dst []byte, m Member) []byte {
 	dst = optional(dst, "wrote", m.Wrote, appendWritten)
 	dst = optionalList(dst, "guests", m.Guests, appendNumber)
 	dst = optionalKey(dst, "former_key_types", m.FormerKeyTypes)
-	dst = optional(dst, "reread", m.Reread, appendText)
 	dst = optionalKey(dst, "implied", m.Implied)
 	dst = optionalList(dst, "layouts", m.Layouts, appendJSON)
 	dst = optionalList(dst, "marks", m.Marks, appendMark)
@@ -207,7 +203,6 @@ func appendMember(dst []byte, m Member) []byte {
 	if m.Audit != "" {
 		dst = append(appendName(dst, "audit"), m.Audit...)
 	}
-	dst = optional(dst, "stale", m.Stale, strconv.AppendBool)
 	return append(dst, '}')
 }
 
@@ -264,12 +259,10 @@ type memberRecord struct {
 	Since      jsonLSN       `json:"since"`
 	ReadAt     jsonLSN       `json:"read_at"`
 	Left       *pollRecord   `json:"left"`
-	Reread     jsonText      `json:"reread"`
 	Implied    jsonKey       `json:"implied"`
 	Layouts    []KeyLayout   `json:"layouts"`
 	Marks      []StaleMark   `json:"marks"`
 	Repair     *repairRecord `json:"repair"`
-	Stale      bool          `json:"stale"`
 
 	Audit   json.RawMessage `json:"audit"`
 	Content json.RawMessage `json:"content"`
@@ -279,6 +272,8 @@ type memberRecord struct {
 	FormerKeyTypes  jsonKey            `json:"former_key_types"`
 	UnpolledColumns map[string]jsonLSN `json:"unpolled_columns"`
 	Rewriter        uint32             `json:"rewriter"`
+
+	formerFields
 }
 
 type writtenRecord struct {
@@ -319,8 +314,8 @@ func lsnsOf(records map[string]jsonLSN) map[string]LSN {
 	return lsns
 }
 
-// membersOf decodes members.
-func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
+// membersOf decodes the members of a record with this version.
+func membersOf(records map[string]*memberRecord, version string) (map[string]Member, error) {
 	if len(records) == 0 {
 		return nil, nil
 	}
@@ -330,10 +325,10 @@ func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 			return nil, fmt.Errorf("member %s: %w", quote(table), errors.New(`"oid" is missing`))
 		}
 		m := Member{OID: *r.OID, Outbox: r.Outbox, Constraint: r.Constraint, Key: r.Key.key(), File: r.File,
-			Since: LSN(r.Since), Reread: string(r.Reread), Backlog: r.Backlog, Types: r.Types,
+			Since: LSN(r.Since), Backlog: r.Backlog, Types: r.Types,
 			ReadAt: LSN(r.ReadAt)}
 		m.Unlogged, m.Columns, m.Enums = append(m.Unlogged, r.Unlogged...), r.Columns, r.Enums.key()
-		m.Implied, m.Layouts, m.Stale = r.Implied.key(), append(m.Layouts, r.Layouts...), r.Stale
+		m.Implied, m.Layouts = r.Implied.key(), append(m.Layouts, r.Layouts...)
 		m.Marks, m.Repair, m.Audit = append(m.Marks, r.Marks...), r.Repair.repair(), string(r.Audit)
 		m.Topic, m.KeyForm, m.WasOutbox = Topic{Name: r.Topic, ID: r.TopicID}, r.KeyForm, r.WasOutbox
 		m.Placement, m.Guests = r.Placement, append(m.Guests, r.Guests...)
@@ -357,6 +352,9 @@ func membersOf(records map[string]*memberRecord) (map[string]Member, error) {
 		if r.Left != nil {
 			left := r.Left.poll()
 			m.Left = &left
+		}
+		if strings.HasPrefix(version, "1.") {
+			m = upgradeMember(table, m, r.formerFields)
 		}
 		out[table] = m
 	}

@@ -5,7 +5,13 @@ import "strconv"
 // StaleMark is one reason why a table's topic may not match the table.
 type StaleMark struct {
 	Reason string `json:"reason"` // a member has at most one mark for each
-	Text   string `json:"text"`   // for the status, with the remedy
+	// Text says what has happened. In a mark from format 1, which has no Remedy, it also has the advice.
+	Text string `json:"text"`
+	// Remedy identifies what an operator can do. Command is for a remedy whose command has a condition on rows.
+	Remedy  string `json:"remedy"`
+	Command string `json:"command"`
+	// Joined means that the mark of a gap also stands for later gaps.
+	Joined bool `json:"joined"`
 	// Repairing means that the mark is older than the member's Repair, and ends with it.
 	Repairing bool `json:"repairing"`
 }
@@ -33,7 +39,10 @@ type Repair struct {
 func appendMark(dst []byte, m StaleMark) []byte {
 	dst = append(dst, '{')
 	dst = field(dst, "reason", m.Reason, appendString)
-	dst = field(dst, "text", m.Text, appendString)
+	dst = optional(dst, "text", m.Text, appendString)
+	dst = optional(dst, "remedy", m.Remedy, appendString)
+	dst = optional(dst, "command", m.Command, appendString)
+	dst = optional(dst, "joined", m.Joined, strconv.AppendBool)
 	dst = optional(dst, "repairing", m.Repairing, strconv.AppendBool)
 	return append(dst, '}')
 }

@@ -74,6 +74,7 @@ func DecodeRequest(id string, data []byte) (Request, error) {
 func (r *requestRecord) request(id string) (*Request, error) {
 	req := &Request{ID: id, Tables: r.Tables.key(), Where: string(r.Where), Replace: r.Replace, At: timeOf(r.AtUS)}
 	req.Action, req.Parts = r.Action, r.Parts
+	upgradeRequest(req)
 	return req, req.Check()
 }
 

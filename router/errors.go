@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
@@ -16,10 +17,6 @@ const (
 
 	ReasonIncompatible = "incompatible" // the schema registry rejects the record's schema
 )
-
-// IncompatibleRemedy is the next step after ReasonIncompatible.
-const IncompatibleRemedy = "prepare the consumers, then relax the subject's compatibility level " +
-	"(format.schema-registry.compatibility), or give the table a new topic under topics.overrides"
 
 // RouteError reports why one change cannot become a record. Other changes are not affected. dead-letter.on-error
 // determines whether the change becomes a dead letter or stops the connector.
@@ -64,7 +61,7 @@ func (e *StopError) Error() string {
 	}
 	if e.Reason == ReasonIncompatible {
 		return fmt.Sprintf("deliver a change of %s%s: %v; %s; or set format.schema-registry.on-incompatible to "+
-			"dead-letter", e.Table, at, e.Err, IncompatibleRemedy)
+			"dead-letter", e.Table, at, e.Err, advise.IncompatibleSchema)
 	}
 	return fmt.Sprintf("deliver a change of %s, key %s%s: %v; "+
 		"%s, or set dead-letter.on-error to dead-letter with %s in dead-letter.on to send such changes to the "+

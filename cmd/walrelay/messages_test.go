@@ -58,15 +58,14 @@ func waitingPayment(id string) []problem.Problem {
 }
 
 func staleTopic(table string) problem.Problem {
-	member := checkpoint.Member{Stale: true}
-	return tablestate.ProblemOf(table, member, tablestate.StaleMarks(table, member)[0])
+	return tablestate.ProblemOf(table, checkpoint.Member{}, stale.Mark{Kind: stale.UnsentTruncate, Remedy: stale.Replace}.WithText(
+		"the topic of "+table+" may have stale rows, because a truncate was not sent or its keys changed"))
 }
 
 func skippedEvents(table string) problem.Problem {
 	from := time.Date(2026, 12, 1, 9, 0, 0, 0, time.UTC)
-	member := tablestate.WithSkippedEvents(table, checkpoint.Member{Outbox: true}, 0x1A2B3C8,
-		stale.Window{From: from, To: from.Add(time.Hour)})
-	return tablestate.ProblemOf(table, member, member.Marks[0])
+	mark := tablestate.SkippedEvents(table, 0x1A2B3C8, stale.Window{From: from, To: from.Add(time.Hour)})
+	return tablestate.ProblemOf(table, checkpoint.Member{Outbox: true}, mark)
 }
 
 func unpreparedServer() error {
@@ -138,10 +137,9 @@ func copiedProblems() []problem.Problem {
 	keyless.Command = keyless.Remedy
 	return []problem.Problem{
 		keyless,
-		tablestate.ProblemOf("public.items", checkpoint.Member{}, stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable}.WithText(
+		tablestate.ProblemOf("public.items", checkpoint.Member{}, stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable, Remedy: stale.ApproveRead}.WithText(
 			"a re-read of public.items (about 9000000 rows) waits for approval, and its topic may be stale: "+
-				stale.WhyRewritten.String()+"; start it with: walrelay snapshot -c FILE --table public.items --approve; "+
-				"or accept the topic as it is with --dismiss")),
+				stale.WhyRewritten.String())),
 		{Code: problem.Waiting, Text: "not streaming for 45s, in phase fencing; Kafka must first end the previous " +
 			"transaction, which needs its coordinator and the leaders of its partitions"},
 		{Code: problem.OutboxMarks, Text: "delivered outbox rows cannot be marked: permission denied for table outbox"},

@@ -9,6 +9,16 @@ import (
 // consumers' copies, unless keys must be deleted.
 func Resend(table string) string { return "walrelay snapshot -c FILE --table " + quoting.Shell(table) }
 
+// Replace returns the command that empties the consumers' copies of a table, and reads the table again.
+func Replace(table string) string { return Resend(table) + " --replace" }
+
+// Verify returns the command that lists the rows of a table that are missing in Kafka.
+func Verify(table string) string { return "walrelay verify -c FILE --table " + quoting.Shell(table) }
+
+// IncompatibleSchema is the remedy for a schema that the registry rejects.
+const IncompatibleSchema = "prepare the consumers, then relax the subject's compatibility level " +
+	"(format.schema-registry.compatibility), or give the table a new topic under topics.overrides"
+
 // RefillGrownTopic is the remedy for a table whose topic has got more partitions. Reading the table into the same topic
 // is none: its old rows would stay in their former partitions, even those that were erased since.
 const RefillGrownTopic = "let the consumers catch up, stop walrelay, set partitions for this topic in the file, delete " +

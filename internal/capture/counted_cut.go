@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -28,10 +27,9 @@ func (k *countedCut) check(c *replication.Change) {
 	switch t, published := k.schedule.Table(oid); {
 	case !published:
 	case t.Outbox:
-		k.members.MarkStale(t.String(), oid, stale.Mark{Kind: stale.Events, Subject: stale.GapCut}, fmt.Sprintf(
-			"events of %s may be missing or repeated: %s; find and send the missing ones with: "+
-				"walrelay verify -c FILE --table %s --repair; with after: delete, the skipped rows stay until you delete them",
-			t, stale.WhyCountedCut, quoting.Shell(t.String())))
+		mark := stale.Mark{Kind: stale.Events, Subject: stale.GapCut, Remedy: stale.SendAfterCut}
+		k.members.MarkStale(t.String(), oid, mark,
+			fmt.Sprintf("events of %s may be missing or repeated: %s", t, stale.WhyCountedCut))
 	default:
 		k.members.MarkDue(t, tablestate.Need{Cause: stale.InDoubt, Why: stale.WhyCountedCut})
 	}

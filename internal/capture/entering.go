@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -82,9 +81,8 @@ func (e *enteringRows) hasCondition(t snapshot.Table, r *checkpoint.Request) boo
 
 // markEntered records that entering rows stay without their large values.
 func (p *parts) markEntered(t snapshot.Table, why string) {
-	p.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete}, fmt.Sprintf(
-		"rows of %s entered its row filter without their large values, and %s; repair with: %s",
-		t, why, advise.Resend(t.String())+stale.Incomplete.ThenDismiss(t.String())))
+	p.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete, Remedy: stale.Resend},
+		fmt.Sprintf("rows of %s entered its row filter without their large values, and %s", t, why))
 }
 
 // lacksValue reports whether the new row lacks a value that its record would have.

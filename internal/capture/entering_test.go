@@ -67,7 +67,7 @@ func TestEnteringRowsThatAreGivenUpLeaveAMark(t *testing.T) {
 				}
 				marks := g.members.Marks("s.a")
 				if slices.ContainsFunc(marks, func(m checkpoint.StaleMark) bool {
-					return stale.Incomplete.Is(m) && strings.Contains(m.Text, "walrelay snapshot")
+					return stale.Incomplete.Is(m) && strings.Contains(stale.Line("s.a", m), "walrelay snapshot")
 				}) != c.marked {
 					t.Errorf("marks %v, want one: %t", marks, c.marked)
 				}

@@ -181,10 +181,9 @@ func (f *followed) missed(root uint32, rel *replication.Relation, why string) {
 	if f.setting(root) == partitions.Delete { // its rows are not meant to be in the topic
 		return
 	}
-	mark := stale.Mark{Kind: stale.Child, Cause: stale.ChildMissed, Subject: stale.Subject(child)}
-	f.members.MarkStale(table, root, mark, fmt.Sprintf(
-		"the topic of %s may lack changes of %s, because %s; accept that with: %s", table, child, why,
-		stale.Child.Dismissal(table)))
+	mark := stale.Mark{Kind: stale.Child, Cause: stale.ChildMissed, Subject: stale.Subject(child), Remedy: stale.Accept}
+	f.members.MarkStale(table, root, mark,
+		fmt.Sprintf("the topic of %s may lack changes of %s, because %s", table, child, why))
 }
 
 func (f *followed) topicOf(table string) string {
@@ -246,10 +245,11 @@ func (f *followed) Lose(l children.Loss, names []string) (adopts bool) {
 		return true
 	}
 	const why = "deleting them needs a key in the child and in its captured parent"
-	hint := "remove them in the consumers, or keep them; then run: " + stale.Child.Dismissal(table)
-	mark := stale.Mark{Kind: stale.Child, Cause: stale.ChildDeparted, Subject: stale.Subject(list)}
+	mark := stale.Mark{
+		Kind: stale.Child, Cause: stale.ChildDeparted, Subject: stale.Subject(list), Remedy: stale.RemoveRows,
+	}
 	f.members.MarkStale(table, l.Root, mark,
-		fmt.Sprintf("the topic of %s still has the rows of former children (%s), because %s; %s", table, list, why, hint))
-	log.Error().Str("why", why).Str("hint", hint).Msg(logmsg.PartitionRowsLost)
+		fmt.Sprintf("the topic of %s still has the rows of former children (%s), because %s", table, list, why))
+	log.Error().Str("why", why).Str("hint", mark.Hint(table)).Msg(logmsg.PartitionRowsLost)
 	return true
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/detect/content"
@@ -121,18 +120,14 @@ func (r *oldRecords) describe(t snapshot.Table, member checkpoint.Member) conten
 }
 
 func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string) {
-	orAccept := "; or accept the topic with: " + stale.OldRecords.Dismissal(t.String())
-	const newTopic = "give the table another topic under topics.overrides"
-	again := "send the table again with: " + plan.RepairCommand(t)
 	switch repairs := r.settings.RepairOldRecords; {
 	case why == stale.WhyKeySettings: // the deletes of a repair would send the former keys once more, in clear
-		r.warn(t, why, columns, newTopic+orAccept)
+		r.warn(t, why, columns, stale.NewTopic)
 	case why == stale.WhyFormat: // a new consumer would still meet the former one first
-		r.warn(t, why, columns, newTopic+"; or, if consumers read both formats, "+again+orAccept)
+		r.warn(t, why, columns, stale.NewTopicOrReplace)
 	case why.LacksValue() && !repairs: // check --migration and verify note it
 	case !repairs, !r.schedule.Wanted(t):
-		r.warn(t, why, columns, "send the table again with: "+advise.Resend(t.String())+
-			stale.OldRecords.ThenDismiss(t.String()))
+		r.warn(t, why, columns, stale.Resend)
 	case why == stale.WhyColumnExcluded:
 		r.members.MarkDue(t, tablestate.Need{Cause: policy.Rewrite, Why: why})
 	default:
@@ -140,15 +135,15 @@ func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string)
 	}
 }
 
-func (r *oldRecords) warn(t snapshot.Table, why stale.Subject, columns []string, remedy string) {
+func (r *oldRecords) warn(t snapshot.Table, why stale.Subject, columns []string, remedy stale.Remedy) {
 	const shownColumns = 5
 	text := why.String()
 	if len(columns) > 0 && why != stale.WhyColumnExcluded { // an excluded column is never named
 		text += " (" + wording.List(columns, shownColumns) + ")"
 	}
-	r.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.OldRecords, Subject: why},
-		fmt.Sprintf("in the topic of %s, %s; %s", t, text, remedy))
-	r.o.Logger.Warn().Stringer("table", t).Str("why", text).Str("hint", remedy).Msg(logmsg.OldRecords)
+	mark := stale.Mark{Kind: stale.OldRecords, Subject: why, Remedy: remedy}
+	r.members.MarkStale(t.String(), t.OID, mark, fmt.Sprintf("in the topic of %s, %s", t, text))
+	r.o.Logger.Warn().Stringer("table", t).Str("why", text).Str("hint", mark.Hint(t.String())).Msg(logmsg.OldRecords)
 }
 
 // WithAddedValues completes describe for topics.added-values. The catalog has a value until the table is rewritten, and

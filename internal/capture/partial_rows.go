@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -52,7 +51,7 @@ func (r *PartialRows) Add(c *replication.Change, keyOf recordKey) {
 	r.onAdd(table)
 	if !r.marked[table] {
 		r.marked[table] = true
-		r.o.Logger.Warn().Str("table", table).Str("hint", tablestate.PartialRowsRemedy(table)).
+		r.o.Logger.Warn().Str("table", table).Str("hint", stale.Mark{Remedy: stale.WholeRows}.Hint(table)).
 			Msg("the topic lacks a row's last change or a large value; the status warns until the row is whole")
 	}
 	list := r.listed(table)
@@ -110,14 +109,12 @@ func (r *PartialRows) listed(table string) (list string) {
 }
 
 func (r *PartialRows) store(table string, oid uint32, list string) {
-	mark := stale.Mark{Kind: stale.PartialRows, Subject: stale.Subject(list)}
-	then := "; or accept that with: " + stale.PartialRows.Dismissal(table)
+	mark := stale.Mark{Kind: stale.PartialRows, Subject: stale.Subject(list), Remedy: stale.WholeRowsOrAccept}
 	if strings.Contains(list, otherRows) {
-		then = stale.PartialRows.ThenDismiss(table)
+		mark.Remedy = stale.WholeRowsUnlisted
 	}
 	if list != "" {
-		r.members.MarkStale(table, oid, mark, "rows of "+table+" are dead letters, or lack a large value in the topic; "+
-			tablestate.PartialRowsRemedy(table)+then)
+		r.members.MarkStale(table, oid, mark, "rows of "+table+" are dead letters, or lack a large value in the topic")
 	}
 	r.members.RemoveMarks(table, func(m checkpoint.StaleMark) bool {
 		return stale.PartialRows.Is(m) && !m.Repairing && !mark.Is(m)

@@ -44,7 +44,7 @@ func TestPartialRowsFollowTheirKeysAndStayBounded(t *testing.T) {
 			rows.Sent(update(id), false, keyOf)
 		}
 		expect("the listed rows", 1)
-		if text := rows.members.Marks("s.a")[0].Text; !strings.Contains(text, stale.PartialRows.ThenDismiss("s.a")) {
+		if text := stale.Line("s.a", rows.members.Marks("s.a")[0]); !strings.Contains(text, "then end this warning") {
 			t.Errorf("no record ends this warning, but it says: %s", text)
 		}
 

@@ -37,7 +37,7 @@ func (r removedRows) Keep(t snapshot.Table, reloaded bool) {
 // KeepUnknown implements partitions.RemovedRows. A table whose topic has a past, as after a reset or a time in which it
 // was set aside, has a repair or a mark by now.
 func (r removedRows) KeepUnknown(t snapshot.Table) {
-	if r.members.Member(t.String()).Stale || r.members.AwaitsReread(t.OID) {
+	if tablestate.HasDoubt(r.members.Member(t.String())) || r.members.AwaitsReread(t.OID) {
 		r.audit.ProtectRows(t)
 	}
 }

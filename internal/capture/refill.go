@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -19,7 +18,6 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
-	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // Topics is what RefillTopics needs from Kafka.
@@ -166,10 +164,10 @@ func (r *roster) recordTopics() {
 		} else if kafka.Recreated(was.ID, now.ID) && !usedBefore {
 			r.members.TopicReplaced(t)
 		}
-		if text, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {
-			r.members.MarkDue(t, tablestate.Need{Cause: policy.Topic, Why: stale.Subject(text)})
+		if mark, ok := r.o.State.unfilled[t.OID]; ok && r.o.Planner.Selection.Wanted(t) {
+			r.members.MarkDue(t, tablestate.Need{Cause: policy.Topic, Why: stale.Subject(mark.Text)})
 		} else if ok {
-			r.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Unfilled}, text)
+			r.members.MarkStale(t.String(), t.OID, stale.Parse(mark), mark.Text)
 		}
 		delete(r.o.State.unfilled, t.OID)
 		delete(r.o.State.copied, t.OID)
@@ -190,16 +188,15 @@ func (p *Planner) refill(ctx context.Context, topics Topics, topic string, table
 			r.Tables = append(r.Tables, t.String())
 			continue
 		case decided == policy.AskApproval:
-			p.State.unfilled[t.OID] = "topic " + topic + " lacks its earlier rows"
+			p.State.unfilled[t.OID] = stale.Mark{Kind: stale.Unfilled}.WithText("topic " + topic + " lacks its earlier rows")
 			continue
 		}
-		repair, then := advise.Resend(t.String()), stale.Unfilled.ThenDismiss(t.String())
+		mark := stale.Mark{Kind: stale.Unfilled, Remedy: stale.Resend}
 		if why != logmsg.TopicDeleted && p.Checkpoint.Partitions[topic] > 0 { // it has keys that must go
-			repair, then = plan.RepairCommand(t), ""
+			mark.Remedy = stale.Refill
 		}
-		p.State.unfilled[t.OID] = fmt.Sprintf("topic %s lacks the earlier rows of %s; fill it with: %s%s",
-			topic, t, repair, then)
-		p.Logger.Error().Str("topic", topic).Str("table", t.String()).Str("hint", repair).
+		p.State.unfilled[t.OID] = mark.WithText(fmt.Sprintf("topic %s lacks the earlier rows of %s", topic, t))
+		p.Logger.Error().Str("topic", topic).Str("table", t.String()).Str("hint", mark.Hint(t.String())).
 			Msg(why + " without its earlier rows, because snapshots of the table are off")
 	}
 	if len(r.Tables) == 0 {

@@ -38,11 +38,11 @@ type State struct {
 	unpublished sync.Map // see Published
 	blocker     blocker
 	renewed     renewedTables
-	unfilled    map[uint32]string // marks from RefillTopics, until a Coordinator stores them
-	copied      map[uint32]bool   // likewise, the tables that doubtCopies has found
-	topics      map[string]string // by table, as RefillTopics or recordTopics has last seen them
-	orderLogged map[uint32]bool   // outbox tables that warnUnordered has reported
-	rowsFirst   map[uint32]bool   // tables whose held changes have overflowed; the stream waits for their next read
+	unfilled    map[uint32]checkpoint.StaleMark // from RefillTopics, until a Coordinator stores them
+	copied      map[uint32]bool                 // likewise, the tables that doubtCopies has found
+	topics      map[string]string               // by table, as RefillTopics or recordTopics has last seen them
+	orderLogged map[uint32]bool                 // outbox tables that warnUnordered has reported
+	rowsFirst   map[uint32]bool                 // tables whose held changes have overflowed; the stream waits for their next read
 
 	backlogFirst map[uint32]bool // outbox tables for which the next session pauses the stream; see ErrBacklogFirst
 }
@@ -54,7 +54,7 @@ func NewState(reg prometheus.Registerer, log zerolog.Logger) *State {
 		Audit:       audit.NewBoard(reg),
 		rowsFirst:   map[uint32]bool{},
 		orderLogged: map[uint32]bool{},
-		unfilled:    map[uint32]string{},
+		unfilled:    map[uint32]checkpoint.StaleMark{},
 		copied:      map[uint32]bool{},
 		topics:      map[string]string{},
 		snapshotRows: prometheus.NewCounterVec(prometheus.CounterOpts{

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
@@ -71,8 +70,7 @@ func (g *Coordinator) markIncomplete(t snapshot.Table, c *replication.Change) {
 		return
 	}
 	g.audit.ValueLost(t.String())
-	g.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete}, fmt.Sprintf(
+	g.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Incomplete, Remedy: stale.Resend}, fmt.Sprintf(
 		"updates of %s were sent without their large values, which compaction will remove; the rows are too many or "+
-			"cannot be read one by one; REPLICA IDENTITY FULL prevents this; repair with: %s", t,
-		advise.Resend(t.String())+stale.Incomplete.ThenDismiss(t.String())))
+			"cannot be read one by one; REPLICA IDENTITY FULL prevents this", t))
 }

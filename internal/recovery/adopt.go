@@ -103,8 +103,8 @@ func (a adoption) members(members map[string]checkpoint.Member) map[string]check
 			continue
 		}
 		here := checkpoint.Member{
-			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Reread: m.Reread, Audit: auditstate.Decisions(m.Audit),
-			Stale: m.Stale && (m.Repair == nil || len(m.Marks) > 0), KeyForm: m.KeyForm, Placement: m.Placement,
+			OID: a.tables[table].OID, Topic: m.Topic, Marks: m.Marks, Audit: auditstate.Decisions(m.Audit),
+			KeyForm: m.KeyForm, Placement: m.Placement,
 			FormerKeyTypes: m.FormerKeyTypes, WasOutbox: m.WasOutbox,
 		}
 		if memberstate.HasLeft(m) { // a former name stays with its table

@@ -28,8 +28,8 @@ func TestARestoredClusterIsBoundByName(t *testing.T) {
 	cp := checkpoint.Checkpoint{
 		Members: map[string]checkpoint.Member{
 			"public.people": {OID: 101, Since: 9, ReadAt: 9, Layouts: []checkpoint.KeyLayout{{OID: 101, Columns: key}}},
-			"public.orders": {OID: 102, Marks: marks, Stale: true, Topic: checkpoint.Topic{Name: "orders"}},
-			"public.items":  {OID: 103, Repair: &checkpoint.Repair{}, Stale: true},
+			"public.orders": {OID: 102, Marks: marks, Topic: checkpoint.Topic{Name: "orders"}},
+			"public.items":  {OID: 103, Repair: &checkpoint.Repair{}},
 		},
 		Bindings: &checkpoint.Bindings{
 			Hidden: map[string][]checkpoint.HiddenTable{"public.users": {
@@ -58,7 +58,7 @@ func TestARestoredClusterIsBoundByName(t *testing.T) {
 	want := checkpoint.Checkpoint{
 		Members: map[string]checkpoint.Member{
 			"public.people": {OID: 102, Layouts: []checkpoint.KeyLayout{{OID: 102, Columns: key}}},
-			"public.orders": {OID: 101, Marks: marks, Stale: true, Topic: checkpoint.Topic{Name: "orders"}},
+			"public.orders": {OID: 101, Marks: marks, Topic: checkpoint.Topic{Name: "orders"}},
 			"public.items":  {OID: 103, Left: &checkpoint.CatalogPoll{}},
 		},
 		Bindings: &checkpoint.Bindings{

@@ -221,33 +221,41 @@ func (g *gap) addNewRows(ctx context.Context) (err error) {
 // inDoubt lists the outboxes that keep a warning about missing events.
 func (g *gap) inDoubt() (names []string) {
 	for _, o := range g.outboxes {
-		if g.skipsWAL && o.doubt() != "" {
+		if g.skipsWAL && o.doubtLine() != "" {
 			names = append(names, o.name)
 		}
 	}
 	return names
 }
 
-// doubt describes the rows that are not sent, although they may lack their events. It is empty if there are none.
-func (o *outboxGap) doubt() string {
+// doubt describes the rows that are not sent, although they may lack their events. text is empty if there are none.
+// command, if not empty, sends them late.
+func (o *outboxGap) doubt() (text, command string) {
 	switch {
 	case o.selection.Obstacle != "":
-		text := fmt.Sprintf("the rows of outbox %s are not sent, and newer events will overtake them: %s",
-			o.name, o.selection.Obstacle)
 		if where := o.selection.Where; where != "" {
-			text += "; after the start, this sends them late: " + advise.ReplayOutbox(o.name, where, true)
+			command = advise.ReplayOutbox(o.name, where, true)
 		}
-		return text
+		return fmt.Sprintf("the rows of outbox %s are not sent, and newer events will overtake them: %s",
+			o.name, o.selection.Obstacle), command
 	case o.search.Unjudged == 0:
-		return ""
+		return "", ""
 	}
-	text := fmt.Sprintf("%d rows of outbox %s are not sent, because nothing shows whether their events are missing, have "+
+	text = fmt.Sprintf("%d rows of outbox %s are not sent, because nothing shows whether their events are missing, have "+
 		"expired or were skipped", o.search.Unjudged, o.name)
 	if keys := o.search.Examples(); len(keys) > 0 {
 		text += "; their primary keys include " + strings.Join(keys, ", ")
 	}
-	return text + "; consumers may lack those events, and this sends them late, including expired and skipped ones: " +
-		advise.ReplayOutbox(o.name, o.search.UnjudgedSQL(), true)
+	return text + "; consumers may lack those events", advise.ReplayOutbox(o.name, o.search.UnjudgedSQL(), true)
+}
+
+// doubtLine returns doubt as one line of the plan, or "".
+func (o *outboxGap) doubtLine() string {
+	text, command := o.doubt()
+	if command == "" {
+		return text
+	}
+	return text + "; after the start, this sends them late, including expired and skipped ones: " + command
 }
 
 // steps says what the next start does about the gap.
@@ -297,8 +305,8 @@ func (g *gap) losses() []string {
 			lines = append(lines, o.undone)
 		}
 		lines = append(lines, o.lost...)
-		if g.skipsWAL && o.doubt() != "" {
-			lines = append(lines, o.doubt())
+		if g.skipsWAL && o.doubtLine() != "" {
+			lines = append(lines, o.doubtLine())
 		}
 	}
 	return lines

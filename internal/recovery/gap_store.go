@@ -37,13 +37,12 @@ func (s *session) storeGap(ctx context.Context, cp *checkpoint.Checkpoint, m mov
 		if o.search != nil && o.search.WasUpdated { // so that verify --repair goes by no xmin either
 			state.Updated = append(state.Updated, o.search.Table.OID)
 		}
-		dismiss := "; once the consumers are dealt with, run: " + stale.Lost.Dismissal(o.name)
 		if o.undone != "" {
-			cp.Members[o.name] = withMark(o.name, cp.Members[o.name], stale.LostCommitsAt(m.to).WithText(o.undone+dismiss))
+			cp.Members[o.name] = withMark(cp.Members[o.name], stale.LostCommitsAt(m.to).WithText(o.undone))
 		}
 		for i, text := range o.lost {
-			mark := stale.Mark{Kind: stale.Lost, Subject: stale.Subject(fmt.Sprint(m.to, " ", i))}
-			cp.Members[o.name] = withMark(o.name, cp.Members[o.name], mark.WithText(text+dismiss))
+			mark := stale.Mark{Kind: stale.Lost, Subject: stale.Subject(fmt.Sprint(m.to, " ", i)), Remedy: stale.FixConsumers}
+			cp.Members[o.name] = withMark(cp.Members[o.name], mark.WithText(text))
 		}
 	}
 	state.Losses, state.Undone = append(state.Losses, g.general...), cmp.Or(g.undone, state.Undone)
@@ -54,15 +53,12 @@ func (s *session) storeGap(ctx context.Context, cp *checkpoint.Checkpoint, m mov
 func withComparison(table string, m checkpoint.Member, why stale.Subject) checkpoint.Member {
 	m.Audit = auditstate.Decisions(m.Audit)
 	text := fmt.Sprintf("%s is to be compared with its topic, and the rows that differ are then sent: %s", table, why)
-	return withMark(table, m, stale.Mark{Kind: stale.Doubt, Subject: why}.WithText(text))
+	return withMark(m, stale.Mark{Kind: stale.Doubt, Subject: why}.WithText(text))
 }
 
-func withMark(table string, m checkpoint.Member, mark checkpoint.StaleMark) checkpoint.Member {
-	if len(m.Marks) == 0 { // the new mark would hide a warning of a format before 1.3
-		m.Marks, m.Reread = tablestate.StaleMarks(table, m), ""
-	}
+func withMark(m checkpoint.Member, mark checkpoint.StaleMark) checkpoint.Member {
 	others := slices.DeleteFunc(slices.Clone(m.Marks), stale.Parse(mark).Is)
-	m.Marks, m.Stale = append(others, mark), true
+	m.Marks = append(others, mark)
 	return m
 }
 
@@ -110,7 +106,7 @@ func (s *session) beginAgain(cp *checkpoint.Checkpoint, o *outboxGap) {
 func (s *session) outboxMember(table string, oid uint32) checkpoint.Member {
 	was := s.Live.Members[table]
 	return checkpoint.Member{
-		OID: oid, Outbox: true, Began: checkpoint.CatalogPoll{At: was.Began.At}, Marks: was.Marks, Stale: was.Stale,
+		OID: oid, Outbox: true, Began: checkpoint.CatalogPoll{At: was.Began.At}, Marks: was.Marks,
 		Audit: auditstate.Decisions(was.Audit),
 	}
 }
@@ -139,21 +135,23 @@ func (s *session) markSkipped(ctx context.Context, cp *checkpoint.Checkpoint, m 
 			member = s.outboxMember(table, here[table].OID)
 		}
 		if member.OID != 0 {
-			member = tablestate.WithSkippedEvents(table, member, m.to, window)
-			if doubt := s.gap.doubtOf(table); doubt != "" {
-				mark := &member.Marks[len(member.Marks)-1]
-				mark.Text = doubt + "; " + mark.Text
-			}
+			mark := s.gap.withDoubt(table, tablestate.SkippedEvents(table, m.to, window))
+			member.Marks = append(slices.Clone(member.Marks), mark)
 			cp.Members[table] = member
 		}
 	}
 	return nil
 }
 
-// doubtOf returns outboxGap.doubt, or "" if the rows of the outbox were not inspected. g may be nil.
-func (g *gap) doubtOf(table string) string {
+// withDoubt adds outboxGap.doubt to the mark of an outbox, if its rows were inspected. g may be nil.
+func (g *gap) withDoubt(table string, mark checkpoint.StaleMark) checkpoint.StaleMark {
 	if g == nil || !slices.Contains(g.inDoubt(), table) {
-		return ""
+		return mark
 	}
-	return g.outboxes[slices.IndexFunc(g.outboxes, func(o *outboxGap) bool { return o.name == table })].doubt()
+	text, command := g.outboxes[slices.IndexFunc(g.outboxes, func(o *outboxGap) bool { return o.name == table })].doubt()
+	mark.Text = text + "; " + mark.Text
+	if command != "" {
+		mark.Remedy, mark.Command = string(stale.SendSkippedOrLate), command
+	}
+	return mark
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -55,7 +56,7 @@ func storedWarnings(cp checkpoint.Checkpoint, o connector.Spec) (list []problem.
 	for _, table := range slices.Sorted(maps.Keys(cp.Members)) {
 		schema, name, _ := strings.Cut(table, ".")
 		isSelected := o.Publications.Match(schema, name) || glob.Any(o.Publications.Outbox, table)
-		for _, mark := range tablestate.StaleMarks(table, cp.Members[table]) {
+		for _, mark := range stale.Warnings(cp.Members[table].Marks) {
 			if isSelected || memberstate.IsCaptured(cp.Members[table]) {
 				list = append(list, tablestate.ProblemOf(table, cp.Members[table], mark))
 			}

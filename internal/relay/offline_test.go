@@ -8,7 +8,7 @@ import (
 )
 
 func TestTheOfflineStatusHasTheWarningsOfATableThatIsSetAside(t *testing.T) {
-	left := checkpoint.Member{Stale: true, Left: &checkpoint.CatalogPoll{LSN: 1}}
+	left := checkpoint.Member{Marks: []checkpoint.StaleMark{{Reason: "missed"}}, Left: &checkpoint.CatalogPoll{LSN: 1}}
 	cp := checkpoint.Checkpoint{Members: map[string]checkpoint.Member{"public.aside": left, "public.excluded": left}}
 	var o connector.Spec
 	o.Publications.Match = func(_, name string) bool { return name == "aside" }

@@ -287,7 +287,7 @@ func (s *sim) judgeDrafts() {
 		}
 		marks := s.load().Members[t.String()].Marks
 		for _, mark := range marks {
-			if !s.mayWarnOfDraft(t, topic, mark) || !slices.Contains(s.state.Warnings.List(), mark.Text) {
+			if !s.mayWarnOfDraft(t, topic, mark) || !slices.Contains(s.state.Warnings.List(), stale.Line(t.String(), mark)) {
 				s.fail("draft %s has a warning without a cause, or that the status lacks: %s", t, mark.Text)
 			}
 		}

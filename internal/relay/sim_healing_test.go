@@ -179,7 +179,7 @@ func (s *sim) judge() map[string]string {
 		for _, name := range []string{"s." + t.id, "s." + t.id + "2"} {
 			if member := s.load().Members[name]; member.OID == t.rel.OID {
 				for _, mark := range member.Marks {
-					s.checkMark(t, mark)
+					s.checkMark(t, name, mark)
 					if stale.IsAboutTable(mark) { // a dead letter excuses no other row
 						warnings[name], warned = warnings[name]+mark.Text, true
 					}
@@ -197,7 +197,7 @@ func (s *sim) judge() map[string]string {
 	return warnings
 }
 
-func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
+func (s *sim) checkMark(t *simTable, name string, mark checkpoint.StaleMark) {
 	kind := stale.Parse(mark).Kind
 	caused := slices.ContainsFunc(markCauses[kind], func(c string) bool { return s.did[c] || s.with[c] })
 	unfinished := s.did["cancel "+t.id] || s.with["reread-limit"] // older marks stay then
@@ -216,7 +216,7 @@ func (s *sim) checkMark(t *simTable, mark checkpoint.StaleMark) {
 	if !caused && !unfinished && !noTruncate && !interrupted {
 		s.fail("%s has a warning without a cause: %s", t, mark.Text)
 	}
-	if !slices.Contains(s.state.Warnings.List(), mark.Text) {
+	if !slices.Contains(s.state.Warnings.List(), stale.Line(name, mark)) {
 		s.fail("the status lacks a warning of %s: %s", t, mark.Text)
 	}
 }

@@ -49,7 +49,7 @@ func (s *Set) Approve(def snapshot.Table) bool {
 func waitingRead(m checkpoint.Member) (cause stale.Cause, found bool) {
 	for _, mark := range append(stale.ReadWaits.Pending(m), stale.Undecided.Pending(m)...) {
 		switch mark.Cause {
-		case stale.LargeTable, stale.ManyRows, stale.LargeTopic:
+		case stale.LargeTable, stale.ManyRows:
 			continue
 		case stale.Failed:
 			mark.Cause = questionOf(m).need().Cause
@@ -114,7 +114,7 @@ func (s *Set) releaseWaiting() {
 // releaseIfDue repeats a comparison that has failed, or starts the work of a table that has come below the limit.
 func (s *Set) releaseIfDue(t snapshot.Table, cause stale.Cause) bool {
 	_, above := s.tables.aboveLimit(t)
-	forSize := cause == stale.LargeTable || cause == stale.ManyRows || cause == stale.LargeTopic
+	forSize := cause == stale.LargeTable || cause == stale.ManyRows
 	switch {
 	case forSize && questionOf(s.members.Member(t.String())).approved: // by walrelay recover
 		s.releaseComparison(t)

@@ -156,8 +156,8 @@ func (cs *comparisons) failed(c *comparison, problem string) {
 	case c.result.Forbidden:
 		cs.repair(c)
 	default:
-		cs.members.AwaitApproval(t, stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed}, fmt.Sprintf(
-			"%s cannot be compared with its topic: %s; walrelay tries again later; or %s", t, problem, wholeReadHint(t)))
+		mark := stale.Mark{Kind: stale.ReadWaits, Cause: stale.Failed, Remedy: stale.RetryOrApprove}
+		cs.members.AwaitApproval(t, mark, fmt.Sprintf("%s cannot be compared with its topic: %s", t, problem))
 		cs.onChange()
 	}
 }

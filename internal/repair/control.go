@@ -1,8 +1,6 @@
 package repair
 
 import (
-	"fmt"
-
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -21,7 +19,7 @@ func (s *Set) Control(a checkpoint.Action, t snapshot.Table) bool {
 	}
 	switch paused := stale.Paused.IsPending(m); {
 	case a == checkpoint.ActionPause && !paused:
-		s.members.Pause(t, fmt.Sprintf("the repair of %s is paused; continue it with: %s", t, command(name, "--resume")))
+		s.members.Pause(t)
 		s.o.Logger.Warn().Stringer("table", t).Msg("repair paused")
 	case a == checkpoint.ActionResume && paused:
 		s.members.Unpause(name)

@@ -91,7 +91,7 @@ func (cs *comparisons) askAbout(t snapshot.Table, n tablestate.Need) {
 func holdsComparison(stored checkpoint.StaleMark) bool {
 	m := stale.Parse(stored)
 	return m.Kind == stale.ReadWaits &&
-		slices.Contains([]stale.Cause{stale.LargeTable, stale.ManyRows, stale.LargeTopic, stale.Failed}, m.Cause)
+		slices.Contains([]stale.Cause{stale.LargeTable, stale.ManyRows, stale.Failed}, m.Cause)
 }
 
 // controlsWork reports whether a mark is about a comparison or a sweep, and not about the topic.

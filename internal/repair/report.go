@@ -7,7 +7,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
 	"github.com/walrelay/walrelay/internal/tablestate"
@@ -58,16 +57,13 @@ func (rp *reporter) announce(t snapshot.Table, n tablestate.Need) {
 	}
 }
 
-func command(table, flag string) string { return advise.Resend(table) + " " + flag }
-
 func (rp *reporter) markWaiting(t snapshot.Table, n tablestate.Need, size string) {
 	rows, _ := rp.tables.aboveLimit(t)
-	hint := "start it with: " + command(t.String(), "--approve") +
-		"; or accept the topic as it is with: " + stale.ReadWaits.Dismissal(t.String())
-	rp.members.AwaitApproval(t, stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause}, fmt.Sprintf(
-		"a re-read of %s (%s) waits for approval, and its topic may be stale: %s; %s", t, size, n.Why, hint))
+	mark := stale.Mark{Kind: stale.ReadWaits, Cause: n.Cause, Remedy: stale.ApproveRead}
+	rp.members.AwaitApproval(t, mark, fmt.Sprintf(
+		"a re-read of %s (%s) waits for approval, and its topic may be stale: %s", t, size, n.Why))
 	rp.log.Warn().Stringer("table", t).Stringer("why", n.Why).Int64("rows", rows).
-		Int64("limit", rp.tables.selection.RereadLimit).Str("hint", hint).Msg(logmsg.RereadWaits)
+		Int64("limit", rp.tables.selection.RereadLimit).Str("hint", mark.Hint(t.String())).Msg(logmsg.RereadWaits)
 }
 
 // holdDeletes marks a table if deletes of its repair wait for approval.
@@ -96,58 +92,54 @@ func (rp *reporter) holdDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 		return
 	}
 	keys, why := o.AboveLimit+o.Kept+o.Unproven, strings.Join(reasons, ", and ")
-	hint := "delete them with: " + command(t.String(), "--approve") +
-		"; or keep them with: " + stale.DeletesWait.Dismissal(t.String())
-	def := snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}
-	rp.members.AwaitApproval(def, stale.Mark{Kind: stale.DeletesWait, Cause: stale.Cause(cause)}, fmt.Sprintf(
-		"the topic of %s may have stale rows, because the deletes of %d keys wait for approval: %s; %s", t, keys, why, hint))
-	rp.log.Warn().Stringer("table", t).Int64("keys", keys).Str("why", why).Str("hint", hint).Msg(logmsg.DeletesWait)
-}
-
-func wholeReadHint(t snapshot.Table) string {
-	return "send the whole table with: " + command(t.String(), "--approve") +
-		"; or accept the topic with: " + stale.Undecided.Dismissal(t.String())
+	mark := stale.Mark{Kind: stale.DeletesWait, Cause: stale.Cause(cause), Remedy: stale.ApproveDeletes}
+	rp.members.AwaitApproval(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name}, mark, fmt.Sprintf(
+		"the topic of %s may have stale rows, because the deletes of %d keys wait for approval: %s", t, keys, why))
+	rp.log.Warn().Stringer("table", t).Int64("keys", keys).Str("why", why).Str("hint", mark.Hint(t.String())).
+		Msg(logmsg.DeletesWait)
 }
 
 // markUndecided leaves it to the operator whether a table is sent whole.
 func (rp *reporter) markUndecided(t snapshot.Table, n tablestate.Need, why string) {
-	rp.members.AwaitApproval(t, stale.Mark{Kind: stale.Undecided, Cause: n.Cause},
-		fmt.Sprintf("the topic of %s may be stale (%s), and %s; %s", t, n.Why, why, wholeReadHint(t)))
-	rp.log.Warn().Stringer("table", t).Str("why", why).Str("hint", wholeReadHint(t)).Msg(logmsg.RepairUndecided)
+	mark := stale.Mark{Kind: stale.Undecided, Cause: n.Cause, Remedy: stale.ApproveWhole}
+	rp.members.AwaitApproval(t, mark, fmt.Sprintf("the topic of %s may be stale (%s), and %s", t, n.Why, why))
+	rp.log.Warn().Stringer("table", t).Str("why", why).Str("hint", mark.Hint(t.String())).Msg(logmsg.RepairUndecided)
 }
 
-// replaceHint returns how an operator removes all rows of a table from its consumers, or why that is not possible.
-func (rp *reporter) replaceHint(t sweep.Table, needsTruncate bool) string {
-	hint := "repair with: " + plan.RepairCommand(snapshot.Table{Schema: t.Schema, Name: t.Name})
+// replaceRemedy returns how an operator removes all rows of a table from its consumers, or why that is not possible.
+func (rp *reporter) replaceRemedy(t sweep.Table, needsTruncate bool) stale.Remedy {
 	switch {
 	case rp.tables.hasAnonymousNeighbors(t):
-		return "give the table a topic of its own, or set format.envelope: true" // --replace would empty the others
+		return stale.OwnTopic // --replace would empty the others
 	case !rp.tables.mayTruncate(t):
-		return "the topic is shared, so it cannot be truncated; see docs/reference/shared-topics.md"
+		return stale.SharedTopic
 	case needsTruncate && rp.tables.truncates() == router.TruncatesNone:
-		return "set format.debezium.truncates (docs/debezium.md#truncates), and " + hint
+		return stale.ReplaceWithTruncate
 	case needsTruncate && rp.tables.truncates() == router.TruncatesOrdered:
-		return "if its topic gets no truncates (docs/debezium.md#truncates), give the table a new one; otherwise " + hint
+		return stale.ReplaceOrNewTopic
 	}
-	return hint
+	return stale.Replace
 }
 
 func (rp *reporter) markUnswept(t sweep.Table, why string) {
-	hint := rp.replaceHint(t, t.Key == nil || why == string(sweep.Keyless))
-	rp.members.Unswept(t.String(), t.OID, why, hint)
-	rp.log.Error().Stringer("table", t).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+	rp.unswept(t.String(), t.OID, why, rp.replaceRemedy(t, t.Key == nil || why == string(sweep.Keyless)))
+}
+
+func (rp *reporter) unswept(table string, oid uint32, why string, remedy stale.Remedy) {
+	rp.members.Unswept(table, oid, why, remedy)
+	rp.log.Error().Str("table", table).Str("why", why).Str("hint", stale.Mark{Remedy: remedy}.Hint(table)).
+		Msg(logmsg.TopicStale)
 }
 
 // markExpired records that consumers may have keys which no sweep can find. Only a truncate removes those.
 func (rp *reporter) markExpired(t sweep.Table) {
 	const why = "retention has removed records, so a repair cannot find all keys to delete"
-	hint := "rebuild the consumers' copies from the topic, and run: " + stale.Expired.Dismissal(t.String())
+	mark := stale.Mark{Kind: stale.Expired, Remedy: stale.RebuildConsumers}
 	if rp.tables.truncates() == router.TruncatesPerPartition && rp.tables.mayEmpty(t) {
-		hint = rp.replaceHint(t, true) + "; or accept that with: " + stale.Expired.Dismissal(t.String())
+		mark.Remedy = stale.ReplaceOrAccept
 	}
-	rp.members.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Expired},
-		fmt.Sprintf("consumers of %s may have stale rows, because %s; %s", t, why, hint))
-	rp.log.Error().Stringer("table", t).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+	rp.members.MarkStale(t.String(), t.OID, mark, fmt.Sprintf("consumers of %s may have stale rows, because %s", t, why))
+	rp.log.Error().Stringer("table", t).Str("why", why).Str("hint", mark.Hint(t.String())).Msg(logmsg.TopicStale)
 }
 
 // endDismissal is for a topic that has none of the rows left which an operator has kept. A partition may

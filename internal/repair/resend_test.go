@@ -69,10 +69,10 @@ func TestAnApprovalToReadApprovesNoDelete(t *testing.T) {
 	}
 }
 
-func TestAWaitOfRelease080ForALongTopicEndsByItself(t *testing.T) {
+func TestAWaitForATableBelowTheLimitEndsByItself(t *testing.T) {
 	b := newBench(t)
 	b.o.Selection.RereadLimit = 10
-	b.members.MarkStale("s.a", 1, stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTopic}, "text")
+	b.members.MarkStale("s.a", 1, stale.Mark{Kind: stale.ReadWaits, Cause: stale.LargeTable}, "text")
 	b.mark(stale.InDoubt)
 	b.want("doubt")
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/repair/difference"
 	"github.com/walrelay/walrelay/internal/repair/sweep"
@@ -201,9 +200,7 @@ func (s *Set) Rejected(oid uint32) bool {
 		return false
 	}
 	const why = "the schema registry rejects its schema, so a re-read would only make dead letters"
-	hint := router.IncompatibleRemedy + "; then repair with: " + plan.RepairCommand(def)
-	s.members.Unswept(def.String(), oid, why, hint)
-	s.o.Logger.Error().Stringer("table", def).Str("why", why).Str("hint", hint).Msg(logmsg.TopicStale)
+	s.report.unswept(def.String(), oid, why, stale.ReplaceWithSchema)
 	return true
 }
 

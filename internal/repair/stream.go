@@ -50,9 +50,8 @@ func (w *wholeReads) truncateRouted(c *replication.Change, sent bool) {
 			w.sweepTruncate(c)
 		case decided == policy.Mark && facts.KeepsRows:
 			w.members.TruncateRouted(c, false, true) // its own mark would advise a repair, which deletes nothing
-			w.members.MarkStale(table, rel.OID, stale.Mark{Kind: stale.UnsentTruncate}, "the topic of "+table+
-				" has the rows from before a truncate, because source.skip has deletes; "+
-				"remove those rows from the consumers' copies, and then run: "+stale.UnsentTruncate.Dismissal(table))
+			w.members.MarkStale(table, rel.OID, stale.Mark{Kind: stale.UnsentTruncate, Remedy: stale.RemoveRows},
+				"the topic of "+table+" has the rows from before a truncate, because source.skip has deletes")
 		default:
 			w.members.TruncateRouted(c, false, decided == policy.Nothing)
 		}

@@ -158,7 +158,7 @@ func (f Failure) SetAside() (SetAside, bool) {
 	switch {
 	case ok:
 	case stop != nil && stop.Reason == router.ReasonIncompatible && f.Incompatible:
-		a = SetAside{Reason: stop.Err.Error(), Remedy: router.IncompatibleRemedy, passing: true}
+		a = SetAside{Reason: stop.Err.Error(), Remedy: advise.IncompatibleSchema, passing: true}
 	case errors.Is(f.Err, schema.ErrUnavailable) && !errors.Is(f.Err, registry.ErrNeverReached):
 		a = SetAside{Reason: f.Err.Error(), Remedy: "make the schema registry available", passing: true}
 	default:

@@ -31,7 +31,7 @@ func StoredWarnings(table string, marks []checkpoint.StaleMark) (list []Stored) 
 		if i < 0 {
 			i, list = len(list), append(list, Stored{ID: id, Table: table})
 		}
-		list[i].Texts = append(list[i].Texts, currentText(table, mark))
+		list[i].Texts = append(list[i].Texts, mark.Text)
 	}
 	return list
 }
@@ -42,7 +42,7 @@ func StoredLosses(texts []string) Stored { return Stored{ID: stale.Lost.ID(), Te
 
 // StoredIncident returns the warning of an incident.
 func StoredIncident(i gapstate.Incident) Stored {
-	return Stored{ID: i.ID, Table: i.Table, Texts: []string{i.Text}}
+	return Stored{ID: i.ID, Table: i.Table, Texts: i.Texts()}
 }
 
 // Has reports whether a mark of w's table belongs to w.

@@ -81,11 +81,11 @@ func (due dueNames) resume(table string, member checkpoint.Member) {
 	}
 }
 
-// stored returns the stored form of a name's needs. An older release shows their texts as warnings.
+// stored returns the stored form of a name's needs. They are no warnings, and so have no text.
 func (due dueNames) stored(table string) (marks []checkpoint.StaleMark) {
 	for _, n := range due.needs(table) {
 		mark := stale.Mark{Kind: stale.Due, Cause: n.Cause, Subject: n.Why}
-		marks = append(marks, mark.WithText(missedText(table, n.Why)))
+		marks = append(marks, mark.WithText(""))
 	}
 	return marks
 }
@@ -255,7 +255,8 @@ func (m *DueMarks) SweepMissedTable(table string, oid uint32, received checkpoin
 
 // KeysChanged records that a table's new records may not replace those in its topic.
 func (m *DueMarks) KeysChanged(t snapshot.Table) {
-	m.warnings.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.OtherKeys}, staleText(t.String(), "its keys changed"))
+	m.warnings.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.OtherKeys, Remedy: stale.Replace},
+		staleText(t.String(), "its keys changed"))
 	m.log.Warn().Str("table", t.String()).
 		Msg("record keys now have Debezium's bytes; updates and deletes may not replace the topic's earlier records")
 	m.MarkDue(t, Need{Cause: policy.Key, Why: stale.WhyKeyBytes})

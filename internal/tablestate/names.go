@@ -125,7 +125,7 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 	if memberstate.IsCaptured(member) { // only SetTopic changes these
 		member.Topic, member.KeyForm, member.Placement = old.Topic, old.KeyForm, old.Placement
 	}
-	member.Layouts, member.Marks, member.Reread, member.Stale = old.Layouts, old.Marks, old.Reread, old.Stale
+	member.Layouts, member.Marks = old.Layouts, old.Marks
 	member.Repair, member.ReadAt, member.Wrote, member.Guests = old.Repair, old.ReadAt, old.Wrote, old.Guests
 	member.Content = old.Content
 	if old.OID != member.OID {

@@ -8,7 +8,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
@@ -52,7 +51,7 @@ func (o *Outboxes) HasBegunAsOutbox(oid uint32) bool {
 // EndRows records that an ordinary table has become an outbox. Its topic is no longer written, so it is not repaired
 // either. An earlier outbox of that name may still lack events.
 func (o *Outboxes) EndRows(t snapshot.Table) {
-	o.members.Edit(t.String(), func(member *checkpoint.Member) { member.Repair, member.Stale = nil, false })
+	o.members.Edit(t.String(), func(member *checkpoint.Member) { member.Repair = nil })
 	o.dues.ClearDue(t.String())
 	o.warnings.RemoveMarks(t.String(), func(mark checkpoint.StaleMark) bool { return !stale.Events.Is(mark) })
 }
@@ -82,11 +81,11 @@ func (o *Outboxes) reportOnce(t snapshot.Table, gap stale.Subject, why string) {
 // ReportDeletedEarly warns that rows of a new outbox table may have been deleted before it was published.
 func (o *Outboxes) ReportDeletedEarly(t snapshot.Table) {
 	const why = "rows were deleted from it, perhaps before it was published"
-	const hint = "to avoid that for new tables, see docs/reference/outbox.md#use-an-outbox-per-tenant"
-	o.warnings.MarkStale(t.String(), t.OID, eventsMark(stale.GapFirst), "the first events of outbox table "+t.String()+
-		" may be missing, because "+why+"; have the application send them again, and end this with: "+
-		stale.Events.Dismissal(t.String())+"; "+hint)
-	o.log.Error().Str("table", t.String()).Str("why", why).Str("hint", hint).Msg(logmsg.OutboxEventsMissed)
+	mark := stale.Mark{Kind: stale.Events, Subject: stale.GapFirst, Remedy: stale.AskApplication}
+	o.warnings.MarkStale(t.String(), t.OID, mark,
+		"the first events of outbox table "+t.String()+" may be missing, because "+why)
+	o.log.Error().Str("table", t.String()).Str("why", why).Str("hint", mark.Hint(t.String())).
+		Msg(logmsg.OutboxEventsMissed)
 }
 
 // An outbox table can be set aside before it is first published, and the stream then lacks its events:
@@ -162,8 +161,11 @@ func (o *Outboxes) EndAside(t snapshot.Table, lost bool) {
 		o.ReportDeletedEarly(t)
 	default:
 		const why = "it was set aside before it was first published, and its existing rows are not read"
-		o.warnings.MarkStale(t.String(), t.OID, eventsMark(stale.GapFirst), aside.Text)
-		o.log.Error().Str("table", t.String()).Str("why", why).Str("hint", aside.Text).Msg(logmsg.OutboxEventsMissed)
+		mark := stale.Parse(aside)
+		mark.Subject = stale.GapFirst
+		o.warnings.MarkStale(t.String(), t.OID, mark, aside.Text)
+		o.log.Error().Str("table", t.String()).Str("why", why).Str("hint", stale.Line(t.String(), aside)).
+			Msg(logmsg.OutboxEventsMissed)
 	}
 }
 
@@ -214,16 +216,11 @@ func (o *Outboxes) ReportStaleWalsender(t snapshot.Table, lsn checkpoint.LSN) {
 func eventsMark(gap stale.Subject) stale.Mark { return stale.Mark{Kind: stale.Events, Subject: gap} }
 
 func (o *Outboxes) markEvents(t snapshot.Table, gap stale.Subject, details string) {
-	dismiss := stale.Events.Dismissal(t.String())
-	remedy := "list them with: " + plan.VerifyCommand(t) +
-		"; add --repair to send them; if none is missing, run: " + dismiss
+	mark := stale.Mark{Kind: stale.Events, Subject: gap, Remedy: stale.ListEvents}
 	if !o.schedule.Wanted(t) {
-		remedy = "send them with: " + plan.VerifyCommand(t) + " --repair; if that cannot tell them from the rows that " +
-			"snapshot: none has skipped, choose the rows of that time, and send them with: " +
-			advise.ReplayChosenRows(t.String()) + "; then run: " + dismiss
+		mark.Remedy = stale.SendOrChoose
 	}
-	o.warnings.MarkStale(t.String(), t.OID, eventsMark(gap), fmt.Sprintf(
-		"events of outbox table %s may be missing%s; %s", t, details, remedy))
+	o.warnings.MarkStale(t.String(), t.OID, mark, "events of outbox table "+t.String()+" may be missing"+details)
 }
 
 // formatTime formats a time for a message. The zero time means that it is unknown.

@@ -142,8 +142,9 @@ func (p *Phases) AwaitApproval(t snapshot.Table, mark stale.Mark, text string) {
 }
 
 // Pause records that an operator has paused a table's comparison or sweep.
-func (p *Phases) Pause(t snapshot.Table, text string) {
-	p.warnings.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Paused}, text)
+func (p *Phases) Pause(t snapshot.Table) {
+	p.warnings.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Paused, Remedy: stale.Resume},
+		"the repair of "+t.String()+" is paused")
 }
 
 // Unpause undoes Pause.

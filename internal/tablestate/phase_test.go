@@ -117,7 +117,7 @@ func TestEachTransitionSetsItsPhaseAlsoForARestart(t *testing.T) {
 		{"the stream lags", func() { l.TakeDue(109, time.Time{}) }, AwaitsStream},
 		{"the stream has passed", func() { l.TakeDue(110, time.Time{}) }, Idle},
 		{"a comparison", func() { l.BeginComparing(l.table, found, "found") }, Comparing},
-		{"a pause", func() { l.Pause(l.table, "paused") }, Paused},
+		{"a pause", func() { l.Pause(l.table) }, Paused},
 		{"its end", func() { l.Unpause("s.a") }, Comparing},
 		{"the difference is sent", func() { l.EndComparing("s.a") }, Idle},
 		{"deletes wait", func() { l.AwaitApproval(l.table, waits, "waits") }, AwaitsApproval},

@@ -29,9 +29,8 @@ type Repairs struct {
 // SetRepair stores the state of a table's repair, or nil for none.
 func (r *Repairs) SetRepair(table string, oid uint32, repair *checkpoint.Repair) {
 	r.names.Introduce(table, oid)
-	marks := r.warnings.Marks(table)
 	r.members.Edit(table, func(member *checkpoint.Member) { member.Repair = repair })
-	r.warnings.setMarks(table, marks)
+	r.warnings.show(table, true)
 }
 
 // BeginRepair records that the repair which begins now covers the table's marks, except stale.Expired.
@@ -58,7 +57,7 @@ func (r *Repairs) RepairCancelled(table string) { r.setRepairing(table, false) }
 // RepairAbandoned records that a repair has ended before its work was done.
 func (r *Repairs) RepairAbandoned(table string, oid uint32) {
 	r.setRepairing(table, false)
-	r.warnings.MarkStale(table, oid, stale.Mark{Kind: stale.Unswept}, staleText(table, "its repair was interrupted"))
+	r.warnings.Unswept(table, oid, "its repair was interrupted", stale.Replace)
 }
 
 func (r *Repairs) setRepairing(table string, repairing bool) {
@@ -90,7 +89,7 @@ func (r *Repairs) TruncateRouted(c *replication.Change, sent, accepted bool) {
 	r.log.Warn().Str("table", t.String()).Bool("reread", c.Read != nil).Str("hint", plan.VerifyCommand(t)).
 		Msg(logmsg.TruncateNotSent)
 	if !accepted {
-		r.warnings.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.UnsentTruncate},
+		r.warnings.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.UnsentTruncate, Remedy: stale.Replace},
 			staleText(t.String(), "a truncate was not sent"))
 	}
 }

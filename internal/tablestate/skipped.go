@@ -2,11 +2,9 @@ package tablestate
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
@@ -40,11 +38,9 @@ func SkippedWindow(cp checkpoint.Checkpoint, table string, now time.Time) stale.
 	return w
 }
 
-// WithSkippedEvents returns the member of an outbox table with the warning that the position has jumped to lsn.
-func WithSkippedEvents(table string, m checkpoint.Member, lsn checkpoint.LSN, w stale.Window) checkpoint.Member {
-	text := fmt.Sprintf("events of outbox table %s may be missing between %s and %s, which the stream has skipped; "+
-		"send them with: walrelay verify -c FILE --repair --table %s; if none is missing, run: %s",
-		table, formatTime(w.From), formatTime(w.To), quoting.Shell(table), stale.Events.Dismissal(table))
-	m.Marks, m.Stale = append(slices.Clone(m.Marks), eventsMark(stale.GapAt(lsn, w)).WithText(text)), true
-	return m
+// SkippedEvents returns the warning for an outbox table whose position has jumped to lsn.
+func SkippedEvents(table string, lsn checkpoint.LSN, w stale.Window) checkpoint.StaleMark {
+	return stale.Mark{Kind: stale.Events, Subject: stale.GapAt(lsn, w), Remedy: stale.SendSkipped}.WithText(fmt.Sprintf(
+		"events of outbox table %s may be missing between %s and %s, which the stream has skipped",
+		table, formatTime(w.From), formatTime(w.To)))
 }

@@ -25,7 +25,8 @@ func TestAGapHasOnlyAHorizonThatThePositionHasPassed(t *testing.T) {
 			LastPoll: checkpoint.CatalogPoll{LSN: 30, At: time.Unix(30, 0), Horizon: c.last},
 			Members:  map[string]checkpoint.Member{"s.o": member},
 		}
-		got, _ := stale.WindowOf(WithSkippedEvents("s.o", member, 40, SkippedWindow(cp, "s.o", time.Unix(40, 0))))
+		member.Marks = []checkpoint.StaleMark{SkippedEvents("s.o", 40, SkippedWindow(cp, "s.o", time.Unix(40, 0)))}
+		got, _ := stale.WindowOf(member)
 		if got.Horizon != c.want || got.From.Unix() != c.from || got.To.Unix() != 40 {
 			t.Errorf("%s: got %+v", name, got)
 		}

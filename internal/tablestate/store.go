@@ -65,10 +65,6 @@ func New(cp checkpoint.Checkpoint, o Options) *Store {
 	}
 	for _, table := range slices.Sorted(maps.Keys(cp.Members)) {
 		member := cp.Members[table]
-		if member.Entries == nil && member.Key != nil { // format 1.5 has the key of a table's first records there
-			member.Wrote, member.Key = &checkpoint.Written{OID: member.OID, Key: member.Key}, nil
-			s.known[table] = member
-		}
 		if lacksBeginning(member) { // from an older release
 			s.dirty[table] = struct{}{}
 		}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
@@ -27,43 +26,23 @@ type WarningMarks struct {
 	doubts bool                  // false if no table awaits a comparison
 }
 
-// StaleMarks returns why the topic of a table may be stale. Formats before 1.3 have two fields for that.
-func StaleMarks(table string, m checkpoint.Member) []checkpoint.StaleMark {
-	marks := stale.Warnings(m.Marks)
-	if m.Reread != "" {
-		marks = append(marks, stale.Mark{Kind: stale.Missed}.WithText(missedText(table, stale.Subject(m.Reread))))
-	}
-	isExplained := len(m.Marks) > 0 || m.Repair != nil
-	if m.Stale && !isExplained {
-		text := staleText(table, "a truncate was not sent or its keys changed")
-		marks = append(marks, stale.Mark{Kind: stale.UnsentTruncate}.WithText(text))
-	}
-	return marks
-}
-
-func missedText(table string, why stale.Subject) string {
-	return "the stream may have missed changes of " + table + ": " + why.String() +
-		"; repair with: " + repairCommand(table)
+// HasDoubt reports whether a table's topic is being repaired, or has a mark. Rows that the file skips leave no doubt
+// about what was delivered.
+func HasDoubt(m checkpoint.Member) bool {
+	isDoubt := func(mark checkpoint.StaleMark) bool { return !stale.MarkedInserts.Is(mark) }
+	return m.Repair != nil || slices.ContainsFunc(m.Marks, isDoubt)
 }
 
 func staleText(table, why string) string {
-	return "the topic of " + table + " may have stale rows, because " + why + "; repair with: " + repairCommand(table)
+	return "the topic of " + table + " may have stale rows, because " + why
 }
-
-// PartialRowsRemedy returns the advice for rows that are dead letters, or lack a value.
-func PartialRowsRemedy(table string) string {
-	return "remove the cause (docs/runbook.md#rows-that-are-not-whole), such as a low max.message.bytes, and run: " +
-		"walrelay snapshot -c FILE --table " + quoting.Shell(table)
-}
-
-func repairCommand(table string) string { return plan.RepairCommand(Named(table)) }
 
 // Marks returns why the topic of a table may be stale, as of the next checkpoint.
 func (m *WarningMarks) Marks(table string) []checkpoint.StaleMark {
-	return StaleMarks(table, m.members.Member(table))
+	return stale.Warnings(m.members.Member(table).Marks)
 }
 
-// MarkStale records that the topic of a table may not match it. text is the line for the status. It replaces an earlier
+// MarkStale records that the topic of a table may not match it. text says what has happened. It replaces an earlier
 // one of the same mark. The mark stays until it is cleared, a truncate is sent, or a later repair is finished.
 func (m *WarningMarks) MarkStale(table string, oid uint32, mark stale.Mark, text string) {
 	m.names.Introduce(table, oid)
@@ -96,12 +75,7 @@ func (m *WarningMarks) setMarks(table string, marks []checkpoint.StaleMark) {
 	if len(marks) == 0 {
 		marks = nil
 	}
-	// Rows that the file skips leave no doubt about what was delivered, which Stale means after a lost slot.
-	inDoubt := slices.ContainsFunc(marks, func(mark checkpoint.StaleMark) bool { return !stale.MarkedInserts.Is(mark) })
-	m.members.Edit(table, func(member *checkpoint.Member) {
-		member.Marks, member.Reread = marks, ""
-		member.Stale = inDoubt || member.Repair != nil // an older release then warns, too
-	})
+	m.members.Edit(table, func(member *checkpoint.Member) { member.Marks = marks })
 	m.doubts = m.doubts || marks != nil
 	m.show(table, true)
 }
@@ -116,7 +90,7 @@ type shownMarks struct {
 func (m *WarningMarks) ShowMarks(aside map[uint32]bool) {
 	var published map[uint32]bool // most polls find no mark
 	for table, member := range m.members.All() {
-		if len(StaleMarks(table, member)) == 0 {
+		if len(stale.Warnings(member.Marks)) == 0 {
 			continue
 		}
 		if published == nil {
@@ -137,7 +111,7 @@ func (m *WarningMarks) show(table string, visible bool) {
 	for _, mark := range slices.Concat(was.marks, now.marks) { // an earlier session may have shown the latter
 		stillApplies := was.oid == now.oid && slices.Contains(now.marks, mark)
 		if !visible || !stillApplies {
-			m.status.remove(currentText(table, mark), was.oid, now.oid)
+			m.status.remove(stale.Line(table, mark), was.oid, now.oid)
 		}
 	}
 	delete(m.shown, table)
@@ -152,13 +126,14 @@ func (m *WarningMarks) show(table string, visible bool) {
 
 // ReadCancelled records that a table's topic may lack rows.
 func (m *WarningMarks) ReadCancelled(t snapshot.Table) {
-	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Cancelled},
-		"the topic may lack rows of "+t.String()+": its snapshot was cancelled; repair with: "+plan.RepairCommand(t))
+	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Cancelled, Remedy: stale.Replace},
+		"the topic may lack rows of "+t.String()+": its snapshot was cancelled")
 }
 
 // Missed records that a table needs a re-read, which the configuration does not allow.
 func (m *WarningMarks) Missed(t snapshot.Table, why stale.Subject) {
-	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Missed}, missedText(t.String(), why))
+	m.MarkStale(t.String(), t.OID, stale.Mark{Kind: stale.Missed, Remedy: stale.Replace},
+		"the stream may have missed changes of "+t.String()+": "+why.String())
 }
 
 // InDoubt reports whether any table is still to be compared with its topic.
@@ -173,16 +148,14 @@ func (m *WarningMarks) InDoubt() bool {
 }
 
 // Unswept records that rows which are gone cannot be removed from a table's topic.
-func (m *WarningMarks) Unswept(table string, oid uint32, why, remedy string) {
-	m.MarkStale(table, oid, stale.Mark{Kind: stale.Unswept},
-		"the topic of "+table+" may have stale rows, because "+why+"; "+remedy)
+func (m *WarningMarks) Unswept(table string, oid uint32, why string, remedy stale.Remedy) {
+	m.MarkStale(table, oid, stale.Mark{Kind: stale.Unswept, Remedy: remedy}, staleText(table, why))
 }
 
 // MarkDropped records that changes of a table were dropped while it was set aside.
 func (m *WarningMarks) MarkDropped(table string, oid uint32) {
-	m.MarkStale(table, oid, stale.Mark{Kind: stale.Dropped},
-		"changes of "+table+" were dropped while it was set aside, so its topic is incomplete; "+
-			"if it is not read again when it returns, repair with: "+repairCommand(table))
+	m.MarkStale(table, oid, stale.Mark{Kind: stale.Dropped, Remedy: stale.ReplaceIfUnread},
+		"changes of "+table+" were dropped while it was set aside, so its topic is incomplete")
 }
 
 // Named returns a table whose String is table.

@@ -25,7 +25,7 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 	if tablestate.Dropped(cp.Members[table]) { // consumers have not seen those changes, whatever the rows are now
 		return tablestate.RefuseDropped(table)
 	}
-	marks := tablestate.StaleMarks(table, cp.Members[table])
+	marks := stale.Warnings(cp.Members[table].Marks)
 	// No comparison sees what the last record of a deleted row lacks.
 	total.keepsPartial = total.skipped+total.truncatable > 0 && slices.ContainsFunc(marks, stale.PartialRows.Is)
 	why, mark := c.blindSpot(total, slices.DeleteFunc(slices.Clone(marks), stale.PartialRows.Is))
@@ -38,7 +38,8 @@ func (c *tablePass) refuseIncomplete(ctx context.Context, total *TableReport) er
 		return nil
 	}
 	return &checkpoint.Refusal{
-		What: fmt.Sprintf("no difference was found in %s, but %s; and the connector warns: %s", table, why, mark.Text),
+		What: fmt.Sprintf("no difference was found in %s, but %s; and the connector warns: %s",
+			table, why, stale.Line(table, mark)),
 		Risk: "what the warning is about may be in the part that cannot be compared",
 		Remedy: "once consumers have what they need, and if the warning's own advice does not end it, run: " +
 			stale.Parse(mark).Kind.Dismissal(table),
@@ -93,7 +94,7 @@ func (c *tablePass) explainGap(total *TableReport) {
 	case fold.UnprovenKeys:
 		total.Remedy = "give the table a topic of its own (topics.table), or check those keys in the consumers"
 	case fold.PartialRows:
-		total.Remedy = tablestate.PartialRowsRemedy(c.table.String())
+		total.Remedy = stale.Mark{Remedy: stale.WholeRows}.Hint(c.table.String())
 	case fold.CompactedValues:
 		total.Remedy = "set source.toast: lookup, restart, and then run: " + advise.Resend(c.table.String())
 	case fold.SkippedTruncate:

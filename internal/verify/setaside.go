@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -40,8 +41,8 @@ func (v *run) refuseSetAside(ctx context.Context, table string) error {
 // noteMarks adds to a table's report why the connector considers its topic stale, and what repairs it.
 func (v *run) noteMarks(ctx context.Context, r *TableReport) error {
 	cp, err := v.checkpoint(ctx)
-	for _, mark := range tablestate.StaleMarks(r.Table, cp.Members[r.Table]) {
-		r.Notes = append(r.Notes, mark.Text)
+	for _, mark := range stale.Warnings(cp.Members[r.Table].Marks) {
+		r.Notes = append(r.Notes, stale.Line(r.Table, mark))
 	}
 	return err
 }

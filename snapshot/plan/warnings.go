@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/walrelay/walrelay/internal/base/quoting"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -68,11 +68,7 @@ func (w *Warnings) Tables() (n int) {
 }
 
 // RepairCommand returns the command that makes a topic match its table again.
-func RepairCommand(t snapshot.Table) string {
-	return "walrelay snapshot -c FILE --table " + quoting.Shell(t.String()) + " --replace"
-}
+func RepairCommand(t snapshot.Table) string { return advise.Replace(t.String()) }
 
 // VerifyCommand returns the command that lists the rows that are missing in Kafka.
-func VerifyCommand(t snapshot.Table) string {
-	return "walrelay verify -c FILE --table " + quoting.Shell(t.String())
-}
+func VerifyCommand(t snapshot.Table) string { return advise.Verify(t.String()) }

@@ -37,24 +37,8 @@ func Sentence(sentences ...string) string {
 	return strings.ReplaceAll(strings.Join(sentences, "; "), mark, "")
 }
 
-// Mark applies Run to a command that the caller has built, in the sentences that have it at the end of a clause.
-// Elsewhere it may be the beginning of a longer one. It is for stored texts, which have no marks.
-func Mark(command string, sentences ...string) (marked []string) {
-	for _, sentence := range sentences {
-		before, after, found := strings.Cut(sentence, command)
-		if command != "" && found && clauseEnd.MatchString(after) {
-			sentence = before + Run(command) + after
-		}
-		marked = append(marked, sentence)
-	}
-	return marked
-}
-
-var (
-	clauseEnd = regexp.MustCompile(`^($|[;,] [a-z])`)
-	// SQL begins with a capital, unlike a program's name.
-	unendedSQL = regexp.MustCompile(`(?s)^[A-Z].*[^;]$`)
-)
+// SQL begins with a capital, unlike a program's name.
+var unendedSQL = regexp.MustCompile(`(?s)^[A-Z].*[^;]$`)
 
 // Steps cuts sentences at the commands that Run has marked. Nothing becomes a command because it looks like one: it
 // could be a table's name.

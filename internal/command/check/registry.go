@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/survey"
-	"github.com/walrelay/walrelay/router"
 	wire "github.com/walrelay/walrelay/router/schema"
 )
 
@@ -35,7 +35,7 @@ func (s *section) addSchemas(errs []error) {
 			f.subject = about.Table
 		}
 		if errors.Is(err, wire.ErrIncompatible) {
-			f.ID, f.Remedy = "schema-incompatible", router.IncompatibleRemedy
+			f.ID, f.Remedy = "schema-incompatible", advise.IncompatibleSchema
 		}
 	}
 }

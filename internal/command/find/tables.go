@@ -9,8 +9,8 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector"
-	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -85,8 +85,8 @@ func (f *finder) setAside(table string) outcome {
 
 // warnings returns the end of a reason, with what the connector has stored about a table's topic.
 func (f *finder) warnings(table string) (text string) {
-	for _, mark := range tablestate.StaleMarks(table, f.cp.Members[table]) {
-		text += "; the connector warns: " + mark.Text
+	for _, mark := range stale.Warnings(f.cp.Members[table].Marks) {
+		text += "; the connector warns: " + stale.Line(table, mark)
 	}
 	return text
 }

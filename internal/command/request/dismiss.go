@@ -10,6 +10,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 )
 
 // dismissalWait is how long Dismiss waits for the connector. One that streams needs about a second.
@@ -37,7 +38,7 @@ func StoredWarnings(ctx context.Context, spec connector.Spec) (list []tablestate
 		list = append(list, tablestate.StoredIncident(i))
 	}
 	for _, table := range slices.Sorted(maps.Keys(cp.Members)) {
-		list = append(list, tablestate.StoredWarnings(table, tablestate.StaleMarks(table, cp.Members[table]))...)
+		list = append(list, tablestate.StoredWarnings(table, stale.Warnings(cp.Members[table].Marks))...)
 	}
 	return list, nil
 }

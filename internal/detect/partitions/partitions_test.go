@@ -101,11 +101,8 @@ func TestTheReadOfAPartitionKeepsTheRowFilter(t *testing.T) {
 func TestThePartitionsOfARequestAreFoundInIt(t *testing.T) {
 	_, asked := newRequest(snapshot.Table{}, map[uint32]attachedPart{7: {}, 4294967295: {}}, time.Now())
 	asked.Where = "1 = 1"
-	old := checkpoint.Request{ID: "attach-x", Where: "tableoid IN (7, 4294967295)"}
-	for _, r := range []*checkpoint.Request{&asked, &old} {
-		if got := requestedParts(r); !slices.Equal(got, []uint32{7, 4294967295}) {
-			t.Errorf("%+v: %v", r, got)
-		}
+	if got := requestedParts(&asked); !slices.Equal(got, []uint32{7, 4294967295}) {
+		t.Errorf("%+v: %v", asked, got)
 	}
 	for _, r := range []*checkpoint.Request{nil, {ID: "20261202", Where: "id = 1"}} {
 		if got := requestedParts(r); got != nil {

@@ -134,10 +134,8 @@ func (p *Tracker) Undecided(t snapshot.Table, doubt stale.Mark) {
 		p.Differs(t, doubt)
 		return
 	}
-	remedy := "if it was only compacted, run: " + stale.Partition.Dismissal(t.String()) +
-		"; otherwise repair with: " + plan.RepairCommand(t)
-	p.warnf(t, doubt.Cause, string(doubt.Subject), "of %s: %s; the topic cannot show whether rows were removed; %s",
-		t, doubt.Cause, remedy)
+	remedy := p.warn(t, doubt.Cause, string(doubt.Subject), stale.ReplaceIfTruncated,
+		fmt.Sprintf("of %s: %s; the topic cannot show whether rows were removed", t, doubt.Cause))
 	p.log.Warn().Stringer("table", t).Stringer("partitions", doubt.Subject).Str("hint", remedy).
 		Msg("cannot tell whether a partition was truncated or only compacted")
 }
@@ -156,8 +154,7 @@ func (p *Tracker) removed(t snapshot.Table, cause stale.Cause, names string) {
 		}
 		log = log.With().Str("why", "source.dropped-partitions cannot delete rows that have no key").Logger()
 	}
-	repair := plan.RepairCommand(t)
-	p.warnf(t, cause, names, "of %s: %s; the stream has no deletes for the removed rows, "+
-		"so the topic still has them; repair with: %s", t, cause, repair)
-	log.Error().Str("hint", repair).Msg(logmsg.PartitionRowsLost)
+	p.warn(t, cause, names, stale.Replace,
+		fmt.Sprintf("of %s: %s; the stream has no deletes for the removed rows, so the topic still has them", t, cause))
+	log.Error().Str("hint", plan.RepairCommand(t)).Msg(logmsg.PartitionRowsLost)
 }

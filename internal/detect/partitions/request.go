@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -41,20 +40,11 @@ func Restrict(ctx context.Context, db Catalog, t *snapshot.Table, p *checkpoint.
 }
 
 // requestedParts returns the partitions of a request made by newRequest, or nil for any other request.
-func requestedParts(r *checkpoint.Request) (oids []uint32) {
-	switch {
-	case policy.RequesterOf(r) != policy.ForPartitions:
+func requestedParts(r *checkpoint.Request) []uint32 {
+	if policy.RequesterOf(r) != policy.ForPartitions {
 		return nil
-	case len(r.Parts) > 0:
-		return r.Parts
 	}
-	// Before format 1.3, the OIDs were stored only as the numbers in the condition.
-	for _, field := range strings.FieldsFunc(r.Where, func(c rune) bool { return c < '0' || c > '9' }) {
-		if oid, err := strconv.ParseUint(field, 10, 32); err == nil {
-			oids = append(oids, uint32(oid))
-		}
-	}
-	return oids
+	return r.Parts
 }
 
 // These limit the number and the length of partition constraints in a query. Beyond them, it scans every partition.

@@ -9,7 +9,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/wording"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -200,10 +199,9 @@ func (p *Tracker) deferChange(t snapshot.Table, c Change) Change {
 // moved from there into the outbox table cannot be distinguished from a new event.
 func (p *Tracker) reportReturned(t snapshot.Table, names string) {
 	const risk = "any rows that were moved from it into the table meanwhile were sent twice"
-	hint := plan.VerifyCommand(t)
-	p.warnf(t, stale.PartReattached, names, "of outbox table %s was %s: %s; list them with: %s",
-		t, stale.PartReattached, risk, hint)
-	p.log.Warn().Str("table", t.String()).Str("partitions", names).Str("hint", hint).
+	p.warn(t, stale.PartReattached, names, stale.ListDoubled,
+		fmt.Sprintf("of outbox table %s was %s: %s", t, stale.PartReattached, risk))
+	p.log.Warn().Str("table", t.String()).Str("partitions", names).Str("hint", plan.VerifyCommand(t)).
 		Msg(logmsg.OutboxReattached + "; " + risk)
 }
 
@@ -261,21 +259,21 @@ func (p *Tracker) reportUnread(t snapshot.Table, names string, log zerolog.Logge
 	case !wanted && !p.SkipsAttached && t.Outbox:
 		p.ReportUnsent(t, names)
 	case !wanted && !p.SkipsAttached:
-		p.warnf(t, stale.PartAttached, names, "was attached to %s, whose snapshots are off: "+
-			"its existing rows are missing; repair with: %s", t, plan.RepairCommand(t))
+		p.warn(t, stale.PartAttached, names, stale.Replace,
+			fmt.Sprintf("was attached to %s, whose snapshots are off: its existing rows are missing", t))
 		log.Warn().Msg("partition with rows was attached; its rows are not sent because snapshots of the table are off")
 	case t.Outbox && !p.SkipsAttached:
 		p.CompareOutbox(t, names)
 	case t.Outbox: // a comparison does not find skipped events whose rows are gone
 		p.ReportUnsent(t, names)
 	case !wanted:
-		p.warnf(t, stale.PartAttached, names, "was attached to %s: PostgreSQL 14 may have left out its first changes; "+
-			"repair with: %s", t, plan.RepairCommand(t))
+		p.warn(t, stale.PartAttached, names, stale.Replace,
+			fmt.Sprintf("was attached to %s: PostgreSQL 14 may have left out its first changes", t))
 		log.Error().Str("hint", plan.RepairCommand(t)).Msg("partition with rows was attached; " +
 			"PostgreSQL 14 may have left out its first changes, and snapshots of the table are off")
 	default:
-		p.warnf(t, stale.PartAttached, names, "was attached to %s, which can only be read whole: "+
-			"its existing rows are missing; repair with: %s", t, plan.RepairCommand(t))
+		p.warn(t, stale.PartAttached, names, stale.Replace,
+			fmt.Sprintf("was attached to %s, which can only be read whole: its existing rows are missing", t))
 		log.Error().Str("hint", plan.RepairCommand(t)).Msg("partition with rows was attached to a keyless table, " +
 			"which can only be read whole; its rows are missing from the topic")
 	}
@@ -283,21 +281,20 @@ func (p *Tracker) reportUnread(t snapshot.Table, names string, log zerolog.Logge
 
 // ReportUnsent warns that an outbox does not send the rows that partitions had when they were attached.
 func (p *Tracker) ReportUnsent(t snapshot.Table, names string) {
-	remedy := "send the missing ones with: " + plan.VerifyCommand(t) + " --repair; that leaves out rows whose events " +
-		"may have expired or predate the connector, so if consumers never got them, send those with: " +
-		advise.ReplayChosenRows(t.String()) + "; then run: " + stale.Partition.Dismissal(t.String())
-	p.warnf(t, stale.PartAttached, names,
-		"was attached to outbox table %s: its existing rows are not sent as events; %s", t, remedy)
+	remedy := p.warn(t, stale.PartAttached, names, stale.SendAttached,
+		fmt.Sprintf("was attached to outbox table %s: its existing rows are not sent as events", t))
 	p.log.Error().Stringer("table", t).Str("partitions", names).Str("hint", remedy).
 		Msg(logmsg.OutboxPartitionNotSent)
 }
 
 func readsAllRows(p checkpoint.TableProgress) bool { return p.Request == nil || p.Request.Where == "" }
 
-// warnf marks a topic as stale, with a text that begins with names. Each list of partitions has a mark of its own.
-func (p *Tracker) warnf(t snapshot.Table, cause stale.Cause, names, format string, args ...any) {
-	mark := stale.Mark{Kind: stale.Partition, Cause: cause, Subject: stale.Subject(names)}
-	p.mark(t.String(), t.OID, mark, names+" "+fmt.Sprintf(format, args...))
+// warn marks a topic as stale, with a text that follows names. Each list of partitions has a mark of its own. It
+// returns the remedy for the log.
+func (p *Tracker) warn(t snapshot.Table, cause stale.Cause, names string, remedy stale.Remedy, text string) string {
+	mark := stale.Mark{Kind: stale.Partition, Cause: cause, Subject: stale.Subject(names), Remedy: remedy}
+	p.mark(t.String(), t.OID, mark, names+" "+text)
+	return mark.Hint(t.String())
 }
 
 // Truncated records a truncate of a whole table that the stream has sent.

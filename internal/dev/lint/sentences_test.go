@@ -17,8 +17,7 @@ import (
 const (
 	foreignText = "the text is a server's or a library's, which has no value for it"
 	wrapperText = "fmt.Errorf keeps a wrapper's own words only around the text of its cause"
-	storedText  = "the checkpoints of all releases store the text and its remedy as one"
-	otherDSN    = "replication.Connect is exported and takes no key, and its exported errors name source.dsn"
+	otherDSN    = "replication.Connect takes no key, and its errors name source.dsn"
 	placeholder = "stored texts have the placeholder, because they are also printed on other hosts"
 	notText     = "it looks for a marker in SQL or in a column's name, which no message has"
 )
@@ -29,6 +28,7 @@ var maySearch = map[string]string{
 	"config.syntaxProblem":           foreignText,
 	"connect.PingKafka":              foreignText,
 	"credentials.fetchError":         foreignText,
+	"migrate.parseProperties":        foreignText,
 	"outbox.whyNoJSON":               foreignText,
 	"registry.glueError":             foreignText,
 	"relay.handleLostPublication":    foreignText,
@@ -41,15 +41,12 @@ var maySearch = map[string]string{
 	"replication.isTLSFailure":       foreignText,
 	"replication.withoutTLSFallback": foreignText,
 	"snapshot.isRowSecurity":         foreignText,
+	"tracing.New":                    foreignText,
 
 	"advise.Message":     wrapperText,
 	"connector.Describe": wrapperText,
 	"main.messages":      wrapperText,
 	"problem.WithHint":   wrapperText,
-
-	"problem.Mark":         storedText,
-	"tablestate.cutRemedy": storedText,
-	"tablestate.messageOf": storedText,
 
 	"main.Write": placeholder,
 
@@ -59,11 +56,11 @@ var maySearch = map[string]string{
 	"connector.Error":                 otherDSN,
 	"replication.NewPrimaryConnector": otherDSN,
 
-	"check.groups":       "refusals and errors have no kind, so it compares two texts without their subjects, whatever their words are",
-	"problem.Steps":      "it cuts at the marks of problem.Run, which no word can contain",
-	"router.failedEvent": "the text is a part of dead letters, and comes in the exported outbox.RowError",
-	"stale.Is":           "it reads the stored reason, which is a format and is not printed as a sentence",
-	"stale.joinedText":   "only the stored text shows that a mark was joined before",
+	"check.groups":             "refusals and errors have no kind, so it compares two texts without their subjects, whatever their words are",
+	"checkpoint.upgradeAdvice": "it migrates the texts of earlier releases, which no longer change",
+	"problem.Steps":            "it cuts at the marks of problem.Run, which no word can contain",
+	"router.failedEvent":       "the text is a part of dead letters, and comes in outbox.RowError",
+	"stale.Is":                 "it reads the stored reason, which is a format and is not printed as a sentence",
 }
 
 var (
@@ -108,8 +105,6 @@ func searchesSentence(call *ast.CallExpr, phrases map[string]bool) (found bool) 
 		return false
 	}
 	switch from, name := types.ExprString(function.X), function.Sel.Name; {
-	case from == "problem" && name == "Mark":
-		return true
 	case from == "strings" && stringSearch.MatchString(name):
 		if hasWords(call.Args[1], phrases) {
 			return true
@@ -175,10 +170,8 @@ func TestNoCodeSearchesOurOwnSentences(t *testing.T) {
 
 // The functions of maySearch find these words in the texts of other packages. In another wording they would not.
 func TestTheWordsThatCodeSearchesForAreWrittenAlike(t *testing.T) {
-	// tablestate.messageOf advises verify --repair before --replace only for the marks that have these words.
-	const repairWith, marksThatRepair = "repair with: ", 14
 	placeholders := regexp.MustCompile(`( -c|--bootstrap-server) [A-Z][A-Z:_]+`)
-	root, marks := mustRoot(t), 0
+	root := mustRoot(t)
 	for _, file := range mustFiles(t, root) {
 		if !isProductCode(file) {
 			continue
@@ -187,18 +180,11 @@ func TestTheWordsThatCodeSearchesForAreWrittenAlike(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if strings.HasPrefix(file, "internal/") {
-			marks += strings.Count(string(source), repairWith)
-		}
 		for _, found := range placeholders.FindAllString(string(source), -1) {
 			if found != " -c FILE" && found != "--bootstrap-server HOST:PORT" {
 				t.Errorf("%s: main.Write does not fill in %q; write -c FILE or --bootstrap-server HOST:PORT", file, found)
 			}
 		}
-	}
-	if marks != marksThatRepair {
-		t.Errorf("%d texts have %q, want %d; correct the number if you have added or removed one, but do not reword it",
-			marks, repairWith, marksThatRepair)
 	}
 }
 
@@ -212,7 +198,6 @@ func TestASearchOfASentenceIsRecognized(t *testing.T) {
 		`strings.HasPrefix(err.Error(), "no")`:                 true,
 		`strings.TrimSuffix(f.Message+"; ", "; ")`:             true,
 		`pattern.FindStringSubmatch(refusal.What)`:             true,
-		`problem.Mark(command, words)`:                         true,
 		`strings.CutSuffix(lead, "repair with")`:               true,
 		`const w = "gaps until "; strings.HasPrefix(first, w)`: true,
 		`strings.Split(m.Text, "\n")`:                          false,

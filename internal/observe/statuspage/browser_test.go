@@ -37,6 +37,7 @@ import (
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/tablestate"
+	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
@@ -252,7 +253,8 @@ func TestInBrowser(t *testing.T) {
 		{Code: problem.KafkaUnreachable, Text: "connect to Kafka at kafka:9092: connection refused"},
 		{Code: problem.Denied, Text: "permission denied for table outbox"},
 		s.WaitingEvent.Problems()[0],
-		tablestate.ProblemOf("public.orders", checkpoint.Member{}, tablestate.StaleMarks("public.orders", checkpoint.Member{Stale: true})[0]),
+		tablestate.ProblemOf("public.orders", checkpoint.Member{}, stale.Mark{Kind: stale.UnsentTruncate, Remedy: stale.Replace}.WithText(
+			"the topic of public.orders may have stale rows, because a truncate was not sent or its keys changed")),
 		{Code: problem.Stale, Warning: true, Text: "it is unlogged", Advice: problem.Advice{Command: "ALTER TABLE u SET LOGGED"}},
 	}, time.Now())
 	trouble := shop(t, true, s, 18, 0)

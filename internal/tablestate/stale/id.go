@@ -41,8 +41,3 @@ func (k Kind) ID() problem.ID { return ids[k] }
 
 // Dismissal returns the command that ends a table's warnings of this kind, or everyone's if table is empty.
 func (k Kind) Dismissal(table string) string { return advise.Dismiss(k.ID(), table) }
-
-// ThenDismiss follows a remedy that does not end the warning by itself.
-func (k Kind) ThenDismiss(table string) string {
-	return "; then end this warning with: " + k.Dismissal(table)
-}

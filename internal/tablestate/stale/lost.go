@@ -12,7 +12,7 @@ const lostCommits = "commits "
 // LostCommitsAt returns the mark of an outbox whose topics have events of commits that the server has lost. lsn is
 // where the connector continues.
 func LostCommitsAt(lsn checkpoint.LSN) Mark {
-	return Mark{Kind: Lost, Subject: Subject(lostCommits + lsn.String())}
+	return Mark{Kind: Lost, Subject: Subject(lostCommits + lsn.String()), Remedy: FixConsumers}
 }
 
 // IsLostCommits reports whether a stored mark is from LostCommitsAt.

@@ -7,11 +7,13 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 )
 
-// Mark identifies a checkpoint.StaleMark. A member has each Mark at most once. Most kinds have no cause or subject.
+// Mark is a checkpoint.StaleMark without its text. Kind, cause and subject identify it, so a member has them at most
+// once. Most kinds have no cause or subject.
 type Mark struct {
 	Kind    Kind
 	Cause   Cause
 	Subject Subject
+	Remedy  Remedy // empty if the operator need not act
 }
 
 // Kind is what a mark stands for. Its number is not stored.

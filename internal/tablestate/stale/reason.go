@@ -54,9 +54,9 @@ var forms = [kindCount]form{
 	MarkedInserts:  {prefix: "marked"},
 }
 
-// WithText returns m as the checkpoint stores it. text is the line for the status.
+// WithText returns m as the checkpoint stores it. text says only what has happened.
 func (m Mark) WithText(text string) checkpoint.StaleMark {
-	return checkpoint.StaleMark{Reason: m.reason(), Text: text}
+	return checkpoint.StaleMark{Reason: m.reason(), Text: text, Remedy: string(m.Remedy)}
 }
 
 // reason returns the stored form of m.
@@ -87,6 +87,7 @@ func Parse(stored checkpoint.StaleMark) Mark {
 			found = m
 		}
 	}
+	found.Remedy = Remedy(stored.Remedy)
 	return found
 }
 

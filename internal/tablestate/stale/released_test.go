@@ -62,7 +62,6 @@ var released = []struct {
 	{"old:format", OldRecords, "", WhyFormat},
 	{"old:keys", OldRecords, "", WhyKeySettings},
 	{"waiting:large-table", ReadWaits, LargeTable, ""},
-	{"waiting:large-topic", ReadWaits, LargeTopic, ""},
 	{"waiting:failed", ReadWaits, Failed, ""},
 	{"waiting:gap", ReadWaits, "gap", ""},
 	{"waiting:replaced", ReadWaits, "replaced", ""},

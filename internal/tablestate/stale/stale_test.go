@@ -12,7 +12,7 @@ import (
 func TestEveryReleasedReasonKeepsItsMeaningAndItsBytes(t *testing.T) {
 	kinds, subjects := map[Kind]bool{Unknown: true}, map[Subject]bool{}
 	for _, r := range released {
-		stored, want := checkpoint.StaleMark{Reason: r.reason, Text: "text"}, Mark{r.kind, r.cause, r.subject}
+		stored, want := checkpoint.StaleMark{Reason: r.reason, Text: "text"}, Mark{r.kind, r.cause, r.subject, ""}
 		if got := Parse(stored); got != want {
 			t.Errorf("%q is parsed as %#v, want %#v", r.reason, got, want)
 		}
@@ -38,7 +38,7 @@ func TestRewordingChangesNoStoredMark(t *testing.T) {
 	t.Cleanup(func() { subjectTexts, causeTexts = subjects, causes })
 	for _, r := range released {
 		subjectTexts, causeTexts = map[Subject]string{r.subject: "reworded"}, map[Cause]string{r.cause: "reworded"}
-		m := Mark{r.kind, r.cause, r.subject}
+		m := Mark{r.kind, r.cause, r.subject, ""}
 		if m.Cause.String() != "reworded" || m.Subject.String() != "reworded" {
 			t.Errorf("%q is still shown as %v", r.reason, m)
 		}
@@ -62,11 +62,11 @@ func TestAnUnknownReasonStaysAWarning(t *testing.T) {
 
 func TestNamesMayContainSeparatorsAndCausesMayBeNew(t *testing.T) {
 	for reason, want := range map[string]Mark{
-		"doubt:removed:dropped: s.a: b":  {RemovalDoubt, PartDropped, "s.a: b"},
-		"doubt:removed.p":                {Doubt, "", "removed.p"},
-		"partition s.a dropped detached": {Partition, PartDetached, "s.a dropped"},
-		"partition s.p merged":           {Partition, "", "s.p merged"},
-		"due:later:a: b":                 {Due, "later", "a: b"},
+		"doubt:removed:dropped: s.a: b":  {RemovalDoubt, PartDropped, "s.a: b", ""},
+		"doubt:removed.p":                {Doubt, "", "removed.p", ""},
+		"partition s.a dropped detached": {Partition, PartDetached, "s.a dropped", ""},
+		"partition s.p merged":           {Partition, "", "s.p merged", ""},
+		"due:later:a: b":                 {Due, "later", "a: b", ""},
 	} {
 		stored := checkpoint.StaleMark{Reason: reason}
 		if got := Parse(stored); got != want || !want.Is(stored) {
@@ -79,7 +79,7 @@ func TestPendingHasNeitherOtherKindsNorWhatARepairEnds(t *testing.T) {
 	member := checkpoint.Member{Marks: []checkpoint.StaleMark{
 		{Reason: "doubt:removed:dropped: s.p"}, {Reason: "doubt:s.q", Repairing: true}, {Reason: "doubt:s.r"},
 	}}
-	if got, want := Doubt.Pending(member), []Mark{{Doubt, "", "s.r"}}; !slices.Equal(got, want) {
+	if got, want := Doubt.Pending(member), []Mark{{Kind: Doubt, Subject: "s.r"}}; !slices.Equal(got, want) {
 		t.Errorf("pending: %v, want %v", got, want)
 	}
 }
@@ -91,7 +91,7 @@ func TestTheDesignHasATrueRowForEachKind(t *testing.T) {
 	}
 	word := map[bool]string{true: "yes", false: "no"}
 	for kind := range kindCount {
-		stored := Mark{kind, "CAUSE", "SUBJECT"}.WithText("")
+		stored := Mark{kind, "CAUSE", "SUBJECT", ""}.WithText("")
 		shown := len(Warnings([]checkpoint.StaleMark{stored})) == 1
 		cells := "| `" + stored.Reason + "` | " + word[shown] + " | " + word[IsLeftToOperator(stored)] + " |"
 		if !strings.Contains(string(page), cells) {

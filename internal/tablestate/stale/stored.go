@@ -3,7 +3,7 @@ package stale
 import "github.com/walrelay/walrelay/replication"
 
 // The values in this file are identifiers in checkpoints, although many read like sentences. Never change one: reword
-// messages in wording.go. A new value needs only a word.
+// messages in wording.go and remedy.go. A new value needs only a word.
 
 // Cause is what has led to a mark. For Due, ReadWaits and DeletesWait it is the cause of a repair, such as policy.Gap.
 type Cause string
@@ -30,8 +30,7 @@ const (
 // The causes of a ReadWaits mark that holds back a comparison, and no read of the whole table.
 const (
 	LargeTable Cause = "large-table"
-	ManyRows   Cause = "many-rows"   // more than its estimate says
-	LargeTopic Cause = "large-topic" // only 0.8.0 sets it
+	ManyRows   Cause = "many-rows" // more than its estimate says
 	Failed     Cause = "failed"
 )
 
@@ -125,3 +124,61 @@ const (
 )
 
 var namedGaps = []Subject{GapAside, GapFirst, GapRows, GapSchema, GapCut}
+
+// Remedy is what an operator can do about a mark. Whoever sets the mark chooses it, because it depends on the
+// configuration and the table at that time. remedy.go has the words.
+type Remedy string
+
+// The remedies that end with snapshot --replace, unless verify can repair the table.
+const (
+	Replace             Remedy = "replace"
+	ReplaceOrAccept     Remedy = "replace-or-accept"
+	ReplaceIfUnread     Remedy = "replace-if-unread"
+	ReplaceIfTruncated  Remedy = "replace-if-truncated"
+	ReplaceWithTruncate Remedy = "replace-with-truncate"
+	ReplaceWithSchema   Remedy = "replace-with-schema"
+	ReplaceOrNewTopic   Remedy = "replace-or-new-topic"
+)
+
+// The remedies that send a table's rows again.
+const (
+	Resend            Remedy = "resend"
+	Refill            Remedy = "refill"
+	WholeRows         Remedy = "whole-rows"
+	WholeRowsOrAccept Remedy = "whole-rows-or-accept"
+	WholeRowsUnlisted Remedy = "whole-rows-unlisted" // the mark does not end with its last listed row
+)
+
+// The remedies for a topic that cannot be repaired.
+const (
+	NewTopic          Remedy = "new-topic"
+	NewTopicOrReplace Remedy = "new-topic-or-replace"
+	OwnTopic          Remedy = "own-topic"
+	SharedTopic       Remedy = "shared-topic"
+	Accept            Remedy = "accept"
+	RemoveRows        Remedy = "remove-rows"
+	RebuildConsumers  Remedy = "rebuild-consumers"
+	FixConsumers      Remedy = "fix-consumers"
+)
+
+// The remedies for work that waits for an operator.
+const (
+	ApproveRead    Remedy = "approve-read"
+	ApproveDeletes Remedy = "approve-deletes"
+	ApproveWhole   Remedy = "approve-whole"
+	RetryOrApprove Remedy = "retry-or-approve"
+	Resume         Remedy = "resume"
+)
+
+// The remedies for the events of an outbox.
+const (
+	ListEvents        Remedy = "list-events"
+	ListDoubled       Remedy = "list-doubled"
+	SendSkipped       Remedy = "send-skipped"
+	SendSkippedOrLate Remedy = "send-skipped-or-late" // with checkpoint.StaleMark.Command
+	SendOrChoose      Remedy = "send-or-choose"
+	SendAfterCut      Remedy = "send-after-cut"
+	SendAttached      Remedy = "send-attached"
+	SendMarked        Remedy = "send-marked"
+	AskApplication    Remedy = "ask-application"
+)

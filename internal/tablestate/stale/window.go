@@ -3,7 +3,6 @@ package stale
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -85,15 +84,6 @@ func joinOldestGaps(marks []checkpoint.StaleMark) []checkpoint.StaleMark {
 		return marks
 	}
 	joined := gap{gaps[0].through(gaps[1].Window), gaps[1].lsn}
-	marks[at[0]] = Mark{Kind: Events, Subject: joined.subject()}.WithText(joinedText(marks[at[0]].Text, joined.To))
+	marks[at[0]].Reason, marks[at[0]].Joined = Mark{Kind: Events, Subject: joined.subject()}.reason(), true
 	return slices.Delete(marks, at[1], at[1]+1)
-}
-
-// joinedText returns the text of a gap that also stands for later ones. The remedy must stay at the end of the text.
-func joinedText(first string, until time.Time) string {
-	const beforeTime, afterTime = "there were several gaps until ", ", and this is the first: "
-	if strings.HasPrefix(first, beforeTime) { // it was joined before
-		_, first, _ = strings.Cut(first, afterTime)
-	}
-	return beforeTime + until.UTC().Format("2006-01-02 15:04:05Z") + afterTime + first
 }

@@ -48,8 +48,8 @@ func TestTheOldestWarningNamesTheEndOfTheGapsThatItStandsFor(t *testing.T) {
 		marks = withGap(marks, gapOfDay(day, 10))
 	}
 	want := "there were several gaps until 2026-01-03 01:00:00Z, and this is the first: gap " + string(gapOfDay(1, 10))
-	if marks[0].Text != want {
-		t.Errorf("the oldest warning is %q, want %q", marks[0].Text, want)
+	if got := Line("s.o", marks[0]); got != want {
+		t.Errorf("the oldest warning is %q, want %q", got, want)
 	}
 }
 
