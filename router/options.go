@@ -71,8 +71,8 @@ type Options struct {
 	Version bool // format.version
 	// LastVersion is the highest version that was delivered before this router was created.
 	LastVersion int64
-	// CommitVersions gives all records of a source transaction the lowest version that one of them can have. It is for a
-	// replay into the live topics: counting its records could pass the version of a newer row.
+	// CommitVersions gives all records of a source transaction the lowest version that one of them can have. It is for
+	// events that a recovery sends again: counting them could pass the version of a newer one.
 	CommitVersions bool
 
 	ContextPrefix  string // source.context-prefix

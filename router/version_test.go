@@ -142,7 +142,7 @@ func TestABatchHasTheVersionOfItsPrefix(t *testing.T) {
 }
 
 // Dead letters take no version, so a replay that delivers and counts them would pass the next transaction.
-func TestAReplayInPlaceStaysBelowANewerRow(t *testing.T) {
+func TestCommitVersionsStayBelowANewerRow(t *testing.T) {
 	o, rel := testOptions(), relationOf(t, "t", "id int", "v text")
 	o.Version = true
 	newer, live, replayed := insertOf(rel, "1", "new"), new(Batch), new(Batch)

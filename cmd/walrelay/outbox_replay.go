@@ -76,9 +76,6 @@ func (a *app) replayOutbox(ctx context.Context, f outboxReplayFlags) error {
 	if err != nil {
 		return err
 	}
-	if f.inPlace {
-		f.ownID = replay.InPlaceID
-	}
 	o := replay.OutboxOptions{Table: glob.Qualify(f.tables[0]), Where: f.where}
 	if o.Options, err = a.replayOptions(c, f.replayFlags); err != nil {
 		return err

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/recovery"
@@ -109,7 +108,7 @@ func prepareRecovery(ctx context.Context, r *fileRun, f recoverFlags) (*recovery
 		Options: o, Starter: relay.Starter{Options: start}, AcceptSource: f.acceptSource, DryRun: f.dryRun,
 	}
 	if f.acceptKafka {
-		inPlace, err := r.replayOptions(r.config, replayFlags{inPlace: true, ownID: replay.InPlaceID})
+		inPlace, err := r.replayOptions(r.config, replayFlags{inPlace: true})
 		if err != nil {
 			return nil, err
 		}

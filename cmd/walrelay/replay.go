@@ -25,10 +25,10 @@ type replayFlags struct {
 	fromLSN, toLSN, fromTime, toTime string
 	tables                           []string
 	prefix                           string
-	inPlace, yes, dryRun             bool
+	yes, dryRun                      bool
 	resume, clean                    string
 	output                           choice
-	ownID                            string // replay.Options.OwnID, if that is not the replay's id
+	inPlace                          bool // only for the events of an outbox
 }
 
 // newReplayCommand returns the replay command, which delivers a range of the WAL again.
@@ -36,12 +36,12 @@ func newReplayCommand(a *app) *cobra.Command {
 	var f replayFlags
 	cmd := &cobra.Command{
 		Use: "replay [-c FILE] (--from-lsn L | --from-time T) [--to-lsn L | --to-time T] [--table T] " +
-			"[--topic-prefix P | --in-place [--yes]] [--dry-run] [--resume ID]",
+			"[--topic-prefix P] [--dry-run] [--resume ID]",
 		Short: "Deliver a range of the WAL again, while the connector runs",
 		Long: "Delivers a range of the WAL again. It uses a copy of the anchor slot and its own\n" +
 			"transactional id, so the connector keeps running. The records equal the originals,\n" +
 			"plus a replay header; docs/reference/limits.md#replays has the exceptions. They go\n" +
-			"to separate topics unless --in-place is set.\n\n" +
+			"to separate topics.\n\n" +
 			"--from-lsn replays what was committed after that LSN. To start at a record, give\n" +
 			"its commit_lsn or position. Snapshot rows are not in the WAL; use\n" +
 			"walrelay snapshot to read them again.",
@@ -68,18 +68,16 @@ func newReplayCommand(a *app) *cobra.Command {
 	flags.StringArrayVar(&f.tables, "table", nil, "only table `T` (schema.table; public. is optional); may be repeated")
 	flags.StringVar(&f.prefix, "topic-prefix", "",
 		"value of {prefix} in topic names; prepended to names without it (default replay.ID)")
-	flags.BoolVar(&f.inPlace, "in-place", false, "write to the live topics")
-	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	flags.BoolVar(&f.yes, "yes", false, "do not ask before --clean deletes the topics")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "count the records and check the rights; change nothing")
 	flags.StringVar(&f.resume, "resume", "", "resume the interrupted replay `ID`, with the same range")
 	flags.StringVar(&f.clean, "clean", "", "delete the topics of the replay `ID`, instead of replaying")
 	addOutputFlag(flags, &f.output)
-	cmd.MarkFlagsMutuallyExclusive("topic-prefix", "in-place")
 	cmd.MarkFlagsMutuallyExclusive("from-lsn", "from-time")
 	cmd.MarkFlagsMutuallyExclusive("to-lsn", "to-time")
 	cmd.MarkFlagsOneRequired("from-lsn", "from-time", "clean")
 	for _, other := range []string{
-		"from-lsn", "from-time", "to-lsn", "to-time", "table", "topic-prefix", "in-place", "dry-run", "resume",
+		"from-lsn", "from-time", "to-lsn", "to-time", "table", "topic-prefix", "dry-run", "resume",
 	} {
 		cmd.MarkFlagsMutuallyExclusive("clean", other)
 	}
@@ -187,15 +185,6 @@ func (a *app) replay(ctx context.Context, f replayFlags) error {
 		return err
 	}
 	o.Range = r
-	if f.inPlace && !f.yes && !f.dryRun {
-		if err := a.confirm(ctx,
-			"The records go to the live topics: old states will follow newer ones, with an older\n"+
-				"position and the replay header. Consumers that keep the last record of a key, or that\n"+
-				"do not skip positions they have seen, will revert to an old state. Compacted topics are\n"+
-				"refused, because their newest state would be lost.\nReplay in place?"); err != nil {
-			return err
-		}
-	}
 	terminal := isTerminal(a.stderr)
 	limiter := connect.LogLimiter{Interval: progressInterval}
 	limiter.Allow(time.Now()) // the start message counts as the first
@@ -255,7 +244,10 @@ func (a *app) replayOptions(c config.Config, f replayFlags) (replay.Options, err
 	o := replay.Options{
 		Spec: live, Own: live.Checkpoint, LivePrefix: c.Topics.Prefix, Prefix: f.prefix, InPlace: f.inPlace,
 		ID: id, Resume: f.resume != "", Tables: f.qualifiedTables(), DryRun: f.dryRun, Logger: log,
-		KafkaUser: c.Kafka.SASL.Username, OwnID: cmp.Or(f.ownID, id),
+		KafkaUser: c.Kafka.SASL.Username, OwnID: id,
+	}
+	if f.inPlace {
+		o.OwnID = replay.InPlaceID
 	}
 	o.AppName += "_replay"
 	o.Own.Topic = replay.CheckpointTopic(o.Own.Topic, o.OwnID)

@@ -8,8 +8,9 @@ import (
 // A consumer applies the records of a partition by offset, whatever their positions are. So positions only order the
 // records of a key that are in different partitions.
 //
-// Plain verify makes one exception. A replay into the live topics is meant for consumers that go by position, so its
-// records take their original places. A repair cannot know the consumers, and is right for both kinds.
+// Plain verify makes one exception. A live topic can hold old changes that an earlier release replayed into it. They
+// were meant for consumers that go by position, so they take their original places. A repair cannot know the consumers,
+// and is right for both kinds.
 
 // keepsPosition reports whether a record with these flags is ordered by its position alone.
 func (c *comparison) keepsPosition(flags byte) bool {

@@ -204,13 +204,17 @@ func (s *outboxSession) refuseCompacted(ctx context.Context, topics []string) er
 		if compacted, err := s.catalog.IsCompacted(ctx, topic); err != nil {
 			return err
 		} else if compacted {
-			return advise.With(&checkpoint.Refusal{
-				What: fmt.Sprintf("topic %s is compacted (cleanup.policy), so it lacks events on purpose", topic),
-				Risk: "old events would replace the newest one of their key, and every repeat would send them again",
-			}, useReplayTopics)
+			return compactedRefusal(topic)
 		}
 	}
 	return nil
+}
+
+func compactedRefusal(topic string) error {
+	return advise.With(&checkpoint.Refusal{
+		What: fmt.Sprintf("topic %s is compacted (cleanup.policy), so it lacks events on purpose", topic),
+		Risk: "old events would replace the newest one of their key, and every repeat would send them again",
+	}, useReplayTopics)
 }
 
 // sendAbsent goes through the spool. letters has the ids of the events that are dead letters.

@@ -10,12 +10,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/command/rights"
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
-	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
@@ -37,7 +35,7 @@ type Options struct {
 	OwnID string
 	// LivePrefix and Prefix are the values of {prefix} for the connector and for the replay.
 	LivePrefix, Prefix string
-	InPlace            bool
+	InPlace            bool   // write to the live topics; only for the events of an outbox, never for Run
 	KafkaUser          string // for the commands that grant ACLs; empty if unknown
 
 	ID     string
@@ -144,9 +142,6 @@ func (s *session) run(ctx context.Context) (Report, error) {
 	if err := s.inspect(ctx); err != nil {
 		return Report{}, err
 	}
-	if o.InPlace {
-		o.Router.OthersWrite = ownership.OthersWrite(s.base, k.Store, s.DB)
-	}
 	cp, err := s.begin(ctx, begun)
 	if err != nil {
 		return Report{}, err
@@ -154,9 +149,7 @@ func (s *session) run(ctx context.Context) (Report, error) {
 	if err := s.selectTables(ctx); err != nil {
 		return Report{}, err
 	}
-	s.report = Report{
-		ID: o.ID, From: s.from.String(), To: s.to.String(), DryRun: o.DryRun, InPlace: o.InPlace, Prefix: o.Prefix,
-	}
+	s.report = Report{ID: o.ID, From: s.from.String(), To: s.to.String(), DryRun: o.DryRun, Prefix: o.Prefix}
 	if o.DryRun {
 		err = own.CheckTopic(ctx)
 	} else {
@@ -281,7 +274,7 @@ func refuseLive(what string) error {
 	return &checkpoint.Refusal{
 		What:   what + " is used by the live connector, so old records would follow newer ones in live topics",
 		Risk:   "consumers that take the last record of a key would go back to an old state",
-		Remedy: "choose another --topic-prefix, or pass --in-place if this is intended",
+		Remedy: "choose another --topic-prefix",
 	}
 }
 
@@ -341,11 +334,8 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 	s.stream = s.hold
 	ro := s.o.Router
 	ro.Database, ro.Replay, ro.Encoding.DryRun = s.DB.Name, s.o.ID, s.o.DryRun
-	ro.CommitVersions = s.o.InPlace
 	bindings := s.Live.Bindings.Clone()
-	if !s.o.InPlace {
-		bindings.Topics = nil // these are live topics
-	}
+	bindings.Topics = nil // these are live topics
 	if _, err := lookup.Bind(ctx, s.Conn, &ro, bindings, 0); err != nil {
 		return err
 	}
@@ -408,7 +398,7 @@ func (s *session) ensureTopic(ctx context.Context, name string, c *replication.C
 		return err
 	}
 	if s.o.InPlace && s.catalog.Lookup(name).Compacted {
-		return refuseCompacted(name)
+		return compactedRefusal(name)
 	}
 	if live != "" && ofTable {
 		s.copyKeyRules(ctx, live, s.catalog.Lookup(name))
@@ -429,18 +419,6 @@ func (s *session) copyKeyRules(ctx context.Context, live string, target *router.
 		s.o.Logger.Warn().Err(err).Msg("cannot inspect the live topic, so replayed truncates may lack its key")
 	}
 	target.Compacted = target.Compacted || compacted
-}
-
-// refuseCompacted is the error for --in-place on a compacted topic. Compaction goes by offset, not by position.
-func refuseCompacted(topic string) error {
-	return advise.With(&checkpoint.Refusal{
-		What: fmt.Sprintf("topic %s is compacted (cleanup.policy): Kafka keeps the last record of each key, "+
-			"and --in-place writes old records after newer ones", topic),
-		Risk: "the newest state of a key would be removed for every consumer, and keys that were deleted would " +
-			"come back",
-	},
-		"choose another --topic-prefix, or leave the topic's table out with --table",
-		"walrelay snapshot -c FILE --table T sends a table's current rows to its topic")
 }
 
 // route appends the records of a change; topics that are not known yet are looked up or

@@ -16,8 +16,8 @@ func TestAskedIsTheSameForTheSameFlags(t *testing.T) {
 		want string
 	}{
 		{"an LSN without an end", Options{Range: Range{From: 0x1A2B3C8}, Prefix: "replay.x"}, "--from-lsn 0/1A2B3C8 --topic-prefix replay.x"},
-		{"times are in UTC, to the microsecond", Options{Range: Range{FromTime: at, ToTime: at.Add(time.Hour)}, InPlace: true, Prefix: "shop"},
-			"--from-time 2026-12-01T08:00:00.000005Z --to-time 2026-12-01T09:00:00.000005Z --in-place"},
+		{"times are in UTC, to the microsecond", Options{Range: Range{FromTime: at, ToTime: at.Add(time.Hour)}, Prefix: "p"},
+			"--from-time 2026-12-01T08:00:00.000005Z --to-time 2026-12-01T09:00:00.000005Z --topic-prefix p"},
 		{"tables are sorted, each once", Options{Range: Range{From: 1, To: 2}, Tables: []string{"b.b", "a.a", "b.b"}, Prefix: "p"},
 			"--from-lsn 0/1 --to-lsn 0/2 --table a.a --table b.b --topic-prefix p"},
 	} {

@@ -16,7 +16,6 @@ type Report struct {
 	From         string       `json:"from_lsn"`
 	To           string       `json:"to_lsn"`
 	DryRun       bool         `json:"dry_run"`
-	InPlace      bool         `json:"in_place"`
 	Prefix       string       `json:"topic_prefix"`
 	Transactions int64        `json:"transactions"` // with Options.Tables, only those with records
 	Records      int64        `json:"records"`

@@ -9,8 +9,13 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
+
+// prefixFlag is in the stored arguments of every replay that can be resumed. A replay of an outbox lacks it, and so
+// does one that an earlier release began in the live topics.
+const prefixFlag = "--topic-prefix"
 
 // flags returns the replay's arguments in canonical form. A resumed replay must have the same ones.
 func (o *Options) flags() string {
@@ -27,12 +32,7 @@ func (o *Options) flags() string {
 	for _, t := range slices.Compact(slices.Sorted(slices.Values(o.Tables))) {
 		words = append(words, "--table", t)
 	}
-	if o.InPlace {
-		words = append(words, "--in-place")
-	} else {
-		words = append(words, "--topic-prefix", o.Prefix)
-	}
-	return strings.Join(words, " ")
+	return strings.Join(append(words, prefixFlag, o.Prefix), " ")
 }
 
 // loadPrevious loads the checkpoint of an interrupted replay and refuses different arguments.
@@ -42,6 +42,14 @@ func (s *session) loadPrevious(ctx context.Context, own *kafka.Store) (checkpoin
 		refused := s.refuseUnknown()
 		refused.Err = err
 		return cp, refused
+	}
+	if !slices.Contains(strings.Fields(cp.Replay.Asked), prefixFlag) {
+		return cp, advise.With(&checkpoint.Refusal{
+			What: fmt.Sprintf("replay %s was started with %s and cannot be resumed", s.o.ID, cp.Replay.Asked),
+			Risk: "only a replay of the WAL into separate topics can continue where it stopped",
+		},
+			"clean up with "+problem.Run("walrelay replay -c FILE --clean "+s.o.ID),
+			"then run a new replay, without --resume")
 	}
 	if asked := s.o.flags(); asked != cp.Replay.Asked {
 		return cp, &checkpoint.Refusal{

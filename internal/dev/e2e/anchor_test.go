@@ -313,7 +313,6 @@ func TestResumeRequiresTheOriginalArguments(t *testing.T) {
 		{"--from-lsn", from, "--to-lsn", middle, "--table", "public.t", "--topic-prefix", c.name + "again"},
 		{"--from-lsn", from, "--topic-prefix", c.name + "again"},
 		{"--from-lsn", from, "--table", "public.t"},
-		{"--from-lsn", from, "--table", "public.t", "--in-place", "--yes"},
 		{"--from-time", "2026-01-01T00:00:00Z", "--table", "public.t", "--topic-prefix", c.name + "again"},
 	} {
 		if code, _, stderr := c.command(append([]string{"replay", "--resume", id}, other...)...); code != 4 || !strings.Contains(stderr, "was started with --from-lsn "+from) {

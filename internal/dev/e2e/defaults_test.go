@@ -19,8 +19,8 @@ func (c *testConnector) allowDeadEvents() {
 	mergeYAML(c.config, yamlMap{"dead-letter": yamlMap{"events": "on-error"}})
 }
 
-// allowReplayInPlace turns compaction off, because such a replay is refused for a compacted topic.
-func (c *testConnector) allowReplayInPlace() {
+// disableCompaction is for a test that writes old records after newer ones.
+func (c *testConnector) disableCompaction() {
 	mergeYAML(c.config, yamlMap{"topics": yamlMap{"compact-after": "0s"}})
 }
 

@@ -47,7 +47,6 @@ func (u *newUser) grantAdvised(command string) {
 
 func TestFromTailToACleanedReplayWithThePrintedRights(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, "a replay in place is refused for the compacted topics of set 2")
 	u := startOnCall(t)
 	u.pg.Exec("INSERT INTO outbox VALUES (2)")
 	u.sh(0, catchUpCommand)
@@ -68,14 +67,13 @@ func TestFromTailToACleanedReplayWithThePrintedRights(t *testing.T) {
 	u.sh(2, clean, "not confirmed")
 	u.sh(0, tail(first), `{"id":2}`)
 	copied := "replay." + strings.Fields(first)[1] + ".copy" // not the first replay's, despite its name
-	u.sh(0, replay+" --topic-prefix "+copied)
+	third := strings.Fields(u.sh(0, replay+" --topic-prefix "+copied))[1]
 	u.sh(0, clean+" --yes")
+	u.sh(0, "walrelay replay -c c.yaml --yes --clean "+third, "kept "+copied+".public.orders")
 	u.sh(0, "walrelay tail -c c.yaml "+copied+".public.orders", `{"id":2}`)
 	u.sh(4, tail(first))
 	u.sh(0, tail(second), `{"id":2}`)
 
-	inPlace := strings.Fields(u.sh(0, replay+" --in-place --yes"))[1]
-	u.sh(0, "walrelay replay -c c.yaml --yes --clean "+inPlace, "kept shop.public.orders")
 	u.sh(0, "walrelay reset -c c.yaml --yes", "_walrelay.shop.replay."+strings.Fields(second)[1])
 	u.sh(0, "walrelay replay -c c.yaml --yes --clean "+strings.Fields(second)[1])
 	u.sh(0, "walrelay tail -c c.yaml shop.public.orders", `{"id":2}`)

@@ -47,7 +47,9 @@ func TestAMarkedInsertIsSkippedUnlessADefaultMayHaveMarkedIt(t *testing.T) {
 				s.contains(s.get("/metrics"), "walrelay_outbox_skipped_inserts_total{")
 				s.contains(s.running.Stderr(), "skipping outbox rows")
 				s.command(0, "verify --repair --table public.outbox", "inserted already marked")
-				s.command(0, "replay --dry-run --in-place --from-lsn "+from, "skipping outbox rows")
+				s.Kafka.CreateTopic(s.t, s.Name+".again.good", 1)
+				s.command(0, "replay --dry-run --topic-prefix "+s.Name+".again --from-lsn "+from,
+					"skipping outbox rows", "would deliver 1 records")
 
 				s.SQL(alter + "SET DEFAULT " + c.marked)
 				s.emit(3, "good")

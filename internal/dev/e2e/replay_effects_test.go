@@ -118,48 +118,6 @@ func TestADryRunPredictsTheReplayAndChangesNothing(t *testing.T) {
 	c.stop()
 }
 
-// Compaction keeps the last record written, regardless of its position header.
-//
-//test:real-kafka
-func TestReplayInPlaceSparesCompactedTopics(t *testing.T) {
-	t.Parallel()
-	c := newScenario(t)
-	c.set(yamlMap{"topics": yamlMap{"config": yamlMap{"cleanup.policy": "compact,delete"}}})
-	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
-	c.start()
-	begin := c.walEnd().String()
-	c.pg.Exec("INSERT INTO t VALUES (1, 'old')")
-	c.pg.Exec("UPDATE t SET v = 'new' WHERE id = 1")
-	c.waitDelivered()
-	topic := c.name + ".public.t"
-	c.kafka.WaitCommitted(t, topic, 2)
-	for _, args := range [][]string{{"--in-place", "--yes"}, {"--in-place", "--dry-run"}, {"--in-place", "--yes", "--table", "public.t"}} {
-		code, _, stderr := c.command(append([]string{"replay", "--from-lsn", begin}, args...)...)
-		if code != 4 || !strings.Contains(stderr, "topic "+topic+" is compacted") || !strings.Contains(stderr, "choose another --topic-prefix") {
-			t.Errorf("%v: exit code %d, want 4: %s", args, code, stderr)
-		}
-	}
-	r := c.mustReplay("--from-lsn", begin, "--table", "public.t")
-	sameButReplay(t, c.kafka.Committed(t, topic), c.kafka.WaitCommitted(t, r.Prefix+".public.t", 2), r.ID)
-	c.expectNoWarnings()
-}
-
-// A message's key is its prefix, so compaction would keep an old message.
-//
-//test:real-kafka
-func TestReplayInPlaceSparesACompactedMessageTopic(t *testing.T) {
-	t.Parallel()
-	c := newScenario(t)
-	c.kafka.CreateTopic(t, c.name+".message", 1, "cleanup.policy", "compact")
-	c.start()
-	begin := c.walEnd().String()
-	c.waitDelivered()
-	if code, _, stderr := c.command("replay", "--from-lsn", begin, "--in-place", "--yes"); code != 4 || !strings.Contains(stderr, "topic "+c.name+".message is compacted") {
-		t.Errorf("exit code %d, want 4: %s", code, stderr)
-	}
-	c.stop()
-}
-
 // Changes are numbered before they are filtered, so seq matches the live record.
 func TestReplayOfOneTableKeepsItsPositions(t *testing.T) {
 	t.Parallel()
@@ -181,37 +139,6 @@ func TestReplayOfOneTableKeepsItsPositions(t *testing.T) {
 	}
 	if code, _, stderr := c.command("replay", "--from-lsn", begin, "--table", ".t"); code != 2 || !strings.Contains(stderr, "schema.table") {
 		t.Errorf("a table without its schema: exit code %d, %s; want 2", code, stderr)
-	}
-	c.expectNoWarnings()
-}
-
-// Old row versions follow newer ones. This does not affect consumers that order by position, such as verify.
-//
-//test:real-kafka
-func TestReplayInPlaceIsSafeForConsumersThatOrderByPosition(t *testing.T) {
-	t.Parallel()
-	c := newScenario(t)
-	c.allowReplayInPlace()
-	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
-	c.set(yamlMap{"source": yamlMap{"messages": []string{}}})
-	c.start()
-	begin := c.walEnd().String()
-	c.pg.Exec("INSERT INTO t VALUES (1, 'old'), (2, 'gone')")
-	end := c.walEnd().String()
-	c.pg.Exec("UPDATE t SET v = 'new' WHERE id = 1")
-	c.pg.Exec("DELETE FROM t WHERE id = 2")
-	topic := c.name + ".public.t"
-	c.kafka.WaitCommitted(t, topic, 5)
-	r := c.mustReplay("--from-lsn", begin, "--to-lsn", end, "--in-place", "--yes")
-	if r.Records != 2 || r.Topics[0].Topic != topic {
-		t.Errorf("%+v; want two records in %s", r, topic)
-	}
-	last := c.waitReplayed(topic, r.ID, 2)
-	if !strings.Contains(string(last[0].Value), `"old"`) && !strings.Contains(string(last[1].Value), `"old"`) {
-		t.Errorf("the old state is not there again: %s, %s", last[0].Value, last[1].Value)
-	}
-	if code, out, stderr := c.command("verify"); code != 0 {
-		t.Errorf("verify: exit code %d, %s%s", code, out, stderr)
 	}
 	c.expectNoWarnings()
 }

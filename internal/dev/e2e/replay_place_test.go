@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -95,58 +96,40 @@ func TestReplayTakesTimesAsItsBounds(t *testing.T) {
 	c.expectNoWarnings()
 }
 
-//test:real-kafka
-func TestReplayInPlaceAsksAndGoesToTheLiveTopics(t *testing.T) {
+// Earlier releases could replay the WAL into the live topics. The checkpoint is that of such a replay, half way.
+func TestAnInterruptedReplayIntoLiveTopicsIsCleanedAndNotResumed(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t)
-	c.allowReplayInPlace()
-	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY, v text)")
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY)")
 	c.start()
-	c.pg.Exec("INSERT INTO t VALUES (0, 'before')")
+	from := c.walEnd()
+	c.pg.Exec("INSERT INTO t VALUES (1)")
+	middle := c.walEnd()
+	c.pg.Exec("INSERT INTO t VALUES (2)")
 	c.waitDelivered()
-	begin := c.walEnd().String()
-	c.pg.Exec("INSERT INTO t SELECT g, 'x' FROM generate_series(1, 20) g")
-	c.pg.Exec("UPDATE t SET v = 'y' WHERE id IN (1, 2)")
-	c.pg.Exec("DELETE FROM t WHERE id = 20")
-	c.waitDelivered()
-	topic := c.name + ".public.t"
-	const all, ranged = 25, 24 // the delete is two records
-	live := c.kafka.WaitCommitted(t, topic, all)
-	args := []string{"replay", "--from-lsn", begin, "--in-place", "--table", "public.t", "-o", "json"}
-
-	// Without an answer, nothing is done. A dry run needs no answer.
-	if code, _, stderr := c.command(args...); code != 2 || !strings.Contains(stderr, "live topics") || !strings.Contains(stderr, "use --yes") {
-		t.Errorf("without --yes: exit code %d, %s", code, stderr)
-	}
-	if code, _, stderr := c.commandWithInput("no", args...); code != 2 || !strings.Contains(stderr, "nothing was done") {
-		t.Errorf("answered no: exit code %d, %s", code, stderr)
-	}
-	if code, _, stderr := c.command(append(args, "--topic-prefix", "x")...); code != 2 {
-		t.Errorf("with --topic-prefix: exit code %d, %s", code, stderr)
-	}
-	if r := c.mustReplay(slices.Concat(args[1:6], []string{"--dry-run"})...); r.Records != ranged || !r.InPlace {
-		t.Errorf("the dry run counts %d records, in place: %t", r.Records, r.InPlace)
-	}
-	if n := len(c.kafka.Committed(t, topic)); n != all {
-		t.Fatalf("%d records are in the live topic without a yes", n-all)
+	const id = "20261201-091500-k3xq7a"
+	live, own, source := c.name+".public.t", replay.CheckpointTopic(c.checkpointTopic(), id), c.checkpoint().Source
+	c.kafka.CreateTopic(t, own, 1, "cleanup.policy", "compact")
+	state := fmt.Sprintf(`{"version":"1.14","partitions":{%q:%d}}`, live, c.checkpoint().Partitions[live])
+	position := fmt.Sprintf(`{"version":"1.14","lsn":"%s","commit_lsn":"%s","state":0,`+
+		`"source":{"system_id":"%v","database":%q,"timeline":%d},`+
+		`"replay":{"from":"%s","to":"%s","asked":"--from-lsn %[6]s --in-place"}}`,
+		middle, middle-1, source.SystemID, source.Database, source.Timeline, from, c.walEnd())
+	err := c.kafka.Client(t).ProduceSync(t.Context(),
+		&kgo.Record{Topic: own, Key: []byte("state"), Value: []byte(state)},
+		&kgo.Record{Topic: own, Key: []byte("position"), Value: []byte(position)}).FirstErr()
+	if err != nil {
+		t.Fatal(err)
 	}
 
-	r := c.mustReplay(slices.Concat(args[1:6], []string{"--yes"})...)
-	again := c.waitReplayed(topic, r.ID, ranged)
-	want := slices.DeleteFunc(slices.Clone(live), func(r *kgo.Record) bool { return string(r.Key) == `{"id":0}` })
-	sameButReplay(t, want, again, r.ID)
-	if code, _, stderr := c.commandWithInput("yes", args...); code != 0 {
-		t.Errorf("answered yes: exit code %d, %s", code, stderr)
+	resume, clean := "replay --resume "+id+" --from-lsn "+from.String(), "--clean "+id
+	for _, prefix := range []string{"", " --topic-prefix " + c.name} {
+		c.expectOutput(resume+prefix, 4, "cannot be resumed", clean)
 	}
-	if n := len(c.kafka.WaitCommitted(t, topic, all+2*ranged)); n != all+2*ranged {
-		t.Errorf("%d records are in the topic, want %d", n, all+2*ranged)
-	}
-	// The live instance still runs, and its records have no replay header.
-	c.pg.Exec("INSERT INTO t VALUES (100, 'after')")
-	c.waitDelivered()
-	c.kafka.WaitCommitted(t, topic, all+2*ranged+1)
-	if n := len(c.waitReplayed(topic, "", all+1)); n != all+1 {
-		t.Errorf("%d records are the live instance's, want %d", n, all+1)
+	c.expectOutput("replay --from-lsn "+from.String()+" --topic-prefix "+c.name, 4, "is used by the live connector")
+	c.expectOutput("replay --yes "+clean, 0, "deleted "+own+"\n", "kept "+live)
+	if n := len(c.kafka.WaitCommitted(t, live, 2)); n != 2 {
+		t.Errorf("the live topic has %d records, want 2", n)
 	}
 	c.expectNoWarnings()
 }
@@ -157,14 +140,4 @@ func (c *scenario) commandWithInput(text string, args ...string) (code int, stdo
 	p := harness.StartProgram(c.t, "sh", nil, slices.Concat([]string{"-c", `echo ` + text + ` | "$0" "$@"`, harness.Binary(c.t)}, args, []string{"-c", c.configFile()})...)
 	code = p.Wait(2 * harness.DefaultTimeout)
 	return code, p.Stdout(), p.Stderr()
-}
-
-// waitReplayed waits for n records of a topic whose replay header is id.
-func (c *scenario) waitReplayed(topic, id string, n int) (in []*kgo.Record) {
-	c.t.Helper()
-	harness.WaitFor(c.t, fmt.Sprintf("%d records of replay %q", n, id), harness.DefaultTimeout, func() (bool, error) {
-		in = slices.DeleteFunc(c.kafka.Committed(c.t, topic), func(r *kgo.Record) bool { return replayHeader(r, "replay") != id })
-		return len(in) >= n, nil
-	})
-	return in
 }

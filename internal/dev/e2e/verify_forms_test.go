@@ -362,12 +362,12 @@ func (v *verifyProcess) wait() int {
 	return v.cmd.ProcessState.ExitCode()
 }
 
-// TestVerifyFoldsReplayedRecordsByTheirPosition checks a topic in which old records, replayed in place, follow
+// TestVerifyFoldsReplayedRecordsByTheirPosition checks a topic in which old records with the header replay follow
 // newer ones.
 func TestVerifyFoldsReplayedRecordsByTheirPosition(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text, big text); ALTER TABLE t ALTER COLUMN big SET STORAGE EXTERNAL")
-	b.allowReplayInPlace()
+	b.disableCompaction()
 	p := b.stream()
 	begin := b.pg.Value("SELECT pg_current_wal_insert_lsn()")
 	b.pg.Exec("INSERT INTO t SELECT g, 'old', repeat('x', 3000) FROM generate_series(1, 50) g")
@@ -377,10 +377,7 @@ func TestVerifyFoldsReplayedRecordsByTheirPosition(t *testing.T) {
 	end := b.pg.Value("SELECT pg_current_wal_insert_lsn()")
 	b.pg.Exec("UPDATE t SET v = 'new' WHERE id % 2 = 0; DELETE FROM t WHERE id = 31")
 	records := len(b.deliveredLog(p).Records)
-	cmd := exec.CommandContext(t.Context(), harness.Binary(t), "replay", "-c", p.ConfigFile, "--from-lsn", begin, "--to-lsn", end, "--in-place", "--yes")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("walrelay replay: %v: %s", err, out)
-	}
+	b.appendReplayed(p, "t", begin, "--to-lsn", end)
 	log := b.log()
 	replayed := 0
 	for _, r := range log.Records {

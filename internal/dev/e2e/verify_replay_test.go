@@ -1,34 +1,81 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/walrelay/walrelay/internal/command/find"
+	"github.com/walrelay/walrelay/internal/command/replay"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// replayInPlace replays a table's changes after begin to the live topic, and checks the number of records.
-func (b *snapshotFixture) replayInPlace(p *harness.Proc, table, begin string, want int) {
+// appendReplayed appends a table's changes after begin to its live topic, with the header replay, as earlier releases
+// could. It returns their number.
+func (b *snapshotFixture) appendReplayed(p *harness.Proc, table, begin string, args ...string) int {
 	b.t.Helper()
-	count := func() (n int) {
-		for _, r := range b.log().Records {
-			if _, marked := r.Headers["replay"]; marked && r.Topic == b.topic(table) {
-				n++
-			}
+	args = append([]string{"replay", "-c", p.ConfigFile, "-o", "json", "--from-lsn", begin, "--table", "public." + table}, args...)
+	run := harness.StartProgram(b.t, harness.Binary(b.t), nil, args...)
+	var r replay.Report
+	if code := run.Wait(longTimeout); code != 0 || json.Unmarshal([]byte(run.Stdout()), &r) != nil || len(r.Topics) != 1 {
+		b.t.Fatalf("walrelay replay: exit code %d: %s%s", code, run.Stdout(), run.Stderr())
+	}
+	var copies []*kgo.Record
+	for _, x := range b.kafka.WaitCommitted(b.t, r.Topics[0].Topic, int(r.Records)) {
+		if replayHeader(x, "replay") != r.ID {
+			b.t.Fatalf("a replayed record has the headers %v", x.Headers)
 		}
-		return n
+		copies = append(copies, &kgo.Record{Topic: b.topic(table), Partition: x.Partition, Key: x.Key, Value: x.Value, Headers: x.Headers})
 	}
-	before := count()
-	cmd := exec.CommandContext(b.t.Context(), harness.Binary(b.t), "replay", "-c", p.ConfigFile, "--from-lsn", begin, "--table", "public."+table, "--in-place", "--yes")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		b.t.Fatalf("walrelay replay: %v: %s", err, out)
+	before := len(b.log().Records)
+	b.produce(copies...)
+	if after := len(b.log().Records); after < before+len(copies) {
+		b.t.Fatalf("the live topics have %d more records, want %d", after-before, len(copies))
 	}
-	if n := count() - before; n != want {
+	return len(copies)
+}
+
+// expectReplayed is appendReplayed for a known number of records.
+func (b *snapshotFixture) expectReplayed(p *harness.Proc, table, begin string, want int) {
+	b.t.Helper()
+	if n := b.appendReplayed(p, table, begin); n != want {
 		b.t.Fatalf("%d records of %s are replayed, want %d", n, table, want)
 	}
+}
+
+// A consumer that goes by offset has an old state of one row, and a deleted row.
+func TestARepairCorrectsKeysThatEndWithAReplayedRecord(t *testing.T) {
+	t.Parallel()
+	b := newSnapshotFixture(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
+	b.disableCompaction()
+	b.disableAudit()
+	p := b.stream()
+	begin := b.pg.Value("SELECT pg_current_wal_insert_lsn()")
+	b.pg.Exec("INSERT INTO t VALUES (1, 'old'), (2, 'gone'), (3, 'same')")
+	end := b.pg.Value("SELECT pg_current_wal_insert_lsn()")
+	b.pg.Exec("UPDATE t SET v = 'new' WHERE id = 1; DELETE FROM t WHERE id = 2")
+	b.waitCaughtUp(p)
+	b.appendReplayed(p, "t", begin, "--to-lsn", end)
+	notes := func() string { return strings.Join(b.expectVerified(p).Tables[0].Notes, "\n") }
+	if got := notes(); !strings.Contains(got, "2 keys end with an older record") {
+		t.Errorf("notes %q", got)
+	}
+	// Like plain verify, find goes by position. It shows the last record.
+	runFind(t, p.ConfigFile, find.Delivered, "t 1").says(`"old"`)
+	runFind(t, p.ConfigFile, find.Delivered, "t 2").says(`"gone"`)
+
+	if _, code, said := b.verify(p, "--repair"); code != 0 {
+		t.Fatalf("verify --repair: exit code %d: %s", code, said)
+	}
+	if got := notes(); strings.Contains(got, "older record") {
+		t.Errorf("notes after the repair %q", got)
+	}
+	runFind(t, p.ConfigFile, find.Delivered, "t 1").hides(`"old"`)
+	runFind(t, p.ConfigFile, find.Delivered, "t 2").says("its removal was sent")
 }
 
 const bags = `CREATE TABLE full_bag (a int); ALTER TABLE full_bag REPLICA IDENTITY FULL; CREATE TABLE bag (a int)`
@@ -54,7 +101,7 @@ func TestVerifyFindsALostRowAfterAReplay(t *testing.T) {
 		b.waitCaughtUp(p)
 		b.expectDifferences(p, "public."+table, `missing {"a":1}`)
 		for range 2 {
-			b.replayInPlace(p, table, begin, 1)
+			b.expectReplayed(p, table, begin, 1)
 			b.expectDifferences(p, "public."+table, `missing {"a":1}`)
 		}
 	}
@@ -74,8 +121,8 @@ func TestVerifyCountsReplayedRowsOnce(t *testing.T) {
 		t.Errorf("notes %q", before)
 	}
 	for range 2 {
-		b.replayInPlace(p, "full_bag", begin, 4)
-		b.replayInPlace(p, "bag", begin, 3)
+		b.expectReplayed(p, "full_bag", begin, 4)
+		b.expectReplayed(p, "bag", begin, 3)
 		if b.expectVerified(p); notes() != before {
 			t.Errorf("notes %q, and before the replay %q", notes(), before)
 		}
@@ -83,7 +130,7 @@ func TestVerifyCountsReplayedRowsOnce(t *testing.T) {
 	// A delete is applied once, and later writes count.
 	b.pg.Exec("DELETE FROM full_bag WHERE a = 3; INSERT INTO full_bag VALUES (1)")
 	b.waitCaughtUp(p)
-	b.replayInPlace(p, "full_bag", begin, 6)
+	b.expectReplayed(p, "full_bag", begin, 6)
 	b.expectVerified(p)
 }
 
@@ -104,7 +151,7 @@ func TestVerifyOfReplayedRowsThatASnapshotHas(t *testing.T) {
 	b.waitRead(p, "public.late")
 	b.pg.Exec("INSERT INTO late VALUES (1)")
 	b.waitCaughtUp(p)
-	b.replayInPlace(p, "late", begin, 5)
+	b.expectReplayed(p, "late", begin, 5)
 	changes := 0
 	for _, r := range b.log().Records {
 		if _, marked := r.Headers["replay"]; !marked && r.Topic == b.topic("late") && !strings.Contains(string(r.Value), `"op":"r"`) {
