@@ -34,6 +34,7 @@ import (
 //	commit X [async|wait]         async: seen but not flushed; wait: flushed but not seen, until `show X`
 //	show X · flush · noise        noise is WAL that is none of ours
 //	deliver [N]                   the stream's next transaction, or N changes of it
+//	ahead [N]                     the relay looks ahead as far as the Merger needs, or by N messages of the stream
 //	upcoming                      the Merger learns which transaction is next
 //	keepalive                     the stream says how far it is
 //	order · read [I [RACE]] · arrive [I]
@@ -260,6 +261,8 @@ func (s *sim) stream(word string, args []string) (bool, error) {
 	switch word {
 	case "deliver":
 		return true, s.deliver(number(args[0], -1))
+	case "ahead":
+		return true, s.lookAhead(number(args[0], -1))
 	case "upcoming":
 		return true, s.upcoming()
 	case "keepalive":
@@ -295,7 +298,7 @@ func (s *sim) stream(word string, args []string) (bool, error) {
 
 func (s *sim) upcoming() error {
 	m, isReal := s.m.(*snapshot.Merger)
-	if !isReal || s.open != nil {
+	if !isReal || s.open != nil || s.ahead.skipped {
 		return errNotNow
 	}
 	for _, x := range s.w.wal[s.sent:] {
@@ -410,6 +413,7 @@ func (s *sim) relay(word string, args []string) (bool, error) {
 		s.confirmed = s.persisted
 		s.session()
 	case "crash":
+		clear(s.backlogFirst)
 		s.session()
 	case "tick":
 		s.now = s.now.Add(time.Duration(number(args[0], 100)) * time.Millisecond)
@@ -443,7 +447,7 @@ func (s *sim) runOut() error {
 		s.w.flushed = s.w.end
 		progress := fmt.Sprint(len(s.out), s.reached)
 		for _, line := range []string{"replay 1000", "release", "deliver", "keepalive", "order", "order", "order", "read", "read", "arrive", "arrive",
-			"arrive", "saw", "next 1000", "held", "checkpoint", "tick 200"} {
+			"arrive", "saw", "ahead", "next 1000", "held", "checkpoint", "tick 200"} {
 			if err := s.quietly(line); err != nil {
 				return fmt.Errorf("drain, %s: %w", line, err)
 			}

@@ -192,6 +192,9 @@ func (p *topic) event(r record) error {
 	if was, ok := p.events[r.key]; ok {
 		return fmt.Errorf("the event %s goes out as %s, and went out as %s before", r.key, r.op, was)
 	}
+	if r.op == replication.OpRead && len(p.streams) > 0 && !r.table.hidden {
+		return fmt.Errorf("the pending row %s follows a streamed event", r.key)
+	}
 	p.events[r.key] = r.op.String()
 	return nil
 }

@@ -229,6 +229,8 @@ func (g *generator) mixture() {
 		{rare(10), func() string { return fmt.Sprintf("deliver %d", 1+g.r.IntN(3)) }},
 		{5 + of(10), always("keepalive")},
 		{5, always("upcoming")},
+		{5 + of(20), always("ahead")},
+		{rare(20), func() string { return fmt.Sprintf("ahead %d", 1+g.r.IntN(3)) }},
 		{5 + of(20), always("order")},
 		{5 + of(20), func() string { return fmt.Sprintf("read %d %d", g.r.IntN(3), g.r.IntN(races)) }},
 		{5 + of(20), func() string { return fmt.Sprintf("arrive %d", g.r.IntN(3)) }},

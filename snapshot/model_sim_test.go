@@ -37,6 +37,7 @@ type merger interface {
 	Note(uint32)
 	Suspend(uint32, time.Time) bool
 	Resume(uint32) bool
+	backlogMerger
 }
 
 // mergerMaker makes a Merger for a session that begins at an LSN.
@@ -93,8 +94,11 @@ type sim struct {
 	open    *modelTxn
 	seq     int // of open's changes
 	reached checkpoint.LSN
+	ahead   lookAhead
 	batches []batch // sealed, not durable yet
 	durable batch
+	// backlogFirst has the outboxes for which the next session pauses the stream. It is not stored.
+	backlogFirst map[uint32]bool
 	// confirmed is the slot's position. persisted is the position that survives a server crash.
 	confirmed, persisted checkpoint.LSN
 }
@@ -102,7 +106,7 @@ type sim struct {
 func newSim(create mergerMaker) *sim {
 	s := &sim{make: create, options: snapshot.Options{ChunkRows: 2, ChunkBytes: 1 << 20, Readers: 1}, w: newWorld(),
 		txns: map[string]*modelTxn{}, used: map[string]bool{}, lent: map[*snapshot.Chunk]bool{}, asked: map[*modelTable]int{}, wanted: map[uint32]checkpoint.TableProgress{},
-		now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+		backlogFirst: map[uint32]bool{}, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
 	s.oracle = newOracle(s.w)
 	s.durable.progress = map[uint32]checkpoint.TableProgress{}
 	return s
@@ -166,13 +170,14 @@ func (s *sim) settle() error {
 // session begins one: the stream starts at the slot's confirmed LSN.
 func (s *sim) session() {
 	o, p := s.options, s.durable.position
+	o.LooksAhead = true
 	o.Delivered = checkpoint.Position{LSN: p.lsn, Cut: checkpoint.Cut{CommitLSN: p.cut, Changes: uint64(p.seq)}}
 	s.m = s.make(o, s.confirmed)
 	s.reached, s.sent, s.open, s.seq = s.confirmed, 0, nil, 0
 	for s.sent < len(s.w.wal) && s.w.wal[s.sent].end <= s.confirmed {
 		s.sent++
 	}
-	s.reads, s.snaps, s.batches = nil, nil, nil
+	s.reads, s.snaps, s.batches, s.ahead = nil, nil, nil, lookAhead{}
 	s.lent, s.held, s.waiting = map[*snapshot.Chunk]bool{}, map[uint32][]record{}, map[snapshot.Wait]checkpoint.XID{}
 	for _, t := range s.w.tables {
 		t.readers = 0
@@ -199,6 +204,9 @@ func (s *sim) session() {
 func (s *sim) add(t *modelTable, p checkpoint.TableProgress) {
 	s.told[t.oid] = p
 	s.m.Add(t.captured(), p)
+	if t.outbox && p.State != checkpoint.TableDone {
+		s.beginBacklog(t, p)
+	}
 	for _, w := range s.m.Waiting() {
 		if _, known := s.waiting[w]; !known {
 			s.waiting[w] = s.w.next
@@ -238,6 +246,9 @@ func (s *sim) at() position {
 // all of it.
 func (s *sim) deliver(n int) error {
 	if s.open == nil {
+		if s.ahead.skipped {
+			return s.endLookAhead()
+		}
 		for s.sent < len(s.w.wal) && len(s.w.wal[s.sent].changes) == 0 && s.w.wal[s.sent].end <= s.w.flushed {
 			s.sent++ // an empty one is not sent
 		}
@@ -246,6 +257,9 @@ func (s *sim) deliver(n int) error {
 		}
 		if paused, _ := s.m.Paused(s.now); paused {
 			s.printf("paused")
+			return nil
+		}
+		if s.yieldToBacklog(s.w.wal[s.sent]) {
 			return nil
 		}
 		s.open, s.seq = s.w.wal[s.sent], 0

@@ -40,6 +40,7 @@ type tableKind struct {
 	whole    bool
 	outbox   bool
 	insert   bool // only inserts are published
+	hidden   bool // the key counts as hidden
 	// compare orders one key column's values; not as their bytes do.
 	compare func(a, b string) int
 }
@@ -62,6 +63,8 @@ var tableKinds = map[string]tableKind{
 	"keyless": {columns: []string{"v", "big"}, identity: replication.IdentityFull, whole: true},
 	"log":     {columns: []string{"v", "big"}, identity: replication.IdentityNothing, whole: true, insert: true},
 	"outbox":  {columns: []string{"id", "n", "big"}, key: []string{"id"}, identity: replication.IdentityNothing, outbox: true, insert: true, compare: numbers},
+	// Its read starts over after a restart, and relies on marks that the model lacks. So only scripts use it.
+	"hidden-outbox": {columns: []string{"id", "n", "big"}, key: []string{"id"}, identity: replication.IdentityNothing, outbox: true, insert: true, hidden: true, compare: numbers},
 }
 
 // modelTable is a table. A row's key is its key columns' text with "/" between; keyless
@@ -167,7 +170,7 @@ func (t *modelTable) relation() *replication.Relation {
 
 // captured is the table as the catalog and the configuration have it.
 func (t *modelTable) captured() snapshot.Table {
-	return snapshot.Table{OID: t.oid, Schema: "public", Name: t.name, Key: t.key, Whole: t.whole, Estimate: -1, Outbox: t.outbox}
+	return snapshot.Table{OID: t.oid, Schema: "public", Name: t.name, Key: t.key, Whole: t.whole, Estimate: -1, Outbox: t.outbox, HiddenKey: t.hidden}
 }
 
 // compareKeys orders two keys as the unique index does.
