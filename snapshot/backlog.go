@@ -64,8 +64,8 @@ func (t *table) waitsForLookAhead(ch *chunk) bool {
 	return max(t.m.reached, t.m.ahead) < ch.LSN && t.mayBeStreamed(ch, ch.cursor)
 }
 
-// deferRow is for importers of this package, which cannot look ahead. It lists a row that may be in the stream for a
-// re-read, and reports whether it did.
+// deferRow replaces the look-ahead for a read that cannot be resumed, as with Table.HiddenKey. It lists a row that may
+// be in the stream for a re-read, and reports whether it did.
 func (t *table) deferRow(ch *chunk, i int) bool {
 	if !t.def.Outbox || t.beside || t.looksAhead() || !t.mayBeStreamed(ch, i) {
 		return false

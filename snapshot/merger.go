@@ -103,6 +103,7 @@ var ErrReadInterrupted = errors.New("the connection was lost while reading a tab
 //     delivered;
 //   - Saw and Arrived for the readers' results;
 //   - Order for the next read, and Paused to learn whether the stream must pause;
+//   - InsertAhead and ReachedAhead during such a pause, as long as NeedsLookAhead is true;
 //   - Next for the rows to emit, only between source transactions.
 //
 // Invariants, for a change of transaction X and a chunk read under snapshot S:

@@ -49,7 +49,7 @@ type Plan struct {
 	// With Options.BinaryKey: one of keyColumns is a bytea; the key template is one such column.
 	binaryKey, binaryTemplate bool
 
-	misfit  string // why no row can become an event; see sealedSource.FailRows
+	misfit  string // why no row can become an event; see Source.FailRows
 	doubted bool   // rows must pass checkMapping
 
 	where   []condition
