@@ -40,7 +40,7 @@ func (t *table) endBacklog() {
 // looksAhead reports whether the caller looks ahead for this table. That ends the session, so the read must be one that
 // the next session can resume.
 func (t *table) looksAhead() bool {
-	return t.m.o.LooksAhead && t.request == nil && t.onlyKeys == nil && !t.def.HiddenKey
+	return t.request == nil && t.onlyKeys == nil && !t.def.HiddenKey
 }
 
 // hasBacklogLeft reports whether the table has unsent rows that the stream could wait for.

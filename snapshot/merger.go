@@ -48,8 +48,6 @@ type Options struct {
 	MaySkip func(Table) bool
 	// FirstRows, if not nil, returns the SQL condition that limits a snapshot without a request, or "".
 	FirstRows func(Table) string
-	// LooksAhead means that the caller answers NeedsLookAhead.
-	LooksAhead bool
 	// Omits is passed on to the orders. A change without these columns is complete.
 	Omits func(*replication.Relation) []int
 	// HidesKey, if not nil, is Table.HiddenKey for a key that a read has found or stored.

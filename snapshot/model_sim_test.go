@@ -170,7 +170,6 @@ func (s *sim) settle() error {
 // session begins one: the stream starts at the slot's confirmed LSN.
 func (s *sim) session() {
 	o, p := s.options, s.durable.position
-	o.LooksAhead = true
 	o.Delivered = checkpoint.Position{LSN: p.lsn, Cut: checkpoint.Cut{CommitLSN: p.cut, Changes: uint64(p.seq)}}
 	s.m = s.make(o, s.confirmed)
 	s.reached, s.sent, s.open, s.seq = s.confirmed, 0, nil, 0

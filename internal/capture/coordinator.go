@@ -133,7 +133,7 @@ func NewCoordinator(
 		ChunkRows: selection.Rows, ChunkBytes: selection.Bytes, Readers: selection.Readers, Order: selection.Order,
 		Delivered: cp.Position, Flushed: o.Planner.Standby, Skip: o.Skip, Skips: o.Skips,
 		Replica: selection.ReplicaDSN != "", ImpliedKeys: o.Keys != nil, FirstRows: g.roster.firstRows,
-		Omits: o.omitted, HidesKey: selection.HidesKey, LooksAhead: true,
+		Omits: o.omitted, HidesKey: selection.HidesKey,
 		MaySkip: func(t snapshot.Table) bool { return glob.All(records.SkipUnchanged, t.String()) != nil },
 		Discover: func(rel *replication.Relation) (snapshot.Table, checkpoint.TableProgress, bool) {
 			t, found := g.roster.discover(ctx, rel, g.xid)
