@@ -97,7 +97,9 @@ SELECT t.pid, t.gid, t.xid, t.since, t.state, t.usename, t.datname,
 func OpenHorizon(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 	var bound checkpoint.XID
 	err := pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
-		return tx.QueryRow(ctx, "SELECT pg_catalog.pg_current_xact_id()::text").Scan(scanXID(&bound))
+		// The commit has no data, so it need not wait for a synchronous standby.
+		return tx.QueryRow(ctx, "SELECT pg_catalog.pg_current_xact_id()::text, "+
+			"pg_catalog.set_config('synchronous_commit', 'local', true)").Scan(scanXID(&bound), nil)
 	})
 	if err != nil {
 		return 0, fmt.Errorf("open horizon: %w", err)
@@ -113,16 +115,26 @@ func OpenHorizon(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
 // No view lists all running transactions either, because an xid is assigned before it is shown. But age() uses the
 // counter itself, and reads it under the lock that assigns xids.
 func RunningBound(ctx context.Context, conn *pgx.Conn) (checkpoint.XID, error) {
-	var age int32
-	var near checkpoint.XID
-	// 3 is the first xid of a cluster, and any other would do: age() wraps as xids do.
-	err := conn.QueryRow(ctx, `SELECT pg_catalog.age('3'::pg_catalog.xid),
-       pg_snapshot_xmax(pg_current_snapshot())::text`).Scan(&age, scanXID(&near))
-	if err != nil {
+	var next nextXID
+	if err := conn.QueryRow(ctx, "SELECT "+nextXIDSQL).Scan(&next.age, scanXID(&next.near)); err != nil {
 		return 0, fmt.Errorf("read the next xid: %w", err)
 	}
+	return next.xid(), nil
+}
+
+// nextXIDSQL selects the fields of a nextXID. 3 is the first xid of a cluster, and any other would do: age() wraps as
+// xids do.
+const nextXIDSQL = `pg_catalog.age('3'::pg_catalog.xid),
+       pg_snapshot_xmax(pg_current_snapshot())::text`
+
+type nextXID struct {
+	age  int32
+	near checkpoint.XID
+}
+
+func (n nextXID) xid() checkpoint.XID {
 	const first = 3
-	return widen(uint32(age)+first, near), nil
+	return widen(uint32(n.age)+first, n.near)
 }
 
 // HorizonReached reports whether all transactions of this database below bound have ended, including prepared ones. If

@@ -9,7 +9,7 @@ import (
 
 // ErrOtherServer means that two connections with the same DSN reached different servers, as during a failover.
 // What one server reports about slots, WAL and tables does not hold for the other.
-var ErrOtherServer = errors.New("source.dsn now leads to a different server, or the server has restarted")
+var ErrOtherServer = errors.New("the database's address now leads to a different server, or the server has restarted")
 
 // PinServer makes connections with cfg fail with ErrOtherServer unless they reach the same server as conn.
 // cfg must come from WalsenderConfig.

@@ -85,9 +85,10 @@ type Stream struct {
 	event   Event
 	failed  error // the final error of TryNext
 
-	confirmed atomic.Uint64 // LSN that status updates carry; 0 confirms nothing
-	kick      chan struct{} // requests a status update now
-	received  atomic.Uint64 // bytes of WAL messages received
+	confirmed atomic.Uint64  // LSN that status updates carry; 0 confirms nothing
+	flushed   checkpoint.LSN // the last flush position that was sent; see appendUpdates
+	kick      chan struct{}  // requests a status update now
+	received  atomic.Uint64  // bytes of WAL messages received
 	messages  atomic.Uint64
 	progress  atomic.Uint64 // LSN of the last keepalive
 
@@ -352,7 +353,7 @@ func (s *Stream) Next(ctx context.Context) (*Event, error) {
 // Confirm lets PostgreSQL forget everything that ends at or before lsn.
 //
 // Invariant 1 (durable before confirmed): the caller has committed a checkpoint at
-// or past lsn. A confirmed LSN never goes back.
+// or past lsn. Invariant 13: no commit up to lsn waits for a synchronous standby. A confirmed LSN never goes back.
 func (s *Stream) Confirm(lsn checkpoint.LSN) {
 	for {
 		old := s.confirmed.Load()
@@ -415,7 +416,7 @@ func (s *Stream) report(interval time.Duration) {
 			silence, _ := w.silence()
 			wantsReply = wantsReply || silence >= askAfter
 		}
-		buf = appendStatus(buf[:0], checkpoint.LSN(s.confirmed.Load()), time.Now(), wantsReply)
+		buf = s.appendUpdates(buf[:0], wantsReply)
 		if _, err := s.wire.Write(buf); err != nil {
 			// The receiver also sees the connection end, and reports it.
 			s.wire.Close()
@@ -442,15 +443,29 @@ func (s *Stream) mayReport(budget time.Duration) bool {
 	return s.draining.Err() == nil && s.wire.SetWriteDeadline(time.Now().Add(budget)) == nil
 }
 
-// appendStatus appends a standby status update in its CopyData frame. Write, flush and apply are all set to the
-// confirmed LSN. A flush position of 0 confirms nothing. A library that replaces it with the write position would
-// confirm changes that are not in Kafka (DESIGN, invariant 1).
-func appendStatus(dst []byte, confirmed checkpoint.LSN, now time.Time, reply bool) []byte {
+// appendUpdates appends the status updates for one write. A walsender can count as a synchronous standby for as long as
+// its last update had a flush position. So each flush position is sent once, and is withdrawn at once. The write
+// position stays, because a shutdown then waits for that.
+//
+// Only the sender of status updates may call it, or Close after that has ended.
+func (s *Stream) appendUpdates(dst []byte, reply bool) []byte {
+	confirmed, now := s.Confirmed(), time.Now()
+	if confirmed > s.flushed {
+		s.flushed = confirmed
+		dst = appendStatus(dst, confirmed, confirmed, now, false)
+	}
+	return appendStatus(dst, confirmed, 0, now, reply)
+}
+
+// appendStatus appends a standby status update in its CopyData frame. confirmed is the write and the apply position.
+// A flush position of 0 confirms nothing. A library that replaces it with the write position would make the stream a
+// candidate for synchronous standby.
+func appendStatus(dst []byte, confirmed, flush checkpoint.LSN, now time.Time, reply bool) []byte {
 	dst = append(dst, 'd')
 	dst = binary.BigEndian.AppendUint32(dst, 4+1+4*8+1)
 	dst = append(dst, pglogrepl.StandbyStatusUpdateByteID)
-	for range 3 {
-		dst = binary.BigEndian.AppendUint64(dst, uint64(confirmed))
+	for _, position := range [...]checkpoint.LSN{confirmed, flush, confirmed} {
+		dst = binary.BigEndian.AppendUint64(dst, uint64(position))
 	}
 	dst = binary.BigEndian.AppendUint64(dst, uint64(now.UnixMicro()-pgEpoch))
 	if reply {
@@ -480,8 +495,7 @@ func (s *Stream) Close(ctx context.Context) error {
 	// close.
 	<-s.reported
 	if err == nil {
-		status := appendStatus(nil, checkpoint.LSN(s.confirmed.Load()), time.Now(), false)
-		_, err = s.wire.Write(append(status, 'X', 0, 0, 0, 4))
+		_, err = s.wire.Write(append(s.appendUpdates(nil, false), 'X', 0, 0, 0, 4))
 	}
 	// The server reads both messages even during a large transaction, and closes the connection after releasing the
 	// slot. Waiting for that makes exit code 0 mean that the LSN was confirmed.

@@ -109,7 +109,7 @@ func TestNothingIsConfirmedBeforeConfirm(t *testing.T) {
 		s.Confirm(end)
 		pg.WaitValue(fmt.Sprint(uint64(end)),
 			`select confirmed_flush_lsn - '0/0' from pg_replication_slots where slot_name = $1`, pg.Name)
-		pg.WaitValue(fmt.Sprintf("%s %s %s", end, end, end), positions, s.PID())
+		pg.WaitValue(fmt.Sprintf("%s %s", end, end), positions, s.PID()) // with a flush position, it could count as a standby
 		// A confirmed position never goes back.
 		s.Confirm(start)
 		waitReplies(t, pg, s)

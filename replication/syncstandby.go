@@ -6,23 +6,33 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/walrelay/walrelay/checkpoint"
 )
 
-// SynchronousWarning reads synchronous_standby_names and returns a warning if commits may have
-// to wait for the walsender with this application_name, which confirms only what is in Kafka.
-func SynchronousWarning(ctx context.Context, conn *pgx.Conn, appName string) (string, error) {
-	var names string
-	if err := queryPrepared(ctx, conn, "SELECT current_setting('synchronous_standby_names')").Scan(&names); err != nil {
-		return "", fmt.Errorf("read synchronous_standby_names: %w", err)
-	}
-	if !waitsFor(names, appName) {
-		return "", nil
-	}
-	return fmt.Sprintf("synchronous_standby_names = '%s' includes walrelay (%s): if Kafka is slow or down, "+
-		"the application's commits wait for it; "+
-		"list only the names of PostgreSQL standbys there, such as 'FIRST 1 (standby1)', "+
-		"or set it to '' if there are none, and reload the configuration", names, appName), nil
+// Commits is what one query shows about the commits that may wait for a synchronous standby.
+type Commits struct {
+	Standbys string         // synchronous_standby_names; empty on a server in recovery, where nothing commits
+	Snapshot string         // pg_current_snapshot()
+	Bound    checkpoint.XID // see RunningBound
 }
+
+// ReadCommits needs no rights, and consumes no xid.
+func ReadCommits(ctx context.Context, conn *pgx.Conn) (c Commits, err error) {
+	var next nextXID
+	err = queryPrepared(ctx, conn, `SELECT `+nextXIDSQL+`, pg_catalog.pg_current_snapshot()::text,
+       CASE WHEN pg_catalog.pg_is_in_recovery() THEN ''
+            ELSE pg_catalog.current_setting('synchronous_standby_names') END`).
+		Scan(&next.age, scanXID(&next.near), &c.Snapshot, &c.Standbys)
+	if err != nil {
+		return c, fmt.Errorf("check whether commits wait for a synchronous standby: %w", err)
+	}
+	c.Bound = next.xid()
+	return c, nil
+}
+
+// WaitFor reports whether a walsender with this application_name can count as a synchronous standby.
+func (c Commits) WaitFor(appName string) bool { return waitsFor(c.Standbys, appName) }
 
 // waitsFor reports whether a value of synchronous_standby_names matches an application_name. The value is a list of
 // names, optionally inside FIRST n (…), ANY n (…) or n (…). * matches every name. Names are case-insensitive and

@@ -8,6 +8,9 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 )
 
+// retiredIDs are risks that no longer exist. A file may still accept them.
+var retiredIDs = []string{"commits-may-wait"}
+
 // accept validates the list of accepted risks. The id of a note is allowed, so that a file stays valid if a later
 // release makes a note of a ticket.
 func (v *validator) accept(entries []string) {
@@ -25,6 +28,7 @@ func (v *validator) accept(entries []string) {
 		schema, name, _ := strings.Cut(table, ".")
 		isTable := schema != "" && name != "" && table == strings.TrimSpace(table)
 		switch {
+		case slices.Contains(retiredIDs, id):
 		case strings.ContainsAny(entry, "*?"):
 			v.report(path, entry, "has a wildcard", "name each id, and each table; an id alone covers all tables")
 		case slices.Contains(happened, id):

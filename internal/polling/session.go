@@ -1,6 +1,7 @@
 package polling
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,11 +79,18 @@ func (p *Poller) session(ctx context.Context) error {
 	var watch sync.WaitGroup
 	watch.Go(func() { p.o.WatchRisks(watched, s.admin, s.catalog) })
 	watch.Go(func() { stopWatch(topics.run(watched)) })
+	watch.Go(func() { stopWatch(s.watchAddress(watched)) })
 	err = s.poll(ctx, watched)
 	stopWatch(nil)
 	watch.Wait()
 	topics.finish(ctx, err == nil && ctx.Err() == nil)
 	return s.noteDenial(err)
+}
+
+func (s *session) watchAddress(ctx context.Context) error {
+	isKnown := func(conn *replication.Conn) bool { return replication.SameServer(s.conn, conn) }
+	tick := cmp.Or(s.p.o.WatchInterval, defaultWatchInterval)
+	return replication.WatchAddress(ctx, s.p.o.Connect, isKnown, replication.AddressTicks*tick)
 }
 
 // open connects to PostgreSQL and Kafka and checks both. It changes nothing except for creating missing topics.

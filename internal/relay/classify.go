@@ -29,7 +29,6 @@ func signals() []connector.Signal {
 		{Err: survey.ErrHeld, Verdict: connector.Retry, Reason: "table"},
 		{Err: waiting.ErrEvent, Verdict: connector.Retry},
 		{Err: errTopicDenied, Verdict: connector.Retry, Reason: "kafka"},
-		{Err: errOtherServer, Verdict: connector.Retry, Reason: "source"},
 		{Err: errPromoted, Verdict: connector.Retry, Reason: "source"},
 		{Err: errReadOnly, Verdict: connector.Retry, Reason: "source"},
 		{Err: replication.ErrStandbyBehind, Verdict: connector.Retry, Reason: "source"},

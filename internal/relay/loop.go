@@ -14,6 +14,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/connector/syncrep"
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/undelivered"
@@ -58,6 +59,7 @@ type observer interface {
 	addDelivered(*router.Batch)
 	setConfirmed(checkpoint.LSN)
 	setRereadAt(checkpoint.LSN) // 0 once the walsender has passed the position
+	addStandbyWait(checkpoint.XID, time.Time)
 }
 
 // loopParts are the components that the loop drives. Tests replace the interfaces and use the real state machines.
@@ -71,6 +73,7 @@ type loopParts struct {
 	notices  *router.Notices // nil if they are off
 	tables   *capture.Coordinator
 	marks    *outbox.Tracker
+	standbys *syncrep.Gate
 	marked   *outbox.MarkedInserts // may be nil
 	rewrites *outbox.Rewrites      // may be nil
 	anchor   func() checkpoint.Anchor
@@ -104,7 +107,7 @@ type loopConfig struct {
 type inbox struct {
 	updates  chan update
 	horizons chan checkpoint.Publication
-	lost     chan error // a connection reached another server, or the primary was lost
+	lost     chan error // a connection reached another server, or a server was lost
 }
 
 // update has either findings or one error.
@@ -121,6 +124,17 @@ func newInbox(publications int) inbox {
 		updates:  make(chan update, 16),
 		horizons: make(chan checkpoint.Publication, publications), // one horizon each, so sending never blocks
 		lost:     make(chan error, 1),
+	}
+}
+
+// reportLost ends the session, unless err is nil or another error has been reported.
+func (in inbox) reportLost(err error) {
+	if err == nil {
+		return
+	}
+	select {
+	case in.lost <- err:
+	default:
 	}
 }
 
@@ -207,6 +221,9 @@ func (l *loop) run(ctx context.Context) error {
 	close(l.deliveries)
 	deliverer.Wait()
 	mayExit := l.stop.cause != nil && !errors.Is(l.stop.cause, catchup.ErrEnded)
+	if err == nil || l.stop.cause != nil {
+		l.confirmLast(ctx)
+	}
 	if err == nil || mayExit {
 		l.waitVisible(context.WithoutCancel(ctx))
 	}
@@ -224,6 +241,9 @@ func (l *loop) stream(ctx context.Context) error {
 	l.checkRetriedEvent() // another instance may have delivered it
 	for {
 		l.now = time.Now()
+		if err := l.pollStandbys(ctx); err != nil {
+			return err
+		}
 		drained, pausedUntil, err := l.fill(ctx)
 		if err != nil {
 			return err

@@ -104,7 +104,8 @@ func (b *bench) newLoop() *loop {
 	tables.Start(b, b.cp.Position.LSN)
 	b.committed = b.cp.Position.LSN
 	return newLoop(loopParts{
-		source: b, sink: b, topics: b, observer: newStatusBoard(nil, zerolog.Nop()),
+		standbys: withoutStandbys(),
+		source:   b, sink: b, topics: b, observer: newStatusBoard(nil, zerolog.Nop()),
 		router: r, tables: tables, marks: b.newMarks(), inbox: b.inbox, log: zerolog.Nop(),
 		anchor: func() checkpoint.Anchor { return checkpoint.Anchor{} },
 	}, b.config, b.cp)

@@ -185,7 +185,11 @@ func (l *loop) nextWake(pausedUntil time.Time) (wake time.Duration) {
 	if !pausedUntil.IsZero() {
 		pause = max(pausedUntil.Sub(l.now), time.Millisecond)
 	}
-	for _, d := range [...]time.Duration{l.tables.NextWake(l.now), l.marks.NextWake(l.now), pause, l.untilDue()} {
+	var poll time.Duration
+	if !l.stop.begun {
+		poll = max(l.standbys.NextPoll().Sub(l.now), time.Millisecond)
+	}
+	for _, d := range [...]time.Duration{l.tables.NextWake(l.now), l.marks.NextWake(l.now), pause, poll, l.untilDue()} {
 		if d > 0 && (wake == 0 || d < wake) {
 			wake = d
 		}
@@ -244,15 +248,18 @@ func (l *loop) confirm() {
 	}
 	lsn := l.confirmable()
 	l.source.Confirm(lsn)
+	l.standbys.Confirmed(lsn, time.Now())
 	l.observer.setConfirmed(lsn)
 }
 
-// confirmable returns the LSN that may be confirmed. The snapshot and unmarked outbox rows can hold it back.
+// confirmable returns the LSN that may be confirmed. The snapshot, unmarked outbox rows and synchronous standbys can
+// hold it back.
 //
 // Invariant 1 (durable before confirmed): it never exceeds the committed position. Inside a cut transaction, that
 // position's LSN is the end of the previous transaction.
 func (l *loop) confirmable() checkpoint.LSN {
-	return l.marks.Confirmable(min(l.committed.LSN, l.tables.Confirmable()), l.progress())
+	lsn := l.marks.Confirmable(min(l.committed.LSN, l.tables.Confirmable()), l.progress())
+	return min(lsn, l.standbys.Limit())
 }
 
 func (l *loop) progress() outbox.Progress {

@@ -30,12 +30,12 @@ type openTxn struct {
 	open    bool
 	skipAll bool // it was delivered before the restart
 	cursor  cut.Cursor
-	// postponed is a BEGIN that waits for snapshot rows, the first event after a staleResend, or nil.
+	// postponed is a BEGIN that waits for snapshot rows or a standby, the first event after a staleResend, or nil.
 	postponed *replication.Event
 }
 
 // readEvents handles a limited number of events. drained means that no more can be read now. If that is because the
-// snapshot or the outbox marks pause the stream, pausedUntil is the time to check again.
+// snapshot, the outbox marks or a standby pause the stream, pausedUntil is the time to check again.
 func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.Time, err error) {
 	began := time.Now()
 	for n := 0; n < eventsPerRound || l.txn.open && n < eventsPerTxn && l.tables.Active(); n++ {
@@ -73,6 +73,9 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 				l.txn.postponed = ev
 				return true, l.staleResend.nextCheck, err
 			}
+		}
+		if until, err := l.awaitStandby(ctx, ev); !until.IsZero() || err != nil {
+			return true, until, err
 		}
 		if err := l.handleEvent(ctx, ev); err != nil {
 			return false, time.Time{}, err

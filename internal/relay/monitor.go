@@ -33,19 +33,19 @@ const earlyRounds = 20
 // monitor polls the database on its own connection. It measures the lag, finds the horizons of publications, surveys
 // the tables, and keeps the publications up to date. The stream never waits for it.
 type monitor struct {
-	slot, appName string
-	intervals     Intervals
-	conns         monitorConns
-	horizons      horizonFinder
-	reread        rereadWatch
-	tables        tableSync
-	gate          quiet.Gate
-	poller        *capture.CatalogWatcher
-	sender        *ownership.Sender
-	isrShort      func() int64
-	status        *statusBoard
-	inbox         inbox
-	log           zerolog.Logger
+	slot      string
+	intervals Intervals
+	conns     monitorConns
+	horizons  horizonFinder
+	reread    rereadWatch
+	tables    tableSync
+	gate      quiet.Gate
+	poller    *capture.CatalogWatcher
+	sender    *ownership.Sender
+	isrShort  func() int64
+	status    *statusBoard
+	inbox     inbox
+	log       zerolog.Logger
 
 	problem     string // the last error logged; empty if healthy
 	pollIsEarly bool   // that of the current round

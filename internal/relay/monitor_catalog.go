@@ -46,11 +46,6 @@ func (m *monitor) finishCatalogPoll(ctx context.Context, conn *replication.Conn,
 		}
 		m.tables.state.SetAside.RetryFailed(wal.End, m.status.committedLSN())
 	}
-	warning, err := replication.SynchronousWarning(ctx, conn, m.appName)
-	if err != nil {
-		return err
-	}
-	m.status.setSyncWarning(warning)
 	senders, err := m.sender.Problems(ctx, conn)
 	if err != nil {
 		return err

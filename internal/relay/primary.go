@@ -49,6 +49,13 @@ func (p *primary) connect(ctx context.Context, opts ...replication.ConnOption) (
 	return conn, nil
 }
 
+// isKnown reports whether a new connection reaches the server of the witness, if there is one.
+func (p *primary) isKnown(conn *replication.Conn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.witness == nil || replication.SameServer(p.witness, conn)
+}
+
 // alive pings the witness, if there is one.
 func (p *primary) alive(ctx context.Context) error {
 	p.mu.Lock()

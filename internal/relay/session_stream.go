@@ -11,6 +11,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/capture"
+	"github.com/walrelay/walrelay/internal/connector/syncrep"
 	"github.com/walrelay/walrelay/internal/detect/content"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/detect/quiet"
@@ -54,7 +55,7 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	defer sweepers.Close()
 	marks.OnDone = tables.OutboxRowsDone
 
-	conns := monitorConns{open: sameServer(s.o.Connect, s.stream, in.lost)}
+	conns := monitorConns{open: sameServer(s.o.Connect, s.stream, in)}
 	connectReader := conns.open
 	if s.o.Snapshot.PrimaryDSN != "" {
 		conns.primary = newPrimary(s.o.ConnectPrimary, in.lost)
@@ -75,8 +76,12 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 		out.timeline = &timelineProbe{open: s.o.openStream, stream: s.stream}
 		defer out.timeline.close()
 	}
+	standbys := syncrep.NewGate(syncrep.Database{Conn: s.conn, AppName: s.o.AppName}, s.o.Intervals.Sample)
+	if err := standbys.Poll(ctx, s.facts.Slot.ConfirmedFlush, time.Now()); err != nil {
+		return err
+	}
 	l := newLoop(loopParts{
-		source: s.stream, sink: out, topics: s.topics(), observer: s.status, late: late,
+		source: s.stream, sink: out, topics: s.topics(), observer: s.status, late: late, standbys: standbys,
 		router: s.router, tables: tables, marks: marks, anchor: s.anchor.Position, inbox: in, log: s.log,
 		notices:  router.NewNotices(s.router, cp, tables.WithAddedValues(ctx, s.lookup.DescribeColumns)),
 		retried:  newRetriedEvent(s.status.event, cp),
@@ -104,6 +109,11 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 	background.Go(func() { s.anchor.Run(ctx, conns.open, s.subscribed, cp.LastPoll.At) })
 	background.Go(func() { topics.runWatch(ctx, watch, s.o.Intervals.Catalog, in) })
 	background.Go(func() { s.o.WatchRisks(ctx, s.admin, s.catalog) })
+	every := replication.AddressTicks * s.o.Intervals.Catalog
+	background.Go(func() { in.reportLost(replication.WatchAddress(ctx, s.o.Connect, s.stream.SameServer, every)) })
+	if p := conns.primary; p != nil {
+		background.Go(func() { in.reportLost(replication.WatchAddress(ctx, p.open, p.isKnown, every)) })
+	}
 	heartbeat := &heartbeatQuery{
 		sql: s.o.HeartbeatQuery, interval: s.o.Router.Notices.HeartbeatInterval, open: s.o.ConnectPrimary, log: s.log,
 	}
@@ -192,7 +202,7 @@ func (s *session) newMonitor(
 	conns monitorConns, poller *capture.CatalogWatcher, in inbox, publications []checkpoint.Publication,
 ) *monitor {
 	return &monitor{
-		slot: s.o.Slot, appName: s.o.AppName, intervals: s.o.Intervals, conns: conns, poller: poller,
+		slot: s.o.Slot, intervals: s.o.Intervals, conns: conns, poller: poller,
 		horizons: newHorizonFinder(publications), isrShort: s.catalog.ISRShort, status: s.status, inbox: in, log: s.log,
 		gate: quiet.Gate{Logger: s.log}, sender: s.sender, reread: rereadWatch{onStandby: s.facts.Database.InRecovery},
 		tables: tableSync{

@@ -57,7 +57,8 @@ func (s *beginningSim) begin(state *capture.State) {
 	late, err := undelivered.NewSender(cp, undelivered.SenderOptions{Options: options, Board: undelivered.NewBoard(nil)})
 	s.must(err)
 	s.loop = newLoop(loopParts{
-		source: s.stream, sink: beginningSink{simSink{s.sim}, s}, observer: noObserver{}, router: r, tables: tables,
+		standbys: withoutStandbys(),
+		source:   s.stream, sink: beginningSink{simSink{s.sim}, s}, observer: noObserver{}, router: r, tables: tables,
 		marks: marks, anchor: func() checkpoint.Anchor { return checkpoint.Anchor{} }, inbox: newInbox(0), log: log,
 		topics: s.topics, late: late, retried: s.retriedEvent(),
 	}, loopConfig{

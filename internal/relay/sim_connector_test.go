@@ -147,7 +147,8 @@ func (s *sim) startSession(state *capture.State) {
 	marks, err := outbox.NewTracker(ctx, cp, outbox.TrackerOptions{Logger: log})
 	s.must(err)
 	s.loop = newLoop(loopParts{
-		source: s.stream, sink: simSink{s}, observer: noObserver{}, router: r, tables: tables, marks: marks,
+		standbys: withoutStandbys(),
+		source:   s.stream, sink: simSink{s}, observer: noObserver{}, router: r, tables: tables, marks: marks,
 		anchor: func() checkpoint.Anchor { return checkpoint.Anchor{} }, inbox: newInbox(0), log: log,
 		notices: router.NewNotices(r, cp, tables.WithAddedValues(ctx, describeColumns)),
 	}, loopConfig{
@@ -299,9 +300,10 @@ func (simSink) WaitVisible(context.Context) error           { return nil }
 
 type noObserver struct{}
 
-func (noObserver) setPhase(phase.Phase)        {}
-func (noObserver) setBuffered(int64)           {}
-func (noObserver) setDelivering(time.Time)     {}
-func (noObserver) addDelivered(*router.Batch)  {}
-func (noObserver) setConfirmed(checkpoint.LSN) {}
-func (noObserver) setRereadAt(checkpoint.LSN)  {}
+func (noObserver) setPhase(phase.Phase)                     {}
+func (noObserver) setBuffered(int64)                        {}
+func (noObserver) setDelivering(time.Time)                  {}
+func (noObserver) addDelivered(*router.Batch)               {}
+func (noObserver) setConfirmed(checkpoint.LSN)              {}
+func (noObserver) addStandbyWait(checkpoint.XID, time.Time) {}
+func (noObserver) setRereadAt(checkpoint.LSN)               {}

@@ -51,7 +51,6 @@ type statusBoard struct {
 	// Each of these has one writer, which replaces it.
 	failure      []problem.Problem // why the last session ended, or the catalog poll is refused
 	warnings     []problem.Problem // about the configuration
-	syncWarning  []problem.Problem // the application's commits wait for the connector
 	senders      []problem.Problem // other connectors double the events
 	slot         []problem.Problem // see SlotProblems
 	readWait     []problem.Problem // why a table cannot be read at the moment
@@ -63,6 +62,7 @@ type statusBoard struct {
 	startingSince time.Time
 	resumeBy      time.Time // see backlogRead
 	serverWarning serverWarning
+	standbyWait   standbyWait
 	deliveries    uint64
 }
 
@@ -101,7 +101,7 @@ func (b *statusBoard) current() Status {
 func (b *statusBoard) problems() []problem.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	list := slices.Concat(b.failure, b.warnings, b.syncWarning, b.readWait, b.currentWait(time.Now()).Problems())
+	list := slices.Concat(b.failure, b.warnings, b.readWait, b.currentWait(time.Now()).Problems())
 	list = append(list, b.deadEvents.Problems()...)
 	add := func(code problem.Code, text string) { list = append(list, problem.Problem{Code: code, Text: text}) }
 	if events := b.events.Load(); events != nil {
@@ -215,10 +215,6 @@ func (b *statusBoard) replace(field *[]problem.Problem, list []problem.Problem) 
 }
 
 func (b *statusBoard) setWarnings(list []problem.Problem) { b.replace(&b.warnings, list) }
-
-func (b *statusBoard) setSyncWarning(text string) {
-	b.replace(&b.syncWarning, problem.ID("commits-may-wait").Warnings(text))
-}
 
 func (b *statusBoard) setSlot(s replication.Slot) { b.replace(&b.slot, SlotProblems(s)) }
 

@@ -8,10 +8,6 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// errOtherServer ends a session whose connections reach different servers, as during a failover. What one server
-// reports about the slot, the WAL and the tables does not apply to the other.
-var errOtherServer = errors.New("source.dsn now leads to another server; reconnecting")
-
 // errPromoted ends a session that opened its stream on a standby, and then finds a primary. It would have no
 // timelineProbe, and so store positions of the new timeline under the old one.
 var errPromoted = errors.New("the server was promoted while the stream started; reconnecting")
@@ -19,7 +15,7 @@ var errPromoted = errors.New("the server was promoted while the stream started; 
 // identifySource reads the server's identity and timeline history on the connection that will stream.
 func (s *session) identifySource(ctx context.Context) (err error) {
 	if !s.stream.SameServer(s.conn) {
-		return errOtherServer
+		return replication.ErrOtherServer
 	}
 	if s.system, err = s.stream.Identify(ctx); err != nil {
 		return err
@@ -60,20 +56,17 @@ func (s *session) adoptTimeline() error {
 	return nil
 }
 
-// sameServer returns a connector that accepts only the server of stream. If it reaches another one, it notifies lost,
-// which ends the session.
-func sameServer(open replication.Connector, stream *replication.Stream, lost chan<- error) replication.Connector {
+// sameServer returns a connector that accepts only the server of stream. If it reaches another one, it ends the
+// session.
+func sameServer(open replication.Connector, stream *replication.Stream, in inbox) replication.Connector {
 	return func(ctx context.Context, opts ...replication.ConnOption) (*replication.Conn, error) {
 		conn, err := open(ctx, opts...)
 		if err != nil || stream.SameServer(conn) {
 			return conn, err
 		}
 		_ = conn.Close(ctx) // unused so far
-		select {
-		case lost <- errOtherServer:
-		default: // already notified
-		}
-		return nil, errOtherServer
+		in.reportLost(replication.ErrOtherServer)
+		return nil, replication.ErrOtherServer
 	}
 }
 
@@ -93,7 +86,7 @@ func (t *timelineProbe) current(ctx context.Context) (int32, error) {
 		}
 		t.side = side
 		if !t.stream.SameServerAs(side) {
-			return 0, errOtherServer
+			return 0, replication.ErrOtherServer
 		}
 	}
 	system, err := t.side.Identify(ctx)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
@@ -37,6 +38,23 @@ func (b *statusBoard) addServerWarning(text string, now time.Time) {
 		w.first = now
 	}
 	w.text, w.last = text, now
+}
+
+// standbyWait is the series of checks that have found a transaction invisible. It ends after standbyGap without one.
+type standbyWait struct {
+	xid         checkpoint.XID
+	first, last time.Time
+}
+
+const standbyGap = time.Second
+
+func (b *statusBoard) addStandbyWait(xid checkpoint.XID, now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.standbyWait.xid != xid {
+		b.standbyWait = standbyWait{xid: xid, first: now}
+	}
+	b.standbyWait.last = now
 }
 
 // starting reports whether p is a step towards streaming. Slot creation is left out: it reports what it waits for.
@@ -71,6 +89,14 @@ func (b *statusBoard) currentWait(now time.Time) phase.Wait {
 		return phase.Wait{
 			Code: problem.Waiting, Message: logmsg.SourceWarns, Since: s.first, Cause: s.text,
 			Problem: phase.WithCause("PostgreSQL keeps warning on the stream", s.text),
+		}
+	}
+	if s := b.standbyWait; now.Sub(s.last) <= standbyGap && s.last.Sub(s.first) >= phase.StallAfter {
+		cause := fmt.Sprintf("the commit of transaction %d waits for a synchronous standby, and a failover could undo "+
+			"it; check that the servers in synchronous_standby_names are running", s.xid)
+		return phase.Wait{
+			Code: problem.Waiting, Message: logmsg.StandbyWaits, Since: s.first, Cause: cause,
+			Problem: phase.WithCause("nothing is delivered for "+now.Sub(s.first).Round(time.Second).String(), cause),
 		}
 	}
 	if e := b.waitingEvent(now); e != nil && len(b.failure) == 0 {

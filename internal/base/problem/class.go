@@ -38,7 +38,6 @@ var classes = map[Class][]ID{
 		"children-of-unsent-table",
 		"column-entry-matches-nothing",
 		"column-undecided",
-		"commits-may-wait",
 		"complete-topic-compacted",
 		"doubtful-outbox-sent-as-table",
 		"doubtful-table-unprotected",

@@ -69,7 +69,6 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 		d.failed(d.checkFailoverSlots(ctx))
 		d.failed(d.checkCatchUp(ctx))
 		d.failed(d.checkRetention(ctx))
-		d.failed(d.checkSynchronous(ctx))
 		d.failed(problem.WithID("replica-unusable", d.checkReplica(ctx)))
 		// These two are last, because they adapt the remedies.
 		if err == nil {
@@ -158,16 +157,6 @@ func (d *database) judgeRetention(wal replication.WALRetention) {
 		retained := max(wal.WALEnd, s.RestartLSN) - s.RestartLSN
 		d.add("slot-retains-wal", OK, "slot %s retains %d MiB of WAL", s.Name, uint64(retained>>20))
 	}
-}
-
-func (d *database) checkSynchronous(ctx context.Context) error {
-	warning, err := replication.SynchronousWarning(ctx, d.conn, d.o.AppName)
-	if warning != "" {
-		d.add("commits-may-wait", Warning, "%s", warning)
-	} else if err == nil {
-		d.add("commits-do-not-wait", OK, "synchronous_standby_names does not make commits wait for walrelay")
-	}
-	return err
 }
 
 func alterSystem(c checkpoint.ServerChange) string {

@@ -8,8 +8,10 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
+	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/connector/cut"
+	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
 )
@@ -109,6 +111,9 @@ func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 			l.ended = true
 			return nil
 		}
+		if err := l.awaitStandby(ctx, ev.Txn.XID); err != nil {
+			return err
+		}
 		l.inRange = !l.pos.HasTransaction(ev.Txn.CommitLSN)
 		l.cursor = cut.Begin(ev.Txn, l.pos)
 	case replication.KindChange:
@@ -137,6 +142,30 @@ func (l *loop) handleEvent(ctx context.Context, ev *replication.Event) error {
 		}
 	}
 	return nil
+}
+
+// awaitStandby waits until queries see a transaction, if commits wait for a synchronous standby (invariant 13).
+func (l *loop) awaitStandby(ctx context.Context, xid checkpoint.XID) error {
+	var warnings *connect.LogLimiter
+	for {
+		now := time.Now()
+		if err := l.s.standbys.Poll(ctx, l.s.to, now); err != nil {
+			return err
+		}
+		until, err := l.s.standbys.Hold(ctx, xid, now)
+		if until.IsZero() || err != nil {
+			return err
+		}
+		if warnings == nil {
+			warnings = &connect.LogLimiter{Interval: phase.WaitRepeat}
+			warnings.Allow(now) // most waits take a millisecond
+		} else if warnings.Allow(now) {
+			l.s.o.Logger.Warn().Uint64("xid", uint64(xid)).Msg(logmsg.StandbyWaits)
+		}
+		if err := connect.Sleep(ctx, time.Until(until)); err != nil {
+			return err
+		}
+	}
 }
 
 func (l *loop) change(ctx context.Context, c *replication.Change) error {
@@ -219,7 +248,9 @@ func (l *loop) await(ctx context.Context) error {
 	// Invariant 1 (durable before confirmed). The anchor slot relies on this position: it does not pass a running
 	// replay.
 	if l.s.stream != nil { // the rows of an outbox have none
-		l.s.stream.Confirm(l.inFlight.Position().LSN)
+		lsn := min(l.inFlight.Position().LSN, l.s.standbys.Limit())
+		l.s.stream.Confirm(lsn)
+		l.s.standbys.Confirmed(lsn, time.Now())
 	}
 	l.inFlight.Reset()
 	l.spare, l.inFlight = l.inFlight, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/walrelay/walrelay/internal/connector"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
 	"github.com/walrelay/walrelay/internal/connector/pastwal"
+	"github.com/walrelay/walrelay/internal/connector/syncrep"
 	"github.com/walrelay/walrelay/internal/kafka"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/routing"
@@ -89,6 +90,7 @@ type session struct {
 	marked   *outbox.MarkedInserts
 	producer *kafka.Producer
 	stream   *replication.Stream
+	standbys *syncrep.Gate // set with stream
 	catchUp  *catchup.Reader
 	tables   tableFilter
 	report   Report
@@ -332,6 +334,7 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 		return err
 	}
 	s.stream = s.hold
+	s.standbys = syncrep.NewGate(syncrep.Database{Conn: s.Conn, AppName: s.o.AppName}, time.Second)
 	ro := s.o.Router
 	ro.Database, ro.Replay, ro.Encoding.DryRun = s.DB.Name, s.o.ID, s.o.DryRun
 	bindings := s.Live.Bindings.Clone()

@@ -90,8 +90,10 @@ type Reader struct {
 	eager     bool           // see TestEnv
 	expansion float64        // bytes of temporary file per byte of WAL, as the stream suggests
 	spacing   checkpoint.LSN // bytes of WAL per message, likewise
-	notBefore checkpoint.LSN // the end of a pass that has failed
-	next      time.Time      // of the next question to the server
+	// notBefore is the end of the last pass. If the slot is held back, the next stream sends that WAL again, and another
+	// pass through it would end that stream too.
+	notBefore checkpoint.LSN
+	next      time.Time // of the next question to the server
 	// readsFrom is where the WAL ended when a pass first delayed the waiting reads; 0 if none has.
 	readsFrom checkpoint.LSN
 	passed    *Source // of a stream that a pass has ended, until MoveRestart
@@ -215,7 +217,7 @@ func (r *Reader) pass(ctx context.Context, s Source, from checkpoint.LSN, send S
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case err == nil:
-		r.next = time.Time{}
+		r.next, r.notBefore = time.Time{}, p.to
 		r.log.Info().Stringer("to", p.to).Dur("took_seconds", time.Since(began)).Msg("backlog read")
 		return ErrEnded
 	}

@@ -125,7 +125,7 @@ func (s *Sender) Record(ctx context.Context, conn *replication.Conn) error {
 	if err != nil || comment == *old {
 		return err
 	}
-	// The commit must not wait for a synchronous standby, which may be this connector's own stream.
+	// The commit must not wait for a synchronous standby, which may be down.
 	_, err = conn.Exec(ctx, "SET TRANSACTION READ WRITE; SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = '1s'; "+
 		"COMMENT ON PUBLICATION "+replication.SQLName(publication)+" IS "+replication.QuoteLiteral(comment))
 	return err

@@ -172,6 +172,7 @@ func TestDDLThatIsStreamedBeforeItIsVisible(t *testing.T) {
 			t.Parallel()
 			b := newMembersFixture(t, "CREATE TABLE f (id int PRIMARY KEY, region text NOT NULL, pw text)", harness.Dedicated(),
 				harness.Setting("synchronous_standby_names", "absent"), harness.Setting("synchronous_commit", "local"))
+			hideStandbys(b.pg)
 			b.set("source.columns", map[string]any{"public.f": map[string]any{"exclude": []string{"pw"}}})
 			p := b.stream()
 

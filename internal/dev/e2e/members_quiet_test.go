@@ -17,7 +17,7 @@ func TestCatalogPollsAreSkippedUntilADefinitionChanges(t *testing.T) {
 		b.pg.Exec(`INSERT INTO a SELECT max(id) + 1 FROM a; CREATE TEMP TABLE scratch (v text) ON COMMIT DROP`)
 		log := b.pg.Server.Log()
 		sinceFull := log[strings.LastIndex(log, "bad_leaf"):]
-		return strings.Count(sinceFull, "SELECT current_setting('synchronous_standby_names')") > 3, nil
+		return strings.Count(sinceFull, "WITH temporary_schema AS") > 3, nil
 	})
 	b.pg.Exec("ALTER PUBLICATION " + b.slot() + " DROP TABLE a; DELETE FROM a WHERE id = 1; " +
 		"ALTER PUBLICATION " + b.slot() + " ADD TABLE a")

@@ -388,6 +388,7 @@ func TestARowIsMarkedOnlyWhenItCanBeSeen(t *testing.T) {
 		harness.Setting("synchronous_standby_names", "nobody"), harness.Setting("synchronous_commit", "local"))
 	c := newScenarioOn(t, pg, harness.Kafka(t))
 	pg.Exec(outboxSchema)
+	hideStandbys(pg)
 	gate := newPGGate(t, pg.Server.Addr())
 	c.setAfter(yamlMap{"after": "mark"}).set(yamlMap{"source": yamlMap{"dsn": pg.ProxyDSN(gate.addr())}})
 	c.start()

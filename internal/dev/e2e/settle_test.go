@@ -68,7 +68,7 @@ func TestAConnectorThatIsNotSettledNamesWhatIsMissing(t *testing.T) {
 		b.stop(b.stream())
 		isPolling := func() bool { return errors.Is(b.checkPoll(nil), syscall.EWOULDBLOCK) }
 		b.gate.on(gateOnce(gateHold, func(sql string) bool {
-			return strings.Contains(sql, "synchronous_standby_names") && isPolling()
+			return strings.Contains(sql, "WITH temporary_schema AS") && isPolling()
 		}))
 		p := b.streamUnsettled("the test holds the first poll")
 		b.gate.waitHeld(t)

@@ -329,6 +329,11 @@ func (pg *PG) close() {
 	if !pg.dedicated {
 		pg.CleanupSlots()
 	}
+	pg.Disconnect()
+}
+
+// Disconnect closes the test's own connection. The next query opens another.
+func (pg *PG) Disconnect() {
 	pg.mu.Lock()
 	if pg.conn != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// DDLTimeout bounds the wait for one transaction. Its synchronous standby may be down, or may be walrelay itself.
+	// DDLTimeout bounds the wait for one transaction. Its synchronous standby may be down.
 	DDLTimeout = 10 * time.Second
 	// DDLPoll is the pause between two queries of that wait.
 	DDLPoll = 10 * time.Millisecond
