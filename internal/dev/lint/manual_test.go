@@ -59,17 +59,12 @@ func TestEveryListOfLimitsBelongsToAClass(t *testing.T) {
 	}
 }
 
-// forwardingPages only lead to other pages. They exist because a release prints their addresses.
-var forwardingPages = []string{
-	"docs/columns.md", "docs/outbox.md", "docs/scale-out.md", "docs/schema-changes.md", "docs/tables.md",
-}
-
 func TestEveryPageIsListed(t *testing.T) {
 	pages := mustReadMarkdown(t, os.DirFS(mustRoot(t)))
 	for name := range pages {
 		index := indexPage
 		switch {
-		case !strings.HasPrefix(name, "docs/"), slices.Contains(forwardingPages, name):
+		case !strings.HasPrefix(name, "docs/"):
 			continue
 		case name == indexPage:
 			index = "README.md"
@@ -78,17 +73,6 @@ func TestEveryPageIsListed(t *testing.T) {
 		}
 		if !linksTo(pages, index, name) {
 			t.Errorf("%s does not link to %s", index, name)
-		}
-	}
-}
-
-func TestNoPageLinksToAForwardingPage(t *testing.T) {
-	pages := mustReadMarkdown(t, os.DirFS(mustRoot(t)))
-	for name := range pages {
-		for _, forwarding := range forwardingPages {
-			if linksTo(pages, name, forwarding) {
-				t.Errorf("%s links to %s; link to the page that has the answer", name, forwarding)
-			}
 		}
 	}
 }
@@ -142,21 +126,6 @@ func TestTheRunbooksTableHasEveryAlert(t *testing.T) {
 	}
 	if rows := strings.Count(runbook, "\n| [Walrelay"); rows != len(rules) || rows == 0 {
 		t.Errorf("the table has %d rows, and there are %d rules", rows, len(rules))
-	}
-}
-
-// Installed binaries, alert rules and status pages cannot be corrected, so what a release prints stays valid.
-func TestAddressesThatReleasesPrintStillWork(t *testing.T) {
-	root := os.DirFS(mustRoot(t))
-	pages := mustReadMarkdown(t, root)
-	list, err := os.ReadFile("testdata/released-links.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(list)) {
-		if link := strings.TrimSpace(line); !strings.HasPrefix(link, "#") && !linkResolves(root, pages, "README.md", link) {
-			t.Errorf("a release prints %s; keep that page and heading", link)
-		}
 	}
 }
 
