@@ -24,7 +24,7 @@ func (r Roles) Grown(g kafka.Growth, id string) gapstate.Incident {
 		return gapstate.Incident{Fact: fact}
 	case g.Topic == r.Checkpoint:
 		i.Text = fmt.Sprintf("checkpoint topic %s has grown to %d partitions; walrelay uses only the first", g.Topic, g.New)
-		i.Remedy = "keep the topic, and do not downgrade: release 0.10.0 refuses it"
+		i.Remedy = "keep the topic, because it holds the connector's position"
 	case table != "":
 		i.Table, i.TopicID = table, cmp.Or(r.Members[table].Topic.ID, id)
 		i.Text = fmt.Sprintf("topic %s has grown from %d to %d partitions, so keys of %s have moved: "+
