@@ -28,7 +28,7 @@ func TestARereadEndsAtItsFirstIncompatibleRow(t *testing.T) {
 	if n := len(c.kafka.Committed(t, c.name+".dead-letter")); n != 1 {
 		t.Errorf("%d dead letters, want 1", n)
 	}
-	c.expectOutput("dismiss snapshot-cancelled --table public.t --yes", 0, "a re-read would only make dead letters")
+	c.expectOutput("dismiss rows-not-deleted --table public.t --yes", 0, "a re-read would only make dead letters")
 }
 
 func TestDeletedFirstEventsOfANewTenantAreReported(t *testing.T) {
