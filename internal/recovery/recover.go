@@ -133,7 +133,7 @@ func (p *Plan) prepare(ctx context.Context) error {
 }
 
 // verifyCheckpointTopic refuses a missing or copied checkpoint, unless the operator accepts that.
-func (p *Plan) verifyCheckpointTopic(context.Context) error {
+func (p *Plan) verifyCheckpointTopic(ctx context.Context) error {
 	s, accepts := p.s, p.o.Beside != nil
 	switch {
 	case p.o.Unattended != nil && s.refuseOtherKafka() != nil:
@@ -142,6 +142,9 @@ func (p *Plan) verifyCheckpointTopic(context.Context) error {
 		return s.refuseOtherKafka()
 	case !s.Live.IsZero(), accepts && works(s.facts.Slot):
 		return nil
+	}
+	if err := p.verifyOwners(ctx); err != nil { // somebody else's slot does not show that a checkpoint is lost
+		return err
 	}
 	step := "for a new connector, or one that has lost its slot too, a start says how to go on: " + problem.Run("walrelay run -c FILE")
 	if works(s.facts.Slot) {
