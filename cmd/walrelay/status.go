@@ -25,7 +25,6 @@ import (
 	"github.com/walrelay/walrelay/internal/observe/phase"
 	"github.com/walrelay/walrelay/internal/polling"
 	"github.com/walrelay/walrelay/internal/relay"
-	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/internal/wiring"
 )
 
@@ -335,14 +334,13 @@ func (s *statusOutput) write(w io.Writer, now time.Time) error {
 			units.Duration(seconds(o.OldestSeconds)))
 	}
 	s.writeSnapshot(line)
-	details := s.details(now)
 	if s.AuditProgress != "" {
 		line("audit", "%s", s.AuditProgress)
 	}
 	for _, text := range s.WaitingFor {
 		line("waiting for", "%s", text)
 	}
-	rows.addProblems(details, false)
+	rows.addProblems(s.Details, false)
 	rows.addProblems(s.Notes, true)
 	_, err := io.WriteString(adviceWriter{w, cmp.Or(s.file, "FILE"), s.brokers}, rows.format(lineWidth(w)))
 	return err
@@ -359,20 +357,6 @@ func awaitedServer(p phase.Phase, details []problem.Problem) string {
 		}
 	}
 	return ""
-}
-
-// details returns s.Details. An older connector sends only texts, from which it makes them.
-func (s *statusOutput) details(now time.Time) []problem.Problem {
-	if s.Details == nil && s.Notes == nil { // Describe would replace the notes
-		var list []problem.Problem
-		for _, text := range s.Problems {
-			if !slices.ContainsFunc(s.SetAside, func(a survey.SetAside) bool { return a.String() == text }) {
-				list = append(list, problem.Problem{Code: problem.Other, Text: text})
-			}
-		}
-		s.Describe(append(list, problem.Warnings(problem.Other, s.Warnings...)...), now)
-	}
-	return s.Details
 }
 
 // maxShownTables is the number of tables in a list that fits on the screen.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/observe/admin"
 	"github.com/walrelay/walrelay/internal/observe/phase"
@@ -52,7 +53,8 @@ func TestTheExitCodeOfStatusIsAHealthCheck(t *testing.T) {
 
 func TestTheCommandsOfStatusCanBePasted(t *testing.T) {
 	addr := serveAdmin(t, admin.Options{Status: func() any {
-		return map[string]any{"name": "shop", "phase": phase.Streaming, "warnings": []string{"run walrelay verify -c FILE"}}
+		report := problem.NewReport(problem.Warnings(problem.Other, "run walrelay verify -c FILE"))
+		return map[string]any{"name": "shop", "phase": phase.Streaming, "details": report.Details}
 	}})
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("my shop.yaml", []byte("name: shop\nadmin: {listen: '"+addr+"'}\n"), 0o600); err != nil {

@@ -100,7 +100,7 @@ func (e *fleetEntry) fill(ctx context.Context, c config.Config, addr string) err
 	if err != nil {
 		return err
 	}
-	e.Name, e.Phase, e.LagSeconds, e.Details = s.Name, s.Phase, s.LagSeconds, s.details(time.Now())
+	e.Name, e.Phase, e.LagSeconds, e.Details = s.Name, s.Phase, s.LagSeconds, s.Details
 	e.State = stateWarning
 	switch {
 	case len(e.Details) > 0:

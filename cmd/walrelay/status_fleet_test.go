@@ -30,8 +30,8 @@ func TestAFleetIsListedWorstFirst(t *testing.T) {
 		"/ok/status":      `{"name":"ok","phase":"streaming"}`,
 		"/slower/status":  `{"name":"slower","phase":"streaming","lag_seconds":2}`,
 		"/behind/status":  `{"name":"behind","phase":"streaming","lag_seconds":900}`,
-		"/warned/status":  `{"name":"warned","phase":"polling","warnings":["no\tkey\n"]}`,
-		"/retries/status": `{"name":"retries","phase":"retrying","problems":["refused"]}`,
+		"/warned/status":  `{"name":"warned","phase":"polling","details":[{"text":"no\tkey\n","warning":true}]}`,
+		"/retries/status": `{"name":"retries","phase":"retrying","problems":["refused"],"details":[{"text":"refused"}]}`,
 		"/other/status":   `{"status":"up"}`,
 		"/locked/readyz":  `{"ready":true,"role":"leader"}`,
 	}

@@ -41,10 +41,10 @@ func TestTheStatusFitsOneScreen(t *testing.T) {
 				"public.a": {State: "done", Rows: 100, Estimate: 100}, "public.b": {State: "reading", Rows: 600, Estimate: 1900}, "public.c": {State: "waiting"},
 			}},
 			WaitingFor: []string{"xid 771 of psql"},
-			Report: problem.Report{
-				Problems: []string{"Kafka has not accepted a batch for 7s"},
-				Warnings: []string{"table public.k has no key"},
-			},
+			Report: problem.NewReport([]problem.Problem{
+				{Code: problem.Other, Text: "Kafka has not accepted a batch for 7s"},
+				{Code: problem.Other, Text: "table public.k has no key", Warning: true},
+			}),
 		}}, []string{
 			"shop         streaming for 3.0 h",
 			"lag          5 MiB, 7.2 s; caught up: never at these rates",
@@ -159,6 +159,7 @@ func TestTheStatusDoesNotGrowWithTheTables(t *testing.T) {
 		s.Audit = append(s.Audit, audit.TableStatus{Table: table, Summary: "not compared yet"})
 	}
 	s.Audit[0].Differences, s.Audit[0].Summary = map[string]int64{"missing": 1}, "differs: missing 1"
+	s.Describe(nil, time.Now())
 	var out strings.Builder
 	if err := s.write(&out, time.Now()); err != nil {
 		t.Fatal(err)
@@ -181,7 +182,8 @@ func TestTheStatusDoesNotGrowWithTheTables(t *testing.T) {
 }
 
 func TestATableNameCannotControlTheTerminal(t *testing.T) {
-	s := statusOutput{Status: relay.Status{Report: problem.Report{Warnings: []string{"t\x1b[2J\nproblem"}}}}
+	report := problem.NewReport(problem.Warnings(problem.Other, "t\x1b[2J\nproblem"))
+	s := statusOutput{Status: relay.Status{Report: report}}
 	var out strings.Builder
 	if err := s.write(&out, time.Now()); err != nil || !strings.Contains(out.String(), `t\u001b[2J\u000aproblem`) {
 		t.Errorf("%q: %v", out.String(), err)
