@@ -273,6 +273,10 @@ func TestOnlyRecoverAcceptsTheClusterOfARestoredDump(t *testing.T) {
 	}
 	c.expectOutput("recover --accept-source --dry-run", 0, "A new slot is created")
 	c.pg.Exec("CREATE PUBLICATION walrelay_" + c.name + " FOR TABLE t")
+	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", c.slot())
+	c.expectOutput("recover --accept-source --dry-run", 0, "The publications are completed", "A new slot is created")
+	c.pg.Exec("SELECT pg_drop_replication_slot($1)", c.slot())
+	c.pg.Exec("CREATE PUBLICATION " + c.slot() + "_insert WITH (publish = 'insert')")
 	begins := c.pg.Value("SELECT lsn::text FROM pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
 	c.pg.Exec("INSERT INTO t VALUES (2)")
 	c.expectOutput("checkpoint set --yes --lsn "+begins, 4, "belongs to another cluster", "walrelay recover -c", "--accept-source")
@@ -286,7 +290,6 @@ func TestOnlyRecoverAcceptsTheClusterOfARestoredDump(t *testing.T) {
 	if id == old.SystemID || id != c.pg.Value("SELECT system_identifier FROM pg_control_system()") {
 		t.Errorf("the system identifier is %s, and was %s; want that of the new server", id, old.SystemID)
 	}
-	c.pg.Exec("SELECT pg_copy_logical_replication_slot('walrelay_" + c.name + "', 'early')")
 	c.start()
 	c.pg.Exec("INSERT INTO t VALUES (3)")
 	c.waitDelivered()
@@ -297,13 +300,30 @@ func TestOnlyRecoverAcceptsTheClusterOfARestoredDump(t *testing.T) {
 	if len(keys) != 3 || keys[`{"id":1}`] != 1 {
 		t.Errorf("delivered %v; want each of 1, 2 and 3 once", keys)
 	}
-	// Replay works on the new cluster, from the point at which both publications are streamed.
-	waitRecovered(t, c.proc, 0)
 	begin := c.walEnd().String()
 	c.pg.Exec("INSERT INTO t VALUES (4)")
 	c.waitDelivered()
 	if again := c.mustReplay("--from-lsn", begin, "--table", "public.t"); again.Records != 1 {
 		t.Errorf("%d records are replayed on the new cluster, want 1", again.Records)
+	}
+}
+
+func TestAReplayDoesNotReachBeforeTheBeginningOfAPublication(t *testing.T) {
+	t.Parallel()
+	c := newScenario(t, harness.Dedicated())
+	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION " + c.slot() + " FOR TABLE t")
+	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", c.slot())
+	c.pg.Exec("SELECT pg_copy_logical_replication_slot($1, 'early')", c.slot())
+	c.start() // creates the publication of inserts
+	c.pg.Exec("INSERT INTO t VALUES (1)")
+	c.waitDelivered()
+	// Replay works from the point at which both publications are streamed.
+	waitRecovered(t, c.proc, 0)
+	begin := c.walEnd().String()
+	c.pg.Exec("INSERT INTO t VALUES (2)")
+	c.waitDelivered()
+	if again := c.mustReplay("--from-lsn", begin, "--table", "public.t"); again.Records != 1 {
+		t.Errorf("%d records are replayed, want 1", again.Records)
 	}
 	// The anchor slot precedes the new publication only if the first session has created it, so an older copy stands in.
 	c.stop()

@@ -61,7 +61,7 @@ func TestALostSlotIsRepairedWithoutHistoryOrExpiredEvents(t *testing.T) {
 		s.shows("may be missing", true)
 		s.has("good", "3")
 		s.has("late", "4")
-		s.command(0, "dismiss recovery-loss --table public.outbox --yes")
+		s.command(0, "dismiss events-missed --table public.outbox --yes")
 		s.shows("may be missing", false)
 	})
 }
