@@ -82,7 +82,7 @@ RESULTS ?= bin/tests/*.json
 repeat-failed: check-go ## repeat each test that failed in test or test-rest alone, and say "flaky" or "always"
 	@go run ./internal/dev/steady -limit $(or $(LIMIT),10m) $(RESULTS)
 
-releases: check-go ## build the earlier releases that tests upgrade from; otherwise the tests build them
+releases: check-go ## build the last release, which tests upgrade from; otherwise the tests build it
 	go run ./internal/dev/releases
 
 unit: check-go ## run the tests that need no server (go test -short)
@@ -196,7 +196,7 @@ frameworks: check-go ## send the events of real outbox libraries, configured by 
 
 test-matrix: check-go ## upgrade from every release; run all tests on every PostgreSQL version, then on Kafka 4.3, 4.4 and 3.9; takes hours
 	@$(has_java) || { $(no_java); exit 1; }
-	WALRELAY_TEST_RELEASES=all go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 1h ./internal/dev/e2e -run EarlierRelease
+	WALRELAY_TEST_RELEASES=all go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./internal/dev/e2e
 	WALRELAY_TEST_PG=all $(MAKE) upstream
 	WALRELAY_TEST_PG=all go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./...
 	WALRELAY_TEST_KAFKA=kafka go test -count 1 $(TESTFLAGS) -parallel $(PARALLEL) -timeout 6h ./...

@@ -31,8 +31,11 @@ type appLayout struct {
 	edits  []string // of the file
 	// history is what happens under the release, between two rounds.
 	history func(a *releasedApp)
-	// tickets are the risks that the changelog announces for this layout, as riskIDs prints them.
+	// tickets are the risks that the changelog announces for this layout, as riskIDs prints them, and those that the
+	// release has stored itself. $TYPE is as in insert.
 	tickets []string
+	// topics are the endings of the event topics' names, if the file of init adds any.
+	topics []string
 }
 
 const (
@@ -62,9 +65,23 @@ func hibernateLayout() appLayout {
 	}
 }
 
-func healthyLayouts() map[string]appLayout {
+func healthyLayouts(release string) map[string]appLayout {
 	deleting := debeziumLayout()
 	deleting.insert += "; DELETE FROM outbox"
+	tenants := appLayout{
+		schema: inSchema("a", tenantOutbox) + inSchema("b", tenantOutbox),
+		insert: inSchema("a", tenantInsert) + inSchema("b", tenantInsert), each: 2,
+	}
+	changedTopics := appLayout{insert: serialInsert, history: (*releasedApp).changeTopics}
+	if release == release0100 { // its init gives all tenants one topic, and it does not watch its topics
+		tenants.tickets = []string{"outbox-ids-collide:a.outbox"}
+	} else {
+		tenants.topics = []string{".a", ".b"}
+		changedTopics.tickets = []string{
+			"event-topic-deleted:outbox.event.$TYPE-renewed", "partitions-added:outbox.event.$TYPE",
+			"partitions-added:public.accounts",
+		}
+	}
 	return map[string]appLayout{
 		"debezium":             debeziumLayout(),
 		"debezium, rows leave": deleting,
@@ -73,11 +90,7 @@ func healthyLayouts() map[string]appLayout {
 			insert: serialInsert, job: "events",
 			edits: []string{"after: keep", "after: mark", "  tables: []", "  mode: polling"},
 		},
-		"tenants": {
-			schema: inSchema("a", tenantOutbox) + inSchema("b", tenantOutbox),
-			insert: inSchema("a", tenantInsert) + inSchema("b", tenantInsert), each: 2,
-			tickets: []string{"outbox-ids-collide:a.outbox"},
-		},
+		"tenants": tenants,
 		"later migrations": {
 			insert: serialInsert, edits: []string{"after: keep", "after: mark"}, history: (*releasedApp).migrate,
 			tickets: []string{"column-undecided:public.api_keys", "new-partitions-lack-identity:public.days"},
@@ -86,12 +99,16 @@ func healthyLayouts() map[string]appLayout {
 			insert:  strings.Replace(serialInsert, "'a', $N", "'a', 2 * $N", 1),
 			tickets: []string{"events-out-of-sequence:public.outbox"},
 		},
-		"topics have changed": {insert: serialInsert, history: (*releasedApp).changeTopics},
+		"topics have changed": changedTopics,
 	}
 }
 
 func newReleasedApp(t *testing.T, release string, layout appLayout) *releasedApp {
 	a := &releasedApp{releasedBank: newReleasedBank(t, release), layout: layout}
+	a.layout.tickets = nil
+	for _, ticket := range layout.tickets {
+		a.layout.tickets = append(a.layout.tickets, strings.ReplaceAll(ticket, "$TYPE", a.Name))
+	}
 	if layout.schema != "" {
 		a.PG.Exec(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", a.PG.Name, a.app))
 		a.asApp("DROP TABLE outbox; " + layout.schema)
@@ -140,12 +157,18 @@ ALTER TABLE days REPLICA IDENTITY FULL; ALTER TABLE days_1 REPLICA IDENTITY FULL
 	a.SQL(a.shWith(a.old, 3, "walrelay check --fix=sql"))
 }
 
-// waitEvents returns the payloads of the topic, once it has as many as were written.
+// waitEvents returns the payloads of the topics, once they have as many as were written.
 func (a *releasedApp) waitEvents() (payloads []string) {
 	a.t.Helper()
 	want := a.written * max(a.layout.each, 1)
-	for _, r := range a.Kafka.WaitCommitted(a.t, a.topic(), want) {
-		payloads = append(payloads, string(r.Value))
+	endings := a.layout.topics
+	if endings == nil {
+		endings = []string{""}
+	}
+	for _, ending := range endings {
+		for _, r := range a.Kafka.WaitCommitted(a.t, a.topic()+ending, want/len(endings)) {
+			payloads = append(payloads, string(r.Value))
+		}
 	}
 	if len(payloads) != want {
 		a.t.Fatalf("the topic has the events %v, want %d", payloads, want)
@@ -183,7 +206,7 @@ func TestAHealthyConnectorOfAReleaseIsNeitherRefusedNorAlarmedByTheUpgrade(t *te
 }
 
 func upgradeHealthyConnectors(t *testing.T, release string) {
-	for name, layout := range healthyLayouts() {
+	for name, layout := range healthyLayouts(release) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := newReleasedApp(t, release, layout)
@@ -208,8 +231,8 @@ func upgradeHealthyConnectors(t *testing.T, release string) {
 				return code == http.StatusOK, nil
 			})
 			tickets := slices.DeleteFunc(riskReport(t, p).Details, func(p problem.Problem) bool { return p.Harmless })
-			if got := riskIDs(tickets); !slices.Equal(got, layout.tickets) {
-				t.Errorf("the status has the tickets %q, want %q: %+v", got, layout.tickets, tickets)
+			if got := riskIDs(tickets); !slices.Equal(got, a.layout.tickets) {
+				t.Errorf("the status has the tickets %q, want %q: %+v", got, a.layout.tickets, tickets)
 			}
 			p.Term()
 			p.Wait(longTimeout)

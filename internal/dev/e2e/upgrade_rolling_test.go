@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -114,17 +113,40 @@ func (r *rollout) waitReadiness(p *harness.Proc, code int, text string) {
 	})
 }
 
-func TestARollingUpgradeAndTheWayBackRepeatNothing(t *testing.T) {
-	t.Parallel()
-	for _, release := range []string{release0100, release090, release080} {
-		t.Run(release, func(t *testing.T) {
-			t.Parallel()
-			rollForthAndBack(t, startRollout(t, release))
-		})
+// wantOnlyFirst requires that the topics have only the first orders and events, and that no later row is marked.
+func (r *rollout) wantOnlyFirst(written int) {
+	r.t.Helper()
+	earlier := *r
+	earlier.written = written
+	earlier.wantEachOnce()
+	if marked := r.pg.Value("SELECT count(published_at) FROM outbox"); marked != fmt.Sprint(written) {
+		r.t.Errorf("%s rows are marked, want %d", marked, written)
 	}
 }
 
-func rollForthAndBack(t *testing.T, r *rollout) {
+// finish stops the leader, and checks the topics.
+func (r *rollout) finish(leader *harness.Proc) {
+	r.t.Helper()
+	leader.Term()
+	leader.Wait(longTimeout)
+	r.run(0, "one") // ends any read that an upgrade has caused
+	r.sh(0, "walrelay verify -c one.yaml", "public.orders: equal")
+	r.wantEachOnce()
+}
+
+// waitRefusesCheckpoint waits until an instance of the release has met the checkpoint of this build, and is not ready.
+func (r *rollout) waitRefusesCheckpoint(p *harness.Proc) {
+	r.t.Helper()
+	wantLine(r.t, p.WaitLog(longTimeout, harness.Field("reason", "kafka")), harness.Text("run the release that wrote it"))
+	r.waitReadiness(p, http.StatusServiceUnavailable, "phase retrying")
+}
+
+func TestARollingUpgradeRepeatsNothing(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, releasesSince(release080), func(t *testing.T, release string) { rollOut(t, startRollout(t, release)) })
+}
+
+func rollOut(t *testing.T, r *rollout) {
 	leader := r.start(r.old, "one")
 	r.order()
 	r.waitMarked()
@@ -139,95 +161,132 @@ func rollForthAndBack(t *testing.T, r *rollout) {
 		t.Logf("missing: %q", promised)
 		return len(promised) == 0, nil
 	})
-	r.shOld(0, "walrelay check -c one.yaml; walrelay status --addr "+leader.Admin().URL())
 	r.pg.Exec(r.sh(0, "walrelay check -c one.yaml --fix=sql --guard || [ $? = 3 ]"))
-
-	leader = r.handOver(leader.Term, r.old)
-	r.waitReadiness(leader, http.StatusOK, "")
-	r.shOld(0, "walrelay check -c one.yaml; walrelay verify -c one.yaml", "public.orders: equal")
-
-	leader = r.handOver(leader.Kill, harness.Binary(t))
-	leader.Term()
-	leader.Wait(longTimeout)
-	r.run(0, "one") // ends any read that an upgrade has caused
-	r.sh(0, "walrelay verify -c one.yaml", "public.orders: equal")
-	r.wantEachOnce()
+	r.finish(r.handOver(leader.Kill, harness.Binary(t)))
 }
 
-func TestASecondSenderIsRefusedBesideARunningRelease(t *testing.T) {
+func TestStatusShowsTheWarningsOfTheLastRelease(t *testing.T) {
 	t.Parallel()
-	for release, refusal := range map[string]string{
-		release090: "connector one also sends",
-		release080: "connector one may also send", // it records no topics
-	} {
-		t.Run(release, func(t *testing.T) {
-			t.Parallel()
-			r := startRollout(t, release)
-			waitStreaming(r.start(r.old, "one"))
-			r.setUp("two", onlyEvents, "")
-			r.order()
-			r.run(4, "two", refusal)
-			r.pg.WaitValue("0", "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'walrelay_two'")
-			r.sh(4, "walrelay reset --yes -c one.yaml")
-			r.setUp("two", onlyEvents, `, topic: "{prefix}.events"`)
-			r.run(0, "two")
-			r.order()
-			r.waitMarked()
-			r.wantEachOnce()
-		})
+	c := newReleasedScenario(t, harness.LastRelease)
+	c.leaveWarnings()
+	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}}).start()
+	c.upgrade()
+	addr := c.proc.Admin().URL()
+	harness.WaitFor(t, "the warnings", longTimeout, func() (bool, error) {
+		_, out, _ := c.command("status", "--addr", addr)
+		return strings.Contains(out, "dismiss") && strings.Contains(out, "public.docs"), nil
+	})
+}
+
+func TestAReleaseDoesNotStartAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, releasesSince(release080), func(t *testing.T, release string) {
+		r := startRollout(t, release)
+		r.order()
+		r.run(0, "one")
+		delivered := r.written
+		r.order()
+
+		r.waitRefusesCheckpoint(r.start(r.old, "one"))
+		r.wantOnlyFirst(delivered)
+
+		leader := r.start(harness.Binary(t), "one") // the release keeps trying
+		r.waitMarked()
+		r.finish(leader)
+	})
+}
+
+func TestAStandbyOfAReleaseDoesNotTakeOverAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, releasesSince(release080), func(t *testing.T, release string) {
+		r := startRollout(t, release)
+		leader := r.start(r.old, "one")
+		waitStreaming(leader)
+		standby := r.start(r.old, "one")
+		standby.WaitLog(longTimeout, exactMessage(logmsg.SlotStandby))
+		standby.Pause() // so it loses the race for the slot, and learns of the upgrade only when the slot is free
+		leader = r.handOver(leader.Term, harness.Binary(t))
+		leader.Kill()
+		r.pg.WaitValue("f", "SELECT active FROM pg_replication_slots WHERE slot_name = 'walrelay_one'")
+		delivered := r.written
+		r.order()
+
+		standby.Resume()
+		r.waitRefusesCheckpoint(standby)
+		r.wantOnlyFirst(delivered)
+
+		leader = r.start(harness.Binary(t), "one") // the release keeps trying
+		r.waitMarked()
+		r.finish(r.handOver(leader.Term, harness.Binary(t)))
+		if slices.ContainsFunc(standby.Lines(), func(l harness.Line) bool { return l.Message() == logmsg.Streaming }) {
+			t.Error("the release has streamed")
+		}
+	})
+}
+
+// A connector that polls stores no position, so nothing refuses the release.
+func TestTheLastReleasePollsBesideAndAfterThisBuild(t *testing.T) {
+	t.Parallel()
+	layout := healthyLayouts(harness.LastRelease)["polling"]
+	a := newReleasedApp(t, harness.LastRelease, layout)
+	a.setUp(layout.job, appFile, layout.edits)
+	a.PG.Exec("ALTER ROLE " + a.Role + " CONNECTION LIMIT -1") // the limit is for one instance
+	old, upgraded := harness.StartProgram(t, a.old, a.read(appFile)), harness.Start(t, a.read(appFile))
+	for _, p := range []*harness.Proc{old, upgraded} {
+		p.WaitLog(longTimeout, exactMessage(logmsg.PollingStarted))
+	}
+	for _, p := range []*harness.Proc{old, upgraded} {
+		a.emit(10)
+		a.PG.WaitValue("0", "SELECT count(*) FROM outbox WHERE published_at IS NULL")
+		p.Term()
+		p.Wait(longTimeout)
+	}
+	a.emit(10)
+	a.catchUpWith(a.old, appFile)
+	for i, payload := range a.waitEvents() {
+		if payload != fmt.Sprint(i+1) {
+			t.Fatalf("event %d has the payload %s", i+1, payload)
+		}
 	}
 }
 
-func TestAPairOfSendersOfTheReleaseContinuesAfterAnUpgrade(t *testing.T) {
-	t.Parallel()
-	r := startRollout(t, release080)
-	r.setUpWith("two", onlyEvents, "outbox: [{table: public.outbox}]")
-	neighbour := r.start(r.old, "two")
-	waitStreaming(neighbour)
-	upgraded := r.start(harness.Binary(t), "one")
-	r.order()
-	r.waitMarked()
-	// The release records no topics, and its checkpoint may not be read. A suspicion is only a warning.
-	wantLine(t, upgraded.WaitLog(longTimeout, hasCode(problem.SecondSender)),
-		harness.Message("connector two may also send"))
-	r.waitReadiness(upgraded, http.StatusOK, "")
-
-	neighbour.Term()
-	neighbour.Wait(longTimeout)
-	waitStreaming(r.start(harness.Binary(t), "two"))
-	r.waitReadiness(upgraded, http.StatusServiceUnavailable, "connector two also sends")
-	r.order()
-	r.waitMarked()
+// removedOnPurpose lists what the changelog's upgrade steps replace.
+var removedOnPurpose = []string{
+	"snapshot --dismiss", "recover --dismiss", "outbox dismiss", "checkpoint set --accept-source", "replay --in-place",
 }
 
 func TestEachCommandAndFlagOfTheLastReleaseRemains(t *testing.T) {
 	t.Parallel()
-	old := harness.ReleaseBinary(t, harness.Releases()[0])
-	// offered returns the subcommands and flags that a shell would complete.
-	offered := func(binary string, command []string, prefix string) (names []string) {
-		out, err := exec.Command(binary, slices.Concat([]string{"__complete"}, command, []string{prefix})...).Output()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for line := range strings.Lines(string(out)) {
-			if name, _, described := strings.Cut(line, "\t"); described {
-				names = append(names, name)
+	old := harness.ReleaseBinary(t, harness.LastRelease)
+	// offered returns the subcommands and flags that a shell would complete. A required flag comes with either prefix.
+	offered := func(binary string, command []string) (names []string) {
+		for _, prefix := range []string{"", "-"} {
+			out, err := exec.Command(binary, slices.Concat([]string{"__complete"}, command, []string{prefix})...).Output()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for line := range strings.Lines(string(out)) {
+				if name, _, described := strings.Cut(line, "\t"); described {
+					names = append(names, name)
+				}
 			}
 		}
 		return names
 	}
 	compared := 0
 	for queue := [][]string{nil}; len(queue) > 0; queue = queue[1:] {
-		for _, prefix := range []string{"", "-"} {
-			current := offered(harness.Binary(t), queue[0], prefix)
-			for _, name := range offered(old, queue[0], prefix) {
-				compared++
-				if !slices.Contains(current, name) {
-					t.Errorf("walrelay %v lacks %s", queue[0], name)
-				}
-				if name != "help" && !strings.HasPrefix(name, "-") {
-					queue = append(queue, append(slices.Clone(queue[0]), name))
-				}
+		current := offered(harness.Binary(t), queue[0])
+		for _, name := range offered(old, queue[0]) {
+			form := append(slices.Clone(queue[0]), name)
+			if slices.Contains(removedOnPurpose, strings.Join(form, " ")) {
+				continue
+			}
+			compared++
+			if !slices.Contains(current, name) {
+				t.Errorf("walrelay %v lacks %s", queue[0], name)
+			}
+			if name != "help" && !strings.HasPrefix(name, "-") {
+				queue = append(queue, form)
 			}
 		}
 	}

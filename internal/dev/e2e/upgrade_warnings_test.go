@@ -166,6 +166,7 @@ func TestEventsThatAReleaseWasAskedToGiveUpAreGivenUpAfterTheUpgrade(t *testing.
 			s.emit(1, "late", "good")
 			s.start()
 			s.shows("dead letters: 1", true)
+			s.PG.WaitValue("1", "SELECT count(*) FROM outbox WHERE published_at IS NULL")
 			s.running.Pause()
 			asking := harness.StartProgram(s.t, binaryOf(s.t, release), s.config, "outbox", "dismiss", "--yes")
 			harness.WaitFor(s.t, "the request", longTimeout, func() (bool, error) {
