@@ -15,7 +15,7 @@ jobs:
       matrix: {part: [main, extended]}
     steps:
       - uses: actions/checkout@v4
-        with: {fetch-depth: 0} # the API check and the upgrade test build earlier releases
+        with: {fetch-depth: 0} # the upgrade tests build the last release
       - uses: actions/setup-go@v5
         with: {go-version: "1.26.x", check-latest: true}
       - uses: actions/setup-java@v4

@@ -11,7 +11,7 @@ jobs:
     env: {WALRELAY_TEST_DEFAULTS: "1"}
     steps:
       - uses: actions/checkout@v4
-        with: {fetch-depth: 0} # the upgrade test builds earlier releases
+        with: {fetch-depth: 0} # the upgrade tests build the last release
       - uses: actions/setup-go@v5
         with: {go-version: "1.26.x", check-latest: true}
       - uses: actions/setup-java@v4
