@@ -32,7 +32,7 @@ type appLayout struct {
 	// history is what happens under the release, between two rounds.
 	history func(a *releasedApp)
 	// tickets are the risks that the changelog announces for this layout, as riskIDs prints them, and those that the
-	// release has stored itself. $TYPE is as in insert.
+	// release would report too. $TYPE is as in insert.
 	tickets []string
 	// topics are the endings of the event topics' names, if the file of init adds any.
 	topics []string
@@ -78,8 +78,8 @@ func healthyLayouts(release string) map[string]appLayout {
 	} else {
 		tenants.topics = []string{".a", ".b"}
 		changedTopics.tickets = []string{
-			"event-topic-deleted:outbox.event.$TYPE-renewed", "partitions-added:outbox.event.$TYPE",
-			"partitions-added:public.accounts",
+			"event-topic-deleted:outbox.event.$TYPE-renewed", "event-topic-deleted:outbox.event.$TYPE-retired",
+			"partitions-added:outbox.event.$TYPE", "partitions-added:public.accounts",
 		}
 	}
 	return map[string]appLayout{
@@ -230,7 +230,11 @@ func upgradeHealthyConnectors(t *testing.T, release string) {
 				code, _ := p.Admin().Get("/readyz")
 				return code == http.StatusOK, nil
 			})
-			tickets := slices.DeleteFunc(riskReport(t, p).Details, func(p problem.Problem) bool { return p.Harmless })
+			var tickets []problem.Problem
+			harness.WaitFor(t, "the expected number of tickets", longTimeout, func() (bool, error) { // the watch asks twice
+				tickets = slices.DeleteFunc(riskReport(t, p).Details, func(p problem.Problem) bool { return p.Harmless })
+				return len(riskIDs(tickets)) >= len(a.layout.tickets), nil
+			})
 			if got := riskIDs(tickets); !slices.Equal(got, a.layout.tickets) {
 				t.Errorf("the status has the tickets %q, want %q: %+v", got, a.layout.tickets, tickets)
 			}
