@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,6 +18,9 @@ const (
 
 // SameServer reports whether two connections reach the same server, or whether that is unknown.
 func SameServer(a, b *Conn) bool { return sameServer(a.PgConn().Conn(), b.PgConn().Conn()) }
+
+// MustLeave reports whether an error means that every connection to the server in use must be closed.
+func MustLeave(err error) bool { return errors.Is(err, ErrOtherServer) || IsShutdown(err) }
 
 // WatchAddress connects at an interval, because open connections notice neither that a name leads to another server,
 // nor a smart shutdown, which waits for them. It returns an error for either, or nil when ctx ends. isKnown reports

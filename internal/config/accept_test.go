@@ -8,6 +8,7 @@ import (
 func TestAcceptTakesOnlyTheIDsOfRisks(t *testing.T) {
 	for entry, want := range map[string]string{
 		"patroni-drops-slots":                    "",
+		"commits-may-wait":                       "",
 		"failover-may-lose-slot":                 "",
 		"outbox-children-not-sent:public.a:b c":  "",
 		"patroni-drop-slots":                     "did you mean patroni-drops-slots?",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -40,6 +41,8 @@ type Pending struct {
 	skipped   Skipped
 	keptUntil checkpoint.LSN
 	rewritten []problem.Problem // one for each table
+
+	reconnect atomic.Pointer[context.CancelFunc] // set by Run
 }
 
 // Count is the latest measurement of one table.
@@ -127,6 +130,23 @@ type TableLister func(ctx context.Context, conn *pgx.Conn) ([]Table, error)
 // Run counts until ctx ends.
 func (p *Pending) Run(ctx context.Context, primary replication.Connector, tables TableLister, log zerolog.Logger) {
 	p.tables, p.log = tables, log
+	for ctx.Err() == nil {
+		connected, cancel := context.WithCancel(ctx)
+		p.reconnect.Store(&cancel)
+		p.countRepeatedly(connected, primary)
+		cancel()
+	}
+}
+
+// SessionEnded closes the connection of Run if err shows that its server is the wrong one, or waits for it to stop. It
+// is safe for concurrent use.
+func (p *Pending) SessionEnded(err error) {
+	if cancel := p.reconnect.Load(); cancel != nil && replication.MustLeave(err) {
+		(*cancel)()
+	}
+}
+
+func (p *Pending) countRepeatedly(ctx context.Context, primary replication.Connector) {
 	var conn *pgx.Conn
 	release := func(ctx context.Context) {
 		closeQuietly(ctx, conn)

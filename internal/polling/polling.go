@@ -109,7 +109,12 @@ func (p *Poller) Run(ctx context.Context) error {
 		p.o.Logger.Info().Uint64("records", p.Status().Records).Msg(logmsg.PollingEnded)
 	}()
 	return p.supervisor.Run(ctx, connector.Mode{
-		Session: p.session, Reached: p.reached,
+		Session: func(ctx context.Context) error {
+			err := p.session(ctx)
+			p.pending.SessionEnded(err)
+			return err
+		},
+		Reached: p.reached,
 		Signals: []connector.Signal{
 			{Err: errUnfinished, Verdict: connector.Fatal}, {Err: errAltered, Verdict: connector.Restart},
 			{Err: waiting.ErrEvent, Verdict: connector.Restart},

@@ -121,6 +121,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		Session: func(ctx context.Context) error {
 			s := &session{services: r.services, o: r.o, log: r.o.Logger}
 			err := s.run(ctx)
+			r.pending.SessionEnded(err)
 			if errors.Is(err, catchup.ErrEnded) && ctx.Err() == nil {
 				r.status.backlogRead(time.Now())
 			}

@@ -31,9 +31,9 @@ func TestTheConnectorFollowsItsAddress(t *testing.T) {
 	inBothModes(t, func(t *testing.T, c *scenario, started string) {
 		standby := c.pg.Standby(nil)
 		name := harness.StartProxy(t, c.pg.Server.Addr())
-		c.set(yamlMap{"source": yamlMap{"dsn": c.pg.ProxyDSN(name.Addr()), "on-lost-slot": "recover"}})
-		if started == logmsg.PollingStarted {
-			delete(c.config["source"].(yamlMap), "on-lost-slot")
+		c.set(yamlMap{"source": yamlMap{"dsn": c.pg.ProxyDSN(name.Addr())}})
+		if started == logmsg.Streaming { // the slot is not on the new server
+			c.set(yamlMap{"source": yamlMap{"on-lost-slot": "recover", "messages": []string{}}})
 		}
 		p := c.launch()
 		p.WaitLog(longTimeout, exactMessage(started))

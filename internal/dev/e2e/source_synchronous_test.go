@@ -18,7 +18,8 @@ func newSynchronousScenario(t *testing.T, standbys string) *scenario {
 	pg := harness.Postgres(t, harness.Dedicated(),
 		harness.Setting("synchronous_standby_names", standbys), harness.Setting("synchronous_commit", "local"))
 	pg.Exec(outboxSchema)
-	return newScenarioOn(t, pg, harness.Kafka(t)).setAfter(yamlMap{"after": "mark"})
+	return newScenarioOn(t, pg, harness.Kafka(t)).setAfter(yamlMap{"after": "mark"}).
+		set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}})
 }
 
 const waitingCommits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
