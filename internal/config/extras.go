@@ -10,9 +10,12 @@ import (
 
 // Values of format.oversize, source.secrets and snapshot.old-records.
 const (
-	OversizeDeadLetter, OversizeTrim   = "dead-letter", "trim"
-	SecretsSend, SecretsWithhold       = "send", "withhold"
-	OldRecordsReport, OldRecordsRepair = "report", "repair"
+	OversizeDeadLetter = "dead-letter"
+	OversizeTrim       = "trim"
+	SecretsSend        = "send"
+	SecretsWithhold    = "withhold"
+	OldRecordsReport   = "report"
+	OldRecordsRepair   = "repair"
 )
 
 const (

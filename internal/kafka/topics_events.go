@@ -80,8 +80,8 @@ func NewEventTopics(
 	}
 	fixed := append(o.Notices.Topics(), o.DeadLetterTopic, o.MessageTopic, o.CheckpointTopic)
 	var starts []string
-	for _, outbox := range o.Outbox {
-		if start, whole := outbox.TopicStart(o.Prefix); whole {
+	for _, entry := range o.Outbox {
+		if start, whole := entry.TopicStart(o.Prefix); whole {
 			fixed = append(fixed, start)
 		} else {
 			starts = append(starts, start)
@@ -100,8 +100,8 @@ func NewEventTopics(
 // list of topics. A template that begins with a field has none, because it would claim every topic of the cluster.
 func (c *Topics) WithOutboxPrefix(ctx context.Context, o router.Options) ([]string, error) {
 	var starts []string
-	for _, outbox := range o.Outbox {
-		if start, whole := outbox.TopicStart(o.Prefix); start != "" && !whole {
+	for _, entry := range o.Outbox {
+		if start, whole := entry.TopicStart(o.Prefix); start != "" && !whole {
 			starts = append(starts, start)
 		}
 	}

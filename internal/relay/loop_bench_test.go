@@ -135,10 +135,10 @@ func (b *bench) logf(trace *[]traceLine, format string, args ...any) {
 	*trace = append(*trace, traceLine{time.Since(b.began), fmt.Sprintf(format, args...)})
 }
 
-func (b *bench) push(events []*replication.Event) {
+func (b *bench) push(more []*replication.Event) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.queue = append(b.queue, events...)
+	b.queue = append(b.queue, more...)
 	select {
 	case b.ready <- struct{}{}:
 	default:

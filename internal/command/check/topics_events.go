@@ -12,8 +12,8 @@ import (
 
 // eventDestination returns the topic of an outbox, or a name like those of its topics. It is empty if they have no
 // common prefix.
-func eventDestination(outbox outbox.Options, prefix string) string {
-	name, whole := outbox.TopicStart(prefix)
+func eventDestination(entry outbox.Options, prefix string) string {
+	name, whole := entry.TopicStart(prefix)
 	if name == "" || whole {
 		return name
 	}
@@ -26,8 +26,8 @@ func (k *cluster) specifyEventTopics() (complete map[string]bool) {
 	o, spec := k.o.Survey.Router, k.o.Topics
 	complete = map[string]bool{o.DeadLetterTopic: true, o.MessageTopic: true}
 	k.o.Topics.Overrides = map[string]kafka.TopicSpec{}
-	for _, outbox := range o.Outbox {
-		name, own := eventDestination(outbox, o.Prefix), spec.ForEvents(&outbox)
+	for _, entry := range o.Outbox {
+		name, own := eventDestination(entry, o.Prefix), spec.ForEvents(&entry)
 		k.o.Topics.Overrides[name], complete[name] = own, !kafka.Compacts(own.Config)
 	}
 	maps.Copy(k.o.Topics.Overrides, spec.Overrides)

@@ -89,14 +89,14 @@ func (l Letters) Find(ctx context.Context) (map[string]Found, error) {
 		return nil, err
 	}
 	all := map[string]Found{}
-	for outbox := range l.Ledger {
-		all[outbox] = Found{}
+	for name := range l.Ledger {
+		all[name] = Found{}
 	}
-	onLetter := func(outbox string, r *kgo.Record) {
-		if all[outbox].open == nil {
-			all[outbox] = Found{open: map[place]stub{}}
+	onLetter := func(name string, r *kgo.Record) {
+		if all[name].open == nil {
+			all[name] = Found{open: map[place]stub{}}
 		}
-		all[outbox].open[place{r.Partition, r.Offset}] = stubOf(r)
+		all[name].open[place{r.Partition, r.Offset}] = stubOf(r)
 	}
 	onReceipt := func(x receipt, letter place) {
 		f := all[x.Outbox]
