@@ -48,7 +48,7 @@ func newReplayCommand(a *app) *cobra.Command {
 		Example: "  walrelay replay -c walrelay.yaml --from-lsn 0/1A2B3C8 --dry-run\n" +
 			"  walrelay replay -c walrelay.yaml --from-time 2026-12-01T08:00:00Z --to-time 2026-12-01T09:00:00Z " +
 			"--table public.orders\n" +
-			"  walrelay replay -c walrelay.yaml --clean 20261201-091500-k3xq7a",
+			"  walrelay replay -c walrelay.yaml --clean shop.20261201-091500-k3xq7a",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("clean") {
@@ -240,7 +240,7 @@ func (a *app) replayOptions(c config.Config, f replayFlags) (replay.Options, err
 	if err != nil {
 		return replay.Options{}, err
 	}
-	id := cmp.Or(f.resume, f.clean, replay.NewID(time.Now()))
+	id := cmp.Or(f.resume, f.clean, replay.NewID(c.Name, time.Now()))
 	o := replay.Options{
 		Spec: live, Own: live.Checkpoint, LivePrefix: c.Topics.Prefix, Prefix: f.prefix, InPlace: f.inPlace,
 		ID: id, Resume: f.resume != "", Tables: f.qualifiedTables(), DryRun: f.dryRun, Logger: log,

@@ -15,8 +15,8 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// idForm matches the results of NewID, and InPlaceID.
-var idForm = regexp.MustCompile(`^(\d{8}-\d{6}-[a-z2-7]{6}|` + InPlaceID + `)$`)
+// idForm matches the results of NewID, and InPlaceID. The ids of releases up to 0.11.0 lack the connector's name.
+var idForm = regexp.MustCompile(`^(([^.]+\.)?\d{8}-\d{6}-[a-z2-7]{6}|` + InPlaceID + `)$`)
 
 // IDs returns the replays that have a checkpoint topic among topics, oldest first. connectors is the connector's
 // checkpoint topic.

@@ -20,9 +20,9 @@ func TransactionalID(connectors, id string) string { return connectors + "-repla
 // DefaultPrefix returns the value of {prefix} for a replay without --topic-prefix.
 func DefaultPrefix(id string) string { return "replay." + id }
 
-// DefaultNeeds returns the ACLs with which any replay under the default prefix can be run, read and cleaned up.
+// DefaultNeeds returns the ACLs with which any replay of the connector under the default prefix can be run, read and cleaned up.
 func DefaultNeeds(live connector.Spec) []rights.Need {
-	id := NewID(time.Now())
+	id := NewID(live.Router.Name, time.Now())
 	topic, transactional := CheckpointTopic(live.Checkpoint.Topic, id), TransactionalID(live.Producer.TransactionalID, id)
 	records := need(DefaultPrefix(id), id, append(producing(live.Topics.Create), rights.Read, rights.Delete))
 	return append(ownNeeds(topic, transactional, id, rights.Delete), records)
@@ -30,16 +30,23 @@ func DefaultNeeds(live connector.Spec) []rights.Need {
 
 // ownNeeds returns the ACLs for a replay's checkpoint topic and transactional id. more are operations on the topic.
 func ownNeeds(topic, transactionalID, id string, more ...string) []rights.Need {
-	transactions := need(transactionalID, id, []string{rights.Write, rights.Describe})
-	transactions.TransactionalID = true
-	return []rights.Need{need(topic, id, slices.Concat(producing(true), []string{rights.Read}, more)), transactions}
+	return []rights.Need{{
+		Name: topic, Prefix: strings.TrimSuffix(topic, id),
+		Operations: slices.Concat(producing(true), []string{rights.Read}, more),
+	}, {
+		Name: transactionalID, Prefix: strings.TrimSuffix(transactionalID, id), TransactionalID: true,
+		Operations: []string{rights.Write, rights.Describe},
+	}}
 }
 
-// need returns an ACL for name that also covers the replays with other ids.
+// need returns an ACL for a topic that also covers the connector's other replays, if the id names the connector.
 func need(name, id string, operations []string) rights.Need {
 	n := rights.Need{Name: name, Operations: operations}
 	if before, _, found := strings.Cut(name, id); found {
-		n.Prefix = before
+		n.Prefix = before + id
+		if owner, _, named := strings.Cut(id, "."); named {
+			n.Prefix = before + owner + "."
+		}
 	}
 	return n
 }

@@ -41,7 +41,7 @@ type Need struct {
 	Operations []string
 }
 
-// String describes the need, such as "Read, Write on topic replay.*".
+// String describes the need, such as "Read, Write on topic replay.shop.*".
 func (n Need) String() string {
 	kind := "topic"
 	if n.TransactionalID {
@@ -50,7 +50,7 @@ func (n Need) String() string {
 	return fmt.Sprintf("%s on %s %s", strings.Join(n.Operations, ", "), kind, n.Pattern())
 }
 
-// Pattern returns the names that the ACL covers, such as "replay.*".
+// Pattern returns the names that the ACL covers, such as "replay.shop.*".
 func (n Need) Pattern() string {
 	if n.Prefix != "" {
 		return n.Prefix + "*"

@@ -182,7 +182,7 @@ func (l *life) replayAndRewind() {
 	from := l.PG.Value("SELECT pg_current_wal_insert_lsn()")
 	l.sends(1, func() { l.asApp("INSERT INTO orders VALUES (21, 'again')") })
 	l.do("replay --dry-run --from-lsn " + from)
-	topic := regexp.MustCompile(`replay\.([\w-]+)\.public\.orders`).FindStringSubmatch(l.do("replay --from-lsn " + from))
+	topic := regexp.MustCompile(`replay\.([\w-]+\.[\w-]+)\.public\.orders`).FindStringSubmatch(l.do("replay --from-lsn " + from))
 	if topic == nil {
 		l.t.Fatal("replay does not name its topic")
 	}
@@ -195,7 +195,7 @@ func (l *life) replayAndRewind() {
 
 func (l *life) replayEvents() {
 	const replay = "outbox replay --table outbox --all"
-	topic := regexp.MustCompile(`replay\.([\w-]+)\.events\.paid`).FindStringSubmatch(l.do(replay))
+	topic := regexp.MustCompile(`replay\.([\w-]+\.[\w-]+)\.events\.paid`).FindStringSubmatch(l.do(replay))
 	if topic == nil {
 		l.t.Fatal("outbox replay does not name its topic")
 	}

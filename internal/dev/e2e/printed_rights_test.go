@@ -122,6 +122,24 @@ func TestTheManualsPolicyIsEnoughForEveryCommand(t *testing.T) {
 	l.Kafka.WaitCommitted(t, events+"paid", 2)
 }
 
+// Release 0.11.0 printed the prefix "replay.".
+func TestTheACLForAllReplaysIsStillEnough(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	r.use(r.Config(markedOutbox))
+	script, own := r.sh(3, "walrelay check --fix=kafka"), "--topic replay."+r.Name+"."
+	if !strings.Contains(script, own) {
+		t.Fatalf("the script lacks %s:\n%s", own, script)
+	}
+	r.KafkaScript(strings.ReplaceAll(script, own, "--topic replay."))
+	r.SQL(r.sh(3, "walrelay check --fix=sql"))
+	if out := r.sh(0, "walrelay run --until-caught-up; walrelay check --fix=kafka"); strings.Contains(out, "kafka-acls.sh") {
+		t.Errorf("check asks for more:\n%s", out)
+	}
+	_, clean, _ := strings.Cut(r.sh(0, "walrelay outbox replay --table outbox --all"), "--clean ")
+	r.sh(0, "walrelay replay --yes --clean "+clean, "deleted replay."+r.Name+".")
+}
+
 func TestTheManualNamesEveryActionOfGlue(t *testing.T) {
 	t.Parallel()
 	read := func(file string) string {

@@ -157,7 +157,7 @@ func replay(w *world, d dice) bool {
 	w.catchUp()
 	prefix := fmt.Sprint(w.name, "again", w.unique())
 	if w.restricted != nil {
-		prefix = "replay." + prefix // which the printed ACLs cover
+		prefix = "replay." + w.name + "." + prefix // which the printed ACLs cover
 	}
 	if code, text := w.command("replay", "--table", t.Name, "--topic-prefix", prefix,
 		"--from-lsn", from.String(), "--to-lsn", to.String()); code != 0 {

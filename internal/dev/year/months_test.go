@@ -205,7 +205,8 @@ func (s *shop) killAndReplay() {
 	s.app.pause()
 	defer s.app.resume()
 	eventually(func() bool { return len(s.eventsBehind()) == 0 && s.compareFollower("users").rows == 0 })
-	code, output := s.relay.command("replay", "--table", "users", "--topic-prefix", "replay.year",
+	prefix := "replay." + s.Name + ".year" // which the printed ACLs cover
+	code, output := s.relay.command("replay", "--table", "users", "--topic-prefix", prefix,
 		"--from-time", from.Format(time.RFC3339))
 	if code != 0 {
 		s.report.fault(needlessCalls, 1, "replay exits with %d: %s", code, output)
@@ -214,7 +215,7 @@ func (s *shop) killAndReplay() {
 	want := s.valuesSince(from, s.consumer.changesOf(s.topic("users")))
 	var got []string
 	equal := eventually(func() bool {
-		got = s.valuesSince(time.Time{}, s.readAnew("replay.year.public.users"))
+		got = s.valuesSince(time.Time{}, s.readAnew(prefix+".public.users"))
 		return slices.Equal(got, want)
 	})
 	if !equal || len(want) == 0 {
