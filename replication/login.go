@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 
@@ -13,6 +14,7 @@ type Login struct {
 	Host           string
 	Port           int
 	User, Password string
+	TLS            bool // the connection is encrypted; set only by WithLogin
 }
 
 // LoginOf returns the Login of a parsed DSN.
@@ -27,7 +29,9 @@ func WithLogin(update func(context.Context, Login) (Login, error)) ConnOption {
 		initial := LoginOf(c)
 		// The hook modifies the configuration, so each connection must be opened with its own copy.
 		c.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, conn net.Conn) (net.Conn, error) {
-			l, err := update(ctx, initial)
+			l := initial
+			_, l.TLS = conn.(*tls.Conn)
+			l, err := update(ctx, l)
 			switch {
 			case errors.Is(ctx.Err(), context.Canceled):
 				return conn, ctx.Err()

@@ -51,7 +51,9 @@ func sent(ctx context.Context, p *Provider) (string, error) {
 		_, message, err := m[0].Authenticate(ctx, broker)
 		return string(message), err
 	}
-	l, err := p.login(ctx, parseLogin(p.initial.Source.DSN))
+	l := parseLogin(p.initial.Source.DSN)
+	l.TLS = true
+	l, err := p.login(ctx, l)
 	return l.User + ":" + l.Password, err
 }
 

@@ -18,8 +18,15 @@ import (
 
 // Postgres returns the options for connections to each of config.Config.DSNs.
 func (p *Provider) Postgres() []replication.ConnOption {
-	return []replication.ConnOption{replication.WithLogin(p.login)}
+	options := []replication.ConnOption{replication.WithLogin(p.login)}
+	if p.initial.Source.IAM != "" {
+		options = append(options, libpq.OnlyTLS)
+	}
+	return options
 }
+
+var errTokenWithoutTLS = errors.New("source.iam sends its token only over TLS, and this connection has none; " +
+	"connect over TCP with sslmode=verify-full, or remove source.iam if a proxy logs in for walrelay")
 
 // login updates the user and password of l, which comes from one of the initial DSNs.
 func (p *Provider) login(ctx context.Context, l replication.Login) (replication.Login, error) {
@@ -33,7 +40,7 @@ func (p *Provider) login(ctx context.Context, l replication.Login) (replication.
 		}
 		// A changed address needs a restart. Until then, the old server must not get the new server's password.
 		if current := parseLogin(c.DSNs()[i]); sameServer(current, l) {
-			l = current
+			l.User, l.Password = current.User, current.Password
 		}
 		break
 	}
@@ -41,6 +48,8 @@ func (p *Provider) login(ctx context.Context, l replication.Login) (replication.
 	case len(c.Source.PasswordCommand) > 0:
 		l.Password, err = runCommand(ctx, "source.password-command", c.Source.PasswordCommand,
 			"WALRELAY_DB_HOST="+l.Host, "WALRELAY_DB_PORT="+strconv.Itoa(l.Port), "WALRELAY_DB_USER="+l.User)
+	case c.Source.IAM != "" && !l.TLS:
+		err = errTokenWithoutTLS
 	case c.Source.IAM != "":
 		l.Password, err = p.iamPassword(ctx, l)
 	}

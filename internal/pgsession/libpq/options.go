@@ -125,6 +125,14 @@ func tlsConfigs(c *pgconn.Config) (list []*tls.Config) {
 	return list
 }
 
+// OnlyTLS removes the attempts without TLS that sslmode=prefer and allow make. It leaves c alone if no attempt has TLS.
+func OnlyTLS(c *pgconn.Config) {
+	left := slices.DeleteFunc(attempts(c), func(a *pgconn.FallbackConfig) bool { return a.TLSConfig == nil })
+	if len(left) > 0 {
+		c.Host, c.Port, c.TLSConfig, c.Fallbacks = left[0].Host, left[0].Port, left[0].TLSConfig, left[1:]
+	}
+}
+
 func isSocket(a *pgconn.FallbackConfig) bool {
 	network, _ := pgconn.NetworkAddress(a.Host, a.Port)
 	return network == "unix"
