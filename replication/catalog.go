@@ -53,6 +53,10 @@ type Role struct {
 	Superuser   bool
 	Replication bool // the REPLICATION attribute, or its Amazon RDS equivalent
 	Create      bool // CREATE on the database, needed for CREATE PUBLICATION
+	// Grantee should get the role's rights, and Owner should own its publications. Each is a group that outlives the
+	// login, or else Name.
+	Grantee, Owner string
+	OwnerCreate    bool // Owner has CREATE on the database, needed for ALTER PUBLICATION … OWNER TO
 }
 
 // Database describes the server and the source database.
@@ -79,7 +83,8 @@ func (d Database) Source() checkpoint.Source {
 	return checkpoint.Source{SystemID: d.SystemID, Database: d.Name, Timeline: d.Timeline}
 }
 
-const databaseSQL = `
+func databaseSQL() string {
+	return `
 SELECT d.datname::text,
        current_setting('server_version_num')::int,
        current_setting('wal_level'),
@@ -96,9 +101,12 @@ SELECT d.datname::text,
        r.rolreplication OR EXISTS (SELECT FROM pg_catalog.pg_roles g
                                     WHERE g.rolname = 'rds_replication' AND pg_has_role(g.oid, 'USAGE')),
        has_database_privilege(d.oid, 'CREATE'),
+       ` + catalogsql.Grantee("current_user") + `::text, o.name::text, has_database_privilege(o.name, d.oid, 'CREATE'),
        pg_snapshot_xmax(pg_current_snapshot())::text
-  FROM pg_catalog.pg_database d, pg_catalog.pg_roles r
+  FROM pg_catalog.pg_database d, pg_catalog.pg_roles r,
+       (SELECT ` + catalogsql.PublicationOwner("current_user") + ` OFFSET 0) o (name)
  WHERE d.datname = current_database() AND r.rolname = current_user`
+}
 
 // timelineSQL reads the timeline from the control file. From a promotion until the next checkpoint, only the end of
 // the recovery has the new one. Aurora is not asked, because it is not known to keep that file up to date.
@@ -110,9 +118,10 @@ SELECT greatest(c.timeline_id, r.min_recovery_end_timeline)
 func ReadDatabase(ctx context.Context, conn *pgx.Conn) (Database, error) {
 	var d Database
 	var block, segment uint64
-	err := conn.QueryRow(ctx, databaseSQL).Scan(&d.Name, &d.Version, &d.WALLevel, &d.InRecovery,
+	err := conn.QueryRow(ctx, databaseSQL()).Scan(&d.Name, &d.Version, &d.WALLevel, &d.InRecovery,
 		scanLSN(&d.WALEnd), &block, &segment, &d.MaxSlots, &d.Slots, &d.MaxWALSenders, &d.MaxSlotKeep,
-		&d.Role.Name, &d.Role.Superuser, &d.Role.Replication, &d.Role.Create, scanXID(&d.TransactionEnd))
+		&d.Role.Name, &d.Role.Superuser, &d.Role.Replication, &d.Role.Create,
+		&d.Role.Grantee, &d.Role.Owner, &d.Role.OwnerCreate, scanXID(&d.TransactionEnd))
 	if err != nil {
 		return Database{}, fmt.Errorf("read database: %w", err)
 	}

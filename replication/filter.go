@@ -146,7 +146,7 @@ func CheckFilter(ctx context.Context, conn *pgx.Conn, db Database, t Table, o Pl
 		r.Remedy = "run the script of walrelay check --fix"
 	case pgErr.Code == CodeInsufficientPrivilege:
 		r.Remedy = fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %[2]s; GRANT USAGE ON SCHEMA %[3]s TO %[2]s",
-			quote(db.Name), quote(db.Role.Name), quote(t.Schema))
+			quote(db.Name), quote(db.Role.Grantee), quote(t.Schema))
 		if tried {
 			r.What, r.Err = fmt.Sprintf("the row filter of %s cannot be applied", t), err
 		}

@@ -71,10 +71,13 @@ func createPublicationSQL(publication string, tables []Table) string {
 // the connector's role. Each creates its publication completely, or leaves an existing one as it is.
 func PreparePublicationsSQL(db Database, o PlanOptions) string {
 	var sql []string
+	if db.Role.Create && !db.Role.OwnerCreate { // if the login lacks that right too, Sync asks for it
+		sql = append(sql, db.GrantCreateSQL())
+	}
 	for _, t := range []target{{name: o.Publication}, {name: o.Publication + InsertSuffix, insertOnly: true}} {
 		t.generated = db.Version >= 180000
 		sql = append(sql, quoting.SQLDo("BEGIN CREATE PUBLICATION "+quote(t.name)+" WITH "+t.options()+"; "+
-			o.Owner.commentSQL(t.name, "")+"; ALTER PUBLICATION "+quote(t.name)+" OWNER TO "+quote(db.Role.Name)+
+			o.Owner.commentSQL(t.name, "")+"; "+db.Role.ownSQL(t.name)+
 			"; EXCEPTION WHEN duplicate_object THEN RAISE NOTICE '%', SQLERRM; END"))
 	}
 	return strings.Join(sql, ";\n")

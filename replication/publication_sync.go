@@ -78,6 +78,7 @@ type syncWork struct {
 	targets []target
 	todo    []move
 	claims  []string // statements that record the owner
+	role    Role
 }
 
 func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_ *syncWork, err error) {
@@ -122,7 +123,7 @@ func prepareSync(ctx context.Context, conn *pgx.Conn, db Database, plan Plan) (_
 	if err := verifySync(db, plan, targets, todo); err != nil {
 		return nil, err
 	}
-	return &syncWork{targets: targets, todo: todo, claims: claimSQL(targets, claims)}, nil
+	return &syncWork{targets: targets, todo: todo, claims: claimSQL(targets, claims), role: db.Role}, nil
 }
 
 // acceptPlanned leaves the column list of a table that the plan counts as published, if the role could not add it
@@ -164,12 +165,12 @@ func verifySync(db Database, plan Plan, targets []target, todo []move) error {
 		}
 		touched := t.optionsDiffer() || t.needsRepair() || slices.ContainsFunc(todo,
 			func(m move) bool { return m.from == t.name || m.to == t.name })
-		problems = append(problems, verifyManaged(t, touched, db.Role.Name)...)
+		problems = append(problems, verifyManaged(t, touched, db.Role)...)
 	}
 	if create && !db.Role.Create {
 		r := advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("role %q may not create publications in database %q", db.Role.Name, db.Name),
-			SQL:  fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s", quote(db.Name), quote(db.Role.Name)),
+			SQL:  db.GrantCreateSQL(),
 		}, checkpoint.ServerChange{Effect: advise.GrantsCreate})
 		problems = append(problems, advise.With(r, problem.Run(r.SQL),
 			"or let the tables' owner create the publication and set source.publication-mode: existing"))
@@ -191,7 +192,7 @@ func verifySync(db Database, plan Plan, targets []target, todo []move) error {
 
 // verifyManaged checks a managed publication that already exists. It may have been created by hand, in a form that
 // managed mode cannot maintain. That may be intended, so it is only repaired if it is recorded as ours.
-func verifyManaged(t target, touched bool, role string) (problems []error) {
+func verifyManaged(t target, touched bool, role Role) (problems []error) {
 	name := quote(t.name)
 	if t.have.AllTables || len(t.have.Schemas) > 0 && !t.ours {
 		what, remedy := "FOR ALL TABLES", "set source.publication-mode: existing to use it as it is"
@@ -221,12 +222,11 @@ func verifyManaged(t target, touched bool, role string) (problems []error) {
 			fmt.Sprintf("otherwise ALTER PUBLICATION %s DROP TABLE %s, walrelay adds them again",
 				name, strings.Join(sql, ", "))))
 	}
-	if touched && !t.have.Owned && t.have.Owner != role { // a migration is tried as another role
+	if touched && !t.have.Owned && t.have.Owner != role.Name { // a migration is tried as another role
 		problems = append(problems, &checkpoint.Refusal{
 			What: fmt.Sprintf("publication %s belongs to role %q and has to be altered, but role %q may not alter it",
-				name, t.have.Owner, role),
-			Remedy: fmt.Sprintf("ALTER PUBLICATION %s OWNER TO %s, or set source.publication-mode: existing",
-				name, quote(role)),
+				name, t.have.Owner, role.Name),
+			Remedy: role.ownSQL(t.name) + ", or set source.publication-mode: existing",
 		})
 	}
 	return problems
@@ -260,6 +260,9 @@ func applySync(ctx context.Context, conn *pgx.Conn, work *syncWork) (Changes, er
 		switch {
 		case !t.exists:
 			head = append(head, "CREATE PUBLICATION "+quote(t.name)+" WITH "+t.options())
+			if work.role.canHandOver() {
+				head = append(head, work.role.ownSQL(t.name))
+			}
 			changes.Created = append(changes.Created, t.name)
 		case t.optionsDiffer():
 			head = append(head, "ALTER PUBLICATION "+quote(t.name)+" SET "+t.options())

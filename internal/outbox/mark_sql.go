@@ -168,7 +168,7 @@ HAVING bool_and(a.attnotnull)
 // checkPrivileges returns a refusal with the necessary statement if the role lacks a privilege.
 func (t *Table) checkPrivileges(ctx context.Context, conn *pgx.Conn, key []string) error {
 	var (
-		role                                string
+		role, grantee                       string
 		schema, reads, writes, rowsFiltered bool
 	)
 	read := key
@@ -177,13 +177,14 @@ func (t *Table) checkPrivileges(ctx context.Context, conn *pgx.Conn, key []strin
 	}
 	written := cmp.Or(t.Mark, t.EventID) // without a mark, a placeholder that always exists
 	err := conn.QueryRow(ctx, `
-SELECT quote_ident(current_user), has_schema_privilege(c.relnamespace, 'USAGE'),
+SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user")+`),
+       has_schema_privilege(c.relnamespace, 'USAGE'),
        (SELECT bool_and(has_column_privilege(c.oid, name, 'SELECT')) FROM unnest($2::text[]) AS name),
        CASE WHEN $3::text = 'delete' THEN has_table_privilege(c.oid, 'DELETE')
          ELSE has_column_privilege(c.oid, $4::text, 'UPDATE') END,
        row_security_active(c.oid)
   FROM pg_catalog.pg_class c WHERE c.oid = $1`,
-		t.OID, read, t.After, written).Scan(&role, &schema, &reads, &writes, &rowsFiltered)
+		t.OID, read, t.After, written).Scan(&role, &grantee, &schema, &reads, &writes, &rowsFiltered)
 	if err != nil {
 		return fmt.Errorf("read privileges on %s: %w", t.String(), err)
 	}
@@ -193,9 +194,9 @@ SELECT quote_ident(current_user), has_schema_privilege(c.relnamespace, 'USAGE'),
 	}
 	switch {
 	case !schema || !reads || !writes:
-		grants := []string{fmt.Sprintf("GRANT SELECT, %s ON %s TO %s", grant, t.PrintableSQL(), role)}
+		grants := []string{fmt.Sprintf("GRANT SELECT, %s ON %s TO %s", grant, t.PrintableSQL(), grantee)}
 		if !schema {
-			grants = append(grants, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s", quoting.SQLName(t.Schema), role))
+			grants = append(grants, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s", quoting.SQLName(t.Schema), grantee))
 		}
 		r := advise.WithChange(&checkpoint.Refusal{
 			What: fmt.Sprintf("role %s may not %s delivered rows of outbox table %s", role, t.After, t.String()),

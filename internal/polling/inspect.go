@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -249,15 +250,16 @@ func (s *session) checkPrivileges(ctx context.Context) error {
 		if t.Delete {
 			rights = "UPDATE, DELETE"
 		}
-		var role string
+		var role, grantee string
 		var may bool
-		if err := s.conn.QueryRow(ctx, `SELECT quote_ident(current_user),
+		if err := s.conn.QueryRow(ctx, `
+SELECT quote_ident(current_user), quote_ident(`+catalogsql.Grantee("current_user")+`),
        (SELECT bool_and(has_table_privilege($1::oid, trim(p))) FROM unnest(string_to_array($2, ',')) p)`,
-			t.relation.OID, rights).Scan(&role, &may); err != nil {
+			t.relation.OID, rights).Scan(&role, &grantee, &may); err != nil {
 			return fmt.Errorf("read privileges on %s: %w", t.name(), err)
 		}
 		if !may {
-			grant := fmt.Sprintf("GRANT %s ON %s TO %s", rights, t.mark.PrintableSQL(), role)
+			grant := fmt.Sprintf("GRANT %s ON %s TO %s", rights, t.mark.PrintableSQL(), grantee)
 			problems = append(problems, advise.With(&checkpoint.Refusal{
 				What: fmt.Sprintf("role %s may not lock and mark the rows of %s", role, t.name()),
 				Risk: "its events would not be published", SQL: grant,

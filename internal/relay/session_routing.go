@@ -75,13 +75,25 @@ func (s *session) updatePublications(ctx context.Context) error {
 		return replication.Release(ctx, s.conn, s.o.Publications.Owner, s.facts.Publication)
 	}
 	if s.created || s.inSync {
-		return nil
+		return s.handOverPublications(ctx)
 	}
 	s.plan.InsertPending = !s.subscribed.has(s.plan.InsertPublication)
 	err := s.applyPlan(ctx)
 	mustApply := s.o.UntilCaughtUp || len(s.plan.Rows) > 0 // without its row filter, a table would send excluded rows
 	if checkpoint.IsRefusal(err) && !mustApply && s.facts.Claims.Manages(s.o.PublicationNames()...) {
 		return nil // the position is not in doubt; the monitor reports the refusal and retries
+	}
+	if err != nil {
+		return err
+	}
+	return s.handOverPublications(ctx)
+}
+
+func (s *session) handOverPublications(ctx context.Context) error {
+	role := s.facts.Database.Role
+	given, err := replication.HandOver(ctx, s.conn, role, s.o.ManagedNames(), s.facts.Checkpoint.Members)
+	for _, name := range given {
+		s.log.Info().Str("publication", name).Str("owner", role.Owner).Msg("publication transferred to the login's group")
 	}
 	return err
 }

@@ -27,6 +27,7 @@ import (
 func (s *session) surveyInput() survey.Input {
 	return survey.Input{
 		Conn: s.conn, Role: s.facts.Database.Role.Name, Checkpoint: s.facts.Checkpoint,
+		Grantee: s.facts.Database.Role.Grantee, Owner: s.facts.Database.Role.Owner,
 		PublicationFound: s.facts.PublicationFound, Topics: s.catalog, Hidden: s.columns,
 		CheckTopics: s.topicCheck(), Writers: s.writers(), Placements: s.placements,
 	}

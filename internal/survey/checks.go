@@ -102,7 +102,7 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 				Reason: fmt.Sprintf("role %s may not add it to publication %s, which another role owns",
 					role, publication),
 			}.fixedBy(unlocked("ALTER PUBLICATION %s OWNER TO %s",
-				replication.SQLName(publication), replication.SQLName(role))))
+				replication.SQLName(publication), replication.SQLName(v.in.Owner))))
 			continue
 		}
 		if t.Owned || t.Publisher != "" {
@@ -133,7 +133,7 @@ func (s *Surveyor) checkOwner(ctx context.Context, v *Result) (found []SetAside,
 
 // publishForeign returns the statements with which a superuser lets the role capture a table of another owner.
 func (s *Surveyor) publishForeign(v *Result, t replication.Table) []Statement {
-	fix, publication, filter := grantSelect(t, v.in.Role), s.publicationOf(t), s.filterOf(t)
+	fix, publication, filter := grantSelect(t, v.in.Grantee), s.publicationOf(t), s.filterOf(t)
 	table := replication.SQLName(t.Schema, t.Name)
 	if v.lists(publication, t) { // with another row filter, or a column list
 		fix = append(fix, dropTable(publication, "ONLY "+table))

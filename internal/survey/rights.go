@@ -23,7 +23,7 @@ type rights struct {
 func rightsSQL() string {
 	return `
 WITH r AS (SELECT * FROM pg_catalog.pg_roles WHERE rolname = coalesce(nullif($2, ''), current_user)),
-     f AS MATERIALIZED (` + publisher.InstalledSQL("$3", "(SELECT oid FROM r)") + `)
+     f AS MATERIALIZED (` + publisher.InstalledSQL("$3", "(SELECT rolname FROM r)") + `)
 SELECT c.oid, pg_catalog.pg_has_role(r.oid, c.relowner, 'USAGE'),
        ` + catalogsql.MaySelect("r.oid") + `,
        c.relrowsecurity AND NOT (r.rolsuper OR r.rolbypassrls)
@@ -100,7 +100,7 @@ func (s *Surveyor) checkSelect(_ context.Context, v *Result) (found []SetAside, 
 			found = append(found, SetAside{
 				oid: t.OID, Table: t.String(),
 				Reason: fmt.Sprintf("role %s may not read it, so its existing rows would be missing", v.in.Role),
-			}.fixedBy(grantSelect(t, v.in.Role)...))
+			}.fixedBy(grantSelect(t, v.in.Grantee)...))
 		}
 		wantsReason := readable || v.in.AllReasons
 		if r.secured && wantsReason {
@@ -138,7 +138,7 @@ func (s *Surveyor) unreadable(v *Result) (found []Unreadable) {
 			})
 		case !r.readable && s.wantsRows(t):
 			found = append(found, Unreadable{
-				Table: t.String(), Reason: "role " + v.in.Role + " lacks SELECT", SQL: JoinSQL(grantSelect(t, v.in.Role)),
+				Table: t.String(), Reason: "role " + v.in.Role + " lacks SELECT", SQL: JoinSQL(grantSelect(t, v.in.Grantee)),
 				Wanted: true,
 			})
 		}

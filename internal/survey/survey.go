@@ -46,6 +46,7 @@ type Input struct {
 
 	Conn             *replication.Conn
 	Role             string                // the database role of Conn
+	Grantee, Owner   string                // as in replication.Role
 	Checkpoint       checkpoint.Checkpoint // zero before the first start
 	PublicationFound bool                  // the main publication exists
 	Topics           router.Topics         // may be nil

@@ -27,7 +27,7 @@ const (
 // checkGuard reports the state of the guard, and adds the fix that installs it if Options.Guard asks for that.
 func (d *database) checkGuard(ctx context.Context) error {
 	g := guard.Guard{Publication: d.o.Publications.Publication, Major: replication.ServerMajor(d.conn.PgConn())}
-	g.Role, g.Outboxes = d.facts.Database.Role.Name, d.o.guardedOutboxes()
+	g.Role, g.Outboxes = d.facts.Database.Role.Grantee, d.o.guardedOutboxes()
 	needsIdentities := len(d.o.Tables) > 0 || slices.ContainsFunc(d.preview.Tables, func(t replication.Table) bool {
 		return t.Partitioned || !d.o.isOutbox(t.String())
 	})

@@ -37,7 +37,7 @@ SELECT array_agg(n.nspname::text ORDER BY n.nspname) FROM pg_catalog.pg_namespac
 
 // checkKeySchemas finds the rights that snapshots and repairs lack after CREATE EXTENSION citext SCHEMA extensions.
 func (s *section) checkKeySchemas(
-	ctx context.Context, conn *replication.Conn, o Options, role string, p survey.Preview,
+	ctx context.Context, conn *replication.Conn, o Options, role replication.Role, p survey.Preview,
 ) error {
 	var tables, withNamedKey []uint32
 	for _, t := range p.Tables {
@@ -49,15 +49,15 @@ func (s *section) checkKeySchemas(
 		}
 	}
 	var schemas []string
-	err := conn.QueryRow(ctx, keySchemasSQL(), role, tables, withNamedKey, o.NewTables != "").Scan(&schemas)
+	err := conn.QueryRow(ctx, keySchemasSQL(), role.Name, tables, withNamedKey, o.NewTables != "").Scan(&schemas)
 	if err != nil {
 		return fmt.Errorf("read privileges on the schemas of key types: %w", err)
 	}
 	for _, schema := range schemas {
 		f := s.add("key-schema-denied", Problem,
 			"role %s lacks USAGE on schema %s, so it cannot read a table whose key has a type or "+
-				"collation from there", role, schema)
-		f.Fix = "GRANT USAGE ON SCHEMA " + replication.SQLName(schema) + " TO " + replication.SQLName(role)
+				"collation from there", role.Name, schema)
+		f.Fix = "GRANT USAGE ON SCHEMA " + replication.SQLName(schema) + " TO " + replication.SQLName(role.Grantee)
 		f.purpose = purposeKeys
 	}
 	return nil

@@ -322,7 +322,7 @@ func (t *trial) readSchema(ctx context.Context) (s schema, err error) {
 		err = t.pollColumns(ctx, p)
 	}
 	if err == nil && !t.o.Polling {
-		err = s.checkKeySchemas(ctx, t.conn, t.o, t.facts.Database.Role.Name, p)
+		err = s.checkKeySchemas(ctx, t.conn, t.o, t.facts.Database.Role, p)
 	}
 	if err == nil {
 		err = t.checkSwaps(ctx, &s)

@@ -85,7 +85,7 @@ func (d *database) checkNewTables(ctx context.Context) error {
 	case current && way != ByOwner:
 		d.add("new-tables-by-function", OK, "new tables are published through function %s", publisher.Name(publication))
 	case way == ByFunction:
-		f := choose(functionPrice, purposeFunction, publisher.CreateSQL(publication, role.Name, pattern))
+		f := choose(functionPrice, purposeFunction, publisher.CreateSQL(publication, role.Grantee, pattern))
 		f.installs = publisher.Describe(publication)
 	case len(foreign) == 0 && len(d.preview.Tables) > 0:
 		d.add("new-tables-by-owner", OK,
@@ -132,5 +132,5 @@ SELECT rolinherit, ARRAY(
 	for i, owner := range owners {
 		owners[i] = replication.SQLName(owner)
 	}
-	return "GRANT " + strings.Join(owners, ", ") + " TO " + replication.SQLName(d.facts.Database.Role.Name), nil
+	return "GRANT " + strings.Join(owners, ", ") + " TO " + replication.SQLName(d.facts.Database.Role.Grantee), nil
 }

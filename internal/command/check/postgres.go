@@ -81,7 +81,7 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 	d.failed(d.checkSenders(ctx))
 	d.failed(d.checkNewTables(ctx))
 	if !d.o.Polling {
-		d.failed(d.checkKeySchemas(ctx, d.conn, d.o, db.Role.Name, d.preview))
+		d.failed(d.checkKeySchemas(ctx, d.conn, d.o, db.Role, d.preview))
 		d.failed(d.checkFormats(ctx))
 		d.failed(d.checkGuard(ctx))
 		d.failed(d.checkExtensions(ctx))

@@ -14,30 +14,38 @@ import (
 	"github.com/walrelay/walrelay/replication"
 )
 
-// checkPublicationOwners finds the managed publications that the role may not alter.
+// checkPublicationOwners finds the managed publications that the role may not alter, or that a rotated login
+// would take with it.
 func (d *database) checkPublicationOwners(ctx context.Context) error {
 	var owners map[string]string
 	err := d.conn.QueryRow(ctx, `
 SELECT json_object_agg(pubname, pg_catalog.pg_get_userbyid(pubowner)) FROM pg_catalog.pg_publication
- WHERE NOT puballtables AND NOT pg_catalog.pg_has_role(pubowner, 'USAGE')`).Scan(&owners)
+ WHERE NOT puballtables
+   AND (NOT pg_catalog.pg_has_role(pubowner, 'USAGE') OR pg_catalog.pg_get_userbyid(pubowner) = current_user)`).Scan(&owners)
 	if err != nil {
 		return fmt.Errorf("read the roles that own publications: %w", err)
 	}
 	db := d.facts.Database
-	role, claims := replication.SQLName(db.Role.Name), d.facts.Claims.Trust(d.facts.Checkpoint, db)
+	claims := d.facts.Claims.Trust(d.facts.Checkpoint, db)
 	for _, name := range d.o.ManagedNames() {
 		claim, _ := claims.Find(name)
 		ours := claim.Owner == claims.Self || slices.Contains(claims.Known, name)
 		if owners[name] == "" || !ours { // the start refuses a publication of somebody else
 			continue
 		}
-		f := d.add("publication-of-other-role", Problem,
-			"publication %s belongs to role %s, so walrelay cannot remove a table that loses its key, "+
-				"and the application's UPDATE of that table would keep failing", name, owners[name])
-		if !db.Role.Create { // without it, only a superuser can make the role an owner
-			f.Fix = "GRANT CREATE ON DATABASE " + replication.SQLName(db.Name) + " TO " + role + ";\n"
+		switch {
+		case owners[name] != db.Role.Name:
+			d.add("publication-of-other-role", Problem,
+				"publication %s belongs to role %s, so walrelay cannot remove a table that loses its key, "+
+					"and the application's UPDATE of that table would keep failing", name, owners[name],
+			).Fix = db.TransferSQL(name)
+		case db.Role.Owner != db.Role.Name && !db.Role.OwnerCreate: // with that right, a start transfers it
+			f := d.add("publication-of-other-role", Warning,
+				"publication %s belongs to login %s instead of its group %s, so it is lost if that login is removed",
+				name, db.Role.Name, db.Role.Owner)
+			f.Fix, f.scripted = db.GrantCreateSQL(), true
+			f.SetRemedy(problem.Run(f.Fix), "then restart walrelay, which transfers the publication")
 		}
-		f.Fix += "ALTER PUBLICATION " + replication.SQLName(name) + " OWNER TO " + role
 	}
 	return nil
 }
@@ -89,7 +97,7 @@ SELECT ARRAY(SELECT DISTINCT r.rolname::text
 		return fmt.Errorf("read the roles that own the tables: %w", err)
 	}
 	if role := d.facts.Database.Role; d.facts.Managed && !role.Superuser {
-		owners = append(owners, role.Name) // of the publications
+		owners = append(owners, role.Owner, role.Grantee) // for the publications and the function
 	}
 	for i, owner := range owners {
 		owners[i] = sqlLiteral(owner)
@@ -151,7 +159,7 @@ func (d *database) checkCatchUp(ctx context.Context) error {
 	// The script leaves this to the reader, because it also limits an application that shares the role.
 	remedy := problem.Run("ALTER ROLE " + role + " SET temp_file_limit = '" + catchup.FileLimit() + "'")
 	if db.Version >= 150000 {
-		grant := "GRANT SET ON PARAMETER temp_file_limit TO " + role
+		grant := "GRANT SET ON PARAMETER temp_file_limit TO " + replication.SQLName(db.Role.Grantee)
 		remedy, f.scripted, f.purpose = problem.Run(grant)+", or "+remedy, true, purposeCatchUp
 		f.Fix = quoting.SQLDo("BEGIN " + grant + "; EXCEPTION WHEN insufficient_privilege THEN " +
 			"RAISE NOTICE 'skipped, and not required: %', SQLERRM; END")

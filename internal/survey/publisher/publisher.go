@@ -28,16 +28,17 @@ func Name(publication string) string { return quoting.SQLName(schema, publicatio
 
 // InstalledSQL returns a query for the columns owner and pattern of the function, if the role may call it. The
 // arguments are SQL expressions. Anybody may have created a function of that name, so it counts only if the owners of
-// function and schema have the role's rights anyway.
+// function and schema have the rights of the role, or of its group, anyway.
 func InstalledSQL(publication, role string) string {
 	return fmt.Sprintf(`
 SELECT f.proowner AS owner, pg_catalog.obj_description(f.oid, 'pg_proc') AS pattern
-  FROM pg_catalog.pg_proc f JOIN pg_catalog.pg_namespace s ON s.oid = f.pronamespace
- WHERE s.nspname = '%s' AND f.proname = %s AND f.proargtypes = '26 16' AND f.prosecdef
+  FROM pg_catalog.pg_proc f JOIN pg_catalog.pg_namespace s ON s.oid = f.pronamespace,
+       (SELECT %[4]s OFFSET 0) g (name)
+ WHERE s.nspname = '%[1]s' AND f.proname = %[2]s AND f.proargtypes = '26 16' AND f.prosecdef
    AND pg_catalog.has_schema_privilege(%[3]s, s.oid, 'USAGE')
    AND pg_catalog.has_function_privilege(%[3]s, f.oid, 'EXECUTE')
-   AND pg_catalog.pg_has_role(f.proowner, %[3]s, 'USAGE') AND pg_catalog.pg_has_role(s.nspowner, %[3]s, 'USAGE')`,
-		schema, publication, role)
+   AND pg_catalog.pg_has_role(f.proowner, g.name, 'USAGE') AND pg_catalog.pg_has_role(s.nspowner, g.name, 'USAGE')`,
+		schema, publication, role, catalogsql.Grantee(role))
 }
 
 // AcceptsSQL returns the condition that a pattern matches the table c. A schema with a dot in its name could
