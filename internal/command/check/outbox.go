@@ -104,16 +104,17 @@ func (c *outboxes) check(ctx context.Context, oids []uint32) (err error) {
 }
 
 func (c *outboxes) checkTable(ctx context.Context, rel *replication.Relation, name string) error {
-	var role string
+	var role, grantee string
 	var readable, secured bool
 	err := c.conn.QueryRow(ctx, `
-SELECT current_user::text, `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
-  FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&role, &readable, &secured)
+SELECT current_user::text, `+catalogsql.Grantee("current_user")+`::text,
+       `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
+  FROM pg_catalog.pg_class c WHERE oid = $1`, rel.OID).Scan(&role, &grantee, &readable, &secured)
 	if err != nil {
 		return fmt.Errorf("read its privileges: %w", err)
 	}
 	if !readable { // the dry run of the start has reported that, if the connector needs the rows now
-		c.addUnreadable(rel, role, false)
+		c.addUnreadable(rel, role, grantee, false)
 		return nil
 	}
 	if _, err := c.router.Check(rel, true); err != nil {
@@ -124,7 +125,7 @@ SELECT current_user::text, `+catalogsql.MaySelect("current_user")+`, pg_catalog.
 		return err
 	}
 	if secured {
-		c.addUnreadable(rel, role, true)
+		c.addUnreadable(rel, role, grantee, true)
 	} else if err := c.checkLostSlot(ctx, rel, &t); err != nil {
 		return err
 	}

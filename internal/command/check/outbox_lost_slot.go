@@ -66,12 +66,12 @@ func (c *outboxes) checkWithoutKafka(ctx context.Context, oids []uint32) Report 
 }
 
 // addUnreadable says that a recovery would be refused. If the role may select, row-level security is the reason.
-func (c *outboxes) addUnreadable(rel *replication.Relation, role string, maySelect bool) {
+func (c *outboxes) addUnreadable(rel *replication.Relation, role, grantee string, maySelect bool) {
 	if c.o.Polling {
 		return
 	}
 	remedy := fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s",
-		quoting.SQLName(rel.Schema), quoting.SQLName(role), quoting.SQLName(rel.Schema, rel.Name))
+		quoting.SQLName(rel.Schema), quoting.SQLName(grantee), quoting.SQLName(rel.Schema, rel.Name))
 	if maySelect {
 		remedy = "ALTER ROLE " + quoting.SQLName(role) + " BYPASSRLS"
 	}
