@@ -93,7 +93,8 @@ func (s *session) handOverPublications(ctx context.Context) error {
 	role := s.facts.Database.Role
 	given, err := replication.HandOver(ctx, s.conn, role, s.o.ManagedNames(), s.facts.Checkpoint.Members)
 	for _, name := range given {
-		s.log.Info().Str("publication", name).Str("owner", role.Owner).Msg("publication transferred to the login's group")
+		s.log.Info().Str("publication", name).Str("owner", role.Owner).
+			Msg("publication transferred to the login's group")
 	}
 	return err
 }

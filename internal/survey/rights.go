@@ -138,8 +138,8 @@ func (s *Surveyor) unreadable(v *Result) (found []Unreadable) {
 			})
 		case !r.readable && s.wantsRows(t):
 			found = append(found, Unreadable{
-				Table: t.String(), Reason: "role " + v.in.Role + " lacks SELECT", SQL: JoinSQL(grantSelect(t, v.in.Grantee)),
-				Wanted: true,
+				Table: t.String(), Reason: "role " + v.in.Role + " lacks SELECT",
+				SQL: JoinSQL(grantSelect(t, v.in.Grantee)), Wanted: true,
 			})
 		}
 	}

@@ -21,7 +21,8 @@ func (d *database) checkPublicationOwners(ctx context.Context) error {
 	err := d.conn.QueryRow(ctx, `
 SELECT json_object_agg(pubname, pg_catalog.pg_get_userbyid(pubowner)) FROM pg_catalog.pg_publication
  WHERE NOT puballtables
-   AND (NOT pg_catalog.pg_has_role(pubowner, 'USAGE') OR pg_catalog.pg_get_userbyid(pubowner) = current_user)`).Scan(&owners)
+   AND (NOT pg_catalog.pg_has_role(pubowner, 'USAGE') OR pg_catalog.pg_get_userbyid(pubowner) = current_user)`,
+	).Scan(&owners)
 	if err != nil {
 		return fmt.Errorf("read the roles that own publications: %w", err)
 	}

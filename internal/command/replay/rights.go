@@ -20,7 +20,8 @@ func TransactionalID(connectors, id string) string { return connectors + "-repla
 // DefaultPrefix returns the value of {prefix} for a replay without --topic-prefix.
 func DefaultPrefix(id string) string { return "replay." + id }
 
-// DefaultNeeds returns the ACLs with which any replay of the connector under the default prefix can be run, read and cleaned up.
+// DefaultNeeds returns the ACLs with which the connector's replays under the default prefix can be run, read and
+// cleaned up.
 func DefaultNeeds(live connector.Spec) []rights.Need {
 	id := NewID(live.Router.Name, time.Now())
 	topic, transactional := CheckpointTopic(live.Checkpoint.Topic, id), TransactionalID(live.Producer.TransactionalID, id)
