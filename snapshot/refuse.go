@@ -33,7 +33,7 @@ func refuse(err error, table tableRef, role string, conditional bool) error {
 	case isRowSecurity(pgErr):
 		return refuseRowSecurity(table, role, err)
 	case replication.CauseOf(pgErr) == replication.CausePrivilege:
-		return refuseSelect(table, role, err)
+		return refuseSelect(table, role, role, err)
 	}
 	r := &checkpoint.Refusal{
 		What:   "PostgreSQL cannot read the rows of " + table.String(),
@@ -58,6 +58,7 @@ func isRowSecurity(err *pgconn.PgError) bool {
 func Access(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]error, error) {
 	rows, err := conn.Query(ctx, `
 SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', current_user::text,
+       `+catalogsql.Grantee("current_user")+`::text,
        `+catalogsql.MaySelect("current_user")+`, pg_catalog.row_security_active(c.oid)
   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
  WHERE c.oid = ANY($1)`, oids)
@@ -68,14 +69,14 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p', current_user::t
 	var (
 		oid               uint32
 		at                tableRef
-		role              string
+		role, grantee     string
 		readable, secured bool
 	)
-	into := []any{&oid, &at.schema, &at.name, &at.partitioned, &role, &readable, &secured}
+	into := []any{&oid, &at.schema, &at.name, &at.partitioned, &role, &grantee, &readable, &secured}
 	_, err = pgx.ForEachRow(rows, into, func() error {
 		switch {
 		case !readable:
-			refused[oid] = refuseSelect(at, role, nil)
+			refused[oid] = refuseSelect(at, role, grantee, nil)
 		case secured:
 			refused[oid] = refuseRowSecurity(at, role, nil)
 		}
@@ -97,10 +98,11 @@ func refuseRowSecurity(table tableRef, role string, err error) error {
 	}, "as a superuser: "+problem.Run(exempt))
 }
 
-func refuseSelect(table tableRef, role string, err error) error {
-	name, schema, to := quoting.SQLName(table.schema, table.name), quoting.SQLName(table.schema), quoting.SQLName(role)
+func refuseSelect(table tableRef, role, grantee string, err error) error {
+	name, schema := quoting.SQLName(table.schema, table.name), quoting.SQLName(table.schema)
+	to := quoting.SQLName(grantee)
 	return &checkpoint.Refusal{
-		What: "role " + to + " may not read " + table.String(),
+		What: "role " + quoting.SQLName(role) + " may not read " + table.String(),
 		Risk: "its rows cannot be delivered to Kafka",
 		Remedy: fmt.Sprintf(`GRANT SELECT ON %s TO %s (on the whole table, since the read locks it), `+
 			`and GRANT USAGE ON SCHEMA %s TO %s if that is missing too`, name, to, schema, to),

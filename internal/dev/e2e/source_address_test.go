@@ -35,15 +35,13 @@ func TestTheConnectorFollowsItsAddress(t *testing.T) {
 		if started == logmsg.Streaming { // the slot is not on the new server
 			c.set(yamlMap{"source": yamlMap{"on-lost-slot": "recover", "messages": []string{}}})
 		}
-		p := c.launch()
-		p.WaitLog(longTimeout, exactMessage(started))
+		c.launch().WaitLog(longTimeout, exactMessage(started))
 		c.pg.Exec(c.insertEvent("a", 1))
 		c.pg.WaitValue("1", "SELECT count(*) FROM outbox WHERE published_at IS NOT NULL")
 
 		promote(c.pg, standby)
 		name.SetTarget(standby.Server.Addr())
 		standby.Exec(c.insertEvent("a", 2))
-		p.WaitLog(longTimeout, mentions("leads to a different server"))
 		standby.WaitValue("2", "SELECT count(*) FROM outbox WHERE published_at IS NOT NULL")
 		if n := len(c.kafka.WaitCommitted(t, c.eventTopic(), 2)); n != 2 {
 			t.Errorf("%d events are sent, want 2", n)

@@ -53,9 +53,9 @@ func (w *world) event(oid uint32, table, columns string, o outbox.Options) strin
 	builtin := func(oid uint32) (*format.Type, error) { return format.Builtin(oid), nil }
 	source, err := outbox.TableSource(rel, &format.Encoder{}, builtin)
 	w.must(err)
-	book, box := mapping.NewBook(w.stored), source
-	box.FailRows = true
-	box.Mapping, err = book.Mapper(w, []string{"*.outbox", "c.outbox"})(rows)
+	book := mapping.NewBook(w.stored)
+	source.FailRows = true
+	source.Mapping, err = book.Mapper(w, []string{"*.outbox", "c.outbox"})(rows)
 	w.must(err)
 	p, err := outbox.Compile(source, &o, outbox.Env{ValidTopic: func(string) error { return nil }})
 	w.must(err)
