@@ -107,7 +107,7 @@ func Connect(ctx context.Context, dsn, appName string, opts ...ConnOption) (*pgx
 }
 
 // WalsenderConfig is the configuration of a walsender connection
-// (replication=database), with the same session settings as Connect. Pass it to
+// (replication=database), with the session settings of Connect except tcp_user_timeout. Pass it to
 // ConnectReplication.
 func WalsenderConfig(dsn, appName string, opts ...ConnOption) (*pgconn.Config, error) {
 	cfg, err := pgconn.ParseConfig(libpq.Rewrite(dsn))
@@ -118,6 +118,9 @@ func WalsenderConfig(dsn, appName string, opts ...ConnOption) (*pgconn.Config, e
 		return nil, err
 	}
 	cfg.RuntimeParams["replication"] = "database"
+	// A stream is not read while it waits for Kafka, and this timeout would end it despite its status updates. Decoding
+	// locks no table, and wal_sender_timeout ends the stream of a frozen process.
+	cfg.RuntimeParams["tcp_user_timeout"] = "0"
 	cfg.AfterConnect = afterConnectReplication
 	return cfg, nil
 }
@@ -165,6 +168,12 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 	for _, name := range []string{"default_query_exec_mode", "statement_cache_capacity", "description_cache_capacity"} {
 		delete(cfg.RuntimeParams, name) // driver settings, which only pgx.ParseConfig removes
 	}
+	if cfg.ConnectTimeout == 0 {
+		cfg.ConnectTimeout = DefaultConnectTimeout
+	}
+	if err := applyLibpqOptions(cfg); err != nil { // before our settings replace the DSN's tcp_user_timeout
+		return fmt.Errorf("%w: %w", ErrDSN, err)
+	}
 	settings := pgsession.Defaults()
 	settings["application_name"] = appName
 	// Parameter names are case-insensitive on the server but not in the map. With both the DSN's "timezone" and our
@@ -177,12 +186,6 @@ func prepareConfig(cfg *pgconn.Config, dsn, appName string, opts []ConnOption) e
 		}
 	}
 	maps.Copy(cfg.RuntimeParams, settings)
-	if cfg.ConnectTimeout == 0 {
-		cfg.ConnectTimeout = DefaultConnectTimeout
-	}
-	if err := applyLibpqOptions(cfg); err != nil {
-		return fmt.Errorf("%w: %w", ErrDSN, err)
-	}
 	cfg.AfterConnect = afterConnect
 	cfg.BuildFrontend = func(r io.Reader, w io.Writer) *pgproto3.Frontend {
 		return pgproto3.NewFrontend(bigrow.NewReader(r, bigrow.Limit), w)

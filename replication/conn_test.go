@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -165,7 +166,7 @@ func TestSettingsWinOverRoleAndDatabase(t *testing.T) {
 			"timezone = 'Asia/Kolkata'", "statement_timeout = '1h'", "lock_timeout = '1h'", "client_min_messages = error",
 			"idle_in_transaction_session_timeout = '1h'", "idle_session_timeout = '1h'", "client_encoding = 'LATIN1'",
 			"array_nulls = off", "quote_all_identifiers = on", "transform_null_equals = on",
-			"default_transaction_isolation = 'serializable'", "backslash_quote = off",
+			"default_transaction_isolation = 'serializable'", "backslash_quote = off", "tcp_user_timeout = '1h'",
 		}
 		if version < 19 { // which has no other value than on
 			settings = append(settings, "standard_conforming_strings = off")
@@ -179,6 +180,7 @@ func TestSettingsWinOverRoleAndDatabase(t *testing.T) {
 			}
 		}
 		want := pgsession.Defaults()
+		want["idle_in_transaction_session_timeout"] = "1min"
 		if version >= 17 {
 			want["transaction_timeout"] = "0"
 		}
@@ -186,7 +188,7 @@ func TestSettingsWinOverRoleAndDatabase(t *testing.T) {
 		if strings.Contains(dsn, "?") {
 			sep = "&"
 		}
-		dsn += sep + "options=-c%20TimeZone%3DAsia/Kolkata&timezone=Asia/Kolkata"
+		dsn += sep + "options=-c%20TimeZone%3DAsia/Kolkata&timezone=Asia/Kolkata&tcp_user_timeout=5000"
 		cfg, err := WalsenderConfig(dsn, "walrelay_shop")
 		if err != nil {
 			t.Fatal(err)
@@ -197,6 +199,10 @@ func TestSettingsWinOverRoleAndDatabase(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = walsender.Close(context.WithoutCancel(t.Context())) })
 		for kind, conn := range map[string]*pgconn.PgConn{"catalog": mustConnect(t, dsn).PgConn(), "walsender": walsender} {
+			want["tcp_user_timeout"] = "60000"
+			if kind == "walsender" || runtime.GOOS != "linux" { // a stream is not read while it waits for Kafka
+				want["tcp_user_timeout"] = "0"
+			}
 			for name, value := range want {
 				res, err := conn.Exec(t.Context(), "SHOW "+name).ReadAll()
 				if err != nil {

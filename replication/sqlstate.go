@@ -11,6 +11,7 @@ import (
 const (
 	CodeProtocolViolation     = "08P01"
 	CodeInvalidParameterValue = "22023"
+	codeIdleInTransaction     = "25P03"
 	CodeInvalidAuthorization  = "28000" // pg_hba.conf, unknown role
 	CodeInvalidPassword       = "28P01"
 	CodeDependentObjects      = "2BP01"
@@ -46,7 +47,7 @@ type Cause uint8
 // The causes, and the classes that belong to them (PostgreSQL documentation, "Error Codes").
 const (
 	CauseNone       Cause = iota // not a server error
-	CauseConnection              // 08, 57P: the connection, or the server, has ended
+	CauseConnection              // 08, 57P, 25P03: the connection, or the server, has ended
 	CauseResources               // 53, 58: memory, disk, connections, I/O
 	CauseConflict                // 40, 55006, 55P03, 57014: conflict with another session, or a timeout
 	CauseState                   // 25, 55: a standby, a table without replica identity
@@ -74,6 +75,8 @@ func CauseOf(err error) Cause {
 		return CauseConflict
 	case CodeInsufficientPrivilege:
 		return CausePrivilege
+	case codeIdleInTransaction:
+		return CauseConnection
 	}
 	switch pgErr.Code[:2] {
 	case "08", "57":

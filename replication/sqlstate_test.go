@@ -23,6 +23,7 @@ func TestWhatASQLSTATEMeans(t *testing.T) {
 		"55P03": {CauseConflict, true, false},
 		"55000": {CauseState, true, true},
 		"25006": {CauseState, true, true},
+		"25P03": {CauseConnection, true, false}, // the process was frozen inside a transaction
 		"28P01": {CauseLogin, false, true},
 		"3D000": {CauseLogin, false, true},
 		"42501": {CausePrivilege, false, true},

@@ -69,6 +69,8 @@ type Order struct {
 	// Omits, if not nil, returns the indexes of the columns that no record has. They are not fetched. The readers call
 	// it from their own goroutines.
 	Omits func(*replication.Relation) []int
+	// OneStatement makes an OrderWhole ask for all rows at once, so that statement_timeout limits the whole read.
+	OneStatement bool
 
 	Key   []string // for OrderRange and OrderKeys: the columns of After, To and Keys
 	After []string // nil: from the beginning

@@ -50,6 +50,10 @@ type reader struct {
 	headSent bool
 	// stalled means that an OrderWhole was given up; see stalledError.
 	stalled bool
+	// unanswered counts the Sync messages of an OrderWhole whose answer has not been read. lastSync is when the last
+	// one was sent, or the read began.
+	unanswered int
+	lastSync   time.Time
 	// prepared means that the statements of prepareSQL exist on conn.
 	prepared bool
 }
@@ -108,8 +112,17 @@ func nameReader(c *pgconn.Config) {
 }
 
 func (w *reader) disconnect() {
+	if w.unanswered > 0 && !w.conn.IsClosed() {
+		// A query notices a closed connection only when it sends a row.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), disconnectTimeout)
+		defer cancel()
+		_ = w.conn.PgConn().CancelRequest(ctx) // best effort
+	}
+	if w.wire != nil {
+		w.wire.ahead.Close()
+	}
 	w.close(w.conn, w.primary, w.walsender)
-	w.conn, w.primary, w.walsender, w.wire, w.prepared = nil, nil, nil, nil, false
+	w.conn, w.primary, w.walsender, w.wire, w.prepared, w.unanswered = nil, nil, nil, nil, false, 0
 }
 
 func (w *reader) close(conns ...*pgx.Conn) {
@@ -149,7 +162,7 @@ func (w *reader) attempt(o *Order) error {
 // rollback rolls back an open transaction, and disconnects if that fails.
 func (w *reader) rollback() {
 	switch {
-	case w.conn.IsClosed(), w.primary != nil && w.primary.IsClosed(), w.walsender != nil && w.walsender.IsClosed():
+	case w.unanswered > 0, w.conn.IsClosed(), w.primary != nil && w.primary.IsClosed(), w.walsender != nil && w.walsender.IsClosed():
 		w.disconnect()
 	case w.conn.PgConn().TxStatus() != 'I':
 		if _, err := w.simple("ROLLBACK"); err != nil || w.conn.PgConn().TxStatus() != 'I' {

@@ -57,7 +57,8 @@ type Readers struct {
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
 
-	keyFiles atomic.Int64 // their size
+	keyFiles  atomic.Int64  // their size
+	keepAlive time.Duration // see reader.keepAlive
 
 	mu       sync.Mutex // guards what follows
 	free     []Rows
@@ -78,6 +79,7 @@ func NewReaders(ctx context.Context, o ReaderOptions) *Readers {
 		o: o, done: ctx.Done(), stop: stop, orders: make(chan *Order, n*ordersPerReader), chunks: make(chan *Chunk, n),
 		shapes: map[uint32]*replication.Relation{}, refs: map[uint32]tableRef{}, sizes: map[uint32]float64{},
 		locked: map[uint32]connect.LogLimiter{}, failed: map[*reader]bool{}, setbacks: map[uint32]int{},
+		keepAlive: pgsession.AbandonedAfter / 4,
 	}
 	for range n {
 		r.wg.Add(1)

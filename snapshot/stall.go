@@ -1,6 +1,9 @@
 package snapshot
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // stallPoll is how often a reader that waits inside a transaction asks whether delivery is stalled.
 const stallPoll = 250 * time.Millisecond
@@ -21,6 +24,11 @@ func sendInTransaction[T any](w *reader, to chan<- T, v T) error {
 	tick := time.NewTicker(stallPoll)
 	defer tick.Stop()
 	for {
+		if len(to) == cap(to) {
+			if err := w.keepAlive(); err != nil {
+				return err
+			}
+		}
 		select {
 		case to <- v:
 			return nil
@@ -32,4 +40,17 @@ func sendInTransaction[T any](w *reader, to chan<- T, v T) error {
 			}
 		}
 	}
+}
+
+// keepAlive shows the server that the reader only waits, and is not frozen. See pgsession.AbandonedAfter.
+func (w *reader) keepAlive() error {
+	if time.Since(w.lastSync) < w.r.keepAlive {
+		return nil
+	}
+	if isFetching := w.wire.sink != nil; isFetching {
+		if err := w.wire.readAhead(); err != nil {
+			return fmt.Errorf("store rows that cannot be sent yet: %w", err)
+		}
+	}
+	return w.sync()
 }

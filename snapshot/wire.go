@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/spool"
 )
 
 // wireBuffer is the size of a socket read. The frontend alone would read 8 KiB, one system call per 40 rows.
@@ -18,23 +19,65 @@ const (
 	headerSize = 5 // message type and length; the length includes itself
 	lengthSize = 4
 	dataRow    = 'D'
+	ready      = 'Z' // ReadyForQuery
 )
+
+// maxReadAhead limits the temporary file of readAhead.
+const maxReadAhead = 1 << 30
 
 // wire sits between the socket and pgconn. While a sink is set, it diverts DataRow messages into the chunk's arena,
 // which has the same layout. pgconn sees a result without rows. Its state machine, contexts and errors work as
 // usual, but it allocates and copies nothing per row.
 type wire struct {
-	r    *bufio.Reader
-	pass int   // bytes of the current message still to pass to pgconn
-	sink *sink // nil: pass everything to pgconn
+	socket *bufio.Reader
+	ahead  spool.Spool   // see readAhead
+	r      *bufio.Reader // of ahead, and at its end socket again
+	pass   int           // bytes of the current message still to pass to pgconn
+	sink   *sink         // nil: pass everything to pgconn
 }
 
-func newWire(r io.Reader) *wire { return &wire{r: bufio.NewReaderSize(r, wireBuffer)} }
+func newWire(r io.Reader) *wire {
+	socket := bufio.NewReaderSize(r, wireBuffer)
+	return &wire{socket: socket, r: socket}
+}
+
+// readAhead moves the rest of the current result to a temporary file, so that the server is not blocked in sending it.
+// Only sink.full may call it. It does nothing until the earlier file has been read.
+func (w *wire) readAhead() error {
+	if w.r != w.socket {
+		return nil
+	}
+	for limit, kind := spool.Limit(maxReadAhead), byte(0); kind != ready && w.ahead.Size() < limit; {
+		head, err := w.socket.Peek(headerSize)
+		if err != nil {
+			return err
+		}
+		kind = head[0]
+		for left := 1 + int(binary.BigEndian.Uint32(head[1:])); left > 0; {
+			part, err := w.socket.Peek(min(left, wireBuffer))
+			if err == nil {
+				err = w.ahead.Append(part)
+			}
+			if err != nil {
+				return err
+			}
+			n, _ := w.socket.Discard(len(part)) // it is buffered
+			left -= n
+		}
+	}
+	w.r = bufio.NewReaderSize(w.ahead.Reader(), wireBuffer)
+	return nil
+}
 
 // Read returns the bytes that are not diverted to the sink.
 func (w *wire) Read(p []byte) (int, error) {
 	for w.pass == 0 {
 		head, err := w.r.Peek(headerSize)
+		if errors.Is(err, io.EOF) && w.r != w.socket {
+			w.ahead.Close()
+			w.r = w.socket
+			continue
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -67,11 +110,8 @@ func (w *wire) readRow(n int) error {
 		if err != nil {
 			return err
 		}
-		if err := s.add(message[headerSize:]); err != nil {
-			return err
-		}
-		_, err = w.r.Discard(headerSize + n)
-		return err
+		_, _ = w.r.Discard(len(message)) // it is buffered, and stays valid until the next read
+		return s.add(message[headerSize:])
 	}
 	if _, err := w.r.Discard(headerSize); err != nil {
 		return err
@@ -97,6 +137,8 @@ type sink struct {
 	xmins   []checkpoint.XID
 	test    bool // the next column is the result of Order.Test
 	passed  []bool
+	// lastSize is the size of the last row.
+	lastSize int64
 
 	limit int64 // bytes; 0: none
 	count int   // rows; 0: none
@@ -132,7 +174,7 @@ func (s *sink) addInPlace(row []byte) error {
 }
 
 func (s *sink) added(at int) error {
-	s.rows.at = append(s.rows.at, at)
+	s.rows.at, s.lastSize = append(s.rows.at, at), int64(len(s.rows.arena)-at)
 	if s.limit > 0 && int64(len(s.rows.arena)) >= s.limit || s.count > 0 && len(s.rows.at) >= s.count {
 		if s.full != nil {
 			return s.full()

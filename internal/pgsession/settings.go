@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -19,10 +21,16 @@ import (
 // Settings are values of PostgreSQL's parameters, by name.
 type Settings map[string]string
 
+// AbandonedAfter is how long the server keeps the transaction of a client that is frozen or cut off. A migration waits
+// for that transaction's locks, and the application waits behind the migration. So no code may leave a transaction
+// idle, or a result unread, for that long.
+const AbandonedAfter = time.Minute
+
 // Defaults returns the startup parameters of every connection. They override ALTER ROLE … SET, ALTER
 // DATABASE … SET and the DSN's options=-c …, so the text of a value never depends on those. The stream and the
 // snapshot must use the same settings, or they would format a row differently.
 func Defaults() Settings {
+	abandoned := strconv.FormatInt(AbandonedAfter.Milliseconds(), 10)
 	return Settings{
 		"client_encoding":    "UTF8",
 		"TimeZone":           "UTC",
@@ -42,10 +50,12 @@ func Defaults() Settings {
 		"client_min_messages": "warning",
 		// A role's timeouts are meant for applications. Here they would cancel slot creation, or the decoding of a
 		// large transaction, on every attempt.
-		"statement_timeout":                   "0",
-		"lock_timeout":                        "0",
-		"idle_in_transaction_session_timeout": "0",
-		"idle_session_timeout":                "0",
+		"statement_timeout":    "0",
+		"lock_timeout":         "0",
+		"idle_session_timeout": "0",
+		// The first ends a session between two statements, and the second one that is blocked in sending a result.
+		"idle_in_transaction_session_timeout": abandoned,
+		"tcp_user_timeout":                    abandoned,
 		// The planner overestimates the catalog polls, and compiling them takes longer than running them.
 		"jit": "off",
 	}
@@ -77,7 +87,6 @@ func ThroughPooler(c *pgconn.Config) {
 	}
 	c.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		local := Defaults()
-		local["idle_in_transaction_session_timeout"] = "2min" // a frozen process must not keep its locks
 		const since17 = "transaction_timeout"
 		known := conn.ExecParams(ctx, "SELECT name FROM pg_catalog.pg_settings WHERE name = '"+since17+"'",
 			nil, nil, nil, nil).Read()

@@ -121,7 +121,7 @@ func (c *tablePass) tooSlow() error {
 
 // readWhole reads the rows that meet a condition in one transaction.
 func (c *tablePass) readWhole(ctx context.Context, where string) error {
-	err := c.auditOrder(ctx, &snapshot.Order{Kind: snapshot.OrderWhole, Where: where})
+	err := c.auditOrder(ctx, &snapshot.Order{Kind: snapshot.OrderWhole, Where: where, OneStatement: true})
 	if timedOut(ctx, err) {
 		return c.tooSlow()
 	}

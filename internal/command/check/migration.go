@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/problem"
+	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
@@ -29,7 +30,7 @@ DECLARE walrelay_never_commit CURSOR WITH HOLD FOR SELECT 1 / (pg_catalog.random
 // limitSQL is repeated before each statement, because migrations often change these settings. The application queues
 // behind a statement that waits for a lock, so that wait is short.
 const limitSQL = `SET LOCAL lock_timeout = '500ms'; SET LOCAL statement_timeout = %d;
-SET LOCAL idle_in_transaction_session_timeout = %[1]d`
+SET LOCAL idle_in_transaction_session_timeout = %d`
 
 // The inspection after the last statement does not count against Migration.Timeout. It still holds the locks, so it has
 // a limit of its own: a multiple of the time that the same queries took before the transaction. Many rewritten tables
@@ -230,7 +231,8 @@ func (t *trial) limit(ctx context.Context) error {
 		return errEnded
 	}
 	deadline, _ := ctx.Deadline()
-	_, err := t.conn.Exec(ctx, fmt.Sprintf(limitSQL, max(time.Until(deadline).Milliseconds(), 1)))
+	left := max(time.Until(deadline).Milliseconds(), 1)
+	_, err := t.conn.Exec(ctx, fmt.Sprintf(limitSQL, left, min(left, pgsession.AbandonedAfter.Milliseconds())))
 	return err
 }
 

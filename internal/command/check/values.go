@@ -11,6 +11,7 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/detect/membership"
+	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -101,7 +102,10 @@ func (t *trial) compareRows(ctx context.Context, m *Migration, before, after sch
 		return nil, err
 	}
 	defer func() { _ = old.Close(context.WithoutCancel(ctx)) }() // best effort
-	if _, err := old.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "+sameTextSQL); err != nil {
+	// It locks no table until the migration is rolled back, and may have to wait for the whole timeout.
+	const idleSQL = "SET LOCAL idle_in_transaction_session_timeout = %d; "
+	if _, err := old.Exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "+
+		fmt.Sprintf(idleSQL, m.Timeout.Milliseconds())+sameTextSQL); err != nil {
 		return nil, err
 	}
 	// The connector's role may not have its grant on a new table yet.
@@ -118,6 +122,9 @@ func (t *trial) compareRows(ctx context.Context, m *Migration, before, after sch
 		}
 	}
 	if _, err := t.conn.Exec(ctx, "ROLLBACK"); err != nil {
+		return nil, err
+	}
+	if _, err := old.Exec(ctx, fmt.Sprintf(idleSQL, pgsession.AbandonedAfter.Milliseconds())); err != nil {
 		return nil, err
 	}
 	diffs := map[uint32]rowDiff{}

@@ -95,8 +95,8 @@ func (t *TCP) apply(c *pgconn.Config) error {
 			o.set(int(n))
 		}
 	}
-	// The server has a setting of this name too, so it stays there, and the server rejects a wrong value.
-	if n, err := strconv.ParseInt(c.RuntimeParams["tcp_user_timeout"], 10, 32); err == nil {
+	// The server has a setting of this name too. A value with a unit can only mean that one, which walrelay sets itself.
+	if n, err := strconv.ParseInt(take(c, "tcp_user_timeout"), 10, 32); err == nil {
 		setPositive(&t.UserTimeout, time.Millisecond)(int(n))
 	}
 	return nil
