@@ -33,8 +33,6 @@ const (
 	publishTimeout = 30 * time.Second
 	// throttledTimeout is the limit under a quota. A broker also throttles the repeats of a request that it rejects.
 	throttledTimeout = 15 * time.Minute
-	// abandonedAfter is the idle_in_transaction_session_timeout. It must be well above publishTimeout.
-	abandonedAfter = 2 * time.Minute
 )
 
 // outcome is the result of a round.

@@ -147,9 +147,6 @@ func (s *session) configure(ctx context.Context) error {
 	settings := pgsession.Settings{
 		// A policy that hides rows must cause an error, or their events would never be published.
 		"row_security": "off",
-		// A round runs a statement at least every publishTimeout. If it is idle for longer, the instance is dead
-		// or frozen, and the server must release its rows.
-		"idle_in_transaction_session_timeout": fmt.Sprint(abandonedAfter.Milliseconds()),
 		// Without an index a poll scans the table, and should use only one process for that.
 		"max_parallel_workers_per_gather": "0",
 	}
