@@ -143,17 +143,26 @@ func (q *queue) newSlab() *slab {
 // A slab that fits into the last one is copied there. On an idle stream each keepalive is 12 bytes in a 64 KiB
 // buffer. Without the copy, a limit of 1 MiB would let gigabytes pile up while no events are consumed.
 func (q *queue) push(ctx context.Context, s *slab) error {
-	n := int64(len(s.buf))
+	if err := q.awaitRoom(ctx, int64(len(s.buf))); err != nil {
+		return err
+	}
+	q.mu.Lock()
+	q.starved = false
+	q.pushLocked(s)
+	q.mu.Unlock()
+	signal(q.ready)
+	return nil
+}
+
+// awaitRoom blocks until push would accept n bytes.
+func (q *queue) awaitRoom(ctx context.Context, n int64) error {
 	for {
 		q.mu.Lock()
-		if q.bytes == 0 || q.bytes+n <= q.limit+q.extra || q.starved {
-			q.starved = false
-			q.pushLocked(s)
-			q.mu.Unlock()
-			signal(q.ready)
+		hasRoom := q.bytes == 0 || q.bytes+n <= q.limit+q.extra || q.starved
+		q.mu.Unlock()
+		if hasRoom {
 			return nil
 		}
-		q.mu.Unlock()
 		select {
 		case <-q.space:
 		case <-ctx.Done():

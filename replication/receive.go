@@ -14,11 +14,13 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/bigrow"
 )
 
 // hugeMessage is the size from which a message's copies decide the peak memory. There are three: the driver's, the
 // slab and the record. The driver drops its copy with the next read. Freeing it before the slab is pushed leaves two.
-const hugeMessage = 32 << 20
+// The next such message gets its slab only when the queue has room for it, so a series of them needs one more.
+const hugeMessage = bigrow.Large
 
 // holdsHugeRow reports whether s begins with a huge row. At least a commit follows it, so the next read will return.
 func holdsHugeRow(s *slab) bool {
@@ -36,6 +38,12 @@ func (w *slabWriter) add(lsn checkpoint.LSN, msg []byte) error {
 	if len(w.cur.buf)+len(msg)+entryHeader > slabSize {
 		if err := w.flush(); err != nil {
 			return err
+		}
+		if len(msg) >= hugeMessage {
+			if err := w.queue.awaitRoom(w.ctx, int64(len(msg))); err != nil {
+				return err
+			}
+			debug.FreeOSMemory()
 		}
 	}
 	w.cur.add(lsn, msg)
@@ -118,7 +126,9 @@ func (s *Stream) receiveMessage() ([]byte, error) {
 		}
 		switch m := msg.(type) {
 		case *pgproto3.CopyData:
-			return m.Data, nil
+			data := m.Data
+			m.Data = nil // the driver reuses m, which would keep a huge message while the next one is read
+			return data, nil
 		case *pgproto3.ErrorResponse:
 			return nil, fmt.Errorf("replication stream: %w", pgconn.ErrorResponseToPgError(m))
 		case *pgproto3.CopyDone, *pgproto3.CommandComplete:

@@ -99,7 +99,7 @@ func (r *Router) fillToast(c *replication.Change) error {
 	}
 	if tracked {
 		last.incomplete = len(s.missing) > 0 && !s.mayBeLast
-		s.cache.add(s.newKey, last.update(c.New, p.toast.columns, toasted), r.o.Toast.Memory)
+		s.cache.add(s.newKey, last.update(c.New, p.toast.columns, toasted, r.o.Toast.Memory), r.o.Toast.Memory)
 	}
 	return nil
 }

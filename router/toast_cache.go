@@ -36,7 +36,8 @@ func (t toastRow) value(column int) []byte {
 }
 
 // update returns t with the given columns of row. toasted means that the row is known to have TOASTed values.
-func (t toastRow) update(row replication.Tuple, columns []int, toasted bool) toastRow {
+// It returns the zero value instead of copying a value that exceeds the cache's limit.
+func (t toastRow) update(row replication.Tuple, columns []int, toasted bool, limit int) toastRow {
 	size := 0
 	for i := range row {
 		size += len(row[i].Text)
@@ -48,9 +49,12 @@ func (t toastRow) update(row replication.Tuple, columns []int, toasted bool) toa
 		t.values = make([][]byte, len(row))
 	}
 	for _, i := range columns {
-		if text := row[i].Text; len(text) < minToastValue {
+		switch text := row[i].Text; {
+		case len(text) < minToastValue:
 			t.values[i] = nil
-		} else if !bytes.Equal(t.values[i], text) {
+		case len(text) > limit:
+			return toastRow{}
+		case !bytes.Equal(t.values[i], text):
 			t.values[i] = bytes.Clone(text)
 		}
 	}

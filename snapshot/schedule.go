@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/bigrow"
 )
 
 // chunksInFlight returns the number of chunks in memory or being read.
@@ -19,6 +20,18 @@ func (m *Merger) chunksInFlight() int {
 		n += len(t.chunks)
 	}
 	return n
+}
+
+// holdsLargeRow reports whether a chunk in memory exceeds its limit by so much that no more should be read.
+func (m *Merger) holdsLargeRow() bool {
+	for _, t := range m.active {
+		for _, c := range t.chunks {
+			if int64(c.Rows.Bytes()) > m.o.ChunkBytes+bigrow.Large {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // backlogChunks is chunksInFlight for the backlogs that the stream waits for.
@@ -54,7 +67,7 @@ func (m *Merger) Order(now time.Time) *Order {
 			return m.issue(t, o)
 		}
 	}
-	if !backlog && m.chunksInFlight() >= 2*m.o.Readers {
+	if isFull := m.chunksInFlight() >= 2*m.o.Readers || m.holdsLargeRow(); isFull && !backlog {
 		return nil
 	}
 	full := backlog && m.backlogChunks() >= 2*m.o.Readers

@@ -17,6 +17,9 @@ import (
 const (
 	// Limit is the size of the largest row that is held whole. No Kafka record can be larger.
 	Limit = 100 << 20
+	// Large is the size from which the copies of a row decide the peak memory. Garbage is collected before each copy is
+	// made: the collector alone lets the heap grow in proportion to what is live, and returns it slowly.
+	Large = 32 << 20
 	// prefixSize is how much of a cut value is kept.
 	prefixSize = 4 << 10
 	// mark ends a cut value, after its size and hash. It is long because a logical message may have any bytes.

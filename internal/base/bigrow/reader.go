@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"runtime/debug"
 	"slices"
 	"unicode/utf8"
 )
@@ -53,7 +54,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		}
 		n, err := r.read(p)
 		at := r.pass
-		for at+headerSize <= int64(n) && !r.huge(p[at:]) {
+		for at+headerSize <= int64(n) && !isRowAbove(p[at:], min(r.limit, Large)) {
 			at += messageSize(p[at:])
 		}
 		if at < int64(n) {
@@ -69,8 +70,8 @@ func (r *Reader) Read(p []byte) (int, error) {
 
 func messageSize(header []byte) int64 { return 1 + int64(binary.BigEndian.Uint32(header[1:])) }
 
-func (r *Reader) huge(header []byte) bool {
-	return messageSize(header) > r.limit && (header[0] == dataRow || header[0] == copyData)
+func isRowAbove(header []byte, size int64) bool {
+	return messageSize(header) > size && (header[0] == dataRow || header[0] == copyData)
 }
 
 func (r *Reader) read(p []byte) (int, error) {
@@ -97,7 +98,10 @@ func (r *Reader) resume() error {
 		}
 	}
 	size := messageSize(r.unread)
-	if !r.huge(r.unread) {
+	if size > Large {
+		debug.FreeOSMemory()
+	}
+	if !isRowAbove(r.unread, r.limit) {
 		r.pass = size
 		return nil
 	}
