@@ -29,6 +29,11 @@ func (p *tablePlan) refuseLarge(column int, text []byte) error {
 		"%s has %d bytes, topic %s allows %d (max.message.bytes)", what, len(text), p.topicName, p.topic.MaxMessageBytes)}
 }
 
+// isUnsendable reports whether no record can have a value of a column, because of its size.
+func (p *tablePlan) isUnsendable(column int, text []byte) bool {
+	return bigrow.IsCut(text) || len(text) > largeValue && p.refuseLarge(column, text) != nil
+}
+
 // refuseCut returns the error for a value that package bigrow has cut. what names the value.
 func refuseCut(what string, value []byte) error {
 	return &RouteError{Reason: ReasonOversize, Detail: fmt.Sprintf(

@@ -59,3 +59,27 @@ func TestACutValueIsNeverSent(t *testing.T) {
 		}
 	}
 }
+
+func TestAComparisonLeavesOutAValueThatCanNeverFit(t *testing.T) {
+	o := testOptions()
+	o.Trim = true
+	c := insertOf(relationOf(t, "t", "id int", "v text"), "1", strings.Repeat("x", largeValue+1))
+	for limit, fits := range map[int32]bool{1 << 20: false, 64 << 20: true} {
+		form, err := mustRouter(t, o, newFixedTopics()).RowForm(c.Relation)
+		if err != nil || !form.NeedsLimit(c.New) {
+			t.Fatalf("the form does not ask for the limit; error %v", err)
+		}
+		form.SetLimit(limit)
+		row, err := form.AppendRow(nil, c.New)
+		if err != nil || len(row) > largeValue != fits || len(form.Trimmed()) == 0 != fits {
+			t.Errorf("limit %d: %d bytes, trimmed %q, error %v", limit, len(row), form.Trimmed(), err)
+		}
+	}
+}
+
+func TestTheToastCacheDoesNotCopyAValueThatExceedsIt(t *testing.T) {
+	row := insertOf(relationOf(t, "t", "id int", "v text"), "1", strings.Repeat("x", 1<<20)).New
+	if kept := (toastRow{}).update(row, []int{0, 1}, true, 1<<19); kept.values != nil {
+		t.Errorf("it has copied %d bytes", kept.size())
+	}
+}

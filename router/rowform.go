@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/walrelay/walrelay/internal/base/bigrow"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router/format"
 	"github.com/walrelay/walrelay/router/outbox"
@@ -21,6 +20,7 @@ type RowForm struct {
 	event   outbox.Event
 	scratch outbox.Scratch
 	encoder schema.Encoder
+	trimmed []string
 }
 
 // RowForm returns the RowForm for rel.
@@ -42,6 +42,16 @@ func (f *RowForm) Topic() string {
 	return f.p.topicName
 }
 
+// NeedsLimit reports whether a row has a value that should not be encoded before SetLimit is called.
+func (f *RowForm) NeedsLimit(row replication.Tuple) bool {
+	return f.p.topic == nil && slices.ContainsFunc(row, func(v replication.Value) bool { return len(v.Text) > largeValue })
+}
+
+// SetLimit sets the topic's max.message.bytes. A value that is far too large for it is then treated like a cut one.
+func (f *RowForm) SetLimit(maxMessageBytes int32) {
+	f.p.topic = &Topic{Name: f.p.topicName, MaxMessageBytes: maxMessageBytes}
+}
+
 // Keyed reports whether the table's records have a key.
 func (f *RowForm) Keyed() bool { return f.p.key != nil }
 
@@ -56,10 +66,11 @@ func (f *RowForm) AppendKey(dst []byte, row replication.Tuple) ([]byte, error) {
 
 // AppendRow appends a row as it appears in its records.
 func (f *RowForm) AppendRow(dst []byte, row replication.Tuple) ([]byte, error) {
+	f.trimmed = f.trimmed[:0]
 	if f.r.o.Trim && f.Keyed() {
 		for i := range row {
-			if bigrow.IsCut(row[i].Text) { // no record has it
-				row = without(row, []int{i})
+			if f.p.isUnsendable(i, row[i].Text) && f.p.columns[i].showsValue() {
+				row, f.trimmed = without(row, []int{i}), append(f.trimmed, f.p.rel.Columns[i].Name)
 			}
 		}
 	}
@@ -69,6 +80,9 @@ func (f *RowForm) AppendRow(dst []byte, row replication.Tuple) ([]byte, error) {
 	}
 	return f.appendDecoded(dst, f.row, out[len(dst):])
 }
+
+// Trimmed returns the columns whose values the last AppendRow has left out, because no record can have them.
+func (f *RowForm) Trimmed() []string { return f.trimmed }
 
 func (f *RowForm) appendDecoded(dst []byte, s *subject, value []byte) ([]byte, error) {
 	dst, err := s.codec.AppendRoundTrip(dst, &f.encoder, value)

@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -119,6 +123,11 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 	if c.table.Outbox {
 		return c.events.row(ctx, c, tuple, leftOut)
 	}
+	if c.form.NeedsLimit(tuple) {
+		if err := c.limitValues(ctx); err != nil {
+			return err
+		}
+	}
 	if c.keyless {
 		if c.value, err = c.form.AppendRow(c.value[:0], tuple); err != nil {
 			return c.unencodable(err)
@@ -140,11 +149,27 @@ func (c *tablePass) row(ctx context.Context, tuple replication.Tuple, leftOut bo
 	}
 	r := row{key: c.value, id: c.rowID(tuple), leftOut: leftOut, recent: c.recent}
 	if c.value, err = c.form.AppendRow(c.value, tuple); err == nil {
-		r.value = c.digest(&c.hashed, c.auditRow(c.spelling.row(&c.spelled, c.value[n:])))
+		value := withTrimmed(c.value[n:], c.form.Trimmed())
+		r.value = c.digest(&c.hashed, c.auditRow(c.spelling.row(&c.spelled, value)))
 	} else if err := c.unencodable(err); err != nil || c.audit == nil { // an audit must not take its key for extra
 		return err
 	}
 	return c.put(hash, r)
+}
+
+// limitValues keeps the values that can never fit the topic from being encoded, which takes many times their size.
+func (c *tablePass) limitValues(ctx context.Context) error {
+	config, err := c.TopicConfig(ctx, c.form.Topic())
+	// verify needs only Read, and a search also runs before the topic exists.
+	if err != nil && !errors.Is(err, kerr.TopicAuthorizationFailed) && c.noTopic == nil {
+		return err
+	}
+	limit, err := strconv.ParseInt(config["max.message.bytes"], 10, 32)
+	if err != nil || limit <= 0 { // not known, so every value may fit
+		limit = math.MaxInt32
+	}
+	c.form.SetLimit(int32(limit))
+	return nil
 }
 
 // put spills a row. In the first pass, hash replaces the key.

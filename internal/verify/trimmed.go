@@ -40,6 +40,17 @@ func (c *comparison) markTrimmed(r *kgo.Record, row []byte) []byte {
 	return closeObject(marked)
 }
 
+// withTrimmed adds trimmedValue to a table's row for each of these columns that the format omits. Only the columns of
+// that row are compared. They go last, unlike in markTrimmed, so that the digests differ and the row is counted.
+func withTrimmed(row []byte, names []string) []byte {
+	for _, name := range names {
+		if quoted := bytes.TrimSuffix(format.QuoteName(name), []byte(":")); fold.Member(row, string(quoted)) == nil {
+			row = closeObject(appendMember(slices.Clone(row[:len(row)-len("}")]), quoted, []byte(trimmedValue)))
+		}
+	}
+	return row
+}
+
 // matches reports whether the topic has the table's value, or has trimmed one that is still large. An encoding can be
 // shorter than the text that was measured. The table has a placeholder if its value is too large to be read.
 func (c *comparison) matches(k *column) bool {

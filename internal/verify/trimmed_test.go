@@ -35,3 +35,15 @@ func TestATrimmedValueMatchesOnlyALargeOne(t *testing.T) {
 		})
 	}
 }
+
+func TestAValueThatIsTooLargeToCompareIsNeverEqual(t *testing.T) {
+	for trimmed, record := range map[string]string{`["body"]`: `{"v":1}`, `[]`: `{"v":1,"body":"old"}`} {
+		b := newBed(t, 1<<20, onlyLook())
+		b.record("10-0", "k", value("c", record, 50), kgo.RecordHeader{Key: "trimmed", Value: []byte(trimmed)})
+		b.row("k", string(withTrimmed([]byte(`{"v":1}`), []string{"body"})))
+		b.run()
+		if r := b.c.report; r.Differing+r.trimmed != 1 || r.Differing == 1 != (trimmed == `[]`) {
+			t.Errorf("%s: %d differing and %d trimmed rows", record, r.Differing, r.trimmed)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -58,4 +59,25 @@ func TestChangesAreDeliveredDuringASnapshot(t *testing.T) {
 	b.gate.release()
 	b.waitTable(p, "public.t", allRows)
 	b.wantOps(b.deliveredLog(p), "t", 1, 1000, "r")
+}
+
+// Each file is just below the size from which a row is cut, so the stream and verify get it whole.
+func TestRowsThatCanNeverFitStayWithinTheChartsMemoryLimit(t *testing.T) {
+	t.Parallel()
+	b := newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY, content bytea); INSERT INTO t VALUES (0, '')`)
+	b.set("format.oversize", "trim")
+	b.set("source.toast", "lookup")
+	b.disableAudit()
+	p := b.stream()
+	b.waitCaughtUp(p)
+	b.pg.Exec(`INSERT INTO t SELECT g, repeat(md5(g::text), 48 * 31250)::bytea FROM generate_series(1, 6) g`)
+	b.waitCaughtUp(p)
+	if _, code, said := b.verify(p); code != 4 || !strings.Contains(said, "6 rows have trimmed values") {
+		t.Errorf("verify ended with exit code %d:\n%s", code, said)
+	}
+	peak := peakMemory(t, p.PID())
+	t.Logf("peak memory %d MiB", peak>>20)
+	if most := 512 << 20; peak > most {
+		t.Errorf("peak memory %d MiB, want at most %d", peak>>20, most>>20)
+	}
 }
