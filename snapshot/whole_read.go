@@ -70,7 +70,8 @@ func (w *reader) whole(o *Order, d *description) error {
 // fetchAll passes the rows of a query to s, and commits.
 func (w *reader) fetchAll(o *Order, sql string, s *sink) error {
 	front := w.conn.PgConn().Frontend()
-	front.SendParse(&pgproto3.Parse{Query: sql})
+	// The comment explains the idle transaction to somebody who finds it in pg_stat_activity.
+	front.SendParse(&pgproto3.Parse{Query: sql + " /* fetched in pieces */"})
 	front.SendBind(&pgproto3.Bind{})
 	for rowSize := int64(0); ; {
 		more, err := w.fetch(fetchSize(o, s.rows, rowSize), s)

@@ -283,11 +283,12 @@ func lockOf(table string) func(string) bool {
 	}
 }
 
-// rowsOf matches the statement that reads rows of a table under that snapshot, and ends
-// the transaction.
+// rowsOf matches the statement that reads rows of a table under that snapshot. It ends
+// the transaction, unless it reads the table whole.
 func rowsOf(table string) func(string) bool {
 	return func(sql string) bool {
-		return strings.HasPrefix(sql, "SELECT") && strings.HasSuffix(sql, "COMMIT") && strings.Contains(sql, `"`+table+`"`)
+		readsRows := strings.HasSuffix(sql, "COMMIT") || strings.HasSuffix(sql, "/* fetched in pieces */")
+		return strings.HasPrefix(sql, "SELECT") && readsRows && strings.Contains(sql, `"`+table+`"`)
 	}
 }
 
