@@ -162,7 +162,8 @@ func (w *reader) attempt(o *Order) error {
 // rollback rolls back an open transaction, and disconnects if that fails.
 func (w *reader) rollback() {
 	switch {
-	case w.unanswered > 0, w.conn.IsClosed(), w.primary != nil && w.primary.IsClosed(), w.walsender != nil && w.walsender.IsClosed():
+	case w.unanswered > 0, w.conn.IsClosed(),
+		w.primary != nil && w.primary.IsClosed(), w.walsender != nil && w.walsender.IsClosed():
 		w.disconnect()
 	case w.conn.PgConn().TxStatus() != 'I':
 		if _, err := w.simple("ROLLBACK"); err != nil || w.conn.PgConn().TxStatus() != 'I' {

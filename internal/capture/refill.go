@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
 	"github.com/walrelay/walrelay/internal/detect/membership"
 	"github.com/walrelay/walrelay/internal/kafka"
@@ -191,12 +192,12 @@ func (p *Planner) refill(ctx context.Context, topics Topics, topic string, table
 			p.State.unfilled[t.OID] = stale.Mark{Kind: stale.Unfilled}.WithText("topic " + topic + " lacks its earlier rows")
 			continue
 		}
-		mark := stale.Mark{Kind: stale.Unfilled, Remedy: stale.Resend}
+		mark, repair := stale.Mark{Kind: stale.Unfilled, Remedy: stale.Resend}, advise.Resend(t.String())
 		if why != logmsg.TopicDeleted && p.Checkpoint.Partitions[topic] > 0 { // it has keys that must go
-			mark.Remedy = stale.Refill
+			mark.Remedy, repair = stale.Refill, advise.Replace(t.String())
 		}
 		p.State.unfilled[t.OID] = mark.WithText(fmt.Sprintf("topic %s lacks the earlier rows of %s", topic, t))
-		p.Logger.Error().Str("topic", topic).Str("table", t.String()).Str("hint", mark.Hint(t.String())).
+		p.Logger.Error().Str("topic", topic).Str("table", t.String()).Str("hint", repair).
 			Msg(why + " without its earlier rows, because snapshots of the table are off")
 	}
 	if len(r.Tables) == 0 {
