@@ -163,6 +163,7 @@ type loop struct {
 	history     *history // nil once the resent WAL is verified
 	staleResend staleResend
 	ahead       lookAhead
+	limitPause  limitPause
 	awaitsTopic atomic.Bool // the deliverer reads it
 
 	// template has the fields that one checkpoint passes on to the next.
@@ -505,6 +506,7 @@ func (l *loop) checkRestart() error {
 	if l.subscribed.canExtend(l.template.Publications, confirmed) {
 		return errPublicationsReady
 	}
+	l.pauseForPublication()
 	if p := l.streamingPause; p.active && p.over(l.restartLSN, l.now) && l.betweenTxns() && !l.tables.Active() &&
 		l.target == 0 {
 		return errStreamAgain

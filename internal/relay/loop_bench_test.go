@@ -18,6 +18,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/capture"
 	"github.com/walrelay/walrelay/internal/connector/catchup"
+	"github.com/walrelay/walrelay/internal/connector/syncrep"
 	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
@@ -38,6 +39,7 @@ type bench struct {
 	// snapshots enables reads of new tables, which never start here. marks enables marking of table outbox, which never
 	// finishes.
 	snapshots, marks bool
+	standbys         *busyServer // nil without synchronous standbys
 
 	inbox    inbox
 	ready    chan struct{}
@@ -103,8 +105,12 @@ func (b *bench) newLoop() *loop {
 	b.check(err)
 	tables.Start(b, b.cp.Position.LSN)
 	b.committed = b.cp.Position.LSN
+	gate := withoutStandbys()
+	if b.standbys != nil {
+		gate = syncrep.NewGate(b.standbys, time.Second)
+	}
 	return newLoop(loopParts{
-		standbys: withoutStandbys(),
+		standbys: gate,
 		source:   b, sink: b, topics: b, observer: newStatusBoard(nil, zerolog.Nop()),
 		router: r, tables: tables, marks: b.newMarks(), inbox: b.inbox, log: zerolog.Nop(),
 		anchor: func() checkpoint.Anchor { return checkpoint.Anchor{} },

@@ -257,9 +257,11 @@ func (l *loop) confirm() {
 //
 // Invariant 1 (durable before confirmed): it never exceeds the committed position. Inside a cut transaction, that
 // position's LSN is the end of the previous transaction.
-func (l *loop) confirmable() checkpoint.LSN {
-	lsn := l.marks.Confirmable(min(l.committed.LSN, l.tables.Confirmable()), l.progress())
-	return min(lsn, l.standbys.Limit())
+func (l *loop) confirmable() checkpoint.LSN { return min(l.neededFrom(), l.standbys.Limit()) }
+
+// neededFrom returns the LSN from which a restart needs the WAL.
+func (l *loop) neededFrom() checkpoint.LSN {
+	return l.marks.Confirmable(min(l.committed.LSN, l.tables.Confirmable()), l.progress())
 }
 
 func (l *loop) progress() outbox.Progress {

@@ -54,6 +54,9 @@ func (l *loop) readEvents(ctx context.Context) (drained bool, pausedUntil time.T
 				}
 				return true, until, nil
 			}
+			if until := l.awaitLimit(); !until.IsZero() {
+				return true, until, nil
+			}
 		}
 		if !l.marks.CanStream(l.progress()) {
 			return true, l.now.Add(time.Second), nil

@@ -39,6 +39,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 //	target LSN        --until-caught-up
 //	publication       add a publication that the stream does not subscribe to
 //	partitions-on-14  the server is PostgreSQL 14, and a table is partitioned
+//	standbys          commits wait for a synchronous standby, and each poll finds a short transaction running
 //	snapshots, marks  see bench
 //
 // The stream:
@@ -57,6 +58,7 @@ var rewrite = flag.Bool("rewrite", false, "write the loop's traces into testdata
 // Everything else:
 //
 //	start, stop, sleep DURATION
+//	long on|off       a long transaction begins or ends; it needs standbys
 //	ack, fail         end the delivery in flight
 //	horizon LSN, renew LSN, shutdown, lost    messages from other goroutines
 func TestLoopScripts(t *testing.T) {
@@ -180,6 +182,8 @@ func (s *script) setup(name string, args []string) bool {
 		s.snapshots = true
 	case "partitions-on-14":
 		s.config.skipsAttached, s.cp.Trees = true, map[uint32]checkpoint.Tree{1: {2: {File: 2}}}
+	case "standbys":
+		s.standbys = &busyServer{}
 	case "marks":
 		s.marks = true
 	default:
@@ -273,6 +277,8 @@ func (s *script) control(name string, args []string) {
 		d, err := time.ParseDuration(args[0])
 		s.check(err)
 		time.Sleep(d)
+	case "long":
+		s.standbys.long.Store(args[0] == "on")
 	case "ack":
 		s.endDelivery(nil)
 	case "fail":

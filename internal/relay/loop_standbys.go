@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -40,6 +41,48 @@ func (l *loop) awaitStandby(ctx context.Context, ev *replication.Event) (until t
 		return until, nil
 	}
 	return until, err
+}
+
+const (
+	// limitPauseTime covers the two polls that the Gate needs, and the usual transactions.
+	limitPauseTime = 5 * time.Second
+	// limitPauseGap separates two pauses, if a long transaction has outlasted the first.
+	limitPauseGap = time.Minute
+)
+
+// limitPause stops the stream until the Gate's limit has reached it. A publication that is newer than the slot needs a
+// slot that is confirmed up to the last delivery, and on a busy server the limit always follows at a distance.
+type limitPause struct {
+	until     time.Time // zero unless the stream pauses
+	notBefore time.Time
+	failedAt  checkpoint.LSN // the limit at the end of the last pause
+}
+
+// pauseForPublication begins a pause, if only the limit keeps the next session from subscribing to a publication.
+func (l *loop) pauseForPublication() {
+	p := &l.limitPause
+	reachable := min(l.neededFrom(), l.received) // the limit cannot pass what the server has yet to resend
+	if !p.until.IsZero() || !l.subscribed.canExtend(l.template.Publications, reachable) {
+		return
+	}
+	sameTransaction := !p.notBefore.IsZero() && l.standbys.Limit() == p.failedAt
+	if now := time.Now(); !sameTransaction && !now.Before(p.notBefore) {
+		p.until = now.Add(limitPauseTime)
+	}
+}
+
+// awaitLimit returns the end of the pause, or zero if the stream may be read. If the pause succeeds, checkRestart ends
+// the session.
+func (l *loop) awaitLimit() (until time.Time) {
+	p := &l.limitPause
+	if p.until.IsZero() || l.now.Before(p.until) {
+		return p.until
+	}
+	*p = limitPause{notBefore: l.now.Add(limitPauseGap), failedAt: l.standbys.Limit()}
+	l.log.Warn().Stringer("confirmed", l.confirmable()).
+		Str("hint", "look for the oldest backend_xid in pg_stat_activity, and in pg_prepared_xacts").
+		Msg("cannot use the new publication yet; with synchronous standbys, it waits for open transactions in all databases")
+	return time.Time{}
 }
 
 // confirmLast confirms as much as the standbys allow, before the stream is closed.

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -173,4 +174,32 @@ func TestCommitsReturnAndEventsArriveWhileAnyNameIsAStandby(t *testing.T) {
 	}
 	c.expectNoWarnings()
 	c.stop()
+}
+
+// The slot is older than the second publication, as after a takeover. That publication is usable only if the slot is
+// confirmed up to the last delivery, while the confirmed LSN follows a busy stream at a distance.
+func TestAnAdoptedSlotGetsItsSecondPublicationOnABusyServer(t *testing.T) {
+	t.Parallel()
+	c := newSynchronousScenario(t, "absent")
+	c.pg.Exec("CREATE PUBLICATION walrelay_" + c.name + " FOR TABLE outbox; CREATE TABLE late (LIKE outbox INCLUDING ALL)")
+	c.pg.Exec("SELECT pg_create_logical_replication_slot($1, 'pgoutput')", "walrelay_"+c.name)
+	c.set(yamlMap{"outbox": []yamlMap{
+		{"table": "public.outbox", "topic": "outbox.event.{event_type}"}, {"table": "public.late", "topic": "late.{event_type}"},
+	}})
+	p := c.launch()
+	both := fmt.Sprintf("[walrelay_%[1]s walrelay_%[1]s_insert]", c.name)
+	open, other, n := c.session(), c.session(), 0
+	c.exec(open, "BEGIN")
+	harness.WaitFor(t, "the second publication to be named", longTimeout, func() (bool, error) {
+		n++
+		c.exec(other, "BEGIN;"+c.insertEvent("a", n)) // so a transaction is always running
+		c.exec(open, "COMMIT")
+		open, other = other, open
+		return slices.ContainsFunc(p.Lines(), func(line harness.Line) bool {
+			return line.Message() == logmsg.SlotHeld && fmt.Sprint(line.Fields["publications"]) == both
+		}), nil
+	})
+	c.exec(open, "COMMIT")
+	c.pg.Exec(strings.Replace(c.insertEvent("b", 1), "INTO outbox", "INTO late", 1))
+	c.kafka.WaitCommitted(t, "late."+c.name, 1)
 }
