@@ -249,7 +249,7 @@ func (l *loop) confirm() {
 	lsn := l.confirmable()
 	l.source.Confirm(lsn)
 	l.standbys.Confirmed(lsn, time.Now())
-	l.observer.setConfirmed(lsn)
+	l.observer.setConfirmed(max(lsn, l.slotLSN)) // a transaction from before the session keeps lsn at 0
 }
 
 // confirmable returns the LSN that may be confirmed. The snapshot, unmarked outbox rows and synchronous standbys can

@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
@@ -41,4 +42,14 @@ func withoutStandbys() *syncrep.Gate {
 		panic(err)
 	}
 	return g
+}
+
+func TestTheStatusShowsTheSlotsLSNWhileNothingMayBeConfirmed(t *testing.T) {
+	b := newBench(t)
+	b.standbys = &busyServer{}
+	l := b.newLoop()
+	l.confirm()
+	if got, want := l.observer.(*statusBoard).current().Confirmed, l.slotLSN.String(); got != want {
+		t.Errorf("the status shows %s as confirmed, want %s", got, want)
+	}
 }
