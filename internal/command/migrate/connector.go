@@ -156,16 +156,25 @@ func readReference(provider, path, key string) (string, error) {
 
 // parseProperties reads the format of java.util.Properties.
 func parseProperties(text string) (map[string]string, error) {
-	// The library ends a continued value at CRLF, which would cut a list of hidden columns short. Files that were
-	// concatenated have several byte order marks.
+	// Files that were concatenated have several byte order marks.
 	text = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\uFEFF", "").Replace(text) + "\n"
 	loader := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}
-	all, err := loader.LoadBytes([]byte(text))
+	all, err := loader.LoadBytes([]byte(joinContinued(text)))
 	if err != nil { // it may quote a secret, so only its line is shown
 		line := regexp.MustCompile(`\d+`).FindString(err.Error())
 		return nil, fmt.Errorf(`line %s is not a valid property; write NAME=VALUE, and \\ for a backslash`, line)
 	}
 	return all.Map(), nil
+}
+
+// joinContinued joins the lines that end in a backslash, and adds empty lines so that the others keep their numbers.
+// The library continues only values: after "column.exclude.list \", the "=" would join the first column's name.
+func joinContinued(text string) string {
+	commentOrProperty := regexp.MustCompile(`(?m)^[ \t\f]*[#!].*|(?:\\\n|\\.|[^\\\n])+`)
+	continuation := regexp.MustCompile(`\\\n[ \t\f]*`)
+	return commentOrProperty.ReplaceAllStringFunc(text, func(lines string) string {
+		return continuation.ReplaceAllString(lines, "") + strings.Repeat("\n", strings.Count(lines, "\n"))
+	})
 }
 
 // displayName removes the salt, which is part of the name of a hash mask's option.

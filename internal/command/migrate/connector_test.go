@@ -21,13 +21,26 @@ func TestPropertiesAreReadAsJavaReadsThem(t *testing.T) {
 	}
 }
 
+func TestAPropertyContinuesAnywhere(t *testing.T) {
+	want := map[string]string{"hide": "a.b,#c", "path": `x\`, "next": "y"}
+	for _, hide := range []string{
+		"hide \\\n  = a.b,#c", "hide\\\n=a.b,#c", "hi\\\n\tde=a.b,#c", "\\\nhide=a.b,#c", "hide=\\\n a.b,\\\n#\\\nc",
+		"  ! a comment \\\nhide=a.b,#c\\\n",
+	} {
+		got, err := parseProperties(hide + "\npath=x\\\\\nnext=y")
+		if diff := cmp.Diff(want, got); err != nil || diff != "" {
+			t.Errorf("%q: %v %s", hide, err, diff)
+		}
+	}
+}
+
 func TestAMalformedPropertyIsNamedByItsLineOnly(t *testing.T) {
-	const valid = "connector.class=PostgresConnector\ntopic.prefix=shop\n"
+	const valid = "connector.class=PostgresConnector\ntopic.prefix=\\\nshop\n"
 	for _, line := range []string{"=private", `database.password=private\user`} {
 		_, ofConnector := ParseConnector(valid+line, "")
 		_, ofWorker := ParseConnector(valid, valid+line)
 		for _, err := range []error{ofConnector, ofWorker} {
-			if text := fmt.Sprint(err); !strings.Contains(text, "line 3 is not") || strings.Contains(text, "private") {
+			if text := fmt.Sprint(err); !strings.Contains(text, "line 4 is not") || strings.Contains(text, "private") {
 				t.Errorf("%s: %v", line, err)
 			}
 		}
