@@ -56,10 +56,10 @@ func kafkaChangesNamed(list string) (chosen []fault, _ error) {
 	return chosen, nil
 }
 
-// withKafkaChanges adds each change that fits to the actions, after the upgrade if there is one.
-func withKafkaChanges(p *plan, d dice, changes []fault, actions []action) []action {
+// withEach adds each of the faults that fits to the actions, after the upgrade if there is one.
+func withEach(p *plan, d dice, faults []fault, actions []action) []action {
 	first := 1 + slices.IndexFunc(actions, func(a action) bool { return a.Fault == upgradeFault })
-	for _, f := range changes {
+	for _, f := range faults {
 		if f.fits(p) {
 			actions = slices.Insert(actions, d.between(first, len(actions)), action{f.name, uint64(d.Uint32())})
 		}

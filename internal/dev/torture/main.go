@@ -32,7 +32,7 @@ type options struct {
 	layouts, questions                                  int
 	layout                                              string
 	changes                                             []fault
-	aurora                                              bool
+	aurora, synchronous                                 bool
 	majors, seeds                                       []int
 	bound, duration                                     time.Duration
 	quick, keepGoing, sum, outboxes, lostSlots          bool
@@ -67,6 +67,8 @@ func parseFlags(args []string) (o options, rest []string, err error) {
 	f.StringVar(&o.without, "without", "", "leave out these kinds of fault")
 	f.BoolVar(&o.outboxes, "outboxes", false, "pass over the seeds whose worlds have no outbox")
 	f.BoolVar(&o.lostSlots, "lost-slots", false, "lose the slot twice in each world; pass over the seeds that cannot")
+	f.BoolVar(&o.synchronous, "synchronous", false,
+		"give each world a synchronous standby that lags, fails and is promoted; pass over the seeds that cannot")
 	f.Func("kafka-changes", "changes of Kafka to add to each world that they fit: all, or names separated by commas",
 		func(list string) (err error) {
 			o.changes, err = kafkaChangesNamed(list)
@@ -82,6 +84,9 @@ func parseFlags(args []string) (o options, rest []string, err error) {
 	f.BoolVar(&o.sum, "sum", false, "print the counts of the tallies that are given as arguments")
 	if err := f.Parse(args); err != nil {
 		return o, nil, err
+	}
+	if o.synchronous && o.lostSlots {
+		return o, nil, errors.New("-synchronous loses the slot in its own way; leave out -lost-slots")
 	}
 	for name := range strings.SplitSeq(o.layout, ",") {
 		if !slices.Contains(teamLayouts(), name) {
@@ -195,17 +200,23 @@ func (c *campaign) draw(seed uint64, faults []fault) spec {
 	if d := newDice(seed, 25); d.chance(c.layouts) {
 		s.Layout = pick(d, strings.Split(c.layout, ",")...)
 	}
+	if c.synchronous {
+		s.Synchronous, faults = drawStandbyNames(newDice(seed, 40)), besideSyncStandby(faults)
+	}
 	p := drawPlan(s, "w")
 	s.Actions = drawActions(p, seed, faults, c.faults)
 	if c.lostSlots {
 		s.Actions = withLostSlots(p, newDice(seed, 24), s.Actions)
 	}
-	s.Actions = withKafkaChanges(p, newDice(seed, 28), c.changes, s.Actions)
+	if c.synchronous {
+		s.Actions = withEach(p, newDice(seed, 41), synchronousFaults(), s.Actions)
+	}
+	s.Actions = withEach(p, newDice(seed, 28), c.changes, s.Actions)
 	s.Actions = withLayoutFaults(p, newDice(seed, 26), faults, s.Actions)
 	return s
 }
 
-// drawFrom returns the first world from a seed on that -outboxes, -lost-slots and -kafka-changes allow.
+// drawFrom returns the first world from a seed on that -outboxes, -lost-slots, -synchronous and -kafka-changes allow.
 func (c *campaign) drawFrom(seed uint64, faults []fault) spec {
 	for ; ; seed++ {
 		if s := c.draw(seed, faults); c.replayed != nil || c.wants(drawPlan(s, "w")) {
@@ -216,6 +227,9 @@ func (c *campaign) drawFrom(seed uint64, faults []fault) spec {
 
 func (c *campaign) wants(p *plan) bool {
 	if c.outboxes && p.outbox == nil {
+		return false
+	}
+	if c.synchronous && !canHaveSyncStandby(p) {
 		return false
 	}
 	if len(c.changes) > 0 && !slices.ContainsFunc(c.changes, func(f fault) bool { return f.fits(p) }) {
@@ -272,6 +286,9 @@ func (c *campaign) record(s spec, o outcome) bool {
 	fmt.Fprintf(c.out, "seed %d: PostgreSQL %d, Kafka %s x%d, ", s.Seed, s.Postgres, o.Kafka, o.Nodes)
 	if s.Layout != "" {
 		fmt.Fprintf(c.out, "layout %s, ", s.Layout)
+	}
+	if s.Synchronous != "" {
+		fmt.Fprintf(c.out, "standbys '%s', ", s.Synchronous)
 	}
 	fmt.Fprintf(c.out, "%d of %d faults struck, %d s: ", o.faults(), len(s.Actions), o.Seconds)
 	if o.finding == nil {

@@ -44,6 +44,13 @@ func TestAFixedWorldSurvivesChangesOfKafka(t *testing.T) {
 	survive(t, "-seeds", "7222", "-faults", "0", "-restricted", "0", "-kafka-changes", "all", "-without", upgradeFault)
 }
 
+// The world of this seed has synchronous_standby_names = '*'.
+//
+//test:slow
+func TestAFixedWorldLeavesItsCommitsToTheSynchronousStandby(t *testing.T) {
+	survive(t, "-seeds", "3", "-faults", "0", "-restricted", "0", "-synchronous")
+}
+
 //test:slow
 func TestRestrictedWorldsSurviveTheirFaults(t *testing.T) {
 	survive(t, "-seed", "100", "-worlds", "2", "-faults", "8", "-restricted", "100")

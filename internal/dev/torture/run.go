@@ -32,6 +32,8 @@ type spec struct {
 	Aurora     bool `json:"aurora,omitempty"`     // see hosting.Aurora
 
 	Layout string `json:"layout,omitempty"` // one of teamLayouts, or ""
+
+	Synchronous string `json:"synchronous,omitempty"` // synchronous_standby_names
 }
 
 // rig is what the worlds of one invocation share.
@@ -95,6 +97,7 @@ func (w *world) used() (names []string) {
 		"throttled producer":        w.producerThrottled(),
 		"throttled read or topic":   logged("a broker throttles this client, which"),
 		"aurora":                    w.spec.Aurora,
+		"synchronous standby":       w.spec.Synchronous != "",
 		"restrictions":              w.restricted != nil,
 		"quota on reads or topics":  logged("continues more slowly"),
 		"recovery by the command":   logged(" continues at "),

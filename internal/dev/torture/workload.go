@@ -81,7 +81,7 @@ func (w *world) commit(s *session, d dice, writer, rows int) {
 
 func (w *world) transaction(d dice, writer, rows int) string {
 	sql := []string{"BEGIN;"}
-	if d.chance(10) {
+	if d.chance(10) && w.spec.Synchronous == "" { // a failover may lose such a commit
 		sql = append(sql, "SET LOCAL synchronous_commit = off;")
 	}
 	if d.chance(60) {

@@ -48,6 +48,8 @@ type world struct {
 	load   workload
 	kafka  kafkaSide
 	fleet  []*instance
+	// synchronous is zero unless the spec asks for it.
+	synchronous syncStandby
 	// released means that the fleet still runs the last release.
 	released bool
 	// mayExit, if not nil, reports whether the current fault explains an exit.
@@ -192,6 +194,8 @@ func (w *world) build() {
 		w.streamFromStandby()
 	} else if w.onReplica {
 		w.readOnReplica()
+	} else if w.spec.Synchronous != "" {
+		w.beginSynchronous()
 	}
 	for _, t := range w.tables {
 		w.allow(t, oracle.FirstSnapshot)
