@@ -22,8 +22,15 @@ func (s stage) command() *exec.Cmd {
 	return exec.Command("go", strings.Fields("test -vet=off -failfast -timeout 10m "+s.args)...)
 }
 
-// stages returns the runs for a bug in a package, the cheapest first.
-func stages(pkg string) []stage {
+// stages returns the runs for a bug, the cheapest first.
+func stages(b bug) []stage {
+	pkg := "./" + filepath.Dir(b.file)
+	if strings.HasPrefix(b.name, "standby/") { // only one fixed world has a synchronous standby
+		return []stage{
+			{"unit", "-short " + pkg},
+			{"torture", "-run SynchronousStandby$ ./internal/dev/torture"},
+		}
+	}
 	if strings.HasPrefix(pkg, "./internal/recovery") { // the simulation loses no slot
 		return []stage{
 			{"unit", "-short ./internal/recovery/..."},
@@ -106,7 +113,7 @@ func try(b bug, last string) (by string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("read GOFLAGS: %w", err)
 	}
-	for _, s := range stages("./" + filepath.Dir(b.file)) {
+	for _, s := range stages(b) {
 		if rank(s.name) > rank(last) {
 			break
 		}
