@@ -75,6 +75,9 @@ func (w *world) commitWithoutStandby(d dice, stop func()) []*pendingCommit {
 		return nil
 	}
 	w.quietly(func() {
+		if d.chance(80) { // otherwise a mark or a read mostly holds the slot back, and so protects the commits
+			w.waitConfirmed(w.lsn("pg_current_wal_flush_lsn"))
+		}
 		stop()
 		other = w.startCommit("the commit in another database",
 			&session{db: w.db, user: pgserver.Superuser, database: otherDatabase}, "INSERT INTO ledger DEFAULT VALUES")
@@ -96,6 +99,12 @@ func (w *world) commitWithoutStandby(d dice, stop func()) []*pendingCommit {
 		w.fail("overtaken", "walrelay has passed %s, while a transfer before it waits for the standby", own.end)
 	}
 	return []*pendingCommit{other, own}
+}
+
+// waitConfirmed gives the slot some time to reach lsn.
+func (w *world) waitConfirmed(lsn checkpoint.LSN) {
+	sql := fmt.Sprintf("SELECT confirmed_flush_lsn >= '%s' FROM pg_replication_slots WHERE slot_name = '%s'", lsn, w.slot())
+	w.wait(patience, func() bool { return w.value(sql) == "t" })
 }
 
 // pendingCommit is a transaction that runs in the background.
@@ -141,7 +150,14 @@ func (w *world) startCommit(what string, s *session, sql string) *pendingCommit 
 func promoteSyncStandby(w *world, d dice, resume func()) {
 	resume()
 	old := w.synchronous
-	w.commitWithoutStandby(d, func() { old.link.Hold(harness.Both) })
+	stop := func() { old.link.Hold(harness.Both) }
+	if d.chance(70) { // a standby that only stalls may keep its rank, and so keep walrelay from releasing a commit
+		stop = func() {
+			old.link.Refuse()
+			old.link.Cut()
+		}
+	}
+	w.commitWithoutStandby(d, stop)
 	confirmed := w.visibleRows(w.db) // queries see a commit once it has stopped waiting
 	w.db.outage(func(primary *pgserver.Server) {
 		stamp := atoi(w.value("SELECT last_value FROM oracle.stamps"))
