@@ -186,7 +186,7 @@ func (l *loop) nextWake(pausedUntil time.Time) (wake time.Duration) {
 		pause = max(pausedUntil.Sub(l.now), time.Millisecond)
 	}
 	var poll time.Duration
-	if !l.stop.begun {
+	if l.mayPollStandbys() {
 		poll = max(l.standbys.NextPoll().Sub(l.now), time.Millisecond)
 	}
 	for _, d := range [...]time.Duration{l.tables.NextWake(l.now), l.marks.NextWake(l.now), pause, poll, l.untilDue()} {

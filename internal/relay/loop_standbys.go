@@ -10,9 +10,15 @@ import (
 
 // The loop's part of invariant 13. Package syncrep decides.
 
+// mayPollStandbys reports whether the loop may wait for the server. Without standbys, the answer matters only for the
+// next transaction, and a silent server must not hold up the changes that have arrived.
+func (l *loop) mayPollStandbys() bool {
+	return !l.stop.begun && (!l.txn.open || l.standbys.Synchronous())
+}
+
 // pollStandbys lets the Gate query the server, and confirms what that allows.
 func (l *loop) pollStandbys(ctx context.Context) error {
-	if l.stop.begun {
+	if !l.mayPollStandbys() {
 		return nil
 	}
 	before := l.standbys.Limit()
@@ -31,6 +37,9 @@ func (l *loop) pollStandbys(ctx context.Context) error {
 func (l *loop) awaitStandby(ctx context.Context, ev *replication.Event) (until time.Time, err error) {
 	if ev.Kind != replication.KindBegin || l.pos.HasTransaction(ev.Txn.CommitLSN) {
 		return time.Time{}, nil
+	}
+	if err := l.pollStandbys(ctx); err != nil { // on a busy stream, no round may begin between transactions
+		return time.Time{}, err
 	}
 	until, err = l.standbys.Hold(ctx, ev.Txn.XID, l.now)
 	if !until.IsZero() {

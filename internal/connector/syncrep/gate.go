@@ -72,6 +72,9 @@ func NewGate(server Server, interval time.Duration) *Gate {
 	return &Gate{server: server, interval: interval, state: State{Synchronous: true}}
 }
 
+// Synchronous reports whether commits may wait for a standby.
+func (g *Gate) Synchronous() bool { return g.state.Synchronous }
+
 // Limit returns the highest LSN that may be confirmed.
 func (g *Gate) Limit() checkpoint.LSN {
 	if !g.state.Synchronous {
