@@ -4,19 +4,18 @@ SHELL := bash
 .SHELLFLAGS := -o pipefail -ec
 .DEFAULT_GOAL := help
 
-GO_MIN  := 1.26
+GO_MIN  := 1.27
 # VERSION overrides the number in cmd/walrelay/version.go.
 LDFLAGS := -s -w $(if $(VERSION),-X main.version=$(VERSION))
 
 # Pinned, so that lint results are reproducible and a new linter release breaks no branch.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-ERRORLINT   := github.com/polyfloyd/go-errorlint@v1.8.0
-REVIVE      := github.com/mgechev/revive@v1.17.0
+ERRORLINT   := codeberg.org/polyfloyd/go-errorlint@v1.9.1
+REVIVE      := github.com/mgechev/revive@v1.18.0
 PYTHON_LINTERS := ruff==0.17.8 mypy==2.5.0
 GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM   := bin/gotestsum-$(GOTESTSUM_VERSION)/gotestsum
 
-# A count, not a duration: with a duration, Go 1.26 may report "context deadline exceeded" (go.dev/issue/75804).
 FUZZTIME     ?= 100000x
 TEST_TIMEOUT ?= 50m
 # make lint runs go vet.
@@ -65,7 +64,7 @@ compile-tests: check-go $(GOTESTSUM)
 test: compile-tests ## test every package, and the main job on real PostgreSQL; about five minutes, and needs only Go
 	@$(tests) quick
 
-test-rest: compile-tests ## run the Go tests that "make test" leaves out, also on real Kafka (needs Java 17 and Maven)
+test-rest: compile-tests ## run the Go tests that "make test" leaves out, also on real Kafka (needs Java 25 and Maven)
 	@$(has_java) || { $(no_java); exit 1; }
 	@$(tests) rest
 
@@ -108,7 +107,7 @@ failover: check-go ## drill failovers under load (needs Patroni, see internal/de
 	PG16_BIN='$(PG16_BIN)' WALRELAY_TEST_SPEEDUP=1 go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run 'TestFailoverDrill/$(WAY)'
 
 .PHONY: lost-broker
-lost-broker: check-go ## freeze, move and restart three real brokers, and print the delays beside 0.6.0's (needs Java 17 and Maven)
+lost-broker: check-go ## freeze, move and restart three real brokers, and print the delays beside 0.6.0's (needs Java 25 and Maven)
 	WALRELAY_TEST_SPEEDUP=1 WALRELAY_TEST_KAFKA=kafka \
 		go test -count 1 $(TESTFLAGS) -tags failover -v -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run TestLostBrokerDrill
 
@@ -138,16 +137,16 @@ reference: check-go ## regenerate the keys and Debezium's options in docs/refere
 	go test -count 1 -vet=off ./internal/command/migrate -run TestTheOptionTableIsCurrent -update
 
 has_java = command -v java >/dev/null && { command -v mvn >/dev/null || [ -n "$$KAFKA_HOME" ]; }
-no_java  = echo "real Kafka needs Java 17 and Maven: apt-get install openjdk-17-jre-headless maven"
+no_java  = echo "real Kafka needs Java 25 and Maven: apt-get install openjdk-25-jre-headless maven"
 
-real-kafka: compile-tests ## run the Kafka-specific tests against real brokers (downloaded once; needs Java 17 and Maven)
+real-kafka: compile-tests ## run the Kafka-specific tests against real brokers (downloaded once; needs Java 25 and Maven)
 	@$(has_java) || { $(no_java); exit 1; }
 	@$(tests) kafka
 
-registry: check-go ## test with Apicurio Registry and Debezium's Avro (needs Java 21 and Maven); SAVE=1 rewrites the capture
+registry: check-go ## test with Apicurio Registry and Debezium's Avro (needs Java 25 and Maven); SAVE=1 rewrites the capture
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run Apicurio $(if $(SAVE),-save-avro)
 
-debezium: check-go ## compare with the real Debezium (needs Java 17, Maven and npm); SAVE=1 rewrites the captures
+debezium: check-go ## compare with the real Debezium (needs Java 25, Maven and npm); SAVE=1 rewrites the captures
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/debeziumserver
 	go test -count 1 -tags debezium $(TESTFLAGS) -timeout $(TEST_TIMEOUT) ./internal/dev/e2e -run Debezium $(if $(SAVE),-save-captures)
 

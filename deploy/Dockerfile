@@ -1,5 +1,5 @@
 # docker build -f deploy/Dockerfile -t walrelay .
-ARG GO_VERSION=1.26
+ARG GO_VERSION=1.27
 FROM --platform=$BUILDPLATFORM golang:$GO_VERSION AS build
 WORKDIR /src
 COPY go.mod go.sum ./

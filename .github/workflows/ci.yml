@@ -17,9 +17,9 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the upgrade tests build the last release
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26.x", check-latest: true}
+        with: {go-version: "1.27.x", check-latest: true}
       - uses: actions/setup-java@v4
-        with: {distribution: temurin, java-version: "17"}
+        with: {distribution: temurin, java-version: "25"}
       - name: promtool, for the alert rules
         run: sudo apt-get update -q && sudo apt-get install -yq --no-install-recommends prometheus
       - uses: actions/cache@v4

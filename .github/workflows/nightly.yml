@@ -13,9 +13,9 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # the upgrade tests build the last release
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26.x", check-latest: true}
+        with: {go-version: "1.27.x", check-latest: true}
       - uses: actions/setup-java@v4
-        with: {distribution: temurin, java-version: "17"}
+        with: {distribution: temurin, java-version: "25"}
       - uses: actions/cache@v4
         with:
           path: ~/.cache/walrelay
@@ -40,9 +40,9 @@ jobs:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26.x", check-latest: true}
+        with: {go-version: "1.27.x", check-latest: true}
       - uses: actions/setup-java@v4
-        with: {distribution: temurin, java-version: "17"}
+        with: {distribution: temurin, java-version: "25"}
       - uses: actions/cache@v4
         with:
           path: ~/.cache/walrelay

@@ -21,9 +21,9 @@ jobs:
             { echo "the secret TAP_TOKEN is missing: it writes to walrelay/homebrew-tap"; exit 1; }
         env: {TAP_TOKEN: "${{ secrets.TAP_TOKEN }}"}
       - uses: actions/setup-go@v5
-        with: {go-version: "1.26.x", check-latest: true}
+        with: {go-version: "1.27.x", check-latest: true}
       - uses: actions/setup-java@v4
-        with: {distribution: temurin, java-version: "17"}
+        with: {distribution: temurin, java-version: "25"}
       - name: promtool, for the alert rules
         run: sudo apt-get update -q && sudo apt-get install -yq --no-install-recommends prometheus
       - name: All that holds for a change holds for a release, and the newest Go has no known vulnerability

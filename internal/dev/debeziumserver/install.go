@@ -17,7 +17,7 @@ const (
 <groupId>walrelay</groupId><artifactId>jars</artifactId><version>1</version>
 <dependencies>%s</dependencies>
 <build><plugins><plugin>
-<artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version>
+<artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version>
 </plugin></plugins></build></project>`
 	dependency = "<dependency><groupId>%s</groupId><artifactId>%s</artifactId><version>%s</version></dependency>"
 )

@@ -80,7 +80,7 @@ func startApicurio(t *testing.T) (url string) {
 	url = "http://" + free.Addr().String()
 	harness.WaitFor(t, "Apicurio Registry", 5*time.Minute, func() (bool, error) {
 		if !process.Running() {
-			t.Fatal("Apicurio Registry has exited; set JAVA_HOME to Java 21 or newer")
+			t.Fatal("Apicurio Registry has exited; set JAVA_HOME to Java 25")
 		}
 		response, err := http.Get(url + confluentAPI + "/subjects")
 		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK, nil

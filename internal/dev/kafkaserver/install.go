@@ -32,7 +32,7 @@ func Install(ctx context.Context) (string, error) { return install(ctx, "") }
 // install is Install. A version that is not empty overrides the environment.
 func install(ctx context.Context, version string) (string, error) {
 	if _, err := exec.LookPath("java"); err != nil {
-		return "", fmt.Errorf("%w: Java 17 or newer is needed: apt-get install openjdk-17-jre-headless", ErrMissing)
+		return "", fmt.Errorf("%w: Java 25 is needed: apt-get install openjdk-25-jre-headless", ErrMissing)
 	}
 	if home := os.Getenv("KAFKA_HOME"); home != "" && version == "" {
 		libs := filepath.Join(home, "libs")
