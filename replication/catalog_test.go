@@ -165,7 +165,7 @@ func TestReadDatabase(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d.Role != (Role{Name: role, Replication: true}) {
+		if d.Role != (Role{Name: role, Replication: true, Grantee: role, Owner: role}) {
 			t.Errorf("role %+v", d.Role)
 		}
 	})
