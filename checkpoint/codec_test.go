@@ -20,45 +20,45 @@ var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
 // full is a checkpoint with every field set, and names that need escaping.
 func full() (Checkpoint, int64, *Delta) {
 	return Checkpoint{
-			Position: Position{
-				LSN: 0x16B374D848, CommitLSN: 0x16B374E000,
-				CommitTime: time.UnixMicro(1764550000119001).UTC(),
-				Cut:        Cut{CommitLSN: 0x16B374E000, Changes: 1<<64 - 1},
+		Position: Position{
+			LSN: 0x16B374D848, CommitLSN: 0x16B374E000,
+			CommitTime: time.UnixMicro(1764550000119001).UTC(),
+			Cut:        Cut{CommitLSN: 0x16B374E000, Changes: 1<<64 - 1},
+		},
+		Source:       Source{SystemID: "7431870498234981234", Database: "the \"shop\"\\\n\x01é", Timeline: 3},
+		Publications: []Publication{{Name: "walrelay_shop", Horizon: 0x16B3000000}, {Name: "walrelay_shop_insert"}},
+		SlotSnapshot: "812:815:813",
+		Requests:     41000,
+		Rewound:      0x16B3700000,
+		Anchor:       Anchor{LSN: 0x16B3000000, At: time.UnixMicro(1764540000119001).UTC()},
+		LastPoll:     CatalogPoll{LSN: 0x16B374D000, At: time.UnixMicro(1764550000100000).UTC(), Horizon: 1 << 33},
+		Replay:       &Replay{From: 0x16B3000000, To: 0x16B374E000, Asked: `--from-lsn 16/B3000000 --table public."é"`},
+		After: &After{
+			Done: ChangeID{CommitLSN: 0x16B374D848, Seq: 1<<64 - 1}, Dead: []ChangeID{{0x16B374E000, 0}, {0x16B374E000, 7}},
+			Skipped: []ChangeRange{{ChangeID{0x16B374E000, 8}, ChangeID{CommitLSN: 0x16B374F000}}, {ChangeID{CommitLSN: 0x16B374F000}, ChangeID{0x16B374F000, 1}}},
+			Tables: map[uint32]AfterTable{
+				9: {}, 16390: {From: ChangeID{CommitLSN: 5}, Key: []string{"id", "event_id"}, Rows: [][]string{{"1", "a"}, {"2", "\xff"}}},
 			},
-			Source:       Source{SystemID: "7431870498234981234", Database: "the \"shop\"\\\n\x01é", Timeline: 3},
-			Publications: []Publication{{Name: "walrelay_shop", Horizon: 0x16B3000000}, {Name: "walrelay_shop_insert"}},
-			SlotSnapshot: "812:815:813",
-			Requests:     41000,
-			Rewound:      0x16B3700000,
-			Anchor:       Anchor{LSN: 0x16B3000000, At: time.UnixMicro(1764540000119001).UTC()},
-			LastPoll:     CatalogPoll{LSN: 0x16B374D000, At: time.UnixMicro(1764550000100000).UTC(), Horizon: 1 << 33},
-			Replay:       &Replay{From: 0x16B3000000, To: 0x16B374E000, Asked: `--from-lsn 16/B3000000 --table public."é"`},
-			After: &After{
-				Done: ChangeID{CommitLSN: 0x16B374D848, Seq: 1<<64 - 1}, Dead: []ChangeID{{0x16B374E000, 0}, {0x16B374E000, 7}},
-				Skipped: []ChangeRange{{ChangeID{0x16B374E000, 8}, ChangeID{CommitLSN: 0x16B374F000}}, {ChangeID{CommitLSN: 0x16B374F000}, ChangeID{0x16B374F000, 1}}},
-				Tables: map[uint32]AfterTable{
-					9: {}, 16390: {From: ChangeID{CommitLSN: 5}, Key: []string{"id", "event_id"}, Rows: [][]string{{"1", "a"}, {"2", "\xff"}}},
+		},
+	}, 41822, &Delta{
+		Partitions: map[string]int32{"shop.public.orders": 8, "a": 1},
+		Tables: map[uint32]*TableDelta{
+			16384: {
+				TableProgress: TableProgress{
+					Table: "public.orders", State: TableReading, Key: []string{"region", "id"},
+					Ranges:   []Range{{To: []string{"eu", "7"}}, {After: []string{"us", ""}, To: []string{}}, {After: []string{}}},
+					Again:    [][]string{{"\xff\x00", "é\u2028\n"}},
+					Streamed: true, Rows: 1 << 40, Began: time.UnixMicro(1764550000119001).UTC(),
+					Request: fullRequest(),
 				},
+				AgainRead: [][]string{{"eu", "1"}, {}},
 			},
-		}, 41822, &Delta{
-			Partitions: map[string]int32{"shop.public.orders": 8, "a": 1},
-			Tables: map[uint32]*TableDelta{
-				16384: {
-					TableProgress: TableProgress{
-						Table: "public.orders", State: TableReading, Key: []string{"region", "id"},
-						Ranges:   []Range{{To: []string{"eu", "7"}}, {After: []string{"us", ""}, To: []string{}}, {After: []string{}}},
-						Again:    [][]string{{"\xff\x00", "é\u2028\n"}},
-						Streamed: true, Rows: 1 << 40, Began: time.UnixMicro(1764550000119001).UTC(),
-						Request: fullRequest(),
-					},
-					AgainRead: [][]string{{"eu", "1"}, {}},
-				},
-				9:          nil,
-				4294967295: {TableProgress: TableProgress{Table: "public.\xe9", State: TableWaiting, Beside: true, Whole: true}},
-			},
-			Trees:   fullTrees(),
-			Members: fullMembers(),
-		}
+			9:          nil,
+			4294967295: {TableProgress: TableProgress{Table: "public.\xe9", State: TableWaiting, Beside: true, Whole: true}},
+		},
+		Trees:   fullTrees(),
+		Members: fullMembers(),
+	}
 }
 
 func fullBindings() *Bindings {
@@ -79,6 +79,7 @@ func fullMembers() map[string]Member {
 		},
 		`My Schema."é`: {
 			OID: 4294967295, Outbox: true, WasOutbox: true, EventsFrom: ChangeID{CommitLSN: 0x10, Seq: 2}, Key: []string{"\xff"},
+			Sender: 16390, LeftOut: []LeftOut{{From: ChangeID{CommitLSN: 0x20, Seq: 3}, To: ChangeID{CommitLSN: 0x31}, Marked: true}},
 			Left: &CatalogPoll{LSN: 0x16B374D000, At: time.UnixMicro(1764550000100000).UTC(), Horizon: 812},
 			Marks: []StaleMark{
 				{Reason: "gap", Text: "rows are missing", Remedy: "send", Command: "walrelay", Joined: true, Repairing: true},

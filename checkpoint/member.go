@@ -28,6 +28,10 @@ type Member struct {
 	EventsFrom ChangeID
 	// Began is the earliest known poll that found the table captured as an outbox. Every later insert is an event.
 	Began CatalogPoll
+	// Sender is the table that has had the last event under this name, if that is another one than OID.
+	Sender uint32
+	// LeftOut lists the last inserts that the operator has called copies.
+	LeftOut []LeftOut
 	// Topic is where its records were sent. It is zero for an outbox table, and if unknown.
 	Topic Topic
 	// KeyForm describes what topics.shared has added to the keys in Topic. It is empty for nothing.
@@ -171,6 +175,8 @@ func appendMember(dst []byte, m Member) []byte {
 	dst = optional(dst, "was_outbox", m.WasOutbox, strconv.AppendBool)
 	dst = optional(dst, "events", m.EventsFrom, appendChangeID)
 	dst = optional(dst, "began", m.Began, appendPoll)
+	dst = optional(dst, "sender", m.Sender, appendNumber)
+	dst = optionalList(dst, "left_out", m.LeftOut, appendLeftOut)
 	dst = optional(dst, "topic", m.Topic.Name, appendString)
 	dst = optional(dst, "topic_id", m.Topic.ID, appendString)
 	dst = optional(dst, "key_form", m.KeyForm, appendString)
@@ -272,6 +278,8 @@ type memberRecord struct {
 	FormerKeyTypes  jsonKey            `json:"former_key_types"`
 	UnpolledColumns map[string]jsonLSN `json:"unpolled_columns"`
 	Rewriter        uint32             `json:"rewriter"`
+	Sender          uint32             `json:"sender"`
+	LeftOut         []leftOutRecord    `json:"left_out"`
 
 	formerFields
 }
@@ -337,11 +345,13 @@ func membersOf(records map[string]*memberRecord, version string) (map[string]Mem
 		if w := r.Wrote; w != nil {
 			m.Wrote = &Written{OID: w.OID, Key: w.Key.key(), Implied: w.Implied}
 		}
-		if r.EventsFrom != nil {
-			var err error
-			if m.EventsFrom, err = changeID(r.EventsFrom); err != nil {
-				return nil, fmt.Errorf("member %s: %w", quote(table), err)
-			}
+		var err error
+		m.Sender = r.Sender
+		if m.LeftOut, err = leftOutOf(r.LeftOut); err == nil && r.EventsFrom != nil {
+			m.EventsFrom, err = changeID(r.EventsFrom)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("member %s: %w", quote(table), err)
 		}
 		for _, e := range r.Entries {
 			m.Entries = append(m.Entries, Entry(e))

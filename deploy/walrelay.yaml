@@ -367,8 +367,9 @@ snapshot:
     # oldest row that awaits its mark. source.mode polling requires mark or delete.
     #after: keep
 
-    # A row that is inserted already marked as published, such as a copy in a migration:
-    # send: it is an event, and the log warns.
+    # A row that is inserted already marked as published, such as a copy in a migration, waits
+    # for your answer, unless you give it here:
+    # send: it is an event.
     # skip: it is no event. The status warns until that is dismissed. Set it only during a copy.
     #marked-inserts: send
 

@@ -75,6 +75,22 @@ func (r *Router) Moved(c *replication.Change) bool {
 	return len(r.o.Outbox) > 0 && r.moves.Moved(c, r.outboxOf)
 }
 
+// EventID returns the id of the event that an insert into an outbox would become, for a message. isEvent is false if
+// where leaves the row out. For an invalid row the id may be empty, and Route has the error.
+func (r *Router) EventID(c *replication.Change) (id string, isEvent bool) {
+	p, err := r.plan(c)
+	if err != nil || p.outbox == nil || refuseCutEvent(c) != nil {
+		return "", true
+	}
+	r.scratch.Reset()
+	r.event = outbox.Event{}
+	row, err := p.redactRow(c.New)
+	if err == nil {
+		err = p.outbox.AppendEvent(&r.event, &r.scratch, row)
+	}
+	return strings.ToValidUTF8(cutText(string(r.event.ID)), "_"), err != nil || !r.event.LeftOut
+}
+
 // Generated registers the database-generated columns of an outbox table, for Moved. Call it before the first change.
 func (r *Router) Generated(oid uint32, columns []string) { r.moves.Generated(oid, columns) }
 

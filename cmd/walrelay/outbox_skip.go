@@ -18,19 +18,21 @@ import (
 )
 
 type skipFlags struct {
-	event, addr string
-	all, yes    bool
+	event, addr    string
+	all, send, yes bool
 }
 
 func newOutboxSkipCommand(a *app) *cobra.Command {
 	var f skipFlags
 	cmd := &cobra.Command{
-		Use:   "skip [-c FILE] [--event TOKEN] [--all] [--yes]",
-		Short: "Make the waiting event a dead letter",
+		Use:   "skip [-c FILE] [--event TOKEN] [--all] [--send] [--yes]",
+		Short: "Make the waiting event a dead letter, or leave out copied rows",
 		Long: "With dead-letter.events: wait, an event that cannot be delivered holds back what\n" +
 			"follows it. This command asks the connector for that event, names it, and makes\n" +
 			"it a dead letter. Consumers then get the later events without it. With --event,\n" +
-			"the connector need not be reachable.",
+			"the connector need not be reachable.\n\n" +
+			"Rows that may be copies of sent events wait too. The command leaves those out,\n" +
+			"without dead letters, or sends them with --send.",
 		Example: "  walrelay outbox skip -c walrelay.yaml\n" +
 			"  walrelay outbox skip -c walrelay.yaml --all --yes",
 		Args: cobra.NoArgs,
@@ -40,6 +42,7 @@ func newOutboxSkipCommand(a *app) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.event, "event", "", "the event's `TOKEN`, from the status or the log")
 	flags.BoolVar(&f.all, "all", false, "also skip the events written so far that have the same outbox, reason and topic")
+	flags.BoolVar(&f.send, "send", false, "the rows that wait are no copies: send them as new events")
 	flags.StringVar(&f.addr, "addr", "", "`URL` of the connector (default: admin.listen)")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	return cmd
@@ -54,7 +57,7 @@ func (a *app) skipEvent(ctx context.Context, f skipFlags) error {
 	if err != nil {
 		return err
 	}
-	if c.DeadLetter.Events != config.EventsWait {
+	if c.Source.Mode == config.ModePolling && c.DeadLetter.Events != config.EventsWait {
 		return &exitError{exitUsage, errors.New("no event waits with this file: that needs dead-letter.events: wait")}
 	}
 	event, err := findWaitingEvent(ctx, c, f)
@@ -64,20 +67,38 @@ func (a *app) skipEvent(ctx context.Context, f skipFlags) error {
 	if _, err := fmt.Fprintln(a.stdout, quoting.Terminal(event.Text)); err != nil {
 		return err
 	}
-	question := "Make this event a dead letter?"
-	if f.all {
-		question = "Make dead letters of this event, and of all written so far with the same outbox, reason and topic?"
+	question, err := skipQuestion(event.Reason, f)
+	if err != nil {
+		return err
 	}
 	if !f.yes {
 		if err := a.confirm(ctx, question); err != nil {
 			return err
 		}
 	}
-	result, err := applySkip(ctx, c, waiting.Skip{Token: event.Token, All: f.all})
+	result, err := applySkip(ctx, c, waiting.Skip{Token: event.Token, All: f.all, Send: f.send})
 	if err == nil {
 		_, err = fmt.Fprintln(a.stdout, result)
 	}
 	return err
+}
+
+// skipQuestion says what the command will do to an event with this reason, which is empty if it is unknown.
+func skipQuestion(reason string, f skipFlags) (string, error) {
+	switch copies := waiting.IsCopy(reason); {
+	case f.send && !copies && reason != "":
+		return "", &exitError{exitUsage, errors.New("--send is for rows that may be copies, and this event cannot be " +
+			"delivered: remove its cause, or leave the flag out")}
+	case f.send:
+		return "Send " + waiting.CopiedRows(reason, f.all) + " as new events?", nil
+	case copies:
+		return "Leave out " + waiting.CopiedRows(reason, f.all) + "?", nil
+	case f.all:
+		return "Skip this event, and all written so far with the same outbox, reason and topic?", nil
+	case reason == "":
+		return "Skip this event?", nil
+	}
+	return "Make this event a dead letter?", nil
 }
 
 // findWaitingEvent asks the connector. If that has no answer, the token of --event is enough.
@@ -109,7 +130,7 @@ func applySkip(ctx context.Context, c config.Config, skip waiting.Skip) (string,
 	if c.Source.Mode != config.ModePolling {
 		ctx, cancel := context.WithTimeout(ctx, time.Minute) // Kafka's client would retry forever
 		defer cancel()
-		return "skipped: the connector writes the dead letter at its next attempt, usually within 10 s",
+		return "stored: the connector continues at its next attempt, usually within 10 s",
 			request.SkipEvent(ctx, o.Spec, skip)
 	}
 	n, err := polling.New(wiring.Polling(c, o, zerolog.Nop())).Skip(ctx, skip)

@@ -41,7 +41,7 @@ groups:
             What follows it waits too.
             {{ if lt $value 1e9 }}The slot reaches its WAL limit in {{ $value | humanizeDuration }}. {{ end -}}
             Provide the topic, ACL or size limit that walrelay status names, or correct the file.
-            Or make the event a dead letter with walrelay outbox skip.
+            Or make the event a dead letter with walrelay outbox skip, which also answers for rows that may be copies.
           runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayeventwaits
 
       - alert: WalrelayEventsUndelivered

@@ -267,6 +267,9 @@ func (g *Coordinator) NotSent(c *replication.Change) {
 	g.detector.NotSent(c)
 }
 
+// Outboxes returns the stored state of the outbox tables.
+func (g *Coordinator) Outboxes() *tablestate.Outboxes { return g.members.Outboxes }
+
 // Active reports whether any table is being read or waits to be read.
 func (g *Coordinator) Active() bool { return g.merger.Active() }
 

@@ -157,7 +157,7 @@ type Outbox struct {
 	// Snapshot is pending | all | none, or empty if not set. If it is empty, pending rows are read, and a table
 	// without a column that marks published rows must have no rows.
 	Snapshot string `yaml:"snapshot"`
-	// MarkedInserts is send | skip, or empty for send.
+	// MarkedInserts is send | skip, or empty to wait for the operator.
 	MarkedInserts string `yaml:"marked-inserts"`
 }
 

@@ -34,14 +34,19 @@ func (o Override) Extras() extras.Table {
 }
 
 // SkipsMarked returns each entry of an outbox table, and whether it has marked-inserts: skip.
-func (c Config) SkipsMarked() map[string]bool {
-	skips := map[string]bool{}
+func (c Config) SkipsMarked() map[string]bool { return c.hasMarkedInserts(markedSkip) }
+
+// SendsMarked is like SkipsMarked, for marked-inserts: send.
+func (c Config) SendsMarked() map[string]bool { return c.hasMarkedInserts(markedSend) }
+
+func (c Config) hasMarkedInserts(value string) map[string]bool {
+	has := map[string]bool{}
 	for _, o := range c.Outbox {
 		if o.Table != "" {
-			skips[o.Table] = o.MarkedInserts == markedSkip
+			has[o.Table] = o.MarkedInserts == value
 		}
 	}
-	return skips
+	return has
 }
 
 // UnlistedTables returns the test for a table that deserves a warning if it is not selected. It is nil with

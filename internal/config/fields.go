@@ -465,8 +465,9 @@ func specs() []spec {
 		},
 		{
 			path: "outbox[].marked-inserts", portable: true, omitEmpty: true, enum: []string{markedSend, markedSkip},
-			doc: "A row that is inserted already marked as published, such as a copy. send (default): it is an event, " +
-				"with a warning. skip: it is no event, and the status warns. Polling never sends such a row.",
+			doc: "A row that is inserted already marked as published, such as a copy. send: it is an event. " +
+				"skip: it is no event, and the status warns. Without this key, it waits for your answer. " +
+				"Polling never sends such a row.",
 		},
 		{
 			path: "outbox[].snapshot", portable: true, omitEmpty: true, enum: []string{OutboxPending, OutboxAll, OutboxNone},

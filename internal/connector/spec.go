@@ -51,6 +51,7 @@ type Spec struct {
 	Buffer   int64 // bytes read ahead of the batch
 
 	EventsWait        bool              // dead-letter.events: wait
+	SendsMarked       map[string]bool   // by outbox entry: marked-inserts: send
 	DroppedPartitions map[string]string // source.dropped-partitions
 	IgnoresDetached   bool              // source.detached-partitions: ignore
 

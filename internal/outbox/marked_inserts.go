@@ -3,74 +3,68 @@ package outbox
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/rs/zerolog"
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
-	"github.com/walrelay/walrelay/internal/base/connect"
-	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/internal/tablestate/gapstate"
 	"github.com/walrelay/walrelay/replication"
-	"github.com/walrelay/walrelay/router"
 )
 
-// MarkedInserts decides about rows that are inserted with their mark set (outbox[].marked-inserts). It belongs to the
-// goroutine of Router and Conn.
-type MarkedInserts struct {
-	Skip    map[string]bool // by entry
-	Router  *router.Router
-	Conn    *replication.Conn
-	Lookup  *lookup.Lookup
-	Members map[string]checkpoint.Member
-	WALEnd  checkpoint.LSN         // at the start, when a table that Members lacks begins
-	Skipped *prometheus.CounterVec // by table; may be nil
-	Logger  zerolog.Logger
+// anyZone exceeds the offset of every time zone.
+const anyZone = 24 * time.Hour
 
-	Incidents *gapstate.Inbox
+// A real mark is a time between realMarksFrom and the commit. Any other time stands for NULL, such as year 1 or 9999.
+var realMarksFrom = time.Date(2000, 1, 2, 0, 0, 0, 0, time.UTC)
 
-	tables map[uint32]*markedTable
+func (t *insertedTable) isMarked(c *replication.Change) bool {
+	return t.column >= 0 && c.New[t.column].Kind == replication.ValueText && t.IsPublished(string(c.New[t.column].Text))
 }
 
-// markedTable is the mark in one version of a table.
-type markedTable struct {
-	Table
-	rel    *replication.Relation
-	column int // of the mark in rel, or -1
-
-	xid     checkpoint.XID // of the last marked row
-	whySent string         // for that transaction; empty if its marked rows are skipped
-
-	sentLog, skippedLog connect.LogLimiter
+// hasPlaceholder reports whether the mark of a marked row is a time at which nothing can have been published.
+func (t *insertedTable) hasPlaceholder(c *replication.Change) bool {
+	if t.Values != nil {
+		return false
+	}
+	at, ok := ParseTime(string(c.New[t.column].Text))
+	return !ok || at.Before(realMarksFrom) || at.Sub(c.Txn.CommitTime) > anyZone
 }
 
-// Skips reports whether a streamed change inserts a marked row that is no event. m may be nil.
-func (m *MarkedInserts) Skips(ctx context.Context, c *replication.Change) (bool, error) {
-	if m == nil || len(m.Skip) == 0 || c.Op != replication.OpCreate {
-		return false, nil
-	}
-	t, err := m.table(ctx, c)
-	if err != nil || t.column < 0 {
-		return false, err
-	}
-	if mark := c.New[t.column]; mark.Kind != replication.ValueText || !t.IsPublished(string(mark.Text)) {
-		return false, nil
-	}
-	if t.xid != c.Txn.XID { // the stream does not show a change of a default
-		if t.whySent, err = m.whySend(ctx, t, c.Txn); err != nil {
+// skipsMarked reports whether marked-inserts: skip applies to the marked rows of txn.
+func (m *Inserts) skipsMarked(ctx context.Context, t *insertedTable, txn *replication.Transaction) (_ bool, err error) {
+	if t.xid != txn.XID { // the stream does not show a change of a default
+		if t.whySent, err = m.whySend(ctx, t, txn); err != nil {
 			return false, err
 		}
-		t.xid = c.Txn.XID
+		t.xid = txn.XID
 	}
-	m.report(t, c.Txn)
+	m.report(t, txn)
 	return t.whySent == "", nil
 }
 
-func (m *MarkedInserts) report(t *markedTable, txn *replication.Transaction) {
+// isSureOfMark reports whether the mark means published. Otherwise it warns that the marked rows of txn are sent.
+func (m *Inserts) isSureOfMark(ctx context.Context, t *insertedTable, txn *replication.Transaction) (bool, error) {
+	if t.IsGuess() && t.xid == 0 {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookup.Timeout)
+		defer cancel()
+		column, found, err := readMarkColumn(ctx, m.Conn, t.OID, t.Mark)
+		if err != nil {
+			return false, err
+		}
+		if t.xid = txn.XID; found && column.doubt(t.layout, t.Values) != "" {
+			t.whySent = onlyAGuess
+		}
+	}
+	if t.whySent != "" {
+		m.report(t, txn)
+	}
+	return t.whySent == "", nil
+}
+
+const onlyAGuess = "the mark is only a guess; " + NameTheMark
+
+func (m *Inserts) report(t *insertedTable, txn *replication.Transaction) {
 	if t.whySent != "" {
 		if t.sentLog.Allow(time.Now()) {
 			m.Logger.Warn().Str("table", t.Entry).Stringer("commit_lsn", txn.CommitLSN).Str("why", t.whySent).
@@ -95,27 +89,8 @@ func (m *MarkedInserts) report(t *markedTable, txn *replication.Transaction) {
 	}
 }
 
-func (m *MarkedInserts) table(ctx context.Context, c *replication.Change) (*markedTable, error) {
-	if t := m.tables[c.Relation.OID]; t != nil && t.rel == c.Relation {
-		return t, nil
-	}
-	t := &markedTable{rel: c.Relation, column: -1}
-	if entry := m.Router.OutboxEntry(c.Relation); entry != nil {
-		// Without a usable mark, no row counts as marked. Whatever needs that mark reports the refusal.
-		if err := m.findMark(ctx, t, c.Txn.XID); err != nil && !checkpoint.IsRefusal(err) {
-			return nil, err
-		}
-		t.Entry = entry.Schema + "." + entry.Table
-	}
-	if m.tables == nil {
-		m.tables = map[uint32]*markedTable{}
-	}
-	m.tables[c.Relation.OID] = t
-	return t, nil
-}
-
-// findMark sets t.Table and t.column. A column that was renamed or dropped since is not found.
-func (m *MarkedInserts) findMark(ctx context.Context, t *markedTable, xid checkpoint.XID) (err error) {
+// findMark sets t.Table and t.column.
+func (m *Inserts) findMark(ctx context.Context, t *insertedTable, xid checkpoint.XID) (err error) {
 	if _, err := m.Lookup.WaitForDDL(t.rel.OID, xid); err != nil {
 		return err
 	}
@@ -124,15 +99,12 @@ func (m *MarkedInserts) findMark(ctx context.Context, t *markedTable, xid checkp
 	if t.Table, err = ReadTable(ctx, m.Conn, m.Router, t.rel, Keep); err != nil {
 		return err
 	}
-	t.column = slices.IndexFunc(t.rel.Columns, func(c replication.Column) bool { return c.Name == t.Mark })
+	t.column = t.columnOf(t.Mark)
 	return nil
 }
 
-// whySend returns "" only if the entry asks for a skip, and no default can have set the mark in txn.
-func (m *MarkedInserts) whySend(ctx context.Context, t *markedTable, txn *replication.Transaction) (string, error) {
-	if !glob.Value(m.Skip, t.Entry) {
-		return "the outbox entry lacks marked-inserts: skip", nil
-	}
+// whySend returns "" only if no default can have set the mark in txn.
+func (m *Inserts) whySend(ctx context.Context, t *insertedTable, txn *replication.Transaction) (string, error) {
 	const doubt = "a default may have set the mark: its column has one, or was altered since"
 	if visible, err := m.Lookup.WaitForDDL(t.OID, txn.XID); err != nil || !visible {
 		return doubt, err
@@ -144,7 +116,7 @@ func (m *MarkedInserts) whySend(ctx context.Context, t *markedTable, txn *replic
 		return doubt, err
 	}
 	if t.IsGuess() && column.doubt(t.layout, t.Values) != "" {
-		return "the mark is only a guess; " + NameTheMark, nil
+		return onlyAGuess, nil
 	}
 	// The GRANT UPDATE for a new table alters the column too, and may follow the copied rows.
 	began := m.WALEnd

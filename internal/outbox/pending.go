@@ -24,7 +24,7 @@ import (
 // Pending counts the outbox rows whose events are not in Kafka and measures the age of the oldest. It queries the
 // tables, so it also works while Kafka is down or another instance holds the slot.
 type Pending struct {
-	// SkippedInserts is for MarkedInserts.
+	// SkippedInserts is for Inserts.
 	SkippedInserts *prometheus.CounterVec
 
 	rows, oldest *prometheus.GaugeVec

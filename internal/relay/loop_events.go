@@ -9,6 +9,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/connect"
 	"github.com/walrelay/walrelay/internal/connector/cut"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
@@ -238,6 +239,7 @@ func (l *loop) handleChange(ctx context.Context, c *replication.Change) error {
 		return err
 	}
 	l.router.Observe(c)
+	l.inserts.Observe(c)
 	moved := l.router.Moved(c) // an outbox row that moves to another partition is not a new event
 	switch {
 	case c.Txn == nil:
@@ -357,10 +359,12 @@ func (l *loop) hold(ctx context.Context, c *replication.Change) error {
 
 // route appends a change's records to b. It first looks up or creates topics that are not known yet.
 func (l *loop) route(ctx context.Context, c *replication.Change, b *router.Batch) error {
-	if skip, err := l.marked.Skips(ctx, c); err != nil {
+	if fate, err := l.inserts.Decide(ctx, c); err != nil {
 		return err
-	} else if skip {
-		l.tables.PartialRows.SkippedInsert(c)
+	} else if fate != outbox.Sent {
+		if fate == outbox.SkippedMark {
+			l.tables.PartialRows.SkippedInsert(c)
+		}
 		l.router.Exclude(c, b)
 		return nil
 	}

@@ -86,10 +86,10 @@ func (s *session) runLoop(ctx context.Context, cp checkpoint.Checkpoint) error {
 		notices:  router.NewNotices(s.router, cp, tables.WithAddedValues(ctx, s.lookup.DescribeColumns)),
 		retried:  newRetriedEvent(s.status.event, cp),
 		rewrites: &outbox.Rewrites{Router: s.router, Conn: s.conn, Pending: s.pending, Logger: s.log},
-		marked: &outbox.MarkedInserts{
+		inserts: &outbox.Inserts{
 			Skip: s.o.Router.SkipsMarked, Router: s.router, Conn: s.conn, Lookup: s.lookup, Members: cp.Members,
 			WALEnd: s.facts.Database.WALEnd, Skipped: s.pending.SkippedInserts, Logger: s.log,
-			Incidents: &s.tables.Incidents,
+			Incidents: &s.tables.Incidents, Questions: s.questions(ctx, tables.Outboxes()),
 		},
 	}, s.loopConfig(), cp)
 	l.confirm()

@@ -8,6 +8,7 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/extras"
 	"github.com/walrelay/walrelay/internal/observe/phase"
+	"github.com/walrelay/walrelay/internal/outbox"
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
@@ -26,13 +27,26 @@ func (s *session) decideFailedEvent(ctx context.Context) func(extras.FailedEvent
 	}
 }
 
+// questions makes the inserts that may be copies wait for the operator.
+func (s *session) questions(ctx context.Context, state outbox.CopyState) *outbox.Questions {
+	return &outbox.Questions{
+		Send: s.o.SendsMarked, After: s.o.After, Open: s.status.event.Event(), State: state,
+		Answer: func(row extras.FailedEvent) (bool, error) {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookup.Timeout)
+			defer cancel()
+			send, err := s.memory.skips.Answer(ctx, s.store, row)
+			return send, onKafka(err)
+		},
+	}
+}
+
 // reportWaitingEvent shows the event at which the loop has ended with err, if it has. It returns the session's result.
 func (s *session) reportWaitingEvent(ctx context.Context, err error) error {
-	if !s.o.EventsWait {
+	if s.o.EventsWait {
+		s.memory.acls.SessionEnded(err)
+	} else {
 		s.memory.acls = waiting.ACLs{}
-		return err
 	}
-	s.memory.acls.SessionEnded(err)
 	event, ok := errors.AsType[*waiting.Error](err)
 	if !ok {
 		return err

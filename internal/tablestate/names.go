@@ -127,12 +127,12 @@ func withProof(old, member checkpoint.Member) checkpoint.Member {
 	}
 	member.Layouts, member.Marks = old.Layouts, old.Marks
 	member.Repair, member.ReadAt, member.Wrote, member.Guests = old.Repair, old.ReadAt, old.Wrote, old.Guests
-	member.Content = old.Content
+	member.Content, member.LeftOut = old.Content, old.LeftOut
 	if old.OID != member.OID {
 		member.Audit = auditstate.Decisions(old.Audit)
-		return member
+		return withSender(member, sender(old))
 	}
-	member.Audit = old.Audit
+	member.Audit, member.Sender = old.Audit, old.Sender
 	if member.Outbox {
 		member.Began = old.Began
 	} else {

@@ -35,7 +35,7 @@ type events struct {
 	table   outbox.Table
 	doubt   *outbox.Doubt // why the table's column status is not used as its mark
 
-	skipsMarked bool // marked-inserts: skip
+	skipsMarked bool // by marked-inserts: skip, or by an answer
 	respells    bool // see appendSpelled
 	expiry      eventExpiry
 	moved       movedRows
@@ -59,7 +59,7 @@ func (e *events) open(ctx context.Context, c *tablePass) (err error) {
 		}
 	}
 	e.setting, _ = glob.Lookup(c.o.Snapshot.Outbox, c.table.String())
-	e.skipsMarked = glob.Value(c.o.Router.SkipsMarked, c.table.String())
+	e.skipsMarked = glob.Value(c.o.Router.SkipsMarked, c.table.String()) || c.member.HasLeftOutMarked()
 	if entry := c.Router.OutboxEntry(c.rel); entry != nil {
 		_, decoded := c.form.Registered()
 		e.respells = entry.EventRouter && entry.JSONStrings && !decoded

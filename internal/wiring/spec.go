@@ -77,6 +77,7 @@ func SpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logger) 
 		Buffer:   readAhead(c.Batch),
 
 		EventsWait:        c.DeadLetter.Events == config.EventsWait,
+		SendsMarked:       c.SendsMarked(),
 		DroppedPartitions: c.Source.DroppedPartitions,
 		IgnoresDetached:   c.Source.DetachedPartitions == config.DetachedIgnore,
 

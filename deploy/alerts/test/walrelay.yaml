@@ -395,7 +395,7 @@ tests:
               description: >-
                 What follows it waits too. The slot reaches its WAL limit in 2h 0m 0s.
                 Provide the topic, ACL or size limit that walrelay status names, or correct the file.
-                Or make the event a dead letter with walrelay outbox skip.
+                Or make the event a dead letter with walrelay outbox skip, which also answers for rows that may be copies.
               runbook_url: https://github.com/walrelay/walrelay/blob/main/docs/runbook.md#walrelayeventwaits
       - {eval_time: 7m, alertname: WalrelayEventWaits}
 

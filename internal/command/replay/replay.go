@@ -87,7 +87,7 @@ type session struct {
 	from, to checkpoint.LSN
 	stored   bool // the replay has a checkpoint to resume from
 	router   *router.Router
-	marked   *outbox.MarkedInserts
+	inserts  *outbox.Inserts
 	producer *kafka.Producer
 	stream   *replication.Stream
 	standbys *syncrep.Gate // set with stream
@@ -349,7 +349,7 @@ func (s *session) prepare(ctx context.Context, at checkpoint.LSN) (err error) {
 		return err
 	}
 	s.router = r.Router
-	s.marked = &outbox.MarkedInserts{
+	s.inserts = &outbox.Inserts{
 		Skip: ro.SkipsMarked, Router: s.router, Conn: s.Conn, Lookup: s.Lookup, Members: s.Live.Members,
 		WALEnd: s.DB.WALEnd, Logger: s.o.Logger,
 	}
@@ -430,7 +430,7 @@ func (s *session) route(ctx context.Context, c *replication.Change, b *router.Ba
 	if !s.tables.wants(c.Relation) {
 		return nil
 	}
-	if skip, err := s.marked.Skips(ctx, c); skip || err != nil {
+	if fate, err := s.inserts.Decide(ctx, c); fate != outbox.Sent || err != nil {
 		return err
 	}
 	if err := s.router.FillToast(c); err != nil {

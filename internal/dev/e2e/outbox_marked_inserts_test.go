@@ -13,13 +13,17 @@ func (s *eventShop) emitMarked(id int, mark string) {
 	s.PG.Exec(fmt.Sprintf("INSERT INTO outbox (id, aggregate_type, published_at) VALUES (%d, 'good', %s)", id, mark))
 }
 
-func TestAMarkedInsertIsSentWithAWarningByDefault(t *testing.T) {
+func TestAMarkedInsertIsAnEventIfTheFileSaysSoOrItsMarkIsAPlaceholder(t *testing.T) {
 	t.Parallel()
 	eachEventSource(t, "stream", func(s *eventShop) {
-		s.emitMarked(1, "now()")
-		s.command(0, "run --until-caught-up", "inserted already marked", "marked-inserts: skip")
-		s.has("good", "1")
-		s.command(0, "dismiss", "marked-inserts-sent public.outbox")
+		for i, placeholder := range []string{"'0001-01-01 00:00:00+00'", "'epoch'", "'-infinity'", "'9999-12-31'"} {
+			s.emitMarked(1+i, placeholder)
+		}
+		s.command(0, "run --until-caught-up")
+		s.config = strings.Replace(s.config, "after: mark", "after: mark, marked-inserts: send", 1)
+		s.emitMarked(5, "now()")
+		s.command(0, "run --until-caught-up")
+		s.has("good", "1 2 3 4 5")
 	})
 }
 

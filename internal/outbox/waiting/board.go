@@ -48,6 +48,14 @@ func (s *Status) Problems() []problem.Problem {
 		return nil
 	}
 	command := "walrelay outbox skip -c FILE --event " + s.Token
+	impact := "it waits, and so does what follows it" + s.outlook
+	if IsCopy(s.Reason) {
+		remedy := copyRemedy(s.Reason, command)
+		return []problem.Problem{{
+			Code: problem.EventWaits, Text: s.Text + "; " + impact, Remedy: problem.Sentence(remedy...),
+			Message: problem.Message{Text: s.Text, Impact: impact, Steps: problem.Steps(remedy...)},
+		}}
+	}
 	fix := "remove the cause, and walrelay continues by itself; a changed outbox entry needs a restart"
 	skip := "or make the event a dead letter, which lets later events overtake it: " + problem.Run(command)
 	if s.Position != "" && s.cure == "" {
@@ -57,7 +65,6 @@ func (s *Status) Problems() []problem.Problem {
 	if s.cure != "" {
 		fix = "run this command, and walrelay continues by itself:" + problem.Run(s.cure)
 	}
-	impact := "it waits, and so does what follows it" + s.outlook
 	return []problem.Problem{{
 		Code: problem.EventWaits, Text: s.Text + "; " + impact, Advice: problem.Advice{Command: command, Remedy: remedy},
 		Message: problem.Message{Text: cmp.Or(s.brief, s.Text), Impact: impact, Steps: problem.Steps(fix, skip)},

@@ -12,7 +12,7 @@ import (
 // ErrEvent matches every *Error.
 var ErrEvent = errors.New("an event waits")
 
-// Error ends a session before an event that cannot be delivered.
+// Error ends a session before an event that cannot be delivered, or that may be a copy.
 type Error struct{ extras.FailedEvent }
 
 // Error names the event, the cause and the remedy.
@@ -28,6 +28,9 @@ func (e *Error) describe(cause string) string {
 	}
 	if e.Position != "" {
 		name += " at position " + e.Position
+	}
+	if IsCopy(e.Reason) {
+		return fmt.Sprintf("%s may be a copy of one that was sent before (%s): %s", name, e.Reason, cause)
 	}
 	return fmt.Sprintf("%s cannot be delivered (%s): %s", name, e.Reason, cause)
 }

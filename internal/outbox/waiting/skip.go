@@ -11,12 +11,15 @@ import (
 	"github.com/walrelay/walrelay/internal/base/extras"
 )
 
-// Skip is an operator's permission to make an event a dead letter. It does not affect an event that can be delivered.
+// Skip is an operator's permission to make an event a dead letter, or the answer about rows that may be copies. It does
+// not affect an event that can be delivered.
 type Skip struct {
 	Token string `json:"event"`
 	// All extends it to the events with the same cause that were committed up to the LSN Until.
 	All   bool   `json:"all,omitempty"`
 	Until uint64 `json:"until,omitempty,string"`
+	// Send means that the rows are no copies.
+	Send bool `json:"send,omitempty"`
 }
 
 var tokenForm = regexp.MustCompile(`^[0-9a-f]{12}-[0-9a-f]{12}$`)
@@ -25,6 +28,9 @@ var tokenForm = regexp.MustCompile(`^[0-9a-f]{12}-[0-9a-f]{12}$`)
 func IsToken(text string) bool { return tokenForm.MatchString(text) }
 
 func (s Skip) covers(token string, e *Error) bool {
+	if s.Send && !IsCopy(e.Reason) {
+		return false
+	}
 	if s.Token == token {
 		return true
 	}
@@ -33,12 +39,18 @@ func (s Skip) covers(token string, e *Error) bool {
 
 // Decide returns nil if one of skips covers the event, and otherwise its *Error.
 func Decide(event extras.FailedEvent, skips ...Skip) error {
+	_, err := find(event, skips)
+	return err
+}
+
+// find returns the first skip that covers the event. So a later answer never overrules one that was partly followed.
+func find(event extras.FailedEvent, skips []Skip) (Skip, error) {
 	e := &Error{event}
 	token := e.Token()
-	if slices.ContainsFunc(skips, func(s Skip) bool { return s.covers(token, e) }) {
-		return nil
+	if i := slices.IndexFunc(skips, func(s Skip) bool { return s.covers(token, e) }); i >= 0 {
+		return skips[i], nil
 	}
-	return e
+	return Skip{}, e
 }
 
 // Store keeps skips where every instance finds them. *kafka.Store implements it.
@@ -58,13 +70,18 @@ type Skips struct {
 
 // Decide is like the function, with the skips of store.
 func (s *Skips) Decide(ctx context.Context, store Store, event extras.FailedEvent) error {
-	if Decide(event, s.list...) == nil {
-		return nil
+	_, err := s.find(ctx, store, event)
+	return err
+}
+
+func (s *Skips) find(ctx context.Context, store Store, event extras.FailedEvent) (Skip, error) {
+	if skip, err := find(event, s.list); err == nil {
+		return skip, nil
 	}
 	if err := s.load(ctx, store); err != nil {
-		return err
+		return Skip{}, err
 	}
-	return Decide(event, s.list...)
+	return find(event, s.list)
 }
 
 func (s *Skips) load(ctx context.Context, store Store) error {

@@ -112,3 +112,29 @@ func TestADecodedStatusHasTheWholeRemedy(t *testing.T) {
 		t.Errorf("the problem is %+v", p)
 	}
 }
+
+func TestTheFirstAnswerAboutCopiesStands(t *testing.T) {
+	row := func(commit checkpoint.LSN) extras.FailedEvent { return Copy("public.outbox", "1", CopyMarked, commit) }
+	store := &memoryStore{}
+	for _, skip := range []Skip{
+		{Token: (&Error{row(10)}).Token(), Send: true},
+		{Token: (&Error{row(20)}).Token(), All: true, Until: 30},
+		{Token: tokenOf("1"), Send: true},
+	} {
+		if err := Add(t.Context(), store, skip); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var skips Skips
+	for commit, want := range map[checkpoint.LSN]struct {
+		send bool
+		err  error
+	}{10: {send: true}, 20: {}, 30: {}, 31: {err: ErrEvent}} {
+		if send, err := skips.Answer(t.Context(), store, row(commit)); send != want.send || !errors.Is(err, want.err) {
+			t.Errorf("commit %d: got %t and %v, want %+v", commit, send, err, want)
+		}
+	}
+	if err := skips.Decide(t.Context(), store, failed("1")); !errors.Is(err, ErrEvent) {
+		t.Errorf("--send has made a dead letter: %v", err)
+	}
+}

@@ -33,9 +33,9 @@ type walk struct {
 	// onEnd is called with the position after each transaction, and after each message outside of one.
 	onEnd func(checkpoint.Position)
 
-	router *router.Router
-	marked *outbox.MarkedInserts
-	began  map[uint32]checkpoint.ChangeID // Member.EventsFrom, by OID
+	router  *router.Router
+	inserts *outbox.Inserts
+	began   map[uint32]checkpoint.ChangeID // Member.EventsFrom, by OID
 }
 
 // run passes what was committed from one LSN on, and before another. It needs a new stream at each publication's
@@ -124,7 +124,7 @@ func (w *walk) handle(ctx context.Context, id checkpoint.ChangeID, c *replicatio
 	if c.Op != replication.OpCreate || !isOutbox || id.Before(w.began[c.Relation.OID]) {
 		return nil
 	}
-	if skip, err := w.marked.Skips(ctx, c); skip || err != nil {
+	if fate, err := w.inserts.Decide(ctx, c); fate != outbox.Sent || err != nil {
 		return err
 	}
 	return w.onEvent(id, c)
@@ -157,7 +157,7 @@ func (w *walk) openRouter(ctx context.Context, stream *replication.Stream) error
 		return err
 	}
 	w.router = r.Router
-	w.marked = &outbox.MarkedInserts{
+	w.inserts = &outbox.Inserts{
 		Skip: o.SkipsMarked, Router: w.router, Conn: wal.Conn, Lookup: wal.Lookup, Members: wal.Live.Members,
 		WALEnd: wal.DB.WALEnd, Logger: zerolog.Nop(), // the connector has reported them
 	}

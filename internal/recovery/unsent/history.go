@@ -42,7 +42,8 @@ func (s *Search) readHistory(ctx context.Context) (err error) {
 	case glob.Value(s.o.Snapshot.Outbox, s.Name) != plan.BacklogAll:
 		h.began = began
 	}
-	h.skipsMarked = s.Table.After != outbox.Keep || glob.Value(s.o.Router.SkipsMarked, s.Name)
+	h.skipsMarked = s.Table.After != outbox.Keep || glob.Value(s.o.Router.SkipsMarked, s.Name) ||
+		member.HasLeftOutMarked()
 	h.mayBeRestored = s.o.MayBeRestored
 	if s.typeOf(s.Table.Created) != pgtype.TimestamptzOID {
 		h.slack = evidence.MaxZoneOffset

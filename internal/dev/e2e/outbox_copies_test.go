@@ -1,0 +1,173 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/walrelay/walrelay/internal/dev/harness"
+	"github.com/walrelay/walrelay/internal/outbox/waiting"
+)
+
+// answers waits until a row waits as a possible copy, and answers with these flags.
+func (s *eventShop) answers(id, reason, flags string) {
+	s.t.Helper()
+	event := s.waitsAt(id)
+	if event.Reason != reason {
+		s.t.Fatalf("event %s waits for the reason %s, want %s", id, event.Reason, reason)
+	}
+	s.command(0, "outbox skip --yes --addr "+s.admin+" --event "+event.Token+" "+flags, "may be a copy")
+}
+
+// guarded changes the file, installs the guard, and starts the connector.
+func (s *eventShop) guarded(oldNew ...string) {
+	s.t.Helper()
+	s.config = strings.NewReplacer(oldNew...).Replace(s.config)
+	s.SetUp(s.config)
+	fix := harness.Start(s.t, s.config, "check", "--fix=sql", "--guard")
+	fix.Wait(longTimeout)
+	s.PG.Exec(fix.Stdout()) // only a superuser may create event triggers
+	s.command(0, "run --until-caught-up")
+	s.start()
+}
+
+func TestMarkedCopiesWaitAndOneAnswerLeavesThemOut(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		s.guarded("defaults: 2\n", "dead-letter: {events: on-error}\n")
+		from := s.PG.Value("SELECT pg_current_wal_lsn()::text")
+		s.emit(1, "good")
+		s.emitMarked(2, "now()")
+		s.emit(3, "good")
+		s.emitMarked(4, "now()")
+		s.waitsAt("2")
+		s.running.Kill()
+		s.start()
+		s.command(1, "status --addr "+s.admin, "--event "+s.waitsAt("2").Token+" --send", "marked-inserts: skip")
+		s.has("good", "1")
+		s.answers("2", waiting.CopyMarked, "--all")
+		s.has("good", "1 3")
+
+		s.emitMarked(5, "now()")
+		s.answers("5", waiting.CopyMarked, "--send")
+		s.has("good", "1 3 5")
+		s.waitsAt("")
+		s.command(0, "verify --repair --table public.outbox")
+		s.Kafka.CreateTopic(s.t, s.Name+".again.good", 1)
+		s.command(0, "replay --dry-run --topic-prefix "+s.Name+".again --from-lsn "+from, "would deliver 3 records")
+		s.has("good", "1 3 5")
+	})
+}
+
+func TestAMarkedRowThatIsNoEventDoesNotWait(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		s.guarded("after: mark", "after: mark, where: {event_type: made}")
+		s.PG.Exec("INSERT INTO outbox VALUES (1, 'good', 'other', 'x', now())")
+		s.emit(2, "good")
+		s.has("good", "2")
+	})
+}
+
+func TestTheFirstInsertIntoAReplacementWaitsIfItMayBeACopy(t *testing.T) {
+	t.Parallel()
+	const (
+		swap    = "ALTER TABLE outbox RENAME TO outbox_old; CREATE TABLE outbox (LIKE outbox_old INCLUDING ALL);"
+		copyAll = "INSERT INTO outbox SELECT * FROM outbox_old ORDER BY id;"
+		copyOld = "INSERT INTO outbox (id, aggregate_type, created_at) VALUES (1, 'good', now() - interval '1 hour')"
+		drop    = "DROP TABLE outbox_old;"
+	)
+	for name, c := range map[string]struct {
+		after        string
+		transactions []string
+		waits        bool
+	}{
+		"the former table has rows":   {"keep", []string{swap, copyAll}, true},
+		"the row is old":              {"mark", []string{swap + drop, copyOld}, true},
+		"the former table is empty":   {"keep", []string{"DELETE FROM outbox;" + swap}, false},
+		"the former table is gone":    {"keep", []string{swap + drop}, false},
+		"marks show what is a copy":   {"mark", []string{swap}, false},
+		"the migration is taken back": {"keep", []string{swap, "DROP TABLE outbox; ALTER TABLE outbox_old RENAME TO outbox"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			eachEventSource(t, "backlog", func(s *eventShop) {
+				s.SQL("ALTER TABLE outbox ADD created_at timestamptz NOT NULL DEFAULT now()")
+				s.guarded("after: mark", "snapshot: none, after: "+c.after)
+				s.emit(1, "good", "good")
+				s.has("good", "1 2")
+				for _, sql := range c.transactions {
+					s.PG.Exec(sql)
+				}
+				s.emit(3, "good")
+				if c.waits {
+					s.waitsAt("1")
+					s.running.Kill()
+					s.start()
+					s.answers("1", waiting.CopyReplacement, "")
+				}
+				if c.waits && c.after == "keep" { // the copy may have a further batch
+					s.answers("3", waiting.CopyReplacement, "--send")
+				}
+				s.emit(4, "good")
+				s.has("good", "1 2 3 4")
+			})
+		})
+	}
+}
+
+func TestTheCopiesOfAMigrationWaitIfAllTablesArePublished(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		s.PG.Exec("CREATE PUBLICATION everything FOR ALL TABLES")
+		s.config = strings.NewReplacer("after: mark", "snapshot: none",
+			"tables: []", "tables: []\n  publication: everything\n  publication-mode: existing").Replace(s.config)
+		s.command(0, "run --until-caught-up")
+		s.emit(1, "good")
+		s.PG.Exec(`ALTER TABLE outbox RENAME TO outbox_old; CREATE TABLE outbox (LIKE outbox_old INCLUDING ALL);
+			INSERT INTO outbox SELECT * FROM outbox_old; DROP TABLE outbox_old`)
+		s.emit(2, "good")
+		s.start()
+		s.answers("1", waiting.CopyReplacement, "")
+		s.has("good", "1 2")
+	})
+}
+
+func TestRowsInAPartitionOfTheirTransactionWaitBesideADefaultPartition(t *testing.T) {
+	t.Parallel()
+	const (
+		create = "CREATE TABLE outbox_low PARTITION OF outbox FOR VALUES FROM (0) TO (100);"
+		detach = "ALTER TABLE outbox DETACH PARTITION outbox_rest;"
+		move   = "INSERT INTO outbox SELECT * FROM outbox_rest ORDER BY id; DELETE FROM outbox_rest;"
+		attach = "ALTER TABLE outbox ATTACH PARTITION outbox_rest DEFAULT;"
+		known  = `CREATE TEMP TABLE moved (LIKE outbox) ON COMMIT DROP;
+			WITH d AS (DELETE FROM outbox_rest RETURNING *) INSERT INTO moved SELECT * FROM d;` +
+			create + "INSERT INTO outbox SELECT * FROM moved"
+	)
+	for name, c := range map[string]struct {
+		migration string
+		waits     bool
+	}{
+		"detached":       {detach + create + move + attach, true},
+		"in a savepoint": {"BEGIN;" + detach + "SAVEPOINT s;" + create + "RELEASE s;" + move + attach + "COMMIT", true},
+		"a known move":   {known, false},
+		"made in time":   {"DELETE FROM outbox;" + create, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			eachEventSource(t, "backlog", func(s *eventShop) {
+				s.SQL(`DROP TABLE outbox; CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text,
+					event_type text DEFAULT 'made', payload text) PARTITION BY RANGE (id);
+					CREATE TABLE outbox_rest PARTITION OF outbox DEFAULT`)
+				s.guarded("after: mark", "snapshot: none")
+				s.emit(1, "good", "good")
+				s.has("good", "1 2")
+				s.PG.Exec(c.migration)
+				s.emit(3, "good")
+				if c.waits {
+					s.answers("1", waiting.CopyPartition, "")
+				}
+				s.has("good", "1 2 3")
+			})
+		})
+	}
+}
