@@ -198,7 +198,7 @@ func (p *Tracker) deferChange(t snapshot.Table, c Change) Change {
 // reportReturned warns of duplicate events. Deletes from a detached partition are not published, so a row that is
 // moved from there into the outbox table cannot be distinguished from a new event.
 func (p *Tracker) reportReturned(t snapshot.Table, names string) {
-	const risk = "any rows that were moved from it into the table meanwhile were sent twice"
+	const risk = "any rows that were moved from it into the table meanwhile were sent twice, unless you have left them out"
 	p.warn(t, stale.PartReattached, names, stale.ListDoubled,
 		fmt.Sprintf("of outbox table %s was %s: %s", t, stale.PartReattached, risk))
 	p.log.Warn().Str("table", t.String()).Str("partitions", names).Str("hint", plan.VerifyCommand(t)).

@@ -61,6 +61,9 @@ func TestACapturedTableReplacesTheOutbox(t *testing.T) {
 			c.captureNext()
 			c.pg.Exec(test.sql + c.insertEvent("a", 3))
 			c.pg.Exec(c.insertEvent("a", 4) + "DELETE FROM outbox WHERE aggregate_seq = 4")
+			if test.entry["after"] == "keep" {
+				answerCopies(t, c.proc, "--send")
+			}
 			c.finishAfter(4)
 			c.expectMissingEventsWarning(test.warns)
 		})
@@ -97,6 +100,7 @@ func TestMarkedRowsThatAreCopiedToANewOutboxAreNoEvents(t *testing.T) {
 			if stopped {
 				c.start()
 			}
+			answerCopies(t, c.proc, "--send")
 			c.finishAfter(3)
 		})
 	}
@@ -111,6 +115,7 @@ func TestAWarningAboutMissingEventsOutlastsItsTable(t *testing.T) {
 	c.proc.WaitLog(harness.DefaultTimeout, harness.Message(logmsg.OutboxEventsMissed))
 	c.waitDelivered()
 	c.pg.Exec(swapInNext + c.insertEvent("a", 3))
+	answerCopies(t, c.proc, "--send")
 	c.finishAfter(3)
 	c.expectMissingEventsWarning(true)
 }
@@ -126,6 +131,7 @@ func TestRowsThatAreCopiedToAnOutboxWithoutItsGrantAreNoEvents(t *testing.T) {
 	c.insertEvents(1, 2)
 	c.waitDelivered()
 	c.pg.Exec(createNext + copyToNext + swapInNext + c.insertEvent("a", 3))
+	answerCopies(t, c.proc, "--send")
 	c.waitDelivered()
 	c.pg.Exec(grant)
 	c.finishAfter(3)
@@ -151,6 +157,7 @@ func TestAnOutboxThatIsReplacedAndRenamedDuringOneStopLosesNoEvent(t *testing.T)
 	c.startWithTwoEvents(yamlMap{"after": "keep", "snapshot": "none"})
 	c.stop()
 	c.pg.Exec(createNext + swapInNext + c.insertEvent("a", 3) + "ALTER TABLE outbox RENAME TO events")
-	c.setAfter(yamlMap{"table": "public.events", "after": "keep", "snapshot": "none"}).catchUp()
-	c.expectEachEventOnce(3)
+	c.setAfter(yamlMap{"table": "public.events", "after": "keep", "snapshot": "none"}).start()
+	answerCopies(t, c.proc, "--send")
+	c.finishAfter(3)
 }

@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -16,6 +18,17 @@ func (s *eventShop) answers(id, reason, flags string) {
 		s.t.Fatalf("event %s waits for the reason %s, want %s", id, event.Reason, reason)
 	}
 	s.command(0, "outbox skip --yes --addr "+s.admin+" --event "+event.Token+" "+flags, "may be a copy")
+}
+
+// answerCopies waits until a row of the connector p may be a copy, and gives the answer.
+func answerCopies(t *testing.T, p *harness.Proc, flags ...string) {
+	t.Helper()
+	p.WaitLog(longTimeout, harness.Text("may be a copy"), harness.Text("--event "))
+	token := regexp.MustCompile(`--event (\w+-\w+)`).FindStringSubmatch(p.Stderr())[1]
+	args := append([]string{"outbox", "skip", "--yes", "-c", p.ConfigFile, "--event", token}, flags...)
+	if out, err := exec.CommandContext(t.Context(), harness.Binary(t), args...).CombinedOutput(); err != nil {
+		t.Fatalf("outbox skip: %v\n%s", err, out)
+	}
 }
 
 // guarded changes the file, installs the guard, and starts the connector.

@@ -78,7 +78,7 @@ func TestOutboxRowsThatLeaveTheDefaultPartition(t *testing.T) {
 		t.Errorf("events %q, want each once", got)
 	}
 
-	// The deletes of a detached partition are not published, so such a move can only be reported.
+	// The deletes of a detached partition are not published, so only the operator knows that the row has moved.
 	b.pg.Exec("INSERT INTO outbox (event_type, aggregate_id, payload, created_at) VALUES ('t', 6, '{}', '2026-04-05')")
 	// A walsender of PostgreSQL 14 that has sent a row of the partition may go on publishing it. A new one does not.
 	b.waitCaughtUp(p)
@@ -88,11 +88,12 @@ func TestOutboxRowsThatLeaveTheDefaultPartition(t *testing.T) {
 		WITH gone AS (DELETE FROM outbox_default RETURNING *) INSERT INTO outbox TABLE gone;
 		ALTER TABLE outbox ATTACH PARTITION outbox_default DEFAULT`)
 	p = b.stream()
-	if got := b.eventKeys(p, b.name+".events"); got != "1 2 3 4 5 6 6" {
-		t.Fatalf("events %q, want only the moved one twice", got)
+	answerCopies(t, p)
+	if got := b.eventKeys(p, b.name+".events"); got != "1 2 3 4 5 6" {
+		t.Fatalf("events %q, want each once", got)
 	}
-	if r, _, said := b.verify(p, "--table", "public.outbox"); len(r.Tables) != 1 || r.Tables[0].Doubled != 1 {
-		t.Errorf("verify, which the warning advises, does not list the duplicate: %s", said)
+	if r, code, said := b.verify(p, "--table", "public.outbox"); len(r.Tables) != 1 || r.Tables[0].Doubled != 0 {
+		t.Errorf("verify has the exit code %d, and finds a duplicate: %s", code, said)
 	}
 	wantLine(t, p.WaitLog(snapshotTimeout, harness.Text(logmsg.OutboxReattached)), harness.Text("sent twice"))
 }

@@ -184,13 +184,18 @@ func TestARotatedOutboxSendsEachEventOnce(t *testing.T) {
 		c.config["outbox"].([]yamlMap)[0]["snapshot"] = "all"
 		c.start()
 		c.pg.Exec("BEGIN; ALTER TABLE outbox RENAME TO outbox_old; CREATE TABLE outbox (LIKE outbox_old INCLUDING ALL); COMMIT")
-		seq := 3
+		seq, asks := 3, after == "keep"
 		harness.WaitFor(t, "the new table to be seen", 2*harness.DefaultTimeout, func() (bool, error) {
+			if asks && c.logged(logmsg.OutboxTableNew) {
+				c.insertEvents(seq+1, seq+1)
+				answerCopies(t, c.proc, "--send")
+				seq, asks = seq+1, false
+			}
 			for range 10 {
 				seq++
 				c.insertEvents(seq, seq)
 			}
-			return c.logged(logmsg.TableRead), nil
+			return !asks && c.logged(logmsg.TableRead), nil
 		})
 		seq++
 		c.insertEvents(seq, seq)
@@ -252,6 +257,7 @@ func TestARecreatedOutboxWithRowsIsRefusedWithoutMarks(t *testing.T) {
 	c.config["outbox"].([]yamlMap)[0]["snapshot"] = "none"
 	c.start()
 	c.insertEvents(4, 4)
+	answerCopies(t, c.proc, "--send")
 	c.wantSequence("keep", "outbox", 4)
 }
 
