@@ -62,8 +62,7 @@ func newCheckCommand(a *app) *cobra.Command {
 	flags.Lookup("fix").NoOptDefVal = "all"
 	f.newTables.choices = check.NewTableWays()
 	flags.Var(&f.newTables, "new-tables", "with --fix: "+newTablesUsage)
-	flags.BoolVar(&f.guard, "guard", false,
-		"with --fix: add event triggers that publish new outboxes, and keep writes working if a table loses its key")
+	flags.BoolVar(&f.guard, "guard", false, "count a missing or outdated guard as a problem, instead of a warning")
 	flags.VarP(&f.output, "output", "o", "format of the report")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, verboseUsage)
 	flags.BoolVar(&f.columns, "columns", false, "list every column that leaves the database, and what happens to it")
@@ -195,7 +194,8 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		Spec: r.Spec, Start: &relay.DryRun{Options: r}, Source: own.Connect,
 		Audit: c.Audit.Enabled, Defaults: c.DescribeDefaults(), RecoversSlot: c.Source.OnLostSlot == config.OnLostSlotRecover,
 		Survey: r.Survey(), Anchor: r.Anchor, Messages: len(r.MessagePrefixes) > 0, KafkaUser: c.Kafka.SASL.Username,
-		Registry: wiring.RegistryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value, Guard: f.guard,
+		Registry: wiring.RegistryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value,
+		RequireGuard: f.guard,
 	}
 	if c.Source.Mode == config.ModePolling {
 		o.Polling, o.Start = true, &polling.DryRun{Poller: polling.New(wiring.Polling(c, r, zerolog.Nop()))}
@@ -206,10 +206,6 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 		writer = o.Primary
 	}
 	switch {
-	case o.Guard && !f.printsSQL():
-		return o, errors.New("--guard needs --fix or --fix=sql, which prints its SQL")
-	case o.Guard && o.Polling:
-		return o, errors.New("--guard protects published tables, and source.mode: polling publishes none; leave it out")
 	case o.NewTables != "" && !f.printsSQL():
 		return o, errors.New("--new-tables needs --fix or --fix=sql, which prints its SQL")
 	case o.NewTables != "" && (o.Polling || r.Existing):

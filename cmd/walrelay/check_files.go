@@ -43,9 +43,7 @@ func (a *app) checkFiles(cmd *cobra.Command, args []string, f checkFlags) error 
 func (f checkFlags) forFile(set *fileSet, r *fileRun) checkFlags {
 	switch {
 	case len(set.files) == 1:
-	case r.config.Source.Mode == config.ModePolling:
-		f.newTables.value, f.guard = "", false
-	case len(r.config.Source.Tables) == 0:
+	case r.config.Source.Mode == config.ModePolling, len(r.config.Source.Tables) == 0:
 		f.newTables.value = ""
 	}
 	return f

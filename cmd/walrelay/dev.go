@@ -107,6 +107,7 @@ func (a *app) dev(ctx context.Context, o sandbox.Options, paths []string) (err e
 	}
 	o.Stdout, o.Stderr = unescaped(a.stdout), unescaped(a.stderr)
 	o.Notify, o.Draft, o.Tail, o.SetIdentities = a.devNotify, a.devDraft, a.devTail, devIdentities
+	o.InstallGuard = devGuard
 	ctx, release := cancelOnSignals(ctx)
 	defer release()
 	code, err := sandbox.Run(ctx, o)
@@ -147,6 +148,14 @@ func devIdentities(ctx context.Context, c config.Config) ([]string, error) {
 		return nil, err
 	}
 	return check.SetIdentities(ctx, o)
+}
+
+func devGuard(ctx context.Context, c config.Config) error {
+	o, err := checkOptions(c, checkFlags{})
+	if err != nil {
+		return err
+	}
+	return check.InstallHiddenGuard(ctx, o)
 }
 
 func (a *app) devTail(ctx context.Context, c config.Config) error {

@@ -110,8 +110,7 @@ func (f initFlags) nextSteps(report check.Report, admin string, unreadOutbox boo
 
 // scriptStep describes the step that prints the SQL script, and returns its further flags.
 func (f initFlags) scriptStep(report check.Report) (what, flags string) {
-	what = "Print the script that sets up PostgreSQL." +
-		"\n   Afterwards, --guard prints an optional script that protects writes and events in migrations."
+	what = "Print the script that sets up PostgreSQL."
 	if f.newTables.value != "" {
 		flags = " --new-tables=" + f.newTables.value
 	} else if report.OffersNewTables() {

@@ -31,7 +31,7 @@ func (s *Surveyor) patternWarnings(ctx context.Context, v *Result) (warnings []p
 		if !guarded {
 			text := fmt.Sprintf("outbox pattern %s reads no existing rows, so events that are "+
 				"written to a new table before walrelay has published it are not sent; "+
-				"to resolve: run the script of check --fix --guard, or use snapshot: pending, without snapshot.mode: never", entry)
+				"to resolve: install the guard with check --fix, or use snapshot: pending, without snapshot.mode: never", entry)
 			warnings = append(warnings, setupWarnings("outbox-pattern-skips-rows", []string{text})...)
 		}
 	}

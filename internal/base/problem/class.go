@@ -88,6 +88,7 @@ var classes = map[Class][]ID{
 	Note: {
 		"azure-failover-loses-slot",
 		"failover-may-lose-slot",
+		"guard-not-set-up",
 		"insync-replicas-one",
 		"lost-slot-message-outbox",
 		"lost-slot-messages",

@@ -47,7 +47,8 @@ type Options struct {
 	Tables []string // source.tables
 	// NewTables is one of NewTableWays, whose SQL becomes a fix. If it is empty, the report offers them.
 	NewTables string
-	Guard     bool // the SQL that installs the event trigger of package guard becomes a fix
+	// RequireGuard makes a missing or outdated guard a problem instead of a warning.
+	RequireGuard bool
 
 	// Tally, if not nil, is shared by the runs for several files. Each run adds its needs to those of the earlier ones.
 	Tally Tally

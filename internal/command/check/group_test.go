@@ -98,6 +98,7 @@ func TestTheScriptWarnsFirstAndTakesStrongLocksLast(t *testing.T) {
 func TestTheScriptForLaterTablesCanRunLineByLine(t *testing.T) {
 	r := manyTables()
 	r[0].owners = "'app'"
+	r = append(r, Finding{Status: Warning, Fix: "DO $$ BEGIN -- a comment\nEND $$", purpose: purposeGuard, scripted: true})
 	script := r.SQLScript()
 	for _, s := range split(script) {
 		if strings.Contains(s.sql, "\n") {

@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/pgsession"
 	"github.com/walrelay/walrelay/internal/routing/mapping"
 	"github.com/walrelay/walrelay/internal/survey"
+	"github.com/walrelay/walrelay/internal/survey/guard"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -284,6 +285,8 @@ func (t *trial) explain(ctx context.Context, where string, err error) error {
 	case replication.HasCode(err, codeUnsafeEnumValue):
 		next = "if your migration commits the new value first, write COMMIT after its ALTER TYPE"
 	case pgErr == nil:
+	case guard.Rejected(pgErr):
+		next = "the real migration fails too. " + pgErr.Hint
 	case forbiddenRemedy(pgErr) != "":
 		next = "the real migration fails too, because the table is published; " + forbiddenRemedy(pgErr)
 	default:

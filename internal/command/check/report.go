@@ -68,7 +68,7 @@ type Finding struct {
 	multiline bool
 	// oneLine replaces a Remedy of several lines in the status of a connector.
 	oneLine string
-	// scripted is set for a warning whose Fix is harmless, so that the script runs it.
+	// scripted is set for a warning whose Fix needs no decision, so that the script runs it.
 	scripted bool
 }
 

@@ -86,8 +86,8 @@ func (d *database) tableOIDs() (oids []uint32) {
 	return oids
 }
 
-// noteOwners records in the fixes whose rights they need. A superuser has them all.
-func (d *database) noteOwners(ctx context.Context) error {
+// readOwners returns the roles whose rights the fixes need, as in Finding.owners. A superuser has them all.
+func (d *database) readOwners(ctx context.Context) (string, error) {
 	var owners []string
 	err := d.conn.QueryRow(ctx, `
 SELECT ARRAY(SELECT DISTINCT r.rolname::text
@@ -95,7 +95,7 @@ SELECT ARRAY(SELECT DISTINCT r.rolname::text
   JOIN pg_catalog.pg_roles r ON r.oid IN (c.relowner, n.nspowner)
  WHERE c.oid = ANY ($1) AND NOT r.rolsuper AND r.oid >= 16384)`, d.tableOIDs()).Scan(&owners)
 	if err != nil {
-		return fmt.Errorf("read the roles that own the tables: %w", err)
+		return "", fmt.Errorf("read the roles that own the tables: %w", err)
 	}
 	if role := d.facts.Database.Role; d.facts.Managed && !role.Superuser {
 		owners = append(owners, role.Owner, role.Grantee) // for the publications and the function
@@ -104,7 +104,15 @@ SELECT ARRAY(SELECT DISTINCT r.rolname::text
 		owners[i] = sqlLiteral(owner)
 	}
 	slices.Sort(owners)
-	literals := strings.Join(slices.Compact(owners), ", ")
+	return strings.Join(slices.Compact(owners), ", "), nil
+}
+
+// noteOwners records in the fixes whose rights they need.
+func (d *database) noteOwners(ctx context.Context) error {
+	literals, err := d.readOwners(ctx)
+	if err != nil {
+		return err
+	}
 	for i, f := range d.found {
 		if f.Area == areaTables || f.change.Effect == advise.CreatesPublication {
 			d.found[i].owners = literals
@@ -118,8 +126,8 @@ const membershipComment = `
 -- On Amazon RDS, revoke that before you grant rds_iam to such a role, or your own password stops working.
 `
 
-// membershipSQL takes the list of roles. If a GRANT is denied, the statements that need it fail by themselves.
-const membershipSQL = `DECLARE r name; iam oid := pg_catalog.to_regrole('rds_iam');
+// membershipBlock takes the list of roles. If a GRANT is denied, the statements that need it fail by themselves.
+const membershipBlock = `DECLARE r name; iam oid := pg_catalog.to_regrole('rds_iam');
   switch text := CASE WHEN pg_catalog.current_setting('server_version_num')::int < 160000 THEN 'MEMBER' ELSE 'SET' END;
 BEGIN FOREACH r IN ARRAY ARRAY[%s] LOOP
   CONTINUE WHEN pg_catalog.pg_has_role(r, 'USAGE') AND pg_catalog.pg_has_role(r, switch);
@@ -131,10 +139,15 @@ BEGIN FOREACH r IN ARRAY ARRAY[%s] LOOP
     RAISE WARNING 'cannot become a member of %%: %%', r, SQLERRM; END;
 END LOOP; END`
 
+func membershipSQL(owners string) string { return quoting.SQLDo(fmt.Sprintf(membershipBlock, owners)) }
+
 // membershipScript returns the start of the SQL script, which gives its user the rights for the rest.
 func (r Report) membershipScript(l layout) string {
 	var owners []string // one list for each connector
 	for _, f := range r {
+		if f.purpose == purposeGuard { // its fix has the memberships
+			continue
+		}
 		if f.runs() && f.owners != "" && !slices.Contains(owners, f.owners) {
 			owners = append(owners, f.owners)
 		}
@@ -142,7 +155,7 @@ func (r Report) membershipScript(l layout) string {
 	if owners == nil {
 		return ""
 	}
-	return membershipComment + l.statement(quoting.SQLDo(fmt.Sprintf(membershipSQL, strings.Join(owners, ", "))))
+	return membershipComment + l.statement(membershipSQL(strings.Join(owners, ", ")))
 }
 
 // checkCatchUp finds a role that may not read a backlog through copies of the slot.

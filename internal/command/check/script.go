@@ -43,7 +43,7 @@ func (l layout) fix(sql string) string {
 // SQLScript returns the fixes for PostgreSQL: a summary, what is left to a person, the rights, the tables in the order
 // of their locks, and last the functions that stay in the database.
 func (r Report) SQLScript() string {
-	var notes, rights, others, tables, last Report
+	var notes, rights, others, tables, ways, guards Report
 	for _, f := range r {
 		switch {
 		case f.Area == areaKafka:
@@ -51,9 +51,10 @@ func (r Report) SQLScript() string {
 			tables = append(tables, f)
 		case !f.runs():
 			notes = append(notes, f)
-		case f.ID == idChosenWay, f.ID == idGuard:
-			// With the chosen way, a running connector would race the script for the tables. A service may refuse the guard.
-			last = append(last, f)
+		case f.ID == idChosenWay: // with it, a running connector would race the script for the tables
+			ways = append(ways, f)
+		case f.purpose == purposeGuard: // if it refuses its schema, the rest is done
+			guards = append(guards, f)
 		case f.purpose != "":
 			rights = append(rights, f)
 		default:
@@ -84,10 +85,14 @@ func (r Report) SQLScript() string {
 		script += "\n" + unlocked
 	}
 	script += locking
-	for _, f := range last {
-		script += "\n-- " + strings.Repeat("=", wrap.Width-len("-- ")) + "\n" + sqlComment(f.Message) + f.Fix + ";\n"
+	rule := "\n-- " + strings.Repeat("=", wrap.Width-len("-- ")) + "\n"
+	for _, f := range ways {
+		script += rule + sqlComment(f.Message) + f.Fix + ";\n"
 	}
-	return r.restartNotice() + scriptSummary(slices.Concat(rights, tables, others, last)) +
+	for _, f := range guards {
+		script += rule + sqlComment(f.Message) + l.guard(f.Fix)
+	}
+	return r.restartNotice() + scriptSummary(slices.Concat(rights, tables, others, ways, guards)) +
 		cmp.Or(script, "-- Nothing to fix.\n")
 }
 

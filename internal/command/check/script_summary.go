@@ -18,7 +18,7 @@ const (
 	purposeOutbox   = "grants SELECT, and UPDATE of one column or DELETE, on outboxes, to mark or delete delivered rows"
 	purposeFunction = "installs a SECURITY DEFINER function (at the end), so the role can publish and read new tables"
 	purposeOwner    = "gives the role all rights of the tables' owner (at the end), so that it can publish new tables"
-	purposeGuard    = "installs the optional guard (at the end): event triggers that act during migrations"
+	purposeGuard    = "installs the guard (at the end): event triggers that protect writes and events during migrations"
 )
 
 // tablePurpose is like Finding.purpose for the statements of n tables.

@@ -156,7 +156,7 @@ func (r *watchRound) checkServer(ctx context.Context) (_ Report, err error) {
 	}
 	d.judgeRetention(wal)
 	d.checkSettings(settings)
-	err = errors.Join(d.checkFailoverSlots(ctx), d.checkPatroni(ctx))
+	err = errors.Join(d.checkFailoverSlots(ctx), d.checkPatroni(ctx), d.watchGuard(ctx))
 	return d.found, err
 }
 

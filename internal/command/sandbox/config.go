@@ -127,3 +127,15 @@ func (v *supervisor) setIdentities(ctx context.Context) {
 		v.o.Notify("cannot give the tables without a key a replica identity: " + err.Error())
 	}
 }
+
+// installGuard lets migrations meet the guard, as in production. It must follow the set-up, which may load a dump that
+// has a guard. The developer's own database gets none, because it would stay there after kill -9. A failure ends
+// nothing, because the connector works without the guard.
+func (v *supervisor) installGuard(ctx context.Context) {
+	if v.o.DSN != "" || v.config.Source.Mode == config.ModePolling {
+		return
+	}
+	if err := v.o.InstallGuard(ctx, v.config); err != nil && ctx.Err() == nil {
+		v.o.Notify("cannot install the guard: " + err.Error())
+	}
+}

@@ -32,6 +32,7 @@ var (
 // start starts the connector, and waits until it streams. It also waits for the existing rows, up to startTimeout, so
 // that a test's first insert is not sent as one of them.
 func (v *supervisor) start(ctx context.Context) (err error) {
+	v.installGuard(ctx)
 	cmd := exec.Command(v.o.Executable, append([]string{"run", "-c", v.configFile}, v.o.LogFlags...)...)
 	cmd.Env, cmd.Stderr = connectorEnvironment(), v.o.Stderr
 	v.reported = ""

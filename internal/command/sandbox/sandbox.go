@@ -34,6 +34,8 @@ type Options struct {
 	Draft func(ctx context.Context, dsn, broker string) ([]byte, error)
 	// SetIdentities gives tables the replica identities of check --fix, and returns the statements that it has run.
 	SetIdentities func(ctx context.Context, c config.Config) ([]string, error)
+	// InstallGuard installs the guard of check --fix, hidden from pg_dump.
+	InstallGuard func(ctx context.Context, c config.Config) error
 	// Tail prints the connector's records until ctx ends.
 	Tail func(ctx context.Context, c config.Config) error
 }
@@ -80,6 +82,9 @@ func runOn(ctx context.Context, o Options, s *servers, files []File) (code int, 
 	}
 	o.Notify(s.describe(o, db))
 	if o.ServersOnly {
+		for _, v := range all {
+			v.installGuard(ctx)
+		}
 		return runBeside(ctx, o, env, all)
 	}
 	if err := all.each(ctx, (*supervisor).startFirst); err != nil {

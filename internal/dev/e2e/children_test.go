@@ -145,8 +145,7 @@ func TestADeployNeedsNoSuperuser(t *testing.T) {
 		CREATE TABLE c.first (PRIMARY KEY (id)) INHERITS (orders)`)
 	u.sh(3, "walrelay init -o c.yaml --dsn '"+u.dsn+"' --name "+k.Unique()+" --brokers "+k.Brokers()[0])
 	u.sh(0, `echo "admin: {listen: ''}" >> c.yaml; cat c.yaml`, "children: follow")
-	u.sh(2, "walrelay check -c c.yaml --guard", "--guard needs --fix")
-	u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql --new-tables=function --guard"))
+	u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql --new-tables=function"))
 	const run = "walrelay run -c c.yaml --until-caught-up; "
 	u.sh(0, run+"walrelay check -c c.yaml -v", "guards the replica identities")
 	u.pg.Exec(`CREATE TABLE c.second (PRIMARY KEY (id)) INHERITS (orders); INSERT INTO c.second (id) VALUES (77);

@@ -198,6 +198,7 @@ func TestAMigrationHasProductionsNamesUnderDev(t *testing.T) {
 	u.write("schema.sql", "CREATE TABLE outbox"+devOutbox+`CREATE TABLE users (id int PRIMARY KEY);
 ALTER PUBLICATION walrelay_shop_events ADD TABLE outbox; GRANT SELECT ON users TO walrelay;
 CREATE PUBLICATION walrelay_shop FOR TABLE users`)
+	u.sh(0, "echo '\n"+withoutGuard+"' >> shop-events.yaml") // the guard would make the advice needless
 	u.write("next.sql", "ALTER TABLE outbox RENAME TO outbox_old; CREATE TABLE outbox (LIKE outbox_old INCLUDING ALL);")
 	u.write("job.sh", `check() { walrelay check --migration next.sql --migration-timeout 2m; }
 check | grep -o 'ALTER PUBLICATION .*;' >advice; cat advice >>next.sql; cat advice >&2; check`)

@@ -171,7 +171,7 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 	r := startGuideReader(t, harness.Setting("ssl", "on"))
 	r.pg.LikeAurora()
 	r.install(r.secureKafka())
-	r.pg.WaitValue("0 0", installedCodeSQL)
+	r.pg.WaitValue("4 3", installedCodeSQL)
 	r.sh(0, "for f in shop*.yaml; do walrelay run -c $f --until-caught-up; done; walrelay verify -c shop*.yaml",
 		"public.customers: equal: 2 rows", "public.outbox: equal: 2 rows")
 	r.wantNoTicket("shop.yaml", "shop-events.yaml")
@@ -181,7 +181,8 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 		t.Error("one script is printed for two databases")
 	}
 
-	removal := r.installOptionalScript(r.local(r.blocks(productionPage, "## Optional", "sh")[0]))
+	r.sh(3, r.local(r.blocks(productionPage, "## Optional", "sh")[0]))
+	r.pg.Exec(r.sh(0, "cat optional.sql"))
 	r.pg.WaitValue("5 3", installedCodeSQL)
 	r.pg.Exec("CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)")
 	r.sh(0, "for f in shop*.yaml; do walrelay run -c $f --until-caught-up; walrelay check -v -c $f; done; "+
@@ -191,7 +192,7 @@ func TestTheGuideLeadsToProduction(t *testing.T) {
 	for _, statement := range regexp.MustCompile(`DROP PUBLICATION .*`).FindAllString(retired, -1) {
 		r.pg.Exec(statement)
 	}
-	r.pg.Exec(removal)
+	r.pg.Exec(r.removals("fix.sql", "true false, false true") + r.removals("optional.sql", "false false"))
 	r.pg.WaitValue("0 0", installedCodeSQL)
 	r.pg.WaitValue("0", "SELECT count(*) FROM pg_publication")
 }
@@ -202,20 +203,18 @@ const installedCodeSQL = "SELECT count(*) || ' ' || (SELECT count(*) FROM pg_eve
 // describedCode matches what a script says about the code that it installs. Its groups are the effect and the removal.
 var describedCode = regexp.MustCompile(`-- What the ((?:.*\n--)+?) As whom it runs(?:.*\n--)+? How to remove it:\n([^;]+;)`)
 
-// installOptionalScript prints and runs the script of a command. It returns the removals that the script begins with.
-func (r *guideReader) installOptionalScript(command string) (removal string) {
-	r.sh(3, command)
-	script := r.sh(0, "cat optional.sql")
-	opening, _, _ := strings.Cut(script, "\n\n")
+// removals returns the statements that remove a script's code, as its beginning has them. want says for each description
+// whether it speaks of outboxes, and of replica identities.
+func (r *guideReader) removals(file, want string) (removal string) {
+	opening, _, _ := strings.Cut(r.sh(0, "cat "+file), "\n\n")
 	var effects []string
 	for _, part := range describedCode.FindAllStringSubmatch(opening, -1) {
 		effects = append(effects, fmt.Sprint(strings.Contains(part[1], "outbox"), strings.Contains(part[1], "REPLICA IDENTITY")))
 		removal += strings.ReplaceAll(part[2], "-- ", "")
 	}
-	if strings.Join(effects, ", ") != "true false, false false, false true" {
-		r.t.Fatalf("the script must begin with the guard of events, the function and the guard of tables: %q", effects)
+	if strings.Join(effects, ", ") != want {
+		r.t.Fatalf("%s begins with the descriptions %q, want %q", file, effects, want)
 	}
-	r.pg.Exec(script)
 	return removal
 }
 
@@ -264,7 +263,7 @@ func TestTheGuideChecksAMigrationInCI(t *testing.T) {
 	r.sh(3, withWalrelayInPath+r.blocks(migrationsPage, "## Check each migration in CI", "sh")[0], "does not match its configuration")
 
 	r.write("next.sql", "CREATE TABLE notes (id int PRIMARY KEY); ALTER TABLE outbox RENAME payload TO contents")
-	r.sh(0, withWalrelayInPath+r.blocks("docs/reference/migrations.md", "### In CI", "sh")[1], "_guard")
+	r.sh(0, withWalrelayInPath+r.blocks(migrationsPage, "## Check each migration in CI", "sh")[0], "_guard")
 }
 
 func TestARenamedOutboxColumnPassesInCIWithPolling(t *testing.T) {

@@ -40,19 +40,20 @@ UPDATE outbox SET aggregate_type = '` + k.Unique() + "'")
 	u.sh(3, commands[0])
 	script := u.sh(0, "tee fix.sql < c.yaml.sql")
 	summary, _, _ := strings.Cut(script, "\n\n")
-	for _, text := range []string{"replication slots", "CREATE on", "SELECT on 40 tables"} {
+	for _, text := range []string{"replication slots", "CREATE on", "SELECT on 40 tables", "the guard", "SECURITY DEFINER"} {
 		if !strings.Contains(summary, text) {
 			t.Errorf("the summary lacks %q", text)
 		}
 	}
-	if strings.Contains(script, "SECURITY DEFINER") || strings.Count(script, "\n") > 90+40 {
-		t.Error("the first script has a function, or more than 90 lines and one for each table")
+	unguarded := u.sh(3, "{ cat c.yaml; echo '"+withoutGuard+"'; } > plain.yaml; walrelay check -c plain.yaml --fix=sql")
+	if strings.Contains(unguarded, "SECURITY DEFINER") || strings.Count(unguarded, "\n") > 90+40 {
+		t.Error("without the guard, the script has a function, or more than 90 lines and one for each table")
 	}
-	guarded := u.sh(3, "walrelay check -c c.yaml --fix=sql --new-tables=function --guard")
-	if summary, _, _ = strings.Cut(guarded, "\n\n"); !strings.Contains(summary, "SECURITY DEFINER") {
-		t.Error("the optional script's summary does not name its SECURITY DEFINER functions")
+	optional := u.sh(3, "walrelay check -c plain.yaml --fix=sql --new-tables=function")
+	if summary, _, _ = strings.Cut(optional, "\n\n"); !strings.Contains(summary, "SECURITY DEFINER") {
+		t.Error("the optional script's summary does not name its SECURITY DEFINER function")
 	}
-	if long := regexp.MustCompile(`.{121,}`).FindString(script + guarded); long != "" {
+	if long := regexp.MustCompile(`.{121,}`).FindString(script + optional); long != "" {
 		t.Errorf("a line is too long: %s", long)
 	}
 	admin, err := pgconn.ParseConfig(u.pg.DSN())

@@ -14,6 +14,7 @@ func TestMoveDrillWithTheGuard(t *testing.T) {
 	t.Run("guard", func(t *testing.T) {
 		m := startMove(t, moveWay{after: "mark", drained: true})
 		m.leave()
+		m.sql(m.old, "shop", "DROP SCHEMA walrelay_admin CASCADE") // only a script that installs the guard has its notes
 		const install = "walrelay check -c shop.yaml --fix=sql --guard"
 		script := m.sh(3, install)
 		m.sql(m.old, "shop", script)

@@ -66,7 +66,8 @@ func TestAReplacedOutboxIsPublishedByItsMigration(t *testing.T) {
 			INSERT INTO outbox TABLE old; DROP TABLE old;`
 		event = "INSERT INTO outbox VALUES (2, 'order', '1', '{}'); DELETE FROM outbox WHERE id = 2"
 	)
-	u.configure(name, ", tables: [public.orders]", "", "outbox: [{table: public.outbox, topic: '{prefix}.e', after: mark}]")
+	const entry = "outbox: [{table: public.outbox, topic: '{prefix}.e', after: mark}]\n"
+	u.configure(name, ", tables: [public.orders]", "", entry+withoutGuard)
 	fix()
 	u.sh(0, run)
 	u.write("m.sql", replace)
@@ -74,7 +75,8 @@ func TestAReplacedOutboxIsPublishedByItsMigration(t *testing.T) {
 	line := regexp.MustCompile(`and the table: (ALTER PUBLICATION .*;)`).FindStringSubmatch(u.sh(3, try, "not publish"))
 	u.pg.Exec(replace + line[1])
 	u.pg.Exec(event)
-	u.pg.Exec(u.sh(3, "walrelay check -c c.yaml --fix=sql --guard"))
+	u.configure(name, ", tables: [public.orders]", "", entry)
+	fix()
 	u.sh(0, run)
 	if out := u.sh(0, try); strings.Contains(out, "does not publish") {
 		t.Errorf("check asks for a line that the guard makes needless: %s", out)

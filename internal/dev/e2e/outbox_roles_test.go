@@ -15,7 +15,7 @@ import (
 func (s *eventShop) withTables(list string) {
 	s.config = strings.Replace(s.config, "tables: []", "tables: "+list, 1)
 	s.SetUp(s.config)
-	fix := harness.Start(s.t, s.config, "check", "--fix=sql", "--guard", "--new-tables=function")
+	fix := harness.Start(s.t, s.config, "check", "--fix=sql", "--new-tables=function")
 	fix.Wait(longTimeout)
 	s.PG.Exec(fix.Stdout()) // only a superuser may create event triggers
 }

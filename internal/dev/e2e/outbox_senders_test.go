@@ -179,7 +179,7 @@ func TestTheScriptsOfTwoConnectorsRunInEitherOrder(t *testing.T) {
 			for _, job := range order {
 				u.sh(3, u.initCommand("--for "+job+" --sasl-mechanism plain --sasl-username one --sasl-password w"))
 				u.write(job+".yaml", regexp.MustCompile(`:864\d\n`).ReplaceAllString(u.sh(0, "cat c.yaml"), ":0\n"))
-				sql = append(sql, u.sh(3, "walrelay check -c c.yaml --fix=sql --new-tables=function --guard"))
+				sql = append(sql, u.sh(3, "walrelay check -c c.yaml --fix=sql --new-tables=function"))
 				acls = append(acls, u.sh(3, "walrelay check -c c.yaml --fix=kafka"))
 			}
 			for i := range order {
@@ -212,24 +212,23 @@ func TestCheckWarnsAboutAGuardWithoutRights(t *testing.T) {
 	t.Parallel()
 	u := startSenders(t)
 	u.setUp("one", onlyEvents, "")
-	const script = "walrelay check -c c.yaml --fix=sql --guard"
+	u.pg.Exec("DROP SCHEMA walrelay_admin CASCADE")
+	const script = "walrelay check -c c.yaml --fix=sql"
 	admin := u.role + "_admin" // like a service's administrator, who may create event triggers
 	u.pg.Exec("CREATE ROLE " + admin + " SUPERUSER; ALTER TABLE outbox OWNER TO " + admin + "; SET ROLE " + admin + ";\n" +
-		u.sh(3, script) + "RESET ROLE; ALTER ROLE " + admin + " NOSUPERUSER")
+		u.sh(0, script) + "RESET ROLE; ALTER ROLE " + admin + " NOSUPERUSER")
 	u.sh(0, "walrelay check -c c.yaml", "its owner lacks the rights of role "+u.role)
-	u.pg.Exec(u.sh(3, script))
+	u.pg.Exec("ALTER SCHEMA walrelay_admin OWNER TO CURRENT_USER;\n" + u.sh(0, script))
 	u.sh(0, "walrelay check -c c.yaml", " guards the ")
 }
 
 func TestTheGuardEndsItsPartForAnOutboxThatHasMoved(t *testing.T) {
 	t.Parallel()
 	u := startSenders(t)
-	const script = "walrelay check -c c.yaml --fix=sql --guard"
 	u.setUp("one", "", "")
-	u.pg.Exec(u.sh(3, script))
+	u.configure("one", ", tables: [public.orders]", ", sasl: {mechanism: plain, username: one, password: w}", "")
+	u.sh(0, "walrelay check -c c.yaml || [ $? = 3 ]", "for other outbox entries")
 	u.setUpWith("one", ", tables: [public.orders]", "")
-	u.sh(0, "walrelay check -c c.yaml", "for other outbox entries")
-	u.pg.Exec(u.sh(3, script))
 	u.pg.WaitValue("0", "SELECT count(*) FROM pg_event_trigger WHERE evtname LIKE '%outbox'")
 	u.sh(0, "walrelay check -c c.yaml", "guards the replica identities")
 }

@@ -176,7 +176,7 @@ func TestTheStatusNamesTheColumnsThatAReloadHasNotHidden(t *testing.T) {
 func TestDevGivesTablesWithoutAKeyTheIdentityOfProduction(t *testing.T) {
 	t.Parallel()
 	u := newDeveloper(t)
-	u.write("shop.yaml", productionFile(`, tables: ["public.*", public.links]`, ""))
+	u.write("shop.yaml", productionFile(`, tables: ["public.*", public.links]`, withoutGuard))
 	u.write("schema.sql", `CREATE TABLE links (a int NOT NULL, b int NOT NULL); CREATE UNIQUE INDEX pair ON links (a, b);
 CREATE TABLE notes (body text)`)
 	u.write("job.sh", `check() { echo "$1" >next.sql; walrelay check --migration next.sql --migration-timeout 2m; }

@@ -109,7 +109,7 @@ CREATE TABLE part PARTITION OF secretp DEFAULT`)
 	for _, table := range []string{"secrets", "part"} {
 		_, err := u.pg.TryQuery(names.Replace(`DO $$ BEGIN SET LOCAL ROLE ROLE_;
 EXECUTE format('SELECT walrelay_admin.%I(%s, false)', proname, '` + table + `'::regclass::oid)
-   FROM pg_proc WHERE pronamespace = 'walrelay_admin'::regnamespace; END $$`))
+   FROM pg_proc WHERE pronamespace = 'walrelay_admin'::regnamespace AND pronargs = 2; END $$`))
 		if err == nil || !strings.Contains(err.Error(), "did not select") {
 			t.Errorf("the function accepts %s, which is excluded: %v", table, err)
 		}
@@ -183,7 +183,7 @@ func TestTheScriptPublishesATableWithItsRowFilter(t *testing.T) {
 	}
 }
 
-// The new table waits for the script, and meanwhile the old one leaves the publication.
+// Without the guard, the new table waits for the script, and meanwhile the old one leaves the publication.
 func TestAReplacedOutboxThatWaitsForTheScriptRepeatsNoEventAndReportsTheGap(t *testing.T) {
 	t.Parallel()
 	const (
@@ -205,7 +205,7 @@ func TestAReplacedOutboxThatWaitsForTheScriptRepeatsNoEventAndReportsTheGap(t *t
 			u, name, records, fix := startWithScript(t)
 			configure := func(snapshot string) {
 				u.configure(name, ", tables: [public.orders]", "",
-					"outbox: [{table: public.outbox, topic: '{prefix}.e', snapshot: "+snapshot+"}]")
+					"outbox: [{table: public.outbox, topic: '{prefix}.e', snapshot: "+snapshot+"}]\n"+withoutGuard)
 			}
 			configure(c.snapshot)
 			fix()

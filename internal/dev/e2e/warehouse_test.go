@@ -87,5 +87,7 @@ func TestNoPrintedIdentityBreaksAWrite(t *testing.T) {
 	u.pg.Exec(script)
 	u.pg.Exec(writes)
 	u.pg.WaitValue("orders", "SELECT string_agg(relname, ' ') FROM pg_class WHERE relreplident = 'f'")
+	migrate("ALTER TABLE orders ADD"+generated+" STORED", "the real migration fails too. First give the table")
+	u.pg.Exec("DROP SCHEMA walrelay_admin CASCADE") // without the guard, check must notice it by itself
 	migrate("ALTER TABLE orders ADD"+generated+" STORED", "problem  migration  table public.orders: with the replica identity")
 }

@@ -22,7 +22,7 @@ var (
 	names     = flag.String("steps", "1", "run -command once for each of these words, which it gets as $STEP")
 	before    = flag.Int("before", 1, "steps that run before walrelay is set up")
 	deploy    = flag.Int("deploy", 50, "steps after which the topics are compared")
-	fix       = flag.String("fix", "--new-tables=function --guard", "flags for check --fix")
+	fix       = flag.String("fix", "--new-tables=function", "flags for check --fix")
 	setup     = flag.String("setup", "", "SQL to run first, such as for a table that the migration tool creates")
 	superuser = flag.Bool("superuser", false, "the migrations need a superuser; walrelay's role stays as it is")
 )

@@ -44,7 +44,7 @@ func initConnector(t *testing.T, w *harness.World, r *report, job, name string) 
 func setUp(w *harness.World, connectors []*connector) {
 	var scripts []string
 	for _, c := range connectors {
-		scripts = append(scripts, c.script("--fix=sql", "--new-tables=function", "--guard"))
+		scripts = append(scripts, c.script("--fix=sql", "--new-tables=function"))
 	}
 	for i, c := range connectors {
 		w.PG.Exec(scripts[i])

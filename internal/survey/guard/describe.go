@@ -13,7 +13,8 @@ const (
 	aboutRunning = `
   - It guards only this connector. Each other connector of the database needs its own script.
 As whom it runs: as you, who run this script (SECURITY DEFINER), after the DDL statements of every role.
-  You must be allowed to create event triggers. Its functions read no rows of your tables.
+  If you may not create event triggers, the script skips the guard. Its functions read no rows of your tables.
+How to leave it out: add guard-not-set-up under accept in the connector's file, and print this script again.
 How to remove it:
   `
 

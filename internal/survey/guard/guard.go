@@ -1,7 +1,7 @@
-// Package guard defines the event trigger of check --fix --guard. PostgreSQL rejects UPDATE and DELETE on a published
-// table without a replica identity. The trigger gives such a table REPLICA IDENTITY FULL, in the statement that took its
-// identity away. If the same session then adds a primary key, the table returns to DEFAULT. A further trigger publishes
-// new outbox tables, whose first events would otherwise be missing from the stream.
+// Package guard defines the event triggers that the script of check --fix installs. PostgreSQL rejects UPDATE and DELETE
+// on a published table without a replica identity. A trigger gives such a table REPLICA IDENTITY FULL, in the statement
+// that took its identity away. If the same session then adds a primary key, the table returns to DEFAULT. A further
+// trigger publishes new outbox tables, whose first events would otherwise be missing from the stream.
 //
 // Invariants:
 //
@@ -12,6 +12,8 @@
 //  3. It runs as a superuser, so it reads only the catalog, and plans no statement on the application's tables.
 //  4. It does not look again at the tables that earlier statements have touched. So it begins with the
 //     tables that the statement names. PostgreSQL does not name the table of a dropped index; a second trigger finds it.
+//  5. The owner of its schema has the rights of its installer. That owner can replace the function that publishes an
+//     outbox, which a trigger calls by name.
 package guard
 
 import (
@@ -21,6 +23,8 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
 	"github.com/walrelay/walrelay/internal/base/quoting"
@@ -130,24 +134,10 @@ func (g Guard) allTriggers() []trigger {
 	}
 }
 
-// CreateSQL returns the transaction that creates or replaces the guard. ENABLE ALWAYS is for the migrations that set
-// session_replication_role. Each query is planned once, and must use an index even if the catalog is still small.
-func (g Guard) CreateSQL() string {
-	sql := "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + schema + ";\n" + g.DropSQL() + ";\n"
-	for _, t := range g.triggers() {
-		result, then := "trigger", "REVOKE ALL ON FUNCTION "+t.function()+" FROM PUBLIC;\n"
-		if t.event != "" {
-			result, then = "event_trigger", fmt.Sprintf(`CREATE EVENT TRIGGER %[1]s ON %[2]s EXECUTE FUNCTION %[3]s;
-ALTER EVENT TRIGGER %[1]s ENABLE ALWAYS;
-`, quoting.SQLName(t.name), t.event, t.function())
-		}
-		sql += fmt.Sprintf(`
-CREATE FUNCTION %[1]s RETURNS %[4]s
-  LANGUAGE plpgsql %[2]s SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '200ms'
-  SET jit = off SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off AS %[3]s;
-`, t.function(), t.volatility, quoting.SQLBody(t.body), result) + wrap.SQL(then)
-	}
-	return sql + "COMMIT"
+// Rejected reports whether a guard has rejected a migration; see invariant 2. The error's hint has the remedy.
+func Rejected(e *pgconn.PgError) bool {
+	const outboxRows, generatedColumn = "WR001", "42P10"
+	return e.Code == outboxRows || (e.Code == generatedColumn && e.Routine == "exec_stmt_raise")
 }
 
 // DropSQL returns the statement that removes the guard. Its lines are short, so that a comment need not wrap them.
@@ -159,14 +149,17 @@ func (g Guard) DropSQL() string {
 	return "DROP FUNCTION IF EXISTS " + strings.Join(functions, ",\n    ") + " CASCADE"
 }
 
-// Installed reports whether a trigger exists, and whether all are enabled and as CreateSQL would create them.
+// Installed reports whether a trigger exists, and whether all are enabled and as CreateSQL would leave them.
 func (g Guard) Installed(ctx context.Context, conn *replication.Conn) (exists, current bool, err error) {
 	current = true
 	for _, t := range g.allTriggers() {
 		var found, same bool
 		err = conn.QueryRow(ctx, `
-SELECT count(e.oid) > 0, bool_or((e.evtenabled = 'A' OR $3) AND f.prosrc = $2) IS TRUE
-  FROM pg_catalog.pg_proc f LEFT JOIN pg_catalog.pg_event_trigger e ON f.oid = e.evtfoid
+SELECT count(e.oid) > 0,
+       bool_or((e.evtenabled = 'A' OR $3) AND f.prosrc = $2 AND pg_catalog.pg_has_role(s.nspowner, f.proowner, 'USAGE'))
+       IS TRUE
+  FROM pg_catalog.pg_proc f JOIN pg_catalog.pg_namespace s ON s.oid = f.pronamespace
+  LEFT JOIN pg_catalog.pg_event_trigger e ON f.oid = e.evtfoid
  WHERE f.proname = $1::text::name`, t.name, t.body, t.event == "").Scan(&found, &same)
 		if err != nil {
 			return false, false, fmt.Errorf("look for event trigger %s: %w", t.name, err)
