@@ -273,7 +273,7 @@ func TestRejectedTopicOfAnEventMakesDeadLetters(t *testing.T) {
 // onlyMissing is the refusal of a topic that is not there.
 func onlyMissing(t *testing.T, topic string) error {
 	t.Helper()
-	err := &AbsentTopicError{Refusal: &checkpoint.Refusal{}, Create: "kafka-topics.sh --bootstrap-server HOST:PORT --create --topic " + topic}
+	var err error = &AbsentTopicError{Refusal: &checkpoint.Refusal{}, Create: "kafka-topics.sh --bootstrap-server HOST:PORT --create --topic " + topic}
 	if !checkpoint.IsRefusal(err) {
 		t.Fatalf("%v is no refusal", err)
 	}

@@ -67,12 +67,12 @@ func (c *freezingConn) Read(p []byte) (int, error) {
 func TestAFrozenReaderLosesItsLock(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		order Order
+		order *Order
 		wait  string // the server's wait event
 	}{
-		"between two fetches": {Order{Kind: OrderWhole, Rows: 5}, "ClientRead"},
-		"in a fetch":          {Order{Kind: OrderWhole}, "ClientWrite"},
-		"in a chunk":          {Order{Kind: OrderRange, Key: []string{"n"}, Rows: 300}, "ClientWrite"},
+		"between two fetches": {&Order{Kind: OrderWhole, Rows: 5}, "ClientRead"},
+		"in a fetch":          {&Order{Kind: OrderWhole}, "ClientWrite"},
+		"in a chunk":          {&Order{Kind: OrderRange, Key: []string{"n"}, Rows: 300}, "ClientWrite"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.wait == "ClientWrite" && runtime.GOOS != "linux" {
@@ -86,7 +86,7 @@ func TestAFrozenReaderLosesItsLock(t *testing.T) {
 				return &freezingConn{Conn: conn, left: 1 << 20, frozen: &frozen, thaw: t.Context().Done()}, err
 			}))
 			c.order.Table = s.mustTable("public.t")
-			s.readers.Do(&c.order)
+			s.readers.Do(c.order)
 			harness.WaitFor(t, "the freeze", harness.DefaultTimeout, func() (bool, error) { return frozen.Load(), nil })
 			s.WaitValue(c.wait, "SELECT coalesce(max(wait_event), '')"+lockers)
 			s.Exec("SET lock_timeout = '20s'; ALTER TABLE t ADD note text")

@@ -33,7 +33,8 @@ func TestNoMoreIsReadWhileALargeRowWaits(t *testing.T) {
 			continue
 		}
 		m.Reached(200)
-		for _, found := m.Next(); found; _, found = m.Next() {
+		for found := true; found; {
+			_, found = m.Next()
 		}
 		if m.Order(now) == nil {
 			t.Error("the read does not continue after the row is sent")

@@ -14,8 +14,8 @@ import (
 
 // NewID returns a unique replay id that is valid in a topic name. It begins with the connector's name and a dot, so
 // that one prefixed ACL covers the topics of this connector's replays, and no others.
-func NewID(connector string, now time.Time) string {
-	return connector + "." + now.UTC().Format("20060102-150405") + "-" + strings.ToLower(rand.Text()[:6])
+func NewID(name string, now time.Time) string {
+	return name + "." + now.UTC().Format("20060102-150405") + "-" + strings.ToLower(rand.Text()[:6])
 }
 
 // resolveRange converts the range to LSNs and refuses one that is not available.

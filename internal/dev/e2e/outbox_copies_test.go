@@ -36,7 +36,7 @@ func (s *eventShop) guarded(oldNew ...string) {
 	s.t.Helper()
 	s.config = strings.NewReplacer(oldNew...).Replace(s.config)
 	s.SetUp(s.config)
-	fix := harness.Start(s.t, s.config, "check", "--fix=sql", "--guard")
+	fix := harness.Start(s.t, s.config, "check", "--fix=sql")
 	fix.Wait(longTimeout)
 	s.PG.Exec(fix.Stdout()) // only a superuser may create event triggers
 	s.command(0, "run --until-caught-up")

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -24,7 +25,7 @@ func TestTheGuardIsSkippedWithAWarningIfItCannotBeCreated(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer conn.Close(t.Context())
+		t.Cleanup(func() { _ = conn.Close(context.Background()) })
 		s := session{t, conn}
 		s.exec("BEGIN", limit, g.CreateSQL("CREATE SCHEMA more"), "SELECT 'the transaction goes on'", "COMMIT")
 		if n := s.number(objectsSQL); n != 0 || len(notices) != 1 || !strings.Contains(notices[0], "is skipped") {
