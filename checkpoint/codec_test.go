@@ -79,8 +79,9 @@ func fullMembers() map[string]Member {
 		},
 		`My Schema."é`: {
 			OID: 4294967295, Outbox: true, WasOutbox: true, EventsFrom: ChangeID{CommitLSN: 0x10, Seq: 2}, Key: []string{"\xff"},
-			Sender: 16390, LeftOut: []LeftOut{{From: ChangeID{CommitLSN: 0x20, Seq: 3}, To: ChangeID{CommitLSN: 0x31}, Marked: true}},
-			Left: &CatalogPoll{LSN: 0x16B374D000, At: time.UnixMicro(1764550000100000).UTC(), Horizon: 812},
+			Sender: 16390, Asked: "copy-partition 0/20",
+			LeftOut: []LeftOut{{OID: 7, From: ChangeID{CommitLSN: 0x20, Seq: 3}, To: ChangeID{CommitLSN: 0x31}, Marked: true}},
+			Left:    &CatalogPoll{LSN: 0x16B374D000, At: time.UnixMicro(1764550000100000).UTC(), Horizon: 812},
 			Marks: []StaleMark{
 				{Reason: "gap", Text: "rows are missing", Remedy: "send", Command: "walrelay", Joined: true, Repairing: true},
 				{Reason: "due"},

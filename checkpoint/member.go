@@ -30,6 +30,8 @@ type Member struct {
 	Began CatalogPoll
 	// Sender is the table that has had the last event under this name, if that is another one than OID.
 	Sender uint32
+	// Asked names the last rows that have waited because of what the catalog showed. FORMAT.md describes it.
+	Asked string
 	// LeftOut lists the last inserts that the operator has called copies.
 	LeftOut []LeftOut
 	// Topic is where its records were sent. It is zero for an outbox table, and if unknown.
@@ -176,6 +178,7 @@ func appendMember(dst []byte, m Member) []byte {
 	dst = optional(dst, "events", m.EventsFrom, appendChangeID)
 	dst = optional(dst, "began", m.Began, appendPoll)
 	dst = optional(dst, "sender", m.Sender, appendNumber)
+	dst = optional(dst, "asked", m.Asked, appendString)
 	dst = optionalList(dst, "left_out", m.LeftOut, appendLeftOut)
 	dst = optional(dst, "topic", m.Topic.Name, appendString)
 	dst = optional(dst, "topic_id", m.Topic.ID, appendString)
@@ -279,6 +282,7 @@ type memberRecord struct {
 	UnpolledColumns map[string]jsonLSN `json:"unpolled_columns"`
 	Rewriter        uint32             `json:"rewriter"`
 	Sender          uint32             `json:"sender"`
+	Asked           string             `json:"asked"`
 	LeftOut         []leftOutRecord    `json:"left_out"`
 
 	formerFields
@@ -346,7 +350,7 @@ func membersOf(records map[string]*memberRecord, version string) (map[string]Mem
 			m.Wrote = &Written{OID: w.OID, Key: w.Key.key(), Implied: w.Implied}
 		}
 		var err error
-		m.Sender = r.Sender
+		m.Sender, m.Asked = r.Sender, r.Asked
 		if m.LeftOut, err = leftOutOf(r.LeftOut); err == nil && r.EventsFrom != nil {
 			m.EventsFrom, err = changeID(r.EventsFrom)
 		}

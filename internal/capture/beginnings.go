@@ -130,5 +130,8 @@ func (g *Coordinator) ChangeAhead(c *replication.Change) error {
 // ReachedAhead records that ChangeAhead has had everything that ends at or before lsn.
 func (g *Coordinator) ReachedAhead(lsn checkpoint.LSN) { g.merger.ReachedAhead(lsn) }
 
+// HasUnstoredMembers reports whether the state of a table has changed since the last checkpoint.
+func (g *Coordinator) HasUnstoredMembers() bool { return g.members.Dirty() }
+
 // HasUnstoredProgress reports whether a read has come further than the last checkpoint says.
 func (g *Coordinator) HasUnstoredProgress() bool { return g.merger.Dirty() }

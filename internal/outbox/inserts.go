@@ -32,7 +32,8 @@ type Inserts struct {
 	// Questions is nil for WAL that is read again. Members then has the answers.
 	Questions *Questions
 
-	tables map[uint32]*insertedTable
+	tables  map[uint32]*insertedTable
+	leftOut map[uint32][]checkpoint.LeftOut // that of Members, by OID, because a table may have been renamed since
 }
 
 // Fate is what becomes of an insert.
@@ -68,8 +69,12 @@ func (m *Inserts) Decide(ctx context.Context, c *replication.Change) (Fate, erro
 	}
 	marked := t.isMarked(c)
 	if marked && glob.Value(m.Skip, t.Entry) {
-		if skip, err := m.skipsMarked(ctx, t, c.Txn); skip || err != nil {
-			return SkippedMark, err
+		skip, err := m.skipsMarked(ctx, t, c.Txn)
+		if err != nil {
+			return Sent, err
+		}
+		if m.Questions.skipped(t, c, skip); skip {
+			return SkippedMark, nil
 		}
 		marked = false
 	}
@@ -77,11 +82,25 @@ func (m *Inserts) Decide(ctx context.Context, c *replication.Change) (Fate, erro
 	if m.Questions != nil {
 		return m.ask(ctx, t, c, marked)
 	}
-	covers := func(l checkpoint.LeftOut) bool { return l.Has(changeID(c)) && (marked || !l.Marked) }
-	if slices.ContainsFunc(m.Members[t.Entry].LeftOut, covers) {
+	if m.wasLeftOut(c, marked) {
 		return LeftOut, nil
 	}
 	return Sent, nil
+}
+
+func (m *Inserts) wasLeftOut(c *replication.Change, marked bool) bool {
+	if m.leftOut == nil {
+		m.leftOut = map[uint32][]checkpoint.LeftOut{}
+		for _, member := range m.Members {
+			for _, rows := range member.LeftOut {
+				m.leftOut[rows.OID] = append(m.leftOut[rows.OID], rows)
+			}
+		}
+	}
+	return slices.ContainsFunc(m.leftOut[c.Relation.OID], func(rows checkpoint.LeftOut) bool {
+		isOfKind := marked || !rows.Marked
+		return isOfKind && rows.Has(changeID(c))
+	})
 }
 
 func changeID(c *replication.Change) checkpoint.ChangeID {

@@ -16,9 +16,7 @@ type Questions struct {
 	After Policies
 	// Answer returns a *waiting.Error if the operator has given none.
 	Answer func(extras.FailedEvent) (send bool, err error)
-	// Open is the event at which the last session has ended, or nil.
-	Open  *waiting.Error
-	State CopyState
+	State  CopyState
 
 	tables map[uint32]*questioned
 	leaves map[uint32]bool // the partitions that have had a change
@@ -28,6 +26,8 @@ type Questions struct {
 type CopyState interface {
 	Replaced(table string, oid uint32) uint32
 	Settle(table string, oid uint32)
+	Asked(table string) string
+	Ask(table, question string)
 	LeaveOut(table string, rows checkpoint.LeftOut, extends bool)
 }
 
@@ -116,7 +116,7 @@ func (m *Inserts) suspect(
 	if s.doubt == "" && s.former != 0 && !s.checked {
 		s.checked = true
 		s.doubt, err = m.lookUp(ctx, t, c, waiting.CopyReplacement, func(ctx context.Context) (bool, error) {
-			return t.mayCopyFormer(ctx, m.Conn, c, s.former, m.Questions.After.Of(t.Entry) == Keep)
+			return m.mayCopyFormer(ctx, t, c, s.former)
 		})
 	}
 	if s.doubt == "" && len(s.leaves) > 0 && err == nil {
@@ -136,18 +136,45 @@ func (m *Inserts) answer(t *insertedTable, s *questioned, c *replication.Change,
 	}
 	fate := Sent
 	if !send {
-		rest := checkpoint.ChangeRange{From: changeID(c), To: checkpoint.ChangeID{CommitLSN: s.commit + 1}}
-		rows := checkpoint.LeftOut{ChangeRange: rest, Marked: reason == waiting.CopyMarked}
-		m.Questions.State.LeaveOut(t.Entry, rows, s.run == reason)
-		fate, s.run = LeftOut, reason
+		fate = LeftOut
+		m.Questions.leaveOut(t, c, reason)
 	}
 	if t.skippedLog.Allow(c.Txn.CommitTime) {
 		m.Logger.Info().Str("table", t.Entry).Stringer("commit_lsn", s.commit).Str("reason", reason).Bool("sent", send).
 			Msg("following the operator's answer about outbox rows that may be copies")
 	}
+	s.remember(reason, fate)
+	return fate, nil
+}
+
+func (s *questioned) remember(reason string, fate Fate) {
 	if s.answers == nil {
 		s.answers = map[string]Fate{}
 	}
 	s.answers[reason] = fate
-	return fate, nil
+}
+
+// leaveOut stores that the rows with a reason are no events, from c to the end of its transaction.
+func (q *Questions) leaveOut(t *insertedTable, c *replication.Change, reason string) {
+	s := q.of(c)
+	rows := checkpoint.LeftOut{
+		OID: c.Relation.OID, From: changeID(c), To: checkpoint.ChangeID{CommitLSN: s.commit + 1},
+		Marked: reason == waiting.CopyMarked,
+	}
+	q.State.LeaveOut(t.Entry, rows, s.run == reason)
+	s.run = reason
+}
+
+// skipped stores what marked-inserts: skip has done with the marked row of c. q may be nil.
+func (q *Questions) skipped(t *insertedTable, c *replication.Change, skip bool) {
+	if q == nil {
+		return
+	}
+	switch s := q.of(c); {
+	case !skip:
+		s.run = ""
+	case s.answers[waiting.CopyMarked] != SkippedMark:
+		q.leaveOut(t, c, waiting.CopyMarked)
+		s.remember(waiting.CopyMarked, SkippedMark)
+	}
 }

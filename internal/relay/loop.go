@@ -434,7 +434,7 @@ func (l *loop) beginStop() {
 func (l *loop) finished() bool {
 	switch {
 	case l.stop.begun:
-		return !l.current.Moved() && l.marks.Drained(l.now)
+		return !l.current.Moved() && !l.hasUnstoredQuestion() && l.marks.Drained(l.now)
 	case l.target > 0:
 		return l.reachedTarget() && l.marks.Drained(l.now)
 	case l.snapshotOnly:

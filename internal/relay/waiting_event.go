@@ -30,7 +30,7 @@ func (s *session) decideFailedEvent(ctx context.Context) func(extras.FailedEvent
 // questions makes the inserts that may be copies wait for the operator.
 func (s *session) questions(ctx context.Context, state outbox.CopyState) *outbox.Questions {
 	return &outbox.Questions{
-		Send: s.o.SendsMarked, After: s.o.After, Open: s.status.event.Event(), State: state,
+		Send: s.o.SendsMarked, After: s.o.After, State: state,
 		Answer: func(row extras.FailedEvent) (bool, error) {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookup.Timeout)
 			defer cancel()
@@ -38,6 +38,12 @@ func (s *session) questions(ctx context.Context, state outbox.CopyState) *outbox
 			return send, onKafka(err)
 		},
 	}
+}
+
+// hasUnstoredQuestion reports whether the loop stops at a possible copy, and must store that before anybody sees it.
+func (l *loop) hasUnstoredQuestion() bool {
+	event, waits := errors.AsType[*waiting.Error](l.stop.cause)
+	return waits && waiting.IsCopy(event.Reason) && l.tables.HasUnstoredMembers()
 }
 
 // reportWaitingEvent shows the event at which the loop has ended with err, if it has. It returns the session's result.

@@ -39,6 +39,14 @@ func (o *Outboxes) Settle(table string, oid uint32) {
 	o.members.Edit(table, func(member *checkpoint.Member) { *member = withSender(*member, oid) })
 }
 
+// Asked returns what Ask has stored.
+func (o *Outboxes) Asked(table string) string { return o.members.Member(table).Asked }
+
+// Ask stores the question about a table's rows.
+func (o *Outboxes) Ask(table, question string) {
+	o.members.Edit(table, func(member *checkpoint.Member) { member.Asked = question })
+}
+
 // LeaveOut records inserts that are no events. extends means that they continue the last ones.
 func (o *Outboxes) LeaveOut(table string, rows checkpoint.LeftOut, extends bool) {
 	o.members.Edit(table, func(member *checkpoint.Member) {

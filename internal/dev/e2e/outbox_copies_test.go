@@ -23,8 +23,9 @@ func (s *eventShop) answers(id, reason, flags string) {
 // answerCopies waits until a row of the connector p may be a copy, and gives the answer.
 func answerCopies(t *testing.T, p *harness.Proc, flags ...string) {
 	t.Helper()
-	p.WaitLog(longTimeout, harness.Text("may be a copy"), harness.Text("--event "))
-	token := regexp.MustCompile(`--event (\w+-\w+)`).FindStringSubmatch(p.Stderr())[1]
+	line := p.WaitLog(longTimeout, harness.Field("code", "event-waits"))
+	wantLine(t, line, harness.Text("may be a copy"))
+	token := regexp.MustCompile(`--event (\w+-\w+)`).FindStringSubmatch(line.Raw)[1]
 	args := append([]string{"outbox", "skip", "--yes", "-c", p.ConfigFile, "--event", token}, flags...)
 	if out, err := exec.CommandContext(t.Context(), harness.Binary(t), args...).CombinedOutput(); err != nil {
 		t.Fatalf("outbox skip: %v\n%s", err, out)
@@ -68,6 +69,34 @@ func TestMarkedCopiesWaitAndOneAnswerLeavesThemOut(t *testing.T) {
 		s.Kafka.CreateTopic(s.t, s.Name+".again.good", 1)
 		s.command(0, "replay --dry-run --topic-prefix "+s.Name+".again --from-lsn "+from, "would deliver 3 records")
 		s.has("good", "1 3 5")
+	})
+}
+
+func TestAReplayLeavesOutWhatAnEarlierFileHasSkipped(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "stream", func(s *eventShop) {
+		from, file := s.PG.Value("SELECT pg_current_wal_lsn()::text"), s.config
+		s.config = strings.Replace(file, "after: mark", "after: mark, marked-inserts: skip", 1)
+		s.emitMarked(1, "now()")
+		s.emit(2, "good")
+		s.command(0, "run --until-caught-up")
+		s.config = file
+		s.Kafka.CreateTopic(s.t, s.Name+".again.good", 1)
+		s.command(0, "replay --dry-run --topic-prefix "+s.Name+".again --from-lsn "+from, "would deliver 1 records")
+	})
+}
+
+func TestANewTenantWithTheNameOfARenamedOneDoesNotWait(t *testing.T) {
+	t.Parallel()
+	eachEventSource(t, "backlog", func(s *eventShop) {
+		const signUp = "CREATE SCHEMA t_a; CREATE TABLE t_a.outbox (LIKE public.outbox INCLUDING ALL)"
+		s.SQL(signUp)
+		s.guarded("table: public.outbox, after: mark", "table: 't_*.outbox'")
+		s.PG.Exec("INSERT INTO t_a.outbox VALUES (1, 'good')")
+		s.has("good", "1")
+		s.PG.Exec("ALTER SCHEMA t_a RENAME TO t_b;" + signUp)
+		s.PG.Exec("INSERT INTO t_a.outbox VALUES (2, 'good')")
+		s.has("good", "1 2")
 	})
 }
 
@@ -115,11 +144,10 @@ func TestTheFirstInsertIntoAReplacementWaitsIfItMayBeACopy(t *testing.T) {
 				if c.waits {
 					s.waitsAt("1")
 					s.running.Kill()
+					s.PG.Exec("DROP TABLE IF EXISTS outbox_old")
 					s.start()
 					s.answers("1", waiting.CopyReplacement, "")
-				}
-				if c.waits && c.after == "keep" { // the copy may have a further batch
-					s.answers("3", waiting.CopyReplacement, "--send")
+					s.answers("3", waiting.CopyReplacement, "--send") // it might be a further batch
 				}
 				s.emit(4, "good")
 				s.has("good", "1 2 3 4")
@@ -141,6 +169,7 @@ func TestTheCopiesOfAMigrationWaitIfAllTablesArePublished(t *testing.T) {
 		s.emit(2, "good")
 		s.start()
 		s.answers("1", waiting.CopyReplacement, "")
+		s.answers("2", waiting.CopyReplacement, "--send")
 		s.has("good", "1 2")
 	})
 }
@@ -161,7 +190,7 @@ func TestRowsInAPartitionOfTheirTransactionWaitBesideADefaultPartition(t *testin
 		waits     bool
 	}{
 		"detached":       {detach + create + move + attach, true},
-		"in a savepoint": {"BEGIN;" + detach + "SAVEPOINT s;" + create + "RELEASE s;" + move + attach + "COMMIT", true},
+		"in a savepoint": {"BEGIN;" + detach + "COMMIT; BEGIN; SAVEPOINT s;" + create + "RELEASE s;" + move + attach + "COMMIT", true},
 		"a known move":   {known, false},
 		"made in time":   {"DELETE FROM outbox;" + create, false},
 	} {

@@ -18,7 +18,7 @@ const (
 
 var copyCauses = map[string]string{
 	CopyMarked:      "it was inserted already marked as published",
-	CopyPartition:   "its transaction has added a partition beside a default partition, and the row is no known move",
+	CopyPartition:   "it is no known move, and a partition was added beside a default partition during its transaction",
 	CopyReplacement: "its table has replaced the outbox, and has had no event yet",
 }
 
