@@ -91,7 +91,7 @@ func TestANewTenantWithTheNameOfARenamedOneDoesNotWait(t *testing.T) {
 	eachEventSource(t, "backlog", func(s *eventShop) {
 		const signUp = "CREATE SCHEMA t_a; CREATE TABLE t_a.outbox (LIKE public.outbox INCLUDING ALL)"
 		s.SQL(signUp)
-		s.guarded("table: public.outbox, after: mark", "table: 't_*.outbox'")
+		s.guarded("table: public.outbox, after: mark", "table: 't_*.outbox', snapshot: all")
 		s.PG.Exec("INSERT INTO t_a.outbox VALUES (1, 'good')")
 		s.has("good", "1")
 		s.PG.Exec("ALTER SCHEMA t_a RENAME TO t_b;" + signUp)
