@@ -116,9 +116,9 @@ SELECT EXISTS (
   SELECT FROM `+replication.PartitionTreeSQL("$1::oid")+` t
     JOIN pg_catalog.pg_partitioned_table p ON p.partrelid = t.relid
     JOIN pg_catalog.pg_class rest ON rest.oid = p.partdefid
-    JOIN pg_catalog.pg_inherits added ON added.inhrelid = ANY ($2::oid[])
+    JOIN pg_catalog.pg_inherits added ON added.inhrelid = ANY ($2::oid[]) AND added.inhrelid <> rest.oid
    WHERE added.xmin = $3::pg_catalog.xid
-      OR added.inhrelid <> rest.oid AND pg_catalog.age(added.xmin)`+since+` AND pg_catalog.age(rest.xmin)`+since+`)
+      OR pg_catalog.age(added.xmin)`+since+` AND pg_catalog.age(rest.xmin)`+since+`)
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
                     WHERE attrelid = $1 AND attname = 'ctid' AND pg_catalog.age(xmin)`+since+`)`,
 		c.Relation.OID, leaves, uint32(c.Txn.XID)).Scan(&created)

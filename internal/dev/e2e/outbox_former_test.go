@@ -25,8 +25,8 @@ func TestATableThatHasSentEventsIsNotReadAsANewOutbox(t *testing.T) {
 			c.useAllTables()
 			c.pg.Exec(partitioned)
 			c.catchUp()
-			c.pg.Exec("CREATE TABLE part PARTITION OF outbox_all DEFAULT")
-			c.pg.Exec(inTable("outbox_all", c.insertEvent("a", 1)+c.insertEvent("a", 2)))
+			c.pg.Exec("CREATE TABLE part PARTITION OF outbox_all DEFAULT;" +
+				inTable("outbox_all", c.insertEvent("a", 1)+c.insertEvent("a", 2)))
 			c.catchUp()
 			c.pg.Exec("ALTER TABLE outbox_all DETACH PARTITION part; ALTER TABLE part RENAME TO outbox")
 		},

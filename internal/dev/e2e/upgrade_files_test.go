@@ -128,6 +128,9 @@ UPDATE accounts SET n = 2; DELETE FROM accounts; DELETE FROM outbox WHERE id > 1
 			if len(released) != wantRecords {
 				t.Fatalf("the release has sent %d records, want %d: %q", len(released), wantRecords, released)
 			}
+			if release != release090 { // the upgrade step for an application that inserts marked rows
+				b.sh(0, `sed -i 's/^  - table: .*outbox.*/&\n    marked-inserts: send/' `+file)
+			}
 			b.sh(0, "walrelay check")
 			want := slices.Sorted(slices.Values(slices.Repeat(released, 2)))
 			if got := deliver(b.current); !slices.Equal(got, want) {
