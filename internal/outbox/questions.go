@@ -25,7 +25,7 @@ type Questions struct {
 // CopyState is what the checkpoint knows about copies. *tablestate.Outboxes implements it.
 type CopyState interface {
 	Replaced(table string, oid uint32) uint32
-	Settle(table string, oid uint32)
+	SetSender(table string, oid uint32)
 	Asked(table string) string
 	Ask(table, question string)
 	LeaveOut(table string, rows checkpoint.LeftOut, extends bool)
@@ -33,13 +33,14 @@ type CopyState interface {
 
 // questioned is the state of one outbox table.
 type questioned struct {
-	former uint32 // the outbox that it replaces, until it has had an event
+	former uint32 // the outbox that it replaces, up to the transaction of its first event
 	run    string // the reason of the last rows that were left out, unless such a row was sent since
 
 	// The rest is about one transaction.
 	commit  checkpoint.LSN
 	leaves  []uint32 // the partitions whose first change is its insert, until they are looked up
 	checked bool     // whether it may have copied the rows of former
+	settled bool     // one of its rows is the first event after former
 	doubt   string   // the reason that applies to all its further rows
 	answers map[string]Fate
 }
@@ -55,6 +56,9 @@ func (q *Questions) of(c *replication.Change) *questioned {
 		q.tables[c.Relation.OID] = s
 	}
 	if s.commit != c.Txn.CommitLSN {
+		if s.settled {
+			s.former = 0
+		}
 		*s = questioned{former: s.former, run: s.run, commit: c.Txn.CommitLSN}
 	}
 	return s
@@ -97,9 +101,9 @@ func (m *Inserts) ask(ctx context.Context, t *insertedTable, c *replication.Chan
 	if s.run != waiting.CopyMarked || marked {
 		s.run = ""
 	}
-	if s.former != 0 {
-		s.former = 0
-		q.State.Settle(nameOf(c), c.Relation.OID)
+	if s.former != 0 && !s.settled {
+		s.settled = true
+		q.State.SetSender(nameOf(c), c.Relation.OID)
 	}
 	return Sent, nil
 }
@@ -113,11 +117,16 @@ func (m *Inserts) suspect(
 			return waiting.CopyMarked, err
 		}
 	}
-	if s.doubt == "" && s.former != 0 && !s.checked {
+	mayShowCopy := s.former != 0 && (!s.checked || t.isOld(c)) // a copy need not begin with its oldest row
+	if s.doubt == "" && mayShowCopy {
 		s.checked = true
 		s.doubt, err = m.lookUp(ctx, t, c, waiting.CopyReplacement, func(ctx context.Context) (bool, error) {
 			return m.mayCopyFormer(ctx, t, c, s.former)
 		})
+		if s.doubt != "" && s.settled { // the next session asks about the whole transaction
+			s.settled = false
+			m.Questions.State.SetSender(nameOf(c), s.former)
+		}
 	}
 	if s.doubt == "" && len(s.leaves) > 0 && err == nil {
 		s.doubt, err = m.lookUp(ctx, t, c, waiting.CopyPartition, func(ctx context.Context) (bool, error) {

@@ -25,8 +25,8 @@ func withSender(m checkpoint.Member, oid uint32) checkpoint.Member {
 	return m
 }
 
-// Replaced returns the outbox whose name the table with this OID has taken. It returns 0 if there is none, and after
-// Settle. The member may be ahead of the stream, or behind it.
+// Replaced returns the outbox whose name the table with this OID has taken. It returns 0 if there is none, and once
+// the table has had an event. The member may be ahead of the stream, or behind it.
 func (o *Outboxes) Replaced(table string, oid uint32) uint32 {
 	if former := sender(o.members.Member(table)); former != oid {
 		return former
@@ -34,8 +34,8 @@ func (o *Outboxes) Replaced(table string, oid uint32) uint32 {
 	return 0
 }
 
-// Settle records that an insert into a replacement has become an event.
-func (o *Outboxes) Settle(table string, oid uint32) {
+// SetSender records which table has had the last event under a name.
+func (o *Outboxes) SetSender(table string, oid uint32) {
 	o.members.Edit(table, func(member *checkpoint.Member) { *member = withSender(*member, oid) })
 }
 

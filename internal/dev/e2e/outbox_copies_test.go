@@ -115,7 +115,7 @@ func TestTheFirstInsertIntoAReplacementWaitsIfItMayBeACopy(t *testing.T) {
 	const (
 		swap    = "ALTER TABLE outbox RENAME TO outbox_old; CREATE TABLE outbox (LIKE outbox_old INCLUDING ALL);"
 		copyAll = "INSERT INTO outbox SELECT * FROM outbox_old ORDER BY id;"
-		copyOld = "INSERT INTO outbox (id, aggregate_type, created_at) VALUES (1, 'good', now() - interval '1 hour')"
+		copyOld = "INSERT INTO outbox (id, aggregate_type, created_at) VALUES (1, 'good', now()), (2, 'good', '2020-01-01')"
 		drop    = "DROP TABLE outbox_old;"
 	)
 	for name, c := range map[string]struct {
@@ -124,7 +124,7 @@ func TestTheFirstInsertIntoAReplacementWaitsIfItMayBeACopy(t *testing.T) {
 		waits        bool
 	}{
 		"the former table has rows":   {"keep", []string{swap, copyAll}, true},
-		"the row is old":              {"mark", []string{swap + drop, copyOld}, true},
+		"one of the rows is old":      {"mark", []string{swap + drop, copyOld}, true},
 		"the former table is empty":   {"keep", []string{"DELETE FROM outbox;" + swap}, false},
 		"the former table is gone":    {"keep", []string{swap + drop}, false},
 		"marks show what is a copy":   {"mark", []string{swap}, false},
