@@ -10,6 +10,7 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/command/check"
 	"github.com/walrelay/walrelay/internal/command/reset"
@@ -115,6 +116,10 @@ func (a *app) remove(ctx context.Context, yes bool, scope reset.Options, consequ
 		}
 		_, _ = fmt.Fprintf(a.stderr, "kept publication %s for the next start; only to remove the connector for good:\n"+
 			"  DROP PUBLICATION %s;\n", name, quoting.SQLName(name))
+	}
+	if scope.Everything && len(found.Kept) > 0 {
+		_, _ = fmt.Fprintln(a.stderr, "the guard's event triggers stay too, if you have them; to remove them, see "+
+			problem.SourceURL+"docs/reference/migrations.md#do-without-the-guard")
 	}
 	if found.IsZero() {
 		_, err = fmt.Fprintf(a.stdout, "nothing to remove for connector %s\n", c.Name)

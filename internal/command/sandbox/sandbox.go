@@ -82,9 +82,6 @@ func runOn(ctx context.Context, o Options, s *servers, files []File) (code int, 
 	}
 	o.Notify(s.describe(o, db))
 	if o.ServersOnly {
-		for _, v := range all {
-			v.installGuard(ctx)
-		}
 		return runBeside(ctx, o, env, all)
 	}
 	if err := all.each(ctx, (*supervisor).startFirst); err != nil {

@@ -148,6 +148,7 @@ WHERE database = current_database()`
 	u.sh(0, "! walrelay dev --dsn '"+u.dsn+"' -- true", "put the password into --dsn")
 	u.sh(1, dev+"--servers-only -- ./missing", "name a program")
 	u.sh(0, dev+`--servers-only -- psql -Atc "SELECT 'publications: ' || count(*) FROM pg_publication"`, "publications: 0")
+	u.sh(0, dev+`--servers-only -- psql -Atc "SELECT 'guard: ' || count(to_regnamespace('walrelay_admin'))"`, "guard: 0")
 	u.write("c.yaml", productionFile("", "outbox: [{table: public.missing}]"))
 	u.sh(1, dev+"-c c.yaml -- true", "public.missing", "create it with --setup")
 
