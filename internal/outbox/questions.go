@@ -117,8 +117,8 @@ func (m *Inserts) suspect(
 			return waiting.CopyMarked, err
 		}
 	}
-	mayShowCopy := s.former != 0 && (!s.checked || t.isOld(c)) // a copy need not begin with its oldest row
-	if s.doubt == "" && mayShowCopy {
+	isUndecidedReplacement := s.doubt == "" && s.former != 0
+	if isUndecidedReplacement && (!s.checked || t.isOld(c)) { // a copy need not begin with its oldest row
 		s.checked = true
 		s.doubt, err = m.lookUp(ctx, t, c, waiting.CopyReplacement, func(ctx context.Context) (bool, error) {
 			return m.mayCopyFormer(ctx, t, c, s.former)

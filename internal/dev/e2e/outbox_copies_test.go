@@ -115,7 +115,7 @@ func TestTheFirstInsertIntoAReplacementWaitsIfItMayBeACopy(t *testing.T) {
 	const (
 		swap    = "ALTER TABLE outbox RENAME TO outbox_old; CREATE TABLE outbox (LIKE outbox_old INCLUDING ALL);"
 		copyAll = "INSERT INTO outbox SELECT * FROM outbox_old ORDER BY id;"
-		copyOld = "INSERT INTO outbox (id, aggregate_type, created_at) VALUES (1, 'good', now()), (2, 'good', '2020-01-01')"
+		copyOld = "INSERT INTO outbox (id, aggregate_type, created_at) VALUES (1, 'good', now()), (2, 'good', now() - interval '1 hour')"
 		drop    = "DROP TABLE outbox_old;"
 	)
 	for name, c := range map[string]struct {
