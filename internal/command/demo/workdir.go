@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/config"
 )
 
 // workDir is the demo's temporary directory:
@@ -74,17 +73,15 @@ func (d workDir) writeConnection(dsn string) (public, reference string, err erro
 func (d workDir) writeConfig(dsn string, brokers []string, listen string) (string, error) {
 	text := fmt.Sprintf(`# Written by walrelay demo. Everything else has its default.
 name: %s
-defaults: %d
 source:
   dsn: %s
 outbox:
   - table: public.outbox
-audit: {enabled: true, repair: true}
 kafka:
   brokers: [%s]
 admin:
   listen: %s
-`, shopName, config.LatestDefaults, dsn, strings.Join(brokers, ", "), listen)
+`, shopName, dsn, strings.Join(brokers, ", "), listen)
 	if err := os.WriteFile(d.path("walrelay.yaml"), []byte(text), 0o600); err != nil {
 		return "", fmt.Errorf("write the connector's configuration: %w", err)
 	}

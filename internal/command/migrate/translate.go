@@ -71,7 +71,6 @@ func Translate(in Input) (Translation, error) {
 
 func translateAll(in Input) *translator {
 	t := newTranslator(in)
-	t.laterDefaults()
 	t.copyOptions()
 	t.selectTables()
 	t.selectColumns()

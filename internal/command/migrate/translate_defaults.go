@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
@@ -27,9 +26,6 @@ func (t *translator) failures() {
 	tolerant := strings.EqualFold(t.get("errors.tolerance"), "all")
 	if !tolerant && strings.EqualFold(t.get("event.processing.failure.handling.mode"), "fail") {
 		t.set("dead-letter.on-error", "stop")
-		if len(t.outboxes) > 0 {
-			t.set("dead-letter.events", config.LatestDefault("dead-letter.events"))
-		}
 	}
 }
 
@@ -50,12 +46,5 @@ func (t *translator) newTopics() {
 	limit := cmp.Or(t.number("topic.creation.default."+maxMessageBytes), t.Cluster.MaxMessage, kafka.DefaultMaxMessage)
 	if size > limit {
 		t.at("topics", "config")[maxMessageBytes] = strconv.Itoa(size)
-	}
-}
-
-// laterDefaults writes the values of the latest set of defaults that leave topics and records as they are.
-func (t *translator) laterDefaults() {
-	for _, key := range []string{"source.hold", "source.dropped-partitions", "snapshot.reread-limit"} {
-		t.set(key, config.LatestDefault(key))
 	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
-	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/connector/ownership"
 	"github.com/walrelay/walrelay/internal/relay/anchor"
 	"github.com/walrelay/walrelay/internal/routing/lineage"
@@ -198,7 +197,6 @@ func (d *Draft) Remarks() (lines []string) {
 
 const fileLayout = `# "walrelay config print -c FILE" shows every key with its effective value.
 name: %q  # names the slot, the publication and the topics; keep it after the first start
-defaults: %d  # the set of defaults for the keys that this file omits
 source:
   dsn: %q
   # on-lost-slot: recover  # continues by itself after a lost slot, if that loses no event; see docs/failover.md
@@ -221,7 +219,7 @@ func (d Draft) YAML() []byte {
 			entries += fmt.Sprintf("  - table: %q\n", table)
 		}
 	}
-	return fmt.Appendf(nil, fileLayout, d.Name, config.LatestDefaults, d.DSN, d.tablesYAML(),
+	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, d.tablesYAML(),
 		d.droppedPartitionsYAML()+d.childrenYAML()+d.warehouseYAML()+d.keysYAML()+d.columnsYAML(),
 		entries, d.snapshotYAML(),
 		d.partitionsYAML()+d.replicasYAML()+d.compactionYAML(), d.tenants().routes(),
