@@ -16,10 +16,6 @@
 # topic and topic prefix are named after it. Up to 47 lower-case letters, digits, - and _.
 name: shop
 
-# The set of defaults for the keys that a file omits. Without this key it is 1. This file shows set 2;
-# docs/reference/configuration.md#sets-of-defaults lists the differences.
-defaults: 2
-
 source:
   # The connection string: a URL or key=value pairs, as in libpq. The role needs LOGIN and
   # REPLICATION. Only polling works through a pooler such as PgBouncer. The value of a
@@ -89,8 +85,8 @@ source:
 
   # What to do with a column that is named like a secret, such as totp_secret, until its table's entry
   # under columns names it. The status warns in both cases.
+  # withhold: leave it out.
   # send:     send it.
-  # withhold: leave it out, unless the connector sends it already.
   secrets: withhold
 
   # Which of the tables and columns that are not sent get a warning. "walrelay init --exact" writes warn.
@@ -135,14 +131,10 @@ source:
   # under ignore. Needs REPLICA IDENTITY FULL. Example: {public.users: {ignore: [last_seen_at]}}
   skip-unchanged: {}
 
-  # What happens to the rows of a dropped, detached or truncated partition in the topic: warn, keep
-  # or delete. See docs/reference/partitions.md.
+  # What happens to the rows of a dropped, detached or truncated partition in the topic: keep or
+  # delete. Without an entry, only a truncated partition loses its rows. See docs/reference/partitions.md.
   # Example: {public.logs: keep, "audit.*": delete}
-  dropped-partitions: {"*.*": keep}
-
-  # A partition that is detached from a captured table. capture: a pattern in tables selects it, and
-  # its rows are sent again to a new topic. ignore: only its exact name selects it.
-  detached-partitions: ignore
+  dropped-partitions: {}
 
   # A table with Debezium's columns id, type and data, such as public.debezium_signal. Its new rows
   # start, stop, pause and resume snapshots. It is always captured. See docs/debezium.md.
@@ -243,17 +235,12 @@ snapshot:
 
   # An automatic comparison or re-read waits if the table has more estimated rows,
   # until walrelay snapshot --approve, or walrelay dismiss.
-  # The table is streamed meanwhile. 0: never wait.
-  reread-limit: 1000000
+  # The table is streamed meanwhile. The audit leaves such a table out. 0: no limit.
+  reread-limit: 100000000
 
   # If an automatic repair finds more keys to delete, it deletes none until walrelay snapshot
   # --approve. 0: never wait.
-  delete-limit: 0
-
-  # Earlier records after a column is added with a default, renamed, included, masked or excluded.
-  # report: the status warns of a change in this file, and verify notes a migration.
-  # repair: the rows are sent again, within reread-limit.
-  old-records: repair
+  delete-limit: 100000
 
   # SQL conditions that limit a table's first snapshot. The stream is not filtered.
   # Example: {public.orders: "placed >= '2026-01-01'"}
@@ -394,8 +381,6 @@ topics:
   # Topic with a record for each change of a table's columns, such as "{prefix}.schema-changes".
   # Empty means none. See docs/reference/records.md.
   schema-changes: ""
-  # Such a record has the value of an added column in the rows that predate it.
-  added-values: true
 
   # Topic with a record for each source transaction, such as "{prefix}.transactions".
   transactions: ""
@@ -407,7 +392,8 @@ topics:
   # The number of partitions of a new topic.
   partitions: 6
 
-  # The number of replicas of a new topic. -1 means the broker's default.
+  # The number of replicas of a new topic. -1 means the broker's default, raised to 3 if there are
+  # enough brokers. With 3, at least 2 must be in sync.
   replication-factor: -1
 
   # The settings of a new topic, such as {min.insync.replicas: "2"}. An existing topic is never
@@ -562,9 +548,9 @@ format:
   changed-columns: false
 
   # What happens to a row that is too large for its topic.
-  # dead-letter: as dead-letter below says.
   # trim:        it is sent without its largest values, which the header trimmed names.
-  oversize: dead-letter
+  # dead-letter: as dead-letter below says. This is the default if that section says to stop.
+  oversize: trim
 
   # Options for types: debezium, with Debezium's values and defaults.
   debezium:
@@ -694,13 +680,11 @@ audit:
   # An outage counts as at most 12 seconds.
   budget: 5%
   # Send the rows and deletes that are wrong. A missing outbox event is only reported.
-  repair: false
+  repair: true
   # A table with more differing rows is not repaired, also by walrelay verify --repair.
   repair-limit: 10000
   # The time between two comparisons of a table, also across restarts. 0: round after round.
   interval: 24h
-  # Leave out the tables above snapshot.reread-limit, and compare long topics less often.
-  limited: true
 
 # Changes that cannot become records go to this topic, with the reason.
 dead-letter:
@@ -713,8 +697,8 @@ dead-letter:
   on: [oversize, route, encode, malformed]
   # dead-letter: write the change to the topic and continue. stop: exit at the change.
   on-error: dead-letter
-  # An outbox event that cannot be delivered. on-error: the keys above decide. wait (the default with
-  # defaults: 2): it waits with all that follows, until you fix the cause or run "walrelay outbox skip".
+  # An outbox event that cannot be delivered. wait: it waits with all that follows, until you fix the
+  # cause or run "walrelay outbox skip". on-error: the keys above decide.
   events: wait
 
 # Risks that you have decided to live with. Each is then a note in the status, and raises no ticket.

@@ -4,24 +4,6 @@ on:
   workflow_dispatch:
 permissions: {contents: read}
 jobs:
-  # The tests of every change run the latest set of defaults. Files without the key "defaults" have the first.
-  set-1:
-    runs-on: ubuntu-latest
-    timeout-minutes: 90
-    env: {WALRELAY_TEST_DEFAULTS: "1"}
-    steps:
-      - uses: actions/checkout@v4
-        with: {fetch-depth: 0} # the upgrade tests build the last release
-      - uses: actions/setup-go@v5
-        with: {go-version: "1.27.x", check-latest: true}
-      - uses: actions/setup-java@v4
-        with: {distribution: temurin, java-version: "25"}
-      - uses: actions/cache@v4
-        with:
-          path: ~/.cache/walrelay
-          key: servers-main-${{ hashFiles('go.sum', 'internal/dev/kafkaserver/pom.xml') }}
-      - run: sudo apt-get update -q # the tests download PgBouncer
-      - run: make --keep-going test test-rest migrations
   # Draws worlds that no earlier run has seen. A failed one is in the artifact, and -case runs it again.
   torture:
     runs-on: ubuntu-latest

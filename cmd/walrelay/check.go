@@ -192,7 +192,7 @@ func checkOptions(c config.Config, f checkFlags) (check.Options, error) {
 	own.AppName = app
 	o := check.Options{
 		Spec: r.Spec, Start: &relay.DryRun{Options: r}, Source: own.Connect,
-		Audit: c.Audit.Enabled, Defaults: c.DescribeDefaults(), RecoversSlot: c.Source.OnLostSlot == config.OnLostSlotRecover,
+		Audit: c.Audit.Enabled, RecoversSlot: c.Source.OnLostSlot == config.OnLostSlotRecover,
 		Survey: r.Survey(), Anchor: r.Anchor, Messages: len(r.MessagePrefixes) > 0, KafkaUser: c.Kafka.SASL.Username,
 		Registry: wiring.RegistryOf(r.Router), Tables: c.Source.Tables, NewTables: f.newTables.value,
 		RequireGuard: f.guard,

@@ -16,8 +16,6 @@ type Audit struct {
 	RepairLimit int `yaml:"repair-limit"`
 	// Interval is the time between two comparisons of a table; 0: round after round.
 	Interval Duration `yaml:"interval"`
-	// Limited leaves out the tables above Snapshot.RereadLimit, and compares long topics less often.
-	Limited bool `yaml:"limited"`
 }
 
 // Percent is a share, in hundredths of a percent.

@@ -20,7 +20,6 @@ import (
 // strings, validated against the choices in the field table.
 type Config struct {
 	Name        string     `yaml:"name"`
-	Defaults    int        `yaml:"defaults"` // see laterDefaults
 	Source      Source     `yaml:"source"`
 	Snapshot    Snapshot   `yaml:"snapshot"`
 	Outbox      []Outbox   `yaml:"outbox"`
@@ -70,10 +69,8 @@ type Source struct {
 	Mode            string              `yaml:"mode"`             // wal | polling
 	// SkipUnchanged lists, by schema.table, the tables whose updates need a record only if they change something.
 	SkipUnchanged map[string]Unchanged `yaml:"skip-unchanged"`
-	// DroppedPartitions has warn, keep or delete, by schema.table or pattern.
+	// DroppedPartitions has keep or delete, by schema.table or pattern.
 	DroppedPartitions map[string]string `yaml:"dropped-partitions"`
-	// DetachedPartitions says whether a pattern of Tables captures a former partition: capture or ignore.
-	DetachedPartitions string `yaml:"detached-partitions"`
 	// ContextPrefix is the prefix of the logical messages whose members become headers. If empty, there are none.
 	ContextPrefix string `yaml:"context-prefix"`
 	// SignalTable is a table in Debezium's form, whose new rows request snapshots. If empty, there is none.
@@ -122,8 +119,6 @@ type Snapshot struct {
 	RereadLimit int `yaml:"reread-limit"`
 	// DeleteLimit is in keys; 0: the deletes of an automatic repair never wait because of their number.
 	DeleteLimit int `yaml:"delete-limit"`
-	// OldRecords is what happens if a table's earlier records no longer have the columns of new ones: report or repair.
-	OldRecords string `yaml:"old-records"`
 	// Rows maps schema.table to the SQL condition of its first snapshot.
 	Rows map[string]string `yaml:"rows"`
 }
@@ -190,7 +185,6 @@ type Topics struct {
 	SchemaChanges     string            `yaml:"schema-changes"` // like Message; "": off
 	Transactions      string            `yaml:"transactions"`   // likewise
 	Heartbeat         string            `yaml:"heartbeat"`      // likewise
-	AddedValues       bool              `yaml:"added-values"`   // in the records of SchemaChanges
 	HeartbeatInterval Duration          `yaml:"heartbeat-interval"`
 	Partitions        int               `yaml:"partitions"`
 	ReplicationFactor int               `yaml:"replication-factor"` // -1: the broker's default
@@ -347,9 +341,6 @@ const (
 	ChildrenSeparate = "separate"
 	ChildrenFollow   = "follow"
 
-	DetachedCapture = "capture"
-	DetachedIgnore  = "ignore"
-
 	ModeWAL     = "wal"
 	ModePolling = "polling"
 
@@ -422,7 +413,7 @@ const (
 	SASLAWSMSKIAM   = "aws-msk-iam"
 )
 
-// Default returns the first set of defaults. It lacks the required values (name, source.dsn, kafka.brokers) and
+// Default returns the defaults. It lacks the required values (name, source.dsn, kafka.brokers) and
 // those that FillNames derives from the name. The caller may modify its slices and maps.
 func Default() Config {
 	return newTable().defaultOf("", reflect.TypeFor[Config]()).Interface().(Config)

@@ -79,9 +79,9 @@ func TestEverythingSet(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Config{
-		Name: "shop", Defaults: 1,
+		Name: "shop",
 		Source: Source{
-			TOAST: TOASTOmit, TOASTMemory: 32 << 20,
+			TOAST: TOASTLookup, TOASTMemory: 32 << 20,
 			DSN: NewDSN("host=db user=u password='s3cr3t-pg' dbname=shop"), Slot: "s", Publication: "p",
 			PublicationMode: PublicationExisting, Tables: Globs{"public.*", "!public.audit_*"}, Messages: PrefixGlobs{"a*"},
 			Columns: map[string]Columns{
@@ -94,11 +94,11 @@ func TestEverythingSet(t *testing.T) {
 			Children: ChildrenFollow, Secrets: "withhold", Unlisted: "warn", Keyless: KeylessInserts, Keys: map[string][]string{"public.events": {"tenant", "id"}},
 			Skip:              []string{"truncate"},
 			SkipUnchanged:     map[string]Unchanged{"public.users": {Ignore: []string{"last_seen_at"}}},
-			DroppedPartitions: map[string]string{"public.users": "keep"}, DetachedPartitions: DetachedIgnore,
-			MaxRetainedWAL: 50 << 30, Hold: Duration(time.Hour), OnLostSlot: OnLostSlotRecover, SpoolLimit: 1 << 30, CatchUp: CatchUp{Readers: 4},
+			DroppedPartitions: map[string]string{"public.users": "keep"},
+			MaxRetainedWAL:    50 << 30, Hold: Duration(time.Hour), OnLostSlot: OnLostSlotRecover, SpoolLimit: 1 << 30, CatchUp: CatchUp{Readers: 4},
 			Mode: ModeWAL, PollInterval: Duration(250 * time.Millisecond), PrimaryDSN: NewDSN("postgres://u:s3cr3t-primary@primary/shop"),
 		},
-		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8, OldRecords: OldRecordsRepair},
+		Snapshot: Snapshot{DSN: NewDSN("postgres://u:s3cr3t-replica@replica/shop"), Mode: SnapshotOnly, Exclude: Globs{"public.log_*", "!public.log_new"}, ChunkRows: 500, ChunkBytes: 1 << 20, Readers: 4, MaxRate: 700, Priority: PrioritySnapshot, Order: "key", RereadLimit: 9, DeleteLimit: 8},
 		Outbox: []Outbox{{
 			Table: "public.outbox", Partition: "part", Key: `{a}/{b|replace:\::-|default:x}`, CloudEvents: CloudEventsStructured,
 			HeadersFrom: "meta", Envelope: []string{"ver"}, JSONStrings: true, JSONKey: true, BinaryKey: true, EventRouter: true, Route: OutboxRoute{By: "kind", Regex: "(a)(?P<b>.*)", Replacement: "x.$1.${b}"},
@@ -106,8 +106,8 @@ func TestEverythingSet(t *testing.T) {
 			Format: FormatEnvelope, After: "keep", Snapshot: OutboxPending,
 		}},
 		Topics: Topics{
-			HeartbeatInterval: Duration(10 * time.Second),
-			Prefix:            "eu", Table: "{prefix}.{table}", Message: "m", Partitions: 12, ReplicationFactor: 3,
+			HeartbeatInterval: Duration(10 * time.Second), CompactAfter: Duration(7 * 24 * time.Hour),
+			Prefix: "eu", Table: "{prefix}.{table}", Message: "m", Partitions: 12, ReplicationFactor: 3,
 			Config: map[string]string{"min.insync.replicas": "2", "retention.ms": "-1"}, MaxOutboxTopics: 50, Create: false,
 			Routes: []Route{{Match: `tenant_(\d+)\.(.*)`, Topic: "{prefix}.$2", Shared: SharedUniqueKeys}},
 			Shared: SharedRefuse, SourceField: "shard", Source: "{name}",
@@ -129,7 +129,7 @@ func TestEverythingSet(t *testing.T) {
 		Batch:      Batch{MaxBytes: 1e6, MaxRecords: 10, MaxDelay: 0},
 		BatchSet:   true,
 		Replay:     Replay{RetainWAL: 0, RetainTime: Duration(24 * time.Hour)},
-		Audit:      Audit{Enabled: true, Budget: 50, Repair: true, RepairLimit: 7, Interval: Duration(time.Hour), Limited: true},
+		Audit:      Audit{Enabled: true, Budget: 50, Repair: true, RepairLimit: 7, Interval: Duration(time.Hour)},
 		DeadLetter: DeadLetter{Topic: "dl", On: []string{"encode"}, OnError: OnErrorStop, Events: EventsWait},
 		OnFenced:   OnFencedExit, StopTimeout: Duration(36 * time.Hour),
 		Admin: Admin{Listen: "", Token: NewSecret("007")}, Log: Log{Level: "debug", Format: LogConsole},

@@ -95,7 +95,7 @@ func (d *decoder) decode(root *yaml.Node, c *Config) {
 		return
 	}
 	d.value(root, "", reflect.ValueOf(c).Elem())
-	c.applyDefaults(d.table, func(path string) bool { return d.at(path).line > 0 })
+	c.fitDefaults(func(path string) bool { return d.at(path).line > 0 })
 	for _, f := range fieldsOf(reflect.ValueOf(&c.Batch).Elem()) {
 		if _, set := d.seen[join("batch", f.key)]; set && f.key != "max-delay" {
 			c.BatchSet = true
@@ -158,9 +158,12 @@ func (d *decoder) group(n *yaml.Node, path string, v reflect.Value) {
 	fields := fieldsOf(v)
 	for _, e := range entries {
 		i := slices.IndexFunc(fields, func(f field) bool { return f.key == e.key })
+		retired, isRetired := retiredKey(join(path, e.key))
 		switch {
 		case i >= 0:
 			d.value(e.node, join(path, e.key), fields[i].value)
+		case isRetired:
+			d.retired(e.node, join(path, e.key), retired)
 		case path != "" || !strings.HasPrefix(e.key, "x-"): // these hold anchors, as in a Compose file
 			d.reportUnknown(e, path, v)
 		}

@@ -1,117 +1,87 @@
 package config
 
 import (
-	"bytes"
-	"reflect"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"go.yaml.in/yaml/v3"
 )
 
-// valuesByPath flattens a printed configuration.
-func valuesByPath(t *testing.T, printed string) map[string]any {
-	t.Helper()
-	var tree any
-	if err := yaml.Unmarshal([]byte(printed), &tree); err != nil {
-		t.Fatal(err)
-	}
-	values := map[string]any{}
-	var walk func(path string, v any)
-	walk = func(path string, v any) {
-		if entries, ok := v.([]any); ok && path == "outbox" {
-			v = entries[0]
-		}
-		group, _ := v.(map[string]any)
-		for key, inner := range group {
-			walk(join(path, key), inner)
-		}
-		if len(group) == 0 {
-			values[path] = v
-		}
-	}
-	walk("", tree)
-	return values
-}
-
-// Each sample is what "walrelay config print" of that release prints for this file. It must never be edited.
-func TestEachSetOfDefaultsIsThatOfItsRelease(t *testing.T) {
-	for line, release := range map[string]string{"": "0.7.0", "defaults: 1\n": "0.7.0", "defaults: 2\n": "0.8.0"} {
-		want := valuesByPath(t, mustRead(t, "testdata/effective-"+release+".yaml"))
-		if len(want) < 100 {
-			t.Fatalf("the sample of %s has only %d keys", release, len(want))
-		}
-		var out bytes.Buffer
-		if err := mustParse(t, minimal(line+"outbox: [{table: public.outbox}]")).Print(&out); err != nil {
-			t.Fatal(err)
-		}
-		got := valuesByPath(t, out.String())
-		for path, value := range want {
-			if !reflect.DeepEqual(got[path], value) {
-				t.Errorf("with %q, %s is %v, want %v", line, path, got[path], value)
-			}
+func TestTheSmallestFileHasTheSafeValues(t *testing.T) {
+	c := mustParse(t, minimal("outbox: [{table: public.outbox}]"))
+	for key, want := range map[string]any{
+		"source.secrets": SecretsWithhold, "source.toast": TOASTLookup, "source.hold": Duration(24 * time.Hour),
+		"snapshot.reread-limit": 100_000_000, "snapshot.delete-limit": 100_000, "outbox[].binary-key": true,
+		"topics.compact-after": Duration(7 * 24 * time.Hour), "format.oversize": OversizeTrim,
+		"audit.enabled": true, "audit.repair": true, "dead-letter.events": EventsWait,
+	} {
+		if got := mustField(t, c, key).Interface(); got != want {
+			t.Errorf("%s is %v, want %v", key, got, want)
 		}
 	}
 }
 
-func TestEachLaterDefaultChangesItsKey(t *testing.T) {
-	const outboxes = "outbox: [{table: public.a}, {table: public.b}]\n"
-	first, second := mustParse(t, minimal(outboxes)), mustParse(t, minimal(outboxes+"defaults: 2"))
-	for _, d := range laterDefaults() {
-		fields := second.fieldsWithKey(d.path)
-		if len(fields) == 0 {
-			t.Errorf("%s is no key", d.path)
-		}
-		for path, field := range fields {
-			before := first.fieldsWithKey(d.path)[path].Interface()
-			if !reflect.DeepEqual(field.Interface(), d.value) || reflect.DeepEqual(before, d.value) {
-				t.Errorf("%s changes from %v to %v, want a change to %v", path, before, field, d.value)
-			}
-		}
-	}
-	if text := first.DescribeDefaults(); !strings.Contains(text, `"defaults: 2"`) {
-		t.Errorf("the description of set 1 does not offer set 2: %s", text)
-	}
-}
-
-func TestAKeyInTheFileWinsOverItsSetOfDefaults(t *testing.T) {
-	c := mustParse(t, `
-x-common: &common {hold: 5m}
-name: shop
-source: {<<: *common, dsn: "postgres://db/shop", toast: omit, dropped-partitions: {public.log: delete}}
-snapshot: {reread-limit: 0}
-kafka: {brokers: ["k:9092"]}
-defaults: 2`)
-	got := []any{c.Source.Hold.Std(), c.Source.TOAST, c.Source.DroppedPartitions, c.Snapshot.RereadLimit}
-	if diff := cmp.Diff([]any{5 * time.Minute, TOASTOmit, map[string]string{"public.log": "delete"}, 0}, got); diff != "" {
-		t.Error(diff)
-	}
-}
-
-func TestADefaultThatCannotApplyIsLeftOut(t *testing.T) {
-	polling := strings.Replace(minimal("outbox: [{table: public.outbox, after: delete}]\n"), "  dsn:", "  mode: polling\n  dsn:", 1)
-	first, second := mustParse(t, polling), mustParse(t, polling+"defaults: 2")
-	if diff := cmp.Diff([]any{first.Source, first.Snapshot}, []any{second.Source, second.Snapshot}); diff != "" {
-		t.Errorf("polling: %s", diff)
-	}
-	if c := mustParse(t, minimal("defaults: 2\nformat: {toast: marker}")); c.Source.TOAST != TOASTOmit {
-		t.Errorf("source.toast is %s, although the file asks for markers", c.Source.TOAST)
-	}
-}
-
-func TestTheDefaultsCompactNoTopicWhoseRecordsLackLargeValues(t *testing.T) {
-	if c := mustParse(t, minimal("defaults: 2\nformat: {toast: marker}")); c.Topics.CompactAfter != 0 {
-		t.Errorf("topics.compact-after is %v", c.Topics.CompactAfter)
-	}
-}
-
-func TestAnUnknownSetOfDefaultsIsRefused(t *testing.T) {
-	for _, value := range []string{"0", "3", "latest"} {
-		_, err := Parse([]byte(minimal("defaults: "+value)), lookup(nil), noFile)
-		if err == nil || !strings.Contains(err.Error(), "defaults") {
-			t.Errorf("defaults: %s gives %v", value, err)
+// A written key changes the default of another only if that default would contradict it.
+func TestWhichKeysChangeTheDefaultOfAnother(t *testing.T) {
+	const avro = "format: {key: avro, value: avro, schema-registry: {url: 'http://r:8081'}}"
+	for _, c := range []struct {
+		source, rest, key string
+		want              any
+	}{
+		{"", "format: {toast: marker}", "source.toast", TOASTLookup},
+		{"", "format: {toast: omit}", "topics.compact-after", Duration(7 * 24 * time.Hour)},
+		{"", "audit: {enabled: true}", "audit.interval", Duration(24 * time.Hour)},
+		{"toast: omit", "", "topics.compact-after", Duration(0)},
+		{"toast: marker", "topics: {compact-after: 1h}", "topics.compact-after", Duration(time.Hour)},
+		{"", "dead-letter: {on-error: stop}", "format.oversize", OversizeDeadLetter},
+		{"", "dead-letter: {on: [route]}", "format.oversize", OversizeDeadLetter},
+		{"", "dead-letter: {on: [oversize]}", "format.oversize", OversizeTrim},
+		{"", "dead-letter: {on-error: stop}\nformat: {oversize: trim}", "format.oversize", OversizeTrim},
+		{"", avro + "\noutbox: [{table: s.o, raw: true}]", "outbox[].binary-key", false},
+		{"", avro + "\noutbox: [{table: s.o, raw: true, binary-key: true}]", "outbox[].binary-key", true},
+		{"mode: polling", "outbox: [{table: s.o, after: delete}]", "audit.enabled", false},
+		{"mode: polling", "outbox: [{table: s.o, after: delete}]", "topics.compact-after", Duration(0)},
+	} {
+		file := strings.Replace(minimal(c.rest), "  dsn:", "  "+c.source+"\n  dsn:", 1)
+		if got := mustField(t, mustParse(t, file), c.key).Interface(); got != c.want {
+			t.Errorf("with %q and %q, %s is %v, want %v", c.source, c.rest, c.key, got, c.want)
 		}
 	}
+}
+
+func TestARetiredKeyIsIgnoredOrNamesItsReplacement(t *testing.T) {
+	file := func(key, value string) string {
+		outer, inner, isNested := strings.Cut(key, ".")
+		switch {
+		case outer == "source":
+			return strings.Replace(minimal(""), "  dsn:", "  "+inner+": "+value+"\n  dsn:", 1)
+		case isNested:
+			return minimal(fmt.Sprintf("%s: {%s: %s}", outer, inner, value))
+		}
+		return minimal(key + ": " + value)
+	}
+	want := mustParse(t, minimal(""))
+	for _, c := range []struct{ key, ignored, refused, replacement string }{
+		{"defaults", "1", "3", "the same defaults"},
+		{"defaults", "2", "0", "the same defaults"},
+		{"audit.limited", "yes", "false", "snapshot.reread-limit: 0"},
+		{"snapshot.old-records", "repair", "report", "snapshot.exclude"},
+		{"source.detached-partitions", "ignore", "capture", "source.tables"},
+		{"topics.added-values", "true", "false", "added_values"},
+	} {
+		if diff := cmp.Diff(want, mustParse(t, file(c.key, c.ignored)), cmpEmpty()); diff != "" {
+			t.Errorf("%s: %s changes the configuration: %s", c.key, c.ignored, diff)
+		}
+		_, err := Parse([]byte(file(c.key, c.refused)), lookup(nil), noFile)
+		if !strings.Contains(fmt.Sprint(err), c.replacement) {
+			t.Errorf("%s: %s gives %v, want an error with %q", c.key, c.refused, err, c.replacement)
+		}
+	}
+}
+
+// The sample is what "walrelay config print" of 0.11.0 prints for a file with defaults: 2. It has every retired key.
+func TestAPrintedConfigurationWithRetiredKeysLoads(t *testing.T) {
+	mustParse(t, mustRead(t, "testdata/printed-0.11.0.yaml"))
 }

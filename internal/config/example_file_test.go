@@ -32,8 +32,6 @@ func TestExampleFileDecodesToTheDefaults(t *testing.T) {
 	want.Source.DSN = NewDSN("postgres://walrelay:pw@db:5432/shop")
 	want.Kafka.Brokers = []string{"127.0.0.1:9092"}
 	want.FillNames()
-	want.Defaults = LatestDefaults
-	want.applyDefaults(newTable(), func(string) bool { return false })
 	if diff := cmp.Diff(want, got, cmpEmpty()); diff != "" {
 		t.Errorf("the example file is not the defaults (-want +got):\n%s", diff)
 	}
@@ -102,8 +100,8 @@ func TestExampleFileUnsetKeysAreRight(t *testing.T) {
 		}
 	}
 	outbox := DefaultOutbox()
-	outbox.Table, outbox.BinaryKey = "public.outbox", true // the example has defaults: 2
-	outbox.Snapshot = outbox.Backlog()                     // unset it means what the example says
+	outbox.Table = "public.outbox"
+	outbox.Snapshot = outbox.Backlog() // unset it means what the example says
 	outbox.MarkedInserts = markedSend
 	if diff := cmp.Diff([]Outbox{outbox}, got.Outbox, cmpEmpty()); diff != "" {
 		t.Errorf("the example's outbox is not the defaults (-want +got):\n%s", diff)

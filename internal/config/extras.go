@@ -8,14 +8,12 @@ import (
 	"github.com/walrelay/walrelay/internal/base/extras"
 )
 
-// Values of format.oversize, source.secrets and snapshot.old-records.
+// Values of format.oversize and source.secrets.
 const (
 	OversizeDeadLetter = "dead-letter"
 	OversizeTrim       = "trim"
 	SecretsSend        = "send"
 	SecretsWithhold    = "withhold"
-	OldRecordsReport   = "report"
-	OldRecordsRepair   = "repair"
 )
 
 const (

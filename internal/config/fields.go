@@ -1,9 +1,6 @@
 package config
 
-import (
-	"strconv"
-	"time"
-)
+import "time"
 
 // spec declares one key. In paths, [] denotes any list element, as in outbox[].table.
 type spec struct {
@@ -18,8 +15,7 @@ type spec struct {
 	omitEmpty bool   // Print omits the key if it is empty
 	ifMissing string // the remedy for a required key
 
-	def    any            // the value in the first set of defaults, of the field's type; nil for the zero value
-	later  []laterDefault // its values in later sets
+	def    any // of the field's type; nil for the zero value. fitDefaults has the exceptions.
 	tables tableRule
 	// portable lets walrelay dev take the key from production's file. It is for keys that decide what is sent, and in
 	// which form: never for an address, a login, a command, a file, or a value that depends on the size of a cluster.
@@ -37,12 +33,6 @@ func specs() []spec {
 			path: "name", portable: true, required: true, ifMissing: "write for example name: shop",
 			doc: "Name of this connector. The default slot, publication, transactional id, checkpoint topic and " +
 				"topic prefix are derived from it.",
-		},
-		{
-			// In a reload, each key that the set changes has its own class.
-			path: "defaults", portable: true, min: "1", max: strconv.Itoa(LatestDefaults), def: 1, reload: tuning,
-			doc: "The set of defaults for the keys that the file omits. A file without this key has set 1. Write 2 " +
-				"in a new file.",
 		},
 
 		{path: "source", portable: true, doc: "The source database."},
@@ -75,14 +65,10 @@ func specs() []spec {
 			tables: tableRule{syntax: TableNames, rank: 3, check: (*validator).columns},
 		},
 		{
-			path: "source.secrets", portable: true, enum: []string{SecretsSend, SecretsWithhold}, def: SecretsSend,
+			path: "source.secrets", portable: true, enum: []string{SecretsSend, SecretsWithhold}, def: SecretsWithhold,
 			reload: selection, walOnly: outboxOnly,
-			doc: "Columns that are named like a secret, and that source.columns does not name. send: send them. " +
-				"withhold: leave them out, unless the connector sends them already. Both warn.",
-			later: []laterDefault{{
-				since: 2, rank: 2, value: SecretsWithhold,
-				effect: "a new column that is named like a secret is withheld, and one that is sent already stays",
-			}},
+			doc: "Columns that are named like a secret, and that source.columns does not name. withhold: leave " +
+				"them out. send: send them. Both warn.",
 		},
 		{
 			path: "source.unlisted", portable: true, enum: []string{unlistedIgnore, unlistedWarn}, def: unlistedIgnore,
@@ -135,27 +121,11 @@ func specs() []spec {
 		{
 			path: "source.dropped-partitions", portable: true, reload: selection, walOnly: outboxOnly,
 			doc: "By schema.table or pattern, what happens to the rows of a dropped, detached or truncated " +
-				"partition in the topic: warn, keep or delete. A table that no entry matches has warn.",
+				"partition in the topic: keep or delete. Without an entry, only a truncated partition loses its rows.",
 			tables: tableRule{
 				syntax: TableNames, rank: 7, check: (*validator).droppedPartitions,
 				ifOutbox: "remove the entry; the partitions of an outbox are dropped without a warning",
 			},
-			later: []laterDefault{{
-				since: 2, rank: 7, value: map[string]string{"*.*": "keep"},
-				effect: "the rows of a dropped or truncated partition stay in the topic without a warning",
-				fits:   func(c Config, _ keysInFile) bool { return !c.IsOutbox("*.*") },
-			}},
-		},
-		{
-			path: "source.detached-partitions", portable: true,
-			enum: []string{DetachedCapture, DetachedIgnore}, def: DetachedCapture,
-			reload: selection, walOnly: outboxOnly,
-			doc: "A partition that is detached from a captured table. capture: a pattern in source.tables selects it, " +
-				"and its rows are sent again to a new topic. ignore: only its exact name selects it.",
-			later: []laterDefault{{
-				since: 2, rank: 8, value: DetachedIgnore,
-				effect: "a detached partition is not sent again as a table of its own",
-			}},
 		},
 		{
 			path: "source.context-prefix", portable: true, walOnly: "messages exist only in the WAL",
@@ -178,16 +148,10 @@ func specs() []spec {
 			tables: tableRule{syntax: TableGlobs, rank: 8, check: (*validator).replicaIdentity},
 		},
 		{
-			path: "source.toast", portable: true, enum: []string{TOASTOmit, TOASTMarker, TOASTLookup}, def: TOASTOmit,
+			path: "source.toast", portable: true, enum: []string{TOASTOmit, TOASTMarker, TOASTLookup}, def: TOASTLookup,
 			walOnly: outboxOnly,
-			doc: "Unchanged TOAST values. omit: as format.toast says. marker: write format.toast-marker. " +
-				"lookup: fill them in from memory or from the table.",
-			later: []laterDefault{{
-				since: 2, rank: 5, value: TOASTLookup,
-				effect: "large values that an update leaves unchanged are looked up",
-				// Under this key, the file has already chosen what becomes of those values.
-				fits: func(_ Config, has keysInFile) bool { return !has("format.toast") },
-			}},
+			doc: "Unchanged TOAST values. lookup: fill them in from memory or from the table. " +
+				"omit: as format.toast says. marker: write format.toast-marker.",
 		},
 		{
 			path: "source.toast-memory", min: "0", max: "1GiB", def: Size(32 << 20), walOnly: outboxOnly,
@@ -199,14 +163,10 @@ func specs() []spec {
 				"WAL. 0: no limit.",
 		},
 		{
-			path: "source.hold", min: "0s", max: "8760h", def: Duration(5 * time.Minute),
+			path: "source.hold", min: "0s", max: "8760h", def: Duration(24 * time.Hour),
 			reload: tuning, walOnly: outboxOnly,
 			doc: "How long the stream waits if a captured table cannot use its topic or the schema registry. Then " +
 				"the table is set aside, its changes are dropped, and the other tables continue.",
-			later: []laterDefault{{
-				since: 2, rank: 3, value: Duration(24 * time.Hour),
-				effect: "all tables wait a day for a topic or registry, or until the slot is in danger",
-			}},
 		},
 		{
 			path: "source.on-lost-slot", enum: []string{OnLostSlotStop, OnLostSlotRecover}, def: OnLostSlotStop,
@@ -221,12 +181,8 @@ func specs() []spec {
 		},
 		{path: "source.catch-up", walOnly: noSlot, doc: "Reading a large backlog faster than the stream can."},
 		{
-			path: "source.catch-up.readers", min: "0", max: "16", def: 1, reload: tuning,
+			path: "source.catch-up.readers", min: "0", max: "16", def: 2, reload: tuning,
 			doc: "Temporary copies of the slot that read a backlog. 0: only the stream.",
-			later: []laterDefault{{
-				since: 2, rank: 4, value: 2,
-				effect: "a large backlog is read through two temporary slots, if the server has room for them",
-			}},
 		},
 		{
 			path: "source.mode", portable: true, enum: []string{ModeWAL, ModePolling}, def: ModeWAL,
@@ -308,26 +264,13 @@ func specs() []spec {
 				"a table above half of shared_buffers whose key does not follow its pages.",
 		},
 		{
-			path: "snapshot.reread-limit", portable: true, min: "0", max: "2000000000", reload: tuning,
-			doc: "Estimated rows above which an automatic re-read waits for walrelay snapshot --approve. 0: never wait.",
-			later: []laterDefault{{
-				since: 2, rank: 10, value: 1_000_000,
-				effect: "an automatic re-read of over a million rows waits for approval",
-			}},
+			path: "snapshot.reread-limit", portable: true, min: "0", max: "2000000000", def: 100_000_000, reload: tuning,
+			doc: "Estimated rows above which an automatic re-read waits for walrelay snapshot --approve, and the audit " +
+				"leaves a table out. 0: no limit.",
 		},
 		{
-			path: "snapshot.delete-limit", portable: true, min: "0", max: "2000000000", reload: tuning,
+			path: "snapshot.delete-limit", portable: true, min: "0", max: "2000000000", def: 100_000, reload: tuning,
 			doc: "Keys above which the deletes of an automatic repair wait for walrelay snapshot --approve. 0: never wait.",
-		},
-		{
-			path: "snapshot.old-records", portable: true,
-			enum: []string{OldRecordsReport, OldRecordsRepair}, def: OldRecordsReport,
-			reload: tuning,
-			doc:    "Whether old rows are sent again after a column is added with a default, renamed, included or hidden.",
-			later: []laterDefault{{
-				since: 2, rank: 11, value: OldRecordsRepair,
-				effect: "old rows are sent again when a column is added with a default, renamed, included or hidden",
-			}},
 		},
 		{
 			path: "snapshot.rows", portable: true, reload: selection,
@@ -417,14 +360,9 @@ func specs() []spec {
 		},
 		{path: "outbox[].json-key", portable: true, doc: "Like json-strings, but only for keys."},
 		{
-			path: "outbox[].binary-key", portable: true,
+			path: "outbox[].binary-key", portable: true, def: true,
 			doc: "A key that is one bytea column has its bytes, instead of hexadecimal text. It does not apply to JSON " +
 				"keys, to event-router, or to keys that a schema registry's format encodes.",
-			later: []laterDefault{{
-				since: 2, rank: 9, value: true,
-				effect: "an event's bytea key has its bytes, and so another partition than with set 1",
-				fits:   func(c Config, _ keysInFile) bool { return !c.Format.EncodesEventKeys() },
-			}},
 		},
 		{
 			path: "outbox[].event-router", portable: true,
@@ -499,16 +437,6 @@ func specs() []spec {
 			walOnly: noTransaction, doc: "Topic for heartbeats; {prefix}. Empty: none.",
 		},
 		{
-			path: "topics.added-values", portable: true, walOnly: outboxOnly,
-			doc: "A schema-change record has the value of an added column in older rows.",
-			later: []laterDefault{{
-				since: 2, rank: 12, value: true,
-				effect: "a schema-change record has the value of an added column",
-				// A registry may reject another property in the JSON Schema of an existing subject.
-				fits: func(c Config, _ keysInFile) bool { return c.Format.Value != "json-schema" },
-			}},
-		},
-		{
 			path: "topics.heartbeat-interval", portable: true, min: "100ms", max: "24h", def: Duration(10 * time.Second),
 			walOnly: noTransaction,
 			doc:     "Time between heartbeats.",
@@ -519,7 +447,7 @@ func specs() []spec {
 		},
 		{
 			path: "topics.replication-factor", min: "-1", max: "32767", def: -1, reload: tuning,
-			doc: "Replicas of a topic that is created; -1: the broker's default.",
+			doc: "Replicas of a topic that is created. -1: the broker's default, raised to 3 if there are enough brokers.",
 		},
 		{
 			path: "topics.config", portable: true, reload: tuning,
@@ -527,15 +455,10 @@ func specs() []spec {
 				"apply to events, messages and dead letters.",
 		},
 		{
-			path: "topics.compact-after", portable: true, min: "0s", max: "87600h", reload: tuning, walOnly: outboxOnly,
+			path: "topics.compact-after", portable: true, min: "0s", max: "87600h", def: Duration(7 * 24 * time.Hour),
+			reload: tuning, walOnly: outboxOnly,
 			doc: "New topics of tables with a key are compacted, and keep every change for at least this long. " +
-				"Entries of topics.config take precedence. 0s: off.",
-			later: []laterDefault{{
-				since: 2, rank: 6, value: Duration(7 * 24 * time.Hour),
-				effect: "new topics of tables with a key are compacted, and keep every change for a week",
-				// Without lookups, compaction would remove the only record that has a large value.
-				fits: func(c Config, _ keysInFile) bool { return c.Source.TOAST == TOASTLookup },
-			}},
+				"Entries of topics.config take precedence. 0s: off, which is the default unless source.toast is lookup.",
 		},
 		{path: "topics.create", def: true, reload: tuning, doc: "Whether missing topics are created."},
 		{
@@ -729,9 +652,9 @@ func specs() []spec {
 		},
 		{
 			path: "format.oversize", portable: true, enum: []string{OversizeDeadLetter, OversizeTrim},
-			def: OversizeDeadLetter, walOnly: tableFormat,
-			doc: "A row that is too large for its topic: make it a dead letter, " +
-				"or send it without its largest values.",
+			def: OversizeTrim, walOnly: tableFormat,
+			doc: "A row that is too large for its topic. trim: send it without its largest values. dead-letter: apply " +
+				"dead-letter.on-error, which is the default if the file says to stop at such a row.",
 		},
 		{
 			path: "format.debezium", portable: true, walOnly: tableFormat,
@@ -902,19 +825,15 @@ func specs() []spec {
 			doc: "Comparison of topics with tables, beside the stream.",
 		},
 		{
-			path: "audit.enabled", portable: true, reload: tuning,
-			doc: "Whether the connector regularly compares tables with their topics. With this key in the file, " +
-				"interval defaults to 0 and limited to false.",
-			later: []laterDefault{{
-				since: 2, rank: 13, value: true, effect: "the audit compares tables with their topics",
-			}},
+			path: "audit.enabled", portable: true, def: true, reload: tuning,
+			doc: "Whether the connector regularly compares tables with their topics.",
 		},
 		{
 			path: "audit.budget", min: "0.1%", max: "100%", def: Percent(5 * 100), reload: tuning,
 			doc: "Share of the time in which the audit works. It pauses for the rest.",
 		},
 		{
-			path: "audit.repair", portable: true, reload: tuning,
+			path: "audit.repair", portable: true, def: true, reload: tuning,
 			doc: "Send the rows and deletes that the audit finds wrong. Never outbox events.",
 		},
 		{
@@ -922,20 +841,8 @@ func specs() []spec {
 			doc: "A table with more differing rows is not repaired, by the audit or by walrelay verify --repair.",
 		},
 		{
-			path: "audit.interval", portable: true, min: "0", max: "8760h", reload: tuning,
+			path: "audit.interval", portable: true, min: "0", max: "8760h", def: Duration(24 * time.Hour), reload: tuning,
 			doc: "Time between two comparisons of a table, also across restarts. 0: round after round.",
-			later: []laterDefault{{
-				since: 2, rank: 14, value: Duration(24 * time.Hour), fits: leavesAuditOpen,
-				effect: "the audit compares each table once a day",
-			}},
-		},
-		{
-			path: "audit.limited", portable: true, reload: tuning,
-			doc: "Leave out the tables above snapshot.reread-limit, and compare long topics less often.",
-			later: []laterDefault{{
-				since: 2, rank: 15, value: true, fits: leavesAuditOpen,
-				effect: "the audit leaves out tables above the limit for re-reads",
-			}},
 		},
 
 		{path: "dead-letter", portable: true, doc: "Handling of changes that cannot be converted to records."},
@@ -954,13 +861,9 @@ func specs() []spec {
 		},
 		{
 			path: "dead-letter.events", portable: true,
-			enum: []string{EventsOnError, EventsWait}, def: EventsOnError, reload: tuning,
-			doc: "An outbox event that cannot be delivered. on-error: it is treated like any change. wait: it waits " +
-				"with all that follows, until its cause is fixed or walrelay outbox skip makes it a dead letter.",
-			later: []laterDefault{{
-				since: 2, rank: 1, value: EventsWait,
-				effect: "an event that cannot be delivered waits, with all that follows it",
-			}},
+			enum: []string{EventsOnError, EventsWait}, def: EventsWait, reload: tuning,
+			doc: "An outbox event that cannot be delivered. wait: it waits with all that follows, until its " +
+				"cause is fixed or walrelay outbox skip makes it a dead letter. on-error: it is treated like any change.",
 		},
 
 		{

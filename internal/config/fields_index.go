@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -74,6 +75,16 @@ func fieldsOf(v reflect.Value) []field {
 	return fields
 }
 
+// field returns the field of a key that is not inside a list.
+func (c Config) field(path string) reflect.Value {
+	v := reflect.ValueOf(c)
+	for key := range strings.SplitSeq(path, ".") {
+		fields := fieldsOf(v)
+		v = fields[slices.IndexFunc(fields, func(f field) bool { return f.key == key })].value
+	}
+	return v
+}
+
 // isGroup reports whether t is a mapping with fixed keys. Secret and DSN are structs too, but scalars in the file.
 // Mask has its own syntax.
 func isGroup(t reflect.Type) bool {
@@ -84,7 +95,7 @@ func isGroup(t reflect.Type) bool {
 // isGroupList reports whether t is a list of such mappings.
 func isGroupList(t reflect.Type) bool { return t.Kind() == reflect.Slice && isGroup(t.Elem()) }
 
-// defaultOf returns the value of the key at path in the first set of defaults. typ is the type of its field.
+// defaultOf returns the default of the key at path. typ is the type of its field.
 func (t table) defaultOf(path string, typ reflect.Type) reflect.Value {
 	v := reflect.New(typ).Elem()
 	if isGroup(typ) {

@@ -36,7 +36,7 @@ func (c Config) TableKeys() (keys []TableKey) {
 	all := slices.DeleteFunc(specs(), func(s spec) bool { return s.tables.syntax == 0 })
 	slices.SortFunc(all, func(a, b spec) int { return a.tables.rank - b.tables.rank })
 	for _, s := range all {
-		keys = append(keys, TableKey{s.path, s.tables.syntax, tablesIn(c.fieldsWithKey(s.path)[s.path])})
+		keys = append(keys, TableKey{s.path, s.tables.syntax, tablesIn(c.field(s.path))})
 	}
 	return keys
 }
@@ -69,7 +69,7 @@ func (v *validator) tableRules(c Config) {
 		if s.tables.syntax == 0 {
 			continue
 		}
-		field := c.fieldsWithKey(s.path)[s.path]
+		field := c.field(s.path)
 		for _, table := range tablesIn(field) {
 			path := s.path
 			if field.Kind() == reflect.Map {

@@ -13,17 +13,12 @@ func TestEveryDeclarationFitsItsField(t *testing.T) {
 	declared := map[string]bool{}
 	for _, s := range specs() {
 		declared[s.path] = true
-		typ := c.fieldsWithKey(s.path)[strings.ReplaceAll(s.path, "[]", "[0]")].Type()
+		typ := mustField(t, c, s.path).Type()
 		if dot := strings.LastIndex(s.path, "."); dot >= 0 && !declared[strings.TrimSuffix(s.path[:dot], "[]")] {
 			t.Errorf("%s precedes its mapping, and so inherits nothing from it", s.path)
 		}
 		if s.def != nil && (reflect.TypeOf(s.def) != typ || s.required || isGroup(typ)) {
 			t.Errorf("%s cannot have the default %#v", s.path, s.def)
-		}
-		for _, d := range s.later {
-			if reflect.TypeOf(d.value) != typ || d.since < 2 || d.since > LatestDefaults || d.effect == "" {
-				t.Errorf("a later default of %s needs a value of type %s, a set and an effect: %+v", s.path, typ, d)
-			}
 		}
 		hasTableRule := !reflect.ValueOf(s.tables).IsZero()
 		hasRule := s.reload != needsRestart || s.walOnly != "" || hasTableRule
@@ -41,11 +36,6 @@ func TestEveryDeclarationFitsItsField(t *testing.T) {
 }
 
 func TestRanksCountFromOne(t *testing.T) {
-	for i, d := range laterDefaults() {
-		if d.rank != i+1 {
-			t.Errorf("the later default of %s has the rank %d, want %d", d.path, d.rank, i+1)
-		}
-	}
 	for i, key := range Default().TableKeys() {
 		if rank := newTable().at(key.Path).tables.rank; rank != i+1 {
 			t.Errorf("the tables of %s have the rank %d, want %d", key.Path, rank, i+1)

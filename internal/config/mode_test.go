@@ -36,11 +36,11 @@ func TestPollingNeedsAnOutboxAndAWayToTellPublishedRows(t *testing.T) {
 }
 
 func TestPollingRefusesEveryKeyThatNobodyWouldObey(t *testing.T) {
-	text := strings.Replace(pollingFile, "mode: polling", `mode: polling, slot: s, publication: p, publication-mode: managed, tables: ["*.*"], messages: [], keyless: refuse, children: separate, secrets: send, unlisted: warn, keys: {}, rows: {}, skip: [], skip-unchanged: {}, dropped-partitions: {}, detached-partitions: capture, signal-table: "", context-prefix: "", heartbeat-query: "", replica-identity: {}, toast: omit, toast-memory: 0, columns: {}, max-retained-wal: 0, hold: 1m, on-lost-slot: stop, spool-limit: 0, catch-up: {}, primary-dsn: ""`, 1)
+	text := strings.Replace(pollingFile, "mode: polling", `mode: polling, slot: s, publication: p, publication-mode: managed, tables: ["*.*"], messages: [], keyless: refuse, children: separate, secrets: send, unlisted: warn, keys: {}, rows: {}, skip: [], skip-unchanged: {}, dropped-partitions: {}, signal-table: "", context-prefix: "", heartbeat-query: "", replica-identity: {}, toast: omit, toast-memory: 0, columns: {}, max-retained-wal: 0, hold: 1m, on-lost-slot: stop, spool-limit: 0, catch-up: {}, primary-dsn: ""`, 1)
 	text = strings.Replace(text, `brokers: ["127.0.0.1:9092"]`, `brokers: ["127.0.0.1:9092"], transactional-id: t, transaction-timeout: 60s, checkpoint-topic: c`, 1)
 	text += "snapshot: {mode: initial}\ntopics: {table: \"{prefix}.{schema}.{table}\", message: m, overrides: {}, " +
 		"routes: [], source-field: f, source: s, compact-after: 1d, " +
-		"schema-changes: s, added-values: true, transactions: x, heartbeat: h, heartbeat-interval: 1s}\non-fenced: standby\naudit: {}\nreplay: {retain-wal: 0}\nformat: {value: json}\nbatch: {max-delay: 5ms}\n"
+		"schema-changes: s, transactions: x, heartbeat: h, heartbeat-interval: 1s}\non-fenced: standby\naudit: {}\nreplay: {retain-wal: 0}\nformat: {value: json}\nbatch: {max-delay: 5ms}\n"
 	got := problemPaths(t, text)
 	var want []string
 	for _, k := range specs() {

@@ -76,7 +76,7 @@ func TestWhatIsWrongWithASingleKey(t *testing.T) {
 		{"log: {max_delay: 1s}", "log.max_delay: unknown key; valid keys: level, format (line 6)"},
 		{"batch: {max_delay: 1s}", "batch.max_delay: unknown key; did you mean max-delay? (line 6, value 1s)"},
 		{"max-delay: 1s", "max-delay: unknown key; it belongs at batch.max-delay (line 6)"},
-		{"verify: {sample: 1GiB}", "verify: unknown key; valid keys: name, defaults, source, "},
+		{"verify: {sample: 1GiB}", "verify: unknown key; valid keys: name, source, "},
 		{"log: {level: info, level: debug}", "log.level: duplicate key, first defined in line 6; keep one"},
 		{"name: again", "name: duplicate key, first defined in line 1"},
 		{"log: {<<: info}", "log: has a key that is not a plain string"},
@@ -104,7 +104,7 @@ func TestWhatIsWrongWithASingleKey(t *testing.T) {
 		{"snapshot: {chunk-rows: 0}", "snapshot.chunk-rows: is below 1; write a value from 1 to 10000000 (line 6, value 0)"},
 		{"snapshot: {chunk-bytes: 63KiB}", "snapshot.chunk-bytes: is below 64KiB; write a value from 64KiB to 1GiB (line 6, value 63KiB)"},
 		{"snapshot: {readers: 65}", "snapshot.readers: is above 64; write a value from 1 to 64 (line 6, value 65)"},
-		{"snapshot: {chunk-size: 5}", "snapshot.chunk-size: unknown key; valid keys: dsn, mode, exclude, chunk-rows, chunk-bytes, readers, max-rate, priority, order, reread-limit, delete-limit, old-records, rows (line 6)"},
+		{"snapshot: {chunk-size: 5}", "snapshot.chunk-size: unknown key; valid keys: dsn, mode, exclude, chunk-rows, chunk-bytes, readers, max-rate, priority, order, reread-limit, delete-limit, rows (line 6)"},
 		{"snapshot: {exclude: [big]}", "snapshot.exclude[0]: the pattern is not of the form schema.table; write for example public.big or *.big (line 6, value big)"},
 		{"snapshot: {exclude: [\"!public.big\"]}", "snapshot.exclude: has only excluding patterns, so that nothing is left out; add an including pattern, such as \"*.*\" (line 6, value [!public.big])"},
 		{"outbox: [{table: public.o, snapshot: marked}]", "outbox[0].snapshot: is not one of the choices; write pending, all or none (line 6, value marked)"},
@@ -314,7 +314,7 @@ func TestSyntaxErrorsHaveTheirLineAndNoText(t *testing.T) {
 		{"source:\n  password: 's3cr3t\n", "YAML syntax error"},
 		{"source:\n\tdsn: s3cr3t\n", "YAML syntax error"},
 		{"name: a\n---\nname: b\n", "the file has more than one YAML document"},
-		{"s3cr3t", "must be a mapping; write keys and values: name, defaults, source"},
+		{"s3cr3t", "must be a mapping; write keys and values: name, source"},
 		{"- a", "must be a mapping"},
 	} {
 		got := problemsOf(t, c.text)

@@ -17,12 +17,8 @@ var writeReference = flag.Bool("write-reference", false, "rewrite the tables of 
 
 const referencePage = "../../docs/reference/configuration.md"
 
-// The lines of the page around its two generated parts.
-const (
-	keysMark = "<!-- \"make reference\" generates the sections up to \"Sets of defaults\". -->\n"
-	setsHead = "\n## Sets of defaults\n"
-	setsMark = "<!-- \"make reference\" generates the rest of this page. -->\n"
-)
+// keysMark precedes the generated part of the page.
+const keysMark = "<!-- \"make reference\" generates the rest of this page. -->\n"
 
 func mustSchemaNode(t *testing.T) (root schemaNode) {
 	t.Helper()
@@ -35,10 +31,7 @@ func mustSchemaNode(t *testing.T) (root schemaNode) {
 func TestTheReferenceIsCurrent(t *testing.T) {
 	got := mustRead(t, referencePage)
 	intro, _, _ := strings.Cut(got, keysMark)
-	_, sets, _ := strings.Cut(got, setsHead)
-	sets, _, _ = strings.Cut(sets, setsMark)
-	want := intro + keysMark + mustSchemaNode(t).reference(t) + reloadReference() +
-		setsHead + sets + setsMark + defaultsReference(t)
+	want := intro + keysMark + mustSchemaNode(t).reference(t) + reloadReference()
 	if *writeReference {
 		if err := os.WriteFile(referencePage, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -55,49 +48,24 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 
 func TestTheDocumentedDefaultsAreTheLoadedOnes(t *testing.T) {
 	const file = "outbox: [{table: public.outbox}]\ntopics: {routes: [{match: a, topic: b}]}\n"
-	first, latest := mustParse(t, minimal(file)), mustParse(t, minimal(fmt.Sprint(file, "defaults: ", LatestDefaults)))
-	keys, sets, _ := strings.Cut(mustRead(t, referencePage), setsHead)
+	c, keys := mustParse(t, minimal(file)), mustRead(t, referencePage)
 	for _, s := range specs() {
-		before, now := mustField(t, first, s.path), mustField(t, latest, s.path)
+		now := mustField(t, c, s.path)
 		isValue := !isGroup(now.Type()) && !isGroupList(now.Type())
 		if !isValue || s.required || s.path == "outbox[].table" {
 			continue
-		}
-		if s.path == "defaults" {
-			now = before // only the first file omits it
 		}
 		row := cellsOf(keys, s.path)
 		if row == nil {
 			t.Fatalf("%s has no row", s.path)
 		}
 		documented, loaded := row[1], defaultCell(t, now.Interface())
-		mayBeBlank := now.IsZero() || strings.Contains(loaded, latest.Name) // the text explains a derived name
+		mayBeBlank := now.IsZero() || strings.Contains(loaded, c.Name) // the text explains a derived name
 		if documented == "" && mayBeBlank {
 			documented = loaded
 		}
 		if documented != loaded {
 			t.Errorf("%s has the default %s, but the page says %q", s.path, loaded, documented)
-		}
-
-		var want, got []string
-		if !reflect.DeepEqual(before.Interface(), now.Interface()) {
-			want = []string{defaultCell(t, before.Interface()), loaded}
-		}
-		if row := cellsOf(sets, s.path); row != nil {
-			got = row[:2]
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("the table of differences has %q for %s, want %q", got, s.path, want)
-		}
-	}
-}
-
-func TestTheSchemaNamesTheDefaultOfAnOlderFile(t *testing.T) {
-	source := mustSchemaNode(t).Properties["source"]
-	for key, value := range map[string]string{"hold": "5m", "toast": "omit", "dropped-partitions": "empty"} {
-		want := `In a file without "defaults: 2", the default is ` + value + "."
-		if got := source.Properties[key].Description; !strings.HasSuffix(got, want) {
-			t.Errorf("source.%s is described as %q, want the ending %q", key, got, want)
 		}
 	}
 }
@@ -115,11 +83,19 @@ func cellsOf(text, key string) []string {
 // mustField returns the field of a key; in a list, that of the first entry.
 func mustField(t *testing.T, c Config, key string) reflect.Value {
 	t.Helper()
-	field, ok := c.fieldsWithKey(key)[strings.ReplaceAll(key, "[]", "[0]")]
-	if !ok {
-		t.Fatalf("the configuration has no %s", key)
+	v := reflect.ValueOf(c)
+	for name := range strings.SplitSeq(key, ".") {
+		name, isList := strings.CutSuffix(name, "[]")
+		fields := fieldsOf(v)
+		i := slices.IndexFunc(fields, func(f field) bool { return f.key == name })
+		if i < 0 {
+			t.Fatalf("the configuration has no %s", key)
+		}
+		if v = fields[i].value; isList {
+			v = v.Index(0)
+		}
 	}
-	return field
+	return v
 }
 
 func defaultCell(t *testing.T, value any) string {
@@ -132,17 +108,6 @@ func defaultCell(t *testing.T, value any) string {
 		return "empty"
 	}
 	return "`" + strings.Trim(strings.ReplaceAll(string(text), ",", ", "), `"`) + "`"
-}
-
-func defaultsReference(t *testing.T) string {
-	first := Default()
-	first.Outbox = []Outbox{DefaultOutbox()}
-	text := "\n| key | set 1 | set 2 | with set 2 |\n| --- | --- | --- | --- |\n"
-	for _, d := range laterDefaults() {
-		before := defaultCell(t, mustField(t, first, d.path).Interface())
-		text += fmt.Sprintf("| `%s` | %s | %s | %s |\n", d.path, before, defaultCell(t, d.value), d.effect)
-	}
-	return text
 }
 
 // reloadReference lists the keys that SIGHUP applies, as classOf decides.

@@ -27,8 +27,7 @@ func Schema() []byte {
 	return append(out, '\n')
 }
 
-// groupSchema describes a mapping; v holds the defaults of set 1. A key shows its default in the latest set, which new
-// files have.
+// groupSchema describes a mapping; v holds the defaults.
 func (t table) groupSchema(path string, v reflect.Value) map[string]any {
 	properties := make(map[string]any)
 	required := []string{}
@@ -37,10 +36,6 @@ func (t table) groupSchema(path string, v reflect.Value) map[string]any {
 		s := t.at(at)
 		p := t.valueSchema(at, f.value, s)
 		p["description"] = s.doc
-		if len(s.later) > 0 {
-			p["default"] = LatestDefault(at)
-			p["description"] = s.doc + " " + describeFirstDefault(f.value)
-		}
 		properties[f.key] = p
 		if at == "source.dsn" {
 			continue // not required if source.host is set
@@ -59,15 +54,6 @@ func (t table) groupSchema(path string, v reflect.Value) map[string]any {
 		g["type"] = "object"
 	}
 	return g
-}
-
-// describeFirstDefault is for older files, to which an editor applies the same schema.
-func describeFirstDefault(v reflect.Value) string {
-	value := v.Interface()
-	if v.Kind() == reflect.Map && v.Len() == 0 {
-		value = "empty"
-	}
-	return fmt.Sprintf(`In a file without "defaults: %d", the default is %v.`, LatestDefaults, value)
 }
 
 // holdsRequired reports whether a mapping contains a required key, which makes the mapping required too.

@@ -24,7 +24,6 @@ func drawsSet2(seed uint64) bool { return seed%2 == 0 }
 
 var parseSet2 = sync.OnceValues(func() (config.Config, error) {
 	const file = `
-defaults: 2
 name: c
 source: {dsn: "postgres://simulated.invalid/db", tables: [s.*]}
 kafka: {brokers: ["simulated.invalid:9092"]}
@@ -52,8 +51,8 @@ func (s *sim) newOptions() (o simOptions) {
 		o.router = router.Options{
 			Version: c.Format.Version, Trim: c.Format.Oversize == config.OversizeTrim,
 			WithholdSecrets: c.Source.Secrets == config.SecretsWithhold, Unlisted: c.Source.UnlistedTables(),
-			WholeRows: c.Topics.CompactAfter > 0, RepairOldRecords: c.Snapshot.OldRecords == config.OldRecordsRepair,
-			AddedValues: c.Topics.AddedValues,
+			WholeRows: c.Topics.CompactAfter > 0, RepairOldRecords: true,
+			AddedValues: true,
 		}
 	}
 	if s.with["reread-limit"] {
@@ -71,7 +70,7 @@ func (s *sim) newOptions() (o simOptions) {
 	o.rereadLimit, o.droppedPartitions = int64(c.Snapshot.RereadLimit), c.Source.DroppedPartitions
 	o.eventsWait, o.compacts = c.DeadLetter.Events == config.EventsWait, c.Topics.CompactAfter > 0
 	o.audit = audit.Options{Enabled: c.Audit.Enabled, Period: c.Audit.Interval.Std() / (24 * time.Hour / simDay)}
-	if c.Audit.Limited {
+	if c.Audit.Interval > 0 {
 		o.audit.Limit = o.rereadLimit
 	}
 	return o

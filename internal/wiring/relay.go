@@ -69,9 +69,7 @@ func AddComparisons(o *relay.Options, c config.Config) {
 	o.Audit = audit.Options{
 		Enabled: c.Audit.Enabled, Budget: c.Audit.Budget.Fraction(), Repair: c.Audit.Repair,
 		RepairLimit: int64(c.Audit.RepairLimit), Compare: comparison.Audit, Period: c.Audit.Interval.Std(),
-	}
-	if c.Audit.Limited {
-		o.Audit.Limit = int64(c.Snapshot.RereadLimit)
+		Limit: int64(c.Snapshot.RereadLimit),
 	}
 	o.SearchLetters = comparison.SearchLetters
 	o.Recovery, o.RecoversSlot = new(Recovery(c, o.Spec, o.Logger)), c.Source.OnLostSlot == config.OnLostSlotRecover

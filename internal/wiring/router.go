@@ -48,8 +48,8 @@ func routerOptions(c config.Config, tableTopic topicFunc, log zerolog.Logger) ro
 		WithholdSecrets:  c.Source.Secrets == config.SecretsWithhold,
 		Unlisted:         c.Source.UnlistedTables(),
 		WholeRows:        c.Topics.CompactAfter > 0,
-		RepairOldRecords: c.Snapshot.OldRecords == config.OldRecordsRepair,
-		AddedValues:      c.Topics.AddedValues,
+		RepairOldRecords: true,
+		AddedValues:      schema.Format(c.Format.Value) != schema.JSONSchema, // an existing subject may reject the field
 		SkipsMarked:      c.SkipsMarked(),
 
 		Overrides: func(schema, table string) extras.Table { return c.Topics.Override(schema + "." + table).Extras() },

@@ -25,10 +25,8 @@ type Start interface {
 // Options configures Run.
 type Options struct {
 	connector.Spec
-	Start Start
-	// Defaults describes the file's set of defaults. It is reported for a connector that has run before.
-	Defaults string
-	Polling  bool // source.mode: polling, which needs no slot, checkpoint or transactions
+	Start   Start
+	Polling bool // source.mode: polling, which needs no slot, checkpoint or transactions
 	// Source and Primary connect under another application_name than the connector. Primary is nil without
 	// source.primary-dsn.
 	Source, Primary replication.Connector

@@ -59,9 +59,6 @@ func (d *database) check(ctx context.Context, store *kafka.Store) {
 			d.add("slot-not-compared", Warning,
 				"slot %s was not compared with the checkpoint, which cannot be read", d.facts.SlotName)
 		}
-		if d.facts.SlotFound {
-			d.add("defaults-set", OK, "%s", d.o.Defaults)
-		}
 		d.checkRelease()
 		settings, err := d.readSettings(ctx)
 		d.failed(err)

@@ -17,7 +17,6 @@ source:
   skip: [truncate]
   skip-unchanged: {public.users: {ignore: [last_seen_at]}}
   dropped-partitions: {public.users: keep}
-  detached-partitions: ignore
   max-retained-wal: 50GiB
   hold: 1h
   on-lost-slot: recover
@@ -26,7 +25,7 @@ source:
   mode: wal
   poll-interval: 250ms
   primary-dsn: postgres://u:s3cr3t-primary@primary/shop
-snapshot: {dsn: "postgres://u:s3cr3t-replica@replica/shop", mode: only, exclude: ["public.log_*", "!public.log_new"], chunk-rows: 500, chunk-bytes: 1MiB, readers: 4, max-rate: 700, priority: snapshot, order: key, reread-limit: 9, delete-limit: 8, old-records: repair}
+snapshot: {dsn: "postgres://u:s3cr3t-replica@replica/shop", mode: only, exclude: ["public.log_*", "!public.log_new"], chunk-rows: 500, chunk-bytes: 1MiB, readers: 4, max-rate: 700, priority: snapshot, order: key, reread-limit: 9, delete-limit: 8}
 outbox:
   - table: public.outbox
     partition: part
@@ -79,7 +78,7 @@ kafka:
   checkpoint-topic: c
 batch: {max-bytes: 1MB, max-records: 10, max-delay: 0}
 replay: {retain-wal: 0, retain-time: 1d}
-audit: {enabled: true, budget: 0.5%, repair: true, repair-limit: 7, interval: 1h, limited: true}
+audit: {enabled: true, budget: 0.5%, repair: true, repair-limit: 7, interval: 1h}
 dead-letter: {topic: dl, on: [encode], on-error: stop, events: wait}
 on-fenced: exit
 stop-timeout: 1d12h

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-
-	"github.com/walrelay/walrelay/internal/config"
 )
 
 // DefaultsEnv names the variable that selects the set of defaults for all tests that do not pin one.
@@ -29,11 +27,11 @@ func Defaults(t testing.TB) int {
 	}
 	text := os.Getenv(DefaultsEnv)
 	if text == "" {
-		return config.LatestDefaults
+		return 2
 	}
 	set, err := strconv.Atoi(text)
-	if err != nil || set < 1 || set > config.LatestDefaults {
-		t.Fatalf("%s is %q; use a number from 1 to %d", DefaultsEnv, text, config.LatestDefaults)
+	if err != nil || set < 1 || set > 2 {
+		t.Fatalf("%s is %q; use a number from 1 to %d", DefaultsEnv, text, 2)
 	}
 	return set
 }
@@ -49,7 +47,7 @@ func PinDefaults(t testing.TB, set int, why string) {
 
 // EachDefaults runs a parallel subtest for each set of defaults.
 func EachDefaults(t *testing.T, test func(t *testing.T)) {
-	for set := 1; set <= config.LatestDefaults; set++ {
+	for set := 1; set <= 2; set++ {
 		t.Run(fmt.Sprintf("set-%d", set), func(t *testing.T) {
 			t.Parallel()
 			PinDefaults(t, set, "the test runs every set")

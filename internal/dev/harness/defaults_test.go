@@ -3,7 +3,6 @@ package harness_test
 import (
 	"testing"
 
-	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
@@ -15,7 +14,7 @@ func TestAPinOverridesTheSwitchOnlyForItsOwnTest(t *testing.T) {
 		}
 	}
 	t.Setenv(harness.DefaultsEnv, "")
-	expect(t, config.LatestDefaults)
+	expect(t, 2)
 	t.Setenv(harness.DefaultsEnv, "1")
 	t.Run("pinned", func(pinned *testing.T) {
 		harness.PinDefaults(pinned, 2, "pins are the subject")

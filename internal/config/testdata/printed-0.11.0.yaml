@@ -1,31 +1,37 @@
 name: shop
+defaults: 2
 source:
-  dsn: "postgres://u:***@db/shop"
+  dsn: postgres://db/shop
   slot: walrelay_shop
   publication: walrelay_shop
   publication-mode: managed
   tables: ["*.*"]
   columns: {}
+  secrets: withhold
+  unlisted: ignore
   messages: []
   keyless: refuse
   children: separate
   keys: {}
   rows: {}
   skip: []
-  toast: omit
+  toast: lookup
   toast-memory: 32MiB
   max-retained-wal: 0
   mode: wal
   skip-unchanged: {}
-  dropped-partitions: {}
+  dropped-partitions:
+    "*.*": keep
+  detached-partitions: ignore
   context-prefix: ""
   signal-table: ""
   heartbeat-query: ""
   replica-identity: {}
-  hold: 5m
+  hold: 1d
+  on-lost-slot: stop
   spool-limit: 2GiB
   catch-up:
-    readers: 1
+    readers: 2
   poll-interval: 500ms
   primary-dsn: ""
 snapshot:
@@ -38,8 +44,9 @@ snapshot:
   max-rate: 0
   priority: stream
   order: auto
-  reread-limit: 0
+  reread-limit: 1000000
   delete-limit: 0
+  old-records: repair
   rows: {}
 outbox:
   - table: public.outbox
@@ -55,6 +62,7 @@ outbox:
     envelope: []
     json-strings: false
     json-key: false
+    binary-key: true
     event-router: false
     raw: false
     after: keep
@@ -65,10 +73,12 @@ topics:
   schema-changes: ""
   transactions: ""
   heartbeat: ""
+  added-values: true
   heartbeat-interval: 10s
   partitions: 6
   replication-factor: -1
   config: {}
+  compact-after: 7d
   create: true
   max-outbox-topics: 10000
   routes: []
@@ -124,19 +134,23 @@ replay:
   retain-wal: 1GiB
   retain-time: 6h
 audit:
-  enabled: false
+  enabled: true
   budget: 5%
   repair: false
   repair-limit: 10000
+  interval: 1d
+  limited: true
 dead-letter:
   topic: "{prefix}.dead-letter"
   on: [oversize, route, encode, malformed]
   on-error: dead-letter
+  events: wait
 on-fenced: standby
 stop-timeout: 10s
 admin:
   listen: "127.0.0.1:8642"
   token: ""
+  profiles: false
 log:
   level: info
   format: auto
