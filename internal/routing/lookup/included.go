@@ -55,20 +55,18 @@ func bindIncluded(
 			o.Gone = append(o.Gone, name)
 		}
 	}
-	o.Gone = append(o.Gone, mayBeMissing(o, current)...)
+	o.Gone = append(o.Gone, mayBeMissing(o)...)
 	o.Gone = slices.Compact(slices.Sorted(slices.Values(o.Gone)))
 	return o, bound, warnings
 }
 
-// mayBeMissing returns the names that an entry with an include list may have before their migration. If such a name is
-// misspelled, a column is missing from the records, but nothing leaks.
-func mayBeMissing(o router.ColumnOptions, current []string) []string {
-	hidden := slices.AppendSeq(slices.Clone(o.Exclude), maps.Keys(o.Masks))
-	names := slices.DeleteFunc(slices.Clone(o.Include), func(name string) bool { return slices.Contains(hidden, name) })
-	if slices.ContainsFunc(o.Include, glob.IsPattern) { // it may match the column that was to be hidden
-		return names
-	}
-	return append(names, slices.DeleteFunc(hidden, func(name string) bool { return slices.Contains(current, name) })...)
+// mayBeMissing returns the names that an include list may have before their migration. If such a name is misspelled, a
+// column is missing from the records, but nothing leaks. That does not hold for a name to exclude or mask.
+func mayBeMissing(o router.ColumnOptions) []string {
+	return slices.DeleteFunc(slices.Clone(o.Include), func(name string) bool {
+		_, masked := o.Masks[name]
+		return masked || slices.Contains(o.Exclude, name)
+	})
 }
 
 // stillHidden returns was.Columns without the columns that the operator has just added to the include list.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/router"
+	"github.com/walrelay/walrelay/router/format"
 )
 
 // Each step is a start with the bindings of the one before.
@@ -32,6 +33,33 @@ func TestTheOperatorChangesAnIncludeList(t *testing.T) {
 		warned := strings.Join(c.Renamed, "\n")
 		if sent != step.sent || !strings.Contains(warned, step.warns) || step.warns == "" && warned != "" {
 			t.Errorf("%s: sends %q and warns %q; want %q and %q", step.name, sent, warned, step.sent, step.warns)
+		}
+	}
+}
+
+// The router refuses a name to hide that is neither a column nor gone.
+func TestAnIncludeListExcusesNoMisspelledNameToHide(t *testing.T) {
+	users := replication.NumberedTable{
+		OID: 1, Schema: "public", Name: "users", Columns: map[int16]string{1: "id", 2: "phone"},
+	}
+	hash := map[string]format.Mask{"phoen": {Kind: format.MaskSHA256}}
+	for _, c := range []struct {
+		entry router.ColumnOptions
+		gone  bool
+	}{
+		{router.ColumnOptions{Include: []string{"id", "phone"}, Exclude: []string{"phoen"}}, false},
+		{router.ColumnOptions{Include: []string{"*"}, Exclude: []string{"phoen"}}, false},
+		{router.ColumnOptions{Include: []string{"id", "phone", "phoen"}, Masks: hash}, false},
+		{router.ColumnOptions{Include: []string{"id"}, Exclude: []string{"phoen"}, Gone: []string{"phoen"}}, true},
+		{router.ColumnOptions{Include: []string{"id", "phoen"}}, true},
+	} {
+		configured := map[string]router.ColumnOptions{modelTable: c.entry}
+		var bound Columns
+		for start := range 2 {
+			bound = bindColumns(configured, bound.Bound, []replication.NumberedTable{users}, nil)
+			if gone := bound.Options[modelTable].Gone; slices.Contains(gone, "phoen") != c.gone {
+				t.Errorf("%+v: start %d does without %q", c.entry, start+1, gone)
+			}
 		}
 	}
 }
