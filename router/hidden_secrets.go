@@ -97,9 +97,11 @@ func (r *Router) looksSecret(table string, c replication.Column) (bool, error) {
 	return t == nil || secretname.Looks(table, c.Name, typeCategory(t.Underlying())), nil
 }
 
-// typeCategory returns pg_type.typcategory, as far as secretname.MatchesType distinguishes it.
+// typeCategory returns the category of a type, as far as secretname.Looks distinguishes it.
 func typeCategory(t *format.Type) string {
 	switch t.OID {
+	case pgtype.UUIDOID:
+		return secretname.UUID
 	case pgtype.BoolOID:
 		return "B"
 	case pgtype.DateOID, pgtype.TimeOID, pgtype.TimetzOID, pgtype.TimestampOID, pgtype.TimestamptzOID:

@@ -20,7 +20,7 @@ import (
 // Column is a column of a table.
 type Column struct {
 	Name, Type string
-	Category   string // pg_type.typcategory
+	Category   string // see secretname.CategorySQL
 	Secret     bool   // by its name, its type and its table's name
 	// Key means that it is part of the primary key or the replica identity, so it cannot be excluded.
 	Key bool
@@ -36,7 +36,7 @@ func (c Column) NeedsMask() bool { return c.Key || c.joinsKey }
 // ReadColumns returns the columns of tables. It reads no rows.
 func ReadColumns(ctx context.Context, conn *replication.Conn, oids []uint32) (map[uint32][]Column, error) {
 	const query = `
-SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypmod), t.typcategory::text,
+SELECT a.attrelid, a.attname::text, pg_catalog.format_type(a.atttypid, a.atttypmod), ` + secretname.CategorySQL + `,
        EXISTS (SELECT FROM pg_catalog.pg_index i
                 WHERE i.indrelid = a.attrelid AND (i.indisprimary OR i.indisreplident)
                   AND array_position(i.indkey, a.attnum) < i.indnkeyatts),

@@ -1,14 +1,23 @@
-// Package secretname recognizes the columns that are named like a password, a key or a similar secret.
+// Package secretname recognizes the columns that are named like a password, a key or a similar secret, and those in
+// which an audit table keeps copies of other tables' rows.
 package secretname
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
+// UUID is the category of the type uuid. The other categories are those of pg_type.typcategory.
+const UUID = "uuid"
+
+// CategorySQL is the category of t, a row of pg_type. A domain has the output function of its base type.
+const CategorySQL = `CASE WHEN t.typoutput = 'pg_catalog.uuid_out'::regproc THEN '` + UUID +
+	`' ELSE t.typcategory::text END`
+
 const secretNumber = `cv[vc]2?|ssn|pan|pin|iban|credit_?card|(card|cc|social_security)_?(number|num|no)`
 
-// A new name makes running connectors withhold a column that they have sent. So it needs a new set of defaults.
+// A new name refuses the start of each connector that has sent such a column, until its file decides about it.
 var (
 	wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])`)
 	separators   = regexp.MustCompile(`[^\pL\pN]+`)
@@ -22,45 +31,84 @@ var (
 	secretNumberName = regexp.MustCompile(`(^|_)(` + secretNumber + `)$`)
 )
 
-// A column with one of these names stays as it is if a connector sends it already. So a new one changes no records.
-var (
-	secretTable = regexp.MustCompile(`(token|secret|credential|password|` +
-		`(api|access|app|application|auth|client|license|private|secret|signing|encryption)_?key)s?(_store|_entity)?$`)
-	plainColumn = regexp.MustCompile(`^((hashed|encrypted|raw)_)?(key|value)(_(value|hash|digest|encrypted))?$`)
-	webToken    = regexp.MustCompile(`(^|_)jwts?(_(value|hash|digest|encrypted))?$`)
-)
-
-// MatchesInTable reports whether a column looks like a secret that Matches does not know, such as api_keys.value or
-// sessions.jwt. category is as for MatchesType.
-func MatchesInTable(table, column, category string) bool {
-	if !MatchesType("token", category) {
-		return false
-	}
-	namedByTable := secretTable.MatchString(words(table)) && plainColumn.MatchString(words(column))
-	return namedByTable || webToken.MatchString(words(column))
+// tableRule has the names that are secrets only in some tables. A table's name alone is no guide: sessions may be those
+// of a conference, and tokens may be coins.
+type tableRule struct {
+	table, column *regexp.Regexp
+	except        *regexp.Regexp // columns; may be nil
+	notUUID       bool
 }
 
-// MayMatch reports whether a column of this name would look like a secret in some table, with some type.
-func MayMatch(column string) bool { return Matches(column) || MatchesInTable("secrets", column, "S") }
+var tableRules = []tableRule{
+	{table: regexp.MustCompile(``), column: ending(`jwts?(_(value|hash|digest|encrypted))?`)},
+	{
+		table: regexp.MustCompile(`(token|secret|credential|password|` +
+			`(api|access|app|application|auth|client|license|private|secret|signing|encryption)_?key)s?(_store|_entity)?$`),
+		column: regexp.MustCompile(`^((hashed|encrypted|raw)_)?(key|value)(_(value|hash|digest|encrypted))?$`),
+	},
+	{
+		table:   regexp.MustCompile(`(^|(^|_)(spring|django|user|client|auth|login|http|web)_?)sessions?$`),
+		column:  whole(`id|sid|sess|data|payload|session_?data|(.*_)?session_?id`),
+		notUUID: true, // such an id identifies a row, and the cookie is another value
+	},
+	{
+		table:  whole(`verification|(.*_)?(verification|o?auth|authorization|recovery|backup|reset)_?code`),
+		column: whole(`identifier|value|code|code_?(hash|digest)`),
+	},
+	{table: ending(`credential`), column: ending(`data|key`), except: ending(`public_key`)},
+	{table: ending(`protection_?key`), column: whole(`xml`)},
+	{ // copies of rows, with the columns that are hidden in their own tables
+		table: regexp.MustCompile(
+			`(^|_)((audit|auditlog|version|revision|change_?log|logged_action)s?|histor(y|ies))(_|$)`),
+		column: whole(`object|object_changes|changes|audited_changes|changed|changed_fields|diff|modifications|` +
+			`before|after|record|row_data|serialized_data|(old|new|previous)(_?(data|value|row|record))?`),
+	},
+}
 
-// Looks reports whether MatchesType or MatchesInTable holds.
+// whole matches one of the names, with or without a plural.
+func whole(names string) *regexp.Regexp { return regexp.MustCompile(`^(` + names + `)s?$`) }
+
+// ending is whole for the last words of a name.
+func ending(names string) *regexp.Regexp { return regexp.MustCompile(`(^|_)(` + names + `)s?$`) }
+
+func (r tableRule) matchesColumn(column string) bool {
+	return r.column.MatchString(column) && (r.except == nil || !r.except.MatchString(column))
+}
+
+// Looks reports whether a column counts as a secret. category is that of its type; see CategorySQL.
 func Looks(table, column, category string) bool {
-	return MatchesType(column, category) || MatchesInTable(table, column, category)
-}
-
-// Matches reports whether a column of some type would look like a secret under this name.
-func Matches(column string) bool { return secretName.MatchString(words(column)) }
-
-// MatchesType is Matches for a column whose type has this pg_type.typcategory.
-func MatchesType(column, category string) bool {
 	switch category {
 	case "B", "D", "E", "T": // a boolean, time, enum or interval, such as has_password
 		return false
 	case "N":
 		return secretNumberName.MatchString(words(column))
 	}
-	return Matches(column)
+	return Matches(column) || MatchesInTable(table, column, category)
 }
+
+// MatchesInTable reports whether a column looks like a secret that Matches does not know, such as api_keys.value,
+// sessions.id or audit_log.changes.
+func MatchesInTable(table, column, category string) bool {
+	if slices.Contains([]string{"B", "D", "E", "N", "T"}, category) {
+		return false
+	}
+	table, column = words(table), words(column)
+	return slices.ContainsFunc(tableRules, func(r tableRule) bool {
+		if r.notUUID && category == UUID {
+			return false
+		}
+		return r.matchesColumn(column) && r.table.MatchString(table)
+	})
+}
+
+// MayMatch reports whether a column of this name would look like a secret in some table, with some type.
+func MayMatch(column string) bool {
+	name := words(column)
+	return Matches(column) || slices.ContainsFunc(tableRules, func(r tableRule) bool { return r.matchesColumn(name) })
+}
+
+// Matches reports whether a column of some type would look like a secret under this name, in any table.
+func Matches(column string) bool { return secretName.MatchString(words(column)) }
 
 func words(name string) string {
 	return strings.ToLower(separators.ReplaceAllString(wordBoundary.ReplaceAllString(name, "${1}_$2"), "_"))

@@ -18,7 +18,7 @@ func TestASecretIsKnownByItsNameAndType(t *testing.T) {
 		{"B", "has_password", false},
 	} {
 		for column := range strings.SplitSeq(c.columns, ",") {
-			if MatchesType(column, c.category) != c.want {
+			if Looks("users", column, c.category) != c.want {
 				t.Errorf("%s of category %s: want %t", column, c.category, c.want)
 			}
 		}
@@ -36,6 +36,35 @@ func TestAKeyOrValueIsASecretInATableOfTokens(t *testing.T) {
 			table, column, _ := strings.Cut(name, ".")
 			if MatchesInTable(table, column, "S") != want || MatchesInTable(table, column, "N") {
 				t.Errorf("%s: want %t as text, and false as a number", name, want)
+			}
+		}
+	}
+}
+
+func TestLoginsAndCopiesOfRowsAreSecrets(t *testing.T) {
+	for _, c := range []struct {
+		category, columns string
+		want              bool
+	}{
+		{"S", "sessions.id session.sid sessions.payload SPRING_SESSION.SESSION_ID django_session.session_data", true},
+		{"S", "offline_user_session.user_session_id UserSessions.Data", true},
+		{"S", "verification.identifier verifications.value two_factor_backup_codes.code_hash oauth_codes.code", true},
+		{"S", "credential.secret_data user_credentials.credentialData DataProtectionKeys.Xml", true},
+		{"U", "audit_log.changed versions.object_changes audits.audited_changes auditlog_logentry.changes", true},
+		{"U", "logged_actions.row_data record_version.old_record order_histories.before AuditLogs.OldValues", true},
+		{"A", "logged_actions.changed_fields post_revisions.modifications ChangeLog.diff", true},
+		{UUID, "verification.value users.api_key", true},
+		{UUID, "sessions.id session.session_id", false},
+		{"N", "sessions.id price_history.old_value", false},
+		{"E", "status_history.new_value", false},
+		{"S", "payment_session.id payment_session.data sessions.title visits.session_id tokens.symbol", false},
+		{"S", "credentials.public_key credentials.metadata country_codes.code id_verifications.value", false},
+		{"U", "conversions.record auditors.changes orders.old_value audit_log.table_name", false},
+	} {
+		for name := range strings.FieldsSeq(c.columns) {
+			table, column, _ := strings.Cut(name, ".")
+			if Looks(table, column, c.category) != c.want || c.want && !MayMatch(column) {
+				t.Errorf("%s of category %s: want %t", name, c.category, c.want)
 			}
 		}
 	}

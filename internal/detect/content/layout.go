@@ -7,12 +7,14 @@ import (
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/secretname"
 	"github.com/walrelay/walrelay/internal/pgsession/relist"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // Layout is what the catalog contributes to the Content of a table.
 type Layout struct {
+	Table string // without its schema
 	// Files changes with each rewrite, which makes PostgreSQL forget the values of added columns.
 	Files   int64
 	Columns []Column // by attnum - 1
@@ -22,7 +24,7 @@ type Layout struct {
 type Column struct {
 	Name     string
 	Type     uint32
-	Category string // pg_type.typcategory
+	Category string // see secretname.CategorySQL
 	// Filled means that it is NOT NULL or has a default.
 	Filled bool
 	// HasValue means that the rows which predate the column have Value, and not NULL.
@@ -49,7 +51,7 @@ func (l Layout) Names() string {
 // layoutsSQL locks no table. Of a partitioned table, only the leaves have the values of added columns.
 func layoutsSQL() string {
 	return `
-SELECT r.oid, p.files, a.names, a.types, a.categories, a.filled, a.missing
+SELECT r.oid, r.relname::text, p.files, a.names, a.types, a.categories, a.filled, a.missing
   FROM pg_catalog.pg_class r, LATERAL (
        SELECT array_agg(c.oid) AS parts,
               coalesce(sum(c.relfilenode::int8) FILTER (WHERE c.relfilenode <> c.oid), 0)::int8 AS files
@@ -58,7 +60,8 @@ SELECT r.oid, p.files, a.names, a.types, a.categories, a.filled, a.missing
        SELECT array_agg(CASE WHEN a.attisdropped OR a.attgenerated <> '' THEN '' ELSE a.attname::text END
                         ORDER BY a.attnum) AS names,
               array_agg(a.atttypid ORDER BY a.attnum) AS types,
-              array_agg(coalesce((SELECT typcategory::text FROM pg_catalog.pg_type WHERE oid = a.atttypid), '')
+              array_agg(coalesce((SELECT ` + secretname.CategorySQL + `
+                                    FROM pg_catalog.pg_type t WHERE t.oid = a.atttypid), '')
                         ORDER BY a.attnum) AS categories,
               array_agg(a.attnotnull OR a.atthasdef ORDER BY a.attnum) AS filled,
               array_agg(CASE WHEN a.atthasmissing OR r.relkind = 'p' THEN (
@@ -73,6 +76,7 @@ SELECT r.oid, p.files, a.names, a.types, a.categories, a.filled, a.missing
 func ReadLayouts(ctx context.Context, conn *replication.Conn, tables []uint32) (map[uint32]Layout, error) {
 	var (
 		oid               uint32
+		table             string
 		files             int64
 		names, categories []string
 		types             []uint32
@@ -80,7 +84,8 @@ func ReadLayouts(ctx context.Context, conn *replication.Conn, tables []uint32) (
 		values            []*string
 	)
 	layouts := make(map[uint32]Layout, len(tables))
-	err := relist.ForEach(ctx, conn, []any{&oid, &files, &names, &types, &categories, &filled, &values}, func() {
+	fields := []any{&oid, &table, &files, &names, &types, &categories, &filled, &values}
+	err := relist.ForEach(ctx, conn, fields, func() {
 		columns := make([]Column, len(names))
 		for i, name := range names {
 			columns[i] = Column{Name: name, Type: types[i], Category: categories[i], Filled: filled[i]}
@@ -88,7 +93,7 @@ func ReadLayouts(ctx context.Context, conn *replication.Conn, tables []uint32) (
 				columns[i].HasValue, columns[i].Value = true, *values[i]
 			}
 		}
-		layouts[oid] = Layout{Files: files, Columns: columns}
+		layouts[oid] = Layout{Table: table, Files: files, Columns: columns}
 	}, layoutsSQL(), tables)
 	if err != nil {
 		return nil, fmt.Errorf("read the columns of the captured tables: %w", err)

@@ -11,7 +11,7 @@ import (
 func TestRemovedEntriesStillProtectEarlierChanges(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, ssn text, name text);
-		CREATE TABLE audit (id int PRIMARY KEY, old users);
+		CREATE TABLE copies (id int PRIMARY KEY, old users);
 		CREATE TABLE cards (pk int PRIMARY KEY, pan text, bank text);
 		CREATE TABLE listed (no int PRIMARY KEY, label text);
 		CREATE TABLE parted (at int PRIMARY KEY, pin text, site text) PARTITION BY LIST (at);
@@ -32,7 +32,7 @@ func TestRemovedEntriesStillProtectEarlierChanges(t *testing.T) {
 	b.stop(first)
 	begin := b.lsn("SELECT pg_logical_emit_message(true, 'begin', '')").String()
 	for sql := range strings.SplitSeq(strings.ReplaceAll(`ALTER TABLE users RENAME ssn TO tax;
-		INSERT INTO users VALUES (1, '?', 'visible-1'); INSERT INTO audit SELECT 1, u FROM users u;
+		INSERT INTO users VALUES (1, '?', 'visible-1'); INSERT INTO copies SELECT 1, u FROM users u;
 		INSERT INTO cards VALUES (1, '?', 'visible-2'); INSERT INTO parted VALUES (1, '?', 'visible-3');
 		ALTER TABLE listed ADD newer text; INSERT INTO listed VALUES (1, 'visible-4', '?'); INSERT INTO pay VALUES (1, '?');
 		ALTER TABLE users DROP tax; ALTER TABLE listed DROP newer; DROP TABLE cards, parted, pay`, "?", secretText), ";") {
@@ -44,7 +44,7 @@ func TestRemovedEntriesStillProtectEarlierChanges(t *testing.T) {
 		t.Helper()
 		var sent strings.Builder
 		for _, r := range b.log().Records {
-			if strings.HasPrefix(r.Topic, b.name+prefix) && !strings.HasSuffix(r.Topic, "audit") &&
+			if strings.HasPrefix(r.Topic, b.name+prefix) && !strings.HasSuffix(r.Topic, "copies") &&
 				strings.Contains(string(r.Value), `"op":"c"`) {
 				sent.Write(r.Value)
 			}

@@ -11,7 +11,7 @@ import (
 const rowTypesSQL = `CREATE TABLE users (id int PRIMARY KEY, email text, pw text);
 	CREATE TYPE pair AS (u users, n int);
 	CREATE DOMAIN known AS users CHECK ((VALUE).id > 0);
-	CREATE TABLE audit (id int PRIMARY KEY, old users, more users[], pair pair, pairs pair[], known known);
+	CREATE TABLE copies (id int PRIMARY KEY, old users, more users[], pair pair, pairs pair[], known known);
 	CREATE TABLE events (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), event_type text, aggregate_id text, payload users)`
 
 // hideRows hides columns of users and configures events as an outbox.
@@ -22,10 +22,10 @@ func (b *snapshotFixture) hideRows() {
 	b.set("topics.partitions", 1)
 }
 
-// auditRow copies the row of users into every column of audit, and into an event.
-func (b *snapshotFixture) auditRow(id string) {
+// copyRow copies the row of users into every column of copies, and into an event.
+func (b *snapshotFixture) copyRow(id string) {
 	b.t.Helper()
-	b.pg.Exec("INSERT INTO audit SELECT " + id + ", u, ARRAY[u, NULL], ROW(u, 7)::pair, ARRAY[ROW(u, 8)::pair], u FROM users u")
+	b.pg.Exec("INSERT INTO copies SELECT " + id + ", u, ARRAY[u, NULL], ROW(u, 7)::pair, ARRAY[ROW(u, 8)::pair], u FROM users u")
 	b.pg.Exec("INSERT INTO events (event_type, aggregate_id, payload) SELECT 'e', 'a', u FROM users u")
 }
 
@@ -42,13 +42,13 @@ func TestRowsOfATableWithHiddenColumnsInOtherTables(t *testing.T) {
 			}
 			email, pw := secret("mail")+`, "x"`, secret("pw")+` (a,b) \ "`
 			b.pg.Exec("INSERT INTO users VALUES (1, '" + email + "', '" + pw + "')")
-			b.auditRow("1")
+			b.copyRow("1")
 			p := b.stream()
-			b.auditRow("2")
-			b.pg.Exec("ALTER TABLE audit REPLICA IDENTITY FULL")
-			b.pg.Exec("UPDATE audit SET id = 3 WHERE id = 2")
-			b.pg.Exec("UPDATE audit SET old = NULL WHERE id = 3")
-			b.pg.Exec("DELETE FROM audit WHERE id = 3")
+			b.copyRow("2")
+			b.pg.Exec("ALTER TABLE copies REPLICA IDENTITY FULL")
+			b.pg.Exec("UPDATE copies SET id = 3 WHERE id = 2")
+			b.pg.Exec("UPDATE copies SET old = NULL WHERE id = 3")
+			b.pg.Exec("DELETE FROM copies WHERE id = 3")
 			if types == "plain" {
 				b.expectVerified(p)
 			}
@@ -58,15 +58,15 @@ func TestRowsOfATableWithHiddenColumnsInOtherTables(t *testing.T) {
 			images := map[string]int{}
 			for _, r := range log.Records {
 				switch {
-				case r.Topic == b.topic("audit"):
+				case r.Topic == b.topic("copies"):
 					images[r.Topic] += strings.Count(string(r.Value), row)
 				case strings.HasSuffix(r.Topic, ".events") && string(r.Value) == user:
 					images["events"]++
 				}
 			}
 			// The snapshot row 1, the insert of 2, its delete and its insert as 3, and the old row of the update.
-			if images[b.topic("audit")] != 5 || images["events"] != 2 {
-				t.Errorf("rows: %v, want 5 of audit and 2 events", images)
+			if images[b.topic("copies")] != 5 || images["events"] != 2 {
+				t.Errorf("rows: %v, want 5 of copies and 2 events", images)
 				for _, r := range log.Records {
 					t.Logf("%s: %s", r.Where(), r.Value)
 				}
@@ -85,31 +85,31 @@ func TestRowValuesFromBeforeAndAfterTheirTableWasAltered(t *testing.T) {
 	email, pw := secret("mail"), secret("pw")
 	b.pg.Exec("INSERT INTO users VALUES (1, '" + email + "', '" + pw + "')")
 	p := b.stream()
-	b.auditRow("1")
+	b.copyRow("1")
 	b.waitCaughtUp(p)
 	b.stop(p)
-	b.auditRow("2")
+	b.copyRow("2")
 	b.pg.Exec("ALTER TABLE users ADD COLUMN note text; UPDATE users SET note = 'n'")
-	b.auditRow("3")
+	b.copyRow("3")
 	p = b.stream()
 	b.waitCaughtUp(p)
 	// Alter the type and write a value in one transaction.
 	b.exec(b.session(), "BEGIN; ALTER TABLE users DROP COLUMN note, ADD COLUMN extra text; UPDATE users SET extra = 'x'; "+
-		"INSERT INTO audit (id, old) SELECT 4, u FROM users u; COMMIT")
+		"INSERT INTO copies (id, old) SELECT 4, u FROM users u; COMMIT")
 	b.waitCaughtUp(p)
-	b.auditRow("5")
+	b.copyRow("5")
 	b.waitCaughtUp(p)
 	b.stop(p)
 	// The fields cannot be identified from here until the stream has passed this change.
-	b.auditRow("6")
+	b.copyRow("6")
 	b.pg.Exec("ALTER TABLE users DROP COLUMN extra, ADD COLUMN last text; UPDATE users SET last = 'y'")
-	b.auditRow("7")
+	b.copyRow("7")
 	p = b.stream()
 	b.waitCaughtUp(p)
-	b.auditRow("8")
+	b.copyRow("8")
 	log := b.deliveredLog(p)
 	rows := map[float64]string{}
-	for _, r := range b.records(log, "audit") {
+	for _, r := range b.records(log, "copies") {
 		old, _ := r.After["old"].(map[string]any)
 		if old["email"] != sha(email) || old["id"] != 1.0 {
 			t.Errorf("%s: %s", r.Where(), r.Value)
