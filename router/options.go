@@ -87,10 +87,8 @@ type Options struct {
 
 	// WholeRows is set with topics.compact-after. In a compacted topic, a row without a key then gets a stand-in key, and
 	// a row whose last record lacks a large value is read again.
-	WholeRows bool
-	// RepairOldRecords is snapshot.old-records: repair. Each value of a row must then be in a record, under its name.
-	RepairOldRecords bool
-	AddedValues      bool // topics.added-values
+	WholeRows   bool
+	AddedValues bool // a schema-change record has the value of an added column in older rows
 
 	// Overrides, if not nil, returns the headers and the partition-by of one table.
 	Overrides func(schema, table string) extras.Table

@@ -16,7 +16,7 @@ var (
 	commitType                         = schema.Of(reflect.TypeFor[transaction]())
 )
 
-// schemaChangeType has the field for topics.added-values only on demand, because it changes a registered schema.
+// schemaChangeType has the field added_values only on demand, because it changes a registered schema.
 func schemaChangeType(addedValues bool) *schema.Type {
 	t := schema.Of(reflect.TypeFor[schemaChange]())
 	if !addedValues {

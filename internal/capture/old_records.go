@@ -120,13 +120,12 @@ func (r *oldRecords) describe(t snapshot.Table, member checkpoint.Member) conten
 }
 
 func (r *oldRecords) mark(t snapshot.Table, why stale.Subject, columns []string) {
-	switch repairs := r.settings.RepairOldRecords; {
+	switch {
 	case why == stale.WhyKeySettings: // the deletes of a repair would send the former keys once more, in clear
 		r.warn(t, why, columns, stale.NewTopic)
 	case why == stale.WhyFormat: // a new consumer would still meet the former one first
 		r.warn(t, why, columns, stale.NewTopicOrReplace)
-	case why.LacksValue() && !repairs: // check --migration and verify note it
-	case !repairs, !r.schedule.Wanted(t):
+	case !r.schedule.Wanted(t):
 		r.warn(t, why, columns, stale.Resend)
 	case why == stale.WhyColumnExcluded:
 		r.members.MarkDue(t, tablestate.Need{Cause: policy.Rewrite, Why: why})
@@ -146,8 +145,8 @@ func (r *oldRecords) warn(t snapshot.Table, why stale.Subject, columns []string,
 	r.o.Logger.Warn().Stringer("table", t).Str("why", text).Str("hint", mark.Hint(t.String())).Msg(logmsg.OldRecords)
 }
 
-// WithAddedValues completes describe for topics.added-values. The catalog has a value until the table is rewritten, and
-// the checkpoint has it from the first poll on.
+// WithAddedValues completes describe with the values of added columns. The catalog has a value until the table is
+// rewritten, and the checkpoint has it from the first poll on.
 func (g *Coordinator) WithAddedValues(ctx context.Context, describe router.DescribeColumns) router.DescribeColumns {
 	if !g.settings.AddedValues {
 		return describe

@@ -17,7 +17,7 @@ import (
 //	ALTER TABLE a RENAME label TO title; UPDATE a …; ALTER TABLE a RENAME title TO label
 func (r *oldRecords) checkNames(ctx context.Context, c *replication.Change) error {
 	rel := c.Relation
-	if !r.settings.RepairOldRecords || r.checked[rel.OID] == rel {
+	if r.checked[rel.OID] == rel {
 		return nil
 	}
 	if r.o.Planner.Checkpoint.Position.HasTransaction(c.Txn.CommitLSN) {

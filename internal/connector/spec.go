@@ -53,7 +53,6 @@ type Spec struct {
 	EventsWait        bool              // dead-letter.events: wait
 	SendsMarked       map[string]bool   // by outbox entry: marked-inserts: send
 	DroppedPartitions map[string]string // source.dropped-partitions
-	IgnoresDetached   bool              // source.detached-partitions: ignore
 
 	Accept problem.Accept
 	Risks  RiskWatch // may be nil
@@ -161,7 +160,7 @@ func (s Spec) ManagedNames() []string {
 // Lineage returns the settings that pass from a table to its partitions, later names and copies.
 func (s Spec) Lineage() lineage.Rules {
 	r := lineage.Rules{
-		Match: s.Router.Tables, Explicit: s.Explicit, IgnoresDetached: s.IgnoresDetached,
+		Match: s.Router.Tables, Explicit: s.Explicit,
 		Hidden: slices.Collect(maps.Keys(s.Router.Columns)), Filtered: slices.Sorted(maps.Keys(s.Publications.Rows)),
 		Outboxes: s.Publications.Outbox, Topic: s.Router.TableTopic, Families: s.Families,
 		WithholdSecrets: s.Router.WithholdSecrets, Self: s.Publications.Owner,

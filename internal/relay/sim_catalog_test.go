@@ -89,8 +89,7 @@ func (c simCatalog) Ping(context.Context) error                           { retu
 func (c simCatalog) MemberCatalog() membership.Catalog                    { return c }
 func (c simCatalog) PartitionCatalog() partitions.Catalog                 { return simPartitions{db: c.simDatabase} }
 
-// No transaction is ever running, every table may be read, and none has other keys. Only set 1 asks for defaults,
-// and its tables have none.
+// No transaction is ever running, every table may be read, and none has other keys.
 
 func (c simCatalog) Running(context.Context) (checkpoint.LSN, []uint32, error) {
 	return c.end, nil, nil
@@ -106,7 +105,6 @@ func (simCatalog) Access(context.Context, []uint32) (map[uint32]error, error) { 
 func (simCatalog) CheckCondition(context.Context, snapshot.Table, string) (string, error) {
 	return "", nil
 }
-func (simCatalog) Defaults(context.Context, uint32, bool) (map[string]string, error) { return nil, nil }
 func (simCatalog) ImpliedKeys(context.Context, []uint32) (map[uint32][]string, error) {
 	return nil, nil
 }

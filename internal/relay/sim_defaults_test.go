@@ -51,7 +51,7 @@ func (s *sim) newOptions() (o simOptions) {
 		o.router = router.Options{
 			Version: c.Format.Version, Trim: c.Format.Oversize == config.OversizeTrim,
 			WithholdSecrets: c.Source.Secrets == config.SecretsWithhold, Unlisted: c.Source.UnlistedTables(),
-			WholeRows: c.Topics.CompactAfter > 0, RepairOldRecords: true,
+			WholeRows:   c.Topics.CompactAfter > 0,
 			AddedValues: true,
 		}
 	}

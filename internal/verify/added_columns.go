@@ -2,28 +2,21 @@ package verify
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 
 	"github.com/walrelay/walrelay/internal/fold"
 	"github.com/walrelay/walrelay/replication"
 )
 
-// columnFiller fills in the columns that were added to the table after a record was written. A keyless table is
+// columnFiller writes NULL into the columns that were added to the table after a record was written. A keyless table is
 // compared by whole rows, so both sides need the same columns.
 type columnFiller struct {
 	names  [][]byte // in quotes, in the order of the table
-	values [][]byte // values in rows that predate the column
-	former *formerNames
+	values [][]byte // NULL, as each column encodes it
 	buffer []byte
 }
 
-// newColumnFiller reads the table's column defaults and returns a filler for them.
-func (c *tablePass) newColumnFiller(ctx context.Context) (*columnFiller, error) {
-	defaults, err := c.defaults(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (c *tablePass) newColumnFiller() (*columnFiller, error) {
 	tuple := make(replication.Tuple, len(c.rel.Columns))
 	for i := range tuple {
 		tuple[i].Kind = replication.ValueNull
@@ -32,12 +25,9 @@ func (c *tablePass) newColumnFiller(ctx context.Context) (*columnFiller, error) 
 	if err != nil {
 		return nil, fmt.Errorf("encode an empty row of %s: %w", c.table, err)
 	}
-	y := &columnFiller{former: c.comparison.former}
+	y := &columnFiller{}
 	m := fold.Object(encoded)
 	for name, value, ok := m.Next(); ok; name, value, ok = m.Next() {
-		if v, ok := defaults[string(name)]; ok {
-			value = v
-		}
 		y.names, y.values = append(y.names, name), append(y.values, value)
 	}
 	return y, nil
@@ -52,9 +42,6 @@ func (y *columnFiller) complete(row []byte) (whole []byte, lacked bool) {
 	y.buffer = y.buffer[:0]
 	for i, name := range y.names {
 		value := fold.Member(row, string(name))
-		if value == nil {
-			value = y.former.value(row, name)
-		}
 		if value == nil {
 			value, lacked = y.values[i], true
 		}

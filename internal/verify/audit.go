@@ -41,8 +41,6 @@ type round struct {
 	task   audit.Task
 	result audit.Result
 	found  findings
-	// guessed has the forgotten defaults that the first pass has inferred, by quoted name.
-	guessed map[string][]byte
 	// hasOverlapped is for mayOverlap.
 	hasOverlapped bool
 }

@@ -196,7 +196,6 @@ func (p *auditPass) countRecent(r *kgo.Record) {
 // auditTopics spills the records of the table's topics.
 func (c *tablePass) auditTopics(ctx context.Context) (err error) {
 	c.paced.end, c.paced.search = nil, c.audit.search()
-	c.chooseFills()
 	if c.digests { // an event that is not among the recent ones is looked for everywhere
 		c.paced.since = c.audit.outbox.since
 	}

@@ -1,7 +1,6 @@
 package verify
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"strings"
@@ -25,7 +24,7 @@ type compaction struct {
 
 // noteCompaction must precede the read of the topic.
 func (c *tablePass) noteCompaction(ctx context.Context) error {
-	promised := c.o.Router.WholeRows && c.needsAllValues()
+	promised := c.o.Router.WholeRows
 	search := c.audit.search()
 	if search != nil && search.Renamed {
 		c.comparison.compaction = compaction{active: true, sought: true, superseded: newKeySet(c.maxDeferred())}
@@ -66,7 +65,7 @@ func (c *comparison) judgeLast(w *worker, r row, last change) (differs bool) {
 	d := Difference{Kind: kindDiffering, Key: r.key, id: r.id, Where: last.order.in(c.topic)}
 	for i := range w.columns {
 		column := &w.columns[i]
-		if column.topic == nil && !c.isImplied(column) {
+		if column.topic == nil && !fold.IsNull(column.table) {
 			d.Columns = append(d.Columns, unquote(column.name))
 		}
 		column.topic = nil
@@ -80,9 +79,4 @@ func (c *comparison) judgeLast(w *worker, r row, last change) (differs bool) {
 		w.report.perishable++
 	}
 	return false
-}
-
-// isImplied reports whether consumers are taken to know a value that is in no record.
-func (c *comparison) isImplied(k *column) bool {
-	return fold.IsNull(k.table) || bytes.Equal(k.table, c.defaults[string(k.name)])
 }

@@ -27,9 +27,6 @@ type comparison struct {
 	snapshotLSN checkpoint.LSN
 	// placeholders holds the markers for unchanged TOAST values, by quoted column name.
 	placeholders map[string][]byte
-	// defaults holds the values of columns in rows that predate the column.
-	defaults map[string][]byte
-	former   *formerNames
 	// threshold is the largest hash that is compared. sampled is set if it may exclude keys.
 	threshold  uint64
 	sampled    bool
@@ -328,7 +325,6 @@ func (t *TableReport) addCounts(o *TableReport) {
 	t.firstAccepted = cmp.Or(t.firstAccepted, o.firstAccepted)
 	t.rewound += o.rewound
 	t.split += o.split
-	t.renames = append(t.renames, o.renames...)
 	t.uncertain += o.uncertain
 	t.changing += o.changing
 	t.defaulted += o.defaulted

@@ -13,21 +13,20 @@ import (
 func TestTheFirstPassDecidesRecordsFromBeforeColumnsWereAddedOrDropped(t *testing.T) {
 	const current = `{"id":1,"big":null,"gift":false}`
 	for name, c := range map[string]struct {
-		records      []string
-		missed, want bool
+		records []string
+		want    bool
 	}{
-		"added":                  {[]string{`{"id":1}`}, false, true},
-		"dropped":                {[]string{`{"id":1,"old":2,"gift":false}`}, false, true},
-		"no guess after a gap":   {[]string{`{"id":1}`}, true, false},
-		"another value":          {[]string{`{"id":1,"gift":true}`}, false, false},
-		"an omitted large value": {[]string{`{"id":1,"big":"x"}`, `{"id":1}`}, false, false},
+		"added without a default": {[]string{`{"id":1,"gift":false}`}, true},
+		"added with a default":    {[]string{`{"id":1}`}, false},
+		"dropped":                 {[]string{`{"id":1,"old":2,"gift":false}`}, true},
+		"another value":           {[]string{`{"id":1,"gift":true}`}, false},
+		"an omitted large value":  {[]string{`{"id":1,"big":"x"}`, `{"id":1,"gift":false}`}, false},
 	} {
 		p := &tablePass{run: &run{}, pass: pass{seed: maphash.MakeSeed(), digests: true}}
-		p.audit = &auditPass{round: &round{task: audit.Task{Search: &audit.Search{Missed: c.missed}}}}
+		p.audit = &auditPass{round: &round{task: audit.Task{Search: &audit.Search{}}}}
 		for range 3 {
 			p.auditRow([]byte(current))
 		}
-		p.chooseFills()
 		s := &records{pass: p.pass, comparer: &p.comparison}
 		var live []change
 		for _, text := range c.records {
@@ -53,7 +52,7 @@ func TestARowIsTakenAsItIsOnlyIfCompletingItChangesNothing(t *testing.T) {
 			list = append(list, members[random.IntN(len(members))])
 		}
 		row := []byte("{" + strings.Join(list, ",") + []string{"}", "}", " }", ""}[random.IntN(4)])
-		want := y.complete(row, nil) == 0 && bytes.Equal(y.whole, row)
+		want := y.complete(row) == 0 && bytes.Equal(y.whole, row)
 		if y.isComplete(row) != want {
 			t.Fatalf("%s: want %t", row, want)
 		}

@@ -150,9 +150,6 @@ func (c *comparison) fill(w *worker, changes []change) (moved *change) {
 		for name, v, ok := m.Next(); ok; name, v, ok = m.Next() {
 			at := w.find(name, next)
 			if at < 0 {
-				at = c.former.column(w, x.row, name, v, next)
-			}
-			if at < 0 {
 				continue // a column that was dropped
 			}
 			next = at + 1
@@ -229,7 +226,7 @@ func (c *comparison) finishRow(w *worker, r row, moved *change, uncertain bool) 
 				w.report.partial = true // its previous key was not read
 				continue
 			}
-			if c.isImplied(k) {
+			if fold.IsNull(k.table) {
 				defaulted = true
 				continue
 			}

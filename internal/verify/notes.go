@@ -2,7 +2,6 @@ package verify
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/walrelay/walrelay/internal/advise"
@@ -37,11 +36,7 @@ func (c *tablePass) notes(r *TableReport) {
 	}
 	if r.defaulted > 0 {
 		note("%d rows have columns that were added later and are in no record; they count as equal, because the "+
-			"table has NULL or the column's original default there", r.defaulted)
-	}
-	for _, rename := range slices.Compact(slices.Sorted(slices.Values(r.renames))) {
-		note("column %s; older records have the old name, and were compared under it; walrelay snapshot sends them "+
-			"with the new name", rename)
+			"table has NULL there", r.defaulted)
 	}
 	if r.trimmed > 0 {
 		note("%d rows have trimmed values, which are not in the topic and were not compared (format.oversize)", r.trimmed)

@@ -99,7 +99,6 @@ type TableReport struct {
 	rewound     int64 // keys whose last record is an older one from a replay
 	split       int64 // keys that are in two partitions
 
-	renames         []string // see formerNames.renames
 	repairNotes     []string // those of Notes that noteRepair has added
 	firstAccepted   string
 	onlyLetters     bool // an outbox of which only the dead letters were read

@@ -33,7 +33,6 @@ func TestALargeValueThatHasExpiredIsNoDifferenceForASearch(t *testing.T) {
 			b.k.run = &run{o: Options{Memory: 1 << 20}}
 			b.k.openAudit()
 			b.row(key, string(b.k.auditRow([]byte(current))))
-			b.k.chooseFills()
 			b.record("10-0", key, value(c.op, c.record, 50))
 			b.run()
 			next.audit.passed(next.first())

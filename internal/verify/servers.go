@@ -32,9 +32,6 @@ type Database interface {
 	Visible(context.Context) (snapshot.MVCC, error)
 	// Running returns the end of the WAL, and the transactions that were running just after it was read.
 	Running(context.Context) (checkpoint.LSN, []uint32, error)
-	// Defaults returns the text of each added column in the rows that predate it. With constants, a constant default
-	// stands in for a forgotten one.
-	Defaults(ctx context.Context, table uint32, constants bool) (map[string]string, error)
 }
 
 // Readers reads rows. *snapshot.Readers implements it.

@@ -31,14 +31,3 @@ func (c *comparison) shortenRow(row []byte) (short []byte) {
 	}
 	return closeObject(short)
 }
-
-// shortenValues joins maps of values by quoted name.
-func (c *comparison) shortenValues(all ...map[string][]byte) map[string][]byte {
-	short := map[string][]byte{}
-	for _, values := range all {
-		for name, value := range values {
-			short[name] = c.shorten(name, value)
-		}
-	}
-	return short
-}

@@ -22,8 +22,7 @@ import (
 type spelling struct {
 	// types has the innermost type of each column, by quoted name, if that is real, halfvec or hstore. Otherwise it
 	// has "".
-	types  map[string]string
-	former *formerNames
+	types map[string]string
 	// decoded means that the values come from a registry format. They have one spelling, and decimals are numbers.
 	decoded bool
 }
@@ -37,7 +36,6 @@ WITH RECURSIVE part (name, oid) AS (
 SELECT p.name::text, t.typname::text FROM part p JOIN pg_catalog.pg_type t ON t.oid = p.oid
  WHERE t.typtype = 'b' AND t.typname IN ('float4', 'halfvec', 'hstore')`
 
-// chooseSpelling must follow followRenames.
 func (c *tablePass) chooseSpelling(ctx context.Context) error {
 	if c.o.Router.Debezium == nil || c.o.Simulated != nil {
 		return nil
@@ -51,7 +49,7 @@ func (c *tablePass) chooseSpelling(ctx context.Context) error {
 	}); err != nil {
 		return fmt.Errorf("read the column types of %s: %w", c.table, err)
 	}
-	c.spelling = &spelling{types: map[string]string{}, former: c.comparison.former}
+	c.spelling = &spelling{types: map[string]string{}}
 	_, c.spelling.decoded = c.form.Registered()
 	for _, k := range c.rel.Columns {
 		c.spelling.types[string(bytes.TrimSuffix(format.QuoteName(k.Name), []byte(":")))] = found[k.Name]
@@ -86,10 +84,7 @@ func (s *spelling) values(values map[string][]byte) {
 }
 
 func (s *spelling) appendValue(dst, name, value []byte) []byte {
-	typeName, known := s.types[string(name)]
-	if !known && s.former != nil {
-		typeName = s.types[string(s.former.current[nameHash(unquote(name))])]
-	}
+	typeName := s.types[string(name)]
 	if typeName == "hstore" {
 		return append(dst, sortedHstore(value)...)
 	}

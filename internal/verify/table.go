@@ -163,9 +163,7 @@ func (c *tablePass) readBoth(ctx context.Context) error {
 
 func (c *tablePass) compare() error {
 	c.report.Kind, c.report.Snapshot, c.report.LSN = c.kind(), c.mvcc.String(), c.lsn.String()
-	err := c.comparison.run(c.records, c.rows)
-	c.report.renames = c.comparison.former.renames()
-	return err
+	return c.comparison.run(c.records, c.rows)
 }
 
 // snapshotDone returns a refusal if the table's snapshot is unfinished.
@@ -236,9 +234,6 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 	}
 	k.expected = causedBySkip(c.o.Router.Skip)
 	c.keyless = !c.form.Keyed()
-	if err := c.followRenames(ctx); err != nil {
-		return err
-	}
 	if err := c.chooseSpelling(ctx); err != nil {
 		return err
 	}
@@ -259,7 +254,7 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 			}
 		}
 		k.compareKey = compareKeyless(c.exact)
-		c.filler, err = c.newColumnFiller(ctx)
+		c.filler, err = c.newColumnFiller()
 		return err
 	}
 	if k.placeholders, err = c.form.Unavailable(); err != nil {
@@ -267,8 +262,7 @@ func (c *tablePass) open(ctx context.Context, chunk *snapshot.Chunk) (err error)
 	}
 	c.spelling.values(k.placeholders)
 	k.ignored = c.form.Ignored()
-	k.defaults, err = c.defaults(ctx)
-	return err
+	return nil
 }
 
 func (c *tablePass) format() Format { return c.o.Format }

@@ -328,10 +328,9 @@ func TestFolding(t *testing.T) {
 			b.row("2", `{"id":2,"v":2,"seen":2}`)
 		}, want: []string{"differing 2 v"}},
 		"a column that is younger than the row": {do: func(b *bed) {
-			b.c.defaults = map[string][]byte{`"new"`: []byte("7")}
 			b.record("5-0", "1", value("c", `{"id":1,"gone":1}`, 50))
 			b.record("5-1", "2", value("c", `{"id":2}`, 50))
-			b.row("1", `{"id":1,"new":7,"other":null}`)
+			b.row("1", `{"id":1,"new":null,"other":null}`)
 			b.row("2", `{"id":2,"new":8}`)
 		}, want: []string{"differing 2 new"}},
 		"what is no record of ours": {do: func(b *bed) {

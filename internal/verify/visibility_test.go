@@ -1,12 +1,15 @@
 package verify
 
 import (
+	"os"
 	"slices"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
 	"github.com/walrelay/walrelay/replication"
 )
+
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 func TestOnlyWritersOfTheSameDatabaseAreWaitedFor(t *testing.T) {
 	pg := harness.Postgres(t)

@@ -41,16 +41,15 @@ func routerOptions(c config.Config, tableTopic topicFunc, log zerolog.Logger) ro
 		DeadLetterTopic: prefix(c.DeadLetter.Topic),
 		CheckpointTopic: c.Kafka.CheckpointTopic,
 
-		Version:          c.Format.Version,
-		ContextPrefix:    c.Source.ContextPrefix,
-		ChangedColumns:   c.Format.ChangedColumns,
-		Trim:             c.Format.Oversize == config.OversizeTrim,
-		WithholdSecrets:  c.Source.Secrets == config.SecretsWithhold,
-		Unlisted:         c.Source.UnlistedTables(),
-		WholeRows:        c.Topics.CompactAfter > 0,
-		RepairOldRecords: true,
-		AddedValues:      schema.Format(c.Format.Value) != schema.JSONSchema, // an existing subject may reject the field
-		SkipsMarked:      c.SkipsMarked(),
+		Version:         c.Format.Version,
+		ContextPrefix:   c.Source.ContextPrefix,
+		ChangedColumns:  c.Format.ChangedColumns,
+		Trim:            c.Format.Oversize == config.OversizeTrim,
+		WithholdSecrets: c.Source.Secrets == config.SecretsWithhold,
+		Unlisted:        c.Source.UnlistedTables(),
+		WholeRows:       c.Topics.CompactAfter > 0,
+		AddedValues:     schema.Format(c.Format.Value) != schema.JSONSchema, // an existing subject may reject the field
+		SkipsMarked:     c.SkipsMarked(),
 
 		Overrides: func(schema, table string) extras.Table { return c.Topics.Override(schema + "." + table).Extras() },
 		Notices: router.NoticeOptions{

@@ -79,7 +79,6 @@ func SpecWith(creds *credentials.Provider, c config.Config, log zerolog.Logger) 
 		EventsWait:        c.DeadLetter.Events == config.EventsWait,
 		SendsMarked:       c.SendsMarked(),
 		DroppedPartitions: c.Source.DroppedPartitions,
-		IgnoresDetached:   true,
 
 		SpoolLimit:     int64(c.Source.SpoolLimit),
 		CatchUpReaders: c.Source.CatchUp.Readers,

@@ -41,7 +41,7 @@ func (t *trial) pollColumns(ctx context.Context, preview survey.Preview) error {
 	return nil
 }
 
-// reportColumns applies snapshot.old-records. A repair becomes one of the forecast's findings.
+// reportColumns makes the repair after an added or renamed column one of the forecast's findings.
 func (t *trial) reportColumns() {
 	f := t.forecast
 	f.columns.onlyAdded = map[uint32]bool{}
@@ -49,12 +49,6 @@ func (t *trial) reportColumns() {
 		changes := f.columns.changes[table.OID]
 		columns := slices.Concat(changes[stale.WhyValueAdded], changes[stale.WhyValueLacking])
 		if len(columns) == 0 {
-			continue
-		}
-		if !f.spec.Router.RepairOldRecords {
-			t.add("migration-records-lack-values", Warning,
-				"earlier records of %s will lack the values of %s, until their rows are sent again",
-				table, list(columns)).Remedy = "if consumers need them, first set snapshot.old-records: repair"
 			continue
 		}
 		delete(f.diffs, table.OID) // it takes such values for unchanged

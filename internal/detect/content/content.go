@@ -61,10 +61,3 @@ func (c Content) AddedValues(rel *replication.Relation) map[string]string {
 	}
 	return values
 }
-
-// Contradicts reports whether a column is known to have been added with another value than text, in whatever type.
-func (c Content) Contradicts(column, text string) bool {
-	v, found := c.Added[slices.Index(strings.Split(c.Names, ","), catalogsql.HashColumn(column))+1]
-	same := v.Type != 0 && v.Text == text
-	return found && !same
-}

@@ -2,14 +2,12 @@ package lineage
 
 import "github.com/walrelay/walrelay/checkpoint"
 
-// This file implements source.detached-partitions: ignore.
-
 // ignoresDetached reports whether no pattern selects a table, because its rows were sent as those of its former parent.
 // A table whose name has a topic of its own is never ignored, because consumers expect its changes there.
 func (t *Tracker) ignoresDetached(f forest, oid uint32) bool {
 	b := f.tables[oid]
 	switch {
-	case !t.rules.IgnoresDetached, b.Parent == 0, f.attached[oid]:
+	case b.Parent == 0, f.attached[oid]:
 		return false
 	case b.OwnName, f.wasCaptured(oid), t.rules.namesTable(b):
 		return false

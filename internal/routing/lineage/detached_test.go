@@ -11,20 +11,19 @@ import (
 func TestAPatternDoesNotSelectAnIgnoredDetachedPartition(t *testing.T) {
 	const root, leaf = 1, 2
 	for name, c := range map[string]struct {
-		tables, leafName     string
-		capture, wasCaptured bool
-		want                 bool
+		tables, leafName string
+		wasCaptured      bool
+		want             bool
 	}{
 		"ignored":               {tables: "s.*", leafName: "log_1"},
 		"renamed":               {tables: "s.*", leafName: "archive"},
-		"captured by the key":   {tables: "s.*", leafName: "log_1", capture: true, want: true},
 		"named exactly":         {tables: "s.* s.log_1", leafName: "log_1", want: true},
 		"of an unselected root": {tables: "s.*_1", leafName: "log_1", want: true},
 		"has a topic already":   {tables: "s.*", leafName: "log_1", wasCaptured: true, want: true},
 		"takes the root's name": {tables: "s.*", leafName: "log", want: true},
 	} {
 		globs := config.Globs(strings.Fields(c.tables))
-		rules := Rules{Match: globs.Capture, Explicit: globs.Explicit, IgnoresDetached: !c.capture}
+		rules := Rules{Match: globs.Capture, Explicit: globs.Explicit}
 		cp := checkpoint.Checkpoint{
 			Members: map[string]checkpoint.Member{"s.log": {OID: root}},
 			Trees:   map[uint32]checkpoint.Tree{root: {leaf: {Name: "s.log_1", File: leaf}}},

@@ -32,8 +32,6 @@ type Rules struct {
 	WithholdSecrets bool
 	// Families is nil with source.children: separate.
 	Families *Families
-	// IgnoresDetached stands for source.detached-partitions: ignore.
-	IgnoresDetached bool
 	// Self tells this connector's publications from those of others.
 	Self replication.Owner
 }

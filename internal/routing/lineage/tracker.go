@@ -89,9 +89,7 @@ func (t *Tracker) Restore(cp checkpoint.Checkpoint) {
 	for name, m := range cp.Members {
 		add(m.OID, name)
 	}
-	if t.rules.IgnoresDetached {
-		f.restoreParents(cp.Trees)
-	}
+	f.restoreParents(cp.Trees)
 	for oid, table := range b.Tables {
 		if table.Waited && !waits(table) { // it was decided
 			f.captured[oid] = []string{table.String()}
