@@ -18,19 +18,21 @@ import (
 	"github.com/walrelay/walrelay/checkpoint"
 )
 
-func TestCheckingManyTopicsSpendsOnePartitionOfTheQuota(t *testing.T) {
+func TestCheckingManyTopicsSpendsTwoPartitionsOfTheQuota(t *testing.T) {
 	cl, cluster := fakeKafka(t)
 	var spent atomic.Int32
 	cluster.ControlKey(kmsg.CreateTopics.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		for _, topic := range r.(*kmsg.CreateTopicsRequest).Topics {
-			spent.Add(topic.NumPartitions)
+			if topic.ReplicationFactor <= 1 { // the one broker rejects more, and a rejection is free
+				spent.Add(topic.NumPartitions)
+			}
 		}
 		return nil, nil, false
 	})
 	topics := NewTopics(cl)
 	for i, names := range []string{"a b c d", "e f"} {
 		results, err := topics.Check(t.Context(), strings.Fields(names), TopicSpec{Create: true, Partitions: int32(6 + i), ReplicationFactor: -1})
-		if err != nil || results["a"] != nil || spent.Load() != 1 {
+		if err != nil || results["a"] != nil || spent.Load() != 2 { // for the defaults, and for the settings
 			t.Fatalf("spent %d partitions: %v, %v", spent.Load(), results, err)
 		}
 	}

@@ -26,9 +26,9 @@ import (
 type StoreOptions struct {
 	// Topic is the checkpoint topic. It has a single partition, so that positions are totally ordered.
 	Topic string
-	// ReplicationFactor is used to create the topic. 0 or -1 means the broker's default.
+	// ReplicationFactor is used to create the topic. 0 or -1 means the broker's default, raised by creator.
 	ReplicationFactor int16
-	// MinInsyncReplicas is used to create the topic. 0 means the broker's default.
+	// MinInsyncReplicas is used to create the topic. 0 means the broker's default, raised by creator.
 	MinInsyncReplicas int
 	// StableTimeout limits the wait for open transactions above the last stable offset. 0 means
 	// DefaultStableTimeout.
@@ -58,6 +58,8 @@ type Store struct {
 	cl  *kgo.Client
 	adm *kadm.Client
 	o   StoreOptions
+
+	creator creator
 
 	// The last known leader of partition 0 (-1 if unknown), its epoch, and the topic id. A broker that has lost the
 	// leadership still answers requests without an epoch, from its old log (KIP-320).
@@ -154,11 +156,7 @@ func (s *Store) create(ctx context.Context, dryRun bool) error {
 		UncleanElections:            kadm.StringPtr("false"),
 	}
 	if s.o.MinInsyncReplicas > 0 {
-		configs["min.insync.replicas"] = kadm.StringPtr(strconv.Itoa(s.o.MinInsyncReplicas))
-	}
-	create := s.adm.CreateTopics
-	if dryRun {
-		create = s.adm.ValidateCreateTopics
+		configs[minInsyncReplicas] = kadm.StringPtr(strconv.Itoa(s.o.MinInsyncReplicas))
 	}
 	var err error
 	rejectedWithout := func(keys ...string) bool {
@@ -166,7 +164,9 @@ func (s *Store) create(ctx context.Context, dryRun bool) error {
 		for _, key := range keys {
 			delete(configs, key)
 		}
-		created, failed := create(ctx, 1, s.o.ReplicationFactor, configs, s.o.Topic)
+		created, failed := s.creator.create(ctx, s.adm, newTopics{
+			names: []string{s.o.Topic}, partitions: 1, replicas: s.o.ReplicationFactor, configs: configs, dryRun: dryRun,
+		})
 		r := created[s.o.Topic]
 		if err = cmp.Or(failed, r.Err); err != nil && r.ErrMessage != "" {
 			err = fmt.Errorf("%w (%s)", err, r.ErrMessage)

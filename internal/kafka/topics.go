@@ -61,7 +61,7 @@ type topicState struct {
 // TopicSpec describes how to create a missing topic.
 type TopicSpec struct {
 	Partitions        int32
-	ReplicationFactor int16 // -1: the broker's default
+	ReplicationFactor int16 // -1: the broker's default, raised by creator
 	Config            map[string]string
 	Create            bool // if false, a missing topic is an error
 	// Overrides has other Partitions, ReplicationFactor and Config for some topics, by name.
@@ -126,7 +126,7 @@ type Topics struct {
 	seeds        []string // the seed brokers that answer
 	requestBytes int32    // the largest request that brokers accept
 
-	replicas atomic.Int64 // the highest replication factor seen, so the cluster has had that many brokers
+	creator creator
 
 	mu        sync.RWMutex // guards the maps, not the topics
 	topics    map[string]*topicState
@@ -340,7 +340,7 @@ func (c *Topics) describe(ctx context.Context, all []foundTopic) error {
 		for _, f := range chunk {
 			r := kmsg.NewDescribeConfigsRequestResource()
 			r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, f.topic.Name
-			r.ConfigNames = []string{"cleanup.policy", "compression.type", "max.message.bytes", "min.insync.replicas"}
+			r.ConfigNames = []string{"cleanup.policy", "compression.type", "max.message.bytes", minInsyncReplicas}
 			req.Resources = append(req.Resources, r)
 		}
 		resp, err := req.RequestWith(ctx, c.cl)
@@ -386,7 +386,7 @@ func (t *topicState) configure(configs []kmsg.DescribeConfigsResponseResourceCon
 		case "max.message.bytes":
 			n, err = strconv.Atoi(*cfg.Value)
 			t.MaxMessageBytes = int32(min(n, 1<<31-1))
-		case "min.insync.replicas":
+		case minInsyncReplicas:
 			t.minInsync, err = strconv.Atoi(*cfg.Value)
 		}
 		if err != nil {

@@ -173,14 +173,12 @@ func (c *Topics) requestCreation(
 ) (kadm.CreateTopicResponses, error) {
 	admin := kadm.NewClient(c.cl)
 	admin.SetTimeoutMillis(int32(requestTimeoutAt(c.seeds).Milliseconds()))
-	request := admin.CreateTopics
-	if dryRun {
-		request = admin.ValidateCreateTopics
-	}
 	created := kadm.CreateTopicResponses{}
 	settled := func(name string) bool { return !settingRejected(created[name].Err) }
 	for _, configs := range spec.attempts() {
-		answers, err := request(ctx, spec.Partitions, spec.ReplicationFactor, configs, names...) // no request if empty
+		answers, err := c.creator.create(ctx, admin, newTopics{ // no request without names
+			names: names, partitions: spec.Partitions, replicas: spec.ReplicationFactor, configs: configs, dryRun: dryRun,
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -223,14 +221,14 @@ func settingRejected(err error) bool {
 // canPass reports whether an error that the protocol calls final may pass. The controller places no replica on a broker
 // that is restarting, so it rejects a replication factor that the cluster normally satisfies.
 func (c *Topics) canPass(err error, spec TopicSpec) bool {
-	brokers := max(c.replicas.Load(), int64(len(c.cl.DiscoveredBrokers())))
+	brokers := max(c.creator.seen.Load(), int64(len(c.cl.DiscoveredBrokers())))
 	return errors.Is(err, kerr.UnknownServerError) ||
 		errors.Is(err, kerr.InvalidReplicationFactor) && int64(spec.ReplicationFactor) <= brokers
 }
 
 func (c *Topics) noteReplicas(ps []kmsg.MetadataResponseTopicPartition) {
-	if len(ps) > 0 && int64(len(ps[0].Replicas)) > c.replicas.Load() {
-		c.replicas.Store(int64(len(ps[0].Replicas)))
+	if len(ps) > 0 && int64(len(ps[0].Replicas)) > c.creator.seen.Load() {
+		c.creator.seen.Store(int64(len(ps[0].Replicas)))
 	}
 }
 

@@ -50,7 +50,9 @@ func TestEachKindOfTopicIsTriedWithOnePartition(t *testing.T) {
 	var spent atomic.Int32
 	fake.ControlKey(kmsg.CreateTopics.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		for _, topic := range r.(*kmsg.CreateTopicsRequest).Topics {
-			spent.Add(topic.NumPartitions)
+			if topic.ReplicationFactor <= 1 { // the one broker rejects more, and a rejection is free
+				spent.Add(topic.NumPartitions)
+			}
 		}
 		return nil, nil, false
 	})
@@ -65,7 +67,7 @@ func TestEachKindOfTopicIsTriedWithOnePartition(t *testing.T) {
 	defer k.client.Close()
 	k.checkCheckpoint(t.Context())
 	k.checkTopics(t.Context(), survey.Preview{}, nil)
-	if k.found.Count(OK) != 2 || spent.Load() != 2 {
+	if k.found.Count(OK) != 2 || spent.Load() != 4 { // each kind with the brokers' defaults, and with its own settings
 		t.Errorf("spent %d partitions of the quota:\n%s", spent.Load(), k.found)
 	}
 }

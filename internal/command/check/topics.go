@@ -317,7 +317,7 @@ func (k *cluster) checkSize(name string, t topic, row int) {
 }
 
 func (k *cluster) checkReplicas(names []string, t topic) {
-	const remedy = "use 3 replicas and min.insync.replicas=2 (for new topics: topics.replication-factor, topics.config)"
+	const remedy = "give these topics 3 replicas (kafka-reassign-partitions.sh), and then min.insync.replicas=2"
 	if t.config[kafka.UncleanElections] == "true" {
 		k.add("unclean-elections", Warning,
 			"with %s = true, a broker failure can lose committed records and checkpoints: %s",
