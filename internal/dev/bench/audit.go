@@ -52,7 +52,7 @@ INSERT INTO ticks VALUES ($1)`, updatesPerTick, l.rows/2)}
 
 func (b *bench) measureAudit(ctx context.Context, j *job, p *probe, pid, rows int) error {
 	setAudit := func(on bool) error {
-		j.settings["audit"] = settings{"enabled": on, "repair": on, "budget": b.budget}
+		j.settings["audit"] = settings{"enabled": on, "repair": on, "budget": b.budget, "interval": "0"}
 		if _, err := j.writeConfig(); err != nil {
 			return err
 		}

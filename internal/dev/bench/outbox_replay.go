@@ -37,7 +37,7 @@ func (b *bench) outboxReplay(ctx context.Context) error {
 
 func (b *bench) measureOutboxReplay(ctx context.Context, j *job, rows int) (err error) {
 	maps.Copy(j.settings, settings{
-		"defaults": 2, "snapshot.mode": "initial", "source.publication": j.name, "source.publication-mode": "managed",
+		"snapshot.mode": "initial", "source.publication": j.name, "source.publication-mode": "managed",
 		"audit.enabled": false, "outbox": []settings{{"table": "public.kept", "after": "keep", "topic": j.topic()}},
 	})
 	config, err := j.writeConfig()

@@ -56,7 +56,7 @@ type gapCase struct {
 
 func (b *bench) measureRecovery(ctx context.Context, j *job, c gapCase, rows, changes int) error {
 	maps.Copy(j.settings, settings{
-		"defaults": 2, "snapshot.mode": "initial", "source.publication": j.name, "source.publication-mode": "managed",
+		"snapshot.mode": "initial", "source.publication": j.name, "source.publication-mode": "managed",
 		"audit.enabled": false,
 	})
 	name := fmt.Sprintf("a table of %d rows", rows)

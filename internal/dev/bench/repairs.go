@@ -70,7 +70,7 @@ func (b *bench) repairs(ctx context.Context) error {
 
 func (b *bench) operate(ctx context.Context, j *job, r relay, rows int) error {
 	maps.Copy(j.settings, settings{
-		"defaults": 2, "snapshot.mode": "initial", "source.publication": j.name, "source.publication-mode": "managed",
+		"snapshot.mode": "initial", "source.publication": j.name, "source.publication-mode": "managed",
 		"source.tables": []string{"public.ledger*"}, "source.dropped-partitions": settings{"public.ledger": "delete"},
 		"snapshot.reread-limit": 0, "audit.enabled": false, "replay.retain-wal": 0,
 		"topics.config": settings{"cleanup.policy": "delete"},

@@ -48,7 +48,6 @@ WITH o AS (INSERT INTO orders SELECT nextval('orders_id_seq'), 'ada@example.org'
   FROM generate_series(1, 20) RETURNING id)
 INSERT INTO outbox (aggregate_id, event_type, payload) SELECT id, 'placed', '{}' FROM o`
 	configuration = `name: %s
-defaults: 2
 replay: {retain-wal: 0}
 kafka: {brokers: [%q]}
 admin: {listen: %q, token: %s}

@@ -190,8 +190,8 @@ func TestATableIsRenamedToTheNameOfAnOutbox(t *testing.T) {
 // With after: keep, nothing shows which rows were sent while the table was an outbox before.
 func TestAFormerOutboxThatWasExcludedRepeatsNoEvent(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, outboxEndsWithItsEntry)
 	c := newScenarioWithoutOutbox(t).setAfter(yamlMap{"after": "keep"})
+	c.allowDeadEvents()
 	c.pg.Exec(outboxSchema)
 	c.insertEvents(1, 1)
 	c.catchUp()
@@ -215,11 +215,11 @@ func (c *scenario) expectMissingEventsWarning(want bool) {
 // An existing publication sends the inserts of an outbox that the role may not read yet.
 func TestAnOutboxThatAwaitsItsGrantRepeatsNoEvent(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, unreadOutboxIsPassed)
 	for name, replaces := range map[string]bool{"a new one": false, "in place of another": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newScenarioWithoutOutbox(t)
+			c.allowDeadEvents()
 			c.useAllTables()
 			grant := "GRANT SELECT ON outbox TO " + c.useOwnRole()
 			c.setAfter(yamlMap{"table": "public.outbox*", "after": "keep", "snapshot": "all"})

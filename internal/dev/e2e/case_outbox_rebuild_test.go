@@ -122,8 +122,8 @@ func TestAWarningAboutMissingEventsOutlastsItsTable(t *testing.T) {
 
 func TestRowsThatAreCopiedToAnOutboxWithoutItsGrantAreNoEvents(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, unreadOutboxIsPassed)
 	c := newScenarioWithoutOutbox(t)
+	c.allowDeadEvents()
 	c.useAllTables()
 	grant := "GRANT SELECT ON outbox TO " + c.useOwnRole()
 	c.pg.Exec(outboxSchema + ";" + grant)

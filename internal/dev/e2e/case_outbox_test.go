@@ -330,7 +330,6 @@ func (c *scenario) uncommitted() *cdctest.Log {
 // replacing characters would merge topics.
 func TestAnEventThatCannotBeRouted(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	insert := func(c *scenario) {
 		c.exec(c.session(), fmt.Sprintf(`BEGIN;
 			INSERT INTO outbox (event_id, aggregate_id, aggregate_seq, event_type, payload) VALUES
@@ -341,6 +340,7 @@ func TestAnEventThatCannotBeRouted(t *testing.T) {
 	}
 	configured := func(t *testing.T) *scenario {
 		c := newOutboxScenario(t, "public.outbox", outboxSchema)
+		c.allowDeadEvents()
 		return c.set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "topic": "ev.{event_type}"}}, "admin": yamlMap{"listen": "127.0.0.1:0"}})
 	}
 	t.Run("goes to the dead-letter topic in the same Kafka transaction", func(t *testing.T) {

@@ -9,11 +9,11 @@ import (
 //test:real-kafka
 func TestCheckingAMigrationFindsWhatKafkaWouldReject(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, "a compacted topic rejects rows without a key; set 2 gives them a stand-in key")
 	u, k := startNewUser(t), harness.Kafka(t)
 	u.dsn, u.broker = u.pg.DSN(), k.Brokers()[0]
 	u.pg.Exec("CREATE TABLE a_b (id int PRIMARY KEY)")
-	u.configure(k.Unique(), "", "", "topics: {partitions: 1, config: {cleanup.policy: compact}}")
+	// With compact-after, rows without a key would get a stand-in key.
+	u.configure(k.Unique(), "", "", "topics: {partitions: 1, compact-after: 0s, config: {cleanup.policy: compact}}")
 	u.sh(0, "walrelay run -c c.yaml --until-caught-up")
 	try := func(code int, sql string, texts ...string) {
 		t.Helper()

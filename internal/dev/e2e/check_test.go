@@ -68,7 +68,7 @@ func (u *newUser) write(file, text string) {
 func (u *newUser) configure(name, source, kafka, more string) {
 	file := "name: " + name + "\nadmin: {listen: ''}\nsource: {dsn: '" + u.dsn + "'" + source + "}\n" +
 		"kafka: {brokers: ['" + u.broker + "']" + kafka + "}\n" + more
-	u.write("c.yaml", harness.WithDefaults(u.t, file))
+	u.write("c.yaml", file)
 }
 
 // sh runs a script, and requires its exit code and some texts in its output. It returns the standard output.
@@ -210,7 +210,6 @@ INSERT INTO parts SELECT n, md5(n::text) FROM generate_series(1, 2000) n; ANALYZ
 
 func TestCheckReportsEverythingAtOnceAndRestartsFirst(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, "polling ignores the checkpoint topic; with set 2 it stores its mappings there")
 	u := startNewUser(t, harness.Setting("wal_level", "minimal"), harness.Setting("max_wal_senders", "0"))
 	u.fakeKafka(kfake.SeedTopics(1, "_walrelay.shop"))
 	u.dsn = u.pg.DSN()
@@ -224,7 +223,8 @@ func TestCheckReportsEverythingAtOnceAndRestartsFirst(t *testing.T) {
 	}
 	u.configure("shop", "", "", "topics: {create: false}")
 	u.sh(3, "walrelay check -c c.yaml --fix", "SET max_wal_senders", "--topic shop.public.orders --partitions 6")
-	u.configure("shop", ", mode: polling", "", "outbox: [{table: public.outbox, after: mark}]")
+	u.configure("shop", ", mode: polling", "", "outbox: [{table: public.outbox, after: mark}]\n"+
+		"dead-letter: {events: on-error}") // otherwise polling stores its mappings in the checkpoint topic
 	u.sh(0, "walrelay check -c c.yaml", "capture of public.outbox")
 }
 

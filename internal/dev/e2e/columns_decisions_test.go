@@ -81,11 +81,11 @@ func TestACopyWaitsForADecision(t *testing.T) {
 // Every mapping by table covers a tenant that comes later, and check --columns shows the result.
 func TestPatternsCoverANewTenant(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, "a column that is named like a secret is sent in clear; set 2 withholds it")
 	b := newMembersFixture(t, "CREATE TABLE logins (id int, api_key text, old_password text, PRIMARY KEY (id) INCLUDE (api_key))")
 	b.set("source.columns", yamlMap{
 		"*.*": yamlMap{"exclude": []string{"*password*"}}, "tenant_*.users": yamlMap{"mask": yamlMap{"ssn": "sha256"}},
 	})
+	b.set("source.secrets", "send")
 	b.set("source.keys", yamlMap{"tenant_*.users": []string{"name"}})
 	b.set("source.skip-unchanged", yamlMap{"tenant_*.*": yamlMap{"ignore": []string{"*_at"}}})
 	b.set("snapshot.rows", yamlMap{"tenant_*.*": "id > 1", "tenant_*.users": "id <> 2"})

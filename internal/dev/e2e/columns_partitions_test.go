@@ -7,14 +7,14 @@ import (
 	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
-// A detached partition becomes an ordinary table, which a pattern may capture.
+// A detached partition becomes an ordinary table, which its name selects.
 func TestHiddenColumnsOfADetachedPartition(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, detachedAreCaptured)
 	b := newSnapshotFixture(t, `CREATE TABLE parts (id int PRIMARY KEY, email text, pw text) PARTITION BY RANGE (id);
 		CREATE TABLE parts_1 PARTITION OF parts FOR VALUES FROM (1) TO (100);
 		CREATE TABLE parts_2 PARTITION OF parts FOR VALUES FROM (100) TO (200)`)
 	b.set("source.columns", yamlMap{"public.parts": yamlMap{"exclude": []string{"pw"}, "mask": yamlMap{"email": "sha256"}}})
+	b.set("source.tables", []string{"*.*", "public.parts_1", "public.parts_2"})
 	insert := func(table, id string) {
 		b.pg.Exec("INSERT INTO " + table + " (id, email, pw) VALUES (" + id + ", '" + secretText + "', '" + secretText + "')")
 	}

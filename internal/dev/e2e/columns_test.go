@@ -126,8 +126,8 @@ func (b *snapshotFixture) rowTexts(log *cdctest.Log, table string) (out []string
 
 func TestHiddenColumnsFromSnapshotAndStream(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, largeValuesAreOmitted)
 	b := newSnapshotFixture(t, usersSQL)
+	b.disableLookups()
 	salt := b.hideUsers()
 	b.set("log.level", "trace")
 	b.set("topics.partitions", 1)

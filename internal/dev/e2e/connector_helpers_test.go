@@ -60,16 +60,15 @@ func (w *pollWatch) canSee(p *harness.Proc) bool {
 	return p == w.watched && w.holds.Load() == 0
 }
 
-// newTestConnector returns a connector with a unique name and the test's set of defaults.
+// newTestConnector returns a connector with a unique name.
 func newTestConnector(t *testing.T, pg *harness.PG, cluster *harness.Cluster) testConnector {
 	t.Helper()
 	c := testConnector{t: t, pg: pg, kafka: cluster, name: cluster.Unique(), polls: &pollWatch{}}
 	c.pollHold = pollhold.File(filepath.Join(t.TempDir(), "poll-hold"))
 	c.config = yamlMap{
-		"name":     c.name,
-		"defaults": harness.Defaults(t),
-		"source":   yamlMap{"dsn": pg.DSN()},
-		"kafka":    yamlMap{"brokers": cluster.Brokers()},
+		"name":   c.name,
+		"source": yamlMap{"dsn": pg.DSN()},
+		"kafka":  yamlMap{"brokers": cluster.Brokers()},
 	}
 	return c
 }

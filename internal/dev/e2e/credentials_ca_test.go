@@ -94,8 +94,7 @@ func TestAReplacedCAIsUsedWithoutARestart(t *testing.T) {
 	store("ca.crt", first.pem)
 	pg.Exec(`CREATE TABLE t (id int PRIMARY KEY)`)
 	p := harness.Start(t, map[string]any{
-		"defaults": harness.Defaults(t),
-		"name":     "ca", "admin": map[string]any{"listen": ""}, "source": map[string]any{"dsn": pg.DSN()},
+		"name": "ca", "admin": map[string]any{"listen": ""}, "source": map[string]any{"dsn": pg.DSN()},
 		"topics": map[string]any{"partitions": 1},
 		"kafka":  map[string]any{"brokers": cluster.ListenAddrs(), "tls": map[string]any{"ca": dir}},
 	})

@@ -25,8 +25,7 @@ func TestARotatedPasswordIsReloaded(t *testing.T) {
 	t.Cleanup(func() { pg.Exec(`DROP OWNED BY ` + name + `; DROP ROLE ` + name) })
 	store("s3cr3t-1")
 	p := harness.Start(t, map[string]any{
-		"defaults": harness.Defaults(t),
-		"name":     name, "admin": map[string]any{"listen": ""}, "kafka": map[string]any{"brokers": kafka.Brokers()},
+		"name": name, "admin": map[string]any{"listen": ""}, "kafka": map[string]any{"brokers": kafka.Brokers()},
 		"source": map[string]any{
 			"dsn":              fmt.Sprintf("postgres://%s@%s/%s", name, pg.Server.Addr(), pg.Name),
 			"password-command": []string{"cat", file},

@@ -39,8 +39,8 @@ CREATE PUBLICATION both_read FOR ALL TABLES`
 func TestDebeziumHasTheSameTransactionsTypesAndSignals(t *testing.T) {
 	t.Parallel()
 	pg, theirKafka := harness.Postgres(t), harness.Kafka(t, harness.FakeOption(debeziumserver.FakeOption()))
-	harness.PinDefaults(t, 1, recordsAreDebeziums)
 	c := newScenarioOn(t, pg, harness.Kafka(t, harness.OwnKafka()))
+	c.disableLookups()
 	c.streamOnly(repairAddsRecords)
 	pg.Exec(optionTables)
 	const columns, types = `public\.(typed|zones)\..*`, `.+\.VARCHAR`

@@ -13,8 +13,8 @@ import (
 // Debezium's JDBC sink empties the whole table on a truncate, and stops at a value that does not match its schema.
 func TestDebeziumSinkFoldsToTheTable(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, recordsAreDebeziums)
 	c := newScenarioOn(t, harness.Postgres(t), harness.Kafka(t, harness.FakeOption(debeziumserver.FakeOption())))
+	c.disableLookups()
 	c.streamOnly(repairAddsRecords)
 	c.set(yamlMap{
 		"source": yamlMap{"tables": []string{"public.t"}}, "topics": yamlMap{"partitions": 1},

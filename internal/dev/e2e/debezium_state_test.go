@@ -34,8 +34,8 @@ func (c *scenario) catchUpWithAnchor() {
 // Each table's row is read, then updated, and the table is altered before the update is decoded.
 func TestDebeziumKeysSurviveDDL(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, recordsAreDebeziums)
 	c := newDebeziumScenario(t, yamlMap{"schemas-enable": true, "truncates": "ordered"})
+	c.disableLookups()
 	c.set(yamlMap{"source": yamlMap{"keys": yamlMap{"public.nullable": []string{"b", "a"}}}})
 	const primary, full = "ADD PRIMARY KEY (b, a)", ", REPLICA IDENTITY FULL"
 	tables := []struct{ name, key, ddl string }{

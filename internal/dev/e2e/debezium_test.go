@@ -258,8 +258,8 @@ func TestRecordsAreThoseOfDebezium(t *testing.T) {
 }
 
 func (d debeziumCapture) runWalrelay(t *testing.T, workload debeziumWorkload) []rawRecord {
-	harness.PinDefaults(t, 1, recordsAreDebeziums)
 	c := newScenarioOn(t, harness.Postgres(t, harness.Major(d.major)), harness.Kafka(t, harness.OwnKafka()))
+	c.disableLookups()
 	c.set(yamlMap{
 		"source": yamlMap{
 			"messages": []string{"pre"}, "keyless": "inserts", "keys": yamlMap{"public.named_key": []string{"b", "a"}},

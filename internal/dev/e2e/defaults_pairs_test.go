@@ -43,7 +43,7 @@ func TestSet2KeepsItsPromisesBesideOtherSettings(t *testing.T) {
 			c := newOldRecords(t, "CREATE TABLE t (id int PRIMARY KEY, email text, body text, password text);"+pair.sql+
 				"INSERT INTO t SELECT g, CASE WHEN g < 3 THEN 'erased@' END, "+largeNote+", 'hunter2' "+
 				"FROM unnest('{1,2,3,14}'::int[]) g")
-			c.set(yamlMap{"defaults": 2}).set(pair.config)
+			c.set(pair.config)
 			if pair.registry != "" {
 				c.set(yamlMap{"format": yamlMap{"key": pair.registry, "value": pair.registry}})
 				c.setRegistry(yamlMap{"url": fakeRegistry(t).URL()})

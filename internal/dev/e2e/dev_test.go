@@ -33,7 +33,6 @@ func newDeveloper(t *testing.T) *newUser {
 // productionFile returns a file whose servers and secrets do not exist.
 func productionFile(source, more string) string {
 	return `name: shop
-defaults: 2
 source: {dsn: "postgres://walrelay:${file:missing}@nowhere..invalid/shop"` + source + `}
 topics: {replication-factor: 3, config: {min.insync.replicas: "2"}, create: false}
 kafka: {brokers: ["nowhere..invalid:9093"], sasl: {mechanism: plain, username: u, password: "${NOT_SET}"}}

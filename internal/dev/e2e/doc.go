@@ -7,8 +7,8 @@
 //   - snapshotFixture (snapshot_helpers_test.go): snapshots, with control over individual queries.
 //   - environment (environment_test.go): a seeded random workload with random faults.
 //
-// The first three build on testConnector (connector_helpers_test.go). Every file gets its set of defaults from
-// harness.Defaults, and a process's admin server is reached through harness.Proc.Admin.
+// The first three build on testConnector (connector_helpers_test.go). A process's admin server is reached through
+// harness.Proc.Admin.
 //
 // scenario.start and fixture.stream return when the connector is settled (settle_helpers_test.go): its first reads are
 // done, its anchor slot exists, a catalog poll has finished, and a checkpoint is committed. A test of those moments

@@ -181,7 +181,7 @@ func (r *docReader) complete(fragment string) (text string, ours bool) {
 	for key := range file {
 		ours = ours || schema.Properties[key] != nil
 	}
-	if _, isChart := file["defaults"].(map[string]any); isChart { // in walrelay's file, that key has a number
+	if _, isChart := file["defaults"].(map[string]any); isChart { // a key of the chart's values
 		ours = false
 	}
 	for key, section := range map[string]map[string]any{
@@ -196,7 +196,7 @@ func (r *docReader) complete(fragment string) (text string, ours bool) {
 		maps.Copy(section, given)
 		file[key] = section
 	}
-	all := yamlMap{"name": "shop", "defaults": harness.Defaults(r.t), "outbox": []any{yamlMap{"table": "public.outbox"}}}
+	all := yamlMap{"name": "shop", "outbox": []any{yamlMap{"table": "public.outbox"}}}
 	maps.Copy(all, file)
 	data, err := yaml.Marshal(all)
 	r.must(err)

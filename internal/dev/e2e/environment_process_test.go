@@ -51,7 +51,7 @@ kafka: {brokers: ["%s"]}
 admin: {listen: ""}
 %s
 `, name, pg.ProxyDSN(proxy.Addr()), strings.Join(s.brokers, `", "`), snapshot)
-	s.config = harness.WriteConfig(t, harness.WithDefaults(t, yaml))
+	s.config = harness.WriteConfig(t, yaml)
 	return s
 }
 

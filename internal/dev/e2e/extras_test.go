@@ -79,7 +79,7 @@ func TestARowBesideASavepointHasItsOwnContext(t *testing.T) {
 func TestTrimmedRowsAreNeitherDifferentNorEqual(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{
-		"format": yamlMap{"oversize": "trim"}, "snapshot": yamlMap{"mode": "initial"}, "topics": yamlMap{"partitions": 1},
+		"snapshot": yamlMap{"mode": "initial"}, "topics": yamlMap{"partitions": 1},
 	})
 	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, v int, body text);
 		INSERT INTO t VALUES (1, 0, repeat('x', 2000000)), (2, 0, 'small')`)
@@ -90,10 +90,7 @@ func TestTrimmedRowsAreNeitherDifferentNorEqual(t *testing.T) {
 	for _, r := range inTopic(c.log(), ".public.t") {
 		trimmed += r.Headers["trimmed"]
 	}
-	want := `["body"]["body"]`
-	if !c.hasSet1() {
-		want += want // the last update looks both values up
-	}
+	want := strings.Repeat(`["body"]`, 4) // the last update looks both values up
 	if code, out, stderr := c.command("verify"); trimmed != want || code != 4 ||
 		!strings.Contains(out, "2 rows have trimmed values") {
 		t.Errorf("headers %s; verify ended with exit code %d:\n%s%s", trimmed, code, out, stderr)
@@ -106,7 +103,7 @@ func TestTheAuditDoesNotRepairTrimmedRows(t *testing.T) {
 		ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (7, 1, 0, repeat('x', 2000000)), (7, 2, 0, 'small')`)
 	b.set("format", map[string]any{"types": "debezium", "oversize": "trim", "version": true})
 	b.set("topics.overrides", map[string]any{"public.t": map[string]any{"partition-by": []string{"tenant"}}})
-	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%"})
+	b.set("audit", map[string]any{"enabled": true, "repair": true, "budget": "50%", "interval": "0"})
 	p := b.stream()
 	b.pg.Exec("UPDATE t SET body = repeat('y', 2000000) WHERE id = 2; UPDATE t SET v = 1")
 	if s := b.waitEqual(p, "public.t"); !strings.Contains(s.Incomplete, "without a value") {

@@ -33,7 +33,6 @@ type lossConnector struct {
 func startLossConnector(t *testing.T, k *harness.Cluster, binary, suffix string) *lossConnector {
 	c := &lossConnector{fixture: newFixtureOn(t, harness.Postgres(t), k)}
 	c.streamOnly(readAddsRecords)
-	c.omitDefaults() // both binaries get the same file
 	c.name += suffix
 	c.set("name", c.name)
 	c.set("topics.partitions", lossNodes)

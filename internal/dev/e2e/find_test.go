@@ -384,7 +384,7 @@ func TestFindNeitherShowsAFilteredEventNorMissesOneWhoseTopicWasUpdated(t *testi
 	s := &eventShop{World: w, t: t}
 	s.SQL(`CREATE TABLE outbox (id int PRIMARY KEY, aggregate_type text, event_type text DEFAULT 'made', payload text);
 		CREATE PUBLICATION own FOR TABLE outbox WHERE (id <> 1)`)
-	s.config = s.Config("  tables: []\n  publication: own\n  publication-mode: existing\ndefaults: 2\n" +
+	s.config = s.Config("  tables: []\n  publication: own\n  publication-mode: existing\n" +
 		"topics: {partitions: 1}\nreplay: {retain-wal: 0}\n" +
 		"outbox: [{table: public.outbox, topic: '{prefix}.ev.{aggregate_type}'}]")
 	s.SetUp(s.config)

@@ -13,7 +13,7 @@ import (
 func TestAHoldPagesAndEndsBeforeTheSlotIsLost(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t, harness.Dedicated(), harness.Setting("max_slot_wal_keep_size", "64MB"))
-	s := &eventShop{World: r.World, t: t, config: r.Config("defaults: 2\ntopics: {create: false, partitions: 1}")}
+	s := &eventShop{World: r.World, t: t, config: r.Config("topics: {create: false, partitions: 1}")}
 	r.SetUp(s.config)
 	s.command(0, "run --until-caught-up")
 	_, err := kadm.NewClient(r.Kafka.Client(t)).DeleteTopic(t.Context(), r.Name+".public.orders")

@@ -9,8 +9,8 @@ const partialRowsWarning = "rows of public.t are dead letters"
 
 func newDocuments(t *testing.T, rows string) *scenario {
 	c := newScenario(t).set(yamlMap{
-		"defaults": 2, "snapshot": yamlMap{"mode": "initial"},
-		"topics": yamlMap{"partitions": 1, "config": yamlMap{"max.message.bytes": "100000"}},
+		"snapshot": yamlMap{"mode": "initial"},
+		"topics":   yamlMap{"partitions": 1, "config": yamlMap{"max.message.bytes": "100000"}},
 	})
 	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, v int, body text); ALTER TABLE t ALTER body SET STORAGE EXTERNAL;
 		INSERT INTO t SELECT g, 0, repeat('x', 4000) FROM generate_series(1, ` + rows + `) g`)
@@ -63,7 +63,7 @@ func TestAnOversizedRowStaysInTheStatusUntilItIsWhole(t *testing.T) {
 
 func TestMoreMissedLookupsThanTheListHoldsAreRepaired(t *testing.T) {
 	t.Parallel()
-	c := newDocuments(t, "10100").set(yamlMap{"snapshot": yamlMap{"old-records": "report"}})
+	c := newDocuments(t, "10100")
 	c.catchUp()
 	c.pg.Exec("UPDATE t SET v = 1; ALTER TABLE t DROP v")
 	c.catchUp()

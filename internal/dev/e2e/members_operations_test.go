@@ -19,18 +19,6 @@ type operation struct {
 	staysStale   bool   // the topic is expected to differ from the table afterwards
 }
 
-// resultWithSet1 translates the manual's result, which is that of set 2.
-func (o operation) resultWithSet1() string {
-	switch o.name {
-	case "with a constant default", "with the current time", "rename a column":
-		return "nothing" // snapshot.old-records: report
-	}
-	if o.result == "rows kept" {
-		return "warning" // source.dropped-partitions: warn
-	}
-	return o.result
-}
-
 // documentedOperations returns the operations, and the SQL that creates and fills the tables that they use.
 func documentedOperations(t *testing.T) (operations []operation, setup string) {
 	section, rows := ddlSection(t, "# What each operation causes")
@@ -51,9 +39,6 @@ ANALYZE h;`
 		}
 		o := operation{schema: fmt.Sprintf("o%02d", i), name: row[1], transactions: strings.Split(row[2], "` `"), result: row[4]}
 		o.staysStale = o.result == "rows kept"
-		if harness.Defaults(t) == 1 {
-			o.result = o.resultWithSet1()
-		}
 		setup += fmt.Sprintf("CREATE SCHEMA %s; SET search_path = %[1]s;", o.schema)
 		for line := range strings.Lines(definitions) {
 			table := regexp.MustCompile(`(?:TABLE|INTO|ANALYZE) ([tkph])`).FindStringSubmatch(line)

@@ -10,7 +10,7 @@ import (
 func TestMetricsForgetATableThatIsGone(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{
-		"snapshot": yamlMap{"mode": "initial"}, "admin": yamlMap{"listen": "127.0.0.1:0"}, "audit": yamlMap{"enabled": true},
+		"snapshot": yamlMap{"mode": "initial"}, "admin": yamlMap{"listen": "127.0.0.1:0"}, "audit": yamlMap{"interval": "0"},
 		"source": yamlMap{"publication": "every", "publication-mode": "existing"},
 	})
 	c.pg.Exec(`CREATE TABLE stays (id int PRIMARY KEY); CREATE TABLE scratch (id int PRIMARY KEY);

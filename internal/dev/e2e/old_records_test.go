@@ -64,7 +64,7 @@ func TestOldRecordsAreRepaired(t *testing.T) {
 		CREATE TABLE p1 PARTITION OF p DEFAULT; INSERT INTO p VALUES (1);`+keylessLinks)
 	// Without ANALYZE, the forecast counts rows by the statistics, which a session may report 10 s late.
 	c.pg.Exec("ANALYZE t")
-	c.set(yamlMap{"defaults": 2, "topics": yamlMap{"schema-changes": "{prefix}.ddl"}})
+	c.set(yamlMap{"topics": yamlMap{"schema-changes": "{prefix}.ddl"}})
 	c.catchUp()
 	c.pg.Exec("ALTER TABLE t ADD n int, DROP v")
 	c.ruleForT(yamlMap{"exclude": []string{"token"}})
@@ -100,7 +100,6 @@ func TestOldRecordsAreRepaired(t *testing.T) {
 
 func TestOldRecordsAreReportedUntilTheirRemedyIsApplied(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, oldRecordsStay)
 	c := newOldRecords(t, threeRows)
 	warns := func(want string) {
 		t.Helper()
@@ -114,42 +113,31 @@ func TestOldRecordsAreReportedUntilTheirRemedyIsApplied(t *testing.T) {
 		}
 	}
 	warns("")
-	c.migrateAsForecast("ALTER TABLE t ADD paid bool DEFAULT false; ALTER TABLE t ALTER paid DROP DEFAULT",
-		"earlier records of public.t will lack the values of paid")
-	c.catchUpWithoutWork()
-	c.pg.Exec("VACUUM FULL t")
-	c.start()
-	c.expectOutput("verify", 0, "3 rows have columns that were added later")
-	c.stop()
-
 	c.set(yamlMap{"format": yamlMap{"envelope": false}})
 	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256"}})
-	warns("old:columnsold:format")
+	warns("old:format")
 	c.expectOutput("snapshot --table t --replace", 0)
 	warns("")
 	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256", "id": "sha256"}})
 	warns("old:keys")
 	c.set(yamlMap{"topics": yamlMap{"overrides": yamlMap{"public.t": yamlMap{"topic": c.name + ".masked"}}}})
 	warns("")
-	c.expectRecordsWith("masked", "paid", 3)
+	c.expectRecordsWith("masked", `"v"`, 3)
 }
 
-func TestAConnectorOfRelease070MovesToTheSecondSetWithoutNeedlessWork(t *testing.T) {
+func TestAConnectorOfRelease070GetsTheDefaultsWithoutNeedlessWork(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, []string{release070}, moveToSecondSet)
+	eachRelease(t, []string{release070}, getTheDefaults)
 }
 
-func moveToSecondSet(t *testing.T, release string) {
+func getTheDefaults(t *testing.T, release string) {
 	c := newOldRecords(t, threeRows+"ALTER TABLE t ADD n int DEFAULT 7; CREATE TABLE u (id int PRIMARY KEY);"+
 		"INSERT INTO u VALUES (1)")
-	c.omitDefaults()
 	c.ruleForT(yamlMap{"mask": yamlMap{"v": "sha256"}})
 	catchUpWith(release)(c)
 	c.pg.Exec("ALTER TABLE u ADD n int DEFAULT 7")
-	c.expectOutput("check -v", 0, `"defaults: 2" selects`)
-	c.catchUpWithoutWork()
-	c.set(yamlMap{"defaults": 2, "admin": yamlMap{"listen": "127.0.0.1:0"}})
-	c.expectOutput("check -v", 0, "defaults of set 2", "config print", "cleanup.policy")
+	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}, "audit": yamlMap{"repair": false}})
+	c.expectOutput("check -v", 0, "cleanup.policy")
 	c.catchUpWithoutWork()
 
 	c.start()
@@ -170,7 +158,7 @@ func TestANewRowIsCheckedOnAnAgedTopic(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, threeRows+keylessLinks+`;
 		CREATE TABLE busy (id int PRIMARY KEY); INSERT INTO busy VALUES (1)`)
-	b.set("audit", map[string]any{"enabled": true, "budget": "100%", "interval": "1s", "limited": true})
+	b.set("audit", map[string]any{"enabled": true, "budget": "100%", "interval": "1s"})
 	b.set("snapshot.reread-limit", 10)
 	b.set("topics.config", map[string]any{"cleanup.policy": "delete", "retention.ms": "86400000"})
 	p := b.stream()
@@ -202,7 +190,7 @@ func TestAnAddedValueFitsTheSchemasOfARegistry(t *testing.T) {
 			"ALTER TABLE t ADD unit text DEFAULT 'EUR', ADD pin text DEFAULT 'private';"+keylessLinks)
 		c.setRegistry(yamlMap{"url": fakeRegistry(t).URL()}).ruleForT(yamlMap{"mask": yamlMap{"pin": "sha256"}})
 		c.set(yamlMap{"format": yamlMap{"value": value}})
-		c.set(yamlMap{"topics": yamlMap{"schema-changes": "{prefix}.ddl", "added-values": true}})
+		c.set(yamlMap{"topics": yamlMap{"schema-changes": "{prefix}.ddl"}})
 		c.catchUp()
 		c.expectRecordsWith("ddl", "EUR", 1)
 		c.expectRecordsWith("ddl", "private", 0)

@@ -102,9 +102,9 @@ func TestOutboxFormatsOfBacklogAndStream(t *testing.T) {
 // Rows that cannot become events are dead-lettered with their reasons. The rest of their transaction is delivered.
 func TestInvalidOutboxRowsAreDeadLettered(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	sql := "CREATE TABLE outbox " + fmt.Sprintf(formatsTable, ", part int, meta jsonb")
 	c := newFormatsScenario(t, sql, yamlMap{"table": "public.outbox", "topic": "{prefix}.ev", "partition": "part", "headers-from": "meta", "format": "cloudevents", "cloudevents": "binary"})
+	c.allowDeadEvents()
 	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}})
 	c.start()
 	c.exec(c.session(), "BEGIN;"+formatsRow("outbox", "a", ", 1, NULL")+formatsRow("outbox", "b", ", 99, NULL")+formatsRow("outbox", "c", ", -1, NULL")+

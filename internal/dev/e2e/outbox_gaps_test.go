@@ -87,8 +87,8 @@ func TestMissedEventsAreSentOnceDespiteKillsAndFurtherGaps(t *testing.T) {
 // A table that stays unpublished loses its progress. The rows that were still to be read are sent when it returns.
 func TestABacklogThatIsInterruptedByAGapIsSent(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, outboxEndsWithItsEntry)
 	b := newMembersFixture(t, gapOutbox+gapEvent("a")+"CREATE TABLE t (id int PRIMARY KEY)")
+	b.allowDeadEvents()
 	b.set("source.tables", []string{"public.t"})
 	b.stop(b.stream())
 	long := b.session()

@@ -243,8 +243,8 @@ func TestMarksOfAnInstanceThatIsTakenOver(t *testing.T) {
 // If an invalid row stops the connector, that row and later rows are left untouched.
 func TestARowThatStopsTheConnectorIsNotMarked(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	c := newMarkingScenario(t, outboxSchema, yamlMap{"after": "mark"}).set(yamlMap{"dead-letter": yamlMap{"on-error": "stop"}})
+	c.allowDeadEvents()
 	c.start()
 	c.pg.Exec("BEGIN;" + c.insertEvent("a", 1) + "COMMIT")
 	c.waitMarked("1")

@@ -16,8 +16,8 @@ func (c *scenario) emit(transactional bool, prefix, content string) string {
 
 func TestAMalformedMessageIsADeadLetterWithItsText(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	c := newScenario(t).set(yamlMap{"outbox": []yamlMap{{"message-prefix": "outbox", "columns": yamlMap{"id": "uid"}}}})
+	c.allowDeadEvents()
 	c.start()
 	good := func(id string) string {
 		return fmt.Sprintf(`{"uid":"%s","type":"%s","payload":[1]}`, id, c.name)

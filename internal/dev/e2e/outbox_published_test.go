@@ -122,8 +122,8 @@ func TestAPatternFollowsItsTenants(t *testing.T) {
 
 func TestEventsBeyondTheTopicLimitAreDeadLetters(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	c := newMarkingScenario(t, outboxSchema, nil)
+	c.allowDeadEvents()
 	c.setAfter(yamlMap{"topic": "{prefix}.{aggregate_id}"}).set(yamlMap{"topics": yamlMap{"max-outbox-topics": 2}})
 	c.catchUp()
 	c.pg.Exec(c.insertEvent("a", 1) + c.insertEvent("b", 1))
@@ -141,11 +141,11 @@ func TestEventsBeyondTheTopicLimitAreDeadLetters(t *testing.T) {
 // The slot is rewound to before the rows, as if the connector had been killed before it confirmed them.
 func TestAPlainTableThatBecomesAnOutboxSendsEachEventOnce(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, outboxEndsWithItsEntry)
 	for after, returned := range map[string][]int{"mark": {1, 2, 3, 4, 5}, "keep": {1, 2, 3, 5}} {
 		t.Run(after, func(t *testing.T) {
 			t.Parallel()
 			c := newScenario(t)
+			c.allowDeadEvents()
 			c.pg.Exec(outboxSchema)
 			run := func(outbox bool, seq int) {
 				t.Helper()

@@ -161,7 +161,7 @@ func TestAnOutboxIsReplayedInOrderWithoutWhatIsHidden(t *testing.T) {
 		INSERT INTO outbox (id, payload) SELECT g, (g, 'secret')::payments FROM generate_series(%d, 1, -1) g;
 		CREATE PUBLICATION own FOR TABLE payments, outbox WHERE (id <> 1)`, rows))
 	s.config = s.Config("  tables: [public.payments]\n  columns: {public.payments: {exclude: [card]}}\n" +
-		"  publication: own\n  publication-mode: existing\ndefaults: 2\ntopics: {partitions: 1}\n" +
+		"  publication: own\n  publication-mode: existing\ntopics: {partitions: 1}\n" +
 		"replay: {retain-wal: 0}\noutbox: [{table: public.outbox, snapshot: none, topic: '{prefix}.events'}]")
 	s.SetUp(s.config)
 	s.command(0, "run --until-caught-up")

@@ -14,8 +14,8 @@ import (
 //test:real-kafka
 func TestAMissingTopicDoesNotBlockOtherRows(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	c := newOutboxScenario(t, "public.outbox", outboxSchema).set(yamlMap{"topics": yamlMap{"create": false}})
+	c.allowDeadEvents()
 	absent := c.name + ".absent"
 	for _, topic := range []string{c.eventTopic(), c.name + ".dead-letter", c.name + ".message"} {
 		c.kafka.CreateTopic(t, topic, 1)

@@ -42,7 +42,7 @@ func (s *eventShop) expire(topic string) {
 
 // useDeadLetters makes events dead letters without a wait.
 func (s *eventShop) useDeadLetters() {
-	s.config = strings.Replace(s.config, "defaults: 2", "defaults: 1", 1)
+	s.config += "dead-letter: {events: on-error}\n"
 }
 
 func TestAnUndeliveredEventStaysVisibleUntilItIsSentOnceOrDismissed(t *testing.T) {

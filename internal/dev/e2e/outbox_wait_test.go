@@ -13,7 +13,7 @@ import (
 	"github.com/walrelay/walrelay/internal/outbox/waiting"
 )
 
-// eventShop is a connector with defaults: 2 and the least rights. Another team creates its topics, and "good" exists.
+// eventShop is a connector with the least rights. Another team creates its topics, and "good" exists.
 type eventShop struct {
 	*harness.World
 	t       *testing.T
@@ -43,7 +43,7 @@ func eachEventSourceOf(t *testing.T, release, sources string, test func(*eventSh
 			case "messages":
 				entry = "message-prefix: outbox"
 			}
-			s.config = s.Config(fmt.Sprintf("  %s\ndefaults: 2\ntopics: {create: false, partitions: 1}\n"+
+			s.config = s.Config(fmt.Sprintf("  %s\ntopics: {create: false, partitions: 1}\n"+
 				"outbox: [{%s, topic: '{prefix}.{aggregate_type}'}]", mode, entry))
 			s.SetUp(s.config)
 			s.Kafka.CreateTopic(t, s.Name+".good", 1, "max.message.bytes", "2000")

@@ -201,7 +201,7 @@ func pollingHeld(t *testing.T, stopTimeout time.Duration) (*scenario, *kafkaGate
 	c.setPolling(yamlMap{"topic": c.eventTopic()})
 	c.set(yamlMap{"admin": yamlMap{"listen": "127.0.0.1:0"}, "stop-timeout": stopTimeout.String()})
 	c.launch()
-	// With set 2, the first request to produce stores the outbox's mapping.
+	// The first request to produce stores the outbox's mapping.
 	harness.WaitFor(t, "the first poll", longTimeout, func() (bool, error) { return c.pollingStatus().Phase == "polling", nil })
 	w.on(faultKeyProduce, func(int) kafkaAction { return faultHold })
 	c.pollingFill(3, 3)

@@ -107,7 +107,6 @@ func TestPollingKeepsTheOrderOfTablesWithoutANumber(t *testing.T) {
 // provided that a column can mark it.
 func TestPollingDeadLettersWhatCannotBePublished(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	const rows = `INSERT INTO outbox (event_type, payload) VALUES ('a', '{}'), ('bad type/ü', '{}'), ('b', '{}'), ('c', jsonb_build_object('v', repeat(md5('x'), 40000))), (NULL, '{}')`
 	for name, tt := range map[string]struct{ mark, after, left string }{
 		"mark":                 {"published_at timestamptz", "mark", "5 rows, 0 pending"},
@@ -117,6 +116,7 @@ func TestPollingDeadLettersWhatCannotBePublished(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newPollingScenarioOn(t, "CREATE TYPE st AS ENUM ('pending', 'failed'); CREATE TABLE outbox (id bigserial PRIMARY KEY, event_type text, payload jsonb, "+tt.mark+");"+rows, yamlMap{"after": tt.after})
+			c.allowDeadEvents()
 			c.set(yamlMap{"topics": yamlMap{"config": yamlMap{"max.message.bytes": "1000000"}}})
 			want := 3
 			if tt.left == "" {
@@ -157,9 +157,9 @@ func TestPollingDeadLettersWhatCannotBePublished(t *testing.T) {
 // marked.
 func TestPollingStopsAtWhatCannotBePublished(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	c := newPollingScenarioOn(t, `CREATE TABLE outbox (id bigserial PRIMARY KEY, event_type text, payload jsonb, published_at timestamptz);
 		INSERT INTO outbox (event_type, payload) VALUES ('a', '{}'), ('a', '{}'), ('bad type', '{}'), ('a', '{}')`, nil)
+	c.allowDeadEvents()
 	c.set(yamlMap{"dead-letter": yamlMap{"on-error": "stop"}})
 	for range 2 {
 		c.launch()
@@ -230,10 +230,10 @@ func TestPollingRefuses(t *testing.T) {
 			if after == "" {
 				after = "mark"
 			}
-			if strings.Contains(tt.later, "DROP COLUMN") {
-				harness.PinDefaults(t, 1, "a dropped column ends the process; with set 2 the events wait")
-			}
 			c := newScenario(t)
+			if strings.Contains(tt.later, "DROP COLUMN") {
+				c.allowDeadEvents() // otherwise the events wait, and the process does not end
+			}
 			named := func(sql string) string { return strings.ReplaceAll(sql, "NAME", c.name) }
 			if tt.role {
 				c.pg.Exec(named("CREATE ROLE NAME LOGIN PASSWORD 'x'"))

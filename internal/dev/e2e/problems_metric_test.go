@@ -16,7 +16,6 @@ import (
 func TestAWithheldColumnIsInTheMetricUntilTheFileDecides(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, "CREATE TABLE users (id int PRIMARY KEY)")
-	b.set("defaults", 2)
 	b.set("snapshot.mode", "initial") // the default, which lets walrelay repair the topic after the decision
 	p := b.stream()
 	b.pg.Exec("INSERT INTO users VALUES (1)")
@@ -42,7 +41,6 @@ func TestAPollersProblemsAreInTheMetric(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, `CREATE TABLE outbox (id bigint PRIMARY KEY, aggregate_type text, aggregate_id text,
 		event_type text, payload jsonb, created_at timestamptz, published_at timestamptz)`)
-	b.set("defaults", 2)
 	b.set("source.mode", "polling")
 	b.set("outbox", []yamlMap{{"table": "public.outbox", "after": "mark"}})
 	p := b.start()

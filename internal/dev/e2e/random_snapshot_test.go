@@ -65,10 +65,6 @@ func (r *run) injectFaults(ctx context.Context, seed uint64, faults []cdctest.Fa
 //test:quick
 func TestSnapshotsAreExactBesideRandomWritesThroughEveryFault(t *testing.T) {
 	t.Parallel()
-	harness.EachDefaults(t, testSnapshotsBesideRandomWrites)
-}
-
-func testSnapshotsBesideRandomWrites(t *testing.T) {
 	seed := drawSeed(t)
 	r := startFilledRun(t, seed, 600)
 	s := r.env.(*processEnvironment)
@@ -100,10 +96,6 @@ func explicitDuration() (d time.Duration) {
 // chunk saw are lost, and none of them may be in Kafka.
 func TestSnapshotsSurviveServersThatLoseCommits(t *testing.T) {
 	t.Parallel()
-	harness.EachDefaults(t, testSnapshotsWithLostCommits)
-}
-
-func testSnapshotsWithLostCommits(t *testing.T) {
 	seed := drawSeed(t)
 	r := startFilledRun(t, seed, 400, harness.Dedicated(), harness.Setting("wal_writer_delay", "10s"))
 	r.workload.Crashes = true

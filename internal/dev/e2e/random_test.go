@@ -15,7 +15,6 @@ import (
 
 	"github.com/walrelay/walrelay/internal/base/killpoint"
 	"github.com/walrelay/walrelay/internal/dev/cdctest"
-	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 var (
@@ -53,10 +52,6 @@ func drawSeed(t *testing.T) uint64 {
 //test:real-kafka
 func TestRandomWorkloadIsDeliveredExactlyOnceThroughEveryFault(t *testing.T) {
 	t.Parallel()
-	harness.EachDefaults(t, testRandomWorkload)
-}
-
-func testRandomWorkload(t *testing.T) {
 	seed := drawSeed(t)
 	r := startRun(t, newEnvironment(t), seed)
 	var done []cdctest.Done
@@ -90,10 +85,6 @@ func testRandomWorkload(t *testing.T) {
 //test:quick
 func TestKilledAtEachStepOfADelivery(t *testing.T) {
 	t.Parallel()
-	harness.EachDefaults(t, testKilledAtEachStep)
-}
-
-func testKilledAtEachStep(t *testing.T) {
 	for s := killpoint.Step(1); int(s) <= killpoint.Steps; s++ {
 		t.Run(strings.ReplaceAll(s.String(), " ", "-"), func(t *testing.T) {
 			t.Parallel()
@@ -125,7 +116,7 @@ type run struct {
 func startRun(t *testing.T, s environment, seed uint64) *run {
 	t.Helper()
 	r := &run{t: t, env: s, workload: &cdctest.Workload{DSN: s.DSN(), Seed: seed, BigRows: 600, Burst: workloadBurst}}
-	r.workload.Rereads = harness.Defaults(t) > 1 // in a compacted topic, the last record of a row must be whole
+	r.workload.Rereads = true // in a compacted topic, the last record of a row must be whole
 	if err := r.workload.Setup(t.Context()); err != nil {
 		t.Fatal(err)
 	}

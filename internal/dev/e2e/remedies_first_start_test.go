@@ -13,7 +13,7 @@ func TestTheRemedyOfARefusedFirstStartRuns(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{
 		"columns": "  columns: {public.orders: {exclude: [note]}}",
-		"outbox":  markedOutbox + "\ndefaults: 2",
+		"outbox":  markedOutbox,
 	}
 	if harness.DefaultMajor(t) >= 15 {
 		files["rows"] = "  rows: {public.orders: 'id > 0'}"

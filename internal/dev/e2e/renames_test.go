@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/base/logmsg"
-	"github.com/walrelay/walrelay/internal/dev/harness"
 )
 
 func TestNoRenameMovesAKeyOrBlocksAStart(t *testing.T) {
@@ -37,16 +36,4 @@ func TestNoRenameMovesAKeyOrBlocksAStart(t *testing.T) {
 		t.Errorf("one tenant's records are in the partitions %d and %d", first, last)
 	}
 	c.expectCommand(0, "equal: 10 rows", "verify")
-}
-
-func TestVerifyNamesARenamedColumnAndFindsNoDifference(t *testing.T) {
-	t.Parallel()
-	harness.PinDefaults(t, 1, oldRecordsStay)
-	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
-	c.pg.Exec(`CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE k (id int, a text); ALTER TABLE k REPLICA IDENTITY FULL;
-		INSERT INTO t VALUES (1, 'x'), (2, 'y'); INSERT INTO k TABLE t`)
-	c.catchUp()
-	c.pg.Exec("ALTER TABLE t RENAME a TO b; ALTER TABLE k RENAME a TO b; DELETE FROM k WHERE id = 2")
-	c.catchUp()
-	c.expectCommand(0, `(?s)(column "a" was renamed to "b".*){2}`, "verify")
 }

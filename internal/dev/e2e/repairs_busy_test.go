@@ -13,7 +13,7 @@ const twoYears = `CREATE TABLE t (id int PRIMARY KEY, n int) PARTITION BY RANGE 
 
 func TestABusyTableThatKeepsRowsIsMigratedWithoutAnOperator(t *testing.T) {
 	t.Parallel()
-	c := newOldRecords(t, twoYears).set(yamlMap{"defaults": 2, "snapshot": yamlMap{"reread-limit": 10}})
+	c := newOldRecords(t, twoYears).set(yamlMap{"snapshot": yamlMap{"reread-limit": 10}})
 	c.catchUp()
 	c.pg.Exec(strings.Repeat("UPDATE t SET n = n + 1;", 10) + "DROP TABLE t1")
 	c.catchUp()
@@ -36,7 +36,7 @@ func TestATopicWithTheFormerRowsOfAReloadedPartitionIsNotEqual(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, twoYears)
 	b.set("source.dropped-partitions", yamlMap{"*.*": "keep"})
-	b.set("audit", yamlMap{"enabled": true, "budget": "100%"})
+	b.set("audit", yamlMap{"enabled": true, "budget": "100%", "interval": "0"})
 	p := b.stream()
 	b.pg.Exec("TRUNCATE t1; INSERT INTO t VALUES (1, 1)")
 	b.waitAudit(p, "public.t", "the former row", func(s audit.TableStatus) bool {

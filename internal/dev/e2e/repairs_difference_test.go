@@ -14,12 +14,12 @@ import (
 
 func TestARepairSendsOnlyWhatDiffers(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, largeValuesAreOmitted)
 	b := newMembersFixture(t, `CREATE TYPE state AS ENUM ('new', 'rare');
 		CREATE TABLE t (id int PRIMARY KEY, n int, s state DEFAULT 'new', big text);
 		ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
 		INSERT INTO t SELECT g, g FROM generate_series(1, 5000) g;
 		UPDATE t SET s = 'rare', big = repeat('x', 3000) WHERE id <= 3`)
+	b.disableLookups()
 	p := b.stream()
 	b.pg.Exec("UPDATE t SET n = 0 WHERE id <= 3") // these records omit the large value
 	sends := func(sql, rows, deletes string) {

@@ -56,19 +56,6 @@ func TestDeletedFirstEventsOfANewTenantAreReported(t *testing.T) {
 	c.expectOutput("verify --table tenant_b.outbox", 0)
 }
 
-func TestVacuumFullDoesNotTurnADefaultIntoADifference(t *testing.T) {
-	t.Parallel()
-	harness.PinDefaults(t, 1, oldRecordsStay)
-	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial"}})
-	c.pg.Exec("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	c.catchUp()
-	c.pg.Exec(`ALTER TABLE t ADD n int DEFAULT 7, ADD m int DEFAULT '-1', ADD b bool DEFAULT true, ADD s text DEFAULT 'it''s'`)
-	c.catchUp()
-	c.pg.Exec("VACUUM FULL t")
-	c.catchUp()
-	c.expectOutput("verify --table t", 0, "1 rows have columns that were added later")
-}
-
 func TestDeletesAboveTheLimitWaitForApproval(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"mode": "initial", "delete-limit": 2}})

@@ -29,10 +29,6 @@ const replayBatch = 250
 // replay is killed and resumed.
 func TestRandomRangesAreReplayedAsTheyWereLive(t *testing.T) {
 	t.Parallel()
-	harness.EachDefaults(t, testRandomReplays)
-}
-
-func testRandomReplays(t *testing.T) {
 	seed := drawSeed(t)
 	s := newProcessEnvironment(t, fmt.Sprintf("snapshot: {mode: never}\nbatch: {max-records: %d}", replayBatch))
 	r := startRun(t, s, seed)
@@ -184,10 +180,7 @@ func sameRange(t *testing.T, want, got []cdctest.Record, report replay.Report) {
 		if i >= len(want) || i >= len(got) {
 			t.Fatalf("replay %s: %d records, want %d", report.ID, len(got), len(want))
 		}
-		w, g := want[i], got[i]
-		if harness.Defaults(t) > 1 {
-			w, g = withoutMissingValues(t, w, g)
-		}
+		w, g := withoutMissingValues(t, want[i], got[i])
 		headers := maps.Clone(g.Headers)
 		delete(headers, "replay")
 		if w.Topic != g.Topic || w.Partition != g.Partition || !same(w.Key, g.Key) || !same(w.Value, g.Value) || !maps.Equal(headers, w.Headers) || g.Headers["replay"] != report.ID {

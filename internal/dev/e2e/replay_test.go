@@ -168,7 +168,7 @@ func TestReplayTakesItsBoundsAndItsRecordsFromTheLiveStream(t *testing.T) {
 
 func TestReplayedRecordsAreTheLiveOnesByteForByte(t *testing.T) {
 	t.Parallel()
-	c := newScenario(t).set(yamlMap{"snapshot": yamlMap{"old-records": "report"}}) // no warning for the added column
+	c := newScenario(t)
 	c.streamOnly(repairAddsRecords)
 	c.set(yamlMap{"outbox": []yamlMap{{"table": "public.outbox", "topic": c.name + ".ev.{event_type}"}}})
 	c.pg.Exec("CREATE TABLE w (id int PRIMARY KEY, n numeric, j json)")
@@ -180,7 +180,7 @@ func TestReplayedRecordsAreTheLiveOnesByteForByte(t *testing.T) {
 	conn := c.session()
 	c.exec(conn, "BEGIN; INSERT INTO u VALUES (1); UPDATE w SET n = 7 WHERE id < 20; UPDATE w SET id = 1001 WHERE id = 1; DELETE FROM w WHERE id = 2; INSERT INTO outbox (event_type, aggregate_id, payload) VALUES ('made', '7', '{\"x\": 1}'); COMMIT")
 	c.exec(conn, "TRUNCATE u")
-	c.pg.Exec("ALTER TABLE w ADD COLUMN x int DEFAULT 9")
+	c.pg.Exec("ALTER TABLE w ADD COLUMN x int")
 	c.waitDelivered()
 	r := c.mustReplay("--from-lsn", begin.String())
 	if r.Transactions < 3 {

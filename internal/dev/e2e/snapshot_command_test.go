@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -88,7 +87,7 @@ func TestARequestWithReplaceRemovesStaleRows(t *testing.T) {
 	for _, r := range b.records(log, "t") {
 		if r.Op == "t" {
 			truncates++
-			if !r.Source.Snapshot || !strings.HasSuffix(r.Headers["position"], "-snapshot") || !reflect.DeepEqual(r.Key, b.truncateKey()) {
+			if !r.Source.Snapshot || !strings.HasSuffix(r.Headers["position"], "-snapshot") || string(r.Key) != "{}" {
 				t.Errorf("%s: the truncate of a replacement: key %q, position %s: %s", r.Where(), r.Key, r.Headers["position"], r.Value)
 			}
 		}

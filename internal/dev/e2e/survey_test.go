@@ -326,7 +326,6 @@ func TestATenantThatTheStreamBringsFirstDoesNotShareKeys(t *testing.T) {
 func TestAHiddenColumnWithAnotherNameForAMomentDoesNotLeak(t *testing.T) {
 	t.Parallel()
 	b := newMembersFixture(t, `CREATE TABLE users (id int PRIMARY KEY, email text); CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO users VALUES (1, 'x')`)
-	b.set("snapshot.old-records", "report") // a repair would add records at any moment
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"mask": yamlMap{"email": "sha256"}}})
 	p := b.stream()
 	b.pg.Exec(`BEGIN; ALTER TABLE users RENAME email TO mail; INSERT INTO users VALUES (2, '` + secretText + `'); ALTER TABLE users RENAME mail TO email; COMMIT`)
@@ -345,7 +344,6 @@ func TestAHiddenColumnWithAnotherNameForAMomentDoesNotLeak(t *testing.T) {
 func TestAHiddenColumnWhoseNameAnotherOneTakesStaysHidden(t *testing.T) {
 	t.Parallel()
 	b := newSnapshotFixture(t, `CREATE TABLE users (id int PRIMARY KEY, email text); INSERT INTO users VALUES (1, 'x')`)
-	b.set("snapshot.old-records", "report") // a repair would add records at any moment
 	b.set("source.columns", yamlMap{"public.users": yamlMap{"mask": yamlMap{"email": "sha256"}}})
 	p := b.stream()
 	b.waitCaughtUp(p) // the checkpoint has the end of the read, so the restart after the rename does not resume it

@@ -13,7 +13,7 @@ func TestSteadyUpdatesInSavepointsGetTheirValuesAndLetAReadEnd(t *testing.T) {
 	t.Parallel()
 	const rows = 1000
 	c := newScenario(t).set(yamlMap{
-		"defaults": 2, "source": yamlMap{"toast-memory": 0}, "snapshot": yamlMap{"mode": "initial"},
+		"source": yamlMap{"toast-memory": 0}, "snapshot": yamlMap{"mode": "initial"},
 		"admin": yamlMap{"listen": "127.0.0.1:0"},
 	})
 	c.pg.Exec(fmt.Sprintf(`CREATE TABLE t (id int PRIMARY KEY, n int, doc text);

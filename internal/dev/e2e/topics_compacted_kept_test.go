@@ -22,7 +22,7 @@ func TestCompactingATopicDeletesNoKeptRow(t *testing.T) {
 				CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); CREATE TABLE t2 PARTITION OF t DEFAULT;
 				INSERT INTO t VALUES (1), (2), (3);
 				CREATE PUBLICATION p FOR TABLE t WITH (publish = 'insert, update', publish_via_partition_root)`)
-			c.set(yamlMap{"source": way.source}).omitDefaults()
+			c.set(yamlMap{"source": way.source}).disableCompaction()
 			c.catchUp()
 			c.pg.Exec(way.sql)
 			c.catchUp()
@@ -55,15 +55,16 @@ func TestATableWithoutSnapshotsMovesToSet2ByApproval(t *testing.T) {
 	c.expectOutput("verify", 0)
 }
 
-func TestATopicThatWasCompactedInSet1GetsItsLargeValuesInSet2(t *testing.T) {
+func TestATopicThatWasCompactedInSet1GetsItsLargeValues(t *testing.T) {
 	t.Parallel()
 	c := newOldRecords(t, "CREATE TABLE t (id int PRIMARY KEY, v int, body text);"+
 		"INSERT INTO t SELECT generate_series(1, 9), 0, "+largeNote)
-	c.set(yamlMap{"topics": yamlMap{"config": yamlMap{"cleanup.policy": "compact"}}}).omitDefaults()
-	c.catchUp()
+	c.set(yamlMap{"topics": yamlMap{"config": yamlMap{"cleanup.policy": "compact"}}})
+	withSet1 := catchUpWith(release0110)
+	withSet1(c)
 	c.pg.Exec("UPDATE t SET v = 1 WHERE id = 1")
+	withSet1(c)
 	c.catchUp()
-	c.set(yamlMap{"defaults": 2}).catchUp()
 	c.expectOutput("verify", 0)
 	c.expectRecordsWith("public.t", `"op":"r"`, 10)
 	c.catchUpWithoutWork()
@@ -74,11 +75,12 @@ func TestARepairOfLargeValuesDeletesNoKeptRow(t *testing.T) {
 	c := newOldRecords(t, `CREATE TABLE t (id int PRIMARY KEY, v int, body text) PARTITION BY LIST (id);
 		CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); CREATE TABLE t2 PARTITION OF t DEFAULT;
 		INSERT INTO t SELECT generate_series(1, 9), 0, `+largeNote)
-	c.set(yamlMap{"topics": yamlMap{"config": yamlMap{"cleanup.policy": "compact"}}}).omitDefaults()
-	c.catchUp()
+	c.set(yamlMap{"topics": yamlMap{"config": yamlMap{"cleanup.policy": "compact"}}})
+	withSet1 := catchUpWith(release0110)
+	withSet1(c)
 	c.pg.Exec("DROP TABLE t1; UPDATE t SET v = 1")
+	withSet1(c)
 	c.catchUp()
-	c.set(yamlMap{"defaults": 2, "source": yamlMap{"dropped-partitions": yamlMap{"public.t": "warn"}}}).catchUp()
 	c.expectRecordsWith("public.t", `"op":"r"`, 17)
 	c.expectRecordsWith("public.t", `"op":"d"`, 0)
 }

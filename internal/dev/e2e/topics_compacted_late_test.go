@@ -45,17 +45,18 @@ func catchUpWith(release string) func(*scenario) {
 	}
 }
 
-// newAgedTopics returns a stopped connector that has run with set 1, and whose file now has set 2. Retention has emptied
-// the topic of aged. That of emptied has a truncate without a key.
+// newAgedTopics returns a stopped connector that has run without compaction, and whose file now asks for it. Retention
+// has emptied the topic of aged. That of emptied has a truncate without a key.
 func newAgedTopics(t *testing.T, run func(*scenario)) *scenario {
 	c := newOldRecords(t, `CREATE TABLE aged (id int PRIMARY KEY); INSERT INTO aged VALUES (1), (2), (3); ANALYZE aged;
 		CREATE TABLE emptied (id int PRIMARY KEY); INSERT INTO emptied VALUES (1), (2), (3)`)
-	c.omitDefaults()
+	c.disableCompaction()
 	run(c)
 	c.pg.Exec("TRUNCATE emptied; INSERT INTO emptied VALUES (3), (4); ANALYZE emptied")
 	run(c)
 	c.expireAll(c.name + ".public.aged")
-	return c.set(yamlMap{"defaults": 2})
+	delete(c.config["topics"].(yamlMap), "compact-after")
+	return c
 }
 
 func (c *scenario) compactAgedTopics() {

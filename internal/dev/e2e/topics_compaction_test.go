@@ -42,7 +42,7 @@ func TestCompactedTopicsKeepWholeRows(t *testing.T) {
 	r := startRenter(t)
 	r.asApp(keylessLinks + "; INSERT INTO orders SELECT g, " + largeNote + " FROM generate_series(2, 4) g;" +
 		"ALTER TABLE orders ADD n int")
-	config := r.use(r.Config("defaults: 2\n" + markedOutbox))
+	config := r.use(r.Config(markedOutbox))
 	r.SetUp(config)
 	const catchUp = "walrelay run --until-caught-up"
 	r.sh(0, catchUp)
@@ -101,14 +101,13 @@ func TestARestartSendsOnlyTheIncompleteRowsOfATableWithAMaskedKey(t *testing.T) 
 		value any
 		rows  int
 	}{
-		"snapshot.old-records": {"report", 10},
-		"snapshot.rows":        {map[string]string{"public.users": "email <> '1'"}, 9},
+		"snapshot.mode": {"initial", 10},
+		"snapshot.rows": {map[string]string{"public.users": "email <> '1'"}, 9},
 	} {
 		t.Run(key, func(t *testing.T) {
 			t.Parallel()
 			b := newSnapshotFixture(t, `CREATE TYPE page AS (body text); CREATE TABLE users (email text PRIMARY KEY, n int, bio page);
 				INSERT INTO users SELECT g, 0, ROW(`+largeNote+`)::page FROM generate_series(1, 10) g`)
-			b.set("defaults", 2)
 			b.set(key, c.value)
 			b.set("source.columns", map[string]any{"public.users": map[string]any{"mask": map[string]string{"email": "sha256"}}})
 			b.untilCaughtUp()
@@ -128,7 +127,7 @@ func TestAnAdministratorCreatesTopicsAsTheConnectorWould(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t)
 	r.asApp(keylessLinks)
-	config := r.use(r.Config("defaults: 2\ntopics: {create: false, partitions: 1}"))
+	config := r.use(r.Config("topics: {create: false, partitions: 1}"))
 	if objects := r.sh(3, "walrelay check --strimzi main"); strings.Count(objects, `"min.compaction.lag.ms"`) != 2 {
 		t.Errorf("want a lag for the tables orders and outbox: %s", objects)
 	}
@@ -139,21 +138,21 @@ func TestAnAdministratorCreatesTopicsAsTheConnectorWould(t *testing.T) {
 
 func TestOlderTopicsAreCompactedOnlyWhereThatDoesNoHarm(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, "the topics must be older than set 2")
 	r := startRenter(t)
 	r.asApp(keylessLinks + "; UPDATE orders SET note = " + largeNote)
 	const tables = "  tables: [public.orders, public.links]\n"
-	r.SetUp(r.use(r.Config(tables + "topics: {partitions: 1}")))
+	const withoutLookups = tables + "  toast: omit\n" // which turns compaction off
+	r.SetUp(r.use(r.Config(withoutLookups + "topics: {partitions: 1}")))
 	r.sh(0, "walrelay run --until-caught-up")
 	byHand := regexp.MustCompile(`kafka-configs.sh .*compact.*`)
 
-	r.use(r.Config(tables + "topics: {partitions: 1, config: {cleanup.policy: compact}}"))
+	r.use(r.Config(withoutLookups + "topics: {partitions: 1, config: {cleanup.policy: compact}}"))
 	script := r.sh(0, "walrelay check --fix=kafka", "compaction erases large values")
 	if command := byHand.FindString(script); command != "" {
 		t.Errorf("harmful advice: %s", command)
 	}
 
-	s := &eventShop{World: r.World, t: t, config: r.use(r.Config(tables + "defaults: 2\ntopics: {partitions: 1}"))}
+	s := &eventShop{World: r.World, t: t, config: r.use(r.Config(tables + "topics: {partitions: 1}"))}
 	s.start()
 	statusHas := func(text string, want bool) {
 		t.Helper()

@@ -64,11 +64,11 @@ func TestSettingsOfARootReachItsPartitions(t *testing.T) {
 // PostgreSQL turns an update that makes a row match into an insert, without the unchanged large value.
 func TestARowThatEntersAFilterGetsItsLargeValue(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, largeValuesAreOmitted)
 	b := newSnapshotFixture(t, `CREATE TABLE posts (id int PRIMARY KEY, live bool NOT NULL, body text, v int);
 		CREATE UNIQUE INDEX posts_identity ON posts (id, live); ALTER TABLE posts REPLICA IDENTITY USING INDEX posts_identity;
 		INSERT INTO posts SELECT id, false, string_agg(md5(g::text), '') FROM generate_series(1, 3) id,
 			generate_series(1, 300) g GROUP BY id`, harness.Major(max(15, harness.DefaultMajor(t))))
+	b.disableLookups()
 	b.set("source.rows", map[string]string{"public.posts": "live"})
 	b.set("snapshot.mode", "never")
 	b.untilCaughtUp()

@@ -80,7 +80,7 @@ func newHalfUpgradedShards(t *testing.T, config func(shard int) yamlMap) (upgrad
 	for i, c := range shards {
 		c.release = harness.LastRelease
 		c.pg.Exec(tenantSchema("t1", 10*i))
-		c.set(config(i)).catchUp()
+		c.set(yamlMap{"defaults": 2}).set(config(i)).catchUp()
 	}
 	shards[0].upgrade()
 	shards[0].catchUp()

@@ -76,8 +76,8 @@ func TestThisBuildFinishesWhatAnEarlierReleaseBegan(t *testing.T) {
 				t.Parallel()
 				u := &upgrade{release: release, state: c.name, old: harness.ReleaseBinary(t, release)}
 				u.snapshotFixture = newSnapshotFixture(t, `CREATE TABLE t (id int PRIMARY KEY)`)
-				if !slices.Contains(releasesSince(release080), release) {
-					u.omitDefaults()
+				if slices.Contains(releasesSince(release080), release) {
+					u.set("defaults", 2)
 				}
 				c.run(u)
 			})
@@ -209,7 +209,7 @@ func upgradeAfterGoingBackFromSet2(u *upgrade) {
 		u.untilCaughtUp()
 	}
 	goBack := func() {
-		u.omitDefaults()
+		delete(u.config, "defaults")
 		u.set("source.toast", "lookup")
 		u.runOld()
 	}

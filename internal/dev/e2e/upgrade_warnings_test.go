@@ -17,6 +17,7 @@ import (
 func newReleasedScenario(t *testing.T, release string) *scenario {
 	c := newScenario(t)
 	c.release = release
+	c.set(yamlMap{"defaults": 2})
 	return c
 }
 

@@ -154,8 +154,8 @@ func TestVerifyOfAnOutboxOfMessages(t *testing.T) {
 
 func TestVerifyCountsAnInvalidEventUntilItIsDismissed(t *testing.T) {
 	t.Parallel()
-	harness.PinDefaults(t, 1, eventsBecomeDeadLetters)
 	b := newSnapshotFixture(t, fmt.Sprintf(eventsTable, "", ""))
+	b.allowDeadEvents()
 	b.set("outbox", []map[string]any{{"table": "public.outbox", "topic": "{prefix}.{event_type}"}})
 	p := b.stream()
 	b.pg.Exec(eventSQL, "good", 1)

@@ -94,7 +94,7 @@ func (b *snapshotFixture) expectVerified(p *harness.Proc, args ...string) verify
 	r, code, said := b.verify(p, args...)
 	want := 0
 	for _, table := range r.Tables {
-		if table.Incomplete == string(fold.CompactedValues) && b.hasSet1() {
+		if table.Incomplete == string(fold.CompactedValues) && b.omitsLargeValues() {
 			want = 4 // the test compacts by hand, without source.toast: lookup
 		} else if table.Incomplete != "" {
 			b.t.Fatalf("verify is incomplete: %s", said)
@@ -333,10 +333,7 @@ func TestVerifyOfAConnectorThatDoesNotRun(t *testing.T) {
 	b.pg.Exec("CREATE TABLE elsewhere (a int PRIMARY KEY)") // WAL that no consumer waits for
 	b.expectVerified(p, "--table", "public.t")
 	b.pg.Exec("UPDATE t SET v = 'after' WHERE id = 1")
-	why := "waits for an event or is stopped"
-	if b.hasSet1() {
-		why = "is not running"
-	}
+	const why = "waits for an event or is stopped"
 	if _, code, said := b.verify(p, "--table", "public.t"); code != 4 || !strings.Contains(said, why) {
 		t.Errorf("exit code %d, want 4 and why: %s", code, said)
 	}

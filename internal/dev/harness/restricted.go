@@ -123,9 +123,9 @@ func (w *World) SASL() string {
 
 // Config returns a configuration file that ends with more. Indented lines at its start continue the section source.
 func (w *World) Config(more string) string {
-	return WithDefaults(w.t, fmt.Sprintf("name: %s\nadmin: {listen: '127.0.0.1:0'}\nlog: {format: json}\n"+
+	return fmt.Sprintf("name: %s\nadmin: {listen: '127.0.0.1:0'}\nlog: {format: json}\n"+
 		"kafka: {brokers: [%q], sasl: %s}\nsource:\n  dsn: %s\n%s\n",
-		w.Name, w.Kafka.Brokers()[0], w.SASL(), w.DSN(), more))
+		w.Name, w.Kafka.Brokers()[0], w.SASL(), w.DSN(), more)
 }
 
 // SQL runs a script as the administrator, as psql -v ON_ERROR_STOP=1 does.

@@ -24,11 +24,16 @@ const damagedPrefix = "damaged_"
 const damageFault = "topic-damage"
 
 // checksAudit reports whether the world has an audit, and the minutes that its rounds take.
-func (w *world) checksAudit() bool { return w.get("audit.enabled", "") == "true" && !w.rig.quick }
+func (w *world) checksAudit() bool { return auditsAll(w.plan) && !w.rig.quick }
+
+// auditsAll reports whether the audit compares every table, round after round.
+func auditsAll(p *plan) bool {
+	return p.get("audit.enabled", "") == "true" && p.get("snapshot.reread-limit", "") == ""
+}
 
 // damageable reports whether the audit must notice the damage of a new table's topic.
 func (p *plan) damageable() bool {
-	return p.get("audit.enabled", "") == "true" && p.publication != "TABLE" && p.get("source.skip", "") == ""
+	return auditsAll(p) && p.publication != "TABLE" && p.get("source.skip", "") == ""
 }
 
 // challengeAudit damages a topic in each world whose audit must notice that.

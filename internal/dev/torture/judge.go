@@ -151,7 +151,7 @@ func (w *world) readDatabase(e *oracle.Evidence) {
 				Tag: atoi(r[0]), ID: atoi(r[1]), Ver: atoi(r[2]), Amount: atoi(r[3]), Note: r[4], Big: r[5],
 			})
 		}
-		t.ByPages, t.Completed = byPages, w.laterDefaults() && w.get("topics.compact-after", "") != "0s"
+		t.ByPages, t.Completed = byPages, w.get("topics.compact-after", "") != "0s"
 		e.Tables = append(e.Tables, &t.Table)
 	}
 }

@@ -39,6 +39,7 @@ type plan struct {
 	instances int
 	speedup   int  // of walrelay's polls
 	catchesUp bool // walrelay takes a few KiB of unread WAL for a backlog
+	declines  bool // the file turns off what the defaults turn on; see drawDefaults
 
 	tables []*table
 	outbox *outbox
@@ -168,35 +169,38 @@ func drawPlan(s spec, name string) *plan {
 	return p
 }
 
-// drawDefaults gives half of the worlds the second set of defaults.
+// drawDefaults leaves the defaults to half of the worlds. The others have no lookups, compaction, audit or waiting
+// events, unless they have drawn them.
 func (p *plan) drawDefaults(d dice) {
 	if d.chance(15) {
 		p.set("dead-letter.events", pick(d, "wait", "on-error"))
 	}
-	if d.chance(50) {
+	p.declines = d.chance(50)
+	if p.declines {
+		p.setUnlessDrawn("dead-letter.events", "on-error")
+	}
+	if p.polling {
 		return
 	}
-	if p.set("defaults", 2); p.polling {
-		return
+	if p.declines || p.get("format.toast", "") != "" {
+		p.setUnlessDrawn("source.toast", "omit")
 	}
-	p.set("source.dropped-partitions", section{"*.*": "warn"}) // the oracle expects the warning
-	if d.chance(25) {                                          // the others have this set's default, repair
-		p.set("snapshot.old-records", "report")
+	if p.declines {
+		p.setUnlessDrawn("audit.enabled", false)
 	}
-	if p.get("format.key", "") == p.format.Value {
-		p.set("topics.compact-after", "0s") // a table that loses its key would wait for an operator
+	if p.declines || p.get("format.key", "") == p.format.Value { // a table that loses its key would wait for an operator
+		p.set("topics.compact-after", "0s")
 	}
 }
 
-func (p *plan) laterDefaults() bool { return p.get("defaults", "") == "2" }
+func (p *plan) setUnlessDrawn(key string, value any) {
+	if p.get(key, "") == "" {
+		p.set(key, value)
+	}
+}
 
 // waits reports whether an event that cannot be delivered waits.
-func (p *plan) waits() bool {
-	if events := p.get("dead-letter.events", ""); events != "" {
-		return events == "wait"
-	}
-	return p.laterDefaults()
-}
+func (p *plan) waits() bool { return p.get("dead-letter.events", "wait") == "wait" }
 
 // drawValues draws settings that change only what a record holds.
 func (p *plan) drawValues(d dice) {
@@ -379,7 +383,8 @@ func (p *plan) drawStream() {
 	p.maybe(10, "source.heartbeat-query", "INSERT INTO oracle.padding VALUES ('beat')")
 	if p.maybe(22, "audit.enabled", true) {
 		p.maybe(50, "audit.budget", "10%")
-		p.maybe(60, "audit.repair", true)
+		p.set("audit.repair", p.chance(60))
+		p.set("audit.interval", "0") // round after round
 		p.maybe(20, "audit.repair-limit", 5)
 	}
 	if p.messages = p.maybe(30, "source.messages", []string{"audit.*"}); p.messages {

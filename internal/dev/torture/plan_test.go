@@ -142,17 +142,17 @@ func TestEveryKindOfFaultIsDrawnOftenInALongRun(t *testing.T) {
 	}
 }
 
-func TestWorldsWithOutboxesHaveBothSetsOfDefaults(t *testing.T) {
+func TestWorldsWithOutboxesHaveTheDefaultsOrDeclineThem(t *testing.T) {
 	c := &campaign{options: options{outboxes: true, majors: []int{18}, kafka: fakeKafka}}
 	sets := map[bool]int{}
 	for seed := range uint64(40) {
 		p := drawPlan(c.drawFrom(seed, nil), "w")
-		if sets[p.laterDefaults()]++; p.outbox == nil {
+		if sets[p.declines]++; p.outbox == nil {
 			t.Errorf("the world from seed %d on has no outbox", seed)
 		}
 	}
 	if min(sets[false], sets[true]) < 10 {
-		t.Errorf("worlds by whether they have defaults: 2: %v", sets)
+		t.Errorf("worlds by whether they decline the defaults: %v", sets)
 	}
 }
 

@@ -22,7 +22,7 @@ const commandRoom = 20
 
 func (p *plan) drawRestrictions(d dice) {
 	least := 5 // as check reports it
-	if p.get("audit.enabled", "") != "" || p.laterDefaults() {
+	if p.get("audit.enabled", "true") == "true" {
 		least += 2
 	}
 	p.restricted = &restrictions{

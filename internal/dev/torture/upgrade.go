@@ -17,7 +17,7 @@ func laterKeys(seed uint64) []string {
 	if seed%2 == 0 {
 		return unknown
 	}
-	return append(unknown, "defaults", "dead-letter.events", "topics.compact-after", "snapshot.old-records",
+	return append(unknown, "dead-letter.events", "topics.compact-after",
 		"snapshot.delete-limit", "snapshot.dsn", "snapshot.order", "snapshot.priority")
 }
 
@@ -58,6 +58,9 @@ func withoutLaterKeys(text []byte, seed uint64) ([]byte, error) {
 	var config section
 	if err := json.Unmarshal(text, &config); err != nil {
 		return nil, err
+	}
+	if seed%2 == 0 {
+		config["defaults"] = 2
 	}
 	for _, key := range laterKeys(seed) {
 		delete(config, key)
