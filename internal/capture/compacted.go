@@ -82,13 +82,14 @@ func (r *oldRecords) nextCleanup(t snapshot.Table, was content.Cleanup) content.
 	return content.Cleanup{State: content.Filling, From: start}
 }
 
-// compactedInSet1 reports whether a table moves to set 2 with a topic that has all rows, but maybe not their large values.
+// compactedInSet1 reports whether a table leaves set 1 with a topic that has all rows, but maybe not their large values.
 func (r *oldRecords) compactedInSet1(t snapshot.Table, was content.Cleanup) bool {
 	hasAllRows := was.State == content.Compacted || was.State == content.Filled
 	return hasAllRows && r.settings.WholeRows && r.leavesSet1() && r.schedule.Wanted(t) && !t.Whole
 }
 
-// leavesSet1 reports whether this is the first session with set 2. Nothing else in format 1.11 shows the set.
+// leavesSet1 reports whether the checkpoint was written with set 1, the defaults of a file of 0.11.0 or earlier without
+// "defaults: 2". Nothing else in format 1.11 shows the set.
 func (r *oldRecords) leavesSet1() bool {
 	b := r.o.Planner.Checkpoint.Bindings
 	withheld := b != nil && b.WithholdsSecrets

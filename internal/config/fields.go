@@ -618,8 +618,7 @@ func specs() []spec {
 		},
 		{
 			path: "format.toast", portable: true, enum: []string{TOASTOmit, TOASTMarker}, def: TOASTOmit, walOnly: tableFormat,
-			doc: "Unchanged TOAST values that are not looked up: leave the column out, or write toast-marker. With " +
-				"this key in the file, lookups need an explicit source.toast: lookup.",
+			doc: "Unchanged TOAST values that are not looked up: leave the column out, or write toast-marker.",
 		},
 		{
 			path: "format.toast-marker", portable: true, def: "__walrelay_unchanged", walOnly: tableFormat,
