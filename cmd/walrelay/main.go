@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -26,7 +27,7 @@ func main() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	if err := killpoint.Arm(os.Getenv(killpoint.Env)); err != nil {
+	if err := errors.Join(killpoint.Arm(os.Getenv(killpoint.Env)), limitTmp(os.Getenv(tmpLimitEnv))); err != nil {
 		_, _ = fmt.Fprintf(os.Stderr, "walrelay: %v\n", err)
 		os.Exit(exitUsage)
 	}

@@ -27,7 +27,8 @@ const freeSpace = "set TMPDIR, or --temp-dir for verify, to a directory with fre
 // afterwards.
 type Spill struct {
 	dir   string
-	share int64 // bytes of a part in memory
+	quota *quota // nil for none
+	share int64  // bytes of a part in memory
 	level int
 	Parts [Fan]Part
 }
@@ -45,7 +46,7 @@ func (p *Part) Bytes() int64 { return p.size + int64(len(p.mem)) }
 
 // NewSpill returns a Spill that keeps limit bytes in memory. level is 0, or one more than that of the part that it splits.
 func NewSpill(dir string, limit int64, level int) *Spill {
-	return &Spill{dir: dir, share: limit / Fan, level: level}
+	return &Spill{dir: dir, quota: quotaOf(dir), share: limit / Fan, level: level}
 }
 
 // PartOf returns the index of the part that has the entries with a hash.
@@ -72,6 +73,9 @@ func (s *Spill) Add(hash uint64, entry []byte) error {
 }
 
 func (s *Spill) write(p *Part) error {
+	if err := s.quota.check(int64(len(p.mem))); err != nil {
+		return err
+	}
 	if p.file == nil {
 		f, err := os.CreateTemp(s.dir, "walrelay-spill-")
 		if err != nil {
@@ -84,6 +88,7 @@ func (s *Spill) write(p *Part) error {
 	}
 	n, err := p.file.Write(p.mem)
 	p.size += int64(n)
+	s.quota.add(int64(n))
 	if err != nil {
 		return fmt.Errorf("spill rows to disk: %w; "+freeSpace, err)
 	}
@@ -163,6 +168,7 @@ func (s *Spill) Close() error {
 		if file := s.Parts[i].file; file != nil {
 			errs = append(errs, file.Close())
 		}
+		s.quota.add(-s.Parts[i].size)
 		s.Parts[i] = Part{}
 	}
 	return errors.Join(errs...)

@@ -26,6 +26,8 @@ const (
 	rangeTimeout, rangeAttempts = audit.LongestStep, 6
 	// runningTimeout is how long a recheck of records without an xid waits for the transactions that are running.
 	runningTimeout = 5 * time.Minute
+	// spilledRowSize is about what a row with a short key and one record take in the first pass.
+	spilledRowSize = 70
 )
 
 // auditTable spills the table's rows, in short transactions.
@@ -35,6 +37,9 @@ func (c *tablePass) auditTable(ctx context.Context) error {
 		c.audit.result.Began = time.Now()
 	}
 	if err := c.audit.pace(); err != nil {
+		return err
+	}
+	if err := c.checkRoom(); err != nil {
 		return err
 	}
 	if err := c.beginSearch(ctx); err != nil {
@@ -52,6 +57,16 @@ func (c *tablePass) auditTable(ctx context.Context) error {
 		return c.readWhole(ctx, "")
 	}
 	return c.readRanges(ctx, nil)
+}
+
+// checkRoom fails before a pass reads a table whose files would not fit.
+func (c *tablePass) checkRoom() error {
+	task := &c.audit.task
+	if c.table.Outbox && task.Search == nil { // an audit usually reads only the new rows
+		return nil
+	}
+	rows := max(c.table.Estimate, 0) * int64(task.To-task.From) / auditstate.Slots
+	return fold.CheckRoom(c.o.TempDir, rows*spilledRowSize-c.o.Memory/4)
 }
 
 // awaitVisible waits until every record that is older than the pass is certain. A change that waits for a synchronous

@@ -15,9 +15,6 @@ import (
 
 var errTooLarge = errors.New("more rows than snapshot.reread-limit")
 
-// searchRowSize is about what a row with a short key and one record take in the first pass.
-const searchRowSize = 70
-
 // opOtherKey replaces the operation of a record whose key has other columns than the table's.
 const opOtherKey = 'k'
 
@@ -31,7 +28,7 @@ func (p *auditPass) search() *audit.Search {
 
 func (p *auditPass) missed() bool { return p.search() != nil && p.search().Missed }
 
-// beginSearch checks the room for files before a pass reads the table.
+// beginSearch must be called before a pass reads the table.
 func (c *tablePass) beginSearch(ctx context.Context) error {
 	s, rows := c.audit.search(), max(c.table.Estimate, 0)
 	if s == nil {
@@ -47,9 +44,6 @@ func (c *tablePass) beginSearch(ctx context.Context) error {
 			return err
 		}
 		s.Progress.Total.Add(fold.Span(start, end))
-	}
-	if err := fold.CheckRoom(c.o.TempDir, rows*searchRowSize-c.o.Memory/4); err != nil {
-		return err
 	}
 	if c.format().Bare && c.digests && !c.table.Outbox { // unlike an audit, it lists extra keys in its first pass
 		return c.awaitVisible(ctx)
