@@ -29,6 +29,13 @@ func (g auditHost) OnlyCompletes(t snapshot.Table) bool {
 	return !t.Outbox && g.Phase(t) == tablestate.Reading && tablestate.OnlyCompletes(g.Member(t.String()), p)
 }
 
+// Cancelled implements audit.Host.
+func (g auditHost) Cancelled(t snapshot.Table) bool {
+	p, _ := g.schedule.Progress(t.OID)
+	firstRead := p.Request == nil // its rows stay unsent after a dismissal too
+	return p.Cancelled && firstRead || stale.Cancelled.IsPending(g.Member(t.String()))
+}
+
 // RowsWhole implements audit.Host.
 func (g auditHost) RowsWhole(table string) { g.ClearStale(table, stale.PartialRows, stale.Incomplete) }
 

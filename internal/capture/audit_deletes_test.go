@@ -59,7 +59,7 @@ func (s *script) auditHasDeleted() bool {
 
 // While a new partition is locked, no poll compares the tree. So nothing records that another partition has left.
 func TestTheAuditKeepsTheRowsOfAPartitionWhoseLossIsNotRecordedYet(t *testing.T) {
-	for setting, wantDelete := range map[string]bool{"keep": false, "delete": true} {
+	for setting, wantDelete := range map[string]bool{"keep": false, "none": false, "delete": true} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newScript(t)
 			s.do("dropped-partitions " + setting + "; create-partitioned a; create-partition a a1; insert a1 1; given")
@@ -102,4 +102,12 @@ func TestTheAuditsDeletesReadTheTopicWithinTheRate(t *testing.T) {
 			t.Errorf("the key is deleted: %t, after %s; want at least %s", s.auditHasDeleted(), took, least)
 		}
 	})
+}
+
+// producers has the id of the script's records, unless they are those of an unknown writer.
+func (s *script) producers(context.Context) ([]int64, error) {
+	if s.format.Unwrapped {
+		return nil, nil
+	}
+	return []int64{0}, nil
 }

@@ -42,7 +42,7 @@ func (f *followed) resume(p parts, cp checkpoint.Checkpoint) {
 		p.o.State.Incidents.Report(gapstate.Incident{
 			ID: "child-rows-stay", Table: child,
 			Text:   "the rows of the former child " + child + " stay in the topic for good: too many wait for a repair",
-			Remedy: "set source.dropped-partitions for its parent; only a new topic removes those rows",
+			Remedy: "let the repair of its parent run; only a new topic removes those rows",
 		})
 	}
 }
@@ -95,13 +95,14 @@ func (f *followed) keeps(t snapshot.Table) bool {
 		return false
 	}
 	if root := f.o.Lineage.RootOID(t.OID); root != 0 {
-		return f.setting(root) == partitions.Keep
+		return f.keepsChildren(root)
 	}
-	return f.setting(t.OID) == partitions.Keep && f.adopted(t.OID) != nil
+	return f.keepsChildren(t.OID) && f.adopted(t.OID) != nil
 }
 
-func (f *followed) setting(root uint32) string {
-	return glob.Value(f.o.Planner.DroppedPartitions, f.o.Lineage.Name(root))
+// keepsChildren reports whether a table's topic is meant to keep the rows of former children.
+func (f *followed) keepsChildren(root uint32) bool {
+	return glob.Value(f.o.Planner.DroppedPartitions, f.o.Lineage.Name(root)) != partitions.Delete
 }
 
 func (f *followed) lookAgain() {
@@ -178,7 +179,7 @@ func (f *followed) missed(root uint32, rel *replication.Relation, why string) {
 	}
 	table := f.o.Lineage.Name(root)
 	f.o.Logger.Warn().Str("table", table).Str("child", child).Str("why", why).Msg(logmsg.ChildMissed)
-	if f.setting(root) == partitions.Delete { // its rows are not meant to be in the topic
+	if !f.keepsChildren(root) { // its rows are not meant to be in the topic
 		return
 	}
 	mark := stale.Mark{Kind: stale.Child, Cause: stale.ChildMissed, Subject: stale.Subject(child), Remedy: stale.Accept}
@@ -235,7 +236,7 @@ func (f *followed) Unsettled(root uint32) bool {
 func (f *followed) Lose(l children.Loss, names []string) (adopts bool) {
 	table, list := f.o.Lineage.Name(l.Root), wording.List(names, 5)
 	log := f.o.Logger.With().Str("table", table).Str("partitions", list).Logger()
-	if f.setting(l.Root) == partitions.Keep {
+	if f.keepsChildren(l.Root) {
 		log.Info().Msg(logmsg.PartitionRowsKept)
 		return false
 	}

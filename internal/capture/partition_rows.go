@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/base/glob"
+	"github.com/walrelay/walrelay/internal/detect/partitions"
 	"github.com/walrelay/walrelay/internal/repair/audit"
 	"github.com/walrelay/walrelay/internal/tablestate"
 	"github.com/walrelay/walrelay/internal/tablestate/policy"
@@ -21,7 +21,7 @@ type removedRows struct {
 
 // Setting implements partitions.RemovedRows.
 func (r removedRows) Setting(t snapshot.Table) string {
-	return glob.Value(r.o.Planner.DroppedPartitions, t.String())
+	return partitions.Setting(r.o.Planner.DroppedPartitions, t, r.o.Skip)
 }
 
 // Compare implements partitions.RemovedRows.

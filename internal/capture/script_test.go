@@ -53,7 +53,7 @@ var rewrite = flag.Bool("rewrite", false, "write the traces into testdata, to be
 //
 // The configuration, which applies from the next start:
 //
-//	limit ROWS, dropped-partitions keep|delete
+//	limit ROWS, dropped-partitions keep|delete|none
 //	first-rows T  T has an entry in snapshot.rows
 //	waited        every table has waited for a decision in the configuration
 //	postgres-14   its walsender may skip an attached partition
@@ -201,7 +201,7 @@ func (s *script) configure(name string, args []string) bool {
 	case "postgres-14":
 		s.version14 = true
 	case "dropped-partitions":
-		s.dropped = map[string]string{"s.*": args[0]}
+		s.dropped = map[string]string{"s.*": strings.TrimPrefix(args[0], "none")}
 	case "never":
 		s.snapshots.Never = true
 	case "exclude":
@@ -355,7 +355,8 @@ func (s *script) startSession() {
 		Topic: func(_, table string) checkpoint.Topic { return checkpoint.Topic{Name: s.topic(table)} },
 		Rules: membership.NewRules(s.format),
 		Sweep: sweep.Options{
-			Format: sweep.Format{Router: s.format}, Topics: &s.topics, Limits: sweep.DefaultLimits(), Logger: log,
+			Format: sweep.Format{Router: s.format, Producers: s.producers}, Topics: &s.topics,
+			Limits: sweep.DefaultLimits(), Logger: log,
 			Run: func(job sweep.Job) { s.jobs = append(s.jobs, job) },
 		},
 	})

@@ -6,8 +6,8 @@ import "slices"
 func (v *validator) droppedPartitions(c Config, path, table string) {
 	keepsRows := slices.Contains(c.Source.Skip, "delete") || slices.Contains(c.Source.Skip, "truncate")
 	switch value := c.Source.DroppedPartitions[table]; {
-	case !slices.Contains([]string{"warn", "keep", "delete"}, value):
-		v.report(path, quoteEmpty(value), "is not a known setting", "write warn, keep or delete")
+	case value != "keep" && value != "delete":
+		v.report(path, quoteEmpty(value), "is not a known setting", "write keep or delete, or remove the entry")
 	case value == "delete" && keepsRows:
 		v.report(path, value, "contradicts source.skip, under which no repair deletes rows",
 			"write keep, or remove delete and truncate from source.skip")

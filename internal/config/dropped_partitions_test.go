@@ -12,9 +12,10 @@ func TestMistakesInDroppedPartitionsAreReportedAndTheirRemediesWork(t *testing.T
 		return err
 	}
 	for _, tt := range []struct{ wrong, right, problem string }{
-		{"{public.t: drop}", "{public.t: delete}", "write warn, keep or delete"},
+		{"{public.t: drop}", "{public.t: delete}", "write keep or delete"},
+		{"{public.t: warn}", "{}", "write keep or delete, or remove the entry"},
 		{"{public.t: delete}, skip: [truncate]", "{public.t: keep}, skip: [truncate]", "contradicts source.skip"},
-		{"{public.outbox: keep}", `{"public.*": keep, public.t: warn}`, "is an outbox table"},
+		{"{public.outbox: keep}", `{"public.*": keep, public.t: delete}`, "is an outbox table"},
 	} {
 		if err := parse(tt.wrong); err == nil || !strings.Contains(err.Error(), tt.problem) {
 			t.Errorf("%s: %v, want %q", tt.wrong, err, tt.problem)

@@ -39,6 +39,7 @@ type simKey struct {
 	newest    checkpoint.Cut // the last change of the row that a record has shown
 	kept      bool           // the operator has accepted that it stays without a row
 	damaged   bool           // its last record is the vandal's
+	foreign   bool           // that record has another producer id
 	mayRepair bool           // the audit has not repaired that yet
 }
 

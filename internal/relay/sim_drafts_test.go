@@ -33,7 +33,7 @@ type draftTopic struct {
 	mayRepair   bool // something has happened that the records alone do not show
 	mayTruncate bool // its table has been without a key for longer than a transaction
 	repaired    bool // the connector has begun a re-read, or has warned instead
-	keepsRows   bool // a partition was dropped under source.dropped-partitions: keep
+	keepsRows   bool // a partition was dropped
 	unconfirmed bool // the log has warned that the stream may lack its changes
 	session     *simSession
 }
@@ -214,7 +214,7 @@ func (s *sim) dropPartition(t *simTable) {
 	s.db.commit([]replication.Change{{Op: replication.OpCreate, Relation: t.rel, Leaf: leaf, New: row}})
 	s.overtake()
 	s.logf("%d: %s is dropped", s.db.end, leaf.Name)
-	s.drafts[t.rel.Name].keepsRows, s.keptVersions[t.rows[at].version] = s.with[set2], s.with[set2]
+	s.drafts[t.rel.Name].keepsRows, s.keptVersions[t.rows[at].version] = true, true
 	t.rows, t.parts = before, t.parts[:1]
 	s.db.commit(nil)
 }
@@ -304,7 +304,7 @@ func (s *sim) judgeDrafts() {
 	}
 }
 
-// forgetKeptRows removes the rows from a copy that source.dropped-partitions: keep leaves there.
+// forgetKeptRows removes the rows from a copy that a dropped partition leaves there.
 func (s *sim) forgetKeptRows(t *simTable, topic *draftTopic) {
 	for row := range topic.rows {
 		// partitions.md: "walrelay cannot tell the removed partition's rows from other rows that are in the topic
@@ -320,13 +320,13 @@ func (s *sim) forgetKeptRows(t *simTable, topic *draftTopic) {
 
 // mayWarnOfDraft reports whether a warning has a cause, such as a configuration that rules out a repair.
 func (s *sim) mayWarnOfDraft(t *simTable, topic *draftTopic, mark checkpoint.StaleMark) bool {
-	if stale.Partition.Is(mark) { // limits.md: "Only row changes are sent"
-		return s.did["drop-partition"] && !s.with[set2]
+	if stale.Partition.Is(mark) { // partitions.md: a dropped partition causes no warning
+		return false
 	}
 	if stale.Cancelled.Is(mark) && !s.did["cancel"] && !s.did["signal"] {
 		return false
 	}
-	keeps := s.with[set2] && t.parts != nil
+	keeps := t.parts != nil
 	if keeps && stale.DeletesWait.Is(mark) { // partitions.md: "A later repair's deletes wait for approval"
 		return true
 	}

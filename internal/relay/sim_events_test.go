@@ -305,9 +305,13 @@ func (s *sim) vandalize(t *simTable) {
 		return
 	}
 	s.logf("the vandal inverts %s", k)
-	k.damaged, k.mayRepair = true, true
+	k.damaged, k.mayRepair, k.foreign = true, true, !exists && word == "9"
 	if !exists {
-		s.kafka.append(k.lastRow)
+		row := k.lastRow                        // as if its delete were lost
+		if k.foreign { // a script has copied it
+			row.ProducerID = -1
+		}
+		s.kafka.append(row)
 		k.partitions[k.lastRow.Partition] = true
 		return
 	}

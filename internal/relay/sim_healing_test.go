@@ -122,7 +122,10 @@ func (s *sim) awaitAudit() {
 			return unproven(t) && !onlySplit
 		}
 		staysSplit := s.did["new-partition"] && len(status) >= 2 && !slices.ContainsFunc(status, mayBeRepaired)
-		if s.harsh || staysSplit || len(s.state.Warnings.List()) > 0 {
+		hasForeignKey := slices.ContainsFunc(slices.Collect(maps.Values(s.keys)), func(k *simKey) bool {
+			return k.foreign && k.damaged
+		})
+		if s.harsh || staysSplit || hasForeignKey || len(s.state.Warnings.List()) > 0 {
 			// repairs.md, "Rows that are kept on purpose"; and it repairs nothing that retention may explain.
 			for _, k := range s.keys {
 				s.lost[k.table] = s.lost[k.table] || k.damaged

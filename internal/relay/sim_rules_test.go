@@ -179,6 +179,9 @@ func (s *sim) checkAuditRecord(r simRecord) {
 		s.fail("the audit repairs %s, which it has repaired or nobody has damaged", k)
 	}
 	if r.op == replication.OpDelete {
+		if k.foreign && k.damaged && !s.did["repair "+r.table] {
+			s.fail("the audit deletes %s unasked, but another program has written it", k)
+		}
 		s.checked["deletes of the audit"]++
 		return
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/walrelay/walrelay/snapshot"
 )
 
-// With source.dropped-partitions: keep, a repair deletes only if the catalog polls prove that no partition has left.
+// Unless source.dropped-partitions is delete, a repair deletes only if the catalog polls prove that no partition has left.
+// That includes the repair after a truncate of a partition: no record shows which partition its row was in.
 
 func (ts *tables) keepsPartitions(t sweep.Table) bool {
 	return ts.setToKeep != nil && ts.setToKeep(snapshot.Table{OID: t.OID, Schema: t.Schema, Name: t.Name})

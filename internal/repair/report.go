@@ -81,7 +81,7 @@ func (rp *reporter) holdDeletes(t sweep.Table, cause string, o sweep.Outcome) {
 	add(o.AboveLimit, aboveLimit)
 	switch {
 	case rp.tables.keepsPartitions(t):
-		add(o.Kept, "may be rows that source.dropped-partitions keeps")
+		add(o.Kept, "may be rows that source.dropped-partitions keeps, and an approval deletes those too")
 	case cause == policy.Compacted:
 		add(o.Kept, "may be rows that you want to keep, such as those of a former partition")
 	default:

@@ -58,7 +58,7 @@ func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 	// A pattern such as *.* also covers plain tables, whose extra rows no dropped partition explains.
 	_, partitioned := cp.Trees[c.table.OID]
 	hasParts := partitioned || c.o.Families != nil
-	c.report.keepsPartitions = hasParts && glob.Value(c.o.DroppedPartitions, c.table.String()) == partitions.Keep
+	c.report.keepsPartitions = hasParts && glob.Value(c.o.DroppedPartitions, c.table.String()) != partitions.Delete
 	c.report.keepsDeleted = memberstate.Omits(m, 'd')
 	if c.audit == nil {
 		return nil
@@ -66,6 +66,9 @@ func (c *tablePass) applyDecisions(cp checkpoint.Checkpoint) error {
 	seeksLostRows := c.audit.search() != nil && c.audit.search().Lost
 	if c.report.keepsDeleted && !seeksLostRows {
 		k.expected = append(k.expected, causedBySkip([]replication.Op{replication.OpDelete})...)
+	}
+	if memberstate.Omits(m, 'i') && !c.audit.task.Strict {
+		k.expected = append(k.expected, causedBySkip([]replication.Op{replication.OpCreate})...)
 	}
 	if memberstate.Omits(m, 'u') && !c.audit.task.Strict {
 		k.expected = append(k.expected, causedBySkip([]replication.Op{replication.OpUpdate})...)

@@ -33,7 +33,7 @@ func (c *tablePass) newOwner(cp checkpoint.Checkpoint) *fold.Owner {
 
 // formerChildren returns the children whose rows the table has lost, and its topic is not meant to keep.
 func (c *tablePass) formerChildren(children []checkpoint.Child) (names []string) {
-	if glob.Value(c.o.DroppedPartitions, c.table.String()) == partitions.Keep {
+	if glob.Value(c.o.DroppedPartitions, c.table.String()) != partitions.Delete {
 		return nil
 	}
 	for _, child := range children {

@@ -19,7 +19,7 @@ source:
   keys: {s.a: [id], "s.*": [id]}
   rows: {s.a: id > 0}
   skip-unchanged: {s.a: {}}
-  dropped-partitions: {"*.*": keep, s.a: warn}
+  dropped-partitions: {"*.*": keep, s.a: delete}
   signal-table: s.signals
   replica-identity: {s.a: full}
 snapshot: {exclude: [s.c], rows: {s.a: id > 0}}

@@ -62,13 +62,28 @@ func (t *trial) reportAttached(table snapshot.Table, names []string) {
 
 // reportRemoved applies source.dropped-partitions. The connector needs a comparison to be sure of the suspects.
 func (t *trial) reportRemoved(table snapshot.Table, lost, suspects []string) {
-	names, w := slices.Concat(lost, suspects), t.newWork(table)
-	switch setting := glob.Value(t.o.DroppedPartitions, table.String()); {
-	case len(names) == 0:
-	case setting == partitions.Keep:
+	var kept, names []string
+	setting := partitions.Setting(t.o.DroppedPartitions, table, t.forecast.spec.Router.Skip)
+	switch setting {
+	case partitions.Keep:
+		kept = slices.Concat(lost, suspects)
+	case partitions.Delete:
+		names = slices.Concat(lost, suspects)
+	default:
+		kept, names = lost, suspects
+	}
+	if len(kept) > 0 {
 		t.add("migration-partitions-kept", OK,
-			"table %s loses rows that its topic is set to keep, those of %s", table, list(names))
-	case setting == partitions.Delete && w.facts.Keyed:
+			"table %s loses rows that its topic is set to keep, those of %s", table, list(kept))
+	}
+	state, err := auditstate.ParseState(t.facts.Checkpoint.Members[table.String()].Audit)
+	hasKeptRows := len(kept) > 0 || err != nil || !state.Kept.IsZero()
+	switch w := t.newWork(table); {
+	case len(names) == 0:
+	case w.facts.Keyed && hasKeptRows:
+		t.add("migration-partitions-stay", Warning, "table %s loses rows that will stay in its topic, those of %s; "+
+			"their deletes will wait for approval, because the topic keeps other rows on purpose", table, list(names))
+	case w.facts.Keyed:
 		w.cause = policy.Partition
 		if gone := sumRows(t.forecast.formerSizes, names); w.rows+gone > 0 {
 			w.diff = &rowDiff{rows: w.rows, gone: max(gone, 1)}
@@ -120,7 +135,7 @@ func (t *trial) workFor(f membership.Finding) work {
 		w.origin = policy.Doubted
 	}
 	keepsPartitions := t.facts.Checkpoint.Trees[f.OID] != nil &&
-		glob.Value(t.o.DroppedPartitions, f.Table) == partitions.Keep
+		glob.Value(t.o.DroppedPartitions, f.Table) != partitions.Delete
 	w.unsettled = w.unsettled || differsUnwarned(t.facts.Checkpoint.Members[f.Table], keepsPartitions)
 	w.repair.FormerKeyTypes = w.repair.FormerKeyTypes || f.OtherKeys
 	if t.forecast.columns.onlyAdded[f.OID] {

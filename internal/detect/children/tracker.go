@@ -222,7 +222,7 @@ func (t *Tracker) depart(l Loss, children []*child) {
 	}
 	adopted := slices.DeleteFunc(t.all(), func(c *child) bool { return !c.Departed || c.Root != l.Root })
 	for _, c := range adopted[:max(0, len(adopted)-max(maxAdopted, len(children)))] {
-		t.log.Error().Str("table", c.Name).Str("hint", "set source.dropped-partitions for its parent").
+		t.log.Error().Str("table", c.Name).Str("hint", "let the repair of its parent run").
 			Msg("too many former children wait for a repair; the rows of the oldest stay in the topic for good")
 		if t.OnAbandon != nil {
 			t.OnAbandon(c.Name)

@@ -6,19 +6,44 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/logmsg"
+	"github.com/walrelay/walrelay/internal/tablestate/policy"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
+	"github.com/walrelay/walrelay/replication"
 	"github.com/walrelay/walrelay/snapshot"
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
 // This file decides what happens to rows that have left a table without a delete.
 
-// The values of source.dropped-partitions, besides the default, which warns.
+// The values of source.dropped-partitions. A table without an entry has "".
 const (
 	Keep   = "keep"
 	Delete = "delete"
 )
+
+// Setting returns a table's value among the entries of source.dropped-partitions. Under a source.skip that has deletes
+// or truncates, no repair deletes rows.
+func Setting(entries map[string]string, t snapshot.Table, skip []replication.Op) string {
+	if policy.KeepsRows(skip) {
+		return Keep
+	}
+	return glob.Value(entries, t.String())
+}
+
+// keepsRows reports whether a topic keeps the rows that have left for a cause. Without an entry, rows that leave with
+// their partition stay, because a job for retention drops partitions. A truncate means what it does for a whole table.
+func keepsRows(setting string, cause stale.Cause) bool {
+	if setting == "" {
+		return !isTruncate(cause)
+	}
+	return setting == Keep
+}
+
+func isTruncate(cause stale.Cause) bool {
+	return cause == stale.PartTruncated || cause == stale.PartUnclear
+}
 
 // RemovedRows does the work for such rows. The effect of each method enters the next checkpoint.
 type RemovedRows interface {
@@ -49,7 +74,7 @@ func (l losses) each(f func(cause stale.Cause, names string)) {
 }
 
 // Keeps reports whether a table has partitions, and its topic is meant to keep the rows of former ones.
-func (p *Tracker) Keeps(t snapshot.Table) bool { return p.Has(t.OID) && p.Rows.Setting(t) == Keep }
+func (p *Tracker) Keeps(t snapshot.Table) bool { return p.Has(t.OID) && p.Rows.Setting(t) != Delete }
 
 // Tracks reports whether the last poll has compared the partitions of a table.
 func (p *Tracker) Tracks(root uint32) bool { return p.Has(root) && !p.uncompared }
@@ -101,7 +126,7 @@ func (p *Tracker) suspects(c Change) losses {
 }
 
 func (p *Tracker) doubt(t snapshot.Table, cause stale.Cause, names string) {
-	if p.Rows.Setting(t) == Keep {
+	if keepsRows(p.Rows.Setting(t), cause) {
 		p.removed(t, cause, names) // a comparison would change nothing in the topic
 		return
 	}
@@ -110,17 +135,13 @@ func (p *Tracker) doubt(t snapshot.Table, cause stale.Cause, names string) {
 	p.log.Info().Stringer("table", t).Str("partitions", names).Stringer("what", cause).Msg(logmsg.PartitionInDoubt)
 }
 
-// ChildrenLeft is for INHERITS children whose records t has adopted. They may have been emptied first.
+// ChildrenLeft is for INHERITS children whose records t has adopted, in order to delete them.
 func (p *Tracker) ChildrenLeft(t snapshot.Table, names string, dropped bool) {
 	cause := stale.PartDetached
 	if dropped {
 		cause = stale.PartDropped
 	}
-	if p.Rows.Setting(t) == Delete {
-		p.removed(t, cause, names)
-	} else {
-		p.doubt(t, cause, names)
-	}
+	p.removed(t, cause, names)
 }
 
 // Differs is called if a comparison that RemovedRows.Compare has ordered does not find the table equal to its topic.
@@ -134,8 +155,11 @@ func (p *Tracker) Undecided(t snapshot.Table, doubt stale.Mark) {
 		p.Differs(t, doubt)
 		return
 	}
-	remedy := p.warn(t, doubt.Cause, string(doubt.Subject), stale.ReplaceIfTruncated,
-		fmt.Sprintf("of %s: %s; the topic cannot show whether rows were removed", t, doubt.Cause))
+	text := fmt.Sprintf("of %s: %s; the topic cannot show whether rows were removed", t, doubt.Cause)
+	if p.Keeps(t) {
+		text += ", and --replace also removes any rows that it keeps of former partitions"
+	}
+	remedy := p.warn(t, doubt.Cause, string(doubt.Subject), stale.ReplaceIfTruncated, text)
 	p.log.Warn().Stringer("table", t).Stringer("partitions", doubt.Subject).Str("hint", remedy).
 		Msg("cannot tell whether a partition was truncated or only compacted")
 }
@@ -143,18 +167,16 @@ func (p *Tracker) Undecided(t snapshot.Table, doubt stale.Mark) {
 // removed applies source.dropped-partitions.
 func (p *Tracker) removed(t snapshot.Table, cause stale.Cause, names string) {
 	log := p.log.With().Stringer("table", t).Str("partitions", names).Stringer("what", cause).Logger()
-	switch p.Rows.Setting(t) {
-	case Keep:
-		p.Rows.Keep(t, cause == stale.PartTruncated || cause == stale.PartUnclear || cause == stale.PartReattached)
+	if keepsRows(p.Rows.Setting(t), cause) {
+		p.Rows.Keep(t, isTruncate(cause) || cause == stale.PartReattached)
 		log.Info().Msg(logmsg.PartitionRowsKept)
 		return
-	case Delete:
-		if p.Rows.Delete(t, fmt.Sprintf("partition %s was %s", names, cause)) {
-			return
-		}
-		log = log.With().Str("why", "source.dropped-partitions cannot delete rows that have no key").Logger()
+	}
+	if p.Rows.Delete(t, fmt.Sprintf("partition %s was %s", names, cause)) {
+		return
 	}
 	p.warn(t, cause, names, stale.Replace,
 		fmt.Sprintf("of %s: %s; the stream has no deletes for the removed rows, so the topic still has them", t, cause))
-	log.Error().Str("hint", plan.RepairCommand(t)).Msg(logmsg.PartitionRowsLost)
+	log.Error().Str("why", "source.dropped-partitions cannot delete rows that have no key").
+		Str("hint", plan.RepairCommand(t)).Msg(logmsg.PartitionRowsLost)
 }

@@ -125,7 +125,7 @@ func (p *Tracker) passed(c Change, received checkpoint.LSN) bool {
 		return true
 	case received < c.walEnd:
 		return false
-	case p.delivered.LSN < c.walEnd && p.Rows.Setting(t) == Keep:
+	case p.delivered.LSN < c.walEnd && p.Rows.Setting(t) != Delete:
 		// Only the records that are in Kafka count as kept. An idle stream would not write a checkpoint soon.
 		p.dirty[c.Root] = true
 		return false
@@ -136,7 +136,7 @@ func (p *Tracker) passed(c Change, received checkpoint.LSN) bool {
 func (p *Tracker) apply(c Change) {
 	t, published := p.schedule.Table(c.Root)
 	isFirstTree := published && !t.Outbox && !p.Has(c.Root)
-	if isFirstTree && p.Rows.Setting(t) == Keep {
+	if isFirstTree && p.Rows.Setting(t) != Delete {
 		p.Rows.KeepUnknown(t)
 	}
 	switch {

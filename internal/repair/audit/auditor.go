@@ -50,6 +50,8 @@ type Host interface {
 	OnlyCompletes(t snapshot.Table) bool
 	// Wanted is the opposite of Task.Unread.
 	Wanted(t snapshot.Table) bool
+	// Cancelled reports whether an operator has cancelled a read whose rows the topic may lack.
+	Cancelled(t snapshot.Table) bool
 	// Member returns a table's member as of the next checkpoint. SetAudit changes it, and causes a checkpoint.
 	Member(table string) checkpoint.Member
 	SetAudit(table, state string)
@@ -364,11 +366,10 @@ func (a *Auditor) compare(ctx context.Context, tasks []Task, paced bool) ([]Resu
 }
 
 func (a *Auditor) taskOf(t *table) Task {
-	repairsUnasked := a.o.Repair && !t.def.Outbox
 	task := Task{
 		Table: t.def, To: auditstate.Slots, Events: t.state.Events, Unread: !a.host.Wanted(t.def),
 		Strict: t.answers && !t.def.Outbox, // an expired event must not be sent again
-		Repair: t.answers || repairsUnasked, Cost: &Cost{Since: a.now.Add(-a.turn())},
+		Repair: t.answers || a.repairsUnasked(t.def), Cost: &Cost{Since: a.now.Add(-a.turn())},
 	}
 	if !t.answers {
 		task.Limit = a.o.Limit
@@ -380,6 +381,12 @@ func (a *Auditor) taskOf(t *table) Task {
 		task.From, task.To = r.Done, min(r.Done+r.Width, auditstate.Slots)
 	}
 	return task
+}
+
+// repairsUnasked reports whether a table's differences are repaired without a request. A repair sends snapshot rows, so
+// it stays away from a table whose snapshots the file or an operator has stopped.
+func (a *Auditor) repairsUnasked(t snapshot.Table) bool {
+	return a.o.Repair && !t.Outbox && a.host.Wanted(t) && !a.host.Cancelled(t)
 }
 
 func (t *table) splittable() bool { return !t.def.Outbox && !t.def.Whole }
@@ -435,7 +442,7 @@ func (a *Auditor) advance(t *table) {
 func (a *Auditor) finish(t *table) {
 	s, r := &t.state, &t.result
 	before := *s
-	s.Requested = s.Requested && !t.answers
+	s.Requested, t.repairs.stalls = s.Requested && !t.answers, 0
 	t.due = a.now.Add(a.o.Interval)
 	if r.Problem == "" {
 		a.judgePartialRows(t)

@@ -31,7 +31,10 @@ type bed struct {
 
 	marks          []checkpoint.StaleMark
 	formerKeyTypes []string
+	entries        []checkpoint.Entry
 	unread, outbox bool
+	cancelled      bool
+	held           int64 // deletes
 	rowsWhole      int
 	eventsSent     int
 	state          tablestate.Phase
@@ -70,16 +73,17 @@ func (b *bed) step() {
 func (b *bed) Tables() []snapshot.Table {
 	return []snapshot.Table{{OID: 1, Schema: "s", Name: "t", Outbox: b.outbox, Estimate: b.rows}}
 }
-func (b *bed) Marks(string) []checkpoint.StaleMark            { return b.marks }
-func (b *bed) HoldDeletes(sweep.Table, string, sweep.Outcome) {}
-func (b *bed) RowsWhole(string)                               { b.rowsWhole++ }
-func (b *bed) EventsSent(string)                              { b.eventsSent++ }
-func (b *bed) Phase(snapshot.Table) tablestate.Phase          { return b.state }
-func (b *bed) OnlyCompletes(snapshot.Table) bool              { return b.state == tablestate.Reading }
-func (b *bed) Wanted(snapshot.Table) bool                     { return !b.unread }
-func (b *bed) SetAudit(_, state string)                       { b.stored = state }
+func (b *bed) Marks(string) []checkpoint.StaleMark                  { return b.marks }
+func (b *bed) HoldDeletes(_ sweep.Table, _ string, o sweep.Outcome) { b.held += o.Unproven }
+func (b *bed) Cancelled(snapshot.Table) bool                        { return b.cancelled }
+func (b *bed) RowsWhole(string)                                     { b.rowsWhole++ }
+func (b *bed) EventsSent(string)                                    { b.eventsSent++ }
+func (b *bed) Phase(snapshot.Table) tablestate.Phase                { return b.state }
+func (b *bed) OnlyCompletes(snapshot.Table) bool                    { return b.state == tablestate.Reading }
+func (b *bed) Wanted(snapshot.Table) bool                           { return !b.unread }
+func (b *bed) SetAudit(_, state string)                             { b.stored = state }
 func (b *bed) Member(string) checkpoint.Member {
-	return checkpoint.Member{Audit: b.stored, FormerKeyTypes: b.formerKeyTypes, ReadAt: b.readAt}
+	return checkpoint.Member{Audit: b.stored, FormerKeyTypes: b.formerKeyTypes, ReadAt: b.readAt, Entries: b.entries}
 }
 func (*bed) Describe(snapshot.Table) sweep.Table {
 	return sweep.Table{OID: 1, Schema: "s", Name: "t", Topic: "t", Key: []string{"id"}}
@@ -167,10 +171,45 @@ func TestRepairsStopAboveTheLimitAndIfTheyHaveNoEffect(t *testing.T) {
 	}
 }
 
+func TestRepairsPauseIfOtherKeysAreSpoiledAsFast(t *testing.T) {
+	b := newBed(t)
+	for i := range maxAttempts + 1 {
+		r := missing(1)
+		r.Rows[0][0] = fmt.Sprint("key ", i)
+		b.answer(r)
+	}
+	if b.expect("differs: missing 1, such as 0; repairs had no effect"); len(b.read) != maxAttempts {
+		t.Errorf("%d attempts, want %d", len(b.read), maxAttempts)
+	}
+	if b.answer(missing(1)); len(b.read) != maxAttempts+1 {
+		t.Error("the next round does not repair")
+	}
+}
+
+func TestNoRowIsSentUnaskedIfSnapshotsWereStopped(t *testing.T) {
+	for name, stop := range map[string]func(*bed){
+		"off": func(b *bed) { b.unread = true }, "cancelled": func(b *bed) { b.cancelled = true },
+	} {
+		b := newBed(t)
+		stop(b)
+		b.restart()
+		b.answer(missing(1))
+		if b.expect("differs: missing 1, such as 0; repair with: "); len(b.read) > 0 {
+			t.Errorf("%s: %v are read", name, b.read)
+		}
+		b.Request(b.Tables()[0])
+		b.job(t.Context())()
+		b.step()
+		if b.answer(missing(1)); len(b.read) != 1 {
+			t.Errorf("%s: on request, %v are read", name, b.read)
+		}
+	}
+}
+
 func TestRowsThatMayBeKeptOnPurposeAreNotDeleted(t *testing.T) {
 	for why, keep := range map[string]func(*bed){
 		"the table has a warning":                                func(b *bed) { b.marks = make([]checkpoint.StaleMark, 1) },
-		"snapshots of the table are off":                         func(b *bed) { b.unread = true },
+		"the publication does not send truncates":                func(b *bed) { b.entries = []checkpoint.Entry{{Sends: "iud"}} },
 		"a dismissal or source.dropped-partitions has kept rows": func(b *bed) { b.KeepRows(b.Tables()[0], b.now) },
 	} {
 		b := newBed(t)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
 	"github.com/walrelay/walrelay/internal/tablestate/stale"
 	"github.com/walrelay/walrelay/snapshot"
 )
@@ -77,8 +78,8 @@ func (a *Auditor) whyKeep(t *table) string {
 		return "the table has a warning, which walrelay dismiss ends"
 	case a.keeps(t.def):
 		return "a dismissal or source.dropped-partitions has kept rows"
-	case t.task.Unread:
-		return "snapshots of the table are off"
+	case memberstate.Omits(a.host.Member(t.def.String()), 't'):
+		return "the publication does not send truncates"
 	}
 	return ""
 }

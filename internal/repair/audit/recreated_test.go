@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -23,6 +24,7 @@ type topicBed struct {
 	*bed
 	id        string
 	idErr     error
+	producer  int64 // of the record; the connector has 0
 	onCompare func()
 	pending   []sweep.Job
 	deleted   int
@@ -39,7 +41,10 @@ func newTopicBed(t *testing.T) *topicBed {
 		}}, nil
 	}
 	sweeps := sweep.Options{
-		Format: sweep.Format{Router: router.Options{Name: "shop", TableTopic: func(_, name string) string { return name }}},
+		Format: sweep.Format{
+			Router:    router.Options{Name: "shop", TableTopic: func(_, name string) string { return name }},
+			Producers: func(context.Context) ([]int64, error) { return []int64{0}, nil },
+		},
 		Topics: b, Limits: sweep.DefaultLimits(), TempDir: t.TempDir(),
 		Run: func(j sweep.Job) { b.pending = append(b.pending, j) },
 		TopicIDs: func(_ context.Context, topics []string) (map[string]string, error) {
@@ -58,8 +63,8 @@ func (*topicBed) List(context.Context, ...string) (start, end map[string]fold.Of
 	return nil, map[string]fold.Offsets{"t": {0: 1}}, nil
 }
 
-func (*topicBed) Read(_ context.Context, _ string, _, _ fold.Offsets, handle func(*kgo.Record) error) error {
-	return handle(&kgo.Record{Key: []byte(extraKey), Value: []byte(
+func (b *topicBed) Read(_ context.Context, _ string, _, _ fold.Offsets, handle func(*kgo.Record) error) error {
+	return handle(&kgo.Record{ProducerID: b.producer, Key: []byte(extraKey), Value: []byte(
 		`{"before":null,"after":{"id":1},"op":"c","source":{"connector":"walrelay","name":"shop","schema":"s","table":"t"}}`,
 	)})
 }
@@ -104,6 +109,31 @@ func TestNoKeyIsDeletedFromATopicThatWasCreatedAgain(t *testing.T) {
 				t.Errorf("%d keys are deleted, want %d", b.deleted, tc.deleted)
 			}
 		})
+	}
+}
+
+// A script has copied one of the connector's records under another key.
+func TestAKeyOfAnotherProducerIsDeletedOnlyOnRequest(t *testing.T) {
+	b := newTopicBed(t)
+	b.producer, b.o.Interval = -1, time.Minute
+	const advice = "differs: extra 1; extra rows are not deleted automatically, because another program may have"
+	for range maxAttempts + 1 {
+		b.runUntil(idle)
+		if b.expect(advice); b.deleted > 0 || b.held > 0 {
+			t.Fatalf("%d keys are deleted, and %d wait for approval", b.deleted, b.held)
+		}
+		b.now = b.now.Add(time.Minute)
+		b.runUntil(comparing)
+		b.Sending(&router.Batch{}, checkpoint.Position{LSN: 1})
+		b.Delivered()
+	}
+	b.Request(b.Tables()[0])
+	b.runUntil(comparing)
+	b.Sending(&router.Batch{}, checkpoint.Position{LSN: 1})
+	b.Delivered()
+	b.runUntil(sending)
+	if b.runUntil(comparing); b.deleted != 1 {
+		t.Errorf("on request, %d keys are deleted", b.deleted)
 	}
 }
 

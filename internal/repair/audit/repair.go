@@ -26,15 +26,21 @@ const Reason = "audit"
 // disordered is the kind of difference of a key that is in two partitions. No record repairs it.
 const disordered = "disordered"
 
-// maxAttempts is how often the same keys are repaired in a row. A change can make one attempt miss.
+// maxAttempts is how often the same keys are repaired in a row, and how many repairs in a round may leave as many
+// differences as before. A change can make one attempt miss.
 const maxAttempts = 3
 
 // repairLog keeps repairs that have no effect from being repeated forever.
 type repairLog struct {
 	keys     uint64 // a hash of those that were repaired last
 	attempts int
-	sent     int64 // rows and deletes of the current repair
-	keeps    bool  // it leaves the extra keys
+	// fewest is the least number of differences that the repairs of this round have met, and stalls how many repairs
+	// have begun since.
+	fewest  int64
+	stalls  int
+	foreign bool  // the last one has left keys that another program may have written
+	sent    int64 // rows and deletes of the current repair
+	keeps   bool  // it leaves the extra keys
 }
 
 // report publishes differences that nothing else explains, and begins their repair if it may.
@@ -61,14 +67,15 @@ func (a *Auditor) report(t *table) {
 		return
 	}
 	a.store(t)
-	t.repairs.sent, t.repairs.keeps = 0, a.whyKeep(t) != ""
+	t.repairs.sent, t.repairs.foreign, t.repairs.keeps = 0, false, a.whyKeep(t) != ""
 	if t.repairs.keeps {
 		r.Gone = nil
 	}
 	t.difference = &difference.Difference{
 		Table: t.def, Key: r.Key, Rows: &difference.Keys{},
 		Extra: sweep.Found{
-			Records: r.Gone, Read: r.Read, TopicID: r.topicID, Reason: Reason, Audit: true, Asked: t.answers,
+			Records: r.Gone, Read: r.Read, TopicID: r.topicID, Reason: Reason,
+			ByProducer: !t.answers, Asked: t.answers,
 		},
 		Waits:     func(sweep.Table) bool { return a.host.Phase(t.def).Busy() },
 		OnDeleted: func(swept sweep.Table, o sweep.Outcome) { a.deleted(t, swept, o) },
@@ -84,9 +91,18 @@ func (a *Auditor) deleted(t *table, swept sweep.Table, o sweep.Outcome) {
 	if why := o.Obstacle; why != sweep.NoObstacle {
 		a.o.Logger.Warn().Stringer("table", swept).Str("why", string(why)).Msg("the audit cannot delete all extra keys")
 	}
-	a.host.HoldDeletes(swept, policy.Request, o)
 	t.repairs.sent += o.Deleted
 	t.repairs.keeps = !o.DeletedAll()
+	if !t.answers { // the audit's own report has these keys, and no approval waits for them
+		t.repairs.foreign, o.Unproven = o.Unproven > 0, 0
+	}
+	a.host.HoldDeletes(swept, policy.Request, o)
+}
+
+// foreignAdvice is for extra keys whose records have none of the connector's producer ids.
+func foreignAdvice(t *table) string {
+	return "extra rows are not deleted automatically, because another program may have written them; " +
+		"delete them with: " + problem.Run(repairCommand(t.def.String()))
 }
 
 // whyNoRepair returns TableStatus.MarkedAdvice, or "" if the differences are repaired now.
@@ -137,10 +153,12 @@ func (a *Auditor) whyNoRepair(t *table) string {
 		return "repair with: " + command
 	case len(r.Rows)+len(r.Gone) == 0:
 		return "single records cannot repair that; " + lastResort
-	case !t.repairs.allows(r) && !t.answers:
-		return "repairs had no effect; " + lastResort
+	case t.repairs.allows(r), t.answers:
+		return ""
+	case t.repairs.foreign && len(r.Rows) == 0:
+		return foreignAdvice(t)
 	}
-	return ""
+	return "repairs had no effect; " + lastResort
 }
 
 // allows counts an attempt to repair the keys of r, and reports whether it may be made.
@@ -158,13 +176,24 @@ func (l *repairLog) allows(r *Result) bool {
 	if keys != l.keys {
 		l.keys, l.attempts = keys, 0
 	}
+	// Another program may spoil other keys as fast as they are repaired.
+	if n := sum(r.Differences); l.stalls == 0 || n < l.fewest {
+		l.fewest, l.stalls = n, 0
+	}
 	l.attempts++
-	return l.attempts <= maxAttempts
+	l.stalls++
+	return l.attempts <= maxAttempts && l.stalls <= maxAttempts
 }
 
 // continueRepair ends a repair once its difference is sent.
 func (a *Auditor) continueRepair(t *table) {
 	if _, done := a.sender.Continue(t.difference, t.def); !done {
+		return
+	}
+	if t.repairs.sent == 0 && t.repairs.foreign { // another comparison would find the same
+		t.shown.MarkedAdvice = foreignAdvice(t)
+		t.shown.Advice = problem.Sentence(t.shown.MarkedAdvice)
+		a.finish(t)
 		return
 	}
 	a.o.Logger.Info().Stringer("table", t.def).Int64("sent", t.repairs.sent).Msg(logmsg.AuditRepaired)

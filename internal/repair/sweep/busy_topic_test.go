@@ -79,7 +79,7 @@ func TestASweepEndsAlthoughTheStreamIsFasterThanTheRate(t *testing.T) {
 		from.insert(t, records)
 		table := testTable()
 		table.Topic = from.routed.Name
-		b.Delete(table, Found{Records: fold.Places{}.Add(0, 0), Read: fold.Offsets{0: records}, Audit: true})
+		b.Delete(table, Found{Records: fold.Places{}.Add(0, 0), Read: fold.Offsets{0: records}, ByProducer: true})
 
 		began, deletes := time.Now(), 0
 		b.Dispatch()

@@ -55,7 +55,7 @@ func (s *Sweeper) startFold() {
 	if next != nil {
 		keys := s.keysFor(next)
 		keys.gate = gate{
-			authority: s.authority(next), only: next.only, allOwn: next.allOwn,
+			authority: s.authority(next), only: next.only, allOwn: next.allOwn, byProducer: next.byProducer,
 			limit: s.o.Limits.Deletes, deleted: next.deleted,
 		}
 		s.folding = &folding{

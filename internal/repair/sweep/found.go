@@ -18,14 +18,16 @@ type Found struct {
 	AllOwn  bool
 	TopicID string // from before the comparison
 	Reason  string
+	// ByProducer means that only a record's producer id proves it to be the connector's. See gate.
+	ByProducer bool
 	// These are for policy.Authority.
-	Audit, Asked, Approved bool
+	Asked, Approved bool
 }
 
 // Delete begins a repair of only some keys, in place of an earlier one. They are folded and pass the gate like any
 // others.
 func (s *Sweeper) Delete(t Table, f Found) {
-	r := &repair{table: t, only: f.Records, allOwn: f.AllOwn, audit: f.Audit, asked: f.Asked}
+	r := &repair{table: t, only: f.Records, allOwn: f.AllOwn, byProducer: f.ByProducer, asked: f.Asked}
 	r.Reason, r.Offsets, r.Approved = f.Reason, byPartition(f.Read), f.Approved
 	r.Topic = checkpoint.Topic{Name: t.Topic, ID: f.TopicID}
 	s.Forget(t.String())

@@ -29,6 +29,9 @@ type gate struct {
 	authority policy.Authority
 	only      fold.Places // the records whose keys may be deleted; nil for all
 	allOwn    bool        // see Found
+	// byProducer is for deletes that no event has led to, and no operator has asked for. A script that fills a topic
+	// may copy a record with all the names in it, but cannot have the connector's producer id.
+	byProducer bool
 
 	limit      int64 // 0 for none, and once the keys are counted
 	deleted    int64 // by the repair's earlier folds in this session

@@ -202,7 +202,7 @@ func (k *keys) catchUp(ctx context.Context, from Topics, until func() checkpoint
 		return err
 	}
 	k.progress.Total.Store(k.progress.Done.Load() + fold.Span(start, end))
-	if k.authority.Audit && !k.source.NamesConnector() && k.source.copies == nil {
+	if k.authority.Asked && !k.source.NamesConnector() && k.source.copies == nil {
 		if err := k.findCopies(ctx, from, starts[topic], end); err != nil {
 			return err
 		}

@@ -196,6 +196,11 @@ func (k *keys) add(ctx context.Context, r *kgo.Record, until checkpoint.LSN) err
 			k.used = true
 		case k.only != nil && !k.only.Has(r):
 		default:
+			if k.byProducer && whose == fold.Own {
+				if whose, err = k.source.byProducer(ctx, r); err != nil {
+					return err
+				}
+			}
 			kind, evidence, k.used = entryOld, evidenceOf(whose), true
 		}
 	} else if r.Value != nil {

@@ -227,7 +227,7 @@ func TestAnAuditDeletesACopyButNotTheRowOfAnotherConnector(t *testing.T) {
 	f := testFormat()
 	f.Router.Unwrapped = true
 	k := newKeys(newSource(f, testTable(), false), checkpoint.Repair{Offsets: []int64{3}}, t.TempDir(), 1<<20)
-	k.authority.Audit, k.only = true, fold.Places{}.Add(0, 0).Add(0, 2)
+	k.authority.Asked, k.only = true, fold.Places{}.Add(0, 0).Add(0, 2)
 	var records topic
 	for i, r := range []struct {
 		key, position string
@@ -249,7 +249,7 @@ func TestAnAuditDeletesACopyButNotTheRowOfAnotherConnector(t *testing.T) {
 func TestAnAuditDeletesOnlyTheKeysThatItHasFound(t *testing.T) {
 	for offset, found := range []string{"7", "{}"} {
 		k := newKeys(newSource(testFormat(), testTable(), false), checkpoint.Repair{Offsets: []int64{2}}, t.TempDir(), 1<<20)
-		k.authority.Audit, k.only = true, fold.Places{}.Add(0, int64(offset))
+		k.authority.Asked, k.only = true, fold.Places{}.Add(0, int64(offset))
 		records := topic{record(0, "7", envelope("c", ours)), record(1, "{}", envelope("c", ours))}
 		if err := k.catchUp(t.Context(), records, func() checkpoint.LSN { return 0 }); err != nil {
 			t.Fatal(err)

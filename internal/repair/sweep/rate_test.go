@@ -31,7 +31,7 @@ func TestEachReadOfAnAuditsFoldCountsAgainstTheRate(t *testing.T) {
 	f := testFormat()
 	f.Router.Unwrapped = true
 	k := newKeys(newSource(f, testTable(), false), checkpoint.Repair{Offsets: []int64{2}}, t.TempDir(), 1<<20)
-	k.authority.Audit, k.only = true, fold.Places{}.Add(0, 0)
+	k.authority.Asked, k.only = true, fold.Places{}.Add(0, 0)
 	from := &countedTopic{}
 	for i, producer := range []int64{5, 9} { // a copy, and its original
 		r := record(int64(i), strconv.Itoa(i), `{"id":1}`, "position", "1")

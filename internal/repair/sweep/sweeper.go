@@ -124,13 +124,14 @@ type repair struct {
 	deleted      int64
 	only         fold.Places // see Delete
 	allOwn       bool
-	audit, asked bool
+	byProducer   bool
+	asked        bool
 }
 
 func (s *Sweeper) authority(r *repair) policy.Authority {
 	return policy.Authority{
 		Approved: r.Approved, Empties: r.Reason == policy.Request || Streamed(r.Truncate),
-		Audit: r.audit, Asked: r.asked, Kept: s.host.Keeps(r.table), Mixed: s.o.Mixed != nil && s.o.Mixed(r.table),
+		Asked: r.asked, Kept: s.host.Keeps(r.table), Mixed: s.o.Mixed != nil && s.o.Mixed(r.table),
 	}
 }
 

@@ -17,8 +17,8 @@ type Authority struct {
 	Approved bool
 	// Empties means that the deletes stand for a truncate of the application or the operator.
 	Empties bool
-	// Audit means that a comparison has found the keys, and Asked that an operator has ordered their repair.
-	Audit, Asked bool
+	// Asked means that the audit has found the keys, and that an operator has ordered their repair.
+	Asked bool
 	// Kept means that an operator has decided to keep rows that the table has lost. No record shows whether its key is
 	// among those: a stream that lags writes the rows of a detached partition after the decision.
 	Kept bool
@@ -46,7 +46,7 @@ func Gate(e Evidence, twin bool, a Authority) Verdict {
 		return Leave
 	case a.Approved:
 		return Delete
-	case e == Unproven, e == Stray && !a.Audit: // undoing stray records is what an audit is for
+	case e == Unproven, e == Stray && !a.Asked:
 		return WaitUnproven
 	case a.Mixed:
 		return WaitUnproven

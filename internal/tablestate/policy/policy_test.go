@@ -91,10 +91,10 @@ func TestTheDesignNoteHasTheDecision(t *testing.T) {
 
 func TestADeleteNeedsProofOrApproval(t *testing.T) {
 	for e := range Contested + 1 {
-		for bits := range 1 << 7 {
+		for bits := range 1 << 6 {
 			is := func(i int) bool { return bits>>i&1 == 1 }
-			twin, a := is(0), Authority{is(1), is(2), is(3), is(4), is(5), is(6)}
-			audited := e == Stray && a.Audit
+			twin, a := is(0), Authority{is(1), is(2), is(3), is(4), is(5)}
+			audited := e == Stray && a.Asked
 			ours := e == Proven || audited
 			unprotected := !a.Kept || twin || a.Empties || a.Asked
 			needsNoApproval := ours && unprotected && !a.Mixed
