@@ -1,6 +1,5 @@
 # The connector of deploy/compose.yaml. deploy/walrelay.yaml explains every key.
 name: shop
-defaults: 2
 source:
   dsn: postgres://postgres:${PGPASSWORD}@db:5432/shop
 outbox:

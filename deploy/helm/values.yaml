@@ -3,7 +3,6 @@
 #
 # defaults:
 #   config:
-#     defaults: 2
 #     source:
 #       dsn: postgres://walrelay:${PGPASSWORD}@shop-rw:5432/shop
 #     kafka: {brokers: ["kafka:9092"]}
@@ -27,7 +26,6 @@
 #   orders:
 #     shards: ["001", "002", {name: "003", resources: {limits: {memory: 1Gi}}}]
 #     config:
-#       defaults: 2
 #       source:
 #         dsn: postgres://walrelay:${PGPASSWORD}@orders-${SHARD}-rw:5432/orders
 #     env:

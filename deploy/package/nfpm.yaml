@@ -21,8 +21,9 @@ contents:
   - {src: deploy/systemd/walrelay.service, dst: /usr/lib/systemd/system/walrelay.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/walrelay@.service, dst: /usr/lib/systemd/system/walrelay@.service, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/walrelay/copyright, file_info: {mode: 0644}}
+  - {src: deploy/walrelay.yaml, dst: /usr/share/doc/walrelay/walrelay.yaml, file_info: {mode: 0644}}
   - {dst: /etc/walrelay, type: dir, file_info: {mode: 0750, group: walrelay}}
-  - {src: deploy/walrelay.yaml, dst: /etc/walrelay/walrelay.yaml, type: config|noreplace, file_info: {mode: 0640, group: walrelay}}
+  - {src: deploy/package/walrelay.yaml, dst: /etc/walrelay/walrelay.yaml, type: config|noreplace, file_info: {mode: 0640, group: walrelay}}
 scripts:
   preinstall: deploy/package/preinstall
   postinstall: deploy/package/postinstall

@@ -1,13 +1,10 @@
 # walrelay dev takes the outbox from this file. It needs neither the servers nor the secrets.
 name: bank
-defaults: 2
 source:
   dsn: postgres://walrelay:${file:/etc/walrelay/db-password}@db/bank?sslmode=verify-full
   tables: []
 outbox:
   - {table: public.outbox, topic: bookings, after: delete}
-topics:
-  replication-factor: 3
 kafka:
   brokers: [kafka:9093]
   tls: {enabled: true}
