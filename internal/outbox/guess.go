@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,10 +31,31 @@ func (t *Table) guessMark(m mapped, b outbox.Backlog) {
 }
 
 // layout is what a table's other columns say about its column status.
-type layout struct{ documented, retries bool }
+type layout struct{ documented, retries, noNumbers bool }
 
 // IsGuess reports whether the mark is a column status that the entry does not describe.
 func (t *Table) IsGuess() bool { return t.layout != nil }
+
+// RefuseGuesses is for the first start with an outbox. It refuses what init does not guess either: what a number in
+// status means, and that the event id is the key although a column looks like one. A connector that has sent events of
+// the outbox must keep its guesses. readsMark means that the mark selects the rows to send.
+func (t *Table) RefuseGuesses(ctx context.Context, conn *replication.Conn, readsMark bool) error {
+	var refusals []error
+	if needsMark := readsMark || t.After != Keep; needsMark && t.IsGuess() && t.Published == "1" {
+		strict := *t
+		strict.layout = &layout{noNumbers: true}
+		doubt, err := strict.SampleGuess(ctx, conn) // the values only help the user
+		if err != nil {
+			return err
+		}
+		refusals = append(refusals, doubt.Refusal("in some frameworks 1 means scheduled or failed, so pending events "+
+			"would be skipped"))
+	}
+	if t.ignoredKey != nil {
+		refusals = append(refusals, t.ignoredKey)
+	}
+	return errors.Join(refusals...)
+}
 
 // Doubt explains why the column status may not mean what it does in the documented layouts.
 type Doubt struct {
@@ -144,6 +166,8 @@ func (c *markColumn) doubt(l *layout, found []string) string {
 	}
 	initial, _ := c.newValue()
 	switch {
+	case l.noNumbers:
+		return "is a number"
 	case slices.ContainsFunc(found, func(v string) bool { return v != published && !pending(v) }):
 		return "holds other values than " + strings.Join(documented, ", ")
 	case len(c.labels) > 0 && !slices.Contains(c.labels, published):

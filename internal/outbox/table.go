@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/outboxname"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
@@ -41,6 +42,8 @@ type Table struct {
 	numbers func(*replication.Relation) ([]int16, error)
 	padded  bool    // Mark may be a char(n)
 	layout  *layout // not nil if Mark is a guess; see CheckGuess
+
+	ignoredKey *checkpoint.Refusal // KeyWarning, for a new outbox
 
 	keyWithoutIndex []string // identifies a row if the table has no unique index; see extendKey
 }
@@ -77,7 +80,9 @@ func ReadTable(
 		Where: c.Where, Order: newOrder(rel, order),
 	}
 	t.extendKey(ofPartitions)
-	t.KeyWarning = keyWarning(rel, c, entry)
+	if t.ignoredKey = ignoredKey(rel, c, entry); t.ignoredKey != nil {
+		t.KeyWarning = t.ignoredKey.What + ": " + t.ignoredKey.Risk + "; " + t.ignoredKey.Remedy
+	}
 	if entry.Published.Column != "" {
 		err = t.readPublished(ctx, conn, entry)
 	} else {
@@ -86,10 +91,10 @@ func ReadTable(
 	return t, err
 }
 
-// keyWarning only warns: using the column would move the keys of a running connector.
-func keyWarning(rel *replication.Relation, c outbox.Columns, entry *outbox.Options) string {
+// ignoredKey names a column that init would make the key. Using it would move the keys of a running connector.
+func ignoredKey(rel *replication.Relation, c outbox.Columns, entry *outbox.Options) *checkpoint.Refusal {
 	if entry.EventRouter || len(c.Key) != 1 { // the event router's only key is the aggregate id
-		return ""
+		return nil
 	}
 	var others []string
 	for _, column := range rel.Columns {
@@ -99,15 +104,17 @@ func keyWarning(rel *replication.Relation, c outbox.Columns, entry *outbox.Optio
 	}
 	ignored := outboxname.IgnoredKey(others)
 	if ignored == "" {
-		return ""
+		return nil
 	}
 	keep := fmt.Sprintf(`, or key: "{%s}" to keep the keys`, c.EventID)
 	if entry.JSONKey || entry.JSONStrings {
 		keep = "" // a template would turn a number into a JSON string
 	}
-	return fmt.Sprintf("column %q of outbox table %s.%s looks like the key, but is ignored: the key is the event id, "+
-		"so related events are not in order; in its outbox entry write columns: {partition_key: %[1]q}%[4]s",
-		ignored, rel.Schema, rel.Name, keep)
+	return &checkpoint.Refusal{
+		What:   fmt.Sprintf("column %q of outbox table %s.%s looks like the key, but is ignored", ignored, rel.Schema, rel.Name),
+		Risk:   "the key is the event id, so related events are not in order",
+		Remedy: fmt.Sprintf("in its outbox entry write columns: {partition_key: %q}%s", ignored, keep),
+	}
 }
 
 // IsPublished reports whether a row counts as published. text is its mark, which is not NULL.

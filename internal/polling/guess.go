@@ -8,14 +8,20 @@ import (
 	"github.com/walrelay/walrelay/internal/outbox"
 )
 
-// checkGuess refuses to begin polling a table by a doubtful mark. If the connector polled it before, it only warns.
-func (s *session) checkGuess(ctx context.Context, t outbox.Table) error {
-	if !t.IsGuess() {
+// checkGuess refuses to begin polling a table by a guess. If the connector polled it before, it only warns. isNew means
+// that the table has no stored mapping.
+func (s *session) checkGuess(ctx context.Context, t outbox.Table, isNew bool) error {
+	if !t.IsGuess() && t.KeyWarning == "" {
 		return nil
 	}
 	known, err := s.polledBefore(ctx, t)
 	if err != nil {
 		return err
+	}
+	if isNew && !known && !s.p.Started() {
+		if err := t.RefuseGuesses(ctx, s.conn, true); err != nil {
+			return err
+		}
 	}
 	check := t.CheckGuess
 	if known {

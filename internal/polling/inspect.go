@@ -152,6 +152,7 @@ func (s *session) inspectTable(ctx context.Context, f *schema, o Outbox, rel *re
 			Remedy: "create the table, or correct outbox[].table",
 		}
 	}
+	isNew := !s.mappings.Has(rel.OID)
 	recognised, err := s.router.Check(rel, true)
 	if refusal, ok := errors.AsType[*checkpoint.Refusal](err); ok && s.conn.IsClosed() {
 		return nil, cmp.Or(refusal.Err, err) // Check reads the catalog
@@ -176,7 +177,7 @@ func (s *session) inspectTable(ctx context.Context, f *schema, o Outbox, rel *re
 	if err := checkMark(o, mark, facts); err != nil {
 		return nil, outbox.NoMark(err)
 	}
-	if err := s.checkGuess(ctx, mark); err != nil {
+	if err := s.checkGuess(ctx, mark, isNew); err != nil {
 		return nil, err
 	}
 	s.logOnce(o.name(), func() {

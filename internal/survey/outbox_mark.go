@@ -13,10 +13,16 @@ import (
 	"github.com/walrelay/walrelay/snapshot/plan"
 )
 
-// verifyMark refuses to begin marking a table by a doubtful guess. A connector that already relies on the guess only
-// gets a warning. The Planner refuses to select a backlog by it.
+// verifyMark refuses to begin an outbox with a guess that init does not make, and to begin marking by a doubtful one. A
+// connector that already relies on the guess only gets a warning. The Planner refuses to select a backlog by it.
 func (s *Surveyor) verifyMark(ctx context.Context, v *Result, t outbox.Table) error {
 	cp, name := v.in.Checkpoint, t.String()
+	backlog, _ := glob.Lookup(s.o.Snapshot.Outbox, name)
+	if !v.in.Streaming && !s.knowsOutbox(cp, t) {
+		if err := t.RefuseGuesses(ctx, v.in.Conn, backlog == plan.BacklogPending && !s.o.Snapshot.Never); err != nil {
+			return err
+		}
+	}
 	marks := t.After == outbox.Mark
 	if marks && !wasMarked(cp, t) {
 		doubt, err := t.CheckGuess(ctx, v.in.Conn)
@@ -25,7 +31,6 @@ func (s *Surveyor) verifyMark(ctx context.Context, v *Result, t outbox.Table) er
 		}
 		return err
 	}
-	backlog, _ := glob.Lookup(s.o.Snapshot.Outbox, name)
 	readsPending := backlog == plan.BacklogPending && s.everCaptured(cp, name)
 	if !marks && !readsPending {
 		return nil
@@ -37,6 +42,17 @@ func (s *Surveyor) verifyMark(ctx context.Context, v *Result, t outbox.Table) er
 		s.markWarnings = append(s.markWarnings, w)
 	}
 	return err
+}
+
+// knowsOutbox reports whether the connector has run with an outbox, or with another table of its pattern.
+func (s *Surveyor) knowsOutbox(cp checkpoint.Checkpoint, t outbox.Table) bool {
+	for name, m := range cp.Members {
+		coversBoth := func(entry string) bool { return glob.Covers(entry, name) && glob.Covers(entry, t.String()) }
+		if m.Outbox && (m.OID == t.OID || slices.ContainsFunc(s.o.Publications.Outbox, coversBoth)) {
+			return true
+		}
+	}
+	return false
 }
 
 // warnOfWriters adds the warnings about an outbox whose inserts may not be exactly its events.

@@ -67,7 +67,11 @@ func TestOutboxRowsAreMarkedInEachKindOfColumn(t *testing.T) {
 		"no key at all":      {"id bigserial, published_at timestamptz, " + columns, "published_at IS NULL", "published_at IS NOT NULL"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newMarkingScenario(t, "CREATE TYPE outbox_status AS ENUM ('pending', 'processed'); CREATE TABLE outbox ("+tt.table+")", yamlMap{"after": "mark"})
+			entry := yamlMap{"after": "mark"}
+			if tt.marked == "status = 1" {
+				entry["published"] = markedWithOne
+			}
+			c := newMarkingScenario(t, "CREATE TYPE outbox_status AS ENUM ('pending', 'processed'); CREATE TABLE outbox ("+tt.table+")", entry)
 			c.allowDeadEvents()
 			c.start()
 			c.pg.Exec(fmt.Sprintf("INSERT INTO outbox (event_type, payload) SELECT CASE WHEN g = 5 THEN 'bad type' ELSE '%s' END, '{}' FROM generate_series(1, 10) g", c.name))

@@ -23,6 +23,8 @@ func (c *scenario) payloads(topic string) string {
 
 const scheduledOutbox = `CREATE TABLE outbox (id serial PRIMARY KEY, event_type text, payload text, status int DEFAULT 0)`
 
+var markedWithOne = yamlMap{"column": "status", "value": 1}
+
 func TestAStatusWithOtherValuesNeedsPublished(t *testing.T) {
 	t.Parallel()
 	c := newMarkingScenario(t, scheduledOutbox+`; INSERT INTO outbox (payload, status)
@@ -45,17 +47,25 @@ func TestAStatusWithOtherValuesNeedsPublished(t *testing.T) {
 	c.expectVerifyCode(0, "public.outbox")
 }
 
-func TestARunningConnectorOnlyWarnsAboutItsStatus(t *testing.T) {
+func TestOnlyTheFirstStartWithAnOutboxRefusesAGuess(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"wal", "polling"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
-			c := newMarkingScenario(t, scheduledOutbox, nil)
-			entry := yamlMap{"topic": c.eventTopic(), "after": "mark"}
-			if c.setAfter(entry); mode == "polling" {
-				c.setPolling(entry)
+			c := newMarkingScenario(t, scheduledOutbox+"; ALTER TABLE outbox ADD stream_id text", nil)
+			use := func(entry yamlMap) {
+				entry["topic"], entry["after"] = c.eventTopic(), "mark"
+				if c.setAfter(entry); mode == "polling" {
+					c.setPolling(entry)
+				}
 			}
+			use(yamlMap{"key": "{id}"})
+			c.startRefused("published: {column: status, value: VALUE}")
+			use(yamlMap{"published": markedWithOne})
+			c.startRefused("columns: {partition_key: ")
+			use(yamlMap{"key": "{id}", "published": markedWithOne})
 			c.catchUp()
+			use(yamlMap{})
 			c.pg.Exec("INSERT INTO outbox (payload, status) VALUES ('failed', 2)")
 			c.catchUp()
 			if log := c.proc.Stderr(); !strings.Contains(log, "cannot tell which rows") {

@@ -42,7 +42,11 @@ func TestPollingSupportsEveryKindOfMarkerColumn(t *testing.T) {
 		"a retry is no bar": {"status int DEFAULT 0, retry_count int DEFAULT 9, next_retry_at timestamptz DEFAULT now() + interval '1 day', last_error text DEFAULT 'x'", "(status) VALUES (0), (1), (0), (0)", "status <> 1", "status = 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newPollingScenarioOn(t, "CREATE TYPE st AS ENUM ('pending', 'processed', 'failed'); CREATE DOMAIN dom AS int; CREATE TABLE outbox (id bigserial PRIMARY KEY, "+columns+", "+tt.columns+"); INSERT INTO outbox "+tt.values, nil)
+			entry := yamlMap{}
+			if tt.marked == "status = 1" {
+				entry["published"] = markedWithOne
+			}
+			c := newPollingScenarioOn(t, "CREATE TYPE st AS ENUM ('pending', 'processed', 'failed'); CREATE DOMAIN dom AS int; CREATE TABLE outbox (id bigserial PRIMARY KEY, "+columns+", "+tt.columns+"); INSERT INTO outbox "+tt.values, entry)
 			before := c.pg.Value("SELECT count(*) FROM outbox WHERE " + tt.left)
 			c.catchUp()
 			if left := c.pg.Value("SELECT count(*) FROM outbox WHERE " + tt.left); left != "0" {
@@ -344,7 +348,7 @@ func TestPollingOfADatabaseWithoutAnEncoding(t *testing.T) {
 	t.Cleanup(func() { c.pg.Exec("DROP DATABASE " + c.name + " WITH (FORCE)") })
 	dsn := strings.Replace(c.pg.DSN(), "/"+c.pg.Name+"?", "/"+c.name+"?", 1)
 	conn := openSession(t, dsn)
-	c.exec(conn, `CREATE TABLE outbox (id bigserial PRIMARY KEY, event_type text DEFAULT 'e', payload text, status int);
+	c.exec(conn, `CREATE TABLE outbox (id bigserial PRIMARY KEY, event_type text DEFAULT 'e', payload text, status text);
 		INSERT INTO outbox (payload) VALUES ('one'), (convert_from('\xff61', 'SQL_ASCII')), ('ä')`)
 	c.set(yamlMap{"source": yamlMap{"dsn": dsn}})
 	c.catchUp()

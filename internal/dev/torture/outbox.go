@@ -134,6 +134,7 @@ func (o *outbox) layOut(layout int, entry section) {
 		entry["headers"], entry["headers-from"] = []string{"created_at:written"}, "meta"
 	case statusMarked:
 		o.create, o.pending = standard+"status smallint NOT NULL DEFAULT 0, PRIMARY KEY (id))", "status = 0"
+		entry["published"] = map[string]any{"column": "status", "value": 1}
 	case otherNames: // and rows that are no events
 		o.create = `(n bigserial PRIMARY KEY, body json, queue text, state text DEFAULT 'NEW', "Who" text)`
 		o.insert = `INSERT INTO app.outbox (body, queue, "Who") SELECT json_build_object('uuid', uuid, 'data', payload),
