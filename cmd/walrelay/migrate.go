@@ -290,8 +290,8 @@ func (m *migration) takeOver(ctx context.Context) error {
 		bound = "up to "
 	}
 	m.printf("repeats: %s%d records that Debezium sent after its stored offset", bound, r.Repeats)
-	if m.o.Config.Snapshot.Mode != "never" {
-		m.printf("the tables are also read again, because of snapshot.mode")
+	if r.ReadsTables {
+		m.printf("the tables are also read, because Debezium has not finished a snapshot")
 	}
 	return nil
 }

@@ -9,13 +9,16 @@ import (
 
 	"github.com/walrelay/walrelay/checkpoint"
 	"github.com/walrelay/walrelay/internal/base/catalogsql"
+	"github.com/walrelay/walrelay/internal/base/glob"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/survey"
 	"github.com/walrelay/walrelay/replication"
 )
 
 // Table is a table that Debezium's expressions are matched against.
 type Table struct {
+	OID          uint32
 	Schema, Name string
 	Published    bool // under its own name
 	Columns      []Column
@@ -34,6 +37,7 @@ type Column struct {
 	Unknown       bool // Debezium omits columns of this type by default
 	Converted     bool // Debezium drops or changes values of this type
 	Default       bool
+	Secret        bool // it counts as a secret, and is published
 }
 
 // is reports whether the column's type is in a list that is separated by spaces.
@@ -83,29 +87,50 @@ func ReadTables(ctx context.Context, o Relay) ([]Table, error) {
 			Remedy: "check the database; or start a new connector with walrelay init",
 		}
 	}
-	var listed []struct {
-		OID uint32
-		Table
-	}
-	if err := conn.QueryRow(ctx, tablesSQL, name).Scan(&listed); err != nil {
+	var tables []Table
+	if err := conn.QueryRow(ctx, tablesSQL, name).Scan(&tables); err != nil {
 		return nil, fmt.Errorf("list tables: %w", err)
 	}
 	var oids []uint32
-	for _, t := range listed {
+	for _, t := range tables {
 		oids = append(oids, t.OID)
 	}
 	keys, err := replication.KeyDefinitions(ctx, conn, oids)
-	var tables []Table
-	for _, t := range listed {
+	if err != nil {
+		return nil, err
+	}
+	secrets, err := survey.ReadSecrets(ctx, conn, nil)
+	if err != nil {
+		return nil, err
+	}
+	for i, t := range tables {
+		if err := t.markSecrets(ctx, conn, name, secrets[t.OID]); err != nil {
+			return nil, err
+		}
 		k := keys[t.OID]
 		t.Identity, t.Key = k.Key, k.Key
 		outside := func(name string) bool { return k.Key != nil && !slices.Contains(k.Key, name) }
 		if k.Implied != nil && !slices.ContainsFunc(k.Implied, outside) {
 			t.Key = k.Implied
 		}
-		tables = append(tables, t.Table)
+		tables[i] = t
 	}
-	return tables, err
+	return tables, nil
+}
+
+// markSecrets sets Column.Secret. judged is empty for a table without secrets.
+func (t Table) markSecrets(
+	ctx context.Context, conn *replication.Conn, publication string, judged []survey.Column,
+) error {
+	if len(judged) == 0 || !t.Published {
+		return nil
+	}
+	unsent, err := replication.UnsentColumns(ctx, conn, t.OID, publication)
+	for i, c := range t.Columns {
+		isSecret := func(j survey.Column) bool { return j.Name == c.Name && j.Secret }
+		t.Columns[i].Secret = slices.ContainsFunc(judged, isSecret) && !slices.Contains(unsent, c.Name)
+	}
+	return err
 }
 
 // In tablesSQL, t is a column's type, and e the base of a domain, the element of an array, or else t.
@@ -157,9 +182,6 @@ func VerifyFile(file, translated config.Config, tables []Table) error {
 	if have.Slot != want.Slot || have.Publication != want.Publication || have.PublicationMode != want.PublicationMode {
 		refuse("does not use Debezium's slot and publication, with publication-mode: existing")
 	}
-	if translated.Snapshot.Mode != "never" && file.Snapshot.Mode == "never" {
-		refuse("has snapshot.mode: never, but Debezium's snapshot is unfinished")
-	}
 	for _, o := range translated.Outbox {
 		skips := func(f config.Outbox) bool { return f.Table == o.Table && f.Snapshot == "none" }
 		if !skips(o) && slices.ContainsFunc(file.Outbox, skips) {
@@ -174,7 +196,20 @@ func VerifyFile(file, translated config.Config, tables []Table) error {
 			if want.Columns[t.String()].Hides(c.Name) && !have.Columns[t.String()].Hides(c.Name) {
 				refuse(fmt.Sprintf("does not hide %s.%s", t, c.Name))
 			}
+			if c.Secret && decides(want, t, c.Name) && !decides(have, t, c.Name) && have.Secrets != config.SecretsSend {
+				refuse(fmt.Sprintf("neither includes nor hides %s.%s, which looks like a secret", t, c.Name))
+			}
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// decides reports whether source.columns hides a column, or includes it by name.
+func decides(s config.Source, t Table, column string) bool {
+	for entry, c := range s.Columns {
+		if glob.Covers(entry, t.String()) && (c.Hides(column) || slices.Contains(c.Include, glob.ColumnEntry(column))) {
+			return true
+		}
+	}
+	return false
 }

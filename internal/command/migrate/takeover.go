@@ -45,6 +45,8 @@ type Result struct {
 	// errs on the high side.
 	Repeats int64
 	Exact   bool
+	// ReadsTables means that walrelay reads the tables, because Debezium has not finished a snapshot.
+	ReadsTables bool
 }
 
 // session holds the slot, so that neither connector can run. It confirms nothing.
@@ -90,10 +92,14 @@ func TakeOver(ctx context.Context, o Options) (Result, error) {
 	cp.Position, cp.Source, cp.After = r.Position, s.db.Source(), cp.After.Moved(cp.Position, r.Position)
 	cp.CutCounts, cp.Bindings = nil, cp.Bindings.Clone()
 	cp.Bindings.Connector, cp.Bindings.Slot = o.Config.Name, o.Relay.Slot
+	hasAllRows := s.Offsets.Connector.takesSnapshot() && !s.stored.Unfinished()
+	r.ReadsTables = !hasAllRows && !s.Relay.Snapshot.Never
 	if s.stored.Unfinished() {
 		cp.Tables, cp.Members = nil, maps.Clone(cp.Members)
 		// An outbox with a member and no progress would not be read.
 		maps.DeleteFunc(cp.Members, func(_ string, m checkpoint.Member) bool { return m.Outbox })
+	} else if hasAllRows && !s.Relay.Snapshot.Never {
+		cp.Tables = s.withTablesRead()
 	}
 	// Hidden columns are tracked from now on, even if they are renamed before the first start.
 	columns, err := lookup.BindColumns(ctx, s.conn, o.Relay.Router.Columns, cp.Bindings)
@@ -102,6 +108,19 @@ func TakeOver(ctx context.Context, o Options) (Result, error) {
 	}
 	cp.Bindings.Hidden, cp.Bindings.Retired, cp.Bindings.HandedBack = columns.Bound, columns.Retired, false
 	return r, s.writeCheckpoint(ctx, cp)
+}
+
+// withTablesRead returns the progress of the tables, in which those of today count as read. Their topics have
+// Debezium's snapshot, so walrelay reads them only for a repair.
+func (s *session) withTablesRead() map[uint32]checkpoint.TableProgress {
+	progress := map[uint32]checkpoint.TableProgress{}
+	for _, t := range s.Tables {
+		if t.Published && t.capturedBy(s.Config.Source) && !s.Config.IsOutbox(t.String()) {
+			progress[t.OID] = checkpoint.TableProgress{Table: t.String(), State: checkpoint.TableDone}
+		}
+	}
+	maps.Copy(progress, s.cp.Tables)
+	return progress
 }
 
 // setHandedBack records who owns the slot, so that walrelay reset does not drop Debezium's.
@@ -135,8 +154,8 @@ func (s *session) verifyOffset() error {
 	case s.stored.Unfinished() && (!slices.Contains(s.Accept, "snapshot") || s.Config.Snapshot.Mode == "never"):
 		return &checkpoint.Refusal{
 			What: "Debezium's snapshot is unfinished", Risk: "rows that it has not read would be missing",
-			Remedy: "let Debezium finish it; or set snapshot.mode: initial and pass --accept snapshot, " +
-				"and walrelay reads all tables again",
+			Remedy: "let Debezium finish it; or pass --accept snapshot, with a file that does not have " +
+				"snapshot.mode: never, and walrelay reads all tables again",
 		}
 	case s.at.slotAhead && !slices.Contains(s.Accept, "slot"):
 		return &checkpoint.Refusal{
@@ -293,7 +312,7 @@ func (s *session) readSlot(ctx context.Context) (err error) {
 	if err == nil && (!found || s.slot.Invalidation != "") {
 		return &checkpoint.Refusal{
 			What:   fmt.Sprintf("slot %s does not exist or has lost its WAL", s.Relay.Slot),
-			Remedy: "check the database; to start over, omit --offsets and set snapshot.mode: initial in the file",
+			Remedy: "check the database; to start over, omit --offsets, and walrelay reads all tables again",
 		}
 	}
 	return err

@@ -77,6 +77,7 @@ func translateAll(in Input) *translator {
 	t.converters()
 	t.transforms()
 	t.hideColumns()
+	t.includeSecrets()
 	t.keys()
 	t.extractKeys()
 	t.translateRowTransforms()
@@ -89,6 +90,7 @@ func translateAll(in Input) *translator {
 	t.operations()
 	t.newTopics()
 	t.failures()
+	t.largeValues()
 	t.postProcessors()
 	t.heartbeatQuery()
 	t.snapshotStatements()
@@ -314,18 +316,23 @@ func (t *translator) operations() {
 	}
 }
 
+// takesSnapshot reports whether Debezium is known to read the tables before it streams.
+func (c Connector) takesSnapshot() bool {
+	mode := strings.ToLower(strings.TrimSpace(c["snapshot.mode"]))
+	return slices.Contains([]string{"", "initial", "initial_only", "when_needed", "always"}, mode)
+}
+
 func (t *translator) snapshot() {
 	const only = "snapshot.include.collection.list"
-	t.set("snapshot.mode", "never") // like Debezium after its snapshot, which does not read new tables either
-	if t.Offset.Unfinished() {
-		t.set("snapshot.mode", "initial")
-	}
 	switch strings.ToLower(t.get("snapshot.mode")) {
 	case "initial", "never", "no_data":
 	case "when_needed", "always":
-		t.note("snapshot.mode", "tables are read again only by walrelay snapshot")
+		t.note("snapshot.mode", "tables are read again only for a repair, or by walrelay snapshot")
 	default:
 		t.unsafe("snapshot.mode", "walrelay streams all changes, and reads tables only on request")
+	}
+	if !t.Connector.takesSnapshot() && !t.Offset.Unfinished() { // a repair would send rows that consumers never had
+		t.set("snapshot.mode", config.SnapshotNever)
 	}
 	wanted := t.patterns(only)
 	for _, table := range t.captured {
@@ -348,7 +355,7 @@ func (t *translator) postProcessors() {
 			return t.enabled(option+".reselect."+what, true) && t.enabled(name+".reselect."+what, true)
 		}
 		if reselects("unavailable.values") {
-			t.set("source.toast", "lookup")
+			t.set("source.toast", config.TOASTLookup)
 			t.unsafe(option, "unchanged TOAST values of all columns are looked up, and such records get a header")
 		}
 		if reselects("null.values") {
@@ -413,6 +420,7 @@ func (t *translator) needless(option string) bool {
 }
 
 func (t *translator) finish() (Translation, error) {
+	t.dropDefaults()
 	text := bytes.NewBufferString("# Written by walrelay migrate debezium.\n")
 	for _, d := range t.out.Differences {
 		fmt.Fprintf(text, "# %s\n", quoting.Terminal(strings.Join(strings.Fields(d.Option+": "+d.Effect), " ")))

@@ -1,14 +1,19 @@
 package migrate
 
 import (
+	"bytes"
 	"cmp"
+	"fmt"
 	"strconv"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
+	"github.com/walrelay/walrelay/internal/config"
 	"github.com/walrelay/walrelay/internal/kafka"
 )
 
-// This file has the settings whose defaults in Debezium and Kafka Connect are not walrelay's.
+// This file has the settings whose defaults in Debezium and Kafka Connect are not walrelay's, and removes the others.
 
 const (
 	maxRequestSize  = producer + "max.request.size"
@@ -46,5 +51,38 @@ func (t *translator) newTopics() {
 	limit := cmp.Or(t.number("topic.creation.default."+maxMessageBytes), t.Cluster.MaxMessage, kafka.DefaultMaxMessage)
 	if size > limit {
 		t.at("topics", "config")[maxMessageBytes] = strconv.Itoa(size)
+	}
+}
+
+// largeValues keeps Debezium's placeholder for a large value that an update leaves unchanged.
+func (t *translator) largeValues() {
+	if len(t.captured) > 0 || t.selectsNewTables() {
+		t.set("source.toast", config.TOASTOmit)
+	}
+}
+
+// dropDefaults removes the keys that have walrelay's default, so that a corrected default reaches the file.
+func (t *translator) dropDefaults() {
+	c := config.Default()
+	c.Name, _ = t.doc["name"].(string)
+	c.FillNames()
+	var text bytes.Buffer
+	var defaults mapping
+	t.errs = append(t.errs, c.Print(&text), yaml.Unmarshal(text.Bytes(), &defaults))
+	delete(defaults, "name")
+	dropEqual(t.doc, defaults)
+}
+
+func dropEqual(doc, defaults mapping) {
+	for key, value := range doc {
+		usual, hasDefault := defaults[key]
+		group, isGroup := value.(mapping)
+		if inner, ok := usual.(mapping); ok && isGroup {
+			if dropEqual(group, inner); len(group) == 0 {
+				delete(doc, key)
+			}
+		} else if hasDefault && fmt.Sprint(value) == fmt.Sprint(usual) {
+			delete(doc, key)
+		}
 	}
 }

@@ -1,10 +1,12 @@
 package migrate
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/walrelay/walrelay/internal/config"
+	"github.com/walrelay/walrelay/internal/dev/spelled"
 )
 
 // loaded returns the configuration of a connector that needs no --accept.
@@ -48,10 +50,52 @@ func TestWhatDebeziumLeavesUnsetGetsItsDefault(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLaterDefaultsThatKeepRecordsAreWritten(t *testing.T) {
+func TestTheFileStatesOnlyChoices(t *testing.T) {
+	_, tr := loaded(t, "heartbeat.interval.ms=10000\ntopic.creation.default.partitions=6\n", "producer.compression.type=lz4")
+	spelled.NoDefaults(t, "the translation", tr.YAML)
+}
+
+func TestNoDefaultChangesDebeziumsRecords(t *testing.T) {
 	c, tr := loaded(t, "", "")
-	if first := config.Default().Source; c.Source.Hold <= first.Hold || c.Source.TOAST != first.TOAST {
-		t.Errorf("want the longer hold, and no lookups:\n%s", tr.YAML)
+	if c.Source.TOAST != config.TOASTOmit || c.Topics.CompactAfter != 0 || c.Format.Oversize == config.OversizeTrim {
+		t.Errorf("want no lookups, no compaction and no trimmed rows:\n%s", tr.YAML)
+	}
+}
+
+func TestRepairsAreOffOnlyIfDebeziumTookNoSnapshot(t *testing.T) {
+	for mode, want := range map[string]string{
+		"": "initial", "initial": "initial", "WHEN_NEEDED": "initial", "no_data": "never", "never": "never",
+	} {
+		if c, _ := loaded(t, "snapshot.mode="+mode, ""); c.Snapshot.Mode != want {
+			t.Errorf("snapshot.mode=%s gives %s, want %s", mode, c.Snapshot.Mode, want)
+		}
+	}
+}
+
+func TestTheSecretsThatDebeziumSendsAreIncludedAndNamed(t *testing.T) {
+	const table = "public.cards"
+	for options, want := range map[string][]string{
+		"": {"*", "token", "old_token"},
+		"column.exclude.list=public.cards.old_token":             {"*", "token"},
+		"column.mask.with.3.chars=public.cards.old_token":        {"*", "token"},
+		"column.include.list=public.cards.id,public.cards.token": {"id", "token"},
+	} {
+		tr, err := translate(t, minimal+options, "", "public cards id token old_token")
+		must(t, err)
+		c, err := tr.Config(testEnv)
+		must(t, err)
+		isNamed := slices.ContainsFunc(tr.Differences, func(d Difference) bool {
+			return d.Option == "secrets" && strings.Contains(d.Effect, table+".token")
+		})
+		if got := c.Source.Columns[table].Include; !slices.Equal(got, want) || !isNamed {
+			t.Errorf("%s: includes %q, want %q and a note:\n%s", options, got, want, tr.YAML)
+		}
+		tables := []Table{{Schema: "public", Name: "cards", Columns: []Column{{Name: "token", Secret: true}}}}
+		older := c
+		older.Source.Columns = nil
+		if VerifyFile(c, c, tables) != nil || VerifyFile(older, c, tables) == nil {
+			t.Errorf("%s: want only the file without the entry refused", options)
+		}
 	}
 }
 

@@ -42,6 +42,33 @@ func (t *translator) includeColumns() (done map[string]bool) {
 	return done
 }
 
+// includeSecrets keeps sending the secrets that Debezium sends. Without a line in the file, walrelay withholds them.
+func (t *translator) includeSecrets() {
+	var names []string
+	for _, table := range t.captured {
+		for _, c := range table.Columns {
+			if !c.Secret || t.hides(table, c.Name) {
+				continue
+			}
+			if c.Unknown && !t.enabled("include.unknown.datatypes", false) {
+				continue // Debezium omits it
+			}
+			entry := t.at("source", "columns", table.String())
+			if entry["include"] == nil {
+				entry["include"] = []string{"*"}
+			}
+			if list, _ := entry["include"].([]string); list[0] == "*" { // otherwise it names the column already
+				appendTo(entry, "include", glob.ColumnEntry(c.Name))
+			}
+			names = append(names, table.String()+"."+c.Name)
+		}
+	}
+	if names != nil {
+		t.note("secrets", "Debezium sends these columns in clear, so source.columns includes them; after the switch, "+
+			"exclude those that consumers do not need: "+strings.Join(names, ", "))
+	}
+}
+
 // includesLaterColumns reports whether a glob over schema.table.column can match a new column of a table whose columns
 // are listed by name.
 func (t *translator) includesLaterColumns(g string) bool {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/txtar"
+
+	"github.com/walrelay/walrelay/internal/dev/spelled"
 )
 
 var update = flag.Bool("update", false, "rewrite the goldens and the table in docs/reference/debezium-options.md")
@@ -57,6 +59,7 @@ func translate(t *testing.T, connector, worker string, more ...string) (Translat
 			}
 			c := Column{Name: name, Type: strings.TrimRight(kind, "!=")}
 			c.Text, c.NotNull, c.Default = c.Type == "", strings.Contains(kind, "!"), strings.Contains(kind, "=")
+			c.Secret = strings.HasSuffix(name, "token")
 			table.Columns = append(table.Columns, c)
 		}
 		in.Tables = append(in.Tables, table)
@@ -98,6 +101,7 @@ func TestTranslationsLoadAndContainNoSecrets(t *testing.T) {
 			if _, err := tr.Config(testEnv); err != nil || strings.Contains(string(tr.YAML), "SECRET") {
 				t.Errorf("a secret, or error %v", err)
 			}
+			spelled.NoDefaults(t, file, tr.YAML)
 		})
 	}
 }
@@ -133,6 +137,7 @@ func TestDefaultsMakeNoDifference(t *testing.T) {
 	if _, err := tr.Config(testEnv); err != nil || tr.Differences != nil {
 		t.Error(err, tr.Differences)
 	}
+	spelled.NoDefaults(t, "the translation", tr.YAML)
 }
 
 func TestTheOptionTableIsCurrent(t *testing.T) {

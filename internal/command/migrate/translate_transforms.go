@@ -2,9 +2,9 @@ package migrate
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/walrelay/walrelay/internal/config"
 )
@@ -134,7 +134,7 @@ func (t *translator) topics() {
 		if t.converter("key") == rawBytes || t.converter("value") == rawBytes {
 			t.unsafe("heartbeat.interval.ms", "heartbeats are written as JSON, not by the converters")
 		}
-		t.set("topics.heartbeat-interval", fmt.Sprint(max(ms, 100), "ms"))
+		t.set("topics.heartbeat-interval", config.Duration(time.Duration(max(ms, 100))*time.Millisecond).String())
 	}
 	const creation = "topic.creation.default."
 	for _, option := range t.options(creation) {

@@ -159,6 +159,25 @@ func TestMigrateContinuesInsideATransactionAfterAKill(t *testing.T) {
 	}
 }
 
+func TestATakeoverKeepsTheColumnsReadsNothingAndRepairsLater(t *testing.T) {
+	t.Parallel()
+	h := newHandover(t, harness.Kafka(t), nil)
+	h.pg.Exec("ALTER TABLE t ADD api_token text DEFAULT 'sent'; INSERT INTO t VALUES (1)")
+	h.storeOffset(fmt.Sprintf(`"lsn":%s,"lsn_commit":%[1]s`, h.createSlot()))
+	h.migrate(0, "public.t.api_token", "--accept=value.converter.replace.null.with.default")
+	h.pg.Exec("INSERT INTO t VALUES (2)")
+	h.catchUp()
+	records := h.kafka.Committed(t, h.name+".public.t")
+	if len(records) != 1 || !strings.Contains(string(records[0].Value), `"api_token":"sent"`) {
+		t.Fatalf("want only the insert, with its token; got %v", h.changes())
+	}
+	h.pg.Exec("ALTER TABLE t ALTER api_token TYPE text USING upper(api_token)")
+	h.catchUp()
+	if got := fmt.Sprint(h.changes()); got != "map[c2:1 r1:1 r2:1]" {
+		t.Errorf("records after a rewrite: %s", got)
+	}
+}
+
 func TestMigrateDoesNotHandBackAfterChangesWereDropped(t *testing.T) {
 	t.Parallel()
 	h := newHandover(t, harness.Kafka(t), nil)
@@ -199,7 +218,7 @@ func TestMigrateRefusesAnOffsetThatMayLeaveAGap(t *testing.T) {
 	h.migrate(4, "ahead of Debezium's offset")
 	h.storeOffset(`"snapshot":"INITIAL","snapshot_completed":false,"lsn":` + lsn)
 	h.migrate(4, "snapshot is unfinished")
-	h.migrate(0, "read again", "--accept=snapshot")
+	h.migrate(0, "also read", "--accept=snapshot")
 	h.catchUp()
 	if got := fmt.Sprint(h.changes()); got != "map[r1:1]" {
 		t.Errorf("records: %s", got)
