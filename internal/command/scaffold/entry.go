@@ -63,7 +63,7 @@ func (e *Entry) yaml() string {
 	fmt.Fprintf(&b, "  - table: %q\n", quoting.NoReferences(e.Table()))
 	for _, line := range e.Lines() {
 		if line == "snapshot: none" {
-			line += `  # existing rows may have been published already; "all" sends them`
+			line += `  # existing rows may have been published already; write "all" to send them, or add published instead`
 		}
 		if line == "after: "+e.keys["after"] {
 			line += e.afterComment()

@@ -16,7 +16,7 @@ func TestTheFileForEventsIsOnlyAboutEvents(t *testing.T) {
 	file := string(d.YAML())
 	for text, want := range map[string]bool{
 		"after: mark": true, `# topic: "outbox.event.{type}"`: true, "lose their order": true,
-		"marked-inserts": false, "delete-limit": false, "compact": false, "exclude": false,
+		"marked-inserts": false, "compact": false, "exclude": false,
 	} {
 		if strings.Contains(file, text) != want {
 			t.Errorf("contains %q: want %t:\n%s", text, want, file)

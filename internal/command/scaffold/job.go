@@ -27,10 +27,6 @@ func (d *Draft) SetJob(job string) {
 	}
 }
 
-const trimFormat = `format:
-  oversize: trim  # a row that is too large for Kafka arrives without its largest values; events are never trimmed
-`
-
 // maxDelays has the jobs that trade latency for cost. Events keep the default.
 var maxDelays = map[string]string{ForTables: "250ms", ForWarehouse: "1s"}
 
@@ -43,8 +39,6 @@ func (d Draft) jobYAML() string {
 	var text string
 	if d.job == ForWarehouse {
 		text = warehouseFormat
-	} else if len(d.Tables) > 0 {
-		text = trimFormat
 	}
 	if delay := maxDelays[d.job]; delay != "" {
 		text += fmt.Sprintf(batchLayout, delay)

@@ -65,9 +65,9 @@ func (r *recognition) findMark() (notes []string) {
 func (r *recognition) markAdvice(c *Column) string {
 	switch line := r.markLine(c); {
 	case line != "" && r.table.Key == nil:
-		return "add a primary key, and replace snapshot with " + line
+		return "add a primary key, and write " + line
 	case line != "":
-		return "replace snapshot with " + line
+		return "write " + line
 	case c.showsProgress() && !c.isTime() && !r.taken[c.Name]:
 		return "add a timestamp or boolean for published: its type cannot be a mark."
 	}

@@ -153,7 +153,10 @@ func (d *Draft) recognizePatterns() {
 				all.Columns[i].Found = slices.Concat(all.Columns[i].Found, c.Found) // values drops the repeated ones
 			}
 		}
-		d.entries[pattern] = Recognize(&all, true)
-		d.entries[pattern].pattern = pattern
+		e := Recognize(&all, true)
+		if e.skipsRows() { // that would also skip the first events of empty and later tables
+			delete(e.keys, "snapshot")
+		}
+		e.pattern, d.entries[pattern] = pattern, e
 	}
 }

@@ -1,7 +1,6 @@
 package scaffold
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,14 +11,13 @@ import (
 
 // production holds the answers that no default can give. The zero value stands for the suggestions.
 type production struct {
-	droppedPartitions string
-	threeReplicas     bool
+	deletesPartitions bool
 	gzip              bool
 	uncompacted       bool // the answer of the brokers; see TryTopics
 }
 
-const droppedPartitionsMeaning = "With keep, the rows of a dropped or truncated partition stay in a compacted " +
-	"topic, and new consumers get them"
+const droppedPartitionsMeaning = "The rows of a dropped or detached partition stay in a compacted topic, " +
+	"and new consumers get them"
 
 // AskForProduction asks what only the user knows. Call it after ReadLoads. ask is as for AskAfter.
 func (d *Draft) AskForProduction(ask func(question, suggestion string) string) {
@@ -30,12 +28,10 @@ func (d *Draft) AskForProduction(ask func(question, suggestion string) string) {
 		return answer
 	}
 	if d.hasPartitionedTables() {
-		d.production.droppedPartitions = choose(droppedPartitionsMeaning+
-			".\nWith delete, every consumer gets a delete for each.\nRows of dropped or truncated partitions",
-			"keep", "delete")
+		d.production.deletesPartitions = choose(droppedPartitionsMeaning+
+			".\nWith delete, every consumer gets a delete for each.\nRows of dropped partitions",
+			"keep", "delete") == "delete"
 	}
-	d.production.threeReplicas = choose(
-		"Replicas of new topics; 3 needs three brokers, and loses no record if one fails", "default", "3") == "3"
 	if !d.needsGzip() {
 		d.production.gzip = choose(
 			"Compression; lz4 is faster, but KafkaJS and kafka-python need an extra package", "lz4", "gzip") == "gzip"
@@ -50,16 +46,11 @@ func (d Draft) droppedPartitionsYAML() string {
 	if !d.hasPartitionedTables() {
 		return ""
 	}
-	return fmt.Sprintf("  # %s.\n  dropped-partitions: {\"*.*\": %s}  # keep, or delete to send a delete for each row\n",
-		droppedPartitionsMeaning, cmp.Or(d.production.droppedPartitions, "keep"))
-}
-
-func (d Draft) replicasYAML() string {
-	start := "  # "
-	if d.production.threeReplicas {
-		start = "  "
+	const line = `dropped-partitions: {"*.*": delete}  # sends a delete for each row of a dropped partition` + "\n"
+	if d.production.deletesPartitions {
+		return "  " + line
 	}
-	return start + "replication-factor: 3\n" + start + "config: {min.insync.replicas: \"2\"}\n"
+	return "  # " + droppedPartitionsMeaning + ".\n  # " + line
 }
 
 func (d Draft) needsGzip() bool {

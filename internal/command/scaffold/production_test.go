@@ -10,8 +10,8 @@ import (
 
 func TestTheAnswersForProductionReachTheFile(t *testing.T) {
 	for answers, want := range map[string]string{
-		"keep default lz4":    "map[*.*:keep] -1 map[] lz4",
-		"purge delete 3 gzip": "map[*.*:delete] 3 map[min.insync.replicas:2] gzip",
+		"keep lz4":          "map[] lz4",
+		"purge delete gzip": "map[*.*:delete] gzip",
 	} {
 		d := Draft{
 			Name: "shop", DSN: "postgres://db/shop", Tables: []string{"public.*"}, Brokers: []string{"k:9092"},
@@ -26,7 +26,7 @@ func TestTheAnswersForProductionReachTheFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := fmt.Sprint(c.Source.DroppedPartitions, c.Topics.ReplicationFactor, c.Topics.Config, " ", c.Kafka.Compression)
+		got := fmt.Sprint(c.Source.DroppedPartitions, " ", c.Kafka.Compression)
 		if got != want {
 			t.Errorf("%s: %s, want %s", answers, got, want)
 		}

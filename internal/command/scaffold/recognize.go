@@ -248,7 +248,9 @@ func (r *recognition) advise() {
 	if r.table.Unread != "" {
 		r.doubt("its rows could not be read (%q), so its mark and topic rest on names alone", r.table.Unread)
 	}
-	if r.table.Key == nil || r.keys["published"] == "" && r.keys["snapshot"] == "" {
+	// Rows that appear before the first start may be unsent events. The start asks about those.
+	cannotSelect := r.table.Key == nil || r.keys["published"] == "" && r.keys["snapshot"] == ""
+	if cannotSelect && len(r.table.Rows) > 0 {
 		r.keys["snapshot"] = "none"
 	}
 	if r.roles["aggregate_id"] == "" && r.roles["partition_key"] == "" {

@@ -11,7 +11,8 @@ import (
 	"github.com/walrelay/walrelay/router/outbox"
 )
 
-// tableOf makes a table whose first column is the key. A column is "name type", optionally followed by =default and by
+// tableOf makes a table with one row, whose first column is the key.
+// A column is "name type", optionally followed by =default and by
 // the values found in it.
 func tableOf(name, columns string) *Table {
 	types := map[string]uint32{
@@ -24,7 +25,7 @@ func tableOf(name, columns string) *Table {
 		typ, initial, _ := strings.Cut(words[1], "=")
 		t.Columns = append(t.Columns, Column{Name: words[0], Type: types[typ], Default: initial, Found: words[2:]})
 	}
-	t.Key = []string{t.Columns[0].Name}
+	t.Key, t.Rows = []string{t.Columns[0].Name}, [][]*string{make([]*string, len(t.Columns))}
 	return t
 }
 
@@ -83,9 +84,25 @@ func TestTheMarkIsNeverAGuessedNumber(t *testing.T) {
 	}
 }
 
+func TestNoRowsAreSkippedUnseen(t *testing.T) {
+	const columns = "id int, type text, payload json"
+	empty, unread, keyless := tableOf("outbox", columns), tableOf("outbox", columns), tableOf("outbox", columns)
+	unread.Unread, keyless.Key = "permission denied", nil
+	for _, table := range []*Table{empty, unread, keyless} {
+		if table.Rows = nil; Recognize(table, false).skipsRows() {
+			t.Errorf("the rows of %+v are skipped", table)
+		}
+	}
+	d := draftWithOutboxes("t_1.outbox t_2.outbox", columns)
+	d.Outbox = d.SuggestedOutboxes()
+	if d.recognizePatterns(); d.entries["t_*.outbox"].skipsRows() {
+		t.Error("the rows of later tenants are skipped")
+	}
+}
+
 func TestAColumnThatMayBeTheMarkOrThePartitionGetsItsLine(t *testing.T) {
 	for column, want := range map[string]string{
-		"verarbeitet_am time":  "replace snapshot with published: {column: verarbeitet_am}",
+		"verarbeitet_am time":  "write published: {column: verarbeitet_am}",
 		"shipped bool=false":   "published: {column: shipped}",
 		"waiting bool=true":    "published: {column: waiting, value: false}",
 		"unsent bool":          "published: {column: unsent, value: false}",

@@ -200,7 +200,7 @@ name: %q  # names the slot, the publication and the topics; keep it after the fi
 source:
   dsn: %q
   # on-lost-slot: recover  # continues by itself after a lost slot, if that loses no event; see docs/failover.md
-%s%s%s%stopics:
+%s%s%stopics:
 %s%skafka:
   brokers: %s
   client-id: %q
@@ -221,18 +221,9 @@ func (d Draft) YAML() []byte {
 	}
 	return fmt.Appendf(nil, fileLayout, d.Name, d.DSN, d.tablesYAML(),
 		d.droppedPartitionsYAML()+d.childrenYAML()+d.warehouseYAML()+d.keysYAML()+d.columnsYAML(),
-		entries, d.snapshotYAML(),
-		d.partitionsYAML()+d.replicasYAML()+d.compactionYAML(), d.tenants().routes(),
+		entries, d.partitionsYAML()+d.compactionYAML(), d.tenants().routes(),
 		sequenceWithReferences(d.Brokers), "walrelay-"+d.Name, d.compressionYAML()+d.Login.yaml(),
 		d.replayYAML()+d.jobYAML())
-}
-
-func (d Draft) snapshotYAML() string {
-	if len(d.Tables) == 0 {
-		return ""
-	}
-	return "snapshot:\n" +
-		"  delete-limit: 100000  # an automatic repair that would delete more keys waits for your approval\n"
 }
 
 // tenants returns none for a file without tables, because routes do not apply to events.

@@ -26,13 +26,24 @@ func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn) error
 	if err != nil {
 		return err
 	}
+	if err := markGenerated(ctx, conn, columns); err != nil {
+		return err
+	}
 	for _, t := range tables {
 		for i, c := range columns[t.oid] {
 			columns[t.oid][i].Key = c.Key || slices.Contains(t.Key, c.Name) // see keysYAML
 		}
 	}
+	d.hide(tables, columns)
+	return nil
+}
+
+// hide writes an entry for each table that has a secret. It lists the columns that are sent, so that a later column
+// stays hidden even if the checkpoint is lost.
+func (d *Draft) hide(captured []*Table, columns map[uint32][]survey.Column) {
 	rules := func(t *Table) string { return survey.FirstEntry("", columns[t.oid], d.Exact) }
-	tables = slices.DeleteFunc(tables, func(t *Table) bool { return rules(t) == "" })
+	list := func(key string, t *Table) string { return survey.FirstEntry(key, columns[t.oid], true) }
+	tables := slices.DeleteFunc(slices.Clone(captured), func(t *Table) bool { return rules(t) == "" })
 	for _, g := range d.groupTenants(tables, rules) {
 		own, caution := columns[g.tables[0].oid], ""
 		for _, c := range own {
@@ -42,9 +53,18 @@ func (d *Draft) ChooseColumns(ctx context.Context, conn *replication.Conn) error
 				d.secrets = append(d.secrets, name)
 			}
 		}
-		d.hiding = append(d.hiding, survey.FirstEntry(g.key(), own, d.Exact)+caution)
+		common := list("", g.tables[0])
+		differs := func(t *Table) bool { return glob.Covers(g.name, t.String()) && list("", t) != common }
+		if !g.isPattern || !slices.ContainsFunc(captured, differs) {
+			d.hiding = append(d.hiding, list(g.key(), g.tables[0])+caution)
+			continue
+		}
+		// A list applies to every table of its pattern, so it would hide the columns that only some have.
+		d.hiding = append(d.hiding, survey.FirstEntry(g.key(), own, false)+caution)
+		for _, t := range g.tables {
+			d.hiding = append(d.hiding, list(survey.EntryKey(t.String()), t))
+		}
 	}
-	return nil
 }
 
 // captures reports whether the rows of a table become ordinary records.
@@ -83,6 +103,7 @@ func (d Draft) columnsYAML() string {
 		return "  columns:  # only what is under include is sent; what is under exclude looks like a secret\n    " +
 			strings.Join(d.hiding, "\n    ") + "\n"
 	}
-	return "  columns:  # secrets, guessed by name; all others are sent, as \"walrelay check --columns\" shows\n    " +
+	return "  # These tables have secrets, guessed by name. They send only what is under include, so add new columns there.\n" +
+		"  columns:  # other tables are sent whole, as \"walrelay check --columns\" shows\n    " +
 		strings.Join(d.hiding, "\n    ") + "\n"
 }

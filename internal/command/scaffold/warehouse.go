@@ -21,7 +21,6 @@ const warehouseFormat = `format:  # flat rows with __lsn and __deleted; see docs
   envelope: false
   deletes: rewrite
   tombstones: false
-  oversize: trim  # a row that is too large for Kafka arrives with placeholders for its largest values
   add-fields: [lsn, snapshot, context.archived]
 `
 

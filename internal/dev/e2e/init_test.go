@@ -31,7 +31,8 @@ func TestTheFileOfInitWorksForAnApplicationsSchema(t *testing.T) {
 	t.Parallel()
 	u, name, _, fix := startWithScript(t)
 	u.pg.Exec(`CREATE UNLOGGED TABLE peers (name text PRIMARY KEY);
-CREATE TABLE api_keys (id int PRIMARY KEY, value text); INSERT INTO api_keys VALUES (1, 'hunter2');
+CREATE TABLE api_keys (id int PRIMARY KEY, value text, folded text GENERATED ALWAYS AS (lower(value)) STORED);
+INSERT INTO api_keys VALUES (1, 'hunter2');
 CREATE TABLE authtoken_token (key text PRIMARY KEY); INSERT INTO authtoken_token VALUES ('hunter2');
 CREATE TABLE devices (id int PRIMARY KEY, login text REFERENCES authtoken_token);
 INSERT INTO devices VALUES (1, 'hunter2');
@@ -42,11 +43,11 @@ INSERT INTO handles SELECT 'N' || g, ROW(g, g)::place FROM generate_series(1, 30
 	u.sh(2, u.initCommand("--for events --outbox none"), "name its table with --outbox")
 	u.sh(3, u.initCommand("--tables public.devices"), "public.devices.login looks like a secret")
 	said := u.sh(3, u.initCommand("--name "+name+" 2>&1"), "is a guess", "excludes unlogged tables")
-	file := u.sh(0, "cat c.yaml")
+	file := u.sh(0, "cat c.yaml", "{include: [id], exclude: [value, folded]}")
 	if n := strings.Count(said+file, "repeat init"); n != 1 {
 		t.Errorf("init asks %d times to be repeated", n)
 	}
-	u.write("c.yaml", strings.Replace(file, "\nsnapshot:\n", "\nsnapshot:\n  chunk-rows: 10\n", 1))
+	u.write("c.yaml", strings.Replace(file, "\ntopics:\n", "\nsnapshot: {chunk-rows: 10}\ntopics:\n", 1))
 	fix()
 	u.catchUpWithoutAdmin()
 	u.sh(0, "walrelay check -c c.yaml; walrelay verify -c c.yaml", "public.handles: equal: 30 rows")

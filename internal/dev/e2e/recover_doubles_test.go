@@ -19,7 +19,7 @@ const (
 
 // expectEveryEvent makes verify expect an event for the rows outside a gap too.
 func (b *timelessBank) expectEveryEvent() {
-	b.write("shop-events.yaml", strings.Replace(b.read("shop-events.yaml"), "snapshot: none", "snapshot: all", 1))
+	b.write("shop-events.yaml", strings.Replace(b.read("shop-events.yaml"), "after: keep", "snapshot: all\n    after: keep", 1))
 }
 
 // awaitClockMargin waits until the server's time is clearly after that of every event.

@@ -196,7 +196,7 @@ func TestATimeThatAMigrationHasFilledSendsNoExpiredEventAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := startTimelessBank(t)
-			b.write("shop-events.yaml", strings.Replace(b.read("shop-events.yaml"), "snapshot: none", "snapshot: all", 1))
+			b.expectEveryEvent()
 			var written int64
 			for _, r := range b.Kafka.Committed(t, b.topic()) {
 				written = max(written, r.Timestamp.Unix())
@@ -223,7 +223,7 @@ func TestAFillInBatchesSendsNoExpiredEventAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := startTimelessBank(t)
-			b.write("shop-events.yaml", strings.Replace(b.read("shop-events.yaml"), "snapshot: none", "snapshot: all", 1))
+			b.expectEveryEvent()
 			b.asApp("ALTER TABLE outbox ADD created_at timestamptz; ALTER TABLE outbox ALTER created_at SET DEFAULT now()")
 			after := b.Kafka.Committed(t, b.topic())[bankAccounts-1].Timestamp.Unix() + 4 // the margin for clocks
 			for i, batch := range []string{"aggregateid = '1' AND payload = '2'", "payload = '2'", "true"} {

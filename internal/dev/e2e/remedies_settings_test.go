@@ -98,12 +98,12 @@ GRANT SELECT ON outbox TO ` + u.role)
 	u.sh(3, "walrelay init --yes -o c.yaml --name "+name+" --dsn '"+u.dsn+"' --brokers "+u.broker, "row-level security",
 		"repeat init with --name "+name+" and another -o")
 	file := u.sh(0, "cat c.yaml")
-	mark := regexp.MustCompile(`replace snapshot with (.*)`).FindStringSubmatch(file)
+	mark := regexp.MustCompile(`are sent, write (.*)`).FindStringSubmatch(file)
 	partition := regexp.MustCompile(`add (partition: \w+)`).FindStringSubmatch(file)
 	if mark == nil || partition == nil {
 		t.Fatal("the file lacks the line for the mark or the partition")
 	}
-	u.write("c.yaml", strings.Replace(file, "snapshot: none", mark[1]+"\n    "+partition[1], 1)+"admin: {listen: ''}\n")
+	u.write("c.yaml", strings.Replace(file, "after: keep", mark[1]+"\n    "+partition[1]+"\n    after: keep", 1)+"admin: {listen: ''}\n")
 	fix()
 	again := u.sh(0, "walrelay init --yes -o again.yaml --name "+name+" --dsn '"+u.dsn+"' --brokers "+u.broker)
 	if strings.Contains(again, "could not be read") {
