@@ -130,6 +130,9 @@ func (r *Router) newPlan(first *replication.Change) (*tablePlan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := r.awaited.Check(rel, hidden); err != nil {
+		return nil, err
+	}
 	if doubt != "" {
 		p.doubted = new(first.Txn.CommitTime)
 	}

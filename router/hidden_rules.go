@@ -19,6 +19,9 @@ type ColumnOptions struct {
 	Masks   map[string]format.Mask
 	// Gone lists the columns that were dropped or renamed. The WAL may still have rows with them.
 	Gone []string
+	// Named means that an entry has the name of the table, and not only a pattern that matches it. Awaited means that no
+	// table has had that name yet. lookup.BindColumns sets both.
+	Named, Awaited bool
 }
 
 // rule is what happens to a column. The zero value sends it.
@@ -122,12 +125,6 @@ func (o *ColumnOptions) names(more ...string) []string {
 	return list
 }
 
-// AllGone reports whether all named columns are listed in Gone, so that the table need not exist.
-func (o ColumnOptions) AllGone() bool {
-	all := slices.Concat(o.Include, o.Exclude, slices.Collect(maps.Keys(o.Masks)))
-	return !slices.ContainsFunc(all, func(name string) bool { return !slices.Contains(o.Gone, name) })
-}
-
 // Expand returns a copy of o that has each of the columns that it masks or excludes by name, in either Masks or Exclude.
 func (o ColumnOptions) Expand(columns []string) ColumnOptions {
 	named := o.Merge(ColumnOptions{})
@@ -160,7 +157,7 @@ func (o ColumnOptions) Merge(other ColumnOptions) ColumnOptions {
 	}
 	return ColumnOptions{
 		Include: slices.Compact(include), Exclude: union(o.Exclude, other.Exclude), Masks: masks,
-		Gone: union(o.Gone, other.Gone),
+		Gone: union(o.Gone, other.Gone), Named: o.Named || other.Named,
 	}
 }
 
@@ -178,6 +175,7 @@ func union(a, b []string) []string {
 // followPatterns finds the patterns among Options.Columns. Their tables need not have all of their columns.
 func (r *Router) followPatterns() {
 	r.o.Columns, r.patterns = maps.Clone(r.o.Columns), map[string]ColumnOptions{}
+	r.awaited = Awaited(r.o.Columns)
 	for entry, o := range r.o.Columns {
 		if glob.IsPattern(entry) {
 			o.Gone = union(o.Gone, o.names(o.Include...))

@@ -52,6 +52,7 @@ type Router struct {
 	// guards holds the tables of Options.Columns by OID. It is nil until Guard is called.
 	guards   map[uint32]*guard
 	patterns map[string]ColumnOptions // the entries of Options.Columns that are patterns
+	awaited  AwaitedEntries
 	retired  []checkpoint.HiddenTable // those that still apply, oldest first
 	// related links current and former partitions with their roots, in both directions. See Partition.
 	related         map[uint32][]uint32

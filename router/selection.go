@@ -1,9 +1,12 @@
 package router
 
 import (
+	"fmt"
 	"maps"
 
 	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/advise"
+	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
 )
 
@@ -13,6 +16,8 @@ type Selection interface {
 	Inspect(rel *replication.Relation, xid checkpoint.XID) error
 	// Selects reports whether a table is captured under this name.
 	Selects(oid uint32, schema, table string) bool
+	// ExcludesByName reports whether a table is excluded by its exact name.
+	ExcludesByName(schema, table string) bool
 	// InheritsFrom returns the tables whose hidden columns an INHERITS child has too.
 	InheritsFrom(oid uint32) []uint32
 	// Version changes whenever Selects may give other results. It is called for each change.
@@ -61,5 +66,27 @@ func (r *Router) followSelection(c *replication.Change) error {
 		maps.DeleteFunc(r.readPlans, outdated)
 		r.selectionVersion, r.last = version, nil
 	}
-	return nil
+	return r.checkLeaf(c)
+}
+
+// checkLeaf refuses a row of an excluded partition that arrives under the name of a captured table.
+func (r *Router) checkLeaf(c *replication.Change) error {
+	rel, leaf := c.Relation, c.Leaf
+	if leaf == nil || !r.o.Selection.ExcludesByName(leaf.Schema, leaf.Name) {
+		return nil
+	}
+	if r.OutboxEntry(rel) != nil || !r.selects(rel) {
+		return nil
+	}
+	return RefuseExcludedPartition(rel.Schema+"."+rel.Name, leaf.Schema+"."+leaf.Name)
+}
+
+// RefuseExcludedPartition returns the refusal of a table with a partition that is excluded by its exact name.
+func RefuseExcludedPartition(root, partition string) error {
+	return advise.With(&checkpoint.Refusal{
+		What: fmt.Sprintf("source.tables excludes %s, which is a partition of %s", partition, root),
+		Risk: "its rows would be sent as rows of that table",
+	},
+		"detach the partition",
+		fmt.Sprintf("or, to send its rows, remove %s from source.tables", quoting.Exclusion(partition)))
 }

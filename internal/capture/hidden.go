@@ -56,6 +56,12 @@ func (h *HiddenColumns) check(ctx context.Context, rel *replication.Relation, tx
 			return err
 		}
 	}
+	// One migration may create the table of an entry, and give another table the same columns.
+	if router.Awaited(h.Columns.Options).Check(rel, nil) != nil {
+		if err := h.CheckNames(ctx); err != nil {
+			return err
+		}
+	}
 	checked[rel.OID] = rel
 	return nil
 }

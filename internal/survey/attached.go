@@ -12,6 +12,7 @@ import (
 	"github.com/walrelay/walrelay/internal/base/problem"
 	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/replication"
+	"github.com/walrelay/walrelay/router"
 	"github.com/walrelay/walrelay/snapshot"
 )
 
@@ -164,4 +165,25 @@ func (s *Surveyor) reportAttached(v *Result) {
 			})
 		}
 	}
+}
+
+// checkExcludedPartitions finds the tables with a partition that source.tables excludes by its exact name. Its rows
+// would be sent as theirs. The router applies the same rule to the rows that arrive before a survey.
+func (s *Surveyor) checkExcludedPartitions(_ context.Context, v *Result) (found []SetAside, err error) {
+	byLeaf := s.lineage.ByLeaf()
+	for _, r := range v.others {
+		if r.Root == "" || !s.lineage.ExcludesByName(r.Schema, r.Name) {
+			continue
+		}
+		at := slices.IndexFunc(v.Selected, func(t replication.Table) bool { return t.String() == r.Root })
+		if at < 0 || s.isOutbox(v.Selected[at]) { // source.tables does not apply to events
+			continue
+		}
+		root := v.Selected[at]
+		if _, ownNames := byLeaf[root.OID]; !ownNames {
+			a, _ := FromRefusal(root.OID, r.Root, router.RefuseExcludedPartition(r.Root, r.String()))
+			found = append(found, a)
+		}
+	}
+	return found, nil
 }

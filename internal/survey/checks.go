@@ -25,13 +25,15 @@ func (s *Surveyor) checks() []check {
 	if s.o.Existing {
 		return []check{
 			s.checkKind, s.checkOutboxRoot, s.checkOutboxChildren, s.checkDecided, s.checkCovered,
-			mistakes(s.checkFollowers), s.checkSecrets, mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
+			mistakes(s.checkExcludedPartitions), mistakes(s.checkFollowers), s.checkSecrets,
+			mistakes(s.checkConfigured), s.checkFirstOfPattern, s.checkKeySent, s.checkLeaves,
 			s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 		}
 	}
 	return []check{
 		s.checkKind, s.checkOutboxRoot, s.checkOutboxChildren, s.checkDecided, s.checkIdentity, s.checkRows, s.checkOwner,
-		mistakes(s.checkFollowers), s.checkSecrets, mistakes(s.checkConfigured), s.checkKeySent, s.checkLeaves,
+		mistakes(s.checkExcludedPartitions), mistakes(s.checkFollowers), s.checkSecrets,
+		mistakes(s.checkConfigured), s.checkFirstOfPattern, s.checkKeySent, s.checkLeaves,
 		s.checkSelect, mistakes(s.checkSnapshotRows), s.checkTopics,
 	}
 }
@@ -49,7 +51,8 @@ func (s *Surveyor) checkKind(_ context.Context, v *Result) (found []SetAside, er
 		if r.Kind == replication.KindPartition && s.o.Existing {
 			continue // it may be published under its own name
 		}
-		a := SetAside{oid: r.OID, Table: r.String()}
+		// To exclude a partition by its name would set its root aside; see checkExcludedPartitions.
+		a := SetAside{oid: r.OID, Table: r.String(), noExclusion: r.Root != ""}
 		switch r.Kind {
 		case replication.KindUnlogged:
 			a.Reason = "it is unlogged, so its changes are not in the WAL"
@@ -186,8 +189,12 @@ func (s *Surveyor) checkCovered(ctx context.Context, v *Result) (found []SetAsid
 // source.columns was bound by an earlier query. So a mismatch counts only if no DDL has changed its tables since.
 func (s *Surveyor) checkConfigured(ctx context.Context, v *Result) ([]SetAside, error) {
 	for {
-		found, err := s.findMismatches(ctx, v)
-		if err != nil || len(found) == 0 {
+		misnamed, err := s.findMisnamed(ctx, v)
+		if err != nil {
+			return nil, err
+		}
+		found, err := s.findMismatches(ctx, v, slices.Concat(v.secretKeys, misnamed))
+		if found = append(found, misnamed...); err != nil || len(found) == 0 {
 			return nil, err
 		}
 		before := v.Columns.Bound
@@ -197,8 +204,8 @@ func (s *Surveyor) checkConfigured(ctx context.Context, v *Result) ([]SetAside, 
 	}
 }
 
-func (s *Surveyor) findMismatches(ctx context.Context, v *Result) (found []SetAside, err error) {
-	byOID := tablesWith(without(slices.Clone(v.Selected), v.secretKeys), func(t replication.Table) bool {
+func (s *Surveyor) findMismatches(ctx context.Context, v *Result, skip []SetAside) (found []SetAside, err error) {
+	byOID := tablesWith(without(slices.Clone(v.Selected), skip), func(t replication.Table) bool {
 		_, keyed := glob.Lookup(s.o.Router.Keys, t.String())
 		_, hidden := v.Columns.Options[t.String()]
 		configured := keyed || hidden || s.o.Router.Encoding.Key == schema.String

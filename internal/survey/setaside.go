@@ -42,6 +42,7 @@ type SetAside struct {
 	passing  bool // the problem can pass by itself, so the stream waits for an intact table; see ErrHeld
 	intact   bool // the table was captured until now, and none of its changes were dropped
 	mistake  bool // the configuration does not match the table; see refuseMistakes
+	misnamed bool // an entry for a table that does not exist may be meant for it; see findMisnamed
 	narrowed bool // an outbox that is published in part; the published events are still sent
 	// topic, if not empty, is the topic that Kafka does not provide. The table has passed all other checks.
 	topic string

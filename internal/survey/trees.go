@@ -95,7 +95,7 @@ func (s *Surveyor) childWarnings(t replication.Table, children []child, byLeaf b
 		switch {
 		case c.Foreign && c.Partition, c.Foreign && !s.excludes(c, false):
 			foreign = append(foreign, c.String())
-		case c.Partition && !byLeaf && s.excludes(c, true):
+		case c.Partition && !byLeaf && s.excludes(c, true): // of an outbox; see checkExcludedPartitions
 			excluded = append(excluded, c.String())
 		case !c.Partition && !s.isOutbox(t) && !s.selects(c.Schema, c.Name) && !s.excludes(c, false):
 			outside = append(outside, c.String())

@@ -31,7 +31,7 @@ func TestRowsThatLiveElsewhereAreNamed(t *testing.T) {
 		{tables: "public.metrics", planned: "metrics", want: `not captured: chunks.c1; set source.children: follow`},
 		{tables: "public.metrics !chunks.*", planned: "metrics"},
 		{tables: "public.logs", planned: "logs", want: "whose changes are not captured: public.logs_far"},
-		{tables: "public.pay !public.pay_1", planned: "pay", want: "although source.tables excludes public.pay_1"},
+		{tables: "public.pay !public.pay_1", want: "excludes public.pay_1, which is a partition of public.pay"},
 		{tables: "public.pay !public.pay_*", planned: "pay"},
 		{tables: "public.pay !public.pay_*", existing: "leaves", want: "public.pay sends nothing"},
 		{tables: "public.p* !public.pay", want: "looks like a copy or a partition of public.pay, whose rows"},

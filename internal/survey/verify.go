@@ -8,9 +8,7 @@ import (
 	"slices"
 
 	"github.com/walrelay/walrelay/checkpoint"
-	"github.com/walrelay/walrelay/internal/advise"
 	"github.com/walrelay/walrelay/internal/base/glob"
-	"github.com/walrelay/walrelay/internal/base/quoting"
 	"github.com/walrelay/walrelay/internal/routing/lookup"
 	"github.com/walrelay/walrelay/replication"
 )
@@ -54,7 +52,8 @@ func (s *Surveyor) refuseNamed(v *Result) error {
 		problems = refuseUnmatched(unmatched(s.o.Entries, v.all, v.others, nil))
 	}
 	for _, a := range v.SetAside {
-		if s.names(a.Table) && !v.in.AllReasons { // a Preview lists the table itself
+		named := s.names(a.Table) || a.misnamed
+		if named && !v.in.AllReasons { // a Preview lists the table itself
 			problems = append(problems, s.refuseFirstStart(a))
 		}
 	}
@@ -72,8 +71,8 @@ func (s *Surveyor) namesToCapture(table string) bool {
 		slices.ContainsFunc(s.o.Entries, func(e Entry) bool { return e.names(table) && e.Path == EntryTables })
 }
 
-// verifyColumnEntries refuses entries of source.columns that name no table, or that name a partition published under
-// another name. The router checks the columns themselves.
+// verifyColumnEntries refuses entries of source.columns that name a partition published under another name, and
+// columns that no table of a pattern has. The router checks the other columns.
 func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals []error, err error) {
 	entries := s.o.Router.Columns
 	if len(entries) == 0 {
@@ -107,52 +106,14 @@ func (s *Surveyor) verifyColumnEntries(ctx context.Context, v *Result) (refusals
 				Risk:   "its hidden columns would be sent in clear",
 				Remedy: "write the entry for the partitioned table; it applies to all partitions",
 			})
-		case len(v.Columns.Bound[name]) == 0 && !entries[name].AllGone() && !s.listsEveryTable():
-			refusals = append(refusals, advise.With(&checkpoint.Refusal{
-				What: fmt.Sprintf("source.columns names %s, and there is no such table", name),
-				Risk: "the intended table would be sent in clear",
-			},
-				"correct the name",
-				"if the table was renamed, add an entry for its new name",
-				fmt.Sprintf("if it was dropped, list all columns under gone, or remove the entry and add %s to "+
-					"source.tables to skip its remaining changes", quoting.Exclusion(name))))
 		}
 	}
 	if !s.streamed { // after that, DDL is the cause, and must not stop the other tables
 		for _, text := range s.unmatchedColumns(v, false) {
 			refusals = append(refusals, &checkpoint.Refusal{
-				What: text, Risk: "the intended column would be sent in clear",
-				Remedy: "correct the name; if the column is added later, list it under gone as well",
+				What: text, Risk: "the intended column would be sent in clear", Remedy: unmatchedColumnRemedy,
 			})
 		}
 	}
 	return refusals, nil
-}
-
-// unmatchedColumns describes the exact column names under a table pattern that none of its tables has had. With
-// patterns, it also describes the column patterns of a named table that match nothing.
-func (s *Surveyor) unmatchedColumns(v *Result, patterns bool) (texts []string) {
-	for _, entry := range slices.Sorted(maps.Keys(s.o.Router.Columns)) {
-		o := s.o.Router.Columns[entry]
-		if !slices.ContainsFunc(v.all, func(t replication.Table) bool { return glob.Covers(entry, t.String()) }) {
-			continue
-		}
-		bound := map[string]bool{}
-		for _, t := range v.Columns.Bound[entry] {
-			for name := range t.Columns {
-				bound[name] = true
-			}
-		}
-		names := slices.Collect(maps.Keys(bound))
-		for _, column := range slices.Concat(o.Exclude, slices.Sorted(maps.Keys(o.Masks))) {
-			wanted := patterns || glob.IsPattern(entry)
-			checked := glob.IsPattern(entry) != glob.IsPattern(column) && wanted
-			if checked && !slices.Contains(o.Gone, column) &&
-				!slices.ContainsFunc(names, func(name string) bool { return glob.CoversColumn(column, name) }) {
-				texts = append(texts, fmt.Sprintf("source.columns hides column %q of %s, and there is no such column",
-					column, entry))
-			}
-		}
-	}
-	return texts
 }

@@ -28,6 +28,11 @@ func (t *Tracker) Selects(oid uint32, schema, table string) bool {
 	return selected
 }
 
+// ExcludesByName reports whether source.tables excludes a table by its exact name.
+func (t *Tracker) ExcludesByName(schema, table string) bool {
+	return slices.Contains(t.rules.ExcludedNames, schema+"."+table)
+}
+
 // decide is Selects. excludedBy is the ancestor whose exclusion applies, or 0.
 func (t *Tracker) decide(f forest, oid uint32, schema, table string) (selected bool, excludedBy uint32) {
 	selected = t.rules.Match(schema, table)

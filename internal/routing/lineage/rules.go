@@ -18,6 +18,8 @@ type Rules struct {
 	Explicit func(schema, table string) bool
 	// Patterns lists what source.tables selects.
 	Patterns []string
+	// ExcludedNames lists the tables that source.tables excludes without a pattern.
+	ExcludedNames []string
 	// Hidden, Filtered and Outboxes list the entries of source.columns, source.rows and outbox.
 	Hidden, Filtered, Outboxes []string
 	// Wants returns the columns that an entry of Hidden excludes or masks, and does not list as gone.

@@ -147,6 +147,7 @@ func bindColumns(
 	}
 	entries := slices.Collect(maps.Keys(configured))
 	sort.Slice(entries, func(i, j int) bool { return glob.Precedes(entries[i], entries[j]) })
+	configured = withNamed(configured)
 	unheld := maps.Clone(configured) // for changes in the WAL under a name that no table has
 	for _, entry := range entries {
 		before := knownAs(entry, configured, known, tables)
@@ -179,6 +180,10 @@ func bindColumns(
 		}
 	}
 	maps.Copy(unheld, c.Options)
+	for entry, o := range unheld {
+		o.Awaited = configured[entry].Named && len(c.Bound[entry]) == 0
+		unheld[entry] = o
+	}
 	c.Options = unheld
 	for entry, bound := range c.Bound {
 		for i, t := range bound {
@@ -193,6 +198,16 @@ func bindColumns(
 	}
 	c.Names = all.String()
 	return c
+}
+
+// withNamed returns a copy of the entries in which router.ColumnOptions.Named is set.
+func withNamed(configured map[string]router.ColumnOptions) map[string]router.ColumnOptions {
+	entries := make(map[string]router.ColumnOptions, len(configured))
+	for entry, o := range configured {
+		o.Named = isName(entry)
+		entries[entry] = o
+	}
+	return entries
 }
 
 // add binds a table to an entry. replaced means that the table has left the entry, and has one for its new name.
