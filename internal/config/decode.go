@@ -85,6 +85,7 @@ func (d *decoder) parse(data []byte) (root *yaml.Node, ok bool) {
 			return nil, false
 		default:
 			root = doc.Content[0]
+			restoreBareTags(root, data)
 		}
 	}
 }
@@ -140,7 +141,7 @@ func (d *decoder) plainNode(n *yaml.Node, path string, t reflect.Type) bool {
 	switch {
 	case n.Anchor != "":
 		what = "a value that begins with & is a YAML anchor"
-	case n.Style&yaml.TaggedStyle != 0 && !slices.Contains([]string{"!!str", "!!int", "!!bool"}, n.Tag):
+	case hasCustomTag(n):
 		what = "a value that begins with ! is a YAML tag"
 	default:
 		return true
@@ -195,6 +196,12 @@ func (d *decoder) entries(n *yaml.Node, path string, t reflect.Type) ([]entry, b
 			d.problems.add(Problem{
 				Path: path, Line: k.Line, Reason: "has a key that is not a plain string",
 				Remedy: "write KEY: VALUE; a merge (<<) needs mappings, and complex keys (?) are not supported",
+			})
+			continue
+		}
+		if hasCustomTag(k) {
+			d.problems.add(Problem{
+				Path: path, Line: k.Line, Reason: "a key that begins with ! is a YAML tag", Remedy: "remove the !",
 			})
 			continue
 		}

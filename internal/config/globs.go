@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/walrelay/walrelay/internal/base/glob"
 )
@@ -74,6 +75,9 @@ func checkGlob(p string, table bool) *globFault {
 	body := strings.TrimPrefix(p, "!")
 	if body == "" {
 		return &globFault{"the pattern is empty", "write schema.table with * and ?, or leave it out"}
+	}
+	if strings.TrimLeftFunc(body, unicode.IsSpace) != body { // "! public.salaries" would exclude nothing
+		return &globFault{"the pattern begins with a space", "remove the space, also after a !"}
 	}
 	if strings.Contains(body, `"`) {
 		return &globFault{"the pattern has SQL quotes", "write names as they are, without quotes, such as public.Order Items"}
