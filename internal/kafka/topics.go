@@ -75,6 +75,8 @@ type TopicSpec struct {
 	// CompactAfter is topics.compact-after. It applies by a topic's Content, which is unknown if ContentOf is nil.
 	CompactAfter time.Duration
 	ContentOf    func(topic string) Content
+	// IsKnown, if not nil, reports whether the checkpoint knows the topic with this ID. See ErrUncompacted.
+	IsKnown func(topic, id string) bool
 
 	// exists means that the topic is known to exist, so a broker that lacks it has stale metadata.
 	exists bool
@@ -119,6 +121,7 @@ type Topics struct {
 	isrShort atomic.Int64
 	creating atomic.Pointer[[]string] // the topics that Ensure is creating, or nil
 	checked  map[string]error         // results of Check
+	recheck  sync.Map                 // the topics whose results are outdated
 	accepted sync.Map                 // the answers to the dry runs that have passed, by TopicSpec.Flags
 	intact   map[string]string        // IDs of the topics that Deleted found unchanged
 
@@ -171,7 +174,7 @@ func (c *Topics) ISRShort() int64 { return c.isrShort.Load() }
 // created topics have leaders.
 //
 // It returns a *router.TopicNameError for an invalid name. It returns a *checkpoint.Refusal for missing topics if
-// spec.Create is false. After an error some topics may have been created; retrying is safe.
+// spec.Create is false, and for ErrUncompacted. After an error some topics may have been created; retrying is safe.
 //
 // It fails for a topic that was replaced after Deleted had found it intact. With the new ID in the checkpoint, the
 // topic would never be refilled.
@@ -196,6 +199,9 @@ func (c *Topics) Ensure(ctx context.Context, names []string, spec TopicSpec) err
 	}
 	undescribed := c.reuseDescriptions(found)
 	if err := untilKnown(ctx, func() error { return c.describe(ctx, undescribed) }); err != nil {
+		return err
+	}
+	if err := c.admit(ctx, found, spec); err != nil {
 		return err
 	}
 	return c.add(found, c.now())

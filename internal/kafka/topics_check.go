@@ -26,6 +26,9 @@ func (c *Topics) Check(ctx context.Context, names []string, spec TopicSpec) (map
 	var todo []string
 	listed := map[string]bool{}
 	for _, name := range names {
+		if _, outdated := c.recheck.LoadAndDelete(name); outdated {
+			delete(c.checked, name)
+		}
 		if last, checked := c.checked[name]; !listed[name] && (last != nil || !checked && c.state(name) == nil) {
 			todo, listed[name] = append(todo, name), true
 		}
@@ -36,7 +39,7 @@ func (c *Topics) Check(ctx context.Context, names []string, spec TopicSpec) (map
 	for chunk := range slices.Chunk(todo, topicsPerRequest) {
 		group.Go(func() error {
 			rejected := map[string]error{}
-			missing, err := c.checkExisting(ctx, chunk, rejected)
+			missing, err := c.checkExisting(ctx, chunk, spec, rejected)
 			if err == nil {
 				err = c.checkMissing(ctx, missing, spec, rejected)
 			}
@@ -54,8 +57,10 @@ func (c *Topics) Check(ctx context.Context, names []string, spec TopicSpec) (map
 	return c.checked, group.Wait()
 }
 
-// checkExisting adds inaccessible topics to rejected, and returns the missing ones in the order of names.
-func (c *Topics) checkExisting(ctx context.Context, names []string, rejected map[string]error) ([]string, error) {
+// checkExisting adds unusable topics to rejected, and returns the missing ones in the order of names.
+func (c *Topics) checkExisting(
+	ctx context.Context, names []string, spec TopicSpec, rejected map[string]error,
+) ([]string, error) {
 	md, err := fetchMetadata(ctx, c.cl, names)
 	if err != nil {
 		return nil, err
@@ -83,6 +88,8 @@ func (c *Topics) checkExisting(ctx context.Context, names []string, rejected map
 			}
 		}
 	}
+	uncompacted, _ := c.refuseUncompacted(ctx, found, spec) // the error is transient too
+	maps.Copy(rejected, uncompacted)
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !missing[name] }), ctx.Err()
 }
 

@@ -121,16 +121,22 @@ func (c *Topics) lackingCompaction(spec TopicSpec) (names []string) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	for name, t := range c.topics {
-		if t.policy.KeepsKeys() || spec.Content(name) != KeyedRows {
-			continue
-		}
-		wanted := PolicyOf(spec.For(name).Config)
-		hasRetention := t.Compacted && wanted.KeepsKeys()
-		if lacksCompaction := !t.Compacted && wanted.compacts(); lacksCompaction || hasRetention {
+		if t.lacksCompaction(spec) {
 			names = append(names, name)
 		}
 	}
 	return names
+}
+
+func (t *topicState) lacksCompaction(spec TopicSpec) bool {
+	if t.policy.KeepsKeys() || spec.Content(t.Name) != KeyedRows {
+		return false
+	}
+	wanted := PolicyOf(spec.For(t.Name).Config)
+	if t.Compacted {
+		return wanted.KeepsKeys()
+	}
+	return wanted.compacts()
 }
 
 // compactionWarnings names the topics that were altered, or are older than topics.compact-after or their table's key.

@@ -72,6 +72,7 @@ func New(o Options) *Relay {
 	selection.EventsWait = o.EventsWait
 	surveyor := survey.New(selection)
 	o.Router.TableTopic, o.Topics.ContentOf = surveyor.TableTopic, surveyor.TopicContent
+	o.Topics.IsKnown = surveyor.KnowsTopic
 	tables := capture.NewState(o.Registerer, o.Logger)
 	tables.SetAside.Hold = o.Hold
 	registerHoldMetrics(o.Registerer, tables.SetAside)

@@ -42,6 +42,8 @@ type Preview struct {
 	TableTopic func(schema, table string) string
 	// TopicContent is Surveyor.TopicContent at the time of the dry run. It is nil for polling.
 	TopicContent func(topic string) kafka.Content
+	// KnowsTopic is Surveyor.KnowsTopic. It is nil for polling.
+	KnowsTopic func(topic, id string) bool
 	// OmitsLargeValues holds the tables whose updates can lack unchanged large values in the WAL, by OID.
 	OmitsLargeValues map[uint32]bool
 
@@ -63,7 +65,7 @@ func (s *Surveyor) Preview(ctx context.Context, v *Result) (Preview, error) {
 	p := Preview{
 		SQL: map[string][]Statement{}, TableTopic: s.TableTopic, Columns: v.Columns, all: v.all,
 		Filters: map[uint32]string{}, Started: s.started(v), Warnings: v.columnWarnings(),
-		Obstacles: map[string][]string{},
+		Obstacles: map[string][]string{}, KnowsTopic: s.KnowsTopic,
 	}
 	safe := map[uint32]bool{}
 	for _, t := range v.all {

@@ -58,7 +58,11 @@ func (s *Surveyor) checkTopics(ctx context.Context, v *Result) (found []SetAside
 		return nil, err
 	}
 	taken := s.checkWriters(ctx, v, tables)
-	return slices.Concat(found, taken, s.checkInKafka(ctx, v, without(tables, taken))), nil
+	if !v.in.Streaming {
+		s.topics.known.Store(new(knownTopicsOf(v.in.Checkpoint, s.TableTopic)))
+	}
+	unusable := s.checkInKafka(ctx, v, without(tables, taken))
+	return slices.Concat(found, taken, unusable), v.refuseUncompacted(unusable)
 }
 
 // checkInKafka finds tables whose topic Kafka does not provide.
@@ -76,7 +80,10 @@ func (s *Surveyor) checkInKafka(ctx context.Context, v *Result, tables []replica
 	refusals := v.in.CheckTopics(ctx, names)
 	for i, t := range tables {
 		if a, ok := FromRefusal(t.OID, t.String(), refusals[names[i]]); ok {
-			a.passing, a.topic = true, names[i]
+			a.passing = true
+			if !a.isUncompacted() {
+				a.topic = names[i]
+			}
 			found = append(found, a)
 		}
 	}

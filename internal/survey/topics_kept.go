@@ -17,6 +17,7 @@ type tableTopics struct {
 	configured func(schema, table string) string
 	kept       atomic.Pointer[map[string]string]        // by schema.table; nil before the first survey
 	contents   atomic.Pointer[map[string]kafka.Content] // by topic; see Surveyor.TopicContent
+	known      atomic.Pointer[knownTopics]              // see Surveyor.KnowsTopic
 }
 
 func (t *tableTopics) name(schema, table string) string {

@@ -28,6 +28,7 @@ type topic struct {
 	exists               bool
 	rights               kafka.Authorized
 	creatable            bool // an ACL on the topic or on the cluster allows Create
+	getsNoRows           bool // see kafka.ErrUncompacted
 	partitions, replicas int
 	config               map[string]string
 }
@@ -175,7 +176,7 @@ func (k *cluster) destinations(p survey.Preview, rowSizes map[uint32]int) map[st
 }
 
 func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes map[uint32]int) {
-	k.o.Topics.ContentOf = p.TopicContent
+	k.o.Topics.ContentOf, k.o.Topics.IsKnown = p.TopicContent, p.KnowsTopic
 	sizes, partial := k.destinations(p, rowSizes), k.partialTopics(p)
 	complete, names := k.specifyEventTopics(), slices.Sorted(maps.Keys(sizes))
 	tables, shared := k.tableTopics(p)
@@ -199,6 +200,7 @@ func (k *cluster) checkTopics(ctx context.Context, p survey.Preview, rowSizes ma
 			if spec := k.o.Topics.For(name); !t.exists {
 				t = t.asCreated(spec, catalog.DryRun(spec))
 			}
+			t.getsNoRows = errors.Is(rejected[name], kafka.ErrUncompacted)
 			all[name] = t
 			if !k.checkAccess(ctx, name, t, rejected[name], tables) {
 				continue
@@ -288,6 +290,8 @@ func (k *cluster) checkAccess(ctx context.Context, name string, t topic, rejecte
 		}
 	}
 	switch {
+	case t.getsNoRows: // see checkTableCompaction
+		return need == nil
 	case t.exists || spec.Create:
 		return need == nil && !k.failedFor(name, problem.WithID("topic-rejected", rejected))
 	case probe:

@@ -49,7 +49,7 @@ func (k *cluster) reportPartialRows(partial map[string]bool, topics map[string]t
 // that compaction would erase large values that the tables have.
 //
 // One command has all settings: with cleanup.policy alone, Kafka would at once remove changes that are still unread.
-// The script leaves that command to its reader.
+// The script leaves that command to its reader, unless the topic is new.
 func (k *cluster) checkTableCompaction(name string, t topic, erases bool) {
 	want := topic{config: k.o.Topics.For(name).Config}
 	if !t.exists || !kafka.Compacts(want.config) || k.o.Topics.Content(name) != kafka.KeyedRows {
@@ -66,7 +66,7 @@ func (k *cluster) checkTableCompaction(name string, t topic, erases bool) {
 			asked, suffices = strconv.Itoa(most), max(least, 1) <= t.number(key) && t.number(key) <= most
 		}
 		if asked != "" && !sameSetting(have, asked) && !suffices {
-			keys, changes = append(keys, key), append(changes, assignment(key, asked))
+			keys, changes = append(keys, key), append(changes, kafka.Assignment(key, asked))
 		}
 	}
 	at := slices.IndexFunc(keys, func(key string) bool { return t.config[key] != "" }) // a service may hide a setting
@@ -79,6 +79,9 @@ func (k *cluster) checkTableCompaction(name string, t topic, erases bool) {
 	f.subject, f.Fix = name, k.alter(name, quoting.Shell(strings.Join(changes, ",")))
 	f.setsPolicy = slices.Contains(keys, cleanupPolicy)
 	switch {
+	case t.getsNoRows:
+		f.Status = Problem
+		f.Message += "; the topic is empty, and gets no rows until it is compacted"
 	case key == kafka.MaxCompactionLag:
 		f.Message += "; deleted rows can stay readable for longer"
 	case kafka.Compacts(t.config):

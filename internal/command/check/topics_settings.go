@@ -34,7 +34,8 @@ func (k *cluster) checkAsConfigured(name string, t topic, ofTable bool) {
 		}
 		f := k.add("topic-setting-differs", Warning,
 			"topic %s has %s=%s, but the configuration asks for %s", name, key, have, want)
-		f.subject, f.Fix, f.setsPolicy = name, k.alter(name, quoting.Shell(assignment(key, want))), key == cleanupPolicy
+		f.subject, f.setsPolicy = name, key == cleanupPolicy
+		f.Fix = k.alter(name, quoting.Shell(kafka.Assignment(key, want)))
 	}
 	// The default is nothing that the file has asked for.
 	if want := int(spec.Partitions); want > 0 && want != t.partitions && want != config.Default().Topics.Partitions {
@@ -47,14 +48,6 @@ func (k *cluster) checkAsConfigured(name string, t topic, ofTable bool) {
 			"topic %s has %d replicas, but the configuration asks for %d", name, t.replicas, want)
 		f.subject, f.Remedy = name, "add replicas with kafka-reassign-partitions.sh"
 	}
-}
-
-// assignment returns one entry of the flag --add-config.
-func assignment(key, value string) string {
-	if strings.Contains(value, ",") {
-		value = "[" + value + "]"
-	}
-	return key + "=" + value
 }
 
 // sameSetting ignores the spelling of numbers, and the order in lists.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/walrelay/walrelay/internal/dev/harness"
@@ -63,6 +64,7 @@ func TestCheckFindsATopicThatIsNotAsTheFileAsks(t *testing.T) {
 	t.Parallel()
 	r := startRenter(t)
 	r.Kafka.CreateTopic(t, r.Name+".public.orders", 1)
+	r.must(r.Kafka.Client(t).ProduceSync(t.Context(), &kgo.Record{Topic: r.Name + ".public.orders"}).FirstErr())
 	r.SetUp(r.use(r.Config("topics: {partitions: 2, config: {cleanup.policy: compact, retention.ms: '60000'}}")))
 	script := r.sh(0, "walrelay check --fix=kafka", "retention removes its rows", "has 1 partitions")
 	byHand := regexp.MustCompile(`# by hand: (kafka-configs.sh .*compact.*)`).FindStringSubmatch(script)

@@ -69,7 +69,7 @@ func TestTheRepairOfARenamedOutboxAsATableSendsNoEvents(t *testing.T) {
 	c.startWithTwoEvents(yamlMap{"after": "mark"})
 	c.stop()
 	c.set(yamlMap{"source": yamlMap{"tables": []string{"public.*", "public.retired"}}}).start()
-	c.kafka.CreateTopic(t, c.name+".public.retired", 1)
+	c.kafka.CreateTopic(t, c.name+".public.retired", 1, "cleanup.policy", "compact")
 	c.pg.Exec("ALTER TABLE outbox RENAME TO retired")
 	c.waitMember("public.retired")
 	c.expectCommand(3, "repaired 0", "verify", "--table", "public.retired", "--repair")

@@ -40,7 +40,7 @@ func TestATableWithoutAUsableTopicIsSetAsideAtAStartToo(t *testing.T) {
 	asideAcrossRestart("public.k", "topics.create is false")
 	b.pg.Exec(`INSERT INTO a_b VALUES (1)`)
 	b.wantIDs("a_b", []int{1})
-	b.kafka.CreateTopic(t, b.topic("k"), 1)
+	b.kafka.CreateTopic(t, b.topic("k"), 1, "cleanup.policy", "compact")
 	b.wantIDs("k", []int{1})
 	b.stop(p)
 }
@@ -60,7 +60,7 @@ func TestARecreatedOrRenamedTopicIsFilled(t *testing.T) {
 			t.Fatal(err)
 		}
 		harness.WaitFor(t, "the topic to be created again", longTimeout, func() (bool, error) {
-			_, err := admin.CreateTopic(t.Context(), 1, -1, nil, topic)
+			_, err := admin.CreateTopic(t.Context(), 1, -1, map[string]*string{"cleanup.policy": new("compact")}, topic)
 			if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) { // a running connector may be faster
 				return false, err
 			}

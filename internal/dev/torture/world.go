@@ -188,6 +188,7 @@ func (w *world) build() {
 		w.placeTopics()
 	}
 	if w.get("topics.create", "") == "false" {
+		w.set("topics.compact-after", "0s") // createTopic does not compact, so the tables would get no rows
 		w.createTopics(w.topicsToCreate()...)
 	}
 	if w.fromStandby {

@@ -1,0 +1,70 @@
+package e2e
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/walrelay/walrelay/internal/dev/hosting"
+)
+
+var compactCommand = regexp.MustCompile(`kafka-configs.sh .*compaction.lag.ms=\d+,delete.retention.ms=\d+'?`)
+
+//test:real-kafka
+func TestAFirstStartIsRefusedUntilAConsumersTopicIsCompacted(t *testing.T) {
+	t.Parallel()
+	r := startRenter(t)
+	r.SetUp(r.use(r.Config("")))
+	r.Kafka.CreateTopic(t, r.Name+".public.orders", 1)
+	r.Kafka.CreateTopic(t, r.Name+".public.outbox", 1)
+	refusal := r.sh(4, "walrelay run --until-caught-up", r.Name+".public.orders", r.Name+".public.outbox")
+	r.KafkaScript(compactCommand.FindString(refusal))
+	r.KafkaScript(r.sh(3, "walrelay check --fix=kafka", "gets no rows"))
+	r.compactsAfterAWeek(true, "public.orders", "public.outbox")
+	r.sh(0, "walrelay run --until-caught-up")
+	r.Kafka.WaitCommitted(t, r.Name+".public.orders", 1)
+}
+
+//test:real-kafka
+func TestOnlyTheTableOfANewUncompactedTopicWaits(t *testing.T) {
+	t.Parallel()
+	b := newMembersFixture(t, `CREATE TABLE other (id int PRIMARY KEY); CREATE TABLE was_empty (id int PRIMARY KEY);
+		CREATE TABLE replaced (id int PRIMARY KEY); INSERT INTO replaced VALUES (1)`)
+	b.set("topics.compact-after", "0s")
+	b.untilCaughtUp()
+	admin := kadm.NewClient(b.kafka.Client(t))
+	_, err := admin.DeleteTopic(t.Context(), b.topic("replaced"))
+	failOn(t, err)
+	b.kafka.CreateTopic(t, b.topic("replaced"), 1)
+	b.kafka.CreateTopic(t, b.topic("early"), 1)
+	b.set("topics.compact-after", "7d")
+	p := b.stream()
+
+	b.pg.Exec(`CREATE TABLE early (id int PRIMARY KEY); INSERT INTO early VALUES (1); CREATE TABLE late (id int PRIMARY KEY)`)
+	b.waitRead(p, "public.late") // it is captured, and has no topic yet
+	b.kafka.CreateTopic(t, b.topic("late"), 1)
+	b.pg.Exec(`INSERT INTO late VALUES (1), (2); INSERT INTO early VALUES (2); INSERT INTO replaced VALUES (2);
+		INSERT INTO was_empty VALUES (1); INSERT INTO other VALUES (1)`)
+	b.wantIDs("other", []int{1})
+	b.wantIDs("was_empty", []int{1})
+	waiting := []string{"early", "late", "replaced"}
+	for _, table := range waiting {
+		b.waitAside(p, "public."+table, "cleanup.policy=delete")
+	}
+
+	b.stop(p)
+	p = b.stream()
+	for _, table := range waiting {
+		aside := b.waitAside(p, "public."+table, "cleanup.policy=delete")
+		if n := len(b.kafka.Committed(t, b.topic(table))); n > 0 {
+			t.Errorf("the uncompacted topic of %s has %d records", table, n)
+		}
+		failOn(t, hosting.RunKafkaScript(t.Context(), admin, compactCommand.FindString(aside.Remedy)))
+	}
+	for _, table := range waiting {
+		b.wantIDs(table, []int{1, 2})
+	}
+	b.waitNoAside(p)
+	b.stop(p)
+}

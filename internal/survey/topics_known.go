@@ -1,0 +1,69 @@
+package survey
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/walrelay/walrelay/checkpoint"
+	"github.com/walrelay/walrelay/internal/kafka"
+	"github.com/walrelay/walrelay/internal/tablestate/memberstate"
+)
+
+// knownTopics holds the topics that a checkpoint knows. A member's topic without an ID did not exist when it was
+// stored, unless the brokers have no IDs.
+type knownTopics map[checkpoint.Topic]bool
+
+// anyID is for a table whose topic the checkpoint does not name, as after an older release or a short run.
+const anyID = "*"
+
+func knownTopicsOf(cp checkpoint.Checkpoint, topicOf func(schema, table string) string) knownTopics {
+	known := knownTopics{}
+	assume := func(table string) {
+		schema, name, _ := strings.Cut(table, ".")
+		known[checkpoint.Topic{Name: topicOf(schema, name), ID: anyID}] = true
+	}
+	for table, m := range cp.Members {
+		if m.Topic.Name != "" {
+			known[m.Topic] = true
+		} else if memberstate.IsCaptured(m) && !m.Outbox {
+			assume(table)
+		}
+	}
+	for _, progress := range cp.Tables {
+		if _, isMember := cp.Members[progress.Table]; !isMember {
+			assume(progress.Table)
+		}
+	}
+	return known
+}
+
+func (k knownTopics) has(topic, id string) bool {
+	return k[checkpoint.Topic{Name: topic, ID: id}] || k[checkpoint.Topic{Name: topic, ID: anyID}]
+}
+
+// KnowsTopic implements kafka.TopicSpec.IsKnown for the checkpoint of the last start. Any goroutine may call it.
+func (s *Surveyor) KnowsTopic(topic, id string) bool {
+	known := s.topics.known.Load()
+	return known == nil || known.has(topic, id)
+}
+
+// isUncompacted reports whether the table waits for kafka.ErrUncompacted to be fixed. The stream does not wait with it,
+// because the topic is empty, and needs a read of the table anyway.
+func (a SetAside) isUncompacted() bool {
+	return a.refusal != nil && errors.Is(a.refusal, kafka.ErrUncompacted)
+}
+
+// refuseUncompacted refuses a first start with such tables. Nothing is running yet that a refusal could interrupt.
+func (v *Result) refuseUncompacted(found []SetAside) error {
+	if v.in.Streaming || !v.in.Checkpoint.IsZero() {
+		return nil
+	}
+	var refusals []error
+	seen := map[string]bool{} // tables can share a topic
+	for _, a := range found {
+		if a.isUncompacted() && !seen[a.Reason] {
+			refusals, seen[a.Reason] = append(refusals, a.refusal), true
+		}
+	}
+	return errors.Join(refusals...)
+}
